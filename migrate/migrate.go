@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cluster"
-	"github.com/barnabas-mq/barnabas/internal/kafkarelease"
+	"github.com/barnabas-mq/barnabas/internal/kafkadefaults"
 	"github.com/barnabas-mq/barnabas/internal/livedata"
 	"github.com/barnabas-mq/barnabas/migrate/internal/adoption"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
@@ -69,12 +69,12 @@ func DataDir(dir string) string {
 // KeptDefaults returns Kafka's defaults among the settings that a running node was given, or nil if
 // the node was not adopted.
 func KeptDefaults(settings map[string]string) map[string]string {
-	return kafkarelease.KeptByNode(settings)
+	return kafkadefaults.KeptByNode(settings)
 }
 
 // InheritDefaults returns the part of KeptDefaults that applies to a new node with these settings of its own.
 func InheritDefaults(kept, own map[string]string) map[string]string {
-	return kafkarelease.Inherit(kept, own)
+	return kafkadefaults.Inherit(kept, own)
 }
 
 // ParseRelease parses a Kafka version for Options.Release.

@@ -19,14 +19,13 @@ var Common = []string{"internal/feature", "internal/setting", "internal/usage", 
 // Closed lists the components whose packages may be imported only if named in Component.Imports.
 var Closed = []string{"cmd", "integration", "bench", "tools"}
 
-// znodeParser is the only package of internal/ that imports from the components. Migrations and mirrors
-// share it, and anywhere else it would either be hidden from one of them or become public API.
-const znodeParser = "internal/zkmeta"
-
 // mayImportMigrate lists the packages below the command line that import migrate, although it stands above
-// them. Released behaviour requires both: node completes an adoption at its first start, and the exported
-// Sources.MigrationHost of node/configload returns a migrate.Host.
-var mayImportMigrate = []string{"node", "node/configload"}
+// them. A release has fixed each of these imports. Do not add to it.
+var mayImportMigrate = []string{
+	"node",            // it completes an adoption at its first start
+	"node/configload", // Sources.MigrationHost returns a migrate.Host
+	"mirror/source",   // Cluster.ReadZooKeeper returns a zkmeta.Cluster
+}
 
 // Components is the allowed import graph. Every package must belong to one of its components.
 var Components = []Component{
@@ -97,11 +96,11 @@ var Components = []Component{
 	{Dir: "console", Imports: []string{"internal/lag", "internal/archive/api", "internal/recovery", "internal/mirror/api", "authorizer", "authorizer/acl", "groupcoord", "raftmeta/state", "internal/connlimit", "internal/loglimit", "internal/display", "internal/tlsfiles"}},
 	{Dir: "console/schemas", Imports: []string{"internal/vfs"}},
 	{Dir: "console/pages", Imports: []string{"internal/lag", "internal/archive/api", "internal/mirror/api", "authorizer/acl", "console", "partition/record", "raftmeta/state", "zkcompat/ztree", "internal/request", "internal/display", "internal/vfs"}},
-	{Dir: "migrate", Imports: []string{"internal/kafkarelease", "internal/livedata", "internal/takeover", "internal/jmxexporter/rules", "mirror/compare", "migrate/internal/original", "cluster", "cluster/trust", "node/config", "partition/log", "raftmeta", "raftmeta/state", "internal/javaconf", "migrate/internal/kafkalog", "migrate/internal/kafkameta", "migrate/internal/zkdata", "internal/display", "internal/vfs", "zkcompat/zkclient"}},
-	{Dir: "migrate/internal/kafkalog", Imports: []string{"internal/zkmeta", "partition/log", "partition/record", "internal/vfs"}},
-	{Dir: "migrate/internal/kafkameta", Imports: []string{"internal/kafkarelease", "internal/zkmeta", "authorizer/acl", "groupcoord/export", "migrate/internal/kafkalog", "zkcompat/zkclient", "partition/record", "raftmeta/state", "zkcompat/jute", "zkcompat/ztree"}},
+	{Dir: "migrate", Imports: []string{"internal/kafkadefaults", "internal/livedata", "internal/takeover", "internal/jmxexporter/rules", "mirror/compare", "migrate/internal/original", "cluster", "cluster/trust", "node/config", "partition/log", "raftmeta", "raftmeta/state", "internal/javaconf", "migrate/internal/kafkalog", "migrate/internal/kafkameta", "migrate/internal/zkdata", "internal/display", "internal/vfs", "zkcompat/zkclient"}},
+	{Dir: "migrate/internal/kafkalog", Imports: []string{"partition/log", "partition/record", "internal/vfs"}},
+	{Dir: "migrate/internal/kafkameta", Imports: []string{"internal/kafkadefaults", "authorizer/acl", "groupcoord/export", "migrate/internal/kafkalog", "zkcompat/zkclient", "partition/record", "raftmeta/state", "zkcompat/jute", "zkcompat/ztree"}},
 	{Dir: "migrate/internal/zkdata", Imports: []string{"zkcompat/jute", "zkcompat/zkclient"}},
-	{Dir: "migrate/zkmeta", Imports: []string{"internal/zkmeta", "zkcompat/zkclient"}},
+	{Dir: "migrate/zkmeta", Imports: []string{"migrate/internal/kafkameta", "zkcompat/zkclient"}},
 	// Verification must not share a parser with the importer.
 	{Dir: "migrate/internal/original", Imports: []string{"authorizer/acl", "mirror/compare", "partition/record", "zkcompat/zkclient"}},
 	{Dir: "mirror/compare", Imports: []string{"authorizer/acl", "internal/clientauth", "mirror/extension", "mirror/source", "partition/record", "internal/display", "raftmeta/state"}},
@@ -111,7 +110,7 @@ var Components = []Component{
 	{Dir: "internal/mirror/api"},
 	{Dir: "mirror/internal/keyring", Imports: []string{"internal/vfs", "raftmeta/state"}},
 	{Dir: "mirror/extension"},
-	{Dir: "mirror/source", Imports: []string{"mirror/extension", "authorizer/acl", "internal/clientauth", "internal/zkmeta", "zkcompat/zkclient", "raftmeta/state"}},
+	{Dir: "mirror/source", Imports: []string{"mirror/extension", "authorizer/acl", "internal/clientauth", "migrate/zkmeta", "zkcompat/zkclient", "raftmeta/state"}},
 	{Dir: "archive", Imports: []string{"archive/internal/format", "archive/internal/store", "internal/archive/api", "internal/archive/tier", "internal/archive/settings", "internal/loglimit", "partition/log", "partition/record", "raftmeta/state"}},
 	{Dir: "archive/internal/format", Imports: []string{"archive/internal/store", "internal/archive/api", "internal/archive/tier", "partition/record"}},
 	{Dir: "archive/internal/store", Imports: []string{"internal/archive/settings", "internal/vfs"}},
@@ -150,8 +149,7 @@ var Components = []Component{
 	{Dir: "internal/javaconf"},
 	{Dir: "internal/javaregexp"},
 	{Dir: "internal/livedata"},
-	{Dir: "internal/kafkarelease", Imports: []string{"internal/livedata"}},
-	{Dir: znodeParser, Imports: []string{"internal/kafkarelease", "authorizer/acl", "raftmeta/state", "zkcompat/zkclient", "zkcompat/ztree"}},
+	{Dir: "internal/kafkadefaults", Imports: []string{"internal/livedata"}},
 	{Dir: "internal/takeover", Imports: []string{"internal/javaconf", "internal/vfs"}},
 	{Dir: "internal/jmxexporter", Imports: []string{"internal/jmxexporter/activity", "internal/jmxexporter/rules", "internal/connlimit"}},
 	{Dir: "internal/jmxexporter/activity"},
@@ -243,7 +241,7 @@ func forbidden(f File, from Component, path string) string {
 	if within(dir, "migrate") && isBelowMigrate(f.Dir) && !slices.Contains(mayImportMigrate, f.Dir) {
 		return "migrate stands above " + f.Dir + ": move what both need into internal/"
 	}
-	if within(f.Dir, "internal") && !within(dir, "internal") && f.Dir != znodeParser {
+	if within(f.Dir, "internal") && !within(dir, "internal") {
 		return "internal/ is the lowest layer and must not import " + dir
 	}
 	to, ok := componentOf(dir)

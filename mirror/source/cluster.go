@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/zkmeta"
+	"github.com/barnabas-mq/barnabas/migrate/zkmeta"
 )
 
 // Cluster is a snapshot of a source's brokers and topics, through which its other metadata is read.

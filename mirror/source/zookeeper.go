@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/zkmeta"
+	"github.com/barnabas-mq/barnabas/migrate/zkmeta"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
 

@@ -18,7 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/kafkarelease"
+	"github.com/barnabas-mq/barnabas/internal/kafkadefaults"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta/zktest"
@@ -354,7 +354,7 @@ func TestOnlyAnAdoptedHostGetsItsSettings(t *testing.T) {
 	expectEqual(t, []any{isAdopted, err, values}, []any{false, nil, settingsOf("log.dirs=/logs")})
 	_, err = hostIn(t, rolledBack).Configure(values)
 	expectError(t, err, "was returned to Kafka")
-	expectEqual(t, kafkarelease.KeptByNode(values), nil)
+	expectEqual(t, kafkadefaults.KeptByNode(values), nil)
 }
 
 // readOnlyEnsemble is a connection on which ZooKeeper rejects the credentials at the rollback's marker.

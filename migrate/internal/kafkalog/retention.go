@@ -9,12 +9,17 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/zkmeta"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// Retention is a topic's limits.
-type Retention = zkmeta.Retention
+// Retention is a topic's limits. A negative one does not apply.
+type Retention struct {
+	Ms, Bytes int64
+	// SegmentBytes is segment.bytes. Whole segments are deleted, so a log exceeds Bytes by up to that much.
+	SegmentBytes int64
+	// ByFile means that a segment is no older than its file, whatever its timestamps.
+	ByFile bool
+}
 
 // Expired describes the segments that barnabas's first retention pass deletes.
 type Expired struct {
@@ -44,7 +49,7 @@ func PreviewRetention(ctx context.Context, dir Dir, limits map[id.TopicPartition
 		sum := byTopic[tp.Topic]
 		segments, err := listSegments(path, checkpoints.logStart[tp], dir.Corrupt)
 		if err == nil {
-			err = addExpired(limit, r, segments, now.UnixMilli()-limit.Ms, &sum)
+			err = limit.addExpired(r, segments, now.UnixMilli()-limit.Ms, &sum)
 		}
 		kafkaIsDeleting := errors.Is(err, errChanged) || errors.Is(err, fs.ErrNotExist)
 		if err != nil && !kafkaIsDeleting {
@@ -59,7 +64,7 @@ func PreviewRetention(ctx context.Context, dir Dir, limits map[id.TopicPartition
 
 // addExpired adds the expired segments of a log to sum. Retention deletes only a prefix, so the first segment
 // that it keeps ends the count. Times before cutoff, in milliseconds, are too old.
-func addExpired(limit Retention, r *reader, segments []sourceSegment, cutoff int64, sum *Expired) error {
+func (limit Retention) addExpired(r *reader, segments []sourceSegment, cutoff int64, sum *Expired) error {
 	var laterBytes int64 // of the segments after the current one
 	for _, s := range segments {
 		laterBytes += usedBytes(s)
@@ -72,7 +77,7 @@ func addExpired(limit Retention, r *reader, segments []sourceSegment, cutoff int
 		laterBytes -= size
 		expiresBySize := limit.Bytes >= 0 && laterBytes >= limit.Bytes
 		if !expiresBySize {
-			expires, early, err := expiresByTime(limit, r, s, cutoff)
+			expires, early, err := limit.expiresByTime(r, s, cutoff)
 			if !expires {
 				return err
 			}
@@ -87,7 +92,7 @@ func addExpired(limit Retention, r *reader, segments []sourceSegment, cutoff int
 }
 
 // expiresByTime reports whether a segment is past retention.ms. early means that Kafka would keep it.
-func expiresByTime(limit Retention, r *reader, s sourceSegment, cutoff int64) (expires, early bool, err error) {
+func (limit Retention) expiresByTime(r *reader, s sourceSegment, cutoff int64) (expires, early bool, err error) {
 	fileIsRecent := s.info.ModTime().UnixMilli() >= cutoff
 	indexed, hasEmptyIndex := indexedTimestamp(s)
 	switch {

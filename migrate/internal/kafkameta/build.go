@@ -1,14 +1,10 @@
 package kafkameta
 
 import (
-	"cmp"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/kafkarelease"
-	"github.com/barnabas-mq/barnabas/internal/zkmeta"
 	"github.com/barnabas-mq/barnabas/internal/zkpassword"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -46,7 +42,7 @@ const zooKeeperEpochMargin = 1000
 
 type builder struct {
 	Input
-	zkmeta.Collector
+	findings
 	im           *state.Importer
 	logs         map[id.TopicPartition]map[id.BrokerID]kafkalog.Summary
 	leaders      map[id.TopicPartition]kafkalog.Summary
@@ -57,10 +53,10 @@ type builder struct {
 
 // Build makes the first state. It fails if the Cluster has blockers, or an authoritative log is missing.
 func Build(in Input) (*Result, error) {
-	if err := zkmeta.Blockers(in.Cluster.Findings); err != nil {
+	if err := blockers(in.Cluster.Findings); err != nil {
 		return nil, err
 	}
-	b := &builder{Input: in, Collector: zkmeta.Collector{}, leaders: map[id.TopicPartition]kafkalog.Summary{}, separate: map[string]bool{}}
+	b := &builder{Input: in, findings: findings{}, leaders: map[id.TopicPartition]kafkalog.Summary{}, separate: map[string]bool{}}
 	b.indexLogs()
 	b.mergeShares()
 	b.im = state.NewImporter(b.header())
@@ -72,8 +68,8 @@ func Build(in Input) (*Result, error) {
 	}
 	b.addGroups()
 	b.addTransactions()
-	found := b.List()
-	if err := zkmeta.Blockers(found); err != nil {
+	found := b.list()
+	if err := blockers(found); err != nil {
 		return nil, err
 	}
 	separate := sortedKeys(b.separate)
@@ -116,15 +112,15 @@ func (b *builder) addBrokers() {
 	for _, broker := range b.Cluster.BrokerIDs() {
 		if !slices.ContainsFunc(b.Nodes, func(n state.Broker) bool { return n.ID == broker }) {
 			b.im.AddBroker(state.Broker{ID: broker})
-			b.Warn("brokers have replicas but are not adopted", "join each with a new data directory and --replace, or reassign its partitions", brokerName(broker))
+			b.warn("brokers have replicas but are not adopted", "join each with a new data directory and --replace, or reassign its partitions", brokerName(broker))
 		}
 	}
 }
 
 func (b *builder) addConfigs() error {
 	// A broker that lacks the kept defaults, such as a new one of version 0.6.0, would delete records early without this one.
-	if format := kafkarelease.ImpliedFormat(b.Release, b.Properties); format != "" && b.Cluster.Config("brokers", state.AllBrokers) == nil {
-		if err := b.im.AddConfig("brokers", state.AllBrokers, map[string]string{kafkarelease.FormatKey: format}); err != nil {
+	if format := impliedFormat(b.Release, b.Properties); format != "" && b.Cluster.Config("brokers", state.AllBrokers) == nil {
+		if err := b.im.AddConfig("brokers", state.AllBrokers, map[string]string{formatKey: format}); err != nil {
 			return err
 		}
 	}
@@ -164,5 +160,3 @@ func (b *builder) addZnodes() error {
 func importedStat(s zkclient.Stat) state.Stat {
 	return state.Stat{Czxid: id.ZXID(s.Czxid), Mzxid: id.ZXID(s.Mzxid), Pzxid: id.ZXID(s.Pzxid), Ctime: s.Ctime, Mtime: s.Mtime, Version: s.Version, Aversion: s.Aversion}
 }
-
-func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/groupcoord/export"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/zkmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -23,7 +22,7 @@ func (b *builder) mergeShares() {
 	for _, s := range b.Shares {
 		for _, g := range s.Groups {
 			if state.ValidGroupID(g.Name) != "" {
-				b.Warn("barnabas does not accept these group ids, so their offsets are left out", "give their consumers a group.id", strconv.Quote(state.Clip(g.Name)))
+				b.warn("barnabas does not accept these group ids, so their offsets are left out", "give their consumers a group.id", strconv.Quote(state.Clip(g.Name)))
 			} else if groupOwners[g.Partition] == s {
 				b.groups = append(b.groups, g)
 			}
@@ -58,8 +57,8 @@ func (b *builder) coordinators(topic string) map[int32]*Share {
 	owners := map[int32]*Share{}
 	for n, p := range t.Partitions {
 		var best *Share
-		name := zkmeta.PartitionName(topic, int32(n))
-		for _, broker := range b.Cluster.Candidates(p) {
+		name := partitionName(topic, int32(n))
+		for _, broker := range b.Cluster.candidates(p) {
 			i := slices.IndexFunc(b.Shares, func(s *Share) bool { _, ok := s.Ends[name]; return ok && s.Broker == broker })
 			if i < 0 && p.LeaderEpoch >= 0 { // a partition that never had a leader has no log
 				b.missing(broker, name)
@@ -147,7 +146,7 @@ func (b *builder) reportHanging(unfinished map[int64]Transaction) {
 	for tp, l := range b.leaders {
 		for _, open := range l.Open {
 			if !slices.Contains(unfinished[open.ProducerID].Partitions[tp.Topic], tp.Partition) {
-				b.Warn("hanging transactions, which Kafka's coordinator does not know, will be aborted", "", zkmeta.PartitionName(tp.Topic, tp.Partition))
+				b.warn("hanging transactions, which Kafka's coordinator does not know, will be aborted", "", partitionName(tp.Topic, tp.Partition))
 			}
 		}
 	}
@@ -164,9 +163,4 @@ func (b *builder) partitionSet(byTopic map[string][]int32) state.PartitionSet {
 		}
 	}
 	return set.Set()
-}
-
-// offsetsRetentionMs is how long barnabas keeps offsets with these properties.
-func offsetsRetentionMs(properties map[string]string) int64 {
-	return zkmeta.IntProperty(properties, "offsets.retention.minutes", 7*24*60) * 60_000
 }

@@ -9,8 +9,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/kafkarelease"
-	"github.com/barnabas-mq/barnabas/internal/zkmeta"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
@@ -208,7 +206,7 @@ func TestOtherClustersAreNotAdopted(t *testing.T) {
 func TestExcludedTopicBlocksNothing(t *testing.T) {
 	c, err := Parse(sourceTree(znodes{"/kafka/brokers/topics/junk": "{", "/kafka/config/topics/junk": "{", "/kafka/admin/delete_topics/junk": ""}), "/kafka", "junk", "typo")
 	check(t, err)
-	check(t, zkmeta.Blockers(c.Findings))
+	check(t, blockers(c.Findings))
 	equal(t, "excluded", c.Excluded, []string{"junk"})
 }
 
@@ -217,10 +215,10 @@ func TestOldReleasesAgeByFileTimeOnEveryBroker(t *testing.T) {
 		in := sourceInput(t, sourceTree(nil))
 		in.Release = release
 		s := adopt(t, in)
-		got, _ := s.View().BrokerSettings(7).Get(kafkarelease.FormatKey)
+		got, _ := s.View().BrokerSettings(7).Get(formatKey)
 		equal(t, "format", got, want)
 		equal(t, "preview", in.Cluster.Retention("events", 0, release, nil, kafkalog.Retention{Ms: 5, Bytes: 6}), kafkalog.Retention{Ms: -1, Bytes: 6, ByFile: want != ""})
-		equal(t, "reported by a rollback", mentions(s.plan(in.Cluster, release).Findings, kafkarelease.FormatKey), false)
+		equal(t, "reported by a rollback", mentions(s.plan(in.Cluster, release).Findings, formatKey), false)
 	}
 }
 

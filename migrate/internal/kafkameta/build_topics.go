@@ -9,7 +9,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/setting"
-	"github.com/barnabas-mq/barnabas/internal/zkmeta"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -30,8 +29,8 @@ func (b *builder) indexLogs() {
 }
 
 func (b *builder) addTopics() error {
-	if n := b.Cluster.Counts().Partitions; int64(n) >= zkmeta.IntProperty(b.Properties, "max.partitions", 50000) {
-		b.Warn("no topic can be created, because the number of partitions has reached max.partitions", "raise it in server.properties", strconv.Itoa(n))
+	if n := b.Cluster.Counts().Partitions; int64(n) >= number(b.Properties, "max.partitions", 50000) {
+		b.warn("no topic can be created, because the number of partitions has reached max.partitions", "raise it in server.properties", strconv.Itoa(n))
 	}
 	for _, t := range b.Cluster.Topics {
 		if Internal(t.Name) {
@@ -85,8 +84,8 @@ func (b *builder) partition(tp id.TopicPartition, p Partition) state.Partition {
 // authoritative chooses the last leader. Another replica is chosen only for its committed records,
 // never for the length of its log.
 func (b *builder) authoritative(tp id.TopicPartition, p Partition) id.BrokerID {
-	logs, name := b.logs[tp], zkmeta.PartitionName(tp.Topic, tp.Partition)
-	candidates := b.Cluster.Candidates(p)
+	logs, name := b.logs[tp], partitionName(tp.Topic, tp.Partition)
+	candidates := b.Cluster.candidates(p)
 	for _, broker := range candidates {
 		if _, ok := logs[broker]; !ok {
 			b.missing(broker, name)
@@ -101,14 +100,14 @@ func (b *builder) authoritative(tp id.TopicPartition, p Partition) id.BrokerID {
 	}
 	leader := lastToLead(candidates, logs)
 	if slices.ContainsFunc(candidates, func(other id.BrokerID) bool { return other != leader && !logs[other].Identical(logs[leader]) }) {
-		b.Warn("ZooKeeper names neither a leader nor an ISR, so the replica with the most committed records leads", "", name)
+		b.warn("ZooKeeper names neither a leader nor an ISR, so the replica with the most committed records leads", "", name)
 	}
 	if len(p.ISR) > 0 && committed(mostCommitted(p.ISR)) > logs[leader].End {
-		b.Warn("the last leader lost committed records in an unclean stop, so another in-sync replica leads", "", name)
+		b.warn("the last leader lost committed records in an unclean stop, so another in-sync replica leads", "", name)
 		leader = mostCommitted(p.ISR)
 	}
 	if logs[leader].End < logs[leader].HighWatermark {
-		b.Warn("logs end below their high watermark, so Kafka lost committed records in an unclean stop", "", name)
+		b.warn("logs end below their high watermark, so Kafka lost committed records in an unclean stop", "", name)
 	}
 	return leader
 }
@@ -144,7 +143,7 @@ func (b *builder) missing(broker id.BrokerID, partition string) {
 	if b.Rehearsal {
 		return
 	}
-	b.Block(fmt.Sprintf("broker %d was the last leader of partitions whose logs are missing", broker),
+	b.block(fmt.Sprintf("broker %d was the last leader of partitions whose logs are missing", broker),
 		"adopt that broker with all its log.dirs and check that this is the right ensemble; if the broker is lost, start Kafka and let it elect other leaders", partition)
 }
 
@@ -157,7 +156,7 @@ func (b *builder) topicConfig(t Topic) map[string]string {
 	maps.Copy(values, b.Cluster.Config("topics", t.Name))
 	if limit, raised := b.ScaledLimits[t.Name]; raised {
 		values[setting.RetentionBytes.Name] = strconv.FormatInt(limit, 10)
-		b.Warn("retention.bytes is raised, because the same records take more space in message format 2", ScaledLimitRemedy,
+		b.warn("retention.bytes is raised, because the same records take more space in message format 2", ScaledLimitRemedy,
 			fmt.Sprintf("%s (to %d)", t.Name, limit))
 	}
 	return values

@@ -8,7 +8,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/zkmeta"
 	"github.com/barnabas-mq/barnabas/partition/record"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -107,7 +106,7 @@ func schemaVersion(b []byte) int {
 
 // AddTo decodes the partition's present content into a share. Like Kafka, it skips keys of unknown types.
 func (l *CoordinatorLog) AddTo(s *Share) error {
-	s.Ends[zkmeta.PartitionName(l.tp.Topic, l.tp.Partition)] = l.end
+	s.Ends[partitionName(l.tp.Topic, l.tp.Partition)] = l.end
 	d := decoder{partition: l.tp.Partition, groups: map[string]*Group{}}
 	for _, producer := range append([]int64{noProducer}, sortedKeys(l.pending)...) {
 		values := l.values
@@ -172,15 +171,7 @@ func (d *decoder) offset(producer int64, key, value []byte) error {
 	if v.Version < 3 {
 		v.LeaderEpoch = -1
 	}
-	o := Offset{
-		Topic:       k.Topic,
-		Partition:   k.Partition,
-		Offset:      id.Offset(v.Offset),
-		LeaderEpoch: id.LeaderEpoch(v.LeaderEpoch),
-		Metadata:    v.Metadata,
-		CommitMs:    v.CommitTimestamp,
-		ExpireMs:    max(v.ExpireTimestamp, 0),
-	}
+	o := Offset{k.Topic, k.Partition, id.Offset(v.Offset), id.LeaderEpoch(v.LeaderEpoch), v.Metadata, v.CommitTimestamp, max(v.ExpireTimestamp, 0)}
 	if g := d.group(k.Group); producer == noProducer {
 		g.Offsets = append(g.Offsets, o)
 	} else {

@@ -166,5 +166,3 @@ func fails(t *testing.T, err error, want string) {
 func mentions(all []Finding, text string) bool {
 	return slices.ContainsFunc(all, func(f Finding) bool { return strings.Contains(f.Message, text) })
 }
-
-var releases = []Release{"0.8.2.2", "0.9.0.1", "0.10.2.2", "1.1.1", "2.8.2", "3.9.1"}

@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/conversion"
-	"github.com/barnabas-mq/barnabas/internal/kafkarelease"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 )
 
@@ -41,7 +40,7 @@ func TestRollbackRestoresKafkasSizeLimit(t *testing.T) {
 		"the topic's own":      {release: "0.8.2.2", own: "1000", want: "1000"},
 		"the broker's":         {release: "0.8.2.2"},
 		"changed since":        {release: "0.8.2.2", own: "1000", commands: []string{changed}, want: "2000"},
-		"a new default":        {release: "0.8.2.2", commands: []string{unlimits}, want: kafkarelease.Unlimited},
+		"a new default":        {release: "0.8.2.2", commands: []string{unlimits}, want: unlimited},
 		"an old format":        {release: "1.1.1", own: "1000", commands: []string{oldFormat}, want: "1000"},
 		"records in format v2": {release: "1.1.1", own: "1000", want: "1440"},
 	} {

@@ -3,7 +3,7 @@ package kafkameta
 import (
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/kafkarelease"
+	"github.com/barnabas-mq/barnabas/internal/kafkadefaults"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -31,7 +31,7 @@ func TestImpliedFormatDoesNotReplaceTheClustersDefaults(t *testing.T) {
 	in := sourceInput(t, sourceTree(znodes{"/kafka/config/brokers/<default>": `{"version":1,"config":{"log.message.format.version":"0.9.0","log.retention.ms":"5"}}`}))
 	in.Release = "0.9.0.1"
 	defaults, _ := adopt(t, in).View().Config("brokers", state.AllBrokers)
-	equal(t, "defaults", defaults.Entries, []state.KV{{Name: kafkarelease.FormatKey, Value: "0.9.0"}, {Name: "log.retention.ms", Value: "5"}})
+	equal(t, "defaults", defaults.Entries, []state.KV{{Name: formatKey, Value: "0.9.0"}, {Name: "log.retention.ms", Value: "5"}})
 }
 
 func TestSessionTimeoutIsInheritedOnlyIfItIsKeptAndUnset(t *testing.T) {
@@ -42,6 +42,6 @@ func TestSessionTimeoutIsInheritedOnlyIfItIsKeptAndUnset(t *testing.T) {
 		"set":      {kept, settings{SessionTimeoutKey: "9000"}, settings{}},
 		"not kept": {nil, nil, settings{}},
 	} {
-		equal(t, name, kafkarelease.Inherit(c.kept, c.own), c.want)
+		equal(t, name, kafkadefaults.Inherit(c.kept, c.own), c.want)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"maps"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/zkmeta"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
@@ -16,7 +15,7 @@ func TestInvalidTopicBlocksTheAdoption(t *testing.T) {
 		"partition 0 has the replicas [0 -1]":  {eventsPath: `{"version":1,"partitions":{"0":[0,-1]}}`},
 		"partition 0 has the replicas [1 0 1]": {eventsPath: `{"version":1,"partitions":{"0":[1,0,1]}}`},
 	} {
-		fails(t, zkmeta.Blockers(sourceInput(t, sourceTree(more)).Cluster.Findings), want)
+		fails(t, blockers(sourceInput(t, sourceTree(more)).Cluster.Findings), want)
 	}
 }
 
@@ -24,7 +23,7 @@ func TestTieredStorageBlocksTheAdoptionOnlyWhereItIsEnabled(t *testing.T) {
 	for _, key := range []string{"remote.storage.enable", "confluent.tier.enable"} {
 		for value, blocks := range map[string]bool{"true": true, "TRUE": true, "false": false} {
 			c := sourceInput(t, sourceTree(znodes{"/kafka/config/topics/events": `{"version":1,"config":{"` + key + `":"` + value + `"}}`})).Cluster
-			equal(t, key+"="+value+" blocks", zkmeta.Blockers(c.Findings) != nil, blocks)
+			equal(t, key+"="+value+" blocks", blockers(c.Findings) != nil, blocks)
 		}
 	}
 }
@@ -41,7 +40,7 @@ func TestClusterWithUnreadableTopicsIsRecognizedAndLeftAlone(t *testing.T) {
 		tree.Unreadable = []string{unreadable}
 		c := sourceInput(t, tree).Cluster
 		equal(t, "other clusters", c.Others, []string{"/secured"})
-		equal(t, "blockers", zkmeta.Blockers(c.Findings), nil)
+		equal(t, "blockers", blockers(c.Findings), nil)
 		_, adopted := c.Znodes["/secured/controller_epoch"]
 		equal(t, "its znode is adopted", adopted, false)
 	}
@@ -74,13 +73,13 @@ func TestReservedZnodeOutsideTheChrootBlocksTheAdoption(t *testing.T) {
 	for at, data := range (znodes{
 		"/kafka-acl/Topic/events":       `{"version":1,"acls":[{"principal":"User:*","permissionType":"Allow","operation":"All","host":"*"}]}`,
 		"/consumers/g/offsets/events/0": "1",
-		zkmeta.RollbackPath:             `{"zxid":"1"}`,
+		rollbackPath:                    `{"zxid":"1"}`,
 	}) {
 		for _, others := range []znodes{nil, neighbour} {
 			more := znodes{at: data}
 			maps.Copy(more, others)
 			c := sourceInput(t, sourceTree(more)).Cluster
-			fails(t, zkmeta.Blockers(c.Findings), "alias of /: /"+zkmeta.TopLevel(at))
+			fails(t, blockers(c.Findings), "alias of /: /"+topLevel(at))
 			_, adopted := c.Znodes[at]
 			equal(t, at+" is adopted", adopted, false)
 		}

@@ -6,7 +6,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
-	"github.com/barnabas-mq/barnabas/internal/zkmeta"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta/zktest"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
@@ -18,9 +17,9 @@ func TestRefusedRollbackWritesNoZnode(t *testing.T) {
 		"the original ensemble":  func(r *Rollback, _ *zktest.Server) { r.ClusterID = "another" },
 		"supply credentials":     func(_ *Rollback, z *zktest.Server) { z.Tree.Unreadable = []string{eventsPath} },
 		"a blocker": func(r *Rollback, _ *zktest.Server) {
-			f := zkmeta.Collector{}
-			f.Block("a blocker", "", "events")
-			r.Findings = f.List()
+			f := findings{}
+			f.block("a blocker", "", "events")
+			r.Findings = f.list()
 		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -37,7 +36,7 @@ func TestRefusedRollbackWritesNoZnode(t *testing.T) {
 
 // Kafka may have changed the znodes since.
 func TestCompletedRollbackIsNotWrittenAgain(t *testing.T) {
-	const marker = "/kafka" + zkmeta.RollbackPath
+	const marker = "/kafka" + rollbackPath
 	in := sourceInput(t, sourceTree(nil))
 	r := adopt(t, in).plan(in.Cluster, "1.1.1")
 	z := &zktest.Server{Tree: sourceTree(znodes{marker: string(r.Znodes[marker].Data)})}
@@ -68,7 +67,7 @@ func TestRollbackSparesTheZnodesOfOthers(t *testing.T) {
 	check(t, err)
 	written := z.Written()
 	equal(t, "the excluded topic was written", written["/kafka/brokers/topics/junk"], false)
-	maps.DeleteFunc(written, func(at string, _ bool) bool { return zkmeta.Within(at, "/kafka") || zkmeta.Within(at, "/zookeeper") })
+	maps.DeleteFunc(written, func(at string, _ bool) bool { return within(at, "/kafka") || within(at, "/zookeeper") })
 	equal(t, "writes outside the chroot", written, map[string]bool{"/app/deleted": true, "/app/settings": true})
 
 	tree.Nodes["/app/settings"] = zkclient.Node{Ephemeral: true}
@@ -76,7 +75,7 @@ func TestRollbackSparesTheZnodesOfOthers(t *testing.T) {
 	_, err = r.Write(t.Context(), z.Servers())
 	fails(t, err, "is ephemeral")
 	equal(t, "the ephemeral znode was written", z.Written()["/app/settings"], false)
-	equal(t, "the rollback was marked as complete", z.Written()["/kafka"+zkmeta.RollbackPath], false)
+	equal(t, "the rollback was marked as complete", z.Written()["/kafka"+rollbackPath], false)
 }
 
 func TestUnsettledPartitionBlocksRollback(t *testing.T) {
@@ -86,14 +85,14 @@ func TestUnsettledPartitionBlocksRollback(t *testing.T) {
 		{Replicas: one, ISR: one, Unsure: true}: "no replica is known",
 		{Replicas: one}:                         "no replica is known",
 	} {
-		p := &planner{Collector: zkmeta.Collector{}, view: state.New().View(), RollbackInput: RollbackInput{Release: "1.1.1"}}
+		p := &planner{findings: findings{}, view: state.New().View(), RollbackInput: RollbackInput{Release: "1.1.1"}}
 		p.planPartition("events", 0, row)
-		fails(t, zkmeta.Blockers(p.List()), refusal)
+		fails(t, blockers(p.list()), refusal)
 	}
 }
 
 func TestMalformedACLBlocksRollback(t *testing.T) {
-	p := &planner{Collector: zkmeta.Collector{}, RollbackInput: RollbackInput{Release: "1.1.1"}}
+	p := &planner{findings: findings{}, RollbackInput: RollbackInput{Release: "1.1.1"}}
 	p.supportedACLs("/kafka-acl/Topic/events", []byte("{"))
-	fails(t, zkmeta.Blockers(p.List()), "ACL znodes are malformed")
+	fails(t, blockers(p.list()), "ACL znodes are malformed")
 }

@@ -1,10 +1,6 @@
 package kafkameta
 
-import (
-	"testing"
-
-	"github.com/barnabas-mq/barnabas/internal/zkmeta"
-)
+import "testing"
 
 func TestZnodesProveOnlyTheReleaseThatIntroducedThem(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -18,7 +14,7 @@ func TestZnodesProveOnlyTheReleaseThatIntroducedThem(t *testing.T) {
 		"features in version 2":      {znodes{"/kafka/feature": `{"version":2,"status":1,"features":{}}`}, "3.3"},
 	} {
 		tree := sourceTree(c.more)
-		delete(tree.Nodes, "/kafka"+zkmeta.ProducerIDsPath)
+		delete(tree.Nodes, "/kafka"+producerIDsPath)
 		equal(t, name, sourceInput(t, tree).Cluster.OldestRelease, c.want)
 	}
 }
@@ -28,13 +24,5 @@ func TestOnlyReleasesThatCanBeAdoptedAreAccepted(t *testing.T) {
 		got, err := ParseRelease(text)
 		equal(t, text, got, want)
 		equal(t, text+" is refused", err != nil, want == "")
-	}
-}
-
-func TestDetectRelease(t *testing.T) {
-	c := sourceInput(t, sourceTree(znodes{"/kafka/log_dir_event_notification": "", "/kafka/config/brokers": ""})).Cluster
-	for protocol, want := range map[string]Release{"": "1.1", "0.10.2": "1.1", "2.6-IV0": "2.6", "4.0": "1.1", "x": "1.1"} {
-		got, _ := c.DetectRelease(map[string]string{"inter.broker.protocol.version": protocol})
-		equal(t, "release with protocol "+protocol, got, want)
 	}
 }

@@ -9,9 +9,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/kafkarelease"
 	"github.com/barnabas-mq/barnabas/internal/setting"
-	"github.com/barnabas-mq/barnabas/internal/zkmeta"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
@@ -66,7 +64,7 @@ type Rollback struct {
 type planner struct {
 	*Rollback
 	RollbackInput
-	zkmeta.Collector
+	findings
 	view            *state.View
 	protocol        Release // inter.broker.protocol.version, which selects the schemas
 	controllerEpoch int32
@@ -81,11 +79,11 @@ func PlanRollback(view *state.View, in RollbackInput) (*Rollback, error) {
 		return nil, wrongEnsemble(in.Source.ID(), view.ClusterID())
 	}
 	_, epoch := view.Controller()
-	p := &planner{RollbackInput: in, Collector: zkmeta.Collector{}, cleanOnly: map[string]bool{}, view: view, protocol: in.Release, controllerEpoch: max(epoch+1, in.Source.ControllerEpoch),
+	p := &planner{RollbackInput: in, findings: findings{}, cleanOnly: map[string]bool{}, view: view, protocol: in.Release, controllerEpoch: max(epoch+1, in.Source.ControllerEpoch),
 		Rollback: &Rollback{ClusterID: view.ClusterID(), Chroot: in.Source.Chroot, FirstZxid: int64(view.FirstZXID()), Formats: map[string]kafkalog.Format{},
 			Batches: map[string]map[int32][]kafkalog.GeneratedBatch{}, Znodes: map[string]zkclient.Node{},
 			Undecided: map[string]bool{}, prefixes: map[string]string{}}}
-	if given := kafkarelease.ConfiguredRelease(in.Properties["inter.broker.protocol.version"]); given != "" && given.Before(in.Release) {
+	if given := configuredRelease(in.Properties["inter.broker.protocol.version"]); given != "" && given.Before(in.Release) {
 		p.protocol = given
 	}
 	// Existing topics show whether Kafka uses topic IDs. Without any, only its protocol version does.
@@ -103,7 +101,7 @@ func PlanRollback(view *state.View, in RollbackInput) (*Rollback, error) {
 	p.copyZnodes()
 	p.putCounters()
 	p.listRestarts()
-	p.Findings = p.List()
+	p.Findings = p.list()
 	return p.Rollback, nil
 }
 
@@ -113,7 +111,7 @@ func wrongEnsemble(found, want string) error {
 
 // Leader is the replica whose log is authoritative, or NoBroker.
 func (r *Rollback) Leader(topic string, partition int32) id.BrokerID {
-	if t, _ := zkmeta.FindTopic(r.Topics, topic); partition >= 0 && int(partition) < len(t.Partitions) {
+	if t, _ := findTopic(r.Topics, topic); partition >= 0 && int(partition) < len(t.Partitions) {
 		return t.Partitions[partition].Leader
 	}
 	return id.NoBroker
@@ -141,7 +139,7 @@ func (r *Rollback) Logs(broker id.BrokerID) (logs []kafkalog.GeneratedLog) {
 }
 
 func (p *planner) cannotHold(what string, subjects ...string) {
-	p.Warn(fmt.Sprintf("Kafka %s cannot hold these %s, so they are left out", p.Release, what), "", subjects...)
+	p.warn(fmt.Sprintf("Kafka %s cannot hold these %s, so they are left out", p.Release, what), "", subjects...)
 }
 
 // brokers are those that return to Kafka with their logs.
@@ -161,11 +159,11 @@ func (p *planner) absent(b id.BrokerID) bool {
 // requireLocalRecords blocks a rollback that would leave a topic's records in the object store.
 func (p *planner) requireLocalRecords(t *state.Topic) {
 	if p.view.Tiered(t.Name) || p.view.HasTiers(t.ID) {
-		p.Block("Kafka cannot read the remote records of tiered topics",
+		p.block("Kafka cannot read the remote records of tiered topics",
 			"copy the records that you need to other topics, then set remote.storage.enable=false and remote.log.delete.on.disable=true", t.Name)
 	}
 	if r, ok := p.view.TopicRestore(t.ID); ok && r.Pending > 0 {
-		p.Block("topics are still being restored", "let barnabas finish the restore, or delete them", t.Name)
+		p.block("topics are still being restored", "let barnabas finish the restore, or delete them", t.Name)
 	}
 }
 
@@ -196,7 +194,7 @@ func (p *planner) planExcluded() {
 	p.WithLogs = p.Present
 	someAbsent := slices.ContainsFunc(state.WithBrokerRole(p.view.RegisteredBrokers()), func(b *state.Broker) bool { return p.absent(b.ID) })
 	if someAbsent {
-		p.Warn("brokers that are not rolled back leave the ISRs of these excluded topics, which then get unclean.leader.election.enable=false",
+		p.warn("brokers that are not rolled back leave the ISRs of these excluded topics, which then get unclean.leader.election.enable=false",
 			cleanOnlyRemedy+". A partition that was in sync only on those brokers stays offline; to recover it, stop all its brokers "+
 				"except the one whose log you want to keep, and set the value to true", p.Excluded...)
 	}
@@ -214,7 +212,7 @@ func MoveRemedy(present []id.BrokerID) string {
 }
 
 func (p *planner) planPartition(topic string, n int32, row *state.Partition) Partition {
-	name := zkmeta.PartitionName(topic, n)
+	name := partitionName(topic, n)
 	out := Partition{Replicas: row.Replicas, ISR: row.ISR, Leader: row.Leader, LeaderEpoch: row.LeaderEpoch + 1}
 	out.Leader = out.LastLeader()
 	if inSync := slices.DeleteFunc(slices.Clone(row.ISR), p.absent); p.Present != nil && len(inSync) > 0 {
@@ -228,31 +226,31 @@ func (p *planner) planPartition(topic string, n int32, row *state.Partition) Par
 	comparesAllLogs := p.ReplacesFiles && !slices.ContainsFunc(row.Replicas, p.absent)
 	switch {
 	case row.Reassigned():
-		p.Block("a partition reassignment is in progress", "let barnabas finish it, or cancel it", name)
+		p.block("a partition reassignment is in progress", "let barnabas finish it, or cancel it", name)
 	case leaderUnknown && comparesAllLogs:
 		p.Undecided[name] = true
 		out.ISR, out.Leader = row.Replicas, row.Replicas[0]
 	case leaderUnknown && slices.ContainsFunc(row.Replicas, p.absent):
-		p.Block("only brokers that are not rolled back may have all records of these partitions", MoveRemedy(p.Present), name)
+		p.block("only brokers that are not rolled back may have all records of these partitions", MoveRemedy(p.Present), name)
 	case leaderUnknown:
-		p.Block("no replica is known to have all records of these partitions",
+		p.block("no replica is known to have all records of these partitions",
 			"run barnabas on all brokers until they have leaders; `barnabas cluster doctor` says what keeps them offline", name)
-	case !zkmeta.UnderReplicated(out):
+	case !underReplicated(out):
 	case p.Present == nil: // ZooKeeper is already written
-		p.Warn("Kafka may elect an out-of-sync replica of these partitions when it starts, and lose records",
+		p.warn("Kafka may elect an out-of-sync replica of these partitions when it starts, and lose records",
 			"start Kafka with unclean.leader.election.enable=false until the replicas have caught up", name)
 	default: // whatever the default is here, Kafka's controller may run another release or have another file
 		p.cleanOnly[topic] = true
-		p.Warn("topics get unclean.leader.election.enable=false, so that Kafka elects no replica that was not rolled back", cleanOnlyRemedy, topic)
+		p.warn("topics get unclean.leader.election.enable=false, so that Kafka elects no replica that was not rolled back", cleanOnlyRemedy, topic)
 	}
 	return out
 }
 
 // putTopic plans a topic's znodes and its log format.
 func (p *planner) putTopic(t Topic) error {
-	doc := zkmeta.TopicDoc{Version: 1, Partitions: map[int32][]id.BrokerID{}}
+	doc := topicDoc{Version: 1, Partitions: map[int32][]id.BrokerID{}}
 	if p.topicIDs {
-		doc.Version, doc.TopicID, doc.Adding, doc.Removing = 3, zkmeta.EncodeID(t.ID), map[int32][]id.BrokerID{}, map[int32][]id.BrokerID{}
+		doc.Version, doc.TopicID, doc.Adding, doc.Removing = 3, encodeID(t.ID), map[int32][]id.BrokerID{}, map[int32][]id.BrokerID{}
 	}
 	for n, row := range t.Partitions {
 		doc.Partitions[int32(n)] = row.Replicas
@@ -260,15 +258,9 @@ func (p *planner) putTopic(t Topic) error {
 		if preferred := row.Replicas[0]; replicasAreEqual && slices.Contains(row.ISR, preferred) {
 			row.Leader = preferred // this spares Kafka an election
 		}
-		p.putJSON(fmt.Sprintf("%s/%s/partitions/%d/state", zkmeta.TopicsPath, t.Name, n), zkmeta.StateDoc{
-			ControllerEpoch: p.controllerEpoch,
-			Leader:          row.Leader,
-			Version:         1,
-			LeaderEpoch:     row.LeaderEpoch,
-			ISR:             row.ISR,
-		})
+		p.putJSON(fmt.Sprintf("%s/%s/partitions/%d/state", topicsPath, t.Name, n), stateDoc{p.controllerEpoch, row.Leader, 1, row.LeaderEpoch, row.ISR})
 	}
-	p.putJSON(zkmeta.TopicsPath+"/"+t.Name, doc)
+	p.putJSON(topicsPath+"/"+t.Name, doc)
 	values := p.topicConfig(t.Name)
 	if p.cleanOnly[t.Name] {
 		values[setting.UncleanLeaderElectionEnable.Name] = "false"
@@ -292,40 +284,40 @@ func (p *planner) putTopic(t Topic) error {
 	if p.Release.Before("2.5") {
 		limit = 1000012
 	}
-	f.MaxMessageBytes = int(zkmeta.IntProperty(effective, setting.MaxMessageBytes.Name, limit))
+	f.MaxMessageBytes = int(number(effective, setting.MaxMessageBytes.Name, limit))
 	f.TopicIDs = p.topicIDs
 	f.Zstd = f.Zstd && !p.protocol.Before("2.1")
 	p.Formats[t.Name] = f
 	p.planSizeLimit(t.Name, f, values)
 	p.warnOfMinISR(t, values)
-	p.putJSON(zkmeta.ConfigPath("topics", t.Name), zkmeta.ConfigDoc{Version: 1, Config: values})
+	p.putJSON(configPath("topics", t.Name), configDoc{1, values})
 	return nil
 }
 
 // messageFormat returns the message.format.version of a topic with these settings, or "" for the
 // release's default. barnabas accepts any value, and so do releases that lack the setting.
 func (p *planner) messageFormat(values map[string]string) Release {
-	dynamic, _ := p.view.BrokerSettings(id.NoBroker).Get(kafkarelease.FormatKey)
-	return cmp.Or(kafkarelease.ConfiguredRelease(values[setting.MessageFormatVersion.Name]), kafkarelease.ConfiguredRelease(dynamic), kafkarelease.ConfiguredRelease(p.Properties[kafkarelease.FormatKey]))
+	dynamic, _ := p.view.BrokerSettings(id.NoBroker).Get(formatKey)
+	return cmp.Or(configuredRelease(values[setting.MessageFormatVersion.Name]), configuredRelease(dynamic), configuredRelease(p.Properties[formatKey]))
 }
 
 // putCounters makes Kafka, and a later adoption, continue above barnabas's counters.
 func (p *planner) putCounters() {
 	next := max(p.view.NextProducerID(), p.Source.NextProducerID)
-	p.putJSON(zkmeta.EpochPath, p.controllerEpoch)
+	p.putJSON(epochPath, p.controllerEpoch)
 	if !p.Release.Before("0.11") {
-		p.putJSON(zkmeta.ProducerIDsPath, zkmeta.ProducerIDsDoc{Version: 1, Start: max(next-1000, 0), End: next - 1})
+		p.putJSON(producerIDsPath, producerIDsDoc{Version: 1, Start: max(next-1000, 0), End: next - 1})
 	}
-	doc := zkmeta.RollbackDoc{Zxid: int64(p.view.ZXID()), NextProducerID: next, TopicIDs: map[string]string{}}
+	doc := rollbackDoc{Zxid: int64(p.view.ZXID()), NextProducerID: next, TopicIDs: map[string]string{}}
 	space := maxZnodeBytes
 	for _, t := range p.Topics {
 		space -= len(t.Name) + 30 // with its ID and the punctuation of JSON
 		kafkaLosesID := !p.topicIDs && !Internal(t.Name)
 		if kafkaLosesID && space > 0 {
-			doc.TopicIDs[t.Name] = zkmeta.EncodeID(t.ID)
+			doc.TopicIDs[t.Name] = encodeID(t.ID)
 		}
 	}
-	p.putJSON(zkmeta.RollbackPath, doc)
+	p.putJSON(rollbackPath, doc)
 }
 
 func (p *planner) listRestarts() {
@@ -357,7 +349,7 @@ func (p *planner) listRestarts() {
 	}
 	add := func(who string, names []string) {
 		if len(names) > 0 {
-			p.Restart = append(p.Restart, who+": "+zkmeta.Abbreviate(names))
+			p.Restart = append(p.Restart, who+": "+abbreviate(names))
 		}
 	}
 	if !p.Release.Before("2.1") {

@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/kafkarelease"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta/zktest"
 )
 
@@ -65,7 +64,7 @@ func TestAbsentBrokerLeavesTheISRsOfExcludedTopics(t *testing.T) {
 func TestRollbackAcceptsEveryMessageFormatVersion(t *testing.T) {
 	for value, magic := range map[string]int8{"0.10.2.x": 1, "0.9.0.1.RELEASE": 0, "0.10.0-IV1": 1, "1.1.": 2, "latest": 2, "0.7": 2, "1": 2} {
 		for _, ofTopic := range []bool{false, true} {
-			source, properties := znodes{}, map[string]string{kafkarelease.FormatKey: value}
+			source, properties := znodes{}, map[string]string{formatKey: value}
 			if ofTopic {
 				source["/kafka/config/topics/events"] = `{"version":1,"config":{"message.format.version":"` + value + `"}}`
 				properties = nil
@@ -85,7 +84,7 @@ func TestRollbackReadsVersionsAsKafkaDoes(t *testing.T) {
 	s.apply(`set_config{type:"topics" name:"events" entries{name:"message.format.version" value:"latest"}}`,
 		`set_config{type:"brokers" name:"<default>" entries{name:"log.message.format.version" value:"latest"}}`)
 	r, err := PlanRollback(s.View(), RollbackInput{Source: in.Cluster, Release: "3.9",
-		Properties: map[string]string{"inter.broker.protocol.version": "2.8.x", kafkarelease.FormatKey: "0.10.2"}})
+		Properties: map[string]string{"inter.broker.protocol.version": "2.8.x", formatKey: "0.10.2"}})
 	check(t, err)
 	equal(t, "format", r.Formats["events"].Magic, 1)
 	written := string(r.Znodes["/kafka/config/topics/events"].Data) + string(r.Znodes["/kafka/config/brokers/<default>"].Data)

@@ -9,7 +9,6 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/barnabas-mq/barnabas/internal/zkmeta"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
@@ -75,14 +74,14 @@ func (w *writer) withoutKey(list []jute.ACL) []jute.ACL {
 
 // writtenMarker is the marker's data while only the keys remain to be removed. It is the same JSON value.
 func (w *writer) writtenMarker() []byte {
-	return append(slices.Clone(w.Znodes[w.Chroot+zkmeta.RollbackPath].Data), '\n')
+	return append(slices.Clone(w.Znodes[w.Chroot+rollbackPath].Data), '\n')
 }
 
 func (w *writer) markWritten(ctx context.Context) (err error) {
 	if w.key == nil {
 		return nil
 	}
-	at, marker := w.Chroot+zkmeta.RollbackPath, zkclient.Node{Data: w.writtenMarker()}
+	at, marker := w.Chroot+rollbackPath, zkclient.Node{Data: w.writtenMarker()}
 	if _, exists := w.found[at]; exists {
 		_, err = w.call(ctx, "write", at, jute.OpSetData, &jute.SetDataRequest{Path: at, Data: marker.Data, Version: -1})
 	} else {
@@ -112,7 +111,7 @@ func (r *Rollback) NeedsCredentials(source *Cluster) (paths []string) {
 	for _, at := range sortedKeys(r.Znodes) {
 		n := r.Znodes[at]
 		inside, own := r.kafkaPath(at)
-		if !zkmeta.Below(at, r.Chroot) {
+		if !below(at, r.Chroot) {
 			inside = at
 		}
 		old, had := source.Znodes[inside]

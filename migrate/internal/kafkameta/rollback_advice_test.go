@@ -9,7 +9,6 @@ import (
 	"google.golang.org/protobuf/encoding/prototext"
 
 	"github.com/barnabas-mq/barnabas/internal/feature"
-	"github.com/barnabas-mq/barnabas/internal/zkmeta"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -59,10 +58,10 @@ func TestCompletedRestoreDoesNotBlockRollback(t *testing.T) {
 	restored := &pb.RestoredTopic{Source: "events", Name: "restored", TopicId: []byte(topicID), Partitions: []*pb.RestoredPartition{{Replicas: []int32{1}, End: 1}}}
 	restore := &pb.RestoreBackup{Point: "p", Snapshot: s.View().TopicSnapshot(topic), Topics: []*pb.RestoredTopic{restored}}
 	s.apply(prototext.Format(&pb.Command{Level: feature.ObjectStorage, Body: &pb.Command_RestoreBackup{RestoreBackup: restore}}))
-	fails(t, zkmeta.Blockers(s.plan(in.Cluster, "1.1.1").Findings), "still being restored")
+	fails(t, blockers(s.plan(in.Cluster, "1.1.1").Findings), "still being restored")
 	broker, _ := s.View().Broker(1)
 	s.apply(fmt.Sprintf(`level:%d replicas_restored{broker:1 broker_epoch:%d partitions{topic_id:%q partitions:0}}`, feature.ObjectStorage, broker.Epoch, topicID))
-	check(t, zkmeta.Blockers(s.plan(in.Cluster, "1.1.1").Findings))
+	check(t, blockers(s.plan(in.Cluster, "1.1.1").Findings))
 }
 
 func TestNewTopLevelZnodeIsReportedOnlyIfThereIsAChroot(t *testing.T) {

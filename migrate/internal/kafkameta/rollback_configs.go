@@ -8,9 +8,7 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/kafkarelease"
 	"github.com/barnabas-mq/barnabas/internal/setting"
-	"github.com/barnabas-mq/barnabas/internal/zkmeta"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -32,22 +30,22 @@ var (
 
 // firstRelease is the first one that accepts a dynamic setting.
 func firstRelease(typ, name, key, value string) Release {
-	isMessageFormat := key == setting.MessageFormatVersion.Name || key == kafkarelease.FormatKey
+	isMessageFormat := key == setting.MessageFormatVersion.Name || key == formatKey
 	switch {
 	case key == setting.CompressionType.Name && value == "zstd":
 		return "2.1"
-	case isMessageFormat && kafkarelease.ConfiguredRelease(value) == "": // Kafka would not start
+	case isMessageFormat && configuredRelease(value) == "": // Kafka would not start
 		return never
 	case typ == "topics":
-		return cmp.Or(kafkarelease.TopicKeys[key], never)
+		return cmp.Or(topicKeys[key], never)
 	case typ != "brokers":
 		return cmp.Or(quotaKeys[key], never)
 	case strings.HasPrefix(key, "barnabas."):
 		return never
 	case strings.HasSuffix(key, ".throttled.rate") && name != state.AllBrokers:
 		return "0.10.1"
-	case Release("1.1").Before(kafkarelease.TopicKeys[zkmeta.TopicKeyOf(key)]):
-		return kafkarelease.TopicKeys[zkmeta.TopicKeyOf(key)]
+	case Release("1.1").Before(topicKeys[topicKeyOf(key)]):
+		return topicKeys[topicKeyOf(key)]
 	}
 	return "1.1"
 }
@@ -69,7 +67,7 @@ func (p *planner) supported(typ, name string) map[string]string {
 			values[kv.Name] = kv.Value
 		case p.implied(kv.Name, kv.Value): // the release behaves that way without it
 		default:
-			p.cannotHold("settings", zkmeta.SettingName(typ, name, kv.Name))
+			p.cannotHold("settings", settingName(typ, name, kv.Name))
 		}
 	}
 	return values
@@ -85,7 +83,7 @@ func (p *planner) implied(key, value string) bool {
 	if key == setting.LegacySides.Name || key == setting.ClusterLegacySides.Name {
 		return value == setting.SidesSeparate
 	}
-	return key == kafkarelease.FormatKey && value == kafkarelease.ImpliedFormat(p.Release, p.Properties)
+	return key == formatKey && value == impliedFormat(p.Release, p.Properties)
 }
 
 func (p *planner) planConfigs() {
@@ -93,7 +91,7 @@ func (p *planner) planConfigs() {
 		p.view.Configs(typ, func(c *state.Config) bool {
 			values := p.supported(typ, c.Name)
 			if len(values) > 0 || p.Source.Config(typ, c.Name) != nil {
-				p.putJSON(zkmeta.ConfigPath(typ, c.Name), zkmeta.ConfigDoc{Version: 1, Config: values})
+				p.putJSON(configPath(typ, c.Name), configDoc{1, values})
 			}
 			return true
 		})
@@ -117,7 +115,7 @@ func (p *planner) topicConfig(topic string) map[string]string {
 		values[setting.RetentionBytes.Name] = "-1"
 	case strings.Contains(policy, ",") && p.Release.Before("0.10.1"):
 		values[setting.CleanupPolicy.Name] = "compact"
-		p.cannotHold("settings", zkmeta.SettingName("topics", topic, "delete in cleanup.policy"))
+		p.cannotHold("settings", settingName("topics", topic, "delete in cleanup.policy"))
 	}
 	p.replaceNegativeLimits(values)
 	return values
@@ -126,7 +124,7 @@ func (p *planner) topicConfig(topic string) map[string]string {
 func (p *planner) replaceNegativeLimits(values map[string]string) {
 	for _, key := range []string{setting.RetentionMs.Name, setting.RetentionBytes.Name} {
 		if values[key] == "-1" && p.Release.Before("0.9") { // it rejects negative values
-			values[key] = kafkarelease.Unlimited
+			values[key] = unlimited
 		}
 	}
 }
@@ -139,7 +137,7 @@ func (p *planner) planSizeLimit(topic string, f kafkalog.Format, values map[stri
 		return
 	}
 	key := setting.RetentionBytes.Name
-	stillScaled := t.ScaledLimit > 0 && zkmeta.IntProperty(values, key, -1) == t.ScaledLimit
+	stillScaled := t.ScaledLimit > 0 && number(values, key, -1) == t.ScaledLimit
 	switch {
 	case f.Magic >= 2:
 		p.warnOfGrowth(topic, values)
@@ -159,21 +157,21 @@ func (p *planner) planSizeLimit(topic string, f kafkalog.Format, values map[stri
 func (p *planner) warnOfGrowth(topic string, values map[string]string) {
 	var growth int64
 	p.view.Partitions(topic, func(n int32, row *state.Partition) bool {
-		growth = max(growth, row.Growth.From(p.Leaders[zkmeta.PartitionName(topic, n)].Start))
+		growth = max(growth, row.Growth.From(p.Leaders[partitionName(topic, n)].Start))
 		return true
 	})
 	key := setting.RetentionBytes
 	dynamic, _ := p.view.BrokerSettings(id.NoBroker).Get(key.Broker)
 	limit := map[string]string{key.Name: cmp.Or(values[key.Name], dynamic, p.Properties[key.Broker])}
-	if growth > 0 && zkmeta.IntProperty(limit, key.Name, -1) > 0 {
-		p.Warn("Kafka counts converted records at their size in message format 2, so it may delete them early",
+	if growth > 0 && number(limit, key.Name, -1) > 0 {
+		p.warn("Kafka counts converted records at their size in message format 2, so it may delete them early",
 			"raise retention.bytes by that much before you start Kafka", fmt.Sprintf("%s (by %d bytes)", topic, growth))
 	}
 }
 
 // addClusterDefaults copies the cluster-wide dynamic defaults into the settings of a topic.
 func (p *planner) addClusterDefaults(topic string, values map[string]string) {
-	for key := range kafkarelease.TopicKeys {
+	for key := range topicKeys {
 		brokerKey := state.BrokerSetting(key)
 		value, hasDefault := p.view.BrokerSettings(id.NoBroker).Get(brokerKey)
 		_, overridden := values[key]
@@ -183,7 +181,7 @@ func (p *planner) addClusterDefaults(topic string, values map[string]string) {
 		case p.Release.Before(firstRelease("topics", topic, key, value)): // planConfigs reports it
 		default:
 			values[key] = value
-			p.Warn("cluster-wide defaults become settings of each existing topic",
+			p.warn("cluster-wide defaults become settings of each existing topic",
 				"put them in server.properties for new topics", brokerKey)
 		}
 	}
@@ -195,19 +193,9 @@ func (p *planner) internalConfig(topic string) map[string]string {
 	}
 	values := map[string]string{setting.CleanupPolicy.Name: "compact", setting.SegmentBytes.Name: "104857600"}
 	if topic == TransactionsTopic {
-		t, _ := zkmeta.FindTopic(p.Topics, topic)
-		values[setting.MinInSyncReplicas.Name] = strconv.Itoa(min(int(zkmeta.IntProperty(p.Properties, "transaction.state.log.min.isr", 2)), len(t.Partitions[0].Replicas)))
+		t, _ := findTopic(p.Topics, topic)
+		values[setting.MinInSyncReplicas.Name] = strconv.Itoa(min(int(number(p.Properties, "transaction.state.log.min.isr", 2)), len(t.Partitions[0].Replicas)))
 		values[setting.UncleanLeaderElectionEnable.Name] = "false"
 	}
 	return values
-}
-
-func byRelease(lists map[Release]string) map[string]Release {
-	since := map[string]Release{}
-	for release, names := range lists {
-		for name := range strings.FieldsSeq(names) {
-			since[name] = release
-		}
-	}
-	return since
 }

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/kafkarelease"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -14,8 +13,8 @@ func TestFirstReleaseOfASetting(t *testing.T) {
 		want                  Release
 	}{
 		{"topics", "t", "compression.type", "zstd", "2.1"},
-		{"topics", "t", "compression.type", "gzip", kafkarelease.TopicKeys["compression.type"]},
-		{"topics", "t", "message.format.version", "0.10.0", kafkarelease.TopicKeys["message.format.version"]},
+		{"topics", "t", "compression.type", "gzip", topicKeys["compression.type"]},
+		{"topics", "t", "message.format.version", "0.10.0", topicKeys["message.format.version"]},
 		{"brokers", "1", "leader.replication.throttled.rate", "1", "0.10.1"},
 		{"brokers", state.AllBrokers, "leader.replication.throttled.rate", "1", "1.1"},
 		{"brokers", "1", "barnabas.any", "1", never},

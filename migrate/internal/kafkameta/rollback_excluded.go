@@ -9,7 +9,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/setting"
-	"github.com/barnabas-mq/barnabas/internal/zkmeta"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
@@ -56,21 +55,21 @@ func (w *writer) excludedChanges() map[string][]byte {
 			}
 			atRisk = true
 			if slices.ContainsFunc(p.ISR, absent) {
-				change(fmt.Sprintf("%s/%s/partitions/%d/state", zkmeta.TopicsPath, name, n), w.shrinkISR(p, absent))
+				change(fmt.Sprintf("%s/%s/partitions/%d/state", topicsPath, name, n), w.shrinkISR(p, absent))
 			}
 		}
 		values := map[string]string{}
 		maps.Copy(values, w.source.Config("topics", name))
 		if atRisk && values[key] != "false" {
 			values[key] = "false"
-			change(zkmeta.ConfigPath("topics", name), zkmeta.ConfigDoc{Version: 1, Config: values})
+			change(configPath("topics", name), configDoc{1, values})
 		}
 	}
 	return changes
 }
 
 // shrinkISR leaves a partition offline if only absent brokers were in sync.
-func (w *writer) shrinkISR(p Partition, absent func(id.BrokerID) bool) zkmeta.StateDoc {
+func (w *writer) shrinkISR(p Partition, absent func(id.BrokerID) bool) stateDoc {
 	isr := slices.DeleteFunc(slices.Clone(p.ISR), absent)
 	leader := id.NoBroker
 	switch {
@@ -79,11 +78,5 @@ func (w *writer) shrinkISR(p Partition, absent func(id.BrokerID) bool) zkmeta.St
 	case len(isr) > 0:
 		leader = isr[0]
 	}
-	return zkmeta.StateDoc{
-		ControllerEpoch: w.source.ControllerEpoch,
-		Leader:          leader,
-		Version:         1,
-		LeaderEpoch:     p.LeaderEpoch + 1,
-		ISR:             isr,
-	}
+	return stateDoc{w.source.ControllerEpoch, leader, 1, p.LeaderEpoch + 1, isr}
 }

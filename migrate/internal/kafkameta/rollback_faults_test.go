@@ -11,7 +11,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
-	"github.com/barnabas-mq/barnabas/internal/zkmeta"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta/zktest"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
@@ -70,7 +69,7 @@ func TestMarkerIsWrittenOnlyAfterAllOtherZnodes(t *testing.T) {
 	complete := &zktest.Server{Tree: sourceTree(nil)}
 	check(t, write(complete.Servers()))
 	failEachRequest(t, complete.Tree, write, func(z *zktest.Server, err error) {
-		if err == nil || z.Written()["/kafka"+zkmeta.RollbackPath] {
+		if err == nil || z.Written()["/kafka"+rollbackPath] {
 			equal(t, "writes", z.Written(), complete.Written())
 		}
 	})
@@ -179,7 +178,7 @@ func TestWriterAuthenticatesWithItsKeyOnlyForANewACL(t *testing.T) {
 }
 
 func TestWaitForTheBrokersEndsWhenGroupsCanCommit(t *testing.T) {
-	const offsets, assignment = zkmeta.TopicsPath + "/" + OffsetsTopic, `{"partitions":{"0":[0,1]}}`
+	const offsets, assignment = topicsPath + "/" + OffsetsTopic, `{"partitions":{"0":[0,1]}}`
 	const state, first, second = offsets + "/partitions/0/state", "/brokers/ids/0", "/brokers/ids/1"
 	for name, c := range map[string]struct {
 		znodes znodes

@@ -4,7 +4,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/groupcoord/export"
-	"github.com/barnabas-mq/barnabas/internal/zkmeta"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/partition/record"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -47,7 +46,7 @@ func (p *planner) planCoordinators() {
 
 // appendRecord adds a batch of one record to the partition of a group or transactional id.
 func (p *planner) appendRecord(topic, owner string, batch kafkalog.GeneratedBatch, r record.Record) {
-	if t, ok := zkmeta.FindTopic(p.Topics, topic); ok {
+	if t, ok := findTopic(p.Topics, topic); ok {
 		n := export.PartitionOf(owner, int32(len(t.Partitions)))
 		r.Timestamp = p.Now.UnixMilli()
 		batch.Records = []record.Record{r}
@@ -67,7 +66,7 @@ func (p *planner) planGroup(g *state.Group) (records []record.Record) {
 	}
 	_, usesZooKeeper := p.view.Znode(state.GroupDir(g.Name) + "/ids") // its offsets may have been reset through the Kafka protocol
 	p.view.Offsets(g.Name, func(topic string, o *state.Offset) bool {
-		path := zkmeta.OffsetPath(g.Name, topic, o.Partition)
+		path := offsetPath(g.Name, topic, o.Partition)
 		inZooKeeper, inKafka := p.view.OffsetStores(g.Name, o)
 		old, had := p.Source.Znodes[path]
 		mayBeReadFromZooKeeper := had || inZooKeeper || usesZooKeeper

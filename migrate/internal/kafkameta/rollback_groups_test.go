@@ -8,7 +8,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/zkmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -51,11 +50,11 @@ func TestOffsetReturnsToTheStoreThatItWasCommittedTo(t *testing.T) {
 	in.Shares[0].Transactions = nil
 	in.Shares[0].Groups = []Group{{Name: "simple", Offsets: offsetAt(5, writtenMs)}}
 	s := adopt(t, in)
-	delete(in.Cluster.Znodes, zkmeta.OffsetPath("old", "events", 0)) // as if it was first committed to barnabas
+	delete(in.Cluster.Znodes, offsetPath("old", "events", 0)) // as if it was first committed to barnabas
 	r := s.plan(in.Cluster, "1.1.1")
 	equal(t, "records", len(r.Batches[OffsetsTopic][0]), 1)
 	for group, want := range map[string]string{"old": "23", "simple": ""} {
-		equal(t, "znode of "+group, string(r.Znodes["/kafka"+zkmeta.OffsetPath(group, "events", 0)].Data), want)
+		equal(t, "znode of "+group, string(r.Znodes["/kafka"+offsetPath(group, "events", 0)].Data), want)
 	}
 }
 

@@ -16,7 +16,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/testtool/reference"
-	"github.com/barnabas-mq/barnabas/internal/zkmeta"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
@@ -35,7 +34,7 @@ func startZooKeeper(t *testing.T, more znodes) zooKeeper {
 	nodes := sourceTree(more).Nodes
 	for _, at := range sortedKeys(nodes)[1:] {
 		list := jute.OpenACL
-		if zkmeta.Within(at, "/kafka/brokers") {
+		if within(at, "/kafka/brokers") {
 			list = []jute.ACL{{Perms: 31, Scheme: "auth"}, {Perms: 1, Scheme: "world", ID: "anyone"}}
 		}
 		z.do(jute.OpCreate, &jute.CreateRequest{Path: at, Data: nodes[at].Data, ACL: list})
@@ -98,7 +97,7 @@ func TestWriteToZooKeeper(t *testing.T) {
 	equal(t, "sequence counter", tree.Nodes["/app"].Creates, 2000)
 
 	again := sourceInput(t, tree)
-	z.do(jute.OpDelete, &jute.PathVersion{Path: "/kafka" + zkmeta.RollbackPath, Version: -1}) // as if interrupted before the last step
+	z.do(jute.OpDelete, &jute.PathVersion{Path: "/kafka" + rollbackPath, Version: -1}) // as if interrupted before the last step
 	// The ACL of /app/settings is new, so the marker is written twice: before and after the keys are removed.
 	for _, want := range []int{2, 0} {
 		changes, err := s.plan(again.Cluster, "1.1.1").Write(t.Context(), z.Servers)
@@ -107,7 +106,7 @@ func TestWriteToZooKeeper(t *testing.T) {
 	}
 	repeated := z.tree()
 	equal(t, "znodes after a repeat", sortedKeys(repeated.Nodes), sortedKeys(tree.Nodes))
-	delete(repeated.Nodes, "/kafka"+zkmeta.RollbackPath)
+	delete(repeated.Nodes, "/kafka"+rollbackPath)
 	for at, n := range repeated.Nodes {
 		equal(t, "last write of "+at, n.Mzxid, tree.Nodes[at].Mzxid)
 		equal(t, "ACL version of "+at, n.Aversion, tree.Nodes[at].Aversion)

@@ -8,7 +8,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/setting"
-	"github.com/barnabas-mq/barnabas/internal/zkmeta"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
@@ -38,14 +37,14 @@ func (p *planner) planInternal(name, keys string, needed bool) int32 {
 	}
 	t := Topic{Name: name, ID: old.ID, Partitions: slices.Clone(old.Partitions)}
 	if !existed {
-		t.ID, t.Partitions = zkmeta.DeriveID(p.ClusterID+name, zkclient.Stat{}), make([]Partition, max(zkmeta.IntProperty(p.Properties, keys+"num.partitions", 50), 1))
+		t.ID, t.Partitions = deriveID(p.ClusterID+name, zkclient.Stat{}), make([]Partition, max(number(p.Properties, keys+"num.partitions", 50), 1))
 	}
 	for n, was := range t.Partitions {
-		factor := cmp.Or(len(was.Replicas), int(max(zkmeta.IntProperty(p.Properties, keys+"replication.factor", 3), 1)))
+		factor := cmp.Or(len(was.Replicas), int(max(number(p.Properties, keys+"replication.factor", 3), 1)))
 		if p.RaisesReplicas {
 			factor = max(factor, minInternalReplicas)
 		} else if factor < min(minInternalReplicas, len(brokers)) {
-			p.Warn("a host runs barnabas 0.9.0 or earlier, so these topics return with Kafka's replication factor instead of three replicas",
+			p.warn("a host runs barnabas 0.9.0 or earlier, so these topics return with Kafka's replication factor instead of three replicas",
 				"upgrade every host before a rollback, or add replicas with kafka-reassign-partitions.sh after it", name)
 		}
 		replicas := slices.DeleteFunc(slices.Clone(was.Replicas), func(b id.BrokerID) bool { return !slices.Contains(brokers, b) })
@@ -60,12 +59,7 @@ func (p *planner) planInternal(name, keys string, needed bool) int32 {
 		}
 		// The leader epoch is Kafka's coordinator epoch, and logs reject markers with a lower one than
 		// barnabas wrote.
-		t.Partitions[n] = Partition{
-			Replicas:    replicas,
-			ISR:         replicas,
-			Leader:      replicas[0],
-			LeaderEpoch: max(was.LeaderEpoch, id.LeaderEpoch(p.controllerEpoch)),
-		}
+		t.Partitions[n] = Partition{replicas, replicas, replicas[0], max(was.LeaderEpoch, id.LeaderEpoch(p.controllerEpoch))}
 	}
 	p.Topics = append(p.Topics, t)
 	slices.SortFunc(p.Topics, func(a, b Topic) int { return strings.Compare(a.Name, b.Name) })
@@ -93,10 +87,10 @@ func (p *planner) warnOfMinISR(t Topic, values map[string]string) {
 			continue
 		}
 		if Internal(t.Name) {
-			p.Warn(fmt.Sprintf("consumer groups or transactions will not work, because Kafka's %s exceeds the replicas of these topics", key),
+			p.warn(fmt.Sprintf("consumer groups or transactions will not work, because Kafka's %s exceeds the replicas of these topics", key),
 				fmt.Sprintf("lower it where it is set, in server.properties or with `barnabas config set broker all %s=%d`", key, inSync), t.Name)
 		} else {
-			p.Warn(fmt.Sprintf("Kafka can reject acks=all, because %s exceeds the in-sync replicas with which these topics return", key),
+			p.warn(fmt.Sprintf("Kafka can reject acks=all, because %s exceeds the in-sync replicas with which these topics return", key),
 				fmt.Sprintf("give them more replicas, or run `barnabas config set topic TOPIC %s=%d`", key, inSync), t.Name)
 		}
 	}
@@ -110,5 +104,5 @@ func (p *planner) minISR(values map[string]string, leader id.BrokerID) int {
 		dynamic = ""
 	}
 	effective := map[string]string{key.Name: cmp.Or(values[key.Name], dynamic, p.Properties[key.Broker])}
-	return int(zkmeta.IntProperty(effective, key.Name, 1))
+	return int(number(effective, key.Name, 1))
 }

@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/zkmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -35,7 +34,7 @@ func TestInternalTopicsReturnWithThreeReplicas(t *testing.T) {
 			in.Nodes = append(in.Nodes, state.Broker{ID: id.BrokerID(b), Directory: id.DirectoryID(fmt.Sprint("d", b))})
 		}
 		r := adopt(t, in).planWith(in.Cluster, "1.1", "", c.present...)
-		topic, _ := zkmeta.FindTopic(r.Topics, OffsetsTopic)
+		topic, _ := findTopic(r.Topics, OffsetsTopic)
 		equal(t, name, topic.Partitions[0].Replicas, c.want)
 		var restore ids
 		for _, a := range r.Shrunk {
@@ -44,7 +43,7 @@ func TestInternalTopicsReturnWithThreeReplicas(t *testing.T) {
 			}
 		}
 		equal(t, name+": replicas to restore", restore, c.wantRestore)
-		transactions, _ := zkmeta.FindTopic(r.Topics, TransactionsTopic)
+		transactions, _ := findTopic(r.Topics, TransactionsTopic)
 		equal(t, name+": replicas of the transactions", len(transactions.Partitions[0].Replicas), min(3, len(c.present)))
 	}
 }
@@ -66,7 +65,7 @@ func TestInternalTopicsKeepTheirReplicasBesideAnEarlierRelease(t *testing.T) {
 		}))
 		r, err := PlanRollback(adopt(t, in).View(), RollbackInput{Source: in.Cluster, Release: "1.1", Present: c.present, RaisesReplicas: c.raises})
 		check(t, err)
-		topic, _ := zkmeta.FindTopic(r.Topics, OffsetsTopic)
+		topic, _ := findTopic(r.Topics, OffsetsTopic)
 		equal(t, name, topic.Partitions[0].ISR, c.want)
 		equal(t, name+": warning", mentions(r.Findings, "0.9.0 or earlier"), c.warns)
 	}
@@ -112,8 +111,8 @@ func TestLeaderlessPartitionOfAnAbsentBrokerGetsARemedyWithoutIt(t *testing.T) {
 	in := sourceInput(t, sourceTree(nil))
 	view := adopt(t, in).View()
 	for remedy, present := range map[string][]id.BrokerID{"TOPIC:PARTITION --brokers 0,2 --yes": {0, 2}, "run barnabas on all brokers": {0, 1, 2}} {
-		p := &planner{Rollback: &Rollback{}, Collector: zkmeta.Collector{}, view: view, RollbackInput: RollbackInput{Present: present}}
+		p := &planner{Rollback: &Rollback{}, findings: findings{}, view: view, RollbackInput: RollbackInput{Present: present}}
 		p.planPartition("events", 0, &state.Partition{Replicas: []id.BrokerID{1, 0}, Leader: id.NoBroker})
-		fails(t, zkmeta.Blockers(p.List()), remedy)
+		fails(t, blockers(p.list()), remedy)
 	}
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/zkmeta"
 	"github.com/barnabas-mq/barnabas/internal/zkpassword"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
@@ -93,14 +92,14 @@ func haveRegistered(ctx context.Context, zk *zkclient.Ensemble, brokers []id.Bro
 
 // offsetsAreInSync relies on planInternal, which places no replica on an absent broker.
 func offsetsAreInSync(ctx context.Context, zk *zkclient.Ensemble) (bool, error) {
-	const at = zkmeta.TopicsPath + "/" + OffsetsTopic
-	var topic zkmeta.TopicDoc
+	const at = topicsPath + "/" + OffsetsTopic
+	var topic topicDoc
 	err := readIfExists(ctx, zk, at, &topic)
 	if err != nil {
 		return false, err
 	}
 	for n, replicas := range topic.Partitions {
-		var state zkmeta.StateDoc
+		var state stateDoc
 		err := readIfExists(ctx, zk, fmt.Sprintf("%s/partitions/%d/state", at, n), &state)
 		if err != nil || len(state.ISR) < len(replicas) {
 			return false, err
@@ -135,7 +134,7 @@ func PromptRebalances(ctx context.Context, servers zkclient.Servers) error {
 		if err != nil || len(members) == 0 {
 			return err
 		}
-		child := servers.At(dir + zkmeta.RollbackPath)
+		child := servers.At(dir + rollbackPath)
 		_, err = zk.Call(ctx, jute.OpMulti, &jute.Multi{Parts: createAndDelete(child)})
 		return err
 	})

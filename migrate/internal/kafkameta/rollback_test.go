@@ -10,8 +10,6 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/kafkarelease"
-	"github.com/barnabas-mq/barnabas/internal/zkmeta"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
@@ -59,7 +57,7 @@ func TestRollbackFitsTheRelease(t *testing.T) {
 		`commit_offsets{group:"reset" generation:-1 items{topic:"events" offset:8}}`,
 		`create_znode{path:"/kafka-acl-extended"}`, `create_znode{path:"/kafka-acl-extended/prefixed"}`, `create_znode{path:"/kafka-acl-extended/prefixed/Topic"}`,
 		`create_znode{path:"/kafka-acl-extended/prefixed/Topic/e" data:'{"version":1,"acls":[{"principal":"User:x","permissionType":"Deny","operation":"Read","host":"*"}]}'}`)
-	for release, want := range map[Release]string{"0.8.2.2": `"retention.bytes":"77","retention.ms":"` + kafkarelease.Unlimited + `"`, "1.1.1": `"retention.ms":"-1"`,
+	for release, want := range map[Release]string{"0.8.2.2": `"retention.bytes":"77","retention.ms":"` + unlimited + `"`, "1.1.1": `"retention.ms":"-1"`,
 		"2.8.2": `"compression.type":"zstd","retention.ms":"-1"`} {
 		r := s.plan(in.Cluster, release)
 		equal(t, "settings", string(r.Znodes["/kafka/config/topics/events"].Data), `{"version":1,"config":{`+want+`}}`)
@@ -77,7 +75,7 @@ func TestTieredTopicBlocksRollback(t *testing.T) {
 	in := sourceInput(t, sourceTree(nil))
 	s := adopt(t, in)
 	s.apply(`set_config{type:"topics" name:"events" entries{name:"remote.storage.enable" value:"true"}}`)
-	fails(t, zkmeta.Blockers(s.plan(in.Cluster, "2.8.2").Findings), "tiered topics: events")
+	fails(t, blockers(s.plan(in.Cluster, "2.8.2").Findings), "tiered topics: events")
 }
 
 func TestRollbackToleratesAnyStartOrder(t *testing.T) {
@@ -85,8 +83,8 @@ func TestRollbackToleratesAnyStartOrder(t *testing.T) {
 		in := sourceInput(t, sourceTree(nil))
 		r, err := PlanRollback(adopt(t, in).View(), RollbackInput{Source: in.Cluster, Release: "0.10.2", Present: present, RaisesReplicas: true})
 		check(t, err)
-		events, _ := zkmeta.FindTopic(r.Topics, "events")
-		offsets, _ := zkmeta.FindTopic(r.Topics, OffsetsTopic)
+		events, _ := findTopic(r.Topics, "events")
+		offsets, _ := findTopic(r.Topics, OffsetsTopic)
 		equal(t, "ISR", events.Partitions[0].ISR, present)
 		equal(t, "leader", events.Partitions[0].Leader, 1) // as in Kafka
 		equal(t, "ISR of the offsets", offsets.Partitions[0].ISR, present)
@@ -98,7 +96,7 @@ func TestRollbackToAnOldFormatHasNoLeaderEpochs(t *testing.T) {
 	in, dir := sourceInput(t, sourceTree(nil)), t.TempDir()
 	in.Shares[0].Groups[0].Offsets[0].LeaderEpoch = 12
 	r, err := PlanRollback(adopt(t, in).View(), RollbackInput{Source: in.Cluster, Release: "3.9", Now: in.Now,
-		Properties: map[string]string{"inter.broker.protocol.version": "2.8", kafkarelease.FormatKey: "0.10.2"}})
+		Properties: map[string]string{"inter.broker.protocol.version": "2.8", formatKey: "0.10.2"}})
 	check(t, err)
 	equal(t, "format", r.Formats["events"].Magic, 1)
 	_, err = kafkalog.Export(t.Context(), dir, nil, r.Logs(0), kafkalog.ExportOptions{})
@@ -137,20 +135,20 @@ func TestRollbackWritesTopicIDsAndZstdOnlyWhereKafkaUsesThem(t *testing.T) {
 		r := s.planWith(c.source, c.release, c.protocol)
 		contains := func(at, text string) bool { return strings.Contains(string(r.Znodes[at].Data), text) }
 		equal(t, name+": ID in the topic's znode", contains(eventsPath, "topic_id"), c.topicIDs)
-		equal(t, name+": ID kept for the next adoption", contains("/kafka"+zkmeta.RollbackPath, "events"), !c.topicIDs)
+		equal(t, name+": ID kept for the next adoption", contains("/kafka"+rollbackPath, "events"), !c.topicIDs)
 		equal(t, name+": zstd", r.Formats["events"].Zstd, c.zstd)
 		equal(t, name+": the offsets have a topic", r.Leader(OffsetsTopic, 0) != id.NoBroker, true)
 	}
 }
 
 func TestTopicIDsForTheNextAdoptionFitIntoOneZnode(t *testing.T) {
-	p := &planner{Rollback: &Rollback{Znodes: map[string]zkclient.Node{}}, Collector: zkmeta.Collector{},
+	p := &planner{Rollback: &Rollback{Znodes: map[string]zkclient.Node{}}, findings: findings{},
 		RollbackInput: RollbackInput{Source: &Cluster{}}, view: state.New().View()}
 	for i := range 5000 {
 		p.Topics = append(p.Topics, Topic{Name: fmt.Sprintf("%0249d", i)})
 	}
 	p.putCounters()
-	equal(t, "the znode fits", len(p.Znodes[zkmeta.RollbackPath].Data) <= maxZnodeBytes, true)
+	equal(t, "the znode fits", len(p.Znodes[rollbackPath].Data) <= maxZnodeBytes, true)
 }
 
 func TestRollbackPlacesLeadersAndInternalLogsOnBrokersThatReturn(t *testing.T) {
@@ -175,15 +173,15 @@ func TestRemoteRecordsBlockRollbackWithoutTheSetting(t *testing.T) {
 	row, _ := s.View().Partition("events", 0)
 	s.apply(fmt.Sprintf(`level:8 commit_tiers{partitions{topic_id:%s leader_epoch:%d recovered:true
 		tier{end:9 bytes:9 manifest:"m"}}}`, strconv.QuoteToASCII(string(topic.ID[:])), row.LeaderEpoch))
-	fails(t, zkmeta.Blockers(s.plan(in.Cluster, "2.8.2").Findings), "tiered topics: events")
+	fails(t, blockers(s.plan(in.Cluster, "2.8.2").Findings), "tiered topics: events")
 }
 
 func TestKafkaContinuesAboveTheProducerIDsOfBarnabas(t *testing.T) {
 	in := sourceInput(t, sourceTree(nil))
 	s := adopt(t, in)
 	s.apply(`allocate_producer_ids{count:500}`)
-	var block zkmeta.ProducerIDsDoc
-	check(t, json.Unmarshal(s.plan(in.Cluster, "1.1.1").Znodes["/kafka"+zkmeta.ProducerIDsPath].Data, &block))
+	var block producerIDsDoc
+	check(t, json.Unmarshal(s.plan(in.Cluster, "1.1.1").Znodes["/kafka"+producerIDsPath].Data, &block))
 	equal(t, "last producer ID", block.End, 3499)
 }
 

@@ -8,7 +8,6 @@ import (
 	"path"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/internal/zkmeta"
 	"github.com/barnabas-mq/barnabas/internal/zkpassword"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
@@ -44,7 +43,7 @@ func (r *Rollback) Tree(view *state.View, in RollbackInput, adopted *zkclient.Tr
 		writer: &writer{Rollback: r, source: source, found: adopted.Nodes}, view: ztree.New(view), nowMs: in.Now.UnixMilli(),
 		tree: &zkclient.Tree{Zxid: zxid, Nodes: map[string]zkclient.Node{}, Sessions: map[int64]int32{}},
 		// The brokers are about to register, and a consumer may still await its event for a new topic.
-		changed: map[string]bool{r.Chroot + "/brokers/ids": true, r.Chroot + zkmeta.TopicsPath: true},
+		changed: map[string]bool{r.Chroot + "/brokers/ids": true, r.Chroot + topicsPath: true},
 	}
 	_, b.hasContainers = adopted.Nodes[state.ServersPath] // both came with ZooKeeper 3.5
 	b.addPersistent()
@@ -88,7 +87,7 @@ func (b *treeBuilder) addSession(s *state.Session) {
 		b.tree.Sessions[int64(s.ID)] = s.TimeoutMs
 	}
 	for _, shown := range b.view.Ephemerals(s.ID) {
-		at := b.prefixes[zkmeta.TopLevel(shown)] + shown
+		at := b.prefixes[topLevel(shown)] + shown
 		z, _ := b.view.Node(shown, ztree.Observer{})
 		n := nodeOf(z)
 		n.Ephemeral, n.Session = true, int64(s.ID)
@@ -110,7 +109,7 @@ func nodeOf(z ztree.Node) zkclient.Node {
 
 // shown returns the znode that barnabas's clients saw at an absolute path.
 func (b *treeBuilder) shown(at string) (ztree.Node, bool) {
-	inside := zkmeta.Below(at, b.Chroot)
+	inside := below(at, b.Chroot)
 	switch {
 	case at == b.Chroot:
 		at = "/"
@@ -120,7 +119,7 @@ func (b *treeBuilder) shown(at string) (ztree.Node, bool) {
 	case inside:
 		at = strings.TrimPrefix(at, b.Chroot)
 	}
-	if zkmeta.IsCoordination(at) {
+	if isCoordination(at) {
 		return ztree.Node{}, false
 	}
 	return b.view.Node(at, ztree.Observer{})
@@ -152,7 +151,7 @@ func (b *treeBuilder) complete(at string) zkclient.Node {
 		before.Stat = zkclient.Stat{Czxid: s.Czxid, Mzxid: s.Mzxid, Pzxid: s.Pzxid, Ctime: s.Ctime, Mtime: s.Mtime, Version: s.Version, Aversion: s.Aversion}
 		before.Creates = int32(uint32(s.Cversion+s.NumChildren) >> 1) // see state.Stat.Cversion
 		// A topic's znode differs only in form, and its event would make consumers rebalance without brokers.
-		if own && path.Dir(inside) != zkmeta.TopicsPath {
+		if own && path.Dir(inside) != topicsPath {
 			before.Data = z.Data
 		}
 	case had && !old.Ephemeral:
@@ -191,5 +190,5 @@ func (p *planner) warnOfExpiringSessions() {
 		p.Expiring = append(p.Expiring, client)
 		return true
 	})
-	p.Warn("ZooKeeper sessions with random passwords will expire", "their clients must open new sessions, as consumers and Curator do", p.Expiring...)
+	p.warn("ZooKeeper sessions with random passwords will expire", "their clients must open new sessions, as consumers and Curator do", p.Expiring...)
 }

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/zkmeta"
 	"github.com/barnabas-mq/barnabas/internal/zkpassword"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
@@ -127,7 +126,7 @@ func TestTreeFiresOnlyTheWatchesOfChangedZnodes(t *testing.T) {
 func TestTreeKeepsACLs(t *testing.T) {
 	secured := []jute.ACL{{Perms: 31, Scheme: "sasl", ID: "kafka"}, {Perms: 1, Scheme: "world", ID: "anyone"}}
 	adopted := sourceTree(znodes{"/kafka/manager/opened": ""})
-	for _, at := range []string{"/kafka" + zkmeta.TopicsPath, eventsPath, "/kafka/manager/opened"} {
+	for _, at := range []string{"/kafka" + topicsPath, eventsPath, "/kafka/manager/opened"} {
 		changeZnode(adopted, at, func(n *zkclient.Node) { n.ACL = secured })
 	}
 	r := newReturning(t, adopted)
@@ -189,10 +188,10 @@ func TestZnodeThatZooKeeperCouldNotLoadIsABlocker(t *testing.T) {
 		size, adopted int
 		blocked       bool
 	}{{len(large), 0, true}, {len(large) - 1, 0, false}, {len(large), len(large), false}} {
-		p := &planner{Rollback: &Rollback{Znodes: map[string]zkclient.Node{}}, Collector: zkmeta.Collector{},
+		p := &planner{Rollback: &Rollback{Znodes: map[string]zkclient.Node{}}, findings: findings{},
 			RollbackInput: RollbackInput{ReplacesFiles: true, Source: &Cluster{Znodes: map[string]zkclient.Node{"/old": {Data: []byte(large[:c.adopted])}}}}}
 		p.put("/new", zkclient.Node{Data: []byte(large[:c.size])})
-		equal(t, fmt.Sprint(c), zkmeta.Blockers(p.List()) != nil, c.blocked)
+		equal(t, fmt.Sprint(c), blockers(p.list()) != nil, c.blocked)
 	}
 }
 
@@ -203,10 +202,10 @@ func TestPartitionWithoutAKnownLeaderIsComparedOnlyIfAllReplicasTakePart(t *test
 		present  []id.BrokerID
 		compared bool
 	}{{true, []id.BrokerID{0, 1}, true}, {true, []id.BrokerID{0}, false}, {false, []id.BrokerID{0, 1}, false}} {
-		p := &planner{Rollback: &Rollback{Undecided: map[string]bool{}}, Collector: zkmeta.Collector{}, view: r.View(),
+		p := &planner{Rollback: &Rollback{Undecided: map[string]bool{}}, findings: findings{}, view: r.View(),
 			RollbackInput: RollbackInput{ReplacesFiles: c.managed, Present: c.present}}
 		out := p.planPartition("events", 0, &state.Partition{Replicas: []id.BrokerID{1, 0}, Leader: id.NoBroker})
-		equal(t, fmt.Sprint(c), []bool{p.Undecided["events-0"], zkmeta.Blockers(p.List()) == nil, slices.Equal(out.ISR, out.Replicas)}, slices.Repeat([]bool{c.compared}, 3))
+		equal(t, fmt.Sprint(c), []bool{p.Undecided["events-0"], blockers(p.list()) == nil, slices.Equal(out.ISR, out.Replicas)}, slices.Repeat([]bool{c.compared}, 3))
 	}
 }
 

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
-	"github.com/barnabas-mq/barnabas/internal/zkmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
@@ -44,14 +43,14 @@ const registrationWait = 45 * time.Second
 // stopped. Write can be interrupted and repeated; once it is complete it changes nothing more.
 // Outside Kafka's znodes it keeps what applications have written to ZooKeeper since the adoption.
 func (r *Rollback) Write(ctx context.Context, servers zkclient.Servers) (changes int, err error) {
-	if err := zkmeta.Blockers(r.Findings); err != nil {
+	if err := blockers(r.Findings); err != nil {
 		return 0, err
 	}
 	servers.Chroot = ""
 	w := &writer{Rollback: r}
 	w.connect(ctx, servers)
 	defer w.zk.Close()
-	marker := r.Chroot + zkmeta.RollbackPath
+	marker := r.Chroot + rollbackPath
 	stored, _, err := w.zk.Node(ctx, marker)
 	if err != nil {
 		return 0, err
@@ -89,7 +88,7 @@ func (w *writer) awaitBrokers(ctx context.Context) error {
 			return err
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("brokers are registered in ZooKeeper (%s): stop Kafka and barnabas on all hosts, and run only ZooKeeper", zkmeta.Abbreviate(ids))
+			return fmt.Errorf("brokers are registered in ZooKeeper (%s): stop Kafka and barnabas on all hosts, and run only ZooKeeper", abbreviate(ids))
 		}
 		if !clock.Sleep(ctx, 250*time.Millisecond) {
 			return ctx.Err()
@@ -123,16 +122,16 @@ func (w *writer) read(ctx context.Context) error {
 // foreign reports whether a znode was not adopted, and must stay as it is.
 func (w *writer) foreign(at string) bool {
 	inside, own := w.kafkaPath(at)
-	if w.source.OfOtherCluster(at) || w.source.Shadowed(at) {
+	if w.source.ofOtherCluster(at) || w.source.shadowed(at) {
 		return true
 	}
-	return own && zkmeta.OfTopics(inside, w.Excluded)
+	return own && ofTopics(inside, w.Excluded)
 }
 
 // kafkaPath returns the path inside the chroot, if the znode is one of Kafka's.
 func (r *Rollback) kafkaPath(absolute string) (string, bool) {
 	at := strings.TrimPrefix(absolute, r.Chroot)
-	return at, zkmeta.Below(absolute, r.Chroot) && (ztree.Kafkas(at) || at == zkmeta.RollbackPath)
+	return at, below(absolute, r.Chroot) && (ztree.Kafkas(at) || at == rollbackPath)
 }
 
 // addWithParents adds a path and its ancestors to a set.
@@ -184,14 +183,14 @@ func (w *writer) survives(at string, n zkclient.Node) bool {
 	switch {
 	case w.foreign(at):
 		return true
-	case own && zkmeta.Below(inside, "/admin/delete_topics"):
+	case own && below(inside, "/admin/delete_topics"):
 		return false // it would delete a topic that was created since
 	case n.Ephemeral:
 		return true // it belongs to a live session, or is unreadable
 	case at == state.ServersPath:
 		return true // ZooKeeper's own list of its servers
 	case own:
-		return zkmeta.IsCoordination(inside) || state.IsRoot(inside) // the plan does not cover these
+		return isCoordination(inside) || state.IsRoot(inside) // the plan does not cover these
 	case n.Mzxid >= w.FirstZxid:
 		return true // its application has written it to ZooKeeper since the adoption
 	}
@@ -205,7 +204,7 @@ func (w *writer) putAll(ctx context.Context) error {
 	for at, n := range w.Znodes {
 		// The other foreign znodes need no check. The plan puts a shadowed name inside the chroot, and a topic
 		// that barnabas has created does not count as excluded.
-		if w.source.OfOtherCluster(at) {
+		if w.source.ofOtherCluster(at) {
 			continue
 		}
 		_, own := w.kafkaPath(at)
@@ -216,14 +215,14 @@ func (w *writer) putAll(ctx context.Context) error {
 			continue
 		}
 		addWithParents(wanted, at)
-		ofApplication := !own && !zkmeta.Within(at, "/zookeeper")
+		ofApplication := !own && !within(at, "/zookeeper")
 		// A counter with a larger gap stays as it is. The plan has warned of it (copyZnode).
 		counterCanCatchUp := n.Creates > old.Creates && n.Creates-old.Creates <= maxCounterGap
 		if ofApplication && counterCanCatchUp {
 			counters = append(counters, at)
 		}
 	}
-	delete(wanted, w.Chroot+zkmeta.RollbackPath)
+	delete(wanted, w.Chroot+rollbackPath)
 	for _, level := range byDepth(wanted) {
 		if err := zkclient.Each(ctx, level, w.put); err != nil {
 			return err
@@ -271,10 +270,10 @@ func orOpen(list []jute.ACL) []jute.ACL {
 // to credentials. /consumers is always open.
 func (w *writer) kafkaACL(at string) []jute.ACL {
 	inside, own := w.kafkaPath(at)
-	if !own || zkmeta.Within(inside, "/consumers") {
+	if !own || within(inside, "/consumers") {
 		return nil
 	}
-	list := slices.Clone(w.found[w.Chroot+zkmeta.TopicsPath].ACL)
+	list := slices.Clone(w.found[w.Chroot+topicsPath].ACL)
 	if ztree.Protected(ztree.Read, inside) {
 		list = slices.DeleteFunc(list, func(a jute.ACL) bool { return a.Scheme == "world" })
 	}
@@ -305,7 +304,7 @@ func (w *writer) create(ctx context.Context, at string, n zkclient.Node) error {
 
 // raiseCounter creates and deletes a child until sequential names continue above barnabas's.
 func (w *writer) raiseCounter(ctx context.Context, at string) error {
-	child := at + zkmeta.RollbackPath
+	child := at + rollbackPath
 	pair := createAndDelete(child)
 	for last := int32(-1); ; {
 		n, code, err := w.zk.Node(ctx, at)

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/zkmeta"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta/zktest"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
@@ -90,9 +89,9 @@ func TestCounterIsLeftAloneIfItHasCaughtUpOrIsGone(t *testing.T) {
 
 func TestNewZnodeGetsTheACLThatKafkaWouldGiveIt(t *testing.T) {
 	secured := []jute.ACL{{Perms: 31, Scheme: "sasl", ID: "kafka"}, {Perms: 1, Scheme: "world", ID: "anyone"}}
-	w := &writer{Rollback: &Rollback{}, found: map[string]zkclient.Node{zkmeta.TopicsPath: {ACL: secured}}}
+	w := &writer{Rollback: &Rollback{}, found: map[string]zkclient.Node{topicsPath: {ACL: secured}}}
 	for at, want := range map[string][]jute.ACL{
-		zkmeta.TopicsPath + "/t": secured, "/config/users/u": secured[:1], "/consumers/g": nil, "/app": nil,
+		topicsPath + "/t": secured, "/config/users/u": secured[:1], "/consumers/g": nil, "/app": nil,
 	} {
 		equal(t, at, w.kafkaACL(at), want)
 	}
@@ -107,10 +106,10 @@ func TestUnreadableZnodeOfAnExcludedTopicIsKept(t *testing.T) {
 }
 
 func TestZnodesOfAClusterAtTheRootAreNeitherDeletedNorWritten(t *testing.T) {
-	w, z := writerFor(t, sourceTree(znodes{zkmeta.EpochPath: "1", zkmeta.TopicsPath: "", zkmeta.RollbackPath: "{}", state.ServersPath: ""}))
-	w.Znodes = map[string]zkclient.Node{zkmeta.EpochPath: {Data: []byte("2"), Stat: zkclient.Stat{Mzxid: firstZxid}}}
+	w, z := writerFor(t, sourceTree(znodes{epochPath: "1", topicsPath: "", rollbackPath: "{}", state.ServersPath: ""}))
+	w.Znodes = map[string]zkclient.Node{epochPath: {Data: []byte("2"), Stat: zkclient.Stat{Mzxid: firstZxid}}}
 	check(t, errors.Join(w.deleteObsolete(t.Context()), w.putAll(t.Context())))
-	for _, at := range []string{zkmeta.EpochPath, zkmeta.RollbackPath, state.ServersPath} {
+	for _, at := range []string{epochPath, rollbackPath, state.ServersPath} {
 		equal(t, at+" was changed", z.Written()[at], false)
 	}
 }
@@ -119,7 +118,7 @@ func TestRollbackDeletesOnlyWhatBarnabasHasDeleted(t *testing.T) {
 	deleted := map[string]bool{
 		"/kafka/brokers/topics/gone": true, "/kafka/admin/delete_topics/new": true, "/app/old": true,
 		"/kafka/cluster/id": false, "/kafka/config/changes/c1": false, "/kafka/brokers/seqid": false,
-		"/kafka" + zkmeta.RollbackPath: false, "/app/new": false, "/admin/delete_topics/outside": false,
+		"/kafka" + rollbackPath: false, "/app/new": false, "/admin/delete_topics/outside": false,
 	}
 	source := znodes{}
 	for at := range deleted {
@@ -161,6 +160,6 @@ func TestRefusedChangeFailsTheRollback(t *testing.T) {
 
 func TestChrootThatContainsAnotherClusterDoesNotOwnIt(t *testing.T) {
 	c := &Cluster{Chroot: "/a", Others: []string{"/a/b"}}
-	equal(t, "nested cluster", c.OfOtherCluster("/a/b/brokers"), true)
-	equal(t, "own znode", c.OfOtherCluster("/a/brokers"), false)
+	equal(t, "nested cluster", c.ofOtherCluster("/a/b/brokers"), true)
+	equal(t, "own znode", c.ofOtherCluster("/a/brokers"), false)
 }

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
-	"github.com/barnabas-mq/barnabas/internal/zkmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
@@ -31,9 +30,9 @@ var (
 func (p *planner) put(absolute string, n zkclient.Node) {
 	switch {
 	case p.ReplacesFiles && len(n.Data) > maxSnapshotZnodeBytes && len(n.Data) > p.largestAdopted():
-		p.Block("ZooKeeper would not start with znodes that exceed its jute.maxbuffer", "delete or shorten them, or raise that limit and roll back manually", absolute)
+		p.block("ZooKeeper would not start with znodes that exceed its jute.maxbuffer", "delete or shorten them, or raise that limit and roll back manually", absolute)
 	case !p.ReplacesFiles && len(n.Data) > maxZnodeBytes:
-		p.Warn("znodes may exceed ZooKeeper's request limit", "raise jute.maxbuffer for ZooKeeper and Kafka first", absolute)
+		p.warn("znodes may exceed ZooKeeper's request limit", "raise jute.maxbuffer for ZooKeeper and Kafka first", absolute)
 	}
 	p.Znodes[absolute] = n
 }
@@ -73,7 +72,7 @@ func (p *planner) copyZnodes() {
 	for name := range p.InChroot {
 		_, exists := p.view.Znode("/" + name)
 		if !exists || p.Chroot == "" || p.hasAdoptedSide(name) {
-			p.Warn("--inside-chroot and --outside-chroot apply only to new top-level znodes of a cluster with a chroot, and not to", "", "/"+name)
+			p.warn("--inside-chroot and --outside-chroot apply only to new top-level znodes of a cluster with a chroot, and not to", "", "/"+name)
 		}
 	}
 }
@@ -96,18 +95,18 @@ func (p *planner) belongsInChroot(name string, z *state.Znode) bool {
 		return inside
 	case p.Chroot == "" || endsWithBarnabas:
 	case z.Root == p.Chroot:
-		p.Warn("new top-level znodes are written inside the chroot "+p.Chroot+", where they were created", "if that is wrong, pass --outside-chroot", top)
+		p.warn("new top-level znodes are written inside the chroot "+p.Chroot+", where they were created", "if that is wrong, pass --outside-chroot", top)
 		return true
 	case z.Root == "/":
-		p.Warn("new top-level znodes are written outside the chroot "+p.Chroot+", where they were created", "if that is wrong, pass --inside-chroot", top)
+		p.warn("new top-level znodes are written outside the chroot "+p.Chroot+", where they were created", "if that is wrong, pass --inside-chroot", top)
 	default:
-		p.Warn("the side of new top-level znodes is unclear, so they are written outside the chroot "+p.Chroot, "if their clients use the chroot, pass --inside-chroot", top)
+		p.warn("the side of new top-level znodes is unclear, so they are written outside the chroot "+p.Chroot, "if their clients use the chroot, pass --inside-chroot", top)
 	}
 	return false
 }
 
 func (p *planner) copyZnode(prefix, at string, z *state.Znode) {
-	if z.Stat.Session() != 0 || !zkmeta.IsCopied(at) {
+	if z.Stat.Session() != 0 || !isCopied(at) {
 		return
 	}
 	p.view.ZnodeChildren(at, func(name string, child *state.Znode) bool {
@@ -117,7 +116,7 @@ func (p *planner) copyZnode(prefix, at string, z *state.Znode) {
 	n := zkclient.Node{Creates: z.Stat.Creates, Stat: zkclient.Stat{Czxid: int64(z.Stat.Czxid), Mzxid: int64(z.Stat.Mzxid), Mtime: z.Stat.Mtime, Aversion: z.Stat.Aversion}}
 	n.Container, n.TTL = z.Stat.Lifetime()
 	if p.ReplacesFiles && n.TTL > 0 && !p.keepsTTLs {
-		p.Warn("the ensemble had no TTL znodes and may not support them, so these become persistent", "delete them when they are no longer needed", at)
+		p.warn("the ensemble had no TTL znodes and may not support them, so these become persistent", "delete them when they are no longer needed", at)
 	}
 	if !z.Null {
 		n.Data = append([]byte{}, z.Data...)
@@ -125,13 +124,13 @@ func (p *planner) copyZnode(prefix, at string, z *state.Znode) {
 	for _, a := range z.ACL {
 		n.ACL = append(n.ACL, jute.ACL(a))
 	}
-	if ztree.Kafkas(at) && !zkmeta.Within(at, "/consumers") {
+	if ztree.Kafkas(at) && !within(at, "/consumers") {
 		p.warnOfLockout(at, z)
 	}
 	old, had := p.Source.Znodes[at]
 	switch {
 	case !p.ReplacesFiles && !ztree.Kafkas(at) && n.Creates-old.Creates > maxCounterGap:
-		p.Warn("sequence counters are too far ahead to restore, so sequential names will repeat", "let their applications drain these znodes first", at)
+		p.warn("sequence counters are too far ahead to restore, so sequential names will repeat", "let their applications drain these znodes first", at)
 	case had && bytes.Equal(old.Data, n.Data): // Kafka has run with it
 	case !had && len(n.Data) == 0 && implicitDirectory(at):
 		return
@@ -140,7 +139,7 @@ func (p *planner) copyZnode(prefix, at string, z *state.Znode) {
 		if n.Data == nil {
 			return
 		}
-	case zkmeta.Below(at, "/delegation_token/tokens") && !p.readsToken(n.Data):
+	case below(at, "/delegation_token/tokens") && !p.readsToken(n.Data):
 		p.cannotHold("delegation tokens", path.Base(at))
 		return
 	}
@@ -153,7 +152,7 @@ func (p *planner) warnOfLockout(at string, z *state.Znode) {
 	wasSet := z.Stat.Aversion > p.Source.Znodes[at].Aversion
 	isOpen := len(z.ACL) == 0 || slices.Contains(z.ACL, state.ACL(jute.OpenACL[0]))
 	if wasSet && !isOpen {
-		p.Warn("Kafka cannot start or elect a controller unless it may write below these znodes, whose ACLs have been restricted since the switch",
+		p.warn("Kafka cannot start or elect a controller unless it may write below these znodes, whose ACLs have been restricted since the switch",
 			"unless they admit Kafka's ZooKeeper user, run `setAcl PATH world:anyone:cdrwa` in zkCli.sh as a super user", at)
 	}
 }
@@ -173,9 +172,9 @@ func (p *planner) readsToken(data []byte) bool {
 // creates it if it has children.
 func implicitDirectory(at string) bool {
 	if p := state.ParsePath(at); p.Group != "" {
-		return p.Kind == state.PathGroupDir && (at == state.GroupDir(p.Group) || zkmeta.Within(at, state.GroupDir(p.Group)+"/offsets"))
+		return p.Kind == state.PathGroupDir && (at == state.GroupDir(p.Group) || within(at, state.GroupDir(p.Group)+"/offsets"))
 	}
-	return state.IsRoot(at) || strings.HasPrefix(at, "/kafka-acl") || zkmeta.Within(at, "/delegation_token")
+	return state.IsRoot(at) || strings.HasPrefix(at, "/kafka-acl") || within(at, "/delegation_token")
 }
 
 // supportedACLs returns the data of an ACL znode without the entries that the release does not
@@ -183,11 +182,11 @@ func implicitDirectory(at string) bool {
 func (p *planner) supportedACLs(at string, data []byte) []byte {
 	entries, err := acl.Decode(data)
 	if err != nil {
-		p.Block("ACL znodes are malformed and would stop Kafka's authorizer", "start barnabas and correct or delete them", at)
+		p.block("ACL znodes are malformed and would stop Kafka's authorizer", "start barnabas and correct or delete them", at)
 	}
-	known := !zkmeta.Within(at, acl.EscapedRoot)
+	known := !within(at, acl.EscapedRoot)
 	for dir, since := range aclDirs {
-		if zkmeta.Within(at, dir) && p.Release.Before(since) {
+		if within(at, dir) && p.Release.Before(since) {
 			known = false
 		}
 	}

@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
-	"github.com/barnabas-mq/barnabas/internal/zkmeta"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
 
@@ -56,9 +55,9 @@ func TestImplicitDirectories(t *testing.T) {
 func TestACLWithAnUnknownOperationIsLeftOut(t *testing.T) {
 	data := acl.Encode([]acl.Entry{{Principal: "User:a", Host: "*", Operation: acl.IdempotentWrite, Allow: true}})
 	for release, want := range map[Release][]byte{"0.10.2": nil, "0.11": data} {
-		p := &planner{Collector: zkmeta.Collector{}, RollbackInput: RollbackInput{Release: release}}
+		p := &planner{findings: findings{}, RollbackInput: RollbackInput{Release: release}}
 		equal(t, "ACLs of "+string(release), p.supportedACLs("/kafka-acl/Cluster/kafka-cluster", data), want)
-		equal(t, "warning", mentions(p.List(), "allow access"), want == nil)
+		equal(t, "warning", mentions(p.list(), "allow access"), want == nil)
 	}
 }
 
@@ -88,6 +87,6 @@ func TestACLThatBarnabasHasChangedIsCheckedAgain(t *testing.T) {
 
 func TestZnodesThroughWhichBrokersCoordinateAreNotCopied(t *testing.T) {
 	for at, want := range map[string]bool{"/controller": false, "/brokers/ids/0": false, "/brokers/seqid": true} {
-		equal(t, at, zkmeta.IsCopied(at), want)
+		equal(t, at, isCopied(at), want)
 	}
 }

@@ -33,6 +33,17 @@ type Group struct {
 	Pending                        map[int64][]Offset `json:",omitempty"` // by producer id: offsets that await a transaction marker
 }
 
+// Offset is a committed offset.
+type Offset struct {
+	Topic       string
+	Partition   int32
+	Offset      id.Offset
+	LeaderEpoch id.LeaderEpoch
+	Metadata    string `json:",omitempty"`
+	CommitMs    int64
+	ExpireMs    int64 `json:",omitempty"` // 0: by the broker's retention
+}
+
 // Transaction is a transactional id in __transaction_state.
 type Transaction struct {
 	ID         string
@@ -62,7 +73,7 @@ func (cache ShareCache) Read(ctx context.Context, c *Cluster, broker id.BrokerID
 		t, _ := c.Topic(name)
 		for n, p := range t.Partitions {
 			tp := id.TopicPartition{Topic: name, Partition: int32(n)}
-			if paths[tp] == "" || !slices.Contains(c.Candidates(p), broker) {
+			if paths[tp] == "" || !slices.Contains(c.candidates(p), broker) {
 				continue // Build reports a partition that no share has
 			}
 			l, _, err := cache.replay(ctx, tp, paths[tp], 0, corrupt)

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/zkmeta"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
@@ -66,7 +65,7 @@ func (cache ShareCache) replay(ctx context.Context, tp id.TopicPartition, path s
 }
 
 func (cache ShareCache) file(tp id.TopicPartition) string {
-	return filepath.Join(string(cache), zkmeta.PartitionName(tp.Topic, tp.Partition)+".v1")
+	return filepath.Join(string(cache), partitionName(tp.Topic, tp.Partition)+".v1")
 }
 
 func (cache ShareCache) load(tp id.TopicPartition) (c checkpoint, ok bool) {

@@ -3,13 +3,93 @@ package kafkameta
 import (
 	"slices"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/barnabas-mq/barnabas/internal/setting"
-	"github.com/barnabas-mq/barnabas/internal/zkmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
 
-// This file finds the groups whose two sides must stay separate. A group's sides are its znodes, and its members
-// and offsets at Kafka's group coordinator (see internal/zkmeta/sides.go).
+// In Kafka, a group ID has two independent sides: its znodes, and its members and offsets at the group
+// coordinator. barnabas makes them one group by default. This file finds the groups for which that would change
+// what an application reads, because both sides use a common topic. Those keep their sides separate.
+
+// ZooKeeperSide has the topics for which a group uses ZooKeeper.
+type ZooKeeperSide struct {
+	committed map[string]bool // they have offset znodes
+	consumed  map[string]bool // live consumers read them
+}
+
+// Overlaps reports whether a topic of the group's Kafka side is in use on this side too. hadMembers means that the
+// group has or has had Kafka-protocol members. Without any, its offsets are those of the ZooKeeper-based consumers
+// themselves (offsets.storage=kafka).
+func (s ZooKeeperSide) Overlaps(kafkaTopics []string, hadMembers bool) bool {
+	return slices.ContainsFunc(kafkaTopics, func(topic string) bool {
+		if s.committed[topic] {
+			return true
+		}
+		return hadMembers && s.consumed[topic]
+	})
+}
+
+// ZooKeeperSides returns the side of each group that has offset znodes or live consumers.
+func (c *Cluster) ZooKeeperSides() map[string]ZooKeeperSide {
+	sides := map[string]ZooKeeperSide{}
+	sideOf := func(group string) ZooKeeperSide {
+		if _, known := sides[group]; !known {
+			sides[group] = ZooKeeperSide{committed: map[string]bool{}, consumed: map[string]bool{}}
+		}
+		return sides[group]
+	}
+	for path := range c.Znodes {
+		if p := state.ParsePath(path); p.Kind == state.PathOffset {
+			sideOf(p.Group).committed[p.Topic] = true
+		}
+	}
+	for group, topics := range c.Consumed {
+		for _, topic := range topics {
+			sideOf(group).consumed[topic] = true
+		}
+	}
+	return sides
+}
+
+// readConsumers sets Consumed. It takes the paths inside the chroot, because ephemeral znodes may not be adopted.
+func (p *parser) readConsumers(inside map[string]zkclient.Node) {
+	usesFilter := map[string]bool{}
+	for path, n := range inside {
+		at := state.ParsePath(path)
+		if at.Kind != state.PathMember || !n.Ephemeral {
+			continue
+		}
+		registration, _ := state.ParseRegistration(n.Data)
+		if registration.Pattern != "static" { // which includes an unknown format
+			usesFilter[at.Group] = true
+			continue
+		}
+		for _, t := range registration.Topics {
+			p.Consumed[at.Group] = append(p.Consumed[at.Group], t.Topic)
+		}
+	}
+	// A filter has matched the topics that have a directory of owners, which stays during a rebalance.
+	for path := range inside {
+		at := state.ParsePath(path)
+		if usesFilter[at.Group] && path == state.GroupDir(at.Group)+"/owners/"+at.Topic {
+			p.Consumed[at.Group] = append(p.Consumed[at.Group], at.Topic)
+		}
+	}
+	for group, topics := range p.Consumed {
+		slices.Sort(topics)
+		p.Consumed[group] = slices.Compact(topics)
+	}
+}
+
+// SubscribedTopics returns the topics in the subscription of a member of a consumer group.
+func SubscribedTopics(subscription []byte) []string {
+	var decoded kmsg.ConsumerMemberMetadata
+	_ = decoded.ReadFrom(subscription) // some clients omit later fields, but the topics come first
+	return decoded.Topics
+}
 
 // topics returns those for which a group has offsets or members, with repetitions.
 func (g Group) topics() (topics []string) {
@@ -27,7 +107,7 @@ func (g Group) topics() (topics []string) {
 	}
 	for _, m := range g.Members {
 		for _, protocol := range m.Protocols {
-			topics = append(topics, zkmeta.SubscribedTopics(protocol.Metadata)...)
+			topics = append(topics, SubscribedTopics(protocol.Metadata)...)
 		}
 	}
 	return topics
@@ -53,7 +133,7 @@ func (b *builder) separateSides() error {
 func SeparateSidesFinding(groups []string) Finding {
 	return Finding{
 		Message: "these groups use a topic both through ZooKeeper and through Kafka's group coordinator, so each keeps its two sides separate, " +
-			"as on Kafka (" + setting.LegacySides.Name + "=" + setting.SidesSeparate + "): " + zkmeta.Abbreviate(groups),
+			"as on Kafka (" + setting.LegacySides.Name + "=" + setting.SidesSeparate + "): " + abbreviate(groups),
 		Remedy: "before one of their applications moves from old to new consumers, run `barnabas group join-sides GROUP`",
 	}
 }

@@ -12,7 +12,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/kafkarelease"
+	"github.com/barnabas-mq/barnabas/internal/kafkadefaults"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/internal/datadir"
@@ -41,14 +41,14 @@ func LoadDefaults(dir *datadir.Dir, c config.Config) (*Defaults, config.Config, 
 			d.own[s.Name] = s.Value
 		}
 	}
-	d.inForce = kafkarelease.KeptByNode(d.own)
+	d.inForce = kafkadefaults.KeptByNode(d.own)
 	d.adopted = d.inForce != nil
 	if d.adopted {
 		return d, c, nil
 	}
 	stored, err := d.read()
 	if err == nil {
-		d.inForce = kafkarelease.Inherit(stored, d.own)
+		d.inForce = kafkadefaults.Inherit(stored, d.own)
 		c, err = c.WithDefaults(d.inForce)
 	}
 	if err != nil {
@@ -75,7 +75,7 @@ func (d *Defaults) read() (stored map[string]string, err error) {
 
 // inherit stores the cluster's defaults and returns ErrNewDefaults, unless they are in force already.
 func (d *Defaults) inherit(kept map[string]string) error {
-	wanted := kafkarelease.Inherit(kept, d.own)
+	wanted := kafkadefaults.Inherit(kept, d.own)
 	if d.adopted || maps.Equal(wanted, d.inForce) {
 		return nil
 	}

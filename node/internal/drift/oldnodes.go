@@ -12,7 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/kafkarelease"
+	"github.com/barnabas-mq/barnabas/internal/kafkadefaults"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 )
 
@@ -79,5 +79,5 @@ func surveyOf(broker id.BrokerID, configs []kmsg.DescribeConfigsResponseResource
 	delete(d.text, keyPlainUsers) // DescribeConfigs shows neither the users nor the CAs
 	delete(d.text, keyTrustStore)
 	d.listeners, d.controllerOnly = d.parseListeners(), d.text["process.roles"] == "controller"
-	return survey{Members: []Member{{broker, d.controllerOnly, d.values()}}, Dynamic: dynamic, Kept: kafkarelease.KeptByNode(static)}
+	return survey{Members: []Member{{broker, d.controllerOnly, d.values()}}, Dynamic: dynamic, Kept: kafkadefaults.KeptByNode(static)}
 }

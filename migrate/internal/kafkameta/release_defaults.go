@@ -1,10 +1,14 @@
-package kafkarelease
+package kafkameta
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/barnabas-mq/barnabas/internal/kafkadefaults"
+)
 
 // SessionTimeoutKey takes the place of Kafka's zookeeper.session.timeout.ms. It is not among KeptDefaults,
 // because its value depends on ZooKeeper, and an adoption stores it.
-const SessionTimeoutKey = "broker.session.timeout.ms"
+const SessionTimeoutKey = kafkadefaults.SessionTimeoutKey
 
 // SessionTimeoutMs returns the default of zookeeper.session.timeout.ms, which KIP-537 raised.
 func (r Release) SessionTimeoutMs() int32 {

@@ -1,11 +1,13 @@
-// Package zkmeta parses the metadata that a Kafka cluster keeps in ZooKeeper, for migrations and for
-// mirrors of old clusters. Parse turns a tree of znodes into a Cluster, and layout.go has Kafka's paths
-// and JSON documents. The package does no I/O.
+// Package kafkameta converts metadata between a Kafka cluster with ZooKeeper and barnabas's state.
+//
+// Parse reads the znodes. ReadShare reads one broker's part of the internal topics (a Share, which
+// is unrelated to share groups). Build makes the initial metadata state from both, and PlanRollback
+// is the reverse. Only ReadShare and the functions that take ZooKeeper's servers do I/O, and equal input gives equal output.
 //
 // Adoption is the move from Kafka to barnabas, and rollback the move back. A partition's
 // authoritative log is the one that the other replicas must match, normally its last leader's.
-// Problems are reported as Findings: blockers, which stop a migration, and warnings.
-package zkmeta
+// Problems are reported as Findings: blockers, which stop the migration, and warnings.
+package kafkameta
 
 import (
 	"cmp"
@@ -19,7 +21,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/kafkarelease"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
@@ -48,7 +49,7 @@ type Cluster struct {
 	Configs         map[string]map[string]map[string]string // by entity type and name, as in package state
 	Znodes          map[string]zkclient.Node                // those that are copied, by their path in barnabas
 	InChroot        map[string]bool                         // the top-level names in Znodes that come from the chroot
-	OldestRelease   kafkarelease.Release                    // that can have written these znodes
+	OldestRelease   Release                                 // that can have written these znodes
 	Evidence        string                                  // for OldestRelease
 	Findings        []Finding
 
@@ -100,8 +101,8 @@ func (p Partition) LastLeader() id.BrokerID {
 	return id.NoBroker
 }
 
-// Candidates are the replicas that may have been the last leader.
-func (c *Cluster) Candidates(p Partition) []id.BrokerID {
+// candidates are the replicas that may have been the last leader.
+func (c *Cluster) candidates(p Partition) []id.BrokerID {
 	if b := p.LastLeader(); b != id.NoBroker {
 		return []id.BrokerID{b}
 	}
@@ -110,25 +111,22 @@ func (c *Cluster) Candidates(p Partition) []id.BrokerID {
 
 // ID is the cluster id. If Kafka has none, it is derived from the creation of /brokers.
 func (c *Cluster) ID() string {
-	derived := DeriveID(c.Chroot, c.Znodes["/brokers"].Stat)
-	return cmp.Or(c.ClusterID, EncodeID(derived))
+	derived := deriveID(c.Chroot, c.Znodes["/brokers"].Stat)
+	return cmp.Or(c.ClusterID, encodeID(derived))
 }
 
-// DeriveID makes an ID from a name and the creation of its znode, so that every host derives the same.
-func DeriveID(name string, created zkclient.Stat) id.TopicID {
+func deriveID(name string, created zkclient.Stat) id.TopicID {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%s %d %d", name, created.Czxid, created.Ctime))
 	sum[0] &= 0x7f // like Kafka, avoid ids that start with a dash
 	return id.TopicID(sum[:16])
 }
 
-// EncodeID formats an ID as Kafka does.
-func EncodeID(t id.TopicID) string { return base64.RawURLEncoding.EncodeToString(t[:]) }
+func encodeID(t id.TopicID) string { return base64.RawURLEncoding.EncodeToString(t[:]) }
 
 // Topic finds a topic by name.
-func (c *Cluster) Topic(name string) (Topic, bool) { return FindTopic(c.Topics, name) }
+func (c *Cluster) Topic(name string) (Topic, bool) { return findTopic(c.Topics, name) }
 
-// FindTopic searches topics that are sorted by name.
-func FindTopic(sorted []Topic, name string) (Topic, bool) {
+func findTopic(sorted []Topic, name string) (Topic, bool) {
 	if i, ok := slices.BinarySearchFunc(sorted, name, func(t Topic, name string) int { return strings.Compare(t.Name, name) }); ok {
 		return sorted[i], true
 	}
@@ -164,13 +162,12 @@ func (c *Cluster) Config(typ, name string) map[string]string { return c.Configs[
 
 // ZnodeOffset returns the offset that a group has committed to ZooKeeper.
 func (c *Cluster) ZnodeOffset(group, topic string, partition int32) (Offset, bool) {
-	n := c.Znodes[OffsetPath(group, topic, partition)]
+	n := c.Znodes[offsetPath(group, topic, partition)]
 	offset, err := strconv.ParseInt(string(n.Data), 10, 64)
 	return Offset{Topic: topic, Partition: partition, Offset: id.Offset(offset), LeaderEpoch: -1, CommitMs: n.Mtime}, err == nil
 }
 
-// OffsetPath returns the znode of a committed offset.
-func OffsetPath(group, topic string, partition int32) string {
+func offsetPath(group, topic string, partition int32) string {
 	return fmt.Sprintf("%s/offsets/%s/%d", state.GroupDir(group), topic, partition)
 }
 
@@ -201,7 +198,7 @@ func (c *Cluster) Counts() (n Counts) {
 			n.Partitions += len(t.Partitions)
 		}
 	}
-	n.UnderReplicated = len(c.partitionsWhere(UnderReplicated))
+	n.UnderReplicated = len(c.partitionsWhere(underReplicated))
 	for _, typ := range []string{"users", "clients", state.UserClientConfigs, state.IPConfigs} {
 		for _, values := range c.Configs[typ] {
 			quotas := slices.DeleteFunc(sortedKeys(values), func(key string) bool { return strings.HasPrefix(key, "SCRAM-") })
@@ -216,39 +213,26 @@ func (c *Cluster) Counts() (n Counts) {
 		case state.HoldsRights(path):
 			entries, _ := acl.Decode(z.Data) // Parse has reported a failure
 			n.ACLs += len(entries)
-		case !ztree.Kafkas(path) && !Within(path, "/zookeeper"):
+		case !ztree.Kafkas(path) && !within(path, "/zookeeper"):
 			n.OtherZnodes++
 		}
 	}
 	return n
 }
 
-// UnderReplicated reports whether a replica is missing from the ISR.
-func UnderReplicated(p Partition) bool { return len(p.ISR) < len(p.Replicas) }
+func underReplicated(p Partition) bool { return len(p.ISR) < len(p.Replicas) }
 
 func (c *Cluster) partitionsWhere(match func(Partition) bool) (names []string) {
 	for _, t := range c.Topics {
 		for n, p := range t.Partitions {
 			if match(p) {
-				names = append(names, PartitionName(t.Name, int32(n)))
+				names = append(names, partitionName(t.Name, int32(n)))
 			}
 		}
 	}
 	return names
 }
 
-// PartitionName formats a partition as TOPIC-N.
-func PartitionName(topic string, n int32) string { return fmt.Sprintf("%s-%d", topic, n) }
+func partitionName(topic string, n int32) string { return fmt.Sprintf("%s-%d", topic, n) }
 
 func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
-
-// Offset is a committed offset.
-type Offset struct {
-	Topic       string
-	Partition   int32
-	Offset      id.Offset
-	LeaderEpoch id.LeaderEpoch
-	Metadata    string `json:",omitempty"`
-	CommitMs    int64
-	ExpireMs    int64 `json:",omitempty"` // 0: by the broker's retention
-}

@@ -1,4 +1,4 @@
-package zkmeta
+package kafkameta
 
 import (
 	"strings"
@@ -15,14 +15,14 @@ func (c *Cluster) AccessFindings(superUsers []string, allowIfNoACL bool) []Findi
 	if policy.Super(anonymous) {
 		return nil
 	}
-	f, rules := Collector{}, c.groupRules()
+	f, rules := findings{}, c.groupRules()
 	for path := range c.Znodes {
 		if parent, group := state.SplitPath(path); parent == "/consumers" && !policy.Allowed(rules, anonymous, acl.Read, acl.Group, group) {
-			f.Warn("ZooKeeper-based consumers will stop unless their principal has Read permission on their group",
+			f.warn("ZooKeeper-based consumers will stop unless their principal has Read permission on their group",
 				"before the adoption, run kafka-acls.sh --add --allow-principal User:ANONYMOUS --operation Read --group GROUP", group)
 		}
 	}
-	return append(f.List(), Finding{Message: "the authorizer will also apply to tools that use Kafka's znodes",
+	return append(f.list(), Finding{Message: "the authorizer will also apply to tools that use Kafka's znodes",
 		Remedy: "give their ZooKeeper principals (User:ANONYMOUS without SASL) the ACLs that they would need on the Kafka port"})
 }
 

@@ -1,4 +1,4 @@
-package zkmeta
+package kafkameta
 
 import (
 	"fmt"
@@ -20,9 +20,9 @@ func TestSettingsThatWillNotBeInForceAreReported(t *testing.T) {
 		{"topics", "t", "flush.messages", "1", ""},
 		{"clients", "c", "producer_byte_rate", "1", ""},
 	} {
-		p := &parser{Collector: Collector{}}
+		p := &parser{findings: findings{}}
 		p.checkSetting(c.typ, c.name, c.key, c.value)
-		if got := fmt.Sprint(p.Collector); (len(p.Collector) == 0) != (c.want == "") || !strings.Contains(got, c.want) {
+		if got := fmt.Sprint(p.findings); (len(p.findings) == 0) != (c.want == "") || !strings.Contains(got, c.want) {
 			t.Errorf("%+v: %s", c, got)
 		}
 	}

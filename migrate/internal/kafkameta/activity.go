@@ -1,4 +1,4 @@
-package zkmeta
+package kafkameta
 
 import (
 	"maps"
@@ -38,11 +38,11 @@ func (p *parser) dateDeletions() {
 
 // ApplicationPath returns the path in barnabas of a znode that is adopted and is not one of Kafka's.
 func (c *Cluster) ApplicationPath(absolute string) (at string, ok bool) {
-	if at = absolute; Below(absolute, c.Chroot) {
+	if at = absolute; below(absolute, c.Chroot) {
 		at = absolute[len(c.Chroot):]
 	}
-	notAdopted := absolute == c.Chroot || c.OfOtherCluster(absolute) || c.Shadowed(absolute) || !IsCopied(at)
-	return at, !notAdopted && at != "/" && !ztree.Kafkas(at) && !Within(at, "/zookeeper")
+	notAdopted := absolute == c.Chroot || c.ofOtherCluster(absolute) || c.shadowed(absolute) || !isCopied(at)
+	return at, !notAdopted && at != "/" && !ztree.Kafkas(at) && !within(at, "/zookeeper")
 }
 
 // OtherWriters names the applications, by top-level znode, and the consumer groups that have an
@@ -58,7 +58,7 @@ func (c *Cluster) OtherWriters(tree *zkclient.Tree, sinceMs int64) []string {
 		if group := state.ParsePath(at).Group; group != "" && prefix == c.Chroot {
 			writers[prefix+state.GroupDir(group)] = true
 		} else if ofApplication {
-			writers[prefix+"/"+TopLevel(at)] = true
+			writers[prefix+"/"+topLevel(at)] = true
 		}
 	}
 	return slices.Sorted(maps.Keys(writers))

@@ -1,14 +1,44 @@
-package zkmeta
+package kafkameta
 
 import (
 	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/internal/kafkarelease"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
+
+// topicKeys has the first release that knows each topic setting.
+var topicKeys = func() map[string]Release {
+	since := map[string]Release{}
+	for _, def := range setting.Topics() {
+		if def.Since != "" {
+			since[def.Name] = Release(def.Since)
+		}
+	}
+	return since
+}()
+
+func byRelease(lists map[Release]string) map[string]Release {
+	since := map[string]Release{}
+	for release, names := range lists {
+		for name := range strings.FieldsSeq(names) {
+			since[name] = release
+		}
+	}
+	return since
+}
+
+// topicKeyOf returns the topic setting whose default a broker setting is, or "".
+func topicKeyOf(brokerKey string) string {
+	for key := range topicKeys {
+		if state.BrokerSetting(key) == brokerKey {
+			return key
+		}
+	}
+	return ""
+}
 
 // normalizeSetting spells a value so that barnabas reads it as Kafka did. An unreadable retention
 // would fall back to the default and delete records.
@@ -32,18 +62,18 @@ func (p *parser) checkSetting(typ, name, key, value string) {
 	}
 	_, isDynamic := setting.Dynamic(key)
 	listenerLimit := hasPrefix("listener.name.") && strings.HasSuffix(key, "."+setting.MaxConnections.Name)
-	switch subject := SettingName(typ, name, key); {
+	switch subject := settingName(typ, name, key); {
 	case typ == "topics" && (key == setting.RemoteStorageEnable.Name || key == "confluent.tier.enable") && strings.EqualFold(value, "true"):
-		p.Block("topics use tiered storage, whose remote segments barnabas cannot import", "copy their records to topics without it, then leave them out with --exclude-topic", name)
+		p.block("topics use tiered storage, whose remote segments barnabas cannot import", "copy their records to topics without it, then leave them out with --exclude-topic", name)
 	case typ != "topics" && typ != "brokers":
 	case typ == "brokers" && !isDynamic && !listenerLimit && (state.SecretSetting(key) || hasPrefix("listener", "advertised.", "ssl.", "sasl.", "principal.")):
-		p.Block("barnabas reads listener and security settings only from server.properties, but these are dynamic",
+		p.block("barnabas reads listener and security settings only from server.properties, but these are dynamic",
 			"put them in server.properties, then remove them with kafka-configs.sh --delete-config", subject)
 	case typ == "brokers" && !isDynamic:
-		p.Warn("dynamic broker settings have no effect in barnabas", "put those that you need in server.properties", subject)
+		p.warn("dynamic broker settings have no effect in barnabas", "put those that you need in server.properties", subject)
 	default:
 		if why := setting.WhyNotInForce(SourceOf(typ, name), key, value); why != "" {
-			p.Warn("dynamic settings are kept but have no effect in barnabas", "", subject+" ("+why+")")
+			p.warn("dynamic settings are kept but have no effect in barnabas", "", subject+" ("+why+")")
 		}
 	}
 }
@@ -59,25 +89,19 @@ func SourceOf(typ, name string) setting.Source {
 	return setting.FromBroker
 }
 
-// SettingName names a dynamic setting in a finding.
-func SettingName(typ, name, key string) string {
+func settingName(typ, name, key string) string {
 	return key + " of " + strings.TrimSuffix(typ, "s") + " " + name
 }
 
-// IntProperty reads an integer from server.properties.
-func IntProperty(properties map[string]string, key string, otherwise int64) int64 {
+// number reads an integer from server.properties.
+func number(properties map[string]string, key string, otherwise int64) int64 {
 	if n, err := strconv.ParseInt(strings.TrimSpace(properties[key]), 10, 64); err == nil {
 		return n
 	}
 	return otherwise
 }
 
-// TopicKeyOf returns the topic setting whose default a broker setting is, or "".
-func TopicKeyOf(brokerKey string) string {
-	for key := range kafkarelease.TopicKeys {
-		if state.BrokerSetting(key) == brokerKey {
-			return key
-		}
-	}
-	return ""
+// offsetsRetentionMs is how long barnabas keeps offsets with these properties.
+func offsetsRetentionMs(properties map[string]string) int64 {
+	return number(properties, "offsets.retention.minutes", 7*24*60) * 60_000
 }

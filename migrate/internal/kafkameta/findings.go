@@ -1,4 +1,4 @@
-package zkmeta
+package kafkameta
 
 import (
 	"errors"
@@ -14,37 +14,33 @@ type Finding struct {
 	Remedy  string `json:"remedy,omitempty"`
 }
 
-// Collector collects the subjects of each finding, so that a thousand partitions make one line.
-type Collector map[Finding][]string
+// findings collects the subjects of each finding, so that a thousand partitions make one line.
+type findings map[Finding][]string
 
-// Warn adds a warning, unless there are no subjects.
-func (f Collector) Warn(message, remedy string, subjects ...string) {
+func (f findings) warn(message, remedy string, subjects ...string) {
 	f.add(Finding{false, message, remedy}, subjects)
 }
 
-// Block adds a blocker, unless there are no subjects.
-func (f Collector) Block(message, remedy string, subjects ...string) {
+func (f findings) block(message, remedy string, subjects ...string) {
 	f.add(Finding{true, message, remedy}, subjects)
 }
 
-func (f Collector) add(key Finding, subjects []string) {
+func (f findings) add(key Finding, subjects []string) {
 	if len(subjects) > 0 {
 		f[key] = append(f[key], subjects...)
 	}
 }
 
-// List returns the findings with their subjects, sorted by message.
-func (f Collector) List() (all []Finding) {
+func (f findings) list() (all []Finding) {
 	for finding, subjects := range f {
-		finding.Message += ": " + Abbreviate(subjects)
+		finding.Message += ": " + abbreviate(subjects)
 		all = append(all, finding)
 	}
 	slices.SortFunc(all, func(a, b Finding) int { return strings.Compare(a.Message, b.Message) })
 	return all
 }
 
-// Abbreviate lists the first ten distinct names in sorted order, and counts the rest.
-func Abbreviate(names []string) string {
+func abbreviate(names []string) string {
 	const shown = 10
 	names = slices.Compact(slices.Sorted(slices.Values(names)))
 	if len(names) > shown {
@@ -53,8 +49,8 @@ func Abbreviate(names []string) string {
 	return strings.Join(names, ", ")
 }
 
-// Blockers returns an error for all blockers, or nil.
-func Blockers(all []Finding) (err error) {
+// blockers returns an error for all blockers, or nil.
+func blockers(all []Finding) (err error) {
 	for _, f := range all {
 		if f.Blocker {
 			err = errors.Join(err, fmt.Errorf("%s; %s", f.Message, f.Remedy))

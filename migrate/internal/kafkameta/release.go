@@ -1,7 +1,4 @@
-// Package kafkarelease describes the releases of Kafka that a migration can adopt: their version
-// numbers, and those of their defaults that differ from barnabas's. A migrated cluster keeps these
-// defaults, and a node that joins it later inherits them. The package does no I/O.
-package kafkarelease
+package kafkameta
 
 import (
 	"fmt"
@@ -9,13 +6,14 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/setting"
 )
 
 // Release is a Kafka version such as 1.1.1. Missing numbers count as 0.
 type Release string
 
-// Oldest is the first release that can be adopted.
-const Oldest Release = "0.8.2"
+const oldestRelease Release = "0.8.2"
 
 var releaseForm = regexp.MustCompile(`^\d{1,3}(\.\d{1,3}){1,3}$`)
 
@@ -23,7 +21,7 @@ var releaseForm = regexp.MustCompile(`^\d{1,3}(\.\d{1,3}){1,3}$`)
 func ParseRelease(text string) (Release, error) {
 	version, _, _ := strings.Cut(strings.TrimSpace(text), "-")
 	r := Release(version)
-	if !releaseForm.MatchString(version) || r.Before(Oldest) || !r.Before("4.0") {
+	if !releaseForm.MatchString(version) || r.Before(oldestRelease) || !r.Before("4.0") {
 		return "", fmt.Errorf("%q is not a Kafka release with ZooKeeper from 0.8.2 to 3.9: specify one such as 1.1.1", text)
 	}
 	return r, nil
@@ -31,9 +29,9 @@ func ParseRelease(text string) (Release, error) {
 
 var leadingRelease = regexp.MustCompile(`^\d{1,3}(\.\d{1,3}){1,3}`)
 
-// ConfiguredRelease reads a version in a setting, or returns "" if no Kafka accepts it. Kafka ignores what
+// configuredRelease reads a version in a setting, or returns "" if no Kafka accepts it. Kafka ignores what
 // follows the numbers that it needs, as in 0.10.2.x.
-func ConfiguredRelease(text string) Release {
+func configuredRelease(text string) Release {
 	r := Release(leadingRelease.FindString(strings.TrimSpace(text)))
 	if r.Before("0.8") {
 		return ""
@@ -50,6 +48,40 @@ func (r Release) numbers() []int {
 		numbers[i], _ = strconv.Atoi(part)
 	}
 	return numbers
+}
+
+// DetectRelease returns the oldest release that fits the znodes and a broker's properties.
+func (c *Cluster) DetectRelease(properties map[string]string) (r Release, evidence string) {
+	r, evidence = c.OldestRelease, c.Evidence
+	for _, key := range []string{"inter.broker.protocol.version", setting.MessageFormatVersion.Broker} {
+		if given, err := ParseRelease(properties[key]); err == nil && r.Before(given) {
+			r, evidence = given, key+" is "+properties[key]
+		}
+	}
+	return r, evidence
+}
+
+func (c *Cluster) atLeast(r Release, evidence string) {
+	if c.OldestRelease.Before(r) {
+		c.OldestRelease, c.Evidence = r, evidence
+	}
+}
+
+// detectRelease looks for the znodes that brokers create when they start.
+func (p *parser) detectRelease() {
+	for path, since := range map[string]Release{"/isr_change_notification": "0.9.0.1", "/cluster/id": "0.10.1", producerIDsPath: "0.11.0",
+		"/log_dir_event_notification": "1.0", "/kafka-acl-extended": "2.0", "/feature": "2.7", "/config/ips": "2.8"} {
+		if p.exists(path) {
+			p.atLeast(since, path+" exists")
+		}
+	}
+	if p.exists("/log_dir_event_notification") && p.exists("/config/brokers") {
+		p.atLeast("1.1", "/log_dir_event_notification and /config/brokers exist")
+	}
+	var feature struct{ Version int }
+	if p.decode("/feature", &feature) && feature.Version >= 2 {
+		p.atLeast("3.3", "/feature has version 2")
+	}
 }
 
 // ReleaseOfAPIs returns the oldest release that serves these maximum versions, by API key. Kafka

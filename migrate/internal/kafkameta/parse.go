@@ -1,4 +1,4 @@
-package zkmeta
+package kafkameta
 
 import (
 	"cmp"
@@ -12,7 +12,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/kafkarelease"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
@@ -20,51 +19,51 @@ import (
 
 type parser struct {
 	*Cluster
-	Collector
+	findings
 	tree     *zkclient.Tree
-	rollback RollbackDoc
+	rollback rollbackDoc
 }
 
 // Parse reads the Kafka cluster under a chroot, except for the excluded topics. It fails only if
 // there is none; other problems are in Findings.
 func Parse(tree *zkclient.Tree, chroot string, excluded ...string) (*Cluster, error) {
-	p := &parser{tree: tree, Collector: Collector{}, Cluster: &Cluster{Chroot: strings.TrimSuffix(chroot, "/"), Zxid: tree.Zxid,
+	p := &parser{tree: tree, findings: findings{}, Cluster: &Cluster{Chroot: strings.TrimSuffix(chroot, "/"), Zxid: tree.Zxid,
 		Configs: map[string]map[string]map[string]string{}, Znodes: map[string]zkclient.Node{}, InChroot: map[string]bool{},
 		Sessions: tree.Sessions, TopicStats: map[string]zkclient.Stat{}, ChildDeletedMs: map[string]int64{}, Consumed: map[string][]string{},
-		OldestRelease: kafkarelease.Oldest, Evidence: "ZooKeeper has no znode of a later release"}}
+		OldestRelease: oldestRelease, Evidence: "ZooKeeper has no znode of a later release"}}
 	p.Others = slices.DeleteFunc(Chroots(tree), func(root string) bool { return root == p.Chroot })
-	p.Excluded = slices.DeleteFunc(slices.Clone(excluded), func(name string) bool { return !p.exists(TopicsPath + "/" + name) })
-	p.Block("ZooKeeper's ACLs deny access to znodes", "supply credentials with READ and ADMIN permission, or read ZooKeeper's files",
-		slices.DeleteFunc(slices.Clone(tree.Unreadable), p.OfOtherCluster)...)
+	p.Excluded = slices.DeleteFunc(slices.Clone(excluded), func(name string) bool { return !p.exists(topicsPath + "/" + name) })
+	p.block("ZooKeeper's ACLs deny access to znodes", "supply credentials with READ and ADMIN permission, or read ZooKeeper's files",
+		slices.DeleteFunc(slices.Clone(tree.Unreadable), p.ofOtherCluster)...)
 	others := slices.Clone(p.Others)
 	if len(others) > 0 && others[0] == "" {
 		others[0] = "/"
 	}
-	if !p.exists(TopicsPath) {
-		if err := Blockers(p.List()); err != nil {
+	if !p.exists(topicsPath) {
+		if err := blockers(p.list()); err != nil {
 			return nil, err
 		}
 		hint := "check that this is the ensemble in zookeeper.connect"
 		if len(others) > 0 {
-			hint = "there is one under " + Abbreviate(others) + "; check the chroot in zookeeper.connect"
+			hint = "there is one under " + abbreviate(others) + "; check the chroot in zookeeper.connect"
 		}
 		return nil, fmt.Errorf("this ZooKeeper has no Kafka cluster under %s: %s", cmp.Or(p.Chroot, "/"), hint)
 	}
-	p.Warn("other Kafka clusters use this ensemble", "keep ZooKeeper running for them, because their znodes are not adopted", others...)
-	p.Warn("topics are excluded, so barnabas will not have them", "their files stay where they are", p.Excluded...)
+	p.warn("other Kafka clusters use this ensemble", "keep ZooKeeper running for them, because their znodes are not adopted", others...)
+	p.warn("topics are excluded, so barnabas will not have them", "their files stay where they are", p.Excluded...)
 	p.readCounters()
-	paths := slices.DeleteFunc(sortedKeys(tree.Nodes), p.OfOtherCluster)
+	paths := slices.DeleteFunc(sortedKeys(tree.Nodes), p.ofOtherCluster)
 	consumers := map[string]zkclient.Node{}
 	for _, full := range paths {
-		if Below(full, p.Chroot+"/consumers") {
+		if below(full, p.Chroot+"/consumers") {
 			consumers[full[len(p.Chroot):]] = tree.Nodes[full]
 		}
-		if Below(full, p.Chroot) && full != "/" && !OfTopics(full[len(p.Chroot):], p.Excluded) {
+		if below(full, p.Chroot) && full != "/" && !ofTopics(full[len(p.Chroot):], p.Excluded) {
 			p.readInside(full[len(p.Chroot):], tree.Nodes[full])
 		}
 	}
 	for _, full := range paths {
-		if !Within(full, p.Chroot) || full == "/" {
+		if !within(full, p.Chroot) || full == "/" {
 			p.readOutside(full, tree.Nodes[full])
 		}
 	}
@@ -73,19 +72,19 @@ func Parse(tree *zkclient.Tree, chroot string, excluded ...string) (*Cluster, er
 	p.detectRelease()
 	p.dateDeletions()
 	if tree.Live && len(p.Brokers) > 0 { // ISRs shrink in every shutdown
-		p.Warn("partitions are under-replicated", "let the replicas catch up first, or they copy the difference after the adoption", p.partitionsWhere(UnderReplicated)...)
-		p.Warn("partitions have no leader", "start their brokers: the adoption needs the last leader's log",
+		p.warn("partitions are under-replicated", "let the replicas catch up first, or they copy the difference after the adoption", p.partitionsWhere(underReplicated)...)
+		p.warn("partitions have no leader", "start their brokers: the adoption needs the last leader's log",
 			p.partitionsWhere(func(p Partition) bool { return p.Leader == id.NoBroker })...)
 	}
-	p.Findings = p.List()
+	p.Findings = p.list()
 	return p.Cluster, nil
 }
 
 // Chroots lists the chroots under which Kafka has run, sorted. The root is "".
 func Chroots(tree *zkclient.Tree) (chroots []string) {
 	for path := range tree.Nodes {
-		if root, ok := strings.CutSuffix(path, EpochPath); ok {
-			if _, ok := tree.Nodes[root+TopicsPath]; ok || slices.Contains(tree.Unreadable, root+"/brokers") || slices.Contains(tree.Unreadable, root+TopicsPath) { // not a topic or group of that name
+		if root, ok := strings.CutSuffix(path, epochPath); ok {
+			if _, ok := tree.Nodes[root+topicsPath]; ok || slices.Contains(tree.Unreadable, root+"/brokers") || slices.Contains(tree.Unreadable, root+topicsPath) { // not a topic or group of that name
 				chroots = append(chroots, root)
 			}
 		}
@@ -113,73 +112,73 @@ func (p *parser) decode(path string, doc any) bool {
 }
 
 func (p *parser) malformed(path, why string) {
-	p.Block("znodes are malformed", "correct them with zookeeper-shell.sh, or leave out their topic with --exclude-topic", fmt.Sprintf("%s%s (%s)", p.Chroot, path, why))
+	p.block("znodes are malformed", "correct them with zookeeper-shell.sh, or leave out their topic with --exclude-topic", fmt.Sprintf("%s%s (%s)", p.Chroot, path, why))
 }
 
 func (p *parser) readCounters() {
 	var cluster struct{ ID string }
 	p.decode("/cluster/id", &cluster)
-	p.decode(EpochPath, &p.ControllerEpoch)
-	p.decode(RollbackPath, &p.rollback)
-	block := ProducerIDsDoc{End: -1}
-	p.decode(ProducerIDsPath, &block)
+	p.decode(epochPath, &p.ControllerEpoch)
+	p.decode(rollbackPath, &p.rollback)
+	block := producerIDsDoc{End: -1}
+	p.decode(producerIDsPath, &block)
 	p.ClusterID, p.IssuedZxid, p.NextProducerID = cluster.ID, p.rollback.Zxid, max(block.End+1, p.rollback.NextProducerID)
 }
 
 func (p *parser) readInside(path string, n zkclient.Node) {
 	parent, name := state.SplitPath(path)
 	typ, entity, isConfig := configAt(path)
-	if len(n.ACL) > 0 && (isConfig || parent == TopicsPath || state.ParsePath(path).Kind == state.PathOffset) {
-		p.Warn("barnabas keeps no ZooKeeper ACLs on topic, configuration and offset znodes, which have them under",
-			"make sure that zookeeper.set.acl=true or an authorizer protects them", p.Chroot+"/"+TopLevel(path))
+	if len(n.ACL) > 0 && (isConfig || parent == topicsPath || state.ParsePath(path).Kind == state.PathOffset) {
+		p.warn("barnabas keeps no ZooKeeper ACLs on topic, configuration and offset znodes, which have them under",
+			"make sure that zookeeper.set.acl=true or an authorizer protects them", p.Chroot+"/"+topLevel(path))
 	}
 	switch {
 	case parent == "/brokers/ids":
 		p.readBroker(path, name)
 	case p.endsWithSource(path, n):
-	case parent == TopicsPath:
+	case parent == topicsPath:
 		p.readTopic(path, name, n)
 	case isConfig:
 		p.readConfig(path, typ, entity)
 	case path == state.ReassignedPath:
 		p.reassigning(p.Chroot + path)
-	case parent == "/admin/delete_topics" && p.exists(TopicsPath+"/"+name):
-		p.Block("topics are marked for deletion", "let Kafka finish deleting them (it needs delete.topic.enable=true), leave them out with --exclude-topic, or keep them by deleting their znodes under "+p.Chroot+parent, name)
+	case parent == "/admin/delete_topics" && p.exists(topicsPath+"/"+name):
+		p.block("topics are marked for deletion", "let Kafka finish deleting them (it needs delete.topic.enable=true), leave them out with --exclude-topic, or keep them by deleting their znodes under "+p.Chroot+parent, name)
 	case path == "/migration":
-		p.Block("a migration to KRaft has begun, so ZooKeeper may be out of date", "revert it and delete this znode", p.Chroot+path)
-	case Below(path, "/consumers") && state.ParsePath(parent).Kind == state.PathOffset:
+		p.block("a migration to KRaft has begun, so ZooKeeper may be out of date", "revert it and delete this znode", p.Chroot+path)
+	case below(path, "/consumers") && state.ParsePath(parent).Kind == state.PathOffset:
 		p.malformed(parent, "an offset znode has children")
-	case IsCopied(path):
+	case isCopied(path):
 		if state.HoldsRights(path) {
 			if _, err := acl.Decode(n.Data); err != nil {
 				p.malformed(path, err.Error())
 			}
 		}
-		p.Znodes[path], p.InChroot[TopLevel(path)] = n, true
+		p.Znodes[path], p.InChroot[topLevel(path)] = n, true
 	}
 }
 
 // endsWithSource reports whether a znode is ephemeral and cannot be adopted with its session.
 func (p *parser) endsWithSource(path string, n zkclient.Node) bool {
-	return n.Ephemeral && (p.Sessions[n.Session] <= 0 || !IsCopied(path) || state.ParsePath(path).Kind == state.PathOffset)
+	return n.Ephemeral && (p.Sessions[n.Session] <= 0 || !isCopied(path) || state.ParsePath(path).Kind == state.PathOffset)
 }
 
 // readOutside copies a znode outside the chroot. In barnabas the chroot is an alias of the root, so
 // names can collide.
 func (p *parser) readOutside(path string, n zkclient.Node) {
-	switch top := TopLevel(path); {
+	switch top := topLevel(path); {
 	case p.endsWithSource(path, n), n.Ephemeral && ztree.Kafkas(path), path == state.ServersPath:
-	case path == "/" || !p.InChroot[top] && !ztree.Kafkas(path) && IsCopied(path):
+	case path == "/" || !p.InChroot[top] && !ztree.Kafkas(path) && isCopied(path):
 		p.Znodes[path] = n
-	case len(p.Others) > 0 && p.Shadowed(path) && !ztree.Kafkas(path):
-		p.Warn("znodes outside the chroot are not adopted, because "+p.Chroot+" has the same names", "leave their clients on ZooKeeper", "/"+top)
+	case len(p.Others) > 0 && p.shadowed(path) && !ztree.Kafkas(path):
+		p.warn("znodes outside the chroot are not adopted, because "+p.Chroot+" has the same names", "leave their clients on ZooKeeper", "/"+top)
 	case len(n.Data) > 0 || !ztree.Kafkas(path): // a tool that was run without the chroot leaves empty directories
-		p.Block("znodes outside the chroot collide with those inside, because barnabas serves "+p.Chroot+" as an alias of /", "find the application that owns them, and move it to another path or ensemble", "/"+top)
+		p.block("znodes outside the chroot collide with those inside, because barnabas serves "+p.Chroot+" as an alias of /", "find the application that owns them, and move it to another path or ensemble", "/"+top)
 	}
 }
 
 func (p *parser) reassigning(subject string) {
-	p.Block("a partition reassignment is in progress", "let Kafka finish it (kafka-reassign-partitions.sh --verify), or cancel it", subject)
+	p.block("a partition reassignment is in progress", "let Kafka finish it (kafka-reassign-partitions.sh --verify), or cancel it", subject)
 }
 
 func (p *parser) readBroker(path, name string) {
@@ -200,11 +199,11 @@ func (p *parser) readBroker(path, name string) {
 		doc.Host, _, _ = net.SplitHostPort(addr)
 	}
 	p.Brokers = append(p.Brokers, Broker{id.BrokerID(number), doc.Host, doc.Endpoints, doc.Rack})
-	p.atLeast(map[int]kafkarelease.Release{3: "0.10.0", 4: "0.10.2"}[doc.Version], fmt.Sprintf("%s has version %d", path, doc.Version))
+	p.atLeast(map[int]Release{3: "0.10.0", 4: "0.10.2"}[doc.Version], fmt.Sprintf("%s has version %d", path, doc.Version))
 }
 
 func (p *parser) readTopic(path, name string, n zkclient.Node) {
-	var doc TopicDoc
+	var doc topicDoc
 	if !p.decode(path, &doc) {
 		return // Kafka also ignores a topic znode without data
 	}
@@ -223,9 +222,9 @@ func (p *parser) readTopic(path, name string, n zkclient.Node) {
 			return
 		}
 		if len(doc.Adding[number])+len(doc.Removing[number]) > 0 {
-			p.reassigning(PartitionName(name, number))
+			p.reassigning(partitionName(name, number))
 		}
-		s := StateDoc{Leader: id.NoBroker, LeaderEpoch: -1}
+		s := stateDoc{Leader: id.NoBroker, LeaderEpoch: -1}
 		p.decode(fmt.Sprintf("%s/partitions/%d/state", path, number), &s)
 		p.ControllerEpoch = max(p.ControllerEpoch, s.ControllerEpoch)
 		isr := slices.DeleteFunc(s.ISR, func(b id.BrokerID) bool { return !slices.Contains(replicas, b) })
@@ -238,7 +237,7 @@ func (p *parser) topicID(path, name, encoded string, n zkclient.Node) id.TopicID
 	if encoded != "" {
 		p.HasTopicIDs = true
 		p.atLeast("2.8", path+" has a topic id")
-	} else if n.Czxid < p.tree.Nodes[p.Chroot+RollbackPath].Mzxid { // not recreated since the rollback
+	} else if n.Czxid < p.tree.Nodes[p.Chroot+rollbackPath].Mzxid { // not recreated since the rollback
 		encoded = p.rollback.TopicIDs[name]
 	}
 	if raw, err := base64.RawURLEncoding.DecodeString(encoded); err == nil && len(raw) == len(id.TopicID{}) {
@@ -247,11 +246,11 @@ func (p *parser) topicID(path, name, encoded string, n zkclient.Node) id.TopicID
 	if encoded != "" {
 		p.malformed(path, "invalid topic id")
 	}
-	return DeriveID(name, n.Stat)
+	return deriveID(name, n.Stat)
 }
 
 func (p *parser) readConfig(path, typ, name string) {
-	var doc ConfigDoc
+	var doc configDoc
 	p.decode(path, &doc)
 	values := map[string]string{}
 	for key, value := range doc.Config {

@@ -1,0 +1,47 @@
+package kafkameta
+
+import (
+	"cmp"
+	"maps"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// formatKey makes barnabas age segments by file time if its value is before timeIndexRelease.
+var formatKey = setting.MessageFormatVersion.Broker
+
+const timeIndexRelease Release = "0.10.1"
+
+// impliedFormat returns the value of formatKey that an adoption adds, or "".
+func impliedFormat(r Release, properties map[string]string) string {
+	for _, d := range KeptDefaults(r, properties) {
+		if d.Key == formatKey {
+			return d.Value
+		}
+	}
+	return ""
+}
+
+// Retention returns the limits that barnabas will apply to a topic on a broker. static has those of
+// its properties.
+func (c *Cluster) Retention(topic string, broker id.BrokerID, r Release, properties map[string]string, static kafkalog.Retention) kafkalog.Retention {
+	values := map[string]string{setting.CleanupPolicy.Name: cmp.Or(strings.ToLower(properties[setting.CleanupPolicy.Broker]), "delete"),
+		setting.MessageFormatVersion.Name: cmp.Or(properties[formatKey], impliedFormat(r, properties))}
+	for _, name := range []string{state.AllBrokers, brokerName(broker)} {
+		for key, value := range c.Config("brokers", name) {
+			values[topicKeyOf(key)] = value
+		}
+	}
+	maps.Copy(values, c.Config("topics", topic))
+	if Internal(topic) || !strings.Contains(values[setting.CleanupPolicy.Name], "delete") {
+		return kafkalog.Retention{Ms: -1, Bytes: -1}
+	}
+	format, _, _ := strings.Cut(values[setting.MessageFormatVersion.Name], "-")
+	return kafkalog.Retention{Ms: number(values, setting.RetentionMs.Name, static.Ms), Bytes: number(values, setting.RetentionBytes.Name, static.Bytes),
+		SegmentBytes: number(values, setting.SegmentBytes.Name, static.SegmentBytes),
+		ByFile:       format != "" && Release(format).Before(timeIndexRelease)}
+}
