@@ -326,8 +326,8 @@ func (r *reader) expect(sample string) {
 
 // varying matches what differs between runs. The first group, if any, is the same in all.
 var varying = []*regexp.Regexp{
-	regexp.MustCompile(`(?m)^(\d )\d+ `),           // a PID, or the leaders of a dead broker
-	regexp.MustCompile(`(?m)^(\d \S+:\d+ )\d+ `),   // the leaders of a live broker
+	regexp.MustCompile(`(?m)^(\d )\d+ `),           // a PID
+	regexp.MustCompile(`(?m)^(\d \S+:\d+ )\d+ `),   // the leaders of a broker
 	regexp.MustCompile(`(?m) controller$`),         // any voter may be elected
 	regexp.MustCompile(`(?m)^(cluster )[\w-]{22}`), // the cluster's ID
 	regexp.MustCompile(`\d+\.\d+ s`),
