@@ -156,7 +156,14 @@ func (h *partitionHandlers) authorizedItems(c *call, req *kmsg.FetchRequest, nam
 
 // addFetched adds each partition of req to resp. results belong to asked, which is in the same order
 // but lacks the topics that were refused.
-func (h *partitionHandlers) addFetched(resp *fetchResponse, c *call, req *kmsg.FetchRequest, names []string, asked []partition.FetchItem, results []partition.FetchResult) {
+func (h *partitionHandlers) addFetched(
+	resp *fetchResponse,
+	c *call,
+	req *kmsg.FetchRequest,
+	names []string,
+	asked []partition.FetchItem,
+	results []partition.FetchResult,
+) {
 	resp.files, resp.idle = make([]*partition.Stretch, 0, len(asked)), make([]bool, 0, len(asked))
 	leaders := leaderHints{view: h.deps.Views.View(), self: h.cfg.ID, listener: c.listener}
 	acls := h.aclChecker(c) // ACLs may have changed during the long poll

@@ -146,7 +146,11 @@ func knowsTimestamp(version int16, ts int64) bool {
 	return ofMirror
 }
 
-func (h *partitionHandlers) listOffset(req *kmsg.ListOffsetsRequest, topic string, p *kmsg.ListOffsetsRequestTopicPartition) kmsg.ListOffsetsResponseTopicPartition {
+func (h *partitionHandlers) listOffset(
+	req *kmsg.ListOffsetsRequest,
+	topic string,
+	p *kmsg.ListOffsetsRequestTopicPartition,
+) kmsg.ListOffsetsResponseTopicPartition {
 	out := kmsg.NewListOffsetsResponseTopicPartition()
 	out.Partition = p.Partition
 	if req.Version == 0 {

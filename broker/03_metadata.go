@@ -113,8 +113,16 @@ func (h *topicHandlers) offsetsTopic(v *state.View) *topicSpec {
 	if o.Off {
 		return nil
 	}
-	return &topicSpec{name: state.OffsetsTopic, partitions: o.Partitions, replication: min(o.Replication, int16(max(1, len(state.WithBrokerRole(v.RegisteredBrokers()))))),
-		configs: map[string]string{setting.CleanupPolicy.Name: "compact", setting.CompressionType.Name: "producer", setting.SegmentBytes.Name: strconv.Itoa(o.SegmentBytes)}}
+	return &topicSpec{
+		name:        state.OffsetsTopic,
+		partitions:  o.Partitions,
+		replication: min(o.Replication, int16(max(1, len(state.WithBrokerRole(v.RegisteredBrokers()))))),
+		configs: map[string]string{
+			setting.CleanupPolicy.Name:   "compact",
+			setting.CompressionType.Name: "producer",
+			setting.SegmentBytes.Name:    strconv.Itoa(o.SegmentBytes),
+		},
+	}
 }
 
 // autoCreate concurrently creates the missing topics that are requested by name, and returns the
@@ -287,7 +295,9 @@ func metadataRule(_ context.Context, a *aclChecker, request kmsg.Request) (func(
 		}
 		resp.AuthorizedOperations = a.clusterOperations(resp.AuthorizedOperations)
 		if all {
-			resp.Topics = slices.DeleteFunc(resp.Topics, func(t kmsg.MetadataResponseTopic) bool { return !a.can(permission{acl.Describe, acl.Topic, *t.Topic}) })
+			resp.Topics = slices.DeleteFunc(resp.Topics, func(t kmsg.MetadataResponseTopic) bool {
+				return !a.can(permission{acl.Describe, acl.Topic, *t.Topic})
+			})
 		}
 		for i := range resp.Topics {
 			if t := &resp.Topics[i]; t.Topic != nil {

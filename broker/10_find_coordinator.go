@@ -76,7 +76,12 @@ func findCoordinatorRule(_ context.Context, a *aclChecker, request kmsg.Request)
 	return func(resp kmsg.Response) {
 		r := resp.(*kmsg.FindCoordinatorResponse)
 		for i := range refused {
-			r.Coordinators = append(r.Coordinators, kmsg.FindCoordinatorResponseCoordinator{Key: refused[i].item, ErrorCode: refused[i].code, NodeID: -1, Port: -1})
+			r.Coordinators = append(r.Coordinators, kmsg.FindCoordinatorResponseCoordinator{
+				Key:       refused[i].item,
+				ErrorCode: refused[i].code,
+				NodeID:    -1,
+				Port:      -1,
+			})
 		}
 	}, len(left) == 0
 }

@@ -66,13 +66,21 @@ const maxTopics = 10_000
 // checkRequestLimits rejects a request with too many topics or partitions.
 func checkRequestLimits(topics, partitions int) *fault {
 	if topics > maxTopics || partitions > state.MaxPartitions {
-		return faultOf(kerr.PolicyViolation, fmt.Sprintf("a request is limited to %d topics and %d partitions, but this one has %d and %d; split it into several requests", maxTopics, state.MaxPartitions,
+		return faultOf(kerr.PolicyViolation, fmt.Sprintf(
+			"a request is limited to %d topics and %d partitions, but this one has %d and %d; split it into several requests",
+			maxTopics, state.MaxPartitions,
 			topics, partitions))
 	}
 	return nil
 }
 
-func (h *topicHandlers) createTopic(ctx context.Context, c *call, req *kmsg.CreateTopicsRequest, t *kmsg.CreateTopicsRequestTopic, out *kmsg.CreateTopicsResponseTopic) *fault {
+func (h *topicHandlers) createTopic(
+	ctx context.Context,
+	c *call,
+	req *kmsg.CreateTopicsRequest,
+	t *kmsg.CreateTopicsRequestTopic,
+	out *kmsg.CreateTopicsResponseTopic,
+) *fault {
 	w := topicSpec{name: t.Topic, partitions: t.NumPartitions, replication: t.ReplicationFactor, configs: map[string]string{}}
 	for _, a := range t.ReplicaAssignment {
 		if w.assignments == nil {

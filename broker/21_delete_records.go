@@ -23,7 +23,11 @@ var deleteRecordsRule = eachOf(func(r *kmsg.DeleteRecordsRequest) *[]kmsg.Delete
 	}, func(resp *kmsg.DeleteRecordsResponse, t *kmsg.DeleteRecordsRequestTopic, code int16) {
 		out := kmsg.DeleteRecordsResponseTopic{Topic: t.Topic}
 		for i := range t.Partitions {
-			out.Partitions = append(out.Partitions, kmsg.DeleteRecordsResponseTopicPartition{Partition: t.Partitions[i].Partition, LowWatermark: -1, ErrorCode: code})
+			out.Partitions = append(out.Partitions, kmsg.DeleteRecordsResponseTopicPartition{
+				Partition:    t.Partitions[i].Partition,
+				LowWatermark: -1,
+				ErrorCode:    code,
+			})
 		}
 		resp.Topics = append(resp.Topics, out)
 	})

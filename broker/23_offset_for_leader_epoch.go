@@ -13,11 +13,14 @@ import (
 	"github.com/barnabas-mq/barnabas/partition"
 )
 
-var offsetForLeaderEpochAPI = deduplicated(register(23, 4, (*handlers).offsetForLeaderEpoch, offsetForLeaderEpochRule).frames(listFrames), func(req *kmsg.OffsetForLeaderEpochRequest) {
-	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.OffsetForLeaderEpochRequestTopic) (string, *[]kmsg.OffsetForLeaderEpochRequestTopicPartition) {
-		return t.Topic, &t.Partitions
-	}, func(p *kmsg.OffsetForLeaderEpochRequestTopicPartition) int32 { return p.Partition })
-})
+var offsetForLeaderEpochAPI = deduplicated(
+	register(23, 4, (*handlers).offsetForLeaderEpoch, offsetForLeaderEpochRule).frames(listFrames),
+	func(req *kmsg.OffsetForLeaderEpochRequest) {
+		req.Topics = distinctPartitions(req.Topics, func(t *kmsg.OffsetForLeaderEpochRequestTopic) (string, *[]kmsg.OffsetForLeaderEpochRequestTopicPartition) {
+			return t.Topic, &t.Partitions
+		}, func(p *kmsg.OffsetForLeaderEpochRequestTopicPartition) int32 { return p.Partition })
+	},
+)
 
 var offsetForLeaderEpochRule = eachOf(func(r *kmsg.OffsetForLeaderEpochRequest) *[]kmsg.OffsetForLeaderEpochRequestTopic { return &r.Topics },
 	func(a *aclChecker, _ *kmsg.OffsetForLeaderEpochRequest, t *kmsg.OffsetForLeaderEpochRequestTopic) int16 {
@@ -64,7 +67,13 @@ func (h *partitionHandlers) offsetForLeaderEpoch(ctx context.Context, _ *call, r
 	return resp
 }
 
-func (h *partitionHandlers) epochEnd(ctx context.Context, begun time.Time, version int16, topic string, p *kmsg.OffsetForLeaderEpochRequestTopicPartition) kmsg.OffsetForLeaderEpochResponseTopicPartition {
+func (h *partitionHandlers) epochEnd(
+	ctx context.Context,
+	begun time.Time,
+	version int16,
+	topic string,
+	p *kmsg.OffsetForLeaderEpochRequestTopicPartition,
+) kmsg.OffsetForLeaderEpochResponseTopicPartition {
 	out := kmsg.NewOffsetForLeaderEpochResponseTopicPartition()
 	l := poller{begun: begun, pause: openPoll}
 	l.until(ctx, func() time.Duration {

@@ -11,10 +11,13 @@ import (
 )
 
 // Later versions are inter-broker only.
-var addPartitionsToTxnAPI = deduplicated(register(24, 3, (*handlers).addPartitionsToTxn, addPartitionsToTxnRule).frames(listFrames), func(req *kmsg.AddPartitionsToTxnRequest) {
-	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.AddPartitionsToTxnRequestTopic) (string, *[]int32) { return t.Topic, &t.Partitions },
-		func(n *int32) int32 { return *n })
-})
+var addPartitionsToTxnAPI = deduplicated(
+	register(24, 3, (*handlers).addPartitionsToTxn, addPartitionsToTxnRule).frames(listFrames),
+	func(req *kmsg.AddPartitionsToTxnRequest) {
+		req.Topics = distinctPartitions(req.Topics, func(t *kmsg.AddPartitionsToTxnRequestTopic) (string, *[]int32) { return t.Topic, &t.Partitions },
+			func(n *int32) int32 { return *n })
+	},
+)
 
 // addPartitionsToTxn opens a transaction or adds partitions to it. As in Kafka, none is added if
 // one is unknown. It always proposes a command, because a transaction that is open in the local

@@ -11,14 +11,17 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var writeTxnMarkersAPI = deduplicated(register(27, 2, (*handlers).writeTxnMarkers, writeTxnMarkersRule).frames(listFrames), func(req *kmsg.WriteTxnMarkersRequest) {
-	req.Markers = distinct(req.Markers, func(m *kmsg.WriteTxnMarkersRequestMarker) int64 { return m.ProducerID })
-	for i := range req.Markers {
-		m := &req.Markers[i]
-		m.Topics = distinctPartitions(m.Topics, func(t *kmsg.WriteTxnMarkersRequestMarkerTopic) (string, *[]int32) { return t.Topic, &t.Partitions },
-			func(n *int32) int32 { return *n })
-	}
-})
+var writeTxnMarkersAPI = deduplicated(
+	register(27, 2, (*handlers).writeTxnMarkers, writeTxnMarkersRule).frames(listFrames),
+	func(req *kmsg.WriteTxnMarkersRequest) {
+		req.Markers = distinct(req.Markers, func(m *kmsg.WriteTxnMarkersRequestMarker) int64 { return m.ProducerID })
+		for i := range req.Markers {
+			m := &req.Markers[i]
+			m.Topics = distinctPartitions(m.Topics, func(t *kmsg.WriteTxnMarkersRequestMarkerTopic) (string, *[]int32) { return t.Topic, &t.Partitions },
+				func(n *int32) int32 { return *n })
+		}
+	},
+)
 
 var writeTxnMarkersRule = wholeRequest(func(a *aclChecker, _ *kmsg.WriteTxnMarkersRequest) int16 {
 	if a.can(onCluster(acl.ClusterAction)) {
@@ -91,7 +94,11 @@ func (h *transactionHandlers) writeTxnMarkers(ctx context.Context, _ *call, req 
 
 // abortHanging handles markers for producers with no open transaction in the metadata, by aborting
 // the hanging transactions in their partitions. Each partition is processed once.
-func (h *transactionHandlers) abortHanging(ctx context.Context, req *kmsg.WriteTxnMarkersRequest, open map[int64]*state.Transaction) map[id.TopicPartition]int16 {
+func (h *transactionHandlers) abortHanging(
+	ctx context.Context,
+	req *kmsg.WriteTxnMarkersRequest,
+	open map[int64]*state.Transaction,
+) map[id.TopicPartition]int16 {
 	codes := map[id.TopicPartition]int16{}
 	var in []id.TopicPartition
 	for i := range req.Markers {

@@ -28,7 +28,12 @@ func (h *securityHandlers) describeACLs(_ context.Context, _ *call, req *kmsg.De
 		out := kmsg.NewDescribeACLsResponseResource()
 		out.ResourceType, out.ResourceName, out.ResourcePatternType = l.Type, l.Name, l.Kind()
 		for _, e := range l.Entries {
-			out.ACLs = append(out.ACLs, kmsg.DescribeACLsResponseResourceACL{Principal: e.Principal, Host: e.Host, Operation: e.Operation, PermissionType: e.Permission()})
+			out.ACLs = append(out.ACLs, kmsg.DescribeACLsResponseResourceACL{
+				Principal:      e.Principal,
+				Host:           e.Host,
+				Operation:      e.Operation,
+				PermissionType: e.Permission(),
+			})
 		}
 		resp.Resources = append(resp.Resources, out)
 	}

@@ -13,11 +13,14 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var describeConfigsAPI = deduplicated(register(32, 4, (*handlers).describeConfigs, describeConfigsRule).frames(listFrames), func(req *kmsg.DescribeConfigsRequest) {
-	req.Resources = distinct(req.Resources, func(r *kmsg.DescribeConfigsRequestResource) resourceKey {
-		return resourceKey{r.ResourceType, r.ResourceName}
-	})
-})
+var describeConfigsAPI = deduplicated(
+	register(32, 4, (*handlers).describeConfigs, describeConfigsRule).frames(listFrames),
+	func(req *kmsg.DescribeConfigsRequest) {
+		req.Resources = distinct(req.Resources, func(r *kmsg.DescribeConfigsRequestResource) resourceKey {
+			return resourceKey{r.ResourceType, r.ResourceName}
+		})
+	},
+)
 
 var describeConfigsRule = eachOf(func(r *kmsg.DescribeConfigsRequest) *[]kmsg.DescribeConfigsRequestResource { return &r.Resources },
 	func(a *aclChecker, _ *kmsg.DescribeConfigsRequest, r *kmsg.DescribeConfigsRequestResource) int16 {
@@ -75,7 +78,11 @@ func wants(r *kmsg.DescribeConfigsRequestResource, name string) bool {
 	return len(r.ConfigNames) == 0 || slices.Contains(r.ConfigNames, name)
 }
 
-func (h *configHandlers) describeTopic(v *state.View, req *kmsg.DescribeConfigsRequest, r *kmsg.DescribeConfigsRequestResource) ([]kmsg.DescribeConfigsResponseResourceConfig, *fault) {
+func (h *configHandlers) describeTopic(
+	v *state.View,
+	req *kmsg.DescribeConfigsRequest,
+	r *kmsg.DescribeConfigsRequestResource,
+) ([]kmsg.DescribeConfigsResponseResourceConfig, *fault) {
 	if why := state.ValidTopicName(r.ResourceName); why != "" {
 		return nil, faultOf(kerr.InvalidTopicException, why)
 	}
@@ -107,7 +114,14 @@ func (h *configHandlers) describeTopic(v *state.View, req *kmsg.DescribeConfigsR
 	return out, nil
 }
 
-func described(req *kmsg.DescribeConfigsRequest, name string, typ kmsg.ConfigType, help string, readOnly bool, in []synonym) kmsg.DescribeConfigsResponseResourceConfig {
+func described(
+	req *kmsg.DescribeConfigsRequest,
+	name string,
+	typ kmsg.ConfigType,
+	help string,
+	readOnly bool,
+	in []synonym,
+) kmsg.DescribeConfigsResponseResourceConfig {
 	out := kmsg.NewDescribeConfigsResponseResourceConfig()
 	out.Name, out.Value, out.Source, out.ReadOnly, out.ConfigType = name, &in[0].value, in[0].source, readOnly, typ
 	out.IsDefault = in[0].source == kmsg.ConfigSourceDefaultConfig

@@ -10,22 +10,25 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-var alterReplicaLogDirsAPI = deduplicated(register(34, 2, (*handlers).alterReplicaLogDirs, alterReplicaLogDirsRule).frames(listFrames), func(req *kmsg.AlterReplicaLogDirsRequest) {
-	seen := map[id.TopicPartition]bool{} // a replica goes to one directory
-	req.Dirs = slices.DeleteFunc(req.Dirs, func(d kmsg.AlterReplicaLogDirsRequestDir) bool {
-		news := false
-		for i := range d.Topics {
-			t := &d.Topics[i]
-			t.Partitions = slices.DeleteFunc(t.Partitions, func(n int32) bool {
-				tp := id.TopicPartition{Topic: t.Topic, Partition: n}
-				again := seen[tp]
-				seen[tp], news = true, news || !again
-				return again
-			})
-		}
-		return !news
-	})
-})
+var alterReplicaLogDirsAPI = deduplicated(
+	register(34, 2, (*handlers).alterReplicaLogDirs, alterReplicaLogDirsRule).frames(listFrames),
+	func(req *kmsg.AlterReplicaLogDirsRequest) {
+		seen := map[id.TopicPartition]bool{} // a replica goes to one directory
+		req.Dirs = slices.DeleteFunc(req.Dirs, func(d kmsg.AlterReplicaLogDirsRequestDir) bool {
+			news := false
+			for i := range d.Topics {
+				t := &d.Topics[i]
+				t.Partitions = slices.DeleteFunc(t.Partitions, func(n int32) bool {
+					tp := id.TopicPartition{Topic: t.Topic, Partition: n}
+					again := seen[tp]
+					seen[tp], news = true, news || !again
+					return again
+				})
+			}
+			return !news
+		})
+	},
+)
 
 var alterReplicaLogDirsRule = wholeRequest(func(a *aclChecker, _ *kmsg.AlterReplicaLogDirsRequest) int16 { return a.refuses(onCluster(acl.Alter)) },
 	func(req *kmsg.AlterReplicaLogDirsRequest, resp *kmsg.AlterReplicaLogDirsResponse, code int16) {

@@ -63,7 +63,9 @@ func (h *topicHandlers) growTopic(ctx context.Context, c *call, req *kmsg.Create
 	case asked.Count == t.Partitions: // tools recognize this harmless case by Kafka's message
 		return faultOf(kerr.InvalidPartitions, fmt.Sprintf("Topic already has %d partition(s).", t.Partitions))
 	case asked.Count < t.Partitions:
-		return faultOf(kerr.InvalidPartitions, fmt.Sprintf("The topic %s currently has %d partition(s); %d would not be an increase.", t.Name, t.Partitions, asked.Count))
+		return faultOf(kerr.InvalidPartitions, fmt.Sprintf(
+			"The topic %s currently has %d partition(s); %d would not be an increase.",
+			t.Name, t.Partitions, asked.Count))
 	case asked.Count > state.MaxPartitions:
 		return faultOf(kerr.InvalidPartitions, fmt.Sprintf("a topic is limited to %d partitions, but %d were requested", state.MaxPartitions, asked.Count))
 	}
@@ -86,7 +88,9 @@ func morePartitions(v *state.View, t *state.Topic, asked *kmsg.CreatePartitionsR
 	rf := len(first.Target())
 	if asked.Assignment != nil {
 		if int32(len(asked.Assignment)) != n {
-			return nil, faultOf(kerr.InvalidReplicaAssignment, fmt.Sprintf("Attempted to add %d additional partition(s), but only %d assignment(s) were specified.", n, len(asked.Assignment)))
+			return nil, faultOf(kerr.InvalidReplicaAssignment, fmt.Sprintf(
+				"Attempted to add %d additional partition(s), but only %d assignment(s) were specified.",
+				n, len(asked.Assignment)))
 		}
 		byPartition := map[int32][]int32{}
 		for i, a := range asked.Assignment {

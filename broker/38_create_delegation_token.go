@@ -74,7 +74,13 @@ func (h *securityHandlers) createDelegationToken(ctx context.Context, c *call, r
 		resp.ErrorCode = f.code
 		return resp
 	}
-	h.log.Info("delegation token created", "principal", c.principal, "address", c.addr, "client", c.clientID, "token", t.ID, "owner", t.Owner, "expires", time.UnixMilli(t.Expires))
+	h.log.Info("delegation token created",
+		"principal", c.principal,
+		"address", c.addr,
+		"client", c.clientID,
+		"token", t.ID,
+		"owner", t.Owner,
+		"expires", time.UnixMilli(t.Expires))
 	resp.IssueTimestamp, resp.ExpiryTimestamp, resp.MaxTimestamp = t.Issued, t.Expires, t.Ends
 	resp.TokenID, resp.HMAC = t.ID, delegation.Proof(h.cfg.Delegation.Key, t.ID)
 	return resp

@@ -29,7 +29,10 @@ func (h *securityHandlers) describeDelegationToken(_ context.Context, c *call, r
 	a := h.aclChecker(c)
 	delegation.Each(h.deps.Views.View(), func(t delegation.Token, _ int32) {
 		asked := req.Owners == nil || owners[t.Owner] || slices.ContainsFunc(t.Renewers, func(r string) bool { return owners[r] })
-		if !asked || !t.BelongsTo(c.principal) && !a.can(permission{acl.Describe, acl.DelegationToken, t.ID}) && !a.can(permission{acl.DescribeTokens, acl.User, t.Owner}) {
+		if !asked ||
+			!t.BelongsTo(c.principal) &&
+				!a.can(permission{acl.Describe, acl.DelegationToken, t.ID}) &&
+				!a.can(permission{acl.DescribeTokens, acl.User, t.Owner}) {
 			return
 		}
 		d := kmsg.NewDescribeDelegationTokenResponseTokenDetail()

@@ -163,7 +163,9 @@ func election(v *state.View, topic string, p int32, unclean, all bool) (*statepb
 	case !unclean && row.Leader == first, unclean && all && row.Leader != id.NoBroker && !isUnsure(v, row):
 		return nil, faultOf(kerr.ElectionNotNeeded, "")
 	case !unclean && (!live(first) || !slices.Contains(row.ISR, first)):
-		return nil, faultOf(kerr.PreferredLeaderNotAvailable, fmt.Sprintf("The preferred leader was not available. Broker %d is offline or out of sync.", first))
+		return nil, faultOf(kerr.PreferredLeaderNotAvailable, fmt.Sprintf(
+			"The preferred leader was not available. Broker %d is offline or out of sync.",
+			first))
 	case !unclean:
 		e.Leader = int32(first)
 		return e, nil

@@ -162,14 +162,18 @@ func increment(row *state.Config, k *configKind, op *kmsg.IncrementalAlterConfig
 		return *op.Value, nil
 	}
 	if op.Op != kmsg.IncrementalAlterConfigOpAppend && op.Op != kmsg.IncrementalAlterConfigOpSubtract {
-		return "", faultOf(kerr.InvalidConfig, fmt.Sprintf("operation %d is not valid for configuration %s; use SET, DELETE, APPEND or SUBTRACT", op.Op, clip(op.Name)))
+		return "", faultOf(kerr.InvalidConfig, fmt.Sprintf(
+			"operation %d is not valid for configuration %s; use SET, DELETE, APPEND or SUBTRACT",
+			op.Op, clip(op.Name)))
 	}
 	def, ok := k.setting(op.Name)
 	if !ok || def.Type != setting.List {
 		return "", faultOf(kerr.InvalidConfig, fmt.Sprintf("Can't %s to key %s because its type is not LIST.", op.Op, clip(op.Name)))
 	}
 	if strings.Count(*op.Value, ",") >= maxListItemsPerOp {
-		return "", faultOf(kerr.InvalidConfig, fmt.Sprintf("one operation can append or subtract at most %d items of configuration %s", maxListItemsPerOp, clip(op.Name)))
+		return "", faultOf(kerr.InvalidConfig, fmt.Sprintf(
+			"one operation can append or subtract at most %d items of configuration %s",
+			maxListItemsPerOp, clip(op.Name)))
 	}
 	now, ok := row.Get(op.Name)
 	if !ok {

@@ -14,11 +14,18 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var alterPartitionReassignmentsAPI = deduplicated(register(45, 1, (*handlers).alterPartitionReassignments, clusterRule(acl.Alter)).frames(listFrames), func(req *kmsg.AlterPartitionAssignmentsRequest) {
-	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.AlterPartitionAssignmentsRequestTopic) (string, *[]kmsg.AlterPartitionAssignmentsRequestTopicPartition) {
-		return t.Topic, &t.Partitions
-	}, func(p *kmsg.AlterPartitionAssignmentsRequestTopicPartition) int32 { return p.Partition })
-})
+var alterPartitionReassignmentsAPI = deduplicated(
+	register(45, 1, (*handlers).alterPartitionReassignments, clusterRule(acl.Alter)).frames(listFrames),
+	func(req *kmsg.AlterPartitionAssignmentsRequest) {
+		req.Topics = distinctPartitions(
+			req.Topics,
+			func(t *kmsg.AlterPartitionAssignmentsRequestTopic) (string, *[]kmsg.AlterPartitionAssignmentsRequestTopicPartition) {
+				return t.Topic, &t.Partitions
+			},
+			func(p *kmsg.AlterPartitionAssignmentsRequestTopicPartition) int32 { return p.Partition },
+		)
+	},
+)
 
 // alterPartitionReassignments starts or cancels reassignments (KIP-455). All valid ones are
 // proposed as one command.
@@ -43,7 +50,10 @@ func (h *topicHandlers) alterPartitionReassignments(ctx context.Context, _ *call
 	if len(asked) == 0 {
 		return resp
 	}
-	res, err := h.propose(ctx, req.TimeoutMillis, &statepb.Command{Level: state.ReassignLevel, Body: &statepb.Command_ReassignPartitions{ReassignPartitions: cmd}})
+	res, err := h.propose(ctx, req.TimeoutMillis, &statepb.Command{
+		Level: state.ReassignLevel,
+		Body:  &statepb.Command_ReassignPartitions{ReassignPartitions: cmd},
+	})
 	for i, o := range asked {
 		part := res
 		if err == nil && len(res.Parts) == len(asked) {

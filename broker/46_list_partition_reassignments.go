@@ -9,10 +9,13 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var listPartitionReassignmentsAPI = deduplicated(register(46, 0, (*handlers).listPartitionReassignments, clusterRule(acl.Describe)), func(req *kmsg.ListPartitionReassignmentsRequest) {
-	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.ListPartitionReassignmentsRequestTopic) (string, *[]int32) { return t.Topic, &t.Partitions },
-		func(p *int32) int32 { return *p })
-})
+var listPartitionReassignmentsAPI = deduplicated(
+	register(46, 0, (*handlers).listPartitionReassignments, clusterRule(acl.Describe)),
+	func(req *kmsg.ListPartitionReassignmentsRequest) {
+		req.Topics = distinctPartitions(req.Topics, func(t *kmsg.ListPartitionReassignmentsRequestTopic) (string, *[]int32) { return t.Topic, &t.Partitions },
+			func(p *int32) int32 { return *p })
+	},
+)
 
 // listPartitionReassignments lists the reassignments in progress. A null topic list selects all
 // partitions.

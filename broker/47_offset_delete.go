@@ -20,16 +20,19 @@ var offsetDeleteAPI = deduplicated(register(47, 0, (*handlers).offsetDelete, off
 var offsetDeleteRule = both(topLevel(func(a *aclChecker, r *kmsg.OffsetDeleteRequest) int16 {
 	return a.refuses(permission{acl.Delete, acl.Group, r.Group})
 }),
-	unlessRefused(func(r *kmsg.OffsetDeleteResponse) int16 { return r.ErrorCode }, eachOf(func(r *kmsg.OffsetDeleteRequest) *[]kmsg.OffsetDeleteRequestTopic { return &r.Topics },
+	unlessRefused(func(r *kmsg.OffsetDeleteResponse) int16 { return r.ErrorCode }, eachOf(
+		func(r *kmsg.OffsetDeleteRequest) *[]kmsg.OffsetDeleteRequestTopic { return &r.Topics },
 		func(a *aclChecker, _ *kmsg.OffsetDeleteRequest, t *kmsg.OffsetDeleteRequestTopic) int16 {
 			return a.refuses(permission{acl.Read, acl.Topic, t.Topic})
-		}, func(resp *kmsg.OffsetDeleteResponse, t *kmsg.OffsetDeleteRequestTopic, code int16) {
+		},
+		func(resp *kmsg.OffsetDeleteResponse, t *kmsg.OffsetDeleteRequestTopic, code int16) {
 			out := kmsg.OffsetDeleteResponseTopic{Topic: t.Topic}
 			for _, p := range t.Partitions {
 				out.Partitions = append(out.Partitions, kmsg.OffsetDeleteResponseTopicPartition{Partition: p.Partition, ErrorCode: code})
 			}
 			resp.Topics = append(resp.Topics, out)
-		})))
+		},
+	)))
 
 // deleteTries limits the attempts when group membership changes concurrently.
 const deleteTries = 5

@@ -92,7 +92,9 @@ func checkQuotaFilter(req *kmsg.DescribeClientQuotasRequest) *fault {
 		case seen[c.EntityType]:
 			return faultOf(kerr.InvalidRequest, fmt.Sprintf("duplicate entity type %s in the filter", c.EntityType))
 		case (c.MatchType == kmsg.QuotasMatchTypeExact) != (c.Match != nil) || c.MatchType > kmsg.QuotasMatchTypeAny || c.MatchType < 0:
-			return faultOf(kerr.InvalidRequest, fmt.Sprintf("match type %d is invalid; an exact match requires a name, and other match types must not have one", c.MatchType))
+			return faultOf(kerr.InvalidRequest, fmt.Sprintf(
+				"match type %d is invalid; an exact match requires a name, and other match types must not have one",
+				c.MatchType))
 		}
 		seen[c.EntityType] = true
 	}

@@ -60,7 +60,13 @@ func (h *configHandlers) alterClientQuotas(ctx context.Context, c *call, req *km
 	return resp
 }
 
-func (h *configHandlers) alterQuotas(ctx context.Context, c *call, asked *kmsg.AlterClientQuotasRequestEntry, twice map[quota.Entity]bool, validateOnly bool) *fault {
+func (h *configHandlers) alterQuotas(
+	ctx context.Context,
+	c *call,
+	asked *kmsg.AlterClientQuotasRequestEntry,
+	twice map[quota.Entity]bool,
+	validateOnly bool,
+) *fault {
 	e, f := quotaEntity(asked.Entity)
 	if f != nil {
 		return f
@@ -83,10 +89,12 @@ func (h *configHandlers) alterQuotas(ctx context.Context, c *call, asked *kmsg.A
 	}
 	v := h.deps.Views.View()
 	if (cmd.Type == state.UserClientConfigs || cmd.Type == state.IPConfigs) && v.Level() < state.QuotasLevel {
-		return faultOf(kerr.UnsupportedVersion, fmt.Sprintf("ip quotas and combined user and client-id quotas require feature level %d; upgrade all nodes, then run `barnabas cluster level`",
+		return faultOf(kerr.UnsupportedVersion, fmt.Sprintf(
+			"ip quotas and combined user and client-id quotas require feature level %d; upgrade all nodes, then run `barnabas cluster level`",
 			state.QuotasLevel))
 	}
-	if named := quota.Named(quota.Default); (e.User == named || e.Client == named) && v.Level() < feature.LiteralDefaultQuota { // 0.3.0 would apply it to everyone
+	if named := quota.Named(quota.Default); (e.User == named || e.Client == named) &&
+		v.Level() < feature.LiteralDefaultQuota { // 0.3.0 would apply it to everyone
 		return faultOf(kerr.UnsupportedVersion, needsLevel("quotas for the name "+quota.Default, feature.LiteralDefaultQuota))
 	}
 	if validateOnly {
@@ -96,7 +104,12 @@ func (h *configHandlers) alterQuotas(ctx context.Context, c *call, asked *kmsg.A
 	if f := resultFault(r, err); f != nil {
 		return f
 	}
-	h.log.Info("client quota changed", "principal", c.principal, "address", c.addr, "client", c.clientID, "entity", clip(cmd.Type+"/"+cmd.Name), "quotas", clip(strings.Join(changes, " ")))
+	h.log.Info("client quota changed",
+		"principal", c.principal,
+		"address", c.addr,
+		"client", c.clientID,
+		"entity", clip(cmd.Type+"/"+cmd.Name),
+		"quotas", clip(strings.Join(changes, " ")))
 	return nil
 }
 

@@ -24,7 +24,10 @@ func (h *securityHandlers) describeUserScramCredentials(_ context.Context, _ *ca
 		out.User = user
 		for _, number := range []int8{1, 2} {
 			if c, err := auth.Lookup(v, user, auth.SCRAMs[number].Name); err == nil {
-				out.CredentialInfos = append(out.CredentialInfos, kmsg.DescribeUserSCRAMCredentialsResponseResultCredentialInfo{Mechanism: number, Iterations: int32(c.Iterations)})
+				out.CredentialInfos = append(out.CredentialInfos, kmsg.DescribeUserSCRAMCredentialsResponseResultCredentialInfo{
+					Mechanism:  number,
+					Iterations: int32(c.Iterations),
+				})
 			}
 		}
 		return out

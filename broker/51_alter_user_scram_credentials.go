@@ -72,7 +72,8 @@ func (h *securityHandlers) alterUserScramCredentials(ctx context.Context, c *cal
 		var f *fault
 		switch {
 		case u.Iterations < auth.MinIterations || u.Iterations > auth.MaxIterations:
-			f = faultOf(kerr.UnacceptableCredential, fmt.Sprintf("the iteration count is %d, but must be between %d and %d", u.Iterations, auth.MinIterations, auth.MaxIterations))
+			f = faultOf(kerr.UnacceptableCredential, fmt.Sprintf("the iteration count is %d, but must be between %d and %d",
+				u.Iterations, auth.MinIterations, auth.MaxIterations))
 		case len(u.Salt) == 0 || len(u.SaltedPassword) == 0:
 			f = faultOf(kerr.UnacceptableCredential, "salt or password is missing")
 		}

@@ -52,7 +52,9 @@ func (h *clusterHandlers) raiseFeatures(ctx context.Context, req *kmsg.UpdateFea
 	}
 	for _, b := range v.LiveBrokers() {
 		if b.MaxLevel < level {
-			return faultOf(kerr.InvalidUpdateVersion, fmt.Sprintf("the update requires feature level %d, but broker %d supports only level %d; upgrade it first", level, b.ID, b.MaxLevel))
+			return faultOf(kerr.InvalidUpdateVersion, fmt.Sprintf(
+				"the update requires feature level %d, but broker %d supports only level %d; upgrade it first",
+				level, b.ID, b.MaxLevel))
 		}
 	}
 	if req.ValidateOnly {

@@ -8,10 +8,13 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 )
 
-var describeProducersAPI = deduplicated(register(61, 0, (*handlers).describeProducers, describeProducersRule).frames(listFrames), func(req *kmsg.DescribeProducersRequest) {
-	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.DescribeProducersRequestTopic) (string, *[]int32) { return t.Topic, &t.Partitions },
-		func(n *int32) int32 { return *n })
-})
+var describeProducersAPI = deduplicated(
+	register(61, 0, (*handlers).describeProducers, describeProducersRule).frames(listFrames),
+	func(req *kmsg.DescribeProducersRequest) {
+		req.Topics = distinctPartitions(req.Topics, func(t *kmsg.DescribeProducersRequestTopic) (string, *[]int32) { return t.Topic, &t.Partitions },
+			func(n *int32) int32 { return *n })
+	},
+)
 
 var describeProducersRule = eachOf(func(r *kmsg.DescribeProducersRequest) *[]kmsg.DescribeProducersRequestTopic { return &r.Topics },
 	func(a *aclChecker, _ *kmsg.DescribeProducersRequest, t *kmsg.DescribeProducersRequestTopic) int16 {

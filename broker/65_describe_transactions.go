@@ -11,21 +11,27 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var describeTransactionsAPI = deduplicated(register(65, 0, (*handlers).describeTransactions, describeTransactionsRule).frames(listFrames), func(req *kmsg.DescribeTransactionsRequest) {
-	req.TransactionalIDs = distinct(req.TransactionalIDs, itself)
-})
+var describeTransactionsAPI = deduplicated(
+	register(65, 0, (*handlers).describeTransactions, describeTransactionsRule).frames(listFrames),
+	func(req *kmsg.DescribeTransactionsRequest) {
+		req.TransactionalIDs = distinct(req.TransactionalIDs, itself)
+	},
+)
 
-var describeTransactionsRule = both(eachName(acl.Describe, acl.TransactionalID, func(r *kmsg.DescribeTransactionsRequest) *[]string { return &r.TransactionalIDs },
-	func(resp *kmsg.DescribeTransactionsResponse, name *string, code int16) {
-		resp.TransactionStates = append(resp.TransactionStates, kmsg.DescribeTransactionsResponseTransactionState{TransactionalID: *name, ErrorCode: code})
-	}), filterResponse(func(a *aclChecker, resp *kmsg.DescribeTransactionsResponse) {
-	for i := range resp.TransactionStates {
-		t := &resp.TransactionStates[i]
-		t.Topics = slices.DeleteFunc(t.Topics, func(t kmsg.DescribeTransactionsResponseTransactionStateTopic) bool {
-			return !a.can(permission{acl.Describe, acl.Topic, t.Topic})
-		})
-	}
-}))
+var describeTransactionsRule = both(
+	eachName(acl.Describe, acl.TransactionalID, func(r *kmsg.DescribeTransactionsRequest) *[]string { return &r.TransactionalIDs },
+		func(resp *kmsg.DescribeTransactionsResponse, name *string, code int16) {
+			resp.TransactionStates = append(resp.TransactionStates, kmsg.DescribeTransactionsResponseTransactionState{TransactionalID: *name, ErrorCode: code})
+		}),
+	filterResponse(func(a *aclChecker, resp *kmsg.DescribeTransactionsResponse) {
+		for i := range resp.TransactionStates {
+			t := &resp.TransactionStates[i]
+			t.Topics = slices.DeleteFunc(t.Topics, func(t kmsg.DescribeTransactionsResponseTransactionStateTopic) bool {
+				return !a.can(permission{acl.Describe, acl.Topic, t.Topic})
+			})
+		}
+	}),
+)
 
 // describeTransactions shows transactional ids (KIP-664). Partitions are those of an open
 // transaction, or those that lack its marker.

@@ -10,9 +10,12 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 )
 
-var consumerGroupDescribeAPI = deduplicated(register(69, 1, (*handlers).consumerGroupDescribe, consumerGroupDescribeRule), func(req *kmsg.ConsumerGroupDescribeRequest) {
-	req.Groups = distinct(req.Groups, itself)
-})
+var consumerGroupDescribeAPI = deduplicated(
+	register(69, 1, (*handlers).consumerGroupDescribe, consumerGroupDescribeRule),
+	func(req *kmsg.ConsumerGroupDescribeRequest) {
+		req.Groups = distinct(req.Groups, itself)
+	},
+)
 
 var consumerGroupDescribeRule = both(eachName(acl.Describe, acl.Group, func(r *kmsg.ConsumerGroupDescribeRequest) *[]string { return &r.Groups },
 	func(resp *kmsg.ConsumerGroupDescribeResponse, g *string, code int16) {
@@ -44,7 +47,8 @@ func showConsumerGroups(a *aclChecker, resp *kmsg.ConsumerGroupDescribeResponse)
 		hidden := func(topic string) bool { return !a.can(permission{acl.Describe, acl.Topic, topic}) }
 		if slices.ContainsFunc(g.Members, func(m kmsg.ConsumerGroupDescribeResponseGroupMember) bool {
 			assigned := slices.Concat(m.Assignment.TopicPartitions, m.TargetAssignment.TopicPartitions)
-			return slices.ContainsFunc(m.SubscribedTopics, hidden) || slices.ContainsFunc(assigned, func(t kmsg.AssignmentTopicPartition) bool { return hidden(t.Topic) })
+			return slices.ContainsFunc(m.SubscribedTopics, hidden) ||
+				slices.ContainsFunc(assigned, func(t kmsg.AssignmentTopicPartition) bool { return hidden(t.Topic) })
 		}) {
 			f := faultOf(kerr.TopicAuthorizationFailed, "the group subscribes to topics that the client is not authorized to describe")
 			g.ErrorCode, g.ErrorMessage, g.Members = f.code, f.message(), nil

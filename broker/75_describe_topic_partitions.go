@@ -12,9 +12,12 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var describeTopicPartitionsAPI = deduplicated(register(75, 0, (*handlers).describeTopicPartitions, describeTopicPartitionsRule).frames(listFrames), func(req *kmsg.DescribeTopicPartitionsRequest) {
-	req.Topics = distinct(req.Topics, func(t *kmsg.DescribeTopicPartitionsRequestTopic) string { return t.Topic })
-})
+var describeTopicPartitionsAPI = deduplicated(
+	register(75, 0, (*handlers).describeTopicPartitions, describeTopicPartitionsRule).frames(listFrames),
+	func(req *kmsg.DescribeTopicPartitionsRequest) {
+		req.Topics = distinct(req.Topics, func(t *kmsg.DescribeTopicPartitionsRequestTopic) string { return t.Topic })
+	},
+)
 
 // maxDescribed is max.request.partition.size.limit: how many partitions one answer has at most.
 const maxDescribed = 2000

@@ -10,9 +10,12 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 )
 
-var shareGroupDescribeAPI = deduplicated(register(77, 1, (*handlers).shareGroupDescribe, shareGroupDescribeRule).from(1), func(req *kmsg.ShareGroupDescribeRequest) {
-	req.GroupIDs = distinct(req.GroupIDs, itself)
-})
+var shareGroupDescribeAPI = deduplicated(
+	register(77, 1, (*handlers).shareGroupDescribe, shareGroupDescribeRule).from(1),
+	func(req *kmsg.ShareGroupDescribeRequest) {
+		req.GroupIDs = distinct(req.GroupIDs, itself)
+	},
+)
 
 var shareGroupDescribeRule = both(eachName(acl.Describe, acl.Group, func(r *kmsg.ShareGroupDescribeRequest) *[]string { return &r.GroupIDs },
 	func(resp *kmsg.ShareGroupDescribeResponse, g *string, code int16) {

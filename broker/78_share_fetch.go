@@ -16,12 +16,15 @@ import (
 )
 
 // The handler authorizes, because a session has more partitions than its request.
-var shareFetchAPI = deduplicated(register(78, 2, (*handlers).shareFetch, checkedByHandler).from(1).frames(listFrames).withPrincipal(), func(req *kmsg.ShareFetchRequest) {
-	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.ShareFetchRequestTopic) (id.TopicID, *[]kmsg.ShareFetchRequestTopicPartition) {
-		return t.TopicID, &t.Partitions
+var shareFetchAPI = deduplicated(
+	register(78, 2, (*handlers).shareFetch, checkedByHandler).from(1).frames(listFrames).withPrincipal(),
+	func(req *kmsg.ShareFetchRequest) {
+		req.Topics = distinctPartitions(req.Topics, func(t *kmsg.ShareFetchRequestTopic) (id.TopicID, *[]kmsg.ShareFetchRequestTopicPartition) {
+			return t.TopicID, &t.Partitions
+		},
+			func(p *kmsg.ShareFetchRequestTopicPartition) int32 { return p.Partition })
 	},
-		func(p *kmsg.ShareFetchRequestTopicPartition) int32 { return p.Partition })
-})
+)
 
 // shareFetch applies a share consumer's acknowledgements and acquires more records (KIP-932). v2
 // adds strict record limits and lock renewal.
@@ -59,7 +62,8 @@ func (h *shareHandlers) shareFetch(ctx context.Context, c *call, req *kmsg.Share
 		}
 		if e == kerr.ShareSessionLimitReached {
 			h.lines.Log(h.log, slog.LevelWarn, lineKind{host: c.host, why: "share sessions"}, time.Now(),
-				"share session rejected because the session limit is reached", "principal", shortened(c.principal), "address", c.addr, "group", shortened(a.who.group))
+				"share session rejected because the session limit is reached",
+				"principal", shortened(c.principal), "address", c.addr, "group", shortened(a.who.group))
 		}
 	}
 	if a.fault != nil {
@@ -91,7 +95,13 @@ func fetches(req *kmsg.ShareFetchRequest) bool {
 }
 
 // shareRecords acquires records from the session's partitions and adds them to the response.
-func (h *shareHandlers) shareRecords(ctx context.Context, a *shareRequest, req *kmsg.ShareFetchRequest, parts []sharedPartition, builder *shareResponseBuilder) {
+func (h *shareHandlers) shareRecords(
+	ctx context.Context,
+	a *shareRequest,
+	req *kmsg.ShareFetchRequest,
+	parts []sharedPartition,
+	builder *shareResponseBuilder,
+) {
 	c := a.c
 	fr := sharepartition.FetchRequest{
 		Group: a.who.group, Member: a.who.member, Memory: &c.lent,
@@ -140,7 +150,11 @@ func (h *shareHandlers) shareRecords(ctx context.Context, a *shareRequest, req *
 		}
 		builder.resp.records += len(r.Records)
 		for _, g := range r.Acquired {
-			p.AcquiredRecords = append(p.AcquiredRecords, kmsg.ShareFetchResponseTopicPartitionAcquiredRecord{FirstOffset: int64(g.First), LastOffset: int64(g.Last), DeliveryCount: int16(g.Deliveries)})
+			p.AcquiredRecords = append(p.AcquiredRecords, kmsg.ShareFetchResponseTopicPartitionAcquiredRecord{
+				FirstOffset:   int64(g.First),
+				LastOffset:    int64(g.Last),
+				DeliveryCount: int16(g.Deliveries),
+			})
 		}
 	}
 }

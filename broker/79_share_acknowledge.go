@@ -9,11 +9,14 @@ import (
 )
 
 // The handler authorizes, because a session has more partitions than its request.
-var shareAcknowledgeAPI = deduplicated(register(79, 2, (*handlers).shareAcknowledge, checkedByHandler).from(1).frames(listFrames).withPrincipal(), func(req *kmsg.ShareAcknowledgeRequest) {
-	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.ShareAcknowledgeRequestTopic) (id.TopicID, *[]kmsg.ShareAcknowledgeRequestTopicPartition) {
-		return t.TopicID, &t.Partitions
-	}, func(p *kmsg.ShareAcknowledgeRequestTopicPartition) int32 { return p.Partition })
-})
+var shareAcknowledgeAPI = deduplicated(
+	register(79, 2, (*handlers).shareAcknowledge, checkedByHandler).from(1).frames(listFrames).withPrincipal(),
+	func(req *kmsg.ShareAcknowledgeRequest) {
+		req.Topics = distinctPartitions(req.Topics, func(t *kmsg.ShareAcknowledgeRequestTopic) (id.TopicID, *[]kmsg.ShareAcknowledgeRequestTopicPartition) {
+			return t.TopicID, &t.Partitions
+		}, func(p *kmsg.ShareAcknowledgeRequestTopicPartition) int32 { return p.Partition })
+	},
+)
 
 // shareAcknowledge applies a share consumer's acknowledgements (KIP-932) and responds once they are
 // durable. v2 adds lock renewal.
@@ -62,7 +65,12 @@ func (h *shareHandlers) shareAcknowledge(ctx context.Context, c *call, req *kmsg
 		resp.Topics[n].Partitions = append(resp.Topics[n].Partitions, p)
 	}
 	for _, n := range leaders.brokers {
-		resp.NodeEndpoints = append(resp.NodeEndpoints, kmsg.ShareAcknowledgeResponseNodeEndpoint{NodeID: int32(n.id), Host: n.host, Port: n.port, Rack: n.rack})
+		resp.NodeEndpoints = append(resp.NodeEndpoints, kmsg.ShareAcknowledgeResponseNodeEndpoint{
+			NodeID: int32(n.id),
+			Host:   n.host,
+			Port:   n.port,
+			Rack:   n.rack,
+		})
 	}
 	if req.ShareSessionEpoch == lastShareEpoch {
 		h.endShareSession(a.who)

@@ -10,9 +10,12 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 )
 
-var streamsGroupDescribeAPI = deduplicated(register(89, 1, (*handlers).streamsGroupDescribe, streamsGroupDescribeRule), func(req *kmsg.StreamsGroupDescribeRequest) {
-	req.Groups = distinct(req.Groups, itself)
-})
+var streamsGroupDescribeAPI = deduplicated(
+	register(89, 1, (*handlers).streamsGroupDescribe, streamsGroupDescribeRule),
+	func(req *kmsg.StreamsGroupDescribeRequest) {
+		req.Groups = distinct(req.Groups, itself)
+	},
+)
 
 var streamsGroupDescribeRule = both(eachName(acl.Describe, acl.Group, func(r *kmsg.StreamsGroupDescribeRequest) *[]string { return &r.Groups },
 	func(resp *kmsg.StreamsGroupDescribeResponse, g *string, code int16) {

@@ -12,16 +12,19 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var describeShareGroupOffsetsAPI = deduplicated(register(90, 1, (*handlers).describeShareGroupOffsets, describeShareGroupOffsetsRule).frames(listFrames), func(req *kmsg.DescribeShareGroupOffsetsRequest) {
-	req.Groups = distinct(req.Groups, func(g *kmsg.DescribeShareGroupOffsetsRequestGroup) string { return g.GroupID })
-	for i := range req.Groups {
-		g := &req.Groups[i]
-		g.Topics = distinctPartitions(g.Topics, func(t *kmsg.DescribeShareGroupOffsetsRequestGroupTopic) (string, *[]int32) {
-			return t.Topic, &t.Partitions
-		},
-			func(n *int32) int32 { return *n })
-	}
-})
+var describeShareGroupOffsetsAPI = deduplicated(
+	register(90, 1, (*handlers).describeShareGroupOffsets, describeShareGroupOffsetsRule).frames(listFrames),
+	func(req *kmsg.DescribeShareGroupOffsetsRequest) {
+		req.Groups = distinct(req.Groups, func(g *kmsg.DescribeShareGroupOffsetsRequestGroup) string { return g.GroupID })
+		for i := range req.Groups {
+			g := &req.Groups[i]
+			g.Topics = distinctPartitions(g.Topics, func(t *kmsg.DescribeShareGroupOffsetsRequestGroupTopic) (string, *[]int32) {
+				return t.Topic, &t.Partitions
+			},
+				func(n *int32) int32 { return *n })
+		}
+	},
+)
 
 // describeShareGroupOffsets returns share partition start offsets (KIP-932) and, from v1, lag
 // (KIP-1226).

@@ -11,19 +11,27 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var alterShareGroupOffsetsAPI = deduplicated(register(91, 0, (*handlers).alterShareGroupOffsets, alterShareGroupOffsetsRule).frames(listFrames), func(req *kmsg.AlterShareGroupOffsetsRequest) {
-	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.AlterShareGroupOffsetsRequestTopic) (string, *[]kmsg.AlterShareGroupOffsetsRequestTopicPartition) {
-		return t.Topic, &t.Partitions
-	}, func(p *kmsg.AlterShareGroupOffsetsRequestTopicPartition) int32 { return p.Partition })
-})
+var alterShareGroupOffsetsAPI = deduplicated(
+	register(91, 0, (*handlers).alterShareGroupOffsets, alterShareGroupOffsetsRule).frames(listFrames),
+	func(req *kmsg.AlterShareGroupOffsetsRequest) {
+		req.Topics = distinctPartitions(
+			req.Topics,
+			func(t *kmsg.AlterShareGroupOffsetsRequestTopic) (string, *[]kmsg.AlterShareGroupOffsetsRequestTopicPartition) {
+				return t.Topic, &t.Partitions
+			},
+			func(p *kmsg.AlterShareGroupOffsetsRequestTopicPartition) int32 { return p.Partition },
+		)
+	},
+)
 
 // The request needs READ on the group. A topic without READ fails only its own partitions.
 var alterShareGroupOffsetsRule = both(topLevel(func(a *aclChecker, r *kmsg.AlterShareGroupOffsetsRequest) int16 {
 	return a.refuses(permission{acl.Read, acl.Group, r.GroupID})
 }),
-	unlessRefused(func(r *kmsg.AlterShareGroupOffsetsResponse) int16 { return r.ErrorCode }, eachOf(func(r *kmsg.AlterShareGroupOffsetsRequest) *[]kmsg.AlterShareGroupOffsetsRequestTopic {
-		return &r.Topics
-	},
+	unlessRefused(func(r *kmsg.AlterShareGroupOffsetsResponse) int16 { return r.ErrorCode }, eachOf(
+		func(r *kmsg.AlterShareGroupOffsetsRequest) *[]kmsg.AlterShareGroupOffsetsRequestTopic {
+			return &r.Topics
+		},
 		func(a *aclChecker, _ *kmsg.AlterShareGroupOffsetsRequest, t *kmsg.AlterShareGroupOffsetsRequestTopic) int16 {
 			return a.refuses(permission{acl.Read, acl.Topic, t.Topic})
 		},
@@ -33,7 +41,8 @@ var alterShareGroupOffsetsRule = both(topLevel(func(a *aclChecker, r *kmsg.Alter
 				out.Partitions = append(out.Partitions, kmsg.AlterShareGroupOffsetsResponseTopicPartition{Partition: p.Partition, ErrorCode: code})
 			}
 			resp.Topics = append(resp.Topics, out)
-		})))
+		},
+	)))
 
 // alterShareGroupOffsets sets the start offsets of an empty or nonexistent share group (KIP-932).
 func (h *groupHandlers) alterShareGroupOffsets(ctx context.Context, _ *call, req *kmsg.AlterShareGroupOffsetsRequest) kmsg.Response {

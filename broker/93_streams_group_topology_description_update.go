@@ -17,7 +17,11 @@ var streamsGroupTopologyDescriptionUpdateRule = topLevel(func(a *aclChecker, r *
 
 // streamsGroupTopologyDescriptionUpdate stores the human-readable topology description that the
 // coordinator requested from a member (KIP-1331).
-func (h *groupHandlers) streamsGroupTopologyDescriptionUpdate(ctx context.Context, c *call, req *kmsg.StreamsGroupTopologyDescriptionUpdateRequest) kmsg.Response {
+func (h *groupHandlers) streamsGroupTopologyDescriptionUpdate(
+	ctx context.Context,
+	c *call,
+	req *kmsg.StreamsGroupTopologyDescriptionUpdateRequest,
+) kmsg.Response {
 	if resp, ok := h.forward(ctx, c, req, groupWait); ok {
 		return resp
 	}

@@ -22,7 +22,17 @@ func (s *Server) Ask(ctx context.Context, who acl.Client, clientID string, req k
 	if a.dedupe != nil {
 		a.dedupe(req)
 	}
-	c := &call{api: a, version: version, clientID: clientID, addr: who.Host, host: who.Host, principal: who.Principal, arrived: time.Now(), large: expectsLargeResponse(req), lent: transport.Loan{Pool: s.unsent, Host: who.Host}}
+	c := &call{
+		api:       a,
+		version:   version,
+		clientID:  clientID,
+		addr:      who.Host,
+		host:      who.Host,
+		principal: who.Principal,
+		arrived:   time.Now(),
+		large:     expectsLargeResponse(req),
+		lent:      transport.Loan{Pool: s.unsent, Host: who.Host},
+	}
 	defer c.lent.Drop()
 	if !c.reserveResponse(ctx) {
 		return nil, context.Cause(ctx)

@@ -249,7 +249,11 @@ func TestACLRequests(t *testing.T) {
 	if len(got[0].MatchingACLs) != 2 || len(got[1].MatchingACLs) != 2 || got[2].ErrorCode != kerr.InvalidRequest.Code {
 		t.Errorf("%+v", got)
 	}
-	if got, want := describe(kmsg.ACLResourceTypeAny, nil, kmsg.ACLResourcePatternTypeAny), []string{"PREFIXED pay User:ann WRITE", "LITERAL kafka-cluster " + anonymous + " ALTER", "LITERAL * User:ann DESCRIBE"}; !slices.Equal(got, want) {
+	if got, want := describe(kmsg.ACLResourceTypeAny, nil, kmsg.ACLResourcePatternTypeAny), []string{
+		"PREFIXED pay User:ann WRITE",
+		"LITERAL kafka-cluster " + anonymous + " ALTER",
+		"LITERAL * User:ann DESCRIBE",
+	}; !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
 	}
 	if log := strings.Join(f.logs.take(), "\n"); !strings.Contains(log, "ACL changed") || !strings.Contains(log, "principal="+anonymous) {

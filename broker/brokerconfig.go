@@ -46,7 +46,9 @@ var brokerConfigs = configKind{
 	check: func(set map[string]string) *fault {
 		for _, name := range slices.Sorted(maps.Keys(set)) {
 			if _, ok := setting.Dynamic(name); !ok {
-				return faultOf(kerr.InvalidRequest, fmt.Sprintf("%s is not a dynamic broker configuration; check the name, or set it in the configuration file and restart the broker", clip(name)))
+				return faultOf(kerr.InvalidRequest, fmt.Sprintf(
+					"%s is not a dynamic broker configuration; check the name, or set it in the configuration file and restart the broker",
+					clip(name)))
 			}
 		}
 		return checkConfigs(set, setting.Dynamic, "broker", kerr.InvalidRequest)

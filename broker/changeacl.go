@@ -18,7 +18,12 @@ const znodeUpdateTries = 100
 
 // changeLists concurrently applies change to each pattern's ACL and its given entries, and returns
 // the outcomes.
-func (h *securityHandlers) changeLists(ctx context.Context, c *call, given map[acl.Pattern][]acl.Entry, change func(now, given []acl.Entry) []acl.Entry) map[acl.Pattern]*fault {
+func (h *securityHandlers) changeLists(
+	ctx context.Context,
+	c *call,
+	given map[acl.Pattern][]acl.Entry,
+	change func(now, given []acl.Entry) []acl.Entry,
+) map[acl.Pattern]*fault {
 	patterns, faults := slices.Collect(maps.Keys(given)), make([]*fault, len(given))
 	h.changeEach(ctx, len(patterns), smallLimit, func(ctx context.Context, i int) {
 		faults[i] = h.changeList(ctx, c, patterns[i], func(now []acl.Entry) []acl.Entry { return change(now, given[patterns[i]]) })

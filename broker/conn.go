@@ -78,8 +78,15 @@ type slot struct {
 
 func newConn(s *Server, nc net.Conn, as Listener) *conn {
 	c := &conn{
-		srv: s, sock: transport.NewSocket(nc, as.TLS, s.cfg.StallTimeout), id: s.nextID.Add(1), listener: as.Name, names: as.Names, addr: nc.RemoteAddr().String(),
-		slots: make(chan slot, s.cfg.MaxInFlight), begun: time.Now(), phases: phaseTimer{recorder: s.cfg.Activity},
+		srv:      s,
+		sock:     transport.NewSocket(nc, as.TLS, s.cfg.StallTimeout),
+		id:       s.nextID.Add(1),
+		listener: as.Name,
+		names:    as.Names,
+		addr:     nc.RemoteAddr().String(),
+		slots:    make(chan slot, s.cfg.MaxInFlight),
+		begun:    time.Now(),
+		phases:   phaseTimer{recorder: s.cfg.Activity},
 	}
 	if as.SASL != nil {
 		c.login = &auth.Session{Config: (*auth.Config)(as.SASL), TokenKey: s.cfg.Delegation.Key, Secret: s.cfg.Secret, Date: s.deps.Date, Addr: c.addr}
@@ -140,8 +147,16 @@ func (c *conn) serve(ctx context.Context) {
 // read reads and starts requests until the connection ends. A refusal has been logged.
 func (c *conn) read(ctx context.Context) error {
 	fr := transport.FrameReader{
-		In: bufio.NewReaderSize(c.sock.Conn, readAhead), Deadline: c.sock.Conn.SetReadDeadline, Idle: c.srv.cfg.IdleTimeout,
-		Timeout: c.srv.cfg.FrameTimeout, Budget: c.srv.budget, Host: c.host, MaxBytes: c.srv.cfg.RequestMaxBytes, Limit: c.limit, Throttle: c.awaitUnmute, AwaitBacklog: c.awaitBacklog,
+		In:           bufio.NewReaderSize(c.sock.Conn, readAhead),
+		Deadline:     c.sock.Conn.SetReadDeadline,
+		Idle:         c.srv.cfg.IdleTimeout,
+		Timeout:      c.srv.cfg.FrameTimeout,
+		Budget:       c.srv.budget,
+		Host:         c.host,
+		MaxBytes:     c.srv.cfg.RequestMaxBytes,
+		Limit:        c.limit,
+		Throttle:     c.awaitUnmute,
+		AwaitBacklog: c.awaitBacklog,
 	}
 	defer fr.Done()
 	for {
@@ -263,8 +278,18 @@ func (c *conn) accept(ctx context.Context, f *transport.Frame) (slot, error) {
 	}
 	a := c.srv.apis[f.Key]
 	cl := &call{
-		api: a, version: f.Version, corr: f.CorrelationID, listener: c.listener, login: c.login, addr: c.addr, host: c.host, conn: c.id, files: c.sock.SendsFiles(), arrived: time.Now(),
-		lent: transport.Loan{Pool: c.srv.unsent, Host: c.host}, limited: c.srv.throttle.quotas().Any() && !c.awaitsLogin(), // quotas apply only after authentication
+		api:      a,
+		version:  f.Version,
+		corr:     f.CorrelationID,
+		listener: c.listener,
+		login:    c.login,
+		addr:     c.addr,
+		host:     c.host,
+		conn:     c.id,
+		files:    c.sock.SendsFiles(),
+		arrived:  time.Now(),
+		lent:     transport.Loan{Pool: c.srv.unsent, Host: c.host},
+		limited:  c.srv.throttle.quotas().Any() && !c.awaitsLogin(), // quotas apply only after authentication
 	}
 	cl.fetchCursor, cl.fetchGate, cl.fetchListing = &c.fetchCursor, &c.fetchGate, &c.fetchListing
 	sl := slot{call: cl, bytes: int64(len(f.Body))}

@@ -115,7 +115,11 @@ func TestDelegationTokenAuthentication(t *testing.T) {
 	f := startWithTokens(t)
 	f.allow("User:ann", permission{acl.Describe, acl.Topic, "t"})
 	created := mustRequest[*kmsg.CreateDelegationTokenResponse](t, f.user("ann"), createToken())
-	if created.ErrorCode != 0 || created.PrincipalName != "ann" || created.TokenRequesterPrincipalName != "ann" || created.ExpiryTimestamp-created.IssueTimestamp != 60_000 || created.MaxTimestamp-created.IssueTimestamp != 3_600_000 {
+	if created.ErrorCode != 0 ||
+		created.PrincipalName != "ann" ||
+		created.TokenRequesterPrincipalName != "ann" ||
+		created.ExpiryTimestamp-created.IssueTimestamp != 60_000 ||
+		created.MaxTimestamp-created.IssueTimestamp != 3_600_000 {
 		t.Fatalf("%+v", created)
 	}
 	hmac := base64.StdEncoding.EncodeToString(created.HMAC)

@@ -26,7 +26,9 @@ type Key struct {
 // requireSelf rejects a resource name other than this broker's ID.
 func (b *broker) requireSelf(name string) *fault {
 	if name != strconv.Itoa(int(b.cfg.ID)) {
-		return faultOf(kerr.InvalidRequest, fmt.Sprintf("the request for broker %q reached broker %d; send it to the broker that it names", clip(name), b.cfg.ID))
+		return faultOf(kerr.InvalidRequest, fmt.Sprintf(
+			"the request for broker %q reached broker %d; send it to the broker that it names",
+			clip(name), b.cfg.ID))
 	}
 	return nil
 }
@@ -121,7 +123,11 @@ func (b *broker) brokerSynonyms(v *state.View, keys map[string]Key, clusterWide 
 	return sources
 }
 
-func (h *configHandlers) describeBroker(v *state.View, req *kmsg.DescribeConfigsRequest, r *kmsg.DescribeConfigsRequestResource) ([]kmsg.DescribeConfigsResponseResourceConfig, *fault) {
+func (h *configHandlers) describeBroker(
+	v *state.View,
+	req *kmsg.DescribeConfigsRequest,
+	r *kmsg.DescribeConfigsRequestResource,
+) ([]kmsg.DescribeConfigsResponseResourceConfig, *fault) {
 	clusterWide := r.ResourceName == ""
 	if f := h.requireSelf(r.ResourceName); f != nil && !clusterWide {
 		return nil, f

@@ -134,7 +134,11 @@ func gates(v string) error {
 	return setting.ListOf(words...).Check(v)
 }
 
-func (h *configHandlers) describeGroup(v *state.View, req *kmsg.DescribeConfigsRequest, r *kmsg.DescribeConfigsRequestResource) ([]kmsg.DescribeConfigsResponseResourceConfig, *fault) {
+func (h *configHandlers) describeGroup(
+	v *state.View,
+	req *kmsg.DescribeConfigsRequest,
+	r *kmsg.DescribeConfigsRequestResource,
+) ([]kmsg.DescribeConfigsResponseResourceConfig, *fault) {
 	if f := configKinds[kmsg.ConfigResourceTypeGroupConfig].exists(v, r.ResourceName); f != nil {
 		return nil, f
 	}

@@ -117,7 +117,14 @@ func (hs *handlers) connectionClosed(conn uint64) {
 
 func newShareHandlers(b *broker) *shareHandlers {
 	h := &shareHandlers{broker: b, sessions: shareSessions{maxCount: maxShareSessions(b.cfg.Static)}}
-	h.manager = sharepartition.New(sharepartition.Deps{Self: b.cfg.ID, Views: b.deps.Views, Proposer: b.deps.Proposer, Log: b.deps.Partitions, Settings: h.shareSettings,
-		Full: b.fullForShares, Date: b.deps.Date})
+	h.manager = sharepartition.New(sharepartition.Deps{
+		Self:     b.cfg.ID,
+		Views:    b.deps.Views,
+		Proposer: b.deps.Proposer,
+		Log:      b.deps.Partitions,
+		Settings: h.shareSettings,
+		Full:     b.fullForShares,
+		Date:     b.deps.Date,
+	})
 	return h
 }

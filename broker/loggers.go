@@ -26,7 +26,10 @@ func (h *configHandlers) requireLoggers(name string) *fault {
 	return h.requireSelf(name)
 }
 
-func (h *configHandlers) describeLoggers(req *kmsg.DescribeConfigsRequest, r *kmsg.DescribeConfigsRequestResource) ([]kmsg.DescribeConfigsResponseResourceConfig, *fault) {
+func (h *configHandlers) describeLoggers(
+	req *kmsg.DescribeConfigsRequest,
+	r *kmsg.DescribeConfigsRequestResource,
+) ([]kmsg.DescribeConfigsResponseResourceConfig, *fault) {
 	if f := h.requireLoggers(r.ResourceName); f != nil {
 		return nil, f
 	}

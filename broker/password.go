@@ -49,7 +49,10 @@ func NewUser(user, password string) (*statepb.Command, error) {
 		if err != nil {
 			return nil, err
 		}
-		set.Entries = append(set.Entries, &statepb.ConfigEntry{Name: m.Name, Value: auth.Format(auth.NewCredentials(m.Hash, salted, salt, auth.DefaultIterations))})
+		set.Entries = append(set.Entries, &statepb.ConfigEntry{
+			Name:  m.Name,
+			Value: auth.Format(auth.NewCredentials(m.Hash, salted, salt, auth.DefaultIterations)),
+		})
 	}
 	return &statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: set}}, nil
 }

@@ -114,8 +114,17 @@ func declare(key, max int16, authorize rule) api {
 	if req == nil || max < 0 || max > req.MaxVersion() {
 		panic(fmt.Sprintf("broker: API %d cannot be served up to version %d", key, max))
 	}
-	return api{key: key, max: max, rule: authorize, name: kmsg.NameForKey(key), maxBytes: adminFrames, lastLargeResponse: new(atomic.Int64), hasBytes: hasBytes(reflect.TypeOf(req)),
-		shape: transport.ShapeOf(reflect.TypeOf(req)), errors: errorFieldsOf(reflect.TypeOf(req.ResponseKind()).Elem())}
+	return api{
+		key:               key,
+		max:               max,
+		rule:              authorize,
+		name:              kmsg.NameForKey(key),
+		maxBytes:          adminFrames,
+		lastLargeResponse: new(atomic.Int64),
+		hasBytes:          hasBytes(reflect.TypeOf(req)),
+		shape:             transport.ShapeOf(reflect.TypeOf(req)),
+		errors:            errorFieldsOf(reflect.TypeOf(req.ResponseKind()).Elem()),
+	}
 }
 
 // hasBytes reports whether a decoded request of type t aliases its frame. Strings are copied and
@@ -156,7 +165,9 @@ func served() []api {
 		saslHandshakeAPI, saslAuthenticateAPI, describeClientQuotasAPI, alterClientQuotasAPI, describeUserScramCredentialsAPI, alterUserScramCredentialsAPI,
 		describeACLsAPI, createACLsAPI, deleteACLsAPI, describeProducersAPI, describeTransactionsAPI, listTransactionsAPI,
 		createDelegationTokenAPI, renewDelegationTokenAPI, expireDelegationTokenAPI, describeDelegationTokenAPI,
-		electLeadersAPI, alterPartitionReassignmentsAPI, listPartitionReassignmentsAPI, deleteRecordsAPI, alterReplicaLogDirsAPI, describeLogDirsAPI, listConfigResourcesAPI, describeTopicPartitionsAPI, getTelemetrySubscriptionsAPI, pushTelemetryAPI,
+		electLeadersAPI, alterPartitionReassignmentsAPI, listPartitionReassignmentsAPI, deleteRecordsAPI,
+		alterReplicaLogDirsAPI, describeLogDirsAPI, listConfigResourcesAPI, describeTopicPartitionsAPI,
+		getTelemetrySubscriptionsAPI, pushTelemetryAPI,
 		consumerGroupHeartbeatAPI, consumerGroupDescribeAPI, streamsGroupHeartbeatAPI, streamsGroupDescribeAPI, streamsGroupTopologyDescriptionUpdateAPI,
 		shareGroupHeartbeatAPI, shareGroupDescribeAPI, shareFetchAPI, shareAcknowledgeAPI,
 		describeShareGroupOffsetsAPI, alterShareGroupOffsetsAPI, deleteShareGroupOffsetsAPI,

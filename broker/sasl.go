@@ -139,7 +139,8 @@ func (c *conn) handshake(ctx context.Context) error {
 	if notTLS := (tls.RecordHeaderError{}); errors.As(err, &notTLS) {
 		why = "the client is not using TLS; set security.protocol=SSL or SASL_SSL on the client"
 	}
-	c.srv.lines.Log(c.srv.log, slog.LevelWarn, lineKind{host: c.host, why: "tls"}, time.Now(), "TLS handshake failed", "error", why, "address", c.addr, "listener", c.listener)
+	c.srv.lines.Log(c.srv.log, slog.LevelWarn, lineKind{host: c.host, why: "tls"}, time.Now(), "TLS handshake failed",
+		"error", why, "address", c.addr, "listener", c.listener)
 	return transport.Refuse("tls", "%s", why)
 }
 

@@ -77,9 +77,23 @@ func (e *shareScenario) play() {
 	e.topic = createTopic(e.conn("tool"), 7, "t", 2, 1, nil).TopicID
 	e.begin("g")
 	e.invalidRequests()
-	for _, c := range [][2]string{{"share.auto.offset.reset", "earliest"}, {"share.auto.offset.reset", "first"}, {"share.auto.offset.reset", "by_duration:PT1H"}, {"share.auto.offset.reset", "by_duration:1H"},
-		{"share.auto.offset.reset", "earliest"}, {"share.record.lock.duration.ms", "15000"}, {"share.record.lock.duration.ms", "1"}, {"share.record.lock.duration.ms", "60000"}, {"share.isolation.level", "read_committed"}, {"share.isolation.level", "all"},
-		{"share.delivery.count.limit", "3"}, {"share.partition.max.record.locks", "1000"}, {"share.renew.acknowledge.enable", "true"}, {"share.session.timeout.ms", "46000"}, {"share.heartbeat.interval.ms", "6000"}} {
+	for _, c := range [][2]string{
+		{"share.auto.offset.reset", "earliest"},
+		{"share.auto.offset.reset", "first"},
+		{"share.auto.offset.reset", "by_duration:PT1H"},
+		{"share.auto.offset.reset", "by_duration:1H"},
+		{"share.auto.offset.reset", "earliest"},
+		{"share.record.lock.duration.ms", "15000"},
+		{"share.record.lock.duration.ms", "1"},
+		{"share.record.lock.duration.ms", "60000"},
+		{"share.isolation.level", "read_committed"},
+		{"share.isolation.level", "all"},
+		{"share.delivery.count.limit", "3"},
+		{"share.partition.max.record.locks", "1000"},
+		{"share.renew.acknowledge.enable", "true"},
+		{"share.session.timeout.ms", "46000"},
+		{"share.heartbeat.interval.ms", "6000"},
+	} {
 		e.setGroupConfig(e.group, c[0], c[1])
 	}
 	e.beat("a", "joins", e.joining)

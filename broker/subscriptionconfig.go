@@ -18,7 +18,9 @@ var subscriptionConfigs = configKind{state.ClientMetrics, nil, func(v *state.Vie
 	case name == "":
 		return faultOf(kerr.InvalidRequest, "the name of a client metrics subscription must not be empty")
 	case v.Level() < state.ClientMetricsLevel:
-		return faultOf(kerr.UnsupportedVersion, fmt.Sprintf("client metrics require feature level %d; upgrade all nodes, then run `barnabas cluster level`", state.ClientMetricsLevel))
+		return faultOf(kerr.UnsupportedVersion, fmt.Sprintf(
+			"client metrics require feature level %d; upgrade all nodes, then run `barnabas cluster level`",
+			state.ClientMetricsLevel))
 	}
 	return nil
 }, subscriptionSetting, checkSubscription, nil}
@@ -53,7 +55,11 @@ func subscriptionSetting(name string) (*setting.Definition, bool) {
 	return subscriptionSettings.Find(name)
 }
 
-func (h *configHandlers) describeSubscription(v *state.View, req *kmsg.DescribeConfigsRequest, r *kmsg.DescribeConfigsRequestResource) ([]kmsg.DescribeConfigsResponseResourceConfig, *fault) {
+func (h *configHandlers) describeSubscription(
+	v *state.View,
+	req *kmsg.DescribeConfigsRequest,
+	r *kmsg.DescribeConfigsRequestResource,
+) ([]kmsg.DescribeConfigsResponseResourceConfig, *fault) {
 	if f := subscriptionConfigs.exists(v, r.ResourceName); f != nil {
 		return nil, f
 	}

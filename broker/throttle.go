@@ -231,7 +231,9 @@ func (c *conn) checkConnectionRate(ctx context.Context) error {
 		return nil
 	}
 	refused := transport.Refuse("connection rate", "address %s exceeded its connection creation rate quota", c.host)
-	c.srv.lines.Log(c.srv.log, slog.LevelWarn, lineKind{host: c.host, why: refused.Reason}, time.Now(), "connection closed: "+refused.Message, "address", c.addr, "listener", c.listener)
+	c.srv.lines.Log(c.srv.log, slog.LevelWarn, lineKind{host: c.host, why: refused.Reason}, time.Now(),
+		"connection closed: "+refused.Message,
+		"address", c.addr, "listener", c.listener)
 	clock.Sleep(ctx, delay) // so that the client does not retry immediately
 	return refused
 }

@@ -46,7 +46,8 @@ func (b *broker) checkTiering(v *state.View, topic string, before, after *state.
 	case is && !c.enabled(setting.BackupEnable):
 		err = errors.New("a tiered topic cannot be excluded from the backup, whose objects hold its records; remove backup.enable=false or remote.storage.enable=true")
 	case !c.enabled(setting.BackupEnable) && v.Level() < feature.BackupExclusion:
-		err = fmt.Errorf("backup.enable=false requires feature level %d, and the cluster is at level %d; finalize the upgrade first", feature.BackupExclusion, v.Level())
+		err = fmt.Errorf("backup.enable=false requires feature level %d, and the cluster is at level %d; finalize the upgrade first",
+			feature.BackupExclusion, v.Level())
 	case is && !was:
 		err = b.checkTieringAvailable(v, topic)
 	case was && !is && !c.enabled(setting.RemoteLogDeleteOnDisable):
@@ -67,7 +68,8 @@ func (b *broker) checkTieringAvailable(v *state.View, topic string) error {
 	case b.deps.CheckTiering == nil:
 		return errors.New("remote.storage.enable=true requires object storage; set object.storage.url on every node")
 	case v.Level() < feature.ObjectStorage:
-		return fmt.Errorf("remote.storage.enable=true requires feature level %d, and the cluster is at level %d; finalize the upgrade first", feature.ObjectStorage, v.Level())
+		return fmt.Errorf("remote.storage.enable=true requires feature level %d, and the cluster is at level %d; finalize the upgrade first",
+			feature.ObjectStorage, v.Level())
 	case state.InternalTopic(topic):
 		return fmt.Errorf("%s is an internal topic and cannot be tiered", topic)
 	case exists && t.Mirror != "":
@@ -99,7 +101,8 @@ func (c effectiveConfig) checkTiered() error {
 		case local != retainForever && lag > local:
 			return fmt.Errorf("remote.copy.lag.%[1]s (%[2]d) must not exceed the effective local.retention.%[1]s (%[3]d)", unit, lag, local)
 		case local != total && c.enabled(setting.RemoteLogCopyDisable):
-			return fmt.Errorf("local retention does not apply with remote.log.copy.disable=true; set local.retention.%[1]s to -2 or to the value of retention.%[1]s", unit)
+			return fmt.Errorf("local retention does not apply with remote.log.copy.disable=true; set local.retention.%[1]s to -2 or to the value of retention.%[1]s",
+				unit)
 		}
 	}
 	return nil

@@ -156,7 +156,9 @@ func validateAssignments(v *state.View, byPartition map[int32][]int32, from int3
 		}
 		for j, r := range replicas {
 			if row, ok := v.Broker(id.BrokerID(r)); !ok {
-				return nil, faultOf(kerr.InvalidReplicaAssignment, fmt.Sprintf("The manual partition assignment includes broker %d, but no such broker is registered.", r))
+				return nil, faultOf(kerr.InvalidReplicaAssignment, fmt.Sprintf(
+					"The manual partition assignment includes broker %d, but no such broker is registered.",
+					r))
 			} else if row.ControllerOnly {
 				return nil, faultOf(kerr.InvalidReplicaAssignment, fmt.Sprintf("node %d has process.roles=controller and cannot hold replicas", r))
 			}

@@ -98,7 +98,9 @@ func (c *conn) logDeniedAccess(op jute.Op, want ztree.Access, path string) {
 	if c.s.restricts(who) && ztree.Protected(want, path) {
 		needs = "authentication as an administrator: see zookeeper.set.acl and zookeeper.sasl.jaas.config"
 	}
-	c.s.logLimited(slog.LevelWarn, logKey{host: who.Host, why: "denied " + who.Principal + op.String()}, "not authorized", "principal", who.Principal, "remote", c.nc.RemoteAddr(),
+	c.s.logLimited(slog.LevelWarn, logKey{host: who.Host, why: "denied " + who.Principal + op.String()},
+		"not authorized",
+		"principal", who.Principal, "remote", c.nc.RemoteAddr(),
 		"session", c.sessionName(), "op", op, "path", clip(path), "needs", clip(needs))
 }
 
@@ -121,7 +123,11 @@ func (c *conn) redactACL(t Tree, list []ztree.ACL, path string) []ztree.ACL {
 func (c *conn) logChange(w *Write) {
 	top, _, _ := strings.Cut(strings.TrimPrefix(w.Path, "/"), "/")
 	audit := func(what string, more ...any) {
-		c.s.cfg.Log.Info(what, append([]any{"principal", c.who.Load().Principal, "remote", c.nc.RemoteAddr(), "session", c.sessionName(), "op", w.Op, "path", w.Path}, more...)...)
+		c.s.cfg.Log.Info(what,
+			append([]any{
+				"principal", c.who.Load().Principal, "remote", c.nc.RemoteAddr(), "session", c.sessionName(), "op",
+				w.Op, "path", w.Path,
+			}, more...)...)
 	}
 	switch top {
 	case "kafka-acl", "kafka-acl-extended":

@@ -38,9 +38,22 @@ var commands = map[string]func(s *Server) map[string]any{
 }
 
 // longNames maps four-letter words and other aliases to command names.
-var longNames = map[string]string{"conf": "configuration", "config": "configuration", "cons": "connections", "crst": "connection_stat_reset", "env": "environment",
-	"envi": "environment", "isro": "is_read_only", "mntr": "monitor", "srst": "stat_reset", "srvr": "server_stats", "stat": "stats", "wchc": "watches",
-	"wchp": "watches_by_path", "wchs": "watch_summary"}
+var longNames = map[string]string{
+	"conf":   "configuration",
+	"config": "configuration",
+	"cons":   "connections",
+	"crst":   "connection_stat_reset",
+	"env":    "environment",
+	"envi":   "environment",
+	"isro":   "is_read_only",
+	"mntr":   "monitor",
+	"srst":   "stat_reset",
+	"srvr":   "server_stats",
+	"stat":   "stats",
+	"wchc":   "watches",
+	"wchp":   "watches_by_path",
+	"wchs":   "watch_summary",
+}
 
 // CommandNames returns the sorted names of the supported AdminServer commands.
 func (s *Server) CommandNames() []string { return slices.Sorted(maps.Keys(commands)) }

@@ -79,7 +79,8 @@ func (s *Server) word(c *conn, first uint32) bool {
 	}
 	if need, lacks := c.missingWordPermission(name); lacks {
 		who := c.who.Load()
-		s.logLimited(slog.LevelWarn, logKey{host: who.Host, why: "denied " + name}, "not authorized", "principal", who.Principal, "remote", c.nc.RemoteAddr(), "word", name, "needs", need)
+		s.logLimited(slog.LevelWarn, logKey{host: who.Host, why: "denied " + name}, "not authorized",
+			"principal", who.Principal, "remote", c.nc.RemoteAddr(), "word", name, "needs", need)
 		c.sendAndClose(fmt.Appendf(nil, "%s is not executed because %s lacks the permission %v.\n", name, who.Principal, need))
 		return true
 	}

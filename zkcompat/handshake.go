@@ -39,7 +39,9 @@ func (c *conn) handshake(body []byte) (ok bool, err error) {
 	}
 	switch {
 	case errors.Is(err, ErrSessionGone):
-		c.s.logLimited(slog.LevelInfo, logKey{host: hostOf(c.nc), why: "gone"}, "client reconnected with an expired or unknown session", "remote", c.nc.RemoteAddr(),
+		c.s.logLimited(slog.LevelInfo, logKey{host: hostOf(c.nc), why: "gone"},
+			"client reconnected with an expired or unknown session",
+			"remote", c.nc.RemoteAddr(),
 			"session", fmt.Sprintf("0x%x", uint64(req.SessionID)))
 		c.refuse(&req)
 		return false, nil
@@ -100,7 +102,8 @@ func (c *conn) attach(ctx context.Context, req *jute.ConnectRequest) (Session, e
 		return c.s.cfg.Backend.OpenSession(ctx, timeout, host)
 	}
 	if c.s.unauthorized.tooMany(id.SessionID(req.SessionID)) {
-		return Session{}, fmt.Errorf("not renewing session 0x%x: its last %d connections were not authorized for its ephemeral znodes", uint64(req.SessionID), maxUnauthorizedConns)
+		return Session{}, fmt.Errorf("not renewing session 0x%x: its last %d connections were not authorized for its ephemeral znodes",
+			uint64(req.SessionID), maxUnauthorizedConns)
 	}
 	return c.s.cfg.Backend.AttachSession(ctx, id.SessionID(req.SessionID), req.Password, timeout, host)
 }

@@ -170,7 +170,8 @@ func (c *conn) loginFailed(r request, user string, err error) {
 	if _, known := c.s.cfg.Users[user]; !known {
 		user = "" // it may be a password
 	}
-	c.s.logLimited(slog.LevelWarn, logKey{host: hostOf(c.nc), why: "login"}, "authentication failed", "user", clip(user), "error", err, "remote", c.nc.RemoteAddr())
+	c.s.logLimited(slog.LevelWarn, logKey{host: hostOf(c.nc), why: "login"}, "authentication failed",
+		"user", clip(user), "error", err, "remote", c.nc.RemoteAddr())
 	c.rejectAuth(r)
 }
 

@@ -123,11 +123,22 @@ func (m multi) execute(ws []Write) (results []Result, ok bool) {
 	registrations, claims := heldParts(c.s.published(), ws)
 	held := slices.Concat(registrations, claims)
 	if len(held) > 0 && len(m.r.body) > bulkBytes { // it would wait while holding Server.bulk
-		return []Result{{Code: jute.BadArguments, Reason: fmt.Sprintf("a transaction that registers a consumer or claims a partition is limited to %d bytes: split it", bulkBytes)}}, true
+		return []Result{
+			{
+				Code: jute.BadArguments,
+				Reason: fmt.Sprintf("a transaction that registers a consumer or claims a partition is limited to %d bytes: split it",
+					bulkBytes),
+			},
+		}, true
 	}
 	refused, why := dialectConflict(c.s.published().State(), registrations)
 	if why == jute.OK && len(held) > 1 && slices.ContainsFunc(registrations, hasFilter) { // its reservation could lapse during the other waits
-		return []Result{{Code: jute.BadArguments, Reason: "a transaction that registers a consumer with a topic filter cannot contain other registrations or partition claims: split it"}}, true
+		return []Result{
+			{
+				Code:   jute.BadArguments,
+				Reason: "a transaction that registers a consumer with a topic filter cannot contain other registrations or partition claims: split it",
+			},
+		}, true
 	}
 	if why == jute.OK {
 		refused, why, ok = m.await(held)
@@ -303,7 +314,13 @@ const maxQuotaMultiOps = 10
 // dry run, because concurrent writes may change that outcome.
 func (b *StateBackend) Multi(ctx context.Context, c Caller, ws []Write, examine func(Tree, *Write) jute.Code) ([]Result, error) {
 	if len(ws) > maxQuotaMultiOps && slices.ContainsFunc(ws, makesQuota) {
-		return []Result{{Code: jute.BadArguments, Index: b.view.Load().Index(), Reason: fmt.Sprintf("a transaction that creates a quota is limited to %d operations: split it", maxQuotaMultiOps)}}, nil
+		return []Result{
+			{
+				Code:   jute.BadArguments,
+				Index:  b.view.Load().Index(),
+				Reason: fmt.Sprintf("a transaction that creates a quota is limited to %d operations: split it", maxQuotaMultiOps),
+			},
+		}, nil
 	}
 	end, err := b.throttleQuotaCreation(ctx, ws...)
 	if err != nil {

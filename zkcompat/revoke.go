@@ -65,13 +65,18 @@ func (c *conn) unauthorizedPath(t Tree) string {
 func (s *Server) endSession(ctx context.Context, c *conn, path string) bool {
 	ctx, cancel := s.commitContext(ctx)
 	defer cancel()
-	k, args := logKey{host: hostOf(c.nc), why: "taken back"}, []any{"principal", c.who.Load().Principal, "remote", c.nc.RemoteAddr(), "session", c.sessionName(), "path", clip(path)}
+	k, args := logKey{host: hostOf(c.nc), why: "taken back"}, []any{
+		"principal", c.who.Load().Principal, "remote", c.nc.RemoteAddr(), "session", c.sessionName(),
+		"path", clip(path),
+	}
 	res, err := s.cfg.Backend.CloseSession(ctx, c.caller)
 	if err == nil && res.Code == jute.SessionMoved {
 		return true // the new connection gets its own check
 	}
 	if err != nil {
-		s.logLimited(slog.LevelWarn, k, "failed to close the session of a client that is no longer authorized for its ephemeral znodes; retrying", append(args, "error", err)...)
+		s.logLimited(slog.LevelWarn, k,
+			"failed to close the session of a client that is no longer authorized for its ephemeral znodes; retrying",
+			append(args, "error", err)...)
 		return false
 	}
 	s.logLimited(slog.LevelWarn, k, "closed the session of a client that is no longer authorized for its ephemeral znodes", args...)

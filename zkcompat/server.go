@@ -145,7 +145,16 @@ func (c Config) validate() error {
 		return errors.New("zkcompat: Config.Backend is missing")
 	case c.MinTimeout <= 0 || c.MaxTimeout < c.MinTimeout:
 		return fmt.Errorf("zkcompat: invalid session timeout range: minimum %v, maximum %v", c.MinTimeout, c.MaxTimeout)
-	case c.MaxQueuedBytes < 1 || c.MaxBorrowed < 1 || c.MaxPending < 1 || c.MaxOutput < 1 || c.MaxUnsent < 1 || c.MaxUnfinished < 1 || c.MaxWatches < 1 || c.MaxWatchBytes < 1 || c.ReadRate < 1 || c.ReadBurst < 1:
+	case c.MaxQueuedBytes < 1 ||
+		c.MaxBorrowed < 1 ||
+		c.MaxPending < 1 ||
+		c.MaxOutput < 1 ||
+		c.MaxUnsent < 1 ||
+		c.MaxUnfinished < 1 ||
+		c.MaxWatches < 1 ||
+		c.MaxWatchBytes < 1 ||
+		c.ReadRate < 1 ||
+		c.ReadBurst < 1:
 		return errors.New("zkcompat: every limit must be at least 1")
 	}
 	for _, root := range c.Chroots {

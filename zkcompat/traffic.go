@@ -59,10 +59,35 @@ func (t *traffic) done(r *request, took time.Duration, now time.Time) {
 }
 
 // lastOps are the short names of operations in `cons` (FinalRequestProcessor).
-var lastOps = map[jute.Op]string{0: "SESS", jute.OpCreate: "CREA", jute.OpCreate2: "CREA", jute.OpContainer: "CREA", jute.OpCreateTTL: "CREA", jute.OpDelete: "DELE",
-	jute.OpDropUnowned: "DELE", jute.OpExists: "EXIS", jute.OpGetData: "GETD", jute.OpSetData: "SETD", jute.OpGetACL: "GETA", jute.OpSetACL: "SETA", jute.OpGetChildren: "GETC",
-	jute.OpGetChildren2: "GETC", jute.OpSync: "SYNC", jute.OpPing: "PING", jute.OpMulti: "MULT", jute.OpMultiRead: "MLTR", jute.OpCheckWatches: "CHKW", jute.OpDropWatches: "REMW",
-	jute.OpSetWatches: "SETW", jute.OpSetWatches2: "STW2", jute.OpAddWatch: "ADDW", jute.OpEphemerals: "GETE", jute.OpDescendants: "GETACN", jute.OpWhoAmI: "HOMI", jute.OpClose: "CLOS"}
+var lastOps = map[jute.Op]string{
+	0:                   "SESS",
+	jute.OpCreate:       "CREA",
+	jute.OpCreate2:      "CREA",
+	jute.OpContainer:    "CREA",
+	jute.OpCreateTTL:    "CREA",
+	jute.OpDelete:       "DELE",
+	jute.OpDropUnowned:  "DELE",
+	jute.OpExists:       "EXIS",
+	jute.OpGetData:      "GETD",
+	jute.OpSetData:      "SETD",
+	jute.OpGetACL:       "GETA",
+	jute.OpSetACL:       "SETA",
+	jute.OpGetChildren:  "GETC",
+	jute.OpGetChildren2: "GETC",
+	jute.OpSync:         "SYNC",
+	jute.OpPing:         "PING",
+	jute.OpMulti:        "MULT",
+	jute.OpMultiRead:    "MLTR",
+	jute.OpCheckWatches: "CHKW",
+	jute.OpDropWatches:  "REMW",
+	jute.OpSetWatches:   "SETW",
+	jute.OpSetWatches2:  "STW2",
+	jute.OpAddWatch:     "ADDW",
+	jute.OpEphemerals:   "GETE",
+	jute.OpDescendants:  "GETACN",
+	jute.OpWhoAmI:       "HOMI",
+	jute.OpClose:        "CLOS",
+}
 
 // describe writes a connection as ServerCnxn.dumpConnectionInfo does.
 func (c *conn) describe(b *bytes.Buffer, brief bool) {
@@ -89,7 +114,10 @@ func (c *conn) metrics(brief bool) []metric {
 	if !ok {
 		op = "NA"
 	}
-	out = append(out, metric{"sid", "session_id", hex(c.caller.Session)}, metric{"lop", "last_operation", op}, metric{"est", "established", c.since.UnixMilli()},
+	out = append(out,
+		metric{"sid", "session_id", hex(c.caller.Session)},
+		metric{"lop", "last_operation", op},
+		metric{"est", "established", c.since.UnixMilli()},
 		metric{"to", "session_timeout", c.timeout.Milliseconds()})
 	if t.op != 0 {
 		out = append(out, metric{"lcxid", "last_cxid", hex(t.xid)})

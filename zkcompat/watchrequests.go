@@ -102,7 +102,13 @@ func (w watchRequest) add() {
 }
 
 // kinds maps Watcher.WatcherType to watch tables.
-var kinds = map[int32][]table{1: {childTable}, 2: {dataTable}, 3: {dataTable, childTable, persistentTable, recursiveTable}, 4: {persistentTable}, 5: {recursiveTable}}
+var kinds = map[int32][]table{
+	1: {childTable},
+	2: {dataTable},
+	3: {dataTable, childTable, persistentTable, recursiveTable},
+	4: {persistentTable},
+	5: {recursiveTable},
+}
 
 // find handles checkWatches and removeWatches.
 func (w watchRequest) find() {

@@ -90,7 +90,8 @@ func pollAndCommit(ctx context.Context, client *kgo.Client) error {
 
 // group commits offsets in a new group, which is left to expire.
 func (j *job) group(ctx context.Context, protocol kgo.Opt) error {
-	return j.withClient(ctx, pollAndCommit, protocol, kgo.ConsumerGroup(j.name), kgo.ConsumeTopics(steadyTopic), kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()))
+	return j.withClient(ctx, pollAndCommit, protocol, kgo.ConsumerGroup(j.name),
+		kgo.ConsumeTopics(steadyTopic), kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()))
 }
 
 func (j *job) classicGroup(ctx context.Context) error {

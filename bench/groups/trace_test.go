@@ -119,7 +119,9 @@ func logDuplicates(b *testing.B, twice []duplicate, all []line, history []znodeC
 			}
 		}
 		first, last := twice[run[0]], twice[run[len(run)-1]]
-		b.Logf("phase %d, partition %d, %d records from %d to %d: %s received them %s to %s, %s %s to %s; %s began to commit %s, to release %s, and committed %d; the next owner claimed %s and found %d; %d handed out after the client's own last commit",
+		b.Logf(
+			"phase %d, partition %d, %d records from %d to %d: %s received them %s to %s, %s %s to %s; "+
+				"%s began to commit %s, to release %s, and committed %d; the next owner claimed %s and found %d; %d handed out after the client's own last commit",
 			k.phase, k.partition, len(run), first.first.Offset, last.first.Offset, k.first, ms(first.first.At), ms(last.first.At), k.second, ms(first.second.At), ms(last.second.At),
 			k.first, ms(s.commits), ms(s.releases), s.committed, ms(s.claimed.UnixMilli()), s.found, owns)
 		if owns == len(run) || k.phase == 1 {

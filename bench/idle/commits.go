@@ -61,7 +61,11 @@ func eachGroup(c *launch.Cluster, groups int, do func(*kadm.Client, string) erro
 	var running sync.WaitGroup
 	for i := range groups {
 		running.Go(func() {
-			a, err := kadm.NewOptClient(kgo.SeedBrokers(c.Brokers...), kgo.RequestRetries(500), kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }))
+			a, err := kadm.NewOptClient(
+				kgo.SeedBrokers(c.Brokers...),
+				kgo.RequestRetries(500),
+				kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }),
+			)
 			if errs[i] = err; err == nil {
 				defer a.Close()
 				errs[i] = do(a, fmt.Sprint("group-", i))

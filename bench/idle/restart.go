@@ -43,7 +43,8 @@ func restarts(ctx context.Context, c *launch.Cluster, megabytes int64) error {
 		if err := awaitLeaders(ctx, c); err != nil {
 			return err
 		}
-		fmt.Printf("%-34s %v until all partitions have leaders (shutdown took %v)\n", "start after "+how.String(), time.Since(began).Round(10*time.Millisecond), stopped.Round(10*time.Millisecond))
+		fmt.Printf("%-34s %v until all partitions have leaders (shutdown took %v)\n",
+			"start after "+how.String(), time.Since(began).Round(10*time.Millisecond), stopped.Round(10*time.Millisecond))
 		if err := awaitInSync(ctx, c); err != nil {
 			return err
 		}

@@ -69,7 +69,8 @@ func (b *bench) diskCost(ctx context.Context, s *side) (string, error) {
 		return "", err
 	}
 	nodeSeconds := nodes * (rampUp + b.diskTime).Seconds()
-	return fmt.Sprintf("| %s | %s | %v | %.0f | %.2f | %.2f | %.0f | %.0f | %.1f |\n", s.name, s.Name, b.diskTime, r.rate, r.p50.Seconds()*1e3, r.p99.Seconds()*1e3,
+	return fmt.Sprintf("| %s | %s | %v | %.0f | %.2f | %.2f | %.0f | %.0f | %.1f |\n",
+		s.name, s.Name, b.diskTime, r.rate, r.p50.Seconds()*1e3, r.p99.Seconds()*1e3,
 		float64(after.writes-before.writes)/nodeSeconds, float64(after.flushes-before.flushes)/nodeSeconds,
 		float64(after.bytes-before.bytes)/float64(storedAfter-storedBefore)), nil
 }

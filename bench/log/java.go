@@ -101,7 +101,8 @@ func producerPerformance(ctx context.Context, b *bench, s *side) (result, error)
 }
 
 func legacyWrite(ctx context.Context, b *bench, s *side, perSecond float64) (result, error) {
-	return b.runJava(ctx, s, "Legacy", "kafka-0.8.2.2", "produce", strings.Join(s.Brokers, ","), s.data.name, int(perSecond*b.length.Seconds()), s.size, s.codec)
+	return b.runJava(ctx, s, "Legacy", "kafka-0.8.2.2", "produce", strings.Join(s.Brokers, ","), s.data.name,
+		int(perSecond*b.length.Seconds()), s.size, s.codec)
 }
 
 func legacyProduce(ctx context.Context, b *bench, s *side) (result, error) {

@@ -33,7 +33,8 @@ type options struct {
 func main() {
 	var o options
 	bins := flag.String("bin", "bin/barnabas", "barnabas binaries, separated by commas")
-	selected := flag.String("lines", publishedWorkloads, "workloads, from "+names(clientWorkloads)+" and, with a minimal load generator, "+names(generatorWorkloads))
+	selected := flag.String("lines", publishedWorkloads,
+		"workloads, from "+names(clientWorkloads)+" and, with a minimal load generator, "+names(generatorWorkloads))
 	systems := flag.String("systems", "", "systems to use instead of each workload's own, the baseline first: "+strings.Join(known, ","))
 	flag.StringVar(&o.tools, "tools", ".tools", "directory that tools/fetch.sh has filled")
 	flag.StringVar(&o.dir, "dir", "", "parent of the temporary data directory, on the disk to measure")
@@ -41,11 +42,13 @@ func main() {
 	flag.StringVar(&o.profile, "profile", "", "directory for a CPU profile of each barnabas node in the last round of each workload")
 	flag.IntVar(&o.rounds, "rounds", 5, "measured rounds per workload")
 	flag.IntVar(&o.maxWarmup, "warm", 40, "warm-up rounds after which a peer that still improves fails the run; 0 skips the warm-up")
-	flag.DurationVar(&o.jitTime, "jit-time", time.Minute, "longest wait for a peer's JIT compiler in each workload; a new Kafka 4.4 cluster first gets four times that")
+	flag.DurationVar(&o.jitTime, "jit-time", time.Minute,
+		"longest wait for a peer's JIT compiler in each workload; a new Kafka 4.4 cluster first gets four times that")
 	flag.DurationVar(&o.length, "time", 2*time.Second, "length of a round for one system")
 	flag.IntVar(&o.rate, "rate", 100, "records per second of the fixed-* workloads; it should saturate neither system")
 	flag.IntVar(&o.diskRate, "disk-rate", 2000, "records per second of the round that counts disk writes")
-	flag.DurationVar(&o.diskTime, "disk-time", 0, "length of an extra round that counts barnabas's disk writes in each fixed-* workload (default: 30s with -results, otherwise none)")
+	flag.DurationVar(&o.diskTime, "disk-time", 0,
+		"length of an extra round that counts barnabas's disk writes in each fixed-* workload (default: 30s with -results, otherwise none)")
 	flag.BoolVar(&o.verbose, "v", false, "print every round")
 	flag.Parse()
 	if o.results != "" {

@@ -70,7 +70,8 @@ func flags() (o options) {
 	flag.DurationVar(&o.rest, "rest", 0, "idle time before each measurement")
 	flag.IntVar(&o.warm, "warm", 3, "warm-up rounds before each line, after which ZooKeeper continues until it stops improving; 0 skips the warm-up")
 	flag.StringVar(&o.profile, "profile", "", "folder for CPU, block and mutex profiles of this process (the proposals) per line")
-	flag.StringVar(&o.work, "work", "events,reads,creates,multis", "workloads: events, reads, creates, multis (ten creates each), commits (offsets, one group per client)")
+	flag.StringVar(&o.work, "work", "events,reads,creates,multis",
+		"workloads: events, reads, creates, multis (ten creates each), commits (offsets, one group per client)")
 	flag.IntVar(&o.watchers, "watchers", 10_000, "sessions that get each of the events")
 	flag.BoolVar(&o.verbose, "v", false, "print every round")
 	flag.Parse()
@@ -115,7 +116,8 @@ func run() (err error) {
 }
 
 func table(ctx context.Context, o options, all []system, what string) error {
-	fmt.Printf("%-22s %8s %12s %10s %10s %10s  %-17s %9s  %-17s  %s\n", "system", "clients", what, "p50", "p99", "max", "ratio", "CPU", "ratio", "rounds, "+what)
+	fmt.Printf("%-22s %8s %12s %10s %10s %10s  %-17s %9s  %-17s  %s\n",
+		"system", "clients", what, "p50", "p99", "max", "ratio", "CPU", "ratio", "rounds, "+what)
 	for _, n := range strings.Split(o.clients, ",") {
 		c, err := strconv.Atoi(n)
 		if err != nil || c < 1 {

@@ -94,13 +94,27 @@ func ports(n int) ([]int, error) {
 func newMember(dir string, voters []raftmeta.Server, n int) (*member, error) {
 	m := &member{id: voters[n].ID}
 	var err error
-	if m.port, err = cluster.New(cluster.Config{Listen: voters[n].Addr, Directory: m.id, ClusterID: "bench", Incarnation: uint64(n + 1), MinLevel: 1, MaxLevel: 1}); err != nil {
+	if m.port, err = cluster.New(cluster.Config{
+		Listen:      voters[n].Addr,
+		Directory:   m.id,
+		ClusterID:   "bench",
+		Incarnation: uint64(n + 1),
+		MinLevel:    1,
+		MaxLevel:    1,
+	}); err != nil {
 		return nil, err
 	}
 	for _, v := range voters {
 		m.port.SetAddress(v.ID, v.Addr)
 	}
-	m.raft, err = raftmeta.New(raftmeta.Config{Dir: dir, ID: m.id, Bootstrap: voters, Stream: m.port.StreamLayer(), Addrs: m.port.AddressProvider(), Peers: peers{m.port}})
+	m.raft, err = raftmeta.New(raftmeta.Config{
+		Dir:       dir,
+		ID:        m.id,
+		Bootstrap: voters,
+		Stream:    m.port.StreamLayer(),
+		Addrs:     m.port.AddressProvider(),
+		Peers:     peers{m.port},
+	})
 	if err != nil {
 		return nil, err
 	}

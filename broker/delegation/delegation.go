@@ -62,7 +62,16 @@ type row struct {
 
 // Encode writes a znode's data.
 func (t *Token) Encode() []byte {
-	r := row{Version: 3, Owner: state.ConfigName(t.Owner), Requester: state.ConfigName(t.Requester), Renewers: []string{}, Issued: t.Issued, Ends: t.Ends, Expires: t.Expires, ID: t.ID}
+	r := row{
+		Version:   3,
+		Owner:     state.ConfigName(t.Owner),
+		Requester: state.ConfigName(t.Requester),
+		Renewers:  []string{},
+		Issued:    t.Issued,
+		Ends:      t.Ends,
+		Expires:   t.Expires,
+		ID:        t.ID,
+	}
 	for _, name := range t.Renewers {
 		r.Renewers = append(r.Renewers, state.ConfigName(name))
 	}

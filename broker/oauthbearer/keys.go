@@ -72,7 +72,10 @@ func New(cfg Config, log *slog.Logger) (*Verifier, error) {
 	}
 	v := &Verifier{
 		cfg: cfg, log: log, asked: make(chan struct{}, 1),
-		http: &http.Client{Timeout: readTimeout, Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: secure, DisableKeepAlives: true}},
+		http: &http.Client{
+			Timeout:   readTimeout,
+			Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: secure, DisableKeepAlives: true},
+		},
 	}
 	first := &keySnapshot{next: make(chan struct{})}
 	if _, local := fileOf(cfg.Keys); local {

@@ -13,7 +13,10 @@ import (
 
 // algorithms are the accepted signature algorithms. "none" and the symmetric ones are deliberately
 // excluded.
-var algorithms = []jose.SignatureAlgorithm{jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA}
+var algorithms = []jose.SignatureAlgorithm{
+	jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384,
+	jose.ES512, jose.EdDSA,
+}
 
 // ErrNoKeys means that the JWKS has never been loaded. It must not be reported to clients as an
 // invalid token.

@@ -123,7 +123,10 @@ func parseMatch(v string) (all []pattern, err error) {
 		name, value, ok := strings.Cut(item, "=")
 		of := attributes[strings.TrimSpace(name)]
 		if value = strings.TrimSpace(value); !ok || of == nil || value == "" || strings.Contains(value, "=") {
-			return nil, fmt.Errorf("%.100q must have the form attribute=regex, where attribute is client_id, client_instance_id, client_software_name, client_software_version, client_source_address or client_source_port", item)
+			return nil, fmt.Errorf(
+				"%.100q must have the form attribute=regex, where attribute is client_id, client_instance_id, "+
+					"client_software_name, client_software_version, client_source_address or client_source_port",
+				item)
 		}
 		re, err := regexp.Compile("^(?:" + value + ")$")
 		if err != nil {

@@ -220,7 +220,13 @@ func (c *Protocol) admissionError(g *group.Group, r core.Request, req *kmsg.Cons
 
 // findMember returns the sender of a heartbeat, or nil for a new member. A static member may
 // replace one that left temporarily, or a classic one.
-func (c *Protocol) findMember(g *group.Group, member string, r core.Request, req *kmsg.ConsumerGroupHeartbeatRequest, owned state.PartitionSet) (*state.Member, *kerr.Error, string) {
+func (c *Protocol) findMember(
+	g *group.Group,
+	member string,
+	r core.Request,
+	req *kmsg.ConsumerGroupHeartbeatRequest,
+	owned state.PartitionSet,
+) (*state.Member, *kerr.Error, string) {
 	old := g.Member(member)
 	if req.InstanceID != nil {
 		in := g.Instance(*req.InstanceID, req.MemberID)
@@ -232,12 +238,14 @@ func (c *Protocol) findMember(g *group.Group, member string, r core.Request, req
 		case req.MemberEpoch == 0 && in.ID == member && in.Consumer != nil && in.Consumer.Epoch != state.StaticLeft:
 			old = in // a retried join
 		case req.MemberEpoch == 0 && !in.Classic() && in.Consumer.Epoch != state.StaticLeft:
-			return nil, kerr.UnreleasedInstanceID, fmt.Sprintf("Static member %s with instance id %s cannot join the group because the instance id is owned by %s member.",
+			return nil, kerr.UnreleasedInstanceID, fmt.Sprintf(
+				"Static member %s with instance id %s cannot join the group because the instance id is owned by %s member.",
 				state.Clip(member), state.Clip(*req.InstanceID), state.Clip(in.ID))
 		case req.MemberEpoch == 0:
 			return in, nil, ""
 		case in.ID != member:
-			return nil, kerr.FencedInstanceID, fmt.Sprintf("Static member %s with instance id %s was fenced by member %s.", state.Clip(member), state.Clip(*req.InstanceID), state.Clip(in.ID))
+			return nil, kerr.FencedInstanceID, fmt.Sprintf("Static member %s with instance id %s was fenced by member %s.",
+				state.Clip(member), state.Clip(*req.InstanceID), state.Clip(in.ID))
 		default:
 			old = in
 		}

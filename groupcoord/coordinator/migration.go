@@ -62,7 +62,8 @@ func (c *migration) RefuseUpgrade(g *group.Group) (*kerr.Error, string) {
 	case len(g.Members()) > c.Config.ConsumerMaxSize:
 		return no("the group size exceeds the consumer group maximum size")
 	case needsOwnAssignor(g):
-		return no("an unsupported custom assignor is in use. Please refer to the documentation or switch to a default assignor before re-attempting the upgrade")
+		return no("an unsupported custom assignor is in use. " +
+			"Please refer to the documentation or switch to a default assignor before re-attempting the upgrade")
 	}
 	for _, m := range g.Members() {
 		if _, err := classicSubscription(m, g.Current().Protocol); err != nil {
@@ -86,7 +87,8 @@ func (c *migration) conflictingOwner(g *group.Group) (why string) {
 		c.assigned(m).Each(func(p state.TopicIDPartition, _ int32) {
 			topic := c.TopicName(p.Topic)
 			if why == "" && c.View.BindsMembers(c.View.Holding(g.Name, topic, p.Partition).Owner) {
-				why = fmt.Sprintf("the znode %s/owners/%s/%d marks the partition as owned: delete the znode if it is stale", state.GroupDir(g.Name), topic, p.Partition)
+				why = fmt.Sprintf("the znode %s/owners/%s/%d marks the partition as owned: delete the znode if it is stale",
+					state.GroupDir(g.Name), topic, p.Partition)
 			}
 		})
 	}
@@ -371,7 +373,8 @@ func (c *migration) refuse(g *group.Group, m *state.Member, req *kmsg.JoinGroupR
 	case m.ID != "" && m.Instance != "" && in.ID != m.ID:
 		return kerr.FencedInstanceID
 	case !known && isStreamsThread(m):
-		c.ExplainRefusal(g.Name, group.ClientText(m.Client, m.Host), "Kafka Streams cannot share a group with other consumers: stop them, or change application.id")
+		c.ExplainRefusal(g.Name, group.ClientText(m.Client, m.Host),
+			"Kafka Streams cannot share a group with other consumers: stop them, or change application.id")
 		return kerr.InconsistentGroupProtocol
 	case !known && c.Others.Refusal(g.Name) != "":
 		c.ExplainRefusal(g.Name, group.ClientText(m.Client, m.Host), c.Others.Refusal(g.Name))

@@ -313,7 +313,10 @@ func (c *Coordinator) topicsChanged(changes []state.Change) {
 	}
 	for _, name := range c.possibleReaders(topics...) {
 		row, ok := c.View.Group(name)
-		reads := ok && (row.Consumer && consumer.ReadsAny(row, topics) || row.Streams != nil && streams.ReadsAny(row.Streams.Topology, topics) || row.Share && share.ReadsAny(row, topics))
+		reads := ok &&
+			(row.Consumer && consumer.ReadsAny(row, topics) ||
+				row.Streams != nil && streams.ReadsAny(row.Streams.Topology, topics) ||
+				row.Share && share.ReadsAny(row, topics))
 		if reads || c.All[name].Put != nil { // the put may add such a subscription
 			c.Replan(name, "topics", text)
 		}

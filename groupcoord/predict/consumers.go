@@ -75,7 +75,8 @@ func TooCostly(members []Consumer) error {
 	for _, m := range members {
 		if reg := m.Registration; reg.Pattern != "static" && len(reg.Topics) == 1 {
 			if err := topicfilter.Check(topicfilter.Old(reg.Topics[0].Topic), topicfilter.All); err != nil {
-				return fmt.Errorf("the pattern of member %s: %q is not a supported regular expression: %w", state.Clip(m.ID), state.Clip(reg.Topics[0].Topic), err)
+				return fmt.Errorf("the pattern of member %s: %q is not a supported regular expression: %w",
+					state.Clip(m.ID), state.Clip(reg.Topics[0].Topic), err)
 			}
 		}
 	}

@@ -81,7 +81,9 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *heartbeat) {
 		c.leave(g, r, req, old)
 		return
 	case old != nil && req.MemberEpoch > cur.Generation:
-		c.Refuse(r, kerr.FencedMemberEpoch, fmt.Sprintf("The share group member has a greater member epoch (%d) than the one known by the group coordinator (%d). The member must abandon all its partitions and rejoin.",
+		c.Refuse(r, kerr.FencedMemberEpoch, fmt.Sprintf(
+			"The share group member has a greater member epoch (%d) than the one known by the group coordinator (%d). "+
+				"The member must abandon all its partitions and rejoin.",
 			req.MemberEpoch, cur.Generation))
 		return
 	case old == nil && len(g.Members()) >= c.Config.ShareMaxSize:

@@ -42,7 +42,11 @@ func Validate(req *heartbeat) (*kerr.Error, string) {
 	empty := func(s *string) bool { return s != nil && *s == "" }
 	why := ""
 	switch joins := req.MemberEpoch == 0; {
-	case req.Topology != nil && slices.ContainsFunc(req.Topology.Subtopologies, func(s kmsg.StreamsGroupHeartbeatRequestTopologySubtopology) bool { return len(s.SourceTopicRegex) > 0 }):
+	case req.Topology != nil &&
+		slices.ContainsFunc(
+			req.Topology.Subtopologies,
+			func(s kmsg.StreamsGroupHeartbeatRequestTopologySubtopology) bool { return len(s.SourceTopicRegex) > 0 },
+		):
 		why = "Regular expressions for source topics are not supported yet."
 	case req.MemberID == "":
 		why = "MemberId can't be empty."
@@ -108,12 +112,16 @@ func validateTopology(t *kmsg.StreamsGroupHeartbeatRequestTopology) (*kerr.Error
 		ids[s.SubtopologyID] = true
 		for _, c := range s.StateChangelogTopics {
 			if c.NumPartitions != 0 {
-				return kerr.StreamsInvalidTopology, fmt.Sprintf("Changelog topic %s must have an undefined partition count, but it is set to %d.", state.Clip(c.Topic), c.NumPartitions)
+				return kerr.StreamsInvalidTopology, fmt.Sprintf(
+					"Changelog topic %s must have an undefined partition count, but it is set to %d.",
+					state.Clip(c.Topic), c.NumPartitions)
 			}
 		}
 		for _, c := range s.CopartitionGroups {
 			if outside(c.SourceTopics, len(s.SourceTopics)) || outside(c.RepartitionSourceTopics, len(s.RepartitionSourceTopics)) {
-				return kerr.StreamsInvalidTopology, fmt.Sprintf("A copartition group of subtopology %s refers to an undefined topic.", state.Clip(s.SubtopologyID))
+				return kerr.StreamsInvalidTopology, fmt.Sprintf(
+					"A copartition group of subtopology %s refers to an undefined topic.",
+					state.Clip(s.SubtopologyID))
 			}
 		}
 		size += 4 * len(s.CopartitionGroups)
@@ -121,7 +129,9 @@ func validateTopology(t *kmsg.StreamsGroupHeartbeatRequestTopology) (*kerr.Error
 		topics += len(s.SourceTopics) + len(s.RepartitionSinkTopics) + len(s.RepartitionSourceTopics) + len(s.StateChangelogTopics)
 	}
 	if size > maxTopology || topics > maxTopics {
-		return kerr.StreamsInvalidTopology, fmt.Sprintf("The topology has %d subtopologies and topics in %d bytes; the limits are %d and %d.", topics, size, maxTopics, maxTopology)
+		return kerr.StreamsInvalidTopology, fmt.Sprintf(
+			"The topology has %d subtopologies and topics in %d bytes; the limits are %d and %d.",
+			topics, size, maxTopics, maxTopology)
 	}
 	return nil, ""
 }
@@ -297,7 +307,8 @@ func (c *Protocol) findMember(g *group.Group, r core.Request, req *heartbeat) (*
 		case req.MemberEpoch != 0:
 			return nil, kerr.FencedInstanceID, fmt.Sprintf("Static member %s with instance id %s was fenced by member %s.", member, instance, state.Clip(in.ID))
 		case in.Streams.Epoch != state.StaticLeft:
-			return nil, kerr.UnreleasedInstanceID, fmt.Sprintf("Static member %s with instance id %s cannot join the group because the instance id is owned by %s member.",
+			return nil, kerr.UnreleasedInstanceID, fmt.Sprintf(
+				"Static member %s with instance id %s cannot join the group because the instance id is owned by %s member.",
 				member, instance, state.Clip(in.ID))
 		default:
 			return in, nil, ""
@@ -385,7 +396,8 @@ func (c *Protocol) leave(g *group.Group, r core.Request, req *heartbeat) {
 	if req.InstanceID != nil {
 		in := g.Instance(*req.InstanceID, req.MemberID)
 		if in != nil && in.ID != req.MemberID {
-			c.Refuse(r, kerr.FencedInstanceID, fmt.Sprintf("Static member %s with instance id %s was fenced by member %s.", state.Clip(req.MemberID), state.Clip(*req.InstanceID), state.Clip(in.ID)))
+			c.Refuse(r, kerr.FencedInstanceID, fmt.Sprintf("Static member %s with instance id %s was fenced by member %s.",
+				state.Clip(req.MemberID), state.Clip(*req.InstanceID), state.Clip(in.ID)))
 			return
 		}
 		m = in

@@ -183,7 +183,12 @@ func topologyMessage(t *state.Topology) *statepb.StreamsTopology {
 	out := &statepb.StreamsTopology{Epoch: t.Epoch}
 	topics := func(in []state.AppTopic) (out []*statepb.StreamsTopic) {
 		for _, t := range in {
-			out = append(out, &statepb.StreamsTopic{Name: t.Name, Partitions: t.Partitions, Replication: int32(t.Replication), Configs: group.PairsMessage(t.Configs)})
+			out = append(out, &statepb.StreamsTopic{
+				Name:        t.Name,
+				Partitions:  t.Partitions,
+				Replication: int32(t.Replication),
+				Configs:     group.PairsMessage(t.Configs),
+			})
 		}
 		return out
 	}

@@ -195,6 +195,8 @@ func checkEpoch(m *state.StreamsMember, epoch int32, has *state.Tasks, repeated 
 	case epoch == m.Previous && has != nil && within(*has, m.Assigned):
 		return ""
 	}
-	return fmt.Sprintf("The streams group member has a %s member epoch (%d) than the one known by the group coordinator (%d). The member must abandon all its partitions and rejoin.",
+	return fmt.Sprintf(
+		"The streams group member has a %s member epoch (%d) than the one known by the group coordinator (%d). "+
+			"The member must abandon all its partitions and rejoin.",
 		than, epoch, m.Epoch)
 }

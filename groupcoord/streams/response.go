@@ -99,7 +99,9 @@ func (c *Protocol) status(g *group.Group, m *state.Member) []kmsg.StreamsGroupHe
 		}
 	}
 	if g.Shutdown != "" {
-		add(topology.Shutdown, fmt.Sprintf("Streams group member %s encountered a fatal error and requested a shutdown for the entire application.", state.Clip(g.Shutdown)))
+		add(topology.Shutdown, fmt.Sprintf(
+			"Streams group member %s encountered a fatal error and requested a shutdown for the entire application.",
+			state.Clip(g.Shutdown)))
 	}
 	return out
 }

@@ -114,7 +114,10 @@ func (c *chaos) execute(ctx context.Context) {
 
 // removeResults deletes what an earlier run or comparison wrote to a directory, so that no stale verdict remains.
 func removeResults(dir string) {
-	for _, pattern := range []string{apps.LogPattern, "report.json", "junit.xml", "plan.yaml", "history.jsonl", "comparison.json", "run-*.html", "run-*-results"} {
+	for _, pattern := range []string{
+		apps.LogPattern, "report.json", "junit.xml", "plan.yaml", "history.jsonl", "comparison.json",
+		"run-*.html", "run-*-results",
+	} {
 		stale, _ := filepath.Glob(filepath.Join(dir, pattern))
 		for _, file := range stale {
 			os.RemoveAll(file)

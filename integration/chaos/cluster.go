@@ -51,7 +51,11 @@ func (c *cluster) options(p plan.Plan) harness.Options {
 		o.Proxied = needs(p, func(k kind) bool { return k.Links != plan.NoLinks })
 		o.Binary = c.binary(c.t)
 	} else { // roll segments, compact and take snapshots often enough to coincide with faults
-		maps.Copy(o.Properties, map[string]string{"log.roll.ms": "20000", "log.cleaner.backoff.ms": "2000", "metadata.log.max.record.bytes.between.snapshots": "32768"})
+		maps.Copy(o.Properties, map[string]string{
+			"log.roll.ms":            "20000",
+			"log.cleaner.backoff.ms": "2000",
+			"metadata.log.max.record.bytes.between.snapshots": "32768",
+		})
 	}
 	if !c.kafka && (o.Nodes > 3 || needs(p, func(k kind) bool { return k.joined })) {
 		o.Joined, o.Proxied = true, needs(p, func(k kind) bool { return k.Links != plan.NoLinks })

@@ -102,7 +102,11 @@ func (c *chaos) answersAsLeader(ctx context.Context, node int) error {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: topic}}
 	for _, p := range m.Topics[0].Partitions {
-		req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p.Partition, CurrentLeaderEpoch: -1, Timestamp: -1})
+		req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.ListOffsetsRequestTopicPartition{
+			Partition:          p.Partition,
+			CurrentLeaderEpoch: -1,
+			Timestamp:          -1,
+		})
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()

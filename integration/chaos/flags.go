@@ -16,7 +16,8 @@ var (
 	seed     = flag.Uint64("seed", rand.Uint64()>>32, "seed for the fault plan and the workload; the same seed injects the same faults")
 	total    = flag.Duration("time", 2*time.Minute, "how long to inject faults, such as 90s or 10m")
 	faults   = flag.String("faults", "", "comma-separated fault types (default: all)")
-	scenario = flag.String("scenario", "", "run fixed scenarios instead of random faults: a YAML or JSON file, all, or any of "+strings.Join(scenarioNames(), ","))
+	scenario = flag.String("scenario", "",
+		"run fixed scenarios instead of random faults: a YAML or JSON file, all, or any of "+strings.Join(scenarioNames(), ","))
 	rate     = flag.Int("rate", 200, "records per second for each of the two producers")
 	app      = flag.String("app", "", "shell command of an application to test")
 	wait     = flag.Bool("wait", false, "wait for an application that is started elsewhere")
@@ -31,7 +32,8 @@ var (
 	identity = flag.String("id", "", "regular expression that identifies a record in input and output")
 	allow    = flag.String("allow", "", "comma-separated checks of the application that do not fail the run")
 	adopted  = flag.String("adopted", "", "use the defaults of a cluster migrated from this Kafka release, such as 1.1.1")
-	against  = flag.String("against", "", "comma-separated systems to compare with: kafka-1.1.1, kafka-4.4, a release such as 0.6.0, or the path of a barnabas binary")
+	against  = flag.String("against", "",
+		"comma-separated systems to compare with: kafka-1.1.1, kafka-4.4, a release such as 0.6.0, or the path of a barnabas binary")
 	disk     = flag.String("disk", "", "run the ordinary binary on real file systems, ext4 or xfs; needs root")
 	set      = flag.String("set", "", "space-separated broker settings, such as flush.on.ack=false")
 	pageFile = flag.String("report", "chaos.html", "path of the HTML report; the other results are in a directory beside it")

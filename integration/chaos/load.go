@@ -105,7 +105,9 @@ func (b backend) prepare(p *plan.Plan, m *plan.Mistakes, dir string) {
 		}
 		for key, value := range t.Settings {
 			d, known := setting.Topics().Find(key)
-			m.Require(b.kafka || known && d.Usable(value), at+"/settings/"+key, "%s=%s is not a valid topic setting; see docs/reference/topic-configuration.md", key, value)
+			m.Require(b.kafka || known && d.Usable(value), at+"/settings/"+key,
+				"%s=%s is not a valid topic setting; see docs/reference/topic-configuration.md",
+				key, value)
 		}
 	}
 	for i, e := range p.Events {
@@ -222,8 +224,16 @@ func (b backend) fit(p plan.Plan) (*job, error) {
 	}
 	for i, s := range c.Shapes {
 		j.Workload.NoMoves, j.Workload.Rate = true, cmp.Or(j.Workload.Rate, simulatedRate)
-		j.Topics = append(j.Topics, plan.Topic{Name: fmt.Sprint("probe", i+1, "-", s), Partitions: cmp.Or(c.Partitions, 3), Replicas: s.Replicas, Rate: simulatedRate,
-			Settings: map[string]string{"min.insync.replicas": fmt.Sprint(s.MinISR), "unclean.leader.election.enable": fmt.Sprint(c.Unclean)}})
+		j.Topics = append(j.Topics, plan.Topic{
+			Name:       fmt.Sprint("probe", i+1, "-", s),
+			Partitions: cmp.Or(c.Partitions, 3),
+			Replicas:   s.Replicas,
+			Rate:       simulatedRate,
+			Settings: map[string]string{
+				"min.insync.replicas":            fmt.Sprint(s.MinISR),
+				"unclean.leader.election.enable": fmt.Sprint(c.Unclean),
+			},
+		})
 	}
 	return j, err
 }

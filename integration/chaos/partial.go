@@ -82,7 +82,10 @@ func (c *chaos) bypassesSlowDisk(ctx context.Context, s step) (atPeak, afterward
 				return fmt.Errorf("it is in the ISR of %s-%d", canaryTopic, p.Partition)
 			}
 		}
-		return errors.Join(replaced(int32(s.node), m), c.cluster.writeCanaries(ctx, c.cluster.next(s.node), cmp.Or(time.Duration(c.Limits.Write), probeTimeout)))
+		return errors.Join(
+			replaced(int32(s.node), m),
+			c.cluster.writeCanaries(ctx, c.cluster.next(s.node), cmp.Or(time.Duration(c.Limits.Write), probeTimeout)),
+		)
 	}), c.awaitHealthy
 }
 

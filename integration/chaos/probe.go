@@ -49,7 +49,11 @@ func probePartitions(ctx context.Context, broker *kgo.Broker, topics []string, l
 			if *t.Topic == canaryTopic {
 				writes.Partitions = append(writes.Partitions, kmsg.ProduceRequestTopicPartition{Partition: p.Partition, Records: canaryBatch()})
 			} else {
-				reads.Partitions = append(reads.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p.Partition, CurrentLeaderEpoch: -1, Timestamp: -1})
+				reads.Partitions = append(reads.Partitions, kmsg.ListOffsetsRequestTopicPartition{
+					Partition:          p.Partition,
+					CurrentLeaderEpoch: -1,
+					Timestamp:          -1,
+				})
 			}
 		}
 		if *t.Topic == canaryTopic {

@@ -108,7 +108,8 @@ func (c *chaos) report() report {
 	}
 	r.Statistics = append(r.Statistics, c.appResult.Readings...)
 	if names := c.appResult.Unbuffered; names != nil {
-		r.Statistics = append(r.Statistics, strings.Join(names, ", ")+" ran with unbuffered output (PYTHONUNBUFFERED=1, stdbuf -oL). Set `buffered: true` if that output is the product.")
+		r.Statistics = append(r.Statistics,
+			strings.Join(names, ", ")+" ran with unbuffered output (PYTHONUNBUFFERED=1, stdbuf -oL). Set `buffered: true` if that output is the product.")
 	}
 	r.Measures = slices.Concat(c.appResult.Measures, c.clientMeasures(r), c.measures)
 	if r.Verdict != audit.Passed && c.cluster.Cluster != nil {

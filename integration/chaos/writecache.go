@@ -46,7 +46,8 @@ func (x *diskInjector) awaitWriteCache(device string) {
 	for _, n := range x.running() {
 		testtool.Eventually(x.t, harness.StartLimit, func() error {
 			if !usesWriteCache(n) {
-				return fmt.Errorf("node %d does not use its write cache, which a run on %s disks must test: remove settings that turn the commit journal off", n.ID, device)
+				return fmt.Errorf("node %d does not use its write cache, which a run on %s disks must test: remove settings that turn the commit journal off",
+					n.ID, device)
 			}
 			return nil
 		})

@@ -90,7 +90,11 @@ func TestShareGroup(t *testing.T) {
 	}
 	write(2*records/3, records)
 	s.until(records)
-	fixture.WantContains(t, harness.Tool(t, testtool.Kafka44, "org.apache.kafka.tools.consumer.group.ShareGroupCommand", "", "--bootstrap-server", s.to.Bootstrap, "--describe", "--group", "sharers"), "START-OFFSET", "work")
+	fixture.WantContains(t,
+		harness.Tool(t, testtool.Kafka44, "org.apache.kafka.tools.consumer.group.ShareGroupCommand", "",
+			"--bootstrap-server", s.to.Bootstrap, "--describe", "--group", "sharers"),
+		"START-OFFSET",
+		"work")
 	for _, p := range []*shareMember{one, three} {
 		_ = p.stdin.Close()
 		if err := p.WaitFor(fixture.StepTimeout); err != nil {

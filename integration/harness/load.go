@@ -182,9 +182,14 @@ func Produce(t testing.TB, brokers []string, topic string, h *check.History, o P
 		o.Interval = time.Millisecond
 	}
 	opts := append([]kgo.Opt{
-		kgo.RequiredAcks(kgo.AllISRAcks()), kgo.RecordDeliveryTimeout(2 * time.Minute), kgo.ProducerLinger(0),
+		kgo.RequiredAcks(kgo.AllISRAcks()),
+		kgo.RecordDeliveryTimeout(2 * time.Minute),
+		kgo.ProducerLinger(0),
 		kgo.MaxBufferedRecords(1 << 20), // Produce never blocks, so that Stop always ends
-		kgo.RetryTimeout(2 * time.Minute), kgo.RequestRetries(1 << 20), kgo.RecordRetries(1 << 20), kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }),
+		kgo.RetryTimeout(2 * time.Minute),
+		kgo.RequestRetries(1 << 20),
+		kgo.RecordRetries(1 << 20),
+		kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }),
 	}, o.Opts...)
 	ctx, cancel := context.WithCancel(context.Background())
 	p := &Producer{History: h, Topic: topic, client: Client(t, brokers, opts...), cancel: cancel, done: make(chan struct{})}

@@ -37,10 +37,23 @@ const (
 // copierOptions are those of a client that consumes in a group and writes in transactions; the name
 // is its transactional id.
 func copierOptions(o Options) []kgo.Opt {
-	return []kgo.Opt{kgo.SeedBrokers(o.Brokers...), kgo.ClientID(o.Name), kgo.ConsumerGroup(o.Group), kgo.ConsumeTopics(o.Topic), kgo.MetadataMinAge(50 * time.Millisecond),
-		kgo.SessionTimeout(o.Session), kgo.HeartbeatInterval(300 * time.Millisecond), kgo.Balancers(kgo.CooperativeStickyBalancer()),
-		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.DisableAutoCommit(),
-		kgo.TransactionalID(o.Name), kgo.TransactionTimeout(o.Transaction), kgo.ProducerLinger(0), kgo.Dialer(o.system.Dial)}
+	return []kgo.Opt{
+		kgo.SeedBrokers(o.Brokers...),
+		kgo.ClientID(o.Name),
+		kgo.ConsumerGroup(o.Group),
+		kgo.ConsumeTopics(o.Topic),
+		kgo.MetadataMinAge(50 * time.Millisecond),
+		kgo.SessionTimeout(o.Session),
+		kgo.HeartbeatInterval(300 * time.Millisecond),
+		kgo.Balancers(kgo.CooperativeStickyBalancer()),
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		kgo.DisableAutoCommit(),
+		kgo.TransactionalID(o.Name),
+		kgo.TransactionTimeout(o.Transaction),
+		kgo.ProducerLinger(0),
+		kgo.Dialer(o.system.Dial),
+	}
 }
 
 // copier copies Topic to Into, committing its offsets in the same transactions. After a failure it

@@ -16,9 +16,19 @@ import (
 
 // franz runs a franz-go consumer that commits after each poll of up to 100 ms.
 func franz(ctx context.Context, o Options, out *lineWriter) error {
-	opts := []kgo.Opt{kgo.SeedBrokers(o.Brokers...), kgo.ClientID(o.Name), kgo.ConsumerGroup(o.Group), kgo.ConsumeTopics(strings.Split(o.Topic, ",")...), kgo.DisableAutoCommit(),
-		kgo.MetadataMinAge(50 * time.Millisecond), kgo.SessionTimeout(o.Session), kgo.HeartbeatInterval(300 * time.Millisecond),
-		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.Rack(o.Rack), kgo.Dialer(o.system.Dial)}
+	opts := []kgo.Opt{
+		kgo.SeedBrokers(o.Brokers...),
+		kgo.ClientID(o.Name),
+		kgo.ConsumerGroup(o.Group),
+		kgo.ConsumeTopics(strings.Split(o.Topic, ",")...),
+		kgo.DisableAutoCommit(),
+		kgo.MetadataMinAge(50 * time.Millisecond),
+		kgo.SessionTimeout(o.Session),
+		kgo.HeartbeatInterval(300 * time.Millisecond),
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+		kgo.Rack(o.Rack),
+		kgo.Dialer(o.system.Dial),
+	}
 	switch o.Balancer {
 	case "consumer":
 		opts = append(opts, kgo.ServerSideBalancer(), kgo.Balancers(kgo.RangeBalancer()))

@@ -76,7 +76,12 @@ func (r *run) tear(f *fault, n *harness.Node) {
 func (r *run) rotMetadata(f *fault, n *harness.Node) {
 	r.loseData(f, n)
 	dir := filepath.Join(n.LogDirs()[0], "raft")
-	files := slices.Concat(list(n, filepath.Join(dir, "wal"), ".wal"), list(n, filepath.Join(dir, "snapshots"), ".snap"), list(n, dir, "vote"), list(n, dir, "stable.db"))
+	files := slices.Concat(
+		list(n, filepath.Join(dir, "wal"), ".wal"),
+		list(n, filepath.Join(dir, "snapshots"), ".snap"),
+		list(n, dir, "vote"),
+		list(n, dir, "stable.db"),
+	)
 	r.corrupter(n).Flip(r.corrupter(n).Pick(files))
 }
 

@@ -106,7 +106,12 @@ func (d *drawer) drawOverlap() {
 // drawPause draws a silence that is too short for the configured timeouts, most often of the controller.
 func (d *drawer) drawPause() {
 	timeout := d.Config.timeout(sessionTimeoutKey)
-	d.add(event{Episode: d.episode, Kind: pick(d, "freeze", "cut"), Lasts: d.between(timeout/2, timeout), Node: pick(d, raftLeader, raftLeader, 1+d.IntN(d.Config.Nodes))})
+	d.add(event{
+		Episode: d.episode,
+		Kind:    pick(d, "freeze", "cut"),
+		Lasts:   d.between(timeout/2, timeout),
+		Node:    pick(d, raftLeader, raftLeader, 1+d.IntN(d.Config.Nodes)),
+	})
 }
 
 // drawRaces draws bursts of two or three short faults of a few kinds. They hit elections, leases

@@ -59,26 +59,56 @@ const (
 // A finding is answered by a fix of the product. A new row needs a reason why no cluster could do better, or
 // why the remedy would be worse.
 var exemptions = [numExemptions]struct{ excuses, name, reason string }{
-	noQuorum: {outage, "no certain quorum",
-		"Leaders and ISRs change only with a majority of the voters. A node with a bad link, a faulty first disk or lost data may not count, nor one of two that cannot reach each other. Any node may be a voter once one has joined, left or lost data, or if moving a vote would spread the voters over more racks."},
+	noQuorum: {
+		outage,
+		"no certain quorum",
+		"Leaders and ISRs change only with a majority of the voters. " +
+			"A node with a bad link, a faulty first disk or lost data may not count, " +
+			"nor one of two that cannot reach each other. " +
+			"Any node may be a voter once one has joined, left or lost data, or if moving a vote would spread the voters over more racks.",
+	},
 	tooFewReplicas: {outage, "too few replicas",
 		"Fewer than min.insync.replicas replicas certainly work."},
-	staleReplicas: {outage, "only stale replicas",
-		"Records may have been acknowledged while the working replicas were faulty or slow, and those have had less than catchUpTime since. Electing one would lose the records."},
-	undetectedFailure: {outage, "two failures in quick succession",
-		"A replica that failed less than detectionTime before another may have committed records without it, as far as the cluster can know. Kafka waits for it too."},
+	staleReplicas: {
+		outage,
+		"only stale replicas",
+		"Records may have been acknowledged while the working replicas were faulty or slow, " +
+			"and those have had less than catchUpTime since. Electing one would lose the records.",
+	},
+	undetectedFailure: {
+		outage,
+		"two failures in quick succession",
+		"A replica that failed less than detectionTime before another may have committed records without it, " +
+			"as far as the cluster can know. Kafka waits for it too.",
+	},
 	sharedStall: {outage, "a stop while all disks hang",
 		"A node that stops or is cut off leaves the ISR. The others stay, and with min.insync.replicas=1 nothing proves that they committed no more."},
 	noEligibleReplicas: {outage, "no eligible replicas",
 		"With strict.min.isr.enable=false only the last ISR member can lead, as in Kafka before 3.7. That can be any of the replicas that failed together."},
 	unknownPlacement: {outage, "moving replicas",
 		"Until a partition's new replicas are all in sync, any faulty node among its old and new ones may be the one that it needs."},
-	strandedLeader: {outage, "a leader whose link drops records",
-		"It may respond with NOT_ENOUGH_REPLICAS, as in Kafka, because fencing it could lose acknowledged records. If it has acknowledged any alone, the partition waits for it. Health checks and the doctor must report the outage."},
-	adapting: {outage, "failover",
-		"An event must be detected before leaders and ISRs change. This covers the partitions with a replica in its reach, and those that need the controller if it reaches a voter. It ends with the first write after the event, or at the bound of the event's kind, plus startupSyncs for a node that starts while its syncs are delayed. After the single fault of a dense history, the manual's figure applies too."},
-	latentFault: {outage, "failover from a latent fault",
-		"Some faults let writes pass before they cause an outage, so a write does not end the wait: dropped large packets, hung reads and, for acks=1, disks that hang on all nodes."},
+	strandedLeader: {
+		outage,
+		"a leader whose link drops records",
+		"It may respond with NOT_ENOUGH_REPLICAS, as in Kafka, because fencing it could lose acknowledged records. " +
+			"If it has acknowledged any alone, the partition waits for it. Health checks and the doctor must report the outage.",
+	},
+	adapting: {
+		outage,
+		"failover",
+		"An event must be detected before leaders and ISRs change. " +
+			"This covers the partitions with a replica in its reach, " +
+			"and those that need the controller if it reaches a voter. " +
+			"It ends with the first write after the event, or at the bound of the event's kind, " +
+			"plus startupSyncs for a node that starts while its syncs are delayed. " +
+			"After the single fault of a dense history, the manual's figure applies too.",
+	},
+	latentFault: {
+		outage,
+		"failover from a latent fault",
+		"Some faults let writes pass before they cause an outage, so a write does not end the wait: " +
+			"dropped large packets, hung reads and, for acks=1, disks that hang on all nodes.",
+	},
 
 	leaderFailed: {loss, "acks=1 at a failed leader",
 		"The leader's process stopped or its disk failed up to lossBefore after it acknowledged the record, as in Kafka. " +
@@ -91,14 +121,23 @@ var exemptions = [numExemptions]struct{ excuses, name, reason string }{
 			"would make every acks=1 write wait for the followers."},
 	stopBesideFailure: {loss, "acks=1 at a stop beside a failure",
 		"A controlled shutdown waits only a limited time for a failed follower or a quorum."},
-	overlappingMoves: {loss, "acks=1 in overlapping reassignments",
-		"Two reassignments began, and a node had a network delay, within lossBefore of the record (docs/RELIABILITY.md). Kafka can lose acks=1 records at any change of leader."},
+	overlappingMoves: {
+		loss,
+		"acks=1 in overlapping reassignments",
+		"Two reassignments began, and a node had a network delay, " +
+			"within lossBefore of the record (docs/RELIABILITY.md). Kafka can lose acks=1 records at any change of leader.",
+	},
 	fencedByMistake: {loss, "acks=1 at a leader that was mistaken for dead",
 		"The fault reject resets both ends of all connections and refuses new ones, exactly as an exit does. Its " +
 			"fence may commit once the fault has ended. This covers only that broker, from lossBefore before the commit " +
 			"until staleWindow after it. Kafka waits for the session timeout, and so does cluster.failover.wait.for.lease."},
-	faultySuccessor: {loss, "acks=1 at a leader whose successor had failed",
-		"A reassignment or a preferred election chose a broker that had failed unnoticed or was about to, as in Kafka. This covers only what other leaders acknowledged during that failure, or up to lossBefore earlier. A full disk is no excuse, because its broker hands the partition back."},
+	faultySuccessor: {
+		loss,
+		"acks=1 at a leader whose successor had failed",
+		"A reassignment or a preferred election chose a broker that had failed unnoticed or was about to, " +
+			"as in Kafka. This covers only what other leaders acknowledged during that failure, " +
+			"or up to lossBefore earlier. A full disk is no excuse, because its broker hands the partition back.",
+	},
 	uncleanElection: {loss, "unclean elections",
 		"The partition had one in that episode, and no replica with all records was certain to work. " +
 			"As in Kafka, the replaced leader may acknowledge more records until it learns of the election. " +
@@ -112,11 +151,22 @@ var exemptions = [numExemptions]struct{ excuses, name, reason string }{
 	uncleanPredecessor: {staleReads, "a leader that was replaced uncleanly",
 		"As in Kafka, it reports the offsets of its own log until it learns of the election."},
 
-	controllerElection: {disconnections, "an election of the controller",
-		"Without a controller, a node holds its responses and then closes the connection (docs/design/leases.md). After a single fault, that is accepted only if a vote was split, or if noticing a silent controller may take longer than the node holds them. The client must keep its session, and be served again in time."},
+	controllerElection: {
+		disconnections,
+		"an election of the controller",
+		"Without a controller, a node holds its responses and then closes the connection (docs/design/leases.md). " +
+			"After a single fault, that is accepted only if a vote was split, " +
+			"or if noticing a silent controller may take longer than the node holds them. " +
+			"The client must keep its session, and be served again in time.",
+	},
 
-	restartedTimeout: {unreported, "a session timeout that an election restarted",
-		"As in Kafka, each new controller grants a silent broker the whole session timeout, and no health check reports a partition whose ISR seems to be alive. This covers only partitions with such a broker in their ISR. Their limit counts from the latest election."},
+	restartedTimeout: {
+		unreported,
+		"a session timeout that an election restarted",
+		"As in Kafka, each new controller grants a silent broker the whole session timeout, " +
+			"and no health check reports a partition whose ISR seems to be alive. " +
+			"This covers only partitions with such a broker in their ISR. Their limit counts from the latest election.",
+	},
 
 	neededReplica: {repairs, "a damaged replica that the ISR cannot spare",
 		"If min.insync.replicas equals the replication factor, a replica stays electable, and so keeps a corrupt batch or " +

@@ -174,7 +174,8 @@ func (c *contender) contend() error {
 	}
 	rival := c.run.lock.confirm(c.session, sent, time.Now())
 	if rival != 0 {
-		c.run.violate("one owner", "node %d shows session %x as the holder of %s, while session %x may still trust that it is", c.node, c.session, lockPath, rival)
+		c.run.violate("one owner",
+			"node %d shows session %x as the holder of %s, while session %x may still trust that it is", c.node, c.session, lockPath, rival)
 	}
 	return nil
 }

@@ -52,12 +52,20 @@ func receive(into *check.Received, rec *kgo.Record) {
 // consumeThroughZooKeeper restarts its consumer after an error, as a service manager would.
 func (r *run) consumeThroughZooKeeper(ctx context.Context, group string, into *check.Received) {
 	for clock.Sleep(ctx, time.Second) {
-		consumer, err := zkconsumer.New(zkconsumer.Config{ZooKeeper: strings.Join(r.zooKeepers(), ","), Group: group, Topics: map[string]int{r.groupTopic: 1},
-			FromStart: true, Dial: harness.DialTimeout, Security: []kgo.Opt{kgo.Dialer(harness.Dial)}, FetchWait: time.Second, AutoCommitInterval: 5 * time.Second,
+		consumer, err := zkconsumer.New(zkconsumer.Config{
+			ZooKeeper:          strings.Join(r.zooKeepers(), ","),
+			Group:              group,
+			Topics:             map[string]int{r.groupTopic: 1},
+			FromStart:          true,
+			Dial:               harness.DialTimeout,
+			Security:           []kgo.Opt{kgo.Dialer(harness.Dial)},
+			FetchWait:          time.Second,
+			AutoCommitInterval: 5 * time.Second,
 			Handle: func(_ context.Context, _ int, rec *kgo.Record) error {
 				receive(into, rec)
 				return nil
-			}})
+			},
+		})
 		if err == nil {
 			err = consumer.Run(ctx)
 		}

@@ -57,7 +57,9 @@ func (r *run) place() {
 		for id, replicas := range wanted {
 			for _, to := range replicas {
 				if dir, _ := r.replicaDir(to.node, id.topic, id.number); dir != to.dir {
-					results, err := r.admin.AlterBrokerReplicaLogDirs(ctx, int32(to.node), kadm.AlterReplicaLogDirsReq{r.dirs[to.node][to.dir-1]: {id.topic: {id.number: {}}}})
+					results, err := r.admin.AlterBrokerReplicaLogDirs(ctx, int32(to.node), kadm.AlterReplicaLogDirsReq{
+						r.dirs[to.node][to.dir-1]: {id.topic: {id.number: {}}},
+					})
 					misplaced = fmt.Errorf("%v is in log directory %d of node %d: %v, %v", id, dir, to.node, results, err)
 				}
 			}

@@ -127,8 +127,14 @@ func (p *probe) produce(ctx context.Context, n *harness.Node, c *connection) (ac
 		panic(err) // the record is valid and uncompressed
 	}
 	sent := time.Now()
-	resp, err := c.roundTrip(ctx, produceTimeout+time.Second, &kmsg.ProduceRequest{Version: p.produceVersion(), Acks: p.acks, TimeoutMillis: int32(produceTimeout.Milliseconds()),
-		Topics: []kmsg.ProduceRequestTopic{{Topic: p.topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: p.number, Records: batch}}}}})
+	resp, err := c.roundTrip(ctx, produceTimeout+time.Second, &kmsg.ProduceRequest{
+		Version:       p.produceVersion(),
+		Acks:          p.acks,
+		TimeoutMillis: int32(produceTimeout.Milliseconds()),
+		Topics: []kmsg.ProduceRequestTopic{
+			{Topic: p.topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: p.number, Records: batch}}},
+		},
+	})
 	var result kmsg.ProduceResponseTopicPartition
 	if err == nil {
 		result = resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0]
@@ -283,7 +289,8 @@ func (p *probe) checkDurability(ctx context.Context, leader *connection, a ack) 
 		for _, part := range t.Partitions {
 			for _, node := range slices.Concat(part.ISR, part.EligibleLeaderReplicas) {
 				if part.Partition == p.number && !slices.Contains(r.synced.holders(a.id), int(node)) {
-					r.violate("durability", "node %d may be elected (ISR %v, eligible %v), but has not synced %v", node, part.ISR, part.EligibleLeaderReplicas, a.Place())
+					r.violate("durability", "node %d may be elected (ISR %v, eligible %v), but has not synced %v",
+						node, part.ISR, part.EligibleLeaderReplicas, a.Place())
 				}
 			}
 		}

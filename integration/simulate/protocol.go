@@ -57,7 +57,13 @@ func (d *drawer) drawLateResponses(at duration) {
 // drawTriggered draws a fault that provokes a trigger, and up to three events that wait for it.
 func (d *drawer) drawTriggered(at duration) {
 	when := pick(d, triggerNames...)
-	cause := event{Episode: d.episode, Kind: pick(d, "cut", "mute", "freeze", "power"), Node: 1 + d.IntN(d.Config.Nodes), At: at, Lasts: d.between(4*time.Second, 9*time.Second)}
+	cause := event{
+		Episode: d.episode,
+		Kind:    pick(d, "cut", "mute", "freeze", "power"),
+		Node:    1 + d.IntN(d.Config.Nodes),
+		At:      at,
+		Lasts:   d.between(4*time.Second, 9*time.Second),
+	}
 	switch when {
 	case raftElection:
 		cause.Node = raftLeader

@@ -20,7 +20,8 @@ func (r *run) checkRejection(p *probe, leader int, rejected rejection) {
 	defer r.mu.Unlock()
 	timeout := r.Config.timeout(sessionTimeoutKey)
 	if !r.operated && mustHold(leader, rejected.at, timeout, r.past[r.recoveredFrom:]) {
-		r.violate("early rejection", "node %d rejected an acks=1 write to %v at %.3f s, although it was healthy, stayed the leader, and no node had been silent for %v: %v",
+		r.violate("early rejection",
+			"node %d rejected an acks=1 write to %v at %.3f s, although it was healthy, stayed the leader, and no node had been silent for %v: %v",
 			leader, p.partitionID, rejected.at.Sub(r.began).Seconds(), timeout, rejected.err)
 	}
 }

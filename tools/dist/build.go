@@ -17,7 +17,8 @@ import (
 
 // environment returns the go command's environment, with the settings that affect the binary reset.
 func environment(t target) []string {
-	return append(os.Environ(), "GOFLAGS=", "GOEXPERIMENT=", "GOAMD64=v1", "GOARM64=v8.0", "GOFIPS140=off", "GOWORK=off", "CGO_ENABLED=0", "GOOS="+t.os, "GOARCH="+t.arch)
+	return append(os.Environ(), "GOFLAGS=", "GOEXPERIMENT=", "GOAMD64=v1", "GOARM64=v8.0", "GOFIPS140=off",
+		"GOWORK=off", "CGO_ENABLED=0", "GOOS="+t.os, "GOARCH="+t.arch)
 }
 
 // build compiles a static binary that contains no local paths, or copies the prebuilt one.
@@ -36,7 +37,10 @@ const brokerPackage = "./cmd/barnabas"
 
 // compile runs go build with further arguments, the last of which is the package.
 func (r *release) compile(t target, binary string, args ...string) error {
-	build := []string{"build", "-trimpath", "-gcflags=all=-dwarf=false", "-buildvcs=false", "-pgo=" + r.pgo, "-ldflags", "-s -w -X main.version=" + r.version, "-o", binary}
+	build := []string{
+		"build", "-trimpath", "-gcflags=all=-dwarf=false", "-buildvcs=false", "-pgo=" + r.pgo, "-ldflags",
+		"-s -w -X main.version=" + r.version, "-o", binary,
+	}
 	cmd := exec.Command("go", append(build, args...)...)
 	cmd.Dir, cmd.Env = r.root, environment(t)
 	if out, err := cmd.CombinedOutput(); err != nil {

@@ -37,7 +37,13 @@ func (r *release) image(t target, binary string) error {
 		{name: "bitnami/kafka/data/", mode: 0o770, owner: imageUser},
 		{name: "etc/", mode: 0o755},
 		{name: "etc/group", mode: 0o644, text: fmt.Appendf(nil, "root:x:0:\nbarnabas:x:%d:\n", imageUser)},
-		{name: "etc/passwd", mode: 0o644, text: fmt.Appendf(nil, "root:x:0:0:root:/:/sbin/nologin\nbarnabas:x:%d:%[1]d:barnabas:/var/lib/barnabas:/sbin/nologin\n", imageUser)},
+		{
+			name: "etc/passwd",
+			mode: 0o644,
+			text: fmt.Appendf(nil,
+				"root:x:0:0:root:/:/sbin/nologin\nbarnabas:x:%d:%[1]d:barnabas:/var/lib/barnabas:/sbin/nologin\n",
+				imageUser),
+		},
 		{name: "etc/ssl/", mode: 0o755},
 		{name: "etc/ssl/certs/", mode: 0o755},
 		{name: "etc/ssl/certs/ca-certificates.crt", mode: 0o644, text: caBundle()},
@@ -83,7 +89,10 @@ func caBundle() []byte {
 }
 
 func (r *release) assemble(t target, files []byte) (v1.Image, error) {
-	layer, err := tarball.LayerFromOpener(func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(files)), nil }, tarball.WithMediaType(types.OCILayer))
+	layer, err := tarball.LayerFromOpener(
+		func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(files)), nil },
+		tarball.WithMediaType(types.OCILayer),
+	)
 	if err != nil {
 		return nil, err
 	}
@@ -99,7 +108,11 @@ func (r *release) assemble(t target, files []byte) (v1.Image, error) {
 	config = config.DeepCopy()
 	config.OS, config.Architecture, config.Created = t.os, t.arch, v1.Time{Time: r.commitTime}
 	config.Config = runtimeConfig()
-	config.Config.Labels = map[string]string{"org.opencontainers.image.title": "barnabas", "org.opencontainers.image.version": r.version, "org.opencontainers.image.licenses": "Apache-2.0"}
+	config.Config.Labels = map[string]string{
+		"org.opencontainers.image.title":    "barnabas",
+		"org.opencontainers.image.version":  r.version,
+		"org.opencontainers.image.licenses": "Apache-2.0",
+	}
 	return mutate.ConfigFile(image, config)
 }
 
@@ -139,7 +152,9 @@ func (r *release) portable(t target, image v1.Image) ([]byte, error) {
 		return nil, err
 	}
 	blob := func(h v1.Hash) string { return "blobs/" + h.Algorithm + "/" + h.Hex }
-	saved, err := json.Marshal([]tarball.Descriptor{{Config: blob(manifest.Config.Digest), RepoTags: []string{name}, Layers: []string{blob(manifest.Layers[0].Digest)}}})
+	saved, err := json.Marshal([]tarball.Descriptor{
+		{Config: blob(manifest.Config.Digest), RepoTags: []string{name}, Layers: []string{blob(manifest.Layers[0].Digest)}},
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -49,7 +49,8 @@ func main() {
 	flag.StringVar(&r.root, "root", "../..", "the repository")
 	flag.StringVar(&r.out, "out", "../../dist", "output directory; its contents are deleted")
 	flag.StringVar(&r.pgo, "pgo", "off", "CPU profile for profile-guided optimization, relative to the repository")
-	flag.StringVar(&r.prebuilt, "binary", "", "package this binary instead of compiling one, and leave out the chaos runner; -only must name this machine's platform")
+	flag.StringVar(&r.prebuilt, "binary", "",
+		"package this binary instead of compiling one, and leave out the chaos runner; -only must name this machine's platform")
 	helm := flag.String("helm", "", "helm executable used to validate the chart (default: the one on PATH, if any)")
 	flag.Func("only", "build only this platform, for example linux/amd64", selectTarget)
 	noticesFile := flag.String("notices", "", "write the third-party notices to this file, and build nothing")

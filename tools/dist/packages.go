@@ -24,7 +24,12 @@ func (r *release) packages(t target, binary string) error {
 	}
 	own := func(name string) string { return filepath.Join(r.root, "tools/dist/files", name) }
 	file := func(kind, source, destination string, mode os.FileMode) *files.Content {
-		return &files.Content{Type: kind, Source: source, Destination: destination, FileInfo: &files.ContentFileInfo{Owner: "root", Group: "root", Mode: mode, MTime: r.commitTime}}
+		return &files.Content{
+			Type:        kind,
+			Source:      source,
+			Destination: destination,
+			FileInfo:    &files.ContentFileInfo{Owner: "root", Group: "root", Mode: mode, MTime: r.commitTime},
+		}
 	}
 	pages, err := manualFiles(os.DirFS(r.root))
 	if err != nil {
@@ -59,7 +64,11 @@ func (r *release) packages(t target, binary string) error {
 					file(files.TypeFile, notices, legal+"NOTICES", 0o644),
 				},
 				Scripts: nfpm.Scripts{PostInstall: own("postinstall.sh"), PreRemove: own("preremove.sh"), PostRemove: own("postremove.sh")},
-				RPM:     nfpm.RPM{BuildHost: "localhost", Summary: "Kafka-compatible message broker that needs no ZooKeeper", Group: "System Environment/Daemons"},
+				RPM: nfpm.RPM{
+					BuildHost: "localhost",
+					Summary:   "Kafka-compatible message broker that needs no ZooKeeper",
+					Group:     "System Environment/Daemons",
+				},
 			},
 		})
 		info.Contents = append(info.Contents, manual...)

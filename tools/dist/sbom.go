@@ -152,7 +152,8 @@ func notices(all []module) []byte {
 		}
 		fmt.Fprintf(&out, "\n%s\n%s %s\n\n", strings.Repeat("=", 100), name, m.version)
 		if slices.Contains(m.licences, "MPL-2.0") { // its section 3.2 requires this
-			fmt.Fprintf(&out, "The source code is available at https://%s, and through `go mod download %s@%s`.\n\n", majorVersion.ReplaceAllString(m.path, ""), m.path, m.version)
+			fmt.Fprintf(&out, "The source code is available at https://%s, and through `go mod download %s@%s`.\n\n",
+				majorVersion.ReplaceAllString(m.path, ""), m.path, m.version)
 		}
 		for i, text := range m.texts {
 			if i > 0 {
@@ -173,7 +174,14 @@ func (r *release) sbom() error {
 	var components []cyclonedx.Component
 	var needs []string
 	for _, m := range r.modules {
-		c := cyclonedx.Component{Type: cyclonedx.ComponentTypeLibrary, Name: m.path, Version: m.version, PackageURL: name(m.path, m.version), BOMRef: name(m.path, m.version), Licenses: &cyclonedx.Licenses{}}
+		c := cyclonedx.Component{
+			Type:       cyclonedx.ComponentTypeLibrary,
+			Name:       m.path,
+			Version:    m.version,
+			PackageURL: name(m.path, m.version),
+			BOMRef:     name(m.path, m.version),
+			Licenses:   &cyclonedx.Licenses{},
+		}
 		for _, id := range m.licences {
 			*c.Licenses = append(*c.Licenses, cyclonedx.LicenseChoice{License: &cyclonedx.License{ID: id}})
 		}

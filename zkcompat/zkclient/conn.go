@@ -81,7 +81,13 @@ func newConn(ctx context.Context, nc net.Conn, s *session, auth []jute.AuthReque
 }
 
 func (c *Conn) handshake(auth []jute.AuthRequest) error {
-	hello := jute.ConnectRequest{LastZxidSeen: c.zxid.Load(), TimeoutMs: int32(wantedTimeout.Milliseconds()), SessionID: c.id, Password: c.password, HasReadOnly: true}
+	hello := jute.ConnectRequest{
+		LastZxidSeen: c.zxid.Load(),
+		TimeoutMs:    int32(wantedTimeout.Milliseconds()),
+		SessionID:    c.id,
+		Password:     c.password,
+		HasReadOnly:  true,
+	}
 	if err := c.send(hello.Append); err != nil {
 		return err
 	}

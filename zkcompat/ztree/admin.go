@@ -135,7 +135,9 @@ func (v View) planMoves(w Write) Plan {
 		return Plan{}
 	}
 	if v.s.Level() < state.ReassignLevel {
-		return refuse(statepb.Code_NO_AUTH, "%s: partition reassignment requires feature level %d: upgrade all nodes, then run `barnabas cluster level`", w.Path, state.ReassignLevel)
+		return refuse(statepb.Code_NO_AUTH,
+			"%s: partition reassignment requires feature level %d: upgrade all nodes, then run `barnabas cluster level`",
+			w.Path, state.ReassignLevel)
 	}
 	return command(&statepb.Command{Level: state.ReassignLevel, Body: &statepb.Command_ReassignPartitions{ReassignPartitions: cmd}})
 }

@@ -108,7 +108,10 @@ func (v View) Plan(w Write, topicID []byte) Plan {
 	case OpCheck:
 		return v.planCheck(w)
 	case OpRaiseCounter: // only stored znodes have sequential children
-		return command(&statepb.Command{Level: state.CounterLevel, Body: &statepb.Command_RaiseCounter{RaiseCounter: &statepb.RaiseCounter{Path: w.Path, Creates: w.Version}}})
+		return command(&statepb.Command{
+			Level: state.CounterLevel,
+			Body:  &statepb.Command_RaiseCounter{RaiseCounter: &statepb.RaiseCounter{Path: w.Path, Creates: w.Version}},
+		})
 	}
 	if p, ok := v.planAdmin(w); ok {
 		return p
@@ -467,7 +470,9 @@ func (v View) planConfig(w Write, p state.Path) Plan {
 	}
 	_, exists := v.s.Config(p.Type, p.Name)
 	if (p.Type == state.UserClientConfigs || p.Type == state.IPConfigs) && v.s.Level() < state.QuotasLevel {
-		return refuse(statepb.Code_NO_AUTH, "%s: quotas per address, or per user and client id, require feature level %d: upgrade all nodes, then run `barnabas cluster level`", w.Path, state.QuotasLevel)
+		return refuse(statepb.Code_NO_AUTH,
+			"%s: quotas per address, or per user and client id, require feature level %d: upgrade all nodes, then run `barnabas cluster level`",
+			w.Path, state.QuotasLevel)
 	}
 	user, _, below := strings.Cut(p.Name, "/")
 	if _, ok := v.s.Config("users", user); below && !ok {

@@ -257,7 +257,9 @@ func (l *Session) Check(key kmsg.Key) error {
 			return transport.Refuse("login", "received %s during re-authentication", key.Name())
 		}
 	case key != kmsg.SASLHandshake && !l.until.IsZero() && time.Now().After(l.until):
-		return transport.Refuse(ReasonExpired, "the SASL session of %.100s expired and the client did not re-authenticate; see connections.max.reauth.ms", l.User)
+		return transport.Refuse(ReasonExpired,
+			"the SASL session of %.100s expired and the client did not re-authenticate; see connections.max.reauth.ms",
+			l.User)
 	}
 	return nil
 }

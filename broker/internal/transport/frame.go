@@ -138,7 +138,8 @@ func (r *FrameReader) Next(ctx context.Context) (Frame, error) {
 	}
 	if _, err := io.ReadFull(r.In, head[4:]); err != nil {
 		if tooLarge {
-			return Frame{}, Refuse("frame size", "request of %d bytes is too large: socket.request.max.bytes allows at most %d; the client may be using another protocol", size, r.MaxBytes)
+			return Frame{}, Refuse("frame size",
+				"request of %d bytes is too large: socket.request.max.bytes allows at most %d; the client may be using another protocol", size, r.MaxBytes)
 		}
 		return Frame{}, truncatedError(err)
 	}

@@ -25,11 +25,13 @@ const (
 )
 
 const (
-	showRecords  = "Print each record, or set `id` if its form changes, `results` for a database or a file, or `output: topic:NAME`. `allow: [lost]` runs without this check"
+	showRecords = "Print each record, or set `id` if its form changes, `results` for a database or a file, or `output: " +
+		"topic:NAME`. `allow: [lost]` runs without this check"
 	staleResults = "its results named records before the run began, which would hide losses. " +
 		"Set `reset` to a command that empties them, or store them in $RUN_DIR"
 	explainGaps = "Set `filter` if it drops records on purpose, or `id` if it changes their form"
-	showSends   = "Print each record when it is acknowledged, and set the topic's `id` to recognize it. `lines` selects the lines that count, and `failures` those of failed sends"
+	showSends   = "Print each record when it is acknowledged, and set the topic's `id` to recognize it. " +
+		"`lines` selects the lines that count, and `failures` those of failed sends"
 )
 
 // AwaitBaseline returns when each application is established, or is known to be unfit for the checks. It

@@ -51,7 +51,9 @@ func irregularCommits(commits map[partition][]commit, ends map[partition]int64) 
 			case c.offset > ends[p]:
 				jumps = append(jumps, finding(c.at, "%v jumped to offset %d, beyond its end at %d", p, c.offset, ends[p]))
 			case c.offset-before > max(minJump, jumpFactor*usual):
-				jumps = append(jumps, finding(c.at, "%v jumped from offset %d to %d (usual step: %d), by catching up or by skipping", p, before, c.offset, usual))
+				jumps = append(jumps,
+					finding(c.at, "%v jumped from offset %d to %d (usual step: %d), by catching up or by skipping",
+						p, before, c.offset, usual))
 			}
 		}
 	}

@@ -148,7 +148,11 @@ func Java44(protocol string) Client {
 			"--formatter-property", "print.offset=true", "--command-property", "group.protocol=" + protocol, "--command-property", "auto.offset.reset=earliest",
 			"--command-property", "auto.commit.interval.ms=200", "--command-property", "client.id=" + j.Name}
 		if protocol == "classic" {
-			args = append(args, "--command-property", fmt.Sprintf("session.timeout.ms=%d", j.Session.Milliseconds()), "--command-property", "heartbeat.interval.ms=500")
+			args = append(args,
+				"--command-property",
+				fmt.Sprintf("session.timeout.ms=%d", j.Session.Milliseconds()),
+				"--command-property",
+				"heartbeat.interval.ms=500")
 		}
 		return testtool.JavaCommand(context.Background(), t, testtool.Kafka44, "org.apache.kafka.tools.consumer.ConsoleConsumer", args...)
 	}}

@@ -61,8 +61,18 @@ type MixedGroup struct {
 
 // NewMixedGroup creates the topic id for an empty group of the same name.
 func NewMixedGroup(t *testing.T, to fixture.Target, id string) *MixedGroup {
-	g := &MixedGroup{T: t, Target: to, ID: id, conn: fixture.DialZK(t, strings.Split(to.ZooKeeper, ",")...), admin: kadm.NewClient(harness.Client(t, to.Brokers)),
-		seen: check.Sightings{Topic: id}, olds: map[string]bool{}, All: map[string]*Member{}, live: map[string]*Member{}, stop: make(chan struct{})}
+	g := &MixedGroup{
+		T:      t,
+		Target: to,
+		ID:     id,
+		conn:   fixture.DialZK(t, strings.Split(to.ZooKeeper, ",")...),
+		admin:  kadm.NewClient(harness.Client(t, to.Brokers)),
+		seen:   check.Sightings{Topic: id},
+		olds:   map[string]bool{},
+		All:    map[string]*Member{},
+		live:   map[string]*Member{},
+		stop:   make(chan struct{}),
+	}
 	harness.CreateTopic(t, to.Brokers, id, mixedPartitions, to.Replicas, nil)
 	return g
 }
@@ -282,7 +292,8 @@ func (g *MixedGroup) CheckAssigned(olds, news int) error {
 		by[who[0]] = append(by[who[0]], p)
 	}
 	if len(a)+len(b) != mixedPartitions || haveOld != olds || len(by)-haveOld != news {
-		return fmt.Errorf("%d partitions are owned by %d old consumers, %d by %d others; want %d and %d owners of %d: %v", len(a), haveOld, len(b), len(by)-haveOld,
+		return fmt.Errorf("%d partitions are owned by %d old consumers, %d by %d others; want %d and %d owners of %d: %v",
+			len(a), haveOld, len(b), len(by)-haveOld,
 			olds, news, mixedPartitions, by)
 	}
 	return nil

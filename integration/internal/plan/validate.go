@@ -35,7 +35,8 @@ func (p *Plan) Validate(m *Mistakes) {
 	m.Require(c.Voters == 3 || c.Voters == 5 && c.Nodes >= 5, "/config/voters", "voters must be 3, or 5 with at least 5 nodes")
 	m.Require(c.Dirs >= 1 && c.Dirs <= maxDirs, "/config/dirs", "dirs must be 1 to %d", maxDirs)
 	for i, s := range c.Shapes {
-		m.Require(1 <= s.MinISR && s.MinISR <= s.Replicas && s.Replicas <= c.Nodes, fmt.Sprint("/config/shapes/", i), "a shape needs 1 <= minISR <= replicas <= nodes")
+		m.Require(1 <= s.MinISR && s.MinISR <= s.Replicas && s.Replicas <= c.Nodes, fmt.Sprint("/config/shapes/", i),
+			"a shape needs 1 <= minISR <= replicas <= nodes")
 	}
 	m.Require(c.Partitions <= maxPartitions, "/config/partitions", "partitions must be at most %d", maxPartitions)
 	m.Require(p.Strict || p.Limits == Limits{}, "/limits", "limits need `strict: true`")

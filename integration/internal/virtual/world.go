@@ -145,6 +145,7 @@ func (w *World) end(t *testing.T) {
 	select {
 	case <-exited:
 	case <-time.After(exitLimit):
-		t.Errorf("a node did not return within %v of its cancellation:\n%s", exitLimit, stacks(func(g string) bool { return strings.Contains(g, "barnabas/node.") }))
+		t.Errorf("a node did not return within %v of its cancellation:\n%s",
+			exitLimit, stacks(func(g string) bool { return strings.Contains(g, "barnabas/node.") }))
 	}
 }
