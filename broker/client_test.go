@@ -144,7 +144,8 @@ func TestAdminClient(t *testing.T) {
 	if rs, err := adm.AlterTopicConfigsState(ctx, []kadm.AlterConfig{{Name: "retention.ms", Value: value("77")}}, "t"); err != nil || rs[0].Err != nil {
 		t.Error(rs, err)
 	}
-	if row, _ = f.meta.View().Config("topics", "t"); fmt.Sprint(row.Entries) != "[{retention.ms 77}]" {
+	row, _ = f.meta.View().Config("topics", "t")
+	if fmt.Sprint(row.Entries) != "[{retention.ms 77}]" {
 		t.Errorf("configuration: %v", row.Entries)
 	}
 	if rs, err := adm.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: "retention.ms", Value: value("77")}}, "missing"); err != nil || !errors.Is(rs[0].Err, kerr.UnknownTopicOrPartition) {

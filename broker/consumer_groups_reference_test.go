@@ -84,7 +84,8 @@ func (s *consumerScenario) beat(name, what string, modify func(*kmsg.ConsumerGro
 		s.owns[name] = ps
 		summary = fmt.Sprintf("%d partitions", len(ps))
 	}
-	if s.epoch[name] = max(0, resp.MemberEpoch); resp.MemberID != nil && *resp.MemberID != s.id(name) {
+	s.epoch[name] = max(0, resp.MemberEpoch)
+	if resp.MemberID != nil && *resp.MemberID != s.id(name) {
 		summary += ", as another member"
 	}
 	s.note("%s %s: epoch %d, %s", name, what, resp.MemberEpoch, summary)

@@ -83,7 +83,8 @@ func fieldAt(req kmsg.Request, path string) reflect.Value {
 			}
 			v = v.Index(0)
 		}
-		if v = v.FieldByName(name); !v.IsValid() {
+		v = v.FieldByName(name)
+		if !v.IsValid() {
 			panic(fmt.Sprintf("%T has no field %s", req, path))
 		}
 	}

@@ -150,7 +150,8 @@ func compareRandomACLs(t *testing.T, both []*aclBroker) {
 				responses[i] += fmt.Sprintf("%s: error %d, operations %b; ", *m.Topic, m.ErrorCode, m.AuthorizedOperations)
 			}
 		}
-		if different[responses[0]] = true; responses[0] != responses[1] {
+		different[responses[0]] = true
+		if responses[0] != responses[1] {
 			t.Fatalf("%+v\nKafka    %s\nbarnabas %s", all, responses[0], responses[1])
 		}
 	}

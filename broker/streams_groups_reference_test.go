@@ -66,7 +66,8 @@ func (e *streamsScenario) commitAndFetch(name string, version int16, ahead int32
 	e.t.Helper()
 	epoch := e.epoch[name] + ahead
 	req := commitRequest(version, e.id(name), epoch)
-	if req.Group = e.group; name == "" {
+	req.Group = e.group
+	if name == "" {
 		req.MemberID, req.Generation = "", -1
 	}
 	e.note("%q commits %d ahead by v%d: %d", name, ahead, version, roundTrip[*kmsg.OffsetCommitResponse](e.conn("tool"), req).Topics[0].Partitions[0].ErrorCode)

@@ -85,7 +85,8 @@ func TestLeaderHints(t *testing.T) {
 		pp := p.Topics[0].Partitions[0]
 		check("Produce", pp.ErrorCode, pp.CurrentLeader.LeaderID, pp.CurrentLeader.LeaderEpoch, len(p.Brokers), port, named)
 		r := roundTrip[*kmsg.FetchResponse](c, fetchOne(fetchVersion, "t", 0, 0, 1))
-		if port = 0; len(r.Brokers) > 0 {
+		port = 0
+		if len(r.Brokers) > 0 {
 			port = r.Brokers[0].Port
 		}
 		rp := r.Topics[0].Partitions[0]

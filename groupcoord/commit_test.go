@@ -30,7 +30,8 @@ func commitWhenReady(t *testing.T, c *Client, cmd *pb.CommitOffsets) (res *pb.Re
 
 func commitWhenReadyWithin(t *testing.T, c *Client, cmd *pb.CommitOffsets, limit time.Duration) (res *pb.Result, err error) {
 	for ctx := testContext(t); ctx.Err() == nil; time.Sleep(time.Millisecond) {
-		if res, err = c.Commit(ctx, limit, cmd); !errors.Is(err, ErrNotCoordinator) {
+		res, err = c.Commit(ctx, limit, cmd)
+		if !errors.Is(err, ErrNotCoordinator) {
 			break
 		}
 	}

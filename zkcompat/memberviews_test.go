@@ -67,7 +67,8 @@ func (g *viewGroup) awaitProgress(c *jvmConsumer, want state.RebalanceProgress) 
 func (c *jvmConsumer) do(op jute.Op, rec appender) message {
 	c.t.Helper()
 	m, events := c.call(op, rec)
-	if c.events += len(events); m.Err != jute.OK {
+	c.events += len(events)
+	if m.Err != jute.OK {
 		c.t.Fatalf("%v %+v: %v", op, rec, m.Err)
 	}
 	return m
@@ -85,7 +86,8 @@ func (c *jvmConsumer) wantEvents(want int) {
 	if c.events != want {
 		c.t.Fatalf("%s got %d events, want %d", c.id, c.events, want)
 	}
-	if c.events = 0; want > 0 {
+	c.events = 0
+	if want > 0 {
 		c.subscribe()
 	}
 }

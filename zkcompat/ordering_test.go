@@ -381,7 +381,8 @@ func TestNoChangeIsMissed(t *testing.T) {
 		if now < seen {
 			t.Fatalf("children fell from %d to %d", seen, now)
 		}
-		if seen = now; seen == n {
+		seen = now
+		if seen == n {
 			break
 		}
 		if len(early) == 0 {

@@ -114,7 +114,8 @@ func logDuplicates(b *testing.B, twice []duplicate, all []line, history []znodeC
 		var s handover
 		for _, i := range run {
 			s = handoverOf(twice[i], all, history)
-			if own[i] = s.causedByClient(twice[i]); own[i] {
+			own[i] = s.causedByClient(twice[i])
+			if own[i] {
 				owns++
 			}
 		}

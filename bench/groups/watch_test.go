@@ -141,7 +141,8 @@ func (w *watcher) sawOwner(p int32, data string) {
 	if w.owner[p] == member {
 		return
 	}
-	if w.owner[p] = member; member == "" {
+	w.owner[p] = member
+	if member == "" {
 		delete(w.owner, p)
 	}
 	w.add("owner", p, member)

@@ -126,7 +126,8 @@ func (r *run) reportSends(label string, producers *testtool.Process, from, to ti
 		if _, err := fmt.Sscan(line, &name, &beganMs, &tookMs, &failed); err != nil {
 			continue
 		}
-		switch lastMs = max(lastMs, beganMs); {
+		lastMs = max(lastMs, beganMs)
+		switch {
 		case beganMs < from.UnixMilli() || beganMs > to.UnixMilli():
 		case name == "default" && failed:
 			r.b.Errorf("%s: a send with retries has failed", label)

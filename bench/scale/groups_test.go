@@ -228,7 +228,8 @@ func measureGroup(tb testing.TB, k kind, s size) (costs []time.Duration, longest
 		start := cpuTime(tb)
 		run()
 		took := cpuTime(tb) - start
-		if spent, longest = spent+took, max(longest, took); spent > collectedAt+collectAfter {
+		spent, longest = spent+took, max(longest, took)
+		if spent > collectedAt+collectAfter {
 			runtime.GC()
 			collectedAt = spent
 		}

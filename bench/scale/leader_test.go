@@ -109,7 +109,8 @@ func (l *leader) pass(d time.Duration) {
 	}
 	for len(l.actions) > 0 {
 		a := l.actions[0]
-		if l.actions = l.actions[1:]; a.Propose != nil {
+		l.actions = l.actions[1:]
+		if a.Propose != nil {
 			res := l.apply(a.Propose)
 			l.step(func() { l.actions = append(l.actions, l.coordinator.Settled(l.state.View(), a.Request, res, l.now)...) })
 		} else if l.responded != nil && (a.Reply != nil || a.Answer != nil) {

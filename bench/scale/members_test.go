@@ -77,7 +77,8 @@ func (m *consumerMember) act() {
 	}
 	send(&m.kafkaMember, req, func(resp *kmsg.ConsumerGroupHeartbeatResponse) {
 		m.check(resp.ErrorCode)
-		if m.epoch, m.report = resp.MemberEpoch, nil; resp.Assignment == nil {
+		m.epoch, m.report = resp.MemberEpoch, nil
+		if resp.Assignment == nil {
 			return
 		}
 		m.reads, m.report = 0, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
@@ -99,7 +100,8 @@ func (m *shareMember) act() {
 	}
 	send(&m.kafkaMember, req, func(resp *kmsg.ShareGroupHeartbeatResponse) {
 		m.check(resp.ErrorCode)
-		if m.epoch = resp.MemberEpoch; resp.Assignment == nil {
+		m.epoch = resp.MemberEpoch
+		if resp.Assignment == nil {
 			return
 		}
 		m.reads = 0
@@ -134,7 +136,8 @@ func (m *streamsMember) act() {
 	}
 	send(&m.kafkaMember, req, func(resp *kmsg.StreamsGroupHeartbeatResponse) {
 		m.check(resp.ErrorCode)
-		if m.epoch, m.endpointsEpoch, m.report = resp.MemberEpoch, resp.EndpointInformationEpoch, resp.ActiveTasks; m.report == nil {
+		m.epoch, m.endpointsEpoch, m.report = resp.MemberEpoch, resp.EndpointInformationEpoch, resp.ActiveTasks
+		if m.report == nil {
 			return
 		}
 		m.reads = 0

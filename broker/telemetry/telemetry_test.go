@@ -145,7 +145,8 @@ func TestOnlySubscribedMetricsAreStored(t *testing.T) {
 		{[]string{everything}, "org.a.x 1, org.b.x 2, other 3"},
 	} {
 		p := newPusher(t)
-		if p.subs = nil; c.metrics != nil {
+		p.subs = nil
+		if c.metrics != nil {
 			p.subs = Subscriptions{{metrics: c.metrics, interval: time.Second}}
 		}
 		if refused := p.push(metrics(gaugeOf("org.a.x", 1), gaugeOf("org.b.x", 2), sumOf("other", delta, 3)), record.None); refused != nil {

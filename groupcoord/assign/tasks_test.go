@@ -69,7 +69,8 @@ func TestTasksGoWhereTheirStateIs(t *testing.T) {
 	}
 	workers = []Worker{{ID: "a", Process: "a", Has: state.Tasks{Active: state.NewTaskSet(0, task(0), task(1))}}, {ID: "c", Process: "c", Has: state.Tasks{Standby: state.NewTaskSet(0, task(2), task(3))}},
 		{ID: "d", Process: "d"}}
-	if got = Tasks(workers, work, 1); !got["c"].Active.Has(task(2)) || len(got["c"].Active)+len(got["a"].Active) != 3 {
+	got = Tasks(workers, work, 1)
+	if !got["c"].Active.Has(task(2)) || len(got["c"].Active)+len(got["a"].Active) != 3 {
 		t.Errorf("the standby was not promoted: %v", got)
 	}
 }

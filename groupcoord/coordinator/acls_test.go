@@ -36,7 +36,8 @@ func TestRegexesMatchOnlyAuthorizedTopics(t *testing.T) {
 	beat := func(name string) {
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 		req.Version, req.Group, req.MemberID, req.MemberEpoch, req.RebalanceTimeoutMillis = 1, "g", name, s.epoch[name], -1
-		if req.Topics = append([]kmsg.ConsumerGroupHeartbeatRequestTopic{}, s.owns[name]...); req.MemberEpoch == 0 {
+		req.Topics = append([]kmsg.ConsumerGroupHeartbeatRequestTopic{}, s.owns[name]...)
+		if req.MemberEpoch == 0 {
 			req.SubscribedTopicRegex, req.RebalanceTimeoutMillis = &every, 60_000
 		}
 		s.kafka(name, req)
@@ -113,7 +114,8 @@ func TestRegexCostRevealsNoHiddenTopics(t *testing.T) {
 func TestFilterCostRevealsNoHiddenTopics(t *testing.T) {
 	for _, hides := range []bool{false, true} {
 		w := newMixedGroup(t)
-		if w.check = func() {}; hides {
+		w.check = func() {}
+		if hides {
 			w.cfg.Sees = seesNoSecret
 			w.failover()
 		}

@@ -301,7 +301,8 @@ func (f *kafkaGroup) handleError(x *rollingConsumer, code int16) bool {
 	case kerr.FencedMemberEpoch.Code, kerr.UnknownMemberID.Code, kerr.IllegalGeneration.Code, kerr.FencedInstanceID.Code:
 		keep := x.id
 		x.reset()
-		if x.id = keep; x.classic || code == kerr.FencedInstanceID.Code {
+		x.id = keep
+		if x.classic || code == kerr.FencedInstanceID.Code {
 			x.id = f.newID(x)
 		}
 	case kerr.UnreleasedInstanceID.Code, kerr.CoordinatorNotAvailable.Code:
@@ -454,7 +455,8 @@ func (f *kafkaGroup) randomStep() {
 	case 10: // a response is lost
 		f.exec(line{command: "cancel", name: x.name})
 		x.full = true
-		if x.asked = nil; x.classic && x.phase != isStable {
+		x.asked = nil
+		if x.classic && x.phase != isStable {
 			x.phase = isIdle
 		}
 	case 11:

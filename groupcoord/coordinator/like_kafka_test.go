@@ -70,7 +70,8 @@ func TestUnrelatedApplicationsShareAGroupID(t *testing.T) {
 					w.topic("t", 1)
 					w.topic("u", 2)
 					m := w.consumer("M", "u")
-					if m.classic = classic; !oldFirst {
+					m.classic = classic
+					if !oldFirst {
 						m.start()
 						w.pass(3 * time.Second)
 					}

@@ -47,7 +47,8 @@ func TestUnusedMemberIDsAreBounded(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newLargeGroupWith(t, core.Config{MaxMetadata: maxMetadata}, "", state.PartsLevel)
-			if s.kind, s.topics = c.kind, []string{"t"}; c.kind != "" {
+			s.kind, s.topics = c.kind, []string{"t"}
+			if c.kind != "" {
 				s.beat("member")
 			}
 			_, given := s.joinAs(good, long, "g", "", nil)
@@ -99,7 +100,8 @@ func TestOffsetsOfTasksAreBounded(t *testing.T) {
 	}
 	bytes, sessions := 0, s.coordinator.All["g"].Sessions
 	for _, session := range sessions {
-		if bytes += len(session.Offsets) * len(name); len(session.Offsets) > 0 && session.Offsets[0].UnknownTags.Len() > 0 {
+		bytes += len(session.Offsets) * len(name)
+		if len(session.Offsets) > 0 && session.Offsets[0].UnknownTags.Len() > 0 {
 			t.Error("unknown tags are kept")
 		}
 	}

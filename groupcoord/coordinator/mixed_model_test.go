@@ -221,7 +221,8 @@ func (m *kafkaMember) failed(code int16) bool {
 	case 0:
 		return false
 	case kerr.RebalanceInProgress.Code:
-		if m.joined = false; !m.paused {
+		m.joined = false
+		if !m.paused {
 			m.next = m.w.now
 		}
 	case kerr.MemberIDRequired.Code:
@@ -266,7 +267,8 @@ func (m *kafkaMember) answered(resp kmsg.Response) {
 		m.id, m.epoch = resp.MemberID, resp.Generation
 		req := kmsg.NewPtrSyncGroupRequest()
 		req.Version, req.Group, req.MemberID, req.Generation = 5, "g", m.id, m.epoch
-		if m.led = 0; resp.LeaderID == m.id {
+		m.led = 0
+		if resp.LeaderID == m.id {
 			m.led = m.w.partitions()
 			req.GroupAssignment = m.lead(resp)
 		}

@@ -381,7 +381,8 @@ func TestMembersOfAllKinds(t *testing.T) {
 			zk.paused = false
 		}
 		for _, m := range w.kafkaMembers { // some members stay down, and others must take over
-			if m.paused = false; !m.up && rapid.Bool().Draw(rt, "returns") {
+			m.paused = false
+			if !m.up && rapid.Bool().Draw(rt, "returns") {
 				m.start()
 			}
 		}
@@ -471,7 +472,8 @@ func (w *mixedGroup) awaitStable(t interface{ Fatalf(string, ...any) }, what str
 		if !strings.Contains(w.assignments(), "nobody") && w.steady() && claimed {
 			continue
 		}
-		if since = w.now; since-begun > soon {
+		since = w.now
+		if since-begun > soon {
 			t.Fatalf("%s, and after %s: %s\n%s\n%s", what, soon, w.assignments(), w.dump(), w.out.String())
 		}
 	}

@@ -150,7 +150,8 @@ func TestShareGroups(t *testing.T) {
 			}
 			s.advance(time.Second)
 			s.out.Reset()
-			if why = s.unsettled(); why == "" {
+			why = s.unsettled()
+			if why == "" {
 				return
 			}
 		}

@@ -40,7 +40,8 @@ func newLargeGroupWith(t *testing.T, cfg core.Config, kind string, level uint32)
 	}
 	s.must(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: "d", Nonce: "n", WantedId: 1, MinLevel: 1, MaxLevel: state.MaxLevel,
 		Endpoints: []*pb.Endpoint{{Listener: "PLAINTEXT", Host: "h", Port: 1}}}}})
-	switch s.entry = 10_000; kind {
+	s.entry = 10_000
+	switch kind {
 	case "streams":
 		s.grow("t", 1000)
 	case "consumer", "share":
@@ -128,7 +129,8 @@ func TestLargeGroupUpdatesAreSplit(t *testing.T) {
 			for range 4 { // a revokes, then b receives
 				for _, name := range []string{"a", "b"} {
 					code, n := s.beat(name)
-					if given[name] = n; code != 0 {
+					given[name] = n
+					if code != 0 {
 						t.Fatalf("%s: %s", name, errName(code))
 					}
 				}
@@ -261,7 +263,8 @@ func TestMembersCountInMetadata(t *testing.T) {
 	for _, kind := range []string{"consumer", "share", "classic"} {
 		t.Run(kind, func(t *testing.T) {
 			s := newLargeGroupWith(t, core.Config{MaxMetadata: limit}, "", state.PartsLevel)
-			if s.kind = kind; kind != "classic" {
+			s.kind = kind
+			if kind != "classic" {
 				s.topics = []string{strings.Repeat("x", memberBytes)}
 			}
 			join := func(name string) int16 {

@@ -275,7 +275,8 @@ func TestStreamsGroups(t *testing.T) {
 			}
 			a.advance(time.Second)
 			a.out.Reset()
-			if why = a.unsettled(); why == "" {
+			why = a.unsettled()
+			if why == "" {
 				return
 			}
 		}

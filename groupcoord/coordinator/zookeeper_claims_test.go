@@ -40,7 +40,8 @@ func (p *zkScript) wantResponses(when, want string) {
 	p.t.Helper()
 	var got []string
 	for out := range strings.Lines(p.takeOutput()) {
-		if out = strings.TrimSpace(out); !strings.HasPrefix(out, "> log:") {
+		out = strings.TrimSpace(out)
+		if !strings.HasPrefix(out, "> log:") {
 			got = append(got, strings.TrimPrefix(out, "> "))
 		}
 	}

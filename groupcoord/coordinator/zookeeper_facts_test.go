@@ -148,7 +148,8 @@ func TestStartingMemberGetsItsWholeShare(t *testing.T) {
 		m.start()
 		w.pass(30 * time.Second)
 		for _, busy := range w.kafkaMembers {
-			if busy.paused = false; len(w.readers()) != 12 {
+			busy.paused = false
+			if len(w.readers()) != 12 {
 				t.Errorf("%s: partitions are unread during the wait: %s", name, w.assignments())
 			}
 		}
@@ -223,7 +224,8 @@ func TestBusyMemberDoesNotBlockATakeover(t *testing.T) {
 		w.failover()
 		w.pass(20 * time.Second)
 		want := 6
-		if busy.paused = false; then == "leaves" {
+		busy.paused = false
+		if then == "leaves" {
 			busy.leave()
 			want = 12
 		}
@@ -382,7 +384,8 @@ func TestRecreationOutlivesTheCoordinator(t *testing.T) {
 		if first, second := commit(46), commit(47); first != 0 || second != 0 || len(w.s.View().RecreatedPartitions("g")) != 1 {
 			t.Errorf("offsets %d and %d; marked: %v", first, second, w.s.View().RecreatedPartitions("g"))
 		}
-		if m.paused = false; end == "session" {
+		m.paused = false
+		if end == "session" {
 			m.quit(false)
 		}
 		if w.pass(time.Second); commit(3) != 3 || len(w.s.View().RecreatedPartitions("g")) != 0 {

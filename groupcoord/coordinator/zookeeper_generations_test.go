@@ -79,7 +79,8 @@ func TestGenerationListsOnlyMatchingTopics(t *testing.T) {
 	a.quit(false)
 	b.start()
 	p.pass(2 * time.Second)
-	if g, _ = p.s.View().Legacy("g"); len(g.Topics) != 2 || !g.Complete {
+	g, _ = p.s.View().Legacy("g")
+	if len(g.Topics) != 2 || !g.Complete {
 		t.Errorf("published topics %v, complete %v", g.Topics, g.Complete)
 	}
 }
@@ -299,7 +300,8 @@ func TestPublishNamesTheGroupsVersion(t *testing.T) {
 					return p
 				}
 			}
-			if w.hold = true; len(w.held) > 0 { // other proposals
+			w.hold = true
+			if len(w.held) > 0 { // other proposals
 				w.release()
 			}
 		}

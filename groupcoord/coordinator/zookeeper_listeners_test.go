@@ -64,7 +64,8 @@ func (m *zkMember) callListener(callback int, then func()) {
 			then()
 		}
 	}
-	if m.act, m.until = actInListener, m.p.now+m.delay[callback]; m.delay[callback] == 0 {
+	m.act, m.until = actInListener, m.p.now+m.delay[callback]
+	if m.delay[callback] == 0 {
 		m.resume()
 	}
 }
@@ -108,7 +109,8 @@ func (m *zkMember) readTopics() {
 }
 
 func (m *zkMember) startFetchers() {
-	if m.act, m.fetching, m.started = actSteady, true, true; len(m.owned) > 0 {
+	m.act, m.fetching, m.started = actSteady, true, true
+	if len(m.owned) > 0 {
 		m.tracker.Listed("/brokers/ids")
 	}
 }

@@ -79,7 +79,8 @@ func TestUnknownLibrariesGetZooKeepersBehavior(t *testing.T) {
 	got := p.execAll("register a as={}", "register b as={}", "sees a", "sees b", "claim a of=t/0", "claim b of=t/0",
 		"write a of=t/0 offset=9", "write b of=t/0 offset=7", "offset of=t/0", "delete b of=t/0", "claim a of=t/0", "unregister a")
 	want := "> a: OK > b: OK > [a b] > [a b] > a: OK > b: NODE_EXISTS > OK > OK > 7 > OK > a: OK > OK"
-	if got = strings.Join(strings.Fields(got), " "); got != want {
+	got = strings.Join(strings.Fields(got), " ")
+	if got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 	if p.advance(time.Minute); !p.lives("a") || !p.lives("b") {

@@ -342,7 +342,8 @@ func (p *zkGroup) replied(name string, r core.Request, res *pb.Result) {
 func (m *zkMember) arm() {
 	m.watch = map[string]bool{"/consumers/g/ids": true}
 	m.reads, m.armedAt, m.absent = m.shownTopics(), m.view().Zxid(), map[string]bool{}
-	if m.listSeen = m.armedAt; m.view().Listing(memberList, m.observer()) != nil {
+	m.listSeen = m.armedAt
+	if m.view().Listing(memberList, m.observer()) != nil {
 		m.tracker.Watching(m.view().Listing(memberList, m.observer()).Zxid)
 	}
 	for _, t := range m.reads {
@@ -460,7 +461,8 @@ func (m *zkMember) rebalance() {
 		if m.dialect != state.DialectPykafka {
 			m.release(slices.Clone(m.owned))
 		}
-		if m.act, m.until = actHeld, core.Never; !m.held() {
+		m.act, m.until = actHeld, core.Never
+		if !m.held() {
 			m.plan()
 		}
 	})
@@ -524,7 +526,8 @@ func (m *zkMember) failed() {
 	m.p.failures++
 	m.tries++
 	m.want = nil
-	if m.act = actBackoff; m.tries >= 4 {
+	m.act = actBackoff
+	if m.tries >= 4 {
 		m.act = actGivenUp
 		m.p.gaveUp = append(m.p.gaveUp, m.name)
 		return

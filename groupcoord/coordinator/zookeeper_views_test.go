@@ -375,7 +375,8 @@ func testViewsProperty(t *testing.T, level uint32) {
 			m.paused = false
 		}
 		for _, m := range w.members {
-			if m.paused, m.listener = false, (listener{}); m.act == actIdle {
+			m.paused, m.listener = false, (listener{})
+			if m.act == actIdle {
 				m.restart()
 			}
 		}
@@ -429,7 +430,8 @@ func TestHungHolderDelaysOnlyItsOwnPartitions(t *testing.T) {
 		if counts := w.rebalancesDuring(func() { w.failover(); w.pass(time.Minute) }); slices.Max(counts) > 0 || !m.started {
 			t.Errorf("during the wait: rebalances %v, started %v", counts, m.started)
 		}
-		if hung.paused, hung.throws[beforeRelease] = false, then == "fails"; then == "leaves" {
+		hung.paused, hung.throws[beforeRelease] = false, then == "fails"
+		if then == "leaves" {
 			hung.quit(false)
 		}
 		w.pass(7 * time.Second)

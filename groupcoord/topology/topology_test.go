@@ -45,15 +45,18 @@ func TestPartitionsFollowTheSources(t *testing.T) {
 	for topic, n := range created(p) {
 		counts[topic] = n
 	}
-	if l, p = Of(app, existing(counts)); p != nil || len(l.Work) != 3 || l.Work[0].Partitions != 5 || !l.Work[0].Stateful || l.Work[1].Stateful {
+	l, p = Of(app, existing(counts))
+	if p != nil || len(l.Work) != 3 || l.Work[0].Partitions != 5 || !l.Work[0].Stateful || l.Work[1].Stateful {
 		t.Errorf("%+v %+v", l, p)
 	}
 	counts["c"] = 4
-	if _, p = Of(app, existing(counts)); p == nil || p.Status != WronglyPartitioned || p.Text != "Existing topic c has different number of partitions: expected 5, found 4" {
+	_, p = Of(app, existing(counts))
+	if p == nil || p.Status != WronglyPartitioned || p.Text != "Existing topic c has different number of partitions: expected 5, found 4" {
 		t.Errorf("%+v", p)
 	}
 	delete(counts, "l")
-	if _, p = Of(app, existing(counts)); p == nil || p.Status != MissingSources || p.Text != "Source topics l are missing." {
+	_, p = Of(app, existing(counts))
+	if p == nil || p.Status != MissingSources || p.Text != "Source topics l are missing." {
 		t.Errorf("%+v", p)
 	}
 }

@@ -20,7 +20,8 @@ func TestDueCompactionRequestsAPoint(t *testing.T) {
 		write := func(key string, size, times int) (written []*kgo.Record) {
 			for range times {
 				r := newRecords(orders, 1, size)[0]
-				if r.Key = []byte(key); size == 0 {
+				r.Key = []byte(key)
+				if size == 0 {
 					r.Value = nil
 				}
 				must(t, producer.ProduceSync(limited(t), r).FirstErr())

@@ -120,7 +120,8 @@ func (c *cluster) read(topic string) (all contents) {
 			c.t.Fatalf("read %s up to %v of %v: %v", topic, next, ends, err)
 		}
 		fetches.EachRecord(func(r *kgo.Record) {
-			if next[r.Partition] = r.Offset + 1; !r.Attrs.IsControl() {
+			next[r.Partition] = r.Offset + 1
+			if !r.Attrs.IsControl() {
 				all.add(r)
 			}
 		})

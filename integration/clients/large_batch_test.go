@@ -65,7 +65,8 @@ func fetchLarge(t *testing.T, leader string, version int16, offset int64) (kmsg.
 	req, resp := kmsg.NewPtrFetchRequest(), kmsg.NewPtrFetchResponse()
 	req.Version, req.MaxBytes, req.ReplicaID = version, 1<<20, -1
 	p := kmsg.NewFetchRequestTopicPartition()
-	if p.FetchOffset, p.PartitionMaxBytes = offset, 1<<20; version < 3 {
+	p.FetchOffset, p.PartitionMaxBytes = offset, 1<<20
+	if version < 3 {
 		p.PartitionMaxBytes = 105_000_000
 	}
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: "large", Partitions: []kmsg.FetchRequestTopicPartition{p}}}

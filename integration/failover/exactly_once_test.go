@@ -89,7 +89,8 @@ func (c *copying) await(m *consumers.Member, event string) string {
 	c.t.Helper()
 	var said []string
 	testtool.Eventually(c.t, fixture.StepTimeout, func() error {
-		if said = c.events(m, event); len(said) == 0 {
+		said = c.events(m, event)
+		if len(said) == 0 {
 			return fmt.Errorf("%s has said nothing of %q yet", m.ID, event)
 		}
 		return nil

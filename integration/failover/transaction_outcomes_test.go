@@ -167,7 +167,8 @@ func (w *writer) must(req kmsg.Request, resp kmsg.Response, code func() int16) {
 			if err := conn.RoundTrip(req, resp); err != nil {
 				w.conn.T.Fatal(err)
 			}
-			if err = kerr.ErrorForCode(code()); code() != kerr.NotCoordinator.Code {
+			err = kerr.ErrorForCode(code())
+			if code() != kerr.NotCoordinator.Code {
 				break
 			}
 		}

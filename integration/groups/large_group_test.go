@@ -33,7 +33,8 @@ func TestGroupLargerThanRaftEntry(t *testing.T) {
 			m := members[i]
 			req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 			req.Group, req.MemberID, req.MemberEpoch, req.RebalanceTimeoutMillis = "large", fmt.Sprint("member", i), m.epoch, -1
-			if req.Topics = append([]kmsg.ConsumerGroupHeartbeatRequestTopic{}, m.owns...); m.epoch == 0 {
+			req.Topics = append([]kmsg.ConsumerGroupHeartbeatRequestTopic{}, m.owns...)
+			if m.epoch == 0 {
 				req.SubscribedTopicNames, req.RebalanceTimeoutMillis = names, 60_000
 			}
 			resp, err := req.RequestWith(t.Context(), client)
@@ -43,7 +44,8 @@ func TestGroupLargerThanRaftEntry(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			if m.epoch = resp.MemberEpoch; resp.Assignment != nil {
+			m.epoch = resp.MemberEpoch
+			if resp.Assignment != nil {
 				m.owns = nil
 				for _, t := range resp.Assignment.Topics {
 					m.owns = append(m.owns, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: t.TopicID, Partitions: t.Partitions})

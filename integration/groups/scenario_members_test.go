@@ -299,7 +299,8 @@ func (m *classic) follow(assigned []int32) {
 		m.s.take(m.name, p)
 	}
 	m.have, m.revoked = assigned, append(m.revoked, lost...)
-	if m.synced = m.in; len(lost) > 0 {
+	m.synced = m.in
+	if len(lost) > 0 {
 		m.in, m.synced = false, false
 	}
 }
@@ -537,14 +538,16 @@ type heartbeatResult struct {
 func parseHeartbeat(resp kmsg.Response) (a heartbeatResult) {
 	switch resp := resp.(type) {
 	case *kmsg.ConsumerGroupHeartbeatResponse:
-		if a = (heartbeatResult{code: resp.ErrorCode, epoch: resp.MemberEpoch}); resp.Assignment != nil {
+		a = (heartbeatResult{code: resp.ErrorCode, epoch: resp.MemberEpoch})
+		if resp.Assignment != nil {
 			a.assigned = []int32{}
 			for _, t := range resp.Assignment.Topics {
 				a.assigned = append(a.assigned, t.Partitions...)
 			}
 		}
 	case *kmsg.StreamsGroupHeartbeatResponse:
-		if a = (heartbeatResult{code: resp.ErrorCode, epoch: resp.MemberEpoch}); resp.ActiveTasks != nil {
+		a = (heartbeatResult{code: resp.ErrorCode, epoch: resp.MemberEpoch})
+		if resp.ActiveTasks != nil {
 			a.assigned = []int32{}
 			for _, t := range resp.ActiveTasks {
 				a.assigned = append(a.assigned, t.Partitions...)

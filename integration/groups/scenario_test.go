@@ -545,7 +545,8 @@ func (w *kafkaConn) answer(req kmsg.Request) (kmsg.Response, error) {
 		return nil, err
 	}
 	resp := req.ResponseKind()
-	if b = b[4:]; resp.IsFlexible() {
+	b = b[4:]
+	if resp.IsFlexible() {
 		b = b[1:]
 	}
 	return resp, resp.ReadFrom(b)

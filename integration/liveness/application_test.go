@@ -109,7 +109,8 @@ func drawApplication(seed uint64) application {
 		return a
 	}
 	a.Unequal = a.Delay > 0 && random.IntN(3) > 0
-	if a.Together = !a.Waiter && random.IntN(3) == 0; a.Together {
+	a.Together = !a.Waiter && random.IntN(3) == 0
+	if a.Together {
 		a.Events = append(a.Events, joinTogether)
 	}
 	if !a.Waiter && random.IntN(2) == 0 {

@@ -103,7 +103,8 @@ func must(t *testing.T, err error) {
 func (c *cluster) awaitHealthy() (m metadata) {
 	testtool.Eventually(c.t, harness.StartLimit, func() (err error) {
 		for broker := range c.kafka {
-			if m, err = c.admin.metadata(broker); !m.healthy {
+			m, err = c.admin.metadata(broker)
+			if !m.healthy {
 				return fmt.Errorf("broker %d reports %+v: %v", broker+1, m, err)
 			}
 		}

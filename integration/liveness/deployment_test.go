@@ -42,7 +42,8 @@ func planFaults(apps []application, c *cluster, jvms *hosts) map[uint64][]*share
 		freezes[version] = &sharedFault{event: freeze, inject: sync.OnceFunc(func() { jvms.freeze(version) })}
 	}
 	for _, a := range apps {
-		if faults[a.Seed] = []*sharedFault{freezes[a.Version], restart}; a.Listener == mirrorMaker {
+		faults[a.Seed] = []*sharedFault{freezes[a.Version], restart}
+		if a.Listener == mirrorMaker {
 			faults[a.Seed] = []*sharedFault{restart}
 		}
 		for _, f := range faults[a.Seed] {

@@ -60,7 +60,8 @@ func drawSchedule(seed uint64) (steps []step) {
 				continue
 			}
 			victim := random.IntN(len(live))
-			if s.Member = live[victim]; s.Event == leave || s.Event == kill {
+			s.Member = live[victim]
+			if s.Event == leave || s.Event == kill {
 				live = slices.Delete(live, victim, victim+1)
 			}
 		}

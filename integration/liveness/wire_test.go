@@ -111,7 +111,8 @@ func (p *pool) metadata(broker int) (metadata, error) {
 	m.healthy = len(resp.Brokers) == len(p.brokers) && m.controller >= 0
 	for _, t := range resp.Topics {
 		for _, part := range t.Partitions {
-			if m.healthy = m.healthy && len(part.ISR) == len(p.brokers); !t.IsInternal {
+			m.healthy = m.healthy && len(part.ISR) == len(p.brokers)
+			if !t.IsInternal {
 				m.leaders[partition{*t.Topic, part.Partition}] = index(part.Leader)
 			}
 		}
@@ -193,7 +194,8 @@ func (f *fetcher) fetch(ctx context.Context, broker int, m metadata) bool {
 			if size > len(set) {
 				break
 			}
-			if set = set[size:]; offset >= f.next[p.Partition] {
+			set = set[size:]
+			if offset >= f.next[p.Partition] {
 				f.next[p.Partition] = offset + 1
 				f.deliver(p.Partition, offset)
 			}

@@ -103,7 +103,8 @@ func (c *clients) produce(ctx context.Context, client *kgo.Client, name, topic s
 	for n := int32(0); ctx.Err() == nil; n++ {
 		r := &kgo.Record{Topic: topic, Value: fmt.Append(nil, name, "-", time.Now().UnixNano())}
 		if topic == "events" {
-			if r.Partition = n % 3; c.hasTransactions() {
+			r.Partition = n % 3
+			if c.hasTransactions() {
 				r.Value = append(r.Value, "-once"...)
 			}
 		}

@@ -64,7 +64,8 @@ func (s *scenario) run(hosts []*reference.Host, step string, extra ...string) st
 	for i, h := range hosts {
 		cmd := s.command(h, step, extra...)
 		if i == 0 {
-			if cmd.Stdout = &out; *demo {
+			cmd.Stdout = &out
+			if *demo {
 				cmd.Stderr = &out
 			}
 		}

@@ -137,7 +137,8 @@ func (c *cluster) setZnodes(values object) {
 	for name, value := range values {
 		data, err := json.Marshal(value)
 		c.must(err)
-		if err = create(name, data); errors.Is(err, zk.ErrNodeExists) {
+		err = create(name, data)
+		if errors.Is(err, zk.ErrNodeExists) {
 			_, err = conn.Set(name, data, -1)
 		}
 		c.must(err)

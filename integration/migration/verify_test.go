@@ -139,7 +139,8 @@ func (c *cluster) committed(group, topic string, partition int32) (offset int64)
 			return fmt.Errorf("offsets of %s: %+v, %v", group, resp, err)
 		}
 		got := resp.Topics[0].Partitions[0]
-		if offset = got.Offset; got.ErrorCode == kerr.UnknownTopicOrPartition.Code { // 0.8 reports a missing offset this way
+		offset = got.Offset
+		if got.ErrorCode == kerr.UnknownTopicOrPartition.Code { // 0.8 reports a missing offset this way
 			return nil
 		}
 		return kerr.ErrorForCode(got.ErrorCode)

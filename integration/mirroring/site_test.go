@@ -104,7 +104,8 @@ func (s *site) await(line, pattern string) (match []string) {
 	s.t.Helper()
 	testtool.Eventually(s.t, waitTimeout, func() error {
 		out, _ := s.try(line)
-		if match = regexp.MustCompile(pattern).FindStringSubmatch(out); match == nil {
+		match = regexp.MustCompile(pattern).FindStringSubmatch(out)
+		if match == nil {
 			return fmt.Errorf("%s: no %q in\n%s", line, pattern, out)
 		}
 		return nil

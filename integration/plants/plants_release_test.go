@@ -48,7 +48,8 @@ func TestProtocolHistoriesFindLeaseFaults(t *testing.T) {
 			for range attempts {
 				cmd := exec.Command(simulator, "-replay", "../simulate/testdata/protocol-"+history+".json")
 				cmd.Env = append(os.Environ(), "PLANT="+name, "BARNABAS_LOGS="+t.TempDir())
-				if out, _ = cmd.CombinedOutput(); found.Match(out) {
+				out, _ = cmd.CombinedOutput()
+				if found.Match(out) {
 					return
 				}
 			}

@@ -45,7 +45,8 @@ func TestOracle(t *testing.T) {
 			o.update(now, func(node, _ int) condition {
 				return map[byte]condition{'s': slow, 'b': bridged, '?': suspect, 'X': stopped}[step[node-1]]
 			}, 1)
-			if now = now.Add(5 * time.Second); !strings.HasSuffix(step, "!") {
+			now = now.Add(5 * time.Second)
+			if !strings.HasSuffix(step, "!") {
 				now = now.Add(15 * time.Second)
 			}
 		}

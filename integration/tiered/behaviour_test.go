@@ -54,7 +54,8 @@ func checkSettings(t *testing.T, brokers []string) {
 		"remote.log.copy.disable=true retention.ms=5 local.retention.ms=5": nil,
 	} {
 		created, err := admin.ValidateCreateTopics(t.Context(), 1, 1, configs(enabled+settings), "validated")
-		if err = cmp.Or(err, created.Error()); !errors.Is(err, want) {
+		err = cmp.Or(err, created.Error())
+		if !errors.Is(err, want) {
 			t.Errorf("create with %s: %v, want %v", settings, err, want)
 		}
 	}

@@ -39,7 +39,8 @@ func configs(text string) map[string]*string {
 	out := map[string]*string{}
 	for setting := range strings.FieldsSeq(text) {
 		name, value, ok := strings.Cut(setting, "=")
-		if out[name] = nil; ok {
+		out[name] = nil
+		if ok {
 			out[name] = &value
 		}
 	}

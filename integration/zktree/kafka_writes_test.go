@@ -89,7 +89,8 @@ func startKafka(t *testing.T, release string) *system {
 		request := "/admin/delete_topics/" + s.newName()
 		s.put(request, "")
 		limit, want := "1000000", "unlimited"
-		if limited = !limited; limited {
+		limited = !limited
+		if limited {
 			limit, want = smallMessages, "limited"
 		}
 		s.configure("topics/"+marker, "max.message.bytes", limit)

@@ -55,7 +55,8 @@ func TestTreeMatchesKafka(t *testing.T) {
 			node.Start()
 			for _, line := range differences(parseFacts(string(recorded)), d.run(t)) {
 				i := slices.IndexFunc(deliberate, func(pattern string) bool { return regexp.MustCompile("^(?:" + pattern + ")$").MatchString(line) })
-				if matched[i] = true; i < 0 {
+				matched[i] = true
+				if i < 0 {
 					t.Error(line)
 				}
 			}

@@ -227,7 +227,8 @@ func TestImportFollowsWriters(t *testing.T) {
 					continue // the server is away
 				}
 				made++
-				if jobs = append(jobs, job); len(jobs) > 50 {
+				jobs = append(jobs, job)
+				if len(jobs) > 50 {
 					_ = conn.Delete(jobs[0], -1)
 					_, _ = conn.Set(jobs[25], []byte("changed"), -1)
 					jobs = jobs[1:]

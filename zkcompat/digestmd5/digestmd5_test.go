@@ -33,7 +33,8 @@ func TestZooKeeperClientResponses(t *testing.T) {
 		if err != nil || user != c.user || c.proof != "" && string(proof) != c.proof {
 			t.Errorf("%q %s %v", user, proof, err)
 		}
-		if _, proof, err = Verify([]byte(c.response), nonceOf(c.response), withPassword("wrong")); !errors.Is(err, ErrPassword) || proof != nil {
+		_, proof, err = Verify([]byte(c.response), nonceOf(c.response), withPassword("wrong"))
+		if !errors.Is(err, ErrPassword) || proof != nil {
 			t.Errorf("a wrong password: %s %v", proof, err)
 		}
 	}
