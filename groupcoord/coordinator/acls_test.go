@@ -20,16 +20,37 @@ import (
 )
 
 // Config.Sees is the authorization hook: a topic is hidden from a client that may not describe it.
-// w.add creates a ZooKeeper-based consumer ("~" starts a pattern), and w.consumer a Kafka-protocol
-// one.
+// A Kafka-protocol client named x has the principal User:x. The coordinator calls the hook again
+// after a change below /kafka-acl, where ACLs are stored.
+//
+// The tests use three fixtures, each with a manual clock and the real metadata state machine:
+//   - consumerScript records the epoch and the partitions of each member of a consumer group
+//     (KIP-848). It formats an assignment as "topic:0,1;other:2".
+//   - largeGroup (size_test.go) records each client's latest response.
+//   - mixedGroup simulates the clients of a group with both kinds of member. Its add creates a
+//     ZooKeeper-based ("old") consumer, whose subscription is a pattern if it starts with "~". Its
+//     consumer creates a Kafka-protocol member, and pass lets all of them run for some time. Its
+//     failover starts a new coordinator, which also puts a changed configuration into effect.
+
+// createZnode returns the command that creates an empty persistent znode.
+func createZnode(path string) *pb.Command {
+	return &pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: path}}}
+}
+
+// skipOwnerCheck turns off the check, after each step, that no partition has two owners.
+func (w *mixedGroup) skipOwnerCheck() { w.check = func() {} }
 
 // A regex subscription matches only topics that its member may describe, and follows ACL changes.
 func TestRegexesMatchOnlyAuthorizedTopics(t *testing.T) {
 	const grant = "/kafka-acl/Topic/secret"
-	granted := func(v *state.View) bool { _, ok := v.Znode(grant); return ok }
-	s := newConsumerScript(t, core.Config{InitialDelay: -1, Settle: -1, Sees: func(v *state.View, who acl.Client) func(string) bool {
+	granted := func(v *state.View) bool {
+		_, ok := v.Znode(grant)
+		return ok
+	}
+	sees := func(v *state.View, who acl.Client) func(string) bool {
 		return func(topic string) bool { return topic != "secret" || who.Principal == "User:a" || granted(v) }
-	}})
+	}
+	s := newConsumerScript(t, core.Config{InitialDelay: -1, Settle: -1, Sees: sees})
 	s.grow("open", 2)
 	s.grow("secret", 4)
 	every := ".*"
@@ -42,7 +63,7 @@ func TestRegexesMatchOnlyAuthorizedTopics(t *testing.T) {
 		}
 		s.kafka(name, req)
 	}
-	settled := func(when, a, b string) {
+	wantAssignments := func(when, a, b string) {
 		t.Helper()
 		for range 50 {
 			beat("a")
@@ -53,27 +74,29 @@ func TestRegexesMatchOnlyAuthorizedTopics(t *testing.T) {
 			t.Errorf("%s: a and b have %q, want %q and %q\n%s", when, got, a, b, s.takeOutput())
 		}
 	}
-	settled("b may not see one topic", "secret:0,1,2,3", "open:0,1")
+	wantAssignments("b may not see one topic", "secret:0,1,2,3", "open:0,1")
 	for _, path := range []string{"/kafka-acl", "/kafka-acl/Topic", grant} {
-		s.apply(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: path}}})
+		s.apply(createZnode(path))
 	}
-	settled("b may see it now", "secret:0,1,2", "open:0,1;secret:3")
+	wantAssignments("b may see it now", "secret:0,1,2", "open:0,1;secret:3")
 	s.apply(&pb.Command{Body: &pb.Command_DeleteZnode{DeleteZnode: &pb.DeleteZnode{Path: grant, Version: -1}}})
-	settled("b may not see it any more", "secret:0,1,2,3", "open:0,1")
+	wantAssignments("b may not see it any more", "secret:0,1,2,3", "open:0,1")
 }
 
 // Each lookup may parse all ACLs while every group waits, so it must not be repeated per topic.
 func TestACLsAreLookedUpOnceForAllTopics(t *testing.T) {
 	lookups := 0
-	s := newConsumerScript(t, core.Config{InitialDelay: -1, Settle: -1, Sees: func(*state.View, acl.Client) func(string) bool {
+	sees := func(*state.View, acl.Client) func(string) bool {
 		lookups++
 		return func(string) bool { return true }
-	}})
+	}
+	s := newConsumerScript(t, core.Config{InitialDelay: -1, Settle: -1, Sees: sees})
 	const topics = 100
 	for i := range topics {
 		s.grow(fmt.Sprint("t", i), 1)
 	}
-	every, req := ".*", kmsg.NewPtrConsumerGroupHeartbeatRequest()
+	every := ".*"
+	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	req.Version, req.Group, req.MemberID, req.RebalanceTimeoutMillis = 1, "g", "a", 60_000
 	req.SubscribedTopicRegex, req.Topics = &every, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	s.kafka("a", req)
@@ -97,7 +120,7 @@ func TestRegexCostRevealsNoHiddenTopics(t *testing.T) {
 	s.grow("secret-topic", 1)
 	expression := costlyFor("sec")
 	filter, _ := topicfilter.Compile(expression)
-	filter.Match("secret-topic")
+	filter.Match("secret-topic") // results are cached process-wide, so both clients find this one
 	for name, want := range map[string]int16{"a": kerr.InvalidRegularExpression.Code, "b": 0} {
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 		req.Version, req.Group, req.MemberID, req.RebalanceTimeoutMillis = 1, "g", name, 60_000
@@ -114,7 +137,7 @@ func TestRegexCostRevealsNoHiddenTopics(t *testing.T) {
 func TestFilterCostRevealsNoHiddenTopics(t *testing.T) {
 	for _, hides := range []bool{false, true} {
 		w := newMixedGroup(t)
-		w.check = func() {}
+		w.skipOwnerCheck()
 		if hides {
 			w.cfg.Sees = seesNoSecret
 			w.failover()
@@ -133,14 +156,14 @@ func TestFilterCostRevealsNoHiddenTopics(t *testing.T) {
 	}
 }
 
-// hide hides topics from the ZooKeeper-based consumers. If known, registrations record their
-// principal, as they do from state.WriterLevel on.
-func (w *mixedGroup) hide(known bool, topics ...string) {
+// hide hides topics from the ZooKeeper-based consumers. With principalKnown, their registration
+// znodes record their principal, as they do from state.WriterLevel on.
+func (w *mixedGroup) hide(principalKnown bool, topics ...string) {
 	w.hidden = map[string]bool{}
 	for _, t := range topics {
 		w.hidden[t] = true
 	}
-	if known {
+	if principalKnown {
 		w.principal = "User:old"
 	}
 	w.cfg.Sees = func(_ *state.View, who acl.Client) func(string) bool {
@@ -152,16 +175,18 @@ func (w *mixedGroup) hide(known bool, topics ...string) {
 	w.failover()
 }
 
-// A placeholder must not subscribe to a hidden topic: that would leak its name, fail the old
+// A placeholder is a fake consumer that stands for Kafka-protocol members in the old consumers'
+// member list. It must not subscribe to a hidden topic: that would leak its name, fail the old
 // consumers' rebalance and shift their round-robin assignment.
 func TestPlaceholdersOmitHiddenTopics(t *testing.T) {
+	const partitions = 7
 	for _, assignor := range predict.AnyAssignor.List() {
 		for _, known := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, known %t", assignor, known), func(t *testing.T) {
 				w := newMixedGroup(t)
 				w.hide(known, "a-secret", "z-secret")
 				for _, name := range []string{"a-secret", "open", "z-secret"} {
-					w.topic(name, 7)
+					w.topic(name, partitions)
 				}
 				old := w.add("g_x", state.DialectJVM, "~.*")
 				old.assignor = assignor
@@ -173,7 +198,10 @@ func TestPlaceholdersOmitHiddenTopics(t *testing.T) {
 				}
 				m.start()
 				w.pass(20 * time.Second)
-				if got := w.assignments(); strings.Contains(got, "nobody") || !w.steady() || w.failures > 0 || len(old.owned) == 0 || len(old.owned) == 7 {
+				got := w.assignments()
+				allOwned := !strings.Contains(got, "nobody")
+				bothKindsRead := len(old.owned) != 0 && len(old.owned) != partitions
+				if !allOwned || !w.steady() || w.failures > 0 || !bothKindsRead {
 					t.Errorf("%s, %d attempts failed\n%s", got, w.failures, w.out.String())
 				}
 			})
@@ -197,25 +225,27 @@ func TestMixedGroupsFollowACLChanges(t *testing.T) {
 	w.hidden["small"] = true
 	old.release([]id.TopicPartition{{Topic: "small"}})
 	for _, path := range []string{"/kafka-acl", "/kafka-acl/Topic"} {
-		w.apply(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: path}}})
+		w.apply(createZnode(path))
 	}
 	w.pass(20 * time.Second)
 	w.want(t, "after revocation", "M1 open[1] small[0]; g_x open[0]")
 }
 
-// Describe on the group is enough to read its rebalance history.
+// The Describe permission on a group is enough to read its rebalance history, so the reason for a
+// slow rebalance must not name a hidden topic.
 func TestHistoryNamesNoHiddenTopic(t *testing.T) {
 	w := newMixedGroup(t)
-	w.check = func() {}
+	w.skipOwnerCheck()
 	w.hide(true, "a-secret")
 	w.topic("a-secret", 1)
 	w.topic("open", 30)
 	old := w.add("g_x", state.DialectJVM, "~.*")
 	old.start()
 	old.paused = true
-	w.apply(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/g/owners/open"}}})
+	w.apply(createZnode("/consumers/g/owners/open"))
 	for n := range int32(30) { // steady claims keep the generation open until its time limit
-		w.apply(&pb.Command{Origin: old.origin(), Body: &pb.Command_ClaimOwner{ClaimOwner: &pb.ClaimOwner{Group: "g", Topic: "open", Name: fmt.Sprint(n), Partition: n, Ephemeral: true}}})
+		claim := &pb.ClaimOwner{Group: "g", Topic: "open", Name: fmt.Sprint(n), Partition: n, Ephemeral: true}
+		w.apply(&pb.Command{Origin: old.origin(), Body: &pb.Command_ClaimOwner{ClaimOwner: claim}})
 		w.pass(500 * time.Millisecond)
 	}
 	row, _ := w.s.View().Group("g")

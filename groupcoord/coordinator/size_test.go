@@ -15,13 +15,22 @@ import (
 )
 
 // Tests of group size limits. From feature level state.PartsLevel on, a command may span several
-// Raft entries.
+// Raft entries. Below it, a larger command is rejected.
 
-// largeGroup is a fixture whose group updates exceed its reduced Raft entry size.
+const (
+	// smallEntry replaces the size limit of a Raft entry, in bytes, so that modest groups exceed it.
+	smallEntry = 10_000
+	// manyPartitions is the number of partitions whose assignment does not fit into smallEntry.
+	manyPartitions = 1000
+)
+
+// largeGroup drives the members of group "g" against a coordinator whose Raft entries hold
+// smallEntry bytes. Of kafkaGroup, it uses the harness (a manual clock and the real metadata state
+// machine) and grow, which creates or extends a topic.
 type largeGroup struct {
-	*streamsGroup
-	kind      string
-	topics    []string
+	*kafkaGroup
+	kind      string                   // the protocol of beat: "consumer", "share" or "streams"
+	topics    []string                 // the subscription of consumer and share members
 	responses map[string]kmsg.Response // latest response, by client name
 	tasks     map[string]int           // number of active tasks, by client name
 }
@@ -30,22 +39,30 @@ func newLargeGroup(t *testing.T, kind string, level uint32) *largeGroup {
 	return newLargeGroupWith(t, core.Config{}, kind, level)
 }
 
+// newLargeGroupWith returns a fixture at the given feature level. For the kinds that beat speaks,
+// it creates manyPartitions partitions. For any other kind, it creates no topic.
 func newLargeGroupWith(t *testing.T, cfg core.Config, kind string, level uint32) *largeGroup {
-	cfg.InitialDelay, cfg.Settle = -1, -1
-	s := &largeGroup{streamsGroup: &streamsGroup{kafkaGroup: &kafkaGroup{harness: newHarness(t, cfg), topics: map[string]int32{}}}, kind: kind,
-		responses: map[string]kmsg.Response{}, tasks: map[string]int{}}
+	cfg.InitialDelay, cfg.Settle = -1, -1 // a join does not wait for further members
+	s := &largeGroup{
+		kafkaGroup: &kafkaGroup{harness: newHarness(t, cfg), topics: map[string]int32{}},
+		kind:       kind,
+		responses:  map[string]kmsg.Response{},
+		tasks:      map[string]int{},
+	}
 	s.onReply = func(name string, _ core.Request, resp kmsg.Response, _ *pb.Result) { s.responses[name] = resp }
 	if level > 1 {
 		s.must(&pb.Command{Body: &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: level}}})
 	}
-	s.must(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: "d", Nonce: "n", WantedId: 1, MinLevel: 1, MaxLevel: state.MaxLevel,
-		Endpoints: []*pb.Endpoint{{Listener: "PLAINTEXT", Host: "h", Port: 1}}}}})
-	s.entry = 10_000
+	s.must(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
+		DirectoryId: "d", Nonce: "n", WantedId: 1, MinLevel: 1, MaxLevel: state.MaxLevel,
+		Endpoints: []*pb.Endpoint{{Listener: "PLAINTEXT", Host: "h", Port: 1}},
+	}}})
+	s.entry = smallEntry
 	switch kind {
 	case "streams":
-		s.grow("t", 1000)
+		s.grow("t", manyPartitions)
 	case "consumer", "share":
-		for i := range 1000 {
+		for i := range manyPartitions {
 			s.topics = append(s.topics, fmt.Sprintf("%016d", i))
 			s.grow(s.topics[i], 1)
 		}
@@ -53,42 +70,57 @@ func newLargeGroupWith(t *testing.T, cfg core.Config, kind string, level uint32)
 	return s
 }
 
-// beat joins or sends the next heartbeat. It returns the error code and the assignment's size.
+// beat joins or sends the next heartbeat. It returns the error code and the assignment's size: the
+// number of topics, or of active tasks in a streams group.
 func (s *largeGroup) beat(name string) (code int16, given int) {
 	switch s.kind {
 	case "consumer":
-		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-		req.Version, req.Group, req.MemberID, req.RebalanceTimeoutMillis = 1, "g", name, 60_000
-		req.SubscribedTopicNames, req.Topics = s.topics, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
-		if last, ok := s.responses[name].(*kmsg.ConsumerGroupHeartbeatResponse); ok && last.ErrorCode == 0 {
-			req.MemberEpoch, req.SubscribedTopicNames, req.RebalanceTimeoutMillis = last.MemberEpoch, nil, -1
-			for _, t := range last.Assignment.Topics {
-				req.Topics = append(req.Topics, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: t.TopicID, Partitions: t.Partitions})
-			}
-		}
-		before := s.responses[name]
-		s.kafka(name, req)
-		resp := s.responses[name].(*kmsg.ConsumerGroupHeartbeatResponse)
-		if resp.ErrorCode != 0 {
-			return resp.ErrorCode, 0
-		}
-		if resp.Assignment == nil {
-			resp.Assignment = before.(*kmsg.ConsumerGroupHeartbeatResponse).Assignment
-		}
-		return 0, len(resp.Assignment.Topics)
+		return s.consumerBeat(name)
 	case "share":
-		req := kmsg.NewPtrShareGroupHeartbeatRequest()
-		req.Version, req.GroupID, req.MemberID, req.SubscribedTopicNames = 1, "g", name, s.topics
-		if last, ok := s.responses[name].(*kmsg.ShareGroupHeartbeatResponse); ok && last.ErrorCode == 0 {
-			req.MemberEpoch = last.MemberEpoch
-		}
-		s.kafka(name, req)
-		resp := s.responses[name].(*kmsg.ShareGroupHeartbeatResponse)
-		if resp.ErrorCode != 0 {
-			return resp.ErrorCode, 0
-		}
-		return 0, len(resp.Assignment.TopicPartitions)
+		return s.shareBeat(name)
 	}
+	return s.streamsBeat(name)
+}
+
+func (s *largeGroup) consumerBeat(name string) (code int16, topics int) {
+	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
+	req.Version, req.Group, req.MemberID, req.RebalanceTimeoutMillis = 1, "g", name, 60_000
+	req.SubscribedTopicNames, req.Topics = s.topics, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+	if last, ok := s.responses[name].(*kmsg.ConsumerGroupHeartbeatResponse); ok && last.ErrorCode == 0 {
+		req.MemberEpoch = last.MemberEpoch
+		req.SubscribedTopicNames, req.RebalanceTimeoutMillis = nil, -1 // unchanged
+		for _, t := range last.Assignment.Topics {
+			owned := kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: t.TopicID, Partitions: t.Partitions}
+			req.Topics = append(req.Topics, owned)
+		}
+	}
+	before := s.responses[name]
+	s.kafka(name, req)
+	resp := s.responses[name].(*kmsg.ConsumerGroupHeartbeatResponse)
+	if resp.ErrorCode != 0 {
+		return resp.ErrorCode, 0
+	}
+	if resp.Assignment == nil { // unchanged
+		resp.Assignment = before.(*kmsg.ConsumerGroupHeartbeatResponse).Assignment
+	}
+	return 0, len(resp.Assignment.Topics)
+}
+
+func (s *largeGroup) shareBeat(name string) (code int16, topics int) {
+	req := kmsg.NewPtrShareGroupHeartbeatRequest()
+	req.Version, req.GroupID, req.MemberID, req.SubscribedTopicNames = 1, "g", name, s.topics
+	if last, ok := s.responses[name].(*kmsg.ShareGroupHeartbeatResponse); ok && last.ErrorCode == 0 {
+		req.MemberEpoch = last.MemberEpoch
+	}
+	s.kafka(name, req)
+	resp := s.responses[name].(*kmsg.ShareGroupHeartbeatResponse)
+	if resp.ErrorCode != 0 {
+		return resp.ErrorCode, 0
+	}
+	return 0, len(resp.Assignment.TopicPartitions)
+}
+
+func (s *largeGroup) streamsBeat(name string) (code int16, activeTasks int) {
 	epoch := int32(0)
 	if last, ok := s.responses[name].(*kmsg.StreamsGroupHeartbeatResponse); ok && last.ErrorCode == 0 {
 		epoch = last.MemberEpoch
@@ -98,7 +130,11 @@ func (s *largeGroup) beat(name string) (code int16, given int) {
 	req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = []kmsg.TaskIDs{}, []kmsg.TaskIDs{}, []kmsg.TaskIDs{}
 	if epoch == 0 {
 		req.RebalanceTimeoutMillis, req.ProcessID = 60_000, &name
-		req.Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{{SubtopologyID: "0", SourceTopics: []string{"t"}}}}
+		req.Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{
+			Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{
+				{SubtopologyID: "0", SourceTopics: []string{"t"}},
+			},
+		}
 	}
 	s.kafka(name, req)
 	resp := s.responses[name].(*kmsg.StreamsGroupHeartbeatResponse)
@@ -111,9 +147,12 @@ func (s *largeGroup) beat(name string) (code int16, given int) {
 	return resp.ErrorCode, s.tasks[name]
 }
 
+// metadataBytes returns the size that counts towards max.metadata.bytes.
+func (s *largeGroup) metadataBytes() int { return s.s.View().ClientBytes() }
+
 // Groups with server-side assignment keep working when an update exceeds one Raft entry.
 func TestLargeGroupUpdatesAreSplit(t *testing.T) {
-	const all = 1000
+	const all = manyPartitions
 	for _, kind := range []string{"consumer", "share", "streams"} {
 		t.Run(kind, func(t *testing.T) {
 			s := newLargeGroup(t, kind, state.PartsLevel)
@@ -152,7 +191,7 @@ func TestLargeGroupsBelowPartsLevel(t *testing.T) {
 	if code, n := s.beat("a"); code != 0 || n != len(few) {
 		t.Fatalf("a small group: %s, %d", errName(code), n)
 	}
-	before := s.index
+	before := s.index // of the Raft log, which gains an entry with each command
 	s.topics = nil
 	for i := range 30 { // 900 KB
 		s.topics = append(s.topics, fmt.Sprint(strings.Repeat("x", 30_000), i))
@@ -188,7 +227,8 @@ func TestLargeGroupsBelowPartsLevel(t *testing.T) {
 // to 150 KB of nonexistent topic names.
 func newLongSubscriptions(t *testing.T, partitions int32) *largeGroup {
 	s := newLargeGroupWith(t, core.Config{}, "", 1)
-	s.kind, s.entry = "consumer", 1<<20
+	s.kind = "consumer"
+	s.entry = 1 << 20
 	for i := range 5 {
 		s.topics = append(s.topics, fmt.Sprint(i, strings.Repeat("x", 30_000)))
 	}
@@ -197,8 +237,8 @@ func newLongSubscriptions(t *testing.T, partitions int32) *largeGroup {
 	return s
 }
 
-// reads counts the partitions that members have.
-func (s *largeGroup) reads() (n int) {
+// assignedPartitions counts the partitions of all members of a consumer group.
+func (s *largeGroup) assignedPartitions() (n int) {
 	for _, m := range s.row().Members {
 		m.Consumer.Assigned.Each(func(state.TopicIDPartition, int32) { n++ })
 	}
@@ -225,7 +265,7 @@ func TestFullUpdateFitsBelowPartsLevel(t *testing.T) {
 			}
 		}
 	}
-	if n := s.reads(); members < 2 || n != 2*limit {
+	if n := s.assignedPartitions(); members < 2 || n != 2*limit {
 		t.Errorf("%d members read %d partitions of %d", members, n, 2*limit)
 	}
 }
@@ -251,7 +291,7 @@ func TestOversizedGroupAdmitsMembersBelowPartsLevel(t *testing.T) {
 			}
 		}
 	}
-	if n := s.reads(); n != members+1 {
+	if n := s.assignedPartitions(); n != members+1 {
 		t.Errorf("%d partitions are read, of %d", n, members+1)
 	}
 }
@@ -287,7 +327,7 @@ func TestMembersCountInMetadata(t *testing.T) {
 					t.Fatalf("%d members were admitted", n)
 				}
 			}
-			if bytes := s.s.View().ClientBytes(); bytes <= limit+limit/4 || bytes > limit+limit/4+3*memberBytes {
+			if bytes := s.metadataBytes(); bytes <= limit+limit/4 || bytes > limit+limit/4+3*memberBytes {
 				t.Errorf("%d members of %d bytes are accounted as %d", n, memberBytes, bytes)
 			}
 			if code := s.responses[fmt.Sprint("m", n)]; !strings.Contains(fmt.Sprint(code), fmt.Sprint(kerr.GroupMaxSizeReached.Code)) {
@@ -375,7 +415,7 @@ func TestAssignmentsCountInMetadata(t *testing.T) {
 	for i := range groups {
 		last = sync(i, assigned)
 	}
-	if bytes := s.s.View().ClientBytes(); bytes < limit || bytes > 2*limit || last != kerr.GroupMaxSizeReached.Code {
+	if bytes := s.metadataBytes(); bytes < limit || bytes > 2*limit || last != kerr.GroupMaxSizeReached.Code {
 		t.Errorf("the groups use %d bytes, and the last leader got %s", bytes, errName(last))
 	}
 	if code := sync(groups-1, 1000); code != 0 {
