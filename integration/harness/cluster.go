@@ -5,6 +5,9 @@
 // be partitioned and delayed. Producer and CommittedReader generate and record load. Everything that
 // the harness starts ends with its test.
 //
+// To strike a node is to inject a disk, clock or network fault into it (Node.Strike). A struck
+// cluster is one that has fault injection enabled (Options.Struck).
+//
 // Only one goroutine at a time may start, stop or configure a Node; others may query its state and
 // properties. Producer and CommittedReader run in the background and may be queried concurrently.
 package harness
@@ -40,7 +43,7 @@ type Options struct {
 	Proxied    bool              // route inter-node and Kafka client traffic through Cluster.Links
 	Properties map[string]string // extra configuration for every node
 	Race       bool              // a binary with the race detector: slower, and a race ends the node
-	Struck     bool              // enable Node.Strike, and make Kill lose a random part of unsynced changes
+	Struck     bool              // fault injection: enable Node.Strike, and make Kill lose some unsynced changes
 	Kafka44    bool              // run Apache Kafka 4.4 for comparison; no ZooKeeper or admin ports
 	Kafka111   bool              // run Apache Kafka 1.1.1 with ZooKeeper; no admin ports
 	Ensemble   bool              // with Kafka111, give each of the first three nodes a Node.ZooKeeperServer

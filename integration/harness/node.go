@@ -85,11 +85,12 @@ func crashExcerpt(file string) string {
 	return ""
 }
 
-// Strike sets the faults injected inside the node, in the syntax of internal/faultinject. "" clears
-// them.
-func (n *Node) Strike(orders string) {
+// Strike injects disk, clock or network faults into the node, in place of those injected before.
+// faults has one key=value per line, such as "disk=hung" (see internal/faultinject), and "" clears
+// them all. A node that runs as a process needs Options.Struck, which enables fault injection.
+func (n *Node) Strike(faults string) {
 	n.t.Helper()
-	if err := n.host.inject(orders); err != nil {
+	if err := n.host.inject(faults); err != nil {
 		n.t.Fatal(err)
 	}
 }
@@ -107,8 +108,8 @@ func (n *Node) LogDirs() []string { return strings.Split(n.Property("log.dirs"),
 // FS returns the node's file system, without injected faults. Call it again after a restart.
 func (n *Node) FS() vfs.FS { return n.host.files() }
 
-// Kill sends SIGKILL and waits for the exit. With Options.Struck, unsynced directory operations may
-// be undone.
+// Kill sends SIGKILL and waits for the exit. With fault injection (Options.Struck), it also acts
+// like a power loss: a process may lose unsynced directory operations, and a virtual node unsynced writes.
 func (n *Node) Kill() {
 	if n.shouldRun { // after Stop, preserve any changes that the test made to the files
 		n.mu.Lock()
@@ -129,7 +130,9 @@ func (n *Node) Stop() {
 	n.shouldRun = false
 	n.mu.Unlock()
 	err := n.proc.Stop(time.Minute)
-	if exit := (*exec.ExitError)(nil); err != nil && !(errors.As(err, &exit) && exit.ExitCode() == javaTerminated) {
+	var exit *exec.ExitError
+	clean := err == nil || errors.As(err, &exit) && exit.ExitCode() == javaTerminated
+	if !clean {
 		n.t.Errorf("node %d did not shut down cleanly: %v", n.ID, err)
 	}
 	n.host.exited()

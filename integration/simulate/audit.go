@@ -94,7 +94,8 @@ func (r *run) checkLosses(p *probe, final []check.Record) {
 			r.violate("lost", "%v, which node %d acknowledged at %.3f s", a.Place(), a.broker, a.at.Sub(r.began).Seconds())
 		case excuse == none:
 			r.violate("acks=1 loss",
-				"%v is lost, which node %d acknowledged at %.3f s, although it did not fail, and its followers could fetch", a.Place(), a.broker, a.at.Sub(r.began).Seconds())
+				"%v is lost, which node %d acknowledged at %.3f s, although it did not fail, and its followers could fetch",
+				a.Place(), a.broker, a.at.Sub(r.began).Seconds())
 		default:
 			r.count(excuse)
 		}

@@ -191,7 +191,8 @@ func (r *run) checkDoctor(ctx context.Context) {
 		}
 		if latest, responses := p.outage(); err == nil && latest.Equal(since) && ctx.Err() == nil {
 			r.violate("hidden outage",
-				"%v has accepted no write for %v (%s), and doctor on node %d found no error:\n%s", p.partitionID, time.Since(since).Round(time.Second), responses, n.ID, out)
+				"%v has accepted no write for %v (%s), and doctor on node %d found no error:\n%s",
+				p.partitionID, time.Since(since).Round(time.Second), responses, n.ID, out)
 		}
 		return
 	}

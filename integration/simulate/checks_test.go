@@ -17,12 +17,12 @@ func TestAnElectionExcusesAnUnreportedOutageOnlyUntilASilentReplicaIsFenced(t *t
 		outage, elected time.Duration // ago
 		excused         bool
 	}{
-		"its leader is frozen":       {since("freeze", 1, 0), 1, time.Minute, time.Second, true},
-		"the election is long past":  {since("freeze", 1, 0), 1, time.Minute, 40 * time.Second, false},
-		"the outage needs no excuse": {since("freeze", 1, 0), 1, 2 * time.Second, time.Second, false},
-		"its leader is fenced":       {since("freeze", 1, 0), id.NoBroker, time.Minute, time.Second, false},
-		"another node is frozen":     {since("freeze", 3, 0), 1, time.Minute, time.Second, false},
-		"its leader's disk hangs":    {since("hung", 1, 0), 1, time.Minute, time.Second, false},
+		"its leader is frozen":       {ongoingFault("freeze", 1, 0), 1, time.Minute, time.Second, true},
+		"the election is long past":  {ongoingFault("freeze", 1, 0), 1, time.Minute, 40 * time.Second, false},
+		"the outage needs no excuse": {ongoingFault("freeze", 1, 0), 1, 2 * time.Second, time.Second, false},
+		"its leader is fenced":       {ongoingFault("freeze", 1, 0), id.NoBroker, time.Minute, time.Second, false},
+		"another node is frozen":     {ongoingFault("freeze", 3, 0), 1, time.Minute, time.Second, false},
+		"its leader's disk hangs":    {ongoingFault("hung", 1, 0), 1, time.Minute, time.Second, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			r := checkedRun(t, c.fault)

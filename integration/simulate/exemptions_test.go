@@ -116,11 +116,11 @@ func TestWhenALeaderMustHoldAWrite(t *testing.T) {
 		holds  bool
 	}{
 		"no fault":                {nil, false},
-		"another node pauses":     {[]*fault{since("freeze", 2, 95)}, true},
-		"for longer than allowed": {[]*fault{since("freeze", 2, 90)}, false},
-		"the leader is isolated":  {[]*fault{since("cut", 1, 95)}, false},
-		"the leader fails later":  {[]*fault{since("cut", 2, 95), since("kill", 1, 101)}, true},
-		"beside a planned stop":   {[]*fault{since("freeze", 2, 95), since("restart", 3, 96)}, false},
+		"another node pauses":     {[]*fault{ongoingFault("freeze", 2, 95)}, true},
+		"for longer than allowed": {[]*fault{ongoingFault("freeze", 2, 90)}, false},
+		"the leader is isolated":  {[]*fault{ongoingFault("cut", 1, 95)}, false},
+		"the leader fails later":  {[]*fault{ongoingFault("cut", 2, 95), ongoingFault("kill", 1, 101)}, true},
+		"beside a planned stop":   {[]*fault{ongoingFault("freeze", 2, 95), ongoingFault("restart", 3, 96)}, false},
 	} {
 		if got := mustHold(1, time.Unix(100, 0), 9*time.Second, c.faults); got != c.holds {
 			t.Errorf("%s: %v", name, got)
@@ -150,7 +150,7 @@ func TestAnOperationExcusesAnEarlyRejection(t *testing.T) {
 		kind              string
 		operated, excused bool
 	}{"a pause": {"freeze", false, false}, "beside an operation": {"freeze", true, true}, "a kill": {"kill", false, true}} {
-		r := checkedRun(t, since(c.kind, 2, 99))
+		r := checkedRun(t, ongoingFault(c.kind, 2, 99))
 		r.operated = c.operated
 		r.checkRejection(&probe{}, 1, rejection{at: time.Unix(100, 0)})
 		if hasPassed(r) != c.excused {

@@ -135,6 +135,7 @@ func (r *run) admit(e event) (admitted []*fault) {
 	return admitted
 }
 
+// release ends a fault that admit returned.
 func (r *run) release(f *fault) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -8,18 +8,19 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/internal/plan"
 )
 
-// since returns a fault that began at the given second and still lasts.
-func since(kind string, node int, from int64) *fault {
+// ongoingFault returns a fault that began at the given Unix second and still lasts.
+func ongoingFault(kind string, node int, from int64) *fault {
 	return &fault{event: event{Kind: kind}, kind: kinds[kind], node: node, leaves: kinds[kind].leaves, began: time.Unix(from, 0)}
 }
 
-// during returns a fault that has ended.
-func during(kind string, node int, from, to int64) *fault {
-	f := since(kind, node, from)
+// endedFault returns a fault that lasted between two Unix seconds.
+func endedFault(kind string, node int, from, to int64) *fault {
+	f := ongoingFault(kind, node, from)
 	f.ended = time.Unix(to, 0)
 	return f
 }
 
+// onDisk limits a fault to one log directory, counted from 1.
 func onDisk(dir int, f *fault) *fault {
 	f.Dir = dir
 	return f
@@ -35,6 +36,7 @@ func checkedRun(t *testing.T, faults ...*fault) *run {
 	return r
 }
 
+// hasPassed reports whether no check has found a violation, which would cancel the run.
 func hasPassed(r *run) bool { return r.ctx.Err() == nil }
 
 func TestWhichFaultsExcuseAnExitOrAnUncleanStop(t *testing.T) {
@@ -42,12 +44,12 @@ func TestWhichFaultsExcuseAnExitOrAnUncleanStop(t *testing.T) {
 		fault      *fault
 		exit, stop bool
 	}{
-		"its first disk is full":  {since("full", 1, 0), true, true},
-		"its second disk is full": {onDisk(2, since("full", 1, 0)), false, true},
-		"another node's is full":  {since("full", 2, 0), false, false},
-		"its disk hangs":          {since("hung", 1, 0), false, true},
-		"its disk is slow":        {since("slow", 1, 0), false, false},
-		"it is isolated":          {since("cut", 1, 0), false, false},
+		"its first disk is full":  {ongoingFault("full", 1, 0), true, true},
+		"its second disk is full": {onDisk(2, ongoingFault("full", 1, 0)), false, true},
+		"another node's is full":  {ongoingFault("full", 2, 0), false, false},
+		"its disk hangs":          {ongoingFault("hung", 1, 0), false, true},
+		"its disk is slow":        {ongoingFault("slow", 1, 0), false, false},
+		"it is isolated":          {ongoingFault("cut", 1, 0), false, false},
 	} {
 		exit, stop := c.fault.mayCauseExit(1), c.fault.mayFailShutdown(1)
 		if exit != c.exit || stop != c.stop {
@@ -69,9 +71,9 @@ func TestWhichFaultsLeaveASharedStall(t *testing.T) {
 		"its own disk has recovered": {"restart", "hung", 2, true, false},
 		"all disks are full":         {"restart", "full", 1, true, false},
 	} {
-		disk := since(c.disk, c.node, 0)
+		disk := ongoingFault(c.disk, c.node, 0)
 		disk.All = c.all
-		got := since(c.kind, 1, 1).leavesSharedStall([]*fault{disk})
+		got := ongoingFault(c.kind, 1, 1).leavesSharedStall([]*fault{disk})
 		if got != c.leaves {
 			t.Errorf("%s: %v", name, got)
 		}
@@ -79,16 +81,16 @@ func TestWhichFaultsLeaveASharedStall(t *testing.T) {
 }
 
 func TestWhichDirectoriesAFaultImpairs(t *testing.T) {
-	bridge := since("bridge", 2, 0)
+	bridge := ongoingFault("bridge", 2, 0)
 	bridge.Peer = 3
 	for name, c := range map[string]struct {
 		fault *fault
 		want  condition // of the second directory of node 1
 	}{
-		"all disks hang":          {since("hung", 1, 0), stopped},
-		"that disk hangs":         {onDisk(2, since("hung", 1, 0)), stopped},
-		"the first disk hangs":    {onDisk(1, since("hung", 1, 0)), suspect},
-		"a third disk hangs":      {onDisk(3, since("hung", 1, 0)), working},
+		"all disks hang":          {ongoingFault("hung", 1, 0), stopped},
+		"that disk hangs":         {onDisk(2, ongoingFault("hung", 1, 0)), stopped},
+		"the first disk hangs":    {onDisk(1, ongoingFault("hung", 1, 0)), suspect},
+		"a third disk hangs":      {onDisk(3, ongoingFault("hung", 1, 0)), working},
 		"a bridge between others": {bridge, working},
 	} {
 		got := checkedRun(t, c.fault).conditionLocked(1, 2)
@@ -105,13 +107,13 @@ func TestOnlyAStartOnAStalledDiskGetsMoreTime(t *testing.T) {
 		node   int
 		want   time.Duration
 	}{
-		"a start":                   {during("restart", 1, 10, 20), "stall", 1, startupSyncs * time.Second},
-		"a stop":                    {since("restart", 1, 10), "stall", 1, 0},
-		"the end of another fault":  {during("cut", 1, 10, 20), "stall", 1, 0},
-		"another node's disk":       {during("restart", 1, 10, 20), "stall", 2, 0},
-		"a delay of the connection": {during("restart", 1, 10, 20), "delay", 1, 0},
+		"a start":                   {endedFault("restart", 1, 10, 20), "stall", 1, startupSyncs * time.Second},
+		"a stop":                    {ongoingFault("restart", 1, 10), "stall", 1, 0},
+		"the end of another fault":  {endedFault("cut", 1, 10, 20), "stall", 1, 0},
+		"another node's disk":       {endedFault("restart", 1, 10, 20), "stall", 2, 0},
+		"a delay of the connection": {endedFault("restart", 1, 10, 20), "delay", 1, 0},
 	} {
-		other := since(c.beside, c.node, 5)
+		other := ongoingFault(c.beside, c.node, 5)
 		other.Delay = plan.Duration(time.Second)
 		if got := c.fault.slowStart([]*fault{other}); got != c.want {
 			t.Errorf("%s: %v", name, got)

@@ -7,6 +7,11 @@
 // clients see and with what the nodes report, and audit.go checks safety at the end.
 // invariants.go checks the inside of the nodes, and fires the triggers for which events can wait.
 // exemptions.go lists every outage and loss that the checks accept.
+//
+// An event is a fault or an operation (operations.go). An episode is a group of events, after which the
+// cluster must recover. A probe is a client that keeps writing to one partition (probe.go). The oracle
+// (oracle.go) is a model of the cluster's availability. A violation is a broken rule, and ends the run.
+// An outage, loss or failover is excused if an injected fault explains it.
 package main
 
 import (

@@ -10,7 +10,14 @@ import (
 
 // The oracle learns from the metadata where a reassignment has put the replicas, but not whether they work.
 
-// mayMove tells the oracle that replicas, and perhaps votes, move until the result is called.
+// announceReplicaMoves reports to the oracle that reassignments may be requested until done is called.
+func (r *run) announceReplicaMoves() (done func()) { return r.mayMove(false) }
+
+// announceMembershipChange is announceReplicaMoves for a node that joins or leaves, which may also
+// change the set of Raft voters.
+func (r *run) announceMembershipChange() (done func()) { return r.mayMove(true) }
+
+// mayMove reports to the oracle that replicas, and perhaps votes, move until the result is called.
 func (r *run) mayMove(votes bool) (requested func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -16,11 +16,19 @@ import (
 
 // An operator's routine, with the commands of docs/guide/operations.md. An operation may fail while
 // faults last, and is repeated until it succeeds.
+//
+// The oracle (oracle.go) is the model that decides which partitions must be available. An operation
+// that may interrupt writes announces itself to it in one of two ways:
+//   - To stop a node, it calls admit (faults.go), which records the restart as an active fault until
+//     release. admit returns one fault, or none if the node has left or another event occupies it.
+//   - To move replicas, it calls announceReplicaMoves or announceMembershipChange (moves.go), and calls
+//     their result once it requests no further moves.
 
 // operationLimit outlasts the faults of an episode and the recovery from them.
 const operationLimit = 8 * time.Minute
 
-// insist repeats try until it succeeds.
+// insist repeats try until it succeeds. It fails the run after operationLimit, and returns false if
+// the run has ended.
 func (r *run) insist(what string, try func(ctx context.Context) error) (succeeded bool) {
 	for began := time.Now(); r.ctx.Err() == nil; r.sleep(r.retryPause(began)) {
 		ctx, cancel := context.WithTimeout(r.ctx, time.Minute)
@@ -55,8 +63,9 @@ func (r *run) anyNode() *harness.Node {
 	return members[r.turn.Add(1)%int64(len(members))]
 }
 
-// roll restarts up to three nodes. Like docs/guide/upgrades.md, it goes on only when the gate
-// passes, and the oracle takes the gate at its word.
+// roll restarts up to three nodes. Like docs/guide/upgrades.md, it continues only when
+// `cluster health --insync` passes on the restarted node. The oracle then counts the node's replicas as
+// in sync, so a check that passes too early shows up as an unexplained outage.
 func (r *run) roll(e event) {
 	members := r.memberNodes()
 	for i := range 3 {
@@ -84,7 +93,8 @@ func (r *run) roll(e event) {
 }
 
 func health(ctx context.Context, n *harness.Node, flags ...string) error {
-	if out, err := harness.CLI(ctx, "", slices.Concat([]string{"cluster", "health", "-a", n.Admin}, flags)...); err != nil {
+	args := slices.Concat([]string{"cluster", "health", "-a", n.Admin}, flags)
+	if out, err := harness.CLI(ctx, "", args...); err != nil {
 		return fmt.Errorf("cluster health %s on node %d: %v: %s", strings.Join(flags, " "), n.ID, err, out)
 	}
 	return nil
@@ -99,8 +109,8 @@ func (r *run) elect(event) {
 
 // move reassigns the probed partitions and those of the workloads to random brokers.
 func (r *run) move(e event) {
-	requested := r.mayMove(false)
-	defer requested()
+	done := r.announceReplicaMoves()
+	defer done()
 	random := rand.New(rand.NewPCG(r.Seed, uint64(e.Number)))
 	var moves kadm.AlterPartitionAssignmentsReq
 	brokers := r.memberNodes()
@@ -126,38 +136,42 @@ func (r *run) reassign(moves kadm.AlterPartitionAssignmentsReq) {
 	})
 }
 
-// join starts the spare node.
+// join starts the spare node, and moves replicas to it.
 func (r *run) join(event) {
 	n := r.cluster.Node(r.Config.Nodes + 1)
-	requested := r.mayMove(true)
-	defer requested()
+	done := r.announceMembershipChange()
+	defer done()
 	r.mu.Lock()
 	n.Start()
 	r.members = append(r.members, n.ID)
 	r.oracle.nodes = slices.Clone(r.members)
 	r.mu.Unlock()
-	if r.insist("the start of the new broker", func(ctx context.Context) error { return health(ctx, n, "--ready") }) {
+	ready := func(ctx context.Context) error { return health(ctx, n, "--ready") }
+	if r.insist("the start of the new broker", ready) {
 		r.command("", "cluster", "balance", "--yes")
 	}
 }
 
+// remove drains the last of the original nodes, stops it and unregisters it.
 func (r *run) remove(event) {
 	n := r.cluster.Node(r.Config.Nodes)
-	requested := r.mayMove(true)
-	defer requested()
+	done := r.announceMembershipChange()
+	defer done()
 	if !r.command("", "cluster", "remove", n.Name, "--yes") {
 		return
 	}
 	var stopping []*fault
 	r.insist("the wait for the other events of the node", func(context.Context) error {
-		if stopping = r.admit(event{Kind: "restart", Node: n.ID}); stopping == nil {
+		stopping = r.admit(event{Kind: "restart", Node: n.ID})
+		if stopping == nil {
 			return fmt.Errorf("node %d is in use", n.ID)
 		}
 		return nil
 	})
 	for _, f := range stopping {
 		r.stop(f, n)
-		r.command("is unregistered|has no broker", "cluster", "remove", n.Name, "--yes") // the first call unregisters an offline broker
+		// If the broker was offline, the first call has already unregistered it.
+		r.command("is unregistered|has no broker", "cluster", "remove", n.Name, "--yes")
 		r.mu.Lock()
 		r.members = slices.DeleteFunc(r.members, func(id int) bool { return id == n.ID })
 		r.mu.Unlock()
@@ -170,7 +184,8 @@ func (r *run) raiseLevel(event) { r.command("", "cluster", "level") }
 // undelete deletes savedTopic and restores it. A full disk may free a deleted topic early, so such
 // an episode leaves it alone. The final checks compare its records.
 func (r *run) undelete(e event) {
-	if slices.ContainsFunc(r.Events, func(other event) bool { return other.Episode == e.Episode && other.Kind == "full" }) {
+	fillsDisk := func(other event) bool { return other.Episode == e.Episode && other.Kind == "full" }
+	if slices.ContainsFunc(r.Events, fillsDisk) {
 		return
 	}
 	exists := func(ctx context.Context) (bool, error) { // a failed request may have taken effect

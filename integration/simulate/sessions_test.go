@@ -40,12 +40,12 @@ func TestWhichDisconnectionsAreExcused(t *testing.T) {
 		term         int
 		excused      bool
 	}{
-		"two faults":              {[]*fault{since("kill", 2, 20), since("kill", 3, 20)}, false, 3, true},
-		"a fault of its own node": {[]*fault{since("kill", 1, 20)}, false, 3, true},
-		"a fault of another node": {[]*fault{since("kill", 2, 20)}, false, 3, false},
-		"a killed controller":     {[]*fault{since("kill", 2, 20)}, true, 3, false},
-		"and a split vote":        {[]*fault{since("kill", 2, 20)}, true, 4, true},
-		"a silent controller":     {[]*fault{since("freeze", 2, 20)}, true, 3, true},
+		"two faults":              {[]*fault{ongoingFault("kill", 2, 20), ongoingFault("kill", 3, 20)}, false, 3, true},
+		"a fault of its own node": {[]*fault{ongoingFault("kill", 1, 20)}, false, 3, true},
+		"a fault of another node": {[]*fault{ongoingFault("kill", 2, 20)}, false, 3, false},
+		"a killed controller":     {[]*fault{ongoingFault("kill", 2, 20)}, true, 3, false},
+		"and a split vote":        {[]*fault{ongoingFault("kill", 2, 20)}, true, 4, true},
+		"a silent controller":     {[]*fault{ongoingFault("freeze", 2, 20)}, true, 3, true},
 	} {
 		r := checkedRun(t, c.faults...)
 		r.Config.Dense = true

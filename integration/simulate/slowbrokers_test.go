@@ -16,7 +16,7 @@ type slowScenario struct {
 
 func runSlowScenarios(t *testing.T, base func(*slowScenario), excuses func(slowScenario) bool, changes map[string]func(*slowScenario)) {
 	build := func() slowScenario {
-		s := slowScenario{stall: during("stall", 2, 90, 120)}
+		s := slowScenario{stall: endedFault("stall", 2, 90, 120)}
 		s.stall.Delay = duration(time.Second)
 		base(&s)
 		return s
@@ -70,15 +70,15 @@ func TestASlowBrokerMayBeFencedOnlyAfterAStaleWin(t *testing.T) {
 func TestASlowFollowerExcusesALossOnlyIfTheHeirFails(t *testing.T) {
 	base := func(s *slowScenario) {
 		s.successions = []succession{{time.Unix(101, 0), 1}, {time.Unix(108, 0), 2}}
-		s.other = during("kill", 1, 106, 107)
+		s.other = endedFault("kill", 1, 106, 107)
 	}
 	excuses := func(s slowScenario) bool {
 		return passedToASlowFollower(ack{broker: 3, at: time.Unix(100, 0)}, s.successions, []*fault{s.stall, s.other})
 	}
 	runSlowScenarios(t, base, excuses, map[string]func(*slowScenario){
-		"the heir stops cleanly":         func(s *slowScenario) { s.other = during("restart", 1, 106, 107) },
+		"the heir stops cleanly":         func(s *slowScenario) { s.other = endedFault("restart", 1, 106, 107) },
 		"another node fails":             func(s *slowScenario) { s.other.node = 4 },
-		"the heir failed before it led":  func(s *slowScenario) { s.other = during("kill", 1, 95, 96) },
+		"the heir failed before it led":  func(s *slowScenario) { s.other = endedFault("kill", 1, 95, 96) },
 		"it led before the record":       func(s *slowScenario) { s.successions[0].at = time.Unix(90, 0) },
 		"the stall began later":          func(s *slowScenario) { s.stall.began = time.Unix(102, 0) },
 		"the follower had time to fetch": func(s *slowScenario) { s.stall.ended = time.Unix(102, 0) },
@@ -87,7 +87,7 @@ func TestASlowFollowerExcusesALossOnlyIfTheHeirFails(t *testing.T) {
 
 // Node 2 acknowledges a record at second 100.
 func TestASlowLeaderExcusesALossOnlyIfItsLinkDropsRecords(t *testing.T) {
-	base := func(s *slowScenario) { s.other = during("mtu", 2, 80, 110) }
+	base := func(s *slowScenario) { s.other = endedFault("mtu", 2, 80, 110) }
 	excuses := func(s slowScenario) bool {
 		return wasSlowAndStranded(ack{broker: 2, at: time.Unix(100, 0)}, []*fault{s.stall, s.other})
 	}

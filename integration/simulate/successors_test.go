@@ -8,7 +8,7 @@ import (
 // A node acknowledges a record at second 100, and node 2 becomes the leader.
 func TestOnlyAFaultySuccessorExcusesALoss(t *testing.T) {
 	lagged := func(delay time.Duration) *fault {
-		f := during("lag-in", 2, 95, 99)
+		f := endedFault("lag-in", 2, 95, 99)
 		f.Delay = duration(delay)
 		return f
 	}
@@ -18,19 +18,19 @@ func TestOnlyAFaultySuccessorExcusesALoss(t *testing.T) {
 		passed  int64
 		excused bool
 	}{
-		"the successor's disk hangs":     {during("hung-syncs", 2, 95, 110), 1, 101, true},
-		"its link drops records":         {during("mtu", 2, 95, 110), 1, 107, true},
-		"the leader learns late":         {during("hung-syncs", 2, 95, 110), 1, 99, true},
-		"it had time to copy the record": {during("hung-syncs", 2, 106, 110), 1, 107, false},
-		"it fails just afterwards":       {during("kill", 2, 104, 110), 1, 101, true},
-		"long before the record":         {during("hung-syncs", 2, 95, 110), 1, 97, false},
-		"after the fault":                {during("hung-syncs", 2, 95, 100), 1, 101, false},
+		"the successor's disk hangs":     {endedFault("hung-syncs", 2, 95, 110), 1, 101, true},
+		"its link drops records":         {endedFault("mtu", 2, 95, 110), 1, 107, true},
+		"the leader learns late":         {endedFault("hung-syncs", 2, 95, 110), 1, 99, true},
+		"it had time to copy the record": {endedFault("hung-syncs", 2, 106, 110), 1, 107, false},
+		"it fails just afterwards":       {endedFault("kill", 2, 104, 110), 1, 101, true},
+		"long before the record":         {endedFault("hung-syncs", 2, 95, 110), 1, 97, false},
+		"after the fault":                {endedFault("hung-syncs", 2, 95, 100), 1, 101, false},
 		"its packets are still delayed":  {lagged(3 * time.Second), 1, 101, true},
 		"they have arrived":              {lagged(time.Second), 1, 101, false},
-		"a third node is faulty":         {during("hung-syncs", 3, 95, 110), 1, 101, false},
-		"it has the record itself":       {during("hung-syncs", 2, 95, 110), 2, 101, false},
-		"its disk is only full":          {during("full", 2, 95, 110), 1, 101, false},
-		"the successor is only slow":     {during("slow", 2, 95, 110), 1, 101, false},
+		"a third node is faulty":         {endedFault("hung-syncs", 3, 95, 110), 1, 101, false},
+		"it has the record itself":       {endedFault("hung-syncs", 2, 95, 110), 2, 101, false},
+		"its disk is only full":          {endedFault("full", 2, 95, 110), 1, 101, false},
+		"the successor is only slow":     {endedFault("slow", 2, 95, 110), 1, 101, false},
 	} {
 		changes := []succession{{at: time.Unix(c.passed, 0), to: 2}}
 		if got := passedToAFaultyBroker(ack{broker: c.leader, at: time.Unix(100, 0)}, changes, []*fault{c.fault}); got != c.excused {
