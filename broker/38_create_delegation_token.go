@@ -16,7 +16,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var createDelegationTokenAPI = register(38, 3, (*handlers).createDelegationToken, createDelegationTokenRule).withPrincipal().frames(transport.SmallFrame) // its contents are stored
+var createDelegationTokenAPI = register(38, 3, (*handlers).createDelegationToken, createDelegationTokenRule).
+	withPrincipal().
+	frames(transport.SmallFrame) // its contents are stored
 
 var createDelegationTokenRule = wholeRequest(func(a *aclChecker, r *kmsg.CreateDelegationTokenRequest) int16 {
 	if owner := ownerOf(a.who.Principal, r); a.c.delegates && owner != a.who.Principal {

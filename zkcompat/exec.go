@@ -29,7 +29,8 @@ func (c *conn) execute(r request) {
 		if c.throttleRead() {
 			c.read(r)
 		}
-	case jute.OpCreate, jute.OpCreate2, jute.OpDelete, jute.OpSetData, jute.OpSetACL, jute.OpContainer, jute.OpCreateTTL, jute.OpDropUnowned, jute.OpRaiseCounter:
+	case jute.OpCreate, jute.OpCreate2, jute.OpDelete, jute.OpSetData, jute.OpSetACL,
+		jute.OpContainer, jute.OpCreateTTL, jute.OpDropUnowned, jute.OpRaiseCounter:
 		c.write(r)
 	case jute.OpMulti:
 		multi{c, r}.write()

@@ -42,7 +42,8 @@ type pipelined struct {
 	plans []ztree.Plan // parallel to ops
 }
 
-// executePipelined executes the writes at the head of the queue together. It returns how many requests it has dealt with; after 0 the caller executes the first.
+// executePipelined executes the writes at the head of the queue together. It returns how many
+// requests it has handled. After 0, the caller executes the first.
 func (c *conn) executePipelined() int {
 	p := c.planPipeline()
 	if p == nil || len(p.requests) < 2 {

@@ -80,7 +80,8 @@ func (c *Protocol) Validate(k *core.KafkaRequest, req *kmsg.ConsumerGroupHeartbe
 		return kerr.UnsupportedAssignor, "ServerAssignor " + *req.ServerAssignor + " is not supported. Supported assignors: uniform, range."
 	case req.SubscribedTopicRegex != nil && *req.SubscribedTopicRegex != "":
 		if err := topicfilter.Check(*req.SubscribedTopicRegex, c.Config.Sees.Of(c.View, k.Client)); err != nil {
-			return kerr.InvalidRegularExpression, "SubscribedTopicRegex `" + state.Clip(*req.SubscribedTopicRegex) + "` is not a valid regular expression: " + err.Error() + "."
+			return kerr.InvalidRegularExpression, "SubscribedTopicRegex `" + state.Clip(*req.SubscribedTopicRegex) +
+				"` is not a valid regular expression: " + err.Error() + "."
 		}
 	}
 	return nil, ""

@@ -75,10 +75,8 @@ func (c *Coordinator) describeConsumer(m *state.Member) kmsg.ConsumerGroupDescri
 		slices.SortFunc(out, func(a, b kmsg.AssignmentTopicPartition) int { return strings.Compare(a.Topic, b.Topic) })
 		return out
 	}
-	o.Assignment.TopicPartitions, o.TargetAssignment.TopicPartitions = list(slices.Concat(
-		m.Consumer.Assigned,
-		m.Consumer.Revoking,
-	).Sorted()), list(m.Consumer.Target)
+	o.Assignment.TopicPartitions = list(slices.Concat(m.Consumer.Assigned, m.Consumer.Revoking).Sorted())
+	o.TargetAssignment.TopicPartitions = list(m.Consumer.Target)
 	return o
 }
 

@@ -162,7 +162,8 @@ func Kafkas(path string) bool {
 	top, _, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
 	switch top {
 	case "", "brokers", "consumers", "config", "admin", "controller", "controller_epoch", "cluster", "isr_change_notification", "log_dir_event_notification",
-		"latest_producer_id_block", "delegation_token", "feature", "migration", "kafka-acl", "kafka-acl-changes", "kafka-acl-extended", "kafka-acl-extended-changes":
+		"latest_producer_id_block", "delegation_token", "feature", "migration",
+		"kafka-acl", "kafka-acl-changes", "kafka-acl-extended", "kafka-acl-extended-changes":
 		return true
 	}
 	return false
