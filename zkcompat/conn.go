@@ -1,9 +1,7 @@
 package zkcompat
 
 import (
-	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -29,7 +27,17 @@ const maxConnectFrame = 1024
 
 // conn is a client connection with up to three goroutines: run reads frames, drain executes queued
 // requests in order, and flush writes output. The last two exit when they have no work, so an idle
-// connection costs one goroutine.
+// connection costs one goroutine. This file has the first two, and output.go has the third.
+//
+// A connection moves through three states, never backwards:
+//
+//	open       requests are queued, and replies and watch events are appended to out
+//	finishing  nothing more is queued or appended; flush closes the connection once out is sent
+//	closed     the socket is closed, and unsent output is discarded; open may lead here directly
+//
+// At most one drain and one flush run at a time (draining, flushing). A request stays in queue while
+// it executes. A closed connection counts nothing in Server.pending and Server.unsent.
+// Server.gate is locked before mu, never after it.
 type conn struct {
 	s      *Server
 	nc     net.Conn
@@ -60,32 +68,39 @@ type conn struct {
 	consumer consumerTracker
 
 	// Guarded by watches.mu.
-	armed [tables]map[string]struct{}
-	gone  bool
+	armed          [tables]map[string]struct{} // watched paths as the client names them, by kind of watch
+	watchesDropped bool                        // no further watch may be set
 
-	mu           sync.Mutex
-	cond         sync.Cond // signals that the queue or output shrank, or that closed was set
-	queue        []request
-	queued       int // bytes
-	borrowed     int // this connection's share of Server.borrowed
-	pending      int // share of Server.pending: queued plus a request waiting to be queued
-	out          []byte
-	spare        []byte
-	unsent       int           // bytes of out, of held, and of what is being written
-	lastProgress time.Duration // boot time when a write last progressed or the output was empty
-	held         []byte        // watch events deferred until after the reply being built
-	answering    bool
-	lease        lease.Session
-	traffic      traffic
-	zxid         id.ZXID // no reply carries a lower one
-	readPaused   bool    // run is blocked by backpressure
-	draining     bool
-	flushing     bool
-	writing      bool // flush is writing to the socket, not waiting for the Raft leader
-	ending       bool // a closeSession is executing, and its reply must still be sent
-	finishing    bool // accept no more output, and close once out is sent
-	closed       bool
-	wg           sync.WaitGroup // drain and flush
+	mu   sync.Mutex
+	cond sync.Cond // signals that the queue or output shrank, or that closed was set
+
+	// Requests, guarded by mu.
+	queue          []request
+	queued         int  // bytes of queue
+	borrowed       int  // this connection's share of Server.borrowed
+	pending        int  // share of Server.pending: queued plus a request waiting to be queued
+	readPaused     bool // run is blocked by backpressure
+	draining       bool // drain is running
+	closingSession bool // a closeSession is executing, and its reply must still be sent
+
+	// Output, guarded by mu.
+	out           []byte        // frames that flush has not taken yet
+	spare         []byte        // an empty buffer that becomes out when flush takes that
+	held          []byte        // watch events deferred until after the reply being built
+	buildingReply bool          // answer is building a reply, so watch events go to held
+	unsent        int           // bytes of out, of held, and of what is being written
+	lastProgress  time.Duration // boot time when a write last progressed or the output was empty
+	zxid          id.ZXID       // no reply carries a lower one
+	flushing      bool          // flush is running
+	writing       bool          // flush is writing to the socket, not waiting for the Raft leader
+
+	// Also guarded by mu.
+	lease     lease.Session
+	traffic   traffic
+	finishing bool
+	closed    bool
+
+	wg sync.WaitGroup // drain and flush
 }
 
 type request struct {
@@ -140,7 +155,8 @@ func (c *conn) logClose(err, ours error) {
 	case errors.As(ours, &e) && e.quiet, errors.Is(ours, context.Canceled):
 		return
 	case ours != nil:
-		level, reason, k.why = slog.LevelInfo, ours, ours.Error()
+		level, reason = slog.LevelInfo, ours
+		k.why = ours.Error()
 	case err == nil:
 		return
 	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
@@ -160,6 +176,7 @@ func hostOf(nc net.Conn) string {
 
 func (c *conn) sessionName() string { return fmt.Sprintf("0x%x", uint64(c.caller.Session)) }
 
+// serve reads a four-letter word, or else the connect request and then all further frames.
 func (c *conn) serve() error {
 	r := &frameReader{r: c.nc, holds: func(bytes int) { c.s.unfinished.holds(c, bytes) }}
 	deadline := time.AfterFunc(c.s.cfg.HandshakeTimeout, func() {
@@ -203,8 +220,8 @@ func (c *conn) serve() error {
 // markActive reports a complete frame to the connection limiter, which evicts connections that have
 // not sent one first.
 func (c *conn) markActive() {
-	if place, ok := c.nc.(optional.ReservingConn); ok {
-		place.Asked()
+	if limited, ok := c.nc.(optional.ReservingConn); ok {
+		limited.Asked()
 	}
 }
 
@@ -222,8 +239,8 @@ func (c *conn) receive(body []byte) error {
 		return fmt.Errorf("request of %d bytes has an incomplete header: %w", len(body), err)
 	}
 	if h.Op == jute.OpPing {
-		lasts := c.readOnly || c.s.cfg.UngatedPings || c.awaitLease()
-		if !lasts {
+		sessionIsSafe := c.readOnly || c.s.cfg.UngatedPings || c.awaitLease()
+		if !sessionIsSafe {
 			return errors.New("ping arrived too late to guarantee the session; the client must reconnect")
 		}
 		if c.awaitOutputSpace() {
@@ -332,7 +349,7 @@ func (c *conn) drain() {
 			return
 		}
 		r := c.queue[0]
-		c.ending = r.Op == jute.OpClose
+		c.closingSession = r.Op == jute.OpClose
 		c.mu.Unlock()
 
 		done := c.executePipelined()
@@ -382,250 +399,10 @@ func (c *conn) awaitLarge() {
 	}
 }
 
-// eventBacklogFactor times MaxOutput is the unsent output above which a watch event closes the
-// connection. Persistent watches fire without new requests, so backpressure cannot limit them.
-const eventBacklogFactor = 64
-
-// event queues a watch event's frame. The caller holds Server.gate.
-func (c *conn) event(frame []byte) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	switch {
-	case c.closed || c.finishing:
-	case c.unsent > eventBacklogFactor*c.s.cfg.MaxOutput:
-		c.finishing = true
-		c.wakeLocked()
-		c.cancel(&closeReason{why: fmt.Sprintf("slow client: %d bytes of responses and watch events are unread", c.unsent)})
-	case c.answering:
-		c.held = append(c.held, frame...)
-		c.addUnsentLocked(len(frame))
-	default:
-		c.setOutputLocked(append(c.out, frame...))
-	}
-}
-
-// reply appends a reply without a body.
-func (c *conn) reply(xid int32, code jute.Code) {
-	c.replyWith(func(Tree) (int32, jute.Code) { return xid, code }, nil)
-}
-
-// replyWith queues a reply based on the published tree. head returns the xid and code, and body
-// appends the payload on success. Server.gate is read-locked throughout, so all of that tree's
-// watch events precede the reply.
-func (c *conn) replyWith(head func(Tree) (int32, jute.Code), body func([]byte) []byte) {
-	c.replyAt(0, head, body)
-}
-
-// replyAt is replyWith for a write with a zxid of its own. Zero stands for the published tree's.
-func (c *conn) replyAt(zxid id.ZXID, head func(Tree) (int32, jute.Code), body func([]byte) []byte) {
-	c.s.gate.RLock()
-	defer c.s.gate.RUnlock()
-	xid, code := head(c.s.tree)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !c.closed && !c.finishing {
-		c.frameLocked(cmp.Or(zxid, c.s.tree.Zxid()), xid, code, body)
-	}
-}
-
-// replyToPing repeats the last zxid if the ping overtakes a request, whose reply may be older than
-// the published tree.
-func (c *conn) replyToPing() {
-	var zxid id.ZXID
-	c.mu.Lock()
-	if len(c.queue) > 0 {
-		zxid = c.zxid
-	}
-	c.mu.Unlock()
-	c.replyAt(zxid, func(Tree) (int32, jute.Code) { return jute.XidPing, jute.OK }, nil)
-}
-
-// answer is replyWith for replies that are slow to build. Only begin runs under Server.gate; body
-// then reads the same tree without it. Watch events that fire meanwhile are sent after the reply.
-// Only drain may call it.
-func (c *conn) answer(begin func(Tree) (int32, jute.Code), body func(Tree, []byte) []byte) {
-	c.s.gate.RLock()
-	t := c.s.tree
-	xid, code := begin(t)
-	c.mu.Lock()
-	c.answering = true
-	c.mu.Unlock()
-	c.s.gate.RUnlock()
-	var made []byte
-	if code == jute.OK {
-		made = body(t, nil)
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	held := c.held
-	c.answering, c.held = false, nil
-	if c.closed || c.finishing {
-		return
-	}
-	c.addUnsentLocked(-len(held))
-	c.frameLocked(t.Zxid(), xid, code, func(b []byte) []byte { return append(b, made...) })
-	c.setOutputLocked(append(c.out, held...))
-}
-
-func (c *conn) frameLocked(zxid id.ZXID, xid int32, code jute.Code, body func([]byte) []byte) {
-	c.zxid = max(c.zxid, zxid)
-	b, start := jute.BeginFrame(c.out)
-	b = jute.ReplyHeader{Xid: xid, Zxid: int64(c.zxid), Err: code}.Append(b)
-	if (code == jute.OK || code == jute.AuthFailed) && body != nil { // see rejectAuth
-		b = body(b)
-	}
-	c.s.stats.sent.Add(1)
-	c.traffic.sent, c.traffic.zxid = c.traffic.sent+1, int64(c.zxid)
-	c.setOutputLocked(jute.EndFrame(b, start))
-}
-
-// setOutputLocked replaces c.out with an extended buffer and starts flushing.
-func (c *conn) setOutputLocked(out []byte) {
-	c.addUnsentLocked(len(out) - len(c.out))
-	c.out = out
-	c.wakeLocked()
-}
-
-// addUnsentLocked adjusts the unsent byte counts, and wakes evictSlowClients above MaxUnsent.
-func (c *conn) addUnsentLocked(more int) {
-	if c.unsent == 0 {
-		c.lastProgress = c.s.cfg.Clock.Boot()
-	}
-	c.unsent += more
-	if c.s.unsent.Add(int64(more)) > int64(c.s.cfg.MaxUnsent) {
-		select {
-		case c.s.outputFull <- struct{}{}:
-		default:
-		}
-	}
-}
-
-// sendAndClose sends b as the connection's only output, and waits until the connection closes.
-func (c *conn) sendAndClose(b []byte) {
-	c.mu.Lock()
-	if !c.closed {
-		c.setOutputLocked(b)
-		c.finishLocked()
-	}
-	c.mu.Unlock()
-	<-c.ctx.Done()
-}
-
-// finalWriteTimeout is how long a closing connection may take to write its remaining output.
-const finalWriteTimeout = 5 * time.Second
-
-// finishLocked lets nothing more be appended and closes when all is sent.
-func (c *conn) finishLocked() {
-	c.finishing = true
-	_ = c.nc.SetWriteDeadline(time.Now().Add(finalWriteTimeout))
-	c.wakeLocked()
-}
-
-// sessionEnded closes the connection of an ended session, unless the reply to the client's own
-// closeSession is pending. The caller holds Server.gate.
-func (c *conn) sessionEnded() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !c.ending && !c.closed {
-		c.finishLocked()
-		c.cancel(&closeReason{why: "session expired"})
-	}
-}
-
-func (c *conn) wakeLocked() {
-	if !c.flushing && !c.closed {
-		c.flushing = true
-		c.wg.Go(c.flush)
-	}
-}
-
-// awaitLeaderLocked holds output back while the Raft leader is not acknowledging touch reports,
-// because clients take any response as proof that their session is alive. A report sent after this
-// call covers the session, so even a slow acknowledgement of it ends the wait. It returns false if
-// the connection closed.
-func (c *conn) awaitLeaderLocked() bool {
-	if c.finishing || c.readOnly || c.s.leaderAcked(c, lease.AnswersFor) {
-		return true
-	}
-	for made := c.s.cfg.Clock.Boot(); !c.closed; {
-		ack := *c.s.acks.Load()
-		reported := time.Duration(c.s.acked.Load()) >= made && c.s.leaderAcked(c, c.timeout/3)
-		if reported || c.finishing || c.s.leaderAcked(c, lease.AnswersFor) {
-			return true
-		}
-		c.mu.Unlock()
-		select {
-		case <-ack:
-		case <-c.ctx.Done():
-			c.kill("closed while this node had no contact with the Raft leader")
-		}
-		c.mu.Lock()
-	}
-	return false
-}
-
-// flush writes until there is nothing to write.
-func (c *conn) flush() {
-	c.mu.Lock()
-	for len(c.out) > 0 && !c.closed {
-		b := c.out
-		c.out, c.spare = c.spare[:0], nil
-		if !c.awaitLeaderLocked() {
-			break
-		}
-		c.mu.Unlock()
-		err := c.put(b)
-		c.mu.Lock()
-		c.writing = false
-		if !c.closed {
-			c.addUnsentLocked(-len(b))
-		}
-		if cap(b) > 16<<10 {
-			b = nil // an idle connection keeps no large buffer
-		}
-		c.spare = b[:0]
-		c.cond.Broadcast()
-		if err != nil {
-			c.flushing = false
-			c.mu.Unlock()
-			c.kill("write failed: " + err.Error())
-			return
-		}
-	}
-	c.flushing = false
-	end := c.finishing
-	c.mu.Unlock()
-	if end {
-		c.end(&closeReason{why: "last response sent", quiet: true})
-	}
-}
-
-// writeChunk is the number of bytes per write deadline, so a slow client only has to make progress.
-const writeChunk = 64 << 10
-
-func (c *conn) put(b []byte) error {
-	for len(b) > 0 {
-		c.mu.Lock()
-		c.lastProgress, c.writing = c.s.cfg.Clock.Boot(), true
-		if c.readPaused && c.unsent > c.s.cfg.MaxOutput { // sustained progress proves that the client is alive
-			c.lastSeen.Store(int64(c.lastProgress))
-		}
-		if !c.finishing { // otherwise finalWriteTimeout applies
-			_ = c.nc.SetWriteDeadline(time.Now().Add(c.s.cfg.TakeTimeout))
-		}
-		c.mu.Unlock()
-		n, err := c.nc.Write(b[:min(len(b), writeChunk)])
-		if err != nil {
-			return err
-		}
-		b = b[n:]
-	}
-	return nil
-}
-
 // kill closes the connection immediately. Only the first reason is kept.
 func (c *conn) kill(why string) { c.end(&closeReason{why: why}) }
 
+// end moves the connection to the closed state, unless it is there already.
 func (c *conn) end(why *closeReason) {
 	c.mu.Lock()
 	if c.closed {
@@ -641,60 +418,4 @@ func (c *conn) end(why *closeReason) {
 	c.mu.Unlock()
 	c.cancel(why)
 	_ = c.nc.Close()
-}
-
-// frameReader reads frames with a small buffer; bodies are the caller's to keep.
-type frameReader struct {
-	r     io.Reader
-	buf   [512]byte
-	have  []byte          // of buf, not consumed
-	holds func(bytes int) // reports the memory held by a large incomplete frame
-}
-
-func (f *frameReader) length() (uint32, error) {
-	for len(f.have) < 4 {
-		n := copy(f.buf[:], f.have)
-		m, err := f.r.Read(f.buf[n:])
-		f.have = f.buf[:n+m]
-		if err != nil && len(f.have) < 4 {
-			if len(f.have) > 0 && errors.Is(err, io.EOF) {
-				err = fmt.Errorf("connection closed after %d bytes of a frame length: %w", len(f.have), io.ErrUnexpectedEOF)
-			}
-			return 0, err
-		}
-	}
-	n := binary.BigEndian.Uint32(f.have)
-	f.have = f.have[4:]
-	return n, nil
-}
-
-// body reads n bytes. Memory grows with what arrives, not with what is announced.
-func (f *frameReader) body(n uint32, limit int) ([]byte, error) {
-	if int64(n) > int64(limit) {
-		return nil, fmt.Errorf("frame of %d bytes exceeds the limit of %d", n, limit)
-	}
-	const step = 64 << 10
-	b := make([]byte, 0, min(int(n), step))
-	if n > smallFrame {
-		f.holds(cap(b))
-		defer f.holds(0)
-	}
-	take := min(int(n), len(f.have))
-	b = append(b, f.have[:take]...)
-	f.have = f.have[take:]
-	for len(b) < int(n) {
-		if len(b) == cap(b) {
-			b = append(make([]byte, 0, min(int(n), 4*cap(b))), b...)
-			f.holds(cap(b))
-		}
-		m, err := f.r.Read(b[len(b):min(cap(b), int(n))])
-		b = b[:len(b)+m]
-		if err != nil && len(b) < int(n) {
-			if errors.Is(err, io.EOF) {
-				err = io.ErrUnexpectedEOF
-			}
-			return nil, fmt.Errorf("frame of %d bytes truncated after %d: %w", n, len(b), err)
-		}
-	}
-	return b, nil
 }

@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,7 +14,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/kerberos"
-	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/internal/loglimit"
 	"github.com/barnabas-mq/barnabas/internal/memory"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -100,33 +97,33 @@ type Config struct {
 }
 
 func (c Config) withDefaults() Config {
-	def := func(d *time.Duration, v time.Duration) {
+	defaultDuration := func(d *time.Duration, v time.Duration) {
 		if *d == 0 {
 			*d = v
 		}
 	}
-	num := func(n *int, v int) {
+	defaultInt := func(n *int, v int) {
 		if *n == 0 {
 			*n = v
 		}
 	}
 	size := func(p memory.Pool) int { return int(memory.Limit(c.MemoryLimit).Size(p)) }
-	def(&c.MinTimeout, 4*time.Second)
-	def(&c.MaxTimeout, 40*time.Second)
-	def(&c.AheadWait, time.Second)
-	def(&c.HandshakeTimeout, 10*time.Second)
-	def(&c.TakeTimeout, 10*time.Second)
-	def(&c.ConnectTimeout, 2500*time.Millisecond)
-	num(&c.MaxQueuedBytes, 4<<20)
-	num(&c.MaxBorrowed, size(memory.ZKReadAhead))
-	num(&c.MaxPending, size(memory.ZKRequests))
-	num(&c.MaxOutput, 1<<20)
-	num(&c.MaxUnsent, size(memory.ZKResponses))
-	num(&c.MaxUnfinished, size(memory.ZKPartialRequests))
-	num(&c.MaxWatches, 200_000)
-	num(&c.MaxWatchBytes, size(memory.ZKWatches))
-	num(&c.ReadRate, 5000)
-	num(&c.ReadBurst, 20_000)
+	defaultDuration(&c.MinTimeout, 4*time.Second)
+	defaultDuration(&c.MaxTimeout, 40*time.Second)
+	defaultDuration(&c.AheadWait, time.Second)
+	defaultDuration(&c.HandshakeTimeout, 10*time.Second)
+	defaultDuration(&c.TakeTimeout, 10*time.Second)
+	defaultDuration(&c.ConnectTimeout, 2500*time.Millisecond)
+	defaultInt(&c.MaxQueuedBytes, 4<<20)
+	defaultInt(&c.MaxBorrowed, size(memory.ZKReadAhead))
+	defaultInt(&c.MaxPending, size(memory.ZKRequests))
+	defaultInt(&c.MaxOutput, 1<<20)
+	defaultInt(&c.MaxUnsent, size(memory.ZKResponses))
+	defaultInt(&c.MaxUnfinished, size(memory.ZKPartialRequests))
+	defaultInt(&c.MaxWatches, 200_000)
+	defaultInt(&c.MaxWatchBytes, size(memory.ZKWatches))
+	defaultInt(&c.ReadRate, 5000)
+	defaultInt(&c.ReadBurst, 20_000)
 	if c.Clock == nil {
 		c.Clock = clock.System{}
 	}
@@ -140,21 +137,14 @@ func (c Config) withDefaults() Config {
 }
 
 func (c Config) validate() error {
+	smallestLimit := min(c.MaxQueuedBytes, c.MaxBorrowed, c.MaxPending, c.MaxOutput, c.MaxUnsent,
+		c.MaxUnfinished, c.MaxWatches, c.MaxWatchBytes, c.ReadRate, c.ReadBurst)
 	switch {
 	case c.Backend == nil:
 		return errors.New("zkcompat: Config.Backend is missing")
 	case c.MinTimeout <= 0 || c.MaxTimeout < c.MinTimeout:
 		return fmt.Errorf("zkcompat: invalid session timeout range: minimum %v, maximum %v", c.MinTimeout, c.MaxTimeout)
-	case c.MaxQueuedBytes < 1 ||
-		c.MaxBorrowed < 1 ||
-		c.MaxPending < 1 ||
-		c.MaxOutput < 1 ||
-		c.MaxUnsent < 1 ||
-		c.MaxUnfinished < 1 ||
-		c.MaxWatches < 1 ||
-		c.MaxWatchBytes < 1 ||
-		c.ReadRate < 1 ||
-		c.ReadBurst < 1:
+	case smallestLimit < 1:
 		return errors.New("zkcompat: every limit must be at least 1")
 	}
 	for _, root := range c.Chroots {
@@ -170,10 +160,10 @@ type Server struct {
 	cfg     Config
 	watches *watches
 
-	// gate orders events and replies: see the package comment. It guards tree and bySession.
+	// gate orders events and replies: see the package comment. It guards the four fields below it.
 	gate        sync.RWMutex
-	tree        Tree
-	bySession   map[id.SessionID]*conn
+	tree        Tree                   // the published tree; nil until Serve subscribes
+	bySession   map[id.SessionID]*conn // the one connection on this node that serves each session
 	waiters     map[*waiter]struct{}
 	watchBudget watchBudget // of the update being applied
 
@@ -191,7 +181,7 @@ type Server struct {
 	conns struct {
 		sync.Mutex
 		all  map[*conn]struct{}
-		done bool
+		done bool    // Serve is closing them, and accepts no more
 		port string  // of the listener
 		took latency // of closed connections
 	}
@@ -213,6 +203,7 @@ type counters struct {
 	receivedBefore, sentBefore atomic.Int64 // values at the last `srst`
 }
 
+// waiter is a call of await. apply closes ch once ok is true of the published tree.
 type waiter struct {
 	ok func(Tree) bool
 	ch chan struct{}
@@ -224,8 +215,14 @@ func New(cfg Config) (*Server, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	s := &Server{cfg: cfg, watches: newWatches(cfg.MaxWatchBytes), bySession: make(map[id.SessionID]*conn),
-		waiters: make(map[*waiter]struct{}), outputFull: make(chan struct{}, 1), listings: make(chan struct{}, maxListings)}
+	s := &Server{
+		cfg:        cfg,
+		watches:    newWatches(cfg.MaxWatchBytes),
+		bySession:  make(map[id.SessionID]*conn),
+		waiters:    make(map[*waiter]struct{}),
+		outputFull: make(chan struct{}, 1),
+		listings:   make(chan struct{}, maxListings),
+	}
 	s.unfinished.limit = cfg.MaxUnfinished
 	s.unauthorized.of = make(map[id.SessionID]int)
 	s.conns.all = make(map[*conn]struct{})
@@ -332,7 +329,8 @@ func (s *Server) apply(u Update) {
 	s.gate.Lock()
 	defer s.gate.Unlock()
 	before := s.tree
-	s.tree, s.watchBudget = u.Tree, watchBudget{}
+	s.tree = u.Tree
+	s.watchBudget = watchBudget{}
 	if u.Reset {
 		s.reset(before)
 		for _, c := range s.bySession {
@@ -356,7 +354,8 @@ func (s *Server) apply(u Update) {
 	}
 }
 
-// checkSession ends a connection whose session ended or moved to another connection. Gate held for writing.
+// checkSession ends a connection whose session ended or moved to another connection. The caller
+// holds Server.gate for writing.
 func (s *Server) checkSession(c *conn) {
 	epoch, ok := s.tree.Session(c.caller.Session)
 	switch {
@@ -423,6 +422,8 @@ func (s *Server) bind(c *conn, answer func()) bool {
 	return true
 }
 
+// unbind undoes bind for a closed connection, and drops its watches. Activity that no acknowledged
+// touch report covers yet is kept for the next one.
 func (s *Server) unbind(c *conn) {
 	s.gate.Lock()
 	if s.bySession[c.caller.Session] == c {
@@ -433,78 +434,6 @@ func (s *Server) unbind(c *conn) {
 	}
 	s.gate.Unlock()
 	s.watches.drop(c)
-}
-
-// TouchReport lists the sessions active on this node since the last acknowledged report. The caller
-// sends it to the Raft leader and, once that responds, passes it to AckTouches.
-type TouchReport struct {
-	At       time.Duration // boot time before the sessions were collected
-	Sessions []id.SessionID
-	Earlier  map[id.SessionID]time.Duration // sessions with older activity, by age at At; not in Sessions
-	conns    []*conn                        // connections of the reported sessions
-}
-
-// All returns the sessions of both Sessions and Earlier.
-func (r TouchReport) All() []id.SessionID {
-	return slices.AppendSeq(slices.Clip(r.Sessions), maps.Keys(r.Earlier))
-}
-
-func (r *TouchReport) add(session id.SessionID, lastSeen time.Duration) {
-	age := r.At - lastSeen
-	if age <= lease.AnswersFor {
-		r.Sessions = append(r.Sessions, session)
-		return
-	}
-	if r.Earlier == nil {
-		r.Earlier = map[id.SessionID]time.Duration{}
-	}
-	r.Earlier[session] = age
-}
-
-// Touches makes a report. Every 200 ms is enough for the shortest session timeout.
-func (s *Server) Touches() TouchReport {
-	r := TouchReport{At: s.cfg.Clock.Boot()}
-	since := s.acked.Load()
-	s.gate.RLock()
-	defer s.gate.RUnlock()
-	for session, c := range s.bySession {
-		if lastSeen := c.lastSeen.Load(); lastSeen >= since {
-			r.add(session, time.Duration(lastSeen))
-			r.conns = append(r.conns, c)
-		}
-	}
-	for _, h := range s.disconnected.unreported(time.Duration(since), r.At) {
-		if s.bySession[h.session] == nil {
-			r.add(h.session, h.at)
-		}
-	}
-	return r
-}
-
-// AckTouches records that the Raft leader accepted a report. It extends the sessions' leases and
-// releases responses that were waiting for the leader.
-func (s *Server) AckTouches(r TouchReport) {
-	now := s.cfg.Clock.Boot()
-	for _, c := range r.conns {
-		c.mu.Lock()
-		c.lease.Reported(r.At-r.Earlier[c.caller.Session], now)
-		c.mu.Unlock()
-	}
-	for {
-		old := s.acked.Load()
-		if int64(r.At) <= old || s.acked.CompareAndSwap(old, int64(r.At)) {
-			break
-		}
-	}
-	close(*s.acks.Swap(new(make(chan struct{}))))
-}
-
-// leaderAcked reports whether an acknowledged touch report was sent, or c's session was attached,
-// within the given time.
-func (s *Server) leaderAcked(c *conn, within time.Duration) bool {
-	last := max(time.Duration(s.acked.Load()), c.attached)
-	//plant:pings return true
-	return s.cfg.UngatedPings || s.cfg.Clock.Boot()-last <= within
 }
 
 // every calls f once per period until ctx ends.
@@ -519,108 +448,6 @@ func (s *Server) every(ctx context.Context, period time.Duration, f func()) {
 			beat.Next()
 		}
 		f()
-	}
-}
-
-// sweep closes connections when this node loses contact with the Raft leader, so that their clients
-// can move to another node before their sessions expire.
-func (s *Server) sweep(ctx context.Context) {
-	if s.cfg.UngatedPings {
-		return
-	}
-	s.every(ctx, s.cfg.MinTimeout/20, func() {
-		if s.cfg.Clock.Boot()-time.Duration(s.acked.Load()) <= s.cfg.MinTimeout/3 {
-			return
-		}
-		s.gate.RLock()
-		for _, c := range s.bySession {
-			if !s.leaderAcked(c, c.outageLimit()) {
-				c.kill("the Raft leader does not acknowledge session heartbeats, and the client needs time to reach another node")
-			}
-		}
-		s.gate.RUnlock()
-	})
-}
-
-// evictSlowClients disconnects stalled clients whenever total unsent output exceeds MaxUnsent.
-func (s *Server) evictSlowClients(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-s.outputFull:
-		}
-		for s.unsent.Load() > int64(s.cfg.MaxUnsent) {
-			if s.shed(); s.closeSlowest(s.cfg.MaxUnsent, false) {
-				continue
-			}
-			select {
-			case <-ctx.Done():
-				return
-			case <-time.After(stallTimeout / 10):
-			}
-		}
-	}
-}
-
-// shed enforces a hard limit of four times MaxUnsent, even if no client has stalled.
-func (s *Server) shed() {
-	for s.closeSlowest(4*s.cfg.MaxUnsent, true) {
-	}
-}
-
-// stallTimeout is how long a write must be blocked before its client counts as stalled.
-const stallTimeout = time.Second
-
-// closeSlowest disconnects the stalled client with the most unsent output, if the total exceeds
-// beyond. With force set, it falls back to clients that have not stalled.
-func (s *Server) closeSlowest(beyond int, force bool) (closed bool) {
-	if s.unsent.Load() <= int64(beyond) {
-		return false
-	}
-	var slowest *conn
-	most, now := 0, s.cfg.Clock.Boot()
-	look := func(all bool) {
-		s.eachConn(func(c *conn) {
-			c.mu.Lock()
-			defer c.mu.Unlock()
-			if c.unsent > most && (all || c.writing && now-c.lastProgress >= stallTimeout) {
-				slowest, most = c, c.unsent
-			}
-		})
-	}
-	if look(false); slowest == nil && force {
-		look(true)
-	}
-	if slowest == nil || s.unsent.Load() <= int64(beyond) { // the real offender may have closed during the scan
-		return false
-	}
-	slowest.kill(fmt.Sprintf("response memory exhausted: this client has %d unread bytes of responses and watch events", most))
-	return true
-}
-
-// shedRequests closes connections until pending requests fit in MaxPending. It ranks them by bytes
-// times waiting time, which spares both a fresh large request and a small one that the group
-// coordinator holds.
-func (s *Server) shedRequests() {
-	for s.pending.Load() > int64(s.cfg.MaxPending) {
-		var heaviest *conn
-		most, now := 0.0, s.cfg.Clock.Boot()
-		s.eachConn(func(c *conn) {
-			c.mu.Lock()
-			defer c.mu.Unlock()
-			waited := time.Millisecond
-			if len(c.queue) > 0 {
-				waited = max(waited, now-c.queue[0].received)
-			}
-			if weight := float64(c.pending) * waited.Seconds(); weight > most {
-				heaviest, most = c, weight
-			}
-		})
-		if heaviest == nil || s.pending.Load() <= int64(s.cfg.MaxPending) { // as in closeSlowest
-			return
-		}
-		heaviest.kill("request memory exhausted: this client has the largest backlog")
 	}
 }
 
@@ -639,10 +466,18 @@ type Stats struct {
 
 // Stats returns the current statistics.
 func (s *Server) Stats() Stats {
-	st := Stats{Received: s.stats.received.Load(), Sent: s.stats.sent.Load(), Connects: s.stats.started.Load(),
-		Slowed: s.stats.slowed.Load(), SlowedFor: time.Duration(s.stats.slowedFor.Load()), MinTimeout: s.cfg.MinTimeout, MaxTimeout: s.cfg.MaxTimeout}
+	st := Stats{
+		Received:   s.stats.received.Load(),
+		Sent:       s.stats.sent.Load(),
+		Connects:   s.stats.started.Load(),
+		Slowed:     s.stats.slowed.Load(),
+		SlowedFor:  time.Duration(s.stats.slowedFor.Load()),
+		MinTimeout: s.cfg.MinTimeout,
+		MaxTimeout: s.cfg.MaxTimeout,
+	}
 	took := s.latency()
-	st.Outstanding, st.Fastest, st.Average, st.Slowest = s.outstanding(), took.least, took.average(), took.most
+	st.Outstanding = s.outstanding()
+	st.Fastest, st.Average, st.Slowest = took.least, took.average(), took.most
 	s.conns.Lock()
 	st.Connections = len(s.conns.all)
 	s.conns.Unlock()

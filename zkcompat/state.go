@@ -83,13 +83,13 @@ type StateBackend struct {
 
 	view atomic.Pointer[state.View] // the latest view passed to subscribers
 
-	counting chan struct{} // semaphore of throttleQuotaCreation
+	quotaCreation chan struct{} // semaphore of throttleQuotaCreation
 
 	late, guarded atomic.Int64 // see GateCounts
 
 	mu       sync.Mutex // held while subscribers run: they see entries in order
 	subs     map[int]func(Update)
-	next     int
+	next     int           // the latest key of subs
 	events   []ztree.Event // reused from entry to entry
 	sessions []id.SessionID
 }
@@ -107,7 +107,7 @@ func NewStateBackend(cfg StateConfig) (*StateBackend, error) {
 	if cfg.Broker == nil {
 		cfg.Broker = func() id.BrokerID { return id.NoBroker }
 	}
-	return &StateBackend{cfg: cfg, subs: make(map[int]func(Update)), counting: make(chan struct{}, 1)}, nil
+	return &StateBackend{cfg: cfg, subs: make(map[int]func(Update)), quotaCreation: make(chan struct{}, 1)}, nil
 }
 
 // Applied notifies subscribers of a log entry. It must be called for each entry, in order, before
@@ -160,7 +160,8 @@ func (b *StateBackend) Subscribe(f func(Update)) (cancel func()) {
 }
 
 func (b *StateBackend) propose(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
-	c.Version, c.Level = state.CommandVersion, max(c.Level, state.MinLevel)
+	c.Version = state.CommandVersion
+	c.Level = max(c.Level, state.MinLevel)
 	r, err := b.cfg.Proposer.Propose(ctx, c)
 	if errors.Is(err, state.ErrTooLarge) { // certainly not applied
 		return &statepb.Result{Code: statepb.Code_INVALID, Text: err.Error()}, nil
@@ -175,7 +176,8 @@ func (b *StateBackend) propose(ctx context.Context, c *statepb.Command) (*statep
 // errors. The request itself was not evaluated, so the client must retry.
 func checkEnvelope(r *statepb.Result) (*statepb.Result, error) {
 	switch r.Code {
-	case statepb.Code_STALE_TERM, statepb.Code_OUT_OF_ORDER_SEQUENCE, statepb.Code_STALE_BROKER_EPOCH, statepb.Code_LEVEL, statepb.Code_NOT_BOOTSTRAPPED:
+	case statepb.Code_STALE_TERM, statepb.Code_OUT_OF_ORDER_SEQUENCE, statepb.Code_STALE_BROKER_EPOCH,
+		statepb.Code_LEVEL, statepb.Code_NOT_BOOTSTRAPPED:
 		return nil, fmt.Errorf("zkcompat: command rejected by the metadata log: %v: %s", r.Code, r.Text)
 	}
 	return r, nil
@@ -185,15 +187,16 @@ func checkEnvelope(r *statepb.Result) (*statepb.Result, error) {
 func (b *StateBackend) OpenSession(ctx context.Context, timeout time.Duration, host string) (Session, error) {
 	s := Session{Password: make([]byte, 16), Timeout: timeout}
 	_, _ = rand.Read(s.Password) // never fails (crypto/rand)
-	kept, derived := s.Password, b.derivesPassword()
+	stored := s.Password         // what the metadata keeps to check the password
+	derived := b.derivesPassword()
 	switch {
 	case derived:
-		kept = []byte(zkpassword.Derived)
+		stored = []byte(zkpassword.Derived)
 	case b.cfg.Views.View().Level() >= state.SessionVerifierLevel:
-		kept = verifier(s.Password)
+		stored = verifier(s.Password)
 	}
 	r, err := b.propose(ctx, &statepb.Command{Body: &statepb.Command_CreateSession{CreateSession: &statepb.CreateSession{
-		TimeoutMs: int32(timeout.Milliseconds()), Password: kept, Broker: int32(b.cfg.Broker()), Host: host}}})
+		TimeoutMs: int32(timeout.Milliseconds()), Password: stored, Broker: int32(b.cfg.Broker()), Host: host}}})
 	switch {
 	case err != nil:
 		return Session{}, err
@@ -285,7 +288,8 @@ func (b *StateBackend) Write(ctx context.Context, c Caller, w Write) (Result, er
 	for try := range maxReplans {
 		v := ztree.New(b.view.Load()) // never older than what the session has seen
 		plan := b.plan(v, &w)
-		if (plan.Command == nil || plan.Current) && try == 0 { // a local decision must reflect all acknowledged writes
+		decidedLocally := plan.Command == nil || plan.Current
+		if decidedLocally && try == 0 { // a local decision must reflect all acknowledged writes
 			if _, err := b.Sync(ctx); err != nil {
 				return Result{}, err
 			}
@@ -294,7 +298,9 @@ func (b *StateBackend) Write(ctx context.Context, c Caller, w Write) (Result, er
 		r := &statepb.Result{Code: plan.Code, Text: plan.Text, Index: uint64(v.Index())}
 		if plan.Command != nil {
 			if w.Judged != nil && v.State().Level() >= state.JudgedLevel {
-				plan.Command.Judged, plan.Command.Level = w.Judged, max(plan.Command.Level, state.JudgedLevel)
+				// The state machine rejects the command if the ACL that authorized it has changed.
+				plan.Command.Judged = w.Judged
+				plan.Command.Level = max(plan.Command.Level, state.JudgedLevel)
 			}
 			var err error
 			if r, err = b.submit(ctx, c, plan); err != nil {
@@ -334,7 +340,7 @@ func (b *StateBackend) throttleQuotaCreation(ctx context.Context, ws ...Write) (
 		return func() {}, nil
 	}
 	select {
-	case b.counting <- struct{}{}:
+	case b.quotaCreation <- struct{}{}:
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
@@ -344,7 +350,7 @@ func (b *StateBackend) throttleQuotaCreation(ctx context.Context, ws ...Write) (
 			ctx, cancel := context.WithTimeout(context.Background(), maxQuotaPause)
 			defer cancel()
 			_, _ = b.proposeNoOp(ctx) // best effort: wait until the write has been applied
-			time.AfterFunc(min((countingShare-1)*time.Since(begun), maxQuotaPause), func() { <-b.counting })
+			time.AfterFunc(min((countingShare-1)*time.Since(begun), maxQuotaPause), func() { <-b.quotaCreation })
 		}()
 	}, nil
 }
@@ -391,9 +397,11 @@ func (b *StateBackend) enforceQuotas(v *state.View, c *statepb.Command) {
 	}
 	switch body := c.GetBody().(type) {
 	case *statepb.Command_CreateZnode:
-		body.CreateZnode.Quota, c.Level = true, max(c.Level, state.ZnodeQuotasLevel)
+		body.CreateZnode.Quota = true
+		c.Level = max(c.Level, state.ZnodeQuotasLevel)
 	case *statepb.Command_SetZnode:
-		body.SetZnode.Quota, c.Level = true, max(c.Level, state.ZnodeQuotasLevel)
+		body.SetZnode.Quota = true
+		c.Level = max(c.Level, state.ZnodeQuotasLevel)
 	}
 }
 
@@ -480,6 +488,7 @@ func (b *StateBackend) full(v *state.View, w *Write, c *statepb.Command) string 
 	return fmt.Sprintf("znodes use %d bytes, and zookeeper.max.bytes is %d: delete znodes or raise the limit on the brokers", v.ZnodeBytes(), limit)
 }
 
+// submit sends a planned command to the metadata log, directly or through the group coordinator.
 func (b *StateBackend) submit(ctx context.Context, c Caller, plan ztree.Plan) (*statepb.Result, error) {
 	cmd := plan.Command
 	if plan.Then != nil {
@@ -494,7 +503,8 @@ func (b *StateBackend) submit(ctx context.Context, c Caller, plan ztree.Plan) (*
 	if !plan.Coordinator || b.cfg.Coordinator == nil {
 		return b.propose(ctx, cmd)
 	}
-	cmd.Version, cmd.Level = state.CommandVersion, max(cmd.Level, state.MinLevel)
+	cmd.Version = state.CommandVersion
+	cmd.Level = max(cmd.Level, state.MinLevel)
 	r, err := b.cfg.Coordinator.Do(ctx, cmd)
 	if err != nil {
 		return nil, fmt.Errorf("group coordinator: %w", err)
@@ -502,6 +512,7 @@ func (b *StateBackend) submit(ctx context.Context, c Caller, plan ztree.Plan) (*
 	return checkEnvelope(r)
 }
 
+// planned converts a write to the form that package ztree plans.
 func planned(w Write) ztree.Write {
 	out := ztree.Write{Path: w.Path, Data: w.Data, Version: w.Version, Ephemeral: w.Ephemeral, Sequential: w.Sequential,
 		Container: w.Container, TTL: w.TTL, NoEphemeral: w.NoEphemeral, Principal: w.Principal}
@@ -525,6 +536,7 @@ func planned(w Write) ztree.Write {
 	return out
 }
 
+// result converts the result of a planned command to that of the ZooKeeper request.
 func result(plan ztree.Plan, r *statepb.Result) Result {
 	res := Result{Code: codeOf(r.Code), Index: id.Index(r.Index), Path: r.Path, Stat: plan.Stat(r)}
 	if !plan.Coordinator { // a held write uses the tree's zxid, which covers what it waited for

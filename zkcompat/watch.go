@@ -20,7 +20,7 @@ const (
 	childTable
 	persistentTable // data and child events; not removed on firing
 	recursiveTable  // data events of a whole subtree; not removed on firing
-	tables
+	tables          // the number of kinds
 )
 
 // watch is one armed watch of one connection.
@@ -34,7 +34,11 @@ type watch struct {
 // size estimates a watch's memory in bytes, including the client-controlled path.
 func (w *watch) size(path string) int { return len(w.chroot) + len(path) + 200 }
 
-// watches has every armed watch of a server. A path has few watchers, a connection few paths.
+// watches has every armed watch of a server: those that are set and have not fired. A path has few
+// watchers, a connection few paths.
+//
+// Each watch is indexed twice, under mu: in paths by its real path, and in conn.armed by the path that
+// the client used, which includes any chroot. count, bytes and holders are sums over the same watches.
 type watches struct {
 	mu      sync.Mutex
 	paths   [tables]map[string][]watch
@@ -64,35 +68,35 @@ func (w *watches) addBytes(c *conn, bytes int) {
 // arm adds a watch unless it exists, and returns the connection's watch count. Over the memory
 // limit, it drops all watches of the largest user and returns that connection for the caller to
 // close.
-func (w *watches) arm(t table, path string, n watch) (armed int, greedy *conn) {
+func (w *watches) arm(t table, path string, n watch) (armed int, evicted *conn) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	c := n.c
-	if c.gone { // its watches have been dropped already
+	if c.watchesDropped {
 		return 0, nil
 	}
-	shown := underChroot(n.chroot, path)
-	if _, armed := c.armed[t][shown]; !armed {
+	clientPath := underChroot(n.chroot, path)
+	if _, armed := c.armed[t][clientPath]; !armed {
 		if c.armed[t] == nil {
 			c.armed[t] = make(map[string]struct{})
 		}
-		c.armed[t][shown] = struct{}{}
+		c.armed[t][clientPath] = struct{}{}
 		w.paths[t][path] = append(w.paths[t][path], n)
 		w.count++
 		w.addBytes(c, n.size(path))
 	}
 	if w.bytes > w.limit {
 		for c := range w.holders {
-			if greedy == nil || w.holders[c] > w.holders[greedy] {
-				greedy = c
+			if evicted == nil || w.holders[c] > w.holders[evicted] {
+				evicted = c
 			}
 		}
-		w.dropLocked(greedy)
+		w.dropLocked(evicted)
 	}
 	for _, paths := range c.armed {
 		armed += len(paths)
 	}
-	return armed, greedy
+	return armed, evicted
 }
 
 // take removes and returns the watches on a path for which keep is false.
@@ -156,15 +160,15 @@ func (w *watches) persisting() (all []*conn) {
 	return all
 }
 
-// find reports whether c watches shown, a path including the chroot, and optionally removes the
+// find reports whether c watches clientPath, a path including the chroot, and optionally removes the
 // watch.
-func (w *watches) find(t table, c *conn, shown string, drop bool) bool {
+func (w *watches) find(t table, c *conn, clientPath string, drop bool) bool {
 	w.mu.Lock()
-	_, armed := c.armed[t][shown]
+	_, armed := c.armed[t][clientPath]
 	w.mu.Unlock()
 	if armed && drop {
-		as, path := c.s.cutChroot(shown)
-		w.take(t, path, func(o *watch) bool { return o.c != c || o.chroot != as })
+		chroot, path := c.s.cutChroot(clientPath)
+		w.take(t, path, func(o *watch) bool { return o.c != c || o.chroot != chroot })
 	}
 	return armed
 }
@@ -177,13 +181,13 @@ func (w *watches) drop(c *conn) {
 }
 
 func (w *watches) dropLocked(c *conn) {
-	c.gone = true
+	c.watchesDropped = true
 	for t := range c.armed {
-		for shown := range c.armed[t] {
-			as, path := c.s.cutChroot(shown)
+		for clientPath := range c.armed[t] {
+			chroot, path := c.s.cutChroot(clientPath)
 			all := w.paths[t][path]
 			for i := range all {
-				if all[i].c == c && all[i].chroot == as {
+				if all[i].c == c && all[i].chroot == chroot {
 					w.addBytes(c, -all[i].size(path))
 					all[i] = all[len(all)-1]
 					all[len(all)-1] = watch{}
@@ -208,8 +212,8 @@ func (w *watches) armedPaths(t table, c *conn) []string {
 	defer w.mu.Unlock()
 	var out []string
 	if c != nil {
-		for shown := range c.armed[t] {
-			_, p := c.s.cutChroot(shown)
+		for clientPath := range c.armed[t] {
+			_, p := c.s.cutChroot(clientPath)
 			out = append(out, p)
 		}
 		return out
@@ -240,10 +244,11 @@ func missed(tr Tree, t table, path string, o ztree.Observer, zxid int64, absent 
 }
 
 // fire sends the events of one change, in ZooKeeper's order: the node's data watches, for a deletion its child watches
-// (one event for a connection with both), then the parent's child watches. before is the tree that still had what was deleted. Called with the gate
-// held for writing.
+// (one event for a connection with both), then the parent's child watches. before is the tree that still had what
+// was deleted. The caller holds Server.gate for writing.
 func (s *Server) fire(e ztree.Event, before Tree) {
-	node, parent := notification{s.tree, e.Path, e.Path}, notification{s.tree, ztree.Parent(e.Path), e.Path}
+	node := notification{tree: s.tree, watched: e.Path, changed: e.Path}
+	parent := notification{tree: s.tree, watched: ztree.Parent(e.Path), changed: e.Path}
 	switch e.Type {
 	case ztree.Created:
 		s.send(dataTable, node, jute.NodeCreated, nil)
@@ -290,7 +295,8 @@ const (
 
 // spend counts one watch check and reports whether time remains.
 func (p *watchBudget) spend(c clock.Clock) bool {
-	if p.checks++; p.checks == 1 {
+	p.checks++
+	if p.checks == 1 {
 		p.since = c.Boot()
 	} else if p.checks%checksPerClockRead == 0 {
 		p.over = c.Boot()-p.since > maxWatchTime
@@ -312,21 +318,22 @@ func (s *Server) send(t table, n notification, typ jute.EventType, notified map[
 	}
 	taken := s.watches.take(t, path, func(w *watch) bool {
 		_, gated := s.tree.Gated(path, w.c.observer()) // such watches fire in generationPublished instead
+		// A one-time watch also stays armed if its client is not authorized for the event.
 		return gated || !w.c.mayNotify(n.tree, path, n.changed) && inTime(w)
 	})
-	stay := s.watches.persistent(t, path, func(w *watch) bool { return inTime(w) && w.c.mayNotifyPersistent(n.tree, path, n.changed) })
+	persistent := s.watches.persistent(t, path, func(w *watch) bool { return inTime(w) && w.c.mayNotifyPersistent(n.tree, path, n.changed) })
 	for _, c := range late { // close first, so that they get no unauthorized event
 		c.kill("a change triggered too many watches to process this client's in time")
 		s.watches.drop(c)
 	}
-	if len(taken)+len(stay) == 0 {
+	if len(taken)+len(persistent) == 0 {
 		return
 	}
-	if len(stay) > 0 && notified == nil {
+	if len(persistent) > 0 && notified == nil {
 		notified = map[recipient]bool{}
 	}
 	frame := jute.Event{Type: typ, Path: path}.AppendFrame(nil)
-	for _, w := range append(taken, stay...) {
+	for _, w := range append(taken, persistent...) {
 		if notified != nil {
 			if notified[recipient{w.c, w.chroot}] {
 				continue
@@ -343,9 +350,9 @@ func (s *Server) send(t table, n notification, typ jute.EventType, notified map[
 
 // cutChroot splits a client's path into a configured chroot, or "", and the real path. A chroot is
 // an alias of the root, which clients configured with host:port/chroot prepend to every path.
-func (s *Server) cutChroot(shown string) (as, path string) {
+func (s *Server) cutChroot(clientPath string) (chroot, path string) {
 	for _, root := range s.cfg.Chroots {
-		rest, ok := strings.CutPrefix(shown, root)
+		rest, ok := strings.CutPrefix(clientPath, root)
 		switch {
 		case ok && rest == "":
 			return root, "/"
@@ -353,15 +360,15 @@ func (s *Server) cutChroot(shown string) (as, path string) {
 			return root, rest
 		}
 	}
-	return "", shown
+	return "", clientPath
 }
 
 // underChroot is cutChroot's inverse.
-func underChroot(as, path string) string {
-	if as != "" && path == "/" {
-		return as
+func underChroot(chroot, path string) string {
+	if chroot != "" && path == "/" {
+		return chroot
 	}
-	return as + path
+	return chroot + path
 }
 
 // generationPublished fires the watches on path of group members for whom the new generation
@@ -411,10 +418,11 @@ func (s *Server) compare(t table, path string, before Tree) {
 		for _, w := range s.watches.take(t, path, func(w *watch) bool { return !w.absent }) {
 			w.c.kill("this node installed a snapshot, so the client's exists watches may have missed events")
 		}
-	case !had || !has:
+	case !had || !has: // created or deleted, which fireMissed detects
 	case is.Stat.Czxid != was.Stat.Czxid:
 		s.send(t, notification{before, path, path}, jute.NodeDeleted, nil)
-	case t == childTable && is.Stat.NumChildren != was.Stat.NumChildren: // /config/users/<user>/clients records no pzxid for deletions
+	case t == childTable && is.Stat.NumChildren != was.Stat.NumChildren:
+		// /config/users/<user>/clients records no pzxid for deletions.
 		s.send(t, notification{s.tree, path, path}, jute.NodeChildrenChanged, nil)
 	}
 }

@@ -6,11 +6,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -81,8 +78,14 @@ func (p Plan) Stat(r *statepb.Result) *Stat {
 	if s == nil {
 		return p.Unchanged
 	}
-	made := &Stat{Czxid: s.Czxid, Mzxid: s.Mzxid, Pzxid: s.Pzxid, Ctime: s.Ctime, Mtime: s.Mtime, Version: s.Version, Cversion: s.Cversion,
-		Aversion: s.Aversion, EphemeralOwner: s.EphemeralOwner, DataLength: cmp.Or(s.DataLength, int32(p.length)), NumChildren: s.NumChildren}
+	made := &Stat{
+		Czxid: s.Czxid, Mzxid: s.Mzxid, Pzxid: s.Pzxid,
+		Ctime: s.Ctime, Mtime: s.Mtime,
+		Version: s.Version, Cversion: s.Cversion, Aversion: s.Aversion,
+		EphemeralOwner: s.EphemeralOwner,
+		DataLength:     cmp.Or(s.DataLength, int32(p.length)),
+		NumChildren:    s.NumChildren,
+	}
 	if p.user {
 		made.addClientsDir()
 	}
@@ -172,7 +175,9 @@ func (v View) targetsManagedDir(w Write) bool {
 	return !setsStoredACL
 }
 
-// planOwner plans the creation of an owner znode.
+// planOwner plans the creation of an owner znode, by which a consumer claims a partition. A group's sides
+// are its ZooKeeper-based and its Kafka-protocol members. While they are separate (state.View.SidesSeparate),
+// the group coordinator is not involved.
 func (v View) planOwner(w Write, p state.Path) Plan {
 	separate := v.s.SidesSeparate(p.Group)
 	if separate && !w.Ephemeral {
@@ -306,33 +311,6 @@ func (v View) planReadOnly(w Write) Plan {
 	return refuse(statepb.Code_NO_AUTH, "%s is managed by barnabas and is read-only", w.Path)
 }
 
-// ---- /brokers/topics/<t> ----
-
-// topicDoc is the JSON in /brokers/topics/<t>.
-type topicDoc struct {
-	Partitions map[string][]int32 `json:"partitions"`
-	Adding     map[string][]int32 `json:"adding_replicas"`
-	Removing   map[string][]int32 `json:"removing_replicas"`
-}
-
-var errDense = errors.New("partitions must be numbered from 0 without gaps")
-
-// assignments returns the partition map in the order of its partitions.
-func (doc *topicDoc) assignments() ([]*statepb.Assignment, error) {
-	out := make([]*statepb.Assignment, len(doc.Partitions))
-	for k, replicas := range doc.Partitions {
-		p, ok := state.ParsePartition(k)
-		if !ok || int(p) >= len(out) {
-			return nil, errDense
-		}
-		out[p] = &statepb.Assignment{Replicas: replicas}
-	}
-	if len(out) == 0 {
-		return nil, errors.New("no partitions")
-	}
-	return out, nil
-}
-
 // decode reads one JSON document, and rejects a second value after it. It tolerates a stray closing
 // bracket: Kafka ignores all trailing data, and the znode is rendered from the parsed value.
 func decode(data []byte, into any) error {
@@ -344,162 +322,4 @@ func decode(data []byte, into any) error {
 		return errors.New("unexpected data after the JSON document")
 	}
 	return nil
-}
-
-func (v View) planTopic(w Write, p state.Path, topicID []byte) Plan {
-	writesAssignments := len(p.Rest) == 0 && (w.Op == OpCreate || w.Op == OpSetData)
-	if !writesAssignments || w.hasCreateFlags() {
-		return v.planReadOnly(w)
-	}
-	t, exists := v.s.Topic(p.Topic)
-	createsVisibleZnode := w.Op == OpCreate && exists && v.s.HasZnodes(p.Topic)
-	switch {
-	case state.InternalTopic(p.Topic) && !createsVisibleZnode:
-		return refuse(statepb.Code_NO_AUTH, "topic %s is internal and cannot be changed", p.Topic)
-	case w.Op == OpCreate && exists:
-		return refuse(statepb.Code_NODE_EXISTS, "topic %s exists", p.Topic)
-	case w.Op == OpSetData && !exists:
-		return refuse(statepb.Code_NO_NODE, "topic %s does not exist", p.Topic)
-	case w.Op == OpSetData && w.Version != -1 && w.Version != t.Stat.Version:
-		return refuse(statepb.Code_BAD_VERSION, "%s is at version %d", w.Path, t.Stat.Version)
-	}
-	var doc topicDoc
-	if err := decode(w.Data, &doc); err != nil {
-		return refuse(statepb.Code_INVALID, "%s: %v", w.Path, err)
-	}
-	as, err := doc.assignments()
-	if err != nil {
-		return refuse(statepb.Code_INVALID, "%s: %v", w.Path, err)
-	}
-	if !v.inProgress(p.Topic, doc.Adding, (*state.Partition).Arriving) || !v.inProgress(p.Topic, doc.Removing, removing) {
-		return refuse(statepb.Code_NO_AUTH, "%s: adding_replicas and removing_replicas cannot be changed here; use %s to move replicas", w.Path, reassignPath)
-	}
-	if w.Op == OpCreate {
-		plan := command(&statepb.Command{Body: &statepb.Command_CreateTopic{CreateTopic: &statepb.CreateTopic{
-			Name: p.Topic, TopicId: topicID, Assignments: as, KeepConfig: true}}})
-		plan.Path = w.Path
-		plan.length = len(assignmentsJSON(as))
-		return plan
-	}
-	return v.planGrowth(w, t, as)
-}
-
-// inProgress reports whether each list of a written adding_replicas or removing_replicas is empty, or
-// repeats what the topic's znode has. Tools that add partitions write these fields back.
-func (v View) inProgress(topic string, written map[string][]int32, current func(*state.Partition) []id.BrokerID) bool {
-	for name, replicas := range written {
-		if len(replicas) == 0 {
-			continue
-		}
-		n, ok := state.ParsePartition(name)
-		if !ok {
-			return false
-		}
-		if p, ok := v.s.Partition(topic, n); !ok || !sameReplicas(current(p), replicas) {
-			return false
-		}
-	}
-	return true
-}
-
-// planGrowth plans an update of a topic's partition map. It may add partitions but not change
-// existing ones.
-func (v View) planGrowth(w Write, t *state.Topic, as []*statepb.Assignment) Plan {
-	same := len(as) >= int(t.Partitions)
-	v.s.Partitions(t.Name, func(n int32, p *state.Partition) bool {
-		same = same && sameReplicas(p.Replicas, as[n].Replicas)
-		return same
-	})
-	length := len(assignmentsJSON(as)) + len(v.appendMoves(nil, t))
-	switch {
-	case !same:
-		return refuse(statepb.Code_NO_AUTH, "%s: partitions can only be added here; use /admin/reassign_partitions to move replicas", w.Path)
-	case len(as) == int(t.Partitions):
-		return Plan{Unchanged: new(stat(&t.Stat, length))} // no-op: no watch fires
-	}
-	grow := &statepb.CreatePartitions{Name: t.Name, From: t.Partitions, Assignments: as[t.Partitions:]}
-	if v.s.Level() >= state.TopicVersionLevel {
-		grow.NextVersion = w.Version + 1
-	}
-	plan := command(&statepb.Command{Body: &statepb.Command_CreatePartitions{CreatePartitions: grow}})
-	plan.Moved = true
-	plan.length = length
-	return plan
-}
-
-func sameReplicas(have []id.BrokerID, want []int32) bool {
-	return slices.EqualFunc(have, want, func(a id.BrokerID, b int32) bool { return int32(a) == b })
-}
-
-// ---- /config/<type>/<name> ----
-
-// belowConfig returns the /config/<type>/<name> ancestor of path, if it has one.
-func belowConfig(path string) (entity string, below bool) {
-	rest, ok := strings.CutPrefix(path, configDir)
-	if !ok {
-		return "", false
-	}
-	typ, rest, ok := strings.Cut(rest, "/")
-	name, _, below := strings.Cut(rest, "/")
-	return configDir + typ + "/" + name, ok && below && state.ConfigType(typ)
-}
-
-// configDoc is the JSON in /config/<type>/<name>.
-type configDoc struct {
-	Version json.Number       `json:"version"`
-	Config  map[string]string `json:"config"`
-}
-
-func (v View) planConfig(w Write, p state.Path) Plan {
-	if w.Op == OpSetACL || w.hasCreateFlags() {
-		return v.planReadOnly(w)
-	}
-	set := &statepb.SetConfig{Type: p.Type, Name: p.Name, Replace: true, ZnodeVersion: w.Version}
-	plan := command(&statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: set}})
-	plan.Path = w.Path
-	if w.Op == OpDelete {
-		set.RemoveRow = true
-		return plan
-	}
-	var written state.Config
-	plan.length = len(configJSON(&written))
-	plan.user = p.Type == "users"
-	set.CreateOnly, set.ExistsOnly = w.Op == OpCreate, w.Op == OpSetData
-	if w.Op == OpCreate {
-		set.ZnodeVersion = -1
-	}
-	_, exists := v.s.Config(p.Type, p.Name)
-	if (p.Type == state.UserClientConfigs || p.Type == state.IPConfigs) && v.s.Level() < state.QuotasLevel {
-		return refuse(statepb.Code_NO_AUTH,
-			"%s: quotas per address, or per user and client id, require feature level %d: upgrade all nodes, then run `barnabas cluster level`",
-			w.Path, state.QuotasLevel)
-	}
-	user, _, below := strings.Cut(p.Name, "/")
-	if _, ok := v.s.Config("users", user); below && !ok {
-		return refuse(statepb.Code_NO_NODE, "%s: user %s does not exist", w.Path, user)
-	}
-	switch {
-	case w.Op == OpCreate && exists:
-		return refuse(statepb.Code_NODE_EXISTS, "%s exists", w.Path)
-	case w.Op == OpSetData && !exists:
-		return refuse(statepb.Code_NO_NODE, "%s does not exist", w.Path)
-	case w.Op == OpCreate && len(w.Data) == 0:
-		return plan // created as a parent directory: the configuration is empty
-	}
-	var doc configDoc
-	if err := decode(w.Data, &doc); err != nil {
-		return refuse(statepb.Code_INVALID, "%s: %v", w.Path, err)
-	}
-	if doc.Version != "1" {
-		return refuse(statepb.Code_INVALID, "%s: version must be 1", w.Path)
-	}
-	for _, k := range slices.Sorted(maps.Keys(doc.Config)) {
-		if p.Type == "brokers" && state.SecretSetting(k) {
-			return refuse(statepb.Code_INVALID, "%s: secrets are not stored in the metadata: set %.200s in the broker's configuration file instead", w.Path, k)
-		}
-		set.Entries = append(set.Entries, &statepb.ConfigEntry{Name: k, Value: doc.Config[k]})
-		written.Entries = append(written.Entries, state.KV{Name: k, Value: doc.Config[k]})
-	}
-	plan.length = len(configJSON(&written))
-	return plan
 }
