@@ -117,7 +117,8 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *kmsg.ConsumerG
 	m.SessionMs = int32(session.Milliseconds())
 	needsEpoch := needsNewEpoch(old, m)
 	rowChanges := old == nil || old.ID != m.ID || !equalMembers(old, m)
-	if mayGrow := needsEpoch || (rowChanges && m.Told() > old.Told()); mayGrow {
+	mayGrow := needsEpoch || (rowChanges && m.Told() > old.Told()) // Told is the size of the client-supplied fields
+	if mayGrow {
 		refused := c.RefuseIfTooLarge(g, r, m)
 		if refused {
 			return
@@ -230,25 +231,25 @@ func (c *Protocol) findMember(
 ) (*state.Member, *kerr.Error, string) {
 	old := g.Member(member)
 	if req.InstanceID != nil {
-		in := g.Instance(*req.InstanceID, req.MemberID)
+		static := g.Instance(*req.InstanceID, req.MemberID)
 		switch {
-		case in == nil && req.MemberEpoch != 0:
+		case static == nil && req.MemberEpoch != 0:
 			return nil, kerr.UnknownMemberID, fmt.Sprintf("Instance id %s is unknown.", state.Clip(*req.InstanceID))
-		case in == nil:
+		case static == nil:
 			return old, nil, ""
-		case req.MemberEpoch == 0 && in.ID == member && in.Consumer != nil && in.Consumer.Epoch != state.StaticLeft:
-			old = in // a retried join
-		case req.MemberEpoch == 0 && !in.Classic() && in.Consumer.Epoch != state.StaticLeft:
+		case req.MemberEpoch == 0 && static.ID == member && static.Consumer != nil && static.Consumer.Epoch != state.StaticLeft:
+			old = static // a retried join
+		case req.MemberEpoch == 0 && !static.Classic() && static.Consumer.Epoch != state.StaticLeft:
 			return nil, kerr.UnreleasedInstanceID, fmt.Sprintf(
 				"Static member %s with instance id %s cannot join the group because the instance id is owned by %s member.",
-				state.Clip(member), state.Clip(*req.InstanceID), state.Clip(in.ID))
+				state.Clip(member), state.Clip(*req.InstanceID), state.Clip(static.ID))
 		case req.MemberEpoch == 0:
-			return in, nil, ""
-		case in.ID != member:
+			return static, nil, ""
+		case static.ID != member:
 			return nil, kerr.FencedInstanceID, fmt.Sprintf("Static member %s with instance id %s was fenced by member %s.",
-				state.Clip(member), state.Clip(*req.InstanceID), state.Clip(in.ID))
+				state.Clip(member), state.Clip(*req.InstanceID), state.Clip(static.ID))
 		default:
-			old = in
+			old = static
 		}
 	}
 	if old == nil && req.MemberEpoch != 0 {
@@ -338,12 +339,12 @@ func equalMembers(old, m *state.Member) bool {
 func (c *Protocol) leave(g *group.Group, r core.Request, req *kmsg.ConsumerGroupHeartbeatRequest) {
 	m := g.Member(req.MemberID)
 	if req.InstanceID != nil {
-		in := g.Instance(*req.InstanceID, req.MemberID)
-		if in != nil && in.ID != req.MemberID {
-			c.Refuse(r, kerr.FencedInstanceID, fmt.Sprintf("Static member %s was fenced by member %s.", state.Clip(req.MemberID), state.Clip(in.ID)))
+		static := g.Instance(*req.InstanceID, req.MemberID)
+		if static != nil && static.ID != req.MemberID {
+			c.Refuse(r, kerr.FencedInstanceID, fmt.Sprintf("Static member %s was fenced by member %s.", state.Clip(req.MemberID), state.Clip(static.ID)))
 			return
 		}
-		m = in
+		m = static
 	}
 	if !g.IsConsumer() || m == nil {
 		c.Refuse(r, kerr.UnknownMemberID, fmt.Sprintf("Member %s is not a member of group %s.", state.Clip(req.MemberID), req.Group))

@@ -21,6 +21,10 @@ import (
 // what a member still owns without waiting for the others, SyncGroup returns its current
 // assignment, and Heartbeat returns REBALANCE_IN_PROGRESS when it has partitions to revoke or
 // receive. The group converts back when the last consumer protocol member leaves.
+//
+// A member's target is the set of partitions that the coordinator wants it to have. A conversion edits
+// the group's draft (group.Draft), and takes effect once that is applied to the metadata. Comments of the
+// form "is GroupMetadataManager.x" name the method of Apache Kafka that a function follows.
 
 // migration implements consumer.Migration, and serves the classic members of consumer groups.
 type migration struct{ *Coordinator }
@@ -107,8 +111,12 @@ func (c *migration) Upgrade(g *group.Group, because string) {
 	for _, m := range d.Row.Members {
 		c.assigned(m).Each(func(p state.TopicIDPartition, _ int32) { held[p] = true })
 	}
-	d.Completes, d.Assigns, d.KindChanged = false, false, true
-	d.Row.Consumer, d.Row.Streams, d.Row.Leader, d.Row.State = true, nil, "", state.GroupStable
+	d.Completes, d.Assigns = false, false
+	d.KindChanged = true
+	d.Row.Consumer = true
+	d.Row.Streams = nil
+	d.Row.Leader = ""
+	d.Row.State = state.GroupStable
 	for i, m := range d.Row.Members {
 		n := *m
 		n.Consumer = c.convert(m, &d.Row, stable, held)
@@ -186,13 +194,22 @@ func (c *migration) Downgrades(g *group.Group) bool { return c.downgradesAtJoin(
 // One that has not is about to rejoin, and the last of them converts the group.
 func (c *migration) downgradesAtJoin(g *group.Group, joining string) bool {
 	row := g.Current()
-	if !row.Consumer || len(row.Members) == 0 || !c.Config.Migration.Downgrades() || len(row.Members) > c.Config.MaxSize ||
-		slices.ContainsFunc(row.Members, func(m *state.Member) bool { return !m.Classic() }) || c.Others.Assigns(g.Name) {
+	if !row.Consumer || len(row.Members) == 0 {
+		return false
+	}
+	if !c.Config.Migration.Downgrades() || len(row.Members) > c.Config.MaxSize {
+		return false
+	}
+	usesConsumerProtocol := func(m *state.Member) bool { return !m.Classic() }
+	if slices.ContainsFunc(row.Members, usesConsumerProtocol) {
+		return false
+	}
+	if c.Others.Assigns(g.Name) { // a mixed group needs server-side assignment
 		return false
 	}
 	behind := func(m *state.Member) bool { return m.ID != joining && m.Consumer.Epoch != row.Generation }
-	_, ok := classic.Vote(row.Members)
-	return ok && !slices.ContainsFunc(row.Members, behind)
+	_, haveCommonProtocol := classic.Vote(row.Members)
+	return haveCommonProtocol && !slices.ContainsFunc(row.Members, behind)
 }
 
 // Downgrade converts a consumer group to a classic group, and starts a rebalance.
@@ -231,19 +248,23 @@ func (c *migration) convertToClassic(g *group.Group, text string) {
 		n := *m
 		// This records what the member may still be consuming. If it is revoking partitions, a
 		// rebalance follows and the assignment is never sent.
-		n.Consumer, n.Assignment = nil, c.assignment(m, slices.Concat(m.Consumer.Assigned, m.Consumer.Revoking))
+		n.Assignment = c.assignment(m, slices.Concat(m.Consumer.Assigned, m.Consumer.Revoking))
+		n.Consumer = nil
 		row.Members[i] = &n
 		if s := g.Sessions[m.ID]; s != nil {
 			s.RevokeBy, s.JoinBy, s.SyncBy = core.Never, core.Never, core.Never
 		}
 	}
-	row.Consumer, row.Subscribed, row.ProtocolType = false, 0, "consumer"
+	row.Consumer = false
+	row.Subscribed = 0
+	row.ProtocolType = "consumer"
 	row.Protocol, _ = classic.Vote(row.Members)
 	row.Leader = row.Members[0].ID
 	for _, t := range d.Replies { // they await an epoch that will not be computed
 		c.Refuse(t.Request, kerr.RebalanceInProgress, "")
 	}
-	d.NewEpoch, d.Replies, d.Gone, d.KindChanged = nil, nil, nil, true
+	d.NewEpoch, d.Replies, d.Gone = nil, nil, nil
+	d.KindChanged = true
 	g.Converging = nil
 	c.Do(core.Action{Note: core.NewNote("converting consumer group to classic group", "group", g.Name, "members", len(row.Members), "reason", text)})
 }
@@ -267,7 +288,8 @@ func (c *migration) assignment(m *state.Member, partitions state.PartitionSet) [
 func (c *migration) join(g *group.Group, r core.Request, req *kmsg.JoinGroupRequest) {
 	m := classic.MemberOf(r.Kafka, req)
 	if e := c.refuse(g, m, req); e != nil {
-		c.Do(core.Action{Request: r.ID, Answer: group.Failure(req, e, "")}) // Kafka's consumer groups do not echo the member ID
+		// Kafka's consumer groups do not echo the member ID.
+		c.Do(core.Action{Request: r.ID, Answer: group.Failure(req, e, "")})
 		return
 	}
 	session := group.Milliseconds(m.SessionMs)
@@ -292,15 +314,15 @@ func (c *migration) join(g *group.Group, r core.Request, req *kmsg.JoinGroupRequ
 		c.Upgrade(g, group.MemberText(m)+" joined")
 	}
 	old := g.Member(m.ID)
-	if in := g.Current().Instance(m.Instance); in != nil {
-		old = in
+	if static := g.Current().Instance(m.Instance); static != nil {
+		old = static
 	}
-	t := group.Reply{Request: r, Member: m.ID, Owned: c.owned(meta), Heard: true}
+	reply := group.Reply{Request: r, Member: m.ID, Owned: c.owned(meta), Heard: true}
 	m.Consumer = &state.ConsumerMember{}
 	if old != nil {
-		t.Before = old.Consumer
+		reply.Before = old.Consumer
 		*m.Consumer = *old.Consumer
-		if old.ID != m.ID {
+		if old.ID != m.ID { // replaces a static member, and inherits its assignment
 			m.Consumer.Epoch, m.Consumer.Previous = 0, 0
 		}
 	}
@@ -346,17 +368,19 @@ func (c *migration) join(g *group.Group, r core.Request, req *kmsg.JoinGroupRequ
 		g.NewEpoch("join", fmt.Sprintf("%s joined%s", group.MemberText(m), group.ReasonText(req.Reason)))
 	}
 	if g.Draft.NewEpoch != nil {
-		g.Draft.Replies = append(g.Draft.Replies, t)
+		g.Draft.Replies = append(g.Draft.Replies, reply)
 		return
 	}
-	c.consumer.Tell(g, t)
+	c.consumer.Tell(g, reply)
 }
 
 // refuse returns the error for a classic member that may not join a consumer group, or nil.
 func (c *migration) refuse(g *group.Group, m *state.Member, req *kmsg.JoinGroupRequest) *kerr.Error {
 	session := group.Milliseconds(m.SessionMs)
-	in := g.Current().Instance(m.Instance)
-	known := g.Member(m.ID) != nil || in != nil
+	static := g.Current().Instance(m.Instance) // the member that has m's instance ID, or nil
+	known := g.Member(m.ID) != nil || static != nil
+	unknownInstance := m.Instance != "" && static == nil
+	unknownID := !known && g.Sessions[m.ID] == nil // an ID that was just handed out has a session
 	switch {
 	case session < c.Config.MinSession || session > c.Config.MaxSession:
 		return kerr.InvalidSessionTimeout
@@ -364,13 +388,13 @@ func (c *migration) refuse(g *group.Group, m *state.Member, req *kmsg.JoinGroupR
 		return kerr.GroupMaxSizeReached
 	case req.ProtocolType != "consumer" || len(m.Protocols) == 0 || c.Config.Migration == core.MigrateNone:
 		return kerr.InconsistentGroupProtocol
-	case !sharesProtocol(g, m, in):
+	case !sharesProtocol(g, m, static):
 		return kerr.InconsistentGroupProtocol
-	case m.ID != "" && (m.Instance != "" && in == nil || !known && g.Sessions[m.ID] == nil):
+	case m.ID != "" && (unknownInstance || unknownID):
 		// Kafka accepts unknown IDs, but a removed member may still be consuming its old partitions
 		// and must learn that it lost them.
 		return kerr.UnknownMemberID
-	case m.ID != "" && m.Instance != "" && in.ID != m.ID:
+	case m.ID != "" && m.Instance != "" && static.ID != m.ID:
 		return kerr.FencedInstanceID
 	case !known && isStreamsThread(m):
 		c.ExplainRefusal(g.Name, group.ClientText(m.Client, m.Host),
@@ -388,12 +412,12 @@ func (c *migration) refuse(g *group.Group, m *state.Member, req *kmsg.JoinGroupR
 	return nil
 }
 
-// sharesProtocol reports whether m has a protocol in common with the other classic members. in is
+// sharesProtocol reports whether m has a protocol in common with the other classic members. replaced is
 // the static member that it replaces, or nil.
-func sharesProtocol(g *group.Group, m, in *state.Member) bool {
+func sharesProtocol(g *group.Group, m, replaced *state.Member) bool {
 	others := []*state.Member{m}
 	for _, o := range g.Members() {
-		if len(o.Protocols) > 0 && o.ID != m.ID && (in == nil || o.ID != in.ID) {
+		if len(o.Protocols) > 0 && o.ID != m.ID && (replaced == nil || o.ID != replaced.ID) {
 			others = append(others, o)
 		}
 	}
@@ -401,9 +425,9 @@ func sharesProtocol(g *group.Group, m, in *state.Member) bool {
 	return ok
 }
 
-// check looks up a classic member of a consumer group, and validates its instance ID and
+// findClassicMember looks up a classic member of a consumer group, and validates its instance ID and
 // generation.
-func check(g *group.Group, member string, instance *string, generation int32) (*state.Member, *kerr.Error) {
+func findClassicMember(g *group.Group, member string, instance *string, generation int32) (*state.Member, *kerr.Error) {
 	m, e := classic.Find(g, member, instance)
 	switch {
 	case e != nil:
@@ -418,7 +442,7 @@ func check(g *group.Group, member string, instance *string, generation int32) (*
 
 // sync is GroupMetadataManager.classicGroupSyncToConsumerGroup.
 func (c *migration) sync(g *group.Group, r core.Request, req *kmsg.SyncGroupRequest) {
-	m, e := check(g, req.MemberID, req.InstanceID, req.Generation)
+	m, e := findClassicMember(g, req.MemberID, req.InstanceID, req.Generation)
 	if e != nil {
 		c.Fail(r, e)
 		return
@@ -460,13 +484,15 @@ func (c *migration) startRejoinTimer(g *group.Group, m *state.Member) {
 
 // heartbeat is GroupMetadataManager.classicGroupHeartbeatToConsumerGroup.
 func (c *migration) heartbeat(g *group.Group, req *kmsg.HeartbeatRequest) *kerr.Error {
-	m, e := check(g, req.MemberID, req.InstanceID, req.Generation)
+	m, e := findClassicMember(g, req.MemberID, req.InstanceID, req.Generation)
 	if e != nil {
 		return e
 	}
 	c.Alive(g, m.ID)
-	if m.Consumer.Epoch < g.Row.Generation || m.Consumer.State == state.MemberUnrevoked ||
-		m.Consumer.State == state.MemberUnreleased && !c.waiting(g, m) {
+	behindGroupEpoch := m.Consumer.Epoch < g.Row.Generation
+	mustRevoke := m.Consumer.State == state.MemberUnrevoked
+	awaitsPartitions := m.Consumer.State == state.MemberUnreleased
+	if behindGroupEpoch || mustRevoke || awaitsPartitions && !c.waiting(g, m) {
 		c.startRejoinTimer(g, m)
 		return kerr.RebalanceInProgress
 	}
@@ -483,15 +509,15 @@ func (c *migration) waiting(g *group.Group, m *state.Member) bool {
 	var someFree, someHeld bool
 	free := c.consumer.Free(g)
 	s := g.Sessions[m.ID]
-	takesPart := s != nil && c.Now >= s.JoinedAt+maxPartialWait
+	acceptsPartial := s != nil && c.Now >= s.JoinedAt+maxPartialWait
 	m.Consumer.Target.Each(func(p state.TopicIDPartition, _ int32) {
 		switch {
-		case m.Consumer.Assigned.Has(p), someHeld && !takesPart:
+		case m.Consumer.Assigned.Has(p), someHeld && !acceptsPartial:
 		case free(p):
 			someFree = true
 		default:
 			someHeld = true
 		}
 	})
-	return someHeld && !(someFree && takesPart)
+	return someHeld && !(someFree && acceptsPartial)
 }

@@ -29,11 +29,16 @@ import (
 //
 // Exclusive ownership does not depend on these steps. Apply rejects a claim of a member's
 // partition, and an assignment of a partition with an owner znode or reservation.
+//
+// A plan (mixed_plan.go) holds the placeholders and two layouts, which say what the published and the
+// next member list leave to the members. With member views, each consumer instead reads a list that has
+// only itself, and the coordinator assigns both sides (package zookeeper). The sides are unrelated if they
+// share no topic. A turn is one re-evaluation of a group.
 
 // mixedGroups connects the two sides by implementing group.Others and zookeeper.Others.
 type mixedGroups struct {
 	*Coordinator
-	groups  map[string]*plan
+	groups  map[string]*plan  // latest plan, by group
 	asked   map[string]string // digest of the placeholders last requested, by group
 	counted map[string]*plan  // plan at the last Recount, for each group that is or was mixed
 
@@ -47,8 +52,14 @@ type mixedGroups struct {
 }
 
 func newMixedGroups(of *Coordinator) *mixedGroups {
-	return &mixedGroups{Coordinator: of, due: map[string]time.Duration{}, groups: map[string]*plan{}, asked: map[string]string{}, counted: map[string]*plan{},
-		divisions: map[string]sticky.Shared{}}
+	return &mixedGroups{
+		Coordinator: of,
+		groups:      map[string]*plan{},
+		asked:       map[string]string{},
+		counted:     map[string]*plan{},
+		divisions:   map[string]sticky.Shared{},
+		due:         map[string]time.Duration{},
+	}
 }
 
 // hasConsumers reports whether a group has live or still published consumers, or reservations.
@@ -57,7 +68,11 @@ func (c *mixedGroups) hasConsumers(group string) bool {
 		return true
 	}
 	row, ok := c.View.Legacy(group)
-	return ok && (len(row.Reserved) > 0 || !row.Withdrawn && slices.ContainsFunc(row.Members, func(m *state.Shown) bool { return !m.Placeholder }))
+	if !ok {
+		return false
+	}
+	isConsumer := func(m *state.Shown) bool { return !m.Placeholder }
+	return len(row.Reserved) > 0 || !row.Withdrawn && slices.ContainsFunc(row.Members, isConsumer)
 }
 
 // consumersGone reports whether no consumer is registered or holds a partition. Unlike
@@ -70,20 +85,20 @@ func (c *mixedGroups) consumersGone(group string) bool {
 	return !c.hasConsumers(group) || len(row.Reserved) == 0 && len(c.View.Claimed(group)) == 0
 }
 
-// Partitions implements group.Others.
+// Partitions implements group.Others. It returns the partitions of t that the members may have as targets.
 func (c *mixedGroups) Partitions(group string, t *state.Topic) []int32 {
 	all := state.AllPartitions(t.Partitions)
 	if !c.hasConsumers(group) {
 		return all
 	}
-	m := c.plan(group)
-	if m.key.views {
+	p := c.plan(group)
+	if p.key.views {
 		return c.leftByViews(group, t)
 	}
-	return slices.DeleteFunc(all, func(n int32) bool { return !m.next.Leaves(t.Name, n) })
+	return slices.DeleteFunc(all, func(n int32) bool { return !p.next.Leaves(t.Name, n) })
 }
 
-// Free implements group.Others.
+// Free implements group.Others. It reports whether the consumers neither hold a partition nor will claim it.
 func (c *mixedGroups) Free(group string, t id.TopicID, partition int32) bool {
 	topic := c.TopicName(t)
 	if !c.hasConsumers(group) && !c.View.HasOwners(group) {
@@ -95,8 +110,8 @@ func (c *mixedGroups) Free(group string, t id.TopicID, partition int32) bool {
 	if row, _ := c.View.Legacy(group); row.Holder(state.TopicIDPartition{Topic: t, Partition: partition}) != nil {
 		return false
 	}
-	m := c.plan(group)
-	return m.published.Leaves(topic, partition) && m.next.Leaves(topic, partition)
+	p := c.plan(group)
+	return p.published.Leaves(topic, partition) && p.next.Leaves(topic, partition)
 }
 
 // Refusal implements group.Others. It applies only to the first member that shares a topic with the
@@ -115,13 +130,14 @@ func (c *mixedGroups) Refusal(group string) string {
 	return why
 }
 
-// Assigns implements group.Others.
+// Assigns implements group.Others. It reports whether the consumers make server-side assignment necessary.
 func (c *mixedGroups) Assigns(group string) bool {
 	if c.consumersGone(group) || c.unrelated(group) {
 		return false
 	}
 	row, ok := c.View.Group(group)
-	return ok && row.Consumer && len(row.Members) > 0 || c.obstacle(group) == ""
+	alreadyAssigns := ok && row.Consumer && len(row.Members) > 0
+	return alreadyAssigns || c.obstacle(group) == ""
 }
 
 // Share implements zookeeper.Others.
@@ -205,13 +221,15 @@ func (c *mixedGroups) FallsToPlaceholder(group, topic string, partition int32) b
 	return c.plan(group).published.FallsToPlaceholder(topic, partition)
 }
 
-// Refuse implements zookeeper.Others.
+// Refuse implements zookeeper.Others. It returns why a consumer may not register beside the members, or "".
 func (c *mixedGroups) Refuse(group, memberID string, reg state.Registration) string {
 	if c.View.SidesSeparate(group) { // the registration was planned before they were separated
 		return ""
 	}
-	g, row := c.All[group], (*state.Group)(nil)
-	if row, _ = c.View.Group(group); (row == nil || len(row.Members) == 0) && (g == nil || !g.Joining()) {
+	g := c.All[group]
+	row, _ := c.View.Group(group)
+	hasMembers := row != nil && len(row.Members) > 0
+	if !hasMembers && (g == nil || !g.Joining()) {
 		return ""
 	}
 	all := []predict.Consumer{{ID: memberID, Registration: reg}}
@@ -258,7 +276,8 @@ func (c *mixedGroups) load() {
 
 // changed handles applied changes. It must run after the protocols have seen them.
 func (c *mixedGroups) changed(changes []state.Change) {
-	touched, all := map[string]bool{}, false
+	touched := map[string]bool{}
+	clusterConfigChanged := false
 	touchMixed := func(groups ...string) {
 		for _, group := range groups {
 			if _, mixed := c.counted[group]; mixed {
@@ -283,13 +302,15 @@ func (c *mixedGroups) changed(changes []state.Change) {
 				touchMixed(c.zookeeper.ConcernedBy(ch.Topic)...) // a topic of the members alone changes the group's row
 			}
 		case state.ConfigCreated, state.ConfigData, state.ConfigDeleted:
-			all = all || ch.Type == "brokers" && ch.Name == state.AllBrokers
+			if ch.Type == "brokers" && ch.Name == state.AllBrokers {
+				clusterConfigChanged = true
+			}
 			if ch.Type == state.GroupConfigs {
 				touchMixed(ch.Name)
 			}
 		}
 	}
-	if all {
+	if clusterConfigChanged {
 		for group := range c.counted {
 			touched[group] = true
 		}
@@ -346,40 +367,41 @@ func (c *mixedGroups) turn(group string) {
 	if shown, _ := c.View.Legacy(group); len(row.Members) == 0 && c.asked[group] == "" && !shown.Placeholders() {
 		return // not mixed: compute the plan on demand instead of for every claim
 	}
-	m := c.plan(group)
+	p := c.plan(group)
 	before := c.counted[group]
-	changed := before != m
-	if c.counted[group] = m; changed && !m.publishesSame(before) {
+	changed := before != p
+	if c.counted[group] = p; changed && !p.publishesSame(before) {
 		c.zookeeper.Recount(group)
 	}
 	if len(row.Members) > 0 && !row.Consumer {
 		switch {
-		case row.ProtocolType != "consumer" || m.unrelatedIn == row.Generation:
+		case row.ProtocolType != "consumer" || p.unrelatedIn == row.Generation:
 		case c.unrelated(group):
-			m.unrelatedIn = row.Generation
+			p.unrelatedIn = row.Generation
 		case c.Assigns(group):
 			c.takeOver(group)
 		}
 		return
 	}
-	if m.digest != c.asked[group] {
-		c.asked[group] = m.digest
+	if p.digest != c.asked[group] {
+		c.asked[group] = p.digest
 		c.zookeeper.LookAgain(group)
-		if c.View.HasConsumers(group) && !m.key.views {
-			c.zookeeper.Rebalance(group, "members", textOf(m, len(row.Members)))
+		if c.View.HasConsumers(group) && !p.key.views {
+			c.zookeeper.Rebalance(group, "members", textOf(p, len(row.Members)))
 		}
 	}
-	followsOwners := m.key.views && !m.key.legacy.HasViews() // see leftByViews
+	followsOwners := p.key.views && !p.key.legacy.HasViews() // see leftByViews
 	if row.Consumer && len(row.Members) > 0 && !c.handBack(group) && (changed || followsOwners) {
 		c.Replan(group, "legacy", "the assignment of the ZooKeeper-based consumers changed")
 	}
 }
 
-func textOf(m *plan, members int) string {
-	placeholders := m.placeholders
+// textOf describes a plan as the reason for a rebalance, in the group's history.
+func textOf(p *plan, members int) string {
+	placeholders := p.placeholders
 	switch {
-	case m.idle != "":
-		return "the ZooKeeper-based consumers keep all partitions of their topics: " + m.idle
+	case p.idle != "":
+		return "the ZooKeeper-based consumers keep all partitions of their topics: " + p.idle
 	case len(placeholders) == 0:
 		return "ZooKeeper-based and Kafka-protocol members no longer share a topic"
 	case members == 1 && len(placeholders) == 1:

@@ -15,6 +15,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// The life cycle of a group with Kafka-protocol members. A request or a timer edits the group's draft, and
+// step then proposes the draft to the metadata log as a put. Until settled receives the result, the group
+// is busy: its timers wait, and so do requests that may change it. resume then processes both.
+
 // load takes over a group at the start of a term, and restarts its session timers.
 func (c *Coordinator) load(row *state.Group) {
 	g := c.Get(row.Name)
@@ -33,13 +37,13 @@ func (c *Coordinator) load(row *state.Group) {
 }
 
 // extendSessions credits all members with the duration of a process stall.
-func (c *Coordinator) extendSessions(stood time.Duration) {
+func (c *Coordinator) extendSessions(stall time.Duration) {
 	for _, g := range c.All {
 		for _, s := range g.Sessions {
-			s.Pardon(c.Now, stood)
+			s.Pardon(c.Now, stall)
 		}
 		if g.SyncBy != core.Never {
-			g.SyncBy += stood
+			g.SyncBy += stall
 		}
 	}
 }
@@ -134,7 +138,8 @@ func (c *Coordinator) step(g *group.Group) {
 			DeleteGroup: &statepb.DeleteGroup{Group: g.Name, OnlyUnused: true}}}})
 		return
 	}
-	if g.Rebalance == nil && !g.Joining() && g.TopicsMoved == nil && len(g.Sessions) == 0 && g.UnusedAt == core.Never {
+	nothingPending := g.Rebalance == nil && !g.Joining() && g.TopicsMoved == nil
+	if nothingPending && len(g.Sessions) == 0 && g.UnusedAt == core.Never { // only the row, if any, remains
 		delete(c.All, g.Name)
 		delete(c.parking, g.Name)
 		c.Timers.Remove(g.Name)
@@ -185,14 +190,14 @@ func (c *Coordinator) settled(g *group.Group, res *statepb.Result) {
 		}
 	}
 	switch {
-	case p.Reap:
+	case p.Reap: // the deletion of an unused group, which no request awaits
 	case res.Code == statepb.Code_OK:
 		g.Retries = 0
 		c.putApplied(g, p)
 	case g.Retries < maxRetries && (res.Code == statepb.Code_STALE || res.Code == statepb.Code_STALE_TERM):
 		// If the row has not changed, an immediate retry would be rejected again.
-		same := g.Row != nil && g.Row.Version == p.Row.Version
-		if res.Code == statepb.Code_STALE_TERM || same {
+		rowUnchanged := g.Row != nil && g.Row.Version == p.Row.Version
+		if res.Code == statepb.Code_STALE_TERM || rowUnchanged {
 			g.Retries++
 			g.RetryAt = c.At(c.Now + core.RetryAfter)
 		}
@@ -204,13 +209,13 @@ func (c *Coordinator) settled(g *group.Group, res *statepb.Result) {
 	default:
 		c.Do(core.Action{Note: core.NewNote("group update rejected; failing its pending requests",
 			"group", g.Name, "code", res.Code.String(), "reason", res.Text)})
-		again, e := kerr.CoordinatorNotAvailable, kerr.CoordinatorNotAvailable
+		e := kerr.CoordinatorNotAvailable
 		if tooLarge {
 			e = kerr.GroupMaxSizeReached
 		}
 		for _, r := range p.Requests {
 			if isMemberHeartbeat(r) {
-				c.Fail(r, again)
+				c.Fail(r, kerr.CoordinatorNotAvailable)
 			} else {
 				c.Fail(r, e)
 			}
@@ -313,12 +318,16 @@ func (c *Coordinator) topicsChanged(changes []state.Change) {
 	}
 	for _, name := range c.possibleReaders(topics...) {
 		row, ok := c.View.Group(name)
-		reads := ok &&
-			(row.Consumer && consumer.ReadsAny(row, topics) ||
-				row.Streams != nil && streams.ReadsAny(row.Streams.Topology, topics) ||
-				row.Share && share.ReadsAny(row, topics))
-		if reads || c.All[name].Put != nil { // the put may add such a subscription
+		subscribes := ok && subscribesToAny(row, topics)
+		if subscribes || c.All[name].Put != nil { // the put may add such a subscription
 			c.Replan(name, "topics", text)
 		}
 	}
+}
+
+// subscribesToAny reports whether a group with server-side assignment reads one of the topics.
+func subscribesToAny(row *state.Group, topics []string) bool {
+	return row.Consumer && consumer.ReadsAny(row, topics) ||
+		row.Streams != nil && streams.ReadsAny(row.Streams.Topology, topics) ||
+		row.Share && share.ReadsAny(row, topics)
 }

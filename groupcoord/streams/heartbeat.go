@@ -42,11 +42,7 @@ func Validate(req *heartbeat) (*kerr.Error, string) {
 	empty := func(s *string) bool { return s != nil && *s == "" }
 	why := ""
 	switch joins := req.MemberEpoch == 0; {
-	case req.Topology != nil &&
-		slices.ContainsFunc(
-			req.Topology.Subtopologies,
-			func(s kmsg.StreamsGroupHeartbeatRequestTopologySubtopology) bool { return len(s.SourceTopicRegex) > 0 },
-		):
+	case req.Topology != nil && slices.ContainsFunc(req.Topology.Subtopologies, hasSourceRegex):
 		why = "Regular expressions for source topics are not supported yet."
 	case req.MemberID == "":
 		why = "MemberId can't be empty."
@@ -83,6 +79,10 @@ func Validate(req *heartbeat) (*kerr.Error, string) {
 		return nil, ""
 	}
 	return kerr.InvalidRequest, why
+}
+
+func hasSourceRegex(s kmsg.StreamsGroupHeartbeatRequestTopologySubtopology) bool {
+	return len(s.SourceTopicRegex) > 0
 }
 
 // maxTags limits a member's client tags, in bytes. Kafka Streams allows five of 50 characters.
@@ -200,7 +200,10 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *heartbeat) {
 	}
 	if !g.IsStreams() {
 		d := g.Edit()
-		d.Row.Streams, d.Row.Consumer, d.Row.Leader, d.KindChanged = &state.StreamsGroup{Topology: topo}, false, "", true
+		d.Row.Streams = &state.StreamsGroup{Topology: topo}
+		d.Row.Consumer = false
+		d.Row.Leader = ""
+		d.KindChanged = true
 	}
 	if m.SessionMs = int32(c.Setting(g.Name, state.StreamsSession, c.Config.StreamsSession.Milliseconds())); changed || old.SessionMs != m.SessionMs {
 		if old != nil && old.ID != m.ID {
@@ -218,12 +221,12 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *heartbeat) {
 		g.NewEpoch("settings", state.StreamsStandbys+" has changed")
 	}
 	c.recordHeartbeat(g, m, r.Kafka, req)
-	t := group.Reply{Request: r, Member: m.ID, Full: req.MemberEpoch == 0 || r.Repeat}
+	reply := group.Reply{Request: r, Member: m.ID, Full: req.MemberEpoch == 0 || r.Repeat}
 	if g.Draft != nil && g.Draft.NewEpoch != nil {
-		g.Draft.Replies = append(g.Draft.Replies, t)
+		g.Draft.Replies = append(g.Draft.Replies, reply)
 		return
 	}
-	c.respond(g, t)
+	c.respond(g, reply)
 }
 
 // recordHeartbeat renews the session, and keeps task offsets and a shutdown request in memory.
@@ -266,7 +269,9 @@ func (c *Protocol) validOffsets(g *group.Group, reported []kmsg.TaskOffset) (out
 		partitions[w.Subtopology] = w.Partitions
 	}
 	for _, o := range reported {
-		if t := (state.Task{Subtopology: o.SubtopologyID, Partition: o.Partition}); t.Partition >= 0 && t.Partition < partitions[t.Subtopology] && !seen[t] {
+		t := state.Task{Subtopology: o.SubtopologyID, Partition: o.Partition}
+		exists := t.Partition >= 0 && t.Partition < partitions[t.Subtopology]
+		if exists && !seen[t] {
 			seen[t] = true
 			out = append(out, kmsg.TaskOffset{SubtopologyID: o.SubtopologyID, Partition: o.Partition, Offset: o.Offset}) // without unknown tags
 		}
@@ -300,18 +305,18 @@ func (c *Protocol) findMember(g *group.Group, r core.Request, req *heartbeat) (*
 	old := g.Member(req.MemberID)
 	if req.InstanceID != nil {
 		member, instance := state.Clip(req.MemberID), state.Clip(*req.InstanceID)
-		switch in := g.Instance(*req.InstanceID, req.MemberID); {
-		case in == nil && req.MemberEpoch != 0:
+		switch static := g.Instance(*req.InstanceID, req.MemberID); {
+		case static == nil && req.MemberEpoch != 0:
 			return nil, kerr.UnknownMemberID, fmt.Sprintf("Instance id %s is unknown.", instance)
-		case in == nil || in.ID == req.MemberID:
+		case static == nil || static.ID == req.MemberID:
 		case req.MemberEpoch != 0:
-			return nil, kerr.FencedInstanceID, fmt.Sprintf("Static member %s with instance id %s was fenced by member %s.", member, instance, state.Clip(in.ID))
-		case in.Streams.Epoch != state.StaticLeft:
+			return nil, kerr.FencedInstanceID, fmt.Sprintf("Static member %s with instance id %s was fenced by member %s.", member, instance, state.Clip(static.ID))
+		case static.Streams.Epoch != state.StaticLeft:
 			return nil, kerr.UnreleasedInstanceID, fmt.Sprintf(
 				"Static member %s with instance id %s cannot join the group because the instance id is owned by %s member.",
-				member, instance, state.Clip(in.ID))
+				member, instance, state.Clip(static.ID))
 		default:
-			return in, nil, ""
+			return static, nil, ""
 		}
 	}
 	switch {
@@ -328,19 +333,19 @@ func (c *Protocol) findMember(g *group.Group, r core.Request, req *heartbeat) (*
 // topology returns the group's topology, or nil if the member's conflicts with it. An empty group
 // accepts any topology, whereas Kafka 4.4 requires deleting the group first.
 func (c *Protocol) topology(g *group.Group, req *heartbeat) *state.Topology {
-	var is *state.Topology
+	var current *state.Topology
 	if g.IsStreams() {
-		is = g.Current().Streams.Topology
+		current = g.Current().Streams.Topology
 	}
 	if req.Topology == nil {
-		return is
+		return current
 	}
 	reported := topologyOf(req.Topology)
 	switch {
-	case is == nil:
+	case current == nil:
 		return reported
-	case reported.Epoch < is.Epoch || reported.Equal(is):
-		return is
+	case reported.Epoch < current.Epoch || reported.Equal(current):
+		return current
 	}
 	return nil
 }
@@ -354,7 +359,9 @@ func updated(old *state.Member, k *core.KafkaRequest, req *heartbeat) *state.Mem
 			sm.Epoch, sm.Previous = 0, 0
 		}
 	}
-	m.ID, m.Client, m.Host, m.Streams = req.MemberID, k.ClientID, k.Host, sm
+	m.ID = req.MemberID
+	m.Client, m.Host = k.ClientID, k.Host
+	m.Streams = sm
 	m.Protocols, m.Assignment, m.Consumer = nil, nil, nil
 	if req.InstanceID != nil {
 		m.Instance = *req.InstanceID
@@ -386,21 +393,25 @@ func updated(old *state.Member, k *core.KafkaRequest, req *heartbeat) *state.Mem
 // same compares the fields that a heartbeat can set. A difference causes a new epoch.
 func same(a, b *state.Member) bool {
 	x, y := a.Streams, b.Streams
-	return a.ID == b.ID && a.Client == b.Client && a.Host == b.Host && a.Instance == b.Instance && a.RebalanceMs == b.RebalanceMs && x.Rack == y.Rack &&
-		x.TopologyEpoch == y.TopologyEpoch && x.Process == y.Process && x.Host == y.Host && x.Port == y.Port && slices.Equal(x.Tags, y.Tags)
+	sameIdentity := a.ID == b.ID && a.Instance == b.Instance && x.Process == y.Process
+	sameClient := a.Client == b.Client && a.Host == b.Host
+	sameEndpoint := x.Host == y.Host && x.Port == y.Port
+	samePlacement := x.Rack == y.Rack && slices.Equal(x.Tags, y.Tags)
+	sameSettings := a.RebalanceMs == b.RebalanceMs && x.TopologyEpoch == y.TopologyEpoch
+	return sameIdentity && sameClient && sameEndpoint && samePlacement && sameSettings
 }
 
 // leave handles member epoch -1 (leave) and -2 (a static member leaves temporarily).
 func (c *Protocol) leave(g *group.Group, r core.Request, req *heartbeat) {
 	m := g.Member(req.MemberID)
 	if req.InstanceID != nil {
-		in := g.Instance(*req.InstanceID, req.MemberID)
-		if in != nil && in.ID != req.MemberID {
+		static := g.Instance(*req.InstanceID, req.MemberID)
+		if static != nil && static.ID != req.MemberID {
 			c.Refuse(r, kerr.FencedInstanceID, fmt.Sprintf("Static member %s with instance id %s was fenced by member %s.",
-				state.Clip(req.MemberID), state.Clip(*req.InstanceID), state.Clip(in.ID)))
+				state.Clip(req.MemberID), state.Clip(*req.InstanceID), state.Clip(static.ID)))
 			return
 		}
-		m = in
+		m = static
 	}
 	if m == nil {
 		c.Refuse(r, kerr.UnknownMemberID, fmt.Sprintf("Member %s is not a member of group %s.", state.Clip(req.MemberID), g.Name))
@@ -408,9 +419,12 @@ func (c *Protocol) leave(g *group.Group, r core.Request, req *heartbeat) {
 	}
 	recordShutdown(g, req)
 	if req.MemberEpoch == state.StaticLeft {
-		n, sm := *m, *m.Streams
-		sm.Epoch, sm.Revoking, n.Streams = state.StaticLeft, state.Tasks{}, &sm
-		g.PutMember(&n)
+		sm := *m.Streams
+		sm.Epoch = state.StaticLeft
+		sm.Revoking = state.Tasks{}
+		absent := *m
+		absent.Streams = &sm
+		g.PutMember(&absent)
 		if s := g.Sessions[m.ID]; s != nil {
 			s.RevokeBy = core.Never
 		}
