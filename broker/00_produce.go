@@ -40,7 +40,8 @@ func (h *partitionHandlers) produce(ctx context.Context, c *call, req *kmsg.Prod
 		transactionalID = text(*req.TransactionID)
 	}
 	items := make([]partition.AppendItem, 0, countPartitions(req))
-	v, rejected := h.deps.Views.View(), map[string]*fault(nil)
+	v := h.deps.Views.View()
+	var rejected map[string]*fault // by read-only topic
 	for i := range req.Topics {
 		t := &req.Topics[i]
 		if f := readOnly(v, t.Topic); f != nil {
@@ -98,7 +99,8 @@ func withRejected(req *kmsg.ProduceRequest, rejected map[string]*fault, results 
 		t := &req.Topics[i]
 		f := rejected[t.Topic]
 		if f == nil {
-			all, results = append(all, results[:len(t.Partitions)]...), results[len(t.Partitions):]
+			all = append(all, results[:len(t.Partitions)]...)
+			results = results[len(t.Partitions):]
 			continue
 		}
 		for range t.Partitions {
@@ -160,18 +162,18 @@ type poller struct {
 	pause time.Duration
 }
 
-// until polls worth, which returns the current wait limit, until that limit has elapsed or ctx
+// until polls waitLimit, which returns the current wait limit, until that limit has elapsed or ctx
 // ends.
-func (l *poller) until(ctx context.Context, worth func() time.Duration) {
+func (l *poller) until(ctx context.Context, waitLimit func() time.Duration) {
 	for {
-		wait := worth()
+		wait := waitLimit()
 		if wait == 0 || time.Since(l.begun) >= wait {
 			return
 		}
-		counted := waiting(ctx)
+		endWait := waiting(ctx)
 		select {
 		case <-time.After(l.pause):
-			counted()
+			endWait()
 			l.pause = min(2*l.pause, openPollMax)
 		case <-ctx.Done():
 			return
@@ -218,10 +220,12 @@ func countPartitions(req *kmsg.ProduceRequest) int {
 	return n
 }
 
+// produced builds the response from one result per partition, in request order. With acks=0 it returns nil.
 func (h *partitionHandlers) produced(c *call, req *kmsg.ProduceRequest, results []partition.AppendResult) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.ProduceResponse)
 	var failed error
-	next, blamed := 0, maxRecordErrors
+	next := 0 // index into results
+	recordErrorsLeft := maxRecordErrors
 	leaders := leaderHints{view: h.deps.Views.View(), self: h.cfg.ID, listener: c.listener}
 	for i := range req.Topics {
 		t := kmsg.NewProduceResponseTopic()
@@ -233,7 +237,7 @@ func (h *partitionHandlers) produced(c *call, req *kmsg.ProduceRequest, results 
 			if failed == nil {
 				failed = r.Err
 			}
-			p := producedPartition(req.Version, req.Topics[i].Partitions[j].Partition, r, &blamed)
+			p := producedPartition(req.Version, req.Topics[i].Partitions[j].Partition, r, &recordErrorsLeft)
 			if p.ErrorCode == kerr.InvalidTxnState.Code && req.Version == 11 && req.TransactionID != nil {
 				p.ErrorCode = kerr.TransactionAbortable.Code // KIP-890; later versions add the partition to the transaction
 			}
@@ -262,16 +266,20 @@ func (h *partitionHandlers) produced(c *call, req *kmsg.ProduceRequest, results 
 // gets only a partition-level error.
 const maxRecordErrors = 10_000
 
-func producedPartition(version int16, n int32, r *partition.AppendResult, blamed *int) kmsg.ProduceResponseTopicPartition {
+func producedPartition(version int16, n int32, r *partition.AppendResult, recordErrorsLeft *int) kmsg.ProduceResponseTopicPartition {
 	p := kmsg.NewProduceResponseTopicPartition()
-	p.Partition, p.BaseOffset, p.LogAppendTime, p.LogStartOffset = n, int64(r.BaseOffset), r.AppendTime, int64(r.LogStart)
+	p.Partition = n
+	p.BaseOffset = int64(r.BaseOffset)
+	p.LogAppendTime = r.AppendTime
+	p.LogStartOffset = int64(r.LogStart)
 	if r.Err == nil {
 		return p
 	}
 	text := r.Err.Error()
 	p.ErrorMessage = &text
-	if wrong := (*partition.RecordsError)(nil); errors.As(r.Err, &wrong) && len(wrong.Indexes) <= *blamed {
-		*blamed -= len(wrong.Indexes)
+	var wrong *partition.RecordsError
+	if errors.As(r.Err, &wrong) && len(wrong.Indexes) <= *recordErrorsLeft {
+		*recordErrorsLeft -= len(wrong.Indexes)
 		why := wrong.Why.Error()
 		if codeOf(wrong.Why) == kerr.InvalidTimestamp.Code { // Kafka's summary; each record error has the cause
 			text = "One or more records have been rejected due to invalid timestamp"
@@ -301,7 +309,7 @@ func checkProduce(version int16, body []byte) error {
 	if version >= 3 {
 		w.str()
 	}
-	w.skip(2 + 4)
+	w.skip(2 + 4) // acks and timeout
 	parts := 0
 	for range w.array() {
 		if version >= 13 {
@@ -313,7 +321,8 @@ func checkProduce(version int16, body []byte) error {
 			w.skip(4)
 			w.bytes()
 			w.tags()
-			if parts++; parts > maxProduceParts {
+			parts++
+			if parts > maxProduceParts {
 				return fmt.Errorf("more than %d partitions in one request", maxProduceParts)
 			}
 			if w.bad {
@@ -321,7 +330,8 @@ func checkProduce(version int16, body []byte) error {
 			}
 		}
 		w.tags()
-		if parts++; parts > maxProduceParts {
+		parts++
+		if parts > maxProduceParts {
 			return fmt.Errorf("more than %d topics in one request", maxProduceParts)
 		}
 		if w.bad {
@@ -349,10 +359,15 @@ type walker struct {
 
 func (w *walker) skip(n int) {
 	if n < 0 || n > len(w.b) {
-		w.bad, w.b = true, nil
+		w.fail()
 		return
 	}
 	w.b = w.b[n:]
+}
+
+func (w *walker) fail() {
+	w.bad = true
+	w.b = nil
 }
 
 // length reads a length in either encoding; null is 0.
@@ -360,14 +375,14 @@ func (w *walker) length(size int) int {
 	if w.flexible {
 		n, rest, ok := transport.Uvarint(w.b)
 		if !ok {
-			w.skip(-1)
+			w.fail()
 			return 0
 		}
 		w.b = rest
 		return max(0, int(n)-1)
 	}
 	if len(w.b) < size {
-		w.skip(-1)
+		w.fail()
 		return 0
 	}
 	var n int
@@ -387,7 +402,7 @@ func (w *walker) bytes() { w.skip(w.length(4)) }
 func (w *walker) array() int {
 	n := w.length(4)
 	if n > len(w.b) {
-		w.skip(-1)
+		w.fail()
 		return 0
 	}
 	return n
@@ -399,19 +414,20 @@ func (w *walker) tags() {
 	}
 	n, rest, ok := transport.Uvarint(w.b)
 	if !ok || int64(n) > int64(len(rest)) {
-		w.skip(-1)
+		w.fail()
 		return
 	}
-	w.b, w.tagged = rest, w.tagged+int(n)
+	w.b = rest
+	w.tagged += int(n)
 	for range n {
 		_, rest, ok := transport.Uvarint(w.b)
 		if !ok {
-			w.skip(-1)
+			w.fail()
 			return
 		}
 		size, rest, ok := transport.Uvarint(rest)
 		if !ok {
-			w.skip(-1)
+			w.fail()
 			return
 		}
 		w.b = rest
@@ -419,6 +435,7 @@ func (w *walker) tags() {
 	}
 }
 
+// produceRule removes the topics that the client may not write, and adds their errors to the response.
 func produceRule(ctx context.Context, a *aclChecker, request kmsg.Request) (func(kmsg.Response), bool) {
 	req := request.(*kmsg.ProduceRequest)
 	if req.Version >= 13 {
@@ -450,7 +467,8 @@ func produceRule(ctx context.Context, a *aclChecker, request kmsg.Request) (func
 			out.Topic, out.TopicID = t.Topic, t.TopicID
 			for j := range t.Partitions {
 				p := kmsg.NewProduceResponseTopicPartition()
-				p.Partition, p.ErrorCode, p.BaseOffset, p.LogAppendTime, p.LogStartOffset = t.Partitions[j].Partition, refused[i].code, -1, -1, -1
+				p.Partition, p.ErrorCode = t.Partitions[j].Partition, refused[i].code
+				p.BaseOffset, p.LogAppendTime, p.LogStartOffset = -1, -1, -1
 				out.Partitions = append(out.Partitions, p)
 			}
 			r := resp.(*kmsg.ProduceResponse)

@@ -33,31 +33,39 @@ const (
 
 var errPeerGone = errors.New("client disconnected")
 
-// conn is one client's connection. Its reader (the goroutine of serve) decodes and starts requests;
-// its writer answers them in order. slots is what the reader hands to the writer.
+// conn is one client's connection. Its reader (the goroutine of serve) decodes and starts requests, and
+// its writer responds to them in order. Each request passes from one to the other as a slot, which has
+// its context (call) and the work that remains to be done in response order (turn).
+//
+// Only the reader sends on slots, and it closes the channel when it stops. When the writer stops, it
+// cancels the context and closes the socket, which stops the reader.
 type conn struct {
-	srv        *Server
-	sock       *transport.Socket
-	backlog    *transport.Backlog // Produce is appended at once, so its frames are not counted
-	out        transport.Outbox   // only the writer uses it
-	last       *call              // the call whose response was queued last
-	id         uint64
-	listener   string
-	addr       string
-	host       string
-	login      *auth.Session // nil without SASL
-	names      authorizer.NameRule
-	certified  string // user name from the client certificate; reader only
+	srv      *Server
+	sock     *transport.Socket
+	id       uint64
+	listener string
+	addr     string
+	host     string
+	begun    time.Time
+
+	login     *auth.Session // nil without SASL
+	names     authorizer.NameRule
+	certified string // user name from the client certificate; reader only
+
 	slots      chan slot
-	answered   atomic.Bool            // a request other than ApiVersions was served
-	client     atomic.Pointer[string] // client ID of the latest request
-	software   atomic.Pointer[software]
-	oldMu      sync.Mutex
-	old        map[string]int16 // see noteOld
-	begun      time.Time
-	mutedUntil atomic.Int64 // end of throttling, in nanoseconds since begun
-	unparked   time.Time    // when the last long poll completed; writer only
-	phases     phaseTimer
+	backlog    *transport.Backlog // bounds the requests read ahead; Produce is appended at once, so its frames are not counted
+	mutedUntil atomic.Int64       // end of throttling, in nanoseconds since begun
+
+	out      transport.Outbox // only the writer uses it
+	last     *call            // the call whose response was queued last
+	unparked time.Time        // when the last long poll completed; writer only
+	phases   phaseTimer
+
+	answered atomic.Bool            // a request other than ApiVersions was served
+	client   atomic.Pointer[string] // client ID of the latest request
+	software atomic.Pointer[software]
+	oldMu    sync.Mutex
+	old      map[string]int16 // by API, the lowest version used that Kafka 4 no longer serves; guarded by oldMu
 
 	fetchCursor  id.TopicPartition // only the writer uses it
 	fetchGate    connGate
@@ -73,7 +81,7 @@ func (s *software) String() string { return s.name + " " + s.version }
 type slot struct {
 	call  *call
 	turn  turn
-	bytes int64
+	bytes int64 // of its frame, as counted in conn.backlog
 }
 
 func newConn(s *Server, nc net.Conn, as Listener) *conn {
@@ -95,7 +103,8 @@ func newConn(s *Server, nc net.Conn, as Listener) *conn {
 	if host, _, err := net.SplitHostPort(c.addr); err == nil {
 		c.host = host
 	}
-	c.backlog, c.out = transport.NewBacklog(s.unanswered, c.host), transport.Outbox{Socket: c.sock, Pool: s.unsent}
+	c.backlog = transport.NewBacklog(s.unanswered, c.host)
+	c.out = transport.Outbox{Socket: c.sock, Pool: s.unsent}
 	return c
 }
 
@@ -164,7 +173,7 @@ func (c *conn) read(ctx context.Context) error {
 			<-ctx.Done() // the writer closes the connection after sending the error
 			return context.Cause(ctx)
 		}
-		if c.login != nil && c.login.Bare {
+		if c.login != nil && c.login.Bare { // SASL tokens arrive without a Kafka request header
 			if err := c.readBare(ctx, fr.In); err != nil {
 				return c.endOf(ctx, &transport.Frame{Key: saslAuthenticateKey}, err)
 			}
@@ -173,9 +182,9 @@ func (c *conn) read(ctx context.Context) error {
 		f, err := fr.Next(ctx)
 		var sl slot
 		if err == nil {
-			place, canReserve := c.sock.Wire.(optional.ReservingConn)
+			limited, canReserve := c.sock.Wire.(optional.ReservingConn)
 			if canReserve && !c.awaitsLogin() { // unauthenticated clients cannot reserve a connection slot
-				place.Asked()
+				limited.Asked()
 			}
 			sl, err = c.accept(ctx, &f)
 		}
@@ -195,7 +204,8 @@ func (c *conn) endOf(ctx context.Context, f *transport.Frame, err error) error {
 		return err // see logRefusal
 	}
 	if c.login != nil && c.login.Denied != nil { // the client may disconnect without acknowledging the error
-		f, err = &transport.Frame{Key: saslAuthenticateKey}, transport.Refuse("login", "authentication with OAUTHBEARER failed: %v", c.login.Denied)
+		f = &transport.Frame{Key: saslAuthenticateKey}
+		err = transport.Refuse("login", "authentication with OAUTHBEARER failed: %v", c.login.Denied)
 	}
 	c.logEnd(ctx, f, err)
 	return err
@@ -296,7 +306,8 @@ func (c *conn) accept(ctx context.Context, f *transport.Frame) (slot, error) {
 	if f.Version < 0 || f.Version > a.max { // only ApiVersions gets here
 		cl.version = 0
 		cl.clientID, _, _ = transport.ParseHeader(f.Body, false)
-		sl.turn, sl.bytes = apiVersionsUnsupported(cl), 0
+		sl.turn = apiVersionsUnsupported(cl)
+		sl.bytes = 0
 		return sl, nil
 	}
 	req, err := c.admit(ctx, f, cl)
@@ -315,7 +326,7 @@ func (c *conn) accept(ctx context.Context, f *transport.Frame) (slot, error) {
 		c.software.Store(&software{strings.Clone(shortened(v.ClientSoftwareName)), strings.Clone(shortened(v.ClientSoftwareVersion))})
 	}
 	cl.software = c.software.Load()
-	if a.maxBytes == 0 {
+	if a.maxBytes == 0 { // Produce: see conn.backlog
 		sl.bytes = 0
 	}
 	cl.large = expectsLargeResponse(req)
@@ -359,6 +370,7 @@ func (c *conn) admit(ctx context.Context, f *transport.Frame, cl *call) (kmsg.Re
 	return req, c.backlog.Reserve(cl.weight)
 }
 
+// decode parses a frame, and sets the client ID and the memory estimate (weight) of cl.
 func decode(a *api, f *transport.Frame, cl *call) (kmsg.Request, error) {
 	req := a.newRequest(f.Version)
 	client, body, err := transport.ParseHeader(f.Body, req.IsFlexible())
@@ -372,7 +384,8 @@ func decode(a *api, f *transport.Frame, cl *call) (kmsg.Request, error) {
 		}
 	}
 	if a.hasBytes && !a.early { // the frame buffer is reused before the handler runs
-		body, cl.weight = bytes.Clone(body), int64(len(body))
+		body = bytes.Clone(body)
+		cl.weight = int64(len(body))
 	}
 	if req.ReadFrom(body) != nil { // kmsg knows one error, whose text speaks of a response
 		return nil, errors.New("truncated field or invalid length")
@@ -425,7 +438,8 @@ func (c *conn) write(ctx context.Context) {
 			}
 			return
 		}
-		if sl.turn.ready == nil || !sl.turn.ready() || c.out.Size() >= flushAt {
+		mayBlock := sl.turn.ready == nil || !sl.turn.ready()
+		if mayBlock || c.out.Size() >= flushAt {
 			if !c.flush() {
 				return
 			}

@@ -35,6 +35,7 @@ const (
 	noSession    = -1 // full fetch without a session
 )
 
+// fetchSessions is the session cache of a broker.
 type fetchSessions struct {
 	limit memory.Limit // of the node
 
@@ -52,6 +53,10 @@ func (fs *fetchSessions) usage() memory.Usage {
 }
 
 // fetchSession is guarded by fetchSessions.mu, which is held briefly before and after a fetch.
+//
+// index has all of its partitions. Between fetches, each is either marked idle or listed once, in pending
+// or in served. begin lends idle to the fetch, and end takes it back. If the session is closed or
+// fetched again in between, it gets a new idle, and the earlier fetch clears the one that it borrowed.
 type fetchSession struct {
 	id      int32
 	owner   acl.Client
@@ -83,10 +88,10 @@ type sessionKey struct {
 
 // cachedPartition holds a session partition's fetch parameters and the offsets last sent.
 type cachedPartition struct {
-	topic     topicKey
-	ask       kmsg.FetchRequestTopicPartition
-	hw, start int64
-	idle      bool
+	topic                   topicKey
+	request                 kmsg.FetchRequestTopicPartition
+	highWatermark, logStart int64 // -1 if they must be sent
+	idle                    bool
 }
 
 // size estimates the memory in bytes, including the name, whose length the client controls.
@@ -141,7 +146,8 @@ func (fs *fetchSessions) begin(who acl.Client, req *kmsg.FetchRequest, level uin
 		return nil, kerr.FetchSessionTopicIDError.Code
 	}
 	s.used = now
-	if s.epoch++; s.epoch < 0 {
+	s.epoch++
+	if s.epoch < 0 { // overflow
 		s.epoch = 1
 	}
 	if s.lent || s.acls != acls {
@@ -193,8 +199,9 @@ func (s *fetchSession) revisitAll() {
 
 func (s *fetchSession) makePending(p *cachedPartition) {
 	if p != nil && p.idle {
-		s.idle.Remove(p.topic.name, p.topic.id, p.ask.Partition)
-		p.idle, s.pending = false, append(s.pending, p)
+		s.idle.Remove(p.topic.name, p.topic.id, p.request.Partition)
+		p.idle = false
+		s.pending = append(s.pending, p)
 	}
 }
 
@@ -245,12 +252,13 @@ func (s *fetchSession) update(req *kmsg.FetchRequest) {
 		topic := topicKey{name: t.Topic, id: t.TopicID}
 		for _, ask := range t.Partitions {
 			if p := s.index[sessionKey{topic, ask.Partition}]; p != nil {
-				p.ask = ask
+				p.request = ask
 				s.makePending(p)
 				continue
 			}
-			p := &cachedPartition{topic: topic, ask: ask, hw: -1, start: -1}
-			s.pending, s.index[sessionKey{topic, ask.Partition}] = append(s.pending, p), p
+			p := &cachedPartition{topic: topic, request: ask, highWatermark: -1, logStart: -1}
+			s.index[sessionKey{topic, ask.Partition}] = p
+			s.pending = append(s.pending, p)
 			s.held += p.size()
 		}
 	}
@@ -265,13 +273,17 @@ func (s *fetchSession) update(req *kmsg.FetchRequest) {
 			}
 		}
 	}
-	s.pending, s.served = append(s.pending, s.served...), nil
+	s.pending = append(s.pending, s.served...)
+	s.served = nil
 	if len(req.ForgottenTopics) > 0 {
-		s.pending = slices.DeleteFunc(s.pending, func(p *cachedPartition) bool { return s.index[sessionKey{p.topic, p.ask.Partition}] != p })
+		forgotten := func(p *cachedPartition) bool { return s.index[sessionKey{p.topic, p.request.Partition}] != p }
+		s.pending = slices.DeleteFunc(s.pending, forgotten)
 	}
 	if s.deleted > len(s.index) { // neither a map nor a slice shrinks
 		s.revisitAll()
-		s.index, s.pending, s.deleted = maps.Collect(maps.All(s.index)), slices.Clone(s.pending), 0
+		s.index = maps.Collect(maps.All(s.index))
+		s.pending = slices.Clone(s.pending)
+		s.deleted = 0
 	}
 }
 
@@ -282,11 +294,14 @@ func (s *fetchSession) topics() (all []kmsg.FetchRequestTopic) {
 	for i, p := range s.pending {
 		if len(all) == 0 || last != p.topic {
 			t := kmsg.NewFetchRequestTopic()
-			t.Topic, t.TopicID, last = p.topic.name, p.topic.id, p.topic
+			t.Topic, t.TopicID = p.topic.name, p.topic.id
+			last = p.topic
 			all = append(all, t)
 		}
 		t := &all[len(all)-1]
-		asks[i], t.Partitions = p.ask, asks[i-len(t.Partitions):i+1:i+1]
+		asks[i] = p.request
+		first := i - len(t.Partitions)
+		t.Partitions = asks[first : i+1 : i+1] // all topics share one allocation
 	}
 	return all
 }
@@ -311,22 +326,29 @@ func (fs *fetchSessions) end(turn *sessionTurn, full bool, resp *fetchResponse) 
 		turn.watch.Clear()
 		return
 	}
-	s.lent, s.pending = false, s.pending[:0]
-	topics, files, next := resp.Topics[:0], resp.files[:0], 0
+	s.lent = false
+	s.pending = s.pending[:0]
+	topics, files := resp.Topics[:0], resp.files[:0] // filtered in place
+	next := 0                                        // index into resp.files and resp.idle, which have one entry per partition
 	for _, t := range resp.Topics {
 		reported := t.Partitions[:0]
 		for _, r := range t.Partitions {
-			p, file := s.index[sessionKey{topicKey{name: t.Topic, id: t.TopicID}, r.Partition}], resp.files[next]
+			p := s.index[sessionKey{topicKey{name: t.Topic, id: t.TopicID}, r.Partition}]
+			file := resp.files[next]
 			hasRecords := file != nil || len(r.RecordBatches) > 0
 			if p == nil { // a full fetch both named and forgot it
 				turn.watch.Remove(t.Topic, t.TopicID, r.Partition)
-			} else if p.idle = resp.idle[next]; hasRecords {
-				s.served = append(s.served, p)
-			} else if !p.idle {
-				s.pending = append(s.pending, p)
+			} else {
+				p.idle = resp.idle[next]
+				if hasRecords {
+					s.served = append(s.served, p)
+				} else if !p.idle {
+					s.pending = append(s.pending, p)
+				}
 			}
 			next++
-			if changed := p != nil && p.noteResponse(&r); changed || hasRecords || full {
+			changed := p != nil && p.noteResponse(&r)
+			if changed || hasRecords || full {
 				reported, files = append(reported, r), append(files, file)
 			}
 		}
@@ -343,9 +365,9 @@ func (fs *fetchSessions) end(turn *sessionTurn, full bool, resp *fetchResponse) 
 // noteResponse remembers the offsets of a response, and reports whether the client needs it even without records.
 func (p *cachedPartition) noteResponse(r *kmsg.FetchResponseTopicPartition) bool {
 	redirects := r.PreferredReadReplica >= 0 || r.DivergingEpoch.Epoch >= 0
-	news := r.ErrorCode != 0 || redirects || r.HighWatermark != p.hw || r.LogStartOffset != p.start
-	if p.hw, p.start = r.HighWatermark, r.LogStartOffset; r.ErrorCode != 0 {
-		p.hw = -1 // resend the partition once the error clears
+	news := r.ErrorCode != 0 || redirects || r.HighWatermark != p.highWatermark || r.LogStartOffset != p.logStart
+	if p.highWatermark, p.logStart = r.HighWatermark, r.LogStartOffset; r.ErrorCode != 0 {
+		p.highWatermark = -1 // resend the partition once the error clears
 	}
 	return news
 }
