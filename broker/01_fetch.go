@@ -209,7 +209,8 @@ func appendJoined(req *kmsg.FetchRequest, names []string, joined []partition.Fet
 		item := &joined[i]
 		if last := len(names) - 1; last < 0 || names[last] != item.Topic || req.Topics[last].TopicID != item.TopicID {
 			t := kmsg.NewFetchRequestTopic()
-			if t.TopicID = item.TopicID; req.Version < 13 {
+			t.TopicID = item.TopicID
+			if req.Version < 13 {
 				t.Topic = item.Topic
 			}
 			req.Topics, names = append(req.Topics, t), append(names, item.Topic)

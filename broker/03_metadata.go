@@ -149,7 +149,8 @@ func (h *topicHandlers) autoCreate(ctx context.Context, c *call, req *kmsg.Metad
 	faults := make([]*fault, len(specs))
 	var full atomic.Pointer[fault] // set at the cluster's partition limit; skips the remaining topics
 	h.changeEach(ctx, len(specs), eachLimit, func(ctx context.Context, i int) {
-		if faults[i] = full.Load(); faults[i] != nil {
+		faults[i] = full.Load()
+		if faults[i] != nil {
 			return
 		}
 		f := h.autoCreateOne(ctx, c, v, specs[i])
@@ -245,7 +246,8 @@ func partitionMetadata(v *state.View, version int16, t *state.Topic, n int32, p 
 	hidden := false
 	for _, r := range p.Replicas {
 		row, ok := v.Broker(r)
-		if ok = ok && usable(row); !ok || v.InLostDir(row, t.ID, n) {
+		ok = ok && usable(row)
+		if !ok || v.InLostDir(row, t.ID, n) {
 			out.OfflineReplicas = append(out.OfflineReplicas, int32(r))
 		}
 		if ok || version > 0 {

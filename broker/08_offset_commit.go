@@ -78,7 +78,8 @@ func (h *groupHandlers) offsetCommit(ctx context.Context, c *call, req *kmsg.Off
 		for j := range req.Topics[i].Partitions {
 			p, out := &req.Topics[i].Partitions[j], &t.Partitions[j]
 			out.Partition = p.Partition
-			if out.ErrorCode = cmp.Or(whole, unknown); out.ErrorCode == 0 {
+			out.ErrorCode = cmp.Or(whole, unknown)
+			if out.ErrorCode == 0 {
 				out.ErrorCode = refuseOffset(v, t.Topic, p)
 			}
 			if out.ErrorCode == 0 {
@@ -172,7 +173,8 @@ func offsetItem(v *state.View, req *kmsg.OffsetCommitRequest, topic string, p *k
 }
 
 func (h *groupHandlers) commit(ctx context.Context, cmd *statepb.CommitOffsets, codes []*int16) {
-	if codes = h.refuseNew(ctx, cmd, codes); len(codes) == 0 {
+	codes = h.refuseNew(ctx, cmd, codes)
+	if len(codes) == 0 {
 		return
 	}
 	var r *statepb.Result

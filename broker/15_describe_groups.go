@@ -54,7 +54,8 @@ func (h *groupHandlers) describeGroups(ctx context.Context, c *call, req *kmsg.D
 func tagAssignment(v *state.View, g *kmsg.DescribeGroupsResponseGroup) {
 	var a display.Assignment
 	row, exists := v.Group(g.Group)
-	if a.Mode, a.Reason = v.AssignedBy(g.Group); !exists || a.Mode == "" {
+	a.Mode, a.Reason = v.AssignedBy(g.Group)
+	if !exists || a.Mode == "" {
 		return
 	}
 	for _, r := range row.Rebalances {

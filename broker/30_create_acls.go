@@ -28,7 +28,8 @@ func (h *securityHandlers) createACLs(ctx context.Context, c *call, req *kmsg.Cr
 	added := map[acl.Pattern][]acl.Entry{}
 	faults := make([]*fault, len(req.Creations))
 	for i := range req.Creations {
-		if faults[i] = h.refuseCreation(&req.Creations[i]); faults[i] == nil {
+		faults[i] = h.refuseCreation(&req.Creations[i])
+		if faults[i] == nil {
 			p, e := created(&req.Creations[i])
 			added[p] = append(added[p], e)
 		}

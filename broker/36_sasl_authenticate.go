@@ -41,7 +41,8 @@ func (h *securityHandlers) saslAuthenticate(ctx context.Context, c *call, req *k
 		resp.SASLAuthBytes, resp.SessionLifetimeMillis = answer, c.login.Lifetime().Milliseconds()
 	}
 	return turn{run: func(ctx context.Context) kmsg.Response {
-		if c.closeReason = refused; silent {
+		c.closeReason = refused
+		if silent {
 			return nil
 		}
 		if refused != "" {

@@ -48,7 +48,8 @@ func (h *securityHandlers) createDelegationToken(ctx context.Context, c *call, r
 	t := delegation.Token{ID: newTokenID(), Owner: ownerOf(c.principal, req), Requester: c.principal, Issued: now}
 	resp.PrincipalType, resp.PrincipalName, _ = strings.Cut(t.Owner, ":")
 	resp.TokenRequesterPrincipalType, resp.TokenRequesterPrincipalName, _ = strings.Cut(t.Requester, ":")
-	if resp.ErrorCode = h.refusesTokens(c); resp.ErrorCode != 0 {
+	resp.ErrorCode = h.refusesTokens(c)
+	if resp.ErrorCode != 0 {
 		return resp
 	}
 	for _, r := range req.Renewers {

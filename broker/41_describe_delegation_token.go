@@ -19,7 +19,8 @@ var describeDelegationTokenAPI = register(41, 3, (*handlers).describeDelegationT
 func (h *securityHandlers) describeDelegationToken(_ context.Context, c *call, req *kmsg.DescribeDelegationTokenRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DescribeDelegationTokenResponse)
 	resp.TokenDetails = []kmsg.DescribeDelegationTokenResponseTokenDetail{}
-	if resp.ErrorCode = h.refusesTokens(c); resp.ErrorCode != 0 {
+	resp.ErrorCode = h.refusesTokens(c)
+	if resp.ErrorCode != 0 {
 		return resp
 	}
 	owners := map[string]bool{}

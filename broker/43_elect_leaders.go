@@ -116,7 +116,8 @@ func (h *topicHandlers) elect(ctx context.Context, req *kmsg.ElectLeadersRequest
 		v, cmd, waiting := h.deps.Views.View(), &statepb.ElectLeaders{}, open[:0]
 		for _, p := range open {
 			e, f := election(v, p.topic, p.out.Partition, req.ElectionType == uncleanElection, req.Topics == nil)
-			if p.out.ErrorCode, p.out.ErrorMessage = f.codeAndMessage(); f == nil {
+			p.out.ErrorCode, p.out.ErrorMessage = f.codeAndMessage()
+			if f == nil {
 				cmd.Elections, waiting = append(cmd.Elections, e), append(waiting, p)
 			}
 		}

@@ -41,7 +41,8 @@ func (h *topicHandlers) alterPartitionReassignments(ctx context.Context, _ *call
 			o := &out.Partitions[i]
 			o.Partition = p.Partition
 			r, f := reassignment(v, t.Topic, p, req.Version < 1 || req.AllowReplicationFactorChange)
-			if o.ErrorCode, o.ErrorMessage = f.codeAndMessage(); f == nil {
+			o.ErrorCode, o.ErrorMessage = f.codeAndMessage()
+			if f == nil {
 				cmd.Reassignments, asked = append(cmd.Reassignments, r), append(asked, o)
 			}
 		}

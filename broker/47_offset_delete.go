@@ -43,18 +43,21 @@ func (h *groupHandlers) offsetDelete(ctx context.Context, _ *call, req *kmsg.Off
 	resp := req.ResponseKind().(*kmsg.OffsetDeleteResponse)
 	for try := 1; ; try++ {
 		v := h.deps.Views.View()
-		if resp.ErrorCode = h.refuseGroup(v, req.Group, 1); resp.ErrorCode != 0 {
+		resp.ErrorCode = h.refuseGroup(v, req.Group, 1)
+		if resp.ErrorCode != 0 {
 			return resp
 		}
 		cmd, topics, code := decideOffsetDelete(v, req)
-		if resp.ErrorCode = code; code != 0 {
+		resp.ErrorCode = code
+		if code != 0 {
 			return resp
 		}
 		if len(cmd.Items) > 0 { // without items the command means the whole group
 			var r *statepb.Result
 			r, resp.ErrorCode = h.doGroup(ctx, &statepb.Command{Body: &statepb.Command_DeleteOffsets{DeleteOffsets: cmd}})
 			if r.GetCode() == statepb.Code_STALE {
-				if resp.ErrorCode = kerr.CoordinatorNotAvailable.Code; try < deleteTries {
+				resp.ErrorCode = kerr.CoordinatorNotAvailable.Code
+				if try < deleteTries {
 					continue // the local view now includes the conflicting change
 				}
 			}

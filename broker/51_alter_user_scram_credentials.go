@@ -95,7 +95,8 @@ func (h *securityHandlers) alterUserScramCredentials(ctx context.Context, c *cal
 			r, err := h.propose(ctx, 0, &statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{
 				Type: "users", Name: state.ConfigName(user), Entries: []*statepb.ConfigEntry{changes[user].entry}, ZnodeVersion: -1,
 			}}})
-			if f = resultFault(r, err); f == nil {
+			f = resultFault(r, err)
+			if f == nil {
 				h.log.Info("SCRAM credentials changed", "principal", c.principal, "address", c.addr, "client", c.clientID, "user", clip(user),
 					"mechanism", changes[user].entry.Name, "deleted", changes[user].entry.Remove)
 			}

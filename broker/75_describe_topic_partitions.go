@@ -124,7 +124,8 @@ func describeTopicPartitionsRule(ctx context.Context, a *aclChecker, request kms
 			}
 			return true
 		})
-		if nothing = len(req.Topics) == 0; !nothing && from != nil && req.Topics[0].Topic != from.Topic { // the cursor's topic is gone
+		nothing = len(req.Topics) == 0
+		if !nothing && from != nil && req.Topics[0].Topic != from.Topic { // the cursor's topic is gone
 			req.Cursor = nil
 		}
 	}

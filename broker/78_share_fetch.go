@@ -57,7 +57,8 @@ func (h *shareHandlers) shareFetch(ctx context.Context, c *call, req *kmsg.Share
 	var parts []sharedPartition
 	if a.fault == nil {
 		var e *kerr.Error
-		if parts, e = h.sessions.begin(a.who, c.who(), c.conn, req.ShareSessionEpoch, adds, forgotten); e != nil {
+		parts, e = h.sessions.begin(a.who, c.who(), c.conn, req.ShareSessionEpoch, adds, forgotten)
+		if e != nil {
 			a.fault = &fault{code: e.Code}
 		}
 		if e == kerr.ShareSessionLimitReached {

@@ -38,7 +38,8 @@ func (h *groupHandlers) describeShareGroupOffsets(ctx context.Context, _ *call, 
 	for i := range req.Groups {
 		g := kmsg.NewDescribeShareGroupOffsetsResponseGroup()
 		g.GroupID = req.Groups[i].GroupID
-		if g.ErrorCode = h.refuseGroup(v, g.GroupID, 1); g.ErrorCode == 0 {
+		g.ErrorCode = h.refuseGroup(v, g.GroupID, 1)
+		if g.ErrorCode == 0 {
 			g.ErrorCode = proof
 		}
 		if g.ErrorCode == 0 {

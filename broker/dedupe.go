@@ -83,7 +83,8 @@ func distinctPartitions[T, P any, K comparable](topics []T, of func(*T) (K, *[]P
 				left = append(left, (*parts)[j])
 			}
 		}
-		if *parts = left; len(left) > 0 || !again {
+		*parts = left
+		if len(left) > 0 || !again {
 			kept = append(kept, topics[i])
 		}
 	}

@@ -352,7 +352,8 @@ func (fs *fetchSessions) end(turn *sessionTurn, full bool, resp *fetchResponse) 
 				reported, files = append(reported, r), append(files, file)
 			}
 		}
-		if t.Partitions = reported; len(reported) > 0 {
+		t.Partitions = reported
+		if len(reported) > 0 {
 			topics = append(topics, t)
 		}
 	}
@@ -366,7 +367,8 @@ func (fs *fetchSessions) end(turn *sessionTurn, full bool, resp *fetchResponse) 
 func (p *cachedPartition) noteResponse(r *kmsg.FetchResponseTopicPartition) bool {
 	redirects := r.PreferredReadReplica >= 0 || r.DivergingEpoch.Epoch >= 0
 	news := r.ErrorCode != 0 || redirects || r.HighWatermark != p.highWatermark || r.LogStartOffset != p.logStart
-	if p.highWatermark, p.logStart = r.HighWatermark, r.LogStartOffset; r.ErrorCode != 0 {
+	p.highWatermark, p.logStart = r.HighWatermark, r.LogStartOffset
+	if r.ErrorCode != 0 {
 		p.highWatermark = -1 // resend the partition once the error clears
 	}
 	return news

@@ -98,7 +98,8 @@ func (a *shareRequest) applyAcks(ctx context.Context) []*fault {
 	out := make([]*fault, len(a.acks))
 	each(len(a.acks), func(i int) {
 		entry := &a.acks[i]
-		if out[i] = entry.fault; out[i] != nil {
+		out[i] = entry.fault
+		if out[i] != nil {
 			return
 		}
 		if code := a.refusesTopic(entry.at.topic); code != 0 {

@@ -123,7 +123,8 @@ func (ss *shareSessions) countLocked(s *shareSession, sessions, bytes int) share
 	has.sessions += sessions
 	has.bytes += bytes
 	ss.bytes += bytes
-	if ss.byHolder[holder] = has; has.sessions == 0 {
+	ss.byHolder[holder] = has
+	if has.sessions == 0 {
 		delete(ss.byHolder, holder)
 	}
 	return has

@@ -142,7 +142,8 @@ func (r *round) readOldDataOnce(ctx context.Context) error {
 		if err := fetches.Err(); err != nil {
 			return err
 		}
-		if read += fetches.NumRecords(); r.measures(time.Since(r.start)) {
+		read += fetches.NumRecords()
+		if r.measures(time.Since(r.start)) {
 			r.readOld += fetches.NumRecords()
 		}
 		clock.Sleep(ctx, time.Duration(read)*time.Second/oldRate-time.Since(began))

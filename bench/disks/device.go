@@ -40,7 +40,8 @@ func evict(dirs []string, topic string) (err error) {
 	for _, dir := range dirs {
 		segments, _ := filepath.Glob(filepath.Join(dir, topic+"-*", "*.log"))
 		ofBarnabas, _ := filepath.Glob(filepath.Join(dir, "partitions", topic+"-*", "*.log"))
-		if segments = append(segments, ofBarnabas...); len(segments) == 0 {
+		segments = append(segments, ofBarnabas...)
+		if len(segments) == 0 {
 			return fmt.Errorf("%s has no segments of %s", dir, topic)
 		}
 		for _, name := range segments {

@@ -50,7 +50,8 @@ func run() (err error) {
 	flag.BoolVar(&o.verbose, "v", false, "print the highest latencies of every second, and the findings of cluster doctor")
 	flag.BoolVar(&o.crash, "crash", false, "kill all brokers after each load, and time their restart")
 	flag.Parse()
-	if o.disks = strings.Split(*disks, ","); len(o.disks) != launch.Nodes {
+	o.disks = strings.Split(*disks, ",")
+	if len(o.disks) != launch.Nodes {
 		return errors.New("-disks needs three directories; make bench-disks provides modelled disks")
 	}
 	if o.length < time.Second || o.warm < time.Second {

@@ -168,7 +168,8 @@ func (l *load) consume(t topic, tail bool) {
 			}
 			offsets := map[int32]int64{}
 			for _, p := range partitions {
-				if offsets[p] = 0; tail {
+				offsets[p] = 0
+				if tail {
 					if offsets[p], err = c.logEnd(t.name, p); err != nil {
 						return err
 					}
@@ -200,7 +201,8 @@ func (l *load) consume(t topic, tail bool) {
 				if changed, err = l.advance(resp, offsets, tail); err != nil {
 					return err
 				}
-				if req.SessionID = resp.SessionID; req.SessionID != 0 {
+				req.SessionID = resp.SessionID
+				if req.SessionID != 0 {
 					req.SessionEpoch++
 				} else {
 					req.SessionEpoch, changed = 0, partitions

@@ -116,7 +116,8 @@ func (b *bench) reset() {
 
 // prepare creates and fills the workload's dataset, if necessary, and warms the system up.
 func (b *bench) prepare(ctx context.Context, s *side) (err error) {
-	if s.data = b.datasets[s.Name]; s.dataset != "" && s.data.name == "" {
+	s.data = b.datasets[s.Name]
+	if s.dataset != "" && s.data.name == "" {
 		if s.data, err = s.topic(ctx, uniqueName(), s.partitions); err != nil {
 			return err
 		}

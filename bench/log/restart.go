@@ -56,7 +56,8 @@ func (s system) restart(ctx context.Context, node int, topic string) error {
 			m, err := a.Metadata(ctx, topic)
 			inSync, moved := err == nil && len(m.Topics[topic].Partitions) > 0, kadm.TopicsSet{}
 			for _, p := range m.Topics[topic].Partitions {
-				if inSync = inSync && len(p.ISR) == nodes; inSync && p.Leader != p.Replicas[0] {
+				inSync = inSync && len(p.ISR) == nodes
+				if inSync && p.Leader != p.Replicas[0] {
 					moved.Add(topic, p.Partition)
 				}
 			}

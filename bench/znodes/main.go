@@ -272,7 +272,8 @@ func profile(dir, name string) (stop func() error, err error) {
 		err := f.Close()
 		for _, kind := range []string{"block", "mutex"} {
 			p, e := os.Create(filepath.Join(dir, name+"."+kind))
-			if err = errors.Join(err, e); e == nil {
+			err = errors.Join(err, e)
+			if e == nil {
 				err = errors.Join(err, pprof.Lookup(kind).WriteTo(p, 0), p.Close())
 			}
 		}

@@ -20,7 +20,8 @@ var operations = map[string]znodeload.Operation{"creates": znodeload.Create, "re
 // supporting returns the systems that support a workload, configured to run it.
 func supporting(all []system, work string) (can []system) {
 	for _, s := range all {
-		if s.work = work; work == "creates" || work == "commits" && s.brokers != nil || work != "commits" && s.servers != nil {
+		s.work = work
+		if work == "creates" || work == "commits" && s.brokers != nil || work != "commits" && s.servers != nil {
 			can = append(can, s)
 		}
 	}

@@ -102,7 +102,8 @@ func valueOf(c *state.Config, name string) string {
 
 // list splits a setting as Kafka does.
 func list(v string) []string {
-	if v = strings.TrimSpace(v); v == "" {
+	v = strings.TrimSpace(v)
+	if v == "" {
 		return nil
 	}
 	items := strings.Split(v, ",")
@@ -122,7 +123,8 @@ func parseMatch(v string) (all []pattern, err error) {
 	for _, item := range list(v) {
 		name, value, ok := strings.Cut(item, "=")
 		of := attributes[strings.TrimSpace(name)]
-		if value = strings.TrimSpace(value); !ok || of == nil || value == "" || strings.Contains(value, "=") {
+		value = strings.TrimSpace(value)
+		if !ok || of == nil || value == "" || strings.Contains(value, "=") {
 			return nil, fmt.Errorf(
 				"%.100q must have the form attribute=regex, where attribute is client_id, client_instance_id, "+
 					"client_software_name, client_software_version, client_source_address or client_source_port",

@@ -105,7 +105,8 @@ func (u *uniform) even() {
 	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(u.load[b], u.load[a]) })
 	quota := make([]int, len(u.members))
 	for i, s := range order {
-		if quota[s] = least; i < extra {
+		quota[s] = least
+		if i < extra {
 			quota[s]++
 		}
 		for u.load[s] > quota[s] {

@@ -26,7 +26,8 @@ func (c *Coordinator) describe(r core.Request, req *kmsg.DescribeGroupsRequest) 
 	for _, name := range req.Groups {
 		out := kmsg.NewDescribeGroupsResponseGroup()
 		out.Group, out.Members = name, []kmsg.DescribeGroupsResponseGroupMember{}
-		if out.AuthorizedOperations = notAsked; req.IncludeAuthorizedOperations {
+		out.AuthorizedOperations = notAsked
+		if req.IncludeAuthorizedOperations {
 			out.AuthorizedOperations = groupOperations
 		}
 		kind, st := c.kind(name)
@@ -34,7 +35,8 @@ func (c *Coordinator) describe(r core.Request, req *kmsg.DescribeGroupsRequest) 
 		case name != "" && state.ValidGroupID(name) != "": // Kafka allows an empty ID, so that group is merely unknown
 			out.ErrorCode = kerr.InvalidGroupID.Code
 		case kind == kindNone, kind == kindShare: // no member of a share group is like one of the others
-			if out.State = "Dead"; req.Version >= 6 {
+			out.State = "Dead"
+			if req.Version >= 6 {
 				why := "Group " + name + " not found."
 				if kind == kindShare {
 					why = "Group " + name + " is not a classic group."

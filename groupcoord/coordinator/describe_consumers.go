@@ -20,7 +20,8 @@ func (c *Coordinator) describeConsumers(r core.Request, req *kmsg.ConsumerGroupD
 	for _, name := range req.Groups {
 		out := kmsg.NewConsumerGroupDescribeResponseGroup()
 		out.Group, out.Members = name, []kmsg.ConsumerGroupDescribeResponseGroupMember{}
-		if out.AuthorizedOperations = notAsked; req.IncludeAuthorizedOperations {
+		out.AuthorizedOperations = notAsked
+		if req.IncludeAuthorizedOperations {
 			out.AuthorizedOperations = groupOperations
 		}
 		row, ok := c.View.Group(name)
@@ -60,7 +61,8 @@ func (c *Coordinator) describeConsumer(m *state.Member) kmsg.ConsumerGroupDescri
 		o.RackID = &m.Consumer.Rack
 	}
 	o.SubscribedTopicRegex = &m.Consumer.Regex // never null, as in Kafka
-	if o.MemberType = 1; len(m.Protocols) > 0 {
+	o.MemberType = 1
+	if len(m.Protocols) > 0 {
 		o.MemberType = 0
 	}
 	list := func(ps state.PartitionSet) []kmsg.AssignmentTopicPartition {

@@ -17,7 +17,8 @@ func (c *Coordinator) describeStreams(r core.Request, req *kmsg.StreamsGroupDesc
 	for _, name := range req.Groups {
 		out := kmsg.NewStreamsGroupDescribeResponseGroup()
 		out.Group, out.Members = name, []kmsg.StreamsGroupDescribeResponseGroupMember{}
-		if out.AuthorizedOperations = notAsked; req.IncludeAuthorizedOperations {
+		out.AuthorizedOperations = notAsked
+		if req.IncludeAuthorizedOperations {
 			out.AuthorizedOperations = groupOperations
 		}
 		row, ok := c.View.Group(name)
@@ -34,7 +35,8 @@ func (c *Coordinator) describeStreams(r core.Request, req *kmsg.StreamsGroupDesc
 			out.State, out.Epoch, out.AssignmentEpoch, out.AssignorName = st, row.Generation, row.Streams.Assigned, &row.Protocol
 			out.Topology = c.describeTopology(row.Streams.Topology)
 			if req.IncludeTopologyDescription {
-				if out.TopologyDescription, out.TopologyDescriptionStatus = streams.Described(row.Streams), hasDescription; out.TopologyDescription == nil {
+				out.TopologyDescription, out.TopologyDescriptionStatus = streams.Described(row.Streams), hasDescription
+				if out.TopologyDescription == nil {
 					out.TopologyDescriptionStatus = noDescription
 				}
 			}

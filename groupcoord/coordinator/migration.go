@@ -297,7 +297,8 @@ func (c *migration) join(g *group.Group, r core.Request, req *kmsg.JoinGroupRequ
 	case m.ID == "" && m.Instance != "":
 		m.ID = m.Instance + "-" + r.Kafka.Nonce
 	case m.ID == "":
-		if m.ID = r.Kafka.ClientID + "-" + r.Kafka.Nonce; req.Version >= 4 && g.Member(m.ID) == nil {
+		m.ID = r.Kafka.ClientID + "-" + r.Kafka.Nonce
+		if req.Version >= 4 && g.Member(m.ID) == nil {
 			c.GiveID(g, r.Kafka, m.ID, session)
 			c.Do(core.Action{Request: r.ID, Answer: group.Failure(req, kerr.MemberIDRequired, m.ID)})
 			return

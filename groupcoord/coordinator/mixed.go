@@ -370,7 +370,8 @@ func (c *mixedGroups) turn(group string) {
 	p := c.plan(group)
 	before := c.counted[group]
 	changed := before != p
-	if c.counted[group] = p; changed && !p.publishesSame(before) {
+	c.counted[group] = p
+	if changed && !p.publishesSame(before) {
 		c.zookeeper.Recount(group)
 	}
 	if len(row.Members) > 0 && !row.Consumer {

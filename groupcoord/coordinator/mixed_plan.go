@@ -163,7 +163,8 @@ func (m *plan) compute(c *mixedGroups, group string) {
 	var nodes []*state.Znode
 	c.View.Members(group, func(memberID string, z *state.Znode) bool {
 		if reg, ok := c.zookeeper.Registration(group, memberID, z); ok { // invalid ones are never published
-			if raw = append(raw, predict.Consumer{ID: memberID, Registration: reg}); reg.Pattern != "static" {
+			raw = append(raw, predict.Consumer{ID: memberID, Registration: reg})
+			if reg.Pattern != "static" {
 				nodes = append(nodes, z)
 			}
 		}
@@ -251,7 +252,8 @@ func (m *plan) computeNow(c *mixedGroups, group string, names []string) error {
 	var nodes []*state.Znode
 	for _, s := range row.Members {
 		if reg, ok := c.zookeeper.Shown(group, s); ok {
-			if all = append(all, predict.Consumer{ID: s.ID, Registration: reg}); reg.Pattern != "static" {
+			all = append(all, predict.Consumer{ID: s.ID, Registration: reg})
+			if reg.Pattern != "static" {
 				nodes = append(nodes, &s.Node)
 			}
 		}

@@ -239,7 +239,8 @@ func (c *Coordinator) heartbeat(r core.Request, req *kmsg.HeartbeatRequest) {
 		resp.ErrorCode = kerr.UnknownMemberID.Code
 		return
 	}
-	if g = c.Get(req.Group); g.IsShare() || g.IsStreams() {
+	g = c.Get(req.Group)
+	if g.IsShare() || g.IsStreams() {
 		resp.ErrorCode = kerr.UnknownMemberID.Code
 		return
 	}

@@ -84,7 +84,8 @@ type Conn struct {
 func (c *Conn) Observe(v *state.View, f Fetch, now time.Duration) {
 	group, _ := v.Legacy(f.ClientID)
 	if c.delay == nil || now >= c.delay.until+MaxDelay {
-		if c.delay = c.fence(v, group, f, now); c.delay == nil {
+		c.delay = c.fence(v, group, f, now)
+		if c.delay == nil {
 			c.delay = c.pause(v, group, f, now)
 		}
 	}

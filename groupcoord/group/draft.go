@@ -143,7 +143,8 @@ func (d *Draft) Remove(member string) {
 func (c *Groups) PutRow(g *Group, d *Draft, level uint32, cmd *statepb.PutGroup) {
 	row := &d.Row
 	cmd.Group, cmd.Generation, cmd.State, cmd.Protocol = g.Name, max(row.Generation, 1), statepb.GroupState(row.State), row.Protocol
-	if cmd.Subscribed = row.Subscribed; c.KeepsHistory() {
+	cmd.Subscribed = row.Subscribed
+	if c.KeepsHistory() {
 		cmd.Rebalance = d.Record
 	}
 	if g.Row != nil {

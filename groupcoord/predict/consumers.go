@@ -131,7 +131,8 @@ func MembersOf(members []Consumer, topics []string) ([]Member, error) {
 				streams += n
 			}
 		}
-		if all += streams * (1 + len(m.ID)/idBytesPerStream); all > maxAllStreams {
+		all += streams * (1 + len(m.ID)/idBytesPerStream)
+		if all > maxAllStreams {
 			return nil, fmt.Errorf("the group's members request more than %d streams in total", maxAllStreams)
 		}
 		if len(out) > 0 && out[0].KafkaNode != m.KafkaNode {

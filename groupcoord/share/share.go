@@ -106,7 +106,8 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *heartbeat) {
 		d := g.Edit()
 		d.Row.Share, d.Row.Consumer, d.Row.Streams, d.Row.Leader, d.KindChanged = true, false, nil, "", true
 	}
-	if m.SessionMs = int32(c.Setting(g.Name, state.ShareSession, c.Config.ShareSession.Milliseconds())); changed || old.SessionMs != m.SessionMs {
+	m.SessionMs = int32(c.Setting(g.Name, state.ShareSession, c.Config.ShareSession.Milliseconds()))
+	if changed || old.SessionMs != m.SessionMs {
 		g.PutMember(m)
 	}
 	switch {
@@ -310,7 +311,8 @@ func (c *Protocol) response(g *group.Group, m *state.Member, req *heartbeat) *km
 // PutGroup proposes a draft, as a delta unless the group is new or changed its type.
 func (c *Protocol) PutGroup(g *group.Group, d *group.Draft) {
 	row := &d.Row
-	if row.State = state.GroupStable; len(row.Members) == 0 {
+	row.State = state.GroupStable
+	if len(row.Members) == 0 {
 		row.State = state.GroupEmpty
 	}
 	c.PutRow(g, d, state.ShareLevel, &statepb.PutGroup{ProtocolType: "share", Share: true, Delta: g.Row != nil && g.Row.Share && !d.KindChanged})

@@ -205,7 +205,8 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *heartbeat) {
 		d.Row.Leader = ""
 		d.KindChanged = true
 	}
-	if m.SessionMs = int32(c.Setting(g.Name, state.StreamsSession, c.Config.StreamsSession.Milliseconds())); changed || old.SessionMs != m.SessionMs {
+	m.SessionMs = int32(c.Setting(g.Name, state.StreamsSession, c.Config.StreamsSession.Milliseconds()))
+	if changed || old.SessionMs != m.SessionMs {
 		if old != nil && old.ID != m.ID {
 			g.DropMember(old.ID)
 			delete(g.Sessions, old.ID)

@@ -131,7 +131,8 @@ func ReadsAny(t *state.Topology, topics []string) bool {
 // PutGroup proposes a draft, as a delta unless the group is new or changed its type.
 func (c *Protocol) PutGroup(g *group.Group, d *group.Draft) {
 	row := &d.Row
-	if row.State = state.GroupStable; len(row.Members) == 0 {
+	row.State = state.GroupStable
+	if len(row.Members) == 0 {
 		row.State = state.GroupEmpty
 	}
 	s := row.Streams

@@ -40,7 +40,8 @@ func (c *Protocol) advance(g *group.Group, m *state.Member, has *state.Tasks) *s
 	n.Streams = sm
 	g.PutMember(&n)
 	if s := g.Sessions[m.ID]; s != nil {
-		if s.RevokeBy = core.Never; sm.State == state.MemberUnrevoked {
+		s.RevokeBy = core.Never
+		if sm.State == state.MemberUnrevoked {
 			s.RevokeBy = c.At(c.Now + group.Milliseconds(n.RebalanceMs))
 		}
 	}

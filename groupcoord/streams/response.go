@@ -65,7 +65,8 @@ func (c *Protocol) response(g *group.Group, m *state.Member, req *heartbeat, ful
 		resp.ActiveTasks, resp.StandbyTasks = TaskIDs(m.Streams.Assigned.Active), TaskIDs(m.Streams.Assigned.Standby)
 		resp.WarmupTasks = []kmsg.TaskIDs{} // Kafka 4.4 gives none either
 	}
-	if resp.EndpointInformationEpoch = endpointsEpoch(g); resp.EndpointInformationEpoch != req.EndpointInformationEpoch {
+	resp.EndpointInformationEpoch = endpointsEpoch(g)
+	if resp.EndpointInformationEpoch != req.EndpointInformationEpoch {
 		resp.PartitionsByUserEndpoint = c.sharedEndpoints(g.Current(), resp.EndpointInformationEpoch)
 	}
 	return resp

@@ -208,7 +208,8 @@ func (c *chaos) finishClients(life context.Context) {
 			c.ran("C16")
 		}
 	}
-	if c.appResult = c.apps.Finish(); c.load != nil || c.appResult.Acked > 0 {
+	c.appResult = c.apps.Finish()
+	if c.load != nil || c.appResult.Acked > 0 {
 		c.ran("C1")
 	}
 }

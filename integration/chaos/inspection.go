@@ -92,7 +92,8 @@ func (in *inspection) nothingLeftOver(topics kadm.TopicDetails) error {
 		kept := func(dir string) bool {
 			return wanted[dir] || unclean && n.Logged(dir+" ", "the partition is not assigned to this broker")+n.Logged(dir, "barnabas log dump") > 0
 		}
-		if dirs = slices.DeleteFunc(dirs, kept); len(dirs) > 0 {
+		dirs = slices.DeleteFunc(dirs, kept)
+		if len(dirs) > 0 {
 			return fmt.Errorf("stray replica directories remain on disk: %v", dirs)
 		}
 	}

@@ -51,7 +51,8 @@ func (c *claims) take(wanted ...claim) (release func()) {
 // await repeats take until the limit.
 func (c *claims) await(limit time.Duration, wanted ...claim) (release func()) {
 	for begun := time.Now(); ; time.Sleep(10 * time.Millisecond) {
-		if release = c.take(wanted...); release != nil || time.Since(begun) > limit {
+		release = c.take(wanted...)
+		if release != nil || time.Since(begun) > limit {
 			return release
 		}
 	}
@@ -120,7 +121,8 @@ func (x *injector) applyLocked() {
 		var lines, rejected []string
 		for _, s := range o.active {
 			if s.Injection() != "" && slices.Contains(x.targets(s), n) {
-				if lines = append(lines, s.Injection()); s.Dir > 0 {
+				lines = append(lines, s.Injection())
+				if s.Dir > 0 {
 					lines = append(lines, "dir="+n.LogDirs()[s.Dir-1])
 				}
 			}
@@ -130,7 +132,8 @@ func (x *injector) applyLocked() {
 			for _, s := range o.active {
 				link.Add(s.Event, s.node, n.ID, peer.ID)
 			}
-			if links[ends] = link; link != o.links[ends] {
+			links[ends] = link
+			if link != o.links[ends] {
 				x.setLink(n.Name, peer.Name, link)
 			}
 			if link.Rejected {
@@ -140,7 +143,8 @@ func (x *injector) applyLocked() {
 		if rejected != nil {
 			lines = append(lines, "reject="+strings.Join(rejected, ","))
 		}
-		if injected[n.ID] = strings.Join(lines, "\n"); injected[n.ID] != o.injected[n.ID] {
+		injected[n.ID] = strings.Join(lines, "\n")
+		if injected[n.ID] != o.injected[n.ID] {
 			n.Strike(injected[n.ID])
 		}
 	}

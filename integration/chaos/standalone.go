@@ -88,7 +88,8 @@ func (s *standaloneT) fail(why string) {
 	if s.aborted {
 		return
 	}
-	if s.failed = true; why != "" {
+	s.failed = true
+	if why != "" {
 		s.faults = append(s.faults, audit.Finding{At: time.Now(), What: strings.TrimSpace(why)})
 	}
 }

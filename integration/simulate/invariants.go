@@ -130,7 +130,8 @@ func (m *monitor) applied(node int, raft *raftmeta.Node, u raftmeta.Update) {
 	if known, ok := m.hashes[index]; ok && known != hash {
 		m.run.violate("metadata differs", "node %d has a different state at index %d", node, index)
 	}
-	if m.hashes[index] = hash; u.View.Index() <= m.newest.Index() {
+	m.hashes[index] = hash
+	if u.View.Index() <= m.newest.Index() {
 		return
 	}
 	for _, c := range u.Changes {

@@ -80,7 +80,8 @@ func parseFlags() options {
 	flag.Func("set", "broker settings, such as 'flush.on.ack=false', separated by spaces", func(list string) error {
 		for setting := range strings.FieldsSeq(list) {
 			key, value, found := strings.Cut(setting, "=")
-			if o.settings[key] = value; !found {
+			o.settings[key] = value
+			if !found {
 				return fmt.Errorf("%q is not key=value", setting)
 			}
 		}
@@ -197,7 +198,8 @@ func (o options) explore(ctx context.Context) (passed bool) {
 			h, kept = kept[0], kept[1:]
 			return o.configured(h), true
 		}
-		switch more = time.Since(began) < o.real; {
+		more = time.Since(began) < o.real
+		switch {
 		case o.histories > 0:
 			more = started < o.histories
 		case o.virtual > 0:
@@ -219,7 +221,8 @@ func (o options) explore(ctx context.Context) (passed bool) {
 				total.add(result.Tally)
 				if result.Violation != nil {
 					fmt.Printf("seed %d breaks a rule: %v\n", h.Seed, result.Violation)
-					if failures = append(failures, failure{h, result}); !o.keepOn {
+					failures = append(failures, failure{h, result})
+					if !o.keepOn {
 						stop()
 					} else {
 						fmt.Println("  history and logs:", failures[len(failures)-1].save())

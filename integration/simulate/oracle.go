@@ -100,7 +100,8 @@ func (o *oracle) update(now time.Time, of conditions, dirs int) {
 	for _, p := range o.partitions {
 		o.trackReplicas(p, now, of)
 		stale := p.lacksCompleteReplica(of)
-		switch p.unavailable = none; {
+		p.unavailable = none
+		switch {
 		case !quorum:
 			p.unavailable = noQuorum
 		case p.moving:

@@ -185,7 +185,8 @@ func (r *run) survey(ctx context.Context) (*oracle, error) {
 		return nil, fmt.Errorf("cluster status: %v: %s", err, out)
 	}
 	for _, b := range quorum.Brokers {
-		if o.nodes = append(o.nodes, b.ID); b.Votes {
+		o.nodes = append(o.nodes, b.ID)
+		if b.Votes {
 			o.voters = append(o.voters, b.ID)
 		}
 	}

@@ -68,7 +68,8 @@ func (r *Multi) Decode(body []byte) error {
 			return fmt.Errorf("jute: %v is not allowed in a multi", op)
 		}
 		p.Record.read(&d)
-		if r.Parts = append(r.Parts, p); p.Reads() != r.Parts[0].Reads() {
+		r.Parts = append(r.Parts, p)
+		if p.Reads() != r.Parts[0].Reads() {
 			return fmt.Errorf("jute: a multi cannot contain both %v and %v", r.Parts[0].Op, op)
 		}
 	}

@@ -176,14 +176,16 @@ func (f *Files) readSnapshot(name string) error {
 	d.Long() // database
 	for range d.Int() {
 		session := d.Long()
-		if f.sessions[session] = d.Int(); d.Err() != nil {
+		f.sessions[session] = d.Int()
+		if d.Err() != nil {
 			return d.Err()
 		}
 	}
 	lists := map[int64][]jute.ACL{}
 	for range d.Int() {
 		number := d.Long()
-		if lists[number] = d.ACLs(); d.Err() != nil {
+		lists[number] = d.ACLs()
+		if d.Err() != nil {
 			return d.Err()
 		}
 	}

@@ -274,7 +274,8 @@ func ParseHeader(body []byte, flexible bool) (clientID string, rest []byte, err 
 		if _, rest, ok = Uvarint(rest); !ok {
 			break
 		}
-		if size, rest, ok = Uvarint(rest); !ok || int64(size) > int64(len(rest)) {
+		size, rest, ok = Uvarint(rest)
+		if !ok || int64(size) > int64(len(rest)) {
 			ok = false
 			break
 		}

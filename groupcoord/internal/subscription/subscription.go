@@ -132,7 +132,8 @@ func (c *Cache) entryOf(m *state.Member) *entry {
 	case len(m.Protocols) > 0:
 		key.protocols = &m.Protocols[0]
 	}
-	if key.count = len(named); key.count > 0 {
+	key.count = len(named)
+	if key.count > 0 {
 		key.topics = &named[0]
 	}
 	if e := c.byIdentity[key]; e != nil {

@@ -206,7 +206,8 @@ func summarize(rec *kgo.Record) check.Record {
 // readLocked describes a stored record. One that was not read before also counts as output of the copiers.
 func (f *feed) readLocked(rec *kgo.Record) (_ input, fresh bool) {
 	summary, value := summarize(rec), string(rec.Value)
-	if fresh = f.readAt[summary].IsZero(); fresh {
+	fresh = f.readAt[summary].IsZero()
+	if fresh {
 		f.readAt[summary] = time.Now()
 		for _, a := range f.copiers {
 			f.run.Trace("copy", map[string]any{"app": a.Name, "place": summary.Place().String(), "value": value})

@@ -200,7 +200,8 @@ type lineWriter struct {
 
 func (w *lineWriter) Write(p []byte) (int, error) {
 	for part := range bytes.Lines(p) {
-		if w.line = append(w.line, part...); part[len(part)-1] == '\n' || len(w.line) > maxLine {
+		w.line = append(w.line, part...)
+		if part[len(part)-1] == '\n' || len(w.line) > maxLine {
 			w.flush()
 		}
 	}
