@@ -38,7 +38,9 @@ func (a *Authorizer) Rules(v *state.View) *acl.Rules {
 	}
 	k := &cachedRules{v.ACLs(), acl.FromZnodes(v)}
 	for _, f := range k.rules.Faults {
-		a.lines.Log(a.log, slog.LevelError, f, time.Now(), "an ACL cannot be parsed and denies all access to its resource; rewrite it", "znode", f)
+		a.lines.Log(a.log, slog.LevelError, f, time.Now(),
+			"an ACL cannot be parsed and denies all access to its resource; rewrite it",
+			"znode", f)
 	}
 	a.cache.Store(k)
 	return k.rules

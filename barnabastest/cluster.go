@@ -103,7 +103,11 @@ func (c *Cluster) configure(o options) (err error) {
 		}
 		c.nodes, voters = append(c.nodes, n), append(voters, n.directoryID()+"@"+n.peer)
 	}
-	shared := map[string]string{"barnabas.cluster.id": rand.Text()[:22], "barnabas.cluster.secret": rand.Text(), "barnabas.voters": strings.Join(voters, ",")}
+	shared := map[string]string{
+		"barnabas.cluster.id":     rand.Text()[:22],
+		"barnabas.cluster.secret": rand.Text(),
+		"barnabas.voters":         strings.Join(voters, ","),
+	}
 	for _, n := range c.nodes {
 		values := n.settings(c.dir)
 		maps.Copy(values, shared)

@@ -51,8 +51,13 @@ func (n *Node) directoryID() string { return "node-" + strconv.Itoa(n.ID) }
 // settings returns the keys that differ between nodes.
 func (n *Node) settings(dir string) map[string]string {
 	return map[string]string{
-		"node.id": strconv.Itoa(n.ID), "barnabas.directory.id": n.directoryID(), "log.dirs": filepath.Join(dir, n.directoryID()),
-		"listeners": "PLAINTEXT://" + n.Kafka, "zookeeper.listener": n.ZooKeeper, "admin.listener": n.Admin, "cluster.listener": n.peer,
+		"node.id":               strconv.Itoa(n.ID),
+		"barnabas.directory.id": n.directoryID(),
+		"log.dirs":              filepath.Join(dir, n.directoryID()),
+		"listeners":             "PLAINTEXT://" + n.Kafka,
+		"zookeeper.listener":    n.ZooKeeper,
+		"admin.listener":        n.Admin,
+		"cluster.listener":      n.peer,
 	}
 }
 

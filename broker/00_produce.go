@@ -285,7 +285,10 @@ func producedPartition(version int16, n int32, r *partition.AppendResult, record
 			text = "One or more records have been rejected due to invalid timestamp"
 		}
 		for _, i := range wrong.Indexes {
-			p.ErrorRecords = append(p.ErrorRecords, kmsg.ProduceResponseTopicPartitionErrorRecord{RelativeOffset: i, ErrorMessage: &why})
+			p.ErrorRecords = append(p.ErrorRecords, kmsg.ProduceResponseTopicPartitionErrorRecord{
+				RelativeOffset: i,
+				ErrorMessage:   &why,
+			})
 		}
 	}
 	var f *fault

@@ -19,11 +19,14 @@ import (
 )
 
 // fetchNamed authorizes each topic, including those of the session, and again after a long poll.
-var fetchAPI = deduplicated(register(1, 18, (*handlers).fetch, checkedByHandler).frames(listFrames).withPrincipal(), func(req *kmsg.FetchRequest) {
-	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.FetchRequestTopic) (topicKey, *[]kmsg.FetchRequestTopicPartition) {
-		return topicKey{name: t.Topic, id: t.TopicID}, &t.Partitions
-	}, func(p *kmsg.FetchRequestTopicPartition) int32 { return p.Partition })
-})
+var fetchAPI = deduplicated(
+	register(1, 18, (*handlers).fetch, checkedByHandler).frames(listFrames).withPrincipal(),
+	func(req *kmsg.FetchRequest) {
+		req.Topics = distinctPartitions(req.Topics, func(t *kmsg.FetchRequestTopic) (topicKey, *[]kmsg.FetchRequestTopicPartition) {
+			return topicKey{name: t.Topic, id: t.TopicID}, &t.Partitions
+		}, func(p *kmsg.FetchRequestTopicPartition) int32 { return p.Partition })
+	},
+)
 
 // maxFetchWait caps a long poll, so that a dead connection is eventually detected.
 const maxFetchWait = time.Minute
@@ -134,7 +137,12 @@ func (h *partitionHandlers) fetchOptions(c *call, req *kmsg.FetchRequest, turn *
 }
 
 // authorizedItems lists the partitions of the topics that the caller may read, and counts the other topics.
-func (h *partitionHandlers) authorizedItems(c *call, req *kmsg.FetchRequest, names []string, partitionLimit int32) (items []partition.FetchItem, refused int) {
+func (h *partitionHandlers) authorizedItems(
+	c *call,
+	req *kmsg.FetchRequest,
+	names []string,
+	partitionLimit int32,
+) (items []partition.FetchItem, refused int) {
 	acls := h.aclChecker(c)
 	for i := range req.Topics {
 		if acls.refusesFetch(names[i]) != 0 {
@@ -187,7 +195,8 @@ func (h *partitionHandlers) addFetched(
 			if forbidden != 0 {
 				out.ErrorCode = forbidden
 			}
-			if req.Version >= 16 && (out.ErrorCode == kerr.NotLeaderForPartition.Code || out.ErrorCode == kerr.FencedLeaderEpoch.Code) {
+			if req.Version >= 16 &&
+				(out.ErrorCode == kerr.NotLeaderForPartition.Code || out.ErrorCode == kerr.FencedLeaderEpoch.Code) {
 				if leader, epoch, ok := leaders.find(names[i], t.TopicID, p.Partition); ok {
 					out.CurrentLeader.LeaderID, out.CurrentLeader.LeaderEpoch = leader, epoch
 					out.ErrorCode = kerr.NotLeaderForPartition.Code // franz-go ignores the new leader with any other error

@@ -154,7 +154,12 @@ func (h *partitionHandlers) listOffset(
 	out := kmsg.NewListOffsetsResponseTopicPartition()
 	out.Partition = p.Partition
 	if req.Version == 0 {
-		offsets, err := h.deps.Partitions.ListOffsetsV0(topic, p.Partition, p.Timestamp, int(min(max(p.MaxNumOffsets, 0), maxOldOffsets)))
+		offsets, err := h.deps.Partitions.ListOffsetsV0(
+			topic,
+			p.Partition,
+			p.Timestamp,
+			int(min(max(p.MaxNumOffsets, 0), maxOldOffsets)),
+		)
 		out.ErrorCode = oldCode(codeOf(err), 0, listOffsetsCodes)
 		out.OldStyleOffsets = make([]int64, 0, len(offsets))
 		for _, o := range offsets {

@@ -19,16 +19,19 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var metadataAPI = deduplicated(register(3, 13, (*handlers).metadata, metadataRule).frames(listFrames), func(req *kmsg.MetadataRequest) {
-	for i := range req.Topics {
-		// A topic ID takes precedence over the name, which Java clients send empty. Responses before
-		// v12 cannot omit the name.
-		if t := &req.Topics[i]; req.Version >= 12 && t.TopicID != [16]byte{} {
-			t.Topic = nil
+var metadataAPI = deduplicated(
+	register(3, 13, (*handlers).metadata, metadataRule).frames(listFrames),
+	func(req *kmsg.MetadataRequest) {
+		for i := range req.Topics {
+			// A topic ID takes precedence over the name, which Java clients send empty. Responses before
+			// v12 cannot omit the name.
+			if t := &req.Topics[i]; req.Version >= 12 && t.TopicID != [16]byte{} {
+				t.Topic = nil
+			}
 		}
-	}
-	req.Topics = distinct(req.Topics, func(t *kmsg.MetadataRequestTopic) topicKey { return keyOf(t.Topic, t.TopicID) })
-})
+		req.Topics = distinct(req.Topics, func(t *kmsg.MetadataRequestTopic) topicKey { return keyOf(t.Topic, t.TopicID) })
+	},
+)
 
 func asksForAll(req *kmsg.MetadataRequest) bool {
 	return req.Topics == nil || req.Version == 0 && len(req.Topics) == 0
@@ -155,7 +158,8 @@ func (h *topicHandlers) autoCreate(ctx context.Context, c *call, req *kmsg.Metad
 		}
 		f := h.autoCreateOne(ctx, c, v, specs[i])
 		if f != nil && f.code == kerr.PolicyViolation.Code && full.CompareAndSwap(nil, f) {
-			h.lines.Log(h.log, slog.LevelWarn, lineKind{c.host, "no room", c.api.key, c.version}, time.Now(), "automatic topic creation failed",
+			h.lines.Log(h.log, slog.LevelWarn, lineKind{c.host, "no room", c.api.key, c.version}, time.Now(),
+				"automatic topic creation failed",
 				"client", c.clientID, "address", c.addr, "error", f)
 		}
 		faults[i] = f
@@ -191,7 +195,13 @@ func (h *topicHandlers) autoCreateOne(ctx context.Context, c *call, v *state.Vie
 	return f
 }
 
-func askedTopic(v *state.View, c *call, req *kmsg.MetadataRequest, asked *kmsg.MetadataRequestTopic, missing map[string]*fault) kmsg.MetadataResponseTopic {
+func askedTopic(
+	v *state.View,
+	c *call,
+	req *kmsg.MetadataRequest,
+	asked *kmsg.MetadataRequestTopic,
+	missing map[string]*fault,
+) kmsg.MetadataResponseTopic {
 	out := kmsg.NewMetadataResponseTopic()
 	out.Topic, out.TopicID, out.Partitions = asked.Topic, asked.TopicID, []kmsg.MetadataResponseTopicPartition{}
 	if asked.Topic == nil {

@@ -29,7 +29,10 @@ var offsetCommitRule = eachOf(func(r *kmsg.OffsetCommitRequest) *[]kmsg.OffsetCo
 		out := kmsg.NewOffsetCommitResponseTopic()
 		out.Topic, out.TopicID = t.Topic, t.TopicID
 		for i := range t.Partitions {
-			out.Partitions = append(out.Partitions, kmsg.OffsetCommitResponseTopicPartition{Partition: t.Partitions[i].Partition, ErrorCode: code})
+			out.Partitions = append(out.Partitions, kmsg.OffsetCommitResponseTopicPartition{
+				Partition: t.Partitions[i].Partition,
+				ErrorCode: code,
+			})
 		}
 		resp.Topics = append(resp.Topics, out)
 	})
@@ -155,7 +158,12 @@ func refuseOffset(v *state.View, topic string, p *kmsg.OffsetCommitRequestTopicP
 	return 0
 }
 
-func offsetItem(v *state.View, req *kmsg.OffsetCommitRequest, topic string, p *kmsg.OffsetCommitRequestTopicPartition) *statepb.OffsetItem {
+func offsetItem(
+	v *state.View,
+	req *kmsg.OffsetCommitRequest,
+	topic string,
+	p *kmsg.OffsetCommitRequestTopicPartition,
+) *statepb.OffsetItem {
 	it := &statepb.OffsetItem{Topic: topic, Partition: p.Partition, Offset: p.Offset, LeaderEpoch: -1, RetentionMs: -1}
 	if req.Version >= 6 {
 		it.LeaderEpoch = p.LeaderEpoch
@@ -200,7 +208,9 @@ func (h *groupHandlers) commit(ctx context.Context, cmd *statepb.CommitOffsets, 
 func (h *groupHandlers) refuseNew(ctx context.Context, cmd *statepb.CommitOffsets, codes []*int16) (left []*int16) {
 	v := h.deps.Views.View()
 	only := func(items ...*statepb.OffsetItem) *statepb.Command {
-		return &statepb.Command{Body: &statepb.Command_CommitOffsets{CommitOffsets: &statepb.CommitOffsets{Group: cmd.Group, Items: items}}}
+		return &statepb.Command{
+			Body: &statepb.Command_CommitOffsets{CommitOffsets: &statepb.CommitOffsets{Group: cmd.Group, Items: items}},
+		}
 	}
 	if h.full(ctx, v, only(cmd.Items...)) == "" {
 		return codes

@@ -11,9 +11,12 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-var findCoordinatorAPI = deduplicated(register(10, 6, (*handlers).findCoordinator, findCoordinatorRule), func(req *kmsg.FindCoordinatorRequest) {
-	req.CoordinatorKeys = distinct(req.CoordinatorKeys, itself)
-})
+var findCoordinatorAPI = deduplicated(
+	register(10, 6, (*handlers).findCoordinator, findCoordinatorRule),
+	func(req *kmsg.FindCoordinatorRequest) {
+		req.CoordinatorKeys = distinct(req.CoordinatorKeys, itself)
+	},
+)
 
 // findCoordinator names the broker on the Raft leader for every group and every transaction. (v0 is
 // ConsumerMetadata of 0.8.2.)
@@ -26,12 +29,14 @@ func (h *groupHandlers) findCoordinator(ctx context.Context, c *call, req *kmsg.
 	var f *fault
 	switch {
 	case req.CoordinatorType != 0 && req.CoordinatorType != 1:
-		f = faultOf(kerr.InvalidRequest, fmt.Sprintf("unsupported coordinator type %d: use 0 (group) or 1 (transaction)", req.CoordinatorType))
+		f = faultOf(kerr.InvalidRequest, fmt.Sprintf("unsupported coordinator type %d: use 0 (group) or 1 (transaction)",
+			req.CoordinatorType))
 	case !ok:
 		f = faultOf(kerr.CoordinatorNotAvailable, "the coordinator is not available; retry")
 	case at.id == h.cfg.ID && h.deps.ProveLeading != nil && h.deps.ProveLeading(ctx) != nil:
 		// An isolated broker never learns of its successor, so its metadata keeps naming it.
-		f = faultOf(kerr.CoordinatorNotAvailable, "this broker cannot confirm with the voters that it is the coordinator; retry at another broker")
+		f = faultOf(kerr.CoordinatorNotAvailable,
+			"this broker cannot confirm with the voters that it is the coordinator; retry at another broker")
 	}
 	code := int16(0)
 	if f != nil {

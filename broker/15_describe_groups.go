@@ -12,9 +12,12 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var describeGroupsAPI = deduplicated(register(15, 6, (*handlers).describeGroups, describeGroupsRule), func(req *kmsg.DescribeGroupsRequest) {
-	req.Groups = distinct(req.Groups, itself)
-})
+var describeGroupsAPI = deduplicated(
+	register(15, 6, (*handlers).describeGroups, describeGroupsRule),
+	func(req *kmsg.DescribeGroupsRequest) {
+		req.Groups = distinct(req.Groups, itself)
+	},
+)
 
 var describeGroupsRule = both(eachName(acl.Describe, acl.Group, func(r *kmsg.DescribeGroupsRequest) *[]string { return &r.Groups },
 	func(resp *kmsg.DescribeGroupsResponse, g *string, code int16) {

@@ -17,7 +17,9 @@ var listGroupsAPI = deduplicated(register(16, 5, (*handlers).listGroups, listGro
 
 var listGroupsRule = filterResponse(func(a *aclChecker, resp *kmsg.ListGroupsResponse) {
 	if !a.can(onCluster(acl.Describe)) {
-		resp.Groups = slices.DeleteFunc(resp.Groups, func(g kmsg.ListGroupsResponseGroup) bool { return !a.can(permission{acl.Describe, acl.Group, g.Group}) })
+		resp.Groups = slices.DeleteFunc(resp.Groups, func(g kmsg.ListGroupsResponseGroup) bool {
+			return !a.can(permission{acl.Describe, acl.Group, g.Group})
+		})
 	}
 })
 

@@ -11,10 +11,13 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var deleteTopicsAPI = deduplicated(register(20, 6, (*handlers).deleteTopics, deleteTopicsRule).frames(listFrames), func(req *kmsg.DeleteTopicsRequest) {
-	req.TopicNames = distinct(req.TopicNames, itself)
-	req.Topics = distinct(req.Topics, func(t *kmsg.DeleteTopicsRequestTopic) topicKey { return keyOf(t.Topic, t.TopicID) })
-})
+var deleteTopicsAPI = deduplicated(
+	register(20, 6, (*handlers).deleteTopics, deleteTopicsRule).frames(listFrames),
+	func(req *kmsg.DeleteTopicsRequest) {
+		req.TopicNames = distinct(req.TopicNames, itself)
+		req.Topics = distinct(req.Topics, func(t *kmsg.DeleteTopicsRequestTopic) topicKey { return keyOf(t.Topic, t.TopicID) })
+	},
+)
 
 var deleteTopicsRule = both(eachOf(func(r *kmsg.DeleteTopicsRequest) *[]string { return &r.TopicNames },
 	func(a *aclChecker, _ *kmsg.DeleteTopicsRequest, name *string) int16 { return a.refusesDeletion(*name) },
@@ -72,7 +75,12 @@ func (h *topicHandlers) deleteTopics(ctx context.Context, c *call, req *kmsg.Del
 	return resp
 }
 
-func (h *topicHandlers) deleteTopic(ctx context.Context, c *call, req *kmsg.DeleteTopicsRequest, out *kmsg.DeleteTopicsResponseTopic) *fault {
+func (h *topicHandlers) deleteTopic(
+	ctx context.Context,
+	c *call,
+	req *kmsg.DeleteTopicsRequest,
+	out *kmsg.DeleteTopicsResponseTopic,
+) *fault {
 	v := h.deps.Views.View()
 	if h.cfg.NoDelete {
 		if req.Version < 3 { // these clients do not know TOPIC_DELETION_DISABLED

@@ -11,11 +11,18 @@ import (
 	"github.com/barnabas-mq/barnabas/partition"
 )
 
-var deleteRecordsAPI = deduplicated(register(21, 2, (*handlers).deleteRecords, deleteRecordsRule), func(req *kmsg.DeleteRecordsRequest) {
-	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.DeleteRecordsRequestTopic) (string, *[]kmsg.DeleteRecordsRequestTopicPartition) {
-		return t.Topic, &t.Partitions
-	}, func(p *kmsg.DeleteRecordsRequestTopicPartition) int32 { return p.Partition })
-})
+var deleteRecordsAPI = deduplicated(
+	register(21, 2, (*handlers).deleteRecords, deleteRecordsRule),
+	func(req *kmsg.DeleteRecordsRequest) {
+		req.Topics = distinctPartitions(
+			req.Topics,
+			func(t *kmsg.DeleteRecordsRequestTopic) (string, *[]kmsg.DeleteRecordsRequestTopicPartition) {
+				return t.Topic, &t.Partitions
+			},
+			func(p *kmsg.DeleteRecordsRequestTopicPartition) int32 { return p.Partition },
+		)
+	},
+)
 
 var deleteRecordsRule = eachOf(func(r *kmsg.DeleteRecordsRequest) *[]kmsg.DeleteRecordsRequestTopic { return &r.Topics },
 	func(a *aclChecker, _ *kmsg.DeleteRecordsRequest, t *kmsg.DeleteRecordsRequestTopic) int16 {

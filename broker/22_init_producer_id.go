@@ -65,7 +65,12 @@ func (h *transactionHandlers) initProducerID(ctx context.Context, c *call, req *
 
 // initTransactionalID fences the previous producer of the transactional ID, after aborting its open
 // transaction.
-func (h *transactionHandlers) initTransactionalID(ctx context.Context, c *call, req *kmsg.InitProducerIDRequest, resp *kmsg.InitProducerIDResponse) {
+func (h *transactionHandlers) initTransactionalID(
+	ctx context.Context,
+	c *call,
+	req *kmsg.InitProducerIDRequest,
+	resp *kmsg.InitProducerIDResponse,
+) {
 	name := text(*req.TransactionalID)
 	switch {
 	case name == "", req.Version >= 3 && (req.ProducerID < 0) != (req.ProducerEpoch < 0): // as KafkaApis
@@ -79,7 +84,9 @@ func (h *transactionHandlers) initTransactionalID(ctx context.Context, c *call, 
 	if req.Version >= 3 {
 		cmd.Producer, cmd.Epoch = req.ProducerID, int32(req.ProducerEpoch)
 	}
-	r, err := h.transactAsCoordinator(ctx, name, &statepb.Command{Body: &statepb.Command_InitTransactionalId{InitTransactionalId: cmd}})
+	r, err := h.transactAsCoordinator(ctx, name, &statepb.Command{
+		Body: &statepb.Command_InitTransactionalId{InitTransactionalId: cmd},
+	})
 	if f := transactionFault(r, err, req.Version >= 4); f != nil {
 		resp.ErrorCode = f.code
 		if r != nil && r.Code == statepb.Code_LEVEL {

@@ -16,19 +16,25 @@ import (
 var offsetForLeaderEpochAPI = deduplicated(
 	register(23, 4, (*handlers).offsetForLeaderEpoch, offsetForLeaderEpochRule).frames(listFrames),
 	func(req *kmsg.OffsetForLeaderEpochRequest) {
-		req.Topics = distinctPartitions(req.Topics, func(t *kmsg.OffsetForLeaderEpochRequestTopic) (string, *[]kmsg.OffsetForLeaderEpochRequestTopicPartition) {
-			return t.Topic, &t.Partitions
-		}, func(p *kmsg.OffsetForLeaderEpochRequestTopicPartition) int32 { return p.Partition })
+		req.Topics = distinctPartitions(
+			req.Topics,
+			func(t *kmsg.OffsetForLeaderEpochRequestTopic) (string, *[]kmsg.OffsetForLeaderEpochRequestTopicPartition) {
+				return t.Topic, &t.Partitions
+			},
+			func(p *kmsg.OffsetForLeaderEpochRequestTopicPartition) int32 { return p.Partition },
+		)
 	},
 )
 
-var offsetForLeaderEpochRule = eachOf(func(r *kmsg.OffsetForLeaderEpochRequest) *[]kmsg.OffsetForLeaderEpochRequestTopic { return &r.Topics },
+var offsetForLeaderEpochRule = eachOf(
+	func(r *kmsg.OffsetForLeaderEpochRequest) *[]kmsg.OffsetForLeaderEpochRequestTopic { return &r.Topics },
 	func(a *aclChecker, _ *kmsg.OffsetForLeaderEpochRequest, t *kmsg.OffsetForLeaderEpochRequestTopic) int16 {
 		if a.can(onCluster(acl.ClusterAction)) {
 			return 0
 		}
 		return a.refuses(permission{acl.Describe, acl.Topic, t.Topic})
-	}, func(resp *kmsg.OffsetForLeaderEpochResponse, t *kmsg.OffsetForLeaderEpochRequestTopic, code int16) {
+	},
+	func(resp *kmsg.OffsetForLeaderEpochResponse, t *kmsg.OffsetForLeaderEpochRequestTopic, code int16) {
 		out := kmsg.OffsetForLeaderEpochResponseTopic{Topic: t.Topic}
 		for i := range t.Partitions {
 			p := kmsg.NewOffsetForLeaderEpochResponseTopicPartition()
@@ -36,7 +42,8 @@ var offsetForLeaderEpochRule = eachOf(func(r *kmsg.OffsetForLeaderEpochRequest) 
 			out.Partitions = append(out.Partitions, p)
 		}
 		resp.Topics = append(resp.Topics, out)
-	})
+	},
+)
 
 // takeOverWait is how long the request waits for a leader that is taking over. Consumers send it at
 // just that moment, and franz-go pauses for a second when it is refused.
@@ -77,10 +84,17 @@ func (h *partitionHandlers) epochEnd(
 	out := kmsg.NewOffsetForLeaderEpochResponseTopicPartition()
 	l := poller{begun: begun, pause: openPoll}
 	l.until(ctx, func() time.Duration {
-		epoch, end, err := h.deps.Partitions.EndOffsetForEpoch(topic, p.Partition, id.LeaderEpoch(p.CurrentLeaderEpoch), id.LeaderEpoch(p.LeaderEpoch))
+		epoch, end, err := h.deps.Partitions.EndOffsetForEpoch(
+			topic,
+			p.Partition,
+			id.LeaderEpoch(p.CurrentLeaderEpoch),
+			id.LeaderEpoch(p.LeaderEpoch),
+		)
 		out.Partition, out.LeaderEpoch, out.EndOffset = p.Partition, int32(epoch), int64(end)
 		out.ErrorCode = oldCode(codeOf(err), version, epochCodes)
-		if errors.Is(err, partition.ErrUnknownLeaderEpoch) || errors.Is(err, partition.ErrOffsetNotAvailable) || h.isAboutToLead(topic, p.Partition, err) {
+		if errors.Is(err, partition.ErrUnknownLeaderEpoch) ||
+			errors.Is(err, partition.ErrOffsetNotAvailable) ||
+			h.isAboutToLead(topic, p.Partition, err) {
 			return takeOverWait
 		}
 		return 0

@@ -14,8 +14,11 @@ import (
 var addPartitionsToTxnAPI = deduplicated(
 	register(24, 3, (*handlers).addPartitionsToTxn, addPartitionsToTxnRule).frames(listFrames),
 	func(req *kmsg.AddPartitionsToTxnRequest) {
-		req.Topics = distinctPartitions(req.Topics, func(t *kmsg.AddPartitionsToTxnRequestTopic) (string, *[]int32) { return t.Topic, &t.Partitions },
-			func(n *int32) int32 { return *n })
+		req.Topics = distinctPartitions(
+			req.Topics,
+			func(t *kmsg.AddPartitionsToTxnRequestTopic) (string, *[]int32) { return t.Topic, &t.Partitions },
+			func(n *int32) int32 { return *n },
+		)
 	},
 )
 
@@ -50,7 +53,9 @@ func (h *transactionHandlers) addPartitionsToTxn(ctx context.Context, _ *call, r
 	if rejected {
 		code = kerr.OperationNotAttempted.Code
 	} else if len(add.Partitions) > 0 {
-		r, err := h.transactAsCoordinator(ctx, add.Id, &statepb.Command{Body: &statepb.Command_AddToTransaction{AddToTransaction: add}})
+		r, err := h.transactAsCoordinator(ctx, add.Id, &statepb.Command{
+			Body: &statepb.Command_AddToTransaction{AddToTransaction: add},
+		})
 		if f := transactionFault(r, err, req.Version >= 2); f != nil {
 			code = f.code
 		}
@@ -83,7 +88,10 @@ func addPartitionsToTxnRule(_ context.Context, a *aclChecker, request kmsg.Reque
 			out := kmsg.NewAddPartitionsToTxnResponseTopic()
 			out.Topic = refused[i].item.Topic
 			for _, n := range refused[i].item.Partitions {
-				out.Partitions = append(out.Partitions, kmsg.AddPartitionsToTxnResponseTopicPartition{Partition: n, ErrorCode: refused[i].code})
+				out.Partitions = append(out.Partitions, kmsg.AddPartitionsToTxnResponseTopicPartition{
+					Partition: n,
+					ErrorCode: refused[i].code,
+				})
 			}
 			r.Topics = append(r.Topics, out)
 		}

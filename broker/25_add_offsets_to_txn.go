@@ -26,8 +26,10 @@ func (h *transactionHandlers) addOffsetsToTxn(ctx context.Context, _ *call, req 
 		return resp
 	}
 	name := text(req.TransactionalID)
-	r, err := h.transactAsCoordinator(ctx, name, &statepb.Command{Body: &statepb.Command_AddToTransaction{AddToTransaction: &statepb.AddToTransaction{
-		Id: name, Producer: req.ProducerID, Epoch: int32(req.ProducerEpoch)}}})
+	r, err := h.transactAsCoordinator(ctx, name, &statepb.Command{
+		Body: &statepb.Command_AddToTransaction{AddToTransaction: &statepb.AddToTransaction{
+			Id: name, Producer: req.ProducerID, Epoch: int32(req.ProducerEpoch)}},
+	})
 	if f := transactionFault(r, err, req.Version >= 2); f != nil {
 		resp.ErrorCode = f.code
 	}

@@ -23,8 +23,10 @@ func (h *transactionHandlers) endTxn(ctx context.Context, _ *call, req *kmsg.End
 	resp := req.ResponseKind().(*kmsg.EndTxnResponse)
 	resp.ProducerID, resp.ProducerEpoch = -1, -1
 	name := text(req.TransactionalID)
-	r, err := h.transactAsCoordinator(ctx, name, &statepb.Command{Body: &statepb.Command_EndTransaction{EndTransaction: &statepb.EndTransaction{
-		Id: name, Producer: req.ProducerID, Epoch: int32(req.ProducerEpoch), Commit: req.Commit, NextEpoch: req.Version >= 5}}})
+	r, err := h.transactAsCoordinator(ctx, name, &statepb.Command{
+		Body: &statepb.Command_EndTransaction{EndTransaction: &statepb.EndTransaction{
+			Id: name, Producer: req.ProducerID, Epoch: int32(req.ProducerEpoch), Commit: req.Commit, NextEpoch: req.Version >= 5}},
+	})
 	if f := transactionFault(r, err, req.Version >= 2); f != nil {
 		resp.ErrorCode = f.code
 		return resp

@@ -17,8 +17,11 @@ var writeTxnMarkersAPI = deduplicated(
 		req.Markers = distinct(req.Markers, func(m *kmsg.WriteTxnMarkersRequestMarker) int64 { return m.ProducerID })
 		for i := range req.Markers {
 			m := &req.Markers[i]
-			m.Topics = distinctPartitions(m.Topics, func(t *kmsg.WriteTxnMarkersRequestMarkerTopic) (string, *[]int32) { return t.Topic, &t.Partitions },
-				func(n *int32) int32 { return *n })
+			m.Topics = distinctPartitions(
+				m.Topics,
+				func(t *kmsg.WriteTxnMarkersRequestMarkerTopic) (string, *[]int32) { return t.Topic, &t.Partitions },
+				func(n *int32) int32 { return *n },
+			)
 		}
 	},
 )
@@ -133,7 +136,8 @@ func (h *transactionHandlers) abort(ctx context.Context, t *state.Transaction) *
 	}
 	written := h.awaitTransaction(ctx, t.ID, transactionWait, func(t *state.Transaction) bool { return !t.MarkersMissing() })
 	if !written {
-		return faultOf(kerr.RequestTimedOut, "the transaction is aborted, but its marker is not yet written to a partition that has no leader")
+		return faultOf(kerr.RequestTimedOut,
+			"the transaction is aborted, but its marker is not yet written to a partition that has no leader")
 	}
 	return nil
 }

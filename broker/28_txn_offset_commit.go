@@ -23,7 +23,10 @@ var txnOffsetCommitRule = eachOf(func(r *kmsg.TxnOffsetCommitRequest) *[]kmsg.Tx
 		out := kmsg.NewTxnOffsetCommitResponseTopic()
 		out.Topic, out.TopicID = t.Topic, t.TopicID
 		for i := range t.Partitions {
-			out.Partitions = append(out.Partitions, kmsg.TxnOffsetCommitResponseTopicPartition{Partition: t.Partitions[i].Partition, ErrorCode: code})
+			out.Partitions = append(out.Partitions, kmsg.TxnOffsetCommitResponseTopicPartition{
+				Partition: t.Partitions[i].Partition,
+				ErrorCode: code,
+			})
 		}
 		resp.Topics = append(resp.Topics, out)
 	})
@@ -65,7 +68,14 @@ func (h *transactionHandlers) txnOffsetCommit(ctx context.Context, c *call, req 
 			case p.Metadata != nil && utf16Len(*p.Metadata) > maxOffsetMetadata:
 				out.ErrorCode = kerr.OffsetMetadataTooLarge.Code
 			default:
-				it := &statepb.OffsetItem{Topic: row.Name, Partition: p.Partition, Offset: p.Offset, LeaderEpoch: -1, RetentionMs: -1, TopicId: row.ID[:]}
+				it := &statepb.OffsetItem{
+					Topic:       row.Name,
+					Partition:   p.Partition,
+					Offset:      p.Offset,
+					LeaderEpoch: -1,
+					RetentionMs: -1,
+					TopicId:     row.ID[:],
+				}
 				if req.Version >= 2 {
 					it.LeaderEpoch = p.LeaderEpoch
 				}
@@ -82,8 +92,10 @@ func (h *transactionHandlers) txnOffsetCommit(ctx context.Context, c *call, req 
 		return resp
 	}
 	name := text(req.TransactionalID)
-	r, err := h.transactAsCoordinator(ctx, name, &statepb.Command{Body: &statepb.Command_StageOffsets{StageOffsets: &statepb.StageOffsets{
-		Id: name, Producer: req.ProducerID, Epoch: int32(req.ProducerEpoch), Offsets: cmd, MustBeOpen: req.Version < 5}}})
+	r, err := h.transactAsCoordinator(ctx, name, &statepb.Command{
+		Body: &statepb.Command_StageOffsets{StageOffsets: &statepb.StageOffsets{
+			Id: name, Producer: req.ProducerID, Epoch: int32(req.ProducerEpoch), Offsets: cmd, MustBeOpen: req.Version < 5}},
+	})
 	for i, code := range itemCodes {
 		*code = h.unknownGroupCode(stagedCode(req.Version, r, err), req.Group, req.Version >= 6)
 		if *code == 0 && i < len(r.Parts) {

@@ -18,8 +18,15 @@ func noAuthorizer() *fault {
 
 func (h *securityHandlers) describeACLs(_ context.Context, _ *call, req *kmsg.DescribeACLsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DescribeACLsResponse)
-	filter := acl.Filter{Type: req.ResourceType, Name: req.ResourceName, Kind: req.ResourcePatternType, Principal: req.Principal, Host: req.Host,
-		Operation: req.Operation, Permission: req.PermissionType}
+	filter := acl.Filter{
+		Type:       req.ResourceType,
+		Name:       req.ResourceName,
+		Kind:       req.ResourcePatternType,
+		Principal:  req.Principal,
+		Host:       req.Host,
+		Operation:  req.Operation,
+		Permission: req.PermissionType,
+	}
 	if f := h.refuseFilter(&filter); f != nil {
 		resp.ErrorCode, resp.ErrorMessage = f.codeAndMessage()
 		return resp

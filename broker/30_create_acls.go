@@ -53,8 +53,17 @@ func (h *securityHandlers) createACLs(ctx context.Context, c *call, req *kmsg.Cr
 }
 
 func created(c *kmsg.CreateACLsRequestCreation) (acl.Pattern, acl.Entry) {
-	return acl.Pattern{Type: c.ResourceType, Name: text(c.ResourceName), Prefixed: c.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed},
-		acl.Entry{Principal: text(c.Principal), Host: text(c.Host), Operation: c.Operation, Allow: c.PermissionType == kmsg.ACLPermissionTypeAllow}
+	return acl.Pattern{
+			Type:     c.ResourceType,
+			Name:     text(c.ResourceName),
+			Prefixed: c.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed,
+		},
+		acl.Entry{
+			Principal: text(c.Principal),
+			Host:      text(c.Host),
+			Operation: c.Operation,
+			Allow:     c.PermissionType == kmsg.ACLPermissionTypeAllow,
+		}
 }
 
 func (h *securityHandlers) refuseCreation(c *kmsg.CreateACLsRequestCreation) *fault {

@@ -26,8 +26,15 @@ func (h *securityHandlers) deleteACLs(ctx context.Context, c *call, req *kmsg.De
 	gone := map[acl.Pattern][]acl.Entry{}
 	for i := range req.Filters {
 		f := &req.Filters[i]
-		filter := acl.Filter{Type: f.ResourceType, Name: f.ResourceName, Kind: f.ResourcePatternType, Principal: f.Principal, Host: f.Host,
-			Operation: f.Operation, Permission: f.PermissionType}
+		filter := acl.Filter{
+			Type:       f.ResourceType,
+			Name:       f.ResourceName,
+			Kind:       f.ResourcePatternType,
+			Principal:  f.Principal,
+			Host:       f.Host,
+			Operation:  f.Operation,
+			Permission: f.PermissionType,
+		}
 		if fault := h.refuseFilter(&filter); fault != nil {
 			resp.Results[i].ErrorCode, resp.Results[i].ErrorMessage = fault.codeAndMessage()
 			continue

@@ -62,7 +62,8 @@ func (h *configHandlers) describeConfigs(_ context.Context, _ *call, req *kmsg.D
 		case typ == kmsg.ConfigResourceTypeClientMetrics:
 			out.Configs, f = h.describeSubscription(v, req, r)
 		default:
-			f = faultOf(kerr.InvalidRequest, fmt.Sprintf("this request does not support configuration resource type %d", r.ResourceType))
+			f = faultOf(kerr.InvalidRequest, fmt.Sprintf("this request does not support configuration resource type %d",
+				r.ResourceType))
 		}
 		out.ErrorCode, out.ErrorMessage = f.codeAndMessage()
 		if out.Configs == nil {
@@ -95,19 +96,25 @@ func (h *configHandlers) describeTopic(
 	var out []kmsg.DescribeConfigsResponseResourceConfig
 	for _, def := range setting.Topics() {
 		if wants(r, def.Name) {
-			out = append(out, described(req, def.Name, kmsg.ConfigType(def.Type), def.Help, false, h.topicSynonyms(v, def, entries, len(first.Replicas))))
+			out = append(out,
+				described(req, def.Name, kmsg.ConfigType(def.Type), def.Help, false,
+					h.topicSynonyms(v, def, entries, len(first.Replicas))))
 		}
 	}
 	if t.Mirror != "" && wants(r, state.MirrorSetting) {
 		in := []synonym{{state.MirrorSetting, t.Mirror, kmsg.ConfigSourceDefaultConfig}} // tools do not write a default back
-		out = append(out, described(req, state.MirrorSetting, kmsg.ConfigTypeString, "The mirror that keeps this topic read-only.", true, in))
+		out = append(out,
+			described(req, state.MirrorSetting, kmsg.ConfigTypeString, "The mirror that keeps this topic read-only.", true, in))
 	}
 	if entries != nil {
 		// ZooKeeper-based tools can store unknown keys. Describe those too.
 		for _, kv := range entries.Entries {
 			if _, known := topicSetting(kv.Name); !known && wants(r, kv.Name) {
 				in := []synonym{{kv.Name, kv.Value, kmsg.ConfigSourceDynamicTopicConfig}}
-				out = append(out, described(req, kv.Name, kmsg.ConfigTypeString, "No effect. This version of barnabas does not recognize the key.", false, in))
+				out = append(out,
+					described(req, kv.Name, kmsg.ConfigTypeString,
+						"No effect. This version of barnabas does not recognize the key.",
+						false, in))
 			}
 		}
 	}

@@ -30,10 +30,12 @@ var alterReplicaLogDirsAPI = deduplicated(
 	},
 )
 
-var alterReplicaLogDirsRule = wholeRequest(func(a *aclChecker, _ *kmsg.AlterReplicaLogDirsRequest) int16 { return a.refuses(onCluster(acl.Alter)) },
+var alterReplicaLogDirsRule = wholeRequest(
+	func(a *aclChecker, _ *kmsg.AlterReplicaLogDirsRequest) int16 { return a.refuses(onCluster(acl.Alter)) },
 	func(req *kmsg.AlterReplicaLogDirsRequest, resp *kmsg.AlterReplicaLogDirsResponse, code int16) {
 		resp.Topics = answerLogDirs(req, func(string, int32, string) int16 { return code }).Topics
-	})
+	},
+)
 
 // alterReplicaLogDirs starts moving replicas between this broker's log directories (KIP-113),
 // without waiting for completion.
@@ -44,7 +46,10 @@ func (h *partitionHandlers) alterReplicaLogDirs(_ context.Context, _ *call, req 
 }
 
 // answerLogDirs builds the response by calling code for each replica in the request.
-func answerLogDirs(req *kmsg.AlterReplicaLogDirsRequest, code func(topic string, n int32, dir string) int16) *kmsg.AlterReplicaLogDirsResponse {
+func answerLogDirs(
+	req *kmsg.AlterReplicaLogDirsRequest,
+	code func(topic string, n int32, dir string) int16,
+) *kmsg.AlterReplicaLogDirsResponse {
 	resp := req.ResponseKind().(*kmsg.AlterReplicaLogDirsResponse)
 	for _, d := range req.Dirs {
 		for _, t := range d.Topics {

@@ -16,10 +16,16 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-var describeLogDirsAPI = deduplicated(register(35, 5, (*handlers).describeLogDirs, clusterRule(acl.Describe)), func(req *kmsg.DescribeLogDirsRequest) {
-	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.DescribeLogDirsRequestTopic) (string, *[]int32) { return t.Topic, &t.Partitions },
-		func(p *int32) int32 { return *p })
-})
+var describeLogDirsAPI = deduplicated(
+	register(35, 5, (*handlers).describeLogDirs, clusterRule(acl.Describe)),
+	func(req *kmsg.DescribeLogDirsRequest) {
+		req.Topics = distinctPartitions(
+			req.Topics,
+			func(t *kmsg.DescribeLogDirsRequestTopic) (string, *[]int32) { return t.Topic, &t.Partitions },
+			func(p *int32) int32 { return *p },
+		)
+	},
+)
 
 // describeLogDirs reports replica sizes and free space per log directory (KIP-113, KIP-827).
 func (h *partitionHandlers) describeLogDirs(_ context.Context, c *call, req *kmsg.DescribeLogDirsRequest) kmsg.Response {
@@ -50,7 +56,12 @@ func (h *partitionHandlers) describeLogDirs(_ context.Context, c *call, req *kms
 		}
 		add(l.Dir, l.Topic, current)
 		if l.Future != "" && l.Future != l.Dir { // it is being copied there
-			add(l.Future, l.Topic, size{Partition: l.Partition, Size: l.Copied, OffsetLag: int64(l.LogEnd - l.LogStart), IsFuture: true})
+			add(l.Future, l.Topic, size{
+				Partition: l.Partition,
+				Size:      l.Copied,
+				OffsetLag: int64(l.LogEnd - l.LogStart),
+				IsFuture:  true,
+			})
 		}
 	}
 	for _, d := range h.deps.Partitions.Disks() {

@@ -49,7 +49,12 @@ func (h *topicHandlers) createPartitions(ctx context.Context, c *call, req *kmsg
 	return resp
 }
 
-func (h *topicHandlers) growTopic(ctx context.Context, c *call, req *kmsg.CreatePartitionsRequest, asked *kmsg.CreatePartitionsRequestTopic) *fault {
+func (h *topicHandlers) growTopic(
+	ctx context.Context,
+	c *call,
+	req *kmsg.CreatePartitionsRequest,
+	asked *kmsg.CreatePartitionsRequestTopic,
+) *fault {
 	v := h.deps.Views.View()
 	t, ok := v.Topic(asked.Topic)
 	if !ok {
@@ -67,7 +72,8 @@ func (h *topicHandlers) growTopic(ctx context.Context, c *call, req *kmsg.Create
 			"The topic %s currently has %d partition(s); %d would not be an increase.",
 			t.Name, t.Partitions, asked.Count))
 	case asked.Count > state.MaxPartitions:
-		return faultOf(kerr.InvalidPartitions, fmt.Sprintf("a topic is limited to %d partitions, but %d were requested", state.MaxPartitions, asked.Count))
+		return faultOf(kerr.InvalidPartitions, fmt.Sprintf("a topic is limited to %d partitions, but %d were requested",
+			state.MaxPartitions, asked.Count))
 	}
 	more, f := morePartitions(v, t, asked)
 	if f != nil || req.ValidateOnly {
@@ -77,7 +83,9 @@ func (h *topicHandlers) growTopic(ctx context.Context, c *call, req *kmsg.Create
 		return f
 	}
 	cmd := &statepb.CreatePartitions{Name: t.Name, From: t.Partitions, Assignments: more}
-	return resultFault(h.propose(ctx, req.TimeoutMillis, &statepb.Command{Body: &statepb.Command_CreatePartitions{CreatePartitions: cmd}}))
+	return resultFault(h.propose(ctx, req.TimeoutMillis, &statepb.Command{
+		Body: &statepb.Command_CreatePartitions{CreatePartitions: cmd},
+	}))
 }
 
 // morePartitions returns the assignments of a topic's new partitions. Automatic placement continues

@@ -92,7 +92,9 @@ func (h *securityHandlers) createDelegationToken(ctx context.Context, c *call, r
 func (h *securityHandlers) makeToken(ctx context.Context, t *delegation.Token) *fault {
 	path := delegation.Path(t.ID)
 	for first := true; ; first = false {
-		r, err := h.propose(ctx, 0, &statepb.Command{Body: &statepb.Command_CreateZnode{CreateZnode: &statepb.CreateZnode{Path: path, Data: t.Encode()}}})
+		r, err := h.propose(ctx, 0, &statepb.Command{
+			Body: &statepb.Command_CreateZnode{CreateZnode: &statepb.CreateZnode{Path: path, Data: t.Encode()}},
+		})
 		if !first || r.GetCode() != statepb.Code_NO_NODE {
 			return resultFault(r, err)
 		}

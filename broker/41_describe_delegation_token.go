@@ -16,7 +16,11 @@ var describeDelegationTokenAPI = register(41, 3, (*handlers).describeDelegationT
 
 // describeDelegationToken returns the tokens, with HMACs, that the client owns, may renew or is
 // authorized to describe.
-func (h *securityHandlers) describeDelegationToken(_ context.Context, c *call, req *kmsg.DescribeDelegationTokenRequest) kmsg.Response {
+func (h *securityHandlers) describeDelegationToken(
+	_ context.Context,
+	c *call,
+	req *kmsg.DescribeDelegationTokenRequest,
+) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DescribeDelegationTokenResponse)
 	resp.TokenDetails = []kmsg.DescribeDelegationTokenResponseTokenDetail{}
 	resp.ErrorCode = h.refusesTokens(c)
@@ -43,7 +47,10 @@ func (h *securityHandlers) describeDelegationToken(_ context.Context, c *call, r
 		d.TokenID, d.HMAC = t.ID, delegation.Proof(h.cfg.Delegation.Key, t.ID)
 		for _, r := range t.Renewers {
 			typ, name, _ := strings.Cut(r, ":")
-			d.Renewers = append(d.Renewers, kmsg.DescribeDelegationTokenResponseTokenDetailRenewer{PrincipalType: typ, PrincipalName: name})
+			d.Renewers = append(d.Renewers, kmsg.DescribeDelegationTokenResponseTokenDetailRenewer{
+				PrincipalType: typ,
+				PrincipalName: name,
+			})
 		}
 		resp.TokenDetails = append(resp.TokenDetails, d)
 	})

@@ -15,8 +15,11 @@ import (
 )
 
 var electLeadersAPI = deduplicated(register(43, 2, (*handlers).electLeaders, electLeadersRule), func(req *kmsg.ElectLeadersRequest) {
-	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.ElectLeadersRequestTopic) (string, *[]int32) { return t.Topic, &t.Partitions },
-		func(p *int32) int32 { return *p })
+	req.Topics = distinctPartitions(
+		req.Topics,
+		func(t *kmsg.ElectLeadersRequestTopic) (string, *[]int32) { return t.Topic, &t.Partitions },
+		func(p *int32) int32 { return *p },
+	)
 })
 
 var electLeadersRule = wholeRequest(func(a *aclChecker, _ *kmsg.ElectLeadersRequest) int16 { return a.refuses(onCluster(acl.Alter)) },

@@ -30,7 +30,11 @@ var incrementalAlterConfigsRule = eachOf(func(r *kmsg.IncrementalAlterConfigsReq
 	})
 
 // incrementalAlterConfigs changes individual settings, atomically per resource (KIP-339).
-func (h *configHandlers) incrementalAlterConfigs(ctx context.Context, _ *call, req *kmsg.IncrementalAlterConfigsRequest) kmsg.Response {
+func (h *configHandlers) incrementalAlterConfigs(
+	ctx context.Context,
+	_ *call,
+	req *kmsg.IncrementalAlterConfigsRequest,
+) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
 	twice := appearsTwice(req.Resources, func(r *kmsg.IncrementalAlterConfigsRequestResource) resourceKey {
 		return resourceKey{r.ResourceType, r.ResourceName}
@@ -118,7 +122,11 @@ func (h *configHandlers) alterResource(ctx context.Context, typ kmsg.ConfigResou
 }
 
 // increments validates the operations and converts them to a SetConfig command.
-func increments(row *state.Config, k *configKind, ops []kmsg.IncrementalAlterConfigsRequestResourceConfig) (*statepb.SetConfig, *fault) {
+func increments(
+	row *state.Config,
+	k *configKind,
+	ops []kmsg.IncrementalAlterConfigsRequestResourceConfig,
+) (*statepb.SetConfig, *fault) {
 	cmd := &statepb.SetConfig{}
 	set := map[string]string{}
 	twice := appearsTwice(ops, func(o *kmsg.IncrementalAlterConfigsRequestResourceConfig) string { return o.Name })

@@ -29,11 +29,17 @@ var alterPartitionReassignmentsAPI = deduplicated(
 
 // alterPartitionReassignments starts or cancels reassignments (KIP-455). All valid ones are
 // proposed as one command.
-func (h *topicHandlers) alterPartitionReassignments(ctx context.Context, _ *call, req *kmsg.AlterPartitionAssignmentsRequest) kmsg.Response {
+func (h *topicHandlers) alterPartitionReassignments(
+	ctx context.Context,
+	_ *call,
+	req *kmsg.AlterPartitionAssignmentsRequest,
+) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.AlterPartitionAssignmentsResponse)
 	v, cmd := h.deps.Views.View(), &statepb.ReassignPartitions{}
 	var asked []*kmsg.AlterPartitionAssignmentsResponseTopicPartition
-	slices.SortStableFunc(req.Topics, func(a, b kmsg.AlterPartitionAssignmentsRequestTopic) int { return strings.Compare(a.Topic, b.Topic) })
+	slices.SortStableFunc(req.Topics, func(a, b kmsg.AlterPartitionAssignmentsRequestTopic) int {
+		return strings.Compare(a.Topic, b.Topic)
+	})
 	for _, t := range req.Topics {
 		out := kmsg.NewAlterPartitionAssignmentsResponseTopic()
 		out.Topic, out.Partitions = t.Topic, make([]kmsg.AlterPartitionAssignmentsResponseTopicPartition, len(t.Partitions))
@@ -65,7 +71,12 @@ func (h *topicHandlers) alterPartitionReassignments(ctx context.Context, _ *call
 	return resp
 }
 
-func reassignment(v *state.View, topic string, p kmsg.AlterPartitionAssignmentsRequestTopicPartition, resize bool) (*statepb.Reassignment, *fault) {
+func reassignment(
+	v *state.View,
+	topic string,
+	p kmsg.AlterPartitionAssignmentsRequestTopicPartition,
+	resize bool,
+) (*statepb.Reassignment, *fault) {
 	t, ok := v.Topic(topic)
 	row, ok2 := v.Partition(topic, p.Partition)
 	switch {
@@ -80,7 +91,8 @@ func reassignment(v *state.View, topic string, p kmsg.AlterPartitionAssignmentsR
 	case len(slices.Compact(slices.Sorted(slices.Values(p.Replicas)))) < len(p.Replicas):
 		return nil, faultOf(kerr.InvalidReplicaAssignment, "the replica list contains a broker more than once")
 	case p.Replicas != nil && !resize && len(p.Replicas) != len(row.Target()):
-		return nil, faultOf(kerr.InvalidReplicationFactor, fmt.Sprintf("The replication factor is changed from %d to %d", len(row.Target()), len(p.Replicas)))
+		return nil, faultOf(kerr.InvalidReplicationFactor, fmt.Sprintf("The replication factor is changed from %d to %d",
+			len(row.Target()), len(p.Replicas)))
 	}
 	return &statepb.Reassignment{TopicId: t.ID[:], Partition: p.Partition, Replicas: p.Replicas}, nil
 }

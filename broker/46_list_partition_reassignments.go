@@ -12,14 +12,21 @@ import (
 var listPartitionReassignmentsAPI = deduplicated(
 	register(46, 0, (*handlers).listPartitionReassignments, clusterRule(acl.Describe)),
 	func(req *kmsg.ListPartitionReassignmentsRequest) {
-		req.Topics = distinctPartitions(req.Topics, func(t *kmsg.ListPartitionReassignmentsRequestTopic) (string, *[]int32) { return t.Topic, &t.Partitions },
-			func(p *int32) int32 { return *p })
+		req.Topics = distinctPartitions(
+			req.Topics,
+			func(t *kmsg.ListPartitionReassignmentsRequestTopic) (string, *[]int32) { return t.Topic, &t.Partitions },
+			func(p *int32) int32 { return *p },
+		)
 	},
 )
 
 // listPartitionReassignments lists the reassignments in progress. A null topic list selects all
 // partitions.
-func (h *topicHandlers) listPartitionReassignments(_ context.Context, _ *call, req *kmsg.ListPartitionReassignmentsRequest) kmsg.Response {
+func (h *topicHandlers) listPartitionReassignments(
+	_ context.Context,
+	_ *call,
+	req *kmsg.ListPartitionReassignmentsRequest,
+) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.ListPartitionReassignmentsResponse)
 	v := h.deps.Views.View()
 	var out *kmsg.ListPartitionReassignmentsResponseTopic
@@ -32,7 +39,11 @@ func (h *topicHandlers) listPartitionReassignments(_ context.Context, _ *call, r
 			out = &resp.Topics[len(resp.Topics)-1]
 		}
 		out.Partitions = append(out.Partitions, kmsg.ListPartitionReassignmentsResponseTopicPartition{
-			Partition: n, Replicas: brokerIDs(p.Replicas), AddingReplicas: brokerIDs(p.Arriving()), RemovingReplicas: brokerIDs(p.Removing)})
+			Partition:        n,
+			Replicas:         brokerIDs(p.Replicas),
+			AddingReplicas:   brokerIDs(p.Arriving()),
+			RemovingReplicas: brokerIDs(p.Removing),
+		})
 	}
 	for _, t := range req.Topics {
 		for _, n := range t.Partitions {

@@ -11,11 +11,18 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var offsetDeleteAPI = deduplicated(register(47, 0, (*handlers).offsetDelete, offsetDeleteRule).frames(listFrames), func(req *kmsg.OffsetDeleteRequest) {
-	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.OffsetDeleteRequestTopic) (string, *[]kmsg.OffsetDeleteRequestTopicPartition) {
-		return t.Topic, &t.Partitions
-	}, func(p *kmsg.OffsetDeleteRequestTopicPartition) int32 { return p.Partition })
-})
+var offsetDeleteAPI = deduplicated(
+	register(47, 0, (*handlers).offsetDelete, offsetDeleteRule).frames(listFrames),
+	func(req *kmsg.OffsetDeleteRequest) {
+		req.Topics = distinctPartitions(
+			req.Topics,
+			func(t *kmsg.OffsetDeleteRequestTopic) (string, *[]kmsg.OffsetDeleteRequestTopicPartition) {
+				return t.Topic, &t.Partitions
+			},
+			func(p *kmsg.OffsetDeleteRequestTopicPartition) int32 { return p.Partition },
+		)
+	},
+)
 
 var offsetDeleteRule = both(topLevel(func(a *aclChecker, r *kmsg.OffsetDeleteRequest) int16 {
 	return a.refuses(permission{acl.Delete, acl.Group, r.Group})
@@ -28,7 +35,10 @@ var offsetDeleteRule = both(topLevel(func(a *aclChecker, r *kmsg.OffsetDeleteReq
 		func(resp *kmsg.OffsetDeleteResponse, t *kmsg.OffsetDeleteRequestTopic, code int16) {
 			out := kmsg.OffsetDeleteResponseTopic{Topic: t.Topic}
 			for _, p := range t.Partitions {
-				out.Partitions = append(out.Partitions, kmsg.OffsetDeleteResponseTopicPartition{Partition: p.Partition, ErrorCode: code})
+				out.Partitions = append(out.Partitions, kmsg.OffsetDeleteResponseTopicPartition{
+					Partition: p.Partition,
+					ErrorCode: code,
+				})
 			}
 			resp.Topics = append(resp.Topics, out)
 		},
@@ -71,7 +81,10 @@ func (h *groupHandlers) offsetDelete(ctx context.Context, _ *call, req *kmsg.Off
 
 // decideOffsetDelete returns the command, the per-partition results if it succeeds, and the
 // group-level error code.
-func decideOffsetDelete(v *state.View, req *kmsg.OffsetDeleteRequest) (*statepb.DeleteOffsets, []kmsg.OffsetDeleteResponseTopic, int16) {
+func decideOffsetDelete(
+	v *state.View,
+	req *kmsg.OffsetDeleteRequest,
+) (*statepb.DeleteOffsets, []kmsg.OffsetDeleteResponseTopic, int16) {
 	g, ok := v.Group(req.Group)
 	switch {
 	case !ok || g.Share:

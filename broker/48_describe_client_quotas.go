@@ -91,7 +91,9 @@ func checkQuotaFilter(req *kmsg.DescribeClientQuotasRequest) *fault {
 			return faultOf(kerr.UnsupportedVersion, fmt.Sprintf("unsupported quota entity type %s", clip(c.EntityType)))
 		case seen[c.EntityType]:
 			return faultOf(kerr.InvalidRequest, fmt.Sprintf("duplicate entity type %s in the filter", c.EntityType))
-		case (c.MatchType == kmsg.QuotasMatchTypeExact) != (c.Match != nil) || c.MatchType > kmsg.QuotasMatchTypeAny || c.MatchType < 0:
+		case (c.MatchType == kmsg.QuotasMatchTypeExact) != (c.Match != nil) ||
+			c.MatchType > kmsg.QuotasMatchTypeAny ||
+			c.MatchType < 0:
 			return faultOf(kerr.InvalidRequest, fmt.Sprintf(
 				"match type %d is invalid; an exact match requires a name, and other match types must not have one",
 				c.MatchType))
@@ -99,7 +101,8 @@ func checkQuotaFilter(req *kmsg.DescribeClientQuotasRequest) *fault {
 		seen[c.EntityType] = true
 	}
 	if seen[quotaIP] && len(seen) > 1 {
-		return faultOf(kerr.InvalidRequest, "Invalid entity filter component combination: an ip entity cannot be combined with a user or client-id entity")
+		return faultOf(kerr.InvalidRequest,
+			"Invalid entity filter component combination: an ip entity cannot be combined with a user or client-id entity")
 	}
 	return nil
 }

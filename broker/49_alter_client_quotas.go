@@ -135,7 +135,8 @@ func quotaEntity(parts []kmsg.AlterClientQuotasRequestEntryEntity) (e quota.Enti
 		return e, faultOf(kerr.InvalidRequest, "the quota entity must not be empty")
 	case e.IP == "":
 	case e.User != "" || e.Client != "":
-		return e, faultOf(kerr.InvalidRequest, "Invalid quota entity combination: an ip entity cannot be combined with a user or client-id entity")
+		return e, faultOf(kerr.InvalidRequest,
+			"Invalid quota entity combination: an ip entity cannot be combined with a user or client-id entity")
 	case e.IP == quota.Default:
 	case err != nil:
 		return e, faultOf(kerr.InvalidRequest, fmt.Sprintf("%s is not a valid IP address", clip(quota.NameOf(e.IP))))

@@ -16,7 +16,11 @@ import (
 var describeUserScramCredentialsAPI = register(50, 0, (*handlers).describeUserScramCredentials, clusterRule(acl.Describe))
 
 // describeUserScramCredentials lists users' SCRAM mechanisms and iteration counts (KIP-554).
-func (h *securityHandlers) describeUserScramCredentials(_ context.Context, _ *call, req *kmsg.DescribeUserSCRAMCredentialsRequest) kmsg.Response {
+func (h *securityHandlers) describeUserScramCredentials(
+	_ context.Context,
+	_ *call,
+	req *kmsg.DescribeUserSCRAMCredentialsRequest,
+) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DescribeUserSCRAMCredentialsResponse)
 	resp.Results = []kmsg.DescribeUserSCRAMCredentialsResponseResult{}
 	v := h.deps.Views.View()

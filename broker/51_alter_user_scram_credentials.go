@@ -35,7 +35,11 @@ var alterUserScramCredentialsRule = wholeRequest(func(a *aclChecker, _ *kmsg.Alt
 
 // alterUserScramCredentials sets and deletes SCRAM credentials (KIP-554). Clients send only salted
 // passwords.
-func (h *securityHandlers) alterUserScramCredentials(ctx context.Context, c *call, req *kmsg.AlterUserSCRAMCredentialsRequest) kmsg.Response {
+func (h *securityHandlers) alterUserScramCredentials(
+	ctx context.Context,
+	c *call,
+	req *kmsg.AlterUserSCRAMCredentialsRequest,
+) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.AlterUserSCRAMCredentialsResponse)
 	// Kafka allows one change per user in a request.
 	type change struct {
@@ -97,8 +101,13 @@ func (h *securityHandlers) alterUserScramCredentials(ctx context.Context, c *cal
 			}}})
 			f = resultFault(r, err)
 			if f == nil {
-				h.log.Info("SCRAM credentials changed", "principal", c.principal, "address", c.addr, "client", c.clientID, "user", clip(user),
-					"mechanism", changes[user].entry.Name, "deleted", changes[user].entry.Remove)
+				h.log.Info("SCRAM credentials changed",
+					"principal", c.principal,
+					"address", c.addr,
+					"client", c.clientID,
+					"user", clip(user),
+					"mechanism", changes[user].entry.Name,
+					"deleted", changes[user].entry.Remove)
 			}
 		}
 		out := kmsg.NewAlterUserSCRAMCredentialsResponseResult()

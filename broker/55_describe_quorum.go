@@ -33,11 +33,18 @@ type QuorumMember struct {
 	Index     id.Index // its applied index; valid if Answers
 }
 
-var describeQuorumAPI = deduplicated(register(55, 2, (*handlers).describeQuorum, clusterRule(acl.Describe)), func(req *kmsg.DescribeQuorumRequest) {
-	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.DescribeQuorumRequestTopic) (string, *[]kmsg.DescribeQuorumRequestTopicPartition) {
-		return t.Topic, &t.Partitions
-	}, func(p *kmsg.DescribeQuorumRequestTopicPartition) int32 { return p.Partition })
-})
+var describeQuorumAPI = deduplicated(
+	register(55, 2, (*handlers).describeQuorum, clusterRule(acl.Describe)),
+	func(req *kmsg.DescribeQuorumRequest) {
+		req.Topics = distinctPartitions(
+			req.Topics,
+			func(t *kmsg.DescribeQuorumRequestTopic) (string, *[]kmsg.DescribeQuorumRequestTopicPartition) {
+				return t.Topic, &t.Partitions
+			},
+			func(p *kmsg.DescribeQuorumRequestTopicPartition) int32 { return p.Partition },
+		)
+	},
+)
 
 // describeQuorum is served by every broker, even without a Raft leader, which is when operators
 // need it. An unreachable member has log end offset -1 and no fetch timestamp.
@@ -68,8 +75,12 @@ func (h *clusterHandlers) describeQuorum(ctx context.Context, c *call, req *kmsg
 	}
 	for _, b := range h.deps.Views.View().RegisteredBrokers() {
 		if b.ControllerOnly {
-			resp.Nodes = append(resp.Nodes, kmsg.DescribeQuorumResponseNode{NodeID: int32(b.ID),
-				Listeners: []kmsg.DescribeQuorumResponseNodeListener{{Name: "CONTROLLER", Host: b.Cluster.Host, Port: uint16(b.Cluster.Port)}}})
+			resp.Nodes = append(resp.Nodes, kmsg.DescribeQuorumResponseNode{
+				NodeID: int32(b.ID),
+				Listeners: []kmsg.DescribeQuorumResponseNodeListener{
+					{Name: "CONTROLLER", Host: b.Cluster.Host, Port: uint16(b.Cluster.Port)},
+				},
+			})
 		}
 	}
 	return resp

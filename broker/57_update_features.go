@@ -60,7 +60,9 @@ func (h *clusterHandlers) raiseFeatures(ctx context.Context, req *kmsg.UpdateFea
 	if req.ValidateOnly {
 		return nil
 	}
-	r, err := h.propose(ctx, req.TimeoutMillis, &statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: level}}})
+	r, err := h.propose(ctx, req.TimeoutMillis, &statepb.Command{
+		Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: level}},
+	})
 	if r.GetCode() == statepb.Code_LEVEL {
 		return faultOf(kerr.InvalidUpdateVersion, r.Text)
 	}

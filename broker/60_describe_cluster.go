@@ -17,9 +17,12 @@ var describeClusterRule = filterResponse(func(a *aclChecker, resp *kmsg.Describe
 func (h *clusterHandlers) describeCluster(_ context.Context, c *call, req *kmsg.DescribeClusterRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DescribeClusterResponse)
 	if req.Version >= 1 && req.EndpointType != 1 { // 2 asks for KRaft controllers (KIP-919), which have no Kafka port here
-		f := faultOf(kerr.MismatchedEndpointType, "barnabas has no controller endpoints; use bootstrap.servers instead of bootstrap.controllers")
+		f := faultOf(kerr.MismatchedEndpointType,
+			"barnabas has no controller endpoints; use bootstrap.servers instead of bootstrap.controllers")
 		if req.EndpointType != 2 {
-			f = faultOf(kerr.UnsupportedEndpointType, fmt.Sprintf("the endpoint type must be 1 (brokers) or 2 (controllers), not %d", req.EndpointType))
+			f = faultOf(kerr.UnsupportedEndpointType, fmt.Sprintf(
+				"the endpoint type must be 1 (brokers) or 2 (controllers), not %d",
+				req.EndpointType))
 		}
 		resp.ErrorCode, resp.ErrorMessage = f.code, f.message()
 		return resp

@@ -11,8 +11,11 @@ import (
 var describeProducersAPI = deduplicated(
 	register(61, 0, (*handlers).describeProducers, describeProducersRule).frames(listFrames),
 	func(req *kmsg.DescribeProducersRequest) {
-		req.Topics = distinctPartitions(req.Topics, func(t *kmsg.DescribeProducersRequestTopic) (string, *[]int32) { return t.Topic, &t.Partitions },
-			func(n *int32) int32 { return *n })
+		req.Topics = distinctPartitions(
+			req.Topics,
+			func(t *kmsg.DescribeProducersRequestTopic) (string, *[]int32) { return t.Topic, &t.Partitions },
+			func(n *int32) int32 { return *n },
+		)
 	},
 )
 

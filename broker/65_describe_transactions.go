@@ -21,7 +21,10 @@ var describeTransactionsAPI = deduplicated(
 var describeTransactionsRule = both(
 	eachName(acl.Describe, acl.TransactionalID, func(r *kmsg.DescribeTransactionsRequest) *[]string { return &r.TransactionalIDs },
 		func(resp *kmsg.DescribeTransactionsResponse, name *string, code int16) {
-			resp.TransactionStates = append(resp.TransactionStates, kmsg.DescribeTransactionsResponseTransactionState{TransactionalID: *name, ErrorCode: code})
+			resp.TransactionStates = append(resp.TransactionStates, kmsg.DescribeTransactionsResponseTransactionState{
+				TransactionalID: *name,
+				ErrorCode:       code,
+			})
 		}),
 	filterResponse(func(a *aclChecker, resp *kmsg.DescribeTransactionsResponse) {
 		for i := range resp.TransactionStates {

@@ -13,13 +13,19 @@ import (
 )
 
 // The handler authorizes each transactional id.
-var listTransactionsAPI = deduplicated(register(66, 2, (*handlers).listTransactions, checkedByHandler), func(req *kmsg.ListTransactionsRequest) {
-	req.StateFilters = distinct(req.StateFilters, itself)
-	req.ProducerIDFilters = distinct(req.ProducerIDFilters, func(p *int64) int64 { return *p })
-})
+var listTransactionsAPI = deduplicated(
+	register(66, 2, (*handlers).listTransactions, checkedByHandler),
+	func(req *kmsg.ListTransactionsRequest) {
+		req.StateFilters = distinct(req.StateFilters, itself)
+		req.ProducerIDFilters = distinct(req.ProducerIDFilters, func(p *int64) int64 { return *p })
+	},
+)
 
 // transactionStates are Kafka's names that a filter may have. Some never occur here.
-var transactionStates = []string{"Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort", "Dead", "PrepareEpochFence"}
+var transactionStates = []string{
+	"Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort", "Dead",
+	"PrepareEpochFence",
+}
 
 // listTransactions lists all transactional ids at the coordinator, and none elsewhere, so that
 // tools which ask every broker see each once. v1 filters out the IDs whose latest transaction began

@@ -17,12 +17,15 @@ var consumerGroupDescribeAPI = deduplicated(
 	},
 )
 
-var consumerGroupDescribeRule = both(eachName(acl.Describe, acl.Group, func(r *kmsg.ConsumerGroupDescribeRequest) *[]string { return &r.Groups },
-	func(resp *kmsg.ConsumerGroupDescribeResponse, g *string, code int16) {
-		out := kmsg.NewConsumerGroupDescribeResponseGroup()
-		out.Group, out.ErrorCode = *g, code
-		resp.Groups = append(resp.Groups, out)
-	}), filterResponse(showConsumerGroups))
+var consumerGroupDescribeRule = both(
+	eachName(acl.Describe, acl.Group, func(r *kmsg.ConsumerGroupDescribeRequest) *[]string { return &r.Groups },
+		func(resp *kmsg.ConsumerGroupDescribeResponse, g *string, code int16) {
+			out := kmsg.NewConsumerGroupDescribeResponseGroup()
+			out.Group, out.ErrorCode = *g, code
+			resp.Groups = append(resp.Groups, out)
+		}),
+	filterResponse(showConsumerGroups),
+)
 
 // consumerGroupDescribe describes KIP-848 groups. For others, GROUP_ID_NOT_FOUND makes tools fall
 // back to DescribeGroups. v1 adds the member type.

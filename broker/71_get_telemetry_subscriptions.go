@@ -14,7 +14,11 @@ import (
 var getTelemetrySubscriptionsAPI = register(71, 0, (*handlers).getTelemetrySubscriptions, unrestricted)
 
 // getTelemetrySubscriptions returns a client's subscription, and assigns a new client's instance ID.
-func (h *telemetryHandlers) getTelemetrySubscriptions(_ context.Context, c *call, req *kmsg.GetTelemetrySubscriptionsRequest) kmsg.Response {
+func (h *telemetryHandlers) getTelemetrySubscriptions(
+	_ context.Context,
+	c *call,
+	req *kmsg.GetTelemetrySubscriptionsRequest,
+) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.GetTelemetrySubscriptionsResponse)
 	who := telemetryClient(c, req.ClientInstanceID)
 	if reserved(who.Instance) {
@@ -54,7 +58,14 @@ func telemetryClient(c *call, instance telemetry.InstanceID) *telemetry.Client {
 		reported = *c.software
 	}
 	_, port, _ := net.SplitHostPort(c.addr)
-	return &telemetry.Client{Instance: instance, ID: c.clientID, Software: reported.name, Version: reported.version, Address: c.host, Port: port}
+	return &telemetry.Client{
+		Instance: instance,
+		ID:       c.clientID,
+		Software: reported.name,
+		Version:  reported.version,
+		Address:  c.host,
+		Port:     port,
+	}
 }
 
 func (h *telemetryHandlers) connectionClosed(conn uint64) {

@@ -17,12 +17,15 @@ var shareGroupDescribeAPI = deduplicated(
 	},
 )
 
-var shareGroupDescribeRule = both(eachName(acl.Describe, acl.Group, func(r *kmsg.ShareGroupDescribeRequest) *[]string { return &r.GroupIDs },
-	func(resp *kmsg.ShareGroupDescribeResponse, g *string, code int16) {
-		out := kmsg.NewShareGroupDescribeResponseGroup()
-		out.GroupID, out.ErrorCode = *g, code
-		resp.Groups = append(resp.Groups, out)
-	}), filterResponse(showShareGroups))
+var shareGroupDescribeRule = both(
+	eachName(acl.Describe, acl.Group, func(r *kmsg.ShareGroupDescribeRequest) *[]string { return &r.GroupIDs },
+		func(resp *kmsg.ShareGroupDescribeResponse, g *string, code int16) {
+			out := kmsg.NewShareGroupDescribeResponseGroup()
+			out.GroupID, out.ErrorCode = *g, code
+			resp.Groups = append(resp.Groups, out)
+		}),
+	filterResponse(showShareGroups),
+)
 
 // shareGroupDescribe shows share groups (KIP-932).
 func (h *groupHandlers) shareGroupDescribe(ctx context.Context, c *call, req *kmsg.ShareGroupDescribeRequest) kmsg.Response {
@@ -46,9 +49,12 @@ func showShareGroups(a *aclChecker, resp *kmsg.ShareGroupDescribeResponse) {
 		hidden := func(topic string) bool { return !a.can(permission{acl.Describe, acl.Topic, topic}) }
 		if slices.ContainsFunc(g.Members, func(m kmsg.ShareGroupDescribeResponseGroupMember) bool {
 			return slices.ContainsFunc(m.SubscribedTopicNames, hidden) ||
-				slices.ContainsFunc(m.Assignment.TopicPartitions, func(t kmsg.ShareGroupDescribeResponseGroupMemberAssignmentTopicPartition) bool {
-					return hidden(t.Topic)
-				})
+				slices.ContainsFunc(
+					m.Assignment.TopicPartitions,
+					func(t kmsg.ShareGroupDescribeResponseGroupMemberAssignmentTopicPartition) bool {
+						return hidden(t.Topic)
+					},
+				)
 		}) {
 			f := faultOf(kerr.TopicAuthorizationFailed, "the group subscribes to topics that the client is not authorized to describe")
 			g.ErrorCode, g.ErrorMessage, g.Members = f.code, f.message(), nil

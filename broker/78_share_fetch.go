@@ -19,10 +19,13 @@ import (
 var shareFetchAPI = deduplicated(
 	register(78, 2, (*handlers).shareFetch, checkedByHandler).from(1).frames(listFrames).withPrincipal(),
 	func(req *kmsg.ShareFetchRequest) {
-		req.Topics = distinctPartitions(req.Topics, func(t *kmsg.ShareFetchRequestTopic) (id.TopicID, *[]kmsg.ShareFetchRequestTopicPartition) {
-			return t.TopicID, &t.Partitions
-		},
-			func(p *kmsg.ShareFetchRequestTopicPartition) int32 { return p.Partition })
+		req.Topics = distinctPartitions(
+			req.Topics,
+			func(t *kmsg.ShareFetchRequestTopic) (id.TopicID, *[]kmsg.ShareFetchRequestTopicPartition) {
+				return t.TopicID, &t.Partitions
+			},
+			func(p *kmsg.ShareFetchRequestTopicPartition) int32 { return p.Partition },
+		)
 	},
 )
 
@@ -136,10 +139,15 @@ func (h *shareHandlers) shareRecords(
 	for i, r := range results {
 		if code := cmp.Or(group, a.refusesTopic(asked[i].topic)); code != 0 {
 			builder.of(asked[i]).ErrorCode = code
-			h.manager.Release(sharepartition.Key{Group: a.who.group, Topic: asked[i].topic, Partition: asked[i].partition}, a.who.member)
+			h.manager.Release(
+				sharepartition.Key{Group: a.who.group, Topic: asked[i].topic, Partition: asked[i].partition},
+				a.who.member,
+			)
 			continue
 		}
-		if r.Err == nil && len(r.Acquired) == 0 && req.ShareSessionEpoch != beginSession { // a session's first response lists all partitions
+		if r.Err == nil &&
+			len(r.Acquired) == 0 &&
+			req.ShareSessionEpoch != beginSession { // a session's first response lists all partitions
 			continue
 		}
 		p := builder.of(asked[i])
@@ -219,6 +227,11 @@ func (t *shareResponseBuilder) lead(at sharedPartition, f *fault, leader, epoch 
 
 func (t *shareResponseBuilder) end() {
 	for _, n := range t.leaders.brokers {
-		t.resp.NodeEndpoints = append(t.resp.NodeEndpoints, kmsg.ShareFetchResponseNodeEndpoint{NodeID: int32(n.id), Host: n.host, Port: n.port, Rack: n.rack})
+		t.resp.NodeEndpoints = append(t.resp.NodeEndpoints, kmsg.ShareFetchResponseNodeEndpoint{
+			NodeID: int32(n.id),
+			Host:   n.host,
+			Port:   n.port,
+			Rack:   n.rack,
+		})
 	}
 }

@@ -12,9 +12,13 @@ import (
 var shareAcknowledgeAPI = deduplicated(
 	register(79, 2, (*handlers).shareAcknowledge, checkedByHandler).from(1).frames(listFrames).withPrincipal(),
 	func(req *kmsg.ShareAcknowledgeRequest) {
-		req.Topics = distinctPartitions(req.Topics, func(t *kmsg.ShareAcknowledgeRequestTopic) (id.TopicID, *[]kmsg.ShareAcknowledgeRequestTopicPartition) {
-			return t.TopicID, &t.Partitions
-		}, func(p *kmsg.ShareAcknowledgeRequestTopicPartition) int32 { return p.Partition })
+		req.Topics = distinctPartitions(
+			req.Topics,
+			func(t *kmsg.ShareAcknowledgeRequestTopic) (id.TopicID, *[]kmsg.ShareAcknowledgeRequestTopicPartition) {
+				return t.TopicID, &t.Partitions
+			},
+			func(p *kmsg.ShareAcknowledgeRequestTopicPartition) int32 { return p.Partition },
+		)
 	},
 )
 
@@ -30,10 +34,14 @@ func (h *shareHandlers) shareAcknowledge(ctx context.Context, c *call, req *kmsg
 			if len(p.AcknowledgementBatches) == 0 {
 				continue
 			}
-			a.addAcks(sharedPartition{req.Topics[i].TopicID, p.Partition}, len(p.AcknowledgementBatches), func(i int) (first, last int64, types []int8) {
-				b := &p.AcknowledgementBatches[i]
-				return b.FirstOffset, b.LastOffset, b.AcknowledgeTypes
-			})
+			a.addAcks(
+				sharedPartition{req.Topics[i].TopicID, p.Partition},
+				len(p.AcknowledgementBatches),
+				func(i int) (first, last int64, types []int8) {
+					b := &p.AcknowledgementBatches[i]
+					return b.FirstOffset, b.LastOffset, b.AcknowledgeTypes
+				},
+			)
 		}
 	}
 	if a.fault == nil {

@@ -17,12 +17,15 @@ var streamsGroupDescribeAPI = deduplicated(
 	},
 )
 
-var streamsGroupDescribeRule = both(eachName(acl.Describe, acl.Group, func(r *kmsg.StreamsGroupDescribeRequest) *[]string { return &r.Groups },
-	func(resp *kmsg.StreamsGroupDescribeResponse, g *string, code int16) {
-		out := kmsg.NewStreamsGroupDescribeResponseGroup()
-		out.Group, out.ErrorCode = *g, code
-		resp.Groups = append(resp.Groups, out)
-	}), filterResponse(showStreamsGroups))
+var streamsGroupDescribeRule = both(
+	eachName(acl.Describe, acl.Group, func(r *kmsg.StreamsGroupDescribeRequest) *[]string { return &r.Groups },
+		func(resp *kmsg.StreamsGroupDescribeResponse, g *string, code int16) {
+			out := kmsg.NewStreamsGroupDescribeResponseGroup()
+			out.Group, out.ErrorCode = *g, code
+			resp.Groups = append(resp.Groups, out)
+		}),
+	filterResponse(showStreamsGroups),
+)
 
 // streamsGroupDescribe shows groups of Kafka Streams applications that the coordinator assigns
 // (KIP-1071). v1 names the assignor.
@@ -53,7 +56,8 @@ func showStreamsGroups(a *aclChecker, resp *kmsg.StreamsGroupDescribeResponse) {
 				names = append(names, internal.Topic)
 			}
 			if slices.ContainsFunc(names, func(t string) bool { return !a.can(permission{acl.Describe, acl.Topic, t}) }) {
-				f := faultOf(kerr.TopicAuthorizationFailed, "the group subscribes to topics that the client is not authorized to describe")
+				f := faultOf(kerr.TopicAuthorizationFailed,
+					"the group subscribes to topics that the client is not authorized to describe")
 				g.ErrorCode, g.ErrorMessage, g.Members, g.Topology, g.TopologyDescription = f.code, f.message(), nil, nil, nil
 				break
 			}

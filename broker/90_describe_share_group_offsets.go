@@ -28,7 +28,11 @@ var describeShareGroupOffsetsAPI = deduplicated(
 
 // describeShareGroupOffsets returns share partition start offsets (KIP-932) and, from v1, lag
 // (KIP-1226).
-func (h *groupHandlers) describeShareGroupOffsets(ctx context.Context, _ *call, req *kmsg.DescribeShareGroupOffsetsRequest) kmsg.Response {
+func (h *groupHandlers) describeShareGroupOffsets(
+	ctx context.Context,
+	_ *call,
+	req *kmsg.DescribeShareGroupOffsetsRequest,
+) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DescribeShareGroupOffsetsResponse)
 	proof := int16(0)
 	if h.deps.ProveLeading != nil && h.deps.ProveLeading(ctx) != nil {
@@ -55,7 +59,10 @@ func (h *groupHandlers) describeShareGroupOffsets(ctx context.Context, _ *call, 
 
 // shareOffsets returns the start offsets of the requested partitions, by default those of
 // shareTopics. Uninitialized and unknown partitions get -1.
-func shareOffsets(v *state.View, g *kmsg.DescribeShareGroupOffsetsRequestGroup) (out []kmsg.DescribeShareGroupOffsetsResponseGroupTopic) {
+func shareOffsets(
+	v *state.View,
+	g *kmsg.DescribeShareGroupOffsetsRequestGroup,
+) (out []kmsg.DescribeShareGroupOffsetsResponseGroupTopic) {
 	asked := g.Topics
 	if asked == nil {
 		for _, t := range shareTopics(v, g.GroupID) {
@@ -104,7 +111,12 @@ func shareTopics(v *state.View, group string) (out []*state.Topic) {
 
 // addLags sets the number of unfinished records for each partition whose leader reports an end
 // offset.
-func (h *groupHandlers) addLags(ctx context.Context, v *state.View, group string, topics []kmsg.DescribeShareGroupOffsetsResponseGroupTopic) {
+func (h *groupHandlers) addLags(
+	ctx context.Context,
+	v *state.View,
+	group string,
+	topics []kmsg.DescribeShareGroupOffsetsResponseGroupTopic,
+) {
 	var of []id.TopicPartition
 	var at []*kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition
 	for i := range topics {

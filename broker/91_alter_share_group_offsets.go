@@ -38,7 +38,10 @@ var alterShareGroupOffsetsRule = both(topLevel(func(a *aclChecker, r *kmsg.Alter
 		func(resp *kmsg.AlterShareGroupOffsetsResponse, t *kmsg.AlterShareGroupOffsetsRequestTopic, code int16) {
 			out := kmsg.AlterShareGroupOffsetsResponseTopic{Topic: t.Topic}
 			for _, p := range t.Partitions {
-				out.Partitions = append(out.Partitions, kmsg.AlterShareGroupOffsetsResponseTopicPartition{Partition: p.Partition, ErrorCode: code})
+				out.Partitions = append(out.Partitions, kmsg.AlterShareGroupOffsetsResponseTopicPartition{
+					Partition: p.Partition,
+					ErrorCode: code,
+				})
 			}
 			resp.Topics = append(resp.Topics, out)
 		},
@@ -50,7 +53,11 @@ func (h *groupHandlers) alterShareGroupOffsets(ctx context.Context, _ *call, req
 	cmd := &statepb.SetShareOffsets{Group: req.GroupID}
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
-			cmd.Offsets = append(cmd.Offsets, &statepb.ShareOffset{Topic: text(t.Topic), Partition: p.Partition, Offset: p.StartOffset})
+			cmd.Offsets = append(cmd.Offsets, &statepb.ShareOffset{
+				Topic:     text(t.Topic),
+				Partition: p.Partition,
+				Offset:    p.StartOffset,
+			})
 		}
 	}
 	r, f := h.setShareOffsets(ctx, cmd)

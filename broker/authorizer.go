@@ -63,8 +63,15 @@ func (a *aclChecker) refuses(all ...permission) int16 {
 }
 
 func (a *aclChecker) logRefusal(n permission) {
-	a.lines.Log(a.log, slog.LevelWarn, lineKind{host: a.c.host, why: "denied " + a.who.Principal, key: a.c.api.key}, time.Now(), "request not authorized",
-		"principal", a.who.Principal, "address", a.c.addr, "client", a.c.clientID, "api", a.c.api.name, "operation", n.op, "type", n.typ, "name", clip(n.name))
+	a.lines.Log(a.log, slog.LevelWarn, lineKind{host: a.c.host, why: "denied " + a.who.Principal, key: a.c.api.key}, time.Now(),
+		"request not authorized",
+		"principal", a.who.Principal,
+		"address", a.c.addr,
+		"client", a.c.clientID,
+		"api", a.c.api.name,
+		"operation", n.op,
+		"type", n.typ,
+		"name", clip(n.name))
 }
 
 // operations reduces the operation bitmask some to the authorized operations.

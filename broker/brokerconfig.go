@@ -35,7 +35,9 @@ var brokerConfigs = configKind{
 		}
 		n, err := strconv.ParseInt(name, 10, 32)
 		if err != nil || n < 0 || name != strconv.FormatInt(n, 10) { // no broker would read "01"
-			return faultOf(kerr.InvalidRequest, fmt.Sprintf("invalid broker ID %s; use a number without a sign or leading zeros", clip(name)))
+			return faultOf(kerr.InvalidRequest, fmt.Sprintf(
+				"invalid broker ID %s; use a number without a sign or leading zeros",
+				clip(name)))
 		}
 		if _, ok := v.Broker(id.BrokerID(n)); !ok {
 			return faultOf(kerr.InvalidRequest, fmt.Sprintf("broker %d is not registered", n))

@@ -106,8 +106,11 @@ func (b *broker) onCurrentMetadata(req kmsg.Request, t turn) turn {
 		canceled, cancel := context.WithCancel(ctx)
 		cancel()
 		resp := t.run(canceled)
-		failAll(reflect.ValueOf(resp), faultOf(kerr.RequestTimedOut,
-			"the change was not made, because this broker cannot reach the metadata quorum ("+err.Error()+"); retry, or run `barnabas cluster doctor`"))
+		failAll(
+			reflect.ValueOf(resp),
+			faultOf(kerr.RequestTimedOut,
+				"the change was not made, because this broker cannot reach the metadata quorum ("+err.Error()+"); retry, or run `barnabas cluster doctor`"),
+		)
 		return resp
 	}}
 }

@@ -49,7 +49,9 @@ func (h *securityHandlers) changeList(ctx context.Context, c *call, p acl.Patter
 		if there {
 			var err error
 			if now, err = acl.Decode(z.Data); err != nil {
-				return faultOf(kerr.UnknownServerError, fmt.Sprintf("the ACL at %s cannot be parsed and was left unchanged: %v", path, err))
+				return faultOf(kerr.UnknownServerError, fmt.Sprintf(
+					"the ACL at %s cannot be parsed and was left unchanged: %v",
+					path, err))
 			}
 		}
 		next := change(slices.Clone(now))
@@ -63,7 +65,9 @@ func (h *securityHandlers) changeList(ctx context.Context, c *call, p acl.Patter
 		case len(next) == 0 && z.Stat.Children == 0:
 			cmd.Body = &statepb.Command_DeleteZnode{DeleteZnode: &statepb.DeleteZnode{Path: path, Version: z.Stat.Version}}
 		default:
-			cmd.Body = &statepb.Command_SetZnode{SetZnode: &statepb.SetZnode{Path: path, Data: acl.Encode(next), Version: z.Stat.Version}}
+			cmd.Body = &statepb.Command_SetZnode{
+				SetZnode: &statepb.SetZnode{Path: path, Data: acl.Encode(next), Version: z.Stat.Version},
+			}
 		}
 		r, err := h.propose(ctx, 0, cmd)
 		switch {
@@ -73,7 +77,10 @@ func (h *securityHandlers) changeList(ctx context.Context, c *call, p acl.Patter
 			if f := h.createParents(ctx, path); f != nil {
 				return f
 			}
-		case r.Code != statepb.Code_BAD_VERSION && r.Code != statepb.Code_NO_NODE && r.Code != statepb.Code_NODE_EXISTS && r.Code != statepb.Code_NOT_EMPTY:
+		case r.Code != statepb.Code_BAD_VERSION &&
+			r.Code != statepb.Code_NO_NODE &&
+			r.Code != statepb.Code_NODE_EXISTS &&
+			r.Code != statepb.Code_NOT_EMPTY:
 			f := resultFault(r, nil)
 			if f == nil {
 				h.log.Info("ACL changed", "principal", c.principal, "address", c.addr, "client", c.clientID, "list", path,

@@ -9,8 +9,16 @@ import (
 // inKafka4 is the first version of each API that Apache Kafka 4 still serves (KIP-896). Of those
 // without a row it serves all.
 var inKafka4 = map[string]int16{
-	"Produce": 3, "Fetch": 4, "ListOffsets": 1, "OffsetCommit": 2, "OffsetFetch": 1, "JoinGroup": 2, "CreateTopics": 2, "DeleteTopics": 1,
-	"DescribeConfigs": 1, "OffsetForLeaderEpoch": 2,
+	"Produce":              3,
+	"Fetch":                4,
+	"ListOffsets":          1,
+	"OffsetCommit":         2,
+	"OffsetFetch":          1,
+	"JoinGroup":            2,
+	"CreateTopics":         2,
+	"DeleteTopics":         1,
+	"DescribeConfigs":      1,
+	"OffsetForLeaderEpoch": 2,
 }
 
 // ServedByKafka4 reports whether Apache Kafka 4 supports an API version.

@@ -97,7 +97,13 @@ func newConn(s *Server, nc net.Conn, as Listener) *conn {
 		phases:   phaseTimer{recorder: s.cfg.Activity},
 	}
 	if as.SASL != nil {
-		c.login = &auth.Session{Config: (*auth.Config)(as.SASL), TokenKey: s.cfg.Delegation.Key, Secret: s.cfg.Secret, Date: s.deps.Date, Addr: c.addr}
+		c.login = &auth.Session{
+			Config:   (*auth.Config)(as.SASL),
+			TokenKey: s.cfg.Delegation.Key,
+			Secret:   s.cfg.Secret,
+			Date:     s.deps.Date,
+			Addr:     c.addr,
+		}
 	}
 	c.host = c.addr
 	if host, _, err := net.SplitHostPort(c.addr); err == nil {

@@ -26,7 +26,8 @@ func (h *securityHandlers) refusesTokens(c *call) int16 {
 }
 
 func (h *securityHandlers) logTokenRefusal(c *call, why string) {
-	h.lines.Log(h.log, slog.LevelWarn, lineKind{host: c.host, why: "denied " + c.principal, key: c.api.key}, time.Now(), "request not authorized",
+	h.lines.Log(h.log, slog.LevelWarn, lineKind{host: c.host, why: "denied " + c.principal, key: c.api.key}, time.Now(),
+		"request not authorized",
 		"principal", c.principal, "address", c.addr, "client", c.clientID, "api", c.api.name, "reason", why)
 }
 
@@ -71,7 +72,11 @@ func (h *securityHandlers) changeToken(ctx context.Context, c *call, proof []byt
 			return -1, kerr.DelegationTokenExpired.Code
 		}
 		t.Expires = min(next, t.Ends)
-		cmd := &statepb.Command{Body: &statepb.Command_SetZnode{SetZnode: &statepb.SetZnode{Path: delegation.Path(t.ID), Data: t.Encode(), Version: version}}}
+		cmd := &statepb.Command{
+			Body: &statepb.Command_SetZnode{
+				SetZnode: &statepb.SetZnode{Path: delegation.Path(t.ID), Data: t.Encode(), Version: version},
+			},
+		}
 		if next <= now {
 			cmd.Body = &statepb.Command_DeleteZnode{DeleteZnode: &statepb.DeleteZnode{Path: delegation.Path(t.ID), Version: version}}
 		}
@@ -82,7 +87,12 @@ func (h *securityHandlers) changeToken(ctx context.Context, c *call, proof []byt
 		if f := resultFault(r, err); f != nil {
 			return -1, f.code
 		}
-		h.log.Info("delegation token expiry changed", "principal", c.principal, "address", c.addr, "client", c.clientID, "token", t.ID, "owner", t.Owner,
+		h.log.Info("delegation token expiry changed",
+			"principal", c.principal,
+			"address", c.addr,
+			"client", c.clientID,
+			"token", t.ID,
+			"owner", t.Owner,
 			"expires", time.UnixMilli(t.Expires))
 		return t.Expires, 0
 	}

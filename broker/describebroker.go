@@ -54,9 +54,10 @@ func (b *broker) brokerKeys(v *state.View) map[string]Key {
 	}
 	// Health checks compare these defaults with the number of brokers or with a topic's replication factor.
 	for name, n := range map[string]int{
-		"default.replication.factor":       b.defaultReplication(v),
-		"offsets.topic.replication.factor": min(int(b.cfg.OffsetsTopic.Replication), max(1, len(state.WithBrokerRole(v.RegisteredBrokers())))),
-		setting.MinInSyncReplicas.Broker:   1, // the lower bound: each topic derives its default from its replication factor
+		"default.replication.factor": b.defaultReplication(v),
+		"offsets.topic.replication.factor": min(int(b.cfg.OffsetsTopic.Replication),
+			max(1, len(state.WithBrokerRole(v.RegisteredBrokers())))),
+		setting.MinInSyncReplicas.Broker: 1, // the lower bound: each topic derives its default from its replication factor
 	} {
 		k := keys[name]
 		k.Type, k.Default = cmp.Or(k.Type, kmsg.ConfigTypeInt), strconv.Itoa(n)

@@ -70,7 +70,8 @@ const (
 // way is the upgrade type.
 func featureLevel(now uint32, name string, version int16, way int8) (uint32, *fault) {
 	refuse := func(format string, args ...any) (uint32, *fault) {
-		return 0, faultOf(kerr.InvalidUpdateVersion, fmt.Sprintf(invalidUpdateFormat, version, clip(name), fmt.Sprintf(format, args...)))
+		return 0, faultOf(kerr.InvalidUpdateVersion,
+			fmt.Sprintf(invalidUpdateFormat, version, clip(name), fmt.Sprintf(format, args...)))
 	}
 	for _, f := range features {
 		if f.name != name {

@@ -68,7 +68,12 @@ func (s *Server) Paused() int64 {
 
 // delayFetch blocks while a gate delays the response, and returns how long that was. A client that may
 // not read the group cannot be one of its members, and is not delayed.
-func (h *partitionHandlers) delayFetch(ctx context.Context, c *call, req *partition.FetchRequest, results []partition.FetchResult) time.Duration {
+func (h *partitionHandlers) delayFetch(
+	ctx context.Context,
+	c *call,
+	req *partition.FetchRequest,
+	results []partition.FetchResult,
+) time.Duration {
 	g, v, begun := c.fetchGate, h.deps.Views.View(), time.Now()
 	if g == nil { // a request from within the process
 		return 0
@@ -83,7 +88,11 @@ func (h *partitionHandlers) delayFetch(ctx context.Context, c *call, req *partit
 	for i, r := range results {
 		if r.Err == nil {
 			tp := id.TopicPartition{Topic: items[i].Topic, Partition: items[i].Partition}
-			g.positions = append(g.positions, fetchgate.Position{TopicPartition: tp, Offset: items[i].Offset, HighWatermark: r.HighWatermark})
+			g.positions = append(g.positions, fetchgate.Position{
+				TopicPartition: tp,
+				Offset:         items[i].Offset,
+				HighWatermark:  r.HighWatermark,
+			})
 			records = records || carriesRecords(r)
 		}
 	}

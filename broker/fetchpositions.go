@@ -151,9 +151,20 @@ func (s *Server) LatestFetches(v *state.View, fn func(id.TopicPartition, lag.Fet
 		throttledBy := c.throttlingQuota(*clientID)
 		for tp, position := range offsets {
 			r := repeats[tp]
-			fn(tp, lag.Fetch{ClientID: *clientID, Host: c.host, Requested: position.requested, Lowest: position.lowest, Reached: position.offset(),
-				ReadCommitted: isolation == partition.ReadCommitted, Quota: throttledBy,
-				Repeated: r.offset, Repeats: r.count, MaxBytes: r.maxBytes, BatchBytes: r.batchBytes, Truncated: r.truncated})
+			fn(tp, lag.Fetch{
+				ClientID:      *clientID,
+				Host:          c.host,
+				Requested:     position.requested,
+				Lowest:        position.lowest,
+				Reached:       position.offset(),
+				ReadCommitted: isolation == partition.ReadCommitted,
+				Quota:         throttledBy,
+				Repeated:      r.offset,
+				Repeats:       r.count,
+				MaxBytes:      r.maxBytes,
+				BatchBytes:    r.batchBytes,
+				Truncated:     r.truncated,
+			})
 		}
 	}
 }
@@ -170,5 +181,10 @@ func (c *conn) throttlingQuota(clientID string) *lag.Quota {
 	if !ok {
 		return nil
 	}
-	return &lag.Quota{Key: string(by.kind), Rate: rate, User: quota.NameOf(share.Entity.User), Client: state.Clip(quota.NameOf(share.Entity.Client))}
+	return &lag.Quota{
+		Key:    string(by.kind),
+		Rate:   rate,
+		User:   quota.NameOf(share.Entity.User),
+		Client: state.Clip(quota.NameOf(share.Entity.Client)),
+	}
 }

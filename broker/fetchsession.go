@@ -114,7 +114,13 @@ func weightOf(topics []kmsg.FetchRequestTopic) (n int64) {
 // begin finds or creates the request's session, and expands req to its pending partitions. A nil
 // turn with code 0 means a sessionless fetch. Otherwise the caller must call end. Sessions require feature level
 // state.FetchSessionsLevel (docs/design/replication.md).
-func (fs *fetchSessions) begin(who acl.Client, req *kmsg.FetchRequest, level uint32, acls id.Index, now time.Time) (*sessionTurn, int16) {
+func (fs *fetchSessions) begin(
+	who acl.Client,
+	req *kmsg.FetchRequest,
+	level uint32,
+	acls id.Index,
+	now time.Time,
+) (*sessionTurn, int16) {
 	if req.Version < 7 || req.SessionEpoch == noSession && req.SessionID == 0 {
 		return nil, 0
 	}

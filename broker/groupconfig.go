@@ -67,7 +67,8 @@ var configKinds = map[kmsg.ConfigResourceType]*configKind{
 var groupSettings = setting.Groups().With(
 	setting.Definition{
 		Name: state.GatesOff, Type: setting.List, Valid: setting.Rule{Check: gates},
-		Help:  "Rebalance safeguards (gates) to disable for the group's ZooKeeper-based consumers. The value all gives plain ZooKeeper behaviour.",
+		Help: "Rebalance safeguards (gates) to disable for the group's ZooKeeper-based consumers. " +
+			"The value all gives plain ZooKeeper behaviour.",
 		Kafka: "Not in Kafka.",
 	},
 	setting.Definition{
@@ -146,7 +147,8 @@ func (h *configHandlers) describeGroup(
 	var out []kmsg.DescribeConfigsResponseResourceConfig
 	for _, def := range groupSettings {
 		if wants(r, def.Name) {
-			out = append(out, described(req, def.Name, kmsg.ConfigType(def.Type), def.Help, false, synonymsOf(sources, def, defaultOf(v, def))))
+			out = append(out,
+				described(req, def.Name, kmsg.ConfigType(def.Type), def.Help, false, synonymsOf(sources, def, defaultOf(v, def))))
 		}
 	}
 	return out, nil

@@ -27,7 +27,8 @@ func (h *groupHandlers) protocolDisabled(c *call, protocol, group string) bool {
 	inUse := exists && (protocol == consumerProtocol && g.Consumer || protocol == streamsProtocol && g.Streams != nil)
 	if !inUse {
 		h.lines.Log(h.log, slog.LevelWarn, lineKind{c.host, "protocol disabled", c.api.key, c.version}, time.Now(),
-			"group member rejected; add its protocol to "+key, "protocol", protocol, "group", clip(group), "client", c.clientID, "address", c.addr)
+			"group member rejected; add its protocol to "+key,
+			"protocol", protocol, "group", clip(group), "client", c.clientID, "address", c.addr)
 	}
 	return !inUse
 }

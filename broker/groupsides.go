@@ -63,7 +63,9 @@ func hideZooKeeperOffsets(a *aclChecker, g *kmsg.DescribeGroupsResponseGroup) {
 	}
 	var side display.ZooKeeperSide
 	_ = json.Unmarshal(data, &side) // setZooKeeperSide wrote it
-	side.Offsets = slices.DeleteFunc(side.Offsets, func(o display.GroupOffset) bool { return !a.can(permission{acl.Describe, acl.Topic, o.Topic}) })
+	side.Offsets = slices.DeleteFunc(side.Offsets, func(o display.GroupOffset) bool {
+		return !a.can(permission{acl.Describe, acl.Topic, o.Topic})
+	})
 	setZooKeeperSide(g, side)
 }
 
@@ -81,7 +83,11 @@ func listZooKeeperSides(v *state.View, resp *kmsg.ListGroupsResponse) {
 
 // incrementsWithJoinedOffsets is increments for a group with separate sides, whose operations may include
 // display.JoinedOffsetsKey.
-func incrementsWithJoinedOffsets(row *state.Config, k *configKind, ops []kmsg.IncrementalAlterConfigsRequestResourceConfig) (*statepb.SetConfig, *fault) {
+func incrementsWithJoinedOffsets(
+	row *state.Config,
+	k *configKind,
+	ops []kmsg.IncrementalAlterConfigsRequestResourceConfig,
+) (*statepb.SetConfig, *fault) {
 	i := slices.IndexFunc(ops, func(op kmsg.IncrementalAlterConfigsRequestResourceConfig) bool {
 		return op.Name == display.JoinedOffsetsKey && op.Value != nil
 	})

@@ -88,7 +88,9 @@ func (s *Server) TopicSetting(name, value string) (canonical string, isDefault b
 // names by as the principal.
 func (s *Server) ChangeACL(ctx context.Context, by string, p acl.Pattern, add, remove []acl.Entry) error {
 	f := s.handlers.changeList(ctx, &call{principal: by}, p, func(now []acl.Entry) []acl.Entry {
-		return append(slices.DeleteFunc(now, func(e acl.Entry) bool { return slices.Contains(remove, e) || slices.Contains(add, e) }), add...)
+		return append(slices.DeleteFunc(now, func(e acl.Entry) bool {
+			return slices.Contains(remove, e) || slices.Contains(add, e)
+		}), add...)
 	})
 	if f != nil {
 		return f

@@ -39,7 +39,9 @@ func (b *broker) isOpening(topic string, n int32) bool {
 	} else if slices.Contains(p.Replicas, b.cfg.ID) {
 		_, err = b.deps.Partitions.Producers(topic, n)
 	}
-	return errors.Is(err, partition.ErrNotLeader) || errors.Is(err, partition.ErrUnknownTopicOrPartition) || errors.Is(err, partition.ErrOffsetNotAvailable)
+	return errors.Is(err, partition.ErrNotLeader) ||
+		errors.Is(err, partition.ErrUnknownTopicOrPartition) ||
+		errors.Is(err, partition.ErrOffsetNotAvailable)
 }
 
 // partitionWait is one request's wait for new partitions.

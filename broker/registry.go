@@ -89,7 +89,11 @@ const (
 
 // register declares that an API is served from version 0 to max. The handler runs when all earlier
 // requests of its connection have been answered, and may wait.
-func register[R kmsg.Request](key, max int16, h func(hs *handlers, ctx context.Context, c *call, req R) kmsg.Response, authorize rule) api {
+func register[R kmsg.Request](
+	key, max int16,
+	h func(hs *handlers, ctx context.Context, c *call, req R) kmsg.Response,
+	authorize rule,
+) api {
 	a := declare(key, max, authorize)
 	a.start = func(_ context.Context, hs *handlers, c *call, req kmsg.Request) turn {
 		r := req.(R)
@@ -102,7 +106,11 @@ func register[R kmsg.Request](key, max int16, h func(hs *handlers, ctx context.C
 }
 
 // registerEarly declares an API whose handler acts when the request is read.
-func registerEarly[R kmsg.Request](key, max int16, h func(hs *handlers, ctx context.Context, c *call, req R) turn, authorize rule) api {
+func registerEarly[R kmsg.Request](
+	key, max int16,
+	h func(hs *handlers, ctx context.Context, c *call, req R) turn,
+	authorize rule,
+) api {
 	a := declare(key, max, authorize)
 	a.early = true
 	a.start = func(ctx context.Context, hs *handlers, c *call, req kmsg.Request) turn { return h(hs, ctx, c, req.(R)) }
@@ -159,16 +167,20 @@ func served() []api {
 	all := []api{
 		produceAPI, fetchAPI, listOffsetsAPI, metadataAPI, offsetCommitAPI, offsetFetchAPI, findCoordinatorAPI, apiVersionsAPI,
 		createTopicsAPI, deleteTopicsAPI, initProducerIDAPI, offsetForLeaderEpochAPI, describeConfigsAPI, alterConfigsAPI,
-		createPartitionsAPI, incrementalAlterConfigsAPI, describeQuorumAPI, describeClusterAPI, joinGroupAPI, heartbeatAPI, leaveGroupAPI, syncGroupAPI,
-		describeGroupsAPI, listGroupsAPI, deleteGroupsAPI, offsetDeleteAPI, updateFeaturesAPI, unregisterBrokerAPI, unregisterControllerAPI,
+		createPartitionsAPI, incrementalAlterConfigsAPI, describeQuorumAPI, describeClusterAPI,
+		joinGroupAPI, heartbeatAPI, leaveGroupAPI, syncGroupAPI,
+		describeGroupsAPI, listGroupsAPI, deleteGroupsAPI, offsetDeleteAPI, updateFeaturesAPI,
+		unregisterBrokerAPI, unregisterControllerAPI,
 		addPartitionsToTxnAPI, addOffsetsToTxnAPI, endTxnAPI, writeTxnMarkersAPI, txnOffsetCommitAPI,
-		saslHandshakeAPI, saslAuthenticateAPI, describeClientQuotasAPI, alterClientQuotasAPI, describeUserScramCredentialsAPI, alterUserScramCredentialsAPI,
+		saslHandshakeAPI, saslAuthenticateAPI, describeClientQuotasAPI, alterClientQuotasAPI,
+		describeUserScramCredentialsAPI, alterUserScramCredentialsAPI,
 		describeACLsAPI, createACLsAPI, deleteACLsAPI, describeProducersAPI, describeTransactionsAPI, listTransactionsAPI,
 		createDelegationTokenAPI, renewDelegationTokenAPI, expireDelegationTokenAPI, describeDelegationTokenAPI,
 		electLeadersAPI, alterPartitionReassignmentsAPI, listPartitionReassignmentsAPI, deleteRecordsAPI,
 		alterReplicaLogDirsAPI, describeLogDirsAPI, listConfigResourcesAPI, describeTopicPartitionsAPI,
 		getTelemetrySubscriptionsAPI, pushTelemetryAPI,
-		consumerGroupHeartbeatAPI, consumerGroupDescribeAPI, streamsGroupHeartbeatAPI, streamsGroupDescribeAPI, streamsGroupTopologyDescriptionUpdateAPI,
+		consumerGroupHeartbeatAPI, consumerGroupDescribeAPI, streamsGroupHeartbeatAPI,
+		streamsGroupDescribeAPI, streamsGroupTopologyDescriptionUpdateAPI,
 		shareGroupHeartbeatAPI, shareGroupDescribeAPI, shareFetchAPI, shareAcknowledgeAPI,
 		describeShareGroupOffsetsAPI, alterShareGroupOffsetsAPI, deleteShareGroupOffsetsAPI,
 	}

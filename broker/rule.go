@@ -68,7 +68,11 @@ func recheckAfterWait[R kmsg.Request, T any, S interface {
 }
 
 // eachOf authorizes the items of a list individually. Denied items come last in the response.
-func eachOf[R kmsg.Request, S kmsg.Response, E any](list func(R) *[]E, missing func(*aclChecker, R, *E) int16, refuse func(S, *E, int16)) rule {
+func eachOf[R kmsg.Request, S kmsg.Response, E any](
+	list func(R) *[]E,
+	missing func(*aclChecker, R, *E) int16,
+	refuse func(S, *E, int16),
+) rule {
 	return func(_ context.Context, a *aclChecker, req kmsg.Request) (func(kmsg.Response), bool) {
 		items := list(req.(R))
 		left, refused := splitDenied(*items, func(e *E) int16 { return missing(a, req.(R), e) })
@@ -85,7 +89,12 @@ func eachOf[R kmsg.Request, S kmsg.Response, E any](list func(R) *[]E, missing f
 }
 
 // eachName is eachOf for a list of resource names.
-func eachName[R kmsg.Request, S kmsg.Response](op kmsg.ACLOperation, typ kmsg.ACLResourceType, list func(R) *[]string, refuse func(S, *string, int16)) rule {
+func eachName[R kmsg.Request, S kmsg.Response](
+	op kmsg.ACLOperation,
+	typ kmsg.ACLResourceType,
+	list func(R) *[]string,
+	refuse func(S, *string, int16),
+) rule {
 	return eachOf(list, func(a *aclChecker, _ R, name *string) int16 { return a.refuses(permission{op, typ, *name}) }, refuse)
 }
 

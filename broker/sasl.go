@@ -67,7 +67,8 @@ func (w *loginWatch) missed() bool {
 	}
 	client, _ := c.who()
 	c.srv.cfg.Metrics.Refused("login")
-	c.logClosed("login late", fmt.Sprintf("the client did not authenticate within %s", c.srv.cfg.LoginTimeout), client.ID, saslAuthenticateKey, 0)
+	c.logClosed("login late",
+		fmt.Sprintf("the client did not authenticate within %s", c.srv.cfg.LoginTimeout), client.ID, saslAuthenticateKey, 0)
 	return true
 }
 

@@ -86,7 +86,13 @@ func (s *shareSession) size(of shareMember) int {
 // begin opens or advances the session of a ShareFetch, updates its partitions and returns them in
 // read order. As in Kafka, epoch 0 replaces the member's session whoever owns it, which lets a
 // member reconnect from another address. The caller has checked Read on the group.
-func (ss *shareSessions) begin(who shareMember, by acl.Client, conn uint64, epoch int32, adds, forgotten []sharedPartition) ([]sharedPartition, *kerr.Error) {
+func (ss *shareSessions) begin(
+	who shareMember,
+	by acl.Client,
+	conn uint64,
+	epoch int32,
+	adds, forgotten []sharedPartition,
+) ([]sharedPartition, *kerr.Error) {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
 	s, begins := ss.all[who], epoch == beginSession

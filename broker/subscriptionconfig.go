@@ -38,12 +38,16 @@ func checkSubscription(set map[string]string) *fault {
 // subscriptionSettings is every setting of a subscription.
 var subscriptionSettings = setting.Table{}.With(
 	setting.Definition{
-		Name: telemetry.Interval, Type: setting.Int, Default: fmt.Sprint(telemetry.DefaultInterval.Milliseconds()), Valid: setting.Within(100, 3_600_000),
-		Help: "Interval at which clients push metrics.",
+		Name:    telemetry.Interval,
+		Type:    setting.Int,
+		Default: fmt.Sprint(telemetry.DefaultInterval.Milliseconds()),
+		Valid:   setting.Within(100, 3_600_000),
+		Help:    "Interval at which clients push metrics.",
 	},
 	setting.Definition{
 		Name: telemetry.Match, Type: setting.List, Valid: setting.Rule{Check: telemetry.CheckMatch},
-		Help: "List of attribute=regex conditions that a client must all match, such as client_id=orders-.*. An empty list matches every client.",
+		Help: "List of attribute=regex conditions that a client must all match, such as client_id=orders-.*. " +
+			"An empty list matches every client.",
 	},
 	setting.Definition{
 		Name: telemetry.Metrics, Type: setting.List, Valid: setting.Anything,

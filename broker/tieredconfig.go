@@ -99,7 +99,8 @@ func (c effectiveConfig) checkTiered() error {
 		case total != retainForever && (local == retainForever || local > total):
 			return fmt.Errorf("local.retention.%[1]s (%[2]d) must not retain more than retention.%[1]s (%[3]d)", unit, local, total)
 		case local != retainForever && lag > local:
-			return fmt.Errorf("remote.copy.lag.%[1]s (%[2]d) must not exceed the effective local.retention.%[1]s (%[3]d)", unit, lag, local)
+			return fmt.Errorf("remote.copy.lag.%[1]s (%[2]d) must not exceed the effective local.retention.%[1]s (%[3]d)",
+				unit, lag, local)
 		case local != total && c.enabled(setting.RemoteLogCopyDisable):
 			return fmt.Errorf("local retention does not apply with remote.log.copy.disable=true; set local.retention.%[1]s to -2 or to the value of retention.%[1]s",
 				unit)

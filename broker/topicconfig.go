@@ -21,7 +21,9 @@ func topicSetting(name string) (*setting.Definition, bool) { return setting.Topi
 func topicConfigsFit(all map[string]string) *fault {
 	number := setting.Sources{Topic: configEntries(all)}.Int
 	if least, most := number(setting.MinCompactionLagMs), number(setting.MaxCompactionLagMs); least > most {
-		return faultOf(kerr.InvalidConfig, fmt.Sprintf("min.compaction.lag.ms (%d) must not exceed max.compaction.lag.ms (%d)", least, most))
+		return faultOf(kerr.InvalidConfig, fmt.Sprintf(
+			"min.compaction.lag.ms (%d) must not exceed max.compaction.lag.ms (%d)",
+			least, most))
 	}
 	return nil
 }

@@ -67,7 +67,8 @@ func (b *broker) planTopic(v *state.View, w *topicSpec) (*topicPlan, *fault) {
 	_, _ = rand.Read(p.id[:]) // never fails (crypto/rand)
 	if len(w.assignments) > 0 {
 		if w.partitions != -1 || w.replication != -1 {
-			return nil, faultOf(kerr.InvalidRequest, "specify either replica assignments or a partition count and replication factor, not both")
+			return nil, faultOf(kerr.InvalidRequest,
+				"specify either replica assignments or a partition count and replication factor, not both")
 		}
 		var f *fault
 		p.assignments, f = validateAssignments(v, w.assignments, 0, len(w.assignments[0]))
@@ -78,7 +79,8 @@ func (b *broker) planTopic(v *state.View, w *topicSpec) (*topicPlan, *fault) {
 		n = b.cfg.NumPartitions
 	}
 	if n < 1 || n > state.MaxPartitions {
-		return nil, faultOf(kerr.InvalidPartitions, fmt.Sprintf("the partition count must be between 1 and %d, not %d", state.MaxPartitions, n))
+		return nil, faultOf(kerr.InvalidPartitions, fmt.Sprintf("the partition count must be between 1 and %d, not %d",
+			state.MaxPartitions, n))
 	}
 	rf := int(w.replication)
 	if rf == -1 {
@@ -105,7 +107,9 @@ func placementBrokers(v *state.View, rf int) ([]*state.Broker, *fault) {
 		return brokers, nil
 	}
 	if rf > len(all) {
-		return nil, faultOf(kerr.InvalidReplicationFactor, fmt.Sprintf("replication factor %d exceeds the number of registered brokers (%d)", rf, len(all)))
+		return nil, faultOf(kerr.InvalidReplicationFactor, fmt.Sprintf(
+			"replication factor %d exceeds the number of registered brokers (%d)",
+			rf, len(all)))
 	}
 	if rf == len(all) {
 		return all, nil
@@ -149,7 +153,9 @@ func validateAssignments(v *state.View, byPartition map[int32][]int32, from int3
 		n := from + int32(i)
 		replicas, ok := byPartition[n]
 		if !ok {
-			return nil, faultOf(kerr.InvalidReplicaAssignment, fmt.Sprintf("partition numbers must be consecutive from %d; partition %d is missing", from, n))
+			return nil, faultOf(kerr.InvalidReplicaAssignment, fmt.Sprintf(
+				"partition numbers must be consecutive from %d; partition %d is missing",
+				from, n))
 		}
 		if len(replicas) == 0 {
 			return nil, faultOf(kerr.InvalidReplicaAssignment, fmt.Sprintf("partition %d needs at least one replica", n))
@@ -160,10 +166,13 @@ func validateAssignments(v *state.View, byPartition map[int32][]int32, from int3
 					"The manual partition assignment includes broker %d, but no such broker is registered.",
 					r))
 			} else if row.ControllerOnly {
-				return nil, faultOf(kerr.InvalidReplicaAssignment, fmt.Sprintf("node %d has process.roles=controller and cannot hold replicas", r))
+				return nil, faultOf(kerr.InvalidReplicaAssignment,
+					fmt.Sprintf("node %d has process.roles=controller and cannot hold replicas", r))
 			}
 			if slices.Contains(replicas[:j], r) {
-				return nil, faultOf(kerr.InvalidReplicaAssignment, fmt.Sprintf("The manual partition assignment includes the broker %d more than once.", r))
+				return nil, faultOf(kerr.InvalidReplicaAssignment, fmt.Sprintf(
+					"The manual partition assignment includes the broker %d more than once.",
+					r))
 			}
 		}
 		if len(replicas) != rf {

@@ -72,7 +72,12 @@ func (w *transactionWatch) keep(name string, waiting []*transactionWaiter) {
 
 // awaitTransaction waits until done holds for the transactional ID in the local view, or the ID
 // does not exist. It returns false on timeout or cancellation.
-func (h *transactionHandlers) awaitTransaction(ctx context.Context, name string, limit time.Duration, done func(*state.Transaction) bool) bool {
+func (h *transactionHandlers) awaitTransaction(
+	ctx context.Context,
+	name string,
+	limit time.Duration,
+	done func(*state.Transaction) bool,
+) bool {
 	w, x := &h.watch, &transactionWaiter{done: done, seen: make(chan struct{})}
 	w.mu.Lock()
 	if w.waiting == nil {
@@ -213,7 +218,10 @@ const entryWait = 10 * time.Millisecond
 
 // outsideTransaction returns the producer of the transactional items, and their partitions that are
 // missing from its open transaction.
-func (h *transactionHandlers) outsideTransaction(name string, items []partition.AppendItem) (p state.ProducerEpoch, missing []*statepb.TopicPartitions) {
+func (h *transactionHandlers) outsideTransaction(
+	name string,
+	items []partition.AppendItem,
+) (p state.ProducerEpoch, missing []*statepb.TopicPartitions) {
 	v := h.newest()
 	t, known := v.Transaction(name)
 	for i := range items {

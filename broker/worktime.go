@@ -108,7 +108,11 @@ func (p timedPartitions) Fetch(ctx context.Context, req *partition.FetchRequest)
 	return out
 }
 
-func (p timedPartitions) DeleteRecords(ctx context.Context, items []partition.DeleteItem, timeout time.Duration) []partition.DeleteResult {
+func (p timedPartitions) DeleteRecords(
+	ctx context.Context,
+	items []partition.DeleteItem,
+	timeout time.Duration,
+) []partition.DeleteResult {
 	defer waiting(ctx)()
 	return p.Partitions.DeleteRecords(ctx, items, timeout)
 }

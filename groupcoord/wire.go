@@ -96,7 +96,12 @@ func decodeKafka(b []byte, principal bool) (*core.KafkaRequest, error) {
 	if err := req.ReadFrom(b); err != nil {
 		return nil, err
 	}
-	return &core.KafkaRequest{Body: req, ClientID: parts[0], Client: acl.Client{Principal: parts[3], Host: parts[1]}, Nonce: parts[2]}, nil
+	return &core.KafkaRequest{
+		Body:     req,
+		ClientID: parts[0],
+		Client:   acl.Client{Principal: parts[3], Host: parts[1]},
+		Nonce:    parts[2],
+	}, nil
 }
 
 func (re *reply) encode() ([]byte, error) {

@@ -16,16 +16,36 @@ import (
 // accesses maps each operation to the access it needs on its path. Operations not listed get
 // UNIMPLEMENTED.
 var accesses = map[jute.Op]ztree.Access{
-	jute.OpCreate: ztree.Create, jute.OpDelete: ztree.Delete, jute.OpExists: ztree.See, jute.OpGetData: ztree.Read, jute.OpSetData: ztree.SetData,
-	jute.OpGetACL: ztree.ReadACL, jute.OpSetACL: ztree.SetACL, jute.OpGetChildren: ztree.Read, jute.OpGetChildren2: ztree.Read,
-	jute.OpCreate2: ztree.Create, jute.OpDescendants: ztree.Read, jute.OpCheck: ztree.Read,
-	jute.OpContainer: ztree.Create, jute.OpCreateTTL: ztree.Create, jute.OpDropUnowned: ztree.Delete,
-	jute.OpRaiseCounter: ztree.SetACL,                                 // it can exhaust the sequence numbers
-	jute.OpMulti:        noPermission, jute.OpMultiRead: noPermission, // authorized per operation
-	jute.OpEphemerals: noPermission, jute.OpWhoAmI: noPermission, jute.OpCheckWatches: noPermission, jute.OpDropWatches: noPermission, // own session only
-	jute.OpAddWatch: noPermission, jute.OpSetWatches2: noPermission, // authorized per event
-	jute.OpSync: noPermission, jute.OpAuth: noPermission, jute.OpSASL: noPermission, jute.OpClose: noPermission, jute.OpReconfig: noPermission,
-	jute.OpSetWatches: noPermission, // authorized per path
+	jute.OpCreate:       ztree.Create,
+	jute.OpDelete:       ztree.Delete,
+	jute.OpExists:       ztree.See,
+	jute.OpGetData:      ztree.Read,
+	jute.OpSetData:      ztree.SetData,
+	jute.OpGetACL:       ztree.ReadACL,
+	jute.OpSetACL:       ztree.SetACL,
+	jute.OpGetChildren:  ztree.Read,
+	jute.OpGetChildren2: ztree.Read,
+	jute.OpCreate2:      ztree.Create,
+	jute.OpDescendants:  ztree.Read,
+	jute.OpCheck:        ztree.Read,
+	jute.OpContainer:    ztree.Create,
+	jute.OpCreateTTL:    ztree.Create,
+	jute.OpDropUnowned:  ztree.Delete,
+	jute.OpRaiseCounter: ztree.SetACL, // it can exhaust the sequence numbers
+	jute.OpMulti:        noPermission,
+	jute.OpMultiRead:    noPermission, // authorized per operation
+	jute.OpEphemerals:   noPermission,
+	jute.OpWhoAmI:       noPermission,
+	jute.OpCheckWatches: noPermission,
+	jute.OpDropWatches:  noPermission, // own session only
+	jute.OpAddWatch:     noPermission,
+	jute.OpSetWatches2:  noPermission, // authorized per event
+	jute.OpSync:         noPermission,
+	jute.OpAuth:         noPermission,
+	jute.OpSASL:         noPermission,
+	jute.OpClose:        noPermission,
+	jute.OpReconfig:     noPermission,
+	jute.OpSetWatches:   noPermission, // authorized per path
 }
 
 // noPermission marks operations that need no authorization of their own.

@@ -109,11 +109,22 @@ func named(figures []metric) map[string]any {
 
 func (s *Server) serverStats() map[string]any {
 	st, v := s.Stats(), s.published().State()
-	return map[string]any{"version": zooKeeperVersion, "read_only": s.readOnly(), "node_count": v.Nodes(), "server_stats": map[string]any{
-		"packets_sent": st.Sent - s.stats.sentBefore.Load(), "packets_received": st.Received - s.stats.receivedBefore.Load(), "server_state": s.mode(v),
-		"min_latency": st.Fastest.Milliseconds(), "avg_latency": st.averageMs(), "max_latency": st.Slowest.Milliseconds(),
-		"last_processed_zxid": st.Zxid, "outstanding_requests": st.Outstanding, "num_alive_client_connections": st.Connections,
-	}}
+	return map[string]any{
+		"version":    zooKeeperVersion,
+		"read_only":  s.readOnly(),
+		"node_count": v.Nodes(),
+		"server_stats": map[string]any{
+			"packets_sent":                 st.Sent - s.stats.sentBefore.Load(),
+			"packets_received":             st.Received - s.stats.receivedBefore.Load(),
+			"server_state":                 s.mode(v),
+			"min_latency":                  st.Fastest.Milliseconds(),
+			"avg_latency":                  st.averageMs(),
+			"max_latency":                  st.Slowest.Milliseconds(),
+			"last_processed_zxid":          st.Zxid,
+			"outstanding_requests":         st.Outstanding,
+			"num_alive_client_connections": st.Connections,
+		},
+	}
 }
 
 func (s *Server) connections(brief bool) map[string]any {

@@ -76,7 +76,8 @@ func (c *conn) unimplemented(r request) {
 
 // warn logs a rate-limited warning with the client's address and session.
 func (c *conn) warn(what string, args ...any) {
-	c.s.logLimited(slog.LevelWarn, logKey{host: hostOf(c.nc), why: what}, what, append(args, "remote", c.nc.RemoteAddr(), "session", c.sessionName())...)
+	c.s.logLimited(slog.LevelWarn, logKey{host: hostOf(c.nc), why: what}, what,
+		append(args, "remote", c.nc.RemoteAddr(), "session", c.sessionName())...)
 }
 
 // malformed answers a request whose body could not be read, as ZooKeeper does.

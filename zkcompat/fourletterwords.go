@@ -131,7 +131,8 @@ func (s *Server) status(b *bytes.Buffer, clients bool) {
 		s.eachConn(func(c *conn) { c.describe(b, true) })
 		b.WriteString("\n")
 	}
-	fmt.Fprintf(b, "Latency min/avg/max: %d/%s/%d\nReceived: %d\nSent: %d\nConnections: %d\nOutstanding: %d\nZxid: 0x%x\nMode: %s\nNode count: %d\n",
+	fmt.Fprintf(b,
+		"Latency min/avg/max: %d/%s/%d\nReceived: %d\nSent: %d\nConnections: %d\nOutstanding: %d\nZxid: 0x%x\nMode: %s\nNode count: %d\n",
 		st.Fastest.Milliseconds(), st.averageMs(), st.Slowest.Milliseconds(), st.Received-s.stats.receivedBefore.Load(), st.Sent-s.stats.sentBefore.Load(),
 		st.Connections, st.Outstanding, uint64(st.Zxid), s.mode(v), v.Nodes())
 }

@@ -35,9 +35,19 @@ func (b *StateBackend) AwaitRead(ctx context.Context, c Caller, path string) (id
 }
 
 // reportRebalance stores a member's progress, and returns the log index of that.
-func (b *StateBackend) reportRebalance(ctx context.Context, c Caller, v jvmconsumer.View, progress jvmconsumer.Progress) (id.Index, error) {
-	r, err := b.propose(ctx, &statepb.Command{Level: state.GroupFactsLevel, Origin: c.origin(),
-		Body: &statepb.Command_ReportRebalance{ReportRebalance: &statepb.ReportRebalance{Group: v.Group, Member: v.Member, Progress: uint32(progress)}}})
+func (b *StateBackend) reportRebalance(
+	ctx context.Context,
+	c Caller,
+	v jvmconsumer.View,
+	progress jvmconsumer.Progress,
+) (id.Index, error) {
+	r, err := b.propose(ctx, &statepb.Command{
+		Level:  state.GroupFactsLevel,
+		Origin: c.origin(),
+		Body: &statepb.Command_ReportRebalance{
+			ReportRebalance: &statepb.ReportRebalance{Group: v.Group, Member: v.Member, Progress: uint32(progress)},
+		},
+	})
 	return id.Index(r.GetIndex()), err
 }
 

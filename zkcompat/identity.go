@@ -137,7 +137,10 @@ func (c *conn) saslStep(r request) {
 		c.replyWith(func(Tree) (int32, jute.Code) { return r.Xid, jute.OK }, token.Append)
 		return
 	}
-	user, proof, err := digestmd5.Verify(token.Bytes, c.nonce, func(user string) (string, bool) { p, ok := c.s.cfg.Users[user]; return p, ok })
+	user, proof, err := digestmd5.Verify(token.Bytes, c.nonce, func(user string) (string, bool) {
+		p, ok := c.s.cfg.Users[user]
+		return p, ok
+	})
 	c.nonce = ""
 	if err != nil {
 		c.loginFailed(r, user, err)

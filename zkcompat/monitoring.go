@@ -105,8 +105,13 @@ func environment() (out []metric) {
 	var mem runtime.MemStats
 	runtime.ReadMemStats(&mem)
 	for _, f := range [][2]string{
-		{"zookeeper.version", zooKeeperVersion}, {"host.name", host}, {"java.version", "<NA>"}, {"os.name", runtime.GOOS}, {"os.arch", runtime.GOARCH},
-		{"os.memory.free", fmt.Sprintf("%dMB", (mem.Sys-mem.HeapInuse)>>20)}, {"os.memory.total", fmt.Sprintf("%dMB", mem.Sys>>20)},
+		{"zookeeper.version", zooKeeperVersion},
+		{"host.name", host},
+		{"java.version", "<NA>"},
+		{"os.name", runtime.GOOS},
+		{"os.arch", runtime.GOARCH},
+		{"os.memory.free", fmt.Sprintf("%dMB", (mem.Sys-mem.HeapInuse)>>20)},
+		{"os.memory.total", fmt.Sprintf("%dMB", mem.Sys>>20)},
 	} {
 		out = append(out, metric{f[0], f[0], f[1]})
 	}

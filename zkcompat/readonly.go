@@ -35,7 +35,13 @@ func (c *conn) beginReadOnly(req *jute.ConnectRequest) error {
 	c.caller.Session, c.timeout, c.readOnly = id.SessionID(session), c.s.clamp(req.TimeoutMs), true
 	c.mu.Unlock()
 	c.lastSeen.Store(int64(c.s.cfg.Clock.Boot()))
-	resp := jute.ConnectResponse{TimeoutMs: int32(c.timeout.Milliseconds()), SessionID: session, Password: make([]byte, 16), HasReadOnly: true, ReadOnly: true}
+	resp := jute.ConnectResponse{
+		TimeoutMs:   int32(c.timeout.Milliseconds()),
+		SessionID:   session,
+		Password:    make([]byte, 16),
+		HasReadOnly: true,
+		ReadOnly:    true,
+	}
 	c.event(frame(resp.Append))
 	c.wg.Go(c.expireReadOnly)
 	return nil

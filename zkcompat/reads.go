@@ -154,7 +154,8 @@ func (c *conn) read(r request) {
 	if code == jute.NoAuth {
 		c.logDenied(r.Op, path)
 	} else if code == jute.NoNode && c.hidesTopic(c.s.published(), path) {
-		c.warn("topic hidden from a consumer that lacks Read permission on it", "principal", c.who.Load().Principal, "path", clip(path))
+		c.warn("topic hidden from a consumer that lacks Read permission on it",
+			"principal", c.who.Load().Principal, "path", clip(path))
 	}
 	if progressed {
 		c.reportProgress()

@@ -211,10 +211,25 @@ func (b *StateBackend) OpenSession(ctx context.Context, timeout time.Duration, h
 }
 
 // AttachSession implements Backend.
-func (b *StateBackend) AttachSession(ctx context.Context, sid id.SessionID, password []byte, timeout time.Duration, host string) (Session, error) {
+func (b *StateBackend) AttachSession(
+	ctx context.Context,
+	sid id.SessionID,
+	password []byte,
+	timeout time.Duration,
+	host string,
+) (Session, error) {
 	attach := func(credential []byte) (*statepb.Result, error) {
-		return b.propose(ctx, &statepb.Command{Body: &statepb.Command_AttachSession{AttachSession: &statepb.AttachSession{
-			Session: int64(sid), Password: credential, TimeoutMs: int32(timeout.Milliseconds()), Broker: int32(b.cfg.Broker()), Host: host}}})
+		return b.propose(ctx, &statepb.Command{
+			Body: &statepb.Command_AttachSession{
+				AttachSession: &statepb.AttachSession{
+					Session:   int64(sid),
+					Password:  credential,
+					TimeoutMs: int32(timeout.Milliseconds()),
+					Broker:    int32(b.cfg.Broker()),
+					Host:      host,
+				},
+			},
+		})
 	}
 	first := credential(b.cfg.Views.View(), sid, password)
 	r, err := attach(first)
@@ -443,7 +458,9 @@ func changedEntries(v *state.View, set *statepb.SetConfig) []*statepb.ConfigEntr
 	for _, kv := range row.Entries {
 		stored[kv] = true
 	}
-	return slices.DeleteFunc(slices.Clone(set.Entries), func(e *statepb.ConfigEntry) bool { return stored[state.KV{Name: e.Name, Value: e.Value}] })
+	return slices.DeleteFunc(slices.Clone(set.Entries), func(e *statepb.ConfigEntry) bool {
+		return stored[state.KV{Name: e.Name, Value: e.Value}]
+	})
 }
 
 // full returns an error message if the write would grow the znodes beyond MaxZnodeBytes, or else
@@ -485,7 +502,8 @@ func (b *StateBackend) full(v *state.View, w *Write, c *statepb.Command) string 
 			return ""
 		}
 	}
-	return fmt.Sprintf("znodes use %d bytes, and zookeeper.max.bytes is %d: delete znodes or raise the limit on the brokers", v.ZnodeBytes(), limit)
+	return fmt.Sprintf("znodes use %d bytes, and zookeeper.max.bytes is %d: delete znodes or raise the limit on the brokers",
+		v.ZnodeBytes(), limit)
 }
 
 // submit sends a planned command to the metadata log, directly or through the group coordinator.
@@ -493,7 +511,11 @@ func (b *StateBackend) submit(ctx context.Context, c Caller, plan ztree.Plan) (*
 	cmd := plan.Command
 	if plan.Then != nil {
 		both := &statepb.Multi{Parts: []*statepb.Command{cmd, plan.Then}}
-		r, err := b.propose(ctx, &statepb.Command{Level: state.MultiLevel, Origin: c.origin(), Body: &statepb.Command_Multi{Multi: both}})
+		r, err := b.propose(ctx, &statepb.Command{
+			Level:  state.MultiLevel,
+			Origin: c.origin(),
+			Body:   &statepb.Command_Multi{Multi: both},
+		})
 		if err != nil || r.Code != statepb.Code_OK {
 			return r, err
 		}

@@ -106,7 +106,11 @@ func (c *conn) metrics(brief bool) []metric {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	t := &c.traffic
-	out := []metric{{"queued", "outstanding_requests", len(c.queue)}, {"recved", "packets_received", t.received}, {"sent", "packets_sent", t.sent}}
+	out := []metric{
+		{"queued", "outstanding_requests", len(c.queue)},
+		{"recved", "packets_received", t.received},
+		{"sent", "packets_sent", t.sent},
+	}
 	if brief || c.caller.Session == 0 {
 		return out
 	}

@@ -44,7 +44,11 @@ func (b *StateBackend) Multi(ctx context.Context, c Caller, ws []Write, examine 
 		if len(t.command.Parts) == 0 {
 			return t.results, nil
 		}
-		r, err := b.propose(ctx, &statepb.Command{Level: state.MultiLevel, Origin: c.origin(), Body: &statepb.Command_Multi{Multi: &t.command}})
+		r, err := b.propose(ctx, &statepb.Command{
+			Level:  state.MultiLevel,
+			Origin: c.origin(),
+			Body:   &statepb.Command_Multi{Multi: &t.command},
+		})
 		if err != nil {
 			return nil, err
 		}
@@ -101,7 +105,10 @@ func (b *StateBackend) rehearse(c Caller, ws []Write, examine func(Tree, *Write)
 		}
 		totalACLBytes += aclBytes(w.ACL...)
 		if totalACLBytes > maxMultiACLBytes {
-			return refuse(Result{Code: jute.BadArguments, Reason: fmt.Sprintf("the ACLs in a transaction are limited to %d bytes: split it", maxMultiACLBytes)})
+			return refuse(Result{
+				Code:   jute.BadArguments,
+				Reason: fmt.Sprintf("the ACLs in a transaction are limited to %d bytes: split it", maxMultiACLBytes),
+			})
 		}
 		plan := b.plan(now, &w)
 		t.current = t.current || plan.Current
@@ -119,7 +126,10 @@ func (b *StateBackend) rehearse(c Caller, ws []Write, examine func(Tree, *Write)
 		if plan.Command.GetCreateTopic() != nil || plan.Command.GetDeleteTopic() != nil {
 			topics++
 			if topics > maxTopics {
-				return refuse(Result{Code: jute.BadArguments, Reason: fmt.Sprintf("a transaction can create or delete at most %d topics: split it", maxTopics)})
+				return refuse(Result{
+					Code:   jute.BadArguments,
+					Reason: fmt.Sprintf("a transaction can create or delete at most %d topics: split it", maxTopics),
+				})
 			}
 		}
 		t.results = append(t.results, Result{Path: plan.Path, Index: before.Index()})

@@ -321,7 +321,9 @@ func (s *Server) send(t table, n notification, typ jute.EventType, notified map[
 		// A one-time watch also stays armed if its client is not authorized for the event.
 		return gated || !w.c.mayNotify(n.tree, path, n.changed) && inTime(w)
 	})
-	persistent := s.watches.persistent(t, path, func(w *watch) bool { return inTime(w) && w.c.mayNotifyPersistent(n.tree, path, n.changed) })
+	persistent := s.watches.persistent(t, path, func(w *watch) bool {
+		return inTime(w) && w.c.mayNotifyPersistent(n.tree, path, n.changed)
+	})
 	for _, c := range late { // close first, so that they get no unauthorized event
 		c.kill("a change triggered too many watches to process this client's in time")
 		s.watches.drop(c)

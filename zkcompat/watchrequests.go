@@ -148,7 +148,8 @@ func (c *conn) arm(t Tree, tab table, as, path string, absent bool) {
 		greedy.kill("watch memory exhausted: this client uses the most")
 	}
 	if n > c.s.cfg.MaxWatches {
-		c.s.cfg.Log.Warn("zookeeper: too many watches on one connection, closing", "remote", c.nc.RemoteAddr(), "max", c.s.cfg.MaxWatches)
+		c.s.cfg.Log.Warn("zookeeper: too many watches on one connection, closing",
+			"remote", c.nc.RemoteAddr(), "max", c.s.cfg.MaxWatches)
 		c.kill(fmt.Sprintf("limit of %d watches per connection exceeded", c.s.cfg.MaxWatches))
 	}
 }

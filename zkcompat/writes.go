@@ -94,8 +94,12 @@ func (o *writeOp) append(b []byte, res *Result) []byte {
 }
 
 // levelOf maps operations to their required feature level, if above the minimum.
-var levelOf = map[jute.Op]uint32{jute.OpContainer: state.TransientLevel, jute.OpCreateTTL: state.TransientLevel, jute.OpDropUnowned: state.TransientLevel,
-	jute.OpRaiseCounter: state.CounterLevel}
+var levelOf = map[jute.Op]uint32{
+	jute.OpContainer:    state.TransientLevel,
+	jute.OpCreateTTL:    state.TransientLevel,
+	jute.OpDropUnowned:  state.TransientLevel,
+	jute.OpRaiseCounter: state.CounterLevel,
+}
 
 // write executes a single write. It blocks until the write is rejected or applied on this node.
 func (c *conn) write(r request) {

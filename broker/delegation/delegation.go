@@ -92,7 +92,15 @@ func Decode(data []byte) (t Token, err error) {
 			return t, fmt.Errorf("invalid principal %q", name)
 		}
 	}
-	return Token{ID: r.ID, Owner: names[0], Requester: names[1], Renewers: names[2:], Issued: r.Issued, Expires: r.Expires, Ends: r.Ends}, nil
+	return Token{
+		ID:        r.ID,
+		Owner:     names[0],
+		Requester: names[1],
+		Renewers:  names[2:],
+		Issued:    r.Issued,
+		Expires:   r.Expires,
+		Ends:      r.Ends,
+	}, nil
 }
 
 // Each calls fn with each token and its znode version, skipping invalid znodes.

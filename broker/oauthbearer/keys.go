@@ -99,7 +99,8 @@ func (v *Verifier) Run(ctx context.Context) {
 			return
 		case err != nil:
 			if backoff == 0 {
-				v.log.Error("cannot fetch the OAUTHBEARER JWKS; keeping the previous keys and retrying", "from", redact.URL(v.cfg.Keys), "error", err)
+				v.log.Error("cannot fetch the OAUTHBEARER JWKS; keeping the previous keys and retrying",
+					"from", redact.URL(v.cfg.Keys), "error", err)
 			}
 			backoff = min(max(2*backoff, v.cfg.Backoff, time.Millisecond), max(v.cfg.MaxBackoff, v.cfg.Backoff, time.Millisecond))
 			keys, wait = old.keys, backoff

@@ -81,7 +81,13 @@ func (c *Clients) Ask(now time.Time, who *Client, conn uint64, subs Subscription
 
 // Push validates a PushTelemetry request received on conn. On success the caller decodes it with a
 // Reader and calls Keep.
-func (c *Clients) Push(now time.Time, who *Client, conn uint64, subs Subscriptions, req *kmsg.PushTelemetryRequest) (Wanted, *kerr.Error) {
+func (c *Clients) Push(
+	now time.Time,
+	who *Client,
+	conn uint64,
+	subs Subscriptions,
+	req *kmsg.PushTelemetryRequest,
+) (Wanted, *kerr.Error) {
 	w := subs.Of(who)
 	cl := c.client(now, who, conn, &w)
 	cl.refused = cl.refuses(now, &w, req)
@@ -103,7 +109,8 @@ func (cl *client) refuses(now time.Time, w *Wanted, req *kmsg.PushTelemetryReque
 	if cl.terminating {
 		return kerr.InvalidRequest
 	}
-	inTime := cl.asked.After(cl.pushed) || cl.idle(now) >= w.Interval // clients push for the first time after a random part of the interval
+	inTime := cl.asked.After(cl.pushed) ||
+		cl.idle(now) >= w.Interval // clients push for the first time after a random part of the interval
 	if inTime {
 		cl.pushed = now
 	}

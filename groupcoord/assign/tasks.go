@@ -205,7 +205,9 @@ func (d *taskAssignor) idlest(has func(*workerState) int, may func(*workerState)
 		if may != nil && !may(h) {
 			continue
 		}
-		if best == nil || cmp.Or(cmp.Compare(has(h), has(best)), cmp.Compare(h.process.load*best.process.threads, best.process.load*h.process.threads)) < 0 {
+		if best == nil ||
+			cmp.Or(cmp.Compare(has(h), has(best)),
+				cmp.Compare(h.process.load*best.process.threads, best.process.load*h.process.threads)) < 0 {
 			best = h
 		}
 	}

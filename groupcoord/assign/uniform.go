@@ -23,8 +23,14 @@ type uniform struct {
 }
 
 func newUniform(members []Member, partitions map[id.TopicID][]int32) *uniform {
-	u := &uniform{members: members, readers: map[id.TopicID][]int{}, owner: map[state.TopicIDPartition]int{}, load: make([]int, len(members)),
-		owned: make([][]state.TopicIDPartition, len(members)), same: true}
+	u := &uniform{
+		members: members,
+		readers: map[id.TopicID][]int{},
+		owner:   map[state.TopicIDPartition]int{},
+		load:    make([]int, len(members)),
+		owned:   make([][]state.TopicIDPartition, len(members)),
+		same:    true,
+	}
 	subscribed := make([][]id.TopicID, len(members)) // sorted
 	for i := range members {
 		if i > 0 && slices.Equal(members[i].Topics, members[i-1].Topics) {

@@ -77,7 +77,8 @@ func (c *Protocol) Join(g *group.Group, r core.Request, req *kmsg.JoinGroupReque
 		c.Prepare(g, "rejoin", fmt.Sprintf("%s changed its subscription%s", group.MemberText(m), group.ReasonText(req.Reason)))
 	case m.ID == g.Current().Leader && g.Current().State != state.GroupCompleting:
 		c.Park(g, r, m, req)
-		c.Prepare(g, "rejoin", fmt.Sprintf("%s requested a rebalance as group leader%s", group.MemberText(m), group.ReasonText(req.Reason)))
+		c.Prepare(g, "rejoin",
+			fmt.Sprintf("%s requested a rebalance as group leader%s", group.MemberText(m), group.ReasonText(req.Reason)))
 	default: // the member probably missed its response
 		c.Alive(g, m.ID)
 		c.Do(core.Action{Request: r.ID, Answer: Joined(g.Current(), m.ID, req.Version)})

@@ -93,7 +93,9 @@ func (c *Protocol) Complete(g *group.Group) {
 	case len(arrived) == 0:
 		r.Ends = c.At(c.Now + max(group.Longest(members), time.Second))
 		return
-	case len(g.Members()) == 0 && arrived[0].ProtocolType() == "consumer" && c.Others.Assigns(g.Name): // now a mixed group, which has no leader
+	case len(g.Members()) == 0 &&
+		arrived[0].ProtocolType() == "consumer" &&
+		c.Others.Assigns(g.Name): // now a mixed group, which has no leader
 		c.RefuseAll(g, kerr.RebalanceInProgress)
 		return
 	case arrived[0].ProtocolType() == "consumer" && c.Others.Refusal(g.Name) != "":
@@ -118,8 +120,15 @@ func (c *Protocol) Complete(g *group.Group) {
 
 // record builds the history entry for a generation.
 func (c *Protocol) record(g *group.Group, members []*state.Member) *statepb.Rebalance {
-	r := &statepb.Rebalance{Generation: g.Highest + 1, Cause: g.Rebalance.Cause, Text: g.Rebalance.Text, Before: int32(len(g.Rebalance.Before)),
-		After: int32(len(members)), WaitedMs: (c.Now - g.Rebalance.Began).Milliseconds(), WaitedFor: state.Clip(g.Rebalance.Last)}
+	r := &statepb.Rebalance{
+		Generation: g.Highest + 1,
+		Cause:      g.Rebalance.Cause,
+		Text:       g.Rebalance.Text,
+		Before:     int32(len(g.Rebalance.Before)),
+		After:      int32(len(members)),
+		WaitedMs:   (c.Now - g.Rebalance.Began).Milliseconds(),
+		WaitedFor:  state.Clip(g.Rebalance.Last),
+	}
 	before := map[string]bool{}
 	for _, id := range g.Rebalance.Before {
 		before[id] = true
@@ -196,7 +205,8 @@ func (c *Protocol) Expire(g *group.Group) {
 	if c.Now >= g.SyncBy {
 		g.SyncBy = core.Never
 		for _, m := range g.Unsynced() {
-			c.Remove(g, m, "sync", fmt.Sprintf("%s did not send SyncGroup within %s", group.MemberText(m), group.Milliseconds(m.RebalanceMs)))
+			c.Remove(g, m, "sync",
+				fmt.Sprintf("%s did not send SyncGroup within %s", group.MemberText(m), group.Milliseconds(m.RebalanceMs)))
 		}
 	}
 }

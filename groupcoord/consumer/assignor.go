@@ -40,7 +40,11 @@ func (c *Protocol) shared(g *group.Group) sticky.Shared {
 }
 
 // assign returns the group's assignor and the members' targets.
-func (c *Protocol) assign(g *group.Group, members []assign.Member, partitions map[id.TopicID][]int32) (string, map[string]state.PartitionSet) {
+func (c *Protocol) assign(
+	g *group.Group,
+	members []assign.Member,
+	partitions map[id.TopicID][]int32,
+) (string, map[string]state.PartitionSet) {
 	own, shared := Assignor(g.Current()), c.shared(g)
 	if len(partitions) < 2 { // no promise is at stake
 		own = preferredAssignor(g.Members())
@@ -70,7 +74,12 @@ func (c *Protocol) assign(g *group.Group, members []assign.Member, partitions ma
 }
 
 // plannedTargets returns what still applies of shared.Targets. A newcomer gets its share in the next epoch.
-func plannedTargets(g *group.Group, shared sticky.Shared, members []assign.Member, partitions map[id.TopicID][]int32) map[string]state.PartitionSet {
+func plannedTargets(
+	g *group.Group,
+	shared sticky.Shared,
+	members []assign.Member,
+	partitions map[id.TopicID][]int32,
+) map[string]state.PartitionSet {
 	targets := map[string]state.PartitionSet{}
 	for _, m := range members {
 		var target state.PartitionSetBuilder
@@ -121,7 +130,12 @@ func inTopics[T any](set state.PartitionSet, topics map[id.TopicID]T) state.Part
 
 // divide runs an assignor. If the coordinator has taken over from the members' own assignors, range leaves
 // partitions where they are, as far as its promise allows.
-func (c *Protocol) divide(g *group.Group, assignor string, members []assign.Member, partitions map[id.TopicID][]int32) map[string]state.PartitionSet {
+func (c *Protocol) divide(
+	g *group.Group,
+	assignor string,
+	members []assign.Member,
+	partitions map[id.TopicID][]int32,
+) map[string]state.PartitionSet {
 	mixed := c.Others.Assigns(g.Name)
 	if mixed { // the consumers' share may have changed since a target was set, so only what members read stays
 		for i := range members {

@@ -215,7 +215,9 @@ func (c *Protocol) admissionError(g *group.Group, r core.Request, req *kmsg.Cons
 	}
 	replacesStatic := req.InstanceID != nil && g.Instance(*req.InstanceID, req.MemberID) != nil
 	if isNew && !replacesStatic && len(g.Members()) >= c.Config.ConsumerMaxSize {
-		return kerr.GroupMaxSizeReached, fmt.Sprintf("The consumer group has reached its maximum capacity of %d members.", c.Config.ConsumerMaxSize)
+		return kerr.GroupMaxSizeReached, fmt.Sprintf(
+			"The consumer group has reached its maximum capacity of %d members.",
+			c.Config.ConsumerMaxSize)
 	}
 	return nil, ""
 }
@@ -341,7 +343,8 @@ func (c *Protocol) leave(g *group.Group, r core.Request, req *kmsg.ConsumerGroup
 	if req.InstanceID != nil {
 		static := g.Instance(*req.InstanceID, req.MemberID)
 		if static != nil && static.ID != req.MemberID {
-			c.Refuse(r, kerr.FencedInstanceID, fmt.Sprintf("Static member %s was fenced by member %s.", state.Clip(req.MemberID), state.Clip(static.ID)))
+			c.Refuse(r, kerr.FencedInstanceID, fmt.Sprintf("Static member %s was fenced by member %s.",
+				state.Clip(req.MemberID), state.Clip(static.ID)))
 			return
 		}
 		m = static
@@ -392,11 +395,14 @@ func (c *Protocol) Expire(g *group.Group) {
 		case c.Now >= s.Ends:
 			c.Remove(g, m, "session", fmt.Sprintf("%s sent no heartbeat for %s", group.MemberText(m), s.Timeout))
 		case c.Now >= s.RevokeBy:
-			c.Remove(g, m, "revoke", fmt.Sprintf("%s did not revoke its partitions within %s", group.MemberText(m), group.Milliseconds(m.RebalanceMs)))
+			c.Remove(g, m, "revoke",
+				fmt.Sprintf("%s did not revoke its partitions within %s", group.MemberText(m), group.Milliseconds(m.RebalanceMs)))
 		case c.Now >= s.JoinBy:
-			c.Remove(g, m, "rejoin", fmt.Sprintf("%s did not rejoin within %s", group.MemberText(m), group.Milliseconds(m.RebalanceMs)))
+			c.Remove(g, m, "rejoin",
+				fmt.Sprintf("%s did not rejoin within %s", group.MemberText(m), group.Milliseconds(m.RebalanceMs)))
 		case c.Now >= s.SyncBy:
-			c.Remove(g, m, "sync", fmt.Sprintf("%s did not send SyncGroup within %s", group.MemberText(m), group.Milliseconds(m.RebalanceMs)))
+			c.Remove(g, m, "sync",
+				fmt.Sprintf("%s did not send SyncGroup within %s", group.MemberText(m), group.Milliseconds(m.RebalanceMs)))
 		}
 		if !g.IsConsumer() { // it is empty or classic now
 			return
@@ -431,7 +437,11 @@ func (c *Protocol) Tell(g *group.Group, t group.Reply) {
 	c.RespondAfterDraft(g, t.Request, resp)
 }
 
-func (c *Protocol) heartbeatAnswer(req *kmsg.ConsumerGroupHeartbeatRequest, m *state.Member, t group.Reply) *kmsg.ConsumerGroupHeartbeatResponse {
+func (c *Protocol) heartbeatAnswer(
+	req *kmsg.ConsumerGroupHeartbeatRequest,
+	m *state.Member,
+	t group.Reply,
+) *kmsg.ConsumerGroupHeartbeatResponse {
 	resp := req.ResponseKind().(*kmsg.ConsumerGroupHeartbeatResponse)
 	resp.MemberID, resp.MemberEpoch = &m.ID, m.Consumer.Epoch
 	beat, _ := c.timeouts(req.Group)

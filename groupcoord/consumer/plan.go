@@ -51,7 +51,11 @@ func (c *Protocol) PutGroup(g *group.Group, d *group.Draft) {
 	if len(row.Members) == 0 {
 		row.State, row.Protocol, row.Subscribed = state.GroupEmpty, "", 0
 	}
-	c.PutRow(g, d, 0, &statepb.PutGroup{ProtocolType: "consumer", Consumer: true, Delta: g.Row != nil && g.Row.Consumer && !d.KindChanged})
+	c.PutRow(g, d, 0, &statepb.PutGroup{
+		ProtocolType: "consumer",
+		Consumer:     true,
+		Delta:        g.Row != nil && g.Row.Consumer && !d.KindChanged,
+	})
 }
 
 // Reads returns the sorted IDs of the existing topics that a member subscribes to. Its regex

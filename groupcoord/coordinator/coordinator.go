@@ -81,7 +81,11 @@ var _ core.Coordinator = (*Coordinator)(nil)
 // New returns the Coordinator for a new term. Its first call loads the groups from the view.
 func New(cfg core.Config) *Coordinator {
 	cfg = cfg.WithDefaults()
-	c := &Coordinator{Groups: group.NewGroups(core.NewTurn(&cfg), &cfg), open: map[core.RequestID]bool{}, expiry: expiry{busy: map[core.RequestID]string{}}}
+	c := &Coordinator{
+		Groups: group.NewGroups(core.NewTurn(&cfg), &cfg),
+		open:   map[core.RequestID]bool{},
+		expiry: expiry{busy: map[core.RequestID]string{}},
+	}
 	c.subscribers, c.unindexed, c.parking = subscribers.New(), map[string]*state.Group{}, map[string]*group.Group{}
 	c.conflictsReported = map[string]time.Duration{}
 	c.migration, c.mixed = &migration{c}, newMixedGroups(c)
@@ -136,11 +140,15 @@ func (c *Coordinator) Request(v *state.View, r core.Request, now time.Duration) 
 	switch b := r.Command.GetBody().(type) {
 	case *statepb.Command_DeleteGroup:
 		if g := c.All[b.DeleteGroup.Group]; g != nil && g.Joining() {
-			return []core.Action{{Request: r.ID, Reply: &statepb.Result{Code: statepb.Code_NOT_EMPTY, Text: "members are joining the group"}}}
+			return []core.Action{
+				{Request: r.ID, Reply: &statepb.Result{Code: statepb.Code_NOT_EMPTY, Text: "members are joining the group"}},
+			}
 		}
 	case *statepb.Command_SetShareOffsets:
 		if g := c.All[b.SetShareOffsets.Group]; g != nil && g.Joining() {
-			return []core.Action{{Request: r.ID, Reply: &statepb.Result{Code: statepb.Code_NOT_EMPTY, Text: "members are joining the group"}}}
+			return []core.Action{
+				{Request: r.ID, Reply: &statepb.Result{Code: statepb.Code_NOT_EMPTY, Text: "members are joining the group"}},
+			}
 		}
 	case *statepb.Command_CommitOffsets:
 		if !r.Repeat {

@@ -116,7 +116,11 @@ func (c *Coordinator) describeStreamsMember(group string, m *state.Member) kmsg.
 		o.TaskEndOffsets = append(o.TaskEndOffsets, g.Sessions[m.ID].EndOffsets...)
 	}
 	list := func(t state.Tasks) kmsg.StreamsAssignment {
-		return kmsg.StreamsAssignment{ActiveTasks: streams.TaskIDs(t.Active), StandbyTasks: streams.TaskIDs(t.Standby), WarmupTasks: []kmsg.TaskIDs{}}
+		return kmsg.StreamsAssignment{
+			ActiveTasks:  streams.TaskIDs(t.Active),
+			StandbyTasks: streams.TaskIDs(t.Standby),
+			WarmupTasks:  []kmsg.TaskIDs{},
+		}
 	}
 	o.Assignment, o.TargetAssignment = list(s.Assigned), list(s.Target)
 	return o

@@ -124,13 +124,21 @@ func (c *migration) Upgrade(g *group.Group, because string) {
 		d.Row.Members[i] = &n
 	}
 	if len(d.Row.Members) > 0 {
-		c.Do(core.Action{Note: core.NewNote("converting classic group to consumer group", "group", g.Name, "members", len(d.Row.Members), "reason", because)})
+		c.Do(core.Action{
+			Note: core.NewNote("converting classic group to consumer group",
+				"group", g.Name, "members", len(d.Row.Members), "reason", because),
+		})
 	}
 }
 
 // convert builds a classic member's consumer group state. During a rebalance, a member without an
 // assignment may still hold the owned partitions of its subscription.
-func (c *migration) convert(m *state.Member, row *state.Group, stable bool, held map[state.TopicIDPartition]bool) *state.ConsumerMember {
+func (c *migration) convert(
+	m *state.Member,
+	row *state.Group,
+	stable bool,
+	held map[state.TopicIDPartition]bool,
+) *state.ConsumerMember {
 	meta, err := classicSubscription(m, row.Protocol)
 	if err != nil { // checked by RefuseUpgrade
 		meta = &kmsg.ConsumerMemberMetadata{}
@@ -266,7 +274,10 @@ func (c *migration) convertToClassic(g *group.Group, text string) {
 	d.NewEpoch, d.Replies, d.Gone = nil, nil, nil
 	d.KindChanged = true
 	g.Converging = nil
-	c.Do(core.Action{Note: core.NewNote("converting consumer group to classic group", "group", g.Name, "members", len(row.Members), "reason", text)})
+	c.Do(core.Action{
+		Note: core.NewNote("converting consumer group to classic group",
+			"group", g.Name, "members", len(row.Members), "reason", text),
+	})
 }
 
 // assignment encodes partitions for a classic member, in its subscription's version.

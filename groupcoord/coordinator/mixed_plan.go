@@ -93,7 +93,11 @@ func (c *mixedGroups) plan(group string) *plan {
 // publishesSame reports whether both plans give the same partitions of one shared generation to the
 // placeholders.
 func (m *plan) publishesSame(other *plan) bool {
-	return other != nil && !m.key.views && m.key.legacy == other.key.legacy && m.assignors == other.assignors && reflect.DeepEqual(m.published, other.published)
+	return other != nil &&
+		!m.key.views &&
+		m.key.legacy == other.key.legacy &&
+		m.assignors == other.assignors &&
+		reflect.DeepEqual(m.published, other.published)
 }
 
 // obstacle returns plan.why. That does not depend on the members, so members that join together do
@@ -130,7 +134,12 @@ func (c *mixedGroups) readers(group string) *subscription.Readers {
 }
 
 func (c *mixedGroups) keyOf(group string) planKey {
-	k := planKey{topics: c.View.TopicsVersion(), acls: c.View.ACLs(), off: !c.View.GateOn(group, state.GateGenerations), views: c.zookeeper.Coordinates(group)}
+	k := planKey{
+		topics: c.View.TopicsVersion(),
+		acls:   c.View.ACLs(),
+		off:    !c.View.GateOn(group, state.GateGenerations),
+		views:  c.zookeeper.Coordinates(group),
+	}
 	k.legacy, _ = c.View.Legacy(group)
 	c.View.Members(group, func(_ string, z *state.Znode) bool {
 		k.registered, k.written = k.registered+1, max(k.written, z.Stat.Mzxid)
@@ -194,7 +203,8 @@ func (m *plan) compute(c *mixedGroups, group string) {
 	case err != nil:
 		m.why, _, _ = strings.Cut(err.Error(), "\n")
 	case m.key.off && len(raw) > 0:
-		m.why = fmt.Sprintf("the group's gate %q is off, and mixed groups require it: remove it from legacy.gates.off", state.GateGenerations)
+		m.why = fmt.Sprintf("the group's gate %q is off, and mixed groups require it: remove it from legacy.gates.off",
+			state.GateGenerations)
 	}
 	m.followsOwners = m.why != "" || len(raw) < m.key.registered
 }

@@ -74,7 +74,9 @@ func (c *mixedGroups) assignorMembers(head *state.Group, previous sticky.Shared,
 			}
 		}
 		m := head.Members[i]
-		unplanned := slices.DeleteFunc(slices.Clone(m.Consumer.Target), func(t state.TopicPartitions) bool { return previous.Topics[t.TopicID] })
+		unplanned := slices.DeleteFunc(slices.Clone(m.Consumer.Target), func(t state.TopicPartitions) bool {
+			return previous.Topics[t.TopicID]
+		})
 		members[i] = sticky.Member{Streams: bySubscription[topics], Target: slices.Concat(previous.Targets[sticky.Key(m)], unplanned),
 			Holds: slices.Concat(m.Consumer.Assigned, m.Consumer.Revoking)}
 	}

@@ -80,7 +80,9 @@ func (c *mixedGroups) consumesAny(group string, topics []string, joining ...pred
 		return !found
 	})
 	if row, ok := c.View.Legacy(group); ok && !row.Withdrawn && !found {
-		found = slices.ContainsFunc(row.Members, func(m *state.Shown) bool { return !m.Placeholder && reads(c.zookeeper.Shown(group, m)) })
+		found = slices.ContainsFunc(row.Members, func(m *state.Shown) bool {
+			return !m.Placeholder && reads(c.zookeeper.Shown(group, m))
+		})
 	}
 	return found || slices.ContainsFunc(joining, func(j predict.Consumer) bool { return reads(j.Registration, true) })
 }

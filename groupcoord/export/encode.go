@@ -116,7 +116,12 @@ const defaultRetentionMs = 7 * 24 * 3600 * 1000
 
 // GroupValue encodes the metadata record of a classic group, in any schema version from 0 to 3.
 func GroupValue(row *state.Group, f Format) []byte {
-	m := kmsg.GroupMetadataValue{Version: int16(f), ProtocolType: row.ProtocolType, Generation: row.Generation, CurrentStateTimestamp: -1}
+	m := kmsg.GroupMetadataValue{
+		Version:               int16(f),
+		ProtocolType:          row.ProtocolType,
+		Generation:            row.Generation,
+		CurrentStateTimestamp: -1,
+	}
 	if n := len(row.Rebalances); n > 0 {
 		m.CurrentStateTimestamp = row.Rebalances[n-1].WallMs
 	}
@@ -124,8 +129,15 @@ func GroupValue(row *state.Group, f Format) []byte {
 		m.Protocol, m.Leader = &row.Protocol, &row.Leader
 	}
 	for _, in := range row.Members {
-		out := kmsg.GroupMetadataValueMember{MemberID: in.ID, ClientID: in.Client, ClientHost: "/" + in.Host, RebalanceTimeoutMillis: in.RebalanceMs,
-			SessionTimeoutMillis: in.SessionMs, Subscription: []byte{}, Assignment: in.Assignment}
+		out := kmsg.GroupMetadataValueMember{
+			MemberID:               in.ID,
+			ClientID:               in.Client,
+			ClientHost:             "/" + in.Host,
+			RebalanceTimeoutMillis: in.RebalanceMs,
+			SessionTimeoutMillis:   in.SessionMs,
+			Subscription:           []byte{},
+			Assignment:             in.Assignment,
+		}
 		if in.Instance != "" {
 			out.InstanceID = &in.Instance
 		}

@@ -39,7 +39,12 @@ func (c *ownerCache) appendClaims(claims []claim, v *state.View, f Fetch) []clai
 		return claims
 	}
 	if c.current == nil || !c.current(v) || c.host != f.Host {
-		*c = ownerCache{current: v.SameClaims(), host: f.Host, byPartition: map[id.TopicPartition][]*owner{}, owners: map[ownerKey]*owner{}}
+		*c = ownerCache{
+			current:     v.SameClaims(),
+			host:        f.Host,
+			byPartition: map[id.TopicPartition][]*owner{},
+			owners:      map[ownerKey]*owner{},
+		}
 	}
 	for _, o := range c.owners {
 		o.refresh(v)

@@ -195,8 +195,18 @@ func consumerMessage(m *state.ConsumerMember) *statepb.ConsumerMember {
 	if m == nil {
 		return nil
 	}
-	return &statepb.ConsumerMember{Epoch: m.Epoch, Previous: m.Previous, State: statepb.MemberState(m.State), Topics: m.Topics, Regex: m.Regex,
-		Assignor: m.Assignor, Rack: m.Rack, Assigned: partsMessage(m.Assigned), Revoking: partsMessage(m.Revoking), Target: partsMessage(m.Target)}
+	return &statepb.ConsumerMember{
+		Epoch:    m.Epoch,
+		Previous: m.Previous,
+		State:    statepb.MemberState(m.State),
+		Topics:   m.Topics,
+		Regex:    m.Regex,
+		Assignor: m.Assignor,
+		Rack:     m.Rack,
+		Assigned: partsMessage(m.Assigned),
+		Revoking: partsMessage(m.Revoking),
+		Target:   partsMessage(m.Target),
+	}
 }
 
 func partsMessage(ps state.PartitionSet) (out []*statepb.TopicPartitions) {
@@ -210,9 +220,20 @@ func streamsMessage(m *state.StreamsMember) *statepb.StreamsMember {
 	if m == nil {
 		return nil
 	}
-	return &statepb.StreamsMember{Epoch: m.Epoch, Previous: m.Previous, State: statepb.MemberState(m.State), TopologyEpoch: m.TopologyEpoch, Process: m.Process,
-		Rack: m.Rack, Host: m.Host, Port: uint32(m.Port), Tags: PairsMessage(m.Tags), Assigned: tasksMessage(m.Assigned), Revoking: tasksMessage(m.Revoking),
-		Target: tasksMessage(m.Target)}
+	return &statepb.StreamsMember{
+		Epoch:         m.Epoch,
+		Previous:      m.Previous,
+		State:         statepb.MemberState(m.State),
+		TopologyEpoch: m.TopologyEpoch,
+		Process:       m.Process,
+		Rack:          m.Rack,
+		Host:          m.Host,
+		Port:          uint32(m.Port),
+		Tags:          PairsMessage(m.Tags),
+		Assigned:      tasksMessage(m.Assigned),
+		Revoking:      tasksMessage(m.Revoking),
+		Target:        tasksMessage(m.Target),
+	}
 }
 
 func shareMessage(m *state.ShareMember) *statepb.ShareMember {

@@ -40,7 +40,8 @@ func Listed(ids []string, id string) []string {
 
 // RebalanceNote returns the log message for a rebalance.
 func RebalanceNote(group string, r *statepb.Rebalance) *core.Note {
-	return core.NewNote("group rebalanced", "group", group, "generation", r.Generation, "cause", r.Cause, "reason", r.Text, "before", r.Before,
+	return core.NewNote("group rebalanced",
+		"group", group, "generation", r.Generation, "cause", r.Cause, "reason", r.Text, "before", r.Before,
 		"after", r.After, "joined", r.Joined, "left", r.Left, "waited_ms", r.WaitedMs, "waited_for", r.WaitedFor)
 }
 
@@ -73,7 +74,12 @@ func (c *Groups) Explain(g *Group) {
 
 // epochRecord builds the history entry for a new epoch.
 func epochRecord(g *Group, d *Draft) *statepb.Rebalance {
-	r := &statepb.Rebalance{Generation: d.Row.Generation, Cause: d.NewEpoch.Cause, Text: d.NewEpoch.Text, After: int32(len(d.Row.Members))}
+	r := &statepb.Rebalance{
+		Generation: d.Row.Generation,
+		Cause:      d.NewEpoch.Cause,
+		Text:       d.NewEpoch.Text,
+		After:      int32(len(d.Row.Members)),
+	}
 	if g.Row != nil {
 		r.Before = int32(len(g.Row.Members))
 		for _, m := range g.Row.Members {

@@ -136,7 +136,8 @@ func MembersOf(members []Consumer, topics []string) ([]Member, error) {
 			return nil, fmt.Errorf("the group's members request more than %d streams in total", maxAllStreams)
 		}
 		if len(out) > 0 && out[0].KafkaNode != m.KafkaNode {
-			return nil, fmt.Errorf("members %s and %s use client libraries with incompatible assignment algorithms", state.Clip(out[0].ID), state.Clip(m.ID))
+			return nil, fmt.Errorf("members %s and %s use client libraries with incompatible assignment algorithms",
+				state.Clip(out[0].ID), state.Clip(m.ID))
 		}
 		out = append(out, m)
 	}

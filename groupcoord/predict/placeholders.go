@@ -11,7 +11,12 @@ import (
 
 // Placeholders returns the members to publish on behalf of Kafka-protocol members, whom readers
 // counts per topic. An error explains why they can get no partition of the consumers' topics.
-func (p Assignors) Placeholders(group string, consumers []Member, partitions map[string][]int32, readers map[string]int) ([]Member, error) {
+func (p Assignors) Placeholders(
+	group string,
+	consumers []Member,
+	partitions map[string][]int32,
+	readers map[string]int,
+) ([]Member, error) {
 	sizes, err := p.placeholderSizes(group, consumers, partitions, readers)
 	return placeholders(group, sizes), err
 }
@@ -113,7 +118,12 @@ func sizesFor(s Assignor, consumers []Member, partitions map[string][]int32, rea
 // equally many placeholders, so that no assignor fails. The number is chosen so that the next
 // claims identify the assignor, or show that it does not matter. Placeholders for a topic without
 // readers are harmless, because they are short-lived.
-func (p Assignors) placeholderSizes(group string, consumers []Member, partitions map[string][]int32, readers map[string]int) (map[string]int, error) {
+func (p Assignors) placeholderSizes(
+	group string,
+	consumers []Member,
+	partitions map[string][]int32,
+	readers map[string]int,
+) (map[string]int, error) {
 	if all := p.List(); len(all) == 1 {
 		return sizesFor(all[0], consumers, partitions, readers)
 	}
@@ -148,7 +158,12 @@ const maxSizeAttempts = 16
 
 // distinguishable reports whether, with the placeholders in standing, the consumers' claims will
 // reveal which partitions they leave.
-func (p Assignors) distinguishable(group string, consumers, standing []Member, partitions map[string][]int32, readers map[string]int) bool {
+func (p Assignors) distinguishable(
+	group string,
+	consumers, standing []Member,
+	partitions map[string][]int32,
+	readers map[string]int,
+) bool {
 	type outcome struct {
 		ranges bool
 		claims map[id.TopicPartition]string

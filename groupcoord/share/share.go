@@ -87,7 +87,9 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *heartbeat) {
 			req.MemberEpoch, cur.Generation))
 		return
 	case old == nil && len(g.Members()) >= c.Config.ShareMaxSize:
-		c.Refuse(r, kerr.GroupMaxSizeReached, fmt.Sprintf("The share group has reached its maximum capacity of %d members.", c.Config.ShareMaxSize))
+		c.Refuse(r, kerr.GroupMaxSizeReached, fmt.Sprintf(
+			"The share group has reached its maximum capacity of %d members.",
+			c.Config.ShareMaxSize))
 		return
 	}
 	m := updated(old, r.Kafka, req)
@@ -162,7 +164,10 @@ func updated(old *state.Member, k *core.KafkaRequest, req *heartbeat) *state.Mem
 }
 
 func same(a, b *state.Member) bool {
-	return a.Client == b.Client && a.Host == b.Host && a.Share.Rack == b.Share.Rack && subscription.Same(a.Share.Topics, b.Share.Topics)
+	return a.Client == b.Client &&
+		a.Host == b.Host &&
+		a.Share.Rack == b.Share.Rack &&
+		subscription.Same(a.Share.Topics, b.Share.Topics)
 }
 
 func (c *Protocol) leave(g *group.Group, r core.Request, req *heartbeat, m *state.Member) {
@@ -315,5 +320,9 @@ func (c *Protocol) PutGroup(g *group.Group, d *group.Draft) {
 	if len(row.Members) == 0 {
 		row.State = state.GroupEmpty
 	}
-	c.PutRow(g, d, state.ShareLevel, &statepb.PutGroup{ProtocolType: "share", Share: true, Delta: g.Row != nil && g.Row.Share && !d.KindChanged})
+	c.PutRow(g, d, state.ShareLevel, &statepb.PutGroup{
+		ProtocolType: "share",
+		Share:        true,
+		Delta:        g.Row != nil && g.Row.Share && !d.KindChanged,
+	})
 }

@@ -33,7 +33,9 @@ func (c *Protocol) Describe(g *group.Group, r core.Request, req *description) {
 	desc := description{TopologyDescription: req.TopologyDescription}
 	b := desc.AppendTo(nil)
 	if len(b) > maxDescription {
-		c.Refuse(r, kerr.StreamsTopologyDescriptionUpdateFailed, fmt.Sprintf("The description has %d bytes; the limit is %d.", len(b), maxDescription))
+		c.Refuse(r, kerr.StreamsTopologyDescriptionUpdateFailed, fmt.Sprintf(
+			"The description has %d bytes; the limit is %d.",
+			len(b), maxDescription))
 		return
 	}
 	if why := c.View.FullForGroup(g.Name, 0, c.Config.MaxMetadata); why != "" && len(b) > len(g.Current().Streams.Description) {

@@ -274,7 +274,11 @@ func (c *Protocol) validOffsets(g *group.Group, reported []kmsg.TaskOffset) (out
 		exists := t.Partition >= 0 && t.Partition < partitions[t.Subtopology]
 		if exists && !seen[t] {
 			seen[t] = true
-			out = append(out, kmsg.TaskOffset{SubtopologyID: o.SubtopologyID, Partition: o.Partition, Offset: o.Offset}) // without unknown tags
+			out = append(out, kmsg.TaskOffset{
+				SubtopologyID: o.SubtopologyID,
+				Partition:     o.Partition,
+				Offset:        o.Offset,
+			}) // without unknown tags
 		}
 	}
 	return out
@@ -295,7 +299,8 @@ func (c *Protocol) refuse(g *group.Group, r core.Request, req *heartbeat) (*kerr
 		c.ExplainRefusal(g.Name, group.ClientText(r.Kafka.ClientID, r.Kafka.Host), why)
 		return kerr.GroupIDNotFound, "Group " + g.Name + " is not a streams group: " + why + "."
 	case len(g.Members()) >= c.Config.StreamsMaxSize:
-		return kerr.GroupMaxSizeReached, fmt.Sprintf("The streams group has reached its maximum capacity of %d members.", c.Config.StreamsMaxSize)
+		return kerr.GroupMaxSizeReached, fmt.Sprintf("The streams group has reached its maximum capacity of %d members.",
+			c.Config.StreamsMaxSize)
 	}
 	return nil, ""
 }
@@ -311,7 +316,8 @@ func (c *Protocol) findMember(g *group.Group, r core.Request, req *heartbeat) (*
 			return nil, kerr.UnknownMemberID, fmt.Sprintf("Instance id %s is unknown.", instance)
 		case static == nil || static.ID == req.MemberID:
 		case req.MemberEpoch != 0:
-			return nil, kerr.FencedInstanceID, fmt.Sprintf("Static member %s with instance id %s was fenced by member %s.", member, instance, state.Clip(static.ID))
+			return nil, kerr.FencedInstanceID, fmt.Sprintf("Static member %s with instance id %s was fenced by member %s.",
+				member, instance, state.Clip(static.ID))
 		case static.Streams.Epoch != state.StaticLeft:
 			return nil, kerr.UnreleasedInstanceID, fmt.Sprintf(
 				"Static member %s with instance id %s cannot join the group because the instance id is owned by %s member.",
@@ -459,7 +465,8 @@ func (c *Protocol) Expire(g *group.Group) {
 		case c.Now >= s.Ends:
 			c.Remove(g, m, "session", fmt.Sprintf("%s sent no heartbeat for %s", group.MemberText(m), s.Timeout))
 		case c.Now >= s.RevokeBy:
-			c.Remove(g, m, "revoke", fmt.Sprintf("%s did not revoke its tasks within %s", group.MemberText(m), group.Milliseconds(m.RebalanceMs)))
+			c.Remove(g, m, "revoke",
+				fmt.Sprintf("%s did not revoke its tasks within %s", group.MemberText(m), group.Milliseconds(m.RebalanceMs)))
 		}
 	}
 	if g.IsStreams() && g.Draft == nil && c.Now >= g.AssignAt && g.Current().Streams.Assigned < g.Current().Generation {

@@ -136,8 +136,11 @@ func (c *Protocol) PutGroup(g *group.Group, d *group.Draft) {
 		row.State = state.GroupEmpty
 	}
 	s := row.Streams
-	cmd := &statepb.PutGroup{ProtocolType: "streams", Streams: &statepb.StreamsGroup{Assigned: s.Assigned, Ready: s.Ready, Standbys: s.Standbys},
-		Delta: g.Row != nil && g.Row.Streams != nil && !d.KindChanged}
+	cmd := &statepb.PutGroup{
+		ProtocolType: "streams",
+		Streams:      &statepb.StreamsGroup{Assigned: s.Assigned, Ready: s.Ready, Standbys: s.Standbys},
+		Delta:        g.Row != nil && g.Row.Streams != nil && !d.KindChanged,
+	}
 	if !cmd.Delta {
 		cmd.Streams.Topology = topologyMessage(s.Topology)
 	}
@@ -162,8 +165,13 @@ func topologyOf(t *kmsg.StreamsGroupHeartbeatRequestTopology) *state.Topology {
 	}
 	for i := range t.Subtopologies {
 		s := &t.Subtopologies[i]
-		sub := state.Subtopology{ID: s.SubtopologyID, Sources: s.SourceTopics, Sinks: s.RepartitionSinkTopics, Repartitions: topics(s.RepartitionSourceTopics),
-			Changelogs: topics(s.StateChangelogTopics)}
+		sub := state.Subtopology{
+			ID:           s.SubtopologyID,
+			Sources:      s.SourceTopics,
+			Sinks:        s.RepartitionSinkTopics,
+			Repartitions: topics(s.RepartitionSourceTopics),
+			Changelogs:   topics(s.StateChangelogTopics),
+		}
 		for _, c := range s.CopartitionGroups {
 			var together []string
 			for _, i := range c.SourceTopics {
@@ -194,7 +202,13 @@ func topologyMessage(t *state.Topology) *statepb.StreamsTopology {
 		return out
 	}
 	for _, s := range t.Subtopologies {
-		sub := &statepb.StreamsSubtopology{Id: s.ID, Sources: s.Sources, Sinks: s.Sinks, Repartitions: topics(s.Repartitions), Changelogs: topics(s.Changelogs)}
+		sub := &statepb.StreamsSubtopology{
+			Id:           s.ID,
+			Sources:      s.Sources,
+			Sinks:        s.Sinks,
+			Repartitions: topics(s.Repartitions),
+			Changelogs:   topics(s.Changelogs),
+		}
 		for _, c := range s.Copartitioned {
 			sub.Copartitions = append(sub.Copartitions, &statepb.StreamsCopartition{Topics: c})
 		}

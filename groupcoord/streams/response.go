@@ -89,7 +89,9 @@ func (c *Protocol) status(g *group.Group, m *state.Member) []kmsg.StreamsGroupHe
 	}
 	row := g.Current()
 	if is := row.Streams.Topology.Epoch; m.Streams.TopologyEpoch < is {
-		add(topology.StaleTopology, fmt.Sprintf("The member's topology epoch %d is behind the group's topology epoch %d.", m.Streams.TopologyEpoch, is))
+		add(topology.StaleTopology, fmt.Sprintf(
+			"The member's topology epoch %d is behind the group's topology epoch %d.",
+			m.Streams.TopologyEpoch, is))
 	}
 	if row.Streams.Assigned < row.Generation {
 		add(topology.Delayed, "Assignment delayed due to the configured initial rebalance delay.")
@@ -194,7 +196,9 @@ func (c *Protocol) endpoints(row *state.Group) []endpoint {
 // read calls fn with each input topic of tasks, and the partitions that they consume.
 func (c *Protocol) read(t *state.Topology, tasks state.TaskSet, fn func(topic string, partitions []int32)) {
 	for _, of := range TaskIDs(tasks) {
-		i, ok := slices.BinarySearchFunc(t.Subtopologies, of.SubtopologyID, func(s state.Subtopology, id string) int { return strings.Compare(s.ID, id) })
+		i, ok := slices.BinarySearchFunc(t.Subtopologies, of.SubtopologyID, func(s state.Subtopology, id string) int {
+			return strings.Compare(s.ID, id)
+		})
 		if !ok {
 			continue
 		}

@@ -49,7 +49,13 @@ const maxTasks = 100_000
 // Of resolves a topology. If only internal topics are missing or mis-sized, it returns both a
 // Layout and a Problem.
 func Of(t *state.Topology, there Partitions) (*Layout, *Problem) {
-	d := &decision{t: t, there: there, external: make([][]string, len(t.Subtopologies)), count: map[string]int32{}, fixed: map[string]bool{}}
+	d := &decision{
+		t:        t,
+		there:    there,
+		external: make([][]string, len(t.Subtopologies)),
+		count:    map[string]int32{},
+		fixed:    map[string]bool{},
+	}
 	var missing []string
 	for i := range t.Subtopologies {
 		d.external[i] = external(&t.Subtopologies[i])
@@ -61,7 +67,10 @@ func Of(t *state.Topology, there Partitions) (*Layout, *Problem) {
 	}
 	if len(missing) > 0 {
 		slices.Sort(missing)
-		return nil, &Problem{Status: MissingSources, Text: fmt.Sprintf("Source topics %s are missing.", strings.Join(slices.Compact(missing), ", "))}
+		return nil, &Problem{
+			Status: MissingSources,
+			Text:   fmt.Sprintf("Source topics %s are missing.", strings.Join(slices.Compact(missing), ", ")),
+		}
 	}
 	if why := d.repartitions(); why != "" {
 		return nil, &Problem{Status: WronglyPartitioned, Text: why}
@@ -82,7 +91,10 @@ func Of(t *state.Topology, there Partitions) (*Layout, *Problem) {
 		return l, p
 	}
 	if tasks > maxTasks {
-		return nil, &Problem{Status: WronglyPartitioned, Text: fmt.Sprintf("The application has %d tasks; the limit is %d.", tasks, maxTasks)}
+		return nil, &Problem{
+			Status: WronglyPartitioned,
+			Text:   fmt.Sprintf("The application has %d tasks; the limit is %d.", tasks, maxTasks),
+		}
 	}
 	return l, nil
 }
@@ -167,7 +179,8 @@ func (d *decision) repartitions() (why string) {
 	}
 	for len(open) > 0 {
 		if !d.propagate(open, true) && !d.propagate(open, false) { // in a cycle, use the inputs known so far
-			return fmt.Sprintf("Cannot determine the number of partitions for topics %s.", strings.Join(slices.Sorted(maps.Keys(open)), ", "))
+			return fmt.Sprintf("Cannot determine the number of partitions for topics %s.",
+				strings.Join(slices.Sorted(maps.Keys(open)), ", "))
 		}
 	}
 	for i := range d.t.Subtopologies {
@@ -257,8 +270,11 @@ func (d *decision) internal() *Problem {
 			missing = append(missing, name)
 			p.Create = append(p.Create, t)
 		default:
-			return &Problem{Status: WronglyPartitioned, Text: fmt.Sprintf("Existing topic %s has different number of partitions: expected %d, found %d",
-				name, t.Partitions, d.there(name))}
+			return &Problem{
+				Status: WronglyPartitioned,
+				Text: fmt.Sprintf("Existing topic %s has different number of partitions: expected %d, found %d",
+					name, t.Partitions, d.there(name)),
+			}
 		}
 	}
 	if len(missing) == 0 {

@@ -35,7 +35,12 @@ func Verify(response []byte, nonce string, password func(user string) (string, b
 		return "", nil, err
 	}
 	user = r["username"]
-	for _, want := range []struct{ name, value string }{{"nonce", nonce}, {"nc", "00000001"}, {"digest-uri", Service}, {"realm", Realm}} {
+	for _, want := range []struct{ name, value string }{
+		{"nonce", nonce},
+		{"nc", "00000001"},
+		{"digest-uri", Service},
+		{"realm", Realm},
+	} {
 		if r[want.name] != want.value {
 			return user, nil, fmt.Errorf("%s is %.100q, not %q", want.name, r[want.name], want.value)
 		}

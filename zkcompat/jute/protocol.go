@@ -116,12 +116,29 @@ const (
 )
 
 var codeNames = map[Code]string{
-	OK: "OK", SystemError: "SYSTEMERROR", RuntimeInconsistency: "RUNTIMEINCONSISTENCY", ConnectionLoss: "CONNECTIONLOSS", MarshallingError: "MARSHALLINGERROR",
-	Unimplemented: "UNIMPLEMENTED", OperationTimeout: "OPERATIONTIMEOUT", BadArguments: "BADARGUMENTS",
-	NoNode: "NONODE", NoAuth: "NOAUTH", BadVersion: "BADVERSION", NoChildrenForEphemerals: "NOCHILDRENFOREPHEMERALS",
-	NodeExists: "NODEEXISTS", NotEmpty: "NOTEMPTY", SessionExpired: "SESSIONEXPIRED", InvalidACL: "INVALIDACL",
-	AuthFailed: "AUTHFAILED", SessionMoved: "SESSIONMOVED", NotReadOnly: "NOTREADONLY", NoWatcher: "NOWATCHER",
-	ReconfigDisabled: "RECONFIGDISABLED", SASLRequired: "SESSIONCLOSEDREQUIRESASLAUTH", QuotaExceeded: "QUOTAEXCEEDED",
+	OK:                      "OK",
+	SystemError:             "SYSTEMERROR",
+	RuntimeInconsistency:    "RUNTIMEINCONSISTENCY",
+	ConnectionLoss:          "CONNECTIONLOSS",
+	MarshallingError:        "MARSHALLINGERROR",
+	Unimplemented:           "UNIMPLEMENTED",
+	OperationTimeout:        "OPERATIONTIMEOUT",
+	BadArguments:            "BADARGUMENTS",
+	NoNode:                  "NONODE",
+	NoAuth:                  "NOAUTH",
+	BadVersion:              "BADVERSION",
+	NoChildrenForEphemerals: "NOCHILDRENFOREPHEMERALS",
+	NodeExists:              "NODEEXISTS",
+	NotEmpty:                "NOTEMPTY",
+	SessionExpired:          "SESSIONEXPIRED",
+	InvalidACL:              "INVALIDACL",
+	AuthFailed:              "AUTHFAILED",
+	SessionMoved:            "SESSIONMOVED",
+	NotReadOnly:             "NOTREADONLY",
+	NoWatcher:               "NOWATCHER",
+	ReconfigDisabled:        "RECONFIGDISABLED",
+	SASLRequired:            "SESSIONCLOSEDREQUIRESASLAUTH",
+	QuotaExceeded:           "QUOTAEXCEEDED",
 }
 
 func (c Code) String() string {

@@ -70,7 +70,14 @@ type Reply struct {
 func newConn(ctx context.Context, nc net.Conn, s *session, auth []jute.AuthRequest, onEvent func(jute.Event)) (*Conn, error) {
 	stop := context.AfterFunc(ctx, func() { _ = nc.Close() })
 	defer stop()
-	c := &Conn{session: s, nc: nc, in: bufio.NewReaderSize(nc, 64<<10), onEvent: onEvent, readTimeout: wantedTimeout, ended: make(chan struct{})}
+	c := &Conn{
+		session:     s,
+		nc:          nc,
+		in:          bufio.NewReaderSize(nc, 64<<10),
+		onEvent:     onEvent,
+		readTimeout: wantedTimeout,
+		ended:       make(chan struct{}),
+	}
 	if err := c.handshake(auth); err != nil {
 		_ = nc.Close()
 		return nil, err

@@ -179,7 +179,11 @@ func (e *Ensemble) Children(ctx context.Context, path string) (names []string, c
 
 // Creates returns the sequence counter of path (the number of children ever created), or 0 if it
 // does not exist. ask is Ensemble.Call or Conn.Call.
-func (s *Servers) Creates(ctx context.Context, ask func(context.Context, jute.Op, Request) (Reply, error), path string) (int32, error) {
+func (s *Servers) Creates(
+	ctx context.Context,
+	ask func(context.Context, jute.Op, Request) (Reply, error),
+	path string,
+) (int32, error) {
 	a, err := ask(ctx, jute.OpExists, &jute.PathWatch{Path: s.At(path)})
 	if err != nil || a.Code != jute.OK {
 		return 0, err

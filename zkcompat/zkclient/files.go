@@ -92,7 +92,8 @@ func ReadFiles(dirs ...string) (*Files, error) {
 		return nil, err
 	}
 	if len(snaps)+len(logs) == 0 {
-		return nil, fmt.Errorf("%s has neither snapshot.* nor log.*: specify ZooKeeper's dataDir, and its dataLogDir if it has one", strings.Join(dirs, ", "))
+		return nil, fmt.Errorf("%s has neither snapshot.* nor log.*: specify ZooKeeper's dataDir, and its dataLogDir if it has one",
+			strings.Join(dirs, ", "))
 	}
 	f := newFiles()
 	var broken []error
@@ -127,7 +128,8 @@ func ReadFiles(dirs ...string) (*Files, error) {
 	}
 	for p, n := range f.nodes {
 		if n.aclMissing {
-			return nil, fmt.Errorf("the ACL of %s is neither in %s nor in a later log: specify the dataLogDir too, if the server has one", p, f.Snapshot)
+			return nil, fmt.Errorf("the ACL of %s is neither in %s nor in a later log: specify the dataLogDir too, if the server has one",
+				p, f.Snapshot)
 		}
 	}
 	f.Logs = len(logs)
@@ -141,7 +143,11 @@ const otherFiles = "specify both dataDir and dataLogDir, or use the files of ano
 func (f *Files) lacks(zxid int64) bool { return zxid > f.Zxid && uint32(zxid) > 0 }
 
 func newFiles() *Files {
-	return &Files{nodes: map[string]*fileNode{"/": {names: map[string]bool{}}}, ephemerals: map[int64]map[string]bool{}, sessions: map[int64]int32{}}
+	return &Files{
+		nodes:      map[string]*fileNode{"/": {names: map[string]bool{}}},
+		ephemerals: map[int64]map[string]bool{},
+		sessions:   map[int64]int32{},
+	}
 }
 
 // unpacked returns a file's content; snapshots may be compressed (zookeeper.snapshot.compression.method).

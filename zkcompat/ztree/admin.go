@@ -129,7 +129,11 @@ func (v View) planMoves(w Write) Plan {
 		if err := v.checkReplicas(p.replicas); err != nil {
 			return refuse(statepb.Code_INVALID, "%s: %s-%d: %v", w.Path, p.topic.Name, p.number, err)
 		}
-		cmd.Reassignments = append(cmd.Reassignments, &statepb.Reassignment{TopicId: p.topic.ID[:], Partition: p.number, Replicas: p.replicas})
+		cmd.Reassignments = append(cmd.Reassignments, &statepb.Reassignment{
+			TopicId:   p.topic.ID[:],
+			Partition: p.number,
+			Replicas:  p.replicas,
+		})
 	}
 	if len(cmd.Reassignments) == 0 {
 		return Plan{}

@@ -93,7 +93,9 @@ func (v View) anyWritten(c *statepb.Command, match func(written) bool) bool {
 			return match(written{path, linked})
 		})
 	case *statepb.Command_CloseSession:
-		return slices.ContainsFunc(v.s.Ephemerals(id.SessionID(body.CloseSession.Session)), func(path string) bool { return match(written{path, linked}) })
+		return slices.ContainsFunc(v.s.Ephemerals(id.SessionID(body.CloseSession.Session)), func(path string) bool {
+			return match(written{path, linked})
+		})
 	case *statepb.Command_SetConfig:
 		path := configZnode(body.SetConfig.Type, body.SetConfig.Name)
 		if body.SetConfig.Type == state.UserClientConfigs { // it may create the user too
@@ -108,12 +110,16 @@ func (v View) anyWritten(c *statepb.Command, match func(written) bool) bool {
 		return match(written{topicsDir + body.CreatePartitions.Name, subtree})
 	case *statepb.Command_ReassignPartitions:
 		return match(written{reassignPath, linked}) ||
-			slices.ContainsFunc(body.ReassignPartitions.Reassignments, func(r *statepb.Reassignment) bool { return partitions(r.TopicId) })
+			slices.ContainsFunc(body.ReassignPartitions.Reassignments, func(r *statepb.Reassignment) bool {
+				return partitions(r.TopicId)
+			})
 	case *statepb.Command_ElectLeaders:
 		return slices.ContainsFunc(body.ElectLeaders.Elections, func(e *statepb.Election) bool { return partitions(e.TopicId) })
 	case *statepb.Command_Multi:
 		return slices.ContainsFunc(body.Multi.Parts, func(part *statepb.Command) bool { return v.anyWritten(part, match) }) ||
-			slices.ContainsFunc(body.Multi.Pipeline, func(step *statepb.PipelineStep) bool { return v.anyWritten(step.Command, match) })
+			slices.ContainsFunc(body.Multi.Pipeline, func(step *statepb.PipelineStep) bool {
+				return v.anyWritten(step.Command, match)
+			})
 	}
 	return false
 }

@@ -100,7 +100,8 @@ func (v View) HidesTopic(a *Asker, o Observer, topic string) (hides bool) {
 		member, _ := v.s.MemberOf(o.Session, group)
 		if z, ok := v.s.Znode(state.GroupDir(group) + "/ids/" + member); ok {
 			reg, _ := state.ParseRegistration(z.Data)
-			subscribes := reg.Pattern != "static" || slices.ContainsFunc(reg.Topics, func(s state.Subscription) bool { return s.Topic == topic })
+			subscribes := reg.Pattern != "static" ||
+				slices.ContainsFunc(reg.Topics, func(s state.Subscription) bool { return s.Topic == topic })
 			hides = reg.Dialect == state.DialectJVM && (!describes || subscribes)
 		}
 		return !hides
@@ -233,7 +234,10 @@ func newTopic(name string) []acl.Need {
 
 // topicDeletion needs Delete on the cluster, or Describe and Delete on the topic.
 func topicDeletion(name string) [][]acl.Need {
-	return [][]acl.Need{{onTopic(acl.Delete, name), acl.OnCluster(acl.Delete)}, {onTopic(acl.Describe, name), acl.OnCluster(acl.Delete)}}
+	return [][]acl.Need{
+		{onTopic(acl.Delete, name), acl.OnCluster(acl.Delete)},
+		{onTopic(acl.Describe, name), acl.OnCluster(acl.Delete)},
+	}
 }
 
 // topicNeeds covers the /brokers/topics/<topic> subtree.

@@ -110,7 +110,9 @@ func offsetPath(c *state.Change) string {
 }
 
 func topicCreated(v *state.View, topic string, events []Event) []Event {
-	events = append(events, Event{Path: topicsDir + topic, Type: Created}, Event{Path: topicsDir + topic + "/partitions", Type: Created})
+	events = append(events,
+		Event{Path: topicsDir + topic, Type: Created},
+		Event{Path: topicsDir + topic + "/partitions", Type: Created})
 	if t, ok := v.Topic(topic); ok { // it may be gone again within the entry
 		events = partitionsCreated(topic, 0, t.Partitions, events)
 	}

@@ -47,7 +47,8 @@ func (v View) AwaitsGeneration(o Observer) (awaits bool) {
 func (v View) Unlimited(o Observer) bool {
 	unlimited := true
 	v.s.GroupsOf(o.Session, func(group string) bool {
-		unlimited = !v.s.GateOn(group, state.GateLoad) || v.s.Generation(o.Session, group) == nil && v.s.MemberDialect(o.Session, group) == state.DialectUnknown
+		unlimited = !v.s.GateOn(group, state.GateLoad) ||
+			v.s.Generation(o.Session, group) == nil && v.s.MemberDialect(o.Session, group) == state.DialectUnknown
 		return !unlimited
 	})
 	return unlimited

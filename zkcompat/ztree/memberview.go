@@ -104,7 +104,8 @@ func (v View) mustRelease(o Observer, view *state.MemberView) bool {
 		owner := state.ParsePath(path)
 		t, exists := v.s.Topic(owner.Topic)
 		partition, _ := state.ParsePartition(owner.Name)
-		return owner.Kind == state.PathOwner && (!exists || !view.Assigned.Has(state.TopicIDPartition{Topic: t.ID, Partition: partition}))
+		return owner.Kind == state.PathOwner &&
+			(!exists || !view.Assigned.Has(state.TopicIDPartition{Topic: t.ID, Partition: partition}))
 	})
 }
 

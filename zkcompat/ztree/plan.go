@@ -245,7 +245,9 @@ func (v View) planCheck(w Write) Plan {
 		}
 		w.Path, w.Version = configDir+"users/"+user, -1
 	}
-	return command(&statepb.Command{Body: &statepb.Command_CheckZnode{CheckZnode: &statepb.CheckZnode{Path: w.Path, Version: w.Version}}})
+	return command(&statepb.Command{
+		Body: &statepb.Command_CheckZnode{CheckZnode: &statepb.CheckZnode{Path: w.Path, Version: w.Version}},
+	})
 }
 
 // planStored plans a write to an ordinary stored znode.
@@ -253,8 +255,10 @@ func planStored(w Write) Plan {
 	null := w.Data == nil
 	switch w.Op {
 	case OpCreate:
-		return w.command(&statepb.Command{Body: &statepb.Command_CreateZnode{CreateZnode: &statepb.CreateZnode{Path: w.Path, Data: w.Data, Null: null,
-			Acl: toACL(w.ACL), Ephemeral: w.Ephemeral, Sequential: w.Sequential, Container: w.Container, TtlMs: w.TTL}}})
+		return w.command(&statepb.Command{
+			Body: &statepb.Command_CreateZnode{CreateZnode: &statepb.CreateZnode{Path: w.Path, Data: w.Data, Null: null,
+				Acl: toACL(w.ACL), Ephemeral: w.Ephemeral, Sequential: w.Sequential, Container: w.Container, TtlMs: w.TTL}},
+		})
 	case OpDelete:
 		return w.command(&statepb.Command{Body: &statepb.Command_DeleteZnode{DeleteZnode: &statepb.DeleteZnode{
 			Path: w.Path, Version: w.Version, NoEphemeral: w.NoEphemeral}}})

@@ -76,7 +76,9 @@ func (v View) planConfig(w Write, p state.Path) Plan {
 	}
 	for _, k := range slices.Sorted(maps.Keys(doc.Config)) {
 		if p.Type == "brokers" && state.SecretSetting(k) {
-			return refuse(statepb.Code_INVALID, "%s: secrets are not stored in the metadata: set %.200s in the broker's configuration file instead", w.Path, k)
+			return refuse(statepb.Code_INVALID,
+				"%s: secrets are not stored in the metadata: set %.200s in the broker's configuration file instead",
+				w.Path, k)
 		}
 		set.Entries = append(set.Entries, &statepb.ConfigEntry{Name: k, Value: doc.Config[k]})
 		written.Entries = append(written.Entries, state.KV{Name: k, Value: doc.Config[k]})

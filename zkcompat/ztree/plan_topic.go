@@ -63,7 +63,9 @@ func (v View) planTopic(w Write, p state.Path, topicID []byte) Plan {
 		return refuse(statepb.Code_INVALID, "%s: %v", w.Path, err)
 	}
 	if !v.inProgress(p.Topic, doc.Adding, (*state.Partition).Arriving) || !v.inProgress(p.Topic, doc.Removing, removing) {
-		return refuse(statepb.Code_NO_AUTH, "%s: adding_replicas and removing_replicas cannot be changed here; use %s to move replicas", w.Path, reassignPath)
+		return refuse(statepb.Code_NO_AUTH,
+			"%s: adding_replicas and removing_replicas cannot be changed here; use %s to move replicas",
+			w.Path, reassignPath)
 	}
 	if w.Op == OpCreate {
 		plan := command(&statepb.Command{Body: &statepb.Command_CreateTopic{CreateTopic: &statepb.CreateTopic{
@@ -104,7 +106,9 @@ func (v View) planGrowth(w Write, t *state.Topic, assignments []*statepb.Assignm
 	length := len(assignmentsJSON(assignments)) + len(v.appendMoves(nil, t))
 	switch {
 	case !same:
-		return refuse(statepb.Code_NO_AUTH, "%s: partitions can only be added here; use /admin/reassign_partitions to move replicas", w.Path)
+		return refuse(statepb.Code_NO_AUTH,
+			"%s: partitions can only be added here; use /admin/reassign_partitions to move replicas",
+			w.Path)
 	case len(assignments) == int(t.Partitions):
 		return Plan{Unchanged: new(stat(&t.Stat, length))} // no-op: no watch fires
 	}

@@ -119,8 +119,17 @@ func acls(in []state.ACL) []ACL {
 // stat is a stored Stat as clients see it.
 func stat(s *state.Stat, length int) Stat {
 	return Stat{
-		Czxid: int64(s.Czxid), Mzxid: int64(s.Mzxid), Pzxid: int64(s.Pzxid), Ctime: s.Ctime, Mtime: s.Mtime, Version: s.Version,
-		Cversion: s.Cversion(), Aversion: s.Aversion, EphemeralOwner: int64(s.Session()), DataLength: int32(length), NumChildren: s.Children,
+		Czxid:          int64(s.Czxid),
+		Mzxid:          int64(s.Mzxid),
+		Pzxid:          int64(s.Pzxid),
+		Ctime:          s.Ctime,
+		Mtime:          s.Mtime,
+		Version:        s.Version,
+		Cversion:       s.Cversion(),
+		Aversion:       s.Aversion,
+		EphemeralOwner: int64(s.Session()),
+		DataLength:     int32(length),
+		NumChildren:    s.Children,
 	}
 }
 

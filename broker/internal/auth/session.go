@@ -250,7 +250,9 @@ func (l *Session) Check(key kmsg.Key) error {
 		return l.Denied
 	case phase == unauthenticated, phase == authenticating:
 		if key != kmsg.ApiVersions && key != kmsg.SASLHandshake && key != kmsg.SASLAuthenticate {
-			return transport.Refuse("login", "received %s before authentication; set security.protocol=SASL_PLAINTEXT or SASL_SSL on the client", key.Name())
+			return transport.Refuse("login",
+				"received %s before authentication; set security.protocol=SASL_PLAINTEXT or SASL_SSL on the client",
+				key.Name())
 		}
 	case phase == reauthenticating:
 		if key != kmsg.SASLAuthenticate {

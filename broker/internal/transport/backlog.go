@@ -33,7 +33,8 @@ func (b *Backlog) Reserve(weight int64) error {
 	} else if b.pool.TryAcquire(b.host, weight) {
 		b.held.Add(weight)
 	} else {
-		return Refuse("no room", "the request needs %d bytes, but the decoded request memory pool is full (see barnabas.memory.limit.bytes)", weight)
+		return Refuse("no room",
+			"the request needs %d bytes, but the decoded request memory pool is full (see barnabas.memory.limit.bytes)", weight)
 	}
 	return nil
 }

@@ -125,7 +125,8 @@ func (r *FrameReader) Next(ctx context.Context) (Frame, error) {
 	}
 	tooLarge := r.MaxBytes > 0 && size > r.MaxBytes
 	if tooLarge && head[0] == 22 && head[1] == 3 { // TLS handshake record
-		return Frame{}, Refuse("tls", "TLS handshake on a plaintext listener: set security.protocol=PLAINTEXT or SASL_PLAINTEXT on the client")
+		return Frame{}, Refuse("tls",
+			"TLS handshake on a plaintext listener: set security.protocol=PLAINTEXT or SASL_PLAINTEXT on the client")
 	}
 	wait := r.Timeout
 	if tooLarge {

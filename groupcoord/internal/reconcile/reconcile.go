@@ -9,7 +9,13 @@ import "github.com/barnabas-mq/barnabas/raftmeta/state"
 //
 // epoch is the group epoch. owned is what the member reports owning, and is valid only if reported is
 // set. Step returns m itself if nothing changes.
-func Step(m *state.ConsumerMember, epoch int32, owned state.PartitionSet, reported bool, free func(state.TopicIDPartition) bool) *state.ConsumerMember {
+func Step(
+	m *state.ConsumerMember,
+	epoch int32,
+	owned state.PartitionSet,
+	reported bool,
+	free func(state.TopicIDPartition) bool,
+) *state.ConsumerMember {
 	switch {
 	case m.State == state.MemberStable && m.Epoch == epoch:
 		return m
