@@ -46,7 +46,8 @@ func (h *partitionHandlers) fetch(ctx context.Context, c *call, req *kmsg.FetchR
 	full := req.SessionEpoch <= beginSession
 	v := h.deps.Views.View()
 	turn, code := h.sessions.begin(c.who(), req, v.Level(), v.ACLs(), time.Now())
-	if n := weightOf(req.Topics); turn != nil && !full && n > transport.LightRequest { // the request's weight excludes cached partitions
+	// The request's own weight excludes the partitions that its session has cached.
+	if n := weightOf(req.Topics); turn != nil && !full && n > transport.LightRequest {
 		if h.unanswered.TryAcquire(c.host, n) {
 			defer h.unanswered.Release(c.host, n)
 		} else {

@@ -48,9 +48,12 @@ func (h *topicHandlers) createTopics(ctx context.Context, c *call, req *kmsg.Cre
 		out.Topic, out.Configs = t.Topic, []kmsg.CreateTopicsResponseTopicConfig{}
 		out.NumPartitions, out.ReplicationFactor = -1, -1
 		var f *fault
-		if twice[t.Topic] {
+		switch {
+		case twice[t.Topic]:
 			f = faultOf(kerr.InvalidRequest, "duplicate topic in the request")
-		} else if f = limitFault; f == nil {
+		case limitFault != nil:
+			f = limitFault
+		default:
 			f = h.createTopic(ctx, c, req, t, &out)
 		}
 		out.ErrorCode, out.ErrorMessage = f.codeAndMessage()

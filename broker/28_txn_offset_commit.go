@@ -15,7 +15,9 @@ var txnOffsetCommitAPI = register(28, 6, (*handlers).txnOffsetCommit, txnOffsetC
 
 var txnOffsetCommitRule = eachOf(func(r *kmsg.TxnOffsetCommitRequest) *[]kmsg.TxnOffsetCommitRequestTopic { return &r.Topics },
 	func(a *aclChecker, r *kmsg.TxnOffsetCommitRequest, t *kmsg.TxnOffsetCommitRequestTopic) int16 {
-		if code := a.refuses(permission{acl.Write, acl.TransactionalID, r.TransactionalID}, permission{acl.Read, acl.Group, r.Group}); code != 0 {
+		writeTransaction := permission{acl.Write, acl.TransactionalID, r.TransactionalID}
+		readGroup := permission{acl.Read, acl.Group, r.Group}
+		if code := a.refuses(writeTransaction, readGroup); code != 0 {
 			return code
 		}
 		return a.refusesTopic(acl.Read, t.Topic, t.TopicID, r.Version >= 6)

@@ -38,9 +38,12 @@ func (h *topicHandlers) createPartitions(ctx context.Context, c *call, req *kmsg
 		out := kmsg.NewCreatePartitionsResponseTopic()
 		out.Topic = t.Topic
 		var f *fault
-		if twice[t.Topic] {
+		switch {
+		case twice[t.Topic]:
 			f = faultOf(kerr.InvalidRequest, "duplicate topic in the request")
-		} else if f = limitFault; f == nil {
+		case limitFault != nil:
+			f = limitFault
+		default:
 			f = h.growTopic(ctx, c, req, t)
 		}
 		out.ErrorCode, out.ErrorMessage = f.codeAndMessage()

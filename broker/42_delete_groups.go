@@ -35,7 +35,10 @@ func (h *groupHandlers) deleteGroups(ctx context.Context, c *call, req *kmsg.Del
 		out.Group = req.Groups[i]
 		if out.Group == "" { // Kafka allows this ID, and here no such group can exist
 			out.ErrorCode = kerr.GroupIDNotFound.Code
-		} else if out.ErrorCode = h.refuseGroup(v, out.Group, 1); out.ErrorCode == 0 {
+		} else {
+			out.ErrorCode = h.refuseGroup(v, out.Group, 1)
+		}
+		if out.ErrorCode == 0 {
 			out.ErrorCode = h.deleteGroup(ctx, &statepb.DeleteGroup{Group: out.Group, KeepZookeeper: keepZooKeeper})
 		}
 		resp.Groups[i] = out

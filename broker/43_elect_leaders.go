@@ -61,7 +61,9 @@ func (h *topicHandlers) electLeaders(ctx context.Context, _ *call, req *kmsg.Ele
 		out := kmsg.NewElectLeadersResponseTopic()
 		out.Topic, out.Partitions = t.Topic, make([]kmsg.ElectLeadersResponseTopicPartition, 0, len(t.Partitions))
 		for _, p := range t.Partitions {
-			if _, f := election(v, t.Topic, p, req.ElectionType == uncleanElection, all); all && f != nil && f.code == kerr.ElectionNotNeeded.Code {
+			_, f := election(v, t.Topic, p, req.ElectionType == uncleanElection, all)
+			notNeeded := f != nil && f.code == kerr.ElectionNotNeeded.Code
+			if all && notNeeded {
 				continue
 			}
 			o := kmsg.NewElectLeadersResponseTopicPartition()

@@ -54,7 +54,8 @@ func (h *shareHandlers) shareFetch(ctx context.Context, c *call, req *kmsg.Share
 			forgotten = append(forgotten, sharedPartition{req.ForgottenTopicsData[i].TopicID, n})
 		}
 	}
-	if begins := req.ShareSessionEpoch == beginSession && len(a.acks) > 0; a.fault == nil && (begins || req.IsRenewAck && fetches(req)) {
+	acksInFirstRequest := req.ShareSessionEpoch == beginSession && len(a.acks) > 0
+	if a.fault == nil && (acksInFirstRequest || req.IsRenewAck && fetches(req)) {
 		a.fault = &fault{code: kerr.InvalidRequest.Code}
 	}
 	var parts []sharedPartition

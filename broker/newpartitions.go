@@ -96,7 +96,8 @@ func (w *partitionWait) awaitReadable(ctx context.Context, topic string, partiti
 func (b *broker) awaitFetchable(ctx context.Context, fr *partition.FetchRequest) {
 	for i := range fr.Items {
 		item := &fr.Items[i]
-		if pending := b.isUnknown(item.Topic, item.Partition) || b.isOpening(item.Topic, item.Partition); !pending || item.Topic == "" {
+		isNew := b.isUnknown(item.Topic, item.Partition) || b.isOpening(item.Topic, item.Partition)
+		if !isNew || item.Topic == "" {
 			return
 		}
 	}

@@ -43,7 +43,8 @@ func (c *conn) identify() error {
 			if err != nil {
 				return err
 			}
-			who.Principal, who.authIDs = "User:"+name, []jute.ACL{{Scheme: "x509", ID: authorizer.DistinguishedName(shown[0].RawSubject)}}
+			who.Principal = "User:" + name
+			who.authIDs = []jute.ACL{{Scheme: "x509", ID: authorizer.DistinguishedName(shown[0].RawSubject)}}
 		}
 	}
 	c.who.Store(who)

@@ -48,7 +48,8 @@ func (v *Verifier) Judge(ctx context.Context, text string, now time.Time) (user 
 		return "", until, errors.New("the token must have the iat and exp claims")
 	}
 	claims.IssuedAt = nil // as in Kafka, iat may be in the future; nbf sets the start of validity
-	if err := claims.ValidateWithLeeway(jwt.Expected{Issuer: v.cfg.Issuer, AnyAudience: v.cfg.Audiences, Time: now}, v.cfg.Skew); err != nil {
+	expected := jwt.Expected{Issuer: v.cfg.Issuer, AnyAudience: v.cfg.Audiences, Time: now}
+	if err := claims.ValidateWithLeeway(expected, v.cfg.Skew); err != nil {
 		return "", until, err
 	}
 	if err := checkScope(named[v.cfg.ScopeClaim]); err != nil {

@@ -44,7 +44,9 @@ func (c *Coordinator) describeShares(r core.Request, req *kmsg.ShareGroupDescrib
 
 func (c *Coordinator) describeShareMember(row *state.Group, m *state.Member) kmsg.ShareGroupDescribeResponseGroupMember {
 	o := kmsg.NewShareGroupDescribeResponseGroupMember()
-	o.MemberID, o.MemberEpoch, o.ClientID, o.ClientHost, o.SubscribedTopicNames = m.ID, row.Generation, m.Client, "/"+m.Host, m.Share.Topics
+	o.MemberID, o.MemberEpoch = m.ID, row.Generation
+	o.ClientID, o.ClientHost = m.Client, "/"+m.Host
+	o.SubscribedTopicNames = m.Share.Topics
 	if m.Share.Rack != "" {
 		o.RackID = &m.Share.Rack
 	}

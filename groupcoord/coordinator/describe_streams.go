@@ -86,7 +86,9 @@ func (c *Coordinator) describeTopology(t *state.Topology) *kmsg.StreamsGroupDesc
 	for i := range t.Subtopologies {
 		s := &t.Subtopologies[i]
 		o := kmsg.NewStreamsGroupDescribeResponseGroupTopologySubtopology()
-		o.SubtopologyID, o.SourceTopics, o.RepartitionSinkTopics = s.ID, append([]string{}, s.Sources...), append([]string{}, s.Sinks...)
+		o.SubtopologyID = s.ID
+		o.SourceTopics = append([]string{}, s.Sources...)
+		o.RepartitionSinkTopics = append([]string{}, s.Sinks...)
 		o.StateChangelogTopics, o.RepartitionSourceTopics = topics(s.Changelogs), topics(s.Repartitions)
 		out.Subtopologies = append(out.Subtopologies, o)
 	}
@@ -96,7 +98,10 @@ func (c *Coordinator) describeTopology(t *state.Topology) *kmsg.StreamsGroupDesc
 func (c *Coordinator) describeStreamsMember(group string, m *state.Member) kmsg.StreamsGroupDescribeResponseGroupMember {
 	s := m.Streams
 	o := kmsg.NewStreamsGroupDescribeResponseGroupMember()
-	o.MemberID, o.MemberEpoch, o.ClientID, o.ClientHost, o.TopologyEpoch, o.ProcessID = m.ID, s.Epoch, m.Client, "/"+m.Host, s.TopologyEpoch, s.Process
+	o.MemberID, o.MemberEpoch = m.ID, s.Epoch
+	o.ClientID, o.ClientHost = m.Client, "/"+m.Host
+	o.TopologyEpoch = s.TopologyEpoch
+	o.ProcessID = s.Process
 	if m.Instance != "" {
 		o.InstanceID = &m.Instance
 	}

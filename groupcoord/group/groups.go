@@ -202,7 +202,8 @@ func (c *Groups) NoRoom(g *Group, m *state.Member) string {
 	size, whose := total+growth, "the group's member metadata"
 	limit, hint := maxMemberMetadata, ""
 	if c.View.Level() < state.PartsLevel {
-		limit, hint = maxMemberMetadataUnsplit, "; feature level 2 raises the limit: run `barnabas cluster level` after upgrading all brokers"
+		limit = maxMemberMetadataUnsplit
+		hint = "; feature level 2 raises the limit: run `barnabas cluster level` after upgrading all brokers"
 		storedAsConsumer := g.IsConsumer() && (g.Draft == nil || !g.Draft.KindChanged)
 		if total > limit && storedAsConsumer { // an earlier build let it grow, and its members must be able to restart
 			size, whose = m.Told(), "the member's metadata"

@@ -29,7 +29,8 @@ func (c *Protocol) Plan(g *group.Group) {
 	row := &d.Row
 	row.Generation = max(g.Highest, row.Generation, 1) + 1 // a new group's first is 2, as at Kafka
 	row.ProtocolType, row.Protocol = "streams", assignor
-	if delay := c.Setting(g.Name, state.StreamsDelay, c.Config.StreamsDelay.Milliseconds()); delay > 0 && (g.Row == nil || len(g.Row.Members) == 0) {
+	wasEmpty := g.Row == nil || len(g.Row.Members) == 0
+	if delay := c.Setting(g.Name, state.StreamsDelay, c.Config.StreamsDelay.Milliseconds()); delay > 0 && wasEmpty {
 		g.AssignAt = c.At(c.Now + group.Milliseconds(int32(delay)))
 	}
 	c.assign(g)

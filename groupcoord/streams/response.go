@@ -54,7 +54,8 @@ func (c *Protocol) response(g *group.Group, m *state.Member, req *heartbeat, ful
 	if beat >= session { // validated separately; one may come from the broker's configuration
 		beat = max(session/3, 1)
 	}
-	resp.HeartbeatIntervalMillis, resp.TaskOffsetIntervalMillis = int32(beat), int32(c.Setting(g.Name, topology.OffsetIntervalSetting, taskOffsetIntervalMs))
+	resp.HeartbeatIntervalMillis = int32(beat)
+	resp.TaskOffsetIntervalMillis = int32(c.Setting(g.Name, topology.OffsetIntervalSetting, taskOffsetIntervalMs))
 	lag := c.Setting(g.Name, topology.RecoveryLagSetting, acceptableRecoveryLag)
 	resp.AcceptableRecoveryLagLegacy, resp.AcceptableRecoveryLag = int32(lag), lag
 	resp.Status = c.status(g, m)
