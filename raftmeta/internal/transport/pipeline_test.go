@@ -358,3 +358,37 @@ func TestRefusedPipelineDoesNotBlock(t *testing.T) {
 		t.Error("the buffered pipeline blocks")
 	}
 }
+
+// An entry that finds the pipeline busy is sent ahead once nothing is in flight, but only on a leader with a slow disk.
+func TestSlowLeaderRetriesSendingAhead(t *testing.T) {
+	for slowDisk, want := range map[bool][]string{
+		false: {"6+1", "7+1"},
+		true:  {"6+1", "7+1", "8+1"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			w := &fakePipeline{responses: make(chan raft.AppendFuture)}
+			p := newPipeline(w, anyTerm)
+			defer func() { rafttest.Must(t, p.Close()) }()
+			leader := &Transport{
+				opts:      &Options{SlowDisk: func() bool { return slowDisk }},
+				pipelines: map[raft.ServerID]*pipeline{"b": p},
+			}
+			inFlight := []*raft.AppendEntriesRequest{message(1, 6, 1), message(1, 7, 1)}
+			for _, q := range inFlight {
+				_, err := p.AppendEntries(q, new(raft.AppendEntriesResponse))
+				rafttest.Must(t, err)
+			}
+			leader.sendAhead(message(1, 8, 1))
+			for _, q := range inFlight {
+				if got := w.spans(); len(got) != len(inFlight) {
+					t.Errorf("slow disk %t: sent %v while a request was in flight", slowDisk, got)
+				}
+				w.responses <- completedFuture{q: q}
+				synctest.Wait()
+			}
+			if got := w.spans(); !slices.Equal(got, want) {
+				t.Errorf("slow disk %t: sent %v, want %v", slowDisk, got, want)
+			}
+		})
+	}
+}
