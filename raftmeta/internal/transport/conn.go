@@ -11,6 +11,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// The library gives every request the same fixed timeout. That cannot both detect a dead peer quickly and let a
+// large request cross a slow link, or wait for a slow disk. This file wraps the connections, so that a deadline
+// moves while bytes are written, and while the peer is alive, which means that it has recently responded to a
+// heartbeat. It also stops the requests of a withdrawn node, one that is barred from leading.
+
 const (
 	// rpcTimeout limits a small request to a peer that shows no sign of life.
 	rpcTimeout = time.Second
@@ -31,6 +36,7 @@ func DrainTime(n int) time.Duration {
 }
 
 // streamLayer tracks connections, to extend their deadlines and to close them with the listener.
+// The lock order is streamLayer.mu, conn.mu.
 type streamLayer struct {
 	raft.StreamLayer
 	withdrawn func() bool
@@ -43,7 +49,12 @@ type streamLayer struct {
 }
 
 func newStreamLayer(o Options) *streamLayer {
-	return &streamLayer{StreamLayer: o.Stream, withdrawn: o.Withdrawn, aliveFor: max(rpcTimeout, 2*o.HeartbeatInterval), conns: map[*conn]struct{}{}}
+	return &streamLayer{
+		StreamLayer: o.Stream,
+		withdrawn:   o.Withdrawn,
+		aliveFor:    max(rpcTimeout, 2*o.HeartbeatInterval),
+		conns:       map[*conn]struct{}{},
+	}
 }
 
 // Accept implements net.Listener.
@@ -61,6 +72,7 @@ func (l *streamLayer) Dial(a raft.ServerAddress, d time.Duration) (net.Conn, err
 	return l.track(c, a, err)
 }
 
+// track wraps the result of an Accept or a Dial. peer is empty for the former.
 func (l *streamLayer) track(raw net.Conn, peer raft.ServerAddress, err error) (net.Conn, error) {
 	if err != nil {
 		return nil, err
@@ -118,8 +130,8 @@ type conn struct {
 	peer  raft.ServerAddress // empty if accepted
 
 	mu                sync.Mutex
-	progress          time.Time
-	current, previous int // bytes of the requests in flight; a pipeline has at most two
+	progress          time.Time // when the last write or the wait for a response began; the deadline counts from it
+	current, previous int       // bytes of the requests in flight; a pipeline has at most two
 }
 
 // SetDeadline starts a request on an idle connection.
@@ -134,7 +146,8 @@ func (c *conn) SetDeadline(time.Time) error {
 func (c *conn) SetWriteDeadline(time.Time) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.current, c.previous = 0, c.current
+	c.previous = c.current
+	c.current = 0
 	return nil
 }
 
@@ -144,6 +157,8 @@ func (c *conn) SetReadDeadline(time.Time) error {
 	return nil
 }
 
+// Write moves the deadline with each chunk of a request. An accepted connection carries only responses, which
+// have no deadline, and which a withdrawn node still sends.
 func (c *conn) Write(b []byte) (written int, err error) {
 	if c.peer == "" {
 		return c.Conn.Write(b)
@@ -154,29 +169,35 @@ func (c *conn) Write(b []byte) (written int, err error) {
 		}
 		c.advance(len(chunk))
 		n, err := c.Conn.Write(chunk)
-		if written += n; err != nil {
+		written += n
+		if err != nil {
 			return written, err
 		}
 	}
 	return written, nil
 }
 
+// advance records progress, and that many more bytes of the current request.
 func (c *conn) advance(bytes int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.progress, c.current = time.Now(), min(c.current+bytes, maxBuffered)
+	c.progress = time.Now()
+	c.current = min(c.current+bytes, maxBuffered)
 	c.updateDeadline()
 }
 
 // updateDeadline gives a live peer time to receive and store the requests in flight. A silent peer
 // gets rpcTimeout, and up to slowPeerLimit more if a large request may be delaying its heartbeats.
+// The caller holds mu.
 func (c *conn) updateDeadline() {
-	drain, wait := DrainTime(c.current+c.previous), rpcTimeout
-	if until, ok := c.layer.alive.Load(c.peer); ok {
-		wait = max(wait, until.(time.Time).Sub(c.progress))
+	drain := DrainTime(c.current + c.previous)
+	wait := rpcTimeout
+	if aliveUntil, ok := c.layer.alive.Load(c.peer); ok {
+		wait = max(wait, aliveUntil.(time.Time).Sub(c.progress))
 	}
-	wait = min(wait, rpcTimeout+max(drain, slowPeerLimit)) + min(drain, slowPeerLimit)
-	_ = c.Conn.SetDeadline(c.progress.Add(wait)) // fails only if the next read or write does too
+	wait = min(wait, rpcTimeout+max(drain, slowPeerLimit)) // heartbeats cannot extend a request forever
+	wait += min(drain, slowPeerLimit)                      // they may be queued behind its bytes
+	_ = c.Conn.SetDeadline(c.progress.Add(wait))           // fails only if the next read or write does too
 }
 
 func (c *conn) Close() error {

@@ -10,10 +10,14 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
 )
 
+// This file controls when a node campaigns, and for how long. It changes Raft's timeouts at run time, and watches
+// the pre-votes and votes that pass through the transport to choose them.
+
 const (
 	// Never is a timeout that does not expire. Raft may double it.
 	Never = 100 * 365 * 24 * time.Hour
 
+	// electionOrderTimeout is how long TimeoutNowIf waits for Raft's main loop.
 	electionOrderTimeout = 20 * time.Millisecond
 
 	// firstHeartbeatLimit is how long a new leader may wait before its first heartbeat.
@@ -46,7 +50,7 @@ func (t *Transport) startTimersWhenPermitted() {
 			e.mu.Lock()
 			if !e.running {
 				e.running = true
-				e.extendLocked(false)
+				e.setTimeoutLocked(shortTimeout)
 			}
 			e.mu.Unlock()
 			return
@@ -57,7 +61,8 @@ func (t *Transport) startTimersWhenPermitted() {
 // TimeoutNowIf starts an election if Raft's main loop becomes free soon, while cond holds. An order
 // that stayed queued behind a slow disk could depose a healthy leader later.
 func (t *Transport) TimeoutNowIf(cond func() bool) bool {
-	for end := time.Now().Add(electionOrderTimeout); time.Now().Before(end) && cond() && t.mayCampaign() == nil; {
+	deadline := time.Now().Add(electionOrderTimeout)
+	for time.Now().Before(deadline) && cond() && t.mayCampaign() == nil {
 		if t.deliver(localRPC(t.electionOrder()), time.After(time.Millisecond)) {
 			return true
 		}
@@ -69,9 +74,9 @@ func (t *Transport) TimeoutNowIf(cond func() bool) bool {
 func (t *Transport) SetTrailingLogs(entries uint64) error {
 	t.election.mu.Lock()
 	defer t.election.mu.Unlock()
-	k := t.raft.ReloadableConfig()
-	k.TrailingLogs = entries
-	return t.raft.ReloadConfig(k)
+	config := t.raft.ReloadableConfig()
+	config.TrailingLogs = entries
+	return t.raft.ReloadConfig(config)
 }
 
 // electionTimer adapts Raft's election timeout to the election's progress.
@@ -80,6 +85,13 @@ func (t *Transport) SetTrailingLogs(entries uint64) error {
 // on a voter. A timeout long enough for slow disks would delay every retry after a split vote. So
 // the timeout is long only while the candidate can expect to win: from a quorum of pre-votes (or
 // its first vote request) until a supporter rejects it. Safety never depends on it.
+//
+// Raft's election timeout is thus in one of three states:
+//   - Never: until the node may campaign, or Raft leaves the follower state. It does not return to this state.
+//   - Short: on a follower, a leader, and a candidate that is collecting pre-votes or has lost a supporter.
+//   - Long: on a candidate that can expect to win.
+//
+// A round is one attempt to collect pre-votes, and a supporter is a voter that granted its pre-vote.
 type electionTimer struct {
 	r           Raft
 	short, long time.Duration
@@ -91,12 +103,22 @@ type electionTimer struct {
 	rejectedIn uint64                      // the last term in which a supporter refused its vote
 }
 
+// timeoutLength selects one of the two timeouts of an electionTimer.
+type timeoutLength int
+
+const (
+	shortTimeout timeoutLength = iota
+	longTimeout
+)
+
+// preVoteRequested begins a round with its first request, unless Raft has reached that term meanwhile.
 func (e *electionTimer) preVoteRequested(q *raft.RequestPreVoteRequest) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.round != q && q.Term > e.r.CurrentTerm() {
-		e.round, e.supporters = q, map[raft.ServerID]bool{}
-		e.extendLocked(false)
+		e.round = q
+		e.supporters = map[raft.ServerID]bool{}
+		e.setTimeoutLocked(shortTimeout)
 	}
 }
 
@@ -109,8 +131,9 @@ func (e *electionTimer) preVoteGranted(q *raft.RequestPreVoteRequest, by raft.Se
 		return
 	}
 	e.supporters[by] = true
-	if len(e.supporters)+1 > e.voters()/2 {
-		e.extendLocked(true)
+	hasQuorum := len(e.supporters)+1 > e.voters()/2 // the candidate supports itself
+	if hasQuorum {
+		e.setTimeoutLocked(longTimeout)
 	}
 }
 
@@ -120,16 +143,18 @@ func (e *electionTimer) voteRequested(term uint64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.rejectedIn != term && e.campaigning(term) {
-		e.extendLocked(true)
+		e.setTimeoutLocked(longTimeout)
 	}
 }
 
+// voteRejected shortens the timeout if the candidate relied on that voter. Without a pre-vote it relied on all.
 func (e *electionTimer) voteRejected(term uint64, by raft.ServerID) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.campaigning(term) && (len(e.supporters) == 0 || e.supporters[by]) {
+	reliedOn := len(e.supporters) == 0 || e.supporters[by]
+	if e.campaigning(term) && reliedOn {
 		e.rejectedIn = term
-		e.extendLocked(false)
+		e.setTimeoutLocked(shortTimeout)
 	}
 }
 
@@ -142,9 +167,9 @@ func (t *Transport) StateChanged() {
 	defer e.mu.Unlock()
 	if e.r.State() != raft.Candidate {
 		e.round, e.supporters = nil, nil
-		e.extendLocked(false)
+		e.setTimeoutLocked(shortTimeout)
 	} else if e.voters() == 1 { // a sole voter sends no requests
-		e.extendLocked(true)
+		e.setTimeoutLocked(longTimeout)
 	}
 	// Raft delays a term's first heartbeat by up to a fifth of the heartbeat timeout. A broker with a slow disk
 	// learns of the new leader from it, and may have only lease.Settle to report before it is fenced.
@@ -167,41 +192,46 @@ func (e *electionTimer) campaigning(term uint64) bool {
 	return e.r.State() == raft.Candidate && e.r.CurrentTerm() == term
 }
 
-// extendLocked selects the long or the short timeout. ReloadConfig fails only for one below the
-// heartbeat timeout.
-func (e *electionTimer) extendLocked(extend bool) {
+// setTimeoutLocked selects the long or the short timeout. Only a candidate gets the long one. ReloadConfig fails
+// only for a timeout below the heartbeat timeout.
+func (e *electionTimer) setTimeoutLocked(length timeoutLength) {
 	// A node can be ordered to campaign before its timers have started.
-	if e.running = e.running || e.r.State() != raft.Follower; !e.running {
+	e.running = e.running || e.r.State() != raft.Follower
+	if !e.running {
 		return
 	}
-	k := e.r.ReloadableConfig()
-	timeout, candidate := e.short, e.r.State() == raft.Candidate
-	if extend && candidate {
+	config := e.r.ReloadableConfig()
+	candidate := e.r.State() == raft.Candidate
+	timeout := e.short
+	if length == longTimeout && candidate {
 		timeout = max(timeout, e.long)
 	}
-	if k.ElectionTimeout == timeout {
+	if config.ElectionTimeout == timeout {
 		return
 	}
-	k.HeartbeatTimeout, k.ElectionTimeout = e.short, timeout
+	config.HeartbeatTimeout = e.short
+	config.ElectionTimeout = timeout
 	if candidate { // restart its running election timer
-		e.reloadAndNotifyLocked(k)
+		e.reloadAndNotifyLocked(config)
 		return
 	}
-	_ = e.r.ReloadConfig(k)
+	_ = e.r.ReloadConfig(config)
 }
 
 // reloadAndNotifyLocked sets a valid configuration. Raft notifies its main loop only when the heartbeat
 // timeout decreases, so that is raised first.
-func (e *electionTimer) reloadAndNotifyLocked(k raft.ReloadableConfig) {
-	raised := k
+func (e *electionTimer) reloadAndNotifyLocked(config raft.ReloadableConfig) {
+	raised := config
 	raised.HeartbeatTimeout++
 	raised.ElectionTimeout++
 	_ = e.r.ReloadConfig(raised)
-	_ = e.r.ReloadConfig(k)
+	_ = e.r.ReloadConfig(config)
 }
 
 // RequestPreVote implements raft.WithPreVote.
-func (t *Transport) RequestPreVote(to raft.ServerID, a raft.ServerAddress, q *raft.RequestPreVoteRequest, r *raft.RequestPreVoteResponse) error {
+func (t *Transport) RequestPreVote(
+	to raft.ServerID, a raft.ServerAddress, q *raft.RequestPreVoteRequest, r *raft.RequestPreVoteResponse,
+) error {
 	timer := t.election
 	timer.preVoteRequested(q)
 	if err := t.mayCampaign(); err != nil {
@@ -217,7 +247,9 @@ func (t *Transport) RequestPreVote(to raft.ServerID, a raft.ServerAddress, q *ra
 // RequestVote implements raft.Transport. It repeats the request while the election lasts, because
 // the voter's disk may take longer than rpcTimeout. A voter responds to a repeated request without
 // writing.
-func (t *Transport) RequestVote(to raft.ServerID, a raft.ServerAddress, q *raft.RequestVoteRequest, r *raft.RequestVoteResponse) error {
+func (t *Transport) RequestVote(
+	to raft.ServerID, a raft.ServerAddress, q *raft.RequestVoteRequest, r *raft.RequestVoteResponse,
+) error {
 	timer := t.election
 	timer.voteRequested(q.Term)
 	for {

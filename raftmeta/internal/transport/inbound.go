@@ -11,6 +11,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
 )
 
+// This file passes the requests of other nodes to Raft. Each goes through filter, which enforces the node's
+// permissions and works around defects of the library, and then through deliver to Raft's main loop.
+// The responses and rewrites that filter uses are in synthesized.go, each with its safety argument.
+
 // snapshotStallTimeout ends a received snapshot that makes no progress.
 const snapshotStallTimeout = 5 * time.Second
 
@@ -21,6 +25,7 @@ func (t *Transport) Consumer() <-chan raft.RPC { return t.requests }
 // term while the main loop appends as leader (hashicorp/raft issue 695).
 func (t *Transport) SetHeartbeatHandler(func(raft.RPC)) {}
 
+// receiveLoop passes requests to Raft one at a time, until the transport is closed.
 func (t *Transport) receiveLoop() {
 	for {
 		select {
@@ -48,7 +53,7 @@ func (t *Transport) receive(r raft.RPC) {
 		if t.opts.OnEntries != nil {
 			t.opts.OnEntries(q.Entries)
 		}
-		if t.opts.SlowDisk() {
+		if t.opts.SlowDisk() { // what is committed already need not wait for the sync of these entries
 			t.deliver(localRPC(commitBeforeAppend(q)), nil)
 		}
 	}
@@ -63,7 +68,7 @@ func (t *Transport) filter(request any) (response any, err error) {
 	if err := t.opts.Admit(request); err != nil {
 		return nil, err
 	}
-	may := t.opts.Permissions()
+	may := t.opts.Permissions() // they are limited while the node may lack entries that it once acknowledged
 	switch {
 	case !may.MayFollow():
 		return nil, recovery.ErrNotActive
@@ -80,7 +85,7 @@ func (t *Transport) filter(request any) (response any, err error) {
 		}
 	case *raft.RequestPreVoteRequest:
 		//plant:older-log q.LastLogTerm = q.Term
-		if !may.MayCampaign() {
+		if !may.MayCampaign() { // this node is catching up
 			return t.catchUpPreVoteResponse(q, may), nil
 		}
 		t.skipVoterCheck(&q.RPCHeader, q.LastLogIndex)
@@ -89,7 +94,7 @@ func (t *Transport) filter(request any) (response any, err error) {
 		if !may.MayVote(id.DirectoryID(q.ID), recovery.EntryID{Index: q.LastLogIndex, Term: q.LastLogTerm}) {
 			return t.voteRefusal(), nil
 		}
-		if !may.MayCampaign() {
+		if !may.MayCampaign() { // this node is catching up
 			skipDisruptionChecks(q)
 		}
 		t.skipVoterCheck(&q.RPCHeader, q.LastLogIndex)
@@ -142,20 +147,25 @@ func (t *Transport) receiveHeartbeat(r raft.RPC) {
 }
 
 // receiveSnapshot is receive for a request with a body. It returns when Raft has finished with it.
+//
+// Raft reads the body through a pipe, which has deadlines, unlike r.Reader. The response is sent only after the
+// whole body has left the connection, even if Raft did not read it all.
 func (t *Transport) receiveSnapshot(r raft.RPC, q *raft.InstallSnapshotRequest) {
-	in, out := net.Pipe() // unlike r.Reader it has deadlines
-	handled, result := make(chan raft.RPCResponse, 1), make(chan raft.RPCResponse, 1)
+	bodyWriter, bodyReader := net.Pipe()
+	fromRaft := make(chan raft.RPCResponse, 1)
+	toLeader := make(chan raft.RPCResponse, 1)
 	t.network.wg.Go(func() {
-		_, _ = io.Copy(in, r.Reader) // Raft detects a short body
-		_ = in.Close()
+		_, _ = io.Copy(bodyWriter, r.Reader) // Raft detects a short body
+		_ = bodyWriter.Close()
 		_, _ = io.Copy(io.Discard, r.Reader) // the next request follows the body
-		r.RespChan <- <-result
+		r.RespChan <- <-toLeader
 	})
 	t.network.installing.Store(q.LastLogIndex)
-	t.receive(raft.RPC{Command: q, Reader: &stallReader{c: out, limit: snapshotStallTimeout}, RespChan: handled})
-	result <- <-handled
+	body := &stallReader{c: bodyReader, limit: snapshotStallTimeout}
+	t.receive(raft.RPC{Command: q, Reader: body, RespChan: fromRaft})
+	toLeader <- <-fromRaft
 	t.network.installing.Store(0)
-	_ = out.Close()
+	_ = bodyReader.Close() // ends the first copy if Raft has left bytes unread
 }
 
 // stallReader fails permanently once its source makes no progress. A leader that freezes during a

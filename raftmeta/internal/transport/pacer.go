@@ -13,7 +13,7 @@ import (
 // wakes less often. The first heartbeat of a term to each follower is not delayed.
 type pacer struct {
 	clock clock.Clock
-	every time.Duration
+	every time.Duration // the interval of the ticks; 0 delays nothing
 
 	mu   sync.Mutex
 	last map[raft.ServerID]heartbeat
@@ -21,15 +21,17 @@ type pacer struct {
 
 type heartbeat struct {
 	term uint64
-	at   time.Duration
+	at   time.Duration // by Clock.Boot
 }
 
+// wait returns when the next heartbeat may be sent to a follower, or when quit is closed.
 func (p *pacer) wait(to raft.ServerID, term uint64, quit <-chan struct{}) {
 	if p.every == 0 {
 		return
 	}
 	p.mu.Lock()
-	last, now := p.last[to], p.clock.Boot()
+	last := p.last[to]
+	now := p.clock.Boot()
 	p.mu.Unlock()
 	if last.term == term && now-last.at < p.every {
 		hold := time.NewTimer(clock.UntilBeat(p.clock, p.every))

@@ -21,7 +21,7 @@ func (c *conn) Read(b []byte) (int, error) {
 func (t *Transport) AcknowledgesHeartbeats(member id.DirectoryID) bool {
 	for _, s := range servers(t.raft) {
 		if s.ID == raft.ServerID(member) {
-			until, ok := t.network.layer.alive.Load(t.DecodePeer(t.EncodePeer(s.ID, s.Address))) // applies the address provider
+			until, ok := t.network.layer.alive.Load(t.dialedAddress(s.ID, s.Address))
 			return ok && time.Now().Before(until.(time.Time))
 		}
 	}

@@ -21,6 +21,7 @@ type lostRequest struct {
 	end uint64 // its last index
 }
 
+// needsSmallRequests reports whether a request to the follower was lost recently.
 func (t *Transport) needsSmallRequests(to raft.ServerID) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -28,7 +29,9 @@ func (t *Transport) needsSmallRequests(to raft.ServerID) bool {
 }
 
 // sendEntries makes one attempt. It may remove the last entries of q.
-func (t *Transport) sendEntries(to raft.ServerID, a raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
+func (t *Transport) sendEntries(
+	to raft.ServerID, a raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse,
+) error {
 	if t.needsSmallRequests(to) {
 		limitToPacket(q)
 	}
@@ -36,9 +39,14 @@ func (t *Transport) sendEntries(to raft.ServerID, a raft.ServerAddress, q *raft.
 	err := t.NetworkTransport.AppendEntries(to, a, q, r)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if err != nil && len(q.Entries) > 1 && time.Since(began) >= slowPeerLimit {
-		t.lost[to] = lostRequest{time.Now(), endOf(q)}
-	} else if arrivedLate := err == nil && r.LastLog == t.lost[to].end && r.LastLog > endOf(q); arrivedLate {
+	// A small request to a silent peer fails after about rpcTimeout, long before slowPeerLimit (conn.go).
+	timedOut := err != nil && time.Since(began) >= slowPeerLimit
+	// The follower's log ends where the lost request did, which q alone cannot explain.
+	arrivedLate := err == nil && r.LastLog == t.lost[to].end && r.LastLog > endOf(q)
+	switch {
+	case timedOut && len(q.Entries) > 1: // a single entry cannot be split
+		t.lost[to] = lostRequest{at: time.Now(), end: endOf(q)}
+	case arrivedLate:
 		delete(t.lost, to) // the disk was slow, and needs large requests
 	}
 	return err

@@ -67,7 +67,8 @@ func TestVotesWhileCatchingUp(t *testing.T) {
 				t.Errorf("log end %d: vote response %+v, pre-vote %v", end, r, preVote(end))
 			}
 		}
-		if p.follower.contact = time.Now(); preVote(9) {
+		p.follower.contact = time.Now()
+		if preVote(9) {
 			t.Error("a pre-vote was granted while the leader is alive")
 		}
 	})
@@ -219,7 +220,7 @@ func TestAheadIsWhatRaftWouldSend(t *testing.T) {
 		sent := func(entries ...*raft.Log) []*raft.AppendEntriesRequest {
 			w := new(fakePipeline)
 			b := newPipeline(w, anyTerm)
-			b.term, b.last, p.a.pipelines["b"] = entries[0].Term, 7, b
+			b.sentTerm, b.sentIndex, p.a.pipelines["b"] = entries[0].Term, 7, b
 			p.a.BeforeAppend(recovery.EntryID{Index: 7, Term: 1}, entries)
 			rafttest.Must(t, b.Close())
 			return w.sent
