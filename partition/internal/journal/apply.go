@@ -24,13 +24,16 @@ func apply(segment vfs.File, entries []storedEntry, restarted bool) (unapplied [
 	for err == nil && len(entries) > 0 {
 		position := entries[0].position
 		if position > size {
-			break // the bytes before this entry are missing
+			// The bytes before this entry are missing: a crash lost an unsynced append that bypassed the journal,
+			// or the segment was replaced by a shorter one.
+			break
 		}
 		var joined int
 		data, joined, err = joinAdjacent(data[:0], entries)
 		if err != nil {
 			return entries, err
 		}
+		// After a kill, the segment usually has these bytes. After a power cut it may have a part of them, or zeros.
 		old := make([]byte, min(int64(len(data)), size-position))
 		err = readPadded(segment, old, position)
 		if err != nil {
@@ -66,7 +69,8 @@ func joinAdjacent(buffer []byte, entries []storedEntry) (data []byte, n int, err
 // overwrite writes data over old, even if they are equal: old may be only in the page cache.
 func overwrite(segment vfs.File, position int64, old, data []byte, restarted bool) error {
 	_, err := segment.WriteAt(data, position)
-	if errors.Is(err, syscall.EIO) && position%vfs.BlockSize != 0 {
+	beginsWithinBlock := position%vfs.BlockSize != 0
+	if errors.Is(err, syscall.EIO) && beginsWithinBlock {
 		// An append must read the segment's last block first. If that is unreadable, only a read says so.
 		return errors.Join(err, readPadded(segment, make([]byte, 1), position-1))
 	}

@@ -5,6 +5,16 @@ import "time"
 // A checkpoint must end before the other file is full, because appends would then need their own
 // syncs, and being behind would make them dearer. As a checkpoint falls behind, readers yield first,
 // then producers, and at last followers.
+//
+// A checkpoint flushes the segments in steps, and rests between them (writeback.go). Its lag is how much fuller
+// the active file is than the checkpoint's progress warrants. With growing lag:
+//
+//  1. The rests shorten, and reads from a slow disk are delayed (strain).
+//  2. From restlessLag on, the steps grow, and producers get less of each frame (urgency).
+//  3. From rationedLag on, producers on a slow disk may append only so many bytes for each step (ration).
+//  4. Once the file has reached its limit, that ration applies to all appends, and so to followers.
+//
+// All this affects only speed.
 
 const (
 	// restlessLag is the lag from which a checkpoint does not rest.

@@ -20,13 +20,15 @@ type cacheSpace struct {
 
 	resizing sync.Mutex // held while the file changes; taken before mu
 
-	mu          sync.Mutex
-	taken, size int64
+	mu    sync.Mutex
+	taken int64 // bytes that are reserved for cached records
+	size  int64 // bytes that the file is known to have allocated
 }
 
 // slackFor returns how far the file is allocated ahead, so that its size changes rarely.
 func slackFor(taken int64) int64 { return min(max(taken/4, 1<<20), 8<<20) }
 
+// add changes the reserved bytes, but not the file. It returns both counters, so add(0) only reads them.
 func (c *cacheSpace) add(bytes int64) (taken, size int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -55,6 +57,7 @@ func (c *cacheSpace) release(bytes int64) {
 	}
 }
 
+// grow allocates the bytes that are taken, and some slack, unless a concurrent call has done so.
 func (c *cacheSpace) grow() error {
 	c.resizing.Lock()
 	defer c.resizing.Unlock()

@@ -44,14 +44,14 @@ func (j *Journal) Maintain(ctx context.Context, sizes func() Sizes) {
 	var flusher sync.WaitGroup
 	defer flusher.Wait()
 	flusher.Go(func() { j.flushBusy(ctx) })
-	switched := time.Now()
-	failing := false
+	switched := time.Now() // when the last checkpoint began
+	failing := false       // the last attempt failed, and that has been logged
 	for j.appended.Wait(ctx) {
 		j.mu.Lock()
 		accepting := j.accepting
 		j.mu.Unlock()
 		var err error
-		if accepting {
+		if accepting { // it is running, so the next task is a checkpoint
 			select {
 			case <-ctx.Done():
 				return
@@ -63,7 +63,7 @@ func (j *Journal) Maintain(ctx context.Context, sizes func() Sizes) {
 			j.tuner.resize(sizes())
 			err = j.checkpoint(ctx, filledIn*2/3) // if the disk allows, it ends before the next is due
 		} else if allowed := sizes(); allowed.Due > 0 {
-			err = j.Start(allowed.Due)
+			err = j.Start(allowed.Due) // it first stops a journal that has failed
 			j.tuner.resize(allowed)
 		} else {
 			clock.Sleep(ctx, retryAfter)
@@ -95,7 +95,8 @@ func (j *Journal) Start(fileBytes int64) error {
 	for i := 0; i < len(files) && err == nil; i++ {
 		files[i], err = openFile(filepath.Join(j.dir, fileNames[i]), j.FS.Create)
 		if err == nil {
-			err = files[i].recycle(uint64(i+1), j.tuner.noteHeaderWrite)
+			generation := uint64(i + 1) // 0 would mean that the file has no header
+			err = files[i].recycle(generation, j.tuner.noteHeaderWrite)
 		}
 	}
 	// Unlike the first writes, these allocate no blocks, and so show the latency of the device.
@@ -171,13 +172,14 @@ func (j *Journal) reclaim(full *fullFile, unflushed []*run) error {
 	j.maintaining.Lock()
 	defer j.maintaining.Unlock()
 	j.mu.Lock()
-	restarted := j.spare != full.file
+	restarted := j.spare != full.file // the journal was stopped or detached since the switch
 	stopped := !j.accepting || restarted
 	err := j.err
 	j.mu.Unlock()
 	if stopped { // both files are left to Stop or Replay
 		return err
 	}
+	// A crash before the new header is written replays this file once more, which is harmless.
 	err = j.persist(unflushed)
 	j.restoring.Lock()
 	defer j.restoring.Unlock()
@@ -192,8 +194,8 @@ func (j *Journal) reclaim(full *fullFile, unflushed []*run) error {
 	}
 	for _, r := range full.runs {
 		r.failure = failure{} // its entries may have been in this file
-		// Any other run has entries in the active file too.
-		if r.frame <= full.lastFrame {
+		continuesInActive := r.frame > full.lastFrame
+		if !continuesInActive {
 			j.forgetLocked(r)
 		}
 	}
@@ -247,7 +249,8 @@ func (j *Journal) stop() error {
 	j.space.remove()
 	j.restoring.Lock()
 	defer j.restoring.Unlock()
-	for _, f := range []*file{j.spare, j.active} { // active may revoke runs in spare, so it goes last
+	// active may revoke runs in spare. It goes last, so that a crash in between does not revive them.
+	for _, f := range []*file{j.spare, j.active} {
 		err := j.discard(f)
 		if err != nil {
 			return err

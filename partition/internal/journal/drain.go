@@ -10,6 +10,11 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
+// A restore collects entries in memory, its window, and writes them to their segments, its targets, in steps
+// (window.go). This file writes what is left at the end. After a power cut, a broker with many quiet partitions
+// may have thousands of empty segments that each get a few bytes. They are written in larger steps, each of which
+// shares one syncfs. That affects only speed.
+
 // emptyStepSegments is the size of a step whose segments are empty and get little data.
 const emptyStepSegments = 128
 
@@ -29,9 +34,10 @@ func (w *window) drain() {
 		_, isEmpty := empty[t]
 		return isEmpty
 	})
-	w.shrinkTo(emptyBytes)
+	w.shrinkTo(emptyBytes)                                                                   // writes all other targets
 	byInode := func(a, b *target) int { return cmp.Compare(empty[a].Inode, empty[b].Inode) } // neighbours share a block
-	for step := range slices.Chunk(slices.SortedFunc(maps.Keys(empty), byInode), emptyStepSegments) {
+	inOrder := slices.SortedFunc(maps.Keys(empty), byInode)
+	for step := range slices.Chunk(inOrder, emptyStepSegments) {
 		w.write(step, w.j.writeEmptyStep)
 	}
 }
@@ -45,7 +51,8 @@ func (w *window) emptyTargets() map[*target]vfs.FileID {
 	var mu sync.Mutex
 	empty := map[*target]vfs.FileID{}
 	parallel.Each(w.targets, restoreStepSegments, func(t *target) {
-		if t.bytes == 0 || t.bytes > restoreStepBytes/emptyStepSegments {
+		getsLittleData := t.bytes > 0 && t.bytes <= restoreStepBytes/emptyStepSegments
+		if !getsLittleData {
 			return
 		}
 		info, err := w.j.FS.Stat(t.path)

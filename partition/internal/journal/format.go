@@ -11,6 +11,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
+// This file defines the layout of a journal file, and writes it. read.go reads it.
+//
 // A journal file is a sequence of blocks. The first two hold copies of its header:
 //
 //	CRC-32C (4 bytes), magic (4), generation (8), salt (8)
@@ -23,8 +25,9 @@ import (
 //
 //	kind, run ID, and unless it is a revocation: segment path, position, data
 //
-// A recycled file gets a new random salt. That invalidates its old frames, and keeps a producer's
-// data from being mistaken for a frame.
+// A file is reused without being erased. It is then recycled: it gets a higher generation, which orders the
+// two files, and a new random salt. The salt invalidates its old frames, and keeps a producer's data from being
+// mistaken for a frame.
 const (
 	blockSize  = 4096
 	headerSize = 24
@@ -34,9 +37,9 @@ const (
 
 // The kinds of entries.
 const (
-	kindRevoke   = iota
-	kindAppend   // all earlier bytes of the segment were durable or in the journal
-	kindUnsynced // an append after bytes that a crash may lose
+	kindRevoke   = iota // a replay must skip all entries of the run
+	kindAppend          // all earlier bytes of the segment were durable or in the journal
+	kindUnsynced        // an append after bytes that a crash may lose
 )
 
 var (
@@ -46,8 +49,9 @@ var (
 
 // header is the layout that file headers and frame headers share.
 type header struct {
-	word         uint32 // magic or length
-	number, salt uint64
+	word   uint32 // the magic of a file, or the length of a frame with its header
+	number uint64 // the generation of a file, or the number of a frame
+	salt   uint64
 }
 
 // put writes the header at the start of b, with the checksum of all of b.
@@ -70,6 +74,7 @@ func checksumMatches(b []byte) bool {
 	return binary.BigEndian.Uint32(b) == crc32.Checksum(b[4:], castagnoli)
 }
 
+// wholeBlocks rounds n bytes up to a multiple of blockSize.
 func wholeBlocks(n int) int { return (n + blockSize - 1) / blockSize * blockSize }
 
 // frame is the unit of a commit. Its bytes begin with space for the header.
@@ -83,22 +88,26 @@ func (f *frame) reset(number uint64) {
 	f.bytes = append(f.bytes[:0], make([]byte, headerSize)...)
 }
 
+// appendEntry encodes an append of data at a position of a segment. contiguous selects kindAppend.
 func appendEntry(b []byte, run uint64, path string, position int64, contiguous bool, data []byte) []byte {
 	kind := byte(kindUnsynced)
 	if contiguous {
 		kind = kindAppend
 	}
-	b = binary.AppendUvarint(append(b, kind), run)
-	b = append(binary.AppendUvarint(b, uint64(len(path))), path...)
+	b = append(b, kind)
+	b = binary.AppendUvarint(b, run)
+	b = binary.AppendUvarint(b, uint64(len(path)))
+	b = append(b, path...)
 	b = binary.AppendUvarint(b, uint64(position))
-	return append(binary.AppendUvarint(b, uint64(len(data))), data...)
+	b = binary.AppendUvarint(b, uint64(len(data)))
+	return append(b, data...)
 }
 
 func appendRevocation(b []byte, run uint64) []byte {
 	return binary.AppendUvarint(append(b, kindRevoke), run)
 }
 
-// file is an open journal file.
+// file is an open journal file. Once it has a header, end is a multiple of blockSize, and at least firstFrame.
 type file struct {
 	vfs.File
 	id               vfs.FileID
@@ -126,7 +135,7 @@ func openFile(path string, open func(string) (vfs.File, error)) (*file, error) {
 func newFileHeader(generation uint64) header {
 	var salt [8]byte
 	_, _ = rand.Read(salt[:]) // never fails
-	return header{magic, generation, binary.BigEndian.Uint64(salt[:])}
+	return header{word: magic, number: generation, salt: binary.BigEndian.Uint64(salt[:])}
 }
 
 // recycle durably empties the file. The header's copies are written in turn, so one is always valid.
@@ -158,13 +167,14 @@ func (f *file) recycle(generation uint64, observe func(time.Duration)) error {
 var zeros = make([]byte, 512<<10)
 
 // write durably writes a frame at f.end, and returns where it ends. If the file grows, up to ahead
-// zeros follow the frame, so that the next commits change no metadata.
+// zeros follow the frame, so that the next commits change no metadata. It leaves f.end to the caller,
+// so a frame that failed is overwritten by its retry.
 func (f *file) write(fr *frame, ahead int) (end int64, err error) {
 	n := len(fr.bytes)
 	padded := slices.Grow(fr.bytes, wholeBlocks(n)-n)[:wholeBlocks(n)]
 	clear(padded[n:])
 	fr.bytes = padded[:n]
-	header{uint32(n), fr.number, f.salt}.put(fr.bytes)
+	header{word: uint32(n), number: fr.number, salt: f.salt}.put(fr.bytes)
 	_, err = f.WriteAt(padded, f.end)
 	if err != nil {
 		return 0, err
@@ -174,7 +184,8 @@ func (f *file) write(fr *frame, ahead int) (end int64, err error) {
 	grows := end > f.size
 	nextFramesFit := n < ahead/2 // otherwise the zeros would save nothing
 	if grows && nextFramesFit {
-		for size < end+min(end, int64(ahead)) {
+		wanted := end + min(end, int64(ahead)) // a small file only doubles
+		for size < wanted {
 			written, err := f.WriteAt(zeros[:min(end, int64(len(zeros)))], size)
 			if err != nil {
 				return 0, err

@@ -6,6 +6,13 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
+// This file makes a Journal a vfs.FS, so that nothing reaches a segment without the journal's knowledge. After a
+// crash, a replay writes the journal's copies of a segment's appends (its run) to the segment's path. Two rules follow:
+//   - Whatever could change the file at a path first releases its run: the segment is made durable, and the run
+//     is revoked, so that no replay undoes the change (run.go).
+//   - Whatever reads a segment first completes it, if a crash or a failed sync may have lost entries. It also sees
+//     the appends that are still in the write cache.
+
 // Create implements vfs.FS.
 func (j *Journal) Create(path string) (vfs.File, error) { return j.openWritable(path, j.FS.Create) }
 

@@ -54,12 +54,13 @@ func (j *Journal) hold(dir string, files []*file) error {
 	if err != nil {
 		return err
 	}
-	if held {
+	if held { // by an earlier replay, which may have been killed before its last sync
 		return j.FS.SyncDir(dir)
 	}
-	err = j.removeHeld(dir) // what an interrupted call has left
+	err = j.removeHeld(dir) // a crash between the two links leaves the second without the first
 	for i := len(files) - 1; i >= 0 && err == nil; i-- {
-		err = errors.Join(j.FS.Link(files[i].Name(), filepath.Join(dir, heldNames[i])), j.FS.SyncDir(dir))
+		linkErr := j.FS.Link(files[i].Name(), filepath.Join(dir, heldNames[i]))
+		err = errors.Join(linkErr, j.FS.SyncDir(dir))
 	}
 	return err
 }
@@ -102,15 +103,16 @@ func (j *Journal) ApplyHeld(dir string) error {
 		return fmt.Errorf("%w: %w", errUnreadable, vfs.OnlyCopy(c.unreadable))
 	}
 	for id, stored := range c.runs {
-		if filepath.Dir(stored.path) != filepath.Base(dir) {
+		if filepath.Dir(stored.path) != filepath.Base(dir) { // the files have the runs of all partitions
 			continue
 		}
-		err := j.applyHeldRun(c.files, &run{id: id, path: filepath.Join(j.dir, stored.path), extent: stored.extent})
+		r := &run{id: id, path: filepath.Join(j.dir, stored.path), extent: stored.extent}
+		err := j.applyHeldRun(c.files, r)
 		if err != nil {
 			return err
 		}
 	}
-	return j.removeHeld(dir)
+	return j.removeHeld(dir) // after a crash before this, the next call writes the same entries again
 }
 
 // ApplyAllHeld is ApplyHeld for each directory, for a tool that opens no log.
@@ -130,7 +132,13 @@ func (j *Journal) ApplyAllHeld() error {
 func (j *Journal) applyHeldRun(files []*file, r *run) error {
 	saved := &unappliedWriter{j: j, run: r}
 	defer saved.discard()
-	t := &target{path: r.path, reliedOn: r.reliedOn, restarted: true, obsolete: func() bool { return false }, saved: saved}
+	t := &target{
+		path:      r.path,
+		reliedOn:  r.reliedOn,
+		restarted: true,
+		obsolete:  func() bool { return false }, // the run is not in the journal, so nothing revokes it
+		saved:     saved,
+	}
 	err := j.copyEntries(files, map[uint64]*target{r.id: t})
 	err = errors.Join(err, t.failure.err)
 	if err != nil {

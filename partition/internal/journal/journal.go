@@ -8,15 +8,29 @@
 //
 // # Terms
 //
+// Writing:
 //   - An entry is the copy of one append. An append that gets none bypasses the journal.
 //   - A frame is a numbered group of entries. To commit it is to write it to a journal file and sync that.
-//   - To flush a segment is to sync the segment's own file.
-//   - A run is the entries of one segment that a replay would apply. A revocation in a later frame cancels it.
-//   - To release a run is to flush its segment, and then to commit its revocation.
-//   - To restore a segment is to write its run's entries to it again, after a crash or a failed flush.
+//     The open frame collects entries in memory. The sealed frame is the one before it, which takes no more.
+//   - There are two journal files. Frames go to the active one, and the other is the spare.
+//   - A handle is a segment file that was opened for writing through the Journal (segment.go).
 //   - A segment's tail is its latest appends, while they are in the write cache instead of its file.
+//   - To flush a segment is to sync the segment's own file. The volume is the file system of the log directory,
+//     and syncing it flushes all its segments.
 //   - A checkpoint switches to the spare journal file, flushes the segments, and recycles (empties) the full file.
-//   - A mount is the time from a Replay to the next Detach. Handles and frame numbers are valid only within one.
+//     The design document calls it a rotation.
+//   - A step is a group of segments that are written and synced together, and is small enough to stall nothing.
+//
+// Undoing and recovering:
+//   - A run is the entries of one segment that a replay would apply. A revocation in a later frame cancels it.
+//   - To restore a segment is to write its run's entries to it again, after a crash or a failed flush.
+//   - To persist a run is to make its segment durable without the journal, by a flush or else a restore.
+//   - To release a run is to persist it, and then to commit its revocation.
+//   - A mount is the time from a Replay to the next Detach, which is called when the directory goes offline.
+//     Handles and frame numbers are valid only within one.
+//   - To set a corrupt journal file aside is to rename it to *.damaged, where a sound one would be removed.
+//   - Entries are unapplied if they do not fit the file at their segment's path. They are saved (unapplied.go).
+//   - A partition is held, and stays offline, while an unreadable block may hide its only copy of records (held.go).
 //
 // # Why a crash loses nothing that was synced
 //
@@ -60,6 +74,25 @@ import (
 const evictEvery = 16 << 20
 
 // Journal is the commit journal of one log directory. It passes everything through until Start.
+//
+// It is in one of five states:
+//
+//	State     Fields                      Meaning
+//	new       !replayed, !detached        Files of an earlier process may await their replay.
+//	stopped   replayed, no files          Every Sync is a flush.
+//	running   accepting                   Small appends get entries.
+//	stopping  files, but !accepting       Appends get no entries. The files stay for restores and revocations.
+//	detached  detached                    The files are closed but not removed, and nothing can be changed.
+//
+// Replay leads from new or detached through stopping to stopped, and Start from there to running. Stop, or an error
+// of a commit or a checkpoint, leads to stopping. Stop goes on to stopped once every run is persisted. Detach is
+// possible in any state.
+//
+// Invariants:
+//   - A running journal has both files. A journal without files has no runs.
+//   - active and spare change only under both maintaining and mu, so either lock suffices to read them.
+//   - open.number is committed+1, or committed+2 while the sealed frame is being written or awaits a retry.
+//   - A path has at most one run.
 type Journal struct {
 	vfs.FS
 	// Replicated reports whether another broker has every committed record of the partition directory with a name.
@@ -85,7 +118,7 @@ type Journal struct {
 	checkpointing sync.Mutex // held while spare has frames, so that no second checkpoint switches back to it
 
 	maintaining sync.Mutex // serializes Replay, Start, Stop, Detach, and each end of a checkpoint
-	replayed    bool
+	replayed    bool       // a Replay has adopted the files of the present mount
 
 	restoring sync.Mutex // keeps the files from being recycled while entries are read back
 	setAside  bool       // the files are corrupt, and are renamed instead of removed

@@ -11,6 +11,9 @@ import (
 // The journal holds open files, but a replay finds files by path. This file handles the cases in
 // which the two stop agreeing: the journal files are removed or replaced, or the log directory goes
 // offline or is mounted again. segment.flush does the same for segments.
+//
+// Journal.mount counts how often the journal was detached or attached again. An open segment, or an operation
+// that releases the lock, remembers the count, and fails if it has changed: its files may be on another disk.
 
 // errDetached fails changes between Detach and Replay, and all later ones through older handles.
 var errDetached = errors.New("the log directory went offline or was mounted again")
@@ -23,6 +26,8 @@ func (j *Journal) Detach() {
 	j.detach()
 }
 
+// detach is Detach for a caller that holds maintaining. It forgets the runs without revoking them, so the next
+// Replay finds them in the files.
 func (j *Journal) detach() {
 	j.restoring.Lock()
 	defer j.restoring.Unlock()
@@ -76,9 +81,9 @@ func (j *Journal) CheckFiles() {
 	defer j.maintaining.Unlock()
 	j.mu.Lock()
 	active := j.active
-	needed := j.accepting && len(j.runs) > 0
+	recordsDependOnIt := j.accepting && len(j.runs) > 0
 	j.mu.Unlock()
-	if !needed {
+	if !recordsDependOnIt {
 		return
 	}
 	if err := active.checkPath(j.FS, firstFrame); err != nil {

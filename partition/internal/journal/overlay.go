@@ -14,6 +14,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
+// After a crash, acknowledged records may be only in the journal. This file lets read-only tools see them. When a
+// segment is opened, its run (the journal's copies of its appends) is applied as in a replay, but the writes stay
+// in memory as patches. To locate an entry is to find where its data is in the journal files.
+
 // Overlay returns a file system whose Open shows segments as a replay would leave them, without
 // changing anything. An open segment holds in memory only the journaled bytes that its file lacks.
 func Overlay(fsys vfs.FS) vfs.FS { return &overlay{FS: fsys, dirs: map[string]*overlayDir{}} }
@@ -65,7 +69,8 @@ func (o *overlay) Open(path string) (vfs.File, error) {
 	}
 	patched := &patchedFile{File: f}
 	if run, found := o.dirs[dir].runs[path]; found {
-		for err = errRecycled; errors.Is(err, errRecycled); {
+		err = o.dirs[dir].patch(o.FS, run, patched)
+		for errors.Is(err, errRecycled) {
 			err = o.dirs[dir].patch(o.FS, run, patched)
 		}
 		if err != nil {
@@ -75,6 +80,7 @@ func (o *overlay) Open(path string) (vfs.File, error) {
 	return patched, nil
 }
 
+// load finds the runs of a log directory, and divides them into groups in the order of their paths.
 func (o *overlay) load(dir string) (*overlayDir, error) {
 	c, err := load(dir, fileNames[:], o.FS.Open)
 	if err != nil {
@@ -119,14 +125,17 @@ func (d *overlayDir) patch(fsys vfs.FS, run uint64, segment *patchedFile) error 
 		return err
 	}
 	segment.patches = nil
-	_, err = apply(segment, d.located[run], true)
+	const restarted = true // another process wrote the entries
+	_, err = apply(segment, d.located[run], restarted)
 	if err != nil {
 		return err
 	}
 	for _, f := range d.files {
-		if recycled, err := f.recycled(); err != nil {
+		recycled, err := f.recycled()
+		if err != nil {
 			return err
-		} else if recycled {
+		}
+		if recycled {
 			d.forget(f)
 			return errRecycled
 		}
@@ -137,6 +146,7 @@ func (d *overlayDir) patch(fsys vfs.FS, run uint64, segment *patchedFile) error 
 // errRecycled means that patch must be repeated. It occurs at most once for each file.
 var errRecycled = errors.New("the journal file was recycled")
 
+// forget drops a journal file that a running broker has removed or recycled, and what was located in it.
 func (d *overlayDir) forget(gone *file) {
 	d.files = slices.DeleteFunc(d.files, func(f *file) bool { return f == gone })
 	d.located = nil
@@ -173,8 +183,10 @@ type patchedFile struct {
 
 func (f *patchedFile) WriteAt(p []byte, position int64) (int, error) {
 	stored := make([]byte, len(p))
-	if n, _ := f.File.ReadAt(stored, position); !bytes.Equal(stored[:n], p) {
-		f.patches = append(f.patches, patch{position, append(stored[:0], p...)})
+	n, _ := f.File.ReadAt(stored, position) // bytes that could not be read differ, and so become a patch
+	if !bytes.Equal(stored[:n], p) {
+		copy(stored, p) // the caller reuses p
+		f.patches = append(f.patches, patch{position: position, data: stored})
 	}
 	return len(p), nil
 }

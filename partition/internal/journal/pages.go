@@ -8,6 +8,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/platform"
 )
 
+// This file provides the memory for record data that waits to be written to segments: the write cache (tail.go),
+// and the entries that a replay has read, which it calls its window (window.go). Both use pages of a fixed size.
+// A slab is one allocation from the operating system, which is divided into pages.
+
 const (
 	pageBytes = 8 << 10
 	slabBytes = 4 << 20
@@ -38,6 +42,7 @@ type pageAllocator struct {
 	releases []func() // one for each slab
 }
 
+// take returns a page, which may hold old data. It has no limit; the callers keep to their budgets.
 func (a *pageAllocator) take() *[pageBytes]byte {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -46,6 +46,7 @@ type extent struct {
 	reliedOn int64
 }
 
+// extend adds an entry that ends at a position. contiguous says that no crash can leave a gap before it.
 func (x *extent) extend(end int64, contiguous bool) {
 	x.end = end
 	if contiguous {
@@ -53,6 +54,7 @@ func (x *extent) extend(end int64, contiguous bool) {
 	}
 }
 
+// storedEntry is an append as it was read from a journal file.
 type storedEntry struct {
 	file         *file
 	at, position int64 // of the data in file, and in the segment
@@ -102,8 +104,10 @@ func index(files []*file) (*contents, error) {
 	}
 	slices.SortFunc(files, func(a, b *file) int { return cmp.Compare(a.generation, b.generation) })
 	for _, f := range files {
-		if f.generation == 0 { // neither copy of the header is valid
-			hadFrames := f.size > firstFrame // otherwise it was still being created
+		if f.generation == 0 {
+			// Neither copy of the header is valid. A crash while Start was creating the file explains that, but only
+			// if the file has no frames: later headers are written one copy at a time.
+			hadFrames := f.size > firstFrame
 			c.corrupt = c.corrupt || hadFrames
 			if hadFrames && len(f.unreadableHeaders) > 0 {
 				c.unreadable = f.unreadableHeaders[0]
@@ -111,18 +115,25 @@ func index(files []*file) (*contents, error) {
 			continue
 		}
 		err := c.readFrames(f)
-		if vfs.AsUnreadable(err) != nil {
+		if vfs.AsUnreadable(err) != nil { // the frames around that block have been read
 			c.corrupt = true
 			c.unreadable = err
 		} else if err != nil {
 			return nil, err
 		}
 	}
-	// A checkpoint gives the spare file the next generation before it is needed. Until then the other is active.
+	// The spare file gets the next generation before it is needed. If it is still empty, the crash came before its
+	// first commit, and the other file has the newest frames.
 	if len(files) == 2 && files[1].end == firstFrame {
 		slices.Reverse(files)
 	}
-	// A segment has one run at a time, so corruption has hidden the revocation of an earlier one.
+	c.dropSupersededRuns()
+	return c, nil
+}
+
+// dropSupersededRuns keeps only the newest run of each segment. A segment has one run at a time, so an earlier
+// one has ended, even if corruption has hidden its revocation.
+func (c *contents) dropSupersededRuns() {
 	newest := map[string]uint64{}
 	for id, r := range c.runs {
 		newest[r.path] = max(newest[r.path], id)
@@ -132,10 +143,10 @@ func index(files []*file) (*contents, error) {
 			delete(c.runs, id)
 		}
 	}
-	return c, nil
 }
 
-// readHeader adopts the newer of the valid copies. Without one, the generation stays 0.
+// readHeader adopts the newer of the valid copies. Without one, the generation stays 0. A crash during recycle
+// leaves one copy torn or older. The newer one may empty the file, whose runs were persisted before it was written.
 func (f *file) readHeader() (err error) {
 	f.size, err = f.Size()
 	if err != nil {
@@ -217,9 +228,9 @@ const (
 // If an unreadable block may have hidden a frame, it visits the others, and then returns the error of that block.
 func (f *file) eachFrame(from, to int64, visit func(at int64, frame []byte)) error {
 	in := forwardReader{file: f, start: from, limit: to}
-	validTo := from
-	probed := 0
-	var hidden error
+	validTo := from  // the end of the last valid frame, where the next is expected
+	probed := 0      // see maxProbed
+	var hidden error // of the first unreadable block that may hide a frame
 	// Only a block where the next frame is expected counts. The rest of the file is usually stale.
 	noteHidden := func(at int64, read []byte) {
 		if at == validTo {
@@ -233,25 +244,27 @@ func (f *file) eachFrame(from, to int64, visit func(at int64, frame []byte)) err
 		}
 		noteHidden(at, b)
 		h := parseHeader(b)
-		if h.word < headerSize || int64(h.word) > to-at {
+		length := int64(h.word)
+		if length < headerSize || length > to-at {
 			continue // no frame here can have that length
 		}
 		stale := h.salt != f.salt
 		if stale {
-			plausible := h.word <= maxStaleFrame && h.number < maxStaleNumber
+			plausible := length <= maxStaleFrame && h.number < maxStaleNumber
 			wouldEndSearch := at >= max(validTo, f.end)+staleDistance
 			if !plausible || !wouldEndSearch || probed >= maxProbed {
 				continue // it is not worth a checksum
 			}
 		}
-		b, err = in.read(at, int64(h.word))
+		b, err = in.read(at, length)
 		if err != nil {
 			return err
 		}
 		switch {
 		case !checksumMatches(b):
 			noteHidden(at, b)
-			probed += len(b) // it is torn, corrupt, or no frame at all
+			// A crash tore this frame, or it is corrupt, or it is no frame at all. Only a later valid frame can tell.
+			probed += len(b)
 		case stale:
 			return hidden // see staleDistance
 		default:
@@ -286,7 +299,8 @@ func (r *forwardReader) firstUnreadable(from, to int64) error {
 // read returns n bytes, which are valid until the next call.
 func (r *forwardReader) read(at, n int64) ([]byte, error) {
 	if at+n > r.start+int64(len(r.buffer)) {
-		kept := copy(r.buffer, r.buffer[min(at-r.start, int64(len(r.buffer))):])
+		passed := min(at-r.start, int64(len(r.buffer))) // buffered bytes before at, which no later call wants
+		kept := copy(r.buffer, r.buffer[passed:])
 		size := int(max(n, min(readAhead, r.limit-at)))
 		r.buffer = slices.Grow(r.buffer[:kept], size-kept)[:size]
 		r.start = at

@@ -54,7 +54,7 @@ func (j *Journal) restoreAll() error {
 	// segment.Sync and OnVolume check for a failed segment after the commit.
 	_ = j.commitLocked(j.lastEntry)
 	var files []*file
-	for _, f := range []*file{j.spare, j.active} {
+	for _, f := range []*file{j.spare, j.active} { // oldest frames first
 		if f != nil { // a copy, because commits continue
 			files = append(files, &file{File: f.File, salt: f.salt, end: f.end})
 		}
@@ -89,6 +89,7 @@ func (j *Journal) finishRestore(r *run, t *target) {
 	r.restored = r.failure.err == nil
 }
 
+// targetOf returns the state in which window.go begins to restore a run's segment.
 func (j *Journal) targetOf(r *run) *target {
 	j.mu.Lock()
 	defer j.mu.Unlock()

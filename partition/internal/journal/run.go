@@ -24,6 +24,12 @@ import (
 // Any of that can happen while a release does not hold the lock.
 
 // run is the entries of one segment that a replay would apply. Journal.mu guards it.
+//
+// It moves only forward through these states, and may skip some:
+//   - open: it takes the appends of the handle in segment, if it has one.
+//   - closing: it takes no more entries.
+//   - revoked (revokedIn > 0, and closing too): its revocation is queued, and is durable once that frame is committed.
+//   - forgotten: it is no longer in Journal.runs, and a new run may have its path.
 type run struct {
 	extent
 	id        uint64
@@ -33,7 +39,7 @@ type run struct {
 	frame     uint64   // number of the frame that has the last entry
 	closing   bool     // it takes no more entries
 	revokedIn uint64   // number of the frame that has its second revocation, or 0
-	restored  bool
+	restored  bool     // a restore has made its entries durable in the segment, or saved those that do not fit
 
 	failure failure // of its last restore; guarded by Journal.restoring
 }
@@ -189,7 +195,8 @@ func (j *Journal) persist(runs []*run) error {
 	j.mu.Unlock()
 	each := task.OnDisk[*run]
 	workers := flushWorkers
-	if backlog { // a single sync of everything would take long enough to count as a stall
+	if backlog {
+		// A slow disk has much to write. A single sync of everything would take long enough to count as a stall.
 		each = parallel.Each[*run]
 		workers = VolumeSyncThreshold
 	} else if dirty >= VolumeSyncThreshold {

@@ -51,6 +51,7 @@ func (t *tail) add(data []byte, position int64) bool {
 	return true
 }
 
+// locate returns the index in pages, and the offset in that page, of a position of the segment. The caller holds mu.
 func (t *tail) locate(position int64) (page, within int) {
 	return int(position/pageBytes - t.start/pageBytes), int(position % pageBytes)
 }
@@ -74,15 +75,19 @@ func (t *tail) read(p []byte, position int64) (inFile, cached int) {
 	return inFile, t.copyLocked(p[inFile:], position+int64(inFile))
 }
 
+// copyLocked fills p from a position at or after start, as far as the tail reaches.
 func (t *tail) copyLocked(p []byte, position int64) (n int) {
-	for p = p[:min(int64(len(p)), max(t.end-position, 0))]; n < len(p); {
+	available := max(t.end-position, 0)
+	p = p[:min(int64(len(p)), available)]
+	for n < len(p) {
 		page, within := t.locate(position + int64(n))
 		n += copy(p[n:], t.pages[page][within:])
 	}
 	return n
 }
 
-// moveTo writes the present tail to its file, and drops it. After an error the tail is unchanged.
+// moveTo writes the present tail to its file, and drops it. Appends that arrive meanwhile stay cached.
+// After an error the tail is unchanged.
 func (t *tail) moveTo(f vfs.File) error {
 	t.moving.Lock()
 	defer t.moving.Unlock()
@@ -104,7 +109,8 @@ func (t *tail) moveTo(f vfs.File) error {
 	actual := vfs.Modified(f)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.modified.shown, t.modified.actual = shown, actual
+	t.modified.shown = shown
+	t.modified.actual = actual
 	t.keepLocked(end, t.end)
 	return nil
 }

@@ -13,6 +13,10 @@ import (
 //
 // It sees only sizes and durations, and has no access to files, frames or runs. Any answer is safe: a wrong
 // one costs speed or disk space, never records. The package comment explains why.
+//
+// Its terms come from two other files. device.go estimates the disk's latency, and calls a disk slow or seeking
+// by that. backpressure.go defines the lag of a checkpoint (how far it is behind), the strain and urgency that
+// follow from it, and the ration (the bytes that may be appended until the checkpoint's next step has ended).
 
 // advisor is the part of the tuner that routes an append. Tests replace it with arbitrary answers.
 type advisor interface {
@@ -37,10 +41,10 @@ type tuner struct {
 	sizes   Sizes // of the active file
 	longest int64 // the highest end of a file since Start
 
-	lag         lag // of the running checkpoint, or 0
-	ration      ration
-	produced    int // the bytes that Pace has admitted to the open frame
-	sealedBytes int // the size of the sealed frame
+	lag         lag    // of the running checkpoint, or 0
+	ration      ration // of the present step of that checkpoint
+	produced    int    // the bytes that Pace has admitted to the open frame
+	sealedBytes int    // the size of the sealed frame
 
 	hadLargeAppend bool      // above fastAppend
 	quiet          bool      // syncs of segments wait; see measureQuietly
@@ -106,7 +110,8 @@ func (t *tuner) yieldAfterRead(took time.Duration) {
 	slow := t.device.slow()
 	t.mu.Unlock()
 	if slow {
-		time.Sleep(min(time.Duration(restFactor*min(2*strain, 1)*float64(took)), maxRest))
+		factor := restFactor * min(2*strain, 1) // readers yield in full at half the strain
+		time.Sleep(min(time.Duration(factor*float64(took)), maxRest))
 	}
 }
 
@@ -138,7 +143,8 @@ func (t *tuner) plannedLocked(segments int) int {
 
 // stepLimitsLocked bounds the next step of a checkpoint.
 func (t *tuner) stepLimitsLocked() (segments, bytes int) {
-	return t.lag.urgency() * t.device.stepSegments(), t.lag.urgency() * t.device.stepBytes()
+	urgency := t.lag.urgency()
+	return urgency * t.device.stepSegments(), urgency * t.device.stepBytes()
 }
 
 // staysGradualLocked is false once the remaining segments should share a syncfs. On a slow disk that would

@@ -19,7 +19,11 @@ import (
 // in any log directory.
 //
 // These files have no revocations. Instead a file is retired before the next append to its partition,
-// whose log has then continued with or without the entries.
+// whose log has then continued with or without the entries. To retire it is to remove it if its entries were
+// applied, and otherwise to rename it, so that only an operator finds it.
+//
+// A file is written under a temporary name, and published under its final one before the journal gives up the
+// entries. A crash in between leaves a file that nothing reads, and the next replay saves the entries again.
 const (
 	unappliedPrefix = "barnabas.journal.unapplied."
 	retiredPrefix   = "barnabas.journal.retired."
@@ -32,6 +36,7 @@ type unappliedFiles struct {
 	files []*unappliedFile
 }
 
+// unappliedFile is a published file, which has the entries of one segment.
 type unappliedFile struct {
 	path      string
 	partition string // the name of the partition's directory
@@ -73,10 +78,11 @@ func (j *Journal) findUnapplied() error {
 	for _, name := range names {
 		if strings.HasPrefix(name, unappliedPrefix) && strings.HasSuffix(name, setAsideSuffix) {
 			path := filepath.Join(j.dir, name)
-			err = errors.Join(err, j.readUnapplied(path, func(_ []*file, _ uint64, r *storedRun) error {
+			readErr := j.readUnapplied(path, func(_ []*file, _ uint64, r *storedRun) error {
 				j.unapplied.add(path, r.path)
 				return nil
-			}))
+			})
+			err = errors.Join(err, readErr)
 		}
 	}
 	return err
@@ -199,7 +205,8 @@ func (j *Journal) Reapply(dir string) error {
 				return err
 			}
 			readAll := t.seen == r.entries // otherwise a frame has become corrupt since it was counted
-			saved.applied = t.failure.err == nil && !t.mustSave && readAll
+			fits := !t.mustSave            // at most entries that no acknowledgement depends on were left out
+			saved.applied = t.failure.err == nil && fits && readAll
 			return t.failure.err
 		})
 		if err != nil {

@@ -46,7 +46,7 @@ func (f *file) rewriteHeader() error {
 	switch len(f.unreadableHeaders) {
 	case 0:
 		return vfs.Rewrite(f.File, 0, firstFrame)
-	case 1:
+	case 1: // the copies are at 0 and blockSize
 		other := blockSize - f.unreadableHeaders[0].Position
 		return vfs.Rewrite(f.File, other, other+blockSize)
 	}
@@ -68,7 +68,8 @@ func (j *Journal) applyOverUnreadable(t *target) (unapplied []storedEntry, err e
 		if sizeErr != nil {
 			return unapplied, errors.Join(err, sizeErr)
 		}
-		hasOtherCopy := covers(t.pending, block.Position, min(block.End(), size)) || j.isReplicated(filepath.Dir(t.path))
+		inJournal := covers(t.pending, block.Position, min(block.End(), size))
+		hasOtherCopy := inJournal || j.isReplicated(filepath.Dir(t.path))
 		if !hasOtherCopy {
 			return unapplied, vfs.OnlyCopy(err)
 		}

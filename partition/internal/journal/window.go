@@ -93,6 +93,7 @@ type failure struct {
 	entries []storedEntry
 }
 
+// window holds the pending entries of one restore. bytes is the sum of the bytes of all the restore's targets.
 type window struct {
 	j       *Journal
 	targets []*target
@@ -119,6 +120,7 @@ func (j *Journal) copyEntries(files []*file, byRun map[uint64]*target) error {
 	return nil
 }
 
+// add keeps an entry for its target, and writes steps if the target or the window has become full.
 func (w *window) add(t *target, e storedEntry) {
 	t.seen++
 	if t.failure.err != nil {

@@ -31,7 +31,8 @@ const (
 	targetFill = 0.65
 )
 
-// countUnflushedLocked notes bytes that were added to a run.
+// countUnflushedLocked notes bytes that were added to a run. A segment that has a whole step's worth of them is
+// busy, and flushBusy flushes it without waiting for a checkpoint.
 func (j *Journal) countUnflushedLocked(r *run, bytes int) {
 	r.segment.unflushed += bytes
 	if j.tuner.fillsStepLocked(r.segment.unflushed) {
@@ -79,11 +80,13 @@ func (j *Journal) flushGradually(ctx context.Context, full *fullFile, period tim
 		}
 		parallel.Each(step, len(step), func(r *run) { _ = r.segment.flush() }) // a failure leaves the run unflushed
 		done := planned - len(waiting)
-		behind := lag(j.fill() - targetFill*float64(done)/float64(planned))
+		allowedFill := targetFill * float64(done) / float64(planned) // grows with the checkpoint's progress
+		behind := lag(j.fill() - allowedFill)
 		j.tuner.noteStep(behind, float64(len(step))/float64(planned))
 		if len(waiting) > 0 {
-			evenly := time.Duration(done)*min(period/time.Duration(planned), maxStepPause) - time.Since(began)
-			rest := min(max(evenly, restFactor*time.Since(stepBegan)), maxRest)
+			perSegment := min(period/time.Duration(planned), maxStepPause)
+			aheadOfSchedule := time.Duration(done)*perSegment - time.Since(began)
+			rest := min(max(aheadOfSchedule, restFactor*time.Since(stepBegan)), maxRest)
 			// The rests shorten gradually, because a commit could wait for two steps that have none between them.
 			clock.Sleep(ctx, time.Duration(float64(rest)*(1-behind.strain())))
 		}

@@ -13,7 +13,8 @@ import (
 
 // Linux writes all dirty files back every 30 seconds, and commits queue behind that. With hundreds of
 // segments on a spinning disk it takes seconds. Journaled appends then stay in a write cache, as in
-// BookKeeper, and reach their file only when it is about to be flushed.
+// BookKeeper, and reach their file only when it is about to be flushed. The cached bytes of a segment are its
+// tail (tail.go), and disk space is reserved for them (cachespace.go).
 //
 // Invariant: cached bytes are in a run, or else the append that cached them has not succeeded. Whatever
 // reads a segment through the Journal sees them, and whatever syncs its file writes them first.
@@ -65,7 +66,7 @@ func (s *segment) writeTail() error {
 	}
 	err = s.tail.moveTo(s.File)
 	if isDiskFull(err) {
-		s.j.space.shrink(0)
+		s.j.space.shrink(0) // frees what was reserved beyond the other tails
 		err = s.tail.moveTo(s.File)
 	}
 	if err != nil && !isDiskFull(err) {
@@ -90,6 +91,7 @@ func (j *Journal) cachedSegment(path string) *segment {
 	return nil
 }
 
+// writeTailAt is writeTail for the segment at a path. It does nothing if none there has used the cache.
 func (j *Journal) writeTailAt(path string) error {
 	if s := j.cachedSegment(path); s != nil {
 		return s.writeTail()
@@ -144,6 +146,7 @@ func (j *Journal) SetModTime(path string, at time.Time) error {
 	return j.FS.SetModTime(path, at)
 }
 
+// ReadAt reads from the file and the tail. The tail is read first, because it may move to the file meanwhile.
 func (s *segment) ReadAt(p []byte, position int64) (int, error) {
 	inFile, cached := s.tail.read(p, position)
 	if inFile > 0 {
@@ -160,6 +163,7 @@ func (s *segment) ReadAt(p []byte, position int64) (int, error) {
 	return len(p), nil
 }
 
+// Size includes the tail.
 func (s *segment) Size() (int64, error) {
 	if _, end, found := s.tail.bounds(); found {
 		return end, nil
