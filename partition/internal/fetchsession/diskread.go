@@ -57,7 +57,9 @@ func (s *session) fromDisk(it *item, tail bool, access func(*diskRead)) *diskRea
 		}
 		// A result without news is worthless, because the log may have grown since.
 		hasNews := tail || d.err != nil || len(d.part.Records)+len(d.part.Producers) > 0 || d.part.Diverging.Epoch >= 0
-		if it.reading = nil; d.pos == it.pos && d.tail == tail && hasNews {
+		stillWanted := d.pos == it.pos && d.tail == tail
+		it.reading = nil
+		if stillWanted && hasNews {
 			d.settled = false
 			return d
 		}
@@ -66,7 +68,7 @@ func (s *session) fromDisk(it *item, tail bool, access func(*diskRead)) *diskRea
 		return nil
 	}
 	d := &diskRead{pos: it.pos, tail: tail, done: make(chan struct{})}
-	if temporary := s.id == 0; temporary { // it has no later response
+	if s.isTemporary() { // it has no later response
 		access(d)
 		close(d.done)
 		return d
@@ -82,7 +84,8 @@ func (s *session) fromDisk(it *item, tail bool, access func(*diskRead)) *diskRea
 		return d
 	case <-timer.C:
 	}
-	it.reading, s.overdue = d, append(s.overdue, overdueRead{it.r.Dir, d.done})
+	it.reading = d
+	s.overdue = append(s.overdue, overdueRead{dir: it.r.Dir, done: d.done})
 	go func() {
 		<-d.done
 		it.sub.Wake()
@@ -108,7 +111,8 @@ func (s *session) compareTail(it *item) {
 		return
 	}
 	d := s.fromDisk(it, true, func(d *diskRead) { d.tailMatches, d.err = replica.MatchesTail(it.r, &d.pos) })
-	if it.tailCompared = d != nil && d.err == nil; it.tailCompared && d.tailMatches {
+	it.tailCompared = d != nil && d.err == nil
+	if it.tailCompared && d.tailMatches {
 		it.pos.Tail = replication.Tail{}
 	}
 }

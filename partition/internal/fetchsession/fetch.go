@@ -3,7 +3,6 @@ package fetchsession
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -18,9 +17,14 @@ import (
 )
 
 // Fetch serves a follower's fetch, and waits until there is something new for it.
-func (ss *Cache) Fetch(ctx context.Context, from lease.Member, req *peerwire.Request) (*peerwire.Response, error) {
-	f := &fetch{FollowerFetch: replica.FollowerFetch{From: from, Sent: req.Sent, Arena: memory.ArenaFrom(ctx)}, env: ss.env, cache: ss, req: req}
-	if _, self := ss.env.Self(); req.Stamp != nil && req.Stamp.Epoch == self {
+func (c *Cache) Fetch(ctx context.Context, from lease.Member, req *peerwire.Request) (*peerwire.Response, error) {
+	f := &fetch{
+		FollowerFetch: replica.FollowerFetch{From: from, Sent: req.Sent, Arena: memory.ArenaFrom(ctx)},
+		env:           c.env,
+		cache:         c,
+		req:           req,
+	}
+	if _, self := c.env.Self(); req.Stamp != nil && req.Stamp.Epoch == self {
 		f.Stamp, f.Stamped = req.Stamp.At, true
 	}
 	began := f.activityTime()
@@ -30,8 +34,8 @@ func (ss *Cache) Fetch(ctx context.Context, from lease.Member, req *peerwire.Req
 	} else if err != nil {
 		return nil, err
 	}
-	_, self := ss.env.Self()
-	res.Stamp = &peerwire.Stamp{Epoch: self, At: ss.env.Clock.Boot()}
+	_, self := c.env.Self()
+	res.Stamp = &peerwire.Stamp{Epoch: self, At: c.env.Clock.Boot()}
 	f.recordActivity(res, began)
 	return res, nil
 }
@@ -76,7 +80,7 @@ func (f *fetch) serve(ctx context.Context) (_ *peerwire.Response, err error) {
 	f.s = s
 	s.turn.Lock()
 	defer s.turn.Unlock()
-	if s.id == 0 {
+	if s.isTemporary() {
 		defer s.close()
 	}
 	if err := f.checkCurrent(); err != nil {
@@ -128,7 +132,7 @@ func (f *fetch) checkCurrent() error {
 	if f.cache.newest(f.s, f.Sent) {
 		return nil
 	}
-	return fmt.Errorf("%w: broker %d", ErrSuperseded, f.s.from.Broker)
+	return supersededError(f.s.from.Broker)
 }
 
 // nextWakeup returns the longest sleep before a throttle expires or a sweep is due. turn is held.
@@ -152,7 +156,8 @@ func (f *fetch) sweep(now time.Duration) bool {
 	if f.hasSwept || now-f.s.lastSweep < f.sweepEvery() {
 		return false
 	}
-	f.hasSwept, f.s.lastSweep = true, now
+	f.hasSwept = true
+	f.s.lastSweep = now
 	for _, it := range f.s.peek() {
 		f.arrive(it, now)
 	}
@@ -253,8 +258,11 @@ func (f *fetch) classify(it *item, res *readResult) changeKind {
 // respond builds the response and remembers the offsets sent in it.
 func (s *session) respond(out []replication.Response) *peerwire.Response {
 	for i := range out {
-		it, part := s.items[out[i].Key], &out[i]
-		it.hw, it.start, it.startPending = part.HighWatermark, part.LogStart, part.StartPending
+		part := &out[i]
+		it := s.items[part.Key]
+		it.hw = part.HighWatermark
+		it.start = part.LogStart
+		it.startPending = part.StartPending
 		s.unconfirmed = append(s.unconfirmed, it)
 	}
 	return &peerwire.Response{SessionID: s.id, Partitions: out}

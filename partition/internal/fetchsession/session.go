@@ -1,12 +1,18 @@
 // Package fetchsession is the leader's side of incremental fetch sessions between brokers. A Cache
 // holds one session per follower and log directory of that follower, and is safe for concurrent use.
-// Only a session's newest fetch is
-// served. The lock order is session.turn, the replica's lock, that of replica.Changes.
+// Only a session's newest fetch is served.
 //
-// A session has one item per partition. An item is active while it may have something to send, and
-// otherwise idle. A periodic sweep reports the follower's unchanged position to the replicas of
-// active items; idle ones read the session's replica.Heartbeat instead. A fetch is parked while it
-// waits for data. Boot time is monotonic time since the machine booted.
+// # Terms
+//
+//   - A session has one item per partition. An item is active while it may have something to send, and
+//     otherwise idle.
+//   - A sweep periodically reports the follower's unchanged position to the replicas of active items.
+//     Idle ones read the session's replica.Heartbeat instead.
+//   - A fetch is parked while it waits for data.
+//   - A temporary session serves a single fetch, and is not in the Cache.
+//   - Boot time is monotonic time since the machine booted.
+//
+// The lock order is session.turn, the replica's lock, that of replica.Changes.
 package fetchsession
 
 import (
@@ -60,17 +66,18 @@ func NewCache(e *env.Env, replicas *replica.Set) *Cache {
 	return &Cache{env: e, replicas: replicas, sessions: map[fetcherID]*session{}}
 }
 
+// session is what the leader remembers of one fetcher between its fetches.
 type session struct {
 	fetcher fetcherID
-	from    lease.Member
-	id      int32         // 0: of a single fetch
-	sent    time.Duration // of the newest fetch, by the follower's clock; guarded by Cache.mu
+	from    lease.Member  // the follower's process: its broker ID and broker epoch
+	id      int32         // 0 in a temporary session
+	sent    time.Duration // when the newest fetch was sent, by the follower's clock; guarded by Cache.mu
 
 	heartbeat replica.Heartbeat
 
-	// turn is held by the fetch that is being handled, unless it is parked. It is taken before a replica's lock, and guards what follows.
+	// turn is held by the fetch that is being handled, unless it is parked. It guards what follows.
 	turn        sync.Mutex
-	epoch       int32
+	epoch       int32 // the SessionEpoch of the last fetch that was handled
 	items       map[state.TopicIDPartition]*item
 	unconfirmed []*item       // sent in the last response, which may have been lost
 	lastSweep   time.Duration // Boot time of the last sweep
@@ -81,20 +88,33 @@ type session struct {
 
 // item is one partition of a session.
 type item struct {
-	sub          replica.Subscription
-	key          state.TopicIDPartition
-	pos          replication.Position
-	r            *replica.Replica // nil if the lookup failed with err
-	err          error            // why the last fetch was rejected
-	hw           id.Offset        // last sent to the follower, or unknownOffset
-	start        id.Offset        // likewise
-	startPending bool             // start was pending
-	reading      *diskRead        // an overdue read whose result has not been used
-	tailCompared bool             // pos.Tail was compared with the log, and cleared if it matched
-	awaitsDisk   bool             // the last pass skipped it
+	sub replica.Subscription
+	key state.TopicIDPartition
+	pos replication.Position // the last that the follower sent
+	r   *replica.Replica     // nil if the lookup failed with err
+	err error                // why the last fetch was rejected
+
+	// These are the values that were last sent to the follower. A response includes the partition if one changes.
+	hw           id.Offset // the high watermark, or unknownOffset
+	start        id.Offset // the log start offset, or unknownOffset
+	startPending bool      // see replication.Response.StartPending
+
+	reading      *diskRead // an overdue read whose result has not been used
+	tailCompared bool      // pos.Tail was compared with the log, and cleared if it matched
+	awaitsDisk   bool      // the last fetch.read skipped it, because it has to wait for the disk
 }
 
+// unknownOffset differs from any offset in a response.
 const unknownOffset id.Offset = -2
+
+// resendOffsets makes the next response include the partition's offsets, even if they have not changed.
+func (it *item) resendOffsets() {
+	it.hw = unknownOffset
+	it.start = unknownOffset
+}
+
+// isTemporary reports whether the session ends with its first fetch.
+func (s *session) isTemporary() bool { return s.id == 0 }
 
 // current returns the items of those subscriptions that are still in the session. turn is held.
 func (s *session) current(subs []*replica.Subscription) []*item {
@@ -113,68 +133,103 @@ func (s *session) peek() []*item { return s.current(s.changes.Peek()) }
 // take returns and clears the active items. turn is held.
 func (s *session) take() []*item { return s.current(s.changes.Take()) }
 
-// find returns a fetch's session, creating it for a full fetch.
-func (ss *Cache) find(from lease.Member, req *peerwire.Request, sent time.Duration) (*session, error) {
-	fetcher := fetcherID{from.Broker, req.Directory}
-	var fresh *session
-	if req.SessionEpoch == peerwire.NoSession || req.SessionEpoch == peerwire.InitialEpoch {
-		fresh = &session{fetcher: fetcher, from: from, sent: sent, items: map[state.TopicIDPartition]*item{}}
+// find returns the session of a fetch, and makes that fetch its newest. sent is by the follower's clock.
+func (c *Cache) find(from lease.Member, req *peerwire.Request, sent time.Duration) (*session, error) {
+	fetcher := fetcherID{broker: from.Broker, directory: req.Directory}
+	switch req.SessionEpoch {
+	case peerwire.NoSession:
+		return newSession(fetcher, from, sent), nil // a temporary one
+	case peerwire.InitialEpoch:
+		return c.begin(fetcher, from, sent)
 	}
-	if req.SessionEpoch == peerwire.NoSession {
-		return fresh, nil
+	return c.resume(fetcher, from, req.SessionID, sent)
+}
+
+func newSession(fetcher fetcherID, from lease.Member, sent time.Duration) *session {
+	return &session{fetcher: fetcher, from: from, sent: sent, items: map[state.TopicIDPartition]*item{}}
+}
+
+// begin creates the session for a full fetch, and ends the fetcher's previous one.
+func (c *Cache) begin(fetcher fetcherID, from lease.Member, sent time.Duration) (*session, error) {
+	s := newSession(fetcher, from, sent)
+	c.mu.Lock()
+	previous := c.sessions[fetcher]
+	if previous != nil && previous.supersedes(from, sent) {
+		c.mu.Unlock()
+		return nil, supersededError(from.Broker)
 	}
-	ss.mu.Lock()
-	s := ss.sessions[fetcher]
-	var err error
+	s.id = 1 + rand.Int32N(math.MaxInt32)
+	c.sessions[fetcher] = s
+	c.mu.Unlock()
+	if previous != nil {
+		previous.end() // without mu, which the fetch that holds its turn may need
+	}
+	return s, nil
+}
+
+// resume returns the session that an incremental fetch names.
+func (c *Cache) resume(fetcher fetcherID, from lease.Member, sessionID int32, sent time.Duration) (*session, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	s := c.sessions[fetcher]
 	switch {
-	case s != nil && (from.Epoch < s.from.Epoch || from.Epoch == s.from.Epoch && sent <= s.sent):
-		err = fmt.Errorf("%w: broker %d", ErrSuperseded, from.Broker)
-	case req.SessionEpoch == peerwire.InitialEpoch:
-		fresh.id = 1 + rand.Int32N(math.MaxInt32)
-		ss.sessions[fetcher] = fresh
-	case s == nil || s.from != from || s.id != req.SessionID:
-		err = errNoSession
-	default:
-		s.sent = sent
+	case s == nil:
+		return nil, errNoSession
+	case s.supersedes(from, sent):
+		return nil, supersededError(from.Broker)
+	case s.from != from:
+		return nil, errNoSession // the follower has restarted
+	case s.id != sessionID:
+		return nil, errNoSession
 	}
-	ss.mu.Unlock()
-	if err != nil || fresh == nil {
-		return s, err
+	s.sent = sent
+	return s, nil
+}
+
+// supersedes reports whether the session has had this fetch or a later one. Cache.mu is held.
+func (s *session) supersedes(from lease.Member, sent time.Duration) bool {
+	if from.Epoch != s.from.Epoch { // times of different processes cannot be compared
+		return from.Epoch < s.from.Epoch
 	}
-	if s != nil {
-		s.end()
-	}
-	return fresh, nil
+	return sent <= s.sent
+}
+
+// supersededError is ErrSuperseded with the follower's broker ID.
+func supersededError(follower id.BrokerID) error {
+	return fmt.Errorf("%w: broker %d", ErrSuperseded, follower)
 }
 
 // Heartbeats returns those of all sessions.
-func (ss *Cache) Heartbeats() (all []*replica.Heartbeat) {
-	ss.mu.Lock()
-	defer ss.mu.Unlock()
-	for _, s := range ss.sessions {
+func (c *Cache) Heartbeats() (all []*replica.Heartbeat) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, s := range c.sessions {
 		all = append(all, &s.heartbeat)
 	}
 	return all
 }
 
 // newest says whether no later fetch of the follower has arrived.
-func (ss *Cache) newest(s *session, sent time.Duration) bool {
-	ss.mu.Lock()
-	defer ss.mu.Unlock()
-	return s.id == 0 || s.sent == sent && ss.sessions[s.fetcher] == s
+func (c *Cache) newest(s *session, sent time.Duration) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if s.isTemporary() {
+		return true
+	}
+	return s.sent == sent && c.sessions[s.fetcher] == s
 }
 
 // EvictDead closes the sessions of brokers that are not live any more, or have restarted.
-func (ss *Cache) EvictDead() {
+func (c *Cache) EvictDead() {
 	var gone []*session
-	ss.mu.Lock()
-	for fetcher, s := range ss.sessions {
-		if b := fetcher.broker; !ss.env.IsLive(b) || ss.env.BrokerEpoch(b) > s.from.Epoch {
-			delete(ss.sessions, fetcher)
+	c.mu.Lock()
+	for fetcher, s := range c.sessions {
+		if b := fetcher.broker; !c.env.IsLive(b) || c.env.BrokerEpoch(b) > s.from.Epoch {
+			delete(c.sessions, fetcher)
 			gone = append(gone, s)
 		}
 	}
-	ss.mu.Unlock()
+	c.mu.Unlock()
 	for _, s := range gone {
 		s.end()
 	}
@@ -218,11 +273,11 @@ func (s *session) drop(key state.TopicIDPartition) {
 // turn is held.
 func (s *session) update(replicas *replica.Set, req *peerwire.Request) (named []*item, err error) {
 	switch req.SessionEpoch {
-	case s.epoch + 1:
+	case s.epoch + 1: // the follower has received the last response
 		s.epoch++
-	case s.epoch, peerwire.NoSession:
-		for _, it := range s.unconfirmed { // by a reply that was not received
-			it.hw, it.start = unknownOffset, unknownOffset
+	case s.epoch, peerwire.NoSession: // it has not, or there was none
+		for _, it := range s.unconfirmed {
+			it.resendOffsets()
 		}
 	default:
 		return nil, errNoSession
@@ -239,7 +294,8 @@ func (s *session) update(replicas *replica.Set, req *peerwire.Request) (named []
 			it.r, it.err = replicas.ByKey(pos.Key)
 			s.add(it)
 		}
-		it.pos, it.hw, it.start = pos, unknownOffset, unknownOffset
+		it.pos = pos
+		it.resendOffsets()
 		it.tailCompared = false
 		it.sub.Activate()
 		named = append(named, it)
