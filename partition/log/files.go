@@ -27,3 +27,18 @@ func (d logFiles) removeSegment(base id.Offset, f vfs.File) error {
 	}
 	return f.Close()
 }
+
+// offsetsOf lists the offsets by which files with a suffix are named, the lowest first.
+func offsetsOf(fsys vfs.FS, dir, suffix string) ([]id.Offset, error) {
+	names, err := fsys.ReadDir(dir)
+	if err != nil {
+		return nil, err
+	}
+	var out []id.Offset
+	for _, n := range names {
+		if offset, ok := parseSegmentName(n, suffix); ok {
+			out = append(out, offset)
+		}
+	}
+	return out, nil
+}
