@@ -207,7 +207,8 @@ func TestSilentSeedsDoNotDelayStop(t *testing.T) {
 			}
 		})
 		g := startGossip(t, c, "127.0.0.1:2", "127.0.0.1:3", "127.0.0.1:4")
-		if synctest.Wait(); dials.Load() != 3 {
+		synctest.Wait()
+		if dials.Load() != 3 {
 			t.Errorf("%d of 3 seeds are being dialed", dials.Load())
 		}
 		began := time.Now()

@@ -202,7 +202,8 @@ func TestDialsDoNotWaitForDNS(t *testing.T) {
 			s.wantProbe("healthy", a, nil)
 			s.resolveB(dns.ip, dns.delay)
 			s.wantProbe(name, a, nil)
-			if time.Sleep(15 * time.Second); len(a.Warnings()) != 1 {
+			time.Sleep(15 * time.Second)
+			if len(a.Warnings()) != 1 {
 				t.Errorf("%s: the warnings are %q", name, a.Warnings())
 			}
 			b.Stop()

@@ -125,7 +125,8 @@ func TestTwoCorruptReplicasAreRepaired(t *testing.T) {
 					}
 					flip(t, early.disk, segmentAt(10), 70)
 					flip(t, late.disk, segmentAt(100), 70)
-					if time.Sleep(time.Minute); away {
+					time.Sleep(time.Minute)
+					if away {
 						intact.start()
 					}
 					eventually(t, "both to heal", func() bool {

@@ -881,7 +881,8 @@ func TestMismatchedTailIsReadOutsideReplicaLock(t *testing.T) {
 		b.fault.Store(&probe)
 		defer b.fault.Store(nil)
 		matches, err := replica.MatchesTail(r, &pos)
-		if must(t, err); !read.Load() || matches {
+		must(t, err)
+		if !read.Load() || matches {
 			t.Errorf("read from disk: %t, matches: %t; want a read that finds the mismatch", read.Load(), matches)
 		}
 	})

@@ -68,7 +68,8 @@ func TestEligibleReplicaLeads(t *testing.T) {
 					if res := last.produce("t", 0, 1, time.Second, batchOf(t, "not committed")); res.Err != nil {
 						t.Fatal(res.Err)
 					}
-					if c.stopAndFence(1); !dead {
+					c.stopAndFence(1)
+					if !dead {
 						broken := brokenLog
 						last.fault.Store(&broken)
 						last.start()
@@ -85,7 +86,8 @@ func TestEligibleReplicaLeads(t *testing.T) {
 					if got, err := c.leader("t", 0).read("t", 0, 0); err != nil || len(got) != 2 || got[1] != "b" || c.partitionState("t", 0).Leader != 2 {
 						t.Errorf("%v %v, %+v", got, err, c.partitionState("t", 0))
 					}
-					if last.fault.Store(nil); dead {
+					last.fault.Store(nil)
+					if dead {
 						last.start()
 					}
 					mustProduce(t, c.leader("t", 0), "t", 0, "c")
@@ -294,7 +296,8 @@ func TestFollowerThatCannotWriteStaysEligible(t *testing.T) {
 				c.waitISR("t", 0, 1)
 				it.meanwhile(t, c)
 				time.Sleep(2 * time.Second)
-				if c.stopAndFence(1); it.start < 0 {
+				c.stopAndFence(1)
+				if it.start < 0 {
 					if row := c.partitionState("t", 0); row.Leader != id.NoBroker {
 						t.Errorf("it leads: %+v", row)
 					}

@@ -45,7 +45,8 @@ func TestWaitingFetchVisitsOnlyChangedPartitions(t *testing.T) {
 			t.Errorf("a waiting fetch adds %d lease checks to each append", extra)
 		}
 		mustProduce(t, b, "t", partitions-1, "x")
-		if synctest.Wait(); len(done) == 0 || inMemory(<-done) != minBytes {
+		synctest.Wait()
+		if len(done) == 0 || inMemory(<-done) != minBytes {
 			t.Error("the fetch did not end with the append that reached MinBytes")
 		}
 	})
@@ -92,7 +93,8 @@ func TestMaxRecordsEndsTheWaitForMinBytes(t *testing.T) {
 		}()
 		for p := range int32(3) {
 			mustProduce(t, b, "t", p, "x")
-			if synctest.Wait(); (len(done) == 1) != (p == 2) {
+			synctest.Wait()
+			if (len(done) == 1) != (p == 2) {
 				t.Errorf("%d responses after %d records", len(done), p+1)
 			}
 		}

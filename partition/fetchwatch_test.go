@@ -58,7 +58,8 @@ func TestIdlePartitionsAreNotRead(t *testing.T) {
 				c := newTailer(b, req, items)
 				clockReads := func() int64 { return b.c.clock.reads.Load() - b.leaseChecks.Load() } // the test's lease reads the clock too
 				before := clockReads()
-				if c.fetch(t); clockReads()-before > partitions/10 {
+				c.fetch(t)
+				if clockReads()-before > partitions/10 {
 					t.Errorf("the first fetch read the clock %d times", clockReads()-before)
 				}
 				mustProduce(t, b, "t", 7, "x")
@@ -85,12 +86,14 @@ func TestIdlePartitionsJoinAWaitingFetch(t *testing.T) {
 		done := make(chan []int32, 1)
 		go func() { done <- c.fetch(t) }()
 		for _, p := range []int32{3, 1, 3} {
-			if synctest.Wait(); len(done) > 0 {
+			synctest.Wait()
+			if len(done) > 0 {
 				t.Fatalf("responded below MinBytes: %v", <-done)
 			}
 			mustProduce(t, b, "t", p, "x")
 		}
-		if synctest.Wait(); len(done) == 0 || !slices.Equal(<-done, []int32{3, 1}) || c.items[3].Offset != 2 || c.items[1].Offset != 1 {
+		synctest.Wait()
+		if len(done) == 0 || !slices.Equal(<-done, []int32{3, 1}) || c.items[3].Offset != 2 || c.items[1].Offset != 1 {
 			t.Errorf("offsets after the third append: %+v", c.items)
 		}
 	})

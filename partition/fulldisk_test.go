@@ -180,7 +180,8 @@ func TestFullFollowersAreNotInSync(t *testing.T) {
 		}
 		calls := c.brokers[2].calls.Load()
 		time.Sleep(time.Minute)
-		if calls = c.brokers[2].calls.Load() - calls; calls > 150 {
+		calls = c.brokers[2].calls.Load() - calls
+		if calls > 150 {
 			t.Errorf("%d fetches in a minute", calls)
 		}
 	})

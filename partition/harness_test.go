@@ -337,7 +337,8 @@ func (b *broker) start() {
 	c.t.Helper()
 	b.nonce++
 	cfg := c.cfg
-	if cfg.EndsDir = "raft"; cfg.Dirs == nil {
+	cfg.EndsDir = "raft"
+	if cfg.Dirs == nil {
 		cfg.Dirs = []Dir{{Path: "data"}}
 	}
 	fsys := vfs.WithFaults(b.disk, func(op vfs.Op) error {

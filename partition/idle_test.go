@@ -72,7 +72,8 @@ func TestIdleLeaderRemovesASilentFollower(t *testing.T) {
 		c, b := idleCluster(t, Config{ReplicaLagMax: 10 * time.Second})
 		c.brokers[3].unreachable.Store(b.id, struct{}{})
 		for _, want := range []int{3, 2} {
-			if time.Sleep(7 * time.Second); len(c.partitionState("t", 0).ISR) != want {
+			time.Sleep(7 * time.Second)
+			if len(c.partitionState("t", 0).ISR) != want {
 				t.Fatalf("ISR %v, want %d members", c.partitionState("t", 0).ISR, want)
 			}
 		}
@@ -87,7 +88,8 @@ func TestIdleLeaderNoticesItsIsolation(t *testing.T) {
 		c, b := idleCluster(t, Config{})
 		b.holdMetadata(true)
 		c.brokers[3].unreachable.Store(b.id, struct{}{})
-		if time.Sleep(4 * time.Second); !b.m.Replaced("t", 0) {
+		time.Sleep(4 * time.Second)
+		if !b.m.Replaced("t", 0) {
 			t.Error("the isolated leader still advertises itself")
 		}
 	})
@@ -110,7 +112,8 @@ func TestIdleReplicaExpiresOnTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := idleCluster(t, Config{RetentionCheck: time.Second, RetentionMs: time.Minute.Milliseconds(), TimestampType: record.LogAppendTime})
 		for want := range id.Offset(2) {
-			if time.Sleep(20 * time.Second); c.logStart(3) != want {
+			time.Sleep(20 * time.Second)
+			if c.logStart(3) != want {
 				t.Errorf("log start offset %d, want %d", c.logStart(3), want)
 			}
 		}

@@ -30,7 +30,8 @@ func TestIdleFollowersStayInTheISR(t *testing.T) {
 			if n != 0 || len(isr) != 3 {
 				t.Errorf("allowed lag %v: %d changes in an idle minute, ISR %v", lag, n, isr)
 			}
-			if fetches = c.brokers[2].calls.Load() - fetches; fetches > int64(3*time.Minute/min(lag, lease.Duration)) {
+			fetches = c.brokers[2].calls.Load() - fetches
+			if fetches > int64(3*time.Minute/min(lag, lease.Duration)) {
 				t.Errorf("allowed lag %v: %d fetches in an idle minute", lag, fetches)
 			}
 		})

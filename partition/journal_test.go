@@ -49,7 +49,8 @@ func TestJournalNeedsItsFeatureLevel(t *testing.T) {
 			b.start()
 			eventually(t, "all records", func() bool { got, _ := b.read("t", 0, 0); return len(got) == 10 })
 			write()
-			if b.stop(); hasJournal() {
+			b.stop()
+			if hasJournal() {
 				t.Errorf("level %d: a clean stop left the journal", level)
 			}
 		})

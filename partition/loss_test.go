@@ -130,7 +130,8 @@ func TestWaitsAfterTwoFullDisksHaveRemedies(t *testing.T) {
 					if row := c.partitionState("t", 0); row.Leader != id.NoBroker {
 						t.Fatalf("a follower leads: %+v", row)
 					}
-					if c.freeFollowers(); returns {
+					c.freeFollowers()
+					if returns {
 						c.brokers[1].start()
 					} else {
 						c.electUnclean(2)

@@ -122,7 +122,8 @@ type countdownContext struct {
 }
 
 func (l *countdownContext) Err() error {
-	if l.checks--; l.checks < 0 {
+	l.checks--
+	if l.checks < 0 {
 		return context.Canceled
 	}
 	return nil

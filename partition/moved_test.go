@@ -20,7 +20,8 @@ func journaledBroker(t *testing.T) (*broker, string) {
 	b := c.leader("t", 0)
 	for i := range 20 {
 		must(t, b.produce("t", 0, -1, time.Minute, batchOf(t, fmt.Sprint(i))).Err)
-		if time.Sleep(time.Second); i == 9 {
+		time.Sleep(time.Second)
+		if i == 9 {
 			time.Sleep(2 * time.Minute)
 		}
 	}

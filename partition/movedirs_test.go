@@ -158,7 +158,8 @@ func TestMovedLeaderBeginsANewEpoch(t *testing.T) {
 				b.fault.Store(&fault)
 				must(t, b.m.MoveReplica("t", 0, to))
 				eventually(t, "the replica to be in "+to, func() bool { return b.logDir() == to })
-				if c.leader("t", 0); !led.Load() || c.partitionState("t", 0).LeaderEpoch != 2 {
+				c.leader("t", 0)
+				if !led.Load() || c.partitionState("t", 0).LeaderEpoch != 2 {
 					t.Errorf("new epoch during the copy: %v; final state %+v", led.Load(), c.partitionState("t", 0))
 				}
 			})
@@ -191,7 +192,8 @@ func testMoveThatFails(t *testing.T, rng *rand.Rand) {
 	fault := func(op vfs.Op) error {
 		mu.Lock()
 		defer mu.Unlock()
-		switch steps--; {
+		steps--
+		switch {
 		case steps != 0:
 		case power:
 			left = b.disk.CrashClone(crashRNG, crash)

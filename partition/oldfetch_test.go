@@ -55,7 +55,8 @@ func TestOldFetchIsFair(t *testing.T) {
 					req := FetchRequest{Version: version, Items: slices.Clone(items), Cursor: new(id.TopicPartition)}
 					got := each(0)
 					for range tc.fetches {
-						if req.Memory = (&scarceMemory{t: t, some: budget}); tc.reconnects {
+						req.Memory = (&scarceMemory{t: t, some: budget})
+						if tc.reconnects {
 							req.Items, req.Cursor = slices.Clone(items), new(id.TopicPartition)
 						}
 						for p, res := range c.leader("t", 0).m.Fetch(t.Context(), &req) {

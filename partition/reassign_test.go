@@ -194,7 +194,10 @@ func TestPartitionMovesAfterADeletionWithinABatch(t *testing.T) {
 		c.completeReassignment("t")
 		c.elect("t", 0, 3)
 		leader := c.leader("t", 0)
-		eventually(t, "the log to begin where the former leader's does", func() bool { marks, err := leader.m.Marks("t", 0); return err == nil && marks.LogStart == 5 })
+		eventually(t, "the log to begin where the former leader's does", func() bool {
+			marks, err := leader.m.Marks("t", 0)
+			return err == nil && marks.LogStart == 5
+		})
 		if got, err := leader.read("t", 0, 5); leader.id != 3 || err != nil || got[5] != "5" || got[10] != "10" {
 			t.Errorf("broker %d has %v, %v", leader.id, got, err)
 		}

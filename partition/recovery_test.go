@@ -22,7 +22,8 @@ func (b *broker) stores(value string) bool {
 		must(b.c.t, err)
 		for _, name := range names {
 			data, err := vfs.ReadFile(b.disk, filepath.Join("data", dir, name))
-			if must(b.c.t, err); filepath.Ext(name) == ".log" && bytes.Contains(data, []byte(value)) {
+			must(b.c.t, err)
+			if filepath.Ext(name) == ".log" && bytes.Contains(data, []byte(value)) {
 				return true
 			}
 		}
@@ -114,7 +115,8 @@ func TestReassignmentDeletesALogThatFollowedTheUncleanLeader(t *testing.T) {
 		c.reassign("t", 2)
 		c.completeReassignment("t")
 		b.start()
-		if time.Sleep(time.Minute); b.stores("other") || !b.stores("precious") {
+		time.Sleep(time.Minute)
+		if b.stores("other") || !b.stores("precious") {
 			t.Errorf("directories %v", b.dirs())
 		}
 	})
@@ -133,7 +135,8 @@ func TestCleanFailoverSetsNothingAside(t *testing.T) {
 		c.stopAndFence(1)
 		mustProduce(t, c.leader("t", 0), "t", 0, "other")
 		b.start()
-		if c.waitISR("t", 0, 2); b.stores("uncommitted") {
+		c.waitISR("t", 0, 2)
+		if b.stores("uncommitted") {
 			t.Errorf("directories %v", b.dirs())
 		}
 	})
@@ -196,7 +199,8 @@ func TestRetentionWaitsAfterARecovery(t *testing.T) {
 			t.Errorf("preview %+v", p)
 		}
 		c.resumeRetention()
-		if time.Sleep(20 * time.Minute); b.stores("precious") {
+		time.Sleep(20 * time.Minute)
+		if b.stores("precious") {
 			t.Error("retention did not resume")
 		}
 	})

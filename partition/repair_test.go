@@ -65,7 +65,8 @@ func fillForRepairs(t *testing.T, c *cluster, kind string, rng *rand.Rand) {
 			must(t, b.produce("t", 0, -1, time.Minute, keyValue(t, fmt.Sprint(rng.IntN(40)), "v")).Err)
 		}
 	}
-	if time.Sleep(2 * time.Second); kind == "compacted" {
+	time.Sleep(2 * time.Second)
+	if kind == "compacted" {
 		c.setConfig("t", "cleanup.policy", "compact")
 	}
 	time.Sleep(20 * time.Second)

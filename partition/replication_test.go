@@ -265,7 +265,8 @@ func testMinISR(t *testing.T) {
 	if !errors.Is(res.Err, ErrNotEnoughReplicas) {
 		t.Errorf("below the minimum: %v", res.Err)
 	}
-	if res = b.produce("t", 0, 1, time.Second, batchOf(t, "one")); res.Err != nil || res.BaseOffset != 2 {
+	res = b.produce("t", 0, 1, time.Second, batchOf(t, "one"))
+	if res.Err != nil || res.BaseOffset != 2 {
 		t.Errorf("acks=1 below the minimum: %+v", res)
 	}
 	// KIP-966: the high watermark stays.
@@ -610,7 +611,8 @@ func testEmptyPollWaits(t *testing.T) {
 	cancel()
 	<-done
 	start := time.Now()
-	if m.Fetch(context.Background(), &FetchRequest{Version: 12, MinBytes: 1, MaxWait: 50 * time.Millisecond}); time.Since(start) < 50*time.Millisecond {
+	m.Fetch(context.Background(), &FetchRequest{Version: 12, MinBytes: 1, MaxWait: 50 * time.Millisecond})
+	if time.Since(start) < 50*time.Millisecond {
 		t.Errorf("answered after %v", time.Since(start))
 	}
 }

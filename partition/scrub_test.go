@@ -146,7 +146,8 @@ func TestKnownCorruptionIsReportedAfterRestart(t *testing.T) {
 				_, err = f.WriteAt([]byte{0xff}, 65)
 				must(t, errors.Join(err, f.Sync()))
 				b.start()
-				if c.leader("t", 0); damaged() {
+				c.leader("t", 0)
+				if damaged() {
 					t.Fatal("startup already found the corruption")
 				}
 				if finder == "a reader" {
@@ -154,7 +155,8 @@ func TestKnownCorruptionIsReportedAfterRestart(t *testing.T) {
 				} else {
 					time.Sleep(every)
 				}
-				if synctest.Wait(); !damaged() {
+				synctest.Wait()
+				if !damaged() {
 					t.Fatal("the corruption was not found")
 				}
 				for range 2 {
@@ -192,10 +194,12 @@ func TestScrubRepairsTransactionIndexes(t *testing.T) {
 		b.stop()
 		must(t, vfs.WriteFileAtomic(b.disk, "data/t-0/00000000000000000001.txnindex", make([]byte, 4))) // no entry, and its checksum
 		b.start()
-		if c.leader("t", 0); listed() == 5 {
+		c.leader("t", 0)
+		if listed() == 5 {
 			t.Fatal("startup already rebuilt the index")
 		}
-		if time.Sleep(every); listed() != 5 {
+		time.Sleep(every)
+		if listed() != 5 {
 			t.Errorf("%d of 5 aborted transactions are listed after all was read again", listed())
 		}
 	})

@@ -64,7 +64,8 @@ func (c *cluster) updateQuorum() {
 			down = append(down, b.id)
 		}
 	}
-	if c.noQuorum.Store(2*len(down) >= len(c.brokers)); !c.noQuorum.Load() {
+	c.noQuorum.Store(2*len(down) >= len(c.brokers))
+	if !c.noQuorum.Load() {
 		for _, b := range down {
 			c.fence(b, true)
 		}
@@ -89,7 +90,8 @@ func TestPlannedStopsKeepAcksOne(t *testing.T) {
 				stops.Go(func() {
 					b.m.HandOver(t.Context())
 					b.keepsISR = true
-					if b.stop(); reported && !c.noQuorum.Load() {
+					b.stop()
+					if reported && !c.noQuorum.Load() {
 						c.fence(b.id, true)
 					}
 					c.updateQuorum()
@@ -103,7 +105,8 @@ func TestPlannedStopsKeepAcksOne(t *testing.T) {
 			c.brokers[id.BrokerID(order[1]+1)].start()
 			pause()
 			c.updateQuorum()
-			if pause(); rng.IntN(3) > 0 {
+			pause()
+			if rng.IntN(3) > 0 {
 				c.brokers[id.BrokerID(order[2]+1)].start()
 				pause()
 			}

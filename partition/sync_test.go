@@ -46,7 +46,8 @@ func TestVolumeSyncErrorFallsBackToFileSyncs(t *testing.T) {
 			time.Sleep(time.Microsecond) // until the request's other appends are done
 			mu.Lock()
 			defer mu.Unlock()
-			if volumeSyncs++; volumeSyncs == 2 {
+			volumeSyncs++
+			if volumeSyncs == 2 {
 				failed = true
 				return errors.Join(unix.EIO, volume.Sync()) // the logs were written; another program's file was not
 			}

@@ -67,7 +67,8 @@ func TestUndeleteKeepsRecords(t *testing.T) {
 				for n := range id.BrokerID(2) {
 					b := c.brokers[n+1]
 					// The broker stays in the ISR over a power loss that keeps half of the unsynced data.
-					switch b.keepsISR = true; rng.IntN(4) {
+					b.keepsISR = true
+					switch rng.IntN(4) {
 					case 0:
 						b.crash(rng, 0.5)
 						c.fence(b.id, true)
@@ -82,7 +83,8 @@ func TestUndeleteKeepsRecords(t *testing.T) {
 			for round := range byte(2) {
 				disturb()
 				c.deleteTopic("t")
-				if disturb(); rng.IntN(2) == 0 {
+				disturb()
+				if rng.IntN(2) == 0 {
 					c.createTopic("t", 2+round, []int32{2, 1})
 					disturb()
 				}
@@ -136,7 +138,8 @@ func TestShortDiskFreesDeletedTopics(t *testing.T) {
 			for n := range short {
 				b := c.brokers[n+1]
 				b.usable.Store(300 << 20)
-				if time.Sleep(5 * time.Second); b.stores("precious") || b.m.dirs.All[0].Full() != nil {
+				time.Sleep(5 * time.Second)
+				if b.stores("precious") || b.m.dirs.All[0].Full() != nil {
 					t.Errorf("broker %d has %v", b.id, b.dirs())
 				}
 			}

@@ -32,11 +32,13 @@ func TestUnsureLeaderHoldsWritesForTheConfiguredTimeouts(t *testing.T) {
 					must(t, leader.produce("t", 0, 0, 0, batchOf(t, "acks=0")).Err)
 					go func() { results <- leader.produce("t", 0, 1, time.Second, batchOf(t, "acks=1")).Err }()
 				}
-				if synctest.Wait(); len(results) > 0 {
+				synctest.Wait()
+				if len(results) > 0 {
 					t.Fatalf("a leader without a lease responded: %v", <-results)
 				}
 				c.noQuorum.Store(false)
-				if time.Sleep(100 * time.Millisecond); len(results) < cap(results) {
+				time.Sleep(100 * time.Millisecond)
+				if len(results) < cap(results) {
 					t.Errorf("%d writes were released when the lease returned", len(results))
 				}
 				for range cap(results) {
@@ -76,7 +78,8 @@ func TestIsolatedBrokerDoesNotWaitForAnElection(t *testing.T) {
 					results <- err
 				}()
 			}
-			if time.Sleep(5 * time.Second); len(results) > 0 {
+			time.Sleep(5 * time.Second)
+			if len(results) > 0 {
 				t.Fatalf("connected: %t: a write ended within the session timeout: %v", connected, <-results)
 			}
 			time.Sleep(5 * time.Second)
@@ -141,7 +144,8 @@ func TestLeaderAcknowledgesNothingAfterAFreeze(t *testing.T) {
 				}
 				return nil
 			}
-			if leader.fault.Store(&freeze); !duringAppend {
+			leader.fault.Store(&freeze)
+			if !duringAppend {
 				c.clock.jump.Store(int64(time.Minute))
 			}
 			want := ErrRequestTimedOut // the record is in the log

@@ -66,7 +66,8 @@ func (c *cluster) Propose(ctx context.Context, cmd *statepb.Command) (*statepb.R
 	if c.barrier != nil {
 		c.barrier <- struct{}{}
 		for len(c.barrier) < cap(c.barrier) {
-			if time.Sleep(time.Millisecond); ctx.Err() != nil {
+			time.Sleep(time.Millisecond)
+			if ctx.Err() != nil {
 				return nil, ctx.Err()
 			}
 		}
@@ -361,7 +362,8 @@ func TestWaitingFetchWakes(t *testing.T) {
 	if err := m.Acknowledge(t.Context(), part0, "c", accept(0, 14)); err != nil {
 		t.Error(err)
 	}
-	if m.Release(part0, "c"); len(m.parts) != 0 {
+	m.Release(part0, "c")
+	if len(m.parts) != 0 {
 		t.Errorf("%d idle, fully persisted partitions are still in memory", len(m.parts))
 	}
 }

@@ -38,7 +38,8 @@ func TestTokens(t *testing.T) {
 	now, key := time.Now(), []byte("key")
 	ends := now.Add(time.Hour)
 	for _, token := range []Token{a.Token(ends, ""), a.Token(ends, "dir"), a.OldToken(ends)} {
-		if token = parsedToken(t, token); token.Fingerprint != Fingerprint(a.Certificate) {
+		token = parsedToken(t, token)
+		if token.Fingerprint != Fingerprint(a.Certificate) {
 			t.Errorf("the fingerprint is %s", token.Fingerprint)
 		}
 		proof := token.Proof("dir", key)
@@ -210,7 +211,8 @@ func TestOperatorPEMFile(t *testing.T) {
 	if _, err := k.Read([]*x509.Certificate{sign("kafka2", false, nil).cert}, time.Now()); !errors.Is(err, ErrUntrusted) {
 		t.Errorf("self-signed certificate: %v", err)
 	}
-	if k, err = Parse([]byte(block("CERTIFICATE", intermediate.cert.Raw) + block("CERTIFICATE", one.cert.Raw) + block("EC PRIVATE KEY", key))); err != nil || !k.Authorities[0].Equal(intermediate.cert) {
+	k, err = Parse([]byte(block("CERTIFICATE", intermediate.cert.Raw) + block("CERTIFICATE", one.cert.Raw) + block("EC PRIVATE KEY", key)))
+	if err != nil || !k.Authorities[0].Equal(intermediate.cert) {
 		t.Errorf("intermediate CA without its root: %v", err)
 	}
 	for want, text := range map[string]string{

@@ -80,7 +80,8 @@ func TestCorruptAuxiliaryFiles(t *testing.T) {
 				}
 				if got != want {
 					kind := n[strings.LastIndexByte(n, '.')+1:]
-					if faults[kind]++; faults[kind] <= 3 {
+					faults[kind]++
+					if faults[kind] <= 3 {
 						t.Errorf("closed %t, %s, %s:\n got %s\nwant %s", closed, n, what, got, want)
 					}
 				}

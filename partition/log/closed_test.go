@@ -273,7 +273,8 @@ func TestRecoveryReadsOnlyAppendsSinceCleanClose(t *testing.T) {
 	reads := 0
 	watched := vfs.WithFaults(disk.CrashClone(newRand(1), vfs.Crash{Keep: 1}), func(op vfs.Op) error {
 		if op.Kind == vfs.OpReadAt && filepath.Ext(op.Name) == logSuffix {
-			if reads++; op.Off < known {
+			reads++
+			if op.Off < known {
 				t.Errorf("read from byte %d of %d that were known", op.Off, known)
 			}
 		}
@@ -281,7 +282,8 @@ func TestRecoveryReadsOnlyAppendsSinceCleanClose(t *testing.T) {
 	})
 	c := ReadClosed(watched, "data")
 	defer c.Close()
-	if l = c.Open(watched, "data/t-0", Config{}, now); l == nil || reads == 0 {
+	l = c.Open(watched, "data/t-0", Config{}, now)
+	if l == nil || reads == 0 {
 		t.Fatalf("%d reads, and the log is %v", reads, l)
 	}
 	known = 0

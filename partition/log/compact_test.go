@@ -105,7 +105,8 @@ func (k *keyedLog) outcomes(below id.Offset) map[id.Offset]txnOutcome {
 		}
 		if m, ok := k.markers[at]; ok {
 			for _, at := range open[m.ProducerID] {
-				if out[at] = rolledBack; m.Commit {
+				out[at] = rolledBack
+				if m.Commit {
 					out[at] = committed
 				}
 			}
@@ -136,7 +137,8 @@ func (k *keyedLog) put() error {
 		}
 		at := k.l.LogEnd() + id.Offset(i)
 		k.forget(at)
-		if k.written[at] = w; h.Transactional {
+		k.written[at] = w
+		if h.Transactional {
 			k.txns[at] = h.ProducerID
 		}
 	}
@@ -418,7 +420,8 @@ func TestDeletesFrom(t *testing.T) {
 	must(t, closing.End())
 	closed := ReadClosed(k.fs, "data")
 	defer closed.Close()
-	if k.l = closed.Open(k.fs, "data/t-0", k.cfg, now); k.l == nil {
+	k.l = closed.Open(k.fs, "data/t-0", k.cfg, now)
+	if k.l == nil {
 		t.Fatal("the log was not opened from its clean shutdown record")
 	}
 	expect("after a start with the file of closed logs", same)
@@ -511,7 +514,8 @@ func TestDeletedKeysStayDeleted(t *testing.T) {
 			r.Now += round * 2 * r.DeletesKept
 			moment, to := k.rng.IntN(20_000), k.l.LogStart()+id.Offset(k.rng.Int64N(int64(k.l.LogEnd()-k.l.LogStart())))
 			r.Work = func(n int) error {
-				if bytes += n; bytes-n < moment && bytes >= moment && round == 0 {
+				bytes += n
+				if bytes-n < moment && bytes >= moment && round == 0 {
 					return k.l.SetLogStart(to, now)
 				}
 				return nil
@@ -543,7 +547,8 @@ func TestTruncationDuringCompaction(t *testing.T) {
 		must(t, k.l.Roll(now))
 		r, bytes, moment, cut := k.rules(), 0, k.rng.IntN(10_000), false
 		r.Work = func(n int) (err error) {
-			if bytes += n; bytes >= moment && !cut {
+			bytes += n
+			if bytes >= moment && !cut {
 				cut = true
 				_, err = k.l.TruncateTo(id.Offset(k.rng.Int64N(int64(k.l.LogEnd()))))
 			}

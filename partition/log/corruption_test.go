@@ -324,7 +324,8 @@ func TestCorruptHeaderLeavesValidPrefix(t *testing.T) {
 		}
 		victim := 1 + rng.IntN(len(written)-1) // the first could shift into the gap undetected
 		flipBits(t, fsys, segmentPath(l.files.dir, 0, logSuffix), int64(victim*len(written[0])+[]int{1, 7, 7, 11, 18}[rng.IntN(5)]), 1<<rng.IntN(5))
-		if cfg.DurableTo = l.LogEnd(); seed%2 == 0 {
+		cfg.DurableTo = l.LogEnd()
+		if seed%2 == 0 {
 			l, _ = open(t, fsys.CrashClone(rng, vfs.Crash{Keep: 1}), cfg)
 		}
 		next := id.Offset(0)
@@ -333,7 +334,8 @@ func TestCorruptHeaderLeavesValidPrefix(t *testing.T) {
 			if err != nil || len(got) == 0 {
 				break
 			}
-			if next = want.LastOffset() + 1; !slices.Equal(got, want) {
+			next = want.LastOffset() + 1
+			if !slices.Equal(got, want) {
 				t.Errorf("seed %d: batch %d was served at %d", seed, want.BaseOffset(), record.Batch(got).BaseOffset())
 			}
 		}

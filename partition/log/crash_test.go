@@ -89,7 +89,8 @@ func (l *workload) retain() error {
 		l.start += id.Offset(l.rng.Int64N(int64(l.hw-l.start)/2 + 1))
 	}
 	err := l.l.SetLogStart(l.start, now)
-	if l.from = l.l.LogStart(); err == nil && l.from != l.start { // readers have seen it, whatever the error
+	l.from = l.l.LogStart()
+	if err == nil && l.from != l.start { // readers have seen it, whatever the error
 		l.t.Fatalf("the log starts at %d, not at %d", l.from, l.start)
 	}
 	return err
@@ -333,7 +334,8 @@ func crashOnFullDisk(t *testing.T, codecs *record.Codecs, seed uint64, keep floa
 		if !full {
 			return nil
 		}
-		if n++; n == moment {
+		n++
+		if n == moment {
 			crash()
 		}
 		if left != nil {
@@ -350,12 +352,14 @@ func crashOnFullDisk(t *testing.T, codecs *record.Codecs, seed uint64, keep floa
 	sealed := l.l.view.Load().sealed
 	for _, l.start = range []id.Offset{sealed[0].next, sealed[3].next + 1} {
 		err := l.l.SetLogStart(l.start, now)
-		if l.from = l.l.LogStart(); left != nil {
+		l.from = l.l.LogStart()
+		if left != nil {
 			break
 		}
 		must(t, err)
 	}
-	if over = left == nil; over {
+	over = left == nil
+	if over {
 		crash()
 	}
 	log, _, err := Open(vfs.WithFaults(left, noWrites), "data/t-0", l.cfg, now)
@@ -393,7 +397,8 @@ func faultAt(t *testing.T, codecs *record.Codecs, seed uint64, fault string, mom
 		if !slices.Contains(changes, op.Kind) {
 			return nil
 		}
-		switch n++; {
+		n++
+		switch {
 		case n < moment || fault == oneError && n > moment:
 			return nil
 		case fault == oneError:

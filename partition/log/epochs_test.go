@@ -26,7 +26,8 @@ func TestRecoveryDefersEpochsOfTheActiveSegment(t *testing.T) {
 		before, _ := readEpochs(fsys, l.files.dir)
 		for range 2 {
 			fsys = fsys.CrashClone(newRand(1), vfs.Crash{})
-			if l, _ = open(t, fsys, cfg); !slices.Equal(l.Epochs(), want) {
+			l, _ = open(t, fsys, cfg)
+			if !slices.Equal(l.Epochs(), want) {
 				t.Fatalf("epochs after a crash: %v, want %v", l.Epochs(), want)
 			}
 		}

@@ -43,7 +43,8 @@ func TestReopenedLogIsDurableAfterFailedSync(t *testing.T) {
 			if _, err := l.Sync(); err == nil {
 				t.Fatal("the sync succeeded")
 			}
-			if broken = false; full {
+			broken = false
+			if full {
 				fsys = vfs.WithFaults(mem, func(op vfs.Op) error {
 					return map[vfs.OpKind]error{vfs.OpWriteAt: syscall.ENOSPC}[op.Kind]
 				})
@@ -71,7 +72,8 @@ func TestRollFilesAreDurableAfterFailedSync(t *testing.T) {
 		_, err = l.AppendMarker(marker(1, 0, false), 0, now)
 		must(t, err)
 		commitBatches(t, l, 15, "rolls")
-		if broken = true; l.Close() == nil {
+		broken = true
+		if l.Close() == nil {
 			t.Fatalf("%s: the roll succeeded", suffix)
 		}
 		open(t, mem, cfg)

@@ -334,7 +334,8 @@ func TestTruncationAtCorruptionRepairsLog(t *testing.T) {
 			appendN(t, l, 1, 0)
 		}
 		must(t, l.Close())
-		if l, r = open(t, fsys, cfg); len(r.Damaged) > 0 || r.LostBelow > 0 || l.LogEnd() < 24 {
+		l, r = open(t, fsys, cfg)
+		if len(r.Damaged) > 0 || r.LostBelow > 0 || l.LogEnd() < 24 {
 			t.Fatalf("seed %d: %+v", seed, r)
 		}
 		readAll(t, l)
@@ -424,7 +425,8 @@ func TestConcurrentReadsSyncsAndWrites(t *testing.T) {
 				}
 				for len(data) > 0 {
 					var b record.Batch
-					if b, data, err = record.Next(data); err != nil || b.Check() != nil {
+					b, data, err = record.Next(data)
+					if err != nil || b.Check() != nil {
 						t.Error(err)
 						return
 					}
@@ -605,7 +607,8 @@ func TestErrorWhileALogIsShortened(t *testing.T) {
 			for step, left := 0, -1; left < 1; step++ {
 				mem, armed := vfs.NewMem(nil), false
 				l, _ := open(t, vfs.WithFaults(mem, func(vfs.Op) error {
-					if left--; armed && left < 0 {
+					left--
+					if armed && left < 0 {
 						return unix.EIO
 					}
 					return nil
@@ -643,7 +646,8 @@ func TestLogStartMarkerFile(t *testing.T) {
 			if !full {
 				return nil
 			}
-			if noNames = noNames && op.Kind != vfs.OpRemove; noNames && op.Kind == vfs.OpRename {
+			noNames = noNames && op.Kind != vfs.OpRemove
+			if noNames && op.Kind == vfs.OpRename {
 				return unix.ENOSPC
 			}
 			return noWrites(op)
@@ -654,7 +658,8 @@ func TestLogStartMarkerFile(t *testing.T) {
 		start, full = l.view.Load().sealed[0].next+1, true
 		size := l.Size()
 		must(t, l.SetLogStart(start, now))
-		if full = false; sizeOf(mem, l.files.dir) >= size {
+		full = false
+		if sizeOf(mem, l.files.dir) >= size {
 			t.Fatal("no space was freed")
 		}
 		return l, mem, start

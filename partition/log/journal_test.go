@@ -73,7 +73,8 @@ func journaledFaultAt(t *testing.T, codecs *record.Codecs, seed uint64, fault st
 		if !armed || left == nil && !slices.Contains(changes, op.Kind) {
 			return nil
 		}
-		switch n++; {
+		n++
+		switch {
 		case n < moment || fault == oneError && n > moment:
 			return nil
 		case fault == oneError:
@@ -249,7 +250,8 @@ func TestJournalDoesNotCoverAnUnsyncedName(t *testing.T) {
 	if l.Journaled() {
 		t.Error("a commit would acknowledge records in a segment that a power loss may remove")
 	}
-	if commitBatches(t, l, 1, "active"); !l.Journaled() {
+	commitBatches(t, l, 1, "active")
+	if !l.Journaled() {
 		t.Error("the journal is not used after the name was synced")
 	}
 }

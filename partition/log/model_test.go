@@ -213,7 +213,8 @@ func (x *machine) actions() map[string]func(*rapid.T) {
 			}
 			end, err := x.l.TruncateTo(offset)
 			x.must(err)
-			if x.m.truncate(offset); end != x.m.end() || x.l.SyncedEnd() > end {
+			x.m.truncate(offset)
+			if end != x.m.end() || x.l.SyncedEnd() > end {
 				x.t.Fatalf("truncated to %d: end %d, want %d", offset, end, x.m.end())
 			}
 			x.resend(t)
@@ -330,7 +331,8 @@ func (x *machine) compare() {
 func (x *machine) compareTail(batches []record.Batch) {
 	var want Tail
 	for _, b := range batches {
-		if want = tailOf(b); x.l.Contradicts(want) || !x.l.Contradicts(Tail{want.End, want.Sum + 1}) {
+		want = tailOf(b)
+		if x.l.Contradicts(want) || !x.l.Contradicts(Tail{want.End, want.Sum + 1}) {
 			x.t.Fatalf("the log is wrong about %+v", want)
 		}
 	}
@@ -394,7 +396,8 @@ func TestPowerLossInsideOperations(t *testing.T) {
 				crash := vfs.Crash{Keep: rapid.Float64Range(0, 1).Draw(t, "keep"), Torn: rapid.Bool().Draw(t, "torn")}
 				var after *vfs.Mem
 				x.hook = func(vfs.Op) error {
-					if left--; left == 0 {
+					left--
+					if left == 0 {
 						after = x.fsys.CrashClone(x.rng, crash)
 					}
 					return nil

@@ -23,7 +23,8 @@ func TestMoveDuringCompaction(t *testing.T) {
 		must(t, err)
 		pieces := 0
 		must(t, m.Ahead(k.l, func(int) (err error) {
-			if pieces++; pieces == moment+1 {
+			pieces++
+			if pieces == moment+1 {
 				_, err = k.l.Compact(t.Context(), k.rules())
 			}
 			return err

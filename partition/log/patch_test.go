@@ -26,7 +26,8 @@ func TestPatchRestoresTheRecordsOrWritesNone(t *testing.T) {
 			k.write(40)
 			k.endAll()
 			must(t, k.l.Roll(now))
-			if logs[i] = k; compacted[i] {
+			logs[i] = k
+			if compacted[i] {
 				_, err := k.l.Compact(t.Context(), CompactRules{UpTo: k.l.LogEnd(), Now: now, MemoryBytes: 1 << 20})
 				must(t, err)
 			}

@@ -21,7 +21,8 @@ type rewriteCase struct {
 }
 
 func (c rewriteCase) ok(err error) {
-	if c.Helper(); err != nil {
+	c.Helper()
+	if err != nil {
 		c.Fatal(err)
 	}
 }
@@ -44,7 +45,8 @@ func (c rewriteCase) fill(l *Log) {
 		}
 		c.ok(err)
 		_, err = l.AppendAsLeader(b, epoch, 0)
-		if c.ok(err); i%12 == 11 {
+		c.ok(err)
+		if i%12 == 11 {
 			c.ok(l.Roll(0))
 		}
 	}
@@ -96,7 +98,8 @@ func TestRewriteKeepsOtherBatchesAndOutcomes(t *testing.T) {
 		c.ok(f.Close())
 
 		plan, err := l.PlanRewrite(dropped.First, func(id.Offset, id.Offset) [][]byte { return nil })
-		if c.ok(err); !slices.Equal(plan.Drop, []recovery.Range{dropped}) {
+		c.ok(err)
+		if !slices.Equal(plan.Drop, []recovery.Range{dropped}) {
 			t.Fatalf("seed %d: would drop %v, want %v", seed, plan.Drop, dropped)
 		}
 		_, err = plan.Apply("corrupt", func(int64) error { return nil })
@@ -107,7 +110,8 @@ func TestRewriteKeepsOtherBatchesAndOutcomes(t *testing.T) {
 			t.Fatalf("seed %d, dropped %v: outcomes %v, want %v", seed, dropped, got, want)
 		}
 		_, err = follower.AppendAsFollower(slices.Concat(batches...), 0)
-		if c.ok(err); !slices.Equal(follower.view.Load().epochs, l.view.Load().epochs) {
+		c.ok(err)
+		if !slices.Equal(follower.view.Load().epochs, l.view.Load().epochs) {
 			t.Fatalf("seed %d: the follower has other leader epochs", seed)
 		}
 		for _, each := range []*Log{l, restarted, follower} {

@@ -119,7 +119,8 @@ func (k *keyedLog) restart() (how string) {
 	var err error
 	cfg.DurableTo, err = k.l.Sync()
 	must(t, err)
-	switch how = []string{"crash", "crash after a checkpoint", "stop"}[k.rng.IntN(3)]; how {
+	how = []string{"crash", "crash after a checkpoint", "stop"}[k.rng.IntN(3)]
+	switch how {
 	case "crash after a checkpoint":
 		must(t, checkpointNow(k.l))
 	case "stop":

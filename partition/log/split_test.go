@@ -43,14 +43,16 @@ func TestRecoveryKeepsSyncedBatchesAfterCorruptHeader(t *testing.T) {
 		c.ok(l.Close())
 		for step, disk := range crashed {
 			l, found, err := Open(disk, "data/t-0", cfg, 0)
-			if c.ok(err); l.LogEnd() != 8 || len(found.Damaged) != 1 || !slices.Equal(l.view.Load().epochs, epochs) {
+			c.ok(err)
+			if l.LogEnd() != 8 || len(found.Damaged) != 1 || !slices.Equal(l.view.Load().epochs, epochs) {
 				t.Fatalf("step %d: end %d, epochs %v, %+v", step, l.LogEnd(), l.view.Load().epochs, found)
 			}
 			if _, err := l.Aborted(0, 3); errors.Is(err, record.ErrCorrupt) != transactional {
 				t.Fatalf("step %d, transactional %t: the outcome of the first records: %v", step, transactional, err)
 			}
 			plan, err := l.PlanRewrite(3, func(id.Offset, id.Offset) [][]byte { return nil })
-			if c.ok(err); !slices.Equal(plan.Drop, []recovery.Range{{First: 3, Last: 3}}) {
+			c.ok(err)
+			if !slices.Equal(plan.Drop, []recovery.Range{{First: 3, Last: 3}}) {
 				t.Fatalf("step %d: a repair would drop %v", step, plan.Drop)
 			}
 			c.ok(l.Close())

@@ -86,7 +86,8 @@ func TestTransactionsOfALog(t *testing.T) {
 	check("after a kill")
 	must(t, l.Close())
 	l, _ = open(t, fsys, Config{})
-	if l.ExpireProducers(now + 1); len(l.Producers()) != 1 {
+	l.ExpireProducers(now + 1)
+	if len(l.Producers()) != 1 {
 		t.Errorf("producers %v, want only the one with an open transaction", l.Producers())
 	}
 	if got := l.FirstUnstable(11); got != 9 {

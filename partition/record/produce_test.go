@@ -354,7 +354,8 @@ func TestDownConvertBoundsDecompressedBytes(t *testing.T) {
 		d, err := c.DownConvert(nil, run, DownRules{From: from, MaxBytes: 1 << 30})
 		must(t, err)
 		got, err := readSet(c, d.Set)
-		if must(t, err); len(got) != int(d.Next-from) || len(got) == 0 {
+		must(t, err)
+		if len(got) != int(d.Next-from) || len(got) == 0 {
 			t.Fatalf("from offset %d: got %d records, next offset %d", from, len(got), d.Next)
 		}
 		from = d.Next

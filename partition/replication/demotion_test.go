@@ -57,7 +57,8 @@ func TestHighWatermarkWaitsForADemotedBrokerUntilItHasLeft(t *testing.T) {
 	if hw := l.HighWatermark(); hw != 7 {
 		t.Errorf("high watermark %d while it is in the ISR, want 7", hw)
 	}
-	if l.ISR = l.ISR[:2]; l.HighWatermark() != 10 {
+	l.ISR = l.ISR[:2]
+	if l.HighWatermark() != 10 {
 		t.Errorf("high watermark %d after it has left, want 10", l.HighWatermark())
 	}
 }
@@ -81,7 +82,8 @@ func TestShutdownAwaitsADemotedBrokerOnlyIfThatHelps(t *testing.T) {
 	} {
 		l := leaderWithDemoted(t)
 		l.ISR, l.Followers[2].Stopping = l.ISR[:2], true
-		if c.change(l); l.AwaitsDemoted(2) != c.want {
+		c.change(l)
+		if l.AwaitsDemoted(2) != c.want {
 			t.Errorf("%s: broker 2 waits: %v", c.name, !c.want)
 		}
 	}

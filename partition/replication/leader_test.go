@@ -158,11 +158,17 @@ func TestNextISR(t *testing.T) {
 			l.Followers[2].Leaving, l.Followers[3].Leaving, l.Followers[3].Unfit = true, true, true
 		}, true, []id.BrokerID{1, 2}},
 		{"broker 2 asks to leave, broker 3 has not fetched", func(l *Leader) { neverFetched(l); l.Followers[2].Leaving = true }, true, []id.BrokerID{1, 2, 3}},
-		{"broker 2 is unfit, broker 3 has not fetched", func(l *Leader) { neverFetched(l); l.Followers[2].Leaving, l.Followers[2].Unfit = true, true }, true, []id.BrokerID{1, 3}},
+		{"broker 2 is unfit, broker 3 has not fetched", func(l *Leader) {
+			neverFetched(l)
+			l.Followers[2].Leaving, l.Followers[2].Unfit = true, true
+		}, true, []id.BrokerID{1, 3}},
 		{"broker 2 asks to leave with min ISR 1", func(l *Leader) { neverFetched(l); l.Followers[2].Leaving, l.MinISR = true, 1 }, true, []id.BrokerID{1, 3}},
 		{"broker 3 has caught up", dropBroker3, true, []id.BrokerID{1, 2, 3}},
 		{"broker 3 has caught up, but the leader has no lease", dropBroker3, false, []id.BrokerID{1, 2}},
-		{"broker 3 is past the high watermark, but below the epoch start", func(l *Leader) { dropBroker3(l); l.Took, l.Followers[3].End = 10, 9 }, true, []id.BrokerID{1, 2}},
+		{"broker 3 is past the high watermark, but below the epoch start", func(l *Leader) {
+			dropBroker3(l)
+			l.Took, l.Followers[3].End = 10, 9
+		}, true, []id.BrokerID{1, 2}},
 		{"broker 3 is below the leader's log start offset", func(l *Leader) { dropBroker3(l); l.Start = 5 }, true, []id.BrokerID{1, 2}},
 		{"broker 3 missed tombstones", func(l *Leader) {
 			dropBroker3(l)
@@ -480,7 +486,8 @@ func TestUnsyncedRecordsMayLackTombstones(t *testing.T) {
 			l.View = state.New().View() // the follower is not live
 		}
 		l.DeletesFrom = max(l.DeletesTo(), 6)
-		if fetch(4); l.Lacks(3) != paused {
+		fetch(4)
+		if l.Lacks(3) != paused {
 			t.Errorf("paused = %t, but Lacks = %t", paused, l.Lacks(3))
 		}
 	}

@@ -17,11 +17,13 @@ func TestBrokerZnodeOutlastsACleanRestart(t *testing.T) {
 	f.c.Goodbye(2, f.epoch[2])
 	f.run(HideAfter-second, 1)
 	f.register(2, "second")
-	if f.run(second, 1, 2); f.row(2).Stat != before {
+	f.run(second, 1, 2)
+	if f.row(2).Stat != before {
 		t.Errorf("the znode was replaced: %+v, before %+v", f.row(2).Stat, before)
 	}
 	f.c.Goodbye(2, f.epoch[2])
-	if f.run(HideAfter+second, 1); f.row(2).Visible {
+	f.run(HideAfter+second, 1)
+	if f.row(2).Visible {
 		t.Error("a broker that stays down keeps its znode")
 	}
 }

@@ -232,7 +232,8 @@ func TestBrokerWithStalledMetadataIsFenced(t *testing.T) {
 	}
 	f.register(2, "second")
 	applied = f.v.Index()
-	if run(3 * StandsStillAfter); f.row(2).Liveness != state.Live {
+	run(3 * StandsStillAfter)
+	if f.row(2).Liveness != state.Live {
 		t.Error("the restarted broker was fenced although it has caught up")
 	}
 }

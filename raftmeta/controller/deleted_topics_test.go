@@ -25,7 +25,8 @@ func TestDeletedTopicsAreBoundedOldestFirst(t *testing.T) {
 			Name: "t", TopicId: fmt.Appendf(nil, "%16d", n), Assignments: []*statepb.Assignment{{Replicas: []int32{1}}}}}})
 		f.apply(&statepb.Command{Body: &statepb.Command_DeleteTopic{DeleteTopic: &statepb.DeleteTopic{Name: "t", DefaultDelayMs: 1e9}}})
 	}
-	if f.run(second, 1); len(f.v.DeletedTopics()) != deleted {
+	f.run(second, 1)
+	if len(f.v.DeletedTopics()) != deleted {
 		t.Fatal("the controller proposed a command that version 0.4.0 does not know")
 	}
 	raise(state.Release05Level)

@@ -221,7 +221,8 @@ func (v *simulation) fetch(member string, w Want) int {
 				v.Fatalf("%s acquired offset %d, whose model state is %+v", member, at, x)
 			}
 			x.member, x.until = member, v.now+v.l.Lock
-			if x.deliveries++; x.deliveries != g.Deliveries || x.deliveries > v.l.Deliveries {
+			x.deliveries++
+			if x.deliveries != g.Deliveries || x.deliveries > v.l.Deliveries {
 				v.Fatalf("offset %d was delivered %d times, but its delivery count is %d", at, x.deliveries, g.Deliveries)
 			}
 			n++
@@ -325,7 +326,8 @@ func TestHistories(t *testing.T) {
 				a := Acknowledgement{First: max(first, 0)}
 				a.Last = a.First + id.Offset(rapid.IntRange(0, 10).Draw(rt, "more"))
 				verdict := func() Verdict { return Verdict(rapid.IntRange(0, 4).Draw(rt, "verdict")) }
-				if a.Verdicts = []Verdict{verdict()}; rapid.Bool().Draw(rt, "each") {
+				a.Verdicts = []Verdict{verdict()}
+				if rapid.Bool().Draw(rt, "each") {
 					for range a.Last - a.First {
 						a.Verdicts = append(a.Verdicts, verdict())
 					}

@@ -25,7 +25,8 @@ func TestCatchUpPausesOnlyWhileItGains(t *testing.T) {
 				pool.fetchers[route{leader: 1}].cfg.MayPause = func(s *fakeSink) bool { return s == a && !c.needed }
 				const fetchTime = 10 * time.Millisecond
 				respond := func(watermark id.Offset) {
-					if time.Sleep(fetchTime); !c.quiet {
+					time.Sleep(fetchTime)
+					if !c.quiet {
 						pool.env.Pressure.Committed(time.Second)
 					}
 					src.responses <- []replication.Response{

@@ -79,7 +79,8 @@ func (s *fakeSource) expect(want ...string) *Request {
 	for _, pos := range req.Changed {
 		got = append(got, fmt.Sprintf("%d@%d", pos.Key.Partition, pos.Offset))
 	}
-	if slices.Sort(got); req.Full {
+	slices.Sort(got)
+	if req.Full {
 		got = append(got, "full")
 	}
 	if !slices.Equal(got, want) {

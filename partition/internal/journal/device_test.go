@@ -60,7 +60,8 @@ func onSpinningDisk(t *testing.T, partitions, bytesPerSecond int, producer bool,
 		}
 		stop()
 		background.Wait()
-		if must(t, d.Stop()); bypassed > 0 {
+		must(t, d.Stop())
+		if bypassed > 0 {
 			t.Errorf("%d appends bypassed the journal", bypassed)
 		}
 		check(longest, perSecond)

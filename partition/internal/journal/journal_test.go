@@ -208,7 +208,8 @@ func TestOneSyncCommitsAllPartitions(t *testing.T) {
 func TestLargeAppendsAreWrittenOnce(t *testing.T) {
 	d, large := newDisk(t), strings.Repeat("x", fastAppend+1)
 	d.commit(d.create(0), large)
-	if wantContent(t, d.cutPower().mem, 0, large); d.active.end != firstFrame {
+	wantContent(t, d.cutPower().mem, 0, large)
+	if d.active.end != firstFrame {
 		t.Errorf("the journal grew to %d bytes", d.active.end)
 	}
 }
@@ -232,7 +233,8 @@ func TestStopLeavesNoJournal(t *testing.T) {
 	d.commit(d.create(0), "a")
 	must(t, d.Stop())
 	after := d.cutPower()
-	if wantContent(t, after.mem, 0, "a"); after.count("journal") != 0 {
+	wantContent(t, after.mem, 0, "a")
+	if after.count("journal") != 0 {
 		t.Error("journal files remain")
 	}
 }
@@ -251,11 +253,13 @@ func TestMaintainStartsAndRecyclesTheJournal(t *testing.T) {
 		})
 		f := d.create(0)
 		d.commit(f, "a")
-		if time.Sleep(time.Minute); d.count("journal") != 0 {
+		time.Sleep(time.Minute)
+		if d.count("journal") != 0 {
 			t.Fatal("the journal was created while it was disabled")
 		}
 		for i := range 200 {
-			if must(t, appendTo(f, "a")); i > 0 && !Covers(f) {
+			must(t, appendTo(f, "a"))
+			if i > 0 && !Covers(f) {
 				t.Fatalf("append %d bypassed the journal", i)
 			}
 			must(t, f.Sync())
@@ -296,7 +300,8 @@ func cutPowerAtEveryStep(t *testing.T, seeds uint64, beforeStep func(*disk)) {
 			after, left := cut(d.mem), cuts.IntN(12)
 			after.hook = func(second vfs.Op) error {
 				if second.Kind == vfs.OpSync || second.Kind == vfs.OpSyncDir {
-					if left--; left == 0 {
+					left--
+					if left == 0 {
 						check(cut(after.mem), []vfs.Op{op, second})
 					}
 				}

@@ -84,7 +84,8 @@ func TestDetachedJournalRefusesChanges(t *testing.T) {
 		t.Fatal("an operation succeeded")
 	}
 	wantContent(t, d.cutPower().replay(), 0, "a")
-	if d.replay(); appendTo(f, "b") == nil || OnVolume(f) {
+	d.replay()
+	if appendTo(f, "b") == nil || OnVolume(f) {
 		t.Error("a handle of the earlier mount is usable")
 	}
 }
@@ -100,7 +101,8 @@ func TestUnappliedEntriesWaitForTheirSegment(t *testing.T) {
 		d.commit(f, ", journaled")
 		d = d.cutPower()
 		must(t, errors.Join(d.mem.Rename(dir, "/away"), d.mem.SyncDir("/")))
-		if f = d.replay().create(0); continued {
+		f = d.replay().create(0)
+		if continued {
 			d.commit(f, "new")
 		}
 		d = d.cutPower()
@@ -140,7 +142,8 @@ func TestRevocationIsDurableAfterFailedSync(t *testing.T) {
 	d.commit(f, "truncated")
 	d.commit(d.create(1), "keeps the journal from being removed")
 	must(t, f.Close())
-	if d.fail("", syscall.EIO, vfs.OpSync); d.Remove(pathOf(0)) == nil {
+	d.fail("", syscall.EIO, vfs.OpSync)
+	if d.Remove(pathOf(0)) == nil {
 		t.Fatal("the revocation succeeded")
 	}
 	d = attach(t, d.mem)

@@ -42,7 +42,8 @@ func TestSegmentsAreFlushedInSmallSteps(t *testing.T) {
 			const size, appends = 16 << 10, 256
 			for i := range appends {
 				f := files[i%partitions]
-				if must(t, appendTo(f, strings.Repeat("a", size))); !Covers(f) {
+				must(t, appendTo(f, strings.Repeat("a", size)))
+				if !Covers(f) {
 					t.Fatalf("append %d bypassed the journal", i)
 				}
 				must(t, f.Sync())
@@ -104,7 +105,8 @@ func TestEventsDuringAGradualCheckpoint(t *testing.T) {
 				done := make(chan error, 1)
 				go func() { done <- d.checkpoint(t.Context(), time.Minute) }()
 				time.Sleep(maxStepPause / 2)
-				if event(d, files); len(done) > 0 {
+				event(d, files)
+				if len(done) > 0 {
 					t.Fatal("the checkpoint ended before the event did")
 				}
 				for step := range partitions {

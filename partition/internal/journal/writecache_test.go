@@ -70,11 +70,13 @@ func TestCachedAppendsReachTheFileWhenItIsNeeded(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			before := MemoryUsage().Used
 			d, f := cachedFile(t)
-			if wantReadable(t, d, f, "oldnew"); InFile(f, 6) != 3 {
+			wantReadable(t, d, f, "oldnew")
+			if InFile(f, 6) != 3 {
 				t.Errorf("sendfile may read %d bytes, want 3", InFile(f, 6))
 			}
 			must(t, event(d, f))
-			if wantContent(t, d.mem, 0, "oldnew"); MemoryUsage().Used != before {
+			wantContent(t, d.mem, 0, "oldnew")
+			if MemoryUsage().Used != before {
 				t.Errorf("%d bytes stay in the cache", MemoryUsage().Used-before)
 			}
 		})
@@ -118,7 +120,8 @@ func TestWriteCacheStaysWithinItsPool(t *testing.T) {
 	f, appends := d.create(0), int(2*before.Size/fastAppend)
 	for range appends {
 		d.useCache()
-		if d.commit(f, data); MemoryUsage().Used > max(before.Used, before.Size) {
+		d.commit(f, data)
+		if MemoryUsage().Used > max(before.Used, before.Size) {
 			t.Fatalf("the cache has %d of %d bytes", MemoryUsage().Used, before.Size)
 		}
 	}

@@ -31,7 +31,8 @@ func TestCheckpointAfterFailedSync(t *testing.T) {
 			}
 		}
 		put(100, nil)
-		if put(50, syscall.EIO); restart {
+		put(50, syscall.EIO)
+		if restart {
 			c = open(mem)
 		} else {
 			put(100, nil)

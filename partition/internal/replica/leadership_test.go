@@ -151,8 +151,15 @@ func TestLeadership(t *testing.T) {
 		asked []string
 	}{
 		{"a complete log serves at once", func(x *leadershipTest) { x.elect(1) }, Leading, nil, nil},
-		{"a newer row fences the leader before its role changes", func(x *leadershipTest) { x.elect(1); x.commit(2, 2, 1, 2, 3) }, Leading, errcode.ErrNotLeader, nil},
-		{"a deleted partition is unknown", func(x *leadershipTest) { x.elect(1); x.meta.fence(deletedRow); x.commit(1, 1, 1) }, Leading, errcode.ErrUnknownTopicOrPartition, nil},
+		{"a newer row fences the leader before its role changes", func(x *leadershipTest) {
+			x.elect(1)
+			x.commit(2, 2, 1, 2, 3)
+		}, Leading, errcode.ErrNotLeader, nil},
+		{"a deleted partition is unknown", func(x *leadershipTest) {
+			x.elect(1)
+			x.meta.fence(deletedRow)
+			x.commit(1, 1, 1)
+		}, Leading, errcode.ErrUnknownTopicOrPartition, nil},
 		{"nothing is served without a lease", func(x *leadershipTest) { x.elect(1); x.leased = false }, Leading, errcode.ErrNotLeader, nil},
 		{"an epoch is not led twice, and is given up once", func(x *leadershipTest) {
 			x.elect(1)
@@ -168,9 +175,15 @@ func TestLeadership(t *testing.T) {
 
 		{"a reopened log waits for the comparison", func(x *leadershipTest) { electReopened(x, 0) }, Leading, errcode.ErrNotLeader, nil},
 		{"it serves once a member has no more", func(x *leadershipTest) { electReopened(x, 0); x.fetch(0, 2) }, Leading, nil, nil},
-		{"it yields to a longer log", func(x *leadershipTest) { electReopened(x, 0); x.fetch(5, 2, 3) }, Leading, errcode.ErrNotLeader, []string{"resign from 1 to 2"}},
+		{"it yields to a longer log", func(x *leadershipTest) {
+			electReopened(x, 0)
+			x.fetch(5, 2, 3)
+		}, Leading, errcode.ErrNotLeader, []string{"resign from 1 to 2"}},
 
-		{"one ISR change is pending at a time", func(x *leadershipTest) { x.dropBroker3(); x.considerISR(x.clock.boot) }, Leading, nil, []string{"propose [1 2]"}},
+		{"one ISR change is pending at a time", func(x *leadershipTest) {
+			x.dropBroker3()
+			x.considerISR(x.clock.boot)
+		}, Leading, nil, []string{"propose [1 2]"}},
 		{"a rejected change is not repeated at once", func(x *leadershipTest) {
 			x.dropBroker3()
 			x.settleISR(x.isr.pending, false)
@@ -197,7 +210,11 @@ func TestLeadership(t *testing.T) {
 			x.repair.clearCorruption()
 			x.reviewResignation(x.meta.Row(), 1, id.NoBroker)
 		}, Leading, nil, nil},
-		{"a resignation does not reach into the next epoch", func(x *leadershipTest) { electCorrupt(x); x.elect(2); x.successorChosen(1, 2) }, Leading, nil, nil},
+		{"a resignation does not reach into the next epoch", func(x *leadershipTest) {
+			electCorrupt(x)
+			x.elect(2)
+			x.successorChosen(1, 2)
+		}, Leading, nil, nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			x := newLeadershipTest(t)

@@ -27,7 +27,10 @@ func TestRetentionAgreement(t *testing.T) {
 		{"a mirror's rewind lowers both", func(s *retention) { s.raise(30, ""); s.rewind(5) }, result{agreed: 5, announced: 10}},
 		{"a follower copies an agreed start", func(s *retention) { s.follow(20, false, 10) }, result{agreed: 20, announced: 10}},
 		{"but not a pending one", func(s *retention) { s.follow(20, true, 10) }, result{agreed: 10, announced: 10}},
-		{"a follower that cannot delete stays refused", func(s *retention) { s.triedToDelete(20, 10); s.follow(20, true, 10) }, result{agreed: 10, announced: 10, refused: true}},
+		{"a follower that cannot delete stays refused", func(s *retention) {
+			s.triedToDelete(20, 10)
+			s.follow(20, true, 10)
+		}, result{agreed: 10, announced: 10, refused: true}},
 		{"until it has deleted", func(s *retention) { s.triedToDelete(20, 10); s.triedToDelete(20, 20) }, result{agreed: 10, announced: 10}},
 		{"or a leader asks for less", func(s *retention) { s.triedToDelete(20, 10); s.follow(10, true, 10) }, result{agreed: 10, announced: 10}},
 	} {

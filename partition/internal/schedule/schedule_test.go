@@ -56,7 +56,8 @@ func TestTasksExcludeEachOtherAndAllRun(t *testing.T) {
 				if want := scanning || deletionOwed[u.Topic] || slices.Contains(deletions, u.Topic); u.RoleOnly != want {
 					t.Fatalf("%+v, want RoleOnly %t", u, want)
 				}
-				if updates = append(updates, u); !u.RoleOnly {
+				updates = append(updates, u)
+				if !u.RoleOnly {
 					delete(updateOwed, u.TopicPartition)
 				}
 			}

@@ -87,7 +87,8 @@ func (c *cluster) keepsLeader(during func()) {
 	c.t.Helper()
 	p := c.leader().process.Load()
 	before := p.Leader()
-	if during(); p.Leader() != before {
+	during()
+	if p.Leader() != before {
 		c.t.Errorf("the leader changed from %v to %v", before, p.Leader())
 	}
 }

@@ -106,12 +106,14 @@ func TestCatchUp(t *testing.T) {
 	}
 	l.LogEnd = EntryID{19, 2}
 	for i, r := range []PeerReport{report(5, "abc", 99, 2), {}} { // c advances, then loses its own state
-		if m.Reported("c", r); m.Next(l) != Wait || m.Permissions().CatchUpTarget != p.CatchUpTarget {
+		m.Reported("c", r)
+		if m.Next(l) != Wait || m.Permissions().CatchUpTarget != p.CatchUpTarget {
 			t.Fatalf("report %d: permissions %+v", i, m.Permissions())
 		}
 	}
 	m.Reported("c", report(5, "abc", 19, 2)) // c failed to store entry 20
-	if m.Done(m.Next(l)); !m.Permissions().MayCampaign() {
+	m.Done(m.Next(l))
+	if !m.Permissions().MayCampaign() {
 		t.Errorf("after catching up: %+v", m.Permissions())
 	}
 }

@@ -108,7 +108,8 @@ func TestSegmentsOutliveAPowerCutAndAByte(t *testing.T) {
 		rafttest.Must(t, err)
 		_, err = f.WriteAt([]byte{0xff}, at+copyHeaderSize)
 		rafttest.Must(t, err)
-		if st, err = (&walMeta{fs: disk}).Load("."); err != nil || st.NextSegmentID != 7 {
+		st, err = (&walMeta{fs: disk}).Load(".")
+		if err != nil || st.NextSegmentID != 7 {
 			t.Errorf("the copy at %d is damaged: %+v, %v", at, st, err)
 		}
 	}

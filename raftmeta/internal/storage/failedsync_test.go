@@ -41,7 +41,8 @@ func TestWALIsDurableAfterFailedSyncAndRestart(t *testing.T) {
 	}
 	l := open(fs)
 	rafttest.Must(t, l.StoreLogs(cmds(1, 3)))
-	if broken.Store(true); l.StoreLogs(cmds(4, 500)) == nil {
+	broken.Store(true)
+	if l.StoreLogs(cmds(4, 500)) == nil {
 		t.Fatal("the append succeeded")
 	}
 	rafttest.Must(t, l.Close())
@@ -79,10 +80,12 @@ func TestBothCopiesAreDurableAfterFailedFlush(t *testing.T) {
 		d, _, err := openDualCopy(fs, "f", []byte("old"))
 		rafttest.Must(t, err)
 		rafttest.Must(t, d.write([]byte("new"), true))
-		if broken.Store(true); d.flush() == nil {
+		broken.Store(true)
+		if d.flush() == nil {
 			t.Fatal("the flush succeeded")
 		}
-		if broken.Store(false); restart {
+		broken.Store(false)
+		if restart {
 			d, _, err = openDualCopy(fs, "f", nil)
 			rafttest.Must(t, err)
 		}
@@ -101,7 +104,8 @@ func TestStableStoreIsReplacedAfterFailedSync(t *testing.T) {
 	rafttest.Must(t, err)
 	rafttest.Must(t, b.Maintain(true))
 	failed := b.stable
-	if broken.Store(true); b.SetUint64([]byte(keyTerm), 5) == nil {
+	broken.Store(true)
+	if b.SetUint64([]byte(keyTerm), 5) == nil {
 		t.Fatal("the write succeeded")
 	}
 	broken.Store(false)
@@ -145,7 +149,8 @@ func TestWALRetryErasesRemainsAfterFailedSync(t *testing.T) {
 	for _, fails := range []bool{true, false} {
 		broken.Store(fails)
 		_, err := f.WriteAt([]byte("entry"), 0)
-		if err = errors.Join(err, f.Sync()); (err != nil) != fails {
+		err = errors.Join(err, f.Sync())
+		if (err != nil) != fails {
 			t.Fatalf("the append returned %v", err)
 		}
 	}

@@ -129,7 +129,8 @@ func TestFailedAppendAfterTruncationReopensRaft(t *testing.T) {
 	s := d.open()
 	rafttest.Must(t, s.Log.StoreLogs(cmds(1, 5)))
 	d.failing(vfs.OpWriteAt, ".wal", func() error { return s.Log.StoreLogs(cmds(6, 6)) })
-	if wantEnd(t, s, 5); d.stale {
+	wantEnd(t, s, 5)
+	if d.stale {
 		t.Fatal("a failed append alone reopens Raft")
 	}
 	rafttest.Must(t, s.Log.DeleteRange(4, 5))

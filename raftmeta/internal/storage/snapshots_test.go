@@ -147,7 +147,8 @@ func TestSnapshotDiskFault(t *testing.T) {
 			if op.Kind == vfs.OpReadDir { // pruning may fail
 				return nil
 			}
-			if n++; n-1 == fail && !finished {
+			n++
+			if n-1 == fail && !finished {
 				return broken
 			}
 			return nil

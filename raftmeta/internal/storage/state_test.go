@@ -58,7 +58,8 @@ func TestVoteMigratesToBolt(t *testing.T) {
 	castVote(t, b, 7, "B")
 	var filed Record
 	_, value, _ := b.file.read(0)
-	if rafttest.Must(t, json.Unmarshal(value, &filed)); filed.Term != 6 {
+	rafttest.Must(t, json.Unmarshal(value, &filed))
+	if filed.Term != 6 {
 		t.Errorf("the election waited for the vote file: %+v", filed)
 	}
 	if p := storedVote(t, afterKill(t, dir)); !isVote(p, 7, "B") {
@@ -103,7 +104,8 @@ func TestVoteSurvivesFailedMigration(t *testing.T) {
 	for step := 1; ; step++ {
 		dir, left := t.TempDir(), 0
 		b, err := openStateStore(vfs.WithFaults(vfs.OS(), func(vfs.Op) error {
-			if left--; left == 0 {
+			left--
+			if left == 0 {
 				return syscall.ENOSPC
 			}
 			return nil
@@ -151,7 +153,8 @@ func TestCorruptOrRolledBackStableStoreIsDetected(t *testing.T) {
 		t.Helper()
 		rafttest.Must(t, os.WriteFile(name, content, 0o600))
 		p := storedVote(t, dir)
-		if detected += p.Lost; p.Lost == "" && !isVote(p, 7, "B") {
+		detected += p.Lost
+		if p.Lost == "" && !isVote(p, 7, "B") {
 			t.Fatalf("undetected: %+v", p)
 		}
 	}

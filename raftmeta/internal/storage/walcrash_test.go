@@ -80,7 +80,8 @@ func TestWALPowerCuts(t *testing.T) {
 			defer h.mu.Unlock()
 			if failed == nil && op.Kind != vfs.OpReadAt && cuts.IntN(12) == 0 {
 				cut := mem.CrashClone(cuts, vfs.Crash{Keep: []float64{0, 0.5, 1}[cuts.IntN(3)], Torn: cuts.IntN(2) == 0})
-				if failed = h.check(cut); failed != nil {
+				failed = h.check(cut)
+				if failed != nil {
 					failed = fmt.Errorf("power cut before %v of %s: %w", op.Kind, op.Name, failed)
 				}
 			}

@@ -181,7 +181,8 @@ func TestEarlyCommitStopsAtThePreviousEntry(t *testing.T) {
 func TestLimitSize(t *testing.T) {
 	for size, want := range map[int]int{100: 256, 4 << 10: 256, 8 << 10: 128, 64 << 10: 16, 1 << 20: 16} {
 		q := &raft.AppendEntriesRequest{Entries: slices.Repeat([]*raft.Log{{Data: make([]byte, size)}}, MaxAppendEntries)}
-		if limitSize(q); len(q.Entries) != want {
+		limitSize(q)
+		if len(q.Entries) != want {
 			t.Errorf("%d entries of %d bytes, want %d", len(q.Entries), size, want)
 		}
 	}
@@ -193,7 +194,8 @@ func TestSkipSnapshotPrefix(t *testing.T) {
 	} {
 		q := message(2, 7, 3)
 		q.PrevLogTerm = 1
-		if skipSnapshotPrefix(q, recovery.EntryID{Index: c.index, Term: c.term}); q.PrevLogEntry != c.wantPrev || len(q.Entries) != int(c.wantEntries) {
+		skipSnapshotPrefix(q, recovery.EntryID{Index: c.index, Term: c.term})
+		if q.PrevLogEntry != c.wantPrev || len(q.Entries) != int(c.wantEntries) {
 			t.Errorf("%+v: %d entries after %d", c, len(q.Entries), q.PrevLogEntry)
 		}
 	}
@@ -209,7 +211,8 @@ func TestCommitNotification(t *testing.T) {
 			t.Errorf("sent %+v", r.Command)
 		}
 		p.leader.following.Store(true)
-		if r.Respond(&raft.AppendEntriesResponse{Term: 6}, nil); next(p.b).Command != nil {
+		r.Respond(&raft.AppendEntriesResponse{Term: 6}, nil)
+		if next(p.b).Command != nil {
 			t.Error("a former leader repeats its notification")
 		}
 	})
@@ -243,7 +246,8 @@ func TestAheadIsWhatRaftWouldSend(t *testing.T) {
 				t.Errorf("%s was sent ahead", name)
 			}
 		}
-		if p.leader.following.Store(true); sent(e) != nil {
+		p.leader.following.Store(true)
+		if sent(e) != nil {
 			t.Error("a follower sent an entry ahead")
 		}
 	})
@@ -277,7 +281,8 @@ func TestFailedAppendIsRepeated(t *testing.T) {
 				}
 				r.Respond(&raft.AppendEntriesResponse{Term: 1}, err)
 			}
-			if end(p); <-done == nil {
+			end(p)
+			if <-done == nil {
 				t.Error("the append succeeded")
 			}
 		})
