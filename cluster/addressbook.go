@@ -44,7 +44,8 @@ func (c *Cluster) SetAddress(d id.DirectoryID, addr string) {
 	c.addrs[d] = addr
 	c.mu.Unlock()
 	if old != "" && old != addr {
-		c.dropPeers(fmt.Errorf("%w: address of %s changed to %s", ErrLost, d, addr), func(k peerKey, _ *peerConn) bool { return k.dir == d })
+		c.dropPeers(fmt.Errorf("%w: address of %s changed to %s", ErrLost, d, addr),
+			func(k peerKey, _ *peerConn) bool { return k.dir == d })
 	}
 }
 

@@ -98,19 +98,24 @@ func New(cfg Config) (*Cluster, error) {
 		return nil, err
 	}
 	c := &Cluster{
-		cfg: cfg, log: cfg.Logger,
+		cfg: cfg,
+		log: cfg.Logger,
 		self: Identity{ClusterID: cfg.ClusterID, Directory: cfg.Directory, Incarnation: cfg.Incarnation, Broker: id.NoBroker,
 			Version: cfg.Version, MinLevel: cfg.MinLevel, MaxLevel: cfg.MaxLevel, Addr: cfg.Advertise},
-		incarnations: incarnations{confirmed: map[id.DirectoryID]uint64{}, witnessed: map[id.DirectoryID]uint64{}, checks: map[incarnation]*incarnationCheck{}},
-		names:        map[string]*hostName{},
-		handlers:     map[string]handler{},
-		addrs:        map[id.DirectoryID]string{},
-		brokers:      map[id.BrokerID]id.DirectoryID{},
-		peers:        map[peerKey]*peerConn{},
-		served:       map[*serverConn]struct{}{},
-		sockets:      map[net.Conn]time.Time{},
-		acceptor:     map[byte]func(net.Conn, Peer){},
-		listeners:    map[*streams]struct{}{},
+		incarnations: incarnations{
+			confirmed: map[id.DirectoryID]uint64{},
+			witnessed: map[id.DirectoryID]uint64{},
+			checks:    map[incarnation]*incarnationCheck{},
+		},
+		names:     map[string]*hostName{},
+		handlers:  map[string]handler{},
+		addrs:     map[id.DirectoryID]string{},
+		brokers:   map[id.BrokerID]id.DirectoryID{},
+		peers:     map[peerKey]*peerConn{},
+		served:    map[*serverConn]struct{}{},
+		sockets:   map[net.Conn]time.Time{},
+		acceptor:  map[byte]func(net.Conn, Peer){},
+		listeners: map[*streams]struct{}{},
 	}
 	c.keys.Store(cfg.Keys)
 	c.Handle(methodIncarnation, c.incarnations.handleQuery)
@@ -410,7 +415,12 @@ func (c *Cluster) handshake(raw net.Conn) (net.Conn, byte, Peer, error) {
 // peerOf describes the other end of a connection. certificate is nil unless one was verified.
 func peerOf(self, claimed Identity, certificate *trust.Card) Peer {
 	certified := certificate != nil
-	return Peer{Identity: claimed, Member: isMember(self, claimed), Certified: certified, Expired: certified && certificate.Expired}
+	return Peer{
+		Identity:  claimed,
+		Member:    isMember(self, claimed),
+		Certified: certified,
+		Expired:   certified && certificate.Expired,
+	}
 }
 
 func (c *Cluster) accepts(kind byte) bool {
@@ -451,7 +461,9 @@ func (c *Cluster) dial(ctx context.Context, kind byte, addr string, want id.Dire
 }
 
 // dialAs makes one attempt: over TLS with keys, or in plaintext if they are nil.
-func (c *Cluster) dialAs(ctx context.Context, keys *trust.Keys, kind byte, addr string, want id.DirectoryID, mayBeFreed bool) (net.Conn, Peer, error) {
+func (c *Cluster) dialAs(
+	ctx context.Context, keys *trust.Keys, kind byte, addr string, want id.DirectoryID, mayBeFreed bool,
+) (net.Conn, Peer, error) {
 	connect, cancel := context.WithTimeout(ctx, c.cfg.DialTimeout)
 	defer cancel()
 	raw, err := c.cfg.Dial(connect, addr)
@@ -478,7 +490,9 @@ func (c *Cluster) dialAs(ctx context.Context, keys *trust.Keys, kind byte, addr 
 
 // clientHandshake is the dialer's side of handshake. want is the expected directory, or "" for any.
 // Each round trip gets its own DialTimeout.
-func (c *Cluster) clientHandshake(ctx context.Context, nc net.Conn, keys *trust.Keys, kind byte, want id.DirectoryID, mayBeFreed bool) (net.Conn, Peer, error) {
+func (c *Cluster) clientHandshake(
+	ctx context.Context, nc net.Conn, keys *trust.Keys, kind byte, want id.DirectoryID, mayBeFreed bool,
+) (net.Conn, Peer, error) {
 	asked := want
 	if mayBeFreed { // a new node that is asked for a member takes itself for that member (SoughtBy)
 		asked = ""

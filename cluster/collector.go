@@ -83,7 +83,11 @@ func (c *Collector) HandleReport(ctx context.Context, peer Peer, payload []byte)
 		return nil, err
 	}
 	if !ledger.Heard(r) {
-		return nil, &Error{Code: CodeRefusedReport, Message: fmt.Sprintf("broker %d is fenced at epoch %d or its metadata is stalled: it must catch up and register again", r.Broker, r.Epoch)}
+		return nil, &Error{
+			Code: CodeRefusedReport,
+			Message: fmt.Sprintf("broker %d is fenced at epoch %d or its metadata is stalled: it must catch up and register again",
+				r.Broker, r.Epoch),
+		}
 	}
 	proven, err := c.cfg.Prove(ctx, peer.Directory, r.Voted)
 	if err != nil || proven != term {

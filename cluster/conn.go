@@ -112,7 +112,14 @@ type conn struct {
 }
 
 func newConn(ctx context.Context, nc net.Conn, cfg *Config) *conn {
-	c := &conn{nc: nc, writeTimeout: cfg.WriteTimeout, limit: cfg.MaxQueuedBytes, wake: make(chan struct{}, 1), queued: &batch{}, spare: &batch{}}
+	c := &conn{
+		nc:           nc,
+		writeTimeout: cfg.WriteTimeout,
+		limit:        cfg.MaxQueuedBytes,
+		wake:         make(chan struct{}, 1),
+		queued:       &batch{},
+		spare:        &batch{},
+	}
 	if s, ok := nc.(secured); ok {
 		c.tls, c.nc = &s, s.wire.Conn
 		if b, ok := c.nc.(*prefixedConn); ok {
@@ -146,7 +153,9 @@ func (c *conn) enqueue(ctx context.Context, typ byte, call uint64, fixed []byte,
 }
 
 // enqueueFrom is enqueue for a payload in an arena, whose buffers are released once the frame is written.
-func (c *conn) enqueueFrom(ctx context.Context, arena *memory.Arena, typ byte, call uint64, fixed []byte, payload [][]byte) error {
+func (c *conn) enqueueFrom(
+	ctx context.Context, arena *memory.Arena, typ byte, call uint64, fixed []byte, payload [][]byte,
+) error {
 	n := frameHead + len(fixed)
 	for _, p := range payload {
 		n += len(p)

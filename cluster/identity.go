@@ -192,7 +192,8 @@ var errClosed = errors.New("connection closed without a response: the address is
 func checkHello(self Identity, kind byte, want id.DirectoryID, peer Identity) (status byte, why string) {
 	switch {
 	case want != "" && want != self.Directory:
-		return statusWrongPeer, fmt.Sprintf("this node has directory %s, not %s: the address is out of date", self.Directory, want)
+		return statusWrongPeer, fmt.Sprintf("this node has directory %s, not %s: the address is out of date",
+			self.Directory, want)
 	case peer.Directory == self.Directory && peer.Incarnation == self.Incarnation:
 		return statusSelf, "the address is the dialer's own"
 	case peer.ClusterID != "" && self.ClusterID != "" && peer.ClusterID != self.ClusterID:

@@ -173,12 +173,19 @@ func (c *Cluster) locate(caller Identity) error {
 		}
 		return nil
 	}
-	return &Error{Code: CodeStranger, Message: fmt.Sprintf("%s does not respond at its advertised address (%v): correct its cluster.advertised.listener or check the network",
-		caller.Directory, failure)}
+	return &Error{
+		Code: CodeStranger,
+		Message: fmt.Sprintf("%s does not respond at its advertised address (%v): correct its cluster.advertised.listener or check the network",
+			caller.Directory, failure),
+	}
 }
 
 func errDuplicate(d id.DirectoryID, addr string) error {
-	return &Error{Code: CodeDuplicate, Message: fmt.Sprintf("another process runs with the data directory %s at %s, so the caller is a copy of that node: stop it", d, addr)}
+	return &Error{
+		Code: CodeDuplicate,
+		Message: fmt.Sprintf("another process runs with the data directory %s at %s, so the caller is a copy of that node: stop it",
+			d, addr),
+	}
 }
 
 // refusesCaller reports whether err concerns the caller rather than the call. Its cause may be tied to

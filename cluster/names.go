@@ -206,7 +206,9 @@ type attempt struct {
 
 // firstToConnect tries ips in order, and starts the next when one fails or takes fallbackDelay. It
 // returns when all its attempts have ended.
-func firstToConnect(ctx context.Context, ips []string, try func(context.Context, string) attempt) (won attempt, failures map[string]error) {
+func firstToConnect(
+	ctx context.Context, ips []string, try func(context.Context, string) attempt,
+) (won attempt, failures map[string]error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	failures = map[string]error{}

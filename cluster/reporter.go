@@ -257,7 +257,8 @@ func (r *Reporter) Leave(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			pause.Stop()
-			return fmt.Errorf("cluster: the controller did not acknowledge the shutdown and will wait for the lease to expire: %w", errors.Join(err, ctx.Err()))
+			return fmt.Errorf("cluster: the controller did not acknowledge the shutdown and will wait for the lease to expire: %w",
+				errors.Join(err, ctx.Err()))
 		case <-changed:
 		case <-pause.C:
 		}

@@ -104,8 +104,15 @@ func decodeReport(b []byte) (*Report, error) {
 	r.RegistrySeq = d.uint64()
 	for range d.count(fetchKeyMin + 2 + 2 + 4 + 1 + 8) {
 		k := d.fetchKey()
-		r.Fetches = append(r.Fetches, Fetch{Conn: k.Conn, TopicPartition: k.TopicPartition, ClientID: d.string(), Host: d.string(),
-			Age: time.Duration(d.uint32()) * time.Millisecond, Closed: d.uint8() == 1, End: id.Offset(d.uint64())})
+		r.Fetches = append(r.Fetches, Fetch{
+			Conn:           k.Conn,
+			TopicPartition: k.TopicPartition,
+			ClientID:       d.string(),
+			Host:           d.string(),
+			Age:            time.Duration(d.uint32()) * time.Millisecond,
+			Closed:         d.uint8() == 1,
+			End:            id.Offset(d.uint64()),
+		})
 	}
 	for range d.count(fetchKeyMin) {
 		r.Gone = append(r.Gone, d.fetchKey())

@@ -19,8 +19,8 @@ import (
 // to the port. An *Error reaches the caller as it is, any other error as CodeInternal.
 type HandlerFunc func(ctx context.Context, peer Peer, payload []byte) ([]byte, error)
 
-// VecHandlerFunc is a HandlerFunc whose reply is written from several slices without joining them (replica fetch). They may come
-// from the memory.Arena of ctx.
+// VecHandlerFunc is a HandlerFunc whose reply is written from several slices without joining them (replica fetch). They
+// may come from the memory.Arena of ctx.
 type VecHandlerFunc func(ctx context.Context, peer Peer, payload []byte) (net.Buffers, error)
 
 type handler struct {
@@ -85,8 +85,8 @@ func (c *Cluster) Call(ctx context.Context, t Target, method string, payload []b
 	return c.call(ctx, t, classControl, method, payload)
 }
 
-// CallBulk is Call over a connection of its own, so that megabytes do not delay small calls. If ctx has a memory.Arena, the reply
-// is valid until that is released.
+// CallBulk is Call over a connection of its own, so that megabytes do not delay small calls. If ctx has a memory.Arena,
+// the reply is valid until that is released.
 func (c *Cluster) CallBulk(ctx context.Context, t Target, method string, payload []byte) ([]byte, error) {
 	return c.call(ctx, t, classBulk, method, payload)
 }

@@ -313,7 +313,8 @@ func (c *Cluster) checkCertificate(nc net.Conn, kind byte, card *trust.Card, pee
 		return statusUnregistered, string(peer.Directory) + " needs a join token to rejoin (`barnabas cluster token`)"
 	}
 	if card.Expired && standing == Member && card.Since == 0 { // or a join token would grant access forever
-		return statusNotMember, fmt.Sprintf("its first certificate has expired: start that node with a join token (`barnabas cluster token --for %s`)%s", peer.Directory, c.clockAdvice())
+		return statusNotMember, fmt.Sprintf("its first certificate has expired: start that node with a join token (`barnabas cluster token --for %s`)%s",
+			peer.Directory, c.clockAdvice())
 	}
 	if card.Expired && standing != Member {
 		return statusNotMember, "the certificate has expired: start that node with a join token (`barnabas cluster token`)" + c.clockAdvice()
@@ -404,7 +405,8 @@ func (c *Cluster) AskToJoin(ctx context.Context, addr, fingerprint string, quest
 		_, err = c.readCertificate(keys, shown)
 	}
 	if !ok || err != nil {
-		return nil, unreachable(addr, fmt.Errorf("%w than the join token is for: the CA fingerprint differs. `barnabas cluster certify` invalidates older tokens", ErrOtherCluster))
+		return nil, unreachable(addr, fmt.Errorf("%w than the join token is for: the CA fingerprint differs. `barnabas cluster certify` invalidates older tokens",
+			ErrOtherCluster))
 	}
 	if len(question) > maxHello {
 		return nil, fmt.Errorf("%w: request of %d bytes", ErrTooLarge, len(question))

@@ -33,7 +33,13 @@ type serverConn struct {
 
 // serve runs an accepted RPC connection until it ends and its handlers have returned.
 func (c *Cluster) serve(nc net.Conn, peer Peer) {
-	s := &serverConn{c: c, conn: newConn(c.ctx, nc, &c.cfg), peer: peer, running: map[uint64]context.CancelFunc{}, spare: make(chan func())}
+	s := &serverConn{
+		c:       c,
+		conn:    newConn(c.ctx, nc, &c.cfg),
+		peer:    peer,
+		running: map[uint64]context.CancelFunc{},
+		spare:   make(chan func()),
+	}
 	c.mu.Lock()
 	if c.stopped || !s.conn.secured() && c.refusesPlain() { // either may have changed since the handshake
 		c.mu.Unlock()
@@ -142,7 +148,10 @@ func (s *serverConn) request(f frame) error {
 	case !h.allowExpired && peer.Expired:
 		refusal = &Error{Code: CodeStranger, Message: method + " is not available with an expired certificate"}
 	case len(s.running) >= s.c.cfg.MaxCalls || s.inflight+len(f.body) > maxInflight && s.inflight > 0:
-		refusal = &Error{Code: CodeBusy, Message: fmt.Sprintf("%d calls with %d bytes are running for this peer", len(s.running), s.inflight)}
+		refusal = &Error{
+			Code:    CodeBusy,
+			Message: fmt.Sprintf("%d calls with %d bytes are running for this peer", len(s.running), s.inflight),
+		}
 	case s.running[f.call] != nil:
 		s.mu.Unlock()
 		return fmt.Errorf("call number %d used twice", f.call)

@@ -40,7 +40,8 @@ func (c *Cluster) askWitness(caller Identity) {
 		return
 	}
 	if c.incarnations.witness(incarnation{caller.Directory, caller.Incarnation}) {
-		c.log.Info("cluster: accepting a process that another member has found at its address", "directory", caller.Directory, "witness", witness)
+		c.log.Info("cluster: accepting a process that another member has found at its address",
+			"directory", caller.Directory, "witness", witness)
 	}
 }
 

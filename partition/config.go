@@ -25,8 +25,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// MaxBatchBytes is the largest batch that a topic may be configured to take. It has to fit a request, a reply between nodes, and the memory
-// of responses.
+// MaxBatchBytes is the largest batch that a topic may be configured to take. It has to fit a request, a reply between
+// nodes, and the memory of responses.
 const MaxBatchBytes = peerwire.MaxBatchBytes
 
 // Config holds the broker's settings. A name in brackets is the topic setting that overrides the
@@ -43,7 +43,8 @@ type Config struct {
 	MaxMessageBytes int
 	// MinISR is min.insync.replicas [same]; 0: (replicas+1)/2. A value above the replica count counts as that.
 	MinISR int
-	// ReadBelowMinISR advances the high watermark with fewer than MinISR replicas in sync (strict.min.isr.enable=false). acks=all still needs MinISR.
+	// ReadBelowMinISR advances the high watermark with fewer than MinISR replicas in sync
+	// (strict.min.isr.enable=false). acks=all still needs MinISR.
 	ReadBelowMinISR bool
 	// UncleanElection is unclean.leader.election.enable [same].
 	UncleanElection bool
@@ -70,11 +71,12 @@ type Config struct {
 	DeleteDelay time.Duration
 	// TimestampType is log.message.timestamp.type [message.timestamp.type].
 	TimestampType record.TimestampType
-	// TimestampBeforeMax and TimestampAfterMax are log.message.timestamp.before.max.ms and .after.max.ms [the same without log]. Defaults:
+	// TimestampBeforeMax and TimestampAfterMax are log.message.timestamp.before.max.ms and .after.max.ms [the same
+	// without log]. Defaults:
 	// any, and 1 h.
 	TimestampBeforeMax, TimestampAfterMax time.Duration
-	// ReplicaLagMax is replica.lag.time.max.ms: a follower that was not caught up for longer leaves the ISR. Default 10 s. Time in
-	// which the leader itself did not run, or parked the follower's fetch, does not count.
+	// ReplicaLagMax is replica.lag.time.max.ms: a follower that was not caught up for longer leaves the ISR. Default 10
+	// s. Time in which the leader itself did not run, or parked the follower's fetch, does not count.
 	ReplicaLagMax time.Duration
 	// ReplacedAfter is how long a leader without a lease holds writes before it assumes that it was replaced. It follows
 	// from broker.session.timeout.ms and cluster.heartbeat.timeout.ms. Default 1 s.
@@ -100,8 +102,8 @@ type Config struct {
 	// RetryFailed is the delay before a failed replica is reopened, and how long a full disk must
 	// have free space before it accepts writes again. Default 10 s.
 	RetryFailed time.Duration
-	// BrokerDefaults are the broker's static settings by key. They supply the defaults of topic settings, and take precedence
-	// over the fields that do the same.
+	// BrokerDefaults are the broker's static settings by key. They supply the defaults of topic settings, and take
+	// precedence over the fields that do the same.
 	BrokerDefaults map[string]string
 	// OpenFiles bounds the files that all logs together keep open. Default 1000.
 	OpenFiles int
@@ -159,10 +161,12 @@ func (c Config) validate() error {
 		errs = append(errs, fmt.Errorf("MinISR is %d, must not be negative", c.MinISR))
 	}
 	if c.ReplicaLagMax < 0 || c.RetryFailed < 0 || c.ProducerExpiry < 0 {
-		errs = append(errs, fmt.Errorf("ReplicaLagMax %v, RetryFailed %v and ProducerExpiry %v must be positive", c.ReplicaLagMax, c.RetryFailed, c.ProducerExpiry))
+		errs = append(errs, fmt.Errorf("ReplicaLagMax %v, RetryFailed %v and ProducerExpiry %v must be positive",
+			c.ReplicaLagMax, c.RetryFailed, c.ProducerExpiry))
 	}
 	if c.ReplicaFetchWait < 0 || c.ReplicaFetchWait > fetchsession.MaxWait {
-		errs = append(errs, fmt.Errorf("ReplicaFetchWait is %v, must be between 0 and %v", c.ReplicaFetchWait, fetchsession.MaxWait))
+		errs = append(errs, fmt.Errorf("ReplicaFetchWait is %v, must be between 0 and %v",
+			c.ReplicaFetchWait, fetchsession.MaxWait))
 	}
 	return errors.Join(errs...)
 }
@@ -272,7 +276,8 @@ type Cleaner struct {
 	Every          time.Duration // log.cleaner.backoff.ms; default 15 s
 	MemoryBytes    int64         // log.cleaner.dedupe.buffer.size, for the keys of all compactions; default 128 MiB
 	BytesPerSecond float64       // log.cleaner.io.max.bytes.per.second, read and written; 0: any
-	// Defaults of topics: min.cleanable.dirty.ratio (0.5), delete.retention.ms (a day), min. and max.compaction.lag.ms (0 and never).
+	// Defaults of topics: min.cleanable.dirty.ratio (0.5), delete.retention.ms (a day), min. and max.compaction.lag.ms
+	// (0 and never).
 	DirtyRatio                        float64
 	DeletesKeptMs, MinLagMs, MaxLagMs int64
 }
@@ -303,5 +308,10 @@ func (m *Manager) cleaner() maintenance.CleanerConfig {
 	c.Every = time.Duration(min(set.Number(setting.LogCleanerBackoffMs.Name, float64(c.Every.Milliseconds())), maxCleanerBackoffMs)) * time.Millisecond
 	c.MemoryBytes = int64(min(set.Number(setting.LogCleanerDedupeBufferSize.Name, float64(c.MemoryBytes)), maxCleanerBytes))
 	c.BytesPerSecond = set.Number(setting.LogCleanerIOMaxBytesPerSecond.Name, c.BytesPerSecond)
-	return maintenance.CleanerConfig{Threads: c.Threads, Every: c.Every, MemoryBytes: c.MemoryBytes, BytesPerSecond: c.BytesPerSecond}
+	return maintenance.CleanerConfig{
+		Threads:        c.Threads,
+		Every:          c.Every,
+		MemoryBytes:    c.MemoryBytes,
+		BytesPerSecond: c.BytesPerSecond,
+	}
 }

@@ -22,9 +22,9 @@ type DeleteResult struct {
 	Err      error
 }
 
-// DeleteRecords deletes everything below the given offsets (DeleteRecords), and waits until each live replica has done it, at most for
-// timeout. Errors: ErrUnknownTopicOrPartition, ErrNotLeader,
-// ErrOffsetOutOfRange above the high watermark, ErrPolicyViolation for a topic that is only compacted, ErrRequestTimedOut, ErrStorage.
+// DeleteRecords deletes everything below the given offsets (DeleteRecords), and waits until each live replica has done
+// it, at most for timeout. Errors: ErrUnknownTopicOrPartition, ErrNotLeader, ErrOffsetOutOfRange above the high
+// watermark, ErrPolicyViolation for a topic that is only compacted, ErrRequestTimedOut, ErrStorage.
 func (m *Manager) DeleteRecords(ctx context.Context, items []DeleteItem, timeout time.Duration) []DeleteResult {
 	out := make([]DeleteResult, len(items))
 	p := replica.Waiter{Timeout: timeout}
@@ -55,7 +55,8 @@ func (m *Manager) DeleteRecords(ctx context.Context, items []DeleteItem, timeout
 			case start >= items[i].Offset:
 				out[i], waits[i] = DeleteResult{start, nil}, nil
 			case p.Expired:
-				out[i] = DeleteResult{-1, fmt.Errorf("%w: the low watermark of %s is still %d: a live replica has not completed the deletion", ErrRequestTimedOut, r, start)}
+				out[i] = DeleteResult{-1, fmt.Errorf("%w: the low watermark of %s is still %d: a live replica has not completed the deletion",
+					ErrRequestTimedOut, r, start)}
 			default:
 				left++
 			}

@@ -47,7 +47,13 @@ func (r reader) readDown(req *FetchRequest, item *FetchItem, hw id.Offset, limit
 
 // convertBatches converts the batches of one read. The result may use scratch.
 func (r reader) convertBatches(rules record.DownRules, scratch *memory.Arena) (down record.Down, err error) {
-	batches, err := r.read(log.Fetch{Offset: rules.From, MaxBytes: rules.MaxBytes, UpTo: rules.UpTo, MinOneBatch: true, Buffer: scratch.Buffer})
+	batches, err := r.read(log.Fetch{
+		Offset:      rules.From,
+		MaxBytes:    rules.MaxBytes,
+		UpTo:        rules.UpTo,
+		MinOneBatch: true,
+		Buffer:      scratch.Buffer,
+	})
 	if err != nil {
 		return record.Down{}, err
 	}

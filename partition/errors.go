@@ -47,8 +47,8 @@ var (
 // RecordsError says which records of a batch are wrong.
 type RecordsError = record.RecordsError
 
-// Code returns the Kafka error code of an error of this package, package record or package log, wherever it is wrapped: 0 for
-// nil, -1 (UNKNOWN_SERVER_ERROR) for anything else.
+// Code returns the Kafka error code of an error of this package, package record or package log, wherever it is wrapped:
+// 0 for nil, -1 (UNKNOWN_SERVER_ERROR) for anything else.
 func Code(err error) int16 {
 	return errcode.Code(err)
 }

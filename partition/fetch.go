@@ -51,8 +51,8 @@ type FetchRequest struct {
 	Memory Memory
 	// Files allows large results to be returned as file ranges for sendfile, from version 10 on.
 	Files bool
-	// Cursor is the partition at which a Fetch before v3 starts to read if not everything fits. Fetch updates it, and the caller keeps it
-	// for the connection's next request. nil: the first item.
+	// Cursor is the partition at which a Fetch before v3 starts to read if not everything fits. Fetch updates it, and
+	// the caller keeps it for the connection's next request. nil: the first item.
 	Cursor *id.TopicPartition
 	// Session, if set, keeps the items whose results are Idle, so that later fetches need not read them until they change.
 	Session *FetchSession
@@ -64,7 +64,8 @@ type FetchRequest struct {
 
 	cold  coldFetch
 	watch fetchWatch
-	// now is the Boot time at which the current pass over the items began, and leased whether the broker lease was held then.
+	// now is the Boot time at which the current pass over the items began, and leased whether the broker lease was held
+	// then.
 	now    time.Duration
 	leased bool
 }
@@ -414,8 +415,11 @@ func (m *Manager) settleItems(ctx context.Context, req *FetchRequest, out []Fetc
 	}
 }
 
-// fetchItem reads one partition, and has w woken by its next change. first says that nothing has been read yet, so that one batch may pass the limits.
-func (m *Manager) fetchItem(ctx context.Context, req *FetchRequest, item *FetchItem, w *watch, left, share int, first bool) (res FetchResult, wait time.Duration) {
+// fetchItem reads one partition, and has w woken by its next change. first says that nothing has been read yet, so that
+// one batch may pass the limits.
+func (m *Manager) fetchItem(
+	ctx context.Context, req *FetchRequest, item *FetchItem, w *watch, left, share int, first bool,
+) (res FetchResult, wait time.Duration) {
 	r, err := m.replicas.LookupID(item.Topic, item.TopicID, item.Partition)
 	if err != nil {
 		return failedResult(err), 0
@@ -432,7 +436,13 @@ func (m *Manager) fetchItem(ctx context.Context, req *FetchRequest, item *FetchI
 	}
 	l, hw := s.Log, s.HighWatermark
 	span := m.spanOf(r, l)
-	res = FetchResult{HighWatermark: hw, LastStable: l.FirstUnstable(hw), LogStart: span.start, Nearby: nearby, traffic: r.Traffic}
+	res = FetchResult{
+		HighWatermark: hw,
+		LastStable:    l.FirstUnstable(hw),
+		LogStart:      span.start,
+		Nearby:        nearby,
+		traffic:       r.Traffic,
+	}
 	end := hw
 	if req.Isolation == ReadCommitted {
 		end = res.LastStable
@@ -441,7 +451,8 @@ func (m *Manager) fetchItem(ctx context.Context, req *FetchRequest, item *FetchI
 	switch {
 	case res.Diverging != nil || err != nil:
 	case item.Offset < res.LogStart || item.Offset > l.LogEnd():
-		err = fmt.Errorf("%w: %s has offsets %d to %d, requested %d", ErrOffsetOutOfRange, r, res.LogStart, l.LogEnd(), item.Offset)
+		err = fmt.Errorf("%w: %s has offsets %d to %d, requested %d",
+			ErrOffsetOutOfRange, r, res.LogStart, l.LogEnd(), item.Offset)
 	case req.Version >= 4 && req.Version < 10 && r.Config().Compression.Codec == record.Zstd:
 		// As in Kafka, only the topic's setting counts, not a batch's codec. Before v4, conversion decompresses zstd.
 		err = fmt.Errorf("%w: %s has compression.type=zstd", ErrUnsupportedForFetch, r)
@@ -496,7 +507,9 @@ type readBounds struct {
 }
 
 // readLocal reads an item from the local log into res.
-func (m *Manager) readLocal(ctx context.Context, req *FetchRequest, item *FetchItem, local localSource, b readBounds, res *FetchResult) error {
+func (m *Manager) readLocal(
+	ctx context.Context, req *FetchRequest, item *FetchItem, local localSource, b readBounds, res *FetchResult,
+) error {
 	read := replica.ClientRead{Kind: replica.ReadRecords, At: int64(item.Offset)}
 	if req.Isolation == ReadCommitted {
 		read.Kind = replica.ReadCommitted
@@ -568,7 +581,9 @@ func (r reader) sizeAt(offset id.Offset) (int, error) {
 
 // readFor reads below hw in the format of the request's version. The response's first batch is
 // returned even if it exceeds limit, once memory is available.
-func (r reader) readFor(ctx context.Context, req *FetchRequest, item *FetchItem, hw id.Offset, limit int, first bool) ([]byte, error) {
+func (r reader) readFor(
+	ctx context.Context, req *FetchRequest, item *FetchItem, hw id.Offset, limit int, first bool,
+) ([]byte, error) {
 	data, err := r.readWithin(req, item, hw, limit, false)
 	old := req.Version < 3 // gets a partial message only if its own limit is too small
 	if len(data) > 0 || err != nil || !first && !(old && limit >= item.MaxBytes) {

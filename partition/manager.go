@@ -66,13 +66,37 @@ func New(cfg Config, deps Deps) (*Manager, error) {
 	}
 	files := vfs.Bounded(deps.FS, cfg.OpenFiles)
 	e := &env.Env{
-		UnsyncedAcks: cfg.UnsyncedAcks, ReadBelowMinISR: cfg.ReadBelowMinISR, ReadNearby: cfg.ReadNearby,
-		ReplicaLagMax: cfg.ReplicaLagMax, ReplicaFetchWait: cfg.ReplicaFetchWait, RetryFailed: cfg.RetryFailed,
-		ReplacedAfter: cfg.ReplacedAfter, IsolatedAfter: cfg.IsolatedAfter, Isolated: deps.Isolated,
-		ReplicaFetchBytes: cfg.ReplicaFetchBytes, ReplicaReplyBytes: cfg.ReplicaReplyBytes, Workers: cfg.Workers, Activity: deps.Activity,
-		FS: files, Clock: deps.Clock, Date: deps.Date, Log: deps.Logger, Self: deps.Self, Lease: deps.Lease, Disk: deps.Disk, Synced: deps.Synced,
-		InitialView: deps.Views.View, Propose: deps.Proposer.Propose, Call: deps.Peers.Call, OpenCredentials: deps.OpenCredentials, Network: deps.Network,
-		Remote: deps.Remote, Restorer: deps.Restorer, BackupInterval: cfg.BackupInterval, RequestPoint: deps.RequestPoint, CallBacklog: backlogCaller(deps.Peers),
+		UnsyncedAcks:      cfg.UnsyncedAcks,
+		ReadBelowMinISR:   cfg.ReadBelowMinISR,
+		ReadNearby:        cfg.ReadNearby,
+		ReplicaLagMax:     cfg.ReplicaLagMax,
+		ReplicaFetchWait:  cfg.ReplicaFetchWait,
+		RetryFailed:       cfg.RetryFailed,
+		ReplacedAfter:     cfg.ReplacedAfter,
+		IsolatedAfter:     cfg.IsolatedAfter,
+		Isolated:          deps.Isolated,
+		ReplicaFetchBytes: cfg.ReplicaFetchBytes,
+		ReplicaReplyBytes: cfg.ReplicaReplyBytes,
+		Workers:           cfg.Workers,
+		Activity:          deps.Activity,
+		FS:                files,
+		Clock:             deps.Clock,
+		Date:              deps.Date,
+		Log:               deps.Logger,
+		Self:              deps.Self,
+		Lease:             deps.Lease,
+		Disk:              deps.Disk,
+		Synced:            deps.Synced,
+		InitialView:       deps.Views.View,
+		Propose:           deps.Proposer.Propose,
+		Call:              deps.Peers.Call,
+		OpenCredentials:   deps.OpenCredentials,
+		Network:           deps.Network,
+		Remote:            deps.Remote,
+		Restorer:          deps.Restorer,
+		BackupInterval:    cfg.BackupInterval,
+		RequestPoint:      deps.RequestPoint,
+		CallBacklog:       backlogCaller(deps.Peers),
 	}
 	var paths []string
 	for _, d := range cfg.Dirs {
@@ -81,11 +105,25 @@ func New(cfg Config, deps Deps) (*Manager, error) {
 	dirs := logdir.NewSet(e, paths)
 	replicas := replica.NewSet(e, dirs)
 	m := &Manager{
-		cfg: cfg, env: e, files: files, restored: deps.RolledBack, small: &log.SmallSegments{Own: 16, Each: 4096, All: 100_000},
-		dirs: dirs, replicas: replicas, sessions: fetchsession.NewCache(e, replicas), markers: markers.NewWriter(e, replicas),
-		jobs: maintenance.NewJobs(e, replicas, len(paths)), deleter: maintenance.NewDeleter(e, replicas, dirs), mirrors: mirror.NewSet(e), work: newWorkQueue(),
-		budget:   maintenance.NewProducerBudget(e, cfg.MaxProducerBytes),
-		restores: restore.NewDownloads(e), checkpointDue: task.NewSignal(), diskUnwritable: task.NewSignal(), ready: make(chan struct{}), silent: make(chan struct{}),
+		cfg:            cfg,
+		env:            e,
+		files:          files,
+		restored:       deps.RolledBack,
+		small:          &log.SmallSegments{Own: 16, Each: 4096, All: 100_000},
+		dirs:           dirs,
+		replicas:       replicas,
+		sessions:       fetchsession.NewCache(e, replicas),
+		markers:        markers.NewWriter(e, replicas),
+		jobs:           maintenance.NewJobs(e, replicas, len(paths)),
+		deleter:        maintenance.NewDeleter(e, replicas, dirs),
+		mirrors:        mirror.NewSet(e),
+		work:           newWorkQueue(),
+		budget:         maintenance.NewProducerBudget(e, cfg.MaxProducerBytes),
+		restores:       restore.NewDownloads(e),
+		checkpointDue:  task.NewSignal(),
+		diskUnwritable: task.NewSignal(),
+		ready:          make(chan struct{}),
+		silent:         make(chan struct{}),
 	}
 	m.moves = maintenance.NewMover(e, replicas, dirs, m.work.reconcile)
 	// The directories share the memory for a leader's responses.
@@ -98,8 +136,10 @@ func New(cfg Config, deps Deps) (*Manager, error) {
 			return fetcher.NewBacklogSource(e, leader, dir, responseBytes)
 		},
 		ResponseBytes: responseBytes,
-		Sync:          replica.Sync, AwaitChanges: m.work.awaitRoles, Throttle: e.Throttle(setting.FollowerReplicationThrottledRate.Name),
-		MayPause: func(r *replica.Replica) bool { return r.Meta.MayPauseCatchUp() },
+		Sync:          replica.Sync,
+		AwaitChanges:  m.work.awaitRoles,
+		Throttle:      e.Throttle(setting.FollowerReplicationThrottledRate.Name),
+		MayPause:      func(r *replica.Replica) bool { return r.Meta.MayPauseCatchUp() },
 		MayOverlap: func(r *replica.Replica, bytes int) bool {
 			return e.View().Level() >= feature.OverlappedFetches && bytes >= r.Dir.LargeWrite()
 		},
@@ -108,7 +148,11 @@ func New(cfg Config, deps Deps) (*Manager, error) {
 		r := replicas.Find(tp)
 		return r, r != nil
 	}
-	dirs.Events = logdir.Events{Offline: replicas.FailDir, SpaceChanged: m.fetchers.RefreshAll, Unwritable: m.diskUnwritable.Notify}
+	dirs.Events = logdir.Events{
+		Offline:      replicas.FailDir,
+		SpaceChanged: m.fetchers.RefreshAll,
+		Unwritable:   m.diskUnwritable.Notify,
+	}
 	return m, nil
 }
 
@@ -123,8 +167,14 @@ func (m *Manager) Run(ctx context.Context) error {
 	defer cancel()
 	m.env.Start(ctx)
 	m.env.PinView()
-	m.replicas.Start(replica.Host{Fetchers: m.fetchers, Reconcile: m.work.reconcile, WriteMarkers: m.markers.AddMissing, AbortHanging: m.markers.Inspect,
-		FoundCorruption: m.jobs.FoundCorruption, SetAside: m.deleter.SetAside})
+	m.replicas.Start(replica.Host{
+		Fetchers:        m.fetchers,
+		Reconcile:       m.work.reconcile,
+		WriteMarkers:    m.markers.AddMissing,
+		AbortHanging:    m.markers.Inspect,
+		FoundCorruption: m.jobs.FoundCorruption,
+		SetAside:        m.deleter.SetAside,
+	})
 	m.markers.Start()
 	m.SelfChanged()
 	for _, loop := range []func(context.Context){m.reconcile, m.housekeep, m.budget.Run, m.checkpointEnds, m.shedLeadership, m.yieldWhileDemoted, m.moves.Run, m.restores.Report} {

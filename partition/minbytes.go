@@ -48,7 +48,9 @@ func (a *accumulated) add(req *FetchRequest, i int, res *FetchResult) {
 
 // countNew adds the new records of the items with the given indexes, and reports whether the fetch is
 // ready for a full read. again is as for fetchOnce.
-func (m *Manager) countNew(ctx context.Context, req *FetchRequest, a *accumulated, changed []int) (again time.Duration, ready bool) {
+func (m *Manager) countNew(
+	ctx context.Context, req *FetchRequest, a *accumulated, changed []int,
+) (again time.Duration, ready bool) {
 	again = replica.UntilWoken
 	limit := m.responseLimit(req)
 	goal := min(req.MinBytes, limit)

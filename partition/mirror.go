@@ -16,7 +16,8 @@ type MirrorStatus struct {
 	OpenTransactions               int
 	// SinceCaughtUp and SinceContact count at most from when this broker became the leader.
 	SinceCaughtUp, SinceContact time.Duration
-	// Fault is empty, or one of unreachable, authentication, authorization, deleted, recreated, diverged, retention, corrupt, unverified and local.
+	// Fault is empty, or one of unreachable, authentication, authorization, deleted, recreated, diverged, retention,
+	// corrupt, unverified and local.
 	// Reason gives its cause and remedy.
 	Fault, Reason string
 

@@ -64,7 +64,9 @@ func (s *leaderRead) confirmLease() error {
 //
 // Errors: ErrUnknownTopicOrPartition, ErrNotLeader, ErrFencedLeaderEpoch, ErrUnknownLeaderEpoch,
 // ErrOffsetNotAvailable (clients before v5 need ErrNotLeader instead), ErrStorage.
-func (m *Manager) ListOffset(topic string, partition int32, ts int64, epoch id.LeaderEpoch, level Isolation) (TimedOffset, error) {
+func (m *Manager) ListOffset(
+	topic string, partition int32, ts int64, epoch id.LeaderEpoch, level Isolation,
+) (TimedOffset, error) {
 	s, err := m.leader(topic, partition, epoch)
 	if err != nil {
 		return TimedOffset{}, err
@@ -73,7 +75,9 @@ func (m *Manager) ListOffset(topic string, partition int32, ts int64, epoch id.L
 }
 
 // ListReplicaOffset is like ListOffset, but an in-sync follower also responds, from its own log.
-func (m *Manager) ListReplicaOffset(topic string, partition int32, ts int64, epoch id.LeaderEpoch, level Isolation) (TimedOffset, error) {
+func (m *Manager) ListReplicaOffset(
+	topic string, partition int32, ts int64, epoch id.LeaderEpoch, level Isolation,
+) (TimedOffset, error) {
 	r, err := m.replicas.Lookup(topic, partition)
 	if err != nil {
 		return TimedOffset{}, err
@@ -227,9 +231,12 @@ func (s *leaderRead) startsBefore(cs []segmentStart, ts int64) []id.Offset {
 	return out
 }
 
-// EndOffsetForEpoch answers OffsetForLeaderEpoch: the largest epoch that is at most the asked one, and where it ends; (-1, -1) if
-// the asked one is newer than all. current is the client's leader epoch, -1: not checked. Errors as for ListOffset.
-func (m *Manager) EndOffsetForEpoch(topic string, partition int32, current, asked id.LeaderEpoch) (id.LeaderEpoch, id.Offset, error) {
+// EndOffsetForEpoch answers OffsetForLeaderEpoch: the largest epoch that is at most the asked one, and where it ends;
+// (-1, -1) if the asked one is newer than all. current is the client's leader epoch, -1: not checked. Errors as for
+// ListOffset.
+func (m *Manager) EndOffsetForEpoch(
+	topic string, partition int32, current, asked id.LeaderEpoch,
+) (id.LeaderEpoch, id.Offset, error) {
 	s, err := m.leader(topic, partition, current)
 	if err != nil {
 		return -1, -1, err

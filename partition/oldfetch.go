@@ -9,9 +9,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// Fetch v0 to v2 have no limit on the response, so their clients list partitions in a fixed order and expect data from all of them. The
-// broker does limit responses, and therefore has to provide the fairness that later clients get by reordering (KIP-74). It divides the
-// response among the partitions that have records, and starts the next response at the first partition that did not fit.
+// Fetch v0 to v2 have no limit on the response, so their clients list partitions in a fixed order and expect data from
+// all of them. The broker does limit responses, and therefore has to provide the fairness that later clients get by
+// reordering (KIP-74). It divides the response among the partitions that have records, and starts the next response at
+// the first partition that did not fit.
 
 // noShare is the share of a partition when the response need not be divided.
 const noShare = math.MaxInt
@@ -69,7 +70,8 @@ func (m *Manager) backlog(item *FetchItem) int {
 	return int(min(float64(hw-item.Offset)*recordSize, float64(item.MaxBytes)))
 }
 
-// fairShare is the max-min fair share of budget: smaller demands are met in full, and the others divide the rest equally. It sorts demands.
+// fairShare is the max-min fair share of budget: smaller demands are met in full, and the others divide the rest
+// equally. It sorts demands.
 func fairShare(demands []int, budget int) int {
 	slices.Sort(demands)
 	for i, demand := range demands {
@@ -82,7 +84,9 @@ func fairShare(demands []int, budget int) int {
 }
 
 // readShare is readFor, limited to about share bytes if a message fits into that.
-func (r reader) readShare(ctx context.Context, req *FetchRequest, item *FetchItem, hw id.Offset, limit, share int, first bool) ([]byte, error) {
+func (r reader) readShare(
+	ctx context.Context, req *FetchRequest, item *FetchItem, hw id.Offset, limit, share int, first bool,
+) ([]byte, error) {
 	if share == noShare {
 		return r.readFor(ctx, req, item, hw, limit, first)
 	}

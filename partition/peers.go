@@ -30,9 +30,12 @@ func backlogCaller(p Peers) env.Caller {
 // HandleReplicaFetch serves MethodFetch, waiting until there is news for the follower. It returns
 // ErrStaleBrokerEpoch if the sender has since re-registered, ErrInvalidRequest for a malformed
 // payload, or fetchsession.ErrSuperseded. Partition errors are Kafka codes in the response.
-func (m *Manager) HandleReplicaFetch(ctx context.Context, from id.BrokerID, fromEpoch id.BrokerEpoch, payload []byte) (net.Buffers, error) {
+func (m *Manager) HandleReplicaFetch(
+	ctx context.Context, from id.BrokerID, fromEpoch id.BrokerEpoch, payload []byte,
+) (net.Buffers, error) {
 	if newest := m.env.BrokerEpoch(from); fromEpoch < newest {
-		return nil, fmt.Errorf("%w: broker %d fetched at epoch %d, current epoch is %d", ErrStaleBrokerEpoch, from, fromEpoch, newest)
+		return nil, fmt.Errorf("%w: broker %d fetched at epoch %d, current epoch is %d",
+			ErrStaleBrokerEpoch, from, fromEpoch, newest)
 	}
 	var req *peerwire.Request
 	body, err := peerwire.Body(payload)
@@ -52,7 +55,8 @@ func (m *Manager) HandleReplicaFetch(ctx context.Context, from id.BrokerID, from
 	return Buffers(AppendFetchResponse(slices.Grow(peerwire.Header(), 64+64*len(res.Partitions)), res.Message(), nil, nil)), nil
 }
 
-// MethodFinalFetch is a new leader's last fetch from its predecessor. Request and response are bodies of Fetch at peerwire.Version, without a session.
+// MethodFinalFetch is a new leader's last fetch from its predecessor. Request and response are bodies of Fetch at
+// peerwire.Version, without a session.
 // The request names the previous leader epoch. The response lists only partitions that have records.
 const MethodFinalFetch = peerwire.MethodFinalFetch
 

@@ -70,7 +70,9 @@ func (c *coldFetch) finish(out []FetchResult, timedOut bool) {
 
 // readCold reads an item whose offset is below the local log start into res. It does not wait for
 // the store.
-func (m *Manager) readCold(ctx context.Context, req *FetchRequest, item *FetchItem, local localSource, span logSpan, b readBounds, res *FetchResult) error {
+func (m *Manager) readCold(
+	ctx context.Context, req *FetchRequest, item *FetchItem, local localSource, span logSpan, b readBounds, res *FetchResult,
+) error {
 	src := &tieredSource{local: local, span: span}
 	// Clients before v3 do not reorder partitions, so the limit would starve their last ones.
 	if req.cold.waiting < maxColdWaiting || req.Version < 3 {

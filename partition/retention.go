@@ -34,7 +34,14 @@ func (m *Manager) PreviewRetention() (all []RetentionPreview) {
 		if err != nil {
 			continue
 		}
-		p := RetentionPreview{Topic: r.ID.Topic, Partition: r.ID.Partition, From: e.From, To: e.To, Bytes: e.Bytes, Reason: e.Reason}
+		p := RetentionPreview{
+			Topic:     r.ID.Topic,
+			Partition: r.ID.Partition,
+			From:      e.From,
+			To:        e.To,
+			Bytes:     e.Bytes,
+			Reason:    e.Reason,
+		}
 		if conf.Compacts {
 			clean, _, _ := snapshot.Log.Dirty(snapshot.HighWatermark, 0)
 			p.CompactableBytes = max(snapshot.Log.Size()-clean, 0)

@@ -18,23 +18,24 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// MethodStopping is the call on the cluster port by which a broker announces its controlled shutdown. It bypasses the metadata log, because the
-// last brokers to stop have no quorum. The request is a metadata index (8 bytes) that the receiver must have applied. The response is one byte,
-// which is 1 once the sender has every acknowledged record of the partitions that the receiver leads, and no demoted broker has yet to
-// take its place in their ISRs.
+// MethodStopping is the call on the cluster port by which a broker announces its controlled shutdown. It bypasses the
+// metadata log, because the last brokers to stop have no quorum. The request is a metadata index (8 bytes) that the
+// receiver must have applied. The response is one byte, which is 1 once the sender has every acknowledged record of the
+// partitions that the receiver leads, and no demoted broker has yet to take its place in their ISRs.
 const MethodStopping = "replica.stopping"
 
 // shutdownPoll is the interval at which a stopping broker checks the progress of replication.
 const shutdownPoll = 20 * time.Millisecond
 
-// shutdownTimeout is long enough for a stalled follower to be removed from the ISR, and shorter than the packaged service's stop timeout.
+// shutdownTimeout is long enough for a stalled follower to be removed from the ISR, and shorter than the packaged
+// service's stop timeout.
 func (m *Manager) shutdownTimeout() time.Duration {
 	return min(m.replicas.LagLimit()+5*time.Second, time.Minute)
 }
 
-// HandOver performs a controlled shutdown and returns how many leaderships it transferred. It waits until stopping this broker cannot lose an
-// acknowledged record, as a leader or as a follower, and until a demoted broker has taken its place where that is needed. The broker keeps serving
-// meanwhile, so clients learn the new leaders from it (KIP-951).
+// HandOver performs a controlled shutdown and returns how many leaderships it transferred. It waits until stopping this
+// broker cannot lose an acknowledged record, as a leader or as a follower, and until a demoted broker has taken its
+// place where that is needed. The broker keeps serving meanwhile, so clients learn the new leaders from it (KIP-951).
 func (m *Manager) HandOver(ctx context.Context) (given int) {
 	m.replicas.BeginShutdown()
 	self, epoch := m.env.Self()
@@ -63,7 +64,8 @@ func (m *Manager) HandOver(ctx context.Context) (given int) {
 		if !waiting || ctx.Err() != nil {
 			if len(followers) > 0 || ctx.Err() != nil {
 				m.env.Log.Warn("shutting down before all replicas have caught up; start this broker together with the others to keep records acknowledged with acks=1",
-					slog.Any("laggingFollowers", followers), slog.Any("waitingLeaders", leaders), slog.Bool("timedOut", ctx.Err() != nil))
+					slog.Any("laggingFollowers", followers), slog.Any("waitingLeaders", leaders),
+					slog.Bool("timedOut", ctx.Err() != nil))
 			}
 			return given
 		}
@@ -71,7 +73,8 @@ func (m *Manager) HandOver(ctx context.Context) (given int) {
 	}
 }
 
-// announceShutdown calls MethodStopping on all live brokers. It returns those that responded, and those from which this broker must still fetch.
+// announceShutdown calls MethodStopping on all live brokers. It returns those that responded, and those from which this
+// broker must still fetch.
 func (m *Manager) announceShutdown(ctx context.Context, applied id.Index) (running map[id.BrokerID]bool, leaders []id.BrokerID) {
 	ctx, cancel := context.WithTimeout(ctx, env.PeerTimeout)
 	defer cancel()
@@ -109,7 +112,8 @@ func (m *Manager) HandleStopping(from id.BrokerID, fromEpoch id.BrokerEpoch, pay
 		return nil, fmt.Errorf("%w: shutdown announcement of %d bytes, expected 8", ErrInvalidRequest, len(payload))
 	}
 	if newest := m.env.BrokerEpoch(from); fromEpoch < newest {
-		return nil, fmt.Errorf("%w: broker %d announced its shutdown at epoch %d, current epoch is %d", ErrStaleBrokerEpoch, from, fromEpoch, newest)
+		return nil, fmt.Errorf("%w: broker %d announced its shutdown at epoch %d, current epoch is %d",
+			ErrStaleBrokerEpoch, from, fromEpoch, newest)
 	}
 	behind := m.env.View().Index() < id.Index(binary.BigEndian.Uint64(payload))
 	if m.replicas.PeerStopping(from, fromEpoch) || behind || m.replicas.AwaitDemoted(from) {

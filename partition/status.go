@@ -156,7 +156,14 @@ func (m *Manager) Logs(wanted func(id.TopicPartition) bool) iter.Seq[LogInfo] {
 
 func (m *Manager) describe(r *replica.Replica) LogInfo {
 	st := r.Status()
-	info := LogInfo{TopicPartition: r.ID, TopicID: r.TopicID, Dir: filepath.Dir(r.Dir.Path), Role: st.Role.String(), TooFew: st.UnderMinISR, FollowerLag: st.FollowerLag}
+	info := LogInfo{
+		TopicPartition: r.ID,
+		TopicID:        r.TopicID,
+		Dir:            filepath.Dir(r.Dir.Path),
+		Role:           st.Role.String(),
+		TooFew:         st.UnderMinISR,
+		FollowerLag:    st.FollowerLag,
+	}
 	info.Future, info.Copied = m.moves.Progress(r.ID)
 	if l := st.Log; l != nil {
 		info.Size, info.LogStart, info.HighWatermark, info.LogEnd = l.Size(), r.Meta.ClientStart(l.LogStart()), st.HighWatermark, l.LogEnd()
@@ -200,7 +207,12 @@ type Traffic struct {
 func (m *Manager) Traffic() map[string]Traffic {
 	out := map[string]Traffic{}
 	for topic, t := range m.replicas.Traffic() {
-		out[topic] = Traffic{Written: t.Written.Load(), Read: t.Read.Load(), Records: t.Records.Load(), Rejected: t.Rejected.Load()}
+		out[topic] = Traffic{
+			Written:  t.Written.Load(),
+			Read:     t.Read.Load(),
+			Records:  t.Records.Load(),
+			Rejected: t.Rejected.Load(),
+		}
 	}
 	return out
 }

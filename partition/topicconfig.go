@@ -81,7 +81,8 @@ func (m *Manager) logInvalidSettings(v *state.View, topic string) {
 	}
 	for _, kv := range row.Entries {
 		if def, known := setting.Topics().Find(kv.Name); known && !def.Usable(kv.Value) {
-			m.env.Log.Warn("ignoring invalid topic configuration value", slog.String("topic", topic), slog.String("key", kv.Name), slog.String("value", kv.Value))
+			m.env.Log.Warn("ignoring invalid topic configuration value",
+				slog.String("topic", topic), slog.String("key", kv.Name), slog.String("value", kv.Value))
 		}
 	}
 }
@@ -126,12 +127,20 @@ func defaultJitterMs(segmentMs int64) int64 { return min(segmentMs/10, 60_000) }
 func (c *Config) topicDefaults() map[string]string {
 	all := map[string]string{}
 	for def, n := range map[*setting.Definition]int64{
-		setting.MaxMessageBytes: int64(c.MaxMessageBytes), setting.MinInSyncReplicas: int64(c.MinISR),
-		setting.SegmentBytes: c.SegmentBytes, setting.SegmentMs: c.SegmentMs, setting.SegmentJitterMs: c.SegmentJitterMs,
-		setting.IndexIntervalBytes: c.IndexIntervalBytes, setting.FileDeleteDelayMs: c.DeleteDelay.Milliseconds(),
-		setting.RetentionMs: c.RetentionMs, setting.RetentionBytes: c.RetentionBytes, setting.DeleteRetentionMs: c.Cleaner.DeletesKeptMs,
-		setting.MinCompactionLagMs: c.Cleaner.MinLagMs, setting.MaxCompactionLagMs: c.Cleaner.MaxLagMs,
-		setting.MessageTimestampBeforeMaxMs: c.TimestampBeforeMax.Milliseconds(), setting.MessageTimestampAfterMaxMs: c.TimestampAfterMax.Milliseconds(),
+		setting.MaxMessageBytes:             int64(c.MaxMessageBytes),
+		setting.MinInSyncReplicas:           int64(c.MinISR),
+		setting.SegmentBytes:                c.SegmentBytes,
+		setting.SegmentMs:                   c.SegmentMs,
+		setting.SegmentJitterMs:             c.SegmentJitterMs,
+		setting.IndexIntervalBytes:          c.IndexIntervalBytes,
+		setting.FileDeleteDelayMs:           c.DeleteDelay.Milliseconds(),
+		setting.RetentionMs:                 c.RetentionMs,
+		setting.RetentionBytes:              c.RetentionBytes,
+		setting.DeleteRetentionMs:           c.Cleaner.DeletesKeptMs,
+		setting.MinCompactionLagMs:          c.Cleaner.MinLagMs,
+		setting.MaxCompactionLagMs:          c.Cleaner.MaxLagMs,
+		setting.MessageTimestampBeforeMaxMs: c.TimestampBeforeMax.Milliseconds(),
+		setting.MessageTimestampAfterMaxMs:  c.TimestampAfterMax.Milliseconds(),
 	} {
 		if n != 0 {
 			all[def.Broker] = strconv.FormatInt(n, 10)

@@ -152,7 +152,8 @@ func (c Config) validate() error {
 	bad(c.Peers == nil, "Peers is missing")
 	bad(c.HeartbeatTimeout < 5*time.Millisecond, "HeartbeatTimeout %v is below 5 ms", c.HeartbeatTimeout)
 	bad(c.Lease > c.HeartbeatTimeout, "Lease %v is above HeartbeatTimeout %v", c.Lease, c.HeartbeatTimeout)
-	bad(c.RetryTimeout < 0 || c.RetryTimeout > c.HeartbeatTimeout, "RetryTimeout %v is not between 0 and HeartbeatTimeout %v", c.RetryTimeout, c.HeartbeatTimeout)
+	bad(c.RetryTimeout < 0 || c.RetryTimeout > c.HeartbeatTimeout,
+		"RetryTimeout %v is not between 0 and HeartbeatTimeout %v", c.RetryTimeout, c.HeartbeatTimeout)
 	bad(c.TickEvery > 10*time.Second, "TickEvery %v is above 10 s", c.TickEvery)
 	bad(c.SnapshotBytes < 0 || c.TrailingBytes < 0 || c.SegmentBytes < 0, "a size is negative")
 	for i, s := range c.Bootstrap {

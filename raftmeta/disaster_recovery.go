@@ -188,7 +188,8 @@ func (n *Node) Backup(ctx context.Context, w io.Writer) error {
 	defer cancel()
 	tick, err := n.ProposeRaw(once, &statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}})
 	if err != nil {
-		return fmt.Errorf("a backup needs a Raft leader; if a majority of voters is lost, run `barnabas cluster recover` on a stopped node: %w", err)
+		return fmt.Errorf("a backup needs a Raft leader; if a majority of voters is lost, run `barnabas cluster recover` on a stopped node: %w",
+			err)
 	}
 	err = n.inst.Load().r.Snapshot().Error()
 	if err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {

@@ -54,7 +54,12 @@ func (n *Node) handleProgress(context.Context, id.DirectoryID, []byte) ([]byte, 
 	r := n.inst.Load().r
 	// The transport responds to heartbeats, but only Raft's main loop records them.
 	mainLoopBusy := time.Since(r.LastContact()) > n.cfg.HeartbeatTimeout
-	return json.Marshal(followerProgress{LastIndex: r.LastIndex(), Applied: uint64(n.View().Index()), Received: n.network.Received(), Blocked: mainLoopBusy || n.stores.Full()})
+	return json.Marshal(followerProgress{
+		LastIndex: r.LastIndex(),
+		Applied:   uint64(n.View().Index()),
+		Received:  n.network.Received(),
+		Blocked:   mainLoopBusy || n.stores.Full(),
+	})
 }
 
 // commitStall is a period in which a leader has uncommitted entries and its commit index stands.

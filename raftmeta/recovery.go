@@ -188,7 +188,8 @@ func (d *recoveryDriver) errOnlyCopyLost(l recovery.Local) error {
 
 // acceptLossCommand names the command that creates storage.AcceptLossFile, for messages.
 func (n *Node) acceptLossCommand() string {
-	return fmt.Sprintf("`barnabas data accept-loss %s` (which creates the empty file %s)", filepath.Dir(n.cfg.Dir), filepath.Join(n.cfg.Dir, storage.AcceptLossFile))
+	return fmt.Sprintf("`barnabas data accept-loss %s` (which creates the empty file %s)",
+		filepath.Dir(n.cfg.Dir), filepath.Join(n.cfg.Dir, storage.AcceptLossFile))
 }
 
 // Hole describes the Raft state that this node has lost, and what its recovery waits for. It is empty
@@ -203,7 +204,8 @@ func (n *Node) Hole() string {
 	d.mu.Lock()
 	awaited := d.machine.Awaited(l)
 	d.mu.Unlock()
-	text := fmt.Sprintf("this node has lost part of the metadata log (%s): it can vote and lead again after it has contacted all other voters and caught up", l.Lost)
+	text := fmt.Sprintf("this node has lost part of the metadata log (%s): it can vote and lead again after it has contacted all other voters and caught up",
+		l.Lost)
 	if len(awaited) == 0 {
 		return text
 	}

@@ -103,7 +103,8 @@ func (d *recoveryDriver) pollPeer(peer id.DirectoryID, first bool) (sent recover
 	}
 	d.resolveConflict(peer, r)
 	if d.local().DivergesFromLeader(snapshot, r) {
-		d.discardAtRestart(peer, r, fmt.Sprintf("the metadata of leader %s diverged from this node's at a `cluster recover`", peer))
+		d.discardAtRestart(peer, r, fmt.Sprintf("the metadata of leader %s diverged from this node's at a `cluster recover`",
+			peer))
 	}
 	err = d.checkRollback(peer, r.Receiver)
 	if err != nil {
@@ -119,7 +120,9 @@ func (d *recoveryDriver) pollPeer(peer id.DirectoryID, first bool) (sent recover
 	return sent, r, nil
 }
 
-func (d *recoveryDriver) exchange(peer id.DirectoryID, record bool) (sent recovery.Progress, response recovery.PeerReport, err error) {
+func (d *recoveryDriver) exchange(
+	peer id.DirectoryID, record bool,
+) (sent recovery.Progress, response recovery.PeerReport, err error) {
 	request := d.report()
 	request.Receiver = d.n.stores.Peers.Progress(peer)
 	request.Record = record

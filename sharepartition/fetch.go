@@ -89,10 +89,24 @@ func (f *fetch) attempt(ctx context.Context, last bool) (answer bool) {
 	w := &waiter{woken}
 	readings, wait, failed := f.planAll(ctx, w)
 	defer removeWaiter(readings, w)
-	fr := partition.FetchRequest{Version: recordsVersion, MaxBytes: f.MaxBytes, MinBytes: f.MinBytes, MaxRecords: f.Want.Records, Isolation: f.set.Isolation, Memory: f.Memory}
+	fr := partition.FetchRequest{
+		Version:    recordsVersion,
+		MaxBytes:   f.MaxBytes,
+		MinBytes:   f.MinBytes,
+		MaxRecords: f.Want.Records,
+		Isolation:  f.set.Isolation,
+		Memory:     f.Memory,
+	}
 	for _, r := range readings {
 		if item := &f.Items[r.item]; r.from >= 0 {
-			fr.Items = append(fr.Items, partition.FetchItem{Topic: r.topic, TopicID: item.Topic, Partition: item.Partition, Offset: r.from, LeaderEpoch: -1, MaxBytes: min(item.MaxBytes, r.size)})
+			fr.Items = append(fr.Items, partition.FetchItem{
+				Topic:       r.topic,
+				TopicID:     item.Topic,
+				Partition:   item.Partition,
+				Offset:      r.from,
+				LeaderEpoch: -1,
+				MaxBytes:    min(item.MaxBytes, r.size),
+			})
 		}
 	}
 	if last || failed || f.again {
@@ -303,7 +317,11 @@ func batches(res *partition.FetchResult) (found []inflight.Batch, ends []int) {
 			aborted[begun[0].ProducerID] = true
 			begun = begun[1:]
 		}
-		found = append(found, inflight.Batch{First: b.BaseOffset(), Last: b.LastOffset(), Hidden: b.IsControl() || b.Count() == 0 || b.IsTransactional() && aborted[b.ProducerID()]})
+		found = append(found, inflight.Batch{
+			First:  b.BaseOffset(),
+			Last:   b.LastOffset(),
+			Hidden: b.IsControl() || b.Count() == 0 || b.IsTransactional() && aborted[b.ProducerID()],
+		})
 		ends = append(ends, len(res.Records)-len(rest))
 		if m, ok := b.Marker(); ok && !m.Commit {
 			delete(aborted, m.ProducerID)

@@ -240,7 +240,13 @@ func (m *Manager) initialize(ctx context.Context, p *sharePartition) (err error)
 	if err != nil {
 		return err
 	}
-	return m.propose(ctx, &statepb.WriteSharePartition{Group: p.Group, TopicId: p.Topic[:], Partition: p.Partition, LeaderEpoch: int32(part.LeaderEpoch), Start: int64(start)})
+	return m.propose(ctx, &statepb.WriteSharePartition{
+		Group:       p.Group,
+		TopicId:     p.Topic[:],
+		Partition:   p.Partition,
+		LeaderEpoch: int32(part.LeaderEpoch),
+		Start:       int64(start),
+	})
 }
 
 func (m *Manager) startAt(topic string, n int32, set Settings) (id.Offset, error) {
@@ -294,7 +300,9 @@ func (m *Manager) leadsInLaterEpoch(p *sharePartition, than id.LeaderEpoch) bool
 }
 
 // writeRow is one attempt of save, in the leader epoch that it returns.
-func (m *Manager) writeRow(ctx context.Context, p *sharePartition, records *inflight.Records, changes uint64) (id.LeaderEpoch, error) {
+func (m *Manager) writeRow(
+	ctx context.Context, p *sharePartition, records *inflight.Records, changes uint64,
+) (id.LeaderEpoch, error) {
 	p.mu.Lock()
 	epoch := p.epoch
 	if p.records != records {
@@ -307,8 +315,16 @@ func (m *Manager) writeRow(ctx context.Context, p *sharePartition, records *infl
 	}
 	changes = records.Changes()
 	s := records.Save()
-	row := &statepb.WriteSharePartition{Group: p.Group, TopicId: p.Topic[:], Partition: p.Partition, LeaderEpoch: int32(epoch), Began: p.began,
-		Start: int64(s.Start), Records: s.Records, Done: s.Done}
+	row := &statepb.WriteSharePartition{
+		Group:       p.Group,
+		TopicId:     p.Topic[:],
+		Partition:   p.Partition,
+		LeaderEpoch: int32(epoch),
+		Began:       p.began,
+		Start:       int64(s.Start),
+		Records:     s.Records,
+		Done:        s.Done,
+	}
 	p.mu.Unlock()
 	if err := m.propose(ctx, row); err != nil {
 		return epoch, err

@@ -63,8 +63,16 @@ var (
 )
 
 func authority(clusterID string, key ed25519.PrivateKey) (*Authority, error) {
-	t := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: AuthorityPrefix + clusterID}, NotBefore: began, NotAfter: never,
-		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign}
+	t := &x509.Certificate{
+		SerialNumber:          big.NewInt(1),
+		Subject:               pkix.Name{CommonName: AuthorityPrefix + clusterID},
+		NotBefore:             began,
+		NotAfter:              never,
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+		MaxPathLenZero:        true,
+		KeyUsage:              x509.KeyUsageCertSign,
+	}
 	raw, err := x509.CreateCertificate(rand.Reader, t, t, key.Public(), key)
 	if err != nil {
 		return nil, err
@@ -80,8 +88,14 @@ func (a *Authority) Sign(public crypto.PublicKey, of id.DirectoryID, since id.In
 	if err != nil {
 		return nil, err
 	}
-	t := &x509.Certificate{SerialNumber: serial, Subject: pkix.Name{CommonName: string(of)}, NotBefore: began, // tolerate clock skew
-		NotAfter: now.Add(FirstLifetime), KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}}
+	t := &x509.Certificate{
+		SerialNumber: serial,
+		Subject:      pkix.Name{CommonName: string(of)},
+		NotBefore:    began, // tolerate clock skew
+		NotAfter:     now.Add(FirstLifetime),
+		KeyUsage:     x509.KeyUsageDigitalSignature,
+		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
+	}
 	if since > 0 {
 		t.Subject.SerialNumber, t.NotAfter = strconv.FormatUint(uint64(since), 10), now.Add(Lifetime)
 	}

@@ -191,7 +191,8 @@ type Card struct {
 var (
 	ErrUntrusted = errors.New("its certificate is not signed by a CA of this cluster")
 	// ErrOtherAuthority means a different CA of the same cluster. It wraps ErrUntrusted.
-	ErrOtherAuthority = fmt.Errorf("%w at present: if a node was offline when the CA changed, start it with a join token (`barnabas cluster token --for` and its broker id)", ErrUntrusted)
+	ErrOtherAuthority = fmt.Errorf("%w at present: if a node was offline when the CA changed, start it with a join token (`barnabas cluster token --for` and its broker id)",
+		ErrUntrusted)
 )
 
 // Read verifies a peer's chain and returns its identity. An expired certificate from the cluster's
@@ -221,10 +222,12 @@ func (k *Keys) Read(shown []*x509.Certificate, now time.Time) (Card, error) {
 	c := Card{Expired: now.After(own.NotAfter)}
 	if k.Foreign {
 		if c.Expired {
-			return c, fmt.Errorf("its certificate expired at %s, and this node's date is %s", own.NotAfter.Format(time.RFC3339), now.UTC().Format(time.DateOnly))
+			return c, fmt.Errorf("its certificate expired at %s, and this node's date is %s",
+				own.NotAfter.Format(time.RFC3339), now.UTC().Format(time.DateOnly))
 		}
 		if now.Before(own.NotBefore) {
-			return c, fmt.Errorf("its certificate is not valid before %s, and this node's clock shows %s", own.NotBefore.Format(time.RFC3339), now.UTC().Format(time.RFC3339))
+			return c, fmt.Errorf("its certificate is not valid before %s, and this node's clock shows %s",
+				own.NotBefore.Format(time.RFC3339), now.UTC().Format(time.RFC3339))
 		}
 		return c, nil
 	}
@@ -307,14 +310,25 @@ func (k *Keys) Server() *tls.Config {
 	for _, a := range k.Authorities { // a joining node has only the CA's fingerprint
 		own.Certificate = append(own.Certificate, a.Raw)
 	}
-	return &tls.Config{MinVersion: tls.VersionTLS13, DynamicRecordSizingDisabled: true, Certificates: []tls.Certificate{own}, ClientAuth: tls.RequestClientCert, SessionTicketsDisabled: true}
+	return &tls.Config{
+		MinVersion:                  tls.VersionTLS13,
+		DynamicRecordSizingDisabled: true,
+		Certificates:                []tls.Certificate{own},
+		ClientAuth:                  tls.RequestClientCert,
+		SessionTicketsDisabled:      true,
+	}
 }
 
 // Client returns the TLS client configuration. The caller must verify the server with Read. Nil
 // keys present no certificate. self is sent unencrypted in the otherwise unused SNI field, so that
 // proxies can identify the dialer.
 func (k *Keys) Client(self id.DirectoryID) *tls.Config {
-	c := &tls.Config{MinVersion: tls.VersionTLS13, DynamicRecordSizingDisabled: true, InsecureSkipVerify: true, ServerName: string(self)}
+	c := &tls.Config{
+		MinVersion:                  tls.VersionTLS13,
+		DynamicRecordSizingDisabled: true,
+		InsecureSkipVerify:          true,
+		ServerName:                  string(self),
+	}
 	if k != nil {
 		own := k.Own
 		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &own, nil }

@@ -96,7 +96,8 @@ func ParseToken(text string) (Token, error) {
 	head, secret, ok := split(first)
 	if b, err := hex.DecodeString(fingerprint); !ok || err != nil || len(b) != sha256.Size {
 		return Token{}, fmt.Errorf("a join token has %d or %d characters, a dot and %d more, as `barnabas cluster token` prints them",
-			tokenEncoding.EncodedLen(endSize+oldSecretSize), tokenEncoding.EncodedLen(endSize+1+secretSize), 2*sha256.Size)
+			tokenEncoding.EncodedLen(endSize+oldSecretSize), tokenEncoding.EncodedLen(endSize+1+secretSize),
+			2*sha256.Size)
 	}
 	return Token{Fingerprint: fingerprint, head: head, secret: secret, bearer: len(head) == endSize}, nil
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// Layout of a magic 2 batch: the offset of each field. The CRC (Castagnoli) covers everything from the attributes on, so base
-// offset and leader epoch are assigned without touching it.
+// Layout of a magic 2 batch: the offset of each field. The CRC (Castagnoli) covers everything from the attributes on,
+// so base offset and leader epoch are assigned without touching it.
 const (
 	atBaseOffset    = 0
 	atLength        = 8 // of all that follows it
@@ -143,7 +143,8 @@ func (b Batch) ProducerEpoch() int16 { return int16(binary.BigEndian.Uint16(b[at
 // BaseSequence is the sequence number of the first record, or NoSequence.
 func (b Batch) BaseSequence() int32 { return b.int32(atBaseSequence) }
 
-// LastSequence is the sequence number of the last record; sequence numbers wrap from 2^31-1 to 0. NoSequence if there is none.
+// LastSequence is the sequence number of the last record; sequence numbers wrap from 2^31-1 to 0. NoSequence if there
+// is none.
 func (b Batch) LastSequence() int32 {
 	if b.BaseSequence() < 0 {
 		return NoSequence

@@ -26,8 +26,9 @@ func PlainHeader() BatchHeader {
 	return BatchHeader{LeaderEpoch: -1, ProducerID: NoProducer, ProducerEpoch: -1, BaseSequence: NoSequence}
 }
 
-// Build appends one magic 2 batch to dst and returns it. Records must have rising offsets; the first is the batch's base. It needs
-// at least one. Errors: ErrTooLarge when the batch would pass 2 GiB, ErrInvalidRecord for offsets that do not rise.
+// Build appends one magic 2 batch to dst and returns it. Records must have rising offsets; the first is the batch's
+// base. It needs at least one. Errors: ErrTooLarge when the batch would pass 2 GiB, ErrInvalidRecord for offsets that
+// do not rise.
 func (c *Codecs) Build(dst []byte, h BatchHeader, records []Record) ([]byte, error) {
 	if len(records) == 0 {
 		return nil, invalidf("a batch must contain at least one record")

@@ -295,7 +295,10 @@ func (c *Codecs) zstd(dst []byte, level int, src []byte) (out []byte, err error)
 	}
 	if c.zstdWriters[speed] == nil {
 		// The window of Kafka's own default level fits every reader.
-		c.zstdWriters[speed], err = zstd.NewWriter(nil, zstd.WithEncoderLevel(speed), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(2<<20),
+		c.zstdWriters[speed], err = zstd.NewWriter(nil,
+			zstd.WithEncoderLevel(speed),
+			zstd.WithEncoderConcurrency(1),
+			zstd.WithWindowSize(2<<20),
 			zstd.WithLowerEncoderMem(true))
 		if err != nil {
 			return nil, err

@@ -17,16 +17,16 @@ type DownRules struct {
 	From id.Offset
 	// UpTo leaves out records at and above it (the high watermark); 0 means no such limit.
 	UpTo id.Offset
-	// MaxBytes bounds the set. With AtLeastOne (KIP-74) the first message is sent whole even if it is larger; without, it is cut
-	// off, by which clients before 0.10.1 notice that their fetch size is too small.
+	// MaxBytes bounds the set. With AtLeastOne (KIP-74) the first message is sent whole even if it is larger; without,
+	// it is cut off, by which clients before 0.10.1 notice that their fetch size is too small.
 	MaxBytes   int
 	AtLeastOne bool
 	// Cache, unless nil, avoids recompressing batches that were converted recently.
 	Cache WrapperCache
 	// Transient says that the set is sent and not stored, so gzip may run at its fastest level. See downlevel.go.
 	Transient bool
-	// SkipTight saves the slow compression of a first record that does not fit otherwise. It is for a caller that will try again
-	// with a higher MaxBytes, or whose client accepts a larger message.
+	// SkipTight saves the slow compression of a first record that does not fit otherwise. It is for a caller that will
+	// try again with a higher MaxBytes, or whose client accepts a larger message.
 	SkipTight bool
 }
 
@@ -50,9 +50,12 @@ type Down struct {
 }
 
 // DownConvert converts whole magic 2 batches, in order, which have passed Check. Headers and control batches are left out. A
-// codec is kept, as one wrapper message per batch: gzip; snappy with xerial's framing; LZ4, for magic 0 with its wrong checksum.
-// zstd, which no client of these formats knows, becomes plain messages. A wrapper too large for MaxBytes becomes as many plain
-// messages as fit, or a wrapper of only the first record if that does not fit plain. Errors: ErrCorrupt, ErrInvalidRecord, ErrTooLarge (unpacks beyond the cap), ErrUnsupportedFormat.
+// codec is kept, as one wrapper message per batch: gzip; snappy with xerial's framing; LZ4, for magic 0 with its wrong
+// checksum.
+// zstd, which no client of these formats knows, becomes plain messages. A wrapper too large for MaxBytes becomes as
+// many plain messages as fit, or a wrapper of only the first record if that does not fit plain.
+//
+// Errors: ErrCorrupt, ErrInvalidRecord, ErrTooLarge (unpacks beyond the cap), ErrUnsupportedFormat.
 func (c *Codecs) DownConvert(dst, batches []byte, r DownRules) (Down, error) {
 	return c.downConvert(dst, batches, r, splitBatch)
 }

@@ -14,8 +14,9 @@ func (b Batch) DeleteHorizon() (int64, bool) {
 	return b.BaseTimestamp(), b.attributes()&attrDeleteHorizon != 0
 }
 
-// Filter appends b to dst with only those records that keep wants, at their offsets and timestamps. The batch's first and last offset, its producer
-// and its sequence numbers stay, even if no record does. horizon, unless 0, becomes its delete horizon. Errors: as Records.
+// Filter appends b to dst with only those records that keep wants, at their offsets and timestamps. The batch's first
+// and last offset, its producer and its sequence numbers stay, even if no record does. horizon, unless 0, becomes its
+// delete horizon. Errors: as Records.
 func (c *Codecs) Filter(dst []byte, b Batch, horizon int64, keep func(*Record) bool) ([]byte, error) {
 	records, err := c.Records(b)
 	if err != nil {

@@ -9,8 +9,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// Layout of a message of magic 0 and 1 (LegacyRecord), with the offset and size that precede it in a set. The CRC (IEEE) covers
-// everything from the magic on.
+// Layout of a message of magic 0 and 1 (LegacyRecord), with the offset and size that precede it in a set. The CRC
+// (IEEE) covers everything from the magic on.
 const (
 	atMsgCRC       = 12
 	atMsgMagic     = 16
@@ -110,7 +110,12 @@ func checkMessageCRC(p []byte) error {
 // decodeMessage decodes a result of splitMessage.
 func decodeMessage(p []byte, how strictness) (message, error) {
 	magic := int8(p[atMsgMagic])
-	m := message{offset: int64(binary.BigEndian.Uint64(p)), magic: magic, codec: Codec(p[atMsgAttrs] & attrCodec), timestamp: NoTimestamp}
+	m := message{
+		offset:    int64(binary.BigEndian.Uint64(p)),
+		magic:     magic,
+		codec:     Codec(p[atMsgAttrs] & attrCodec),
+		timestamp: NoTimestamp,
+	}
 	body := p[atMsgTimestamp:]
 	if magic == 1 {
 		m.timestamp = int64(binary.BigEndian.Uint64(body))

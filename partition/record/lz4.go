@@ -47,7 +47,10 @@ func (c *Codecs) unlz4(magic int8, src []byte) ([]byte, error) {
 }
 
 // lz4Levels are the fast compressor and the nine levels of the high-compression one.
-var lz4Levels = [...]lz4.CompressionLevel{lz4.Fast, lz4.Level1, lz4.Level2, lz4.Level3, lz4.Level4, lz4.Level5, lz4.Level6, lz4.Level7, lz4.Level8, lz4.Level9}
+var lz4Levels = [...]lz4.CompressionLevel{
+	lz4.Fast, lz4.Level1, lz4.Level2, lz4.Level3, lz4.Level4,
+	lz4.Level5, lz4.Level6, lz4.Level7, lz4.Level8, lz4.Level9,
+}
 
 // lz4LevelIndex maps Kafka's levels, 1 to 17, to lz4Levels. Kafka uses the fast compressor at its default level, 9.
 func lz4LevelIndex(level int) int {

@@ -10,9 +10,9 @@ import (
 
 // ProduceRules configures the validation of one partition's Produce payload.
 type ProduceRules struct {
-	// Version is that of the Produce request: 0 to 2 carry magic 0 and 1, or one magic 2 batch, whatever the version: clients exist
-	// that send a newer format in an older request (pykafka 2.8.0), and Kafka never refused it. 3 and up carry exactly one
-	// magic 2 batch.
+	// Version is that of the Produce request: 0 to 2 carry magic 0 and 1, or one magic 2 batch, whatever the version:
+	// clients exist that send a newer format in an older request (pykafka 2.8.0), and Kafka never refused it. 3 and up
+	// carry exactly one magic 2 batch.
 	Version int16
 	// MaxBatchBytes is max.message.bytes: the largest batch or message. Required. See legacyLimit for converted messages.
 	MaxBatchBytes int
@@ -42,7 +42,8 @@ const NoTolerance = -1
 
 // Prepared is a payload ready to be appended by a leader.
 type Prepared struct {
-	// Batches are one or more magic 2 batches; offsets rise by one from 0. A magic 2 payload that keeps its codec is changed in place.
+	// Batches are one or more magic 2 batches; offsets rise by one from 0. A magic 2 payload that keeps its codec is
+	// changed in place.
 	Batches []byte
 	// Records is how many there are; 0 (and no batches) for an empty payload of Produce v0-v2, which is no error.
 	Records int
@@ -50,8 +51,8 @@ type Prepared struct {
 	Converted bool
 }
 
-// PrepareProduce checks a payload and brings it to magic 2. A magic 2 batch is decompressed only if a rule needs its records, and
-// recompressed only if the topic enforces another codec.
+// PrepareProduce checks a payload and brings it to magic 2. A magic 2 batch is decompressed only if a rule needs its
+// records, and recompressed only if the topic enforces another codec.
 //
 // Messages of magic 0 and 1 become one batch with the last codec seen, or several if one would pass MaxBatchBytes: an old
 // producer's limit is per message, not per set. Nothing is ever dropped: a truncated set is rejected.
@@ -152,7 +153,8 @@ func (c *Codecs) prepareRecords(b Batch, r ProduceRules) (Batch, error) {
 	return c.recompress(b, body, r.Compression, r.MaxBatchBytes)
 }
 
-// validateRecords checks every record. It corrects the header's largest timestamp, which retention and timestamp lookups use.
+// validateRecords checks every record. It corrects the header's largest timestamp, which retention and timestamp
+// lookups use.
 func (c *Codecs) validateRecords(b Batch, records Records, r ProduceRules) error {
 	seen := records.skipPlain(r.NeedKeys)
 	var rec Record
@@ -240,9 +242,11 @@ func (r *ProduceRules) checkTimestamp(ts int64) error {
 func (r *ProduceRules) checkTimestampAt(ts, now int64) error {
 	switch {
 	case ts < now && exceeds(now-ts, r.MaxBefore):
-		return fmt.Errorf("%w: %d is more than %d ms before the broker's time, %d", ErrInvalidTimestamp, ts, max(r.MaxBefore, 0), now)
+		return fmt.Errorf("%w: %d is more than %d ms before the broker's time, %d",
+			ErrInvalidTimestamp, ts, max(r.MaxBefore, 0), now)
 	case ts > now && exceeds(ts-now, r.MaxAfter):
-		return fmt.Errorf("%w: %d is more than %d ms after the broker's time, %d", ErrInvalidTimestamp, ts, max(r.MaxAfter, 0), now)
+		return fmt.Errorf("%w: %d is more than %d ms after the broker's time, %d",
+			ErrInvalidTimestamp, ts, max(r.MaxAfter, 0), now)
 	}
 	return nil
 }
@@ -275,7 +279,12 @@ func (c *Codecs) prepareLegacy(payload []byte, r ProduceRules) (Prepared, error)
 	if cap(in.bytes)+cap(in.ends)*msgOverheadV0 <= keepBuffer {
 		c.legacy.bytes, c.legacy.ends = in.bytes[:0], in.ends[:0]
 	}
-	limit := legacyLimit{maxBytes: r.MaxBatchBytes, magic: int8(payload[atMsgMagic]), keepsCodec: h.Codec == codec, largestMessage: largest}
+	limit := legacyLimit{
+		maxBytes:       r.MaxBatchBytes,
+		magic:          int8(payload[atMsgMagic]),
+		keepsCodec:     h.Codec == codec,
+		largestMessage: largest,
+	}
 	out, err := c.buildWithin(make([]byte, 0, HeaderSize+len(payload)), h, in.records(), limit)
 	if err != nil {
 		return Prepared{}, err

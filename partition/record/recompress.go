@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// Compression is a topic's compression.type and the level configured for that codec. The zero value keeps the producer's codec.
+// Compression is a topic's compression.type and the level configured for that codec. The zero value keeps the
+// producer's codec.
 type Compression struct {
 	// Enforced stores every batch with Codec.
 	Enforced bool
@@ -33,8 +34,8 @@ func ParseCompression(name string) (Compression, bool) {
 	return Compression{}, false
 }
 
-// recompress returns a copy of b with another codec. body is b's decompressed records, which are not re-encoded, so offsets, timestamps
-// and producer state are unchanged. As in Kafka, maxBytes applies to the result too.
+// recompress returns a copy of b with another codec. body is b's decompressed records, which are not re-encoded, so
+// offsets, timestamps and producer state are unchanged. As in Kafka, maxBytes applies to the result too.
 func (c *Codecs) recompress(b Batch, body []byte, to Compression, maxBytes int) (Batch, error) {
 	stored, limit := body, maxBytes-HeaderSize
 	if to.Codec != None {

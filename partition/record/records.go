@@ -87,7 +87,8 @@ func (c *Codecs) records(b Batch, how strictness) (Records, error) {
 	return Records{b: b, d: decoder{p: body}, left: b.Count(), last: -1}, nil
 }
 
-// Next reads the next record into rec; false at the end or on error (ErrInvalidRecord: the CRC was right, the content is not).
+// Next reads the next record into rec; false at the end or on error (ErrInvalidRecord: the CRC was right, the content
+// is not).
 func (r *Records) Next(rec *Record) (bool, error) {
 	if r.left == 0 {
 		if len(r.d.p) != 0 {

@@ -9,18 +9,20 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// UpConvert appends one magic 2 batch to dst for each message of a stored or fetched set of magic 0 or 1. A compressed wrapper counts
-// as one message. Offsets, gaps, timestamps and codecs are preserved. A batch depends only on its message and on epoch, so replicas
-// that convert independently get identical batches. Unlike MessageSet, it accepts whatever Kafka's consumers read without an error.
+// UpConvert appends one magic 2 batch to dst for each message of a stored or fetched set of magic 0 or 1. A compressed
+// wrapper counts as one message. Offsets, gaps, timestamps and codecs are preserved. A batch depends only on its
+// message and on epoch, so replicas that convert independently get identical batches. Unlike MessageSet, it accepts
+// whatever Kafka's consumers read without an error.
 //
-// Errors: as MessageSet. The error is an ErrInvalidRecord or ErrTooLarge exactly if the message's own checksum is valid. Such a
-// message was written that way, so neither a disk nor a torn write has damaged it.
+// Errors: as MessageSet. The error is an ErrInvalidRecord or ErrTooLarge exactly if the message's own checksum is
+// valid. Such a message was written that way, so neither a disk nor a torn write has damaged it.
 func (c *Codecs) UpConvert(dst, set []byte, epoch id.LeaderEpoch) ([]byte, error) {
 	return c.upConvert(dst, set, epoch, asConsumed)
 }
 
-// UpConvertImported is UpConvert for messages that are part of a log already. It does not look for damage inside a wrapper: the
-// import of release 0.8.0 accepted that, and the log's position maps and other replicas have the batches that it made.
+// UpConvertImported is UpConvert for messages that are part of a log already. It does not look for damage inside a
+// wrapper: the import of release 0.8.0 accepted that, and the log's position maps and other replicas have the batches
+// that it made.
 func (c *Codecs) UpConvertImported(dst, set []byte, epoch id.LeaderEpoch) ([]byte, error) {
 	return c.upConvert(dst, set, epoch, asStored)
 }

@@ -27,6 +27,8 @@ func (c *Controller) decideUnused(out []Decision, now time.Duration) []Decision 
 	if len(paths) == 0 {
 		return out
 	}
-	return append(out, c.newDecision(&statepb.Command{Level: state.TransientLevel, Body: &statepb.Command_RemoveUnused{RemoveUnused: &statepb.RemoveUnused{Paths: paths}}},
-		pendingCommand{broker: id.NoBroker}))
+	return append(out, c.newDecision(&statepb.Command{
+		Level: state.TransientLevel,
+		Body:  &statepb.Command_RemoveUnused{RemoveUnused: &statepb.RemoveUnused{Paths: paths}},
+	}, pendingCommand{broker: id.NoBroker}))
 }

@@ -173,11 +173,19 @@ type pendingCommand struct {
 func New(v *state.View, now, youngest time.Duration, barrier id.Index) *Controller {
 	c := &Controller{
 		TransactionalIDExpiry: 7 * 24 * time.Hour,
-
-		view: v, applied: now, book: lease.NewBook(now, youngest, barrier), lastRun: now,
-		brokers: map[id.BrokerID]*broker{}, leaderless: map[id.TopicPartition]bool{}, reassigning: map[id.TopicPartition]bool{}, sessions: newSessions(),
-		notices: newNotices(v, now), lookForUnused: now + LookForUnused, transactions: newTransactions(v, now),
-		pending: map[uint64]pendingCommand{}, held: map[id.BrokerID][]func(id.Index){},
+		view:                  v,
+		applied:               now,
+		book:                  lease.NewBook(now, youngest, barrier),
+		lastRun:               now,
+		brokers:               map[id.BrokerID]*broker{},
+		leaderless:            map[id.TopicPartition]bool{},
+		reassigning:           map[id.TopicPartition]bool{},
+		sessions:              newSessions(),
+		notices:               newNotices(v, now),
+		lookForUnused:         now + LookForUnused,
+		transactions:          newTransactions(v, now),
+		pending:               map[uint64]pendingCommand{},
+		held:                  map[id.BrokerID][]func(id.Index){},
 	}
 	v.Brokers(func(b *state.Broker) bool {
 		c.brokers[b.ID] = &broker{epoch: b.Epoch, absentSince: now}
@@ -230,7 +238,9 @@ func (c *Controller) detectPause(now time.Duration) {
 
 // Heard records a heartbeat. It ignores it and returns false if the epoch is not live or the
 // broker's metadata is stalled. The broker registers again once it learns that it was fenced.
-func (c *Controller) Heard(b id.BrokerID, epoch id.BrokerEpoch, applied id.Index, touched []id.SessionID, now time.Duration) bool {
+func (c *Controller) Heard(
+	b id.BrokerID, epoch id.BrokerEpoch, applied id.Index, touched []id.SessionID, now time.Duration,
+) bool {
 	c.detectPause(now)
 	if row, ok := c.view.Broker(b); !ok || row.Epoch != epoch || row.Liveness != state.Live {
 		return false
@@ -466,8 +476,12 @@ func (c *Controller) decideBrokers(out []Decision, now time.Duration, at func(ti
 			}
 			shown--
 			m.pending = true
-			out = append(out, c.newDecision(&statepb.Command{Body: &statepb.Command_SetBrokerVisible{SetBrokerVisible: &statepb.SetBrokerVisible{
-				Broker: int32(b.ID), Epoch: uint64(b.Epoch)}}}, pendingCommand{broker: b.ID}))
+			out = append(out, c.newDecision(&statepb.Command{
+				Body: &statepb.Command_SetBrokerVisible{SetBrokerVisible: &statepb.SetBrokerVisible{
+					Broker: int32(b.ID),
+					Epoch:  uint64(b.Epoch),
+				}},
+			}, pendingCommand{broker: b.ID}))
 		}
 		return true
 	})
@@ -514,7 +528,13 @@ func (c *Controller) decideLeaders(out []Decision) []Decision {
 		if !ok {
 			return
 		}
-		all = append(all, &statepb.Election{TopicId: slices.Clone(t.ID[:]), Partition: tp.Partition, PartitionEpoch: int32(p.Epoch), Leader: int32(to), Unclean: unclean})
+		all = append(all, &statepb.Election{
+			TopicId:        slices.Clone(t.ID[:]),
+			Partition:      tp.Partition,
+			PartitionEpoch: int32(p.Epoch),
+			Leader:         int32(to),
+			Unclean:        unclean,
+		})
 		f.parts = append(f.parts, tp)
 		losers = append(losers, p.Leader)
 	}
@@ -557,7 +577,9 @@ func (c *Controller) decideLeaders(out []Decision) []Decision {
 		return out
 	}
 	f.holds = c.hold(losers...)
-	return append(out, c.newDecision(&statepb.Command{Body: &statepb.Command_ElectLeaders{ElectLeaders: &statepb.ElectLeaders{Elections: all}}}, f))
+	return append(out, c.newDecision(&statepb.Command{
+		Body: &statepb.Command_ElectLeaders{ElectLeaders: &statepb.ElectLeaders{Elections: all}},
+	}, f))
 }
 
 func inOrder(set map[id.TopicPartition]bool) []id.TopicPartition {

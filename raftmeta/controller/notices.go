@@ -44,8 +44,9 @@ func (n *notices) put(path string, now time.Duration) {
 // decideNotices deletes expired notifications. A failed deletion is retried after KeepNotices.
 func (c *Controller) decideNotices(out []Decision, now time.Duration, at func(time.Duration)) []Decision {
 	for _, path := range c.notices.expiries.TakeDue(now, maxNotices) {
-		out = append(out, c.newDecision(&statepb.Command{Body: &statepb.Command_DeleteZnode{DeleteZnode: &statepb.DeleteZnode{Path: path, Version: -1}}},
-			pendingCommand{broker: id.NoBroker, notice: path}))
+		out = append(out, c.newDecision(&statepb.Command{
+			Body: &statepb.Command_DeleteZnode{DeleteZnode: &statepb.DeleteZnode{Path: path, Version: -1}},
+		}, pendingCommand{broker: id.NoBroker, notice: path}))
 	}
 	at(c.notices.expiries.Next())
 	return out

@@ -26,8 +26,10 @@ func (c *Controller) decidePurge(out []Decision, now time.Duration, at func(time
 	if _, inFlight := c.pending[c.purge.decision]; inFlight || now < c.purge.next {
 		return out
 	}
-	step := c.newDecision(&statepb.Command{Level: feature.OffsetSteps, Body: &statepb.Command_PurgeOffsets{PurgeOffsets: &statepb.PurgeOffsets{}}},
-		pendingCommand{broker: id.NoBroker})
+	step := c.newDecision(&statepb.Command{
+		Level: feature.OffsetSteps,
+		Body:  &statepb.Command_PurgeOffsets{PurgeOffsets: &statepb.PurgeOffsets{}},
+	}, pendingCommand{broker: id.NoBroker})
 	c.purge = purge{decision: step.ID, next: now + purgeInterval}
 	return append(out, step)
 }

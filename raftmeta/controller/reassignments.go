@@ -53,7 +53,11 @@ func (c *Controller) decideReassignments(out []Decision) []Decision {
 			c.block(c.reassigning, tp)
 		} else if len(done) < maxElect && slices.Contains(p.Target(), p.Leader) && !p.GraceNeeded {
 			delete(c.reassigning, tp)
-			done = append(done, &statepb.Reassigned{TopicId: slices.Clone(t.ID[:]), Partition: tp.Partition, PartitionEpoch: int32(p.Epoch)})
+			done = append(done, &statepb.Reassigned{
+				TopicId:        slices.Clone(t.ID[:]),
+				Partition:      tp.Partition,
+				PartitionEpoch: int32(p.Epoch),
+			})
 			f.parts = append(f.parts, tp)
 		}
 	}

@@ -234,7 +234,8 @@ func (t *Term[S]) propose() {
 	t.proposed, t.settled = nil, nil
 	t.cfg.Proposer.ProposeAllInTerm(t.Number, cs, func(from, to int, rs []state.Settled, err error) {
 		if err != nil {
-			t.cfg.Log.Debug("the outcome of commands is unknown, or the term has ended", "term", t.Number, "commands", to-from, "error", err)
+			t.cfg.Log.Debug("the outcome of commands is unknown, or the term has ended",
+				"term", t.Number, "commands", to-from, "error", err)
 		}
 		t.Post(func(_ S, now time.Duration) {
 			for i, fn := range settled[from:to] {

@@ -26,7 +26,8 @@ import (
 // Caller calls a method of another broker.
 type Caller = func(ctx context.Context, to id.BrokerID, method string, payload []byte) ([]byte, error)
 
-// Env holds no replica state. Its exported fields other than Pressure are constant, and documented at partition.Config and partition.Deps.
+// Env holds no replica state. Its exported fields other than Pressure are constant, and documented at partition.Config
+// and partition.Deps.
 type Env struct {
 	task.Group
 
@@ -125,7 +126,11 @@ const RetryBackoff = 200 * time.Millisecond
 func (e *Env) CatchUp(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, ProposeTimeout)
 	defer cancel()
-	_, err := e.Propose(ctx, &statepb.Command{Version: state.CommandVersion, Level: state.MinLevel, Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}})
+	_, err := e.Propose(ctx, &statepb.Command{
+		Version: state.CommandVersion,
+		Level:   state.MinLevel,
+		Body:    &statepb.Command_Tick{Tick: &statepb.Tick{}},
+	})
 	return err
 }
 

@@ -66,8 +66,8 @@ const (
 	codeUnknown int16 = -1
 )
 
-// Code returns the Kafka error code of an error of this package, package record or package log, wherever it is wrapped: 0 for
-// nil, -1 (UNKNOWN_SERVER_ERROR) for anything else.
+// Code returns the Kafka error code of an error of this package, package record or package log, wherever it is wrapped:
+// 0 for nil, -1 (UNKNOWN_SERVER_ERROR) for anything else.
 func Code(err error) int16 {
 	if err == nil {
 		return codeNone

@@ -79,7 +79,9 @@ func (f *fetcher[S]) settle(a *application[S]) {
 	}
 	if a.err != nil {
 		p.backOff()
-		f.env.Log.Debug("replica fetch rejected", slog.Any("replica", p.sink), slog.Int("leader", int(f.leader)), slog.Int("epoch", int(a.pos.Epoch)), slog.Any("error", a.err))
+		f.env.Log.Debug("replica fetch rejected",
+			slog.Any("replica", p.sink), slog.Int("leader", int(f.leader)), slog.Int("epoch", int(a.pos.Epoch)),
+			slog.Any("error", a.err))
 		return
 	}
 	p.lag.observe(a.pos, a.res)

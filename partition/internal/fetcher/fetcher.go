@@ -25,8 +25,8 @@ const (
 
 func nextBackoff(last time.Duration) time.Duration { return min(max(2*last, minBackoff), MaxBackoff) }
 
-// extraBackoffs is how many times longer to wait after a wasted request for so many partitions. Rebuilding a large one repeatedly would slow down
-// the failover that made it fail.
+// extraBackoffs is how many times longer to wait after a wasted request for so many partitions. Rebuilding a large one
+// repeatedly would slow down the failover that made it fail.
 func extraBackoffs(partitions int) int { return min(partitions/2000, 4) }
 
 const (

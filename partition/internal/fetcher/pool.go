@@ -28,7 +28,8 @@ type Sink interface {
 	Directory() int
 	// Position returns what to fetch, or false if the sink does not follow that broker now.
 	Position(leader id.BrokerID, maxBytes int32) (replication.Position, bool)
-	// ApplyFetch applies the response to a position, and must not retain its records. After an error the partition backs off.
+	// ApplyFetch applies the response to a position, and must not retain its records. After an error the partition
+	// backs off.
 	ApplyFetch(replication.Position, *replication.Response) (wrote bool, err error)
 	// NeedsSync reports whether Position lags behind the appends until Config.Sync has run.
 	NeedsSync() bool
@@ -106,7 +107,8 @@ func (p *Pool[S]) fetcherLocked(to route) *fetcher[S] {
 	return f
 }
 
-// Unfollow stops fetching a partition. It returns, by leader, the Boot time of the last fetch that covered it, whether or not that fetch named it.
+// Unfollow stops fetching a partition. It returns, by leader, the Boot time of the last fetch that covered it, whether
+// or not that fetch named it.
 func (p *Pool[S]) Unfollow(sink S) map[id.BrokerID]time.Duration {
 	last := map[id.BrokerID]time.Duration{}
 	p.each(func(f *fetcher[S]) {

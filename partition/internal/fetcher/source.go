@@ -15,8 +15,8 @@ import (
 
 // Source is a broker to replicate from. One goroutine calls it.
 type Source interface {
-	// Fetch waits up to MaxWait for news on any partition of the session. A cancelled call may or may not have taken effect, and the next
-	// request repeats its changes. After any other error the next request is Full.
+	// Fetch waits up to MaxWait for news on any partition of the session. A cancelled call may or may not have taken
+	// effect, and the next request repeats its changes. After any other error the next request is Full.
 	Fetch(context.Context, *Request) (Response, error)
 }
 
@@ -66,7 +66,13 @@ const firstBacklogDirectory = 1 << 20
 
 // NewBacklogSource is NewPeerSource with a second session and connection.
 func NewBacklogSource(e *env.Env, leader id.BrokerID, directory, maxBytes int) *PeerSource {
-	return &PeerSource{env: e, send: e.CallBacklog, leader: leader, directory: firstBacklogDirectory + directory, maxBytes: maxBytes}
+	return &PeerSource{
+		env:       e,
+		send:      e.CallBacklog,
+		leader:    leader,
+		directory: firstBacklogDirectory + directory,
+		maxBytes:  maxBytes,
+	}
 }
 
 // Fetch implements Source.
@@ -105,8 +111,18 @@ func (s *PeerSource) call(ctx context.Context, req *Request) (*peerwire.Response
 	ctx, cancel := idle.WithTimeout(ctx, s.env.ReplicaFetchWait+10*time.Second+time.Duration(req.LargestBatch>>20)*time.Second)
 	defer cancel()
 	self, _ := s.env.Self()
-	wire := peerwire.Request{Replica: self, Directory: s.directory, SessionID: s.session, SessionEpoch: s.epoch, MaxWait: req.MaxWait, MaxBytes: s.maxBytes,
-		Sent: req.Sent, Stamp: s.stamp, Positions: req.Changed, Forgotten: req.Removed}
+	wire := peerwire.Request{
+		Replica:      self,
+		Directory:    s.directory,
+		SessionID:    s.session,
+		SessionEpoch: s.epoch,
+		MaxWait:      req.MaxWait,
+		MaxBytes:     s.maxBytes,
+		Sent:         req.Sent,
+		Stamp:        s.stamp,
+		Positions:    req.Changed,
+		Forgotten:    req.Removed,
+	}
 	if s.stamp == nil { // no fetch renews the leader's lease before its first response
 		wire.MaxWait = 0
 	}

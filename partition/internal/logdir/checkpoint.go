@@ -53,7 +53,12 @@ func openCheckpoint(fsys vfs.FS, dir string) (*Checkpoint, error) {
 	if err := vfs.EnsureDir(fsys, dir); err != nil {
 		return nil, err
 	}
-	e := &Checkpoint{fs: fsys, path: filepath.Join(dir, CheckpointFile), slots: map[state.TopicIDPartition]int64{}, spans: map[state.TopicIDPartition]Span{}}
+	e := &Checkpoint{
+		fs:    fsys,
+		path:  filepath.Join(dir, CheckpointFile),
+		slots: map[state.TopicIDPartition]int64{},
+		spans: map[state.TopicIDPartition]Span{},
+	}
 	data, err := vfs.ReadFile(fsys, e.path)
 	if vfs.AsUnreadable(err) != nil {
 		data, err = replaceUnreadable(fsys, e.path)

@@ -82,10 +82,12 @@ func (d *Dir) FinishDeletes(why string) {
 	defer d.deleting.Unlock()
 	removed, err := log.FinishDeletes(d.env.FS, d.Path)
 	for _, r := range removed {
-		d.env.Log.Info("partition deleted", slog.String("directory", r.Name), slog.Int64("bytes", r.Bytes), slog.String("reason", why))
+		d.env.Log.Info("partition deleted",
+			slog.String("directory", r.Name), slog.Int64("bytes", r.Bytes), slog.String("reason", why))
 	}
 	if err != nil {
-		d.env.Log.Error("failed to remove deleted partition directories; will retry", slog.String("directory", d.Path), slog.Any("error", err))
+		d.env.Log.Error("failed to remove deleted partition directories; will retry",
+			slog.String("directory", d.Path), slog.Any("error", err))
 		d.deleteFailed.Store(true)
 	}
 }

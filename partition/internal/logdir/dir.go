@@ -79,11 +79,13 @@ func (d *Dir) open() error {
 	}
 	d.FinishDeletes("deletion was interrupted by a broker restart")
 	if err := log.ForgetMoves(d.env.FS, d.Path); err != nil {
-		d.env.Log.Warn("failed to remove partial copies left by replica moves", slog.String("directory", d.Path), slog.Any("error", err))
+		d.env.Log.Warn("failed to remove partial copies left by replica moves",
+			slog.String("directory", d.Path), slog.Any("error", err))
 	}
 	var err error
 	if d.volume, err = vfs.OpenVolume(d.env.FS, d.Path); errors.Is(err, vfs.ErrNoVolume) {
-		d.env.Log.Info("syncing each log separately: syncfs needs Linux 5.17 and ext4, XFS or Btrfs", slog.String("directory", d.Path))
+		d.env.Log.Info("syncing each log separately: syncfs needs Linux 5.17 and ext4, XFS or Btrfs",
+			slog.String("directory", d.Path))
 	} else if err != nil {
 		return err
 	}
@@ -153,7 +155,8 @@ func (d *Dir) takeOffline(why error, final bool) {
 		return
 	}
 	d.noVolumeSync.Store(true)
-	d.env.Log.Error("log directory and its replicas are offline; the other directories remain in service", slog.String("directory", d.Path), slog.Any("error", why))
+	d.env.Log.Error("log directory and its replicas are offline; the other directories remain in service",
+		slog.String("directory", d.Path), slog.Any("error", why))
 	d.events.Offline(d, why)
 	d.detach()
 }
@@ -195,7 +198,8 @@ func (d *Dir) reopen() bool {
 		err = d.countReplicas()
 	}
 	if err != nil {
-		d.env.Log.Warn("log directory accepts writes but stays offline; will retry", slog.String("directory", d.Path), slog.Any("error", err))
+		d.env.Log.Warn("log directory accepts writes but stays offline; will retry",
+			slog.String("directory", d.Path), slog.Any("error", err))
 		d.journal.Detach()
 	}
 	return err == nil
@@ -248,7 +252,8 @@ func (d *Dir) syncVolume() bool {
 	err := d.volume.Sync()
 	if err != nil {
 		d.noVolumeSync.Store(true)
-		d.env.Log.Warn("file system sync failed; syncing each log separately from now on", slog.String("directory", d.Path), slog.Any("error", err))
+		d.env.Log.Warn("file system sync failed; syncing each log separately from now on",
+			slog.String("directory", d.Path), slog.Any("error", err))
 	}
 	return err == nil
 }
@@ -296,7 +301,8 @@ func (d *Dir) LogConfig(c log.Config) log.Config {
 	return c
 }
 
-// OpenClean opens a log from the record of a clean shutdown or a recovery checkpoint. It returns nil if the log needs a scan.
+// OpenClean opens a log from the record of a clean shutdown or a recovery checkpoint. It returns nil if the log needs a
+// scan.
 func (d *Dir) OpenClean(path string, c log.Config) (*log.Log, error) {
 	if err := d.usable(); err != nil {
 		return nil, err
@@ -339,7 +345,8 @@ func (d *Dir) EndShutdown(c *log.Closing) error {
 	return err
 }
 
-// BeginShutdown starts the record of a clean shutdown. It returns nil if the directory is offline, or startup is incomplete and the previous record still applies.
+// BeginShutdown starts the record of a clean shutdown. It returns nil if the directory is offline, or startup is
+// incomplete and the previous record still applies.
 func (d *Dir) BeginShutdown() *log.Closing {
 	if d.Offline() != nil || d.closed != nil {
 		return nil

@@ -60,7 +60,8 @@ func (d *Dir) DefersWriteback() bool { return d.journal.DefersWriteback() }
 func (s *Set) StopJournals() {
 	for _, d := range s.All {
 		if err := d.journal.Stop(); err != nil {
-			s.env.Log.Warn("failed to empty the commit journal; the next start replays it", slog.String("directory", d.Path), slog.Any("error", err))
+			s.env.Log.Warn("failed to empty the commit journal; the next start replays it",
+				slog.String("directory", d.Path), slog.Any("error", err))
 		}
 	}
 }
@@ -92,7 +93,8 @@ func (d *Dir) checkJournal() {
 	d.events.Offline(d, fmt.Errorf("%w: %s %w", errcode.ErrStorage, d.Path, vfs.ErrDisplaced))
 	d.detach()
 	if err := d.journal.Replay(); err != nil {
-		d.env.Log.Error("failed to reopen a replaced log directory; will retry", slog.String("directory", d.Path), slog.Any("error", err))
+		d.env.Log.Error("failed to reopen a replaced log directory; will retry",
+			slog.String("directory", d.Path), slog.Any("error", err))
 		d.Suspect()
 	}
 }

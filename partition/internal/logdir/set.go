@@ -178,7 +178,8 @@ func (s *Set) longest(have []*Dir, tp id.TopicPartition, topic id.TopicID, conf 
 	for _, d := range have {
 		l, _, err := log.Open(s.env.FS, filepath.Join(d.Path, Name(tp)), conf, s.env.LogNow())
 		if err != nil {
-			s.env.Log.Error("failed to open a duplicate replica directory", slog.String("directory", d.Path), slog.Any("error", err))
+			s.env.Log.Error("failed to open a duplicate replica directory",
+				slog.String("directory", d.Path), slog.Any("error", err))
 			continue
 		}
 		if end := replication.EndOf(l); most.Before(end) {
@@ -192,10 +193,12 @@ func (s *Set) longest(have []*Dir, tp id.TopicPartition, topic id.TopicID, conf 
 		}
 		to, err := log.SetAside(s.env.FS, filepath.Join(d.Path, Name(tp)), EncodeID(topic))
 		if err != nil {
-			s.env.Log.Error("failed to rename the shorter duplicate of a replica directory", slog.String("directory", d.Path), slog.Any("error", err))
+			s.env.Log.Error("failed to rename the shorter duplicate of a replica directory",
+				slog.String("directory", d.Path), slog.Any("error", err))
 			continue
 		}
-		s.env.Log.Warn("renamed the shorter duplicate of a replica directory", slog.String("to", to), slog.String("kept", best.Path))
+		s.env.Log.Warn("renamed the shorter duplicate of a replica directory",
+			slog.String("to", to), slog.String("kept", best.Path))
 	}
 	return best
 }

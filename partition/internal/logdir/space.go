@@ -86,7 +86,8 @@ func (d *Dir) CompactionGuard() func(n int) error {
 		}
 		unseen = 0
 		if _, left := d.env.Disk(d.Path); left >= 0 && left < least {
-			return fmt.Errorf("%w: not enough space for the compacted segment: %d MiB were free in %s", errcode.ErrStorage, usable>>20, d.Path)
+			return fmt.Errorf("%w: not enough space for the compacted segment: %d MiB were free in %s",
+				errcode.ErrStorage, usable>>20, d.Path)
 		}
 		return nil
 	}
@@ -105,7 +106,8 @@ func (d *Dir) checkReserve(more int64) error {
 	kept := reserveFor(total)
 	d.left.Store((usable - kept) / 2) // others write there too
 	if usable < kept*(1+more) {
-		return fmt.Errorf("%w: %d MiB are free in %s, and %d MiB are reserved for metadata", errcode.ErrStorage, usable>>20, d.Path, kept>>20)
+		return fmt.Errorf("%w: %d MiB are free in %s, and %d MiB are reserved for metadata",
+			errcode.ErrStorage, usable>>20, d.Path, kept>>20)
 	}
 	return nil
 }

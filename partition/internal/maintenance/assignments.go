@@ -64,10 +64,13 @@ func (p *DirReporter) assign(ctx context.Context, cmd *statepb.AssignReplicasToD
 	ctx, cancel := context.WithTimeout(ctx, env.ProposeTimeout)
 	defer cancel()
 	res, err := p.env.Propose(ctx, &statepb.Command{
-		Version: state.CommandVersion, Level: state.DirsLevel, Body: &statepb.Command_AssignReplicasToDirs{AssignReplicasToDirs: cmd},
+		Version: state.CommandVersion,
+		Level:   state.DirsLevel,
+		Body:    &statepb.Command_AssignReplicasToDirs{AssignReplicasToDirs: cmd},
 	})
 	if err == nil && res.Code != statepb.Code_OK {
-		p.env.Log.Info("log directory assignment rejected", slog.String("code", res.Code.String()), slog.String("reason", res.Text))
+		p.env.Log.Info("log directory assignment rejected",
+			slog.String("code", res.Code.String()), slog.String("reason", res.Text))
 	}
 	return err == nil && res.Code == statepb.Code_OK
 }
@@ -104,11 +107,20 @@ func (p *DirReporter) Corrections() (cmds []*statepb.AssignReplicasToDirs) {
 		return nil
 	}
 	slices.SortFunc(wrong, func(a, b *replica.Replica) int {
-		return cmp.Or(cmp.Compare(a.Dir.Number, b.Dir.Number), state.CompareTopicIDs(a.TopicID, b.TopicID), cmp.Compare(a.ID.Partition, b.ID.Partition))
+		return cmp.Or(
+			cmp.Compare(a.Dir.Number, b.Dir.Number),
+			state.CompareTopicIDs(a.TopicID, b.TopicID),
+			cmp.Compare(a.ID.Partition, b.ID.Partition),
+		)
 	})
 	for len(cmds) == 0 || len(wrong) > 0 {
 		n := min(len(wrong), MaxAssignments)
-		cmds = append(cmds, &statepb.AssignReplicasToDirs{Broker: int32(self), BrokerEpoch: uint64(epoch), Dirs: reported, Replicas: inDirs(wrong[:n])})
+		cmds = append(cmds, &statepb.AssignReplicasToDirs{
+			Broker:      int32(self),
+			BrokerEpoch: uint64(epoch),
+			Dirs:        reported,
+			Replicas:    inDirs(wrong[:n]),
+		})
 		wrong = wrong[n:]
 	}
 	return cmds

@@ -97,7 +97,8 @@ func (j *Jobs) takeDirtiest(pass *cleanerPass) (best *replica.Replica, upTo id.O
 		}
 		if conf.MaxLagMs != math.MaxInt64 {
 			if err := l.RollOlder(now-conf.MaxLagMs, j.env.LogNow()); err != nil {
-				r.Logger().Error("failed to roll the active segment for compaction", slog.Any("error", r.CheckError("roll a segment", l, err)))
+				r.Logger().Error("failed to roll the active segment for compaction",
+					slog.Any("error", r.CheckError("roll a segment", l, err)))
 				j.toClean.Add(r)
 				continue
 			}
@@ -181,8 +182,15 @@ func (j *Jobs) compact(ctx context.Context, r *replica.Replica, upTo id.Offset, 
 	if configured := p.perSecond > 0; !configured && !r.Dir.Short() {
 		throttle = newYielder(&j.env.Pressure).wait
 	}
-	done, err := l.Compact(ctx, log.CompactRules{UpTo: upTo, WrittenBefore: compactsBefore(conf, now), Now: now, DeletesKept: deletesKept, DeletesTo: deletesTo, MemoryBytes: memory,
-		Work: func(n int) error { return cmp.Or(hasRoom(n), throttle(ctx, n)) }})
+	done, err := l.Compact(ctx, log.CompactRules{
+		UpTo:          upTo,
+		WrittenBefore: compactsBefore(conf, now),
+		Now:           now,
+		DeletesKept:   deletesKept,
+		DeletesTo:     deletesTo,
+		MemoryBytes:   memory,
+		Work:          func(n int) error { return cmp.Or(hasRoom(n), throttle(ctx, n)) },
+	})
 	j.toCheckpoint[r.Dir.Number].Add(r)
 	switch {
 	case ctx.Err() != nil, errors.Is(err, log.ErrClosed): // the replica was deleted, or has moved

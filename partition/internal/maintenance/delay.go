@@ -79,7 +79,8 @@ func (x *Deleter) foundKept(v *state.View, d *logdir.Dir, name string, k state.T
 		renamed, err = log.SetAside(x.env.FS, filepath.Join(d.Path, name), fmt.Sprint(k.Partition))
 	}
 	if err != nil {
-		x.env.Log.Error("failed to rename the log of an undeleted topic", slog.String("directory", filepath.Join(d.Path, name)), slog.Any("error", err))
+		x.env.Log.Error("failed to rename the log of an undeleted topic",
+			slog.String("directory", filepath.Join(d.Path, name)), slog.Any("error", err))
 		return name
 	}
 	return filepath.Base(renamed)
@@ -98,7 +99,8 @@ func (x *Deleter) Purge(ctx context.Context, d *logdir.Dir, remove func(DeletedT
 		}
 		if left > 0 && len(due) == 0 && d.Offline() == nil && d.Short() {
 			if err := x.freeSpace(ctx, d); err != nil {
-				x.env.Log.Warn("failed to free the logs of deleted topics; will retry", slog.String("directory", d.Path), slog.Any("error", err))
+				x.env.Log.Warn("failed to free the logs of deleted topics; will retry",
+					slog.String("directory", d.Path), slog.Any("error", err))
 			}
 		}
 	}
@@ -152,6 +154,15 @@ func (x *Deleter) release(ctx context.Context, topic id.TopicID, partitions []in
 	ctx, cancel := context.WithTimeout(ctx, env.ProposeTimeout)
 	defer cancel()
 	self, _ := x.env.Self()
-	return x.env.Propose(ctx, &statepb.Command{Version: state.CommandVersion, Level: feature.Undelete, Body: &statepb.Command_ReleaseDeletedReplicas{
-		ReleaseDeletedReplicas: &statepb.ReleaseDeletedReplicas{TopicId: topic[:], Broker: int32(self), Partitions: partitions}}})
+	return x.env.Propose(ctx, &statepb.Command{
+		Version: state.CommandVersion,
+		Level:   feature.Undelete,
+		Body: &statepb.Command_ReleaseDeletedReplicas{
+			ReleaseDeletedReplicas: &statepb.ReleaseDeletedReplicas{
+				TopicId:    topic[:],
+				Broker:     int32(self),
+				Partitions: partitions,
+			},
+		},
+	})
 }

@@ -21,7 +21,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Deleter removes the logs of deleted topics and reassigned replicas, and tracks directories that the metadata does not know.
+// Deleter removes the logs of deleted topics and reassigned replicas, and tracks directories that the metadata does not
+// know.
 // Package schedule keeps its deletions apart from the opening of the same replicas.
 type Deleter struct {
 	env      *env.Env
@@ -49,7 +50,13 @@ type DeletedTopic struct {
 
 // NewDeleter returns a Deleter with nothing to do.
 func NewDeleter(e *env.Env, replicas *replica.Set, dirs *logdir.Set) *Deleter {
-	return &Deleter{env: e, replicas: replicas, dirs: dirs, delayed: map[id.TopicID]delayed{}, undeleted: map[id.TopicPartition]reassignedLog{}}
+	return &Deleter{
+		env:       e,
+		replicas:  replicas,
+		dirs:      dirs,
+		delayed:   map[id.TopicID]delayed{},
+		undeleted: map[id.TopicPartition]reassignedLog{},
+	}
 }
 
 // SetAside records a directory that was renamed.
@@ -150,7 +157,8 @@ func (x *Deleter) deleteReassigned(left ...reassignedLog) {
 			continue
 		}
 		if err != nil {
-			x.env.Log.Error("failed to delete the log of a reassigned replica; will retry", slog.String("directory", dir), slog.Any("error", err))
+			x.env.Log.Error("failed to delete the log of a reassigned replica; will retry",
+				slog.String("directory", dir), slog.Any("error", err))
 			x.mu.Lock()
 			x.undeleted[r.ID] = r
 			x.mu.Unlock()
@@ -190,7 +198,8 @@ func (x *Deleter) DeleteTopics(deleted []DeletedTopic) {
 		if d.Offline() != nil {
 			x.failed.Add(deleted...)
 		} else if err := d.DeleteTopics(keep, names); err != nil {
-			x.env.Log.Error("failed to remove the logs of deleted topics; will retry", slog.String("directory", d.Path), slog.Any("error", err))
+			x.env.Log.Error("failed to remove the logs of deleted topics; will retry",
+				slog.String("directory", d.Path), slog.Any("error", err))
 			x.failed.Add(deleted...)
 		}
 	})
@@ -238,7 +247,8 @@ func (x *Deleter) ScanUnknown(v *state.View, delay time.Duration) {
 			if err == nil && name == logdir.Name(r.ID) && x.mayDeleteUnassigned(v, r) {
 				reassigned = append(reassigned, r)
 			} else if !slices.Contains(known, u) {
-				x.env.Log.Warn("ignoring unknown partition directory", slog.String("directory", u.Path), slog.String("reason", u.Why))
+				x.env.Log.Warn("ignoring unknown partition directory",
+					slog.String("directory", u.Path), slog.String("reason", u.Why))
 			}
 		}
 	}

@@ -47,7 +47,14 @@ type move struct {
 
 // NewMover returns a Mover that calls reconcile when a replica is ready for Finish.
 func NewMover(e *env.Env, replicas *replica.Set, dirs *logdir.Set, reconcile func(id.TopicPartition)) *Mover {
-	return &Mover{env: e, replicas: replicas, dirs: dirs, reconcile: reconcile, wanted: map[id.TopicPartition]*move{}, kick: task.NewSignal()}
+	return &Mover{
+		env:       e,
+		replicas:  replicas,
+		dirs:      dirs,
+		reconcile: reconcile,
+		wanted:    map[id.TopicPartition]*move{},
+		kick:      task.NewSignal(),
+	}
 }
 
 // TakeDestination returns and forgets the directory requested for a replica that does not exist yet, or nil.
@@ -142,7 +149,8 @@ func (ms *Mover) Run(ctx context.Context) {
 			if err := ms.copyAhead(ctx, r, w); err != nil {
 				if ctx.Err() == nil && !errors.Is(err, errMoveOver) {
 					ms.cancelIfCurrent(r.ID, w)
-					r.Logger().Error("failed to move the replica; it remains in its current log directory", slog.String("directory", r.Dir.Path), slog.String("wanted", w.to.Path), slog.Any("error", err))
+					r.Logger().Error("failed to move the replica; it remains in its current log directory",
+						slog.String("directory", r.Dir.Path), slog.String("wanted", w.to.Path), slog.Any("error", err))
 				}
 				continue
 			}
@@ -236,12 +244,14 @@ func (ms *Mover) Finish(ctx context.Context, r *replica.Replica) bool {
 		err = errors.Join(err, w.copied.GiveUp())
 	}
 	if err != nil {
-		r.Logger().Error("failed to complete a replica move between log directories", slog.String("from", r.Dir.Path), slog.String("to", w.to.Path), slog.Any("error", err))
+		r.Logger().Error("failed to complete a replica move between log directories",
+			slog.String("from", r.Dir.Path), slog.String("to", w.to.Path), slog.Any("error", err))
 		return true
 	}
 	r.Dir.AddReplicas(-1)
 	w.to.AddReplicas(1)
-	r.Logger().Info("replica moved to another directory", slog.String("from", r.Dir.Path), slog.String("to", w.to.Path), slog.Int64("bytes", w.copied.Bytes()))
+	r.Logger().Info("replica moved to another directory",
+		slog.String("from", r.Dir.Path), slog.String("to", w.to.Path), slog.Int64("bytes", w.copied.Bytes()))
 	ms.env.Go(func(context.Context) { r.Dir.FinishDeletes("replica was moved to another log directory") })
 	return true
 }

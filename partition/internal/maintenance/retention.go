@@ -45,8 +45,14 @@ type Jobs struct {
 
 // NewJobs starts nothing.
 func NewJobs(e *env.Env, replicas *replica.Set, dirs int) *Jobs {
-	return &Jobs{env: e, replicas: replicas, damaged: task.NewSignal(), toCheckpoint: make([]task.Pending[*replica.Replica], dirs),
-		toRetain: make([]task.Pending[*replica.Replica], dirs), toExpire: make([]task.Pending[*replica.Replica], dirs)}
+	return &Jobs{
+		env:          e,
+		replicas:     replicas,
+		damaged:      task.NewSignal(),
+		toCheckpoint: make([]task.Pending[*replica.Replica], dirs),
+		toRetain:     make([]task.Pending[*replica.Replica], dirs),
+		toExpire:     make([]task.Pending[*replica.Replica], dirs),
+	}
 }
 
 // noDate stands for the present while the date is not confirmed. Nothing is old enough to expire by it,
@@ -75,7 +81,8 @@ func (j *Jobs) segments(l *log.Log) ([]log.SegmentInfo, error) {
 // FoundCorruption makes the scrubber checkpoint the position of corrupt data.
 func (j *Jobs) FoundCorruption() { j.damaged.Notify() }
 
-// Changed queues replicas whose log, role or configuration may have changed. Others are not visited until something in them is due.
+// Changed queues replicas whose log, role or configuration may have changed. Others are not visited until something in
+// them is due.
 func (j *Jobs) Changed(replicas []*replica.Replica) {
 	for _, r := range replicas {
 		j.toCheckpoint[r.Dir.Number].Add(r)

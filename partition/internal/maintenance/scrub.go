@@ -151,7 +151,8 @@ func (s *scrubber) verifyAborted(ctx context.Context, r *replica.Replica) {
 	}
 	n, err := l.MendAborted(func() error { return s.pace.wait(ctx, scrubChunk) })
 	if n > 0 {
-		r.Logger().Error("rebuilt outdated transaction indexes; consumers may have read aborted records as committed", slog.Int("files", n))
+		r.Logger().Error("rebuilt outdated transaction indexes; consumers may have read aborted records as committed",
+			slog.Int("files", n))
 	}
 	if err != nil && ctx.Err() == nil {
 		_ = r.CheckError("verify transaction indexes", l, err)

@@ -21,7 +21,9 @@ func hasRemote(row *state.Tier) bool { return row != nil && row.Start < row.End 
 
 // expiredByMetadata is expired for a partition with an optional tier row. It treats the remote
 // records as one segment, so that an outage of the store does not keep expired records on disk.
-func (j *Jobs) expiredByMetadata(snapshot replica.Snapshot, conf *replica.TopicConfig, row *state.Tier, now int64) (_ Expired, next int64, err error) {
+func (j *Jobs) expiredByMetadata(
+	snapshot replica.Snapshot, conf *replica.TopicConfig, row *state.Tier, now int64,
+) (_ Expired, next int64, err error) {
 	local, next, err := j.expired(snapshot, conf, now)
 	if err != nil || !hasRemote(row) || !hasLimits(snapshot.Replica, conf) || row.Start >= local.From {
 		return local, next, err
@@ -76,7 +78,12 @@ func (j *Jobs) deleteOldRemote(ctx context.Context, r *replica.Replica, now int6
 	case e.To == e.From:
 		return min(next, e.next), nil
 	}
-	return now, r.Delete(ctx, snapshot.Epoch, replica.Deletion{To: e.To, Reason: e.Reason, From: row.Start, RemoteBytes: row.Bytes - e.left})
+	return now, r.Delete(ctx, snapshot.Epoch, replica.Deletion{
+		To:          e.To,
+		Reason:      e.Reason,
+		From:        row.Start,
+		RemoteBytes: row.Bytes - e.left,
+	})
 }
 
 // remoteExpiry is the expired prefix of a tier row.
@@ -86,7 +93,9 @@ type remoteExpiry struct {
 	next int64 // when the first of them may expire
 }
 
-func (j *Jobs) expiredRemote(ctx context.Context, snapshot replica.Snapshot, conf *replica.TopicConfig, row *state.Tier, now int64) (remoteExpiry, error) {
+func (j *Jobs) expiredRemote(
+	ctx context.Context, snapshot replica.Snapshot, conf *replica.TopicConfig, row *state.Tier, now int64,
+) (remoteExpiry, error) {
 	e := remoteExpiry{Expired{From: row.Start, To: row.Start}, row.Bytes, never}
 	if !hasLimits(snapshot.Replica, conf) {
 		return e, nil

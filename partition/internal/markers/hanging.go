@@ -70,7 +70,8 @@ func AbortHanging(r *replica.Replica) error {
 				continue
 			}
 			r.Logger().Warn("aborting a hanging transaction whose marker was lost in an unclean election, a disk failure or a mirror failover",
-				slog.Int64("producer", t.ProducerID), slog.Int("epoch", int(t.Epoch)), slog.Int64("firstOffset", int64(t.First)))
+				slog.Int64("producer", t.ProducerID), slog.Int("epoch", int(t.Epoch)),
+				slog.Int64("firstOffset", int64(t.First)))
 			due = append(due, log.Marker{ProducerID: t.ProducerID, ProducerEpoch: t.Epoch})
 		}
 		return due

@@ -42,7 +42,14 @@ type Writer struct {
 
 // NewWriter returns a Writer that queues work until Start.
 func NewWriter(e *env.Env, replicas *replica.Set) *Writer {
-	return &Writer{env: e, replicas: replicas, due: map[id.TopicPartition][]string{}, write: task.NewSignal(), reportDue: task.NewSignal(), inspect: task.NewSignal()}
+	return &Writer{
+		env:       e,
+		replicas:  replicas,
+		due:       map[id.TopicPartition][]string{},
+		write:     task.NewSignal(),
+		reportDue: task.NewSignal(),
+		inspect:   task.NewSignal(),
+	}
 }
 
 // Start runs the background goroutines.
@@ -144,7 +151,8 @@ func (w *Writer) writeMarkersOf(ctx context.Context, tp id.TopicPartition, trans
 		if r.Status().Role != replica.Leading {
 			return
 		}
-		r.Logger().Debug("failed to write transaction markers; will retry", slog.Int("transactions", len(transactionalIDs)), slog.Any("error", err))
+		r.Logger().Debug("failed to write transaction markers; will retry",
+			slog.Int("transactions", len(transactionalIDs)), slog.Any("error", err))
 		clock.Sleep(ctx, env.RetryBackoff)
 	}
 }
@@ -164,7 +172,8 @@ func (w *Writer) reportMarkers(ctx context.Context) {
 				written = written[n:]
 				continue
 			}
-			w.env.Log.Debug("failed to report written transaction markers; will retry", slog.Any("error", err), slog.String("code", res.GetCode().String()))
+			w.env.Log.Debug("failed to report written transaction markers; will retry",
+				slog.Any("error", err), slog.String("code", res.GetCode().String()))
 			clock.Sleep(ctx, env.RetryBackoff)
 		}
 	}

@@ -13,8 +13,8 @@ import (
 
 var codecs = sync.Pool{New: func() any { return record.NewCodecs(record.DefaultMaxUnpacked) }}
 
-// decode returns the complete, valid entries of a fetch response in message format v2. If the very first is incomplete, need is its size. An
-// error describes the entry after those returned.
+// decode returns the complete, valid entries of a fetch response in message format v2. If the very first is incomplete,
+// need is its size. An error describes the entry after those returned.
 func decode(data []byte) (batches []byte, need int64, err error) {
 	const peekSize = record.PrefixSize + 5
 	c := codecs.Get().(*record.Codecs)
@@ -141,7 +141,8 @@ func normalize(batches []byte, last id.LeaderEpoch) counters {
 	return c
 }
 
-// placeholder is a batch without records that ends a log at an offset. Through it, replicas reach the offset of an empty source partition.
+// placeholder is a batch without records that ends a log at an offset. Through it, replicas reach the offset of an
+// empty source partition.
 func placeholder(end id.Offset) ([]byte, error) {
 	b, err := new(record.Codecs).Build(nil, record.PlainHeader(), []record.Record{{Offset: end - 1, Timestamp: record.NoTimestamp}})
 	if err != nil {
@@ -150,8 +151,8 @@ func placeholder(end id.Offset) ([]byte, error) {
 	return record.Emptied(nil, b), nil
 }
 
-// compare walks two runs of batches. matched is the end of the last batch of ours that the source provably has, or 0. Each cluster compacts
-// on its own, so an offset that only one run holds proves nothing.
+// compare walks two runs of batches. matched is the end of the last batch of ours that the source provably has, or 0.
+// Each cluster compacts on its own, so an offset that only one run holds proves nothing.
 func compare(ours, theirs []byte) (matched id.Offset, differs bool) {
 	for a := range each(ours) {
 		theirs = from(theirs, a.BaseOffset())

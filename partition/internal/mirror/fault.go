@@ -57,7 +57,8 @@ func (s *sink) corrupt(offset id.Offset, err error) *fault {
 		return faultf(faultCorrupt, "the source has a message at offset %d that was written damaged (%v): once the source has deleted it, by retention "+
 			"or kafka-delete-records.sh, run %s to set this copy aside and continue after it", offset, err, s.resyncCommand())
 	}
-	return faultf(faultCorrupt, "the source has an invalid batch at offset %d (%v): move the source partition's leadership to an intact replica", offset, err)
+	return faultf(faultCorrupt, "the source has an invalid batch at offset %d (%v): move the source partition's leadership to an intact replica",
+		offset, err)
 }
 
 // localFault wraps an error of this cluster, as opposed to the source, in a fault.
@@ -78,11 +79,14 @@ func asFault(err error) *fault {
 	}
 	switch {
 	case source.IsAuthError(err):
-		return faultf(faultAuthentication, "authentication at the source failed (%v): if the credentials have changed, replace them with `barnabas mirror alter --from-config`", err)
+		return faultf(faultAuthentication, "authentication at the source failed (%v): if the credentials have changed, replace them with `barnabas mirror alter --from-config`",
+			err)
 	case errors.Is(err, kerr.TopicAuthorizationFailed):
 		return faultf(faultAuthorization, "the source denied access: allow the mirror's principal Read and Describe on the topic")
 	case errors.Is(err, kerr.CorruptMessage):
-		return faultf(faultCorrupt, "the source cannot read its log (%v): move the source partition's leadership to an intact replica", err)
+		return faultf(faultCorrupt, "the source cannot read its log (%v): move the source partition's leadership to an intact replica",
+			err)
 	}
-	return faultf(faultUnreachable, "cannot fetch from the source (%v): check its brokers, their advertised listeners and the mirror's certificates", err)
+	return faultf(faultUnreachable, "cannot fetch from the source (%v): check its brokers, their advertised listeners and the mirror's certificates",
+		err)
 }

@@ -101,7 +101,8 @@ func (s *sink) audit(ctx context.Context, source *kafkaSource, throttle *env.Thr
 	if !g.stale {
 		err := s.compareCompacted(ctx, source, throttle, g)
 		if g.stale = errors.Is(err, errStale); g.stale {
-			s.replica.Logger().Warn("the mirror missed a tombstone or a transaction marker; copying the partition again", slog.String("mirror", s.mirror))
+			s.replica.Logger().Warn("the mirror missed a tombstone or a transaction marker; copying the partition again",
+				slog.String("mirror", s.mirror))
 		} else if err != nil {
 			return err
 		}

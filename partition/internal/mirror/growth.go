@@ -132,7 +132,8 @@ func (l *link) recordGrowth(ctx context.Context) {
 		}
 		err := l.proposeGrowth(ctx)
 		if err != nil && ctx.Err() == nil {
-			l.env.Log.Debug("cannot record the growth of mirrored records yet", slog.String("mirror", l.name), slog.Any("error", err))
+			l.env.Log.Debug("cannot record the growth of mirrored records yet",
+				slog.String("mirror", l.name), slog.Any("error", err))
 		}
 	}
 }
@@ -156,8 +157,14 @@ func (l *link) proposeGrowth(ctx context.Context) error {
 		}
 		if span := meter.within(start, snap.Log.LogEnd()); !span.IsEmpty() {
 			proposed[s] = meter.unrecorded
-			items = append(items, &statepb.PartitionGrowth{TopicId: r.TopicID[:], Partition: r.ID.Partition, LogStart: int64(start),
-				From: int64(span.From), To: int64(span.To), Bytes: span.Bytes})
+			items = append(items, &statepb.PartitionGrowth{
+				TopicId:   r.TopicID[:],
+				Partition: r.ID.Partition,
+				LogStart:  int64(start),
+				From:      int64(span.From),
+				To:        int64(span.To),
+				Bytes:     span.Bytes,
+			})
 		}
 	}
 	for _, cmd := range append(state.GrowthCommands(items), state.KnownGrowthCommands(known)...) {

@@ -40,7 +40,16 @@ func (l *link) add(r *replica.Replica) {
 	defer l.mu.Unlock()
 	if s := l.sinks[r.Key()]; s == nil || s.replica != r {
 		now := l.env.Clock.Boot()
-		l.sinks[r.Key()] = &sink{env: l.env, mirror: l.name, replica: r, link: l, contact: now, caughtUp: now, sourceEnd: -1, gaps: inheritedGaps(l.env, r)}
+		l.sinks[r.Key()] = &sink{
+			env:       l.env,
+			mirror:    l.name,
+			replica:   r,
+			link:      l,
+			contact:   now,
+			caughtUp:  now,
+			sourceEnd: -1,
+			gaps:      inheritedGaps(l.env, r),
+		}
 		l.stale.Store(true)
 	}
 	l.wake.Notify()

@@ -38,8 +38,12 @@ func (s *sink) active(m *state.Mirror) bool { return !m.Paused && !m.FailingOver
 
 // requestRewind starts a resync without an operator.
 func (s *sink) requestRewind(ctx context.Context) error {
-	_, err := propose(ctx, s.env, &statepb.Command{Body: &statepb.Command_RequestRewind{RequestRewind: &statepb.RequestRewind{Mirror: s.mirror,
-		Partitions: []*statepb.TopicPartitions{{TopicId: s.replica.TopicID[:], Partitions: []int32{s.replica.ID.Partition}}}}}})
+	_, err := propose(ctx, s.env, &statepb.Command{
+		Body: &statepb.Command_RequestRewind{RequestRewind: &statepb.RequestRewind{
+			Mirror:     s.mirror,
+			Partitions: []*statepb.TopicPartitions{{TopicId: s.replica.TopicID[:], Partitions: []int32{s.replica.ID.Partition}}},
+		}},
+	})
 	return err
 }
 

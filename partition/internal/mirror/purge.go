@@ -69,7 +69,11 @@ func (s *sink) closeTransactions(snap replica.Snapshot, next id.Offset) error {
 	}
 	var markers []byte
 	for i, t := range open {
-		b, err := record.AppendMarker(nil, record.Marker{ProducerID: t.ProducerID, ProducerEpoch: t.Epoch, Timestamp: s.env.Date.Now().UnixMilli()})
+		b, err := record.AppendMarker(nil, record.Marker{
+			ProducerID:    t.ProducerID,
+			ProducerEpoch: t.Epoch,
+			Timestamp:     s.env.Date.Now().UnixMilli(),
+		})
 		if err != nil {
 			return err
 		}

@@ -19,7 +19,8 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/replication"
 )
 
-// A failback or resync rewinds each partition to the last record that the source provably has, and saves the rest in segment files.
+// A failback or resync rewinds each partition to the last record that the source provably has, and saves the rest in
+// segment files.
 
 const (
 	probeBytes       = 64 << 10
@@ -37,7 +38,8 @@ type saved struct {
 // reader returns some batches from the one that holds an offset, or from the next.
 type reader func(id.Offset) ([]byte, error)
 
-// commonEnd finds, by bisection of [start, end), the end of the last batch that both logs have. It returns 0 if there is none.
+// commonEnd finds, by bisection of [start, end), the end of the last batch that both logs have. It returns 0 if there
+// is none.
 func commonEnd(ours, theirs reader, start, end id.Offset) (common id.Offset, err error) {
 	for at := end - 1; start < end; at = start + (end-start)/2 { // usually nothing diverged, and the first probe shows it
 		a, err := ours(at)
@@ -116,8 +118,10 @@ func (s *sink) setAside(ctx context.Context, snap replica.Snapshot, from id.Offs
 	}
 	if out.from < out.to {
 		s.unreported = out
-		s.replica.Logger().Warn("set aside mirrored records; inspect them with barnabas log dump", slog.String("mirror", s.mirror), slog.String("reason", reason),
-			slog.Int64("firstOffset", int64(out.from)), slog.Int64("lastOffset", int64(out.to-1)), slog.Int64("records", out.records), slog.String("directory", out.dir))
+		s.replica.Logger().Warn("set aside mirrored records; inspect them with barnabas log dump",
+			slog.String("mirror", s.mirror), slog.String("reason", reason), slog.Int64("firstOffset", int64(out.from)),
+			slog.Int64("lastOffset", int64(out.to-1)), slog.Int64("records", out.records),
+			slog.String("directory", out.dir))
 	}
 	return nil
 }
@@ -135,7 +139,9 @@ func (s *sink) reader(l *log.Log, maxBytes int) reader {
 func (s *sink) probe(ctx context.Context, source fetcher.Source, maxBytes int64) reader {
 	return func(at id.Offset) ([]byte, error) {
 		for size := maxBytes; ; {
-			res, err := source.Fetch(ctx, &fetcher.Request{Changed: []replication.Position{{Key: s.Key(), Offset: at, MaxBytes: int32(size)}}})
+			res, err := source.Fetch(ctx, &fetcher.Request{
+				Changed: []replication.Position{{Key: s.Key(), Offset: at, MaxBytes: int32(size)}},
+			})
 			if err != nil {
 				return nil, err
 			}

@@ -29,7 +29,8 @@ const (
 	parallelAudits  = 2
 )
 
-// session is a client of the source, with a fetcher for each of its brokers. The link's goroutine assigns partitions to them.
+// session is a client of the source, with a fetcher for each of its brokers. The link's goroutine assigns partitions to
+// them.
 type session struct {
 	link     *link
 	client   *source.Client
@@ -51,7 +52,11 @@ func openSession(ctx context.Context, l *link, m *state.Mirror) (*session, error
 	if err != nil {
 		return nil, err
 	}
-	s := &session{link: l, client: client, scope: &env.Env{Clock: l.env.Clock, Log: l.env.Log, ReplicaFetchWait: fetchWait, ReplicaFetchBytes: responseBytes / 2}}
+	s := &session{
+		link:   l,
+		client: client,
+		scope:  &env.Env{Clock: l.env.Clock, Log: l.env.Log, ReplicaFetchWait: fetchWait, ReplicaFetchBytes: responseBytes / 2},
+	}
 	ctx, s.cancel = context.WithCancel(ctx)
 	s.scope.Start(ctx)
 	s.throttle = s.scope.NewThrottle(func() float64 { return float64(s.rate.Load()) })

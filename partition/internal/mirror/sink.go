@@ -47,7 +47,8 @@ type sink struct {
 	unreported saved // records that a rewind set aside, until that is committed to the metadata
 
 	mu sync.Mutex // never held across I/O
-	// verified is the log end that is known to continue the source's log. At any other, a fetch overlaps the last batch to compare it.
+	// verified is the log end that is known to continue the source's log. At any other, a fetch overlaps the last batch
+	// to compare it.
 	verified point
 	skipTo   id.Offset // where the copy continues, if the source has deleted earlier records
 	pending  id.Offset // the next fetch waits for the high watermark to reach this, so that followers keep up
@@ -85,7 +86,13 @@ func (s *sink) Position(_ id.BrokerID, maxBytes int32) (replication.Position, bo
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	end := snap.Log.LogEnd()
-	pos := replication.Position{Key: s.Key(), Epoch: snap.Epoch, Offset: end, Tail: replication.Tail{End: end}, MaxBytes: max(maxBytes, s.need, record.HeaderSize)}
+	pos := replication.Position{
+		Key:      s.Key(),
+		Epoch:    snap.Epoch,
+		Offset:   end,
+		Tail:     replication.Tail{End: end},
+		MaxBytes: max(maxBytes, s.need, record.HeaderSize),
+	}
 	if end == 0 || s.skipTo > end {
 		pos.Offset = s.skipTo
 	} else if s.verified != (point{snap.Epoch, end}) {
@@ -318,9 +325,17 @@ func (s *sink) status() (Status, bool) {
 	if err != nil || s.replica.Meta.Mirror() != s.mirror {
 		return Status{}, false
 	}
-	st := Status{Mirror: s.mirror, Topic: s.replica.ID.Topic, Partition: s.replica.ID.Partition, End: snap.Log.LogEnd(), HighWatermark: snap.HighWatermark,
-		LastStable: snap.Log.FirstUnstable(snap.HighWatermark), OpenTransactions: len(snap.Log.OpenTransactions()),
-		CompactedTo: snap.Log.ReplacedBy(), Transactional: snap.Log.Transactional()}
+	st := Status{
+		Mirror:           s.mirror,
+		Topic:            s.replica.ID.Topic,
+		Partition:        s.replica.ID.Partition,
+		End:              snap.Log.LogEnd(),
+		HighWatermark:    snap.HighWatermark,
+		LastStable:       snap.Log.FirstUnstable(snap.HighWatermark),
+		OpenTransactions: len(snap.Log.OpenTransactions()),
+		CompactedTo:      snap.Log.ReplacedBy(),
+		Transactional:    snap.Log.Transactional(),
+	}
 	wanted, failingOver := s.wantedRollback(snap)
 	s.mu.Lock()
 	defer s.mu.Unlock()

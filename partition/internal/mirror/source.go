@@ -35,7 +35,8 @@ type route struct {
 	epoch   id.LeaderEpoch // -1 before Kafka 2.1
 }
 
-// kafkaSource fetches from one broker of the source cluster as a consumer does, so it receives nothing above the high watermark.
+// kafkaSource fetches from one broker of the source cluster as a consumer does, so it receives nothing above the high
+// watermark.
 type kafkaSource struct {
 	broker   kmsg.Requestor
 	route    func(state.TopicIDPartition) (route, bool)
@@ -48,7 +49,8 @@ type kafkaSource struct {
 	resumeAt          time.Time
 }
 
-// Fetch implements fetcher.Source. Records are as the source sent them, in any format. A response with OFFSET_OUT_OF_RANGE has both watermarks.
+// Fetch implements fetcher.Source. Records are as the source sent them, in any format. A response with
+// OFFSET_OUT_OF_RANGE has both watermarks.
 func (s *kafkaSource) Fetch(ctx context.Context, req *fetcher.Request) (fetcher.Response, error) {
 	began := time.Now()
 	parts, err := s.fetch(ctx, req) // the connection times out when no bytes arrive
@@ -111,7 +113,9 @@ const (
 )
 
 // exchange sends a Fetch. It returns the response with topic names, and their IDs in this cluster.
-func (s *kafkaSource) exchange(ctx context.Context, req *fetcher.Request, isolation int8) (*kmsg.FetchResponse, map[string]id.TopicID, error) {
+func (s *kafkaSource) exchange(
+	ctx context.Context, req *fetcher.Request, isolation int8,
+) (*kmsg.FetchResponse, map[string]id.TopicID, error) {
 	wire := kmsg.NewPtrFetchRequest()
 	wire.IsolationLevel = isolation
 	wire.ReplicaID, wire.MaxWaitMillis, wire.MinBytes, wire.MaxBytes = -1, int32(req.MaxWait.Milliseconds()), 1, int32(s.maxBytes)
@@ -168,8 +172,8 @@ func (s *kafkaSource) watermarks(ctx context.Context, key state.TopicIDPartition
 	return parts[0].LogStart, parts[0].HighWatermark, err
 }
 
-// addWatermarks supplies what a fetch response lacks: the valid range after OFFSET_OUT_OF_RANGE, and now and then the log start offset of
-// sources before 0.11.
+// addWatermarks supplies what a fetch response lacks: the valid range after OFFSET_OUT_OF_RANGE, and now and then the
+// log start offset of sources before 0.11.
 func (s *kafkaSource) addWatermarks(ctx context.Context, parts []replication.Response) error {
 	due := time.Since(s.startsAt) > refreshInterval
 	if due {
@@ -206,7 +210,9 @@ func (s *kafkaSource) addWatermarks(ctx context.Context, parts []replication.Res
 }
 
 // listOffsets leaves out the partitions that have an error.
-func listOffsets(ctx context.Context, to kmsg.Requestor, routes []route, timestamp int64) (map[id.TopicPartition]id.Offset, error) {
+func listOffsets(
+	ctx context.Context, to kmsg.Requestor, routes []route, timestamp int64,
+) (map[id.TopicPartition]id.Offset, error) {
 	req, index := kmsg.NewPtrListOffsetsRequest(), map[string]int{}
 	req.ReplicaID = -1
 	for _, r := range routes {
@@ -215,7 +221,12 @@ func listOffsets(ctx context.Context, to kmsg.Requestor, routes []route, timesta
 			req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: r.Topic})
 		}
 		t := &req.Topics[index[r.Topic]]
-		t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: r.Partition, CurrentLeaderEpoch: int32(r.epoch), Timestamp: timestamp, MaxNumOffsets: 1})
+		t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{
+			Partition:          r.Partition,
+			CurrentLeaderEpoch: int32(r.epoch),
+			Timestamp:          timestamp,
+			MaxNumOffsets:      1,
+		})
 	}
 	res, err := req.RequestWith(ctx, to)
 	if err != nil {

@@ -88,7 +88,9 @@ func (s *sink) beforeUncommitted(ctx context.Context, source *kafkaSource, keep 
 	}
 	// A read_committed fetch of the last common batch reveals both kinds: the last stable offset is
 	// the start of the oldest open transaction, and the aborted ones that overlap the batch are listed.
-	res, _, err := source.exchange(ctx, &fetcher.Request{Changed: []replication.Position{{Key: s.Key(), Offset: keep - 1, MaxBytes: 1}}}, readCommitted)
+	res, _, err := source.exchange(ctx, &fetcher.Request{
+		Changed: []replication.Position{{Key: s.Key(), Offset: keep - 1, MaxBytes: 1}},
+	}, readCommitted)
 	if err != nil {
 		return 0, err
 	}

@@ -85,8 +85,15 @@ func ReadRequest(body []byte) (*Request, error) {
 	if err := req.ReadFrom(body); err != nil {
 		return nil, err
 	}
-	r := &Request{Replica: id.BrokerID(req.ReplicaID), SessionID: req.SessionID, SessionEpoch: req.SessionEpoch, MaxBytes: int(req.MaxBytes),
-		MaxWait: time.Duration(req.MaxWaitMillis) * time.Millisecond, Sent: time.Duration(max(readNumber(&req.UnknownTags, tagSent), 0)), Stamp: readStamp(&req.UnknownTags)}
+	r := &Request{
+		Replica:      id.BrokerID(req.ReplicaID),
+		SessionID:    req.SessionID,
+		SessionEpoch: req.SessionEpoch,
+		MaxBytes:     int(req.MaxBytes),
+		MaxWait:      time.Duration(req.MaxWaitMillis) * time.Millisecond,
+		Sent:         time.Duration(max(readNumber(&req.UnknownTags, tagSent), 0)),
+		Stamp:        readStamp(&req.UnknownTags),
+	}
 	r.Directory = int(max(readNumber(&req.UnknownTags, tagDirectory), 0))
 	for _, t := range req.ForgottenTopics {
 		for _, p := range t.Partitions {
@@ -144,11 +151,20 @@ func ReadResponse(body []byte) (*Response, error) {
 		for _, p := range t.Partitions {
 			tags := &p.UnknownTags
 			r.Partitions = append(r.Partitions, replication.Response{
-				Key: state.TopicIDPartition{Topic: t.TopicID, Partition: p.Partition}, Code: p.ErrorCode, Records: p.RecordBatches,
-				HighWatermark: id.Offset(p.HighWatermark), LogStart: id.Offset(p.LogStartOffset), StartPending: hasTag(tags, tagStartPending),
-				Diverging:   replication.EpochEnd{Epoch: id.LeaderEpoch(p.DivergingEpoch.Epoch), End: id.Offset(p.DivergingEpoch.EndOffset)},
-				DeletesFrom: id.Offset(readNumber(tags, tagDeletesFrom)), ReplacedBy: id.Offset(readNumber(tags, tagReplacedBy)),
-				EpochBefore: id.LeaderEpoch(readNumber(tags, tagEpochBefore)), Producers: readBytes(tags, tagProducers),
+				Key:           state.TopicIDPartition{Topic: t.TopicID, Partition: p.Partition},
+				Code:          p.ErrorCode,
+				Records:       p.RecordBatches,
+				HighWatermark: id.Offset(p.HighWatermark),
+				LogStart:      id.Offset(p.LogStartOffset),
+				StartPending:  hasTag(tags, tagStartPending),
+				Diverging: replication.EpochEnd{
+					Epoch: id.LeaderEpoch(p.DivergingEpoch.Epoch),
+					End:   id.Offset(p.DivergingEpoch.EndOffset),
+				},
+				DeletesFrom: id.Offset(readNumber(tags, tagDeletesFrom)),
+				ReplacedBy:  id.Offset(readNumber(tags, tagReplacedBy)),
+				EpochBefore: id.LeaderEpoch(readNumber(tags, tagEpochBefore)),
+				Producers:   readBytes(tags, tagProducers),
 			})
 		}
 	}
@@ -186,10 +202,15 @@ func addPosition(req *kmsg.FetchRequest, topics map[id.TopicID]int, a *replicati
 
 func readPosition(topic id.TopicID, part *kmsg.FetchRequestTopicPartition) replication.Position {
 	pos := replication.Position{
-		Key:   state.TopicIDPartition{Topic: topic, Partition: part.Partition},
-		Epoch: id.LeaderEpoch(part.CurrentLeaderEpoch), Offset: id.Offset(part.FetchOffset), LastEpoch: id.LeaderEpoch(part.LastFetchedEpoch),
-		LogStart: id.Offset(part.LogStartOffset), MaxBytes: part.PartitionMaxBytes, Received: id.Offset(max(readNumber(&part.UnknownTags, tagReceived), 0)),
-		Leave: hasTag(&part.UnknownTags, tagLeave), Fit: hasTag(&part.UnknownTags, tagFit),
+		Key:       state.TopicIDPartition{Topic: topic, Partition: part.Partition},
+		Epoch:     id.LeaderEpoch(part.CurrentLeaderEpoch),
+		Offset:    id.Offset(part.FetchOffset),
+		LastEpoch: id.LeaderEpoch(part.LastFetchedEpoch),
+		LogStart:  id.Offset(part.LogStartOffset),
+		MaxBytes:  part.PartitionMaxBytes,
+		Received:  id.Offset(max(readNumber(&part.UnknownTags, tagReceived), 0)),
+		Leave:     hasTag(&part.UnknownTags, tagLeave),
+		Fit:       hasTag(&part.UnknownTags, tagFit),
 	}
 	if sum := readNumber(&part.UnknownTags, tagTail); sum >= 0 {
 		pos.Tail = replication.Tail{End: pos.Offset, Sum: uint32(sum)}

@@ -45,7 +45,12 @@ type Downloads struct {
 
 // NewDownloads starts nothing.
 func NewDownloads(e *env.Env) *Downloads {
-	return &Downloads{env: e, slots: make(chan struct{}, maxDownloads), reportDue: task.NewSignal(), running: map[*replica.Replica]string{}}
+	return &Downloads{
+		env:       e,
+		slots:     make(chan struct{}, maxDownloads),
+		reportDue: task.NewSignal(),
+		running:   map[*replica.Replica]string{},
+	}
 }
 
 // Update starts a replica's download if it has a restore target.
@@ -132,7 +137,8 @@ func (d *Downloads) Report(ctx context.Context) {
 				Body: &statepb.Command_ReplicasRestored{ReplicasRestored: report}})
 			cancel()
 			if err != nil || res.Code != statepb.Code_OK {
-				d.env.Log.Debug("failed to report restored replicas; will retry", slog.Any("error", err), slog.String("reason", res.GetText()))
+				d.env.Log.Debug("failed to report restored replicas; will retry",
+					slog.Any("error", err), slog.String("reason", res.GetText()))
 			}
 		}
 		clock.Sleep(ctx, env.RetryBackoff)

@@ -9,13 +9,14 @@ import (
 )
 
 const (
-	// widenAfter is how long a round of disk operations may take before the rest of it runs with up to maxDiskWorkers at once.
+	// widenAfter is how long a round of disk operations may take before the rest of it runs with up to maxDiskWorkers
+	// at once.
 	widenAfter     = 250 * time.Millisecond
 	maxDiskWorkers = 512
 )
 
-// OnDisk runs fn on each item, n at a time, and waits for all. On a slow disk it runs more at once, so that a round over many logs
-// takes about as long as one operation.
+// OnDisk runs fn on each item, n at a time, and waits for all. On a slow disk it runs more at once, so that a round
+// over many logs takes about as long as one operation.
 func OnDisk[T any](items []T, n int, fn func(T)) {
 	if len(items) <= n {
 		parallel.Each(items, n, fn)

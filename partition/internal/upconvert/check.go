@@ -56,7 +56,9 @@ func (f *File) ReadStored(from id.Offset, hint int64, maxBytes int) (entries []b
 }
 
 // checkBlocks is Check. Unless kept is nil, it receives the verified blocks.
-func (f *File) checkBlocks(from id.Offset, hint int64, maxBytes int, holes bool, kept *[]byte) (next id.Offset, read int, err error) {
+func (f *File) checkBlocks(
+	from id.Offset, hint int64, maxBytes int, holes bool, kept *[]byte,
+) (next id.Offset, read int, err error) {
 	if hint < 0 || hint >= f.layout.Size {
 		return from, 0, nil
 	}

@@ -137,7 +137,8 @@ func (f *File) searchMapFile(from, to int64) ([]boundary, error) {
 
 // outdated is deliberately not a record.ErrCorrupt: the records are intact, and must not be truncated.
 func (s Source) outdated() error {
-	return fmt.Errorf("the position map does not match the converted messages; stop the broker, delete %s and start it again to rebuild the map", s.MapPath)
+	return fmt.Errorf("the position map does not match the converted messages; stop the broker, delete %s and start it again to rebuild the map",
+		s.MapPath)
 }
 
 // Size returns the size after conversion.

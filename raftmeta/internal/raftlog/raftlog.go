@@ -154,7 +154,12 @@ func (a *adapter) SetLevel(hclog.Level) {
 func (a *adapter) GetLevel() hclog.Level { return hclog.NoLevel }
 
 func (a *adapter) With(args ...any) hclog.Logger {
-	return &adapter{log: a.log.With(plain(args)...), name: a.name, lim: a.lim, args: append(a.args[:len(a.args):len(a.args)], args...)}
+	return &adapter{
+		log:  a.log.With(plain(args)...),
+		name: a.name,
+		lim:  a.lim,
+		args: append(a.args[:len(a.args):len(a.args)], args...),
+	}
 }
 func (a *adapter) Named(n string) hclog.Logger {
 	return &adapter{log: a.log.With("part", n), name: a.name + "." + n, args: a.args, lim: a.lim}

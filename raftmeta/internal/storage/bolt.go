@@ -65,7 +65,10 @@ func readStable(fs vfs.FS, name string) (r voteRecord, err error) {
 		if info, err := fs.Stat(name); err == nil && info.Size == 0 { // bolt would try to initialize it
 			return errors.New("the file is empty")
 		}
-		db, err := boltdb.New(boltdb.Options{Path: name, BoltOptions: &bbolt.Options{ReadOnly: true, Timeout: time.Second, OpenFile: lendToBolt(fs, name).OpenFile}})
+		db, err := boltdb.New(boltdb.Options{
+			Path:        name,
+			BoltOptions: &bbolt.Options{ReadOnly: true, Timeout: time.Second, OpenFile: lendToBolt(fs, name).OpenFile},
+		})
 		if err != nil {
 			return err
 		}
@@ -110,7 +113,11 @@ func writeStable(fs vfs.FS, name string, r voteRecord) error {
 	file := lendToBolt(fs, name)
 	var db *boltdb.BoltStore
 	err := file.Sync(func() (err error) {
-		db, err = boltdb.New(boltdb.Options{Path: name, NoSync: true, BoltOptions: &bbolt.Options{NoGrowSync: true, OpenFile: file.OpenFile}})
+		db, err = boltdb.New(boltdb.Options{
+			Path:        name,
+			NoSync:      true,
+			BoltOptions: &bbolt.Options{NoGrowSync: true, OpenFile: file.OpenFile},
+		})
 		if err != nil {
 			return err
 		}

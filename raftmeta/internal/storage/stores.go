@@ -213,7 +213,8 @@ func (s *Stores) Reload() error {
 		return err
 	}
 	if want := s.Log.Snapshot(); latest.end != want {
-		return fmt.Errorf("%w: expected the latest at index %d, found %d: restart this node to recover", ErrSnapshotCorrupt, want.Index, latest.end.Index)
+		return fmt.Errorf("%w: expected the latest at index %d, found %d: restart this node to recover",
+			ErrSnapshotCorrupt, want.Index, latest.end.Index)
 	}
 	return s.Log.reconcile()
 }

@@ -100,7 +100,9 @@ func (f *walFiler) Open(info types.SegmentInfo) (types.SegmentReader, error) {
 
 // finishRotation completes a rotation that a crash interrupted. raft-wal would reject all appends
 // to a tail that is sealed in its file but not in the segment list.
-func finishRotation(st types.PersistentState, meta types.MetaStore, filer types.SegmentFiler, segmentBytes int, log *slog.Logger) error {
+func finishRotation(
+	st types.PersistentState, meta types.MetaStore, filer types.SegmentFiler, segmentBytes int, log *slog.Logger,
+) error {
 	if len(st.Segments) == 0 {
 		return nil
 	}
