@@ -78,7 +78,10 @@ func (c *Cluster) StartGossip(cfg GossipConfig) (*Gossip, error) {
 	conf.BindPort, conf.AdvertiseAddr, conf.AdvertisePort = port, ip.String(), port
 	conf.Delegate, conf.Events, conf.Alive = g, g, g
 	conf.DisableTcpPings, conf.EnableCompression = true, false
-	conf.GossipInterval, conf.ProbeInterval, conf.ProbeTimeout, conf.PushPullInterval = g.cfg.Gossip, g.cfg.Probe, g.cfg.Probe/2, g.cfg.PushPull
+	conf.GossipInterval = g.cfg.Gossip
+	conf.ProbeInterval = g.cfg.Probe
+	conf.ProbeTimeout = g.cfg.Probe / 2
+	conf.PushPullInterval = g.cfg.PushPull
 	conf.TCPTimeout, conf.DeadNodeReclaimTime = 2*time.Second, time.Second
 	conf.LogOutput = gossipLog{c.log}
 	if g.m, err = memberlist.Create(conf); err != nil {

@@ -305,7 +305,8 @@ const (
 func (m *Manager) cleaner() maintenance.CleanerConfig {
 	c, set := m.cfg.Cleaner, m.env.Settings()
 	c.Threads = int(set.Number(setting.LogCleanerThreads.Name, float64(c.Threads)))
-	c.Every = time.Duration(min(set.Number(setting.LogCleanerBackoffMs.Name, float64(c.Every.Milliseconds())), maxCleanerBackoffMs)) * time.Millisecond
+	backoffMs := set.Number(setting.LogCleanerBackoffMs.Name, float64(c.Every.Milliseconds()))
+	c.Every = time.Duration(min(backoffMs, maxCleanerBackoffMs)) * time.Millisecond
 	c.MemoryBytes = int64(min(set.Number(setting.LogCleanerDedupeBufferSize.Name, float64(c.MemoryBytes)), maxCleanerBytes))
 	c.BytesPerSecond = set.Number(setting.LogCleanerIOMaxBytesPerSecond.Name, c.BytesPerSecond)
 	return maintenance.CleanerConfig{

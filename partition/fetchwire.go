@@ -101,7 +101,8 @@ func (w *fetchWriter) partition(p *kmsg.FetchResponseTopicPartition) {
 	if !w.flexible {
 		return
 	}
-	diverges, led := p.DivergingEpoch.Epoch != -1 || p.DivergingEpoch.EndOffset != -1, p.CurrentLeader.LeaderID != -1 || p.CurrentLeader.LeaderEpoch != -1
+	diverges := p.DivergingEpoch.Epoch != -1 || p.DivergingEpoch.EndOffset != -1
+	namesLeader := p.CurrentLeader.LeaderID != -1 || p.CurrentLeader.LeaderEpoch != -1
 	count := len(w.dst)
 	w.dst = append(w.dst, byte(p.UnknownTags.Len()))
 	if diverges {
@@ -111,7 +112,7 @@ func (w *fetchWriter) partition(p *kmsg.FetchResponseTopicPartition) {
 		w.int64(p.DivergingEpoch.EndOffset)
 		w.tags(nil)
 	}
-	if led {
+	if namesLeader {
 		w.dst[count]++
 		w.dst = append(w.dst, 1, 9)
 		w.int32(p.CurrentLeader.LeaderID)

@@ -177,7 +177,17 @@ func (m *Manager) Run(ctx context.Context) error {
 	})
 	m.markers.Start()
 	m.SelfChanged()
-	for _, loop := range []func(context.Context){m.reconcile, m.housekeep, m.budget.Run, m.checkpointEnds, m.shedLeadership, m.yieldWhileDemoted, m.moves.Run, m.restores.Report} {
+	loops := []func(context.Context){
+		m.reconcile,
+		m.housekeep,
+		m.budget.Run,
+		m.checkpointEnds,
+		m.shedLeadership,
+		m.yieldWhileDemoted,
+		m.moves.Run,
+		m.restores.Report,
+	}
+	for _, loop := range loops {
 		m.env.Go(loop)
 	}
 	reporter := maintenance.NewDirReporter(m.env, m.replicas, m.dirs)

@@ -50,7 +50,8 @@ func (m *Manager) HandOver(ctx context.Context) (given int) {
 		attempt, done := context.WithTimeout(ctx, env.PeerTimeout)
 		n, more := m.replicas.TransferLeadership(attempt, stepaside.Shutdown, func(*replica.Replica) bool { return true })
 		done()
-		if given += n; n > 0 {
+		given += n
+		if n > 0 {
 			applied = m.env.View().Index()
 			continue
 		}
@@ -60,7 +61,8 @@ func (m *Manager) HandOver(ctx context.Context) (given int) {
 			applied, more = 0, false
 		}
 		running, leaders := m.announceShutdown(ctx, applied)
-		waiting := len(leaders) > 0 || more || irreplaceable || slices.ContainsFunc(followers, func(b id.BrokerID) bool { return quorum || running[b] })
+		awaitsFollower := slices.ContainsFunc(followers, func(b id.BrokerID) bool { return quorum || running[b] })
+		waiting := len(leaders) > 0 || more || irreplaceable || awaitsFollower
 		if !waiting || ctx.Err() != nil {
 			if len(followers) > 0 || ctx.Err() != nil {
 				m.env.Log.Warn("shutting down before all replicas have caught up; start this broker together with the others to keep records acknowledged with acks=1",

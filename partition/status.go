@@ -166,7 +166,10 @@ func (m *Manager) describe(r *replica.Replica) LogInfo {
 	}
 	info.Future, info.Copied = m.moves.Progress(r.ID)
 	if l := st.Log; l != nil {
-		info.Size, info.LogStart, info.HighWatermark, info.LogEnd = l.Size(), r.Meta.ClientStart(l.LogStart()), st.HighWatermark, l.LogEnd()
+		info.Size = l.Size()
+		info.LogStart = r.Meta.ClientStart(l.LogStart())
+		info.HighWatermark = st.HighWatermark
+		info.LogEnd = l.LogEnd()
 		info.Growth = log.GrowthOf(l)
 		info.Lag = max(int64(st.HighWatermark-info.LogEnd), 0)
 	}

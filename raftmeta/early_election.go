@@ -47,7 +47,12 @@ func decodeCandidacy(p []byte) (c candidacy, err error) {
 	if len(p) < 25 || len(p) > 1024 {
 		return c, fmt.Errorf("%w: candidacy of %d bytes", errBadRequest, len(p))
 	}
-	return candidacy{binary.BigEndian.Uint64(p), binary.BigEndian.Uint64(p[8:]), binary.BigEndian.Uint64(p[16:]), id.DirectoryID(p[24:])}, nil
+	return candidacy{
+		term:      binary.BigEndian.Uint64(p),
+		lastTerm:  binary.BigEndian.Uint64(p[8:]),
+		lastIndex: binary.BigEndian.Uint64(p[16:]),
+		dead:      id.DirectoryID(p[24:]),
+	}, nil
 }
 
 // raftStatus is the local Raft state against which a candidacy is checked.

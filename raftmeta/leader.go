@@ -189,7 +189,8 @@ func (n *Node) TransferLeadership(ctx context.Context) error {
 
 // TransferTo hands the leadership to that voter; on the leader only.
 func (n *Node) TransferTo(ctx context.Context, s Server) error {
-	return n.member(ctx, n.inst.Load().r.LeadershipTransferToServer(raft.ServerID(s.ID), raft.ServerAddress(s.Addr)), "transfer leadership to "+string(s.ID))
+	future := n.inst.Load().r.LeadershipTransferToServer(raft.ServerID(s.ID), raft.ServerAddress(s.Addr))
+	return n.member(ctx, future, "transfer leadership to "+string(s.ID))
 }
 
 // wait waits for a future or for ctx. The future must time out by itself or end with Raft.
@@ -233,13 +234,15 @@ func (n *Node) Members() []Member {
 
 // AddVoter makes the server a voter; on the leader only.
 func (n *Node) AddVoter(ctx context.Context, s Server) error {
-	return n.member(ctx, n.inst.Load().r.AddVoter(raft.ServerID(s.ID), raft.ServerAddress(s.Addr), 0, memberTimeout), "add voter "+string(s.ID))
+	future := n.inst.Load().r.AddVoter(raft.ServerID(s.ID), raft.ServerAddress(s.Addr), 0, memberTimeout)
+	return n.member(ctx, future, "add voter "+string(s.ID))
 }
 
 // AddNonvoter adds a non-voter, or updates a member's address without demoting it; on the leader
 // only.
 func (n *Node) AddNonvoter(ctx context.Context, s Server) error {
-	return n.member(ctx, n.inst.Load().r.AddNonvoter(raft.ServerID(s.ID), raft.ServerAddress(s.Addr), 0, memberTimeout), "add follower "+string(s.ID))
+	future := n.inst.Load().r.AddNonvoter(raft.ServerID(s.ID), raft.ServerAddress(s.Addr), 0, memberTimeout)
+	return n.member(ctx, future, "add follower "+string(s.ID))
 }
 
 // RemoveServer takes the server out of the configuration; on the leader only.

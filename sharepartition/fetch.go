@@ -317,10 +317,11 @@ func batches(res *partition.FetchResult) (found []inflight.Batch, ends []int) {
 			aborted[begun[0].ProducerID] = true
 			begun = begun[1:]
 		}
+		isAborted := b.IsTransactional() && aborted[b.ProducerID()]
 		found = append(found, inflight.Batch{
 			First:  b.BaseOffset(),
 			Last:   b.LastOffset(),
-			Hidden: b.IsControl() || b.Count() == 0 || b.IsTransactional() && aborted[b.ProducerID()],
+			Hidden: b.IsControl() || b.Count() == 0 || isAborted,
 		})
 		ends = append(ends, len(res.Records)-len(rest))
 		if m, ok := b.Marker(); ok && !m.Commit {

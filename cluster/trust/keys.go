@@ -162,10 +162,11 @@ func (k *Keys) classify(certs []*x509.Certificate) error {
 	}
 	for _, c := range certs {
 		public, _ := c.PublicKey.(interface{ Equal(crypto.PublicKey) bool })
+		isIssuer := func(other *x509.Certificate) bool { return !other.Equal(c) && c.CheckSignatureFrom(other) == nil }
 		switch {
 		case k.Own.Leaf == nil && public != nil && public.Equal(key.Public()):
 			k.Own.Leaf, k.Own.Certificate = c, append([][]byte{c.Raw}, k.Own.Certificate...)
-		case c.IsCA && !slices.ContainsFunc(certs, func(by *x509.Certificate) bool { return !by.Equal(c) && c.CheckSignatureFrom(by) == nil }):
+		case c.IsCA && !slices.ContainsFunc(certs, isIssuer): // a root, as opposed to an intermediate
 			k.Authorities = append(k.Authorities, c)
 		default:
 			k.Own.Certificate = append(k.Own.Certificate, c.Raw)

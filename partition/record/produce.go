@@ -201,10 +201,13 @@ func (c *Codecs) recordErrors(b Batch, r ProduceRules, why error) error {
 		if late == nil && keyless == nil {
 			continue
 		}
-		if wrong.Indexes = append(wrong.Indexes, i); len(wrong.Indexes) > maxRecordErrors {
+		wrong.Indexes = append(wrong.Indexes, i)
+		if len(wrong.Indexes) > maxRecordErrors {
 			return why
 		}
-		if wrong.Why == nil || late != nil && !errors.Is(wrong.Why, ErrInvalidTimestamp) { // as in Kafka, one wrong timestamp makes it the batch's error
+		// As in Kafka, one wrong timestamp makes it the batch's error.
+		firstWrongTimestamp := late != nil && !errors.Is(wrong.Why, ErrInvalidTimestamp)
+		if wrong.Why == nil || firstWrongTimestamp {
 			wrong.Why = cmp.Or(late, keyless)
 		}
 	}
@@ -349,7 +352,8 @@ func (in *legacyInput) add(outer *message, rec *Record) error {
 			return err
 		}
 	}
-	if size := len(in.bytes) + len(rec.Key) + len(rec.Value) + len(in.ends)*msgOverhead(0); size > in.maxBytes { // empty ones take memory too
+	overhead := len(in.ends) * msgOverhead(0) // empty ones take memory too
+	if size := len(in.bytes) + len(rec.Key) + len(rec.Value) + overhead; size > in.maxBytes {
 		return tooLarge(size, in.maxBytes)
 	}
 	lr := legacyRecord{timestamp: rec.Timestamp, key: -1, value: -1}

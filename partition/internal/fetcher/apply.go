@@ -44,7 +44,8 @@ func (f *fetcher[S]) apply(responses []replication.Response, arena *memory.Arena
 	size := 0
 	for i := range responses {
 		if p := f.members[responses[i].Key]; p != nil {
-			parts, all = append(parts, p), append(all, &application[S]{to: p, pos: p.pos, res: &responses[i]})
+			parts = append(parts, p)
+			all = append(all, &application[S]{to: p, pos: p.pos, res: &responses[i]})
 			size += len(responses[i].Records)
 		}
 	}
@@ -58,11 +59,18 @@ func (f *fetcher[S]) apply(responses []replication.Response, arena *memory.Arena
 	for _, a := range all {
 		if !a.done.Load() {
 			f.overdue[a.to.sink] = a
-		} else if f.settle(a); a.wrote && a.err == nil {
+			continue
+		}
+		f.settle(a)
+		if a.wrote && a.err == nil {
 			appended = append(appended, a.to)
 		}
 	}
-	if f.overlaps++; len(f.pauses.due) > 0 || size < overlapBytes || f.overlaps > maxOverlaps || f.cfg.MayOverlap == nil || !f.cfg.MayOverlap(parts[0].sink, size) {
+	// To overlap is to send the next fetch before these appends are synced.
+	f.overlaps++
+	worthOverlapping := len(f.pauses.due) == 0 && size >= overlapBytes && f.overlaps <= maxOverlaps
+	overlaps := worthOverlapping && f.cfg.MayOverlap != nil && f.cfg.MayOverlap(parts[0].sink, size)
+	if !overlaps {
 		f.overlaps = 0
 	}
 	for _, p := range appended {

@@ -95,9 +95,9 @@ func (p *DirReporter) Corrections() (cmds []*statepb.AssignReplicasToDirs) {
 	if row == p.checkedRow && updates == p.checkedUpdates && slices.Equal(row.Dirs, dirs) {
 		return nil
 	}
-	others := !slices.EqualFunc(row.Dirs, dirs, func(x, y state.LogDir) bool { return x.Path == y.Path }) // a changed log.dirs voids all assignments
+	dirsChanged := !slices.EqualFunc(row.Dirs, dirs, func(x, y state.LogDir) bool { return x.Path == y.Path })
 	wrong := slices.DeleteFunc(p.replicas.All(), func(r *replica.Replica) bool {
-		if others {
+		if dirsChanged { // a changed log.dirs voids all assignments
 			return r.Dir.Number == 0
 		}
 		return r.Dir.Number == v.DirOf(self, r.TopicID, r.ID.Partition)

@@ -111,7 +111,8 @@ func (j *Jobs) takeDirtiest(pass *cleanerPass) (best *replica.Replica, upTo id.O
 				pass.needsPoint = true
 			}
 		}
-		if (conf.MinLagMs > 0 || conf.MaxLagMs != math.MaxInt64 || r.Meta.Mirror() != "") && allowed.clean < l.Size() { // it can become due without a write
+		canBecomeDueWithoutWrite := conf.MinLagMs > 0 || conf.MaxLagMs != math.MaxInt64 || r.Meta.Mirror() != ""
+		if canBecomeDueWithoutWrite && allowed.clean < l.Size() {
 			j.toClean.Add(r)
 		}
 		if allowed.due && (best == nil || allowed.ratio > most) {

@@ -126,7 +126,8 @@ func (x *Deleter) freeSpace(ctx context.Context, d *logdir.Dir) error {
 		return err
 	}
 	v := x.env.View()
-	for _, topic := range slices.SortedFunc(maps.Keys(kept), func(a, b id.TopicID) int { return cmp.Compare(v.RestorableUntil(a), v.RestorableUntil(b)) }) {
+	byExpiry := func(a, b id.TopicID) int { return cmp.Compare(v.RestorableUntil(a), v.RestorableUntil(b)) }
+	for _, topic := range slices.SortedFunc(maps.Keys(kept), byExpiry) {
 		if _, exists := v.TopicByID(topic); exists || !d.Short() {
 			continue
 		}

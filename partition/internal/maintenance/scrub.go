@@ -113,7 +113,12 @@ func (s *scrubber) saveProgress() {
 	next := s.scrubbed
 	for _, r := range s.replicas.Active() {
 		at := r.Status().CorruptFrom
-		if at >= 0 && (next.at == state.TopicIDPartition{} || cmp.Or(compareKeys(r.Key(), next.at), cmp.Compare(at, next.offset)) < 0) {
+		if at < 0 {
+			continue
+		}
+		unset := next.at == state.TopicIDPartition{}
+		earlier := cmp.Or(compareKeys(r.Key(), next.at), cmp.Compare(at, next.offset)) < 0
+		if unset || earlier {
 			next.at, next.offset = r.Key(), at
 		}
 	}

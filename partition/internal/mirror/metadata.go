@@ -50,7 +50,8 @@ func (s *sink) requestRewind(ctx context.Context) error {
 // reserve reports whether the metadata's counters are beyond those of some batches. If not, it has them raised.
 func (s *sink) reserve(epoch id.LeaderEpoch, c counters) bool {
 	v := s.env.View()
-	if _, coordinator := v.Controller(); c.leaderEpoch < epoch && c.producerID < v.NextProducerID() && c.coordinatorEpoch <= coordinator {
+	_, coordinator := v.Controller()
+	if c.leaderEpoch < epoch && c.producerID < v.NextProducerID() && c.coordinatorEpoch <= coordinator {
 		return true
 	}
 	s.link.needs.Add(need{s, c})
@@ -68,10 +69,12 @@ func (l *link) raiseCounters(ctx context.Context) {
 		r := n.sink.replica
 		part := &statepb.MirrorEpoch{TopicId: r.TopicID[:], Partition: r.ID.Partition}
 		if n.leaderEpoch >= r.Row().LeaderEpoch {
-			part.LeaderEpoch = int32(max(n.leaderEpoch, n.leaderEpoch+epochMargin)) // max guards against overflow; the command rejects such an epoch
+			// max guards against overflow; the command rejects such an epoch.
+			part.LeaderEpoch = int32(max(n.leaderEpoch, n.leaderEpoch+epochMargin))
 		}
 		cmd.Partitions = append(cmd.Partitions, part)
-		cmd.NextProducerId, cmd.CoordinatorEpoch = max(cmd.NextProducerId, n.producerID+producerMargin), max(cmd.CoordinatorEpoch, n.coordinatorEpoch)
+		cmd.NextProducerId = max(cmd.NextProducerId, n.producerID+producerMargin)
+		cmd.CoordinatorEpoch = max(cmd.CoordinatorEpoch, n.coordinatorEpoch)
 	}
 	res, err := propose(ctx, l.env, &statepb.Command{Body: &statepb.Command_RaiseMirrorEpochs{RaiseMirrorEpochs: cmd}})
 	for i, n := range needs {

@@ -169,7 +169,9 @@ func (s *sink) save(snap replica.Snapshot, read reader, at id.Offset) (saved, er
 	if at >= out.to {
 		return out, nil
 	}
-	out.dir = filepath.Join(filepath.Dir(s.replica.Dir.Path), "diverged", fmt.Sprint(s.env.Clock.Now().UTC().Format("2006-01-02"), "-epoch-", snap.Epoch), s.String())
+	date := s.env.Clock.Now().UTC().Format("2006-01-02")
+	dateAndEpoch := fmt.Sprint(date, "-epoch-", snap.Epoch)
+	out.dir = filepath.Join(filepath.Dir(s.replica.Dir.Path), "diverged", dateAndEpoch, s.String())
 	err := vfs.EnsureDir(s.env.FS, out.dir)
 	for err == nil && at < out.to {
 		at, err = s.saveSegment(&out, read, at)

@@ -193,7 +193,8 @@ func (s *sink) copy(snap replica.Snapshot, asked id.Offset, res *replication.Res
 		start = min(start, id.Offset(p.Start))
 	}
 	if start > min(l.LogStart(), s.replica.Meta.ClientStart(l.LogStart())) { // a topic that was tiered before a failback keeps its row
-		if err := s.replica.Delete(context.Background(), snap.Epoch, replica.Deletion{To: start, Reason: "the mirror's source deleted them"}); err != nil {
+		deletion := replica.Deletion{To: start, Reason: "the mirror's source deleted them"}
+		if err := s.replica.Delete(context.Background(), snap.Epoch, deletion); err != nil {
 			return localFault(err)
 		}
 	}

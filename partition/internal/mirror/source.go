@@ -99,7 +99,10 @@ func (s *kafkaSource) fetch(ctx context.Context, req *fetcher.Request) (parts []
 	for _, t := range res.Topics {
 		for _, p := range t.Partitions {
 			part := replication.NewResponse(state.TopicIDPartition{Topic: local[t.Topic], Partition: p.Partition})
-			part.Code, part.Records, part.HighWatermark, part.LogStart = p.ErrorCode, p.RecordBatches, id.Offset(p.HighWatermark), id.Offset(p.LogStartOffset)
+			part.Code = p.ErrorCode
+			part.Records = p.RecordBatches
+			part.HighWatermark = id.Offset(p.HighWatermark)
+			part.LogStart = id.Offset(p.LogStartOffset)
 			parts = append(parts, part)
 		}
 	}
@@ -131,7 +134,10 @@ func (s *kafkaSource) exchange(
 			wire.Topics = append(wire.Topics, kmsg.FetchRequestTopic{Topic: r.Topic, TopicID: r.topicID})
 		}
 		p := kmsg.NewFetchRequestTopicPartition()
-		p.Partition, p.FetchOffset, p.PartitionMaxBytes, p.CurrentLeaderEpoch = r.Partition, int64(pos.Offset), pos.MaxBytes, int32(r.epoch)
+		p.Partition = r.Partition
+		p.FetchOffset = int64(pos.Offset)
+		p.PartitionMaxBytes = pos.MaxBytes
+		p.CurrentLeaderEpoch = int32(r.epoch)
 		t := &wire.Topics[index[r.Topic]]
 		t.Partitions = append(t.Partitions, p)
 	}

@@ -119,7 +119,9 @@ func (r *Response) Message() *kmsg.FetchResponse {
 		}
 		part := kmsg.NewFetchResponseTopicPartition()
 		part.Partition, part.ErrorCode, part.RecordBatches = p.Key.Partition, p.Code, p.Records
-		part.HighWatermark, part.LastStableOffset, part.LogStartOffset = int64(p.HighWatermark), int64(p.HighWatermark), int64(p.LogStart)
+		part.HighWatermark = int64(p.HighWatermark)
+		part.LastStableOffset = int64(p.HighWatermark)
+		part.LogStartOffset = int64(p.LogStart)
 		part.DivergingEpoch.Epoch, part.DivergingEpoch.EndOffset = int32(p.Diverging.Epoch), int64(p.Diverging.End)
 		if p.StartPending {
 			part.UnknownTags.Set(tagStartPending, nil)
