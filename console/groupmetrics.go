@@ -117,7 +117,9 @@ func (s *groupSums) eachTopic(positions positionsOf, fn func(topicSum)) {
 			t := &sums[len(sums)-1]
 			t.offsets += float64(p.At)
 			if end, ok := s.ends[p.TopicPartition]; ok {
-				t.lag, t.exists, t.lagUnknown = t.lag+p.Behind(end), true, t.lagUnknown || end < 0
+				t.lag = t.lag + p.Behind(end)
+				t.exists = true
+				t.lagUnknown = t.lagUnknown || end < 0
 			}
 		})
 		for _, t := range sums {

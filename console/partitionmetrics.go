@@ -52,7 +52,10 @@ func (PartitionMetrics) Describe(ch chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector, using a single metadata view.
 func (m PartitionMetrics) Collect(ch chan<- prometheus.Metric) {
-	v, logs, controls, gauge := m.View(), m.Logs(), m.Controls(), gaugesTo(ch)
+	v := m.View()
+	logs := m.Logs()
+	controls := m.Controls()
+	gauge := gaugesTo(ch)
 	if controls {
 		replicas(v, gauge)
 	}

@@ -148,9 +148,15 @@ func groupsConfig(g config.Groups, maxMetadata int) core.Config {
 		OffsetsCheck:     g.OffsetsCheck,
 		MaxMetadata:      maxMetadata,
 	}
-	c.ConsumerHeartbeat, c.ConsumerSession, c.ConsumerMaxSize = g.ConsumerHeartbeat, g.ConsumerSession, g.ConsumerMaxSize
-	c.StreamsHeartbeat, c.StreamsSession, c.StreamsMaxSize = g.StreamsHeartbeat, g.StreamsSession, g.StreamsMaxSize
-	c.ShareHeartbeat, c.ShareSession, c.ShareMaxSize = g.ShareHeartbeat, g.ShareSession, g.ShareMaxSize
+	c.ConsumerHeartbeat = g.ConsumerHeartbeat
+	c.ConsumerSession = g.ConsumerSession
+	c.ConsumerMaxSize = g.ConsumerMaxSize
+	c.StreamsHeartbeat = g.StreamsHeartbeat
+	c.StreamsSession = g.StreamsSession
+	c.StreamsMaxSize = g.StreamsMaxSize
+	c.ShareHeartbeat = g.ShareHeartbeat
+	c.ShareSession = g.ShareSession
+	c.ShareMaxSize = g.ShareMaxSize
 	c.StreamsStandbys, c.StreamsDelay = g.StreamsStandbys, g.StreamsDelay
 	c.Migration = map[string]core.Migration{
 		"upgrade":   core.MigrateUp,

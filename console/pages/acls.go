@@ -28,7 +28,8 @@ type aclRow struct {
 func showACLs(v *visit) (string, any, error) {
 	req := kmsg.NewPtrDescribeACLsRequest()
 	req.SetVersion(3)
-	req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
+	req.ResourceType = kmsg.ACLResourceTypeAny
+	req.ResourcePatternType = kmsg.ACLResourcePatternTypeAny
 	req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
 	resp, err := ask[*kmsg.DescribeACLsResponse](v, v.node.Self(), req)
 	if err == nil && resp.ErrorCode == kerr.SecurityDisabled.Code {

@@ -54,7 +54,9 @@ func fetchBatches(ctx context.Context, v *visit, tp id.TopicPartition, at id.Off
 	}
 	req, p := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
 	req.SetVersion(12)
-	p.Partition, p.FetchOffset, p.PartitionMaxBytes = tp.Partition, int64(at), 2*fetchBytes
+	p.Partition = tp.Partition
+	p.FetchOffset = int64(at)
+	p.PartitionMaxBytes = 2 * fetchBytes
 	req.MaxBytes, req.SessionEpoch = p.PartitionMaxBytes, -1
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: tp.Topic, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
 	resp, err := v.node.Ask(ctx, partition.Leader, v.Client, req)

@@ -91,7 +91,9 @@ func alterConfig(v *visit, at id.BrokerID, typ kmsg.ConfigResourceType, name, ke
 		set.Op, set.Value = kmsg.IncrementalAlterConfigOpDelete, nil
 	}
 	r := kmsg.NewIncrementalAlterConfigsRequestResource()
-	r.ResourceType, r.ResourceName, r.Configs = typ, name, append(r.Configs, set)
+	r.ResourceType = typ
+	r.ResourceName = name
+	r.Configs = append(r.Configs, set)
 	return func(validateOnly bool) error {
 		req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 		req.SetVersion(1)

@@ -45,7 +45,9 @@ var resetOffsets = change{name: "reset-offsets", title: "Reset group offsets", u
 	plan: planReset}
 
 func planReset(v *visit, s formValues) (*plan, error) {
-	group, topic, some := s.get("group"), s.get("topic"), strings.ReplaceAll(s.get("partitions"), " ", "")
+	group := s.get("group")
+	topic := s.get("topic")
+	some := strings.ReplaceAll(s.get("partitions"), " ", "")
 	if g, ok := v.view.Group(group); ok && len(memberKinds(v.view, g)) > 0 {
 		return nil, fmt.Errorf("the group has %s: stop them first", display.Count(len(memberKinds(v.view, g)), "member"))
 	}
@@ -60,7 +62,9 @@ func planReset(v *visit, s formValues) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	starts, ends, listed := offsetsAt(v, of, request.Earliest), offsetsAt(v, of, request.Latest), offsetsAt(v, of, to.Time)
+	starts := offsetsAt(v, of, request.Earliest)
+	ends := offsetsAt(v, of, request.Latest)
+	listed := offsetsAt(v, of, to.Time)
 	t := kmsg.NewOffsetCommitRequestTopic()
 	t.Topic = topic
 	var moves []detail
@@ -111,7 +115,9 @@ func planReset(v *visit, s formValues) (*plan, error) {
 		coordinator, _ := v.view.Controller()
 		req := kmsg.NewPtrOffsetCommitRequest()
 		req.SetVersion(8)
-		req.Group, req.Generation, req.Topics = group, -1, append(req.Topics, t)
+		req.Group = group
+		req.Generation = -1
+		req.Topics = append(req.Topics, t)
 		resp, err := ask[*kmsg.OffsetCommitResponse](v, coordinator, req)
 		if err != nil {
 			return err

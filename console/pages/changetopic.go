@@ -70,7 +70,9 @@ func planTopic(v *visit, s formValues) (*plan, error) {
 		return nil, err
 	}
 	t := kmsg.NewCreateTopicsRequestTopic()
-	t.Topic, t.NumPartitions, t.ReplicationFactor = name, int32(partitions), int16(copies)
+	t.Topic = name
+	t.NumPartitions = int32(partitions)
+	t.ReplicationFactor = int16(copies)
 	args := []string{"topic", "create", name}
 	if partitions > 0 {
 		args = append(args, "--partitions", s.get("partitions"))
@@ -83,7 +85,8 @@ func planTopic(v *visit, s formValues) (*plan, error) {
 		if !ok || key == "" {
 			return nil, fmt.Errorf("settings: %q is not key=value", kv)
 		}
-		t.Configs, args = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: &value}), append(args, "--config", kv)
+		t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: &value})
+		args = append(args, "--config", kv)
 	}
 	p := &plan{
 		Command: command{args: args},
@@ -94,7 +97,9 @@ func planTopic(v *visit, s formValues) (*plan, error) {
 	return p.withDryRun(func(trial bool) error {
 		req := kmsg.NewPtrCreateTopicsRequest()
 		req.SetVersion(7)
-		req.Topics, req.ValidateOnly, req.TimeoutMillis = append(req.Topics, t), trial, changeMillis
+		req.Topics = append(req.Topics, t)
+		req.ValidateOnly = trial
+		req.TimeoutMillis = changeMillis
 		resp, err := ask[*kmsg.CreateTopicsResponse](v, v.node.Self(), req)
 		if err != nil {
 			return err
@@ -142,7 +147,9 @@ var setTopic = change{name: "set-topic", title: "Change a setting", up: toTopic,
 		return []input{topicInput(s), in, value}, nil
 	},
 	plan: func(v *visit, s formValues) (*plan, error) {
-		topic, key, value := s.get("topic"), s.get("setting"), s.get("value")
+		topic := s.get("topic")
+		key := s.get("setting")
+		value := s.get("value")
 		p := &plan{
 			Does:    fmt.Sprintf("%s of the topic %s will be %s.", key, topic, value),
 			Command: command{args: []string{"config", "set", "topic", topic, key + "=" + value}},

@@ -49,7 +49,8 @@ func (a *advice) racks() {
 func (a *advice) legacyEndpoints() {
 	live := a.view.LiveBrokers()
 	var hidden []string
-	servesZooKeeper, remedy := false, "Add a listener with the security protocol PLAINTEXT if you run such consumers."
+	servesZooKeeper := false
+	remedy := "Add a listener with the security protocol PLAINTEXT if you run such consumers."
 	for _, b := range live {
 		servesZooKeeper = servesZooKeeper || b.ZooKeeper.Port > 0
 		if _, ok := b.PlaintextEndpoint(); ok || b.ControllerOnly {

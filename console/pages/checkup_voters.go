@@ -4,7 +4,9 @@ import "fmt"
 
 // voterRacks reports a rack whose failure would end the metadata quorum, if the cluster has several.
 func (a *advice) voterRacks(nodes []brokerRow) {
-	racks, votersIn, voters := map[string]bool{}, map[string][]string{}, 0
+	racks := map[string]bool{}
+	votersIn := map[string][]string{}
+	voters := 0
 	for _, n := range nodes {
 		if n.Rack != "" {
 			racks[n.Rack] = true

@@ -119,7 +119,8 @@ func showCluster(v *visit) (string, any, error) {
 func (b *clusterBody) addWarnings(risks []finding) {
 	b.Warnings = slices.DeleteFunc(risks, func(f finding) bool { return f.Mood == severityNote })
 	if len(b.Warnings) > 0 && len(b.Troubles) == 0 {
-		b.Mood, b.Verdict = severityWarning, "The cluster is serving, with "+display.Count(len(b.Warnings), "warning")
+		b.Mood = severityWarning
+		b.Verdict = "The cluster is serving, with " + display.Count(len(b.Warnings), "warning")
 	}
 }
 
@@ -161,7 +162,9 @@ func examine(v *visit) (*clusterBody, []Report, error) {
 
 // count counts topics and partitions, and returns the names of the leaderless partitions.
 func (b *clusterBody) count(v *state.View) (offline []string) {
-	b.required, b.spare, b.alone = outOfSync{}, outOfSync{}, soleMembers{}
+	b.required = outOfSync{}
+	b.spare = outOfSync{}
+	b.alone = soleMembers{}
 	v.Topics(func(t *state.Topic) bool {
 		b.Topics++
 		v.Partitions(t.Name, func(n int32, p *state.Partition) bool {
@@ -288,7 +291,9 @@ func (r *brokerRow) role() string {
 func (r *brokerRow) measure(of *Report) {
 	if n := len(of.History); n > 0 {
 		last := of.History[n-1]
-		r.Written, r.Read, r.Stored = last.Written, last.Read, last.Stored
+		r.Written = last.Written
+		r.Read = last.Read
+		r.Stored = last.Stored
 	}
 	r.Free = of.Free
 }

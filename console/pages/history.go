@@ -54,7 +54,9 @@ type readings struct {
 
 // since computes a subject's sample from two readings.
 func (r readings) since(before readings, s Subject) Sample {
-	is, was, took := r.of[s], before.of[s], max((r.at-before.at).Seconds(), 1)
+	is := r.of[s]
+	was := before.of[s]
+	took := max((r.at - before.at).Seconds(), 1)
 	rate := func(more int64) int64 { return int64(float64(max(more, 0)) / took) } // negative if the topic was recreated
 	return Sample{Written: rate(is.Written - was.Written), Read: rate(is.Read - was.Read), Stored: is.Stored, Lag: is.Lag}
 }
@@ -90,7 +92,9 @@ func (h *History) add(at int64, now readings) {
 	whole := Sample{At: at}
 	for s := range now.of {
 		part := now.since(h.node, s)
-		whole.Written, whole.Read, whole.Stored = whole.Written+part.Written, whole.Read+part.Read, whole.Stored+part.Stored
+		whole.Written = whole.Written + part.Written
+		whole.Read = whole.Read + part.Read
+		whole.Stored = whole.Stored + part.Stored
 	}
 	h.node, h.tracks[Subject{}] = now, append(h.tracks[Subject{}], whole)
 	if h.wait--; h.wait > 0 {

@@ -38,7 +38,8 @@ func offsetsAt(v *visit, of []id.TopicPartition, ms int64) map[id.TopicPartition
 			i, ok := at[tp.Topic]
 			if !ok {
 				i = len(req.Topics)
-				at[tp.Topic], req.Topics = i, append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: tp.Topic})
+				at[tp.Topic] = i
+				req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: tp.Topic})
 			}
 			p := kmsg.NewListOffsetsRequestTopicPartition()
 			p.Partition, p.Timestamp = tp.Partition, ms

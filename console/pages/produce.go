@@ -77,7 +77,9 @@ func planRecord(v *visit, s formValues) (*plan, error) {
 		if err != nil {
 			return err
 		}
-		req, in, at := kmsg.NewPtrProduceRequest(), kmsg.NewProduceRequestTopic(), kmsg.NewProduceRequestTopicPartition()
+		req := kmsg.NewPtrProduceRequest()
+		in := kmsg.NewProduceRequestTopic()
+		at := kmsg.NewProduceRequestTopicPartition()
 		req.SetVersion(9)
 		req.Acks, req.TimeoutMillis = -1, changeMillis
 		at.Partition, at.Records, in.Topic = to, batch, t.Name

@@ -140,7 +140,9 @@ var setQuota = change{name: "set-quota", title: "Set a quota", up: func(formValu
 		}, nil
 	},
 	plan: func(v *visit, s formValues) (*plan, error) {
-		w, key, rates := request.Whose{User: s.get("user"), ClientID: s.get("client"), IP: s.get("ip")}, s.get("key"), map[string]*float64{}
+		w := request.Whose{User: s.get("user"), ClientID: s.get("client"), IP: s.get("ip")}
+		key := s.get("key")
+		rates := map[string]*float64{}
 		subcommand, setting := "unset", key
 		rates[key] = nil
 		if s.get("rate") != "" {
@@ -148,7 +150,9 @@ var setQuota = change{name: "set-quota", title: "Set a quota", up: func(formValu
 			if err != nil {
 				return nil, err
 			}
-			subcommand, setting, rates[key] = "set", key+"="+s.get("rate"), &rate
+			subcommand = "set"
+			setting = key + "=" + s.get("rate")
+			rates[key] = &rate
 		}
 		req, err := w.Alter(rates)
 		if err != nil {

@@ -302,7 +302,8 @@ func (m *recordRow) write(v *visit, topic, as string) {
 	if m.raw.at != record.NoTimestamp {
 		m.Time = time.UnixMilli(m.raw.at).UTC().Format("2006-01-02 15:04:05.000 MST")
 	}
-	m.Key, m.Value = decoded(v, topic+"-key", m.raw.key, as), decoded(v, topic+"-value", m.raw.value, as)
+	m.Key = decoded(v, topic+"-key", m.raw.key, as)
+	m.Value = decoded(v, topic+"-value", m.raw.value, as)
 	for _, h := range m.raw.headers {
 		m.Headers = append(m.Headers, header{h.Key, readable(beginning(h.Value), as)})
 	}
@@ -328,7 +329,8 @@ func (b *recordsBody) setPageLinks(v *visit, of id.TopicPartition, from, starts,
 	first, next := ends[of], ends[of]
 	if len(b.Records) > 0 {
 		byOffset := func(x, y recordRow) int { return cmp.Compare(x.Offset, y.Offset) }
-		first, next = slices.MinFunc(b.Records, byOffset).Offset, slices.MaxFunc(b.Records, byOffset).Offset+1
+		first = slices.MinFunc(b.Records, byOffset).Offset
+		next = slices.MaxFunc(b.Records, byOffset).Offset + 1
 	}
 	to := func(from string, at id.Offset) string {
 		q := v.URL.Query()

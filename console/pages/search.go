@@ -95,7 +95,8 @@ func (b *recordsBody) search(v *visit, of []id.TopicPartition, from, ends map[id
 		after := s.searchCursor
 		after.enter(s.partition + 1)
 		after.Skipped++
-		s.Problem, s.Skip = asSentence(fmt.Sprintf("cannot search partition %d: %v", s.partition, err)), resume(after)
+		s.Problem = asSentence(fmt.Sprintf("cannot search partition %d: %v", s.partition, err))
+		s.Skip = resume(after)
 	}
 	return nil
 }

@@ -26,8 +26,13 @@ func (c Config) WithDefaults(defaults map[string]string) (Config, error) {
 	if err != nil {
 		return c, err
 	}
-	c.Topics, c.Log, c.Groups, c.Transactions = next.Topics, next.Log, next.Groups, next.Transactions
-	c.ZooKeeperSetACL, c.ZooKeeperUsers, c.ZooKeeperAdmins = next.ZooKeeperSetACL, next.ZooKeeperUsers, next.ZooKeeperAdmins
+	c.Topics = next.Topics
+	c.Log = next.Log
+	c.Groups = next.Groups
+	c.Transactions = next.Transactions
+	c.ZooKeeperSetACL = next.ZooKeeperSetACL
+	c.ZooKeeperUsers = next.ZooKeeperUsers
+	c.ZooKeeperAdmins = next.ZooKeeperAdmins
 	c.Failover.SessionTimeout = next.Failover.SessionTimeout
 	c.Settings = next.Settings
 	return c, nil

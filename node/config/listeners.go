@@ -298,7 +298,8 @@ func (p *parser) otherListeners(c *Config) {
 	if p.has("barnabas.console.changes") {
 		c.ConsoleChanges = new(p.ints["barnabas.console.changes"] == 1)
 	}
-	c.Schemas, c.SchemaRegistry = p.given["barnabas.console.schemas"], p.given["barnabas.console.schema.registry"]
+	c.Schemas = p.given["barnabas.console.schemas"]
+	c.SchemaRegistry = p.given["barnabas.console.schema.registry"]
 	if u, err := url.Parse(c.SchemaRegistry); c.SchemaRegistry != "" && (err != nil || u.Scheme != "http" && u.Scheme != "https") {
 		p.fault("barnabas.console.schema.registry", "is not an http or https URL") // not quoted: it may contain a password
 	}

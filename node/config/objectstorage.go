@@ -31,7 +31,8 @@ var formerlyIgnored = []string{setting.LocalRetentionMs.Broker, setting.LocalRet
 
 // objectStorage reads the settings of backup and tiering.
 func (p *parser) objectStorage(c *Config) {
-	c.Log.LocalRetentionBytes, c.Log.LocalRetentionMs = p.ints[setting.LocalRetentionBytes.Broker], Unlimited
+	c.Log.LocalRetentionBytes = p.ints[setting.LocalRetentionBytes.Broker]
+	c.Log.LocalRetentionMs = Unlimited
 	if d := p.ints[setting.LocalRetentionMs.Broker]; d != Unlimited {
 		c.Log.LocalRetentionMs = time.Duration(d).Milliseconds()
 	}
@@ -123,7 +124,9 @@ func (p *parser) bucketCredentials(s *settings.Store) {
 }
 
 func (p *parser) bucketEncryption(s *settings.Store) {
-	s.Encryption, s.KMSKeyID, s.CAFile = p.given[storeEncryptionKey], p.given[storeKMSKey], p.given[storeCAKey]
+	s.Encryption = p.given[storeEncryptionKey]
+	s.KMSKeyID = p.given[storeKMSKey]
+	s.CAFile = p.given[storeCAKey]
 	if s.KMSKeyID != "" && s.Encryption != settings.SSEKMS {
 		p.fault(storeKMSKey, "needs %s=%s", storeEncryptionKey, settings.SSEKMS)
 	}

@@ -90,7 +90,9 @@ func ParseWith(values map[string]string, o Options) (Config, error) {
 	}
 	sort.Slice(p.notes, func(i, j int) bool { return p.notes[i].Key < p.notes[j].Key })
 	sort.Strings(p.unhonoured)
-	c.Notes, c.Unhonoured, c.Settings = p.notes, p.unhonoured, p.settings()
+	c.Notes = p.notes
+	c.Unhonoured = p.unhonoured
+	c.Settings = p.settings()
 	return c, nil
 }
 

@@ -99,7 +99,8 @@ func (p *parser) scalars(c *Config) {
 		NoDemotion:       n(setting.SlowBrokerDemotionEnable.Name) == 0,
 		MaxProbation:     d("slow.broker.probation.max.ms"),
 	}
-	c.MemoryLimit, c.MetricsMaxPartitions = n("barnabas.memory.limit.bytes"), int(n("barnabas.metrics.max.partitions"))
+	c.MemoryLimit = n("barnabas.memory.limit.bytes")
+	c.MetricsMaxPartitions = int(n("barnabas.metrics.max.partitions"))
 	if c.MemoryLimit != 0 && c.MemoryLimit < memory.MinLimit {
 		p.fault("barnabas.memory.limit.bytes", "%d is too low: set at least %d, or 0 to use the cgroup limit",
 			c.MemoryLimit, memory.MinLimit)

@@ -58,7 +58,8 @@ func (p *parser) zooKeeperLogins(c *Config) {
 // zooKeeperAccess reads what clients of the ZooKeeper port may do.
 func (p *parser) zooKeeperAccess(c *Config) {
 	const shortest, longest, required = "zookeeper.min.session.timeout.ms", "zookeeper.max.session.timeout.ms", "zookeeper.sasl.required"
-	c.ZooKeeperMinSession, c.ZooKeeperMaxSession = time.Duration(p.ints[shortest]), time.Duration(p.ints[longest])
+	c.ZooKeeperMinSession = time.Duration(p.ints[shortest])
+	c.ZooKeeperMaxSession = time.Duration(p.ints[longest])
 	if c.ZooKeeperMinSession > c.ZooKeeperMaxSession {
 		p.fault(shortest, "%s is above %s %s", c.ZooKeeperMinSession, longest, c.ZooKeeperMaxSession)
 	}

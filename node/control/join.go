@@ -61,7 +61,8 @@ func (q *Quorum) Join(ctx context.Context, c *statepb.RegisterBroker) error {
 		case sameAddress: // only the operator may give up a voter
 			name, flags := "a voter", "--replace"
 			if known {
-				name, flags = fmt.Sprintf("broker %d, a voter", b.ID), fmt.Sprintf("--replace --node.id %d", b.ID)
+				name = fmt.Sprintf("broker %d, a voter", b.ID)
+				flags = fmt.Sprintf("--replace --node.id %d", b.ID)
 			}
 			return joinRejected("%s belongs to %s, which has another data directory (%s): "+
 				"restore that directory or, only if it is permanently lost, start this node with %s to replace it",

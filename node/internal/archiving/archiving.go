@@ -78,7 +78,10 @@ func New(d Deps) (*Service, error) {
 	if err != nil {
 		return nil, fmt.Errorf("object storage: %w", err)
 	}
-	s.archive, s.Remote, s.Restorer, s.Interval = a, a.Remote(), a.Restorer(), d.Config.ObjectStorage.Interval
+	s.archive = a
+	s.Remote = a.Remote()
+	s.Restorer = a.Restorer()
+	s.Interval = d.Config.ObjectStorage.Interval
 	return s, nil
 }
 

@@ -34,8 +34,12 @@ func statusOf(v *state.View, cfg *settings.Settings, nodeStarted, now time.Time)
 		}
 		return s
 	}
-	s.State, s.URL, s.IntervalMs = cmp.Or(states[b.Mode], api.Starting), cfg.Store.Location.String(), cfg.Interval.Milliseconds()
-	s.Generation, s.PartialPartitions, s.Error = int64(b.Generation), int(b.Partial), b.Error
+	s.State = cmp.Or(states[b.Mode], api.Starting)
+	s.URL = cfg.Store.Location.String()
+	s.IntervalMs = cfg.Interval.Milliseconds()
+	s.Generation = int64(b.Generation)
+	s.PartialPartitions = int(b.Partial)
+	s.Error = b.Error
 	if b.CurrentMs > 0 {
 		s.CurrentAt = time.UnixMilli(b.CurrentMs).UTC()
 	}

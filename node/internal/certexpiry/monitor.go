@@ -143,7 +143,9 @@ func (m *Monitor) sources() []source {
 		remedy:       replaceFile,
 	}
 	if !keys.Foreign {
-		s.name, s.remedy, s.managed = "cluster port", awaitLeader, true
+		s.name = "cluster port"
+		s.remedy = awaitLeader
+		s.managed = true
 		if keys.First() { // it lasts an hour, and is replaced as soon as the node has registered
 			s.Own = nil
 		}

@@ -168,7 +168,8 @@ func (m *Monitor) Collect(ch chan<- prometheus.Metric) {
 	now := m.Clock.Now()
 	for _, s := range m.sources() {
 		for _, c := range s.all() {
-			subject, fingerprint := strings.ToValidUTF8(c.Subject.String(), "?"), fmt.Sprintf("%.8x", sha256.Sum256(c.Raw))
+			subject := strings.ToValidUTF8(c.Subject.String(), "?")
+			fingerprint := fmt.Sprintf("%.8x", sha256.Sum256(c.Raw))
 			ch <- prometheus.MustNewConstMetric(descExpiry, prometheus.GaugeValue, float64(c.NotAfter.Unix()), s.name, subject, fingerprint)
 			ch <- prometheus.MustNewConstMetric(descUrgency, prometheus.GaugeValue,
 				float64(s.urgencyOf(c, now)), s.name, subject, fingerprint)

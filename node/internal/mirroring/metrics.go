@@ -34,7 +34,9 @@ func (*Router) Describe(ch chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector.
 func (mr *Router) Collect(ch chan<- prometheus.Metric) {
 	for name, partitions := range mr.ledMirrors() {
-		records, seconds, stopped := map[string]float64{}, map[string]float64{}, map[string]float64{}
+		records := map[string]float64{}
+		seconds := map[string]float64{}
+		stopped := map[string]float64{}
 		for _, p := range partitions {
 			records[p.Topic] += float64(max(p.LagRecords, 0))
 			seconds[p.Topic] = max(seconds[p.Topic], p.LagSeconds)
