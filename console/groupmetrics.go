@@ -98,11 +98,13 @@ func (s *groupSums) emit(out groupSink) {
 // positionsOf is View.Positions or View.SeparatePositions.
 type positionsOf func(group string, fn func(state.Position))
 
+// topicSum adds up a group's positions in one topic.
 type topicSum struct {
-	group, topic       string
-	offsets            float64
-	lag                int64
-	exists, lagUnknown bool
+	group, topic string
+	offsets      float64
+	lag          int64
+	exists       bool // one of the partitions is in groupSums.ends
+	lagUnknown   bool // one of them has no known high watermark
 }
 
 func (s *groupSums) eachTopic(positions positionsOf, fn func(topicSum)) {
@@ -117,7 +119,7 @@ func (s *groupSums) eachTopic(positions positionsOf, fn func(topicSum)) {
 			t := &sums[len(sums)-1]
 			t.offsets += float64(p.At)
 			if end, ok := s.ends[p.TopicPartition]; ok {
-				t.lag = t.lag + p.Behind(end)
+				t.lag += p.Behind(end)
 				t.exists = true
 				t.lagUnknown = t.lagUnknown || end < 0
 			}
@@ -132,7 +134,7 @@ func (s *groupSums) eachTopic(positions positionsOf, fn func(topicSum)) {
 type groupPositions struct {
 	view     *state.View
 	logs     map[id.TopicPartition]LogMarks // of the partitions that this node leads
-	controls bool
+	controls bool                           // this node is the controller
 }
 
 // emit covers up to maxOffsets offsets of the whole cluster.
@@ -157,6 +159,7 @@ func (s *groupPositions) emit(out groupSink, maxOffsets int) {
 	family(familyZKLag, s.view.SeparatePositions, s.lag)
 }
 
+// committed, lag and zooKeeperLag return the value of a series, and whether this node exports it.
 func (s *groupPositions) committed(_ string, p state.Position) (int64, bool) {
 	_, leads := s.logs[p.TopicPartition]
 	return int64(p.At), leads || s.controls && !hasLeader(s.view, p.Topic, p.Partition)
@@ -204,7 +207,8 @@ func detailedGroups(v *state.View, maxOffsets int) (selected []string, omitted i
 			omitted++
 			continue
 		}
-		selected, maxOffsets = append(selected, g), maxOffsets-offsets
+		selected = append(selected, g)
+		maxOffsets -= offsets
 	}
 	return selected, omitted
 }

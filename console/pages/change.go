@@ -20,6 +20,13 @@ import (
 // The console sends the same Kafka requests as the CLI, and brokers authorize them as for any
 // client.
 
+// The values of the form field "step", which change.html sends. A GET request has none.
+const (
+	stepPreview = "plan"
+	stepApply   = "do"
+	stepBack    = "back" // from the preview to the form
+)
+
 // change defines one administrative operation.
 type change struct {
 	name  string // last element of the URL path
@@ -85,7 +92,8 @@ type plan struct {
 
 // withDryRun sets do and dryRun from a request function with a validate-only flag.
 func (p *plan) withDryRun(ask func(trial bool) error) *plan {
-	p.dryRun, p.do = func() error { return ask(true) }, func() error { return ask(false) }
+	p.dryRun = func() error { return ask(true) }
+	p.do = func() error { return ask(false) }
 	return p
 }
 
@@ -119,10 +127,10 @@ type changeBody struct {
 	Inputs []input
 	Wrong  string // validation error
 	Plan   *plan  // nil: the form is not filled in
-	Ended  bool
+	Ended  bool   // the plan was applied
 }
 
-// Asked returns the inputs to fill in at this step.
+// Asked returns the inputs to fill in at this step: passwords in the preview, and all others before it.
 func (b *changeBody) Asked() (out []input) {
 	for _, i := range b.Inputs {
 		if !i.Given && i.Password == (b.Plan != nil) {
@@ -203,29 +211,32 @@ func (p *Pages) advanceChange(c *change, v *visit) (*changeBody, error) {
 	if err := v.ParseForm(); err != nil {
 		return nil, &pageError{http.StatusBadRequest, "Invalid form data", err.Error()}
 	}
-	s, step := formValues(v.Form), v.PostForm.Get("step")
+	s := formValues(v.Form)
+	step := v.PostForm.Get("step")
 	inputs, err := c.form(v, s)
 	if err != nil {
 		return nil, err
 	}
-	if step == "plan" {
+	if step == stepPreview {
 		s.trim(inputs)
 		if inputs, err = c.form(v, s); err != nil {
 			return nil, err
 		}
 	}
 	b := &changeBody{Title: c.title, Path: c.path(), Up: c.up(s), Inputs: inputs}
-	if b.Open() && v.Method == http.MethodGet || step == "back" {
+	opensForm := b.Open() && v.Method == http.MethodGet // a change without a form goes straight to its preview
+	if opensForm || step == stepBack {
 		return b, nil
 	}
 	for _, i := range inputs {
-		if i.Value == "" && !i.Optional && (!i.Password || step == "do") {
+		wasAsked := !i.Password || step == stepApply
+		if i.Value == "" && !i.Optional && wasAsked {
 			b.Wrong = i.Label + " is required."
 			return b, nil
 		}
 	}
 	plan, err := c.plan(v, s)
-	if err == nil && step == "do" {
+	if err == nil && step == stepApply {
 		err = plan.do()
 		p.logChange(v, plan, err)
 		if unheard := (*requestError)(nil); errors.As(err, &unheard) {
@@ -244,7 +255,8 @@ func (p *Pages) advanceChange(c *change, v *visit) (*changeBody, error) {
 	case err != nil:
 		b.Wrong = asSentence(err.Error())
 	default:
-		b.Plan, b.Ended = plan, step == "do"
+		b.Plan = plan
+		b.Ended = step == stepApply
 	}
 	return b, nil
 }

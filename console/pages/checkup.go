@@ -67,7 +67,9 @@ func (p *Pages) diagnose(r *http.Request) (*diagnosis, error) {
 	if err != nil {
 		return nil, err
 	}
-	d.Brokers, d.Topics, d.Backup = b.Size, b.Topics, b.Backup
+	d.Brokers = b.Size
+	d.Topics = b.Topics
+	d.Backup = b.Backup
 	if b.removed {
 		d.Found = b.Troubles
 		return d, nil
@@ -196,7 +198,8 @@ func (a *advice) checkUsage(where, what string, taken int, setting string, most 
 
 // versions reports an incomplete upgrade.
 func (a *advice) versions() {
-	builds, level := map[string][]string{}, uint32(0)
+	builds := map[string][]string{}                // broker IDs by version
+	level := uint32(0)                             // the highest feature level that all brokers support
 	for i, b := range a.view.RegisteredBrokers() { // includes offline brokers, which must support the level to rejoin
 		if b.Directory != "" { // else a migration left it out, and it has never run
 			builds[b.Build] = append(builds[b.Build], fmt.Sprint(b.ID))
@@ -231,7 +234,7 @@ func (a *advice) topics() {
 		if state.InternalTopic(t.Name) {
 			return true
 		}
-		least := &state.Partition{}
+		least := &state.Partition{} // the partition with the lowest replication factor
 		a.view.Partitions(t.Name, func(_ int32, p *state.Partition) bool {
 			if least.Replicas == nil || p.Copies() < least.Copies() {
 				least = p

@@ -37,12 +37,14 @@ var errSchema = errors.New("the schema is nested too deeply or its names are too
 func namesOfProtobuf(text string) (bytes int64, ok bool) {
 	var s scanner.Scanner
 	s.Init(strings.NewReader(text))
-	s.Mode, s.Error = scanner.GoTokens&^scanner.ScanRawStrings, func(*scanner.Scanner, string) {} // the parser reports syntax errors
+	s.Mode = scanner.GoTokens &^ scanner.ScanRawStrings
+	s.Error = func(*scanner.Scanner, string) {} // the parser reports syntax errors
 	words, longest, depth, deepest := 0, 0, 0, 0
 	for token := s.Scan(); token != scanner.EOF; token = s.Scan() {
 		switch token {
 		case scanner.Ident:
-			words, longest = words+1, max(longest, len(s.TokenText()))
+			words++
+			longest = max(longest, len(s.TokenText()))
 		case '{', '[', '<':
 			depth++
 			deepest = max(deepest, depth)

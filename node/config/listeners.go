@@ -49,13 +49,8 @@ func (p *parser) kafkaListeners(c *Config, hostname string) {
 // bound reads the addresses to bind.
 func (p *parser) bound(byName map[string]string, controllers map[string]bool) []Listener {
 	if !p.has("listeners") && (p.has("host.name") || p.has("port")) {
-		p.lists["listeners"] = []string{
-			Listener{
-				Name: "PLAINTEXT",
-				Host: strings.Trim(p.given["host.name"], "[]"),
-				Port: int(p.ints["port"]),
-			}.String(),
-		}
+		l := Listener{Name: "PLAINTEXT", Host: strings.Trim(p.given["host.name"], "[]"), Port: int(p.ints["port"])}
+		p.lists["listeners"] = []string{l.String()}
 	} else {
 		p.unused("with listeners", "host.name", "port")
 	}
@@ -66,6 +61,7 @@ func (p *parser) bound(byName map[string]string, controllers map[string]bool) []
 	return out
 }
 
+// unused notes that those of the keys that are set have no effect. when completes the message.
 func (p *parser) unused(when string, keys ...string) {
 	for _, k := range keys {
 		if p.has(k) {
@@ -74,6 +70,7 @@ func (p *parser) unused(when string, keys ...string) {
 	}
 }
 
+// protocolMap returns the security protocol of each listener name.
 func (p *parser) protocolMap() map[string]string {
 	m := map[string]string{}
 	for name := range protocols {
@@ -141,7 +138,8 @@ func (p *parser) authorizer(c *Config) {
 	}
 	c.Authorizer = &Authorizer{Open: p.ints["allow.everyone.if.no.acl.found"] == 1}
 	for user := range strings.SplitSeq(p.given["super.users"], ";") {
-		if user = strings.TrimSpace(user); user == "" {
+		user = strings.TrimSpace(user)
+		if user == "" {
 			continue
 		}
 		if typ, _, ok := strings.Cut(user, ":"); !ok || typ == "" {
@@ -167,7 +165,8 @@ func (p *parser) parseListeners(key string, items []string, byName map[string]st
 		if controllers[name] {
 			continue
 		}
-		if i := strings.LastIndex(addr, ":"); i > 0 && addr[0] != '[' && net.ParseIP(addr[:i]) != nil { // Kafka accepts IPv6 without brackets
+		// Kafka accepts IPv6 without brackets.
+		if i := strings.LastIndex(addr, ":"); i > 0 && addr[0] != '[' && net.ParseIP(addr[:i]) != nil {
 			addr = net.JoinHostPort(addr[:i], addr[i+1:])
 		}
 		host, port, err := splitHostPort(addr)
@@ -316,8 +315,8 @@ func (p *parser) otherListeners(c *Config) {
 		p.otherTLS(c)
 	}
 	p.zooKeeperLogins(c)
-	if c.ZooKeeperKerberos == nil &&
-		!slices.ContainsFunc(c.Listeners, func(l Listener) bool { return l.SASL != nil && l.SASL.Kerberos != nil }) {
+	usesKerberos := func(l Listener) bool { return l.SASL != nil && l.SASL.Kerberos != nil }
+	if c.ZooKeeperKerberos == nil && !slices.ContainsFunc(c.Listeners, usesKerberos) {
 		p.unused("without a listener that uses GSSAPI", kerberosNames, kerberosService)
 	}
 	p.chroots(c)

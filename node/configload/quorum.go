@@ -19,6 +19,8 @@ import (
 
 // With --init, a KRaft quorum setting is translated into barnabas.voters on the controllers and
 // barnabas.join on the other nodes. Their rules for nodes that lost their data therefore apply.
+//
+// In this file, a controller is a node of the KRaft quorum, and the founder is the only one of its quorum.
 
 const (
 	votersKey    = "controller.quorum.voters"
@@ -49,7 +51,8 @@ func (g *gathered) quorumKey() string {
 // overridesQuorum reports whether barnabas's own keys replace the KRaft setting. Adding
 // barnabas.join to a node that was created from that setting must not move its cluster port.
 func (g *gathered) overridesQuorum() bool {
-	return g.get("barnabas.voters") != "" || g.get("barnabas.join") != "" && !strings.HasPrefix(string(g.dir.Directory), derivedPrefix)
+	createdFromQuorum := strings.HasPrefix(string(g.dir.Directory), derivedPrefix)
+	return g.get("barnabas.voters") != "" || g.get("barnabas.join") != "" && !createdFromQuorum
 }
 
 // isControllerListener reports whether an entry that starts with NAME: belongs to a controller listener.
@@ -87,12 +90,15 @@ func (g *gathered) isOwnController(c config.Config, host, port string) bool {
 }
 
 func (g *gathered) parseQuorum(c config.Config) (quorum, error) {
-	key, q := g.quorumKey(), quorum{self: -1}
+	key := g.quorumKey()
+	q := quorum{self: -1}
 	if key == votersKey && c.NodeID == id.NoBroker {
 		return q, fmt.Errorf("%s needs node.id", key)
 	}
 	for i, entry := range slices.Sorted(slices.Values(g.items(key))) { // the same order on all nodes
-		name, addr, own := digest(entry), entry, false
+		name := digest(entry) // an entry of bootstrapKey has no node ID
+		addr := entry
+		own := false // the entry is this node
 		if key == votersKey {
 			name, addr, _ = strings.Cut(entry, "@")
 			n, err := strconv.ParseUint(name, 10, 31)
@@ -112,7 +118,8 @@ func (g *gathered) parseQuorum(c config.Config) (quorum, error) {
 		if repeatsSelf || slices.ContainsFunc(q.voters, conflicts) {
 			return q, fmt.Errorf("%s: %q repeats the node or address of another entry", key, entry)
 		}
-		if q.voters = append(q.voters, v); own {
+		q.voters = append(q.voters, v)
+		if own {
 			q.self = i
 		}
 	}
@@ -156,7 +163,8 @@ func (g *gathered) applyQuorum(c *config.Config, environ []string) (founder bool
 	if founder && isNew && !c.ControllerOnly && c.Secret == "" {
 		return true, nil // nothing suggests other nodes, so it issues certificates as usual
 	}
-	if c.Secret == "" && c.Certificate == "" && c.Token == "" && isNew {
+	cannotAuthenticate := c.Secret == "" && c.Certificate == "" && c.Token == ""
+	if cannotAuthenticate && isNew {
 		if protocol := g.securedProtocol(*c); protocol != "" {
 			return false, fmt.Errorf("%s: the nodes are configured to communicate over %s, but their cluster ports would be unauthenticated: "+
 				"set barnabas.cluster.secret (BARNABAS_CLUSTER_SECRET) to the same output of `openssl rand -hex 16` on every node before its first start",
@@ -182,7 +190,8 @@ func (g *gathered) applyQuorum(c *config.Config, environ []string) (founder bool
 	case founder:
 		c.InitWithoutCertificates = c.ControllerOnly // the brokers have no join token
 	case q.self >= 0 && (isNew || g.dir.Directory == q.voters[q.self].Directory):
-		c.DirectoryID, c.Voters = q.voters[q.self].Directory, q.voters
+		c.DirectoryID = q.voters[q.self].Directory
+		c.Voters = q.voters
 	default: // a broker, or the replacement of a controller
 		for i, v := range q.voters {
 			if i != q.self {
@@ -193,6 +202,7 @@ func (g *gathered) applyQuorum(c *config.Config, environ []string) (founder bool
 	return founder, nil
 }
 
+// interBroker returns the inter-broker listener among listeners, or else the first.
 func interBroker(c config.Config, listeners []config.Listener) config.Listener {
 	return listeners[max(0, slices.IndexFunc(listeners, func(l config.Listener) bool { return l.Name == c.InterBrokerListener }))]
 }
@@ -226,7 +236,8 @@ func (g *gathered) placeClusterPort(c *config.Config, q quorum) {
 	}
 	bound := net.JoinHostPort(interBroker(*c, c.Listeners).Host, port)
 	if host, port, err := net.SplitHostPort(g.ofController("listeners")); err == nil {
-		if bound = net.JoinHostPort(host, port); q.self < 0 { // a controller that joins later
+		bound = net.JoinHostPort(host, port)
+		if q.self < 0 { // a controller that joins later
 			if host == "" || net.ParseIP(host).IsUnspecified() {
 				host, _ = os.Hostname()
 			}

@@ -41,7 +41,7 @@ type Cleaner struct {
 // selection is the plan of a cleanup.
 type selection struct {
 	waves [][]string // names to delete; each wave must be gone before the next
-	kept  int
+	kept  int        // objects that match the request, but are not to be deleted
 	// remove deletes one object, unless it has been used since it was selected.
 	remove func(ctx context.Context, name string) (deleted bool, err error)
 }
@@ -98,7 +98,8 @@ func (c Cleaner) Cleanup(ctx context.Context, v *state.View, req usage.Cleanup) 
 			continue
 		}
 		for names := range slices.Chunk(wave, concurrentDeletions) {
-			if done.More = time.Since(begun) > cleanupFor; done.More {
+			done.More = time.Since(begun) > cleanupFor
+			if done.More {
 				return done, nil
 			}
 			deleted, err := s.removeAll(ctx, names)
@@ -149,7 +150,8 @@ func (c Cleaner) transactionalIDs(v *state.View, req usage.Cleanup) (s selection
 // groups also selects the positions that are kept with deleted topics, since their groups are charged
 // for them.
 func (c Cleaner) groups(v *state.View, req usage.Cleanup) (s selection) {
-	unused, deletedTopics := map[string]bool{}, map[string][][]byte{}
+	unused := map[string]bool{}            // by group
+	deletedTopics := map[string][][]byte{} // IDs of the deleted topics that keep a group's positions
 	v.Groups(func(g *state.Group) bool {
 		if usage.Selects(req.Match, g.Name) {
 			unused[g.Name] = v.GroupIdle(g.Name, req.IdleMs)
@@ -223,7 +225,8 @@ func (c Cleaner) znodes(v *state.View, req usage.Cleanup) (s selection, err erro
 			// The admin port has no ZooKeeper identity, so it deletes only what any client could.
 			unused := parent.ACL == nil && childless && v.ZnodeIdle(z, req.IdleMs)
 			s.add(wave, child, unused)
-			height, emptied = max(height, wave+1), emptied && unused
+			height = max(height, wave+1)
+			emptied = emptied && unused
 			return true
 		})
 		return height, emptied
@@ -231,7 +234,8 @@ func (c Cleaner) znodes(v *state.View, req usage.Cleanup) (s selection, err erro
 	visit(req.Match, root)
 	s.remove = func(ctx context.Context, path string) (bool, error) {
 		z, _ := v.Znode(path)
-		if now, ok := c.View().Znode(path); !ok || now.Stat.Mzxid != z.Stat.Mzxid { // a recreated znode can have the same version
+		// The version in the command does not suffice: a recreated znode can have the same one.
+		if now, ok := c.View().Znode(path); !ok || now.Stat.Mzxid != z.Stat.Mzxid {
 			return false, nil
 		}
 		body := &statepb.Command_DeleteZnode{DeleteZnode: &statepb.DeleteZnode{
