@@ -104,22 +104,24 @@ func (im *Import) Follow(ctx context.Context, equal func()) error {
 		return errors.New("only a running ZooKeeper can be followed")
 	}
 	im.seen = &sync.Map{}
-	for said := false; ; {
+	reported := false // whether equal has been called since the last change
+	for {
 		watched, err := from.watch(ctx, im.Path)
 		if err != nil {
 			return err
 		}
 		from.take()
-		begun, before := time.Now(), im.Figures.changes()
+		begun := time.Now()
+		before := im.Figures.changes()
 		if err := im.Compare(ctx); err != nil {
 			return err
 		}
 		took := time.Since(begun)
 		if watched == nil {
 			if changed := im.Figures.changes() != before; changed {
-				said = false
-			} else if !said {
-				said = true
+				reported = false
+			} else if !reported {
+				reported = true
 				equal()
 			}
 			if !clock.Sleep(ctx, max(pollInterval, idleFactor*took)) {
@@ -127,8 +129,10 @@ func (im *Import) Follow(ctx context.Context, equal func()) error {
 			}
 			continue
 		}
-		said = said && im.Figures.changes() == before
-		if said, err = im.followEvents(ctx, from, watched, time.After(max(watchedCompareInterval, idleFactor*took)), said, equal); err != nil {
+		reported = reported && im.Figures.changes() == before
+		again := time.After(max(watchedCompareInterval, idleFactor*took))
+		reported, err = im.followEvents(ctx, from, watched, again, reported, equal)
+		if err != nil {
 			return err
 		}
 	}
@@ -146,19 +150,19 @@ func (im *Import) Settle(ctx context.Context) error {
 }
 
 // followEvents applies watch events until the watch's connection ends or again signals the next full
-// comparison. said, whose new value it returns, is whether equal has been called since the last
-// change.
-func (im *Import) followEvents(ctx context.Context, from *Live, watched *zkclient.Conn, again <-chan time.Time, said bool, equal func()) (bool, error) {
+// comparison. reported, whose new value it returns, is whether equal has been called since the
+// last change.
+func (im *Import) followEvents(ctx context.Context, from *Live, watched *zkclient.Conn, again <-chan time.Time, reported bool, equal func()) (bool, error) {
 	settled := time.NewTimer(settleDelay)
 	defer settled.Stop()
 	for {
 		select {
 		case <-ctx.Done():
-			return said, ctx.Err()
+			return reported, ctx.Err()
 		case <-watched.Ended():
 			return false, nil
 		case <-again:
-			return said, nil
+			return reported, nil
 		case <-settled.C:
 			if len(from.notify) > 0 { // recheck soon, because writers may never pause for long
 				settled.Reset(settleDelay / 100)
@@ -169,17 +173,17 @@ func (im *Import) followEvents(ctx context.Context, from *Live, watched *zkclien
 				return false, nil // events may have been missed
 			default:
 			}
-			if !said {
-				said = true
+			if !reported {
+				reported = true
 				equal()
 			}
 		case <-from.notify:
 			before := im.Figures.changes()
 			if err := im.apply(ctx, from, watched); err != nil {
-				return said, err
+				return reported, err
 			}
-			if said && im.Figures.changes() != before {
-				said = false
+			if reported && im.Figures.changes() != before {
+				reported = false
 				settled.Reset(settleDelay)
 			}
 		}

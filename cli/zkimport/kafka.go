@@ -13,7 +13,6 @@ import (
 
 // settingDirs are the Kafka paths that can be imported, because they refer to no broker or offset.
 // The cluster converts writes to them into configurations and ACLs, as it does for Kafka's tools.
-
 var settingDirs = []string{"/config/topics", "/config/clients", "/config/users", "/kafka-acl", "/kafka-acl-extended"}
 
 // isSettingPath reports whether path is within settingDirs or is an ancestor of one. The

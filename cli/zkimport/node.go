@@ -5,6 +5,7 @@
 //
 // Only differences are written, so an import can be repeated. Ephemeral znodes are neither copied
 // nor deleted. Sequence counters, which number sequential znodes, are only ever raised.
+// The target may serve its root under further paths, the root aliases, which roots.go explains.
 //
 // Compare, Follow and Settle use many goroutines and must not be called concurrently. Figures may be
 // read at any time.

@@ -8,8 +8,14 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-// The target's root may have aliases (zookeeper.chroots). /app and /kafka/app are then one znode at
-// the target but two at the source.
+// A root alias is a path under which the target serves its whole tree a second time, for clients
+// that use a chroot (zookeeper.chroots). With the alias /kafka, /app and /kafka/app are one znode at
+// the target but two at the source. The canonical path of a znode is that without an alias: /app.
+//
+// The target's listings omit its aliases, so the import finds each only when it reads that path.
+
+// isRootOrAlias reports whether a znode of the target is its root, the only one without a czxid.
+func (n Node) isRootOrAlias() bool { return n.czxid == 0 }
 
 // cutRoot splits the target's path into a root alias ("" if none) and the canonical path.
 func (im *Import) cutRoot(path string) (root, at string) {
@@ -30,7 +36,8 @@ func (im *Import) isShadowed(ctx context.Context, path string) (bool, error) {
 	for name := range im.roots.Range {
 		roots = append(roots, name.(string))
 	}
-	if at == "" || len(roots) == 1 {
+	hasAliases := len(roots) > 1
+	if at == "" || !hasAliases {
 		return false, nil
 	}
 	slices.Sort(roots)

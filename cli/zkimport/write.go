@@ -14,7 +14,8 @@ import (
 func (im *Import) put(ctx context.Context, e entry, n Node) (here Node, why reason, err error) {
 	for {
 		here, code := Node{}, jute.NoNode
-		if !e.missing || im.DryRun { // listings omit root aliases, and a dry run gets no NodeExists to reveal them
+		// Listings omit root aliases (see roots.go), and a dry run gets no NodeExists to reveal them.
+		if !e.missing || im.DryRun {
 			if here, code, err = im.target().node(ctx, e.path); err != nil {
 				return here, 0, err
 			}
@@ -29,7 +30,7 @@ func (im *Import) put(ctx context.Context, e entry, n Node) (here Node, why reas
 			return Node{}, reasonFor(code), err
 		case code != jute.OK:
 			return here, reasonFor(code), nil
-		case here.czxid == 0: // only the root and its aliases have czxid 0
+		case here.isRootOrAlias():
 			im.roots.Store(im.To.Chroot+e.path, true)
 			return here, 0, nil
 		case here.Ephemeral:
@@ -37,11 +38,14 @@ func (im *Import) put(ctx context.Context, e entry, n Node) (here Node, why reas
 		case im.isKafkaPath(e.path) && sameSetting(n.Data, here.Data):
 			return here, 0, nil
 		}
-		if !bytes.Equal(here.Data, n.Data) || (here.Data == nil) != (n.Data == nil) {
-			code, err = im.change(ctx, "data", e.path, jute.OpSetData, &jute.SetDataRequest{Path: im.To.at(e.path), Data: n.Data, Version: -1})
+		if !sameData(here.Data, n.Data) {
+			set := &jute.SetDataRequest{Path: im.To.at(e.path), Data: n.Data, Version: -1}
+			code, err = im.change(ctx, "data", e.path, jute.OpSetData, set)
 		}
-		if err == nil && code == jute.OK && !sameACL(here.ACL, n.ACL) { // last, because the new ACL may deny further writes
-			code, err = im.change(ctx, "ACL", e.path, jute.OpSetACL, &jute.SetACLRequest{Path: im.To.at(e.path), ACL: orOpen(n.ACL), Version: -1})
+		// The ACL comes last, because the new one may deny further writes.
+		if err == nil && code == jute.OK && !sameACL(here.ACL, n.ACL) {
+			set := &jute.SetACLRequest{Path: im.To.at(e.path), ACL: orOpen(n.ACL), Version: -1}
+			code, err = im.change(ctx, "ACL", e.path, jute.OpSetACL, set)
 		}
 		if err == nil && code == jute.NoNode {
 			continue
@@ -49,6 +53,9 @@ func (im *Import) put(ctx context.Context, e entry, n Node) (here Node, why reas
 		return here, reasonFor(code), err
 	}
 }
+
+// sameData distinguishes null from empty data, as ZooKeeper does.
+func sameData(a, b []byte) bool { return bytes.Equal(a, b) && (a == nil) == (b == nil) }
 
 // orOpen replaces an empty ACL with the open ACL that it stands for.
 func orOpen(acl []jute.ACL) []jute.ACL {
@@ -158,8 +165,10 @@ func (im *Import) remove(ctx context.Context, dir string) error {
 		}
 	}
 	im.plan("delete", dir)
-	if code = jute.OK; !im.DryRun {
-		if code, err = im.write(ctx, jute.OpDelete, &jute.PathVersion{Path: im.To.at(dir), Version: -1}); err != nil {
+	code = jute.OK
+	if !im.DryRun {
+		code, err = im.write(ctx, jute.OpDelete, &jute.PathVersion{Path: im.To.at(dir), Version: -1})
+		if err != nil {
 			return err
 		}
 	}
