@@ -20,7 +20,12 @@ import (
 )
 
 func (a *app) aclCommand() *cobra.Command {
-	return group("acl", "Manage access control lists (ACLs)", a.aclList(), a.aclAdd("allow", kmsg.ACLPermissionTypeAllow), a.aclAdd("deny", kmsg.ACLPermissionTypeDeny), a.aclDelete())
+	return group("acl", "Manage access control lists (ACLs)",
+		a.aclList(),
+		a.aclAdd("allow", kmsg.ACLPermissionTypeAllow),
+		a.aclAdd("deny", kmsg.ACLPermissionTypeDeny),
+		a.aclDelete(),
+	)
 }
 
 const aclArgs = " PRINCIPAL OPERATION,... TYPE [NAME]"
@@ -28,7 +33,9 @@ const aclArgs = " PRINCIPAL OPERATION,... TYPE [NAME]"
 func ruleFlags(cmd *cobra.Command, r *request.Rule) {
 	cmd.Args = cobra.RangeArgs(3, 4)
 	last := len(request.Operations) - 1
-	cmd.Long = cmd.Short + ".\n\nTYPE is " + strings.Join(request.ResourceTypes, ", ") + ". Every type except cluster takes a NAME; * matches any name.\nOPERATION is " + strings.Join(request.Operations[:last], ", ") + " or " + request.Operations[last] + "."
+	cmd.Long = cmd.Short + ".\n\nTYPE is " + strings.Join(request.ResourceTypes, ", ") +
+		". Every type except cluster takes a NAME; * matches any name.\n" +
+		"OPERATION is " + strings.Join(request.Operations[:last], ", ") + " or " + request.Operations[last] + "."
 	cmd.Flags().StringVar(&r.Host, "host", "*", "client IP address; * matches any")
 	cmd.Flags().BoolVar(&r.Prefixed, "prefixed", false, "match all resource names that start with NAME")
 }
@@ -43,8 +50,14 @@ func parseRule(r *request.Rule, args []string) error {
 func (a *app) aclAdd(action string, permission kmsg.ACLPermissionType) *cobra.Command {
 	var b connect.Brokers
 	var r request.Rule
-	cmd := &cobra.Command{Use: action + aclArgs, Short: map[string]string{"allow": "Add ACLs that allow operations", "deny": "Add ACLs that deny operations; deny overrides allow"}[action],
-		Example: "  barnabas acl " + action + " User:alice read,describe topic orders\n  barnabas acl " + action + " User:ANONYMOUS read group billing --prefixed --host 10.1.2.3",
+	cmd := &cobra.Command{
+		Use: action + aclArgs,
+		Short: map[string]string{
+			"allow": "Add ACLs that allow operations",
+			"deny":  "Add ACLs that deny operations; deny overrides allow",
+		}[action],
+		Example: "  barnabas acl " + action + " User:alice read,describe topic orders\n" +
+			"  barnabas acl " + action + " User:ANONYMOUS read group billing --prefixed --host 10.1.2.3",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := parseRule(&r, args); err != nil {
 				return err
@@ -64,8 +77,10 @@ func (a *app) aclAdd(action string, permission kmsg.ACLPermissionType) *cobra.Co
 			if err != nil {
 				return fmt.Errorf("%s %s: %w", action, r.Principal, err)
 			}
-			return a.out.Result(map[string]any{"principal": r.Principal, "changed": r.Len()}, "changed %s of %s\n", display.Count(r.Len(), "ACL"), r.Principal)
-		}}
+			return a.out.Result(map[string]any{"principal": r.Principal, "changed": r.Len()}, "changed %s of %s\n",
+				display.Count(r.Len(), "ACL"), r.Principal)
+		},
+	}
 	ruleFlags(cmd, &r)
 	b.AddFlags(cmd)
 	return cmd
@@ -75,7 +90,10 @@ func (a *app) aclDelete() *cobra.Command {
 	var b connect.Brokers
 	var r request.Rule
 	var rule string
-	cmd := &cobra.Command{Use: "delete" + aclArgs, Short: "Delete ACLs", Example: "  barnabas acl delete User:alice read,describe topic orders",
+	cmd := &cobra.Command{
+		Use:     "delete" + aclArgs,
+		Short:   "Delete ACLs",
+		Example: "  barnabas acl delete User:alice read,describe topic orders",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := parseRule(&r, args); err != nil {
 				return err
@@ -113,8 +131,10 @@ func (a *app) aclDelete() *cobra.Command {
 			case gone == 0:
 				return fmt.Errorf("no matching ACL for %s: see barnabas acl list", r.Principal)
 			}
-			return a.out.Result(map[string]any{"principal": r.Principal, "deleted": gone}, "deleted %s of %s\n", display.Count(gone, "ACL"), r.Principal)
-		}}
+			return a.out.Result(map[string]any{"principal": r.Principal, "deleted": gone}, "deleted %s of %s\n",
+				display.Count(gone, "ACL"), r.Principal)
+		},
+	}
 	cmd.Flags().StringVar(&rule, "rule", "", "delete only ACLs of this permission type: allow or deny")
 	ruleFlags(cmd, &r)
 	prompt.SafeguardFlags(cmd)
@@ -124,7 +144,10 @@ func (a *app) aclDelete() *cobra.Command {
 
 func (a *app) aclList() *cobra.Command {
 	var b connect.Brokers
-	cmd := &cobra.Command{Use: "list", Short: "List ACLs", Args: cobra.NoArgs,
+	cmd := &cobra.Command{
+		Use:     "list",
+		Short:   "List ACLs",
+		Args:    cobra.NoArgs,
 		Example: "  barnabas acl list",
 		RunE: b.WithClient(func(cmd *cobra.Command, _ []string, cl *kgo.Client) error {
 			req := kmsg.NewPtrDescribeACLsRequest()
@@ -149,11 +172,26 @@ func (a *app) aclList() *cobra.Command {
 			all := []view{}
 			for _, r := range resp.Resources {
 				for _, e := range r.ACLs {
-					all = append(all, view{request.Word(r.ResourceType), r.ResourceName, r.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed, e.Principal, e.Host, request.Word(e.PermissionType), request.Word(e.Operation)})
+					all = append(all, view{
+						request.Word(r.ResourceType),
+						r.ResourceName,
+						r.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed,
+						e.Principal,
+						e.Host,
+						request.Word(e.PermissionType),
+						request.Word(e.Operation),
+					})
 				}
 			}
 			slices.SortFunc(all, func(a, b view) int {
-				return cmp.Or(cmp.Compare(a.Type, b.Type), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Principal, b.Principal), cmp.Compare(a.Rule, b.Rule), cmp.Compare(a.Operation, b.Operation), cmp.Compare(a.Host, b.Host))
+				return cmp.Or(
+					cmp.Compare(a.Type, b.Type),
+					cmp.Compare(a.Name, b.Name),
+					cmp.Compare(a.Principal, b.Principal),
+					cmp.Compare(a.Rule, b.Rule),
+					cmp.Compare(a.Operation, b.Operation),
+					cmp.Compare(a.Host, b.Host),
+				)
 			})
 			if a.out.IsJSON() {
 				return a.out.JSON(all)
@@ -166,7 +204,8 @@ func (a *app) aclList() *cobra.Command {
 				rows = append(rows, []string{v.Type, v.Name, v.Principal, v.Host, v.Rule, v.Operation})
 			}
 			return a.out.Table(rows)
-		})}
+		}),
+	}
 	b.AddFlags(cmd)
 	return cmd
 }

@@ -34,12 +34,24 @@ Nothing is restored, and the other cluster's recovery points stay until they exp
 unless you add --force.` + adminAccessHelp
 
 func (a *app) backupCommand() *cobra.Command {
-	return group("backup", "Inspect and verify the backup in object storage", a.backupStatus(), a.backupList(), a.backupCreate(), a.backupVerify(), a.backupRelease(), a.backupTakeOver())
+	return group("backup", "Inspect and verify the backup in object storage",
+		a.backupStatus(),
+		a.backupList(),
+		a.backupCreate(),
+		a.backupVerify(),
+		a.backupRelease(),
+		a.backupTakeOver(),
+	)
 }
 
 func (a *app) backupStatus() *cobra.Command {
-	cmd := &cobra.Command{Use: "status", Short: "Show the state and the age of the backup", Long: backupStatusHelp, Args: cobra.NoArgs,
-		Example: "  barnabas backup status"}
+	cmd := &cobra.Command{
+		Use:     "status",
+		Short:   "Show the state and the age of the backup",
+		Long:    backupStatusHelp,
+		Args:    cobra.NoArgs,
+		Example: "  barnabas backup status",
+	}
 	c := newBackupClient(cmd, a.out)
 	cmd.RunE = func(*cobra.Command, []string) error {
 		var s api.Status
@@ -59,8 +71,13 @@ func (a *app) backupStatus() *cobra.Command {
 }
 
 func (a *app) backupList() *cobra.Command {
-	cmd := &cobra.Command{Use: "list", Short: "List the recovery points", Long: backupListHelp, Args: cobra.NoArgs,
-		Example: "  barnabas backup list"}
+	cmd := &cobra.Command{
+		Use:     "list",
+		Short:   "List the recovery points",
+		Long:    backupListHelp,
+		Args:    cobra.NoArgs,
+		Example: "  barnabas backup list",
+	}
 	c := newBackupClient(cmd, a.out)
 	cmd.RunE = func(*cobra.Command, []string) error {
 		resp, err := c.do(api.List, api.Request{})
@@ -84,16 +101,26 @@ func (a *app) backupList() *cobra.Command {
 }
 
 func (a *app) backupCreate() *cobra.Command {
-	cmd := &cobra.Command{Use: "create", Short: "Create a recovery point now", Long: backupCreateHelp, Args: cobra.NoArgs,
-		Example: "  barnabas backup create"}
+	cmd := &cobra.Command{
+		Use:     "create",
+		Short:   "Create a recovery point now",
+		Long:    backupCreateHelp,
+		Args:    cobra.NoArgs,
+		Example: "  barnabas backup create",
+	}
 	c := newBackupClient(cmd, a.out)
 	cmd.RunE = func(*cobra.Command, []string) error { return createPoint(a.out, c) }
 	return cmd
 }
 
 func (a *app) backupTakeOver() *cobra.Command {
-	cmd := &cobra.Command{Use: "take-over", Short: "Make this cluster the owner of its backup again", Long: backupTakeOverHelp, Args: cobra.NoArgs,
-		Example: "  barnabas backup take-over\n  barnabas backup take-over --force"}
+	cmd := &cobra.Command{
+		Use:     "take-over",
+		Short:   "Make this cluster the owner of its backup again",
+		Long:    backupTakeOverHelp,
+		Args:    cobra.NoArgs,
+		Example: "  barnabas backup take-over\n  barnabas backup take-over --force",
+	}
 	c := newBackupClient(cmd, a.out)
 	var req api.Request
 	cmd.Flags().BoolVar(&req.Force, "force", false, "take over even if the owner is running, which ends its backup")
@@ -125,7 +152,9 @@ func createPoint(out *output.Printer, c *backupClient) error {
 	case resp.Point == nil:
 		return errors.New("no recovery point was created: see `barnabas backup status`")
 	case resp.Point.Partial:
-		return errors.Join(out.Result(resp, ""), fmt.Errorf("%s is partial, because some partitions could not be uploaded: run `barnabas cluster doctor`", describePoint(*resp.Point)))
+		return errors.Join(out.Result(resp, ""),
+			fmt.Errorf("%s is partial, because some partitions could not be uploaded: run `barnabas cluster doctor`",
+				describePoint(*resp.Point)))
 	}
 	return out.Result(resp, "%s is current\n", describePoint(*resp.Point))
 }

@@ -132,7 +132,8 @@ type pointFlag struct {
 }
 
 func addPointFlag(cmd *cobra.Command, s *api.Selector, byDefault string) {
-	cmd.Flags().Var(&pointFlag{selector: s}, "at", "name of a recovery point, or the last complete one up to a time such as 2026-01-31T12:00:00Z or 2h (default: "+byDefault+")")
+	cmd.Flags().Var(&pointFlag{selector: s}, "at",
+		"name of a recovery point, or the last complete one up to a time such as 2026-01-31T12:00:00Z or 2h (default: "+byDefault+")")
 }
 
 func (f *pointFlag) String() string { return f.text }

@@ -14,8 +14,13 @@ After an unclean election, the last recovery point with the lost records stays u
 "barnabas cluster doctor" names such recovery points. Once released, one expires with backup.retention.ms, like any other.` + adminAccessHelp
 
 func (a *app) backupRelease() *cobra.Command {
-	cmd := &cobra.Command{Use: "release POINT", Short: "Let a recovery point with lost records expire", Long: backupReleaseHelp, Args: cobra.ExactArgs(1),
-		Example: "  barnabas backup release 1-42-20260131T120000.000Z"}
+	cmd := &cobra.Command{
+		Use:     "release POINT",
+		Short:   "Let a recovery point with lost records expire",
+		Long:    backupReleaseHelp,
+		Args:    cobra.ExactArgs(1),
+		Example: "  barnabas backup release 1-42-20260131T120000.000Z",
+	}
 	c := newBackupClient(cmd, a.out)
 	prompt.SafeguardFlags(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {

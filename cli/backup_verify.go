@@ -22,8 +22,13 @@ The command exits with status 1 if it finds any.
 It cannot repair existing recovery points, or tiered records that are no longer on a broker.` + adminAccessHelp
 
 func (a *app) backupVerify() *cobra.Command {
-	cmd := &cobra.Command{Use: "verify", Short: "Check that a recovery point can be restored", Long: backupVerifyHelp, Args: cobra.NoArgs,
-		Example: "  barnabas backup verify\n  barnabas backup verify --at 2d\n  barnabas backup verify --repair"}
+	cmd := &cobra.Command{
+		Use:     "verify",
+		Short:   "Check that a recovery point can be restored",
+		Long:    backupVerifyHelp,
+		Args:    cobra.NoArgs,
+		Example: "  barnabas backup verify\n  barnabas backup verify --at 2d\n  barnabas backup verify --repair",
+	}
 	c := newBackupClient(cmd, a.out)
 	var req api.Request
 	addPointFlag(cmd, &req.Selector, "the last complete recovery point")

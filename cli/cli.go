@@ -59,8 +59,12 @@ func (a *app) root() *cobra.Command {
 		Long: "barnabas is a message broker that implements the Kafka protocol, from 0.8 to the current version, and needs no ZooKeeper.\n" +
 			"It also serves the ZooKeeper protocol on port 2181 for clients that depend on it.\n\n" +
 			"Run `barnabas dev` to start a local broker without any configuration.",
-		Example:       "  barnabas dev\n  echo hello | barnabas produce --topic greetings\n  barnabas consume --topic greetings --offset earliest",
-		SilenceErrors: true, SilenceUsage: true, Version: BuildVersion(a.version),
+		Example: "  barnabas dev\n" +
+			"  echo hello | barnabas produce --topic greetings\n" +
+			"  barnabas consume --topic greetings --offset earliest",
+		SilenceErrors: true,
+		SilenceUsage:  true,
+		Version:       BuildVersion(a.version),
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
 			if a.out.Format != "text" && a.out.Format != "json" {
 				return usagef("-o %q: use text or json", a.out.Format)
@@ -87,8 +91,28 @@ func (a *app) root() *cobra.Command {
 	a.completeFlag(root, "output", cobra.FixedCompletions([]string{"text", "json"}, cobra.ShellCompDirectiveNoFileComp))
 	root.PersistentFlags().StringVar(&a.profile, "profile", "", "use the addresses and credentials of this profile")
 	a.completeFlag(root, "profile", completeProfile)
-	root.AddCommand(a.devCommand(), a.topicCommand(), a.produceCommand(), a.consumeCommand(), a.groupCommand(), a.txnCommand(), a.userCommand(), a.aclCommand(), a.quotaCommand(), a.clusterCommand(), a.backupCommand(), a.mirrorCommand(), a.zkCommand(), a.logCommand(), a.dataCommand(), a.verifyCommand(),
-		a.configCommand(), a.profileCommand(), a.manualCommand(), a.versionCommand())
+	root.AddCommand(
+		a.devCommand(),
+		a.topicCommand(),
+		a.produceCommand(),
+		a.consumeCommand(),
+		a.groupCommand(),
+		a.txnCommand(),
+		a.userCommand(),
+		a.aclCommand(),
+		a.quotaCommand(),
+		a.clusterCommand(),
+		a.backupCommand(),
+		a.mirrorCommand(),
+		a.zkCommand(),
+		a.logCommand(),
+		a.dataCommand(),
+		a.verifyCommand(),
+		a.configCommand(),
+		a.profileCommand(),
+		a.manualCommand(),
+		a.versionCommand(),
+	)
 	MarkArgErrors(root)
 	connect.AddAdvice(root)
 	wrapFlags(root)
@@ -132,8 +156,12 @@ func MarkArgErrors(cmd *cobra.Command) {
 
 // group returns a parent command for subs. Its help shows the first example of each.
 func group(use, short string, subs ...*cobra.Command) *cobra.Command {
-	cmd := &cobra.Command{Use: use, Short: short, Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
+	cmd := &cobra.Command{
+		Use:   use,
+		Short: short,
+		Args:  cobra.NoArgs,
+		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
 	cmd.AddCommand(subs...)
 	var examples []string
 	for _, sub := range subs {

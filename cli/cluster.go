@@ -25,7 +25,23 @@ import (
 )
 
 func (a *app) clusterCommand() *cobra.Command {
-	return group("cluster", "Initialize, inspect and maintain a cluster", a.clusterInit(), a.clusterToken(), a.clusterCertify(), a.clusterStatus(), a.clusterDoctor(), a.clusterHealth(), a.clusterLevel(), a.clusterBalance(), a.clusterRemove(), a.clusterUnthrottle(), a.clusterVoters(), a.clusterBackup(), a.clusterRestore(), a.clusterRetention(), a.clusterCleanup())
+	return group("cluster", "Initialize, inspect and maintain a cluster",
+		a.clusterInit(),
+		a.clusterToken(),
+		a.clusterCertify(),
+		a.clusterStatus(),
+		a.clusterDoctor(),
+		a.clusterHealth(),
+		a.clusterLevel(),
+		a.clusterBalance(),
+		a.clusterRemove(),
+		a.clusterUnthrottle(),
+		a.clusterVoters(),
+		a.clusterBackup(),
+		a.clusterRestore(),
+		a.clusterRetention(),
+		a.clusterCleanup(),
+	)
 }
 
 // initResponse is the admin API's response to `cluster init`.
@@ -63,7 +79,8 @@ func printJoin(out *output.Printer, i joinInfo) error {
 	if i.Token != "" {
 		command, deadline = command+" --token "+i.Token, " within an hour"
 	}
-	_, err := fmt.Fprintf(out.Stdout, "add other nodes%s: give each %s, with its own ID and addresses, and run\n  %s\n", deadline, settings, command)
+	_, err := fmt.Fprintf(out.Stdout, "add other nodes%s: give each %s, with its own ID and addresses, and run\n  %s\n",
+		deadline, settings, command)
 	return err
 }
 
@@ -77,9 +94,12 @@ An existing node without a valid certificate needs its own token: create it with
 func (a *app) clusterToken() *cobra.Command {
 	var admin connect.AdminPort
 	var member string
-	cmd := &cobra.Command{Use: "token", Short: "Create a join token for adding nodes",
+	cmd := &cobra.Command{
+		Use:     "token",
+		Short:   "Create a join token for adding nodes",
 		Example: "  barnabas cluster token\n  barnabas cluster token --for 3",
-		Long:    tokenHelp, Args: cobra.NoArgs,
+		Long:    tokenHelp,
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var answer joinInfo
 			path := "/v1/cluster/token"
@@ -96,11 +116,13 @@ func (a *app) clusterToken() *cobra.Command {
 				return a.out.JSON(answer)
 			}
 			if member != "" && answer.Token != "" {
-				_, err := fmt.Fprintf(a.out.Stdout, "within an hour, start that node once with its usual command and\n  --token %s\n", answer.Token)
+				_, err := fmt.Fprintf(a.out.Stdout, "within an hour, start that node once with its usual command and\n  --token %s\n",
+					answer.Token)
 				return err
 			}
 			return printJoin(a.out, answer)
-		}}
+		},
+	}
 	cmd.Flags().StringVar(&member, "for", "", "broker ID or directory.id of an existing node that needs to rejoin")
 	admin.AddFlags(cmd, "admin address of the node")
 	return cmd
@@ -114,9 +136,12 @@ Clients are not affected. Nodes that are offline need a join token when they ret
 
 func (a *app) clusterCertify() *cobra.Command {
 	var admin connect.AdminPort
-	cmd := &cobra.Command{Use: "certify", Short: "Rotate the certificate authority and all node certificates",
+	cmd := &cobra.Command{
+		Use:     "certify",
+		Short:   "Rotate the certificate authority and all node certificates",
 		Example: "  barnabas cluster certify",
-		Long:    certifyHelp, Args: cobra.NoArgs,
+		Long:    certifyHelp,
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var answer struct {
 				Away []string `json:"away"`
@@ -135,7 +160,8 @@ func (a *app) clusterCertify() *cobra.Command {
 				fmt.Fprintf(a.out.Stdout, "%s is offline: create a token with `barnabas cluster token --for BROKER_ID` and start the node once with --token\n", node)
 			}
 			return nil
-		}}
+		},
+	}
 	admin.AddFlags(cmd, "admin address of a node")
 	return cmd
 }
@@ -173,7 +199,11 @@ Level 11 enables groups with separate sides (legacy.sides), ignores persistent r
 func (a *app) clusterLevel() *cobra.Command {
 	var admin connect.AdminPort
 	var to uint32
-	cmd := &cobra.Command{Use: "level", Short: "Raise the feature level after an upgrade", Long: levelHelp, Args: cobra.NoArgs,
+	cmd := &cobra.Command{
+		Use:     "level",
+		Short:   "Raise the feature level after an upgrade",
+		Long:    levelHelp,
+		Args:    cobra.NoArgs,
 		Example: "  barnabas cluster level\n  barnabas cluster level --dry-run\n  barnabas cluster level --to 2",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cmdline.IsDryRun(cmd) {
@@ -201,7 +231,8 @@ func (a *app) clusterLevel() *cobra.Command {
 			}
 			_, err := fmt.Fprintln(a.out.Stdout, levelsHelp)
 			return err
-		}}
+		},
+	}
 	admin.AddFlags(cmd, "admin address of a node")
 	cmd.Flags().Bool("dry-run", false, "report what would happen and change nothing")
 	cmd.Flags().Uint32Var(&to, "to", 0, "target level; 0: the highest that all live nodes support")
@@ -215,13 +246,22 @@ one at a time, a few seconds apart; ` + "`barnabas cluster status`" + ` lists th
 
 func (a *app) clusterVoters() *cobra.Command {
 	var b connect.Brokers
-	cmd := &cobra.Command{Use: "voters 3|5", Short: "Set the number of voters in the metadata quorum",
-		Example: "  barnabas cluster voters 5",
-		Long:    votersHelp, Args: cobra.ExactArgs(1), ValidArgs: []string{"3", "5"},
+	cmd := &cobra.Command{
+		Use:       "voters 3|5",
+		Short:     "Set the number of voters in the metadata quorum",
+		Example:   "  barnabas cluster voters 5",
+		Long:      votersHelp,
+		Args:      cobra.ExactArgs(1),
+		ValidArgs: []string{"3", "5"},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			change := kmsg.IncrementalAlterConfigsRequestResourceConfig{Op: kmsg.IncrementalAlterConfigOpSet, Name: setting.VoterCount.Name, Value: &args[0]}
+			change := kmsg.IncrementalAlterConfigsRequestResourceConfig{
+				Op:    kmsg.IncrementalAlterConfigOpSet,
+				Name:  setting.VoterCount.Name,
+				Value: &args[0],
+			}
 			return alterConfig(cmd, a.out, b, []string{"broker", allBrokers}, []kmsg.IncrementalAlterConfigsRequestResourceConfig{change})
-		}}
+		},
+	}
 	b.AddFlags(cmd)
 	return cmd
 }
@@ -260,7 +300,10 @@ Exits with status 1 in that case, or if a partition has no leader or is unavaila
 
 func (a *app) clusterStatus() *cobra.Command {
 	var b connect.Brokers
-	cmd := &cobra.Command{Use: "status", Short: "Show brokers, the metadata quorum and partition health", Args: cobra.NoArgs,
+	cmd := &cobra.Command{
+		Use:     "status",
+		Short:   "Show brokers, the metadata quorum and partition health",
+		Args:    cobra.NoArgs,
 		Example: "  barnabas cluster status --watch",
 		Long:    statusHelp,
 		RunE: b.WithClient(func(cmd *cobra.Command, _ []string, cl *kgo.Client) error {
@@ -274,7 +317,8 @@ func (a *app) clusterStatus() *cobra.Command {
 			}
 			switch {
 			case connect.IsDialError(err):
-				return fmt.Errorf("cluster status: %w (a node that starts without a quorum keeps this port closed; `barnabas cluster doctor` on its host shows how to recover)", err)
+				return fmt.Errorf("cluster status: %w (a node that starts without a quorum keeps this port closed; "+
+					"`barnabas cluster doctor` on its host shows how to recover)", err)
 			case err != nil:
 				return fmt.Errorf("cluster status: %w", err)
 			case v.isStale():
@@ -294,10 +338,12 @@ func (a *app) clusterStatus() *cobra.Command {
 				return fmt.Errorf("no leader for %s: run `barnabas cluster doctor` for the cause", display.Count(v.Offline, "partition"))
 			}
 			if len(v.Unserved) > 0 {
-				return fmt.Errorf("%s unavailable: run `barnabas cluster doctor` for the cause", display.Count(len(v.Unserved), "partition"))
+				return fmt.Errorf("%s unavailable: run `barnabas cluster doctor` for the cause",
+					display.Count(len(v.Unserved), "partition"))
 			}
 			return nil
-		})}
+		}),
+	}
 	b.AddFlags(cmd)
 	return a.watchable(cmd)
 }
@@ -410,7 +456,8 @@ func offlineLogDirs(ctx context.Context, cl *kgo.Client, m kadm.Metadata) (out [
 			}
 		}
 		if len(lost) > 0 {
-			out = append(out, fmt.Sprintf("%s of broker %d, with %s", strings.Join(lost, " and "), b.NodeID, display.Count(offline[b.NodeID], "replica")))
+			out = append(out, fmt.Sprintf("%s of broker %d, with %s",
+				strings.Join(lost, " and "), b.NodeID, display.Count(offline[b.NodeID], "replica")))
 		}
 	}
 	return out

@@ -24,9 +24,12 @@ var errBinaryOutput = usagef("standard output is a terminal, which would corrupt
 
 func (a *app) clusterBackup() *cobra.Command {
 	var admin connect.AdminPort
-	cmd := &cobra.Command{Use: "backup FILE", Short: "Back up the cluster metadata to a file",
+	cmd := &cobra.Command{
+		Use:     "backup FILE",
+		Short:   "Back up the cluster metadata to a file",
 		Example: "  barnabas cluster backup metadata.backup\n  barnabas cluster backup - > metadata.backup",
-		Long:    backupHelp, Args: cobra.ExactArgs(1),
+		Long:    backupHelp,
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			toStdout := args[0] == "-" || args[0] == "/dev/stdout"
 			if toStdout && output.IsTerminal(a.out.Stdout) {
@@ -63,7 +66,8 @@ func (a *app) clusterBackup() *cobra.Command {
 				return nil
 			}
 			return a.out.Result(map[string]any{"file": args[0], "bytes": size}, "wrote %d bytes of metadata to %s\n", size, args[0])
-		}}
+		},
+	}
 	admin.AddFlags(cmd, "admin address of a node")
 	return cmd
 }

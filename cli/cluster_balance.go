@@ -37,11 +37,16 @@ func (a *app) clusterBalance() *cobra.Command {
 	var b connect.Brokers
 	var yes bool
 	var limit throttleFlag
-	cmd := &cobra.Command{Use: "balance", Short: "Balance replicas and leaders across brokers", Long: balanceHelp, Args: cobra.NoArgs,
+	cmd := &cobra.Command{
+		Use:     "balance",
+		Short:   "Balance replicas and leaders across brokers",
+		Long:    balanceHelp,
+		Args:    cobra.NoArgs,
 		Example: "  barnabas cluster balance\n  barnabas cluster balance --throttle 50MB --yes",
 		RunE: b.WithClient(func(cmd *cobra.Command, _ []string, cl *kgo.Client) error {
 			return a.reassign(cmd.Context(), cl, kadm.BrokerDetails{}, yes, limit, "barnabas cluster balance")
-		})}
+		}),
+	}
 	b.AddFlags(cmd)
 	limit.addTo(cmd)
 	cmd.Flags().BoolVar(&yes, "yes", false, "execute the plan")
@@ -61,7 +66,11 @@ func (a *app) clusterRemove() *cobra.Command {
 	var b connect.Brokers
 	var yes bool
 	var limit throttleFlag
-	cmd := &cobra.Command{Use: "remove BROKER", Short: "Decommission a broker", Long: removeHelp, Args: cobra.ExactArgs(1),
+	cmd := &cobra.Command{
+		Use:     "remove BROKER",
+		Short:   "Decommission a broker",
+		Long:    removeHelp,
+		Args:    cobra.ExactArgs(1),
 		Example: "  barnabas cluster remove 4 --yes",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			n, err := strconv.ParseInt(args[0], 10, 32)
@@ -77,7 +86,8 @@ func (a *app) clusterRemove() *cobra.Command {
 				prompt.Announce(cmd, "remove broker "+args[0])
 			}
 			return a.remove(cmd.Context(), cl, int32(n), yes, limit)
-		}}
+		},
+	}
 	b.AddFlags(cmd)
 	limit.addTo(cmd)
 	cmd.Flags().BoolVar(&yes, "yes", false, "apply the changes instead of only printing them")
@@ -96,7 +106,8 @@ func (a *app) remove(ctx context.Context, cl *kgo.Client, id int32, yes bool, li
 	for _, t := range now.Topics {
 		for _, p := range t.Partitions {
 			if slices.Equal(p.Replicas, []int32{id}) {
-				return fmt.Errorf("broker %d has the only replica of %s-%d, which is new or whose reassignment was cancelled: run this command again", id, deref(t.Topic), p.Partition)
+				return fmt.Errorf("broker %d has the only replica of %s-%d, which is new or whose reassignment was cancelled: run this command again",
+					id, deref(t.Topic), p.Partition)
 			}
 		}
 	}
@@ -128,8 +139,13 @@ func drainedAdvice(id int32, q *kmsg.DescribeQuorumResponseTopicPartition) strin
 	if q == nil || !slices.ContainsFunc(q.CurrentVoters, votes) || display.QuorumOf(q).MayFail > 0 {
 		return fmt.Sprintf("broker %d is drained: %s", id, next)
 	}
-	return fmt.Sprintf("broker %d has no replicas left, but stopping it would lose the quorum: %s\n"+
-		"start the offline voters or add a node, until `barnabas cluster status` shows that a failure is tolerated\nonly then %s", id, display.QuorumOf(q), next)
+	return fmt.Sprintf(
+		"broker %d has no replicas left, but stopping it would lose the quorum: %s\n"+
+			"start the offline voters or add a node, until `barnabas cluster status` shows that a failure is tolerated\nonly then %s",
+		id,
+		display.QuorumOf(q),
+		next,
+	)
 }
 
 // unregister unregisters an offline broker. An unknown broker ID is not an error.
@@ -170,7 +186,8 @@ func (a *app) reassign(ctx context.Context, cl *kgo.Client, leaving kadm.BrokerD
 	moves, short := balance.Plan(parts, all)
 	if len(short) > 0 {
 		p := short[0]
-		return fmt.Errorf("cannot place %s, starting with %s-%d with %s: too few other brokers are live", display.Count(len(short), "partition"), p.Topic, p.Number, display.Count(len(p.Replicas), "replica"))
+		return fmt.Errorf("cannot place %s, starting with %s-%d with %s: too few other brokers are live",
+			display.Count(len(short), "partition"), p.Topic, p.Number, display.Count(len(p.Replicas), "replica"))
 	}
 	var within []dirMove // can be planned only when no moves between brokers remain
 	if len(moves) == 0 && len(leaving) == 0 {
@@ -310,7 +327,8 @@ func checkDescribeAllowed(ctx context.Context, cl *kgo.Client, names map[string]
 	}
 	for _, t := range resp.Topics {
 		if t.ErrorCode == kerr.TopicAuthorizationFailed.Code {
-			return fmt.Errorf("not authorized to describe %s: planning requires the Describe permission on all topics", names[deref(t.Topic)])
+			return fmt.Errorf("not authorized to describe %s: planning requires the Describe permission on all topics",
+				names[deref(t.Topic)])
 		}
 	}
 	return nil
@@ -392,7 +410,8 @@ func showPlan(out *output.Printer, parts []balance.Partition, all []balance.Brok
 	if err := out.Table(rows); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(out.Stdout, "\n%s to reassign; %s to copy, %s\n", display.Count(len(moves), "partition"), display.Count(copies, "replica"), size(bytes))
+	_, err := fmt.Fprintf(out.Stdout, "\n%s to reassign; %s to copy, %s\n",
+		display.Count(len(moves), "partition"), display.Count(copies, "replica"), size(bytes))
 	return err
 }
 

@@ -26,8 +26,11 @@ also those in topics that can still be undeleted.` + adminAccessHelp
 func (a *app) clusterCleanup() *cobra.Command {
 	var admin connect.AdminPort
 	var idle time.Duration
-	cmd := &cobra.Command{Use: "cleanup KIND MATCH", Short: "Delete unused transactional IDs, groups or znodes",
-		Long: cleanupHelp, Args: cobra.ExactArgs(2),
+	cmd := &cobra.Command{
+		Use:   "cleanup KIND MATCH",
+		Short: "Delete unused transactional IDs, groups or znodes",
+		Long:  cleanupHelp,
+		Args:  cobra.ExactArgs(2),
 		Example: "  barnabas cluster cleanup transactional-ids orders-sink- --dry-run\n" +
 			"  barnabas cluster cleanup groups console-consumer- --idle 24h",
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -56,7 +59,8 @@ func (a *app) clusterCleanup() *cobra.Command {
 			}
 			return a.out.Result(total, "%s %d%s\nkept %d that are in use, protected, or idle for less than %s (--idle)\n",
 				verb, total.Deleted, examples, total.Kept, idle)
-		}}
+		},
+	}
 	admin.AddFlags(cmd, "admin address of a node")
 	cmd.Flags().DurationVar(&idle, "idle", time.Hour, "keep what was written within this time")
 	prompt.SafeguardFlags(cmd)

@@ -99,13 +99,24 @@ func (l brokerDirs) plan() (all []dirMove) {
 			disks = append(disks, balance.Broker{ID: int32(i), Disk: dir.TotalBytes})
 			for tp, p := range replicasIn(dir) {
 				if !p.IsFuture {
-					parts = append(parts, balance.Partition{Topic: tp.Topic, Number: tp.Partition, Replicas: []int32{int32(i)}, Bytes: p.Size})
+					parts = append(parts, balance.Partition{
+						Topic:    tp.Topic,
+						Number:   tp.Partition,
+						Replicas: []int32{int32(i)},
+						Bytes:    p.Size,
+					})
 				}
 			}
 		}
 		moves, _ := balance.Plan(parts, disks) // no disk is drained, so every replica can be placed
 		for _, m := range moves {
-			all = append(all, dirMove{broker, id.TopicPartition{Topic: m.Topic, Partition: m.Number}, dirs[m.Replicas[0]].Dir, dirs[m.To[0]].Dir, m.Bytes})
+			all = append(all, dirMove{
+				broker,
+				id.TopicPartition{Topic: m.Topic, Partition: m.Number},
+				dirs[m.Replicas[0]].Dir,
+				dirs[m.To[0]].Dir,
+				m.Bytes,
+			})
 		}
 	}
 	return all
@@ -156,7 +167,11 @@ func balanceLogDirs(ctx context.Context, out *output.Printer, cl *kgo.Client) er
 const maxIdlePolls = 100
 
 func (m dirMove) execute(ctx context.Context, cl *kgo.Client) error {
-	answers, err := kadm.NewClient(cl).AlterBrokerReplicaLogDirs(ctx, m.Broker, kadm.AlterReplicaLogDirsReq{m.To: {m.Topic: {m.Partition: {}}}})
+	answers, err := kadm.NewClient(cl).AlterBrokerReplicaLogDirs(
+		ctx,
+		m.Broker,
+		kadm.AlterReplicaLogDirsReq{m.To: {m.Topic: {m.Partition: {}}}},
+	)
 	if err = cmp.Or(err, answers[m.Topic][m.Partition].Err); err != nil {
 		return err
 	}

@@ -34,7 +34,11 @@ type healthReport struct {
 func (a *app) clusterHealth() *cobra.Command {
 	var admin connect.AdminPort
 	var ready, inSync bool
-	cmd := &cobra.Command{Use: "health", Short: "Show why one node is unhealthy or not ready", Long: healthHelp, Args: cobra.NoArgs,
+	cmd := &cobra.Command{
+		Use:     "health",
+		Short:   "Show why one node is unhealthy or not ready",
+		Long:    healthHelp,
+		Args:    cobra.NoArgs,
 		Example: "  barnabas cluster health\n  barnabas cluster health --insync -a kafka2:8080",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			path, condition := "/healthz?verbose", "healthy"
@@ -58,10 +62,12 @@ func (a *app) clusterHealth() *cobra.Command {
 				return err
 			}
 			return fmt.Errorf("the node is not %s", condition)
-		}}
+		},
+	}
 	admin.AddFlags(cmd, "admin address of the node")
 	cmd.Flags().BoolVar(&ready, "ready", false, "check only that the node serves clients (/readyz)")
-	cmd.Flags().BoolVar(&inSync, "insync", false, "check that this node is ready and in sync, as after its restart; other nodes may be down (/readyz?insync)")
+	cmd.Flags().BoolVar(&inSync, "insync", false,
+		"check that this node is ready and in sync, as after its restart; other nodes may be down (/readyz?insync)")
 	return cmd
 }
 

@@ -35,8 +35,14 @@ func (a *app) clusterInit() *cobra.Command {
 		User     string `json:"user,omitempty"`
 		Password string `json:"password,omitempty"`
 	}
-	cmd := &cobra.Command{Use: "init", Short: "Initialize a new cluster on a running, empty node", Long: initHelp, Args: cobra.NoArgs,
-		Example: "  barnabas cluster init\n  barnabas cluster init --if-not-exists --wait 2m\n  barnabas cluster init --user admin < password.txt",
+	cmd := &cobra.Command{
+		Use:   "init",
+		Short: "Initialize a new cluster on a running, empty node",
+		Long:  initHelp,
+		Args:  cobra.NoArgs,
+		Example: "  barnabas cluster init\n" +
+			"  barnabas cluster init --if-not-exists --wait 2m\n" +
+			"  barnabas cluster init --user admin < password.txt",
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if len(cmdline.SplitList(admin.List)) > 1 { // falling back to another node could create a second cluster
 				return usagef("%s lists several nodes: name the one to initialize with --admin host:port", connect.OriginOf(cmd, "admin"))
@@ -53,7 +59,10 @@ func (a *app) clusterInit() *cobra.Command {
 			exists := err != nil && strings.HasSuffix(err.Error(), alreadyInitialized)
 			switch {
 			case exists && ifNotExists:
-				return a.out.Result(map[string]bool{"alreadyInitialized": true}, "the cluster is already initialized; nothing was changed\n")
+				return a.out.Result(
+					map[string]bool{"alreadyInitialized": true},
+					"the cluster is already initialized; nothing was changed\n",
+				)
 			case exists:
 				return fmt.Errorf("%w (--if-not-exists accepts that)", err)
 			case err != nil:
@@ -62,7 +71,8 @@ func (a *app) clusterInit() *cobra.Command {
 				return connect.NotAdmin("cluster init", admin.List)
 			}
 			return printInitialized(a.out, answer)
-		}}
+		},
+	}
 	admin.AddFlagsWithoutBrokers(cmd, "admin address of the node")
 	f := cmd.Flags()
 	f.StringVar(&first.User, "user", "", "also create the first SCRAM user; the password is read from standard input")

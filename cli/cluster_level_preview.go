@@ -48,7 +48,8 @@ func previewLevel(ctx context.Context, out *output.Printer, admin *connect.Admin
 	for _, b := range status.Brokers {
 		if *b.MaxLevel < target {
 			needUpgrade = append(needUpgrade, b.ID)
-			text += fmt.Sprintf("offline broker %d supports levels up to %d, and must be upgraded before it can rejoin\n", b.ID, *b.MaxLevel)
+			text += fmt.Sprintf("offline broker %d supports levels up to %d, and must be upgraded before it can rejoin\n",
+				b.ID, *b.MaxLevel)
 		}
 	}
 	return out.Result(map[string]any{"level": status.Level, "target": target, "needUpgrade": needUpgrade}, "%s", text)

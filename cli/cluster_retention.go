@@ -22,7 +22,11 @@ Correct retention.ms, retention.bytes and cleanup.policy until the report lists 
 func (a *app) clusterRetention() *cobra.Command {
 	admin := connect.AdminPort{ExtraTimeout: 20 * time.Second}
 	var resume, force bool
-	cmd := &cobra.Command{Use: "retention", Short: "Show what retention would delete, and resume it after a recovery", Long: retentionHelp, Args: cobra.NoArgs,
+	cmd := &cobra.Command{
+		Use:     "retention",
+		Short:   "Show what retention would delete, and resume it after a recovery",
+		Long:    retentionHelp,
+		Args:    cobra.NoArgs,
 		Example: "  barnabas cluster retention\n  barnabas cluster retention --resume",
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			var report recovery.Retention
@@ -39,7 +43,8 @@ func (a *app) clusterRetention() *cobra.Command {
 				return err
 			}
 			return printRetention(a.out, report)
-		}}
+		},
+	}
 	admin.AddFlags(cmd, "admin address of a node")
 	cmd.Flags().BoolVar(&resume, "resume", false, "resume retention and compaction")
 	cmd.Flags().BoolVar(&force, "force", false, "resume even though unavailable partitions cannot be examined")
@@ -52,7 +57,14 @@ func printRetention(out *output.Printer, report recovery.Retention) error {
 	}
 	rows := [][]string{{"TOPIC", "EXPIRED OFFSETS", "EXPIRED BYTES", "BYTES TO COMPACT", "UNAVAILABLE PARTITIONS", "REASON"}}
 	for _, t := range report.Topics {
-		rows = append(rows, []string{t.Name, display.Thousands(t.Offsets), display.Thousands(t.Bytes), display.Thousands(t.CompactableBytes), fmt.Sprint(t.Unavailable), cmp.Or(t.Reason, "-")})
+		rows = append(rows, []string{
+			t.Name,
+			display.Thousands(t.Offsets),
+			display.Thousands(t.Bytes),
+			display.Thousands(t.CompactableBytes),
+			fmt.Sprint(t.Unavailable),
+			cmp.Or(t.Reason, "-"),
+		})
 	}
 	if len(report.Topics) == 0 {
 		out.Printf("no topic has records to delete or compact now\n")

@@ -183,11 +183,16 @@ whoever has set them. It keeps a rate that is set for all brokers, and the list 
 func (a *app) clusterUnthrottle() *cobra.Command {
 	var b connect.Brokers
 	var yes bool
-	cmd := &cobra.Command{Use: "unthrottle", Short: "Remove the throttles of reassignments", Long: unthrottleHelp, Args: cobra.NoArgs,
+	cmd := &cobra.Command{
+		Use:     "unthrottle",
+		Short:   "Remove the throttles of reassignments",
+		Long:    unthrottleHelp,
+		Args:    cobra.NoArgs,
 		Example: "  barnabas cluster unthrottle\n  barnabas cluster unthrottle --yes",
 		RunE: b.WithClient(func(cmd *cobra.Command, _ []string, cl *kgo.Client) error {
 			return unthrottle(cmd.Context(), a.out, cl, yes)
-		})}
+		}),
+	}
 	b.AddFlags(cmd)
 	cmd.Flags().BoolVar(&yes, "yes", false, "remove the settings instead of only listing them")
 	return cmd

@@ -34,7 +34,9 @@ func (a *app) addNameCompletion(cmd *cobra.Command) {
 		if strings.HasPrefix(first, strings.ToUpper(kind)) && cmd.Name() != "create" {
 			cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, prefix string) (names []string, _ cobra.ShellCompDirective) {
 				if len(args) == 0 || strings.HasSuffix(first, "...") {
-					names = slices.DeleteFunc(a.clusterNames(cmd, kind, prefix), func(name string) bool { return slices.Contains(args, name) })
+					names = slices.DeleteFunc(a.clusterNames(cmd, kind, prefix), func(name string) bool {
+						return slices.Contains(args, name)
+					})
 				}
 				return names, cobra.ShellCompDirectiveNoFileComp
 			}

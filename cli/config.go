@@ -19,7 +19,12 @@ import (
 )
 
 func (a *app) configCommand() *cobra.Command {
-	return group("config", "Manage the configuration of topics, groups, brokers and client metrics", a.configGet(), a.configSet(), a.configUnset(), a.configList())
+	return group("config", "Manage the configuration of topics, groups, brokers and client metrics",
+		a.configGet(),
+		a.configSet(),
+		a.configUnset(),
+		a.configList(),
+	)
 }
 
 const setHelp = `Change dynamic configuration without a restart.
@@ -33,7 +38,10 @@ client-metrics defines a subscription to client metrics (KIP-714), which each br
 func (a *app) configSet() *cobra.Command {
 	var b connect.Brokers
 	cmd := &cobra.Command{
-		Use: "set KIND NAME KEY=VALUE...", Short: "Change settings of a topic, a group, a broker or client metrics", Args: cobra.MinimumNArgs(3), Long: setHelp,
+		Use:   "set KIND NAME KEY=VALUE...",
+		Short: "Change settings of a topic, a group, a broker or client metrics",
+		Args:  cobra.MinimumNArgs(3),
+		Long:  setHelp,
 		Example: "  barnabas config set topic orders max.message.bytes=4194304 min.insync.replicas=2\n" +
 			"  barnabas config set group billing consumer.session.timeout.ms=20000\n" +
 			"  barnabas config set broker all log.retention.ms=86400000\n" +
@@ -46,10 +54,15 @@ func (a *app) configSet() *cobra.Command {
 				if !ok || k == "" {
 					return usagef("%q is not key=value", kv)
 				}
-				changes = append(changes, kmsg.IncrementalAlterConfigsRequestResourceConfig{Op: kmsg.IncrementalAlterConfigOpSet, Name: k, Value: &v})
+				changes = append(changes, kmsg.IncrementalAlterConfigsRequestResourceConfig{
+					Op:    kmsg.IncrementalAlterConfigOpSet,
+					Name:  k,
+					Value: &v,
+				})
 			}
 			return alterConfig(cmd, a.out, b, args, changes)
-		}}
+		},
+	}
 	b.AddFlags(cmd)
 	return cmd
 }
@@ -57,16 +70,22 @@ func (a *app) configSet() *cobra.Command {
 func (a *app) configUnset() *cobra.Command {
 	var b connect.Brokers
 	cmd := &cobra.Command{
-		Use: "unset KIND NAME KEY...", Short: "Reset settings of a topic, a group, a broker or client metrics to their defaults", Args: cobra.MinimumNArgs(3),
+		Use:       "unset KIND NAME KEY...",
+		Short:     "Reset settings of a topic, a group, a broker or client metrics to their defaults",
+		Args:      cobra.MinimumNArgs(3),
 		Example:   "  barnabas config unset topic orders max.message.bytes",
 		ValidArgs: resourceKinds,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var changes []kmsg.IncrementalAlterConfigsRequestResourceConfig
 			for _, k := range args[2:] {
-				changes = append(changes, kmsg.IncrementalAlterConfigsRequestResourceConfig{Op: kmsg.IncrementalAlterConfigOpDelete, Name: k})
+				changes = append(changes, kmsg.IncrementalAlterConfigsRequestResourceConfig{
+					Op:   kmsg.IncrementalAlterConfigOpDelete,
+					Name: k,
+				})
 			}
 			return alterConfig(cmd, a.out, b, args, changes)
-		}}
+		},
+	}
 	b.AddFlags(cmd)
 	return cmd
 }
@@ -101,7 +120,9 @@ func configClient(ctx context.Context, b *connect.Brokers, args []string) (cl *k
 }
 
 // alterConfig atomically applies changes to the resource of kind args[0] and name args[1].
-func alterConfig(cmd *cobra.Command, printer *output.Printer, b connect.Brokers, args []string, changes []kmsg.IncrementalAlterConfigsRequestResourceConfig) error {
+func alterConfig(cmd *cobra.Command, printer *output.Printer, b connect.Brokers, args []string,
+	changes []kmsg.IncrementalAlterConfigsRequestResourceConfig,
+) error {
 	cl, kind, name, err := configClient(cmd.Context(), &b, args)
 	if err != nil {
 		return err
@@ -146,7 +167,9 @@ func (a *app) configGet() *cobra.Command {
 	var b connect.Brokers
 	var all bool
 	cmd := &cobra.Command{
-		Use: "get KIND NAME", Short: "Show the configuration of a topic, a group, a broker or client metrics", Args: cobra.ExactArgs(2),
+		Use:       "get KIND NAME",
+		Short:     "Show the configuration of a topic, a group, a broker or client metrics",
+		Args:      cobra.ExactArgs(2),
 		Example:   "  barnabas config get topic orders\n  barnabas config get broker 1 --all\n  barnabas config get broker all",
 		ValidArgs: resourceKinds,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -164,7 +187,8 @@ func (a *app) configGet() *cobra.Command {
 				return fmt.Errorf("get configuration: %w", err)
 			}
 			return printConfigs(a.out, resp, all)
-		}}
+		},
+	}
 	b.AddFlags(cmd)
 	cmd.Flags().BoolVar(&all, "all", false, "include default values")
 	return cmd
@@ -173,7 +197,9 @@ func (a *app) configGet() *cobra.Command {
 func (a *app) configList() *cobra.Command {
 	var b connect.Brokers
 	cmd := &cobra.Command{
-		Use: "list KIND", Short: "List configurable resources: topics, groups, brokers or client metrics", Args: cobra.ExactArgs(1),
+		Use:       "list KIND",
+		Short:     "List configurable resources: topics, groups, brokers or client metrics",
+		Args:      cobra.ExactArgs(1),
 		Example:   "  barnabas config list client-metrics",
 		ValidArgs: resourceKinds,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -203,7 +229,8 @@ func (a *app) configList() *cobra.Command {
 				rows = append(rows, []string{name})
 			}
 			return a.out.Table(rows)
-		}}
+		},
+	}
 	b.AddFlags(cmd)
 	return cmd
 }

@@ -57,7 +57,11 @@ func (a *app) dataList() *cobra.Command {
 		Name  string `json:"name"`
 		Bytes int64  `json:"bytes"`
 	}
-	return &cobra.Command{Use: "list DIRECTORY", Aliases: []string{"ls"}, Short: "List a directory, with the total size of each entry", Args: cobra.ExactArgs(1),
+	return &cobra.Command{
+		Use:     "list DIRECTORY",
+		Aliases: []string{"ls"},
+		Short:   "List a directory, with the total size of each entry",
+		Args:    cobra.ExactArgs(1),
 		Example: "  barnabas data list /var/lib/barnabas/partitions",
 		RunE: func(_ *cobra.Command, args []string) error {
 			dir, err := livePath(a.out, args[0])
@@ -77,7 +81,8 @@ func (a *app) dataList() *cobra.Command {
 				return a.out.JSON(entries)
 			}
 			return a.out.Table(rows)
-		}}
+		},
+	}
 }
 
 // treeSize sums the sizes of the files at or below root. It skips what it cannot read, such as
@@ -99,8 +104,13 @@ maintenance mode, unless "cluster health" lists PATH as an unknown directory. "d
 
 func (a *app) dataSetAside() *cobra.Command {
 	var admin connect.AdminPort
-	cmd := &cobra.Command{Use: "set-aside PATH", Short: "Move data to where the broker ignores it", Long: setAsideHelp, Args: cobra.ExactArgs(1),
-		Example: "  barnabas data set-aside /var/lib/barnabas/partitions/orders-3.epoch-12-stray\n  barnabas data set-aside /var/lib/barnabas",
+	cmd := &cobra.Command{
+		Use:   "set-aside PATH",
+		Short: "Move data to where the broker ignores it",
+		Long:  setAsideHelp,
+		Args:  cobra.ExactArgs(1),
+		Example: "  barnabas data set-aside /var/lib/barnabas/partitions/orders-3.epoch-12-stray\n" +
+			"  barnabas data set-aside /var/lib/barnabas",
 		RunE: withDataPath(a.out, func(cmd *cobra.Command, p *datafiles.Path) error {
 			if p.InUse() {
 				var err error
@@ -109,7 +119,8 @@ func (a *app) dataSetAside() *cobra.Command {
 				}
 			}
 			return a.reportMove(p.SetAside())
-		})}
+		}),
+	}
 	admin.AddFlags(cmd, "admin address of the broker on localhost, if it is running")
 	connect.MarkAdminOptional(cmd)
 	return cmd
@@ -141,14 +152,21 @@ func (a *app) reportMove(to string, err error) error {
 }
 
 func (a *app) dataPutBack() *cobra.Command {
-	return &cobra.Command{Use: "put-back PATH", Short: "Move data from set-aside/ to its place", Args: cobra.ExactArgs(1),
+	return &cobra.Command{
+		Use:     "put-back PATH",
+		Short:   "Move data from set-aside/ to its place",
+		Args:    cobra.ExactArgs(1),
 		Long:    "Move data from set-aside/ to its place in the log directory, which must be free. The broker must be stopped or in maintenance mode.",
 		Example: "  barnabas data put-back /var/lib/barnabas/set-aside/20260131T120000Z/partitions/orders-3",
-		RunE:    withDataPath(a.out, func(_ *cobra.Command, p *datafiles.Path) error { return a.reportMove(p.PutBack()) })}
+		RunE:    withDataPath(a.out, func(_ *cobra.Command, p *datafiles.Path) error { return a.reportMove(p.PutBack()) }),
+	}
 }
 
 func (a *app) dataExport() *cobra.Command {
-	return &cobra.Command{Use: "export PATH", Short: "Write data to standard output as a tar archive", Args: cobra.ExactArgs(1),
+	return &cobra.Command{
+		Use:   "export PATH",
+		Short: "Write data to standard output as a tar archive",
+		Args:  cobra.ExactArgs(1),
 		Long: "Write a log directory, or a path in one, to standard output as a tar archive. Unless the path was set aside, the broker must be\n" +
 			"stopped or in maintenance mode. The archive of a whole directory omits set-aside/, and contains the node's private keys.",
 		Example: "  barnabas data export /var/lib/barnabas/set-aside/20260131T120000Z > saved.tar",
@@ -157,11 +175,15 @@ func (a *app) dataExport() *cobra.Command {
 				return errBinaryOutput
 			}
 			return p.Export(cmd.Context(), a.out.Data())
-		})}
+		}),
+	}
 }
 
 func (a *app) dataImport() *cobra.Command {
-	return &cobra.Command{Use: "import DIRECTORY", Short: "Unpack an exported archive from standard input into set-aside/", Args: cobra.ExactArgs(1),
+	return &cobra.Command{
+		Use:     "import DIRECTORY",
+		Short:   "Unpack an exported archive from standard input into set-aside/",
+		Args:    cobra.ExactArgs(1),
 		Long:    `Unpack the output of "data export" into set-aside/ in a log directory. The broker uses it only after "data put-back".`,
 		Example: "  barnabas data import /var/lib/barnabas < saved.tar",
 		RunE: withDataPath(a.out, func(cmd *cobra.Command, p *datafiles.Path) error {
@@ -173,12 +195,17 @@ func (a *app) dataImport() *cobra.Command {
 				return err
 			}
 			return a.out.Result(map[string]string{"path": batch}, "imported to %s\n", batch)
-		})}
+		}),
+	}
 }
 
 func (a *app) dataDelete() *cobra.Command {
 	var yes bool
-	cmd := &cobra.Command{Use: "delete PATH", Aliases: []string{"rm"}, Short: "Delete data that was set aside", Args: cobra.ExactArgs(1),
+	cmd := &cobra.Command{
+		Use:     "delete PATH",
+		Aliases: []string{"rm"},
+		Short:   "Delete data that was set aside",
+		Args:    cobra.ExactArgs(1),
 		Example: "  barnabas data delete /var/lib/barnabas/set-aside/20260131T120000Z --yes",
 		RunE: withDataPath(a.out, func(_ *cobra.Command, p *datafiles.Path) error {
 			if err := p.CheckSetAside(); err != nil {
@@ -193,13 +220,17 @@ func (a *app) dataDelete() *cobra.Command {
 				return err
 			}
 			return a.out.Result(result, "deleted %s (%s)\n", p, size(bytes))
-		})}
+		}),
+	}
 	cmd.Flags().BoolVar(&yes, "yes", false, "delete the data instead of only printing its size")
 	return cmd
 }
 
 func (a *app) dataAcceptLoss() *cobra.Command {
-	return &cobra.Command{Use: "accept-loss DIRECTORY", Short: "Let a node start without metadata that it has lost", Args: cobra.ExactArgs(1),
+	return &cobra.Command{
+		Use:   "accept-loss DIRECTORY",
+		Short: "Let a node start without metadata that it has lost",
+		Args:  cobra.ExactArgs(1),
 		Long: "Let a node continue without the metadata that it has lost, or give up its side of conflicting recoveries. Use this only when the\n" +
 			"node's log asks for it. DIRECTORY is the first of its log.dirs. The command creates raft/accept-loss, which the next start consumes.",
 		Example: "  barnabas data accept-loss /var/lib/barnabas",
@@ -212,5 +243,6 @@ func (a *app) dataAcceptLoss() *cobra.Command {
 				return err
 			}
 			return a.out.Result(map[string]string{"path": file}, "created %s: restart the node to accept the loss\n", file)
-		})}
+		}),
+	}
 }

@@ -31,8 +31,15 @@ restarts, add it to each node's barnabas.properties.`
 
 func (a *app) devCommand() *cobra.Command {
 	var c devcluster.Config
-	cmd := &cobra.Command{Use: "dev", Short: "Run a local cluster", Long: devHelp, Args: cobra.NoArgs,
-		Example: "  barnabas dev\n  barnabas dev --nodes 3 --dir /tmp/three --kafka-port 19092\n  barnabas dev --set num.partitions=6\n  barnabas dev --listen 0.0.0.0 --advertise devbox.example.com",
+	cmd := &cobra.Command{
+		Use:   "dev",
+		Short: "Run a local cluster",
+		Long:  devHelp,
+		Args:  cobra.NoArgs,
+		Example: "  barnabas dev\n" +
+			"  barnabas dev --nodes 3 --dir /tmp/three --kafka-port 19092\n" +
+			"  barnabas dev --set num.partitions=6\n" +
+			"  barnabas dev --listen 0.0.0.0 --advertise devbox.example.com",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cmd.Flags().Changed("nodes") && c.Nodes == 0 {
 				return usagef("--nodes 0: a local cluster has 1 or 3 nodes")
@@ -43,7 +50,8 @@ func (a *app) devCommand() *cobra.Command {
 			c.Log = slog.New(&lineHandler{w: a.out.Stderr})
 			fmt.Fprintf(a.out.Stderr, "starting in %s ...\n", c.Dir)
 			return devcluster.Run(cmd.Context(), c, func(cl devcluster.Cluster) { printDev(a.out, c.Dir, cl) })
-		}}
+		},
+	}
 	f := cmd.Flags()
 	f.IntVarP(&c.Nodes, "nodes", "n", 0, "number of brokers, 1 or 3 (default: 1, or the size of the existing cluster)")
 	f.StringVarP(&c.Dir, "dir", "d", "barnabas-dev", "data directory of the cluster")
@@ -70,7 +78,8 @@ func printDev(out *output.Printer, dir string, cl devcluster.Cluster) {
 		kafka, zoo = append(kafka, n.Kafka), append(zoo, n.ZooKeeper)
 	}
 	_ = out.Table(rows)
-	fmt.Fprintf(out.Stdout, "\nready: --bootstrap-server %s, --zookeeper %s; Ctrl-C stops all nodes\n", strings.Join(kafka, ","), strings.Join(zoo, ","))
+	fmt.Fprintf(out.Stdout, "\nready: --bootstrap-server %s, --zookeeper %s; Ctrl-C stops all nodes\n",
+		strings.Join(kafka, ","), strings.Join(zoo, ","))
 }
 
 // lineHandler is a slog.Handler that prints each record as one plain line.

@@ -31,8 +31,13 @@ type finding struct {
 
 func (a *app) clusterDoctor() *cobra.Command {
 	admin := connect.AdminPort{ExtraTimeout: 10 * time.Second} // the node waits up to 8 s for its test write
-	cmd := &cobra.Command{Use: "doctor", Short: "Diagnose a cluster and suggest remedies", Long: doctorHelp, Args: cobra.NoArgs,
-		Example: "  barnabas cluster doctor -b kafka1:9092,kafka2:9092\n  barnabas cluster doctor -a kafka1:8080   # works while the Kafka port is closed",
+	cmd := &cobra.Command{
+		Use:   "doctor",
+		Short: "Diagnose a cluster and suggest remedies",
+		Long:  doctorHelp,
+		Args:  cobra.NoArgs,
+		Example: "  barnabas cluster doctor -b kafka1:9092,kafka2:9092\n" +
+			"  barnabas cluster doctor -a kafka1:8080   # works while the Kafka port is closed",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var got struct {
 				Brokers       int         `json:"brokers"`
@@ -48,7 +53,11 @@ func (a *app) clusterDoctor() *cobra.Command {
 				return err
 			}
 			if got.MetadataWrite == "" {
-				got.Found = append(got.Found, finding{"care", "Metadata", "Writes were not tested, because this node runs an older version. Run the command against an upgraded node."})
+				got.Found = append(got.Found, finding{
+					"care",
+					"Metadata",
+					"Writes were not tested, because this node runs an older version. Run the command against an upgraded node.",
+				})
 			}
 			var wrong error
 			if slices.ContainsFunc(got.Found, func(f finding) bool { return f.Mood == "bad" }) {
@@ -68,7 +77,8 @@ func (a *app) clusterDoctor() *cobra.Command {
 				a.out.Printf("backup: %s\n", output.Escape(got.Backup.String()))
 			}
 			return wrong
-		}}
+		},
+	}
 	admin.AddFlags(cmd, "admin ports of nodes, host:port,...")
 	return a.watchable(cmd)
 }

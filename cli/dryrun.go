@@ -58,8 +58,15 @@ func previewTrim(printer *output.Printer, where []position) error {
 func previewACLDeletion(ctx context.Context, out *output.Printer, cl *kgo.Client, principal string, filters []kmsg.DeleteACLsRequestFilter) error {
 	matches := 0
 	for _, f := range filters {
-		req := kmsg.DescribeACLsRequest{ResourceType: f.ResourceType, ResourceName: f.ResourceName, ResourcePatternType: f.ResourcePatternType,
-			Principal: f.Principal, Host: f.Host, Operation: f.Operation, PermissionType: f.PermissionType}
+		req := kmsg.DescribeACLsRequest{
+			ResourceType:        f.ResourceType,
+			ResourceName:        f.ResourceName,
+			ResourcePatternType: f.ResourcePatternType,
+			Principal:           f.Principal,
+			Host:                f.Host,
+			Operation:           f.Operation,
+			PermissionType:      f.PermissionType,
+		}
 		resp, err := req.RequestWith(ctx, cl)
 		if err == nil {
 			err = kafkaError(resp.ErrorCode, resp.ErrorMessage)
@@ -74,5 +81,6 @@ func previewACLDeletion(ctx context.Context, out *output.Printer, cl *kgo.Client
 	if matches == 0 {
 		return fmt.Errorf("no matching ACL for %s: see barnabas acl list", principal)
 	}
-	return out.Result(map[string]any{"principal": principal, "matched": matches}, "would delete %s of %s\n", display.Count(matches, "ACL"), principal)
+	return out.Result(map[string]any{"principal": principal, "matched": matches}, "would delete %s of %s\n",
+		display.Count(matches, "ACL"), principal)
 }

@@ -154,7 +154,12 @@ func describeGroups(ctx context.Context, cl *kgo.Client, names ...string) ([]gro
 	by848 := consumerMemberKinds(ctx, adm, names)
 	for _, g := range got.Sorted() {
 		if g.State == deadState && sides[g.Group] != nil { // it has no Kafka side
-			views = append(views, groupView{Name: g.Group, State: g.State, Type: display.GroupKind(nil, "", false), Members: []memberView{}})
+			views = append(views, groupView{
+				Name:    g.Group,
+				State:   g.State,
+				Type:    display.GroupKind(nil, "", false),
+				Members: []memberView{},
+			})
 			continue
 		}
 		if g.State == deadState {
@@ -203,7 +208,11 @@ func consumerMemberKinds(ctx context.Context, adm *kadm.Client, names []string) 
 
 func (a *app) groupList() *cobra.Command {
 	var b connect.Brokers
-	cmd := &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List groups of all types with their state, members and lag", Args: cobra.NoArgs,
+	cmd := &cobra.Command{
+		Use:     "list",
+		Aliases: []string{"ls"},
+		Short:   "List groups of all types with their state, members and lag",
+		Args:    cobra.NoArgs,
 		Example: "  barnabas group list -b kafka1:9092",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			views, err := allGroups(cmd.Context(), &b)
@@ -220,7 +229,8 @@ func (a *app) groupList() *cobra.Command {
 				}
 			}
 			return a.out.Table(rows)
-		}}
+		},
+	}
 	b.AddFlags(cmd)
 	return a.watchable(cmd)
 }
@@ -254,7 +264,10 @@ func allGroupsOnce(ctx context.Context, b *connect.Brokers) ([]groupView, error)
 
 func (a *app) groupDescribe() *cobra.Command {
 	var b connect.Brokers
-	cmd := &cobra.Command{Use: "describe GROUP...", Short: "Show members, assignments, committed offsets and lag", Args: cobra.MinimumNArgs(1),
+	cmd := &cobra.Command{
+		Use:     "describe GROUP...",
+		Short:   "Show members, assignments, committed offsets and lag",
+		Args:    cobra.MinimumNArgs(1),
 		Example: "  barnabas group describe readers --watch",
 		RunE: b.WithClient(func(cmd *cobra.Command, names []string, cl *kgo.Client) error {
 			views, err := describeGroups(cmd.Context(), cl, names...)
@@ -278,7 +291,8 @@ func (a *app) groupDescribe() *cobra.Command {
 				}
 			}
 			return nil
-		})}
+		}),
+	}
 	b.AddFlags(cmd)
 	return a.watchable(cmd)
 }
@@ -329,7 +343,14 @@ func printSide(out *output.Printer, title string, v groupView) error {
 	}
 	rows := [][]string{{"TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER"}}
 	for _, o := range v.Offsets {
-		rows = append(rows, []string{o.Topic, strconv.Itoa(int(o.Partition)), orDash(o.Committed), strconv.FormatInt(o.End, 10), orDash(o.Lag), o.Member})
+		rows = append(rows, []string{
+			o.Topic,
+			strconv.Itoa(int(o.Partition)),
+			orDash(o.Committed),
+			strconv.FormatInt(o.End, 10),
+			orDash(o.Lag),
+			o.Member,
+		})
 	}
 	return out.Table(rows)
 }
@@ -337,9 +358,13 @@ func printSide(out *output.Printer, title string, v groupView) error {
 func (a *app) groupExplain() *cobra.Command {
 	var admin connect.AdminPort
 	var noLag bool
-	cmd := &cobra.Command{Use: "explain GROUP", Short: "Show why a group lags, its stalled partitions and the causes of its last 100 rebalances", Args: cobra.ExactArgs(1),
+	cmd := &cobra.Command{
+		Use:   "explain GROUP",
+		Short: "Show why a group lags, its stalled partitions and the causes of its last 100 rebalances",
+		Args:  cobra.ExactArgs(1),
 		Long: "Show the causes of a group's last 100 rebalances, its stalled partitions, and why it lags.\n\n" +
-			"A group that is behind is measured for 12 s, and one that keeps up for about 2 s.\nA cause is named only if the measurements prove it.",
+			"A group that is behind is measured for 12 s, and one that keeps up for about 2 s.\n" +
+			"A cause is named only if the measurements prove it.",
 		Example: "  barnabas group explain readers -b kafka1:9092",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var got explanation
@@ -393,7 +418,8 @@ func (a *app) groupExplain() *cobra.Command {
 				return printLag(a.out, report)
 			}
 			return nil
-		}}
+		},
+	}
 	cmd.Flags().BoolVar(&noLag, "no-lag", false, "do not measure the lag")
 	admin.AddFlags(cmd, "admin addresses of nodes, host:port,...; uses the first that responds")
 	return cmd
@@ -409,7 +435,10 @@ func generationLabel(r display.Rebalance) string {
 
 func (a *app) groupDelete() *cobra.Command {
 	var b connect.Brokers
-	cmd := &cobra.Command{Use: "delete GROUP...", Short: "Delete empty groups and their committed offsets", Args: cobra.MinimumNArgs(1),
+	cmd := &cobra.Command{
+		Use:     "delete GROUP...",
+		Short:   "Delete empty groups and their committed offsets",
+		Args:    cobra.MinimumNArgs(1),
 		Example: "  barnabas group delete readers",
 		RunE: b.WithClient(func(cmd *cobra.Command, names []string, cl *kgo.Client) error {
 			if err := prompt.Confirm(cmd, "delete group "+strings.Join(names, ", ")); err != nil {
@@ -431,7 +460,8 @@ func (a *app) groupDelete() *cobra.Command {
 				out = append(out, o)
 			}
 			return reportOutcomes(a.out, "deleted", out)
-		})}
+		}),
+	}
 	prompt.SafeguardFlags(cmd)
 	b.AddFlags(cmd)
 	return cmd

@@ -63,7 +63,10 @@ type joinPartition struct {
 func (a *app) groupJoinSides() *cobra.Command {
 	var b connect.Brokers
 	var choice string
-	cmd := &cobra.Command{Use: "join-sides GROUP", Short: "Make a group's separate ZooKeeper and Kafka sides share partitions and offsets", Long: joinSidesHelp,
+	cmd := &cobra.Command{
+		Use:     "join-sides GROUP",
+		Short:   "Make a group's separate ZooKeeper and Kafka sides share partitions and offsets",
+		Long:    joinSidesHelp,
 		Args:    cobra.ExactArgs(1),
 		Example: "  barnabas group join-sides billing --dry-run\n  barnabas group join-sides billing --offsets zookeeper",
 		RunE: b.WithClient(func(cmd *cobra.Command, args []string, cl *kgo.Client) error {
@@ -76,7 +79,8 @@ func (a *app) groupJoinSides() *cobra.Command {
 				return err
 			}
 			return errors.Join(err, a.out.JSON(report))
-		})}
+		}),
+	}
 	cmd.Flags().StringVar(&choice, "offsets", lowerOffsets, offsetsFlagUsage)
 	prompt.SafeguardFlags(cmd)
 	b.AddFlags(cmd)
@@ -200,7 +204,12 @@ func pairOffsets(g groupView) []joinPartition {
 	}
 	for _, o := range g.Offsets {
 		if o.Committed != nil {
-			pairs[o.partition()] = joinPartition{Topic: o.Topic, Partition: o.Partition, ZooKeeper: pairs[o.partition()].ZooKeeper, Kafka: o.Committed}
+			pairs[o.partition()] = joinPartition{
+				Topic:     o.Topic,
+				Partition: o.Partition,
+				ZooKeeper: pairs[o.partition()].ZooKeeper,
+				Kafka:     o.Committed,
+			}
 		}
 	}
 	sorted := slices.AppendSeq([]joinPartition{}, maps.Values(pairs))

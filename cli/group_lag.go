@@ -27,7 +27,8 @@ func measureLag(ctx context.Context, out *output.Printer, admin connect.AdminPor
 	if err != nil {
 		fmt.Fprintf(out.Stderr, "The lag was not measured: %v\n", err)
 	} else if got.Lag == nil {
-		fmt.Fprintf(out.Stderr, "The lag was not measured, because %s runs an older version. Choose another node with --admin.\n", admin.Responder)
+		fmt.Fprintf(out.Stderr, "The lag was not measured, because %s runs an older version. Choose another node with --admin.\n",
+			admin.Responder)
 	}
 	return got.Lag
 }
@@ -62,12 +63,26 @@ func printLagTables(out *output.Printer, r *lag.Report) error {
 	const maxRows = 10
 	members := [][]string{{"MEMBER", "HOST", "PARTITIONS", "LAG", "WRITTEN/S", "READ/S"}}
 	for _, m := range r.Members {
-		members = append(members, []string{m.ID, m.Host, strconv.Itoa(m.Partitions), orDash(&m.Records), lag.Rate(m.WriteRate), lag.Rate(m.ReadRate)})
+		members = append(members, []string{
+			m.ID,
+			m.Host,
+			strconv.Itoa(m.Partitions),
+			orDash(&m.Records),
+			lag.Rate(m.WriteRate),
+			lag.Rate(m.ReadRate),
+		})
 	}
 	partitions := [][]string{{"TOPIC", "PARTITION", "COMMITTED", "FETCHED", "END", "LAG", "WRITTEN/S"}}
 	for _, p := range r.Partitions {
-		partitions = append(partitions, []string{p.Topic, strconv.Itoa(int(p.Partition)), orDash(p.Committed), orDash(p.Fetched), orDash(&p.End),
-			orDash(&p.Records), lag.Rate(p.WriteRate)})
+		partitions = append(partitions, []string{
+			p.Topic,
+			strconv.Itoa(int(p.Partition)),
+			orDash(p.Committed),
+			orDash(p.Fetched),
+			orDash(&p.End),
+			orDash(&p.Records),
+			lag.Rate(p.WriteRate),
+		})
 	}
 	for _, rows := range [][][]string{members, partitions} {
 		if len(rows) == 1 {

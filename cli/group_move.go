@@ -26,8 +26,9 @@ func (a *app) groupMove() *cobra.Command {
 	var b connect.Brokers
 	var o moveOptions
 	cmd := &cobra.Command{
-		Use: "move GROUP --to new|zookeeper", Short: "Monitor a group's migration from ZooKeeper-based consumers to new ones, or back",
-		Args: cobra.ExactArgs(1),
+		Use:   "move GROUP --to new|zookeeper",
+		Short: "Monitor a group's migration from ZooKeeper-based consumers to new ones, or back",
+		Args:  cobra.ExactArgs(1),
 		Long: "Monitor a group while you replace its ZooKeeper-based consumers with new ones (classic or KIP-848), or the reverse.\n\n" +
 			"The command does not start or stop consumers. Replace them one at a time; both types share one assignment meanwhile.\n" +
 			"It prints the partition owners and each change. When only members of the target type remain and every partition has an owner,\n" +
@@ -35,7 +36,9 @@ func (a *app) groupMove() *cobra.Command {
 			"and lists the remaining steps.\n\n" +
 			"A group with separate sides cannot move. --join-sides first joins them, as `barnabas group join-sides` does.\n" +
 			"It needs --offsets if a side with running members is ahead of the other.",
-		Example: "  barnabas group move billing --to new\n  barnabas group move billing --to zookeeper --wait 1h\n  barnabas group move billing --to new --check",
+		Example: "  barnabas group move billing --to new\n" +
+			"  barnabas group move billing --to zookeeper --wait 1h\n" +
+			"  barnabas group move billing --to new --check",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if o.to != "new" && o.to != display.ZooKeeper {
 				return usagef("--to must be new or zookeeper, not %q (see %s --help)", o.to, cmd.CommandPath())
@@ -138,7 +141,13 @@ func moveGroup(ctx context.Context, out *output.Printer, cl *kgo.Client, before 
 		now = views[0]
 		missing = remainingMoveSteps(now, o.to)
 	}
-	report := moveReport{Group: name, To: o.to, Done: len(missing) == 0, Missing: append([]string{}, missing...), Partitions: compareMoves(before, now)}
+	report := moveReport{
+		Group:      name,
+		To:         o.to,
+		Done:       len(missing) == 0,
+		Missing:    append([]string{}, missing...),
+		Partitions: compareMoves(before, now),
+	}
 	if err := printMove(out, report); err != nil {
 		return err
 	}
@@ -234,7 +243,15 @@ func printMove(out *output.Printer, r moveReport) error {
 	}
 	rows := [][]string{{"TOPIC", "PARTITION", "OWNER BEFORE", "OWNER NOW", "COMMITTED BEFORE", "COMMITTED NOW", "LAG"}}
 	for _, p := range r.Partitions {
-		rows = append(rows, []string{p.Topic, strconv.Itoa(int(p.Partition)), p.Before, p.After, orDash(p.CommittedBefore), orDash(p.CommittedAfter), orDash(p.Lag)})
+		rows = append(rows, []string{
+			p.Topic,
+			strconv.Itoa(int(p.Partition)),
+			p.Before,
+			p.After,
+			orDash(p.CommittedBefore),
+			orDash(p.CommittedAfter),
+			orDash(p.Lag),
+		})
 	}
 	if err := out.Table(rows); err != nil {
 		return err

@@ -50,7 +50,10 @@ type offsetMoved struct {
 func (a *app) groupReset() *cobra.Command {
 	var o resetOptions
 	cmd := &cobra.Command{
-		Use: "reset-offsets GROUP --topic TOPIC[:PARTITION,...] --to WHERE", Short: "Reset the committed offsets of an empty group", Long: resetHelp, Args: cobra.ExactArgs(1),
+		Use:   "reset-offsets GROUP --topic TOPIC[:PARTITION,...] --to WHERE",
+		Short: "Reset the committed offsets of an empty group",
+		Long:  resetHelp,
+		Args:  cobra.ExactArgs(1),
 		Example: "  barnabas group reset-offsets billing --topic orders --to earliest\n" +
 			"  barnabas group reset-offsets billing --topic orders:0,3 --to 1500 --dry-run\n" +
 			"  barnabas group reset-offsets billing --all-topics --to +0 --dry-run --export > offsets.csv\n" +
@@ -109,7 +112,8 @@ func resetOffsets(cmd *cobra.Command, out *output.Printer, group string, o reset
 		return fmt.Errorf("reset offsets: %w", err)
 	}
 	if separate != nil && len(separate.Members) > 0 {
-		return fmt.Errorf("reset offsets: the ZooKeeper side of group %s has %s: stop them first", group, display.Count(len(separate.Members), "member"))
+		return fmt.Errorf("reset offsets: the ZooKeeper side of group %s has %s: stop them first",
+			group, display.Count(len(separate.Members), "member"))
 	}
 	if g := described[group]; separate == nil && len(g.Members) > 0 {
 		return fmt.Errorf("reset offsets: group %s has %s (%s): stop them first", group, display.Count(len(g.Members), "member"), g.State)
@@ -238,7 +242,8 @@ func shifted(ctx context.Context, adm *kadm.Client, wanted partitionSet, base ka
 	for i, start := range out {
 		from, ok := base.Lookup(start.Topic, start.Partition)
 		if !ok {
-			return nil, fmt.Errorf("%s-%d has no committed offset to shift: select partitions with --topic TOPIC:PARTITION,... or use --all-topics", start.Topic, start.Partition)
+			return nil, fmt.Errorf("%s-%d has no committed offset to shift: select partitions with --topic TOPIC:PARTITION,... or use --all-topics",
+				start.Topic, start.Partition)
 		}
 		out[i].moveTo(from.At + by)
 	}

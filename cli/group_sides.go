@@ -121,7 +121,13 @@ func zooKeeperView(name string, side *display.ZooKeeperSide, ends kadm.ListedOff
 			}
 		}
 		v.State = "Stable"
-		v.Members = append(v.Members, memberView{ID: m.ID, Kind: display.ZooKeeper, Client: m.ID, Host: "/" + m.Host, Partitions: strings.Join(parts, " ")})
+		v.Members = append(v.Members, memberView{
+			ID:         m.ID,
+			Kind:       display.ZooKeeper,
+			Client:     m.ID,
+			Host:       "/" + m.Host,
+			Partitions: strings.Join(parts, " "),
+		})
 	}
 	for _, o := range side.Offsets {
 		row := offsetView{Topic: o.Topic, Partition: o.Partition, Committed: new(o.Offset), End: -1}

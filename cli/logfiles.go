@@ -27,7 +27,8 @@ func (a *app) logCommand() *cobra.Command {
 type logSelector struct{ kafkaFiles bool }
 
 func (s *logSelector) addFlag(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&s.kafkaFiles, "kafka-files", false, "in a migrated log directory, read the files that Kafka left instead of the node's")
+	cmd.Flags().BoolVar(&s.kafkaFiles, "kafka-files", false,
+		"in a migrated log directory, read the files that Kafka left instead of the node's")
 }
 
 func (s *logSelector) dirs(out *output.Printer, path string) ([]string, error) {
@@ -96,7 +97,10 @@ type logCheck struct {
 
 func (a *app) logVerify() *cobra.Command {
 	var logs logSelector
-	cmd := &cobra.Command{Use: "verify DIRECTORY...", Short: "Check every record batch for corruption", Args: cobra.MinimumNArgs(1),
+	cmd := &cobra.Command{
+		Use:   "verify DIRECTORY...",
+		Short: "Check every record batch for corruption",
+		Args:  cobra.MinimumNArgs(1),
 		Long: "Check every batch of every segment, without modifying anything. DIRECTORY is a partition directory or a broker's data directory.\n" +
 			"A torn tail is an incomplete write left by a crash, not corruption: the broker truncates it at the next start.",
 		Example: "  barnabas log verify /var/lib/barnabas",
@@ -130,10 +134,12 @@ func (a *app) logVerify() *cobra.Command {
 				return err
 			}
 			if bad > 0 {
-				return fmt.Errorf("%d of %d logs are corrupt: start the broker; when it reads a corrupt batch, it restores the data from the other replicas", bad, len(all))
+				return fmt.Errorf("%d of %d logs are corrupt: start the broker; when it reads a corrupt batch, it restores the data from the other replicas",
+					bad, len(all))
 			}
 			return nil
-		}}
+		},
+	}
 	logs.addFlag(cmd)
 	return cmd
 }
@@ -163,7 +169,10 @@ func (a *app) logDump() *cobra.Command {
 	var count int
 	var showRecords bool
 	var logs logSelector
-	cmd := &cobra.Command{Use: "dump DIRECTORY", Short: "Print the batches of a partition, or its records", Args: cobra.ExactArgs(1),
+	cmd := &cobra.Command{
+		Use:     "dump DIRECTORY",
+		Short:   "Print the batches of a partition, or its records",
+		Args:    cobra.ExactArgs(1),
 		Long:    "Print the batches or records of a partition, one per line. With -o json each line is a JSON object.",
 		Example: "  barnabas log dump /var/lib/barnabas/partitions/orders-3 --records --offset 1200 --count 10",
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -198,7 +207,8 @@ func (a *app) logDump() *cobra.Command {
 				return fmt.Errorf("%s is corrupt: other replicas may have the missing records", dirs[0])
 			}
 			return nil
-		}}
+		},
+	}
 	logs.addFlag(cmd)
 	f := cmd.Flags()
 	f.Int64Var(&from, "offset", 0, "first offset to print")
@@ -227,11 +237,27 @@ type dumpedBatch struct {
 
 func dumpBatch(out *output.Printer, b record.Batch, segment id.Offset, at int64) error {
 	if out.IsJSON() {
-		return json.NewEncoder(out.Data()).Encode(dumpedBatch{b.BaseOffset(), b.LastOffset(), b.Count(), int32(b.LeaderEpoch()), b.ProducerID(), b.ProducerEpoch(), b.BaseSequence(),
-			b.IsTransactional(), marker(b), b.Codec().String(), b.MaxTimestamp(), segment, at, len(b)})
+		return json.NewEncoder(out.Data()).Encode(dumpedBatch{
+			b.BaseOffset(),
+			b.LastOffset(),
+			b.Count(),
+			int32(b.LeaderEpoch()),
+			b.ProducerID(),
+			b.ProducerEpoch(),
+			b.BaseSequence(),
+			b.IsTransactional(),
+			marker(b),
+			b.Codec().String(),
+			b.MaxTimestamp(),
+			segment,
+			at,
+			len(b),
+		})
 	}
-	_, err := fmt.Fprintf(out.Stdout, "offsets %d to %d  records %d  epoch %d  producer %d/%d sequence %d  %s%v  %s  segment %d at %d, %d bytes\n", b.BaseOffset(),
-		b.LastOffset(), b.Count(), b.LeaderEpoch(), b.ProducerID(), b.ProducerEpoch(), b.BaseSequence(), transactional(b), b.Codec(), stamp(b.MaxTimestamp()), segment, at, len(b))
+	_, err := fmt.Fprintf(out.Stdout, "offsets %d to %d  records %d  epoch %d  producer %d/%d sequence %d  %s%v  %s  segment %d at %d, %d bytes\n",
+		b.BaseOffset(), b.LastOffset(), b.Count(), b.LeaderEpoch(),
+		b.ProducerID(), b.ProducerEpoch(), b.BaseSequence(),
+		transactional(b), b.Codec(), stamp(b.MaxTimestamp()), segment, at, len(b))
 	return err
 }
 
@@ -275,9 +301,17 @@ func dumpRecords(out *output.Printer, codecs *record.Codecs, b record.Batch, fro
 		}
 		*left--
 		if out.IsJSON() {
-			return json.NewEncoder(out.Data()).Encode(dumpedRecord{b.BaseOffset(), m.Timestamp, records.Pair{}, nil, marker(b), m.ProducerID})
+			return json.NewEncoder(out.Data()).Encode(dumpedRecord{
+				b.BaseOffset(),
+				m.Timestamp,
+				records.Pair{},
+				nil,
+				marker(b),
+				m.ProducerID,
+			})
 		}
-		_, err := fmt.Fprintf(out.Stdout, "%d  %s  producer %d: %s\n", b.BaseOffset(), stamp(m.Timestamp), m.ProducerID, strings.TrimSpace(transactional(b)))
+		_, err := fmt.Fprintf(out.Stdout, "%d  %s  producer %d: %s\n",
+			b.BaseOffset(), stamp(m.Timestamp), m.ProducerID, strings.TrimSpace(transactional(b)))
 		return err
 	}
 	decoded, err := codecs.Records(b)
@@ -299,7 +333,14 @@ func dumpRecords(out *output.Printer, codecs *record.Codecs, b record.Batch, fro
 			for _, h := range rec.FirstHeaders(rec.HeaderCount()) {
 				headers = append(headers, records.PairOf([]byte(h.Key), h.Value))
 			}
-			err = json.NewEncoder(out.Data()).Encode(dumpedRecord{rec.Offset, rec.Timestamp, records.PairOf(rec.Key, rec.Value), headers, "", b.ProducerID()})
+			err = json.NewEncoder(out.Data()).Encode(dumpedRecord{
+				rec.Offset,
+				rec.Timestamp,
+				records.PairOf(rec.Key, rec.Value),
+				headers,
+				"",
+				b.ProducerID(),
+			})
 		} else {
 			_, err = fmt.Fprintf(out.Stdout, "%d  %s  %s  %s\n", rec.Offset, stamp(rec.Timestamp), quoted(rec.Key), quoted(rec.Value))
 		}

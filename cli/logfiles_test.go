@@ -98,7 +98,10 @@ func TestLogFiles(t *testing.T) {
 		t.Errorf("dump of a marker: %+v", r)
 	}
 	for _, c := range []struct{ want, flag string }{
-		{`{"firstOffset":10,"lastOffset":10,"records":1,"leaderEpoch":0,"producerId":7,"producerEpoch":0,"sequence":-1,"transactional":true,"marker":"commit","compression":"none","timestamp":2000,`, "--records=false"},
+		{
+			`{"firstOffset":10,"lastOffset":10,"records":1,"leaderEpoch":0,"producerId":7,"producerEpoch":0,"sequence":-1,"transactional":true,"marker":"commit","compression":"none","timestamp":2000,`,
+			"--records=false",
+		},
 		{`{"offset":10,"timestamp":2000,"key":null,"value":null,"marker":"commit","producerId":7}`, "--records"},
 	} {
 		if r := run(t, "", "log", "dump", dir, "--offset", "9", "-o", "json", c.flag); strings.Count(r.out, "\n") != 2 || !strings.Contains(r.out, "\n"+c.want) {

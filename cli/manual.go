@@ -12,12 +12,16 @@ import (
 )
 
 func (a *app) manualCommand() *cobra.Command {
-	return &cobra.Command{Use: "manual", Short: "Print the help of all commands as a man page", Args: cobra.NoArgs,
+	return &cobra.Command{
+		Use:     "manual",
+		Short:   "Print the help of all commands as a man page",
+		Args:    cobra.NoArgs,
 		Example: "  barnabas manual > /usr/local/share/man/man1/barnabas.1",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			_, err := io.WriteString(a.out.Stdout, manualOf(cmd.Root()))
 			return err
-		}}
+		},
+	}
 }
 
 // manual builds a single man page for all commands, so that one search finds any flag.

@@ -22,7 +22,17 @@ import (
 
 func (a *app) mirrorCommand() *cobra.Command {
 	return group("mirror", "Copy topics and consumer offsets from another cluster",
-		a.mirrorCreate(), a.mirrorList(), a.mirrorDescribe(), a.mirrorVerify(), a.mirrorAlter(), a.mirrorPause(), a.mirrorResume(), a.mirrorPromote(), a.mirrorFailover(), a.mirrorDelete())
+		a.mirrorCreate(),
+		a.mirrorList(),
+		a.mirrorDescribe(),
+		a.mirrorVerify(),
+		a.mirrorAlter(),
+		a.mirrorPause(),
+		a.mirrorResume(),
+		a.mirrorPromote(),
+		a.mirrorFailover(),
+		a.mirrorDelete(),
+	)
 }
 
 // mirrorCall is a subcommand with the request that its flags fill in.
@@ -39,13 +49,19 @@ func newMirrorCall(action api.Action, short, long, example string, run func(*mir
 	if long = short + ".\n\n" + long; action != api.Describe {
 		long += adminAccessHelp
 	}
-	c.Command = &cobra.Command{Use: string(action) + " NAME", Short: short, Long: long, Example: example, Args: cobra.ExactArgs(1),
+	c.Command = &cobra.Command{
+		Use:     string(action) + " NAME",
+		Short:   short,
+		Long:    long,
+		Example: example,
+		Args:    cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			if c.name = strings.Join(args, ""); len(args) > 0 && strings.Trim(c.name, ".") == "" {
 				return usagef("%q is not a valid mirror name", c.name)
 			}
 			return run(c)
-		}}
+		},
+	}
 	c.admin.AddFlags(c.Command, "admin ports of the cluster that holds the copy, host:port,...")
 	return c
 }
@@ -89,7 +105,8 @@ func (c *mirrorCall) send() (*api.Response, error) {
 	err = c.admin.FirstReachable(func(admin string) error {
 		// The source's credentials are in the request body, so they need the same protection as a password.
 		if c.req.Credentials != nil && !who.AccountFor(admin).MaySendSecretsTo((&url.URL{Host: admin}).Hostname()) {
-			return usagef("--from-config would be sent to %s in plain text: use TLS in --command-config, or run the command on a node with --admin localhost:PORT", admin)
+			return usagef("--from-config would be sent to %s in plain text: "+
+				"use TLS in --command-config, or run the command on a node with --admin localhost:PORT", admin)
 		}
 		return who.Call(ctx, method, what, admin, path, c.req, func(ok bool, from io.Reader) error {
 			text, err := io.ReadAll(io.LimitReader(from, 256<<20))
@@ -145,13 +162,19 @@ func topicSummary(resp *api.Response) string {
 }
 
 func (a *app) mirrorPause() *cobra.Command {
-	return newMirrorCall(api.Pause, "Stop copying until the mirror is resumed", "The topics stay readable and read-only. Resume before the source's retention deletes records that were not copied.",
-		"  barnabas mirror pause east", a.runMirrorAction("paused")).Command
+	return newMirrorCall(
+		api.Pause,
+		"Stop copying until the mirror is resumed",
+		"The topics stay readable and read-only. Resume before the source's retention deletes records that were not copied.",
+		"  barnabas mirror pause east",
+		a.runMirrorAction("paused"),
+	).Command
 }
 
 func (a *app) mirrorResume() *cobra.Command {
 	c := newMirrorCall(api.Resume, "Resume a paused mirror, or resync stopped partitions",
-		"--resync restarts the partitions in the states diverged and retention. Records that the source no longer has are moved to files,\nwhich `mirror describe` lists.",
+		"--resync restarts the partitions in the states diverged and retention. Records that the source no longer has are moved to files,\n"+
+			"which `mirror describe` lists.",
 		"  barnabas mirror resume east\n  barnabas mirror resume east --resync --topics orders", func(c *mirrorCall) error {
 			if c.req.Topics != "" && !c.req.Resync {
 				return usagef("--topics needs --resync: a mirror is paused and resumed as a whole")
@@ -164,7 +187,8 @@ func (a *app) mirrorResume() *cobra.Command {
 }
 
 func (a *app) mirrorDelete() *cobra.Command {
-	c := newMirrorCall(api.Delete, "Delete a mirror and its credentials", "No topic is deleted. Promote or fail over the mirror's topics first, or pause the mirror and delete them.",
+	c := newMirrorCall(api.Delete, "Delete a mirror and its credentials",
+		"No topic is deleted. Promote or fail over the mirror's topics first, or pause the mirror and delete them.",
 		"  barnabas mirror delete east", func(c *mirrorCall) error {
 			if err := prompt.Confirm(c.Command, "delete mirror "+c.name); err != nil {
 				return err

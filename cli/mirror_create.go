@@ -26,9 +26,15 @@ The contents of --from-config and of the files that it names are stored in the c
 level 7. No command shows them. A reference such as ${file:/run/secrets/east:password} is resolved by each node's config.providers.`
 
 func (a *app) mirrorCreate() *cobra.Command {
-	return a.mirrorConfigure(api.Create, "created", "Start to mirror another cluster into this one", mirrorCreateHelp, `  barnabas mirror create east --from east1:9092,east2:9092
+	return a.mirrorConfigure(
+		api.Create,
+		"created",
+		"Start to mirror another cluster into this one",
+		mirrorCreateHelp,
+		`  barnabas mirror create east --from east1:9092,east2:9092
   barnabas mirror create old --from kafka1:9092 --from-zookeeper zk1:2181/kafka --topics 'orders,logs-.*'
-  barnabas mirror create west --from west1:9092 --failback`)
+  barnabas mirror create west --from west1:9092 --failback`,
+	)
 }
 
 func (a *app) mirrorAlter() *cobra.Command {
@@ -60,7 +66,8 @@ func (a *app) mirrorConfigure(action api.Action, done, short, long, example stri
 	})
 	f := c.Flags()
 	f.String("from", "", "brokers of the source, host:port,...")
-	f.String("from-zookeeper", "", "ZooKeeper of a Kafka source, host:port,...[/chroot], for offsets stored there and for topic settings before 0.11")
+	f.String("from-zookeeper", "",
+		"ZooKeeper of a Kafka source, host:port,...[/chroot], for offsets stored there and for topic settings before 0.11")
 	f.String("from-config", "", "Kafka client properties file with the TLS and SASL settings for the source")
 	f.StringArray("topics", nil, "`patterns` of the topics to copy (initially all but internal ones)")
 	f.StringArray("exclude-topics", nil, "`patterns` of topics to leave out")
@@ -83,9 +90,17 @@ func readMirrorSettings(out *output.Printer, c *mirrorCall) (err error) {
 		}
 		return nil
 	}
-	c.req.Settings = api.Settings{From: text("from"), ZooKeeper: text("from-zookeeper"),
-		Topics: patterns("topics"), ExcludeTopics: patterns("exclude-topics"), Groups: patterns("groups"), ExcludeGroups: patterns("exclude-groups"),
-		ACLs: ifChanged(c.Command, "acls", f.GetBool), Failback: ifChanged(c.Command, "failback", f.GetBool), ReplicationFactor: ifChanged(c.Command, "replication-factor", f.GetInt32)}
+	c.req.Settings = api.Settings{
+		From:              text("from"),
+		ZooKeeper:         text("from-zookeeper"),
+		Topics:            patterns("topics"),
+		ExcludeTopics:     patterns("exclude-topics"),
+		Groups:            patterns("groups"),
+		ExcludeGroups:     patterns("exclude-groups"),
+		ACLs:              ifChanged(c.Command, "acls", f.GetBool),
+		Failback:          ifChanged(c.Command, "failback", f.GetBool),
+		ReplicationFactor: ifChanged(c.Command, "replication-factor", f.GetInt32),
+	}
 	if limit := text("rate-limit"); limit != nil {
 		rate, err := request.ParseByteRate(*limit)
 		if err != nil {
@@ -102,9 +117,21 @@ func readMirrorSettings(out *output.Printer, c *mirrorCall) (err error) {
 }
 
 // nodeResolvedKeys may refer to the nodes' config providers. The others decide which files to upload.
-var nodeResolvedKeys = []string{"sasl.jaas.config", "sasl.username", "sasl.password", "ssl.key.password", "ssl.keystore.password",
-	"ssl.keystore.key", "ssl.keystore.certificate.chain", "ssl.truststore.password", "ssl.truststore.certificates",
-	"sasl.oauthbearer.client.id", "sasl.oauthbearer.client.secret", "sasl.oauthbearer.client.credentials.client.id", "sasl.oauthbearer.client.credentials.client.secret"}
+var nodeResolvedKeys = []string{
+	"sasl.jaas.config",
+	"sasl.username",
+	"sasl.password",
+	"ssl.key.password",
+	"ssl.keystore.password",
+	"ssl.keystore.key",
+	"ssl.keystore.certificate.chain",
+	"ssl.truststore.password",
+	"ssl.truststore.certificates",
+	"sasl.oauthbearer.client.id",
+	"sasl.oauthbearer.client.secret",
+	"sasl.oauthbearer.client.credentials.client.id",
+	"sasl.oauthbearer.client.credentials.client.secret",
+}
 
 // bundleCredentials reads a client file and the files that it names. BARNABAS_CLIENT_ variables are
 // for the local cluster and do not apply.

@@ -27,7 +27,14 @@ func (a *app) mirrorList() *cobra.Command {
 		}
 		rows := [][]string{{"MIRROR", "STATE", "TOPICS", "LAG", "TIME-LAG", "SOURCE"}}
 		for _, m := range resp.Mirrors {
-			rows = append(rows, []string{m.Name, m.State, fmt.Sprint(m.Topics), orUnknown(m.LagRecords), api.Seconds(m.LagSeconds), *m.Settings.From})
+			rows = append(rows, []string{
+				m.Name,
+				m.State,
+				fmt.Sprint(m.Topics),
+				orUnknown(m.LagRecords),
+				api.Seconds(m.LagSeconds),
+				*m.Settings.From,
+			})
 		}
 		return a.out.Table(rows)
 	})
@@ -36,18 +43,19 @@ func (a *app) mirrorList() *cobra.Command {
 }
 
 func (a *app) mirrorDescribe() *cobra.Command {
-	return a.watchable(newMirrorCall(api.Describe, "Show a mirror's settings, lag and problems", mirrorLagHelp, "  barnabas mirror describe east", func(c *mirrorCall) error {
-		resp, err := c.send()
-		switch {
-		case err != nil:
-			return err
-		case len(resp.Mirrors) != 1:
-			return connect.NotAdmin("mirror describe", c.admin.List)
-		case a.out.IsJSON():
-			return a.out.JSON(resp.Mirrors[0])
-		}
-		return printMirror(a.out, &resp.Mirrors[0])
-	}).Command)
+	return a.watchable(newMirrorCall(api.Describe, "Show a mirror's settings, lag and problems", mirrorLagHelp,
+		"  barnabas mirror describe east", func(c *mirrorCall) error {
+			resp, err := c.send()
+			switch {
+			case err != nil:
+				return err
+			case len(resp.Mirrors) != 1:
+				return connect.NotAdmin("mirror describe", c.admin.List)
+			case a.out.IsJSON():
+				return a.out.JSON(resp.Mirrors[0])
+			}
+			return printMirror(a.out, &resp.Mirrors[0])
+		}).Command)
 }
 
 func printMirror(out *output.Printer, m *api.Mirror) error {
@@ -75,7 +83,15 @@ func printMirror(out *output.Printer, m *api.Mirror) error {
 	if len(m.Partitions) > 0 {
 		rows := [][]string{{"TOPIC", "PARTITION", "STATE", "END", "SOURCE-END", "LAG", "TIME-LAG"}}
 		for _, p := range m.Partitions {
-			rows = append(rows, []string{p.Topic, fmt.Sprint(p.Partition), p.State, orUnknown(p.End), orUnknown(p.SourceEnd), orUnknown(p.LagRecords), api.Seconds(p.LagSeconds)})
+			rows = append(rows, []string{
+				p.Topic,
+				fmt.Sprint(p.Partition),
+				p.State,
+				orUnknown(p.End),
+				orUnknown(p.SourceEnd),
+				orUnknown(p.LagRecords),
+				api.Seconds(p.LagSeconds),
+			})
 		}
 		out.Printf("\n")
 		if err := out.Table(rows); err != nil {
@@ -97,6 +113,7 @@ func printMirror(out *output.Printer, m *api.Mirror) error {
 
 func printSetAside(out *output.Printer, all []api.SetAside) {
 	for _, s := range all {
-		out.Printf("Set aside: %s-%d: %s at offsets %d to %d, on broker %d in %s\n", s.Topic, s.Partition, display.Count(int(s.Records), "record"), s.From, s.To-1, s.Broker, s.File)
+		out.Printf("Set aside: %s-%d: %s at offsets %d to %d, on broker %d in %s\n",
+			s.Topic, s.Partition, display.Count(int(s.Records), "record"), s.From, s.To-1, s.Broker, s.File)
 	}
 }

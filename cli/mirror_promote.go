@@ -39,7 +39,8 @@ func (a *app) mirrorPromote() *cobra.Command {
 			return awaitPromotion(a.out, c, time.Now().Add(timeout))
 		})
 	c.selectionFlags()
-	c.Flags().DurationVar(&quiet, "quiet-period", 6*time.Second, "how long the source must be unchanged; longer than the consumers' commit interval")
+	c.Flags().DurationVar(&quiet, "quiet-period", 6*time.Second,
+		"how long the source must be unchanged; longer than the consumers' commit interval")
 	c.Flags().DurationVar(&timeout, "timeout", 5*time.Minute, "start no further attempt after this time")
 	return c.Command
 }
@@ -84,7 +85,14 @@ func (a *app) mirrorFailover() *cobra.Command {
 			if a.out.Format != "json" && len(resp.Partitions) > 0 {
 				rows := [][]string{{"TOPIC", "PARTITION", "END", "MISSING", "LAST-CONTACT", "ABORTED-TRANSACTIONS"}}
 				for _, p := range resp.Partitions {
-					rows = append(rows, []string{p.Topic, fmt.Sprint(p.Partition), orUnknown(p.End), orUnknown(p.LagRecords), api.Seconds(p.ContactSeconds), fmt.Sprint(p.OpenTransactions)})
+					rows = append(rows, []string{
+						p.Topic,
+						fmt.Sprint(p.Partition),
+						orUnknown(p.End),
+						orUnknown(p.LagRecords),
+						api.Seconds(p.ContactSeconds),
+						fmt.Sprint(p.OpenTransactions),
+					})
 				}
 				if err := a.out.Table(rows); err != nil {
 					return err
@@ -97,6 +105,7 @@ func (a *app) mirrorFailover() *cobra.Command {
 		})
 	c.selectionFlags()
 	prompt.YesFlag(c.Command)
-	c.Flags().BoolVar(&c.req.AsIs, "as-is", false, "keep every copied record and offset, even if transactions are partly visible and groups skip input")
+	c.Flags().BoolVar(&c.req.AsIs, "as-is", false,
+		"keep every copied record and offset, even if transactions are partly visible and groups skip input")
 	return c.Command
 }

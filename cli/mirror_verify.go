@@ -37,7 +37,8 @@ type mirrorVerification struct {
 func (a *app) mirrorVerify() *cobra.Command {
 	var v mirrorVerification
 	c := newMirrorCall(api.Describe, "Compare a mirror's copy with its source", mirrorVerifyHelp,
-		"  barnabas mirror verify east\n  barnabas mirror verify east --topics orders --from-config east.properties", func(c *mirrorCall) error {
+		"  barnabas mirror verify east\n"+
+			"  barnabas mirror verify east --topics orders --from-config east.properties", func(c *mirrorCall) error {
 			v.options.Progress = a.out.Stderr
 			report, err := v.run(c)
 			if err != nil {
@@ -90,7 +91,8 @@ func (v *mirrorVerification) run(c *mirrorCall) (*compare.Report, error) {
 	source, err := compare.Dial(ctx, "the source", compare.Address{Brokers: cmdline.SplitList(*m.Settings.From),
 		ZooKeeper: *cmp.Or(m.Settings.ZooKeeper, new("")), ClusterID: m.SourceCluster, Settings: settings, Network: local.Network})
 	if err != nil {
-		return nil, fmt.Errorf("cannot connect to the source (%w): run the command on a host that reaches it, with its TLS and SASL settings in --from-config", err)
+		return nil, fmt.Errorf("cannot connect to the source (%w): "+
+			"run the command on a host that reaches it, with its TLS and SASL settings in --from-config", err)
 	}
 	defer source.Close()
 	return mirror.Verify(ctx, m, v.topics, source, copied, v.options)

@@ -38,7 +38,13 @@ BARNABAS_CLIENT_* variables override single properties: BARNABAS_CLIENT_SASL_PAS
 const hiddenValue = "[hidden]"
 
 func (a *app) profileCommand() *cobra.Command {
-	return group("profile", "Manage saved addresses and credentials", a.profileSet(), a.profileUse(), a.profileList(), a.profileShow(), a.profileDelete())
+	return group("profile", "Manage saved addresses and credentials",
+		a.profileSet(),
+		a.profileUse(),
+		a.profileList(),
+		a.profileShow(),
+		a.profileDelete(),
+	)
 }
 
 func completeProfile(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
@@ -53,8 +59,13 @@ func isProfileKey(key string) bool {
 func (a *app) profileSet() *cobra.Command {
 	var from string
 	var unset []string
-	cmd := &cobra.Command{Use: "set NAME [KEY=VALUE...]", Short: "Create or change a profile", Long: profileHelp, Args: cobra.MinimumNArgs(1),
-		Example: "  barnabas profile set prod bootstrap.servers=kafka1:9092,kafka2:9092\n  barnabas profile set prod --from-file client.properties",
+	cmd := &cobra.Command{
+		Use:   "set NAME [KEY=VALUE...]",
+		Short: "Create or change a profile",
+		Long:  profileHelp,
+		Args:  cobra.MinimumNArgs(1),
+		Example: "  barnabas profile set prod bootstrap.servers=kafka1:9092,kafka2:9092\n" +
+			"  barnabas profile set prod --from-file client.properties",
 		RunE: func(_ *cobra.Command, args []string) error {
 			p, err := clientconfig.LoadProfile(args[0])
 			if err != nil && !errors.Is(err, clientconfig.ErrNoProfile) {
@@ -78,7 +89,8 @@ func (a *app) profileSet() *cobra.Command {
 				return err
 			}
 			return a.out.Result(map[string]string{"profile": args[0], "file": p.File}, "saved profile %s in %s\n", args[0], p.File)
-		}}
+		},
+	}
 	cmd.Flags().StringVar(&from, "from-file", "", "copy the settings of this client properties file, or saved output of profile show")
 	cmd.Flags().StringArrayVar(&unset, "unset", nil, "remove this key; may be repeated")
 	return cmd
@@ -104,7 +116,8 @@ func profileChanges(out *output.Printer, file string, pairs []string) (map[strin
 	for _, pair := range pairs {
 		key, value, ok := strings.Cut(pair, "=")
 		if !ok || !isProfileKey(key) {
-			return nil, usagef("%q: use KEY=VALUE with one of %s", key, strings.Join(slices.Concat(connect.ProfileKeys(), clientconfig.SecurityKeys), ", "))
+			return nil, usagef("%q: use KEY=VALUE with one of %s",
+				key, strings.Join(slices.Concat(connect.ProfileKeys(), clientconfig.SecurityKeys), ", "))
 		}
 		changes[key] = value
 	}
@@ -120,8 +133,12 @@ func profileChanges(out *output.Printer, file string, pairs []string) (map[strin
 
 func (a *app) profileUse() *cobra.Command {
 	var none bool
-	cmd := &cobra.Command{Use: "use NAME", Short: "Select the default profile", Args: cobra.MaximumNArgs(1), ValidArgsFunction: completeProfile,
-		Example: "  barnabas profile use prod\n  barnabas profile use --none",
+	cmd := &cobra.Command{
+		Use:               "use NAME",
+		Short:             "Select the default profile",
+		Args:              cobra.MaximumNArgs(1),
+		ValidArgsFunction: completeProfile,
+		Example:           "  barnabas profile use prod\n  barnabas profile use --none",
 		RunE: func(_ *cobra.Command, args []string) error {
 			if none == (len(args) == 1) {
 				return usagef("specify either a profile or --none")
@@ -137,13 +154,18 @@ func (a *app) profileUse() *cobra.Command {
 				return err
 			}
 			return a.out.Result(map[string]string{"default": name}, "%s\n", message)
-		}}
+		},
+	}
 	cmd.Flags().BoolVar(&none, "none", false, "use no profile by default")
 	return cmd
 }
 
 func (a *app) profileList() *cobra.Command {
-	return &cobra.Command{Use: "list", Short: "List profiles", Args: cobra.NoArgs, Example: "  barnabas profile list",
+	return &cobra.Command{
+		Use:     "list",
+		Short:   "List profiles",
+		Args:    cobra.NoArgs,
+		Example: "  barnabas profile list",
 		RunE: func(*cobra.Command, []string) error {
 			names, err := clientconfig.ProfileNames()
 			if err != nil {
@@ -170,12 +192,17 @@ func (a *app) profileList() *cobra.Command {
 				return a.out.JSON(all)
 			}
 			return a.out.Table(rows)
-		}}
+		},
+	}
 }
 
 func (a *app) profileShow() *cobra.Command {
-	return &cobra.Command{Use: "show NAME", Short: "Print a profile without its secrets", Args: cobra.ExactArgs(1), ValidArgsFunction: completeProfile,
-		Example: "  barnabas profile show prod",
+	return &cobra.Command{
+		Use:               "show NAME",
+		Short:             "Print a profile without its secrets",
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: completeProfile,
+		Example:           "  barnabas profile show prod",
 		RunE: func(_ *cobra.Command, args []string) error {
 			p, err := clientconfig.LoadProfile(args[0])
 			if err != nil {
@@ -183,17 +210,27 @@ func (a *app) profileShow() *cobra.Command {
 			}
 			for key, value := range p.Settings {
 				secretInURL := strings.HasSuffix(key, ".url") && strings.HasPrefix(value, "http") && redact.URL(value) != value
-				if secretInURL || strings.HasSuffix(key, ".password") || strings.HasSuffix(key, ".secret") || key == "sasl.jaas.config" || key == "ssl.keystore.key" || !isProfileKey(key) {
+				if secretInURL ||
+					strings.HasSuffix(key, ".password") ||
+					strings.HasSuffix(key, ".secret") ||
+					key == "sasl.jaas.config" ||
+					key == "ssl.keystore.key" ||
+					!isProfileKey(key) {
 					p.Settings[key] = hiddenValue
 				}
 			}
 			return a.out.Result(p.Settings, "%s", clientconfig.FormatProperties(p.Settings))
-		}}
+		},
+	}
 }
 
 func (a *app) profileDelete() *cobra.Command {
-	return &cobra.Command{Use: "delete NAME", Short: "Delete a profile", Args: cobra.ExactArgs(1), ValidArgsFunction: completeProfile,
-		Example: "  barnabas profile delete prod",
+	return &cobra.Command{
+		Use:               "delete NAME",
+		Short:             "Delete a profile",
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: completeProfile,
+		Example:           "  barnabas profile delete prod",
 		RunE: func(_ *cobra.Command, args []string) error {
 			p, err := clientconfig.LoadProfile(args[0])
 			if errors.Is(err, ErrUsage) { // a malformed file can still be deleted
@@ -210,5 +247,6 @@ func (a *app) profileDelete() *cobra.Command {
 				return err
 			}
 			return a.out.Result(map[string]string{"deleted": args[0]}, "deleted profile %s\n", args[0])
-		}}
+		},
+	}
 }

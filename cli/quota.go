@@ -34,8 +34,13 @@ func quotaEntityFlags(cmd *cobra.Command, w *request.Whose) {
 func (a *app) quotaSet() *cobra.Command {
 	var b connect.Brokers
 	var w request.Whose
-	cmd := &cobra.Command{Use: "set KEY=VALUE...", Short: "Set quotas", Long: "Set quotas.\n\n" + quotaHelp, Args: cobra.MinimumNArgs(1),
-		Example: "  barnabas quota set --client-id reports consumer_byte_rate=1048576\n  barnabas quota set --user '*' request_percentage=50",
+	cmd := &cobra.Command{
+		Use:   "set KEY=VALUE...",
+		Short: "Set quotas",
+		Long:  "Set quotas.\n\n" + quotaHelp,
+		Args:  cobra.MinimumNArgs(1),
+		Example: "  barnabas quota set --client-id reports consumer_byte_rate=1048576\n" +
+			"  barnabas quota set --user '*' request_percentage=50",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			rates := map[string]*float64{}
 			for _, kv := range args {
@@ -47,7 +52,8 @@ func (a *app) quotaSet() *cobra.Command {
 				rates[key] = &rate
 			}
 			return alterQuotas(cmd, a.out, &b, w, rates)
-		}}
+		},
+	}
 	quotaEntityFlags(cmd, &w)
 	b.AddFlags(cmd)
 	return cmd
@@ -56,14 +62,19 @@ func (a *app) quotaSet() *cobra.Command {
 func (a *app) quotaUnset() *cobra.Command {
 	var b connect.Brokers
 	var w request.Whose
-	cmd := &cobra.Command{Use: "unset KEY...", Short: "Remove quotas", Args: cobra.MinimumNArgs(1), Example: "  barnabas quota unset --client-id reports consumer_byte_rate",
+	cmd := &cobra.Command{
+		Use:     "unset KEY...",
+		Short:   "Remove quotas",
+		Args:    cobra.MinimumNArgs(1),
+		Example: "  barnabas quota unset --client-id reports consumer_byte_rate",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			rates := map[string]*float64{}
 			for _, key := range args {
 				rates[key] = nil
 			}
 			return alterQuotas(cmd, a.out, &b, w, rates)
-		}}
+		},
+	}
 	quotaEntityFlags(cmd, &w)
 	b.AddFlags(cmd)
 	return cmd
@@ -93,7 +104,10 @@ func alterQuotas(cmd *cobra.Command, out *output.Printer, b *connect.Brokers, w 
 
 func (a *app) quotaList() *cobra.Command {
 	var b connect.Brokers
-	cmd := &cobra.Command{Use: "list", Short: "List quotas", Args: cobra.NoArgs,
+	cmd := &cobra.Command{
+		Use:     "list",
+		Short:   "List quotas",
+		Args:    cobra.NoArgs,
 		Example: "  barnabas quota list",
 		RunE: b.WithClient(func(cmd *cobra.Command, _ []string, cl *kgo.Client) error {
 			resp, err := kmsg.NewPtrDescribeClientQuotasRequest().RequestWith(cmd.Context(), cl)
@@ -123,7 +137,8 @@ func (a *app) quotaList() *cobra.Command {
 				return a.out.JSON(all)
 			}
 			return a.out.Table(rows)
-		})}
+		}),
+	}
 	b.AddFlags(cmd)
 	return cmd
 }

@@ -10,12 +10,18 @@ import (
 func (a *app) produceCommand() *cobra.Command {
 	cmd := produce.Command(a.in, a.out)
 	a.completeFlag(cmd, "key", cobra.FixedCompletions([]string{"none", "number", "split"}, cobra.ShellCompDirectiveNoFileComp))
-	a.completeFlag(cmd, "compression", cobra.FixedCompletions([]string{"none", "gzip", "snappy", "lz4", "zstd"}, cobra.ShellCompDirectiveNoFileComp))
+	a.completeFlag(cmd, "compression", cobra.FixedCompletions(
+		[]string{"none", "gzip", "snappy", "lz4", "zstd"},
+		cobra.ShellCompDirectiveNoFileComp,
+	))
 	return cmd
 }
 
 func (a *app) consumeCommand() *cobra.Command {
 	cmd := consume.Command(a.out)
-	a.completeFlag(cmd, "format", cobra.FixedCompletions([]string{"value", "key-value", "json", "digest"}, cobra.ShellCompDirectiveNoFileComp))
+	a.completeFlag(cmd, "format", cobra.FixedCompletions(
+		[]string{"value", "key-value", "json", "digest"},
+		cobra.ShellCompDirectiveNoFileComp,
+	))
 	return cmd
 }

@@ -37,8 +37,15 @@ The name must be free: if the topic exists, restore it under another name with -
 recovery point are aborted. Within a topic's delete delay, prefer "barnabas topic undelete", which loses no recent records.` + restoreResumeHelp
 
 func (a *app) clusterRestore() *cobra.Command {
-	cmd := &cobra.Command{Use: "restore", Short: "Restore a cluster from object storage", Long: clusterRestoreHelp, Args: cobra.NoArgs,
-		Example: "  barnabas cluster restore --take-over\n  barnabas cluster restore --take-over --at 2026-01-31T12:00:00Z --dry-run\n  barnabas cluster restore --drill"}
+	cmd := &cobra.Command{
+		Use:   "restore",
+		Short: "Restore a cluster from object storage",
+		Long:  clusterRestoreHelp,
+		Args:  cobra.NoArgs,
+		Example: "  barnabas cluster restore --take-over\n" +
+			"  barnabas cluster restore --take-over --at 2026-01-31T12:00:00Z --dry-run\n" +
+			"  barnabas cluster restore --drill",
+	}
 	c := newBackupClient(cmd, a.out)
 	var req api.Request
 	addPointFlag(cmd, &req.Selector, "the last complete recovery point")
@@ -67,13 +74,19 @@ func (a *app) clusterRestore() *cobra.Command {
 }
 
 func (a *app) topicRestore() *cobra.Command {
-	cmd := &cobra.Command{Use: "restore TOPIC", Short: "Restore a topic from object storage", Long: topicRestoreHelp, Args: cobra.ExactArgs(1),
-		Example: "  barnabas topic restore orders\n  barnabas topic restore orders --at 2026-01-31T12:00:00Z --as orders-restored"}
+	cmd := &cobra.Command{
+		Use:     "restore TOPIC",
+		Short:   "Restore a topic from object storage",
+		Long:    topicRestoreHelp,
+		Args:    cobra.ExactArgs(1),
+		Example: "  barnabas topic restore orders\n  barnabas topic restore orders --at 2026-01-31T12:00:00Z --as orders-restored",
+	}
 	c := newBackupClient(cmd, a.out)
 	var req api.Request
 	addPointFlag(cmd, &req.Selector, "the last recovery point that has the topic")
 	cmd.Flags().StringVar(&req.As, "as", "", "name of the restored topic (default: its original name)")
-	cmd.Flags().BoolVar(&req.WithOffsets, "with-offsets", false, "with --as, give existing groups their offsets in the copy; it then counts towards their lag")
+	cmd.Flags().BoolVar(&req.WithOffsets, "with-offsets", false,
+		"with --as, give existing groups their offsets in the copy; it then counts towards their lag")
 	cmd.Flags().BoolVar(&req.SkipCorrupt, "skip-corrupt", false, skipCorruptUsage)
 	cmd.Flags().Bool("dry-run", false, "report what would happen and change nothing")
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
@@ -105,7 +118,8 @@ func runRestore(out *output.Printer, c *backupClient, action api.Action, req api
 	case req.DryRun && r.Attached:
 		return out.Result(resp, "dry run: would follow the earlier restore of %s\n", what)
 	case req.DryRun:
-		return out.Result(resp, "dry run: would restore %s, with the offsets of %s, and download %s per replica\n", what, display.Count(r.Groups, "group"), size(r.Bytes))
+		return out.Result(resp, "dry run: would restore %s, with the offsets of %s, and download %s per replica\n",
+			what, display.Count(r.Groups, "group"), size(r.Bytes))
 	case r.Attached:
 		c.progress.Println("this restore was started earlier")
 	default:
@@ -136,7 +150,8 @@ func (c *backupClient) awaitRestore(topic string, r *api.Restore) error {
 	defer c.progress.Set("")
 	for r.PendingPartitions > 0 {
 		c.warn(r.Errors)
-		c.progress.Set(fmt.Sprintf("restored %d of %d partitions, %s left", max(r.Partitions-r.PendingPartitions, 0), r.Partitions, size(r.PendingBytes)))
+		c.progress.Set(fmt.Sprintf("restored %d of %d partitions, %s left",
+			max(r.Partitions-r.PendingPartitions, 0), r.Partitions, size(r.PendingBytes)))
 		resp, err := c.poll(api.Progress, api.Request{Topic: topic})
 		if err != nil {
 			return err

@@ -31,7 +31,13 @@ func shareGroups(ctx context.Context, adm *kadm.Client, names []string) (map[str
 			for _, t := range m.Assignment.Sorted() {
 				parts = append(parts, t.Topic+"("+joinInts(t.Partitions)+")")
 			}
-			v.Members = append(v.Members, memberView{ID: m.MemberID, Client: m.ClientID, Host: m.ClientHost, Kind: display.Share, Partitions: strings.Join(parts, " ")})
+			v.Members = append(v.Members, memberView{
+				ID:         m.MemberID,
+				Client:     m.ClientID,
+				Host:       m.ClientHost,
+				Kind:       display.Share,
+				Partitions: strings.Join(parts, " "),
+			})
 			topics = append(topics, m.SubscribedTopicNames...)
 		}
 		out[g.GroupID] = v

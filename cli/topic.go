@@ -25,7 +25,18 @@ import (
 
 func (a *app) topicCommand() *cobra.Command {
 	return group("topic", "Create, list, describe, alter, trim, delete, undelete and restore topics",
-		a.topicCreate(), a.topicList(), a.topicDescribe(), a.topicAlter(), a.topicReassign(), a.topicElect(), a.topicTrim(), a.topicRepair(), a.topicDelete(), a.topicUndelete(), a.topicRestore())
+		a.topicCreate(),
+		a.topicList(),
+		a.topicDescribe(),
+		a.topicAlter(),
+		a.topicReassign(),
+		a.topicElect(),
+		a.topicTrim(),
+		a.topicRepair(),
+		a.topicDelete(),
+		a.topicUndelete(),
+		a.topicRestore(),
+	)
 }
 
 func (a *app) topicCreate() *cobra.Command {
@@ -35,7 +46,9 @@ func (a *app) topicCreate() *cobra.Command {
 	var configs []string
 	var ifNotExists bool
 	cmd := &cobra.Command{
-		Use: "create TOPIC...", Short: "Create topics", Args: cobra.MinimumNArgs(1),
+		Use:   "create TOPIC...",
+		Short: "Create topics",
+		Args:  cobra.MinimumNArgs(1),
 		Example: "  barnabas topic create orders --partitions 12 --replication-factor 3\n" +
 			"  barnabas topic create big --config max.message.bytes=4194304",
 		RunE: func(cmd *cobra.Command, topics []string) error {
@@ -124,7 +137,8 @@ func reportCreated(printer *output.Printer, all []kadm.CreateTopicResponse, ifNo
 		case r.Err != nil:
 			o.Error = output.ErrorText(r.Err, r.ErrMessage)
 		case r.NumPartitions > 0:
-			o.note = fmt.Sprintf(" with %s and replication factor %d", display.Count(int(r.NumPartitions), "partition"), r.ReplicationFactor)
+			o.note = fmt.Sprintf(" with %s and replication factor %d",
+				display.Count(int(r.NumPartitions), "partition"), r.ReplicationFactor)
 		}
 		out = append(out, o)
 	}
@@ -158,7 +172,18 @@ func viewOf(t kadm.TopicDetail) topicView {
 		v.ID = base64.RawURLEncoding.EncodeToString(t.ID[:]) // Kafka's UUID format
 	}
 	for _, p := range t.Partitions.Sorted() {
-		v.Partitions = append(v.Partitions, partitionView{p.Partition, p.Leader, p.LeaderEpoch, p.Replicas, p.ISR, -1, nil, p.OfflineReplicas, -1, -1})
+		v.Partitions = append(v.Partitions, partitionView{
+			p.Partition,
+			p.Leader,
+			p.LeaderEpoch,
+			p.Replicas,
+			p.ISR,
+			-1,
+			nil,
+			p.OfflineReplicas,
+			-1,
+			-1,
+		})
 	}
 	return v
 }
@@ -181,7 +206,11 @@ func (v topicView) underReplicated() (n int) {
 
 func (a *app) topicList() *cobra.Command {
 	var b connect.Brokers
-	cmd := &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List topics", Args: cobra.NoArgs,
+	cmd := &cobra.Command{
+		Use:     "list",
+		Aliases: []string{"ls"},
+		Short:   "List topics",
+		Args:    cobra.NoArgs,
 		Example: "  barnabas topic list -b kafka1:9092",
 		RunE: b.WithAdmin(func(cmd *cobra.Command, _ []string, adm *kadm.Client) error {
 			topics, err := adm.ListTopics(cmd.Context())
@@ -197,17 +226,26 @@ func (a *app) topicList() *cobra.Command {
 			}
 			rows := [][]string{{"TOPIC", "PARTITIONS", "REPLICAS", "UNDER-REPLICATED"}}
 			for _, v := range views {
-				rows = append(rows, []string{v.Name, strconv.Itoa(len(v.Partitions)), strconv.Itoa(v.replication()), strconv.Itoa(v.underReplicated())})
+				rows = append(rows, []string{
+					v.Name,
+					strconv.Itoa(len(v.Partitions)),
+					strconv.Itoa(v.replication()),
+					strconv.Itoa(v.underReplicated()),
+				})
 			}
 			return a.out.Table(rows)
-		})}
+		}),
+	}
 	b.AddFlags(cmd)
 	return cmd
 }
 
 func (a *app) topicDescribe() *cobra.Command {
 	var b connect.Brokers
-	cmd := &cobra.Command{Use: "describe TOPIC...", Short: "Show partitions, leaders, replicas, sizes, offsets and configuration", Args: cobra.MinimumNArgs(1),
+	cmd := &cobra.Command{
+		Use:     "describe TOPIC...",
+		Short:   "Show partitions, leaders, replicas, sizes, offsets and configuration",
+		Args:    cobra.MinimumNArgs(1),
 		Example: "  barnabas topic describe orders",
 		RunE: b.WithClient(func(cmd *cobra.Command, names []string, cl *kgo.Client) error {
 			adm := kadm.NewClient(cl)
@@ -237,7 +275,8 @@ func (a *app) topicDescribe() *cobra.Command {
 				return a.out.JSON(views)
 			}
 			return printTopics(a.out, views)
-		})}
+		}),
+	}
 	b.AddFlags(cmd)
 	return cmd
 }
@@ -351,8 +390,16 @@ func printTopics(out *output.Printer, views []topicView) error {
 			if p.Leader < 0 {
 				leader = "none"
 			}
-			rows = append(rows, []string{strconv.Itoa(int(p.Partition)), leader, strconv.Itoa(int(p.LeaderEpoch)), joinInts(p.Replicas), joinInts(p.ISR),
-				orUnknown(p.Bytes), orUnknown(p.StartOffset), orUnknown(p.EndOffset)})
+			rows = append(rows, []string{
+				strconv.Itoa(int(p.Partition)),
+				leader,
+				strconv.Itoa(int(p.LeaderEpoch)),
+				joinInts(p.Replicas),
+				joinInts(p.ISR),
+				orUnknown(p.Bytes),
+				orUnknown(p.StartOffset),
+				orUnknown(p.EndOffset),
+			})
 			if eligible {
 				rows[len(rows)-1] = append(rows[len(rows)-1], joinInts(p.Eligible))
 			}
@@ -379,7 +426,10 @@ func (a *app) topicAlter() *cobra.Command {
 	var b connect.Brokers
 	var partitions int
 	var replicas []int32
-	cmd := &cobra.Command{Use: "alter TOPIC...", Short: "Increase the number of partitions", Args: cobra.MinimumNArgs(1),
+	cmd := &cobra.Command{
+		Use:     "alter TOPIC...",
+		Short:   "Increase the number of partitions",
+		Args:    cobra.MinimumNArgs(1),
 		Long:    "Increase the number of partitions. This changes which partition a key maps to; existing records do not move.",
 		Example: "  barnabas topic alter orders --partitions 24",
 		RunE: func(cmd *cobra.Command, names []string) error {
@@ -407,17 +457,22 @@ func (a *app) topicAlter() *cobra.Command {
 				out = append(out, o)
 			}
 			return reportOutcomes(a.out, "altered", out)
-		}}
+		},
+	}
 	b.AddFlags(cmd)
 	cmd.Flags().IntVarP(&partitions, "partitions", "p", 0, "the new number of partitions")
-	cmd.Flags().Int32SliceVar(&replicas, "brokers", nil, "IDs of the brokers that are to hold each new partition; by default the cluster chooses")
+	cmd.Flags().Int32SliceVar(&replicas, "brokers", nil,
+		"IDs of the brokers that are to hold each new partition; by default the cluster chooses")
 	return cmd
 }
 
 func (a *app) topicTrim() *cobra.Command {
 	var b connect.Brokers
 	var to string
-	cmd := &cobra.Command{Use: "trim TOPIC[:PARTITION,...]...", Short: "Delete the oldest records", Args: cobra.MinimumNArgs(1),
+	cmd := &cobra.Command{
+		Use:   "trim TOPIC[:PARTITION,...]...",
+		Short: "Delete the oldest records",
+		Args:  cobra.MinimumNArgs(1),
 		Long: "Delete all records before --to: an offset, latest (all records), a time such as 2026-01-31T12:00:00Z, or a duration ago.\n" +
 			"The command returns when all in-sync replicas have deleted them.",
 		Example: "  barnabas topic trim orders --to 48h\n  barnabas topic trim orders:3 --to 120000",
@@ -446,7 +501,8 @@ func (a *app) topicTrim() *cobra.Command {
 			var deleted, held int64
 			for _, o := range where {
 				if at.Above(o.Offset) {
-					return fmt.Errorf("trim: %s-%d ends at %d, and --to is %s: nothing was deleted; --to latest deletes all", o.Topic, o.Partition, o.Offset, to)
+					return fmt.Errorf("trim: %s-%d ends at %d, and --to is %s: nothing was deleted; --to latest deletes all",
+						o.Topic, o.Partition, o.Offset, to)
 				}
 				offsets.AddOffset(o.Topic, o.Partition, o.Offset, -1)
 				deleted, held = deleted+o.Offset-o.start, held+o.end-o.start
@@ -464,17 +520,23 @@ func (a *app) topicTrim() *cobra.Command {
 			}
 			var out []outcome
 			for _, r := range resp.Sorted() {
-				o := outcome{Name: fmt.Sprintf("%s-%d", r.Topic, r.Partition), note: fmt.Sprintf(": log start offset is %d", r.LowWatermark), Begins: &r.LowWatermark}
+				o := outcome{
+					Name:   fmt.Sprintf("%s-%d", r.Topic, r.Partition),
+					note:   fmt.Sprintf(": log start offset is %d", r.LowWatermark),
+					Begins: &r.LowWatermark,
+				}
 				if r.Err != nil {
 					o.Error, o.Begins = r.Err.Error(), nil
 				}
 				if errors.Is(r.Err, kerr.PolicyViolation) { // DeleteRecords responses have no error message
-					o.Error = output.ErrorText(r.Err, "either the topic's cleanup.policy is compact, or it is mirrored and must be trimmed at its source (see `barnabas mirror list`)")
+					o.Error = output.ErrorText(r.Err,
+						"either the topic's cleanup.policy is compact, or it is mirrored and must be trimmed at its source (see `barnabas mirror list`)")
 				}
 				out = append(out, o)
 			}
 			return reportOutcomes(a.out, "trimmed", out)
-		}}
+		},
+	}
 	prompt.SafeguardFlags(cmd)
 	b.AddFlags(cmd)
 	cmd.Flags().StringVar(&to, "to", "", "an offset, latest, a time, or a duration ago")
@@ -483,7 +545,11 @@ func (a *app) topicTrim() *cobra.Command {
 
 func (a *app) topicDelete() *cobra.Command {
 	var b connect.Brokers
-	cmd := &cobra.Command{Use: "delete TOPIC...", Aliases: []string{"rm"}, Short: "Delete topics and all their records", Args: cobra.MinimumNArgs(1),
+	cmd := &cobra.Command{
+		Use:     "delete TOPIC...",
+		Aliases: []string{"rm"},
+		Short:   "Delete topics and all their records",
+		Args:    cobra.MinimumNArgs(1),
 		Example: "  barnabas topic delete orders",
 		RunE: b.WithAdmin(func(cmd *cobra.Command, names []string, adm *kadm.Client) error {
 			if err := prompt.Confirm(cmd, "delete topic "+strings.Join(names, ", ")); err != nil {
@@ -505,7 +571,8 @@ func (a *app) topicDelete() *cobra.Command {
 				out = append(out, o)
 			}
 			return reportOutcomes(a.out, "deleted", out)
-		})}
+		}),
+	}
 	prompt.SafeguardFlags(cmd)
 	b.AddFlags(cmd)
 	return cmd

@@ -30,7 +30,11 @@ wait for lost brokers after "cluster recover". A partition whose leader has lost
 func (a *app) topicElect() *cobra.Command {
 	var b connect.Brokers
 	var all, unclean bool
-	cmd := &cobra.Command{Use: "elect [TOPIC[:PARTITION,...]...]", Short: "Elect preferred leaders, or bring offline partitions back", Long: electHelp, Args: cobra.ArbitraryArgs,
+	cmd := &cobra.Command{
+		Use:     "elect [TOPIC[:PARTITION,...]...]",
+		Short:   "Elect preferred leaders, or bring offline partitions back",
+		Long:    electHelp,
+		Args:    cobra.ArbitraryArgs,
 		Example: "  barnabas topic elect --all\n  barnabas topic elect orders:3 --unclean",
 		RunE: b.WithClient(func(cmd *cobra.Command, args []string, cl *kgo.Client) error {
 			if all == (len(args) > 0) {
@@ -48,7 +52,10 @@ func (a *app) topicElect() *cobra.Command {
 			if !all { // a null list lets the broker select the partitions
 				scope = strings.Join(args, ", ")
 				for _, t := range selected.Topics.Sorted() {
-					req.Topics = append(req.Topics, kmsg.ElectLeadersRequestTopic{Topic: t.Topic, Partitions: slices.Sorted(slices.Values(t.Partitions.Numbers()))})
+					req.Topics = append(req.Topics, kmsg.ElectLeadersRequestTopic{
+						Topic:      t.Topic,
+						Partitions: slices.Sorted(slices.Values(t.Partitions.Numbers())),
+					})
 				}
 			}
 			if unclean {
@@ -73,7 +80,8 @@ func (a *app) topicElect() *cobra.Command {
 				a.out.Progress("no election is needed\n")
 			}
 			return reportOutcomes(a.out, verb, outcomes)
-		})}
+		}),
+	}
 	prompt.SafeguardFlags(cmd)
 	cmd.Annotations[prompt.Annotation] = "--unclean"
 	b.AddFlags(cmd)
@@ -88,7 +96,8 @@ func reportUnserved(out *output.Printer, unserved []string, dryRun bool) error {
 		_, err := fmt.Fprintf(out.Stderr, "these unavailable partitions would be included if they wait for brokers after `cluster recover`:\n  %s\n", list)
 		return err
 	}
-	return fmt.Errorf("these partitions have a leader but are unavailable; if `barnabas cluster doctor` reports lost logs, name them as TOPIC:PARTITION:\n  %s", list)
+	return fmt.Errorf("these partitions have a leader but are unavailable; "+
+		"if `barnabas cluster doctor` reports lost logs, name them as TOPIC:PARTITION:\n  %s", list)
 }
 
 // selectPartitions returns the metadata of the partitions named as TOPIC[:PARTITION,...], which must

@@ -30,8 +30,14 @@ func (a *app) topicReassign() *cobra.Command {
 	var target []int32
 	var cancel, yes bool
 	var limit throttleFlag
-	cmd := &cobra.Command{Use: "reassign TOPIC[:PARTITION,...]...", Short: "Change the replicas of partitions", Long: reassignHelp, Args: cobra.MinimumNArgs(1),
-		Example: "  barnabas topic reassign orders --replication-factor 3 --yes\n  barnabas topic reassign orders:3 --brokers 4,5,6 --yes\n  barnabas topic reassign orders --cancel --yes",
+	cmd := &cobra.Command{
+		Use:   "reassign TOPIC[:PARTITION,...]...",
+		Short: "Change the replicas of partitions",
+		Long:  reassignHelp,
+		Args:  cobra.MinimumNArgs(1),
+		Example: "  barnabas topic reassign orders --replication-factor 3 --yes\n" +
+			"  barnabas topic reassign orders:3 --brokers 4,5,6 --yes\n" +
+			"  barnabas topic reassign orders --cancel --yes",
 		RunE: b.WithClient(func(cmd *cobra.Command, args []string, cl *kgo.Client) error {
 			ctx, adm := cmd.Context(), kadm.NewClient(cl)
 			m, err := selectPartitions(ctx, cl, args)
@@ -54,7 +60,9 @@ func (a *app) topicReassign() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			selected := slices.DeleteFunc(slices.Clone(now.parts), func(p balance.Partition) bool { return !wanted.Lookup(p.Topic, p.Number) })
+			selected := slices.DeleteFunc(slices.Clone(now.parts), func(p balance.Partition) bool {
+				return !wanted.Lookup(p.Topic, p.Number)
+			})
 			var moves []balance.Move
 			if len(target) > 0 {
 				moves, err = now.planMoves(selected, target)
@@ -77,7 +85,8 @@ func (a *app) topicReassign() *cobra.Command {
 				return err
 			}
 			return confirmMoves(ctx, adm, wanted.Topics(), moves)
-		})}
+		}),
+	}
 	b.AddFlags(cmd)
 	limit.addTo(cmd)
 	f := cmd.Flags()
@@ -100,12 +109,15 @@ func confirmMoves(ctx context.Context, adm *kadm.Client, names []string, moves [
 		if err != nil {
 			return fmt.Errorf("confirm the reassignment: %w", err)
 		}
-		i := slices.IndexFunc(moves, func(m balance.Move) bool { return !slices.Equal(topics[m.Topic].Partitions[m.Number].Replicas, m.To) })
+		i := slices.IndexFunc(moves, func(m balance.Move) bool {
+			return !slices.Equal(topics[m.Topic].Partitions[m.Number].Replicas, m.To)
+		})
 		switch {
 		case i < 0:
 			return nil
 		case time.Now().After(deadline):
-			return fmt.Errorf("%s-%d is not on brokers %s: its reassignment was cancelled or replaced", moves[i].Topic, moves[i].Number, joinInts(moves[i].To))
+			return fmt.Errorf("%s-%d is not on brokers %s: its reassignment was cancelled or replaced",
+				moves[i].Topic, moves[i].Number, joinInts(moves[i].To))
 		case !clock.Sleep(ctx, reassignPollInterval):
 			return ctx.Err()
 		}
@@ -118,7 +130,8 @@ func (l layout) planGrowth(selected []balance.Partition, factor int) ([]balance.
 	}
 	for _, p := range selected {
 		if len(p.Replicas) > factor {
-			return nil, usagef("%s-%d has %s: to remove some, list those to keep with --brokers", p.Topic, p.Number, display.Count(len(p.Replicas), "replica"))
+			return nil, usagef("%s-%d has %s: to remove some, list those to keep with --brokers",
+				p.Topic, p.Number, display.Count(len(p.Replicas), "replica"))
 		}
 	}
 	return balance.Grow(selected, l.parts, l.brokers, factor), nil

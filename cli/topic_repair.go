@@ -27,8 +27,11 @@ records from one, run "barnabas topic restore --as" first.` + adminAccessHelp
 func (a *app) topicRepair() *cobra.Command {
 	var admin connect.AdminPort
 	var force bool
-	cmd := &cobra.Command{Use: "repair TOPIC:PARTITION", Short: "Drop corrupt batches that have no copy, or accept a reported loss",
-		Long: repairHelp, Args: cobra.ExactArgs(1),
+	cmd := &cobra.Command{
+		Use:     "repair TOPIC:PARTITION",
+		Short:   "Drop corrupt batches that have no copy, or accept a reported loss",
+		Long:    repairHelp,
+		Args:    cobra.ExactArgs(1),
 		Example: "  barnabas topic repair orders:3 --dry-run\n  barnabas topic repair orders:3",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			topic, number, _ := strings.Cut(args[0], ":")
@@ -37,7 +40,8 @@ func (a *app) topicRepair() *cobra.Command {
 				return usagef("%q is not TOPIC:PARTITION, such as orders:3", args[0])
 			}
 			return repairPartition(cmd, a.out, &admin, recovery.RepairRequest{Topic: topic, Partition: int32(partition), Force: force})
-		}}
+		},
+	}
 	admin.AddFlags(cmd, "admin address of a node")
 	prompt.SafeguardFlags(cmd)
 	cmd.Flags().BoolVar(&force, "force", false, "drop batches even if a replica that may have them is down")
@@ -78,7 +82,8 @@ func requestRepair(ctx context.Context, p *connect.AdminPort, req recovery.Repai
 		return res, err
 	}
 	err = p.FirstReachable(func(admin string) error {
-		return who.Ask(ctx, recovery.RepairTimeout+connect.ResponseTimeout, http.MethodPost, "topic repair", admin, "/v1/topics/repair", req, &res)
+		return who.Ask(ctx, recovery.RepairTimeout+connect.ResponseTimeout,
+			http.MethodPost, "topic repair", admin, "/v1/topics/repair", req, &res)
 	})
 	return res, err
 }

@@ -23,7 +23,11 @@ With an authorizer, --replace also needs the Delete permission on the topic.` + 
 func (a *app) topicUndelete() *cobra.Command {
 	var admin connect.AdminPort
 	var req recovery.UndeleteRequest
-	cmd := &cobra.Command{Use: "undelete [TOPIC...]", Short: "Restore or list topics within their delete delay", Long: undeleteHelp, Args: cobra.ArbitraryArgs,
+	cmd := &cobra.Command{
+		Use:     "undelete [TOPIC...]",
+		Short:   "Restore or list topics within their delete delay",
+		Long:    undeleteHelp,
+		Args:    cobra.ArbitraryArgs,
 		Example: "  barnabas topic undelete\n  barnabas topic undelete orders\n  barnabas topic undelete orders --replace",
 		RunE: func(cmd *cobra.Command, names []string) error {
 			switch {
@@ -43,9 +47,11 @@ func (a *app) topicUndelete() *cobra.Command {
 				if err := admin.Post(cmd.Context(), "topic undelete", "/v1/topics/undelete", req, &done); err != nil {
 					o.Error = err.Error()
 				}
-				o.note = fmt.Sprintf(" with %s and %s", display.Count(int(done.Partitions), "partition"), display.Count(int(done.Offsets), "group offset"))
+				o.note = fmt.Sprintf(" with %s and %s",
+					display.Count(int(done.Partitions), "partition"), display.Count(int(done.Offsets), "group offset"))
 				if r := done.Replaced; r != nil {
-					o.note += fmt.Sprintf(", deleting the topic with ID %s and %s", output.Escape(r.ID), display.Count(int(r.Partitions), "partition"))
+					o.note += fmt.Sprintf(", deleting the topic with ID %s and %s",
+						output.Escape(r.ID), display.Count(int(r.Partitions), "partition"))
 				}
 				out = append(out, o)
 			}
@@ -53,7 +59,8 @@ func (a *app) topicUndelete() *cobra.Command {
 				return reportOutcomes(a.out, "dry run: would undelete", out)
 			}
 			return reportOutcomes(a.out, "undeleted", out)
-		}}
+		},
+	}
 	admin.AddFlags(cmd, "admin address of a node")
 	cmd.Flags().StringVar(&req.ID, "id", "", "topic ID, if several deleted topics had the name")
 	cmd.Flags().BoolVar(&req.Replace, "replace", false, "delete a new topic of the same name; it can be undeleted for at least an hour")
@@ -75,7 +82,14 @@ func listDeleted(ctx context.Context, out *output.Printer, admin *connect.AdminP
 func deletedRows(topics []recovery.DeletedTopic) [][]string {
 	rows := [][]string{{"DELETED TOPIC", "ID", "PARTITIONS", "DELETED", "EXPIRES", "COMPLETE"}}
 	for _, t := range topics {
-		rows = append(rows, []string{t.Name, t.ID, fmt.Sprint(t.Partitions), t.Deleted.Local().Format(time.DateTime), t.Expires.Local().Format(time.DateTime), fmt.Sprint(t.Complete)})
+		rows = append(rows, []string{
+			t.Name,
+			t.ID,
+			fmt.Sprint(t.Partitions),
+			t.Deleted.Local().Format(time.DateTime),
+			t.Expires.Local().Format(time.DateTime),
+			fmt.Sprint(t.Complete),
+		})
 	}
 	return rows
 }

@@ -96,7 +96,13 @@ func transactions(ctx context.Context, adm *kadm.Client, leaveOut bool, names ..
 		if t.Err != nil {
 			return nil, fmt.Errorf("describe transactions: %s: %w", t.TxnID, t.Err)
 		}
-		v := txnView{ID: t.TxnID, State: t.State, ProducerID: t.ProducerID, Epoch: t.ProducerEpoch, timeout: time.Duration(t.TimeoutMillis) * time.Millisecond}
+		v := txnView{
+			ID:         t.TxnID,
+			State:      t.State,
+			ProducerID: t.ProducerID,
+			Epoch:      t.ProducerEpoch,
+			timeout:    time.Duration(t.TimeoutMillis) * time.Millisecond,
+		}
 		v.Timeout = v.timeout.String()
 		if t.StartTimestamp > 0 {
 			began := time.UnixMilli(t.StartTimestamp)
@@ -116,7 +122,11 @@ func transactions(ctx context.Context, adm *kadm.Client, leaveOut bool, names ..
 func (a *app) txnList() *cobra.Command {
 	var b connect.Brokers
 	var open bool
-	cmd := &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List transactional IDs, oldest open transaction first", Args: cobra.NoArgs,
+	cmd := &cobra.Command{
+		Use:     "list",
+		Aliases: []string{"ls"},
+		Short:   "List transactional IDs, oldest open transaction first",
+		Args:    cobra.NoArgs,
 		Example: "  barnabas txn list",
 		RunE: b.WithAdmin(func(cmd *cobra.Command, _ []string, adm *kadm.Client) error {
 			var states []string
@@ -145,10 +155,19 @@ func (a *app) txnList() *cobra.Command {
 			}
 			rows := [][]string{{"ID", "STATE", "OPEN FOR", "TIMEOUT", "PRODUCER", "EPOCH", "PARTITIONS"}}
 			for _, v := range views {
-				rows = append(rows, []string{v.ID, v.State, v.age(), v.Timeout, strconv.FormatInt(v.ProducerID, 10), strconv.Itoa(int(v.Epoch)), v.Partitions})
+				rows = append(rows, []string{
+					v.ID,
+					v.State,
+					v.age(),
+					v.Timeout,
+					strconv.FormatInt(v.ProducerID, 10),
+					strconv.Itoa(int(v.Epoch)),
+					v.Partitions,
+				})
 			}
 			return a.out.Table(rows)
-		})}
+		}),
+	}
 	b.AddFlags(cmd)
 	cmd.Flags().BoolVar(&open, "open", false, "list only open transactions, which block read_committed consumers")
 	return cmd
@@ -156,7 +175,10 @@ func (a *app) txnList() *cobra.Command {
 
 func (a *app) txnDescribe() *cobra.Command {
 	var b connect.Brokers
-	cmd := &cobra.Command{Use: "describe ID...", Short: "Show the producer and latest transaction of a transactional ID", Args: cobra.MinimumNArgs(1),
+	cmd := &cobra.Command{
+		Use:     "describe ID...",
+		Short:   "Show the producer and latest transaction of a transactional ID",
+		Args:    cobra.MinimumNArgs(1),
 		Example: "  barnabas txn describe copier-1",
 		RunE: b.WithAdmin(func(cmd *cobra.Command, names []string, adm *kadm.Client) error {
 			views, err := transactions(cmd.Context(), adm, false, names...)
@@ -176,14 +198,18 @@ func (a *app) txnDescribe() *cobra.Command {
 				}
 			}
 			return nil
-		})}
+		}),
+	}
 	b.AddFlags(cmd)
 	return cmd
 }
 
 func (a *app) txnAbort() *cobra.Command {
 	var b connect.Brokers
-	cmd := &cobra.Command{Use: "abort ID...", Short: "Abort open transactions and fence their producers", Args: cobra.MinimumNArgs(1),
+	cmd := &cobra.Command{
+		Use:     "abort ID...",
+		Short:   "Abort open transactions and fence their producers",
+		Args:    cobra.MinimumNArgs(1),
 		Example: "  barnabas txn abort copier-1",
 		RunE: b.WithClient(func(cmd *cobra.Command, names []string, cl *kgo.Client) error {
 			views, err := transactions(cmd.Context(), kadm.NewClient(cl), true, names...)
@@ -208,7 +234,8 @@ func (a *app) txnAbort() *cobra.Command {
 				return reportOutcomes(a.out, "would abort", all)
 			}
 			return reportOutcomes(a.out, "aborted", all)
-		})}
+		}),
+	}
 	prompt.SafeguardFlags(cmd)
 	b.AddFlags(cmd)
 	return cmd

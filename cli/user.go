@@ -26,7 +26,10 @@ func (a *app) userCommand() *cobra.Command {
 
 func (a *app) userList() *cobra.Command {
 	var b connect.Brokers
-	cmd := &cobra.Command{Use: "list", Short: "List users and their SASL mechanisms", Args: cobra.NoArgs,
+	cmd := &cobra.Command{
+		Use:     "list",
+		Short:   "List users and their SASL mechanisms",
+		Args:    cobra.NoArgs,
 		Example: "  barnabas user list",
 		RunE: b.WithAdmin(func(cmd *cobra.Command, _ []string, adm *kadm.Client) error {
 			all, err := adm.DescribeUserSCRAMs(cmd.Context())
@@ -49,15 +52,20 @@ func (a *app) userList() *cobra.Command {
 				return a.out.JSON(users)
 			}
 			return a.out.Table(rows)
-		})}
+		}),
+	}
 	b.AddFlags(cmd)
 	return cmd
 }
 
 func (a *app) userSet() *cobra.Command {
 	var b connect.Brokers
-	cmd := &cobra.Command{Use: "set NAME", Short: "Create a user or change a password, read from standard input", Args: cobra.ExactArgs(1),
-		Example: "  barnabas user set alice < password.txt", RunE: func(cmd *cobra.Command, args []string) error {
+	cmd := &cobra.Command{
+		Use:     "set NAME",
+		Short:   "Create a user or change a password, read from standard input",
+		Args:    cobra.ExactArgs(1),
+		Example: "  barnabas user set alice < password.txt",
+		RunE: func(cmd *cobra.Command, args []string) error {
 			password, err := prompt.ReadPassword(cmd.Context(), a.in, a.out.Stderr)
 			if err != nil {
 				return err
@@ -72,14 +80,18 @@ func (a *app) userSet() *cobra.Command {
 			}
 			defer cl.Close()
 			return changeUser(cmd.Context(), a.out, cl, "changed", args[0], changes)
-		}}
+		},
+	}
 	b.AddFlags(cmd)
 	return cmd
 }
 
 func (a *app) userDelete() *cobra.Command {
 	var b connect.Brokers
-	cmd := &cobra.Command{Use: "delete NAME", Short: "Delete a user; existing connections stay open", Args: cobra.ExactArgs(1),
+	cmd := &cobra.Command{
+		Use:     "delete NAME",
+		Short:   "Delete a user; existing connections stay open",
+		Args:    cobra.ExactArgs(1),
 		Example: "  barnabas user delete alice",
 		RunE: b.WithClient(func(cmd *cobra.Command, args []string, cl *kgo.Client) error {
 			req := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest()
@@ -104,7 +116,8 @@ func (a *app) userDelete() *cobra.Command {
 				return a.out.Result(map[string]string{"user": args[0], "result": "would delete"}, "would delete %s\n", args[0])
 			}
 			return changeUser(cmd.Context(), a.out, cl, "deleted", args[0], request.DeleteUsers(has.Results))
-		})}
+		}),
+	}
 	prompt.SafeguardFlags(cmd)
 	b.AddFlags(cmd)
 	return cmd

@@ -36,7 +36,11 @@ func (a *app) verifyCommand() *cobra.Command {
 	var b connect.Brokers
 	var o verify.Options
 	var last time.Duration
-	cmd := &cobra.Command{Use: "verify", Short: "Verify a cluster's guarantees under load", Long: verifyHelp, Args: cobra.NoArgs,
+	cmd := &cobra.Command{
+		Use:     "verify",
+		Short:   "Verify a cluster's guarantees under load",
+		Long:    verifyHelp,
+		Args:    cobra.NoArgs,
 		Example: "  barnabas verify --time 1m\n  barnabas verify -b host:9092 --zookeeper host:2181 --time 10m",
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if o.Rate < 1 || o.Partitions < 1 || last <= 0 {
@@ -50,7 +54,8 @@ func (a *app) verifyCommand() *cobra.Command {
 			}
 			o.Dial = machine.Dialer(connect.NetworkOf(cmd.Context()), connect.KafkaDialTimeout, nil)
 			return runVerify(cmd.Context(), a.out, o, last)
-		}}
+		},
+	}
 	b.AddFlags(cmd)
 	f := cmd.Flags()
 	f.StringVarP(&o.ZooKeeper, "zookeeper", "z", "", "also run ZooKeeper clients against these servers, host:port,...[/chroot]")
@@ -136,7 +141,8 @@ func draw(screen *verify.Screen, run *verify.Run) (undraw func()) {
 func adviseVerify(err error, seed uint64) error {
 	switch name := verify.Name(seed); {
 	case errors.Is(err, kerr.TopicAlreadyExists):
-		return fmt.Errorf("%w A run with this seed is in progress or has failed. Use another seed, or delete the topics, groups and znodes with the prefix %s", err, name)
+		return fmt.Errorf("%w A run with this seed is in progress or has failed. "+
+			"Use another seed, or delete the topics, groups and znodes with the prefix %s", err, name)
 	case errors.Is(err, kerr.InvalidReplicationFactor):
 		return fmt.Errorf("%w Omit --replication-factor, or start more brokers", err)
 	case verify.IsRefusal(err):

@@ -87,7 +87,10 @@ func submatch(re *regexp.Regexp, s string) string {
 }
 
 func (a *app) versionCommand() *cobra.Command {
-	return &cobra.Command{Use: "version", Short: "Print the version and commit", Args: cobra.NoArgs,
+	return &cobra.Command{
+		Use:     "version",
+		Short:   "Print the version and commit",
+		Args:    cobra.NoArgs,
 		Example: "  barnabas version -o json",
 		RunE: func(*cobra.Command, []string) error {
 			if !a.out.IsJSON() {
@@ -102,7 +105,8 @@ func (a *app) versionCommand() *cobra.Command {
 				OS      string `json:"os"`
 				Arch    string `json:"arch"`
 			}{version, commit, runtime.Version(), runtime.GOOS, runtime.GOARCH})
-		}}
+		},
+	}
 }
 
 func (a *app) versionLine() string {

@@ -30,7 +30,10 @@ func znodePath(chroot string, args []string) string {
 func (a *app) zkLs() *cobra.Command {
 	var z connect.ZooKeeper
 	var recursive bool
-	cmd := &cobra.Command{Use: "ls [PATH]", Short: "List the children of a znode", Args: cobra.MaximumNArgs(1),
+	cmd := &cobra.Command{
+		Use:     "ls [PATH]",
+		Short:   "List the children of a znode",
+		Args:    cobra.MaximumNArgs(1),
 		Example: "  barnabas zk ls /brokers/ids\n  barnabas zk ls -R /consumers",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return z.WithSession(cmd.Context(), func(conn *zk.Conn, chroot string) error {
@@ -47,7 +50,8 @@ func (a *app) zkLs() *cobra.Command {
 				}
 				return nil
 			})
-		}}
+		},
+	}
 	z.AddFlags(cmd)
 	cmd.Flags().BoolVarP(&recursive, "recursive", "R", false, "list all descendants")
 	return cmd
@@ -80,7 +84,10 @@ func listChildren(ctx context.Context, conn *zk.Conn, p string, recursive bool, 
 
 func (a *app) zkGet() *cobra.Command {
 	var z connect.ZooKeeper
-	cmd := &cobra.Command{Use: "get PATH", Short: "Print the data of a znode", Args: cobra.ExactArgs(1),
+	cmd := &cobra.Command{
+		Use:     "get PATH",
+		Short:   "Print the data of a znode",
+		Args:    cobra.ExactArgs(1),
 		Example: "  barnabas zk get /brokers/ids/1",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return z.WithSession(cmd.Context(), func(conn *zk.Conn, chroot string) error {
@@ -99,14 +106,18 @@ func (a *app) zkGet() *cobra.Command {
 				_, err = fmt.Fprintf(a.out.Data(), "%s\n", data)
 				return err
 			})
-		}}
+		},
+	}
 	z.AddFlags(cmd)
 	return cmd
 }
 
 func (a *app) zkStat() *cobra.Command {
 	var z connect.ZooKeeper
-	cmd := &cobra.Command{Use: "stat PATH", Short: "Print the Stat of a znode", Args: cobra.ExactArgs(1),
+	cmd := &cobra.Command{
+		Use:     "stat PATH",
+		Short:   "Print the Stat of a znode",
+		Args:    cobra.ExactArgs(1),
 		Example: "  barnabas zk stat /controller",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return z.WithSession(cmd.Context(), func(conn *zk.Conn, chroot string) error {
@@ -123,7 +134,8 @@ func (a *app) zkStat() *cobra.Command {
 				}
 				return printStat(a.out, s)
 			})
-		}}
+		},
+	}
 	z.AddFlags(cmd)
 	return cmd
 }

@@ -48,20 +48,28 @@ type zkImportFlags struct {
 
 func (a *app) zkImport() *cobra.Command {
 	var f zkImportFlags
-	cmd := &cobra.Command{Use: "import", Short: "Import a ZooKeeper tree and optionally follow its changes", Long: zkImportHelp, Args: cobra.NoArgs,
+	cmd := &cobra.Command{
+		Use:   "import",
+		Short: "Import a ZooKeeper tree and optionally follow its changes",
+		Long:  zkImportHelp,
+		Args:  cobra.NoArgs,
 		Example: "  barnabas zk import --from old1:2181,old2:2181 --dry-run\n  barnabas zk import --from old1:2181,old2:2181 --follow\n" +
 			"  barnabas zk import --from-files /var/lib/zookeeper",
-		RunE: func(cmd *cobra.Command, _ []string) error { return importZnodes(cmd.Context(), a.out, &f) }}
+		RunE: func(cmd *cobra.Command, _ []string) error { return importZnodes(cmd.Context(), a.out, &f) },
+	}
 	f.to.AddFlags(cmd)
 	cmd.Flags().StringVar(&f.from, "from", "", "ZooKeeper servers to copy from, host:port,...[/chroot]")
 	cmd.Flags().StringVar(&f.files, "from-files", "", "directories of a stopped ZooKeeper to copy from: dataDir[,dataLogDir]")
-	cmd.Flags().StringVar(&f.fromConfig, "from-config", "", "client properties file for the --from servers, in the format of --command-config")
-	cmd.Flags().StringVar(&f.auth, "auth", "", "file of addauth credentials for source and target, one per line, such as digest user:password")
+	cmd.Flags().StringVar(&f.fromConfig, "from-config", "",
+		"client properties file for the --from servers, in the format of --command-config")
+	cmd.Flags().StringVar(&f.auth, "auth", "",
+		"file of addauth credentials for source and target, one per line, such as digest user:password")
 	cmd.Flags().StringVar(&f.path, "path", "/", "root of the subtree to copy")
 	cmd.Flags().BoolVar(&f.follow, "follow", false, "keep copying changes from the source")
 	cmd.Flags().BoolVar(&f.remove, "delete", false, "delete znodes that exist only in the cluster")
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "print the changes without applying them")
-	cmd.Flags().BoolVar(&f.kafkaSettings, "kafka-settings", false, "also import Kafka's topic configurations, quotas, SCRAM credentials and ACLs")
+	cmd.Flags().BoolVar(&f.kafkaSettings, "kafka-settings", false,
+		"also import Kafka's topic configurations, quotas, SCRAM credentials and ACLs")
 	cmd.MarkFlagsMutuallyExclusive("kafka-settings", "delete") // would delete the cluster's own users
 	cmd.MarkFlagsMutuallyExclusive("from", "from-files")
 	cmd.MarkFlagsOneRequired("from", "from-files")
@@ -139,7 +147,8 @@ func importZnodes(ctx context.Context, out *output.Printer, f *zkImportFlags) er
 			return err
 		}
 		if from.Logs == 0 {
-			fmt.Fprintf(out.Stderr, "no log.* found next to %s: later writes are missing. If the server has a dataLogDir, specify it too\n", from.Snapshot)
+			fmt.Fprintf(out.Stderr, "no log.* found next to %s: later writes are missing. If the server has a dataLogDir, specify it too\n",
+				from.Snapshot)
 		}
 		im.From = from
 	} else {
@@ -204,7 +213,15 @@ func printImportResult(out *output.Printer, im *zkimport.Import, dryRun bool) er
 			Deleted  int64           `json:"deleted"`
 			Counters int64           `json:"counters"`
 			Left     []zkimport.Left `json:"left"`
-		}{dryRun, f.Compared.Load(), f.Created.Load(), f.Changed.Load(), f.Deleted.Load(), f.Counters.Load(), append([]zkimport.Left{}, left...)}); err != nil {
+		}{
+			dryRun,
+			f.Compared.Load(),
+			f.Created.Load(),
+			f.Changed.Load(),
+			f.Deleted.Load(),
+			f.Counters.Load(),
+			append([]zkimport.Left{}, left...),
+		}); err != nil {
 			return err
 		}
 	} else {

@@ -86,7 +86,8 @@ func (l *ledger) receive(member, partition int, offset int64, key uint64, d dige
 	l.byOwner[member]++
 	if want := l.sent[key-1]; want != d {
 		l.corrupt++
-		l.fault("key %d at %d/%d has length %d and CRC %08x, sent were %d and %08x", key, partition, offset, d.length, d.crc, want.length, want.crc)
+		l.fault("key %d at %d/%d has length %d and CRC %08x, sent were %d and %08x",
+			key, partition, offset, d.length, d.crc, want.length, want.crc)
 	}
 	switch old := set(&l.parts[partition].got, offset, uint32(key)); old {
 	case 0:

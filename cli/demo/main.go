@@ -266,8 +266,15 @@ func (quiet) Printf(string, ...any) {}
 // startDev starts three brokers and waits until they are ready.
 func (d *demo) startDev(ctx context.Context) error {
 	dir := filepath.Join(d.dir, "cluster")
-	cmd := exec.Command(d.bin, "dev", "--nodes", "3", "--dir", dir, "--no-object-store", "--kafka-port", strconv.Itoa(d.kafkaPort), "--zk-port", strconv.Itoa(d.zkPort),
-		"--admin-port", strconv.Itoa(d.admin), "--cluster-port", strconv.Itoa(d.peers))
+	cmd := exec.Command(d.bin, "dev",
+		"--nodes", "3",
+		"--dir", dir,
+		"--no-object-store",
+		"--kafka-port", strconv.Itoa(d.kafkaPort),
+		"--zk-port", strconv.Itoa(d.zkPort),
+		"--admin-port", strconv.Itoa(d.admin),
+		"--cluster-port", strconv.Itoa(d.peers),
+	)
 	var err error
 	if d.dev, err = d.spawn("dev", cmd); err != nil {
 		return err
@@ -295,8 +302,15 @@ func (d *demo) produce(ctx context.Context, in *input) (s produceSummary, err er
 	if err != nil {
 		return s, err
 	}
-	cmd := exec.Command(d.bin, "produce", "-b", d.kafka(), "--topic", topic, "--key", "number", "--keep-cr", "--max-message-bytes", "2097152",
-		"--acks-file", "/dev/fd/3", "-o", "json")
+	cmd := exec.Command(d.bin, "produce",
+		"-b", d.kafka(),
+		"--topic", topic,
+		"--key", "number",
+		"--keep-cr",
+		"--max-message-bytes", "2097152",
+		"--acks-file", "/dev/fd/3",
+		"-o", "json",
+	)
 	cmd.ExtraFiles = []*os.File{acksW}
 	stdin, err := cmd.StdinPipe()
 	if err != nil {
@@ -476,7 +490,11 @@ func (r result) print(out io.Writer) {
 	row("corrupt or never sent", comma(r.corrupt+r.unknownRecords+r.contradictory), "")
 	row("redelivered", comma(r.redelivered), " (same offset)")
 	row("longest produce stall", fmt.Sprintf("%.3f s", r.produced.LongestStallSeconds), "")
-	row("produce", fmt.Sprintf("%.1f s, %s lines/s", r.produced.Seconds, comma(int64(float64(r.produced.Acked)/max(r.produced.Seconds, 0.001)))), "")
+	row(
+		"produce",
+		fmt.Sprintf("%.1f s, %s lines/s", r.produced.Seconds, comma(int64(float64(r.produced.Acked)/max(r.produced.Seconds, 0.001)))),
+		"",
+	)
 	for i, n := range r.members {
 		row(fmt.Sprintf("received by m%d", i+1), comma(n), "")
 	}

@@ -37,9 +37,18 @@ func chooseMembers(bin, tools string) memberKind {
 	_, err3 := os.Stat(filepath.Join(classes, "HighLevelConsumer082.class"))
 	if err == nil && err2 == nil && err3 == nil {
 		return memberKind{"Apache Kafka 0.8.2.2 high-level consumers (Java)", func(ctx context.Context, zookeeper string) *exec.Cmd {
-			return exec.CommandContext(ctx, java, "-Xmx256m", "-XX:+UseSerialGC", "-cp", classes+string(os.PathListSeparator)+filepath.Join(jars, "*"),
-				"HighLevelConsumer082", "--zookeeper", zookeeper, "--group", groupName, "--topic", topic,
-				"--fetch-max-bytes", "4194304", "--auto-commit-ms", "1000", "--from", "smallest")
+			return exec.CommandContext(ctx, java,
+				"-Xmx256m",
+				"-XX:+UseSerialGC",
+				"-cp", classes+string(os.PathListSeparator)+filepath.Join(jars, "*"),
+				"HighLevelConsumer082",
+				"--zookeeper", zookeeper,
+				"--group", groupName,
+				"--topic", topic,
+				"--fetch-max-bytes", "4194304",
+				"--auto-commit-ms", "1000",
+				"--from", "smallest",
+			)
 		}}
 	}
 	return memberKind{"barnabas consume --zookeeper (Java not found)", func(ctx context.Context, zookeeper string) *exec.Cmd {
@@ -86,7 +95,10 @@ func (d *demo) waitSettled(ctx context.Context, members int) (map[string][]int64
 		for _, claims := range shares {
 			total += len(claims)
 		}
-		if err == nil && total == d.partitions && len(shares) == min(members, d.partitions) && maps.EqualFunc(shares, previous, slices.Equal) {
+		if err == nil &&
+			total == d.partitions &&
+			len(shares) == min(members, d.partitions) &&
+			maps.EqualFunc(shares, previous, slices.Equal) {
 			return shares, nil
 		}
 		previous = shares

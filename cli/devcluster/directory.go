@@ -117,7 +117,8 @@ func emptyOrNew(dir string) error {
 	}
 	for _, e := range entries {
 		if e.Name() != devLock && !strings.HasPrefix(e.Name(), manifestName) {
-			return fmt.Errorf("%s is not empty and was not created by `barnabas dev` (it contains %s and no %s): choose another --dir", dir, e.Name(), manifestName)
+			return fmt.Errorf("%s is not empty and was not created by `barnabas dev` (it contains %s and no %s): choose another --dir",
+				dir, e.Name(), manifestName)
 		}
 	}
 	return nil
@@ -166,7 +167,8 @@ func (d *directory) resume(c Config) error {
 		return fmt.Errorf("%s was created with an object store: omit --no-object-store or use another --dir", d.path)
 	}
 	if c.Nodes != 0 && c.Nodes != len(m.Nodes) {
-		return fmt.Errorf("%s was created with %d node(s), not %d: use --nodes %d or another --dir", d.path, len(m.Nodes), c.Nodes, len(m.Nodes))
+		return fmt.Errorf("%s was created with %d node(s), not %d: use --nodes %d or another --dir",
+			d.path, len(m.Nodes), c.Nodes, len(m.Nodes))
 	}
 	for _, p := range []struct {
 		flag      string

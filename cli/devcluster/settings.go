@@ -11,9 +11,30 @@ import (
 // managedKeys are the settings that differ per node or define cluster membership. They can be set
 // only in the nodes' configuration files.
 var managedKeys = []string{
-	"node.id", "broker.id", "log.dirs", "log.dir", "listeners", "advertised.listeners", "host.name", "port", "advertised.host.name", "advertised.port",
-	"zookeeper.port", "zookeeper.listener", "admin.port", "admin.listener", "cluster.port", "cluster.listener", "cluster.advertised.listener",
-	"barnabas.cluster.id", "barnabas.directory.id", "barnabas.voters", "barnabas.cluster.secret", "barnabas.join", "barnabas.token", "barnabas.replace",
+	"node.id",
+	"broker.id",
+	"log.dirs",
+	"log.dir",
+	"listeners",
+	"advertised.listeners",
+	"host.name",
+	"port",
+	"advertised.host.name",
+	"advertised.port",
+	"zookeeper.port",
+	"zookeeper.listener",
+	"admin.port",
+	"admin.listener",
+	"cluster.port",
+	"cluster.listener",
+	"cluster.advertised.listener",
+	"barnabas.cluster.id",
+	"barnabas.directory.id",
+	"barnabas.voters",
+	"barnabas.cluster.secret",
+	"barnabas.join",
+	"barnabas.token",
+	"barnabas.replace",
 }
 
 // CheckSettings validates Config.Set.

@@ -104,10 +104,22 @@ func (gs *groups) startMember(g *group, name string, opts ...kgo.Opt) error {
 		g.rebalances.reached(generation)
 		g.owners.assigned(name, c, given)
 	}
-	client, err := gs.newClient(append(opts, kgo.ClientID(name), kgo.ConsumerGroup(g.name), kgo.ConsumeTopics(gs.recordsTopic, gs.transactionsTopic), kgo.DisableAutoCommit(),
-		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.SessionTimeout(10*time.Second), kgo.HeartbeatInterval(time.Second),
+	client, err := gs.newClient(append(
+		opts,
+		kgo.ClientID(name),
+		kgo.ConsumerGroup(g.name),
+		kgo.ConsumeTopics(gs.recordsTopic, gs.transactionsTopic),
+		kgo.DisableAutoCommit(),
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		kgo.SessionTimeout(10*time.Second),
+		kgo.HeartbeatInterval(time.Second),
 		kgo.MetadataMaxAge(5*time.Second), // franz-go keeps a frozen coordinator until the metadata is without it
-		kgo.BlockRebalanceOnPoll(), kgo.OnPartitionsAssigned(own), kgo.OnPartitionsRevoked(forget), kgo.OnPartitionsLost(forget))...)
+		kgo.BlockRebalanceOnPoll(),
+		kgo.OnPartitionsAssigned(own),
+		kgo.OnPartitionsRevoked(forget),
+		kgo.OnPartitionsLost(forget),
+	)...)
 	if err != nil {
 		return err
 	}
@@ -165,15 +177,26 @@ func (gs *groups) startZKMember(g *group, id string, lifetime time.Duration) err
 		}
 	}
 	member := func() (*zkconsumer.Consumer, error) {
-		return zkconsumer.New(zkconsumer.Config{ZooKeeper: gs.o.ZooKeeper, Group: g.name, Topics: map[string]int{gs.recordsTopic: 1}, ID: id, FromStart: true,
-			Dial: gs.dialTimeout, Security: []kgo.Opt{kgo.Dialer(gs.o.Dial)},
-			FetchWait: min(gs.paced(20), time.Second), AutoCommitInterval: max(gs.paced(10), time.Second), Log: gs.o.Log, Assigned: assigned, Handle: func(_ context.Context, _ int, rec *kgo.Record) error {
+		return zkconsumer.New(zkconsumer.Config{
+			ZooKeeper:          gs.o.ZooKeeper,
+			Group:              g.name,
+			Topics:             map[string]int{gs.recordsTopic: 1},
+			ID:                 id,
+			FromStart:          true,
+			Dial:               gs.dialTimeout,
+			Security:           []kgo.Opt{kgo.Dialer(gs.o.Dial)},
+			FetchWait:          min(gs.paced(20), time.Second),
+			AutoCommitInterval: max(gs.paced(10), time.Second),
+			Log:                gs.o.Log,
+			Assigned:           assigned,
+			Handle: func(_ context.Context, _ int, rec *kgo.Record) error {
 				gs.ledger.got(1)
 				g.succeeded()
 				g.receive(recordOf(g.name+"-"+id, rec))
 				gs.ledger.trace("read", recordOf(g.name+"-"+id, rec))
 				return nil
-			}})
+			},
+		})
 	}
 	if _, err := member(); err != nil {
 		return err
@@ -237,8 +260,11 @@ func (gs *groups) awaitProgress(ctx context.Context) (faults []check.Fault) {
 		behind = slices.DeleteFunc(behind, func(b reader) bool { return b.reached(b.partition) > b.at })
 	}
 	for _, b := range behind {
-		faults = append(faults, check.Fault{Rule: "no reader", What: fmt.Sprintf("group %s stalled at offset %d of %s-%d for %v, and the end was %d",
-			b.name, b.at, gs.recordsTopic, b.partition, gs.o.Patience, b.end)})
+		faults = append(faults, check.Fault{
+			Rule: "no reader",
+			What: fmt.Sprintf("group %s stalled at offset %d of %s-%d for %v, and the end was %d",
+				b.name, b.at, gs.recordsTopic, b.partition, gs.o.Patience, b.end),
+		})
 	}
 	return faults
 }
@@ -300,7 +326,10 @@ func (gs *groups) left() (left leftovers) {
 		left.groups = append(left.groups, g.name)
 	}
 	if gs.o.ZooKeeper != "" { // Kafka's DeleteGroups leaves these offsets, which a rerun would resume from
-		left.znodes = []string{gs.inChroot("consumers/" + gs.name + "-" + zkGroupSuffix), gs.inChroot("consumers/" + gs.name + "-" + rollingGroupSuffix)}
+		left.znodes = []string{
+			gs.inChroot("consumers/" + gs.name + "-" + zkGroupSuffix),
+			gs.inChroot("consumers/" + gs.name + "-" + rollingGroupSuffix),
+		}
 	}
 	return left
 }

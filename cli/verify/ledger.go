@@ -93,7 +93,15 @@ type Numbers struct {
 func (l *ledger) numbers(slowest int) Numbers {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	n := Numbers{Acked: l.acked, Failed: l.failed, Received: l.received, Unread: max(0, l.acked-slowest), Znodes: l.writes, Stall: l.last, Faults: len(l.faults)}
+	n := Numbers{
+		Acked:    l.acked,
+		Failed:   l.failed,
+		Received: l.received,
+		Unread:   max(0, l.acked-slowest),
+		Znodes:   l.writes,
+		Stall:    l.last,
+		Faults:   len(l.faults),
+	}
 	for w := range l.waiting {
 		n.Stall = max(n.Stall, time.Since(w.since))
 	}
@@ -104,5 +112,13 @@ func (l *ledger) numbers(slowest int) Numbers {
 func (l *ledger) verdict() Verdict {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return Verdict{Faults: l.faults, Acked: l.acked, Failed: l.failed, ZnodeWrites: l.writes, Events: l.events, Moves: l.moves, Stall: l.longest}
+	return Verdict{
+		Faults:      l.faults,
+		Acked:       l.acked,
+		Failed:      l.failed,
+		ZnodeWrites: l.writes,
+		Events:      l.events,
+		Moves:       l.moves,
+		Stall:       l.longest,
+	}
 }

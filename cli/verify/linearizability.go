@@ -18,7 +18,10 @@ const linearizabilityTimeout = 30 * time.Second // for one history
 func checkLinearizable(v *Verdict, model porcupine.Model, history []porcupine.Operation, thing string) {
 	switch porcupine.CheckOperationsTimeout(model, history, linearizabilityTimeout) {
 	case porcupine.Illegal:
-		v.Faults = append(v.Faults, check.Fault{Rule: "no order of writes", What: fmt.Sprintf("%d responses about %s contradict each other: %s", len(history), thing, describeViolation(model, history))})
+		v.Faults = append(v.Faults, check.Fault{
+			Rule: "no order of writes",
+			What: fmt.Sprintf("%d responses about %s contradict each other: %s", len(history), thing, describeViolation(model, history)),
+		})
 	case porcupine.Unknown:
 		v.Unjudged = append(v.Unjudged, thing)
 	}
@@ -55,7 +58,11 @@ func (l *load) traceOperations(model porcupine.Model, history []porcupine.Operat
 		return
 	}
 	for _, op := range history {
-		detail := map[string]any{"object": object, "what": model.DescribeOperation(op.Input, op.Output), "called": l.ledger.begun.Add(time.Duration(op.Call))}
+		detail := map[string]any{
+			"object": object,
+			"what":   model.DescribeOperation(op.Input, op.Output),
+			"called": l.ledger.begun.Add(time.Duration(op.Call)),
+		}
 		if op.Return <= l.sinceStart() { // otherwise its outcome is unknown
 			detail["returned"] = l.ledger.begun.Add(time.Duration(op.Return))
 		}

@@ -55,7 +55,10 @@ func (p *progress) await(ctx context.Context, limit time.Duration) (faults []che
 			continue
 		}
 		for _, who := range slices.Sorted(maps.Keys(still)) {
-			faults = append(faults, check.Fault{Rule: "stands still", What: fmt.Sprintf("%s succeeded %d times in %v", who, still[who]-before[who], limit)})
+			faults = append(faults, check.Fault{
+				Rule: "stands still",
+				What: fmt.Sprintf("%s succeeded %d times in %v", who, still[who]-before[who], limit),
+			})
 		}
 		return faults
 	}

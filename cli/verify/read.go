@@ -39,7 +39,11 @@ func Read(ctx context.Context, topic string, patience time.Duration, opts ...kgo
 	if err != nil || len(left) == 0 {
 		return nil, err
 	}
-	reader, err := kgo.NewClient(append(slices.Clone(opts), kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: offsets}), kgo.KeepControlRecords())...)
+	reader, err := kgo.NewClient(append(
+		slices.Clone(opts),
+		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: offsets}),
+		kgo.KeepControlRecords(),
+	)...)
 	if err != nil {
 		return nil, err
 	}
@@ -50,7 +54,8 @@ func Read(ctx context.Context, topic string, patience time.Duration, opts ...kgo
 		fetches := reader.PollFetches(polled)
 		cancel()
 		if fetches.NumRecords() == 0 && polled.Err() != nil {
-			return nil, fmt.Errorf("%d records of %s read, and no more for %v; partitions and ends left: %v", len(all), topic, patience, left)
+			return nil, fmt.Errorf("%d records of %s read, and no more for %v; partitions and ends left: %v",
+				len(all), topic, patience, left)
 		}
 		fetches.EachRecord(func(r *kgo.Record) {
 			if !r.Attrs.IsControl() {

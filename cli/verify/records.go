@@ -36,8 +36,14 @@ func (r *records) start(context.Context) error {
 
 // startProducer starts an idempotent producer with keys of the form <name>-<sequence>.
 func (r *records) startProducer(name string) error {
-	client, err := r.newClient(kgo.RequiredAcks(kgo.AllISRAcks()), kgo.DefaultProduceTopic(r.recordsTopic), kgo.RecordDeliveryTimeout(deliveryLimit),
-		kgo.ProducerLinger(0), kgo.MaxBufferedRecords(1<<20), kgo.UnknownTopicRetries(-1)) // it never blocks
+	client, err := r.newClient(
+		kgo.RequiredAcks(kgo.AllISRAcks()),
+		kgo.DefaultProduceTopic(r.recordsTopic),
+		kgo.RecordDeliveryTimeout(deliveryLimit),
+		kgo.ProducerLinger(0),
+		kgo.MaxBufferedRecords(1<<20), // Produce never blocks
+		kgo.UnknownTopicRetries(-1),
+	)
 	if err != nil {
 		return err
 	}
@@ -55,7 +61,10 @@ func (r *records) startProducer(name string) error {
 			}
 			key := name + "-" + strconv.Itoa(i)
 			w := r.ledger.sent()
-			client.Produce(context.Background(), &kgo.Record{Key: []byte(key), Value: []byte(strings.Repeat(key+" ", 1+i%20))}, func(rec *kgo.Record, err error) {
+			client.Produce(context.Background(), &kgo.Record{
+				Key:   []byte(key),
+				Value: []byte(strings.Repeat(key+" ", 1+i%20)),
+			}, func(rec *kgo.Record, err error) {
 				if r.ledger.answered(w, err); err != nil {
 					r.o.Log.Warn("a record failed", "key", key, "error", err)
 					return
@@ -82,7 +91,10 @@ func (r *records) flush(name string, client *kgo.Client) {
 		}
 		before := left
 		if left = client.BufferedProduceRecords(); left == before {
-			r.ledger.fault(check.Fault{Rule: "unanswered", What: fmt.Sprintf("%d records of %s to %s have waited for %v at the end", left, name, r.recordsTopic, r.o.Patience)})
+			r.ledger.fault(check.Fault{
+				Rule: "unanswered",
+				What: fmt.Sprintf("%d records of %s to %s have waited for %v at the end", left, name, r.recordsTopic, r.o.Patience),
+			})
 			return
 		}
 	}

@@ -84,7 +84,8 @@ func (s *Screen) clear() {
 // Line formats a status line, with rates since the snapshot before, whose age is ago.
 func (n Numbers) Line(before Numbers, ago time.Duration) string {
 	rate := func(now, then int) string { return Comma(int(float64(now-then) / max(ago.Seconds(), 0.001))) }
-	text := fmt.Sprintf("%s/s acknowledged, %s/s received, lag %s, longest wait %v", rate(n.Acked, before.Acked), rate(n.Received, before.Received),
+	text := fmt.Sprintf("%s/s acknowledged, %s/s received, lag %s, longest wait %v",
+		rate(n.Acked, before.Acked), rate(n.Received, before.Received),
 		Comma(n.Unread), n.Stall.Round(time.Millisecond))
 	if n.Faults > 0 {
 		text = fmt.Sprintf("FAILED (%d): %s", n.Faults, text) // a narrow terminal cuts off the end
@@ -128,7 +129,8 @@ func writeFaults(w io.Writer, faults []check.Fault) {
 func (v Verdict) String() string {
 	var b strings.Builder
 	if len(v.Faults) == 0 {
-		fmt.Fprintf(&b, "PASSED: all %s acknowledged records are there, once and in order, and %d groups have received each of them.\n", Comma(v.Acked), v.Groups)
+		fmt.Fprintf(&b, "PASSED: all %s acknowledged records are there, once and in order, and %d groups have received each of them.\n",
+			Comma(v.Acked), v.Groups)
 	} else {
 		fmt.Fprintf(&b, "FAILED, with %s acknowledged records. Violations: %s\n", Comma(v.Acked), Comma(len(v.Faults)))
 		writeFaults(&b, v.Faults)
@@ -136,9 +138,12 @@ func (v Verdict) String() string {
 	if v.Unfinished {
 		b.WriteString("Whether records were lost is not known: they could not be read at the end.")
 	} else {
-		fmt.Fprintf(&b, "%s transactions committed, %s aborted, %s with unknown outcome; %s offsets committed; %s writes to znodes, %s events; %s topics created; %s partitions reassigned.\n",
-			Comma(v.Committed), Comma(v.Aborted), Comma(v.Unknown), Comma(v.Commits), Comma(v.ZnodeWrites), Comma(v.Events), Comma(v.TopicsMade), Comma(v.Moves))
-		fmt.Fprintf(&b, "The longest wait for an acknowledgement was %v; %s records failed, %s were redelivered.", v.Stall.Round(time.Millisecond), Comma(v.Failed), Comma(v.Redelivered))
+		fmt.Fprintf(&b, "%s transactions committed, %s aborted, %s with unknown outcome; %s offsets committed; "+
+			"%s writes to znodes, %s events; %s topics created; %s partitions reassigned.\n",
+			Comma(v.Committed), Comma(v.Aborted), Comma(v.Unknown), Comma(v.Commits), Comma(v.ZnodeWrites),
+			Comma(v.Events), Comma(v.TopicsMade), Comma(v.Moves))
+		fmt.Fprintf(&b, "The longest wait for an acknowledgement was %v; %s records failed, %s were redelivered.",
+			v.Stall.Round(time.Millisecond), Comma(v.Failed), Comma(v.Redelivered))
 		fmt.Fprintf(&b, " Of %s additional records with acks=1, %s were lost.", Comma(v.AckedOne), Comma(v.LostOne))
 	}
 	if len(v.Unjudged) > 0 {

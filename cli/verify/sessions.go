@@ -69,7 +69,10 @@ func (ss sessions) holdEphemeral(s *session, path string, lastContact time.Time,
 		case err == nil:
 			lastContact = asked
 		case errors.Is(err, zk.ErrNoNode):
-			ss.ledger.fault(check.Fault{Rule: "ephemeral lost", What: fmt.Sprintf("%s was deleted although its session %#x is alive", path, owner)})
+			ss.ledger.fault(check.Fault{
+				Rule: "ephemeral lost",
+				What: fmt.Sprintf("%s was deleted although its session %#x is alive", path, owner),
+			})
 			return
 		}
 	}
@@ -81,8 +84,11 @@ func (ss sessions) holdEphemeral(s *session, path string, lastContact time.Time,
 	// Clients rely on only two thirds of the timeout, because a ZooKeeper leader learns of activity
 	// at its followers with a delay.
 	if ss.goesBefore(path, lastContact.Add(timeout*2/3)) {
-		ss.ledger.fault(check.Fault{Rule: "session ended early", What: fmt.Sprintf("session %#x has a timeout of %v, and %s was gone %v after it had written",
-			owner, timeout, path, time.Since(lastContact).Round(time.Millisecond))})
+		ss.ledger.fault(check.Fault{
+			Rule: "session ended early",
+			What: fmt.Sprintf("session %#x has a timeout of %v, and %s was gone %v after it had written",
+				owner, timeout, path, time.Since(lastContact).Round(time.Millisecond)),
+		})
 	}
 }
 
@@ -119,7 +125,10 @@ func (ss sessions) verifyEphemerals(ctx context.Context, s *session) []check.Fau
 		case err != nil:
 			return []check.Fault{{Rule: "unanswered", What: fmt.Sprintf("the children of %s: %v", ss.znodeRoot(), err)}}
 		default:
-			return []check.Fault{{Rule: "ephemeral stays", What: fmt.Sprintf("%v in %s have outlived their sessions", names, ss.znodeRoot())}}
+			return []check.Fault{{
+				Rule: "ephemeral stays",
+				What: fmt.Sprintf("%v in %s have outlived their sessions", names, ss.znodeRoot()),
+			}}
 		}
 	}
 }
@@ -174,7 +183,10 @@ func (ss sessions) watchOnce(s *session) (fired bool) {
 		default:
 			rule = "event lost"
 		}
-		ss.ledger.fault(check.Fault{Rule: rule, What: fmt.Sprintf("the watch of session %#x on version %d of %s", s.SessionID(), armed.Version, ss.znodeRoot())})
+		ss.ledger.fault(check.Fault{
+			Rule: rule,
+			What: fmt.Sprintf("the watch of session %#x on version %d of %s", s.SessionID(), armed.Version, ss.znodeRoot()),
+		})
 		return false
 	}
 	return false

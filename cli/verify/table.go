@@ -25,11 +25,20 @@ func (t *table) topic() string { return t.name + "-table" }
 
 func (t *table) start(ctx context.Context) error {
 	t.newest = map[string]check.Record{}
-	soon := map[string]*string{setting.CleanupPolicy.Name: new("compact"), setting.SegmentMs.Name: new("5000"), setting.MinCleanableDirtyRatio.Name: new("0.01")}
+	soon := map[string]*string{
+		setting.CleanupPolicy.Name:          new("compact"),
+		setting.SegmentMs.Name:              new("5000"),
+		setting.MinCleanableDirtyRatio.Name: new("0.01"),
+	}
 	if err := t.createTopic(ctx, t.topic(), 2, soon); err != nil {
 		return err
 	}
-	client, err := t.newClient(kgo.DefaultProduceTopic(t.topic()), kgo.RecordDeliveryTimeout(deliveryLimit), kgo.ProducerLinger(0), kgo.UnknownTopicRetries(-1))
+	client, err := t.newClient(
+		kgo.DefaultProduceTopic(t.topic()),
+		kgo.RecordDeliveryTimeout(deliveryLimit),
+		kgo.ProducerLinger(0),
+		kgo.UnknownTopicRetries(-1),
+	)
 	if err != nil {
 		return err
 	}

@@ -76,7 +76,10 @@ func (ts *topics) verify(ctx context.Context, v *Verdict) error {
 		case deleted && is:
 			v.Faults = append(v.Faults, check.Fault{Rule: "topic came back", What: name + " was deleted but still exists"})
 		case is && t.Err == nil && len(t.Partitions) != topicPartitions:
-			v.Faults = append(v.Faults, check.Fault{Rule: "wrong partitions", What: fmt.Sprintf("%s has %d partitions, but was created with %d", name, len(t.Partitions), topicPartitions)})
+			v.Faults = append(v.Faults, check.Fault{
+				Rule: "wrong partitions",
+				What: fmt.Sprintf("%s has %d partitions, but was created with %d", name, len(t.Partitions), topicPartitions),
+			})
 		}
 	}
 	return nil

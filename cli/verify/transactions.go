@@ -40,7 +40,13 @@ const maxTransactionRecords = 20
 func (t *transactions) start(context.Context) error {
 	const name = "transactions"
 	open := func() (*kgo.Client, error) {
-		return t.newClient(kgo.DefaultProduceTopic(t.transactionsTopic), kgo.TransactionalID(t.name), kgo.TransactionTimeout(20*time.Second), kgo.ProducerLinger(0), kgo.UnknownTopicRetries(-1))
+		return t.newClient(
+			kgo.DefaultProduceTopic(t.transactionsTopic),
+			kgo.TransactionalID(t.name),
+			kgo.TransactionTimeout(20*time.Second),
+			kgo.ProducerLinger(0),
+			kgo.UnknownTopicRetries(-1),
+		)
 	}
 	client, err := open()
 	if err != nil {
@@ -181,7 +187,12 @@ func (t *transactions) verify(_ context.Context, v *Verdict) error {
 			v.Unknown++
 		}
 	}
-	v.Faults = slices.Concat(v.Faults, onceInOrder(t.acks.Acks(), t.finalRecords()), check.NoAborted(t.final, t.outcomes), check.Whole(t.final, t.outcomes))
+	v.Faults = slices.Concat(
+		v.Faults,
+		onceInOrder(t.acks.Acks(), t.finalRecords()),
+		check.NoAborted(t.final, t.outcomes),
+		check.Whole(t.final, t.outcomes),
+	)
 	return nil
 }
 

@@ -108,8 +108,19 @@ func Start(ctx, life context.Context, o Options) (*Run, error) {
 func newRun(l *load) *Run {
 	r := &Run{load: l, records: &records{load: l}, transactions: &transactions{load: l}, acksOne: &acksOne{load: l}}
 	r.groups = &groups{load: l, records: r.records, transactions: r.transactions}
-	r.workloads = []workload{r.records, r.groups, r.transactions, r.acksOne, &znodes{load: l}, &commits{load: l}, &table{load: l}, &topics{load: l}, marks{l}, moves{l},
-		handovers{l, r.groups}}
+	r.workloads = []workload{
+		r.records,
+		r.groups,
+		r.transactions,
+		r.acksOne,
+		&znodes{load: l},
+		&commits{load: l},
+		&table{load: l},
+		&topics{load: l},
+		marks{l},
+		moves{l},
+		handovers{l, r.groups},
+	}
 	return r
 }
 

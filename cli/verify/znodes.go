@@ -163,7 +163,10 @@ func (zs *znodes) write(conn *session, z *znode, seen *sightings) (written bool)
 		return false
 	}
 	if before, back := seen.see(conn, z.path, expects); back && conn.SessionID() == began {
-		zs.ledger.fault(check.Fault{Rule: "went back", What: fmt.Sprintf("a session saw version %d of %s, and then %d", before, z.path, expects)})
+		zs.ledger.fault(check.Fault{
+			Rule: "went back",
+			What: fmt.Sprintf("a session saw version %d of %s, and then %d", before, z.path, expects),
+		})
 	}
 	if expects == noZnode {
 		if expects = 0; z.create(conn) != nil {
@@ -220,7 +223,10 @@ func (zs *znodes) set(conn *session, z *znode, expects int32) (*zk.Stat, error) 
 	}
 	twin, own := parts[0].Stat, parts[1].Stat
 	if twin.Version != own.Version {
-		zs.ledger.fault(check.Fault{Rule: "torn multi", What: fmt.Sprintf("%s has version %d, and its twin %d", z.path, own.Version, twin.Version)})
+		zs.ledger.fault(check.Fault{
+			Rule: "torn multi",
+			What: fmt.Sprintf("%s has version %d, and its twin %d", z.path, own.Version, twin.Version),
+		})
 	}
 	return own, nil
 }

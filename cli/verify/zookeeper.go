@@ -36,7 +36,13 @@ type session struct {
 func (l *load) dialZooKeeper() (s *session, err error) {
 	s = &session{connect: l.dialTimeout}
 	servers, _, _ := strings.Cut(l.o.ZooKeeper, "/")
-	s.Conn, _, err = zk.Connect(strings.Split(servers, ","), znodeSession, zk.WithDialer(s.dial), zk.WithLogInfo(false), zk.WithLogger(quiet{}))
+	s.Conn, _, err = zk.Connect(
+		strings.Split(servers, ","),
+		znodeSession,
+		zk.WithDialer(s.dial),
+		zk.WithLogInfo(false),
+		zk.WithLogger(quiet{}),
+	)
 	return s, err
 }
 

@@ -210,8 +210,15 @@ func (c *Consumer) Run(ctx context.Context) (err error) {
 	if hosts == nil {
 		hosts = zk.NewDNSHostProvider()
 	}
-	conn, _, err := zk.Connect(c.servers, c.cfg.SessionTimeout, zk.WithEventCallback(c.state.event), zk.WithLogInfo(false), zk.WithDialer(dial), zk.WithHostProvider(hosts),
-		zk.WithLogger(zkLog{c.cfg.Log}))
+	conn, _, err := zk.Connect(
+		c.servers,
+		c.cfg.SessionTimeout,
+		zk.WithEventCallback(c.state.event),
+		zk.WithLogInfo(false),
+		zk.WithDialer(dial),
+		zk.WithHostProvider(hosts),
+		zk.WithLogger(zkLog{c.cfg.Log}),
+	)
 	if err != nil {
 		return fmt.Errorf("zookeeper %s: %w", c.cfg.ZooKeeper, err)
 	}

@@ -33,18 +33,20 @@ const (
 var reasons = map[reason]string{
 	ephemeral:         "ephemeral: clients recreate them in their new sessions",
 	zooKeeperInternal: "ZooKeeper's internal znodes, including quotas",
-	kafkaMetadata:     "Kafka's own metadata: migrate topics and records with barnabas mirror, and configurations, quotas, credentials and ACLs with --kafka-settings",
-	root:              "the root znode: the target keeps its own data and ACL",
-	targetOnly:        "only at the target: kept without --delete, or while a session owns them",
-	unreadable:        "the source's ACL denies read access: supply credentials with --auth",
-	hidden:            "the source masks the digests in their ACL: use --auth with credentials that have ADMIN permission, or those of a super user",
-	exposed:           "they contain password hashes that the source protects and the target would expose: configure an authorizer and import as a super user (--command-config)",
-	forbidden:         "denied by an ACL at the target: import as a super user (--auth for the superDigest, or --command-config)",
-	oversized:         "larger than the target's limit of 1 MiB, including path and ACL",
-	occupied:          "the target has an ephemeral znode at that path",
-	aliasConflict:     "the source has the same name outside the chroot, and both map to one znode at the target (zookeeper.chroots): rename one",
-	counterRejected:   "the sequence counter could not be raised: import as a super user (--auth for the superDigest, or --command-config)",
-	refused:           "rejected by the target, which may be full (zookeeper.max.bytes): see its log",
+	kafkaMetadata: "Kafka's own metadata: migrate topics and records with barnabas mirror, " +
+		"and configurations, quotas, credentials and ACLs with --kafka-settings",
+	root:       "the root znode: the target keeps its own data and ACL",
+	targetOnly: "only at the target: kept without --delete, or while a session owns them",
+	unreadable: "the source's ACL denies read access: supply credentials with --auth",
+	hidden:     "the source masks the digests in their ACL: use --auth with credentials that have ADMIN permission, or those of a super user",
+	exposed: "they contain password hashes that the source protects and the target would expose: " +
+		"configure an authorizer and import as a super user (--command-config)",
+	forbidden:       "denied by an ACL at the target: import as a super user (--auth for the superDigest, or --command-config)",
+	oversized:       "larger than the target's limit of 1 MiB, including path and ACL",
+	occupied:        "the target has an ephemeral znode at that path",
+	aliasConflict:   "the source has the same name outside the chroot, and both map to one znode at the target (zookeeper.chroots): rename one",
+	counterRejected: "the sequence counter could not be raised: import as a super user (--auth for the superDigest, or --command-config)",
+	refused:         "rejected by the target, which may be full (zookeeper.max.bytes): see its log",
 }
 
 // reasonFor maps the result code of a write to a reason, or to 0 if there is nothing to report.

@@ -48,7 +48,16 @@ func (e *ensemble) children(ctx context.Context, path string) ([]string, int32, 
 }
 
 func nodeOf(n zkclient.Node) Node {
-	return Node{Data: n.Data, ACL: n.ACL, Creates: n.Creates, Children: n.Children, Ephemeral: n.Ephemeral, Container: n.Container, TTL: n.TTL, czxid: n.Czxid}
+	return Node{
+		Data:      n.Data,
+		ACL:       n.ACL,
+		Creates:   n.Creates,
+		Children:  n.Children,
+		Ephemeral: n.Ephemeral,
+		Container: n.Container,
+		TTL:       n.TTL,
+		czxid:     n.Czxid,
+	}
 }
 
 // Files is the tree in the files of a stopped ZooKeeper 3.4 to 3.9.

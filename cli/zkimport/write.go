@@ -137,7 +137,8 @@ func (im *Import) raiseCounter(ctx context.Context, path string, creates, here i
 	return nil
 }
 
-var errLevel = fmt.Errorf("the target cannot import sequence counters, so locks and queues would break: it must be barnabas at feature level 2 or higher (upgrade all nodes, then run `barnabas cluster level`)")
+var errLevel = fmt.Errorf("the target cannot import sequence counters, so locks and queues would break: " +
+	"it must be barnabas at feature level 2 or higher (upgrade all nodes, then run `barnabas cluster level`)")
 
 // remove deletes a subtree at the target, except for ephemeral znodes and their ancestors.
 func (im *Import) remove(ctx context.Context, dir string) error {

@@ -25,8 +25,10 @@ const serviceAccountDir = "/var/run/secrets/kubernetes.io/serviceaccount"
 // downward API does not expose a node's labels, and the image has no other HTTP client.
 func nodeLabelCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "kubernetes-node-label NODE LABEL FILE", Short: "Write a label of a Kubernetes node to a file",
-		Hidden: true, Args: cobra.ExactArgs(3),
+		Use:    "kubernetes-node-label NODE LABEL FILE",
+		Short:  "Write a label of a Kubernetes node to a file",
+		Hidden: true,
+		Args:   cobra.ExactArgs(3),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			node, label, file := args[0], args[1], args[2]
 			host, port := os.Getenv("KUBERNETES_SERVICE_HOST"), os.Getenv("KUBERNETES_SERVICE_PORT")
@@ -58,7 +60,10 @@ func nodeLabel(ctx context.Context, address, credentialsDir, node, label string)
 		return "", err
 	}
 	request.Header.Set("Authorization", "Bearer "+strings.TrimSpace(string(token)))
-	client := http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true}}
+	client := http.Client{
+		Timeout:   30 * time.Second,
+		Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true},
+	}
 	response, err := client.Do(request)
 	if err != nil {
 		return "", err

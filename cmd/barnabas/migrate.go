@@ -56,10 +56,25 @@ raised, and the groups whose sides are still separate.
 With a zoo.cfg it deletes ZooKeeper's snapshots and transaction logs. After a rollback it deletes barnabas's files instead.`
 
 func migrateCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "migrate", Short: "Migrate a Kafka and ZooKeeper cluster in place, or roll it back", Long: migrateHelp, Args: cobra.NoArgs,
+	cmd := &cobra.Command{
+		Use:     "migrate",
+		Short:   "Migrate a Kafka and ZooKeeper cluster in place, or roll it back",
+		Long:    migrateHelp,
+		Args:    cobra.NoArgs,
 		Example: "  barnabas migrate check --config /etc/kafka/server.properties",
-		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
-	cmd.AddCommand(migrateDropIn(), migrateCheck(), migratePrepare(), migrateSwitch(), migrateRehearse(), migrateAdopt(), migrateVerify(), migrateRollback(), migrateFinish())
+		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(
+		migrateDropIn(),
+		migrateCheck(),
+		migratePrepare(),
+		migrateSwitch(),
+		migrateRehearse(),
+		migrateAdopt(),
+		migrateVerify(),
+		migrateRollback(),
+		migrateFinish(),
+	)
 	return cmd
 }
 
@@ -116,7 +131,11 @@ func migrateRehearse() *cobra.Command {
 		if err != nil {
 			return cli.Usage(err)
 		}
-		report, err := h.Rehearse(s.Context(), migrate.Rehearsal{BytesPerSecond: bytesPerSecond, Peers: *peers, NodeConfig: h.AdoptedConfig})
+		report, err := h.Rehearse(s.Context(), migrate.Rehearsal{
+			BytesPerSecond: bytesPerSecond,
+			Peers:          *peers,
+			NodeConfig:     h.AdoptedConfig,
+		})
 		if err = s.print(report, err); err == nil && report.Findings.Blockers() > 0 {
 			err = fmt.Errorf("found %s", display.Count(report.Findings.Blockers(), "blocker"))
 		}

@@ -51,8 +51,14 @@ func newMigrateStep(name, short string, exampleFlags ...string) *migrateStep {
 	for _, flags := range exampleFlags {
 		examples = append(examples, "  barnabas migrate "+name+" --config /etc/kafka/server.properties"+flags)
 	}
-	s := &migrateStep{Command: &cobra.Command{Use: name, Short: short, Args: cobra.NoArgs, Example: strings.Join(examples, "\n")}}
-	s.Flags().StringVarP(&s.file, "config", "c", os.Getenv("BARNABAS_CONFIG"), "the broker's server.properties, or the zoo.cfg of a host without a broker")
+	s := &migrateStep{Command: &cobra.Command{
+		Use:     name,
+		Short:   short,
+		Args:    cobra.NoArgs,
+		Example: strings.Join(examples, "\n"),
+	}}
+	s.Flags().StringVarP(&s.file, "config", "c", os.Getenv("BARNABAS_CONFIG"),
+		"the broker's server.properties, or the zoo.cfg of a host without a broker")
 	s.Flags().StringArrayVar(&s.overrides, "override", nil, "set key=value, as with kafka-server-start; may be repeated")
 	return s
 }
@@ -67,7 +73,8 @@ func (s *migrateStep) sourceFlags() {
 
 func (s *migrateStep) zooKeeperFlags() {
 	f := s.Flags()
-	f.StringVar(&s.zooKeeperConfig, "zookeeper-config", "", "client properties for ZooKeeper (default: the broker's zookeeper.ssl.* and JAAS Client section)")
+	f.StringVar(&s.zooKeeperConfig, "zookeeper-config", "",
+		"client properties for ZooKeeper (default: the broker's zookeeper.ssl.* and JAAS Client section)")
 	f.StringVar(&s.zooKeeperAuth, "zookeeper-auth", "", "file of addauth credentials, one per line, such as digest user:password")
 }
 
@@ -75,12 +82,17 @@ func (s *migrateStep) importFlags() {
 	s.sourceFlags()
 	f := s.Flags()
 	f.StringVar(&s.secretFile, "secret-file", "", "file with a secret that all hosts share, such as the output of \"openssl rand -hex 16\"")
-	f.StringSliceVarP(&s.nodes, "nodes", "n", nil, "cluster ports of the brokers, ID@host:port,... (default: from ZooKeeper, while they run)")
+	f.StringSliceVarP(&s.nodes, "nodes", "n", nil,
+		"cluster ports of the brokers, ID@host:port,... (default: from ZooKeeper, while they run)")
 	s.zooKeeperFilesFlag()
-	f.StringSliceVar(&s.options.ExcludedTopics, "exclude-topic", nil, "topics to leave out, the same on all hosts; an empty value clears the list")
-	f.StringSliceVar(&s.options.CorruptSegments, "exclude-corrupt", nil, "segments whose invalid batches are left out because no replica has them intact, as TOPIC-PARTITION/FILE.log")
-	f.BoolVar(&s.options.LinkOldSegments, "link-old-segments", false, "link sealed segments in message formats 0 and 1 and convert them on every read (default: only if copies do not fit)")
-	f.StringVar(&s.options.ZooConfig, "zoo-cfg", "", "zoo.cfg of the ZooKeeper server on this broker's host (default: that of the running server)")
+	f.StringSliceVar(&s.options.ExcludedTopics, "exclude-topic", nil,
+		"topics to leave out, the same on all hosts; an empty value clears the list")
+	f.StringSliceVar(&s.options.CorruptSegments, "exclude-corrupt", nil,
+		"segments whose invalid batches are left out because no replica has them intact, as TOPIC-PARTITION/FILE.log")
+	f.BoolVar(&s.options.LinkOldSegments, "link-old-segments", false,
+		"link sealed segments in message formats 0 and 1 and convert them on every read (default: only if copies do not fit)")
+	f.StringVar(&s.options.ZooConfig, "zoo-cfg", "",
+		"zoo.cfg of the ZooKeeper server on this broker's host (default: that of the running server)")
 	f.StringVar(&s.options.Chroot, "chroot", "", "with a zoo.cfg, the chroot of the Kafka cluster if there are several")
 	f.BoolVar(&s.options.AcceptDataLoss, "accept-data-loss", false, "with --without, let an out-of-sync replica lead if no other is left")
 }
@@ -135,7 +147,8 @@ func (s *migrateStep) parseOptions() (err error) {
 			return fmt.Errorf("--secret-file: %w", err)
 		}
 		if o.Secret = strings.TrimSpace(text); len(o.Secret) < minSecretLength || !utf8.ValidString(text) || strings.Contains(o.Secret, "${") {
-			return fmt.Errorf("--secret-file needs at least %d random letters or digits: create it with `openssl rand -hex 16`", minSecretLength)
+			return fmt.Errorf("--secret-file needs at least %d random letters or digits: create it with `openssl rand -hex 16`",
+				minSecretLength)
 		}
 	}
 	for _, b := range slices.Compact(slices.Sorted(slices.Values(s.without))) {

@@ -74,7 +74,8 @@ func (p *migrateProgress) update(step string, done, total int64) {
 		return
 	}
 	p.clear()
-	fmt.Fprintf(p.out, "%s: %d%% (%s of %s)", step, 100*min(done, total)/max(total, 1), migrate.FormatBytes(done), migrate.FormatBytes(total))
+	fmt.Fprintf(p.out, "%s: %d%% (%s of %s)",
+		step, 100*min(done, total)/max(total, 1), migrate.FormatBytes(done), migrate.FormatBytes(total))
 	if p.drawn, p.next = terminal.Is(p.out), now.Add(200*time.Millisecond); !p.drawn {
 		fmt.Fprintln(p.out)
 		p.next = now.Add(10 * time.Second)

@@ -56,7 +56,8 @@ func migrateRollback() *cobra.Command {
 	f.BoolVar(&s.discard, "discard", false, "keep Kafka's own files, without what was written to barnabas")
 	f.BoolVar(&s.yes, "yes", false, "do not ask for confirmation")
 	f.BoolVar(&s.options.OverwriteKafka, "overwrite-kafka", false, "keep barnabas's state although Kafka has run since the switch")
-	f.StringVar(&s.rate, "rate", "100MiB", "maximum bytes to read per second while the node serves; 0 is unlimited. A dry run has no default")
+	f.StringVar(&s.rate, "rate", "100MiB",
+		"maximum bytes to read per second while the node serves; 0 is unlimited. A dry run has no default")
 	f.StringSliceVar(&s.inside, "inside-chroot", nil, "new top-level znodes that belong inside Kafka's chroot")
 	f.StringSliceVar(&s.outside, "outside-chroot", nil, "new top-level znodes that belong outside Kafka's chroot")
 	f.StringVar(&s.step, "step", "", "run one step for a rollback")

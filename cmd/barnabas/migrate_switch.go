@@ -26,18 +26,25 @@ off, and pass --resolve on each waiting host: commit if any host has printed "DE
 start the lost host without a network first. If it has committed, stop its node and run "migrate rollback --discard" there.`
 
 func migrateSwitch() *cobra.Command {
-	s := newMigrateStep("switch", "Replace the running Kafka and ZooKeeper with a short pause", "", " --command-config admin.properties --yes",
-		" --unit= --kafka-stop 'service kafka stop' --kafka-start 'service kafka start'")
+	s := newMigrateStep(
+		"switch",
+		"Replace the running Kafka and ZooKeeper with a short pause",
+		"",
+		" --command-config admin.properties --yes",
+		" --unit= --kafka-stop 'service kafka stop' --kafka-start 'service kafka start'",
+	)
 	s.Long = switchHelp
 	s.zooKeeperFlags()
 	s.unitFlag()
 	var o migrate.SwitchOptions
 	f := s.Flags()
-	f.DurationVar(&o.MaxPause, "max-pause", 8*time.Second, "return to Kafka after this pause; beyond replica.lag.time.max.ms, Kafka then shrinks its ISRs")
+	f.DurationVar(&o.MaxPause, "max-pause", 8*time.Second,
+		"return to Kafka after this pause; beyond replica.lag.time.max.ms, Kafka then shrinks its ISRs")
 	f.DurationVar(&o.Wait, "wait", 30*time.Minute, "how long to wait for the other hosts before the pause")
 	s.agentFlags(&o)
 	s.supervisorFlags(&o)
-	f.BoolVar(&o.SkipRehearsal, "skip-rehearsal", false, "do not read the import back or try the unit, for example after \"migrate rehearse\"")
+	f.BoolVar(&o.SkipRehearsal, "skip-rehearsal", false,
+		"do not read the import back or try the unit, for example after \"migrate rehearse\"")
 	f.BoolVar(&s.yes, "yes", false, "do not ask for confirmation")
 	rate := f.String("rate", "100MiB", "maximum bytes to read per second while Kafka serves; 0 is unlimited")
 	clientFile := f.String("command-config", "", "Kafka client properties file of a super user, for the verification")
@@ -81,7 +88,8 @@ func (s *migrateStep) supervisorFlags(o *migrate.SwitchOptions) {
 func (s *migrateStep) agentFlags(o *migrate.SwitchOptions) {
 	f := s.Flags()
 	f.IntVar(&o.Port, "port", 7945, "port that the broker with the lowest ID opens for the other hosts")
-	f.StringVar(&o.StateDir, "state-dir", "/var/lib/barnabas-switch", "directory for the state of the switch and the rollback, which must survive a reboot")
+	f.StringVar(&o.StateDir, "state-dir", "/var/lib/barnabas-switch",
+		"directory for the state of the switch and the rollback, which must survive a reboot")
 	f.StringVar(&o.Resolve, "resolve", "", "decide in place of a lost broker: commit or abort")
 }
 

@@ -34,7 +34,8 @@ func migrateVerify() *cobra.Command {
 	f := s.Flags()
 	f.StringSliceVarP(&o.Brokers, "bootstrap-server", "b", nil, "brokers, host:port,... (default: this broker's advertised listener)")
 	clientFile := f.String("command-config", "", "Kafka client properties file of a super user")
-	f.StringSliceVar(&s.options.ZooKeeperFiles, "zookeeper-files", nil, "read a stopped ZooKeeper server's dataDir[,dataLogDir] instead of the copy that adopt made")
+	f.StringSliceVar(&s.options.ZooKeeperFiles, "zookeeper-files", nil,
+		"read a stopped ZooKeeper server's dataDir[,dataLogDir] instead of the copy that adopt made")
 	f.BoolVar(&o.Exact, "exact", false, "count changes since the switch as differences")
 	f.DurationVar(&o.Wait, "wait", defaultVerifyWait, "how long high watermarks may take to reach the ends of Kafka's logs")
 	f.Var(&ignore, "ignore", "accept the differences whose line matches; may be repeated")

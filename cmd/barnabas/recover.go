@@ -36,7 +36,11 @@ In a container, restart the nodes in maintenance mode (barnabas.maintenance=true
 func recoverCommand() *cobra.Command {
 	var backup string
 	var yes bool
-	cmd := &cobra.Command{Use: "recover DIRECTORY", Short: "Recover a cluster from one node after a permanent loss of quorum", Long: recoverHelp, Args: cobra.ExactArgs(1),
+	cmd := &cobra.Command{
+		Use:     "recover DIRECTORY",
+		Short:   "Recover a cluster from one node after a permanent loss of quorum",
+		Long:    recoverHelp,
+		Args:    cobra.ExactArgs(1),
 		Example: "  barnabas cluster recover /var/lib/barnabas\n  barnabas cluster recover /var/lib/barnabas --yes",
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			dir, err := livedata.Resolve(args[0])
@@ -73,13 +77,16 @@ func recoverCommand() *cobra.Command {
 			}
 			if err == nil {
 				_, err = fmt.Fprintln(out, "then run `barnabas cluster certify` to lock out the lost nodes and let other nodes become voters\n"+
-					"partitions stay unavailable until all their replicas are back; if a node is permanently lost, start all others and accept the loss of its records:\n"+
+					"partitions stay unavailable until all their replicas are back; "+
+					"if a node is permanently lost, start all others and accept the loss of its records:\n"+
 					"  barnabas topic elect --all --unclean\n"+
 					"retention and compaction are paused: once the partitions are online, run `barnabas cluster retention` to review and resume them")
 			}
 			return err
-		}}
-	cmd.Flags().StringVar(&backup, "from", "", `restore this file from "barnabas cluster backup" instead of using the node's own metadata; - is standard input`)
+		},
+	}
+	cmd.Flags().StringVar(&backup, "from", "",
+		`restore this file from "barnabas cluster backup" instead of using the node's own metadata; - is standard input`)
 	cmd.Flags().BoolVar(&yes, "yes", false, "apply the changes instead of only printing them")
 	return cmd
 }
@@ -115,9 +122,12 @@ func describeRemains(out io.Writer, a node.Account, backup string) {
 	if backup != "" {
 		what = "the backup"
 	}
-	fmt.Fprintf(out, "cluster %s: %s ends at entry %d, of %s, with %s and %s\n", a.Cluster, what, a.Entry, a.Written.Format(time.DateTime), display.Count(a.Topics, "topic"), display.Count(a.Nodes, "node"))
+	fmt.Fprintf(out, "cluster %s: %s ends at entry %d, of %s, with %s and %s\n",
+		a.Cluster, what, a.Entry, a.Written.Format(time.DateTime), display.Count(a.Topics, "topic"), display.Count(a.Nodes, "node"))
 	if a.ObjectStore != "" {
-		fmt.Fprintf(out, "the recovered cluster takes over the backup in %s unless the original still runs: for a rehearsal on a copy, remove object.storage.url\n", a.ObjectStore)
+		fmt.Fprintf(out, "the recovered cluster takes over the backup in %s unless the original still runs: "+
+			"for a rehearsal on a copy, remove object.storage.url\n",
+			a.ObjectStore)
 	}
 	if a.Own > a.Entry {
 		fmt.Fprintf(out, "this node's own metadata is newer, and ends at entry %d: omit --from to lose less\n", a.Own)
@@ -125,5 +135,6 @@ func describeRemains(out io.Writer, a node.Account, backup string) {
 	if len(a.Lost) > 0 {
 		fmt.Fprintln(out, "voters to be removed:", strings.Join(a.Lost, ", "))
 	}
-	fmt.Fprintln(out, "changes after that entry are lost: offset commits (consumers will read some records again), transaction outcomes, new topics, reassignments, and changes to users, ACLs and groups")
+	fmt.Fprintln(out, "changes after that entry are lost: offset commits (consumers will read some records again), "+
+		"transaction outcomes, new topics, reassignments, and changes to users, ACLs and groups")
 }

@@ -51,7 +51,10 @@ type serverOptions struct {
 func serverCommand() *cobra.Command {
 	var o serverOptions
 	cmd := &cobra.Command{
-		Use: "server [FILE]", Short: "Run one broker", Long: serverHelp, Args: cobra.MaximumNArgs(1),
+		Use:   "server [FILE]",
+		Short: "Run one broker",
+		Long:  serverHelp,
+		Args:  cobra.MaximumNArgs(1),
 		Example: "  barnabas server --init\n" +
 			"  barnabas server --config /etc/kafka/server.properties\n" +
 			"  barnabas server --config server.properties --join kafka1:7946 --token ...\n" +
@@ -74,7 +77,8 @@ func serverCommand() *cobra.Command {
 	f.StringArrayVar(&o.overrides, "override", nil, "set key=value, as with kafka-server-start; may be repeated")
 	f.Var(f.Lookup("override").Value, "set", "alias of --override")
 	f.BoolVar(&o.check, "check", false, "check the configuration, print its values without secrets, and exit")
-	f.BoolVar(&o.init, "init", false, "initialize a single-node cluster, or the configured KRaft quorum, if this node belongs to no cluster")
+	f.BoolVar(&o.init, "init", false,
+		"initialize a single-node cluster, or the configured KRaft quorum, if this node belongs to no cluster")
 	f.BoolVar(&o.health, "health", false, "check that the running broker with this configuration is ready, and exit")
 	f.StringVar(&o.defaultLogDir, "default-log-dir", "", "data directory to use if no file, variable or flag sets log.dirs")
 	f.BoolVar(&o.listKeys, "list-keys", false, "print every key with its default and environment variable, and exit")
@@ -102,7 +106,14 @@ func runServer(cmd *cobra.Command, o serverOptions) error {
 		return err
 	}
 	defer ignoreHangups(log)()
-	from := configload.Sources{File: o.file, Environ: os.Environ(), Flags: cmd.Flags(), Overrides: o.overrides, DefaultLogDir: o.defaultLogDir, Init: o.init || o.health}
+	from := configload.Sources{
+		File:          o.file,
+		Environ:       os.Environ(),
+		Flags:         cmd.Flags(),
+		Overrides:     o.overrides,
+		DefaultLogDir: o.defaultLogDir,
+		Init:          o.init || o.health,
+	}
 	if os.Getenv(migrate.TrialVariable) != "" {
 		_, err := from.LoadAdopted()
 		return err
@@ -149,7 +160,9 @@ func runServer(cmd *cobra.Command, o serverOptions) error {
 		log.Info("failed to raise the timer slack; small requests cost more CPU time", "error", err)
 	}
 	for _, f := range platform.Fallbacks() {
-		log.Warn("a system call is unavailable; allow it in the systemd unit's SystemCallFilter or the container's seccomp profile, or upgrade the kernel if it lacks the call",
+		log.Warn("a system call is unavailable; "+
+			"allow it in the systemd unit's SystemCallFilter or the container's seccomp profile, "+
+			"or upgrade the kernel if it lacks the call",
 			"call", f.Call, "consequence", f.Consequence, "error", f.Err)
 	}
 	ctx := cmd.Context()

@@ -22,13 +22,36 @@ const VariablePrefix = "BARNABAS_CLIENT_"
 // SecurityKeys are the client properties that secure a connection, with Java's and librdkafka's names.
 var SecurityKeys = []string{
 	"security.protocol",
-	"sasl.mechanism", "sasl.mechanisms", "sasl.jaas.config", "sasl.username", "sasl.password", "sasl.oauthbearer.token.endpoint.url",
-	"sasl.oauthbearer.client.id", "sasl.oauthbearer.client.secret", "sasl.oauthbearer.scope", "sasl.oauthbearer.extensions",
-	"sasl.oauthbearer.client.credentials.client.id", "sasl.oauthbearer.client.credentials.client.secret", "sasl.oauthbearer.header.urlencode",
-	"sasl.kerberos.service.name", "sasl.kerberos.keytab", "sasl.kerberos.principal",
-	"ssl.keystore.type", "ssl.keystore.location", "ssl.keystore.password", "ssl.keystore.key", "ssl.keystore.certificate.chain", "ssl.key.password",
-	"ssl.truststore.type", "ssl.truststore.location", "ssl.truststore.password", "ssl.truststore.certificates",
-	"ssl.endpoint.identification.algorithm", "ssl.ca.location", "ssl.key.location", "ssl.certificate.location",
+	"sasl.mechanism",
+	"sasl.mechanisms",
+	"sasl.jaas.config",
+	"sasl.username",
+	"sasl.password",
+	"sasl.oauthbearer.token.endpoint.url",
+	"sasl.oauthbearer.client.id",
+	"sasl.oauthbearer.client.secret",
+	"sasl.oauthbearer.scope",
+	"sasl.oauthbearer.extensions",
+	"sasl.oauthbearer.client.credentials.client.id",
+	"sasl.oauthbearer.client.credentials.client.secret",
+	"sasl.oauthbearer.header.urlencode",
+	"sasl.kerberos.service.name",
+	"sasl.kerberos.keytab",
+	"sasl.kerberos.principal",
+	"ssl.keystore.type",
+	"ssl.keystore.location",
+	"ssl.keystore.password",
+	"ssl.keystore.key",
+	"ssl.keystore.certificate.chain",
+	"ssl.key.password",
+	"ssl.truststore.type",
+	"ssl.truststore.location",
+	"ssl.truststore.password",
+	"ssl.truststore.certificates",
+	"ssl.endpoint.identification.algorithm",
+	"ssl.ca.location",
+	"ssl.key.location",
+	"ssl.certificate.location",
 }
 
 // Properties reads a properties file or JSON object, if one is named, and applies the client
@@ -73,12 +96,14 @@ func WarnIgnored(w io.Writer, source string, settings map[string]string, used []
 		case slices.Contains(used, key), javaconf.IsProviderKey(key), selectsStandardOAuth(key, settings[key]):
 		case !slices.Contains(SecurityKeys, key):
 			unsupported = append(unsupported, key)
-		case strings.HasPrefix(key, "sasl.") && !strings.HasPrefix(protocol, "SASL_"), strings.HasPrefix(key, "ssl.") && !strings.HasSuffix(protocol, "SSL"):
+		case strings.HasPrefix(key, "sasl.") && !strings.HasPrefix(protocol, "SASL_"),
+			strings.HasPrefix(key, "ssl.") && !strings.HasSuffix(protocol, "SSL"):
 			inactive = append(inactive, key)
 		}
 	}
 	if len(unsupported) > 0 {
-		fmt.Fprintf(w, "warning: %s: ignoring %s; check the spelling, or use this command's flags\n", source, strings.Join(unsupported, ", "))
+		fmt.Fprintf(w, "warning: %s: ignoring %s; check the spelling, or use this command's flags\n",
+			source, strings.Join(unsupported, ", "))
 	}
 	if len(inactive) > 0 {
 		fmt.Fprintf(w, "warning: %s: ignoring %s because security.protocol is %s\n", source, strings.Join(inactive, ", "), protocol)

@@ -25,7 +25,10 @@ func Read(name string, environ []string) (map[string]string, error) {
 	if ca := set["ssl.ca.location"]; ca != "" && ca != "probe" && set["ssl.truststore.location"] == "" {
 		set["ssl.truststore.location"] = ca
 	}
-	for key, javaKey := range map[string]string{"ssl.key.location": "ssl.keystore.key", "ssl.certificate.location": "ssl.keystore.certificate.chain"} {
+	for key, javaKey := range map[string]string{
+		"ssl.key.location":         "ssl.keystore.key",
+		"ssl.certificate.location": "ssl.keystore.certificate.chain",
+	} {
 		if set[key] != "" && set[javaKey] == "" && set["ssl.keystore.location"] == "" {
 			pem, err := textfile.Read(set[key])
 			if err != nil {

@@ -42,7 +42,15 @@ func ReadAccountWith(name string, environ []string) (who Account, err error) {
 	if err != nil {
 		return who, cmdline.Usage(fmt.Errorf("--command-config: %w", err))
 	}
-	return Account{Protocol: auth.Protocol, mechanism: auth.Mechanism, login: auth.SASL, user: auth.User, password: auth.Password, TLS: auth.TLS, Settings: set}, nil
+	return Account{
+		Protocol:  auth.Protocol,
+		mechanism: auth.Mechanism,
+		login:     auth.SASL,
+		user:      auth.User,
+		password:  auth.Password,
+		TLS:       auth.TLS,
+		Settings:  set,
+	}, nil
 }
 
 // MaySendSecretsTo reports whether a request to host may carry a password or other credentials. TLS

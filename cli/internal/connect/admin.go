@@ -32,14 +32,16 @@ type AdminPort struct {
 // AddFlags adds --admin, with the given help, --bootstrap-server and --command-config.
 func (p *AdminPort) AddFlags(cmd *cobra.Command, help string) {
 	p.AddFlagsWithoutBrokers(cmd, help)
-	cmd.Flags().StringVarP(&p.Brokers, "bootstrap-server", "b", "", "brokers, host:port,...; uses the admin port of the first that responds")
+	cmd.Flags().StringVarP(&p.Brokers, "bootstrap-server", "b", "",
+		"brokers, host:port,...; uses the admin port of the first that responds")
 	cmd.MarkFlagsMutuallyExclusive("admin", "bootstrap-server")
 }
 
 // AddFlagsWithoutBrokers omits --bootstrap-server, for commands that run before the Kafka port opens.
 func (p *AdminPort) AddFlagsWithoutBrokers(cmd *cobra.Command, help string) {
 	cmd.Flags().StringVarP(&p.List, "admin", "a", "localhost:8080", help+"; accepts http:// and https:// URLs")
-	cmd.Flags().StringVar(&p.Config, "command-config", "", "Kafka client properties file: security.protocol, ssl.* and the user name and password in sasl.jaas.config")
+	cmd.Flags().StringVar(&p.Config, "command-config", "",
+		"Kafka client properties file: security.protocol, ssl.* and the user name and password in sasl.jaas.config")
 }
 
 // AdminCaller holds the credentials for admin API requests.
@@ -86,7 +88,11 @@ func discoverAdminPort(ctx context.Context, one Brokers) (admin, cluster string,
 	}
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	for _, b := range all.Brokers {
-		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: fmt.Sprint(b.NodeID), ConfigNames: []string{"admin.port"}})
+		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{
+			ResourceType: kmsg.ConfigResourceTypeBroker,
+			ResourceName: fmt.Sprint(b.NodeID),
+			ConfigNames:  []string{"admin.port"},
+		})
 	}
 	resp, err := req.RequestWith(ctx, seed)
 	if err != nil {
@@ -97,7 +103,8 @@ func discoverAdminPort(ctx context.Context, one Brokers) (admin, cluster string,
 			return net.JoinHostPort((&url.URL{Host: one.List}).Hostname(), *r.Configs[0].Value), all.ClusterID, nil
 		}
 	}
-	return "", "", fmt.Errorf("cannot discover the admin port of %s, which requires the DescribeConfigs permission on the cluster: specify it with --admin host:8080", one.List)
+	return "", "", fmt.Errorf("cannot discover the admin port of %s, which requires the DescribeConfigs permission on the cluster: "+
+		"specify it with --admin host:8080", one.List)
 }
 
 // FirstReachable calls send for each address until one accepts the connection. Any other error is
@@ -207,12 +214,18 @@ func (who AdminCaller) Call(ctx context.Context, method, command, admin, path st
 	}
 	if who.user != "" {
 		if !who.MaySendSecretsTo(req.URL.Hostname()) {
-			return cmdline.Usagef("--command-config: the password would be sent to %s in plain text: use SASL_SSL, or sasl.mechanism=PLAIN on a trusted network, or run the command on that node with --admin localhost:%s", admin, req.URL.Port())
+			return cmdline.Usagef("--command-config: the password would be sent to %s in plain text: "+
+				"use SASL_SSL, or sasl.mechanism=PLAIN on a trusted network, "+
+				"or run the command on that node with --admin localhost:%s",
+				admin, req.URL.Port())
 		}
 		req.SetBasicAuth(who.user, who.password)
 	}
 	dial := machine.Dialer(NetworkOf(ctx), 15*time.Second, nil) // below Post's timeout, so that a dead host is skipped
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: tlsFor(req.URL.Hostname(), who.TLS, machineNames), DialContext: dial}}
+	client := &http.Client{Transport: &http.Transport{
+		TLSClientConfig: tlsFor(req.URL.Hostname(), who.TLS, machineNames),
+		DialContext:     dial,
+	}}
 	defer client.CloseIdleConnections()
 	resp, err := client.Do(req)
 	if err != nil {

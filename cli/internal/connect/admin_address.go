@@ -54,7 +54,8 @@ func parseAdminList(origin, list string) (addresses []adminAddress, err error) {
 	for _, text := range cmdline.SplitList(list) {
 		a, err := parseAdminAddress(text)
 		if err != nil && strings.Contains(list, "@") { // the value may hold a password, so it is not repeated
-			return nil, cmdline.Usagef("%s contains a user name or password: put credentials in --command-config, and %s", origin, adminForms)
+			return nil, cmdline.Usagef("%s contains a user name or password: put credentials in --command-config, and %s",
+				origin, adminForms)
 		}
 		if err != nil {
 			a = adminAddress{hostPort: text, problem: cmdline.Usagef("%s %q %v: %s", origin, text, err, adminForms)}
@@ -126,7 +127,8 @@ func (p *AdminPort) reduceURLs(wantsTLS bool) error {
 	var list []string
 	for _, a := range addresses {
 		if a.scheme == "http" && wantsTLS {
-			return cmdline.Usagef("the admin address http://%[1]s is unencrypted, but security.protocol in the client properties requires TLS: use https://%[1]s", a.hostPort)
+			return cmdline.Usagef("the admin address http://%[1]s is unencrypted, but security.protocol in the client properties requires TLS: "+
+				"use https://%[1]s", a.hostPort)
 		}
 		if a.scheme != "" {
 			p.schemes[a.hostPort] = a.scheme

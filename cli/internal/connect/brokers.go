@@ -44,9 +44,12 @@ func (b *Brokers) Client(ctx context.Context, opts ...kgo.Opt) (*kgo.Client, err
 	}
 	opts = append(opts, secure...)
 	cl, err := kgo.NewClient(append([]kgo.Opt{
-		kgo.SeedBrokers(ResponsiveSeeds(NetworkOf(ctx), seeds, ResponseTimeout)...), kgo.ClientID(display.CLIClient), kgo.MetadataMinAge(250 * time.Millisecond),
+		kgo.SeedBrokers(ResponsiveSeeds(NetworkOf(ctx), seeds, ResponseTimeout)...),
+		kgo.ClientID(display.CLIClient),
+		kgo.MetadataMinAge(250 * time.Millisecond),
 		// A frozen broker accepts connections but never responds, so fail over early.
-		kgo.RequestTimeoutOverhead(ResponseTimeout), kgo.RetryTimeout(20 * time.Second),
+		kgo.RequestTimeoutOverhead(ResponseTimeout),
+		kgo.RetryTimeout(20 * time.Second),
 	}, opts...)...)
 	if err != nil {
 		return nil, cmdline.Usage(err)

@@ -21,7 +21,8 @@ type ZooKeeper struct{ List, Config string }
 // AddFlags adds --zookeeper and --command-config to cmd.
 func (z *ZooKeeper) AddFlags(cmd *cobra.Command) {
 	cmd.Flags().StringVarP(&z.List, "zookeeper", "z", "localhost:2181", "ZooKeeper servers, host:port,...[/chroot]")
-	cmd.Flags().StringVar(&z.Config, "command-config", "", "Kafka client properties file: security.protocol, ssl.* and the user name and password in sasl.jaas.config")
+	cmd.Flags().StringVar(&z.Config, "command-config", "",
+		"Kafka client properties file: security.protocol, ssl.* and the user name and password in sasl.jaas.config")
 }
 
 // WithSession opens a session, calls fn and closes the session. It fails when the servers refuse
@@ -36,7 +37,12 @@ func (z *ZooKeeper) WithSession(ctx context.Context, fn func(conn *zk.Conn, chro
 		return err
 	}
 	refused, denied := make(chan error, 2*len(servers)), make(chan error, 1) // a host name may have two addresses
-	conn, events, err := zk.Connect(servers, 10*time.Second, zk.WithHostProvider(who.ZooKeeperHosts()), zk.WithLogInfo(false), zk.WithLogger(quiet{}),
+	conn, events, err := zk.Connect(
+		servers,
+		10*time.Second,
+		zk.WithHostProvider(who.ZooKeeperHosts()),
+		zk.WithLogInfo(false),
+		zk.WithLogger(quiet{}),
 		zk.WithDialer(who.DialZooKeeper(ctx, func(err error) {
 			to := refused
 			if errors.Is(err, zkimport.ErrLogin) {
@@ -46,7 +52,8 @@ func (z *ZooKeeper) WithSession(ctx context.Context, fn func(conn *zk.Conn, chro
 			case to <- err:
 			default:
 			}
-		})))
+		})),
+	)
 	if err != nil {
 		return cmdline.Usage(err)
 	}

@@ -52,23 +52,30 @@ type consumeOptions struct {
 // Command returns the `consume` command.
 func Command(out *output.Printer) *cobra.Command {
 	var o consumeOptions
-	cmd := &cobra.Command{Use: "consume --topic TOPIC", Short: "Consume and print records", Long: consumeHelp, Args: cobra.NoArgs,
+	cmd := &cobra.Command{
+		Use:   "consume --topic TOPIC",
+		Short: "Consume and print records",
+		Long:  consumeHelp,
+		Args:  cobra.NoArgs,
 		Example: "  barnabas consume --topic greetings --offset earliest\n" +
 			"  barnabas consume --topic logs --partition 3 --offset 1200 --count 10\n" +
 			"  barnabas consume --topic logs --offset @2026-01-31T08:00:00Z --exit-at-end\n" +
 			"  barnabas consume --topic logs --group readers --from-beginning\n" +
 			"  barnabas consume --topic logs --group readers --zookeeper localhost:2181",
-		RunE: func(cmd *cobra.Command, _ []string) error { return consume(cmd, out, o) }}
+		RunE: func(cmd *cobra.Command, _ []string) error { return consume(cmd, out, o) },
+	}
 	o.AddFlags(cmd)
 	f := cmd.Flags()
 	f.VarP(&o.topics, "topic", "t", "topic to read; may be repeated")
-	f.StringVar(&o.isolation, "isolation-level", "", "read_committed or read_uncommitted (default: isolation.level in --command-config, or read_uncommitted)")
+	f.StringVar(&o.isolation, "isolation-level", "",
+		"read_committed or read_uncommitted (default: isolation.level in --command-config, or read_uncommitted)")
 	f.StringVarP(&o.format, "format", "f", "value", "value, key-value, json, digest (length and CRC32 of the value), or a format string")
 	f.Int64VarP(&o.count, "count", "n", 0, "exit after this many records; 0: no limit")
 	f.Int32Var(&o.fetchMax, "fetch-max-bytes", 1<<20, "maximum bytes per partition in a fetch")
 
 	f.Int32VarP(&o.partition, "partition", "p", -1, "without a group: partition to read; -1: all")
-	f.StringVar(&o.offset, "offset", "latest", "without a group: start at an offset, earliest, latest, a date or time, @milliseconds, or a duration ago")
+	f.StringVar(&o.offset, "offset", "latest",
+		"without a group: start at an offset, earliest, latest, a date or time, @milliseconds, or a duration ago")
 	f.Int64Var(&o.last, "last", 0, "without a group: start with the last N records of each partition")
 	f.BoolVarP(&o.exitAtEnd, "exit-at-end", "e", false, "without a group: exit at the end offsets found at startup")
 
@@ -114,7 +121,11 @@ func consume(cmd *cobra.Command, out *output.Printer, o consumeOptions) error {
 	for _, f := range []struct {
 		ignored, because string
 		applies          bool
-	}{{"bootstrap-server", "zookeeper", o.zookeeper != ""}, {"auto-commit-interval", "no-commit", o.noCommit}, {"output", "format", out.IsJSON() && o.format != "json" && o.format != "digest"}} {
+	}{
+		{"bootstrap-server", "zookeeper", o.zookeeper != ""},
+		{"auto-commit-interval", "no-commit", o.noCommit},
+		{"output", "format", out.IsJSON() && o.format != "json" && o.format != "digest"},
+	} {
 		if f.applies && cmd.Flags().Changed(f.ignored) && cmd.Flags().Changed(f.because) {
 			fmt.Fprintf(out.Stderr, "warning: ignoring --%s because of --%s\n", f.ignored, f.because)
 		}

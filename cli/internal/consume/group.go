@@ -42,9 +42,18 @@ func runMember(ctx context.Context, stderr io.Writer, o consumeOptions, print *r
 	if o.fromBeginning {
 		unread = kgo.NewOffset().AtStart()
 	}
-	opts := []kgo.Opt{kgo.ConsumerGroup(o.group), kgo.ConsumeTopics(o.topics...), o.isolationLevel(), kgo.ConsumeResetOffset(unread), kgo.FetchMaxPartitionBytes(o.fetchMax),
-		kgo.FetchMaxWait(fetchWait), kgo.BlockRebalanceOnPoll(), kgo.Balancers(o.balancers(ctx)...),
-		kgo.SessionTimeout(cmp.Or(o.sessionTimeout, 45*time.Second)), kgo.AdjustFetchOffsetsFn(watch.rewind)}
+	opts := []kgo.Opt{
+		kgo.ConsumerGroup(o.group),
+		kgo.ConsumeTopics(o.topics...),
+		o.isolationLevel(),
+		kgo.ConsumeResetOffset(unread),
+		kgo.FetchMaxPartitionBytes(o.fetchMax),
+		kgo.FetchMaxWait(fetchWait),
+		kgo.BlockRebalanceOnPoll(),
+		kgo.Balancers(o.balancers(ctx)...),
+		kgo.SessionTimeout(cmp.Or(o.sessionTimeout, 45*time.Second)),
+		kgo.AdjustFetchOffsetsFn(watch.rewind),
+	}
 	if o.noCommit {
 		opts = append(opts, kgo.DisableAutoCommit())
 	} else {
@@ -102,8 +111,15 @@ func (o *consumeOptions) balancers(ctx context.Context) []kgo.GroupBalancer {
 
 // isRetriableGroupError reports whether the client can recover from err by rejoining the group.
 func isRetriableGroupError(err error) bool {
-	for _, lasting := range []error{kerr.GroupAuthorizationFailed, kerr.TopicAuthorizationFailed, kerr.SaslAuthenticationFailed, kerr.InvalidGroupID,
-		kerr.InconsistentGroupProtocol, kerr.InvalidSessionTimeout, kerr.UnsupportedVersion} {
+	for _, lasting := range []error{
+		kerr.GroupAuthorizationFailed,
+		kerr.TopicAuthorizationFailed,
+		kerr.SaslAuthenticationFailed,
+		kerr.InvalidGroupID,
+		kerr.InconsistentGroupProtocol,
+		kerr.InvalidSessionTimeout,
+		kerr.UnsupportedVersion,
+	} {
 		if errors.Is(err, lasting) {
 			return false
 		}

@@ -57,8 +57,16 @@ func consumeSimple(ctx context.Context, stderr io.Writer, o consumeOptions, prin
 		return err
 	}
 	defer watch.client.Close()
-	cl, err := o.Client(ctx, kgo.ConsumePartitions(from), o.isolationLevel(), kgo.ConsumeResetOffset(kgo.NoResetOffset()),
-		kgo.FetchMaxPartitionBytes(o.fetchMax), kgo.FetchMaxBytes(max(o.fetchMax, 50<<20)), kgo.KeepControlRecords(), kgo.DisableFetchSessions())
+	cl, err := o.Client(
+		ctx,
+		kgo.ConsumePartitions(from),
+		o.isolationLevel(),
+		kgo.ConsumeResetOffset(kgo.NoResetOffset()),
+		kgo.FetchMaxPartitionBytes(o.fetchMax),
+		kgo.FetchMaxBytes(max(o.fetchMax, 50<<20)),
+		kgo.KeepControlRecords(),
+		kgo.DisableFetchSessions(),
+	)
 	if err != nil {
 		return err
 	}
@@ -151,7 +159,8 @@ func fatalFetch(stderr io.Writer, fetches kgo.Fetches, inGroup bool) error {
 	var fatal error
 	fetches.EachError(func(topic string, p int32, err error) {
 		if loss, ok := errors.AsType[*kgo.ErrDataLoss](err); ok && inGroup {
-			fmt.Fprintf(stderr, "warning: %s-%d was truncated; continuing at offset %d instead of %d\n", topic, p, loss.ResetTo, loss.ConsumedTo)
+			fmt.Fprintf(stderr, "warning: %s-%d was truncated; continuing at offset %d instead of %d\n",
+				topic, p, loss.ResetTo, loss.ConsumedTo)
 			return
 		}
 		if group := (*kgo.ErrGroupSession)(nil); errors.As(err, &group) {

@@ -102,7 +102,11 @@ func (r tailReader) fetch(ctx context.Context, partition int32, offset int64) (r
 	wanted := kmsg.NewFetchRequestTopicPartition()
 	wanted.Partition, wanted.FetchOffset, wanted.PartitionMaxBytes = partition, offset, 1<<20
 	req := kmsg.NewPtrFetchRequest()
-	req.Topics = []kmsg.FetchRequestTopic{{Topic: r.topic.Topic, TopicID: r.topic.ID, Partitions: []kmsg.FetchRequestTopicPartition{wanted}}}
+	req.Topics = []kmsg.FetchRequestTopic{{
+		Topic:      r.topic.Topic,
+		TopicID:    r.topic.ID,
+		Partitions: []kmsg.FetchRequestTopicPartition{wanted},
+	}}
 	opts := kgo.ProcessFetchPartitionOpts{Offset: offset, Topic: r.topic.Topic, Partition: partition}
 	if r.committed {
 		req.IsolationLevel, opts.IsolationLevel = 1, kgo.ReadCommitted()

@@ -43,15 +43,24 @@ func consumeInZooKeeperGroup(ctx context.Context, stderr io.Writer, o consumeOpt
 	cancel := func() { stop(nil) }
 	defer cancel()
 	c, err := zkconsumer.New(zkconsumer.Config{
-		Hosts: who.ZooKeeperHosts(), Protocol: who.Protocol, Security: append(secure, o.isolationLevel()),
+		Hosts:    who.ZooKeeperHosts(),
+		Protocol: who.Protocol,
+		Security: append(secure, o.isolationLevel()),
 		Dial: who.DialZooKeeper(ctx, func(err error) {
 			if errors.Is(err, zkimport.ErrLogin) {
 				stop(err)
 			}
 		}),
-		ZooKeeper: o.zookeeper, Group: o.group, Topics: streams, ID: o.id,
-		SessionTimeout: cmp.Or(o.sessionTimeout, 6*time.Second), AutoCommitInterval: cmp.Or(o.commitEvery, time.Minute), DisableAutoCommit: o.noCommit,
-		FromStart: o.fromBeginning, FetchMaxBytes: o.fetchMax, Flush: print.Flush,
+		ZooKeeper:          o.zookeeper,
+		Group:              o.group,
+		Topics:             streams,
+		ID:                 o.id,
+		SessionTimeout:     cmp.Or(o.sessionTimeout, 6*time.Second),
+		AutoCommitInterval: cmp.Or(o.commitEvery, time.Minute),
+		DisableAutoCommit:  o.noCommit,
+		FromStart:          o.fromBeginning,
+		FetchMaxBytes:      o.fetchMax,
+		Flush:              print.Flush,
 		Handle: func(_ context.Context, _ int, r *kgo.Record) error {
 			err := print.Record(r)
 			if print.LimitReached() {

@@ -255,7 +255,8 @@ func move(from, to string, names []string) error {
 // CheckSetAside fails unless the path is in the holding area.
 func (p *Path) CheckSetAside() error {
 	if !p.isSetAside() {
-		return fmt.Errorf("%s is not in %s: this command accepts only what `barnabas data set-aside` or `import` has put there", p, filepath.Join(p.root, holdingArea))
+		return fmt.Errorf("%s is not in %s: this command accepts only what `barnabas data set-aside` or `import` has put there",
+			p, filepath.Join(p.root, holdingArea))
 	}
 	return nil
 }

@@ -50,7 +50,10 @@ type produceOptions struct {
 func Command(stdin io.Reader, out *output.Printer) *cobra.Command {
 	var o produceOptions
 	var topics cmdline.TopicList
-	cmd := &cobra.Command{Use: "produce --topic TOPIC [FILE...]", Short: "Produce lines as records", Long: produceHelp,
+	cmd := &cobra.Command{
+		Use:   "produce --topic TOPIC [FILE...]",
+		Short: "Produce lines as records",
+		Long:  produceHelp,
 		Example: "  echo hello | barnabas produce --topic greetings\n" +
 			"  barnabas produce --topic logs --key number --compression zstd /var/log/*.log",
 		RunE: func(cmd *cobra.Command, files []string) error {
@@ -66,7 +69,8 @@ func Command(stdin io.Reader, out *output.Printer) *cobra.Command {
 			}
 			o.keepPartitions = o.line.isJSON() && !cmd.Flags().Changed("partition")
 			return produce(cmd.Context(), stdin, out, o, files)
-		}}
+		},
+	}
 	o.AddFlags(cmd)
 	f := cmd.Flags()
 	f.VarP(&topics, "topic", "t", "topic to write to")
@@ -74,7 +78,8 @@ func Command(stdin io.Reader, out *output.Printer) *cobra.Command {
 	f.Int64VarP(&o.partition, "partition", "p", -1, "partition to write to; -1: partition by key, or spread records without a key")
 	f.StringVar(&o.acks, "acks", "all", "all, 1 or 0; with 1 or 0, records can be lost or duplicated")
 	f.StringVar(&o.compression, "compression", "none", "none, gzip, snappy, lz4 or zstd")
-	f.Int32Var(&o.maxMessage, "max-message-bytes", 1000000, "maximum batch size; for long lines, raise it together with the topic's max.message.bytes")
+	f.Int32Var(&o.maxMessage, "max-message-bytes", 1000000,
+		"maximum batch size; for long lines, raise it together with the topic's max.message.bytes")
 	f.Int32Var(&o.batch, "buffer-records", 50000, "maximum number of unacknowledged records")
 	f.DurationVar(&o.linger, "linger", 5*time.Millisecond, "how long to wait for more lines before a batch is sent")
 	f.DurationVar(&o.timeout, "timeout", 0, "delivery timeout per record; 0: none")
@@ -84,8 +89,15 @@ func Command(stdin io.Reader, out *output.Printer) *cobra.Command {
 
 // options converts the flags to client options.
 func (o produceOptions) options() ([]kgo.Opt, error) {
-	opts := []kgo.Opt{kgo.DefaultProduceTopic(o.topic), kgo.AllowAutoTopicCreation(), kgo.ProducerLinger(o.linger),
-		kgo.ProducerBatchMaxBytes(o.maxMessage), kgo.MaxBufferedRecords(int(max(o.batch, 1))), kgo.MaxBufferedBytes(256 << 20), kgo.MetadataMinAge(50 * time.Millisecond)}
+	opts := []kgo.Opt{
+		kgo.DefaultProduceTopic(o.topic),
+		kgo.AllowAutoTopicCreation(),
+		kgo.ProducerLinger(o.linger),
+		kgo.ProducerBatchMaxBytes(o.maxMessage),
+		kgo.MaxBufferedRecords(int(max(o.batch, 1))),
+		kgo.MaxBufferedBytes(256 << 20),
+		kgo.MetadataMinAge(50 * time.Millisecond),
+	}
 	switch o.acks {
 	case "all", "-1":
 	case "1":
@@ -164,14 +176,16 @@ func produce(ctx context.Context, stdin io.Reader, out *output.Printer, o produc
 		fmt.Fprintf(out.Stderr, "warning: %s without \"value\" got a null value\n", display.Count(run.valueless, "line"))
 	}
 	if run.garbled > 0 {
-		fmt.Fprintf(out.Stderr, "warning: %s may be garbled: the input looks like UTF-16 that is invalid or was not converted; save it as UTF-8\n", display.Count(run.garbled, "line"))
+		fmt.Fprintf(out.Stderr, "warning: %s may be garbled: the input looks like UTF-16 that is invalid or was not converted; save it as UTF-8\n",
+			display.Count(run.garbled, "line"))
 	}
 	if run.crFiles > 0 {
 		fmt.Fprintf(out.Stderr, "warning: the first line of %s contains carriage returns (CR), which do not end a record: "+
 			"convert CR line endings with tr '\\r' '\\n', or pass --keep-cr if they are data\n", display.Count(run.crFiles, "input"))
 	}
 	if run.aborts > 0 {
-		fmt.Fprintf(out.Stderr, "warning: the input has %s, whose records were produced like all others\n", display.Count(run.aborts, "aborted transaction"))
+		fmt.Fprintf(out.Stderr, "warning: the input has %s, whose records were produced like all others\n",
+			display.Count(run.aborts, "aborted transaction"))
 	}
 	s := run.summary()
 	if out.IsJSON() {

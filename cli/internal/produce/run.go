@@ -53,8 +53,18 @@ func (p *produceRun) hasFatalError() bool {
 // isRecordError reports whether err affects only one record. Any other error is fatal, because the
 // client has already retried transient ones.
 func isRecordError(err error) bool {
-	for _, of := range []error{errLineTooLong, kerr.MessageTooLarge, kerr.RecordListTooLarge, kerr.InvalidRecord, kerr.InvalidTimestamp, kerr.CorruptMessage,
-		kgo.ErrRecordTimeout, kgo.ErrRecordRetries, context.Canceled, context.DeadlineExceeded} {
+	for _, of := range []error{
+		errLineTooLong,
+		kerr.MessageTooLarge,
+		kerr.RecordListTooLarge,
+		kerr.InvalidRecord,
+		kerr.InvalidTimestamp,
+		kerr.CorruptMessage,
+		kgo.ErrRecordTimeout,
+		kgo.ErrRecordRetries,
+		context.Canceled,
+		context.DeadlineExceeded,
+	} {
 		if errors.Is(err, of) {
 			return true
 		}

@@ -53,13 +53,17 @@ func Announce(cmd *cobra.Command, action string) {
 	if cmdline.IsDryRun(cmd) {
 		prefix = "dry run: would"
 	}
-	fmt.Fprintln(cmd.ErrOrStderr(), output.Escape(fmt.Sprintf("%s %s on %s at %s (%s)", prefix, action, cluster, cmdline.FlagValue(cmd, flag), origin)))
+	fmt.Fprintln(cmd.ErrOrStderr(), output.Escape(fmt.Sprintf("%s %s on %s at %s (%s)",
+		prefix, action, cluster, cmdline.FlagValue(cmd, flag), origin)))
 }
 
 // Confirm announces a destructive action and, on a terminal, asks whether to proceed.
 func Confirm(cmd *cobra.Command, action string) error {
 	Announce(cmd, action)
-	if cmdline.IsDryRun(cmd) || cmdline.FlagValue(cmd, "yes") == "true" || !output.IsTerminal(cmd.InOrStdin()) || !output.IsTerminal(cmd.ErrOrStderr()) {
+	if cmdline.IsDryRun(cmd) ||
+		cmdline.FlagValue(cmd, "yes") == "true" ||
+		!output.IsTerminal(cmd.InOrStdin()) ||
+		!output.IsTerminal(cmd.ErrOrStderr()) {
 		return nil
 	}
 	fmt.Fprint(cmd.ErrOrStderr(), "Continue? [y/N] ")

@@ -143,6 +143,7 @@ func printDigest(w *bufio.Writer, r *kgo.Record) error {
 	if r.Value == nil {
 		n = -1
 	}
-	_, err := fmt.Fprintf(w, "{\"partition\":%d,\"offset\":%d,\"key\":%s,\"len\":%d,\"crc\":%d}\n", r.Partition, r.Offset, key, n, crc32.ChecksumIEEE(r.Value))
+	_, err := fmt.Fprintf(w, "{\"partition\":%d,\"offset\":%d,\"key\":%s,\"len\":%d,\"crc\":%d}\n",
+		r.Partition, r.Offset, key, n, crc32.ChecksumIEEE(r.Value))
 	return err
 }

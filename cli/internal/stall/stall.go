@@ -66,9 +66,11 @@ func Diagnose(ctx context.Context, cl *kgo.Client, topic string, writing bool) s
 	for _, p := range t.Partitions.Sorted() {
 		switch {
 		case p.Leader < 0 || p.Err == kerr.LeaderNotAvailable:
-			return fmt.Sprintf("partition %d of %s has no leader, and its replicas are on brokers %v; %s", p.Partition, topic, p.Replicas, led[m.Controller >= 0])
+			return fmt.Sprintf("partition %d of %s has no leader, and its replicas are on brokers %v; %s",
+				p.Partition, topic, p.Replicas, led[m.Controller >= 0])
 		case writing && len(p.ISR) < len(p.Replicas) && short == "":
-			short = fmt.Sprintf("partition %d of %s has %d of its %d replicas in sync, which may be fewer than min.insync.replicas", p.Partition, topic, len(p.ISR), len(p.Replicas))
+			short = fmt.Sprintf("partition %d of %s has %d of its %d replicas in sync, which may be fewer than min.insync.replicas",
+				p.Partition, topic, len(p.ISR), len(p.Replicas))
 		}
 	}
 	return short

@@ -138,7 +138,10 @@ func alter(ctx context.Context, cl *kgo.Client, changes []change, validateOnly b
 		resource := Key{Kind: c.Kind, Resource: c.Resource}
 		if _, listed := index[resource]; !listed {
 			index[resource] = len(req.Resources)
-			req.Resources = append(req.Resources, kmsg.IncrementalAlterConfigsRequestResource{ResourceType: typeOf[c.Kind], ResourceName: c.Resource})
+			req.Resources = append(req.Resources, kmsg.IncrementalAlterConfigsRequestResource{
+				ResourceType: typeOf[c.Kind],
+				ResourceName: c.Resource,
+			})
 		}
 		r := &req.Resources[index[resource]]
 		r.Configs = append(r.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: c.Name, Op: c.op, Value: &c.value})

@@ -47,7 +47,15 @@ func (r Record) content() string {
 
 // NewRecord describes one record.
 func NewRecord(client, topic string, partition int32, offset int64, key, value []byte) Record {
-	r := Record{Client: client, Topic: topic, Partition: partition, Offset: offset, Key: string(key), Len: len(value), CRC: crc32.ChecksumIEEE(value)}
+	r := Record{
+		Client:    client,
+		Topic:     topic,
+		Partition: partition,
+		Offset:    offset,
+		Key:       string(key),
+		Len:       len(value),
+		CRC:       crc32.ChecksumIEEE(value),
+	}
 	if value == nil {
 		r.Len = -1
 	}
@@ -99,9 +107,15 @@ func NoLoss(acks, final []Record) []Fault {
 		r, ok := at[a.Place()]
 		switch {
 		case !ok:
-			faults = append(faults, Fault{"lost", fmt.Sprintf("%s was acked to %s (%s) and is not there", a.Place(), a.Client, a.content())})
+			faults = append(faults, Fault{
+				"lost",
+				fmt.Sprintf("%s was acked to %s (%s) and is not there", a.Place(), a.Client, a.content()),
+			})
 		case r.content() != a.content():
-			faults = append(faults, Fault{"lost", fmt.Sprintf("%s was acked to %s with %s and holds %s", a.Place(), a.Client, a.content(), r.content())})
+			faults = append(faults, Fault{
+				"lost",
+				fmt.Sprintf("%s was acked to %s with %s and holds %s", a.Place(), a.Client, a.content(), r.content()),
+			})
 		}
 	}
 	return faults
@@ -138,8 +152,11 @@ func OffsetUnique(histories ...[]Record) []Fault {
 			if !ok {
 				first[r.Place()] = r
 			} else if was.content() != r.content() {
-				faults = append(faults, Fault{"two values", fmt.Sprintf("%s held %s for %s and %s for %s", r.Place(), was.content(), was.Client,
-					r.content(), r.Client)})
+				faults = append(faults, Fault{
+					"two values",
+					fmt.Sprintf("%s held %s for %s and %s for %s",
+						r.Place(), was.content(), was.Client, r.content(), r.Client),
+				})
 			}
 		}
 	}
@@ -169,7 +186,10 @@ func OneOwner(owned []Ownership, slack time.Duration) []Fault {
 		for i, a := range all {
 			for _, b := range all[i+1:] {
 				if over := earlier(a.To, b.To).Sub(b.From); a.Owner != b.Owner && over > slack {
-					faults = append(faults, Fault{"two owners", fmt.Sprintf("%s-%d was held by %s and by %s for %v", p.Topic, p.Partition, a.Owner, b.Owner, over)})
+					faults = append(faults, Fault{
+						"two owners",
+						fmt.Sprintf("%s-%d was held by %s and by %s for %v", p.Topic, p.Partition, a.Owner, b.Owner, over),
+					})
 				}
 			}
 		}
@@ -280,7 +300,8 @@ func (h *History) Fail(t Test, final []Record, faults []Fault) {
 		}
 		fmt.Fprintln(&text, f)
 	}
-	t.Errorf("%d faults over %d acks and %d reads; histories in %s\n%s", len(faults), len(h.Acks()), len(h.Reads()), h.dump(final), text.String())
+	t.Errorf("%d faults over %d acks and %d reads; histories in %s\n%s",
+		len(faults), len(h.Acks()), len(h.Reads()), h.dump(final), text.String())
 }
 
 func (h *History) dump(final []Record) string {

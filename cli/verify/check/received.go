@@ -85,7 +85,11 @@ func (g *Received) Missing(final []Record) []Fault {
 			}
 		}
 	}
-	return slices.Concat(g.summarize("not received", "never received", missing), g.summarize("two values", "received with another content", other), g.summarize("gone", "received, and are gone", gone))
+	return slices.Concat(
+		g.summarize("not received", "never received", missing),
+		g.summarize("two values", "received with another content", other),
+		g.summarize("gone", "received, and are gone", gone),
+	)
 }
 
 func (g *Received) summarize(rule, how string, at map[Place][]int64) (faults []Fault) {
@@ -128,7 +132,10 @@ func (o *ReadOrder) Read(r Record) (Fault, bool) {
 	if !known || want == r.Offset {
 		return Fault{}, true
 	}
-	return Fault{"order of reads", fmt.Sprintf("%s read %s-%d from offset %d on, and then continued at %d", o.member, p.Topic, p.Partition, want-1, r.Offset)}, false
+	return Fault{
+		"order of reads",
+		fmt.Sprintf("%s read %s-%d from offset %d on, and then continued at %d", o.member, p.Topic, p.Partition, want-1, r.Offset),
+	}, false
 }
 
 // InOrder checks that each producer's records are stored in send order within a partition. Keys
@@ -159,7 +166,10 @@ func InOrder(final []Record) []Fault {
 		from := source{r.Topic, r.Partition, r.Key[:cut]}
 		if was, ok := last[from]; ok && n < was.number && !reported[from] {
 			reported[from] = true
-			faults = append(faults, Fault{"order of writes", fmt.Sprintf("%s sent %d before %d, but they are at %s and %s", from.producer, n, was.number, r.Place(), was.at)})
+			faults = append(faults, Fault{
+				"order of writes",
+				fmt.Sprintf("%s sent %d before %d, but they are at %s and %s", from.producer, n, was.number, r.Place(), was.at),
+			})
 		}
 		last[from] = sent{n, r.Place()}
 	}

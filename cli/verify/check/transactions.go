@@ -37,7 +37,10 @@ func NoAborted(reads []Written, outcomes map[string]Outcome) []Fault {
 	for _, r := range reads {
 		if o := outcomes[r.Transaction]; o < Asked && !seen[r.Transaction] {
 			seen[r.Transaction] = true
-			faults = append(faults, Fault{"aborted", fmt.Sprintf("%s received %s (%s) of transaction %s, which was %v", r.Client, r.Place(), r.content(), r.Transaction, o)})
+			faults = append(faults, Fault{
+				"aborted",
+				fmt.Sprintf("%s received %s (%s) of transaction %s, which was %v", r.Client, r.Place(), r.content(), r.Transaction, o),
+			})
 		}
 	}
 	return faults
@@ -75,7 +78,8 @@ func ExactCopy(source []Record, reads []Written) []Fault {
 	copied := map[string]Written{}
 	for _, r := range reads {
 		if first, twice := copied[r.Key]; twice {
-			fault("copied twice", "key %q is at %s by transaction %s and at %s by %s", r.Key, first.Place(), first.Transaction, r.Place(), r.Transaction)
+			fault("copied twice", "key %q is at %s by transaction %s and at %s by %s",
+				r.Key, first.Place(), first.Transaction, r.Place(), r.Transaction)
 			continue
 		}
 		copied[r.Key] = r
