@@ -1,12 +1,19 @@
 package cli
 
 import (
+	"context"
 	"fmt"
+	"math"
+	"slices"
+	"sort"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/barnabas-mq/barnabas/cli/internal/output"
+	"github.com/barnabas-mq/barnabas/internal/request"
 )
 
 // position is the target of a reset or trim in one partition.
@@ -50,4 +57,107 @@ func warnClamped(out *output.Printer, where []position, to string) {
 	if date, err := time.Parse("20060102", to); err == nil && beyond {
 		fmt.Fprintf(out.Stderr, "warning: --to %s is an offset; for the date, use --to %s\n", to, date.Format(time.DateOnly))
 	}
+}
+
+// partitionSet holds the partitions selected by --topic. An empty set selects the whole topic.
+type partitionSet map[string]map[int32]bool
+
+func (s partitionSet) names() (out []string) {
+	for t := range s {
+		out = append(out, t)
+	}
+	sort.Strings(out)
+	return out
+}
+
+func partitionSets(topics []string) (partitionSet, error) {
+	out := partitionSet{}
+	for _, t := range topics {
+		name, list, some := strings.Cut(t, ":")
+		if out[name] == nil {
+			out[name] = map[int32]bool{}
+		}
+		for _, p := range strings.Split(list, ",") {
+			n, err := strconv.ParseInt(p, 10, 32)
+			if some && (err != nil || n < 0) || name == "" {
+				return nil, usagef("--topic %q is not topic or topic:partition,...", t)
+			}
+			if some && !slices.Contains(topics, name) {
+				out[name][int32(n)] = true
+			}
+		}
+	}
+	return out, nil
+}
+
+// parseTo reads --to.
+func parseTo(to string) (request.Place, error) {
+	at, err := request.ParsePlace(to, time.Now())
+	if err != nil {
+		return at, usagef("--to %w", err)
+	}
+	return at, nil
+}
+
+// resolvePositions resolves --to to an offset in each wanted partition, clamped to its range.
+func resolvePositions(ctx context.Context, adm *kadm.Client, wanted partitionSet, to request.Place) ([]position, error) {
+	topics := wanted.names()
+	starts, err := offsetsOf(adm.ListStartOffsets(ctx, topics...))
+	if err != nil {
+		return nil, err
+	}
+	ends, err := offsetsOf(adm.ListEndOffsets(ctx, topics...))
+	if err != nil {
+		return nil, err
+	}
+	at := starts
+	if to.Time == request.Latest {
+		at = ends
+	} else if to.Time >= 0 {
+		if at, err = offsetsOf(adm.ListOffsetsAfterMilli(ctx, to.Time, topics...)); err != nil {
+			return nil, err
+		}
+	}
+	for topic, set := range wanted {
+		for p := range set {
+			if _, ok := at.Lookup(topic, p); !ok {
+				return nil, fmt.Errorf("topic %s has no partition %d", topic, p)
+			}
+		}
+	}
+	var out []position
+	at.Each(func(o kadm.ListedOffset) {
+		if set := wanted[o.Topic]; len(set) > 0 && !set[o.Partition] {
+			return
+		}
+		start, _ := starts.Lookup(o.Topic, o.Partition)
+		end, _ := ends.Lookup(o.Topic, o.Partition)
+		p := position{ListedOffset: o, start: start.Offset, end: max(end.Offset, o.Offset)}
+		p.moveTo(to.In(0, math.MaxInt64, o.Offset))
+		if to.Time >= 0 {
+			p.checkTime(time.UnixMilli(to.Time))
+		}
+		out = append(out, p)
+	})
+	for _, o := range out {
+		if err := to.Check(ends[o.Topic][o.Partition].Offset); err != nil {
+			return nil, usagef("--to %w", err)
+		}
+	}
+	sort.Slice(out, func(i, j int) bool {
+		return out[i].Topic < out[j].Topic || out[i].Topic == out[j].Topic && out[i].Partition < out[j].Partition
+	})
+	return out, nil
+}
+
+func offsetsOf(o kadm.ListedOffsets, err error) (kadm.ListedOffsets, error) {
+	o.Each(func(p kadm.ListedOffset) {
+		if err == nil && p.Err != nil {
+			err = fmt.Errorf("topic %q: %w", p.Topic, p.Err)
+		}
+	})
+	if err != nil {
+		return nil, fmt.Errorf("list offsets: %w", err)
+	}
+	return o, nil
 }

@@ -1,0 +1,191 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sort"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/internal/display"
+)
+
+// groupView is a group as list and describe show it.
+type groupView struct {
+	Name     string       `json:"name"`
+	State    string       `json:"state"`
+	Type     string       `json:"type"`
+	Strategy string       `json:"strategy,omitempty"`
+	Members  []memberView `json:"members"`
+	Lag      int64        `json:"lag"`
+	// WithoutCommit counts the records in the partitions without a committed offset, which Lag omits.
+	WithoutCommit int64        `json:"recordsWithoutCommit,omitempty"`
+	Offsets       []offsetView `json:"offsets,omitempty"`
+
+	Assignment *display.Assignment `json:"assignment,omitempty"`
+	// ZooKeeperSide is set if the group's sides are separate. The other fields then describe its Kafka side.
+	ZooKeeperSide *groupView `json:"zookeeperSide,omitempty"`
+}
+
+type memberView struct {
+	ID         string `json:"id"`
+	Kind       string `json:"kind"` // a member kind from package display, such as display.Classic
+	Instance   string `json:"instance,omitempty"`
+	Client     string `json:"client"`
+	Host       string `json:"host"`
+	Partitions string `json:"partitions"`
+}
+
+type offsetView struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Committed *int64 `json:"committed"` // null: none
+	End       int64  `json:"end"`
+	Lag       *int64 `json:"lag"`
+	Member    string `json:"member,omitempty"`
+}
+
+// groupViewOf converts a group description. by848 maps member IDs to kinds for a KIP-848 group, and
+// is nil for other groups.
+func groupViewOf(g kadm.DescribedGroupLag, by848 map[string]string) groupView {
+	v := groupView{Name: g.Group, State: g.State, Strategy: g.Protocol, Members: []memberView{}}
+	reader := map[string]string{} // "topic-partition" to the ID of its owner
+	var kinds []string
+	for _, m := range g.Members {
+		mv := memberView{ID: m.MemberID, Client: m.ClientID, Host: m.ClientHost, Kind: display.Classic}
+		if host, ok := display.ZooKeeperHost(m.ClientHost); ok {
+			mv.Kind, mv.Host = display.ZooKeeper, host
+		} else if k := by848[m.MemberID]; k != "" {
+			mv.Kind = k
+		} else if g.ProtocolType == display.Streams {
+			mv.Kind = display.Streams
+		}
+		mv.Instance = deref(m.InstanceID)
+		c, ok := m.Assigned.AsConsumer()
+		if raw, other := m.Assigned.Raw(); other && g.ProtocolType == display.Streams {
+			c = new(kmsg.ConsumerMemberAssignment)
+			ok = c.ReadFrom(raw) == nil
+		}
+		if ok {
+			var parts []string
+			for _, t := range c.Topics {
+				parts = append(parts, t.Topic+"("+joinInts(t.Partitions)+")")
+				for _, n := range t.Partitions {
+					reader[fmt.Sprint(t.Topic, "-", n)] = m.MemberID
+				}
+			}
+			sort.Strings(parts)
+			mv.Partitions = strings.Join(parts, " ")
+		}
+		v.Members, kinds = append(v.Members, mv), append(kinds, mv.Kind)
+	}
+	v.Type = display.GroupKind(kinds, g.ProtocolType, by848 != nil)
+	for _, l := range g.Lag.Sorted() {
+		o := offsetView{Topic: l.Topic, Partition: l.Partition, End: l.End.Offset}
+		if l.Commit.At >= 0 {
+			o.Committed = &l.Commit.At
+		}
+		// A partition without a committed offset has no lag, as in Kafka's tools and the metrics.
+		if o.Committed != nil && l.Err == nil && l.Lag >= 0 {
+			o.Lag = &l.Lag
+			v.Lag += l.Lag
+		}
+		if o.Committed == nil && l.End.Err == nil && l.Start.Err == nil {
+			v.WithoutCommit += max(l.End.Offset-l.Start.Offset, 0)
+		}
+		if o.Member = reader[fmt.Sprint(l.Topic, "-", l.Partition)]; l.Member != nil {
+			o.Member = l.Member.MemberID
+		}
+		v.Offsets = append(v.Offsets, o)
+	}
+	return v
+}
+
+// describeGroups returns the named groups with their lag, or all groups if names is empty.
+func describeGroups(ctx context.Context, cl *kgo.Client, names ...string) ([]groupView, error) {
+	adm := kadm.NewClient(cl)
+	if len(names) == 0 {
+		all, err := listGroupNames(ctx, adm)
+		if err != nil {
+			return nil, fmt.Errorf("list groups: %w", err)
+		}
+		if names = all; len(names) == 0 {
+			return []groupView{}, nil
+		}
+	}
+	shares, err := shareGroups(ctx, adm, names)
+	if err != nil {
+		return nil, err
+	}
+	sides, err := zooKeeperSides(ctx, cl, names...)
+	if err != nil {
+		return nil, fmt.Errorf("describe groups: %w", err)
+	}
+	views := slices.Collect(maps.Values(shares))
+	names = slices.DeleteFunc(slices.Clone(names), func(n string) bool { _, ok := shares[n]; return ok })
+	if len(names) == 0 {
+		return sortedGroups(views, sides), nil
+	}
+	got, err := adm.Lag(ctx, names...)
+	if err != nil {
+		return nil, fmt.Errorf("describe groups: %w", err)
+	}
+	by848 := consumerMemberKinds(ctx, adm, names)
+	for _, g := range got.Sorted() {
+		if g.State == deadState && sides[g.Group] != nil { // it has no Kafka side
+			views = append(views, groupView{
+				Name:    g.Group,
+				State:   g.State,
+				Type:    display.GroupKind(nil, "", false),
+				Members: []memberView{},
+			})
+			continue
+		}
+		if g.State == deadState {
+			return nil, fmt.Errorf("describe groups: group %s does not exist", g.Group)
+		}
+		if err := g.Error(); err != nil {
+			return nil, fmt.Errorf("describe groups: %s: %w", g.Group, err)
+		}
+		views = append(views, groupViewOf(g, by848[g.Group]))
+	}
+	return sortedGroups(views, sides), nil
+}
+
+// sortedGroups sorts views by name, and gives each its separate ZooKeeper side.
+func sortedGroups(views []groupView, zooKeeperSides map[string]*groupView) []groupView {
+	for i := range views {
+		views[i].ZooKeeperSide = zooKeeperSides[views[i].Name]
+	}
+	slices.SortFunc(views, func(a, b groupView) int { return strings.Compare(a.Name, b.Name) })
+	return views
+}
+
+// consumerMemberKinds returns member kinds by group and member ID. It has an entry for each KIP-848
+// group among names, even an empty one, and none if the brokers lack KIP-848.
+func consumerMemberKinds(ctx context.Context, adm *kadm.Client, names []string) map[string]map[string]string {
+	out := map[string]map[string]string{}
+	described, err := adm.DescribeConsumerGroups(ctx, names...)
+	if err != nil && len(described) == 0 {
+		return out
+	}
+	for _, g := range described {
+		if g.Err != nil { // not a KIP-848 group
+			continue
+		}
+		kinds := map[string]string{}
+		for _, m := range g.Members {
+			kinds[m.MemberID] = display.Consumer
+			if m.MemberType == 0 {
+				kinds[m.MemberID] = display.Classic
+			}
+		}
+		out[g.Group] = kinds
+	}
+	return out
+}
