@@ -238,7 +238,8 @@ func TestFullDisksAreReported(t *testing.T) {
 	c.ControlKey(35, func(req kmsg.Request) (kmsg.Response, error, bool) {
 		c.KeepControl()
 		resp := req.ResponseKind().(*kmsg.DescribeLogDirsResponse)
-		if looks++; looks == 2 { // one inconclusive check must not cause a second report
+		looks++
+		if looks == 2 { // one inconclusive check must not cause a second report
 			return resp, nil, true
 		}
 		d := kmsg.NewDescribeLogDirsResponseDir()

@@ -75,7 +75,8 @@ func TestLogFiles(t *testing.T) {
 	if err := os.WriteFile(newest, intact, 0o640); err != nil {
 		t.Fatal(err)
 	}
-	if l, _, err = log.Open(vfs.OS(), dir, log.Config{}, 0); err != nil {
+	l, _, err = log.Open(vfs.OS(), dir, log.Config{}, 0)
+	if err != nil {
 		t.Fatal(err)
 	}
 	h := record.PlainHeader()
@@ -87,7 +88,8 @@ func TestLogFiles(t *testing.T) {
 	if err == nil {
 		_, err = l.AppendMarker(log.Marker{ProducerID: 7, Commit: true, CoordinatorEpoch: 4, Timestamp: 2000}, 0, 0)
 	}
-	if err = errors.Join(err, l.Close()); err != nil {
+	err = errors.Join(err, l.Close())
+	if err != nil {
 		t.Fatal(err)
 	}
 	if r := run(t, "", "log", "dump", dir, "--offset", "9"); !strings.Contains(r.out, "producer 7/0 sequence 0  transactional  none") ||

@@ -92,7 +92,8 @@ func TestConsumeSeveralTopics(t *testing.T) {
 	do("2\n3\n", "produce -t b")
 	for _, mode := range []string{"-e", "-g g -n 3"} {
 		got := strings.Fields(do("", `consume -t a -t b --from-beginning -f %t%v\n `+mode))
-		if slices.Sort(got); !slices.Equal(got, []string{"a1", "b2", "b3"}) {
+		slices.Sort(got)
+		if !slices.Equal(got, []string{"a1", "b2", "b3"}) {
 			t.Errorf("%s: %q", mode, got)
 		}
 	}
@@ -161,7 +162,8 @@ func TestJSONKeepsPartitions(t *testing.T) {
 	printed := do("", "consume -t from --from-beginning -e -f json")
 	do(printed, "produce -t to -f json")
 	got := strings.Fields(do("", `consume -t to --from-beginning -e -f %p%v\n`))
-	if slices.Sort(got); !slices.Equal(got, []string{"00", "11", "22", "33"}) {
+	slices.Sort(got)
+	if !slices.Equal(got, []string{"00", "11", "22", "33"}) {
 		t.Errorf("partitions and values: %q", got)
 	}
 	do(printed, "produce -t small -f json -p -1")

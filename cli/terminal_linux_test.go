@@ -126,7 +126,8 @@ func TestOnlyPipesReceiveControlCharacters(t *testing.T) {
 	if text := messages.String(); strings.Contains(text, sequence) || !strings.Contains(text, shown) {
 		t.Errorf("messages: %q", text)
 	}
-	if run(&piped, consume...); piped.String() != sequence+"\n" {
+	run(&piped, consume...)
+	if piped.String() != sequence+"\n" {
 		t.Errorf("in a pipe: %q", piped.String())
 	}
 	keyboard, tty := openTerminal(t)

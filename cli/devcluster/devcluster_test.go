@@ -272,7 +272,8 @@ func TestRestartReusesDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	again := Config{Dir: c.Dir, Executable: c.Executable, ReadyTimeout: time.Minute, StopTimeout: time.Minute}
-	if r, err = run(t, again); err != nil {
+	r, err = run(t, again)
+	if err != nil {
 		t.Fatal(err)
 	}
 	if len(r.cluster.Nodes) != 3 || r.cluster.Nodes[0].Kafka != "127.0.0.1:"+strconv.Itoa(c.KafkaPort) {
@@ -297,7 +298,8 @@ func TestRestartReusesDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	again.Dir = moved
-	if _, err = run(t, again); err != nil {
+	_, err = run(t, again)
+	if err != nil {
 		t.Fatal(err)
 	}
 	now, _ := os.ReadFile(filepath.Join(moved, "2", "barnabas.properties"))

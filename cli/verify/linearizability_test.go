@@ -55,7 +55,8 @@ func TestZnodeLinearizability(t *testing.T) {
 	} {
 		var v Verdict
 		zs := znodes{load: &load{}, all: []*znode{{history: c.history}}}
-		if zs.verifyWrites(&v); len(v.Faults) != c.faults {
+		zs.verifyWrites(&v)
+		if len(v.Faults) != c.faults {
 			t.Errorf("%s: %v", name, v.Faults)
 		}
 	}

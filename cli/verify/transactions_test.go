@@ -66,7 +66,8 @@ func TestTransactionalRecordsAreVerified(t *testing.T) {
 		for _, f := range v.Faults {
 			rules = append(rules, f.Rule)
 		}
-		if slices.Sort(rules); strings.Join(slices.Compact(rules), ", ") != c.rules {
+		slices.Sort(rules)
+		if strings.Join(slices.Compact(rules), ", ") != c.rules {
 			t.Errorf("%s: %v, want %q", name, v.Faults, c.rules)
 		}
 	}

@@ -435,7 +435,8 @@ func (p *proxy) serve(in net.Conn) {
 func barnabas(t *testing.T) string {
 	t.Helper()
 	built.once.Do(func() {
-		if built.dir, built.err = os.MkdirTemp("", "barnabas-test-"); built.err != nil {
+		built.dir, built.err = os.MkdirTemp("", "barnabas-test-")
+		if built.err != nil {
 			return
 		}
 		if out, err := testtool.BuildCommand(t, filepath.Join(built.dir, "barnabas")).CombinedOutput(); err != nil {

@@ -35,7 +35,8 @@ func newTestCluster(t *testing.T, zookeeper, kafka string) *testCluster {
 	t.Helper()
 	p := &testCluster{zookeeper: zookeeper, kafka: kafka}
 	var err error
-	if p.producer, err = kgo.NewClient(kgo.SeedBrokers(kafka), kgo.RecordPartitioner(kgo.ManualPartitioner())); err != nil {
+	p.producer, err = kgo.NewClient(kgo.SeedBrokers(kafka), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(p.producer.Close)

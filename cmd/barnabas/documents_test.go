@@ -75,13 +75,15 @@ func TestCommandsOfTheDocuments(t *testing.T) {
 			return
 		}
 		if err == nil && line {
-			if err = c.ParseFlags(rest); err == nil {
+			err = c.ParseFlags(rest)
+			if err == nil {
 				err = c.ValidateArgs(c.Flags().Args())
 			}
 		}
 		for _, word := range rest {
 			if name, is := strings.CutPrefix(word, "--"); is && err == nil {
-				if name, _, _ = strings.Cut(name, "="); c.Flag(name) == nil {
+				name, _, _ = strings.Cut(name, "=")
+				if c.Flag(name) == nil {
 					t.Errorf("%s: `%s` has no flag --%s", where, c.CommandPath(), name)
 				}
 			}
