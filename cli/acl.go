@@ -173,13 +173,13 @@ func (a *app) aclList() *cobra.Command {
 			for _, r := range resp.Resources {
 				for _, e := range r.ACLs {
 					all = append(all, view{
-						request.Word(r.ResourceType),
-						r.ResourceName,
-						r.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed,
-						e.Principal,
-						e.Host,
-						request.Word(e.PermissionType),
-						request.Word(e.Operation),
+						Type:      request.Word(r.ResourceType),
+						Name:      r.ResourceName,
+						Prefixed:  r.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed,
+						Principal: e.Principal,
+						Host:      e.Host,
+						Rule:      request.Word(e.PermissionType),
+						Operation: request.Word(e.Operation),
 					})
 				}
 			}

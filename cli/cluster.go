@@ -58,16 +58,20 @@ func printJoin(out *output.Printer, i joinInfo) error {
 	if i.Config != nil {
 		file = *i.Config
 	}
-	settings, command, deadline := "this node's variables and flags", "barnabas server", ""
+	settings := "this node's variables and flags"
+	command := "barnabas server"
+	deadline := ""
 	if file != "" {
 		if !plainWord.MatchString(file) {
 			file = "'" + strings.ReplaceAll(file, "'", `'\''`) + "'"
 		}
-		settings, command = "a copy of this node's configuration", command+" --config "+file
+		settings = "a copy of this node's configuration"
+		command += " --config " + file
 	}
 	command += " --join " + i.Join
 	if i.Token != "" {
-		command, deadline = command+" --token "+i.Token, " within an hour"
+		command += " --token " + i.Token
+		deadline = " within an hour"
 	}
 	_, err := fmt.Fprintf(out.Stdout, "add other nodes%s: give each %s, with its own ID and addresses, and run\n  %s\n",
 		deadline, settings, command)

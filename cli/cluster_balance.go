@@ -59,7 +59,8 @@ func (a *app) reassign(ctx context.Context, cl *kgo.Client, leaving kadm.BrokerD
 			if err := checkAllTopicsVisible(ctx, cl); err != nil {
 				return fmt.Errorf("broker %d is offline and cannot report its replicas: %w", gone.NodeID, err)
 			}
-			all, i = append(all, balance.Broker{ID: gone.NodeID}), len(all)
+			i = len(all)
+			all = append(all, balance.Broker{ID: gone.NodeID})
 		}
 		all[i].Leave = true
 	}
@@ -132,8 +133,12 @@ func showPlan(out *output.Printer, parts []balance.Partition, all []balance.Brok
 	for i := range now {
 		now[i].Bytes -= dirs.growthOn(now[i].Broker, parts) // replicas that stay in place are not converted
 		later[i].Bytes -= dirs.growthOn(now[i].Broker, then)
-		rows = append(rows, []string{strconv.Itoa(int(now[i].Broker)), fmt.Sprintf("%d -> %d", now[i].Replicas, later[i].Replicas),
-			fmt.Sprintf("%s -> %s", size(now[i].Bytes), size(later[i].Bytes)), fmt.Sprintf("%d -> %d", now[i].Leaders, later[i].Leaders)})
+		rows = append(rows, []string{
+			strconv.Itoa(int(now[i].Broker)),
+			fmt.Sprintf("%d -> %d", now[i].Replicas, later[i].Replicas),
+			fmt.Sprintf("%s -> %s", size(now[i].Bytes), size(later[i].Bytes)),
+			fmt.Sprintf("%d -> %d", now[i].Leaders, later[i].Leaders),
+		})
 	}
 	fmt.Fprintln(out.Stdout)
 	if err := out.Table(rows); err != nil {

@@ -64,11 +64,13 @@ func applyMoves(ctx context.Context, out *output.Printer, adm *kadm.Client, move
 
 // awaitMoves waits until the reassignment of each partition has finished.
 func awaitMoves(ctx context.Context, out *output.Printer, adm *kadm.Client, moving kadm.TopicsSet) error {
-	looks, said := 0, ""
+	polls := 0
+	reported := ""
 	return pollUntil(ctx, func() bool {
-		if looks++; looks%pollsPerDiagnosis == 0 {
-			if why := blockedReassignment(ctx, adm, moving); why != said {
-				said = why
+		polls++
+		if polls%pollsPerDiagnosis == 0 {
+			if why := blockedReassignment(ctx, adm, moving); why != reported {
+				reported = why
 				out.Progress("%s", why)
 			}
 		}
@@ -92,15 +94,16 @@ func blockedReassignment(ctx context.Context, adm *kadm.Client, moving kadm.Topi
 		if p.Leader < 0 {
 			needed = move.Replicas
 		}
-		if away := slices.DeleteFunc(needed, func(b int32) bool { return slices.Contains(live, b) }); known && len(away) > 0 {
-			return fmt.Sprintf("%s-%d is waiting for offline brokers: %v\n", move.Topic, move.Partition, away)
+		offline := slices.DeleteFunc(needed, func(b int32) bool { return slices.Contains(live, b) })
+		if known && len(offline) > 0 {
+			return fmt.Sprintf("%s-%d is waiting for offline brokers: %v\n", move.Topic, move.Partition, offline)
 		}
 	}
 	return ""
 }
 
-func pollUntil(ctx context.Context, rests func() bool) error {
-	for !rests() {
+func pollUntil(ctx context.Context, done func() bool) error {
+	for !done() {
 		if !clock.Sleep(ctx, reassignPollInterval) {
 			return fmt.Errorf("reassignments in progress continue on the brokers: %w", ctx.Err())
 		}

@@ -84,7 +84,8 @@ func (a *app) clusterStatus() *cobra.Command {
 			}
 			v.addMetadata(m)
 			v.addOfflineBrokers(cmd.Context(), cl)
-			v.Unserved, v.LostDirs = unavailablePartitions(cmd.Context(), cl, m), offlineLogDirs(cmd.Context(), cl, m)
+			v.Unserved = unavailablePartitions(cmd.Context(), cl, m)
+			v.LostDirs = offlineLogDirs(cmd.Context(), cl, m)
 			if err := printCluster(a.out, v); err != nil {
 				return err
 			}
@@ -110,14 +111,21 @@ func (v *clusterView) addMetadata(m kadm.Metadata) {
 			display.Add(&all, p.Leader, p.Replicas, p.ISR)
 		}
 	}
-	v.ClusterID, v.Topics, v.Partitions, v.UnderReplicated, v.Offline = m.Cluster, len(m.Topics), all.All, all.UnderReplicated, all.Offline
+	v.ClusterID = m.Cluster
+	v.Topics = len(m.Topics)
+	v.Partitions = all.All
+	v.UnderReplicated = all.UnderReplicated
+	v.Offline = all.Offline
 	if v.Quorum == nil {
 		v.Controller = m.Controller
 	}
 	for _, b := range m.Brokers {
 		bv := v.broker(b.NodeID)
-		bv.Address, bv.Rack, bv.ControllerOnly = fmt.Sprintf("%s:%d", b.Host, b.Port), deref(b.Rack), false
-		bv.Leads, bv.InSync = all.Leads[b.NodeID], all.InSync[b.NodeID]
+		bv.Address = fmt.Sprintf("%s:%d", b.Host, b.Port)
+		bv.Rack = deref(b.Rack)
+		bv.ControllerOnly = false
+		bv.Leads = all.Leads[b.NodeID]
+		bv.InSync = all.InSync[b.NodeID]
 	}
 	v.sortBrokers()
 }
@@ -134,7 +142,8 @@ func (v *clusterView) addOfflineBrokers(ctx context.Context, cl *kgo.Client) {
 func (v *clusterView) addDescribed(brokers []kmsg.DescribeClusterResponseBroker) {
 	for _, described := range brokers {
 		b := v.broker(described.NodeID)
-		b.Address, b.Rack = net.JoinHostPort(described.Host, strconv.Itoa(int(described.Port))), deref(described.Rack)
+		b.Address = net.JoinHostPort(described.Host, strconv.Itoa(int(described.Port)))
+		b.Rack = deref(described.Rack)
 	}
 	v.sortBrokers()
 }
@@ -155,14 +164,16 @@ func unavailablePartitions(ctx context.Context, cl *kgo.Client, m kadm.Metadata)
 			req := asked[p.Leader]
 			if req == nil {
 				req = kmsg.NewPtrListOffsetsRequest()
-				req.ReplicaID, asked[p.Leader] = -1, req
+				req.ReplicaID = -1 // a client
+				asked[p.Leader] = req
 			}
 			if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != t.Topic {
 				req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: t.Topic})
 			}
 			of := &req.Topics[len(req.Topics)-1]
 			part := kmsg.NewListOffsetsRequestTopicPartition()
-			part.Partition, part.Timestamp = p.Partition, -1
+			part.Partition = p.Partition
+			part.Timestamp = -1 // the latest offset
 			of.Partitions = append(of.Partitions, part)
 		}
 	}
@@ -224,14 +235,18 @@ func (v *clusterView) addQuorum(ctx context.Context, cl *kgo.Client) error {
 		return err
 	}
 	for _, n := range nodes {
-		if b := v.broker(n.NodeID); len(n.Listeners) == 1 && n.Listeners[0].Name == "CONTROLLER" {
-			b.ControllerOnly, b.Address = true, net.JoinHostPort(n.Listeners[0].Host, strconv.Itoa(int(n.Listeners[0].Port)))
+		b := v.broker(n.NodeID)
+		if len(n.Listeners) == 1 && n.Listeners[0].Name == "CONTROLLER" {
+			b.ControllerOnly = true
+			b.Address = net.JoinHostPort(n.Listeners[0].Host, strconv.Itoa(int(n.Listeners[0].Port)))
 		}
 	}
-	v.Controller, v.Quorum = q.LeaderID, display.QuorumOf(q)
+	v.Controller = q.LeaderID
+	v.Quorum = display.QuorumOf(q)
 	for i, r := range append(q.CurrentVoters, q.Observers...) {
 		b := v.broker(r.ReplicaID)
-		b.Votes, b.Answers = i < len(q.CurrentVoters), display.Answers(&r)
+		b.Votes = i < len(q.CurrentVoters)
+		b.Answers = display.Answers(&r)
 	}
 	v.sortBrokers()
 	return nil

@@ -54,9 +54,9 @@ func (a *app) clusterDoctor() *cobra.Command {
 			}
 			if got.MetadataWrite == "" {
 				got.Found = append(got.Found, finding{
-					"care",
-					"Metadata",
-					"Writes were not tested, because this node runs an older version. Run the command against an upgraded node.",
+					Mood:  "care",
+					Where: "Metadata",
+					What:  "Writes were not tested, because this node runs an older version. Run the command against an upgraded node.",
 				})
 			}
 			var wrong error

@@ -243,8 +243,11 @@ func chooseOffsets(ctx context.Context, adm *kadm.Client, partitions []joinParti
 	return nil
 }
 
+// choose raises the chosen offset to the log start, but not past both sides. A side without an offset
+// takes that of the other.
 func (p *joinPartition) choose(choice string, logStart int64) {
-	zooKeeper, kafka := *cmp.Or(p.ZooKeeper, p.Kafka), *cmp.Or(p.Kafka, p.ZooKeeper)
+	zooKeeper := *cmp.Or(p.ZooKeeper, p.Kafka)
+	kafka := *cmp.Or(p.Kafka, p.ZooKeeper)
 	chosen := min(zooKeeper, kafka)
 	switch choice {
 	case zooKeeperSide:
@@ -277,9 +280,14 @@ func requestJoin(ctx context.Context, cl *kgo.Client, report *joinReport) error 
 		}
 	}
 	data, _ := json.Marshal(offsets) // strings and numbers always marshal
-	resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: report.Group,
-		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: setting.LegacySides.Name, Value: new(setting.SidesShared)},
-			{Name: display.JoinedOffsetsKey, Value: new(string(data))}}}
+	resource := kmsg.IncrementalAlterConfigsRequestResource{
+		ResourceType: kmsg.ConfigResourceTypeGroupConfig,
+		ResourceName: report.Group,
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
+			{Name: setting.LegacySides.Name, Value: new(setting.SidesShared)},
+			{Name: display.JoinedOffsetsKey, Value: new(string(data))},
+		},
+	}
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Resources = append(req.Resources, resource)
 	resp, err := req.RequestWith(ctx, cl)

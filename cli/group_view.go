@@ -28,7 +28,8 @@ type groupView struct {
 	Offsets       []offsetView `json:"offsets,omitempty"`
 
 	Assignment *display.Assignment `json:"assignment,omitempty"`
-	// ZooKeeperSide is set if the group's sides are separate. The other fields then describe its Kafka side.
+	// ZooKeeperSide is set if the group has legacy.sides=separate: its ZooKeeper-based consumers then
+	// have other members and offsets than its Kafka-protocol ones, which the other fields describe.
 	ZooKeeperSide *groupView `json:"zookeeperSide,omitempty"`
 }
 
@@ -50,17 +51,17 @@ type offsetView struct {
 	Member    string `json:"member,omitempty"`
 }
 
-// groupViewOf converts a group description. by848 maps member IDs to kinds for a KIP-848 group, and
-// is nil for other groups.
-func groupViewOf(g kadm.DescribedGroupLag, by848 map[string]string) groupView {
+// groupViewOf converts a group description. kip848Kinds maps member IDs to kinds for a KIP-848
+// group, and is nil for other groups.
+func groupViewOf(g kadm.DescribedGroupLag, kip848Kinds map[string]string) groupView {
 	v := groupView{Name: g.Group, State: g.State, Strategy: g.Protocol, Members: []memberView{}}
-	reader := map[string]string{} // "topic-partition" to the ID of its owner
+	owners := map[string]string{} // "topic-partition" to the ID of its owner
 	var kinds []string
 	for _, m := range g.Members {
 		mv := memberView{ID: m.MemberID, Client: m.ClientID, Host: m.ClientHost, Kind: display.Classic}
 		if host, ok := display.ZooKeeperHost(m.ClientHost); ok {
 			mv.Kind, mv.Host = display.ZooKeeper, host
-		} else if k := by848[m.MemberID]; k != "" {
+		} else if k := kip848Kinds[m.MemberID]; k != "" {
 			mv.Kind = k
 		} else if g.ProtocolType == display.Streams {
 			mv.Kind = display.Streams
@@ -76,15 +77,16 @@ func groupViewOf(g kadm.DescribedGroupLag, by848 map[string]string) groupView {
 			for _, t := range c.Topics {
 				parts = append(parts, t.Topic+"("+joinInts(t.Partitions)+")")
 				for _, n := range t.Partitions {
-					reader[fmt.Sprint(t.Topic, "-", n)] = m.MemberID
+					owners[fmt.Sprint(t.Topic, "-", n)] = m.MemberID
 				}
 			}
 			sort.Strings(parts)
 			mv.Partitions = strings.Join(parts, " ")
 		}
-		v.Members, kinds = append(v.Members, mv), append(kinds, mv.Kind)
+		v.Members = append(v.Members, mv)
+		kinds = append(kinds, mv.Kind)
 	}
-	v.Type = display.GroupKind(kinds, g.ProtocolType, by848 != nil)
+	v.Type = display.GroupKind(kinds, g.ProtocolType, kip848Kinds != nil)
 	for _, l := range g.Lag.Sorted() {
 		o := offsetView{Topic: l.Topic, Partition: l.Partition, End: l.End.Offset}
 		if l.Commit.At >= 0 {
@@ -98,7 +100,8 @@ func groupViewOf(g kadm.DescribedGroupLag, by848 map[string]string) groupView {
 		if o.Committed == nil && l.End.Err == nil && l.Start.Err == nil {
 			v.WithoutCommit += max(l.End.Offset-l.Start.Offset, 0)
 		}
-		if o.Member = reader[fmt.Sprint(l.Topic, "-", l.Partition)]; l.Member != nil {
+		o.Member = owners[fmt.Sprint(l.Topic, "-", l.Partition)]
+		if l.Member != nil {
 			o.Member = l.Member.MemberID
 		}
 		v.Offsets = append(v.Offsets, o)
@@ -114,9 +117,10 @@ func describeGroups(ctx context.Context, cl *kgo.Client, names ...string) ([]gro
 		if err != nil {
 			return nil, fmt.Errorf("list groups: %w", err)
 		}
-		if names = all; len(names) == 0 {
+		if len(all) == 0 {
 			return []groupView{}, nil
 		}
+		names = all
 	}
 	shares, err := shareGroups(ctx, adm, names)
 	if err != nil {
@@ -135,7 +139,7 @@ func describeGroups(ctx context.Context, cl *kgo.Client, names ...string) ([]gro
 	if err != nil {
 		return nil, fmt.Errorf("describe groups: %w", err)
 	}
-	by848 := consumerMemberKinds(ctx, adm, names)
+	kip848Kinds := consumerMemberKinds(ctx, adm, names)
 	for _, g := range got.Sorted() {
 		if g.State == deadState && sides[g.Group] != nil { // it has no Kafka side
 			views = append(views, groupView{
@@ -152,7 +156,7 @@ func describeGroups(ctx context.Context, cl *kgo.Client, names ...string) ([]gro
 		if err := g.Error(); err != nil {
 			return nil, fmt.Errorf("describe groups: %s: %w", g.Group, err)
 		}
-		views = append(views, groupViewOf(g, by848[g.Group]))
+		views = append(views, groupViewOf(g, kip848Kinds[g.Group]))
 	}
 	return sortedGroups(views, sides), nil
 }

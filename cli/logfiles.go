@@ -238,20 +238,20 @@ type dumpedBatch struct {
 func dumpBatch(out *output.Printer, b record.Batch, segment id.Offset, at int64) error {
 	if out.IsJSON() {
 		return json.NewEncoder(out.Data()).Encode(dumpedBatch{
-			b.BaseOffset(),
-			b.LastOffset(),
-			b.Count(),
-			int32(b.LeaderEpoch()),
-			b.ProducerID(),
-			b.ProducerEpoch(),
-			b.BaseSequence(),
-			b.IsTransactional(),
-			marker(b),
-			b.Codec().String(),
-			b.MaxTimestamp(),
-			segment,
-			at,
-			len(b),
+			First:         b.BaseOffset(),
+			Last:          b.LastOffset(),
+			Records:       b.Count(),
+			LeaderEpoch:   int32(b.LeaderEpoch()),
+			ProducerID:    b.ProducerID(),
+			ProducerEpoch: b.ProducerEpoch(),
+			Sequence:      b.BaseSequence(),
+			Transactional: b.IsTransactional(),
+			Marker:        marker(b),
+			Compression:   b.Codec().String(),
+			Timestamp:     b.MaxTimestamp(),
+			Segment:       segment,
+			Position:      at,
+			Bytes:         len(b),
 		})
 	}
 	_, err := fmt.Fprintf(out.Stdout, "offsets %d to %d  records %d  epoch %d  producer %d/%d sequence %d  %s%v  %s  segment %d at %d, %d bytes\n",
@@ -302,12 +302,10 @@ func dumpRecords(out *output.Printer, codecs *record.Codecs, b record.Batch, fro
 		*left--
 		if out.IsJSON() {
 			return json.NewEncoder(out.Data()).Encode(dumpedRecord{
-				b.BaseOffset(),
-				m.Timestamp,
-				records.Pair{},
-				nil,
-				marker(b),
-				m.ProducerID,
+				Offset:    b.BaseOffset(),
+				Timestamp: m.Timestamp,
+				Marker:    marker(b),
+				Producer:  m.ProducerID,
 			})
 		}
 		_, err := fmt.Fprintf(out.Stdout, "%d  %s  producer %d: %s\n",
@@ -334,12 +332,11 @@ func dumpRecords(out *output.Printer, codecs *record.Codecs, b record.Batch, fro
 				headers = append(headers, records.PairOf([]byte(h.Key), h.Value))
 			}
 			err = json.NewEncoder(out.Data()).Encode(dumpedRecord{
-				rec.Offset,
-				rec.Timestamp,
-				records.PairOf(rec.Key, rec.Value),
-				headers,
-				"",
-				b.ProducerID(),
+				Offset:    rec.Offset,
+				Timestamp: rec.Timestamp,
+				Pair:      records.PairOf(rec.Key, rec.Value),
+				Headers:   headers,
+				Producer:  b.ProducerID(),
 			})
 		} else {
 			_, err = fmt.Fprintf(out.Stdout, "%d  %s  %s  %s\n", rec.Offset, stamp(rec.Timestamp), quoted(rec.Key), quoted(rec.Value))

@@ -73,16 +73,17 @@ func (s partitionSet) names() (out []string) {
 func partitionSets(topics []string) (partitionSet, error) {
 	out := partitionSet{}
 	for _, t := range topics {
-		name, list, some := strings.Cut(t, ":")
+		name, list, hasList := strings.Cut(t, ":")
 		if out[name] == nil {
 			out[name] = map[int32]bool{}
 		}
 		for _, p := range strings.Split(list, ",") {
 			n, err := strconv.ParseInt(p, 10, 32)
-			if some && (err != nil || n < 0) || name == "" {
+			badNumber := hasList && (err != nil || n < 0)
+			if badNumber || name == "" {
 				return nil, usagef("--topic %q is not topic or topic:partition,...", t)
 			}
-			if some && !slices.Contains(topics, name) {
+			if hasList && !slices.Contains(topics, name) { // the bare name selects the whole topic
 				out[name][int32(n)] = true
 			}
 		}

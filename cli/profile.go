@@ -210,12 +210,9 @@ func (a *app) profileShow() *cobra.Command {
 			}
 			for key, value := range p.Settings {
 				secretInURL := strings.HasSuffix(key, ".url") && strings.HasPrefix(value, "http") && redact.URL(value) != value
-				if secretInURL ||
-					strings.HasSuffix(key, ".password") ||
-					strings.HasSuffix(key, ".secret") ||
-					key == "sasl.jaas.config" ||
-					key == "ssl.keystore.key" ||
-					!isProfileKey(key) {
+				hasSecretSuffix := strings.HasSuffix(key, ".password") || strings.HasSuffix(key, ".secret")
+				embedsSecret := key == "sasl.jaas.config" || key == "ssl.keystore.key"
+				if secretInURL || hasSecretSuffix || embedsSecret || !isProfileKey(key) {
 					p.Settings[key] = hiddenValue
 				}
 			}

@@ -54,10 +54,12 @@ func (a *app) topicTrim() *cobra.Command {
 						o.Topic, o.Partition, o.Offset, to)
 				}
 				offsets.AddOffset(o.Topic, o.Partition, o.Offset, -1)
-				deleted, held = deleted+o.Offset-o.start, held+o.end-o.start
+				deleted += o.Offset - o.start
+				held += o.end - o.start
 			}
 			warnClamped(a.out, where, to)
-			if err := prompt.Confirm(cmd, fmt.Sprintf("delete the records at %d of %d offsets of %s", deleted, held, strings.Join(topics, ", "))); err != nil {
+			action := fmt.Sprintf("delete the records at %d of %d offsets of %s", deleted, held, strings.Join(topics, ", "))
+			if err := prompt.Confirm(cmd, action); err != nil {
 				return err
 			}
 			if cmdline.IsDryRun(cmd) {

@@ -47,16 +47,15 @@ func viewOf(t kadm.TopicDetail) topicView {
 	}
 	for _, p := range t.Partitions.Sorted() {
 		v.Partitions = append(v.Partitions, partitionView{
-			p.Partition,
-			p.Leader,
-			p.LeaderEpoch,
-			p.Replicas,
-			p.ISR,
-			-1,
-			nil,
-			p.OfflineReplicas,
-			-1,
-			-1,
+			Partition:   p.Partition,
+			Leader:      p.Leader,
+			LeaderEpoch: p.LeaderEpoch,
+			Replicas:    p.Replicas,
+			ISR:         p.ISR,
+			Bytes:       -1,
+			Offline:     p.OfflineReplicas,
+			StartOffset: -1,
+			EndOffset:   -1,
 		})
 	}
 	return v

@@ -199,29 +199,33 @@ func followZnodes(ctx context.Context, out *output.Printer, im *zkimport.Import)
 	return im.Settle(context.WithoutCancel(ctx))
 }
 
+// importResult is the JSON output of `zk import`.
+type importResult struct {
+	DryRun   bool            `json:"dryRun"`
+	Compared int64           `json:"compared"`
+	Created  int64           `json:"created"`
+	Changed  int64           `json:"changed"`
+	Deleted  int64           `json:"deleted"`
+	Counters int64           `json:"counters"`
+	Left     []zkimport.Left `json:"left"` // never null
+}
+
 // printImportResult prints the totals and the skipped znodes. It fails if the import is incomplete.
 func printImportResult(out *output.Printer, im *zkimport.Import, dryRun bool) error {
 	left := im.Left()
 	missing := slices.ContainsFunc(left, func(l zkimport.Left) bool { return l.Fault })
 	if out.IsJSON() {
 		f := &im.Figures
-		if err := out.JSON(struct {
-			DryRun   bool            `json:"dryRun"`
-			Compared int64           `json:"compared"`
-			Created  int64           `json:"created"`
-			Changed  int64           `json:"changed"`
-			Deleted  int64           `json:"deleted"`
-			Counters int64           `json:"counters"`
-			Left     []zkimport.Left `json:"left"`
-		}{
-			dryRun,
-			f.Compared.Load(),
-			f.Created.Load(),
-			f.Changed.Load(),
-			f.Deleted.Load(),
-			f.Counters.Load(),
-			append([]zkimport.Left{}, left...),
-		}); err != nil {
+		result := importResult{
+			DryRun:   dryRun,
+			Compared: f.Compared.Load(),
+			Created:  f.Created.Load(),
+			Changed:  f.Changed.Load(),
+			Deleted:  f.Deleted.Load(),
+			Counters: f.Counters.Load(),
+			Left:     append([]zkimport.Left{}, left...),
+		}
+		if err := out.JSON(result); err != nil {
 			return err
 		}
 	} else {

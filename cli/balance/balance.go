@@ -51,9 +51,11 @@ type Load struct {
 
 // Loads returns each broker's load under the given assignments.
 func Loads(parts []Partition, brokers []Broker) []Load {
-	at, out := map[int32]int{}, make([]Load, len(brokers))
+	at := map[int32]int{} // index into out, by broker
+	out := make([]Load, len(brokers))
 	for i, b := range brokers {
-		at[b.ID], out[i].Broker = i, b.ID
+		at[b.ID] = i
+		out[i].Broker = b.ID
 	}
 	for _, p := range parts {
 		for i, b := range p.Replicas {
@@ -87,7 +89,8 @@ func Plan(parts []Partition, brokers []Broker) (moves []Move, short []Partition)
 	}
 	for i, l := range Loads(parts, brokers) {
 		p.racks[l.Broker] = brokers[i].Rack
-		if p.leaving[l.Broker] = brokers[i].Leave; !brokers[i].Leave {
+		p.leaving[l.Broker] = brokers[i].Leave
+		if !brokers[i].Leave {
 			p.loads[l.Broker] = &l
 			p.stay = append(p.stay, l.Broker)
 		}
@@ -112,15 +115,17 @@ func Plan(parts []Partition, brokers []Broker) (moves []Move, short []Partition)
 	return moves, short
 }
 
+// planner holds the state of one Plan. It works on one Move for each partition, sorted by descending
+// size, and put keeps loads equal to the sums over their To.
 type planner struct {
-	stay  []int32
+	stay  []int32         // the listed brokers that are not draining, sorted by ID
 	loads map[int32]*Load // excludes draining brokers
 	racks map[int32]string
 
 	leaving map[int32]bool
-	weights map[int32]float64
-	unread  map[route]window // the moves that searches of this round have not ruled out; all, if absent
-	held    [][]int          // by move: the number of its topic's replicas on each broker of stay
+	weights map[int32]float64 // see the function weights
+	unread  map[route]window  // the moves that searches of this round have not ruled out; all, if absent
+	held    [][]int           // by move: the number of its topic's replicas on each broker of stay
 }
 
 // window is a half-open range of indexes into the moves.
@@ -136,13 +141,18 @@ type route struct {
 // weights returns each broker's cost per byte, inversely proportional to its capacity. All weights
 // are 1 if a remaining broker's capacity is unknown.
 func weights(brokers []Broker) map[int32]float64 {
-	unknown, largest := false, int64(0)
+	unknown := false
+	largest := int64(0)
 	for _, b := range brokers {
-		unknown, largest = unknown || b.Disk <= 0 && !b.Leave, max(largest, b.Disk)
+		if b.Disk <= 0 && !b.Leave {
+			unknown = true
+		}
+		largest = max(largest, b.Disk)
 	}
 	all := map[int32]float64{}
 	for _, b := range brokers {
-		if all[b.ID] = 1; !unknown && !b.Leave {
+		all[b.ID] = 1
+		if !unknown && !b.Leave {
 			all[b.ID] = float64(largest) / float64(b.Disk)
 		}
 	}
@@ -213,6 +223,7 @@ func (p *planner) racksWith(m *Move, replica int, on int32) int {
 	return len(seen)
 }
 
+// put moves one replica of a partition to the broker on.
 func (p *planner) put(m *Move, replica int, on int32) {
 	change := func(b int32, by int) {
 		if l := p.loads[b]; l != nil {
@@ -233,7 +244,8 @@ func (p *planner) put(m *Move, replica int, on int32) {
 func (p *planner) evenOut(moves []Move) {
 	p.countReplicas(moves)
 	for n, before := 0, -1; n > before; {
-		p.unread, before = map[route]window{}, n
+		p.unread = map[route]window{}
+		before = n
 		for n < 10*len(moves) && p.even(moves) { // safety bound, far above what convergence needs
 			n++
 		}
@@ -271,17 +283,21 @@ func (p *planner) even(moves []Move) bool {
 	}
 	slack := total / float64(len(p.stay)) / toleranceDivisor
 	for full, empty := range p.pairs(p.fill) {
-		gap, both := p.fill(full)-p.fill(empty), p.weights[full]+p.weights[empty]
+		gap := p.fill(full) - p.fill(empty)
+		both := p.weights[full] + p.weights[empty] // how much each moved byte closes the gap
 		helps := func(m *Move) bool {
-			return m.Bytes > 0 && float64(m.Bytes)*both < 2*gap && float64(m.Bytes)*p.weights[empty] < gap
+			narrowsGap := float64(m.Bytes)*both < 2*gap
+			staysBelowSource := float64(m.Bytes)*p.weights[empty] < gap
+			return m.Bytes > 0 && narrowsGap && staysBelowSource
 		}
 		if gap > slack && p.shift(moves, route{from: full, to: empty, forBytes: true}, helps, int64(gap/both)) {
 			return true
 		}
 	}
 	for full, empty := range p.pairs(func(b int32) float64 { return float64(p.loads[b].Replicas) }) {
-		keeps := func(m *Move) bool { return m.Bytes == 0 || p.spreadAfter(m.Bytes, full, empty) <= slack } // the bytes must stay even
-		if p.loads[full].Replicas-p.loads[empty].Replicas >= 2 && p.shift(moves, route{from: full, to: empty}, keeps, smallestFirst) {
+		keepsBytesEven := func(m *Move) bool { return m.Bytes == 0 || p.spreadAfter(m.Bytes, full, empty) <= slack }
+		gap := p.loads[full].Replicas - p.loads[empty].Replicas
+		if gap >= 2 && p.shift(moves, route{from: full, to: empty}, keepsBytesEven, smallestFirst) {
 			return true
 		}
 	}

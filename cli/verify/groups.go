@@ -302,7 +302,8 @@ func (gs *groups) verify(_ context.Context, v *Verdict) error {
 	committed := gs.transactions.finalRecords()
 	for _, g := range gs.all {
 		missing := g.received.Missing(gs.records.final)
-		if v.Redelivered += g.received.Again; len(missing) == 0 {
+		v.Redelivered += g.received.Again
+		if len(missing) == 0 {
 			v.Groups++
 		}
 		v.Faults = append(v.Faults, missing...)

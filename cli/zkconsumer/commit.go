@@ -9,7 +9,7 @@ import (
 	"github.com/go-zookeeper/zk"
 )
 
-// dirty says whether a commit would write something.
+// dirty reports whether a commit would write something.
 func (c *Consumer) dirty() bool {
 	for _, h := range c.claims {
 		if n := h.position.consumed.Load(); n >= 0 && n != h.written {

@@ -66,9 +66,8 @@ func connectionAdvice(cmd *cobra.Command, err error) string {
 		if f == nil {
 			continue
 		}
-		if slices.ContainsFunc(addressesIn(e.Flag, f.Value.String()), func(addr string) bool {
-			return sameAddress(cmd.Context(), addr, e.Port, where)
-		}) {
+		matches := func(addr string) bool { return sameAddress(cmd.Context(), addr, e.Port, where) }
+		if slices.ContainsFunc(addressesIn(e.Flag, f.Value.String()), matches) {
 			if f.Changed {
 				return "start that broker, or correct " + OriginOf(cmd, e.Flag)
 			}

@@ -62,8 +62,8 @@ func Resolve(cmd *cobra.Command, profile string, stderr io.Writer) error {
 		if err != nil {
 			return err
 		}
-		if !addressed &&
-			!setAddress(cmd, func(f addressFlag) (string, string) { return p.Settings[f.key], f.key + " in profile " + name }) {
+		fromProfile := func(f addressFlag) (string, string) { return p.Settings[f.key], f.key + " in profile " + name }
+		if !addressed && !setAddress(cmd, fromProfile) {
 			wanted := addressesOf(cmd)
 			last := wanted[len(wanted)-1]
 			return cmdline.Usagef("profile %s has no %s: add it with `barnabas profile set`, or use --%s", name, last.key, last.name)

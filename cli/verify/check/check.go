@@ -108,13 +108,13 @@ func NoLoss(acks, final []Record) []Fault {
 		switch {
 		case !ok:
 			faults = append(faults, Fault{
-				"lost",
-				fmt.Sprintf("%s was acked to %s (%s) and is not there", a.Place(), a.Client, a.content()),
+				Rule: "lost",
+				What: fmt.Sprintf("%s was acked to %s (%s) and is not there", a.Place(), a.Client, a.content()),
 			})
 		case r.content() != a.content():
 			faults = append(faults, Fault{
-				"lost",
-				fmt.Sprintf("%s was acked to %s with %s and holds %s", a.Place(), a.Client, a.content(), r.content()),
+				Rule: "lost",
+				What: fmt.Sprintf("%s was acked to %s with %s and holds %s", a.Place(), a.Client, a.content(), r.content()),
 			})
 		}
 	}
@@ -153,8 +153,8 @@ func OffsetUnique(histories ...[]Record) []Fault {
 				first[r.Place()] = r
 			} else if was.content() != r.content() {
 				faults = append(faults, Fault{
-					"two values",
-					fmt.Sprintf("%s held %s for %s and %s for %s",
+					Rule: "two values",
+					What: fmt.Sprintf("%s held %s for %s and %s for %s",
 						r.Place(), was.content(), was.Client, r.content(), r.Client),
 				})
 			}
@@ -187,8 +187,8 @@ func OneOwner(owned []Ownership, slack time.Duration) []Fault {
 			for _, b := range all[i+1:] {
 				if over := earlier(a.To, b.To).Sub(b.From); a.Owner != b.Owner && over > slack {
 					faults = append(faults, Fault{
-						"two owners",
-						fmt.Sprintf("%s-%d was held by %s and by %s for %v", p.Topic, p.Partition, a.Owner, b.Owner, over),
+						Rule: "two owners",
+						What: fmt.Sprintf("%s-%d was held by %s and by %s for %v", p.Topic, p.Partition, a.Owner, b.Owner, over),
 					})
 				}
 			}

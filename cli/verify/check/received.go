@@ -133,8 +133,8 @@ func (o *ReadOrder) Read(r Record) (Fault, bool) {
 		return Fault{}, true
 	}
 	return Fault{
-		"order of reads",
-		fmt.Sprintf("%s read %s-%d from offset %d on, and then continued at %d", o.member, p.Topic, p.Partition, want-1, r.Offset),
+		Rule: "order of reads",
+		What: fmt.Sprintf("%s read %s-%d from offset %d on, and then continued at %d", o.member, p.Topic, p.Partition, want-1, r.Offset),
 	}, false
 }
 
@@ -167,8 +167,8 @@ func InOrder(final []Record) []Fault {
 		if was, ok := last[from]; ok && n < was.number && !reported[from] {
 			reported[from] = true
 			faults = append(faults, Fault{
-				"order of writes",
-				fmt.Sprintf("%s sent %d before %d, but they are at %s and %s", from.producer, n, was.number, r.Place(), was.at),
+				Rule: "order of writes",
+				What: fmt.Sprintf("%s sent %d before %d, but they are at %s and %s", from.producer, n, was.number, r.Place(), was.at),
 			})
 		}
 		last[from] = sent{n, r.Place()}

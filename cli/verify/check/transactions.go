@@ -38,8 +38,8 @@ func NoAborted(reads []Written, outcomes map[string]Outcome) []Fault {
 		if o := outcomes[r.Transaction]; o < Asked && !seen[r.Transaction] {
 			seen[r.Transaction] = true
 			faults = append(faults, Fault{
-				"aborted",
-				fmt.Sprintf("%s received %s (%s) of transaction %s, which was %v", r.Client, r.Place(), r.content(), r.Transaction, o),
+				Rule: "aborted",
+				What: fmt.Sprintf("%s received %s (%s) of transaction %s, which was %v", r.Client, r.Place(), r.content(), r.Transaction, o),
 			})
 		}
 	}
