@@ -3,6 +3,7 @@ package operations
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -126,5 +127,30 @@ func TestCleanupDeletesOnlyWhatMatchesAndIsIdle(t *testing.T) {
 			cleanup("--idle 1ms --dry-run", "old", "other")
 			cleanup("--idle 1ms", "other")
 		}
+	})
+}
+
+// Two deleted topics and a live one have the same name. --id selects which replaces the live one.
+func TestUndeleteReplacesATopicWithTheOneOfItsID(t *testing.T) {
+	harness.Run(t, func(t *testing.T) {
+		c := harness.Start(t, harness.Options{Properties: map[string]string{"log.segment.delete.delay.ms": "3600000"}})
+		o := operator{t, c.Node(1)}
+		create := func(record string) (topicID string) {
+			o.run("", "topic create t -p 1", "created")
+			o.run(record+"\n", "produce -t t", "")
+			described := fixture.AwaitCLI(t, ", id ", "topic", "describe", "t", "-b", o.n.Kafka)
+			_, rest, _ := strings.Cut(described, ", id ")
+			return strings.Fields(rest)[0]
+		}
+		first := create("first")
+		o.run("", "topic delete t", "deleted")
+		second := create("second")
+		o.run("", "topic delete t", "deleted")
+		create("third")
+
+		o.run("", "topic undelete t --replace --id="+first, "")
+		o.run("", "consume -t t --from-beginning -n 1", "first")
+		o.run("", "topic undelete t --replace --id="+second, "")
+		o.run("", "consume -t t --from-beginning -n 1", "second")
 	})
 }
