@@ -48,7 +48,8 @@ func TestOnlyAnUncleanElectionDropsRecords(t *testing.T) {
 		harness.AwaitInSync(t, c.Brokers(), "t")
 		o.await("topic elect t:0", "")
 		awaitLeader(ahead.ID)
-		o.run("", "consume -t t --from-beginning -n 2", "common\nnext\n")
+		// A new leader lists no offsets until its high watermark has caught up.
+		o.await("consume -t t --from-beginning -n 2", "common\nnext\n")
 	})
 }
 
