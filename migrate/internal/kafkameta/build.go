@@ -40,15 +40,16 @@ type Result struct {
 // clients must not have seen a higher zxid than ours.
 const zooKeeperEpochMargin = 1000
 
+// builder has the state of one call of Build.
 type builder struct {
 	Input
 	findings
-	im           *state.Importer
-	logs         map[id.TopicPartition]map[id.BrokerID]kafkalog.Summary
-	leaders      map[id.TopicPartition]kafkalog.Summary
-	groups       []Group
-	separate     map[string]bool // by group
-	transactions []Transaction
+	importer     *state.Importer                                        // receives the rows of the first state
+	logs         map[id.TopicPartition]map[id.BrokerID]kafkalog.Summary // of all replicas
+	leaders      map[id.TopicPartition]kafkalog.Summary                 // the authoritative log of each adopted partition
+	groups       []Group                                                // sorted, one for each name
+	separate     map[string]bool                                        // the groups whose znodes and Kafka offsets stay apart (sides.go)
+	transactions []Transaction                                          // sorted, one for each transactional ID
 }
 
 // Build makes the first state. It fails if the Cluster has blockers, or an authoritative log is missing.
@@ -58,8 +59,8 @@ func Build(in Input) (*Result, error) {
 	}
 	b := &builder{Input: in, findings: findings{}, leaders: map[id.TopicPartition]kafkalog.Summary{}, separate: map[string]bool{}}
 	b.indexLogs()
-	b.mergeShares()
-	b.im = state.NewImporter(b.header())
+	b.mergeInternalTopics()
+	b.importer = state.NewImporter(b.header())
 	b.addBrokers()
 	for _, step := range []func() error{b.addTopics, b.addConfigs, b.separateSides, b.addZnodes} {
 		if err := step(); err != nil {
@@ -76,7 +77,7 @@ func Build(in Input) (*Result, error) {
 	if len(separate) > 0 {
 		found = append(found, SeparateSidesFinding(separate))
 	}
-	s := b.im.Finish()
+	s := b.importer.Finish()
 	return &Result{s.Snapshot(), s.View(), b.leaders, found, separate}, nil
 }
 
@@ -95,7 +96,8 @@ func (b *builder) header() state.ImportHeader {
 	}
 	for _, logs := range b.Logs {
 		for _, l := range logs {
-			h.ControllerEpoch, h.NextProducerID = max(h.ControllerEpoch, l.MaxCoordinatorEpoch), max(h.NextProducerID, l.MaxProducerID+1)
+			h.ControllerEpoch = max(h.ControllerEpoch, l.MaxCoordinatorEpoch)
+			h.NextProducerID = max(h.NextProducerID, l.MaxProducerID+1)
 		}
 	}
 	for _, t := range b.transactions {
@@ -107,11 +109,11 @@ func (b *builder) header() state.ImportHeader {
 
 func (b *builder) addBrokers() {
 	for _, n := range b.Nodes {
-		b.im.AddBroker(n)
+		b.importer.AddBroker(n)
 	}
 	for _, broker := range b.Cluster.BrokerIDs() {
 		if !slices.ContainsFunc(b.Nodes, func(n state.Broker) bool { return n.ID == broker }) {
-			b.im.AddBroker(state.Broker{ID: broker})
+			b.importer.AddBroker(state.Broker{ID: broker})
 			b.warn("brokers have replicas but are not adopted", "join each with a new data directory and --replace, or reassign its partitions", brokerName(broker))
 		}
 	}
@@ -120,7 +122,7 @@ func (b *builder) addBrokers() {
 func (b *builder) addConfigs() error {
 	// A broker that lacks the kept defaults, such as a new one of version 0.6.0, would delete records early without this one.
 	if format := impliedFormat(b.Release, b.Properties); format != "" && b.Cluster.Config("brokers", state.AllBrokers) == nil {
-		if err := b.im.AddConfig("brokers", state.AllBrokers, map[string]string{formatKey: format}); err != nil {
+		if err := b.importer.AddConfig("brokers", state.AllBrokers, map[string]string{formatKey: format}); err != nil {
 			return err
 		}
 	}
@@ -129,7 +131,7 @@ func (b *builder) addConfigs() error {
 			if _, exists := b.Cluster.Topic(name); typ == "topics" && exists {
 				continue // added with the topic
 			}
-			if err := b.im.AddConfig(typ, name, b.Cluster.Config(typ, name)); err != nil {
+			if err := b.importer.AddConfig(typ, name, b.Cluster.Config(typ, name)); err != nil {
 				return err
 			}
 		}
@@ -140,7 +142,7 @@ func (b *builder) addConfigs() error {
 func (b *builder) addZnodes() error {
 	for session, timeoutMs := range b.Cluster.Sessions {
 		if timeoutMs > 0 {
-			b.im.AddSession(id.SessionID(session), zkpassword.Of(session), timeoutMs)
+			b.importer.AddSession(id.SessionID(session), zkpassword.Of(session), timeoutMs)
 		}
 	}
 	for _, path := range sortedKeys(b.Cluster.Znodes) {
@@ -150,7 +152,7 @@ func (b *builder) addZnodes() error {
 		for _, a := range n.ACL {
 			z.ACL = append(z.ACL, state.ACL(a))
 		}
-		if err := b.im.AddZnode(path, z, n.Container, n.TTL); err != nil {
+		if err := b.importer.AddZnode(path, z, n.Container, n.TTL); err != nil {
 			return err
 		}
 	}

@@ -40,14 +40,14 @@ func (b *builder) addTopics() error {
 		for n, p := range t.Partitions {
 			rows[n] = b.partition(id.TopicPartition{Topic: t.Name, Partition: int32(n)}, p)
 		}
-		if err := b.im.AddTopic(t.Name, t.ID, rows); err != nil {
+		if err := b.importer.AddTopic(t.Name, t.ID, rows); err != nil {
 			return err
 		}
-		b.im.SetScaledLimit(t.Name, b.ScaledLimits[t.Name])
+		b.importer.SetScaledLimit(t.Name, b.ScaledLimits[t.Name])
 		if stat, ok := b.Cluster.TopicStats[t.Name]; ok {
-			b.im.SetTopicStat(t.Name, importedStat(stat))
+			b.importer.SetTopicStat(t.Name, importedStat(stat))
 		}
-		if err := b.im.AddConfig("topics", t.Name, b.topicConfig(t)); err != nil {
+		if err := b.importer.AddConfig("topics", t.Name, b.topicConfig(t)); err != nil {
 			return err
 		}
 	}

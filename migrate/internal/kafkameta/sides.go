@@ -120,7 +120,7 @@ func (b *builder) separateSides() error {
 		if !sides[g.Name].Overlaps(g.topics(), g.Generation > 0) {
 			continue
 		}
-		err := b.im.AddConfig(state.GroupConfigs, g.Name, map[string]string{setting.LegacySides.Name: setting.SidesSeparate})
+		err := b.importer.AddConfig(state.GroupConfigs, g.Name, map[string]string{setting.LegacySides.Name: setting.SidesSeparate})
 		if err != nil {
 			return err
 		}
