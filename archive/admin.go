@@ -66,7 +66,9 @@ func (l *leader) list(ctx context.Context) (*api.Response, error) {
 	return resp, nil
 }
 
-func (l *leader) restore(ctx context.Context, req api.Request, start func(context.Context, api.Request) (*api.Response, error)) (resp *api.Response, err error) {
+func (l *leader) restore(
+	ctx context.Context, req api.Request, start func(context.Context, api.Request) (*api.Response, error),
+) (resp *api.Response, err error) {
 	if req.DryRun {
 		return start(ctx, req)
 	}

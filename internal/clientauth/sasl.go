@@ -48,7 +48,8 @@ func (l loader) kerberos() (sasl.Mechanism, error) {
 		return nil, errors.New("sasl.kerberos.service.name is missing: set it to kafka for brokers named kafka/host@REALM, or set sasl.mechanism, which defaults to GSSAPI")
 	}
 	if l.local {
-		text, err := textfile.Read(cmp.Or(os.Getenv("KRB5_CONFIG"), javaconf.SystemProperties(os.Getenv("KAFKA_OPTS"))["java.security.krb5.conf"], "/etc/krb5.conf"))
+		text, err := textfile.Read(cmp.Or(os.Getenv("KRB5_CONFIG"),
+			javaconf.SystemProperties(os.Getenv("KAFKA_OPTS"))["java.security.krb5.conf"], "/etc/krb5.conf"))
 		if err != nil {
 			return nil, fmt.Errorf("krb5.conf: %w", err)
 		}
@@ -81,7 +82,12 @@ func (l loader) kerberos() (sasl.Mechanism, error) {
 // precedence, so that a variable can override one.
 func (l loader) jaasOptions() map[string]string {
 	options, _ := javaconf.Options(l.Settings["sasl.jaas.config"])
-	for option, key := range map[string]string{"username": "sasl.username", "password": "sasl.password", "keyTab": "sasl.kerberos.keytab", "principal": "sasl.kerberos.principal"} {
+	for option, key := range map[string]string{
+		"username":  "sasl.username",
+		"password":  "sasl.password",
+		"keyTab":    "sasl.kerberos.keytab",
+		"principal": "sasl.kerberos.principal",
+	} {
 		options[option] = cmp.Or(l.Settings[key], options[option])
 	}
 	return options

@@ -53,7 +53,8 @@ func (t Test) Gate() Gate {
 func (g *Gates) Check() (faults []string, err error) {
 	for _, t := range g.Tests {
 		if t.Gate() == None {
-			faults = append(faults, fmt.Sprintf("%s: neither CI nor the release check runs %s: put it in the main module, with no build constraint or with release, compat or deploy", t.File, t.Name))
+			faults = append(faults,
+				fmt.Sprintf("%s: neither CI nor the release check runs %s: put it in the main module, with no build constraint or with release, compat or deploy", t.File, t.Name))
 		}
 	}
 	page, err := fs.ReadFile(g.root, PromisesFile)

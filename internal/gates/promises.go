@@ -40,7 +40,8 @@ func (g *Gates) checkCitations(page string) (faults []string) {
 		case len(tests) == 0:
 			faults = append(faults, fmt.Sprintf("%s: there is no test %s", PromisesFile, unmarked))
 		case len(tests) > 1:
-			faults = append(faults, fmt.Sprintf("%s: several packages have %s: name one, as in `%s %s`", PromisesFile, unmarked, tests[0].Package, tests[0].Name))
+			faults = append(faults,
+				fmt.Sprintf("%s: several packages have %s: name one, as in `%s %s`", PromisesFile, unmarked, tests[0].Package, tests[0].Name))
 		}
 	}
 	return faults

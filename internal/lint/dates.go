@@ -20,7 +20,8 @@ var (
 	// localClock matches, in expiryCode, any reading of one machine's wall clock.
 	localClock = regexp.MustCompile(`^time\.(Now|Since|Until)$|(^|\.)([cC]lock|System)\.Now$|\.WallMs$`)
 	// localDate matches, in the rest of nodeCode, a reading that is used as a date and not to measure a duration.
-	localDate = regexp.MustCompile(`^time\.Now\(\)(\.Add\(.*\))?\.(Unix(Milli)?$|After\(.*NotAfter\)$)|^time\.(Since|Until)\((time\.Unix.*|.*\.(ModTime|NotAfter))\)$`)
+	localDate = regexp.MustCompile(`^time\.Now\(\)(\.Add\(.*\))?\.(Unix(Milli)?$|After\(.*NotAfter\)$)|` +
+		`^time\.(Since|Until)\((time\.Unix.*|.*\.(ModTime|NotAfter))\)$`)
 )
 
 // mayReadLocalClock lists the functions that are exempt, as file:name.
@@ -66,7 +67,8 @@ func (t *Tree) localDatesByFunction() map[string][]Fault {
 				switch n.(type) {
 				case *ast.SelectorExpr, *ast.CallExpr:
 					if text := types.ExprString(n.(ast.Expr)); forbidden.MatchString(text) {
-						faults[function] = append(faults[function], t.fault(n.Pos(), "%s trusts the clock of one machine: use the node's date.Clock, or exempt %s", text, function))
+						faults[function] = append(faults[function],
+							t.fault(n.Pos(), "%s trusts the clock of one machine: use the node's date.Clock, or exempt %s", text, function))
 					}
 				}
 			}

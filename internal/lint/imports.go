@@ -14,7 +14,12 @@ type Component struct {
 }
 
 // Common lists the components that any package may import.
-var Common = []string{"internal/feature", "internal/setting", "internal/usage", "internal/id", "internal/idle", "internal/clock", "internal/conversion", "internal/deadline", "internal/lease", "internal/machine", "internal/memory", "internal/optional", "internal/parallel", "internal/platform", "internal/ratelimit", "internal/redact", "internal/stepaside", "internal/textfile", "internal/zkpassword"}
+var Common = []string{
+	"internal/feature", "internal/setting", "internal/usage", "internal/id", "internal/idle", "internal/clock",
+	"internal/conversion", "internal/deadline", "internal/lease", "internal/machine", "internal/memory",
+	"internal/optional", "internal/parallel", "internal/platform", "internal/ratelimit", "internal/redact",
+	"internal/stepaside", "internal/textfile", "internal/zkpassword",
+}
 
 // Closed lists the components whose packages may be imported only if named in Component.Imports.
 var Closed = []string{"cmd", "integration", "bench", "tools"}
@@ -29,8 +34,18 @@ var mayImportMigrate = []string{
 
 // Components is the allowed import graph. Every package must belong to one of its components.
 var Components = []Component{
-	{Dir: "cmd", Imports: []string{"internal/livedata", "internal/faultinject", "internal/vfs", "internal/terminal", "mirror/compare", "internal/request", "node", "node/config", "node/configload", "cli", "cli/zkconsumer", "cli/devcluster", "cli/demo", "migrate", "internal/display", "zkcompat/zkclient"}},
-	{Dir: "cli", Imports: []string{"internal/lag", "internal/livedata", "internal/terminal", "internal/archive/api", "internal/recovery", "mirror/compare", "mirror", "internal/clientauth", "internal/mirror/api", "cli/zkconsumer", "cli/devcluster", "cli/demo", "cli/verify", "cli/verify/check", "cli/balance", "cli/zkimport", "partition/log", "partition/record", "internal/javaconf", "internal/vfs", "internal/request", "internal/display", "internal/tlsfiles"}}, // `log` reads a stopped broker's files
+	{Dir: "cmd", Imports: []string{
+		"internal/livedata", "internal/faultinject", "internal/vfs", "internal/terminal", "mirror/compare",
+		"internal/request", "node", "node/config", "node/configload", "cli", "cli/zkconsumer", "cli/devcluster",
+		"cli/demo", "migrate", "internal/display", "zkcompat/zkclient",
+	}},
+	{Dir: "cli", Imports: []string{
+		"internal/lag", "internal/livedata", "internal/terminal", "internal/archive/api", "internal/recovery",
+		"mirror/compare", "mirror", "internal/clientauth", "internal/mirror/api", "cli/zkconsumer", "cli/devcluster",
+		"cli/demo", "cli/verify", "cli/verify/check", "cli/balance", "cli/zkimport", "partition/log",
+		"partition/record", "internal/javaconf", "internal/vfs", "internal/request", "internal/display",
+		"internal/tlsfiles",
+	}}, // `log` reads a stopped broker's files
 	{Dir: "cli/demo", Imports: []string{"cli/devcluster"}},
 	{Dir: "cli/zkconsumer"}, // a client like any other: independent of our server's code
 	{Dir: "cli/balance"},
@@ -44,28 +59,51 @@ var Components = []Component{
 	{Dir: "barnabastest", Imports: []string{"node", "node/config"}},
 	{Dir: "authorizer", Imports: []string{"authorizer/acl", "raftmeta/state", "internal/loglimit"}},
 	{Dir: "authorizer/acl", Imports: []string{"raftmeta/state"}},
-	{Dir: "broker", Imports: []string{"internal/lag", "internal/jmxexporter/activity", "internal/display", "mirror/extension", "authorizer", "authorizer/acl", "broker/delegation", "broker/oauthbearer", "broker/quota", "broker/telemetry", "groupcoord", "groupcoord/fetchgate", "groupcoord/topicfilter", "groupcoord/topology", "partition", "raftmeta/state", "sharepartition", "sharepartition/inflight", "internal/connlimit", "internal/kerberos", "internal/loglimit", "internal/tlsfiles"}},
+	{Dir: "broker", Imports: []string{
+		"internal/lag", "internal/jmxexporter/activity", "internal/display", "mirror/extension", "authorizer",
+		"authorizer/acl", "broker/delegation", "broker/oauthbearer", "broker/quota", "broker/telemetry",
+		"groupcoord", "groupcoord/fetchgate", "groupcoord/topicfilter", "groupcoord/topology", "partition",
+		"raftmeta/state", "sharepartition", "sharepartition/inflight", "internal/connlimit", "internal/kerberos",
+		"internal/loglimit", "internal/tlsfiles",
+	}},
 	{Dir: "broker/delegation", Imports: []string{"raftmeta/state"}},
 	{Dir: "broker/oauthbearer", Imports: []string{"internal/tlsfiles"}},
 	{Dir: "broker/quota", Imports: []string{"raftmeta/state"}},
 	{Dir: "broker/telemetry", Imports: []string{"partition/record", "raftmeta/state"}},
-	{Dir: "zkcompat", Imports: []string{"internal/jvmconsumer", "authorizer", "authorizer/acl", "zkcompat/digestmd5", "zkcompat/jute", "zkcompat/ztree", "groupcoord", "raftmeta/state", "internal/kerberos", "internal/loglimit"}},
+	{Dir: "zkcompat", Imports: []string{
+		"internal/jvmconsumer", "authorizer", "authorizer/acl", "zkcompat/digestmd5", "zkcompat/jute",
+		"zkcompat/ztree", "groupcoord", "raftmeta/state", "internal/kerberos", "internal/loglimit",
+	}},
 	{Dir: "zkcompat/digestmd5"},
 	{Dir: "zkcompat/jute"},
 	{Dir: "internal/jvmconsumer"},
 	{Dir: "zkcompat/ztree", Imports: []string{"internal/jvmconsumer", "authorizer/acl", "raftmeta/state"}},
 	{Dir: "groupcoord", Imports: []string{"authorizer/acl", "groupcoord/core", "groupcoord/topicfilter", "cluster", "raftmeta/state", "raftmeta/term"}},
-	{Dir: "groupcoord/coordinator", Imports: []string{"groupcoord/internal/sticky", "groupcoord/internal/subscription", "groupcoord/internal/subscribers", "groupcoord/classic", "groupcoord/consumer", "groupcoord/share", "groupcoord/streams", "groupcoord/zookeeper", "groupcoord/group", "groupcoord/core", "groupcoord/assign", "groupcoord/predict", "groupcoord/topicfilter", "groupcoord/topology", "raftmeta/state"}},
+	{Dir: "groupcoord/coordinator", Imports: []string{
+		"groupcoord/internal/sticky", "groupcoord/internal/subscription", "groupcoord/internal/subscribers",
+		"groupcoord/classic", "groupcoord/consumer", "groupcoord/share", "groupcoord/streams",
+		"groupcoord/zookeeper", "groupcoord/group", "groupcoord/core", "groupcoord/assign", "groupcoord/predict",
+		"groupcoord/topicfilter", "groupcoord/topology", "raftmeta/state",
+	}},
 	{Dir: "groupcoord/classic", Imports: []string{"groupcoord/group", "groupcoord/core", "raftmeta/state"}},
-	{Dir: "groupcoord/consumer", Imports: []string{"groupcoord/internal/sticky", "groupcoord/internal/subscription", "groupcoord/internal/reconcile", "groupcoord/group", "groupcoord/core", "groupcoord/assign", "groupcoord/topicfilter", "raftmeta/state"}},
-	{Dir: "groupcoord/share", Imports: []string{"groupcoord/internal/subscription", "groupcoord/group", "groupcoord/core", "groupcoord/assign", "raftmeta/state"}},
+	{Dir: "groupcoord/consumer", Imports: []string{
+		"groupcoord/internal/sticky", "groupcoord/internal/subscription", "groupcoord/internal/reconcile",
+		"groupcoord/group", "groupcoord/core", "groupcoord/assign", "groupcoord/topicfilter", "raftmeta/state",
+	}},
+	{Dir: "groupcoord/share", Imports: []string{
+		"groupcoord/internal/subscription", "groupcoord/group", "groupcoord/core", "groupcoord/assign",
+		"raftmeta/state",
+	}},
 	{Dir: "groupcoord/streams", Imports: []string{"groupcoord/group", "groupcoord/core", "groupcoord/assign", "groupcoord/topology", "raftmeta/state"}},
 	{Dir: "groupcoord/group", Imports: []string{"groupcoord/internal/subscription", "groupcoord/core", "raftmeta/state"}},
 	{Dir: "groupcoord/internal/subscribers"},
 	{Dir: "groupcoord/internal/subscription", Imports: []string{"authorizer/acl", "groupcoord/core", "groupcoord/topicfilter", "raftmeta/state"}},
 	{Dir: "groupcoord/internal/reconcile", Imports: []string{"raftmeta/state"}},
 	{Dir: "groupcoord/internal/sticky", Imports: []string{"raftmeta/state"}},
-	{Dir: "groupcoord/zookeeper", Imports: []string{"groupcoord/internal/sticky", "groupcoord/internal/subscribers", "groupcoord/core", "groupcoord/predict", "groupcoord/topicfilter", "raftmeta/state"}},
+	{Dir: "groupcoord/zookeeper", Imports: []string{
+		"groupcoord/internal/sticky", "groupcoord/internal/subscribers", "groupcoord/core", "groupcoord/predict",
+		"groupcoord/topicfilter", "raftmeta/state",
+	}},
 	{Dir: "groupcoord/core", Imports: []string{"authorizer/acl", "raftmeta/state"}},
 	{Dir: "groupcoord/fetchgate", Imports: []string{"raftmeta/state"}},
 	{Dir: "groupcoord/assign", Imports: []string{"raftmeta/state"}},
@@ -73,16 +111,26 @@ var Components = []Component{
 	{Dir: "groupcoord/predict", Imports: []string{"groupcoord/topicfilter", "raftmeta/state"}},
 	{Dir: "groupcoord/topicfilter"}, // caches the results of pure functions
 	{Dir: "groupcoord/export", Imports: []string{"raftmeta/state"}},
-	{Dir: "partition", Imports: []string{"internal/jmxexporter/activity", "internal/recovery", "internal/archive/tier", "partition/internal/journal", "partition/internal/task", "mirror/extension", "mirror/source", "partition/log", "partition/record", "partition/replication", "raftmeta/state", "internal/vfs", "internal/lease"}},
+	{Dir: "partition", Imports: []string{
+		"internal/jmxexporter/activity", "internal/recovery", "internal/archive/tier", "partition/internal/journal",
+		"partition/internal/task", "mirror/extension", "mirror/source", "partition/log", "partition/record",
+		"partition/replication", "raftmeta/state", "internal/vfs", "internal/lease",
+	}},
 	{Dir: "partition/internal/journal", Imports: []string{"partition/internal/task", "partition/record", "internal/vfs"}},
 	{Dir: "partition/internal/task"},
 	{Dir: "partition/internal/upconvert", Imports: []string{"partition/record", "internal/vfs"}},
-	{Dir: "partition/log", Imports: []string{"internal/recovery", "partition/internal/journal", "partition/internal/upconvert", "partition/record", "internal/vfs"}},
+	{Dir: "partition/log", Imports: []string{
+		"internal/recovery", "partition/internal/journal", "partition/internal/upconvert", "partition/record",
+		"internal/vfs",
+	}},
 	{Dir: "partition/record"},
 	{Dir: "partition/replication", Imports: []string{"partition/record", "raftmeta/state"}},
 	{Dir: "sharepartition", Imports: []string{"sharepartition/inflight", "partition", "partition/record", "raftmeta/state"}},
 	{Dir: "sharepartition/inflight"},
-	{Dir: "raftmeta", Imports: []string{"raftmeta/internal/raftlog", "raftmeta/internal/recovery", "raftmeta/internal/storage", "raftmeta/internal/transport", "raftmeta/state", "raftmeta/controller", "cluster", "internal/vfs"}},
+	{Dir: "raftmeta", Imports: []string{
+		"raftmeta/internal/raftlog", "raftmeta/internal/recovery", "raftmeta/internal/storage",
+		"raftmeta/internal/transport", "raftmeta/state", "raftmeta/controller", "cluster", "internal/vfs",
+	}},
 	{Dir: "raftmeta/internal/raftlog", Imports: []string{"raftmeta/internal/recovery"}},
 	{Dir: "raftmeta/internal/rafttest"},
 	{Dir: "raftmeta/internal/recovery", Imports: []string{"raftmeta/state"}},
@@ -93,25 +141,53 @@ var Components = []Component{
 	{Dir: "raftmeta/term", Imports: []string{"raftmeta/state"}},
 	{Dir: "cluster", Imports: []string{"cluster/trust", "internal/lease", "internal/loglimit"}},
 	{Dir: "cluster/trust", Imports: []string{"internal/certchain"}},
-	{Dir: "console", Imports: []string{"internal/lag", "internal/archive/api", "internal/recovery", "internal/mirror/api", "authorizer", "authorizer/acl", "groupcoord", "raftmeta/state", "internal/connlimit", "internal/loglimit", "internal/display", "internal/tlsfiles"}},
+	{Dir: "console", Imports: []string{
+		"internal/lag", "internal/archive/api", "internal/recovery", "internal/mirror/api", "authorizer",
+		"authorizer/acl", "groupcoord", "raftmeta/state", "internal/connlimit", "internal/loglimit",
+		"internal/display", "internal/tlsfiles",
+	}},
 	{Dir: "console/schemas", Imports: []string{"internal/vfs"}},
-	{Dir: "console/pages", Imports: []string{"internal/lag", "internal/archive/api", "internal/mirror/api", "authorizer/acl", "console", "partition/record", "raftmeta/state", "zkcompat/ztree", "internal/request", "internal/display", "internal/vfs"}},
-	{Dir: "migrate", Imports: []string{"internal/kafkadefaults", "internal/livedata", "internal/takeover", "internal/jmxexporter/rules", "mirror/compare", "migrate/internal/original", "cluster", "cluster/trust", "node/config", "partition/log", "raftmeta", "raftmeta/state", "internal/javaconf", "migrate/internal/kafkalog", "migrate/internal/kafkameta", "migrate/internal/zkdata", "internal/display", "internal/vfs", "zkcompat/zkclient"}},
+	{Dir: "console/pages", Imports: []string{
+		"internal/lag", "internal/archive/api", "internal/mirror/api", "authorizer/acl", "console",
+		"partition/record", "raftmeta/state", "zkcompat/ztree", "internal/request", "internal/display",
+		"internal/vfs",
+	}},
+	{Dir: "migrate", Imports: []string{
+		"internal/kafkadefaults", "internal/livedata", "internal/takeover", "internal/jmxexporter/rules",
+		"mirror/compare", "migrate/internal/original", "cluster", "cluster/trust", "node/config", "partition/log",
+		"raftmeta", "raftmeta/state", "internal/javaconf", "migrate/internal/kafkalog", "migrate/internal/kafkameta",
+		"migrate/internal/zkdata", "internal/display", "internal/vfs", "zkcompat/zkclient",
+	}},
 	{Dir: "migrate/internal/kafkalog", Imports: []string{"partition/log", "partition/record", "internal/vfs"}},
-	{Dir: "migrate/internal/kafkameta", Imports: []string{"internal/kafkadefaults", "authorizer/acl", "groupcoord/export", "migrate/internal/kafkalog", "zkcompat/zkclient", "partition/record", "raftmeta/state", "zkcompat/jute", "zkcompat/ztree"}},
+	{Dir: "migrate/internal/kafkameta", Imports: []string{
+		"internal/kafkadefaults", "authorizer/acl", "groupcoord/export", "migrate/internal/kafkalog",
+		"zkcompat/zkclient", "partition/record", "raftmeta/state", "zkcompat/jute", "zkcompat/ztree",
+	}},
 	{Dir: "migrate/internal/zkdata", Imports: []string{"zkcompat/jute", "zkcompat/zkclient"}},
 	{Dir: "migrate/zkmeta", Imports: []string{"migrate/internal/kafkameta", "zkcompat/zkclient"}},
 	// Verification must not share a parser with the importer.
 	{Dir: "migrate/internal/original", Imports: []string{"authorizer/acl", "mirror/compare", "partition/record", "zkcompat/zkclient"}},
-	{Dir: "mirror/compare", Imports: []string{"authorizer/acl", "internal/clientauth", "mirror/extension", "mirror/source", "partition/record", "internal/display", "raftmeta/state"}},
+	{Dir: "mirror/compare", Imports: []string{
+		"authorizer/acl", "internal/clientauth", "mirror/extension", "mirror/source", "partition/record",
+		"internal/display", "raftmeta/state",
+	}},
 	{Dir: "zkcompat/zkclient", Imports: []string{"zkcompat/jute"}},
 	{Dir: "internal/clientauth", Imports: []string{"internal/javaconf", "internal/tlsfiles"}},
-	{Dir: "mirror", Imports: []string{"internal/clientauth", "mirror/compare", "internal/javaconf", "mirror/internal/keyring", "authorizer/acl", "internal/mirror/api", "mirror/source", "zkcompat/zkclient", "raftmeta/state"}},
+	{Dir: "mirror", Imports: []string{
+		"internal/clientauth", "mirror/compare", "internal/javaconf", "mirror/internal/keyring", "authorizer/acl",
+		"internal/mirror/api", "mirror/source", "zkcompat/zkclient", "raftmeta/state",
+	}},
 	{Dir: "internal/mirror/api"},
 	{Dir: "mirror/internal/keyring", Imports: []string{"internal/vfs", "raftmeta/state"}},
 	{Dir: "mirror/extension"},
-	{Dir: "mirror/source", Imports: []string{"mirror/extension", "authorizer/acl", "internal/clientauth", "migrate/zkmeta", "zkcompat/zkclient", "raftmeta/state"}},
-	{Dir: "archive", Imports: []string{"archive/internal/format", "archive/internal/store", "internal/archive/api", "internal/archive/tier", "internal/archive/settings", "internal/loglimit", "partition/log", "partition/record", "raftmeta/state"}},
+	{Dir: "mirror/source", Imports: []string{
+		"mirror/extension", "authorizer/acl", "internal/clientauth", "migrate/zkmeta", "zkcompat/zkclient",
+		"raftmeta/state",
+	}},
+	{Dir: "archive", Imports: []string{
+		"archive/internal/format", "archive/internal/store", "internal/archive/api", "internal/archive/tier",
+		"internal/archive/settings", "internal/loglimit", "partition/log", "partition/record", "raftmeta/state",
+	}},
 	{Dir: "archive/internal/format", Imports: []string{"archive/internal/store", "internal/archive/api", "internal/archive/tier", "partition/record"}},
 	{Dir: "archive/internal/store", Imports: []string{"internal/archive/settings", "internal/vfs"}},
 	{Dir: "internal/archive/api"},

@@ -8,7 +8,17 @@ import (
 
 // Pure lists the packages that must be deterministic and free of side effects, so that they give
 // the same results on every node and in every test.
-var Pure = []string{"internal/setting", "internal/usage", "cli/balance", "raftmeta/state", "raftmeta/controller", "node/internal/slowdisk/outlier", "raftmeta/internal/recovery", "authorizer/acl", "broker/delegation", "broker/quota", "broker/telemetry", "groupcoord/core", "groupcoord/coordinator", "groupcoord/classic", "groupcoord/consumer", "groupcoord/group", "groupcoord/internal/subscribers", "groupcoord/internal/subscription", "groupcoord/share", "groupcoord/zookeeper", "groupcoord/fetchgate", "groupcoord/assign", "groupcoord/predict", "groupcoord/internal/reconcile", "groupcoord/internal/sticky", "zkcompat/ztree", "internal/jvmconsumer", "zkcompat/jute", "zkcompat/digestmd5", "partition/record", "partition/replication", "sharepartition/inflight", "internal/conversion", "internal/deadline", "internal/lease", "internal/stepaside", "internal/display", "internal/lag"}
+var Pure = []string{
+	"internal/setting", "internal/usage", "cli/balance", "raftmeta/state", "raftmeta/controller",
+	"node/internal/slowdisk/outlier", "raftmeta/internal/recovery", "authorizer/acl", "broker/delegation",
+	"broker/quota", "broker/telemetry", "groupcoord/core", "groupcoord/coordinator", "groupcoord/classic",
+	"groupcoord/consumer", "groupcoord/group", "groupcoord/internal/subscribers", "groupcoord/internal/subscription",
+	"groupcoord/share", "groupcoord/zookeeper", "groupcoord/fetchgate", "groupcoord/assign", "groupcoord/predict",
+	"groupcoord/internal/reconcile", "groupcoord/internal/sticky", "zkcompat/ztree", "internal/jvmconsumer",
+	"zkcompat/jute", "zkcompat/digestmd5", "partition/record", "partition/replication", "sharepartition/inflight",
+	"internal/conversion", "internal/deadline", "internal/lease", "internal/stepaside", "internal/display",
+	"internal/lag",
+}
 
 // PureFiles lists the files that follow the same rules inside a package that does not.
 var PureFiles = []string{"migrate/internal/switchover/protocol.go", "partition/internal/replica/verdict.go", "partition/internal/replica/repairstep.go",

@@ -10,14 +10,22 @@ import (
 )
 
 // resourceTypes maps user-facing names to ACL resource types.
-var resourceTypes = map[string]kmsg.ACLResourceType{"topic": kmsg.ACLResourceTypeTopic, "group": kmsg.ACLResourceTypeGroup, "cluster": kmsg.ACLResourceTypeCluster,
-	"transactional-id": kmsg.ACLResourceTypeTransactionalId, "user": kmsg.ACLResourceTypeUser}
+var resourceTypes = map[string]kmsg.ACLResourceType{
+	"topic":            kmsg.ACLResourceTypeTopic,
+	"group":            kmsg.ACLResourceTypeGroup,
+	"cluster":          kmsg.ACLResourceTypeCluster,
+	"transactional-id": kmsg.ACLResourceTypeTransactionalId,
+	"user":             kmsg.ACLResourceTypeUser,
+}
 
 // ResourceTypes lists the names of the ACL resource types.
 var ResourceTypes = slices.Sorted(maps.Keys(resourceTypes))
 
 // Operations lists the names of the ACL operations.
-var Operations = []string{"all", "read", "write", "create", "delete", "alter", "describe", "cluster-action", "describe-configs", "alter-configs", "idempotent-write"}
+var Operations = []string{
+	"all", "read", "write", "create", "delete", "alter", "describe", "cluster-action", "describe-configs",
+	"alter-configs", "idempotent-write",
+}
 
 const theCluster = "kafka-cluster"
 

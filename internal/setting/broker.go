@@ -119,15 +119,18 @@ var (
 		Name: MaxMetadataBytesKey,
 		Type: Int, Default: "536870912", Valid: Within(1<<20, math.MaxInt32),
 		ClusterWide: true, Level: feature.DynamicLimits,
-		Help: "Memory limit for committed offsets, groups, transactional IDs and dynamic configuration. Beyond it, the applications that hold the most are rejected.",
+		Help: "Memory limit for committed offsets, groups, transactional IDs and dynamic configuration. " +
+			"Beyond it, the applications that hold the most are rejected.",
 	})
 
 	MaxProducerStateBytes = broker(Definition{
 		Name: MaxProducerStateBytesKey,
 		Type: Long, Default: "0", Valid: atLeast(1 << 20),
 		Level: feature.DynamicLimits,
-		Help:  "Memory limit for the state of idempotent producers in all partitions of a broker. Beyond it, the partitions with the most producers evict idle ones. 0 means an eighth of barnabas.memory.limit.bytes.",
-		File:  File{Valid: new(atLeast(0))},
+		Help: "Memory limit for the state of idempotent producers in all partitions of a broker. " +
+			"Beyond it, the partitions with the most producers evict idle ones. " +
+			"0 means an eighth of barnabas.memory.limit.bytes.",
+		File: File{Valid: new(atLeast(0))},
 	})
 
 	NumIOThreads = broker(Definition{
@@ -177,7 +180,8 @@ var (
 	SlowBrokerDemotionEnable = broker(Definition{
 		Name: SlowBrokerDemotionEnableKey,
 		Type: Boolean, Default: "true", Valid: oneOf("true", "false"),
-		Help: "Lets a broker whose disk is persistently much slower than those of its peers give up leadership and leave the ISRs that keep two members and min.insync.replicas without it. The disk is reported either way.",
+		Help: "Lets a broker whose disk is persistently much slower than those of its peers give up leadership and leave the ISRs that keep two members and min.insync.replicas without it. " +
+			"The disk is reported either way.",
 	})
 
 	TransactionalIDExpirationMs = broker(Definition{

@@ -80,7 +80,8 @@ var (
 	LegacyFallback = group(Definition{
 		Name: LegacyFallbackKey,
 		Type: String, Valid: Anything,
-		Help: "The ZooKeeper-based member whose rebalance listener failed without the whole group's assignment. The coordinator sets it from feature level 10. " +
+		Help: "The ZooKeeper-based member whose rebalance listener failed without the whole group's assignment. " +
+			"The coordinator sets it from feature level 10. " +
 			"Until it is unset, the members assign the partitions themselves.",
 		Kafka: "Not in Kafka.",
 	})

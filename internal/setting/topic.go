@@ -191,7 +191,8 @@ var (
 	MessageFormatVersion = topic(Definition{
 		Name: "message.format.version", Broker: "log.message.format.version", Since: "0.10.0",
 		Type: String, Default: "3.0-IV1", Valid: Anything,
-		Help:  "With a version before 0.10.1, retention and the compaction lag also count from the last write to a segment. Batches are always stored in message format 2.",
+		Help: "With a version before 0.10.1, retention and the compaction lag also count from the last write to a segment. " +
+			"Batches are always stored in message format 2.",
 		Kafka: removedInKafka4,
 		File:  File{NoDefault: true},
 	})
@@ -361,7 +362,9 @@ var (
 	UncleanLeaderElectionEnable = topic(Definition{
 		Name: "unclean.leader.election.enable", Broker: "unclean.leader.election.enable", Since: "0.8.2",
 		Type: Boolean, Default: "false", Valid: boolean,
-		Help:  "Allow an out-of-sync replica to become leader when no in-sync replica is available. This can lose committed records. A dynamic value for one broker decides whether that broker's replicas may be elected.",
+		Help: "Allow an out-of-sync replica to become leader when no in-sync replica is available. " +
+			"This can lose committed records. " +
+			"A dynamic value for one broker decides whether that broker's replicas may be elected.",
 		Kafka: "Kafka uses the controller's per-broker value.",
 		File:  File{Help: "Elect an out-of-sync replica when no in-sync replica is available. This can lose committed records."},
 	})

@@ -153,7 +153,10 @@ func Server(c Config, log *slog.Logger) (*tls.Config, error) {
 		log.Error("clients will refuse to connect with TLS", slog.Any("error", err))
 	}
 	files := c.files(now, log)
-	return &tls.Config{MinVersion: tls.VersionTLS12, GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return files.At(time.Now()), nil }}, nil
+	return &tls.Config{
+		MinVersion:         tls.VersionTLS12,
+		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return files.At(time.Now()), nil },
+	}, nil
 }
 
 func (c Config) fileNames() []string {

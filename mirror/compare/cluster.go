@@ -56,7 +56,8 @@ func Dial(ctx context.Context, name string, a Address) (*Cluster, error) {
 		return state.Secret(credentials), err
 	})
 	settings := state.MirrorSettings{Servers: a.Brokers, ZooKeeper: a.ZooKeeper, SourceCluster: a.ClusterID}
-	client, err := open.DialOn(ctx, a.Network, &state.Mirror{MirrorSettings: settings}, kgo.ClientID(extension.VerifierID), kgo.RequestTimeoutOverhead(time.Minute))
+	client, err := open.DialOn(ctx, a.Network, &state.Mirror{MirrorSettings: settings},
+		kgo.ClientID(extension.VerifierID), kgo.RequestTimeoutOverhead(time.Minute))
 	if err != nil {
 		return nil, err
 	}

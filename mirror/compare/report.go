@@ -164,6 +164,7 @@ func (r *Report) String() string {
 	list("DIFFERENCE", r.Differences, 50)
 	c := r.Compared
 	fmt.Fprintf(&b, "compared %s, %s, %s, %s and %s: %s\n", display.Count(c.Partitions, "partition"), display.Count(c.Records, "record"),
-		display.Count(c.Offsets, "group offset"), display.Count(c.Settings, "setting"), display.Count(c.ACLs, "ACL"), display.Count(len(r.Differences), "difference"))
+		display.Count(c.Offsets, "group offset"), display.Count(c.Settings, "setting"),
+		display.Count(c.ACLs, "ACL"), display.Count(len(r.Differences), "difference"))
 	return b.String()
 }

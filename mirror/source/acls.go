@@ -31,7 +31,12 @@ func (c *Cluster) ACLs(ctx context.Context) (map[acl.Pattern][]acl.Entry, error)
 		p := acl.Pattern{Type: r.ResourceType, Name: r.ResourceName, Prefixed: r.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed}
 		for _, e := range r.ACLs {
 			if acl.Known(p.Type, e.Operation) { // other operations do not exist here
-				all[p] = append(all[p], acl.Entry{Principal: e.Principal, Host: e.Host, Operation: e.Operation, Allow: e.PermissionType == kmsg.ACLPermissionTypeAllow})
+				all[p] = append(all[p], acl.Entry{
+					Principal: e.Principal,
+					Host:      e.Host,
+					Operation: e.Operation,
+					Allow:     e.PermissionType == kmsg.ACLPermissionTypeAllow,
+				})
 			}
 		}
 	}

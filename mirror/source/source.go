@@ -85,7 +85,12 @@ func (c connector) newClient(extra ...kgo.Opt) (*kgo.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	opts := []kgo.Opt{kgo.ClientID(extension.ClientPrefix + c.mirror.Name), kgo.Dialer(dialer(c.network, auth.TLS)), kgo.RequestRetries(2), kgo.DisableClientMetrics()}
+	opts := []kgo.Opt{
+		kgo.ClientID(extension.ClientPrefix + c.mirror.Name),
+		kgo.Dialer(dialer(c.network, auth.TLS)),
+		kgo.RequestRetries(2),
+		kgo.DisableClientMetrics(),
+	}
 	if _, ok := c.credentials.TokenFile(); ok {
 		auth.SASL = renewedToken{c.open, c.mirror.Credentials}
 	}

@@ -82,7 +82,12 @@ func (c *Cluster) listOffsets(ctx context.Context, topics []string, timestamp in
 				req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: name})
 			}
 			t := &req.Topics[len(req.Topics)-1]
-			t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: int32(n), CurrentLeaderEpoch: -1, Timestamp: timestamp, MaxNumOffsets: 1})
+			t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{
+				Partition:          int32(n),
+				CurrentLeaderEpoch: -1,
+				Timestamp:          timestamp,
+				MaxNumOffsets:      1,
+			})
 		}
 	}
 	offsets = Watermarks{}

@@ -158,7 +158,8 @@ func (c *Collector) confirmMissing(ctx context.Context, unlisted map[string]bool
 	}
 	c.missing = unlisted
 	if len(keys) > 0 {
-		c.Log.Warn("retained recovery points reference missing objects; run `barnabas backup verify --at` before restoring one", "objects", len(keys), "first", keys[0])
+		c.Log.Warn("retained recovery points reference missing objects; run `barnabas backup verify --at` before restoring one",
+			"objects", len(keys), "first", keys[0])
 	}
 	return nil
 }

@@ -80,7 +80,8 @@ func (s *Service) chooseForTopic(ctx context.Context, name string, by api.Select
 		case t.Excluded:
 			excluded, points = true, beforeDeletion(points)
 		case excluded:
-			return c, fmt.Errorf("topic %s is excluded from the backup by backup.enable=false: to restore it as it was before that, pass --at %s", name, c.point.Name())
+			return c, fmt.Errorf("topic %s is excluded from the backup by backup.enable=false: to restore it as it was before that, pass --at %s",
+				name, c.point.Name())
 		case isPartial(t) && by.Point == "":
 			if partial == "" {
 				partial = c.point.Name()

@@ -13,7 +13,9 @@ import (
 
 // withSkipping runs a request that starts a restore or attaches to it, and then applies its
 // SkipCorrupt. name is as for restoredTopics.
-func (s *Service) withSkipping(ctx context.Context, req api.Request, name string, restore func(context.Context, api.Request) (*api.Response, error)) (*api.Response, error) {
+func (s *Service) withSkipping(
+	ctx context.Context, req api.Request, name string, restore func(context.Context, api.Request) (*api.Response, error),
+) (*api.Response, error) {
 	if level := s.View().Level(); req.SkipCorrupt && level < feature.RestoreGaps {
 		return nil, fmt.Errorf("--skip-corrupt needs feature level %d, and the cluster is at %d: upgrade all nodes, then run `barnabas cluster level`",
 			feature.RestoreGaps, level)

@@ -141,7 +141,12 @@ func rowLogs(v *state.View) (logs []verify.Log) {
 	for key, row := range v.Tiers {
 		if t, ok := v.TopicByID(key.Topic); ok && row.Start < row.End {
 			manifest := format.ManifestRef{Key: row.Manifest, Span: format.Span{Base: row.Start, End: row.End}}
-			logs = append(logs, verify.Log{Topic: t.Name, Partition: key, IsRow: true, Chain: &format.Chain{Start: row.Start, End: row.End, Manifest: manifest}})
+			logs = append(logs, verify.Log{
+				Topic:     t.Name,
+				Partition: key,
+				IsRow:     true,
+				Chain:     &format.Chain{Start: row.Start, End: row.End, Manifest: manifest},
+			})
 		}
 	}
 	return logs

@@ -28,7 +28,8 @@ func (l *Leader) keepLostRecords(ctx context.Context, p *format.Point, partition
 	}
 	for _, lost := range found {
 		p.Deletion = true // exempts the previous point from thinning, even if the metadata is lost
-		l.cfg.Log.Warn("partitions have lost records that an earlier recovery point still has", "topic", lost.Topic, "partitions", lost.Partitions, "point", l.previous.Name())
+		l.cfg.Log.Warn("partitions have lost records that an earlier recovery point still has",
+			"topic", lost.Topic, "partitions", lost.Partitions, "point", l.previous.Name())
 	}
 	v := l.cfg.View()
 	if v.Level() < feature.LossRecords {

@@ -104,10 +104,12 @@ func (l *Leader) yield(ctx context.Context, latest claim.Claim) error {
 		return errDrill
 	case b.Generation > 0 && b.Store == l.cfg.Location:
 		return cmp.Or(l.setMode(ctx, statepb.BackupMode_BACKUP_SUPERSEDED),
-			fmt.Errorf("another cluster (%s) has taken over %s: run `barnabas backup take-over` here to reverse that, shut this cluster down, or set another object.storage.url", owner, l.cfg.Location))
+			fmt.Errorf("another cluster (%s) has taken over %s: run `barnabas backup take-over` here to reverse that, shut this cluster down, or set another object.storage.url",
+				owner, l.cfg.Location))
 	}
 	return cmp.Or(l.setMode(ctx, statepb.BackupMode_BACKUP_FOREIGN),
-		fmt.Errorf("%s belongs to another cluster (%s): run `barnabas cluster restore` to restore it here, `barnabas backup take-over` if it was this cluster's backup, or set another object.storage.url", l.cfg.Location, owner))
+		fmt.Errorf("%s belongs to another cluster (%s): run `barnabas cluster restore` to restore it here, `barnabas backup take-over` if it was this cluster's backup, or set another object.storage.url",
+			l.cfg.Location, owner))
 }
 
 // create claims a generation, unless that would abandon a backup or fence a running cluster.
@@ -155,7 +157,8 @@ func (l *Leader) checkNewBackup(ctx context.Context, latest claim.Claim) error {
 	}
 	for key := range rowManifests(v) {
 		if _, err := l.cfg.Store.Get(ctx, key); format.IsLost(err) {
-			return refuse(fmt.Errorf("%s lacks the records of this cluster's tiered topics, which were stored in %s: correct object.storage.url, or copy all objects to it", l.cfg.Location, v.Backup().Store))
+			return refuse(fmt.Errorf("%s lacks the records of this cluster's tiered topics, which were stored in %s: correct object.storage.url, or copy all objects to it",
+				l.cfg.Location, v.Backup().Store))
 		} else if err != nil {
 			return err
 		}

@@ -81,7 +81,8 @@ func (l *Leader) reclaim(ctx context.Context, force bool) error {
 		if held, err := claim.WasHeld(ctx, l.cfg.Store, self); err != nil {
 			return err
 		} else if !held {
-			return fmt.Errorf("%s has never held this cluster's backup: run `barnabas cluster restore` to restore it here, or set another object.storage.url", l.cfg.Location)
+			return fmt.Errorf("%s has never held this cluster's backup: run `barnabas cluster restore` to restore it here, or set another object.storage.url",
+				l.cfg.Location)
 		}
 	}
 	if err := l.checkOwnerStopped(ctx, latest, force); err != nil {

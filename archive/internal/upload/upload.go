@@ -189,6 +189,13 @@ func (j *job) tierCommit() *statepb.TierCommit {
 	return &statepb.TierCommit{
 		TopicId: j.Topic[:], Partition: j.Partition, LeaderEpoch: int32(j.cut.LeaderEpoch),
 		PreviousManifest: j.committed.Manifest, PreviousBytes: j.committed.Bytes, Recovered: recovered,
-		Tier: &statepb.Tier{Start: int64(j.chain.Start), End: int64(m.End), Bytes: m.Bytes, LastEpoch: int32(m.LastEpoch), Manifest: m.Key, MaxTimestamp: m.Newest()},
+		Tier: &statepb.Tier{
+			Start:        int64(j.chain.Start),
+			End:          int64(m.End),
+			Bytes:        m.Bytes,
+			LastEpoch:    int32(m.LastEpoch),
+			Manifest:     m.Key,
+			MaxTimestamp: m.Newest(),
+		},
 	}
 }

@@ -183,7 +183,9 @@ func FormatKafka44(t testing.TB, nodes int, extra ...string) []Home {
 			"controller.quorum.voters=" + strings.Join(voters, ","), "controller.listener.names=CONTROLLER",
 			"offsets.topic.num.partitions=1", fmt.Sprintf("offsets.topic.replication.factor=%d", nodes),
 			"transaction.state.log.num.partitions=1", fmt.Sprintf("transaction.state.log.replication.factor=%d", nodes), "transaction.state.log.min.isr=1",
-			"share.coordinator.state.topic.num.partitions=1", fmt.Sprintf("share.coordinator.state.topic.replication.factor=%d", nodes), "share.coordinator.state.topic.min.isr=1",
+			"share.coordinator.state.topic.num.partitions=1",
+			fmt.Sprintf("share.coordinator.state.topic.replication.factor=%d", nodes),
+			"share.coordinator.state.topic.min.isr=1",
 			"group.initial.rebalance.delay.ms=0", "log.retention.hours=2147483647",
 		}, extra...))
 		format := testtool.Start(t, "format", testtool.JavaCommand(context.Background(), t, testtool.Kafka44,

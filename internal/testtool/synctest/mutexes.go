@@ -24,7 +24,8 @@ func LetTimePassUnderMutexes(t testing.TB) {
 // PrepareMutexes is LetTimePassUnderMutexes for a TestMain.
 func PrepareMutexes() error {
 	if err := markMutexWaitsIdle(); err != nil {
-		return fmt.Errorf("virtual time does not work with %s: %w; compare internal/testtool/synctest/mutexes.go with isIdleInSynctest in runtime/runtime2.go", runtime.Version(), err)
+		return fmt.Errorf("virtual time does not work with %s: %w; compare internal/testtool/synctest/mutexes.go with isIdleInSynctest in runtime/runtime2.go",
+			runtime.Version(), err)
 	}
 	return nil
 }

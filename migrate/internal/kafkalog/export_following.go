@@ -151,7 +151,9 @@ func (g *Following) ReadStoppedLog(dir string) (*StoppedLog, error) {
 
 // Finish is Export for the stopped node. It also links the active segments, so the export must be deleted
 // before the node starts again. restarted is called with the reason for each replica that it reads in full.
-func (g *Following) Finish(ctx context.Context, replicas []ExportReplica, generated []GeneratedLog, staying []string, restarted func(error)) ([]Exported, error) {
+func (g *Following) Finish(
+	ctx context.Context, replicas []ExportReplica, generated []GeneratedLog, staying []string, restarted func(error),
+) ([]Exported, error) {
 	err := g.keepOnly(replicas)
 	if err != nil {
 		return nil, err

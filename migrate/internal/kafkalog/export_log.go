@@ -37,7 +37,13 @@ func newLogExport(fsys *vfs.Deferred, logDir string, tp id.TopicPartition, topic
 		topicID = id.TopicID{}
 	}
 	return &logExport{format: format, topicID: topicID, codecs: record.NewCodecs(0), result: Exported{Topic: tp.Topic, Partition: tp.Partition},
-		writer:  &kafkaWriter{fs: fsys, dir: filepath.Join(logDir, replicaName(tp)), reserve: WhileStopped, open: openTransactions{}, producers: producerState{}},
+		writer: &kafkaWriter{
+			fs:        fsys,
+			dir:       filepath.Join(logDir, replicaName(tp)),
+			reserve:   WhileStopped,
+			open:      openTransactions{},
+			producers: producerState{},
+		},
 		aborted: map[int64][]abortedTransaction{}, undecided: openTransactions{}}
 }
 

@@ -346,7 +346,8 @@ func (r *replicaImport) completeEarly(state replicaState) (err error) {
 func (r *replicaImport) complete(state replicaState) (err error) {
 	topicID := r.run.topicIDs[r.tp.Topic]
 	if stored, err := log.ReadMetadata(r.target.fs, r.source); err == nil && stored != topicID {
-		return fmt.Errorf("the topic ID in %s differs from the cluster's; check zookeeper.connect, or move the directory away if a deleted topic left it", r.source)
+		return fmt.Errorf("the topic ID in %s differs from the cluster's; check zookeeper.connect, or move the directory away if a deleted topic left it",
+			r.source)
 	}
 	state.Segments, err = r.completeEnd(state.Segments)
 	if err != nil {

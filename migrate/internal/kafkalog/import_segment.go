@@ -71,8 +71,17 @@ func (s *segmentImport) importAll(previous *segmentState, method importMethod) e
 	s.abandon()
 	s.mapped = method == asMappedLink
 	base := s.segment.base
-	s.state = segmentState{Base: base, Cursor: cursor{Offset: base}, Linked: method != asCopy, LinkOld: s.target.LinkOld, Inode: platform.InodeOf(s.segment.info).Number,
-		Salvaged: s.segment.salvage, InnerVerified: true, MaxProducerID: record.NoProducer, MaxCoordinatorEpoch: -1}
+	s.state = segmentState{
+		Base:                base,
+		Cursor:              cursor{Offset: base},
+		Linked:              method != asCopy,
+		LinkOld:             s.target.LinkOld,
+		Inode:               platform.InodeOf(s.segment.info).Number,
+		Salvaged:            s.segment.salvage,
+		InnerVerified:       true,
+		MaxProducerID:       record.NoProducer,
+		MaxCoordinatorEpoch: -1,
+	}
 	if previous != nil {
 		s.state.Cursor.Epoch = previous.Cursor.Epoch
 	}

@@ -54,7 +54,15 @@ func (result *Rehearsal) Rehearse(ctx context.Context, dir Dir, scratch string, 
 	worker := &importWorker{reader: newReader(), output: bufio.NewWriter(nil)}
 	for _, tp := range partitions {
 		disposable := &target{Dir: Dir{Source: t.Source, Target: scratch, Corrupt: t.Corrupt}, fs: t.fs, manifest: manifest{}}
-		r := &replicaImport{importWorker: worker, run: run, target: disposable, tp: tp, source: sources[tp], dir: disposable.replicaDir(tp), checkpoints: checkpoints}
+		r := &replicaImport{
+			importWorker: worker,
+			run:          run,
+			target:       disposable,
+			tp:           tp,
+			source:       sources[tp],
+			dir:          disposable.replicaDir(tp),
+			checkpoints:  checkpoints,
+		}
 		err := r.rehearse(ctx, t, result)
 		if ctx.Err() != nil {
 			return ctx.Err()

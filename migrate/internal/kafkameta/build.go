@@ -114,7 +114,8 @@ func (b *builder) addBrokers() {
 	for _, broker := range b.Cluster.BrokerIDs() {
 		if !slices.ContainsFunc(b.Nodes, func(n state.Broker) bool { return n.ID == broker }) {
 			b.importer.AddBroker(state.Broker{ID: broker})
-			b.warn("brokers have replicas but are not adopted", "join each with a new data directory and --replace, or reassign its partitions", brokerName(broker))
+			b.warn("brokers have replicas but are not adopted",
+				"join each with a new data directory and --replace, or reassign its partitions", brokerName(broker))
 		}
 	}
 }
@@ -160,5 +161,13 @@ func (b *builder) addZnodes() error {
 }
 
 func importedStat(s zkclient.Stat) state.Stat {
-	return state.Stat{Czxid: id.ZXID(s.Czxid), Mzxid: id.ZXID(s.Mzxid), Pzxid: id.ZXID(s.Pzxid), Ctime: s.Ctime, Mtime: s.Mtime, Version: s.Version, Aversion: s.Aversion}
+	return state.Stat{
+		Czxid:    id.ZXID(s.Czxid),
+		Mzxid:    id.ZXID(s.Mzxid),
+		Pzxid:    id.ZXID(s.Pzxid),
+		Ctime:    s.Ctime,
+		Mtime:    s.Mtime,
+		Version:  s.Version,
+		Aversion: s.Aversion,
+	}
 }

@@ -129,7 +129,15 @@ func (b *builder) addOffset(group string, o Offset) {
 
 // offsetRow gives an offset a retention of its own only if Kafka would keep it for longer than the broker's.
 func (b *builder) offsetRow(group string, o Offset) state.GroupOffset {
-	row := state.Offset{Partition: o.Partition, Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Metadata: o.Metadata, Origin: state.FromKafka, Mtime: o.CommitMs, RetentionMs: -1}
+	row := state.Offset{
+		Partition:   o.Partition,
+		Offset:      o.Offset,
+		LeaderEpoch: o.LeaderEpoch,
+		Metadata:    o.Metadata,
+		Origin:      state.FromKafka,
+		Mtime:       o.CommitMs,
+		RetentionMs: -1,
+	}
 	if left := o.ExpireMs - b.Now.UnixMilli(); left > offsetsRetentionMs(b.Properties) {
 		row.RetentionMs = min(left, foreverMs)
 	}

@@ -126,7 +126,8 @@ func (l *CoordinatorLog) AddTo(s *Share) error {
 				err = d.membership(key, v.Data)
 			}
 			if err != nil {
-				return fmt.Errorf("the record at offset %d with the key %.100q is malformed (%w): overwrite it in Kafka by using or deleting that group or transactional id", v.At, key, err)
+				return fmt.Errorf("the record at offset %d with the key %.100q is malformed (%w): overwrite it in Kafka by using or deleting that group or transactional id",
+					v.At, key, err)
 			}
 		}
 	}
@@ -217,7 +218,16 @@ func (d *decoder) transaction(key, value []byte) error {
 	if _, ok := phases[v.State]; !ok {
 		return fmt.Errorf("unknown transaction state %d", v.State)
 	}
-	t := Transaction{k.TransactionalID, d.partition, state.ProducerEpoch{ID: v.ProducerID, Epoch: v.ProducerEpoch}, v.TimeoutMillis, v.State, v.StartTimestamp, v.LastUpdateTimestamp, map[string][]int32{}}
+	t := Transaction{
+		k.TransactionalID,
+		d.partition,
+		state.ProducerEpoch{ID: v.ProducerID, Epoch: v.ProducerEpoch},
+		v.TimeoutMillis,
+		v.State,
+		v.StartTimestamp,
+		v.LastUpdateTimestamp,
+		map[string][]int32{},
+	}
 	for _, topic := range v.Topics {
 		t.Partitions[topic.Topic] = append(t.Partitions[topic.Topic], topic.Partitions...)
 	}

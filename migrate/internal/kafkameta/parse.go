@@ -72,7 +72,9 @@ func Parse(tree *zkclient.Tree, chroot string, excluded ...string) (*Cluster, er
 	p.detectRelease()
 	p.dateDeletions()
 	if tree.Live && len(p.Brokers) > 0 { // ISRs shrink in every shutdown
-		p.warn("partitions are under-replicated", "let the replicas catch up first, or they copy the difference after the adoption", p.partitionsWhere(underReplicated)...)
+		p.warn("partitions are under-replicated",
+			"let the replicas catch up first, or they copy the difference after the adoption",
+			p.partitionsWhere(underReplicated)...)
 		p.warn("partitions have no leader", "start their brokers: the adoption needs the last leader's log",
 			p.partitionsWhere(func(p Partition) bool { return p.Leader == id.NoBroker })...)
 	}
@@ -112,7 +114,9 @@ func (p *parser) decode(path string, doc any) bool {
 }
 
 func (p *parser) malformed(path, why string) {
-	p.block("znodes are malformed", "correct them with zookeeper-shell.sh, or leave out their topic with --exclude-topic", fmt.Sprintf("%s%s (%s)", p.Chroot, path, why))
+	p.block("znodes are malformed",
+		"correct them with zookeeper-shell.sh, or leave out their topic with --exclude-topic",
+		fmt.Sprintf("%s%s (%s)", p.Chroot, path, why))
 }
 
 func (p *parser) readCounters() {
@@ -143,7 +147,9 @@ func (p *parser) readInside(path string, n zkclient.Node) {
 	case path == state.ReassignedPath:
 		p.reassigning(p.Chroot + path)
 	case parent == "/admin/delete_topics" && p.exists(topicsPath+"/"+name):
-		p.block("topics are marked for deletion", "let Kafka finish deleting them (it needs delete.topic.enable=true), leave them out with --exclude-topic, or keep them by deleting their znodes under "+p.Chroot+parent, name)
+		p.block("topics are marked for deletion",
+			"let Kafka finish deleting them (it needs delete.topic.enable=true), leave them out with --exclude-topic, or keep them by deleting their znodes under "+p.Chroot+parent,
+			name)
 	case path == "/migration":
 		p.block("a migration to KRaft has begun, so ZooKeeper may be out of date", "revert it and delete this znode", p.Chroot+path)
 	case below(path, "/consumers") && state.ParsePath(parent).Kind == state.PathOffset:
@@ -173,7 +179,8 @@ func (p *parser) readOutside(path string, n zkclient.Node) {
 	case len(p.Others) > 0 && p.shadowed(path) && !ztree.Kafkas(path):
 		p.warn("znodes outside the chroot are not adopted, because "+p.Chroot+" has the same names", "leave their clients on ZooKeeper", "/"+top)
 	case len(n.Data) > 0 || !ztree.Kafkas(path): // a tool that was run without the chroot leaves empty directories
-		p.block("znodes outside the chroot collide with those inside, because barnabas serves "+p.Chroot+" as an alias of /", "find the application that owns them, and move it to another path or ensemble", "/"+top)
+		p.block("znodes outside the chroot collide with those inside, because barnabas serves "+p.Chroot+" as an alias of /",
+			"find the application that owns them, and move it to another path or ensemble", "/"+top)
 	}
 }
 

@@ -79,10 +79,17 @@ func PlanRollback(view *state.View, in RollbackInput) (*Rollback, error) {
 		return nil, wrongEnsemble(in.Source.ID(), view.ClusterID())
 	}
 	_, epoch := view.Controller()
-	p := &planner{RollbackInput: in, findings: findings{}, cleanOnly: map[string]bool{}, view: view, protocol: in.Release, controllerEpoch: max(epoch+1, in.Source.ControllerEpoch),
+	p := &planner{
+		RollbackInput:   in,
+		findings:        findings{},
+		cleanOnly:       map[string]bool{},
+		view:            view,
+		protocol:        in.Release,
+		controllerEpoch: max(epoch+1, in.Source.ControllerEpoch),
 		Rollback: &Rollback{ClusterID: view.ClusterID(), Chroot: in.Source.Chroot, FirstZxid: int64(view.FirstZXID()), Formats: map[string]kafkalog.Format{},
 			Batches: map[string]map[int32][]kafkalog.GeneratedBatch{}, Znodes: map[string]zkclient.Node{},
-			Undecided: map[string]bool{}, prefixes: map[string]string{}}}
+			Undecided: map[string]bool{}, prefixes: map[string]string{}},
+	}
 	if given := configuredRelease(in.Properties["inter.broker.protocol.version"]); given != "" && given.Before(in.Release) {
 		p.protocol = given
 	}
@@ -106,7 +113,8 @@ func PlanRollback(view *state.View, in RollbackInput) (*Rollback, error) {
 }
 
 func wrongEnsemble(found, want string) error {
-	return fmt.Errorf("this ZooKeeper has the cluster %s, but barnabas adopted %s: start the original ensemble with its data, and check zookeeper.connect", found, want)
+	return fmt.Errorf("this ZooKeeper has the cluster %s, but barnabas adopted %s: start the original ensemble with its data, and check zookeeper.connect",
+		found, want)
 }
 
 // Leader is the replica whose log is authoritative, or NoBroker.
@@ -131,7 +139,13 @@ func (r *Rollback) Logs(broker id.BrokerID) (logs []kafkalog.GeneratedLog) {
 	for _, t := range r.Topics {
 		for n, p := range t.Partitions {
 			if Internal(t.Name) && slices.Contains(p.Replicas, broker) {
-				logs = append(logs, kafkalog.GeneratedLog{Topic: t.Name, Partition: int32(n), TopicID: t.ID, Format: r.Formats[t.Name], Batches: r.Batches[t.Name][int32(n)]})
+				logs = append(logs, kafkalog.GeneratedLog{
+					Topic:     t.Name,
+					Partition: int32(n),
+					TopicID:   t.ID,
+					Format:    r.Formats[t.Name],
+					Batches:   r.Batches[t.Name][int32(n)],
+				})
 			}
 		}
 	}
@@ -360,7 +374,8 @@ func (p *planner) listRestarts() {
 	add(fmt.Sprintf("the members of these groups, with a group protocol that Kafka %s supports", p.Release), coordinated)
 	add("the producers with these transactional ids, if they use transaction protocol 2 (KIP-890)", transactional)
 	p.Restart = append(p.Restart, "clients that keep the API versions or topic ids they learned from barnabas, such as franz-go")
-	p.Restart = append(p.Restart, "clients of librdkafka 2.10 and later, once Kafka serves: they can disconnect permanently when a starting Kafka lists no brokers")
+	p.Restart = append(p.Restart,
+		"clients of librdkafka 2.10 and later, once Kafka serves: they can disconnect permanently when a starting Kafka lists no brokers")
 	if p.Release.Before("2.1") {
 		p.Restart = append(p.Restart, fmt.Sprintf("clients that need a newer broker than %s, such as Java 4.0 and later, with an older library", p.Release))
 	}

@@ -23,14 +23,27 @@ const (
 // aclDirs and aclOperations have the first release that knows each. An unknown operation stops
 // Kafka's authorizer.
 var (
-	aclDirs       = map[string]Release{"/kafka-acl": "0.9", "/kafka-acl/TransactionalId": "0.11", "/kafka-acl/DelegationToken": "1.1", "/kafka-acl/User": "3.3", "/kafka-acl-extended": "2.0"}
-	aclOperations = map[acl.Operation]Release{acl.DescribeConfigs: "0.11", acl.AlterConfigs: "0.11", acl.IdempotentWrite: "0.11", acl.CreateTokens: "3.3", acl.DescribeTokens: "3.3"}
+	aclDirs = map[string]Release{
+		"/kafka-acl":                 "0.9",
+		"/kafka-acl/TransactionalId": "0.11",
+		"/kafka-acl/DelegationToken": "1.1",
+		"/kafka-acl/User":            "3.3",
+		"/kafka-acl-extended":        "2.0",
+	}
+	aclOperations = map[acl.Operation]Release{
+		acl.DescribeConfigs: "0.11",
+		acl.AlterConfigs:    "0.11",
+		acl.IdempotentWrite: "0.11",
+		acl.CreateTokens:    "3.3",
+		acl.DescribeTokens:  "3.3",
+	}
 )
 
 func (p *planner) put(absolute string, n zkclient.Node) {
 	switch {
 	case p.ReplacesFiles && len(n.Data) > maxSnapshotZnodeBytes && len(n.Data) > p.largestAdopted():
-		p.block("ZooKeeper would not start with znodes that exceed its jute.maxbuffer", "delete or shorten them, or raise that limit and roll back manually", absolute)
+		p.block("ZooKeeper would not start with znodes that exceed its jute.maxbuffer",
+			"delete or shorten them, or raise that limit and roll back manually", absolute)
 	case !p.ReplacesFiles && len(n.Data) > maxZnodeBytes:
 		p.warn("znodes may exceed ZooKeeper's request limit", "raise jute.maxbuffer for ZooKeeper and Kafka first", absolute)
 	}
@@ -100,7 +113,8 @@ func (p *planner) belongsInChroot(name string, z *state.Znode) bool {
 	case z.Root == "/":
 		p.warn("new top-level znodes are written outside the chroot "+p.Chroot+", where they were created", "if that is wrong, pass --inside-chroot", top)
 	default:
-		p.warn("the side of new top-level znodes is unclear, so they are written outside the chroot "+p.Chroot, "if their clients use the chroot, pass --inside-chroot", top)
+		p.warn("the side of new top-level znodes is unclear, so they are written outside the chroot "+p.Chroot,
+			"if their clients use the chroot, pass --inside-chroot", top)
 	}
 	return false
 }
@@ -113,7 +127,15 @@ func (p *planner) copyZnode(prefix, at string, z *state.Znode) {
 		p.copyZnode(prefix, path.Join(at, name), child)
 		return true
 	})
-	n := zkclient.Node{Creates: z.Stat.Creates, Stat: zkclient.Stat{Czxid: int64(z.Stat.Czxid), Mzxid: int64(z.Stat.Mzxid), Mtime: z.Stat.Mtime, Aversion: z.Stat.Aversion}}
+	n := zkclient.Node{
+		Creates: z.Stat.Creates,
+		Stat: zkclient.Stat{
+			Czxid:    int64(z.Stat.Czxid),
+			Mzxid:    int64(z.Stat.Mzxid),
+			Mtime:    z.Stat.Mtime,
+			Aversion: z.Stat.Aversion,
+		},
+	}
 	n.Container, n.TTL = z.Stat.Lifetime()
 	if p.ReplacesFiles && n.TTL > 0 && !p.keepsTTLs {
 		p.warn("the ensemble had no TTL znodes and may not support them, so these become persistent", "delete them when they are no longer needed", at)

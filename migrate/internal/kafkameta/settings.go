@@ -64,7 +64,8 @@ func (p *parser) checkSetting(typ, name, key, value string) {
 	listenerLimit := hasPrefix("listener.name.") && strings.HasSuffix(key, "."+setting.MaxConnections.Name)
 	switch subject := settingName(typ, name, key); {
 	case typ == "topics" && (key == setting.RemoteStorageEnable.Name || key == "confluent.tier.enable") && strings.EqualFold(value, "true"):
-		p.block("topics use tiered storage, whose remote segments barnabas cannot import", "copy their records to topics without it, then leave them out with --exclude-topic", name)
+		p.block("topics use tiered storage, whose remote segments barnabas cannot import",
+			"copy their records to topics without it, then leave them out with --exclude-topic", name)
 	case typ != "topics" && typ != "brokers":
 	case typ == "brokers" && !isDynamic && !listenerLimit && (state.SecretSetting(key) || hasPrefix("listener", "advertised.", "ssl.", "sasl.", "principal.")):
 		p.block("barnabas reads listener and security settings only from server.properties, but these are dynamic",

@@ -52,7 +52,9 @@ func (cache ShareCache) Prepare(ctx context.Context, logDirs []string, bytesPerS
 	return nil
 }
 
-func (cache ShareCache) replay(ctx context.Context, tp id.TopicPartition, path string, bytesPerSecond int64, corrupt []string) (*CoordinatorLog, kafkalog.Bookmark, error) {
+func (cache ShareCache) replay(
+	ctx context.Context, tp id.TopicPartition, path string, bytesPerSecond int64, corrupt []string,
+) (*CoordinatorLog, kafkalog.Bookmark, error) {
 	l, at := NewCoordinatorLog(tp), kafkalog.Bookmark{}
 	if c, ok := cache.load(tp); ok && c.Bookmark.Valid(path) {
 		at, l.end, l.values, l.pending = c.Bookmark, c.End, c.Values, c.Pending

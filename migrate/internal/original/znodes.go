@@ -138,7 +138,12 @@ func (m *Metadata) addACLs(resourceType string, name []string, prefixed bool, da
 		if err != nil {
 			return err
 		}
-		m.ACLs[p] = append(m.ACLs[p], acl.Entry{Principal: e.Principal, Host: e.Host, Operation: operation, Allow: strings.EqualFold(e.PermissionType, "Allow")})
+		m.ACLs[p] = append(m.ACLs[p], acl.Entry{
+			Principal: e.Principal,
+			Host:      e.Host,
+			Operation: operation,
+			Allow:     strings.EqualFold(e.PermissionType, "Allow"),
+		})
 	}
 	return nil
 }
@@ -157,7 +162,12 @@ func (m *Metadata) Retention(topic string, broker id.BrokerID, properties map[st
 	}
 	for name := range values {
 		key := "log." + name
-		for _, value := range []string{properties[key], m.Configs["brokers/<default>"][key], m.Configs[fmt.Sprint("brokers/", broker)][key], m.Configs["topics/"+topic][name]} {
+		for _, value := range []string{
+			properties[key],
+			m.Configs["brokers/<default>"][key],
+			m.Configs[fmt.Sprint("brokers/", broker)][key],
+			m.Configs["topics/"+topic][name],
+		} {
 			if value != "" {
 				values[name] = strings.ToLower(strings.TrimSpace(value))
 			}

@@ -87,7 +87,12 @@ func aclName(p acl.Pattern, e acl.Entry) string {
 
 func localACLs(v *state.View) map[acl.Pattern][]acl.Entry {
 	local := map[acl.Pattern][]acl.Entry{}
-	for _, list := range acl.FromZnodes(v).Chosen(&acl.Filter{Type: kmsg.ACLResourceTypeAny, Kind: kmsg.ACLResourcePatternTypeAny, Operation: kmsg.ACLOperationAny, Permission: kmsg.ACLPermissionTypeAny}) {
+	for _, list := range acl.FromZnodes(v).Chosen(&acl.Filter{
+		Type:       kmsg.ACLResourceTypeAny,
+		Kind:       kmsg.ACLResourcePatternTypeAny,
+		Operation:  kmsg.ACLOperationAny,
+		Permission: kmsg.ACLPermissionTypeAny,
+	}) {
 		local[list.Pattern] = list.Entries
 	}
 	return local
@@ -173,5 +178,9 @@ func (r *round) trackACLs(ctx context.Context, add, remove []string) error {
 	if len(add)+len(remove) == 0 {
 		return nil
 	}
-	return r.write(ctx, &statepb.Command{Body: &statepb.Command_TrackMirrorAcls{TrackMirrorAcls: &statepb.TrackMirrorAcls{Mirror: r.mirror.Name, Add: add, Remove: remove}}})
+	return r.write(ctx, &statepb.Command{
+		Body: &statepb.Command_TrackMirrorAcls{
+			TrackMirrorAcls: &statepb.TrackMirrorAcls{Mirror: r.mirror.Name, Add: add, Remove: remove},
+		},
+	})
 }

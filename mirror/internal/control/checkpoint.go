@@ -133,7 +133,14 @@ func (w *worker) advance(ctx context.Context, copied *copyState) error {
 }
 
 func sameState(a, b *statepb.MirrorCheckpoint) bool {
-	return proto.Equal(a, &statepb.MirrorCheckpoint{TimeMs: a.TimeMs, Zxid: a.Zxid, Exact: b.Exact, Topics: b.Topics, OtherTopics: b.OtherTopics, Groups: b.Groups})
+	return proto.Equal(a, &statepb.MirrorCheckpoint{
+		TimeMs:      a.TimeMs,
+		Zxid:        a.Zxid,
+		Exact:       b.Exact,
+		Topics:      b.Topics,
+		OtherTopics: b.OtherTopics,
+		Groups:      b.Groups,
+	})
 }
 
 // checkStall reports, and eventually drops, a checkpoint that does not advance.

@@ -70,7 +70,8 @@ func (s *Service) describe(ctx context.Context, m *state.Mirror) api.Mirror {
 	topics, set := s.View().MirroredTopics(m.Name), m.MirrorSettings
 	d := api.Mirror{Name: m.Name, State: api.Mirroring, SourceCluster: m.SourceCluster, Topics: len(topics), Promoted: m.Promoted, SyncSeconds: -1,
 		Settings: api.Settings{From: new(strings.Join(m.Servers, ",")), ZooKeeper: &set.ZooKeeper, Topics: &set.Topics, ExcludeTopics: &set.ExcludeTopics,
-			Groups: &set.Groups, ExcludeGroups: &set.ExcludeGroups, ACLs: &set.ACLs, BytesPerSecond: &set.BytesPerSecond, ReplicationFactor: &set.ReplicationFactor, Failback: &set.Failback},
+			Groups: &set.Groups, ExcludeGroups: &set.ExcludeGroups, ACLs: &set.ACLs,
+			BytesPerSecond: &set.BytesPerSecond, ReplicationFactor: &set.ReplicationFactor, Failback: &set.Failback},
 		Partitions: s.partitions(ctx, m, topics)}
 	d.SetAside = setAside(s.View(), append(topicNames(topics), m.Promoted...))
 	if m.Finished {
@@ -107,7 +108,16 @@ func setAside(v *state.View, topics []string) (all []api.SetAside) {
 	for _, topic := range topics {
 		v.Partitions(topic, func(n int32, p *state.Partition) bool {
 			if r := p.Rewind; r != nil {
-				all = append(all, api.SetAside{Topic: topic, Partition: n, From: int64(r.From), To: int64(r.To), Records: r.Records, Broker: int32(r.Broker), File: r.File, Time: time.UnixMilli(r.WallMs).UTC()})
+				all = append(all, api.SetAside{
+					Topic:     topic,
+					Partition: n,
+					From:      int64(r.From),
+					To:        int64(r.To),
+					Records:   r.Records,
+					Broker:    int32(r.Broker),
+					File:      r.File,
+					Time:      time.UnixMilli(r.WallMs).UTC(),
+				})
 			}
 			return true
 		})

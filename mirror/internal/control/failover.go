@@ -227,7 +227,14 @@ func (f *failover) restoreOffsets(ctx context.Context, plan *statepb.MirrorCheck
 		cmd.Failover = true
 		wanted := cmd.Items
 		if cmd.Items = nil; !v.GroupActive(g.Group) {
-			cmd.Items = v.MirroredOffsetChanges(&statepb.MirrorOffsets{Mirror: g.Mirror, Group: g.Group, Share: g.Share, From: g.From, Items: wanted, Failover: true})
+			cmd.Items = v.MirroredOffsetChanges(&statepb.MirrorOffsets{
+				Mirror:   g.Mirror,
+				Group:    g.Group,
+				Share:    g.Share,
+				From:     g.From,
+				Items:    wanted,
+				Failover: true,
+			})
 		}
 		if differing(v, cmd, wanted) > differing(v, cmd, cmd.Items) {
 			f.warnings.add("group "+g.Group, "consumes from this cluster and keeps its offsets, which may be past the checkpoint")

@@ -173,7 +173,11 @@ func (s *Service) makeWritable(ctx context.Context, m *state.Mirror, req api.Req
 	if req.DryRun {
 		return nil
 	}
-	cmd := &statepb.PromoteTopics{Mirror: m.Name, Finish: req.Topics == "", NextProducerId: max(producerID, s.View().NextProducerID()) + state.PromotionProducerMargin}
+	cmd := &statepb.PromoteTopics{
+		Mirror:         m.Name,
+		Finish:         req.Topics == "",
+		NextProducerId: max(producerID, s.View().NextProducerID()) + state.PromotionProducerMargin,
+	}
 	for _, t := range topics {
 		item := &statepb.PromotedTopic{TopicId: t.ID[:]}
 		if original := remote.Topics[t.Name]; original != nil {

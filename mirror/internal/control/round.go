@@ -57,7 +57,8 @@ func (l *link) begin(ctx context.Context, cfg *Config, m *state.Mirror) (r *roun
 		return nil, explain(err)
 	}
 	if l.client.MaxVersion(kmsg.DescribeConfigs) < 0 {
-		r.notes.add("retention", "Kafka before 0.11 does not expose its broker defaults; after a promotion this cluster's log.retention and log.cleanup.policy apply")
+		r.notes.add("retention",
+			"Kafka before 0.11 does not expose its broker defaults; after a promotion this cluster's log.retention and log.cleanup.policy apply")
 		if m.ZooKeeper == "" {
 			r.notes.add("ZooKeeper", "topic settings and the offsets of ZooKeeper-based consumers are not copied without --from-zookeeper")
 		}

@@ -45,7 +45,8 @@ func (r *round) settingChanges(p topicPlan) (changes []*statepb.ConfigEntry) {
 	for name, value := range p.settings.Values {
 		inherited := p.settings.Inherited[name]
 		if name == setting.MessageFormatVersion.Name && (strings.HasPrefix(value, "0.8") || strings.HasPrefix(value, "0.9") || strings.HasPrefix(value, "0.10.0")) {
-			r.notes.add(p.name, "the source's message format expires records by file time; after a promotion their timestamps count, unless you set message.format.version here")
+			r.notes.add(p.name,
+				"the source's message format expires records by file time; after a promotion their timestamps count, unless you set message.format.version here")
 		}
 		if clusterSpecific(name) || inherited && !followsSource(name, value) {
 			continue

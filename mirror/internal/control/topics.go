@@ -69,7 +69,8 @@ func (r *round) selects(v *state.View, p topicPlan) bool {
 		r.notes.add(p.name, "writable here and no longer copied")
 		return false
 	case r.mirror.HasPromoted(p.name) && v.Level() < feature.MirrorRecopy:
-		r.problems.add(p.name, fmt.Sprintf("was promoted and deleted; copying it again needs feature level %d: run `barnabas cluster level`, or add it to --exclude-topics", feature.MirrorRecopy))
+		r.problems.add(p.name,
+			fmt.Sprintf("was promoted and deleted; copying it again needs feature level %d: run `barnabas cluster level`, or add it to --exclude-topics", feature.MirrorRecopy))
 		return false
 	case p.local == nil:
 		return true
@@ -139,7 +140,11 @@ func (r *round) topicCommands(p topicPlan, deleted func() map[id.TopicID]bool) (
 		}
 	}
 	attach := func(t *statepb.CreateTopic) []*statepb.Command {
-		return []*statepb.Command{{Body: &statepb.Command_MirrorTopic{MirrorTopic: &statepb.MirrorTopic{Mirror: r.mirror.Name, Topic: t, SourceTopicId: p.remote.ID[:]}}}}
+		return []*statepb.Command{{
+			Body: &statepb.Command_MirrorTopic{
+				MirrorTopic: &statepb.MirrorTopic{Mirror: r.mirror.Name, Topic: t, SourceTopicId: p.remote.ID[:]},
+			},
+		}}
 	}
 	settings := r.settingChanges(p)
 	if p.local == nil {

@@ -90,7 +90,11 @@ func (b *bucket) readAt(a *attempt, key string, p []byte, offset int64) error {
 		return missingRange(p, offset)
 	}
 	if offset > 0 && !strings.HasPrefix(header.Get("Content-Range"), fmt.Sprintf("bytes %d-", offset)) {
-		return &store.Error{Class: store.ErrRejected, Err: errors.New("the Range header was ignored"), Remedy: "use a store and proxy that support ranged reads"}
+		return &store.Error{
+			Class:  store.ErrRejected,
+			Err:    errors.New("the Range header was ignored"),
+			Remedy: "use a store and proxy that support ranged reads",
+		}
 	}
 	_, err = io.ReadFull(a.watch(body), p)
 	return err

@@ -31,7 +31,11 @@ func (b *bucket) classify(err error) *store.Error {
 		err = request.Err
 	}
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		return &store.Error{Class: store.ErrRejected, Err: err, Remedy: "check the endpoint's host name, and set object.storage.ca.file to the CA of its certificate"}
+		return &store.Error{
+			Class:  store.ErrRejected,
+			Err:    err,
+			Remedy: "check the endpoint's host name, and set object.storage.ca.file to the CA of its certificate",
+		}
 	}
 	if errors.Is(err, http.ErrSchemeMismatch) {
 		return &store.Error{Class: store.ErrRejected, Err: err}
