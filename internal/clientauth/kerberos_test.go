@@ -141,12 +141,17 @@ func (k *fakeKDC) serve(conn net.Conn) error {
 		err      error
 	)
 	if as.Unmarshal(request) == nil {
-		if reply, err = k.issue(as.ReqBody, msgtype.KRB_AS_REP, keyusage.AS_REP_ENCPART); err == nil {
+		reply, err = k.issue(as.ReqBody, msgtype.KRB_AS_REP, keyusage.AS_REP_ENCPART)
+		if err == nil {
 			response, err = (&messages.ASRep{KDCRepFields: reply}).Marshal()
 		}
-	} else if err = tgs.Unmarshal(request); err == nil {
-		if reply, err = k.issue(tgs.ReqBody, msgtype.KRB_TGS_REP, keyusage.TGS_REP_ENCPART_SESSION_KEY); err == nil {
-			response, err = (&messages.TGSRep{KDCRepFields: reply}).Marshal()
+	} else {
+		err = tgs.Unmarshal(request)
+		if err == nil {
+			reply, err = k.issue(tgs.ReqBody, msgtype.KRB_TGS_REP, keyusage.TGS_REP_ENCPART_SESSION_KEY)
+			if err == nil {
+				response, err = (&messages.TGSRep{KDCRepFields: reply}).Marshal()
+			}
 		}
 	}
 	if err == nil {

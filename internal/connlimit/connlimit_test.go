@@ -334,7 +334,8 @@ func TestListenersHaveReservedSlots(t *testing.T) {
 				var all []net.Conn
 				for i, b := range servers {
 					got := b.fill()
-					if all = append(all, got...); len(got) != c.want[i] {
+					all = append(all, got...)
+					if len(got) != c.want[i] {
 						t.Errorf("bounds %v: listener %d has %d connections, want %d", c.limit, i, len(got), c.want[i])
 					}
 				}

@@ -46,7 +46,8 @@ func TestQuorum(t *testing.T) {
 		q := &kmsg.DescribeQuorumResponseTopicPartition{}
 		for i := range 3 {
 			r := kmsg.NewDescribeQuorumResponseTopicPartitionReplicaState()
-			if r.LogEndOffset = -1; i < answering {
+			r.LogEndOffset = -1
+			if i < answering {
 				r.LogEndOffset = 7
 			}
 			q.CurrentVoters = append(q.CurrentVoters, r)

@@ -130,7 +130,8 @@ func (m *machine) lead(r *partRow, to int, resigned bool, plant plants) {
 func (r *partRow) changeISR(isr []int) {
 	const minISR = replicas
 	all := append(slices.Clone(r.isr), r.eligible...)
-	if r.isr, r.eligible = isr, nil; len(isr) < minISR {
+	r.isr, r.eligible = isr, nil
+	if len(isr) < minISR {
 		r.eligible = slices.DeleteFunc(all, func(x int) bool { return slices.Contains(isr, x) })
 	}
 }

@@ -59,7 +59,8 @@ func TestPoolsFitTheRuntimeLimit(t *testing.T) {
 	for l := Limit(MinLimit); l < 1<<61; l += l / 3 {
 		var sum int64
 		for p := range NumPools {
-			if sum += l.Size(p); l.Size(p) < mib || l.Size(p) > Limit(0).Size(p) {
+			sum += l.Size(p)
+			if l.Size(p) < mib || l.Size(p) > Limit(0).Size(p) {
 				t.Errorf("limit %d: %v has %d bytes", l, p, l.Size(p))
 			}
 		}

@@ -80,7 +80,8 @@ func TestKillInASyncTearsWrites(t *testing.T) {
 		put(t, f, want[at:], at)
 		var left string
 		inSync = func() {
-			if left = content(t, disk, "x"); content(t, fsys, "x") != want {
+			left = content(t, disk, "x")
+			if content(t, fsys, "x") != want {
 				t.Errorf("seed %d: the torn write is visible to the running process", seed)
 			}
 			put(t, f, "later", end)
@@ -112,7 +113,8 @@ func TestKillInASyncTearsWrites(t *testing.T) {
 				tears++
 			}
 		}
-		if torn += tears; tears > 1 {
+		torn += tears
+		if tears > 1 {
 			t.Errorf("seed %d: %d units are torn", seed, tears)
 		}
 		if len(left) < end {

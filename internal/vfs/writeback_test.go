@@ -37,7 +37,8 @@ func TestFailedSyncLeavesCleanPages(t *testing.T) {
 			if err == nil && c.rewrite {
 				err = Rewrite(f, 0, int64(len(data)))
 			}
-			if err = errors.Join(err, f.Sync(), fsys.SyncDir(".")); err != nil {
+			err = errors.Join(err, f.Sync(), fsys.SyncDir("."))
+			if err != nil {
 				t.Fatal(err)
 			}
 			cached, _ := ReadFile(fsys, "f")

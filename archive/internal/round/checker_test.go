@@ -151,7 +151,8 @@ func committed(entries []entry) (records []entry) {
 func latestValues(entries []entry) map[string]entry {
 	values := map[string]entry{}
 	for _, e := range committed(entries) {
-		if values[e.key] = e; e.value == "" {
+		values[e.key] = e
+		if e.value == "" {
 			delete(values, e.key)
 		}
 	}

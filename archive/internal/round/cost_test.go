@@ -61,7 +61,8 @@ func (w costWorkload) measure(t *testing.T, duration time.Duration) (result cost
 		}
 		produced := 0.0
 		for i, chain := range c.backUp().Topics[0].Partitions {
-			if produced += float64(logs[i].bytes()); chain.Bytes() != logs[i].bytes() {
+			produced += float64(logs[i].bytes())
+			if chain.Bytes() != logs[i].bytes() {
 				t.Errorf("the backup has %d of partition %d's %d bytes", chain.Bytes(), i, logs[i].bytes())
 			}
 		}

@@ -19,7 +19,8 @@ func TestNothingIsReusedAfterFailedSync(t *testing.T) {
 		t.Fatal(err)
 	}
 	broken := vfs.WithFaults(vfs.OS(), func(vfs.Op) error { return syscall.EIO })
-	if target.fs, err = vfs.DeferSyncs(broken, target.Target); err != nil {
+	target.fs, err = vfs.DeferSyncs(broken, target.Target)
+	if err != nil {
 		t.Fatal(err)
 	}
 	defer target.fs.Close()
