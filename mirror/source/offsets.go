@@ -19,6 +19,9 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
 
+// This file reads the committed offsets of the source cluster. A group ID has two sides there: the Kafka side is its
+// offsets at the group coordinator, and the ZooKeeper side is its znodes under /consumers.
+
 // ErrGroupDenied means that the mirror may not read a group's offsets.
 var ErrGroupDenied = errors.New("grant the mirror the Describe permission on the group, or add it to --exclude-groups")
 
@@ -55,6 +58,8 @@ type listedGroup struct {
 	separate    bool // known only of a barnabas source
 }
 
+// offsetReader has the state of one pass over the source. Groups are fetched concurrently, so those requests
+// change only the fields below mu.
 type offsetReader struct {
 	*Cluster
 	query  OffsetQuery
@@ -66,7 +71,7 @@ type offsetReader struct {
 
 	mu       sync.Mutex
 	groups   map[string]*Group
-	failures map[string]error
+	failures map[string]error // by subject, such as "group NAME" or "broker ID"
 }
 
 // Offsets reads committed offsets from the brokers and from ZooKeeper. It also returns what could
@@ -81,8 +86,13 @@ func (c *Cluster) Offsets(ctx context.Context, q OffsetQuery) (map[string]*Group
 func (c *Cluster) OffsetsAt(ctx context.Context, q OffsetQuery) (map[string]*Group, id.Index, map[string]error) {
 	for attempt := 1; ; attempt++ {
 		r := c.readOffsets(ctx, q)
+		index := r.index // listAll may raise it
+		if index == 0 {
+			return r.groups, 0, r.failures
+		}
 		// A group that first committed between the list and the fetch would be missing.
-		if index, known := r.index, len(r.listed); index == 0 || r.listAll(ctx) && len(r.listed) == known {
+		known := len(r.listed)
+		if r.listAll(ctx) && len(r.listed) == known {
 			return r.groups, index, r.failures
 		}
 		if attempt == 3 {
@@ -104,8 +114,14 @@ func (c *Cluster) MayHideGroups(ctx context.Context) bool {
 }
 
 func (c *Cluster) readOffsets(ctx context.Context, q OffsetQuery) *offsetReader {
-	r := &offsetReader{Cluster: c, query: q, listed: map[string]listedGroup{}, groups: map[string]*Group{}, failures: map[string]error{}}
-	r.inZooKeeper = map[string]bool{}
+	r := &offsetReader{
+		Cluster:     c,
+		query:       q,
+		listed:      map[string]listedGroup{},
+		inZooKeeper: map[string]bool{},
+		groups:      map[string]*Group{},
+		failures:    map[string]error{},
+	}
 	for _, name := range q.Names {
 		r.guess(name)
 	}
@@ -146,7 +162,9 @@ func (c *Cluster) readOffsets(ctx context.Context, q OffsetQuery) *offsetReader 
 	// coordinator failed.
 	maps.DeleteFunc(r.groups, func(name string, _ *Group) bool {
 		_, listed := r.listed[name]
-		return r.failures["group "+name] != nil || !listed && !listedAll
+		fetchFailed := r.failures["group "+name] != nil
+		mayBeOnFailedBroker := !listed && !listedAll
+		return fetchFailed || mayBeOnFailedBroker
 	})
 	return r
 }
@@ -192,6 +210,7 @@ func (r *offsetReader) checkUnlisted(ctx context.Context, name string) error {
 	return nil
 }
 
+// check records a failure, unless err is nil.
 func (r *offsetReader) check(subject string, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -362,7 +381,8 @@ func (r *offsetReader) fetchShare(ctx context.Context, name string, coordinator 
 		err = cmp.Or(err, offsetError(g.ErrorCode))
 		for _, t := range g.Topics {
 			for _, p := range t.Partitions {
-				if err = cmp.Or(err, offsetError(p.ErrorCode)); p.ErrorCode == 0 {
+				err = cmp.Or(err, offsetError(p.ErrorCode))
+				if p.ErrorCode == 0 {
 					r.add(name, t.Topic, p.Partition, p.StartOffset, nil)
 				}
 			}

@@ -18,6 +18,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// A failover makes mirrored topics writable when their source cluster is lost. Partitions are copied independently,
+// so the copy may hold half of a transaction, or offsets whose output is missing. It is therefore rolled back to a
+// checkpoint: the partition ends and group offsets of the source at one time. The partition leaders set aside the
+// records that they truncate, which means that they keep them in a file.
+
 const (
 	// failoverProbe is how long a failover waits for a source that is presumed gone.
 	failoverProbe = 2 * time.Second
@@ -34,8 +39,8 @@ const (
 type failover struct {
 	*Service
 	mirror   *state.Mirror
-	topics   []*state.Topic
-	copied   *copyState
+	topics   []*state.Topic // those to make writable
+	copied   *copyState     // how far their partitions are copied; begin and rollBack refresh it
 	warnings findings
 }
 
@@ -69,7 +74,9 @@ func (s *Service) failover(ctx context.Context, m *state.Mirror, req api.Request
 		if err := f.rollBack(ctx, plan); err != nil {
 			return nil, err
 		}
-		resp.SetAside = slices.DeleteFunc(setAside(s.View(), resp.Topics), func(a api.SetAside) bool { return a.Time.UnixMilli() < plan.TimeMs })
+		resp.SetAside = slices.DeleteFunc(setAside(s.View(), resp.Topics), func(a api.SetAside) bool {
+			return a.Time.UnixMilli() < plan.TimeMs
+		})
 	}
 	resp.Partitions = f.report(ends)
 	err = s.allowForGrowth(ctx, req, resp.Partitions, f.warnings)
@@ -96,7 +103,8 @@ func (f *failover) probe(ctx context.Context, req api.Request) (*source.Cluster,
 		r.dryRun = req.DryRun
 		r.syncACLs(ctx)
 		all := f.View().MirroredTopics(f.mirror.Name)
-		if s := r.sample(ctx, all, f.partitions(ctx, f.mirror, all)); s.checkpoint != nil {
+		s := r.sample(ctx, all, f.partitions(ctx, f.mirror, all))
+		if s.checkpoint != nil {
 			f.historyOf(f.mirror.Name).add(s, f.mirror.Checkpoint == nil)
 			clock.Sleep(ctx, rollbackPoll) // for the last records
 		}
@@ -106,17 +114,20 @@ func (f *failover) probe(ctx context.Context, req api.Request) (*source.Cluster,
 
 // begin chooses the state to roll back to, and freezes the topics.
 func (f *failover) begin(ctx context.Context, req api.Request) (*statepb.MirrorCheckpoint, error) {
-	name, h := f.mirror.Name, f.historyOf(f.mirror.Name)
+	name := f.mirror.Name
+	h := f.historyOf(name)
 	h.choosing.Lock()
 	defer h.choosing.Unlock()
 	for began := time.Now(); ; {
 		f.copied = f.copyState(ctx, f.mirror, f.topics)
 		unknown := slices.ContainsFunc(f.copied.partitions, func(p api.Partition) bool { return p.State == api.Unknown })
-		if !unknown || req.AsIs || time.Since(began) > leaderWait || !clock.Sleep(ctx, rollbackPoll) {
+		awaitsLeaders := unknown && !req.AsIs && time.Since(began) <= leaderWait
+		if !awaitsLeaders || !clock.Sleep(ctx, rollbackPoll) {
 			break
 		}
 	}
-	if f.mirror, _ = f.copied.view.Mirror(name); f.mirror == nil {
+	f.mirror, _ = f.copied.view.Mirror(name)
+	if f.mirror == nil {
 		return nil, fmt.Errorf("mirror %s was deleted", name)
 	}
 	plan, err := f.plan(req)
@@ -145,7 +156,9 @@ func (f *failover) plan(req api.Request) (*statepb.MirrorCheckpoint, error) {
 		return nil, errors.New(unfinishedFailover(m))
 	}
 	reached, next := f.historyOf(m.Name).latest(f.copied)
-	c, behind := cmp.Or(m.Failover, reached, m.Checkpoint), f.copied.behind(next)
+	// A failover that has begun keeps its checkpoint. Otherwise the latest reached one is preferred to the stored one.
+	c := cmp.Or(m.Failover, reached, m.Checkpoint)
+	behind := f.copied.behind(next)
 	switch {
 	case c == nil && f.copied.transactional():
 		cause := ""
@@ -183,13 +196,17 @@ func (f *failover) restrict(c *statepb.MirrorCheckpoint, dryRun bool) *statepb.M
 	transactional := f.copied.transactional()
 	for _, p := range f.copied.partitions {
 		b := f.copied.bounds(c, p)
+		inCheckpoint := b != nil && !f.copied.replaced(c, p)
+		endsBeforeCheckpoint := inCheckpoint && p.End >= 0 && p.End < b.End
 		switch {
-		case b == nil || f.copied.replaced(c, p) || p.End >= 0 && p.End < b.End:
+		case !inCheckpoint || endsBeforeCheckpoint:
 			f.warnings.add(p.Name(), "not part of the checkpoint and kept as it is, so it may not match the other partitions")
-			b, plan.Exact = &statepb.CheckpointPartition{End: keepAll}, false
+			b = &statepb.CheckpointPartition{End: keepAll}
+			plan.Exact = false
 		case p.State == api.Unknown && !transactional: // not worth keeping the others read-only
 			f.warnings.add(p.Name(), "offline here, so its records and offsets are not rolled back")
-			b, plan.Exact = &statepb.CheckpointPartition{End: keepAll}, false
+			b = &statepb.CheckpointPartition{End: keepAll}
+			plan.Exact = false
 		case dryRun && p.Transactional && p.End > b.End:
 			f.warnings.add(fmt.Sprintf("%s (%d)", p.Name(), p.End-b.End), "up to that many offsets would be set aside")
 		}
@@ -202,7 +219,8 @@ func (f *failover) restrict(c *statepb.MirrorCheckpoint, dryRun bool) *statepb.M
 func (f *failover) rollBack(ctx context.Context, plan *statepb.MirrorCheckpoint) error {
 	for began := time.Now(); ; {
 		f.copied = f.copyState(ctx, f.mirror, f.topics)
-		waiting, ends := findings{}, source.Watermarks{}
+		waiting := findings{}
+		ends := source.Watermarks{}
 		for _, p := range f.copied.partitions {
 			if p.RolledBack {
 				ends[keyOf(p)] = p.End
@@ -214,19 +232,22 @@ func (f *failover) rollBack(ctx context.Context, plan *statepb.MirrorCheckpoint)
 			return f.restoreOffsets(ctx, plan, ends)
 		}
 		if time.Since(began) > rollbackTimeout || !clock.Sleep(ctx, rollbackPoll) {
-			return fmt.Errorf("the rollback has not finished (%s): run the command again to keep waiting, or add --as-is", strings.Join(waiting.lines(), "; "))
+			return fmt.Errorf("the rollback has not finished (%s): run the command again to keep waiting, or add --as-is",
+				strings.Join(waiting.lines(), "; "))
 		}
 	}
 }
 
 // restoreOffsets moves groups back to the checkpoint, in the partitions that ends lists.
 func (f *failover) restoreOffsets(ctx context.Context, plan *statepb.MirrorCheckpoint, ends source.Watermarks) error {
-	v, commands := f.View(), map[string][]*statepb.Command{}
+	v := f.View()
+	commands := map[string][]*statepb.Command{}
 	for _, g := range slices.Concat(plan.Groups, f.laterOffsets(v, plan)) {
 		cmd := limitOffsets(g, ends)
 		cmd.Failover = true
 		wanted := cmd.Items
-		if cmd.Items = nil; !v.GroupActive(g.Group) {
+		cmd.Items = nil
+		if !v.GroupActive(g.Group) {
 			cmd.Items = v.MirroredOffsetChanges(&statepb.MirrorOffsets{
 				Mirror:   g.Mirror,
 				Group:    g.Group,
@@ -245,8 +266,10 @@ func (f *failover) restoreOffsets(ctx context.Context, plan *statepb.MirrorCheck
 		}
 	}
 	r := &round{Config: &f.Config, problems: findings{}}
-	if r.writeAll(ctx, commands); len(r.problems) > 0 {
-		return fmt.Errorf("cannot restore all offsets (%s): run the command again, or add --as-is to keep those", strings.Join(r.problems.lines(), "; "))
+	r.writeAll(ctx, commands)
+	if len(r.problems) > 0 {
+		return fmt.Errorf("cannot restore all offsets (%s): run the command again, or add --as-is to keep those",
+			strings.Join(r.problems.lines(), "; "))
 	}
 	return nil
 }
@@ -267,7 +290,9 @@ func (f *failover) laterOffsets(v *state.View, plan *statepb.MirrorCheckpoint) (
 	}
 	eachOffset(v, f.topics, func(group string, t *state.Topic, o *state.Offset) {
 		cmd := &statepb.MirrorOffsets{Mirror: f.mirror.Name, Group: group, From: statepb.OffsetOrigin(o.Origin)}
-		if known[key{group, t.Name, o.Partition, isZooKeeperSide(v, cmd)}] || o.Mzxid <= id.ZXID(plan.Zxid) {
+		inCheckpoint := known[key{group, t.Name, o.Partition, isZooKeeperSide(v, cmd)}]
+		unchangedSince := o.Mzxid <= id.ZXID(plan.Zxid)
+		if inCheckpoint || unchangedSince {
 			return
 		}
 		last := len(groups) - 1
@@ -275,7 +300,8 @@ func (f *failover) laterOffsets(v *state.View, plan *statepb.MirrorCheckpoint) (
 			groups = append(groups, cmd)
 		}
 		g := groups[len(groups)-1]
-		g.Items = append(g.Items, &statepb.OffsetItem{Topic: t.Name, Partition: o.Partition, Offset: t.InCheckpoint(plan, o.Partition).GetStart()})
+		start := t.InCheckpoint(plan, o.Partition).GetStart()
+		g.Items = append(g.Items, &statepb.OffsetItem{Topic: t.Name, Partition: o.Partition, Offset: start})
 	})
 	return groups
 }
@@ -292,7 +318,9 @@ func (f *failover) report(ends source.Watermarks) []api.Partition {
 			p.ContactSeconds = 0
 			f.warnings.add(p.Topic, "still served by the source; stop its producers, or the two clusters diverge")
 		}
-		if row, ok := f.View().Partition(p.Topic, p.Partition); ok && row.RewindPending || p.State == faultDiverged {
+		row, ok := f.View().Partition(p.Topic, p.Partition)
+		awaitsRewind := ok && row.RewindPending
+		if awaitsRewind || p.State == faultDiverged {
 			p.LagRecords = -1
 			f.warnings.add(p.Name(), "not aligned with the source, so the same offsets may hold different records")
 		}

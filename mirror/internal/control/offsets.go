@@ -159,7 +159,9 @@ func (r *round) skipConsumed(ctx context.Context, s *sample, copied *copyState) 
 		}
 		// Each resync sets a copy aside, so a mirror that cannot keep up must not repeat it endlessly.
 		row, _ := copied.view.Partition(p.Topic, p.Partition)
-		if recent := row != nil && row.Rewind != nil && time.Since(time.UnixMilli(row.Rewind.WallMs)) < resyncInterval; recent || len(offsets) == 0 || slices.Min(offsets) < start {
+		wasResynced := row != nil && row.Rewind != nil
+		recent := wasResynced && time.Since(time.UnixMilli(row.Rewind.WallMs)) < resyncInterval
+		if recent || len(offsets) == 0 || slices.Min(offsets) < start {
 			continue
 		}
 		rewind := &statepb.RequestRewind{Mirror: r.mirror.Name, Partitions: []*statepb.TopicPartitions{{TopicId: t.ID[:], Partitions: []int32{p.Partition}}}}

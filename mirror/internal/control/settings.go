@@ -44,7 +44,7 @@ func (r *round) settingChanges(p topicPlan) (changes []*statepb.ConfigEntry) {
 	want := map[string]string{}
 	for name, value := range p.settings.Values {
 		inherited := p.settings.Inherited[name]
-		if name == setting.MessageFormatVersion.Name && (strings.HasPrefix(value, "0.8") || strings.HasPrefix(value, "0.9") || strings.HasPrefix(value, "0.10.0")) {
+		if name == setting.MessageFormatVersion.Name && expiresByFileTime(value) {
 			r.notes.add(p.name,
 				"the source's message format expires records by file time; after a promotion their timestamps count, unless you set message.format.version here")
 		}
@@ -70,4 +70,9 @@ func (r *round) settingChanges(p topicPlan) (changes []*statepb.ConfigEntry) {
 		changes = append(changes, &statepb.ConfigEntry{Name: name, Value: want[name]})
 	}
 	return changes
+}
+
+// expiresByFileTime reports whether a message.format.version is older than 0.10.1, which added the time index.
+func expiresByFileTime(version string) bool {
+	return strings.HasPrefix(version, "0.8") || strings.HasPrefix(version, "0.9") || strings.HasPrefix(version, "0.10.0")
 }
