@@ -324,7 +324,8 @@ func (p *part) intact(dir string) bool {
 func (r *replicaImport) describe(state replicaState) log.ImportedLog {
 	parts := state.parts()
 	last := parts[len(parts)-1]
-	imported := log.ImportedLog{TopicID: r.run.topicIDs[r.tp.Topic], Start: min(max(r.checkpoints.logStart[r.tp], state.Segments[0].Base), last.End)}
+	start := max(r.checkpoints.logStart[r.tp], state.Segments[0].Base)
+	imported := log.ImportedLog{TopicID: r.run.topicIDs[r.tp.Topic], Start: min(start, last.End)}
 	if cleaned := r.checkpoints.cleaner[r.tp]; cleaned <= last.Base { // a higher one is left from a deleted topic
 		imported.CleanedTo = cleaned
 	}
@@ -409,7 +410,8 @@ func (s *segmentState) end() id.Offset { return s.Cursor.Offset }
 // padTo returns a copy of segments, which must not be empty, that ends at the offset end. It writes
 // one more segment for that, which holds a batch without records.
 func (r *replicaImport) padTo(segments []segmentState, end id.Offset) ([]segmentState, error) {
-	predecessor, lastOffset := &segments[len(segments)-1], end-1
+	predecessor := &segments[len(segments)-1]
+	lastOffset := end - 1
 	header := record.PlainHeader()
 	header.LeaderEpoch = predecessor.Cursor.Epoch
 	b, err := r.reader.codecs.Build(nil, header, []record.Record{{Offset: lastOffset, Timestamp: record.NoTimestamp}})

@@ -219,14 +219,14 @@ func (d *decoder) transaction(key, value []byte) error {
 		return fmt.Errorf("unknown transaction state %d", v.State)
 	}
 	t := Transaction{
-		k.TransactionalID,
-		d.partition,
-		state.ProducerEpoch{ID: v.ProducerID, Epoch: v.ProducerEpoch},
-		v.TimeoutMillis,
-		v.State,
-		v.StartTimestamp,
-		v.LastUpdateTimestamp,
-		map[string][]int32{},
+		ID:         k.TransactionalID,
+		Partition:  d.partition,
+		Producer:   state.ProducerEpoch{ID: v.ProducerID, Epoch: v.ProducerEpoch},
+		TimeoutMs:  v.TimeoutMillis,
+		State:      v.State,
+		StartMs:    v.StartTimestamp,
+		UpdatedMs:  v.LastUpdateTimestamp,
+		Partitions: map[string][]int32{},
 	}
 	for _, topic := range v.Topics {
 		t.Partitions[topic.Topic] = append(t.Partitions[topic.Topic], topic.Partitions...)

@@ -86,7 +86,10 @@ func Parse(tree *zkclient.Tree, chroot string, excluded ...string) (*Cluster, er
 func Chroots(tree *zkclient.Tree) (chroots []string) {
 	for path := range tree.Nodes {
 		if root, ok := strings.CutSuffix(path, epochPath); ok {
-			if _, ok := tree.Nodes[root+topicsPath]; ok || slices.Contains(tree.Unreadable, root+"/brokers") || slices.Contains(tree.Unreadable, root+topicsPath) { // not a topic or group of that name
+			_, hasTopics := tree.Nodes[root+topicsPath]
+			topicsAreHidden := slices.Contains(tree.Unreadable, root+"/brokers") ||
+				slices.Contains(tree.Unreadable, root+topicsPath)
+			if hasTopics || topicsAreHidden { // otherwise path is a topic or group of that name
 				chroots = append(chroots, root)
 			}
 		}

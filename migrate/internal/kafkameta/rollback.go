@@ -15,6 +15,9 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
 
+// This file plans a rollback: it converts barnabas's final metadata into the znodes, log formats and internal topics
+// that Kafka will find. The plan changes nothing. Write applies it to a running ZooKeeper, and Tree to its files.
+
 // RollbackInput describes the Kafka cluster to return to.
 type RollbackInput struct {
 	Source     *Cluster // as it was adopted, or as it is now
@@ -61,15 +64,16 @@ type Rollback struct {
 	prefixes  map[string]string // the chroot or "", by the name of each top-level znode in barnabas
 }
 
+// planner has the state of one call of PlanRollback, whose result it fills in.
 type planner struct {
 	*Rollback
 	RollbackInput
 	findings
 	view            *state.View
-	protocol        Release // inter.broker.protocol.version, which selects the schemas
-	controllerEpoch int32
-	topicIDs        bool
-	cleanOnly       map[string]bool // topics that have a replica outside the ISR
+	protocol        Release         // inter.broker.protocol.version, which selects the schemas
+	controllerEpoch int32           // above barnabas's, and not below Kafka's last
+	topicIDs        bool            // Kafka uses topic IDs
+	cleanOnly       map[string]bool // topics that get unclean.leader.election.enable=false
 }
 
 // PlanRollback converts the newest state of a cluster. A plan whose Findings include blockers
@@ -86,9 +90,16 @@ func PlanRollback(view *state.View, in RollbackInput) (*Rollback, error) {
 		view:            view,
 		protocol:        in.Release,
 		controllerEpoch: max(epoch+1, in.Source.ControllerEpoch),
-		Rollback: &Rollback{ClusterID: view.ClusterID(), Chroot: in.Source.Chroot, FirstZxid: int64(view.FirstZXID()), Formats: map[string]kafkalog.Format{},
-			Batches: map[string]map[int32][]kafkalog.GeneratedBatch{}, Znodes: map[string]zkclient.Node{},
-			Undecided: map[string]bool{}, prefixes: map[string]string{}},
+		Rollback: &Rollback{
+			ClusterID: view.ClusterID(),
+			Chroot:    in.Source.Chroot,
+			FirstZxid: int64(view.FirstZXID()),
+			Formats:   map[string]kafkalog.Format{},
+			Batches:   map[string]map[int32][]kafkalog.GeneratedBatch{},
+			Znodes:    map[string]zkclient.Node{},
+			Undecided: map[string]bool{},
+			prefixes:  map[string]string{},
+		},
 	}
 	if given := configuredRelease(in.Properties["inter.broker.protocol.version"]); given != "" && given.Before(in.Release) {
 		p.protocol = given
@@ -166,6 +177,7 @@ func (p *planner) brokers() (ids []id.BrokerID) {
 	return ids
 }
 
+// absent reports whether a broker is known not to take part in the rollback.
 func (p *planner) absent(b id.BrokerID) bool {
 	return p.Present != nil && !slices.Contains(p.Present, b)
 }
@@ -204,9 +216,14 @@ const cleanOnlyRemedy = "you can remove the setting once all replicas are in syn
 
 // planExcluded keeps the topics that were not adopted. Write protects them from absent brokers.
 func (p *planner) planExcluded() {
-	p.Excluded = slices.DeleteFunc(slices.Clone(p.Source.Excluded), func(name string) bool { _, created := p.view.Topic(name); return created })
+	p.Excluded = slices.DeleteFunc(slices.Clone(p.Source.Excluded), func(name string) bool {
+		_, created := p.view.Topic(name)
+		return created
+	})
 	p.WithLogs = p.Present
-	someAbsent := slices.ContainsFunc(state.WithBrokerRole(p.view.RegisteredBrokers()), func(b *state.Broker) bool { return p.absent(b.ID) })
+	someAbsent := slices.ContainsFunc(state.WithBrokerRole(p.view.RegisteredBrokers()), func(b *state.Broker) bool {
+		return p.absent(b.ID)
+	})
 	if someAbsent {
 		p.warn("brokers that are not rolled back leave the ISRs of these excluded topics, which then get unclean.leader.election.enable=false",
 			cleanOnlyRemedy+". A partition that was in sync only on those brokers stays offline; to recover it, stop all its brokers "+
@@ -225,11 +242,13 @@ func MoveRemedy(present []id.BrokerID) string {
 		"or delete the topic", strings.Join(brokers[:min(len(brokers), minInternalReplicas)], ","))
 }
 
+// planPartition chooses a partition's leader and ISR in Kafka, and reports if its records are at risk.
 func (p *planner) planPartition(topic string, n int32, row *state.Partition) Partition {
 	name := partitionName(topic, n)
 	out := Partition{Replicas: row.Replicas, ISR: row.ISR, Leader: row.Leader, LeaderEpoch: row.LeaderEpoch + 1}
 	out.Leader = out.LastLeader()
-	if inSync := slices.DeleteFunc(slices.Clone(row.ISR), p.absent); p.Present != nil && len(inSync) > 0 {
+	inSync := slices.DeleteFunc(slices.Clone(row.ISR), p.absent)
+	if p.Present != nil && len(inSync) > 0 {
 		// Every present replica completes its log from the leader during the export, and so is in sync.
 		out.ISR = slices.DeleteFunc(slices.Clone(row.Replicas), p.absent)
 		if p.absent(out.Leader) {
@@ -243,7 +262,8 @@ func (p *planner) planPartition(topic string, n int32, row *state.Partition) Par
 		p.block("a partition reassignment is in progress", "let barnabas finish it, or cancel it", name)
 	case leaderUnknown && comparesAllLogs:
 		p.Undecided[name] = true
-		out.ISR, out.Leader = row.Replicas, row.Replicas[0]
+		out.ISR = row.Replicas
+		out.Leader = row.Replicas[0]
 	case leaderUnknown && slices.ContainsFunc(row.Replicas, p.absent):
 		p.block("only brokers that are not rolled back may have all records of these partitions", MoveRemedy(p.Present), name)
 	case leaderUnknown:
@@ -264,7 +284,10 @@ func (p *planner) planPartition(topic string, n int32, row *state.Partition) Par
 func (p *planner) putTopic(t Topic) error {
 	doc := topicDoc{Version: 1, Partitions: map[int32][]id.BrokerID{}}
 	if p.topicIDs {
-		doc.Version, doc.TopicID, doc.Adding, doc.Removing = 3, encodeID(t.ID), map[int32][]id.BrokerID{}, map[int32][]id.BrokerID{}
+		doc.Version = 3
+		doc.TopicID = encodeID(t.ID)
+		doc.Adding = map[int32][]id.BrokerID{}
+		doc.Removing = map[int32][]id.BrokerID{}
 	}
 	for n, row := range t.Partitions {
 		doc.Partitions[int32(n)] = row.Replicas
@@ -272,14 +295,32 @@ func (p *planner) putTopic(t Topic) error {
 		if preferred := row.Replicas[0]; replicasAreEqual && slices.Contains(row.ISR, preferred) {
 			row.Leader = preferred // this spares Kafka an election
 		}
-		p.putJSON(fmt.Sprintf("%s/%s/partitions/%d/state", topicsPath, t.Name, n), stateDoc{p.controllerEpoch, row.Leader, 1, row.LeaderEpoch, row.ISR})
+		p.putJSON(fmt.Sprintf("%s/%s/partitions/%d/state", topicsPath, t.Name, n), stateDoc{
+			ControllerEpoch: p.controllerEpoch,
+			Leader:          row.Leader,
+			Version:         1,
+			LeaderEpoch:     row.LeaderEpoch,
+			ISR:             row.ISR,
+		})
 	}
 	p.putJSON(topicsPath+"/"+t.Name, doc)
 	values := p.topicConfig(t.Name)
 	if p.cleanOnly[t.Name] {
 		values[setting.UncleanLeaderElectionEnable.Name] = "false"
 	}
+	f, err := p.logFormat(values)
+	if err != nil {
+		return fmt.Errorf("topic %s: %w", t.Name, err)
+	}
+	p.Formats[t.Name] = f
+	p.planSizeLimit(t.Name, f, values)
+	p.warnOfMinISR(t, values)
+	p.putJSON(configPath("topics", t.Name), configDoc{1, values})
+	return nil
+}
 
+// logFormat returns the format in which Kafka expects the logs of a topic with these settings.
+func (p *planner) logFormat(values map[string]string) (kafkalog.Format, error) {
 	effective := maps.Clone(values)
 	for _, key := range []string{setting.CleanupPolicy.Name, setting.MaxMessageBytes.Name} {
 		dynamic, _ := p.view.BrokerSettings(id.NoBroker).Get(state.BrokerSetting(key))
@@ -292,27 +333,27 @@ func (p *planner) putTopic(t Topic) error {
 	compacted := strings.Contains(strings.ToLower(effective[setting.CleanupPolicy.Name]), "compact")
 	f, err := kafkalog.FormatFor(string(release), string(p.messageFormat(values)), compacted)
 	if err != nil {
-		return fmt.Errorf("topic %s: %w", t.Name, err)
+		return f, err
 	}
-	limit := int64(1048588)
+	limit := int64(1048588) // Kafka's default of message.max.bytes
 	if p.Release.Before("2.5") {
 		limit = 1000012
 	}
 	f.MaxMessageBytes = int(number(effective, setting.MaxMessageBytes.Name, limit))
 	f.TopicIDs = p.topicIDs
 	f.Zstd = f.Zstd && !p.protocol.Before("2.1")
-	p.Formats[t.Name] = f
-	p.planSizeLimit(t.Name, f, values)
-	p.warnOfMinISR(t, values)
-	p.putJSON(configPath("topics", t.Name), configDoc{1, values})
-	return nil
+	return f, nil
 }
 
 // messageFormat returns the message.format.version of a topic with these settings, or "" for the
 // release's default. barnabas accepts any value, and so do releases that lack the setting.
 func (p *planner) messageFormat(values map[string]string) Release {
 	dynamic, _ := p.view.BrokerSettings(id.NoBroker).Get(formatKey)
-	return cmp.Or(configuredRelease(values[setting.MessageFormatVersion.Name]), configuredRelease(dynamic), configuredRelease(p.Properties[formatKey]))
+	return cmp.Or(
+		configuredRelease(values[setting.MessageFormatVersion.Name]),
+		configuredRelease(dynamic),
+		configuredRelease(p.Properties[formatKey]),
+	)
 }
 
 // putCounters makes Kafka, and a later adoption, continue above barnabas's counters.
@@ -334,6 +375,7 @@ func (p *planner) putCounters() {
 	p.putJSON(rollbackPath, doc)
 }
 
+// listRestarts names the clients that cannot continue on Kafka without a restart.
 func (p *planner) listRestarts() {
 	var zooKeeper, coordinated, transactional []string
 	p.view.Groups(func(g *state.Group) bool {
@@ -367,7 +409,8 @@ func (p *planner) listRestarts() {
 		}
 	}
 	if !p.Release.Before("2.1") {
-		add("the consumers of these topics, which must be stopped before Kafka starts: it has no leader epochs in old message formats, so they would reset their positions",
+		add("the consumers of these topics, which must be stopped before Kafka starts: "+
+			"it has no leader epochs in old message formats, so they would reset their positions",
 			slices.DeleteFunc(sortedKeys(p.Formats), func(topic string) bool { return Internal(topic) || p.Formats[topic].Magic == 2 }))
 	}
 	add("the ZooKeeper-based consumers of these groups", zooKeeper)
