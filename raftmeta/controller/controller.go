@@ -97,8 +97,8 @@ type Controller struct {
 
 	view    *state.View
 	applied time.Duration // when view was applied
-	book    *lease.Book
-	lastRun time.Duration
+	book    *lease.Book   // each broker's heartbeats and lease
+	lastRun time.Duration // the last call of Heard or Decide; see detectPause
 
 	firstStart firstStart
 
@@ -120,18 +120,18 @@ type Controller struct {
 	purge        purge
 	excess       excessCheck
 
-	nextID  uint64
-	pending map[uint64]pendingCommand
+	nextID  uint64                           // the ID of the last Decision
+	pending map[uint64]pendingCommand        // by that ID, until Settled
 	held    map[id.BrokerID][]func(id.Index) // lease holds of commands with an unknown outcome
 }
 
 // broker is the unreplicated liveness state of one broker epoch.
 type broker struct {
 	epoch       id.BrokerEpoch
-	dead        bool // its process is known to have exited
-	left        bool // it completed a controlled shutdown
-	absentSince time.Duration
-	pending     bool // a command about it is pending
+	dead        bool          // its process is known to have exited
+	left        bool          // it completed a controlled shutdown
+	absentSince time.Duration // the latest of the term's start, its registration and its fencing
+	pending     bool          // a command about it is pending
 
 	lastHeartbeat time.Duration // last accepted heartbeat; 0 if none in this term
 	applied       id.Index      // the highest that it has reported
@@ -143,7 +143,8 @@ type broker struct {
 // it applied at newestAt. A broker is stalled only if the others have gone on committing without it.
 func (m *broker) reported(applied, newest id.Index, newestAt, now, timeout time.Duration) {
 	if applied > m.applied {
-		m.applied, m.waitingSince = applied, 0
+		m.applied = applied
+		m.waitingSince = 0
 	}
 	if m.applied < newest && m.waitingSince == 0 {
 		m.waitingSince = now
@@ -151,6 +152,7 @@ func (m *broker) reported(applied, newest id.Index, newestAt, now, timeout time.
 	m.stalled = m.waitingSince != 0 && newestAt-m.waitingSince >= max(StandsStillAfter, timeout)
 }
 
+// move is a request to make a broker the leader of a partition.
 type move struct {
 	tp id.TopicPartition
 	to id.BrokerID
@@ -158,11 +160,11 @@ type move struct {
 
 // pendingCommand lists what to update when a proposed command completes.
 type pendingCommand struct {
-	broker   id.BrokerID // NoBroker: none
-	holds    map[id.BrokerID]func(id.Index)
+	broker   id.BrokerID                    // NoBroker: none
+	holds    map[id.BrokerID]func(id.Index) // see hold
 	parts    []id.TopicPartition
 	sessions []id.SessionID
-	notice   string
+	notice   string // the path of the notification znode that it deletes, or ""
 
 	transaction string
 }
@@ -215,6 +217,7 @@ func (c *Controller) SetTimeouts(session, apply time.Duration) {
 // expired. Every other broker has up to a whole session timeout from the start of this term.
 func (c *Controller) SetPredecessor(b id.BrokerID) { c.book.Predecessor = b }
 
+// seen queues a partition for the next Decide, if it needs a leader or is being reassigned.
 func (c *Controller) seen(tp id.TopicPartition, p *state.Partition) {
 	if p.Leader == id.NoBroker {
 		c.leaderless[tp] = true
@@ -246,7 +249,8 @@ func (c *Controller) Heard(
 		return false
 	}
 	if m := c.brokers[b]; m != nil {
-		if m.reported(applied, c.view.Index(), c.applied, now, c.applyTimeout); m.stalled {
+		m.reported(applied, c.view.Index(), c.applied, now, c.applyTimeout)
+		if m.stalled {
 			return false
 		}
 		if last := max(m.lastHeartbeat, m.absentSince); now-last > Quiet {
@@ -281,7 +285,8 @@ func (c *Controller) MayGrant(b id.BrokerID, epoch id.BrokerEpoch, applied id.In
 		return false
 	}
 	m := c.brokers[b]
-	return m != nil && m.epoch == epoch && !m.dead && !m.left && c.book.MayGrant(b, applied)
+	running := m != nil && m.epoch == epoch && !m.dead && !m.left
+	return running && c.book.MayGrant(b, applied)
 }
 
 // Dead records that a broker's port refuses connections. It returns false if that was known or the
@@ -329,6 +334,7 @@ func (c *Controller) Move(tp id.TopicPartition, to id.BrokerID) error {
 	return nil
 }
 
+// electable reports whether a broker is an available member of the partition's ISR.
 func (c *Controller) electable(p *state.Partition, b id.BrokerID) bool {
 	return slices.Contains(p.ISR, b) && c.available(b)
 }
@@ -377,7 +383,9 @@ func (c *Controller) Applied(v *state.View, changes []state.Change, now time.Dur
 			}
 			c.seen(tp, p)
 			// Not all elections are decided here: tools write them too.
-			if old, ok := before.Partition(tp.Topic, tp.Partition); ok && old.Leader != id.NoBroker && old.Leader != p.Leader {
+			old, existed := before.Partition(tp.Topic, tp.Partition)
+			deposedLeader := existed && old.Leader != id.NoBroker && old.Leader != p.Leader
+			if deposedLeader { // it gets no lease until it has applied this entry
 				c.book.Need(old.Leader, v.Index())
 			}
 		case state.SessionCreated, state.SessionAttached:
@@ -424,6 +432,7 @@ func (c *Controller) Deaf(now time.Duration) bool {
 func (c *Controller) Decide(now time.Duration) (out []Decision, next time.Duration) {
 	c.detectPause(now)
 	next = now + DecideEvery
+	// Each step appends its commands to out, and calls at with any time at which it has more to do.
 	at := func(t time.Duration) { next = min(next, max(t, now)) }
 	c.trackFirstStart(now)
 	out = c.decideBrokers(out, now, at)
@@ -444,8 +453,10 @@ func (c *Controller) clock(now time.Duration) int64 {
 	return c.view.ClockMs() + max(now-c.applied, 0).Milliseconds()
 }
 
+// decideBrokers fences live brokers that have ended or fallen silent, and later removes their znodes.
 func (c *Controller) decideBrokers(out []Decision, now time.Duration, at func(time.Duration)) []Decision {
-	shown, deaf := 0, c.Deaf(now)
+	deaf := c.Deaf(now)
+	shown := 0 // brokers that have a znode in /brokers/ids
 	c.view.Brokers(func(b *state.Broker) bool {
 		if b.Visible {
 			shown++
@@ -463,7 +474,7 @@ func (c *Controller) decideBrokers(out []Decision, now time.Duration, at func(ti
 			switch {
 			case f == nil:
 				at(c.book.SilentAt(b.ID))
-			case f.Proven || !deaf:
+			case f.Proven || !deaf: // silence alone counts only while heartbeats can reach this node
 				m.pending = true
 				out = append(out, c.newDecision(&statepb.Command{Body: &statepb.Command_FenceBroker{FenceBroker: f}},
 					pendingCommand{broker: b.ID, holds: c.hold(b.ID)}))
@@ -493,9 +504,12 @@ func fence(b *state.Broker, m *broker, book *lease.Book, now time.Duration) *sta
 	f := &statepb.FenceBroker{Broker: int32(b.ID), Epoch: uint64(b.Epoch)}
 	switch {
 	case m.left:
-		f.Left, f.Proven, f.Reason = true, true, "controlled shutdown"
+		f.Left = true
+		f.Proven = true
+		f.Reason = "controlled shutdown"
 	case m.dead:
-		f.Proven, f.Reason = true, "its port refuses connections"
+		f.Proven = true
+		f.Reason = "its port refuses connections"
 	//plant:early-fence condition book.Silent(b.ID, now+lease.FenceAfter/2)
 	case book.Silent(b.ID, now):
 		f.Reason = "its lease expired without a heartbeat"
@@ -508,6 +522,8 @@ func fence(b *state.Broker, m *broker, book *lease.Book, now time.Duration) *sta
 	return f
 }
 
+// hold stops the lease grants of brokers that a command is about to depose. Settled ends each hold by calling
+// its function with the command's index.
 func (c *Controller) hold(bs ...id.BrokerID) map[id.BrokerID]func(id.Index) {
 	holds := map[id.BrokerID]func(id.Index){}
 	for _, b := range bs {
@@ -522,7 +538,7 @@ func (c *Controller) hold(bs ...id.BrokerID) map[id.BrokerID]func(id.Index) {
 func (c *Controller) decideLeaders(out []Decision) []Decision {
 	var all []*statepb.Election
 	f := pendingCommand{broker: id.NoBroker}
-	var losers []id.BrokerID
+	var losers []id.BrokerID // the leaders that the elections depose
 	elect := func(tp id.TopicPartition, p *state.Partition, to id.BrokerID, unclean bool) {
 		t, ok := c.view.Topic(tp.Topic)
 		if !ok {
@@ -548,14 +564,7 @@ func (c *Controller) decideLeaders(out []Decision) []Decision {
 			c.block(c.leaderless, tp)
 			continue
 		}
-		i, unclean := slices.IndexFunc(p.Replicas, func(b id.BrokerID) bool { return c.electable(p, b) }), false
-		if i < 0 {
-			i = slices.IndexFunc(p.Replicas, func(b id.BrokerID) bool { return p.HasCommitted(b) && c.available(b) })
-		}
-		if i < 0 && !(p.Unsure && slices.ContainsFunc(p.Replicas, c.view.Awaited)) {
-			allowed := func(b id.BrokerID) bool { return c.available(b) && c.view.UncleanElectionOf(tp.Topic, b, c.Unclean) }
-			i, unclean = slices.IndexFunc(p.Replicas, allowed), true
-		}
+		i, unclean := c.chooseLeader(tp.Topic, p)
 		if i < 0 {
 			c.block(c.leaderless, tp)
 		} else if len(all) < maxElect {
@@ -582,6 +591,24 @@ func (c *Controller) decideLeaders(out []Decision) []Decision {
 	}, f))
 }
 
+// chooseLeader returns the index in p.Replicas of a leaderless partition's next leader, or -1 if it has to wait.
+// unclean means that the replica may lack committed records.
+func (c *Controller) chooseLeader(topic string, p *state.Partition) (index int, unclean bool) {
+	inISR := func(b id.BrokerID) bool { return c.electable(p, b) }
+	if i := slices.IndexFunc(p.Replicas, inISR); i >= 0 {
+		return i, false
+	}
+	eligible := func(b id.BrokerID) bool { return p.HasCommitted(b) && c.available(b) }
+	if i := slices.IndexFunc(p.Replicas, eligible); i >= 0 {
+		return i, false
+	}
+	if p.Unsure && slices.ContainsFunc(p.Replicas, c.view.Awaited) {
+		return -1, false // a broker that has not returned since metadata was lost may have the longest log
+	}
+	allowed := func(b id.BrokerID) bool { return c.available(b) && c.view.UncleanElectionOf(topic, b, c.Unclean) }
+	return slices.IndexFunc(p.Replicas, allowed), true
+}
+
 func inOrder(set map[id.TopicPartition]bool) []id.TopicPartition {
 	tps := make([]id.TopicPartition, 0, len(set))
 	for tp := range set {
@@ -603,12 +630,14 @@ func (c *Controller) reportsEnded(b id.BrokerID, now time.Duration, replaced boo
 	if m == nil {
 		return
 	}
-	ended, until := m.dead || m.left, never
+	ended := m.dead || m.left
+	until := never
 	if ended || replaced {
 		until = now
 	}
 	c.sessions.onBroker(b, func(r *session) {
-		if r.unreported(m.lastHeartbeat, until); ended {
+		r.unreported(m.lastHeartbeat, until)
+		if ended {
 			r.broker = id.NoBroker
 		}
 	})
@@ -650,9 +679,11 @@ func (c *Controller) decideSessions(out []Decision, now time.Duration, at func(t
 	return out
 }
 
+// newDecision numbers a command, and remembers what Settled has to update for it.
 func (c *Controller) newDecision(cmd *statepb.Command, f pendingCommand) Decision {
 	c.nextID++
-	cmd.Version, cmd.Level = state.CommandVersion, max(cmd.Level, state.MinLevel)
+	cmd.Version = state.CommandVersion
+	cmd.Level = max(cmd.Level, state.MinLevel)
 	c.pending[c.nextID] = f
 	return Decision{c.nextID, cmd}
 }
