@@ -20,6 +20,11 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
+// This file adds TLS to the cluster port, and decides which certificates it accepts. A node is identified by the ID
+// of its data directory. Its keys are its own certificate and the cluster's CAs, and a card (trust.Card) is what a
+// peer's verified certificate says. A node that has no keys yet presents a blank certificate. It gets its first real
+// one from a member, in exchange for a join token. A connection's first byte is its kind, such as RPC or join.
+
 // Standing is a data directory's membership status, as far as this node knows.
 type Standing int
 
@@ -59,8 +64,8 @@ func (s secured) seal(pieces ...[]byte) ([]byte, error) {
 type wire struct {
 	net.Conn
 	mu    sync.Mutex
-	holds bool
-	held  []byte
+	holds bool   // writes go to held instead of the connection
+	held  []byte // the TLS records of the last seal
 }
 
 func (w *wire) hold(on bool) {
@@ -127,7 +132,9 @@ func (c *Cluster) renewLocked(key peerKey, p *peerConn) {
 // new connection.
 func (c *Cluster) Recheck() {
 	c.mu.Lock()
-	served, dialed, streams := slices.Collect(maps.Keys(c.served)), maps.Clone(c.peers), slices.Collect(maps.Keys(c.listeners))
+	served := slices.Collect(maps.Keys(c.served))
+	dialed := maps.Clone(c.peers)
+	streams := slices.Collect(maps.Keys(c.listeners))
 	c.mu.Unlock()
 	for _, s := range served {
 		if expired, err := c.recheckConn(s.conn.tls, kindRPC, s.currentPeer()); err != nil {
@@ -137,9 +144,11 @@ func (c *Cluster) Recheck() {
 		}
 	}
 	for key, p := range dialed {
-		if conn := p.established(); conn == nil {
+		conn := p.established()
+		if conn == nil {
 			continue
-		} else if _, err := c.recheckConn(conn.tls, kindRPC, p.currentPeer()); err != nil {
+		}
+		if _, err := c.recheckConn(conn.tls, kindRPC, p.currentPeer()); err != nil {
 			c.mu.Lock()
 			c.renewLocked(key, p) // the peer may already have a renewed operator certificate
 			c.mu.Unlock()
@@ -155,6 +164,7 @@ func (c *Cluster) Recheck() {
 	}
 }
 
+// recheckConn returns why an open connection would now be refused, or nil. For plaintext, s is nil or empty.
 func (c *Cluster) recheckConn(s *secured, kind byte, peer Peer) (expired bool, err error) {
 	keys := c.keys.Load()
 	if s == nil || s.Conn == nil {
@@ -270,8 +280,8 @@ func (c *Cluster) receive(nc net.Conn) (_ net.Conn, kind byte, _ *trust.Card, er
 		}
 		return nc, 0, nil, err
 	}
-	var shown []*x509.Certificate
-	if shown = s.ConnectionState().PeerCertificates; keys != nil && len(shown) > 0 {
+	shown := s.ConnectionState().PeerCertificates
+	if keys != nil && len(shown) > 0 {
 		card, err := c.readCertificate(keys, shown)
 		if errors.Is(err, trust.ErrUntrusted) && strings.HasPrefix(shown[0].Issuer.CommonName, trust.AuthorityPrefix) {
 			c.recordMisdial(nc, id.DirectoryID(shown[0].Subject.CommonName))
@@ -361,7 +371,8 @@ func (c *Cluster) answerJoin(nc net.Conn) error {
 	defer cancel()
 	answer, err := admit(ctx, question)
 	if e := (*Error)(nil); errors.As(err, &e) {
-		return errors.Join(err, writeWelcome(nc, statusOK, append(binary.BigEndian.AppendUint16(nil, uint16(e.Code)), e.Message...)))
+		refusal := append(binary.BigEndian.AppendUint16(nil, uint16(e.Code)), e.Message...)
+		return errors.Join(err, writeWelcome(nc, statusOK, refusal))
 	}
 	if err != nil {
 		return err
@@ -411,7 +422,8 @@ func (c *Cluster) AskToJoin(ctx context.Context, addr, fingerprint string, quest
 	if len(question) > maxHello {
 		return nil, fmt.Errorf("%w: request of %d bytes", ErrTooLarge, len(question))
 	}
-	if _, err := s.Write(append(binary.BigEndian.AppendUint16([]byte{kindJoin}, uint16(len(question))), question...)); err != nil {
+	header := binary.BigEndian.AppendUint16([]byte{kindJoin}, uint16(len(question)))
+	if _, err := s.Write(append(header, question...)); err != nil {
 		return nil, unreachable(addr, err)
 	}
 	answer, err = readAnswer(s)

@@ -16,6 +16,14 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
+// This file serves consumers' fetches. A fetch makes one pass over its items, which are its partitions, and
+// another after each wakeup, until it has enough records or its time is up. Other files hold parts of its state:
+//   - An item is settled while the consumer is at its high watermark, and is then not read again (fetchwatch.go).
+//     One that stays settled between the fetches of a session is idle.
+//   - While a fetch waits for MinBytes, it only counts the new records, without keeping them (minbytes.go).
+//   - A cold read is one from object storage. It blocks its item until the download ends (remoteread.go).
+//   - Before version 3 a response has no limit of its own, so each item gets a share of the broker's (oldfetch.go).
+
 // Isolation is what a consumer wants to see (KIP-98).
 type Isolation int8
 
@@ -213,7 +221,8 @@ func (m *Manager) Fetch(ctx context.Context, req *FetchRequest) []FetchResult {
 	}
 	p := replica.Waiter{Timeout: req.MaxWait}
 	defer p.Close()
-	if req.cold = (coldFetch{}); m.env.Remote != nil {
+	req.cold = coldFetch{}
+	if m.env.Remote != nil {
 		req.cold.wake = p.Signal()
 	}
 	out := req.beginWatch()
@@ -221,12 +230,12 @@ func (m *Manager) Fetch(ctx context.Context, req *FetchRequest) []FetchResult {
 	req.watch.session.changes.Park(p.Signal())
 	m.beginPass(req)
 	m.recordFetch(req, req.now)
-	var counted *accumulated
-	var again time.Duration
-	var changed []int // indexes of the items to count
+	var counted *accumulated // the records so far; nil if the next pass must be a full read
+	var again time.Duration  // when to retry an item that failed, or replica.UntilWoken
+	var changed []int        // indexes of the items to count
 	for ; ; m.beginPass(req) {
 		waitOver := p.Expired || req.MinBytes <= 0 || req.MaxWait <= 0
-		ready := false
+		ready := false // the count says that a full read would complete the response
 		changed = req.appendChanged(changed[:0])
 		if counted != nil && !waitOver {
 			if again != replica.UntilWoken { // a retry has no wakeup to name its item
@@ -238,8 +247,8 @@ func (m *Manager) Fetch(ctx context.Context, req *FetchRequest) []FetchResult {
 			read := m.fetchLeased(ctx, req, out)
 			out = read.out
 			done := read.bytes >= req.MinBytes || ready && read.bytes > 0 || waitOver
-			stalled := read.bytes == 0 && req.cold.blocked && !read.atOnce
-			if stalled {
+			onlyCold := read.bytes == 0 && req.cold.blocked && !read.atOnce
+			if onlyCold { // all its records are in object storage, for which it waits beyond MaxWait
 				done = time.Since(req.cold.since) >= remoteWait
 			}
 			if read.err != nil {
@@ -255,29 +264,31 @@ func (m *Manager) Fetch(ctx context.Context, req *FetchRequest) []FetchResult {
 				continue
 			}
 			if read.atOnce || done {
-				req.cold.finish(out, stalled)
+				req.cold.finish(out, onlyCold)
 				req.Memory.Keep(inMemory(out))
 				req.keepIdle(out)
 				countRead(out)
 				return out
 			}
-			again, counted = read.again, newAccumulated(req, out)
+			again = read.again
+			counted = newAccumulated(req, out)
 			req.Memory.Drop()
 		}
 		begun := time.Now()
-		var goesOn bool
+		var clientWaits bool
 		if p.Expired {
-			goesOn = req.cold.sleep(ctx, again)
+			clientWaits = req.cold.sleep(ctx, again)
 		} else {
-			goesOn = p.Sleep(ctx, again)
+			clientWaits = p.Sleep(ctx, again)
 		}
 		req.Waited += time.Since(begun)
-		if !goesOn {
-			return failedResults(req, context.Cause(ctx)) // the client is gone
+		if !clientWaits {
+			return failedResults(req, context.Cause(ctx))
 		}
 	}
 }
 
+// inMemory returns the bytes of the results' records, without those that are sent from files.
 func inMemory(out []FetchResult) (n int) {
 	for i := range out {
 		n += len(out[i].Records)
@@ -333,7 +344,8 @@ func (m *Manager) beginPass(req *FetchRequest) {
 func (m *Manager) fetchLeased(ctx context.Context, req *FetchRequest, previous []FetchResult) fetchPass {
 	if req.leased {
 		read := m.fetchOnce(ctx, req, previous)
-		if m.beginPass(req); req.leased {
+		m.beginPass(req) // reads the lease again
+		if req.leased {
 			return read
 		}
 		req.Memory.Drop()
@@ -356,8 +368,11 @@ func (m *Manager) fetchOnce(ctx context.Context, req *FetchRequest, previous []F
 		}
 	}
 	left = req.Memory.Some(asked)
-	total, again, atOnce := 0, replica.UntilWoken, false
-	req.cold.waiting, req.cold.blocked = 0, false
+	total := 0 // bytes of records so far
+	again := replica.UntilWoken
+	atOnce := false
+	req.cold.waiting = 0
+	req.cold.blocked = false
 	start, share := 0, noShare
 	var cursor *id.TopicPartition // nil once it has been moved
 	if req.Version < 3 {
@@ -379,21 +394,25 @@ func (m *Manager) fetchOnce(ctx context.Context, req *FetchRequest, previous []F
 			m.env.Activity.CountTopic(item.Topic, activity.FailedFetches, 1)
 		}
 		w.settled = res.settles(item)
-		if cursor != nil && total > 0 && left < item.MaxBytes && res.size() == 0 && item.Offset < res.HighWatermark {
+		crowdedOut := total > 0 && left < item.MaxBytes && res.size() == 0 && item.Offset < res.HighWatermark
+		if cursor != nil && crowdedOut { // the response is full, and the next one begins with this item
 			*cursor = item.topicPartition()
-			cursor, atOnce = nil, true // the response is full
+			cursor = nil
+			atOnce = true
 		}
 		out[i] = res
 		total += res.size()
 		left -= res.size()
 		records += res.countRecords(req, item.Offset)
 		full := req.reachesMaxRecords(records)
-		if skipped := req.Version >= 4 && total > 0 && res.size() == 0 && res.hasRecordsFrom(req, item.Offset); skipped {
+		skipped := req.Version >= 4 && total > 0 && res.size() == 0 && res.hasRecordsFrom(req, item.Offset)
+		if skipped { // its next batch did not fit
 			skips++
 			full = full || left < item.MaxBytes || skips > freeSkips+total/bytesPerSkip
 		}
 		if full {
-			left, atOnce = 0, true // the remaining items get only their offsets
+			left = 0 // the remaining items get only their offsets
+			atOnce = true
 		}
 		if res.Err == nil {
 			atOnce = atOnce || res.redirects() || res.cutShort(req)
@@ -416,7 +435,8 @@ func (m *Manager) settleItems(ctx context.Context, req *FetchRequest, out []Fetc
 }
 
 // fetchItem reads one partition, and has w woken by its next change. first says that nothing has been read yet, so that
-// one batch may pass the limits.
+// one batch may pass the limits. left is the space in the response. After an error, wait is how long the fetch may
+// delay before it tries the item again, and 0 if the error is to be returned at once.
 func (m *Manager) fetchItem(
 	ctx context.Context, req *FetchRequest, item *FetchItem, w *watch, left, share int, first bool,
 ) (res FetchResult, wait time.Duration) {
@@ -471,8 +491,8 @@ func (m *Manager) fetchItem(
 	if !req.leased {
 		now = m.env.Clock.Boot()
 	}
-	if wait, no := s.Confirm(now); no != nil {
-		return failedResult(no), wait
+	if wait, refusal := s.Confirm(now); refusal != nil {
+		return failedResult(refusal), wait
 	}
 	if s.Follower && res.LogStart > s.AgreedStart {
 		res.LogStart = -1 // the leader may still show a lower one
@@ -490,7 +510,8 @@ func (m *Manager) fetchItem(
 		if l.LogStart() > span.localStart { // possibly evicted during the read
 			return m.fetchItem(ctx, req, item, w, left, share, first)
 		}
-		if s.Follower && item.Offset < l.LogStart() && m.env.View().Tiered(r.ID.Topic) { // a follower can evict before it applies the row
+		// A follower can evict tiered records before it has applied the metadata that says where they are.
+		if s.Follower && item.Offset < l.LogStart() && m.env.View().Tiered(r.ID.Topic) {
 			err = fmt.Errorf("%w: offset %d of %s is below this follower's log", ErrNotLeader, item.Offset, r)
 		} else if item.Offset < span.start {
 			err = cmp.Or(m.checkStartKnown(r, span), err)
@@ -586,7 +607,8 @@ func (r reader) readFor(
 ) ([]byte, error) {
 	data, err := r.readWithin(req, item, hw, limit, false)
 	old := req.Version < 3 // gets a partial message only if its own limit is too small
-	if len(data) > 0 || err != nil || !first && !(old && limit >= item.MaxBytes) {
+	mustProgress := first || old && limit >= item.MaxBytes
+	if len(data) > 0 || err != nil || !mustProgress {
 		return data, err
 	}
 	size, err := r.sizeAt(item.Offset)
@@ -607,7 +629,9 @@ func (r reader) readFor(
 		if size > limit && !req.Memory.Whole(ctx, size) {
 			return nil, context.Cause(ctx)
 		}
-		if data, err = r.readWithin(req, item, hw, size, size == most); len(data) > 0 || err != nil || size == most {
+		lastTry := size == most
+		data, err = r.readWithin(req, item, hw, size, lastTry)
+		if len(data) > 0 || err != nil || lastTry {
 			return data, err
 		}
 	}

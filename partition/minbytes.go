@@ -62,20 +62,24 @@ func (m *Manager) countNew(
 		if a.items[i].next > rest.Offset {
 			rest.Offset, rest.LastFetchedEpoch = a.items[i].next, nil // the epoch describes the original offset
 		}
-		res, wait := m.fetchItem(ctx, req, &rest, req.watch.items[i], 0, noShare, false) // without space, it returns only the offsets
+		// Without space, fetchItem returns only the offsets.
+		res, wait := m.fetchItem(ctx, req, &rest, req.watch.items[i], 0, noShare, false)
 		if res.hasRecordsFrom(req, rest.Offset) {
 			if anyRecordSuffices := goal-a.bytes <= 1; anyRecordSuffices {
 				return again, true
 			}
-			res, wait = m.fetchItem(ctx, req, &rest, req.watch.items[i], req.Memory.Some(min(rest.MaxBytes, limit)), noShare, true)
+			space := req.Memory.Some(min(rest.MaxBytes, limit))
+			res, wait = m.fetchItem(ctx, req, &rest, req.watch.items[i], space, noShare, true)
 			a.add(req, i, &res)
-			ready = res.cutShort(req) || a.items[i].bytes > rest.MaxBytes || m.rolledBetween(&req.Items[i], rest.Offset, req.now)
+			atLimit := res.cutShort(req) || a.items[i].bytes > rest.MaxBytes
+			ready = atLimit || m.rolledBetween(&req.Items[i], rest.Offset, req.now)
 			req.Memory.Drop()
 		}
 		if res.Err != nil {
 			again = min(again, wait)
 		}
-		failed, deleted := again == 0, res.LogStart > req.Items[i].Offset
+		failed := again == 0
+		deleted := res.LogStart > req.Items[i].Offset
 		if ready || failed || deleted || res.redirects() {
 			return again, true
 		}

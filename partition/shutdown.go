@@ -46,7 +46,8 @@ func (m *Manager) HandOver(ctx context.Context) (given int) {
 	defer cancel()
 	applied := m.env.View().Index()
 	for {
-		followers, irreplaceable := m.replicas.FollowersBehind(), m.replicas.AwaitDemoted(self)
+		followers := m.replicas.FollowersBehind()
+		irreplaceable := m.replicas.AwaitDemoted(self) // a demoted broker has yet to take its place in an ISR
 		attempt, done := context.WithTimeout(ctx, env.PeerTimeout)
 		n, more := m.replicas.TransferLeadership(attempt, stepaside.Shutdown, func(*replica.Replica) bool { return true })
 		done()

@@ -370,11 +370,13 @@ func (m *Manager) Acknowledge(ctx context.Context, k Key, member string, acks []
 	if err != nil {
 		return err
 	}
-	records, limits := p.records, m.deps.Settings(k.Group).Limits
-	_, free := records.Next(limits)
-	given, err := records.Acknowledge(member, acks, limits, m.now())
+	records := p.records
+	limits := m.deps.Settings(k.Group).Limits
+	_, couldAcquire := records.Next(limits)
+	released, err := records.Acknowledge(member, acks, limits, m.now())
 	changes, saved := records.Changes(), p.saved
-	if _, now := records.Next(limits); given || now && !free {
+	_, canAcquire := records.Next(limits)
+	if released || canAcquire && !couldAcquire {
 		p.wakeLocked()
 	}
 	p.mu.Unlock()
@@ -443,7 +445,11 @@ func (m *Manager) forget(p *sharePartition) {
 	defer m.mu.Unlock()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.gone || p.inUseLocked() || m.loadLocked(p) == nil && (!p.records.Idle() || p.saved < p.records.Changes()) {
+	if p.gone || p.inUseLocked() {
+		return
+	}
+	stillServed := m.loadLocked(p) == nil
+	if stillServed && (!p.records.Idle() || p.saved < p.records.Changes()) {
 		return
 	}
 	p.gone = true

@@ -101,7 +101,8 @@ func (j *Jobs) Changed(replicas []*replica.Replica) {
 func (j *Jobs) ExpireProducers(d *logdir.Dir, before int64) {
 	for _, r := range j.toExpire[d.Number].Take() {
 		if st := r.Status(); st.Log != nil && st.Role != replica.Closed {
-			if st.Log.ExpireProducers(before); st.Log.ProducerCount() > 0 {
+			st.Log.ExpireProducers(before)
+			if st.Log.ProducerCount() > 0 {
 				j.toExpire[d.Number].Add(r)
 			}
 		}
@@ -134,8 +135,8 @@ type retentionCheck func(ctx context.Context, r *replica.Replica, now int64) (ne
 type schedule struct {
 	changed  *task.Pending[*replica.Replica]
 	check    retentionCheck
-	expiries map[*replica.Replica]int64
-	earliest int64
+	expiries map[*replica.Replica]int64 // when to check each replica again, unless that is never
+	earliest int64                      // no expiry is earlier
 	// spread is the most time by which pauses may prolong a run. Each deletion makes every replica
 	// sync, so many at once would keep the disks from the producers.
 	spread time.Duration
@@ -169,7 +170,9 @@ func (s *schedule) run(ctx context.Context, now int64) {
 		if err != nil && ctx.Err() == nil {
 			r.Logger().Error("failed to delete expired segments", slog.Any("error", err))
 		}
-		if s.expiries[r], s.earliest = next, min(s.earliest, next); next == never {
+		s.expiries[r] = next
+		s.earliest = min(s.earliest, next)
+		if next == never {
 			delete(s.expiries, r)
 		}
 		if deleted := r.LogStartTarget() > target; deleted && !r.Dir.Short() && r.Dir.Full() == nil {
@@ -198,7 +201,8 @@ func (j *Jobs) limits(snapshot replica.Snapshot, conf *replica.TopicConfig, now 
 	}
 	held := *conf
 	held.RetentionMs = -1
-	if added, err := localBytes(snapshot, r.Meta.RestoredBelow(snapshot.Log)); err != nil || added <= conf.RetentionBytes {
+	added, err := localBytes(snapshot, r.Meta.RestoredBelow(snapshot.Log)) // since the restore
+	if err != nil || added <= conf.RetentionBytes {
 		held.RetentionBytes = -1
 	}
 	return &held, now
@@ -213,7 +217,7 @@ func (j *Jobs) deleteOld(ctx context.Context, r *replica.Replica, now int64) (ne
 	}
 	conf, next := j.limits(snapshot, r.Config(), now)
 	row := r.Meta.Tier()
-	if row != nil {
+	if row != nil { // the partition is tiered; to evict is to delete local segments that object storage has
 		due, err := j.evict(snapshot, row, now)
 		if next = min(next, due); err != nil {
 			return now, err
@@ -258,12 +262,14 @@ func hasLimits(r *replica.Replica, c *replica.TopicConfig) bool {
 
 // expired applies retention to the local log alone. It also returns the time at which the result may change.
 func (j *Jobs) expired(snapshot replica.Snapshot, conf *replica.TopicConfig, now int64) (_ Expired, next int64, err error) {
-	r, l, hw := snapshot.Replica, snapshot.Log, snapshot.HighWatermark
+	r, l := snapshot.Replica, snapshot.Log
+	hw := snapshot.HighWatermark
 	if !hasLimits(r, conf) {
 		return Expired{}, never, nil
 	}
 	//plant:deleted-above hw++
 	segments, err := j.segments(l)
+	// Growth is the bytes that converting an old message format has added. They do not count towards retention.bytes.
 	growth := r.Meta.Growth()
 	if err == nil && conf.RetentionBytes >= 0 && len(growth) == 0 { // an earlier release may have left it in a file
 		err = log.DiscountConversion(l, segments)
@@ -271,11 +277,13 @@ func (j *Jobs) expired(snapshot replica.Snapshot, conf *replica.TopicConfig, now
 	if err != nil {
 		return Expired{}, now, r.CheckError("list segments", l, err)
 	}
-	size, start := int64(0), l.LogStart()
+	start := l.LogStart()
+	var size int64
 	for _, s := range segments {
 		size += s.Size
 	}
-	to, gone, why, next := start, int64(0), "", never
+	result := Expired{From: start, To: start}
+	next = never
 	for i, s := range segments {
 		if s.Size == 0 {
 			continue // empty: the active segment, or a lost file that is deleted with the next segment
@@ -285,10 +293,14 @@ func (j *Jobs) expired(snapshot replica.Snapshot, conf *replica.TopicConfig, now
 			end = segments[i+1].Base
 		}
 		reason := tooOld(conf, l.HasUntimed, s, now)
-		if reason == "" && conf.RetentionBytes >= 0 && size-gone-s.Size-log.StoredGrowth(l, growth, end) >= conf.RetentionBytes {
-			reason = tooLarge(conf, size)
+		if reason == "" && conf.RetentionBytes >= 0 {
+			laterBytes := size - result.Bytes - s.Size - log.StoredGrowth(l, growth, end)
+			if laterBytes >= conf.RetentionBytes {
+				reason = tooLarge(conf, size)
+			}
 		}
-		if reason == "" && s.MaxTimestamp > now && conf.RetentionMs >= 0 && now-s.ModTime > conf.RetentionMs {
+		fileIsExpired := conf.RetentionMs >= 0 && now-s.ModTime > conf.RetentionMs
+		if reason == "" && s.MaxTimestamp > now && fileIsExpired {
 			r.Logger().Warn("a future timestamp keeps a segment from expiring; delete its records or set retention.bytes",
 				slog.Int64("segment", int64(s.Base)), slog.Int64("timestamp", s.MaxTimestamp))
 		}
@@ -296,9 +308,11 @@ func (j *Jobs) expired(snapshot replica.Snapshot, conf *replica.TopicConfig, now
 			next = expiry(conf, s, now) // a higher high watermark counts as a change
 			break
 		}
-		to, gone, why = end, gone+s.Size, reason
+		result.To = end
+		result.Bytes += s.Size
+		result.Reason = reason
 	}
-	return Expired{start, to, gone, why}, next, nil
+	return result, next, nil
 }
 
 // tooOld returns why a segment is past retention.ms, or "". As in Kafka, its largest timestamp
