@@ -90,7 +90,8 @@ func (c *Cluster) resolve(t Target) (addr string, dir id.DirectoryID, err error)
 	defer c.mu.Unlock()
 	dir = t.Directory
 	if dir == "" && t.byBroker {
-		if dir = c.brokers[t.Broker]; dir == "" {
+		dir = c.brokers[t.Broker]
+		if dir == "" {
 			return "", "", fmt.Errorf("cluster: %s: %w: not in the address book", t, ErrUnreachable)
 		}
 	}

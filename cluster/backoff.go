@@ -73,12 +73,14 @@ func (b *backoff) record(k dialKey, err error, now time.Time) {
 	r := b.series[k]
 	// A port that opens or closes belongs to another process, whose refusals may end at once.
 	if r == nil || errors.Is(r.err, ErrRefused) != errors.Is(err, ErrRefused) {
-		if r = (&refusals{first: now}); b.series == nil {
+		r = &refusals{first: now}
+		if b.series == nil {
 			b.series = map[dialKey]*refusals{}
 		}
 		b.series[k] = r
 	}
-	if r.count, r.last, r.err = r.count+1, now, err; r.count > freeRefusals {
+	r.count, r.last, r.err = r.count+1, now, err
+	if r.count > freeRefusals {
 		r.until = now.Add(min(now.Sub(r.first)/pauseDivisor, maxPause))
 	}
 }

@@ -381,7 +381,8 @@ func (c *Cluster) handshake(raw net.Conn) (net.Conn, byte, Peer, error) {
 	self := c.Self()
 	if err == nil {
 		var why string
-		if status, why = checkHello(self, kind, want, identity); status == statusOK {
+		status, why = checkHello(self, kind, want, identity)
+		if status == statusOK {
 			status, why = c.checkCertificate(nc, kind, certificate, identity)
 		}
 		if status != statusOK {
@@ -454,7 +455,8 @@ func (c *Cluster) dial(ctx context.Context, kind byte, addr string, want id.Dire
 	if c.backoff.record(key, err, time.Now()); err != nil {
 		return nil, Peer{}, err
 	}
-	if c.backoff.connected(peer.Identity); want != "" {
+	c.backoff.connected(peer.Identity)
+	if want != "" {
 		c.incarnations.confirm(peer.Identity)
 	}
 	return nc, peer, nil

@@ -235,7 +235,8 @@ func (c *conn) sendLocked() {
 // tryWrite writes what the socket takes without waiting.
 func (c *conn) tryWrite(b *batch) error {
 	var err error
-	if b.direct = b.scratch; c.tls != nil {
+	b.direct = b.scratch
+	if c.tls != nil {
 		if b.direct, err = c.tls.seal(b.scratch); err != nil {
 			return err
 		}
@@ -394,7 +395,8 @@ func readFrame(br *bufio.Reader, limit int, recycle bool) (frame, error) {
 	}
 	f := frame{typ: head[4], call: binary.BigEndian.Uint64(head[5:])}
 	var err error
-	if n -= frameHead; recycle && n <= memory.MaxRecycled {
+	n -= frameHead
+	if recycle && n <= memory.MaxRecycled {
 		f.body = f.arena.Buffer(n)
 		_, err = io.ReadFull(br, f.body)
 	} else {

@@ -126,7 +126,8 @@ func (c *Cluster) checkIncarnation(ctx context.Context, peer Peer, strict bool) 
 		case <-running:
 		case <-ctx.Done():
 		}
-		if in.mu.Lock(); ctx.Err() != nil {
+		in.mu.Lock()
+		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 	}
@@ -168,7 +169,8 @@ func (c *Cluster) locate(caller Identity) error {
 		if failure = err; err != nil {
 			continue
 		}
-		if nc.Close(); found.Incarnation != caller.Incarnation {
+		nc.Close()
+		if found.Incarnation != caller.Incarnation {
 			return errDuplicate(caller.Directory, addr)
 		}
 		return nil

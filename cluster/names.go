@@ -91,7 +91,8 @@ func (n *hostName) awaitLookup(ctx context.Context, limit time.Duration) {
 	n.mu.Lock()
 	running := n.running
 	if hasAddress := n.good != "" || n.saved != "" || len(n.last.ips) > 0; hasAddress {
-		if limit = lookupGrace - time.Since(n.began); n.last.took > lookupGrace {
+		limit = lookupGrace - time.Since(n.began)
+		if n.last.took > lookupGrace {
 			limit = 0
 		}
 	}

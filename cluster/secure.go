@@ -71,10 +71,12 @@ type wire struct {
 func (w *wire) hold(on bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.holds = on; !on {
+	w.holds = on
+	if !on {
 		return
 	}
-	if w.held = w.held[:0]; cap(w.held) > 2*maxScratch {
+	w.held = w.held[:0]
+	if cap(w.held) > 2*maxScratch {
 		w.held = nil
 	}
 }

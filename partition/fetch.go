@@ -161,7 +161,8 @@ func (r *FetchResult) countRecords(req *FetchRequest, from id.Offset) (n int) {
 		if err != nil {
 			break
 		}
-		if rest = after; !b.IsControl() {
+		rest = after
+		if !b.IsControl() {
 			n += min(b.Count(), int(b.LastOffset()+1-from))
 		}
 	}

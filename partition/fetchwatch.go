@@ -94,7 +94,8 @@ type idleItem struct {
 
 func (s *FetchSession) end(w *watch) {
 	w.sub.Cancel()
-	if w.ended = true; w.kept != nil {
+	w.ended = true
+	if w.kept != nil {
 		delete(s.idle, w.kept.idleKey())
 		w.kept = nil
 	}
@@ -181,7 +182,8 @@ func (req *FetchRequest) unsettle(w *watch) {
 		w.fetch, w.index = s.fetches, len(req.Items)
 		req.Items, req.watch.items = append(req.Items, w.kept.FetchItem), append(req.watch.items, w)
 	}
-	if w.settled = false; w.kept != nil {
+	w.settled = false
+	if w.kept != nil {
 		delete(s.idle, w.kept.idleKey())
 		w.kept = nil
 	}

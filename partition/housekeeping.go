@@ -80,7 +80,8 @@ func (m *Manager) checkpointEnds(ctx context.Context) {
 			m.env.Log.Warn("failed to write the log end file; a loss of recent records from disk may go undetected",
 				slog.String("file", filepath.Join(m.cfg.EndsDir, logdir.CheckpointFile)), slog.Any("error", err))
 		}
-		if failing = err != nil; failing {
+		failing = err != nil
+		if failing {
 			m.toCheckpoint.Add(changed...)
 		}
 	}

@@ -160,7 +160,8 @@ func (s *leaderRead) byTime(ts int64, end id.Offset) (TimedOffset, error) {
 	if found && t.Timestamp != record.NoTimestamp {
 		out = TimedOffset(t)
 	}
-	if out, err = s.remoteByTime(ts, out); err != nil || out.Offset >= end {
+	out, err = s.remoteByTime(ts, out)
+	if err != nil || out.Offset >= end {
 		return noOffset, err
 	}
 	return out, nil

@@ -98,7 +98,8 @@ func (r reader) readShare(
 	if !first && limit < min(batch, item.MaxBytes) {
 		return nil, nil
 	}
-	if share = max(share, batch+batch/4); share < limit {
+	share = max(share, batch+batch/4)
+	if share < limit {
 		if data, err := r.readWithin(req, item, hw, share, false); len(data) > 0 || err != nil {
 			return data, err
 		}

@@ -45,7 +45,8 @@ func (m *Manager) OutageScanner() func() []Outage {
 			if !known || start.highWatermark != o.HighWatermark {
 				start = obstacleStart{now, o.HighWatermark}
 			}
-			if current[r] = start; now-start.at >= o.Grace {
+			current[r] = start
+			if now-start.at >= o.Grace {
 				outages = append(outages, Outage{r.ID, o.Cause, o.Offline, o.LogLost})
 			}
 		}

@@ -36,7 +36,8 @@ type coldFetch struct {
 }
 
 func (c *coldFetch) block() {
-	if c.blocked = true; c.since.IsZero() {
+	c.blocked = true
+	if c.since.IsZero() {
 		c.since = time.Now()
 	}
 }
@@ -92,7 +93,8 @@ func (m *Manager) readCold(
 	next := log.LastOffset(records) + 1
 	src.consumed(next)
 	if src.last == nil { // the remote part ended in an offset gap
-		if res.Records = records; req.Isolation == ReadCommitted {
+		res.Records = records
+		if req.Isolation == ReadCommitted {
 			res.Aborted, err = aborted(local.r, local.l, span.localStart, b.end, res)
 		}
 		return err

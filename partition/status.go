@@ -48,7 +48,8 @@ func (m *Manager) Astray() (partitions []id.TopicPartition) {
 func (m *Manager) Failed() (n int, why error) {
 	for _, r := range m.replicas.Active() {
 		if st := r.Status(); st.Role == replica.Failed {
-			if n++; why == nil {
+			n++
+			if why == nil {
 				why = fmt.Errorf("%s: %w", r, st.Problem)
 			}
 		}
@@ -79,7 +80,8 @@ func (m *Manager) Disks() []DiskInfo {
 	out := make([]DiskInfo, len(m.dirs.All))
 	for i, d := range m.dirs.All {
 		out[i] = DiskInfo{Dir: filepath.Dir(d.Path), Total: -1, Usable: -1, Full: d.Full(), Overloaded: d.Overloaded()}
-		if out[i].Lost = d.Offline(); out[i].Lost == nil {
+		out[i].Lost = d.Offline()
+		if out[i].Lost == nil {
 			out[i].Total, out[i].Usable = d.Space()
 		}
 	}

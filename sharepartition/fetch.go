@@ -121,7 +121,8 @@ func (f *fetch) attempt(ctx context.Context, last bool) (answer bool) {
 	} else {
 		clock.Sleep(waits, fr.MaxWait)
 	}
-	if f.again = waits.Err() != nil; f.again { // interrupted: discard the results
+	f.again = waits.Err() != nil
+	if f.again { // interrupted: discard the results
 		return failed
 	}
 	if f.Rests != nil && f.Rests() {

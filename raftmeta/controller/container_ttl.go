@@ -21,7 +21,8 @@ func (c *Controller) decideUnused(out []Decision, now time.Duration) []Decision 
 	}
 	c.lookForUnused = now + LookForUnused
 	paths, next := c.view.UnusedZnodes(c.clock(now), c.nextUnused, maxUnused)
-	if c.nextUnused = next; next != "" {
+	c.nextUnused = next
+	if next != "" {
 		c.lookForUnused = now + time.Second
 	}
 	if len(paths) == 0 {

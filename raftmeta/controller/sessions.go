@@ -118,7 +118,8 @@ func (s *sessions) expired(now time.Duration, overdue func(id.BrokerID) bool) (d
 			s.checks.Set(i, end)
 		}
 	}
-	if next = s.checks.Next(); next == deadline.Never {
+	next = s.checks.Next()
+	if next == deadline.Never {
 		return due, 0
 	}
 	return due, next

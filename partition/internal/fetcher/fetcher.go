@@ -150,7 +150,8 @@ func (f *fetcher[S]) fetch(ctx context.Context) error {
 	var later []*partition[S]
 	now := make([]*partition[S], 0, len(r.current))
 	for _, p := range r.current {
-		if p.syncLater = p.syncLater && !r.Full; p.syncLater {
+		p.syncLater = p.syncLater && !r.Full
+		if p.syncLater {
 			later = append(later, p)
 		} else if f.overdue[p.sink] == nil {
 			now = append(now, p) // a former leader may have unsynced records
@@ -228,7 +229,8 @@ func (f *fetcher[S]) collect() *round[S] {
 	f.sent = max(f.env.Clock.Boot(), f.sent+1)
 	r := &round[S]{Request: Request{Full: !f.inSession, Sent: f.sent}, changes: f.changes}
 	all := r.Full || f.allDirty
-	if f.allDirty = false; all {
+	f.allDirty = false
+	if all {
 		r.current = slices.Collect(maps.Values(f.parts))
 	}
 	for _, p := range f.dirty.Take() {
@@ -314,7 +316,8 @@ func (f *fetcher[S]) position(p *partition[S], now time.Time, boot time.Duration
 		p.awaitDisk(now)
 		return pos, false
 	}
-	if pos, ok = p.sink.Position(f.leader, int32(maxBytes)); !ok {
+	pos, ok = p.sink.Position(f.leader, int32(maxBytes))
+	if !ok {
 		p.backOff() // its role is changing
 		return pos, false
 	}

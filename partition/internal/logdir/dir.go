@@ -83,7 +83,8 @@ func (d *Dir) open() error {
 			slog.String("directory", d.Path), slog.Any("error", err))
 	}
 	var err error
-	if d.volume, err = vfs.OpenVolume(d.env.FS, d.Path); errors.Is(err, vfs.ErrNoVolume) {
+	d.volume, err = vfs.OpenVolume(d.env.FS, d.Path)
+	if errors.Is(err, vfs.ErrNoVolume) {
 		d.env.Log.Info("syncing each log separately: syncfs needs Linux 5.17 and ext4, XFS or Btrfs",
 			slog.String("directory", d.Path))
 	} else if err != nil {
@@ -164,7 +165,8 @@ func (d *Dir) takeOffline(why error, final bool) {
 // Check detects that the directory has failed, filled up or recovered.
 func (d *Dir) Check() {
 	now := d.env.Clock.Boot()
-	if d.checkHealth(now); d.Offline() == nil {
+	d.checkHealth(now)
+	if d.Offline() == nil {
 		d.checkJournal()
 		d.checkSpace(now)
 	}
@@ -278,7 +280,8 @@ func (d *Dir) Suspect() { d.check.Store(true) }
 // WriteRejected records a failed write that left its log intact. first says that the replica could write until now.
 func (d *Dir) WriteRejected(first bool) {
 	d.Suspect()
-	if d.refusesUntil.Store(int64(d.env.Clock.Boot() + d.env.RetryFailed)); first {
+	d.refusesUntil.Store(int64(d.env.Clock.Boot() + d.env.RetryFailed))
+	if first {
 		d.events.Unwritable()
 	}
 }

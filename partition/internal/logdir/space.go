@@ -81,7 +81,8 @@ func (d *Dir) CompactionGuard() func(n int) error {
 	}
 	least, unseen := min(usable/2, 3*reserveFor(total)), 0
 	return func(n int) error {
-		if unseen += n; unseen < spaceCheckBytes {
+		unseen += n
+		if unseen < spaceCheckBytes {
 			return nil
 		}
 		unseen = 0

@@ -151,7 +151,8 @@ func (j *Jobs) modifiedBefore(l *log.Log, upTo id.Offset, before int64) id.Offse
 	}
 	clean, _, _ := l.Dirty(upTo, 0)
 	for _, s := range segments {
-		if clean -= s.Size; clean < 0 && s.ModTime > before {
+		clean -= s.Size
+		if clean < 0 && s.ModTime > before {
 			return min(upTo, s.Base)
 		}
 	}

@@ -30,7 +30,8 @@ type yielder struct {
 }
 
 func (y *yielder) wait(ctx context.Context, bytes int) error {
-	if y.bytes += bytes; y.bytes >= yieldBytes {
+	y.bytes += bytes
+	if y.bytes >= yieldBytes {
 		clock.Sleep(ctx, y.pressure.Pause(y.bytes, time.Since(y.since)))
 		y.since, y.bytes = time.Now(), 0
 	}

@@ -87,7 +87,8 @@ func (b *ProducerBudget) count(r *replica.Replica) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.total += n - b.counts[r]
-	if b.counts[r] = n; n == 0 {
+	b.counts[r] = n
+	if n == 0 {
 		delete(b.counts, r)
 	}
 }

@@ -48,7 +48,8 @@ func parseScrubbed(text string) (s scrubbed) {
 	if _, err := fmt.Sscanf(text, "barnabas scrubbed 1\n%d %s %d %d\n", &s.began, &topic, &s.at.Partition, &s.offset); err != nil {
 		return scrubbed{}
 	}
-	if s.at.Topic = logdir.DecodeID(topic); s.String() != text {
+	s.at.Topic = logdir.DecodeID(topic)
+	if s.String() != text {
 		return scrubbed{}
 	}
 	return s

@@ -75,7 +75,8 @@ func scan(read reader, start, end id.Offset) iter.Seq2[record.Batch, error] {
 	return func(yield func(record.Batch, error) bool) {
 		for at := start; at < end; {
 			batches, err := read(at)
-			if batches = from(batches, at); err != nil || len(batches) == 0 {
+			batches = from(batches, at)
+			if err != nil || len(batches) == 0 {
 				yield(nil, cmp.Or(err, fmt.Errorf("no records at offset %d, below the log end %d", at, end)))
 				return
 			}
@@ -96,7 +97,8 @@ func eachRecord(b record.Batch, visit func(*record.Record) error) error {
 	all, err := c.Records(b)
 	var r record.Record
 	for more := true; more && err == nil; {
-		if more, err = all.Next(&r); more {
+		more, err = all.Next(&r)
+		if more {
 			err = visit(&r)
 		}
 	}

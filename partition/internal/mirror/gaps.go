@@ -62,7 +62,8 @@ func (s *sink) noteGaps(l *log.Log, batches []byte, next, sourceEnd id.Offset) e
 		kept := time.Duration(min(s.replica.Config().DeletesKeptMs, 1<<40)) * time.Millisecond
 		*g = gaps{harmlessUntil: now + kept/2}
 	} else if now >= g.harmlessUntil {
-		if g.unverified++; g.unverified == 1 {
+		g.unverified++
+		if g.unverified == 1 {
 			g.interrupted, g.first = open, l.LogEnd()
 		}
 	}
@@ -100,14 +101,16 @@ func (s *sink) audit(ctx context.Context, source *kafkaSource, throttle *env.Thr
 	s.writing.Unlock()
 	if !g.stale {
 		err := s.compareCompacted(ctx, source, throttle, g)
-		if g.stale = errors.Is(err, errStale); g.stale {
+		g.stale = errors.Is(err, errStale)
+		if g.stale {
 			s.replica.Logger().Warn("the mirror missed a tombstone or a transaction marker; copying the partition again",
 				slog.String("mirror", s.mirror))
 		} else if err != nil {
 			return err
 		}
 		s.mu.Lock()
-		if s.gaps.stale = g.stale; !g.stale {
+		s.gaps.stale = g.stale
+		if !g.stale {
 			s.gaps.unverified, s.gaps.interrupted = max(s.gaps.unverified-g.unverified, 0), nil
 		}
 		s.mu.Unlock()

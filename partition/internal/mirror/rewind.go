@@ -102,7 +102,8 @@ func (s *sink) rewind(ctx context.Context, source *kafkaSource) error {
 		}
 	}
 	s.mu.Lock()
-	if s.skipTo, s.sourceStart = 0, 0; keep == 0 {
+	s.skipTo, s.sourceStart = 0, 0
+	if keep == 0 {
 		s.gaps = gaps{}
 	}
 	s.mu.Unlock()
@@ -198,7 +199,8 @@ func (s *sink) saveSegment(out *saved, read reader, at id.Offset) (next id.Offse
 		}
 		size += int64(len(batches))
 		for b := range each(batches) {
-			if at = b.LastOffset() + 1; !b.IsControl() {
+			at = b.LastOffset() + 1
+			if !b.IsControl() {
 				out.records += int64(b.Count())
 			}
 		}

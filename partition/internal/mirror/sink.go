@@ -157,7 +157,8 @@ func (s *sink) copy(snap replica.Snapshot, asked id.Offset, res *replication.Res
 		need, invalid = 0, fmt.Errorf("its size is %d bytes", need)
 	}
 	s.mu.Lock()
-	if s.need = int32(need); res.LogStart >= 0 {
+	s.need = int32(need)
+	if res.LogStart >= 0 {
 		s.sourceStart = res.LogStart
 	}
 	start := min(s.sourceStart, snap.HighWatermark)

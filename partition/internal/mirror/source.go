@@ -172,7 +172,8 @@ func (s *kafkaSource) exchange(
 // watermarks returns a partition's log start offset and high watermark.
 func (s *kafkaSource) watermarks(ctx context.Context, key state.TopicIDPartition) (start, end id.Offset, err error) {
 	parts := []replication.Response{{Key: key, Code: replication.CodeOffsetOutOfRange}}
-	if err = s.addWatermarks(ctx, parts); err == nil && parts[0].Code != replication.CodeOffsetOutOfRange {
+	err = s.addWatermarks(ctx, parts)
+	if err == nil && parts[0].Code != replication.CodeOffsetOutOfRange {
 		err = kerr.ErrorForCode(parts[0].Code)
 	}
 	return parts[0].LogStart, parts[0].HighWatermark, err
@@ -206,7 +207,8 @@ func (s *kafkaSource) addWatermarks(ctx context.Context, parts []replication.Res
 	for i, p := range incomplete {
 		start, hasStart := starts[routes[i].TopicPartition]
 		end, hasEnd := ends[routes[i].TopicPartition]
-		if p.LogStart = start; !hasStart || !hasEnd {
+		p.LogStart = start
+		if !hasStart || !hasEnd {
 			p.Code = kerr.OffsetNotAvailable.Code
 		} else if p.Code != 0 {
 			p.HighWatermark = end

@@ -42,7 +42,8 @@ func New[D any]() *Schedule[D] {
 func (s *Schedule[D]) StartUpdates(requested []id.TopicPartition) (started []Update) {
 	for _, tp := range requested {
 		_, running := s.updating[tp]
-		if s.updating[tp] = running; running {
+		s.updating[tp] = running
+		if running {
 			continue
 		}
 		s.updates[tp.Topic]++
@@ -66,7 +67,8 @@ func (s *Schedule[D]) directoriesInUse(topic string) bool {
 func (s *Schedule[D]) EndUpdate(tp id.TopicPartition) (again bool) {
 	again = s.updating[tp]
 	delete(s.updating, tp)
-	if s.updates[tp.Topic]--; s.updates[tp.Topic] == 0 {
+	s.updates[tp.Topic]--
+	if s.updates[tp.Topic] == 0 {
 		delete(s.updates, tp.Topic)
 	}
 	return again

@@ -20,7 +20,8 @@ func UntilOverdue[T any](items []T, n int, interval time.Duration, fn func(T)) (
 	var started, ended atomic.Int64
 	work := func() {
 		for i := started.Add(1); i <= total; i = started.Add(1) {
-			if fn(items[i-1]); ended.Add(1) == total {
+			fn(items[i-1])
+			if ended.Add(1) == total {
 				close(done)
 			}
 		}

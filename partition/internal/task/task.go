@@ -46,7 +46,8 @@ func Ticks(ctx context.Context, c clock.Clock, interval time.Duration) func(yiel
 				return
 			case <-beat.C:
 			}
-			if beat.Next(); !yield() {
+			beat.Next()
+			if !yield() {
 				return
 			}
 		}
