@@ -96,7 +96,7 @@ func (s *sink) Position(_ id.BrokerID, maxBytes int32) (replication.Position, bo
 	if end == 0 || s.skipTo > end {
 		pos.Offset = s.skipTo
 	} else if s.verified != (point{snap.Epoch, end}) {
-		pos.Offset--
+		pos.Offset-- // the source returns the copy's last batch too, for verify
 	}
 	return pos, s.env.Clock.Boot() >= s.retryAt && snap.HighWatermark >= min(s.pending, end)
 }
@@ -109,16 +109,20 @@ func (s *sink) ApplyFetch(pos replication.Position, res *replication.Response) (
 	if err != nil || snap.Log.LogEnd() != pos.Tail.End || !s.mayCopy() {
 		return false, errNotYet
 	}
-	if res.Code != 0 && res.Code != replication.CodeOffsetOutOfRange {
-		err = kerr.ErrorForCode(res.Code)
-	} else if s.observe(res.HighWatermark, -1); res.Code != 0 {
-		err = s.outOfRange(snap, pos.Offset, res)
-	} else {
+	switch res.Code {
+	case 0:
+		s.observe(res.HighWatermark, -1)
 		err = s.copy(snap, pos.Offset, res)
+	case replication.CodeOffsetOutOfRange:
+		s.observe(res.HighWatermark, -1)
+		err = s.outOfRange(snap, pos.Offset, res)
+	default:
+		err = kerr.ErrorForCode(res.Code)
 	}
 	if err == nil {
 		end := snap.Log.LogEnd()
-		s.succeed(point{snap.Epoch, end}, pos.Tail.End, end > pos.Tail.End || end >= res.HighWatermark)
+		progress := end > pos.Tail.End || end >= res.HighWatermark
+		s.succeed(point{snap.Epoch, end}, pos.Tail.End, progress)
 		s.observe(res.HighWatermark, end)
 	} else if !errors.Is(err, errNotYet) {
 		s.fail(err)
@@ -129,6 +133,7 @@ func (s *sink) ApplyFetch(pos replication.Position, res *replication.Response) (
 // errNotYet makes the fetcher try again shortly. It is not a fault.
 var errNotYet = errors.New("the response cannot be applied yet")
 
+// outOfRange decides how to continue when the source does not have the offset that was asked for.
 func (s *sink) outOfRange(snap replica.Snapshot, asked id.Offset, res *replication.Response) error {
 	end := snap.Log.LogEnd()
 	switch {
@@ -150,6 +155,8 @@ func (s *sink) outOfRange(snap replica.Snapshot, asked id.Offset, res *replicati
 	return kerr.OffsetOutOfRange // in range by now: compare the logs again
 }
 
+// copy applies a successful response. It compares any part that overlaps the log, appends the rest, and then
+// deletes what the source has deleted.
 func (s *sink) copy(snap replica.Snapshot, asked id.Offset, res *replication.Response) error {
 	l := snap.Log
 	batches, need, invalid := decode(res.Records)
@@ -193,7 +200,8 @@ func (s *sink) copy(snap replica.Snapshot, asked id.Offset, res *replication.Res
 	if p := s.replica.Meta.MirrorCheckpoint(); p != nil { // after a failover, groups may resume there
 		start = min(start, id.Offset(p.Start))
 	}
-	if start > min(l.LogStart(), s.replica.Meta.ClientStart(l.LogStart())) { // a topic that was tiered before a failback keeps its row
+	// A topic that was tiered before a failback keeps its tiered records, so clients may see a lower start.
+	if start > min(l.LogStart(), s.replica.Meta.ClientStart(l.LogStart())) {
 		deletion := replica.Deletion{To: start, Reason: "the mirror's source deleted them"}
 		if err := s.replica.Delete(context.Background(), snap.Epoch, deletion); err != nil {
 			return localFault(err)
@@ -252,7 +260,8 @@ func (s *sink) append(snap replica.Snapshot, batches []byte) error {
 		if b.BaseOffset() < next || len(b) > peerwire.MaxBatchBytes { // no checksum covers the offset
 			return s.corrupt(next, fmt.Errorf("it has base offset %d and %d bytes", b.BaseOffset(), len(b)))
 		}
-		next, records = b.LastOffset()+1, records+b.Count()
+		next = b.LastOffset() + 1
+		records += b.Count()
 	}
 	if !s.reserve(snap.Epoch, normalize(batches, snap.Log.EpochAt(snap.Log.LogEnd()-1))) {
 		return errNotYet
@@ -265,13 +274,16 @@ func (s *sink) append(snap replica.Snapshot, batches []byte) error {
 	return nil
 }
 
-// observe records the source's high watermark, and whether a copy that ends at end has caught up.
+// observe records the source's high watermark, and whether a copy that ends at end has caught up. end is -1
+// until the response has been applied.
 func (s *sink) observe(sourceEnd, end id.Offset) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.sourceEnd, s.contact = sourceEnd, s.env.Clock.Boot()
+	s.sourceEnd = sourceEnd
+	s.contact = s.env.Clock.Boot()
 	if end >= sourceEnd {
-		s.caughtUp, s.gaps.harmlessUntil = s.contact, 0
+		s.caughtUp = s.contact
+		s.gaps.harmlessUntil = 0
 	}
 }
 
@@ -279,7 +291,10 @@ func (s *sink) observe(sourceEnd, end id.Offset) {
 func (s *sink) succeed(at point, previousEnd id.Offset, progress bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.verified, s.pending, s.mismatch, s.retryAt = at, previousEnd, nil, 0
+	s.verified = at
+	s.pending = previousEnd
+	s.mismatch = nil
+	s.retryAt = 0
 	if !progress {
 		return
 	}
@@ -312,14 +327,16 @@ func (s *sink) fail(err error) {
 	} else if !s.fault.transient {
 		s.faultSince = s.env.Clock.Boot() - faultGrace
 	}
-	s.fault, s.verified = f, point{}
+	s.fault = f
+	s.verified = point{}
 }
 
 // interrupt makes the next fetch compare the logs.
 func (s *sink) interrupt() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.verified, s.gaps.harmlessUntil = point{}, 0
+	s.verified = point{}
+	s.gaps.harmlessUntil = 0
 }
 
 func (s *sink) status() (Status, bool) {
@@ -345,7 +362,9 @@ func (s *sink) status() (Status, bool) {
 		return Status{}, false
 	}
 	now := s.env.Clock.Boot()
-	st.SourceEnd, st.SinceContact, st.SinceCaughtUp = s.sourceEnd, now-s.contact, now-s.caughtUp
+	st.SourceEnd = s.sourceEnd
+	st.SinceContact = now - s.contact
+	st.SinceCaughtUp = now - s.caughtUp
 	if f := s.fault; f != nil && (!f.transient || now-s.faultSince >= faultGrace) {
 		st.Fault, st.Reason = f.code, f.reason
 	} else if s.gaps.unverified > 0 {
@@ -355,8 +374,10 @@ func (s *sink) status() (Status, bool) {
 		st.CompactedTo = min(st.CompactedTo, s.sourceEnd)
 	}
 	start := s.replica.Meta.ClientStart(snap.Log.LogStart())
-	st.Start, st.Retaining = max(start, s.skipTo), start < s.sourceStart
-	st.Unverified, st.RolledBack = s.gaps.unverified > 0, failingOver && s.rolledBack == wanted
+	st.Start = max(start, s.skipTo)
+	st.Retaining = start < s.sourceStart
+	st.Unverified = s.gaps.unverified > 0
+	st.RolledBack = failingOver && s.rolledBack == wanted
 	st.Growth = s.unrecordedGrowth(start, st.End)
 	if conf := s.replica.Config(); conf.Deletes {
 		st.SizeLimit = max(conf.RetentionBytes, 0)
