@@ -9,6 +9,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// The coordinator can assign the partitions of ZooKeeper-based consumers by giving each a MemberView. It
+// plans on a state that may be outdated, so the checks here keep every partition to one holder.
+
 // publishViews changes some members' views, and optionally starts a generation with them.
 func (s *groupsOwner) publishViews(c *statepb.PublishViews) *statepb.Result {
 	old, ok := s.legacies.get(c.Group)
@@ -46,7 +49,8 @@ func (s *groupsOwner) publishViews(c *statepb.PublishViews) *statepb.Result {
 	if s.meta.Level >= GroupFactsLevel {
 		g.KafkaSide = string(c.KafkaSide)
 	}
-	g.Revision, g.Members = old.Revision+1, slices.Clone(g.Members)
+	g.Revision = old.Revision + 1
+	g.Members = slices.Clone(g.Members)
 	for i, m := range g.Members {
 		if m.View != views[m.ID] {
 			g.Members[i] = &Shown{ID: m.ID, Node: m.Node, View: views[m.ID]}
@@ -122,7 +126,8 @@ func (s *groupsOwner) checkViews(old *Legacy, c *statepb.PublishViews, views map
 			granted, dropped := !was.Holds(p), !is.Holds(p)
 			revoked := is.Revoking.Has(p) && !was.Revoking.Has(p)
 			topic, exists := s.read.names.get(string(p.Topic[:]))
-			if why != "" || !exists || !granted && !dropped && !revoked {
+			unchanged := !granted && !dropped && !revoked
+			if why != "" || !exists || unchanged {
 				return
 			}
 			owns := s.read.claimOf(c.Group, m.Id, p) != nil

@@ -161,7 +161,8 @@ func (s *offsetsOwner) importZooKeeperSide(src *View, group string, topics map[s
 			z = o.asZnode()
 		}
 		own, exists := s.read.znodes.get(znodeKey(offsetZnodePath(group, t.Name, partition)))
-		if imported := exists && slices.Equal(own.Data, z.Data); !imported && !s.read.isOffset(offsetZnodePath(group, t.Name, partition)) {
+		imported := exists && slices.Equal(own.Data, z.Data)
+		if !imported && !s.read.isOffset(offsetZnodePath(group, t.Name, partition)) {
 			s.putOffsetZnode(group, t.Name, partition, z, s.zxid())
 		}
 		if !s.separate(group) {

@@ -7,8 +7,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// This file converts a group's offsets when its sides are separated or joined. Neither moves a side forward,
-// unless the operator chooses that.
+// This file converts a group's offsets when its sides are separated or joined (see configs_sides.go). Shared
+// sides have one row for each partition. Separate ones have a stored znode for ZooKeeper, and a row without
+// a znode for Kafka. Neither conversion moves a side forward, unless the operator chooses that.
 
 // zooKeeperSide returns a shared offset as the ZooKeeper side continues with it: no further than the last
 // write of a client outside the group, which Kafka would have kept.
@@ -41,7 +42,7 @@ func (o *Offset) kafkaSide() Offset {
 func (s *offsetsOwner) separateOffsets(group string) {
 	keys, chunks := s.offsets.collect(keyName(group))
 	topicOf := func(key string) string { return key[len(group)+1 : len(key)-5] } // see offsetsKey
-	users := map[string]offsetStores{}
+	users := map[string]offsetStores{}                                           // by topic: the sides that read it or have committed in it
 	for i, key := range keys {
 		topic := topicOf(key)
 		if _, known := users[topic]; !known {
@@ -53,7 +54,8 @@ func (s *offsetsOwner) separateOffsets(group string) {
 	}
 	zx := s.zxid()
 	for i, key := range keys {
-		topic, kept := topicOf(key), &offsets{}
+		topic := topicOf(key)
+		kept := &offsets{}
 		for _, o := range chunks[i].rows {
 			s.separateZnode(group, topic, o, users[topic], zx)
 			if users[topic]&inKafka != 0 {
@@ -157,7 +159,8 @@ func (z *Znode) fitsOffsetRow() bool { return z.Stat.Children == 0 && z.Stat.Eph
 
 // joinOffsets makes one offset of the two in each partition.
 func (s *offsetsOwner) joinOffsets(group string, items []*statepb.OffsetItem) {
-	chosen, zx := chosenOffsetsOf(items), s.zxid()
+	chosen := chosenOffsetsOf(items)
+	zx := s.zxid()
 	s.read.eachOffsetZnode(group, func(topic string, partition int32, _ *Znode) {
 		s.joinOffset(group, topic, partition, chosen, zx)
 	})
@@ -165,7 +168,8 @@ func (s *offsetsOwner) joinOffsets(group string, items []*statepb.OffsetItem) {
 	for i, key := range keys {
 		topic := key[len(group)+1 : len(key)-5] // see offsetsKey
 		for _, o := range chunks[i].rows {
-			if _, holdsOtherData := s.read.znodes.get(znodeKey(offsetZnodePath(group, topic, o.Partition))); !o.HasZnode() && !holdsOtherData {
+			_, holdsOtherData := s.read.znodes.get(znodeKey(offsetZnodePath(group, topic, o.Partition)))
+			if !o.HasZnode() && !holdsOtherData {
 				s.putJoined(group, topic, *o, zx)
 			}
 		}
@@ -205,7 +209,8 @@ func (s *offsetsOwner) putJoined(group, topic string, o Offset, zx id.ZXID) {
 		previous = row
 	}
 	if t, exists := s.read.topics.get(topic); exists {
-		s.transactionsOwner.keepStagedAhead(t.ID, deletedPositions{group: group, offsets: offsets{rows: []*Offset{previous}}}, zx)
+		replaced := deletedPositions{group: group, offsets: offsets{rows: []*Offset{previous}}}
+		s.transactionsOwner.keepStagedAhead(t.ID, replaced, zx)
 	}
 	o.znodeDeleted = false
 	s.putOffset(group, topic, &o, zx)

@@ -19,7 +19,8 @@ func (s *topicsOwner) vacateName(c *statepb.UndeleteTopic) (*DeletedTopic, *stat
 	if d == nil {
 		return nil, s.refuseExpired(c.TopicId)
 	}
-	t, more := &d.Topic, d.Topic.Partitions
+	t := &d.Topic
+	more := t.Partitions // what the undelete adds to the cluster's partitions
 	current, taken := s.topics.get(t.Name)
 	_, hasMirror := s.read.mirrors.get(t.Mirror)
 	switch {
@@ -62,7 +63,7 @@ func (s *topicsOwner) undeleteTopic(c *statepb.UndeleteTopic) *statepb.Result {
 		s.offsetsOwner.finishPurge(t.Name)
 	}
 	s.restorable.del(d.key())
-	keys, _ := s.deleted.collect("")
+	keys, _ := s.deleted.collect("") // each is a zxid of 8 bytes and a topic ID
 	if i := slices.IndexFunc(keys, func(k string) bool { return k[8:] == string(t.ID[:]) }); i >= 0 {
 		s.deleted.del(keys[i])
 	}
@@ -72,8 +73,9 @@ func (s *topicsOwner) undeleteTopic(c *statepb.UndeleteTopic) *statepb.Result {
 	}
 	s.configsOwner.writeConfig("topics", t.Name, config, true)
 	zx := s.zxid()
-	t.Stat, t.Pzxid = s.newStat(zx, 0), zx
-	t.Stat.Creates, t.Stat.Children, t.Stat.Pzxid = 1, 1, zx
+	t.Pzxid = zx
+	t.Stat = s.newStat(zx, 0)
+	t.Stat.Creates, t.Stat.Children = 1, 1 // its znode has one child, "partitions"
 	s.putTopic(t)
 	s.znodesOwner.bumpParent("/brokers/topics", 1, zx)
 	s.changed(Change{Kind: TopicCreated, ZXID: zx, Topic: t.Name, TopicID: t.ID})
@@ -96,7 +98,9 @@ func (s *topicsOwner) restorePartitions(t *Topic, rows []*Partition, zx id.ZXID)
 		if len(live) > 0 {
 			s.changeISR(t.Name, &p, live)
 		}
-		s.setLeader(&p, s.nextLeader(&p, id.NoBroker, true), false) // the last leader may not have applied the deletion yet
+		const orEligible = true
+		const resigned = false // the last leader may not have applied the deletion yet
+		s.setLeader(&p, s.nextLeader(&p, id.NoBroker, orEligible), resigned)
 		s.putPartition(t, int32(n), &p, zx)
 	}
 }
