@@ -206,7 +206,10 @@ func (c *Coordinator) list(r core.Request, req *kmsg.ListGroupsRequest) {
 	wantedState, wantedType := wanted(req.StatesFilter), wanted(req.TypesFilter)
 	add := func(name, protocolType, st, typ string) {
 		out := kmsg.NewListGroupsResponseGroup()
-		out.Group, out.ProtocolType, out.GroupState, out.GroupType = name, protocolType, st, typ
+		out.Group = name
+		out.ProtocolType = protocolType
+		out.GroupState = st
+		out.GroupType = typ
 		if wantedState(st) && wantedType(out.GroupType) {
 			resp.Groups = append(resp.Groups, out)
 		}

@@ -35,7 +35,10 @@ func (c *Coordinator) describeConsumers(r core.Request, req *kmsg.ConsumerGroupD
 		case kind != kindConsumer:
 			out.ErrorCode, why = kerr.GroupIDNotFound.Code, "Group "+name+" is not a consumer group."
 		default:
-			out.State, out.Epoch, out.AssignmentEpoch, out.AssignorName = st, row.Generation, row.Generation, row.Protocol
+			out.State = st
+			out.Epoch = row.Generation
+			out.AssignmentEpoch = row.Generation
+			out.AssignorName = row.Protocol
 			out.AssignorName = cmp.Or(out.AssignorName, assign.Assignors[0])
 			for _, m := range row.Members {
 				out.Members = append(out.Members, c.describeConsumer(m))
@@ -52,7 +55,10 @@ func (c *Coordinator) describeConsumers(r core.Request, req *kmsg.ConsumerGroupD
 
 func (c *Coordinator) describeConsumer(m *state.Member) kmsg.ConsumerGroupDescribeResponseGroupMember {
 	o := kmsg.NewConsumerGroupDescribeResponseGroupMember()
-	o.MemberID, o.MemberEpoch, o.ClientID, o.ClientHost = m.ID, m.Consumer.Epoch, m.Client, "/"+m.Host
+	o.MemberID = m.ID
+	o.MemberEpoch = m.Consumer.Epoch
+	o.ClientID = m.Client
+	o.ClientHost = "/" + m.Host
 	o.SubscribedTopics = append([]string{}, m.Consumer.Topics...)
 	if m.Instance != "" {
 		o.InstanceID = &m.Instance
@@ -91,7 +97,11 @@ func (c *Coordinator) describeZooKeeper(out *kmsg.ConsumerGroupDescribeResponseG
 	c.legacyMembers(&all)
 	for _, m := range all.Members {
 		o := kmsg.NewConsumerGroupDescribeResponseGroupMember()
-		o.MemberID, o.ClientID, o.ClientHost, o.MemberEpoch, o.MemberType = m.MemberID, m.ClientID, m.ClientHost, row.Generation(), 0
+		o.MemberID = m.MemberID
+		o.ClientID = m.ClientID
+		o.ClientHost = m.ClientHost
+		o.MemberEpoch = row.Generation()
+		o.MemberType = 0
 		o.SubscribedTopics = []string{}
 		if z, ok := c.View.Znode(state.GroupDir(out.Group) + "/ids/" + m.MemberID); ok {
 			if reg, ok := c.zookeeper.Registration(out.Group, m.MemberID, z); ok {

@@ -29,7 +29,10 @@ func (c *Coordinator) describeShares(r core.Request, req *kmsg.ShareGroupDescrib
 			out.ErrorCode, why = kerr.GroupIDNotFound.Code, "Group "+name+" is not a share group."
 		default:
 			row, _ := c.View.Group(name)
-			out.GroupState, out.GroupEpoch, out.AssignmentEpoch, out.Assignor = st, row.Generation, row.Generation, row.Protocol
+			out.GroupState = st
+			out.GroupEpoch = row.Generation
+			out.AssignmentEpoch = row.Generation
+			out.Assignor = row.Protocol
 			for _, m := range row.Members {
 				out.Members = append(out.Members, c.describeShareMember(row, m))
 			}

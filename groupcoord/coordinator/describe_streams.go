@@ -32,7 +32,10 @@ func (c *Coordinator) describeStreams(r core.Request, req *kmsg.StreamsGroupDesc
 		case kind != kindStreams:
 			out.ErrorCode, why = kerr.GroupIDNotFound.Code, "Group "+name+" is not a streams group."
 		default:
-			out.State, out.Epoch, out.AssignmentEpoch, out.AssignorName = st, row.Generation, row.Streams.Assigned, &row.Protocol
+			out.State = st
+			out.Epoch = row.Generation
+			out.AssignmentEpoch = row.Streams.Assigned
+			out.AssignorName = &row.Protocol
 			out.Topology = c.describeTopology(row.Streams.Topology)
 			if req.IncludeTopologyDescription {
 				out.TopologyDescription, out.TopologyDescriptionStatus = streams.Described(row.Streams), hasDescription
@@ -70,7 +73,10 @@ func (c *Coordinator) describeTopology(t *state.Topology) *kmsg.StreamsGroupDesc
 		out := []kmsg.TopicInfo{}
 		for _, t := range in {
 			o := kmsg.NewTopicInfo()
-			o.Topic, o.NumPartitions, o.ReplicationFactor, o.Configs = t.Name, t.Partitions, t.Replication, []kmsg.TopicInfoConfig{}
+			o.Topic = t.Name
+			o.NumPartitions = t.Partitions
+			o.ReplicationFactor = t.Replication
+			o.Configs = []kmsg.TopicInfoConfig{}
 			if problem == nil {
 				o.NumPartitions = layout.Partitions[t.Name]
 			}

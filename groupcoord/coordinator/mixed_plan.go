@@ -17,6 +17,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// ZooKeeper-based consumers ("consumers", see mixed.go) assign partitions by themselves, from the published
+// member list (a generation, state.Legacy). A plan predicts that assignment, chooses the placeholders that the
+// list needs, and so derives the layout: the partitions that are left to the Kafka-protocol members
+// ("members"). A claim is a consumer's attempt to own a partition, and reveals which assignor it runs.
+
 // plan is the division of a mixed group's partitions. Computing it takes time in proportion to the
 // group's size, so heartbeats, claims and assignments reuse it.
 type plan struct {
@@ -44,13 +49,13 @@ type plan struct {
 
 // planKey summarizes the consumers' side of a plan's inputs.
 type planKey struct {
-	legacy     *state.Legacy
-	topics     state.TopicsVersion
-	acls       id.Index
-	registered int     // live registrations
-	written    id.ZXID // the latest change of one
-	off        bool    // the gate for generations
-	views      bool    // see leftByViews
+	legacy         *state.Legacy
+	topics         state.TopicsVersion
+	acls           id.Index
+	registered     int     // live registrations
+	written        id.ZXID // the latest change of one
+	generationsOff bool    // the group's gate state.GateGenerations is off
+	views          bool    // the group uses member views, so nothing is predicted; see leftByViews
 }
 
 // claimCounts summarizes the claims from which a plan infers the consumers' assignor and topics.
@@ -74,52 +79,58 @@ type planMoment struct {
 
 // plan returns the group's plan, recomputing it if its inputs changed.
 func (c *mixedGroups) plan(group string) *plan {
-	m, moment := c.groups[group], planMoment{c.View.Index(), c.Now, c.All[group].DraftRevision(), c.zookeeper.Coordinates(group)}
-	if m != nil && m.validated == moment {
-		return m
+	p := c.groups[group]
+	moment := planMoment{
+		index: c.View.Index(),
+		now:   c.Now,
+		draft: c.All[group].DraftRevision(),
+		views: c.zookeeper.Coordinates(group),
 	}
-	if readers := c.readers(group); !c.fitsConsumers(m, group) || m.readers.Digest != readers.Digest {
-		m = &plan{key: c.keyOf(group), readers: readers, computedAt: c.Now}
-		m.compute(c, group)
-		m.claims = c.countClaims(m, group)
+	if p != nil && p.validated == moment {
+		return p
+	}
+	if readers := c.readers(group); !c.fitsConsumers(p, group) || p.readers.Digest != readers.Digest {
+		p = &plan{key: c.keyOf(group), readers: readers, computedAt: c.Now}
+		p.compute(c, group)
+		p.claims = c.countClaims(p, group)
 		if _, exists := c.View.Group(group); exists { // its deletion drops the plan at the latest
-			c.groups[group] = m
+			c.groups[group] = p
 		}
 	}
-	m.validated = moment
-	return m
+	p.validated = moment
+	return p
 }
 
 // publishesSame reports whether both plans give the same partitions of one shared generation to the
 // placeholders.
-func (m *plan) publishesSame(other *plan) bool {
+func (p *plan) publishesSame(other *plan) bool {
 	return other != nil &&
-		!m.key.views &&
-		m.key.legacy == other.key.legacy &&
-		m.assignors == other.assignors &&
-		reflect.DeepEqual(m.published, other.published)
+		!p.key.views &&
+		p.key.legacy == other.key.legacy &&
+		p.assignors == other.assignors &&
+		reflect.DeepEqual(p.published, other.published)
 }
 
 // obstacle returns plan.why. That does not depend on the members, so members that join together do
 // not each cause a plan.
 func (c *mixedGroups) obstacle(group string) string {
-	if m := c.groups[group]; c.fitsConsumers(m, group) {
-		return m.why
+	if p := c.groups[group]; c.fitsConsumers(p, group) {
+		return p.why
 	}
 	return c.plan(group).why
 }
 
 // fitsConsumers reports whether a plan may still be used as far as the consumers are concerned.
-func (c *mixedGroups) fitsConsumers(m *plan, group string) bool {
+func (c *mixedGroups) fitsConsumers(p *plan, group string) bool {
 	switch {
-	case m == nil || m.key != c.keyOf(group):
+	case p == nil || p.key != c.keyOf(group):
 		return false
-	case m.claims == c.countClaims(m, group):
+	case p.claims == c.countClaims(p, group):
 		return true
-	case c.Now >= m.computedAt+claimsInterval:
+	case c.Now >= p.computedAt+claimsInterval:
 		return false
 	}
-	c.turnAt(group, m.computedAt+claimsInterval)
+	c.turnAt(group, p.computedAt+claimsInterval)
 	return true
 }
 
@@ -135,53 +146,56 @@ func (c *mixedGroups) readers(group string) *subscription.Readers {
 
 func (c *mixedGroups) keyOf(group string) planKey {
 	k := planKey{
-		topics: c.View.TopicsVersion(),
-		acls:   c.View.ACLs(),
-		off:    !c.View.GateOn(group, state.GateGenerations),
-		views:  c.zookeeper.Coordinates(group),
+		topics:         c.View.TopicsVersion(),
+		acls:           c.View.ACLs(),
+		generationsOff: !c.View.GateOn(group, state.GateGenerations),
+		views:          c.zookeeper.Coordinates(group),
 	}
 	k.legacy, _ = c.View.Legacy(group)
 	c.View.Members(group, func(_ string, z *state.Znode) bool {
-		k.registered, k.written = k.registered+1, max(k.written, z.Stat.Mzxid)
+		k.registered++
+		k.written = max(k.written, z.Stat.Mzxid)
 		return true
 	})
 	return k
 }
 
-func (c *mixedGroups) countClaims(m *plan, group string) (n claimCounts) {
-	if m.key.views {
+func (c *mixedGroups) countClaims(p *plan, group string) (n claimCounts) {
+	if p.key.views {
 		return n
 	}
 	n.granted, n.parked = c.zookeeper.CountClaims(group)
 	if z, ok := c.View.Znode(state.GroupDir(group) + "/owners"); ok && c.Config.Sees != nil { // see seenBy
 		n.directories = z.Stat.Children
 	}
-	if row, ok := c.View.Group(group); ok && m.followsOwners {
+	if row, ok := c.View.Group(group); ok && p.followsOwners {
 		n.version = row.Version
 	}
 	return n
 }
 
-func (m *plan) compute(c *mixedGroups, group string) {
-	if m.key.views {
+// compute fills in a plan whose inputs are set.
+func (p *plan) compute(c *mixedGroups, group string) {
+	if p.key.views {
 		return
 	}
-	row := m.key.legacy
-	shown := row != nil && row.Number > 0 && !row.Withdrawn && !row.Coordinated && len(row.Members) > 0
-	var raw []predict.Consumer
-	var nodes []*state.Znode
+	row := p.key.legacy
+	isPublished := row != nil && row.Number > 0 && !row.Withdrawn && !row.Coordinated && len(row.Members) > 0
+	var registered []predict.Consumer
+	var withFilter []*state.Znode
 	c.View.Members(group, func(memberID string, z *state.Znode) bool {
 		if reg, ok := c.zookeeper.Registration(group, memberID, z); ok { // invalid ones are never published
-			raw = append(raw, predict.Consumer{ID: memberID, Registration: reg})
+			registered = append(registered, predict.Consumer{ID: memberID, Registration: reg})
 			if reg.Pattern != "static" {
-				nodes = append(nodes, z)
+				withFilter = append(withFilter, z)
 			}
 		}
 		return true
 	})
 	var names []string
-	counts, seen := map[string][]int32{}, c.seenBy(nodes, group, m.readers.ByTopic)
-	c.topicsInReach(raw, row, func(t *state.Topic) bool {
+	counts := map[string][]int32{}
+	seen := c.seenBy(withFilter, group, p.readers.ByTopic)
+	c.topicsInReach(registered, row, func(t *state.Topic) bool {
 		if !state.InternalTopic(t.Name) {
 			if seen(t.Name) {
 				names = append(names, t.Name)
@@ -191,28 +205,29 @@ func (m *plan) compute(c *mixedGroups, group string) {
 		return true
 	})
 	var err error
-	m.assignors = predict.AssignorsOf(row)
-	if shown {
-		err = m.computeNow(c, group, names)
+	p.assignors = predict.AssignorsOf(row)
+	if isPublished {
+		err = p.computePublished(c, group, names)
 	}
-	if !shown || !slices.ContainsFunc(raw, func(r predict.Consumer) bool { return row.Shows(r.ID) != nil }) {
-		m.assignors = predict.AnyAssignor // all consumers are new, so earlier claims prove nothing
+	if !isPublished || !slices.ContainsFunc(registered, func(r predict.Consumer) bool { return row.Shows(r.ID) != nil }) {
+		p.assignors = predict.AnyAssignor // all consumers are new, so earlier claims prove nothing
 	}
-	err = errors.Join(err, m.computeNext(c, group, raw, names, counts))
+	err = errors.Join(err, p.computeNext(c, group, registered, names, counts))
 	switch {
 	case err != nil:
-		m.why, _, _ = strings.Cut(err.Error(), "\n")
-	case m.key.off && len(raw) > 0:
-		m.why = fmt.Sprintf("the group's gate %q is off, and mixed groups require it: remove it from legacy.gates.off",
+		p.why, _, _ = strings.Cut(err.Error(), "\n")
+	case p.key.generationsOff && len(registered) > 0:
+		p.why = fmt.Sprintf("the group's gate %q is off, and mixed groups require it: remove it from legacy.gates.off",
 			state.GateGenerations)
 	}
-	m.followsOwners = m.why != "" || len(raw) < m.key.registered
+	p.followsOwners = p.why != "" || len(registered) < p.key.registered
 }
 
 // topicsInReach calls fn for the topics that the consumers name, or for all if a live or published
 // consumer has a pattern.
 func (c *mixedGroups) topicsInReach(consumers []predict.Consumer, row *state.Legacy, fn func(*state.Topic) bool) {
-	named, all := map[string]bool{}, row != nil && row.AllTopics
+	named := map[string]bool{}
+	all := row != nil && row.AllTopics
 	for _, consumer := range consumers {
 		all = all || consumer.Registration.Pattern != "static"
 		for _, t := range consumer.Registration.Topics {
@@ -255,21 +270,21 @@ func (c *mixedGroups) seenBy(registrations []*state.Znode, group string, readers
 	}
 }
 
-// computeNow computes the published member list's layout, and infers the consumers' assignor.
-func (m *plan) computeNow(c *mixedGroups, group string, names []string) error {
-	row := m.key.legacy
+// computePublished computes the published member list's layout, and infers the consumers' assignor.
+func (p *plan) computePublished(c *mixedGroups, group string, names []string) error {
+	row := p.key.legacy
 	var all []predict.Consumer
-	var nodes []*state.Znode
+	var withFilter []*state.Znode
 	for _, s := range row.Members {
 		if reg, ok := c.zookeeper.Shown(group, s); ok {
 			all = append(all, predict.Consumer{ID: s.ID, Registration: reg})
 			if reg.Pattern != "static" {
-				nodes = append(nodes, &s.Node)
+				withFilter = append(withFilter, &s.Node)
 			}
 		}
 	}
 	if row.AllTopics {
-		seen := c.seenBy(nodes, group, m.readers.ByTopic)
+		seen := c.seenBy(withFilter, group, p.readers.ByTopic)
 		names = slices.DeleteFunc(slices.Clone(row.All), func(topic string) bool { return !seen(topic) })
 	}
 	counts := map[string][]int32{}
@@ -278,39 +293,45 @@ func (m *plan) computeNow(c *mixedGroups, group string, names []string) error {
 	}
 	members, err := predict.MembersShown(group, all, names)
 	if err = cmp.Or(err, c.tooCostly(all)); err != nil {
-		m.published = c.unpredictableLayout(group, all, m.readers.ByTopic)
+		p.published = c.unpredictableLayout(group, all, p.readers.ByTopic)
 		return err
 	}
 	granted, waiting := c.zookeeper.Claims(group, row)
 	var fits bool
-	m.assignors, fits = m.assignors.Learn(members, counts, append(granted, waiting...))
+	p.assignors, fits = p.assignors.Learn(members, counts, append(granted, waiting...))
 	if !fits && !row.Complete { // granted claims may stem from the previous generation
-		m.assignors, fits = predict.AssignorsOf(row).Learn(members, counts, waiting)
+		p.assignors, fits = predict.AssignorsOf(row).Learn(members, counts, waiting)
 	}
 	if !fits {
 		err = fmt.Errorf("the assignment of its ZooKeeper-based consumers matches neither range nor roundrobin")
 	}
-	m.published = predict.LayoutOf(m.assignors, group, members, counts)
+	p.published = predict.LayoutOf(p.assignors, group, members, counts)
 	return err
 }
 
 // computeNext computes the placeholders and layout of the next member list.
-func (m *plan) computeNext(c *mixedGroups, group string, raw []predict.Consumer, names []string, counts map[string][]int32) error {
-	members, err := predict.MembersOf(raw, names)
-	if err = cmp.Or(err, c.tooCostly(raw)); err != nil {
-		m.next = c.unpredictableLayout(group, raw, m.readers.ByTopic)
+func (p *plan) computeNext(
+	c *mixedGroups,
+	group string,
+	registered []predict.Consumer,
+	names []string,
+	counts map[string][]int32,
+) error {
+	members, err := predict.MembersOf(registered, names)
+	if err = cmp.Or(err, c.tooCostly(registered)); err != nil {
+		p.next = c.unpredictableLayout(group, registered, p.readers.ByTopic)
 		return err
 	}
-	if slices.ContainsFunc(members, func(p predict.Member) bool { return p.KafkaNode }) {
-		m.assignors = predict.Range.Only()
+	if slices.ContainsFunc(members, func(m predict.Member) bool { return m.KafkaNode }) {
+		p.assignors = predict.Range.Only()
 	}
-	if m.placeholders, err = m.assignors.Placeholders(group, members, counts, m.readers.ByTopic); err != nil {
-		m.idle = err.Error()
+	if p.placeholders, err = p.assignors.Placeholders(group, members, counts, p.readers.ByTopic); err != nil {
+		p.idle = err.Error()
 	}
-	m.digest = digest(m.placeholders)
-	m.next = predict.LayoutOf(m.assignors, group, append(slices.Clone(members), m.placeholders...), counts)
-	if row := m.key.legacy; row != nil && len(row.Omitted) > 0 {
-		m.covering = m.coverOmitted(c, group, members, counts)
+	p.digest = digest(p.placeholders)
+	p.next = predict.LayoutOf(p.assignors, group, append(slices.Clone(members), p.placeholders...), counts)
+	if row := p.key.legacy; row != nil && len(row.Omitted) > 0 {
+		p.covering = p.coverOmitted(c, group, members, counts)
 	}
 	return nil
 }
@@ -319,12 +340,14 @@ func (m *plan) computeNext(c *mixedGroups, group string, raw []predict.Consumer,
 const maxPadding = 64
 
 // coverOmitted returns placeholders that get every partition that the interim generation omits, or nil.
-// With equal subscriptions, one more for each stream that has left restores the former positions.
-func (m *plan) coverOmitted(c *mixedGroups, group string, consumers []predict.Member, counts map[string][]int32) []predict.Member {
-	for padded := m.placeholders; padded != nil && len(padded) <= len(m.placeholders)+maxPadding; padded = predict.Pad(group, padded) {
-		layout, covers := predict.LayoutOf(m.assignors, group, slices.Concat(consumers, padded), counts), true
-		m.key.legacy.Omitted.Each(func(p state.TopicIDPartition, _ int32) {
-			covers = covers && layout.Leaves(c.TopicName(p.Topic), p.Partition)
+// Such a generation leaves out the partitions that a slow member still holds (zookeeper/interim.go).
+// With equal subscriptions, one more placeholder for each stream that has left restores the former positions.
+func (p *plan) coverOmitted(c *mixedGroups, group string, consumers []predict.Member, counts map[string][]int32) []predict.Member {
+	for padded := p.placeholders; padded != nil && len(padded) <= len(p.placeholders)+maxPadding; padded = predict.Pad(group, padded) {
+		layout := predict.LayoutOf(p.assignors, group, slices.Concat(consumers, padded), counts)
+		covers := true
+		p.key.legacy.Omitted.Each(func(omitted state.TopicIDPartition, _ int32) {
+			covers = covers && layout.Leaves(c.TopicName(omitted.Topic), omitted.Partition)
 		})
 		if covers {
 			return padded

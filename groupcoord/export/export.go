@@ -8,6 +8,10 @@
 // partition, waits for its own view to reach that index, and writes the differences. A deposed
 // leader cannot append, so the last value of each key converges to the metadata.
 //
+// A view is an immutable snapshot of the metadata at one Raft index. A partition is loaded once its
+// comparison with a view has begun, and a key is dirty if it has changed since. A round is one pass that
+// compares the partitions that are not loaded, and writes the dirty keys of the others.
+//
 // Nothing is exported until the topic exists. Package broker creates it on first request.
 //
 // Run takes one goroutine. Applied and Reset may be called from others, but not concurrently.
@@ -108,7 +112,8 @@ type Exporter struct {
 	awaits id.Index             // wake Run when the view reaches this index; 0 if unset
 }
 
-// partition is what Run knows of a partition that this broker leads. loaded is guarded by mu.
+// partition is what Run knows of a partition that this broker leads. loaded is guarded by mu. A new
+// leader epoch or topic ID replaces the value, and a failed read or write resets loaded.
 type partition struct {
 	topic  id.TopicID
 	epoch  id.LeaderEpoch
@@ -130,7 +135,7 @@ func (e *Exporter) Applied(v *state.View, changes []state.Change) {
 	defer e.mu.Unlock()
 	e.view = v
 	before := len(e.dirty)
-	moved := false
+	leadersMayHaveChanged := false
 	for i := range changes {
 		switch c := &changes[i]; c.Kind {
 		case state.OffsetCreated, state.OffsetChanged, state.OffsetDeleted:
@@ -138,16 +143,17 @@ func (e *Exporter) Applied(v *state.View, changes []state.Change) {
 		case state.GroupChanged:
 			e.changed(keyRun{key: key{group: c.Group}})
 		case state.TopicCreated, state.TopicDeleted, state.TopicGrown, state.PartitionChanged:
-			moved = moved || c.Topic == state.OffsetsTopic
+			leadersMayHaveChanged = leadersMayHaveChanged || c.Topic == state.OffsetsTopic
 		case state.BrokerRegistered:
-			moved = true
+			leadersMayHaveChanged = true
 		}
 	}
-	if moved {
-		e.roles()
+	if leadersMayHaveChanged {
+		e.updateLedPartitions()
 	}
-	if moved || len(e.dirty) > before || e.awaits != 0 && v.Index() >= e.awaits {
-		e.poke()
+	caughtUp := e.awaits != 0 && v.Index() >= e.awaits
+	if leadersMayHaveChanged || len(e.dirty) > before || caughtUp {
+		e.wakeRun()
 	}
 }
 
@@ -160,8 +166,8 @@ func (e *Exporter) Reset(v *state.View) {
 	}
 	clear(e.parts)
 	clear(e.dirty)
-	e.roles()
-	e.poke()
+	e.updateLedPartitions()
+	e.wakeRun()
 }
 
 // keyRun is a key and those of the following partitions. Applied blocks the state machine, so it leaves
@@ -184,8 +190,8 @@ func (e *Exporter) changed(k keyRun) {
 	}
 }
 
-// roles finds out which partitions this broker leads now.
-func (e *Exporter) roles() {
+// updateLedPartitions finds out which partitions this broker leads now.
+func (e *Exporter) updateLedPartitions() {
 	self := e.cfg.Self()
 	t, ok := e.view.Topic(state.OffsetsTopic)
 	if !ok || self == id.NoBroker {
@@ -205,7 +211,7 @@ func (e *Exporter) roles() {
 	})
 }
 
-func (e *Exporter) poke() {
+func (e *Exporter) wakeRun() {
 	select {
 	case e.wake <- struct{}{}:
 	default:
@@ -215,7 +221,7 @@ func (e *Exporter) poke() {
 // Run writes until ctx ends. v is the newest view.
 func (e *Exporter) Run(ctx context.Context, v *state.View) {
 	e.Reset(v)
-	again := e.cfg.Retry
+	backoff := e.cfg.Retry
 	for {
 		select {
 		case <-ctx.Done():
@@ -225,21 +231,22 @@ func (e *Exporter) Run(ctx context.Context, v *state.View) {
 		if !clock.Sleep(ctx, e.cfg.Linger) {
 			return
 		}
-		f := e.round(ctx)
-		if len(f) == 0 {
-			again = e.cfg.Retry
+		failures := e.round(ctx)
+		if len(failures) == 0 {
+			backoff = e.cfg.Retry
 			continue
 		}
 		level := slog.LevelDebug
-		if again == e.cfg.Retry { // first failure in a row
+		if backoff == e.cfg.Retry { // first failure in a row
 			level = slog.LevelInfo
 		}
-		e.cfg.Logger.Log(ctx, level, "offset export failed; restarting it", "partitions", len(f), "again", again, "error", f[0])
-		e.poke()
-		if !clock.Sleep(ctx, again) {
+		e.cfg.Logger.Log(ctx, level, "offset export failed; restarting it",
+			"partitions", len(failures), "again", backoff, "error", failures[0])
+		e.wakeRun()
+		if !clock.Sleep(ctx, backoff) {
 			return
 		}
-		again = min(2*again, maxRetry)
+		backoff = min(2*backoff, maxRetry)
 	}
 }
 
@@ -248,15 +255,15 @@ func (e *Exporter) round(ctx context.Context) (failures []error) {
 	e.mu.Lock()
 	v := e.view
 	e.awaits = 0
-	n := int32(0)
+	partitions := int32(0)
 	if t, ok := v.Topic(state.OffsetsTopic); ok {
-		n = t.Partitions
+		partitions = t.Partitions
 	}
 	fresh := map[int32]*partition{}
-	for no, p := range e.parts {
+	for number, p := range e.parts {
 		if !p.loaded {
 			p.loaded = true // from v on, changes are noted
-			fresh[no] = p
+			fresh[number] = p
 		}
 	}
 	dirty := e.dirty
@@ -265,39 +272,39 @@ func (e *Exporter) round(ctx context.Context) (failures []error) {
 
 	w := &writer{e: e, v: v, byPartition: map[int32][]Record{}}
 	for k := range dirty {
-		if no := PartitionOf(k.group, n); fresh[no] == nil {
+		if number := PartitionOf(k.group, partitions); fresh[number] == nil {
 			for i := range k.following + 1 {
-				w.write(no, key{k.group, k.topic, k.partition + i})
+				w.write(number, key{k.group, k.topic, k.partition + i})
 			}
 		}
 	}
-	for no, p := range fresh {
-		if err := e.compare(ctx, w, no, n); err != nil {
-			if e.failed(ctx, no, p, err) {
-				failures = append(failures, fmt.Errorf("read partition %d: %w", no, err))
+	for number, p := range fresh {
+		if err := e.compare(ctx, w, number, partitions); err != nil {
+			if e.failed(ctx, number, p, err) {
+				failures = append(failures, fmt.Errorf("read partition %d: %w", number, err))
 			}
-			delete(w.byPartition, no)
+			delete(w.byPartition, number)
 		}
 	}
 	return append(failures, e.flush(ctx, w)...)
 }
 
-// errBehind: the log is ahead of this node's view.
+// errBehind means that an earlier leader exported from a newer view than this node has.
 var errBehind = errors.New("local metadata is older than the exported offsets")
 
-// compare reads partition no of n, and adds to w the records that make it match the view.
-func (e *Exporter) compare(ctx context.Context, w *writer, no, n int32) error {
-	has := map[key]string{}
+// compare reads one of the topic's partitions, and adds to w the records that make it match the view.
+func (e *Exporter) compare(ctx context.Context, w *writer, number, partitions int32) error {
+	exported := map[key]string{}
 	covered := id.Index(0)
-	err := e.cfg.Log.Read(ctx, no, func(r Record) {
+	err := e.cfg.Log.Read(ctx, number, func(r Record) {
 		covered = max(covered, r.Index)
 		k, ok := decodeKey(r.Key)
 		switch {
 		case !ok:
 		case r.Value == nil:
-			delete(has, k)
+			delete(exported, k)
 		default:
-			has[k] = string(r.Value)
+			exported[k] = string(r.Value)
 		}
 	})
 	if err != nil {
@@ -312,27 +319,29 @@ func (e *Exporter) compare(ctx context.Context, w *writer, no, n int32) error {
 		return errBehind
 	}
 	w.v.Groups(func(row *state.Group) bool {
-		if PartitionOf(row.Name, n) == no {
+		if PartitionOf(row.Name, partitions) == number {
 			keysOf(w.v, row, func(k key) {
 				b, known := value(w.v, k, e.cfg.Format)
-				old, there := has[k]
-				delete(has, k)
-				if known && (there || b != nil) && (b == nil || !there || string(b) != old) {
-					w.add(no, k, b)
+				old, isExported := exported[k]
+				delete(exported, k)
+				needsTombstone := b == nil && isExported
+				needsValue := b != nil && (!isExported || string(b) != old)
+				if known && (needsTombstone || needsValue) {
+					w.add(number, k, b)
 				}
 			})
 		}
 		return true
 	})
-	for k := range has {
-		w.add(no, k, nil)
+	for k := range exported { // the view no longer has these
+		w.add(number, k, nil)
 	}
 	return nil
 }
 
 // failed marks a partition for another comparison. It returns false if no retry is needed because a
 // later event will trigger it.
-func (e *Exporter) failed(ctx context.Context, no int32, p *partition, err error) bool {
+func (e *Exporter) failed(ctx context.Context, number int32, p *partition, err error) bool {
 	if ctx.Err() != nil {
 		return false
 	}
@@ -342,20 +351,20 @@ func (e *Exporter) failed(ctx context.Context, no int32, p *partition, err error
 	if errors.Is(err, errBehind) {
 		return e.awaits <= e.view.Index() // the view has caught up in the meantime
 	}
-	return e.parts[no] == p
+	return e.parts[number] == p
 }
 
 // flush appends w's records, and returns the failures to retry.
 func (e *Exporter) flush(ctx context.Context, w *writer) (failures []error) {
 	var batches []Batch
-	for no, records := range w.byPartition {
+	for number, records := range w.byPartition {
 		for len(records) > 0 {
 			size, i := 0, 0
 			for i < len(records) && (i == 0 || size+len(records[i].Key)+len(records[i].Value) <= batchTarget) {
 				size += len(records[i].Key) + len(records[i].Value)
 				i++
 			}
-			batches = append(batches, Batch{no, records[:i]})
+			batches = append(batches, Batch{number, records[:i]})
 			records = records[i:]
 		}
 	}
@@ -369,8 +378,8 @@ func (e *Exporter) flush(ctx context.Context, w *writer) (failures []error) {
 	}
 	e.mu.Unlock()
 	for i, err := range e.cfg.Log.Append(ctx, batches) {
-		if no := batches[i].Partition; err != nil && parts[i] != nil && e.failed(ctx, no, parts[i], err) {
-			failures = append(failures, fmt.Errorf("write partition %d: %w", no, err))
+		if number := batches[i].Partition; err != nil && parts[i] != nil && e.failed(ctx, number, parts[i], err) {
+			failures = append(failures, fmt.Errorf("write partition %d: %w", number, err))
 		}
 	}
 	return failures
@@ -383,16 +392,16 @@ type writer struct {
 	byPartition map[int32][]Record
 }
 
-func (w *writer) write(no int32, k key) {
+func (w *writer) write(number int32, k key) {
 	if b, known := value(w.v, k, w.e.cfg.Format); known {
-		w.add(no, k, b)
+		w.add(number, k, b)
 	}
 }
 
-func (w *writer) add(no int32, k key, b []byte) {
+func (w *writer) add(number int32, k key, b []byte) {
 	if len(b) > w.e.cfg.MaxRecord {
 		w.e.cfg.Logger.Warn("group metadata is too large to export", "group", k.group, "bytes", len(b), "limit", w.e.cfg.MaxRecord)
 		return
 	}
-	w.byPartition[no] = append(w.byPartition[no], Record{Key: k.encode(), Value: b, Index: w.v.Index()})
+	w.byPartition[number] = append(w.byPartition[number], Record{Key: k.encode(), Value: b, Index: w.v.Index()})
 }

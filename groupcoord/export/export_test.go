@@ -424,7 +424,7 @@ func TestWaitsForTheIndexItCovers(t *testing.T) {
 		two.e.mu.Lock()
 		two.e.parts[p] = &partition{}
 		two.e.mu.Unlock()
-		two.e.poke()
+		two.e.wakeRun()
 		time.Sleep(5 * time.Second)
 		synctest.Wait()
 		w.mu.Lock()

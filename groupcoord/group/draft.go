@@ -142,7 +142,10 @@ func (d *Draft) Remove(member string) {
 // changed members.
 func (c *Groups) PutRow(g *Group, d *Draft, level uint32, cmd *statepb.PutGroup) {
 	row := &d.Row
-	cmd.Group, cmd.Generation, cmd.State, cmd.Protocol = g.Name, max(row.Generation, 1), statepb.GroupState(row.State), row.Protocol
+	cmd.Group = g.Name
+	cmd.Generation = max(row.Generation, 1)
+	cmd.State = statepb.GroupState(row.State)
+	cmd.Protocol = row.Protocol
 	cmd.Subscribed = row.Subscribed
 	if c.KeepsHistory() {
 		cmd.Rebalance = d.Record

@@ -40,8 +40,8 @@ type heartbeat = kmsg.ShareGroupHeartbeatRequest
 
 // Special member epochs in a heartbeat.
 const (
-	joins  = 0
-	leaves = -1
+	joinEpoch  = 0
+	leaveEpoch = -1
 )
 
 // Validate performs the checks that need no group state
@@ -55,9 +55,9 @@ func Validate(req *heartbeat) (*kerr.Error, string) {
 		why = "GroupId can't be empty."
 	case req.RackID != nil && *req.RackID == "":
 		why = "RackId can't be empty."
-	case req.MemberEpoch < leaves:
+	case req.MemberEpoch < leaveEpoch:
 		why = "MemberEpoch is invalid."
-	case req.MemberEpoch == joins && len(req.SubscribedTopicNames) == 0:
+	case req.MemberEpoch == joinEpoch && len(req.SubscribedTopicNames) == 0:
 		why = "SubscribedTopicNames must be set in first request."
 	default:
 		return nil, ""
@@ -74,10 +74,10 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *heartbeat) {
 	}
 	old := g.Member(req.MemberID)
 	switch {
-	case old == nil && req.MemberEpoch != joins:
+	case old == nil && req.MemberEpoch != joinEpoch:
 		c.Refuse(r, kerr.UnknownMemberID, fmt.Sprintf("Member %s is not a member of group %s.", state.Clip(req.MemberID), g.Name))
 		return
-	case req.MemberEpoch == leaves:
+	case req.MemberEpoch == leaveEpoch:
 		c.leave(g, r, req, old)
 		return
 	case old != nil && req.MemberEpoch > cur.Generation:
@@ -106,7 +106,11 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *heartbeat) {
 	}
 	if !g.IsShare() {
 		d := g.Edit()
-		d.Row.Share, d.Row.Consumer, d.Row.Streams, d.Row.Leader, d.KindChanged = true, false, nil, "", true
+		d.Row.Share = true
+		d.Row.Consumer = false
+		d.Row.Streams = nil
+		d.Row.Leader = ""
+		d.KindChanged = true
 	}
 	m.SessionMs = int32(c.Setting(g.Name, state.ShareSession, c.Config.ShareSession.Milliseconds()))
 	if changed || old.SessionMs != m.SessionMs {
@@ -142,9 +146,12 @@ func (c *Protocol) isOtherType(g *group.Group) bool {
 	case cur != nil && cur.ByKafka(), len(g.Joins) > 0, c.View.HasConsumers(g.Name):
 		return true
 	}
-	offsets := false
-	c.View.Offsets(g.Name, func(string, *state.Offset) bool { offsets = true; return false })
-	return offsets
+	hasOffsets := false
+	c.View.Offsets(g.Name, func(string, *state.Offset) bool {
+		hasOffsets = true
+		return false
+	})
+	return hasOffsets
 }
 
 // updated returns a copy of old with the heartbeat applied.
@@ -163,6 +170,7 @@ func updated(old *state.Member, k *core.KafkaRequest, req *heartbeat) *state.Mem
 	return m
 }
 
+// same compares the fields that a heartbeat can set. A difference causes a new epoch.
 func same(a, b *state.Member) bool {
 	return a.Client == b.Client &&
 		a.Host == b.Host &&
@@ -173,7 +181,7 @@ func same(a, b *state.Member) bool {
 func (c *Protocol) leave(g *group.Group, r core.Request, req *heartbeat, m *state.Member) {
 	c.remove(g, m, "leave", group.MemberText(m)+" left")
 	resp := req.ResponseKind().(*kmsg.ShareGroupHeartbeatResponse)
-	resp.MemberID, resp.MemberEpoch = &req.MemberID, leaves
+	resp.MemberID, resp.MemberEpoch = &req.MemberID, leaveEpoch
 	c.RespondAfterDraft(g, r, resp)
 }
 
@@ -206,14 +214,16 @@ func (c *Protocol) Plan(g *group.Group) {
 	row := &d.Row
 	row.Generation = max(g.Highest, row.Generation, 1) + 1 // a new group's first is 2, as in Kafka
 	row.ProtocolType, row.Protocol = "share", assignor
-	partitions, seats := c.assignorInput(g)
+	partitions, members := c.assignorInput(g)
 	row.Subscribed = digest(partitions)
-	given := assign.Shared(seats, partitions)
+	given := assign.Shared(members, partitions)
 	for i, m := range row.Members {
 		if to := given[m.ID]; !to.Equal(m.Share.Assigned) {
-			n, sm := *m, *m.Share
-			sm.Assigned, n.Share = to, &sm
-			row.Members[i] = &n
+			sm := *m.Share
+			sm.Assigned = to
+			reassigned := *m
+			reassigned.Share = &sm
+			row.Members[i] = &reassigned
 			d.Touch(m.ID)
 		}
 	}
@@ -231,11 +241,11 @@ const assignor = "simple"
 
 // assignorInput returns the subscribed topics' partition counts, and the members sorted by ID.
 func (c *Protocol) assignorInput(g *group.Group) (map[id.TopicID]int32, []assign.Member) {
-	partitions, seats := map[id.TopicID]int32{}, []assign.Member{}
+	partitions, members := map[id.TopicID]int32{}, []assign.Member{}
 	added := map[*subscription.Topics]bool{}
 	for i, topics := range c.Subscriptions(g, g.Members()) {
 		m := g.Members()[i]
-		seats = append(seats, assign.Member{ID: m.ID, Topics: topics.IDs, Has: m.Share.Assigned})
+		members = append(members, assign.Member{ID: m.ID, Topics: topics.IDs, Has: m.Share.Assigned})
 		if added[topics] {
 			continue
 		}
@@ -245,8 +255,8 @@ func (c *Protocol) assignorInput(g *group.Group) (map[id.TopicID]int32, []assign
 			partitions[t] = row.Partitions
 		}
 	}
-	slices.SortFunc(seats, func(a, b assign.Member) int { return strings.Compare(a.ID, b.ID) })
-	return partitions, seats
+	slices.SortFunc(members, func(a, b assign.Member) int { return strings.Compare(a.ID, b.ID) })
+	return partitions, members
 }
 
 // digest hashes topic IDs and partition counts.
@@ -295,7 +305,8 @@ func (c *Protocol) respond(g *group.Group, t group.Reply) {
 func (c *Protocol) response(g *group.Group, m *state.Member, req *heartbeat) *kmsg.ShareGroupHeartbeatResponse {
 	resp := req.ResponseKind().(*kmsg.ShareGroupHeartbeatResponse)
 	resp.MemberID, resp.MemberEpoch = &req.MemberID, g.Current().Generation
-	beat, session := c.Setting(g.Name, state.ShareHeartbeat, c.Config.ShareHeartbeat.Milliseconds()), int64(m.SessionMs)
+	beat := c.Setting(g.Name, state.ShareHeartbeat, c.Config.ShareHeartbeat.Milliseconds())
+	session := int64(m.SessionMs)
 	if beat >= session { // validated separately; one may come from the broker's configuration
 		beat = max(session/3, 1)
 	}

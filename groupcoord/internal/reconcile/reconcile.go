@@ -43,11 +43,18 @@ func Step(
 	})
 	n := *m
 	if r := revoking.Set(); len(r) > 0 && stillOwns(r, owned, reported) {
-		n.Previous, n.State, n.Assigned, n.Revoking = m.Epoch, state.MemberUnrevoked, kept.Set(), r
+		n.Previous = m.Epoch
+		n.State = state.MemberUnrevoked
+		n.Assigned = kept.Set()
+		n.Revoking = r
 		return &n
 	}
 	coming.Set().Each(func(p state.TopicIDPartition, since int32) { kept.Put(p.Topic, p.Partition, since) })
-	n.Previous, n.Epoch, n.State, n.Assigned, n.Revoking = m.Epoch, epoch, state.MemberStable, kept.Set(), nil
+	n.Previous = m.Epoch
+	n.Epoch = epoch
+	n.State = state.MemberStable
+	n.Assigned = kept.Set()
+	n.Revoking = nil
 	if waits {
 		n.State = state.MemberUnreleased
 	}
