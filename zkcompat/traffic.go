@@ -20,7 +20,10 @@ func (l *latency) add(took time.Duration) {
 	if l.requests == 0 || took < l.least {
 		l.least = took
 	}
-	l.requests, l.total, l.most, l.last = l.requests+1, l.total+took, max(l.most, took), took
+	l.requests++
+	l.total += took
+	l.most = max(l.most, took)
+	l.last = took
 }
 
 func (l *latency) merge(o latency) {
@@ -30,7 +33,10 @@ func (l *latency) merge(o latency) {
 	case l.requests == 0:
 		l.least = o.least
 	}
-	l.requests, l.total, l.most, l.least = l.requests+o.requests, l.total+o.total, max(l.most, o.most), min(l.least, o.least)
+	l.requests += o.requests
+	l.total += o.total
+	l.most = max(l.most, o.most)
+	l.least = min(l.least, o.least)
 }
 
 func (l *latency) average() time.Duration { return l.total / time.Duration(max(l.requests, 1)) }

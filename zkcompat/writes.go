@@ -38,7 +38,10 @@ func (s *Server) newWriteOp(op jute.Op, r jute.Record) (o writeOp, code jute.Cod
 			o.TTL = q.TTL
 		}
 	case *jute.Path:
-		o.Op, o.Path, o.Version, o.NoEphemeral = jute.OpDelete, q.Path, -1, true
+		o.Op = jute.OpDelete
+		o.Path = q.Path
+		o.Version = -1
+		o.NoEphemeral = true
 	case *jute.PathVersion:
 		o.Path, o.Version = q.Path, q.Version
 	case *jute.SetDataRequest:
@@ -54,7 +57,10 @@ func (s *Server) newWriteOp(op jute.Op, r jute.Record) (o writeOp, code jute.Cod
 }
 
 func (o *writeOp) create(q *jute.CreateRequest) {
-	o.Op, o.Path, o.Data, o.ACL = jute.OpCreate, q.Path, q.Data, q.ACL
+	o.Op = jute.OpCreate
+	o.Path = q.Path
+	o.Data = q.Data
+	o.ACL = q.ACL
 }
 
 // finish reads the Stat from t if the response needs one and res lacks it.

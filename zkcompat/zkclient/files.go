@@ -420,7 +420,10 @@ func (f *Files) change(op jute.Op, d *jute.Decoder, session int64) error {
 	case jute.OpSetData:
 		p, data := d.String(), d.Bytes()
 		if n := f.nodes[p]; n != nil {
-			n.Data, n.Version, n.Mzxid, n.Mtime = bytes.Clone(data), d.Int(), f.Zxid, f.time
+			n.Data = bytes.Clone(data)
+			n.Version = d.Int()
+			n.Mzxid = f.Zxid
+			n.Mtime = f.time
 		}
 	case jute.OpSetACL:
 		p, list := d.String(), d.ACLs()

@@ -107,9 +107,9 @@ func coversTopicPath(g *state.Legacy, rest string) bool {
 	case rest[0] != '/':
 		return false
 	}
-	name, _, depth := topicPath(rest[1:])
+	name, _, kind := topicPath(rest[1:])
 	_, listed := g.Topic(name)
-	return listed && (depth == 0 || depth == 1)
+	return listed && (kind == topicRoot || kind == partitionsNode)
 }
 
 // shownNode is Node for a member of g.
@@ -148,19 +148,19 @@ func (v View) shownNode(path string, g *state.Legacy, o Observer) (Node, bool) {
 		n.Stat.Pzxid, n.Stat.NumChildren = int64(g.AllZxid), int32(len(v.shownTopics(g, nil)))
 		return n, true
 	}
-	name, _, depth := topicPath(path[len(topicsDir):])
+	name, _, kind := topicPath(path[len(topicsDir):])
 	st, _ := g.Topic(name)
 	t, ok := v.s.Topic(name)
 	switch {
 	case !ok || st.Partitions == 0 || t.ID != st.ID:
 		return Node{}, false
-	case viewer != nil && depth == 0:
+	case viewer != nil && kind == topicRoot:
 		return v.assignedTopic(t, viewer.View.Assigned), true
-	case len(g.Omitted) > 0 && depth == 0:
+	case len(g.Omitted) > 0 && kind == topicRoot:
 		return v.assignedTopic(t, state.PartitionSet{{TopicID: t.ID, Partitions: g.PartitionsOf(st)}}), true
 	case t.Partitions == st.Partitions:
 		return v.topic(path[len(topicsDir):])
-	case depth == 1:
+	case kind == partitionsNode:
 		s := partitionsStat(t)
 		s.NumChildren, s.Cversion, s.Pzxid = st.Partitions, st.Partitions, min(s.Pzxid, int64(g.Zxid))
 		return Node{Stat: s}, true

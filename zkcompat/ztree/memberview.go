@@ -129,8 +129,8 @@ func (v View) lastEvent(path string, g *state.Legacy, m *state.Shown) id.ZXID {
 	if !isTopic {
 		return m.View.Notified
 	}
-	name, _, depth := topicPath(rest)
-	if t, ok := v.s.Topic(name); ok && depth == 0 {
+	name, _, kind := topicPath(rest)
+	if t, ok := v.s.Topic(name); ok && kind == topicRoot {
 		return t.Stat.Czxid
 	}
 	return g.Zxid

@@ -98,7 +98,7 @@ func (v View) stored(path string, z *state.Znode) Node {
 		}
 	}
 	n.Stat = stat(&z.Stat, len(n.Data))
-	if path == configPath && !v.storesIPsDir() {
+	if path == configPath && !v.storesIPsDir() { // /config/ips is rendered, so the stored Stat omits it
 		n.Stat.NumChildren++
 		n.Stat.Cversion++
 	}
@@ -146,54 +146,64 @@ func (v View) broker(name string) (Node, bool) {
 	return Node{Data: data, Stat: stat(&b.Stat, len(data))}, true
 }
 
-// topicPath parses a path relative to /brokers/topics/. depth is 0 for <topic>, 1 for
-// <topic>/partitions, 2 for a partition, 3 for its state znode, and -1 for anything else.
-func topicPath(rest string) (topic string, p int32, depth int) {
+// topicNode is a kind of znode below /brokers/topics/.
+type topicNode int
+
+const (
+	noTopicNode    topicNode = iota - 1
+	topicRoot                // <topic>
+	partitionsNode           // <topic>/partitions
+	partitionNode            // <topic>/partitions/<p>
+	stateNode                // <topic>/partitions/<p>/state
+)
+
+// topicPath parses a path relative to /brokers/topics/. p is -1 if the path names no partition.
+func topicPath(rest string) (topic string, p int32, kind topicNode) {
 	topic, rest, more := strings.Cut(rest, "/")
 	if !more {
-		return topic, -1, 0
+		return topic, -1, topicRoot
 	}
 	rest, ok := strings.CutPrefix(rest, "partitions")
 	if !ok {
-		return topic, -1, -1
+		return topic, -1, noTopicNode
 	}
 	if rest == "" {
-		return topic, -1, 1
+		return topic, -1, partitionsNode
 	}
 	number, last, more := strings.Cut(rest[1:], "/")
 	p, ok = state.ParsePartition(number)
 	switch {
 	case rest[0] != '/' || !ok:
-		return topic, -1, -1
+		return topic, -1, noTopicNode
 	case !more:
-		return topic, p, 2
+		return topic, p, partitionNode
 	case last == "state":
-		return topic, p, 3
+		return topic, p, stateNode
 	}
-	return topic, p, -1
+	return topic, p, noTopicNode
 }
 
 func (v View) topic(rest string) (Node, bool) {
-	name, num, depth := topicPath(rest)
-	if depth < 0 || !v.s.HasZnodes(name) {
+	name, num, kind := topicPath(rest)
+	if kind == noTopicNode || !v.s.HasZnodes(name) {
 		return Node{}, false
 	}
 	t, ok := v.s.Topic(name)
 	if !ok {
 		return Node{}, false
 	}
-	switch depth {
-	case 0:
+	switch kind {
+	case topicRoot:
 		data := v.topicJSON(t, t.Partitions)
 		return Node{Data: data, Stat: stat(&t.Stat, len(data))}, true
-	case 1:
+	case partitionsNode:
 		return Node{Stat: partitionsStat(t)}, true
 	}
 	p, ok := v.s.Partition(name, num)
 	if !ok {
 		return Node{}, false
 	}
-	if depth == 2 {
+	if kind == partitionNode {
 		return Node{Stat: directoryStat(int64(p.Czxid), int64(p.Czxid), p.Ctime, 1)}, true
 	}
 	data := stateJSON(p)
@@ -222,7 +232,9 @@ func (v View) config(path string) (Node, bool) {
 		}
 		dir := directoryStat(int64(c.Stat.Czxid), int64(c.Stat.Czxid), c.Stat.Ctime, 0)
 		v.s.UserClients(user, func(_ string, c *state.Config) bool {
-			dir.NumChildren, dir.Cversion, dir.Pzxid = dir.NumChildren+1, dir.Cversion+1, max(dir.Pzxid, int64(c.Stat.Czxid))
+			dir.NumChildren++
+			dir.Cversion++
+			dir.Pzxid = max(dir.Pzxid, int64(c.Stat.Czxid))
 			return true
 		})
 		return Node{Stat: dir}, true
@@ -327,7 +339,9 @@ func (v View) Children(path string, o Observer, names []string) ([]string, Stat,
 			names = append(names, clientsDir[1:])
 		}
 	case strings.HasPrefix(path, groupsDir):
-		if p := state.ParsePath(path); p.Kind == state.PathGroupDir && p.Topic != "" && path == state.GroupDir(p.Group)+"/offsets/"+p.Topic {
+		p := state.ParsePath(path)
+		isTopicDir := p.Kind == state.PathGroupDir && p.Topic != ""
+		if isTopicDir && path == state.GroupDir(p.Group)+"/offsets/"+p.Topic {
 			v.s.TopicOffsets(p.Group, p.Topic, func(o *state.Offset) bool {
 				if o.HasZnode() {
 					names = append(names, string(decimal(int64(o.Partition))))
@@ -340,14 +354,14 @@ func (v View) Children(path string, o Observer, names []string) ([]string, Stat,
 }
 
 func appendBelowTopic(rest string, count int32, names []string) []string {
-	switch _, _, depth := topicPath(rest); depth {
-	case 0:
+	switch _, _, kind := topicPath(rest); kind {
+	case topicRoot:
 		return append(names, "partitions")
-	case 1:
+	case partitionsNode:
 		for p := range count {
 			names = append(names, string(decimal(int64(p))))
 		}
-	case 2:
+	case partitionNode:
 		return append(names, "state")
 	}
 	return names
