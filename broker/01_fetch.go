@@ -121,7 +121,10 @@ func (h *partitionHandlers) fetchOptions(c *call, req *kmsg.FetchRequest, turn *
 		MaxWait:  c.fetchWait(req.MaxWaitMillis),
 		MinBytes: int(max(req.MinBytes, 0)), MaxBytes: h.cfg.FetchMaxBytes, Isolation: partition.Isolation(req.IsolationLevel),
 	}
-	fr.Memory, fr.Files, fr.Rack, fr.Listener = &c.lent, c.files, req.Rack, c.listener
+	fr.Memory = &c.lent
+	fr.Files = c.files
+	fr.Rack = req.Rack
+	fr.Listener = c.listener
 	fr.Cursor = c.fetchCursor
 	if turn != nil {
 		fr.Session, fr.Incremental = turn.watch, true

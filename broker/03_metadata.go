@@ -82,7 +82,10 @@ func (h *topicHandlers) metadata(ctx context.Context, c *call, req *kmsg.Metadat
 	v := h.deps.Views.View()
 	for _, n := range nodes(v, c.listener) {
 		b := kmsg.NewMetadataResponseBroker()
-		b.NodeID, b.Host, b.Port, b.Rack = int32(n.id), n.host, n.port, n.rack
+		b.NodeID = int32(n.id)
+		b.Host = n.host
+		b.Port = n.port
+		b.Rack = n.rack
 		resp.Brokers = append(resp.Brokers, b)
 	}
 	if cid := v.ClusterID(); cid != "" {

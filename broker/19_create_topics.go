@@ -21,12 +21,18 @@ var createTopicsRule = both(eachOf(func(r *kmsg.CreateTopicsRequest) *[]kmsg.Cre
 	},
 	func(resp *kmsg.CreateTopicsResponse, t *kmsg.CreateTopicsRequestTopic, code int16) {
 		out := kmsg.NewCreateTopicsResponseTopic()
-		out.Topic, out.ErrorCode, out.NumPartitions, out.ReplicationFactor = t.Topic, code, -1, -1
+		out.Topic = t.Topic
+		out.ErrorCode = code
+		out.NumPartitions = -1
+		out.ReplicationFactor = -1
 		resp.Topics = append(resp.Topics, out)
 	}), filterResponse(func(a *aclChecker, resp *kmsg.CreateTopicsResponse) {
 	for i := range resp.Topics {
 		if t := &resp.Topics[i]; t.ErrorCode == 0 && !a.can(permission{acl.DescribeConfigs, acl.Topic, t.Topic}) {
-			t.ConfigErrorCode, t.Configs, t.NumPartitions, t.ReplicationFactor = kerr.TopicAuthorizationFailed.Code, nil, -1, -1
+			t.ConfigErrorCode = kerr.TopicAuthorizationFailed.Code
+			t.Configs = nil
+			t.NumPartitions = -1
+			t.ReplicationFactor = -1
 		}
 	}
 }))

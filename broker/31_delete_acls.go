@@ -53,7 +53,10 @@ func (h *securityHandlers) deleteACLs(ctx context.Context, c *call, req *kmsg.De
 				out := kmsg.NewDeleteACLsResponseResultMatchingACL()
 				out.ErrorCode, out.ErrorMessage = outcome[l.Pattern].codeAndMessage()
 				out.ResourceType, out.ResourceName, out.ResourcePatternType = l.Type, l.Name, l.Kind()
-				out.Principal, out.Host, out.Operation, out.PermissionType = e.Principal, e.Host, e.Operation, e.Permission()
+				out.Principal = e.Principal
+				out.Host = e.Host
+				out.Operation = e.Operation
+				out.PermissionType = e.Permission()
 				resp.Results[i].MatchingACLs = append(resp.Results[i].MatchingACLs, out)
 			}
 		}

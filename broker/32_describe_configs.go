@@ -130,7 +130,11 @@ func described(
 	in []synonym,
 ) kmsg.DescribeConfigsResponseResourceConfig {
 	out := kmsg.NewDescribeConfigsResponseResourceConfig()
-	out.Name, out.Value, out.Source, out.ReadOnly, out.ConfigType = name, &in[0].value, in[0].source, readOnly, typ
+	out.Name = name
+	out.Value = &in[0].value
+	out.Source = in[0].source
+	out.ReadOnly = readOnly
+	out.ConfigType = typ
 	out.IsDefault = in[0].source == kmsg.ConfigSourceDefaultConfig
 	out.ConfigSynonyms = []kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{}
 	if req.IncludeSynonyms {

@@ -26,7 +26,11 @@ var createDelegationTokenRule = wholeRequest(func(a *aclChecker, r *kmsg.CreateD
 	}
 	return 0
 }, func(r *kmsg.CreateDelegationTokenRequest, resp *kmsg.CreateDelegationTokenResponse, code int16) {
-	resp.ErrorCode, resp.IssueTimestamp, resp.ExpiryTimestamp, resp.MaxTimestamp, resp.HMAC = code, -1, -1, -1, []byte{}
+	resp.ErrorCode = code
+	resp.IssueTimestamp = -1
+	resp.ExpiryTimestamp = -1
+	resp.MaxTimestamp = -1
+	resp.HMAC = []byte{}
 	resp.PrincipalType, resp.PrincipalName, _ = strings.Cut(ownerOf("", r), ":")
 })
 
@@ -43,7 +47,10 @@ const (
 // (KIP-373).
 func (h *securityHandlers) createDelegationToken(ctx context.Context, c *call, req *kmsg.CreateDelegationTokenRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.CreateDelegationTokenResponse)
-	resp.IssueTimestamp, resp.ExpiryTimestamp, resp.MaxTimestamp, resp.HMAC = -1, -1, -1, []byte{}
+	resp.IssueTimestamp = -1
+	resp.ExpiryTimestamp = -1
+	resp.MaxTimestamp = -1
+	resp.HMAC = []byte{}
 	now := h.deps.Date.Now().UnixMilli()
 	t := delegation.Token{ID: newTokenID(), Owner: ownerOf(c.principal, req), Requester: c.principal, Issued: now}
 	resp.PrincipalType, resp.PrincipalName, _ = strings.Cut(t.Owner, ":")

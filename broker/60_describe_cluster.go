@@ -34,13 +34,20 @@ func (h *clusterHandlers) describeCluster(_ context.Context, c *call, req *kmsg.
 	resp.ClusterAuthorizedOperations = operations(req.IncludeClusterAuthorizedOperations, brokerOperations)
 	for _, n := range nodes(v, c.listener) {
 		b := kmsg.NewDescribeClusterResponseBroker()
-		b.NodeID, b.Host, b.Port, b.Rack = int32(n.id), n.host, n.port, n.rack
+		b.NodeID = int32(n.id)
+		b.Host = n.host
+		b.Port = n.port
+		b.Rack = n.rack
 		resp.Brokers = append(resp.Brokers, b)
 	}
 	if req.Version >= 2 && req.IncludeFencedBrokers {
 		for _, n := range fencedNodes(v, c.listener) {
 			b := kmsg.NewDescribeClusterResponseBroker()
-			b.NodeID, b.Host, b.Port, b.Rack, b.IsFenced = int32(n.id), n.host, n.port, n.rack, true
+			b.NodeID = int32(n.id)
+			b.Host = n.host
+			b.Port = n.port
+			b.Rack = n.rack
+			b.IsFenced = true
 			resp.Brokers = append(resp.Brokers, b)
 		}
 	}

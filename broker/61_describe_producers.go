@@ -46,7 +46,10 @@ func (h *partitionHandlers) describeProducers(_ context.Context, _ *call, req *k
 			}
 			for _, p := range producers {
 				a := kmsg.NewDescribeProducersResponseTopicPartitionActiveProducer()
-				a.ProducerID, a.ProducerEpoch, a.LastSequence, a.LastTimestamp = p.ID, int32(p.Epoch), p.LastSequence, p.LastTimestamp
+				a.ProducerID = p.ID
+				a.ProducerEpoch = int32(p.Epoch)
+				a.LastSequence = p.LastSequence
+				a.LastTimestamp = p.LastTimestamp
 				a.CoordinatorEpoch, a.CurrentTxnStartOffset = p.CoordinatorEpoch, int64(p.TransactionStart)
 				op.ActiveProducers = append(op.ActiveProducers, a)
 			}

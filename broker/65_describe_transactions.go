@@ -53,7 +53,10 @@ func (h *transactionHandlers) describeTransactions(_ context.Context, _ *call, r
 			resp.TransactionStates = append(resp.TransactionStates, out)
 			continue
 		}
-		out.State, out.TimeoutMillis, out.ProducerID, out.ProducerEpoch = t.String(), t.TimeoutMs, t.Producer.ID, t.Producer.Epoch
+		out.State = t.String()
+		out.TimeoutMillis = t.TimeoutMs
+		out.ProducerID = t.Producer.ID
+		out.ProducerEpoch = t.Producer.Epoch
 		if t.Phase != state.NoTransaction {
 			out.StartTimestamp = t.BeganWall
 		}

@@ -87,7 +87,10 @@ func refusedTopic(name string, code int16, operations int32) kmsg.DescribeTopicP
 // describedTopic describes up to n partitions, starting at partition from.
 func describedTopic(v *state.View, t *state.Topic, from int32, n int) kmsg.DescribeTopicPartitionsResponseTopic {
 	out := kmsg.NewDescribeTopicPartitionsResponseTopic()
-	out.Topic, out.TopicID, out.IsInternal, out.AuthorizedOperations = &t.Name, t.ID, state.InternalTopic(t.Name), topicOperations
+	out.Topic = &t.Name
+	out.TopicID = t.ID
+	out.IsInternal = state.InternalTopic(t.Name)
+	out.AuthorizedOperations = topicOperations
 	for p := from; p < t.Partitions && len(out.Partitions) < n; p++ {
 		row, ok := v.Partition(t.Name, p)
 		if !ok {
@@ -95,7 +98,10 @@ func describedTopic(v *state.View, t *state.Topic, from int32, n int) kmsg.Descr
 		}
 		m := partitionMetadata(v, metadataAPI.max, t, p, row)
 		d := kmsg.NewDescribeTopicPartitionsResponseTopicPartition()
-		d.Partition, d.ErrorCode, d.LeaderID, d.LeaderEpoch = p, m.ErrorCode, m.Leader, m.LeaderEpoch
+		d.Partition = p
+		d.ErrorCode = m.ErrorCode
+		d.LeaderID = m.Leader
+		d.LeaderEpoch = m.LeaderEpoch
 		d.Replicas, d.ISR, d.OfflineReplicas = m.Replicas, m.ISR, m.OfflineReplicas
 		d.EligibleLeaderReplicas, d.LastKnownELR = brokerIDs(row.Eligible), brokerIDs(row.LastKnown)
 		out.Partitions = append(out.Partitions, d)

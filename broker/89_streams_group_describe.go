@@ -58,7 +58,11 @@ func showStreamsGroups(a *aclChecker, resp *kmsg.StreamsGroupDescribeResponse) {
 			if slices.ContainsFunc(names, func(t string) bool { return !a.can(permission{acl.Describe, acl.Topic, t}) }) {
 				f := faultOf(kerr.TopicAuthorizationFailed,
 					"the group subscribes to topics that the client is not authorized to describe")
-				g.ErrorCode, g.ErrorMessage, g.Members, g.Topology, g.TopologyDescription = f.code, f.message(), nil, nil, nil
+				g.ErrorCode = f.code
+				g.ErrorMessage = f.message()
+				g.Members = nil
+				g.Topology = nil
+				g.TopologyDescription = nil
 				break
 			}
 		}

@@ -102,7 +102,11 @@ func (o *Outbox) Drop() {
 	clear(o.read)
 	clear(o.borrowed)
 	clear(o.pieces)
-	o.buf, o.pieces, o.records, o.read, o.borrowed = nil, o.pieces[:0], 0, o.read[:0], o.borrowed[:0]
+	o.buf = nil
+	o.pieces = o.pieces[:0]
+	o.records = 0
+	o.read = o.read[:0]
+	o.borrowed = o.borrowed[:0]
 	o.Pool.Release(o.held)
 	o.held = 0
 }
