@@ -32,7 +32,9 @@ const mixedPartitions = 12
 // duplicates.
 const MixedSession = 20 * time.Second
 
-// MixedGroup is a group with members of several kinds, under load.
+// MixedGroup is a group with members of several kinds, under load. Its "old" members are ZooKeeper-based,
+// and its "new" ones use the Kafka protocol. Between StartLoad and Finish, two goroutines sample who owns
+// each partition (seen) and who receives its records (receipts). Finish compares the two.
 type MixedGroup struct {
 	T        *testing.T
 	Target   fixture.Target
@@ -49,7 +51,7 @@ type MixedGroup struct {
 
 	mu       sync.Mutex
 	files    []*memberFile
-	grew     time.Time
+	grew     time.Time       // when a member last wrote output
 	silent   time.Duration   // longest time without member output
 	longest  time.Duration   // longest such gap that was followed by a record
 	seen     check.Sightings // sampled partition owners
@@ -93,6 +95,7 @@ func (g *MixedGroup) StartOld() {
 	})
 }
 
+// Until polls check until it succeeds. It fails the test on a timeout, or if a running member exits.
 func (g *MixedGroup) Until(what string, check func() error) {
 	g.T.Helper()
 	begun := time.Now()
@@ -163,15 +166,15 @@ func (g *MixedGroup) watchFiles() {
 			owner     string
 			partition int32
 		}
-		told := map[reader]bool{} // one receipt per owner and partition in each sample
+		recorded := map[reader]bool{} // one receipt per owner and partition in each sample
 		for line := range bytes.Lines(data) {
 			r, member, ok := ParseRecord(line)
 			if ok {
 				g.longest = g.silent
 			}
 			at := reader{cmp.Or(member, f.owner), r.Partition}
-			if ok && at.owner != "" && !told[at] {
-				told[at] = true
+			if ok && at.owner != "" && !recorded[at] {
+				recorded[at] = true
 				g.receipts = append(g.receipts, check.Receipt{Owner: at.owner, Topic: g.ID, Partition: at.partition, At: g.grew})
 			}
 		}
@@ -272,33 +275,34 @@ func (g *MixedGroup) watchOwners() {
 // CheckAssigned checks that all partitions are owned, by olds ZooKeeper-based and news
 // Kafka-protocol members.
 func (g *MixedGroup) CheckAssigned(olds, news int) error {
-	a, err := g.oldOwners()
+	ofOld, err := g.oldOwners()
 	if err != nil {
 		return err
 	}
-	b, err := g.newOwners()
+	ofNew, err := g.newOwners()
 	if err != nil {
 		return err
 	}
 	by := map[string][]int32{}
-	for p, who := range a {
+	for p, who := range ofOld {
 		by[who.name] = append(by[who.name], p)
 	}
 	haveOld := len(by)
-	for p, who := range b {
+	for p, who := range ofNew {
 		if len(who) > 1 {
 			return fmt.Errorf("partition %d is held by %v", p, who)
 		}
 		by[who[0]] = append(by[who[0]], p)
 	}
-	if len(a)+len(b) != mixedPartitions || haveOld != olds || len(by)-haveOld != news {
+	if len(ofOld)+len(ofNew) != mixedPartitions || haveOld != olds || len(by)-haveOld != news {
 		return fmt.Errorf("%d partitions are owned by %d old consumers, %d by %d others; want %d and %d owners of %d: %v",
-			len(a), haveOld, len(b), len(by)-haveOld,
+			len(ofOld), haveOld, len(ofNew), len(by)-haveOld,
 			olds, news, mixedPartitions, by)
 	}
 	return nil
 }
 
+// JoinOld starts ZooKeeper-based consumers in the JVM of StartOld.
 func (g *MixedGroup) JoinOld(names ...string) {
 	for _, name := range names {
 		if _, err := fmt.Fprintf(g.old.Stdin, "join %s\n", name); err != nil {
@@ -315,6 +319,7 @@ func (g *MixedGroup) LeaveOld(name string) {
 	delete(g.olds, name)
 }
 
+// Join starts one member of the given client for each name.
 func (g *MixedGroup) Join(d Client, names ...string) {
 	d.Session = cmp.Or(d.Session, MixedSession)
 	for _, name := range names {
