@@ -149,9 +149,7 @@ func (m *managedRollback) planRollbackJob(ctx context.Context, o SwitchOptions) 
 			Lock:     absolute(filepath.Join(m.disks[0].source, lockFile)),
 			Responds: true,
 		}
-		for _, l := range c.BoundListeners() {
-			job.Kafka.Addrs = append(job.Kafka.Addrs, l.Address())
-		}
+		job.Kafka.Addrs, job.Kafka.Unadvertised = clientPorts(c)
 		job.Barnabas.Addrs = job.Kafka.Addrs
 	}
 	if m.hasZooKeeper(p) {

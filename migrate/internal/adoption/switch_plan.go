@@ -169,10 +169,20 @@ func (s *Site) findKafka(c config.Config) (*switchover.Service, error) {
 		}
 		kafka.Process = *p
 	}
-	for _, l := range c.BoundListeners() {
-		kafka.Addrs = append(kafka.Addrs, l.Address())
-	}
+	kafka.Addrs, kafka.Unadvertised = clientPorts(c)
 	return kafka, nil
+}
+
+// clientPorts returns the addresses of Kafka's listeners, and of those among them that are not advertised.
+func clientPorts(c config.Config) (all, unadvertised []string) {
+	for _, bound := range c.BoundListeners() {
+		all = append(all, bound.Address())
+		hasSameName := func(l config.Listener) bool { return l.Name == bound.Name }
+		if !slices.ContainsFunc(c.Advertised, hasSameName) {
+			unadvertised = append(unadvertised, bound.Address())
+		}
+	}
+	return all, unadvertised
 }
 
 // nodeService gives the node the user, environment, directory and limits of the server that it replaces.

@@ -110,7 +110,8 @@ func respondingAt(t *testing.T, response string) string {
 func TestProbeDistinguishesAnIsolatedServer(t *testing.T) {
 	const header = "\x00\x00\x00\x08\x00\x00\x00\x01"
 	const tlsAlert = "\x15\x03\x03\x00\x02\x02\x50"
-	unadvertised := func() string { return respondingAt(t, header+"\x00\x00\x00\x00") }
+	hidden := func() string { return respondingAt(t, header+"\x00\x00\x00\x00") }
+	unadvertised := []string{hidden(), hidden(), hidden()}
 	for _, c := range []struct {
 		lock, addr string
 		want       readiness
@@ -124,12 +125,14 @@ func TestProbeDistinguishesAnIsolatedServer(t *testing.T) {
 		{"kafka", respondingAt(t, ""), secured},
 		{"kafka", respondingAt(t, tlsAlert+tlsAlert), secured},
 		{"kafka", respondingAt(t, tlsAlert) + ",no address", secured},
-		{"kafka", respondingAt(t, tlsAlert) + "," + unadvertised(), secured},
-		{"kafka", unadvertised() + "," + respondingAt(t, tlsAlert), secured},
-		{"kafka", unadvertised() + "," + respondingAt(t, header+"\x00\x00\x00\x01"), serving},
+		{"kafka", respondingAt(t, tlsAlert) + "," + respondingAt(t, header+"\x00\x00\x00\x00"), isolated},
+		{"kafka", respondingAt(t, header+"\x00\x00\x00\x00") + "," + respondingAt(t, tlsAlert), isolated},
+		{"kafka", respondingAt(t, tlsAlert) + "," + unadvertised[0], secured},
+		{"kafka", unadvertised[1] + "," + respondingAt(t, tlsAlert), secured},
+		{"kafka", unadvertised[2] + "," + respondingAt(t, header+"\x00\x00\x00\x01"), serving},
 		{"kafka", respondingAt(t, tlsAlert) + "," + respondingAt(t, header+"\x00\x00\x00\x01"), serving},
 	} {
-		s := Service{Lock: c.lock, Addrs: strings.Split(c.addr, ",")}
+		s := Service{Lock: c.lock, Addrs: strings.Split(c.addr, ","), Unadvertised: unadvertised}
 		if got := s.probe(t.Context()); got != c.want {
 			t.Errorf("%+v: got %d", c, got)
 		}

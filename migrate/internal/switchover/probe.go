@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -22,21 +23,20 @@ const (
 	notServing  = "not currently serving" // it has no quorum
 )
 
-// readiness is what a request reveals about a server. A higher value is closer to serving.
+// readiness is what a request reveals about a server. A higher value reveals more.
 type readiness int
 
 const (
 	silent   readiness = iota // its port is closed, or nothing reads the request
-	isolated                  // it responds, but has no quorum or controller yet
 	secured                   // it rejects the request, as a port with TLS or SASL does as soon as it is open
+	isolated                  // it responds, but has no quorum or controller yet
 	serving
 )
 
-// mayServe reports whether the server serves, or has a secured port that will never reveal more.
+// mayServe reports whether the server serves, or has only secured ports, which will never reveal more.
 func (r readiness) mayServe() bool { return r == serving || r == secured }
 
-// probe sends a request to each of an old server's client ports, until one serves. An isolated port proves nothing
-// about the others, because a listener that is not advertised never lists a broker.
+// probe sends a request to each of an old server's client ports, until one that is not secured responds.
 func (s *Service) probe(ctx context.Context) readiness {
 	probeAt := probeKafka
 	if s.isZooKeeper() {
@@ -44,8 +44,11 @@ func (s *Service) probe(ctx context.Context) readiness {
 	}
 	best := silent
 	for _, addr := range s.Addrs {
+		if slices.Contains(s.Unadvertised, addr) {
+			continue
+		}
 		best = max(best, probeAt(ctx, addr))
-		if best == serving {
+		if best > secured {
 			break
 		}
 	}

@@ -47,6 +47,9 @@ type Service struct {
 	Addrs    []string        // of the client ports
 	Lock     string          // the file that it locks while it runs; ZooKeeper has none
 
+	// Unadvertised has those Addrs of Kafka that never list a broker, and so cannot tell whether it serves.
+	Unadvertised []string `json:",omitempty"`
+
 	NoHandover bool // its sockets cannot be duplicated, so they close when it ends
 	Responds   bool // probe got a response before the switch, and so can tell when it is back
 
@@ -60,7 +63,7 @@ type Service struct {
 	timeouts int // how many starts have exceeded startWait, outside grace periods
 
 	servesSince      time.Time // when ensureServing first got the best response that its ports give
-	onlyRuns         bool      // a port is secured and no other serves, so it is unknown whether it serves
+	onlyRuns         bool      // its advertised ports are all secured, so it is unknown whether it serves
 	launchedBySwitch bool      // without a supervisor; known only while a rollback is planned
 }
 
