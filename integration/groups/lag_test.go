@@ -29,15 +29,23 @@ type app struct {
 	c       *harness.Cluster
 	name    string
 	ctx     context.Context
+	cancel  context.CancelFunc
 	running *sync.WaitGroup
 }
 
 func startApp(t *testing.T, c *harness.Cluster, name string, partitions int32) *app {
 	harness.CreateTopic(t, c.Brokers(), name, partitions, 1, nil)
 	ctx, cancel := context.WithCancel(t.Context())
-	a := &app{t, c, name, ctx, new(sync.WaitGroup)}
-	t.Cleanup(func() { cancel(); a.running.Wait() })
+	a := &app{t, c, name, ctx, cancel, new(sync.WaitGroup)}
+	t.Cleanup(a.stop)
 	return a
+}
+
+// stop ends the application's goroutines. One that closes a client must end before the test's cleanup
+// closes it too, because franz-go does not allow concurrent calls of Close.
+func (a *app) stop() {
+	a.cancel()
+	a.running.Wait()
 }
 
 func (a *app) sleep(d time.Duration) bool {
@@ -296,6 +304,7 @@ func TestLagIsExplained(t *testing.T) {
 		}
 		for i, tc := range cases {
 			tc.start(apps[i])
+			defer apps[i].stop()
 		}
 		time.Sleep(150 * time.Second)
 		var explaining sync.WaitGroup
