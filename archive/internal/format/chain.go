@@ -23,7 +23,9 @@ type Chain struct {
 	Tiered bool `json:"tiered,omitempty"`
 	// Partial means that the chain ends before the point's barrier.
 	Partial bool `json:"partial,omitempty"`
-	// ReplacedBy and DeletesFrom are the highest results of tier.Log.Compaction for the records.
+	// ReplacedBy and DeletesFrom are the highest results of tier.Log.Compaction for the records. Compaction
+	// may have dropped records in favor of later ones below ReplacedBy, and may have dropped tombstones and
+	// transaction markers below DeletesFrom.
 	ReplacedBy  id.Offset `json:"replacedBy,omitempty"`
 	DeletesFrom id.Offset `json:"deletesFrom,omitempty"`
 

@@ -4,6 +4,12 @@
 // A Point names a metadata snapshot and one Chain per partition. A chain is a Manifest of segment
 // objects, followed by a tail of blocks in packs that partitions share. Offset ranges are half-open,
 // and times are Unix milliseconds. Decoded values may be shared and must not be modified.
+//
+// A round is one run of the backup. It commits a barrier, a Raft entry that fixes the moment which its point
+// describes. A generation is one cluster's period of ownership of the store (see package claim). A tier row
+// (state.Tier) is a partition's entry in the cluster's metadata. It names the manifest through which
+// consumers read the records that brokers have evicted from their disks. An object is lost if it is missing
+// or corrupt (see IsLost).
 package format
 
 import (

@@ -147,6 +147,7 @@ func WriteManifest(ctx context.Context, s store.Store, r Round, m Manifest, star
 		}
 		m.Pages = append(m.Pages, ref)
 	}
+	// The epoch of the record just before start is kept.
 	for len(m.Epochs) > 1 && m.Epochs[1].Start < start {
 		m.Epochs = m.Epochs[1:]
 	}
