@@ -1,5 +1,9 @@
 // Package claim records which cluster may write to a prefix. Each owner creates the next
 // generations/N with a conditional write, and the highest generation wins. Claims are never deleted.
+//
+// A prefix is the part of a bucket or directory that object.storage.url names. The head (format.Head) repeats
+// the owner's generation, so that a short listing cannot hide it. A metadata recovery is `barnabas cluster
+// recover`: the result keeps the cluster ID, and has a higher Claim.Recovery.
 package claim
 
 import (

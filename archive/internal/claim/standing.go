@@ -21,10 +21,13 @@ func Decide(latest, self Claim) (Standing, Claim) {
 	case latest.Generation == 0:
 		return Claimable, next
 	case latest.ClusterID != self.ClusterID || latest.Recovery > self.Recovery:
+		// The owner is another cluster, or has been through a later metadata recovery than this one.
 		return Foreign, Claim{}
 	case latest.Owner == "" && latest.Generation <= self.Generation: // other objects may be lost too
 		return Claimable, next
 	case latest.Owner != self.Owner && (latest.TakeOver || latest.Reclaimed || latest.Recovery == self.Recovery):
+		// A different token is acceptable only in an ordinary claim from before this cluster's recovery,
+		// because the recovered metadata may predate the token.
 		return Foreign, Claim{}
 	case latest.TakeOver && latest.Generation > self.Generation:
 		return TakingOver, Claim{}
