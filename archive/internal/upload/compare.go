@@ -7,7 +7,8 @@ import (
 
 // This file finds the ways in which a chain can hold other records than the log.
 
-// compareWithLog examines the previous chain before the job continues it.
+// compareWithLog examines the previous chain before the job continues it. It sets j.Renew if the chain
+// predates a restore that skipped records, and j.logLostRecords if a new leader lacks records of the chain.
 func (j *job) compareWithLog(v *state.View) error {
 	t, ok := v.TopicByID(j.Topic)
 	if !ok {
@@ -21,6 +22,7 @@ func (j *job) compareWithLog(v *state.View) error {
 		return nil
 	}
 	hasRecords := c.End > max(c.Start, j.start)
+	// A leader never truncates its own log, and a mirrored topic may be rewound on purpose.
 	if !hasRecords || j.mirrored || c.LeaderEpoch == j.cut.LeaderEpoch {
 		return nil
 	}

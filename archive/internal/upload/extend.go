@@ -100,6 +100,7 @@ func (j *job) readBatches(from, to id.Offset, buf []byte) (tier.Batches, id.Lead
 		if err != nil {
 			return out, 0, err
 		}
+		// Read returns one batch even if it exceeds the limit. Such a batch begins the next block.
 		if len(in.Data) > room && len(out.Data) > 0 {
 			break
 		}
@@ -107,6 +108,7 @@ func (j *job) readBatches(from, to id.Offset, buf []byte) (tier.Batches, id.Lead
 			break
 		}
 		firstModTime = cmp.Or(firstModTime, in.ModTime)
+		// A transaction that spans several reads is reported by each, and must be listed only once.
 		for _, a := range in.Aborted {
 			if out.End == from || a.First >= out.End || !slices.Contains(out.Aborted, a) {
 				out.Aborted = append(out.Aborted, a)

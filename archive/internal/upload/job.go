@@ -15,7 +15,8 @@ import (
 // errTombstonesGone means that a chain cannot be continued, because it would keep deleted keys.
 var errTombstonesGone = errors.New("compaction removed tombstones before they were backed up")
 
-// job backs up one partition.
+// job backs up one partition. One goroutine at a time uses it. takeCut sets the fields from cut to backlog,
+// and each pass leaves its result in chain and err. A job with an error takes no part in later passes.
 type job struct {
 	*session
 	*Task
@@ -102,6 +103,7 @@ func (j *job) finish(ctx context.Context, c format.Chain, err error) (format.Cha
 // advance extends c towards the cut. Where compaction prevents that or makes it wasteful, it works
 // on a draft, which replaces c once it has caught up.
 func (j *job) advance(ctx context.Context, c format.Chain) (format.Chain, error) {
+	// c changes only to a consistent chain. An extension that is not consistent yet is kept as the draft.
 	draft := c.Draft
 	c.Draft = nil
 	replacedBy, _ := j.compaction()
@@ -171,7 +173,9 @@ func (j *job) compaction() (replacedBy, deletesFrom id.Offset) {
 	return replacedBy, deletesFrom
 }
 
-// canRead reports whether the log from an offset on has every tombstone that c needs.
+// canRead reports whether the log from an offset on has every tombstone that c needs. The missing tombstones,
+// those below deletesFrom, are harmless if they precede from, or if they precede c.Cleaned and so delete no
+// record of c.
 func (j *job) canRead(c *format.Chain, from id.Offset) bool {
 	_, deletesFrom := j.compaction()
 	return deletesFrom <= max(from, min(c.Cleaned, j.cut.Cleaned))

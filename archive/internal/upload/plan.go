@@ -8,6 +8,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
+// This file decides which of a chain's records are sealed, and when the whole chain is replaced. It uploads
+// nothing. Rewrites that can wait are subject to mayRewrite and consolidationDue (tail.go), and to hurried,
+// which is true in the first pass and once the second has used its share of the time.
+
 func logEnd(segments []tier.LocalSegment) id.Offset {
 	if len(segments) == 0 {
 		return 0
@@ -32,7 +36,10 @@ func (j *job) readFrom(c *format.Chain, offset id.Offset) id.Offset {
 	return max(offset, c.Start, j.cut.Start)
 }
 
-// sealTarget returns the offset below which c's records belong in segment objects.
+// sealTarget returns the offset below which c's records belong in segment objects. The stable records of the
+// tier row always do. All stable records do once they fill half an object, once the tail is old, or at a
+// consolidation if there are enough of them. A tiered partition also seals the local segments that have been
+// rolled (cut.Sealed), so that they can be evicted.
 func (j *job) sealTarget(c *format.Chain) id.Offset {
 	required := min(j.row.End, j.cut.Stable)
 	if !j.mayRewrite(c) {

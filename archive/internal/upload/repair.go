@@ -85,6 +85,7 @@ func (j *job) repair(ctx context.Context, c format.Chain) (format.Chain, error) 
 // uploadAgain returns the segments that replace a lost one, or none if no block of it is on disk.
 func (j *job) uploadAgain(ctx context.Context, c format.Chain, lost format.Segment) (segments []format.Segment, _ error) {
 	from := max(lost.Base, j.start)
+	// Blocks that begin below the local log cannot be read again, so they keep naming the lost object.
 	if from < j.cut.Start {
 		var evicted format.Segment
 		for _, b := range lost.Blocks {

@@ -16,7 +16,8 @@ import (
 // log that belongs to this round. Offsets in [j.start, j.cut.Start) are evicted: only the store has them, through the
 // manifest that the partition's tier row in the metadata names.
 
-// resume returns the chain that the job extends.
+// resume returns the chain that the job extends. It uploads replacements for the task's lost objects, and
+// falls back to the task's earlier manifest if the current one is lost.
 func (j *job) resume(ctx context.Context) (format.Chain, error) {
 	c, err := j.storedPrefix(ctx)
 	if err == nil && len(j.Lost) > 0 {
@@ -151,6 +152,8 @@ func lastCRC(batches []byte) (sum uint32) {
 	return sum
 }
 
+// chainOfRow returns a chain of just the tier row's records. If the row ends before its manifest does, it
+// first stores a truncated copy of the manifest.
 func (j *job) chainOfRow(ctx context.Context) (format.Chain, error) {
 	m, err := format.ReadManifest(ctx, j.store, j.row.Manifest)
 	if err != nil {
@@ -181,6 +184,7 @@ func (j *job) truncate(ctx context.Context, m *format.Manifest, end id.Offset) (
 	return format.WriteManifest(ctx, j.store, j.req.Round, out, j.start)
 }
 
+// truncateSegment stores a new segment object with the batches of old that lie below end.
 func (j *job) truncateSegment(ctx context.Context, old format.Segment, end id.Offset) (out format.Segment, _ error) {
 	object := format.Object{Key: j.req.Round.NewKey(format.SegmentKind)}
 	for _, b := range old.Blocks {

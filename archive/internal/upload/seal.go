@@ -129,6 +129,7 @@ func (j *job) uploadSegments(ctx context.Context, c *format.Chain, from, to id.O
 	return segments, nil
 }
 
+// fillSegment appends blocks to o, starting at from, until it reaches to, o is full or the budget is spent.
 func (j *job) fillSegment(ctx context.Context, c *format.Chain, o *format.Object, from, to id.Offset) (s format.Segment, _ error) {
 	size := min(j.estimate(from, to), int64(j.SegmentBytes))
 	o.Data = slices.Grow(o.Data, int(size+min(size, 2*blockCapacity)))

@@ -20,7 +20,8 @@ const segmentBuffers = 4
 // segmentPool keeps the buffers of segment objects from one round to the next.
 var segmentPool = sync.Pool{New: func() any { return new([]byte) }}
 
-// session is what the jobs of one request share.
+// session is what the jobs of one request share. Jobs run concurrently. began, secondPass and totalBacklog
+// change only between passes.
 type session struct {
 	*Uploader
 	req        *Request
@@ -32,6 +33,7 @@ type session struct {
 
 	totalBacklog int64 // estimated bytes of all jobs
 
+	// packMu guards pack, which is being filled, and failedPacks, which holds the upload errors by key.
 	packMu      sync.Mutex
 	pack        format.Object
 	failedPacks map[string]error
@@ -68,7 +70,8 @@ func (s *session) overBudget() bool { return time.Since(s.began) >= s.req.Budget
 // rewriting reports whether every partition has had its turn to upload new records.
 func (s *session) rewriting() bool { return !s.secondPass.IsZero() }
 
-// hurried reports whether work that neither the recovery point nor eviction needs must wait.
+// hurried reports whether work that neither the recovery point nor eviction needs must wait. Such work may
+// run only in the second pass, and there for a quarter of the budget.
 func (s *session) hurried() bool {
 	return !s.rewriting() || s.overBudget() || time.Since(s.secondPass) >= s.req.Budget/4
 }

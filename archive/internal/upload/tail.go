@@ -37,6 +37,7 @@ const (
 	overdueFactor = 4
 )
 
+// unmerged returns the tail blocks that are still in the packs of the rounds that first uploaded them.
 func unmerged(c *format.Chain) []format.Block { return endingAbove(c.Tail, c.MergedEnd) }
 
 // mayRewrite reports whether c's tail may be uploaded again now. During the first pass that is
@@ -51,6 +52,8 @@ func (j *job) overdue(c *format.Chain) bool {
 	return len(unmerged(c)) >= overdueFactor*maxUnmergedBlocks || c.TailBytes() >= overdueFactor*int64(j.SegmentBytes)
 }
 
+// consolidationDue reports whether c has too many unmerged blocks, or has one from before the latest hourly
+// consolidation time and the round has time to spare.
 func (j *job) consolidationDue(c *format.Chain) bool {
 	blocks := len(unmerged(c))
 	boundary := j.began.Add(consolidationLead).Truncate(consolidationPeriod).Add(-consolidationLead)
@@ -73,6 +76,7 @@ func (j *job) appendToTail(ctx context.Context, c *format.Chain, stop func() boo
 	if len(unmerged(c)) == 0 {
 		c.UnmergedSince = j.began.UnixMilli()
 	}
+	// The upload may stop only after it has passed the former end, or the chain would lose records.
 	return j.repack(ctx, c, kept, func() bool { return c.End > end && stop() })
 }
 

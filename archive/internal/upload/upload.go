@@ -1,5 +1,23 @@
 // Package upload is a broker's part of a backup round: it extends the chains of the partitions that
 // the broker leads. Chains come with the request, so a new leader needs no state of its own.
+//
+// A chain (format.Chain) is a partition's stored backup: a manifest of segment objects, followed by a tail of
+// blocks in packs, which are objects that partitions share. To seal is to upload records into segment
+// objects. A draft is a new chain that is built over several rounds and then replaces the current one. An
+// object is lost if it is missing or corrupt.
+//
+// A cut (tier.Cut) is the part of the leader's log that belongs to the round's barrier. Its Start is the
+// first offset on disk, its End is the offset that the chain must reach, and below its Stable a restore
+// cannot change the outcome of any transaction. The tier row (state.Tier) is the partition's entry in the
+// metadata that names the manifest from which consumers read evicted records, those that only the store has.
+//
+// Compaction sets two bounds (tier.Log.Compaction). Records may have been dropped in favor of later ones
+// below replacedBy, so a chain must reach that offset before it can be restored. Tombstones may be missing
+// below deletesFrom, so a chain that continued from an earlier offset could keep deleted keys.
+//
+// Upload makes a job for each partition and runs two passes. The first uploads new records, and the second
+// spends the remaining time on rewrites. A job finds the chain to continue (resume.go, repair.go) and extends
+// it (extend.go) by sealing (seal.go) or by adding to its tail (tail.go).
 package upload
 
 import (
@@ -146,6 +164,7 @@ func (s *session) cutAll(ctx context.Context) []*job {
 	}
 }
 
+// takeCut takes the partition's cut, and sets the fields of j that depend on it.
 func (j *job) takeCut() (err error) {
 	j.cut, err = j.Source().Cut(j.Topic, j.Partition, j.req.Barrier)
 	if err != nil {
