@@ -16,6 +16,9 @@ const thinning = time.Hour
 // point is superseded only by a complete one. Thinning spares the last points before a topic
 // deletion or a new generation, and the point that marks the deletion.
 func split(points []format.PointInfo, pinned []string, retention time.Duration, now time.Time) (kept, expired []format.PointInfo) {
+	// The loop runs from the newest point to the oldest. next is the point that follows p, and nextComplete
+	// the first later one that is not partial. A boundary is a deletion or a change of generation between p
+	// and its successor.
 	var next, nextComplete *format.PointInfo
 	boundaryAhead := false // between this point and nextComplete
 	for _, p := range slices.Backward(points) {

@@ -2,6 +2,11 @@
 //
 // Expire must not overlap a round or the start of a restore, but Sweep may: those reference only
 // new objects and objects that are reachable from the roots and the remaining points.
+//
+// The roots are what the cluster's metadata and the backup leader still need: pinned points, and the
+// manifests of tier rows, through which consumers read evicted records. Manifests and their pages are index
+// objects: they list the objects that hold the records. Every key names the round that wrote the object. An
+// object is lost if it is missing or corrupt.
 package gc
 
 import (
@@ -58,6 +63,8 @@ type Collector struct {
 	Owner     Owner
 	Index     index.Cache
 
+	// roots and points are the argument of the last Expire and the points that it kept, oldest first. Sweep
+	// marks from them.
 	roots        Roots
 	points       []format.PointInfo
 	swept        time.Time            // zero unless a sweep has finished since Expire
@@ -120,6 +127,7 @@ func (c *Collector) Sweep(ctx context.Context, horizon format.Round) error {
 		if round, ours := format.RoundOf(o.Key); !ours || round.Compare(horizon) >= 0 || marks.retains(o.Key, round) {
 			return nil
 		}
+		// An object is deleted only if an earlier sweep has found it unreferenced too, even if Delay is 0.
 		since, seen := c.unreferenced[o.Key]
 		if !seen {
 			since = now

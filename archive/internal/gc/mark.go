@@ -26,7 +26,8 @@ type marker struct {
 	*Collector
 	referenced       map[string]bool
 	manifests, pages starts
-	// current holds the index objects of the tier rows and the newest point.
+	// current holds the index objects of the tier rows and the newest point. The loss of one fails the
+	// marking, so that nothing is deleted.
 	current map[string]bool
 	// unknownUpTo is the newest round of a lost index object, which may reference any object of
 	// that round or an earlier one.
@@ -37,6 +38,8 @@ func (m *marker) retains(key string, round format.Round) bool {
 	return m.referenced[key] || round.Compare(m.unknownUpTo) <= 0
 }
 
+// mark finds the objects that the roots and points of the last Expire reference. It reads the newest point
+// first, so that the manifests known by then are exactly the current ones.
 func (c *Collector) mark(ctx context.Context) (*marker, error) {
 	m := &marker{Collector: c, referenced: map[string]bool{}, manifests: starts{}, pages: starts{}, current: map[string]bool{}}
 	maps.Copy(m.manifests, c.roots.Manifests)
