@@ -63,6 +63,7 @@ func (l *Leader) mayDelete(ctx context.Context) error {
 // collectionOwner implements gc.Owner.
 type collectionOwner struct{ *Leader }
 
+// Retain runs in the turn in which collect calls Expire. Confirm runs during the sweep, and takes its own.
 func (o collectionOwner) Retain(ctx context.Context, points []format.PointInfo) error {
 	o.points = points
 	return o.saveHead(ctx)
@@ -74,6 +75,7 @@ func (o collectionOwner) Confirm(ctx context.Context) error {
 
 // collect runs one garbage collection if it is due. Rounds continue during the sweep.
 func (l *Leader) collect(ctx context.Context) error {
+	// The sweep spares the objects of rounds from horizon on. It stays zero if no collection is due.
 	var horizon format.Round
 	err := l.Exclusive(ctx, func() (err error) {
 		if l.cfg.View().BackupMode() != statepb.BackupMode_BACKUP_ACTIVE || !l.collector.Due(l.roots()) {

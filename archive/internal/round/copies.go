@@ -46,8 +46,9 @@ func (l *Leader) witnessedRound() bool {
 	return b.Store == l.cfg.Location && time.UnixMilli(b.CurrentMs).After(l.cfg.Started)
 }
 
-// checkSoleCopy returns nil if no other cluster answers for a claim, and this one runs where the
-// claim's owner did. The second condition protects an original that is stopped.
+// checkSoleCopy returns nil if no other cluster answers for a claim, and this one runs where the claim's
+// owner did. The second condition protects an original that is stopped. The call waits several seconds for
+// the answer (see ownerRuns). It then sets l.sole or, on finding a copy, commits the superseded mode.
 func (l *Leader) checkSoleCopy(ctx context.Context, c claim.Claim) error {
 	runs, err := l.ownerRuns(ctx, c.Generation)
 	if err != nil {
@@ -73,8 +74,9 @@ func (l *Leader) isAhead(p *format.Point, c claim.Claim) bool {
 	return p != nil && p.Round.Generation == c.Generation && p.Round.Number > int64(l.cfg.View().Index())
 }
 
-// checkOriginalStopped returns nil if the cluster that this one was recovered from has stopped
-// writing points. Unlike a challenge, that also detects an original of version 0.3.0.
+// checkOriginalStopped returns nil if the cluster that this one was recovered from has stopped writing
+// points. Unlike a challenge, that also detects an original of version 0.3.0. The first call remembers the
+// newest point, and a later call that finds another one commits the superseded mode.
 func (l *Leader) checkOriginalStopped(ctx context.Context) error {
 	points, err := format.ListPoints(ctx, l.cfg.Store)
 	if err != nil || len(points) == 0 {

@@ -88,6 +88,8 @@ func (l *Leader) assess(ctx context.Context) error {
 	d.lost, d.repairable = verify.Keys{}, false
 	for _, r := range losses {
 		d.lost[r.Key] = true
+		// A point or a snapshot has no Log, and can always be written again. A partition whose leader has not
+		// reported yet has the local start 0, so its records count as being on disk.
 		mayBeOnDisk := r.Log == nil || r.End > d.localStarts[r.Log.Partition]
 		d.repairable = d.repairable || mayBeOnDisk
 		if r.Log != nil && r.Log.IsRow && mayBeOnDisk {

@@ -41,6 +41,7 @@ func (l *Leader) saveHead(ctx context.Context) error {
 			b.HeadWriters = append(b.HeadWriters, l.writer)
 		}
 		if len(b.HeadWriters) > maxWriters {
+			// The writer of the stored head must stay, or that head would look foreign if this write failed.
 			oldest := slices.IndexFunc(b.HeadWriters, func(w string) bool { return w != l.head.Writer })
 			b.HeadWriters = slices.Delete(b.HeadWriters, oldest, oldest+1)
 		}
@@ -56,7 +57,9 @@ func (l *Leader) saveHead(ctx context.Context) error {
 	return err
 }
 
-// headIsForeign reports whether another copy of this cluster has written in a generation.
+// headIsForeign reports whether another copy of this cluster has written in a generation. saveHead commits
+// the writer and the sequence number before it writes a head, so a head with an unknown writer or a higher
+// number comes from metadata that has diverged from this cluster's.
 func (l *Leader) headIsForeign(generation int64) bool {
 	b := l.cfg.View().Backup()
 	ours := slices.Contains(b.HeadWriters, l.head.Writer) && l.head.Sequence <= b.HeadSequence

@@ -2,6 +2,23 @@
 //
 // A round commits a barrier, has each broker upload its partitions as of that barrier, commits the
 // tier rows, and then writes the metadata snapshot and the recovery point.
+//
+// The barrier is a Raft entry, and its index numbers the round. A point holds a chain, the stored records,
+// for each partition. A chain that ends before the barrier is partial, and so is its point. A tier row is a
+// partition's entry in the metadata that names the manifest of its remote records; once it is committed,
+// brokers may evict those records from disk. An object is lost if it is missing or corrupt.
+//
+// Only one cluster may write to a prefix of the store. It holds the claim of the highest generation (package
+// claim), and maintains the head, an object that names the retained points and their writer. ownership.go
+// checks the claim before writes and deletions, and copies.go tells the owner from its clones.
+//
+// What must outlive a term is in the metadata's BackupState, which Leader.update commits. Its Store and
+// Generation say where the cluster last held a claim, and Point is the key of its last point. Unchecked means
+// that the backup may reference lost objects: a round then ends with an integrity check, and nothing is
+// deleted until one has completed.
+//
+// A turn is one call of Leader.Exclusive. Rounds, and the parts of checks and collections that use the
+// Leader's state, each run in a turn.
 package round
 
 import (
@@ -65,12 +82,13 @@ type Leader struct {
 	previous *format.Point // that the next round continues, or nil
 	written  format.Round  // the latest round that was not idle
 	original format.Round  // of the newest point when checkOriginalStopped first looked
-	repairs  map[state.TopicIDPartition]bool
-	rewrite  bool               // write a point even if nothing has changed
-	head     format.Head        // as last read or written
-	points   []format.PointInfo // that are retained, oldest first; never changed in place
-	sole     bool               // this Leader made the claim, or found no other copy of the cluster running
-	damage   damage
+	// repairs holds the partitions whose local records the next round uploads again.
+	repairs map[state.TopicIDPartition]bool
+	rewrite bool               // write a point even if nothing has changed
+	head    format.Head        // as last read or written
+	points  []format.PointInfo // that are retained, oldest first; never changed in place
+	sole    bool               // this Leader made the claim, or found no other copy of the cluster running
+	damage  damage
 
 	roundErr, checkErr, gcErr error // of the latest round, integrity check and collection
 }
@@ -110,6 +128,7 @@ func (l *Leader) Run(ctx context.Context) {
 		case out.err == nil && out.partial == 0:
 			backoff = minPause
 		case out.backlog && time.Since(began) >= l.budget():
+			// The brokers ran out of time with records left to upload, so the next round follows at once.
 			pause, backoff = 0, minPause
 		default:
 			pause, backoff = backoff, min(2*backoff, l.cfg.Interval, maxPause)
@@ -181,6 +200,7 @@ func (l *Leader) Flush(ctx context.Context) error {
 	requested := l.cfg.View().Index()
 	clock.Sleep(ctx, flushDelay)
 	return l.Exclusive(ctx, func() error {
+		// A complete round whose barrier followed the request has already done the work.
 		if l.cfg.View().BackupIndex() > requested {
 			return nil
 		}

@@ -11,6 +11,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// BackupState.LostRecords names the points that hold records which a log has since lost. Such a point does
+// not expire until the topic has been restored from it, or the operator releases it.
+
 // keepLostRecords protects the previous point if it has records that logs have lost, as in an
 // unclean election. It must succeed before p is written: p follows the logs, so no later round could
 // notice the loss.

@@ -30,6 +30,7 @@ func (l *Leader) findLostTiers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	// Recording an empty result would end the search for good, so the next round looks again.
 	if mayBeUnmounted := newest == nil && v.Backup().Store == l.cfg.Location; mayBeUnmounted {
 		return nil
 	}

@@ -13,6 +13,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// This file decides whether the cluster may write to the store. claim.Decide compares the latest claim with
+// the cluster's identity, and own acts on the result and records it as the BackupState's Mode. A copy of the
+// cluster has the same identity, so a matching claim must also pass the tests in copies.go and head.go. Every
+// function here runs in a turn.
+
 var (
 	errDrill      = errors.New("this cluster was restored as a drill and never writes to the object store: to back it up, set another object.storage.url")
 	errTakingOver = errors.New("a cluster restore has claimed the prefix but did not finish: run `barnabas cluster restore --take-over` again")
@@ -61,6 +66,7 @@ func (l *Leader) own(ctx context.Context) error {
 		if l.isKnownCopy() || l.headIsForeign(latest.Generation) {
 			return l.yieldToOriginal(ctx)
 		}
+		// The nodes may have been started from cloned disks, so the owner is challenged first.
 		if !l.sole && !l.witnessedRound() {
 			if err := l.checkSoleCopy(ctx, latest); err != nil {
 				return err
@@ -119,6 +125,8 @@ func (l *Leader) create(ctx context.Context, latest, next claim.Claim) (err erro
 	if inUse && (l.isKnownCopy() || copyHasWritten) {
 		return l.yieldToOriginal(ctx)
 	}
+	// Since is the first generation whose points the claim continues. It is an earlier one only if this
+	// cluster was recovered from the owner's metadata.
 	if next.Since == next.Generation {
 		err = l.checkNewBackup(ctx, latest)
 	} else {
@@ -166,6 +174,8 @@ func (l *Leader) checkNewBackup(ctx context.Context, latest claim.Claim) error {
 	return nil
 }
 
+// activate makes c the claim under which this Leader writes and answers challenges, and commits the active
+// mode. It requires an integrity check if the store has moved or lacks the cluster's last point.
 func (l *Leader) activate(ctx context.Context, c claim.Claim) error {
 	if c != l.claim {
 		if err := l.load(ctx, c); err != nil {
@@ -196,6 +206,7 @@ func (l *Leader) load(ctx context.Context, c claim.Claim) error {
 		return err
 	}
 	b := l.cfg.View().Backup()
+	// The cluster's last point may exist although neither the head nor the listing shows it.
 	if last, ok := format.ParsePointKey(b.Point); ok && b.Store == l.cfg.Location && l.headIsBehind() {
 		points = format.MergePoints(points, last)
 	}

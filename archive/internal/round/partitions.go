@@ -44,7 +44,9 @@ type partition struct {
 	localStart id.Offset
 }
 
-// inherit fills p with the topics of v and the chains that they continue, marked partial.
+// inherit fills p with the topics of v and the chains that they continue, marked partial until an upload
+// completes them. A newly restored topic continues the chains of the point that it came from. inherit sets
+// p.Deletion if a topic of the previous point is gone, or had records and is now excluded.
 func (l *Leader) inherit(ctx context.Context, v *state.View, p *format.Point) (partitions []*partition, err error) {
 	previous := chainsOf(l.previous)
 	origins := map[string]map[id.TopicID][]format.Chain{}
@@ -103,6 +105,7 @@ func (l *Leader) restoredChains(ctx context.Context, key string) (map[id.TopicID
 	topics := chainsOf(p)
 	for _, chains := range topics {
 		for i := range chains {
+			// The epoch -1 tells the broker that the chain has never been compared with its log.
 			chains[i].LeaderEpoch, chains[i].Draft = -1, nil
 		}
 	}

@@ -11,6 +11,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
+// A cluster that may be a copy of the owner writes a challenge to the store and waits (ownerRuns). The owner
+// polls for challenges and marks them as answered (answerChallenges). The two need no route to each other.
+
 const (
 	maxPoll     = 2 * time.Second // between an owner's reads of the challenge
 	answerGrace = time.Second     // that a challenger waits in addition to two of them
@@ -36,6 +39,8 @@ func (l *Leader) answerChallenges(ctx context.Context) {
 	}
 }
 
+// answer reads the stored challenge. It answers another cluster's challenge for this Leader's generation. If
+// it finds a late answer to this Leader's own challenge, it makes the next round yield to the original.
 func (l *Leader) answer(ctx context.Context) error {
 	generation := l.presence.generation.Load()
 	if generation == 0 {

@@ -114,6 +114,7 @@ func (l *Leader) backUp(ctx context.Context) (out outcome, err error) {
 			return out, err
 		}
 	} else if !p.Partial {
+		// The round was idle, so it gives the collector no reason to sweep.
 		l.written = lastWritten
 	}
 	if err := l.saveHead(ctx); err != nil {

@@ -24,6 +24,7 @@ func (l *Leader) TakeOver(ctx context.Context, force bool) (generation int64, _ 
 		return 0, err
 	}
 	unfinished := c.Generation > self.Generation || l.cfg.View().BackupMode() == statepb.BackupMode_BACKUP_TAKING_OVER
+	// A repeated call finds the claim of this cluster's own unfinished take-over, and reuses it.
 	if !c.TakeOver || c.Owner != self.Owner || !unfinished {
 		if err := l.checkOwnerStopped(ctx, c, force); err != nil {
 			return 0, err
@@ -68,6 +69,8 @@ func (l *Leader) Reclaim(ctx context.Context, force bool) error {
 	})
 }
 
+// reclaim claims the next generation with a new owner token. It commits the token before it stores the claim,
+// so that a later leader recognizes the claim.
 func (l *Leader) reclaim(ctx context.Context, force bool) error {
 	self, err := l.identity(ctx)
 	if err != nil {
