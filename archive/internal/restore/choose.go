@@ -9,6 +9,11 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/archive/api"
 )
 
+// This file chooses the point to restore. Lists of points are ordered oldest first, and their entries
+// (format.PointInfo) come from the points' names, without a download. Deletion is set on a point that lacks
+// or excludes a topic of its predecessor, or that follows a loss of records. Round.Generation changes when
+// the store is claimed again, possibly by a cluster with other topics.
+
 // predecessorReads limits the points that are read only to warn about an earlier topic.
 const predecessorReads = 20
 
@@ -26,6 +31,7 @@ func (c *choice) warnNewer(partial string) {
 	c.warn("recovery point %s is newer, but some of its partitions are behind: to use it, pass --at %[1]s", partial)
 }
 
+// chooseForCluster returns the point that by names, or else the newest matching one that is not partial.
 func (s *Service) chooseForCluster(ctx context.Context, by api.Selector) (c choice, err error) {
 	points, err := format.ListPoints(ctx, s.Store)
 	if err != nil {
@@ -36,6 +42,7 @@ func (s *Service) chooseForCluster(ctx context.Context, by api.Selector) (c choi
 		return c, err
 	}
 	points = matching(points, by)
+	// Select skips partial points unless one is named, and matching does not, so a newer match is partial.
 	if points[len(points)-1] != info {
 		c.warnNewer(points[len(points)-1].Name())
 	}
@@ -43,6 +50,7 @@ func (s *Service) chooseForCluster(ctx context.Context, by api.Selector) (c choi
 	if err != nil || len(c.point.Topics) > 0 {
 		return c, err
 	}
+	// A new cluster that was given an unused prefix has backed up its own empty state there.
 	if c.point.ClusterID == s.View().ClusterID() && by.Point == "" {
 		return c, fmt.Errorf("recovery point %s is this cluster's own and has no topics: check object.storage.url, including its prefix, "+
 			"or pass --at with a name from `barnabas backup list`", info.Name())
@@ -69,6 +77,8 @@ func (s *Service) chooseForTopic(ctx context.Context, name string, by api.Select
 		_, err := format.Select(all, by) // it explains why
 		return c, err
 	}
+	// The search runs from the newest point backwards. partial names the newest point in which the topic is
+	// partial. excluded means that a point already visited has the topic with backup.enable=false.
 	partial, excluded := "", false
 	for len(points) > 0 {
 		if c.point, err = format.ReadPoint(ctx, s.Store, points[len(points)-1].Key()); err != nil {
@@ -80,6 +90,7 @@ func (s *Service) chooseForTopic(ctx context.Context, name string, by api.Select
 		case t.Excluded:
 			excluded, points = true, beforeDeletion(points)
 		case excluded:
+			// This point predates the exclusion and may be stale, so the operator must ask for it.
 			return c, fmt.Errorf("topic %s is excluded from the backup by backup.enable=false: to restore it as it was before that, pass --at %s",
 				name, c.point.Name())
 		case isPartial(t) && by.Point == "":
@@ -102,7 +113,10 @@ func (s *Service) chooseForTopic(ctx context.Context, name string, by api.Select
 	return c, fmt.Errorf("topic %s is in no matching recovery point: check the name and --at, and see `barnabas backup list`", name)
 }
 
-// beforeDeletion drops the last point, and those before it that cannot have any other topic.
+// beforeDeletion drops the last point, and those before it that cannot have any other topic. Within a
+// generation, a topic disappears, or has its records excluded, only at a point that has Deletion set. What
+// the last point lacks is therefore lacking in every point back to the latest such one, and those need not be
+// downloaded.
 func beforeDeletion(points []format.PointInfo) []format.PointInfo {
 	i := len(points) - 1
 	for i > 0 && !points[i].Deletion && points[i].Round.Generation == points[i-1].Round.Generation {

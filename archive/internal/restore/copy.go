@@ -39,6 +39,8 @@ type pendingBlock struct {
 	err error
 }
 
+// run copies the chain to the replica, whose local log begins at start. That is above the chain's start for a
+// partition that stays tiered. The replica decides where the copy resumes after an earlier attempt.
 func (c *copier) run(ctx context.Context, start id.Offset) (err error) {
 	base := tier.RestoreBase{Start: start, EpochBefore: -1, ReplacedBy: c.source.ReplacedBy, DeletesFrom: c.source.DeletesFrom}
 	if start > c.source.Start { // the segment objects stay remote
@@ -97,11 +99,15 @@ func (c *copier) copyBlock(ctx context.Context, b pendingBlock, batches []byte) 
 	})
 	switch {
 	case inCommittedGap:
+		// Another replica or an earlier attempt gave these offsets up. All replicas must skip the same ones,
+		// even if the block is readable now.
 	case b.err != nil:
 		if err := c.checkSkippable(b.Span, b.err); err != nil {
 			return err
 		}
 	default:
+		// A gap needs an offset for the marker of each open transaction. If it is too small for them, this
+		// intact block is given up too.
 		if err := c.finishGap(ctx, false); err == nil {
 			return c.to.Append(batches, b.ModTime)
 		} else if !errors.Is(err, tier.ErrGapTooSmall) {

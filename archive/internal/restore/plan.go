@@ -15,7 +15,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// plan builds the command that restores a point. It does no I/O.
+// plan builds the command that restores a point. It does no I/O. source is the metadata in the point's
+// snapshot, and target is that of this cluster. The add methods fill in restore, and collect warnings.
 type plan struct {
 	choice
 	source, target *state.View
@@ -155,6 +156,8 @@ func (p *plan) addTopic(t *format.Topic, name string, topicID id.TopicID, keepRe
 	return nil
 }
 
+// restoredPartition describes what the replicas download: the offsets [LocalStart, End). If the segment
+// objects stay remote, they become the partition's tier row, and only the tail is downloaded.
 func restoredPartition(c *format.Chain, keepRemote bool) *statepb.RestoredPartition {
 	p := &statepb.RestoredPartition{Start: int64(c.Start), LocalStart: int64(c.Start), End: int64(max(c.Start, c.End)),
 		Bytes: c.Bytes(), LastEpoch: int32(c.LastEpoch), Partial: c.Partial}

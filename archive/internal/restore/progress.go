@@ -78,6 +78,7 @@ func addPending(r *api.Restore, v *state.View, t restoredTopic, downloads map[re
 			row, ok := v.Broker(b)
 			d := downloads[replicaID{b, t.ID, n}]
 			done, live = max(done, d.Bytes), live || ok && row.Liveness == state.Live
+			// An error that asks for --skip-corrupt is outdated once the restore allows skipping.
 			if remedied := t.origin.SkipCorrupt && strings.HasSuffix(d.Error, skipRemedy); d.Error != "" && !remedied {
 				r.Errors = append(r.Errors, fmt.Sprintf("%s-%d on broker %d: %s", t.Name, n, b, d.Error))
 			}

@@ -3,6 +3,15 @@
 // A Service, on the Raft leader, turns a point into one RestoreBackup command. All further state is
 // in the metadata, so a restore survives the loss of any process. Each replica then fills its log
 // through a Downloader.
+//
+// A recovery point holds a metadata snapshot and, for each partition, a chain: a manifest of segment objects
+// and a tail of further blocks. A chain is partial if its upload did not reach the point's time, and a point
+// is partial if any chain is. An object is lost if it is missing or corrupt. With --skip-corrupt, a download
+// gives up the offsets in lost objects, and commits them to the metadata as a gap.
+//
+// A cluster restore is either a take-over, which claims the store and continues the backup, or a drill, which
+// never writes to the store. A request that repeats an earlier restore attaches to it: it only reports the
+// progress.
 package restore
 
 import (
