@@ -48,6 +48,8 @@ func (r *Reader) Block(l tier.RemoteLog, offset id.Offset, wake chan<- struct{})
 		return nil, err
 	}
 	b, err := r.blocks.get(w.blocks[i], wake)
+	// A caller without wake starts no download. A miss on a window's first block may be a single fetch, so it
+	// starts no read-ahead either.
 	if wake != nil && (err == nil || i > 0 && errors.Is(err, tier.ErrPending)) {
 		r.readAhead(l, w, i)
 	}
@@ -59,6 +61,8 @@ func (r *Reader) Block(l tier.RemoteLog, offset id.Offset, wake chan<- struct{})
 
 // readAhead prefetches what follows block i of a window.
 func (r *Reader) readAhead(l tier.RemoteLog, w *window, i int) {
+	// The next window begins at block handover. It is requested maxAhead blocks before the consumer gets
+	// there.
 	if handover := windowBlocks - maxAhead; len(w.blocks) == windowBlocks && i >= handover-maxAhead {
 		r.windows.prefetch(windowKey{l.Manifest, w.blocks[handover].Base})
 	}

@@ -47,6 +47,8 @@ type cache[K comparable, V any] struct {
 	mu      sync.Mutex
 	entries map[K]*entry[K, V]
 
+	// mu guards the stages and the entries too. Each entry is in exactly one stage. It is unread from the end
+	// of its load, even a failed one, until it is consumed or abandoned, and then idle.
 	queued, loading, unread, idle stage
 }
 
