@@ -89,6 +89,8 @@ func (c *Checker) checkExistence(ctx context.Context, refs []Reference, report *
 		}
 	}
 	err := c.Store.List(ctx, format.ObjectPrefix, func(o store.Object) error {
+		// An object that nothing references has the minimum size 0, so deleting it from unproven does
+		// nothing.
 		if o.Size >= unproven[o.Key] {
 			delete(unproven, o.Key)
 		} else {

@@ -103,6 +103,7 @@ func (s *scan) chain(ctx context.Context, p partition, from id.Offset) (id.Offse
 	}
 	next, previous := max(from, p.chain.Start), ""
 	for block, err := range p.chain.Blocks(ctx, s.store, next) {
+		// A step ends only between objects, and only after it has checked one, so that it makes progress.
 		if previous != "" && block.Key != previous && s.exhausted() {
 			return next, nil
 		}

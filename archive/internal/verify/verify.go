@@ -3,6 +3,11 @@
 //
 // A verification is a series of short steps. The client holds the cursor between them, so it
 // survives a change of controller. A Checker is the cheaper counterpart that runs periodically.
+//
+// A point references a metadata snapshot and one chain per partition. A chain is a manifest, which lists
+// segment objects directly or through pages, and a tail of blocks in packs. A tier row is a partition's entry
+// in the metadata that names the manifest of its remote records. An object is lost if it is missing or
+// corrupt. A suspect is an object that is known to be lost or that a broker has failed to read.
 package verify
 
 import (
