@@ -43,6 +43,7 @@ func (b *bucket) put(a *attempt, key string, data []byte, exclusive bool) error 
 	defer source.end()
 	info, err := b.core.PutObject(a.ctx, b.name, b.prefix+key, a.watch(source), int64(len(data)),
 		base64.StdEncoding.EncodeToString(sum[:]), "", options)
+	// A successful upload needs no second look if its ETag is its MD5 sum, or ETags are known to be opaque.
 	if err != nil || strings.EqualFold(info.ETag, hex.EncodeToString(sum[:])) || info.ETag != "" && b.opaqueETags.Load() {
 		return err
 	}

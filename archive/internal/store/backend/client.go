@@ -180,6 +180,7 @@ func (c *Client) try(ctx context.Context, op store.Op, key string, do request) e
 	a := startAttempt(ctx, c.timeout)
 	defer a.end()
 	size, err := do(a)
+	// ctx is the caller's context. a.ctx also ends when the attempt has made no progress for c.timeout.
 	var failure *store.Error
 	switch {
 	case err == nil:

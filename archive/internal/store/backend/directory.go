@@ -148,6 +148,7 @@ func (d *directory) readDir(a *attempt, dir, prefix string) (objects []store.Obj
 	for _, name := range names {
 		key := path.Join(dir, name)
 		matches := strings.HasPrefix(key, prefix)
+		// Besides what is unrelated to prefix, this skips incomingDir and the file system's own entries.
 		if !matches && !strings.HasPrefix(prefix, key+"/") || strings.HasPrefix(name, ".") || key == "lost+found" {
 			continue
 		}
