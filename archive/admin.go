@@ -66,6 +66,8 @@ func (l *leader) list(ctx context.Context) (*api.Response, error) {
 	return resp, nil
 }
 
+// restore runs start while no round runs and no point expires, so that the chosen point still exists when the
+// restore is committed. A dry run commits nothing, and need not wait.
 func (l *leader) restore(
 	ctx context.Context, req api.Request, start func(context.Context, api.Request) (*api.Response, error),
 ) (resp *api.Response, err error) {
@@ -82,6 +84,8 @@ func (l *leader) restore(
 	return resp, err
 }
 
+// verify runs one step of a verification. If this cluster owns the backup, it also reports the missing and
+// corrupt objects to the rounds, even without req.Repair.
 func (l *leader) verify(ctx context.Context, req api.Request) (*api.Response, error) {
 	owner := l.raft.View().BackupMode() == statepb.BackupMode_BACKUP_ACTIVE
 	if req.Repair && !owner {
@@ -105,6 +109,8 @@ func (l *leader) verify(ctx context.Context, req api.Request) (*api.Response, er
 	var withGaps []state.TopicIDPartition
 	for i := range resp.Verification.Problems {
 		p := &resp.Verification.Problems[i]
+		// Metadata can always be written again, and so can records that are still on disk. Those that a
+		// tiered partition may have evicted count as repaired only if the round has replaced their object.
 		p.Repairing = p.Topic == ""
 		if t, ok := v.Topic(p.Topic); ok && p.Partition < t.Partitions {
 			if p.Kind == api.Gap {
