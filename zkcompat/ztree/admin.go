@@ -49,6 +49,7 @@ func (v View) planAdmin(w Write) (p Plan, ok bool) {
 	default:
 		return Plan{}, false
 	}
+	// These plans omit partitions that are missing or need no change, which a lagging view would get wrong.
 	p.Current = true
 	return p, true
 }

@@ -73,6 +73,7 @@ func (v View) May(a *Asker, want Access, path string) bool {
 	case !Kafkas(path):
 		return v.permits(a, want, path)
 	case path != "/" && !isMemberACL(want, path) && !v.permits(a, want, path):
+		// Kafka's znodes need both their znode ACL, checked here, and the Kafka ACLs below.
 		return false
 	case want == See: // a create would reveal existence anyway
 		return v.May(a, Read, path) || v.May(a, Create, path)
@@ -217,6 +218,8 @@ func (v View) needs(want Access, path string) [][]acl.Need {
 	return one(acl.OnCluster(acl.Describe))
 }
 
+// one requires a single permission. Only super users hold the zero Need, and a Need with an empty name is met
+// by the permission on any resource of its type.
 func one(n acl.Need) [][]acl.Need { return [][]acl.Need{{n}} }
 
 func onTopic(op acl.Operation, name string) acl.Need {

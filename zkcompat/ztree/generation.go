@@ -11,6 +11,11 @@ import (
 // (state.Legacy). All members therefore compute their assignment from the same input, and learn of
 // a change only when it is complete. A member's own registration is always live, as is the whole
 // tree for other clients.
+//
+// "Shown" means as a generation presents it. g.Shows returns a member's registration in g, or nil. g.All is
+// its list of all topics, which applies if g.AllTopics is set. g.Omitted holds the partitions that its
+// partition maps leave out because Kafka-protocol members held them. viewer returns the reader's member if it
+// has a member view (memberview.go), and otherwise nil.
 
 // Gated reports whether o sees path through a generation, and that generation's zxid. If so,
 // changes to the live znode do not fire o's watches.
@@ -153,6 +158,7 @@ func (v View) shownNode(path string, g *state.Legacy, o Observer) (Node, bool) {
 	t, ok := v.s.Topic(name)
 	switch {
 	case !ok || st.Partitions == 0 || t.ID != st.ID:
+		// The topic is gone, did not exist for the generation, or has been created again since.
 		return Node{}, false
 	case viewer != nil && kind == topicRoot:
 		return v.assignedTopic(t, viewer.View.Assigned), true
@@ -165,6 +171,7 @@ func (v View) shownNode(path string, g *state.Legacy, o Observer) (Node, bool) {
 		s.NumChildren, s.Cversion, s.Pzxid = st.Partitions, st.Partitions, min(s.Pzxid, int64(g.Zxid))
 		return Node{Stat: s}, true
 	}
+	// The topic has grown since the generation, so the new partitions and the zxid of that change are hidden.
 	data := v.topicJSON(t, st.Partitions)
 	s := stat(&t.Stat, len(data))
 	s.Mzxid = min(s.Mzxid, int64(g.Zxid))

@@ -13,6 +13,11 @@ import (
 // A member with its own view (state.MemberView) sees only itself in the member list, and only its
 // assigned partitions in each topic's znode. A change of its assignment is signalled as one change of
 // the member list, however many topics it involves. Its topics' znodes never fire a data event.
+//
+// In a view, Assigned and Revoking are the partitions that the member holds, and Target those that it should
+// have. Stalled means that it has not followed its view for some time. Notified is the zxid at which its
+// watch on the member list last fired. An interim generation is one that all members share, and whose
+// partition maps omit what Kafka-protocol members held (state.Legacy.Omitted).
 
 // viewer returns o's member if that has its own view in g, or else nil.
 func (v View) viewer(g *state.Legacy, o Observer) *state.Shown {
@@ -71,6 +76,8 @@ func (v View) incoming(g *state.Legacy, o Observer, view *state.MemberView) (fro
 		case holding.Owner == nil: // the coordinator is about to pass it on
 			from |= jvmconsumer.ActiveConsumer
 		case owner == nil, owner == view, owner.Progress == state.RebalanceFailing:
+			// The holder has no view, is this member itself, or keeps failing to rebalance. Waiting would not
+			// help.
 		case !owner.Stalled:
 			from |= jvmconsumer.ActiveConsumer
 		case failuresAreKnown:

@@ -30,6 +30,8 @@ type configDoc struct {
 	Config  map[string]string `json:"config"`
 }
 
+// planConfig plans a write to the configuration that p names. The state machine checks the version, and
+// repeats the check for existence (CreateOnly, ExistsOnly).
 func (v View) planConfig(w Write, p state.Path) Plan {
 	if w.Op == OpSetACL || w.hasCreateFlags() {
 		return v.planReadOnly(w)
@@ -41,6 +43,7 @@ func (v View) planConfig(w Write, p state.Path) Plan {
 		set.RemoveRow = true
 		return plan
 	}
+	// written is the configuration as it will be rendered, whose size the reply's Stat needs.
 	var written state.Config
 	plan.length = len(configJSON(&written))
 	plan.user = p.Type == "users"

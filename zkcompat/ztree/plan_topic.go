@@ -37,12 +37,15 @@ func (doc *topicDoc) assignments() ([]*statepb.Assignment, error) {
 	return out, nil
 }
 
+// planTopic plans a write to a topic's znode or to one below it, whose remaining path is p.Rest.
 func (v View) planTopic(w Write, p state.Path, topicID []byte) Plan {
 	writesAssignments := len(p.Rest) == 0 && (w.Op == OpCreate || w.Op == OpSetData)
 	if !writesAssignments || w.hasCreateFlags() {
 		return v.planReadOnly(w)
 	}
 	t, exists := v.s.Topic(p.Topic)
+	// An internal topic cannot be written. But where the client can see its znode, which depends on the
+	// feature level (HasZnodes), a create fails with NODE_EXISTS as for any other topic.
 	createsVisibleZnode := w.Op == OpCreate && exists && v.s.HasZnodes(p.Topic)
 	switch {
 	case state.InternalTopic(p.Topic) && !createsVisibleZnode:
@@ -68,6 +71,7 @@ func (v View) planTopic(w Write, p state.Path, topicID []byte) Plan {
 			w.Path, reassignPath)
 	}
 	if w.Op == OpCreate {
+		// Old tools write /config/topics/<topic> before they create the topic. KeepConfig preserves that.
 		plan := command(&statepb.Command{Body: &statepb.Command_CreateTopic{CreateTopic: &statepb.CreateTopic{
 			Name: p.Topic, TopicId: topicID, Assignments: assignments, KeepConfig: true}}})
 		plan.Path = w.Path
@@ -117,6 +121,8 @@ func (v View) planGrowth(w Write, t *state.Topic, assignments []*statepb.Assignm
 		grow.NextVersion = w.Version + 1 // 0 for a write with version -1, which matches any
 	}
 	plan := command(&statepb.Command{Body: &statepb.Command_CreatePartitions{CreatePartitions: grow}})
+	// The command holds only the partitions from t.Partitions on. If another write adds partitions first, it
+	// is STALE, and Moved has the caller plan again from a newer view.
 	plan.Moved = true
 	plan.length = length
 	return plan

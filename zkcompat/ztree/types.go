@@ -12,6 +12,10 @@
 // znode under /consumers/<group>/ids, and a claim creates one under owners. A row is a record in a
 // metadata table.
 //
+// A member view (memberview.go) is a member's own version of a generation, with only the partitions that the
+// coordinator has assigned to it. A dialect is the client library that wrote a registration. A feature level
+// (state.View.Level) enables a command once all nodes support it.
+//
 // The package does no I/O, and a View is immutable and safe for concurrent use. It follows Kafka
 // 0.8 to 1.1 and org.apache.zookeeper.server.DataTree 3.9.5.
 package ztree
