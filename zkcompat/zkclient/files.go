@@ -123,6 +123,7 @@ func ReadFiles(dirs ...string) (*Files, error) {
 			return nil, fmt.Errorf("%s: %w", l.name, err)
 		}
 	}
+	// An older snapshot may replace an unreadable one only if the logs reach the latter's zxid.
 	if len(broken) > 0 && f.lacks(snaps[len(snaps)-1].zxid) {
 		return nil, fmt.Errorf("%w, and no log has its changes after zxid %#x: %s", broken[0], f.Zxid, otherFiles)
 	}
@@ -138,8 +139,8 @@ func ReadFiles(dirs ...string) (*Files, error) {
 
 const otherFiles = "specify both dataDir and dataLogDir, or use the files of another server"
 
-// lacks reports whether zxid is a transaction that has not been read. A zxid's upper half is the
-// leader epoch, and its lower half a counter from 1.
+// lacks reports whether zxid is a transaction that has not been read. A zxid's upper half is the leader
+// epoch, and its lower half a counter from 1, so one whose counter is 0 names no transaction.
 func (f *Files) lacks(zxid int64) bool { return zxid > f.Zxid && uint32(zxid) > 0 }
 
 func newFiles() *Files {
@@ -169,6 +170,9 @@ func unpacked(name string) ([]byte, error) {
 	return b, nil
 }
 
+// readSnapshot loads a snapshot: its sessions, its table of ACLs, its znodes up to the end marker "/", and an
+// Adler-32 checksum. The root's path is "". A snapshot is fuzzy: ZooKeeper writes it while applying changes,
+// so it may include some that are later than the zxid in its name.
 func (f *Files) readSnapshot(name string) error {
 	b, err := unpacked(name)
 	if err != nil {
