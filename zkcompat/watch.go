@@ -12,6 +12,17 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
+// This file stores the watches and fires them. Server.apply calls fire for each event of a log entry, or
+// reset after a snapshot, with Server.gate locked for writing.
+//
+// A group member may see a path through its group's generation (Tree.Gated). Changes to the live znode then
+// leave its one-time watches armed. They fire when a new generation changes the path (the event ztree.Shown),
+// or when the session leaves its group (ztree.Left). Those events, like a snapshot, do not say what a client
+// has missed, so fireMissed derives it from the zxid at which each watch was set.
+//
+// A client gets an event only if it may read the watched znode (conn.may). The event of a single change also
+// requires that it may list the child that changed (conn.mayNotify).
+
 // table is a kind of watch. exists and getData share one (ZooKeeper's dataWatches).
 type table uint8
 
@@ -99,7 +110,8 @@ func (w *watches) arm(t table, path string, n watch) (armed int, evicted *conn) 
 	return armed, evicted
 }
 
-// take removes and returns the watches on a path for which keep is false.
+// take removes and returns the watches on a path for which keep is false. A nil keep takes them all. keep
+// runs with mu held, and may modify the watch.
 func (w *watches) take(t table, path string, keep func(*watch) bool) []watch {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -160,8 +172,8 @@ func (w *watches) persisting() (all []*conn) {
 	return all
 }
 
-// find reports whether c watches clientPath, a path including the chroot, and optionally removes the
-// watch.
+// find reports whether c watches clientPath, a path including the chroot. It serves both checkWatches and
+// removeWatches: with drop, it also removes the watch.
 func (w *watches) find(t table, c *conn, clientPath string, drop bool) bool {
 	w.mu.Lock()
 	_, armed := c.armed[t][clientPath]
@@ -308,6 +320,8 @@ func (p *watchBudget) spend(c clock.Clock) bool {
 // in it and adds the others. Clients whose watches exceed the watchBudget are disconnected.
 func (s *Server) send(t table, n notification, typ jute.EventType, notified map[recipient]bool) {
 	path := n.watched
+	// inTime charges the budget for a watch that stays armed. Once that is spent, it adds the watch's
+	// connection to late, to be closed below.
 	var late []*conn
 	inTime := func(w *watch) bool {
 		ok := s.watchBudget.spend(s.cfg.Clock)
@@ -317,9 +331,14 @@ func (s *Server) send(t table, n notification, typ jute.EventType, notified map[
 		return ok
 	}
 	taken := s.watches.take(t, path, func(w *watch) bool {
-		_, gated := s.tree.Gated(path, w.c.observer()) // such watches fire in generationPublished instead
-		// A one-time watch also stays armed if its client is not authorized for the event.
-		return gated || !w.c.mayNotify(n.tree, path, n.changed) && inTime(w)
+		if _, gated := s.tree.Gated(path, w.c.observer()); gated {
+			return true // it fires in generationPublished instead
+		}
+		if w.c.mayNotify(n.tree, path, n.changed) {
+			return false
+		}
+		// The client is not authorized for the event, so its watch stays armed while the budget lasts.
+		return inTime(w)
 	})
 	persistent := s.watches.persistent(t, path, func(w *watch) bool {
 		return inTime(w) && w.c.mayNotifyPersistent(n.tree, path, n.changed)
@@ -410,8 +429,9 @@ func (s *Server) reset(before Tree) {
 	}
 }
 
-// compare fires the events that can only be derived from the tree before a snapshot. The clients
-// stayed connected, so they must see a deletion even if the znode was recreated.
+// compare fires the events that can only be derived from the tree before a snapshot. The clients stayed
+// connected, so they must see a deletion even if the znode was recreated. If neither tree has the znode, it
+// may have existed in between, so compare disconnects the clients that await its creation.
 func (s *Server) compare(t table, path string, before Tree) {
 	was, had := before.Node(path, ztree.Observer{})
 	is, has := s.tree.Node(path, ztree.Observer{})
@@ -429,7 +449,8 @@ func (s *Server) compare(t table, path string, before Tree) {
 	}
 }
 
-// fireMissed fires the watches on path that have missed a change, and leaves the others armed.
+// fireMissed fires the watches on path that have missed a change, and leaves the others armed, as well as
+// those for which skip is true. skip may be nil. The caller holds Server.gate for writing.
 func (s *Server) fireMissed(t table, path string, skip func(*watch) bool) {
 	type firing struct {
 		watch
@@ -446,6 +467,7 @@ func (s *Server) fireMissed(t table, path string, skip func(*watch) bool) {
 			return true // to this client the topic still does not exist
 		}
 		typ := missed(s.tree, t, path, w.c.observer(), w.zxid, w.absent)
+		// For a consumer with a member view, the state of its rebalance decides whether this watch fires.
 		if t == childTable && jvmconsumer.IsMemberList(path) {
 			typ = w.memberListEvent(s.tree, path, typ)
 		}
