@@ -28,6 +28,7 @@ const maxConnectFrame = 1024
 // conn is a client connection with up to three goroutines: run reads frames, drain executes queued
 // requests in order, and flush writes output. The last two exit when they have no work, so an idle
 // connection costs one goroutine. This file has the first two, and output.go has the third.
+// Some connections also run storeProgress (memberviews.go) or expireReadOnly (readonly.go).
 //
 // A connection moves through three states, never backwards:
 //

@@ -13,6 +13,11 @@
 // currently reads from. A transaction is a multi request, and its parts are its operations. A
 // feature level (state.MultiLevel and others) enables commands once all nodes support them.
 //
+// A member view (jvmconsumer.View) replaces the generation's shared view for a JVM consumer whose partitions
+// the coordinator assigns: the consumer sees only itself and those partitions. A dialect is the client
+// library that wrote a registration. A chroot (Config.Chroots) is an alias of the root, and is cut from a
+// client's path to find the znode.
+//
 // Two kinds of ACL apply: each znode's own ZooKeeper ACL and, with an authorizer, Kafka's ACLs on
 // the paths of topics, groups and configurations.
 //
@@ -35,6 +40,8 @@
 //
 // Only the Raft leader expires sessions. Each node reports its active sessions to the leader
 // (TouchReport), and stops responding to clients while those reports go unacknowledged.
+//
+// A comment that starts with "plant:" defines a deliberate bug for the tests; see docs/TESTING.md.
 //
 // # Concurrency
 //

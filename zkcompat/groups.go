@@ -12,6 +12,9 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
+// This file holds the calls of StateBackend that concern consumer groups. The group coordinator holds a
+// command by returning from Coordinator.Do only once the client may continue.
+
 // AwaitRead implements Backend. A member's offset read waits until the partition's owner from an
 // earlier generation has committed and released it, because ZooKeeper-based consumers read offsets
 // before they claim. Non-members never wait.
@@ -62,7 +65,8 @@ func (b *StateBackend) explainSharedView(ctx context.Context, c Caller, report *
 	return err == nil && r.Code == statepb.Code_OK
 }
 
-// AwaitPart implements Backend.
+// AwaitPart implements Backend. It sends the write to the coordinator as a transaction of one part, which the
+// coordinator holds like the write itself, but does not apply.
 func (b *StateBackend) AwaitPart(ctx context.Context, c Caller, w Write) (Result, error) {
 	plan := ztree.New(b.view.Load()).Plan(planned(w), nil)
 	if !plan.Coordinator || b.cfg.Coordinator == nil {
@@ -80,6 +84,7 @@ func (b *StateBackend) AwaitPart(ctx context.Context, c Caller, w Write) (Result
 func (b *StateBackend) count(plan ztree.Plan, r *statepb.Result) {
 	switch {
 	case r.Code == statepb.Code_OK && r.Text != "":
+		// A success carries a text only if a gate dropped the write.
 		b.late.Add(1)
 	case r.Code == statepb.Code_NO_NODE && plan.Command.GetDeleteZnode() != nil:
 		if _, there := b.view.Load().Znode(plan.Command.GetDeleteZnode().Path); there {

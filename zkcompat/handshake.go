@@ -71,6 +71,7 @@ func (s *Server) commitContext(ctx context.Context) (context.Context, context.Ca
 	ctx, cancel := context.WithTimeout(ctx, slowCommitFactor*s.cfg.ConnectTimeout)
 	halfway := s.cfg.Clock.Boot() + s.cfg.ConnectTimeout/2
 	check := time.AfterFunc(s.cfg.ConnectTimeout, func() {
+		// The leader has acknowledged no touch report that was sent in the second half of the wait.
 		if time.Duration(s.acked.Load()) < halfway {
 			cancel()
 		}
@@ -81,7 +82,8 @@ func (s *Server) commitContext(ctx context.Context) (context.Context, context.Ca
 	}
 }
 
-// catchUp waits up to AheadWait for this node to reach the client's last seen zxid.
+// catchUp waits up to AheadWait for this node to reach the client's last seen zxid. It then makes the
+// published zxid the lowest that the connection's replies may carry.
 func (c *conn) catchUp(zxid int64) error {
 	ctx, cancel := context.WithTimeout(c.ctx, c.s.cfg.AheadWait)
 	defer cancel()

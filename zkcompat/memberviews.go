@@ -13,6 +13,12 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
+// This file connects a client's requests to its jvmconsumer.Tracker, which infers from them how far a JVM
+// consumer's rebalance has got (its progress). The connection feeds the tracker with reads and writes, and
+// acts on its decisions: it delays a read of a partition map, fires or mutes the watch on the member list, or
+// asks the coordinator to give the group the shared view in place of member views. The progress is stored in
+// the metadata, where it outlives the connection.
+
 // consumerTracker follows the rebalances of a connection's client, in case it is a consumer with a
 // member view. No other lock is taken while mu is held.
 type consumerTracker struct {
@@ -113,6 +119,8 @@ func (c *conn) awaitHandover(path string) bool {
 	c.consumer.with(func(t *jvmconsumer.Tracker) { hold, held = t.Hold(path) })
 	if held {
 		c.awaitGeneration()
+		// hold.Limit says which limit applies to the current view, or 0 if the read need not wait. Each pass
+		// waits until a shorter one applies.
 		for _, limit := range []time.Duration{jvmconsumer.LongHold, jvmconsumer.StartHold, jvmconsumer.BusyHold} {
 			inTime := c.awaitView(limit, func(v jvmconsumer.View) bool { return hold.Limit(v) < limit })
 			if !inTime { // the client reads what there is
@@ -164,8 +172,10 @@ func (c *conn) requestView(request jvmconsumer.Request, registration string) {
 	}
 }
 
-// memberListEvent returns the event of a watch on a group's member list after a publication, or 0.
-// missed is the event that the znode's change calls for. The caller holds Server.gate for writing.
+// memberListEvent returns the event of a watch on a group's member list after a publication, or 0. missed is
+// the event that the znode's change calls for. For a client with a member view, the tracker decides instead,
+// and a muted watch has its zxid advanced so that it does not report the same change later. The call may also
+// start storeProgress. The caller holds Server.gate for writing.
 func (w *watch) memberListEvent(t Tree, path string, missed jute.EventType) jute.EventType {
 	v, hasView := w.c.memberView(t)
 	due := missed == jute.NodeChildrenChanged

@@ -139,6 +139,8 @@ func (m multi) execute(ws []Write) (results []Result, ok bool) {
 			return nil, false
 		}
 	}
+	// A part that was refused above fails in the Backend's dry run. The reply thus has a result for each
+	// earlier part, and reports an earlier failure if there is one.
 	e := c.validator(c.s.published())
 	results, err := c.s.cfg.Backend.Multi(c.ctx, c.caller, ws, func(t Tree, w *Write) jute.Code {
 		if why != jute.OK && w.Op == refused.Op && w.Path == refused.Path {
@@ -176,6 +178,7 @@ func heldParts(t Tree, ws []Write) (registrations, claims []Write) {
 	return registrations, claims
 }
 
+// hasFilter reports whether a registration subscribes by a whitelist or blacklist instead of naming topics.
 func hasFilter(registration Write) bool {
 	reg, ok := state.ParseRegistration(registration.Data)
 	return ok && reg.Pattern != "static"

@@ -21,7 +21,9 @@ func verifier(password []byte) []byte {
 	return append([]byte(verifierMark), sum[:16-len(verifierMark)]...)
 }
 
-// credential returns what the metadata has stored for a session if password is the right one.
+// credential returns what the metadata has stored for a session if password is the right one. The state
+// machine compares the two. A session stores one of three things: the password itself, its verifier, or the
+// marker zkpassword.Derived, which means that the password is computed from the session ID.
 func credential(v *state.View, session id.SessionID, password []byte) []byte {
 	row, known := v.Session(session)
 	switch {

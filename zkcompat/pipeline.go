@@ -23,6 +23,10 @@ const (
 // pipeline combines consecutive write requests of one session into one command, so that they share
 // a disk sync. Each is authorized and planned against a dry run (state.Rehearsal) of those before
 // it. A request that needs more than that ends the pipeline and is executed alone.
+//
+// before is the metadata that planning began with, and stage is the dry run on top of it. Each step records
+// its outcome in the dry run; after any other outcome, the state machine applies no later step. Their
+// requests stay queued and are planned again. Only drain uses a pipeline.
 type pipeline struct {
 	backend   *StateBackend
 	caller    Caller
@@ -159,8 +163,10 @@ func (p *pipeline) add(r request, orders []writeOp) bool {
 	return true
 }
 
-// plan authorizes and plans a write. Denials are left to the single path, which catches up with the leader first. So are changes of Kafka's ACLs, because
-// they must apply to the next request.
+// plan authorizes and plans a write, and returns false if it must be executed alone. That holds for a denial,
+// which needs this node to catch up with the leader first, and for a change of Kafka's ACLs
+// (state.HoldsRights), which must apply to the next request. It also holds for a write that creates a quota,
+// that the coordinator may hold, or whose plan needs an up-to-date view (ztree.Plan.Current).
 func (p *pipeline) plan(w *Write) (ztree.Plan, bool) {
 	now := ztree.New(p.stage.View())
 	if makesQuota(*w) || state.HoldsRights(w.Path) {
@@ -177,7 +183,8 @@ func (p *pipeline) plan(w *Write) (ztree.Plan, bool) {
 	return plan, !plan.Coordinator && !plan.Current && state.Pipelinable(plan.Command)
 }
 
-// propose returns the outcome of the command, and the results of the requests that were applied. Those of a transaction end with the part that failed.
+// propose returns the outcome of the command, and the results of the requests that were applied. Those of a
+// transaction end with the part that failed.
 func (p *pipeline) propose(ctx context.Context) (overall Result, results [][]Result, err error) {
 	all, err := p.backend.propose(ctx, &statepb.Command{Level: feature.PipelinedWrites, Origin: p.caller.origin(),
 		Body: &statepb.Command_Multi{Multi: &statepb.Multi{Pipeline: p.steps}}})
@@ -191,6 +198,7 @@ func (p *pipeline) propose(ctx context.Context) (overall Result, results [][]Res
 			p.backend.count(plans[0], r)
 			results[i] = []Result{result(plans[0], r)}
 		case r.Code != statepb.Code_OK:
+			// r.Value is the index of the part that failed.
 			results[i] = append(make([]Result, r.Value), result(plans[r.Value], r))
 		default:
 			for j, part := range r.Parts {

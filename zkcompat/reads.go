@@ -41,7 +41,8 @@ func watched(op jute.Op) table {
 	return dataTable
 }
 
-// find authorizes and performs a read.
+// find authorizes and performs a read. A listing of a group's members also records its generation in
+// c.listed, so that their registrations stay readable. Only drain may call it.
 func (c *conn) find(t Tree, op jute.Op, path string) (f readResult, code jute.Code) {
 	if watched(op) == dataTable && c.hidesTopic(t, path) {
 		return f, jute.NoNode
@@ -132,6 +133,7 @@ func (c *conn) read(r request) {
 		} else {
 			f, code = c.find(t, r.Op, path)
 		}
+		// As in ZooKeeper, only exists can watch a znode that is missing.
 		if absent := code == jute.NoNode; req.Watch && (code == jute.OK || absent && r.Op == jute.OpExists) {
 			c.arm(t, watched(r.Op), as, path, absent)
 		}

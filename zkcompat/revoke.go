@@ -24,6 +24,7 @@ func (s *Server) revokeSessions(ctx context.Context) {
 	s.every(ctx, revokeInterval, func() {
 		s.gate.RLock()
 		t, due := s.tree, []*conn(nil)
+		// lists identifies the current Kafka ACLs. It is never 0, which in checkedACLs forces a check.
 		lists := uint64(t.State().ACLs()) + 1
 		for _, c := range s.bySession {
 			if c.checkedACLs.Load() != lists && c.authSettled() {
@@ -62,6 +63,7 @@ func (c *conn) unauthorizedPath(t Tree) string {
 	return ""
 }
 
+// endSession closes c's session, which is not authorized for path. It returns false if that must be retried.
 func (s *Server) endSession(ctx context.Context, c *conn, path string) bool {
 	ctx, cancel := s.commitContext(ctx)
 	defer cancel()

@@ -262,7 +262,8 @@ func (b *StateBackend) CloseSession(ctx context.Context, c Caller) (Result, erro
 	return Result{Code: codeOf(r.Code), Index: id.Index(r.Index)}, nil
 }
 
-// Sync implements Backend by committing a no-op, which is ordered after all acknowledged writes.
+// Sync implements Backend. Without StateConfig.CatchUp it commits a no-op, which is ordered after all
+// acknowledged writes.
 func (b *StateBackend) Sync(ctx context.Context) (id.Index, error) {
 	if b.cfg.CatchUp == nil {
 		return b.proposeNoOp(ctx)
@@ -294,6 +295,12 @@ const maxReplans = 10
 var errNoStat = errors.New("zkcompat: the write was applied, but its Stat is missing from the snapshot that this node installed")
 
 // Write implements Backend. Subscribe must have been called.
+//
+// It plans the write against the local view, which may lag. A plan without a command, or one that is
+// ztree.Plan.Current, is decided by that view alone, so it is made again after a Sync. The state machine
+// returns STALE if something that the command relied on has changed. If the plan says that it depends on such
+// metadata (Moved, Current), Write plans again. Otherwise the cause is the znode ACL in w.Judged, and the
+// caller must authorize the write again.
 func (b *StateBackend) Write(ctx context.Context, c Caller, w Write) (Result, error) {
 	end, err := b.throttleQuotaCreation(ctx, w)
 	if err != nil {
@@ -491,6 +498,7 @@ func (b *StateBackend) full(v *state.View, w *Write, c *statepb.Command) string 
 	if size <= free { // fits even as a new znode
 		return ""
 	}
+	// An existing znode needs space only for its growth, and may always shrink.
 	if z, there := v.Znode(w.Path); there {
 		switch w.Op {
 		case jute.OpSetACL:
@@ -564,6 +572,7 @@ func result(plan ztree.Plan, r *statepb.Result) Result {
 	if !plan.Coordinator { // a held write uses the tree's zxid, which covers what it waited for
 		res.zxid = id.ZXID(r.Zxid)
 	}
+	// Known is an error that counts as success. Its zero value is OK.
 	if r.Code == plan.Known {
 		res.Code = jute.OK
 	}

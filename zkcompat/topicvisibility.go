@@ -29,6 +29,8 @@ func (s *Server) watchTopicACLs(ctx context.Context, from Tree) {
 // differ under the new rules. Consumers with a topic filter depend on this.
 func (s *Server) notifyTopicVisibility(before, now *acl.Rules) {
 	const path = "/brokers/topics"
+	// moved says for each watching client whether its visible topics differ. The first take keeps every
+	// watch, and only collects the clients.
 	moved := map[acl.Client]bool{}
 	s.watches.take(childTable, path, func(w *watch) bool {
 		moved[w.c.who.Load().Client] = false

@@ -34,6 +34,8 @@ func (b *StateBackend) Multi(ctx context.Context, c Caller, ws []Write, examine 
 	defer end()
 	for try := range maxReplans {
 		t := b.rehearse(c, ws, examine)
+		// The dry run alone has decided something if there is nothing to propose, if a write has a result but
+		// no subcommand, or if a plan omits what the local view does not call for.
 		decidedLocally := len(t.command.Parts) == 0 || len(t.parts) < len(t.results) || t.current
 		if decidedLocally && try == 0 { // a local decision must reflect all acknowledged writes
 			if _, err := b.Sync(ctx); err != nil {
@@ -134,6 +136,8 @@ func (b *StateBackend) rehearse(c Caller, ws []Write, examine func(Tree, *Write)
 		}
 		t.results = append(t.results, Result{Path: plan.Path, Index: before.Index()})
 		r := dryRun.Do(int64(c.Session), plan.Command)
+		// The error counts as success, as for the deletion of a missing topic. The subcommand is omitted,
+		// because it would fail the whole command.
 		if r.Code == plan.Known && r.Code != statepb.Code_OK {
 			continue
 		}
@@ -144,6 +148,7 @@ func (b *StateBackend) rehearse(c Caller, ws []Write, examine func(Tree, *Write)
 		t.command.Parts = append(t.command.Parts, plan.Command)
 		t.parts = append(t.parts, part{write: i, plan: plan})
 		if r.Code != statepb.Code_OK {
+			// The later writes are not planned. If this one succeeds after all, the command is STALE.
 			t.command.Unfinished = i < len(ws)-1
 			break
 		}
@@ -199,6 +204,8 @@ func (t *transaction) settle(ws []Write, r *statepb.Result) bool {
 		t.results[len(t.results)-1].zxid = id.ZXID(r.Zxid)
 		return true
 	}
+	// r.Value is the index of the subcommand that failed. If its error counts as success, the metadata has
+	// changed since the dry run, and the next plan omits it.
 	refused := t.parts[r.Value]
 	if r.Code == refused.plan.Known {
 		return false

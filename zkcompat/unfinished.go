@@ -30,6 +30,8 @@ func (u *unfinished) holds(c *conn, bytes int) {
 	}
 }
 
+// note updates c's entry. It removes and returns the oldest frames that exceed the limit, whose connections
+// the caller closes without holding mu.
 func (u *unfinished) note(c *conn, bytes int) (giveWay []partialFrame) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

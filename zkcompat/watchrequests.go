@@ -9,6 +9,9 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
+// In this file, the variable "shown" is a path as the client names it, and "as" is its chroot, if any. A watch
+// is absent if the client saw no znode when it set it. watch.go stores and fires the watches.
+
 // watchRequest handles setWatches, addWatch, checkWatches and removeWatches.
 type watchRequest struct {
 	c *conn
@@ -42,6 +45,8 @@ func (w watchRequest) restore() {
 	denied := "" // the first path that the client may not read
 	rearm := func(tab table, absent bool) func(Tree, string) {
 		return func(t Tree, shown string) {
+			// A topic that is hidden from the client still counts as absent, so its watch is set without an
+			// event.
 			if as, path := c.s.cutChroot(shown); absent && c.hidesTopic(t, path) {
 				c.arm(t, tab, as, path, absent)
 			} else if c.may(t, ztree.Read, path) {
@@ -96,6 +101,7 @@ func (w watchRequest) add() {
 		return
 	}
 	w.c.replyWith(func(t Tree) (int32, jute.Code) {
+		// Mode 0 is a persistent watch, and mode 1 a recursive one.
 		w.arm(t, persistentTable+table(req.Kind), req.Path)
 		return w.r.Xid, jute.OK
 	}, func(b []byte) []byte { return jute.AppendInt(b, int32(jute.OK)) })

@@ -10,6 +10,10 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
+// A single write is decoded (newWriteOp), validated and authorized against the published tree
+// (writeValidator), and passed to the Backend. Its reply is sent once the published tree includes it.
+// Transactions (multi.go) and pipelines (pipeline.go) use the same steps.
+
 // writeOp is a Write with the details needed to encode its response.
 type writeOp struct {
 	Write
@@ -38,6 +42,7 @@ func (s *Server) newWriteOp(op jute.Op, r jute.Record) (o writeOp, code jute.Cod
 			o.TTL = q.TTL
 		}
 	case *jute.Path:
+		// This is deleteContainer, which has no version and must not delete an ephemeral znode.
 		o.Op = jute.OpDelete
 		o.Path = q.Path
 		o.Version = -1
@@ -218,6 +223,7 @@ func (e *writeValidator) may(now Tree, want ztree.Access, path string) bool {
 	return ztree.New(now.State()).May(&e.by, want, path)
 }
 
+// check validates the path, TTL and ACL of w. It replaces w.ACL with its normalized form (see fixACL).
 func (e *writeValidator) check(now Tree, w *Write) jute.Code {
 	switch w.Op {
 	case jute.OpDelete:
