@@ -95,6 +95,7 @@ func matchingEnd(own, leader Summary, d *digests) id.Offset {
 	if leader.CompactedTo == 0 && own.CompactedTo > leader.Start { // the replica's gaps may be lost segments
 		return 0
 	}
+	// The replica can reproduce a mark only between its log start or compaction point and its log end.
 	marks := slices.DeleteFunc(slices.Clone(leader.Marks), func(m Mark) bool { return m.Offset < own.comparableFrom() || m.Offset > own.End })
 	matching := 0 // how many of the marks begin or end a range that is equal
 	if len(marks) > 0 {

@@ -48,6 +48,8 @@ func (m *Bookmark) ReadRecords(ctx context.Context, dir string, bytesPerSecond i
 			return fn(b, rec)
 		})
 	}
+	// errChanged means that Kafka has replaced a file. The next attempt lists the segments again, and from
+	// keeps it from delivering a record twice.
 	for attempt := 1; ; attempt++ {
 		segments, err := listSegments(dir, from, corrupt)
 		for i := 0; err == nil && i < len(segments); i++ {

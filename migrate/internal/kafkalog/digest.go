@@ -19,8 +19,8 @@ import (
 // which any range costs two short reads.
 const (
 	digestSuffix   = ".digest"
-	sampleInterval = 32 << 10
-	sampleSize     = 24
+	sampleInterval = 32 << 10 // bytes of batches for each sample
+	sampleSize     = 24       // bytes of a stored sample: its three fields, big-endian
 )
 
 func hashBatch(b record.Batch) uint64 {
@@ -36,20 +36,23 @@ func mix(x uint64) uint64 {
 
 // sample is the digest of a segment up to the end of a batch.
 type sample struct {
-	offset   id.Offset
+	offset   id.Offset // after that batch
 	position int64
 	sum      uint64
 }
 
+// digestState is what the manifest keeps of a part's digest: the sum over all its batches, and the number of
+// valid samples in its file.
 type digestState struct {
 	Sum     uint64
 	Samples int64
 }
 
+// digestWriter computes the digest of the part that is being imported.
 type digestWriter struct {
 	digestState
 	position int64
-	pending  []byte
+	pending  []byte // encoded samples, which Samples does not count yet
 }
 
 func (w *digestWriter) add(b record.Batch) {
@@ -63,6 +66,7 @@ func (w *digestWriter) add(b record.Batch) {
 	}
 }
 
+// close writes the pending samples after those of earlier runs, and returns the state for the manifest.
 func (w *digestWriter) close(fsys vfs.FS, path string) (digestState, error) {
 	if len(w.pending) == 0 {
 		return w.digestState, nil
@@ -126,6 +130,7 @@ func (d *digests) from(offset id.Offset) (uint64, error) {
 	if sum -= s.sum; err != nil || s.offset >= offset {
 		return sum, err
 	}
+	// The sample is below offset, so the batches between the two are read and subtracted.
 	segment := sourceSegment{path: filepath.Join(d.dir, segmentName(p.Base, ".log")), base: p.Base, next: p.End}
 	f, size, err := openImported(segment.path)
 	if err != nil {

@@ -14,6 +14,15 @@
 // sum of batch hashes, by which replicas on different hosts are compared. Salvaging skips the
 // invalid batches of a segment that the operator has named.
 //
+// Other terms:
+//   - Entry: the unit that a segment stores. It is a batch in message format v2, and a message or a wrapper
+//     (a compressed message that contains others) in v0 and v1, the old formats.
+//   - Magic: the number of a message format.
+//   - Position map: the file with which the broker reads a linked segment in an old format as v2 batches.
+//   - Node: the barnabas server whose logs an export reads. Export needs it stopped, except for a dry run. A
+//     Following begins while it serves, and reads the logs in rounds.
+//   - Reserve: the disk space that imports and exports leave free for the broker.
+//
 // Imports and exports process replicas in parallel. Callers must not run two steps on one target at
 // the same time.
 package kafkalog

@@ -15,6 +15,10 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
+// This file exports all logs of a node in one pass. A logExport (export_log.go) converts each log, and its
+// kafkaWriter (export_writer.go) writes the files. Following (export_following.go) reaches the same result in
+// rounds, and shares the function export.
+
 // Position is the range of offsets in a barnabas log, with its leader epochs.
 type Position struct {
 	Start  id.Offset        `json:"start"`
@@ -120,6 +124,7 @@ type Exported struct {
 // directory: partition directories that it already has are deleted. Sealed segments that Kafka can
 // read unchanged are hard-linked.
 func Export(ctx context.Context, logDir string, replicas []ExportReplica, generated []GeneratedLog, opts ExportOptions) (results []Exported, err error) {
+	// A nil file system makes the writers count bytes without writing them.
 	var fsys *vfs.Deferred
 	if !opts.DryRun {
 		if fsys, err = openStaging(logDir); err != nil {
@@ -185,6 +190,8 @@ func export(ctx context.Context, fsys *vfs.Deferred, logDir string, replicas []E
 	return results, errors.Join(writeCheckpoints(fsys, logDir, results, opts.Staying), fsys.Flush())
 }
 
+// openStaging creates logDir, or deletes the partition directories that an earlier export has left in it. The
+// returned file system postpones syncs until its Flush.
 func openStaging(logDir string) (*vfs.Deferred, error) {
 	if err := vfs.EnsureDir(vfs.OS(), logDir); err != nil {
 		return nil, err

@@ -119,6 +119,8 @@ func (l *StoppedLog) chunkOf(s sourceSegment, from Place) (c Chunk, err error) {
 		return c, err
 	}
 	defer func() { _ = f.Close() }()
+	// Reading begins at the position that the previous Chunk returned. Without one it begins at the last mark,
+	// a cursor saved by a tail (export_tail.go), that is not past the offset, or else at the segment's start.
 	r, at := newReader(), cursor{Offset: s.base}
 	for _, m := range l.marks {
 		if m.segment == s.base && m.Offset <= from.Offset && m.validIn(f) {

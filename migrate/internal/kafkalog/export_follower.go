@@ -19,6 +19,13 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
+// A Following (export_following.go) has one follower for each replica. The name is unrelated to Kafka's
+// follower role. Each round calls follow, and finish is called once the node has stopped.
+//
+// The tail (export_tail.go) is the reading position: tail.Offset is the first offset that has not been read.
+// After errOutdated, what was read no longer matches the log, and the replica's export begins again. After
+// errReplaced, the reading can be repeated.
+
 // follower feeds the logExport of one replica with the batches that the node appends.
 //
 // Invariant: the export is a valid log with every record of the replica below the tail. It may also have
@@ -163,6 +170,8 @@ func (f *follower) enterFile(file segmentFile, b record.Batch) error {
 		return err
 	}
 	e.writer.segment.modTime = file.info.ModTime()
+	// If compaction has replaced the file in the middle of a segment, the exported segment combines two files,
+	// and can be a link to neither.
 	if os.SameFile(file.info, previous.info) {
 		return nil
 	}
@@ -178,6 +187,8 @@ func (f *follower) reconcile(ctx context.Context, leaderStart id.Offset) error {
 		return err
 	}
 	hasRecords := f.export.writer.segment != nil
+	// Compaction may have removed tombstones and markers below DeletesFrom. If that offset has advanced past
+	// what had been read at the last check, the export may have a record without the tombstone that deletes it.
 	mayLackTombstones := now.DeletesFrom > max(f.deletesFrom, f.verifiedTo)
 	if hasRecords && mayLackTombstones {
 		return fmt.Errorf("%w: compaction has removed tombstones or markers before they were read", errOutdated)

@@ -26,6 +26,9 @@ const (
 
 // Following is an export that begins while the node serves, so that little is left once it has stopped. Its
 // state is in memory. Any doubt about a replica makes only that replica begin again.
+//
+// Calls must not overlap, except those of ReadStoppedLog. Within a call, each follower (export_follower.go)
+// belongs to one worker goroutine.
 type Following struct {
 	fs        *vfs.Deferred
 	dir       string
@@ -99,6 +102,7 @@ func (g *Following) advance(ctx context.Context, f *follower, r round, reserve R
 		if err == nil {
 			return nil
 		}
+		// Only an interruption or a replaced file leaves the export intact. Otherwise it begins again.
 		if !isResumable(ctx, err) {
 			discardErr := f.discard()
 			if discardErr != nil {

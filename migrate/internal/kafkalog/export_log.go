@@ -15,6 +15,14 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
+// A log is exported in three steps. delimit chooses its offsets. The replica's own batches, those below
+// ownEnd, then pass through beginSegment and addOwn (export_original.go), which link a segment where they can.
+// Last, complete appends what only the leader has (export_catchup.go) and closes the log. replica runs these
+// steps in one pass, and a follower (export_follower.go) exports most batches ahead of them.
+//
+// A Magic below 2 is an old format, which has no transaction markers, headers or leader epochs. The writer's
+// stopLinking turns a segment into a copy, once its content differs from its source file.
+
 // logExport converts the batches of one log to a Format.
 type logExport struct {
 	format  Format
@@ -47,6 +55,7 @@ func newLogExport(fsys *vfs.Deferred, logDir string, tp id.TopicPartition, topic
 		aborted: map[int64][]abortedTransaction{}, undecided: openTransactions{}}
 }
 
+// replica exports a whole log. It reads the log twice for an old format, first for the transactions' outcomes.
 func (e *logExport) replica(ctx context.Context, r ExportReplica, progress *meter) (err error) {
 	own := &StoppedLog{}
 	if r.Path != "" {
@@ -192,6 +201,7 @@ func (e *logExport) noteOutcome(b record.Batch) error {
 // generatedBatchBytes keeps generated batches far below Kafka's size limits.
 const generatedBatchBytes = 64 << 10
 
+// generate writes a log of an internal topic, from offset 0 and in leader epoch 0.
 func (e *logExport) generate(batches []GeneratedBatch) error {
 	for _, g := range batches {
 		h := record.PlainHeader()

@@ -71,6 +71,8 @@ func (e *logExport) beginSegment(r ExportReplica, base id.Offset, name string, m
 	if err != nil {
 		return err
 	}
+	// An import may have split one linked file into several parts, each a link to the whole file. They become
+	// one segment again, as far as its indexes can hold their offsets.
 	laterPart := e.original != nil && e.original.own && os.SameFile(info, e.writer.segment.sourceInfo)
 	if laterPart && e.writer.canIndex(first) {
 		return nil
@@ -137,6 +139,7 @@ func (e *logExport) addOwn(b record.Batch) error {
 			return err
 		}
 	}
+	// Only an entry in an old format is passed on as Kafka stored it. One in format v2 equals the batch.
 	if e.original == nil || magic == 2 {
 		return e.add(b)
 	}

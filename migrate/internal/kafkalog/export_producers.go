@@ -61,6 +61,7 @@ func (p producerState) update(b record.Batch) {
 	if !known {
 		e = producerEntry{ID: b.ProducerID(), CoordinatorEpoch: -1, TransactionStart: -1}
 	}
+	// A marker has no sequence number. It keeps the producer's last one, unless it changes the epoch.
 	if !b.IsControl() {
 		e.LastSequence, e.LastOffset, e.OffsetDelta = b.LastSequence(), b.LastOffset(), b.LastOffsetDelta()
 	} else if !known || e.Epoch != b.ProducerEpoch() {

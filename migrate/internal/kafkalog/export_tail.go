@@ -49,7 +49,7 @@ var (
 )
 
 const (
-	markSpacing = 64 << 10
+	markSpacing = 64 << 10 // the least number of bytes between two marks of a segment
 	maxMarks    = 32
 )
 
@@ -151,6 +151,7 @@ func (t *tail) read(dir string, fn func(segmentFile, int64, record.Batch) error)
 	return cmp.Or(damageIn(found), err) // after damage, fn has got batches that follow a gap
 }
 
+// asReplaced turns a missing file into errReplaced, because the node may delete a segment at any time.
 func asReplaced(err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%w (%v)", errReplaced, err)
@@ -180,6 +181,7 @@ func (t *tail) noteMark() {
 	if n := len(t.marks); n > 0 && t.marks[n-1].segment == t.segment && t.Position-t.marks[n-1].Position < markSpacing {
 		return
 	}
+	// When the list is full, every second mark of its older half is dropped.
 	if len(t.marks) == maxMarks {
 		kept := t.marks[:0]
 		for i, m := range t.marks {

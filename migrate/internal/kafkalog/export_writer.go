@@ -25,15 +25,18 @@ const indexInterval = 4096
 const outputBufferSize = 64 << 10
 
 // kafkaWriter writes a partition directory for Kafka, in any message format.
+//
+// roll begins a segment, append and appendBatch add to it, and close ends the log. A segment that may become a
+// hard link is only indexed and measured. seal then links it, or copies it if that fails.
 type kafkaWriter struct {
 	fs        *vfs.Deferred // nil for a dry run
 	dir       string
 	reserve   Reserve
 	open      openTransactions
 	producers producerState
-	segment   *kafkaSegment
-	written   int64
-	overhead  int64 // bytes of indexes and partly used blocks
+	segment   *kafkaSegment // nil before the first roll
+	written   int64         // bytes of the sealed segments that are copies
+	overhead  int64         // bytes of indexes and partly used blocks
 }
 
 // kafkaSegment is the segment being written.
@@ -49,6 +52,8 @@ type kafkaSegment struct {
 	file     vfs.File // nil while linkable is not, and between two rounds of a Following
 	output   *bufio.Writer
 
+	// These are the segment's indexes in Kafka's formats. indexedPosition and indexedTimestamp are from the
+	// last entries of the offset index and the time index.
 	index, timeIndex               indexFile
 	txnIndex                       []byte
 	indexedPosition                int64
@@ -191,6 +196,7 @@ func (w *kafkaWriter) appendBatch(b record.Batch) error {
 // append adds entries with offsets from first on. indexed is the last offset of the first entry,
 // and timestamp the largest of all.
 func (w *kafkaWriter) append(entries []byte, first, indexed id.Offset, timestamp int64) error {
+	// Kafka's index has 32-bit positions, which a segment may outgrow in conversion.
 	if w.segment.size+int64(len(entries)) > math.MaxInt32 {
 		modTime := w.segment.modTime
 		err := w.roll(first, "", false)
@@ -227,6 +233,7 @@ func (s *kafkaSegment) indexTimestamp() {
 	}
 }
 
+// seal completes the current segment as a link or a copy, and writes its indexes.
 func (w *kafkaWriter) seal() error {
 	s := w.segment
 	linked, err := w.link()

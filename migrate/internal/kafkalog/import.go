@@ -16,6 +16,9 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
+// This file plans an import and runs it on a pool of workers. Each replica is imported by a replicaImport
+// (import_replica.go) into a target, which keeps the manifest (manifest.go).
+
 // Dir pairs one of Kafka's log directories with the directory that receives its replicas. Hard
 // links need both on the same mount.
 type Dir struct {
@@ -83,7 +86,7 @@ func Finish(ctx context.Context, dirs []Dir, topicIDs map[string]id.TopicID, opt
 // importRun is one call of Prepare or Finish.
 type importRun struct {
 	opts     Options
-	final    bool
+	final    bool // Kafka has stopped, as in Finish; a rehearsal also sets it
 	topicIDs map[string]id.TopicID
 	meter    meter
 }
@@ -172,6 +175,8 @@ func (run *importRun) plan(t *target, closing *log.Closing, replicas map[id.Topi
 	if err != nil {
 		return err
 	}
+	// A replica's directory in ProgressDir is created before its log and deleted after it, so it marks the
+	// logs that an import may change.
 	imported, importedErr := ListReplicas(filepath.Join(t.Target, ProgressDir))
 	existing, existingErr := ListReplicas(t.Target)
 	if err := errors.Join(importedErr, existingErr); err != nil {

@@ -31,6 +31,7 @@ func newExpiryRule(dir string, segments []sourceSegment) expiryRule {
 	idleBefore := time.Now().Add(-minProducerIdleTime).UnixMilli()
 	known := sync.OnceValue(func() knownProducers { return readKnownProducers(dir, segments) })
 	return func(producer, timestamp int64, end id.Offset) bool {
+		// Kafka's state shows that it has forgotten a producer only if that state was taken at or after end.
 		return timestamp < idleBefore && end <= known().at && !known().ids[producer]
 	}
 }

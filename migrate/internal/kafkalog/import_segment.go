@@ -15,6 +15,12 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
+// replicaImport.updateSegment (import_replica.go) enters this file in one of three ways: resume extends an
+// earlier copy, link tries a hard link, and importAll with asCopy follows if link returns errMustCopy. Each
+// reads and verifies the rest of the segment, and leaves the manifest's new entry in state.
+//
+// The log.Importer writes a part's indexes and producer state. This file writes or links its .log file.
+
 // errMustCopy reports that a segment cannot be used through a hard link.
 var errMustCopy = errors.New("segment cannot be linked")
 
@@ -62,11 +68,12 @@ func (s *segmentImport) link(previous *segmentState) error {
 type importMethod int
 
 const (
-	asCopy importMethod = iota
-	asLink
-	asMappedLink
+	asCopy       importMethod = iota // the batches are written to a new file, in format v2
+	asLink                           // the file is linked, and must be usable as it is
+	asMappedLink                     // the file is linked, and a position map lets the broker convert it on reads
 )
 
+// importAll imports the segment from its beginning, in place of whatever an earlier method has left.
 func (s *segmentImport) importAll(previous *segmentState, method importMethod) error {
 	s.abandon()
 	s.mapped = method == asMappedLink
@@ -212,7 +219,10 @@ func (s *segmentImport) importRest() error {
 	return s.endPart()
 }
 
+// add imports the batch that the reader has just returned, and begins a new part if the current one is full.
+// hasEpoch is false if the reader has assigned the leader epoch, which the file's bytes then lack.
 func (s *segmentImport) add(b record.Batch, hasEpoch bool) error {
+	// A segment's first wrapper may begin below its base offset (see sourceSegment.floor).
 	if b.BaseOffset() < s.base {
 		err := s.lowerBase(b.BaseOffset())
 		if err != nil {
@@ -257,6 +267,7 @@ func (s *segmentImport) add(b record.Batch, hasEpoch bool) error {
 	return err
 }
 
+// endPart closes the files of the current part, and adds it to state.Parts.
 func (s *segmentImport) endPart() error {
 	if !s.state.Linked {
 		if err := s.output.Flush(); err != nil {

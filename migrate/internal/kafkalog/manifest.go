@@ -33,6 +33,7 @@ const (
 // manifest records what has been imported into a target directory. Its values are replaced, never modified.
 type manifest map[id.TopicPartition]replicaState
 
+// replicaState describes the import of a replica. Its segments are in offset order.
 type replicaState struct {
 	Segments []segmentState
 	Summary  *Summary // set by Finish
@@ -143,6 +144,8 @@ func readManifest(targetDir string) (manifest, error) {
 }
 
 // target is a directory that replicas are imported into.
+// The workers of a run share it. Its file system postpones syncs, so what they write is certain to be durable
+// only after commit.
 type target struct {
 	Dir
 	fs *vfs.Deferred
@@ -151,10 +154,11 @@ type target struct {
 	writtenReplicas, onlyLinkedReplicas atomic.Int64
 	links                               atomic.Int64 // of all replicas
 
+	// committing lets one worker commit while the others continue, and guards committed.
 	committing sync.Mutex
 	committed  time.Time
 
-	mu       sync.Mutex
+	mu       sync.Mutex // guards manifest
 	manifest manifest
 }
 

@@ -91,12 +91,15 @@ type reader struct {
 	// onRead, unless nil, is called with the size of each read.
 	onRead func(bytes int64) error
 
-	segment  sourceSegment
-	file     io.ReaderAt
-	size     int64
+	segment sourceSegment
+	file    io.ReaderAt
+	size    int64
+	// intactTo is the offset below which Kafka had flushed or committed the records. Invalid bytes below it
+	// are corruption, and never a torn write.
 	intactTo id.Offset
 	torn     int64 // bytes of an incomplete write at the end
 
+	// unread is the part of buffer from the cursor on. converted holds the last batch if it was converted.
 	codecs                    *record.Codecs
 	buffer, unread, converted []byte
 	readAhead                 int64
@@ -179,6 +182,7 @@ func (r *reader) next() (record.Batch, error) {
 	return b, err
 }
 
+// nextEntry is next without salvaging. It advances the cursor only if it returns a batch.
 func (r *reader) nextEntry() (record.Batch, error) {
 	if r.Position >= r.size {
 		return nil, nil
@@ -236,6 +240,8 @@ func (r *reader) requireNoGap(position int64, want id.Offset) error {
 	ahead := &reader{codecs: record.NewCodecs(0)}
 	ahead.reset(r.segment, r.file, r.size, cursor{Position: position}, r.intactTo)
 	following, _, err := ahead.decode()
+	// An error with a Kafka error code means that the bytes are no valid entry. Any other is an I/O error or a
+	// change of the file.
 	_, noEntry := record.Code(err)
 	var continuesAt id.Offset
 	switch {
@@ -273,6 +279,7 @@ func recordsFrom(codecs *record.Codecs, b record.Batch, from id.Offset) (record.
 	return codecs.Build(nil, h, kept)
 }
 
+// decode verifies the entry at the cursor, and returns it as a v2 batch, with its stored size. The cursor stays.
 func (r *reader) decode() (b record.Batch, size int64, err error) {
 	if err := r.fill(entryPrefixSize); err != nil {
 		return nil, 0, err

@@ -86,6 +86,8 @@ func blamesImport(err error) bool {
 	return hasInvalidBytes || contradictsManifest
 }
 
+// rehearse checks one replica, and adds it to result. r.target is the scratch directory, where it runs the
+// last step of Finish (complete) on a copy from prepared.
 func (r *replicaImport) rehearse(ctx context.Context, prepared *target, result *Rehearsal) error {
 	if err := errors.Join(os.RemoveAll(r.target.Target), os.MkdirAll(r.dir, 0o700), os.MkdirAll(r.target.digestDir(r.tp), 0o700)); err != nil {
 		return err
@@ -141,6 +143,7 @@ func (r *replicaImport) copyFrom(prepared *target) (state replicaState, err erro
 	active := segments[len(segments)-1].lastPart().Files()[0]
 	for _, s := range segments {
 		i, found := slices.BinarySearchFunc(sources, s.Base, func(s sourceSegment, base id.Offset) int { return cmp.Compare(s.base, base) })
+		// Prepare leaves no links, so a linked segment is available only while Kafka still has the indexed file.
 		available := !s.Linked || found && s.sameFile(sources[i]) && r.linkParts(sources[i], &s)
 		if !available {
 			continue

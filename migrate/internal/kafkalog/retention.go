@@ -101,6 +101,7 @@ func (limit Retention) expiresByTime(r *reader, s sourceSegment, cutoff int64) (
 	case indexed >= cutoff: // the time index spares the reading
 		return false, false, nil
 	}
+	// errSampled ends the reading at the first batch that is young enough to keep the segment.
 	err = r.each(s, 0, func(b record.Batch) error {
 		if b.MaxTimestamp() >= cutoff {
 			return errSampled

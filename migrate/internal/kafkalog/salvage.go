@@ -11,6 +11,10 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
+// A reader calls skipCorrupt for an invalid entry in a segment that Dir.Corrupt names. It looks for the next
+// valid entry, first by the invalid one's length and then byte by byte. An entry is damaged "as written" if
+// its own checksum is valid and its content is not.
+
 // SegmentKey names a segment independently of its log directory: TOPIC-PARTITION/FILE.
 func SegmentKey(path string) string {
 	return filepath.Base(filepath.Dir(path)) + "/" + filepath.Base(path)

@@ -198,6 +198,8 @@ func listSegmentsOnce(dir string) ([]sourceSegment, error) {
 	return segments, err
 }
 
+// resolveSegments chooses the files that Kafka's recovery would keep, without renaming any. The log cleaner
+// writes its output as .cleaned, renames that to .swap, deletes the old segments, and drops the suffix.
 func resolveSegments(dir string, names []string) ([]sourceSegment, error) {
 	files := filesByBase(dir, names, ".log")
 	unfinished := slices.Collect(maps.Keys(filesByBase(dir, names, ".log.cleaned")))

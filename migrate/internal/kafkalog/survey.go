@@ -13,6 +13,13 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
+// The cost model: a segment is sampled (survey_sample.go) to estimate its size in format v2. The space that
+// its import needs is then one of the following.
+//   - Nothing in an internal topic, whose content becomes metadata and is not imported as a log.
+//   - The converted rest and its indexes, if the segment still begins with what was imported (isPrefixOf).
+//   - Otherwise its indexes, plus a converted copy unless it can be linked and the sample has no old format
+//     (hasOld). With Dir.LinkOld a position map would replace the copy of a linkable one, which LinkingSaves counts.
+
 // DirSurvey describes one of Kafka's log directories.
 type DirSurvey struct {
 	Source        string          `json:"source"`
@@ -54,13 +61,15 @@ type ReplicaSurvey struct {
 }
 
 const (
-	surveySampleBytes = 16 << 10
+	surveySampleBytes = 16 << 10 // read at each sampled place
 	// A segment's indexes and digests take up to 1/indexRatio of its size, and its small files a few blocks.
+	// The ratio rounds up 20 bytes of index entries for each 4 KiB and a digest sample of 24 for each 32 KiB.
 	indexRatio      = 170
 	segmentOverhead = 32 << 10
 	segmentFiles    = 6
 )
 
+// errSampled ends the reading of a segment early. It is no failure.
 var errSampled = errors.New("sample complete")
 
 // Survey estimates the work of importing a log directory from samples of each segment. It writes
@@ -104,6 +113,7 @@ func Survey(ctx context.Context, dir Dir, include func(id.TopicPartition) bool) 
 	return survey, nil
 }
 
+// surveyor surveys the replicas of one log directory.
 type surveyor struct {
 	reader      *reader
 	checkpoints checkpoints
@@ -112,6 +122,8 @@ type surveyor struct {
 	corrupt     []string
 }
 
+// linkable reports whether a segment is a sealed regular file that is not being salvaged. The caller checks
+// its message format and its file system.
 func (segment sourceSegment) linkable() bool {
 	info, err := os.Lstat(segment.path)
 	return err == nil && info.Mode().IsRegular() && !segment.active() && !segment.salvage
@@ -138,6 +150,7 @@ func (s *surveyor) replica(tp id.TopicPartition, path string) (ReplicaSurvey, er
 		result.Codecs = append(result.Codecs, sample.codecs...)
 		earlier, ok := imported[segment.base]
 		if ok && earlier.isPrefixOf(segment) {
+			// From here on, the sample stands only for the bytes that have not been imported.
 			sample.size = max(0, sample.size-earlier.Cursor.Position)
 			result.addRebuilt(earlier.Cursor.Position+sample.size, earlier.convertedBytes()+sample.convertedBytes())
 			result.PendingBytes += sample.size
@@ -145,6 +158,7 @@ func (s *surveyor) replica(tp id.TopicPartition, path string) (ReplicaSurvey, er
 			continue
 		}
 		if sample.hasOld() {
+			// How much conversion adds depends on the message sizes, so more places are sampled.
 			s.refine(&sample, segment, len(segments))
 		}
 		result.PendingBytes += sample.size
