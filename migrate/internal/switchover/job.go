@@ -67,11 +67,12 @@ func (s Status) unfinished() bool { return s.Phase != "" && !s.Phase.Final() }
 // Request is an operator's instruction to a running agent.
 type Request string
 
-// The requests.
+// The requests. ForceCommit and ForceAbort carry the operator's --resolve, which stands in for the decision of
+// a lost coordinator. Neither changes a decision that this host knows.
 const (
-	Cancel      Request = "cancel" // abort, if this host still may
-	ForceCommit Request = "commit"
-	ForceAbort  Request = "abort"
+	Cancel      Request = "cancel"  // abort, if this host still may
+	ForceCommit Request = "commit"  // commit, if this host has voted and is in doubt
+	ForceAbort  Request = "abort"   // abort, even if this host has voted
 	dismiss     Request = "dismiss" // stop serving the decision to absent hosts
 )
 

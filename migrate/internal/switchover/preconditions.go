@@ -10,6 +10,9 @@ import (
 	"github.com/barnabas-mq/barnabas/migrate/internal/process"
 )
 
+// The operator's command runs these checks before it begins a switch, and the agent repeats checkStarts before
+// it catches up. An abort must be able to bring back every server that the pause stops.
+
 // TrialVariable is the environment variable that makes `barnabas server` exit once it has read the
 // configuration that it will have after the adoption.
 const TrialVariable = "TRY_BARNABAS_LAUNCH"

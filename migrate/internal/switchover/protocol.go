@@ -16,6 +16,7 @@
 //   - Vote: a host's report that its node is ready to serve. After it, only the coordinator may abort.
 //   - Decision: the coordinator's choice to commit or abort. It is final.
 //   - In doubt: the state of a participant between its vote and the arrival of the decision.
+//   - Coordinator: the agent that decides. The others are participants.
 //   - Step: a part of a phase's work that runs in a child process (step.go).
 //   - Attempt: one run of the switch on a host. A new one can begin only after the last has ended.
 //   - Journal: the directory with an agent's job and status. It is unrelated to the partitions' journal.

@@ -52,6 +52,7 @@ func (j *Job) findNode(ctx context.Context, unit string) error {
 	p, err := process.Locking(s.Lock)
 	j.NodeStopped = errors.Is(err, process.ErrNone)
 	if err == nil {
+		// If the switch recorded only a command line for the node, it launched the node itself, without a supervisor.
 		s.launchedBySwitch = s.Commands == nil && s.Unit == "" && s.canStart()
 		s.Process = *p
 	}

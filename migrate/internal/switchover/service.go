@@ -15,6 +15,17 @@ import (
 	"github.com/barnabas-mq/barnabas/migrate/internal/process"
 )
 
+// After the decision, the agent repeats its work until it succeeds, so ensureRunning may be called many times
+// for a server that does not come up. With the operator's Commands, the calls alternate between two states:
+//   - Outside a grace period (graceEnd is zero), a call runs the stop command, to clear a start that hangs,
+//     and then the start command. A start that exceeds startWait adds to timeouts. Beyond promptRestarts,
+//     each such timeout begins a grace period, twice as long as the last.
+//   - In a grace period, a call runs only the start command. The period ends at graceEnd, or when the server runs.
+//
+// A server runs once it has its lock or port. Whether it serves is a readiness (probe.go): silent if it does
+// not respond, secured if TLS or SASL hides the answer, isolated if it lacks a quorum or controller, or else
+// serving. mayServe holds for secured and serving.
+
 const (
 	// startWait is how long one attempt to start or stop a server may take. A start ends with the
 	// lock or port, which Kafka takes before it recovers its logs.
@@ -54,8 +65,6 @@ type Service struct {
 	Responds   bool // probe got a response before the switch, and so can tell when it is back
 
 	// The limits of Commands grow whenever they expire, so that a stop or start of any duration eventually completes.
-	// A start command normally follows a stop command. After more than promptRestarts timeouts, each further one
-	// begins a grace period, in which the stop command is left out so that a slow start can finish.
 	stopWait time.Duration // of the stop command that precedes a start
 	grace    time.Duration // of a start that has exceeded startWait
 	graceEnd time.Time     // zero unless such a start may be in progress
@@ -248,6 +257,7 @@ func (s *Service) errExited(j Journal) error {
 }
 
 // kill ends the process that holds the service's lock, and keeps its supervisor from restarting it.
+// The service must have a Lock, so it cannot be ZooKeeper. Only an aborted switch calls it, for the node.
 func (s *Service) kill(ctx context.Context) error {
 	limited, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
