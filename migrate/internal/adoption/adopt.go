@@ -16,6 +16,13 @@ import (
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 )
 
+// This file has Prepare and Adopt. Both inspect the cluster and store the plan (beginImport), and then import
+// the logs. Prepare leaves the host in the phase prepared (record.go). Adopt also stores the stamp, and on a
+// broker's host the offer for the first start (firststart.go), and then enters the phase adopted.
+//
+// imp.frozen is set if a switch runs Adopt as a step, beside a frozen Kafka. A tree of znodes is Live if it
+// comes from a ZooKeeper that still runs, and so may be outdated.
+
 // importer converts Kafka's logs into the work directories, and stores the plan. It only reads Kafka's logs.
 type importer struct {
 	invocation
@@ -185,6 +192,7 @@ func (imp *importer) beginImport(ctx context.Context, held *locks, pass importPa
 		return nil, err
 	}
 	// Kafka is locked before ZooKeeper is read, and a waiting node holds Kafka's lock too.
+	// Without a lock file no node can be running. Its lock is then taken later, because that creates files.
 	nodeLocked := exists(imp.disks[0].data(lockFile))
 	if nodeLocked {
 		if err := imp.lockNode(held); err != nil {

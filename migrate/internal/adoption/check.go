@@ -139,6 +139,7 @@ func reportWhile(report func(string), activity string) (stop func()) {
 			}
 		}
 	}()
+	// The send waits for the goroutine, so that nothing is reported after stop has returned.
 	return func() { done <- struct{}{} }
 }
 
@@ -147,6 +148,7 @@ func reportWhile(report func(string), activity string) (stop func()) {
 func (f *Findings) requireBrokers(in *inspection) {
 	for _, broker := range slices.Sorted(maps.Keys(in.plan.Peers)) {
 		registered := slices.ContainsFunc(in.cluster.Brokers, func(b kafkameta.Broker) bool { return b.ID == broker })
+		// If no broker is registered, the whole cluster has been stopped, as a manual migration requires.
 		if !registered && len(in.cluster.Brokers) > 0 {
 			remedy := fmt.Sprintf("start it, because barnabas waits for every broker; "+
 				"if it is permanently lost, pass --without %d", broker)

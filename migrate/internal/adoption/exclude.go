@@ -87,6 +87,7 @@ func (o Options) isLost(b id.BrokerID) bool { return slices.Contains(o.Without, 
 // retiredBrokers returns the brokers of --without that cannot have been a last leader: now or at an
 // earlier step, they were down while other brokers led all their partitions.
 func (pl *planner) retiredBrokers(c *kafkameta.Cluster) []id.BrokerID {
+	// The function returns true for the brokers that may have been a last leader.
 	return slices.DeleteFunc(slices.Clone(pl.Without), func(b id.BrokerID) bool {
 		isRegistered := slices.ContainsFunc(c.Brokers, func(r kafkameta.Broker) bool { return r.ID == b })
 		if isRegistered {

@@ -20,6 +20,7 @@ import (
 // failedStartWait is how long a command waits for such a Kafka to exit.
 const failedStartWait = 2 * time.Minute
 
+// kafkaFenced reports whether the first disk has the fence.
 func (s *Site) kafkaFenced() bool { return exists(switchover.Fence(s.disks[0].source)) }
 
 // fenceKafka reports only a failure of the first disk, because one fence stops Kafka and the node must
@@ -55,6 +56,7 @@ func (s *Site) removeFences() error {
 }
 
 // sealStamp stores what can no longer be told from a failed start once the fence is up.
+// That is whether Kafka has run since the adoption, and how it left each log directory.
 func (s *Site) sealStamp() error {
 	st, now, err := s.stamps()
 	if err != nil { // a failed disk must not leave Kafka unfenced

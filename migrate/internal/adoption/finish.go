@@ -105,6 +105,7 @@ func (f *finisher) finish(ctx context.Context, confirm func(question string) err
 		return nil, err
 	}
 	if !afterRollback {
+		// Kafka's limits are copied from files that are about to go. The record drops what no later step needs.
 		f.rememberKafkaLimits(&r.Findings)
 		f.record.Secret = ""
 		f.record.Rollback = nil

@@ -49,6 +49,8 @@ type leaderLog struct {
 }
 
 // Node completes the adoption at a broker's first start, and keeps Kafka from starting beside it.
+//
+// The server calls OpenNode, then FirstStart before it starts Raft, and AwaitSwitch (switch.go) before it serves.
 type Node struct {
 	site     *Site
 	held     locks
@@ -223,6 +225,7 @@ func (n *Node) decide(_ context.Context, offerOf func(id.BrokerID) (*adoptionOff
 		if err != nil {
 			return nil, err
 		}
+		// The copy of ZooKeeper with the highest zxid is adopted, with the settings of the broker with the lowest ID.
 		if in.Cluster == nil || offer.Cluster.Zxid > in.Cluster.Zxid {
 			in.Cluster = offer.Cluster
 		}
@@ -243,6 +246,7 @@ func (n *Node) decide(_ context.Context, offerOf func(id.BrokerID) (*adoptionOff
 	a.Zxid = in.Cluster.Zxid
 	limits := outgrownLimits(disks)
 	in.ScaledLimits = scaledLimits(limits)
+	// Each broker has selected its logs by its own copy, so all copies must agree on topics and leaders.
 	newest := in.Cluster.Fingerprint()
 	outdated := slices.DeleteFunc(brokers, func(b id.BrokerID) bool { return fingerprints[b] == newest })
 	if len(outdated) > 0 {

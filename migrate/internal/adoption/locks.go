@@ -12,6 +12,11 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
+// There are three locks, each on a file:
+//   - The migration's, in the first work directory, excludes other migrate commands (lockMigration).
+//   - The node's, in the first data directory, is held by a running node (lockNode).
+//   - Kafka's, in each log directory, is held by a running Kafka (lockKafka). An adopted node takes the first.
+
 var (
 	errNodeRunning    = errors.New("barnabas is running on this host: stop it first")
 	errCommandRunning = errors.New("another migrate command is running on this host: wait until it ends")

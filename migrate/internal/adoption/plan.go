@@ -81,6 +81,7 @@ func (pl *planner) planHosts(in *inspection, live bool) {
 	hostname, _ := os.Hostname()
 	holders := in.cluster.BrokerIDs()
 	for _, b := range in.cluster.Brokers {
+		// In ZooKeeper's files, a registration counts only if its broker has replicas.
 		if !live && !slices.Contains(holders, b.ID) {
 			continue
 		}
@@ -167,6 +168,8 @@ func (pl *planner) planBroker(in *inspection) {
 		in.findings.block("make them equal", "cluster.port is %s, but --nodes has %s for this broker",
 			given, p.Nodes[p.Node])
 	}
+	// The cluster port has the host of the first listener by default, so a full address is derived only if the
+	// inter-broker listener has another.
 	if bound.Host != pl.Config.Listeners[0].Host {
 		p.Derived["cluster.listener"] = listen
 	} else {

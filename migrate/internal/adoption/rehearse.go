@@ -22,6 +22,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// A rehearsal follows a complete Prepare. It tries the node's configuration, its ports (rehearse_ports.go),
+// its disks (rehearse_disks.go), and the imported logs and first metadata. Obstacles become findings, so that
+// one run reports all of them.
+
 // Rehearsal controls Rehearse.
 type Rehearsal struct {
 	BytesPerSecond int64

@@ -202,6 +202,7 @@ func (rb *rollback) runManually(ctx context.Context) (*RollbackReport, error) {
 		}
 	}
 	hasLogsToExport := rb.record.Phase == started && !rb.ZooKeeperOnly
+	// The node has never owned logs here, or Discard has given them up, so Kafka's files stay as they are.
 	if !repeated && !hasLogsToExport {
 		return report, rb.files.retire()
 	}

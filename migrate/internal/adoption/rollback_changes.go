@@ -73,6 +73,7 @@ func (rb *rollback) requireReturnableDirs() error {
 
 // requireAllReplicas fails if a directory has left log.dirs with replicas that the node has not rebuilt.
 func (rb *rollback) requireAllReplicas(view *state.View) error {
+	// record.Disks is the number of directories at the last import, or at the last offer of a rollback.
 	if len(rb.disks) >= rb.record.Disks {
 		return nil
 	}

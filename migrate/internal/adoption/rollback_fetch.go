@@ -15,6 +15,9 @@ import (
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 )
 
+// Kafka must find the same records on every replica, so a follower that has stopped behind its leader fetches
+// the rest during its export (see planExport). This file has both ends of that RPC.
+
 // chunkMethod lets a follower read its stopped leader's log. The response is a line with a
 // chunkResponse in JSON, followed by the batches.
 const chunkMethod = "migrate.rollback.chunk"

@@ -40,6 +40,8 @@ func (c *catchingUp) note(round time.Duration) (caughtUp bool, err error) {
 	if c.rounds == 1 { // it has only cleared the backlog
 		return false, nil
 	}
+	// A round must be a tenth shorter to count as progress. Once there is none, a round that takes less than a
+	// quarter of the allowed pause is good enough.
 	shrinks := c.shortest == 0 || round < c.shortest*9/10
 	if shrinks {
 		c.shortest = round

@@ -111,6 +111,8 @@ func (m *managedRollback) isManual(ctx context.Context, o SwitchOptions) bool {
 		return false
 	case o.Manual || m.overwriteKafka || m.record.SharedEnsemble:
 		return true
+	// No flag has chosen. A running node means a managed rollback. It is manual if ZooKeeper runs, or on a
+	// ZooKeeper host whose files are unknown, because the agent could not replace them.
 	case m.nodeRuns():
 		return false
 	case m.hasZooKeeper(m.record.plan) && listening(ctx, m.Config.ZooKeeperListen):
@@ -219,12 +221,14 @@ func (m *managedRollback) addZooKeeper(job *switchover.Job) (err error) {
 func (m *managedRollback) allowForAbsentHosts(job *switchover.Job, outline rollbackOutline) {
 	absent := slices.Concat(outline.RemovedServers, m.Without, m.record.Without)
 	slices.Sort(absent)
+	// Each absent host accounts for at most one server, and the others must still be a quorum.
 	job.Spare = min(job.Spare, len(slices.Compact(absent)))
 	if len(absent) == 0 {
 		return
 	}
 	// The servers that have joined no longer show which hosts to wait for. That also applies to a coordinator without
 	// a server, because it takes the highest Spare that any host reports.
+	// The controller-only nodes that have replaced a ZooKeeper server are therefore awaited by their IDs.
 	for _, node := range outline.Controllers {
 		if node >= zooKeeperNodeBase {
 			job.Brokers = append(job.Brokers, node)

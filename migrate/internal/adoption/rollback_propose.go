@@ -17,6 +17,10 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
 
+// This file is the coordinator's side of a rollback's first exchange (rollback_agree.go). From the offers of
+// the stopped nodes it makes the proposal: the metadata that Kafka gets, and for each partition the
+// authoritative log, to which all its replicas are exported.
+
 // brokerLogs has the positions of each broker's logs, by partition name.
 type brokerLogs map[id.BrokerID]map[string]kafkalog.Position
 
@@ -110,6 +114,9 @@ func (s *Site) readOwnOffer() (*adoptionOffer, error) {
 }
 
 // chooseLogs fills in Leaders and Sources, and returns the partitions whose authoritative log is missing.
+//
+// The leader's log is chosen, with two exceptions. In a managed rollback (ReplacesFiles), a replica that has
+// all of it and more wins. If the plan knows no leader to trust (Undecided), the newest log wins.
 func (d *rollbackDecision) chooseLogs(plan *kafkameta.Rollback, logs brokerLogs) (leaderless []string) {
 	for _, t := range plan.Topics {
 		if kafkameta.Internal(t.Name) { // its logs are generated from the metadata
@@ -138,6 +145,7 @@ func (d *rollbackDecision) chooseLogs(plan *kafkameta.Rollback, logs brokerLogs)
 	return leaderless
 }
 
+// isNewer compares the last leader epochs, and then the log end offsets.
 func isNewer(a, b kafkalog.Position) bool {
 	return cmp.Or(cmp.Compare(a.LastEpoch(), b.LastEpoch()), cmp.Compare(a.End, b.End)) > 0
 }

@@ -34,6 +34,7 @@ func (pl *planner) sessionTimeout(ctx context.Context, in *inspection) string {
 			granted = kafkameta.NegotiateSession(ctx, pl.ZooKeeper, pl.ZooKeeper.Addrs[i], wanted)
 		}
 	}
+	// Without an answer from ZooKeeper, an earlier step's value applies, or else ZooKeeper's default bounds.
 	remembered := pl.record.Derived[kafkameta.SessionTimeoutKey]
 	switch {
 	case granted > 0:

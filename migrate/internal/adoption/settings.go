@@ -36,6 +36,7 @@ func (s *Site) Configure(values map[string]string) (isAdopted bool, err error) {
 func (s *Site) Derive(values map[string]string) {
 	_, hasPort := values["zookeeper.port"]
 	for key, value := range s.record.Derived {
+		// The operator's zookeeper.port replaces the derived listener.
 		if key != "zookeeper.listener" || !hasPort {
 			setDefault(values, key, value)
 		}

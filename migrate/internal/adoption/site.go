@@ -57,15 +57,20 @@ type disk struct {
 	exists       bool // whether the home directory exists
 }
 
+// data returns a path in the node's data directory.
 func (d disk) data(name ...string) string {
 	return filepath.Join(d.home, livedata.DataDir, filepath.Join(name...))
 }
 
+// work returns a path in the migration's work directory.
 func (d disk) work(name ...string) string {
 	return filepath.Join(d.home, livedata.WorkDir, filepath.Join(name...))
 }
 
 // Site is a host's directories and the state of its migration.
+//
+// record is a copy of the stored one: load reads it, and enter writes it. Another process may change the file
+// until lockMigration has succeeded. Most methods need a disk, which requireDirs verifies.
 type Site struct {
 	ZooKeeperOnly bool // configured by a zoo.cfg
 	disks         []disk

@@ -15,6 +15,10 @@ import (
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 )
 
+// Adopt stores a stamp, and later steps compare it with a new one. Changed checkpoint times show that Kafka
+// has run, and changed tails that it has written records. Behind the fence Kafka cannot serve, but a failed
+// start may still rewrite checkpoints and truncate torn tails (fence.go), so stamps accepts those changes.
+
 var errKafkaHasRun = errors.New("Kafka has run since the adoption")
 
 // stamp describes a stopped Kafka's files well enough to recognize them, and to notice that it has run.
@@ -45,6 +49,7 @@ func tailOf(entries []fs.DirEntry) (tail string, skipped error) {
 	return "", skipped
 }
 
+// stamp describes Kafka's files as they are now. It leaves Kept empty.
 func (s *Site) stamp() (stamp, error) {
 	st := stamp{Tails: map[string]string{}, Shutdowns: map[string]shutdownState{}}
 	for i, d := range s.dirs() {
@@ -151,6 +156,7 @@ func (st *stamp) activity(now stamp) (ran bool, written []string) {
 		file, _, _ := strings.Cut(old, " ")
 		switch {
 		case now.Tails[name] == old:
+		// Kafka has written checkpoints, so any changed tail counts as its write.
 		case ran:
 			written = append(written, name)
 		case !known: // without a new checkpoint, a new directory is a copy that someone made

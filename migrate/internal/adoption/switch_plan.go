@@ -20,6 +20,9 @@ import (
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
+// This file builds the agent's job for a switch: it finds the running servers, and describes how the node is
+// started in their place. connectAgents, newJob and clientPorts also serve a managed rollback.
+
 // planSwitch describes the switch of a prepared host.
 func (h *Host) planSwitch(ctx context.Context, o SwitchOptions) (*switchover.Job, error) {
 	p := h.record.plan
@@ -43,6 +46,7 @@ func connectAgents(job *switchover.Job, brokers map[id.BrokerID]string, c config
 	}
 	coordinator, _ := splitAddress(brokers[job.Brokers[0]])
 	job.Coordinator = joinAddress(coordinator, port)
+	// A participant only calls the coordinator, so its own port need not be reachable.
 	job.Listen = "localhost:0"
 	if job.Node == job.Brokers[0] {
 		bound, _ := splitAddress(c.ClusterListen)

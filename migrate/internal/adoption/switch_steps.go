@@ -15,7 +15,13 @@ import (
 )
 
 // This file has the steps of a switch: the migrate commands that the agent, or the operator's command, runs as
-// child processes. They give up root and work on the logs, while their parent keeps its privileges.
+// child processes. They give up root and work on the logs, while their parent keeps its privileges. In order:
+//   - StepEstimate imports what is new and predicts the pause. The operator's command runs it.
+//   - StepRehearse reads the import back. The command runs it too, before it asks for confirmation.
+//   - StepCatchUp tests the connections and imports again, once the agents of all hosts have joined.
+//   - StepKeepUp keeps importing while this host waits for the others to catch up.
+//   - StepAdopt completes the import in the pause, beside the frozen Kafka.
+//   - StepRelease runs only after an aborted pause, and deletes what the attempt has left.
 
 // A pause is predicted as the duration of the last incremental import plus these.
 const (
@@ -46,10 +52,13 @@ func (h *Host) SwitchStep(ctx context.Context, step string, bytesPerSecond int64
 		if err != nil {
 			return err
 		}
+		// The rest of this step is the same import and prediction as in StepEstimate.
 		fallthrough
 	case switchover.StepEstimate:
 		return h.newImporter().catchUp(ctx, bytesPerSecond, maxPause, out)
 	case switchover.StepKeepUp:
+		// The agent holds the other end of standard input and never writes to it, so the input ends when the
+		// agent dies. This step would otherwise run forever, and keep its locks.
 		ctx, agentDied := context.WithCancel(ctx)
 		go func() {
 			defer agentDied()
@@ -60,7 +69,7 @@ func (h *Host) SwitchStep(ctx context.Context, step string, bytesPerSecond int64
 		report, err := h.Rehearse(ctx, Rehearsal{
 			BytesPerSecond: bytesPerSecond,
 			NodeConfig:     h.AdoptedConfig,
-			peersLater:     true,
+			peersLater:     true, // StepCatchUp tests the connections, when the other hosts have joined
 		})
 		if err != nil {
 			return err
@@ -170,6 +179,8 @@ func (imp *importer) catchUp(ctx context.Context, bytesPerSecond int64, maxPause
 		if n := r.source.cluster.Counts().UnderReplicated; n > 0 {
 			findings.block("let them catch up", "replicas are out of sync in %s", display.Count(n, "partition"))
 		}
+		// The hosts no longer have the same plan if the agreement code has changed. A switch also cannot stop
+		// an ensemble that another Kafka cluster has begun to use (SharedEnsemble).
 		if r.Agreement != agreed || imp.record.SharedEnsemble {
 			findings.block("repeat `barnabas migrate prepare` and this command on every host",
 				"the brokers that use this ensemble have changed")
@@ -193,12 +204,15 @@ func (imp *importer) catchUp(ctx context.Context, bytesPerSecond int64, maxPause
 func (imp *importer) releaseLinks() error {
 	var held locks
 	defer held.release()
+	// The lock excludes other migrate commands. mayImport then refuses if the node may hold acknowledged writes.
 	if err := imp.lockBegun(&held); err != nil {
 		return err
 	}
 	if err := errors.Join(imp.mayImport(), imp.lockNode(&held)); err != nil {
 		return err
 	}
+	// The plan is unchanged. storePlan is called because it deletes the provisional node's data, and returns
+	// the record to the phase prepared.
 	err := imp.storePlan(imp.record.plan)
 	for _, d := range imp.dirs() {
 		err = errors.Join(err, removeLinkedSegments(d.Target)) // copies stay for the next attempt

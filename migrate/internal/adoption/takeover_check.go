@@ -14,6 +14,10 @@ import (
 	"github.com/barnabas-mq/barnabas/migrate/internal/process"
 )
 
+// t.JVM describes the old server's process, as this command or an earlier step has found it. It is Known if
+// either has, and its File is the configuration file on the command line. t.Overrides are the settings that
+// the node applies over its own file: the server's --override arguments, and some of the operator's (takeover.go).
+
 const argumentsRemedy = "pass its --override arguments to this command, " +
 	"and its JAAS file as --override " + javaconf.JAASProperty + "=FILE"
 

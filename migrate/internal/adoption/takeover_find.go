@@ -37,6 +37,8 @@ func (s Search) Run(ctx context.Context) (Sighting, error) {
 		return s.Prepared.sight(func() (*process.Process, error) { return process.Listening(ctx, s.ZooKeeperAddr) }), nil
 	}
 	found := s.Named.sightKafka()
+	// The search by command line below is only for a host on which neither a flag nor a migration in progress
+	// identifies the directories.
 	switch {
 	case found.JVM.Known() || s.Explicit:
 		return found, nil

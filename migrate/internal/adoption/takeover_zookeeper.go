@@ -12,6 +12,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/takeover"
 )
 
+// This file translates the settings of the host's ZooKeeper server into those of the node's ZooKeeper port. It
+// reads zoo.cfg, the system properties and the JAAS file into entries, which have zoo.cfg's keys in lower
+// case. It then removes what the node cannot use, and stores the translation in plan.ZooKeeperPort.
+
 const (
 	zooKeeperLoginKey    = "zookeeper.sasl.jaas.config"
 	zooKeeperListenerKey = "zookeeper.listener"
@@ -138,6 +142,8 @@ func (pl *planner) removeIneffective(in *inspection, z, earlier zooKeeperPort) {
 			leaveOut(key, "ZooKeeper reads its value as false")
 		}
 	}
+	// A running ZooKeeper has shown whether it serves this command without SASL. Otherwise the conclusion of
+	// an earlier step stands.
 	admitsAnonymous := hasKey(earlier.LeftOut, requiredKey)
 	if in.tree.Live {
 		admitsAnonymous = pl.ZooKeeperWithoutSASL
@@ -188,6 +194,8 @@ func addSystemProperties(entries, system map[string]string) {
 // clientAddress returns the address at which ZooKeeper binds the port of planned, or "" if it is unknown.
 func clientAddress(entries map[string]string, planned string) string {
 	_, port := splitAddress(planned)
+	// A server.N value may end with ";" and a client address. That, or a dynamic configuration file, can
+	// replace clientPortAddress.
 	inMemberList := slices.ContainsFunc(slices.Collect(maps.Values(entries)), func(value string) bool {
 		return strings.Contains(value, ";")
 	})

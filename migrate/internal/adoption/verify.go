@@ -20,6 +20,11 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
 
+// Verify reads three states: Kafka's at the adoption (the source), barnabas's first (initial), and the one
+// that barnabas serves now (the copy). A difference is a mismatch that fails the verification. A change is one
+// that clients or the operator can have caused since the switch, and fails it only with Exact. The verify_*.go
+// files compare one kind of data each.
+
 // VerifyOptions are the operator's choices for Verify.
 type VerifyOptions struct {
 	compare.Options

@@ -20,6 +20,7 @@ func (v *verification) compareLogs(ctx context.Context, o compare.Options) {
 		retention := v.kafka.Retention(topic, v.record.Node, v.Properties)
 		for n := range int32(min(len(v.kafka.Topics[topic]), v.served.Partitions(topic))) {
 			tp := id.TopicPartition{Topic: topic, Partition: n}
+			// l is nil if other hosts verify the partition. whole means that this broker was the last leader.
 			l, whole := v.witness(tp)
 			if l == nil {
 				continue

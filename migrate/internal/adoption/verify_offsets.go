@@ -60,6 +60,7 @@ func (v *verification) readOffsets(ctx context.Context) *kafkaOffsets {
 		add(k.committed, committed)
 		add(k.pending, pending)
 	}
+	// Offsets in ZooKeeper fill the gaps in those of the topic, or are kept apart if the group's sides are.
 	for p, znode := range v.kafka.Offsets {
 		other, both := k.committed[p]
 		isLater := znode.Time > other.Time && znode.Offset != other.Offset
@@ -119,6 +120,8 @@ func (v *verification) compareOffsets(ctx context.Context) {
 		want, exists, imported := v.atSwitch(k, p)
 		got, ok := served[p]
 		hasAdvanced := ok && got != want && got.Offset >= want.Offset
+		// exists means that Kafka had a commit, imported that barnabas started with the right one or rightly
+		// with none, and ok that barnabas serves one now.
 		switch {
 		case p.Group == "":
 			v.report.Note("offsets of the empty group ID are not adopted")

@@ -19,6 +19,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// This file is the part of Verify that compares settings, ACLs, quotas and users. want has the values from
+// Kafka's znodes and from the properties that it ran with, and served those that barnabas describes now.
+
 // initialSetting returns a dynamic setting with which barnabas started, or "".
 func (v *verification) initialSetting(typ, entity, name string) string {
 	if config, ok := v.initial.Config(typ, entity); ok {
@@ -36,6 +39,7 @@ func (v *verification) compareTopicSettings(ctx context.Context) {
 	for topic, served := range v.served.TopicSettings(ctx, v.report, v.topics) {
 		want := v.kafka.Retention(topic, v.record.Node, v.ranWith)
 		maps.Copy(want, v.kafka.Configs["topics/"+topic])
+		// barnabas describes every setting. An inherited one is compared only if want has it, as it has retention.
 		maps.DeleteFunc(served.Values, func(name, _ string) bool {
 			_, wanted := want[name]
 			return served.Inherited[name] && !wanted

@@ -24,6 +24,8 @@ func (v *verification) finalZnodes() *zkclient.Tree {
 			tree = own
 		}
 	}
+	// A copy from a running ZooKeeper may lack its last writes, and one below initialZxid is older than the
+	// adopted one.
 	if tree.Live || tree.Zxid < v.initialZxid {
 		return nil
 	}

@@ -100,6 +100,7 @@ func (zr *znodeReader) gatherTree(ctx context.Context) (*zkclient.Tree, error) {
 const otherCopies = "to use other files, copy those of ZooKeeper's last leader to every broker and pass --zookeeper-files"
 
 // gathering is the exchange in which the brokers choose the final copy.
+// An offer has only a server and its zxid. The coordinator downloads a tree only if some broker lacks the newest.
 type gathering struct {
 	exchange[finalCopy, finalCopy]
 	own      finalCopy

@@ -72,6 +72,7 @@ func runningServer(ctx context.Context, addr string) (*process.Process, *zooKeep
 	if err != nil {
 		return nil, nil, err
 	}
+	// ZooKeeper's command line ends with its main class and its configuration file.
 	n := len(p.Args)
 	if n < 2 || !strings.HasPrefix(p.Args[n-2], "org.apache.zookeeper.server.") {
 		return nil, nil, fmt.Errorf("process %d listens at %s, but is not a ZooKeeper server that was started with a configuration file",
