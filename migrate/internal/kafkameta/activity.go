@@ -15,6 +15,7 @@ import (
 // dateDeletions fills ChildDeletedMs. A released lock or a consumer that has left leaves only a zxid in
 // its parent. The next write that any znode still shows bounds the time of that zxid.
 func (p *parser) dateDeletions() {
+	// math.MaxInt64 stands for a time without a known bound. Build lowers it to the time of the adoption.
 	times := map[int64]int64{math.MaxInt64: math.MaxInt64} // by zxid
 	for _, n := range p.tree.Nodes {
 		times[n.Czxid], times[n.Mzxid] = n.Ctime, n.Mtime

@@ -11,6 +11,9 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
 
+// Build fills a state.Importer with the brokers, topics (build_topics.go), settings, znodes, groups and
+// transactions (build_groups.go). It must give the same result for the same Input, so it reads no clock.
+
 // Input is what the hosts have found after Kafka stopped. The order within its lists does not matter.
 type Input struct {
 	Cluster    *Cluster
@@ -83,6 +86,7 @@ func Build(in Input) (*Result, error) {
 
 // header puts every counter above all values that clients and logs may hold.
 func (b *builder) header() state.ImportHeader {
+	// The upper 32 bits of a zxid are ZooKeeper's epoch, and in barnabas the Raft term.
 	c := b.Cluster
 	h := state.ImportHeader{ClusterID: c.ID(), SourceZXID: id.ZXID(c.Zxid), Term: id.Term(max(c.Zxid, c.IssuedZxid)>>32) + zooKeeperEpochMargin,
 		ControllerEpoch: c.ControllerEpoch, NextProducerID: c.NextProducerID, WallMs: b.Now.UnixMilli()}

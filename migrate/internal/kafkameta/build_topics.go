@@ -13,6 +13,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// This file builds the topics, and chooses each partition's authoritative log and first ISR. It works on the
+// kafkalog.Summary of each replica. The candidates (cluster.go) are the last leader that ZooKeeper names, or
+// all surviving replicas if it names none.
+
 func brokerName(b id.BrokerID) string { return strconv.Itoa(int(b)) }
 
 func (b *builder) indexLogs() {
@@ -59,6 +63,7 @@ func (b *builder) addTopics() error {
 func (b *builder) partition(tp id.TopicPartition, p Partition) state.Partition {
 	logs := b.logs[tp]
 	row := state.Partition{Replicas: p.Replicas, LeaderEpoch: max(p.LeaderEpoch, 0) + 1} // converted batches have epoch 0
+	// The partition has never had a leader or a log, so all its replicas are equally empty.
 	if p.LeaderEpoch < 0 && len(logs) == 0 {
 		row.ISR = p.Replicas
 		return row
@@ -139,6 +144,7 @@ func lastToLead(candidates []id.BrokerID, logs map[id.BrokerID]kafkalog.Summary)
 	})
 }
 
+// missing adds a blocker for a last leader's log, except in a rehearsal, which has only one broker's logs.
 func (b *builder) missing(broker id.BrokerID, partition string) {
 	if b.Rehearsal {
 		return

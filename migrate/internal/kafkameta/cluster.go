@@ -7,6 +7,18 @@
 // Adoption is the move from Kafka to barnabas, and rollback the move back. A partition's
 // authoritative log is the one that the other replicas must match, normally its last leader's.
 // Problems are reported as Findings: blockers, which stop the migration, and warnings.
+//
+// Other terms:
+//   - Source: the Kafka cluster that is adopted, and to which a rollback returns.
+//   - Copied and converted: a copied znode has the same data in both systems. Topics and configurations are
+//     converted to rows of barnabas's state. The znodes through which brokers coordinate are neither (layout.go).
+//   - Chroot: barnabas serves Kafka's chroot as an alias of the root. A znode's path in barnabas therefore
+//     lacks the chroot, and its absolute path, in ZooKeeper, has it.
+//   - Kafka's znodes: those with Kafka's top-level names, as ztree.Kafkas decides. The others are applications'.
+//   - Creates: a znode's sequence counter, which is the number of children that have been created below it.
+//   - Present and absent: a broker that takes part in a rollback, and one that returns to Kafka without logs.
+//   - Manual and managed rollback: the first writes the plan to a running ZooKeeper (Rollback.Write). The
+//     second replaces the files of a stopped one (Rollback.Tree), and has RollbackInput.ReplacesFiles.
 package kafkameta
 
 import (

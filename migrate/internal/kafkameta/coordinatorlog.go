@@ -21,6 +21,7 @@ const (
 
 // CoordinatorLog replays one partition of an internal topic, as Kafka's coordinators do when they load it.
 // It decodes only the last value of each key.
+// A transaction's records stay in pending until its marker, and a commit then moves them to values.
 type CoordinatorLog struct {
 	tp      id.TopicPartition
 	end     id.Offset
@@ -29,6 +30,7 @@ type CoordinatorLog struct {
 	key     []byte               // reused
 }
 
+// lastValues is indexed by a record's encoded key. A tombstone removes the entry.
 type lastValues map[string]*lastValue
 
 type lastValue struct {
@@ -146,6 +148,7 @@ type decoder struct {
 
 type schema interface{ ReadFrom([]byte) error }
 
+// decodeRecord rejects a value whose schema version is above newest.
 func decodeRecord(k schema, key []byte, v schema, value []byte, newest int) error {
 	if version := schemaVersion(value); version > newest {
 		return fmt.Errorf("unknown schema version %d", version)

@@ -25,6 +25,7 @@ func defaultOf(d kafkadefaults.Difference) Default {
 func KeptDefaults(r Release, properties map[string]string) (kept []Default) {
 	for _, d := range kafkadefaults.All {
 		_, set := properties[d.Key]
+		// A difference applies to the releases from d.From up to, but not including, d.Before.
 		tooOld := r.Before(Release(d.From))
 		tooNew := d.Before != "" && !r.Before(Release(d.Before))
 		if set || tooOld || tooNew {

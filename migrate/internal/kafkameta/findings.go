@@ -15,6 +15,7 @@ type Finding struct {
 }
 
 // findings collects the subjects of each finding, so that a thousand partitions make one line.
+// A call of warn or block without subjects adds nothing, so callers may pass a list that is empty.
 type findings map[Finding][]string
 
 func (f findings) warn(message, remedy string, subjects ...string) {

@@ -17,6 +17,8 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
+// parser has the state of one call of Parse, whose Cluster it fills in. Paths are relative to the chroot,
+// except for znodes outside it. rollback is what an earlier rollback has left for this adoption.
 type parser struct {
 	*Cluster
 	findings
@@ -132,6 +134,8 @@ func (p *parser) readCounters() {
 	p.ClusterID, p.IssuedZxid, p.NextProducerID = cluster.ID, p.rollback.Zxid, max(block.End+1, p.rollback.NextProducerID)
 }
 
+// readInside converts, copies, rejects or skips a znode inside the chroot. It must have seen all of them
+// before readOutside runs, which needs InChroot.
 func (p *parser) readInside(path string, n zkclient.Node) {
 	parent, name := state.SplitPath(path)
 	typ, entity, isConfig := configAt(path)
@@ -169,6 +173,7 @@ func (p *parser) readInside(path string, n zkclient.Node) {
 
 // endsWithSource reports whether a znode is ephemeral and cannot be adopted with its session.
 func (p *parser) endsWithSource(path string, n zkclient.Node) bool {
+	// Sessions are known only from ZooKeeper's files. An offset becomes a row of its group, which no session owns.
 	return n.Ephemeral && (p.Sessions[n.Session] <= 0 || !isCopied(path) || state.ParsePath(path).Kind == state.PathOffset)
 }
 
@@ -209,6 +214,7 @@ func (p *parser) readBroker(path, name string) {
 		doc.Host, _, _ = net.SplitHostPort(addr)
 	}
 	p.Brokers = append(p.Brokers, Broker{id.BrokerID(number), doc.Host, doc.Endpoints, doc.Rack})
+	// Any other version gives the empty Release, which proves nothing.
 	p.atLeast(map[int]Release{3: "0.10.0", 4: "0.10.2"}[doc.Version], fmt.Sprintf("%s has version %d", path, doc.Version))
 }
 

@@ -61,6 +61,7 @@ func (c *Cluster) DetectRelease(properties map[string]string) (r Release, eviden
 	return r, evidence
 }
 
+// atLeast raises OldestRelease to r, and records the evidence for that.
 func (c *Cluster) atLeast(r Release, evidence string) {
 	if c.OldestRelease.Before(r) {
 		c.OldestRelease, c.Evidence = r, evidence

@@ -29,6 +29,8 @@ func impliedFormat(r Release, properties map[string]string) string {
 // Retention returns the limits that barnabas will apply to a topic on a broker. static has those of
 // its properties.
 func (c *Cluster) Retention(topic string, broker id.BrokerID, r Release, properties map[string]string, static kafkalog.Retention) kafkalog.Retention {
+	// values has topic keys. In rising precedence they come from the properties, the dynamic settings of all
+	// brokers, those of this broker, and the topic's own.
 	values := map[string]string{setting.CleanupPolicy.Name: cmp.Or(strings.ToLower(properties[setting.CleanupPolicy.Broker]), "delete"),
 		setting.MessageFormatVersion.Name: cmp.Or(properties[formatKey], impliedFormat(r, properties))}
 	for _, name := range []string{state.AllBrokers, brokerName(broker)} {

@@ -255,6 +255,8 @@ func (p *planner) planPartition(topic string, n int32, row *state.Partition) Par
 			out.Leader = inSync[0]
 		}
 	}
+	// If the metadata cannot show which replica has all records, only a comparison of all logs can. A managed
+	// rollback makes one. The Leader set for that case is a placeholder.
 	leaderUnknown := len(row.ISR) == 0 || row.Unsure
 	comparesAllLogs := p.ReplacesFiles && !slices.ContainsFunc(row.Replicas, p.absent)
 	switch {
@@ -269,6 +271,7 @@ func (p *planner) planPartition(topic string, n int32, row *state.Partition) Par
 	case leaderUnknown:
 		p.block("no replica is known to have all records of these partitions",
 			"run barnabas on all brokers until they have leaders; `barnabas cluster doctor` says what keeps them offline", name)
+	// The remaining cases protect the partition from an unclean election of a replica outside its ISR.
 	case !underReplicated(out):
 	case p.Present == nil: // ZooKeeper is already written
 		p.warn("Kafka may elect an out-of-sync replica of these partitions when it starts, and lose records",

@@ -61,6 +61,7 @@ func (w *writer) useKey(secret string) jute.AuthRequest {
 	return jute.AuthRequest{Scheme: "digest", Auth: login}
 }
 
+// withKey returns the ACL that a znode has until removeKeys.
 func (w *writer) withKey(n zkclient.Node) []jute.ACL {
 	if !w.isNewlyProtected(n) {
 		return n.ACL
@@ -77,6 +78,8 @@ func (w *writer) writtenMarker() []byte {
 	return append(slices.Clone(w.Znodes[w.Chroot+rollbackPath].Data), '\n')
 }
 
+// markWritten stores writtenMarker at rollbackPath, so that a repeated Write only removes the keys. Once some
+// are gone, it could no longer read those znodes.
 func (w *writer) markWritten(ctx context.Context) (err error) {
 	if w.key == nil {
 		return nil

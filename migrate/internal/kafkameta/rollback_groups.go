@@ -10,6 +10,10 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
 
+// This file turns barnabas's groups, offsets and transactions into what Kafka's coordinators load: offset
+// znodes, and generated records of __consumer_offsets and __transaction_state. The schema version of each
+// record is one that the planner's release and inter-broker protocol can read.
+
 // planCoordinators plans the offset znodes and the records of the internal topics.
 func (p *planner) planCoordinators() {
 	var transactions []*state.Transaction
@@ -81,6 +85,8 @@ func (p *planner) planGroup(g *state.Group) (records []record.Record) {
 	return records
 }
 
+// membershipRecord returns a group's metadata record, and whether Kafka can store it. A Coordinated group,
+// whose partitions the broker assigns, is written as a consumer group without members.
 func (p *planner) membershipRecord(g *state.Group) (record.Record, bool) {
 	row := state.Group{Generation: g.Generation, ProtocolType: g.ProtocolType, Rebalances: []*state.Rebalance{{WallMs: p.Now.UnixMilli()}}}
 	if g.Coordinated() {
@@ -122,6 +128,7 @@ func (p *planner) transactionRecord(t *state.Transaction, offsetPartitions int32
 	}
 	value := kmsg.TxnMetadataValue{ProducerID: producer.ID, ProducerEpoch: producer.Epoch, TimeoutMillis: t.TimeoutMs,
 		LastUpdateTimestamp: p.Now.UnixMilli(), StartTimestamp: p.Now.UnixMilli(), Topics: []kmsg.TxnMetadataValueTopic{}}
+	// barnabas names a transaction's states as Kafka does.
 	for s := range phases {
 		if s.String() == t.String() {
 			value.State = s

@@ -47,6 +47,8 @@ func (p *planner) planInternal(name, keys string, needed bool) int32 {
 			p.warn("a host runs barnabas 0.9.0 or earlier, so these topics return with Kafka's replication factor instead of three replicas",
 				"upgrade every host before a rollback, or add replicas with kafka-reassign-partitions.sh after it", name)
 		}
+		// The partition keeps its replicas on the present brokers, and gets others round-robin up to factor.
+		// If those brokers are too few, Shrunk names the absent ones that would complete it.
 		replicas := slices.DeleteFunc(slices.Clone(was.Replicas), func(b id.BrokerID) bool { return !slices.Contains(brokers, b) })
 		for i := n; len(replicas) < min(factor, len(brokers)); i++ {
 			if b := brokers[i%len(brokers)]; !slices.Contains(replicas, b) {

@@ -38,6 +38,7 @@ func (r *Rollback) Tree(view *state.View, in RollbackInput, adopted *zkclient.Tr
 	if err != nil {
 		return nil, err
 	}
+	// This is the first zxid of an epoch well above barnabas's last.
 	zxid := (int64(view.ZXID())>>32+zooKeeperEpochMargin)<<32 | 1
 	b := &treeBuilder{
 		writer: &writer{Rollback: r, source: source, found: adopted.Nodes}, view: ztree.New(view), nowMs: in.Now.UnixMilli(),
@@ -145,6 +146,8 @@ func (b *treeBuilder) complete(at string) zkclient.Node {
 		n.ACL = b.kafkaACL(at)
 	}
 
+	// before is the znode as clients last saw it: in barnabas, or else in the adopted tree. A znode that
+	// neither had is created now. Data that differs from before gets the new zxid, and so fires a watch.
 	before := zkclient.Node{Data: n.Data, Stat: zkclient.Stat{Czxid: b.tree.Zxid, Mzxid: b.tree.Zxid, Pzxid: b.tree.Zxid, Ctime: b.nowMs, Mtime: b.nowMs}}
 	switch s := z.Stat; {
 	case wasShown:

@@ -72,6 +72,8 @@ func (r *Rollback) Write(ctx context.Context, servers zkclient.Servers) (changes
 	return int(w.changes.Load()), err
 }
 
+// writer has the state of one call of Write. Its steps run one after another, and read sets source and found.
+// The requests of a step may run in parallel, and then modify no field but the atomic counter.
 type writer struct {
 	*Rollback
 	zk      *zkclient.Ensemble
@@ -141,6 +143,7 @@ func addWithParents(set map[string]bool, at string) {
 	}
 }
 
+// byDepth groups paths by depth, so that each level can be changed in parallel.
 func byDepth(set map[string]bool) (levels [][]string) {
 	for at := range set {
 		depth := strings.Count(at, "/")
@@ -319,6 +322,7 @@ func (w *writer) raiseCounter(ctx context.Context, at string) error {
 			return refused("raise the sequence counter of", at, jute.NoAuth)
 		}
 		last = n.Creates
+		// This keeps a multi far below ZooKeeper's request limit.
 		pairs := min(gap, 1+maxZnodeBytes/16/(len(child)+50))
 		if _, err := w.call(ctx, "raise the sequence counter of", at, jute.OpMulti, &jute.Multi{Parts: slices.Repeat(pair, pairs)}); err != nil {
 			return err

@@ -14,6 +14,10 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
+// This file plans the znodes that are copied: those of applications, and those of Kafka that barnabas stores
+// unconverted, such as ACLs. A side is the inside or the outside of the chroot. In barnabas both are one tree,
+// so the side of a top-level znode comes from the adoption, from the operator, or from how it was created.
+
 const (
 	maxZnodeBytes         = 1_000_000 // fits into a request with ZooKeeper's default jute.maxbuffer
 	maxSnapshotZnodeBytes = 0xfffff   // that default itself
@@ -39,6 +43,7 @@ var (
 	}
 )
 
+// put adds a znode to the plan, and reports if ZooKeeper may not accept its size.
 func (p *planner) put(absolute string, n zkclient.Node) {
 	switch {
 	case p.ReplacesFiles && len(n.Data) > maxSnapshotZnodeBytes && len(n.Data) > p.largestAdopted():
@@ -119,6 +124,8 @@ func (p *planner) belongsInChroot(name string, z *state.Znode) bool {
 	return false
 }
 
+// copyZnode plans a persistent znode and its descendants. at is its path in barnabas, and prefix is the chroot
+// or "". It leaves out what the release could not load.
 func (p *planner) copyZnode(prefix, at string, z *state.Znode) {
 	if z.Stat.Session() != 0 || !isCopied(at) {
 		return

@@ -61,6 +61,7 @@ func (p *parser) checkSetting(typ, name, key, value string) {
 		return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(key, prefix) })
 	}
 	_, isDynamic := setting.Dynamic(key)
+	// A listener's connection limit has a listener prefix too, but is no blocker.
 	listenerLimit := hasPrefix("listener.name.") && strings.HasSuffix(key, "."+setting.MaxConnections.Name)
 	switch subject := settingName(typ, name, key); {
 	case typ == "topics" && (key == setting.RemoteStorageEnable.Name || key == "confluent.tier.enable") && strings.EqualFold(value, "true"):

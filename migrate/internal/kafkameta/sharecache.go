@@ -52,6 +52,8 @@ func (cache ShareCache) Prepare(ctx context.Context, logDirs []string, bytesPerS
 	return nil
 }
 
+// replay reads a partition to its end. It continues from the checkpoint, unless Kafka has since truncated or
+// compacted the last batch that was read. The empty ShareCache has no checkpoints.
 func (cache ShareCache) replay(
 	ctx context.Context, tp id.TopicPartition, path string, bytesPerSecond int64, corrupt []string,
 ) (*CoordinatorLog, kafkalog.Bookmark, error) {
