@@ -64,6 +64,7 @@ func MeasureDevice(ctx context.Context, fsys vfs.FS, dir string) (d Device, err 
 			return p.write(i, chunkBytes+(round+1)*blockBytes, blockBytes)
 		})
 	}) / probeFiles
+	// A large write also pays for one sync, which is deducted. The lower bounds guard against noisy samples.
 	transfer := max(chunk-d.Append, chunk/4, time.Microsecond)
 	d.BytesPerSecond = chunkBytes / transfer.Seconds()
 	return d, p.err

@@ -33,6 +33,7 @@ func Predict(d Device, l Load, free int64, synced bool) Prediction {
 		limit = usableShare / (2/d.BytesPerSecond + float64(l.Partitions)*d.PerSegment.Seconds()/perCheckpoint)
 		acksAll = d.Overwrite // the replicas sync at the same time
 	}
+	// The factor for waiting behind other writes rises linearly, from 1 on an idle disk to 7 at the limit.
 	queueing := 1 + 6*min(l.BytesPerSecond/limit, 1)
 	ms := func(d time.Duration) float64 { return d.Seconds() * 1000 }
 	return Prediction{

@@ -65,6 +65,7 @@ type monitor struct {
 // startMonitor puts all threads under the filter, for the rest of the process's life.
 func startMonitor() (*monitor, error) {
 	time.Sleep(time.Nanosecond) // the first timer makes the runtime open its descriptors
+	// The lower descriptors are used up, so that every file that the test opens is watched.
 	for fd := 0; fd < firstWatchedFD; {
 		var err error
 		fd, err = unix.Open(os.DevNull, unix.O_CLOEXEC, 0)
@@ -92,6 +93,7 @@ func startMonitor() (*monitor, error) {
 	return m, nil
 }
 
+// filter returns a BPF program that sends the pathCalls to the monitor, and the fileCalls on watched descriptors.
 func filter() []unix.SockFilter {
 	const numberOffset, firstArgumentOffset = 0, 16
 	load := func(offset uint32) unix.SockFilter {

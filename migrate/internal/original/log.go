@@ -210,6 +210,7 @@ func (s segment) decode(entry []byte) ([]compare.Record, int64, error) {
 }
 
 // Bounds implements compare.Log. As in Kafka's recovery, a torn write ends the last segment.
+// The first result is cached, so the exported fields must be set before the first call.
 func (l *Log) Bounds(ctx context.Context) (compare.Bounds, error) {
 	if l.bounds != nil {
 		return *l.bounds, nil
@@ -234,6 +235,7 @@ func (l *Log) Bounds(ctx context.Context) (compare.Bounds, error) {
 	if l.CommittedOnly && b.End != l.LeaderEnd {
 		b.End = max(b.Start, min(b.End, l.watermark))
 	}
+	// Only another replica could have supplied records below this one's first segment.
 	if !l.Replicated {
 		b.Floor = b.Start
 	}
@@ -244,6 +246,7 @@ func (l *Log) Bounds(ctx context.Context) (compare.Bounds, error) {
 // from returns the segments that may hold an offset or later ones.
 func (l *Log) from(offset int64) []segment {
 	segments := l.segments
+	// A .swap file may cover several of the following segments, so it is never skipped.
 	for len(segments) > 1 && segments[1].base <= offset && !strings.HasSuffix(segments[0].path, ".swap") {
 		segments = segments[1:]
 	}

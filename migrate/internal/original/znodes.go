@@ -34,6 +34,7 @@ type Partition struct {
 // Witnesses returns the adopted brokers whose logs the copy must contain. whole is true if that is
 // the last leader. Otherwise only their committed records count.
 func (p Partition) Witnesses(adopted func(id.BrokerID) bool) (brokers []id.BrokerID, whole bool) {
+	// The first list with an adopted replica counts: the leader, or else the ISR, or else all replicas.
 	for _, list := range [][]id.BrokerID{{p.Leader}, p.ISR, p.Replicas} {
 		brokers = slices.DeleteFunc(slices.Clone(list), func(b id.BrokerID) bool { return !adopted(b) || !slices.Contains(p.Replicas, b) })
 		if len(brokers) > 0 {

@@ -53,6 +53,7 @@ func readLocks() (locks string, complete bool, err error) {
 	if err != nil && !errors.Is(err, io.EOF) {
 		return "", false, err
 	}
+	// A first read that is far shorter than a page has ended with the list, and so is consistent.
 	hadRoomForMore := n < len(page)/2
 	if hadRoomForMore {
 		return string(page[:n]), true, nil

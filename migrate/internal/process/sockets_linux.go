@@ -17,6 +17,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// This file moves listening sockets between processes without closing their ports. Listeners duplicates those
+// of a running server through a pidfd. Send passes them on over a Unix socket, and Receive takes them.
+
 // withPidfd calls f with a pidfd, which cannot refer to another process. It returns ErrNone if p has ended.
 func (p *Process) withPidfd(f func(pidfd int) error) error {
 	pidfd, err := unix.PidfdOpen(p.PID, 0)

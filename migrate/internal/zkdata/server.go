@@ -95,6 +95,8 @@ func (s Server) Unstage() (err error) {
 
 // Install replaces the server's data by the staged snapshot with this zxid, unless it has done so before.
 func (s Server) Install(zxid int64) error {
+	// currentEpoch is the last file to leave the staging directory. While it is there, the installation is
+	// incomplete, and each step below skips what a run before a crash has done.
 	var isStaged bool
 	err := s.in(0, func(d directory) (err error) {
 		isStaged, err = d.has(filepath.Join(stagingDir, currentEpoch))

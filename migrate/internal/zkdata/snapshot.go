@@ -31,6 +31,7 @@ const (
 )
 
 // Encode returns a tree in the format that ZooKeeper 3.4 to 3.9 load. Every znode's parent must be in it.
+// The file has a header, the sessions, the table of ACLs, the znodes, and an Adler-32 checksum.
 func Encode(t *zkclient.Tree) *Snapshot {
 	b := jute.AppendLong(jute.AppendInt(jute.AppendInt(nil, snapshotMagic), snapshotVersion), noDatabase)
 	b = jute.AppendInt(b, int32(len(t.Sessions)))
