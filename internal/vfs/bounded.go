@@ -25,6 +25,10 @@ func Bounded(fsys FS, most int) FS {
 }
 
 // bounded implements Bounded. Lock order: boundedFile.mu before bounded.mu.
+//
+// A slot is the permission to hold one descriptor. At most limit slots are in use, and freed is signalled
+// when one is released or can be evicted. Despite its name, idle also holds files that are being used. mu
+// guards all fields after it.
 type bounded struct {
 	FS
 	limit int
@@ -41,6 +45,7 @@ type bounded struct {
 
 // boundedFile is a reopenable file. mu is read-locked to use inner, and write-locked to open or
 // close it.
+// The file is dirty while wrote differs from synced.
 type boundedFile struct {
 	b       *bounded
 	name    string
@@ -62,6 +67,7 @@ type boundedFile struct {
 func (b *bounded) withSlot(open func() error) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	// A retry lowers the limit to the present use, which forces an eviction.
 	for most := b.limit; ; most = b.used {
 		for b.used >= most {
 			if !b.closeOneLocked() {

@@ -29,6 +29,8 @@ func (m *Mem) CrashClone(rng *rand.Rand, c Crash) *Mem {
 	return &Mem{root: cl.node(m.root), locks: map[string]bool{}, now: m.now, last: m.last}
 }
 
+// crasher copies the nodes of a Mem as a power loss leaves them. done maps each original to its copy, so that
+// a node with several names is copied once.
 type crasher struct {
 	rng  *rand.Rand
 	c    Crash
@@ -80,6 +82,8 @@ func (cl *crasher) dir(n, out *node) {
 	}
 }
 
+// file fills out with what survives of n. It picks a size first, starts from the synced content, and then
+// decides for each dirty unit whether it is new, old or torn.
 func (cl *crasher) file(n, out *node) {
 	unit := cl.c.Unit
 	if unit == 0 {

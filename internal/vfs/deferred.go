@@ -99,6 +99,8 @@ func (d *Deferred) flushWith(volume Volume) error {
 	return d.failed
 }
 
+// flush syncs the volume or, if that is nil, each pending path. A path that has been removed or renamed needs
+// no sync: Rename has added the new name.
 func (d *Deferred) flush(volume Volume) error {
 	d.mu.Lock()
 	pending := maps.Clone(d.pending)

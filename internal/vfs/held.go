@@ -37,15 +37,19 @@ type heldFS struct {
 }
 
 // heldBack holds a file's unsynced writes. All handles of the file share it.
+//
+// A sync has three steps: beginSync sets due, the underlying file or volume is synced, and endSync writes
+// writes[:due] to the file. Always due <= len(writes), and bytes is the total length of writes.
 type heldBack struct {
 	mu     sync.RWMutex
 	rng    *rand.Rand
 	writes []heldWrite // oldest first
 	due    int         // number of writes that the sync in progress covers
 	bytes  int
-	torn   bool
+	torn   bool // tear has run since a write last left the buffer through drop
 	// unwritten are the writes of failed syncs, oldest first. They stay readable but are never
-	// written out. No later write overlaps them.
+	// written out. heldFile.failSync moves them here from writes. No later write overlaps them, because
+	// forgetUnwritten cuts its range out first. Both functions are in writeback.go.
 	unwritten []heldWrite
 }
 
@@ -56,13 +60,15 @@ type heldWrite struct {
 
 func (w heldWrite) end() int64 { return w.at + int64(len(w.data)) }
 
+// of returns the buffer of the named file, and creates it if there is none.
 func (h *heldFS) of(name string) *heldBack {
 	name = filepath.Clean(name)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	b := h.files[name]
 	if b == nil {
-		if b = (&heldBack{}); h.rng != nil {
+		b = &heldBack{}
+		if h.rng != nil {
 			b.rng = rand.New(rand.NewPCG(h.rng.Uint64(), 0))
 		}
 		h.files[name] = b
@@ -262,7 +268,9 @@ func (b *heldBack) drop(n int) {
 	for _, w := range b.writes[:n] {
 		b.bytes -= len(w.data)
 	}
-	b.writes, b.due, b.torn = slices.Delete(b.writes, 0, n), max(0, b.due-n), b.torn && n == 0
+	b.writes = slices.Delete(b.writes, 0, n)
+	b.due = max(0, b.due-n)
+	b.torn = b.torn && n == 0
 }
 
 // tear writes to f what a power loss might leave of the buffered writes. They stay buffered, which
@@ -280,9 +288,13 @@ func (b *heldBack) tear(f File) error {
 	for _, w := range b.writes {
 		from = min(from, w.at)
 	}
-	if from, to = from-from%pageSize, to-to%pageSize; to-from > maxHeldBytes {
+	from -= from % pageSize
+	to -= to % pageSize
+	if to-from > maxHeldBytes {
 		return nil // the range is too large to load
 	}
+	// Load the affected pages into a node, the file type of Mem, and mark them as synced. The buffered writes
+	// then become its unsynced changes, of which crasher.file keeps a random part, as in CrashClone.
 	pages := &node{data: make([]byte, min(to, size)-from), before: map[int64][]byte{}}
 	if _, err := f.ReadAt(pages.data, from); err != nil {
 		return err
@@ -339,13 +351,15 @@ func (f *heldFile) WriteAt(p []byte, off int64) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.forgetUnwritten(off, off+int64(len(p)))
+	// A sequential write extends the previous one, unless a sync in progress covers that.
 	if n := len(b.writes); n > b.due && b.writes[n-1].end() == off {
 		b.writes[n-1].data = append(b.writes[n-1].data, p...)
 	} else {
 		b.writes = append(b.writes, heldWrite{off, append([]byte(nil), p...)})
 	}
 	var err error
-	if b.bytes += len(p); b.bytes > maxHeldBytes {
+	b.bytes += len(p)
+	if b.bytes > maxHeldBytes {
 		err = b.writeOut(f.File)
 	} else if b.rng != nil && b.rng.IntN(tearEvery) == 0 {
 		err = b.tear(f.File)

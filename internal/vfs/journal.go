@@ -27,6 +27,7 @@ const JournalSuffix = ".journal"
 // To keep the recorded paths valid, some operations count as synced early. A move between
 // directories makes itself and all earlier operations durable. Renaming or removing a directory
 // does so for the operations inside it.
+// CreateNew, Link, Mkdir and RemoveDir are not journaled.
 func WithNameJournal(dir string) FS { return &journalFS{dir: dir} }
 
 type journalFS struct {
@@ -220,6 +221,7 @@ func LoseNames(dir string, rng *rand.Rand, keep float64) (undone []string, err e
 	if err != nil && !errors.Is(err, ErrNotExist) {
 		return nil, err
 	}
+	// stays holds the paths of the later operations that survive. Records are visited newest first.
 	stays := map[string]bool{}
 	for _, file := range slices.Backward(files) {
 		if !strings.HasSuffix(file, noteSuffix) {

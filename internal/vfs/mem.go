@@ -56,6 +56,8 @@ type node struct {
 	syncedMtime time.Time
 
 	// A file: its present bytes, its size at the last sync, and the old content of each page changed since.
+	// data[:syncedSize], overlaid with before, is thus what the last sync saw; a truncation saves the pages
+	// that it drops. before and unwritten are keyed by page number.
 	data       []byte
 	syncedSize int64
 	before     map[int64][]byte
@@ -249,6 +251,7 @@ func (m *Mem) Rename(oldname, newname string) error {
 		}
 		return nil
 	}
+	// A move between directories is two operations, so a crash may leave both names or neither.
 	to.apply(dirOp{set: newLast, child: n, at: m.stamp()})
 	from.apply(dirOp{drop: oldLast, at: m.stamp()})
 	return nil

@@ -98,6 +98,7 @@ func (r BlockReader) ReadAt(p []byte, position int64) (int, error) {
 	return ReadAt(r.File, p, position)
 }
 
+// isFailedRead excludes ErrRewrite, whose EIO comes from a write or a sync.
 func isFailedRead(err error) bool {
 	return errors.Is(err, syscall.EIO) && !errors.Is(err, ErrRewrite)
 }

@@ -6,6 +6,15 @@
 //
 // OS is the real file system, Mem an in-memory one with CrashClone, and WithFaults wraps either.
 // Every FS is safe for concurrent use, and no goroutine outlives a call.
+//
+// Production code also uses a Tracker, which lists the operations that hang (stall.go), Bounded, which limits
+// open descriptors, and Deferred, which batches syncs. A Volume is a mounted file system that can be synced
+// as a whole (syncfs). The interfaces in capabilities.go are optional: a wrapper that does not forward one
+// hides it.
+//
+// Mem simulates a power loss in a copy of itself (crash.go). WithHeldWrites and WithNameJournal simulate one
+// for a real process that is killed. In Mem and WithHeldWrites, data is unwritten if a failed sync has left
+// it readable although no later sync will store it (writeback.go).
 package vfs
 
 import (
