@@ -126,6 +126,8 @@ func (n *node) assembleLeading() {
 
 // touches returns the ZooKeeper sessions to report as active in the next broker heartbeat, and a
 // function to call when it is acknowledged.
+// earlier holds sessions that were active before, with their age. A feature level without ages reports all as
+// active.
 func (n *node) touches() (_ []id.SessionID, earlier map[id.SessionID]time.Duration, answered func()) {
 	r := n.ports.ZooKeeper.Touches()
 	answered = func() { n.ports.ZooKeeper.AckTouches(r) }

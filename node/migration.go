@@ -12,6 +12,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// n.migration is set on a node that was adopted from Kafka. `migrate switch` replaces the running Kafka with
+// this node, and until `migrate finish` a rollback can return to Kafka.
+
 // awaitLogInterval is the time between log entries while the first start waits for the same brokers.
 const awaitLogInterval = 30 * time.Second
 

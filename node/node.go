@@ -213,6 +213,9 @@ func (n *node) run(ctx context.Context) (err error) {
 
 // work runs the tasks that depend on Raft. After ctx ends, they continue until leadership has been
 // transferred.
+//
+// A shutdown flushes the backup, hands over leadership, stops the tasks, reports to the controller once
+// replication is silent, and waits for the logs to close. After a task's error it skips the first two steps.
 func (n *node) work(ctx context.Context, systemd *lifecycle.Systemd) error {
 	work, stop := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer stop(nil)
@@ -279,6 +282,7 @@ func (n *node) work(ctx context.Context, systemd *lifecycle.Systemd) error {
 	}
 	n.leave()
 	<-logsClosed
+	// Without a registration, the cluster has not learned of writes that an earlier run may have lost.
 	if _, epoch := n.life.BrokerEpoch(); epoch != 0 && n.parts.Synced() {
 		_ = n.dir.SetUnsynced(false) // a failure only makes the next run more cautious
 	}

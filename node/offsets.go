@@ -15,6 +15,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// Committed offsets are stored in the Raft metadata. Package export copies them to __consumer_offsets for the
+// tools that read that topic, and this file gives it access to the local partitions.
+
 const (
 	// indexHeader is the header with the Raft index that a __consumer_offsets record covers.
 	// Kafka's readers of the topic ignore headers.

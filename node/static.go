@@ -17,6 +17,9 @@ import (
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
+// This file turns the node's Config back into Kafka's keys and values. Static settings are those of the
+// configuration file, variables and flags, as opposed to the dynamic ones in the metadata.
+
 // static returns the effective values of the settings that were given, directly or through a
 // synonym such as log.retention.hours.
 func static(c config.Config) map[string]string {
