@@ -123,7 +123,8 @@ type Config struct {
 	ZooKeeperWords []string
 	// ZooKeeperQuotas is zookeeper.enforceQuota.
 	ZooKeeperQuotas bool
-	// ZooKeeperPredictablePasswords is zookeeper.predictable.passwords.
+	// ZooKeeperPredictablePasswords makes a migrated node derive the password of a new session from its ID,
+	// as ZooKeeper does, while a rollback is possible. Only such sessions survive a rollback.
 	ZooKeeperPredictablePasswords bool
 	// ZooKeeperSkipACL and ZooKeeperReadOnly are zookeeper.skipACL and readonlymode.enabled.
 	ZooKeeperSkipACL, ZooKeeperReadOnly bool
@@ -398,7 +399,9 @@ type Transactions struct {
 
 // Delegation is delegation.token.*.
 type Delegation struct {
-	Key                         string // secret.key; empty disables delegation tokens
+	Key string // secret.key; empty disables delegation tokens
+	// These are max.lifetime.ms, expiry.time.ms and expiry.check.interval.ms. Delete is thus the time
+	// between deletions of expired tokens.
 	MaxLifetime, Expiry, Delete time.Duration
 }
 

@@ -13,6 +13,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
 )
 
+// In this file, bind holds the listeners to open and adv the advertised ones. byName, where it is a
+// parameter, maps a listener's name to its security protocol. controllers holds the names of KRaft's
+// controller listeners, which serve no clients and are left out of both lists.
+
 // protocols are Kafka's security protocols.
 var protocols = map[string]struct{ tls, sasl bool }{
 	"PLAINTEXT":      {},

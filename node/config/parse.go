@@ -15,6 +15,11 @@ import (
 )
 
 // parser collects faults and notes while the values are read.
+//
+// accept fills given with the text of the keys that are set. readAll then fills numbers, ints and lists with
+// the defaults, overwritten by the given values; a text key has no entry there. Only has therefore shows
+// whether a key was set. The remaining methods copy these maps into Config. A fault stops the node, and a
+// note is a warning.
 type parser struct {
 	Options
 	references map[string]string // the unresolved text of the values that came from a config provider

@@ -101,6 +101,8 @@ func (p *parser) hidden(s spec) bool {
 	return sensitive(s.name) || p.references[s.name] != "" && s.kind == kText && s.oneOf == nil && !dynamic
 }
 
+// effective returns the text of Setting.Value. p.ints holds a duration in nanoseconds, and maxInt64 for one
+// that is too long for that. Such a value is therefore taken from the text of the key or of its default.
 func (p *parser) effective(s spec) string {
 	n, numeric := p.ints[s.name]
 	switch {

@@ -12,6 +12,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/setting"
 )
 
+// This file is the first pass of ParseWith: it stores the text of each key in p.given, and converts it to its
+// kind. A spec (keys.go) declares a key's kind, default and range, and known holds the specs by name. p.fault
+// records an error, p.note a warning, and p.refuse an error that a data directory of version 0.1.0 survives.
+
 // reference matches a reference to a config provider, or a placeholder that a template left behind.
 var reference = regexp.MustCompile(`\$\{[^}]*\}`)
 

@@ -123,6 +123,8 @@ func (p *parser) brokerIdentity(c *Config) {
 		c.ZooKeeperUsers = map[string]string{options["username"]: options["password"]}
 	}
 	service, _, _ := strings.Cut(strings.ReplaceAll(options["principal"], "@", "/"), "/")
+	// Only an explicit zookeeper.set.acl limits the administrators. Otherwise every authenticated client is
+	// one.
 	if user := cmp.Or(options["username"], service); user != "" && p.has(setACL) {
 		c.ZooKeeperAdmins = []string{"User:" + user, "User:super"} // super is ZooKeeper's SASL superuser
 		if c.Authorizer != nil {
