@@ -76,13 +76,15 @@ type gathered struct {
 	siteErr    error             // from reading site
 	takeover   takeover.State    // from the process that a migration replaces
 	adopted    bool              // from Kafka, by `barnabas migrate`
-	dir        node.DataDirInfo
+	dir        node.DataDirInfo  // of the first of log.dirs; zero if it is new, and until gather sets it
 
 	inheritedJAAS bool // only the migration names the JAAS file
 }
 
 // Load reads and validates the configuration and the files that it names.
 func (s Sources) Load() (config.Config, error) {
+	// An error counts only after configureUpgraded has declined, because version 0.1.0 may have accepted the
+	// file.
 	g, err := s.gather()
 	exists, upgraded := false, false
 	if err == nil {

@@ -45,6 +45,7 @@ func (s Sources) imageVolume(mountPoint func(string) string) string {
 // says what to bind.
 func (g *gathered) deriveListeners(environ []string) {
 	advertised := strings.TrimSpace(getenv(environ, kafkaPrefix+"ADVERTISED_LISTENERS"))
+	// The variable must be what is in force: another source may have overridden it.
 	if advertised == "" || advertised != g.get("advertised.listeners") || g.get("listeners")+g.get("host.name")+g.get("port") != "" {
 		return
 	}

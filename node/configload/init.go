@@ -25,6 +25,7 @@ func (g *gathered) defaultHost(hostname string, upgraded bool) string {
 	}
 	// Kafka's images advertise the generated name, which the other services of a Compose file resolve.
 	forKafka := !g.dir.Before03 && g.quorumKey()+g.get("zookeeper.connect") != ""
+	// A lone container is reached through a published port, and its generated name resolves only inside.
 	if g.init && !upgraded && !forKafka && !g.namesCluster() && containerID.MatchString(hostname) {
 		return "localhost"
 	}
@@ -43,6 +44,8 @@ func (s Sources) MayInit(c *config.Config, log *slog.Logger) (bool, error) {
 		return false, nil
 	}
 	exists, upgraded := node.InspectDataDir(c.DataDirs[0])
+	// An empty log.dirs with a node's data in a likely place suggests a wrong path, and --init would then
+	// create a second cluster.
 	for _, other := range []string{s.DefaultLogDir, filepath.Dir(c.DataDirs[0])} {
 		if used, _ := node.InspectDataDir(other); used && other != "" && !exists {
 			other, _ = filepath.Abs(other)
@@ -60,6 +63,7 @@ func (s Sources) MayInit(c *config.Config, log *slog.Logger) (bool, error) {
 	if g.adopted {
 		return false, nil
 	}
+	// founder is false if a KRaft quorum setting does not make this node its only controller (quorum.go).
 	founder := true
 	if key := g.quorumKey(); key != "" && !g.overridesQuorum() {
 		if founder, err = g.applyQuorum(c, s.Environ); err != nil {

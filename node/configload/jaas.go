@@ -10,6 +10,9 @@ import (
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
+// A fault (javaconf.JAASFault) is a part of the JAAS file that could not be read and was left out. Other
+// programs may share the file, so a fault stops the node only if it needs that part.
+
 // readJAAS returns nil if no JAAS file is configured.
 func (g *gathered) readJAAS() (javaconf.JAAS, []javaconf.JAASFault) {
 	file := g.get(javaconf.JAASProperty)

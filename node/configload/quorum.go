@@ -18,15 +18,18 @@ import (
 )
 
 // With --init, a KRaft quorum setting is translated into barnabas.voters on the controllers and
-// barnabas.join on the other nodes. Their rules for nodes that lost their data therefore apply.
+// barnabas.join on the other nodes. A node that has lost its data is therefore detected as with those keys
+// (package membership).
 //
 // In this file, a controller is a node of the KRaft quorum, and the founder is the only one of its quorum.
+// The receiver g holds the merged, unvalidated settings, and g.dir the identity stored in the data directory.
+// g.dir.Directory is empty if the directory is new.
 
 const (
 	votersKey    = "controller.quorum.voters"
 	bootstrapKey = "controller.quorum.bootstrap.servers"
-	// derivedPrefix starts the directory IDs of such nodes. The translation applies to no other
-	// existing directory, because it would change the node's identity and address.
+	// derivedPrefix starts the ID of a data directory that was created from the quorum setting. The
+	// translation applies to no other existing directory, because it would change its identity and address.
 	derivedPrefix = "kraft-"
 )
 
@@ -148,14 +151,24 @@ func (q quorum) clusterID(environ []string) string {
 }
 
 // applyQuorum configures c from the KRaft quorum setting. It reports whether this node is the only
-// controller, which initializes the cluster as a single node does.
+// controller, which initializes the cluster as a single node does. The first case that matches applies:
+//   - The stored or configured directory ID lacks derivedPrefix: c is unchanged.
+//   - The founder is new, is also a broker and has no cluster secret: it runs as an ordinary single node.
+//   - Any other founder keeps its directory ID, or gets a random one.
+//   - One of several controllers is new, or has the ID derived from its entry: it is an initial voter.
+//   - A broker, or a controller with another ID, joins through the other controllers.
 func (g *gathered) applyQuorum(c *config.Config, environ []string) (founder bool, err error) {
 	key := g.quorumKey()
 	q, err := g.parseQuorum(*c)
 	founder = err == nil && len(q.voters) == 1 && q.self == 0
-	if dir := cmp.Or(g.dir.Directory, c.DirectoryID); dir != "" && !strings.HasPrefix(string(dir), derivedPrefix) {
+	dir := cmp.Or(g.dir.Directory, c.DirectoryID)
+	hasOwnIdentity := dir != "" && !strings.HasPrefix(string(dir), derivedPrefix)
+	if hasOwnIdentity {
+		// The setting does not apply, so an error in it must not stop the node. founder is then false, which
+		// keeps --init from creating a cluster.
 		return founder, nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return false, err
 	}
 	c.Notes = slices.DeleteFunc(c.Notes, func(n config.Note) bool { return n.Key == key })
@@ -223,6 +236,11 @@ func (g *gathered) securedProtocol(c config.Config) string {
 
 // placeClusterPort puts the cluster port where other nodes reach it: at a controller's address in
 // the quorum, or on the host of a broker's inter-broker listener.
+// Like Kafka, it first makes PLAINTEXT the inter-broker listener if that exists and no other is named.
+//
+// The bound address is the first of: cluster.listener, the controller listener, the inter-broker listener's
+// host. The advertised one is the first of: cluster.advertised.listener, the node's entry in the quorum, what
+// follows from cluster.listener, the controller listener, the inter-broker listener's advertised host.
 func (g *gathered) placeClusterPort(c *config.Config, q quorum) {
 	if g.get("inter.broker.listener.name") == "" &&
 		slices.ContainsFunc(c.Advertised, func(l config.Listener) bool { return l.Name == "PLAINTEXT" }) {
@@ -235,18 +253,19 @@ func (g *gathered) placeClusterPort(c *config.Config, q quorum) {
 		_, port, _ = net.SplitHostPort(advertised)
 	}
 	bound := net.JoinHostPort(interBroker(*c, c.Listeners).Host, port)
-	if host, port, err := net.SplitHostPort(g.ofController("listeners")); err == nil {
-		bound = net.JoinHostPort(host, port)
+	if host, controllerPort, err := net.SplitHostPort(g.ofController("listeners")); err == nil {
+		bound = net.JoinHostPort(host, controllerPort)
 		if q.self < 0 { // a controller that joins later
 			if host == "" || net.ParseIP(host).IsUnspecified() {
 				host, _ = os.Hostname()
 			}
-			advertised = cmp.Or(g.ofController("advertised.listeners"), net.JoinHostPort(host, port))
+			advertised = cmp.Or(g.ofController("advertised.listeners"), net.JoinHostPort(host, controllerPort))
 		}
 	}
 	if g.get("cluster.listener") == "" {
-		if _, port, _ := net.SplitHostPort(bound); g.get("cluster.port") != "" && g.get("cluster.port") != port {
-			c.Notes = append(c.Notes, config.Note{Key: "cluster.port", Why: "has no effect: the cluster port is the controller's, " + port})
+		_, boundPort, _ := net.SplitHostPort(bound)
+		if g.get("cluster.port") != "" && g.get("cluster.port") != boundPort {
+			c.Notes = append(c.Notes, config.Note{Key: "cluster.port", Why: "has no effect: the cluster port is the controller's, " + boundPort})
 		}
 		c.ClusterListen = bound
 		c.Notes = slices.DeleteFunc(c.Notes, func(n config.Note) bool { return n.Key == "controller.listener.names" })

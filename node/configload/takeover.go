@@ -17,6 +17,10 @@ import (
 )
 
 // This file applies what a migration takes over from the process of Kafka or ZooKeeper.
+//
+// The parameters file and plain are the results of Sources.read: the configuration file alone, and all
+// sources without the takeover. The takeover can change the directories and thus the site, so the sources are
+// merged again once it is known.
 
 // mergeStored merges the sources with the state that a migration has stored. plain lacks that state.
 func (s Sources) mergeStored(file, plain *gathered) (*gathered, error) {

@@ -34,6 +34,8 @@ func (s Sources) configureUpgraded() (c config.Config, ok bool) {
 	if err != nil {
 		return c, false
 	}
+	// Prefer today's parser, without the KAFKA_ variables, as long as it leaves the node's placement
+	// unchanged.
 	own := s
 	own.Environ = slices.DeleteFunc(slices.Clone(s.Environ), func(kv string) bool { return strings.HasPrefix(kv, kafkaPrefix) })
 	now, err := own.gather()
