@@ -41,6 +41,9 @@ type DeathsConfig struct {
 }
 
 // Deaths probes suspected brokers and reports those that refuse connections.
+//
+// A broker is in probing from Suspect until suspectEvery after its last probe, so each has at most one
+// goroutine. suspects holds those for which Run has yet to start it. mu guards both.
 type Deaths struct {
 	cfg  DeathsConfig
 	wake chan struct{} // buffered 1

@@ -35,6 +35,7 @@ func (q *Quorum) Join(ctx context.Context, c *statepb.RegisterBroker) error {
 			"correct its cluster.advertised.listener (if it is not set, advertised.listeners) or check the network", s.Addr, err)
 	}
 	q.readdress(ctx, v)
+	// Resolve each conflict with an existing member, over the address or the broker ID, before adding s.
 	for _, m := range q.cfg.Raft.Members() {
 		b, known := v.BrokerByDirectory(m.ID)
 		sameAddress := m.Addr == s.Addr

@@ -10,6 +10,8 @@ import (
 )
 
 // These functions decide from a survey (survey.go) when the Raft leader hands over, and to which voter.
+// A member coordinates if it is a broker whose client ports are open, and is Whole if it has lost no
+// committed entries. It is slow while the cluster has demoted it for its disk.
 
 // yieldForSlowDisk transfers this node's partitions, and then Raft leadership. A new term costs the node
 // about six syncs, in which it applies no entry. It would not fetch from partition leaders that were
@@ -64,6 +66,7 @@ func betterConnectedLeader(self id.DirectoryID, found bool, surveyed []*memberSt
 // Otherwise it returns nil.
 func readySuccessor(self id.DirectoryID, surveyed []*memberStatus) *memberStatus {
 	vs := voters(surveyed)
+	// Without its own survey result, the leader has no evidence against itself.
 	keepsLeadership := func(v *memberStatus) bool {
 		yieldsForDisk := v.slow && canSpareSlowVoter(v.ID, vs)
 		isSuitable := v.coordinates() && !yieldsForDisk

@@ -59,6 +59,7 @@ func (q *Quorum) dismiss(ctx context.Context, v *state.View) (done bool) {
 		if b, ok := v.BrokerByDirectory(m.ID); !ok || b.Liveness != state.Unregistered {
 			continue
 		}
+		// A voter must be demoted first, and a node that still runs needs the log to register again.
 		if m.Voter || q.cfg.Dial(ctx, raftmeta.Server{ID: m.ID}) == nil || q.cfg.Raft.RemoveServer(ctx, m.ID) != nil {
 			done = false
 			continue

@@ -8,6 +8,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// These functions choose from a survey (survey.go) which member gains or loses a vote. The placement of votes
+// over racks is rated in racks.go. lacksBrokers means that brokers hold no majority of the votes, which
+// roles.go requires.
+
 // AwaitsPromotion reports whether self is a non-voter while the leader still has a vote to assign.
 // Until then the quorum tolerates fewer failures than the number of running nodes suggests.
 func AwaitsPromotion(v *state.View, members []raftmeta.Member, self id.DirectoryID) bool {

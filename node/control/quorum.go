@@ -126,6 +126,7 @@ func (q *Quorum) Look() {
 }
 
 // changeVoters runs change, which adds or removes one voter, once the leases allow it.
+// A broker lease rests on the confirmation of a quorum, so lease.Voting keeps successive changes apart.
 func (q *Quorum) changeVoters(ctx context.Context, change func() error) error {
 	q.changing.Lock()
 	defer q.changing.Unlock()
@@ -228,7 +229,8 @@ func (q *Quorum) Run(ctx context.Context) {
 	}
 }
 
-// Stays reports whether this node is the leader and has no connectivity reason to step down.
+// Stays reports whether this node is the leader and has no connectivity reason to step down. Such a node
+// registers even if no other voter has confirmed its advertised address.
 func (q *Quorum) Stays() bool { return q.stays.Load() }
 
 // awaitNextSurvey waits for Look or, unless settled, for pause. It returns the next pause.
