@@ -16,6 +16,9 @@ const maxMeasurements = 16
 var _ lag.Explainer = (*Pages)(nil)
 
 // ExplainLag samples a group until its lag can be explained.
+// It takes a sample every lag.SampleInterval, for at most lag.Window. A group whose ZooKeeper-based members
+// share no partitions with its Kafka-protocol members has two sides, which are measured separately. may
+// limits the report to the topics that the caller may describe.
 func (pg *Pages) ExplainLag(ctx context.Context, group string, may lag.Access) (*lag.Report, error) {
 	defer pg.measurements.Add(-1)
 	if pg.measurements.Add(1) > maxMeasurements {

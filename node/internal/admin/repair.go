@@ -45,6 +45,9 @@ func (ap *API) handleRepair(ctx context.Context, _ cluster.Peer, payload []byte)
 }
 
 // Repair implements recovery.Repairer.
+// It has two parts. The partition's leader drops corrupt records. Then, if the metadata records that every
+// replica lost some (row.Loss), a dry run reports that range, and a request that names it accepts the loss. A
+// recovery.Range includes its last offset, whereas Loss.To is exclusive.
 func (ap *API) Repair(ctx context.Context, req recovery.RepairRequest) (done recovery.Repair, err error) {
 	brief, cancel := context.WithTimeout(ctx, previewTimeout)
 	defer cancel()

@@ -39,8 +39,9 @@ func describeDeleted(v *state.View) []recovery.DeletedTopic {
 			ID:         base64.RawURLEncoding.EncodeToString(t.Topic.ID[:]),
 			Partitions: t.Topic.Partitions,
 			Deleted:    time.UnixMilli(t.DeletedMs),
-			Expires:    time.UnixMilli(v.WallMs() + t.ExpiresMs - v.ClockMs()),
-			Complete:   t.Complete(),
+			// ExpiresMs is on the cluster clock, so the remaining time is added to the date.
+			Expires:  time.UnixMilli(v.WallMs() + t.ExpiresMs - v.ClockMs()),
+			Complete: t.Complete(),
 		})
 	}
 	return all
@@ -86,6 +87,7 @@ func (ap *API) Undelete(ctx context.Context, req recovery.UndeleteRequest) (done
 	undelete := &statepb.UndeleteTopic{TopicId: topicID, Replace: req.Replace, Most: ap.Config.Topics.MaxPartitions}
 	cmd := &statepb.Command{Level: feature.Undelete, Body: &statepb.Command_UndeleteTopic{UndeleteTopic: undelete}}
 	var res *statepb.Result
+	// A dry run applies the command to a private copy of the view.
 	if req.DryRun {
 		if res = v.Rehearse().Do(0, cmd); res.Code != statepb.Code_OK {
 			err = errors.New(res.Text)
