@@ -1,5 +1,9 @@
 // Package archiving connects package archive to the cluster. It carries the RPCs of backup rounds,
 // forwards admin requests to the Raft leader, and reports the backup's status and metrics.
+//
+// The store is the object store of object.storage.url. In a round, which the Raft leader runs, the brokers
+// upload their new records to it. The result is a recovery point, from which a cluster can be restored. A
+// point is partial if some partitions were not fully uploaded, and complete otherwise.
 package archiving
 
 import (
