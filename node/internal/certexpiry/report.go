@@ -15,6 +15,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
 )
 
+// A source is one use of certificates, such as a listener. Its Own is the chain that the node presents, leaf
+// first, and Trusted holds the certificates with which it verifies others. It is managed if the cluster
+// renews them.
+
 const (
 	// notice is how long before its expiry a certificate is reported, and urgentNotice when that becomes
 	// critical. Each is capped at a share of the lifetime, since issuers usually renew with a third left.
