@@ -11,6 +11,10 @@
 // Raft leader can sign one. External keys (trust.Keys.Foreign) come from cluster.certificate, and the
 // operator renews them. A grant carries the CAs, and usually a new certificate, to a node. To entrust a
 // node is to send it the CA key, and to recertify is to rotate the CA.
+//
+// A node signs (trust.Keys.Signs) if it holds the key of the current CA. While a running cluster enables TLS,
+// its nodes go from PlainSpoken (they also dial in plaintext) through PlainTaken (they only accept it) to
+// PlainRefused. A join token is named if it is bound to one data directory, which lets that member rejoin.
 package certs
 
 import (
@@ -135,6 +139,7 @@ func Load(cfg config.Config, dir *datadir.Dir, life *lifecycle.State, now time.T
 	if !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("data directory: %w", err)
 	}
+	// A directory that has been in use gets its certificate from its cluster, whose CA may have been rotated.
 	if cfg.Secret == "" || life.WasMember || !life.Blank {
 		return nil, nil
 	}

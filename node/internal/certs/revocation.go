@@ -19,6 +19,7 @@ import (
 
 // standing returns the membership status of d, which is known to have been a member at Raft index
 // since. since is 0 for a node that used a join token and has yet to register.
+// since comes from the certificate of d. Only a view that has reached it can show that d has left.
 func standing(v *state.View, d id.DirectoryID, since id.Index) cluster.Standing {
 	_, known := v.BrokerByDirectory(d)
 	switch {

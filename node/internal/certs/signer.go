@@ -17,6 +17,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// This file serves certificate requests and passes the CA key among the voters. A member proves its identity
+// with its present certificate, and a joining node with certRequest.Proof, which shows that it has a join
+// token.
+
 // admit serves the request of a joining node, forwarding it to the Raft leader if this node cannot
 // sign. A caller with an invalid token gets no response.
 func (cm *Manager) admit(ctx context.Context, request []byte) ([]byte, error) {
@@ -105,6 +109,8 @@ func (cm *Manager) checkDirectoryUnused(ctx context.Context, d id.DirectoryID, t
 			Message: fmt.Sprintf("the join token is for new nodes, and %s is a member: "+
 				"create one for it with `barnabas cluster token --for %[1]s`", d)}
 	}
+	// Even a named token must not yield a second identity for this node, or for one that has a valid
+	// certificate.
 	if p, err := cm.Cluster.Probe(ctx, cluster.ToDirectory(d)); d == cm.Dir.Directory || err == nil && p.Certified && !p.Expired {
 		return fmt.Errorf("%s is running and has a certificate", d)
 	}
@@ -167,6 +173,8 @@ func (cm *Manager) handleSigner(_ context.Context, p cluster.Peer, _ []byte) ([]
 }
 
 // SendCAKey sends the CA key to a current or prospective voter.
+// It does nothing for this node itself, without certificates from the cluster, or while TLS is still being
+// enabled.
 func (cm *Manager) SendCAKey(ctx context.Context, d id.DirectoryID) error {
 	k := cm.Cluster.Keys()
 	if k == nil || k.Foreign || k.Plain == trust.PlainSpoken || d == cm.Dir.Directory {

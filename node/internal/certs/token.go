@@ -89,6 +89,7 @@ func (cm *Manager) token() (string, error) {
 // newToken creates a join token for one directory, or for any new node if of is empty.
 func (cm *Manager) newToken(a *trust.Authority, of id.DirectoryID) string {
 	ends := cm.Date.Now().Add(trust.TokenLifetime)
+	// Below this level, a voter may run a build that verifies only the old format.
 	if of == "" && cm.Raft.View().Level() < state.ProvedTokenLevel {
 		return a.OldToken(ends).Text()
 	}
