@@ -13,6 +13,8 @@ type inheritingNetwork struct {
 	listeners []net.Listener
 }
 
+// Listen returns an inherited listener on the port of addr, preferably one with the same IP address. It opens
+// a new one only if there is none.
 func (n *inheritingNetwork) Listen(addr string) (net.Listener, error) {
 	host, port, _ := net.SplitHostPort(addr) // an invalid address matches nothing
 	match := -1
