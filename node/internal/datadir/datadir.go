@@ -69,6 +69,7 @@ func Open(fsys vfs.FS, path string, want Identity) (*Dir, error) {
 		d.lock.Close()
 		return nil, err
 	}
+	// A clean shutdown clears Unsynced, so it is still set only if the last run may have lost writes.
 	d.KeepsLog = !d.Unsynced
 	return d, nil
 }

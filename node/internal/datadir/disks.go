@@ -18,6 +18,8 @@ import (
 //
 // A directory in which an operation exceeds stallTimeout continues to open in the background. It is not
 // marked lost, and the caller must keep it out of use as HungDisks describes.
+//
+// With adopt (--replace), this node takes over the directories whose Home names another one.
 func (d *Dir) OpenDisks(dirs []string, adopt bool, mountPoint func(string) string, stallTimeout time.Duration) ([]partition.Dir, error) {
 	for _, path := range dirs {
 		d.disks = append(d.disks, d.beginOpening(path, adopt, mountPoint))
@@ -47,6 +49,8 @@ func (d *Dir) OpenDisks(dirs []string, adopt bool, mountPoint func(string) strin
 	return out, nil
 }
 
+// errNotOurs marks a directory that is not this node's. Its text is the remedy, which ends or continues a
+// message.
 var errNotOurs = errors.New("correct log.dirs")
 
 // openDisk opens a secondary log directory. It fails if the disk is no longer mounted, so that the
@@ -55,6 +59,7 @@ func (d *Dir) openDisk(path, before string, adopt bool, mountPoint func(string) 
 	if _, err := d.FS.Stat(path); err != nil && !errors.Is(err, vfs.ErrNotExist) {
 		return nil, err
 	}
+	// Both mount points contain path, so a shorter one belongs to an outer file system.
 	if len(mountPoint(path)) < len(before) {
 		return nil, fmt.Errorf("nothing is mounted at %s: mount the disk and restart this node, or remove the directory from log.dirs", before)
 	}
@@ -77,6 +82,7 @@ func (d *Dir) openDisk(path, before string, adopt bool, mountPoint func(string) 
 			"%w, or start with --replace if that one is lost",
 			path, more.Home, errNotOurs)
 	default:
+		// It is a primary directory in which Raft never ran, or one to adopt.
 		more.Home = d.Directory
 		if err = more.save(); err == nil {
 			return more, nil
