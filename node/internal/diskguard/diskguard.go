@@ -116,6 +116,8 @@ type access struct {
 
 func (d *Dir) access(path string) *access { return &access{dir: d, period: d.current(), path: path} }
 
+// begin counts an operation as running, unless the access's period has ended. If it returns true, end must
+// follow.
 func (a *access) begin() bool {
 	a.dir.mu.Lock()
 	defer a.dir.mu.Unlock()

@@ -11,6 +11,7 @@ import (
 )
 
 // This file routes the methods of vfs.FS, vfs.File and vfs.Volume through run.
+// An open file keeps the access under which it was opened, so it stays unusable after Resume.
 
 func onPath[T any](g *FS, path string, op func(string) (T, error), release func(T)) (T, error) {
 	d := g.Dir(path)
