@@ -41,6 +41,7 @@ func LoadDefaults(dir *datadir.Dir, c config.Config) (*Defaults, config.Config, 
 			d.own[s.Name] = s.Value
 		}
 	}
+	// KeptByNode returns nil unless the node's own settings show that it was adopted.
 	d.inForce = kafkadefaults.KeptByNode(d.own)
 	d.adopted = d.inForce != nil
 	if d.adopted {

@@ -16,6 +16,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/setting"
 )
 
+// An old node is one whose version lacks the RPCs of service.go. Its settings are reconstructed from a
+// forwarded DescribeConfigs request. What that leaves unknown is omitted from its Values, and so is not
+// compared.
+
 // surveyOldNode reads the settings of one node of an older version with DescribeConfigs. That node
 // authorizes the request, so it is made for this node's super users, and then anonymously.
 func (s *Service) surveyOldNode(ctx context.Context, to cluster.Target, broker id.BrokerID) (survey, error) {
