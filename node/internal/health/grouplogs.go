@@ -19,6 +19,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// This file collects the measurements from which package lag explains a group's lag. The metadata gives the
+// sides of the group and their offsets (stall.SidesOf), and each leader adds the state of its partitions.
+
 // methodGroupLogs takes a JSON logsRequest, and returns a JSON []groupLog.
 const methodGroupLogs = "group.logs"
 

@@ -271,6 +271,7 @@ func (hm *Monitor) ReportReadiness(ctx context.Context) error {
 }
 
 // unready returns the first reason for not serving, or "". The others follow from it.
+// Unlike Unready, it feeds the log and systemd, and omits the problems that affect only some replicas.
 func (hm *Monitor) unready() string {
 	if hm.Raft.SteppedDown() {
 		return steppedDown

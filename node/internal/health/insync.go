@@ -17,6 +17,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// These checks pace a rolling restart. A reason with Serves set only informs, and does not hold it up. A
+// broker is demoted while its slow disk keeps it out of leadership, and out of the ISRs that can spare it.
+
 // Behind implements console.Node. It lists why it is not yet safe to stop the next node.
 func (hm *Monitor) Behind() (why []console.Reason) {
 	why = hm.brokenLinks() // first, because it may wait

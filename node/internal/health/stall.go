@@ -32,6 +32,11 @@ import (
 // (package diskguard) fails all operations in it, which takes its replicas offline.
 //
 // Both need the consent of stepaside.Decide, which weighs them against the state of the other nodes.
+//
+// A stall is a disk operation that is still pending after some limit, as the vfs.Tracker reports it. After a
+// quarter of the stall timeout, the node surveys the others (survey.go). After half, its disk no longer
+// counts as working (suspectAfter). After the whole timeout, in two consecutive polls, it may isolate or
+// withdraw. The node is replaceable if the other voters have a working majority.
 
 const (
 	defaultStallTimeout = 7 * time.Second

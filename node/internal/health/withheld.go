@@ -10,6 +10,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// ZooKeeper-based consumers do not see the live members and partitions, but a generation: the snapshot of
+// them that the coordinator last published (state.Legacy). A change reaches them only with the next
+// generation.
+
 // Withheld maps a group and gate to the partitions that the gate keeps from the group's consumers.
 type Withheld map[groupGate][]id.TopicPartition
 
