@@ -21,6 +21,11 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
+// A cleanup (`barnabas cluster cleanup`) selects from one view the objects that match the request and have
+// been idle for IdleMs, and then deletes them in waves. Only znodes need several waves, one for each height
+// in the tree. A client may use an object in between, so each remove function checks again. Apply is the
+// state machine's execution of a committed command, which repeats that check where the feature level allows.
+
 const (
 	// cleanupFor is how long one request deletes. It is below the admin port's timeout.
 	cleanupFor = 15 * time.Second
@@ -74,6 +79,7 @@ func (c Cleaner) dateConfirmed(ctx context.Context, v *state.View) bool {
 
 // Cleanup serves a valid request. v must include all that was committed before the request.
 func (c Cleaner) Cleanup(ctx context.Context, v *state.View, req usage.Cleanup) (done usage.Cleaned, err error) {
+	// Transactional IDs age only by the cluster clock (ClockMs). The other ages can depend on the date.
 	if agesByDate := req.Kind != usage.TransactionalIDs; agesByDate && !c.dateConfirmed(ctx, v) {
 		return done, errors.New("ages cannot be determined, because a majority of the voters does not confirm the controller's clock, " +
 			"or it has jumped within the last hour: see `barnabas cluster doctor`")
