@@ -58,6 +58,7 @@ func (mm *Manager) handleKnows(_ context.Context, p cluster.Peer, payload []byte
 // AwaitVotingAllowed blocks until this node may take part in Raft. It fails if the node must not do
 // so under its current ID.
 func (mm *Manager) AwaitVotingAllowed(ctx context.Context) error {
+	// Raft state shows that the votes were kept, and a generated ID cannot have been used before.
 	if !mm.Life.Blank || mm.Config.DirectoryID == "" {
 		return nil
 	}

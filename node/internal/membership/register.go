@@ -18,6 +18,16 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// A registration is a RegisterBroker command. Its Raft result gives the broker ID and a new epoch, which go
+// to Life.Committed at once, for the heartbeats, and to Life.Self once the local view has the entry.
+// Raft.Propose numbers its commands under that epoch and blocks until StartSequence, so this file uses
+// commitRaw.
+//
+// Two fields tell the cluster how far to trust the local logs. KeepsLog says that the disk has everything
+// that earlier runs acknowledged, so the broker stays in its ISRs. Alone adds that it has just started, and
+// that no log is corrupt or misses records. EndsBelow makes the cluster refuse a registration that arrives
+// after a later one.
+
 // registerPause is the retry delay while no Raft leader accepts a proposal.
 const registerPause = 50 * time.Millisecond
 
