@@ -40,6 +40,8 @@ func (src *Sources) countElections(reg Registry) {
 				all.Inc()
 				src.Activity.Count(activity.Elections, 1)
 			}
+			// Unclean stays set until the leader serves. A further change meanwhile counts only if the new
+			// leader may lack committed records.
 			if p.Unclean && (!old.Unclean || !old.HasCommitted(p.Leader)) {
 				unclean.Inc()
 				src.Activity.Count(activity.UncleanElections, 1)

@@ -15,6 +15,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// This file feeds package jmxexporter, which serves Kafka's MBeans as the jmx_exporter agent would. Counters
+// are kept in Sources.Activity, and gauges are read into a jmxexporter.State at each scrape.
+
 // NewJMXExporter returns the node's replacement for jmx_exporter, or nil if it has none.
 func (src *Sources) NewJMXExporter(network machine.Network, log *slog.Logger) *jmxexporter.Exporter {
 	if src.Activity == nil {
