@@ -1,6 +1,9 @@
 // Package mirroring connects package mirror to the cluster. Router forwards requests to the Raft
 // leader, which alone runs the control plane, and Keys replicates encryption keys outside the
 // metadata log. Both are safe for concurrent use.
+//
+// A mirror copies topics, with their settings, ACLs and consumer offsets, from another cluster, its source.
+// The partition leaders copy the records, and the control plane copies the rest.
 package mirroring
 
 import (
@@ -129,6 +132,7 @@ func (mr *Router) Do(ctx context.Context, name string, action api.Action, req ap
 			err = json.Unmarshal(b, &reply)
 		}
 		switch {
+		// Only a request that has certainly done nothing is repeated.
 		case reply.NotLeader, err != nil && cluster.NotSent(err):
 		case err != nil:
 			return nil, fmt.Errorf("%w: %w", api.ErrUnavailable, err)
