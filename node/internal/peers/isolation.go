@@ -13,6 +13,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/lease"
 )
 
+// A broker needs a lease from the controller to act as a partition leader. Without one, a write waits for
+// lease.ReplacedAfter if the controller is probably being replaced, and for lease.IsolatedAfter otherwise.
+
 const (
 	// methodLeased has no payload. The response is empty unless the callee holds its broker lease.
 	methodLeased = "node.leased"

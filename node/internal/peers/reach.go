@@ -133,6 +133,7 @@ func (nw *Network) BrokenLinks(ctx context.Context) []string {
 
 // Reachable reports whether any other voter can dial this node, or there is none. why describes their
 // failures.
+// If no voter responds, ok is false and why is empty.
 func (nw *Network) Reachable(ctx context.Context) (ok bool, why string) {
 	me := raftmeta.Server{ID: nw.Dir.Directory, Addr: nw.Advertised()}
 	ctx, cancel := context.WithCancel(ctx)
