@@ -61,6 +61,7 @@ func (p *Proposer) awaitBriefly(ctx context.Context, index id.Index) {
 		if p.late.skips(b.ID) {
 			return
 		}
+		// A wait that the caller has cut short says nothing about the broker.
 		if p.awaitOther(briefly, b, index); ctx.Err() == nil {
 			p.late.record(b.ID, began, briefly.Err() != nil)
 		}

@@ -100,6 +100,8 @@ func (p *Proposer) awaitPurge(ctx context.Context, topic string) {
 	}
 }
 
+// limitPartitions writes the cluster's partition limit into c and its parts, and reports whether any of them
+// creates or undeletes a topic.
 func limitPartitions(c *statepb.Command, most int32) (makesTopic bool) {
 	switch b := c.Body.(type) {
 	case *statepb.Command_CreateTopic:
