@@ -31,6 +31,8 @@ type measurement struct {
 
 // prober times a small write and sync in each log directory. It is safe for concurrent use, and does
 // not block on a hung disk.
+// pending holds the latest probe of each directory. No other starts there until it has finished, so a hung
+// disk costs one goroutine.
 type prober struct {
 	fs   vfs.FS
 	dirs func() []string
@@ -63,6 +65,7 @@ func (p *prober) measure() measurement {
 	asked := time.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	// The first operand holds for a caller that waited for the lock during the last measurement.
 	if asked.Before(p.ended) || asked.Sub(p.begun) < probeReuse {
 		return p.last
 	}

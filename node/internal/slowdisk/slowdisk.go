@@ -4,6 +4,9 @@
 // The duration of ordinary syncs depends on each broker's load, so a slow one only raises a suspicion.
 // The broker then has all brokers time the same small sync, once a second, and package outlier
 // evaluates these rounds. A healthy cluster makes no such measurements.
+//
+// A demoted broker gives up leadership, and leaves the ISRs, wherever the other replicas suffice. It sets
+// that flag in the metadata itself, and at most one broker is demoted at a time.
 package slowdisk
 
 import (
