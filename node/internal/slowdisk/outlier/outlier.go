@@ -74,6 +74,10 @@ func (h *history) add(held bool) {
 func (h history) persistent() bool { return bits.OnesCount(uint(h)) >= persistentRounds }
 
 // Detector evaluates consecutive rounds. It is not safe for concurrent use.
+//
+// An episode begins, and sets outlier, when the disk is persistently much slower than those of enough peers
+// for stepaside.Decide to allow a demotion. It ends once the disk has been persistently recovered for the
+// whole probation.
 type Detector struct {
 	// MaxProbation limits the backoff after relapses.
 	MaxProbation time.Duration
