@@ -10,6 +10,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// This file supplies package lag, which explains why a group lags, with a group's sides and commit history.
+// The Detector follows only one side of each group (sides.go), so only that side has a history.
+
 // Side is a group whose sides are shared, or one of its separate sides, as package lag measures it.
 type Side struct {
 	ZooKeeper bool // it is a separate ZooKeeper side

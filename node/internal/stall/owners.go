@@ -40,6 +40,8 @@ func (r readers) of(tp id.TopicPartition) *reader {
 }
 
 // readersOf visits each assignment and each claim of a group once.
+// A claim is the ephemeral znode with which a ZooKeeper-based consumer owns a partition. A partition without
+// a known owner may be fetched by any member, and is unowned only if every member's assignment is complete.
 func readersOf(v *state.View, g *state.Group, fetches *fetchIndex) readers {
 	named := newSender(namedAfterGroup, g.Name, "")
 	r := readers{

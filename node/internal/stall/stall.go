@@ -24,6 +24,15 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// The rule is position.isStalled. A position is idle while records wait in it and its owner does not move,
+// and idleSince is when that began. It is stalled after stalledAfter of idleness, or once it has been both
+// idle and abandoned for abandonedAfter. It is abandoned if it is known to have no owner, or its owner has
+// stopped its fetchers for a rebalance. Any other known owner is active. Check advances idleSince for moves
+// in the owner's other partitions before it applies the rule.
+//
+// An Owner is one stream (thread) of a member. Moves at this broker count for the whole member, but other
+// brokers are asked about the Owner. Times are values of Sample.Now, and a movedAt of 0 means never.
+
 const (
 	// SampleInterval is the time between calls of Detector.Check.
 	SampleInterval = 5 * time.Second
@@ -74,7 +83,7 @@ type Detector struct {
 // outcome is the immutable result of a sample.
 type outcome struct {
 	stalls  []display.Stall
-	movedAt map[Owner]time.Duration
+	movedAt map[Owner]time.Duration // the owner's last move in the partitions led here; absent if none was seen
 }
 
 // Found returns the stalls as of the last sample, ordered by group, topic and partition. The result is shared.
@@ -130,6 +139,7 @@ func (d *Detector) Check(s Sample) {
 
 // advance returns each live group's position in each subscribed partition that is led here, in order. It
 // omits the groups whose positions are all at rest, because finding their readers is most of the cost.
+// A position is at rest if everything readable is committed and it has not moved within stalledAfter.
 func (d *Detector) advance(s Sample) []*position {
 	fetches := newFetchIndex(s, d.fetches)
 	ordered := make([]*position, 0, len(d.positions))

@@ -60,6 +60,8 @@ func (s topicSet) addOfKafkaMembers(v *state.View, g *state.Group) {
 // addOfConsumers adds the topics of ZooKeeper-based consumers. If ACLs or Java-only syntax leave open what a
 // filter matches, it counts for the topics that the group has claimed at some time.
 func (s topicSet) addOfConsumers(v *state.View, group string) {
+	// row is the generation that the coordinator has published to these consumers, or nil. If it has views,
+	// the coordinator assigns their partitions, and its targets name the topics.
 	row, published := v.Legacy(group)
 	if row.HasViews() {
 		for _, m := range row.Members {
