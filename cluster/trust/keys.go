@@ -166,7 +166,7 @@ func (k *Keys) classify(certs []*x509.Certificate) error {
 		switch {
 		case k.Own.Leaf == nil && public != nil && public.Equal(key.Public()):
 			k.Own.Leaf, k.Own.Certificate = c, append([][]byte{c.Raw}, k.Own.Certificate...)
-		case c.IsCA && !slices.ContainsFunc(certs, isIssuer): // a root, as opposed to an intermediate
+		case c.IsCA && !slices.ContainsFunc(certs, isIssuer): // its issuer is not in the file; it need not be a root
 			k.Authorities = append(k.Authorities, c)
 		default:
 			k.Own.Certificate = append(k.Own.Certificate, c.Raw)
@@ -204,6 +204,7 @@ func (k *Keys) Read(shown []*x509.Certificate, now time.Time) (Card, error) {
 		return Card{}, errors.New("the peer presented no certificate")
 	}
 	own := shown[0]
+	// The chain is verified at a time when the leaf is valid, so that expiry is told apart from a wrong CA.
 	at := now
 	if own.NotAfter.Before(at) {
 		at = own.NotAfter
