@@ -84,7 +84,8 @@ func (c *Cluster) addresses() map[id.DirectoryID]string {
 	return maps.Clone(c.addrs)
 }
 
-// resolve returns the address to dial and the directory that must answer ("" for any).
+// resolve returns the address to dial and the directory that must answer ("" for any). The address is empty
+// if the target is this node's own directory.
 func (c *Cluster) resolve(t Target) (addr string, dir id.DirectoryID, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

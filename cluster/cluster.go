@@ -13,6 +13,9 @@
 //   - A lease lets a broker act as partition leader for a limited time. The Raft leader renews it in
 //     response to a report, after confirming its own leadership with a quorum (Prove).
 //   - A goodbye announces a controlled shutdown.
+//   - The address book maps directory IDs to addresses, and broker IDs to directory IDs (addressbook.go). The
+//     node fills it.
+//   - Boot time is the reading of CLOCK_BOOTTIME, by which leases are measured.
 //   - A report also lists the ZooKeeper sessions that were active ("touched").
 //   - Methods serve cluster members only, but "open" ones also serve nodes that have yet to join,
 //     and "late" ones members with an expired certificate. Other callers get CodeStranger.
@@ -72,14 +75,15 @@ type Cluster struct {
 	cancel context.CancelCauseFunc
 	wg     sync.WaitGroup
 
+	// mu guards the fields below. It is taken before the lock of a conn or a hostName.
 	mu           sync.Mutex
 	started      bool
 	stopped      bool
 	ln           net.Listener
 	self         Identity
 	handlers     map[string]handler
-	addrs        map[id.DirectoryID]string
-	names        map[string]*hostName // by "host:port"
+	addrs        map[id.DirectoryID]string // the address book, together with brokers
+	names        map[string]*hostName      // by "host:port"
 	brokers      map[id.BrokerID]id.DirectoryID
 	peers        map[peerKey]*peerConn    // outgoing RPC connections
 	served       map[*serverConn]struct{} // incoming RPC connections
@@ -456,13 +460,14 @@ func (c *Cluster) dial(ctx context.Context, kind byte, addr string, want id.Dire
 		return nil, Peer{}, err
 	}
 	c.backoff.connected(peer.Identity)
-	if want != "" {
+	if want != "" { // the wanted directory has responded at its address, which confirms this incarnation
 		c.incarnations.confirm(peer.Identity)
 	}
 	return nc, peer, nil
 }
 
-// dialAs makes one attempt: over TLS with keys, or in plaintext if they are nil.
+// dialAs makes one attempt: over TLS with keys, or in plaintext if they are nil. mayBeFreed means that DNS no
+// longer lists the address, so an unrelated node may have it (names.go).
 func (c *Cluster) dialAs(
 	ctx context.Context, keys *trust.Keys, kind byte, addr string, want id.DirectoryID, mayBeFreed bool,
 ) (net.Conn, Peer, error) {

@@ -10,6 +10,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
+// This file is the Raft leader's side of the heartbeat; reporter.go has the broker's side and the lease's
+// invariant. A report is first recorded (Ledger.Heard), then the leadership is confirmed (Prove), and only
+// then may the reply grant a lease (Ledger.MayGrant).
+
 // Ledger is the controller of one term, as the recipient of reports. It must be safe for concurrent
 // use.
 type Ledger interface {

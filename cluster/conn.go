@@ -40,12 +40,13 @@ const (
 	directWriteAfter = 250 * time.Microsecond
 )
 
-// batch is what the next write to the socket carries.
+// batch is what the next write to the socket carries. Small parts of frames are copied to scratch, and large
+// ones are only referenced in segs. To keep their order, seal first moves the new part of scratch to segs.
 type batch struct {
 	segs    net.Buffers  // sealed parts in order
 	scratch []byte       // scratch[sealed:] comes after segs
 	arena   memory.Arena // of the payloads in segs
-	sealed  int
+	sealed  int          // length of the prefix of scratch that segs covers
 	bytes   int
 	direct  []byte // what tryWrite started to write: scratch, encrypted under TLS
 	written int    // bytes of direct already written
@@ -91,12 +92,18 @@ func (b *batch) reset() {
 // conn writes frames to one socket. runWriter sends everything queued in one system call, so
 // callers share writes. On an idle connection the caller tries a non-blocking write itself. A peer
 // that stops reading never blocks a caller inside a write.
+//
+// Two batches alternate: callers append to queued, while the other one is in one of three states. Only one
+// goroutine writes at a time, so frames leave in the order in which they were queued.
+//   - Unused: it is spare, and writing is false.
+//   - Being written: writing is true, and the goroutine that called takeLocked owns it until doneLocked.
+//   - Handed over: writing is still true, and it is partial, because a caller's write was incomplete.
 type conn struct {
 	nc           net.Conn        // the connection underneath any TLS
 	tls          *secured        // nil: plain text
 	raw          syscall.RawConn // nil: only runWriter writes
 	writeTimeout time.Duration
-	limit        int
+	limit        int             // Config.MaxQueuedBytes
 	ctx          context.Context // ended by fail
 	cancel       context.CancelCauseFunc
 	wake         chan struct{}
@@ -170,7 +177,7 @@ func (c *conn) enqueueFrom(
 			c.mu.Unlock()
 			return c.cause()
 		}
-		if c.queued.bytes == 0 || c.queued.bytes+n <= c.limit {
+		if c.queued.bytes == 0 || c.queued.bytes+n <= c.limit { // a frame above the limit is queued alone
 			c.queued.add(head[:], nil)
 			c.queued.add(fixed, payload)
 			c.queued.arena.Take(arena)
@@ -208,6 +215,7 @@ func (c *conn) sendLocked() {
 		c.mu.Unlock()
 		return
 	}
+	// A direct write needs a raw socket, a batch that lies wholly in scratch, and an idle connection.
 	if c.raw == nil || len(c.queued.segs) > 0 || time.Since(c.wrote) < directWriteAfter {
 		c.mu.Unlock()
 		c.awake()

@@ -58,7 +58,9 @@ type incarnationCheck struct {
 	refusal error         // its result: nil, or an *Error with CodeDuplicate or CodeStranger
 }
 
-// incarnations records which process each member is.
+// incarnations records which process each member is. An incarnation is accepted if it is its directory's
+// confirmed or witnessed one. Any other that calls gets an entry in checks, with at most one probe running.
+// mu guards the maps and the checks in them.
 type incarnations struct {
 	mu        sync.Mutex
 	confirmed map[id.DirectoryID]uint64 // the last one that this node has found at the member's address
@@ -120,6 +122,8 @@ func (c *Cluster) checkIncarnation(ctx context.Context, peer Peer, strict bool) 
 		check.running = make(chan struct{})
 		c.wg.Go(func() { c.runCheck(check, peer.Identity) }) // Stop is still waiting for the caller
 	}
+	// A caller waits for the first probe. Later it gets the previous result while a new probe runs, except
+	// that a strict caller that was refused waits for the new one.
 	if running := check.running; running != nil && (check.ended.IsZero() || strict && check.refusal != nil) {
 		in.mu.Unlock()
 		select {
@@ -153,7 +157,8 @@ func (c *Cluster) runCheck(check *incarnationCheck, peer Identity) {
 }
 
 // locate probes the member's known address and then, in case it has moved, the one that the caller
-// advertises. The first process of that directory to respond is the member.
+// advertises. The first process of that directory to respond is the member. It returns nil if that is the
+// caller, CodeDuplicate if it is another process, and CodeStranger if none responds.
 func (c *Cluster) locate(caller Identity) error {
 	if caller.Directory == c.cfg.Directory {
 		return errDuplicate(caller.Directory, c.Self().Addr)

@@ -146,6 +146,7 @@ func (n *hostName) record(ip string, isMember bool, err error) {
 		n.failed[ip] = time.Now()
 	}
 	reassigned := err == nil && !isMember || errors.Is(err, ErrWrongPeer) || errors.Is(err, ErrOtherCluster) || errors.Is(err, ErrSelf)
+	// An address becomes good only while DNS lists it, and stops being good once another node responds there.
 	if err == nil && isMember && slices.Contains(n.last.ips, ip) {
 		n.good = ip
 	} else if reassigned && ip == n.good {
@@ -256,23 +257,27 @@ func (e *lookupError) Is(target error) bool {
 }
 
 // explain chooses among the errors of a dial, or returns nil if none says anything about the member. A
-// refused connection is proof of death, so it counts only at an address that is not in doubt.
+// refused connection is proof of death, so it counts only at an address that is not in doubt. A failed
+// handshake or a timeout at another address takes precedence, since the member may be alive there.
+// mayHaveMoved means that the member has called from a process that was not found at its address.
 func (c candidates) explain(failures map[string]error, mayHaveMoved bool) error {
 	var handshake, timeout, refused, other error
 	for _, ip := range c.all {
 		err, inDNS := failures[ip], slices.Contains(c.ips, ip)
 		superseded := !inDNS && len(c.ips) > 0
 		switch {
-		case err == nil:
+		case err == nil: // not tried, or another node has the address
 		case errors.Is(err, context.DeadlineExceeded):
 			timeout = err
-		case superseded:
-		case !errors.As(err, new(connectError)):
+		case superseded: // DNS names other addresses, so the error may be another machine's
+		case !errors.As(err, new(connectError)): // connected, but the handshake failed
 			if inDNS || ip == c.good && !c.notFound() {
 				handshake = cmp.Or(handshake, err)
 			}
 		case !isRefused(err):
 			other = err
+		// The refusal counts if DNS has just returned the address, or if the member last responded there and
+		// has shown no sign of moving.
 		case inDNS && c.current || ip == c.good && !mayHaveMoved:
 			refused = err
 		}

@@ -50,6 +50,7 @@ func (r *replyReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
+// next reads one frame. Its transit time starts with its first byte, so the wait for a reply does not count.
 func (r *replyReader) next(recycle bool) (frame, error) {
 	r.since = time.Time{}
 	if _, err := r.buffered.Peek(1); err != nil {

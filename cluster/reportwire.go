@@ -65,6 +65,7 @@ func (r *Report) encode() []byte {
 	for _, k := range r.Gone {
 		b = appendFetchKey(b, k)
 	}
+	// Earlier is an optional trailer, so that a report without it stays readable for older builds.
 	if len(r.Earlier) == 0 {
 		return b
 	}

@@ -14,6 +14,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/memory"
 )
 
+// This file registers methods and makes calls; serve.go is the called side, and conn.go has the frames. Calls
+// to one peer share a pooled connection per class, on which call numbers match replies to requests.
+
 // HandlerFunc answers one call. It runs in its own goroutine and may wait as long as ctx lives: ctx ends with the caller's
 // deadline or cancellation, with the connection, and with Stop. payload is the handler's own; the returned slice belongs
 // to the port. An *Error reaches the caller as it is, any other error as CodeInternal.
@@ -23,12 +26,13 @@ type HandlerFunc func(ctx context.Context, peer Peer, payload []byte) ([]byte, e
 // may come from the memory.Arena of ctx.
 type VecHandlerFunc func(ctx context.Context, peer Peer, payload []byte) (net.Buffers, error)
 
+// handler is a method and its admission rules, which serverConn.request and serverConn.run apply.
 type handler struct {
 	f            VecHandlerFunc
-	open         bool
-	allowExpired bool
-	confirmation confirmation
-	arena        bool // the context carries a memory.Arena
+	open         bool         // also serves nodes that are not members
+	allowExpired bool         // also serves members with an expired certificate
+	confirmation confirmation // whether the caller must have responded at its address (incarnations.go)
+	arena        bool         // the context carries a memory.Arena
 }
 
 // Handle registers the method for members of this cluster. A second registration of one name panics.
@@ -154,6 +158,8 @@ func (c *Cluster) call(ctx context.Context, t Target, cl class, method string, p
 			return nil, p.err
 		}
 		b, err := p.call(ctx, method, payload)
+		// This call keeps its error, and later ones get a new connection. Only a call that a retired
+		// connection never sent is repeated.
 		if err != nil && refusesCaller(err) && time.Since(p.opened) >= redialAfter {
 			c.mu.Lock()
 			c.renewLocked(p.key, p)
@@ -265,6 +271,10 @@ func (c *Cluster) dropPeers(cause error, match func(peerKey, *peerConn) bool) {
 }
 
 // peerConn is the calling side of one RPC connection.
+//
+// It is dialing until ready is closed, and then has either failed (err) or is established (conn). Neither
+// field changes afterwards. An established one is retired when a new connection must take its place: it
+// leaves Cluster.peers, rejects new calls with errRetired, and closes once the pending ones have ended.
 type peerConn struct {
 	key    peerKey
 	opened time.Time       // when the dial began
@@ -276,7 +286,7 @@ type peerConn struct {
 
 	mu      sync.Mutex
 	peer    Peer
-	next    uint64
+	next    uint64 // the latest call number
 	pending map[uint64]pendingCall
 	retired bool // ends with its last call
 

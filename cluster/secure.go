@@ -308,6 +308,8 @@ func (c *Cluster) receive(nc net.Conn) (_ net.Conn, kind byte, _ *trust.Card, er
 // checkCertificate checks a verified certificate against the peer's claimed identity and its
 // membership. Both ends call it. A rejected dialer receives the reason.
 func (c *Cluster) checkCertificate(nc net.Conn, kind byte, card *trust.Card, peer Identity) (status byte, why string) {
+	// Without a card, the connection is either plaintext, which receive has allowed, or TLS while this node
+	// has no keys with which to verify the peer.
 	if card == nil {
 		if _, ok := nc.(secured); ok {
 			return statusNotServedHere, "this node has no certificate: if it has lost its cluster.pem, start it once with a join token (`barnabas cluster token --for` and its broker id)"
@@ -324,6 +326,8 @@ func (c *Cluster) checkCertificate(nc net.Conn, kind byte, card *trust.Card, pee
 	case Unregistered:
 		return statusUnregistered, string(peer.Directory) + " needs a join token to rejoin (`barnabas cluster token`)"
 	}
+	// An expired certificate is tolerated only so that a known member can elect a leader and renew it, and
+	// not for gossip. Since is 0 in a first certificate, which a join token has obtained.
 	if card.Expired && standing == Member && card.Since == 0 { // or a join token would grant access forever
 		return statusNotMember, fmt.Sprintf("its first certificate has expired: start that node with a join token (`barnabas cluster token --for %s`)%s",
 			peer.Directory, c.clockAdvice())

@@ -13,6 +13,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/memory"
 )
 
+// Each connection's reader admits or refuses a call in request, and runs its handler on another goroutine, so
+// replies may leave in any order. handler (rpc.go) has the admission rules of a method.
+
 // maxInflight bounds the request bytes that one connection's unfinished handlers may hold.
 const maxInflight = 2 * MaxPayload
 
@@ -26,9 +29,9 @@ type serverConn struct {
 	hasSpare atomic.Bool
 
 	mu       sync.Mutex
-	peer     Peer
-	running  map[uint64]context.CancelFunc
-	inflight int
+	peer     Peer                          // may change after the handshake
+	running  map[uint64]context.CancelFunc // the unfinished handlers, by call number
+	inflight int                           // their request bytes
 }
 
 // serve runs an accepted RPC connection until it ends and its handlers have returned.

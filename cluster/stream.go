@@ -54,6 +54,7 @@ func (s *streams) all() []*streamConn {
 	return slices.Collect(maps.Keys(s.open))
 }
 
+// newStreams registers the port's only acceptor for a kind of connection, until Close.
 func newStreams(c *Cluster, kind byte) *streams {
 	s := &streams{c: c, kind: kind, ch: make(chan net.Conn), open: map[*streamConn]struct{}{}}
 	s.ctx, s.cancel = context.WithCancel(c.ctx)
@@ -66,6 +67,8 @@ func newStreams(c *Cluster, kind byte) *streams {
 	return s
 }
 
+// track registers a connection for Close and Recheck. It closes the connection instead if s was closed, or
+// plaintext was forbidden, during the handshake.
 func (s *streams) track(nc net.Conn, peer Peer) (*streamConn, bool) {
 	sc := &streamConn{Conn: nc, s: s, peer: peer}
 	s.mu.Lock()
