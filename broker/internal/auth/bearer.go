@@ -68,7 +68,8 @@ func ConsistsOf(s, others string) bool {
 	return true
 }
 
-// bearer processes one OAUTHBEARER client message.
+// bearer processes one OAUTHBEARER client message. An invalid token is not an error yet: it sets Denied and
+// returns the error challenge, and the client's next message fails.
 func (l *Session) bearer(ctx context.Context, message string) (answer []byte, who identity, err error) {
 	if l.Denied != nil { // the error challenge was sent, and the exchange cannot be retried
 		return nil, who, TokenError{l.Denied}

@@ -14,11 +14,15 @@ const (
 )
 
 // Backlog bounds the unanswered requests of one connection. The reader adds and waits; the writer calls Done.
+//
+// A request counts twice: with the bytes of its frame (Add), and with its weight, the memory that it takes
+// once decoded (Reserve). ahead is the sum of the frame bytes. light is the sum of the weights up to
+// LightRequest, and held that of the larger ones, which are taken from pool.
 type Backlog struct {
 	pool               *memory.Quota
 	host               string
 	ahead, held, light atomic.Int64
-	freed              chan struct{}
+	freed              chan struct{} // Done wakes the reader
 }
 
 // NewBacklog returns a Backlog that charges large decoded requests to the host's share of pool.

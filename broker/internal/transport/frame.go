@@ -63,10 +63,10 @@ func (f *Frame) Token() []byte {
 type FrameReader struct {
 	In       *bufio.Reader
 	Deadline func(time.Time) error
-	Idle     time.Duration
-	Timeout  time.Duration
-	Budget   *memory.Semaphore
-	Host     string // of the client
+	Idle     time.Duration     // limits the wait for a frame's first byte
+	Timeout  time.Duration     // limits the wait for the rest; a large frame gets a second more per MiB
+	Budget   *memory.Semaphore // the shared pool for frames above SmallFrame
+	Host     string            // of the client
 	// MaxBytes limits all frames, unless it is 0. A larger frame is rejected without reading its
 	// body.
 	MaxBytes int
@@ -173,6 +173,8 @@ func (r *FrameReader) peek(n int) []byte {
 	return b[:got]
 }
 
+// body reads the n bytes after the fixed header. It draws on Budget only once SmallFrame bytes have arrived,
+// so that a client cannot reserve memory by merely declaring a size.
 func (r *FrameReader) body(ctx context.Context, f *Frame, n int) error {
 	if n <= len(r.buf) {
 		f.Body = r.buf[:n]
@@ -219,7 +221,8 @@ func (r *FrameReader) body(ctx context.Context, f *Frame, n int) error {
 	return nil
 }
 
-// fill reads a part of a large frame.
+// fill reads a part of a large frame, which must be complete by until. The shorter read deadlines only serve
+// to check the progress of the whole frame, which all tracks.
 func (r *FrameReader) fill(b []byte, all *memory.Transfer, until time.Time) error {
 	for len(b) > 0 {
 		if all.TooSlow() {

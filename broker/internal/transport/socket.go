@@ -64,6 +64,8 @@ func (c *Socket) send(write func() (int, error)) error {
 	return c.sendWithRetry(write)
 }
 
+// sendWithRetry writes under short deadlines, and checks the client's progress after each. Only a response
+// that holds pool memory can be too slow; otherwise all is nil. taken is when the client last accepted bytes.
 func (c *Socket) sendWithRetry(write func() (int, error)) error {
 	all, taken, look := c.sending.Load(), time.Now(), min(memory.ProgressInterval, c.stall)
 	for !all.TooSlow() {
