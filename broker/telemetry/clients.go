@@ -50,10 +50,10 @@ func (c *Client) key() key { return key{c.Instance, c.Address} }
 // client is the state of one instance. Its timing and errors follow
 // org.apache.kafka.server.ClientMetricsManager.
 type client struct {
-	id, address   string // exported labels
-	conn          uint64 // 0: its connection has ended
-	subscription  int32
-	asked, pushed time.Time
+	id, address   string      // exported labels
+	conn          uint64      // 0: its connection has ended
+	subscription  int32       // Wanted.ID at its last request
+	asked, pushed time.Time   // its last subscription request and push that were not too early
 	terminating   bool        // from the last push
 	refused       *kerr.Error // error of the last request
 	until         time.Time   // when the entry expires
@@ -70,6 +70,8 @@ func New() *Clients {
 func (c *Clients) Ask(now time.Time, who *Client, conn uint64, subs Subscriptions) (Wanted, *kerr.Error) {
 	w := subs.Of(who)
 	cl := c.client(now, who, conn, &w)
+	// A client may ask once per interval, or at once after an error that tells it to fetch its subscription
+	// again.
 	if cl.idle(now) >= w.Interval {
 		cl.asked = now
 	} else if cl.refused != kerr.UnknownSubscriptionID && cl.refused != kerr.UnsupportedCompressionType {
@@ -134,6 +136,8 @@ func (c *Clients) Keep(now time.Time, who *Client, w *Wanted, push *Pushed) {
 		return
 	}
 	pushed, dropped := push.metrics, push.dropped
+	// A push replaces the stored values, except that delta sums accumulate. One that the push lacks is kept
+	// while there is room.
 	for name, old := range cl.values {
 		p, again := pushed[name]
 		if old.kind == increase && (again && p.kind == increase || !again && len(pushed) < maxMetrics) {
@@ -209,7 +213,7 @@ func (c *Clients) hasCapacity(now time.Time, cl *client, more int) bool {
 	}
 	has := c.byAddress(func(cl *client) int { return len(cl.values) })
 	most := largest(has)
-	if has[most]-short < has[cl.address]+more {
+	if has[most]-short < has[cl.address]+more { // the largest address would be left with less than this one
 		return false
 	}
 	for _, other := range c.all {
