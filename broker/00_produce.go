@@ -18,6 +18,7 @@ import (
 
 const produceKey = 0
 
+// Only Config.RequestMaxBytes limits the frame, so checkProduce bounds what decoding it allocates.
 var produceAPI = registerEarly(produceKey, 13, (*handlers).produce, produceRule).frames(0).checked(checkProduce)
 
 // produce appends as soon as the request is read, so log order matches the connection's request
@@ -59,6 +60,8 @@ func (h *partitionHandlers) produce(ctx context.Context, c *call, req *kmsg.Prod
 	}
 	timeout := time.Duration(req.TimeoutMillis) * time.Millisecond
 	h.awaitOpen(ctx, items, timeout)
+	// If the local view of the transaction could not be brought up to date, Behind makes the append fail with
+	// a retriable error for a transaction that this broker does not know.
 	if transactionalID != "" && !h.transactions.joinTransaction(ctx, req.Version, transactionalID, items) {
 		for i := range items {
 			items[i].Behind = true
@@ -162,8 +165,8 @@ type poller struct {
 	pause time.Duration
 }
 
-// until polls waitLimit, which returns the current wait limit, until that limit has elapsed or ctx
-// ends.
+// until calls waitLimit, which returns the current wait limit, until that is 0 or has elapsed, or ctx ends.
+// It calls it at least once, so callers may do their work in it.
 func (l *poller) until(ctx context.Context, waitLimit func() time.Duration) {
 	for {
 		wait := waitLimit()

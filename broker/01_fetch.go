@@ -18,6 +18,14 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// A fetch passes through four steps: fetchSessions.begin expands the request to the partitions of its session
+// that must be read, package partition reads them or waits for records, delayFetch applies the gates, and
+// fetchSessions.end removes what the client already knows from the response.
+//
+// In this file a turn is a sessionTurn, one fetch in a session. An idle partition is one of the session's in
+// which the consumer has reached the high watermark. It is missing from the request, and "joins" the fetch if
+// it changes.
+
 // fetchNamed authorizes each topic, including those of the session, and again after a long poll.
 var fetchAPI = deduplicated(
 	register(1, 18, (*handlers).fetch, checkedByHandler).frames(listFrames).withPrincipal(),
@@ -95,14 +103,15 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 		names = appendJoined(req, names, fr.Items[listed:])
 		c.spent.disk, c.spent.parked = time.Since(begun)-fr.Waited, fr.Waited
 		c.spent.parked += h.delayFetch(ctx, c, &fr, results)
-	case refused > 0:
+	case refused > 0: // nothing is read, but the response must carry the denials
 	default: // the client is only closing its session
 		return resp
 	}
 	resp.revisit = throttled || c.fetchGate != nil && c.fetchGate.NeedsAllPositions()
 	throttled = throttled || h.throttle.fetchThrottled(c) // other connections may have used up the quota
 
-	// A wait for object storage can outlast MaxWait, and with it the SASL session.
+	// A wait for object storage can outlast MaxWait, and with it the SASL session. fetchWait(1) is 0 only
+	// once that session has expired.
 	expired := fr.Waited > fr.MaxWait && c.fetchWait(1) == 0
 	if throttled || expired {
 		for i := range results {
@@ -264,12 +273,12 @@ func topicNames(v *state.View, req *kmsg.FetchRequest) []string {
 	return names
 }
 
-// fetchResponse is a Fetch response whose records may be file ranges. files and idle have one
-// entry per partition, in response order.
+// fetchResponse is a Fetch response whose records may be file ranges. files has one entry per partition, in
+// response order, and so has idle until fetchSessions.end has used it.
 type fetchResponse struct {
 	*kmsg.FetchResponse
-	files []*partition.Stretch
-	idle  []bool
+	files []*partition.Stretch // nil for a partition whose records are not a file range
+	idle  []bool               // the partition is now idle in its session
 	// revisit makes the session's next fetch list all partitions: the quota has altered their limits, or a gate follows them.
 	revisit bool
 }

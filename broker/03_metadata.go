@@ -176,6 +176,7 @@ func (h *topicHandlers) autoCreate(ctx context.Context, c *call, req *kmsg.Metad
 	return missing
 }
 
+// autoCreateOne creates one topic. It also returns nil if the topic exists by now.
 func (h *topicHandlers) autoCreateOne(ctx context.Context, c *call, v *state.View, w *topicSpec) *fault {
 	plan, f := h.planTopic(v, w)
 	if f == nil && !state.InternalTopic(w.name) {
@@ -198,6 +199,7 @@ func (h *topicHandlers) autoCreateOne(ctx context.Context, c *call, v *state.Vie
 	return f
 }
 
+// askedTopic describes a topic that the request names. missing holds the failures of autoCreate.
 func askedTopic(
 	v *state.View,
 	c *call,

@@ -59,6 +59,8 @@ func (h *groupHandlers) offsetCommit(ctx context.Context, c *call, req *kmsg.Off
 		cmd.Instance = text(*req.InstanceID)
 	}
 	if req.Version == 0 {
+		// Such a commit is repeated after a failover. NotSince keeps the repeat from overwriting an offset
+		// that was written after this view.
 		cmd.From, cmd.Generation, cmd.NotSince = statepb.OffsetOrigin_ORIGIN_ZNODE, -1, int64(v.ZXID())
 	}
 	whole := h.refuseGroup(v, req.Group, req.Version)
@@ -137,7 +139,8 @@ func utf16Len(s string) (n int) {
 	return n
 }
 
-// refuseGroup returns the group-level error code of a request, or 0.
+// refuseGroup returns the group-level error code of a request, or 0. version is that of an OffsetCommit or
+// OffsetFetch, whose v0 any broker serves. Other APIs pass 1, which requires the coordinator.
 func (h *groupHandlers) refuseGroup(v *state.View, group string, version int16) int16 {
 	if state.ValidGroupID(group) != "" {
 		return kerr.InvalidGroupID.Code
@@ -180,6 +183,8 @@ func offsetItem(
 	return it
 }
 
+// commit submits cmd to the coordinator. codes[i] points to the response's error code for cmd.Items[i], and
+// receives that item's result.
 func (h *groupHandlers) commit(ctx context.Context, cmd *statepb.CommitOffsets, codes []*int16) {
 	codes = h.refuseNew(ctx, cmd, codes)
 	if len(codes) == 0 {

@@ -14,7 +14,7 @@ var leaveGroupAPI = deduplicated(register(13, 5, (*handlers).leaveGroup, leaveGr
 		if m.InstanceID == nil {
 			return [2]string{m.MemberID}
 		}
-		return [2]string{m.MemberID, "=" + *m.InstanceID}
+		return [2]string{m.MemberID, "=" + *m.InstanceID} // the prefix tells an empty instance ID from none
 	})
 })
 

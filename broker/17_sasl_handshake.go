@@ -18,7 +18,7 @@ func (h *securityHandlers) saslHandshake(_ context.Context, c *call, req *kmsg.S
 	if c.login == nil || !c.login.CanBegin() {
 		resp.ErrorCode = kerr.IllegalSaslState.Code
 	} else {
-		c.beginsLogin = c.login.Logins.Load() + 1
+		c.beginsLogin = c.login.Logins.Load() + 1 // the writer times this authentication: see loginWatch
 		resp.SupportedMechanisms = append(resp.SupportedMechanisms, c.login.Config.Mechanisms...)
 		if !c.login.Begin(req.Mechanism, req.Version) {
 			resp.ErrorCode = kerr.UnsupportedSaslMechanism.Code

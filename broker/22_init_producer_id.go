@@ -15,6 +15,7 @@ import (
 
 var initProducerIDAPI = register(22, 5, (*handlers).initProducerID, initProducerIDRule)
 
+// An idempotent producer needs Write on any topic, or else IdempotentWrite on the cluster (KIP-679).
 var initProducerIDRule = wholeRequest(func(a *aclChecker, r *kmsg.InitProducerIDRequest) int16 {
 	switch {
 	case r.TransactionalID != nil:
@@ -35,7 +36,7 @@ const producerBlock = 1000
 // and end.
 type producerIDs struct {
 	held      chan struct{}
-	next, end int64
+	next, end int64 // the unused IDs are next to end-1
 	creators  producerCreators
 }
 
@@ -99,6 +100,7 @@ func (h *transactionHandlers) initTransactionalID(
 	resp.ProducerID, resp.ProducerEpoch = r.Value, int16(r.Epoch)
 }
 
+// producerID takes the next ID of the block, and first allocates a new block through the Raft log if needed.
 func (h *transactionHandlers) producerID(ctx context.Context) (int64, *fault) {
 	select {
 	case h.pids.held <- struct{}{}:

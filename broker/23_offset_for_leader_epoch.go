@@ -64,6 +64,7 @@ func (h *partitionHandlers) offsetForLeaderEpoch(ctx context.Context, _ *call, r
 				*out = h.epochEnd(ctx, begun, req.Version, topic, p)
 				continue
 			}
+			// The client gets this retriable error if the lookup does not start within tieredLookupWindow.
 			out.Default()
 			out.Partition, out.ErrorCode = p.Partition, oldCode(kerr.KafkaStorageError.Code, req.Version, epochCodes)
 			lookups = append(lookups, func() { *out = h.epochEnd(ctx, begun, req.Version, topic, p) })
@@ -74,6 +75,8 @@ func (h *partitionHandlers) offsetForLeaderEpoch(ctx context.Context, _ *call, r
 	return resp
 }
 
+// epochEnd looks up where a leader epoch ends in one partition. While the error suggests that this broker is
+// still taking over, it retries until takeOverWait after begun.
 func (h *partitionHandlers) epochEnd(
 	ctx context.Context,
 	begun time.Time,

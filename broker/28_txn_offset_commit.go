@@ -114,7 +114,7 @@ func stagedCode(version int16, r *statepb.Result, err error) int16 {
 	switch {
 	case f == nil:
 		return 0
-	case err == nil && r.Code == statepb.Code_OFFSET_STALE:
+	case err == nil && r.Code == statepb.Code_OFFSET_STALE: // ignored without an error, as in commitCode
 		return 0
 	case f.code == kerr.StaleMemberEpoch.Code && version < 6:
 		return kerr.IllegalGeneration.Code

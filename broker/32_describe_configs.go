@@ -121,6 +121,8 @@ func (h *configHandlers) describeTopic(
 	return out, nil
 }
 
+// described builds the entry of one setting. in lists its sources in order of precedence, and must not be
+// empty.
 func described(
 	req *kmsg.DescribeConfigsRequest,
 	name string,

@@ -15,7 +15,7 @@ var alterReplicaLogDirsAPI = deduplicated(
 	func(req *kmsg.AlterReplicaLogDirsRequest) {
 		seen := map[id.TopicPartition]bool{} // a replica goes to one directory
 		req.Dirs = slices.DeleteFunc(req.Dirs, func(d kmsg.AlterReplicaLogDirsRequestDir) bool {
-			news := false
+			news := false // d names a replica that no earlier entry does
 			for i := range d.Topics {
 				t := &d.Topics[i]
 				t.Partitions = slices.DeleteFunc(t.Partitions, func(n int32) bool {

@@ -25,6 +25,7 @@ func (b *broker) delayAuthFailure(ctx context.Context) {
 // saslAuthenticate performs one step of the SASL exchange. A failure closes the connection.
 func (h *securityHandlers) saslAuthenticate(ctx context.Context, c *call, req *kmsg.SASLAuthenticateRequest) turn {
 	resp := req.ResponseKind().(*kmsg.SASLAuthenticateResponse)
+	// refused is why authentication failed, if it did, and silent closes the connection without a response.
 	refused, silent := "", false
 	if c.login == nil || c.login.Mechanism == "" {
 		resp.ErrorCode = kerr.IllegalSaslState.Code

@@ -20,6 +20,8 @@ var createDelegationTokenAPI = register(38, 3, (*handlers).createDelegationToken
 	withPrincipal().
 	frames(transport.SmallFrame) // its contents are stored
 
+// Only a token for another owner needs an ACL. A client that may not have tokens at all (call.delegates)
+// passes, so that it gets the handler's error for that.
 var createDelegationTokenRule = wholeRequest(func(a *aclChecker, r *kmsg.CreateDelegationTokenRequest) int16 {
 	if owner := ownerOf(a.who.Principal, r); a.c.delegates && owner != a.who.Principal {
 		return a.refuses(permission{acl.CreateTokens, acl.User, owner})
@@ -96,6 +98,7 @@ func (h *securityHandlers) createDelegationToken(ctx context.Context, c *call, r
 	return resp
 }
 
+// makeToken stores a token's znode. If its parents are missing, it creates them and tries once more.
 func (h *securityHandlers) makeToken(ctx context.Context, t *delegation.Token) *fault {
 	path := delegation.Path(t.ID)
 	for first := true; ; first = false {

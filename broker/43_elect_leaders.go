@@ -109,6 +109,8 @@ func isUnsure(v *state.View, row *state.Partition) bool {
 	return row.Unsure || v.Level() < state.UnsureLevel && slices.ContainsFunc(row.Replicas, v.Awaited)
 }
 
+// openElection is a partition whose result is not final yet. out points into the response, whose partition
+// lists are allocated at full capacity so that it stays valid.
 type openElection struct {
 	topic string
 	out   *kmsg.ElectLeadersResponseTopicPartition
@@ -132,7 +134,7 @@ func (h *topicHandlers) elect(ctx context.Context, req *kmsg.ElectLeadersRequest
 		res, err := h.propose(ctx, req.TimeoutMillis, &statepb.Command{Body: &statepb.Command_ElectLeaders{ElectLeaders: cmd}})
 		open = nil
 		for i, p := range waiting {
-			part := res
+			part := res // without a result per election, that of the command applies to each
 			if err == nil && len(res.Parts) == len(waiting) {
 				part = res.Parts[i]
 			}
@@ -176,6 +178,7 @@ func election(v *state.View, topic string, p int32, unclean, all bool) (*statepb
 		e.Leader = int32(first)
 		return e, nil
 	}
+	// An unclean election prefers the current leader, then an in-sync replica, then any live one.
 	for _, group := range [][]id.BrokerID{{row.Leader}, row.ISR, row.Replicas} {
 		if i := slices.IndexFunc(group, live); i >= 0 {
 			e.Leader = int32(group[i])

@@ -109,6 +109,8 @@ func (h *configHandlers) alterResource(ctx context.Context, typ kmsg.ConfigResou
 		if f != nil || validateOnly {
 			return f
 		}
+		// An existing row must still have the version that was validated. A missing one has no version to
+		// compare, and -1 makes the write unconditional.
 		cmd.Type, cmd.Name, cmd.ZnodeVersion = k.entity, entity, -1
 		if ok {
 			cmd.ExistsOnly, cmd.ZnodeVersion = true, row.Stat.Version
@@ -162,6 +164,7 @@ func increments(
 // maxListItemsPerOp limits the items of one APPEND or SUBTRACT, since each costs a linear search.
 const maxListItemsPerOp = 1000
 
+// increment returns a setting's value after a SET, APPEND or SUBTRACT.
 func increment(row *state.Config, k *configKind, op *kmsg.IncrementalAlterConfigsRequestResourceConfig) (string, *fault) {
 	if op.Value == nil {
 		return "", nullValueFault(op.Name)

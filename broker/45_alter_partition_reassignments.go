@@ -62,7 +62,7 @@ func (h *topicHandlers) alterPartitionReassignments(
 		Body:  &statepb.Command_ReassignPartitions{ReassignPartitions: cmd},
 	})
 	for i, o := range asked {
-		part := res
+		part := res // without a result per reassignment, that of the command applies to each
 		if err == nil && len(res.Parts) == len(asked) {
 			part = res.Parts[i]
 		}
@@ -71,6 +71,8 @@ func (h *topicHandlers) alterPartitionReassignments(
 	return resp
 }
 
+// reassignment validates the request for one partition. Null replicas cancel its reassignment, and resize
+// allows the replication factor to change.
 func reassignment(
 	v *state.View,
 	topic string,

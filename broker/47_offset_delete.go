@@ -119,8 +119,9 @@ func decideOffsetDelete(
 	return cmd, outs, 0
 }
 
-// readByZnodes adds the topics of live ZooKeeper-based consumers, from their registrations, their
-// generation and their owner znodes.
+// readByZnodes adds the topics of live ZooKeeper-based consumers to topics, from their registrations, their
+// generation (the member list that the coordinator has published) and their owner znodes. topics is nil if
+// every topic already counts as subscribed.
 func readByZnodes(v *state.View, group string, topics map[string]bool) {
 	live := false
 	v.Members(group, func(_ string, z *state.Znode) bool {

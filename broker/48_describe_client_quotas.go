@@ -107,6 +107,8 @@ func checkQuotaFilter(req *kmsg.DescribeClientQuotasRequest) *fault {
 	return nil
 }
 
+// matches reports whether e satisfies every component of a valid filter. A strict filter also requires that e
+// has no other component.
 func matches(req *kmsg.DescribeClientQuotasRequest, e quota.Entity) bool {
 	for _, c := range req.Components {
 		name := part(&e, c.EntityType)

@@ -29,7 +29,7 @@ type QuorumMember struct {
 	Broker    id.BrokerID // id.NoBroker if not registered
 	Directory id.DirectoryID
 	Votes     bool
-	Answers   bool
+	Answers   bool     // it responded to the poll
 	Index     id.Index // its applied index; valid if Answers
 }
 

@@ -54,6 +54,7 @@ func (h *shareHandlers) shareFetch(ctx context.Context, c *call, req *kmsg.Share
 			forgotten = append(forgotten, sharedPartition{req.ForgottenTopicsData[i].TopicID, n})
 		}
 	}
+	// A new session has no records to acknowledge, and a request that renews locks must not also fetch.
 	acksInFirstRequest := req.ShareSessionEpoch == beginSession && len(a.acks) > 0
 	if a.fault == nil && (acksInFirstRequest || req.IsRenewAck && fetches(req)) {
 		a.fault = &fault{code: kerr.InvalidRequest.Code}
@@ -181,11 +182,12 @@ func (r *shareFetchResponse) size() int { return r.records }
 type shareResponseBuilder struct {
 	resp    *shareFetchResponse
 	leaders leaderHints
-	indexes map[sharedPartition][2]int
-	topics  map[id.TopicID]int
+	indexes map[sharedPartition][2]int // positions in resp: of the topic, and of the partition within it
+	topics  map[id.TopicID]int         // positions in resp.Topics
 }
 
-// of returns a partition's entry in the response, adding it if needed.
+// of returns a partition's entry in the response, adding it if needed. The pointer is valid until another
+// partition is added.
 func (t *shareResponseBuilder) of(at sharedPartition) *kmsg.ShareFetchResponseTopicPartition {
 	if t.indexes == nil {
 		t.indexes, t.topics = map[sharedPartition][2]int{}, map[id.TopicID]int{}
@@ -226,6 +228,7 @@ func (t *shareResponseBuilder) lead(at sharedPartition, f *fault, leader, epoch 
 	t.leaders.fill(at, f, leader, epoch)
 }
 
+// end adds the endpoints of the leaders that lead has named.
 func (t *shareResponseBuilder) end() {
 	for _, n := range t.leaders.brokers {
 		t.resp.NodeEndpoints = append(t.resp.NodeEndpoints, kmsg.ShareFetchResponseNodeEndpoint{

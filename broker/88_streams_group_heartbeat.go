@@ -56,7 +56,7 @@ func (h *groupHandlers) createInternal(ctx context.Context, c *call, group strin
 	if !ok || row.Streams == nil {
 		return ""
 	}
-	_, problem := topology.Of(row.Streams.Topology, func(name string) int32 {
+	_, problem := topology.Of(row.Streams.Topology, func(name string) int32 { // resolves it against the topics that exist
 		if t, ok := v.Topic(name); ok {
 			return t.Partitions
 		}

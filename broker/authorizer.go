@@ -93,6 +93,8 @@ func (s *Server) begin(ctx context.Context, c *call, req kmsg.Request) turn {
 	return s.onCurrentMetadata(req, s.authorizedTurn(ctx, c, req))
 }
 
+// authorizedTurn wraps the handler in the API's rule. The rule returns complete, which adds its denials to
+// the response, and nothing, which means that no part of the request is left for the handler.
 func (s *Server) authorizedTurn(ctx context.Context, c *call, req kmsg.Request) turn {
 	if s.cfg.Authorizer == nil {
 		return c.api.start(ctx, s.handlers, c, req)
@@ -117,6 +119,7 @@ func (s *Server) authorizedTurn(ctx context.Context, c *call, req kmsg.Request) 
 	}}
 }
 
+// completed applies a rule's complete function, which may be nil, to resp.
 func completed(complete func(kmsg.Response), resp kmsg.Response) kmsg.Response {
 	if complete != nil {
 		complete(resp)

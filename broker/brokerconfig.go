@@ -21,6 +21,8 @@ func IsDynamicSetting(key string) bool {
 	return ok
 }
 
+// brokerConfigs are the dynamic broker settings. The resource name is a broker ID, or empty for the default
+// of all brokers.
 var brokerConfigs = configKind{
 	entity: "brokers",
 	row: func(name string) string {
@@ -79,6 +81,7 @@ type brokerRow struct {
 	source  kmsg.ConfigSource
 }
 
+// brokerRows always returns two rows, in order of precedence: the broker's own, and the cluster-wide default.
 func brokerRows(v *state.View, broker id.BrokerID) []brokerRow {
 	rows := []brokerRow{{source: kmsg.ConfigSourceDynamicBrokerConfig}, {source: kmsg.ConfigSourceDynamicDefaultBrokerConfig}}
 	for i, name := range []string{strconv.Itoa(int(broker)), state.AllBrokers} {

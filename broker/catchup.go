@@ -34,7 +34,7 @@ func (b *broker) catchUp(ctx context.Context, limit time.Duration) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	if b.barrier.succeeded > tooEarly {
+	if b.barrier.succeeded > tooEarly { // a call that began after this one arrived has covered it
 		return nil
 	}
 	number := b.barrier.started.Add(1)
@@ -54,6 +54,7 @@ func (b *broker) trailsController() bool {
 	return controller != b.cfg.ID && b.deps.CatchUp != nil && b.holdsLease()
 }
 
+// holdsLease does not wait: under a canceled context, InTouch succeeds only if the lease is held already.
 func (b *broker) holdsLease() bool {
 	noWait, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -81,6 +82,7 @@ func changesMetadata(req kmsg.Request) bool {
 // onCurrentMetadata makes the turn of a request that Kafka's controller would serve begin with
 // catchUp. It returns other turns unchanged.
 func (b *broker) onCurrentMetadata(req kmsg.Request, t turn) turn {
+	// This request changes nothing, so it is served from the local view if catchUp fails.
 	if kmsg.Key(req.Key()) == kmsg.ListPartitionReassignments {
 		return turn{run: func(ctx context.Context) kmsg.Response {
 			if b.trailsController() {

@@ -77,6 +77,8 @@ func (h *securityHandlers) changeList(ctx context.Context, c *call, p acl.Patter
 			if f := h.createParents(ctx, path); f != nil {
 				return f
 			}
+		// Each of these four codes means that the znode has changed since it was read, so the loop reads it
+		// again. Any other result is final.
 		case r.Code != statepb.Code_BAD_VERSION &&
 			r.Code != statepb.Code_NO_NODE &&
 			r.Code != statepb.Code_NODE_EXISTS &&

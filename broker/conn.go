@@ -61,13 +61,13 @@ type conn struct {
 	unparked time.Time        // when the last long poll completed; writer only
 	phases   phaseTimer
 
-	answered atomic.Bool            // a request other than ApiVersions was served
+	answered atomic.Bool            // a request other than ApiVersions was served; see Server.Stop
 	client   atomic.Pointer[string] // client ID of the latest request
 	software atomic.Pointer[software]
 	oldMu    sync.Mutex
 	old      map[string]int16 // by API, the lowest version used that Kafka 4 no longer serves; guarded by oldMu
 
-	fetchCursor  id.TopicPartition // only the writer uses it
+	fetchCursor  id.TopicPartition // see partition.FetchRequest.Cursor; only the writer uses it
 	fetchGate    connGate
 	fetchListing fetchListing
 }
@@ -359,6 +359,7 @@ func (c *conn) accept(ctx context.Context, f *transport.Frame) (slot, error) {
 
 // admit decodes a request and reserves its memory until it completes.
 func (c *conn) admit(ctx context.Context, f *transport.Frame, cl *call) (kmsg.Request, error) {
+	// An API with a check bounds its allocations before decoding, and so needs none of the decoders.
 	if len(f.Body) > transport.SmallFrame && cl.api.check == nil {
 		select {
 		case c.srv.decoding <- struct{}{}:
@@ -435,7 +436,7 @@ func (c *conn) write(ctx context.Context) {
 	defer c.out.Drop()
 	defer c.phases.drop()
 	watch := loginWatch{c: c}
-	watch.await(1)
+	watch.await(1) // the first authentication is timed from the start of the connection
 	for {
 		sl, ok := c.next(&watch)
 		if !ok {
@@ -444,12 +445,15 @@ func (c *conn) write(ctx context.Context) {
 			}
 			return
 		}
+		// Finished responses must not wait behind a request that may block, such as a long poll.
 		mayBlock := sl.turn.ready == nil || !sl.turn.ready()
 		if mayBlock || c.out.Size() >= flushAt {
 			if !c.flush() {
 				return
 			}
 		}
+		// The turn is skipped if the client leaves during the wait for response memory, or its SASL session
+		// has expired.
 		var resp kmsg.Response
 		if sl.call.reserveResponse(ctx) && !sl.call.lateForLogin() {
 			done := sl.call.working()
@@ -482,7 +486,8 @@ func (c *conn) write(ctx context.Context) {
 	}
 }
 
-// next waits for the next request. It returns false when the connection must close.
+// next waits for the next request, and first flushes the responses if none is queued. It returns false when
+// the connection must close.
 func (c *conn) next(watch *loginWatch) (slot, bool) {
 	if len(c.slots) == 0 && !c.flush() {
 		return slot{}, false

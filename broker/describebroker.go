@@ -73,6 +73,8 @@ func (b *broker) brokerSynonyms(v *state.View, keys map[string]Key, clusterWide 
 	add := func(name, value string, source kmsg.ConfigSource) {
 		sources[name] = append(sources[name], synonym{name, value, source})
 	}
+	// The stored rows come first. For a single broker only their unknown keys are taken here, because the
+	// last loop resolves the dynamic settings.
 	rows := brokerRows(v, b.cfg.ID)
 	if clusterWide {
 		rows = rows[1:]
@@ -106,6 +108,8 @@ func (b *broker) brokerSynonyms(v *state.View, keys map[string]Key, clusterWide 
 	for name, k := range keys {
 		if def, ok := setting.Dynamic(name); ok {
 			in := synonymsOf(v.BrokerSources(b.cfg.ID, static), def, k.Default)
+			// The last source is the default. It is left out if it is hidden, or if it is empty and
+			// overridden.
 			if def.HiddenUnlessSet || k.Default == "" && len(in) > 1 {
 				in = in[:len(in)-1]
 			}
@@ -114,6 +118,7 @@ func (b *broker) brokerSynonyms(v *state.View, keys map[string]Key, clusterWide 
 			}
 			continue
 		}
+		// Config.Static omits sensitive values, but such a key is still described as set.
 		if _, ok := static[name]; k.Given && !ok {
 			add(name, "", kmsg.ConfigSourceStaticBrokerConfig)
 		}

@@ -19,6 +19,20 @@
 // them. The Raft leader is the coordinator of all groups. An "old" or "legacy" consumer is
 // ZooKeeper-based, and a gate (state.Gate) is a safeguard that delays or rejects its requests.
 //
+// Other terms that several files share:
+//   - The controller (state.View.Controller) is the broker on the Raft leader. It also coordinates all
+//     transactions. The local view of any broker may trail the Raft log (catchup.go).
+//   - The lease is what the Raft leader grants a broker in response to its heartbeats. A broker without one
+//     may be cut off, with an outdated view. Deps.InTouch waits for it.
+//   - An error code of 0 and a nil *fault mean success. The "refuses" methods of aclChecker return such a
+//     code and log a denial, whereas aclChecker.can only tests a permission.
+//   - A login is one SASL authentication. A request's weight is its estimated memory once decoded, and a loan
+//     (transport.Loan) is the memory that its response holds.
+//   - A mirror copies topics from another cluster, and its target topics are read-only. A tiered topic keeps
+//     records in object storage.
+//   - A group's ZooKeeper side is its znodes and OffsetCommit v0, and its Kafka side is its Kafka-protocol
+//     members and offsets. They share partitions and offsets unless a setting separates them.
+//
 // Invariants:
 //   - Responses leave a connection in request order. Read-ahead is bounded, and a handler runs once
 //     all earlier requests have completed. Only SASL requests and Produce act when they are read,

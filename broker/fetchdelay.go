@@ -15,13 +15,17 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// This file applies the fetch gates, which package fetchgate decides. They spare a ZooKeeper-based group
+// duplicates, by delaying records for a member that seems to have lost its partitions or to be about to
+// release them. A gate never changes a response. The pause gate is state.GateWithhold.
+
 // delayPoll is how often a delayed response is checked against the metadata.
 const delayPoll = 10 * time.Millisecond
 
 // connGate is a connection's fetch gate with its clock. Only the connection's writer uses it.
 type connGate struct {
 	fetchgate.Conn
-	origin    time.Time
+	origin    time.Time            // of the first fetch; fetchgate takes times as durations since then
 	positions []fetchgate.Position // reused
 
 	fetched fetchPositions // has its own lock, for Server.FetchPositions
@@ -66,8 +70,9 @@ func (s *Server) Paused() int64 {
 	return counts[state.GateWithhold].Times
 }
 
-// delayFetch blocks while a gate delays the response, and returns how long that was. A client that may
-// not read the group cannot be one of its members, and is not delayed.
+// delayFetch blocks while a gate delays the response, and returns how long that was. A client that may not
+// read the group cannot be one of its members, and is not delayed. It must see every fetch, delayed or not,
+// because it also records the connection's positions.
 func (h *partitionHandlers) delayFetch(
 	ctx context.Context,
 	c *call,

@@ -15,7 +15,9 @@ type fetchListing struct {
 	held int // bytes of memory
 }
 
-// listing returns where a fetch of n partitions may keep the idle ones, or nil. l is nil for a request from within the process.
+// listing returns where a fetch of n partitions may keep the idle ones, or nil. l is nil for a request from
+// within the process. It resizes the listing's reservation to n partitions, and empties the listing if that
+// fails.
 func (fs *fetchSessions) listing(l *fetchListing, n int) *partition.FetchSession {
 	if l == nil {
 		return nil

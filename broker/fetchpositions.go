@@ -15,6 +15,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// The positions in this file only serve to explain a consumer's lag (Server.LatestFetches), and do not affect
+// what a fetch returns. A connection's writer records them after each fetch, and any goroutine may read them.
+
 // fetchPositions remembers the offset at which one connection last fetched each partition.
 type fetchPositions struct {
 	mu        sync.Mutex
@@ -28,8 +31,8 @@ type fetchPositions struct {
 // repeatedFetch describes the latest of a partition's fetches that asked for the previous offset or an earlier one, and got records.
 type repeatedFetch struct {
 	offset                      id.Offset
-	count, maxBytes, batchBytes int
-	truncated                   bool
+	count, maxBytes, batchBytes int  // repeats at this offset, the partition's byte limit, the first batch's size
+	truncated                   bool // the response held only a part of that batch
 }
 
 type fetchQuota struct {
@@ -54,6 +57,7 @@ func (p fetchPosition) offset() id.Offset { return max(p.requested, p.reached) }
 
 func carriesRecords(r partition.FetchResult) bool { return len(r.Records) > 0 || r.File != nil }
 
+// record notes one fetch. results[i] belongs to items[i].
 func (f *fetchPositions) record(items []partition.FetchItem, results []partition.FetchResult, isolation partition.Isolation) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -72,9 +76,10 @@ func (f *fetchPositions) record(items []partition.FetchItem, results []partition
 			lowest = min(offset, last.lowest)
 		}
 		switch {
-		case results[i].Err != nil:
+		case results[i].Err != nil: // the last successful position stays
 		case results[i].Nearby != nil:
 			f.offsets[tp] = fetchPosition{-1, -1, -1}
+		// The partition had room in the response and returned nothing, so the client has caught up.
 		case emptyResponse && items[i].MaxBytes > 0 && results[i].Diverging == nil:
 			if now := (fetchPosition{offset, lowest, max(offset, results[i].LastStable)}); !known || now != last {
 				f.offsets[tp] = now
@@ -82,7 +87,7 @@ func (f *fetchPositions) record(items []partition.FetchItem, results []partition
 		default:
 			sameOffset := known && last.requested == offset
 			switch {
-			case !carriesRecords(results[i]):
+			case !carriesRecords(results[i]): // it may have been left out, which says nothing about its end
 				if !sameOffset {
 					f.offsets[tp] = fetchPosition{offset, lowest, offset}
 				}

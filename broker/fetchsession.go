@@ -22,8 +22,9 @@ import (
 // changes. Clients without one send full fetches. A session is tied to a principal and host, not a
 // connection, and is invisible to other clients.
 //
-// Each partition of a session is either pending or idle. A fetch lists the pending ones. Package
-// partition watches the idle ones, and adds those that change.
+// Each partition of a session is either pending or idle. A fetch lists the pending ones. Package partition
+// watches the idle ones, and adds those that change. A partition becomes idle when a read finds the consumer
+// at the high watermark.
 const (
 	maxFetchSessions   = 1000            // max.incremental.fetch.session.cache.slots
 	sessionEvictionAge = 2 * time.Minute // idle time after which a session may be evicted
@@ -111,9 +112,10 @@ func weightOf(topics []kmsg.FetchRequestTopic) (n int64) {
 	return n
 }
 
-// begin finds or creates the request's session, and expands req to its pending partitions. A nil
-// turn with code 0 means a sessionless fetch. Otherwise the caller must call end. Sessions require feature level
-// state.FetchSessionsLevel (docs/design/replication.md).
+// begin finds or creates the request's session, and expands req to its pending partitions. A nil turn with
+// code 0 means a sessionless fetch. Otherwise the caller must call end. Sessions require feature level
+// state.FetchSessionsLevel (docs/design/replication.md). acls is the version of the ACLs in the caller's
+// view.
 func (fs *fetchSessions) begin(
 	who acl.Client,
 	req *kmsg.FetchRequest,
@@ -156,6 +158,8 @@ func (fs *fetchSessions) begin(
 	if s.epoch < 0 { // overflow
 		s.epoch = 1
 	}
+	// No partition can stay idle if an earlier fetch still has the idle set, as after a reconnection, or if
+	// the ACLs have changed, because only the partitions that a fetch lists are authorized again.
 	if s.lent || s.acls != acls {
 		s.acls = acls
 		s.revisitAll()
@@ -182,6 +186,7 @@ func (fs *fetchSessions) begin(
 	return s.lend(), 0
 }
 
+// lend starts a turn, which owns the idle set until end or abandon.
 func (s *fetchSession) lend() *sessionTurn {
 	s.lent = true
 	return &sessionTurn{fetchSession: s, watch: s.idle, hasIdle: len(s.pending) < len(s.index)}
@@ -316,7 +321,7 @@ func (s *fetchSession) topics() (all []kmsg.FetchRequestTopic) {
 func (fs *fetchSessions) abandon(turn *sessionTurn) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	if turn.idle == turn.watch {
+	if turn.idle == turn.watch { // otherwise the session was closed, or serves a later fetch
 		fs.dropLocked(turn.fetchSession)
 	}
 	turn.watch.Clear()

@@ -17,9 +17,9 @@ type broker struct {
 	cfg      Config
 	deps     Deps
 	log      *slog.Logger
-	lines    loglimit.Limit[lineKind]
+	lines    loglimit.Limit[lineKind] // rate-limits the log lines that clients can cause
 	throttle *throttle
-	growth   growth.Ledger
+	growth   growth.Ledger // which clients have added to the metadata; see metadatalimit.go
 	barrier  readBarrier
 
 	unanswered *memory.Quota // memory pool for decoded requests

@@ -12,6 +12,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// The broker enforces max.metadata.bytes before it proposes a command, and state.View.Full decides whether
+// the command fits. Once the metadata is half full, the broker also records what each client adds
+// (growth.Ledger). A client that has added little may then borrow from a reserve beyond the limit, so that
+// one leaking application does not stop the others.
+
 // requester is the sender of a request about one group or transactional ID.
 type requester struct {
 	call *call
@@ -31,8 +36,9 @@ func (r requester) client() growth.Client {
 	return growth.Client{Principal: r.call.principal, Host: r.call.host, ID: strings.Clone(pattern)}
 }
 
-// full returns why cmd would exceed max.metadata.bytes, or "". It also logs the reason, because
-// offset and transaction responses have no message field.
+// full returns why cmd would exceed max.metadata.bytes, or "". It charges an admitted command to the
+// requester in ctx, if there is one. It logs a rejection, because offset and transaction responses have no
+// message field.
 func (b *broker) full(ctx context.Context, v *state.View, cmd *statepb.Command) string {
 	why := v.Full(cmd, b.cfg.MaxMetadataBytes)
 	from, known := ctx.Value(requesterKey{}).(requester)

@@ -27,12 +27,13 @@ func (b *broker) isOpening(topic string, n int32) bool {
 	if !ok || b.deps.Date.Now().Sub(time.UnixMilli(p.Ctime)) >= newPartitionAge {
 		return false
 	}
-	// During a failover, clients are better off with an error that sends them to another broker. Lag
-	// monitors are not, and they create the offsets topic.
+	// During a failover, clients are better off with an error that sends them to another broker. Lag monitors
+	// are not, and they create the offsets topic. The zxids differ once the partition state has changed.
 	failingOver := p.Mzxid != p.Czxid || !b.holdsLease()
 	if failingOver && topic != state.OffsetsTopic {
 		return false
 	}
+	// These reads only probe whether the local replica is open.
 	var err error
 	if p.Leader == b.cfg.ID {
 		_, err = b.deps.Partitions.ListOffset(topic, n, partition.TimestampLatest, -1, partition.ReadUncommitted)
@@ -48,8 +49,8 @@ func (b *broker) isOpening(topic string, n int32) bool {
 type partitionWait struct {
 	*broker
 	poller
-	limit    time.Duration
-	caughtUp bool
+	limit    time.Duration // for the whole request, from poller.begun
+	caughtUp bool          // catchUp has been tried, which happens at most once per request
 }
 
 func (b *broker) beginPartitionWait(limit time.Duration) partitionWait {

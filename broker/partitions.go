@@ -87,7 +87,8 @@ func oldCode(code, version int16, since codeVersions) int16 {
 }
 
 // codeVersions are the first versions of an API whose clients know KAFKA_STORAGE_ERROR (KIP-112),
-// OFFSET_NOT_AVAILABLE (KIP-207) and INVALID_RECORD (KIP-467).
+// OFFSET_NOT_AVAILABLE (KIP-207) and INVALID_RECORD (KIP-467). 100 is above every version, so the code is
+// always replaced.
 type codeVersions struct{ storage, notAvailable, invalidRecord int16 }
 
 var (

@@ -47,11 +47,12 @@ type turn struct {
 	ready func() bool
 }
 
-// call holds a request's header, client identity and accounting.
+// call holds a request's header, client identity and accounting. The connection's reader creates it and hands
+// it to the writer, which owns it from then on.
 type call struct {
 	api         *api
 	version     int16
-	corr        int32
+	corr        int32 // correlation ID
 	clientID    string
 	listener    string    // name of the listener that the client came through
 	addr        string    // host:port of the client
@@ -153,6 +154,7 @@ func hasBytes(t reflect.Type) bool {
 	return false
 }
 
+// frames sets the largest frame; 0 means the server's RequestMaxBytes.
 func (a api) frames(maxBytes int) api { a.maxBytes = maxBytes; return a }
 
 func (a api) withPrincipal() api { a.needsPrincipal = true; return a }

@@ -50,6 +50,8 @@ func (c *conn) respond(cl *call, resp kmsg.Response) {
 		c.last = cl
 		n := c.out.Append(func(b []byte, p []partition.Piece) ([]byte, []partition.Piece) { return appendResponse(b, p, cl, resp) })
 		if cl.large {
+			// The reservation was an estimate. It shrinks to the encoded size, which also predicts the next
+			// one.
 			cl.api.lastLargeResponse.Store(int64(n))
 			cl.lent.Keep(n)
 		}
@@ -81,10 +83,10 @@ func appendResponse(out []byte, pieces []partition.Piece, c *call, resp kmsg.Res
 		return append(out, bare.SASLAuthBytes...), pieces
 	}
 	at := len(out)
-	out = append(out, 0, 0, 0, 0)
+	out = append(out, 0, 0, 0, 0) // the frame's size, set below
 	out = binary.BigEndian.AppendUint32(out, uint32(c.corr))
 	if resp.IsFlexible() && c.api.key != apiVersionsKey {
-		out = append(out, 0)
+		out = append(out, 0) // no tagged fields in the header
 	}
 	records, known := 0, len(pieces)
 	if f, ok := resp.(*fetchResponse); ok {

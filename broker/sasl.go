@@ -112,6 +112,7 @@ func (c *conn) takeBare(ctx context.Context, token []byte) (slot, error) {
 		c.srv.delayAuthFailure(ctx)
 		return slot{}, transport.Refuse("login", "%s", c.login.Refusal) // a disconnect is the only error signal
 	}
+	// Step clears Mechanism when the exchange has succeeded.
 	if c.login.Mechanism == "" && mechanism == auth.GSSAPI {
 		return slot{}, nil // GSSAPI ends with a client message
 	}

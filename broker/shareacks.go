@@ -32,6 +32,7 @@ type partitionAcks struct {
 	fault   *fault
 }
 
+// newShareRequest validates the member and authorizes its group. The caller must check the result's fault.
 func (h *shareHandlers) newShareRequest(c *call, group, member *string) *shareRequest {
 	a := &shareRequest{h: h, c: c, acls: h.aclChecker(c)}
 	if group == nil || *group == "" || member == nil || *member == "" {
@@ -67,7 +68,7 @@ func (a *shareRequest) refusesTopic(topic id.TopicID) int16 {
 // addAcks validates and records a partition's n acknowledgement batches.
 func (a *shareRequest) addAcks(at sharedPartition, n int, batch func(i int) (first, last int64, types []int8)) {
 	entry := partitionAcks{at: at}
-	end := int64(-1)
+	end := int64(-1) // the last offset of the batches so far
 	for i := range n {
 		first, last, types := batch(i)
 		ack := inflight.Acknowledgement{First: id.Offset(first), Last: id.Offset(last)}

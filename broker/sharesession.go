@@ -42,6 +42,9 @@ type sharedPartition struct {
 
 const sharedPartitionBytes = 20
 
+// shareSessions is the share session cache of a broker. mu guards the fields below it and the sessions. bytes
+// is the total size of all, and byHolder divides the sessions and their bytes by holder
+// (shareSession.holder).
 type shareSessions struct {
 	limit    memory.Limit // of the node
 	maxCount int64
@@ -112,6 +115,8 @@ func (ss *shareSessions) begin(
 	s.update(adds, forgotten)
 	grown := s.size(who) - before
 	has := ss.countLocked(s, 0, grown)
+	// Both tests compare what the holder now has with what remains free: first sessions, then bytes. An
+	// existing session is closed only if it has grown.
 	if begins && int64(has.sessions+len(ss.all)) > ss.maxCount || (begins || grown > 0) && has.bytes > ss.maxBytes()-ss.bytes {
 		ss.dropLocked(who)
 		return nil, kerr.ShareSessionLimitReached

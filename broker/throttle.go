@@ -20,7 +20,8 @@ import (
 // A client over its quota gets an immediate response with a throttle time, and its connection is
 // muted for that long (KIP-219).
 
-// throttle counts what clients use of their quotas at this broker.
+// throttle counts what clients use of their quotas at this broker. It keeps one token bucket (quota.Use) for
+// each quota.Share, which names the clients that draw on it. mu guards uses, the buckets and forgetAt.
 type throttle struct {
 	views    Views
 	cfg      Quotas
@@ -36,12 +37,14 @@ type knownQuotas struct {
 	*quota.Quotas
 }
 
+// fewUses is the number of buckets below which none is evicted.
 const fewUses = 1024
 
 func newThrottle(views Views, cfg Quotas) *throttle {
 	return &throttle{views: views, cfg: cfg, uses: map[quota.Share]*quota.Use{}, forgetAt: fewUses}
 }
 
+// quotas returns the current quotas, and rebuilds the cached ones after a configuration change.
 func (t *throttle) quotas() *quota.Quotas {
 	v := t.views.View()
 	k := t.known.Load()
@@ -176,6 +179,7 @@ func (c *conn) charge(cl *call, resp kmsg.Response) {
 	if f, ok := resp.(recordsResponse); ok { // it has records
 		cl.throttleFor(t.take(quota.Consumed, cl, float64(f.size())))
 	}
+	// The longer of the two throttle times applies. forBytes later shows which quota caused it.
 	forBytes := time.Duration(cl.throttleTime.Load())
 	// As in Kafka, request time throttling is capped at one window.
 	cl.throttleFor(min(t.take(quota.RequestTime, cl, cl.worked().Seconds()*100), t.cfg.Window))

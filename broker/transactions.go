@@ -21,7 +21,8 @@ import (
 // CONCURRENT_TRANSACTIONS would cost the client a backoff of 20 ms or more.
 const transactionWait = 5 * time.Second
 
-// transactionWatch wakes requests that wait for a transaction's state to change.
+// transactionWatch wakes requests that wait for a transaction's state to change. Server.Applied drives it. mu
+// guards waiting, which is keyed by transactional ID.
 type transactionWatch struct {
 	newest  atomic.Pointer[state.View] // last applied view; waiters can wake before Views publishes it
 	mu      sync.Mutex
@@ -30,7 +31,7 @@ type transactionWatch struct {
 
 type transactionWaiter struct {
 	done func(*state.Transaction) bool
-	seen chan struct{}
+	seen chan struct{} // closed once done holds, or the ID no longer exists
 }
 
 // Applied must be called for each applied Raft entry, in order. It does not block.
@@ -134,8 +135,9 @@ func (h *transactionHandlers) transactAsCoordinator(ctx context.Context, name st
 	return h.transact(ctx, name, cmd)
 }
 
-// unlessCutOff returns a context that is canceled if this broker has no lease after leaseWait. By
-// then the other nodes have elected a new coordinator.
+// unlessCutOff returns a context that is canceled if this broker has no lease after leaseWait. By then the
+// other nodes have elected a new coordinator. The lease is checked once, and without waiting, because the
+// timeout's context has ended when InTouch gets it.
 func (h *transactionHandlers) unlessCutOff(ctx context.Context) (_ context.Context, done func()) {
 	ctx, giveUp := context.WithCancelCause(ctx)
 	patience, cancel := context.WithTimeout(ctx, leaseWait)
