@@ -103,7 +103,7 @@ const findCoordinatorTimeout = 3 * time.Second
 // do retries a request until a coordinator responds.
 func (c *Client) do(ctx context.Context, req core.Request) (*reply, error) {
 	begun := time.Now()
-	var lost time.Time
+	var lost time.Time // since when no coordinator has been reachable; zero before the first failure
 	for {
 		leader, changed := c.cfg.Leaders.Leader()
 		if leader != "" {
@@ -119,6 +119,7 @@ func (c *Client) do(ctx context.Context, req core.Request) (*reply, error) {
 			if waited := time.Since(asked); waited > findCoordinatorTimeout { // it was parked there, not lost
 				lost = time.Time{}
 			}
+			// The request may have reached the coordinator, so the next one must expect that it was executed.
 			if !cluster.NotSent(err) {
 				req.Repeat = true
 			}
@@ -127,6 +128,7 @@ func (c *Client) do(ctx context.Context, req core.Request) (*reply, error) {
 		if lost.IsZero() {
 			lost = time.Now()
 		}
+		// Only a Kafka client can look for another coordinator. A command is retried until ctx ends.
 		if req.Kafka != nil && time.Since(lost) > findCoordinatorTimeout {
 			return nil, fmt.Errorf("group request: no coordinator responded within %s", findCoordinatorTimeout)
 		}
@@ -167,6 +169,7 @@ func (c *Client) ask(ctx context.Context, leader id.DirectoryID, req core.Reques
 	return re, c.cfg.Views.WaitIndex(ctx, re.index)
 }
 
+// heartbeatKey is the API key of the classic protocol's Heartbeat.
 const heartbeatKey = 12
 
 func (c *Client) call(ctx context.Context, leader id.DirectoryID, req *core.Request) (*reply, error) {

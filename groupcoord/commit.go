@@ -69,8 +69,9 @@ func (d *Driver) Commit(ctx context.Context, limit time.Duration, cmd *statepb.C
 	}
 }
 
-// notifyCommitted passes a relevant commit result to the coordinator, which has already received
-// the applied entry.
+// notifyCommitted passes a relevant commit result to the coordinator, which has already received the applied
+// entry. A result is relevant if it names a member, whose session the commit renews, or has results for
+// single offsets (Parts), among which the coordinator counts the late ones.
 func notifyCommitted(t *term.Term[*service], group, member string, res *statepb.Result) {
 	if member == "" && len(res.Parts) == 0 || res.Code == statepb.Code_STALE_TERM {
 		return

@@ -10,6 +10,9 @@
 // Client and Driver are safe for concurrent use. The state machine runs on Driver.Run's goroutine;
 // a second one matches subscription patterns at the start of a term. No goroutine of a Client
 // outlives its call.
+//
+// Offset commits bypass the state machine: they are proposed directly, and it only learns their result
+// (commit.go). Package raftmeta/term supplies the event loop of one Raft term.
 package groupcoord
 
 import (
@@ -106,15 +109,16 @@ func NewDriver(cfg DriverConfig) *Driver {
 	}
 }
 
-// service adapts one term's coordinator to term.Service.
+// service adapts one term's coordinator to term.Service. Its fields belong to the term's goroutine, which
+// other goroutines reach through Term.Post.
 type service struct {
 	d           *Driver
 	term        *term.Term[*service]
 	start       time.Duration // of the term; the coordinator's time counts from it
 	coordinator core.Coordinator
-	view        *state.View
-	next        core.RequestID
-	open        map[core.RequestID]*request
+	view        *state.View                 // as of the last applied entry
+	next        core.RequestID              // the ID that was assigned last
+	open        map[core.RequestID]*request // unanswered; each is removed with its only reply, or on cancellation
 }
 
 // request is a request that awaits its response.
@@ -130,7 +134,8 @@ type reply struct {
 	index  id.Index
 }
 
-// Run runs the coordinator for term n until ctx ends. Call it after the term's barrier is applied.
+// Run runs the coordinator for term n until ctx ends. Call it after the term's barrier is applied,
+// so that the view includes all entries of earlier terms.
 // Requests still pending at the end fail with CodeNotCoordinator.
 func (d *Driver) Run(ctx context.Context, n id.Term) {
 	var first *state.View
@@ -222,7 +227,7 @@ func (d *Driver) do(ctx context.Context, req core.Request) (*reply, error) {
 	select {
 	case re := <-r.reply:
 		return re.orNone()
-	case <-t.Ended():
+	case <-t.Ended(): // a reply that was sent just before the end is still valid
 		select {
 		case re := <-r.reply:
 			return re.orNone()
@@ -235,6 +240,7 @@ func (d *Driver) do(ctx context.Context, req core.Request) (*reply, error) {
 	}
 }
 
+// orNone turns a nil reply, which stands for an unknown outcome, into the error that makes the Client retry.
 func (re *reply) orNone() (*reply, error) {
 	if re == nil {
 		return nil, errNotCoordinator
@@ -275,6 +281,7 @@ func (s *service) cancel(r *request, now time.Duration) {
 	}
 }
 
+// act executes the coordinator's actions in order. A response to a cancelled request is dropped.
 func (s *service) act(actions []core.Action) {
 	for _, a := range actions {
 		if a.Propose != nil {

@@ -13,6 +13,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// A pattern is the regex of a KIP-848 subscription, or the topic filter in a ZooKeeper-based consumer's
+// registration znode. Everything here only warms a cache: the coordinator reaches the same results without
+// it, and reports invalid patterns itself.
+
 // learnTopics matches a request's patterns against the topics visible to its client. This fills
 // topicfilter's cache on the caller's goroutine, so that matching does not block the coordinator.
 func learnTopics(ctx context.Context, v *state.View, sight core.Sight, r *core.Request) {
@@ -22,6 +26,7 @@ func learnTopics(ctx context.Context, v *state.View, sight core.Sight, r *core.R
 		}
 		return
 	}
+	// The getters accept nil, so any other command yields no data, and thus no registration.
 	create := r.Command.GetCreateZnode()
 	data, writer := create.GetData(), state.Writer{Principal: create.GetPrincipal()}
 	if set := r.Command.GetSetZnode(); set != nil {

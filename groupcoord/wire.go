@@ -16,12 +16,13 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// A request of Method is a byte of flags, for how many ms its client's node has asked already (uint32), and a statepb.Command, or with
-// flagKafka
+// The payloads of Method. Integers are big-endian, and each string follows its length as a uint16.
 //
-//	key int16 | version int16 | client id, host, nonce, with flagPrincipal the principal: each with its length as int16 | Kafka's body of that version
-//
-// answered by a statepb.Result, or by the index of the coordinator's view (int64) and Kafka's body.
+//	request         flags uint8 | core.Request.Waited in ms, uint32 | statepb.Command
+//	with flagKafka  flags uint8 | core.Request.Waited in ms, uint32 | API key int16 | version int16 |
+//	                client ID | host | nonce | principal, only with flagPrincipal | Kafka request body
+//	response        statepb.Result
+//	with flagKafka  index of the coordinator's view, uint64 | Kafka response body
 const (
 	flagRepeat = 1 << iota // an earlier coordinator may have carried it out
 	flagKafka
