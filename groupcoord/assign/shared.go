@@ -30,6 +30,7 @@ func Shared(members []Member, partitions map[id.TopicID]int32) map[string]state.
 		var best state.TopicIDPartition
 		found := false
 		better := func(p state.TopicIDPartition) {
+			// Fewer members win. In a tie, a partition that the member had before does.
 			if !found || shares[p] < shares[best] || shares[p] == shares[best] && m.Has.Has(p) && !m.Has.Has(best) {
 				best, found = p, true
 			}

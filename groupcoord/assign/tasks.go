@@ -60,6 +60,8 @@ type workerState struct {
 
 func (h *workerState) load() int { return len(h.tasks.Active) + len(h.tasks.Standby) }
 
+// process is an application instance. Its workers share a state directory, so it has a task in one role at
+// most.
 type process struct {
 	threads, load int
 	has           map[state.Task]bool
@@ -115,6 +117,8 @@ func newTaskAssignor(workers []Worker) *taskAssignor {
 // quota allows every worker each tasks, and one extra to as many workers as more.
 type quota struct{ each, more int }
 
+// quota divides the workers' present tasks, as has counts them, and add further ones evenly. A worker that is
+// already above the even share uses up an extra.
 func (d *taskAssignor) quota(add int, has func(*workerState) int) *quota {
 	for _, h := range d.workers {
 		add += has(h)
@@ -137,6 +141,8 @@ func (q *quota) takes(has int) bool {
 	return has < q.each
 }
 
+// active assigns tasks in three passes: to their previous owner, to a worker with their state, and to the
+// least loaded worker. The first two stay within the quota.
 func (d *taskAssignor) active(tasks []state.Task) {
 	count := func(h *workerState) int { return len(h.tasks.Active) }
 	q := d.quota(len(tasks), count)
@@ -165,6 +171,8 @@ func (d *taskAssignor) active(tasks []state.Task) {
 	}
 }
 
+// standbys gives each task up to n standbys, with the same preferences as active. n is limited to the number
+// of other processes, so an eligible worker always exists.
 func (d *taskAssignor) standbys(tasks []state.Task, n int) {
 	give := func(t state.Task, h *workerState) {
 		h.tasks.Standby = append(h.tasks.Standby, state.GivenTask{Task: t})

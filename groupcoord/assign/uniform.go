@@ -9,19 +9,21 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// uniform is one run of the uniform assignor. Members keep their partitions as far as balance
-// allows.
+// uniform is one run of the uniform assignor. Members keep their partitions as far as balance allows. A
+// member is identified by its index in members, and load[i] is always len(owned[i]).
 type uniform struct {
 	members []Member
 	readers map[id.TopicID][]int           // members that read a topic
 	owner   map[state.TopicIDPartition]int // member
 	load    []int                          // by member
 	owned   [][]state.TopicIDPartition     // by member
-	spare   []state.TopicIDPartition
-	same    bool // all read the same topics
-	all     int
+	spare   []state.TopicIDPartition       // not assigned yet
+	same    bool                           // all read the same topics
+	all     int                            // number of partitions to assign
 }
 
+// newUniform leaves each partition with its previous member if that still subscribes to it. The others are
+// spare.
 func newUniform(members []Member, partitions map[id.TopicID][]int32) *uniform {
 	u := &uniform{
 		members: members,
@@ -143,6 +145,7 @@ func (u *uniform) spread() {
 	u.spare = nil
 }
 
+// idlest returns a topic's least loaded subscriber, or -1 if it has none.
 func (u *uniform) idlest(t id.TopicID) int {
 	best := -1
 	for _, s := range u.readers[t] {
