@@ -12,6 +12,11 @@
 // which is then proposed as a put. Their responses wait until the put is applied. A parked request
 // is one whose response is deferred. Others stands for any ZooKeeper-based consumers in the same
 // (mixed) group.
+//
+// A comment of the form "is GroupMetadataManager.x" names the method of Apache Kafka that a function follows.
+// A static member is one with a group instance ID (KIP-345). A pending member ID was issued with
+// MEMBER_ID_REQUIRED, and has a session but no member yet. A new member's ID ends in the request's Nonce,
+// which stays the same when a node retries the request at another coordinator.
 package classic
 
 import (
@@ -85,7 +90,8 @@ func (c *Protocol) Join(g *group.Group, r core.Request, req *kmsg.JoinGroupReque
 	}
 }
 
-// joinError validates a JoinGroup, and returns its error or nil. It sends no response.
+// joinError validates a JoinGroup, and returns its error or nil. It sends no response. It may record the
+// rejection in the group's history, and drop a pending member ID.
 func (c *Protocol) joinError(g *group.Group, m *state.Member, req *kmsg.JoinGroupRequest) *kerr.Error {
 	session := group.Milliseconds(m.SessionMs)
 	holder := instanceHolder(g, m.Instance)
@@ -186,8 +192,8 @@ func MemberOf(k *core.KafkaRequest, req *kmsg.JoinGroupRequest) *state.Member {
 	return m
 }
 
-// Park holds a JoinGroup until the join phase ends. An earlier one from the same member gets a
-// retriable error.
+// Park holds a JoinGroup until the join phase ends. An earlier one from the same member gets a retriable
+// error. The member's session cannot expire while it is parked.
 func (c *Protocol) Park(g *group.Group, r core.Request, m *state.Member, req *kmsg.JoinGroupRequest) {
 	if old := g.Joins[m.ID]; old != nil && old.Request.ID != r.ID {
 		c.Fail(old.Request, kerr.RebalanceInProgress)
@@ -218,6 +224,7 @@ func (c *Protocol) replaceStatic(g *group.Group, r core.Request, old, m *state.M
 	c.StartSession(g, m.ID, group.Milliseconds(m.SessionMs))
 	chosen, _ := Vote(g.Everyone())
 	d.Requests = append(d.Requests, r)
+	// The member can inherit its assignment only in a stable group whose protocol stays the same.
 	if g.Rebalance != nil || g.Row.State != state.GroupStable || chosen != d.Row.Protocol {
 		c.Park(g, r, m, req)
 		c.Prepare(g, "join", fmt.Sprintf("%s replaced %s%s", group.MemberText(m), old.ID, group.ReasonText(req.Reason)))

@@ -13,6 +13,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// The join phase lasts from Prepare, which sets g.Rebalance, until Stands sees the new generation applied.
+// The coordinator calls Complete after each event in between. g.Members are those of the current generation,
+// g.Joins the parked JoinGroups, and g.Everyone is both together.
+
 // Resume restarts a rebalance that an earlier coordinator recorded in the row.
 func (c *Protocol) Resume(g *group.Group) {
 	if g.Rebalance == nil && g.Row != nil && g.Row.State == state.GroupPreparing {
@@ -85,12 +89,14 @@ func (c *Protocol) Complete(g *group.Group) {
 	members, arrived := g.Everyone(), g.Arrived()
 	switch {
 	case len(members) == 0:
+		// Everybody has left. If there is a draft, an empty generation follows below.
 		if len(g.Members()) == 0 && g.Draft == nil {
 			g.Rebalance = nil // the member that triggered it has left
 			c.WatchUnused(g)
 			return
 		}
 	case len(arrived) == 0:
+		// Only absent static members remain, and none can lead. Wait until one returns or their sessions end.
 		r.Ends = c.At(c.Now + max(group.Longest(members), time.Second))
 		return
 	case len(g.Members()) == 0 &&
@@ -99,6 +105,7 @@ func (c *Protocol) Complete(g *group.Group) {
 		c.RefuseAll(g, kerr.RebalanceInProgress)
 		return
 	case arrived[0].ProtocolType() == "consumer" && c.Others.Refusal(g.Name) != "":
+		// The group's ZooKeeper-based consumers rule out Kafka-protocol members.
 		c.RefuseAll(g, kerr.InconsistentGroupProtocol)
 		return
 	}
@@ -214,6 +221,7 @@ func (c *Protocol) Expire(g *group.Group) {
 // PutGroup proposes a draft.
 func (c *Protocol) PutGroup(g *group.Group, d *group.Draft) {
 	row := &d.Row
+	// As in Kafka, becoming empty starts a generation.
 	if len(row.Members) == 0 {
 		row.State, row.Protocol, row.Leader = state.GroupEmpty, "", ""
 		row.Generation = g.Highest + 1
@@ -221,6 +229,7 @@ func (c *Protocol) PutGroup(g *group.Group, d *group.Draft) {
 			d.Record = c.record(g, nil)
 		}
 	}
+	// The row records the unfinished rebalance, so that the next coordinator resumes it.
 	if g.Rebalance != nil && !d.Completes && len(row.Members) > 0 {
 		row.State = state.GroupPreparing
 	}

@@ -89,6 +89,7 @@ func (c *Protocol) assignmentSpaceError(row *state.Group, req *kmsg.SyncGroupReq
 	if req.MemberID != row.Leader {
 		return ""
 	}
+	// beyond is how far the assignments exceed the members' metadata (Told) and their allowance.
 	beyond := 0
 	for _, a := range req.GroupAssignment {
 		beyond += len(a.MemberAssignment)
