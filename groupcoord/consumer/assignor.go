@@ -12,6 +12,13 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// An assignor's promise is what applications may rely on: range gives a member the same partition numbers of
+// equally sized topics, and uniform evens out the members' totals.
+//
+// In a mixed group, sticky.Shared describes the topics that ZooKeeper-based consumers read too. It either
+// names the assignor for them or, if the coordinator assigns those consumers as well, has the members'
+// planned targets. The other topics are assigned separately, by the members' own assignor.
+
 // Assignor returns the assignor of a group's Kafka-protocol members.
 //
 // Members of the consumer protocol vote, as in Kafka, and classic members do not. But a range group stays
@@ -23,6 +30,8 @@ func Assignor(g *state.Group) string {
 			wanting++
 		}
 	}
+	// g.Protocol is the previous assignor, or what the members of a converted classic group had chosen. If
+	// there is none, the group counts as a range group if at least half of its members want that.
 	hasNoVote := func(m *state.Member) bool { return m.Classic() && m.WantsRange() }
 	wasRange := g.Protocol == assign.Range || g.Protocol == "" && 2*wanting >= len(g.Members)
 	if slices.ContainsFunc(g.Members, hasNoVote) && (wasRange || wanting == len(g.Members)) {
@@ -56,6 +65,7 @@ func (c *Protocol) assign(
 	if len(common) > 1 {
 		assignor = cmp.Or(shared.Assignor, own)
 	}
+	// Nothing sets the common topics apart, so one run balances all topics together.
 	if len(common) == 0 || shared.Targets == nil && assignor == own {
 		return own, c.divide(g, own, members, partitions)
 	}

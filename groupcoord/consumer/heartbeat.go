@@ -13,6 +13,12 @@
 // A group's row is its record in the Raft-replicated metadata. Requests edit a draft of the row,
 // which is then proposed as a put. Their responses wait until the put is applied. Others stands for
 // any ZooKeeper-based consumers in the same (mixed) group.
+//
+// A member is in one of three states: MemberUnrevoked while it must give up partitions, MemberUnreleased
+// while others hold part of its target, and otherwise MemberStable. A static member that has left temporarily
+// keeps its partitions, with the epoch state.StaticLeft. Request.Repeat marks a node's retry of a request
+// that an earlier coordinator may have executed. Names in comments such as GroupMetadataManager.x are the
+// methods of Apache Kafka that a function follows.
 package consumer
 
 import (
@@ -138,6 +144,7 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *kmsg.ConsumerG
 		reply.Before = old.Consumer
 	}
 	if !g.IsConsumer() {
+		// This also turns a new or empty group into a consumer group.
 		c.migration.Upgrade(g, group.MemberText(m)+" joined")
 	}
 	if rowChanges {
@@ -415,6 +422,8 @@ func (c *Protocol) Expire(g *group.Group) {
 func (c *Protocol) Tell(g *group.Group, t group.Reply) {
 	m := g.Member(t.Member)
 	_, classic := t.Request.Kafka.Body.(*kmsg.JoinGroupRequest)
+	// A later request of the same draft may have removed the member, or switched it to the other protocol.
+	// Only classic members have Protocols.
 	if m == nil || classic != (len(m.Protocols) > 0) {
 		c.Refuse(t.Request, kerr.UnknownMemberID, "the member was removed or replaced while its request was pending")
 		return

@@ -100,8 +100,8 @@ func digest(partitions map[id.TopicID][]int32) uint64 {
 	return h.Sum64()
 }
 
-// TopicsMoved consumes g.TopicsMoved, and requests a new epoch if the group's topics changed since
-// its last assignment.
+// TopicsMoved consumes g.TopicsMoved, and requests a new epoch if the group's topics changed since its last
+// assignment. Row.Subscribed is the digest of the partitions that were assignable then.
 func (c *Protocol) TopicsMoved(g *group.Group) {
 	p := g.TopicsMoved
 	g.TopicsMoved = nil
