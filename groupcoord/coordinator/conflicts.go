@@ -11,7 +11,9 @@ import (
 // conflictReportInterval is the least time between two log lines about one group.
 const conflictReportInterval = time.Hour
 
-// reportConflicts logs the groups in which Kafka commits keep replacing a non-member's znode writes.
+// reportConflicts logs the groups in which Kafka commits keep replacing a non-member's znode writes. A
+// non-member is a ZooKeeper client that writes a group's offset znodes without being registered in it. Apply
+// detects the conflict and reports it as a change.
 func (c *Coordinator) reportConflicts(changes []state.Change) {
 	isOld := func(_ string, reportedAt time.Duration) bool { return c.Now-reportedAt >= conflictReportInterval }
 	for i := range changes {

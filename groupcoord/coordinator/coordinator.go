@@ -9,6 +9,7 @@
 //	mixed_plan.go     the division of such a group's partitions, and when it is computed
 //	acls.go           reassignment after ACL changes
 //	subscribers.go    finding the groups that a topic's change concerns
+//	unrelated.go      mixed groups whose two sides share no topic
 //	describe.go       DescribeGroups and ListGroups
 //	offset_expiry.go  offset retention
 //	conflicts.go      logging commits that replace a non-member's offsets
@@ -18,6 +19,12 @@
 // machine (Apply) may reject. A group has at most one put in flight. A parked or held request is
 // one whose response is deferred. A Coordinator lasts for one Raft term and is called from one
 // goroutine; see core.Coordinator.
+//
+// The Coordinator embeds group.Groups. Its field View is the metadata and Now the time of the current call.
+// Do adds an action, which the driver executes after the call returns, and At asks for a call of Expire.
+// All[name] only looks at a group's in-memory state, whereas Get creates it if necessary, refreshes its Row
+// and makes its timer due. Under server-side assignment, the coordinator computes the members' partitions
+// (targets). In a classic group, the group's leader does.
 //
 // # ZooKeeper-based consumers
 //
@@ -61,8 +68,8 @@ type Coordinator struct {
 	consumer  *consumer.Protocol
 	streams   *streams.Protocol
 	share     *share.Protocol
-	open      map[core.RequestID]bool // commands that are being proposed
-	loaded    bool
+	open      map[core.RequestID]bool // clients' commands that are being proposed unchanged
+	loaded    bool                    // begin has read the groups from the view
 	expiry    expiry
 	acls      aclWatch
 	zookeeper *zookeeper.Groups
@@ -151,6 +158,7 @@ func (c *Coordinator) Request(v *state.View, r core.Request, now time.Duration) 
 			}
 		}
 	case *statepb.Command_CommitOffsets:
+		// NotSince keeps a retried commit from overwriting a later one. A first attempt needs no such check.
 		if !r.Repeat {
 			b.CommitOffsets.NotSince = 0
 		}
@@ -173,6 +181,7 @@ func (c *Coordinator) Settled(v *state.View, id core.RequestID, res *statepb.Res
 	if c.settledExpiry(id, res) || c.zookeeper.Settled(id, res) {
 		return c.Actions()
 	}
+	// Nobody awaits the result: the request was cancelled, or the coordinator made the proposal itself.
 	if !c.open[id] {
 		return nil
 	}

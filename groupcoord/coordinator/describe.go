@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	notAsked        = -1 << 31
+	notAsked        = -1 << 31                           // AuthorizedOperations if the request does not ask for them
 	groupOperations = 1<<3 | 1<<6 | 1<<8 | 1<<10 | 1<<11 // Read, Delete, Describe, DescribeConfigs and AlterConfigs
 )
 
@@ -61,6 +61,8 @@ func (c *Coordinator) describe(r core.Request, req *kmsg.DescribeGroupsRequest) 
 	c.Do(core.Action{Request: r.ID, Answer: resp})
 }
 
+// describeMembers adds the members of a classic group. As in Kafka, only a stable group shows their metadata
+// and assignments.
 func (c *Coordinator) describeMembers(out *kmsg.DescribeGroupsResponseGroup, stable bool) {
 	row, _ := c.View.Group(out.Group)
 	members := []*state.Member(nil)
@@ -151,7 +153,9 @@ const (
 	kindLegacy        // only ZooKeeper-based consumers
 )
 
-// kind returns a group's type and Kafka's name for its state.
+// kind returns a group's type and Kafka's name for its state. Current members decide the type: Kafka-protocol
+// members first, and then ZooKeeper-based consumers. An empty group keeps the type of its last Kafka-protocol
+// members. It refreshes the Row of a group that is rebalancing.
 func (c *Coordinator) kind(name string) (kind, string) {
 	if g := c.All[name]; g != nil && (g.Rebalance != nil || len(g.Joins) > 0) {
 		g.Row, _ = c.View.Group(name)
@@ -190,6 +194,7 @@ func (c *Coordinator) kind(name string) (kind, string) {
 	return k, "Empty"
 }
 
+// list answers ListGroups.
 func (c *Coordinator) list(r core.Request, req *kmsg.ListGroupsRequest) {
 	resp := req.ResponseKind().(*kmsg.ListGroupsResponse)
 	resp.Groups = []kmsg.ListGroupsResponseGroup{}

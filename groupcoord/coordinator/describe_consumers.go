@@ -67,8 +67,8 @@ func (c *Coordinator) describeConsumer(m *state.Member) kmsg.ConsumerGroupDescri
 		o.RackID = &m.Consumer.Rack
 	}
 	o.SubscribedTopicRegex = &m.Consumer.Regex // never null, as in Kafka
-	o.MemberType = 1
-	if len(m.Protocols) > 0 {
+	o.MemberType = 1                           // consumer protocol
+	if len(m.Protocols) > 0 {                  // only a classic member has protocols
 		o.MemberType = 0
 	}
 	list := func(ps state.PartitionSet) []kmsg.AssignmentTopicPartition {

@@ -23,6 +23,8 @@ func decodeSubscription(raw []byte) (meta kmsg.ConsumerMemberMetadata, err error
 	if err = meta.ReadFrom(raw); err == nil {
 		return meta, nil
 	}
+	// The first two bytes are the version. An earlier one fits if it accounts for exactly the bytes of raw
+	// or, in version 0, if only the user data is missing.
 	padded := slices.Concat(raw, nullUserData)
 	for version := min(meta.Version, newestSubscriptionVersion); version >= 0; version-- {
 		padded[0], padded[1] = 0, byte(version)

@@ -131,8 +131,9 @@ func (c *migration) Upgrade(g *group.Group, because string) {
 	}
 }
 
-// convert builds a classic member's consumer group state. During a rebalance, a member without an
-// assignment may still hold the owned partitions of its subscription.
+// convert builds a classic member's consumer group state. During a rebalance, a member without an assignment
+// may still hold the owned partitions of its subscription. held has the partitions that members already have,
+// and convert adds those that it grants, so that no two members get the same one.
 func (c *migration) convert(
 	m *state.Member,
 	row *state.Group,
@@ -338,6 +339,8 @@ func (c *migration) join(g *group.Group, r core.Request, req *kmsg.JoinGroupRequ
 			m.Consumer.Epoch, m.Consumer.Previous = 0, 0
 		}
 	}
+	// changed means that the targets must be recomputed. A JoinGroup has no regex, so one that the member had
+	// under the consumer protocol ends here.
 	changed := upgrades || old == nil || m.Consumer.Regex != "" || !slices.Equal(m.Consumer.Topics, topicsOf(meta))
 	if changed {
 		parked := c.Gather(g, r)
@@ -376,6 +379,8 @@ func (c *migration) join(g *group.Group, r core.Request, req *kmsg.JoinGroupRequ
 		g.Draft.Requests = append(g.Draft.Requests, r)
 		return
 	}
+	// Asking for range, or ceasing to, can change the group's assignor, which matters only with several
+	// topics. old is not nil unless changed is set.
 	if changed || len(m.Consumer.Topics) > 1 && m.WantsRange() != old.WantsRange() {
 		g.NewEpoch("join", fmt.Sprintf("%s joined%s", group.MemberText(m), group.ReasonText(req.Reason)))
 	}
@@ -386,7 +391,8 @@ func (c *migration) join(g *group.Group, r core.Request, req *kmsg.JoinGroupRequ
 	c.consumer.Tell(g, reply)
 }
 
-// refuse returns the error for a classic member that may not join a consumer group, or nil.
+// refuse returns the error for a classic member that may not join a consumer group, or nil. It sends no
+// response, but records some rejections in the group's history.
 func (c *migration) refuse(g *group.Group, m *state.Member, req *kmsg.JoinGroupRequest) *kerr.Error {
 	session := group.Milliseconds(m.SessionMs)
 	static := g.Current().Instance(m.Instance) // the member that has m's instance ID, or nil
@@ -471,6 +477,8 @@ func (c *migration) sync(g *group.Group, r core.Request, req *kmsg.SyncGroupRequ
 			return
 		}
 	}
+	// The assignment is outdated already if the group has a later epoch, so the member rejoins at once. One
+	// that must revoke partitions (MemberUnrevoked) needs this assignment to learn which.
 	canAdvance := g.Current().Generation > m.Consumer.Epoch && m.Consumer.State != state.MemberUnrevoked
 	if c.firstPartitionsFree(g, m) || canAdvance {
 		c.startRejoinTimer(g, m)
@@ -501,6 +509,7 @@ func (c *migration) heartbeat(g *group.Group, req *kmsg.HeartbeatRequest) *kerr.
 		return e
 	}
 	c.Alive(g, m.ID)
+	// A classic member changes its assignment only by rejoining, which REBALANCE_IN_PROGRESS requests.
 	behindGroupEpoch := m.Consumer.Epoch < g.Row.Generation
 	mustRevoke := m.Consumer.State == state.MemberUnrevoked
 	awaitsPartitions := m.Consumer.State == state.MemberUnreleased

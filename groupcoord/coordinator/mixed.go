@@ -35,7 +35,8 @@ import (
 // only itself, and the coordinator assigns both sides (package zookeeper). The sides are unrelated if they
 // share no topic. A turn is one re-evaluation of a group.
 
-// mixedGroups connects the two sides by implementing group.Others and zookeeper.Others.
+// mixedGroups connects the two sides by implementing group.Others and zookeeper.Others. Every method that
+// consults the plan may recompute it, and may schedule a turn.
 type mixedGroups struct {
 	*Coordinator
 	groups  map[string]*plan  // latest plan, by group
@@ -124,6 +125,7 @@ func (c *mixedGroups) Refusal(group string) string {
 	if why == "" || c.unrelated(group) {
 		return ""
 	}
+	// A member that shares a topic was admitted earlier, so the obstacle does not keep out further ones.
 	if stored := c.storedSubscribers(group); len(stored) > 0 && c.sharesTopic(group, stored) {
 		return ""
 	}
@@ -140,7 +142,7 @@ func (c *mixedGroups) Assigns(group string) bool {
 	return alreadyAssigns || c.obstacle(group) == ""
 }
 
-// Share implements zookeeper.Others.
+// Share implements zookeeper.Others. It reports whether placeholders are requested for the group.
 func (c *mixedGroups) Share(group string) bool { return c.asked[group] != "" }
 
 // Placeholders implements zookeeper.Others.
@@ -352,6 +354,8 @@ func (c *mixedGroups) turn(group string) {
 		delete(c.divisions, group)
 	}
 	if !ok || !c.hasConsumers(group) {
+		// The group is gone, or has no consumers. If a plan remains, it is dropped, and the members get all
+		// partitions.
 		if _, was := c.groups[group]; !was {
 			return
 		}
@@ -374,6 +378,8 @@ func (c *mixedGroups) turn(group string) {
 	if changed && !p.publishesSame(before) {
 		c.zookeeper.Recount(group)
 	}
+	// A classic group's leader knows nothing of the consumers, so the coordinator takes over if they share a
+	// topic. unrelatedIn saves repeating that test within one generation.
 	if len(row.Members) > 0 && !row.Consumer {
 		switch {
 		case row.ProtocolType != "consumer" || p.unrelatedIn == row.Generation:
@@ -384,6 +390,7 @@ func (c *mixedGroups) turn(group string) {
 		}
 		return
 	}
+	// The group needs other placeholders than were last requested, and thus a new member list.
 	if p.digest != c.asked[group] {
 		c.asked[group] = p.digest
 		c.zookeeper.LookAgain(group)

@@ -21,7 +21,8 @@ const (
 	maxHandoverWait = 25 * time.Second
 )
 
-// isIdleNewcomer reports whether a member has joined a mixed group only once, and got no partitions.
+// isIdleNewcomer reports whether a member has joined a mixed group only once, and got no partitions. Previous
+// is its epoch before the current one.
 func (c *migration) isIdleNewcomer(g *group.Group, m *state.Member) bool {
 	return m.Consumer.Previous == 0 && len(m.Consumer.Assigned)+len(m.Consumer.Revoking) == 0 && c.Others.Assigns(g.Name)
 }
@@ -43,6 +44,8 @@ func (c *migration) awaitsFirstPartitions(g *group.Group, m *state.Member) bool 
 	if s == nil || s.SyncBy == core.Never || !c.expectsHandover(g, m) || c.firstPartitionsFree(g, m) {
 		return false
 	}
+	// SyncBy was set to one rebalance timeout after the JoinGroup. The wait must end before that deadline or
+	// the session's end removes the member.
 	joined := s.SyncBy - group.Milliseconds(m.RebalanceMs)
 	nearRemoval := min(s.Ends, s.SyncBy)-c.Now < maxFirstSyncWait
 	limit := maxFirstSyncWait

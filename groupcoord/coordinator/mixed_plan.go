@@ -31,7 +31,7 @@ type plan struct {
 	readers *subscription.Readers
 
 	computedAt time.Duration
-	validated  planMoment
+	validated  planMoment // when its inputs were last found unchanged
 
 	// why is the reason that the group cannot have Kafka-protocol members, or "".
 	why          string
@@ -120,7 +120,9 @@ func (c *mixedGroups) obstacle(group string) string {
 	return c.plan(group).why
 }
 
-// fitsConsumers reports whether a plan may still be used as far as the consumers are concerned.
+// fitsConsumers reports whether a plan may still be used as far as the consumers are concerned. If only the
+// claims have changed, a recent plan stays in use, and a turn is scheduled for when claimsInterval has
+// passed.
 func (c *mixedGroups) fitsConsumers(p *plan, group string) bool {
 	switch {
 	case p == nil || p.key != c.keyOf(group):
@@ -160,6 +162,7 @@ func (c *mixedGroups) keyOf(group string) planKey {
 	return k
 }
 
+// countClaims returns the current value for p.claims. Claims are no input with member views.
 func (c *mixedGroups) countClaims(p *plan, group string) (n claimCounts) {
 	if p.key.views {
 		return n
@@ -180,6 +183,7 @@ func (p *plan) compute(c *mixedGroups, group string) {
 		return
 	}
 	row := p.key.legacy
+	// The consumers read a shared member list that is not empty. Coordinated means member views.
 	isPublished := row != nil && row.Number > 0 && !row.Withdrawn && !row.Coordinated && len(row.Members) > 0
 	var registered []predict.Consumer
 	var withFilter []*state.Znode

@@ -15,6 +15,11 @@ import (
 
 // With member views, one run of one assignor gives the members of both kinds their targets. Package
 // zookeeper stores those of the consumers, and then package consumer stores the others.
+//
+// Consumers are the ZooKeeper-based members (see mixed.go), and a stream is one of their threads. With member
+// views, each sees only the partitions that the coordinator gives it. mixedGroups.divisions carries the
+// Kafka-protocol members' targets between the two steps: Assign fills it, TargetsStored schedules the second
+// step, and Shared hands it to package consumer. "head" is the group's row.
 
 var (
 	_ sticky.GroupAssignor = (*mixedGroups)(nil)
@@ -34,6 +39,8 @@ func (c *mixedGroups) Assign(group string, consumers sticky.Consumers) []state.P
 	}
 	all := consumers
 	shared := sticky.Shared{Topics: map[id.TopicID]bool{}, Targets: map[string]state.PartitionSet{}}
+	// One side's assignor applies to both. It is that of the Kafka-protocol members if the consumers follow
+	// them, and otherwise the consumers', provided that the choice matters for their topics.
 	if c.zookeeper.FollowsKafka(group) {
 		all.MayUseRange = consumer.Assignor(head) == assign.Range
 	} else if sticky.Copartitioned(consumers.Members, consumers.Partitions) {
@@ -62,7 +69,9 @@ func assignorName(isRange bool) string {
 	return assign.Uniform
 }
 
-// assignorMembers returns the assignor's input for the Kafka-protocol members. Each counts as streams.
+// assignorMembers returns the assignor's input for the Kafka-protocol members. Each counts as streams. For
+// the topics of the previous division, that division supplies the previous targets, because the row may not
+// have them yet.
 func (c *mixedGroups) assignorMembers(head *state.Group, previous sticky.Shared, streams map[id.TopicID]int) []sticky.Member {
 	members := make([]sticky.Member, len(head.Members))
 	bySubscription := map[*subscription.Topics]map[id.TopicID]int{}
@@ -111,6 +120,8 @@ func (c *mixedGroups) Shared(group string) sticky.Shared {
 	if !c.View.HasConsumers(group) || c.zookeeper.FollowsKafka(group) {
 		return sticky.Shared{}
 	}
+	// The consumers assign for themselves. The members use the equivalent assignor, once the claims have
+	// shown which that is.
 	m := c.plan(group)
 	isRange, isRoundRobin := m.assignors == predict.Range.Only(), m.assignors&predict.Range.Only() == 0
 	if len(m.placeholders) == 0 || !isRange && !isRoundRobin {

@@ -82,6 +82,8 @@ func (c *Coordinator) expireSome() (more bool) {
 // expired lists up to maxExpired expired offsets of a group. more means that it hit the limit.
 func (c *Coordinator) expired(row *state.Group) (items []*statepb.ExpiredOffset, more bool) {
 	reads := func(string) bool { return false }
+	// The group has members, or may be about to. Only the offsets of topics that they certainly do not read
+	// can expire.
 	if row.EmptySinceMs == 0 || c.All[row.Name] != nil && c.All[row.Name].Joining() {
 		topics, ok := subscriptions(row)
 		if !ok || c.View.HasConsumers(row.Name) {

@@ -16,6 +16,21 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// This file is the entry point for Kafka requests. Classic heartbeats and read-only requests are answered at
+// once. Any other request goes through change: dispatch lets its protocol edit the group's draft, and step
+// (turns.go) then proposes that draft.
+//
+// A request that is not answered yet waits in one of these fields of its group.Group:
+//
+//	Queue     behind a put or its back-off (Busy), or another family's draft; resume dispatches it
+//	Gathered  in a batch of joins that will share one epoch (Groups.Gather); admit dispatches it
+//	Joins     a classic JoinGroup, until the join phase ends
+//	Syncs     a classic SyncGroup, until the leader's assignment is applied
+//
+// Otherwise its response is part of the draft or the put. A request is in one field at most, except that a
+// stale put queues its requests again, and those may still be in Joins or Syncs. Every group with a request
+// in one of the four fields is in c.parking.
+
 // kafka routes a Kafka request. Those that may change a group queue behind its put in flight.
 func (c *Coordinator) kafka(r core.Request) {
 	switch req := r.Kafka.Body.(type) {
@@ -82,9 +97,9 @@ func (c *Coordinator) change(name string, r core.Request) {
 	c.step(g)
 }
 
-// validStrings reports whether a request's strings are valid UTF-8 and short enough for every
-// client that describes the group. An invalid string cannot be encoded in a command, and would also
-// block the updates of other members. The client ID is sanitized instead.
+// validStrings reports whether a request's strings are valid UTF-8 and short enough for every client that
+// describes the group. An invalid string cannot be encoded in a command, and would also block the updates of
+// other members. The client ID is sanitized instead. That modifies k.
 func validStrings(k *core.KafkaRequest) bool {
 	k.ClientID = strings.ToValidUTF8(k.ClientID, "?")
 	texts := []string{k.Host, k.ClientID + "-" + k.Nonce} // becomes the member ID
@@ -142,10 +157,15 @@ func (c *Coordinator) dispatch(g *group.Group, r core.Request) {
 		c.refuseWrongFamily(g, r)
 		return
 	}
+	// Whether a group is mixed depends on the sender's subscription, which the group does not have yet. The
+	// protocols ask through group.Others, whose methods take only the group's name, so the request is passed
+	// to mixedGroups.unrelated in this field.
 	c.mixed.arriving = *r.Kafka
 	defer func() { c.mixed.arriving = core.KafkaRequest{} }()
 	switch req := r.Kafka.Body.(type) {
 	case *kmsg.JoinGroupRequest:
+		// A classic member gets server-side assignment in a consumer group, and also if ZooKeeper-based
+		// consumers of the same topics require it (Others.Assigns).
 		if g.IsConsumer() || req.ProtocolType == "consumer" && c.Others.Assigns(g.Name) {
 			c.migration.join(g, r, req)
 		} else {
@@ -216,7 +236,7 @@ func (c *Coordinator) refuseWrongFamily(g *group.Group, r core.Request) {
 	}
 }
 
-// admit dispatches the requests batched by Gather.
+// admit dispatches the batch in g.Gathered. Admitting keeps Gather from parking the same requests again.
 func (c *Coordinator) admit(g *group.Group) {
 	waits := g.Gathered
 	g.Gathered, g.GatherUntil, g.Admitting = nil, core.Never, true
@@ -228,18 +248,19 @@ func (c *Coordinator) admit(g *group.Group) {
 
 // heartbeat responds immediately, even while a put is in flight.
 func (c *Coordinator) heartbeat(r core.Request, req *kmsg.HeartbeatRequest) {
+	// The driver reads the response only after this call returns, so the error code can be set below.
 	resp := req.ResponseKind().(*kmsg.HeartbeatResponse)
 	c.Do(core.Action{Request: r.ID, Answer: resp})
 	if state.ValidGroupID(req.Group) != "" {
 		resp.ErrorCode = kerr.InvalidGroupID.Code
 		return
 	}
-	g := c.All[req.Group]
+	g := c.All[req.Group] // not Get, which would create state for an unknown group
 	if g == nil {
 		resp.ErrorCode = kerr.UnknownMemberID.Code
 		return
 	}
-	g = c.Get(req.Group)
+	g = c.Get(req.Group) // refreshes g.Row
 	if g.IsShare() || g.IsStreams() {
 		resp.ErrorCode = kerr.UnknownMemberID.Code
 		return
@@ -253,6 +274,7 @@ func (c *Coordinator) heartbeat(r core.Request, req *kmsg.HeartbeatRequest) {
 	}
 }
 
+// leave handles LeaveGroup, which names one member before v3, and a list of them since.
 func (c *Coordinator) leave(g *group.Group, r core.Request, req *kmsg.LeaveGroupRequest) {
 	resp := req.ResponseKind().(*kmsg.LeaveGroupResponse)
 	if req.Version < 3 {
@@ -307,6 +329,8 @@ func (c *Coordinator) cancel(r core.RequestID) {
 	}
 }
 
+// cancelIn removes a request from the fields of g in which it waits, and reports whether it was in any. A
+// parked JoinGroup or SyncGroup suspends its member's session timer, which must therefore run again.
 func (c *Coordinator) cancelIn(g *group.Group, r core.RequestID) (found bool) {
 	for i := range g.Gathered {
 		if g.Gathered[i].ID == r {
@@ -325,10 +349,14 @@ func (c *Coordinator) cancelIn(g *group.Group, r core.RequestID) (found bool) {
 			delete(g.Joins, member)
 			switch session := group.Milliseconds(j.Member.SessionMs); {
 			case g.Row.Member(member) != nil:
+				// An existing member keeps its place for one session timeout.
 				c.StartSession(g, member, session)
 			case j.Version >= 4:
+				// A new member has had its ID since MEMBER_ID_REQUIRED (KIP-394), and may retry with it.
+				// GiveID makes that ID pending again.
 				c.GiveID(g, j.Request.Kafka, member, session)
 			default:
+				// An older client learns its ID only from the response, so it cannot return under this one.
 				delete(g.Sessions, member)
 			}
 			return true

@@ -29,6 +29,8 @@ func (c *Coordinator) load(row *state.Group) {
 	}
 	g.AssignedUserData = assignsUserData(row)
 	if row.Consumer || g.IsStreams() || g.IsShare() {
+		// TopicsMoved only requests a comparison with the topics of the last assignment. The reason is used
+		// if they differ.
 		g.TopicsMoved = &group.Reason{Cause: "topics", Text: "its topics changed while there was no coordinator"}
 		c.At(c.Now)
 	}
@@ -54,6 +56,7 @@ const maxResumed = 2000
 
 // expire runs the timers of the groups that are due.
 func (c *Coordinator) expire() {
+	// Next is rebuilt from the deadlines that remain. The other steps of Expire add theirs after this one.
 	c.Next = c.acls.at
 	for _, name := range c.Timers.TakeDue(c.Now, maxResumed) {
 		g := c.Get(name)
@@ -181,6 +184,7 @@ func (c *Coordinator) settled(g *group.Group, res *statepb.Result) {
 	g = c.Get(g.Name)
 	g.Put = nil
 	tooLarge := res.Code == statepb.Code_TOO_LARGE // a retry would fail too
+	// A put with a history entry was not applied in a group with server-side assignment.
 	if r := p.Record; r != nil && p.Row.Coordinated() && res.Code != statepb.Code_OK {
 		if !tooLarge { // no queued request may trigger this epoch again
 			g.TopicsMoved = &group.Reason{Cause: r.Cause, Text: r.Text}

@@ -16,8 +16,9 @@ import (
 // applications that happen to have one group ID. As on Kafka, neither side is rejected or
 // rebalanced because of the other, and a classic group keeps its own assignor.
 
-// unrelated reports whether the two sides of a group have no common topic, counting those who are
-// joining either.
+// unrelated reports whether the two sides of a group have no common topic, counting those who are joining
+// either. joining are consumers that have yet to register, and c.arriving is the Kafka request that is being
+// dispatched.
 func (c *mixedGroups) unrelated(group string, joining ...predict.Consumer) bool {
 	members := c.storedSubscribers(group)
 	if c.All[group] != nil {
@@ -54,6 +55,7 @@ func topicSubscribers(protocolType string, members []*state.Member) []*state.Mem
 // sharesTopic reports whether a consumer may read a topic of one of members.
 func (c *mixedGroups) sharesTopic(group string, members []*state.Member, joining ...predict.Consumer) bool {
 	if len(members) == 0 {
+		// This is true only below feature.UnrelatedConsumers, where the sides always count as related.
 		return c.consumesAny(group, nil)
 	}
 	checked := map[*subscription.Topics]bool{}
@@ -90,6 +92,7 @@ func (c *mixedGroups) consumesAny(group string, topics []string, joining ...pred
 // consumes reports whether a consumer reads one of the sorted topics. For a filter that cannot be
 // evaluated here, owner znodes decide. If that guess is wrong, Apply rejects the consumer's claims.
 func (c *mixedGroups) consumes(group string, reg state.Registration, topics []string) bool {
+	// A static registration names its topics. Any other has a filter.
 	if reg.Pattern == "static" {
 		return slices.ContainsFunc(reg.Topics, func(t state.Subscription) bool {
 			_, found := slices.BinarySearch(topics, t.Topic)
@@ -103,6 +106,7 @@ func (c *mixedGroups) consumes(group string, reg state.Registration, topics []st
 	return len(members[0].Streams) > 0
 }
 
+// claimsAny reports whether one of topics has an owner znode that Kafka-protocol members must respect.
 func (c *mixedGroups) claimsAny(group string, topics []string) bool {
 	return slices.ContainsFunc(topics, func(topic string) (claimed bool) {
 		c.View.Owners(group, topic, func(_ string, z *state.Znode) bool {
