@@ -105,7 +105,7 @@ type Exporter struct {
 	cfg  Config
 	wake chan struct{} // buffered 1
 
-	mu     sync.Mutex
+	mu     sync.Mutex           // guards the fields below; it is not held during a call of Log
 	view   *state.View          // newest
 	parts  map[int32]*partition // those that this broker leads
 	dirty  map[keyRun]struct{}  // keys of loaded partitions that have changed
@@ -272,6 +272,7 @@ func (e *Exporter) round(ctx context.Context) (failures []error) {
 
 	w := &writer{e: e, v: v, byPartition: map[int32][]Record{}}
 	for k := range dirty {
+		// The comparison below covers all keys of a fresh partition.
 		if number := PartitionOf(k.group, partitions); fresh[number] == nil {
 			for i := range k.following + 1 {
 				w.write(number, key{k.group, k.topic, k.partition + i})
@@ -310,6 +311,7 @@ func (e *Exporter) compare(ctx context.Context, w *writer, number, partitions in
 	if err != nil {
 		return err
 	}
+	// Writing from this view would replace newer values with older ones.
 	if covered > w.v.Index() {
 		e.mu.Lock()
 		if e.awaits == 0 || covered < e.awaits {
