@@ -14,6 +14,11 @@
 //     process further records after that commit.
 //
 // All state belongs to one Conn, which is not safe for concurrent use.
+//
+// The broker calls Observe when a fetch has its response ready, and sends records only once Delayed returns
+// nil. In the code, the pause gate is state.GateWithhold, and a state.Legacy is a group's published
+// generation. A "//plant:" comment defines a deliberate bug for the tests, and has no effect on a normal
+// build (docs/TESTING.md).
 package fetchgate
 
 import (
@@ -83,6 +88,7 @@ type Conn struct {
 // Observe records a fetch, and starts a delay if a gate applies to it.
 func (c *Conn) Observe(v *state.View, f Fetch, now time.Duration) {
 	group, _ := v.Legacy(f.ClientID)
+	// No gate is considered during a delay, or for MaxDelay after it.
 	if c.delay == nil || now >= c.delay.until+MaxDelay {
 		c.delay = c.fence(v, group, f, now)
 		if c.delay == nil {
@@ -104,6 +110,7 @@ func (c *Conn) Delayed(v *state.View, now time.Duration) *Delay {
 	if d == nil || now >= d.until || !v.GateOn(d.Group, d.Gate) {
 		return nil
 	}
+	// A pause ends early once the owner has released all the partitions that caused it.
 	if d.Gate == state.GateWithhold && !slices.ContainsFunc(d.Partitions, func(p id.TopicPartition) bool {
 		return v.GivesUp(d.Group, d.host, p.Topic, p.Partition)
 	}) {
@@ -119,6 +126,8 @@ func (c *Conn) Delayed(v *state.View, now time.Duration) *Delay {
 func (c *Conn) fence(v *state.View, named *state.Legacy, f Fetch, now time.Duration) *Delay {
 	lost := map[id.TopicPartition]claim{}
 	for _, cl := range c.claims {
+		// A connection that was silent for less than half the session timeout is not taken to have been
+		// suspended.
 		if f.Arrived-c.answered < time.Duration(cl.owner.TimeoutMs)*time.Millisecond/2 {
 			continue
 		}
@@ -139,6 +148,7 @@ func (c *Conn) fence(v *state.View, named *state.Legacy, f Fetch, now time.Durat
 		if holding.Owner == nil && !holding.ByMember() {
 			return nil
 		}
+		// The fetch may come from a legitimate owner that shares the connection, and must not be delayed.
 		if resumesGroup(v, cl.group, holding.Owner, p) || named == nil && resumesOtherGroup(v, f.Host, cl.group, p) {
 			continue
 		}
@@ -178,6 +188,8 @@ func publications(g *state.Legacy) int32 {
 // pause applies if the client ID names a group, which is the JVM consumer's default, and that group's
 // member list has changed since the previous fetch. Not every change of topics causes a rebalance.
 func (c *Conn) pause(v *state.View, g *state.Legacy, f Fetch, now time.Duration) *Delay {
+	// c.generation is 0 if the previous fetch saw no generation to compare with. IDs.Pzxid equals Zxid if
+	// consumers see the generation as a change of the member list.
 	if g == nil || c.generation == 0 || publications(g) == c.generation || g.IDs.Pzxid != g.Zxid {
 		return nil
 	}

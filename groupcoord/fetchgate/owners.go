@@ -25,6 +25,9 @@ type owner struct {
 	member *state.Session // as of the latest fetch; nil unless it is a member of the group
 }
 
+// refresh looks up the session again, because it can end or leave the group without a change that invalidates
+// the cache. It counts as a member if it reads the group's generation, or has a registration from a known
+// client library.
 func (o *owner) refresh(v *state.View) {
 	o.member = nil
 	if s, ok := v.Session(o.session); ok && (v.Generation(s.ID, o.group) != nil || v.MemberDialect(s.ID, o.group) != state.DialectUnknown) {
