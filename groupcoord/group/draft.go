@@ -9,21 +9,23 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Draft is an update to a group's metadata row that has not been proposed yet.
+// Draft is an update to a group's metadata row that has not been proposed yet. Edit creates it, the
+// coordinator hands it to PutRow at the end of the call, and it is then part of Group.Put until the result
+// arrives.
 type Draft struct {
-	Row       state.Group // Members is a copy; the members themselves are not written to
-	Completes bool        // a new generation: joins are answered
-	Assigns   bool        // an assignment: syncs are answered
-	Record    *statepb.Rebalance
-	Answers   []core.Action  // sent once the update is applied
-	Requests  []core.Request // handled again if the update is rejected
+	Row       state.Group        // Members is a copy; the members themselves are not written to
+	Completes bool               // a new generation: joins are answered
+	Assigns   bool               // an assignment: syncs are answered
+	Record    *statepb.Rebalance // entry for the group's history, or nil
+	Answers   []core.Action      // sent once the update is applied
+	Requests  []core.Request     // handled again if the update is rejected
 
 	// Server-side assignment only.
 	NewEpoch    *Reason         // non-nil if a new target assignment is needed
 	Replies     []Reply         // built once that assignment is computed
 	Changed     map[string]bool // IDs of changed members
-	Gone        []string
-	KindChanged bool // the group converts to another protocol
+	Gone        []string        // IDs of removed members; none of them is in Changed
+	KindChanged bool            // the group converts to another protocol
 
 	sizes map[*state.Member]int // see sizeOf
 }
@@ -98,7 +100,8 @@ func (g *Group) NewEpoch(cause, text string) {
 	}
 }
 
-// sizeOf is m.Told, which visits every topic of m. All members of a batch of joins ask for it. d may be nil.
+// sizeOf returns m.Told, the size of the member's client-supplied fields. It is cached, because it visits
+// every topic of m, and each join of a batch needs the size of all members. d may be nil.
 func (d *Draft) sizeOf(m *state.Member) int {
 	if d == nil {
 		return m.Told()
@@ -138,8 +141,9 @@ func (d *Draft) Remove(member string) {
 	}
 }
 
-// PutRow proposes a draft. The caller sets the group type in cmd, and cmd.Delta to send only
-// changed members.
+// PutRow proposes a draft. The caller sets the group type in cmd, and cmd.Delta to send only changed members.
+// level is the feature level that the command requires, or 0. The command carries the version of g.Row, so
+// that Apply rejects it if the row has changed since.
 func (c *Groups) PutRow(g *Group, d *Draft, level uint32, cmd *statepb.PutGroup) {
 	row := &d.Row
 	cmd.Group = g.Name

@@ -8,6 +8,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// In a consumer or streams group, a rebalance's history entry is proposed with the new epoch (Explain), and
+// again with its duration once every member has reached that epoch (Converged). Group.Converging holds the
+// entry in between.
+
 // MemberText formats a member for logs and history.
 func MemberText(m *state.Member) string {
 	return fmt.Sprintf("member %s (%s)", state.Clip(m.ID), ClientText(m.Client, m.Host))
@@ -96,8 +100,8 @@ func epochRecord(g *Group, d *Draft) *statepb.Rebalance {
 	return r
 }
 
-// Converged completes the epoch's history entry if all members have reconciled. last is the member
-// that just did.
+// Converged completes the epoch's history entry if all members have reconciled. last is the member that just
+// did. The group must have a draft, which then carries the entry.
 func (c *Groups) Converged(g *Group, last string) {
 	row := g.Current()
 	if g.Converging == nil || g.Converging.Generation != row.Generation || !allReconciled(row) {

@@ -10,6 +10,11 @@
 // A row is a record in the Raft-replicated metadata, and a view is an immutable snapshot of that
 // metadata. A parked request is one whose response is deferred. All state here lasts for one Raft
 // term. The row also keeps a history of recent rebalances for operators (explain.go).
+//
+// Under server-side assignment (consumer, streams and share groups), the coordinator computes each member's
+// target, and Row.Generation is the group epoch. A mixed group also has ZooKeeper-based consumers (Others).
+// Apply is the metadata state machine, which may reject a put. Times are durations on the coordinator's
+// clock, and a deadline of core.Never is never reached.
 package group
 
 import (
@@ -83,7 +88,7 @@ type Join struct {
 	Request core.Request
 	Version int16
 	Member  *state.Member // the member once the join completes
-	Order   int
+	Order   int           // rank by arrival; see Group.Arrivals
 }
 
 // ProtocolType returns the protocol type in the request.
@@ -105,10 +110,10 @@ type Rebalance struct {
 	Ends        time.Duration // members that have not rejoined by then are removed
 	Last        string        // the member that joined last
 	// The initial delay of a previously empty group, extended while members keep joining.
-	Settling bool
-	Settled  time.Duration
-	Left     time.Duration
-	Fresh    bool
+	Settling bool          // the delay is running
+	Settled  time.Duration // end of its current period
+	Left     time.Duration // how much of the rebalance timeout remains for further periods
+	Fresh    bool          // a member has joined in the current period, so another one follows
 }
 
 // Current returns the draft's row if there is a draft, and otherwise Row.
@@ -173,7 +178,7 @@ func (g *Group) Pending() int {
 	return n
 }
 
-// Joining reports whether a join may be in progress.
+// Joining reports whether a join may be in progress. It errs toward true: any queued request or put counts.
 func (g *Group) Joining() bool {
 	return len(g.Joins) > 0 || len(g.Queue) > 0 || len(g.Gathered) > 0 || g.Put != nil || g.Pending() > 0
 }
@@ -252,7 +257,8 @@ func (g *Group) InstanceJoin(instance string) *Join {
 	return nil
 }
 
-// Unsynced returns the members that have not asked for their assignment in this generation.
+// Unsynced returns the members that have not asked for their assignment in this generation. While the group
+// is completing, that is every member without a parked SyncGroup. Afterward, Session.SyncDue decides.
 func (g *Group) Unsynced() (out []*state.Member) {
 	if g.Rebalance != nil {
 		return nil

@@ -50,11 +50,13 @@ type Groups struct {
 
 	resolver subscription.Resolver
 
+	// The memory that sessions use; see memory.go.
 	usageBytes int // upper bound: ended sessions are not subtracted
-	usageOrder int
+	usageOrder int // counts the charges, to rank them by age
 }
 
-// Get returns a group, creating it if necessary, with Row refreshed from the view.
+// Get returns a group, creating it if necessary, with Row refreshed from the view. It also makes the group's
+// timer due. To look at a group without these effects, use All.
 func (c *Groups) Get(name string) *Group {
 	g := c.All[name]
 	if g == nil {
@@ -189,6 +191,7 @@ const (
 // does not grow is always accepted.
 func (c *Groups) NoRoom(g *Group, m *state.Member) string {
 	total := 0
+	// Told is the size of a member's client-supplied fields.
 	growth := m.Told()
 	for _, other := range g.Everyone() {
 		size := g.Draft.sizeOf(other)
@@ -247,8 +250,9 @@ func (c *Groups) Setting(group, name string, broker int64) int64 {
 	return broker
 }
 
-// Gather briefly parks a request that needs a new assignment, so that members that start together
-// share an epoch. It reports whether it parked r.
+// Gather briefly parks a request that needs a new assignment, so that members that start together share an
+// epoch. It reports whether it parked r. The coordinator dispatches the batch again at g.GatherUntil. It sets
+// g.Admitting meanwhile, so that the same call then returns false.
 func (c *Groups) Gather(g *Group, r core.Request) bool {
 	return !g.Admitting && c.Postpone(g, r)
 }

@@ -51,6 +51,7 @@ func (c *Groups) KeepOffsets(s *Session, k *core.KafkaRequest, offsets, ends []k
 	c.charge(s, k, bytes)
 }
 
+// charge replaces the session's charge with bytes, and evicts if the total exceeds the limit.
 func (c *Groups) charge(s *Session, k *core.KafkaRequest, bytes int) {
 	c.usageBytes += bytes - s.usage.bytes
 	c.usageOrder++
@@ -73,6 +74,8 @@ func (c *Groups) evictTo(most int) {
 			}
 		}
 	}
+	// The later sorts are stable, so each owner's newest sessions stay in front, and are the ones that are
+	// kept.
 	slices.SortFunc(all, func(a, b *Session) int { return cmp.Compare(b.usage.order, a.usage.order) })
 	sortByOwnerUsage(all, func(who owner) owner { return who })
 	sortByOwnerUsage(all, func(who owner) owner { return owner{principal: who.principal} })

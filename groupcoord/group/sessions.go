@@ -98,6 +98,8 @@ func (c *Groups) Adopt(g *Group) {
 	for _, m := range g.Row.Members {
 		if s := g.Sessions[m.ID]; s == nil || s.Pending {
 			c.StartSession(g, m.ID, Milliseconds(m.SessionMs))
+			// Deadlines are not stored, so a member that is revoking gets its whole rebalance timeout again.
+			// A classic member of a consumer group has JoinBy and SyncBy instead.
 			if m.Consumer != nil && m.Consumer.State == state.MemberUnrevoked && !m.Classic() ||
 				m.Streams != nil && m.Streams.State == state.MemberUnrevoked {
 				g.Sessions[m.ID].RevokeBy = c.At(c.Now + Milliseconds(m.RebalanceMs))
