@@ -1,5 +1,10 @@
 // Package reconcile implements the incremental reconciliation of KIP-848 for members of consumer groups.
 // The package is deterministic: it does no I/O and reads no clock.
+//
+// A member's Target is what it should end up with, Assigned what it may consume, and Revoking what it must
+// give up. It is MemberUnrevoked, and keeps its epoch, until it reports that it owns none of Revoking. It
+// then moves to the group epoch, and is MemberUnreleased while others hold part of its target, and otherwise
+// MemberStable. Each assigned partition carries the epoch in which the member received it.
 package reconcile
 
 import "github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -35,6 +40,7 @@ func Step(
 	target.Each(func(p state.TopicIDPartition, _ int32) {
 		switch {
 		case m.Assigned.Has(p):
+		// A partition that the member itself was revoking is not free, but nobody else can hold it.
 		case m.Revoking.Has(p) || free(p):
 			coming.Put(p.Topic, p.Partition, epoch)
 		default:
