@@ -4,6 +4,10 @@
 // Each member gets a share of each topic in proportion to its streams, rounded up or down. The rounding
 // evens out the members' totals. Within those rules partitions stay where they are, so assigning a
 // result again changes nothing.
+//
+// A stream is a consumer thread, and a target is the set of partitions that a member should end up with. With
+// member views (package zookeeper), the coordinator assigns ZooKeeper-based consumers, which would otherwise
+// assign for themselves.
 package sticky
 
 import (
@@ -28,13 +32,13 @@ type bundle struct {
 	topics     []id.TopicID
 	partitions []int32
 	shares     []*share
-	free       []int32
+	free       []int32 // the partitions that keep could not leave in place
 }
 
 // share is one member's part of a bundle.
 type share struct {
 	*load
-	least, most int
+	least, most int     // its proportional number of partitions, rounded down and up
 	partitions  []int32 // the last is the cheapest to move
 }
 
@@ -101,6 +105,8 @@ func Copartitioned(members []Member, partitions map[id.TopicID][]int32) bool {
 	return slices.ContainsFunc(bundlesOf(members, partitions, true, nil), func(b *bundle) bool { return len(b.topics) > 1 })
 }
 
+// bundlesOf returns the bundles of the subscribed topics, with empty shares. Without copartition, each has
+// one topic. sizes may be nil.
 func bundlesOf(members []Member, partitions map[id.TopicID][]int32, copartition bool, sizes map[id.TopicID]int32) (bundles []*bundle) {
 	loads := make([]load, len(members))
 	alike, streams := map[string]*bundle{}, make([]int, len(members))
@@ -193,6 +199,8 @@ func (b *bundle) keep(targeted, holders map[state.TopicIDPartition]int) {
 		}
 		return nil
 	}
+	// The first pass takes the partitions that stay with their holder. They get the room in a share first,
+	// and the others end up last in it, from where take moves them.
 	for _, held := range []bool{true, false} {
 		for _, n := range b.partitions {
 			s, holder := find(targeted, n), find(holders, n)
