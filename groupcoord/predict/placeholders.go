@@ -127,6 +127,8 @@ func (p Assignors) placeholderSizes(
 	if all := p.List(); len(all) == 1 {
 		return sizesFor(all[0], consumers, partitions, readers)
 	}
+	// Start from the count for the strictest assignor. There is nothing to search for if no topic has
+	// readers, or if that assignor cannot work and range is no candidate either.
 	sizes, err := sizesFor(RoundRobin011, consumers, partitions, readers)
 	if err != nil && p&Range.Only() == 0 || err == nil && len(sizes) == 0 {
 		return sizes, err
@@ -193,6 +195,8 @@ func (p Assignors) distinguishable(
 			for tp, thread := range a.claims {
 				within = within && b.claims[tp] == thread
 			}
+			// The claims cannot tell a from b. That matters if b's consumers would go on to claim more, or if
+			// a leaves partitions unread and the other kind of assignor remains possible.
 			if within && (len(a.claims) < len(b.claims) || a.unread && a.ranges != b.ranges) {
 				return false
 			}
