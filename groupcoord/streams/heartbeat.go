@@ -10,6 +10,11 @@
 //
 // A group's row is its record in the Raft-replicated metadata. Requests edit a draft of the row,
 // which is then proposed as a put. Their responses wait until the put is applied.
+//
+// A member is MemberUnrevoked while it must give up tasks, MemberUnreleased while others hold part of its
+// target, and otherwise MemberStable. Row.Generation is the group epoch, and Row.Streams.Assigned the epoch
+// of the targets, which is lower during the initial rebalance delay. Names in comments such as
+// GroupMetadataManager.x are the methods of Apache Kafka that a function follows.
 package streams
 
 import (
@@ -28,7 +33,7 @@ import (
 // Protocol handles the requests and timers of streams groups.
 type Protocol struct {
 	*group.Groups
-	latest *endpointList
+	latest *endpointList // cache of sharedEndpoints, or nil
 }
 
 // New returns the Protocol for a new term.
@@ -293,6 +298,7 @@ func (c *Protocol) refuse(g *group.Group, r core.Request, req *heartbeat) (*kerr
 	case req.MemberEpoch != 0 && (cur == nil || cur.Streams == nil): // a former member: this error makes it rejoin
 		return kerr.UnknownMemberID, fmt.Sprintf("Member %s is not a member of group %s.", state.Clip(req.MemberID), g.Name)
 	case req.MemberEpoch != 0 || g.Member(req.MemberID) != nil || req.InstanceID != nil && cur.Instance(*req.InstanceID) != nil:
+		// The heartbeat adds no member, so the checks below do not apply. findMember validates the sender.
 		return nil, ""
 	case c.View.HasConsumers(g.Name):
 		why := "it has ZooKeeper-based consumers, which cannot share a group with a Streams application"
@@ -351,6 +357,7 @@ func (c *Protocol) topology(g *group.Group, req *heartbeat) *state.Topology {
 	switch {
 	case current == nil:
 		return reported
+	// A member with an older topology may join, and gets the status StaleTopology.
 	case reported.Epoch < current.Epoch || reported.Equal(current):
 		return current
 	}
@@ -469,6 +476,7 @@ func (c *Protocol) Expire(g *group.Group) {
 				fmt.Sprintf("%s did not revoke its tasks within %s", group.MemberText(m), group.Milliseconds(m.RebalanceMs)))
 		}
 	}
+	// The initial delay has ended, and the group epoch has no targets yet.
 	if g.IsStreams() && g.Draft == nil && c.Now >= g.AssignAt && g.Current().Streams.Assigned < g.Current().Generation {
 		g.Edit()
 		c.assign(g)

@@ -61,6 +61,8 @@ const (
 // at most, and a process never holds it twice, because both copies would use the same state
 // directory.
 func (c *Protocol) free(g *group.Group, to *state.Member) func(state.Task, role) bool {
+	// worked has the tasks that are active on another member, and here those that another member of the same
+	// process has in either role. Both include revoking tasks, and are built on first use.
 	var worked, here map[state.Task]bool
 	return func(t state.Task, as role) bool {
 		if worked == nil {
@@ -142,6 +144,7 @@ func reconcile(m *state.StreamsMember, epoch int32, has *state.Tasks, free func(
 			switch {
 			case to.Has(t.Task):
 			case as == active && n.Assigned.Standby.Has(t.Task) || !free(t.Task, as):
+				// Another member holds the task. A standby that could be promoted was promoted above.
 				n.State = state.MemberUnreleased
 			default:
 				more = append(more, state.GivenTask{Task: t.Task, Since: epoch})

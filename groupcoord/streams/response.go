@@ -46,7 +46,8 @@ func missed(m *state.StreamsMember, has *state.Tasks) bool {
 	return has != nil && !within(m.Assigned, *has) && within(state.Tasks{Active: has.Active}, m.Assigned)
 }
 
-// response includes the member's tasks if they changed or full is set.
+// response includes the member's tasks if they changed or full is set. It may ask the member for the
+// topology's description, and then sets g.DescribeAt.
 func (c *Protocol) response(g *group.Group, m *state.Member, req *heartbeat, full bool) *kmsg.StreamsGroupHeartbeatResponse {
 	resp := req.ResponseKind().(*kmsg.StreamsGroupHeartbeatResponse)
 	resp.MemberID, resp.MemberEpoch = m.ID, m.Streams.Epoch
@@ -147,6 +148,8 @@ func endpointsEpoch(g *group.Group) int32 {
 	}
 	epoch := int32(0)
 	if len(text) > 0 {
+		// The shift and the low bit make the hash positive, so that it differs from 0, which means no
+		// endpoints.
 		epoch = int32(crc32.ChecksumIEEE(binary.BigEndian.AppendUint64(text, row.Subscribed))>>1 | 1)
 	}
 	if g.Draft == nil {
