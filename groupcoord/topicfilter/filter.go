@@ -36,19 +36,19 @@ const (
 
 // Filter is an expression that must match a whole topic name. It is safe for concurrent use.
 type Filter struct {
-	mu     sync.Mutex
+	mu     sync.Mutex // guards the maps and the thread sets; taken before the lock of filters
 	prog   *syntax.Prog
-	known  map[string]bool
+	known  map[string]bool // result by topic name
 	costly map[string]bool // names in known that exceeded maxSteps
-	at     threads
-	next   threads
+	at     threads         // scratch space of run: the states before the current character
+	next   threads         // and those after it
 }
 
 // filters caches filters by expression, so that all users share their results.
 var filters struct {
 	sync.Mutex
 	all   map[string]compiled
-	known int
+	known int // estimated size in multiples of unit; above maxKnown, the next new expression empties the cache
 }
 
 // compiled is a cached result of compile.
@@ -214,7 +214,7 @@ func (f *Filter) Learn(topics func(yield func(name string) bool)) {
 type threads struct {
 	pcs  []uint32
 	seen []uint32 // per instruction: the round in which it was added
-	now  uint32
+	now  uint32   // the current round; clear starts the next
 }
 
 func (t *threads) clear(n int) {
