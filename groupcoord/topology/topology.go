@@ -1,6 +1,10 @@
 // Package topology derives a Kafka Streams application's tasks and internal topics (a Layout) from
 // its topology and the existing topics, or the Problem that keeps it from running. Its functions
 // are pure.
+//
+// A topology consists of subtopologies, each with one task per partition of its largest input. External
+// topics are the inputs that the user provides. Internal topics are the repartition topics, which one
+// subtopology writes (Sinks) and another reads (Repartitions), and the changelogs of state stores.
 package topology
 
 import (
@@ -140,9 +144,9 @@ func set(names []string) map[string]bool {
 type decision struct {
 	t        *state.Topology
 	there    Partitions
-	external [][]string // of each subtopology
-	count    map[string]int32
-	fixed    map[string]bool // the topology specifies the count
+	external [][]string       // of each subtopology
+	count    map[string]int32 // of each internal topic that has been sized
+	fixed    map[string]bool  // the topology specifies the count
 }
 
 // of returns a topic's planned or actual partition count, or 0 if undecided.
@@ -218,6 +222,7 @@ func (d *decision) propagate(open map[string]bool, all bool) (decided bool) {
 // copartition gives topics the same partition count: that of the external and fixed ones, or else
 // the largest. It returns the reason if they conflict.
 func (d *decision) copartition(topics []string) (why string) {
+	// given is the count that an external or fixed topic dictates, and chosen the largest among the others.
 	var given, chosen int32
 	differ := false
 	for _, topic := range topics {
