@@ -44,7 +44,8 @@ func (rq *requests) mayParkClaim(h *parked) bool {
 	return rq.View.GateOn(rq.name, state.GateClaim)
 }
 
-// claimSettled parks a claim again, or passes its outcome to observe and answers it.
+// claimSettled parks a claim again, or passes its outcome to observe and answers it. observe is
+// views.checkConformance. A retry that finds its own znode counts as granted.
 func (rq *requests) claimSettled(h *parked, res *statepb.Result, observe func(h *parked, refused bool)) {
 	rq.markPartitionDue(state.OwnersTopic(h.topic), h.partition)
 	if res.Code == statepb.Code_NODE_EXISTS && h.req.Repeat { // an earlier coordinator may have granted it
@@ -139,6 +140,8 @@ func (rq *requests) turnClaims() {
 			rq.proposeRequest(h)
 			continue
 		}
+		// The handover window limits only a wait for another consumer, and not one for a Kafka-protocol
+		// member or a transaction.
 		if by != 0 {
 			rq.limitHandover(h)
 		}

@@ -52,7 +52,14 @@
 // gives that group a turn: one pass that decides whatever can be decided now. A put is a proposal to the
 // metadata log that the coordinator makes by itself, as opposed to a client's command that it passes on.
 // A proposal has settled when its result is known. All state here lasts for one Raft term, and nodes repeat
-// their requests at a new coordinator.
+// their requests at a new coordinator. Times are durations on the coordinator's clock, whose reading is the
+// field Now, and core.Never marks one that is not set. Methods named turn... are the steps of a turn.
+//
+// A znode's Czxid orders its creation relative to a generation's Zxid, so a claim with a greater Czxid was
+// made after that publication. "head" is the group's row for its Kafka-protocol members (state.Group). An
+// offset is staged while an open transaction is about to commit it. If a group's sides are separate
+// (View.SidesSeparate), its znodes are independent of its Kafka-protocol members, and the wanted generation
+// is empty.
 //
 // A group's state is divided among components. Only a component's methods write its fields, each points
 // only to those above it in this list, and none refers back to Groups (owners_test.go):

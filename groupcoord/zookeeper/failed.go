@@ -12,6 +12,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// A JVM consumer makes a limited number of rebalance attempts (rebalance.max.retries), with a back-off
+// between them. After the last, it stays registered but reads nothing until the next watch event. The
+// coordinator can only infer that from its silence after a refused claim. Expiring its ZooKeeper session
+// makes it register and rebalance again.
+
 // failures finds the JVM consumers that will not rebalance again by themselves, and expires their sessions.
 //
 // Invariant: a registered member is in failed only with a known back-off, and only for the generation in
@@ -41,6 +46,7 @@ func (fl *failures) answered(s id.SessionID) {
 	}
 }
 
+// registrationDeleted forgets a member's back-off, and watches its session if that outlives the registration.
 func (fl *failures) registrationDeleted(s id.SessionID, memberID string) {
 	delete(fl.backoffs, s)
 	if _, alive := fl.View.Session(s); alive {

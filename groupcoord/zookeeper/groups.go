@@ -176,7 +176,8 @@ func (c *Groups) register(h *parked, path string, data []byte) {
 	c.handle(h, (*requests).join)
 }
 
-// handle passes a request to its group, and runs a turn if it was parked.
+// handle passes a request to its group, and runs a turn if it was parked. A request that was proposed instead
+// gets its turn in Settled.
 func (c *Groups) handle(h *parked, receive func(*requests, *parked) (isParked bool)) {
 	g := c.group(h.group)
 	g.refresh()
@@ -297,7 +298,8 @@ func (c *Groups) znodeChanged(ch *state.Change, sessionExpired bool, touched map
 	}
 }
 
-// concernedBy returns the groups that a topic's creation, growth or deletion may affect.
+// concernedBy returns the groups that a topic's creation, growth or deletion may affect. Those are the groups
+// that may read it, and all that are not at rest (schedule.atRest).
 func (c *Groups) concernedBy(topic string) map[string]*group {
 	concerned := map[string]*group{}
 	for name, g := range c.active {

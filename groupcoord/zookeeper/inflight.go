@@ -73,6 +73,7 @@ func (f *inFlight) isTaken(group, topic string, partition int32) bool {
 	return f.taken[claimKey{group, topic, partition}] > 0
 }
 
+// startWaiting records a session's parked request. An OffsetFetch has no session, and is not recorded.
 func (f *inFlight) startWaiting(h *parked) {
 	if h.session != 0 {
 		f.waiting[h.session] = h

@@ -61,6 +61,7 @@ type pendingJoin struct {
 // that it blocks are rejected.
 const pendingJoinTimeout = ClaimBound + time.Second
 
+// turnPendingJoins drops the pending joins that have timed out. The list is in the order of their deadlines.
 func (rq *requests) turnPendingJoins() {
 	rq.pendingJoins = slices.DeleteFunc(rq.pendingJoins, func(x pendingJoin) bool { return x.until <= rq.Now })
 	if len(rq.pendingJoins) > 0 {
@@ -101,7 +102,8 @@ func (rq *requests) awaitsGeneration(h *parked) bool {
 	return rq.gen.publishedKey(h.memberID) != p.key
 }
 
-// expectReturn remembers a member whose session has expired.
+// expectReturn remembers a member whose session has expired. Only the latest ones are kept; see
+// mustStopFetching for their use.
 func (rq *requests) expectReturn(memberID string) {
 	const maxExpired = 100
 	rq.expired = append(rq.expired[max(0, len(rq.expired)+1-maxExpired):], memberID)

@@ -32,6 +32,8 @@ type membership struct {
 // mayShowPersistent reports whether generations include registrations without a session. Consumers see them
 // as in ZooKeeper, until Kafka-protocol members join, whose share they must not reduce.
 func (ms *membership) mayShowPersistent() bool {
+	// BindsMembers reports whether Kafka-protocol members must respect a znode. The empty one has no session,
+	// and so stands for any persistent registration.
 	if bindMembers := ms.View.BindsMembers(&state.Znode{}); bindMembers {
 		return true // at an older feature level
 	}
@@ -46,7 +48,8 @@ func (ms *membership) isOutdated() bool {
 	return ms.hasPersistent && ms.showsPersistent != ms.mayShowPersistent()
 }
 
-// eachRegistration calls fn for the registrations that the next generation considers, in ascending ID.
+// eachRegistration calls fn for the registrations that the next generation considers, in ascending ID. It
+// also sets hasPersistent, showsPersistent and separate, which isOutdated compares later.
 func (ms *membership) eachRegistration(fn func(memberID string, z *state.Znode) bool) {
 	ms.hasPersistent = false
 	ms.showsPersistent = ms.mayShowPersistent()

@@ -8,6 +8,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// The broker that serves an offset read sends an AwaitOffsets command first, and reads the offset itself once
+// that is answered. The response here therefore carries no offset, and never an error. View.OffsetWaits
+// decides which partitions must wait.
+
 // awaitOffsets parks an offset read until the partitions' owners from earlier generations have
 // committed and released them. The reader would otherwise repeat their last records.
 func (rq *requests) awaitOffsets(h *parked) (isParked bool) {

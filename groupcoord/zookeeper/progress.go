@@ -10,6 +10,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// With member views (views.go), a member acknowledges its view by claiming all of Assigned and releasing all
+// of Revoking. A reconciliation compares every view with the owner znodes. Between two of them, this file
+// counts claims and releases to find when the next is worthwhile. It also detects members that stall, or that
+// do not follow their view.
+
 // progress tracks how a member follows its view.
 type progress struct {
 	// Lower bounds of the claims and releases that it has yet to make, exact after observeMembers. They

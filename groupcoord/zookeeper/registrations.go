@@ -10,6 +10,10 @@ import (
 
 // A registration is parsed once per znode version, and cached in membership.regs (current members),
 // membership.fresh (parsed since the last refresh) and generation.published (the published generation).
+//
+// A generation's digest hashes one line for each member, placeholder and topic, and one for the mode. The
+// functions named ...Line below produce them for both publishedDigest and membership.wantedDigest, so that the
+// two digests are equal if nothing needs publishing.
 
 // parsed is one version of a registration znode.
 type parsed struct {

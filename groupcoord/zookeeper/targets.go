@@ -16,7 +16,8 @@ import (
 // In a group with member views, a member's target is the set of partitions that the coordinator wants it to
 // read. This file computes the targets, and views.go moves the partitions.
 
-// kafkaDigest summarizes what the targets depend on in the group's Kafka-protocol members.
+// kafkaDigest summarizes what the targets depend on in the group's Kafka-protocol members. The digest is
+// stored with the views (Legacy.KafkaSide), and is "" without such members. epoch is their generation.
 func (vs *views) kafkaDigest() (digest string, epoch int32) {
 	head, ok := vs.View.Group(vs.name)
 	switch {
@@ -33,7 +34,8 @@ func followedKafka(row *state.Legacy) bool {
 	return row.HasViews() && strings.HasSuffix(row.KafkaSide, " follows=true") // 0.6.0 ends it with another flag
 }
 
-// retarget sets the members' targets.
+// retarget sets the members' targets. It first drops the topics that a member no longer reads, and runs the
+// assignor only if that is not enough. kafkaSide is the result of kafkaDigest.
 func (vs *views) retarget(members []*viewMember, kafkaSide string) {
 	for _, m := range members {
 		streams := vs.mode.streams[m.id]
