@@ -15,6 +15,14 @@ import (
 	"github.com/barnabas-mq/barnabas/sharepartition/inflight"
 )
 
+// A fetch repeats an attempt of three steps: plan finds each partition's next offset under its lock, the log
+// is read with no lock held, and take locks the partition again to acquire records from that read. Planning
+// reserves nothing, so another member may acquire the records first, in which case the fetch makes another
+// attempt.
+//
+// The read of the log also serves as the wait for new records. A release of records that were delivered
+// before cancels it through a waiter, because they lie before the offset that is being read.
+
 // FetchRequest is a member's ShareFetch.
 type FetchRequest struct {
 	Group, Member string
@@ -58,7 +66,7 @@ type reading struct {
 	item    int
 	p       *sharePartition
 	records *inflight.Records
-	from    id.Offset
+	from    id.Offset // -1 if the partition is at its lock limit, and is not read
 	topic   string
 	size    int // estimated bytes of the requested records
 }
@@ -82,7 +90,8 @@ func (m *Manager) Fetch(ctx context.Context, req *FetchRequest) []FetchResult {
 	}
 }
 
-// attempt reads once, waiting if allowed, and reports whether a response is ready.
+// attempt reads once, waiting if allowed, and reports whether a response is ready. last means that MaxWait
+// has passed.
 func (f *fetch) attempt(ctx context.Context, last bool) (answer bool) {
 	waits, woken := context.WithCancel(ctx)
 	defer woken()
@@ -114,6 +123,7 @@ func (f *fetch) attempt(ctx context.Context, last bool) (answer bool) {
 	} else {
 		fr.MaxWait = max(wait, 0)
 	}
+	// No record of an earlier attempt was acquired, so its buffers can be released.
 	f.Memory.Drop()
 	var results []partition.FetchResult
 	if len(fr.Items) > 0 {
@@ -143,9 +153,10 @@ func (f *fetch) attempt(ctx context.Context, last bool) (answer bool) {
 	return answer || failed
 }
 
-// planAll returns the reads to perform and the longest time to wait before planning again. It
-// registers w to be woken when records are released. Prerequisite state writes run concurrently, so
-// that they share metadata log entries.
+// planAll returns the reads to perform and the longest time to wait before planning again. It registers w to
+// be woken when records are released. Prerequisite state writes run concurrently, so that they share metadata
+// log entries. It resets f.out and stores the items' errors there. failed means that one of them calls for an
+// immediate response.
 func (f *fetch) planAll(ctx context.Context, w *waiter) (readings []reading, wait time.Duration, failed bool) {
 	f.out, wait = make([]FetchResult, len(f.Items)), time.Until(f.until)
 	take := func(p *planned) {
@@ -210,6 +221,8 @@ type planned struct {
 	write func(context.Context) error
 }
 
+// plan expires an item's overdue locks, and decides what to do with it next. If that is a reading, it
+// registers w.
 func (f *fetch) plan(item int, w *waiter) planned {
 	out := planned{reading: reading{item: item}}
 	p, err := f.m.lock(Key{f.Group, f.Items[item].Topic, f.Items[item].Partition})
@@ -231,6 +244,7 @@ func (f *fetch) plan(item int, w *waiter) planned {
 		return out
 	}
 	out.reading = reading{item: item, p: p, records: records, from: -1, topic: p.name, size: maxReadBytes}
+	// Read a quarter more than the wanted records are expected to take.
 	if p.size > 0 {
 		out.size = min(max(minReadBytes, (f.Want.Records+f.Want.Records/4)*p.size), maxReadBytes)
 	}
@@ -296,6 +310,7 @@ func (m *Manager) clampToLog(r *reading) error {
 	defer r.p.mu.Unlock()
 	if r.p.records == r.records {
 		r.records.LogStarts(start.Offset)
+		// The log has lost records that the state still covers, for example in an unclean election.
 		if r.from > end.Offset {
 			r.records.LogEnds(end.Offset)
 		}

@@ -10,6 +10,11 @@
 //
 // A Manager is safe for concurrent use, and no goroutine outlives a call. Acquisition locks expire
 // lazily; a waiting fetch wakes at the next expiry.
+//
+// A share partition is one group's state on one partition. The row's Began is its state epoch: it changes
+// when the offsets are reset, and a write that names an older one is rejected. Nothing notifies the Manager
+// of metadata changes: each fetch and acknowledgement compares the state in memory with the latest view
+// (loadLocked).
 package sharepartition
 
 import (
@@ -27,7 +32,7 @@ import (
 	"github.com/barnabas-mq/barnabas/sharepartition/inflight"
 )
 
-// Deps holds a Manager's dependencies. All are required.
+// Deps holds a Manager's dependencies. All but Date are required.
 type Deps struct {
 	Date     *date.Clock // for resets by duration; if nil, the clock of the process
 	Self     id.BrokerID
@@ -85,7 +90,12 @@ func (m *Manager) now() time.Duration { return time.Since(m.begun) }
 // ErrUnknownGroup means that the share group does not exist.
 var ErrUnknownGroup = errors.New("share group not found")
 
-// sharePartition is the in-memory state of one group on one partition.
+// sharePartition is the in-memory state of one group on one partition. mu guards the fields below it, and the
+// state behind records.
+//
+// Invariant: saved <= records.Changes(). A reload replaces the records pointer and resets saved, so code that
+// has released mu compares that pointer to learn whether its work still applies. writing is acquired before
+// mu, and is held during a proposal, which mu never is.
 type sharePartition struct {
 	Key
 	writing chan struct{} // semaphore held while writing the row
@@ -111,8 +121,10 @@ func (p *sharePartition) wakeLocked() {
 	}
 }
 
+// errUninitialized means that the group exists, but the partition has no row yet; see initialize.
 var errUninitialized = errors.New("the share group has no state for the partition")
 
+// errFull means that the metadata has no space for the row (Deps.Full).
 var errFull = errors.New("failed to initialize the share partition")
 
 // open returns a share partition, locked and loaded, initializing it on first use.
@@ -140,7 +152,7 @@ func (m *Manager) lock(k Key) (*sharePartition, error) {
 		}
 		m.mu.Unlock()
 		p.mu.Lock()
-		if p.gone {
+		if p.gone { // it was dropped between the two locks, so look it up again
 			p.mu.Unlock()
 			continue
 		}
@@ -249,6 +261,7 @@ func (m *Manager) initialize(ctx context.Context, p *sharePartition) (err error)
 	})
 }
 
+// startAt returns the offset at which the reset policy starts a new share partition.
 func (m *Manager) startAt(topic string, n int32, set Settings) (id.Offset, error) {
 	ts := int64(partition.TimestampLatest)
 	switch {
@@ -291,7 +304,8 @@ func (m *Manager) save(ctx context.Context, p *sharePartition, records *inflight
 	}
 }
 
-// leadsInLaterEpoch reports whether a write may have failed only because its leader epoch had just ended.
+// leadsInLaterEpoch reports whether a write may have failed only because its leader epoch had just ended. It
+// updates p from the latest view, so that the next attempt uses the new epoch.
 func (m *Manager) leadsInLaterEpoch(p *sharePartition, than id.LeaderEpoch) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -340,6 +354,8 @@ func (m *Manager) writeRow(
 // proposeTimeout limits a state write. After it, clients get a retriable error.
 const proposeTimeout = 15 * time.Second
 
+// propose writes a row. An unknown outcome and most rejections become partition.ErrNotLeader, which clients
+// retry.
 func (m *Manager) propose(ctx context.Context, row *statepb.WriteSharePartition) error {
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
@@ -376,6 +392,8 @@ func (m *Manager) Acknowledge(ctx context.Context, k Key, member string, acks []
 	released, err := records.Acknowledge(member, acks, limits, m.now())
 	changes, saved := records.Changes(), p.saved
 	_, canAcquire := records.Next(limits)
+	// Waiting fetches can proceed if records were released, or if the partition has fallen below its lock
+	// limit.
 	if released || canAcquire && !couldAcquire {
 		p.wakeLocked()
 	}
