@@ -50,8 +50,8 @@ func (x *run) sameState(o *run) bool {
 // never been delivered.
 type Records struct {
 	start         id.Offset
-	runs          []run // ascending, without holes; the first one is not done
-	changes, owed uint64
+	runs          []run  // ascending, without holes; the first one is not done
+	changes, owed uint64 // see Changes and Owed; owed <= changes
 }
 
 // Limits are a group's settings.
@@ -151,6 +151,7 @@ func (r *Records) Acquire(member string, from id.Offset, found []Batch, w Want, 
 			at = b.Last + 1
 			continue
 		}
+		// The lock limit applies only to records that are not tracked yet. A redelivery adds none in flight.
 		if left <= 0 || at >= r.End() && r.inFlight() >= l.Locks {
 			break
 		}
@@ -258,6 +259,7 @@ func (r *Records) skip(first, last id.Offset) {
 
 func (r *Records) finish(x *run) { *x = run{first: x.first, last: x.last, status: done} }
 
+// markOwed counts a change that the caller must save before its next acquisition; see Owed.
 func (r *Records) markOwed() {
 	r.changes++
 	r.owed = r.changes
@@ -331,6 +333,7 @@ func (r *Records) Release(member string, l Limits) (any bool) {
 	return r.takeBack(l, func(x *run) bool { return x.member == member })
 }
 
+// takeBack applies giveBack to the acquired runs that which selects, and reports whether there were any.
 func (r *Records) takeBack(l Limits, which func(*run) bool) (any bool) {
 	for i := range r.runs {
 		if x := &r.runs[i]; x.status == acquired && which(x) {

@@ -22,8 +22,8 @@ var errSaved = errors.New("stored share partition state is corrupt")
 // Save encodes the state that the next leader needs.
 func (r *Records) Save() Saved {
 	s := Saved{Start: r.start}
-	var length, last uint64
-	known := 0
+	var length, last uint64 // the length and encoded state of the run that flush writes next
+	known := 0              // bytes of s.Records up to the last run that is done or has deliveries
 	flush := func() {
 		if length > 0 {
 			s.Records = binary.AppendUvarint(binary.AppendUvarint(s.Records, length), last)
@@ -37,7 +37,7 @@ func (r *Records) Save() Saved {
 		fate := uint64(2 * x.deliveries)
 		switch x.status {
 		case acquired:
-			fate -= 2
+			fate -= 2 // the delivery in progress does not count
 		case done:
 			fate = 1
 			s.Done += int64(x.count())
