@@ -11,6 +11,10 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
+// This file appends batches. A leader assigns their offsets and checks their producers, while a follower checks
+// the offsets that they have. Both then roll the segment if necessary (roll.go), and call write, which updates
+// the indexes, the epochs and the producer state, and publishes a new view. The writer lock is held throughout.
+
 // Appended is the result of an append.
 type Appended struct {
 	// Base and Last are the first and last offset. An append of nothing has Last = Base-1.
@@ -47,6 +51,8 @@ func (l *Log) AppendAsLeader(batches []byte, epoch id.LeaderEpoch, now int64) (A
 		}
 		//plant:written-twice condition false
 		if b.ProducerID() >= 0 {
+			// old is the earlier batch that b repeats, or nil. Sequences that an aborted transaction has used
+			// may be used again, so a duplicate or an unexpected sequence is checked a second time.
 			old, err := l.producers.byID.validate(b)
 			if old != nil || errors.Is(err, ErrOutOfOrderSequence) {
 				old, err = l.producers.validateAfterAbort(v, b, old, err)
@@ -86,6 +92,8 @@ func (l *Log) AppendAsFollower(batches []byte, now int64) (Appended, error) {
 	return l.appendNumbered(batches, now, false)
 }
 
+// appendNumbered appends batches that have their offsets, with one write for each run. leader is set by
+// AppendMirrored.
 func (l *Log) appendNumbered(batches []byte, now int64, leader bool) (Appended, error) {
 	l.writer.Lock()
 	defer l.writer.Unlock()
@@ -181,6 +189,7 @@ func (l *Log) validRun(v *view, batches []byte) (r run, bad error) {
 		if n == 0 {
 			r.first = int64(len(b))
 			r.firstLast = b.LastOffset()
+			// If the run will begin a new segment, it may fill all of that.
 			if l.mustRoll(v, b, r.first, r.firstLast, math.MinInt64) {
 				size = 0
 			}
@@ -191,6 +200,8 @@ func (l *Log) validRun(v *view, batches []byte) (r run, bad error) {
 		lacksRecords := b.Count() <= int(b.LastOffsetDelta())
 		r.holes = r.holes || followsHole || lacksRecords
 		if followsHole && b.LeaderEpoch() > max(epoch, 0) {
+			// Compaction may have removed the first batches of this epoch. Its true start is then unknown,
+			// which Log.DeletesFrom must show.
 			r.epochsFrom = b.LastOffset() + 1
 		}
 		size += int64(len(b))
@@ -204,9 +215,9 @@ func (l *Log) validRun(v *view, batches []byte) (r run, bad error) {
 	return r, bad
 }
 
-// write appends batches to the active segment and publishes the new view. A partial write is never
-// visible: readers stop at the published size, and a failed write is truncated. If wanted is set,
-// the batches are also cached for readers.
+// write appends batches to the active segment and publishes the new view. A partial write is never visible:
+// readers stop at the published size, and a failed write is truncated. wanted means that readers will soon ask
+// for the batches, as they do on a leader, so they are also cached (recent.go).
 func (l *Log) write(v *view, batches []byte, now int64, wanted bool) error {
 	next := *v
 	a := &next.active
@@ -222,6 +233,7 @@ func (l *Log) write(v *view, batches []byte, now int64, wanted bool) error {
 		}
 		return fmt.Errorf("append to %s: %w", a.log.Name(), err)
 	}
+	// Only verified bytes may be sent with sendfile, and recording them costs a stat (sendfile.go).
 	if wanted || len(batches) >= minStretch {
 		a.verified.wrote(a.log)
 	} else { // a follower's records are rarely read, so a small append is not worth a system call
@@ -317,6 +329,9 @@ func (l *Log) rollIfNeeded(v *view, batches []byte, size int64, last id.Offset, 
 
 // mustRoll is LogSegment.shouldRoll. The age is measured between the first batch's timestamp and the new one's; by
 // the clock if there are none. An empty segment is rolled only if its base is too far away for the index.
+//
+// size and last are the bytes and the last offset of what is to be appended, which begins with b. If now is
+// math.MinInt64, the clock is ignored. maySeal postpones the roll if there are too many small segments.
 func (l *Log) mustRoll(v *view, b record.Batch, size int64, last id.Offset, now int64) bool {
 	a := &v.active
 	if last-a.base > math.MaxInt32 {

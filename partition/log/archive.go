@@ -112,6 +112,7 @@ type ProducerScan struct {
 // ProducersAt encodes, for SeedProducers, the producer state after the batches that end below an
 // offset. It returns nil if there is none. Errors are as for Read.
 func (l *Log) ProducersAt(at id.Offset, scan *ProducerScan) ([]byte, error) {
+	// A replay of old batches brings back producers that have expired since, and those are dropped below.
 	live := map[int64]bool{}
 	for _, p := range l.Producers() {
 		live[p.ID] = true

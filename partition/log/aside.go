@@ -37,6 +37,7 @@ func (l *Log) TruncateAside(offset id.Offset, unique string, admit func(bytes in
 	defer l.durability.mu.Unlock()
 	from := max(offset, v.start)
 	if from >= v.end {
+		// There are no records to keep.
 		_, err := l.truncate(v, offset)
 		return Aside{}, err
 	}
@@ -55,6 +56,7 @@ func (l *Log) TruncateAside(offset id.Offset, unique string, admit func(bytes in
 		return Aside{}, l.durability.fail(fmt.Sprintf("truncate to %d", offset), err)
 	}
 	if offset < end {
+		// The requested offset is below the log start offset, so the emptied log must be reset to it.
 		_, err = l.truncate(l.view.Load(), offset)
 	}
 	return Aside{Dir: dir, From: end, To: v.end}, err
@@ -74,10 +76,12 @@ func (d logFiles) asideDir(unique string, end id.Offset) (string, error) {
 	}
 }
 
-// copyAside durably copies into dir what cut removes from the segment that holds offset.
+// copyAside durably copies into dir what cut removes from the segment that holds offset. It also copies the
+// topic ID and the compaction state, without which Inspect would take holes for corruption.
 func (l *Log) copyAside(v *view, offset id.Offset, dir string, admit func(int64) error) error {
 	i := v.find(offset)
 	leaveToCut := func(*CorruptError) error { return nil } // it reads the same batches, and records the skips
+	// kept is the part of the segment that stays. Its end offset becomes the base of the copy.
 	kept, base, _, err := l.reopenAt(v, i, offset, true, leaveToCut)
 	size := l.reader.segment(v, i).size
 	if err == nil && admit != nil {

@@ -15,6 +15,7 @@ type batchRange struct {
 // only the headers after the nearest index entry. ok is false if those or the index are unusable.
 func (r *segmentReader) rangeFrom(first batchLocation, maxBytes int64, limit id.Offset) (_ batchRange, ok bool) {
 	maxEnd := first.pos + min(maxBytes, r.size-first.pos)
+	// If neither limit excludes anything, no header needs to be read.
 	if maxEnd == r.size && limit >= r.next {
 		return batchRange{r.size - first.pos, r.next}, true
 	}

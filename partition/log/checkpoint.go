@@ -12,6 +12,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
+// This file reads and encodes two small files of a log: barnabas.checkpoint, which tells Open where the log
+// starts and what it need not scan, and partition.metadata, which has the topic ID. recoverystate.go writes the
+// first, which is unrelated to the recovery checkpoints of a Checkpointer.
+
 const (
 	checkpointFile = "barnabas.checkpoint"
 	metadataFile   = "partition.metadata"

@@ -31,10 +31,10 @@ type Closing struct {
 	fs   vfs.FS
 	path string
 
-	mu   sync.Mutex
+	mu   sync.Mutex // guards the rest
 	file vfs.File
 	out  *bufio.Writer
-	size int64
+	size int64 // of the descriptions so far, and so the position of the next
 	list map[string]closedEntry
 	err  error // first write error
 }

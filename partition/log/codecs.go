@@ -16,6 +16,9 @@ import (
 const maxPooledUnpack = 16 << 20
 
 // Unpacking is a pool of codecs that limits concurrent decompression by the number of CPUs.
+//
+// turns is the semaphore, and lent holds *loan values. A caller takes a slot only when it first needs to
+// decompress or recompress.
 type Unpacking struct {
 	turns chan struct{}
 	lent  sync.Pool
@@ -25,12 +28,13 @@ type Unpacking struct {
 var (
 	ToAppend = newUnpacking()
 	ToRead   = newUnpacking()
-	large    sync.Mutex
+	large    sync.Mutex // serializes the batches above maxPooledUnpack, for all pools
 )
 
 // compactionCodecs lets compactions reuse encoders, each of which takes megabytes to create.
 var compactionCodecs = sync.Pool{New: func() any { return record.NewCodecs(0) }}
 
+// loan is the codecs of one call of WithCodecs.
 type loan struct {
 	codecs *record.Codecs
 	turn   bool // holds a slot, acquired on the first decompression

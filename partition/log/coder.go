@@ -7,12 +7,17 @@ import (
 )
 
 // coder encodes or decodes varints, so that one function defines both directions of a format.
+//
+// Each method takes pointers, which it fills if reads is set, and encodes otherwise. After malformed input, the
+// values are meaningless, and the caller must check bad.
 type coder struct {
 	b     []byte // what was written, or is still to be read
 	reads bool
 	bad   bool // the input is malformed
 }
 
+// description defines the stored format of a description, as in barnabas.closed and barnabas.recovery. Other
+// releases read it too, so a new field must be optional and come last.
 func (c *coder) description(d *description) {
 	c.bytes(d.topic[:])
 	c.stamp(&d.dirStampWhenDescribed)
@@ -78,6 +83,7 @@ func (c *coder) stamp(s *stamp) {
 	number(c, &s.time)
 }
 
+// closedList codes the index of barnabas.closed, which locates each log's description by its directory's name.
 func (c *coder) closedList(list *map[string]closedEntry) {
 	type entry struct {
 		name  []byte

@@ -25,9 +25,11 @@ type compactionState struct {
 	loose atomic.Bool
 	// cleanedTo is the offset up to which this log was compacted.
 	cleanedTo atomic.Int64
-	// deletesFrom is Log.DeletesFrom.
+	// deletesFrom is the offset from which the log has every tombstone and marker, and the exact start of each
+	// leader epoch (Log.DeletesFrom).
 	deletesFrom atomic.Int64
-	// replacedBy is Log.ReplacedBy, where that exceeds cleanedTo.
+	// The larger of replacedBy and cleanedTo is above every record that has superseded another
+	// (Log.ReplacedBy). A follower gets it from its leader, and may have compacted nothing itself.
 	replacedBy atomic.Int64
 }
 

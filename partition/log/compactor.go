@@ -27,6 +27,11 @@ type compactedLog interface {
 }
 
 // compactor runs one compaction (compact.go), as Kafka's Cleaner does. It only reads the log's state.
+//
+// The first pass, buildKeyMap, records the newest offset of each key in the dirty range [done.From, done.To).
+// The second, compactGroup, rewrites the segments from the log start up to there, without the superseded
+// records. Retention or a truncation may remove those segments at any time; classifyError tells that from a
+// real error.
 type compactor struct {
 	log      compactedLog
 	files    logFiles
@@ -40,7 +45,7 @@ type compactor struct {
 	begun    map[int64]bool      // producers with a transactional batch whose marker is still ahead
 	// emptiedLast is the latest batch without its records, if it was left out. It ends the new segment.
 	emptiedLast []byte
-	lastSwapped *segment
+	lastSwapped *segment // the latest new segment, or nil
 	// deletesTo is the offset below which tombstones and markers may be removed. An earlier
 	// compaction removed the records they refer to, so a consumer that starts now does not need
 	// them.
@@ -360,6 +365,7 @@ func (c *compactor) keep(out []byte, b record.Batch) ([]byte, error) {
 		return true
 	}
 	start := len(out)
+	// This sets kept and keptTombstone through wanted. The 0 leaves the delete horizon as it is.
 	out, err := c.codecs.Filter(out, b, 0, wanted)
 	switch {
 	case err != nil:

@@ -47,6 +47,9 @@ type wrapperKey struct {
 }
 
 // wrapperCache is a FIFO cache that overwrites its oldest chunk when it cannot grow.
+//
+// A wrapper is the compressed message of format v0 or v1 that one batch becomes. Since chunks are reused,
+// readers copy a wrapper while they hold mu. Each chunk has recentChunk bytes (recent.go).
 type wrapperCache struct {
 	mu     sync.RWMutex
 	index  map[wrapperKey][]byte // slices of the chunks

@@ -35,6 +35,7 @@ func suffixedPath(dir, unique, suffix string) string {
 	mark := "." + unique
 	name := strings.TrimSuffix(filepath.Base(dir), mark+straySuffix)
 	mark += suffix
+	// The excess is removed from the end of the topic name, so that the partition number stays.
 	if over := len(name) + len(mark) - maxName; over > 0 {
 		i := max(strings.LastIndexByte(name, '-'), over)
 		name = name[:i-over] + name[i:]

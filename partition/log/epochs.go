@@ -93,6 +93,7 @@ func (l *Log) BeginEpoch(epoch id.LeaderEpoch) error {
 		return err
 	}
 	l.publish(&next)
+	// A follower adopts its leader's compaction bounds, which may lie beyond its own log end.
 	l.compaction.completeFrom(v.end)
 	return nil
 }
@@ -142,9 +143,13 @@ func addEpoch(epochs []EpochStart, e EpochStart) ([]EpochStart, error) {
 
 // epochScan rebuilds the epoch cache from batch headers. The CRC does not cover the epoch, so an
 // out-of-order one is treated as corruption: a single outlier gets the epoch of its neighbors.
+//
+// When a batch's epoch is lower than the newest one found, either may be wrong. The newest is dropped only if a
+// single batch has it, and the new batch agrees with the epoch before. Batches at the start of the log that
+// have no epoch count as part of the first epoch that is found.
 type epochScan struct {
 	found []EpochStart
-	run   int       // batches of the newest epoch
+	run   int       // batches of the newest epoch; while found is empty, 1 if first is set
 	first id.Offset // of the log, if its first batch names no epoch
 }
 

@@ -29,6 +29,7 @@ func (c Cursor) ReadExtent(fsys vfs.FS, dir string) (Extent, error) {
 	}
 	e := Extent{Start: o.Start, Files: o.Files}
 	bases := slices.Sorted(maps.Keys(e.Files))
+	// The file has the epochs of the sealed segments, but may lack those that begin in the newest.
 	if stored, err := readEpochs(fsys, dir); err == nil {
 		bases = bases[len(bases)-1:]
 		e.Epochs = cutEpochs(stored, bases[0])

@@ -13,6 +13,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
+// A migration converts messages of format v0 and v1 to v2 batches, which may be larger. The difference is
+// called growth. retention.bytes must not count it, or it would delete records that Kafka would have kept. This
+// file finds the growth of a log's segments. A conversion.Growth lists it by ranges of offsets.
+
 // growthFile lists the segments that an import has enlarged by converting them. Each line has a base
 // offset, the size after the import, and the bytes that conversion added. A wrong or outdated line
 // can only delay a deletion. Migrations up to version 0.8.0 wrote it. It is ignored once the

@@ -14,6 +14,11 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
+// A migration builds a log from Kafka's segments without opening it. For each segment, the caller writes or
+// links the .log file and passes its batches to an Importer, whose Close writes the indexes and a producer
+// snapshot. The next segment, or a later pass over the same one, continues from that snapshot and the
+// ImportedSegment. Closing.CompleteImport then writes the files of the whole log, and its description.
+
 // ErrImportState is returned when the files of an earlier import are missing or corrupt. The import must start again.
 var ErrImportState = errors.New("files of an earlier import are missing or corrupt")
 
@@ -25,17 +30,18 @@ type ImportedSegment struct {
 	Epochs    []EpochStart
 	// CompactedTo is the end of the last batch that shows signs of compaction, or 0.
 	CompactedTo id.Offset
-	Tail        Tail
+	Tail        Tail // identifies the last batch
 
 	FirstTimestamp, MaxTimestamp int64
 	MaxTimestampOffset           id.Offset
 
+	// These say where a resumed import continues the index files.
 	IndexEntries, TimeEntries int64
 	IndexedTimestamp          int64 // of the last time index entry
 	UnindexedBytes            int64 // since the last index entry
 
 	Transactional bool // the segment has a transaction index
-	Aborted       int
+	Aborted       int  // the number of entries in it
 	// OpenBefore and OpenAfter list the producers with an open transaction at Base and at End, in ascending order.
 	OpenBefore, OpenAfter []int64
 	// MapHeader is the header of the segment's position map, or empty if it has none.
@@ -148,6 +154,8 @@ func (im *Importer) Fits(b record.Batch) bool {
 // go back.
 func (im *Importer) Add(b record.Batch) {
 	s := &im.segment
+	// Compaction leaves a hole before a batch, or a batch that lacks records or has a delete horizon. tailOf is
+	// zero for the last two.
 	if b.BaseOffset() > s.End || tailOf(b) == (Tail{}) {
 		s.CompactedTo = b.LastOffset() + 1
 	}
@@ -256,6 +264,7 @@ func (il *ImportedLog) CompactedTo() id.Offset {
 	return to
 }
 
+// compaction returns CompactedTo, and whether a hole lies between two segments, which makes the log loose.
 func (il *ImportedLog) compaction() (to id.Offset, betweenSegments bool) {
 	to = il.CleanedTo
 	for i := range il.Segments {
@@ -323,6 +332,7 @@ func (c *Closing) CompleteImport(dir string, il ImportedLog) ([]OpenTransaction,
 	l.writer.bytesSince = last.UnindexedBytes
 	for i := range il.Segments {
 		s := &il.Segments[i]
+		// Once a log has had a transaction, each segment needs a transaction index, even an empty one.
 		if l.producers.transactional && !s.Transactional {
 			if err := writeAborted(c.fs, dir, s.Base, nil); err != nil {
 				return nil, err

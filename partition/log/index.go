@@ -13,6 +13,10 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
+// This file encodes and searches Kafka's sparse offset and time indexes. A lookup takes the nearest entry
+// before its target, and then walks the batch headers from there with seek. The zero entry stands for the start
+// of the segment. Offsets in entries are relative to the segment's base.
+
 // indexEntry maps a batch's last offset, relative to the segment, to its position. On disk: two big-endian int32.
 type indexEntry struct {
 	offset   uint32
@@ -207,6 +211,9 @@ var headerBuffers = sync.Pool{New: func() any { return new([wideWindow]byte) }}
 
 // seek walks batch headers from pos to size, without checking CRCs, until match returns true. match
 // receives at least the header, and small control batches in full. It must not retain them.
+//
+// It returns the position and size of the batch that matched. Otherwise at is size, or the position of the
+// header that caused the error. An invalid or unreadable header is a record.ErrCorrupt.
 func seek(f vfs.File, pos, size int64, match func(b record.Batch) bool) (at int64, total int64, found bool, err error) {
 	buf := headerBuffers.Get().(*[wideWindow]byte)
 	defer headerBuffers.Put(buf)

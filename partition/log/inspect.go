@@ -60,6 +60,7 @@ func (c Cursor) Inspect(
 	out.Start = max(cp.start, bases[0])
 	out.End = bases[0]
 	isFirstReading := c.Next == 0 // a later one need not repeat the checks of the whole log
+	// The checkpoint file has the log start offset, so a first segment above it means that older ones are lost.
 	if isFirstReading && known && bases[0] > cp.start {
 		out.Start = cp.start
 		out.Damaged = append(out.Damaged, &CorruptError{Dir: dir, Segment: cp.start, Offset: cp.start,
@@ -82,7 +83,7 @@ func (c Cursor) Inspect(
 		}
 		newest := i == len(bases)-1
 		switch {
-		case end.cause != nil:
+		case end.cause != nil: // the scan has found invalid bytes; the other cases look for missing offsets
 		case in.compaction.loose.Load(): // a hole may follow any segment
 		case newest && end.next < durable:
 			end.cause = fmt.Errorf("%w: the log ends at offset %d, but was synced up to %d",

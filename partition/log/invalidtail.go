@@ -35,6 +35,7 @@ func (t *invalidTail) truncate(report *Recovery) error {
 	report.CutBytes = t.size - t.bad.position
 	report.CutAt = t.bad.next
 	report.CutCause = t.bad.cause
+	// Corruption that was reported within the tail goes with it, and needs no repair.
 	isTruncated := func(d *CorruptError) bool { return d.Segment == t.base && d.Position >= t.bad.position }
 	report.Damaged = slices.DeleteFunc(report.Damaged, isTruncated)
 	source := expendable(t.file, t.replicated)
@@ -42,6 +43,7 @@ func (t *invalidTail) truncate(report *Recovery) error {
 	if err != nil {
 		return err
 	}
+	// Only a tail that is unsynced, readable and followed by no valid batch counts as a torn write.
 	wasSynced := t.bad.next < max(t.durableTo, t.recoveryPoint)
 	isCorruption := wasSynced || followedByValidBatch || isUnreadable(t.bad.cause)
 	if isCorruption {
@@ -66,6 +68,7 @@ func validBatchFollows(f vfs.File, size int64, end scanEnd) (bool, error) {
 	if malformed != nil {
 		return false, nil
 	}
+	// Only the position that the bad batch's length leads to is tried. errStop reports a valid batch.
 	next, err := scan(f, end.position+total, size, end.next, true, func(record.Batch, int64) error { return errStop })
 	if errors.Is(err, errStop) {
 		return true, nil

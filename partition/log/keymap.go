@@ -8,6 +8,9 @@ import (
 
 // keyMap is a fixed-size table from a key's 128-bit hash to its newest offset, at 24 bytes per
 // entry. The hash is randomly seeded, so clients cannot craft collisions.
+//
+// It uses linear probing and never grows. The caller checks fits before put, so a free entry always ends a
+// probe.
 type keyMap struct {
 	seeds   [2]maphash.Seed
 	entries []keyEntry
@@ -16,7 +19,7 @@ type keyMap struct {
 
 type keyEntry struct {
 	hash [2]uint64
-	last id.Offset // +1; 0: free
+	last id.Offset // the newest offset plus 1, or 0 if the entry is free
 }
 
 const keyEntrySize = 24
@@ -31,6 +34,8 @@ func newKeyMap(keys int, bytes int64) *keyMap {
 // fits reports whether n more keys keep the load factor low enough for short probes.
 func (m *keyMap) fits(n int) bool { return m.used+n <= len(m.entries)*3/4 }
 
+// find returns the entry of a key, or else the free entry for it. It stores the hash there, but the entry stays
+// free until put sets last.
 func (m *keyMap) find(key []byte) *keyEntry {
 	h := [2]uint64{maphash.Bytes(m.seeds[0], key), maphash.Bytes(m.seeds[1], key)}
 	for i := h[0] % uint64(len(m.entries)); ; i = (i + 1) % uint64(len(m.entries)) {

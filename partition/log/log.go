@@ -29,6 +29,15 @@
 //   - A snapshot is the producer state at an offset.
 //   - A skip is corruption that was passed while state was derived from the batches (skipped.go).
 //   - A placeholder is an empty segment that Open creates in place of lost ones.
+//   - A position counts bytes in a segment, whereas an offset counts records in the log. Segment i of a view is
+//     sealed[i], or the active segment if i is len(sealed).
+//   - A mapped segment is one with a .posmap file. Its size and positions refer to the converted bytes.
+//   - DeletesFrom and ReplacedBy bound what compaction has removed. Below the first, tombstones and markers may
+//     be gone. Below the second are all records that have superseded an older one (compact.go).
+//   - To fail a log is to make it reject writes until it is opened again (durability.go).
+//
+// A batch's CRC covers neither its base offset nor its leader epoch, and the offset and time indexes have no
+// checksum. Many checks in this package therefore confirm such a value by a neighbouring batch.
 //
 // # Durability
 //
@@ -42,6 +51,15 @@
 // A mutex serializes appends, truncation, checkpoints and Close. Readers use an immutable view and
 // block only while files are being replaced. Sync runs concurrently with appends. A Log has no
 // timer or clock: callers pass the time in milliseconds. Only Config.BackgroundRolls starts goroutines.
+//
+// That mutex is called the writer lock. The lock order is the writer lock, durability.mu, Log.replacing.
+// Truncation and retention remove data without waiting for readers, so a reader compares the view's generation
+// after its read, and discards the result if that has changed.
+//
+// # Planted bugs
+//
+// A comment that begins with "plant:" defines a deliberate bug, which shows that the tests can find it. Only a
+// build with PLANT set compiles it (docs/TESTING.md).
 package log
 
 import (
@@ -210,6 +228,9 @@ func (l *Log) adopt(found loadedLog) {
 
 // view is what readers see: one immutable state of the log. The backing arrays of its slices are append-only while
 // gen stays.
+//
+// Invariants: start <= end, and sealed is ordered by base offset. start may lie inside a segment, and even
+// inside a batch.
 type view struct {
 	gen    uint64 // incremented when existing data is removed or replaced, or the log is closed
 	closed bool
@@ -305,7 +326,8 @@ func (l *Log) SyncedTo(m Mark) bool {
 	return true
 }
 
-// writable is appendable for other changes, which must wait for unfinished rolls.
+// writable is appendable for changes other than appends. It first waits until the files of all background rolls
+// are durable, or syncs them itself, so that none of those later replaces a file that the caller writes.
 func (l *Log) writable() (*view, error) {
 	_ = l.rolls.finish() // appendable reports a failure
 	return l.appendable()
@@ -374,6 +396,7 @@ func (l *Log) close(last func(*view) error) error {
 	}
 	failedBefore := l.Failed() != nil
 	err := l.rolls.finish()
+	// An earlier failure is no error of Close, and the state of a failed log must not be written.
 	if failedBefore {
 		err = nil
 	} else if err == nil {
@@ -471,7 +494,8 @@ func (l *Log) publish(v *view) {
 	}
 }
 
-// find returns the position in v.sealed of the segment that holds offset, or len(v.sealed) for the active one.
+// find returns the index in v.sealed of the segment that holds offset, or len(v.sealed) for the active one. An
+// offset outside the log gives the first or the last segment.
 func (v *view) find(offset id.Offset) int {
 	if offset >= v.active.base {
 		return len(v.sealed)

@@ -79,6 +79,7 @@ func ReadMapped(l *Log, from id.Offset, maxBytes int) (entries []byte, base id.O
 		return nil, 0, nil
 	}
 	r := l.reader.segment(v, i)
+	// ReadStored needs the position of a batch that ends before from, hence the index entry for from-1.
 	entries, base, err = f.ReadStored(from, int64(r.floor(int64(from-r.base)-1).position), maxBytes)
 	if l.view.Load().gen != v.gen || v.closed { // the file may have been closed
 		return nil, 0, nil

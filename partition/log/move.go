@@ -16,6 +16,10 @@ import (
 const movingSuffix = "-future"
 
 // Move copies a log to another disk while it is in use. Only the final step needs it closed.
+//
+// BeginMove creates a temporary directory on the other disk. Ahead fills it with the sealed segments. End
+// copies whatever is new or has changed since, and then renames the directory. Until then the copy is not a
+// log, and ForgetMoves removes it after a crash. Only Bytes may be called concurrently with other methods.
 type Move struct {
 	fs       vfs.FS
 	from, to string

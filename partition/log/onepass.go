@@ -15,6 +15,9 @@ import (
 // corrupt log is read again.
 
 // rewritingFile has the effect of vfs.Rewrite on the bytes that are read through it. Reads must not skip any.
+//
+// After a failed sync the kernel may keep pages that it has not written and no longer considers dirty. Writing
+// the bytes back as they are read makes the caller's next sync include them.
 type rewritingFile struct {
 	vfs.File
 	done, size int64 // the bytes in [done, size) have yet to be rewritten
@@ -32,6 +35,8 @@ func (f *rewritingFile) ReadAt(p []byte, at int64) (int, error) {
 		f.done = to
 		return n, readErr
 	}
+	// A full copy-on-write file system refuses overwrites. The file is then evicted from the page cache and
+	// read again, so that the scan sees what is on disk.
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		err = vfs.Reload(f.File)
 	}
@@ -43,6 +48,8 @@ func (f *rewritingFile) ReadAt(p []byte, at int64) (int, error) {
 }
 
 // producerScan applies the batches of a recovery scan to the newest producer snapshot.
+//
+// opener.scanGivesProducers decides whether the result may be used. Otherwise Open replays the headers.
 type producerScan struct {
 	snapshot
 	from     id.Offset // of the snapshot

@@ -63,6 +63,7 @@ func (ps producers) validate(b record.Batch) (*producerBatch, error) {
 // validateSequence checks the producer epoch and sequence. An unknown producer may begin with any
 // sequence, because its state may have expired (KIP-360).
 func (p *producer) validateSequence(b record.Batch) (*producerBatch, error) {
+	// A batch without a sequence, such as a marker, is checked only for its epoch.
 	if p == nil || b.BaseSequence() < 0 {
 		return nil, p.fenced(b)
 	}
@@ -115,6 +116,7 @@ func (ps producers) update(b record.Batch, now int64) (began, ended *openTransac
 		p = &producer{epoch: b.ProducerEpoch(), coordinator: -1}
 		ps[pid] = p
 	}
+	// Sequences begin again in each producer epoch.
 	if p.epoch != b.ProducerEpoch() {
 		p.epoch = b.ProducerEpoch()
 		p.batches = nil

@@ -157,7 +157,8 @@ func (d logFiles) removeSnapshotsAbove(end id.Offset) error {
 	return d.fs.SyncDir(d.dir)
 }
 
-// pruneProducers removes files that no truncation will need: those that are not at the base of a segment or at the end.
+// pruneProducers removes the snapshots that are not at the base of one of v's segments. A truncation needs only
+// those, because it replays the batches of its segment.
 func (d logFiles) pruneProducers(v *view) error {
 	offsets, err := offsetsOf(d.fs, d.dir, producersSuffix)
 	if err != nil {

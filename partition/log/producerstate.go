@@ -99,6 +99,10 @@ func (ps *producerState) note(a *active, b record.Batch, now int64) {
 // producer continues from the last sequence it knows was written, and librdkafka assumes that
 // batches unacknowledged at a leader change were not. The next transaction may thus reuse aborted
 // sequences. Treating them as duplicates would acknowledge records without storing them.
+//
+// old and wrong are the results of producers.validate: the batch that b seems to repeat, or the sequence error.
+// They are returned unchanged unless the newest batch with b's first sequence was aborted. Two nil results mean
+// that b is to be appended.
 func (ps *producerState) validateAfterAbort(
 	v *view, b record.Batch, old *producerBatch, wrong error,
 ) (*producerBatch, error) {

@@ -12,6 +12,13 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
+// This file serves reads by offset and by time. A method of Log picks a view, and repeats its read if records
+// were removed or replaced meanwhile. viewReader (viewreader.go) picks the segment. A segmentReader then finds
+// the batch from the nearest index entry, reads from there, and checks what it has read.
+//
+// Invariant: Read returns only batches that passed a check of their CRC and offsets, here or when they were
+// appended and cached. An index entry is only a hint: a search that it may have misled is repeated.
+
 // Fetch says what to read.
 type Fetch struct {
 	// Offset is the first offset to read; the first batch may begin below it.
@@ -61,6 +68,7 @@ func (l *Log) SoundFrom(damaged id.Offset) id.Offset {
 		_, err := l.Read(Fetch{Offset: min(damaged+id.Offset(ahead), end), UpTo: All, MinOneBatch: true})
 		return !errors.Is(err, record.ErrCorrupt)
 	}
+	// The distance doubles until a read succeeds, and a binary search then finds the nearest such offset.
 	far := 1
 	for damaged+id.Offset(far) < end && !sound(far) {
 		far *= 2
@@ -107,6 +115,8 @@ func (l *Log) SizeAt(offset id.Offset) (int, error) {
 }
 
 // segmentReader reads one segment in the state of one view.
+//
+// It serves one call, and is not safe for concurrent use.
 type segmentReader struct {
 	fs    vfs.FS
 	dir   string
@@ -114,13 +124,13 @@ type segmentReader struct {
 	next  id.Offset // base of the next segment, or the log end
 	log   vfs.File
 	size  int64
-	holes bool
+	holes bool // compaction may have left gaps between the batches
 	loose bool // the segment may end before the next begins
 	// epochs overrides the batches' leader epochs, which their CRC does not cover.
 	epochs    []EpochStart
-	lastEntry func(indexBound) indexEntry
-	verified  *verifiedRanges
-	more      bool // the batch exists, but the fetch's limits exclude it
+	lastEntry func(indexBound) indexEntry // searches the offset index, in memory or in its file
+	verified  *verifiedRanges             // what sendfile may send (sendfile.go); may be nil
+	more      bool                        // the batch exists, but the fetch's limits exclude it
 
 	hints  *atomic.Pointer[readHints] // of the log
 	gen    uint64                     // of the view
@@ -132,6 +142,7 @@ func (r *segmentReader) floor(rel int64) indexEntry {
 	return r.lastEntry(indexBound{rel, math.MaxInt64})
 }
 
+// corrupt returns a *CorruptError, and disables sendfile for the segment, because that checks no CRC.
 func (r *segmentReader) corrupt(pos int64, offset id.Offset, cause error) error {
 	if r.verified != nil {
 		r.verified.bad.Store(true)
@@ -209,6 +220,8 @@ func (r *segmentReader) walk(from indexEntry, match func(record.Batch) bool) (at
 	return at, found, err
 }
 
+// read is Log.Read within this segment, for the batches below limit. An empty result means that f's limits
+// exclude the first batch if r.more is set, and otherwise that a hole reaches to the end of the segment.
 func (r *segmentReader) read(f Fetch, limit id.Offset) ([]byte, error) {
 	at, found, err := r.locate(f.Offset)
 	if err != nil {
@@ -253,6 +266,8 @@ func (r *segmentReader) read(f Fetch, limit id.Offset) ([]byte, error) {
 
 // check returns how many bytes of buf, read at pos, are complete, valid batches in the offset range
 // [next, limit), and the corruption that ended them, if any.
+//
+// It corrects the leader epochs in buf, and moves the reader's hint (readhints.go) to the last valid batch.
 func (r *segmentReader) check(buf []byte, pos int64, next, limit id.Offset) (n int, err error) {
 	var last indexEntry
 	defer func() { r.advanceHint(last) }()
@@ -369,6 +384,7 @@ func (l *Log) OffsetOfMaxTimestamp() (t TimedOffset, found bool, err error) {
 	})
 }
 
+// byTime repeats find until no records were removed or replaced while it ran, and adds the leader epoch.
 func (l *Log) byTime(find func(*view) (TimedOffset, bool, error)) (TimedOffset, bool, error) {
 	l.replacing.RLock()
 	defer l.replacing.RUnlock()
@@ -442,6 +458,7 @@ func (r *segmentReader) firstWith(from, start id.Offset, match func(batch, rec i
 		if found || err != nil {
 			return first, found, err
 		}
+		// The header matched but no record did, as when the matching ones are below start.
 		from = b.LastOffset() + 1
 	}
 }

@@ -16,7 +16,8 @@ const (
 	longWalk = 2 * defaultIndexInterval
 )
 
-// readHints is safe for concurrent use.
+// readHints is a ring of the hints of one log. A reader moves its own hint forward, and a new hint replaces the
+// entry at oldest. It is safe for concurrent use.
 type readHints struct {
 	mu      sync.Mutex
 	entries [maxReadHints]readHint
@@ -76,6 +77,8 @@ func (r *segmentReader) advanceHint(e indexEntry) {
 }
 
 // noteWalk records a successful walk from one entry past another.
+//
+// A walk beyond longWalk gets a new hint at past, and the first such walk enables the log's hints.
 func (r *segmentReader) noteWalk(from, past indexEntry) {
 	r.passed = from
 	if int64(past.position)-int64(from.position) <= longWalk {

@@ -36,6 +36,10 @@ func MemoryUsage() memory.Usage {
 }
 
 // recent is a run of batches at the end of a segment. Bytes once written do not change: readers keep slices of them.
+//
+// active.recent has two chunks. Invariant: unless they are empty, recent[1] ends at the end of the segment, and
+// recent[0] ends where recent[1] begins. An append that is not cached empties both. So a chunk needs no end
+// offset: each offset from its base on is in it or in the newer one.
 type recent struct {
 	at    int64     // position in the segment
 	base  id.Offset // first offset
@@ -45,6 +49,8 @@ type recent struct {
 // remember keeps batches that are about to be written at a.size.
 func (a *active) remember(batches []byte) {
 	r := &a.recent[1]
+	// A new chunk begins if the newer one is full, or does not end at the end of the segment. Only a full one
+	// is kept as the older.
 	if r.at+int64(len(r.bytes)) != a.size || len(r.bytes)+len(batches) > cap(r.bytes) {
 		a.recent[0] = *r
 		if r.at+int64(len(r.bytes)) != a.size {
@@ -61,6 +67,8 @@ func (a *active) remember(batches []byte) {
 
 // newRecent allocates a chunk for an append of first bytes. It returns nil if the append is too
 // large or the pool is full.
+//
+// Readers keep slices of a chunk, so it counts against the pool until the garbage collector frees it.
 func newRecent(first int) []byte {
 	size := int64(min(4*first, recentChunk))
 	if pool := MemoryUsage(); size < int64(first) || pool.Used+size > pool.Size {

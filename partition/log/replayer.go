@@ -157,6 +157,7 @@ func (rp *replayer) loadAborted(v *view, from id.Offset, found []aborted) error 
 	if err != nil {
 		return err
 	}
+	// part returns the entries of segment i: the stored ones below from, and then those that were found.
 	part := func(i int, base, end id.Offset) []aborted {
 		return slices.Concat(withMarkerIn(files[i], base, min(from, end)), withMarkerIn(found, base, end))
 	}
@@ -186,6 +187,8 @@ func (rp *replayer) loadAborted(v *view, from id.Offset, found []aborted) error 
 func (rp *replayer) readTxnIndexes(v *view, below id.Offset) (entries [][]aborted, good []bool, err error) {
 	entries = make([][]aborted, len(v.sealed)+1)
 	good = make([]bool, len(entries))
+	// replayTo becomes the end of the last segment whose entries are needed but have no good file. The replay
+	// begins with the first segment, because a transaction may begin long before its marker.
 	var replayTo id.Offset
 	for i := range entries {
 		r := rp.reader.segment(v, i)

@@ -25,9 +25,13 @@ import (
 var errLogChanged = errors.New("the log or its copies changed during the repair; try again")
 
 // Rewrite is the plan for one corrupt segment.
+//
+// PlanRewrite and Apply each pass over the segment with segmentReader.salvage. They keep the valid batches,
+// fill each corrupt range from other replicas, and drop the offsets that remain. Only Apply writes, and it
+// fails with errLogChanged if it meets corruption or a drop that is not in the plan.
 type Rewrite struct {
-	Drop   []recovery.Range
-	Copied int // batches taken from other replicas
+	Drop   []recovery.Range // the offsets that no replica could supply
+	Copied int              // batches taken from other replicas
 	// Undecided has the offsets of the transactions whose marker may be among the dropped batches.
 	Undecided []recovery.Range
 
@@ -35,8 +39,8 @@ type Rewrite struct {
 	old      *segment
 	reader   *segmentReader
 	copies   func(from, to id.Offset) [][]byte
-	damage   []damage
-	standIns *standIns
+	damage   []damage  // the corrupt ranges that the plan has found
+	standIns *standIns // chooses the batches that take the dropped offsets
 }
 
 // PlanRewrite examines the sealed segment that holds an offset, and changes nothing. copies returns
@@ -80,6 +84,7 @@ func (l *Log) PlanRewrite(offset id.Offset, copies func(from, to id.Offset) [][]
 // fill visits the offsets of d in order, as other replicas' batches and as ranges that none has.
 func (w *Rewrite) fill(d damage, copied func(record.Batch) error, drop func(recovery.Range) error) error {
 	for next := d.from; next < d.to; {
+		// The copy that begins earliest wins, so that the fewest offsets are dropped.
 		var best []record.Batch
 		found := d.to
 		for _, data := range w.copies(next, d.to) {

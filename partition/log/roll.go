@@ -71,6 +71,8 @@ func cleanCheckpointAt(v *view) checkpoint {
 	return c
 }
 
+// publishRoll seals the active segment of v, and publishes a view in which a follows it. It also raises the
+// recovery point in memory, which counts on disk only once the roll's checkpoint file is durable.
 func (l *Log) publishRoll(v *view, a active) *view {
 	next := *v
 	next.sealed = append(v.sealed[:len(v.sealed):len(v.sealed)], v.active.seal(v.end))
@@ -149,6 +151,8 @@ func (l *Log) stageRoll(v *view) (r stagedRoll, err error) {
 	return r, err
 }
 
+// finishRoll makes the files of a staged roll durable. The checkpoint file vouches for the others, and is the
+// last of r.replaces, so a crash before its rename leaves the segment above the recovery point.
 func (d logFiles) finishRoll(r stagedRoll) error {
 	for _, path := range r.indexes {
 		if err := syncFile(d.fs, path); err != nil {

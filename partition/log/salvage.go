@@ -8,12 +8,16 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
+// This file reads past corruption. The length of an invalid batch may be wrong, so nextIntact may have to
+// search for the next one. A candidate must have a valid CRC, and offsets that agree with its surroundings.
+// Repairs (rewrite.go), splits (split.go) and header walks (headers.go) all use that search.
+
 // damage is an unreadable part of a segment. Either range may be empty: a truncated file has no
 // bytes for its last offsets, and trailing garbage has no offsets.
 type damage struct {
-	position, end int64
-	from, to      id.Offset
-	unreadable    bool // it begins with a batch that the disk could not read
+	position, end int64     // the bytes [position, end)
+	from, to      id.Offset // the offsets [from, to)
+	unreadable    bool      // it begins with a batch that the disk could not read
 }
 
 // salvage visits a whole segment in order. Unlike scan, it continues after corruption.
@@ -52,6 +56,7 @@ var errBeyondSegment = errors.New("the batch reaches into the next segment")
 // of the segment. It tries the bad batch's length first, so that a batch stored in a record's value
 // is not mistaken for part of the log.
 func (r *segmentReader) nextIntact(bad scanEnd) (int64, id.Offset, error) {
+	// resumes reports whether the log continues with the candidate at a position. The cheap checks come first.
 	resumes := func(position int64, header record.Batch) bool {
 		base := header.BaseOffset()
 		beginsInSegment := bad.next < base && base < r.next

@@ -129,6 +129,8 @@ const (
 
 // add takes note of a batch that lies at position a.size; bytesSince counts bytes since the last index entry. As
 // in Kafka's LogSegment: an index entry is a batch's last offset and its position.
+//
+// It returns the new bytesSince. It writes nothing, and changes a, so a must not be part of a published view.
 func (a *active) add(b record.Batch, bytesSince, interval int64) int64 {
 	ts := b.MaxTimestamp()
 	size, _, _ := record.Peek(b) // b may be the header alone
@@ -223,6 +225,7 @@ func scan(
 		if err == nil {
 			err = follows(b, end.next, holes)
 		}
+		// What looks like a hole may be a corrupt base offset, which only the following header can reveal.
 		if err == nil && b.BaseOffset() > end.next {
 			err = checkShifted(b, end.next, headerAt(f, end.position+int64(len(b)), size, rest))
 		}

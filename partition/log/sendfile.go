@@ -50,6 +50,9 @@ const readAhead = 4 << 20
 // verifiedRanges tracks the bytes of a segment that this process wrote or validated, and may send
 // without a CRC check. They are trusted only while no other process modifies the file and they stay
 // in the page cache, because the disk may return different data.
+//
+// The verified bytes are those below to, and those at or above from. A nil value has none. A change by another
+// process shows as a modification time that differs from modified.
 type verifiedRanges struct {
 	from     atomic.Int64 // bytes from here on were written by this process
 	to       atomic.Int64 // bytes below were read and validated
@@ -64,6 +67,7 @@ func verifiedFrom(size int64) *verifiedRanges {
 	return p
 }
 
+// wrote records the modification time after an append, so that it is not taken for another process's change.
 func (p *verifiedRanges) wrote(f vfs.File) {
 	if p != nil {
 		p.modified.Store(vfs.Modified(f))
@@ -97,7 +101,8 @@ func (p *verifiedRanges) inMemory(fd int, from, to, size int64) bool {
 	return false
 }
 
-// checked notes that bytes were read and good.
+// checked notes that the bytes [from, to) were read and valid. They count only if they extend the verified
+// prefix.
 func (p *verifiedRanges) checked(from, to int64) {
 	if p == nil {
 		return

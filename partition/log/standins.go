@@ -22,18 +22,21 @@ import (
 // offsets suffice. Their producer's next commit would otherwise expose records that may have been aborted.
 //
 // It does no I/O once created.
+//
+// Its caller passes the kept batches to observe, calls place with the dropped ranges, and then gets the batches
+// for each range from cover.
 type standIns struct {
 	segment     *segment
-	aborted     []aborted
+	aborted     []aborted                  // the transaction indexes' entries, from this segment on
 	uncommitted map[int64][]recovery.Range // by producer: its aborted and open transactions
 	latest      map[int64]producer         // epoch and last batch at the log end
 	abortEpochs map[id.Offset]int16        // by the offset of an abort marker
 	unmarked    map[int64]missingCommit    // producers with committed records and no marker since
-	missing     []missingCommit
+	missing     []missingCommit            // the commit markers that need a stand-in
 	placed      map[id.Offset]record.Batch // each takes one offset
 
 	undecided undecidedTransactions
-	aborts    []missingAbort
+	aborts    []missingAbort // the markers that end undecided transactions
 }
 
 // missingAbort ends an undecided transaction at any of the dropped offsets.
@@ -101,6 +104,7 @@ func (s *standIns) observe(b record.Batch) {
 	s.abortUndecided(s.undecided.observe(b))
 	pid := b.ProducerID()
 	if c, ok := s.unmarked[pid]; ok && b.LastOffset() >= c.before {
+		// The producer's next uncommitted transaction has begun, so the commit marker before it was dropped.
 		s.missing = append(s.missing, c)
 		delete(s.unmarked, pid)
 	}
@@ -111,6 +115,8 @@ func (s *standIns) observe(b record.Batch) {
 	}
 }
 
+// observeRecords notes transactional records at an offset. If they were aborted or are open, it keeps their
+// producer epoch for an abort marker. Otherwise they were committed, and a commit marker must follow.
 func (s *standIns) observeRecords(pid int64, epoch int16, offset id.Offset) {
 	c := missingCommit{producer: pid, epoch: epoch, after: offset, before: All}
 	for _, transaction := range s.uncommitted[pid] {
@@ -153,6 +159,7 @@ func (s *standIns) place(dropped []recovery.Range) error {
 			}
 		}
 	}
+	// An empty batch with the last sequence stands for a producer's latest batch.
 	for pid, p := range s.latest {
 		last := p.batches[0]
 		if at, ok := s.firstFree(dropped, last.base, last.base+1); ok {

@@ -36,7 +36,10 @@ type segmentSwap struct {
 	temp        string     // the path of the new segment, which is synced and closed
 	replacement *active    // its indexes and aborted transactions
 	old         []*segment // consecutive, and at least one
-	// Log.DeletesFrom and Log.ReplacedBy must be at least these before the log has the new segment.
+	// These say what the new segment lacks. deletesFrom is above every tombstone and marker that was removed,
+	// and replacedBy is above every record that superseded a removed one. The log's own bounds, DeletesFrom and
+	// ReplacedBy, are durably raised to them first, because replicas use those to decide whether they can
+	// continue from a log. A repair passes 0 and notCompacted, which raise nothing.
 	deletesFrom, replacedBy id.Offset
 }
 
@@ -64,7 +67,12 @@ func (s *segmentSwap) abandon(cause error) error {
 }
 
 // commit takes steps 1 and 2.
+//
+// If either fails, the old segments and the view are unchanged, and the log stays writable. A failed rename
+// leaves the .tmp file, which the next attempt overwrites or Open removes. It also leaves the raised bounds,
+// which merely overstate what the log lacks. The rename becomes durable with the first sync of finishSwap.
 func (s *segmentSwap) commit(state *compactionState) error {
+	// Until the file "compacted" exists, Open takes a missing offset for corruption.
 	hasFirstHole := !state.holes.Load() && s.replacedBy != notCompacted
 	raisesBounds := s.deletesFrom > state.deletesCompleteFrom() || s.replacedBy > state.replaced()
 	if hasFirstHole || raisesBounds {

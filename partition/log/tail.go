@@ -23,6 +23,7 @@ func tailOf(b record.Batch) Tail {
 
 // Tail is zero if the last batch is gone, may be compacted, or could not be read. It needs no disk.
 func (l *Log) Tail() Tail {
+	// Below ReplacedBy, one replica may have compacted a batch that another still has whole.
 	if v := l.view.Load(); v.active.tail.End == v.end && v.end > max(v.start, l.ReplacedBy()) {
 		return v.active.tail
 	}

@@ -27,6 +27,7 @@ var (
 	timeIndexLimit   = indexLimit{cells: 1536, newest: 64, capacity: 1792}
 )
 
+// reached reports whether an index with that length and capacity is full, or holds more memory than it may.
 func (l indexLimit) reached(length, capacity int) bool {
 	return length >= l.capacity || capacity > l.capacity
 }
@@ -34,6 +35,7 @@ func (l indexLimit) reached(length, capacity int) bool {
 // thin appends to kept the entries that stay in a segment of size bytes. It calls position in order.
 func thin[E any](kept, entries []E, limit indexLimit, size int64, position func(E) uint32) []E {
 	older := max(len(entries)-limit.newest, 0)
+	// The cells divide the next power of two, so their bounds change only when the size passes that.
 	sizeBits := bits.Len64(uint64(size - 1))
 	lastCell := int64(-1)
 	for _, e := range entries[:older] {
@@ -63,6 +65,8 @@ func (a *active) thinOffsets(limit indexLimit, size int64) {
 	a.index = kept
 }
 
+// thinTimes thins the time index. Its entries have no position, so each takes that of the last offset index
+// entry at or before it.
 func (a *active) thinTimes(limit indexLimit, size int64) {
 	ahead := a.index
 	var position uint32

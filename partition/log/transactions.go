@@ -84,6 +84,11 @@ type openTransaction struct {
 type endedTransaction struct{ first, marker id.Offset }
 
 // unstable tracks the transactions that hold back the last stable offset, in amortized O(1).
+//
+// A transaction holds it back while it is open, and after its marker until the high watermark has passed that.
+// It is then settled. The mutex guards all fields, so that fetches need not take the writer lock.
+//
+// Invariant: open is empty, or its first entry has not ended.
 type unstable struct {
 	sync.Mutex
 	open []*openTransaction // by first offset; ended entries are removed lazily
@@ -137,6 +142,8 @@ func (u *unstable) end(t *openTransaction, marker id.Offset) id.Offset {
 	return marker + 1
 }
 
+// addEnded needs the mutex. Earlier entries that began after e are dropped: e holds the last stable offset
+// lower, and for longer.
 func (u *unstable) addEnded(e endedTransaction) {
 	for n := len(u.ended); n > 0 && u.ended[n-1].first >= e.first; n-- {
 		u.ended = u.ended[:n-1]
@@ -155,6 +162,8 @@ func (u *unstable) addEnded(e endedTransaction) {
 }
 
 // first is the first offset of the oldest transaction that is not settled at a high watermark, or All.
+//
+// It forgets the transactions that are settled, so a later call with a lower high watermark does not see them.
 func (u *unstable) first(hw id.Offset) id.Offset {
 	u.Lock()
 	defer u.Unlock()

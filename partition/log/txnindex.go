@@ -111,6 +111,8 @@ func (l *Log) abortedBetween(from, upTo id.Offset) ([]aborted, error) {
 	return consistently(l, func(v *view) ([]aborted, error) { return l.files.abortedIn(v, from, upTo) })
 }
 
+// abortedIn returns the aborted transactions that overlap [from, upTo). It fails if corruption may hide the
+// marker of a transaction there (skipped.go).
 func (d logFiles) abortedIn(v *view, from, upTo id.Offset) ([]aborted, error) {
 	err := d.checkOutcomesKnown(v, from, upTo)
 	if err != nil {
@@ -122,6 +124,7 @@ func (d logFiles) abortedIn(v *view, from, upTo id.Offset) ([]aborted, error) {
 // indexedAborts is abortedIn, but also for transactions whose outcome is unknown.
 func (d logFiles) indexedAborts(v *view, from, upTo id.Offset) (out []aborted, err error) {
 	// add is false when nothing later concerns what is below upTo.
+	// Every transaction with a later marker begins at or above a.stable.
 	add := func(a aborted) bool {
 		if a.marker >= from && a.First < upTo {
 			out = append(out, a)
@@ -162,6 +165,8 @@ func (d logFiles) abortedInFile(s *segment, from id.Offset, add func(aborted) bo
 	defer func() { _ = f.Close() }()
 	var window [64 * abortedSize]byte
 	at, have := 0, 0 // entries in the window
+	// get returns entry i, and reads up to most entries if the window lacks it. It reports failures in err. The
+	// file's checksum is not verified here, because only a part is read.
 	get := func(i, most int) (a aborted) {
 		if i < at || i >= at+have {
 			at = i

@@ -12,6 +12,10 @@ import (
 // those that are open at a gap, which is a dropped range that the log's state does not account for.
 //
 // It takes the kept batches and the dropped ranges of a segment in order, and does no I/O.
+//
+// The state lacks a range if a recovery had to skip it (skipped.go). A gap is first pending. The next batch
+// dismisses it if the sequences show that it held only one producer's records, and confirms it otherwise.
+// standIns then plans abort markers for the transactions of a confirmed gap.
 type undecidedTransactions struct {
 	skipped  []skippedBatches      // in the segment
 	open     map[int64]lastRecords // producers with transactional records and no marker since
@@ -26,6 +30,7 @@ type lastRecords struct {
 	offset id.Offset
 }
 
+// undecidedGap is a dropped range, with the transactions that were open before it, by producer ID.
 type undecidedGap struct {
 	dropped recovery.Range
 	open    map[int64]lastRecords
@@ -36,6 +41,7 @@ func newUndecidedTransactions(skipped []skippedBatches) undecidedTransactions {
 }
 
 func (u *undecidedTransactions) observeDrop(dropped recovery.Range) {
+	// A range that ends before the first skip was still readable when the log's state was derived.
 	isGap := len(u.skipped) > 0 && u.skipped[0].offset <= dropped.Last
 	if isGap && len(u.open) > 0 {
 		u.pending = &undecidedGap{dropped, maps.Clone(u.open)}

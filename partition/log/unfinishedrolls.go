@@ -50,6 +50,8 @@ func (u *unfinishedRolls) finishInTurn(slots chan struct{}) {
 }
 
 // finish makes the files of all earlier rolls durable. After an error the log has failed.
+//
+// The first caller works through the queue, and concurrent callers wait for it.
 func (u *unfinishedRolls) finish() error {
 	u.mu.Lock()
 	if finished := u.finished; finished != nil {
