@@ -7,6 +7,12 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
+// This file serves Fetch v0 to v3, whose clients read only magic 0 or 1. A downWriter converts batch after
+// batch until the set is full. A batch with gzip, snappy or LZ4 becomes one wrapper (wrapped), and any other
+// becomes plain messages (plain). The set's first message is special, because a consumer that gets no whole
+// message is stuck. A first wrapper that does not fit is sent as plain messages, and a first plain message that
+// does not fit is made as small as possible (oversized).
+
 func offset(i int) id.Offset { return id.Offset(i) }
 
 // DownRules says how stored batches are turned into a message set for an old fetcher.
@@ -123,6 +129,7 @@ func (c *Codecs) downConvert(dst, entries []byte, r DownRules, split splitter) (
 		if r.UpTo > 0 && b.BaseOffset() >= r.UpTo {
 			break
 		}
+		// The old formats have no markers and no empty batches, but the consumer must get past them.
 		if b.IsControl() || b.Count() == 0 || b.LastOffset() < r.From {
 			w.next = max(w.next, b.LastOffset()+1)
 			continue
@@ -143,10 +150,10 @@ type downWriter struct {
 	c        *Codecs
 	r        DownRules
 	out      []byte
-	start    int
-	next     id.Offset
-	full     bool
-	unpacked int
+	start    int       // where the set begins in out; the set is empty while len(out) == start
+	next     id.Offset // becomes Down.Next
+	full     bool      // a message did not fit, so no later one may follow
+	unpacked int       // the decompressed bytes so far; see maxConvertedBytes
 	// missed is the compressed value of the first wrapper, if that has only one record and did not fit.
 	missed []byte
 }
@@ -219,6 +226,7 @@ func (w *downWriter) plain(b Batch, stored storedAs) error {
 		return true
 	})
 	if err == nil && w.full && len(w.out) == w.start {
+		// Not even the first message fits, and m still holds it.
 		return w.oversized(m, stored)
 	}
 	if err == nil && !w.full {
@@ -240,6 +248,7 @@ func (w *downWriter) oversized(m message, stored storedAs) (err error) {
 		}
 	}
 	w.out = appendMessage(w.out, &m)
+	// Without AtLeastOne, a truncated message shows the client that its fetch size is too small.
 	if m.size() <= w.r.MaxBytes || w.r.AtLeastOne {
 		w.next = id.Offset(m.offset) + 1
 	} else {
@@ -263,6 +272,7 @@ func (w *downWriter) wrapAlone(m message, stored storedAs) (wrapper message, err
 	if !isCompressedAlready {
 		wrapper.value, err = w.c.compress(nil, stored.codec, m.magic, inner)
 	}
+	// The smaller of our result and the stored entry shows whether slower encoders could reach the limit.
 	if err == nil && len(wrapper.value) > limit && mayShrinkTo(stored.codec, len(inner), min(len(wrapper.value), stored.size), limit) {
 		wrapper.value, err = w.c.compressTightly(stored.codec, m.magic, inner, limit)
 	}
@@ -283,6 +293,7 @@ func (w *downWriter) advancePast(b Batch) {
 // would be the set's first message and does not fit.
 func (w *downWriter) wrapped(b Batch, stored storedAs) (done bool, err error) {
 	wrapper := w.c.scratch[:0]
+	// The cache holds only wrappers of whole batches.
 	cacheable := w.r.Cache != nil && w.r.From <= b.BaseOffset() && (w.r.UpTo == 0 || b.LastOffset() < w.r.UpTo)
 	if cacheable {
 		wrapper = w.r.Cache.Append(wrapper, b, w.r.cacheKey(stored.codec))

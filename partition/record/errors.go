@@ -3,6 +3,12 @@
 // The stored format is magic 2 (KIP-98). PrepareProduce up-converts older payloads, and DownConvert
 // serves old fetchers. A Batch is a view of bytes that the caller owns. "Unpack" means decompress.
 //
+// Magic 0 and 1 have no batches, but a set of messages with one record each. A wrapper is a compressed message,
+// whose value is another set; other messages are plain. An entry of a segment is a message or a batch. Tight
+// compression tries slower encoders on data that misses a size limit (tight.go). A position map has the
+// positions of a migrated segment's entries after up-conversion, and so depends on the exact output of the
+// default encoders (package upconvert).
+//
 // The package is pure: it has no I/O, goroutine, lock or clock. Codecs holds buffers and is not
 // safe for concurrent use; callers pool it.
 //

@@ -14,6 +14,9 @@ import (
 // and still reads them. The data in them is intact.
 
 // decompressStored is decompress for data whose outer checksum has been verified.
+//
+// If the strict decoder fails, it tries again without the faults that Java overlooks. With asConsumed it still
+// refuses those that Kafka's consumers report, or that would give records other offsets (see strictness).
 func (c *Codecs) decompressStored(codec Codec, magic int8, src []byte, how strictness) ([]byte, error) {
 	if how == asConsumed && codec == LZ4 && !isOneLZ4Frame(src) {
 		return nil, corruptf("the lz4 data is not one complete frame")

@@ -67,6 +67,10 @@ func (c *Codecs) fitRecord(b Batch, h BatchHeader, rec Record, limit legacyLimit
 }
 
 // fitCompressed returns the batch of rec after tight compression, or b if rec cannot fit.
+//
+// Old consumers get a compressed record in a wrapper, so what counts is whether that wrapper fits their fetch,
+// and the batch itself may exceed the limit. The old formats have no zstd, so there the compressed size
+// decides.
 func (c *Codecs) fitCompressed(b Batch, h BatchHeader, rec Record, limit legacyLimit) (_ Batch, fits bool, _ error) {
 	plain := appendRecord(nil, &rec, 0, 0)
 	isWorthTrying := limit.keepsCodec || mayShrinkTo(h.Codec, len(plain), len(b)-HeaderSize, limit.maxBytes)
@@ -96,5 +100,6 @@ func (c *Codecs) fitsOldFetch(h BatchHeader, rec Record, fetchSize int) (bool, e
 	}
 	w := downWriter{c: c, r: DownRules{MaxBytes: fetchSize}}
 	err := w.oversized(m, storedAs{codec: h.Codec}) // without a stored size, it tries every encoder
+	// oversized advances next only if it has written the whole message.
 	return w.next > 0, err
 }

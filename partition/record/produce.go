@@ -129,6 +129,7 @@ func (c *Codecs) validateHeader(b Batch, r ProduceRules) error {
 func (c *Codecs) prepareRecords(b Batch, r ProduceRules) (Batch, error) {
 	compressed, recompress := b.Codec() != None, r.Compression.Enforced && r.Compression.Codec != b.Codec()
 	if compressed && !recompress && !r.Deep && !r.NeedKeys && r.MaxRecordBytes == 0 {
+		// No rule needs the records, so the batch is stored without being decompressed.
 		return b, nil
 	}
 	records, err := c.records(b, asProduced)
@@ -139,6 +140,7 @@ func (c *Codecs) prepareRecords(b Batch, r ProduceRules) (Batch, error) {
 	if err := c.validateRecords(b, records, r); err != nil {
 		return nil, err
 	}
+	// Each record begins with its size. Once the rest is within the limit, no record in it can exceed that.
 	for rest := body; compressed && r.MaxRecordBytes > 0 && len(rest) > r.MaxRecordBytes; {
 		size, n := binary.Varint(rest) // well-formed: validated above
 		if err := r.checkDecompressedSize(int(size)); err != nil {
@@ -156,6 +158,7 @@ func (c *Codecs) prepareRecords(b Batch, r ProduceRules) (Batch, error) {
 // validateRecords checks every record. It corrects the header's largest timestamp, which retention and timestamp
 // lookups use.
 func (c *Codecs) validateRecords(b Batch, records Records, r ProduceRules) error {
+	// The fast path consumes the leading records that it can validate, and the loop takes the others.
 	seen := records.skipPlain(r.NeedKeys)
 	var rec Record
 	for {
@@ -169,6 +172,8 @@ func (c *Codecs) validateRecords(b Batch, records Records, r ProduceRules) error
 		}
 		seen = seen.with(rec.Timestamp)
 	}
+	// Only the extremes are checked. If no record has a timestamp, oldest is math.MaxInt64, and min turns it
+	// into NoTimestamp.
 	if err := cmp.Or(r.checkTimestamp(seen.newest), r.checkTimestamp(min(seen.oldest, seen.newest))); err != nil {
 		return c.recordErrors(b, r, err)
 	}
@@ -279,6 +284,7 @@ func (c *Codecs) prepareLegacy(payload []byte, r ProduceRules) (Prepared, error)
 		h.Codec, h.Level = r.Compression.Codec, r.Compression.Level
 		c.beforeCodecWork()
 	}
+	// The buffers are kept for the next call, unless they have become large.
 	if cap(in.bytes)+cap(in.ends)*msgOverheadV0 <= keepBuffer {
 		c.legacy.bytes, c.legacy.ends = in.bytes[:0], in.ends[:0]
 	}

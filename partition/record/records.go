@@ -8,6 +8,13 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
+// A record of magic 2 consists of the size of the rest, one byte of attributes, the timestamp delta, the offset
+// delta, the key, the value, the header count and the headers. The numbers are zigzag varints. Key and value
+// each follow their length, which is -1 for null.
+//
+// decode is the complete parser. decodeSmall and skipPlain are fast paths for the usual records, and leave
+// every other record, including each malformed one, to it.
+
 // Record is one record of any format. Key and Value are nil if null, and not nil if empty. All slices belong to the batch
 // or to the Codecs that unpacked it.
 type Record struct {
@@ -127,6 +134,7 @@ func (r *Records) skipPlain(keys bool) timestamps {
 		later, i := shortVarint(head[:], i+1) // after the attributes: timestamp delta
 		delta, i := shortVarint(head[:], i)
 		key, i := shortVarint(head[:], i)
+		// The numbers stay in zigzag encoding, so n>>1 is the value of one that is not negative.
 		if key != zigzagNull {
 			i += key >> 1
 		} else if key = 0; keys {
@@ -140,9 +148,11 @@ func (r *Records) skipPlain(keys bool) timestamps {
 			value = 0
 		}
 		i += value >> 1 // now at the header count
+		// Only the timestamp delta may be negative, and no varint may be longer than three bytes.
 		if (size|delta|key|value)&(zigzagNegative|varintContinues) != 0 || later&varintContinues != 0 {
 			break
 		}
+		// The record must end with a header count of 0, and its offset must rise and stay within the batch.
 		if i+1 != end || end > uint(len(p)) || p[i] != 0 || int32(delta>>1) <= last || int32(delta>>1) > most {
 			break
 		}
@@ -200,6 +210,7 @@ func (r *Records) decodeSmall(rec *Record) (_ int32, ok bool) {
 	key, atKey := smallVarint(p, i)
 	value, atValue := smallVarint(p, atKey+max(key, 0))
 	last := atValue + max(value, 0) // the header count
+	// A varint that was too long has moved last beyond p. The record must end with a header count of 0.
 	if last >= len(p) || last != end-1 || p[last] != 0 || delta < 0 || key < -1 || value < -1 {
 		return 0, false
 	}
@@ -229,6 +240,7 @@ func smallVarint(p []byte, at int) (v, next int) {
 	return v>>1 ^ -(v & 1), at + 1
 }
 
+// decode parses the next record, and returns its offset delta. Next checks that, and sets rec.Offset.
 func (r *Records) decode(rec *Record) (delta int32, ok bool) {
 	size := r.d.varint()
 	if r.d.bad || size < 0 || size > int64(len(r.d.p)) {
@@ -242,6 +254,7 @@ func (r *Records) decode(rec *Record) (delta int32, ok bool) {
 	rec.Key = d.varBytes()
 	rec.Value = d.varBytes()
 	n := d.varint()
+	// A header takes at least two bytes, which bounds the loop below.
 	if d.bad || n < 0 || n > int64(len(d.p))/2 || offsetDelta < 0 || offsetDelta > math.MaxInt32 {
 		return 0, false
 	}
