@@ -8,6 +8,20 @@ import (
 // A restore writes the entries of a run back to a segment that may have lost them, in a crash or a failed
 // flush. window.go does the writing. This file chooses the runs and records the outcome: a run is either
 // restored, or keeps its failure and its entries for the next attempt.
+//
+// A run needs a restore if Replay found it or its handle has failed, until it is restored or revoked
+// (needsRestoreLocked). It passes through these states:
+//   - untried: it has no failure, and is not restored.
+//   - failed: run.failure has the error of its last attempt, and the entries of the step that failed, if any.
+//   - restored: each entry on which an acknowledgement may depend is durable in the segment, or in a file of
+//     unapplied entries. The run has no failure. This is final, because it takes no more entries.
+//
+// Only a complete pass over the journal makes a run restored. While it still needs a restore, restore returns
+// an error, so persist fails, and its callers neither revoke the run nor recycle or remove the files that have
+// its entries. Repeating a pass is harmless, because it writes the same bytes to the same positions.
+//
+// Journal.restoring is held throughout. It guards run.failure and Journal.setAside, and keeps the journal files
+// from being recycled. Journal.mu guards run.restored, and is not held while segments are written.
 
 // restore durably rewrites the entries of those runs that need it, and returns the first error.
 func (j *Journal) restore(runs []*run) error {
@@ -17,6 +31,8 @@ func (j *Journal) restore(runs []*run) error {
 		return err
 	}
 	runs = j.needingRestore(runs) // a concurrent call may have restored some
+	// This may write to the segments: it retries the failed step of each run, up to the first run that is
+	// untried or whose step succeeds. If there is none, each run keeps a failure, which is returned below.
 	worthAPass := slices.ContainsFunc(runs, j.mayBeWritable)
 	if worthAPass {
 		err := j.restoreAll()
@@ -33,14 +49,16 @@ func (j *Journal) restore(runs []*run) error {
 
 // mayBeWritable repeats the step at which the run's last restore failed, if there is one. A segment
 // that stays unwritable thus does not cost a pass over the journal whenever its log is opened.
+//
+// It writes and syncs that step, and replaces r.failure with the result. Success makes the run untried again.
 func (j *Journal) mayBeWritable(r *run) bool {
 	if r.failure.err == nil {
 		return true
 	}
 	t := j.targetOf(r)
-	t.pending = r.failure.entries
+	t.pending = r.failure.entries // what writeStep writes; their data is read from the journal
 	j.writeStep([]*target{t})
-	t.saved.discard()
+	t.saved.discard() // one step is not the whole run, so only a pass may publish saved entries
 	r.failure = t.failure
 	return r.failure.err == nil
 }
@@ -81,6 +99,8 @@ func (j *Journal) finishRestore(r *run, t *target) {
 		t.failure.err = t.saved.publish()
 	}
 	r.failure = t.failure
+	// seen counts the entries of this pass, and found those that Replay counted, or 0 for a run of this mount.
+	// If some are missing, the journal files are kept for the operator, under another name.
 	if t.seen < r.found { // a frame has become corrupt since Replay loaded it
 		j.setAside = true
 	}
@@ -89,15 +109,16 @@ func (j *Journal) finishRestore(r *run, t *target) {
 	r.restored = r.failure.err == nil
 }
 
-// targetOf returns the state in which window.go begins to restore a run's segment.
+// targetOf returns a new target, which is the progress of one attempt to restore a run's segment (window.go).
 func (j *Journal) targetOf(r *run) *target {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return &target{
 		path:      r.path,
-		reliedOn:  r.reliedOn,
-		restarted: r.segment == nil,
-		obsolete:  func() bool { return len(j.needingRestore([]*run{r})) == 0 },
-		saved:     &unappliedWriter{j: j, run: r},
+		reliedOn:  r.reliedOn,       // a commit alone may have acknowledged the bytes below this position
+		restarted: r.segment == nil, // an earlier process or mount wrote the entries
+		// The deletion of a replica revokes its runs without waiting for the restore.
+		obsolete: func() bool { return len(j.needingRestore([]*run{r})) == 0 },
+		saved:    &unappliedWriter{j: j, run: r}, // takes the entries that do not fit the segment
 	}
 }
