@@ -17,6 +17,9 @@ type block struct {
 	unreadable        []*vfs.UnreadableError // stored has zeros in their place
 }
 
+// load reads and converts the entries between two boundaries. The result has exactly the size that the position
+// map gives it, with zeros in place of corrupt entries. If valid entries convert to another size, the map is
+// outdated, which is an error.
 func (b *block) load(source Source, from, to boundary) error {
 	storedSize, size := int(to.stored-from.stored), int(to.converted-from.converted)
 	b.stored = slices.Grow(b.stored[:0], storedSize)[:storedSize]
@@ -84,6 +87,7 @@ func (c *converter) appendValid(dst, entries []byte) (_, rest []byte, _ error) {
 // then the valid entries that end the block. Only their positions can be derived.
 func (c *converter) appendCorrupt(dst, rest []byte, size int) ([]byte, error) {
 	var intact []byte
+	// The invalid entry's length cannot be trusted, so each later byte is tried as the start of an entry.
 	for start := 1; start < len(rest) && intact == nil; start++ {
 		if !wholeEntries(rest[start:]) {
 			continue
@@ -92,6 +96,7 @@ func (c *converter) appendCorrupt(dst, rest []byte, size int) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
+		// The zeros must have space for at least the header of the invalid entry's batch.
 		if len(invalid) == 0 && len(converted)+record.HeaderSize <= size {
 			intact = converted
 		}

@@ -72,6 +72,7 @@ func Rebuild(source Source, base, end id.Offset, epoch id.LeaderEpoch) (Layout, 
 			break
 		}
 		if offset < base && m.layout.Blocks == 0 {
+			// Several segments may share one stored file, so it may begin with the entries of an earlier one.
 			continue
 		}
 		err = source.WithCodecs(func(codecs *record.Codecs) (err error) {

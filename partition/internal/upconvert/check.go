@@ -12,6 +12,10 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
+// This file verifies and reads the stored entries without converting them. That serves the check for bit rot,
+// and old consumers, which would need the batches converted back. It is only a shortcut: after any doubt it
+// returns nothing, and the caller reads through ReadAt, which decides whether there is corruption.
+
 // Positions in a message of format v0 or v1, which begins with its offset. The CRC-32 covers
 // everything from the magic byte on.
 const (
@@ -88,6 +92,8 @@ func (f *File) checkBlocks(
 			return from, 0, nil
 		}
 		if i == 1 && bounds[0].converted > 0 {
+			// Only the segment's first block begins at a known offset. For any other, the offset of its first
+			// entry is taken as given.
 			c.next = offsetOf(stored)
 			if c.next > from { // the hint has skipped entries
 				return from, 0, nil
@@ -150,7 +156,7 @@ func (c *checker) checkAll(entries []byte) bool {
 		switch {
 		case offset < c.next:
 			return false
-		case offset > c.next && !isWrapper && !c.holes:
+		case offset > c.next && !isWrapper && !c.holes: // offsets are missing
 			return false
 		case magic == 2 && record.Batch(entry).Check() == nil:
 			c.next = record.Batch(entry).LastOffset() + 1

@@ -93,6 +93,8 @@ func (f *File) convertInto(p []byte, position int64) error {
 			f.unreadable.Store(b.unreadable[0])
 		}
 		n := copy(p, b.converted[position-bounds[i].converted:])
+		// A block that was read in part is cached for the next read (cache.go), which then owns its buffer. A
+		// corrupt one is not cached, so the next read tries the disk again.
 		if b.corrupt {
 			f.corrupt.Store(true)
 		} else if n < len(b.converted) {
@@ -106,6 +108,8 @@ func (f *File) convertInto(p []byte, position int64) error {
 }
 
 // boundaries returns those of the blocks that overlap the converted bytes [from, to).
+//
+// If the map file is lost or corrupt, it rebuilds the map in memory, which converts the whole stored file once.
 func (f *File) boundaries(from, to int64) ([]boundary, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
