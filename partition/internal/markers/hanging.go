@@ -19,7 +19,8 @@ import (
 // metadata loss can drop its marker and keep its records, which blocks read_committed consumers
 // forever. A new leader therefore aborts such transactions.
 
-// hasOpen says whether a replica has open transactions.
+// hasOpen reports whether a replica has open transactions that it may abort. It ignores a corrupt log, unless
+// that is the only replica, and a partition that mirrors another cluster, from which its markers come.
 func hasOpen(r *replica.Replica) bool {
 	l := r.HealthyLog() // in a corrupt one it may be the marker that cannot be read, and another replica has it
 	if len(r.Row().Replicas) == 1 {
@@ -32,6 +33,8 @@ func hasOpen(r *replica.Replica) bool {
 func (w *Writer) endHanging(ctx context.Context) {
 	for w.inspect.Wait(ctx) {
 		suspects := w.suspects.Take()
+		// Stale metadata would make a live transaction look hanging. The partitions share one catch-up, which
+		// runs only if one of them has an open transaction.
 		catchUp := sync.OnceFunc(func() {
 			for ctx.Err() == nil && w.env.CatchUp(ctx) != nil {
 				clock.Sleep(ctx, env.RetryBackoff)
@@ -67,12 +70,13 @@ func AbortHanging(r *replica.Replica) error {
 		ending := replication.Ending(v, r.Key())
 		for _, t := range open {
 			if ending(state.ProducerEpoch{ID: t.ProducerID, Epoch: t.Epoch}) {
+				// The metadata knows this transaction, so a marker will follow.
 				continue
 			}
 			r.Logger().Warn("aborting a hanging transaction whose marker was lost in an unclean election, a disk failure or a mirror failover",
 				slog.Int64("producer", t.ProducerID), slog.Int("epoch", int(t.Epoch)),
 				slog.Int64("firstOffset", int64(t.First)))
-			due = append(due, log.Marker{ProducerID: t.ProducerID, ProducerEpoch: t.Epoch})
+			due = append(due, log.Marker{ProducerID: t.ProducerID, ProducerEpoch: t.Epoch}) // an abort
 		}
 		return due
 	})

@@ -29,15 +29,20 @@ import (
 )
 
 // Writer appends markers and reports them to the metadata log once they are replicated.
+//
+// It has three goroutines, each woken by a signal. write wakes writeMarkers, which takes due and appends the
+// markers. reportDue wakes reportMarkers, which proposes written. inspect wakes endHanging, which takes
+// suspects (hanging.go). The queues are only in memory: the metadata lists a marker as due until it is
+// reported, and a new leader queues those again.
 type Writer struct {
 	env                       *env.Env
 	replicas                  *replica.Set
 	suspects                  task.Pending[id.TopicPartition] // may have hanging transactions
 	write, reportDue, inspect task.Signal
 
-	mu      sync.Mutex
+	mu      sync.Mutex                     // guards due and written
 	due     map[id.TopicPartition][]string // transactional ids
-	written []*statepb.WrittenMarkers
+	written []*statepb.WrittenMarkers      // replicated, but not yet reported
 }
 
 // NewWriter returns a Writer that queues work until Start.
@@ -127,6 +132,8 @@ func (w *Writer) writeMarkers(ctx context.Context) {
 // markerWait is how long to wait for replication before checking the leadership again.
 const markerWait = 10 * time.Second
 
+// writeMarkersOf appends a partition's due markers, waits until the ISR has them, and queues their report. It
+// retries for as long as this broker leads the partition.
 func (w *Writer) writeMarkersOf(ctx context.Context, tp id.TopicPartition, transactionalIDs []string) {
 	transactionalIDs = slices.Compact(slices.Sorted(slices.Values(transactionalIDs))) // a new leader may have queued an ID twice
 	for ctx.Err() == nil {
@@ -136,6 +143,8 @@ func (w *Writer) writeMarkersOf(ctx context.Context, tp id.TopicPartition, trans
 		}
 		var written []*statepb.WrittenMarkers
 		a, err := r.AppendMarkers(func(v *state.View, l *log.Log) (lacks []log.Marker) {
+			// Only the queued transactions are reported, but all due markers are appended. Several calls may
+			// run for one partition, and the decision order must hold whichever comes first.
 			_, written = replication.MarkersDue(v, r.Key(), transactionalIDs, l.OpenTransaction)
 			lacks, _ = replication.MarkersDue(v, r.Key(), inDecisionOrder(v, r), l.OpenTransaction)
 			return lacks
