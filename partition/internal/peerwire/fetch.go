@@ -1,5 +1,8 @@
 // Package peerwire encodes the replication calls between brokers. Request and Response are Kafka
 // Fetch messages with additional tagged fields (tags.go). The package has no state.
+//
+// Boot time is a broker's monotonic time since its machine started. A session is an incremental fetch session
+// (KIP-227): a request lists only the partitions whose position has changed, and those to forget.
 package peerwire
 
 import (
@@ -28,14 +31,14 @@ const (
 // Request is a follower's fetch.
 type Request struct {
 	Replica                 id.BrokerID
-	Directory               int // of the follower
+	Directory               int // the number of the follower's log directory; 0 is the first
 	SessionID, SessionEpoch int32
 	MaxWait                 time.Duration
 	MaxBytes                int
 	Sent                    time.Duration // the follower's Boot time
 	Stamp                   *Stamp        // of the last response; nil: none
 	Positions               []replication.Position
-	Forgotten               []state.TopicIDPartition
+	Forgotten               []state.TopicIDPartition // the partitions to remove from the session
 }
 
 // Response is the leader's response.
@@ -214,6 +217,7 @@ func readPosition(topic id.TopicID, part *kmsg.FetchRequestTopicPartition) repli
 		Leave:     hasTag(&part.UnknownTags, tagLeave),
 		Fit:       hasTag(&part.UnknownTags, tagFit),
 	}
+	// Only the checksum is sent. It is that of the batch that ends at the fetch offset.
 	if sum := readNumber(&part.UnknownTags, tagTail); sum >= 0 {
 		pos.Tail = replication.Tail{End: pos.Offset, Sum: uint32(sum)}
 	}
