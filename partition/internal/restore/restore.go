@@ -33,6 +33,10 @@ const (
 var errNoStore = errors.New("this node has no object storage; set object.storage.url as on the other nodes and restart it")
 
 // Downloads runs a broker's downloads. It is safe for concurrent use.
+//
+// Each replica in running has one goroutine, which downloads it and then queues it in complete. Report proposes
+// those. A failed proposal is not retried there: the goroutine queues its replica again every repeatEvery,
+// until the metadata has dropped the restore target.
 type Downloads struct {
 	env       *env.Env
 	slots     chan struct{} // semaphore of maxDownloads
