@@ -31,6 +31,7 @@ type adapter struct {
 
 const repeatInterval = 5 * time.Second
 
+// limiter records, for each message text, when it was last logged and how often it was suppressed since.
 type limiter struct {
 	mu   sync.Mutex
 	last map[string]*repeats

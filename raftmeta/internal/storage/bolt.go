@@ -36,12 +36,13 @@ func (r voteRecord) encode() []byte {
 	return append(binary.BigEndian.AppendUint32(nil, crc32.Checksum(body, castagnoli)), body...)
 }
 
-// stableStore keeps term and vote in raft-boltdb.
+// stableStore keeps term and vote in raft-boltdb. StateStore.mu guards it, and StateStore decides when it is
+// used. bolt does its own I/O, so its file is lent to it (vfs.Loan).
 type stableStore struct {
 	file  *vfs.Loan
 	name  string
 	db    *boltdb.BoltStore
-	saved voteRecord
+	saved voteRecord // the last record that is known to be durable
 }
 
 // lendToBolt lends a file to bolt, which commits a transaction by writing one of its first two pages.

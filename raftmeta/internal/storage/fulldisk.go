@@ -38,6 +38,7 @@ func (s *Stores) RetryWhileFull(write func() error) error {
 // Stable returns the StableStore for Raft, which would panic if it failed to save a term.
 func (s *Stores) Stable() raft.StableStore { return termGuard{s.State, s} }
 
+// termGuard is the StateStore, except that a failure to save the term never reaches Raft.
 type termGuard struct {
 	*StateStore
 	stores *Stores

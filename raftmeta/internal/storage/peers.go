@@ -16,11 +16,12 @@ import (
 
 const peersFile = "others"
 
-// PeerStore records the progress of other nodes, so that they can detect a rollback of their disks.
+// PeerStore records the progress of other nodes, so that they can detect a rollback of their disks. Each peer
+// is sent its own record in a report, and compares it with its directory (recovery.Local.Forgotten).
 type PeerStore struct {
 	mu       sync.Mutex
 	file     *DualCopyFile
-	progress map[id.DirectoryID]recovery.Progress
+	progress map[id.DirectoryID]recovery.Progress // ahead of file after a failed write
 }
 
 // openPeerStore treats a corrupt file as empty, since it holds none of this node's own state.

@@ -12,6 +12,11 @@ import (
 )
 
 // The operations in this file remove entries that may be committed. No Raft instance may be running.
+//
+// `cluster recover` makes one node the sole voter without consensus, so two such recoveries leave logs that
+// conflict. The node that loses has Record.Overtaken set while it waits for an operator, and Record.Discard
+// once its log is to be given up (package recovery decides). Record.Generation rises with each deliberate loss,
+// and voids what peers have recorded of this node's progress.
 
 // AcceptLossFile is created by an operator in the Raft directory. It lets one start continue without
 // the state that the node has lost.

@@ -31,12 +31,12 @@ const (
 	snapMagic   = "BNBSNAP1"
 	snapSuffix  = ".snap"
 	snapTmp     = ".tmp"
-	snapFixed   = 16 // magic, length of the JSON, its checksum
-	snapBlock   = 4096
+	snapFixed   = 16   // magic, length of the JSON, its checksum
+	snapBlock   = 4096 // a written snapshot's body begins at a multiple of this
 	snapMaxHead = 1 << 20
 	snapKeep    = 2
 
-	snapSyncEvery  = 4 << 20
+	snapSyncEvery  = 4 << 20              // bytes of a local snapshot between two syncs
 	snapPauseRatio = 2                    // ratio of pause to work
 	snapMaxPause   = 5 * time.Millisecond // writing 64 KiB takes a fraction of this
 )
@@ -51,7 +51,7 @@ type SnapshotStore struct {
 	log      *slog.Logger
 	opts     Options
 	onStored func(s snapshotInfo, received bool) error // called once the file is durable
-	seq      atomic.Uint64
+	seq      atomic.Uint64                             // makes the names of temporary files unique
 }
 
 var _ raft.SnapshotStore = (*SnapshotStore)(nil)
@@ -157,7 +157,8 @@ func (s *SnapshotStore) names() ([]string, error) {
 	return names, nil
 }
 
-// List implements raft.SnapshotStore. It returns snapshots with a valid header, newest first.
+// List implements raft.SnapshotStore. It returns snapshots with a valid header, newest first. It sets aside
+// those with a corrupt header, and requests a new snapshot.
 func (s *SnapshotStore) List() ([]*raft.SnapshotMeta, error) {
 	names, err := s.names()
 	if err != nil {
@@ -225,6 +226,9 @@ func (s *SnapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 }
 
 // snapSink writes one snapshot. It is used by one goroutine.
+//
+// The body is written to tmp first, from bodyOffset on. Close then writes the header, which has the body's size
+// and checksum, syncs the file and renames it to path.
 type snapSink struct {
 	s               *SnapshotStore
 	received        bool
@@ -234,7 +238,7 @@ type snapSink struct {
 	f               vfs.File
 	w               *vfs.Writer
 	sum             hash.Hash32
-	done            bool
+	done            bool      // f is closed, by Close or Cancel
 	unsynced        int       // bytes
 	last            time.Time // end of the last pause
 }
@@ -316,6 +320,7 @@ func (k *snapSink) Close() error {
 	return k.s.onStored(k.head.info(), k.received)
 }
 
+// finish completes and writes the header, and syncs the temporary file.
 func (k *snapSink) finish() error {
 	if k.s.opts.Describe != nil {
 		body := io.NewSectionReader(k.f, int64(k.bodyOffset), k.head.BodySize)

@@ -13,6 +13,7 @@
 //   - A snapshot is received from the leader, or else local.
 //   - The log is stale while it differs from what the running Raft instance has cached of it.
 //   - Files that are set aside are renamed or copied, and never deleted.
+//   - To reopen Raft is to replace the library's instance by another on the same Stores.
 //
 // Invariants:
 //   - Everything that Raft reads is durable and has passed a checksum.

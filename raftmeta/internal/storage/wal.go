@@ -59,6 +59,7 @@ func openWALWith(fs vfs.FS, dir string, meta types.MetaStore, segmentBytes int, 
 	} else if err != nil {
 		return nil, errors.Join(err, w.Close())
 	}
+	// The value is an index and a term. It is empty until the first checkpoint is written.
 	if len(value) == 16 {
 		l.stored = EntryID{Index: binary.BigEndian.Uint64(value), Term: binary.BigEndian.Uint64(value[8:])}
 	}
@@ -69,7 +70,12 @@ func openWALWith(fs vfs.FS, dir string, meta types.MetaStore, segmentBytes int, 
 // bad checksum. The checkpoint shows whether that batch was torn or had been acknowledged.
 const walEndFile = "end"
 
-// walLog adds a checksum to each entry of raft-wal, in the otherwise unused Extensions field.
+// walLog adds a checksum to each entry of raft-wal, in the otherwise unused Extensions field. It also keeps the
+// end checkpoint, and withholds the hidden entries.
+//
+// The checkpoint is raised after an append and lowered before a truncation. It may therefore lag, but a log
+// that ends before it has lost entries (see Stores.verify). While entries are hidden, the log appears to end
+// before them, and rejects appends.
 type walLog struct {
 	*wal.WAL
 	meta types.MetaStore
@@ -107,6 +113,7 @@ func (l *walLog) StoreLogs(es []*raft.Log) error {
 	if l.hidden.Load() != 0 {
 		return errEntryCorrupt
 	}
+	// A segment list whose commit failed may be on disk, and would hide this append after a restart.
 	if m, ok := l.meta.(*walMeta); ok {
 		if err := m.flush(); err != nil {
 			return l.report(err)
@@ -257,6 +264,7 @@ func (l *walLog) truncateHidden() error {
 	return l.StoreLogs(keep)
 }
 
+// bounds returns a log's first and last index. last is 0 if the log is empty.
 func bounds(l raft.LogStore) (first, last uint64, err error) {
 	first, err = l.FirstIndex()
 	if err != nil {

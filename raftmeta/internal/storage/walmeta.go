@@ -32,6 +32,7 @@ func (m *walMeta) Load(dir string) (st types.PersistentState, err error) {
 		}
 		m.file = nil
 	}
+	// The list is created before the first segment. An empty one in its place would make raft-wal delete them.
 	name := filepath.Join(dir, walSegmentsFile)
 	if _, err := m.fs.Stat(name); errors.Is(err, vfs.ErrNotExist) {
 		files, err := m.fs.ReadDir(dir)

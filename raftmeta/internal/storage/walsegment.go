@@ -12,6 +12,10 @@ import (
 )
 
 // walFiler works around raft-wal's handling of full disks.
+//
+// raft-wal appends to its last segment, the tail. A rotation seals a full tail, by writing an index into its
+// file, and then commits a segment list (walMeta) with a new tail. A truncation forces a seal. A sealed segment
+// whose IndexStart is 0 has no usable index.
 type walFiler struct{ types.SegmentFiler }
 
 // Create implements types.SegmentFiler.
