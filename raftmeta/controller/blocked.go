@@ -15,7 +15,7 @@ const recheckBlockedEvery = time.Second
 // up. Decide runs after every entry, so it skips them until their row, a broker or a setting changes.
 type blocked struct {
 	partitions map[id.TopicPartition]bool
-	recheckAt  time.Duration
+	recheckAt  time.Duration // when all of them are visited again; 0 means at the next Decide
 }
 
 // block moves a partition out of one of the sets that Decide visits. seen returns it there.
@@ -47,6 +47,7 @@ func (c *Controller) unblockOn(ch *state.Change) {
 	}
 }
 
+// recheckBlocked returns all blocked partitions to the sets that Decide visits, if that is due.
 func (c *Controller) recheckBlocked(now time.Duration) {
 	if now < c.blocked.recheckAt {
 		return

@@ -27,6 +27,11 @@
 // Missing heartbeats prove nothing if the leader itself was paused, which restarts the timeouts, or
 // is unreachable (see Controller.Deaf).
 //
+// Decide runs a series of steps, most of them in files of their own. A step appends its commands to out, and
+// calls at with any time at which it has more to do. c.view is the metadata after the last applied entry. A
+// command is pending from Decide until Settled. The cluster clock is a replicated time that continues across
+// terms (Controller.clock).
+//
 // A Controller is not safe for concurrent use. Parameters named now are readings of the local
 // CLOCK_BOOTTIME.
 package controller
@@ -432,7 +437,6 @@ func (c *Controller) Deaf(now time.Duration) bool {
 func (c *Controller) Decide(now time.Duration) (out []Decision, next time.Duration) {
 	c.detectPause(now)
 	next = now + DecideEvery
-	// Each step appends its commands to out, and calls at with any time at which it has more to do.
 	at := func(t time.Duration) { next = min(next, max(t, now)) }
 	c.trackFirstStart(now)
 	out = c.decideBrokers(out, now, at)

@@ -17,6 +17,8 @@ type firstStart struct {
 	deadline time.Duration // 0 until a broker is live
 }
 
+// trackFirstStart keeps the imported sessions alive, and ends the first start once every imported broker has
+// registered or the deadline has passed. In a cluster that was not adopted, the first call ends it.
 func (c *Controller) trackFirstStart(now time.Duration) {
 	f := &c.firstStart
 	if f.over {

@@ -27,6 +27,7 @@ func (c *Controller) rebalanceLeaders(now time.Duration, at func(time.Duration))
 	}
 	c.nextRebalance = now + c.Spread.Every
 	at(c.nextRebalance)
+	// For each broker, all counts the partitions that prefer it, and away has those that could move back to it.
 	all, away := map[id.BrokerID]int{}, map[id.BrokerID][]move{}
 	c.view.Topics(func(t *state.Topic) bool {
 		c.view.Partitions(t.Name, func(n int32, p *state.Partition) bool {

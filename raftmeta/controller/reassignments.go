@@ -11,6 +11,10 @@ import (
 // Once the new replicas are in sync, a reassignment completes in two steps. First, a leader outside
 // the target is replaced. The old replicas are removed only after the new leader has waited out the
 // old one's lease, because it waits only for brokers in the replica list.
+//
+// Partition.Target is the replica list after the reassignment. Ready means that the new replicas are in sync,
+// and GraceNeeded that the leader has yet to finish that wait. c.reassigning has the partitions to visit. A
+// partition leaves it while it is blocked (blocked.go) or a command about it is pending.
 
 // handOver moves a partition's leadership to a target replica.
 type handOver struct {

@@ -17,12 +17,13 @@ type sessions struct {
 	checks deadline.Queue[id.SessionID]
 }
 
+// session is the leader's record of one ZooKeeper session. It expires at lastActive plus timeout.
 type session struct {
 	id           id.SessionID
-	touched      time.Duration
+	touched      time.Duration // latest reported activity, or the last restart of the timeout
 	maybeTouched time.Duration // latest activity that its broker may have failed to report
 	timeout      time.Duration
-	attach       uint64
+	attach       uint64      // attach epoch; a reconnection raises it, which voids a pending expiry
 	broker       id.BrokerID // where its connection is; NoBroker when that process has ended
 	expiring     bool        // an expiry command is pending
 }
@@ -100,8 +101,9 @@ func (s *sessions) expirySettled(i id.SessionID, decided bool, now time.Duration
 	}
 }
 
-// expired returns the timed-out sessions in ID order, and the next deadline or 0. Expiry is
-// deferred while the broker's heartbeat is overdue, until it arrives or the broker is fenced.
+// expired returns the timed-out sessions in ID order, and the next deadline or 0. Expiry is deferred while the
+// broker's heartbeat is overdue, until it arrives or the broker is fenced. It marks the returned sessions as
+// expiring, so they are not returned again before expirySettled.
 func (s *sessions) expired(now time.Duration, overdue func(id.BrokerID) bool) (due []*session, next time.Duration) {
 	for _, i := range s.checks.TakeDue(now, len(s.rows)) {
 		r := s.rows[i]

@@ -62,6 +62,8 @@ func (c *Controller) forgetTransactionalIDs(out []Decision, now time.Duration) [
 	return append(out, c.newDecision(&statepb.Command{Level: state.TransactionsLevel, Body: body}, pendingCommand{broker: id.NoBroker}))
 }
 
+// transactionalIDExpiryMs returns the cluster-wide dynamic setting if it is a positive int32, else the static
+// one.
 func (c *Controller) transactionalIDExpiryMs() int64 {
 	if dynamic := c.view.BrokerSettings(id.NoBroker).Number(usage.TransactionExpiryKey, 0); dynamic >= 1 && dynamic < 1<<31 {
 		return int64(dynamic)

@@ -28,6 +28,7 @@ func newTransactions(v *state.View, now time.Duration) transactions {
 	return t
 }
 
+// changed schedules the timeout of a transactional ID's ongoing transaction, or cancels it if there is none.
 func (t *transactions) changed(v *state.View, name string) {
 	row, ok := v.Transaction(name)
 	if !ok || row.Phase != state.Ongoing {
