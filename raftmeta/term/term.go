@@ -61,6 +61,8 @@ type Driver[S Service] struct {
 }
 
 // Term is one term of a service.
+//
+// The lock order is Term.mu, Driver.mu, Term.in.
 type Term[S Service] struct {
 	Number id.Term
 
@@ -68,6 +70,7 @@ type Term[S Service] struct {
 	wake  chan struct{} // buffered 1: there is something to do
 	ended chan struct{}
 
+	// in is the queue of Post. It has its own lock, so that posting never waits for the service.
 	in struct {
 		sync.Mutex
 		closed bool
