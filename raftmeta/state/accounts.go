@@ -12,6 +12,10 @@ import (
 // application: the groups or transactional IDs with one usage.Pattern, the configurations of one
 // type, the deleted topics with one pattern, or a subtree of znodes. Accounts decide who is rejected
 // at a limit, before a command is proposed. They are derived and private, and Apply never reads them.
+//
+// There are two limits: max.metadata.bytes for View.ClientBytes, and zookeeper.max.bytes for View.ZnodeBytes
+// (accounts_sizes.go estimates the sizes). A pattern is what package sharing makes of a name, so that the names
+// which one application generates fall into one account.
 
 // accountsTables are written only by accountsOwner.
 type accountsTables struct {
@@ -174,7 +178,8 @@ func sizeClass(bytes int) byte { return byte(bits.LeadingZeros64(uint64(bytes)))
 // rankKey is the letter of the limit, the size class and the account's key.
 func rankKey(key string, bytes int) string { return string([]byte{key[0], sizeClass(bytes)}) + key }
 
-// largeAccounts calls fn for the largest accounts of a limit that hold at least the given bytes.
+// largeAccounts calls fn for the largest accounts of a limit that hold at least the given bytes. limit is the
+// letter that begins their keys.
 func (v *View) largeAccounts(limit string, least int, fn func(key string, bytes int)) {
 	compared := 0
 	walkKeys(v.ranking.rows, limit, func(rank string, _ *marker) bool {

@@ -8,6 +8,12 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// Proposers call these checks on their own View before they propose a command. Apply does not repeat them.
+// View.ClientBytes is the memory that counts against max.metadata.bytes, and most is that limit. An account is
+// the share of one application, and its headroom is how far it may take the total beyond the limit
+// (accounts.go). A command that adds no bytes is always admitted, apart from the writes of a consumer's
+// registration.
+
 // Full returns why c must be rejected because of max.metadata.bytes, or "". most is its static
 // value, which a dynamic one overrides, or 0 for no limit. Small applications may exceed the limit
 // if a larger one has filled it (see headroom).
@@ -31,6 +37,7 @@ func (v *View) Full(c *statepb.Command, most int) string {
 	case *statepb.Command_SetZnode:
 		path = b.SetZnode.Path
 	}
+	// A ZooKeeper-based consumer joins by writing its registration, which has the limit of group members.
 	if beyond > 0 && path != "" {
 		if p := ParsePath(path); p.Kind == PathMember {
 			return v.FullForGroup(p.Group, 0, most)
@@ -222,6 +229,7 @@ func (v *View) grows(c *statepb.Command) int {
 	case *statepb.Command_SetShareOffsets:
 		return v.growsByShares(b.SetShareOffsets)
 	case *statepb.Command_WriteSharePartition:
+		// The leader found no row, so the command creates one.
 		if b.WriteSharePartition.Began == 0 {
 			return rowSize + len(b.WriteSharePartition.Group)
 		}

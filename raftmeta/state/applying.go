@@ -26,7 +26,9 @@ type applying struct {
 	sharedZXID id.ZXID // shared by all changes of the current multi or import, or 0
 }
 
-// zxid allocates the zxid of a change that ZooKeeper clients can see.
+// zxid allocates the zxid of a change that ZooKeeper clients can see. Each call advances the counter, except
+// within a multi or an import. As in ZooKeeper, the upper 32 bits hold an epoch, which is at least the Raft
+// term.
 func (a *applying) zxid() id.ZXID {
 	if a.sharedZXID != 0 {
 		return a.sharedZXID
@@ -37,6 +39,8 @@ func (a *applying) zxid() id.ZXID {
 
 func (a *applying) changed(c Change) { a.changes = append(a.changes, c) }
 
+// refuse returns a Result with an error code. It undoes nothing. Results are replicated state (sequence), so
+// the text must be the same on every node.
 func (a *applying) refuse(code statepb.Code, format string, args ...any) *statepb.Result {
 	return &statepb.Result{Code: code, Index: uint64(a.index), Text: clip(fmt.Sprintf(format, args...), maxRefusal)}
 }

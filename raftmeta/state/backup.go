@@ -10,6 +10,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// The backup uploads the cluster to an object store in rounds. A round begins at a barrier, an entry without
+// effect whose index names the state that the round covers. The backup's state is one value in meta, which is
+// replaced whole, by compare-and-set on its Version. A cluster claims the store before it writes to it, and is
+// superseded once a later cluster has.
+
 // backupTables are written only by backupOwner.
 type backupTables struct {
 	tiers          table[*Tier]          // by topicPartitionKey

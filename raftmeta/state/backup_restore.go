@@ -14,6 +14,9 @@ import (
 // replicas then download their records, and a partition gets its leader once they report that they have
 // them. A cluster restore takes all metadata into a cluster without topics. A topic restore takes single
 // topics, with their configurations and the groups' positions in them.
+//
+// A partition with records to download has a RestoreTarget until its restore ends, and TopicRestore.Pending
+// counts those of a topic. The source is the cluster that was backed up.
 
 // restoreWaitMs is how long a restored replica waits for the other live ones. After that the
 // partition starts without them, and they catch up from its leader.
@@ -63,6 +66,7 @@ func (s *backupOwner) continueCounters(src *View, cluster bool) {
 	if ownTopic := own.ClusterID == old.ClusterID && !cluster; ownTopic && alreadyAhead {
 		return
 	}
+	// The counters jump as they do after metadata loss (resume.go).
 	next := newCounterBase(src.index, time.UnixMilli(s.wallMs))
 	s.transactionsOwner.raiseNextProducer(next.number(max(own.NextProducer, old.NextProducer)))
 	s.clusterOwner.raiseControllerEpoch(old.ControllerEpoch + leap)
@@ -189,6 +193,7 @@ func (s *backupOwner) replicaRestored(t *Topic, n int32, p Partition, by id.Brok
 		return !slices.Contains(target.done, row.Epoch)
 	}
 	live := slices.DeleteFunc(slices.Clone(p.Replicas), func(b id.BrokerID) bool { return !s.read.liveBroker(b) })
+	// The timeout is checked only here, so it takes effect with the next report of a replica.
 	if slices.ContainsFunc(live, downloading) && s.meta.ClockMs < target.doneMs+restoreWaitMs {
 		s.restoreTargets.put(key, &target)
 		return

@@ -36,6 +36,8 @@ func (s *backupOwner) allowRestoreGaps(c *statepb.AllowRestoreGaps) *statepb.Res
 	return &statepb.Result{}
 }
 
+// recordRestoreGap adds a gap, merged with those that it touches. The partition's restore must still be pending
+// (RestoreTarget), and the operator must have allowed gaps (TopicRestore.SkipCorrupt).
 func (s *backupOwner) recordRestoreGap(c *statepb.RecordRestoreGap) *statepb.Result {
 	t, _, r := s.topicsOwner.partitionByID(c.TopicId, c.Partition)
 	if r != nil {

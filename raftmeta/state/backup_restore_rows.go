@@ -85,6 +85,7 @@ func (v *View) PinnedPoints() (keys []string) {
 // retention.ms or retention.bytes ends the hold. A cluster restore sets RetentionPaused instead.
 func (v *View) RetentionHeld(topic id.TopicID) bool {
 	r, ok := v.TopicRestore(topic)
+	// The hold covers the download, and RetentionHold from the time at which the last partition finished.
 	if !ok || r.Cluster || r.Pending == 0 && v.meta.ClockMs >= r.updatedMs+RetentionHold.Milliseconds() {
 		return false
 	}

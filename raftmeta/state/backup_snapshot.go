@@ -22,6 +22,7 @@ func (v *View) BackupSnapshot() []byte {
 		asAny(&saved.restorable),
 		asAny(&saved.mirrors),
 	}
+	// open gives the copy a new, empty tree, and leaves that of v alone.
 	for _, t := range emptied {
 		t.open(0)
 	}

@@ -7,6 +7,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// A partition's leader uploads its records to object storage, and then proposes the new Tier row. The row names
+// a manifest, the object that describes the uploaded records. Retention advances the row's Start in separate
+// commands, which can overtake an upload.
+
 func (s *backupOwner) commitTiers(c *statepb.CommitTiers) *statepb.Result {
 	res := &statepb.Result{}
 	for _, item := range c.Partitions {
@@ -18,6 +22,7 @@ func (s *backupOwner) commitTiers(c *statepb.CommitTiers) *statepb.Result {
 // commitTier publishes an upload, after which replicas may delete their local copies. It is
 // compare-and-set on the leader epoch and the manifest, so that no upload replaces a later one.
 func (s *backupOwner) commitTier(c *statepb.TierCommit) *statepb.Result {
+	// A metadata recovery may have lost the row and remote.storage.enable, so the topic need not be tiered.
 	recovered := c.Recovered && s.meta.Level >= feature.TierRecovery
 	t, old, r := s.tierInEpoch(c.TopicId, c.Partition, c.LeaderEpoch, recovered)
 	switch {

@@ -57,6 +57,8 @@ func dirAssignmentsKey(b id.BrokerID, t id.TopicID, p int32) string {
 	return keyU32(uint32(b)) + string(t[:]) + keyU32(uint32(p/partitionChunk))
 }
 
+// assignReplicasToDirs replaces a broker's list of directories, and records those of the listed replicas.
+// Assignments are indexes into that list, so all earlier ones are dropped if its paths have changed.
 func (s *brokersOwner) assignReplicasToDirs(c *statepb.AssignReplicasToDirs) *statepb.Result {
 	old, ok := s.brokers.get(keyU32(uint32(c.Broker)))
 	if !ok || uint64(old.Epoch) != c.BrokerEpoch || old.Liveness != Live {
@@ -97,6 +99,7 @@ func (s *brokersOwner) assignDir(b id.BrokerID, t id.TopicID, p, dir int32) {
 		r.of = old.of
 	}
 	i := int(p % partitionChunk)
+	// Nothing changes if the replica has that directory already. A slot beyond the end means directory 0.
 	if i < len(r.of) && r.of[i] == dir || i >= len(r.of) && dir == 0 {
 		return
 	}

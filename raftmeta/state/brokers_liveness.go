@@ -25,6 +25,8 @@ func (s *brokersOwner) fenceBroker(c *statepb.FenceBroker) *statepb.Result {
 	s.envelope.endSequence(b.Epoch)
 	zx := s.zxid()
 	cause := brokerSilent
+	// Proven means that the process is known to have exited, and Left that it has shut down in order. Either
+	// spares the next partition leaders the wait for its leases.
 	if c.Proven || c.Left {
 		cause = brokerStopped
 	}

@@ -92,8 +92,9 @@ func (s *brokersOwner) newBrokerEpoch(all []*Broker) id.BrokerEpoch {
 	return epoch
 }
 
-// replaceRegistration ends the epoch of old in favor of b, which has the same ID. Unless the broker still
-// has every record that it acknowledged, its replicas no longer count as in sync.
+// replaceRegistration ends the epoch of old in favor of b, which has the same ID. Unless the broker still has
+// every record that it acknowledged, forgetReplica removes it from the ISRs and eligible sets. As a last ISR
+// member without an eligible replica it stays in the ISR, unless it has a new data directory.
 func (s *brokersOwner) replaceRegistration(old, b *Broker, c *statepb.RegisterBroker, zx id.ZXID) {
 	newDirectory := old.Directory != b.Directory
 	logsIntact := c.KeepsLog && !newDirectory

@@ -15,6 +15,7 @@ import (
 
 var errRow = errors.New("state: malformed row")
 
+// enc appends fields to b. Each method takes the field's number first.
 type enc struct{ b []byte }
 
 func (e *enc) u64(f protowire.Number, v uint64) {
@@ -76,6 +77,8 @@ func ints[T ~int32](e *enc, f protowire.Number, vs []T) {
 	e.put(f, p)
 }
 
+// dec reads the fields of one message. After next, the caller consumes the value of field num with exactly one
+// method, or calls unknown. An error ends the iteration, and stays in err. raw aliases the input.
 type dec struct {
 	b   []byte
 	num protowire.Number

@@ -13,6 +13,10 @@ import (
 // Offset commits dominate a busy log, and decoding them by reflection took a quarter of Apply's
 // time. This file is a fast path for them. Other commands and malformed input use the protobuf
 // library.
+//
+// The field numbers are those of Entry, Command, CommitOffsets and OffsetItem in statepb/state.proto. Unlike in
+// rows, signed values are plain varints. The bytes must mean what they mean to the library, so any field that
+// this file does not know falls back to it.
 
 const (
 	fieldTerm          = 6  // of Command: 1 to 6 are the numbers of the envelope

@@ -39,6 +39,8 @@ func (s *configsOwner) defineTables() {
 	s.configs.charge = s.accountsOwner.chargeConfig
 }
 
+// setConfig writes or removes a configuration, for the Kafka API or for a write of its znode. If that separates
+// or joins the sides of groups (configs_sides.go), the same command converts them.
 func (s *configsOwner) setConfig(c *statepb.SetConfig) *statepb.Result {
 	if !s.configurable(c.Type) || c.Name == "" {
 		return s.refuse(statepb.Code_INVALID, "no configuration of type %q for %q", c.Type, c.Name)
@@ -101,6 +103,8 @@ func (s *configsOwner) hasClients(user string) (has bool) {
 	return has
 }
 
+// writeConfig merges entries into an entity's configuration or, with replace, discards the others. It creates
+// the row if necessary.
 func (s *configsOwner) writeConfig(typ, name string, entries []*statepb.ConfigEntry, replace bool) *Config {
 	zx := s.zxid()
 	key := keyNames(typ, name)

@@ -24,6 +24,7 @@ func (s *State) applyBody(c *statepb.Command, session int64) *statepb.Result {
 	case *statepb.Command_Multi:
 		return s.multi(session, b.Multi)
 	case *statepb.Command_BackupBarrier:
+		// Only its index matters, which marks the start of a backup round.
 		return &statepb.Result{}
 	case *statepb.Command_Part:
 		return s.applyPart(b.Part)
@@ -192,6 +193,7 @@ func (s *State) applyBody(c *statepb.Command, session int64) *statepb.Result {
 	case *statepb.Command_ReplicasRestored:
 		return s.backupOwner.replicasRestored(b.ReplicasRestored)
 	}
+	// Only the build for upgrade tests knows a further command (level_next.go).
 	if r := s.clusterOwner.nextLevel(c); r != nil {
 		return r
 	}

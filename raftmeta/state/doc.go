@@ -34,14 +34,17 @@
 // It changes other owners' rows only through the methods that its struct lists, so those lists bound
 // what the command can write.
 //
+// Views share rows, so a command changes a copy of a row and puts that. A refusal is a Result with an error
+// code. A helper that only checks returns one, or nil to accept. A "plant" directive defines a deliberate
+// fault for the tests (docs/TESTING.md), and has no effect in a normal build.
+//
 // # Feature levels
 //
 // A node applies each entry by the rules of the cluster's feature level at that entry, so it must
 // reproduce what older builds did, faults included. Where a level has changed a rule, the older
-// behavior is a function in x_oldlevels.go whose name begins with oldLevel. At the newest level such a
-// function does nothing and returns zero values, so a reader of today's rules can skip it. Where a level
-// only adds something, the code compares with the constant that names the addition (levels.go and
-// internal/feature).
+// behavior is often a function in x_oldlevels.go whose name begins with oldLevel. At the newest level such
+// a function does nothing and returns zero values, so a reader of today's rules can skip it. Elsewhere the
+// code compares the level with a constant that names the change (levels.go and internal/feature).
 //
 // # Terms
 //
@@ -65,6 +68,7 @@
 //   - An outside write or commit comes from a client that is not one of the group's consumers. A late one
 //     comes from a consumer that has lost the partition.
 //   - Staged offsets are the pending offset commits of an open transaction.
+//   - A group's positions are its committed offsets or, in a share group, its SharePartitions.
 //   - A chunk is one row that holds the offsets, or the states, of several consecutive partitions.
 //
 // ZooKeeper-based consumers:
@@ -93,6 +97,7 @@
 //     checkpoint is a state of the source to which a failover can roll the copy back. A rewind
 //     moves records out of the copy's log to realign it with the source.
 //   - A point is a recovery point of a backup, from which a restore imports rows.
+//   - A tier is the part of a partition that is in object storage (Tier).
 //   - An Importer builds the first state of a cluster that is migrated from Kafka. Methods whose names
 //     begin with "adopt" write its rows.
 //   - Resume continues from an old state after metadata loss. Epochs and IDs then jump ("leap")

@@ -5,6 +5,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// The envelope is the part of a Command outside its body. A broker numbers its commands (Seq) within its epoch,
+// and resends them until it has their results. The epoch's sequence has the last number that was applied, and
+// retains the results after seen, which each command may advance to acknowledge them (envelope_sequences.go). A
+// number is used up even if settle refuses the command. A zero BrokerEpoch, Term or session skips its check.
+
 // CommandVersion is the version of every body's encoding.
 const CommandVersion = 1
 

@@ -7,6 +7,7 @@ import (
 
 // multi applies a ZooKeeper multi atomically, with one zxid.
 func (s *State) multi(session int64, c *statepb.Multi) *statepb.Result {
+	// The same message also carries independent requests (envelope_pipeline.go).
 	if len(c.Pipeline) > 0 && s.meta.Level >= feature.PipelinedWrites {
 		return s.pipeline(session, c.Pipeline)
 	}
@@ -27,6 +28,7 @@ func (s *State) multi(session int64, c *statepb.Multi) *statepb.Result {
 		}
 		res.Parts = append(res.Parts, r)
 	}
+	// The proposer expected the last part to fail, and so omitted the parts after it. It must plan again.
 	if c.Unfinished {
 		undo()
 		return s.refuse(statepb.Code_STALE, "part %d of the transaction was taken to fail, and does not", len(c.Parts)-1)

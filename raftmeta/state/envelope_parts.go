@@ -49,6 +49,7 @@ func (s *State) applyPart(p *statepb.Part) *statepb.Result {
 	if p.Number == 0 {
 		s.forgetParts()
 	}
+	// The buffer holds parts 0 to n-1 of one command, and accepts only part n of the same.
 	before, ok := s.parts.get(keyU32(p.Number - 1))
 	if p.Number != uint32(s.parts.size()) || ok && before.command != p.Command {
 		return s.refuse(statepb.Code_OUT_OF_ORDER_SEQUENCE, "part %d of a command has come without those before it",

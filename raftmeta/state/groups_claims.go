@@ -16,12 +16,14 @@ func (s *groupsOwner) claimOwner(session int64, c *statepb.ClaimOwner) *statepb.
 	if c.GroupVersion != 0 && (!exists || g.Version != c.GroupVersion) {
 		return s.refuse(statepb.Code_STALE, "group %s has changed", c.Group)
 	}
+	// A persistent owner znode is left for lag monitors, and takes no partition from a member.
 	byConsumer := c.Ephemeral || oldLevelCountsPersistentZnodes(s.meta.Level)
 	if exists && byConsumer && !s.separate(c.Group) {
 		if r := s.checkHolder(c); r != nil {
 			return r
 		}
 	}
+	// If the coordinator assigns the group, the partition must be in the consumer's MemberView.
 	if r := s.checkViewClaim(session, c); r != nil {
 		return r
 	}

@@ -11,6 +11,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// The coordinator publishes a generation as the group's Legacy row, and completes it when the rebalance has
+// ended. Members then read the row's Members and Topics in place of the live znodes, unless it is Withdrawn.
+// ZooKeeper-based consumers rebalance only when a watch fires, so this file also decides which paths change for
+// them. Here all members share one view. groups_memberviews.go gives each its own.
+
 // placeholderOwner is the ephemeral owner of placeholder registrations. No session or broker has
 // it.
 const placeholderOwner = brokerEphemeral | 1<<40
@@ -119,8 +124,9 @@ func sameShown(a, b *Shown) bool {
 	return was.Key() == is.Key()
 }
 
-// topicWatchesNotifyAll reports whether a watch on a topic or on the topic list fires for every
-// member. All members must rebalance, including those that read none of the changed topics.
+// topicWatchesNotifyAll reports whether a watch on a topic or on the topic list fires for every member. All
+// members must rebalance, including those that read none of the changed topics. listTells means that each
+// member with a topic filter reads a topic that was created or deleted.
 func (g *Legacy) topicWatchesNotifyAll(old *Legacy, listTells bool) bool {
 	listFires := listTells && old.AllZxid != g.AllZxid
 	topicFires := func(s Subscription) bool {

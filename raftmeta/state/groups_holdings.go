@@ -32,6 +32,7 @@ func (v *View) Holding(group, topic string, partition int32) (h Holding) {
 	}
 	row, _ := v.Legacy(group)
 	h.Owner = v.newestOwner(group, topic, partition)
+	// pykafka on Python 3 names the directory of its claims b'topic'.
 	h.Reserved = cmp.Or(row.Reservation(topic, partition), row.Reservation("b'"+topic+"'", partition))
 	if h.Owner != nil {
 		h.Consumer = v.consumerOf(group, h.Owner)
@@ -187,6 +188,7 @@ func (v *View) GivesUp(group, host, topic string, partition int32) bool {
 		return false
 	}
 	g, ok := v.Legacy(group)
+	// A rebalance is in progress only while members are shown a generation that is not complete.
 	if !ok || g.Number == 0 || g.Withdrawn || g.Complete {
 		return false
 	}

@@ -43,8 +43,9 @@ func (p GroupProtocol) eachTopic(fn func(name []byte)) (prefix []byte) {
 	return p.Metadata[:len(p.Metadata)-len(rest)]
 }
 
-// mayConsume is false only if no Kafka-protocol member subscribes to a topic. It runs for every
-// partition that a ZooKeeper-based consumer reads.
+// mayConsume is false only if no Kafka-protocol member subscribes to a topic. It runs for every partition that
+// a ZooKeeper-based consumer reads. A share or streams group, a regular expression and malformed metadata all
+// count as a subscription.
 func (g *Group) mayConsume(topic string) bool {
 	if g.Share || g.Streams != nil {
 		return true

@@ -10,7 +10,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// putGroup replaces a group's Kafka-protocol state, compare-and-set on the group's version.
+// putGroup replaces a group's Kafka-protocol state, compare-and-set on the group's version. The coordinator
+// decides members and assignments, on a View that may be outdated. GroupVersion is the Group.Version that it
+// saw, or 0 if it saw no row.
 func (s *groupsOwner) putGroup(c *statepb.PutGroup) *statepb.Result {
 	if why := ValidGroupID(c.Group); why != "" {
 		return s.refuse(statepb.Code_INVALID, "%s", why)

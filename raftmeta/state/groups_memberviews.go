@@ -11,6 +11,10 @@ import (
 
 // The coordinator can assign the partitions of ZooKeeper-based consumers by giving each a MemberView. It
 // plans on a state that may be outdated, so the checks here keep every partition to one holder.
+//
+// A member holds the Assigned and Revoking partitions of its view, and owns those whose owner znode its session
+// has created. A command applies only at the Legacy.Number and Revision that it was planned on. With Next it
+// starts a generation, and without it changes views within the current one.
 
 // publishViews changes some members' views, and optionally starts a generation with them.
 func (s *groupsOwner) publishViews(c *statepb.PublishViews) *statepb.Result {
@@ -38,6 +42,7 @@ func (s *groupsOwner) publishViews(c *statepb.PublishViews) *statepb.Result {
 		if m.Rebalances && views[m.Id].Progress == RebalanceFailing { // its next attempts may succeed
 			views[m.Id].Progress = RebalanceUnfinished
 		}
+		// Notified fires the member's watch on the member list. A new topic makes it rebalance without that.
 		if m.Rebalances && !m.SeesNewTopic {
 			views[m.Id].Notified = zx
 		}

@@ -77,6 +77,9 @@ func (s *groupsOwner) unmark(group, topic string, partition int32) {
 
 // isRecreated reports whether a consumer's commit of a partition can only be a position in a deleted topic
 // of the same name.
+//
+// That requires a deletion that the generation still shows or has marked, a JVM consumer that was registered
+// before it, and no Kafka-protocol member that may hold the partition.
 func (t *tables) isRecreated(group, topic string, partition int32, who holders) bool {
 	g, published := t.legacies.get(group)
 	if !published || who.level < GroupFactsLevel {

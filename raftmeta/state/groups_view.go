@@ -152,6 +152,7 @@ func (v *View) Generation(s id.SessionID, group string) *Legacy {
 	if !ok || g.Number == 0 || g.Withdrawn {
 		return nil
 	}
+	// A member that the generation does not list yet sees it too, if its library is known.
 	if member, ok := v.MemberOf(s, group); !ok || g.Shows(member) == nil && v.MemberDialect(s, group) == DialectUnknown {
 		return nil
 	}

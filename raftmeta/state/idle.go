@@ -28,6 +28,7 @@ func (v *View) GroupIdle(name string, idleMs int64) bool {
 	}
 	sinceMs := v.ClockMs() - idleMs
 	idle := g.EmptySinceMs <= sinceMs
+	// The cluster clock began at 0 with the import, so an imported offset has its age only by the wall clock.
 	emptySinceImport := g.EmptySinceMs < 0
 	v.Offsets(name, func(_ string, o *Offset) bool {
 		idle = idle && (o.CommittedMs <= sinceMs || emptySinceImport && v.OffsetAgeMs(o) >= idleMs)

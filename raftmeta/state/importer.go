@@ -214,7 +214,8 @@ func (im *Importer) Finish() *State {
 // KeptLeadersLevel is the feature level from which an imported partition keeps its leader.
 const KeptLeadersLevel = release06Level
 
-// AwaitsFirstStart reports whether the broker was imported with its logs and has never registered.
+// AwaitsFirstStart reports whether the broker was imported with its logs and has never registered. An import
+// gives it epoch 1, the index of the imported state, and no nonce.
 func (b *Broker) AwaitsFirstStart() bool {
 	return b.Epoch == 1 && b.Nonce == "" && b.Liveness == Fenced && b.Directory != ""
 }

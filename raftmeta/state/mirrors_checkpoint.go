@@ -22,6 +22,7 @@ func checkpointTopic(c *statepb.MirrorCheckpoint, name string) *statepb.Checkpoi
 func (t *Topic) InCheckpoint(c *statepb.MirrorCheckpoint, partition int32) *statepb.CheckpointPartition {
 	_, other := slices.BinarySearch(c.GetOtherTopics(), t.Name)
 	switch entry := checkpointTopic(c, t.Name); {
+	// OtherTopics existed at the checkpoint but are not covered. An entry with another ID is of another topic.
 	case c == nil || other || entry != nil && string(entry.TopicId) != string(t.ID[:]):
 		return nil
 	case int(partition) < len(entry.GetPartitions()):
@@ -38,6 +39,8 @@ func (t *tables) failingOver(topic *Topic) bool {
 	return ok && m.FailingOver(topic.Name)
 }
 
+// setMirrorCheckpoint stores the mirror's latest checkpoint. With Failover it instead starts a failover to the
+// given one, or cancels the failover if none is given.
 func (s *mirrorsOwner) setMirrorCheckpoint(c *statepb.SetMirrorCheckpoint) *statepb.Result {
 	old, r := s.mirror(c.Mirror)
 	if r != nil {

@@ -9,6 +9,13 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// A topic is read-only while Topic.Mirror names a mirror, and a promotion ends that. Meanwhile its leaders
+// store the source's batches, so leader epochs, producer IDs and the coordinator epoch are raised to keep up
+// with the source's. A failback is a mirror in the reverse direction, onto a cluster that still has the topics.
+//
+// A rewind takes two steps. requestRewind, or a failback, sets Partition.RewindPending. The leader then
+// truncates its log and proposes completeRewind. During a failover it may do so without the flag.
+
 const (
 	// PromotionEpochMargin keeps the leader epochs of a promoted topic apart from those that its
 	// former source may still reach.

@@ -5,6 +5,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// A mirror copies the source's group offsets for the topics that it fills. It writes only to groups without
+// members here, and marks its offsets with mirrorCommitter, to tell them from local commits.
+
 const (
 	// mirrorCommitter is Offset.By of a mirrored offset. No client has this name: it has no '@' and
 	// is no znode name.
@@ -54,11 +57,13 @@ func (t *tables) replacesOffset(c *statepb.MirrorOffsets, topic *Topic, item *st
 	offset := id.Offset(item.Offset)
 	if c.Share {
 		old, ok := t.shares.get(sharePartitionKey(c.Group, topic.ID, item.Partition))
+		// A negative leader epoch means that no partition leader here has written the row since it was reset.
 		return !ok || offset > old.Start || offset < old.Start && old.LeaderEpoch < 0
 	}
 	old, ok := t.replacedBy(c.From, c.Group, item, at)
 	switch {
 	case !ok || old.Mzxid < topic.MirroredAt:
+		// An offset from before the topic became mirrored, as in a failback, is no progress made since.
 		return true
 	case old.By == mirrorCommitter:
 		if inZnode := old.Origin == FromZnode && t.sidesSeparate(c.Group, at.Level); inZnode { // it has no metadata, and never expires
@@ -66,6 +71,7 @@ func (t *tables) replacesOffset(c *statepb.MirrorOffsets, topic *Topic, item *st
 		}
 		return offset != old.Offset || item.Metadata != old.Metadata || at.ClockMs-old.CommittedMs > mirrorRefreshMs
 	}
+	// A local consumer wrote old. It is only advanced, and only once that consumer has stopped committing.
 	return offset > old.Offset && at.ClockMs-old.CommittedMs > localCommitMs
 }
 

@@ -81,7 +81,12 @@ func (s *offsetsOwner) putOffset(g, topic string, o *Offset, zx id.ZXID) {
 	s.putOffsets(g, topic, []*Offset{o}, zx)
 }
 
-// putOffsets stores offsets of one chunk.
+// putOffsets stores offsets of one chunk. It completes the given rows and keeps them, so the caller must pass
+// new ones. A new row inherits what must outlast the one that it replaces: the stores and the last Kafka commit
+// (offsets_stores.go), and the last outside write (offsets_outside.go).
+//
+// The offset's znode then has one of four outcomes, in this order: the existing one is updated, the offset
+// stays without one, a stored znode at its path is taken over, or a new one is created.
 func (s *offsetsOwner) putOffsets(g, topic string, news []*Offset, zx id.ZXID) {
 	if s.separate(g) {
 		news = s.putZooKeeperSide(g, topic, news, zx)

@@ -86,12 +86,14 @@ func (s *offsetsOwner) offsetRow(c *statepb.CommitOffsets, it *statepb.OffsetIte
 	}
 }
 
-// isZnodeCommit reports whether c is an OffsetCommit v0, which Kafka writes to the offset znodes.
-// Direct writes of those znodes are not commits: see offsets_znodes.go.
+// isZnodeCommit reports whether c goes to the offset znodes, as Kafka's OffsetCommit v0 does. The coordinator's
+// start offsets for new partitions, and a mirror's copies of offsets in ZooKeeper, have that origin too. Direct
+// writes of those znodes are not commits: see offsets_znodes.go.
 func isZnodeCommit(c *statepb.CommitOffsets) bool { return c.From == statepb.OffsetOrigin_ORIGIN_ZNODE }
 
-// namesNoMember reports whether c has no member ID, instance ID or generation. It then comes from a
-// tool, a consumer with manual assignment, a ZooKeeper-based consumer or a producer before KIP-447.
+// namesNoMember reports whether c has no member ID, instance ID or generation. It then comes from a tool, a
+// consumer with manual assignment, a ZooKeeper-based consumer or a producer before KIP-447, or from the cluster
+// itself: the coordinator or a mirror.
 func namesNoMember(c *statepb.CommitOffsets) bool {
 	return c.Generation < 0 && c.Member == "" && c.Instance == ""
 }

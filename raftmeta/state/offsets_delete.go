@@ -7,6 +7,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// dropOffset removes an offset, if it exists, from both of its stores. deleteKafkaOffset would keep the copy in
+// ZooKeeper.
 func (s *offsetsOwner) dropOffset(g, topic string, p int32, zx id.ZXID) {
 	o, ok := s.read.offset(g, topic, p)
 	if !ok {
@@ -64,6 +66,7 @@ func (s *offsetsOwner) dropOffsets(g, topic string, zx id.ZXID) {
 	} else if len(chunks) > 0 {
 		s.groupsOwner.noteOffsetsWithoutZnodes(g)
 	}
+	// With separate sides the directory belongs to the ZooKeeper side, which keeps it.
 	if z, ok := s.read.znodes.get(znodeKey(dir)); ok && z.Stat.Children == 0 && len(chunks) > 0 && !s.separate(g) {
 		s.znodesOwner.removeNode(dir, zx)
 	}

@@ -33,6 +33,8 @@ func (s *offsetsOwner) keepImportedStat(group, topic string, o Offset) {
 	}
 }
 
+// importShare restores a share group's progress in a new state epoch. If the restored log is partial, or ends
+// before the group's start offset, the delivery states are dropped.
 func (s *offsetsOwner) importShare(group string, t *statepb.RestoredTopic, p SharePartition) {
 	if int(p.Partition) >= len(t.Partitions) {
 		return // a former share group kept the row from a larger topic with the same ID

@@ -7,7 +7,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// lowerOffsets keeps groups from skipping the records that will take the offsets of lost ones.
+// lowerOffsets keeps groups from skipping the records that will take the offsets of lost ones. A partition's
+// leader proposes it with its log end, and every position beyond that moves back to it. A share partition gets
+// a new state epoch (Began), so that writes based on the old row are refused.
 func (s *offsetsOwner) lowerOffsets(c *statepb.LowerOffsets) *statepb.Result {
 	t, p, r := s.topicsOwner.partitionByID(c.TopicId, c.Partition)
 	if r != nil {

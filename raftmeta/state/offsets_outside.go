@@ -74,17 +74,21 @@ func (w *outsideWrite) isConflict(clockMs int64) bool {
 	return w != nil && w.inARow >= conflictThreshold && w.isRecent(clockMs)
 }
 
-// trackOutsideWrite carries the record of an outside write from old to the row that replaces it.
+// trackOutsideWrite carries the record of an outside write from old to the row that replaces it. A new commit
+// has no stores yet, and has outside set only if it is an outside write itself. The first Kafka commit of
+// another offset after such a write counts as its replacement.
 func (s *offsetsOwner) trackOutsideWrite(group, topic string, o, old *Offset) {
 	last := old.outside
 	isCommit := o.stores == 0 && o.By != mirrorCommitter // and not lowered, restored or mirrored
 	switch {
 	case last == nil || !isCommit:
 	case o.outside != nil:
+		// The next outside write continues the count.
 		o.outside.inARow = last.inARow
 		o.outside.lastMs = last.lastMs
 	case o.Origin == FromZnode: // a member's write
 	case last.replaced || o.Offset == last.offset:
+		// The write was already counted, or this commit agrees with it.
 		o.outside = last
 	default:
 		o.outside = &outsideWrite{offset: last.offset, replaced: true, inARow: 1, lastMs: s.meta.ClockMs}

@@ -19,8 +19,9 @@ const purgeStep = 4000
 // purgedGroupCost is what a group's znodes add to a step, in offsets.
 const purgedGroupCost = 16
 
-// purge marks the name of a deleted topic that has offsets. Its fields are zero unless an undelete is
-// being prepared. The offsets are then exactly those of the first groups of that DeletedTopic.
+// purge marks the name of a deleted topic that has offsets. Its fields are zero unless an undelete is being
+// prepared. The offsets are then exactly those of the first groups of that DeletedTopic. undelete is its ID,
+// groups counts those that are restored, and the purge waits until heldUntilMs (topics_undelete_steps.go).
 type purge struct {
 	undelete    id.TopicID
 	groups      int

@@ -18,7 +18,8 @@ const (
 	FromKafka
 )
 
-// Offset is a group's committed offset of one partition.
+// Offset is a group's committed offset of one partition. If the group's sides are shared, the one row is both
+// what OffsetFetch returns and the offset's znode, whose Stat is in the fields from Czxid to Version.
 type Offset struct {
 	Partition    int32
 	Offset       id.Offset
@@ -32,12 +33,12 @@ type Offset struct {
 	Czxid, Mzxid id.ZXID
 	Ctime, Mtime int64
 	Version      int32
-	spelling     string    // the znode's data, if that is not the shortest form of Offset ("007")
-	LoweredFrom  id.Offset // the value that LowerOffsets replaced; 0 after the next commit
-	stores       offsetStores
-	kafkaCommit  *Offset // the last commit through the Kafka API, if a znode write has replaced it
-	znodeDeleted bool    // until the next commit, only the Kafka API shows the offset
-	outside      *outsideWrite
+	spelling     string        // the znode's data, if that is not the shortest form of Offset ("007")
+	LoweredFrom  id.Offset     // the value that LowerOffsets replaced; 0 after the next commit
+	stores       offsetStores  // where Kafka would keep it (offsets_stores.go)
+	kafkaCommit  *Offset       // the last commit through the Kafka API, if a znode write has replaced it
+	znodeDeleted bool          // until the next commit, only the Kafka API shows the offset
+	outside      *outsideWrite // the last znode write of a non-member, or nil (offsets_outside.go)
 }
 
 // loweredTo returns the offset after the records from end on were lost.
@@ -131,6 +132,7 @@ func (o *Offset) decode(d *dec) {
 	}
 }
 
+// offsetChunk is the number of consecutive partitions whose offsets share a row of the table.
 const offsetChunk = 16
 
 // offsets is one chunk of a (group, topic): set slots in ascending partition order.

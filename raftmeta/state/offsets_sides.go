@@ -10,6 +10,10 @@ import (
 // This file converts a group's offsets when its sides are separated or joined (see configs_sides.go). Shared
 // sides have one row for each partition. Separate ones have a stored znode for ZooKeeper, and a row without
 // a znode for Kafka. Neither conversion moves a side forward, unless the operator chooses that.
+//
+// A shared row has one value, but remembers where the sides differed. kafkaCommit is the last Kafka commit, if
+// a znode write has replaced it. outside is the last znode write of a client that is not a member. In this file
+// an offsetStores set also names sides: inZooKeeper and inKafka.
 
 // zooKeeperSide returns a shared offset as the ZooKeeper side continues with it: no further than the last
 // write of a client outside the group, which Kafka would have kept.

@@ -68,7 +68,8 @@ func (s *offsetsOwner) keepCommitDetails(o, old *Offset) {
 	}
 }
 
-// keepKafkaCommit remembers what __consumer_offsets would still hold after a write to ZooKeeper.
+// keepKafkaCommit remembers what __consumer_offsets would still hold after a write to ZooKeeper. o is the new
+// row, and replaced has the stores of old.
 func (s *offsetsOwner) keepKafkaCommit(o, old *Offset, replaced offsetStores) {
 	if s.oldLevelKeepsOneValue() {
 		return

@@ -13,6 +13,9 @@ import (
 // is a decimal number it is a committed offset. With any other data it is a stored znode, and the
 // group has no offset in ZooKeeper. Its Stat carries over between the two. A stored znode holds a
 // number only after deleteKafkaOffset.
+//
+// This file has the ZooKeeper requests on such paths, for groups with shared sides. With separate sides they
+// are ordinary stored znodes (offsets_separate.go).
 
 // maxOffsetDigits bounds the data that counts as a number, including its sign and leading zeros.
 const maxOffsetDigits = 64
@@ -82,6 +85,7 @@ func (s *offsetsOwner) committer(session int64, group string) string {
 // writeOffsetZnode creates or overwrites the znode. The caller has checked the version.
 func (s *offsetsOwner) writeOffsetZnode(session int64, p Path, c *statepb.SetZnode) *statepb.Result {
 	by := s.committer(session, p.Group)
+	// A late write is dropped, but reported as a success (offsets_commits_holders.go).
 	if old, late := s.lateWrite(session, by, p); late && s.mayHaveOwned(session, p.Group) {
 		return &statepb.Result{Zxid: int64(s.meta.ZXID), Path: c.Path, Stat: offsetStat(old),
 			Text: fmt.Sprintf("%s: %s has lost the partition and others have committed since: not applied", c.Path, by)}

@@ -126,10 +126,10 @@ const (
 type Path struct {
 	Kind             PathKind
 	Group, Topic     string
-	Name             string // last part: member id, owner name, broker id, config name
-	Type             string // of a config
-	Partition        int32  // of an offset, or of a partition below a topic; -1: none
-	Rest             []string
+	Name             string   // last part: member id, owner name, broker id, config name
+	Type             string   // of a config
+	Partition        int32    // of an offset, or of a partition below a topic; -1: none
+	Rest             []string // of PathTopic: the names below the topic's znode
 	PartitionIsValid bool
 }
 

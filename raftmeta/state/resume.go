@@ -37,7 +37,10 @@ func newCounterBase(known id.Index, now time.Time) counterBase {
 	return counterBase(max(int64(known>>counterShift)+leap+1, min(seconds, math.MaxInt32/2)))
 }
 
+// epoch returns the value at which an epoch continues, whose last known one is old.
 func (f counterBase) epoch(old int32) int32 { return max(old+leap, int32(f)) }
+
+// number is epoch for the fast counters: log indexes, producer IDs and session IDs.
 func (f counterBase) number(old int64) int64 {
 	return max(old+leap<<counterShift, int64(f)<<counterShift)
 }
@@ -60,8 +63,9 @@ func (r Recoveries) Rivals(other Recoveries) bool { return r.Overtaken(other) ||
 // shows it: elections after the last backup may have raised the first epoch.
 func Leapt(from, to id.LeaderEpoch) bool { return to-from >= leap/2 }
 
-// Awaited reports whether a broker has not registered since metadata was lost. Its disk may have
-// what no other has, until an operator unregisters it.
+// Awaited reports whether a broker has not registered since metadata was lost. Its disk may have what no other
+// has, until an operator unregisters it. A broker epoch follows the log index of its registration, so one that
+// is a whole leap behind predates the loss.
 func (v *View) Awaited(b id.BrokerID) bool {
 	row, ok := v.Broker(b)
 	return ok && row.Liveness != Unregistered && v.index >= id.Index(row.Epoch)+IndexLeap

@@ -113,6 +113,8 @@ func (s *State) Apply(index id.Index, term id.Term, data []byte) Applied {
 	return Applied{View: s.view, Changes: s.changes, Settled: settled}
 }
 
+// freeze returns a View of the current rows. It clones only the tables that have changed since the last call,
+// and shares the others with the previous View.
 func (s *State) freeze() *View {
 	for i, t := range s.written {
 		t.show(s.shown[i].anyTable)

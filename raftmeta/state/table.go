@@ -14,6 +14,9 @@ type row interface {
 }
 
 // table is a copy-on-write B-tree of rows. A State's tables are mutable, and a View's are not.
+//
+// put and del keep everything that is derived from the rows current: weight, counted, the index, the state hash
+// and, through charge, the memory accounts (accounts.go). The owner's defineTables installs the functions.
 type table[R row] struct {
 	rows    *tree[R]
 	id      byte
@@ -50,7 +53,7 @@ type rowOf[T any] interface {
 	row
 }
 
-// storedTable is a table as an anyTable.
+// storedTable is a table as an anyTable. It is a separate type to keep the methods of table few (see tree).
 type storedTable[T any, R rowOf[T]] table[R]
 
 func asAny[T any, R rowOf[T]](t *table[R]) anyTable { return (*storedTable[T, R])(t) }

@@ -109,7 +109,8 @@ func (s *topicsOwner) partitionByID(topic []byte, n int32) (*Topic, *Partition, 
 	return t, p, nil
 }
 
-// putPartition replaces a partition's row: its epoch and its state znode's version go up by one.
+// putPartition replaces a partition's row: its epoch and its state znode's version go up by one. It modifies
+// and keeps p, which must be a copy. The state znode is /brokers/topics/<topic>/partitions/<n>/state.
 func (s *topicsOwner) putPartition(t *Topic, n int32, p *Partition, zx id.ZXID) {
 	p.Epoch++
 	if (p.Unclean || p.Unsure) && s.meta.Level >= feature.ElectionRecords {

@@ -33,11 +33,13 @@ func (s *topicsOwner) createTopic(c *statepb.CreateTopic) *statepb.Result {
 		return s.refuse(statepb.Code_INVALID, "topic id %s is in use", t.ID)
 	}
 	s.offsetsOwner.finishPurge(c.Name)
+	// ZooKeeper-based tools write a topic's configuration before they create it.
 	if !c.KeepConfig || !s.read.hasConfig("topics", c.Name) {
 		s.configsOwner.writeConfig("topics", c.Name, c.Configs, true)
 	}
 	zx := s.zxid()
 	t.Stat = s.newStat(zx, 0)
+	// The topic's znode has one child, "partitions".
 	t.Stat.Creates, t.Stat.Children, t.Stat.Pzxid = 1, 1, zx
 	s.addPartitions(t, c.Assignments, zx)
 	if hasZnodes(t.Name, s.meta.Level) {
@@ -136,12 +138,14 @@ func (s *topicsOwner) createPartitions(c *statepb.CreatePartitions) *statepb.Res
 	if !ok {
 		return s.refuse(statepb.Code_UNKNOWN_TOPIC, "topic %s does not exist", c.Name)
 	}
+	// Only its mirror may add partitions to a mirrored topic.
 	if old.Mirror != c.Mirror {
 		return s.refuse(statepb.Code_TOPIC_MIRRORED, "%s", old.ReadOnlyReason())
 	}
 	if old.Partitions != c.From {
 		return s.refuse(statepb.Code_STALE, "topic %s has %d partitions, not %d", c.Name, old.Partitions, c.From)
 	}
+	// A conditional write of the topic's znode names the version that it is to get.
 	if c.NextVersion != 0 && c.NextVersion != old.Stat.Version+1 {
 		return s.refuse(statepb.Code_STALE, "the znode of topic %s is at version %d", c.Name, old.Stat.Version)
 	}

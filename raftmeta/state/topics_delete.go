@@ -10,6 +10,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// A deletion removes the topic from the live tables at once, and leaves up to two rows. A DeletedTopic in
+// restorable has what an undelete needs, until the delete delay ends and the deletion becomes final. A
+// tombstone in deleted has only the ID, and tells a returning broker that the topic was deleted and not lost.
+
 // maxDeleted is how many deleted topics are remembered.
 const maxDeleted = 10_000
 
@@ -131,7 +135,8 @@ func (s *topicsOwner) expireDeletedTopics() {
 	}
 }
 
-// forgetDeletedTopics skips a topic whose undelete is under way.
+// forgetDeletedTopics makes deletions final before their delay ends. With Group it only drops that group's
+// saved positions. It skips a topic whose undelete is under way.
 func (s *topicsOwner) forgetDeletedTopics(c *statepb.ForgetDeletedTopics) *statepb.Result {
 	for _, topicID := range c.TopicIds {
 		old := s.read.deletedTopic(topicID)

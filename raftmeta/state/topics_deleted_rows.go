@@ -9,7 +9,7 @@ import (
 // DeletedTopic is a topic within its delete delay. Brokers keep its logs while this row exists.
 type DeletedTopic struct {
 	Topic     Topic
-	DeletedMs int64 // wall clock; only shown
+	DeletedMs int64 // wall clock
 	ExpiresMs int64 // cluster clock
 
 	partitions partitions // all of them; the ISRs name the brokers that still have the records

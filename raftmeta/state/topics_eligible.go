@@ -97,6 +97,7 @@ func (s *topicsOwner) forgetReplica(b id.BrokerID, zx id.ZXID, replaced bool) {
 			s.putPartition(t, n, &p, zx)
 			return
 		case inSync, !slices.Contains(old.Eligible, b):
+			// b stays in the ISR with nothing to record, or was neither in sync nor eligible.
 			return
 		}
 		if s.needsEligible(t.Name, &p) {

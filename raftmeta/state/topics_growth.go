@@ -8,6 +8,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// Converting records from old message formats makes a log larger. A partition's growth records by how many
+// bytes, in steps by offset (package conversion), so that retention.bytes need not count them. RecordGrowth
+// either adds the growth of a newly mirrored range, or states the whole known growth, of which the maximum with
+// the stored one is kept.
+
 // GrowthLevel enables Partition.Growth, Topic.ScaledLimit and the command RecordGrowth.
 const GrowthLevel = release09Level
 

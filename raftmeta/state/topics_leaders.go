@@ -46,6 +46,8 @@ func (s *topicsOwner) alterPartition(c *statepb.AlterPartition) *statepb.Result 
 	if !slices.Contains(isr, p.Leader) {
 		return s.refuse(statepb.Code_INVALID, "%s-%d: the ISR lacks its leader", t.Name, c.Partition)
 	}
+	// The leader also reports its progress. Waited: the leases of its predecessors have expired. Begun: it has
+	// compared its log with the other replicas. Alone: it is about to commit without the eligible replicas.
 	if c.Waited {
 		p.GraceNeeded = false
 	}
@@ -118,6 +120,7 @@ func (s *topicsOwner) setLeader(p *Partition, to id.BrokerID, resigned bool) {
 	if p.Leader != id.NoBroker && !resigned {
 		p.GraceNeeded = true
 	}
+	// If the new leader is only eligible, it becomes the whole ISR.
 	p.promote(to)
 	p.Leader = to
 	if s.oldLevelForgetsUncleanElections() {

@@ -51,6 +51,7 @@ func (s *topicsOwner) recordLoss(c *statepb.RecordLoss) *statepb.Result {
 	return &statepb.Result{Zxid: int64(zx)}
 }
 
+// acceptLoss clears a partition's Loss for an operator, who must name exactly the recorded range.
 func (s *topicsOwner) acceptLoss(c *statepb.AcceptLoss) *statepb.Result {
 	t, old, r := s.partitionByID(c.TopicId, c.Partition)
 	switch {

@@ -28,6 +28,9 @@ func (s *topicsOwner) reassignPartitions(c *statepb.ReassignPartitions) *statepb
 	return res
 }
 
+// reassign sets a partition's target, and an empty one returns to the replicas from before the reassignment. It
+// drops no replica: Replicas becomes the target followed by Removing. A replica that an earlier target added
+// and this one lacks is thus in both Adding and Removing, until the controller completes the reassignment.
 func (s *topicsOwner) reassign(c *statepb.Reassignment) (*Topic, *statepb.Result) {
 	t, old, r := s.partitionByID(c.TopicId, c.Partition)
 	if r != nil {

@@ -8,6 +8,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// During its delete delay, a topic's rows are in a DeletedTopic (topics_delete.go), and brokers keep its logs.
+// The ISRs in that row are kept current, so that an undelete elects only replicas that still have the records.
+// An undelete with many offsets restores them in earlier entries, and preparation returns how far those have
+// come (topics_undelete_steps.go).
+
 func (s *topicsOwner) refuseExpired(topicID []byte) *statepb.Result {
 	return s.refuse(statepb.Code_UNKNOWN_TOPIC, "topic ID %x is not deleted, or its delete delay has passed", topicID)
 }
@@ -125,6 +130,7 @@ func (s *topicsOwner) releaseDeletedReplicas(c *statepb.ReleaseDeletedReplicas) 
 // forgetDeletedReplicas is forgetReplica for restorable topics.
 func (s *topicsOwner) forgetDeletedReplicas(b id.BrokerID, replaced bool) {
 	s.changeDeletedPartitions(func(p *Partition) {
+		// The last ISR member stays although it has lost writes, and the next leader compares logs.
 		if !replaced && slices.Equal(p.ISR, []id.BrokerID{b}) {
 			p.Unsure = p.Unsure || len(p.Replicas) > 1
 		} else {

@@ -34,6 +34,7 @@ func (s *topicsOwner) prepareUndelete(c *statepb.UndeleteTopic) *statepb.Result 
 	}
 	name, zx := d.Topic.Name, s.zxid()
 	next, begun := s.read.preparation(d)
+	// Offsets of a deleted topic of this name remain, and must go before any are restored.
 	if !begun && s.read.purging(name) {
 		s.offsetsOwner.purgeSome(name, zx)
 		return &statepb.Result{Zxid: int64(zx), Value: int64(len(d.groups))}

@@ -5,6 +5,11 @@ import (
 	"slices"
 )
 
+// This file adapts transactions to a state that does not follow from the log: after metadata loss (resume.go),
+// and in an import from Kafka. A decided transaction has MarkersMissing until each of its partitions has a
+// marker with the producer in Marker. hadOwnEpoch means that its end bumped the epoch, so that its records,
+// which carry Former, can be told from those of the producer's next transaction.
+
 // abortOutdated turns into aborts the pending markers that could end a later transaction.
 func (s *transactionsOwner) abortOutdated(before *View) {
 	before.Transactions(func(old *Transaction) bool {

@@ -65,6 +65,8 @@ func (s *znodesOwner) deriveZnodes() error {
 			err = fmt.Errorf("%w: a znode's key without a parent", ErrSnapshot)
 			return false
 		}
+		// The index has container and TTL znodes, whose owners are negative, and the znodes of sessions. An
+		// imported session can have any ID. /controller has an owner in the brokers' range, and is left out.
 		if o := z.Stat.EphemeralOwner; o < 0 || o >= firstSession && o < brokerEphemeral || o != 0 && s.hasSession(o) {
 			s.ephemerals.put(ephemeralKey(o, path), &marker{})
 		}

@@ -2,6 +2,9 @@ package state
 
 import "strings"
 
+// The claims table indexes owner znodes by their session's host, then by topic and partition. A fetch names no
+// group, so this is how a broker finds the consumers that may have sent it (ClaimsFrom).
+
 // classifyZnode sets the Dialect and Partition of a member or owner znode.
 func (s *znodesOwner) classifyZnode(p Path, z *Znode, session int64) {
 	switch p.Kind {

@@ -7,6 +7,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// These are ZooKeeper's writes on stored znodes, with its error codes. The path of an offset is passed to
+// offsetsOwner, unless the group's sides are separate. Other rendered znodes are refused: the proposer must
+// translate such a write into a command of their owner. A version of -1 matches any, and Quota asks for the
+// check of hard limits (znodes_quotas.go).
+
 // checkParent finds the stored directory in which a node is to be made, in the order of ZooKeeper's checks.
 func (s *znodesOwner) checkParent(path string) (*Znode, *statepb.Result) {
 	if why := ValidPath(path); why != "" || path == "/" {
@@ -270,7 +275,8 @@ func (s *znodesOwner) topicVersion(p Path) (int32, bool) {
 	return 0, false
 }
 
-// isNonNumeric reports whether there is an offset znode at path whose data is not a number.
+// isNonNumeric reports whether a stored znode is at the path of an offset, in a group with shared sides. Its
+// data is then not a number, unless deleteKafkaOffset has left it (see offsets_znodes.go).
 func (s *znodesOwner) isNonNumeric(path string) bool {
 	if s.meta.Level < feature.FreeOffsetZnodes || s.pathOf(path).Kind != PathOffset {
 		return false

@@ -58,6 +58,7 @@ const maxUnusedScan = 10_000
 // from is "" or the cursor next of an earlier call, which is "" at the end.
 func (v *View) UnusedZnodes(clockMs int64, from string, most int) (paths []string, next string) {
 	visited := 0
+	// A key is an owner of 8 bytes and a path. The owners of these znodes are negative, and so sort last.
 	ascend(v.ephemerals.rows, max(from, keyU64(1<<63)), func(key string, _ *marker) bool {
 		visited++
 		if len(paths) == most || visited > maxUnusedScan {

@@ -9,11 +9,11 @@ import (
 // counted here.
 type Stat struct {
 	Czxid, Mzxid, Pzxid id.ZXID
-	Ctime, Mtime        int64 // wall clock in ms, for display only
+	Ctime, Mtime        int64 // wall clock in ms
 	Version, Aversion   int32
 	Creates             int32 // children ever created: the next sequence number
 	Children            int32
-	EphemeralOwner      int64
+	EphemeralOwner      int64 // 0 if persistent; also encodes container and TTL znodes (see Session)
 }
 
 // Cversion is the child version that clients see: two per create less the children there are
@@ -248,6 +248,7 @@ func (z *Znode) aclVersion() (czxid int64, aversion int32) {
 	return int64(z.Stat.Czxid), z.Stat.Aversion
 }
 
+// fromACL converts a command's ACL. The open one, with all five permission bits for anyone, becomes nil.
 func fromACL(in []*statepb.Acl) []ACL {
 	if len(in) == 1 && in[0].Perms == 31 && in[0].Scheme == "world" && in[0].Id == "anyone" {
 		return nil

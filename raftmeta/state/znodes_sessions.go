@@ -72,7 +72,8 @@ func (s *znodesOwner) attachSession(c *statepb.AttachSession) *statepb.Result {
 	return &statepb.Result{Zxid: int64(s.meta.ZXID), Value: int64(ses.TimeoutMs), Epoch: ses.AttachEpoch}
 }
 
-// closeSession deletes a session and its ephemerals.
+// closeSession deletes a session and its ephemerals. It refuses if the client has reconnected since the close
+// or the expiry was decided.
 func (s *znodesOwner) closeSession(c *statepb.CloseSession, expired bool) *statepb.Result {
 	ses, ok := s.sessions.get(keyU64(uint64(c.Session)))
 	switch {

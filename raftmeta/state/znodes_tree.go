@@ -9,6 +9,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
+// These functions change the stored tree, and their callers have done the checks. Besides the row, addNode and
+// unlinkNode maintain the parent's Stat, the quota's usage, the index of claims and the group's row, and report
+// the Change that fires watches. The caller of addNode enters the znode in ephemerals.
+
 // addNode stores a new node; its parent is stored and may have children.
 func (s *znodesOwner) addNode(path string, z *Znode, zx id.ZXID, owner int64) {
 	z.Stat = s.newStat(zx, owner)
@@ -29,6 +33,7 @@ func (s *znodesOwner) addNode(path string, z *Znode, zx id.ZXID, owner int64) {
 func (s *znodesOwner) removeNode(path string, zx id.ZXID) {
 	s.unlinkNode(path, zx)
 	parent, _ := SplitPath(path)
+	// The time is for the cleanup of idle znodes (idle.go), and is kept only for the directories of applications.
 	if s.meta.Level < feature.CheckedCleanup || IsRoot(parent) || s.pathOf(path).Kind != Free {
 		return
 	}
@@ -39,6 +44,7 @@ func (s *znodesOwner) removeNode(path string, zx id.ZXID) {
 	}
 }
 
+// unlinkNode deletes a stored znode without counting that as a use of its parent.
 func (s *znodesOwner) unlinkNode(path string, zx id.ZXID) {
 	z, ok := s.znodes.get(znodeKey(path))
 	if !ok {
