@@ -44,6 +44,7 @@ func (c candidacy) encode() []byte {
 }
 
 func decodeCandidacy(p []byte) (c candidacy, err error) {
+	// Three numbers of 8 bytes precede the dead leader's ID, which is not empty.
 	if len(p) < 25 || len(p) > 1024 {
 		return c, fmt.Errorf("%w: candidacy of %d bytes", errBadRequest, len(p))
 	}
@@ -183,7 +184,8 @@ func (n *Node) runEarlyElection(dead id.DirectoryID) {
 	}
 }
 
-// rank counts the surviving voters whose ids are below this node's.
+// rank counts the surviving voters whose ids are below this node's. The result is a plain count, typed as a
+// factor for a duration.
 func (n *Node) rank(dead id.DirectoryID) (k time.Duration) {
 	for _, m := range n.Members() {
 		if m.Voter && m.ID != dead && m.ID < n.cfg.ID {

@@ -26,7 +26,7 @@ type Update struct {
 // fsm drives the pure state. Apply, Snapshot and Restore are called by raft's FSM goroutine alone,
 // which owns st.
 type fsm struct {
-	track     bool
+	track     bool                                // Config.TrackHash
 	onSettled func(*state.State, []state.Settled) // receives each entry's command results
 	onRestore func(*state.State)
 	onNewer   func(error) // an entry needs a newer build: stop the node
@@ -95,6 +95,7 @@ func (f *fsm) Apply(l *raft.Log) any {
 		}
 	}()
 	a := f.st.Apply(id.Index(l.Index), id.Term(l.Term), l.Data)
+	// The constant allows for an entry's overhead in the log.
 	f.bytes.Add(int64(len(l.Data)) + 64)
 	f.entries.Add(1)
 	f.publish(Update{View: a.View, Changes: a.Changes})
@@ -102,6 +103,7 @@ func (f *fsm) Apply(l *raft.Log) any {
 	return outcome{l.Index, l.Term, a.Settled, a.Changes}
 }
 
+// publish passes an update to the subscribers, makes its view current, and releases the waiters for its index.
 func (f *fsm) publish(u Update) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -128,6 +130,8 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	return &fsmSnapshot{f: f, snap: f.st.Snapshot(), bytes: f.bytes.Load(), entries: f.entries.Load()}, nil
 }
 
+// fsmSnapshot is a frozen state. bytes and entries are the log growth that it covers, which is deducted from
+// fsm's counters once the snapshot is durable.
 type fsmSnapshot struct {
 	f              *fsm
 	snap           *state.Snapshot
@@ -195,9 +199,10 @@ func (f *fsm) subscribe(fn func(Update)) (*state.View, func()) {
 type indexWaiter struct {
 	index id.Index
 	done  chan struct{}
-	pos   int
+	pos   int // position in the heap; -1 once removed
 }
 
+// waitHeap is a min-heap by index, guarded by fsm.mu.
 type waitHeap []*indexWaiter
 
 func (h waitHeap) Len() int           { return len(h) }

@@ -53,6 +53,9 @@ func (n *Node) noteHeartbeat(leader raft.ServerID, term uint64) {
 }
 
 // refreshLeader updates the cached leader. The instance's observer calls it on every change.
+//
+// The leader is the one that Raft names, or else the one that a heartbeat has announced (noteHeartbeat).
+// n.namedTerm keeps an announcement from returning after Raft has named that leader and lost it again.
 func (n *Node) refreshLeader() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -140,6 +143,8 @@ func (n *Node) runTerms() {
 	}
 }
 
+// runTerm retries a barrier until one is applied in term, and then runs the WhileLeading functions to their
+// end.
 func (n *Node) runTerm(ctx context.Context, term uint64) {
 	for i := n.inst.Load(); n.await(i, i.r.Barrier(barrierTimeout)) != nil; i = n.inst.Load() {
 		if ctx.Err() != nil || n.leaderTerm() != term {
@@ -255,6 +260,7 @@ func (n *Node) DemoteVoter(ctx context.Context, d id.DirectoryID) error {
 	return n.member(ctx, n.inst.Load().r.DemoteVoter(raft.ServerID(d), 0, memberTimeout), "demote voter "+string(d))
 }
 
+// member waits for a membership change or a transfer, and maps Raft's ErrNotLeader to this package's.
 func (n *Node) member(ctx context.Context, f raft.Future, what string) error {
 	err := wait(ctx, f, what)
 	if errors.Is(err, raft.ErrNotLeader) {

@@ -15,6 +15,11 @@ import (
 // Heartbeats are small, so they keep a leader in office on a link that loses its entries. Such a
 // leader withdraws, and Raft's own timers replace it. A leader that waits for slow disks or for a
 // long transfer stays, because its successor would have to wait too. Safety depends on none of this.
+//
+// While its commit index stalls, the leader asks the other voters for their progress once per progressInterval.
+// A voter is idle if it acknowledges heartbeats and could store entries, but receives none. Package stepaside
+// counts the responses: Working marks a voter that could take over, Go means that there are enough of them, and
+// Stay that there are not. Any other verdict is inconclusive.
 
 const (
 	// methodProgress asks a member for its followerProgress. It ignores the payload.
@@ -187,8 +192,8 @@ func (n *Node) findIdleVoters(latest map[id.DirectoryID]followerProgress) stepas
 	})
 }
 
-// stepDown withdraws this node for long enough that the others elect a leader, unless they lose
-// their majority meanwhile.
+// stepDown withdraws this node for long enough that the others elect a leader, and blocks for that time. It
+// ends early once replaceable reports that they have no majority. term and commit are only logged.
 func (n *Node) stepDown(term, commit uint64, replaceable func() bool) {
 	if n.steppedDown.Swap(true) {
 		return

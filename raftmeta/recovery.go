@@ -27,9 +27,9 @@ const (
 // enforces. Permissions are never revoked: a loss that is found later stops the node.
 type recoveryDriver struct {
 	n            *Node
-	run          uint64 // see recovery.Progress
-	lossAccepted bool
-	woken        chan struct{}
+	run          uint64        // see recovery.Progress
+	lossAccepted bool          // an operator has accepted a loss at this start; set by prepare
+	woken        chan struct{} // capacity 1; ends the pause of Node.supervise
 	published    atomic.Pointer[recovery.Permissions]
 	rejected     atomic.Pointer[Leader] // the last leader whose log predates a recovery
 	warnAt       time.Time              // used only by step
@@ -59,6 +59,7 @@ func (d *recoveryDriver) wake() {
 	}
 }
 
+// local collects this node's current state as the machine's input. It does not need d.mu.
 func (d *recoveryDriver) local() recovery.Local {
 	n, stores := d.n, d.n.stores
 	record := stores.State.Load()
@@ -97,8 +98,11 @@ func (d *recoveryDriver) prepare() error {
 	}
 	switch r := stores.State.Load(); {
 	case r.Overtaken != "":
+		// This node's `cluster recover` conflicts with a later one, and no operator has chosen yet
+		// (conflicts.go).
 		return d.errOvertaken(r.Overtaken)
 	case r.Discard:
+		// This node's log has lost such a conflict. Only that log has the addresses of the members.
 		for _, s := range stores.Log.Configuration().Servers {
 			n.former = append(n.former, Member{Server: Server{ID: id.DirectoryID(s.ID), Addr: string(s.Address)}})
 		}

@@ -29,7 +29,7 @@ const (
 
 // poll is the state of the report exchange with one peer.
 type poll struct {
-	running  bool
+	running  bool // a goroutine is in pollPeer
 	started  time.Time
 	recorded recovery.Progress // of this node, by the peer
 }
@@ -120,6 +120,8 @@ func (d *recoveryDriver) pollPeer(peer id.DirectoryID, first bool) (sent recover
 	return sent, r, nil
 }
 
+// exchange sends this node's report to a peer, and returns the progress that it sent and the peer's report.
+// record asks the peer to store that progress. The caller must not hold d.mu.
 func (d *recoveryDriver) exchange(
 	peer id.DirectoryID, record bool,
 ) (sent recovery.Progress, response recovery.PeerReport, err error) {

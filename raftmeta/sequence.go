@@ -48,6 +48,14 @@ type proposal struct {
 
 // sequence queues the commands of one broker epoch. They are numbered without gaps, sent in order
 // and completed when applied locally. The state machine deduplicates resends by number.
+//
+// Proposers append to pending, Node.runSequence sends batches from it, and the FSM goroutine removes its head
+// when that has a result. pending has the numbers from seen+1 to next-1, until finish empties it, and each
+// holds one of the slots. A gap is the state machine's rejection of a command whose predecessor was lost. Like
+// a change of leader, it rewinds sent to the head of pending.
+//
+// The replicated state retains each result until a later command reports it as seen, so that a node which skips
+// entries by installing a snapshot still finds its results (see restored).
 type sequence struct {
 	id    uint64        // broker epoch
 	slots chan struct{} // sequenceWindow slots
@@ -55,15 +63,16 @@ type sequence struct {
 	ended chan struct{} // closed when the broker epoch is fenced
 
 	mu       sync.Mutex
-	end      error
+	end      error       // ErrFenced once finish has run
 	pending  []*proposal // pending[0].seq is the lowest number without a known result
 	next     uint64      // number of the next command
 	sent     uint64      // numbers below were handed to a leader
 	seen     uint64      // results up to here were received; Apply may drop them
-	seenSent uint64
-	gapAt    time.Time
+	seenSent uint64      // the value of seen that a batch last carried; 0 after a rewind
+	gapAt    time.Time   // when a gap last caused a rewind
 }
 
+// newSequence returns the sequence of broker epoch id, whose first command gets the number last+1.
 func newSequence(id uint64, last uint64) *sequence {
 	return &sequence{id: id, slots: make(chan struct{}, sequenceWindow), wake: make(chan struct{}, 1), ended: make(chan struct{}),
 		next: last + 1, sent: last + 1, seen: last, seenSent: last}
@@ -268,6 +277,8 @@ type batch struct {
 	chunk       []byte
 }
 
+// batch encodes the next unsent commands, up to about entryTarget bytes. Its chunk is empty if there are none.
+// It advances seenSent, but the commands count as sent only after accepted.
 func (l *sequence) batch() (b batch) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -318,6 +329,7 @@ func (l *sequence) oldestSize() int {
 	return len(l.pending[0].raw)
 }
 
+// progress returns the number of the last command that has a result.
 func (l *sequence) progress() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()

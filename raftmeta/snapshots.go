@@ -26,7 +26,7 @@ func (n *Node) replaceSnapshot() {
 
 // runSnapshots takes a snapshot whenever the log has grown by snapshotThreshold.
 func (n *Node) runSnapshots() {
-	var again <-chan time.Time
+	var again <-chan time.Time // set instead of full while a failed snapshot awaits its retry
 	full := n.snapshotDue
 	for {
 		select {
@@ -57,6 +57,7 @@ func trailingEntries(budget, recentBytes, recentEntries int64) uint64 {
 	return uint64(min(max(budget/average, 1), maxTrailingEntries))
 }
 
+// snapshot has Raft take a snapshot and compact its log, and sets the threshold for the next one.
 func (n *Node) snapshot() error {
 	i := n.inst.Load()
 	bytes, entries := n.fsm.bytes.Load(), n.fsm.entries.Load()

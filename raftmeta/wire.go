@@ -86,7 +86,8 @@ var knownMessages = func() map[protowire.Number]bool {
 	return m
 }()
 
-// checkCommand validates the envelope of an encoded Command.
+// checkCommand validates the envelope of an encoded Command, which must have the given broker epoch (sequence)
+// and number (seq). Both are 0 for an unsequenced command.
 func checkCommand(b []byte, sequence, seq uint64) error {
 	var version, gotEpoch, gotSeq uint64
 	hasBody := false
