@@ -105,7 +105,7 @@ func (s *offsetsOwner) rejectLateItems(c *statepb.CommitOffsets) []*statepb.Resu
 // guardsClaims reports whether a group may have claims, and they restrict its commits.
 func (s *offsetsOwner) guardsClaims(group string) bool {
 	owners, ok := s.read.znodes.get(znodeKey(GroupDir(group) + "/owners"))
-	mayHaveClaims := ok && owners.Stat.Children > 0
+	mayHaveClaims := ok && owners.Stat.Children != 0
 	return mayHaveClaims && s.read.gateOn(group, GateCommit) && !s.separate(group)
 }
 
