@@ -9,7 +9,9 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/replication"
 )
 
-// ackQueue holds the writes that wait for replication in one leader epoch.
+// ackQueue holds the writes that wait for replication in one leader epoch. Replica.mu guards it. A wait needs
+// the records below ackWait.need, and to settle it is to give it its result (acks.go). "Ones" are acks=1
+// writes, which wait only while the leader may not acknowledge them alone (acksone.go).
 //
 // Invariants: waits is ordered by offset and has no settled write. acked never decreases.
 type ackQueue struct {
@@ -116,6 +118,7 @@ func (q *ackQueue) noteSynced(end id.Offset) {
 			return
 		}
 		if w.synced == 0 {
+			// 0 would mean that it is not synced yet.
 			w.synced = max(time.Since(w.of.begun), 1)
 		}
 	}

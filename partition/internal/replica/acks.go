@@ -14,7 +14,13 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 )
 
-// Acks waits for the appends of one request to be replicated.
+// Acks waits for the appends of one request to be replicated. The request's goroutine calls NewAcks,
+// Replica.Append for each item, Seal, Wait, and then Result for each item. An item that must wait gets an
+// ackWait in its leader's ackQueue, where other goroutines settle it under Replica.mu.
+//
+// An error that can be fatal to a producer is tentative until the metadata confirms the leadership (append.go).
+//
+// Invariant: left counts the unsettled waits, plus one until Seal. done is closed when it reaches 0.
 type Acks struct {
 	env          *env.Env
 	waits        []*ackWait // by request item; nil if the item does not wait

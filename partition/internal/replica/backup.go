@@ -10,6 +10,12 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
+// A backup takes a cut of every partition at one barrier, which is an index of the metadata log. A cut includes
+// the markers of all transactions that were decided up to the barrier, and no later commit (commits.go), so a
+// restore sees each transaction committed in all its partitions or in none.
+//
+// tier.ErrNotReady makes the caller try again with the same barrier, and tier.ErrNewBarrier with a later one.
+
 // Cut implements tier.Source.Cut for one replica. The barrier must have been applied.
 func (r *Replica) Cut(barrier id.Index) (*tier.Cut, error) {
 	v := r.env.View()
@@ -28,6 +34,7 @@ func (r *Replica) Cut(barrier id.Index) (*tier.Cut, error) {
 	if err == nil && !r.lead.term.mirrored { // a mirror's transactions are decided in another cluster
 		end, err = r.lead.endAt(v, barrier)
 	}
+	// The leader cannot locate the commits around this barrier, for example because it was elected afterwards.
 	if errors.Is(err, errcode.ErrOffsetOutOfRange) {
 		return nil, fmt.Errorf("%w: %w", tier.ErrNewBarrier, err)
 	} else if err != nil {
@@ -60,7 +67,8 @@ func (ld *leadership) producerScan() *log.ProducerScan {
 	return ld.term.producerScan
 }
 
-// cutLog is a tier.Log.
+// cutLog is a tier.Log. It reads without the replica's locks, so Read and Producers confirm afterwards that the
+// replica still leads in the cut's epoch.
 type cutLog struct {
 	r         *Replica
 	log       *log.Log

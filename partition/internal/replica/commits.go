@@ -12,18 +12,22 @@ import (
 
 // A mirror of this cluster needs log ends that include the same transactions in every partition.
 // Commits are decided in the Raft log, so it asks each leader for its end as of one Raft index.
+//
+// A backup asks the same (backup.go). A transaction is decided by the Raft entry that ends it, and its markers
+// are written afterwards. View.MarkersDue lists the transactions whose marker a partition has yet to confirm.
 
 // commitsKept is how long after reading a metadata index a mirror can ask for EndAt.
 const commitsKept = 30 * time.Second
 
 // commitHistory locates the commit markers that a leader wrote recently.
+// It belongs to one term, and Replica.mu guards it. markers is in the order of their appends.
 type commitHistory struct {
 	since   id.Index // markers includes every commit that was decided after this entry
 	markers []commitMarker
 }
 
 type commitMarker struct {
-	decided id.Index
+	decided id.Index // the Raft entry that committed the transaction
 	offset  id.Offset
 	first   id.Offset     // of its transaction's records
 	written time.Duration // Boot time
@@ -87,6 +91,7 @@ func (r *Replica) EndAt(epoch id.LeaderEpoch, index id.Index) (id.Offset, error)
 	return r.lead.endAt(v, index)
 }
 
+// endAt is EndAt for a caller that holds Replica.mu and has checked the leadership.
 func (ld *leadership) endAt(v *state.View, index id.Index) (id.Offset, error) {
 	// The log is ready once every transaction that was decided up to index has its marker.
 	ready := v.Index() >= index

@@ -90,6 +90,7 @@ func (r *Replica) Configure(conf *TopicConfig) {
 	if err != nil {
 		r.Logger().Warn("failed to apply the new log configuration; keeping the previous one", slog.Any("error", err))
 	}
+	// With flush.on.ack=false, unsynced records wait for the timer of flush.ms (flush.go).
 	awaitsFlushTimer := r.env.UnsyncedAcks && l.SyncedEnd() < l.LogEnd()
 	if awaitsFlushTimer && conf.FlushAfter != old.FlushAfter { // restart it with the new flush.ms
 		r.flush.stop()

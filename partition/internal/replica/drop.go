@@ -19,6 +19,10 @@ import (
 
 // If no replica can repair the leader (repair.go), an operator has it rewrite the corrupt segment.
 // The corrupt followers, which have been waiting for that, then refetch it.
+//
+// That is `barnabas topic repair`. It finds the first corrupt offset, asks the other replicas for their copies
+// of the corrupt batches (salvage), and plans a rewrite that drops the offsets which nobody has. The plan is
+// applied only if the request names exactly those offsets (checkDrop). The corrupt bytes are set aside.
 
 // verifyWait is how long a request waits for a scan of the log, which then continues without it.
 const verifyWait = 10 * time.Second
@@ -50,6 +54,7 @@ func (r *Replica) DropCorrupt(ctx context.Context, req recovery.RepairRequest) (
 	if !res.Corrupt {
 		return res, nil
 	}
+	// A corrupt leader resigns in favour of another ISR member, and is then repaired as its follower.
 	if row := r.Row(); !slices.Equal(row.ISR, []id.BrokerID{res.Broker}) {
 		return res, fmt.Errorf("%s is being repaired from another in-sync replica; "+
 			"try again if /healthz still reports it in a minute", r)

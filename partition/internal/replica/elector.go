@@ -17,6 +17,10 @@ import (
 )
 
 // elector probes successors and asks the controller to elect them.
+//
+// Package stepaside decides whether a leader with a fault may hand over, from the Condition of each candidate:
+// Working, Impaired, or Unknown if it is down or has not responded. The verdict is Go if enough candidates
+// work, Wait if the unknown ones might make up the number, and otherwise Stay.
 type elector struct{ env *env.Env }
 
 // elect proposes elections and returns how many were accepted, or 0 if the outcome is unknown.
@@ -46,6 +50,7 @@ func (e elector) reachable(ctx context.Context, b id.BrokerID) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, lease.Duration)
 	defer cancel()
+	// A broker that is shutting down refuses such a fetch.
 	req := peerwire.Request{Replica: id.NoBroker, SessionEpoch: peerwire.NoSession}
 	_, err := e.env.Call(ctx, b, peerwire.MethodFetch, req.AppendTo(peerwire.Header()))
 	return err == nil

@@ -105,6 +105,7 @@ func (r *Replica) requestISRRemoval() {
 	}
 }
 
+// failLocked ends the role, and schedules the reopening of the log and a write test of its directory.
 func (r *Replica) failLocked(cause error) {
 	r.Dir.Suspect()
 	r.lead.leave(Failed, fmt.Errorf("%w: %s is offline: %w", errcode.ErrNotLeader, r, cause))

@@ -128,6 +128,7 @@ func (r *Replica) ApplyFetch(pos replication.Position, part *replication.Respons
 		return false, errors.New(d.Reason)
 	case replication.SetAside, replication.Discard:
 		// Only a mirror may discard the log, because its source has the records.
+		// The reconciler replaces the directory (rebuild.go).
 		keep := d.Action == replication.SetAside || r.Meta.Mirror() == ""
 		return false, r.requestRebuild(&rebuild{keep: keep, why: d.Reason, from: d.Offset, to: own.End})
 	case replication.Reset:

@@ -13,6 +13,13 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// This file has the planned transfers of leadership: when this broker shuts down, is demoted, or cannot write.
+// A leader whose own log is unusable resigns instead (resign.go). elector.go explains the verdicts of
+// stepaside.
+//
+// The rest serves partition.Manager.HandOver, which delays a shutdown until every electable follower has the
+// records that were acknowledged with acks=1, and until demoted brokers have joined the ISRs that need them.
+
 // maxElections bounds the leadership transfers in one command.
 const maxElections = 1024
 
@@ -41,6 +48,7 @@ func (s *Set) TransferLeadership(
 		r.mu.Lock()
 		row, writers := r.lead.writableSuccessors()
 		r.mu.Unlock()
+		// No broker is probed if the leader would have to stay even with all candidates working.
 		beforeProbes := stepaside.Situation{
 			Fault: fault, Action: stepaside.Transfer, MinISR: r.Meta.minISR(),
 			Others: stepaside.Tally{Unknown: len(writers)},
@@ -88,6 +96,7 @@ func (ld *leadership) writableSuccessors() (row *state.Partition, successors []i
 
 // FollowersBehind lists the brokers that could be elected for a partition led here although they lack
 // acknowledged records. Those outside the ISR lose their eligibility.
+// The call itself proposes that change.
 func (s *Set) FollowersBehind() []id.BrokerID {
 	behind, now := map[id.BrokerID]bool{}, s.env.Clock.Boot()
 	for _, r := range s.All() {
@@ -104,6 +113,7 @@ func (s *Set) FollowersBehind() []id.BrokerID {
 }
 
 // AwaitDemoted reports whether a partition led here needs a demoted follower in its ISR before a broker stops.
+// It does not block, and proposes the ISR changes that are possible now.
 func (s *Set) AwaitDemoted(stopping id.BrokerID) (wait bool) {
 	now := s.env.Clock.Boot()
 	if _, quorum := s.env.Lease().Held(now); !quorum { // no ISR can change

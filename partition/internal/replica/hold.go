@@ -16,8 +16,10 @@ const maxCompactionHold = time.Hour
 // to upload the whole partition again. Followers do not know what was uploaded. Each replica instead
 // samples its last stable offset, and waits for a recovery point that is later than the sample. The
 // uploader checks what it has read, so stale metadata costs an upload but no records.
+//
+// A recovery point covers a sample if its metadata index is above the sample's. Replica.mu guards the fields.
 type compactionHold struct {
-	released id.Offset
+	released id.Offset // compaction may proceed up to here
 	// oldest stays until it is released, so that a slow backup still lets compaction advance. newest
 	// is what a requested point releases.
 	oldest, newest stableSample
@@ -32,6 +34,7 @@ type stableSample struct {
 
 // BackedUp returns the offset below which compaction does not get ahead of the backup, and whether
 // that excludes stable records below upTo. It must then be called again periodically.
+// Each call takes a new sample, and releases the earlier ones that need not wait any longer.
 func (r *Replica) BackedUp(l *log.Log, upTo id.Offset) (_ id.Offset, held bool) {
 	if r.env.Remote == nil || state.InternalTopic(r.ID.Topic) {
 		return upTo, false
@@ -54,9 +57,9 @@ func (r *Replica) BackedUp(l *log.Log, upTo id.Offset) (_ id.Offset, held bool) 
 // holdInput is what one call of BackedUp observes.
 type holdInput struct {
 	stable     stableSample
-	backedUp   id.Index // metadata index of the latest recovery point
-	now, limit time.Duration
-	diskShort  bool
+	backedUp   id.Index      // metadata index of the latest recovery point
+	now, limit time.Duration // Boot time, and the longest wait for a recovery point
+	diskShort  bool          // the disk is nearly full, and compaction may free space
 }
 
 func (h *compactionHold) advance(in holdInput) (upTo id.Offset, held bool) {

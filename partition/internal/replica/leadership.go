@@ -96,6 +96,8 @@ func (ld *leadership) leadsAlone() bool { return ld.role == Leading && len(ld.is
 
 // input returns the input for package replication. now is the current Boot time, and may be
 // 0 if follower lag is irrelevant.
+// It first credits idle followers with their sessions' latest fetches. The result shares the followers'
+// progress, which its methods may change.
 func (ld *leadership) input(now time.Duration) replication.Leader {
 	ld.followers.readHeartbeats()
 	self, epoch := ld.env.Self()
@@ -131,7 +133,7 @@ func (ld *leadership) input(now time.Duration) replication.Leader {
 	return l
 }
 
-// leads is elected, and also fails until the log comparison has finished.
+// leads returns nil if elected does, and the log comparison has finished.
 func (ld *leadership) leads(epoch id.LeaderEpoch) error {
 	if err := ld.elected(epoch); err != nil {
 		return err
@@ -142,7 +144,7 @@ func (ld *leadership) leads(epoch id.LeaderEpoch) error {
 	return nil
 }
 
-// elected checks role and epochs.
+// elected returns nil if the replica leads in the row's leader epoch, and epoch is that one or -1.
 func (ld *leadership) elected(epoch id.LeaderEpoch) error {
 	if err := ld.checkEpoch(epoch); err != nil {
 		return err

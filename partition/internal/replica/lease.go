@@ -11,6 +11,14 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// A leader exposes its high watermark only while it can be sure that it has no successor. Either of two leases
+// shows that: the broker lease, by which the controller promises not to fence this broker yet, or recent
+// fetches of its electable followers (lease.Leading). A new leader also waits, until ServesFrom, for the leases
+// of earlier leaders to expire, unless their processes are known to have exited.
+//
+// Writes are appended without a lease, but may have to wait for their acknowledgement (acksone.go). The methods
+// of leadership run under Replica.mu, and their now is Boot time.
+
 // visible checks that hw may be exposed to consumers: it has reached the inherited log end,
 // the inherited log start offset is agreed, and the lease is held. Read hw and the data first. With
 // an error, wait is the delay before a retry, or 0 to return the error immediately.
@@ -133,6 +141,7 @@ func (s *Set) ProvenDead(b id.BrokerID, epoch id.BrokerEpoch) {
 	for _, r := range s.Active() {
 		r.mu.Lock()
 		if r.lead.role == Leading {
+			// A later process of that broker may hold a lease of its own.
 			if s.env.BrokerEpoch(b) <= epoch {
 				r.lead.followers.lease.Gone(b)
 			}

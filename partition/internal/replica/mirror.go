@@ -49,6 +49,7 @@ func (ld *leadership) writable() error {
 
 // BeginMirror returns the log once mirrored records can be committed: enough replicas are in sync, and
 // each has matched its log with this one.
+// It changes nothing, and may be called before every write.
 func (r *Replica) BeginMirror() (Snapshot, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -15,6 +15,10 @@ import (
 
 // After a loss, an unclean election or a metadata recovery, committed offsets can exceed the log end, and
 // their groups would skip the next records. The leader lowers them before it accepts any.
+//
+// This is a prerequisite of the log comparison (compare.go). From feature.LowerOffsets on, one command lowers
+// the offsets of all groups. Below that level, each offset is written through the znode under which
+// ZooKeeper-based consumers see it.
 
 // offsetsLowered reports whether the leader may begin, and otherwise starts to lower the
 // offsets. Tick repeats a failed attempt.
@@ -92,6 +96,7 @@ func (m *Metadata) planLowerOffsets(
 				beyond[g.Name] = share.Start
 			}
 		}
+		// A group may keep the offsets of its ZooKeeper-based consumers apart from those committed to a broker.
 		if o, ok := v.ZooKeeperOffset(g.Name, m.tp.Topic, m.tp.Partition); ok && o.Offset > end && v.SidesSeparate(g.Name) {
 			beyond[g.Name] = max(beyond[g.Name], o.Offset)
 		}

@@ -110,6 +110,7 @@ func (r *Replica) openLog(conf *TopicConfig, rolledBack bool) (openedLog, error)
 	if err != nil {
 		return openedLog{}, err
 	}
+	// The log is shorter than it durably was.
 	if checkpointed.End > found.log.LogEnd() {
 		found.lostBelow = max(found.lostBelow, checkpointed.End)
 	}

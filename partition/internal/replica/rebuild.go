@@ -15,6 +15,9 @@ import (
 
 // When a divergent log cannot simply be truncated (replication.Discard and SetAside), the follower
 // replicates into a new directory. The old one is removed by a single, crash-safe rename.
+//
+// The fetcher only stores the request. The reconciler checks that it still applies, closes the replica, removes
+// the directory, and opens a new replica.
 
 // rebuild is a follower's request for a new directory.
 type rebuild struct {

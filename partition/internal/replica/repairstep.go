@@ -35,13 +35,13 @@ func (c rangeCheck) after(verified id.Offset, err error) (rangeCheck, checkStep)
 	offered := c.offer
 	c.offer = false
 	switch {
-	case errors.Is(err, errcode.ErrNoMethod):
+	case errors.Is(err, errcode.ErrNoMethod): // the leader's release cannot verify
 		c.at = c.end
 	case err != nil:
 		return c, askLater
 	case verified > c.at:
 		c.at = verified
-	case !offered:
+	case !offered: // the leader is corrupt here, and this follower's batches may repair it
 		c.offer = true
 	case c.at < c.corruptFrom: // the truncation keeps those records
 		c.at = c.corruptFrom

@@ -47,6 +47,17 @@
 //   - Reconciler: the part of package partition that opens, updates and closes replicas.
 //   - Boot time: monotonic time since the machine booted, including suspension.
 //   - Level: the cluster's feature level, like Kafka's metadata.version.
+//   - Cluster time (Env.LogNow): the metadata's clock in milliseconds. Logs expire producers by it, so that a
+//     jump of the wall clock cannot.
+//   - DeletesFrom, ReplacedBy: a log's compaction bounds. Below DeletesFrom it may lack tombstones and markers,
+//     and a truncation below ReplacedBy may lose both versions of a key. Log.FilledFrom raises them to those of
+//     the log that is being copied.
+//   - Tier row: the offsets that a tiered partition has in object storage (tier.go).
+//   - Recovery point: a backup of the cluster as of one metadata index, its barrier.
+//   - Demoted: of a broker, known to be slow. It leads and stays in an ISR only where it is needed.
+//
+// A request's leader epoch of -1 is not checked, so leads(-1) asks only whether the replica leads now. A plant
+// directive defines a deliberate bug that only test builds contain (docs/TESTING.md).
 package replica
 
 import (

@@ -109,7 +109,7 @@ func (p *proposer) successor(
 	switch {
 	case to == self:
 		return self, nil
-	case to == id.NoBroker:
+	case to == id.NoBroker: // the caller tries again
 	case hasAllCommitted && row.HasCommitted(to) && !leavesISR: // a clean election, after which this replica is still electable
 	case slices.Contains(row.ISR, to):
 		isr = slices.DeleteFunc(slices.Clone(row.ISR), func(b id.BrokerID) bool { return b == self })

@@ -10,9 +10,13 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// While the metadata has a restore target for its partition, a replica takes no role. It downloads the
-// records up to the target's end from object storage, through a restoreSink. A download may be
-// interrupted at any point, and the next one continues at the log end.
+// While the metadata has a restore target for its partition, a replica takes no role. It downloads the target's
+// offsets [LocalStart, End) from object storage, through a restoreSink. A download may be interrupted at any
+// point, and the next one continues at the log end.
+//
+// Each download begins with a RestoreBase. Its Start is the target's LocalStart, and the rest describes what
+// precedes that offset: the producer state, the leader epoch and the compaction bounds. The offset may lie
+// inside a batch. The log then starts with the whole batch, and Restore raises its start offset at the end.
 //
 // A gap is a range of offsets that some replica could not read from the backup. It is committed to the
 // metadata, and all replicas then skip it (restoregap.go).
@@ -60,6 +64,8 @@ func (r *Replica) Restore(download func(tier.RestoreSink) error) error {
 			return fmt.Errorf("the backup of %s ends at offset %d instead of %d; "+
 				"run barnabas backup verify, and restore an earlier point", r, l.LogEnd(), target.End)
 		}
+		// Later writes change the active segment's file time, by which records without timestamps age. File
+		// times follow this machine's clock, whereas the log's other times are cluster time.
 		err := l.RollRestored(r.env.Clock.Now().UnixMilli(), r.env.LogNow())
 		if err != nil {
 			return err
@@ -129,6 +135,7 @@ func (s restoreSink) Begin(base tier.RestoreBase) (from id.Offset, err error) {
 }
 
 // trim removes what an earlier download has left that cannot stay. end is that of the target.
+// truncateLog sets a committed suffix aside for the operator, and erases an expendable one (aside.go).
 func (s restoreSink) trim(end id.Offset) error {
 	r := s.r
 	l := s.log
@@ -139,7 +146,7 @@ func (s restoreSink) trim(end id.Offset) error {
 	switch {
 	case l.LogEnd() > end: // this log is no earlier download, so all of it is set aside
 		err = r.truncateLog(l, 0, committed)
-	case gapComesFirst: // the store may no longer have these records
+	case gapComesFirst: // object storage may no longer have these records
 		err = r.truncateLog(l, gap, committed)
 	case corruptFrom >= 0: // they are downloaded again
 		err = r.truncateLog(l, corruptFrom, expendable)
@@ -153,9 +160,11 @@ func (s restoreSink) trim(end id.Offset) error {
 	r.repair.clearCorruption()
 	r.store.truncatedTo(l.LogEnd())
 	r.mu.Unlock()
+	// The truncation has rebuilt the producer state from the remaining batches, and may have found some
+	// corrupt.
 	r.checkSkipped(l)
 	if r.Status().CorruptFrom >= 0 {
-		return s.trim(end) // this ends, because the corruption lies before the truncated range
+		return s.trim(end) // this ends, because that corruption lies in the remaining log, which each call shortens
 	}
 	return nil
 }

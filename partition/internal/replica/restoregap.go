@@ -68,7 +68,7 @@ func gapMarkers(open []log.OpenTransaction, gap tier.RestoreGap) (markers []log.
 		switch {
 		case aborted && gap.Aborted[i].Marker >= gap.To:
 			continue // its own marker follows the gap
-		case aborted:
+		case aborted: // its abort marker was in the gap
 		case gap.AbortedComplete:
 			marker.Commit = true // it would be listed otherwise
 		default:

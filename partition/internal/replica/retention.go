@@ -14,6 +14,9 @@ import (
 // Only the leader applies retention limits. Followers adopt the new log start offset from their
 // next fetch and delete first. The leader deletes last, and then announces the offset as agreed. A
 // new leader serves no consumer until its log start offset is agreed.
+//
+// The offset that the leader is working towards is its target (retentionstate.go). RaiseLogStart sets it, and
+// deleteAgreed runs again whenever the followers' log start offsets or the ISR change.
 
 // RaiseLogStart deletes the records below an offset. Followers delete first, so that clients never
 // see the log start offset decrease after a leader change.
@@ -175,7 +178,8 @@ func (r *Replica) Compactable() (*log.Log, id.Offset) {
 	return r.store.log, r.store.hw
 }
 
-// BeginCompaction returns the log, if it is open, and the offset below which tombstones and markers may be removed.
+// BeginCompaction returns the log, if it is open, and the offset below which tombstones and markers may be
+// removed. A leader keeps them until its live followers have them.
 func (r *Replica) BeginCompaction() (*log.Log, id.Offset) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

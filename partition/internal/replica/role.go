@@ -9,6 +9,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// The reconciler calls Update whenever the partition's metadata or configuration may have changed. This file
+// chooses the role, and does the I/O around the change: the fetcher, the log's leader epochs, and the
+// transaction markers. transitions.go changes the state. setRole holds appendMu throughout, so no write spans
+// two roles.
+
 // Update applies new metadata and configuration, and reopens a failed replica once its backoff has passed.
 func (r *Replica) Update(v *state.View, row *state.Partition, conf *TopicConfig, rolledBack bool) {
 	// Set.Fence may not have reached the replica yet, and a leader does nothing while its row is of another epoch.
@@ -36,6 +41,8 @@ func (r *Replica) setRole(v *state.View, row *state.Partition) {
 	}
 	_, restoring := v.RestoreTarget(r.TopicID, r.ID.Partition)
 	r.mu.Lock()
+	// This also runs for a failed replica, because mayLead starts the resignation from an epoch that it
+	// refuses.
 	mayLead := !restoring && r.lead.mayLead(v, row, self, selfEpoch)
 	r.mu.Unlock()
 	if role == Failed {
@@ -87,6 +94,7 @@ func (r *Replica) becomeLeader(v *state.View, row *state.Partition) {
 		_ = r.CheckError("begin a leader epoch", r.store.log, err)
 		return
 	}
+	// Earlier epochs were mirrored or restored, so their producer IDs may be those of another cluster.
 	if row.WritableEpoch > 0 {
 		r.store.log.ForgetProducersBefore(row.WritableEpoch)
 	}

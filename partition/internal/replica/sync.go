@@ -19,6 +19,10 @@ import (
 // fetchers call round themselves. It is safe for concurrent use.
 //
 // Invariant: a round waits only for this directory, and not for a few logs that are slower than the rest.
+//
+// A round syncs a set of logs by the cheapest of three means: one commit of the directory's journal for the
+// logs whose unsynced appends it holds, one syncfs for many other logs, or an fsync of each. For the first two,
+// a log.Mark is taken beforehand, and Log.SyncedTo then declares the log durable up to it.
 type syncer struct {
 	env    *env.Env
 	dir    *logdir.Dir
@@ -74,6 +78,7 @@ func Sync(rs []*Replica) {
 	}
 }
 
+// round syncs replicas of this directory, except those whose own sync is still running. It modifies rs.
 func (s *syncer) round(rs []*Replica) {
 	s.mu.Lock()
 	rs = slices.DeleteFunc(rs, s.postponeLocked)

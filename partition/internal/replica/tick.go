@@ -60,10 +60,12 @@ func (s *Set) Tick(now time.Duration, sessions []*Heartbeat) []*Replica {
 	}
 	s.active.mu.Lock()
 	defer s.active.mu.Unlock()
+	// The list only grows at its end, so the replicas after the visited ones were activated during this call.
 	s.active.replicas = append(kept, s.active.replicas[len(visited):]...)
 	return visited
 }
 
+// tick runs the checks of one replica, and reports whether it stays in the active list.
 func (r *Replica) tick(now time.Duration) (active bool) {
 	r.mu.Lock()
 	r.lead.compare()

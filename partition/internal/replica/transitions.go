@@ -16,6 +16,8 @@ import (
 // mayLead reports whether this process may lead in row's epoch. The epoch must have begun under the
 // current broker epoch, and be neither in the log nor led before, because followers could have
 // records of it that are missing here.
+//
+// It is not a pure query: the first time that it refuses an epoch meant for this process, it starts to resign.
 func (ld *leadership) mayLead(v *state.View, row *state.Partition, self id.BrokerID, selfEpoch id.BrokerEpoch) bool {
 	if row.Leader != self {
 		return false

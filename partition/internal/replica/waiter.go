@@ -12,6 +12,7 @@ const UntilWoken = time.Duration(1<<63 - 1)
 
 // Waiter delays a request until a watermark changes or Timeout passes. Only Timeout needs to be
 // set.
+// One goroutine uses it, and calls Close at the end.
 type Waiter struct {
 	Timeout time.Duration
 	Expired bool // the deadline has passed
@@ -45,6 +46,7 @@ func (p *Waiter) Sleep(ctx context.Context, again time.Duration) bool {
 	case <-p.timer.C:
 		p.Expired = !time.Now().Before(p.until)
 	}
+	// A wakeup ends a subscription, so those that have fired are renewed.
 	for _, sub := range p.changes.Take() {
 		sub.watch(sub.watched)
 	}
