@@ -16,6 +16,8 @@
 //     eligibility too, and otherwise only cannot write. It has failed if, besides, its log is closed.
 //   - A broker is stopping during its controlled shutdown, and demoted while it is known to be slow.
 //   - Boot time is monotonic time since the machine booted.
+//   - A follower's progress is unknown until its first fetch in the leader's epoch. Follower.End is then -1.
+//   - A plant directive defines a deliberate bug that only test builds contain (docs/TESTING.md).
 package replication
 
 import (
@@ -71,6 +73,7 @@ func (l *Leader) Lacks(b id.BrokerID) bool {
 
 // DeletesTo returns the offset below which compaction may remove tombstones and markers, because
 // all live followers with a log have them. Others must refetch the log if they miss any.
+// It records that the other followers may miss some from now on, which Lacks then detects.
 func (l *Leader) DeletesTo() id.Offset {
 	to := l.End
 	for b, f := range l.Followers {

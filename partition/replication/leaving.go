@@ -9,6 +9,8 @@ import (
 
 // This file decides who leaves the ISR. A member that could stay, because it has all committed records,
 // leaves only with the consent of stepaside.Decide.
+// That weighs the fault against a tally of the other members, each Working, Impaired or Unknown. Its verdict is
+// Go if enough of them work, Wait if the unknown ones might make up the number, and otherwise Stay.
 //
 // A demoted broker (state.View.Demoted) keeps replicating, but is in the ISR only while the partition
 // needs it. Leaving takes more evidence than staying out, so a new leader that has not seen its

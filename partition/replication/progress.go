@@ -99,6 +99,8 @@ func (l *Leader) Fetched(from lease.Member, offset id.Offset) {
 		f.setCaughtUp(max(f.caughtUp, f.fetched))
 	}
 	hasLog := offset >= 0
+	// A follower that holds nothing above the leader's log start cannot have missed a tombstone. That stays
+	// true for as long as its log only grows and compaction waits for it (Leader.DeletesTo).
 	held := max(offset, f.received) // unsynced records need their tombstones too
 	begins := held <= l.Start
 	continues := f.fromLogStart && held >= f.End

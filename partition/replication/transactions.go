@@ -7,6 +7,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// A transaction ends with an entry in the metadata, which lists the partitions that still lack its marker. Each
+// of their leaders appends the marker, and then proposes a confirmation (WrittenMarkers) that takes its
+// partition off the list. Transaction.Marker is the producer ID and epoch that the markers carry.
+
 // MarkersDue returns the markers that a partition's log lacks for the given transactions, and the
 // confirmations to propose once they are written. open is the log's OpenTransaction.
 func MarkersDue(v *state.View, in state.TopicIDPartition, transactionalIDs []string,
