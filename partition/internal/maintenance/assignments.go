@@ -19,6 +19,9 @@ import (
 // The metadata records each replica's log directory, so that clients learn which replicas are
 // offline with it (raftmeta/state/brokers_dirs.go). Every disk check compares the metadata with the actual
 // placement, which also retries rejected updates.
+//
+// A broker's row lists its directories, and an assignment is an index into that list, like Dir.Number. A broker
+// with a sole directory lists none, and a replica without an assignment counts as being in directory 0.
 
 // DirReporter keeps the log directory assignments in the metadata up to date.
 type DirReporter struct {
@@ -27,7 +30,9 @@ type DirReporter struct {
 	dirs      *logdir.Set
 	proposing atomic.Bool // a report is being prepared or proposed
 
-	// The last comparison that found nothing to correct.
+	// The inputs of the last comparison that found nothing to correct: the broker's row, and
+	// replica.Set.Updates, which grows whenever a replica is opened or updated. Only the caller that has set
+	// proposing may use them.
 	checkedRow     *state.Broker
 	checkedUpdates uint64
 }
@@ -76,22 +81,31 @@ func (p *DirReporter) assign(ctx context.Context, cmd *statepb.AssignReplicasToD
 }
 
 // Corrections returns the commands that bring the metadata up to date, in order.
+// It remembers a comparison that finds nothing, so it must not run concurrently with itself or with Report.
 func (p *DirReporter) Corrections() (cmds []*statepb.AssignReplicasToDirs) {
 	updates := p.replicas.Updates()
 	self, epoch := p.env.Self()
 	v := p.env.View()
 	row, ok := v.Broker(self)
-	if !ok || epoch == 0 || row.Epoch != epoch || v.Level() < state.DirsLevel || len(p.dirs.All) == 1 && row.Dirs == nil {
-		return nil
+	isRegistered := ok && epoch != 0 && row.Epoch == epoch
+	switch {
+	case !isRegistered:
+		return nil // the view does not describe this process yet
+	case v.Level() < state.DirsLevel:
+		return nil // the metadata cannot hold assignments
+	case len(p.dirs.All) == 1 && row.Dirs == nil:
+		return nil // a sole directory is reported as none, and no earlier list is left to clear
 	}
 	var dirs []state.LogDir
 	var reported []*statepb.LogDir
 	if len(p.dirs.All) > 1 {
 		for _, d := range p.dirs.All {
+			// d.Path is a subdirectory of an entry of log.dirs, and the metadata names that entry.
 			dir := state.LogDir{Path: filepath.Dir(d.Path), Lost: d.Offline() != nil}
 			dirs, reported = append(dirs, dir), append(reported, &statepb.LogDir{Path: []byte(dir.Path), Lost: dir.Lost})
 		}
 	}
+	// If nothing has changed since the last comparison, the replicas need not be visited.
 	if row == p.checkedRow && updates == p.checkedUpdates && slices.Equal(row.Dirs, dirs) {
 		return nil
 	}
@@ -113,6 +127,7 @@ func (p *DirReporter) Corrections() (cmds []*statepb.AssignReplicasToDirs) {
 			cmp.Compare(a.ID.Partition, b.ID.Partition),
 		)
 	})
+	// Without a wrong assignment, one command still has to report the list of directories.
 	for len(cmds) == 0 || len(wrong) > 0 {
 		n := min(len(wrong), MaxAssignments)
 		cmds = append(cmds, &statepb.AssignReplicasToDirs{

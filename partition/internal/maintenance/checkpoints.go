@@ -15,6 +15,10 @@ import (
 
 // This file decides when a log gets a recovery checkpoint. Its backlog is what a start would have to read
 // without a new one. These numbers affect only the duration of that start.
+//
+// In each round, log.Checkpointer captures the due logs, which means that it describes them in memory, and then
+// flushes those descriptions whose records are synced. A checkpoint's cost is its size in bytes. The budget
+// limits what the rounds write, so that logs with many producers do not keep the disk busy.
 const (
 	checkpointRound = time.Second
 	// syncGrace is the time in which the records of a captured log are usually synced.
@@ -41,9 +45,10 @@ const (
 )
 
 // checkpointSchedule holds the replicas of a directory that have changed since their last checkpoint.
+// Only the directory's Checkpoint goroutine uses it.
 type checkpointSchedule struct {
 	checkpointer *log.Checkpointer
-	waited       map[*replica.Replica]int // rounds
+	waited       map[*replica.Replica]int // the rounds for which each has waited
 	budget       int64                    // negative after a large description
 	paused       time.Duration            // in the latest round
 }
@@ -65,6 +70,7 @@ func (j *Jobs) Checkpoint(ctx context.Context, d *logdir.Dir) {
 		}
 		err := d.Checkpointer.Flush()
 		if err == nil {
+			// Only a flush that had something to write shows that the fault is over.
 			failing = failing && !captured
 			continue
 		}
@@ -73,6 +79,7 @@ func (j *Jobs) Checkpoint(ctx context.Context, d *logdir.Dir) {
 				slog.String("directory", d.Path), slog.Any("error", err))
 		}
 		failing = true
+		// After a failed flush, every log has its whole backlog again.
 		s.add(slices.DeleteFunc(j.replicas.All(), func(r *replica.Replica) bool { return r.Dir != d }))
 		clock.Sleep(ctx, j.env.RetryFailed)
 	}
@@ -125,7 +132,7 @@ func (s *checkpointSchedule) capture(ctx context.Context) (captured bool) {
 			break
 		}
 		final := d.overdue && s.budget > 0 // a log that is not worth a checkpoint now must change first
-		var worthwhile int64
+		var worthwhile int64               // the smallest backlog for which the log is captured now
 		switch {
 		case final:
 			worthwhile = max(minBacklog, 2*d.cost)

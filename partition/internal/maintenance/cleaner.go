@@ -15,6 +15,13 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
+// Every replica compacts its own log. Once per log.cleaner.backoff.ms a pass visits the replicas in
+// Jobs.toClean, which are those that have changed and those that time alone can make due.
+//
+// A backup that missed a tombstone would have to upload the partition again, so compaction is held below the
+// offset that Replica.BackedUp returns. If that keeps a due log waiting, the cleaner requests a recovery point,
+// and runs another pass as soon as it exists.
+
 // CleanerConfig holds the current log.cleaner.* settings.
 type CleanerConfig struct {
 	Threads        int
@@ -82,6 +89,8 @@ func (j *Jobs) cleanDue(ctx context.Context, c CleanerConfig, pace *pace) (needs
 }
 
 // takeDirtiest returns the due log with the highest dirty ratio, and the offset to compact up to.
+// It marks that log as taken. It also rolls active segments that are older than max.compaction.lag.ms, and
+// queues the replicas that the next pass must visit again.
 func (j *Jobs) takeDirtiest(pass *cleanerPass) (best *replica.Replica, upTo id.Offset) {
 	pass.mu.Lock()
 	defer pass.mu.Unlock()
@@ -151,6 +160,7 @@ func (j *Jobs) modifiedBefore(l *log.Log, upTo id.Offset, before int64) id.Offse
 	}
 	clean, _, _ := l.Dirty(upTo, 0)
 	for _, s := range segments {
+		// clean falls below 0 at the first segment that is not entirely compacted.
 		clean -= s.Size
 		if clean < 0 && s.ModTime > before {
 			return min(upTo, s.Base)

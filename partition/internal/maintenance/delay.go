@@ -24,6 +24,9 @@ import (
 // The logs of a deleted topic stay for as long as the metadata can restore it. Its expiry there is
 // final, so no broker removes what an undelete needs. Below feature.Undelete each broker times the
 // delay itself and, like Kafka, restarts it when it starts.
+//
+// View.RestorableUntil is above 0 while the metadata can restore a topic. Deleter.delayed lists the topics
+// whose logs are kept: delay and foundKept add to it, and takeDue removes those that may go.
 
 // delayed is a deleted topic whose logs are kept.
 type delayed struct {
@@ -97,6 +100,7 @@ func (x *Deleter) Purge(ctx context.Context, d *logdir.Dir, remove func(DeletedT
 		for _, t := range due {
 			remove(t)
 		}
+		// Kept logs are freed early only if no regular deletion is about to free space.
 		if left > 0 && len(due) == 0 && d.Offline() == nil && d.Short() {
 			if err := x.freeSpace(ctx, d); err != nil {
 				x.env.Log.Warn("failed to free the logs of deleted topics; will retry",
@@ -106,6 +110,7 @@ func (x *Deleter) Purge(ctx context.Context, d *logdir.Dir, remove func(DeletedT
 	}
 }
 
+// takeDue removes and returns the topics whose delay has ended, and counts those that are still kept.
 func (x *Deleter) takeDue() (due []DeletedTopic, left int) {
 	x.mu.Lock()
 	defer x.mu.Unlock()

@@ -21,18 +21,21 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Deleter removes the logs of deleted topics and reassigned replicas, and tracks directories that the metadata does not
-// know.
-// Package schedule keeps its deletions apart from the opening of the same replicas.
+// Deleter removes the logs of deleted topics and reassigned replicas, and tracks directories that the metadata
+// does not know. Package schedule keeps its deletions apart from the opening of the same replicas.
+//
+// A deletion first discards a directory, which is a rename, and removes its files in the background. The log of
+// a deleted topic is identified by its topic ID. That of an unassigned replica is deleted only if the metadata
+// shows that other brokers have its committed records.
 type Deleter struct {
 	env      *env.Env
 	replicas *replica.Set
 	dirs     *logdir.Set
 	failed   task.Pending[DeletedTopic]
 
-	mu      sync.Mutex
+	mu      sync.Mutex // guards the fields below
 	unknown []UnknownDirectory
-	delayed map[id.TopicID]delayed
+	delayed map[id.TopicID]delayed // the deleted topics whose logs are kept (delay.go)
 	// undeleted has the logs of reassigned replicas whose deletion has failed.
 	undeleted map[id.TopicPartition]reassignedLog
 }
@@ -74,6 +77,7 @@ func (x *Deleter) DeleteReassigned(r *replica.Replica) {
 }
 
 // Undeleted lists the reassigned replicas whose deletion has failed.
+// They have nothing to do with the undelete of a topic.
 func (x *Deleter) Undeleted() []id.TopicPartition {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -143,6 +147,7 @@ func (x *Deleter) deleteReassigned(left ...reassignedLog) {
 	used := map[*logdir.Dir]bool{}
 	for _, r := range left {
 		row, ok := v.Partition(r.ID.Topic, r.ID.Partition)
+		// The log stays if the partition is gone or has been assigned back, or if its disk is offline.
 		if !ok || slices.Contains(row.Replicas, self) || r.Dir.Offline() != nil {
 			continue
 		}
@@ -182,6 +187,8 @@ func (x *Deleter) DeleteTopics(deleted []DeletedTopic) {
 	for _, d := range deleted {
 		names[d.Name] = true
 	}
+	// keep has a key for each deleted topic, and the value says whether its logs are kept. A kept log may be
+	// undeleted, so it is closed cleanly. The others are abandoned.
 	var open []*replica.Replica
 	for _, r := range x.replicas.All() {
 		if kept, ok := keep[r.TopicID]; kept {
@@ -234,10 +241,12 @@ func (x *Deleter) ScanUnknown(v *state.View, delay time.Duration) {
 			}
 			t, err := log.ReadMetadata(x.env.FS, u.Path)
 			topic, partition, named := logdir.ParseName(name)
+			// The metadata remembers the topic's deletion, which this broker has missed.
 			if err == nil && deleted()[t] {
 				missed = append(missed, DeletedTopic{topic, t, delay})
 				continue
 			}
+			// A directory that lacks even its topic ID was left by a crash during its creation.
 			if named && log.IsBlank(x.env.FS, u.Path) && vfs.RemoveAll(x.env.FS, u.Path) == nil {
 				d.AddReplicas(-1)
 				continue
@@ -276,6 +285,7 @@ func hasFullHistory(v *state.View, tp id.TopicPartition, topic id.TopicID) bool 
 
 // mayBeOnlyCopy reports whether the unassigned log of an existing partition may hold committed
 // records that its leader lacks.
+// It may open the log to find out, and returns true if that fails.
 func (x *Deleter) mayBeOnlyCopy(v *state.View, tp id.TopicPartition, dir string) bool {
 	row, _ := v.Partition(tp.Topic, tp.Partition)
 	if !replica.MayHaveLost(v, tp.Topic, row, 0) {
@@ -292,6 +302,7 @@ func (x *Deleter) mayBeOnlyCopy(v *state.View, tp id.TopicPartition, dir string)
 const whyAside = "set aside from a divergent or duplicate replica, or an earlier topic of the same name; it may be the only copy of its records: " +
 	"read it with `barnabas log dump`, then move it with `barnabas data set-aside`"
 
+// whyUnknown returns why an entry of a log directory is reported to the operator, or "" if it is not.
 func (x *Deleter) whyUnknown(v *state.View, name string) string {
 	topic, partition, ok := logdir.ParseName(name)
 	if !ok {

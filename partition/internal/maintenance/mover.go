@@ -37,7 +37,9 @@ type Mover struct {
 	kick   task.Signal // a move is pending
 }
 
-// move is a requested or running move.
+// move goes through three states. It is requested while copied is nil, then Run copies the log, and then it is
+// ready for the reconciler. It is current for as long as Mover.wanted holds it, so removing it from there
+// cancels it. Mover.mu guards copied and ready.
 type move struct {
 	to     *logdir.Dir
 	copied *log.Move // nil until the copy begins
@@ -128,6 +130,7 @@ func (ms *Mover) take(tp id.TopicPartition) *move {
 }
 
 // nextMove returns a replica that is here and has not been copied.
+// It drops the requests of replicas that are at their destination already.
 func (ms *Mover) nextMove() (r *replica.Replica, w *move) {
 	ms.mu.Lock()
 	defer ms.mu.Unlock()
@@ -219,6 +222,7 @@ func (ms *Mover) copyAhead(ctx context.Context, r *replica.Replica, w *move) (er
 	}
 	ms.mu.Lock()
 	defer ms.mu.Unlock()
+	// The move may have been cancelled or replaced since the last bytes were copied.
 	if ms.wanted[r.ID] != w {
 		return errMoveOver
 	}

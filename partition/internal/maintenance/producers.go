@@ -35,7 +35,7 @@ type ProducerBudget struct {
 	// Only Run writes these, so it reads them without mu. It never holds mu while it waits for a
 	// log, whose disk may hang.
 	mu      sync.Mutex
-	counts  map[*replica.Replica]int // producers; no zeros
+	counts  map[*replica.Replica]int // the number of producers in each log; no zeros
 	total   int                      // the sum of counts
 	evicted int
 }

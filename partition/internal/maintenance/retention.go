@@ -9,6 +9,21 @@
 // rereads logs to find corruption. A kept log belongs to a deleted topic that can still be
 // undeleted. A directory that is set aside was renamed and left for the operator. Boot time is
 // monotonic time since the machine booted, and a level is the cluster's feature level.
+//
+// Other terms:
+//   - View: an immutable snapshot of the metadata. A row is one entry in it.
+//   - Tier row (state.Tier): the offsets [Start, End) that a tiered partition has in object storage. To evict
+//     is to delete local segments that object storage has.
+//   - Growth: the bytes that conversion from an old message format has added to a partition's records. They do
+//     not count towards retention.bytes.
+//   - Recovery point: a backup of the cluster as of one metadata index. Compaction waits for it (cleaner.go).
+//   - Recovery checkpoint: a saved description of a log, which spares a start after a crash from scanning it
+//     (checkpoints.go). The log end checkpoint (dirs.Ends) is a different file, which reveals lost records.
+//   - Metadata recovery: an operator restored lost Raft state, which may be older than the logs. Leader epochs
+//     then jump, which state.Leapt detects.
+//   - Active replicas: those that have changed recently, wait for something, or have a problem to report.
+//
+// A plant directive defines a deliberate bug that only test builds contain (docs/TESTING.md).
 package maintenance
 
 import (
@@ -150,6 +165,7 @@ func newSchedule(changed *task.Pending[*replica.Replica], check retentionCheck) 
 }
 
 func (s *schedule) run(ctx context.Context, now int64) {
+	// The expiries are searched only once the earliest may have come.
 	if now >= s.earliest {
 		s.earliest = never
 		for r, at := range s.expiries {
@@ -175,6 +191,7 @@ func (s *schedule) run(ctx context.Context, now int64) {
 		if next == never {
 			delete(s.expiries, r)
 		}
+		// A disk that needs the space gets it without a pause.
 		if deleted := r.LogStartTarget() > target; deleted && !r.Dir.Short() && r.Dir.Full() == nil {
 			clock.Sleep(ctx, min(s.spread/time.Duration(len(due)), maxDeletionPause))
 		}
@@ -199,6 +216,8 @@ func (j *Jobs) limits(snapshot replica.Snapshot, conf *replica.TopicConfig, now 
 	if !j.env.View().RetentionHeld(r.TopicID) {
 		return conf, never
 	}
+	// The hold lifts retention.ms. It also lifts retention.bytes until the records written since the restore
+	// exceed that limit by themselves.
 	held := *conf
 	held.RetentionMs = -1
 	added, err := localBytes(snapshot, r.Meta.RestoredBelow(snapshot.Log)) // since the restore

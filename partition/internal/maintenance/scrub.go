@@ -67,6 +67,8 @@ func (j *Jobs) Scrub(ctx context.Context, dir string, bytesPerSecond int64, inte
 	for ctx.Err() == nil {
 		if s.at == (state.TopicIDPartition{}) {
 			now := j.env.Date.Now().UnixMilli()
+			// The next pass is not due yet. A wait above the interval means that the date has gone back, and is
+			// skipped.
 			if wait := interval - time.Duration(now-s.began)*time.Millisecond; wait > 0 && wait <= interval {
 				select {
 				case <-ctx.Done():
@@ -90,6 +92,7 @@ func (j *Jobs) Scrub(ctx context.Context, dir string, bytesPerSecond int64, inte
 		s.read(ctx, r)
 		s.verifyAborted(ctx, r)
 		if ctx.Err() == nil {
+			// This key need not exist. The pass continues with the first replica at or after it.
 			s.at.Partition++
 			s.offset = 0
 		}
@@ -97,11 +100,12 @@ func (j *Jobs) Scrub(ctx context.Context, dir string, bytesPerSecond int64, inte
 	s.saveProgress()
 }
 
+// scrubber is the state of the Scrub goroutine. A pass visits the replicas in the order of compareKeys.
 type scrubber struct {
 	scrubbed
 	*Jobs
-	name  string
-	noted time.Duration // Boot time
+	name  string        // of the progress file
+	noted time.Duration // Boot time at which the progress was last saved
 	pace  pace
 	buf   []byte
 	queue []*replica.Replica // the rest of this pass, sorted
@@ -136,6 +140,7 @@ func (s *scrubber) buffer(size int) []byte {
 }
 
 // notBefore returns the first replica whose key is k or later.
+// It takes that replica off the queue, which it fills when it is empty, and returns nil at the end of the pass.
 func (s *scrubber) notBefore(k state.TopicIDPartition) *replica.Replica {
 	if len(s.queue) == 0 {
 		s.queue = slices.DeleteFunc(s.replicas.All(), func(r *replica.Replica) bool { return compareKeys(r.Key(), k) < 0 })
@@ -204,6 +209,7 @@ func (s *scrubber) read(ctx context.Context, r *replica.Replica) {
 // verifyChunk verifies some records from s.offset on. read is 0 at the log end.
 func (s *scrubber) verifyChunk(l *log.Log) (next id.Offset, read int, err error) {
 	next, read, err = log.CheckMapped(l, s.offset, scrubChunk)
+	// CheckMapped advances only in an intact segment of an old message format. Read decides all other cases.
 	if err != nil || next > s.offset {
 		return next, read, err
 	}

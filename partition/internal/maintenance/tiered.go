@@ -16,6 +16,9 @@ import (
 // For retention, a tiered partition is its segment objects followed by the local records from the
 // end of its tier row on. Records in both tiers count once, wherever this replica has rolled. All sizes
 // are those in format v2, of which the growth from conversion is left out.
+//
+// The tail is the size of those local records. Two jobs apply retention: Retain from the tier row alone
+// (expiredByMetadata), and RetainRemote object by object, from the manifest that lists them (expiredRemote).
 
 func hasRemote(row *state.Tier) bool { return row != nil && row.Start < row.End }
 
@@ -25,6 +28,7 @@ func (j *Jobs) expiredByMetadata(
 	snapshot replica.Snapshot, conf *replica.TopicConfig, row *state.Tier, now int64,
 ) (_ Expired, next int64, err error) {
 	local, next, err := j.expired(snapshot, conf, now)
+	// The local result stands unless some records are only in object storage, and a limit applies to them.
 	if err != nil || !hasRemote(row) || !hasLimits(snapshot.Replica, conf) || row.Start >= local.From {
 		return local, next, err
 	}
@@ -38,6 +42,7 @@ func (j *Jobs) expiredByMetadata(
 	} else if row.MaxTimestamp >= 0 && (!conf.AgesByFile || local.To > max(local.From, row.End)) { // a later file bounds their age
 		reason = tooOld(conf, func(id.Offset) bool { return false }, whole, now)
 	}
+	// Records are deleted oldest first, so no local one expires while the remote ones stay.
 	if reason == "" || row.End > snapshot.HighWatermark {
 		return Expired{From: row.Start, To: row.Start}, min(next, expiry(conf, whole, now)), nil
 	}
@@ -93,6 +98,7 @@ type remoteExpiry struct {
 	next int64 // when the first of them may expire
 }
 
+// expiredRemote applies retention to the segment objects, oldest first. It waits for object storage.
 func (j *Jobs) expiredRemote(
 	ctx context.Context, snapshot replica.Snapshot, conf *replica.TopicConfig, row *state.Tier, now int64,
 ) (remoteExpiry, error) {
