@@ -22,6 +22,8 @@ import (
 //
 // Each replica has a slot that is overwritten in place, which works on a full disk. Corrupt slots
 // are ignored.
+//
+// Invariant: spans has only what was read at startup or has been synced since. mu guards the file and the slots.
 type Checkpoint struct {
 	fs   vfs.FS
 	path string
@@ -30,8 +32,8 @@ type Checkpoint struct {
 	file  vfs.File
 	slots map[state.TopicIDPartition]int64 // its number in the file
 	spans map[state.TopicIDPartition]Span
-	free  []int64
-	count int64
+	free  []int64 // slots that can be reused
+	count int64   // slots in the file, including the free ones
 	// failed means that the last Put failed, so the file may differ from spans in the page cache or on disk.
 	failed bool
 }
@@ -203,7 +205,7 @@ func (e *Checkpoint) slotOf(k state.TopicIDPartition) int64 {
 	return at
 }
 
-// Remove frees the slots of deleted topics.
+// Remove frees the slots of the replicas that gone selects. It does not sync the file.
 func (e *Checkpoint) Remove(gone func(state.TopicIDPartition) bool) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()

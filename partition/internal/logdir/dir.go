@@ -21,6 +21,10 @@ import (
 // missing replica from a new one.
 
 // Dir is one log directory.
+//
+// It is online while lost is nil. Check takes any but the first offline when a write test fails, and brings it
+// back once a test and a replay of the journal succeed. Being full or stalled is independent of that. Between
+// open and Started, logs may be opened without a scan.
 type Dir struct {
 	env      *env.Env
 	events   *Events
@@ -63,10 +67,11 @@ type Dir struct {
 	refusesUntil atomic.Int64 // Boot time until which a replica may be rejecting writes
 }
 
+// lostDisk is why a directory is offline.
 type lostDisk struct {
 	why   error
-	tried time.Duration // Boot time
-	final bool          // until the next start
+	tried time.Duration // Boot time of the failure, or of the last attempt to bring it back
+	final bool          // it stays offline until the next start
 }
 
 // ErrOffline is in the error of each replica in a lost directory.
@@ -178,14 +183,14 @@ func (d *Dir) checkHealth(now time.Duration) {
 	lost := d.lost.Load()
 	switch {
 	case d.Number == 0 || lost != nil && (lost.final || now-lost.tried < d.env.RetryFailed):
-	case lost != nil:
+	case lost != nil: // a retry is due; a disk that is only full counts as working
 		if err := d.probeWrite(); err != nil && !IsFull(err) || !d.reopen() {
 			d.lost.Store(&lostDisk{why: lost.why, tried: now})
 			return
 		}
 		d.env.Log.Info("log directory is back online", slog.String("directory", d.Path))
 		d.lost.Store(nil)
-	case d.check.Swap(false) || d.usable() != nil:
+	case d.check.Swap(false) || d.usable() != nil: // a replica had an I/O error, or the directory is missing
 		if err := d.probeWrite(); err != nil && !IsFull(err) {
 			d.takeOffline(err, false)
 		}
@@ -310,6 +315,7 @@ func (d *Dir) OpenClean(path string, c log.Config) (*log.Log, error) {
 	if err := d.usable(); err != nil {
 		return nil, err
 	}
+	// The saved descriptions hold only at startup, and only for a log that the journal has nothing to add to.
 	if d.started.Load() || d.journal.HasUnapplied(path) {
 		return nil, nil
 	}
@@ -317,6 +323,7 @@ func (d *Dir) OpenClean(path string, c log.Config) (*log.Log, error) {
 	if l == nil || l.SyncedEnd() == l.LogEnd() {
 		return l, nil
 	}
+	// A killed process may have left the last records only in the page cache.
 	if d.syncAtStartup() && l.SyncedTo(l.Mark()) {
 		return l, nil
 	}

@@ -17,6 +17,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// This file connects a directory to its commit journal. The journal holds a copy of each small append until the
+// segment itself is synced, and a replay writes those copies back after a crash. Entries are unapplied if they
+// do not fit the file at their segment's path, as when the log was moved away; they are saved for its return.
+// To detach the journal is to close its files, when the directory goes offline or has been replaced.
+
 // MaintainJournal runs the directory's commit journal until ctx ends.
 func (d *Dir) MaintainJournal(ctx context.Context) { d.journal.Maintain(ctx, d.journalSizes) }
 
@@ -85,6 +90,7 @@ func (d *Dir) detach() {
 func (d *Dir) checkJournal() {
 	if !d.journal.Remounted() {
 		d.journal.CheckFiles()
+		// A journal that has grown gives its space back when the disk runs short.
 		if d.journal.Enlarged() && d.Short() {
 			_ = d.journal.Stop() // the next append starts a smaller one, or reports the error
 		}

@@ -12,6 +12,17 @@
 //
 // Health and space may be queried concurrently. One goroutine calls Dir.Check, and only the
 // reconciler opens logs.
+//
+// Terms:
+//   - Reconciler: the part of package partition that opens and closes replicas.
+//   - Offline, full, stalled: an offline directory has failed, and serves nothing. A full one rejects records
+//     (space.go). A stalled one waits for a disk that is not responding.
+//   - Commit journal: a directory's write-ahead file, which makes appends to many logs durable with one sync
+//     (package journal). It is replayed before any log is opened.
+//   - Volume: the file system of a directory. One syncfs call syncs all its logs.
+//   - Recovery checkpoint: a saved description of a log, which spares a start after a crash from scanning it.
+//     It is unrelated to the Checkpoint of log ends.
+//   - Boot time: monotonic time since the machine booted.
 package logdir
 
 import (
@@ -108,6 +119,9 @@ func (s *Set) Place(tp id.TopicPartition, topic id.TopicID, conf log.Config, req
 	}
 	s.placing.Lock()
 	defer s.placing.Unlock()
+	// In order of preference, the replica goes to a directory that has its log (have), its kept log (kept), or
+	// another log of its name (named). If it may be on an offline disk (lost), it stays there and fails,
+	// instead of starting empty elsewhere. Only otherwise is it new, and counted in the directory that gets it.
 	var have []*Dir
 	var kept, named, lost, fewest *Dir
 	assigned := s.assignedDir(state.TopicIDPartition{Topic: topic, Partition: tp.Partition})

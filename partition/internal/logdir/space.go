@@ -48,6 +48,7 @@ func (d *Dir) Space() (total, usable int64) {
 func reserveFor(total int64) int64 { return min(ReservedBytes, total/20) }
 
 // Short reports whether the disk is full or nearly so. Files within a delete delay are freed then.
+// While the disk is marked full it may write a test file, and so wait for the disk.
 func (d *Dir) Short() bool {
 	total, usable := d.env.Disk(d.Path)
 	return total > 0 && usable >= 0 && usable < 4*reserveFor(total) || d.Full() != nil && IsFull(d.probeWrite())
@@ -61,7 +62,8 @@ func (d *Dir) Fits(bytes int64) error {
 	return nil
 }
 
-// Admit says whether n bytes of records may be written now.
+// Admit returns nil if n bytes of records may be written now. It deducts them from an allowance, checks the
+// free space when that is used up, and marks the disk full if the reserve is reached.
 func (d *Dir) Admit(n int) error {
 	if d.Full() == nil && d.left.Add(-int64(n)) < 0 {
 		if why := d.checkReserve(0); why != nil {
@@ -98,6 +100,7 @@ func (d *Dir) CompactionGuard() func(n int) error {
 const spaceCheckBytes = 1 << 20
 
 // checkReserve returns an error if less than 1+more times the reserve is free.
+// It also renews the allowance of Admit.
 func (d *Dir) checkReserve(more int64) error {
 	total, usable := d.env.Disk(d.Path)
 	if total <= 0 || usable < 0 {
@@ -142,6 +145,7 @@ func (d *Dir) checkSpace(now time.Duration) {
 		return
 	}
 	d.short = max(d.short, full.at)
+	// Twice the reserve must be free, so that the disk does not alternate between the two states.
 	if d.checkReserve(1) != nil || d.probeWrite() != nil {
 		d.short = now
 	}
