@@ -10,6 +10,7 @@ import (
 
 // A replica that catches up shares the disk and the CPU with in-sync replicas, whose producers wait.
 // Under env.Pressure it therefore skips some fetches, but only while it still gains on its leader.
+// Pressure follows the latency of the disk's commits, and its Rate is 0 while no producer waits for one.
 
 // progress is a replica's fetch offset and its leader's high watermark at one response.
 type progress struct{ offset, highWatermark id.Offset }

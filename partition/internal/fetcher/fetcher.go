@@ -40,6 +40,9 @@ const (
 
 // fetcher replicates from one leader to one directory: fetch, append, sync, fetch. Each fetch
 // acknowledges what is synced.
+//
+// Other goroutines change parts, and the fetcher's own brings members in line with it. A request is sent only
+// if changes is the same as when its partitions were collected.
 type fetcher[S Sink] struct {
 	route
 	env    *env.Env
@@ -51,7 +54,7 @@ type fetcher[S Sink] struct {
 	dirty  task.Pending[*partition[S]] // the source may not know their position, or that they were removed
 
 	mu       sync.Mutex
-	parts    map[S]*partition[S]
+	parts    map[S]*partition[S] // the partitions to follow
 	allDirty bool
 	changes  uint64             // counts interruptions
 	sent     time.Duration      // Boot time of the last fetch
@@ -67,6 +70,8 @@ type fetcher[S Sink] struct {
 	retained     []retainedResponse    // that these are part of, oldest first
 }
 
+// partition is a fetcher's state for one sink, from Follow until Unfollow or a move to the other fetcher.
+// Except for sink and requested, only the fetcher's goroutine uses its fields.
 type partition[S Sink] struct {
 	sink      S
 	requested atomic.Bool          // fetches may extend the leader's lease on it
@@ -76,7 +81,7 @@ type partition[S Sink] struct {
 	progress  progress             // at the last response with records
 	busySince time.Time            // since when it has waited for its own append or sync; zero if it does not
 	lag       lag
-	notBefore time.Time
+	notBefore time.Time // it is left out of the fetches until then
 	backoff   time.Duration
 }
 
@@ -97,9 +102,9 @@ func (p *partition[S]) awaitDisk(now time.Time) {
 // round is one fetch in preparation.
 type round[S Sink] struct {
 	Request
-	changes                 uint64
+	changes                 uint64          // fetcher.changes when the round began
 	current, unfollowed     []*partition[S] // the dirty partitions
-	named, removed, delayed []*partition[S]
+	named, removed, delayed []*partition[S] // in Changed, in Removed, and to be tried again later
 	leaving                 []*partition[S] // for the other fetcher
 	nextDue                 time.Duration   // until the first delayed partition is due; 0: none
 }
@@ -114,7 +119,7 @@ func (f *fetcher[S]) interruptLocked() {
 }
 
 func (f *fetcher[S]) run(ctx context.Context) {
-	defer f.releaseResponses(-1)
+	defer f.releaseResponses(-1) // waits until every response has been applied
 	for backoff := time.Duration(0); ctx.Err() == nil; {
 		err := f.fetch(ctx)
 		if err == nil {
@@ -150,6 +155,7 @@ func (f *fetcher[S]) fetch(ctx context.Context) error {
 	var later []*partition[S]
 	now := make([]*partition[S], 0, len(r.current))
 	for _, p := range r.current {
+		// A new session starts from synced positions, so no sync overlaps its first fetch.
 		p.syncLater = p.syncLater && !r.Full
 		if p.syncLater {
 			later = append(later, p)
@@ -312,6 +318,7 @@ func (f *fetcher[S]) position(p *partition[S], now time.Time, boot time.Duration
 	if now.Before(p.notBefore) {
 		return pos, false
 	}
+	// Its last response is still being applied in the background.
 	if f.overdue[p.sink] != nil {
 		p.awaitDisk(now)
 		return pos, false

@@ -45,6 +45,9 @@ func (r Response) bytes() (n int) {
 }
 
 // PeerSource fetches from another broker of this cluster.
+//
+// Each request echoes a stamp, which is the leader's own time in its last response. The leader extends its
+// lease from that stamp, so the two clocks need not agree.
 type PeerSource struct {
 	env       *env.Env
 	send      env.Caller
