@@ -10,6 +10,11 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
+// An audit follows a compaction gap (gaps.go), which may have held a tombstone or a transaction marker that the
+// copy has missed. findMissing collects the keys whose latest record in the copy the source no longer has.
+// explainMissing then looks for later records with those keys, which were copied meanwhile. A key that remains
+// was deleted at the source, so the copy is stale. "Ours" is the copy, and "theirs" the source.
+
 // maxMissingKeys bounds the memory of an audit. Beyond it, the partition is copied again.
 const maxMissingKeys = 4 << 20
 
@@ -35,6 +40,8 @@ func (a *auditor) findMissing(theirs reader, start, end id.Offset, g gaps) error
 	source := offsetCursor{next: next}
 	// A marker is compacted away only after all records of its transaction, so one record at the
 	// source proves that the copy saw the right marker.
+	// Both maps are by producer ID. interrupted has the first offset of each transaction that was open at the
+	// gap, and unproven those of them whose records have so far been found only in the copy.
 	unproven, interrupted := map[int64]bool{}, map[int64]id.Offset{}
 	for _, t := range g.interrupted {
 		interrupted[t.ProducerID] = t.First
@@ -53,8 +60,8 @@ func (a *auditor) findMissing(theirs reader, start, end id.Offset, g gaps) error
 		switch key := maphash.Bytes(a.seed, r.Key); {
 		case open && !present, len(a.missing) > maxMissingKeys:
 			return errStale
-		case open || r.Key == nil:
-		case present || r.Value == nil:
+		case open || r.Key == nil: // it neither replaces a key's value nor needs an explanation
+		case present || r.Value == nil: // it makes the key's earlier records obsolete
 			delete(a.missing, key)
 		default:
 			a.missing[key] = struct{}{}

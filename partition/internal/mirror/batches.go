@@ -19,6 +19,7 @@ func decode(data []byte) (batches []byte, need int64, err error) {
 	const peekSize = record.PrefixSize + 5
 	c := codecs.Get().(*record.Codecs)
 	defer codecs.Put(c)
+	// batches is a prefix of data until the first entry in an old format, and a copy from then on.
 	converted := false
 	for at := int64(0); at+peekSize <= int64(len(data)); {
 		size, magic, err := record.Peek(data[at:])
@@ -163,6 +164,7 @@ func compare(ours, theirs []byte) (matched id.Offset, differs bool) {
 				break
 			}
 			common, equal := compareRecords(a, b)
+			// The logs also differ if a batch of ours that has records ends inside one of theirs.
 			if !equal || b.LastOffset() > a.LastOffset() && a.Count() > 0 {
 				return matched, true
 			}

@@ -17,6 +17,10 @@ import (
 
 // gaps tracks offsets that the source compacted away before they were copied. They may have held
 // tombstones or markers for records that the copy has, so an audit compares the two logs.
+//
+// noteGaps counts the responses that have gaps. Once the copy has caught up, the session runs an audit
+// (audit.go), which either subtracts those that it has covered, or sets stale. A stale copy is rewound to its
+// beginning. sink.mu guards the fields.
 type gaps struct {
 	unverified int // responses with gaps that no audit has covered
 	// interrupted lists the transactions that were open at the first unverified gap, and first is
@@ -50,6 +54,7 @@ func inheritedGaps(e *env.Env, r *replica.Replica) gaps {
 func (s *sink) noteGaps(l *log.Log, batches []byte, next, sourceEnd id.Offset) error {
 	found := false
 	for b := range each(batches) {
+		// Offsets are missing before the batch, or inside it.
 		found = found || b.BaseOffset() > next || b.Count() <= int(b.LastOffsetDelta())
 		next = b.LastOffset() + 1
 	}
@@ -58,6 +63,8 @@ func (s *sink) noteGaps(l *log.Log, batches []byte, next, sourceEnd id.Offset) e
 	}
 	open, now := l.OpenTransactions(), s.env.Clock.Boot()
 	s.mu.Lock()
+	// An empty copy starts a first pass. The source keeps a new tombstone for delete.retention.ms, so gaps are
+	// harmless for half of that time, unless the pass is interrupted or catches up earlier.
 	if g := &s.gaps; l.LogEnd() == 0 {
 		kept := time.Duration(min(s.replica.Config().DeletesKeptMs, 1<<40)) * time.Millisecond
 		*g = gaps{harmlessUntil: now + kept/2}

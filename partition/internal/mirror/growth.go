@@ -21,8 +21,8 @@ import (
 
 // growthMeter is what a sink has measured.
 type growthMeter struct {
-	measured   point // the log end after the last response
-	unrecorded conversion.Span
+	measured   point           // the log end after the last response
+	unrecorded conversion.Span // the offsets whose growth the metadata lacks, and its bytes
 }
 
 func (s *sink) inheritGrowth(g conversion.Growth) {
@@ -62,6 +62,7 @@ func (s *sink) measureGrowth(snap replica.Snapshot, response []byte, decodedByte
 		if err != nil {
 			return localFault(s.replica.CheckError("measure the log", snap.Log, err))
 		}
+		// The whole span is taken to have grown in the same proportion as this response.
 		span.Bytes = int64(float64(copied) * float64(int64(decodedBytes)-stored) / float64(decodedBytes))
 	}
 	s.mu.Lock()

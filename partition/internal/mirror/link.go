@@ -23,13 +23,15 @@ const (
 
 // link copies the partitions of one mirror that this broker leads. Its goroutine keeps a session
 // with the source open.
+// It ends when no partition is left. Failovers and the recording of growth have goroutines of their own,
+// because they must proceed while the source is unreachable.
 type link struct {
 	env    *env.Env
 	name   string
-	retire func(*link) bool
+	retire func(*link) bool // removes the link from its Set if it is empty, and reports that
 	wake   task.Signal
-	stale  atomic.Bool // a route is missing or has failed
-	needs  task.Pending[need]
+	stale  atomic.Bool        // a route is missing or has failed
+	needs  task.Pending[need] // the partitions that wait for higher counters (metadata.go)
 
 	mu    sync.Mutex // taken before a replica's
 	sinks map[state.TopicIDPartition]*sink

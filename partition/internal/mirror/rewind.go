@@ -21,6 +21,10 @@ import (
 
 // A failback or resync rewinds each partition to the last record that the source provably has, and saves the rest in
 // segment files.
+//
+// The leader finds the end of the common records, saves the later ones, truncates its log, and reports that to
+// the metadata. The report starts a new leader epoch, in which the followers truncate too. Until then the row
+// has RewindPending, so an interrupted rewind is repeated.
 
 const (
 	probeBytes       = 64 << 10
@@ -51,7 +55,7 @@ func commonEnd(ours, theirs reader, start, end id.Offset) (common id.Offset, err
 			return 0, err
 		}
 		switch matched, differs := compare(a, b); {
-		case matched <= at:
+		case matched <= at: // no match is proven here, so the search continues below
 			end = at
 		case differs:
 			return matched, nil
@@ -77,6 +81,7 @@ func (s *sink) rewind(ctx context.Context, source *kafkaSource) error {
 	if err != nil {
 		return err
 	}
+	// keep is the log end after the rewind. Nothing is kept of a copy that an audit has found stale.
 	var keep id.Offset
 	if !s.stale() {
 		start = max(start, s.replica.Meta.ClientStart(l.LogStart()))
@@ -137,6 +142,8 @@ func (s *sink) reader(l *log.Log, maxBytes int) reader {
 	}
 }
 
+// probe returns a reader of the source's log. It repeats a fetch with a larger limit if the first batch does
+// not fit.
 func (s *sink) probe(ctx context.Context, source fetcher.Source, maxBytes int64) reader {
 	return func(at id.Offset) ([]byte, error) {
 		for size := maxBytes; ; {
@@ -146,7 +153,7 @@ func (s *sink) probe(ctx context.Context, source fetcher.Source, maxBytes int64)
 			if err != nil {
 				return nil, err
 			}
-			if len(res.Partitions) != 1 {
+			if len(res.Partitions) != 1 { // Kafka responds without partitions to a fetch that exceeds a quota
 				return nil, kerr.ThrottlingQuotaExceeded
 			}
 			if err := kerr.ErrorForCode(res.Partitions[0].Code); err != nil {

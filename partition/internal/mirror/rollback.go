@@ -9,6 +9,11 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 )
 
+// A failover must not leave a transaction committed in some partitions and open in others. It therefore returns
+// to a checkpoint, whose log ends include the same transactions everywhere. Each leader truncates its log at
+// the first commit marker beyond that end, and reports the truncation like a rewind. Status.RolledBack shows
+// that the partition is ready for its promotion.
+
 // rollback records that the log, at a given leader epoch and end, has no commit marker at or above
 // checkpointEnd.
 type rollback struct {
@@ -65,6 +70,7 @@ func (s *sink) rollBack(ctx context.Context) error {
 			return err
 		}
 	}
+	// The report ends the leader epoch, so a later call records the completion.
 	if s.unreported != (saved{}) {
 		return s.reportRewind(ctx, snap)
 	}

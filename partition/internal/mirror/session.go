@@ -31,6 +31,9 @@ const (
 
 // session is a client of the source, with a fetcher for each of its brokers. The link's goroutine assigns partitions to
 // them.
+//
+// Only that goroutine uses refreshed and following. rewinding and auditing are set while a background job runs
+// for a group of partitions, so there is at most one of each kind.
 type session struct {
 	link     *link
 	client   *source.Client
@@ -116,6 +119,7 @@ func (s *session) step(ctx context.Context, m *state.Mirror, sinks []*sink) erro
 	}
 	for sink, leader := range wanted {
 		if _, ok := s.following[sink]; !ok {
+			// The source's leader may have changed, so the logs are compared again.
 			sink.interrupt()
 			s.fetchers.Follow(sink, leader)
 		}

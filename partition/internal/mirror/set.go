@@ -23,6 +23,12 @@
 //     audit compares both logs to detect missed tombstones and transaction markers.
 //   - Placeholder: an empty batch that only advances the log end offset.
 //   - Boot time: monotonic time since the machine booted.
+//   - Route: the source broker that leads a partition, from the source's metadata.
+//   - Promotion: making the copy writable, which ends its mirroring.
+//   - Growth: the bytes that conversion from an old message format adds to the records (growth.go).
+//   - Row: the partition's metadata in this cluster. It has RewindPending from the request for a rewind until
+//     the leader reports its completion, and nothing is copied meanwhile.
+//   - ReplacedBy: a log's offset below which a truncation may lose both versions of a compacted key.
 package mirror
 
 import (

@@ -36,6 +36,12 @@ type point struct {
 }
 
 // sink is the local leader of a mirrored partition, as a fetcher.Sink. Nothing in it has to survive a change of leader.
+//
+// The fetcher calls Position and then ApplyFetch. If the log end is not the verified one, the fetch starts one
+// offset earlier, and verify compares the last batch before anything is appended. A success makes the new log
+// end the verified one, and every fault or interruption resets it.
+//
+// writing guards unreported, and is taken before mu, which guards all fields after it.
 type sink struct {
 	env     *env.Env
 	mirror  string
@@ -58,9 +64,9 @@ type sink struct {
 	fault                  *fault
 	faultSince, retryAt    time.Duration // these and the next are Boot times
 	contact, caughtUp      time.Duration
-	sourceStart, sourceEnd id.Offset
+	sourceStart, sourceEnd id.Offset // log start and high watermark; sourceEnd is -1 until known
 	gaps                   gaps
-	rolledBack             rollback
+	rolledBack             rollback // the last that was completed (rollback.go)
 	growth                 growthMeter
 	sourceGrowth           conversion.Growth
 }
@@ -106,6 +112,7 @@ func (s *sink) ApplyFetch(pos replication.Position, res *replication.Response) (
 	s.writing.Lock()
 	defer s.writing.Unlock()
 	snap, err := s.replica.BeginRead(pos.Epoch)
+	// The response is stale if the leader epoch, the log or the mirror's state has changed since the request.
 	if err != nil || snap.Log.LogEnd() != pos.Tail.End || !s.mayCopy() {
 		return false, errNotYet
 	}
@@ -139,6 +146,8 @@ func (s *sink) outOfRange(snap replica.Snapshot, asked id.Offset, res *replicati
 	switch {
 	case res.HighWatermark < end:
 		return s.diverged(fmt.Sprintf("it ends at offset %d, the copy at %d", res.HighWatermark, end))
+	// An empty copy begins at the source's log start. A purged topic skips to it (purge.go), unless it has
+	// diverged.
 	case end == 0, res.LogStart > end && s.purged() && s.unproven() == nil:
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -146,7 +155,7 @@ func (s *sink) outOfRange(snap replica.Snapshot, asked id.Offset, res *replicati
 		return errNotYet
 	case res.LogStart > end:
 		return s.deletedAtSource(end, res.LogStart)
-	case res.LogStart == end && asked < end:
+	case res.LogStart == end && asked < end: // the source has deleted just the batch that was to be compared
 		return s.unproven()
 	}
 	s.mu.Lock()
@@ -324,7 +333,7 @@ func (s *sink) fail(err error) {
 	}
 	if s.fault == nil {
 		s.faultSince = s.env.Clock.Boot()
-	} else if !s.fault.transient {
+	} else if !s.fault.transient { // a fault that was in the status stays there without a new grace period
 		s.faultSince = s.env.Clock.Boot() - faultGrace
 	}
 	s.fault = f

@@ -171,6 +171,7 @@ func (s *kafkaSource) exchange(
 
 // watermarks returns a partition's log start offset and high watermark.
 func (s *kafkaSource) watermarks(ctx context.Context, key state.TopicIDPartition) (start, end id.Offset, err error) {
+	// This error code makes addWatermarks look up both offsets.
 	parts := []replication.Response{{Key: key, Code: replication.CodeOffsetOutOfRange}}
 	err = s.addWatermarks(ctx, parts)
 	if err == nil && parts[0].Code != replication.CodeOffsetOutOfRange {
@@ -190,6 +191,8 @@ func (s *kafkaSource) addWatermarks(ctx context.Context, parts []replication.Res
 	var incomplete []*replication.Response
 	for i := range parts {
 		p := &parts[i]
+		// A lookup is needed after OFFSET_OUT_OF_RANGE, or when it is due for a success without a log start
+		// offset.
 		if p.Code != replication.CodeOffsetOutOfRange && (p.Code != 0 || p.LogStart >= 0 || !due) {
 			continue
 		}
