@@ -43,16 +43,14 @@ type Appending struct {
 	acks    *replica.Acks
 }
 
-// Append appends items and returns one result for each. acks=0 never waits, and acks=1 rarely
-// or for flush.messages. Any
-// other value waits, for at most timeout, until the whole ISR and at least min.insync.replicas have
-// the records on disk. A timeout of 0 or less does not wait. A duplicate batch gets its original
-// offset and waits like a new one.
+// Append appends items and returns one result for each. acks=0 never waits, and acks=1 rarely or for
+// flush.messages. Any other value waits, for at most timeout, until the whole ISR and at least
+// min.insync.replicas have the records on disk. A timeout of 0 or less does not wait. A duplicate batch gets
+// its original offset and waits like a new one.
 //
-// Item errors: ErrUnknownTopicOrPartition, ErrUnknownTopicID, ErrNotLeader, ErrNotEnoughReplicas
-// (nothing written), ErrNotEnoughReplicasAfterAppend and ErrRequestTimedOut (written, may yet be
-// committed), ErrOutOfOrderSequence, ErrInvalidProducerEpoch, ErrStorage, record errors and ctx's
-// error.
+// Item errors: ErrUnknownTopicOrPartition, ErrUnknownTopicID, ErrNotLeader, ErrNotEnoughReplicas (nothing
+// written), ErrNotEnoughReplicasAfterAppend and ErrRequestTimedOut (written, may yet be committed),
+// ErrOutOfOrderSequence, ErrInvalidProducerEpoch, ErrStorage, record errors and ctx's error.
 func (m *Manager) Append(ctx context.Context, items []AppendItem, acks int16, timeout time.Duration) []AppendResult {
 	return m.BeginAppend(items, acks).Wait(ctx, timeout)
 }
@@ -106,6 +104,7 @@ func (m *Manager) appendItem(a *Appending, i int, item *AppendItem, acks int16) 
 		})
 		return err
 	}); err != nil {
+		// As in Kafka, a broker that does not lead says so, whatever is wrong with the records.
 		if _, no := r.LeaderLog(-1); no != nil {
 			return no
 		}
@@ -131,6 +130,7 @@ func (m *Manager) appendItem(a *Appending, i int, item *AppendItem, acks int16) 
 		r.Traffic.Records.Add(int64(prepared.Records))
 	}
 	res := &a.results[i]
+	// No follower confirms these responses, so the offset requires the lease.
 	res.LogStart = r.LogStartForProducer(acks == 1 || out.Duplicate || prepared.Records == 0)
 	if prepared.Records > 0 {
 		res.BaseOffset = out.Base

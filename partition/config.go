@@ -71,9 +71,8 @@ type Config struct {
 	DeleteDelay time.Duration
 	// TimestampType is log.message.timestamp.type [message.timestamp.type].
 	TimestampType record.TimestampType
-	// TimestampBeforeMax and TimestampAfterMax are log.message.timestamp.before.max.ms and .after.max.ms [the same
-	// without log]. Defaults:
-	// any, and 1 h.
+	// TimestampBeforeMax and TimestampAfterMax are log.message.timestamp.before.max.ms and .after.max.ms [the
+	// same without log]. The defaults are no limit and 1 h.
 	TimestampBeforeMax, TimestampAfterMax time.Duration
 	// ReplicaLagMax is replica.lag.time.max.ms: a follower that was not caught up for longer leaves the ISR. Default 10
 	// s. Time in which the leader itself did not run, or parked the follower's fetch, does not count.

@@ -36,6 +36,16 @@
 //   - Mirrored partition: a read-only copy of another cluster's partition, with the same offsets.
 //   - Cluster port: the listener for RPCs between nodes.
 //   - Boot time: monotonic time since the machine booted, including suspension.
+//   - Cluster time (LogNow): the metadata's clock, which a jump of the wall clock does not affect.
+//   - Broker lease: the controller's promise not to fence this broker yet. It covers all partitions led here.
+//   - Update, round, scan: the reconciler's tasks (workqueue.go).
+//   - Active replicas: those that have changed recently, wait for something, or have a problem to report.
+//   - Log end checkpoint: each log's durable range, stored with the metadata log to reveal lost records.
+//   - Tier row (state.Tier): the offsets [Start, End) that a tiered partition has in object storage. To evict
+//     is to delete local records that object storage has. A logSpan locates the records in both tiers.
+//   - Recovery point: a backup of the cluster as of one metadata index, its barrier.
+//   - Demoted: of a broker, known to be slow. It leads and stays in an ISR only where it is needed.
+//   - Level: the cluster's feature level, like Kafka's metadata.version.
 //
 // Sources: kafka.cluster.Partition, kafka.server.ReplicaManager, AbstractFetcherThread.
 package partition

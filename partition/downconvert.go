@@ -12,6 +12,13 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
+// Logs are read in message format v2. Fetch v0 and v1 need format v0, and Fetch v2 and v3 format v1, so their
+// records are converted on each read. A compressed batch becomes a wrapper message. That is costly, so the log
+// caches the wrappers. A mapped segment is one that a migration has linked into the log in an old format.
+//
+// A conversion returns a message set, and in Next the offset at which to continue. The set can be empty
+// although Next has advanced, because transaction markers and empty batches have no old form.
+
 // readDown reads and down-converts for Fetch v0 to v3, skipping batches that yield no messages.
 func (r reader) readDown(req *FetchRequest, item *FetchItem, hw id.Offset, limit int, atLeast bool) ([]byte, error) {
 	stopsConsumer := atLeast && req.Version < 3 // a first message above limit does

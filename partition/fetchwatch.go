@@ -5,9 +5,14 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 )
 
-// An item of a fetch is settled if its last read found the consumer at the high watermark, and its replica
-// has not changed since. A fetch does not read settled items again. With a FetchSession they stay
-// settled between fetches, and are then called idle.
+// An item of a fetch is settled if its last read found the consumer at the high watermark, and its replica has
+// not changed since. A fetch does not read settled items again. With a FetchSession they stay settled between
+// fetches, and are then called idle.
+//
+// Each item has a watch, whose subscription the replica wakes when it changes. That only lists the subscription
+// in FetchSession.changes. The fetch takes that list before each pass (appendChanged), and unsettles those
+// items. When it returns, keepIdle leaves the settled ones in the session, and endWatch cancels the other
+// subscriptions.
 
 // FetchSession holds the idle partitions of one consumer. The zero value is empty. It is not safe for
 // concurrent use, and one Fetch at a time may use it.
@@ -15,7 +20,7 @@ type FetchSession struct {
 	changes replica.Changes
 	idle    map[idleKey]*watch
 	reader  readerKind // of the fetches that read the idle partitions
-	fetches uint64
+	fetches uint64     // the number of the latest fetch
 }
 
 // readerKind is the part of a request, beside an item, that can affect an empty result.
@@ -81,7 +86,7 @@ type watch struct {
 	fetch   uint64 // the latest of its session that included it
 	index   int    // in the Items of that fetch
 	settled bool
-	ended   bool
+	ended   bool      // its subscription is cancelled, but changes may still list it
 	kept    *idleItem // set while it is in FetchSession.idle
 	sub     replica.Subscription
 }
@@ -119,6 +124,8 @@ func (req *FetchRequest) beginWatch() []FetchResult {
 	for i := range req.Items {
 		item := &req.Items[i]
 		w := s.idle[item.idleKey()]
+		// An idle partition stays settled if the request asks for the same again. A watch that has the number
+		// of this fetch belongs to an earlier item, because the request lists the partition twice.
 		if w != nil && w.fetch != s.fetches && item.repeats(&w.kept.FetchItem) {
 			out[i].HighWatermark, out[i].LastStable, out[i].LogStart = w.kept.highWatermark, w.kept.lastStable, w.kept.logStart
 			repeated++
@@ -134,6 +141,7 @@ func (req *FetchRequest) beginWatch() []FetchResult {
 	if !req.Incremental && repeated < len(s.idle) {
 		s.endUnlisted()
 	}
+	// The earlier results may not hold for another kind of request.
 	if reader := (readerKind{req.Version, req.Rack, req.Listener, req.AnyReplica}); reader != s.reader {
 		s.reader = reader
 		req.unsettleAll()

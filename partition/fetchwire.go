@@ -103,6 +103,7 @@ func (w *fetchWriter) partition(p *kmsg.FetchResponseTopicPartition) {
 	}
 	diverges := p.DivergingEpoch.Epoch != -1 || p.DivergingEpoch.EndOffset != -1
 	namesLeader := p.CurrentLeader.LeaderID != -1 || p.CurrentLeader.LeaderEpoch != -1
+	// The tagged fields begin with their count, which is written as one byte and raised for each known field.
 	count := len(w.dst)
 	w.dst = append(w.dst, byte(p.UnknownTags.Len()))
 	if diverges {
@@ -114,7 +115,7 @@ func (w *fetchWriter) partition(p *kmsg.FetchResponseTopicPartition) {
 	}
 	if namesLeader {
 		w.dst[count]++
-		w.dst = append(w.dst, 1, 9)
+		w.dst = append(w.dst, 1, 9) // tag 1, of 9 bytes
 		w.int32(p.CurrentLeader.LeaderID)
 		w.int32(p.CurrentLeader.LeaderEpoch)
 		w.tags(nil)

@@ -16,12 +16,15 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
 )
 
-// housekeep periodically shrinks ISRs, detects lost leases, reopens failed replicas, retries deletions
-// and checks for a new broker epoch. It must not wait for a disk or for a log's write lock, because
-// one hung directory would then suspend these checks for all.
+// housekeep periodically shrinks ISRs, detects lost leases, reopens failed replicas, retries deletions and
+// checks for a new broker epoch. It then passes the replicas that may have changed to the background jobs, to
+// the budget for producer state, and to checkpointEnds.
+//
+// It must not wait for a disk or for a log's write lock, because one hung directory would then suspend these
+// checks for all. Such work is only queued for other goroutines.
 func (m *Manager) housekeep(ctx context.Context) {
 	_, epoch := m.env.Self()
-	deletes := m.env.Clock.Boot() + m.cfg.RetryFailed
+	deletes := m.env.Clock.Boot() + m.cfg.RetryFailed // the Boot time at which failed deletions are next retried
 	for range task.Ticks(ctx, m.env.Clock, m.env.CheckEvery()) {
 		if _, e := m.env.Self(); e != epoch {
 			epoch = e
@@ -34,7 +37,7 @@ func (m *Manager) housekeep(ctx context.Context) {
 				m.work.delete(d)
 				m.work.wake()
 			}
-			for _, tp := range m.deleter.Undeleted() {
+			for _, tp := range m.deleter.Undeleted() { // reassigned replicas whose logs could not be deleted
 				m.work.partition(tp)
 				m.work.wake()
 			}

@@ -28,6 +28,8 @@ import (
 
 // Manager owns this broker's replicas and is safe for concurrent use. Before Run, requests find no
 // partition; after it they get ErrNotLeader.
+//
+// New sets all references, which never change. Each component has its own locks, so the Manager needs none.
 type Manager struct {
 	cfg      Config
 	env      *env.Env
@@ -46,16 +48,16 @@ type Manager struct {
 	deleter  *maintenance.Deleter
 	mirrors  *mirror.Set
 	restores *restore.Downloads
-	clients  clients
+	clients  clients // the deprecated fetch registry
 	work     workQueue
 	first    firstBatches
 
 	toCheckpoint   task.Pending[*replica.Replica]
-	checkpointDue  task.Signal // the log ends are due for a checkpoint
-	diskUnwritable task.Signal // a disk is full, or has rejected a write
-	ready          chan struct{}
-	silent         chan struct{}
-	synced         atomic.Bool // see Synced
+	checkpointDue  task.Signal   // the log ends are due for a checkpoint
+	diskUnwritable task.Signal   // a disk is full, or has rejected a write
+	ready          chan struct{} // see Ready
+	silent         chan struct{} // see Silent
+	synced         atomic.Bool   // see Synced
 }
 
 // New makes a Manager that does nothing until Run.

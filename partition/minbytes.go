@@ -59,6 +59,7 @@ func (m *Manager) countNew(
 	}
 	for _, i := range changed {
 		rest := req.Items[i]
+		// Only the records after those that were counted are read.
 		if a.items[i].next > rest.Offset {
 			rest.Offset, rest.LastFetchedEpoch = a.items[i].next, nil // the epoch describes the original offset
 		}
@@ -78,6 +79,7 @@ func (m *Manager) countNew(
 		if res.Err != nil {
 			again = min(again, wait)
 		}
+		// In each of these cases the full read has something to return at once.
 		failed := again == 0
 		deleted := res.LogStart > req.Items[i].Offset
 		if ready || failed || deleted || res.redirects() {

@@ -32,7 +32,9 @@ type TimedOffset struct {
 
 var noOffset = TimedOffset{Offset: -1, Timestamp: -1, LeaderEpoch: -1}
 
-// leaderRead is a leader's log and high watermark, captured in one leader epoch.
+// leaderRead is a leader's log and high watermark, captured in one leader epoch. Only ListReplicaOffset also
+// makes one of a follower. No lock is held while it is read, so confirmLease must check afterwards that the
+// epoch and the lease have lasted.
 type leaderRead struct {
 	replica.Snapshot
 	m *Manager
@@ -95,6 +97,7 @@ func (s *leaderRead) listOffset(ts int64, level Isolation) (_ TimedOffset, err e
 	if level == ReadCommitted {
 		end = s.Log.FirstUnstable(s.HighWatermark)
 	}
+	// These results depend on records that may be only in object storage.
 	if ts == TimestampEarliest || ts >= 0 {
 		if err := s.m.checkStartKnown(s.Replica, s.span()); err != nil {
 			return noOffset, err
@@ -111,6 +114,7 @@ func (s *leaderRead) listOffset(ts int64, level Isolation) (_ TimedOffset, err e
 	case TimestampLatestTiered, TimestampEarliestPending:
 		out = s.uploadBoundary(ts, end)
 	default:
+		// A mirror of this cluster asks for the log end as of a metadata index, encoded as a timestamp.
 		if index, ok := extension.ParseEndAt(ts); ok {
 			out.Offset, err = s.Replica.EndAt(s.Epoch, index)
 		} else {

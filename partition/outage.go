@@ -41,6 +41,7 @@ func (m *Manager) OutageScanner() func() []Outage {
 			if _, visited := current[r]; visited || !found {
 				continue
 			}
+			// A high watermark that moves shows progress, so the grace period starts again.
 			start, known := previous[r]
 			if !known || start.highWatermark != o.HighWatermark {
 				start = obstacleStart{now, o.HighWatermark}

@@ -14,6 +14,7 @@ import (
 
 // reconcile starts the tasks that make the replicas match the metadata. It waits for none of them and
 // does no I/O, so a hung disk or a busy log delays only the tasks that need it.
+// workqueue.go describes the tasks.
 func (m *Manager) reconcile(ctx context.Context) {
 	tasks := schedule.New[maintenance.DeletedTopic]()
 	for m.work.kick.Wait(ctx) {
@@ -23,6 +24,7 @@ func (m *Manager) reconcile(ctx context.Context) {
 			for _, t := range v.DeletedTopics() {
 				b.deleted = append(b.deleted, maintenance.DeletedTopic{Name: t.Topic.Name, ID: t.Topic.ID})
 			}
+			// Without this broker's ID or any metadata, every directory would look unknown.
 			if self, _ := m.env.Self(); self != id.NoBroker && v.Index() > 0 {
 				tasks.RequestScan()
 			}
@@ -80,6 +82,7 @@ func (m *Manager) StartProgress() string {
 }
 
 // affected lists the partitions that a batch of work concerns.
+// It adds them to b.partitions.
 func (m *Manager) affected(v *state.View, b *batch) []id.TopicPartition {
 	set := b.partitions
 	add := func(topic string) {

@@ -10,6 +10,10 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
+// This file extends the offset lookups of offsets.go to object storage. Of a logSpan, the offsets [start,
+// localStart) are remote, which means only there, and row is the tier row. Unlike a fetch, a lookup waits for
+// the store, up to a timeout.
+
 // earliestEpochWait is how long a lookup of the log start offset waits for its leader epoch. The
 // epoch is optional, and the lookup has to work during an outage.
 const earliestEpochWait = 500 * time.Millisecond
@@ -110,6 +114,7 @@ func (s *leaderRead) remoteSegmentStarts(span logSpan) (starts []segmentStart, e
 // remoteEpochEnd corrects the local log's result for an epoch that ended before the local start.
 func (s *leaderRead) remoteEpochEnd(asked id.LeaderEpoch, local log.EpochEnd) (log.EpochEnd, error) {
 	span := s.span()
+	// The local result stands unless the epoch may have ended among the remote records.
 	if !span.hasRemote() || local.End < 0 || local.End > span.localStart || asked >= span.row.LastEpoch {
 		return local, nil
 	}

@@ -14,6 +14,11 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
+// A cold read is a consumer's read of records that are only in object storage. They come in blocks of batches
+// through a cache (tier.Remote). A read never waits for a download: it starts one, and returns tier.ErrPending.
+// The item is then blocked, and Manager.Fetch reads it again after a wakeup or remoteRetry. If the fetch has
+// other records meanwhile, it returns those, and the blocked item is empty.
+
 const (
 	// remoteWait is how long a request waits for object storage. It is below the shortest default
 	// request timeout of the clients, franz-go's 10 s.
@@ -27,7 +32,7 @@ const (
 
 // coldFetch is the state of one Fetch's reads from object storage.
 type coldFetch struct {
-	wake  task.Signal // of the fetch's waiter
+	wake  task.Signal // of the fetch's waiter; notified when a download ends
 	since time.Time   // when an item was first blocked
 
 	// Of the current pass over the items:
@@ -123,8 +128,8 @@ type tieredSource struct {
 	local localSource
 	span  logSpan
 	wake  task.Signal
-	held  []*tier.RemoteBlock
-	last  *tier.RemoteBlock // of the latest read; nil if that was local
+	held  []*tier.RemoteBlock // pinned in the cache until close
+	last  *tier.RemoteBlock   // of the latest read; nil if that was local
 }
 
 // seek returns the rest of a block from the batch at offset, or nil if the next batch is local.
@@ -172,6 +177,7 @@ func (s *tieredSource) read(f log.Fetch) ([]byte, error) {
 		if err != nil {
 			return nil, remoteFailure(s.local.r, err)
 		}
+		// With MinOneBatch, the first batch may exceed MaxBytes.
 		if b.LastOffset() >= upTo || n+len(b) > f.MaxBytes && (n > 0 || !f.MinOneBatch) {
 			break
 		}

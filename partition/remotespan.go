@@ -27,7 +27,7 @@ func (m *Manager) spanOf(r *replica.Replica, l *log.Log) logSpan {
 	s := logSpan{start: local, localStart: local, remote: m.env.Remote}
 	if row, ok := m.env.View().Tier(r.TopicID, r.ID.Partition); ok {
 		s.row, s.start, s.localStart = row, row.Start, max(local, row.Start)
-		if row.Start >= row.End {
+		if row.Start >= row.End { // object storage has no records
 			s.start = s.localStart
 		}
 	}

@@ -36,6 +36,10 @@ func (m *Manager) shutdownTimeout() time.Duration {
 // HandOver performs a controlled shutdown and returns how many leaderships it transferred. It waits until stopping this
 // broker cannot lose an acknowledged record, as a leader or as a follower, and until a demoted broker has taken its
 // place where that is needed. The broker keeps serving meanwhile, so clients learn the new leaders from it (KIP-951).
+//
+// Each iteration transfers what it can, and then announces the shutdown to the other brokers. It repeats while
+// a transfer remains, a follower lacks records acknowledged here, a demoted broker has yet to join an ISR, or
+// another leader still needs this broker. After shutdownTimeout it gives up with a warning.
 func (m *Manager) HandOver(ctx context.Context) (given int) {
 	m.replicas.BeginShutdown()
 	self, epoch := m.env.Self()
@@ -44,7 +48,7 @@ func (m *Manager) HandOver(ctx context.Context) (given int) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, m.shutdownTimeout())
 	defer cancel()
-	applied := m.env.View().Index()
+	applied := m.env.View().Index() // the others must have applied this, and so know of the transfers
 	for {
 		followers := m.replicas.FollowersBehind()
 		irreplaceable := m.replicas.AwaitDemoted(self) // a demoted broker has yet to take its place in an ISR

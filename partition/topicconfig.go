@@ -19,6 +19,7 @@ import (
 )
 
 // configOf converts the values in force of a topic's settings, which DescribeConfigs also reports.
+// It logs a warning for each invalid value of the topic, which is ignored.
 func (m *Manager) configOf(v *state.View, topic string, tid id.TopicID) *replica.TopicConfig {
 	m.logInvalidSettings(v, topic)
 	self, _ := m.env.Self()

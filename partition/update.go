@@ -16,6 +16,12 @@ import (
 )
 
 // updateRound makes some partitions match one view. Rounds overlap, but never share a partition.
+//
+// newUpdateRound puts each update into one of the lists below. They proceed independently, so that a role
+// change does not wait for a log's recovery. An update that is RoleOnly must not open or close a log, because a
+// deletion or the scan is using the directories; a full update follows later (package schedule).
+//
+// Invariant: unless the manager is stopping, every update reports its end exactly once.
 type updateRound struct {
 	m    *Manager
 	view *state.View
@@ -55,6 +61,7 @@ func newUpdateRound(m *Manager, v *state.View, permitted []schedule.Update) *upd
 			u.topic, u.config = t.ID, configs[t.ID]
 			u.row, u.wanted = row, slices.Contains(row.Replicas, self)
 		}
+		// The partition is gone or was reassigned, or its topic was deleted and then recreated or undeleted.
 		u.obsolete = u.replica != nil && (!u.wanted || u.replica.TopicID != u.topic || u.replica.Meta.Deleted())
 		if !u.RoleOnly {
 			u.retryDeletion = m.deleter.TakeRetry(p.TopicPartition)
@@ -174,6 +181,8 @@ func (round *updateRound) openOrClose(ctx context.Context, u *update) {
 		m.moves.Cancel(u.TopicPartition)
 		return
 	}
+	// An open replica is opened anew only if a rebuild or a move between directories is due. Either call then
+	// closes it.
 	moved := u.replica
 	if moved != nil && !m.replicas.RebuildIfRequested(moved, u.row, m.moves.Cancel) && !m.moves.Finish(ctx, moved) {
 		return
@@ -204,6 +213,7 @@ func (round *updateRound) closeObsolete(u *update) {
 	}
 }
 
+// place returns the log directory that holds a replica, or chooses one for a new replica.
 func (round *updateRound) place(u *update) *logdir.Dir {
 	return round.m.dirs.Place(u.TopicPartition, u.topic, u.config().Log, round.m.moves.TakeDestination)
 }

@@ -14,27 +14,40 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
 )
 
+// The reconciler (reconcile.go) is one goroutine. Each time that it wakes, it takes the queued batch and starts
+// three kinds of task in the background:
+//   - An update makes one partition's replica match the view. The updates that start together form a round
+//     (update.go).
+//   - A deletion removes the logs of deleted topics.
+//   - The scan searches the log directories for entries that the metadata does not know.
+//
+// Package schedule holds back a task that conflicts with a running one. Each task reports its end through this
+// queue, so that the reconciler can start those that have waited for it.
+
 // workQueue collects what the reconciler must revisit. It holds only names, because the reconciler
 // reads the newest view.
+//
+// It is safe for concurrent use. Only wake, reconcile and ended wake the reconciler. The other methods just
+// queue work, so that a caller can add several items and then call wake once.
 type workQueue struct {
 	mu            sync.Mutex
-	b             batch
+	b             batch // guarded by mu
 	kick          task.Signal
-	rolesAssigned atomic.Pointer[chan struct{}] // closed when the reconciler's latest round has assigned its roles
+	rolesAssigned atomic.Pointer[chan struct{}] // set by the reconciler for each round, and closed at its end
 }
 
-// batch is what was queued between two rounds.
+// batch is what was queued since the reconciler last woke.
 type batch struct {
-	all        bool
+	all        bool                       // revisit every partition, and scan
 	deleted    []maintenance.DeletedTopic // in order
 	topics     map[string]struct{}
-	configs    map[string]struct{}
+	configs    map[string]struct{} // topics whose configuration has changed
 	partitions map[id.TopicPartition]struct{}
 	brokers    map[id.BrokerID]struct{}
 	ended      endedTasks
 }
 
-// endedTasks are those that have finished since the last round.
+// endedTasks are those that have finished since the reconciler last woke.
 type endedTasks struct {
 	updates   []id.TopicPartition
 	deletions []maintenance.DeletedTopic
@@ -45,7 +58,7 @@ type endedTasks struct {
 // that were waiting for those tasks to the batch.
 func (b *batch) reportTo(tasks *schedule.Schedule[maintenance.DeletedTopic]) {
 	for _, tp := range b.ended.updates {
-		if tasks.EndUpdate(tp) {
+		if tasks.EndUpdate(tp) { // it was requested again while its update ran
 			b.partitions[tp] = struct{}{}
 		}
 	}
@@ -58,6 +71,7 @@ func (b *batch) reportTo(tasks *schedule.Schedule[maintenance.DeletedTopic]) {
 	for _, t := range b.deleted {
 		tasks.RequestDeletion(t.Name, t)
 	}
+	// These could not open or close their logs during a deletion or the scan, and now can.
 	for _, tp := range tasks.Resumed() {
 		b.partitions[tp] = struct{}{}
 	}
@@ -70,6 +84,7 @@ func newBatch() batch {
 	}
 }
 
+// empty ignores the ended tasks, because workQueue.ended wakes the reconciler by itself.
 func (b *batch) empty() bool {
 	return !b.all && len(b.deleted)+len(b.topics)+len(b.configs)+len(b.partitions)+len(b.brokers) == 0
 }
@@ -99,7 +114,7 @@ func (q *workQueue) ended(record func(*endedTasks)) {
 	q.kick.Notify()
 }
 
-// wake starts a round if work is queued. Most metadata entries, such as offset commits, queue none.
+// wake wakes the reconciler if work is queued. Most metadata entries, such as offset commits, queue none.
 func (q *workQueue) wake() {
 	q.do(func(b *batch) {
 		if !b.empty() {
@@ -121,9 +136,9 @@ func InParallel[T any](items []T, n int, fn func(T)) {
 	parallel.Each(items, n, fn)
 }
 
-// awaitRoles waits until the reconciler's current round has assigned its roles. Thousands may
-// change at once, and rescanning all replicas after each would occupy a CPU. The wait is bounded in
-// case a disk hangs.
+// awaitRoles waits until the latest round has ended, and so has assigned its roles. Fetchers call it before
+// they rebuild a request that a role change has outdated. Thousands of roles may change at once, and a rebuild
+// after each would occupy a CPU. The wait is bounded in case a disk hangs.
 func (q *workQueue) awaitRoles(ctx context.Context) {
 	given := q.rolesAssigned.Load()
 	if given == nil {
