@@ -53,7 +53,8 @@ func TestSystemdUnitAllowsOurSystemCalls(t *testing.T) {
 		}
 	}
 	call := regexp.MustCompile(`\b(?:unix|syscall)\.(?:(SYS_\w+)|([A-Z][a-z]\w*)\()`)
-	notInTheBroker := regexp.MustCompile(`^\.\./\.\./(\.|bench$|integration$|tools$|internal/testtool$)|_(test|darwin|windows)\.go$`)
+	notInTheBroker := regexp.MustCompile(`^\.\./\.\./(\.|bench$|integration$|tools$|internal/testtool$|migrate/internal/filefault$)|` +
+		`_(test|darwin|windows)\.go$`)
 	found := 0
 	err = filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
 		switch skip := notInTheBroker.MatchString(path); {
