@@ -33,10 +33,10 @@ const (
 	serving
 )
 
-// mayServe reports whether the server serves, or has only secured ports, which will never reveal more.
+// mayServe reports whether the server serves, or responds only on secured ports, which will never reveal more.
 func (r readiness) mayServe() bool { return r == serving || r == secured }
 
-// probe sends a request to each of an old server's client ports, until one that is not secured responds.
+// probe sends a request to each advertised client port of an old server, until one that is not secured responds.
 func (s *Service) probe(ctx context.Context) readiness {
 	probeAt := probeKafka
 	if s.isZooKeeper() {

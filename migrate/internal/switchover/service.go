@@ -72,7 +72,7 @@ type Service struct {
 	timeouts int // how many starts have exceeded startWait, outside grace periods
 
 	servesSince      time.Time // when ensureServing first got the best response that its ports give
-	onlyRuns         bool      // its advertised ports are all secured, so it is unknown whether it serves
+	onlyRuns         bool      // only secured ports responded, so it is unknown whether it serves
 	launchedBySwitch bool      // without a supervisor; known only while a rollback is planned
 }
 
