@@ -7,6 +7,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
+// A partition leader may serve once its predecessors' leases have expired, and for as long as it has a lease
+// itself. Following and NewLeading decide the first condition, and Fetched and Held the second. Duration is
+// the length of a lease, and TakeOver is Duration plus a margin for clock drift.
+
 // Member is an ISR member, with its broker epoch according to the leader's metadata.
 type Member struct {
 	Broker id.BrokerID
@@ -50,6 +54,8 @@ type Leading struct {
 	fetchers map[id.BrokerID]*fetcher
 }
 
+// fetcher is the latest stamp that a follower has echoed in its newest broker epoch. stamp is valid only if
+// stamped.
 type fetcher struct {
 	epoch   id.BrokerEpoch
 	stamped bool
@@ -141,6 +147,8 @@ func (l *Leading) Held(now time.Duration, broker Lease, others []Member) (until 
 	for _, m := range others {
 		f := l.fetchers[m.Broker]
 		switch {
+		// This member has not extended the lease lately in its current broker epoch, so only the
+		// broker's lease protects the leader.
 		case f == nil || !f.stamped || f.epoch < m.Epoch || now >= f.stamp+Duration:
 			return broker.Held(now)
 		default:

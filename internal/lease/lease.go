@@ -126,6 +126,9 @@ func (v Voting) MayChange(now time.Duration) bool { return v.free || now-v.chang
 func (v *Voting) Changed(now time.Duration) { *v = Voting{changed: now} }
 
 // Book is the Raft leader's record of broker leases during one term.
+//
+// It decides when a broker may be granted a lease (MayGrant), and when a silent one is fenced (SilentAt). A
+// broker is not fenced for silence before its lease has expired, even if an earlier Raft leader granted it.
 type Book struct {
 	// SessionTimeout replaces FenceAfter if it is longer.
 	SessionTimeout time.Duration
@@ -157,6 +160,7 @@ func NewBook(now, youngest time.Duration, barrier id.Index) *Book {
 	}
 }
 
+// entry returns a broker's record, and creates it if there is none.
 func (b *Book) entry(broker id.BrokerID) *entry {
 	e := b.entries[broker]
 	if e == nil {
