@@ -2,6 +2,10 @@
 //
 // A recovery point is a consistent state of the cluster in the object store. Every request is
 // bounded by Timeout. Longer work continues in the cluster, or resumes from a cursor.
+//
+// A round is one attempt to create a point. The prefix is the place in the store that object.storage.url
+// names. One cluster owns it and writes to it, and a take-over changes the owner. A drill restores a cluster
+// without taking the prefix over.
 package api
 
 import (

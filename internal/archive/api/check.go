@@ -7,6 +7,7 @@ import (
 
 // Check validates a request. A field that the action would ignore, such as dryRun, is an error.
 func (r Request) Check(action Action) error {
+	// used gets only the fields that the action reads, so it differs from r if any other is set.
 	var used Request
 	switch action {
 	case List, Create:

@@ -1,6 +1,12 @@
 // Package tier defines the contracts between a broker's replicas and object storage, so that neither
 // imports the other. Package partition implements Source, from which backups are read. Package
 // archive implements Remote, which serves tiered records, and Restorer, which refills replicas.
+//
+// A recovery point is a consistent state of the cluster in the object store, and a round is one attempt to
+// create one. A round's barrier is the Raft index as of which it takes the Cut of every partition. A tier row
+// is the metadata record of the offsets that a tiered partition has in the store. A manifest lists a
+// partition's segment objects, which consist of blocks of whole batches. A restore target is the metadata
+// record of a partition's pending restore.
 package tier
 
 import (
