@@ -64,6 +64,7 @@ func (c *Clock) Status() Status {
 	return c.evaluateLocked()
 }
 
+// evaluateLocked gives the tracker a reading of the system clock, and publishes the result for Now.
 func (c *Clock) evaluateLocked() Status {
 	e := &evaluation{system: c.system.Now().Round(0), monotonic: time.Now()}
 	e.Status = c.tracker.observe(e.system, c.system.Boot())
@@ -85,6 +86,7 @@ func (c *Clock) Now() time.Time {
 		return time.Now()
 	}
 	now, e := c.system.Now(), c.latest.Load()
+	// The wall clock was set if it has not kept pace with the monotonic clock since the last evaluation.
 	if wasSet := e == nil || (now.Sub(e.system)-time.Since(e.monotonic)).Abs() > time.Second; wasSet {
 		select {
 		case c.set <- struct{}{}:

@@ -40,6 +40,10 @@ type Status struct {
 }
 
 // tracker derives the Status from surveys. It reads no clock itself.
+//
+// Each stage is more cautious than the one before: a survey with a majority sets bounds, bounds that agree
+// set known, and steady follows known. Status.Reached, by which data is deleted, never passes the lower bound
+// or steady. known and steady are either both nil or both set. Clock.mu guards all fields.
 type tracker struct {
 	survey Survey
 	bounds *bounds  // from when a majority last responded
@@ -66,6 +70,7 @@ type bounds struct {
 }
 
 // observe returns the Status for a reading of the system clock.
+// It also updates the bounds, the known date and the lag.
 func (t *tracker) observe(system time.Time, boot time.Duration) Status {
 	var clocks []time.Time
 	for _, r := range t.survey.Others {
@@ -107,8 +112,10 @@ func (t *tracker) follow(known Reading) {
 	continues := func(r *Reading) bool { return r != nil && agree(r.At(known.Boot), known.Time) }
 	switch {
 	case t.steady == nil, continues(t.steady), continues(t.jumped) && known.Boot-t.jumped.Boot >= JumpDelay:
+		// This is the first date, or the date has not jumped, or its jump has lasted long enough.
 		t.steady, t.jumped = &known, nil
 	case !continues(t.jumped):
+		// A new jump begins, and JumpDelay counts from here.
 		t.jumped = &known
 	}
 }
@@ -131,6 +138,7 @@ func (l *lag) observe(system, actual time.Time) {
 	}
 }
 
+// correct implements Clock.FileTime. A modification time that no such period can have shown is accurate.
 func (l *lag) correct(modified time.Time) time.Time {
 	if modified.After(earlier(l.system, l.ended)) {
 		return modified
