@@ -74,6 +74,8 @@ func (g Growth) With(s Span) Growth {
 	if len(next) <= maxSteps {
 		return next
 	}
+	// Merge the two adjacent steps with the least growth. The later end remains, so From stays an upper
+	// bound.
 	pair := func(i int) int64 { return next[i].Bytes + next[i+1].Bytes }
 	least := 0
 	for i := range len(next) - 1 {
