@@ -28,6 +28,8 @@ type Files[T any] struct {
 	log   *slog.Logger
 	what  string
 
+	// mu guards the fields below, and is held during a reload. states describes the files from which value
+	// was loaded. looked is the time of the last check, and logged that of the last error message.
 	mu             sync.Mutex
 	value          T
 	states         []os.FileInfo
@@ -86,6 +88,7 @@ func (f *Files[T]) check(now time.Time) error {
 	return f.failure
 }
 
+// refresh reloads the value if the files have changed or the last reload failed. The caller holds f.mu.
 func (f *Files[T]) refresh(now time.Time) {
 	if now.Sub(f.looked) < CheckInterval {
 		return
