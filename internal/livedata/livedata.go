@@ -1,6 +1,9 @@
 // Package livedata finds a node's data from a path in one of its configured log directories. The two
 // differ after a migration, which leaves Kafka's files in place and keeps the node's data in
 // __barnabas-N/data. Every offline command passes its path through Resolve.
+//
+// __barnabas-N is called the home directory. The migration's record in it names the phase that the migration
+// has reached.
 package livedata
 
 import (
@@ -44,6 +47,7 @@ func Resolve(path string) (string, error) {
 		return path, nil
 	}
 	first, _, _ := strings.Cut(rel, string(filepath.Separator))
+	// A path inside the home directory already names the node's own files.
 	if first == filepath.Base(home) && rel != first {
 		return path, nil
 	}
@@ -59,6 +63,7 @@ func Resolve(path string) (string, error) {
 		return filepath.Join(data, rel), nil
 	case exists(data, partitionsDir, rel):
 		return filepath.Join(data, partitionsDir, rel), nil
+	// Only Kafka's old copy of the partition is here. A command must not mistake it for the node's data.
 	case partitionName.MatchString(first) && exists(path):
 		return path, fmt.Errorf("%s %w, and %s has no such entry: look in the node's other log directories, unless it was deleted or reassigned",
 			path, ErrStale, filepath.Join(data, partitionsDir))
