@@ -86,6 +86,7 @@ const minRedundantISR = 2
 
 // Decide reports whether the node may take the action.
 func Decide(s Situation) Verdict {
+	// required is the number of other nodes that must be working.
 	others, required := s.Others, 1
 	switch s.Action {
 	case Withdraw:
