@@ -64,6 +64,7 @@ func ParseJVM(args, environ []string, dir string) (j JVM, ok bool) {
 		j.environment[name] = value
 	}
 	variable := func(name string) []string { return splitWords(j.environment[name]) }
+	// The last argument of a truncated command line may be incomplete, and overrides may be missing after it.
 	truncated := len(strings.Join(args, " ")) == truncatedLength
 	args = args[1:]
 	if truncated && len(args) > 0 {
@@ -80,6 +81,7 @@ func ParseJVM(args, environ []string, dir string) (j JVM, ok bool) {
 	if truncated {
 		j.File = ""
 	}
+	// This is the JVM's order of precedence: a later definition of a system property replaces an earlier one.
 	for _, option := range slices.Concat(variable("JAVA_TOOL_OPTIONS"), options, variable("_JAVA_OPTIONS")) {
 		j.readOption(option)
 	}

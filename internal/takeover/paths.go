@@ -26,6 +26,8 @@ func (j JVM) MakeAbsolute(values map[string]string) {
 	}
 	for key, value := range values {
 		value = reference.ReplaceAllStringFunc(value, func(text string) string {
+			// The groups of ${provider:path:key} are m[1] to m[3]. A reference without a path, or to an
+			// environment variable, names no file.
 			m := reference.FindStringSubmatch(text)
 			if m[2] == "" || variableOf(text, values) != "" {
 				return text

@@ -113,6 +113,8 @@ func (s State) FormatOverrides() []byte {
 	return text
 }
 
+// escape writes text for a properties file: a backslash precedes each character of special, and whatever is
+// not printable ASCII becomes a Unicode escape.
 func escape(text, special string) string {
 	var b strings.Builder
 	for _, unit := range utf16.Encode([]rune(text)) {
