@@ -71,6 +71,10 @@ type Config struct {
 }
 
 // Limit shares connection slots among any number of listeners.
+//
+// Every connection in all is counted once in byIP and once in its listener's count. Only enter and
+// leaveLocked change the three. mu guards the fields below it, and cfg.Max and cfg.PerIP. suspended is
+// written under mu, but may be read without it.
 type Limit struct {
 	cfg      Config
 	logLimit loglimit.Limit[logKey]
@@ -136,12 +140,14 @@ type silentStreak struct {
 // penalty state.
 func (ln *listener) silentLocked(now time.Time) *conn {
 	l, s, places := ln.limit, &ln.silent, ln.slotsLocked()
+	// During a penalty, the penalized address's connections go first, after a shorter wait.
 	if short := time.Duration(places) * penaltyGracePerSlot; now.Before(s.penaltyEnd) && short < l.cfg.Mute {
 		if c := l.muteLocked(now, short, func(c *conn) bool { return c.from == ln && c.ip == s.ip }); c != nil {
 			return c
 		}
 	}
 	c := l.muteLocked(now, l.cfg.Mute, ln.gainsSlotLocked)
+	// A streak is counted only if connections wait in the accept queue, and no penalty is in force.
 	if c == nil || !l.cfg.Wait || now.Before(s.penaltyEnd) {
 		return c
 	}
@@ -255,9 +261,11 @@ func (l *Limit) enter(c *conn, now time.Time) (full bool, most int) {
 	if l.cfg.Few > 0 {
 		most = min(most, max(l.cfg.Few, l.cfg.Max-len(l.all)))
 	}
+	// An address at its own limit can only replace one of its own mute connections.
 	if l.byIP[c.ip] >= most && !l.evictLocked(l.muteLocked(now, l.cfg.Mute, func(other *conn) bool { return other.ip == c.ip })) {
 		return true, most
 	}
+	// A full listener evicts a mute connection, or else an idle one, or else one of the largest address.
 	if ln := c.from; ln.count >= ln.slotsLocked() && !l.evictLocked(ln.silentLocked(now)) && !l.evictLocked(l.idleLocked(now, ln)) {
 		if displaced = l.displaceLocked(c); displaced == nil {
 			return true, -1
@@ -317,6 +325,7 @@ func (l *Limit) idleLocked(now time.Time, ln *listener) *conn {
 	var idlest *conn
 	since := now.Add(-l.cfg.Idle).UnixNano()
 	for c := range l.all {
+		// A write since the last request is taken to mean that no response is outstanding.
 		if told := c.lastWrite.Load(); told >= c.lastRequest.Load() && told <= since && ln.gainsSlotLocked(c) {
 			idlest, since = c, told
 		}
@@ -330,6 +339,8 @@ func (l *Limit) leave(c *conn) {
 	l.mu.Unlock()
 }
 
+// leaveLocked frees c's slot. An evicted connection is closed by its server too, so a second call does
+// nothing.
 func (l *Limit) leaveLocked(c *conn) {
 	if _, in := l.all[c]; !in {
 		return
@@ -342,6 +353,7 @@ func (l *Limit) leaveLocked(c *conn) {
 	l.spokeLocked(c)
 }
 
+// spokeLocked removes c from the mute connections.
 func (l *Limit) spokeLocked(c *conn) {
 	if c.mute != nil {
 		l.mute.Remove(c.mute)

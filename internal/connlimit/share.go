@@ -8,6 +8,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/usage"
 )
 
+// Displacement is the last resort of Limit.enter, when a listener is full and no connection is mute or idle
+// for long enough. The largest address is the one with the most connections. If most of them belong to one
+// application, the victim is one of those. Among the candidates, it is the one whose last request is oldest.
+
 const (
 	// guaranteed is the number of connections that an address never loses for being the largest.
 	guaranteed = 32

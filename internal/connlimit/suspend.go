@@ -62,6 +62,8 @@ func (ln *listener) acceptNext() (net.Conn, error) {
 			ln.limit.warn(ln, netip.Addr{}, "bind", time.Now(), "cannot reopen the port; retrying", "error", err)
 		}
 		if socket != nil {
+			// If the socket was closed by Suspend, the server must not see the error, or it would stop
+			// accepting.
 			if nc, err := socket.Accept(); err == nil || ln.isBound() {
 				return nc, err
 			}
