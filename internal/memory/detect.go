@@ -53,6 +53,8 @@ func cgroupDirs(root fs.FS) (dirs []string) {
 	}
 	unescape := strings.NewReplacer(`\040`, " ", `\011`, "\t", `\134`, `\`).Replace
 	for _, line := range readLines(root, "/proc/self/mountinfo") {
+		// Before the separator, fields 3 and 4 are the mount's root and the mount point. After it come the
+		// file system type, the source and the options, which in v1 name the controllers.
 		before, after, _ := strings.Cut(line, " - ")
 		mount, source := strings.Split(before, " "), strings.Split(after, " ")
 		if len(mount) < 5 || len(source) < 3 || own[source[0]] == "" || source[0] == "cgroup" && !hasMemory(source[2]) {

@@ -126,6 +126,8 @@ func (s *Semaphore) Release(n int64) {
 	s.mu.Unlock()
 }
 
+// grantLocked serves the queues in turn. It stops at the first waiter that does not fit, so that small
+// requests cannot starve a large one.
 func (s *Semaphore) grantLocked() {
 	for next := s.order.Front(); next != nil; next = s.order.Front() {
 		q := next.Value.(*queue)

@@ -29,6 +29,9 @@ func (t *Transfer) Advance(n int) {
 // TooSlow reports whether to abort the transfer: the pool is exhausted, and at most a tenth moved
 // in the last interval. Only one such transfer is aborted per interval, because if all restarted
 // together none would finish. Those that moved at most a hundredth always are.
+//
+// A call after ProgressInterval starts the next interval. A true result counts as that interval's abort, so
+// the caller must act on it.
 func (t *Transfer) TooSlow() bool {
 	if t == nil {
 		return false
@@ -42,6 +45,8 @@ func (t *Transfer) TooSlow() bool {
 	return slow && t.pool.evict(now, stalled)
 }
 
+// evict decides whether a slow transfer is aborted, and records the time if so. The pool is exhausted if it
+// has waiters or is overdrawn.
 func (s *Semaphore) evict(now time.Time, stalled bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
