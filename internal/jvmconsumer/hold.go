@@ -30,6 +30,7 @@ const (
 type Hold struct{ starting bool }
 
 // Hold reports whether a getData request is such a read. The hold ends with Read.
+// Until then, the Tracker counts the consumer as waiting for its view.
 func (t *Tracker) Hold(path string) (h Hold, held bool) {
 	t.held = t.willRead && kindOf(path) == topic
 	return Hold{t.starting}, t.held

@@ -79,6 +79,10 @@ const maxTriggers = 2
 const maxOpenings = 2
 
 // Tracker follows one connection. The zero value is ready for use.
+//
+// The caller reports the connection's requests in order (Exists, Listed, Read, Wrote), and serializes all
+// calls. step follows the five steps of the package comment. triggers tells a new rebalance from a retry: an
+// event adds one, a new rebalance uses one, and an attempt that finds none is a retry.
 type Tracker struct {
 	step          step
 	listedBrokers bool    // since it last read members or topics
@@ -192,6 +196,7 @@ func (t *Tracker) Read(path string, data []byte, ownView bool) (request Request)
 			t.step = readView
 			t.attempt.ownView = ownView
 		}
+		// An empty partition map ends with "partitions":{}}.
 		listsPartitions := len(data) > 0 && !bytes.HasSuffix(data, []byte("{}}"))
 		if t.step == readView && listsPartitions {
 			t.attempt.hasPartitions = true
@@ -280,6 +285,9 @@ func (t *Tracker) Watching(generation id.ZXID) { t.generation = generation }
 
 // Notify reports whether a publication fires the consumer's watch on the member list. due means that the
 // coordinator has asked it to rebalance.
+//
+// It also records the generation. If it returns true, the Tracker expects the consumer to read its view
+// again, so the caller must send the event.
 func (t *Tracker) Notify(v View, due bool) bool {
 	since := t.generation
 	t.generation = v.Generation
