@@ -25,6 +25,8 @@ type group struct {
 	unmeasured int
 }
 
+// groupOf builds the tracks and the members, and decides where each member is behind and how fast it reads.
+// Partitions without an owner go to a member with the ID "", which size does not count.
 func groupOf(m Measurement) *group {
 	end := m.Samples[len(m.Samples)-1]
 	g := &group{Measurement: m, length: end.At - m.Samples[0].At, size: len(end.Hosts)}
@@ -59,6 +61,7 @@ func groupOf(m Measurement) *group {
 		owner.findBehind(commits)
 		owner.measureReading(g.stableFor())
 	}
+	// The rate of a stopped group is not unknown, but zero.
 	if g.isStopped() && len(g.members) > 0 {
 		g.members[0].read = new(0.0)
 	}
@@ -111,6 +114,7 @@ func IsComplete(m Measurement) bool {
 	case g.length < shortWindow:
 		return false
 	case g.isStopped():
+		// A recent commit may be that of a consumer that is no member and commits rarely, so keep measuring.
 		return g.lastCommit() == Unknown || g.lastCommit() > longestCommitInterval
 	}
 	return len(g.behind()) == 0

@@ -174,6 +174,8 @@ func (g *group) rebalancing() (f Finding, ok bool) {
 	progressed := func(t *track) bool {
 		return t.last().Committed >= 0 && t.last().CommitAge < repeated[len(repeated)-minRebalances].Ago
 	}
+	// Repeated rebalances are the cause if they took long, or if one fell into the measurement and no
+	// partition that is behind was committed during the last few.
 	if len(repeated) < minRebalances || !tookLong && (!rebalanced || slices.ContainsFunc(behind, progressed)) {
 		return f, false
 	}

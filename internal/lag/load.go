@@ -79,6 +79,8 @@ func (t *track) usualWriteRate() float64 {
 	case !t.topic.showsDistribution():
 		return even
 	}
+	// The partition's share of the retained offsets gives the rate, but only between the measured and the
+	// even one.
 	bySize := t.topic.written * float64(t.retained()) / float64(t.topic.retained)
 	return min(max(bySize, min(measured, even)), max(measured, even))
 }

@@ -91,6 +91,7 @@ func (m *member) findBehind(groupCommits bool) {
 	}
 }
 
+// hasRates reports whether the member is behind, and its reading can be compared with its whole load.
 func (m *member) hasRates() bool { return len(m.behind) > 0 && m.read != nil && !m.partial }
 
 // measureReading sets the rate of reading. Commits are preferred, because fetches include what only fills a buffer.
@@ -137,6 +138,7 @@ func (m *member) steps(of position) (steps []step) {
 			from, _ := of(t.points[i-1])
 			to, at := of(t.points[i])
 			isHidden := to < 0 && t.points[i].shared
+			// The offset went back, or has only now become known, or cannot be told from another reader's.
 			if to < from || from < 0 && to >= 0 || isHidden {
 				return nil
 			}
@@ -182,6 +184,8 @@ func (m *member) rateBetweenCommits(stableFor time.Duration) *float64 {
 		if in == nil || in.Length < minInterval || in.Read <= 0 {
 			return nil
 		}
+		// The interval shows the member's speed only if it is recent, began after the last rebalance, and was
+		// not limited by a lack of records.
 		isCurrent := in.EndedAgo <= in.Length+commitDelay && in.EndedAgo+in.Length <= stableFor
 		hadEnoughToRead := in.Backlog >= in.Read || float64(in.Read) < margin*float64(in.Written)
 		if !isCurrent || !hadEnoughToRead {

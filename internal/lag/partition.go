@@ -82,6 +82,8 @@ func tracksOf(samples []Sample) (tracks []*track, unmeasured []string) {
 			unmeasured = append(unmeasured, p.Owner)
 			continue
 		}
+		// Use the latest inspection that was made at the group's final position. Its NoRecords holds only if
+		// the log has not grown since.
 		for _, pt := range t.points {
 			if in := pt.Log.Inspection; in != nil && pt.Next() == t.last().Next() {
 				t.inspection = new(*in)
@@ -198,6 +200,8 @@ func (t *track) untilDeletion(fractionRead float64) (left time.Duration, ok bool
 	if in == nil {
 		return 0, false
 	}
+	// estimate lowers left to the time in which one limit is reached. room is in seconds for retention.ms,
+	// and in records for retention.bytes.
 	estimate := func(room, usedPerSecond float64) {
 		if room > 0 && usedPerSecond <= 0 {
 			return

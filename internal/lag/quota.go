@@ -33,6 +33,8 @@ func (m *member) idleQuota() *Quota {
 
 // drainsBuffer reports whether the member's commits follow its fetches. A partition without a commit cannot refute it.
 func (m *member) drainsBuffer() bool {
+	// Of the records that the member has fetched, overdue counts the uncommitted ones from before the
+	// measurement, uncommitted counts all that are uncommitted, and received counts those from during it.
 	var overdue, uncommitted, received id.Offset
 	var commitAge float64 // in seconds
 	hasCommitted := false

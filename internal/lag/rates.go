@@ -7,6 +7,11 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
+// A member catches up if it reads clearly faster than its load, and falls behind if it reads clearly slower
+// (margin). In between, the rates prove nothing. A member that falls behind is compared with a peer: the
+// healthy member, meaning one that is not behind or catches up, with the highest rate that it has shown it
+// can sustain.
+
 // compareRates explains the members that are behind although nothing keeps them from reading.
 func (g *group) compareRates(members []*member) (found []Finding) {
 	var slow, catchingUp []*member
@@ -25,6 +30,7 @@ func (g *group) compareRates(members []*member) (found []Finding) {
 			catchingUp = append(catchingUp, m)
 		case !m.fallsBehind():
 			found = append(found, g.unproven(m, m.whyUnproven()+m.unconfirmedSkew()))
+		// The partition is the cause only if no peer has shown that it could keep up with it.
 		case hot != nil && (peer == nil || peerRate < hot.writeRate()):
 			found = append(found, Finding{HotPartition,
 				fmt.Sprintf("Partition %s gets %.0f%% of its topic's records, %s per second. %s reads only %s per second.",
@@ -35,6 +41,7 @@ func (g *group) compareRates(members []*member) (found []Finding) {
 				fmt.Sprintf("%s is slow. It reads %s records/s of the %s written to its partitions. %s reads %s.",
 					m, Rate(m.read), Rate(&m.written), peer, Rate(peer.read)),
 				"Check that member's host and log, and whether its records take longer to process. If it is stopped, the others take over."})
+		// It reads about as much as any healthy member gets, so its share is the cause.
 		case peer != nil && *m.read >= margin*mostHealthyLoad:
 			found = append(found, Finding{UnevenLoad,
 				fmt.Sprintf("%s gets more records than it can read: %s per second, of which it reads %s. No member that keeps up gets more than %s.",

@@ -1,5 +1,15 @@
 // Package lag explains why a group lags. Diagnose is a pure function of a series of samples, and names a cause
 // only if they prove it (docs/design/groups.md).
+//
+// A measurement is a series of samples. A point is one partition in one sample, and a track is its points
+// over the measurement (partition.go). A member has the tracks of the partitions that it owns at the end
+// (member.go). It is behind in a partition if its commit is overdue or it does not read at the end of the
+// log; lag alone does not make it so. Its load is the rate at which its partitions are written. All rates are
+// in records per second.
+//
+// Diagnose builds these (diagnose.go), looks for causes that stop a reader (findings.go), and then compares
+// rates (rates.go). The stall check is the node's periodic search for consumers that have stopped. It
+// supplies the history of commits from before the measurement.
 package lag
 
 import (
