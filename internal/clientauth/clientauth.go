@@ -47,6 +47,7 @@ func Load(settings map[string]string) (Auth, Bundle, error) {
 func WithReferences(settings map[string]string) (Bundle, error) {
 	l := loader{Bundle{settings, map[string][]byte{}, true}, true}
 	protocol := strings.ToUpper(settings["security.protocol"])
+	// These calls only serve to fill Files. Their other errors may be due to the unresolved references.
 	var errSASL, errTLS error
 	if strings.HasPrefix(protocol, "SASL_") {
 		_, errSASL = l.mechanism()
@@ -63,11 +64,14 @@ func WithReferences(settings map[string]string) (Bundle, error) {
 // Open interprets a bundle. It reads no file, so a bundle cannot make a server use or disclose its own.
 func (b Bundle) Open() (Auth, error) { return loader{b, false}.load() }
 
+// loader interprets a Bundle. If local is set, it reads the files that the settings name, and adds them to
+// Files. Otherwise it uses only Files, and must not touch this machine's disk.
 type loader struct {
 	Bundle
 	local bool
 }
 
+// read returns the file for a purpose. A local loader first reads it from path into Files.
 func (l loader) read(purpose, path string) (data []byte, err error) {
 	if l.local {
 		l.Files[purpose], err = os.ReadFile(path)

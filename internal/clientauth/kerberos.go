@@ -139,6 +139,7 @@ func (*gssapiMechanism) Name() string { return "GSSAPI" }
 func (m *gssapiMechanism) Authenticate(ctx context.Context, host string) (sasl.Session, []byte, error) {
 	if login := m.current.Load(); login != nil {
 		session, token, err := login.authenticate(ctx, m.service, host)
+		// A new TGT can help only if there is a keytab, and half of the old one's lifetime has passed.
 		if err == nil || m.logIn == nil || time.Now().Before(login.aging) {
 			return session, token, err
 		}

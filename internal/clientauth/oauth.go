@@ -83,6 +83,8 @@ func (l loader) tokenSource() (tokenSource, error) {
 		}
 		return endpoint.token, nil
 	}
+	// A local loader reads the file here only to put it in the bundle. If that fails, each authentication
+	// tries again.
 	if bundled, err := l.read(tokenPurpose, path); !l.local {
 		return func(context.Context) (string, error) { return textfile.Decode(bundled), nil }, err
 	}
