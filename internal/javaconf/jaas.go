@@ -10,6 +10,13 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/textfile"
 )
 
+// A JAAS file has the form: Section { LoginModule required name="value"; };
+//
+// jaasWords splits it into tokens, and parseJAAS writes each login module back as one line in the form of
+// sasl.jaas.config, which Options reads. A fault costs as little as possible: one option for an unset
+// property, one section for a syntax error inside it, and the rest of the file if a section cannot be
+// delimited.
+
 // JAASProperty is the system property that names a JAAS file.
 const JAASProperty = "java.security.auth.login.config"
 
@@ -29,6 +36,8 @@ var (
 func Options(modules string) (options map[string]string, balanced bool) {
 	options = map[string]string{}
 	for _, m := range jaasOption.FindAllStringSubmatch(modules, -1) {
+		// m[1] is the name, and is empty for a comment. The value is in double quotes (m[2]), in single
+		// quotes (m[3]) or bare (m[4]).
 		if m[1] != "" {
 			options[strings.Trim(m[1], `"`)] = jaasEscape.ReplaceAllStringFunc(m[2], unescapeJAAS) + m[3] + m[4]
 		}

@@ -25,6 +25,8 @@ const blanks = " \t\f"
 // two with one key, Java uses the later. Errors never quote the file, which may hold passwords.
 func Properties(data []byte) (out []Property, err error) {
 	lines := strings.Split(textfile.Decode(data), "\n")
+	// logical collects an entry that continues over several lines, and first is its line number. The added
+	// empty line ends an entry whose last line has a trailing backslash.
 	var logical []byte
 	first := 0
 	for i, line := range append(lines, "") {
