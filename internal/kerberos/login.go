@@ -41,6 +41,9 @@ var (
 )
 
 // Login is one client's GSSAPI exchange: ticket verification, then security layer negotiation.
+//
+// The client's tokens go to verifyTicket, offerLayers and acceptLayer in turn. Without mutual authentication
+// the server has no AP-REP to send, so it answers the ticket with the offer at once.
 type Login struct {
 	a        *Acceptor
 	from     string                       // the client's address

@@ -36,6 +36,8 @@ func ParseNames(rules []string) (out Names, err error) {
 		if m == nil {
 			return nil, fmt.Errorf("%q is not a valid rule: write DEFAULT, or a rule such as RULE:[1:$1@$0](.*@EXAMPLE.COM)s/@.*//", text)
 		}
+		// The groups are 1: parts, 2: format, 3: match, 4: the whole substitution, 5: from, 6: to, 7: the g
+		// flag, and 8: the L or U flag.
 		r := nameRule{text: text, format: m[2], all: m[7] != "", changeCase: map[string]func(string) string{"L": javaregexp.Lower, "U": strings.ToUpper}[m[8]]}
 		r.parts, _ = strconv.Atoi(m[1]) // an overflowing count matches no principal
 		for _, p := range parameter.FindAllString(r.format, -1) {

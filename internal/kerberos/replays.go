@@ -9,6 +9,8 @@ import (
 // replayCache holds the authenticators seen on any port. A repeated one is a replay.
 var replayCache replays
 
+// replays keeps digests in two generations, which mu guards. An authenticator is valid from skew before its
+// timestamp to skew after it, so a generation lasts at least twice the skew.
 type replays struct {
 	mu             sync.Mutex
 	recent, before map[[sha256.Size]byte]bool
