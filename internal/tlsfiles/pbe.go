@@ -125,6 +125,8 @@ func decryptCBC(scheme pkix.AlgorithmIdentifier, data []byte, password string, w
 		}
 		previous = data[at : at+size]
 	}
+	// The cipher has no integrity check. A wrong password shows as invalid ASN.1 or invalid padding, which
+	// must be n bytes of the value n.
 	var value asn1.RawValue
 	padding, err := asn1.Unmarshal(plain, &value)
 	if n := len(padding); err != nil || n == 0 || bytes.Count(padding, []byte{byte(n)}) != n {

@@ -55,6 +55,8 @@ func (b bag) octets() (content []byte) {
 	return content
 }
 
+// pkcs12Bags returns the bags of a file, each of which holds a key or a certificate. They are grouped in
+// safes, which may be encrypted as a whole. A shrouded key stays encrypted until privateKey.
 func pkcs12Bags(data []byte, password string) (all []bag, err error) {
 	var file struct {
 		Version int
@@ -149,6 +151,7 @@ func chainOf(key any, certs []*x509.Certificate) (chain [][]byte) {
 	for i := slices.IndexFunc(certs, func(c *x509.Certificate) bool { return certifies(c, key) }); i >= 0; {
 		last := certs[i]
 		chain, certs = append(chain, last.Raw), slices.DeleteFunc(certs, last.Equal)
+		// Find the issuer of last, unless it is self-signed. Used certificates are removed, so a cycle ends.
 		i = slices.IndexFunc(certs, func(c *x509.Certificate) bool {
 			sameKey := last.AuthorityKeyId == nil || c.SubjectKeyId == nil || bytes.Equal(last.AuthorityKeyId, c.SubjectKeyId)
 			return sameKey && bytes.Equal(last.RawIssuer, c.RawSubject) && !bytes.Equal(last.RawIssuer, last.RawSubject)

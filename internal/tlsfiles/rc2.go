@@ -49,6 +49,7 @@ func newRC2(key []byte) *rc2 {
 
 func (*rc2) BlockSize() int { return 8 }
 
+// Decrypt undoes the 16 mixing rounds and the two mashing rounds of one block (RFC 2268, section 4).
 func (k *rc2) Decrypt(dst, src []byte) {
 	var r [4]uint16
 	for i := range r {

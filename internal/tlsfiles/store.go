@@ -33,6 +33,8 @@ type Store struct {
 // pemBlock matches a PEM block, even if a properties file has joined its lines.
 var pemBlock = regexp.MustCompile(`\s*(-----BEGIN [A-Z0-9 ]+-----)\s*([^-]+?)\s*(-----END [A-Z0-9 ]+-----)\s*`)
 
+// read returns the store's bytes and the format that they have. Type only has to agree on whether that is
+// PEM.
 func (s Store) read() (data []byte, typ string, err error) {
 	if s.PEM != "" {
 		return []byte(pemBlock.ReplaceAllString(textfile.Decode([]byte(s.PEM)), "$1\n$2\n$3\n")), "PEM", nil
