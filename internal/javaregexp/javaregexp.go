@@ -10,6 +10,9 @@ import (
 )
 
 // Replacement is a compiled pattern and replacement template.
+//
+// The pattern is compiled three times: whole matches only an entire string, part matches anywhere, and atEnd
+// matches only the empty string at the end.
 type Replacement struct {
 	whole, part, atEnd *regexp.Regexp
 	with               []piece
@@ -92,6 +95,7 @@ func (r *Replacement) All(s string) string { return r.replace(s, -1) }
 
 func (r *Replacement) replace(s string, most int) string {
 	found := r.part.FindAllStringSubmatchIndex(s, most)
+	// Add the empty match that Java finds after a nonempty one at the end; see All.
 	if n := len(found); most < 0 && n > 0 && found[n-1][1] == len(s) && found[n-1][0] < len(s) {
 		if last := r.atEnd.FindStringSubmatchIndex(s); last != nil {
 			found = append(found, last)
