@@ -10,6 +10,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/jmxexporter/rules"
 )
 
+// Each row of the table in mbeans.go has a source, which emits the attributes of the row's MBeans: one MBean,
+// or one for each topic, partition or request. This file defines the sources. They read the State of the
+// scrape and the node's activity.Recorder.
+
 // State is what a node reports at a scrape, besides its activity.
 type State struct {
 	// Starting means that the node has not served clients yet. The other fields are then unknown.

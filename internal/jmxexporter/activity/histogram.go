@@ -42,6 +42,7 @@ func (h *Histogram) observe(value float64, now time.Duration) {
 	}
 	s.Max = max(s.Max, value)
 	s.Count++
+	// This is Welford's update of the mean and the squared deviations.
 	deviation := value - s.Mean
 	s.Mean += deviation / float64(s.Count)
 	h.squares += deviation * (value - s.Mean)

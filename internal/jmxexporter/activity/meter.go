@@ -52,6 +52,7 @@ func (m *Meter) Rates() Rates {
 	return Rates{float64(m.ticked) / m.elapsed.Seconds(), m.rates[0], m.rates[1], m.rates[2]}
 }
 
+// tick adds the events of the past interval to the averages. The first tick sets them outright.
 func (m *Meter) tick(interval time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

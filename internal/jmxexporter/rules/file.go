@@ -1,5 +1,12 @@
 // Package rules reads the configuration file of Prometheus's jmx_exporter agent, and translates
 // MBeans into series as that agent does. It knows nothing about Kafka or a node.
+//
+// An attribute is one value of an MBean. Its subject is the text that a rule's pattern matches:
+// "domain<key=value, ...><>attribute: value". The first rule that matches gives the attribute's translation:
+// a series with a name and labels, or none. A family is the series with one name.
+//
+// Parse reads the file. A Translator applies it at each scrape (scrape.go), and reuses a translation for as
+// long as the attribute's value cannot have changed it (rule.go).
 package rules
 
 import (

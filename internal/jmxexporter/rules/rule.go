@@ -87,6 +87,9 @@ type translation struct {
 }
 
 // validFor reports whether a new value would have the same translation.
+//
+// Values change at every scrape, but mostly only in their digits. That matters only if exact is set: a
+// pattern that was tried can tell digits apart, or a template has copied from the value.
 func (t *translation) validFor(value []byte) bool {
 	if len(value) != len(t.value) {
 		return false
@@ -145,6 +148,7 @@ func (f *File) apply(r *rule, e *expansion, bean objectName, attribute string) *
 	}
 	d := descriptor{kind: r.kind, help: e.expand(r.help), factor: r.factor, snakeCase: r.snakeCase}
 	var labels []pair
+	// In the default format, the first property is part of the name, and the others become labels.
 	if r.name == nil {
 		d.name = safeName(bean.domain+"_"+bean.properties[0].value+"_"+attribute, f.lowercaseNames)
 		labels = slices.Clone(bean.properties[1:])
