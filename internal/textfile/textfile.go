@@ -73,6 +73,7 @@ func toUTF8(data []byte) []byte {
 		return text
 	}
 	data = bytes.TrimPrefix(data, []byte(ByteOrderMark))
+	// Without a byte order mark, UTF-16 shows in the zero byte of its first character, if that is ASCII.
 	var from encoding.Encoding
 	switch inPairs := len(data) > 0 && len(data)%2 == 0; {
 	case inPairs && data[1] == 0:
