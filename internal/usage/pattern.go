@@ -61,6 +61,8 @@ func stablePrefix(name string) (prefix string, generated bool) {
 		word := name[start:end]
 		stem := strings.TrimRightFunc(word, isDigit)
 		digits := len(word) - len(stem)
+		// A word is generated if it looks random, like a part of a UUID or a mix of letters and digits, or if
+		// it ends in a counter: at least three digits, or any digits at the end of the name.
 		hexadecimal := len(word) >= 8 && strings.Trim(word, "0123456789abcdefABCDEF") == ""
 		random := hexadecimal || len(word) >= 5 && strings.ContainsFunc(stem, isDigit)
 		counter := digits >= 3 || digits > 0 && end == len(name)
