@@ -1,5 +1,8 @@
 package display
 
+// A group has separate sides if its ZooKeeper-based and its Kafka-protocol consumers are kept apart, each
+// with their own members and offsets. Kafka's APIs then show only the Kafka side.
+
 // The extensions of Kafka's APIs with which the command line reaches the ZooKeeper side of a group with
 // separate sides.
 const (
