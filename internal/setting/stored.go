@@ -14,6 +14,7 @@ func (d *Definition) Usable(text string) bool {
 		return true
 	}
 	text = d.Canonical(text)
+	// A value is usable if the configuration APIs or the file would accept it, or if StoredMax allows it.
 	return d.Valid.Check(text) == nil || d.File.Valid != nil && d.File.Valid.Check(text) == nil || d.capped(text)
 }
 

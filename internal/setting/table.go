@@ -43,6 +43,7 @@ var (
 	inFile     = map[string]*Definition{} // by broker key
 )
 
+// topic, group and broker register a definition in the tables, and return it for the setting's variable.
 func topic(d Definition) *Definition {
 	topics.insert(&d)
 	if d.Broker != "" {
