@@ -51,6 +51,8 @@ const (
 
 // Download returns the folder of the unpacked chaos download to which this program belongs, or "".
 // Its folder brokers holds the builds that a clone would compile.
+//
+// The chaos download is a prebuilt copy of the chaos tests, which runs without the repository.
 func Download() string {
 	program, err := os.Executable()
 	if err != nil {

@@ -24,6 +24,9 @@ type packet struct {
 }
 
 // conn is one end of a connection.
+//
+// Network.mu guards both ends. A write appends packets directly to the peer's inbox, each with its time of
+// arrival, and a read waits for that time.
 type conn struct {
 	owner *Process
 	addr  netip.AddrPort
@@ -180,6 +183,7 @@ func (c *conn) send(data []byte) {
 		c.peer.inbox = append(c.peer.inbox, packet{data, arrival})
 		c.peer.queued += len(data)
 		c.peer.reader.wakeAt(arrival)
+	// The peer's socket is gone. A host that is off stays silent, and one that runs responds with RST.
 	case there.off:
 		c.unacknowledged = true
 	case here.net.reachable(here, there):

@@ -10,6 +10,10 @@ import (
 	"unsafe"
 )
 
+// The runtime has a table that says which wait reasons count as durably blocked, and no API to change it.
+// This file finds that table in the process's memory by its content, and sets the entries for mutexes. With a
+// Go release whose table differs, the search fails and PrepareMutexes returns an error.
+
 // LetTimePassUnderMutexes makes a goroutine that waits for a mutex count as durably blocked, in all
 // later bubbles of the process. Otherwise a lock that is held across a slow operation stops the
 // bubble's clock for ever. It is sound only if every holder of such a lock is in the same bubble.
