@@ -1,5 +1,8 @@
 // Package kafkadefaults lists Kafka's defaults that differ from barnabas's. A migrated cluster keeps those
 // of its release, and a node that joins it later inherits them. The package does no I/O.
+//
+// An adopted node is one that a migration has created from a Kafka broker. Its log directories lie in the
+// migration's home directories (package livedata).
 package kafkadefaults
 
 import (
