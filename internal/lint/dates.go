@@ -7,6 +7,9 @@ import (
 	"slices"
 )
 
+// nodeCode (host.go) lists the folders whose code runs inside a node. A date.Clock gives the time that a
+// majority of the voters has reached, so that one wrong clock cannot make data expire.
+
 // expiryCode lists the files and folders that delete or expire by the date, or that write the dates by
 // which others do.
 var expiryCode = []string{
