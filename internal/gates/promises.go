@@ -5,6 +5,9 @@ import (
 	"regexp"
 )
 
+// A citation is a test's name in backquotes on that page. Its mark is the suffix " (release)", which says
+// that the test runs only in the release check, and not in CI.
+
 // PromisesFile is the page that lists the tests of documented behavior.
 const PromisesFile = "integration/PROMISES.md"
 
