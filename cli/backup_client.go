@@ -74,6 +74,8 @@ func (c *backupClient) poll(action api.Action, req api.Request) (*api.Response, 
 	return c.do(action, req)
 }
 
+// retriable reports whether a request may succeed later. A connection error counts only after a node has
+// responded, so that a wrong address fails at once.
 func (c *backupClient) retriable(err error) bool {
 	_, disconnected := errors.AsType[*url.Error](err)
 	return errors.Is(err, api.ErrUnavailable) || disconnected && c.reached

@@ -6,6 +6,15 @@
 // streams and global flags. The packages under internal do the rest: connect opens connections,
 // output prints results, prompt asks the user, and produce and consume move records.
 //
+// Several commands share these terms:
+//
+// A group's ZooKeeper side is its ZooKeeper-based consumers with their offsets, and its Kafka side is its
+// Kafka-protocol members with theirs. The sides share partitions and offsets unless the group has
+// legacy.sides=separate. A groupView then describes the Kafka side, and holds the other in ZooKeeperSide.
+//
+// In `cluster` and `topic` commands, a move is the reassignment of one partition (package balance). A
+// recovery point is a state of the cluster that can be restored from the backup in object storage.
+//
 // Nothing here exits the process. Errors are returned, and ErrUsage marks those caused by the
 // command line or configuration. A command tree stores its flag values, so it must not be executed
 // concurrently.

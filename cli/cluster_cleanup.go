@@ -41,6 +41,8 @@ func (a *app) clusterCleanup() *cobra.Command {
 			if err := prompt.Confirm(cmd, fmt.Sprintf("delete the %s that match %q and were idle for %s", req.Kind, req.Match, idle)); err != nil {
 				return err
 			}
+			// A request may delete only a part, and then sets More. Deleted is summed, and the other fields
+			// are those of the last response.
 			total := usage.Cleaned{More: true}
 			for total.More {
 				var step usage.Cleaned

@@ -16,7 +16,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// layout holds replica sizes and the placement that results from the reassignments in progress.
+// layout is the input of a reassignment plan: replica sizes, and the placement that results from the
+// reassignments in progress. brokers has only the live brokers. A partition in moving appears in parts with
+// its target replicas. A size is that of the largest replica plus its growth; see growthOf.
 type layout struct {
 	parts   []balance.Partition // each with the size of a new replica
 	topics  []string

@@ -90,6 +90,8 @@ func blockedReassignment(ctx context.Context, adm *kadm.Client, moving kadm.Topi
 	live := m.Brokers.NodeIDs()
 	for _, move := range moves.Sorted() {
 		p, known := m.Topics[move.Topic].Partitions[move.Partition]
+		// A move needs its new replicas. Without a leader there is no source to copy from, so any offline
+		// replica may be the cause.
 		needed := move.AddingReplicas
 		if p.Leader < 0 {
 			needed = move.Replicas

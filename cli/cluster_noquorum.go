@@ -16,6 +16,8 @@ import (
 // electionWait is how long `cluster status` waits for reachable voters to elect a controller.
 const electionWait = 2500 * time.Millisecond
 
+// lostQuorum reports whether fewer than a majority of the voters respond. MayFail is the number of further
+// voters that may fail.
 func (v *clusterView) lostQuorum() bool { return v.Quorum != nil && v.Quorum.MayFail < 0 }
 
 // isStale reports whether no controller keeps the broker's metadata current.

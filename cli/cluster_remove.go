@@ -60,6 +60,8 @@ func (a *app) clusterRemove() *cobra.Command {
 	return cmd
 }
 
+// remove drains a broker, and unregisters it if it is offline. A running broker only gets advice, so its
+// removal takes two runs of the command.
 func (a *app) remove(ctx context.Context, cl *kgo.Client, id int32, yes bool, limit throttleFlag) error {
 	command := fmt.Sprintf("barnabas cluster remove %d", id)
 	if err := a.reassign(ctx, cl, kadm.BrokerDetails{{NodeID: id}}, yes, limit, command); err != nil || !yes {

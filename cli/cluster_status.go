@@ -20,7 +20,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
-// clusterView is what `cluster status` shows.
+// clusterView is what `cluster status` shows. It is filled in steps: the quorum first, then Metadata and the
+// brokers that Metadata omits. A view is stale if the cluster has no controller or has lost its quorum. It
+// then gets no partition counts, and cluster_noquorum.go reports it.
 type clusterView struct {
 	ClusterID       string          `json:"clusterId"`
 	Controller      int32           `json:"controller"`

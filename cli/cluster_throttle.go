@@ -78,6 +78,8 @@ func executeMoves(ctx context.Context, out *output.Printer, cl *kgo.Client, move
 	if limit.bytesPerSecond == 0 {
 		return run(nil)
 	}
+	// begun holds the awaited moves that are in progress already. covered holds the partitions that need the
+	// throttle: those of either kind whose move copies data.
 	begun, err := movesInProgress(ctx, cl)
 	if err != nil {
 		return err
@@ -118,7 +120,9 @@ func executeMoves(ctx context.Context, out *output.Printer, cl *kgo.Client, move
 	return err
 }
 
-// endThrottle restores the settings that no move in progress needs, and reports the others.
+// endThrottle restores the settings that no move in progress needs, and reports the others. Everything stays
+// while a covered partition is moving. The brokers' rates apply to all throttled moves, so they also stay
+// while another moving topic has throttled replicas.
 func endThrottle(ctx context.Context, out *output.Printer, cl *kgo.Client, t *throttle.Throttle, covered kadm.TopicsSet) error {
 	moving, err := movesInProgress(ctx, cl)
 	if err != nil {

@@ -20,6 +20,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
+// Package datafiles does the file operations of these commands, and enforces their safety rules. Setting data
+// aside moves it into a new batch, a directory in set-aside/, which the broker ignores. Only such data can be
+// put back or deleted. In maintenance mode a node runs without locking its log directories.
+
 func (a *app) dataCommand() *cobra.Command {
 	return group("data", "List, move and copy a broker's files, where there is no shell",
 		a.dataList(), a.dataSetAside(), a.dataPutBack(), a.dataExport(), a.dataImport(), a.dataDelete(), a.dataAcceptLoss())

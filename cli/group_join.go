@@ -159,7 +159,8 @@ func planJoin(ctx context.Context, cl *kgo.Client, g groupView, choice string) (
 	return report, chooseOffsets(ctx, kadm.NewClient(cl), report.Partitions, choice)
 }
 
-// checkJoin returns why a group's running members rule out the planned join, with the remedy.
+// checkJoin returns why a group's running members rule out the planned join, with the remedy. A join does not
+// move running members, so it refuses to store offsets behind theirs unless the operator has given --offsets.
 func checkJoin(cmd *cobra.Command, g groupView, plan *joinReport) error {
 	if len(g.Members) > 0 && len(g.ZooKeeperSide.Members) > 0 {
 		return fmt.Errorf("join sides: group %s has both ZooKeeper-based and Kafka-protocol members: stop those of one side first", g.Name)
@@ -273,6 +274,7 @@ func printJoinedOffsets(out *output.Printer, partitions []joinPartition) error {
 
 // requestJoin changes the setting and the offsets in one request.
 func requestJoin(ctx context.Context, cl *kgo.Client, report *joinReport) error {
+	// Only the partitions in which both sides have an offset need a choice.
 	var offsets []display.GroupOffset
 	for _, p := range report.Partitions {
 		if p.ZooKeeper != nil && p.Kafka != nil {

@@ -165,6 +165,7 @@ func remainingMoveSteps(v groupView, to string) (missing []string) {
 	if v.ZooKeeperSide != nil {
 		return []string{"its separate sides to be joined with --join-sides"}
 	}
+	// fresh counts the members of the target type, and old the others, in either direction of the move.
 	old, fresh := 0, 0
 	for _, m := range v.Members {
 		if (m.Kind == display.ZooKeeper) == (to == display.ZooKeeper) {

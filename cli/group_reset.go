@@ -99,6 +99,8 @@ func resetOffsets(cmd *cobra.Command, out *output.Printer, group string, o reset
 	if err != nil {
 		return err
 	}
+	// sides has no entry for a group whose sides are shared, so separate stays nil for it even with --side
+	// zookeeper.
 	var separate *groupView // the ZooKeeper side, if it is reset alone
 	if o.side == zooKeeperSide {
 		separate = sides[group]

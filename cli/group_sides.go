@@ -17,6 +17,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
+// Kafka's responses have no room for a separate ZooKeeper side. A barnabas broker therefore lists it under a
+// group type of its own, and describes it as JSON in a tagged field of DescribeGroups. The standard fields
+// describe the Kafka side, which is Dead if the group has only the other.
+
 // The names of a group's sides in flags.
 const (
 	kafkaSide     = "kafka"

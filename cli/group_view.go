@@ -68,6 +68,8 @@ func groupViewOf(g kadm.DescribedGroupLag, kip848Kinds map[string]string) groupV
 		}
 		mv.Instance = deref(m.InstanceID)
 		c, ok := m.Assigned.AsConsumer()
+		// kadm decodes only the consumer protocol. The assignment of a Streams member is read in the same
+		// format.
 		if raw, other := m.Assigned.Raw(); other && g.ProtocolType == display.Streams {
 			c = new(kmsg.ConsumerMemberAssignment)
 			ok = c.ReadFrom(raw) == nil
@@ -185,6 +187,7 @@ func consumerMemberKinds(ctx context.Context, adm *kadm.Client, names []string) 
 		kinds := map[string]string{}
 		for _, m := range g.Members {
 			kinds[m.MemberID] = display.Consumer
+			// Type 0 is a member that still uses the classic protocol (KIP-1099).
 			if m.MemberType == 0 {
 				kinds[m.MemberID] = display.Classic
 			}

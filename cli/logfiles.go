@@ -49,6 +49,8 @@ func (s *logSelector) dirs(out *output.Printer, path string) ([]string, error) {
 func logDirs(path string) ([]string, error) {
 	fsys := vfs.OS()
 	unused := log.IsSetAside(filepath.Base(path)) || log.IsKept(filepath.Base(path)) // a running broker does not write to these
+	// The broker's lock is in path if that is a data directory, and two levels up if path is
+	// partitions/<partition>. It is only tested, and is not held while the logs are read.
 	for _, root := range []string{path, filepath.Dir(filepath.Dir(filepath.Clean(path)))} {
 		lock := filepath.Join(root, ".lock")
 		if _, err := fsys.Stat(lock); err != nil || root != path && unused {
@@ -68,6 +70,7 @@ func logDirs(path string) ([]string, error) {
 	if found, err := filepath.Glob(filepath.Join(path, "*.log")); err != nil || len(found) > 0 {
 		return []string{path}, err
 	}
+	// barnabas keeps partition directories in partitions/, and Kafka directly in the data directory.
 	for _, below := range []string{"partitions", "."} {
 		found, err := filepath.Glob(filepath.Join(path, below, "*-*", "*.log"))
 		if err != nil {
@@ -86,6 +89,8 @@ func logDirs(path string) ([]string, error) {
 	return nil, fmt.Errorf("%s is neither a partition's directory nor a broker's data directory (log.dirs)", path)
 }
 
+// logCheck is the result of `log verify` for one partition directory. A torn tail is an incomplete last
+// write, as a crash leaves it. It is listed in Damaged, but does not count as corruption.
 type logCheck struct {
 	Dir     string    `json:"directory"`
 	Start   id.Offset `json:"start"`
@@ -294,6 +299,8 @@ func transactional(b record.Batch) string {
 	return ""
 }
 
+// dumpRecords prints the records or the marker of b from offset from, and decrements left for each. left
+// limits the output only if count is positive.
 func dumpRecords(out *output.Printer, codecs *record.Codecs, b record.Batch, from id.Offset, count int, left *int) error {
 	if m, ok := b.Marker(); ok {
 		if b.BaseOffset() < from || count > 0 && *left <= 0 {

@@ -45,6 +45,8 @@ func (a *app) mirrorPromote() *cobra.Command {
 	return c.Command
 }
 
+// awaitPromotion repeats the request until the cluster has promoted the topics. Until then, each response
+// lists the obstacles in Waiting. A dry run, or an attempt that ends after the deadline, is the last.
 func awaitPromotion(out *output.Printer, c *mirrorCall, deadline time.Time) error {
 	var shown []string
 	for {

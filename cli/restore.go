@@ -99,6 +99,8 @@ func (a *app) topicRestore() *cobra.Command {
 }
 
 // runRestore starts a restore or attaches to it, and reports it when it is complete.
+// The cluster decides which: it sets Attached if the request matches a restore that was started earlier. For
+// a cluster restore, topic is empty.
 func runRestore(out *output.Printer, c *backupClient, action api.Action, req api.Request) error {
 	defer c.progress.Start()()
 	c.progress.Set("reading the recovery point")

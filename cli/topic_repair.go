@@ -65,6 +65,7 @@ func repairPartition(cmd *cobra.Command, out *output.Printer, admin *connect.Adm
 	verb := "would repair"
 	if !cmdline.IsDryRun(cmd) {
 		verb = "repaired"
+		// Drop holds the offset ranges of the corrupt batches, and Lost the range that is reported missing.
 		req.DryRun, req.Drop, req.Lost = false, res.Drop, res.Lost
 		if res, err = requestRepair(cmd.Context(), admin, req); err != nil {
 			return err

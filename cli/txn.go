@@ -241,6 +241,8 @@ func (a *app) txnAbort() *cobra.Command {
 	return cmd
 }
 
+// abortTransaction sends InitProducerId for the transactional ID, as a new producer would. That aborts the
+// open transaction and fences its producer.
 func abortTransaction(ctx context.Context, cl *kgo.Client, v *txnView, dryRun bool) error {
 	req, err := request.Abort(v.ID, v.State, int32(v.timeout.Milliseconds()))
 	if err != nil || dryRun {
