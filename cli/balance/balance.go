@@ -243,6 +243,7 @@ func (p *planner) put(m *Move, replica int, on int32) {
 // again only in the next round, which keeps the time nearly linear. The last round moves nothing.
 func (p *planner) evenOut(moves []Move) {
 	p.countReplicas(moves)
+	// n counts the replicas moved so far, and each pass of this loop is one round.
 	for n, before := 0, -1; n > before; {
 		p.unread = map[route]window{}
 		before = n
@@ -273,6 +274,9 @@ const smallestFirst = -1
 
 // even moves one replica to reduce the imbalance in bytes or else in replica counts. It returns
 // false if no move helps.
+//
+// slack is the tolerated difference in weighted disk usage. For bytes, the wished size is the one that would
+// close the gap between the two brokers exactly. For counts, the smallest replica is the cheapest.
 func (p *planner) even(moves []Move) bool {
 	if len(p.stay) < 2 {
 		return false
@@ -344,7 +348,8 @@ func (p *planner) shift(moves []Move, w route, may func(*Move) bool, wish int64)
 }
 
 // shiftNearest moves the eligible replica whose size is closest to wish along w, without reducing rack
-// diversity. It reports whether it found one.
+// diversity. It reports whether it found one. A search that begins at one end of the route's window in
+// p.unread, or finds nothing, narrows it, so that later searches of this round skip what it has rejected.
 func (p *planner) shiftNearest(moves []Move, w route, may func(*Move) bool, wish int64) bool {
 	unread, searched := p.unread[w]
 	if !searched {

@@ -8,6 +8,10 @@ type share struct {
 
 // spreadLeaders reorders replicas to balance the preferred leaders, both of each topic and in total.
 // It copies nothing, so a broker can get only partitions of which it has a replica.
+//
+// moves has an entry for every partition, and To is its planned replica list with the preferred leader first.
+// p.loads has the planned totals of each broker, and no entry for an offline one, which therefore neither
+// gains nor loses a leadership.
 func (p *planner) spreadLeaders(moves []Move) {
 	led := map[share]int{}
 	for _, m := range moves {
