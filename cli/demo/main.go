@@ -43,7 +43,8 @@ type options struct {
 	brokers, zookeeperAt            string // addresses of an existing cluster
 }
 
-// demo is one run.
+// demo is one run. A member is one of its consumers, and a member's share is the partitions that it owns.
+// Only play's goroutine changes members and children. mu guards faults.
 type demo struct {
 	options
 	cluster  devcluster.Cluster
