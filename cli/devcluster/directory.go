@@ -191,6 +191,9 @@ func (d *directory) writeConfigs(h hosts) error {
 	for _, n := range d.manifest.Nodes {
 		voters = append(voters, n.DirectoryID+"@"+net.JoinHostPort(loopback, strconv.Itoa(n.Peer)))
 	}
+	// h holds --listen and --advertise of this run, and its zero value means loopback. The manifest has the
+	// directory and hosts of the previous run. It is updated last, so the next run repeats an interrupted
+	// rewrite.
 	moved, rehosted := d.manifest.Dir != d.path, d.manifest.Hosts != h
 	for _, n := range d.manifest.Nodes {
 		file := d.node(n.ID, configName)
