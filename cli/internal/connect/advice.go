@@ -60,6 +60,8 @@ func connectionAdvice(cmd *cobra.Command, err error) string {
 	if isAdminRequest && cmd.Flags().Changed("bootstrap-server") {
 		return "the broker responds, but its admin port is unreachable: specify a reachable one with --admin host:8080"
 	}
+	// If the unreachable address is in none of the flags although one has a value, the client must have
+	// learned it from a broker's metadata.
 	named := false
 	for _, e := range Hints {
 		f := cmd.Flags().Lookup(e.Flag)

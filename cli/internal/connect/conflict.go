@@ -38,6 +38,8 @@ var readOnlyCommands = []string{"list", "describe", "explain", "get", "ls", "sta
 // brokers, and is empty if only another port is known.
 func checkSameCluster(cmd *cobra.Command, file Brokers, target, origin string) error {
 	ctx, readOnly := cmd.Context(), slices.Contains(readOnlyCommands, cmd.Name())
+	// Without brokers to ask, the node makes the comparison: AdminCaller sends the expected cluster ID with
+	// each admin request.
 	if target == "" {
 		if !readOnly && cmd.Flag("admin") != nil && cmd.Flag("bootstrap-server") != nil {
 			cmd.SetContext(context.WithValue(ctx, expectedCluster{}, file.ClusterID(ctx)))
@@ -55,6 +57,8 @@ func checkSameCluster(cmd *cobra.Command, file Brokers, target, origin string) e
 	if named != "" {
 		reached = Brokers{target, file.Config}.ClusterID(ctx)
 	}
+	// reached is empty if either cluster could not be identified. An address from a flag is then trusted, but
+	// one from a variable or profile is not.
 	if reached == "" && explicit || reached != "" && reached == named {
 		return nil
 	}

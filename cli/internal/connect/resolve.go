@@ -35,6 +35,8 @@ func Resolve(cmd *cobra.Command, profile string, stderr io.Writer) error {
 		}
 		return nil
 	}
+	// addressed means that a flag or an environment variable chooses the cluster. A profile then supplies no
+	// address. An explicit --profile takes precedence over those variables.
 	addressed := slices.ContainsFunc(addressFlags, func(f addressFlag) bool { return flags.Changed(f.name) }) && !onlyWorkloadAddress(cmd)
 	config := flags.Lookup("command-config")
 	name := profile
@@ -51,6 +53,8 @@ func Resolve(cmd *cobra.Command, profile string, stderr io.Writer) error {
 			return err
 		}
 	}
+	// source names the origin of the client properties in messages, and used lists those of their keys that
+	// need no warning about being ignored.
 	source := "--command-config"
 	var used []string
 	var target, origin string // the brokers of the addressed cluster, and their source
@@ -83,6 +87,8 @@ func Resolve(cmd *cobra.Command, profile string, stderr io.Writer) error {
 	if flags.Changed("bootstrap-server") {
 		target, origin = cmdline.FlagValue(cmd, "bootstrap-server"), OriginOf(cmd, "bootstrap-server")
 	}
+	// The client properties may name brokers too. Those serve as the address if nothing else gave one.
+	// Otherwise, properties that the user chose must not be for another cluster than the address.
 	switch file := (Brokers{settings["bootstrap.servers"], config.Value.String()}); {
 	case file.List == "" || file.Config == "":
 	case !addressed && name == "" && cmdline.FlagValue(cmd, "bootstrap-server") == DefaultBroker:

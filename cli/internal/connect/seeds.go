@@ -17,6 +17,7 @@ func ResponsiveSeeds(network machine.Network, seeds []string, limit time.Duratio
 		return seeds
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	// Each probe sends its seed if that responds, and then always "" to mark its end.
 	answers := make(chan string, len(seeds))
 	var wg sync.WaitGroup
 	for _, seed := range seeds {

@@ -36,6 +36,8 @@ func (z *ZooKeeper) WithSession(ctx context.Context, fn func(conn *zk.Conn, chro
 	if err != nil {
 		return err
 	}
+	// go-zookeeper retries forever, so the dialer reports its errors here. A rejected credential ends the
+	// wait at once. Connection errors accumulate in refused, and end it when that is full.
 	refused, denied := make(chan error, 2*len(servers)), make(chan error, 1) // a host name may have two addresses
 	conn, events, err := zk.Connect(
 		servers,
