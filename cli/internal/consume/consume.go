@@ -1,5 +1,9 @@
 // Package consume implements `barnabas consume`, which prints records as a simple consumer, a member
 // of a consumer group, or a ZooKeeper-based consumer.
+//
+// The three modes are in simple.go, group.go and zookeeper.go. A simple consumer has no group, and reads a
+// span, a range of offsets, in each partition. A mode returns errConsumeDone when it has printed all that was
+// asked for, which is a success.
 package consume
 
 import (
@@ -171,6 +175,8 @@ func consume(cmd *cobra.Command, out *output.Printer, o consumeOptions) error {
 	default:
 		err = consumeSimple(ctx, out.Stderr, o, print)
 	}
+	// If ctx has ended but the command's context has not, the reader of the output has gone, as head does.
+	// That counts only if records were still to be printed and nothing else has failed.
 	if ctx.Err() != nil && cmd.Context().Err() == nil && !print.LimitReached() && (err == nil || errors.Is(err, context.Canceled)) {
 		err = context.Cause(ctx) // the pipe was closed
 	}

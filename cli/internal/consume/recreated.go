@@ -21,6 +21,8 @@ var ErrRecreated = errors.New("was deleted and recreated")
 
 // topicWatch detects topics that were deleted and recreated. A franz-go client never adopts a
 // topic's new ID, and retries its fetches forever.
+// Calls of refresh never overlap, so ids needs no lock. The group consumer's client reads recreated, through
+// rewind.
 type topicWatch struct {
 	client    *kgo.Client
 	ids       map[string][16]byte // zero until the topic has been seen

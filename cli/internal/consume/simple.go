@@ -64,6 +64,7 @@ func consumeSimple(ctx context.Context, stderr io.Writer, o consumeOptions, prin
 		kgo.ConsumeResetOffset(kgo.NoResetOffset()),
 		kgo.FetchMaxPartitionBytes(o.fetchMax),
 		kgo.FetchMaxBytes(max(o.fetchMax, 50<<20)),
+		// A span may end in a transaction marker, which printFetched must see to finish it.
 		kgo.KeepControlRecords(),
 		kgo.DisableFetchSessions(),
 	)
@@ -71,6 +72,8 @@ func consumeSimple(ctx context.Context, stderr io.Writer, o consumeOptions, prin
 		return err
 	}
 	defer cl.Close()
+	// The watch interrupts the consumer if a topic is recreated (recreated.go). With --exit-at-end, a second
+	// goroutine removes the spans that have no record left (end.go), so unread.mu guards spans from here on.
 	err = watch.run(ctx, func(ctx context.Context) error {
 		unread := &unreadSpans{spans: spans}
 		ctx, finish := context.WithCancelCause(ctx)

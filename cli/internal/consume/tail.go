@@ -13,9 +13,9 @@ import (
 // The number of offsets that a backward search reads at a time starts small and doubles.
 const MinTailWindow, maxTailWindow = 16, 1 << 20
 
-// tailReader finds the last records of a topic's partitions. Subtracting from the end offset is not
-// enough: transaction markers, aborted records and compaction leave offsets without a visible
-// record.
+// tailReader finds the last records of a topic's partitions. Subtracting from the end offset is not enough:
+// transaction markers, aborted records and compaction leave offsets without a visible record. committed
+// selects read_committed.
 type tailReader struct {
 	client    *kgo.Client
 	topic     kadm.TopicDetail
@@ -48,6 +48,7 @@ func (o consumeOptions) narrowToTail(ctx context.Context, topic string, spans ma
 		if err != nil {
 			return fmt.Errorf("find the last records of %s-%d: %w", topic, p, err)
 		}
+		// Without --last, only the end was searched for, so a span with records keeps its start.
 		if o.last == 0 && tail.from < tail.end {
 			tail.from = s.from
 		}
@@ -98,6 +99,8 @@ func (r tailReader) visible(ctx context.Context, partition int32, s span) (offse
 	return offsets, nil
 }
 
+// fetch sends one Fetch to the partition's leader. It returns the visible records, and the offset at which to
+// continue, which also advances over batches without visible records.
 func (r tailReader) fetch(ctx context.Context, partition int32, offset int64) (records []*kgo.Record, next int64, err error) {
 	wanted := kmsg.NewFetchRequestTopicPartition()
 	wanted.Partition, wanted.FetchOffset, wanted.PartitionMaxBytes = partition, offset, 1<<20
