@@ -4,6 +4,9 @@
 // named by their creation time, that each repeat the layout of the log directory. Two rules protect
 // the data: no operation replaces a file, and only the holding area can be deleted from.
 //
+// The identity is a log directory's meta.properties. The commit journal is the write-ahead log that the
+// partitions of one log directory share; see replayJournal.
+//
 // A Path must not be used concurrently.
 package datafiles
 
@@ -51,7 +54,8 @@ type Path struct {
 	Unused bool
 }
 
-// Open finds the log directory that contains name. An empty directory counts as a new one.
+// Open finds the log directory that contains name, and locks it unless a broker has done so. An empty
+// directory counts as a new one. The caller must close the Path.
 func Open(name string, logger *slog.Logger) (*Path, error) {
 	name, err := filepath.Abs(name)
 	if err != nil {
@@ -90,6 +94,8 @@ func Open(name string, logger *slog.Logger) (*Path, error) {
 	return p, nil
 }
 
+// findRoot returns the nearest directory at or above name that has a lock file or an identity. A batch does
+// not count, although it may hold the identity of a log directory that was set aside whole.
 func findRoot(name string) (string, error) {
 	for dir := name; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		isBatch := filepath.Base(filepath.Dir(dir)) == holdingArea
@@ -137,7 +143,9 @@ func (p *Path) String() string { return filepath.Join(p.base, p.rel) }
 
 func (p *Path) isSetAside() bool { return p.base != p.root }
 
-// InUse reports whether a running broker may read or write the path.
+// InUse reports whether a running broker may read or write the path. These never count as in use: the holding
+// area, the partition directories and journals that the broker has itself renamed out of use, and the contact
+// file, which an operator may remove from a running node.
 func (p *Path) InUse() bool {
 	name := filepath.Base(p.rel)
 	isLeftover := log.IsSetAside(name) || strings.HasPrefix(name, "barnabas.journal.retired.") || p.rel == contactFile
@@ -148,7 +156,8 @@ func (p *Path) errRunning() error {
 	return fmt.Errorf("a broker is using %s: stop it, or restart it in maintenance mode (barnabas.maintenance=true)", p.root)
 }
 
-// prepare makes the path self-contained, and returns its entries relative to base.
+// prepare checks that the path may be moved or copied, and returns its entries relative to base. For a
+// partition directory it first replays the journal, which stays behind.
 func (p *Path) prepare() (names []string, err error) {
 	switch {
 	case p.InUse():
