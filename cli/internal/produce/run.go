@@ -17,8 +17,13 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
-// produceRun is the state of one `produce` command. mu guards the fields below it, which the
-// client's callbacks update.
+// produceRun is the state of one `produce` command. One goroutine reads lines, sendAll passes each to send,
+// and the client's callbacks report to done. Every line counted in read is later counted in either acked or
+// failed.
+//
+// The plain counters belong to the goroutine of sendAll. mu guards the fields below it. stall is the longest
+// wait for an ack, measured from the later of the line's arrival and the previous ack, so that idle input
+// does not count.
 type produceRun struct {
 	o      produceOptions
 	client *kgo.Client
@@ -129,6 +134,7 @@ func (p *produceRun) sendAll(ctx context.Context, in []io.Reader) error {
 // send produces one line asynchronously. It blocks while the client's buffer is full.
 func (p *produceRun) send(ctx context.Context, line inputLine) {
 	r, valueMissing, err := p.o.line.record(line, p.read.Load()+1)
+	// A log dump also lists transaction markers, which are not records to produce.
 	if m, ok := errors.AsType[records.MarkerLine](err); ok {
 		if m == "abort" {
 			p.aborts++
@@ -213,6 +219,7 @@ func (p *produceRun) summary() Summary {
 		Seconds: time.Since(p.begin).Seconds(), LongestStall: p.stall.Seconds()}
 }
 
+// line returns the text of the progress line. total is the size of the input in bytes, or -1 if unknown.
 func (p *produceRun) line(elapsed time.Duration, total int64) string {
 	n, size := p.acked.Load(), p.bytes.Load()
 	s := fmt.Sprintf("%s lines, %s/s", display.Thousands(n), display.Thousands(int64(float64(n)/elapsed.Seconds())))
