@@ -57,7 +57,9 @@ func Announce(cmd *cobra.Command, action string) {
 		prefix, action, cluster, cmdline.FlagValue(cmd, flag), origin)))
 }
 
-// Confirm announces a destructive action and, on a terminal, asks whether to proceed.
+// Confirm announces a destructive action and, on a terminal, asks whether to proceed. It returns nil without
+// asking in a dry run, with --yes, and if standard input or error is not a terminal, so the caller must still
+// test for a dry run.
 func Confirm(cmd *cobra.Command, action string) error {
 	Announce(cmd, action)
 	if cmdline.IsDryRun(cmd) ||
