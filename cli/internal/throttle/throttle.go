@@ -20,7 +20,12 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/setting"
 )
 
-// Throttle is the throttle of one command.
+// Throttle is the throttle of one command. The caller uses Prepare and SetRates, then List and Unlist around
+// each batch of moves, and finally RestoreLists and RestoreRates.
+//
+// A list is a topic's leader.replication.throttled.replicas or follower.replication.throttled.replicas, and
+// an item is one partition:broker pair in it. Other commands may share a list, so items are appended and
+// subtracted. before holds the settings that Prepare found.
 type Throttle struct {
 	cl              *kgo.Client
 	rate            string // bytes per second
@@ -42,6 +47,7 @@ func Prepare(ctx context.Context, cl *kgo.Client, bytesPerSecond int64, topics [
 	if err := cmp.Or(t.before.read(ctx, cl, brokerKind, brokers), t.before.read(ctx, cl, topicKind, topics)); err != nil {
 		return nil, err
 	}
+	// These changes are only validated, to test the permissions on the brokers and on each topic.
 	trial := t.rateChanges()
 	for _, key := range keys(topicKind, topics) {
 		trial = append(trial, change{key, kmsg.IncrementalAlterConfigOpSet, t.before[key]})
@@ -162,6 +168,7 @@ func (t *Throttle) RestoreRates(ctx context.Context) error {
 	for _, key := range keys(brokerKind, t.brokers) {
 		before, wasSet := t.before[key]
 		switch rate, isSet := now[key]; {
+		// Somebody else's rate stays.
 		case isSet && rate != t.rate && rate != before:
 		case wasSet:
 			changes = append(changes, change{key, kmsg.IncrementalAlterConfigOpSet, before})
