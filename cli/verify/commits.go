@@ -17,6 +17,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
+// The history of each group is checked with porcupine, a linearizability checker. A failed commit may still
+// take effect at any later time, so it is recorded with the Return time math.MaxInt64. A failed fetch is not
+// recorded. Each offset is committed at most once to a group, so a fetched value identifies its commit.
+
 const (
 	commitTurns = 500 // commits per group, to keep each history quick to check
 	noOffset    = int64(-1)

@@ -67,6 +67,7 @@ func (p *fetchProbe) probe(broker int) bool {
 		defer cancel()
 		return p.fetch(ctx, p.control.SeedBrokers()[broker], offsets)
 	}
+	// owed holds the partitions that the control client has received in every round, and the reader in none.
 	owed := control()
 	if len(owed) == 0 {
 		return false

@@ -38,7 +38,9 @@ const (
 	rollingLifetime    = 5 * time.Second
 )
 
-// group is a group of consumers. Together they receive every record at least once.
+// group is a group of consumers. Together they receive every record at least once. received covers the
+// records topic. succeeded reports progress, and owners collects the intervals in which Kafka-protocol
+// members owned partitions, for verifyOwners.
 type group struct {
 	name       string
 	received   *check.Received
@@ -198,6 +200,7 @@ func (gs *groups) startZKMember(g *group, id string, lifetime time.Duration) err
 			},
 		})
 	}
+	// This member is never run. It only lets an invalid configuration fail the start.
 	if _, err := member(); err != nil {
 		return err
 	}

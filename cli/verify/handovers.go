@@ -12,6 +12,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
+// A fetch names no group member, so a broker that holds back the fetches of an expired ZooKeeper-based member
+// must infer whose they are. This workload checks that a wrong guess starves nobody. A fetchProbe
+// (fetchprobe.go) fetches as the client under test and as a control client, and reports the faults.
+
 // handovers (C16) is a ZooKeeper-based group that misleads a broker about whose fetch is whose. Its
 // only member dies again and again, and each successor fetches over the same connections. A bystander
 // uses the same address and client ID. The brokers must serve both.
@@ -82,6 +86,7 @@ func (h handovers) runMember(id string, probe *fetchProbe) error {
 	reading, cancel := context.WithTimeout(h.writers.ctx, time.Second)
 	defer cancel()
 	probe.run(reading, func() {})
+	// The deferred Close can no longer reach the server, so the session must expire, as after a crash.
 	s.dead.Store(true)
 	return nil
 }

@@ -69,6 +69,7 @@ const (
 	consumerGroupHeartbeat      = 68
 )
 
+// serves reports whether every broker supports an API key. It returns false if one cannot be asked.
 func (l *load) serves(key int16) bool {
 	ctx, cancel := context.WithTimeout(l.readers.ctx, 10*time.Second)
 	defer cancel()
@@ -84,6 +85,7 @@ func (l *load) serves(key int16) bool {
 	return true
 }
 
+// random returns a generator whose sequence depends only on the run's seed and on name.
 func (l *load) random(name string) *rand.Rand {
 	sum := uint64(14695981039346656037) // FNV-1a
 	for _, b := range []byte(name) {
@@ -107,6 +109,7 @@ func (l *load) retry(ctx context.Context, try func() error) error {
 	}
 }
 
+// sinceStart returns the nanoseconds since the run began, which is the clock of the operation histories.
 func (l *load) sinceStart() int64 { return int64(time.Since(l.ledger.begun)) }
 
 // clientGroup is a set of client goroutines that are stopped together.

@@ -19,11 +19,15 @@ type owners struct {
 	all []*tenure
 }
 
+// held identifies a member's hold on a partition. owners.now has the latest tenure of each, and owners.all
+// those in which a commit has succeeded.
 type held struct {
 	member, topic string
 	partition     int32
 }
 
+// tenure is one interval. From is zero until its first commit. After only one commit, To precedes From, so
+// the interval overlaps no other.
 type tenure struct {
 	check.Ownership
 	memberID string // an evicted client may rejoin with a new ID and briefly keep its partitions

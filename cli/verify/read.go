@@ -42,6 +42,7 @@ func Read(ctx context.Context, topic string, patience time.Duration, opts ...kgo
 	reader, err := kgo.NewClient(append(
 		slices.Clone(opts),
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: offsets}),
+		// A partition's last offset may be a transaction marker, and the loop must see it to finish.
 		kgo.KeepControlRecords(),
 	)...)
 	if err != nil {

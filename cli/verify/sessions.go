@@ -76,6 +76,7 @@ func (ss sessions) holdEphemeral(s *session, path string, lastContact time.Time,
 			return
 		}
 	}
+	// A session that was replaced above has expired, so it is checked like one that dies on purpose.
 	if !dies && s.SessionID() == owner {
 		return
 	}
@@ -150,6 +151,11 @@ func (ss sessions) watchRoot(s *session, _ int) {
 
 // watchOnce reads the znode until its watch has had an event. On a connection that has the watch,
 // the event comes before any reply that shows the change.
+//
+// It returns whether the watch fired correctly. A session numbers its connections from 1: dialed is the
+// latest, and rewatched the last on which the library restored its watches with SetWatches. first is the
+// connection that set the watch, and on the latest that is known to have it. A read proves something only if
+// it ran on that connection.
 func (ss sessions) watchOnce(s *session) (fired bool) {
 	first := max(1, s.dialed.Load()) // the first dial may be in progress
 	_, armed, events, err := s.GetW(ss.znodeRoot())

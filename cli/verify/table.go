@@ -50,6 +50,8 @@ func (t *table) start(ctx context.Context) error {
 			if i%10 == 0 {
 				key = fmt.Sprint("once-", i)
 			}
+			// A write that fails may still be stored and supersede the key's earlier record, so nothing is
+			// expected of the key until the write is acknowledged.
 			delete(t.newest, key)
 			if rec, err := client.ProduceSync(t.writers.ctx, kgo.KeyStringRecord(key, strconv.Itoa(i))).First(); err == nil {
 				t.newest[key] = recordOf("table", rec)

@@ -67,6 +67,7 @@ func (ts *topics) verify(ctx context.Context, v *Verdict) error {
 		if made {
 			v.TopicsMade++
 		}
+		// asked means that a deletion was requested. If its outcome is unknown, the topic may exist or not.
 		deleted, asked := ts.deleted[name]
 		t, is := there[name]
 		is = is && !errors.Is(t.Err, kerr.UnknownTopicOrPartition)

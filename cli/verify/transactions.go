@@ -100,6 +100,7 @@ func (t *transactions) transact(client *kgo.Client, transaction string, first in
 		}
 		return err
 	}
+	// A consumer may receive the records before the commit returns, and verifyRead must then accept them.
 	t.set(transaction, check.Asked)
 	if err := client.EndTransaction(ctx, kgo.TryCommit); err != nil {
 		return err

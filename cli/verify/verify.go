@@ -6,6 +6,11 @@
 // goroutines and checks its own history; shared state is in load. Writers stop first, then the
 // topics are read in full, and readers stop once they have caught up. A fault is a detected
 // violation. Labels such as C1 name the checks in docs/guide/chaos-reference.md.
+//
+// The final read is that full read of a topic, and is the reference for the checks. The ledger collects
+// counts and faults while the clients run. A client's progress is its count of successes; one that stops
+// succeeding for longer than Options.Patience is a fault too. load.paced converts Options.Rate into the
+// pauses of the other clients.
 package verify
 
 import (
@@ -147,7 +152,7 @@ func (r *Run) start(ctx context.Context) error {
 	return nil
 }
 
-// Numbers returns the run's current statistics.
+// Numbers returns the run's current statistics, and starts a new interval for Numbers.Stall.
 func (r *Run) Numbers() Numbers {
 	n := r.ledger.numbers(r.groups.slowest())
 	n.Rebalances = r.groups.mostRebalances()
@@ -199,6 +204,7 @@ func (r *Run) verify(ctx context.Context) (Verdict, error) {
 	for _, f := range r.AwaitProgress(ctx) {
 		r.ledger.fault(f)
 	}
+	// The writers send nothing new from here on, but may wait this long for their outstanding responses.
 	defer time.AfterFunc(r.o.Patience, r.answers.cancel).Stop()
 	r.writers.end()
 	if err := r.records.readFinal(ctx); err != nil {

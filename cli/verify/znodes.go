@@ -162,6 +162,7 @@ func (zs *znodes) write(conn *session, z *znode, seen *sightings) (written bool)
 	if err != nil {
 		return false
 	}
+	// Reads are monotonic only within a session, so a lower version counts only if the session is the same.
 	if before, back := seen.see(conn, z.path, expects); back && conn.SessionID() == began {
 		zs.ledger.fault(check.Fault{
 			Rule: "went back",
