@@ -27,6 +27,7 @@ func NewReceived(group string) *Received {
 	return &Received{group: group, parts: map[Place][]uint32{}, other: map[Place]Record{}}
 }
 
+// sum returns a checksum of a record's content. It is never 0, which marks an offset as not received.
 func sum(r Record) uint32 {
 	return max(1, crc32.ChecksumIEEE([]byte(r.Key))^r.CRC^uint32(r.Len))
 }
@@ -64,6 +65,8 @@ func (g *Received) Count() int {
 func (g *Received) Missing(final []Record) []Fault {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	// The first three hold offsets by partition: those never received, those received with other content, and
+	// those received but absent from final. there is the set of positions in final.
 	missing, other, gone, there := map[Place][]int64{}, map[Place][]int64{}, map[Place][]int64{}, make(map[Place]bool, len(final))
 	for p := range g.other {
 		other[Place{Topic: p.Topic, Partition: p.Partition}] = append(other[Place{Topic: p.Topic, Partition: p.Partition}], p.Offset)
