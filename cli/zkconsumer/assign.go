@@ -133,7 +133,9 @@ func rangeAssign(threads []string, partitions []int32) map[string][]int32 {
 	return out
 }
 
-// plan returns the partitions assigned to the streams of member self.
+// plan returns the partitions assigned to the streams of member self. counts has the number of streams by
+// member and topic. Every member, Java ones included, computes this for itself, so the results fit together
+// only if the order and the ranges are exactly Kafka's.
 func plan(self string, counts map[string]map[string]int, partitions map[string][]int32) ([]Claim, error) {
 	own, ok := counts[self]
 	if !ok {

@@ -9,6 +9,11 @@ import (
 	"github.com/go-zookeeper/zk"
 )
 
+// A commit copies positions, which the reader advances, to the group's offset znodes. It runs on Run's
+// goroutine: periodically, before a rebalance releases the claims, and at the end. claimState defines the
+// fields that it compares. c.registered is the generation of the session in which the member last registered;
+// in a later session, other members may own the partitions.
+
 // dirty reports whether a commit would write something.
 func (c *Consumer) dirty() bool {
 	for _, h := range c.claims {
@@ -46,6 +51,7 @@ func (c *Consumer) commit(ctx context.Context) error {
 			c.requestRebalance()
 			continue // the topic was deleted, and its offset would skip records of a new one
 		}
+		// Flush follows the load of n, so it covers every record below the committed offset.
 		if c.cfg.Flush != nil {
 			if err := c.cfg.Flush(); err != nil {
 				return err
@@ -60,6 +66,8 @@ func (c *Consumer) commit(ctx context.Context) error {
 	return errors.Join(faults...)
 }
 
+// commitOne sets an offset znode, and creates it on the first commit. The create finds it present if another
+// client was faster, or if do repeated the request after a lost response.
 func (c *Consumer) commitOne(ctx context.Context, gen int, p string, data []byte) error {
 	err := c.set(ctx, gen, p, data)
 	if !errors.Is(err, zk.ErrNoNode) {

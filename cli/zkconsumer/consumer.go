@@ -10,6 +10,10 @@
 // rebalance is retried until it succeeds. Parameters named gen identify the session in which an
 // operation must run; see sessionState.
 //
+// A stream is a consumer thread of the Java API: partitions are assigned to streams, not to members. A claim
+// is an ephemeral znode in owners. ZooKeeper does not fence an offset commit, so the member itself must
+// commit only what it claimed in its current session.
+//
 // Run's goroutine issues all ZooKeeper writes. Another fetches between rebalances, and one waits on
 // each watch. Run returns after all have exited.
 package zkconsumer
@@ -101,7 +105,9 @@ type Consumer struct {
 	reader     *reader
 }
 
-// claimState holds the offsets of one claimed partition.
+// claimState holds the offsets of one claimed partition. A commit is due if position is not negative and
+// differs from written. topicCzxid is the creation zxid of the topic's znode at the time of the claim, so it
+// no longer matches once the topic has been deleted or recreated.
 type claimState struct {
 	written    int64 // the offset in the znode, -1 for none
 	topicCzxid int64 // identifies the topic that the position belongs to

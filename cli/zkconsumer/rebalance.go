@@ -12,6 +12,11 @@ import (
 	"github.com/go-zookeeper/zk"
 )
 
+// A group has no leader: each member computes the same assignment from the registrations (plan in assign.go),
+// and the owner znodes keep two members from reading one partition. An attempt therefore fails with
+// errConflict until the previous owner has rebalanced too. All of this runs on Run's goroutine. The show
+// methods (progress.go) only send reads by which a barnabas node follows the rebalance.
+
 func (c *Consumer) idsPath() string { return "/consumers/" + c.cfg.Group + "/ids" }
 func (c *Consumer) ownerPath(cl Claim) string {
 	return "/consumers/" + c.cfg.Group + "/owners/" + cl.Topic + "/" + strconv.Itoa(int(cl.Partition))

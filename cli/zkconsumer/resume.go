@@ -32,6 +32,9 @@ func watchesFirst(dial zk.Dialer, connectTimeout time.Duration) zk.Dialer {
 	}
 }
 
+// resumingConn is a connection of watchesFirst. It holds back everything after the ConnectResponse until
+// release closes released: at once for a new session, and otherwise when SetWatches is written or
+// setWatchesTimeout has passed.
 type resumingConn struct {
 	net.Conn
 	frames         atomic.Int64 // frames written; the first is the ConnectRequest
@@ -43,6 +46,8 @@ type resumingConn struct {
 
 // Write relies on go-zookeeper writing exactly one frame per call.
 func (c *resumingConn) Write(frame []byte) (int, error) {
+	// sessionAt is the byte offset of the session ID in a ConnectRequest, and opAt that of the opcode in any
+	// later frame. Both include the length prefix.
 	const sessionAt, opAt, setWatches = 20, 8, 101
 	if c.frames.Add(1) == 1 {
 		if binary.BigEndian.Uint64(frame[sessionAt:]) == 0 {
