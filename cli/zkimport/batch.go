@@ -15,6 +15,8 @@ const (
 
 // createBatcher combines concurrent creates into multi requests, because each separate write would
 // take its own entry in the target's metadata log.
+// mu guards both fields. inFlight counts the goroutines in drainCreates, and is positive while a create is
+// waiting.
 type createBatcher struct {
 	mu       sync.Mutex
 	waiting  []*pendingCreate
@@ -51,6 +53,7 @@ func (im *Import) drainCreates() {
 	t := &im.batcher
 	for {
 		t.mu.Lock()
+		// The first create is taken whatever its size, so that a large one cannot block the queue.
 		n := 0
 		for size := 0; n < min(len(t.waiting), maxMultiOps) && (n == 0 || size+t.waiting[n].size <= maxMultiBytes); n++ {
 			size += t.waiting[n].size
@@ -88,6 +91,8 @@ func (im *Import) sendCreates(births []*pendingCreate) {
 		}
 		return
 	}
+	// A multi is atomic, and every result of a failed one has the type OpError, so the first decides. After a
+	// success, each create keeps the zero code, which is OK.
 	if d := jute.NewDecoder(a.Body); a.Code == jute.OK && jute.Op(d.Int()) != jute.OpError {
 		return
 	}

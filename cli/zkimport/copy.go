@@ -39,6 +39,7 @@ func (im *Import) copy(ctx context.Context, e entry) (shape, error) {
 		if exposes {
 			return skip(exposed)
 		}
+		// The source's ACL of a Kafka path is not copied.
 		n.ACL = nil
 	}
 	switch {

@@ -98,6 +98,10 @@ const (
 
 // Follow copies the tree and then its changes until ctx ends. It calls equal each time the trees
 // become equal.
+//
+// Each pass of its loop sets the watch and compares the whole tree. It then applies events until the watch is
+// lost or the next comparison is due. If the source has no persistent watches, it only repeats the
+// comparison, and the trees count as equal after one that changed nothing.
 func (im *Import) Follow(ctx context.Context, equal func()) error {
 	from, ok := im.From.(*Live)
 	if !ok {
@@ -111,6 +115,7 @@ func (im *Import) Follow(ctx context.Context, equal func()) error {
 			return err
 		}
 		from.take()
+		// The events just discarded are older than this comparison, which covers them.
 		begun := time.Now()
 		before := im.Figures.changes()
 		if err := im.Compare(ctx); err != nil {

@@ -7,6 +7,11 @@
 // nor deleted. Sequence counters, which number sequential znodes, are only ever raised.
 // The target may serve its root under further paths, the root aliases, which roots.go explains.
 //
+// The target is the barnabas cluster. A Kafka path is one under which the target presents its Kafka metadata
+// (kafka.go). A znode that is not copied is recorded in Import.left with a reason (leftovers.go), and does
+// not stop the import. compare.go walks the tree, follow.go applies watch events, and both call copy
+// (copy.go) for each znode, which decides what write.go writes.
+//
 // Compare, Follow and Settle use many goroutines and must not be called concurrently. Figures may be
 // read at any time.
 package zkimport
@@ -29,6 +34,7 @@ type Node struct {
 	Container bool
 	TTL       int64 // milliseconds
 
+	// czxid is the zxid of the znode's creation. See isRootOrAlias.
 	czxid int64
 }
 

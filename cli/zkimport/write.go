@@ -10,7 +10,9 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
 
-// put creates or updates the target's znode to match n, and returns its previous state.
+// put creates or updates the target's znode to match n, and returns its previous state. why is 0 unless the
+// target's znode is left different for a reason that must be reported. The root and its aliases are never
+// written: put adds such a path to im.roots instead.
 func (im *Import) put(ctx context.Context, e entry, n Node) (here Node, why reason, err error) {
 	for {
 		here, code := Node{}, jute.NoNode
@@ -47,6 +49,7 @@ func (im *Import) put(ctx context.Context, e entry, n Node) (here Node, why reas
 			set := &jute.SetACLRequest{Path: im.To.at(e.path), ACL: orOpen(n.ACL), Version: -1}
 			code, err = im.change(ctx, "ACL", e.path, jute.OpSetACL, set)
 		}
+		// A client of the target has deleted the znode since the read, so the next pass creates it.
 		if err == nil && code == jute.NoNode {
 			continue
 		}
@@ -90,6 +93,8 @@ func (im *Import) create(ctx context.Context, e entry, n Node) (jute.Code, error
 	return code, err
 }
 
+// created counts a create. It has also advanced the parent's sequence counter at the target, which
+// copyChildren learns from made.
 func (im *Import) created(e entry) {
 	im.Figures.Created.Add(1)
 	if e.in != nil {
