@@ -76,6 +76,7 @@ func FromZnodes(v *state.View) *Rules {
 		entries, err := Decode(data)
 		if err != nil {
 			faults = append(faults, fmt.Sprintf("%s: %v", path, err))
+			// The znode may hold a deny, so it is replaced by one that denies everything to everyone.
 			entries = []Entry{{Principal: everyone, Host: wildcard, Operation: All}}
 		}
 		lists[p] = entries
