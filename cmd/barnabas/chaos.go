@@ -10,6 +10,8 @@ import (
 )
 
 // Only this file has the build tag, so that both builds share every compiled package.
+//
+// BARNABAS_STRIKE names the file through which a test injects faults into this process.
 func init() {
 	controlFile := os.Getenv("BARNABAS_STRIKE")
 	if controlFile != "" {

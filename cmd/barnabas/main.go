@@ -28,6 +28,7 @@ import (
 var version string
 
 func main() {
+	// `migrate switch` starts servers through a copy of this program, the launcher, which runs no subcommand.
 	status, isLauncher := migrate.RunLauncher()
 	if !isLauncher {
 		status = run(os.Args[1:])

@@ -26,6 +26,10 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
 
+// This file holds what the subcommands of migrate share. Each builds a migrateStep, adds the groups of flags
+// that it needs, and passes its body to runs. The work is done by a migrate.Host, which stands for this
+// machine's broker or ZooKeeper server.
+
 const (
 	migrateMemoryLimit = 200 << 20 // a soft limit: Kafka is using the machine
 	minSecretLength    = 22
@@ -63,6 +67,7 @@ func newMigrateStep(name, short string, exampleFlags ...string) *migrateStep {
 	return s
 }
 
+// sourceFlags adds the flags that describe the Kafka cluster.
 func (s *migrateStep) sourceFlags() {
 	f := s.Flags()
 	f.StringVar(&s.release, "source-version", "", "Kafka's release, such as 1.1.1 (default: detected)")
@@ -78,6 +83,7 @@ func (s *migrateStep) zooKeeperFlags() {
 	f.StringVar(&s.zooKeeperAuth, "zookeeper-auth", "", "file of addauth credentials, one per line, such as digest user:password")
 }
 
+// importFlags adds sourceFlags and the flags that say what to import and how.
 func (s *migrateStep) importFlags() {
 	s.sourceFlags()
 	f := s.Flags()
@@ -105,6 +111,8 @@ func (s *migrateStep) unitFlag() {
 	s.Flags().StringVar(&s.options.Unit, "unit", migrate.DefaultUnit, "systemd unit that will run the node; empty if there is none")
 }
 
+// runs sets the command's body, and returns the command. When it is executed, it validates the flags, loads
+// the host's configuration and calls run.
 func (s *migrateStep) runs(run func(*migrate.Host) error) *cobra.Command {
 	s.RunE = func(*cobra.Command, []string) error {
 		if !platform.Brokers {
@@ -146,6 +154,7 @@ func (s *migrateStep) parseOptions() (err error) {
 		if err != nil {
 			return fmt.Errorf("--secret-file: %w", err)
 		}
+		// In a configuration, "${" would begin a reference to a config provider.
 		if o.Secret = strings.TrimSpace(text); len(o.Secret) < minSecretLength || !utf8.ValidString(text) || strings.Contains(o.Secret, "${") {
 			return fmt.Errorf("--secret-file needs at least %d random letters or digits: create it with `openssl rand -hex 16`",
 				minSecretLength)
@@ -201,12 +210,14 @@ func (s *migrateStep) sources() configload.Sources {
 	return configload.Sources{File: s.file, Environ: os.Environ(), Flags: keys, Overrides: s.overrides}
 }
 
+// host loads the configuration and returns the Host, with its ZooKeeper client settings.
 func (s *migrateStep) host() (*migrate.Host, error) {
 	h, settings, err := s.sources().MigrationHost(s.options, s.asNode, s.ErrOrStderr())
 	if err != nil {
 		return nil, err
 	}
 	if s.zooKeeperConfig != "" {
+		// The file replaces the ZooKeeper client settings that the broker has.
 		settings = nil
 	}
 	servers, err := cli.ZooKeeperServers(h.Properties["zookeeper.connect"], s.zooKeeperConfig, s.zooKeeperAuth, settings)

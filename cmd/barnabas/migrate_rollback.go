@@ -13,6 +13,11 @@ import (
 	"github.com/barnabas-mq/barnabas/migrate"
 )
 
+// A managed rollback stops and starts the servers itself, through the same agent as a switch
+// (migrate_switch.go). Single steps run this command again, with the hidden flag --step and the arguments
+// that apply collects in SwitchOptions.Flags. In a manual rollback, the operator stops and starts the
+// servers.
+
 const rollbackHelp = `Return to Kafka with the records, topics, offsets, znodes and ZooKeeper sessions that barnabas has. Run it as root on every host.
 
 It exports the logs while barnabas serves. When all hosts have caught up, each stops its node and completes the export. If all succeed

@@ -11,6 +11,10 @@ import (
 	"github.com/barnabas-mq/barnabas/migrate"
 )
 
+// `migrate switch` runs in three roles. The operator's command validates the flags and follows the switch.
+// The agent (the hidden flag --agent) is the supervised process that does the work. Both run this program
+// again for single steps (the hidden flag --step), with the arguments of stepFlags.
+
 const switchHelp = `Replace the running Kafka and ZooKeeper with barnabas, while their clients wait. Run it as root on every host, after "migrate prepare".
 
 It imports what is new, rehearses, predicts the pause, shows what it will do and asks. When all hosts have confirmed, each freezes Kafka,
@@ -63,6 +67,7 @@ func migrateSwitch() *cobra.Command {
 		o.Flags = s.stepFlags(*rate)
 		return s.switchAndVerify(h, o, *clientFile)
 	}).RunE
+	// The agent takes its input from its directory, so it bypasses the loading of a host.
 	s.RunE = func(cmd *cobra.Command, args []string) error {
 		if *agent != "" {
 			return migrate.RunSwitchAgent(s.Context(), *agent)
@@ -143,6 +148,7 @@ func (s *migrateStep) switchAndVerify(h *migrate.Host, o migrate.SwitchOptions, 
 	if err != nil {
 		return err
 	}
+	// The node now serves, so the verification loads the configuration again as the node reads it.
 	s.asNode = true
 	if h, err = s.host(); err == nil {
 		report.Verification, err = s.verify(h, verify, nil)

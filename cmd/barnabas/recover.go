@@ -66,6 +66,8 @@ func recoverCommand() *cobra.Command {
 				_, err := fmt.Fprintln(out, "nothing was changed: add --yes to recover from this metadata")
 				return err
 			}
+			// known is false if the recovered metadata does not list this node, which must then replace a
+			// broker.
 			known, err := r.Recover()
 			if err != nil {
 				return fmt.Errorf("cluster recover: %w", err)
@@ -117,6 +119,7 @@ func openRemains(cmd *cobra.Command, dir, backup string) (*node.Remains, error) 
 	return node.OpenRemains(dir, spool.Name(), log)
 }
 
+// describeRemains prints the metadata that a recovery would start from, and what it would lose.
 func describeRemains(out io.Writer, a node.Account, backup string) {
 	what := "this node's metadata"
 	if backup != "" {

@@ -114,6 +114,8 @@ func runServer(cmd *cobra.Command, o serverOptions) error {
 		DefaultLogDir: o.defaultLogDir,
 		Init:          o.init || o.health,
 	}
+	// `migrate switch` launches the server this way to prove that it starts and can read its future
+	// configuration.
 	if os.Getenv(migrate.TrialVariable) != "" {
 		_, err := from.LoadAdopted()
 		return err
@@ -141,6 +143,7 @@ func runServer(cmd *cobra.Command, o serverOptions) error {
 	for _, n := range c.Notes {
 		log.Warn("configuration warning", "key", n.Key, "reason", n.Why)
 	}
+	// These settings would stop the start of any newer data directory.
 	for _, problem := range c.Unhonoured {
 		log.Warn("SETTING NOT IN FORCE: tolerated only because the data directory is from version 0.1.0", "problem", problem)
 	}
@@ -202,6 +205,7 @@ func serve(ctx context.Context, c config.Config, log *slog.Logger) error {
 // maxLogged limits each log attribute, in bytes: some come from unauthenticated clients.
 const maxLogged = 4 << 10
 
+// shorten is a slog ReplaceAttr function that enforces maxLogged.
 func shorten(_ []string, a slog.Attr) slog.Attr {
 	text := ""
 	switch a.Value.Kind() {
