@@ -11,6 +11,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// StateMetrics collects a groupSums, and PartitionMetrics a groupPositions. Their series go to a groupSink,
+// usually after the collection (groupstream.go). A position is a group's next offset in one partition.
+// View.Positions yields a group's ordinary ones, and View.SeparatePositions those of a separate ZooKeeper
+// side.
+
 // The families whose number of series grows with the number of groups.
 var (
 	familyMembers = newGroupFamily("kafka_consumergroup_members",
@@ -218,6 +223,7 @@ const abandonedAfter = 30 * 24 * time.Hour
 
 // abandoned reports whether a group was imported from Kafka long after its last use, and is still unused.
 func abandoned(v *state.View, g *state.Group) bool {
+	// EmptySinceMs is negative for a group that was last used before its import.
 	return g.EmptySinceMs <= -abandonedAfter.Milliseconds() && v.GroupIdle(g.Name, v.ClockMs()+abandonedAfter.Milliseconds())
 }
 

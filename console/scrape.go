@@ -21,6 +21,7 @@ type scrapes struct {
 	unlimited bool          // ignores GroupStream.MaxOffsets
 	begun     atomic.Uint64 // number of collections started
 
+	// mu is held during a collection, and guards the result of the last one.
 	mu      sync.Mutex
 	gzipped []byte
 	err     error
@@ -49,6 +50,7 @@ func (s *scrapes) next() ([]byte, error) {
 	before := s.begun.Load()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// If the count has changed, another request began and finished a collection while this one waited.
 	if s.begun.CompareAndSwap(before, before+1) {
 		s.gzipped, s.err = s.gather()
 	}

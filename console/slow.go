@@ -68,6 +68,7 @@ func readBody(w http.ResponseWriter, r *http.Request, limit int64) bool {
 }
 
 // markRequestComplete protects a connection from eviction now that it has sent a complete request.
+// The connection limiter (Console.limitConnections) provides the optional.ReservingConn.
 func markRequestComplete(nc any) {
 	if place, ok := nc.(optional.ReservingConn); ok {
 		place.Asked()
@@ -89,6 +90,7 @@ type deadlineConn struct{ net.Conn }
 
 var _ optional.ReservingConn = deadlineConn{}
 
+// Asked passes the mark of a complete request on to the wrapped connection.
 func (c deadlineConn) Asked() { markRequestComplete(c.Conn) }
 
 // writeChunk is the number of bytes that a client must accept within writeWait.

@@ -46,6 +46,7 @@ func VisitorOf(r *http.Request) Visitor { return r.Context().Value(visitorKey{})
 // authentication unless anonymous clients may describe the cluster.
 func (c *Console) readPage(page http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
+		// The CLI reads pages under /v1/, and may use any host name. DNS rebinding needs a browser.
 		if byVerb := strings.HasPrefix(r.URL.Path, "/v1/") && !isBrowser(r); !byVerb && !c.allowsHost(r.Host) {
 			c.refuseName(w, r)
 			return
@@ -115,6 +116,7 @@ func (c *Console) refuseName(w http.ResponseWriter, r *http.Request) {
 		": use the node's IP address or a host in advertised.listeners, or add the name to barnabas.console.hosts")
 }
 
+// isBroker reports whether a Host header names one of Config.Hosts, or a host that a broker advertises.
 func (c *Console) isBroker(host string) bool {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name

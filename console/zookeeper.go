@@ -37,6 +37,7 @@ func (c *Console) serveCommands(mux router) {
 		c.cfg.ZooKeeper.Command(r.Context(), r.PathValue("name"), func(answer map[string]any) { reply(w, http.StatusOK, answer) })
 	}
 	needed := c.authorized(func(r *http.Request) acl.Need {
+		// These commands reset statistics. crst and srst are their four-letter forms.
 		if name := r.PathValue("name"); strings.HasSuffix(name, "_reset") || name == "crst" || name == "srst" {
 			return alterCluster(r)
 		}
