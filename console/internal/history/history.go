@@ -13,6 +13,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// A record's Kind is state.KindLegacy if it concerns the ZooKeeper-based members, and its Before and After
+// count only the members of its own kind. A record with the cause "refused" changed nothing. merge turns each
+// record into a step that counts both kinds, and joins consecutive steps into events.
+
 // maxPause is the longest time between two steps of one event. It exceeds the 10 s for which the coordinator
 // waits for a generation's claims.
 const maxPause = 15 * time.Second
@@ -59,6 +63,7 @@ func (s sizes) with(r display.Rebalance, n int32) sizes {
 // merge implements Events. present gives the number of a kind of member that has no record.
 func merge(records []display.Rebalance, present sizes) []display.Rebalance {
 	slices.SortStableFunc(records, func(a, b display.Rebalance) int { return began(a).Compare(began(b)) })
+	// Going backwards leaves, for each kind, the size before its first record.
 	size := present
 	for _, r := range slices.Backward(records) {
 		size = size.with(r, r.Before)
