@@ -21,6 +21,7 @@ func readBatches(v *visit, tp id.TopicPartition, from, end id.Offset) iter.Seq2[
 		defer reader.Wait()
 		ctx, cancel := context.WithCancel(v.Context())
 		defer cancel()
+		// The prefetching goroutine owns ahead and err until reader.Wait returns.
 		var (
 			ahead []record.Batch
 			err   error

@@ -36,6 +36,7 @@ var setBroker = change{name: "set-broker", title: "Change a broker setting", up:
 				continue
 			}
 			key.Choices = append(key.Choices, choice{c.Name, c.Name, c.Name == key.Value})
+			// A form that is opened by a link starts with the setting's present value and scope.
 			if _, entered := s["value"]; c.Name == key.Value && !entered {
 				value.Value = orEmpty(c.Value)
 				if c.Source == kmsg.ConfigSourceDynamicBrokerConfig {

@@ -44,6 +44,7 @@ var resetOffsets = change{name: "reset-offsets", title: "Reset group offsets", u
 	},
 	plan: planReset}
 
+// planReset resolves the target to an offset in each partition, and plans to commit those.
 func planReset(v *visit, s formValues) (*plan, error) {
 	group := s.get("group")
 	topic := s.get("topic")
@@ -116,6 +117,8 @@ func planReset(v *visit, s formValues) (*plan, error) {
 		req := kmsg.NewPtrOffsetCommitRequest()
 		req.SetVersion(8)
 		req.Group = group
+		// This is a commit from outside the group, which the coordinator accepts only while it has no
+		// members.
 		req.Generation = -1
 		req.Topics = append(req.Topics, t)
 		resp, err := ask[*kmsg.OffsetCommitResponse](v, coordinator, req)

@@ -28,6 +28,7 @@ func (a *advice) recovery() {
 	a.view.Groups(func(g *state.Group) bool {
 		lowered, first := 0, ""
 		a.view.Offsets(g.Name, func(topic string, o *state.Offset) bool {
+			// LoweredFrom is the offset that the group had committed before it was lowered.
 			if o.LoweredFrom > 0 {
 				if lowered++; first == "" {
 					first = fmt.Sprintf("%s-%d from %d to %d", topic, o.Partition, o.LoweredFrom, o.Offset)

@@ -65,6 +65,7 @@ func listsThrottledReplicas(topic *state.Config) bool {
 	lists := []string{keys.LeaderReplicationThrottledReplicas.Name, keys.FollowerReplicationThrottledReplicas.Name}
 	return slices.ContainsFunc(lists, func(name string) bool {
 		list, _ := topic.Get(name)
+		// A single replica is written as partition:broker, unlike "*".
 		return strings.Contains(list, ":")
 	})
 }

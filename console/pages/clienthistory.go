@@ -37,7 +37,8 @@ type GuestBook struct {
 	clock clock.Clock
 	log   *slog.Logger
 
-	mu    sync.Mutex
+	mu sync.Mutex
+	// seen has the time at which each client was last seen, in Unix milliseconds.
 	seen  map[Client]int64
 	dirty bool // a client has not been saved yet
 }
@@ -100,6 +101,7 @@ func (b *GuestBook) Guests() []Guest {
 	return b.guestsLocked()
 }
 
+// guestsLocked returns the entries within historyRetention, and deletes the older ones.
 func (b *GuestBook) guestsLocked() (all []Guest) {
 	first := b.clock.Now().Add(-historyRetention).UnixMilli()
 	for c, seen := range b.seen {

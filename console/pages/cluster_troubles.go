@@ -14,6 +14,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// A trouble is a finding about a present problem, as opposed to a risk. examine (cluster.go) calls
+// findTroubles after it has counted the partitions and listed the brokers in the clusterBody.
+
 // findTroubles lists the findings, most severe first, and sets the verdict. quorum is nil if it is
 // unknown, and offline names the partitions without a leader.
 func (b *clusterBody) findTroubles(v *state.View, quorum *kmsg.DescribeQuorumResponseTopicPartition, offline []string, reports []Report) {
@@ -32,6 +35,8 @@ func (b *clusterBody) findQuorumTroubles(quorum *kmsg.DescribeQuorumResponseTopi
 	if quorum != nil {
 		q := display.QuorumOf(quorum)
 		b.Quorum = q.String()
+		// MayFail is the number of further voters that the quorum can lose. It is negative without a
+		// majority.
 		if q.MayFail < 0 {
 			b.addTrouble(severityError, "Metadata", "%s. Topics, groups and leaders cannot change until the quorum is restored. %s.",
 				b.Quorum, display.QuorumRemedy)

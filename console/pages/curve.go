@@ -66,6 +66,7 @@ func sum(of [][]Sample, value func(Sample) int64) curve {
 	}
 	steps := int64(span / sampleEvery)
 	values := make([]int64, 0, steps+1)
+	// Times are in units of sampleEvery. next has, for each node, the index of its first sample after at.
 	next := make([]int, len(of))
 	for at := max(first, last-steps); at <= last; at++ {
 		all := int64(0)

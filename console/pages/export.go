@@ -28,8 +28,9 @@ const (
 // export is a download of records, partition by partition. It is streamed, so its size is
 // unlimited.
 type export struct {
-	topic      *state.Topic
-	of         []id.TopicPartition
+	topic *state.Topic
+	of    []id.TopicPartition
+	// Each partition is exported from its offset in from to that in ends. One that from lacks is skipped.
 	from, ends map[id.TopicPartition]id.Offset
 	wanted     func(*record.Record) bool
 }
@@ -96,7 +97,8 @@ func writeLossless(w *bufio.Writer, p []byte) {
 // downloaders limits concurrent downloads. They may take long, so excess requests fail instead of
 // queueing.
 type downloaders struct {
-	mu    sync.Mutex
+	mu sync.Mutex
+	// hosts has the client's address for each download in progress.
 	hosts []string
 }
 

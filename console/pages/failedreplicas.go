@@ -23,6 +23,7 @@ func groupFailedReplicas(reasons []console.Reason) (out []console.Reason) {
 			out = append(out, r)
 			continue
 		}
+		// The detail of a failed replica has the form "PARTITION: CAUSE".
 		replica, cause, _ := strings.Cut(r.Detail, ": ")
 		cause = strings.ReplaceAll(cause, replica, "")
 		i := slices.IndexFunc(groups, func(g group) bool { return g.cause == cause })

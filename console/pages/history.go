@@ -82,6 +82,8 @@ func (h *History) Run(ctx context.Context, c clock.Clock, measure func() map[Sub
 // the more there are. Only Run's measure may call it.
 func (h *History) NeedsGroups() bool { return h.wait <= 1 }
 
+// add appends a sample for the whole node, and one for each topic and group if wait has run out. at is in
+// units of sampleEvery.
 func (h *History) add(at int64, now readings) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

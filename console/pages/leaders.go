@@ -27,6 +27,7 @@ func byLeader(v *visit, of []id.TopicPartition, ask func(leader id.BrokerID, led
 // offsetsAt returns each partition's first offset at or after timestamp ms, or -1 if there is none.
 // Partitions whose lookup fails are omitted.
 func offsetsAt(v *visit, of []id.TopicPartition, ms int64) map[id.TopicPartition]id.Offset {
+	// The count lengthens the page's refresh interval (visit.pause).
 	v.partitions += len(of)
 	out := make(map[id.TopicPartition]id.Offset, len(of))
 	var mu sync.Mutex

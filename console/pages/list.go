@@ -48,6 +48,8 @@ func newList[T any](v *visit, prefix, name string, rows []T, searched func(*T) s
 	return l
 }
 
+// with returns the URL of this list with one parameter set, or removed if value is empty. Unless that
+// parameter is the page, the URL leads to the first page.
 func (l *list[T]) with(key, value string) string {
 	to := maps.Clone(l.address)
 	to.Del(l.prefix + "page")

@@ -15,6 +15,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// Browsing (records.go) and downloads (export.go, value.go) read records through fetch, with the visitor's
+// permissions. It reads uncommitted records too. The size limits are in records.go.
+
 // fetch sends one Fetch to each leader and returns the wanted records, each partition's next
 // offset, and the bytes received. Calls to wanted are serialized.
 func fetch(

@@ -93,6 +93,8 @@ type schemaDecoder func([]byte) ([]byte, error)
 // a zero byte appears to have a schema ID.
 const maxFailedSchemas = 64
 
+// newSchemaDecoder returns a decoder that gives up once maxFailedSchemas different IDs have failed, unless it
+// has decoded any record.
 func newSchemaDecoder(ctx context.Context, node Node, subject string) schemaDecoder {
 	type schemaPrefix [5]byte
 	failed, decoded := map[schemaPrefix]bool{}, false

@@ -10,6 +10,9 @@ import (
 	"unicode/utf8"
 )
 
+// This file formats keys, values and znode data for display. The parameter as is the user's choice of format:
+// auto, text or hex. The size limits are in records.go.
+
 // rawBytes is a prefix of a byte string, with its full length.
 type rawBytes struct {
 	p    []byte

@@ -10,6 +10,9 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
+// A search of a topic is a series of requests, called steps. Each scans for about searchStep, and returns its
+// matches with the URL of the next step. The node keeps no state between them.
+
 // searchStep is how long one request scans before it reports progress.
 const searchStep = time.Second
 
@@ -57,6 +60,8 @@ type search struct {
 	matcher  *matcher
 	codecs   *record.Codecs
 	deadline time.Time
+	// advanced means that this step has scanned a batch. The deadline applies only from then on, so that a
+	// slow step still makes progress.
 	advanced bool
 	rows     []recordRow
 }
@@ -101,6 +106,8 @@ func (b *recordsBody) search(v *visit, of []id.TopicPartition, from, ends map[id
 	return nil
 }
 
+// scan reads the partitions in order from the cursor on, and moves the cursor. complete means that it has
+// reached the end of the last one.
 func (s *search) scan(
 	v *visit,
 	of []id.TopicPartition,
@@ -121,6 +128,7 @@ func (s *search) scan(
 		if !ok {
 			continue
 		}
+		// The cursor's end comes from the URL, and the log may have been truncated since.
 		if s.end == 0 || s.end > ends[tp] {
 			s.end = ends[tp]
 		}

@@ -29,6 +29,8 @@ func newSearchText(text string, whole bool) *searchText {
 	if strings.ContainsAny(text, jsonPunctuation+`"`) {
 		s.inJSON = append(s.inJSON, normalizeJSON(nil, s.text, false))
 	}
+	// The longest word rejects most data cheaply. It has no spaces or punctuation, which the display may
+	// change.
 	beforeEscapes, _, _ := strings.Cut(text, `\`)
 	for word := range strings.FieldsFuncSeq(beforeEscapes, func(r rune) bool {
 		return unicode.IsSpace(r) || strings.ContainsRune(jsonPunctuation+`"`, r)

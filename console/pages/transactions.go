@@ -28,6 +28,8 @@ func showTransactions(v *visit) (string, any, error) {
 	v.view.Transactions(func(t *state.Transaction) bool {
 		if v.may(acl.Describe, acl.TransactionalID, t.ID) {
 			r := transactionRow{Transaction: t}
+			// A decided transaction still blocks consumers until its markers are written. The duration is at
+			// least 1 ns, because 0 means that none is open.
 			if t.Phase == state.Ongoing || t.MarkersMissing() {
 				r.open, r.waiting = max(v.now.Sub(time.UnixMilli(t.BeganWall)), 1), waitingFor(v, t)
 			}
@@ -71,6 +73,7 @@ func (r *transactionRow) openFor() cell {
 	return text(formatDuration(r.open))
 }
 
+// waitingFor lists a transaction's partitions in the topics that the visitor may describe.
 func waitingFor(v *visit, t *state.Transaction) (c cell) {
 	var name string
 	var of []int32
@@ -122,6 +125,7 @@ var abortTransaction = change{
 			Next:     pageLink{"Transactions", link("transactions")},
 		}
 		p.do = func() error {
+			// InitProducerID aborts the open transaction, as it does for a restarted producer.
 			coordinator, _ := v.view.Controller()
 			req.SetVersion(4)
 			resp, err := ask[*kmsg.InitProducerIDResponse](v, coordinator, req)

@@ -36,6 +36,7 @@ func downloadValue(v *visit) (string, any, error) {
 	var file *download
 	ctx, enough := context.WithCancel(v.Context())
 	defer enough()
+	// This copy of the visit has a context that ends the fetch as soon as the record is found.
 	until := *v
 	until.Request = v.WithContext(ctx)
 	_, _, _, err = fetch(&until, t, map[id.TopicPartition]id.Offset{in: at}, func(r *record.Record) bool {

@@ -83,6 +83,7 @@ func showZooKeeper(v *visit) (string, any, error) {
 		b.Path = strings.TrimSuffix(b.Path, "/")
 	}
 	n, ok := tree.Node(b.Path, ztree.Observer{})
+	// A hidden znode gets the same response as a missing one, which does not reveal that it exists.
 	if !v.mayZnode(tree, ztree.See, b.Path) {
 		v.Refused("the znode " + b.Path + " needs " + cmp.Or(tree.Needs(ztree.See, b.Path), "another path"))
 		ok = false
