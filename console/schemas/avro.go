@@ -25,6 +25,7 @@ func avroDecoder(texts ...string) (_ decoder, err error) {
 		return nil, fmt.Errorf("invalid schema: %w", err)
 	}
 	return func(p []byte) ([]byte, error) {
+		// The decoder builds the whole value in memory, so its size is checked first (limits.go).
 		walk := avroWalk{rest: p, budget: maxDecodedBytes}
 		if walk.value(root, 0); walk.err != nil {
 			return nil, walk.err

@@ -19,6 +19,7 @@ import (
 
 // compile returns the messages of a .proto file, at least one. read supplies it and its imports.
 func compile(ctx context.Context, name string, read func(name string) (string, error)) (protoreflect.MessageDescriptors, error) {
+	// names is the estimated size of the qualified names in all files so far, for maxNameBytes.
 	var names atomic.Int64
 	open := func(name string) (io.ReadCloser, error) {
 		text, err := read(name)

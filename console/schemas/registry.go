@@ -73,6 +73,7 @@ func (all parts) decoder(ctx context.Context, name string) (decoder, error) {
 		}
 		return func(p []byte) ([]byte, error) { return decodeIndexed(messages, p) }, nil
 	}
+	// The registry omits the type of an Avro schema.
 	var texts []string
 	for _, p := range all {
 		texts = append(texts, p.Schema)
@@ -81,6 +82,7 @@ func (all parts) decoder(ctx context.Context, name string) (decoder, error) {
 }
 
 // gather fetches a schema and appends it to all, after its references.
+// most is maxParts less the schemas that wait for this one, so it also ends a cycle of references.
 func (s *Schemas) gather(ctx context.Context, all parts, name, path string, most int) (parts, error) {
 	if all.index(name) >= 0 {
 		return all, nil

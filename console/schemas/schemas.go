@@ -78,6 +78,8 @@ func (s *Schemas) JSON(ctx context.Context, subject string, p []byte) (text []by
 	if s.cfg.Folder != "" {
 		f = s.find(ctx, source{subject: subject})
 	}
+	// A schema file takes precedence, even an invalid one. The ID prefix is removed only for the registry's
+	// schemas.
 	if id := idOf(p); f.decode == nil && f.err == nil && id != 0 && s.cfg.Registry != "" {
 		f, p = s.find(ctx, source{id: id}), p[idBytes:]
 	}
@@ -99,6 +101,8 @@ func idOf(p []byte) uint32 {
 	return binary.BigEndian.Uint32(p[1:])
 }
 
+// find returns a cached schema, or loads and caches it. It loads without the lock, so concurrent callers may
+// load the same one. A full cache is emptied.
 func (s *Schemas) find(ctx context.Context, from source) cacheEntry {
 	now := s.cfg.Clock.Boot()
 	s.mu.Lock()
