@@ -2,6 +2,10 @@ package compare
 
 import "hash/maphash"
 
+// logComparison.merge passes the records of both logs in offset order. A record is matched if both sides have
+// its offset, and unmatched if only one has. A side is sourceSide (0) or copySide (1), so 1-side is the other
+// one. After the merge, unexplained yields the differences that remain.
+
 // compaction decides whether independent log cleaners explain the records that only one side has.
 // They do if a read_committed consumer of either log ends with the same record for every key.
 // Memory grows with the number of keys, which are kept as 64-bit hashes.
@@ -26,6 +30,7 @@ func keyOf(r *Record) (uint64, bool) {
 	return maphash.Bytes(seed, r.Key), !r.Control && r.Outcome != Aborted && r.Key != nil
 }
 
+// track records that r continues or ends a transaction on one side.
 func (c *compaction) track(side int, r *Record) {
 	if r.Control {
 		delete(c.open[side], r.Producer)
@@ -73,6 +78,7 @@ func (c *compaction) unmatched(side int, r *Record) bool {
 func (c *compaction) unexplained(yield func(side int, offset int64) bool) {
 	for key, sides := range c.pending {
 		_, live := c.live[key]
+		// A side without an unmatched record of the key still has the state of the last common one.
 		deleted := func(l latest) bool { return l.tombstone || !l.found && !live }
 		a, b, side := sides[sourceSide], sides[copySide], sourceSide
 		if !a.found || b.offset > a.offset {

@@ -125,6 +125,8 @@ func (l RemoteLog) read(ctx context.Context, offset, to int64, yield func(*Recor
 			offset = max(offset, next)
 		}
 		switch {
+		// A fetch that made no progress had a truncated entry, or reached the last stable offset, or found no
+		// more records.
 		case offset > before:
 		case len(data) > 0 && size < maxFetchBytes: // before Kafka 0.10.1, a larger message is truncated
 			size *= 2

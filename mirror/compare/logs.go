@@ -159,6 +159,9 @@ func (c *logComparison) bounds(ctx context.Context) (source, copied Bounds, err 
 	return source, copied, err
 }
 
+// run waits until the deadline for the copy to reach want, the source's bounds when Logs was called. It then
+// compares the offsets that both sides have. If retention overtakes the merge, it resumes at the new log
+// start.
 func (c *logComparison) run(ctx context.Context, want Bounds, deadline time.Time) error {
 	source, copied, err := c.bounds(ctx)
 	for err == nil && (copied.End < want.End || copied.Start < want.Floor) && pause(ctx, deadline) {
@@ -210,6 +213,7 @@ func (c *logComparison) compareBounds(want, source, copied Bounds) {
 
 // compareStarts reports records that the copy has deleted earlier than the source.
 func (c *logComparison) compareStarts(ctx context.Context, source, copied Bounds) error {
+	// Only the first result matters: a range without any record is no loss.
 	for _, err := range c.Source.Read(ctx, source.Start, min(copied.Start, source.End)) {
 		expired := false
 		if err == nil && c.Expired != nil {
@@ -225,6 +229,8 @@ func (c *logComparison) compareStarts(ctx context.Context, source, copied Bounds
 	return nil
 }
 
+// merge compares the records from position to end, and advances position. a is the source's next record and b
+// the copy's; each is nil when its log is exhausted.
 func (c *logComparison) merge(ctx context.Context, end int64) error {
 	nextSource, stopSource := iter.Pull2(c.Source.Read(ctx, c.position, end))
 	defer stopSource()
@@ -289,6 +295,7 @@ func (c *logComparison) finishCompacted(ctx context.Context, end int64, source, 
 		}
 	}
 	for side, offset := range c.compaction.unexplained {
+		// Below either log's start, retention explains the difference.
 		if offset >= max(source.Start, copied.Start) {
 			c.mismatch(mismatch(side), offset)
 		}
