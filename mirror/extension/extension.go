@@ -27,6 +27,7 @@ func IsReader(clientID string) bool {
 }
 
 const (
+	// These are the numbers of tagged fields (KIP-482), which other implementations ignore.
 	indexTag    = 10100
 	growthTag   = 10101
 	separateTag = 10102
@@ -48,6 +49,8 @@ func Index(tags *kmsg.Tags) (index id.Index) {
 }
 
 // SetGrowth tags a partition of a Metadata response with its growth.
+// Growth is the bytes that records gained in their conversion to message format 2. Each step is encoded as
+// its end offset and its bytes.
 func SetGrowth(tags *kmsg.Tags, g conversion.Growth) {
 	var value []byte
 	for _, s := range g {
@@ -78,6 +81,7 @@ func IsSeparate(tags *kmsg.Tags) (separate bool) {
 
 // EndAt returns the ListOffsets timestamp that asks for the offset between the commit markers that
 // were decided up to an index and all later ones.
+// The index is added to the lowest int64, far from Kafka's own special timestamps.
 func EndAt(index id.Index) int64 { return math.MinInt64 + int64(index) }
 
 // ParseEndAt is the inverse of EndAt.
