@@ -14,6 +14,12 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// With --acls, each round makes the local ACLs of the mirrored resources follow the source's. An entry is
+// tracked if its key is in state.Mirror.CopiedACLs, which means that it was seen at the source. When the
+// source lacks a local entry, a tracked one is removed and an untracked one is kept. The exception is
+// adoption, which a failback does once for each topic: the source was the active cluster meanwhile, so an
+// untracked allow entry is removed as well.
+
 // aclKey identifies an ACL in state.Mirror.CopiedACLs.
 func aclKey(p acl.Pattern, e acl.Entry) string {
 	return fmt.Sprintf("%q %q %q %d %t", p.Path(), e.Principal, e.Host, e.Operation, e.Allow)
@@ -54,6 +60,7 @@ func (r *round) copyACLs(ctx context.Context) error {
 	for _, c := range changes {
 		if err := r.changeACL(ctx, c); err != nil {
 			r.problems.check("ACLs of "+c.pattern.Name, err)
+			// The adoption is not recorded, so that the next sync repeats it.
 			adopted = nil
 		}
 	}
@@ -115,6 +122,8 @@ func (r *round) planACLs(m *state.Mirror, topics []string, local, remote map[acl
 	maps.Copy(patterns, remote)
 	for p := range patterns {
 		if r.coversResource(p, topics) {
+			// adopting begins with "" only at the first adoption, which covers every pattern. A later one
+			// covers only the literal and prefixed patterns of the topics that are new.
 			adopt := len(adopting) > 0 && (adopting[0] == "" || p.Type == acl.Topic && p.Name != "*" && r.coversResource(p, adopting))
 			changes = append(changes, r.planPattern(m, p, local[p], remote[p], adopt))
 		}
@@ -122,6 +131,8 @@ func (r *round) planACLs(m *state.Mirror, topics []string, local, remote map[acl
 	return changes, adopted
 }
 
+// planPattern compares the local and the source's entries of one pattern. It adds a note for each difference
+// that it leaves. m.Promoted lists the topics that are writable here again.
 func (r *round) planPattern(m *state.Mirror, p acl.Pattern, local, remote []acl.Entry, adopt bool) aclChange {
 	c := aclChange{pattern: p}
 	for _, e := range remote {

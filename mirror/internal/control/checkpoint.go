@@ -16,6 +16,17 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// This file decides whether the copy contains a candidate, and stores the latest such candidate as the
+// checkpoint. For each partition, a candidate has the source's log start offset (Start), an offset below
+// which no open transaction began (Stable), and the log end (End). While it is the checkpoint, the copy
+// deletes nothing from Start on, and does not compact beyond Stable.
+//
+// The leader of each local partition reports an api.Partition:
+//   - Start and End are the copy's first retained offset and its high watermark.
+//   - Below CompactedTo, compaction may have dropped records in favour of later ones.
+//   - Unverified means that the copy may have missed tombstones or transaction markers.
+//   - Transactional means that transactions have written to the partition.
+
 const (
 	// checkpointBytesPerSecond limits what a large mirror writes to the metadata log.
 	checkpointBytesPerSecond = 128 << 10
@@ -49,6 +60,8 @@ func (s *copyState) bounds(c *statepb.MirrorCheckpoint, p api.Partition) *statep
 // replaced reports whether a resync has removed, or is about to remove, records of a checkpoint.
 func (s *copyState) replaced(c *statepb.MirrorCheckpoint, p api.Partition) bool {
 	row, ok := s.view.Partition(p.Topic, p.Partition)
+	// Rewind is the partition's last rewind that set records aside, from Rewind.From on. It matters only if
+	// it came after the source was read and reached below the checkpoint's end.
 	return !ok || row.RewindPending || row.Rewind != nil && row.Rewind.WallMs > c.TimeMs && int64(row.Rewind.From) < s.bounds(c, p).GetEnd()
 }
 
@@ -57,6 +70,8 @@ func (s *copyState) lacks(c *statepb.MirrorCheckpoint, p api.Partition) bool {
 	switch b := s.bounds(c, p); {
 	case b == nil || b.End == 0:
 		return false
+	// The copy is too short for the candidate, or lacks the records that replaced compacted ones, or its
+	// records may differ from those that the source had.
 	case p.End < b.End, p.End < p.CompactedTo, p.State == faultDiverged, p.Unverified, s.replaced(c, p):
 		return true
 	default: // records that a rollback removes must not have replaced earlier ones
@@ -118,6 +133,8 @@ func (w *worker) advance(ctx context.Context, copied *copyState) error {
 	defer w.history.choosing.Unlock()
 	m, ok := w.View().Mirror(w.name)
 	c, _ := w.history.latest(copied)
+	// A failover in progress keeps the checkpoint that it chose. storeAfter enforces
+	// checkpointBytesPerSecond.
 	if !ok || c == nil || c == w.reached || m.Failover != nil || m.Finished || time.Now().Before(w.storeAfter) {
 		return nil
 	}
@@ -132,6 +149,7 @@ func (w *worker) advance(ctx context.Context, copied *copyState) error {
 	return nil
 }
 
+// sameState reports whether two checkpoints differ at most in when they were read.
 func sameState(a, b *statepb.MirrorCheckpoint) bool {
 	return proto.Equal(a, &statepb.MirrorCheckpoint{
 		TimeMs:      a.TimeMs,
@@ -153,6 +171,7 @@ func (w *worker) checkStall(ctx context.Context, r *round, s *sample, copied *co
 		r.problems.add("checkpoint", fmt.Sprintf("cannot read a consistent state of the source (%v): check its brokers", s.err))
 	}
 	if stalled > stallLimit && r.mirror.Checkpoint != nil {
+		// The candidate goes too, or advance could store it again after the copy has deleted its records.
 		w.history.dropBefore(&statepb.MirrorCheckpoint{TimeMs: cmp.Or(w.reached, r.mirror.Checkpoint).TimeMs + 1})
 		r.problems.check("checkpoint", w.commit(ctx, setCheckpoint(w.name, nil, false)))
 	}
@@ -164,6 +183,7 @@ func (w *worker) checkStall(ctx context.Context, r *round, s *sample, copied *co
 
 // releaseDeleted lets topics that are about to be promoted follow the source's log start offsets,
 // even if other topics hold the checkpoint back.
+// It lists them in OtherTopics, the topics that a checkpoint does not cover.
 func (r *round) releaseDeleted(ctx context.Context, retaining []api.Partition) error {
 	m, ok := r.View().Mirror(r.mirror.Name)
 	if !ok || m.Checkpoint == nil {

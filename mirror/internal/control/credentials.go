@@ -14,6 +14,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// A mirror's credentials are a clientauth.Bundle in JSON: the client properties of --from-config. They are
+// stored in the metadata, encrypted with a key of the keyring from feature.MirrorSecrets on. A bundle with
+// References has placeholders that each node resolves with its own config providers.
+
 // NewOpener decrypts credentials with a node's keys and resolves their references with its providers.
 // It also reads the current OAuth token from a file that the providers allow.
 func NewOpener(keys *keyring.Ring, providers javaconf.Providers) source.Opener {
@@ -50,6 +54,8 @@ func parseBundle(plain state.Secret) (b clientauth.Bundle) {
 	return b
 }
 
+// unencrypted reports whether a mirror has credentials in plain text. RemovedCredentials stands for those
+// that a backup has omitted.
 func unencrypted(m *state.Mirror) bool {
 	return m.Credentials != "" && m.Credentials != state.RemovedCredentials && !keyring.Sealed(m.Credentials)
 }

@@ -13,6 +13,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// This file builds the status of a mirror from the metadata, the reports of the partition leaders and the
+// worker's last round. An offset, lag or age of -1 is unknown.
+
 // Faults that partition leaders report.
 const (
 	faultDiverged   = "diverged"
@@ -39,6 +42,7 @@ func (c *Config) partitions(ctx context.Context, m *state.Mirror, topics []*stat
 				if row.Leader == id.NoBroker {
 					p.Reason = "no leader in this cluster: start the partition's brokers"
 				}
+			// A fault that the leader reports takes precedence over a pause or a rewind.
 			case p.State != api.Mirroring:
 			case m.Paused:
 				p.State = api.Paused
@@ -85,6 +89,7 @@ func (s *Service) describe(ctx context.Context, m *state.Mirror) api.Mirror {
 			stopped.add(p.Name(), p.Reason)
 		}
 	}
+	// The total is unknown if any partition's lag is, or if the first sync may still find topics.
 	if len(topics) == 0 && status.Synced.IsZero() || slices.ContainsFunc(d.Partitions, func(p api.Partition) bool { return p.LagRecords < 0 }) {
 		d.LagRecords = -1
 	}
@@ -92,6 +97,7 @@ func (s *Service) describe(ctx context.Context, m *state.Mirror) api.Mirror {
 		d.SyncSeconds = time.Since(status.Synced).Seconds()
 	}
 	d.Groups, d.Problems, d.Notes = status.Groups, slices.Concat(status.Problems, stopped.lines()), status.Notes
+	// Show the checkpoint that a failover would choose now (see failover.plan).
 	reached, _ := s.historyOf(m.Name).latest(&copyState{s.View(), d.Partitions})
 	if d.Checkpoint = describeCheckpoint(cmp.Or(m.Failover, reached, m.Checkpoint)); m.Failover != nil {
 		d.Problems = append(d.Problems, unfinishedFailover(m))
@@ -104,6 +110,7 @@ func (s *Service) describe(ctx context.Context, m *state.Mirror) api.Mirror {
 	return d
 }
 
+// setAside lists, for each partition of the topics, the records that a rewind last saved to a file.
 func setAside(v *state.View, topics []string) (all []api.SetAside) {
 	for _, topic := range topics {
 		v.Partitions(topic, func(n int32, p *state.Partition) bool {

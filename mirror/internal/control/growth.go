@@ -13,6 +13,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// Records in message format 0 or 1 are converted to format 2 as they are copied, and may become larger. The
+// bytes that they gain are the growth. From state.GrowthLevel on, the metadata records it for each partition,
+// and retention does not count it. In a leader's report, Growth is the part that the metadata still lacks,
+// and SizeLimit is the retention.bytes that applies after a promotion, or 0.
+
 // allowForGrowth keeps retention.bytes from deleting converted records earlier than the source would.
 // It precedes the promotion, with which retention begins.
 func (s *Service) allowForGrowth(ctx context.Context, req api.Request, partitions []api.Partition, warnings findings) error {

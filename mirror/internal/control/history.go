@@ -11,6 +11,12 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// Kafka can show the offsets that a transaction committed before it has written the transaction's markers. A
+// failover to such a state would skip input whose output is not committed. An inexact sample is therefore
+// settled only when the last stable offsets have passed sample.outputs, the high watermarks that were read
+// right after its group offsets. Until then, a candidate combines its log ends with the offsets of the last
+// settled sample.
+
 const (
 	// maxCandidates and maxCandidateBytes, in encoded size, bound a history.
 	maxCandidates     = 256
@@ -41,8 +47,12 @@ func (h *history) add(s *sample, first bool) {
 		return // a failover has read the source meanwhile
 	}
 	switch {
+	// An exact sample settles itself, and so does one without open transactions. A mirror that has no
+	// checkpoint yet accepts its first sample unsettled.
 	case s.settledBy(s), h.settled == nil && first:
 		h.settled, h.settling = s, nil
+	// A sample that is settling is kept until it has settled, since on a busy source each newer one would be
+	// unsettled too.
 	case h.settling == nil:
 		h.settling = s
 	case h.settling.settledBy(s):
@@ -55,6 +65,7 @@ func (h *history) add(s *sample, first bool) {
 		c = withOffsetsOf(c, h.settled)
 	}
 	h.candidates = append(h.candidates, c)
+	// thin never drops the oldest or the newest candidate, so the limit leaves some between them.
 	for limit := min(max(maxCandidateBytes/(proto.Size(c)+1), 4), maxCandidates); len(h.candidates) > limit; {
 		h.thin()
 	}

@@ -15,6 +15,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// These are the operator's actions that create, alter, pause, resume and delete a mirror. Service.handle
+// calls them. They only change the metadata, which the workers and the partition leaders then follow.
+
 // inspectTimeout bounds the check of a source when a mirror is created or altered.
 const inspectTimeout = 45 * time.Second
 
@@ -49,6 +52,7 @@ func override[T any](field, value *T) {
 	}
 }
 
+// merge copies the settings that a request gives into m, and validates the result.
 func (s *Service) merge(m *state.Mirror, req api.Request) (err error) {
 	set := req.Settings
 	if set.From != nil {
@@ -99,9 +103,11 @@ func (s *Service) inspect(ctx context.Context, m *state.Mirror, resp *api.Respon
 	if m.SourceCluster = r.remote.ID; m.SourceCluster == s.View().ClusterID() {
 		return errors.New("the source has this cluster's id: run the command against the cluster that is to hold the copy, and name the other one in --from")
 	}
+	// Metadata has topic IDs from version 10. A failback needs them to recognize its own topics.
 	if m.Failback && l.client.MaxVersion(kmsg.Metadata) < 10 {
 		return errors.New("--failback needs a barnabas source, and this one has no topic ids")
 	}
+	// This selects no znodes. It only checks that the address leads to the source's ZooKeeper.
 	if m.ZooKeeper != "" {
 		if _, err := r.remote.ReadZooKeeper(ctx, func(string) bool { return false }); err != nil {
 			return err
@@ -132,6 +138,8 @@ func (s *Service) setPaused(ctx context.Context, m state.Mirror, paused bool, re
 	return s.apply(ctx, req, m.Put())
 }
 
+// resume ends a pause and cancels an unfinished failover. With req.Resync, it first requests a rewind of the
+// selected partitions that have diverged or that the source's retention has overtaken.
 func (s *Service) resume(ctx context.Context, m *state.Mirror, req api.Request) (*api.Response, error) {
 	resp := &api.Response{}
 	if req.Resync {

@@ -14,6 +14,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// A copy has the same offsets as its source, so committed offsets need no translation. The state machine
+// decides which of them may replace a local one, and View.MirroredOffsetChanges previews that decision. A
+// group that is active, which means that it has members in this cluster, is left alone.
+
 // resyncInterval is the least time between automatic resyncs of a partition that the source overtakes.
 const resyncInterval = time.Hour
 
@@ -36,6 +40,7 @@ func (r *round) readOffsets(ctx context.Context, topics []*state.Topic) sourceOf
 		return sourceOffsets{complete: true}
 	}
 	groups, index, failures := r.remote.OffsetsAt(ctx, q)
+	// The mirror copies no groups, but an exact sample still needs the index.
 	if r.mirror.Groups == "" {
 		return sourceOffsets{index: index, complete: true}
 	}
@@ -118,6 +123,7 @@ func (r *round) storeOffsets(ctx context.Context, groups map[string]*source.Grou
 		for _, all := range offsetCommands(v, r.mirror.Name, name, g) {
 			cmd := limitOffsets(all, ends)
 			changes := v.MirroredOffsetChanges(cmd)
+			// Some of the source's offsets differ from the local ones and would not be stored.
 			if differing(v, cmd, cmd.Items) > differing(v, cmd, changes) {
 				r.notes.add("group "+name, "has committed offsets here, which are kept although the source's differ")
 			}

@@ -35,6 +35,7 @@ func (s *Service) promote(ctx context.Context, m *state.Mirror, req api.Request)
 	case req.QuietMs <= 0 || req.QuietMs > api.MaxQuietPeriod.Milliseconds():
 		return nil, fmt.Errorf("the quiet period must be between 1ms and %v", api.MaxQuietPeriod)
 	}
+	// Holding the worker's link suspends its rounds, which could otherwise store older offsets.
 	w := s.worker(m.Name)
 	if w == nil {
 		return nil, api.ErrUnavailable
@@ -88,6 +89,9 @@ func (r *round) atSource(topics []*state.Topic) []string {
 	return topicNames(slices.DeleteFunc(slices.Clone(topics), func(t *state.Topic) bool { return r.original(t) == nil }))
 }
 
+// promoteOver observes the source before and after the quiet period. It makes the topics writable only if no
+// log end or group offset has moved, and the copy has caught up. Otherwise the response lists the obstacles
+// in Waiting, and the caller may try again.
 func (s *Service) promoteOver(ctx context.Context, l *link, m *state.Mirror, req api.Request) (*api.Response, error) {
 	before, err := s.observe(ctx, l, m, req)
 	if err != nil {
@@ -116,6 +120,9 @@ func (s *Service) promoteOver(ctx context.Context, l *link, m *state.Mirror, req
 			now.problems.add("group "+name, "still consuming at the source; stop it")
 		}
 	}
+	// A partition is Retaining while it has records that the source has deleted, which the checkpoint may
+	// protect. They are released only when nothing else prevents the promotion, and a later attempt finds
+	// them gone.
 	retaining := slices.DeleteFunc(slices.Clone(resp.Partitions), func(p api.Partition) bool { return !p.Retaining })
 	if len(retaining) > 0 && len(now.problems) == 0 && !req.DryRun {
 		now.problems.check("checkpoint", now.releaseDeleted(ctx, retaining))
@@ -135,6 +142,7 @@ func (s *Service) promoteOver(ctx context.Context, l *link, m *state.Mirror, req
 	if err := s.makeWritable(ctx, m, req, now.selected, now.remote, producerID); err != nil || req.DryRun {
 		return resp, err
 	}
+	// Nothing fences the source's producers, so one may have written since the last observation.
 	late := findings{}
 	for tp, end := range now.readEnds(ctx, now.selected) {
 		if end > now.ends[tp] {
@@ -169,6 +177,8 @@ func obstacle(p api.Partition, before, after map[id.TopicPartition]int64) string
 }
 
 // makeWritable raises producer ids and leader epochs and ends the mirroring of the topics, in one command.
+// producerID is the source's next producer ID, or 0 if it is unknown. Promoting without a selection of topics
+// also finishes the mirror.
 func (s *Service) makeWritable(ctx context.Context, m *state.Mirror, req api.Request, topics []*state.Topic, remote *source.Cluster, producerID int64) error {
 	if req.DryRun {
 		return nil

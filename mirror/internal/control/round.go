@@ -17,6 +17,7 @@ import (
 )
 
 // link holds the connections to a source between rounds.
+// Only one goroutine uses it at a time. client is nil until begin dials, and again after close.
 type link struct{ client *source.Client }
 
 func (l *link) close() {
@@ -39,6 +40,7 @@ type round struct {
 	notes    findings
 }
 
+// begin starts a round with a new snapshot of the source's brokers and topics. It dials if necessary.
 func (l *link) begin(ctx context.Context, cfg *Config, m *state.Mirror) (r *round, err error) {
 	r = &round{Config: cfg, mirror: m, problems: findings{}, notes: findings{}}
 	if r.topics, err = newFilter(m.Topics, m.ExcludeTopics); err != nil {
@@ -66,6 +68,7 @@ func (l *link) begin(ctx context.Context, cfg *Config, m *state.Mirror) (r *roun
 	return r, nil
 }
 
+// write commits a command, unless the round is a dry run.
 func (r *round) write(ctx context.Context, cmd *statepb.Command) error {
 	if r.dryRun {
 		return nil
@@ -76,6 +79,8 @@ func (r *round) write(ctx context.Context, cmd *statepb.Command) error {
 // original returns the source topic of a copy, or nil if that was deleted or recreated.
 func (r *round) original(t *state.Topic) *source.Topic {
 	remote := r.remote.Topics[t.Name]
+	// SourceID is the ID of the topic that was copied. It is zero if the source has no topic IDs, and a
+	// recreated topic is then not detected here.
 	if remote == nil || t.SourceID != (id.TopicID{}) && t.SourceID != remote.ID {
 		return nil
 	}

@@ -29,6 +29,8 @@ var errNewPartitions = errors.New("partitions are being created at the source")
 // sample is one reading of the source. It becomes a checkpoint once the copy contains it.
 type sample struct {
 	sourceOffsets
+	// began precedes every read. starts, stable and ends are the source's log start offsets, last stable
+	// offsets and log ends.
 	began                time.Time
 	starts, stable, ends source.Watermarks
 	// outputs are the high watermarks right after the offsets were read; nil for an exact sample. The
@@ -53,6 +55,8 @@ func (r *round) sample(ctx context.Context, topics []*state.Topic, partitions []
 	if s.err = cmp.Or(s.err, err); s.err != nil {
 		return s
 	}
+	// Only a barnabas source supplies an index. It cannot give the ends at that index for a topic that is
+	// itself a copy (ErrCopy), so those are estimated as for Kafka.
 	if s.index > 0 {
 		s.ends, s.err = r.remote.EndsAt(ctx, names, s.index)
 	}
@@ -80,6 +84,8 @@ func (r *round) estimateEnds(ctx context.Context, s *sample, names []string, par
 		if s.ends, err = r.remote.AllEnds(ctx, names); err != nil || attempt == quietAttempts {
 			break
 		}
+		// If an open transaction ends within markerSpread, the ends may include only some of its markers, so
+		// they are read again.
 		open := func(p api.Partition) bool { return p.Transactional && s.stable[keyOf(p)] < s.ends[keyOf(p)] }
 		if !slices.ContainsFunc(partitions, open) {
 			break
@@ -112,12 +118,16 @@ func (r *round) checkNoNewPartitions(ctx context.Context) error {
 	return nil
 }
 
+// checkpointOf turns a sample into a candidate. zxid is this cluster's, from before the sample; a failover
+// uses it to find the offsets that were stored later. OtherTopics gets the source's topics that the candidate
+// does not cover.
 func (r *round) checkpointOf(s *sample, topics []*state.Topic, zxid id.ZXID) *statepb.MirrorCheckpoint {
 	c := &statepb.MirrorCheckpoint{TimeMs: s.began.UnixMilli(), Zxid: int64(zxid), Exact: s.outputs == nil}
 	v := r.View()
 	others := maps.Clone(r.remote.Topics)
 	for _, t := range topics {
 		original := r.original(t)
+		// A copy whose original was deleted or recreated is listed as not covered.
 		if others[t.Name] = nil; original == nil {
 			continue
 		}

@@ -14,6 +14,12 @@
 //     The removed records are set aside, that is, saved to files for the operator.
 //   - Exact sample: offsets and log ends as of one Raft index, which only a barnabas source can
 //     supply. Kafka's samples are inexact: offsets may appear before their transaction's markers.
+//   - Resync: a rewind of a partition that has stopped because it diverged from the source, or because the
+//     source deleted records before they were copied.
+//   - Takeover: the step of a failback that turns a writable local topic into a read-only copy.
+//   - Problem, note: the findings of a round. A problem prevents a promotion, and a note only warns.
+//   - Sides: a group's offsets in ZooKeeper and those at Kafka's group coordinator. They are separate if
+//     neither kind of consumer sees the other's offsets.
 //   - Controller: the Raft leader.
 package control
 
@@ -65,9 +71,11 @@ type Config struct {
 // Service runs all mirrors during one Raft term.
 type Service struct {
 	Config
-	term    context.Context
+	term context.Context
+	// running counts the workers and the goroutine that reconciles them.
 	running sync.WaitGroup
 
+	// mu guards both maps, whose keys are mirror names.
 	mu        sync.Mutex
 	workers   map[string]*worker
 	histories map[string]*history // outlast the workers, so that a pause loses no candidate
@@ -122,6 +130,8 @@ func (s *Service) worker(name string) *worker {
 	return s.workers[name]
 }
 
+// historyOf returns a mirror's history, or an empty one if the mirror or the term has ended. Like worker, it
+// starts and stops workers as needed.
 func (s *Service) historyOf(name string) *history {
 	if w := s.worker(name); w != nil {
 		return w.history
@@ -189,6 +199,7 @@ func (s *Service) apply(ctx context.Context, req api.Request, cmd *statepb.Comma
 	return s.commit(ctx, cmd)
 }
 
+// commit proposes a command and waits for its result. A rejection by the state machine is an error too.
 func (c *Config) commit(ctx context.Context, cmd *statepb.Command) error {
 	cmd.Level = max(cmd.Level, feature.Mirrors)
 	res, err := c.Propose(ctx, cmd)

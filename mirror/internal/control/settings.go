@@ -38,6 +38,7 @@ func clusterSpecific(name string) bool {
 
 // settingChanges returns the entries that give a copy the settings of its source.
 func (r *round) settingChanges(p topicPlan) (changes []*statepb.ConfigEntry) {
+	// The settings were not read in this round, so the copy keeps those that it has.
 	if p.settings == nil {
 		return nil
 	}
@@ -51,6 +52,7 @@ func (r *round) settingChanges(p topicPlan) (changes []*statepb.ConfigEntry) {
 		if clusterSpecific(name) || inherited && !followsSource(name, value) {
 			continue
 		}
+		// A broker default of the source needs no topic setting if this cluster has the same default.
 		if value, isDefault, err := r.Local.TopicSetting(name, value); err != nil {
 			r.notes.add(p.name, "a setting is not copied: "+err.Error())
 		} else if !inherited || !isDefault {

@@ -43,6 +43,7 @@ func (r *round) separateSides(ctx context.Context, groups map[string]*source.Gro
 	r.writeAll(ctx, commands)
 }
 
+// hasOwnSides reports whether legacy.sides is set for a group in this cluster, to any value.
 func hasOwnSides(v *state.View, group string) bool {
 	config, _ := v.Config(state.GroupConfigs, group)
 	_, isSet := config.Get(setting.LegacySides.Name)

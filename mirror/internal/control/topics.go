@@ -16,6 +16,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// Each round plans which of the source's topics to copy, and then creates, takes over, extends and configures
+// their local copies. state.Topic.Mirror names the mirror that owns a local topic, and is empty for a
+// writable one. A copy gets the topic ID of its original where it can (see localID). That shared lineage is
+// how a failback tells its own topic from another one with the same name.
+
 // topicPlan is a source topic that the mirror copies.
 type topicPlan struct {
 	name     string
@@ -24,6 +29,7 @@ type topicPlan struct {
 	settings *source.Settings // nil: not read
 }
 
+// takeOver reports whether the local topic is writable, so that copying it would be a takeover.
 func (p *topicPlan) takeOver() bool { return p.local != nil && p.local.Mirror == "" }
 
 // planTopics selects the topics to copy. Unless full is set, it reads the settings of new ones only.
@@ -53,10 +59,13 @@ func (r *round) planTopics(ctx context.Context, full bool) []topicPlan {
 			r.problems.add(p.name, "not taken over, because the source's topic is itself a read-only copy: promote it or fail over there first")
 			return true
 		}
+		// Without the settings, it is unknown whether the source's topic is itself a copy.
 		return p.takeOver() && p.settings == nil
 	})
 }
 
+// selects reports whether the mirror copies a topic. If it leaves out one that matches its patterns because
+// of a promotion or a conflict, it adds the reason to the round's findings.
 func (r *round) selects(v *state.View, p topicPlan) bool {
 	switch {
 	case r.only != nil && !r.only.MatchString(p.name):
@@ -92,6 +101,8 @@ func (r *round) conflict(v *state.View, p topicPlan) string {
 		return "a different topic with that name exists here: move its records elsewhere before deleting it"
 	case !r.mirror.Failback:
 		return "it is writable here: use --failback"
+	// WritableEpoch is the leader epoch at which the topic was last promoted here. A promotion raises the
+	// epoch by a wide margin, so the cluster that was promoted last has the higher one.
 	case int32(first.WritableEpoch) > p.remote.LeaderEpoch:
 		return "it was promoted here and the source has the older data: fail back in the other direction"
 	case int(p.local.Partitions) > len(p.remote.Leaders):

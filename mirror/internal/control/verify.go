@@ -17,6 +17,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// This file implements `barnabas mirror verify`. Unlike the rest of the package, it needs no Service and does
+// not run on the controller. The mirror keeps copying meanwhile, so compare.Settle repeats the comparison of
+// the metadata until only lasting differences remain.
+
 // verification compares a mirror's source with its copy, as a client of both.
 type verification struct {
 	scope        round // only for its selection of topics, groups and ACLs
@@ -35,6 +39,7 @@ func Verify(ctx context.Context, m api.Mirror, patterns string, source, copied *
 		return nil, err
 	}
 	if m.State == api.Paused {
+		// A paused copy does not catch up.
 		o.Wait = 0
 	}
 	var partitions []compare.Partition
@@ -134,6 +139,7 @@ func (v *verification) compareSettings(ctx context.Context, r *compare.Report, t
 		if policy, ok := want.Values[setting.CleanupPolicy.Name]; ok {
 			compacted[topic] = strings.Contains(strings.ToLower(policy), "compact")
 		}
+		// A setting that the mirror does not copy is compared only if the copy overrides it.
 		skip := func(name, _ string) bool {
 			value, atSource := want.Values[name]
 			_, known := got.Values[name]

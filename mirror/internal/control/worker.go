@@ -48,9 +48,10 @@ type worker struct {
 	history *history
 
 	// Only run uses the rest.
-	copied     *copyState                // in the last round
-	reached    *statepb.MirrorCheckpoint // the last candidate that became the checkpoint
-	advanced   time.Time                 // when it did, or when the source was last unreachable
+	copied   *copyState                // in the last round
+	reached  *statepb.MirrorCheckpoint // the last candidate that became the checkpoint
+	advanced time.Time                 // when it did, or when the source was last unreachable
+	// storeAfter is the earliest time for storing another checkpoint, and aclsAt that of the last ACL sync.
 	storeAfter time.Time
 	aclsAt     time.Time
 }
@@ -63,6 +64,8 @@ func newWorker(cfg *Config, m *state.Mirror, h *history, stop context.CancelFunc
 	return w
 }
 
+// run does rounds until ctx ends or the mirror is paused, finished or deleted. A full round also reads the
+// settings of existing topics and renews the notes. Every round is full while there are problems.
 func (w *worker) run(ctx context.Context) {
 	defer func() {
 		(<-w.link).close()
@@ -116,6 +119,7 @@ func (w *worker) syncOffsets(ctx context.Context, r *round, full bool) *sample {
 	return s
 }
 
+// sync does one round and publishes its status.
 func (w *worker) sync(ctx context.Context, l *link, m *state.Mirror, full bool) {
 	limited, cancel := context.WithTimeout(ctx, syncTimeout)
 	defer cancel()
@@ -140,6 +144,7 @@ func (w *worker) sync(ctx context.Context, l *link, m *state.Mirror, full bool) 
 			status.Notes = r.notes.lines()
 		}
 	}
+	// The worker was stopped, so the round's errors say nothing about the source.
 	if ctx.Err() != nil {
 		return
 	}
