@@ -55,6 +55,7 @@ func split(sealed state.Secret) (id, encoded string) {
 	return id, encoded
 }
 
+// idOf returns a key's ID, which is also its file name. It is a digest, so it verifies the key too.
 func idOf(key []byte) string {
 	sum := sha256.Sum256(key)
 	return hex.EncodeToString(sum[:16])
@@ -113,6 +114,8 @@ func (r *Ring) Key(id string) []byte {
 	return nil
 }
 
+// obtain returns a key from this node, or else fetches it from another and stores it. If only the storing
+// fails, it returns both the key and the error.
 func (r *Ring) obtain(ctx context.Context, id string) ([]byte, error) {
 	if key := r.Key(id); key != nil {
 		return key, nil
