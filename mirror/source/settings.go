@@ -58,9 +58,11 @@ func (c *Cluster) describeConfigs(ctx context.Context, topics []string, into map
 		s := &Settings{Values: map[string]string{}, Inherited: map[string]bool{}}
 		for _, entry := range r.Configs {
 			if entry.Name == state.MirrorSetting {
+				// barnabas shows this setting only on a mirrored topic.
 				s.Mirrored = true
 			} else if entry.Value != nil {
 				s.Values[entry.Name] = *entry.Value
+				// DescribeConfigs has IsDefault in version 0, and Source in the later ones.
 				s.Inherited[entry.Name] = entry.IsDefault || resp.Version > 0 && entry.Source != kmsg.ConfigSourceDynamicTopicConfig
 			}
 		}

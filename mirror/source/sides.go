@@ -56,6 +56,7 @@ func (r *offsetReader) fetchZooKeeperSide(ctx context.Context, req *kmsg.OffsetF
 
 // findSeparate sets Group.Separate, once all offsets have been read.
 func (r *offsetReader) findSeparate(ctx context.Context) error {
+	// Only a barnabas source has an index, and its listing has named the separate groups.
 	if r.index > 0 {
 		for name, g := range r.groups {
 			g.Separate = r.listed[name].separate
@@ -79,8 +80,10 @@ func (r *offsetReader) findSeparate(ctx context.Context) error {
 		}
 		hadMembers := r.listed[name].hadMembers
 		switch {
+		// The Kafka side has offsets in a topic that the ZooKeeper side uses too.
 		case side.Overlaps(topics, hadMembers):
 			r.group(name).Separate = true
+		// A Kafka-protocol member may read such a topic without having committed yet.
 		case hadMembers:
 			undecided = append(undecided, name)
 		}

@@ -68,6 +68,7 @@ func (c connector) dial(ctx context.Context, extra []kgo.Opt) (*Client, error) {
 			continue
 		}
 		opts := []kgo.Opt{kgo.SeedBrokers(append([]string{server}, m.Servers...)...)}
+		// franz-go cannot negotiate with such a broker, so it is limited to the probed versions.
 		if !versions.HasKey(kmsg.ApiVersions.Int16()) {
 			opts = append(opts, kgo.MaxVersions(versions))
 		}

@@ -36,6 +36,7 @@ func (c *Client) readZooKeeper(ctx context.Context, wants func(path string) bool
 	}
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second) // leaves time for the offsets in Kafka
 	defer cancel()
+	// The additional znodes show that a Kafka cluster is there, and which one.
 	tree, err := c.zooKeeper.PartialTree(ctx, func(path string) bool {
 		return path == "/brokers" || path == "/brokers/topics" || related(path, "/cluster/id") || wants(path)
 	})
