@@ -24,6 +24,7 @@ const (
 )
 
 // acksOneExemption returns why a record that was acknowledged with acks=1 may be lost, or none.
+// checkLosses calls it for each record that the final read lacks. The first exemption that applies is returned.
 func (r *run) acksOneExemption(p *probe, a ack) exemption {
 	excuse := mayLose(a, r.Config.slack(), r.past)
 	successions := r.monitor.successions(p.partitionID)
@@ -52,9 +53,12 @@ func mayLose(a ack, slack time.Duration, faults []*fault) exemption {
 			return !other.kind.orderly && other.overlaps(f.began.Add(-partialBound), f.ended)
 		}
 		switch {
+		// The fault hit another node, began after the followers had to have the record, or was known to the
+		// leader.
 		case !f.affects(a.broker) || f.began.After(copiedBy) || !f.mayBeUnnoticed(a, slack):
 		case f.failsNode() && !f.began.After(a.at.Add(lossBefore)):
 			return leaderFailed
+		// A failure later than lossBefore gets here only because copyDeadline has extended the time.
 		case f.failsNode() || f.blocksAllFetches():
 			return followersImpaired
 		case f.Kind == "restart" && slices.ContainsFunc(faults, isFailure):

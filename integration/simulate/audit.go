@@ -70,6 +70,8 @@ func (r *run) readAll(topic string) (all []check.Record) {
 	return all
 }
 
+// checkLosses checks that the final read has each record that was imported for a probe or acknowledged to it.
+// An unclean election may excuse any loss, and the exemptions of acksone.go only that of an acks=1 record.
 func (r *run) checkLosses(p *probe, final []check.Record) {
 	stored := map[check.Place]uint32{}
 	for _, rec := range final {
@@ -147,6 +149,7 @@ func (r *run) compareReplicas() {
 				_, dir := r.replicaDir(int(node), t.name, number)
 				replicas = append(replicas, audit.Replica{FS: r.cluster.Node(int(node)).FS(), Dir: dir})
 			}
+			// The last argument marks the partition in which the fault "rot" has flipped a bit.
 			if err := audit.SameBytes(replicas, id.Offset(end.Offset), filepath.Base(replicas[0].Dir) == r.rotten); err != nil {
 				r.violate("replicas differ", "%v", err)
 			}

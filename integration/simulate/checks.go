@@ -53,7 +53,9 @@ func (r *run) startChecks() (stop func()) {
 	return func() { cancel(); wg.Wait() }
 }
 
-// checkWrites checks that each partition accepts writes if the oracle says that it can.
+// checkWrites advances the oracle to the present, and checks that each partition accepts writes if the oracle
+// says that it can. It also enters each outage in the ledger, with which checkHealth compares the nodes'
+// reports. It runs once a second, which is why the tally counts outages in partition-seconds.
 func (r *run) checkWrites(ledger *audit.HealthLedger) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -88,7 +90,10 @@ func (r *run) checkWrites(ledger *audit.HealthLedger) {
 	}
 }
 
-// reportableSinceLocked returns from when the health checks must count an outage that has followed a write.
+// reportableSinceLocked returns the time from which the health checks must count an outage that began after the
+// write at succeeded. A new controller restarts the session timeout of a silent broker, so while the ISR has
+// one, the count restarts at the latest election. The method stores that time in the probe, and tallies the
+// exemption.
 func (r *run) reportableSinceLocked(p *probe, row *state.Partition, succeeded time.Time) time.Time {
 	if awaitsFence(row, r.active) {
 		elections := r.monitor.wonElections()
@@ -255,6 +260,7 @@ func (r *run) awaitWrites() {
 	}
 }
 
+// recovered returns a new oracle if all health checks and the doctor pass, and otherwise the first failure.
 func (r *run) recovered() (*oracle, error) {
 	ctx, cancel := context.WithTimeout(r.ctx, 30*time.Second)
 	defer cancel()

@@ -106,7 +106,9 @@ func (d *drawer) drawBurst() {
 	add(e)
 }
 
-// hold returns when a fault is to end, at the latest at until.
+// hold blocks until a fault is to end, which is at until unless the fault lasts untilSettled in a dense
+// history. That one outlasts the beginning of the episode's last event and a ZooKeeper session, and then ends
+// as soon as the cluster has settled.
 func (r *run) hold(f *fault, until time.Time) {
 	if !r.Config.Dense || f.Lasts != untilSettled {
 		r.sleep(time.Until(until))

@@ -33,6 +33,7 @@ func (r *run) scheduleScrub(n *harness.Node) {
 	r.must(vfs.RemoveAll(n.FS(), filepath.Join(n.LogDirs()[0], "raft", "scrubbed")))
 }
 
+// rot flips a bit in a segment, which the node's scrub must find.
 func (r *run) rot(f *fault, n *harness.Node) {
 	r.loseData(f, n)
 	r.scheduleScrub(n)
@@ -73,6 +74,7 @@ func (r *run) tear(f *fault, n *harness.Node) {
 	}
 }
 
+// rotMetadata flips a bit in one of the node's Raft files.
 func (r *run) rotMetadata(f *fault, n *harness.Node) {
 	r.loseData(f, n)
 	dir := filepath.Join(n.LogDirs()[0], "raft")

@@ -12,6 +12,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// A seed determines its history through the order of the random draws, so one more draw changes all that follow
+// it. The weights by which kinds are drawn are in kinds.go.
+
 // episodesPerHistory does not count the final pause.
 const episodesPerHistory = 4
 
@@ -165,6 +168,7 @@ func (d *drawer) newEventOf(name string) event {
 	k := kinds[e.Kind]
 	e.All = k.shared > 0 && d.oneIn(k.shared)
 	if k.hasPeer() {
+		// The peer is any node but the target.
 		e.Peer = 1 + (e.Node+d.IntN(d.Config.Nodes-1))%d.Config.Nodes
 	}
 	if k.Uses == plan.Disks && d.Config.Dirs > 1 {

@@ -12,7 +12,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool/memnet"
 )
 
-// fault is an event as it affects one node. Its mutable fields are guarded by run.mu.
+// fault is an event as it affects one node. admit creates it and adds it to run.active and run.past, and
+// release removes it from run.active. Its mutable fields are guarded by run.mu.
 type fault struct {
 	event
 	kind         kind
@@ -26,7 +27,8 @@ type fault struct {
 
 func (f *fault) affects(node int) bool { return f.node == node || f.kind.hasPeer() && f.Peer == node }
 
-// reaches reports whether the fault can affect a log directory. One of the first affects the whole node.
+// reaches reports whether the fault can affect a log directory. A fault of the first directory, or of no
+// particular one (Dir is 0), affects the whole node.
 func (f *fault) reaches(node, dir int) bool { return f.affects(node) && (f.Dir <= 1 || f.Dir == dir) }
 
 // overlaps reports whether the fault lasted at some time in [from, to].
@@ -80,6 +82,7 @@ func (f *fault) mayCauseExit(node int) bool { return f.node == node && f.kind.Ma
 func (r *run) startFault(e event, wg *sync.WaitGroup) {
 	for _, f := range r.admit(e) {
 		n, until := r.cluster.Node(f.node), time.Now().Add(time.Duration(e.Lasts))
+		// With Event.All, this node stays faulty for Extra longer than the others.
 		if f.node == e.Node {
 			until = until.Add(time.Duration(e.Extra))
 		}
@@ -99,7 +102,9 @@ func (r *run) startFault(e event, wg *sync.WaitGroup) {
 	}
 }
 
-// admit injects an event on those of its nodes that are members and that no other event occupies.
+// admit injects an event on those of its nodes that are members and that no other event occupies, and reports
+// it to the oracle. A node is occupied while an active fault uses the same plan.Resource on it. admit applies
+// the effects on disks, clocks and links; the caller runs kind.begin and kind.end, and releases each fault.
 func (r *run) admit(e event) (admitted []*fault) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -226,6 +231,8 @@ func (r *run) powerOff(_ *fault, n *harness.Node) {
 // stopLimit exceeds every timeout of a controlled shutdown.
 const stopLimit = 2 * time.Minute
 
+// stop shuts a node down, and checks that it does so cleanly unless a disk fault excuses it. Until then the
+// node may still serve, so the fault leaves it suspect, and only afterwards stopped.
 func (r *run) stop(f *fault, n *harness.Node) {
 	err := n.Machine().Process().Stop(stopLimit)
 	n.Kill()

@@ -135,6 +135,7 @@ func wasFencedByMistake(a ack, fences []mistakenFence, faults []*fault) bool {
 }
 
 // excusesStaleLeader applies the exemption mistakenForDead to a broker that acted as a leader at the given time.
+// If it returns true, it has also counted the exemption in the tally.
 func (r *run) excusesStaleLeader(broker int, at time.Time) bool {
 	fences := r.monitor.committedMistakenFences()
 	r.mu.Lock()

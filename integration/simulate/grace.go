@@ -5,7 +5,9 @@ import (
 	"time"
 )
 
-// grace is the time that a partition gets to adapt to events.
+// grace is the time that a partition gets to adapt to events. Writes may fail until the later of its two
+// deadlines, although the oracle considers the partition available. A fault is latent if writes may still
+// succeed before it causes an outage, so no success shortens latentUntil.
 type grace struct {
 	since       time.Time // of the latest event
 	until       time.Time // unless a write that was sent after since succeeds earlier
@@ -50,6 +52,8 @@ func (p *partition) exemption(now time.Time) exemption {
 
 // disturbance is the beginning or the end of an event.
 type disturbance struct {
+	// reaches selects the log directories that it can affect, and bound is how long their partitions may take
+	// to adapt.
 	reaches func(node, dir int) bool
 	bound   time.Duration
 	latent  bool
@@ -96,6 +100,8 @@ func (o *oracle) disturb(now time.Time, d disturbance) {
 		if !reached && !(reachesVoter && needsController) {
 			continue
 		}
+		// A change of leader or ISR needs a controller, so the grace lasts at least as long as that of the
+		// voters.
 		p.grace.grant(now, later(until, o.quorumAdaptedBy))
 		if d.isLatentFor(p) {
 			p.grace.latentUntil = later(p.grace.latentUntil, until)

@@ -164,6 +164,9 @@ func (m *monitor) applied(node int, raft *raftmeta.Node, u raftmeta.Update) {
 	m.newest = u.View
 }
 
+// partitionChangedLocked records a change of a probed partition. For a new leader, it starts the check that the
+// former ones no longer serve. m.newest must still be the view from before the change, and v is the one after
+// it.
 func (m *monitor) partitionChangedLocked(p partitionID, v *state.View) {
 	old, existed := m.newest.Partition(p.topic, p.number)
 	row, exists := v.Partition(p.topic, p.number)
@@ -240,6 +243,7 @@ func (m *monitor) proposing(c *statepb.AlterPartition) {
 		return
 	}
 	row, known := m.newest.Partition(t.Name, c.Partition)
+	// A proposal that is based on another partition epoch cannot be compared with this ISR.
 	if !known || int32(row.Epoch) != c.PartitionEpoch {
 		return
 	}

@@ -33,6 +33,7 @@ type kind struct {
 
 	notInFixedSeeds bool // so that they keep their histories
 
+	// These say what the checks expect of the cluster during the fault.
 	detection detection
 	leaves    condition
 	bound     time.Duration // 0 if it must not interrupt writes

@@ -26,7 +26,8 @@ const (
 	lockConnectTimeout = lockSession / 3
 )
 
-// lock records which session believes that it holds the lock.
+// lock records which session believes that it holds the lock, and until when. Two sessions must never believe
+// so at once. The session is 0 until the first confirmation.
 type lock struct {
 	mu      sync.Mutex
 	session int64
@@ -126,6 +127,7 @@ func (c *contender) connect() error {
 	if err != nil {
 		return err
 	}
+	// This is how ZooKeeper reports an expired session.
 	if response.TimeoutMs == 0 {
 		c.expired()
 		c.session = 0

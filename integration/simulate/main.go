@@ -12,6 +12,24 @@
 // cluster must recover. A probe is a client that keeps writing to one partition (probe.go). The oracle
 // (oracle.go) is a model of the cluster's availability. A violation is a broken rule, and ends the run.
 // An outage, loss or failover is excused if an injected fault explains it.
+//
+// The files share these terms:
+//   - A fault is one event on one node, from its beginning to its end (faults.go). Its kind is named by a
+//     string such as "cut" or "mtu", which plan.Faults describes. kind.leaves is the condition in which it
+//     leaves the node: working, slow, bridged, suspect or stopped (oracle.go).
+//   - Nodes and their log directories count from 1. The first directory holds the metadata log. The controller
+//     is the Raft leader, and to fence a broker is to declare it dead in the metadata.
+//   - The monitor (invariants.go) records what happens inside the nodes: metadata, Raft elections, fences and
+//     successions, which are changes of a partition's leader. A row is a partition's entry in the metadata.
+//   - An ack is a record that a broker has acknowledged to a probe. A shape is a topic's replication factor and
+//     min.insync.replicas.
+//   - A leader is stranded while its link drops large packets: heartbeats pass, but large records do not. A
+//     shared stall hangs the disks of all nodes.
+//   - A history is long (draw.go), dense (dense.go) or aimed at the protocols (protocol.go). The manual is the
+//     documentation in docs/, whose figures some checks enforce.
+//
+// A method of run whose name ends in Locked needs run.mu, and one of monitor needs monitor.mu. run.mu is taken
+// before monitor.mu and probe.mu.
 package main
 
 import (

@@ -38,7 +38,7 @@ func (r *run) mayMove(votes bool) (requested func()) {
 	}
 }
 
-// followMovesLocked gives the oracle the present placement.
+// followMovesLocked gives the oracle the present placement, if an operation of this episode has moved replicas.
 func (r *run) followMovesLocked() {
 	if len(r.moves) == 0 || r.moves[len(r.moves)-1].Before(r.recoveredAt) {
 		return
@@ -90,6 +90,7 @@ func (p *partition) mayHold(node int) bool {
 // settle ends a move with replicas that are all in the ISR. One whose node has had a fault in this episode
 // may still be removed for that.
 func (o *oracle) settle(p *partition, replicas []*replica) {
+	// locate omits a replica that has no directory yet. The partition then stays moving until a later call.
 	if len(replicas) != len(p.replicas) {
 		return
 	}
@@ -104,6 +105,8 @@ func (o *oracle) settle(p *partition, replicas []*replica) {
 
 // mayLackReplicas reports whether the faults may leave a moving partition without enough replicas.
 // impaired lists the nodes that are worse than slow now.
+// Any holder that has had a fault in this episode may be out of sync, and the partition can spare only the
+// replicas beyond min.insync.replicas.
 func (o *oracle) mayLackReplicas(p *partition, impaired []int) bool {
 	doubtful := 0
 	for node := range o.everImpaired {

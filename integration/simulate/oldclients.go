@@ -44,6 +44,7 @@ func encodeRecord(version int16, value []byte) ([]byte, error) {
 	if version >= oldVersions {
 		return codecs.Build(nil, record.PlainHeader(), records)
 	}
+	// Produce v0 and v1 carry format 0, and v2 carries format 1.
 	return messageSet(int8(version/2), record.PlainHeader(), records)
 }
 

@@ -50,6 +50,8 @@ type replica struct {
 	catchingUpSince time.Time
 }
 
+// partition is the oracle's knowledge of one partition. update derives unavailable and availableSince, and
+// after it exactly one of the two is set.
 type partition struct {
 	replicas []*replica
 	minISR   int
@@ -68,7 +70,8 @@ type partition struct {
 	availableSince time.Time
 }
 
-// oracle is a pure state machine. Call update after each change of conditions, and as time passes.
+// oracle is a pure state machine. Call update after each change of conditions, and as time passes. Each
+// recovery replaces the oracle with a new one (run.survey), so it covers one episode. run.mu guards it.
 type oracle struct {
 	nodes      []int
 	voters     []int
@@ -84,6 +87,10 @@ type oracle struct {
 	everImpaired map[int]bool
 }
 
+// update decides for each partition whether it must be able to accept writes now. That takes a Raft quorum,
+// min.insync.replicas usable replicas and, unless elections may be unclean, one that has all acknowledged
+// records. A partition that becomes available gets time to elect a leader. dirs is the number of log
+// directories per node.
 func (o *oracle) update(now time.Time, of conditions, dirs int) {
 	var impaired []int
 	for _, node := range o.nodes {
@@ -146,6 +153,8 @@ func (o *oracle) possibleVoters() []int {
 	return o.voters
 }
 
+// hasQuorum reports whether a majority of the voters certainly works. Each possible voter that is not usable
+// counts as a lost vote.
 func (o *oracle) hasQuorum(of conditions) bool {
 	var members []condition
 	for _, node := range o.possibleVoters() {
@@ -162,6 +171,7 @@ func (p *partition) conditions(of conditions) (all []condition) {
 }
 
 // lacksCompleteReplica returns none if a working replica certainly has all acknowledged records.
+// Otherwise it returns why the last working replica may be behind, or tooFewReplicas if none works.
 func (p *partition) lacksCompleteReplica(of conditions) exemption {
 	if slices.Max(p.conditions(of)) <= slow {
 		return none
@@ -184,6 +194,8 @@ func (o *oracle) fewestToAcknowledge(p *partition) int {
 }
 
 // mayFallBehind returns why the cluster may now go on without a replica, or none.
+// That depends on the other replicas. Those that are not stopped count as running. A stopped one counts as
+// undetected if it became impaired shortly before r, and as together if it did at the same instant.
 func (o *oracle) mayFallBehind(p *partition, r *replica, of conditions) exemption {
 	var running, undetected, together int // of the others
 	for _, other := range p.replicas {
@@ -198,16 +210,21 @@ func (o *oracle) mayFallBehind(p *partition, r *replica, of conditions) exemptio
 		}
 	}
 	switch c, needed := of(r.node, r.dir), o.fewestToAcknowledge(p); {
+	// Enough others run to acknowledge records without r.
 	case c == slow && running >= max(2, p.minISR), c > slow && running >= needed:
 		return staleReplicas
+	// For all that the cluster knows, the undetected ones have acknowledged records without r.
 	case c > slow && running+undetected >= needed:
 		return undetectedFailure
+	// Only the last ISR member can lead, and that may be another of those that failed together.
 	case c > slow && o.noEligible && together > 0:
 		return noEligibleReplicas
 	}
 	return none
 }
 
+// trackReplicas updates the state of each replica. One that may have fallen behind stays so until it has worked
+// for catchUpTime, plus the slack, in an available partition.
 func (o *oracle) trackReplicas(p *partition, now time.Time, of conditions) {
 	for _, r := range p.replicas {
 		if of(r.node, r.dir) <= slow {

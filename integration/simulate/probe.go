@@ -36,6 +36,9 @@ var codecs = record.NewCodecs(0)
 
 // probe writes to one partition. It has a connection to every broker and tries all of them when
 // its leader fails, so that no client's timeout or stale metadata can prolong an outage.
+//
+// One goroutine runs for each broker. The leader's writes once in probeInterval, and the others wait for
+// searching to be closed (awaitTurn). mu guards the fields that follow it.
 type probe struct {
 	run *run
 	partitionID
@@ -143,6 +146,7 @@ func (p *probe) produce(ctx context.Context, n *harness.Node, c *connection) (ac
 	return ack{check.NewRecord("probe", p.topic, p.number, result.BaseOffset, nil, value), id, n.ID, sent, time.Now()}, err
 }
 
+// write makes one attempt at a broker, and runs the checks that follow an acknowledgement.
 func (p *probe) write(ctx context.Context, n *harness.Node, c *connection) {
 	a, err := p.produce(ctx, n, c)
 	if err != nil {
@@ -182,6 +186,7 @@ func (p *probe) acknowledged(a ack) (former int, rejected rejection) {
 	former, p.leader, p.succeeded, p.acked = p.leader, a.broker, a.at, append(p.acked, a)
 	rejected, p.rejected = p.rejected, rejection{}
 	clear(p.lastError)
+	// A timer that has fired has closed the channel. One that was stopped in time leaves it open for reuse.
 	if p.overdue == nil || !p.overdue.Stop() {
 		p.searching = make(chan struct{})
 	}

@@ -15,7 +15,8 @@ import (
 // takes an operator. The simulator then runs the command that the node reports, and the cluster must recover and
 // lose nothing.
 
-// applyRemedy takes the reason why the cluster is not healthy yet.
+// applyRemedy runs the repair command that a failed health check has named in its report, if there is one.
+// awaitRecovery calls it after each failed attempt.
 func (r *run) applyRemedy(report string) {
 	r.overwriteReportedBlock(report)
 	r.releaseCorruptFollower(report)

@@ -25,6 +25,7 @@ func (r *run) possibleCausesLocked(since time.Time) (recent []*fault) {
 	now := time.Now()
 	for i, f := range r.past {
 		window := causeWindow
+		// The fault belongs to an earlier episode.
 		if i < r.recoveredFrom {
 			window = recoveredWindow
 		}
@@ -42,7 +43,8 @@ func (r *run) isChecking() bool {
 	return checking != nil && (*checking).Err() == nil
 }
 
-// checkFenceProposal takes a controller's decision to fence a broker, and when that broker last registered.
+// checkFenceProposal checks that a fault explains a controller's decision to fence a broker. Only faults that
+// have lasted since the broker last registered count.
 func (r *run) checkFenceProposal(p fenceProposal, registered time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -91,7 +93,7 @@ func (f *fault) hangsFirstDisk() bool {
 	return f.kind.detection == byStall && f.Dir <= 1 && f.ended.IsZero()
 }
 
-// checkElection takes a Raft election that has just replaced a controller.
+// checkElection checks that a fault explains the Raft election that has just replaced the controller former.
 func (r *run) checkElection(former int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -58,6 +58,8 @@ type run struct {
 
 	rotten string // the name of the replica directory in which a bit was flipped
 
+	// mu guards the fields below. past holds every fault that has begun, in that order, including the active
+	// ones. oracle is nil until the first recovery, and repairing is 0 if no node has lost data.
 	mu            sync.Mutex
 	members       []int // the nodes that belong to the cluster
 	active, past  []*fault
@@ -110,6 +112,7 @@ func play(t *testing.T, h history, report func(outcome)) (result outcome) {
 	return result
 }
 
+// count adds one to the tally of an exemption.
 func (r *run) count(e exemption) { r.excused[e].Add(1) }
 
 func (r *run) outcome(v *violation) outcome {

@@ -72,7 +72,9 @@ func (r *run) singleFaultLocked() *fault {
 	return f
 }
 
-// checkFailoverLocked takes an available partition, and the time of its last write.
+// checkFailoverLocked checks that a single fault has not interrupted the writes to an available partition for
+// longer than the manual allows. The wait counts from the fault or, if that is later, from when the next write
+// was due.
 func (r *run) checkFailoverLocked(p *probe, succeeded time.Time, responses string) {
 	f := r.singleFaultLocked()
 	if f == nil {

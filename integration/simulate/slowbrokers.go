@@ -46,6 +46,7 @@ func (p fenceProposal) followsStaleWin(faults []*fault) bool {
 // follower whose syncs had been slow ever since the record was written.
 func passedToASlowFollower(a ack, successions []succession, faults []*fault) bool {
 	for i := 1; i < len(successions); i++ {
+		// The heir is the leader that inherited the record, and next is its successor.
 		heir, next := successions[i-1], successions[i]
 		failsHeir := func(f *fault) bool {
 			return f.node == heir.to && f.failsNode() && period{heir.at, next.at}.contains(f.began)

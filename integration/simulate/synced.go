@@ -45,6 +45,7 @@ func (s *syncTracker) holders(id recordID) []int {
 // complete when it began.
 func (s *syncTracker) observer(node int) func(vfs.Op) func() {
 	written := map[string]map[recordID]bool{} // by file, and not yet synced there
+	// The outer function runs before an operation, and the one that it returns runs afterwards.
 	return func(op vfs.Op) func() {
 		var covered []recordID
 		switch op.Kind {

@@ -20,7 +20,7 @@ type partitionElections struct {
 	successions []succession
 }
 
-// noteElectionLocked takes any change of a partition's row.
+// noteElectionLocked records the election, if any, that a change of a partition's row from old to row shows.
 func (m *monitor) noteElectionLocked(p partitionID, old, row *state.Partition) {
 	if row.LeaderEpoch == old.LeaderEpoch {
 		return

@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// Each history runs in a process of its own, because a process has one bubble at a time and a
+// Each history runs in a process of its own, because a process has one testing/synctest bubble at a time and a
 // node's panic ends it.
 
 // workerVariable makes the program a worker, which reads a history from its standard input.
