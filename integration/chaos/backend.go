@@ -73,6 +73,8 @@ func comparedSystems(list string) (own backend, others []backend) {
 	return own, others
 }
 
+// limitedByKafka reports whether the run may use only what Apache Kafka supports, because it tests Kafka or is
+// compared with it.
 func (b backend) limitedByKafka() bool { return b.kafka || b.besideKafka }
 
 func (b backend) kafkaVersion() string {

@@ -22,7 +22,7 @@ const (
 	aftermath = 5 * time.Second
 )
 
-// noCause stands for the index of an event.
+// noCause takes the place of an event's index when no event explains a loss.
 const noCause = -1
 
 func isLoss(c audit.Check) bool { return c.ID == "C1" || strings.HasSuffix(c.ID, "/lost") }
@@ -71,7 +71,8 @@ func (r report) causeOfLoss(app string, f audit.Finding) int {
 	return best
 }
 
-// placeLosses moves each loss into the fault that explains it, and notes that fault.
+// placeLosses changes the time of each loss so that it lies within the fault that explains it, and fills
+// r.causes.
 func (r *report) placeLosses() {
 	r.causes = map[string][]cause{}
 	for i, c := range r.Checks {

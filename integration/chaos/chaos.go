@@ -50,6 +50,7 @@ type chaos struct {
 	completed []string        // the IDs of the checks that ran
 }
 
+// ran records that checks have run. A check without findings passes only if it is recorded here.
 func (c *chaos) ran(ids ...string) { c.completed = append(c.completed, ids...) }
 
 // run executes the plan, and stops everything that it started.
@@ -64,6 +65,8 @@ func (c *chaos) run(ctx context.Context) report {
 	return c.report()
 }
 
+// execute starts the cluster and the clients, plays the events, and runs the final checks. The clients have a
+// context of their own, so that a run whose ctx has ended still gets a verdict.
 func (c *chaos) execute(ctx context.Context) {
 	c.prepareResults()
 	fmt.Println("starting the brokers; in a clone, their first build takes minutes")
@@ -226,6 +229,7 @@ func (c *chaos) inspect() {
 	}
 	in.checkNoExits()
 	c.ran("C13", "C15")
+	// The remaining checks read files and metrics in the formats of this build.
 	if in.kafka || in.release != "" {
 		return
 	}

@@ -12,6 +12,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
+// The exported methods here compute the SVG timeline of report.html, whose template calls them.
+
 // Sizes of the drawing, in its own units.
 const (
 	width       = 1000

@@ -38,8 +38,11 @@ type cluster struct {
 	voters  int
 	disks   *realdisk.Set // nil without a fileSystem
 
-	absent   sync.Map // the IDs of nodes that have not joined yet, or were removed
-	impaired sync.Map // by ID, the nodes with a failing disk in this timed episode; the value says whether one may exit
+	// absent holds the IDs of the nodes that have not joined yet, or were removed. impaired holds, by ID, the
+	// nodes that have had a failing disk in this timed episode. Those need not stop cleanly, and if the value
+	// is true, they may also exit by themselves.
+	absent   sync.Map
+	impaired sync.Map
 }
 
 // options returns the cluster that the plan needs.
@@ -57,6 +60,7 @@ func (c *cluster) options(p plan.Plan) harness.Options {
 			"metadata.log.max.record.bytes.between.snapshots": "32768",
 		})
 	}
+	// A static quorum has three nodes, so a larger or changing cluster is formed by joins.
 	if !c.kafka && (o.Nodes > 3 || needs(p, func(k kind) bool { return k.joined })) {
 		o.Joined, o.Proxied = true, needs(p, func(k kind) bool { return k.Links != plan.NoLinks })
 	}

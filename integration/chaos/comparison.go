@@ -164,6 +164,7 @@ func playComparison(ctx context.Context, j *job, again, file string) audit.Verdi
 		if r.Verdict == audit.Inconclusive {
 			run.reason = r.Checks[0].ID + " is inconclusive: " + audit.Printable(r.Checks[0].Note)
 		}
+		// Measures are comparable only if every planned fault was injected.
 		if gotAllFaults := len(r.Skipped) == len(j.skipped) && len(r.Events) >= j.faults(); gotAllFaults {
 			run.Measures = r.Measures
 		}

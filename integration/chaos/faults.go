@@ -13,7 +13,9 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/internal/audit"
 )
 
-// injector implements the begin and end actions of each kind of fault.
+// injector implements the begin and end actions of each kind of fault, to which kinds.go assigns them.
+// chaos.inject calls them on the goroutine of a step, which holds the step's claims (overlap.go). The actions
+// of different steps may run at once.
 type injector struct {
 	*cluster
 	corrupter audit.Corrupter

@@ -7,6 +7,10 @@ import (
 	"time"
 )
 
+// A strict plan normally holds a long fault until the clients have made progress. Soon after the fault
+// "full-two", the faulty node may be the only one with all records, and its partitions rightly wait for it.
+// chaos.inject then does not hold the fault.
+
 // catchUpAfterFull is how long followers may need to rejoin their ISRs after space is freed.
 const catchUpAfterFull = 30 * time.Second
 

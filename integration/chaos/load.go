@@ -137,6 +137,7 @@ func applyFlags(p *plan.Plan) {
 		return
 	}
 	name := cmp.Or(*produces, *topic, "input")
+	// If no flag names a topic, the application gets the plan's first one.
 	i := slices.IndexFunc(p.Topics, func(t plan.Topic) bool { return t.Name == name || *topic+*produces == "" })
 	if i < 0 && name != plan.None {
 		i, p.Topics = len(p.Topics), append(p.Topics, plan.Topic{Name: name})
@@ -222,6 +223,7 @@ func (b backend) fit(p plan.Plan) (*job, error) {
 		j.Strict, j.Limits = false, plan.Limits{}
 		j.skipped = append(j.skipped, "strict: it would make the faults last longer on some systems")
 	}
+	// A history of the simulator has shapes in place of topics. Each becomes a topic that the run feeds.
 	for i, s := range c.Shapes {
 		j.Workload.NoMoves, j.Workload.Rate = true, cmp.Or(j.Workload.Rate, simulatedRate)
 		j.Topics = append(j.Topics, plan.Topic{

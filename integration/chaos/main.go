@@ -9,6 +9,22 @@
 //
 // Each step has a goroutine, and claims the process, disk or clock that it changes. A seed reproduces
 // the plan, but not the timing of the cluster.
+//
+// The files share these terms:
+//   - An event is a fault or an operation in a plan, and kinds.go says how each kind is injected. An episode is
+//     a group of events, after which the cluster must recover. Its events run either in turn (Event.After) or
+//     timed (Event.At), and only timed ones overlap. A step is an event on one resolved target. The type event
+//     (watch.go) is the record of a step that has run.
+//   - The workload is the clients of `barnabas verify`. An application is a user's program, and an instance is
+//     one of its processes.
+//   - A strict plan also checks the expected effects of each fault (expect.go), and holds a long fault: it
+//     prolongs the fault until the clients have made progress.
+//   - A backend is the system under test: this build, another barnabas or Apache Kafka. The earlier build is
+//     the commit from which the fault "upgrade" starts (harness.Earlier).
+//   - Disk faults are simulated by hooks in the broker, unless the run has real disks (realdisks.go).
+//   - A check is a row of the report, and a finding is one violation of it. A failure whose text begins with an
+//     ID, as in "C13: ", belongs to that check. The checks of an application have IDs such as "NAME/lost".
+//   - A lane is the line of one node or instance in the report's timeline.
 package main
 
 import (

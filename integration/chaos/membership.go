@@ -40,6 +40,7 @@ func (x *injector) join(s step) {
 
 func (x *injector) balance(step) { x.operate("", "balance", "--yes", "-b", x.bootstrap()) }
 
+// drain moves all replicas off a node, and stops it once no other fault holds its process.
 func (x *injector) drain(s step) {
 	x.operate("stop it", "remove", fmt.Sprint(s.node), "--yes", "-b", x.bootstrap())
 	defer x.awaitProcess(s.node)()

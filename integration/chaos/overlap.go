@@ -63,6 +63,7 @@ func (x *injector) awaitProcess(node int) (release func()) {
 	return x.claims.await(math.MaxInt64, processOf(node))
 }
 
+// claimsOf returns the resources that a step needs for itself from its beginning to its end.
 func (x *injector) claimsOf(s step) (wanted []claim) {
 	k, nodes := kinds[s.Kind], x.targets(s)
 	switch {

@@ -30,6 +30,8 @@ func (x *injector) dropLargePackets(s step) {
 	go func() { _ = x.commitLargeEntry() }() // times out if the node is the Raft leader; the failover is being timed
 }
 
+// commitLargeEntry commits offsets with enough metadata to exceed plan.LargestPacket in one entry of the Raft
+// log.
 func (c *cluster) commitLargeEntry() error {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()

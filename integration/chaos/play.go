@@ -40,6 +40,7 @@ func (c *chaos) play(ctx context.Context) {
 	c.cluster.AwaitServing()
 }
 
+// playInTurn begins each event Event.After after the previous one has ended.
 func (c *chaos) playInTurn(ctx context.Context, episode []plan.Event) {
 	for _, e := range episode {
 		if c.t.Failed() || !clock.Sleep(ctx, time.Duration(*e.After)) {
@@ -186,6 +187,8 @@ func (c *chaos) inject(ctx context.Context, s step) {
 	if c.Limits.Failover > 0 && s.instance == nil {
 		c.timeFailOver(ctx, s, begun)
 	}
+	// After its planned time, a held fault lasts until the clients progress, unless they rightly wait for this
+	// node.
 	if clock.Sleep(ctx, s.lasts-time.Since(begun)) && s.held && !c.reportsSafeWait(s, begun) {
 		reason = "held for " + c.awaitProgressUnderFault(ctx, s, begun, before)
 	}
@@ -208,6 +211,8 @@ func (c *chaos) allowEffects(s step) {
 	if k.Effect == plan.Reject && c.load != nil {
 		c.load.AllowStaleOffsets(staleWindow)
 	}
+	// In a timed episode, another event may stop the node or look for exits while its disk is failing. Only a
+	// fault of the first log directory, or of all, permits an exit.
 	if s.After == nil && (k.MayExit || strings.HasPrefix(s.Injection(), "disk=hung")) {
 		for _, n := range c.cluster.targets(s) {
 			c.cluster.impaired.Store(n.ID, k.MayExit && s.Dir <= 1 || c.cluster.mayExit(n))

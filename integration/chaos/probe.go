@@ -45,6 +45,7 @@ func probePartitions(ctx context.Context, broker *kgo.Broker, topics []string, l
 	for _, t := range metadata.Topics {
 		reads, writes := kmsg.ListOffsetsRequestTopic{Topic: *t.Topic}, kmsg.ProduceRequestTopic{Topic: *t.Topic, TopicID: t.TopicID}
 		for _, p := range t.Partitions {
+			// Enter the partition in the ledger now, so that it counts as failing if no response follows.
 			note(*t.Topic, p.Partition, false)
 			if *t.Topic == canaryTopic {
 				writes.Partitions = append(writes.Partitions, kmsg.ProduceRequestTopicPartition{Partition: p.Partition, Records: canaryBatch()})

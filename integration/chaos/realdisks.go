@@ -20,6 +20,11 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool/disktime"
 )
 
+// With DISK, each node runs the ordinary binary on a real file system, whose block device (package realdisk)
+// can lose power and reject writes. The witness (witness.go) is a producer whose records must be on every
+// node's disk once they are acknowledged. Its data contains markers, by which a write error selects the write
+// that it hits.
+
 // The faults that work on real disks. Most others need hooks that the ordinary binary lacks, or
 // destroy a replica on purpose, which C18 would report.
 const (
@@ -108,6 +113,7 @@ func (x *diskInjector) cutPower(nodes []*harness.Node) {
 	if x.timed && slices.ContainsFunc(nodes, usesWriteCache) {
 		x.cachedCuts++
 	}
+	// Half of the cuts race with a large record, which bypasses the commit journal.
 	if x.random.IntN(2) == 0 {
 		x.witness.produce(largeMarker, largeRecord)
 	}

@@ -107,6 +107,7 @@ func (c *chaos) nodeWith(ctx context.Context, target plan.Target) int {
 		return 0
 	}
 	for _, p := range m.Topics[0].Partitions {
+		// The role is leader or follower. The ISR comes first, so that an in-sync follower is preferred.
 		for _, node := range slices.Concat(p.ISR, p.Replicas) {
 			if int(p.Partition) == target.Number && (node == p.Leader) == (target.Role == plan.Leader) {
 				return int(node)

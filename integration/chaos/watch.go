@@ -17,6 +17,8 @@ import (
 )
 
 // watcher records the timeline of a run and displays its live status.
+// mu guards the fields that follow it. named is indexed by node ID minus 1, and holds the results of
+// cluster.leaderAt.
 type watcher struct {
 	cluster *cluster
 	numbers func() verify.Numbers

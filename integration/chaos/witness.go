@@ -118,6 +118,7 @@ func (w *witness) checkReplicas(dirOf func(partition int32) string) error {
 	return nil
 }
 
+// checkReplica checks one partition. An offset that was acknowledged for two keys always counts as missing.
 func (w *witness) checkReplica(fsys vfs.FS, partition int32, dir string) error {
 	w.mu.Lock()
 	missing := maps.Clone(w.acked[partition])
