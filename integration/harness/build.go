@@ -65,6 +65,8 @@ func StruckBinary(t testing.TB) string {
 	return variant(t, "barnabas-chaos", "-tags", "chaos")
 }
 
+// variant returns the path of a barnabas binary. It prefers $BARNABAS_BIN, then a downloaded binary of that
+// name, and otherwise builds this tree with the flags.
 func variant(t testing.TB, name string, flags ...string) string {
 	t.Helper()
 	if bin := os.Getenv("BARNABAS_BIN"); bin != "" {

@@ -5,6 +5,9 @@
 // be partitioned and delayed. Producer and CommittedReader generate and record load. Everything that
 // the harness starts ends with its test.
 //
+// A world (integration/internal/virtual) holds the virtual machines and the network of one test, inside a
+// testing/synctest bubble. An end of a link is a node, or "client" for all Kafka clients.
+//
 // To strike a node is to inject a disk, clock or network fault into it (Node.Strike). A struck
 // cluster is one that has fault injection enabled (Options.Struck).
 //
@@ -134,6 +137,7 @@ func Prepare(t testing.TB, o Options) *Cluster {
 		return prepareKafka111(t, o)
 	}
 	c := &Cluster{Dir: testtool.Folder(t)}
+	// directories holds each node's directory ID, and peers the address at which the other nodes reach it.
 	var directories, peers []string
 	for id := 1; id <= o.Nodes; id++ {
 		c.Nodes = append(c.Nodes, &Node{ID: id, Name: fmt.Sprint(id), t: t, cluster: c, dir: filepath.Join(c.Dir, fmt.Sprint(id))})
@@ -160,6 +164,7 @@ func Prepare(t testing.TB, o Options) *Cluster {
 			"cluster.listener": at.cluster, "cluster.advertised.listener": at.advertisedCluster,
 		}
 		switch {
+		// The quorum is static: every node is configured with all voters.
 		case !o.Joined:
 			maps.Copy(properties, map[string]string{"barnabas.cluster.id": clusterID, "barnabas.directory.id": directories[i],
 				"barnabas.voters": voters(directories, peers), "barnabas.cluster.secret": "secret of " + clusterID})

@@ -51,6 +51,7 @@ func ReadCommitted(t testing.TB, brokers []string, topic, name string) *Committe
 	return r
 }
 
+// take records the result of one poll. Errors that are not retriable are kept for Await and AwaitEnd to report.
 func (r *CommittedReader) take(fetches kgo.Fetches) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -272,6 +272,7 @@ func ReadAll(t testing.TB, brokers []string, topic, name string) []check.Record 
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
 	defer cancel()
 	starts, ends := bounds(t, brokers, topic)
+	// left holds the end offset of each partition that has yet to be read to its end.
 	offsets, left := map[int32]kgo.Offset{}, map[int32]int64{}
 	for p, end := range ends {
 		if starts[p] < end {
@@ -304,6 +305,7 @@ func ReadAll(t testing.TB, brokers []string, topic, name string) []check.Record 
 	return all
 }
 
+// bounds returns the start and end offsets of a topic by partition.
 func bounds(t testing.TB, brokers []string, topic string) (starts, ends map[int32]int64) {
 	t.Helper()
 	starts, ends = map[int32]int64{}, map[int32]int64{}

@@ -29,6 +29,7 @@ func (n *Node) Init() {
 	if err = errors.Join(err, json.Unmarshal(body, &begun)); err != nil || resp.StatusCode != http.StatusOK {
 		n.t.Fatalf("cluster init on node %d: %s %v", n.ID, body, err)
 	}
+	// A broker that reports itself ready must already accept Kafka connections.
 	if begun.Unready == "" && n.keys["process.roles"] != "controller" {
 		conn, err := Dial(context.Background(), "tcp", n.Kafka)
 		if err != nil {

@@ -70,6 +70,8 @@ func choosePorts(t testing.TB, first, n int) int {
 	return first
 }
 
+// link starts a proxy in front of a node's listener at target, and returns the proxy's address. identify names
+// the end from which a connection comes.
 func (c *Cluster) link(t testing.TB, kind, name, target string, identify proxy.Identify) string {
 	t.Helper()
 	addr, err := c.Net.Add(kind, name, target, identify)
@@ -116,6 +118,7 @@ func (h *processHost) exited() {
 	}
 }
 
+// faultFile returns the path of the file from which a binary with fault injection reads its faults.
 func (h *processHost) faultFile() string { return filepath.Join(h.node.dir, "orders") }
 
 func (h *processHost) inject(faults string) error {

@@ -36,6 +36,8 @@ var idleJVMs struct {
 	all []*toolJVM
 }
 
+// runInSharedJVM runs a tool and returns its standard output. The JVM is reused afterwards, even if the tool
+// has failed, unless ctx has ended or the exchange with the JVM broke off.
 func runInSharedJVM(ctx context.Context, t testing.TB, lib testtool.Tool, class string, args []string) (string, error) {
 	t.Helper()
 	jvm, command := takeJVM(t, lib), append([]string{class}, args...)

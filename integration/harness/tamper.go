@@ -27,6 +27,8 @@ func AlterRecordIn(t testing.TB, fsys vfs.FS, replicaDir, text string) {
 		t.Fatalf("%s lacks %q: %v", file, text, err)
 	}
 	data[at] ^= 1
+	// Find the batch that contains the byte. A batch begins with its base offset (8 bytes) and the length of
+	// the rest (4). Its CRC is at byte 17, and covers everything from byte 21 on.
 	var start, end int
 	for end <= at {
 		start, end = end, end+12+int(binary.BigEndian.Uint32(data[end+8:]))

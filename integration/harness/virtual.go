@@ -123,6 +123,7 @@ func (h virtualHost) start(logFile string) (process, error) {
 	flags := pflag.NewFlagSet("server", pflag.ContinueOnError)
 	configload.AddFlags(flags)
 	cfg, err := configload.Sources{File: h.node.Config, Flags: flags}.Load()
+	// An invalid configuration is passed on, so that the node fails as a real process would.
 	return h.Start(cfg, err, log), nil
 }
 
