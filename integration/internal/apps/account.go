@@ -57,8 +57,11 @@ type position struct {
 	longestWait time.Duration
 }
 
-// account compares an application's topic with its output. Each input of a consumer is early, processed,
-// lost or behind.
+// account compares an application's topic with its output. Each input of a consumer is in one of four states:
+//   - processed: the output names it;
+//   - early: it was stored during the baseline, below the first offset that the consumer processed;
+//   - lost: it is neither, although the consumer has processed or committed a later offset of its partition;
+//   - behind: the consumer has not reached it yet.
 type account struct {
 	inputs  []input
 	outputs []output
@@ -103,6 +106,8 @@ func reconcile(inputs []input, outputs []output, committed map[partition]int64, 
 			continue
 		}
 		seen[out.id]++
+		// The nth mention of an identity stands for the nth input that has it, so only a surplus is a
+		// repetition.
 		if seen[out.id] > len(same) {
 			a.repeated = append(a.repeated, finding(out.at, "%.80q (%s) appeared again in %s%s",
 				out.id, same[0].Place, out.source, out.shown()))

@@ -5,6 +5,15 @@
 // ZooKeeper protocols. Each records under its own lock; the functions of account.go, review.go and
 // offsets.go then evaluate those records without any I/O.
 //
+// The files share these terms:
+//   - An application is a consumer, which reads a feed's topic, or a producer, which writes to one.
+//   - A record's identity is the text by which it is recognized both in a topic and in output (matcher.go).
+//   - An input is a record of the topic. An output is a mention of an identity by the application: in a printed
+//     line, in a record that it copied to another topic, or in the listing of its stored results.
+//   - An account matches the inputs with the outputs. The review then decides which of its losses are certain,
+//     and a sheet holds the resulting checks of one application.
+//   - A word in backticks, such as `lines`, is a key of plan.App or the name of a check.
+//
 // A run has three phases: a baseline without faults (baseline.go), the faults (progress.go and
 // workers.go), and the final accounting (Finish). One goroutine calls Start, AwaitBaseline and Finish.
 // The other methods and the instances are safe for concurrent use.

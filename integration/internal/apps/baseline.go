@@ -71,7 +71,8 @@ func (r *Run) await(ctx context.Context, a *app, done func(account) bool) accoun
 	}
 }
 
-// baselineOf returns why an application's records cannot be accounted for, or "".
+// baselineOf returns why an application's records cannot be accounted for, or "". It waits in turn for the
+// first output, for a consumer's group to form and commit, and for the gaps in the output to close.
 func (r *Run) baselineOf(ctx context.Context, a *app) (problem string) {
 	if a.ledger == nil {
 		return "it has no topic. Set `produces: NAME` for a producer, or `allow: [lost]` to run without this check"

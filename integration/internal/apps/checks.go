@@ -68,6 +68,7 @@ func (s *sheet) ran(id string) bool { return s.check(id).Note == "" }
 
 func (s *sheet) count(id string) int { return len(s.check(id).Findings) }
 
+// set records that a check has run. Its findings fail the run only if the check is required.
 func (s *sheet) set(id string, findings []audit.Finding) {
 	c := s.check(id)
 	c.Findings, c.Note = findings, ""
@@ -81,6 +82,7 @@ func (s *sheet) set(id string, findings []audit.Finding) {
 	}
 }
 
+// skip records that checks could not run, and discards their findings. A required one is then inconclusive.
 func (s *sheet) skip(why string, ids ...string) {
 	for _, id := range ids {
 		c := s.check(id)
@@ -95,6 +97,8 @@ func (s *sheet) skip(why string, ids ...string) {
 	}
 }
 
+// evaluate runs the checks of an application. All begin as skipped, and a later set or skip replaces an earlier
+// one.
 func (r *Run) evaluate(a *app) *sheet {
 	s := &sheet{app: a, checks: NotRun(a.App, "")}
 	s.skip("it consumes no topic", plan.AppChecks...)
@@ -160,6 +164,7 @@ func (s *sheet) evaluateProgress() {
 	case short == nil:
 	case short.idleInstances() > 0 || !s.requires("behind"):
 		found = append(found, short.Finding)
+	// The group has fewer members, but every instance may still work. That alone is inconclusive.
 	case len(found) == 0:
 		s.skip(short.What+", or set `allow: [behind]` if it closes consumers on purpose", "behind")
 		return

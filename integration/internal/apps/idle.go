@@ -79,6 +79,7 @@ func (h workHistory) idlePeriods() (periods []Idle) {
 			continue
 		}
 		s.Evident = s.From.Add(tolerated)
+		// After a kill, a stop or a freeze, the silence is evident at once.
 		for _, at := range h.interruptions {
 			if at.After(s.From.Add(-drainTime)) && at.Before(s.Evident) {
 				s.Evident = at

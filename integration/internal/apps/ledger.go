@@ -31,6 +31,8 @@ type ledger struct {
 	printed  bool           // it reads printed lines, not a topic or a listing
 	producer bool
 
+	// mu guards the fields below. streams holds, by stream, the successes in the lines that `lines` selects,
+	// and seen holds their identities.
 	mu          sync.Mutex
 	added       int // lines
 	streams     map[string][]output

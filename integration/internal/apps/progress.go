@@ -26,6 +26,8 @@ func (r *Run) isObservable(a *app) bool {
 	return a.unchecked == "" || a.feed != nil && r.isActive(a) && r.groupProblem(a) == ""
 }
 
+// requireProgress waits for the progress of the application as a whole, and records a stall after its timeout.
+// until names what ends the wait, for the text of the finding.
 func (r *Run) requireProgress(ctx context.Context, a *app, since time.Time, until string) (progressed bool) {
 	before := r.await(ctx, a, func(account) bool { return true })
 	var stalled []string

@@ -105,6 +105,7 @@ func (v *reviewer) retracted() map[string]bool {
 		sameStream := failure.stream == success.stream
 		gap := failure.at.Sub(success.at)
 		switch {
+		// The failure came first, so the success was a retry.
 		case (sameStream && failure.number < success.number) || gap < -usualSkew:
 			retried++
 		case sameStream || gap > maxSkew:
