@@ -136,6 +136,8 @@ func (p *Process) Stop(limit time.Duration) error {
 // Alive reports whether the process has not ended.
 func (p *Process) Alive() bool { return !p.dead.Load() }
 
+// beforeDiskOperation runs before each file operation of the node. It blocks a frozen process, and applies the
+// delays and faults of a virtual disk. A dead process may still use its old disks, but not the real files.
 func (p *Process) beforeDiskOperation(op vfs.Op) (err error) {
 	m, onDisk := p.machine, mountPoint(p.files.dirs, op.Name) != ""
 	p.sockets.AwaitThaw()
@@ -179,6 +181,7 @@ func (p *Process) diskUsage(path string) (total, usable int64) {
 	return diskSize, diskSize * 3 / 4
 }
 
+// output is the node's log. It drops what a dead process writes.
 type output struct{ *Process }
 
 func (o output) Write(line []byte) (int, error) {
@@ -205,6 +208,7 @@ func (p *Process) Boot() time.Duration {
 	return now + time.Duration(float64(now)*p.machine.Drift)
 }
 
+// firewall is the node's network. It refuses connections to the addresses that an injected fault rejects.
 type firewall struct{ *Process }
 
 func (f firewall) Listen(addr string) (net.Listener, error) { return f.sockets.Listen(addr) }

@@ -60,6 +60,8 @@ func cpuTime() time.Duration {
 	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
+// holdsClock reports whether a stack is that of a goroutine that keeps virtual time from advancing: it is in
+// the bubble, and not durably blocked.
 func holdsClock(goroutine string) bool {
 	head, _, _ := strings.Cut(goroutine, "\n")
 	return strings.Contains(head, "synctest bubble") && !strings.Contains(head, "(durable)")

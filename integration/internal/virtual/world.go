@@ -3,6 +3,9 @@
 // waiting is almost free and a busy machine cannot trip a timeout. Tests use it through package
 // harness.
 //
+// A World holds the network and the Machines of one test. A Machine keeps its disks and injected faults across
+// restarts, and a Process is one run of a node on it.
+//
 // A process has at most one World at a time.
 package virtual
 
