@@ -71,6 +71,8 @@ func (d *drive) write(data []byte, at int64) error {
 	return nil
 }
 
+// flush writes the cache to the medium. After holdFlushes it first waits for powerOff, so that the caller
+// cannot learn of a successful sync while the processes are being killed.
 func (d *drive) flush() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
