@@ -19,6 +19,7 @@ import (
 const OutageLimit = 30 * time.Second
 
 // HealthLedger compares what clients can do with what the nodes report.
+// A node's health is green if it reports no problem (IsGreen), and otherwise red.
 type HealthLedger struct {
 	limit time.Duration
 
@@ -51,7 +52,8 @@ func (l *HealthLedger) Reported(green bool, now time.Time) error {
 		l.red = now
 		return nil
 	}
-	if !l.red.Before(l.green) || now.Sub(l.green) > l.limit/3 { // a gap: no node was responding
+	// The green period starts over after a red response, or after a gap in which no node responded.
+	if !l.red.Before(l.green) || now.Sub(l.green) > l.limit/3 {
 		l.greenSince = now
 	}
 	l.green = now

@@ -17,6 +17,8 @@ import (
 // CompareMetadata (C12) stops the nodes. It checks that their metadata logs match up to the lowest applied
 // index, and yield the same state.
 func CompareMetadata(nodes []*harness.Node) error {
+	// all becomes the highest index that every node has applied. Later entries may be uncommitted, and may
+	// differ.
 	all := uint64(math.MaxUint64)
 	for _, n := range nodes {
 		resp, err := harness.HTTP.Get("http://" + n.Admin + "/v1/status")
