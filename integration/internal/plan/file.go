@@ -77,6 +77,7 @@ func (p *Plan) expand() {
 	once := p.Events
 	for round := 1; round < p.Repeat; round++ {
 		for _, e := range once {
+			// A single episode of events in turn (Event.After) only grows longer.
 			if last := once[len(once)-1]; last.After == nil || last.Episode > 0 {
 				e.Episode += round * (last.Episode + 1)
 			}
@@ -90,6 +91,7 @@ func (p *Plan) expand() {
 func (m *Mistakes) decode(n *yaml.Node, v reflect.Value, path, name string) {
 	m.values++
 	if m.values > maxValues {
+		// Only the first value beyond the limit is reported.
 		m.Require(m.values > maxValues+1, "", "the plan has more than %d values with its aliases expanded: shorten it", maxValues)
 		return
 	}
