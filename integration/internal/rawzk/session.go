@@ -19,6 +19,8 @@ type Session struct {
 	dial    func(addr string) (net.Conn, error)
 	timeout time.Duration // session timeout
 
+	// mu guards the fields below. waiting holds the requests without a reply, by xid. expired is set when a
+	// server reports the session's expiry, and ended by Abandon; after either, the Session does not reconnect.
 	mu       sync.Mutex
 	conn     net.Conn // nil while disconnected
 	xid      int32
@@ -132,6 +134,7 @@ func (z *Session) attach(conn net.Conn) error {
 	_ = conn.SetDeadline(time.Time{})
 	z.mu.Lock()
 	defer z.mu.Unlock()
+	// A timeout of 0 is how ZooKeeper reports an expired session.
 	if resp.TimeoutMs == 0 || z.ended {
 		z.expired = !z.ended
 		return ErrExpired
@@ -182,6 +185,7 @@ func (z *Session) read(conn net.Conn) {
 	}
 }
 
+// lose fails the pending requests after the connection has ended.
 func (z *Session) lose() {
 	z.mu.Lock()
 	defer z.mu.Unlock()
