@@ -32,6 +32,7 @@ func ClusterPeer(names map[string]string) Identify {
 		if _, err := io.ReadFull(r, head[:]); err != nil {
 			return "", err
 		}
+		// A TLS handshake record begins with this byte.
 		if head[0] == 22 {
 			return named(serverName(io.MultiReader(bytes.NewReader(head[:]), r)))
 		}

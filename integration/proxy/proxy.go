@@ -43,7 +43,7 @@ type rule struct {
 	mtu   int // 0 is unlimited
 }
 
-// port is the listener in front of one destination.
+// port is the listener in front of one destination. Network.mu guards its mutable fields.
 type port struct {
 	name, addr, target string
 	identify           Identify

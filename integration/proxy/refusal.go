@@ -30,6 +30,8 @@ func (n *Network) refuseLikeTarget(p *port) {
 	})
 }
 
+// reopen listens again if the target accepts connections. It also reports done if there is nothing left to wait
+// for: the network is closed, or Down or Up has been called meanwhile.
 func (n *Network) reopen(p *port) (done bool) {
 	probe, err := net.DialTimeout("tcp", p.target, time.Second)
 	if err == nil {
