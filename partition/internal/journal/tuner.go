@@ -17,6 +17,18 @@ import (
 // Its terms come from two other files. device.go estimates the disk's latency, and calls a disk slow or seeking
 // by that. backpressure.go defines the lag of a checkpoint (how far it is behind), the strain and urgency that
 // follow from it, and the ration (the bytes that may be appended until the checkpoint's next step has ended).
+//
+//   - Lag is the fraction of Sizes.Limit by which the active file is fuller than the checkpoint's progress warrants.
+//   - Strain rises from 0 to 1 as the lag rises from 0 to restlessLag. It shortens rests and delays readers.
+//   - Urgency is a factor from 1 to maxUrgency, which grows with the lag beyond restlessLag.
+//
+// Sizes.Due is the size of the active file, in bytes, at which a checkpoint begins. Sizes.Limit is the size by which
+// the previous checkpoint must have ended. Sizes.Ample means that the disk has far more free space than the write
+// cache could need.
+//
+// Journal.Pace delays the appends of producers, but not those of followers. Three counters of bytes decide who
+// waits. ration.appended counts all admitted appends, and ration.produced those that pass Pace; both restart with
+// each ration. tuner.produced also counts those that pass Pace, but restarts with each frame.
 
 // advisor is the part of the tuner that routes an append. Tests replace it with arbitrary answers.
 type advisor interface {
@@ -120,11 +132,13 @@ func (t *tuner) yieldAfterRead(took time.Duration) {
 func (t *tuner) checkpointIsDueLocked(end int64) bool { return end >= t.sizes.Due }
 
 // zerosAheadLocked is the step in which a journal file grows. It bounds the delay that growth adds to a commit.
+// The cap of an eighth of Due keeps a small file from growing far beyond its usual size in one step.
 func (t *tuner) zerosAheadLocked() int {
 	return max(min(t.device.stepBytes(), int(t.sizes.Due/8)), len(zeros))
 }
 
 // enlargedLocked reports whether a file has grown well beyond its usual size while a checkpoint lasted.
+// A file passes Due before it is switched, so only an excess of more than half of Due counts.
 func (t *tuner) enlargedLocked() bool { return t.longest > t.sizes.Due*3/2 }
 
 // hasBacklogLocked reports whether writing all journaled records at once would look like a stalled disk.
@@ -206,7 +220,9 @@ func (t *tuner) noteStep(behind lag, fraction float64) {
 	defer t.mu.Unlock()
 	t.lag = behind
 	t.ration = ration{since: time.Now()}
-	if t.device.slow() { // all rations together fit into the quarter beyond the limit
+	// The fractions of a checkpoint add up to at most 1, so its steps grant at most a sixth of the limit. That fits
+	// into the quarter beyond the limit that isFullLocked allows.
+	if t.device.slow() {
 		t.ration.bytes = int(fraction * float64(t.sizes.Limit) / 6)
 	}
 }
