@@ -12,7 +12,8 @@ import (
 )
 
 // producerState is what a log knows about idempotent producers and their transactions. The writer
-// lock guards it, except for unstable.
+// lock guards it, with two exceptions: unstable has its own mutex, so that fetches need not take the writer
+// lock, and noteTransactional is also called without that lock.
 //
 // Invariant: it is the result of applying the log's batches in order, less the producers that expired.
 type producerState struct {
@@ -20,6 +21,7 @@ type producerState struct {
 	// byID has the epoch, the last batches and the open transaction of each producer.
 	byID producers
 	// unstable has the transactions that hold back the last stable offset. It shares the open ones with byID.
+	// An ended transaction stays there, unsettled, until the high watermark has passed its marker.
 	unstable unstable
 	// transactional is set once the log has had a transaction. It selects the snapshot format.
 	transactional bool
@@ -27,7 +29,8 @@ type producerState struct {
 	txnIndexed bool
 }
 
-// restore replaces the state by a snapshot, which must not be shared.
+// restore replaces the state by a snapshot, which must not be shared. s.ended has the transactions that
+// were unsettled when it was taken.
 func (ps *producerState) restore(s snapshot) {
 	ps.transactional = s.transactional
 	ps.replace(s.producers, restoreUnstable(s.producers, s.ended))
@@ -36,11 +39,12 @@ func (ps *producerState) restore(s snapshot) {
 // replace adopts producers and their transactions, which must not be shared.
 func (ps *producerState) replace(byID producers, u *unstable) {
 	ps.byID = byID
-	ps.unstable.become(u)
+	ps.unstable.become(u) // in place and under its mutex, because fetches may be reading it
 }
 
-// noteTransactional sets transactional if seen is true. It never writes false, because the plan of a repair
-// calls it without the writer lock.
+// noteTransactional sets transactional if seen is true. It never writes false, because one caller lacks the
+// writer lock: Log.newStandIns replays earlier batches while PlanRewrite plans the repair of a corrupt segment.
+// That write is not synchronized with appends.
 func (ps *producerState) noteTransactional(seen bool) {
 	if seen {
 		ps.transactional = true
@@ -55,7 +59,7 @@ func (ps *producerState) setImported(transactional bool) {
 	ps.txnIndexed = transactional
 }
 
-// expire is Log.ExpireProducers.
+// expire drops the producers that were last seen before the given time, unless they have an open transaction.
 func (ps *producerState) expire(before int64) (removed int) {
 	had := len(ps.byID)
 	maps.DeleteFunc(ps.byID, func(_ int64, p *producer) bool { return p.lastSeen < before && p.open == nil })
@@ -67,7 +71,8 @@ func (ps *producerState) forget(selected func(pid int64, p *producer) bool) {
 	maps.DeleteFunc(ps.byID, func(pid int64, p *producer) bool { return p.open == nil && selected(pid, p) })
 }
 
-// trim is Log.TrimProducers.
+// trim evicts the longest idle producers until keep are left. It spares those with an open transaction, and
+// those that have written several batches and were seen at or after activeSince.
 func (ps *producerState) trim(keep int, activeSince int64) (evicted int) {
 	had := len(ps.byID)
 	ps.byID = ps.byID.trim(keep, activeSince)
@@ -106,6 +111,7 @@ func (ps *producerState) note(a *active, b record.Batch, now int64) {
 func (ps *producerState) validateAfterAbort(
 	v *view, b record.Batch, old *producerBatch, wrong error,
 ) (*producerBatch, error) {
+	// The producer exists, because validate finds neither a duplicate nor a sequence error for an unknown one.
 	p := ps.byID[b.ProducerID()]
 	if !b.IsTransactional() || b.ProducerEpoch() != p.epoch {
 		return old, wrong
