@@ -20,6 +20,9 @@ import (
 //
 // The exporter is the child process that writes the node's data in Kafka's formats (exporter.go). The rollback's
 // interlock is a directory that keeps the node from starting (Gate.RollbackInterlock).
+// Gate.RollingBack reports whether it is set. A supervisor is whatever starts and restarts a server: its systemd
+// unit, or the program behind the operator's Commands. A step, such as StepSwap, is a run of
+// `migrate rollback --step` in a child process.
 //
 // Invariants:
 //   - The node is stopped only behind the rollback's interlock, which only an abort or the end of a commit clears.
@@ -58,11 +61,13 @@ func (h *host) beginExport(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	// The exporter's first value is an empty object, which means that it has caught up.
 	return h.exporter.receive(ctx, new(struct{}))
 }
 
 // watchExporter fails if the exporter ends while the host waits for the others.
 func (h *host) watchExporter(ctx context.Context) error {
+	// The exporter writes nothing more before the pause, so this waits only for its exit or the end of ctx.
 	err := h.exporter.receive(ctx, new(struct{}))
 	if ctx.Err() != nil {
 		return nil
@@ -236,6 +241,7 @@ func (h *host) awaitOldServers(ctx context.Context) error {
 	if err == nil && h.ZooKeeper != nil {
 		err = h.ZooKeeper.ensureServing(ctx, h.journal)
 	}
+	// For clients, the pause ends when Kafka first responds (servesSince), or ZooKeeper on a host without Kafka.
 	h.resumedAt = cmp.Or(h.Kafka, h.ZooKeeper).servesSince
 	return err
 }
@@ -272,6 +278,7 @@ func (h *host) startKafka(ctx context.Context) error {
 		elected <- time.Now()
 	}()
 	err = h.Kafka.ensureServing(ctx, h.journal)
+	// onlyRuns means that only secured ports have responded, so it is unknown whether Kafka serves.
 	if err != nil || !h.Kafka.onlyRuns { // a broker that lists brokers has a controller
 		return err
 	}
@@ -299,6 +306,17 @@ func (h *host) tryStep(ctx context.Context, name, remedy string) {
 }
 
 // stayOnBarnabas carries out an abort: it discards the export, and starts the node again if the rollback has stopped it.
+//
+// An abort can follow a failure or a crash at any point, also within an earlier abort. It finds one of these states:
+//
+//   - The pause has not begun (s.Paused is false). The rollback has not touched the node.
+//   - The pause has begun, but stoppingFile is absent. Either the stop was not reached, or the pause found no
+//     process and may have stopped only the supervisor. The node is started unless it was already down when
+//     the attempt began, which is what h.NodeStopped records.
+//   - stoppingFile names the node's process (wasStopped), and the interlock is set. The stop may be incomplete,
+//     so it is finished before the node is started.
+//   - stoppingFile exists, but the interlock is gone. An earlier abort has passed the stop, and the node may
+//     be running again.
 func (h *host) stayOnBarnabas(ctx context.Context, s State) error {
 	const remedy = "the node deletes the export when it starts"
 	h.stopExporter()
@@ -315,7 +333,7 @@ func (h *host) stayOnBarnabas(ctx context.Context, s State) error {
 		return err
 	}
 	if h.Gate.RollingBack() { // the node would copy each active segment that is still linked
-		h.tryStep(ctx, StepUnlink, remedy)
+		h.tryStep(ctx, StepUnlink, remedy) // removes the export's hard links
 	}
 	err = remove(h.Gate.RollbackInterlock())
 	if err != nil {
@@ -335,7 +353,7 @@ func (h *host) stayOnBarnabas(ctx context.Context, s State) error {
 		h.log.Print("warning: ", err)
 	}
 	if s.Members != nil { // Joining has ended, so an export may have begun
-		h.tryStep(ctx, StepRelease, remedy)
+		h.tryStep(ctx, StepRelease, remedy) // deletes what the attempt has left
 	}
 	return nil
 }
