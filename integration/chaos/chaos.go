@@ -23,9 +23,17 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
+// This file has the course of one run. IDs such as "C1" name the checks of the report, which checks.go lists.
+//
+// The cluster's fields say what is under test. kafka means Apache Kafka, and release names another version or
+// binary of barnabas. earlier means that the cluster was bootstrapped with harness.Earlier. compared marks each
+// system of a comparison, this build included: it runs its ordinary binary, and gets only the faults that all
+// systems support.
+
 // chaos is one run of a plan against a cluster under load.
 type chaos struct {
-	job
+	job // the plan (Config, Events, Apps, Topics, Workload, Seed, Strict), its file and the skipped parts
+
 	t                standaloneT
 	cluster          cluster
 	screen           *verify.Screen
@@ -42,7 +50,7 @@ type chaos struct {
 
 	// Only events that run one at a time use these.
 	previous      int       // the node of the last event
-	twoDisksFreed time.Time // when the last full-two fault ended
+	twoDisksFreed time.Time // when the last "full-two" fault, which fills all disks but the target's, ended
 
 	verdict   verify.Verdict
 	appResult apps.Result
@@ -76,6 +84,7 @@ func (c *chaos) execute(ctx context.Context) {
 	defer end()
 	c.injector = &injector{cluster: &c.cluster, topics: c.startClients(life), upgraded: map[int]bool{},
 		corrupter: audit.Corrupter{T: &c.t, FS: vfs.OS(), Random: rand.New(rand.NewPCG(c.Seed, 1)), Say: c.screen.Say, Root: c.cluster.Dir}}
+	// The witness is an additional workload on real disks. It remembers which of its records were acknowledged.
 	stopWitness := func() {}
 	if c.cluster.disks != nil {
 		c.injector.real = &diskInjector{cluster: &c.cluster, random: rand.New(rand.NewPCG(c.Seed, 2)), screen: c.screen}
@@ -104,6 +113,7 @@ func (c *chaos) execute(ctx context.Context) {
 		c.play(ctx)
 	}
 	stopWitness()
+	// cuts counts the power cuts. Without one, C18 (each disk keeps what it acknowledged) has checked nothing.
 	if real := c.injector.real; real != nil && real.cuts > 0 {
 		real.requireCutOfWriteCache()
 		c.ran("C18")
@@ -150,6 +160,7 @@ func (c *chaos) hasWorkload() bool {
 
 // replicas returns the replication factor of the workload.
 func (c *chaos) replicas() int16 {
+	// A kind of fault is marked everywhere if it needs a replica of the workload on every node.
 	if needs(c.Plan, func(k kind) bool { return k.everywhere }) {
 		return int16(c.Config.Nodes)
 	}
@@ -158,6 +169,7 @@ func (c *chaos) replicas() int16 {
 
 // hasHandovers reports whether the workload has a ZooKeeper-based group whose members keep expiring.
 // Up to 0.2.0, blocking a former owner's fetches could stall a live consumer.
+// Kafka, a cluster that begins on an earlier version and the systems of a comparison run without that group.
 func (c *chaos) hasHandovers() bool {
 	return !c.cluster.kafka && !c.cluster.earlier && !c.cluster.compared
 }
@@ -173,6 +185,7 @@ func (c *chaos) startClients(life context.Context) (whole []string) {
 			load.Partitions = max(load.Partitions, kinds[e.Kind].partitions)
 		}
 		var err error
+		// The first context bounds the setup, and the second the clients. Neither ends with the run's context.
 		if c.load, err = verify.Start(life, life, load); err != nil {
 			c.t.Fatal(err)
 		}
@@ -205,15 +218,15 @@ func (c *chaos) finishClients(life context.Context) {
 		}
 		c.ran("C2", "C3", "C4", "C5", "C6", "C7", "C8", "C14", "C20")
 		if c.cluster.zooKeeperConnect() != "" {
-			c.ran("C9", "C10", "C11")
+			c.ran("C9", "C10", "C11") // znodes, watches and sessions
 		}
 		if c.hasHandovers() {
-			c.ran("C16")
+			c.ran("C16") // no broker withholds records
 		}
 	}
 	c.appResult = c.apps.Finish()
 	if c.load != nil || c.appResult.Acked > 0 {
-		c.ran("C1")
+		c.ran("C1") // acknowledged records are kept
 	}
 }
 
@@ -228,7 +241,7 @@ func (c *chaos) inspect() {
 		return
 	}
 	in.checkNoExits()
-	c.ran("C13", "C15")
+	c.ran("C13", "C15") // service resumes, and brokers do not crash or leak
 	// The remaining checks read files and metrics in the formats of this build.
 	if in.kafka || in.release != "" {
 		return
@@ -241,5 +254,5 @@ func (c *chaos) inspect() {
 		})
 	}
 	c.t.try("C12: ", func() { in.compareNodes(topics, ends) })
-	c.ran("C12")
+	c.ran("C12") // replicas and metadata are identical
 }
