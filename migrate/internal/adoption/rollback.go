@@ -28,6 +28,13 @@ import (
 //
 // A managed rollback takes the same phases, but its agents commit (rollback_steps.go).
 // A host whose node has no logs of its own enters restored directly, and so does Discard.
+//
+// Two phases of the migration itself also matter here. In adopted, which precedes started, the node may start but
+// does not own the imported logs yet. In finished, Kafka's files are being deleted or are gone, so a rollback is
+// refused.
+//
+// rb.record is the stored state of the host's migration. It belongs to the Site that invocation embeds and that
+// rb.files shares. Site.enter stores a new phase and updates record.Phase.
 
 // rollback is one host's part of a rollback: it checks what Kafka can take back, exports the logs and drives the
 // phases above. It stops and starts no server. rollbackRun adds the state of one attempt.
@@ -37,7 +44,7 @@ type rollback struct {
 	ZooKeeper      zkclient.Servers
 	Release        kafkameta.Release
 	Without        []id.BrokerID
-	InChroot       map[string]bool
+	InChroot       map[string]bool // by name, whether a new top-level znode goes inside Kafka's chroot
 	BytesPerSecond int64
 	Progress       func(step string, done, total int64)
 	Waiting        func(reason string)
@@ -97,6 +104,7 @@ type RollbackReport struct {
 	Next             string   `json:"next"`
 
 	// A forecast leaves these for the agent's job: the brokers' cluster ports, and the controller-only nodes.
+	// The forecast is the decision that this host's metadata would lead to (rollback_preview.go).
 	brokers        map[id.BrokerID]string
 	controllers    []id.BrokerID
 	removedServers []id.BrokerID // see rollback.removedServers
@@ -160,7 +168,8 @@ func (inv invocation) finishAdvice() string {
 	return "Afterwards, retention frees none of barnabas's files until " + inv.command("migrate finish") + " deletes them"
 }
 
-// lockRollback is lockBegun for a host that still has Kafka's files.
+// lockRollback takes the migration's lock. It fails if no migration has begun on this host, or if Finish has
+// begun to delete Kafka's files.
 func (rb *rollback) lockRollback(held *locks) error {
 	err := rb.lockBegun(held)
 	if errors.Is(err, errNotMigrated) {
@@ -187,6 +196,8 @@ func (h *Host) Rollback(ctx context.Context) (*RollbackReport, error) {
 	return h.newRollback().runManually(ctx)
 }
 
+// runManually continues from the stored phase. Its callees advance rb.record.Phase: beginSwap to exported, swap
+// through vacated, and retire to rolled-back. Each test of the phase thus sees the progress so far.
 func (rb *rollback) runManually(ctx context.Context) (*RollbackReport, error) {
 	var held locks
 	defer held.release()
@@ -280,7 +291,7 @@ func (rb *rollback) discard(confirm func(question string) error) (*RollbackRepor
 	switch {
 	case rb.mayHaveRetired(): // an earlier run has completed, or was interrupted in retire
 		return report, rb.files.retire()
-	case rb.rollingBack():
+	case rb.rollingBack(): // the brokers have committed a rollback, so the node must not run again
 		return nil, fmt.Errorf("a rollback has already updated ZooKeeper: complete it with %s",
 			rb.command("migrate rollback"))
 	}
