@@ -69,7 +69,7 @@ func vec(f HandlerFunc) VecHandlerFunc {
 }
 
 func (c *Cluster) handle(method string, h handler) {
-	if method == "" || len(method) > 255 {
+	if method == "" || len(method) > 255 { // a request has one byte for the length
 		panic(fmt.Sprintf("cluster: method name %q", method))
 	}
 	c.mu.Lock()
@@ -160,6 +160,8 @@ func (c *Cluster) call(ctx context.Context, t Target, cl class, method string, p
 		b, err := p.call(ctx, method, payload)
 		// This call keeps its error, and later ones get a new connection. Only a call that a retired
 		// connection never sent is repeated.
+		// refusesCaller means that the peer rejects this node rather than the call, perhaps for the certificate or
+		// the address of this connection. renewLocked retires the connection.
 		if err != nil && refusesCaller(err) && time.Since(p.opened) >= redialAfter {
 			c.mu.Lock()
 			c.renewLocked(p.key, p)
@@ -240,7 +242,7 @@ func (c *Cluster) peer(addr string, dir id.DirectoryID, cl class) (*peerConn, er
 	if !c.started || c.stopped {
 		return nil, ErrStopped
 	}
-	c.replaceIfSilentLocked(k)
+	c.replaceIfSilentLocked(k) // retires a control connection whose calls have had no reply for too long
 	if p := c.peers[k]; p != nil {
 		return p, nil
 	}
@@ -290,7 +292,9 @@ type peerConn struct {
 	pending map[uint64]pendingCall
 	retired bool // ends with its last call
 
-	silentSince atomic.Pointer[time.Time] // the first call after the last reply; nil if there is none
+	// silentSince is the time of the first call after the last reply, or nil. replaceIfSilentLocked (silence.go)
+	// sets it, on control connections only, and each reply clears it.
+	silentSince atomic.Pointer[time.Time]
 }
 
 // pendingCall waits for its reply.
@@ -330,7 +334,9 @@ func (c *Cluster) runPeer(k peerKey, p *peerConn, addr string) {
 	}
 	p.peer = peer
 	p.conn = newConn(c.ctx, nc, &c.cfg)
-	p.conn.sending.report = p.progress
+	p.conn.sending.report = p.progress // restarts the idle timeouts of the pending calls
+	// changeSelf sends each new identity to the established connections under c.mu. Sending the current one and
+	// closing ready under that lock ensures that the peer misses no change, and receives them in order.
 	c.mu.Lock()
 	p.conn.push(frameIdentity, 0, c.self.append(nil)) // the identity may have changed since the handshake
 	close(p.ready)
@@ -359,6 +365,7 @@ func (c *Cluster) remove(k peerKey, p *peerConn) {
 func (p *peerConn) readReplies(nc net.Conn, cl class) error {
 	replies := newReplyReader(nc, p.progress)
 	for {
+		// The argument makes the classes with large replies read them into recycled buffers, which f.arena holds.
 		f, err := replies.next(cl == classBulk || cl == classBacklog)
 		if err != nil {
 			return err
@@ -396,6 +403,11 @@ func (p *peerConn) call(ctx context.Context, method string, payload []byte) ([]b
 	call := p.next
 	p.pending[call] = pendingCall{ctx, ch}
 	p.mu.Unlock()
+	// The payload follows this header:
+	//
+	//  bytes 0-3  the timeout in milliseconds, big-endian; 0 means none
+	//  byte  4    the length of the method's name
+	//  bytes 5-   the name, of at most 255 bytes
 	var fixed [5 + 255]byte
 	if d, ok := ctx.Deadline(); ok {
 		binary.BigEndian.PutUint32(fixed[:], uint32(min(max(time.Until(d).Milliseconds(), 1), 1<<31)))
@@ -411,6 +423,7 @@ func (p *peerConn) call(ctx context.Context, method string, payload []byte) ([]b
 	}
 	select {
 	case f := <-ch:
+		// The caller's arena, if it has one, takes over the reply's buffer and recycles it on release.
 		memory.ArenaFrom(ctx).Take(&f.arena)
 		return decodeReply(f)
 	case <-ctx.Done():
@@ -421,6 +434,7 @@ func (p *peerConn) call(ctx context.Context, method string, payload []byte) ([]b
 		p.forget(call)
 		select {
 		case f := <-ch: // the reply came first
+			// No arena takes this buffer, so it stays valid and is garbage collected instead of recycled.
 			return decodeReply(f)
 		default:
 		}
