@@ -9,6 +9,20 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/setting"
 )
 
+// The parser (parse.go) has read all values before this file applies them. p.given has the text of the keys that
+// are set. p.ints has given or default values: integers, booleans as 0 or 1, and durations in nanoseconds.
+//
+// A problem is reported in one of four ways:
+//
+//   - fault rejects a value, which stops the node. For a key that an earlier version ignored, it drops the value
+//     and may act as note or refuse instead.
+//   - refuse stops a new node. An upgraded node starts, and reports the setting in Config.Unhonoured.
+//   - note records a warning.
+//   - unused notes that keys have no effect, if they are set.
+//
+// "No limit" has three encodings. A size or an age has Unlimited (-1), also in p.ints, but Settings.Retention has
+// the longest duration instead. A quota has maxInt64 in the file, as in Kafka, and 0 in Settings.
+
 const (
 	storeURLKey         = "object.storage.url"
 	storeCredentialsKey = "object.storage.credentials"
@@ -26,7 +40,7 @@ const (
 var bucketKeys = []string{storeCredentialsKey, storeAccessKey, storeSecretKey, storeEncryptionKey, storeKMSKey, storeCAKey}
 
 // formerlyIgnored are Kafka's keys that version 0.2.0 accepted with any value. Without a store, an
-// invalid value must not stop an upgraded node.
+// invalid value must not stop an upgraded node, so parser.fault then drops it with a warning.
 var formerlyIgnored = []string{setting.LocalRetentionMs.Broker, setting.LocalRetentionBytes.Broker, copyQuotaKey, fetchQuotaKey}
 
 // objectStorage reads the settings of backup and tiering.
