@@ -30,7 +30,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Assignor is partition.assignment.strategy of old consumers. A registration does not say which one it is: Learn finds out by their claims.
+// Assignor is partition.assignment.strategy of old consumers. A registration does not say which one it is:
+// Assignors.Learn (consumers.go) keeps those whose prediction matches the consumers' claims.
 type Assignor int32
 
 const (
@@ -51,6 +52,10 @@ func (s Assignor) String() string {
 
 // Assignors is a bit set of the assignors that a group's consumers may be using. It is persisted in
 // Legacy.Strategy, so values must not change: 1 and 2 are the round-robins, and 0 is unknown.
+// Range is 4. These bits are unrelated to the values of Assignor, and Only converts from one to the other.
+//
+// state.Legacy is the coordinator's stored row for a group's ZooKeeper-based members. It holds their generation:
+// the frozen copy of registrations and topics from which they compute their shares.
 type Assignors int32
 
 // AnyAssignor contains all assignors.
@@ -129,8 +134,11 @@ func (s Assignor) Share(members []Member, partitions map[string][]int32) (Shares
 	return roundRobin(s, topics, partitions)
 }
 
-// alike groups the members that share one Streams map, as MembersOf and Placeholders arrange for equal
-// subscriptions. Work per topic is then done once per group instead of once per member.
+// alike returns the sets of members that share one Streams map, as MembersOf and Placeholders arrange for equal
+// subscriptions. Work per topic is then done once per set instead of once per member. The variables named group
+// here and in threadsByTopic are such sets, not consumer groups.
+//
+// Maps are compared by address. Equal maps at different addresses form separate sets, which costs only time.
 func alike(members []Member) (groups [][]*Member) {
 	position := map[uintptr]int{}
 	for i := range members {
@@ -146,12 +154,13 @@ func alike(members []Member) (groups [][]*Member) {
 // threadsByTopic returns the threads of each subscribed topic, sorted as Java and JavaScript sort
 // strings. Topics with the same threads share one slice.
 func threadsByTopic(members []Member) map[string][]string {
-	subscribed := map[string][]byte{} // by topic: the index and stream count of each group that reads it
+	subscribed := map[string][]byte{} // by topic: the index and stream count of each set that reads it
 	for i, group := range alike(members) {
 		for topic, streams := range group[0].Streams {
 			subscribed[topic] = binary.AppendUvarint(binary.AppendUvarint(subscribed[topic], uint64(i)), uint64(streams))
 		}
 	}
+	// Topics with equal varints in subscribed have the same threads, so those bytes serve as the key of a cache.
 	out, known := make(map[string][]string, len(subscribed)), map[string][]string{}
 	for topic, key := range subscribed {
 		threads, ok := known[string(key)]
@@ -208,7 +217,9 @@ func roundRobin(s Assignor, topics map[string][]string, partitions map[string][]
 	var all []hashedPartition
 	var circle []string
 	out, subscribed := Shares{}, map[string]map[string]bool{}
-	sets := map[*string]map[string]bool{} // by the first element of a shared slice
+	// A slice cannot be a map key, so the address of its first element identifies one that threadsByTopic shares
+	// between topics. No slice is empty, because each subscriber has at least one stream.
+	sets := map[*string]map[string]bool{}
 	for topic, threads := range topics {
 		if sets[&threads[0]] == nil {
 			sets[&threads[0]] = map[string]bool{}
