@@ -9,23 +9,29 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// recording follows the operations below root during one call.
+// recording follows the file operations below root while Fault.During runs the function under test. The monitor
+// passes it each intercepted system call, as a value of type call, and holds monitor.mu meanwhile.
+//
+// An operation identifies a system call across runs, by its kind, its path and its ordinal among those with the
+// same kind and path. A step is an operation with its stack frames. Plan.targets uses the frames to select
+// operations that cover the tested package's call sites, and step.tolerance to recognize other components' reads.
+// Fault.requireSynced uses unsynced to report the changes that the function has not made durable.
 type recording struct {
 	root      string
-	target    operation
-	transient bool
+	target    operation // the one to fail; zero in the run without a fault
+	transient bool      // only the target fails, and not the later operations of its name
 
 	trace    []step          // only without a target
 	counts   map[string]int  // by the name of an operation
 	unsynced map[string]bool // files and directories, relative to root
-	injected bool
+	injected bool            // the target was reached and has failed
 }
 
 func newRecording(root string, target operation, transient bool) *recording {
 	return &recording{root: root, target: target, transient: transient, counts: map[string]int{}, unsynced: map[string]bool{}}
 }
 
-// note records a call that is about to run, and reports whether it must fail instead.
+// note records a system call that is about to run, and reports whether it must fail instead.
 func (r *recording) note(c call) (fails bool) {
 	path, isInside := strings.CutPrefix(c.path, r.root+"/")
 	if !isInside {
@@ -49,7 +55,7 @@ func (r *recording) note(c call) (fails bool) {
 	return false
 }
 
-// noteChange assumes that a call succeeds if its path exists, or is absent, as the call requires.
+// noteChange assumes that a system call succeeds if its path exists, or is absent, as it requires.
 func (r *recording) noteChange(c call, path string) {
 	newPath := strings.TrimPrefix(c.newPath, r.root+"/")
 	switch c.kind {
@@ -111,5 +117,5 @@ func waitingFrames() (frames []string) {
 	return frames
 }
 
-// exists uses a call that the filter does not intercept.
+// exists uses a system call that the filter does not intercept.
 func exists(path string) bool { return unix.Access(path, unix.F_OK) == nil }
