@@ -78,6 +78,8 @@ func (l *CoordinatorLog) put(producer int64, r *record.Record) {
 	if l.tp.Topic == OffsetsTopic && schemaVersion(l.key) == 0 {
 		l.key[1] = offsetKeyVersion
 	}
+	// A tombstone within a transaction removes only that transaction's pending value, as it does when Kafka's
+	// GroupMetadataManager loads the log.
 	if r.Value == nil {
 		delete(into, string(l.key))
 		return
@@ -119,8 +121,8 @@ func (l *CoordinatorLog) AddTo(s *Share) error {
 			var err error
 			key, v := []byte(text), values[text]
 			switch version := schemaVersion(key); {
-			case l.values.supersedes(text, v):
-			case l.tp.Topic == TransactionsTopic && version == 0:
+			case l.values.supersedes(text, v): // a later record has replaced this pending value, even if it commits
+			case l.tp.Topic == TransactionsTopic && version == 0: // the key of a transactional ID
 				err = d.transaction(key, v.Data)
 			case l.tp.Topic == OffsetsTopic && version == offsetKeyVersion:
 				err = d.offset(producer, key, v.Data)
@@ -148,7 +150,8 @@ type decoder struct {
 
 type schema interface{ ReadFrom([]byte) error }
 
-// decodeRecord rejects a value whose schema version is above newest.
+// decodeRecord rejects a value whose schema version is above newest. That is the last version of Kafka's
+// schema that the caller understands: 4 for offsets and groups, and 1 for transactions.
 func decodeRecord(k schema, key []byte, v schema, value []byte, newest int) error {
 	if version := schemaVersion(value); version > newest {
 		return fmt.Errorf("unknown schema version %d", version)
@@ -172,7 +175,7 @@ func (d *decoder) offset(producer int64, key, value []byte) error {
 	if err := decodeRecord(&k, key, &v, value, 4); err != nil {
 		return err
 	}
-	if v.Version < 3 {
+	if v.Version < 3 { // version 3 added the leader epoch
 		v.LeaderEpoch = -1
 	}
 	o := Offset{k.Topic, k.Partition, id.Offset(v.Offset), id.LeaderEpoch(v.LeaderEpoch), v.Metadata, v.CommitTimestamp, max(v.ExpireTimestamp, 0)}
@@ -194,7 +197,7 @@ func (d *decoder) membership(key, value []byte) error {
 	g.Generation, g.ProtocolType, g.Protocol, g.Leader = v.Generation, v.ProtocolType, orEmpty(v.Protocol), orEmpty(v.Leader)
 	g.ChangedMs = max(v.CurrentStateTimestamp, 0)
 	for _, m := range v.Members {
-		if v.Version == 0 {
+		if v.Version == 0 { // version 1 added the rebalance timeout
 			m.RebalanceTimeoutMillis = m.SessionTimeoutMillis
 		}
 		host := m.ClientHost[strings.LastIndexByte(m.ClientHost, '/')+1:] // Java's name/address
