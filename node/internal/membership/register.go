@@ -28,7 +28,7 @@ import (
 // that no log is corrupt or misses records. EndsBelow makes the cluster refuse a registration that arrives
 // after a later one.
 
-// registerPause is the retry delay while no Raft leader accepts a proposal.
+// registerPause is the retry delay while no Raft leader accepts a proposal, or a registration is otherwise ready.
 const registerPause = 50 * time.Millisecond
 
 // reachPause is the retry delay while this node is withdrawn, or its address is unreachable or taken.
@@ -105,7 +105,7 @@ func (mm *Manager) openKnown(ctx context.Context) error {
 // would make it a leader or an in-sync replica only until the controller fences it.
 func (mm *Manager) awaitInService(ctx context.Context) error {
 	for mm.Life.Withdrawn.Load() {
-		if !clock.Sleep(ctx, reachPause) {
+		if !clock.Sleep(ctx, registerPause) {
 			return ctx.Err()
 		}
 	}
