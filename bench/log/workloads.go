@@ -39,6 +39,10 @@ var (
 	byDurability     = []string{kafka, kafkaFlush, barnabas, unsynced}
 	againstOldKafka  = []string{oldKafka, barnabas}
 	againstZooKeeper = []string{zookeeper, barnabas}
+
+	// Kafka does not sync before it acknowledges, so producers also run with that durability.
+	producingToKafka    = []string{kafka, barnabas, unsynced}
+	producingToOldKafka = []string{oldKafka, barnabas, unsynced}
 )
 
 // publishedWorkloads run by default. Their order helps to warm the peers: latency follows Kafka's
@@ -59,14 +63,14 @@ var clientWorkloads = []workload{
 	{name: "small-2000", systems: againstKafka, run: fixedRate, rate: 1000, dataset: "small-2000", partitions: 2000, size: 256},
 	{name: "restart-2000", systems: []string{barnabas}, run: restartUnderLoad, rate: 1000, dataset: "small-2000", partitions: 2000, size: 256},
 	{name: "0.8.2-tail-2000", systems: againstOldKafka, run: legacyTail, rate: 100, dataset: "legacy-2000", partitions: 2000, size: 256},
-	{name: "java-1k", systems: againstKafka, run: producerPerformance, partitions: 6, size: 1024},
+	{name: "java-1k", systems: producingToKafka, run: producerPerformance, partitions: 6, size: 1024},
 	{name: "latency", systems: byDurability, run: franzLatency, partitions: 6, size: 1024},
 	{name: "franz-1k", systems: byDurability, run: franzProduce, diskBound: true, partitions: 6, size: 1024},
-	{name: "franz-100", systems: againstKafka, run: franzProduce, partitions: 6, size: 100},
+	{name: "franz-100", systems: producingToKafka, run: franzProduce, partitions: 6, size: 100},
 	{name: "franz-consume", systems: againstKafka, run: franzConsume, fill: franzProduce, dataset: "filled", partitions: 6, size: 1024},
-	{name: "0.8.2-produce", systems: againstOldKafka, run: legacyProduce, partitions: 6, size: 256, codec: "none"},
-	{name: "0.8.2-produce-snappy", systems: againstOldKafka, run: legacyProduce, partitions: 6, size: 256, codec: "snappy"},
-	{name: "0.8.2-produce-gzip", systems: againstOldKafka, run: legacyProduce, partitions: 6, size: 256, codec: "gzip"},
+	{name: "0.8.2-produce", systems: producingToOldKafka, run: legacyProduce, partitions: 6, size: 256, codec: "none"},
+	{name: "0.8.2-produce-snappy", systems: producingToOldKafka, run: legacyProduce, partitions: 6, size: 256, codec: "snappy"},
+	{name: "0.8.2-produce-gzip", systems: producingToOldKafka, run: legacyProduce, partitions: 6, size: 256, codec: "gzip"},
 	{name: "0.8.2-consume", systems: againstOldKafka, run: legacyConsume, fill: legacyFill,
 		dataset: "legacy", partitions: 6, size: 256, codec: "none", groups: 1},
 	{name: "0.8.2-consume-5g", systems: againstOldKafka, run: legacyConsume, fill: legacyFill,
