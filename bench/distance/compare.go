@@ -41,8 +41,16 @@ func (o options) compare(ctx context.Context, c comparison, out *report) (err er
 		}
 		for _, op := range c.operations {
 			for _, concurrent := range []int{1, clients} {
-				r := row{operation: op, peer: c.peer, roundTrip: roundTrip, clients: concurrent}
-				if err := o.measure(ctx, systems, &r); err != nil {
+				var r row
+				if err := jit.Measure(func() (share float64, err error) {
+					r = row{operation: op, peer: c.peer, roundTrip: roundTrip, clients: concurrent}
+					err = o.measure(ctx, systems, &r)
+					warmsPeer := r.compiling != nil && o.jitTime > 0
+					if !warmsPeer {
+						return 0, err
+					}
+					return mean(r.compiling), err
+				}); err != nil {
 					return err
 				}
 				out.addRow(r)

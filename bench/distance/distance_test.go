@@ -47,6 +47,15 @@ func TestRowWeighsClientsEquallyAndPairsRounds(t *testing.T) {
 	}
 }
 
+func TestRowHasNoRatioToACompilingPeer(t *testing.T) {
+	r := row{operation: operation{name: "Lock"}, peer: zookeeper, roundTrip: 2 * ms, clients: 1}
+	err := errors.Join(r.add(zookeeper, sample{{10 * ms}}, 0.16), r.add(barnabas, sample{{5 * ms}}, 0))
+	const want = "| 2 ms | Lock | 1 | zookeeper | 10.00 | 5.00 | not warm | 16 |\n"
+	if err != nil || r.String() != want {
+		t.Errorf("got %q, %v, want %q", r, err, want)
+	}
+}
+
 func TestSingleClientsRotateOverRounds(t *testing.T) {
 	for round, want := range map[int][][]int{0: {{0}, {1}, {2}}, 3: {{9}, {10}, {11}}, 4: {{0}, {1}, {2}}} {
 		if got := turns(1, round); !reflect.DeepEqual(got, want) {

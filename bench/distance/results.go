@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/bench/internal/jit"
 )
 
 const tableHead = `| Round trip | Operation | Clients | Peer | Peer, ms | barnabas, ms | Ratio | Peer's JIT % |
@@ -72,10 +74,13 @@ func (r row) String() string {
 		cell("%.2f", r.theirs, 1), cell("%.2f", r.ours, 1), r.ratio(), cell("%.0f", r.compiling, 100))
 }
 
-// ratio formats the ratio of the means, and the range of the rounds' ratios.
+// ratio formats the ratio of the means, and the range of the rounds' ratios, if the peer was warm.
 func (r row) ratio() string {
 	if r.ours == nil || r.theirs == nil {
 		return ""
+	}
+	if !jit.Warm(mean(r.compiling)) {
+		return jit.NotWarm
 	}
 	var ratios []float64
 	for i := range r.ours {

@@ -57,28 +57,21 @@ func (b *bench) measure(ctx context.Context, l workload, rest []workload) error 
 			sides = append(sides, &side{system: s, workload: l})
 		}
 	}
-	for _, s := range sides {
-		if err := b.prepare(ctx, s); err != nil {
-			return fmt.Errorf("%s: %w", s.Name, err)
+	var diskRates []float64
+	if err := jit.Measure(func() (share float64, err error) {
+		diskRates, err = b.measureRounds(ctx, l, sides)
+		warmsPeers := b.maxWarmup > 0 && b.jitTime > 0
+		if err != nil || !warmsPeers {
+			return 0, err
 		}
+		for _, s := range sides {
+			share = max(share, s.jitShare())
+		}
+		return share, nil
+	}); err != nil {
+		return err
 	}
-	for round := range b.rounds {
-		for i := range sides {
-			s := sides[(i+round)%len(sides)]
-			r, err := b.round(ctx, s, round == b.rounds-1)
-			if err != nil {
-				return fmt.Errorf("%s: %w", s.Name, err)
-			}
-			s.results = append(s.results, r)
-		}
-		if l.diskBound {
-			rate, err := diskRate(b.dir, b.length)
-			if err != nil {
-				return err
-			}
-			b.report.diskRates = append(b.report.diskRates, rate/1e6)
-		}
-	}
+	b.report.diskRates = append(b.report.diskRates, diskRates...)
 	for _, s := range sides {
 		b.report.add(tableHead, row(s, sides[0]))
 	}
@@ -105,6 +98,35 @@ func (b *bench) measure(ctx context.Context, l workload, rest []workload) error 
 		err = errors.Join(err, s.drop(ctx, s.data.name))
 	}
 	return err
+}
+
+// measureRounds warms the sides up and replaces their results. For a workload that the disk limits,
+// it returns the disk's own rate after each round, in MB/s.
+func (b *bench) measureRounds(ctx context.Context, l workload, sides []*side) (diskRates []float64, err error) {
+	for _, s := range sides {
+		s.results = nil
+		if err := b.prepare(ctx, s); err != nil {
+			return nil, fmt.Errorf("%s: %w", s.Name, err)
+		}
+	}
+	for round := range b.rounds {
+		for i := range sides {
+			s := sides[(i+round)%len(sides)]
+			r, err := b.round(ctx, s, round == b.rounds-1)
+			if err != nil {
+				return nil, fmt.Errorf("%s: %w", s.Name, err)
+			}
+			s.results = append(s.results, r)
+		}
+		if l.diskBound {
+			rate, err := diskRate(b.dir, b.length)
+			if err != nil {
+				return nil, err
+			}
+			diskRates = append(diskRates, rate/1e6)
+		}
+	}
+	return diskRates, nil
 }
 
 // reset stops all clusters and clients.

@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/barnabas-mq/barnabas/bench/internal/jit"
 	"github.com/barnabas-mq/barnabas/bench/internal/page"
 )
 
@@ -33,8 +34,18 @@ func (r *report) add(head, row string) {
 	r.tables[head], r.lastHead = cmp.Or(r.tables[head], "\n"+head)+row, head
 }
 
-// row formats the medians of a side, and its ratios to the baseline.
+// jitShare returns the median share of a side's CPU time that JIT compilers used.
+func (s *side) jitShare() float64 {
+	var shares []float64
+	for _, r := range s.results {
+		shares = append(shares, r.jit)
+	}
+	return median(shares)
+}
+
+// row formats the medians of a side, and its ratios to the baseline if both were warm.
 func row(s, base *side) string {
+	bothWarm := jit.Warm(s.jitShare()) && jit.Warm(base.jitShare())
 	cells := func(figure func(result) float64) string {
 		var own, others []float64
 		for i, r := range s.results {
@@ -43,18 +54,18 @@ func row(s, base *side) string {
 		if median(own) == 0 {
 			return " | |"
 		}
-		return fmt.Sprintf(" %s | %s |", formatFigure(median(own)), ratio(own, others))
-	}
-	var compiling []float64
-	for _, r := range s.results {
-		compiling = append(compiling, r.jit)
+		relative := jit.NotWarm
+		if bothWarm {
+			relative = ratio(own, others)
+		}
+		return fmt.Sprintf(" %s | %s |", formatFigure(median(own)), relative)
 	}
 	return fmt.Sprintf("| %s | %s |%s%s%s%s %d | %.0f |\n", s.name, s.Name,
 		cells(func(r result) float64 { return r.rate }),
 		cells(func(r result) float64 { return r.cpu / 1e3 }),
 		cells(func(r result) float64 { return r.p50.Seconds() * 1e3 }),
 		cells(func(r result) float64 { return r.p99.Seconds() * 1e3 }),
-		s.results[len(s.results)-1].peak/1e6, 100*median(compiling))
+		s.results[len(s.results)-1].peak/1e6, 100*s.jitShare())
 }
 
 // formatFigure prints a positive number with at least three significant digits, so that readers can

@@ -27,6 +27,23 @@ func TestRatioAgreesWithThePrintedFigures(t *testing.T) {
 	}
 }
 
+func TestRatioNeedsWarmSystems(t *testing.T) {
+	for name, c := range map[string]struct {
+		own, base float64
+		want      string
+	}{
+		"both warm":          {0.09, 0.09, "| w | s | 200 | 2.00 (2.00-2.00) | | | | | | | 0 | 9 |\n"},
+		"baseline compiling": {0, 0.1, "| w | s | 200 | not warm | | | | | | | 0 | 0 |\n"},
+		"itself compiling":   {0.097, 0, "| w | s | 200 | not warm | | | | | | | 0 | 10 |\n"},
+	} {
+		own := &side{system: system{Name: "s"}, workload: workload{name: "w"}, results: []result{{rate: 200, jit: c.own}}}
+		base := &side{results: []result{{rate: 100, jit: c.base}}}
+		if got := row(own, base); got != c.want {
+			t.Errorf("%s:\n got %swant %s", name, got, c.want)
+		}
+	}
+}
+
 func TestPublishedWorkloadsExist(t *testing.T) {
 	if _, err := selectWorkloads(publishedWorkloads, ""); err != nil {
 		t.Fatal(err)

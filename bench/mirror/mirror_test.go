@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/barnabas-mq/barnabas/bench/internal/jit"
 	"github.com/barnabas-mq/barnabas/bench/usage"
 	"github.com/barnabas-mq/barnabas/integration/harness"
 )
@@ -42,6 +43,7 @@ const (
 
 type results struct {
 	throughput, cpu           float64
+	jitShare                  float64 // of the copier's own CPU time, while throughput is measured
 	nodeMemory, processMemory float64
 	lagMedian, lag99, lagMax  float64
 }
@@ -59,11 +61,16 @@ func BenchmarkMirror(b *testing.B) {
 		return
 	}
 	fmt.Println("\n| Measurement | Built-in | MirrorMaker 2 | Ratio |\n|---|---:|---:|---:|")
+	isWarm := jit.Warm(theirs.jitShare)
 	row := func(name string, ours, theirs float64) {
 		if ours == 0 && theirs == 0 {
 			return // -bench did not select this measurement
 		}
-		fmt.Printf("| %s | %.1f | %.1f | %.2f |\n", name, ours, theirs, ours/theirs)
+		ratio := jit.NotWarm
+		if isWarm {
+			ratio = fmt.Sprintf("%.2f", ours/theirs)
+		}
+		fmt.Printf("| %s | %.1f | %.1f | %s |\n", name, ours, theirs, ratio)
 	}
 	row("Throughput, MB/s", ours.throughput, theirs.throughput)
 	row("Total CPU, s/GB", ours.cpu, theirs.cpu)
@@ -72,6 +79,9 @@ func BenchmarkMirror(b *testing.B) {
 	row("Lag, median, ms", ours.lagMedian, theirs.lagMedian)
 	row("Lag, 99th percentile, ms", ours.lag99, theirs.lag99)
 	row("Lag, maximum, ms", ours.lagMax, theirs.lagMax)
+	if theirs.throughput > 0 {
+		fmt.Printf("\nJIT compilers used %.0f%% of MirrorMaker's CPU time while throughput was measured.\n", 100*theirs.jitShare)
+	}
 }
 
 func must(b *testing.B, err error) {
@@ -166,13 +176,20 @@ func (p *pair) awaitCopied(records int) (now progress) {
 }
 
 func (p *pair) measureThroughput(r *results, warmups int) {
-	var throughput, cpu []float64
+	var throughput, cpu, compiling []float64
 	for round := range warmups + *rounds {
 		p.copier.pause()
 		must(p.b, p.produce(*backlog, 0))
 		syscall.Sync() // writing back the source's log is not part of the copy
-		p.copier.resume()
-		first, last := p.awaitCopied(p.sent-*backlog*19/20), p.awaitCopied(p.sent) // leaves out the time to resume
+		var first, last progress
+		share, err := jit.Share(p.copier.pids, func() error {
+			p.copier.resume()
+			first = p.awaitCopied(p.sent - *backlog*19/20) // leaves out the time to resume
+			last = p.awaitCopied(p.sent)
+			return nil
+		})
+		must(p.b, err)
+		compiling = append(compiling, share)
 		if last.records != p.sent {
 			p.b.Fatalf("the copy has %d records, the source %d", last.records, p.sent)
 		}
@@ -185,6 +202,7 @@ func (p *pair) measureThroughput(r *results, warmups int) {
 		fmt.Printf("round %d: %.0f MB/s, %.1f CPU s/GB\n", round+1, throughput[round], cpu[round])
 	}
 	r.throughput, r.cpu = percentile(throughput[warmups:], 50), percentile(cpu[warmups:], 50)
+	r.jitShare = percentile(compiling[warmups:], 50)
 	for pid, idle := range p.idle {
 		peak, err := usage.Peak([]int{pid})
 		must(p.b, err)

@@ -4,6 +4,7 @@ package jit
 
 import (
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -13,13 +14,31 @@ import (
 	"github.com/barnabas-mq/barnabas/bench/usage"
 )
 
-// warmShare is the share of the compilers below which Await returns.
-const warmShare = 0.1
+// attempts is how often Measure tries to get figures from a warm peer.
+const attempts = 3
+
+// NotWarm stands in a table in place of a ratio to a peer that was not warm.
+const NotWarm = "not warm"
+
+// Warm reports whether the compilers' share of a peer's CPU time is low enough to publish a ratio.
+// A share that prints as 10% is not.
+func Warm(share float64) bool { return math.Round(100*share) < 10 }
+
+// Measure runs a measurement, which returns the compilers' share. It starts again if the peer was
+// not warm, so that the discarded rounds serve as warm-up. The last attempt stands in any case.
+func Measure(measurement func() (share float64, err error)) error {
+	for range attempts {
+		if share, err := measurement(); err != nil || Warm(share) {
+			return err
+		}
+	}
+	return nil
+}
 
 // Await repeats a round of load until the processes compile little during one, or until the limit.
 func Await(pids []int, limit time.Duration, round func() error) error {
 	for began := time.Now(); time.Since(began) < limit; {
-		if share, err := Share(pids, round); err != nil || share < warmShare {
+		if share, err := Share(pids, round); err != nil || Warm(share) {
 			return err
 		}
 	}
