@@ -17,7 +17,7 @@ var Pure = []string{
 	"groupcoord/internal/reconcile", "groupcoord/internal/sticky", "zkcompat/ztree", "internal/jvmconsumer",
 	"zkcompat/jute", "zkcompat/digestmd5", "partition/record", "partition/replication", "sharepartition/inflight",
 	"internal/conversion", "internal/deadline", "internal/lease", "internal/stepaside", "internal/display",
-	"internal/lag",
+	"internal/lag", "internal/shell",
 }
 
 // PureFiles lists the files that follow the same rules inside a package that does not.
