@@ -100,5 +100,8 @@ const (
 	// release09Level enables every change of the metadata and of stored formats that version 0.8.0
 	// cannot read. Code compares with a constant that names the feature and has this value.
 	release09Level = 11
-	newestLevel    = release09Level
+	// release011Level enables every change of the metadata and of stored formats that version 0.10.0
+	// cannot read. Code compares with a constant that names the feature and has this value.
+	release011Level = 12
+	newestLevel     = release011Level
 )
