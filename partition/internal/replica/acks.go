@@ -52,7 +52,8 @@ func (a *Acks) Seal() {
 	a.countDown()
 }
 
-// Wait blocks until all appends are acknowledged or have failed. The timeout counts from NewAcks.
+// Wait blocks until all appends are acknowledged or have failed. The timeout counts from NewAcks. It does not
+// fail an append that needs no follower and waits only for a working local disk.
 func (a *Acks) Wait(ctx context.Context, timeout time.Duration) {
 	select {
 	case <-a.done:
@@ -95,6 +96,9 @@ func (a *Acks) Result(i int, appendErr error) error {
 // leasePoll is how often held acks=1 writes check the broker lease, whose renewal wakes nobody.
 const leasePoll = 50 * time.Millisecond
 
+// overduePoll is how often a write that has outlasted its timeout checks that it may still wait.
+const overduePoll = 50 * time.Millisecond
+
 func (a *Acks) wait(ctx context.Context, timeout time.Duration) {
 	var poll <-chan time.Time
 	if a.one { // Kafka ignores the timeout with acks=1, so a short one must not fail a held write
@@ -111,13 +115,32 @@ func (a *Acks) wait(ctx context.Context, timeout time.Duration) {
 		case <-poll:
 			a.eachWaiting(checkLease)
 		case <-timer.C:
-			a.eachWaiting(func(w *ackWait) { w.abandon(a.timeoutError(w.r, timeout)) })
-			return
+			a.eachWaiting(func(w *ackWait) { a.expire(w, timeout) })
+			timer.Reset(overduePoll)
 		case <-ctx.Done():
 			a.eachWaiting(func(w *ackWait) { w.abandon(fmt.Errorf("append to %s: %w", w.r, context.Cause(ctx))) })
 			return
 		}
 	}
+}
+
+// expire fails a wait whose timeout has passed, unless only the local sync is missing. Kafka's timeout limits
+// the wait for followers, so without any, even a timeout of 0 succeeds there. r.mu is held.
+func (a *Acks) expire(w *ackWait, timeout time.Duration) {
+	r := w.r
+	if r.lead.needsOnlyItsDisk() {
+		if r.store.log.SyncedEnd() < w.need {
+			return
+		}
+		r.lead.advance() // the sync has just ended, and may still be waiting for r.mu
+	}
+	w.abandon(a.timeoutError(r, timeout)) // this does nothing if advance has settled it
+}
+
+// needsOnlyItsDisk reports whether the leader acknowledges writes without a follower, and its disk responds.
+func (ld *leadership) needsOnlyItsDisk() bool {
+	leader := ld.input(0)
+	return len(leader.Members()) == 0 && leader.Enough() && !leader.Stalled
 }
 
 // eachWaiting calls fn for each unsettled wait, with the lock of its replica.

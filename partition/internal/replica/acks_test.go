@@ -47,6 +47,43 @@ func TestWaitEndsWithTheErrorThatExplainsIt(t *testing.T) {
 	}
 }
 
+func TestTimeoutDoesNotLimitTheSyncOfALeaderWithoutFollowers(t *testing.T) {
+	const slow = 100 * overduePoll
+	syncSlowly := func(x *fixture) { time.AfterFunc(slow-1, x.runQueuedSyncs) }
+	for _, c := range []struct {
+		name      string
+		meanwhile func(*fixture)
+		want      error
+		took      time.Duration
+	}{
+		{"a slow sync", syncSlowly, nil, slow - 1},
+		{"a sync that the leader has not seen yet", func(x *fixture) {
+			_, err := x.store.log.Sync()
+			x.must(err)
+		}, nil, 0},
+		{"the disk stalls", func(x *fixture) {
+			time.AfterFunc(slow-1, func() { x.Dir.SetStalled(true) })
+		}, errcode.ErrRequestTimedOut, slow},
+		{"a follower joins", func(x *fixture) { x.update(ledBy(1, 1, 1, 2)) }, errcode.ErrRequestTimedOut, 0},
+		{"min.insync.replicas is raised", func(x *fixture) {
+			x.configure(func(conf *TopicConfig) { conf.MinISR = 2 })
+		}, errcode.ErrNotEnoughReplicasAfterAppend, 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			x := newFixture(t)
+			x.configure(func(conf *TopicConfig) { conf.MinISR = 1 })
+			x.update(ledBy(1, 1, 1))
+			a, err := x.produce(-1, x.batches(0, 0, 1))
+			x.must(err)
+			c.meanwhile(x)
+			a.Wait(t.Context(), 0)
+			if got, took := outcome(a, nil), time.Since(a.begun); got != c.want || took != c.took {
+				t.Errorf("%s: got %v after %v, want %v after %v", c.name, got, took, c.want, c.took)
+			}
+		})
+	}
+}
+
 func TestCanceledWaitDoesNotAcknowledge(t *testing.T) {
 	x := newLeader(t)
 	a, err := x.produce(-1, x.batches(0, 0, 1))
