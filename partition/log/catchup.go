@@ -43,14 +43,14 @@ func (r *resumer) catchUp(size int64) bool {
 		return false
 	}
 
-	allValid := true // no epoch has gone back, no transaction marker is corrupt, and no header is doubtful
+	allValid := true // no epoch is impossible or has gone back, no transaction marker is corrupt, and no header is doubtful
 	apply := func(b record.Batch) {
 		if n := len(v.epochs); n == 0 || v.epochs[n-1].Epoch != b.LeaderEpoch() {
 			var errStale error
 			v.epochs, errStale = addEpoch(v.epochs, EpochStart{b.LeaderEpoch(), b.BaseOffset()})
 			allValid = allValid && errStale == nil
 		}
-		allValid = allValid && !mayBeZeroed(b) && badMarker(b) == nil
+		allValid = allValid && b.LeaderEpoch() >= noEpoch && !mayBeZeroed(b) && badMarker(b) == nil
 		// Index the batch (bytesSince counts from the last index entry), and update its producer's state.
 		r.bytesSince = a.add(b, r.bytesSince, r.cfg.IndexIntervalBytes)
 		r.producers.note(a, b, r.now)

@@ -55,6 +55,8 @@ func TestStartFromADescriptionRefusesWhatItCannotVouchFor(t *testing.T) {
 
 		"a synced batch has an earlier epoch":     {durable: 6, change: func(f *describedFile) { f.setEpoch(4, 1) }},
 		"an unsynced batch has an earlier epoch":  {durable: 2, change: func(f *describedFile) { f.setEpoch(4, 1) }},
+		"a batch has an impossible epoch":         {durable: 6, change: func(f *describedFile) { f.setEpoch(4, -2) }},
+		"a batch names no epoch":                  {durable: 6, change: func(f *describedFile) { f.setEpoch(4, -1) }, wantEnd: 6},
 		"a synced marker is corrupt":              {durable: 6, change: func(f *describedFile) { f.batch(3)[markerTypeByte] ^= 1 }},
 		"a synced header is corrupt":              {durable: 6, change: func(f *describedFile) { clear(f.batch(4)) }},
 		"a corrupt count passes the synced end":   {durable: 6, change: func(f *describedFile) { f.batch(4)[deltaByte] = 9 }},

@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"log/slog"
 	"path/filepath"
 	"slices"
 	"sort"
 	"strconv"
 	"strings"
+	"sync/atomic"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
@@ -72,6 +74,39 @@ func epochAt(epochs []EpochStart, offset id.Offset) id.LeaderEpoch {
 		return -1
 	}
 	return epochs[i-1].Epoch
+}
+
+// noEpoch is the leader epoch of a batch from before Kafka 0.11. No batch is written with a lower one.
+const noEpoch id.LeaderEpoch = -1
+
+// correctEpoch returns the leader epoch with which a stored batch is served. The CRC does not cover that field, so
+// the log's epochs take precedence. The result is never below noEpoch, because no follower would accept the batch.
+func correctEpoch(epochs []EpochStart, b record.Batch) id.LeaderEpoch {
+	if known := epochAt(epochs, b.BaseOffset()); known != noEpoch {
+		return known
+	}
+	return max(b.LeaderEpoch(), noEpoch)
+}
+
+// wrongEpochs logs the first batch of an open log that is read with a corrupt leader epoch. It is safe for
+// concurrent use.
+type wrongEpochs struct {
+	logger   *slog.Logger
+	dir      string
+	reported atomic.Bool
+}
+
+// report takes a batch as it is stored at a byte position of a segment, and the epoch with which it is served.
+func (w *wrongEpochs) report(segment id.Offset, position int64, b record.Batch, served id.LeaderEpoch) {
+	if b.LeaderEpoch() == noEpoch { // Kafka may have written it so
+		return
+	}
+	first := w.reported.CompareAndSwap(false, true)
+	if first {
+		w.logger.Warn("the leader epoch of a batch is corrupt and is corrected when read; its records are intact, but check the disk",
+			"dir", w.dir, "segment", segment, "position", position, "offset", b.BaseOffset(),
+			"stored_epoch", b.LeaderEpoch(), "epoch", served)
+	}
 }
 
 // BeginEpoch notes that this replica leads at epoch from the log end on; call it when leadership begins, before

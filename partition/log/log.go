@@ -200,7 +200,7 @@ func unopened(fsys vfs.FS, dir string, cfg Config) *Log {
 	}
 	l.rolls = unfinishedRolls{logFiles: files, durability: &l.durability}
 	l.linked = linkedSegments{files: files, durability: &l.durability}
-	l.reader = viewReader{files: files, compaction: &l.compaction}
+	l.reader = viewReader{files: files, compaction: &l.compaction, wrongEpochs: wrongEpochs{logger: cfg.Logger, dir: dir}}
 	l.replayer = replayer{
 		files: files, reader: &l.reader, compaction: &l.compaction, producers: &l.producers, logger: cfg.Logger,
 	}

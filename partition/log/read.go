@@ -127,10 +127,11 @@ type segmentReader struct {
 	holes bool // compaction may have left gaps between the batches
 	loose bool // the segment may end before the next begins
 	// epochs overrides the batches' leader epochs, which their CRC does not cover.
-	epochs    []EpochStart
-	lastEntry func(indexBound) indexEntry // searches the offset index, in memory or in its file
-	verified  *verifiedRanges             // what sendfile may send (sendfile.go); may be nil
-	more      bool                        // the batch exists, but the fetch's limits exclude it
+	epochs      []EpochStart
+	wrongEpochs *wrongEpochs
+	lastEntry   func(indexBound) indexEntry // searches the offset index, in memory or in its file
+	verified    *verifiedRanges             // what sendfile may send (sendfile.go); may be nil
+	more        bool                        // the batch exists, but the fetch's limits exclude it
 
 	hints  *atomic.Pointer[readHints] // of the log
 	gen    uint64                     // of the view
@@ -296,7 +297,8 @@ func (r *segmentReader) check(buf []byte, pos int64, next, limit id.Offset) (n i
 		if b.LastOffset() >= limit {
 			return n, nil
 		}
-		if e := epochAt(r.epochs, b.BaseOffset()); e >= 0 && e != b.LeaderEpoch() {
+		if e := correctEpoch(r.epochs, b); e != b.LeaderEpoch() {
+			r.wrongEpochs.report(r.base, pos+int64(n), b, e)
 			b.Assign(b.BaseOffset(), e)
 			r.verified = nil // the file has the wrong epoch, so the range stays unverified
 		}

@@ -19,13 +19,14 @@ type viewReader struct {
 	files      logFiles
 	compaction *compactionState // only read, for the holes that the log may have
 	// hints is nil until a read finds an index sparse.
-	hints atomic.Pointer[readHints]
+	hints       atomic.Pointer[readHints]
+	wrongEpochs wrongEpochs
 }
 
 // segment returns a reader for v.sealed[i], or for the active segment if i is len(v.sealed).
 func (vr *viewReader) segment(v *view, i int) *segmentReader {
 	r := &segmentReader{
-		fs: vr.files.fs, dir: vr.files.dir, epochs: v.epochs, hints: &vr.hints, gen: v.gen,
+		fs: vr.files.fs, dir: vr.files.dir, epochs: v.epochs, wrongEpochs: &vr.wrongEpochs, hints: &vr.hints, gen: v.gen,
 		holes: vr.compaction.holes.Load(), loose: vr.compaction.loose.Load(),
 	}
 	if i < len(v.sealed) {
