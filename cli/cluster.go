@@ -3,8 +3,6 @@ package cli
 import (
 	"fmt"
 	"net/url"
-	"regexp"
-	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -12,6 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/internal/connect"
 	"github.com/barnabas-mq/barnabas/cli/internal/output"
 	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 )
 
 func (a *app) clusterCommand() *cobra.Command {
@@ -49,9 +48,6 @@ type joinInfo struct {
 	Config *string `json:"config,omitempty"`
 }
 
-// plainWord matches an argument that a shell needs no quotes for.
-var plainWord = regexp.MustCompile(`^[\w./@:+=,-]+$`)
-
 // printJoin prints the command that starts a new node with the settings of the responding one.
 func printJoin(out *output.Printer, i joinInfo) error {
 	file := "server.properties"
@@ -59,18 +55,15 @@ func printJoin(out *output.Printer, i joinInfo) error {
 		file = *i.Config
 	}
 	settings := "this node's variables and flags"
-	command := "barnabas server"
+	command := shell.Barnabas("server")
 	deadline := ""
 	if file != "" {
-		if !plainWord.MatchString(file) {
-			file = "'" + strings.ReplaceAll(file, "'", `'\''`) + "'"
-		}
 		settings = "a copy of this node's configuration"
-		command += " --config " + file
+		command = command.With("--config", file)
 	}
-	command += " --join " + i.Join
+	command = command.With("--join", i.Join)
 	if i.Token != "" {
-		command += " --token " + i.Token
+		command = command.With("--token", i.Token)
 		deadline = " within an hour"
 	}
 	_, err := fmt.Fprintf(out.Stdout, "add other nodes%s: give each %s, with its own ID and addresses, and run\n  %s\n",
@@ -110,8 +103,8 @@ func (a *app) clusterToken() *cobra.Command {
 				return a.out.JSON(answer)
 			}
 			if member != "" && answer.Token != "" {
-				_, err := fmt.Fprintf(a.out.Stdout, "within an hour, start that node once with its usual command and\n  --token %s\n",
-					answer.Token)
+				_, err := fmt.Fprintf(a.out.Stdout, "within an hour, start that node once with its usual command and\n  %s\n",
+					shell.Option("--token", answer.Token))
 				return err
 			}
 			return printJoin(a.out, answer)

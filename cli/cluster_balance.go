@@ -15,6 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/internal/output"
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 )
 
 const balanceHelp = `Plan a partition reassignment that balances the brokers, and execute it with --yes.
@@ -36,7 +37,7 @@ func (a *app) clusterBalance() *cobra.Command {
 		Args:    cobra.NoArgs,
 		Example: "  barnabas cluster balance\n  barnabas cluster balance --throttle 50MB --yes",
 		RunE: b.WithClient(func(cmd *cobra.Command, _ []string, cl *kgo.Client) error {
-			return a.reassign(cmd.Context(), cl, kadm.BrokerDetails{}, yes, limit, "barnabas cluster balance")
+			return a.reassign(cmd.Context(), cl, kadm.BrokerDetails{}, yes, limit, shell.Barnabas("cluster balance"))
 		}),
 	}
 	b.AddFlags(cmd)
@@ -47,7 +48,7 @@ func (a *app) clusterBalance() *cobra.Command {
 
 // reassign prints a plan that drains the leaving brokers, or balances the cluster if there are none,
 // and executes it if yes is set. A dry run suggests command with the flags that execute it.
-func (a *app) reassign(ctx context.Context, cl *kgo.Client, leaving kadm.BrokerDetails, yes bool, limit throttleFlag, command string) error {
+func (a *app) reassign(ctx context.Context, cl *kgo.Client, leaving kadm.BrokerDetails, yes bool, limit throttleFlag, command shell.Command) error {
 	now, err := fetchLayout(ctx, cl)
 	if err != nil {
 		return err
@@ -79,7 +80,7 @@ func (a *app) reassign(ctx context.Context, cl *kgo.Client, leaving kadm.BrokerD
 	}
 	if !yes {
 		if len(moves)+len(within) > 0 {
-			a.out.Progress("\ndry run; to execute the plan: %s%s --yes\n", command, limit.argument())
+			a.out.Progress("\ndry run; to execute the plan: %s\n", limit.repeatIn(command).Flag("--yes"))
 		}
 		return nil
 	}

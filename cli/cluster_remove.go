@@ -17,6 +17,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/internal/output"
 	"github.com/barnabas-mq/barnabas/cli/internal/prompt"
 	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 )
 
 const removeHelp = `Decommission a broker: reassign its replicas to other brokers and unregister it. No other replica moves.
@@ -63,7 +64,7 @@ func (a *app) clusterRemove() *cobra.Command {
 // remove drains a broker, and unregisters it if it is offline. A running broker only gets advice, so its
 // removal takes two runs of the command.
 func (a *app) remove(ctx context.Context, cl *kgo.Client, id int32, yes bool, limit throttleFlag) error {
-	command := fmt.Sprintf("barnabas cluster remove %d", id)
+	command := shell.Barnabas("cluster remove", id)
 	if err := a.reassign(ctx, cl, kadm.BrokerDetails{{NodeID: id}}, yes, limit, command); err != nil || !yes {
 		return err
 	}

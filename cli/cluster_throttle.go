@@ -17,6 +17,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/internal/throttle"
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/request"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 )
 
 // This file implements --throttle and `cluster unthrottle`. Notices about settings that stay behind go
@@ -54,12 +55,12 @@ func (f *throttleFlag) Set(text string) error {
 	return nil
 }
 
-// argument returns the flag for a suggested command line.
-func (f throttleFlag) argument() string {
+// repeatIn adds the flag to a suggested command.
+func (f throttleFlag) repeatIn(command shell.Command) shell.Command {
 	if f.text == "" {
-		return ""
+		return command
 	}
-	return " --throttle " + f.text
+	return command.With("--throttle", f.text)
 }
 
 // cleanupTimeout bounds the removal of a throttle, which continues after Ctrl-C.

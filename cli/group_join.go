@@ -24,6 +24,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 )
 
 const joinSidesHelp = `Join the ZooKeeper side and the Kafka side of a group that has legacy.sides=separate, so that an application can move
@@ -171,8 +172,8 @@ func checkJoin(cmd *cobra.Command, g groupView, plan *joinReport) error {
 	}
 	return fmt.Errorf("join sides: the %s side of group %s has running members and is ahead in %s, "+
 		"so they would either overwrite the lower offsets or repeat records: "+
-		"add --offsets %s to keep their offsets and skip what the other side has not read, or stop them first to continue at the lower offsets",
-		sideTitles[side], g.Name, display.Count(ahead, "partition"), side)
+		"add %s to keep their offsets and skip what the other side has not read, or stop them first to continue at the lower offsets",
+		sideTitles[side], g.Name, display.Count(ahead, "partition"), shell.Option("--offsets", side))
 }
 
 // runningSideAhead returns the side that has members, and the number of partitions in which its offset is past the joined

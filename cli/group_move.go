@@ -18,6 +18,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/internal/prompt"
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 )
 
 const movePollInterval = time.Second
@@ -121,7 +122,7 @@ func moveGroup(ctx context.Context, out *output.Printer, cl *kgo.Client, before 
 	}
 	if before.ZooKeeperSide != nil && !o.check {
 		return fmt.Errorf("move %s: its sides are separate, so new members would not continue where the old ones stop: "+
-			"add --join-sides, or see `barnabas group join-sides %[1]s --dry-run`", name)
+			"add --join-sides, or see %s", name, shell.Barnabas("group join-sides", name).Flag("--dry-run").Code())
 	}
 	ends := time.Now().Add(o.wait)
 	missing := remainingMoveSteps(now, o.to)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 )
 
 // Kafka's responses have no room for a separate ZooKeeper side. A barnabas broker therefore lists it under a
@@ -180,7 +181,8 @@ func chooseSide(group, flag string, zooKeeper *groupView) (string, error) {
 	case flag != "":
 		return flag, nil
 	case zooKeeper.isUsed():
-		return "", fmt.Errorf("group %s has separate sides: choose one with --side %s or --side %s", group, zooKeeperSide, kafkaSide)
+		return "", fmt.Errorf("group %s has separate sides: choose one with %s or %s",
+			group, shell.Option("--side", zooKeeperSide), shell.Option("--side", kafkaSide))
 	}
 	return kafkaSide, nil
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/internal/output"
 	"github.com/barnabas-mq/barnabas/internal/request"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 )
 
 // position is the target of a reset or trim in one partition.
@@ -55,7 +56,7 @@ func warnClamped(out *output.Printer, where []position, to string) {
 		}
 	}
 	if date, err := time.Parse("20060102", to); err == nil && beyond {
-		fmt.Fprintf(out.Stderr, "warning: --to %s is an offset; for the date, use --to %s\n", to, date.Format(time.DateOnly))
+		fmt.Fprintf(out.Stderr, "warning: --to %s is an offset; for the date, use %s\n", to, shell.Option("--to", date.Format(time.DateOnly)))
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/internal/prompt"
 	"github.com/barnabas-mq/barnabas/internal/archive/api"
 	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 )
 
 const restoreResumeHelp = `
@@ -128,7 +129,7 @@ func runRestore(out *output.Printer, c *backupClient, action api.Action, req api
 		c.progress.Println("restoring " + what)
 	}
 	if err := c.awaitRestore(topic, r); err != nil {
-		c.progress.Println("the restore continues in the cluster: to follow it, run the command again with --at " + output.Escape(r.Point.Name))
+		c.progress.Println("the restore continues in the cluster: to follow it, run the command again with " + shell.Option("--at", r.Point.Name))
 		return err
 	}
 	return out.Result(resp, "restored %s\n%s", what, describeSkipped(r.Skipped))

@@ -18,6 +18,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cluster/trust"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 )
 
 // This file adds TLS to the cluster port, and decides which certificates it accepts. A node is identified by the ID
@@ -329,8 +330,8 @@ func (c *Cluster) checkCertificate(nc net.Conn, kind byte, card *trust.Card, pee
 	// An expired certificate is tolerated only so that a known member can elect a leader and renew it, and
 	// not for gossip. Since is 0 in a first certificate, which a join token has obtained.
 	if card.Expired && standing == Member && card.Since == 0 { // or a join token would grant access forever
-		return statusNotMember, fmt.Sprintf("its first certificate has expired: start that node with a join token (`barnabas cluster token --for %s`)%s",
-			peer.Directory, c.clockAdvice())
+		return statusNotMember, fmt.Sprintf("its first certificate has expired: start that node with a join token (%s)%s",
+			shell.Barnabas("cluster token").With("--for", peer.Directory).Code(), c.clockAdvice())
 	}
 	if card.Expired && standing != Member {
 		return statusNotMember, "the certificate has expired: start that node with a join token (`barnabas cluster token`)" + c.clockAdvice()

@@ -12,6 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cluster/trust"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/platform"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/node/internal/certs"
 	"github.com/barnabas-mq/barnabas/node/internal/datadir"
@@ -39,7 +40,7 @@ func OpenRemains(path, backup string, log *slog.Logger) (*Remains, error) {
 	}
 	if os.Geteuid() == 0 && owner > 0 {
 		return nil, fmt.Errorf("%s belongs to the user %d, whose node could not read what root writes there: "+
-			"run this with sudo -u '#%[2]d'", path, owner)
+			"run this with %s", path, owner, shell.Program("sudo").With("-u", fmt.Sprint("#", owner)))
 	}
 	d, err := datadir.Open(vfs.OS(), path, datadir.Identity{})
 	if errors.Is(err, vfs.ErrLocked) {

@@ -122,7 +122,7 @@ func TestUnreadableJournalStopsOnlyThePartitionsWithoutAPeer(t *testing.T) {
 		b.crashAndScan()
 		time.Sleep(time.Minute)
 		c.waitISR("t", 0, 3)
-		if n, why := b.m.Failed(); n != 1 || !strings.Contains(why.Error(), "dd if=/dev/zero of='data/only-0/") {
+		if n, why := b.m.Failed(); n != 1 || !strings.Contains(why.Error(), "dd if=/dev/zero of=data/only-0/") {
 			t.Errorf("%d replicas are offline: %v", n, why)
 		}
 		must(t, b.disk.SetUnreadable("kept", block, false))

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/storage"
 )
@@ -192,8 +193,8 @@ func (d *recoveryDriver) errOnlyCopyLost(l recovery.Local) error {
 
 // acceptLossCommand names the command that creates storage.AcceptLossFile, for messages.
 func (n *Node) acceptLossCommand() string {
-	return fmt.Sprintf("`barnabas data accept-loss %s` (which creates the empty file %s)",
-		filepath.Dir(n.cfg.Dir), filepath.Join(n.cfg.Dir, storage.AcceptLossFile))
+	return fmt.Sprintf("%s (which creates the empty file %s)",
+		shell.Barnabas("data accept-loss", filepath.Dir(n.cfg.Dir)).Code(), filepath.Join(n.cfg.Dir, storage.AcceptLossFile))
 }
 
 // Hole describes the Raft state that this node has lost, and what its recovery waits for. It is empty

@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/platform"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/internal/textfile"
 )
 
@@ -167,8 +168,8 @@ func (d *directory) resume(c Config) error {
 		return fmt.Errorf("%s was created with an object store: omit --no-object-store or use another --dir", d.path)
 	}
 	if c.Nodes != 0 && c.Nodes != len(m.Nodes) {
-		return fmt.Errorf("%s was created with %d node(s), not %d: use --nodes %d or another --dir",
-			d.path, len(m.Nodes), c.Nodes, len(m.Nodes))
+		return fmt.Errorf("%s was created with %d node(s), not %d: use %s or another --dir",
+			d.path, len(m.Nodes), c.Nodes, shell.Option("--nodes", len(m.Nodes)))
 	}
 	for _, p := range []struct {
 		flag      string

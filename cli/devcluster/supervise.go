@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
-	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -17,6 +16,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/platform"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 )
 
 // child is one running node. err may be read once done is closed.
@@ -202,8 +202,7 @@ func (s *supervisor) reportDeaths() {
 // restartAdvice says how to restart a node. It ends with the command, so that the rest of the line can be
 // pasted into a shell. It names the keys of --set, but not their values, which may be passwords.
 func (s *supervisor) restartAdvice(node int) string {
-	advice := fmt.Sprintf("restart it with: %s server --config %s",
-		shellQuote(s.cfg.Executable), shellQuote(s.dir.node(node, configName)))
+	advice := "restart it with: " + shell.Program(s.cfg.Executable, "server").With("--config", s.dir.node(node, configName)).String()
 	if len(s.cfg.Set) == 0 {
 		return advice
 	}
@@ -214,16 +213,6 @@ func (s *supervisor) restartAdvice(node int) string {
 	}
 	return fmt.Sprintf("add %s to its %s with the values given to --set, then %s",
 		strings.Join(keys, " and "), configName, advice)
-}
-
-// plainWord matches a word that needs no quotes in a shell.
-var plainWord = regexp.MustCompile(`^[\w@%+:,./-]+$`)
-
-func shellQuote(word string) string {
-	if plainWord.MatchString(word) {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }
 
 // stop sends SIGTERM to all children, kills those still running after StopTimeout, and waits for the

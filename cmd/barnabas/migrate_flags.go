@@ -20,6 +20,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/internal/request"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/internal/textfile"
 	"github.com/barnabas-mq/barnabas/migrate"
 	"github.com/barnabas-mq/barnabas/node/configload"
@@ -53,7 +54,8 @@ type migrateStep struct {
 func newMigrateStep(name, short string, exampleFlags ...string) *migrateStep {
 	var examples []string
 	for _, flags := range exampleFlags {
-		examples = append(examples, "  barnabas migrate "+name+" --config /etc/kafka/server.properties"+flags)
+		command := shell.Barnabas("migrate", name).With("--config", "/etc/kafka/server.properties")
+		examples = append(examples, "  "+command.String()+flags)
 	}
 	s := &migrateStep{Command: &cobra.Command{
 		Use:     name,

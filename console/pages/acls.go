@@ -12,6 +12,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/request"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 )
 
 var aclsPage = page{"GET /rights", "rights", limitConcurrency(showACLs)}
@@ -129,22 +130,28 @@ func named(chosen string, values ...string) (out []choice) {
 }
 
 // ruleOf parses an ACL form into a rule and the equivalent CLI arguments.
-func ruleOf(s formValues) (r request.Rule, args []string, err error) {
+func ruleOf(s formValues) (r request.Rule, operands []string, err error) {
 	r.Host, r.Prefixed = cmp.Or(s.get("host"), "*"), s.get("prefixed") != ""
 	if err := r.Parse(s.get("who"), s.get("operations"), s.get("type"), s.get("name")); err != nil {
 		return r, nil, err
 	}
-	args = []string{s.get("who"), strings.ReplaceAll(s.get("operations"), " ", ""), s.get("type")}
+	operands = []string{s.get("who"), strings.ReplaceAll(s.get("operations"), " ", ""), s.get("type")}
 	if s.get("name") != "" {
-		args = append(args, s.get("name"))
+		operands = append(operands, s.get("name"))
 	}
+	return r, operands, nil
+}
+
+// aclCommand returns a subcommand of `barnabas acl` for the results of ruleOf.
+func aclCommand(subcommand string, r request.Rule, operands []string) shell.Command {
+	line := shell.Barnabas("acl " + subcommand).Operands(operands...)
 	if r.Prefixed {
-		args = append(args, "--prefixed")
+		line = line.Flag("--prefixed")
 	}
 	if r.Host != "*" {
-		args = append(args, "--host", r.Host)
+		line = line.With("--host", r.Host)
 	}
-	return r, args, nil
+	return line
 }
 
 var addACL = change{name: "add-right", title: "Add an ACL", up: toACLs,
@@ -192,7 +199,7 @@ var addACL = change{name: "add-right", title: "Add an ACL", up: toACLs,
 		}, nil
 	},
 	plan: func(v *visit, s formValues) (*plan, error) {
-		r, args, err := ruleOf(s)
+		r, operands, err := ruleOf(s)
 		if err != nil {
 			return nil, err
 		}
@@ -203,7 +210,7 @@ var addACL = change{name: "add-right", title: "Add an ACL", up: toACLs,
 		p := &plan{
 			Does: fmt.Sprintf("This adds %s for %s, effective on all ports within a second.",
 				display.Count(r.Len(), "ACL"), r.Principal),
-			Command: command{args: append([]string{"acl", subcommand}, args...)},
+			Command: command{line: aclCommand(subcommand, r, operands)},
 			Button:  map[string]string{"allow": "Allow", "deny": "Deny"}[subcommand],
 			Done:    "The ACLs were added.",
 			Next:    toACLs(s),
@@ -230,7 +237,7 @@ var deleteACL = change{name: "delete-right", title: "Delete an ACL", up: toACLs,
 		return out, nil
 	},
 	plan: func(v *visit, s formValues) (*plan, error) {
-		r, args, err := ruleOf(s)
+		r, operands, err := ruleOf(s)
 		if err != nil {
 			return nil, err
 		}
@@ -238,8 +245,15 @@ var deleteACL = change{name: "delete-right", title: "Delete an ACL", up: toACLs,
 		if s.get("rule") == "deny" {
 			permission, does = kmsg.ACLPermissionTypeDeny, "deny"
 		}
-		p := &plan{Does: fmt.Sprintf("This deletes the %s ACL of %s: %s", does, r.Principal, strings.Join(args[1:], " ")), Destroys: true,
-			Command: command{args: append(append([]string{"acl", "delete"}, args...), "--rule", does)},
+		scope := strings.Join(operands[1:], " ")
+		if r.Prefixed {
+			scope += " (prefixed)"
+		}
+		if r.Host != "*" {
+			scope += " from " + r.Host
+		}
+		p := &plan{Does: fmt.Sprintf("This deletes the %s ACL of %s: %s", does, r.Principal, scope), Destroys: true,
+			Command: command{line: aclCommand("delete", r, operands).With("--rule", does)},
 			Button:  "Delete the ACL", Done: "The ACL was deleted.", Next: toACLs(s)}
 		p.do = func() error {
 			req := r.Delete(permission)

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/barnabas-mq/barnabas/console"
-	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 )
 
 // Every change has three steps: a form, a preview with the equivalent CLI command, and the result.
@@ -104,20 +104,11 @@ type pageLink struct{ Title, Path string }
 
 // command is the CLI equivalent of a change.
 type command struct {
-	args          []string
+	line          shell.Command
 	before, after string // shell text that supplies standard input
 }
 
-// commandLine is the command without its input.
-func (c command) commandLine() string {
-	out := "barnabas"
-	for _, a := range c.args {
-		out += " " + display.ShellWord(a)
-	}
-	return out
-}
-
-func (c command) String() string { return c.before + c.commandLine() + c.after }
+func (c command) String() string { return c.before + c.line.String() + c.after }
 
 // changeBody is the template data for the form, the preview or the result.
 type changeBody struct {
@@ -263,7 +254,7 @@ func (p *Pages) advanceChange(c *change, v *visit) (*changeBody, error) {
 
 // logChange writes the audit log entry. Failures are logged too, since they may have taken effect.
 func (p *Pages) logChange(v *visit, done *plan, err error) {
-	about := []any{"principal", v.Principal, "address", v.RemoteAddr, "command", done.Command.commandLine()}
+	about := []any{"principal", v.Principal, "address", v.RemoteAddr, "command", done.Command.line.String()}
 	if err != nil {
 		p.log.Warn("console: change failed", append(about, "error", err)...)
 		return

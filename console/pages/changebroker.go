@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 )
 
 func toBroker(s formValues) pageLink {
@@ -73,14 +74,14 @@ func planBrokerSetting(v *visit, s formValues) (*plan, error) {
 	p := &plan{
 		Does:    fmt.Sprintf("%s will be set to %s for %s.", key, value, target),
 		Done:    fmt.Sprintf("%s was set to %s for %s.", key, value, target),
-		Command: command{args: []string{"config", "set", "broker", cmp.Or(resource, "all"), key + "=" + value}},
+		Command: command{line: shell.Barnabas("config set broker", cmp.Or(resource, "all"), key+"="+value)},
 		Button:  "Apply",
 		Next:    pageLink{"Back to the broker", toBroker(s).Path},
 	}
 	if value == "" {
 		override := fmt.Sprintf("The override of %s for %s", key, target)
 		p.Does, p.Done = override+" will be removed.", override+" was removed."
-		p.Command.args = []string{"config", "unset", "broker", cmp.Or(resource, "all"), key}
+		p.Command.line = shell.Barnabas("config unset broker", cmp.Or(resource, "all"), key)
 	}
 	return p.withDryRun(alterConfig(v, broker, kmsg.ConfigResourceTypeBroker, resource, key, value)), nil
 }

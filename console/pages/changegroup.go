@@ -11,6 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/request"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -102,7 +103,7 @@ func planReset(v *visit, s formValues) (*plan, error) {
 			{name: "Current offset", class: "n", render: func(d *detail) cell { return textOr(d.Now, "nothing committed") }},
 			{name: "New offset", class: "n", render: func(d *detail) cell { return text(d.Then) }},
 		}},
-		Command: command{args: []string{"group", "reset-offsets", group, "--topic", where, "--to", s.get("to")}},
+		Command: command{line: shell.Barnabas("group reset-offsets", group).With("--topic", where).With("--to", s.get("to"))},
 		Button:  "Reset offsets",
 		Done:    fmt.Sprintf("The offsets of group %s were reset.", group),
 		Next:    pageLink{"Back to the group", link("groups", group)},
@@ -110,7 +111,7 @@ func planReset(v *visit, s formValues) (*plan, error) {
 	if v.view.SidesSeparate(group) {
 		p.Does = fmt.Sprintf("The offsets on the Kafka side of group %s will be reset. "+
 			"For its separate ZooKeeper side, use the command with --side zookeeper.", group)
-		p.Command.args = append(p.Command.args, "--side", "kafka")
+		p.Command.line = p.Command.line.With("--side", "kafka")
 	}
 	p.do = func() error {
 		coordinator, _ := v.view.Controller()

@@ -10,6 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/request"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -73,12 +74,12 @@ func planTopic(v *visit, s formValues) (*plan, error) {
 	t.Topic = name
 	t.NumPartitions = int32(partitions)
 	t.ReplicationFactor = int16(copies)
-	args := []string{"topic", "create", name}
+	line := shell.Barnabas("topic create", name)
 	if partitions > 0 {
-		args = append(args, "--partitions", s.get("partitions"))
+		line = line.With("--partitions", s.get("partitions"))
 	}
 	if copies > 0 {
-		args = append(args, "--replication-factor", s.get("copies"))
+		line = line.With("--replication-factor", s.get("copies"))
 	}
 	for _, kv := range strings.Fields(s.get("settings")) {
 		key, value, ok := strings.Cut(kv, "=")
@@ -86,10 +87,10 @@ func planTopic(v *visit, s formValues) (*plan, error) {
 			return nil, fmt.Errorf("settings: %q is not key=value", kv)
 		}
 		t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: &value})
-		args = append(args, "--config", kv)
+		line = line.With("--config", kv)
 	}
 	p := &plan{
-		Command: command{args: args},
+		Command: command{line: line},
 		Button:  "Create the topic",
 		Done:    "The topic " + name + " was created.",
 		Next:    pageLink{"Open the topic", link("topics", name)},
@@ -152,13 +153,13 @@ var setTopic = change{name: "set-topic", title: "Change a setting", up: toTopic,
 		value := s.get("value")
 		p := &plan{
 			Does:    fmt.Sprintf("%s of the topic %s will be %s.", key, topic, value),
-			Command: command{args: []string{"config", "set", "topic", topic, key + "=" + value}},
+			Command: command{line: shell.Barnabas("config set topic", topic, key+"="+value)},
 			Button:  "Apply",
 			Done:    fmt.Sprintf("%s of the topic %s is %s.", key, topic, value),
 			Next:    pageLink{"Back to the topic", link("topics", topic)},
 		}
 		if value == "" {
-			p.Command.args = []string{"config", "unset", "topic", topic, key}
+			p.Command.line = shell.Barnabas("config unset topic", topic, key)
 			p.Does = fmt.Sprintf("%s of the topic %s will be reset to the broker default.", key, topic)
 			p.Done = fmt.Sprintf("%s of the topic %s was reset to the broker default.", key, topic)
 		}
@@ -176,7 +177,7 @@ var deleteTopic = change{name: "delete-topic", title: "Delete a topic", up: toTo
 			Does: fmt.Sprintf("The topic %s will be permanently deleted, with %s and all its committed offsets.",
 				name, recordsIn(v, name)),
 			Destroys: true,
-			Command:  command{args: []string{"topic", "delete", name}},
+			Command:  command{line: shell.Barnabas("topic delete", name)},
 			Button:   "Delete the topic " + name,
 			Done:     "The topic " + name + " was deleted.",
 			Next:     pageLink{"Back to topics", link("topics")},

@@ -15,6 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/archive/api"
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/internal/usage"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -255,8 +256,8 @@ func (a *advice) topics() {
 			when = fmt.Sprintf(", once %d brokers are live", factor)
 		}
 		a.add(severityWarning, "Topics", "%s with replication factor 1, where a disk failure loses records: %s. "+
-			"Add replicas with `barnabas topic reassign TOPIC --replication-factor %d --yes`%s.",
-			display.Count(len(single), "topic"), abbreviate(single), factor, when)
+			"Add replicas with %s%s.", display.Count(len(single), "topic"), abbreviate(single),
+			shell.Barnabas("topic reassign", "TOPIC").With("--replication-factor", factor).Flag("--yes").Code(), when)
 	}
 	if len(strict) > 0 {
 		a.add(severityWarning, "Topics",

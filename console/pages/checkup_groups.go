@@ -6,6 +6,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/display"
 	keys "github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -37,10 +38,10 @@ func (a *advice) fallbacks() {
 	a.view.Configs(state.GroupConfigs, func(c *state.Config) bool {
 		if member, _ := c.Get(keys.LegacyFallbackKey); member != "" {
 			a.add(severityNote, "Group "+c.Name,
-				"It has %[1]s=%[2]s, so its ZooKeeper-based consumers assign the partitions themselves, and all of them stop for each rebalance. "+
+				"It has %s=%s, so its ZooKeeper-based consumers assign the partitions themselves, and all of them stop for each rebalance. "+
 					"The coordinator sets this when a member's rebalance listener fails without the whole group's assignment. "+
-					"If the listener does not need that, run `barnabas config unset group %[3]s %[1]s`.",
-				keys.LegacyFallbackKey, state.Clip(member), c.Name)
+					"If the listener does not need that, run %s.",
+				keys.LegacyFallbackKey, state.Clip(member), shell.Barnabas("config unset group", c.Name, keys.LegacyFallbackKey).Code())
 		}
 		return true
 	})

@@ -5,6 +5,7 @@ import (
 	"path"
 
 	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -16,9 +17,11 @@ func (a *advice) recovery() {
 	}
 	backup := a.view.Backup()
 	for _, lost := range backup.LostRecords {
+		point := path.Base(lost.Point)
+		restore := shell.Barnabas("topic restore", lost.Topic).With("--at", point).With("--as", lost.Topic+"-lost")
 		a.add(severityWarning, "Topic "+lost.Topic, "Partitions %v lost records that the backup still has. "+
-			"Run `barnabas topic restore %[2]s --at %[3]s --as %[2]s-lost` to get them back, or `barnabas backup release %[3]s` to give them up. "+
-			"Until then, that recovery point does not expire.", lost.Partitions, lost.Topic, path.Base(lost.Point))
+			"Run %s to get them back, or %s to give them up. "+
+			"Until then, that recovery point does not expire.", lost.Partitions, restore.Code(), shell.Barnabas("backup release", point).Code())
 	}
 	if n := len(a.view.LostTiers().GetPartitions()); n > 0 {
 		a.add(severityWarning, "Tiered storage",

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 )
 
 var deleteGroup = change{name: "delete-group", title: "Delete a group", up: toGroup,
@@ -21,7 +22,7 @@ var deleteGroup = change{name: "delete-group", title: "Delete a group", up: toGr
 			return nil, fmt.Errorf("the group has %s: stop its consumers first", display.Count(members, "member"))
 		}
 		p := &plan{Does: fmt.Sprintf("The group %s will be permanently deleted, with all its committed offsets.", g.Name), Destroys: true,
-			Command: command{args: []string{"group", "delete", g.Name}}, Button: "Delete the group",
+			Command: command{line: shell.Barnabas("group delete", g.Name)}, Button: "Delete the group",
 			Done: "The group " + g.Name + " was deleted.", Next: pageLink{"Back to groups", link("groups")}}
 		p.do = func() error {
 			coordinator, _ := v.view.Controller()

@@ -12,11 +12,12 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 var templateFuncs = template.FuncMap{
-	"asset": asset, "bytes": inBytes, "number": number, "count": count, "took": formatDuration, "link": link, "quoted": display.ShellWord,
+	"asset": asset, "bytes": inBytes, "number": number, "count": count, "took": formatDuration, "link": link, "barnabas": shell.Barnabas,
 }
 
 func number(n any) string             { return display.Thousands(integer(n)) }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/mirror/api"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 )
 
 var (
@@ -100,7 +101,7 @@ func mirrorTroubles(v *visit) (found []finding) {
 	for _, m := range mirrors {
 		problems := m.Problems
 		if m.State == api.Paused {
-			problems = []string{"Paused, so the copy is falling behind. Run `barnabas mirror resume " + m.Name + "`"}
+			problems = []string{"Paused, so the copy is falling behind. Run " + shell.Barnabas("mirror resume", m.Name).Code()}
 		} else if len(problems) == 0 && m.LagSeconds > mirrorLagWarning {
 			problems = []string{"The copy is " + api.Seconds(m.LagSeconds) + " behind. Check the rate limit and the network"}
 		}

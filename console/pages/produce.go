@@ -4,15 +4,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/request"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/partition/record"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -170,8 +169,8 @@ func produceCommand(topic string, partition int32, r *record.Record) command {
 		fields["headers"] = headers
 	}
 	line, _ := json.Marshal(fields) // strings always encode
-	return command{before: `printf '%s\n' ` + display.ShellWord(string(line)) + " | ",
-		args: []string{"produce", "--topic", topic, "--partition", strconv.Itoa(int(partition)), "--format", "json"}}
+	return command{before: `printf '%s\n' ` + shell.Word(string(line)) + " | ",
+		line: shell.Barnabas("produce").With("--topic", topic).With("--partition", partition).With("--format", "json")}
 }
 
 // partitionFor finds where a record belongs: in the partition that is asked for, or where producers

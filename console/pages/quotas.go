@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/request"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 )
 
 var quotasPage = page{"GET /quotas", "quotas", limitConcurrency(showQuotas)}
@@ -158,15 +159,15 @@ var setQuota = change{name: "set-quota", title: "Set a quota", up: func(formValu
 		if err != nil {
 			return nil, err
 		}
-		args := []string{"quota", subcommand}
+		line := shell.Barnabas("quota "+subcommand, setting)
 		for _, of := range [][2]string{{"--user", w.User}, {"--client-id", w.ClientID}, {"--ip", w.IP}} {
 			if of[1] != "" {
-				args = append(args, of[0], of[1])
+				line = line.With(of[0], of[1])
 			}
 		}
 		p := &plan{
 			Does:    fmt.Sprintf("This sets a quota for %s: %s.", quotaEntity(w), setting),
-			Command: command{args: append(args, setting)},
+			Command: command{line: line},
 			Button:  "Set the quota",
 			Done:    "The quota was set.",
 			Next:    pageLink{"Quotas", link("quotas")},

@@ -1,10 +1,9 @@
 package pages
 
 import (
-	"fmt"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 )
 
 // HasOptions reports whether the form must show its less common fields, because one of them is in use.
@@ -15,20 +14,20 @@ func (b *recordsBody) HasOptions() bool {
 }
 
 // Command returns the command that reads from the same position.
-func (b *recordsBody) Command() string {
-	command := "barnabas consume --topic " + display.ShellWord(b.Topic)
+func (b *recordsBody) Command() shell.Command {
+	command := shell.Barnabas("consume").With("--topic", b.Topic)
 	if b.Partition != "" {
-		command += " --partition " + b.Partition
+		command = command.With("--partition", b.Partition)
 	}
 	switch b.From {
 	case "newest":
-		return fmt.Sprint(command, " --last ", maxRecords)
+		return command.With("--last", maxRecords)
 	case "offset":
-		return command + " --offset " + b.At
+		return command.With("--offset", b.At)
 	case "time":
-		return command + " --offset " + offsetArgument(b.At)
+		return command.With("--offset", offsetArgument(b.At))
 	}
-	return command + " --offset earliest"
+	return command.With("--offset", "earliest")
 }
 
 // offsetArgument converts a valid time of the form, which is in UTC, for a command that assumes local time.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/request"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -119,7 +120,7 @@ var abortTransaction = change{
 			Does: fmt.Sprintf("This aborts the open transaction of %s and fences its producer. "+
 				"Consumers with read_committed will skip its records.", name),
 			Destroys: true,
-			Command:  command{args: []string{"txn", "abort", name}},
+			Command:  command{line: shell.Barnabas("txn abort", name)},
 			Button:   "Abort the transaction",
 			Done:     "The transaction of " + name + " was aborted.",
 			Next:     pageLink{"Transactions", link("transactions")},

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/request"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 )
 
 var usersPage = page{"GET /users", "users", limitConcurrency(showUsers)}
@@ -73,7 +74,7 @@ var setUser = change{name: "set-user", title: "Set a user's password", up: toUse
 			Does:    fmt.Sprintf("This creates the user %s with the password that you enter here.", name),
 			Button:  "Create the user",
 			Done:    fmt.Sprintf("The user %s was created.", name),
-			Command: command{args: []string{"user", "set", name}, after: " < password.txt"},
+			Command: command{line: shell.Barnabas("user set", name), after: " < password.txt"},
 			Next:    toUsers(s),
 		}
 		if len(has) == 1 && has[0].CredentialInfos != nil {
@@ -110,7 +111,7 @@ var deleteUser = change{name: "delete-user", title: "Delete a user", up: toUsers
 			Destroys: true,
 			Button:   "Delete the user " + name,
 			Done:     fmt.Sprintf("The user %s was deleted.", name),
-			Command:  command{args: []string{"user", "delete", name}},
+			Command:  command{line: shell.Barnabas("user delete", name)},
 			Next:     toUsers(s),
 		}
 		p.do = func() error { return changeUser(v, request.DeleteUsers(has)) }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -23,8 +24,8 @@ func (md *mode) fallbackReason() string {
 	if md.fallbackFor() == "" {
 		return ""
 	}
-	return fmt.Sprintf("member %s %s; to try member views again, run `barnabas config unset group %s %s`",
-		state.Clip(md.fallbackFor()), failedInView, md.name, setting.LegacyFallbackKey)
+	return fmt.Sprintf("member %s %s; to try member views again, run %s",
+		state.Clip(md.fallbackFor()), failedInView, shell.Barnabas("config unset group", md.name, setting.LegacyFallbackKey).Code())
 }
 
 // fallBack ends the member views. Below state.GroupFactsLevel, that lasts only until the member leaves.

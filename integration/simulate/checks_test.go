@@ -40,7 +40,7 @@ func TestAnElectionExcusesAnUnreportedOutageOnlyUntilASilentReplicaIsFenced(t *t
 func TestOnlyAReportedBlockOfAnIndispensableReplicaIsOverwritten(t *testing.T) {
 	for s, report := range map[shape]string{
 		shapeOf(2, 2): "the node is not in sync",
-		shapeOf(3, 2): "run: dd if=/dev/zero of='/segment' bs=4096 seek=0 count=1 conv=notrunc,fsync",
+		shapeOf(3, 2): "run: dd if=/dev/zero of=/segment bs=4096 seek=0 count=1 conv=notrunc,fsync",
 	} {
 		r := checkedRun(t)
 		r.Config.Shapes = []shape{s}

@@ -26,7 +26,7 @@ func (r *run) applyRemedy(report string) {
 const reopenTime = 15 * time.Second
 
 // overwriteCommand matches the remedy that a node reports for an unreadable block.
-var overwriteCommand = regexp.MustCompile(`run: dd if=/dev/zero of='([^']+)' bs=(\d+) seek=(\d+) count=1 `)
+var overwriteCommand = regexp.MustCompile(`run: dd if=/dev/zero of=(\S+) bs=(\d+) seek=(\d+) count=1 `)
 
 // overwriteReportedBlock runs that command, as an operator would, if the replica cannot lose its eligibility.
 func (r *run) overwriteReportedBlock(report string) {

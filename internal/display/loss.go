@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 )
 
 // ReasonLoss names the /healthz reason for records that every replica lost. Like ReasonNoLeader, it
@@ -14,9 +15,9 @@ const ReasonLoss = "lost records"
 
 // Loss describes the loss of the offsets in [from, to), with its remedy.
 func Loss(tp id.TopicPartition, from, to id.Offset) string {
-	return fmt.Sprintf("%[1]s-%[2]d lost acknowledged records on every replica, from offset %[3]d to at least %[4]d, and new records reuse those offsets. "+
-		"Check the disks, and produce the records again or restore a backup. Then end this report with `barnabas topic repair %[1]s:%[2]d`",
-		tp.Topic, tp.Partition, from, to-1)
+	return fmt.Sprintf("%s-%d lost acknowledged records on every replica, from offset %d to at least %d, and new records reuse those offsets. "+
+		"Check the disks, and produce the records again or restore a backup. Then end this report with %s",
+		tp.Topic, tp.Partition, from, to-1, shell.Barnabas("topic repair", tp.Operand()).Code())
 }
 
 // Leaderless says which brokers a partition without a leader waits for, and how to stop waiting.
@@ -31,6 +32,6 @@ func Leaderless(tp id.TopicPartition, isr, eligible []id.BrokerID) string {
 			"Nothing is lost if that broker returns: start it, or if it is running, see `barnabas cluster health` on it.",
 			strings.Join(brokers, " or "))
 	}
-	return fmt.Sprintf("%[1]s-%[2]d %[3]s To resume with the remaining records instead, free any full disks and run "+
-		"`barnabas topic elect %[1]s:%[2]d --unclean`", tp.Topic, tp.Partition, cause)
+	return fmt.Sprintf("%s-%d %s To resume with the remaining records instead, free any full disks and run %s",
+		tp.Topic, tp.Partition, cause, shell.Barnabas("topic elect", tp.Operand()).Flag("--unclean").Code())
 }

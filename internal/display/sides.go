@@ -1,5 +1,7 @@
 package display
 
+import "github.com/barnabas-mq/barnabas/internal/shell"
+
 // A group has separate sides if its ZooKeeper-based and its Kafka-protocol consumers are kept apart, each
 // with their own members and offsets. Kafka's APIs then show only the Kafka side.
 
@@ -17,7 +19,7 @@ const (
 )
 
 // JoinSidesCommand returns the command line that joins a group's separate sides.
-func JoinSidesCommand(group string) string { return "barnabas group join-sides " + ShellWord(group) }
+func JoinSidesCommand(group string) string { return shell.Barnabas("group join-sides", group).String() }
 
 // ZooKeeperSide is what Kafka's APIs do not show of a group with separate sides.
 type ZooKeeperSide struct {

@@ -1,7 +1,10 @@
 // Package id defines the identifier and epoch types that packages share. All are plain values.
 package id
 
-import "encoding/hex"
+import (
+	"encoding/hex"
+	"fmt"
+)
 
 // BrokerID names a broker: 0 to 2^31-1; -1 means none (as in Kafka).
 type BrokerID int32
@@ -53,3 +56,6 @@ type TopicPartition struct {
 	Topic     string
 	Partition int32
 }
+
+// Operand returns the partition as the subcommands take it, such as orders:3.
+func (tp TopicPartition) Operand() string { return fmt.Sprint(tp.Topic, ":", tp.Partition) }

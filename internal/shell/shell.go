@@ -14,38 +14,41 @@ import (
 
 // Command is a command line. Its methods return a changed copy. Operands and values are formatted as by fmt.Sprint.
 type Command struct {
-	program  string // with its subcommands
+	program  []string // with its subcommands
 	operands []string
 	flags    []string // with their values
 }
 
-// Barnabas returns a command such as Barnabas("config set group", name, setting). The subcommand is not quoted.
+// Barnabas returns a command such as Barnabas("config set group", name, setting).
 func Barnabas(subcommand string, operands ...any) Command {
-	return Program("barnabas "+subcommand, operands...)
+	c := Program("barnabas", operands...)
+	c.program = append(c.program, strings.Fields(subcommand)...)
+	return c
 }
 
-// Program returns a command of another program, which must accept "--" before its operands. The name is not quoted.
+// Program returns a command of another program, which must accept "--" before its operands.
 func Program(name string, operands ...any) Command {
-	c := Command{program: name}
+	c := Command{program: []string{name}}
 	for _, operand := range operands {
 		c.operands = append(c.operands, fmt.Sprint(operand))
 	}
 	return c
 }
 
-// With adds a flag and its value.
-func (c Command) With(flag string, value any) Command {
-	text := fmt.Sprint(value)
-	if strings.HasPrefix(flag, "--") && resemblesFlag(text) {
-		return c.Flag(flag + "=" + text)
-	}
-	c.flags = append(slices.Clip(c.flags), flag, text)
+// Operands adds operands.
+func (c Command) Operands(operands ...string) Command {
+	c.operands = slices.Concat(c.operands, operands)
 	return c
 }
 
-// Flag adds a flag that has no value.
-func (c Command) Flag(flag string) Command {
-	c.flags = append(slices.Clip(c.flags), flag)
+// With adds a flag and its value, which may begin with a dash.
+func (c Command) With(flag string, value any) Command {
+	return c.Flag(flag, fmt.Sprint(value))
+}
+
+// Flag adds flags, each followed by its value if it has one.
+func (c Command) Flag(flags ...string) Command {
+	c.flags = slices.Concat(c.flags, flags)
 	return c
 }
 
@@ -55,12 +58,15 @@ func (c Command) String() string {
 	if slices.ContainsFunc(c.operands, resemblesFlag) {
 		words = slices.Concat(c.flags, []string{"--"}, c.operands)
 	}
-	line := c.program
-	for _, word := range words {
-		line += " " + Word(word)
+	words = slices.Concat(c.program, words)
+	for i, word := range words {
+		words[i] = Word(word)
 	}
-	return line
+	return strings.Join(words, " ")
 }
+
+// Option returns a flag and its value, for a message that asks to add them to a command.
+func Option(flag string, value any) string { return Command{}.With(flag, value).String() }
 
 // Code returns the command between backticks, which set it apart in a sentence.
 func (c Command) Code() string { return "`" + c.String() + "`" }

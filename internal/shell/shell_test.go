@@ -54,7 +54,9 @@ func TestLayout(t *testing.T) {
 		{base.With("--to", 7).Code(), "`barnabas topic trim orders:0 --a --b --c --to 7`"},
 		{Barnabas("topic trim", "-orders:0").With("--to", 7).Flag("--yes").String(), "barnabas topic trim --to 7 --yes -- -orders:0"},
 		{Barnabas("config set group", "--help", "a=b").String(), "barnabas config set group -- --help a=b"},
-		{Barnabas("consume").With("--topic", "-a b").String(), "barnabas consume '--topic=-a b'"},
+		{Barnabas("consume").With("--topic", "-a b").String(), "barnabas consume --topic '-a b'"},
+		{Option("--at", "a b"), "--at 'a b'"},
+		{Program("/my tools/barnabas", "server").String(), "'/my tools/barnabas' server"},
 		{Program("journalctl").With("-u", "-a").String(), "journalctl -u -a"},
 		{Barnabas("user set", "=ls", "jörg").String(), "barnabas user set '=ls' 'jörg'"},
 	} {

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 	"syscall"
+
+	"github.com/barnabas-mq/barnabas/internal/shell"
 )
 
 // A disk that cannot read a block returns EIO until the block is written again. This file is the one place that
@@ -62,9 +64,10 @@ func OnlyCopy(err error) error {
 	if block == nil {
 		return err
 	}
+	overwrite := shell.Program("dd", "if=/dev/zero", "of="+block.Path, fmt.Sprint("bs=", BlockSize),
+		fmt.Sprint("seek=", block.Position/BlockSize), "count=1", "conv=notrunc,fsync")
 	return fmt.Errorf("%w; it may hold the only copy of records, so it is kept in case the error passes. "+
-		"To give those records up, run: dd if=/dev/zero of='%s' bs=%d seek=%d count=1 conv=notrunc,fsync",
-		err, block.Path, BlockSize, block.Position/BlockSize)
+		"To give those records up, run: %s", err, overwrite)
 }
 
 // ReadAt is f.ReadAt, but repeats a read that fails with EIO block by block. If a block fails again, it returns

@@ -11,6 +11,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/javaconf"
 	"github.com/barnabas-mq/barnabas/internal/platform"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/internal/takeover"
 	"github.com/barnabas-mq/barnabas/migrate"
 	"github.com/barnabas-mq/barnabas/node/config"
@@ -61,7 +62,7 @@ func (s Sources) migratedSite(plain *gathered) (*migrate.Site, error) {
 		}
 		if site.Begun() {
 			found = site
-			choices = append(choices, "--override "+p.String())
+			choices = append(choices, shell.Option("--override", p))
 		}
 	}
 	if len(choices) > 1 {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -63,7 +64,7 @@ func (q *Quorum) Join(ctx context.Context, c *statepb.RegisterBroker) error {
 			name, flags := "a voter", "--replace"
 			if known {
 				name = fmt.Sprintf("broker %d, a voter", b.ID)
-				flags = fmt.Sprintf("--replace --node.id %d", b.ID)
+				flags = "--replace " + shell.Option("--node.id", b.ID)
 			}
 			return joinRejected("%s belongs to %s, which has another data directory (%s): "+
 				"restore that directory or, only if it is permanently lost, start this node with %s to replace it",

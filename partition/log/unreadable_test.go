@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
@@ -152,7 +153,7 @@ func TestUnreadableEndIsTruncatedOnlyIfReplicated(t *testing.T) {
 		f.setUnreadable(path, last*vfs.BlockSize, true)
 		wantEqual(t, "it resumes", fromCheckpoint && f.resumes(Config{DurableTo: 10}), false)
 		_, _, err := Open(f.disk, logDir, Config{DurableTo: 10}, now)
-		if !strings.Contains(fmt.Sprint(err), fmt.Sprintf("of='%s' bs=4096 seek=%d ", path, last)) {
+		if !strings.Contains(fmt.Sprint(err), fmt.Sprintf("%s bs=4096 seek=%d ", shell.Word("of="+path), last)) {
 			t.Fatalf("the only copy: %v", err)
 		}
 		f.setUnreadable(path, last*vfs.BlockSize, false)

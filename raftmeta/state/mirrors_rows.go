@@ -6,6 +6,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -227,6 +228,6 @@ func (t *tables) mirroredTopics(mirror string) (topics []*Topic) {
 // ReadOnlyReason is the error message for a write to a mirrored topic.
 func (t *Topic) ReadOnlyReason() string {
 	return fmt.Sprintf(
-		"topic %s is read-only while mirror %s copies it: use the source cluster, or run `barnabas mirror promote %[2]s`",
-		t.Name, t.Mirror)
+		"topic %s is read-only while mirror %s copies it: use the source cluster, or run %s",
+		t.Name, t.Mirror, shell.Barnabas("mirror promote", t.Mirror).Code())
 }

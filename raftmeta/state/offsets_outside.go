@@ -5,6 +5,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -116,8 +117,8 @@ func (v *View) OffsetConflict(group string) string {
 	}
 	return fmt.Sprintf("Kafka commits keep replacing what a client outside the group writes to %d of its offset znodes. "+
 		"If an application keeps its progress there, it can skip records after a restart. "+
-		"To keep both values, as Kafka does, run `barnabas config set group %s %s=%s`.",
-		partitions, group, setting.LegacySides.Name, setting.SidesSeparate)
+		"To keep both values, as Kafka does, run %s.",
+		partitions, shell.Barnabas("config set group", group, setting.LegacySides.Name+"="+setting.SidesSeparate).Code())
 }
 
 func (w *outsideWrite) encode(e *enc) {

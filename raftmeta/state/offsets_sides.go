@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -152,7 +153,11 @@ func (s *offsetsOwner) obstacleToJoiningOffsets(group string, items []*statepb.O
 			why = fmt.Sprintf("the znode %s has children or is not persistent, which a shared offset does not allow: delete it first",
 				Clip(offsetZnodePath(group, topic, partition)))
 		case differ && !named:
-			why = fmt.Sprintf("their offsets differ: run `barnabas group join-sides %s`, which shows both", Clip(group))
+			operand := group
+			if Clip(group) != group { // the response has limited space, and a part of the name might be another group's
+				operand = "GROUP"
+			}
+			why = fmt.Sprintf("their offsets differ: run %s, which shows both", shell.Barnabas("group join-sides", operand).Code())
 		}
 	})
 	return why

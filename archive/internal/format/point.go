@@ -12,6 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/archive/internal/store"
 	"github.com/barnabas-mq/barnabas/internal/archive/api"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 )
 
 const (
@@ -115,5 +116,6 @@ func Select(points []PointInfo, by api.Selector) (PointInfo, error) {
 	case !by.At.IsZero():
 		return PointInfo{}, fmt.Errorf("there is no complete recovery point at or before %s: see `barnabas backup list`", by.At.UTC().Format(time.RFC3339))
 	}
-	return PointInfo{}, fmt.Errorf("all recovery points are partial: to use the newest one anyway, pass --at %s", points[len(points)-1].Name())
+	return PointInfo{}, fmt.Errorf("all recovery points are partial: to use the newest one anyway, pass %s",
+		shell.Option("--at", points[len(points)-1].Name()))
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/archive/internal/format"
 	"github.com/barnabas-mq/barnabas/internal/archive/api"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 )
 
 // This file chooses the point to restore. Lists of points are ordered oldest first, and their entries
@@ -28,7 +29,7 @@ func (c *choice) warn(text string, args ...any) {
 }
 
 func (c *choice) warnNewer(partial string) {
-	c.warn("recovery point %s is newer, but some of its partitions are behind: to use it, pass --at %[1]s", partial)
+	c.warn("recovery point %s is newer, but some of its partitions are behind: to use it, pass %s", partial, shell.Option("--at", partial))
 }
 
 // chooseForCluster returns the point that by names, or else the newest matching one that is not partial.
@@ -91,8 +92,8 @@ func (s *Service) chooseForTopic(ctx context.Context, name string, by api.Select
 			excluded, points = true, beforeDeletion(points)
 		case excluded:
 			// This point predates the exclusion and may be stale, so the operator must ask for it.
-			return c, fmt.Errorf("topic %s is excluded from the backup by backup.enable=false: to restore it as it was before that, pass --at %s",
-				name, c.point.Name())
+			return c, fmt.Errorf("topic %s is excluded from the backup by backup.enable=false: to restore it as it was before that, pass %s",
+				name, shell.Option("--at", c.point.Name()))
 		case isPartial(t) && by.Point == "":
 			if partial == "" {
 				partial = c.point.Name()
@@ -105,7 +106,7 @@ func (s *Service) chooseForTopic(ctx context.Context, name string, by api.Select
 		}
 	}
 	if partial != "" {
-		return c, fmt.Errorf("no recovery point has all of topic %s: to restore what was uploaded, pass --at %s", name, partial)
+		return c, fmt.Errorf("no recovery point has all of topic %s: to restore what was uploaded, pass %s", name, shell.Option("--at", partial))
 	}
 	if excluded {
 		return c, fmt.Errorf("topic %s is excluded from the backup by backup.enable=false, and no matching recovery point has its records", name)
@@ -138,7 +139,7 @@ func (s *Service) warnPredecessor(ctx context.Context, c *choice, t *format.Topi
 			return // the restore does not need this point
 		}
 		if earlier := topicNamed(p, t.Name); earlier != nil && earlier.ID != t.ID {
-			c.warn("topic %s was deleted and created again: to restore the earlier topic, pass --at %s", t.Name, p.Name())
+			c.warn("topic %s was deleted and created again: to restore the earlier topic, pass %s", t.Name, shell.Option("--at", p.Name()))
 			return
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -113,7 +114,8 @@ func (p *plan) addGroupsOf(t *state.Topic, all bool) {
 func (p *plan) warnLostRecords(topic string) {
 	for _, lost := range p.target.Backup().LostRecords {
 		if info, _ := format.ParsePointKey(lost.Point); lost.Topic == topic && info.Round.Compare(p.point.Round) < 0 {
-			p.warn("partitions %v of topic %s lost records before this recovery point: to restore those, pass --at %s", lost.Partitions, topic, info.Name())
+			p.warn("partitions %v of topic %s lost records before this recovery point: to restore those, pass %s",
+				lost.Partitions, topic, shell.Option("--at", info.Name()))
 		}
 	}
 }

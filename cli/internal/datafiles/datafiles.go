@@ -24,6 +24,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/platform"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
@@ -73,7 +74,8 @@ func Open(name string, logger *slog.Logger) (*Path, error) {
 		return nil, fmt.Errorf("%s is a directory of Apache Kafka, and these are Kafka's files: name a path that a barnabas node uses", root)
 	}
 	if owner := max(platform.Owner(root), platform.Owner(identity)); os.Geteuid() == 0 && owner > 0 {
-		return nil, fmt.Errorf("%s belongs to the user %d, whose node could not read what root writes there: run this with sudo -u '#%[2]d'", root, owner)
+		return nil, fmt.Errorf("%s belongs to the user %d, whose node could not read what root writes there: run this with %s",
+			root, owner, shell.Program("sudo").With("-u", fmt.Sprint("#", owner)))
 	}
 	p := &Path{root: root, base: root, log: logger}
 	if p.rel, err = filepath.Rel(root, name); err != nil {

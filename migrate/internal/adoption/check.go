@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -151,7 +152,7 @@ func (f *Findings) requireBrokers(in *inspection) {
 		// If no broker is registered, the whole cluster has been stopped, as a manual migration requires.
 		if !registered && len(in.cluster.Brokers) > 0 {
 			remedy := fmt.Sprintf("start it, because barnabas waits for every broker; "+
-				"if it is permanently lost, pass --without %d", broker)
+				"if it is permanently lost, pass %s", shell.Option("--without", broker))
 			f.block(remedy, "broker %d is not running", broker)
 		}
 	}

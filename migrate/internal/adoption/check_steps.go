@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 )
 
 // This file lists the commands that remain to be run on each host, with which the report of Check ends.
@@ -44,28 +44,30 @@ func (ch *checker) remainingSteps(ctx context.Context, p plan, canSwitch bool) (
 			steps = append(steps, Step{hosts, action})
 		}
 	}
-	run := func(subcommand, flags string) {
-		add(brokers, "barnabas "+subcommand+" --config "+brokerFile+flags)
-		add(separate, "barnabas "+subcommand+" --config "+zooFile+flags)
+	runOn := func(hosts []string, file, subcommand string, flags []string, when string) {
+		add(hosts, shell.Barnabas(subcommand).With("--config", file).Flag(flags...).String()+when)
+	}
+	run := func(subcommand string, flags []string, when string) {
+		runOn(brokers, brokerFile, subcommand, flags, when)
+		runOn(separate, zooFile, subcommand, flags, when)
 	}
 	if ch.record.Phase != adopted {
-		secret := ""
+		var flags []string
 		canAuthenticate := ch.record.Secret != "" || ch.Config.Secret != "" || ch.Config.Certificate != ""
 		if !canAuthenticate && len(brokers)+len(separate) > 1 {
-			secret = " --secret-file secret"
+			flags = append(flags, "--secret-file", "secret")
 			add([]string{"one host"}, "openssl rand -hex 16 > secret, and copy the file to the others")
 		}
-		link := ""
 		if ch.LinkOldSegments {
-			link = " --link-old-segments"
+			flags = append(flags, "--link-old-segments")
 		}
-		run("migrate prepare", secret+link+withoutFlags(p.Without)+excludeFlags(p.ExcludedTopics))
+		run("migrate prepare", slices.Concat(flags, repeatFlag("--without", p.Without), repeatFlag("--exclude-topic", p.ExcludedTopics)), "")
 		if canSwitch {
-			run("migrate switch", ", on all hosts at the same time")
-			run("migrate finish", ", once you no longer need a rollback")
+			run("migrate switch", nil, ", on all hosts at the same time")
+			run("migrate finish", nil, ", once you no longer need a rollback")
 			return steps
 		}
-		run("migrate rehearse", " --peers, at the same time")
+		run("migrate rehearse", []string{"--peers"}, ", at the same time")
 		add(brokers, "stop Kafka")
 	}
 	if !p.SharedEnsemble {
@@ -73,27 +75,21 @@ func (ch *checker) remainingSteps(ctx context.Context, p plan, canSwitch bool) (
 	}
 	start := func(hosts []string, file string) {
 		if ch.record.Phase != adopted {
-			add(hosts, "barnabas migrate adopt --config "+file+withoutFlags(p.Without)+", at the same time")
+			runOn(hosts, file, "migrate adopt", repeatFlag("--without", p.Without), ", at the same time")
 		}
-		add(hosts, "barnabas server --config "+file)
+		runOn(hosts, file, "server", nil, "")
 	}
 	start(separate, zooFile) // the brokers read the znodes from these nodes
 	start(brokers, brokerFile)
-	add(brokers, "barnabas migrate verify --config "+brokerFile)
-	run("migrate finish", ", once you no longer need a rollback")
+	runOn(brokers, brokerFile, "migrate verify", nil, "")
+	run("migrate finish", nil, ", once you no longer need a rollback")
 	return steps
 }
 
-func excludeFlags(topics []string) (flags string) {
-	for _, topic := range topics {
-		flags += " --exclude-topic " + topic
+// repeatFlag returns the arguments that give a flag once for each value.
+func repeatFlag[T any](flag string, values []T) (arguments []string) {
+	for _, value := range values {
+		arguments = append(arguments, flag, fmt.Sprint(value))
 	}
-	return flags
-}
-
-func withoutFlags(brokers []id.BrokerID) (flags string) {
-	for _, b := range brokers {
-		flags += fmt.Sprint(" --without ", b)
-	}
-	return flags
+	return arguments
 }

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/javaconf"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/internal/takeover"
 	"github.com/barnabas-mq/barnabas/internal/textfile"
 	"github.com/barnabas-mq/barnabas/node/config"
@@ -259,7 +260,7 @@ func (ns *nodeStartup) unitProblems(u unit) (problems []string) {
 	followsPointer := !strings.Contains(arguments, p.Key+"=") && slices.Contains(takeover.Pointers(ns.File), p)
 	repeatsPointer := slices.Contains(u.words("ExecStart"), strings.ReplaceAll(p.String(), "$", "$$"))
 	if needed && !followsPointer && !repeatsPointer {
-		problems = append(problems, "does not start the node with --override "+p.String())
+		problems = append(problems, "does not start the node with "+shell.Option("--override", p))
 	}
 	if ns.unitOptions() != "" && !strings.Contains(arguments, "KAFKA_OPTS=") {
 		problems = append(problems, "lacks the KAFKA_OPTS of this command")

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+
+	"github.com/barnabas-mq/barnabas/internal/shell"
 )
 
 // invocation is one run of a migrate command on a Site. It has the preconditions that several operations share.
@@ -28,7 +30,7 @@ func (h *Host) invocation() invocation {
 
 // command formats a command line for this host.
 func (inv invocation) command(subcommand string) string {
-	return fmt.Sprintf("`barnabas %s --config %s`", subcommand, inv.File)
+	return shell.Barnabas(subcommand).With("--config", inv.File).Code()
 }
 
 // lockBegun is lockMigration for commands that need an earlier Prepare or Adopt.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
@@ -138,7 +139,7 @@ func (pl *planner) planPeers(in *inspection) {
 	for _, b := range holders {
 		if p.Peers[b] == "" && !slices.Contains(pl.Without, b) {
 			remedy := fmt.Sprintf("run `migrate prepare` while it is up, or %s; "+
-				"if it is permanently lost, pass --without %d", nodesRemedy, b)
+				"if it is permanently lost, pass %s", nodesRemedy, shell.Option("--without", b))
 			in.findings.block(remedy,
 				"broker %d holds replicas but is not registered in ZooKeeper, so its address is unknown", b)
 		}
@@ -199,7 +200,7 @@ func (pl *planner) planAdminPort(p *plan) string {
 func (in *inspection) probePort(addr, key string) {
 	listener, err := net.Listen("tcp", addr)
 	if err != nil {
-		in.findings.warn("unless it becomes free when Kafka and ZooKeeper stop, pass --override "+key+"=PORT on every host",
+		in.findings.warn("unless it becomes free when Kafka and ZooKeeper stop, pass "+shell.Option("--override", key+"=PORT")+" on every host",
 			"%s cannot be opened (%v)", key, err)
 		return
 	}

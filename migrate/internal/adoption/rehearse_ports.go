@@ -13,6 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/cluster/trust"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/internal/textfile"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -35,7 +36,7 @@ func (h *Host) rehearsePorts(ctx context.Context, p plan, c config.Config, o Reh
 		}
 		freedByZooKeeper := key == "admin.port" && !p.SharedEnsemble && isZooKeeperAdmin(ctx, addr)
 		if !freedByZooKeeper {
-			r.Findings.block("free it, or repeat `migrate prepare` with --override "+key+"=PORT on every host",
+			r.Findings.block("free it, or repeat `migrate prepare` with "+shell.Option("--override", key+"=PORT")+" on every host",
 				"the node could not open %s (%v)", key, err)
 		}
 	}

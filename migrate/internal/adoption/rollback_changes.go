@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -106,7 +107,7 @@ func (rb *rollback) requireAllReplicas(view *state.View) error {
 
 // leaveOutRemedy is for a broker that runs, and cannot take part in a rollback.
 func leaveOutRemedy(broker string) string {
-	return fmt.Sprintf("stop node %s, and pass --without %[1]s to the dry run and the rollback on the other hosts", broker)
+	return fmt.Sprintf("stop node %s, and pass %s to the dry run and the rollback on the other hosts", broker, shell.Option("--without", broker))
 }
 
 // warnOfReplacedBrokers cannot block: a replacement takes part if only its data directory was set aside, and only

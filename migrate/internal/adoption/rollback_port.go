@@ -10,6 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/cluster/trust"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -50,10 +51,10 @@ func (rb *rollback) rollbackPeers(view *state.View, findings *Findings) *rollbac
 		case slices.Contains(rb.Without, b.ID) || b.Directory == "":
 			findings.warn(emptyStartRemedy, "broker %d is not rolled back", b.ID)
 		case rb.record.Peers[b.ID] == "":
-			remedy := fmt.Sprintf("move its replicas away with `barnabas cluster remove %d --yes`, stop it, "+
+			remedy := fmt.Sprintf("move its replicas away with %s, stop it, "+
 				"and repeat that command to unregister it. "+
 				"If the other brokers are too few for its replicas, %s",
-				b.ID, leaveOutRemedy(fmt.Sprint(b.ID)))
+				shell.Barnabas("cluster remove", b.ID).Flag("--yes").Code(), leaveOutRemedy(fmt.Sprint(b.ID)))
 			findings.block(remedy, "broker %d joined after the adoption, so it has no Kafka to return to", b.ID)
 		default:
 			port.Peers[b.ID] = clusterAddress(b)

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 )
 
@@ -27,15 +27,15 @@ func (rb *rollback) warnOfShrunkTopics(plan *kafkameta.Rollback, release kafkame
 			}
 		}
 	}
-	cluster := "--zookeeper " + display.ShellWord(rb.Properties["zookeeper.connect"])
+	tool := shell.Program("kafka-reassign-partitions.sh")
+	reassign := tool.With("--zookeeper", rb.Properties["zookeeper.connect"])
 	if !release.Before("3.0") { // the tool has lost that option
 		_, advertised := rb.interBroker()
-		cluster = "--bootstrap-server " + advertised.Address()
+		reassign = tool.With("--bootstrap-server", advertised.Address())
 	}
 	file := absolute(filepath.Join(rb.disks[0].source, reassignmentFile))
-	remedy := fmt.Sprintf("the rollback writes a file that restores them. Once Kafka runs on broker %s, run "+
-		"`kafka-reassign-partitions.sh %s --reassignment-json-file %s --execute`",
-		strings.Join(absent, " and "), cluster, display.ShellWord(file))
+	remedy := fmt.Sprintf("the rollback writes a file that restores them. Once Kafka runs on broker %s, run %s",
+		strings.Join(absent, " and "), reassign.With("--reassignment-json-file", file).Flag("--execute").Code())
 	findings.warn(remedy, "only %d of the brokers take part, "+
 		"so Kafka's groups and transactions have fewer replicas than they should, in %s",
 		len(plan.WithLogs), strings.Join(slices.Compact(topics), " and "))

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/internal/takeover"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/node/config"
@@ -110,7 +111,7 @@ func (imp *importer) storePointer(in *inspection) {
 	}
 	err := p.Store(imp.File, in.plan.Node)
 	if err != nil {
-		in.findings.warn("run this as root, or pass --override "+p.String()+" to every later command, including the server",
+		in.findings.warn("run this as root, or pass "+shell.Option("--override", p)+" to every later command, including the server",
 			"%s does not lead to the directories in use, and no pointer to them can be stored beside it (%v)", imp.File, err)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/javaconf"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/internal/takeover"
 	"github.com/barnabas-mq/barnabas/migrate/internal/process"
 )
@@ -18,8 +19,8 @@ import (
 // either has, and its File is the configuration file on the command line. t.Overrides are the settings that
 // the node applies over its own file: the server's --override arguments, and some of the operator's (takeover.go).
 
-const argumentsRemedy = "pass its --override arguments to this command, " +
-	"and its JAAS file as --override " + javaconf.JAASProperty + "=FILE"
+var argumentsRemedy = "pass its --override arguments to this command, " +
+	"and its JAAS file as " + shell.Option("--override", javaconf.JAASProperty+"=FILE")
 
 // planTakeover reports every reason why the node's configuration may not be the one that is running.
 func (pl *planner) planTakeover(in *inspection) {

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/javaconf"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/internal/takeover"
 )
 
@@ -60,7 +61,7 @@ func (pl *planner) planZooKeeperSettings(in *inspection, running takeover.JVM) {
 		in.findings.warnIfEdited(running)
 	}
 	if z.Chosen != "" && !z.JVM.Known() {
-		in.findings.warn("run this as root while it serves, or pass its users as --override "+zooKeeperLoginKey+"=MODULES",
+		in.findings.warn("run this as root while it serves, or pass its users as "+shell.Option("--override", zooKeeperLoginKey+"=MODULES"),
 			"ZooKeeper's process cannot be inspected, so its JAAS file and system properties are not taken over")
 	}
 	p.ZooKeeperPort = z
@@ -118,7 +119,7 @@ func (pl *planner) readZooKeeperPort(in *inspection, earlier zooKeeperPort) zooK
 	if login != "" {
 		z.Settings[zooKeeperLoginKey] = login
 	} else if err != nil && !hasKey(pl.Properties, zooKeeperLoginKey) {
-		in.findings.block("run this as root, or pass --override "+zooKeeperLoginKey+"=MODULES, which may be empty",
+		in.findings.block("run this as root, or pass "+shell.Option("--override", zooKeeperLoginKey+"=MODULES")+", which may be empty",
 			"ZooKeeper's SASL users cannot be taken over (%v)", err)
 	}
 	pl.removeIneffective(in, z, earlier)

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/record"
@@ -39,13 +40,13 @@ func (e *CorruptError) Error() string {
 	if e.asWritten() {
 		return fmt.Sprintf("segment %s has a damaged message at byte %d (offset %d): %v. Its own checksum is valid, so it was written that way and "+
 			"replicating it again does not help. Kafka's files are unchanged. Each host with a replica names its own segment. "+
-			"Give up the message, and all records compressed in it, with --exclude-corrupt %s",
-			e.Path, e.Position, e.Offset, e.Cause, SegmentKey(e.Path))
+			"Give up the message, and all records compressed in it, with %s",
+			e.Path, e.Position, e.Offset, e.Cause, shell.Option("--exclude-corrupt", SegmentKey(e.Path)))
 	}
 	return fmt.Sprintf("segment %s is corrupt at byte %d (offset %d): %v. Kafka's files are unchanged. After a crash, start Kafka so that it recovers "+
 		"the log, and stop it cleanly. Otherwise, if another in-sync replica exists, stop this broker, move %s away and let Kafka replicate it again. "+
-		"If none does, give up the invalid batches with --exclude-corrupt %s",
-		e.Path, e.Position, e.Offset, e.Cause, filepath.Dir(e.Path), SegmentKey(e.Path))
+		"If none does, give up the invalid batches with %s",
+		e.Path, e.Position, e.Offset, e.Cause, filepath.Dir(e.Path), shell.Option("--exclude-corrupt", SegmentKey(e.Path)))
 }
 
 func (e *CorruptError) Unwrap() error { return e.Cause }

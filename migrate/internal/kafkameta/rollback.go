@@ -10,6 +10,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
@@ -237,9 +238,10 @@ func MoveRemedy(present []id.BrokerID) string {
 	for i, b := range present {
 		brokers[i] = brokerName(b)
 	}
-	return fmt.Sprintf("with barnabas running on that broker too, move each with `barnabas topic reassign TOPIC:PARTITION --brokers %s --yes`. "+
+	targets := strings.Join(brokers[:min(len(brokers), minInternalReplicas)], ",")
+	return fmt.Sprintf("with barnabas running on that broker too, move each with %s. "+
 		"If the broker is lost, that command waits; give up the records that only it had with `barnabas topic elect TOPIC:PARTITION --unclean`, "+
-		"or delete the topic", strings.Join(brokers[:min(len(brokers), minInternalReplicas)], ","))
+		"or delete the topic", shell.Barnabas("topic reassign", "TOPIC:PARTITION").With("--brokers", targets).Flag("--yes").Code())
 }
 
 // planPartition chooses a partition's leader and ISR in Kafka, and reports if its records are at risk.

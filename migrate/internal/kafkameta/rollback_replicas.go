@@ -8,6 +8,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
@@ -90,10 +91,10 @@ func (p *planner) warnOfMinISR(t Topic, values map[string]string) {
 		}
 		if Internal(t.Name) {
 			p.warn(fmt.Sprintf("consumer groups or transactions will not work, because Kafka's %s exceeds the replicas of these topics", key),
-				fmt.Sprintf("lower it where it is set, in server.properties or with `barnabas config set broker all %s=%d`", key, inSync), t.Name)
+				"lower it where it is set, in server.properties or with "+shell.Barnabas("config set broker all", fmt.Sprint(key, "=", inSync)).Code(), t.Name)
 		} else {
 			p.warn(fmt.Sprintf("Kafka can reject acks=all, because %s exceeds the in-sync replicas with which these topics return", key),
-				fmt.Sprintf("give them more replicas, or run `barnabas config set topic TOPIC %s=%d`", key, inSync), t.Name)
+				"give them more replicas, or run "+shell.Barnabas("config set topic", "TOPIC", fmt.Sprint(key, "=", inSync)).Code(), t.Name)
 		}
 	}
 }

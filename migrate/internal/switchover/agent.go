@@ -13,6 +13,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 )
 
 // The agent connects the state machine of protocol.go to a host. It stores each phase in the journal, runs
@@ -418,8 +419,8 @@ func (a *agent) poll(ctx context.Context, port *cluster.Cluster) {
 				a.mayLeave = a.mayLeave || own.Phase.decided()
 			case a.machine.inDoubt():
 				a.explainWait(fmt.Sprintf("CLIENTS ARE PAUSED until broker %d at %s reports its decision. "+
-					"If it is lost, see --resolve in `barnabas migrate %s --help`",
-					a.Brokers[0], a.Coordinator, a.subcommand()))
+					"If it is lost, see --resolve in %s",
+					a.Brokers[0], a.Coordinator, shell.Barnabas("migrate", a.subcommand()).Flag("--help").Code()))
 			case !a.machine.Phase.decided():
 				a.explainWait(fmt.Sprintf("cannot reach broker %d at %s (%v): run the command there, and open that port",
 					a.Brokers[0], a.Coordinator, err))

@@ -25,7 +25,7 @@ func (s *Service) UseCommands(stop, start string, operator process.Command) {
 	}
 }
 
-func shell(c process.Command, args ...string) process.Command {
+func inShell(c process.Command, args ...string) process.Command {
 	c.Path = "/bin/sh"
 	c.Args = append([]string{"sh"}, args...)
 	return c
@@ -36,7 +36,7 @@ func shell(c process.Command, args ...string) process.Command {
 func (c *Commands) stop(ctx context.Context, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	err := shell(c.Operator, "-c", c.Stop).Run(ctx)
+	err := inShell(c.Operator, "-c", c.Stop).Run(ctx)
 	if err != nil {
 		return fmt.Errorf("`%s` failed: %w", c.Stop, cmp.Or(context.Cause(ctx), err))
 	}
@@ -45,7 +45,7 @@ func (c *Commands) stop(ctx context.Context, limit time.Duration) error {
 
 // start launches the start command without waiting for it, because it may run the server in the foreground.
 func (c *Commands) start(logFile string, failed func()) error {
-	return shell(c.Operator, "-c", c.Start).Start(logFile, func(err error) {
+	return inShell(c.Operator, "-c", c.Start).Start(logFile, func(err error) {
 		if err != nil {
 			failed()
 		}
@@ -59,7 +59,7 @@ var plainProgram = regexp.MustCompile(`^\s*([\w./-]+)(\s|$)`)
 func (c *Commands) check(ctx context.Context) error {
 	const findProgram = `case $0 in */*) test -x "$0" ;; *) command -v "$0" ;; esac`
 	for _, command := range []string{c.Stop, c.Start} {
-		err := shell(c.Operator, "-n", "-c", command).Run(ctx)
+		err := inShell(c.Operator, "-n", "-c", command).Run(ctx)
 		if err != nil {
 			return fmt.Errorf("`%s` is invalid: %w", command, err)
 		}
@@ -67,7 +67,7 @@ func (c *Commands) check(ctx context.Context) error {
 		if match == nil {
 			continue
 		}
-		err = shell(c.Operator, "-c", findProgram, match[1]).Run(ctx)
+		err = inShell(c.Operator, "-c", findProgram, match[1]).Run(ctx)
 		if err != nil {
 			return fmt.Errorf("%s is not an executable program", match[1])
 		}

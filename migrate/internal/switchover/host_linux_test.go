@@ -119,7 +119,7 @@ func TestInspectRefusals(t *testing.T) {
 		change(&job)
 		expectError(t, job.Inspect(t.Context(), false), want)
 	}
-	h.Barnabas.Process.Command = shell(h.Self, "-c", "echo trial=$"+TrialVariable+"; false")
+	h.Barnabas.Process.Command = inShell(h.Self, "-c", "echo trial=$"+TrialVariable+"; false")
 	expectError(t, h.TryNode(t.Context()), "trial=1")
 	h.ZooKeeper.Process.Command = missing
 	expectError(t, h.catchUp(t.Context()), "an abort could not start")

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/migrate/internal/process"
 )
 
@@ -119,7 +120,7 @@ func (j Journal) LogOf(s *Service) string { return j.path(strings.ToLower(s.Name
 func (s *Service) logs(j Journal) string {
 	output := j.LogOf(s)
 	if s.Unit != "" {
-		output = "`journalctl -u " + s.Unit + "`"
+		output = shell.Program("journalctl").With("-u", s.Unit).Code()
 	}
 	for _, arg := range s.Process.Args {
 		dir, found := strings.CutPrefix(arg, "-Dkafka.logs.dir=") // which Kafka's scripts pass to log4j

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/internal/textfile"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
@@ -33,7 +34,7 @@ func enablingLink(unit string) string {
 func systemctl(ctx context.Context, args ...string) (string, error) {
 	out, err := exec.CommandContext(ctx, "systemctl", args...).Output()
 	if failed, ok := errors.AsType[*exec.ExitError](err); ok {
-		err = fmt.Errorf("systemctl %s: %w: %s", strings.Join(args, " "), err, strings.TrimSpace(string(failed.Stderr)))
+		err = fmt.Errorf("%s: %w: %s", shell.Program("systemctl").Flag(args...), err, strings.TrimSpace(string(failed.Stderr)))
 	}
 	return strings.TrimSpace(string(out)), err
 }
@@ -207,7 +208,7 @@ func (j *Job) agentUnitText(journal Journal) string {
 // installAgent runs the agent apart from the operator's session, under a supervisor that restarts it.
 func (j *Job) installAgent(ctx context.Context, journal Journal) error {
 	if j.Barnabas.Unit == "" {
-		loop := shell(j.Self, "-c", `until "$0" migrate switch --agent "$1"; do sleep 0.1; done`, j.Self.Path, string(journal))
+		loop := inShell(j.Self, "-c", `until "$0" migrate switch --agent "$1"; do sleep 0.1; done`, j.Self.Path, string(journal))
 		return loop.Start(journal.path(progressFile), func(error) {})
 	}
 	err := writeUnit(filepath.Join(unitDir, j.agentUnit()), j.agentUnitText(journal))

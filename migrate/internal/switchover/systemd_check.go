@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
@@ -101,8 +102,8 @@ func tryUnit(ctx context.Context, unit string) error {
 	}
 	if err != nil {
 		return fmt.Errorf("the node cannot be launched by a copy of %s (%w): "+
-			"read `journalctl -u %s` and correct the unit, or pass --skip-rehearsal if it depends on an ExecStartPre",
-			unit, err, trial)
+			"read %s and correct the unit, or pass --skip-rehearsal if it depends on an ExecStartPre",
+			unit, err, shell.Program("journalctl").With("-u", trial).Code())
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/mirror/api"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/mirror/source"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -49,8 +50,8 @@ func unfinishedFailover(m *state.Mirror) string {
 	for _, t := range m.Failover.Topics {
 		names = append(names, t.Name)
 	}
-	return fmt.Sprintf("a failover of %s has begun and nothing is copied to them: repeat that command, or cancel it with `barnabas mirror resume %s`",
-		strings.Join(abbreviate(names, 5), ", "), m.Name)
+	return fmt.Sprintf("a failover of %s has begun and nothing is copied to them: repeat that command, or cancel it with %s",
+		strings.Join(abbreviate(names, 5), ", "), shell.Barnabas("mirror resume", m.Name).Code())
 }
 
 // failover rolls topics back to the latest checkpoint that they contain, and makes them writable.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -79,7 +80,7 @@ func selectTopics(v *state.View, m *state.Mirror, list string) ([]*state.Topic, 
 	names := append(topicNames(topics), m.Promoted...)
 	for _, p := range splitPatterns(list) {
 		if one, err := compilePatterns(p); err != nil || !slices.ContainsFunc(names, one.MatchString) {
-			return nil, fmt.Errorf("%q matches no topic of mirror %s: see `barnabas mirror describe %[2]s`", p, m.Name)
+			return nil, fmt.Errorf("%q matches no topic of mirror %s: see %s", p, m.Name, shell.Barnabas("mirror describe", m.Name).Code())
 		}
 	}
 	return slices.DeleteFunc(topics, func(t *state.Topic) bool { return !all.MatchString(t.Name) }), nil

@@ -11,6 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/mirror/api"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/mirror/source"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -31,7 +32,7 @@ func (s *Service) promote(ctx context.Context, m *state.Mirror, req api.Request)
 	case m.Failover != nil:
 		return nil, errors.New(unfinishedFailover(m))
 	case m.Paused:
-		return nil, fmt.Errorf("mirror %s is paused and cannot catch up: run `barnabas mirror resume %[1]s` first", m.Name)
+		return nil, fmt.Errorf("mirror %s is paused and cannot catch up: run %s first", m.Name, shell.Barnabas("mirror resume", m.Name).Code())
 	case req.QuietMs <= 0 || req.QuietMs > api.MaxQuietPeriod.Milliseconds():
 		return nil, fmt.Errorf("the quiet period must be between 1ms and %v", api.MaxQuietPeriod)
 	}
@@ -63,7 +64,7 @@ type observation struct {
 // observe syncs topics, settings and ACLs, and then reads the source's offsets and log ends.
 func (s *Service) observe(ctx context.Context, l *link, m *state.Mirror, req api.Request) (o observation, err error) {
 	if o.round, err = l.begin(ctx, &s.Config, m); err != nil {
-		return o, fmt.Errorf("%w; if the source is lost, run `barnabas mirror failover %s`", err, m.Name)
+		return o, fmt.Errorf("%w; if the source is lost, run %s", err, shell.Barnabas("mirror failover", m.Name).Code())
 	}
 	o.dryRun = req.DryRun
 	if o.only, err = compilePatterns(cmp.Or(req.Topics, ".*")); err != nil {

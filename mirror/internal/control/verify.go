@@ -13,6 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/mirror/compare"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -46,7 +47,7 @@ func Verify(ctx context.Context, m api.Mirror, patterns string, source, copied *
 	report := compare.Settle(ctx, o.Wait, func(r *compare.Report) { partitions = v.compareMetadata(ctx, r) })
 	report.Logs(ctx, partitions, o)
 	if m.State != api.Mirroring {
-		report.Note("the mirror is %s: see `barnabas mirror describe %s`", m.State, m.Name)
+		report.Note("the mirror is %s: see %s", m.State, shell.Barnabas("mirror describe", m.Name).Code())
 	}
 	if len(m.Promoted) > 0 {
 		report.Note("promoted topics are not compared: %s", strings.Join(abbreviate(m.Promoted, 5), ", "))
@@ -79,7 +80,7 @@ func (v *verification) selectTopics(m api.Mirror, patterns string) (err error) {
 		}
 	}
 	if v.topics = slices.Sorted(maps.Keys(all)); len(all) == 0 {
-		return fmt.Errorf("mirror %s has no topics to compare: see `barnabas mirror describe %[1]s`", m.Name)
+		return fmt.Errorf("mirror %s has no topics to compare: see %s", m.Name, shell.Barnabas("mirror describe", m.Name).Code())
 	}
 	only, err := compilePatterns(patterns)
 	if err != nil || patterns == "" {
@@ -87,7 +88,7 @@ func (v *verification) selectTopics(m api.Mirror, patterns string) (err error) {
 	}
 	for _, p := range splitPatterns(patterns) {
 		if one, err := compilePatterns(p); err != nil || !slices.ContainsFunc(v.topics, one.MatchString) {
-			return fmt.Errorf("%q matches no read-only topic of mirror %s: see `barnabas mirror describe %[2]s`", p, m.Name)
+			return fmt.Errorf("%q matches no read-only topic of mirror %s: see %s", p, m.Name, shell.Barnabas("mirror describe", m.Name).Code())
 		}
 	}
 	v.topics = slices.DeleteFunc(v.topics, func(name string) bool { return !only.MatchString(name) })

@@ -7,7 +7,6 @@ package certexpiry
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"log/slog"
 	"slices"
 	"sync/atomic"
@@ -17,6 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clientauth"
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/filecache"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -125,7 +125,7 @@ func (m *Monitor) mirrorSources(ctx context.Context) (out []source) {
 			found = bundle.Certificates()
 		}
 		m.bundles[plain] = found
-		remedy := fmt.Sprintf("Replace it with `barnabas mirror alter %s --from-config FILE`", mirror.Name)
+		remedy := "Replace it with " + shell.Barnabas("mirror alter", mirror.Name).With("--from-config", "FILE").Code()
 		out = append(out, source{Certificates: found, name: "mirror " + mirror.Name, remedy: remedy})
 	}
 	return out

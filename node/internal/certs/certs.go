@@ -34,6 +34,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/clock/date"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/internal/textfile"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/node/config"
@@ -131,8 +132,8 @@ func Load(cfg config.Config, dir *datadir.Dir, life *lifecycle.State, now time.T
 		k, err := trust.Parse(text)
 		if err != nil {
 			return nil, fmt.Errorf("%s is corrupt: %w: move it aside (`barnabas data set-aside`) "+
-				"and start this node with a join token (`barnabas cluster token --for %s` on another node)",
-				dir.KeysFile(), err, dir.Directory)
+				"and start this node with a join token (%s on another node)",
+				dir.KeysFile(), err, shell.Barnabas("cluster token").With("--for", dir.Directory).Code())
 		}
 		return renewBootstrapKeys(dir, k, now)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/cluster/trust"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/node/control"
 	"github.com/barnabas-mq/barnabas/node/internal/peers"
 	"github.com/barnabas-mq/barnabas/raftmeta"
@@ -107,7 +108,7 @@ func (cm *Manager) checkDirectoryUnused(ctx context.Context, d id.DirectoryID, t
 	if !token.Named() && cm.directoryInUse(d) {
 		return &cluster.Error{Code: control.CodeNotTakenIn,
 			Message: fmt.Sprintf("the join token is for new nodes, and %s is a member: "+
-				"create one for it with `barnabas cluster token --for %[1]s`", d)}
+				"create one for it with %s", d, shell.Barnabas("cluster token").With("--for", d).Code())}
 	}
 	// Even a named token must not yield a second identity for this node, or for one that has a valid
 	// certificate.

@@ -26,6 +26,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/internal/certexpiry"
 	"github.com/barnabas-mq/barnabas/node/internal/certs"
@@ -303,9 +304,9 @@ func (hm *Monitor) describeUnreachable(ctx context.Context) string {
 		advice := "if they have moved, start this node with --join and the address of one of them"
 		if hm.Life.WasMember && hm.Cluster.Keys() == nil { // peers that require TLS close its connections without explanation
 			advice = fmt.Sprintf("this node has no cluster.pem: if they use certificates, "+
-				"start it once with --token and the output of `barnabas cluster token --for %s` on one of them; "+
+				"start it once with --token and the output of %s on one of them; "+
 				"otherwise, %s",
-				hm.Dir.Directory, advice)
+				shell.Barnabas("cluster token").With("--for", hm.Dir.Directory).Code(), advice)
 		}
 		return fmt.Sprintf("; of %d voters these are unreachable: %s (%s)", voters, strings.Join(gone, ", "), advice)
 	}

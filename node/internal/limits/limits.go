@@ -12,6 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/connlimit"
 	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/internal/usage"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/internal/clientports"
@@ -55,7 +56,7 @@ func (m *Monitor) All() []usage.Limit {
 }
 
 func raise(key string) string {
-	return "raise the limit with `barnabas config set broker all " + key + "=N`."
+	return "raise the limit with " + shell.Barnabas("config set broker all", key+"=N").Code() + "."
 }
 
 func (m *Monitor) producers() usage.Limit {

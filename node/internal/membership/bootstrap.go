@@ -12,6 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cluster/trust"
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/node/internal/certs"
 	"github.com/barnabas-mq/barnabas/raftmeta"
@@ -63,8 +64,8 @@ func (mm *Manager) LostData() string {
 	return fmt.Sprintf("%s has a member at this address, but its data is not in %s: "+
 		"mount or restore its data directory or, if that is permanently lost, "+
 		"start this node with --replace, --node.id and the flags that `barnabas cluster token` prints there; "+
-		"to create a new cluster here instead, stop the old cluster's nodes, run `barnabas data set-aside %s` and restart this node",
-		contact, mm.Dir.Path, mm.Dir.ContactFile())
+		"to create a new cluster here instead, stop the old cluster's nodes, run %s and restart this node",
+		contact, mm.Dir.Path, shell.Barnabas("data set-aside", mm.Dir.ContactFile()).Code())
 }
 
 // methodEmpty succeeds only if the callee has never belonged to a cluster. Its handshake does not

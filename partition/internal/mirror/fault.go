@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/mirror/source"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
@@ -38,7 +39,7 @@ func faultf(code, format string, args ...any) *fault {
 }
 
 func (s *sink) resyncCommand() string {
-	return fmt.Sprintf("`barnabas mirror resume %s --resync --topics %s`", s.mirror, s.replica.ID.Topic)
+	return shell.Barnabas("mirror resume", s.mirror).Flag("--resync").With("--topics", s.replica.ID.Topic).Code()
 }
 
 func (s *sink) diverged(evidence string) *fault {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/idle"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
 	"github.com/barnabas-mq/barnabas/partition/log"
@@ -106,8 +107,8 @@ func (r *Replica) describeCorruption() string {
 		return r.repair.describe(r.ID, r.store.log, r.lead.leadsAlone())
 	}
 	return fmt.Sprintf("corrupt from offset %d; this follower is repaired only outside the ISR, which cannot spare it. "+
-		"Start the other replicas, or run barnabas config set topic %s min.insync.replicas=%d until this report ends",
-		r.repair.corruptFrom, r.ID.Topic, len(isr)-1)
+		"Start the other replicas, or run %s until this report ends",
+		r.repair.corruptFrom, shell.Barnabas("config set topic", r.ID.Topic, fmt.Sprint("min.insync.replicas=", len(isr)-1)))
 }
 
 // beginRepair starts the repair that is due, unless it runs. appendMu is held.

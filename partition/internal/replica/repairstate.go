@@ -6,6 +6,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/recovery"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
@@ -138,13 +139,11 @@ func (s *repair) describe(tp id.TopicPartition, l *log.Log, leadsAlone bool) str
 	text := fmt.Sprintf("corrupt from offset %d", s.corruptFrom)
 	if leadsAlone && s.intactFrom > max(s.corruptFrom, l.LogStart()) {
 		text += fmt.Sprintf("; consumers and followers cannot read past it. "+
-			"Start the other brokers that have these records. If there are none, drop only the corrupt batches: "+
-			"barnabas topic repair %[1]s:%[2]d (try --dry-run first). "+
-			"If the disk has no space for that, delete them and ALL OLDER records: "+
-			"barnabas topic trim %[1]s:%[2]d --to %[3]d", tp.Topic, tp.Partition, s.intactFrom)
+			"Start the other brokers that have these records. If there are none, drop only the corrupt batches: %s (try --dry-run first). "+
+			"If the disk has no space for that, delete them and ALL OLDER records: %s",
+			shell.Barnabas("topic repair", tp.Operand()), shell.Barnabas("topic trim", tp.Operand()).With("--to", s.intactFrom))
 	} else {
-		text += fmt.Sprintf("; unless another replica repairs it, run barnabas topic repair %s:%d --dry-run",
-			tp.Topic, tp.Partition)
+		text += "; unless another replica repairs it, run " + shell.Barnabas("topic repair", tp.Operand()).Flag("--dry-run").String()
 	}
 	return text
 }
