@@ -39,7 +39,7 @@ It writes 34 MB to each disk, and compares the speed with Kafka's recent writes.
 
 const dropInHelp = `Print a systemd drop-in that runs the packaged service as Kafka's user, with its configuration. Run it while Kafka serves.
 
-The unit's sandbox hides /tmp and /home and makes /usr read-only. The drop-in lifts that where this host's files need it.`
+The unit's sandbox hides /home and makes /usr read-only. The drop-in lifts that where this host's files need it.`
 
 const adoptHelp = `Complete the import after Kafka and ZooKeeper have stopped on all hosts. Their files are not modified, and both can still start.
 

@@ -81,7 +81,7 @@ func (r *release) archive(t target, binary string) error {
 		sources[page] = page
 	}
 	if t.os == "linux" {
-		for _, name := range []string{"barnabas.service", "sysusers.conf", "server.properties"} {
+		for _, name := range []string{"barnabas.service", "sysusers.conf", "tmpfiles.conf", "server.properties"} {
 			sources["systemd/"+name] = "tools/dist/files/" + name
 		}
 	}

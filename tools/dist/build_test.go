@@ -15,7 +15,7 @@ func TestArchiveHasWhatAnOperatorNeeds(t *testing.T) {
 	}
 	files := contents(t, archive)
 	for _, name := range []string{
-		"barnabas", "LICENSE", "NOTICES", "systemd/barnabas.service", "systemd/sysusers.conf", "systemd/server.properties",
+		"barnabas", "LICENSE", "NOTICES", "systemd/barnabas.service", "systemd/sysusers.conf", "systemd/tmpfiles.conf", "systemd/server.properties",
 		"README.md", "docs/guide/migration.md", "docs/reference/cli.md", "docs/monitoring/alarms.yml", "docs/monitoring/board.json",
 	} {
 		packed := path.Join("/barnabas-"+r.version, name)

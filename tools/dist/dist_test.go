@@ -122,7 +122,7 @@ func TestDeb(t *testing.T) {
 	deb := read(t, r.out, "barnabas_"+r.version+"_amd64.deb")
 	files := contents(t, debMember(t, deb, "data.tar.gz"))
 	for name, mode := range map[string]int64{"/usr/bin/barnabas": 0o755, "/usr/lib/systemd/system/barnabas.service": 0o644, "/usr/lib/sysusers.d/barnabas.conf": 0o644,
-		"/usr/share/man/man1/barnabas.1.gz": 0o644, "/usr/share/zsh/vendor-completions/_barnabas": 0o644,
+		"/usr/lib/tmpfiles.d/barnabas.conf": 0o644, "/usr/share/man/man1/barnabas.1.gz": 0o644, "/usr/share/zsh/vendor-completions/_barnabas": 0o644,
 		"/etc/barnabas": 0o750, "/etc/barnabas/server.properties": 0o640, "/usr/share/doc/barnabas/copyright": 0o644, "/usr/share/doc/barnabas/NOTICES": 0o644} {
 		if h := files[name]; h == nil || h.Mode&0o7777 != mode || h.Uname != "root" {
 			t.Errorf("%s: %+v, want root's with mode %o", name, h, mode)

@@ -58,6 +58,7 @@ func (r *release) packages(t target, binary string) error {
 					file(files.TypeFile, binary, "/usr/bin/barnabas", 0o755),
 					file(files.TypeFile, own("barnabas.service"), "/usr/lib/systemd/system/barnabas.service", 0o644),
 					file(files.TypeFile, own("sysusers.conf"), "/usr/lib/sysusers.d/barnabas.conf", 0o644),
+					file(files.TypeFile, own("tmpfiles.conf"), "/usr/lib/tmpfiles.d/barnabas.conf", 0o644),
 					file(files.TypeDir, "", "/etc/barnabas", 0o750),
 					file(files.TypeConfigNoReplace, own("server.properties"), "/etc/barnabas/server.properties", 0o640),
 					file(files.TypeFile, filepath.Join(r.root, "LICENSE"), legal+licence, 0o644),

@@ -16,8 +16,8 @@ func TestSandboxOfThePackagedUnit(t *testing.T) {
 	for dir, want := range map[string][]string{
 		"/var/lib/kafka":       nil,
 		"/tmpdata":             nil,
-		"/tmp/kafka-logs":      {"PrivateTmp=no"},
-		"/dev/shm/kafka":       {"RemoveIPC=no"},
+		"/tmp/kafka-logs":      nil,
+		"/dev/shm/kafka":       nil,
 		"/home/kafka/logs":     {"ProtectHome=read-only", "ReadWritePaths=/home/kafka/logs"},
 		"/usr/local/100% logs": {`ReadWritePaths="/usr/local/100%% logs"`},
 	} {
@@ -29,6 +29,14 @@ func TestSandboxOfThePackagedUnit(t *testing.T) {
 		noError(t, err)
 		expectEqual(t, lifted.lacks(dir, true), nil)
 	}
+}
+
+// An operator's own unit may delete the data at each stop.
+func TestUnitThatDeletesTemporaryFiles(t *testing.T) {
+	hardened := unit{"PrivateTmp": {"yes"}, "RemoveIPC": {"yes"}}
+	expectEqual(t, hardened.lacks("/tmp/kafka-logs", true), []string{"PrivateTmp=no"})
+	expectEqual(t, hardened.lacks("/dev/shm/kafka", true), []string{"RemoveIPC=no"})
+	expectEqual(t, hardened.lacks("/tmpdata", true), nil)
 }
 
 func TestDropInResolvesTheUnitsProblems(t *testing.T) {

@@ -27,7 +27,7 @@ var unitDirs = []string{
 type unit map[string][]string
 
 // packagedUnit has the directives of the packaged barnabas.service that restrict paths.
-var packagedUnit = unit{"PrivateTmp": {"yes"}, "ProtectHome": {"yes"}, "ProtectSystem": {"full"}, "RemoveIPC": {"yes"}}
+var packagedUnit = unit{"ProtectHome": {"yes"}, "ProtectSystem": {"full"}}
 
 // readUnit returns nil if the unit is not installed.
 func readUnit(dirs []string, name string) (unit, error) {
