@@ -49,8 +49,11 @@ func TestSystemd(t *testing.T) {
 	g.prints(t, consume, "one\ntwo")
 	g.prints(t, "stat -c '%U:%G %a' /etc/barnabas/server.properties /var/lib/barnabas", "root:barnabas 640\nbarnabas:barnabas 750")
 
-	t.Log("Kafka's default directory, which systemd deletes, is reported.")
+	t.Log("Kafka's default directory is reported, but keeps its data across a stop.")
 	g.run(t, "echo log.dirs=/tmp/kafka-logs >/etc/barnabas/server.properties; systemctl restart barnabas; barnabas cluster init")
 	g.mentions(t, "journalctl -I -u barnabas -o cat | grep -E 'WARN|ERROR'", "/tmp/kafka-logs")
 	g.mentions(t, "barnabas cluster doctor || true", "/tmp/kafka-logs")
+	g.run(t, "echo three | barnabas produce --topic orders; systemctl stop barnabas; systemctl start barnabas")
+	g.await(t, ready)
+	g.prints(t, consume, "three")
 }
