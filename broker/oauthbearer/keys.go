@@ -14,7 +14,6 @@ import (
 	"log/slog"
 	"net/http"
 	"net/url"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -54,7 +53,12 @@ type Verifier struct {
 	http  *http.Client
 	known atomic.Pointer[keySnapshot]
 	asked chan struct{} // requests a refresh for an unknown key
+
+	skipped map[skippedKey]bool // by the latest read; only New and then Run use it
 }
+
+// skippedKey is a key of the JWKS that is not loaded.
+type skippedKey struct{ id, reason string }
 
 // keySnapshot holds the keys after one refresh attempt.
 type keySnapshot struct {
@@ -160,7 +164,7 @@ func (v *Verifier) find(ctx context.Context, by jose.Header) (out []jose.JSONWeb
 	}
 }
 
-// read loads the JWKS, skipping encryption keys, symmetric keys and unknown key types.
+// read loads the signing keys of the JWKS. It logs each other key, unless the previous read skipped it too.
 func (v *Verifier) read(ctx context.Context) (out []jose.JSONWebKey, err error) {
 	text, err := v.fetch(ctx)
 	if err != nil {
@@ -170,37 +174,33 @@ func (v *Verifier) read(ctx context.Context) (out []jose.JSONWebKey, err error) 
 	if err := json.Unmarshal(text, &set); err != nil {
 		return nil, fmt.Errorf("%s is not a JSON Web Key Set: %w", redact.URL(v.cfg.Keys), err)
 	}
+	skipped := map[skippedKey]bool{}
 	for _, raw := range set.Keys {
-		var k jose.JSONWebKey
-		if k.UnmarshalJSON(canonicalBase64(raw)) != nil || k.Use == "enc" {
+		key, err := parseKey(raw)
+		if err == nil {
+			out = append(out, key)
 			continue
 		}
-		k = k.Public()
-		if k.Valid() {
-			out = append(out, k)
+		entry := skippedKey{key.KeyID, err.Error()}
+		skipped[entry] = true
+		if !v.skipped[entry] {
+			v.logSkipped(key.KeyID, err)
 		}
 	}
+	v.skipped = skipped
 	if out == nil {
 		return nil, fmt.Errorf("%s has no public key for signatures", redact.URL(v.cfg.Keys))
 	}
 	return out, nil
 }
 
-// canonicalBase64 rewrites the numbers of a JWK as unpadded base64url. Some identity providers pad
-// them or use the standard alphabet, which Kafka accepts.
-func canonicalBase64(key json.RawMessage) []byte {
-	var members map[string]any
-	if json.Unmarshal(key, &members) != nil {
-		return key
+func (v *Verifier) logSkipped(keyID string, reason error) {
+	level := slog.LevelWarn
+	if errors.Is(reason, errEncryptionKey) {
+		level = slog.LevelInfo
 	}
-	toURL := strings.NewReplacer("=", "", "+", "-", "/", "_")
-	for _, name := range []string{"n", "e", "x", "y", "x5t", "x5t#S256"} {
-		if text, ok := members[name].(string); ok {
-			members[name] = toURL.Replace(text)
-		}
-	}
-	out, _ := json.Marshal(members) // decoded JSON always encodes
-	return out
+	v.log.Log(context.Background(), level, "a key of the OAUTHBEARER JWKS is not loaded, so tokens signed with it are rejected",
+		"from", redact.URL(v.cfg.Keys), "kid", keyID, "reason", reason)
 }
 
 func (v *Verifier) fetch(ctx context.Context) ([]byte, error) {

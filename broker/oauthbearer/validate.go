@@ -31,7 +31,7 @@ func (v *Verifier) Judge(ctx context.Context, text string, now time.Time) (user 
 	by := token.Headers[0]
 	var claims jwt.Claims
 	named := map[string]any{}
-	err = fmt.Errorf("signing key %.100q is unknown", by.KeyID)
+	err = fmt.Errorf("signing key %.100q is unknown, or not meant for %s", by.KeyID, by.Algorithm)
 	keys := v.find(ctx, by)
 	if !v.known.Load().read {
 		return "", until, ErrNoKeys
