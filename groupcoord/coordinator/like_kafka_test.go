@@ -130,14 +130,15 @@ func TestJoinHoldsDoNotAddUp(t *testing.T) {
 }
 
 func TestConsumerWithALongBackoffIsNotExpired(t *testing.T) {
-	p := newUnclaimedGeneration(t, readsT)
-	p.execAll("claim a of=t/0")
+	p := twoJVMConsumers(t)
+	p.execAll("session c", "register c", "pass 1s")
+	p.execAll("claim g_a of=t/0")
 	for attempt := range 4 {
-		if p.execAll("claim b of=t/0", "pass 30s"); !p.lives("b") {
+		if p.execAll("claim g_b of=t/0", "pass 30s"); !p.lives("g_b") {
 			t.Fatalf("the session was expired during the back-off after attempt %d", attempt+1)
 		}
 	}
-	if p.pass(time.Minute); p.lives("b") {
+	if p.pass(time.Minute); p.lives("g_b") {
 		t.Error("the consumer has given up, but its session was not expired")
 	}
 }

@@ -209,16 +209,16 @@ func TestClaimIsRefusedAtItsBound(t *testing.T) {
 // With the claim gate off, conflicts are rejected immediately. A member that then gives up is still
 // expired so that it rejoins.
 func TestExpiredAfterARefusalAtOnce(t *testing.T) {
-	p := twoMembers(t)
-	p.execAll("gates g off=claim", "claim a of=t/0", "session c", "register c")
+	p := twoJVMConsumers(t)
+	p.execAll("gates g off=claim", "claim g_a of=t/0", "session c", "register c")
 	p.advance(time.Second)
 	p.takeOutput()
-	p.exec(parse("claim b of=t/0"))
-	p.wantResponses("a's partition", "b: NODE_EXISTS")
-	p.execAll("pass 2s", "claim b of=t/0")
+	p.exec(parse("claim g_b of=t/0"))
+	p.wantResponses("a's partition", "g_b: NODE_EXISTS")
+	p.execAll("pass 2s", "claim g_b of=t/0")
 	begun := p.now
 	p.advance(16 * time.Second)
-	if _, alive := p.s.View().Session(id.SessionID(p.raw["b"])); alive {
+	if _, alive := p.s.View().Session(id.SessionID(p.raw["g_b"])); alive {
 		t.Errorf("an idle member's session is alive %v after its rejection: %s", p.now-begun, p.takeOutput())
 	}
 }

@@ -459,16 +459,16 @@ func TestClaimOfAClientThatGoesAway(t *testing.T) {
 
 // A member that gave up is expired even if it disconnected during its last claim.
 func TestMemberIsExpiredAfterCanceledClaim(t *testing.T) {
-	p := twoMembers(t)
-	p.execAll("claim a of=t/0", "claim a of=t/1", "session c", "register c")
+	p := twoJVMConsumers(t)
+	p.execAll("claim g_a of=t/0", "claim g_a of=t/1", "session c", "register c")
 	p.advance(time.Second)
-	p.exec(parse("claim b of=t/0"))
-	p.execAll("pass 3500ms", "claim b of=t/0", "pass 6s")
-	p.exec(parse("claim b of=t/0"))
+	p.exec(parse("claim g_b of=t/0"))
+	p.execAll("pass 3500ms", "claim g_b of=t/0", "pass 6s")
+	p.exec(parse("claim g_b of=t/0"))
 	p.advance(100 * time.Millisecond)
-	p.cancel("b")
+	p.cancel("g_b")
 	p.advance(10 * time.Second)
-	if _, alive := p.s.View().Session(id.SessionID(p.raw["b"])); alive {
+	if _, alive := p.s.View().Session(id.SessionID(p.raw["g_b"])); alive {
 		t.Error("the idle member's session is still alive")
 	}
 }

@@ -162,13 +162,13 @@ func TestNewPartitionsAreReadFromTheirStart(t *testing.T) {
 		setup []string
 		want  string
 	}{
-		"static":                         {[]string{"start a", "pass 1s", commit}, "t/0=7 t/2=0"},
-		"wildcard":                       {[]string{"start a reads=~t.*", "pass 1s", commit}, "t/0=7 t/2=0 t1/0=0"},
-		"never commits":                  {[]string{"start a reads=~t.*"}, ""},
-		"a predecessor committed":        {[]string{commit, "start a"}, "t/0=7"},
-		"another topic's reader commits": {[]string{"start a", "pass 1s", "commit k of=u/0 offset=7 by=g@10.0.0.1"}, "u/0=7"},
-		"not running":                    {[]string{"start a", "pass 1s", commit, "stop a"}, "t/0=7"},
-		"gate off":                       {[]string{"start a", "pass 1s", commit, "gates off=offset"}, "t/0=7"},
+		"static":                         {[]string{"start g_a", "pass 1s", commit}, "t/0=7 t/2=0"},
+		"wildcard":                       {[]string{"start g_a reads=~t.*", "pass 1s", commit}, "t/0=7 t/2=0 t1/0=0"},
+		"never commits":                  {[]string{"start g_a reads=~t.*"}, ""},
+		"a predecessor committed":        {[]string{commit, "start g_a"}, "t/0=7"},
+		"another topic's reader commits": {[]string{"start g_a", "pass 1s", "commit k of=u/0 offset=7 by=g@10.0.0.1"}, "u/0=7"},
+		"not running":                    {[]string{"start g_a", "pass 1s", commit, "stop g_a"}, "t/0=7"},
+		"gate off":                       {[]string{"start g_a", "pass 1s", commit, "gates off=offset"}, "t/0=7"},
 	} {
 		p := newScript(t)
 		p.unreadTopic("t", 2)

@@ -32,24 +32,24 @@ func TestUnregisteredOwnersAreExpired(t *testing.T) {
 		steps string
 		lives bool
 	}{
-		{"", false}, {"register a", true}, {"delete a of=t/0", true}, {"gates g off=ghost", true},
+		{"", false}, {"register g_a", true}, {"delete g_a of=t/0", true}, {"gates g off=ghost", true},
 	} {
 		p := &zkScript{zkGroup: newZKGroup(t), raw: map[string]int64{}}
 		p.topic("t", 1)
-		p.execAll("session a", "register a")
+		p.execAll("session g_a", "register g_a")
 		p.advance(time.Second)
-		p.execAll("claim a of=t/0", "unregister a")
+		p.execAll("claim g_a of=t/0", "unregister g_a")
 		begun := p.now
 		p.advance(time.Second)
 		if c.steps != "" {
 			p.exec(parse(c.steps))
 		}
-		for p.lives("a") && p.now-begun < 30*time.Second {
+		for p.lives("g_a") && p.now-begun < 30*time.Second {
 			p.advance(10 * time.Millisecond)
 		}
 		took := p.now - begun
-		if p.lives("a") != c.lives || !c.lives && (took < 4*time.Second || took > 4100*time.Millisecond) {
-			t.Errorf("%q: after %v a's session is alive: %v", c.steps, took, p.lives("a"))
+		if p.lives("g_a") != c.lives || !c.lives && (took < 4*time.Second || took > 4100*time.Millisecond) {
+			t.Errorf("%q: after %v a's session is alive: %v", c.steps, took, p.lives("g_a"))
 		}
 		if n := p.gates[state.GateGaveUp].n; n != 1 && !c.lives {
 			t.Errorf("%d expiries were counted, want 1", n)
@@ -64,25 +64,25 @@ func TestGracePeriodAfterRejectedClaim(t *testing.T) {
 		steps []string
 		ends  time.Duration // from b's first claim to its expiry, which awaits completion; 0: never
 	}{
-		{nil, 10 * time.Second}, {[]string{"claim b of=t/1"}, 13 * time.Second},
-		{[]string{"delete a of=t/0", "delete a of=t/1", "claim a of=t/0", "claim a of=t/1"}, 0}, {[]string{"gates g off=ghost"}, 0},
+		{nil, 10 * time.Second}, {[]string{"claim g_b of=t/1"}, 13 * time.Second},
+		{[]string{"delete g_a of=t/0", "delete g_a of=t/1", "claim g_a of=t/0", "claim g_a of=t/1"}, 0}, {[]string{"gates g off=ghost"}, 0},
 	} {
-		p := twoMembers(t)
-		p.execAll("claim a of=t/0", "claim a of=t/1", "session c", "register c")
+		p := twoJVMConsumers(t)
+		p.execAll("claim g_a of=t/0", "claim g_a of=t/1", "session c", "register c")
 		for p.generationNumber() == 1 {
 			p.advance(10 * time.Millisecond)
 		}
 		begun := p.now
-		p.exec(parse("claim b of=t/0"))
-		p.execAll("pass 3500ms", "claim b of=t/0", "pass 5500ms") // a hold of 1.5 s, then a back-off of 2 s
+		p.exec(parse("claim g_b of=t/0"))
+		p.execAll("pass 3500ms", "claim g_b of=t/0", "pass 5500ms") // a hold of 1.5 s, then a back-off of 2 s
 		for _, step := range c.steps {
 			p.exec(parse(step))
 		}
-		for p.lives("b") && p.now-begun < 60*time.Second {
+		for p.lives("g_b") && p.now-begun < 60*time.Second {
 			p.advance(10 * time.Millisecond)
 		}
-		if took := p.now - begun; p.lives("b") != (c.ends == 0) || c.ends > 0 && (took < c.ends || took > c.ends+100*time.Millisecond) {
-			t.Errorf("%v: after %v b's session is alive: %v, want expiry at %v", c.steps, took, p.lives("b"), c.ends)
+		if took := p.now - begun; p.lives("g_b") != (c.ends == 0) || c.ends > 0 && (took < c.ends || took > c.ends+100*time.Millisecond) {
+			t.Errorf("%v: after %v b's session is alive: %v, want expiry at %v", c.steps, took, p.lives("g_b"), c.ends)
 		}
 	}
 }

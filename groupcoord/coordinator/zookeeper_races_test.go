@@ -16,11 +16,16 @@ import (
 // twoMembers returns a group whose sessions a and b are in a complete generation, and own nothing.
 func twoMembers(t *testing.T) *zkScript { return twoMembersAt(t, state.Release03Level) }
 
-func twoMembersAt(t *testing.T, level uint32) *zkScript {
+func twoMembersAt(t *testing.T, level uint32) *zkScript { return pairAt(t, level, "a", "b") }
+
+// twoJVMConsumers is twoMembers with the IDs g_a and g_b, whose prefix identifies the JVM consumer.
+func twoJVMConsumers(t *testing.T) *zkScript { return pairAt(t, state.Release03Level, "g_a", "g_b") }
+
+func pairAt(t *testing.T, level uint32, a, b string) *zkScript {
 	t.Helper()
 	p := &zkScript{zkGroup: newZKGroupAt(t, level), raw: map[string]int64{}}
 	p.topic("t", 2)
-	for _, text := range []string{"session a", "session b", "register a", "register b"} {
+	for _, text := range []string{"session " + a, "session " + b, "register " + a, "register " + b} {
 		p.exec(parse(text))
 	}
 	p.pass(12 * time.Second)

@@ -17,6 +17,8 @@ const (
 	jvmReader        = `{"version":1,"subscription":{"t":1},"pattern":"static","timestamp":"1"}`
 	kafkaNodeReader  = `{"version":1,"subscription":{"t": 1},"pattern":"white_list","timestamp":"1"}`
 	wvanbergenReader = `{"version":1,"subscription":{"t":1},"pattern":"static","timestamp":1}`
+	kazooGoReader    = `{"pattern":"static","subscription":{"t":1},"timestamp":1,"version":1}`
+	lookalikeReader  = `{"version":1,"pattern":"static","subscription":{"t":1},"timestamp":"1"}`
 	pykafkaReader    = "t"
 	unparsable       = "{"
 )

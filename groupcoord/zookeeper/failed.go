@@ -49,6 +49,9 @@ func (fl *failures) answered(s id.SessionID) {
 // registrationDeleted forgets a member's back-off, and watches its session if that outlives the registration.
 func (fl *failures) registrationDeleted(s id.SessionID, memberID string) {
 	delete(fl.backoffs, s)
+	if p := fl.live.regs[memberID]; p.ok && !p.isJVMConsumer(fl.name, memberID) {
+		return
+	}
 	if _, alive := fl.View.Session(s); alive {
 		fl.noteUnregistered(s, memberID)
 	}
@@ -76,7 +79,7 @@ func (fl *failures) claimFailed(h *parked) {
 		fl.gen.noteDispute(h)
 	}
 	member, isMember := fl.View.MemberOf(h.session, fl.name)
-	if !isMember || h.reg.reg.Dialect != state.DialectJVM {
+	if !isMember || !h.reg.isJVMConsumer(fl.name, member) {
 		return
 	}
 	b := fl.backoffs[h.session]
@@ -182,6 +185,6 @@ func (fl *failures) ownsAny(s id.SessionID) bool {
 			return false
 		}
 		z, ok := fl.View.Znode(path)
-		return ok && z.Dialect == state.DialectJVM
+		return ok && z.Dialect == state.DialectJVM && state.HasJVMPrefix(fl.name, string(z.Data))
 	})
 }

@@ -102,7 +102,7 @@ func TestUnregisteredSessionIsExpiredOnlyForPartitionsOfTheGroup(t *testing.T) {
 
 // Other libraries may share their session with further consumers.
 func TestOnlyAJVMConsumerIsExpiredForRefusals(t *testing.T) {
-	for registration, expired := range map[string]bool{jvmReader: true, kafkaNodeReader: false} {
+	for registration, expired := range map[string]bool{jvmReader: true, kafkaNodeReader: false, lookalikeReader: false} {
 		f := newFixture(t)
 		_, b := newHandover(f, registration)
 		f.pass(CompleteWithin)
@@ -112,6 +112,33 @@ func TestOnlyAJVMConsumerIsExpiredForRefusals(t *testing.T) {
 		}
 		f.pass(time.Minute)
 		expect(t, registration, b.isExpired(), expired)
+	}
+}
+
+func TestOnlyAJVMConsumerIsExpiredForALostRegistration(t *testing.T) {
+	for name, tc := range map[string]struct {
+		memberID, registration string
+		failover, expired      bool
+	}{
+		"JVM":                          {"g_a", jvmReader, false, true},
+		"JVM, after a failover":        {"g_a", jvmReader, true, true},
+		"another format":               {"g_a", lookalikeReader, false, false},
+		"another ID, after a failover": {"a", jvmReader, true, false},
+	} {
+		f := newFixture(t)
+		f.createReadTopic("t", 1)
+		a := f.connect("")
+		a.id = tc.memberID
+		a.registerIn("g", tc.registration)
+		f.register("b", jvmReader)
+		f.pass(CompleteWithin)
+		a.own("t", 0)
+		f.deleteZnode(a.path())
+		if tc.failover {
+			f.failover()
+		}
+		f.pass(time.Minute)
+		expect(t, name, a.isExpired(), tc.expired)
 	}
 }
 

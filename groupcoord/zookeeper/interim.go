@@ -108,10 +108,7 @@ func (bt *batch) allowsInterim() bool {
 // mayIgnoreMaps reports whether a member may claim partitions that the maps omit. Only the JVM consumer is
 // known not to.
 func (bt *batch) mayIgnoreMaps(memberID string) bool {
-	p := bt.live.regs[memberID]
-	// The dialect is the client library that a registration suggests, and jvmFormat compares its exact text. Both are
-	// needed: kafka-node's text has the JVM format too, and an unrecognized client gets DialectJVM by default.
-	return p.reg.Dialect != state.DialectJVM || !p.jvmFormat
+	return !bt.live.regs[memberID].isJVMConsumer(bt.name, memberID)
 }
 
 // needsInterim reports whether a partition or a consumer suffers from the wait for a regular generation.

@@ -68,13 +68,8 @@ func (md *mode) blame(memberID, nonconformity string) {
 	md.live.invalidate()
 }
 
-// A member view hides partitions, which is safe only for kafka.consumer.ZookeeperConsumerConnector.
-// These are the exact formats that it uses from 0.8.1 to 1.1.
-var (
-	jvmRegistration = regexp.MustCompile(`(?s)^\{"version":1,"subscription":\{.*\},` +
-		`"pattern":"(static|white_list|black_list)","timestamp":"\d+"\}$`)
-	generatedID = regexp.MustCompile(`^.+-\d{13}-[0-9a-f]{8}$`)
-)
+// generatedID matches the consumer ID of a JVM consumer that has no consumer.id.
+var generatedID = regexp.MustCompile(`^.+-\d{13}-[0-9a-f]{8}$`)
 
 // isOutdated reports whether claims or Kafka-protocol members have changed what chooseMode relied on.
 func (md *mode) isOutdated() bool {
@@ -203,11 +198,11 @@ func (md *mode) unidentified(memberID, setting string) string {
 		registrations++
 		return registrations < 2
 	})
-	consumerID, prefixed := strings.CutPrefix(memberID, md.name+"_")
+	consumerID := strings.TrimPrefix(memberID, md.name+"_")
 	switch {
 	case p.reg.Dialect != state.DialectJVM:
 		return "uses " + p.reg.Dialect.String()
-	case !p.jvmFormat || !prefixed:
+	case !p.isJVMConsumer(md.name, memberID): // a view hides partitions, which is safe for no other library
 		return "does not register as the JVM consumer does"
 	case registrations != 1: // a view applies to a whole session
 		return "has no ZooKeeper session of its own"

@@ -14,7 +14,8 @@ import (
 // reveals the partition. That also replaces a position in a deleted topic of the same name.
 //
 // A wrong start offset makes the group repeat records, so it is committed only for a partition that is
-// certainly new, and that a member certainly reads and commits.
+// certainly new, and that a member certainly reads and commits. A library that resumes after its stored offset
+// would skip the first record, so every member that may get the partition must be known not to do that.
 
 // newPartitions gives a start offset to the partitions that appear while a group is subscribed to them.
 //
@@ -82,7 +83,7 @@ func (np *newPartitions) startOffsetsOf(topic string) (items []*statepb.OffsetIt
 	if !exists || t.Mirror != "" { // a mirror copies the offsets from its source
 		return nil
 	}
-	commits := np.hasCommittingReader(topic)
+	commits := np.hasCommittingReader(topic) && !np.mayResumeAfterOffset(topic)
 	waitsForReleases := np.View.Level() < state.GroupFactsLevel && np.mode.coordinated
 	first := int32(0)
 	if published, _ := np.gen.row.Topic(topic); published.ID == t.ID {
@@ -146,7 +147,7 @@ func startOffset(t *state.Topic, partition int32) *statepb.OffsetItem {
 // From state.GroupFactsLevel, Apply marks such partitions instead.
 type staleClaim struct {
 	state.TopicIDPartition
-	commits bool // see hasCommittingReader
+	commits bool // the partition gets a start offset even if it has none; see startOffsetsOf
 }
 
 func (np *newPartitions) hasStaleClaim(t *state.Topic, partition int32) bool {
@@ -182,6 +183,18 @@ func (np *newPartitions) hasCommittingReader(topic string) bool {
 	}
 	return slices.ContainsFunc(np.gen.row.Members, func(m *state.Shown) bool {
 		return np.certainlyReads(m, topic) && np.commitsOffsets(np.View, m)
+	})
+}
+
+// mayResumeAfterOffset reports whether a topic may be read by a registered member that takes a stored offset
+// for that of a processed record.
+func (np *newPartitions) mayResumeAfterOffset(topic string) bool {
+	return slices.ContainsFunc(np.live.want.members, func(memberID string) bool {
+		p := np.live.regs[memberID]
+		if p.storesNextOffset(np.name, memberID) {
+			return false
+		}
+		return hasFilter(p.reg) || subscribes(p.reg, topic) // its filter need not have Java's syntax
 	})
 }
 

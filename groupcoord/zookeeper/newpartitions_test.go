@@ -53,6 +53,43 @@ func TestNewPartitionStartsAtZeroOnlyForAMemberThatReadsAndCommits(t *testing.T)
 	}
 }
 
+// A library that stores its last processed offset would resume at offset 1.
+func TestNewPartitionStartsAtZeroOnlyForLibrariesThatStoreTheNextOffset(t *testing.T) {
+	const uuid = "0f8fad5b-d9cb-469f-a165-70867728950e"
+	type members map[string]string // registrations by ID
+	for name, tc := range map[string]struct {
+		members members
+		want    string
+	}{
+		"JVM":                          {members{"g_a": jvmReader}, "0"},
+		"kafka-node with its own ID":   {members{"a": kafkaNodeReader}, "0"},
+		"wvanbergen/kafka":             {members{"host:" + uuid: kazooGoReader}, "0"},
+		"JVM's format, another ID":     {members{uuid: jvmReader}, "none"},
+		"JVM's ID, another format":     {members{"g_a": lookalikeReader}, "none"},
+		"resembles kafka-node":         {members{"g_a": `{"pattern": "white_list", "subscription": {"t": 1}}`}, "none"},
+		"wvanbergen's ID only":         {members{"host:" + uuid: wvanbergenReader}, "none"},
+		"wvanbergen's format only":     {members{uuid: kazooGoReader}, "none"},
+		"pykafka of any release":       {members{"host:" + uuid: pykafkaReader}, "none"},
+		"JVM beside an unknown reader": {members{"g_a": jvmReader, uuid: jvmReader}, "none"},
+		"JVM beside an unknown filter": {members{"g_a": jvmReader, uuid: jvmFilter("u")}, "none"},
+		"unknown reader of another":    {members{"g_a": jvmReader, uuid: jvmReaderOf(`"u":1`)}, "0"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			f.createTopic("t", 1)
+			for memberID, registration := range tc.members {
+				c := f.connect("")
+				c.id = memberID
+				c.registerIn("g", registration)
+			}
+			f.pass(CompleteWithin)
+			f.commit(committer, "t", 0, 5)
+			f.addPartition("t")
+			expect(t, "new partition", f.offset("t", 1), tc.want)
+		})
+	}
+}
+
 func TestNewPartitionKeepsAnOffsetThatWasCommittedFirst(t *testing.T) {
 	for _, level := range []uint32{state.GroupFactsLevel - 1, state.GroupFactsLevel} {
 		for _, assignment := range []string{state.AssignByClient, state.AssignByCoordinator} {

@@ -54,12 +54,17 @@ func TestPositionOfAStaleOwnerInTheSharedView(t *testing.T) {
 	}
 	for name, tc := range map[string]struct {
 		level        uint32
+		memberID     string
 		registration string
 		want         string // the next owner's offset for each of the timings
 	}{
-		"JVM consumer":                {state.GroupFactsLevel, jvmReader, "0 0 0 0"},
-		"JVM consumer, without marks": {withoutMarks, jvmReader, "77 77 77 0"},
-		"kafka-node":                  {state.GroupFactsLevel, kafkaNodeReader, "77 77 77 77"},
+		"JVM consumer":                   {state.GroupFactsLevel, "g_a", jvmReader, "0 0 0 0"},
+		"JVM consumer, without marks":    {withoutMarks, "g_a", jvmReader, "77 77 77 0"},
+		"kafka-node":                     {state.GroupFactsLevel, "g_a", kafkaNodeReader, "77 77 77 77"},
+		"JVM consumer, newest level":     {state.MaxLevel, "g_a", jvmReader, "0 0 0 0"},
+		"another format":                 {state.MaxLevel, "g_a", lookalikeReader, "77 77 77 77"},
+		"another ID":                     {state.MaxLevel, "a", jvmReader, "77 77 77 77"},
+		"another ID, marked at level 11": {11, "a", jvmReader, "77 0 0 0"},
 	} {
 		for api, commit := range map[string]func(*consumer, int64){
 			"znode":        (*consumer).writeOffset,
@@ -72,7 +77,9 @@ func TestPositionOfAStaleOwnerInTheSharedView(t *testing.T) {
 					f := newFixtureAt(t, tc.level)
 					f.configure(state.LegacyAssignment, state.AssignByClient)
 					f.createTopic("t", 1)
-					a := f.register("a", tc.registration)
+					a := f.connect("")
+					a.id = tc.memberID
+					a.registerIn("g", tc.registration)
 					a.own("t", 0)
 					commit(a, 5)
 					f.deleteTopic("t")

@@ -24,7 +24,8 @@ type parsed struct {
 	line  string // its contribution to wanted.digest
 	ok    bool   // the data is a valid registration
 
-	jvmFormat bool // the data matches jvmRegistration, as kafka-node's does too
+	jvmFormat        bool // see state.HasJVMFormat
+	wvanbergenFormat bool // the data matches wvanbergenRegistration
 }
 
 // Work counts operations for scalability tests.
@@ -46,7 +47,10 @@ func (ps *parser) parse(memberID string, data []byte) parsed {
 		ps.lastData = string(data)
 		ps.lastParsed = parsed{}
 		if reg, ok := state.ParseRegistration(data); ok {
-			ps.lastParsed = parsed{reg: reg, ok: true, key: digestOf(reg.Key()), jvmFormat: jvmRegistration.Match(data)}
+			ps.lastParsed = parsed{
+				reg: reg, ok: true, key: digestOf(reg.Key()),
+				jvmFormat: state.HasJVMFormat(data), wvanbergenFormat: wvanbergenRegistration.Match(data),
+			}
 		}
 	}
 	p := ps.lastParsed

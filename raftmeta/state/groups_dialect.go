@@ -3,6 +3,7 @@ package state
 import (
 	"bytes"
 	"encoding/json"
+	"regexp"
 	"strings"
 )
 
@@ -33,7 +34,18 @@ func (d Dialect) Family() string {
 	return "jvm"
 }
 
-// registrationDialect infers the client library from a registration's data.
+// jvmRegistration is the exact format that kafka.consumer.ZookeeperConsumerConnector uses from 0.8.1 to 1.1.
+var jvmRegistration = regexp.MustCompile(`(?s)^\{"version":1,"subscription":\{.*\},` +
+	`"pattern":"(static|white_list|black_list)","timestamp":"\d+"\}$`)
+
+// HasJVMFormat reports whether a registration has the JVM consumer's exact format, as kafka-node's does too.
+func HasJVMFormat(registration []byte) bool { return jvmRegistration.Match(registration) }
+
+// HasJVMPrefix reports whether a member ID, or the data of an owner znode, begins as the JVM consumer's does.
+func HasJVMPrefix(group, memberID string) bool { return strings.HasPrefix(memberID, group+"_") }
+
+// registrationDialect infers the client library from a registration's data. JSON that shows no other
+// library counts as DialectJVM.
 func registrationDialect(raw []byte) Dialect {
 	if len(raw) == 0 {
 		return DialectUnknown

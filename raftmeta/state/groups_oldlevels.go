@@ -17,6 +17,9 @@ func oldLevelCountsPersistentZnodes(level uint32) bool { return level < liveCons
 // taken to hold the partitions of all topics, even of those to which none subscribes.
 func oldLevelHoldsEveryTopic(level uint32) bool { return level < feature.UnrelatedConsumers }
 
+// oldLevelMarksForJVMLookalikes reports whether every member with DialectJVM causes a deletionMark.
+func oldLevelMarksForJVMLookalikes(level uint32) bool { return level < exactJVMConsumersLevel }
+
 // oldLevelGatesEveryLibrary reports whether the gates ignore which client library wrote a znode.
 func (s *groupsOwner) oldLevelGatesEveryLibrary() bool { return s.meta.Level < feature.PlainClaims }
 

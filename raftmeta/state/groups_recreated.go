@@ -13,6 +13,9 @@ import (
 // members. The mark ends for a partition at its next claim, and altogether with the last session that
 // has known the deleted topic.
 
+// exactJVMConsumersLevel marks a deleted topic only for members with the JVM consumer's exact formats.
+const exactJVMConsumersLevel = release011Level
+
 // deletionMark records that a topic of an earlier generation was deleted.
 type deletionMark struct {
 	topic     string
@@ -39,7 +42,7 @@ func (s *groupsOwner) deletedTopicsOf(old, next *Legacy) (marks []deletionMark) 
 		}
 	}
 	marks = append(marks, old.deleted...)
-	marks = slices.DeleteFunc(marks, func(m deletionMark) bool { return !s.read.hasJVMConsumerFrom(next, m.since) })
+	marks = slices.DeleteFunc(marks, func(m deletionMark) bool { return !s.read.hasJVMConsumerFrom(next, m.since, s.meta.Level) })
 	slices.SortStableFunc(marks, func(a, b deletionMark) int { return cmp.Compare(b.since, a.since) })
 	marks = marks[:min(len(marks), maxDeletionMarks)]
 	slices.SortStableFunc(marks, func(a, b deletionMark) int { return cmp.Compare(a.topic, b.topic) })
@@ -48,10 +51,15 @@ func (s *groupsOwner) deletedTopicsOf(old, next *Legacy) (marks []deletionMark) 
 }
 
 // hasJVMConsumerFrom reports whether a JVM consumer of a generation has been registered since before a change.
-func (t *tables) hasJVMConsumerFrom(g *Legacy, before id.ZXID) bool {
+func (t *tables) hasJVMConsumerFrom(g *Legacy, before id.ZXID, level uint32) bool {
 	return slices.ContainsFunc(g.Members, func(m *Shown) bool {
 		z, registered := t.znodes.get(znodeKey(GroupDir(g.Group) + "/ids/" + m.ID))
-		return registered && z.Dialect == DialectJVM && z.Stat.Czxid < before
+		if !registered || z.Dialect != DialectJVM || z.Stat.Czxid >= before {
+			return false
+		}
+		// Another library may not claim again, or may resume after the offset 0 that replaces its commit.
+		isJVMConsumer := HasJVMPrefix(g.Group, m.ID) && HasJVMFormat(z.Data)
+		return isJVMConsumer || oldLevelMarksForJVMLookalikes(level)
 	})
 }
 
@@ -103,7 +111,7 @@ func (t *tables) isRecreated(group, topic string, partition int32, who holders) 
 		return false
 	}
 	member, byLeader := who.member(group, topic, partition)
-	return member == nil && !byLeader && t.hasJVMConsumerFrom(g, since)
+	return member == nil && !byLeader && t.hasJVMConsumerFrom(g, since, who.level)
 }
 
 // RecreatedPartitions returns the partitions whose topic was deleted and created again under a group's JVM
