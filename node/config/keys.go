@@ -229,7 +229,7 @@ var fileOnlySpecs = []spec{
 			"Overrides the Server section of the JAAS file."},
 	{name: "zookeeper.set.acl", kind: kBool, added: true,
 		help: "Require ZooKeeper clients to authenticate before they read credentials or change Kafka's znodes outside /consumers. " +
-			"Defaults to true if every Kafka listener requires authentication."},
+			"Defaults to true where Kafka clients must authenticate at the ZooKeeper port's address."},
 	{name: "zookeeper.sasl.required", kind: kBool, def: "false",
 		help: "Reject ZooKeeper clients that do not authenticate with SASL (sessionRequireClientSASLAuth)."},
 	{name: "zookeeper.predictable.passwords", kind: kBool, def: "true", added: true,
@@ -246,6 +246,9 @@ var fileOnlySpecs = []spec{
 		help: "Address (host:port) to bind for the web console, health checks, metrics and the admin API. " +
 			"Overrides admin.port."},
 	{name: "barnabas.console", kind: kBool, def: "true", help: "Serve the web console on the admin port."},
+	{name: "barnabas.console.anonymous", kind: kBool,
+		help: "Show the web console, with its records, to other hosts without authentication, as far as User:ANONYMOUS has permission. " +
+			"If unset, it is off in a migrated cluster, and where Kafka clients must authenticate at the admin port's address."},
 	{name: "barnabas.console.changes", kind: kBool,
 		help: "Allow changes through the web console. " +
 			"If unset, they are allowed when users authenticate or the admin port is bound to loopback."},

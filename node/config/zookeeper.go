@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"crypto/sha1"
 	"encoding/base64"
-	"slices"
 	"strings"
 	"time"
 )
@@ -91,10 +90,7 @@ func (p *parser) zooKeeperAccess(c *Config) {
 // protectsZnodes returns the effective zookeeper.set.acl, and reports if turning it off would let
 // the ZooKeeper port bypass the authentication of the Kafka listeners.
 func (p *parser) protectsZnodes(c *Config) bool {
-	kafkaAllowsAnonymous := slices.ContainsFunc(c.Listeners, func(l Listener) bool {
-		requiresCertificate := l.TLS != nil && l.TLS.ClientAuth == "required"
-		return l.SASL == nil && !requiresCertificate
-	})
+	kafkaAllowsAnonymous := !c.AuthenticatesAt(c.ZooKeeperListen)
 	// Version 0.1.0 never protected znodes by default, and its tools must keep working after an upgrade.
 	protects := !kafkaAllowsAnonymous && !p.Upgraded
 	if p.has(setACL) {
@@ -105,8 +101,8 @@ func (p *parser) protectsZnodes(c *Config) bool {
 	if protects || kafkaAllowsAnonymous || otherwiseGuarded {
 		return protects
 	}
-	const risk = "every Kafka listener requires authentication, but unauthenticated ZooKeeper clients can create SCRAM users and delete topics: " +
-		"set zookeeper.set.acl=true"
+	const risk = "Kafka clients must authenticate at the ZooKeeper port's address, " +
+		"but unauthenticated ZooKeeper clients can create SCRAM users and delete topics: set zookeeper.set.acl=true"
 	if p.has(setACL) { // the operator chose it
 		p.note(setACL, risk)
 	} else {
