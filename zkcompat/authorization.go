@@ -60,7 +60,13 @@ func (c *conn) may(t Tree, want ztree.Access, path string) bool {
 // asker combines the client's identity with the Kafka ACLs of t.
 func (c *conn) asker(t Tree) ztree.Asker {
 	who := c.who.Load()
-	by := ztree.Asker{Client: who.Client, Means: who.matches, Exempt: who.super || c.s.cfg.SkipACL, Restricted: c.s.restricts(who)}
+	by := ztree.Asker{
+		Client:       who.Client,
+		Means:        who.matches,
+		Exempt:       who.super || c.s.cfg.SkipACL,
+		Restricted:   c.s.restricts(t, who),
+		OutsideKafka: c.s.isOutsideKafka(t, who),
+	}
 	if a := c.s.cfg.Authorizer; a != nil {
 		by.Policy, by.Rules = &a.Policy, a.Rules(t.State())
 	}
@@ -68,11 +74,19 @@ func (c *conn) asker(t Tree) ztree.Asker {
 }
 
 // restricts reports whether zookeeper.set.acl keeps a client from the znodes that it protects.
-func (s *Server) restricts(who *identity) bool {
-	if !s.cfg.SetACL || who.super {
+func (s *Server) restricts(t Tree, who *identity) bool {
+	if !s.cfg.SetACL {
+		return s.cfg.SetACLFollowsKafka && s.isOutsideKafka(t, who)
+	}
+	if who.super {
 		return false
 	}
 	return who.Principal == authorizer.Anonymous || s.cfg.Admins != nil && !slices.Contains(s.cfg.Admins, who.Principal)
+}
+
+// isOutsideKafka reports whether a client has no credentials, although every Kafka listener requires them.
+func (s *Server) isOutsideKafka(t Tree, who *identity) bool {
+	return who.Principal == authorizer.Anonymous && !who.super && s.cfg.KafkaAuthenticates(t.State())
 }
 
 // visible filters names, in place, to the children that the client may list.
@@ -114,9 +128,15 @@ func (c *conn) logDenied(op jute.Op, path string) { c.logDeniedAccess(op, access
 
 func (c *conn) logDeniedAccess(op jute.Op, want ztree.Access, path string) {
 	who := c.who.Load()
-	needs := ztree.New(c.s.published().State()).Needs(want, path)
-	if c.s.restricts(who) && ztree.Protected(want, path) {
+	t := c.s.published()
+	tree := ztree.New(t.State())
+	needs := tree.Needs(want, path)
+	switch {
+	case c.s.restricts(t, who) && ztree.Protected(want, path):
 		needs = "authentication as an administrator: see zookeeper.set.acl and zookeeper.sasl.jaas.config"
+	case c.s.isOutsideKafka(t, who) && tree.ChangesKafkaOffset(want, path):
+		needs = "authentication, because the group commits through Kafka listeners that require it: " +
+			"see zookeeper.sasl.jaas.config, or give the group legacy.sides=separate"
 	}
 	c.s.logLimited(slog.LevelWarn, logKey{host: who.Host, why: "denied " + who.Principal + op.String()},
 		"not authorized",

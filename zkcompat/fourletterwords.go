@@ -93,7 +93,7 @@ func (s *Server) word(c *conn, first uint32) bool {
 }
 
 // missingWordPermission returns the permission that a word requires, and whether the client lacks
-// it. Health checks and metrics are public, as on the admin port.
+// it. Health checks and statistics, which name no topic or group, are public.
 func (c *conn) missingWordPermission(name string) (need acl.Need, lacks bool) {
 	switch name {
 	case "ruok", "isro", "srvr", "mntr":

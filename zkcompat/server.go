@@ -72,6 +72,11 @@ type Config struct {
 	Authorizer *authorizer.Authorizer
 	// SetACL is zookeeper.set.acl: only administrators may change Kafka's znodes outside /consumers, or read credentials.
 	SetACL bool
+	// KafkaAuthenticates reports whether every Kafka listener requires credentials. Anonymous clients then cannot
+	// change the offsets of Kafka-protocol groups. nil: never.
+	KafkaAuthenticates func(*state.View) bool
+	// SetACLFollowsKafka puts SetACL in force whenever KafkaAuthenticates.
+	SetACLFollowsKafka bool
 	// Admins are the principals of those administrators. nil: every authenticated client.
 	Admins []string
 	// RequireSASL closes the connection of a client that sends a request before it has authenticated with SASL.
@@ -97,6 +102,9 @@ type Config struct {
 }
 
 func (c Config) withDefaults() Config {
+	if c.KafkaAuthenticates == nil {
+		c.KafkaAuthenticates = func(*state.View) bool { return false }
+	}
 	defaultDuration := func(d *time.Duration, v time.Duration) {
 		if *d == 0 {
 			*d = v

@@ -39,6 +39,9 @@ type Asker struct {
 	Exempt bool           // bypasses znode ACLs
 	// Restricted denies every access that is Protected.
 	Restricted bool
+	// OutsideKafka marks a client that no Kafka listener would admit. It denies every access for which
+	// View.ChangesKafkaOffset holds.
+	OutsideKafka bool
 }
 
 // Protected reports whether zookeeper.set.acl reserves an access for administrators. As in Kafka, /consumers stays open and only credentials are unreadable.
@@ -53,6 +56,34 @@ func Protected(want Access, path string) bool {
 	return Kafkas(path) && !under("/consumers")
 }
 
+// ChangesKafkaOffset reports whether an access would change an offset that belongs to Kafka-protocol
+// clients. Kafka keeps those out of ZooKeeper's reach, whereas here the znode is the offset itself, unless
+// the group's sides are separate.
+func (v View) ChangesKafkaOffset(want Access, path string) bool {
+	if want != Create && want != SetData && want != Delete {
+		return false
+	}
+	p := state.ParsePath(path)
+	if p.Kind != state.PathOffset || v.s.SidesSeparate(p.Group) {
+		return false
+	}
+	if g, ok := v.s.Group(p.Group); ok && g.ByKafka() {
+		return true
+	}
+	return v.commitsOnlyToKafka(p.Group)
+}
+
+// commitsOnlyToKafka reports whether a group has offsets, and none of them was ever written to ZooKeeper.
+// That describes consumers that assign their own partitions, and so never become members.
+func (v View) commitsOnlyToKafka(group string) (only bool) {
+	v.s.Offsets(group, func(_ string, o *state.Offset) bool {
+		inZooKeeper, _ := v.s.OffsetStores(group, o)
+		only = !inZooKeeper
+		return only
+	})
+	return only
+}
+
 // May reports whether the client is allowed an access to path, whether or not the znode exists.
 // With an authorizer, invalid paths are denied to all but super users.
 func (v View) May(a *Asker, want Access, path string) bool {
@@ -61,6 +92,8 @@ func (v View) May(a *Asker, want Access, path string) bool {
 	}
 	switch {
 	case a.Restricted && Protected(want, path):
+		return false
+	case a.OutsideKafka && v.ChangesKafkaOffset(want, path):
 		return false
 	case a.Policy == nil:
 		return v.permits(a, want, path)

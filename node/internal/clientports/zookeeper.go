@@ -32,6 +32,8 @@ func (sv *Servers) zooKeeperConfig() (zkcompat.Config, error) {
 		Kerberos:                 tickets,
 		Names:                    PrincipalRule(cfg.ZooKeeperTLS),
 		SetACL:                   cfg.ZooKeeperSetACL,
+		SetACLFollowsKafka:       cfg.SetACLFollowsBrokers(),
+		KafkaAuthenticates:       func(v *state.View) bool { return KafkaAuthenticates(&cfg, v) },
 		Admins:                   cfg.ZooKeeperAdmins,
 		RequireSASL:              cfg.ZooKeeperRequireSASL,
 		BrokerSessionTimeout:     cfg.Failover.SessionTimeout,

@@ -11,6 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/node/config"
+	"github.com/barnabas-mq/barnabas/node/internal/clientports"
 	"github.com/barnabas-mq/barnabas/node/internal/datadir"
 	"github.com/barnabas-mq/barnabas/node/internal/membership"
 )
@@ -21,7 +22,9 @@ const riskInterval = 5 * time.Second
 // Risks lists the ways in which the configuration endangers data or credentials, with remedies.
 // They affect neither readiness nor health, because a development setup may accept them.
 func (hm *Monitor) Risks() []string {
-	return slices.Concat(hm.volatile, exposedCredentials(hm.Config, membership.HasSCRAMUser(hm.Raft.View())))
+	c, v := hm.Config, hm.Raft.View()
+	c.ZooKeeperSetACL = clientports.SetACLInForce(&c, v)
+	return slices.Concat(hm.volatile, exposedCredentials(c, membership.HasSCRAMUser(v)))
 }
 
 // LogRisks logs each risk when it appears.

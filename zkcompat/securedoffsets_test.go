@@ -1,0 +1,109 @@
+package zkcompat_test
+
+import (
+	"log/slog"
+	"strings"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+	"github.com/barnabas-mq/barnabas/zkcompat"
+	"github.com/barnabas-mq/barnabas/zkcompat/jute"
+)
+
+// On Kafka, no write to ZooKeeper changes what a Kafka-protocol consumer reads next.
+func TestAnonymousClientsCannotMoveSecuredOffsets(t *testing.T) {
+	const dir, path = "/consumers/g/offsets/t", "/consumers/g/offsets/t/0"
+	for _, c := range []struct {
+		name                           string
+		open, members, znode, separate bool // the Kafka listeners, and the group's history
+		user, digest                   string
+		protected                      bool
+	}{
+		{name: "a group that had members", members: true, protected: true},
+		{name: "a group that had members and znode commits", members: true, znode: true, protected: true},
+		{name: "a group that assigns its own partitions", protected: true},
+		{name: "an unverified digest", members: true, digest: "any:name", protected: true},
+		{name: "a job that commits to both stores", znode: true},
+		{name: "a fallback to a plaintext listener", open: true, members: true},
+		{name: "an authenticated tool", members: true, user: "alice"},
+		{name: "the super user", members: true, digest: "super:s"},
+		{name: "separate sides", members: true, znode: true, separate: true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			var log testtool.Log
+			f := newFakeLog(t, 1).raise(t, state.MaxLevel)
+			_, addr := serve(t, f.backend(t), func(cfg *zkcompat.Config) {
+				withUsers(cfg)
+				cfg.SuperDigest = digestOf("super:s")
+				cfg.KafkaAuthenticates = func(*state.View) bool { return !c.open }
+				cfg.Log = slog.New(slog.NewTextHandler(&log, nil))
+			})
+			apply := func(command *statepb.Command) {
+				t.Helper()
+				if r := f.apply(command); r.Code != statepb.Code_OK {
+					t.Fatalf("%v: %v", command, r)
+				}
+			}
+			client := session(t, addr)
+			if c.user != "" {
+				client.authenticate(c.user, c.user[:1])
+			}
+			if c.digest != "" {
+				client.addDigest(c.digest)
+			}
+			for _, p := range []string{"/consumers/g", "/consumers/g/offsets", dir} {
+				client.create(p, "", 0)
+			}
+			if c.znode {
+				client.create(path, "5", 0) // a group without offsets is open
+			}
+			if c.members {
+				g, _ := f.view().Group("g")
+				apply(&statepb.Command{Body: &statepb.Command_PutGroup{PutGroup: &statepb.PutGroup{
+					Group: "g", GroupVersion: g.Version, ProtocolType: "consumer", Generation: 2}}})
+			}
+			apply(&statepb.Command{Body: &statepb.Command_CommitOffsets{CommitOffsets: &statepb.CommitOffsets{Group: "g", Generation: -1,
+				Items: []*statepb.OffsetItem{{Topic: "t", Offset: 10, LeaderEpoch: -1, RetentionMs: -1}}}}})
+			if c.separate {
+				apply(&statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{Type: state.GroupConfigs, Name: "g",
+					ZnodeVersion: -1, Entries: []*statepb.ConfigEntry{{Name: "legacy.sides", Value: "separate"}}}}})
+			}
+			client.must(jute.OpSync, &jute.Path{Path: "/"})
+
+			want, wantOffset := jute.OK, id.Offset(60)
+			if c.protected {
+				want = jute.NoAuth
+			}
+			if c.protected || c.separate {
+				wantOffset = 10
+			}
+			client.must(jute.OpGetData, pathWatch(path))
+			client.want(want, jute.OpSetData, &jute.SetDataRequest{Path: path, Data: []byte("60"), Version: -1})
+			if o, ok := f.view().Offset("g", "t", 0); !ok || o.Offset != wantOffset {
+				t.Errorf("the offset is %+v, want %d", o, wantOffset)
+			}
+			client.want(want, jute.OpCreate, createReq(dir+"/1", []byte("60"), 0))
+			client.want(want, jute.OpDelete, &jute.PathVersion{Path: path, Version: -1})
+			client.create("/consumers/g/lock", "", 0)
+			if explained := strings.Contains(log.String(), "legacy.sides=separate"); explained != c.protected {
+				t.Errorf("log: %s", log.String())
+			}
+		})
+	}
+}
+
+func TestSetACLCanFollowTheKafkaListeners(t *testing.T) {
+	for _, c := range []struct {
+		follows, authenticates bool
+		want                   jute.Code
+	}{{true, true, jute.NoAuth}, {true, false, jute.OK}, {false, true, jute.OK}} {
+		_, addr := serve(t, newFakeLog(t, 1).backend(t), func(cfg *zkcompat.Config) {
+			cfg.SetACLFollowsKafka = c.follows
+			cfg.KafkaAuthenticates = func(*state.View) bool { return c.authenticates }
+		})
+		session(t, addr).want(c.want, jute.OpGetChildren, pathWatch("/config/users"))
+	}
+}
