@@ -16,9 +16,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/optional"
 )
 
-// Health checks and metrics are public. Other endpoints require ACLs, as on the Kafka port. Without
-// an authorizer, any authenticated client may read (or anyone, if authentication is off), but only
-// programs on the node's own machine may make changes through the admin API.
+// Health checks are public. Other endpoints require ACLs, as on the Kafka port. Without an
+// authorizer, metrics are public, and any authenticated client may read the rest (or anyone, if
+// authentication is off), but only programs on the node's own machine may make changes through the admin API.
 
 // Access configures authentication and authorization.
 type Access struct {
@@ -175,6 +175,16 @@ func (c *Console) authorized(need func(*http.Request) acl.Need, serve http.Handl
 			c.refuse(w, r, http.StatusForbidden, who.Principal+" lacks the permission "+needs.String(), "principal", who.Principal)
 		}
 	}
+}
+
+// publicWithoutAuthorizer is authorized if there is an authorizer, and otherwise serves everyone. The
+// metrics use it because they name every topic and group. They are refused rather than filtered, because
+// a failed scrape raises an alert, whereas a missing series silences one.
+func (c *Console) publicWithoutAuthorizer(need func(*http.Request) acl.Need, serve http.HandlerFunc) http.HandlerFunc {
+	if c.cfg.Access == nil || c.cfg.Access.Authorizer == nil {
+		return serve
+	}
+	return c.authorized(need, serve)
 }
 
 // identify authenticates a request. On failure it responds with 401 and returns false.

@@ -98,7 +98,7 @@ func (zooKeeper) Command(_ context.Context, name string, send func(map[string]an
 	send(map[string]any{"command": name})
 }
 
-// Each route requires its permission, except health checks and metrics. Denials and changes are
+// Each route requires its permission, except health checks. Denials and changes are
 // logged with the principal.
 func TestRoutePermissions(t *testing.T) {
 	s := stateWithACLs(t, map[acl.Pattern][]acl.Entry{
@@ -118,7 +118,7 @@ func TestRoutePermissions(t *testing.T) {
 	httpDo(t, client, "GET", "http://"+c.Addr().String()+"/v1/status", "false secret") // a password typed as the user name must not be logged
 	const all = "admin viewer reader "
 	for path, allowedUsers := range map[string]string{
-		"GET /livez": all + "nobody", "GET /readyz": all + "nobody", "GET /healthz": all + "nobody", "GET /metrics": all + "nobody", "POST /v1/cluster/init": all + "nobody",
+		"GET /livez": all + "nobody", "GET /readyz": all + "nobody", "GET /healthz": all + "nobody", "GET /metrics": "admin viewer", "POST /v1/cluster/init": all + "nobody",
 		"GET /v1/status": "admin viewer", "GET /v1/groups/g/rebalances": "admin reader",
 		"POST /v1/cluster/token": "admin", "POST /v1/cluster/level": "admin", "GET /v1/cluster/backup": "admin", "POST /v1/cluster/certify": "admin", "POST /v1/more": "admin",
 		"GET /v1/backups": "admin viewer", "GET /v1/backups/status": "admin viewer", "GET /v1/backups/progress": "admin viewer", "POST /v1/backups/restore-topic": "admin",
@@ -261,7 +261,7 @@ func TestLocalRoutesRejectDotlessHosts(t *testing.T) {
 	}
 }
 
-// Under an unknown host name, a browser can read only health checks and metrics. Monitoring tools
+// Under an unknown host name, a browser can read only what is public. Monitoring tools
 // and the CLI may use any name.
 func TestReadRoutesRejectDNSRebinding(t *testing.T) {
 	for _, access := range []*Access{nil, {Authorizer: authorizer.New(acl.Policy{SuperUsers: []string{authorizer.Anonymous}}, slog.New(slog.DiscardHandler))}} {
@@ -271,7 +271,7 @@ func TestReadRoutesRejectDNSRebinding(t *testing.T) {
 		}
 		defer c.Stop(context.Background())
 		client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-		for path, open := range map[string]bool{"/v1/status": false, "/commands/dump": false, "/v1/groups/g/rebalances": false, "/healthz": true, "/metrics": true, "/commands/ruok": true} {
+		for path, open := range map[string]bool{"/v1/status": false, "/commands/dump": false, "/v1/groups/g/rebalances": false, "/healthz": true, "/metrics": access == nil, "/commands/ruok": true} {
 			for _, caller := range []struct {
 				headers   []string
 				untrusted bool

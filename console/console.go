@@ -2,8 +2,8 @@
 // admin API, including the operations that must work before the Kafka port opens.
 //
 // Console is the server. It reaches the broker through Node and renders HTML through Pages.
-// StateMetrics and PartitionMetrics are Prometheus collectors over the metadata. Health checks and
-// metrics are public; access.go and visitor.go guard the API and the pages.
+// StateMetrics and PartitionMetrics are Prometheus collectors over the metadata. Health checks are
+// public; access.go guards the metrics and the API, and visitor.go and audience.go guard the pages.
 //
 // A visitor is the user of one request, authenticated or anonymous. A node is ready if it can serve
 // clients, and healthy if it also has no problem that needs an operator. The sides of a group are its
@@ -98,8 +98,10 @@ type Config struct {
 	Lag lag.Explainer
 	// Secure enables TLS alongside plaintext; nil disables it.
 	Secure *tls.Config
-	// Access controls everything except health checks and metrics. If it is nil, anyone may read,
-	// and local programs may do everything.
+	// Audience returns who may open the pages without authenticating. nil: AnyHost.
+	Audience func() Audience
+	// Access controls everything except health checks. If it is nil, anyone may read, and local
+	// programs may do everything.
 	Access     *Access
 	Node       Node
 	Metrics    prometheus.Gatherer
@@ -139,6 +141,9 @@ func New(cfg Config) *Console {
 	if cfg.View == nil {
 		cfg.View = state.New().View
 	}
+	if cfg.Audience == nil {
+		cfg.Audience = func() Audience { return AnyHost }
+	}
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
@@ -162,7 +167,7 @@ func (c *Console) register(mux router) {
 	mux.HandleFunc("GET /livez", livez)
 	mux.HandleFunc("GET /readyz", c.readyz)
 	mux.HandleFunc("GET /healthz", c.healthz)
-	mux.HandleFunc("GET /metrics", c.metrics())
+	mux.HandleFunc("GET /metrics", c.publicWithoutAuthorizer(describeCluster, c.metrics()))
 	mux.HandleFunc("POST /v1/cluster/init", c.localOnly(c.init)) // there are no users yet
 	mux.HandleFunc("GET /v1/status", c.authorized(describeCluster, c.status))
 	mux.HandleFunc("GET /v1/groups/{group}/rebalances", c.authorized(describeGroup, c.rebalances))

@@ -30,6 +30,7 @@ A local request comes from a program on the node's host, without a proxy.
 | Access | No authentication | Authentication only | With an authorizer |
 |---|---|---|---|
 | public | anyone | anyone | anyone |
+| metrics | anyone | anyone | Describe on the cluster |
 | describe | anyone | authenticated users | Describe on the cluster |
 | alter | local requests | authenticated local requests | Alter on the cluster; anonymous requests must be local |
 | local | local requests | local requests | local requests |
@@ -45,6 +46,7 @@ const apiPages = `
 
 These routes serve HTML and downloads with the permissions of the user. ~barnabas.console=false~ disables them and ~/v1/checkup~.
 The forms under ~/change/~ also accept POST, subject to ~barnabas.console.changes~.
+On a secured or migrated cluster, [anonymous requests must come from the node's host](../guide/security.md#the-web-console).
 
 `
 
@@ -53,7 +55,7 @@ var endpoints = []struct{ pattern, access, description string }{
 	{"GET /readyz", "public", "Readiness probe: 200 if the node serves clients, otherwise 503. Returns ~ready~ and ~reasons~ (~name~, ~detail~). " +
 		"~?insync~ also requires all its replicas to be writable and in sync (on a demoted broker, up to date), every live node to reach it, and any pending promotion to voter to be complete, for rolling restarts and replacements."},
 	{"GET /healthz", "public", "200 if the node has no known problem, otherwise 503. Returns ~healthy~; ~?verbose~ adds ~reasons~."},
-	{"GET /metrics", "public", "Metrics in Prometheus format. Includes per-partition series up to ~barnabas.metrics.max.partitions~ partitions; " +
+	{"GET /metrics", "metrics", "Metrics in Prometheus format. Includes per-partition series up to ~barnabas.metrics.max.partitions~ partitions; " +
 		"~?partitions=true~ or ~false~ overrides that."},
 	{"GET /v1/status", "describe", "The node's view: ~clusterId~, ~directory~, ~broker~, ~epoch~, ~version~, ~controller~, ~raftLeader~, ~raftTerm~, ~appliedIndex~, ~level~, ~members~, ~brokers~, ~logs~."},
 	{"GET /v1/checkup", "describe", "Runs the checks of ~barnabas cluster doctor~, including a no-op metadata write; takes up to 13 s. Returns ~brokers~, ~topics~, " +

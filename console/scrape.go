@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/common/expfmt"
 )
 
-// scrapes serves /metrics. The endpoint is public and a collection can allocate many megabytes, so
+// scrapes serves /metrics. The endpoint may be public and a collection can allocate many megabytes, so
 // waiting requests share one. A slow client holds only the gzipped text and blocks no other.
 type scrapes struct {
 	of        prometheus.Gatherer

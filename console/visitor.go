@@ -28,9 +28,14 @@ type Pages interface {
 type Visitor struct {
 	acl.Client
 	Authorizer *authorizer.Authorizer // nil allows everything
+	// OnHost is true if the connection comes from the node's machine.
+	OnHost bool
 	// Refused logs why a page denied access.
 	Refused func(why string)
 }
+
+// IsAnonymous reports whether the visitor has not authenticated.
+func (v *Visitor) IsAnonymous() bool { return v.Principal == authorizer.Anonymous }
 
 // May reports whether the visitor has a permission.
 func (v *Visitor) May(view *state.View, need acl.Need) bool {
@@ -43,15 +48,17 @@ type visitorKey struct{}
 func VisitorOf(r *http.Request) Visitor { return r.Context().Value(visitorKey{}).(Visitor) }
 
 // readPage wraps a page handler and supplies its Visitor. With access control, it requires
-// authentication unless anonymous clients may describe the cluster.
+// authentication unless anonymous clients may describe the cluster. An anonymous visitor must also
+// be in Config.Audience.
 func (c *Console) readPage(page http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		// The CLI reads pages under /v1/, and may use any host name. DNS rebinding needs a browser.
-		if byVerb := strings.HasPrefix(r.URL.Path, "/v1/") && !isBrowser(r); !byVerb && !c.allowsHost(r.Host) {
+		isAPI := strings.HasPrefix(r.URL.Path, "/v1/")
+		if fromCLI := isAPI && !isBrowser(r); !fromCLI && !c.allowsHost(r.Host) {
 			c.refuseName(w, r)
 			return
 		}
-		v := Visitor{Client: acl.Client{Principal: authorizer.Anonymous}}
+		v := Visitor{Client: acl.Client{Principal: authorizer.Anonymous}, OnHost: comesFromThisMachine(r)}
 		v.Host, _, _ = net.SplitHostPort(r.RemoteAddr)
 		if c.cfg.Access != nil {
 			who, ok := c.identify(w, r)
@@ -64,6 +71,10 @@ func (c *Console) readPage(page http.HandlerFunc) http.HandlerFunc {
 				return
 			}
 			v.Client, v.Authorizer = who, c.cfg.Access.Authorizer
+		}
+		if v.IsAnonymous() && !isAPI && !c.inAudience(r) {
+			c.refuseOutsider(w, r)
+			return
 		}
 		v.Refused = func(why string) { c.logRefusal(r, http.StatusForbidden, why, "principal", v.Principal) }
 		page(w, r.WithContext(context.WithValue(r.Context(), visitorKey{}, v)))

@@ -31,8 +31,8 @@ type Node interface {
 	Decode(ctx context.Context, subject string, p []byte) ([]byte, error)
 	// Watching returns each broker's ZooKeeper watches on path.
 	Watching(ctx context.Context, path string) []Watching
-	// SkipsACL reports whether znode ACL checks are disabled.
-	SkipsACL() bool
+	// ZnodeAccess returns the restrictions of this node's ZooKeeper port.
+	ZnodeAccess() ZnodeAccess
 }
 
 // Client identifies a connected client. ID and Library are self-reported.

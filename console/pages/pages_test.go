@@ -37,6 +37,7 @@ type fakeNode struct {
 	respond func(kmsg.Request) kmsg.Response // handles Kafka requests; if nil, they fail
 	silent  []id.BrokerID                    // unreachable brokers
 	probe   func() error                     // nil: metadata writes commit
+	znodes  ZnodeAccess
 }
 
 func (n *fakeNode) ProbeMetadata(context.Context) error {
@@ -48,7 +49,7 @@ func (n *fakeNode) ProbeMetadata(context.Context) error {
 
 func (n *fakeNode) View() *state.View                           { return n.state.View() }
 func (n *fakeNode) Self() id.BrokerID                           { return max(n.self, 1) }
-func (n *fakeNode) SkipsACL() bool                              { return false }
+func (n *fakeNode) ZnodeAccess() ZnodeAccess                    { return n.znodes }
 func (n *fakeNode) Reports(context.Context) []Report            { return n.reports }
 func (n *fakeNode) Guests(context.Context) []Guest              { return n.guests }
 func (n *fakeNode) Watching(context.Context, string) []Watching { return nil }

@@ -72,10 +72,23 @@ type Watching struct {
 	Watches        map[id.SessionID]int
 }
 
+// ZnodeAccess describes the restrictions of a ZooKeeper port, which the znode page must not bypass.
+type ZnodeAccess struct {
+	SkipACL bool // znode ACLs are not enforced
+	SetACL  bool // zookeeper.set.acl
+	Private bool // anonymous clients on other hosts get no session
+}
+
 // showZooKeeper shows a znode, as `barnabas zk` does, and the sessions.
 func showZooKeeper(v *visit) (string, any, error) {
 	if self, ok := v.view.Broker(v.node.Self()); !ok || self.ZooKeeper.Port == 0 {
 		return "", nil, &pageError{http.StatusNotFound, "The ZooKeeper port is disabled", "This broker has zookeeper.port=-1."}
+	}
+	if v.IsAnonymous() && !v.OnHost && v.node.ZnodeAccess().Private {
+		const why = "The ZooKeeper port serves no anonymous clients on other hosts"
+		v.Refused(why)
+		return "", nil, &pageError{http.StatusForbidden, "Access denied",
+			why + ". Authenticate, open the console on the node's host, or use barnabas zk."}
 	}
 	tree := ztree.New(v.view)
 	b := &zookeeperBody{Path: cmp.Or(v.URL.Query().Get("path"), "/")}
@@ -144,7 +157,13 @@ func showZooKeeper(v *visit) (string, any, error) {
 // mayZnode authorizes as the ZooKeeper port does. A browser has no ZooKeeper identity, so among
 // znode ACL entries only the world scheme matches.
 func (v *visit) mayZnode(tree ztree.View, want ztree.Access, path string) bool {
-	by := ztree.Asker{Client: v.Client, Means: func(e ztree.ACL) bool { return e.Scheme == "world" }, Exempt: v.node.SkipsACL()}
+	port := v.node.ZnodeAccess()
+	by := ztree.Asker{
+		Client:     v.Client,
+		Means:      func(e ztree.ACL) bool { return e.Scheme == "world" },
+		Exempt:     port.SkipACL,
+		Restricted: port.SetACL && v.IsAnonymous(),
+	}
 	if a := v.Authorizer; a != nil {
 		by.Policy, by.Rules = &a.Policy, a.Rules(v.view)
 	} else if strings.HasPrefix(path, "/config/users/") || strings.HasPrefix(path, "/delegation_token/") { // these hold credentials

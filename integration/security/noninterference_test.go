@@ -270,7 +270,13 @@ func TestDeniedRequestsWriteNothing(t *testing.T) {
 			if _, _, err := session.Exists("/"); err != nil { // the session takes an entry
 				t.Fatal(err)
 			}
-			applied := func() float64 { return fixture.SumMetric(t, []*harness.Node{n}, "barnabas_raft_applied_index") }
+			applied := func() (index float64) {
+				samples := fixture.Scrape(t, "admin:pw@"+n.Admin, "barnabas_raft_applied_index")
+				if _, err := fmt.Sscanf(strings.Join(samples, ""), "barnabas_raft_applied_index %g", &index); err != nil {
+					t.Fatalf("node %d has the samples %q: %v", n.ID, samples, err)
+				}
+				return index
+			}
 			check := func(what string, request func()) {
 				const repeats = 12
 				before := applied()

@@ -1,11 +1,16 @@
 package admin
 
 import (
+	"strings"
 	"testing"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/barnabas-mq/barnabas/console"
 	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
 	"github.com/barnabas-mq/barnabas/node/config"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // The admin port requires authentication if any Kafka listener does.
@@ -43,6 +48,54 @@ func TestConsoleChangesDefault(t *testing.T) {
 		cfg := config.Config{AdminListen: c.listen, ConsoleChanges: c.configured}
 		if got := consoleAllowsChanges(cfg, c.access); got != c.want {
 			t.Errorf("%s, access control %v, configured %v: %v", c.listen, c.access != nil, c.configured, got)
+		}
+	}
+}
+
+func TestConsoleAudience(t *testing.T) {
+	const (
+		scram      = "sasl.enabled.mechanisms=SCRAM-SHA-512 listeners=SASL_PLAINTEXT://:9092"
+		controller = "process.roles=controller"
+	)
+	securedBrokers := state.New()
+	entry, err := proto.Marshal(&pb.Entry{Commands: []*pb.Command{
+		{Version: 1, Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: state.MaxLevel}}},
+		{Version: 1, Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
+			DirectoryId: "d", Nonce: "n", WantedId: 1, MinLevel: 1, MaxLevel: state.MaxLevel,
+			Endpoints: []*pb.Endpoint{{Listener: "SASL_SSL", Host: "h", Port: 9092}}}}},
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	securedBrokers.Apply(1, 1, entry)
+	for _, c := range []struct {
+		settings string
+		migrated bool
+		want     console.Audience
+	}{
+		{"", false, console.AnyHost},
+		{"", true, console.ThisHost},
+		{"admin.listener=:8081 barnabas.console.hosts=kafka.example", true, console.ThisHost},
+		{"barnabas.console.anonymous=true", true, console.AnyHost},
+		{"barnabas.console.anonymous=false", false, console.ThisHost},
+		{scram, false, console.LocalPrograms},
+		{scram, true, console.LocalPrograms},
+		{scram + " barnabas.console.anonymous=true", false, console.AnyHost},
+		{scram + ",PLAINTEXT://127.0.0.1:9093", false, console.LocalPrograms},
+		{scram + ",PLAINTEXT://:9093", false, console.AnyHost},
+		{controller, false, console.LocalPrograms},
+	} {
+		values := map[string]string{}
+		for setting := range strings.FieldsSeq(c.settings) {
+			key, value, _ := strings.Cut(setting, "=")
+			values[key] = value
+		}
+		cfg, err := config.Parse(values, "host")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := consoleAudience(&cfg, c.migrated, securedBrokers.View()); got != c.want {
+			t.Errorf("%s, migrated %t: audience %d, want %d", c.settings, c.migrated, got, c.want)
 		}
 	}
 }

@@ -109,7 +109,15 @@ var (
 
 func (pg *Pages) View() *state.View { return pg.Raft.View() }
 func (pg *Pages) Self() id.BrokerID { return pg.Life.BrokerID() }
-func (pg *Pages) SkipsACL() bool    { return pg.Config.ZooKeeperSkipACL }
+
+// ZnodeAccess returns the restrictions of this node's ZooKeeper port.
+func (pg *Pages) ZnodeAccess() pages.ZnodeAccess {
+	return pages.ZnodeAccess{
+		SkipACL: pg.Config.ZooKeeperSkipACL,
+		SetACL:  clientports.SetACLInForce(&pg.Config, pg.View()),
+		Private: pg.Config.ZooKeeperRequireSASL || config.OnLoopback(pg.Config.ZooKeeperListen),
+	}
+}
 
 // Decode converts a key or value to JSON. Only the web console calls it, so schemas is set.
 func (pg *Pages) Decode(ctx context.Context, subject string, p []byte) ([]byte, error) {

@@ -23,6 +23,9 @@ func (ap *API) NewServer(c console.Config, pg *Pages) (_ *console.Console, err e
 	}
 	c.Listen = ap.Config.AdminListen
 	c.Hosts = ap.Config.ConsoleHosts
+	c.Audience = func() console.Audience {
+		return consoleAudience(&ap.Config, pg.Drift.Defaults.FromKafka(), ap.Raft.View())
+	}
 	c.MaxConnections = clientports.AdminConnections()
 	c.Node = ap
 	c.ZooKeeper = zkCommands{ap.Ports.ActiveZooKeeper}
@@ -80,9 +83,23 @@ func consoleAllowsChanges(cfg config.Config, access *console.Access) bool {
 	if configured := cfg.ConsoleChanges; configured != nil {
 		return *configured
 	}
-	host, _, err := net.SplitHostPort(cfg.AdminListen)
-	onLoopback := err == nil && (host == "localhost" || net.ParseIP(host).IsLoopback())
-	return access != nil || onLoopback
+	return access != nil || config.OnLoopback(cfg.AdminListen)
+}
+
+// consoleAudience returns who may open the web console without authenticating. By default the console
+// shows records to no host that could not get them from a Kafka listener.
+func consoleAudience(cfg *config.Config, migrated bool, v *state.View) console.Audience {
+	configured := cfg.ConsoleAnonymous
+	switch {
+	case configured != nil && *configured:
+		return console.AnyHost
+	case cfg.AuthenticatesAt(cfg.AdminListen), clientports.KafkaAuthenticates(cfg, v):
+		// Permissions that cover User:ANONYMOUS are meant for those who have passed a Kafka listener.
+		return console.LocalPrograms
+	case configured != nil, migrated: // the firewall that guarded Kafka's ports does not know this one
+		return console.ThisHost
+	}
+	return console.AnyHost
 }
 
 // zkCommands implements console.ZooKeeper.
