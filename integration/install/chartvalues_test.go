@@ -53,6 +53,7 @@ func TestChartBrokerKeys(t *testing.T) {
 func TestChartRejectsBadValues(t *testing.T) {
 	for values, reason := range map[string]string{
 		"rack: {enable: true}":                            "enable",
+		"podMonitor: {existingSecret: a}":                 "podMonitor.enabled",
 		"replicas: 2":                                     "replicas",
 		"founded: 'false'":                                "founded",
 		"storage: {size: 20GB}":                           "size",
@@ -113,6 +114,26 @@ func TestChartPodValues(t *testing.T) {
 		if strings.Contains(text, unwanted) {
 			t.Errorf("the manifests contain %q", unwanted)
 		}
+	}
+}
+
+func TestChartGivesPrometheusCredentials(t *testing.T) {
+	if _, rendered := renderChart(t, "podMonitor: null")["barnabas-metrics"]; rendered {
+		t.Error("the chart needs the Prometheus Operator by default")
+	}
+	text, err := helmTemplate(t, "podMonitor: {enabled: true, existingSecret: scraper, tlsConfig: {serverName: k8s.example}, labels: {release: prom}}")
+	must(t, err)
+	text = strings.Join(strings.Fields(text), " ")
+	for _, want := range []string{
+		"kind: PodMonitor", "release: prom", "port: admin path: /metrics", "scheme: https tlsConfig: serverName: k8s.example",
+		`basicAuth: username: name: "scraper" key: username password: name: "scraper" key: password`,
+	} {
+		if !strings.Contains(text, want) {
+			t.Errorf("the manifests lack %q", want)
+		}
+	}
+	if strings.Contains(text, "have no effect") {
+		t.Error("the chart reports podMonitor as unknown")
 	}
 }
 

@@ -67,6 +67,16 @@ external:
   # Annotations of the Services.
   annotations: {}
 
+# A PodMonitor for the Prometheus Operator. With an authorizer, Prometheus needs Describe on the cluster.
+podMonitor:
+  enabled: false
+  # Name of a Secret with the keys "username" and "password" of a SCRAM or PLAIN user.
+  existingSecret: ""
+  # The endpoint's tlsConfig, in the operator's format. Setting it selects HTTPS, which needs a key store in config.
+  tlsConfig: {}
+  # Labels by which Prometheus selects the PodMonitor.
+  labels: {}
+
 # Name of a Secret with certificates or keytabs, mounted at /etc/barnabas/files.
 files: ""
 

@@ -16,6 +16,9 @@
 {{- if and (ne ((.Values.initialUser).name | default "admin") "admin") (not (include "barnabas.initialUser" .)) }}
   {{- fail "initialUser.name needs initialUser.existingSecret, the name of a Secret with the password" }}
 {{- end }}
+{{- if and (.Values.podMonitor).existingSecret (not (.Values.podMonitor).enabled) }}
+  {{- fail "podMonitor.existingSecret needs podMonitor.enabled=true" }}
+{{- end }}
 {{- $ordinals := toStrings (.Values.maintenance | default list) }}
 {{- range $ordinal, $keys := .Values.perBroker }}
   {{- if $keys }}{{ $ordinals = append $ordinals $ordinal }}{{ end }}

@@ -7,7 +7,7 @@ that version 0.3.0 had, because a release with a stray value must keep upgrading
       "replicas" "image" "storage" "resources" "config" "perBroker" "maintenance" "updates" "initialUser" "external" "files"
       "founded" "secret" "existingSecret" "rack" "nodeSelector" "tolerations" "affinity" "priorityClassName"
       "topologySpreadConstraints" "serviceAccount" "annotations" "podAnnotations" "podLabels" "service" "podSecurityContext"
-      "platformAssignsUID" "securityContext" "extraEnv" "extraVolumes" "extraVolumeMounts" "enabled" "global" }}
+      "platformAssignsUID" "securityContext" "extraEnv" "extraVolumes" "extraVolumeMounts" "podMonitor" "enabled" "global" }}
 {{- $sections := dict
       "image" (list "repository" "tag" "pullPolicy" "pullSecrets")
       "storage" (list "size" "class")
