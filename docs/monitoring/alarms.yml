@@ -23,7 +23,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot be scraped."
-          description: "Check that the process is running, and look in its log for the reason it stopped."
+          description: "Check that the process is running, and look in its log for the reason it stopped. With an authorizer, Prometheus needs Describe on the cluster."
 
       - alert: BarnabasNoController
         expr: count by (job) (barnabas_raft_term) unless count by (job) (kafka_brokers)
