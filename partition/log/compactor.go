@@ -377,8 +377,6 @@ func (c *compactor) keep(out []byte, b record.Batch) ([]byte, error) {
 		if err != nil {
 			return out[:start], err
 		}
-	case kept == b.Count() && kept > 0:
-		return append(out[:start], b...), nil // unchanged
 	}
 	return out, nil
 }

@@ -128,6 +128,9 @@ func (b Batch) IsTransactional() bool { return b.attributes()&attrTransactional 
 // IsControl says that the batch holds a transaction marker, not data.
 func (b Batch) IsControl() bool { return b.attributes()&attrControl != 0 }
 
+// IsEmptiedMarker says that the batch is a control batch whose record compaction has removed. b may be only a header.
+func (b Batch) IsEmptiedMarker() bool { return b.IsControl() && b.Count() == 0 }
+
 // BaseTimestamp is what record timestamps are deltas to, in milliseconds.
 func (b Batch) BaseTimestamp() int64 { return b.int64(atBaseTimestamp) }
 
@@ -162,6 +165,9 @@ func AddSequence(seq, n int32) int32 {
 
 // Count is the number of records.
 func (b Batch) Count() int { return int(b.int32(atCount)) }
+
+// isDense reports whether the batch has a record for each of its offsets.
+func (b Batch) isDense() bool { return b.Count()-1 == int(b.LastOffsetDelta()) }
 
 // CRC is the stored checksum.
 func (b Batch) CRC() uint32 { return binary.BigEndian.Uint32(b[atCRC:]) }

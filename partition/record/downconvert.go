@@ -17,8 +17,11 @@ func offset(i int) id.Offset { return id.Offset(i) }
 
 // DownRules says how stored batches are turned into a message set for an old fetcher.
 type DownRules struct {
-	// Magic is 0 (Fetch v0, v1) or 1 (Fetch v2, v3).
+	// Magic is 0 or, from Fetch v2 on, may be 1.
 	Magic int8
+	// StandardLZ4 gives LZ4 frames the right header checksum in magic 0 too (lz4.go). Clients that know magic 1 accept
+	// that checksum in either magic, and sarama accepts no other.
+	StandardLZ4 bool
 	// From is the fetch offset: records below it are left out.
 	From id.Offset
 	// UpTo leaves out records at and above it (the high watermark); 0 means no such limit.
@@ -36,8 +39,16 @@ type DownRules struct {
 	SkipTight bool
 }
 
+// framing returns the magic whose framing the compressed data of a wrapper gets.
+func (r *DownRules) framing(magic int8) int8 {
+	if r.StandardLZ4 {
+		return 1
+	}
+	return magic
+}
+
 // WrapperCache holds the wrapper messages that compressed batches were converted to. magic is only
-// a part of the key: with DownRules.Transient, it can have values other than 0 and 1.
+// a part of the key: it can have values other than 0 and 1.
 type WrapperCache interface {
 	// Append appends the wrapper of b to dst, or nothing if it is not cached.
 	Append(dst []byte, b Batch, magic int8) []byte
@@ -57,7 +68,7 @@ type Down struct {
 
 // DownConvert converts whole magic 2 batches, in order, which have passed Check. Headers and control batches are left out. A
 // codec is kept, as one wrapper message per batch: gzip; snappy with xerial's framing; LZ4, for magic 0 with its wrong
-// checksum.
+// checksum unless StandardLZ4 is set.
 // zstd, which no client of these formats knows, becomes plain messages. A wrapper too large for MaxBytes becomes as
 // many plain messages as fit, or a wrapper of only the first record if that does not fit plain.
 //
@@ -105,7 +116,7 @@ func (c *Codecs) splitStored(entries []byte) (Batch, Codec, []byte, error) {
 	if magic == 2 {
 		return splitBatch(entries)
 	}
-	m, rest, err := nextMessage(entries, asStored)
+	m, rest, err := nextMessage(entries)
 	if err != nil {
 		return nil, None, nil, err
 	}
@@ -270,11 +281,11 @@ func (w *downWriter) wrapAlone(m message, stored storedAs) (wrapper message, err
 	wrapper.value = w.missed
 	isCompressedAlready := w.missed != nil && m.magic == w.r.Magic
 	if !isCompressedAlready {
-		wrapper.value, err = w.c.compress(nil, stored.codec, m.magic, inner)
+		wrapper.value, err = w.c.compress(nil, stored.codec, w.r.framing(m.magic), inner)
 	}
 	// The smaller of our result and the stored entry shows whether slower encoders could reach the limit.
 	if err == nil && len(wrapper.value) > limit && mayShrinkTo(stored.codec, len(inner), min(len(wrapper.value), stored.size), limit) {
-		wrapper.value, err = w.c.compressTightly(stored.codec, m.magic, inner, limit)
+		wrapper.value, err = w.c.compressTightly(stored.codec, w.r.framing(m.magic), inner, limit)
 	}
 	if wrapper.size() >= m.size() {
 		return m, err
@@ -352,7 +363,7 @@ func (w *downWriter) recompress(b Batch, stored storedAs) (_ []byte, err error) 
 	if err != nil || first < 0 {
 		return nil, err
 	}
-	wrapper.value, err = w.c.compressAt(w.c.wrapper, stored.codec, w.r.level(stored, len(inner)), w.r.Magic, inner)
+	wrapper.value, err = w.c.compressAt(w.c.wrapper, stored.codec, w.r.level(stored, len(inner)), w.r.framing(w.r.Magic), inner)
 	if err != nil {
 		return nil, err
 	}

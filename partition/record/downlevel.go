@@ -35,9 +35,10 @@ func (r *DownRules) level(stored storedAs, size int) int {
 }
 
 // cacheKey is the magic under which wrappers are cached. It keeps those of the fastest level from a
-// smaller fetch, which they might not fit.
+// smaller fetch, which they might not fit, and LZ4 frames from a client that expects the other checksum.
 func (r *DownRules) cacheKey(codec Codec) int8 {
-	if r.allowsFastGzip(codec) {
+	hasOtherChecksum := codec == LZ4 && r.framing(r.Magic) != r.Magic
+	if r.allowsFastGzip(codec) || hasOtherChecksum {
 		return ^r.Magic
 	}
 	return r.Magic

@@ -16,7 +16,8 @@ func (b Batch) DeleteHorizon() (int64, bool) {
 
 // Filter appends b to dst with only those records that keep wants, at their offsets and timestamps. The batch's first
 // and last offset, its producer and its sequence numbers stay, even if no record does. horizon, unless 0, becomes its
-// delete horizon. Errors: as Records.
+// delete horizon. Wrong offset deltas are corrected. If nothing changes, the result has the bytes of b.
+// Errors: as Records.
 func (c *Codecs) Filter(dst []byte, b Batch, horizon int64, keep func(*Record) bool) ([]byte, error) {
 	records, err := c.Records(b)
 	if err != nil {
@@ -44,6 +45,10 @@ func (c *Codecs) Filter(dst []byte, b Batch, horizon int64, keep func(*Record) b
 	}
 	if count == 0 {
 		return Emptied(dst, b), nil
+	}
+	unchanged := count == b.Count() && horizon == 0 && !records.renumbered
+	if unchanged {
+		return append(dst, b...), nil
 	}
 	codec := b.Codec()
 	start := len(dst)
@@ -77,6 +82,20 @@ func Emptied(dst []byte, b Batch) []byte {
 	binary.BigEndian.PutUint32(out[atLength:], HeaderSize-PrefixSize)
 	binary.BigEndian.PutUint16(out[atAttributes:], b.attributes()&^attrCodec)
 	binary.BigEndian.PutUint32(out[atCount:], 0)
+	out.seal()
+	return dst
+}
+
+// Gap appends an empty batch with the offsets, leader epoch and timestamps of b to dst. Unlike the result of
+// Emptied, it belongs to no producer and is not a control batch.
+func Gap(dst []byte, b Batch) []byte {
+	start := len(dst)
+	dst = Emptied(dst, b)
+	out := Batch(dst[start:])
+	binary.BigEndian.PutUint16(out[atAttributes:], 0)
+	for i := atProducerID; i < atCount; i++ {
+		out[i] = 0xff // -1 for the producer's ID, epoch and sequence
+	}
 	out.seal()
 	return dst
 }

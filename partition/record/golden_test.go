@@ -216,11 +216,11 @@ func TestDownConvertsToTheBytesThatKafkaWrites(t *testing.T) {
 				t.Fatal(err)
 			}
 			want := golden(t, fmt.Sprintf("m2-%s-down%d", codec, magic))
-			kafkas, _, err := nextMessage(want, asProduced)
+			kafkas, _, err := nextMessage(want)
 			if err != nil {
 				t.Fatal(err)
 			}
-			ours, rest, err := nextMessage(down.Set, asProduced)
+			ours, rest, err := nextMessage(down.Set)
 			if err != nil || len(rest) != 0 {
 				t.Fatal(err, len(rest))
 			}
@@ -253,14 +253,14 @@ func TestLZ4HeaderChecksumByMagic(t *testing.T) {
 				}
 				set = down.Set
 			}
-			m, _, err := nextMessage(set, asProduced)
+			m, _, err := nextMessage(set)
 			if err != nil || m.value[6] != want {
 				t.Errorf("%s magic %d: header checksum %#x, want %#x (%v)", name, magic, m.value[6], want, err)
 			}
 		}
 	}
 	// Magic 0 with the right checksum is read too; magic 1 with the wrong one is not.
-	m, _, err := nextMessage(golden(t, "m0-lz4"), asProduced)
+	m, _, err := nextMessage(golden(t, "m0-lz4"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -60,24 +60,22 @@ func LastMessage(set []byte) (last id.Offset) {
 type strictness int8
 
 const (
-	// asProduced is for what a client sends.
-	asProduced strictness = iota
 	// asConsumed is asStored, but refuses the damage inside a wrapper that Kafka's consumers report. It
 	// only adds checks, so whatever it accepts has the same records as with asStored.
-	asConsumed
+	asConsumed strictness = iota
 	// asStored accepts whatever Kafka's own reader does, which includes the faults that its older
 	// releases have written or let through. It relies on the checksum of the outer message or batch.
 	asStored
 )
 
 // nextMessage splits the first message off a set and verifies it.
-func nextMessage(set []byte, how strictness) (m message, rest []byte, err error) {
+func nextMessage(set []byte) (m message, rest []byte, err error) {
 	p, rest, err := splitMessage(set)
 	if err == nil {
 		err = checkMessageCRC(p)
 	}
 	if err == nil {
-		m, err = decodeMessage(p, how)
+		m, err = decodeMessage(p)
 	}
 	return m, rest, err
 }
@@ -107,8 +105,8 @@ func checkMessageCRC(p []byte) error {
 	return nil
 }
 
-// decodeMessage decodes a result of splitMessage.
-func decodeMessage(p []byte, how strictness) (message, error) {
+// decodeMessage decodes a result of splitMessage. As in Kafka, bytes after the value are ignored.
+func decodeMessage(p []byte) (message, error) {
 	magic := int8(p[atMsgMagic])
 	m := message{
 		offset:    int64(binary.BigEndian.Uint64(p)),
@@ -125,29 +123,27 @@ func decodeMessage(p []byte, how strictness) (message, error) {
 		}
 	}
 	var ok bool
-	m.key, body, ok = takeBytes32(body, how)
+	m.key, body, ok = takeBytes32(body)
 	if ok {
-		m.value, body, ok = takeBytes32(body, how)
+		m.value, _, ok = takeBytes32(body)
 	}
-	hasRefusedTrailer := how == asProduced && len(body) != 0 // a stored message may have bytes after its value
-	if !ok || hasRefusedTrailer {
+	if !ok {
 		return m, corruptf("key and value lengths do not match the message size of %d bytes", len(p))
 	}
 	return m, nil
 }
 
-// takeBytes32 reads an int32 length and the bytes. Null has the length -1, or any negative one if it is stored.
-func takeBytes32(p []byte, how strictness) (out, rest []byte, ok bool) {
+// takeBytes32 reads an int32 length and the bytes. As in Kafka, any negative length means null.
+func takeBytes32(p []byte) (out, rest []byte, ok bool) {
 	if len(p) < 4 {
 		return nil, nil, false
 	}
 	n := int64(int32(binary.BigEndian.Uint32(p)))
 	p = p[4:]
-	isStoredNull := n < 0 && how != asProduced
-	if n == -1 || isStoredNull {
+	if n < 0 {
 		return nil, p, true
 	}
-	if n < 0 || n > int64(len(p)) {
+	if n > int64(len(p)) {
 		return nil, nil, false
 	}
 	return p[:n:n], p[n:], true
@@ -212,8 +208,9 @@ func (c *Codecs) MessageSet(set []byte, fn func(*Record) error) error {
 
 // walkSet is MessageSet with the outer message beside each record.
 func (c *Codecs) walkSet(set []byte, fn func(outer *message, rec *Record) error) error {
+	ignored := 0 // decompressed bytes that belong to no record, and that fn therefore cannot limit
 	for len(set) > 0 {
-		m, rest, err := nextMessage(set, asProduced)
+		m, rest, err := nextMessage(set)
 		if err != nil {
 			return err
 		}
@@ -222,25 +219,30 @@ func (c *Codecs) walkSet(set []byte, fn func(outer *message, rec *Record) error)
 			rec := Record{Offset: id.Offset(m.offset), Timestamp: m.timestamp, Key: m.key, Value: m.value}
 			err = fn(&m, &rec)
 		} else {
-			err = c.walkWrapper(&m, fn)
+			err = c.walkWrapper(&m, fn, &ignored)
 		}
 		if err != nil {
 			return err
+		}
+		if ignored > c.maxUnpacked {
+			return tooLarge(ignored, c.maxUnpacked)
 		}
 	}
 	return nil
 }
 
 // walkWrapper decompresses and walks a wrapper. Inner offsets are absolute in magic 0. In magic 1
-// they are relative, and the wrapper has the last record's absolute offset (KIP-31).
-func (c *Codecs) walkWrapper(outer *message, fn func(*message, *Record) error) error {
+// they are relative, and the wrapper has the last record's absolute offset (KIP-31). It adds the size of
+// any padding, and of any bytes after a value, to ignored.
+func (c *Codecs) walkWrapper(outer *message, fn func(*message, *Record) error, ignored *int) error {
 	if outer.value == nil {
 		return invalidf("compressed message has a null value")
 	}
-	inner, err := c.decompress(outer.codec, outer.magic, outer.value)
+	inner, _, err := c.decompressProduced(outer.codec, outer.magic, outer.value)
 	if err != nil {
 		return err
 	}
+	*ignored += len(inner)
 	shift := int64(0)
 	if outer.magic == 1 {
 		last, err := lastInnerOffset(inner)
@@ -253,11 +255,12 @@ func (c *Codecs) walkWrapper(outer *message, fn func(*message, *Record) error) e
 		return invalidf("compressed message contains no messages")
 	}
 	for len(inner) > 0 {
-		m, rest, err := nextMessage(inner, asProduced)
+		m, rest, err := nextMessage(inner)
 		if err != nil {
 			return err
 		}
-		inner = rest
+		inner = skipPadding(rest)
+		*ignored -= m.size()
 		if m.codec != None || m.magic != outer.magic {
 			return invalidf("magic %d, %v inside a compressed message of magic %d", m.magic, m.codec, outer.magic)
 		}
@@ -283,7 +286,7 @@ func lastInnerOffset(set []byte) (last int64, err error) {
 			return 0, corruptf("message of %d bytes is truncated after %d", size, len(set))
 		}
 		last = int64(binary.BigEndian.Uint64(set))
-		set = set[size:]
+		set = skipPadding(set[size:])
 	}
 	return last, nil
 }

@@ -10,7 +10,7 @@ import (
 
 // ProduceRules configures the validation of one partition's Produce payload.
 type ProduceRules struct {
-	// Version is that of the Produce request: 0 to 2 carry magic 0 and 1, or one magic 2 batch, whatever the version:
+	// Version is that of the Produce request: 0 to 2 carry magic 0 and 1, or magic 2 batches, whatever the version:
 	// clients exist that send a newer format in an older request (pykafka 2.8.0), and Kafka never refused it. 3 and up
 	// carry exactly one magic 2 batch.
 	Version int16
@@ -42,8 +42,8 @@ const NoTolerance = -1
 
 // Prepared is a payload ready to be appended by a leader.
 type Prepared struct {
-	// Batches are one or more magic 2 batches; offsets rise by one from 0. A magic 2 payload that keeps its codec is
-	// changed in place.
+	// Batches are one or more magic 2 batches; offsets rise by one from 0. A well-formed magic 2 batch that keeps its
+	// codec is changed in place.
 	Batches []byte
 	// Records is how many there are; 0 (and no batches) for an empty payload of Produce v0-v2, which is no error.
 	Records int
@@ -52,7 +52,7 @@ type Prepared struct {
 }
 
 // PrepareProduce checks a payload and brings it to magic 2. A magic 2 batch is decompressed only if a rule needs its
-// records, and recompressed only if the topic enforces another codec.
+// records, and recompressed only if the topic enforces another codec or it has a tolerated fault (tolerance.go).
 //
 // Messages of magic 0 and 1 become one batch with the last codec seen, or several if one would pass MaxBatchBytes: an old
 // producer's limit is per message, not per set. Nothing is ever dropped: a truncated set is rejected.
@@ -75,9 +75,17 @@ func (c *Codecs) PrepareProduce(payload []byte, r ProduceRules) (Prepared, error
 	if err != nil {
 		return Prepared{}, err
 	}
-	if len(rest) > 0 {
-		return Prepared{}, invalidf("Produce v%d requires exactly one batch, but %d bytes follow it", r.Version, len(rest))
+	switch {
+	case len(skipPadding(rest)) == 0:
+		return c.prepareBatch(b, r)
+	case r.Version < 3:
+		return c.prepareBatches(payload, r)
 	}
+	return Prepared{}, invalidf("Produce v%d requires exactly one batch, but %d bytes follow it", r.Version, len(rest))
+}
+
+// prepareBatch is PrepareProduce for one magic 2 batch.
+func (c *Codecs) prepareBatch(b Batch, r ProduceRules) (_ Prepared, err error) {
 	if b.BaseOffset() != 0 {
 		return Prepared{}, invalidf("the base offset of a produced batch must be 0, not %d", b.BaseOffset())
 	}
@@ -106,7 +114,7 @@ func (c *Codecs) validateHeader(b Batch, r ProduceRules) error {
 	switch {
 	case b.Count() == 0:
 		return invalidf("batch without records")
-	case b.Count()-1 != int(b.LastOffsetDelta()):
+	case !b.isDense():
 		return invalidf("%d records with a last offset delta of %d", b.Count(), b.LastOffsetDelta())
 	case b.IsControl():
 		return invalidf("clients may not write control batches")
@@ -125,19 +133,22 @@ func (c *Codecs) validateHeader(b Batch, r ProduceRules) error {
 	return nil
 }
 
-// prepareRecords validates the records of b and returns the batch with the topic's codec.
+// prepareRecords validates the records of b and returns a well-formed batch with the topic's codec.
 func (c *Codecs) prepareRecords(b Batch, r ProduceRules) (Batch, error) {
 	compressed, recompress := b.Codec() != None, r.Compression.Enforced && r.Compression.Codec != b.Codec()
 	if compressed && !recompress && !r.Deep && !r.NeedKeys && r.MaxRecordBytes == 0 {
 		// No rule needs the records, so the batch is stored without being decompressed.
 		return b, nil
 	}
-	records, err := c.records(b, asProduced)
+	body, misframed, err := c.decompressProduced(b.Codec(), 2, b[HeaderSize:])
 	if err != nil {
 		return nil, err
 	}
-	body := records.d.p
-	if err := c.validateRecords(b, records, r); err != nil {
+	records, err := recordsIn(b, body)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.validateRecords(b, &records, r); err != nil {
 		return nil, err
 	}
 	// Each record begins with its size. Once the rest is within the limit, no record in it can exceed that.
@@ -148,16 +159,28 @@ func (c *Codecs) prepareRecords(b Batch, r ProduceRules) (Batch, error) {
 		}
 		rest = rest[n+int(size):]
 	}
-	if !recompress {
-		return b, nil
+	if records.renumbered {
+		body, err = renumber(b, body)
+		if err != nil {
+			return nil, err
+		}
 	}
-	c.beforeCodecWork()
-	return c.recompress(b, body, r.Compression, r.MaxBatchBytes)
+	switch {
+	case recompress:
+		c.beforeCodecWork()
+		return c.recompress(b, body, r.Compression, r.MaxBatchBytes)
+	case !records.renumbered && !misframed:
+		return b, nil
+	case compressed:
+		return c.recompress(b, body, Compression{Codec: b.Codec()}, r.MaxBatchBytes)
+	}
+	// Correct offset deltas can take more bytes. Kafka stores the batch as it is, so it has passed its size limit.
+	return c.recompress(b, body, Compression{}, DefaultMaxUnpacked)
 }
 
 // validateRecords checks every record. It corrects the header's largest timestamp, which retention and timestamp
 // lookups use.
-func (c *Codecs) validateRecords(b Batch, records Records, r ProduceRules) error {
+func (c *Codecs) validateRecords(b Batch, records *Records, r ProduceRules) error {
 	// The fast path consumes the leading records that it can validate, and the loop takes the others.
 	seen := records.skipPlain(r.NeedKeys)
 	var rec Record
@@ -270,7 +293,7 @@ func (c *Codecs) prepareLegacy(payload []byte, r ProduceRules) (Prepared, error)
 	if len(payload) == 0 {
 		return Prepared{Converted: true}, nil
 	}
-	codec, largest, err := outerCodec(payload, r)
+	payload, codec, largest, err := outerMessages(payload, r)
 	if err != nil {
 		return Prepared{}, err
 	}
@@ -301,30 +324,31 @@ func (c *Codecs) prepareLegacy(payload []byte, r ProduceRules) (Prepared, error)
 	return Prepared{Batches: out, Records: len(in.ends), Converted: true}, nil
 }
 
-// outerCodec checks the magic, size and codec of a set's outer messages. It returns the last
-// compression codec used, or None, and the size of the largest message.
-func outerCodec(set []byte, r ProduceRules) (codec Codec, largest int, err error) {
-	for len(set) > 0 {
+// outerMessages checks the magic, size and codec of a payload's outer messages. It returns them without any
+// padding, the last compression codec used, or None, and the size of the largest message.
+func outerMessages(payload []byte, r ProduceRules) (messages []byte, codec Codec, largest int, err error) {
+	end := 0
+	for set := payload; len(set) > 0; set = skipPadding(payload[end:]) {
 		size, magic, err := Peek(set)
 		switch {
 		case err != nil:
-			return 0, 0, err
+			return nil, 0, 0, err
 		case magic < 0 || magic > 1:
-			return 0, 0, fmt.Errorf("%w: magic %d in Produce v%d", ErrUnsupportedFormat, magic, r.Version)
+			return nil, 0, 0, fmt.Errorf("%w: magic %d in Produce v%d", ErrUnsupportedFormat, magic, r.Version)
 		case size > int64(len(set)) || size < int64(msgOverhead(magic)):
-			return 0, 0, corruptf("invalid message size %d with %d bytes remaining", size, len(set))
+			return nil, 0, 0, corruptf("invalid message size %d with %d bytes remaining", size, len(set))
 		case size > int64(r.MaxBatchBytes):
-			return 0, 0, tooLarge(int(size), r.MaxBatchBytes)
+			return nil, 0, 0, tooLarge(int(size), r.MaxBatchBytes)
 		}
 		if own := Codec(set[atMsgAttrs] & attrCodec); own > LZ4 {
-			return 0, 0, fmt.Errorf("%w: %v in magic %d", ErrUnsupportedCompression, own, magic)
+			return nil, 0, 0, fmt.Errorf("%w: %v in magic %d", ErrUnsupportedCompression, own, magic)
 		} else if own != None {
 			codec = own
 		}
 		largest = max(largest, int(size))
-		set = set[size:]
+		end += int(size)
 	}
-	return codec, largest, nil
+	return payload[:end], codec, largest, nil
 }
 
 // legacyInput collects a set's records. It copies them, because wrappers share one decompression

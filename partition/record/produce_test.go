@@ -128,7 +128,7 @@ func TestProduceRefusals(t *testing.T) {
 		{"v2 crc", 2, badMsg, ErrCorrupt},
 		{"v2 truncated", 2, set(m0)[:20], ErrCorrupt},
 		{"v2 truncated second message", 2, append(set(m0), set(m0)[:20]...), ErrCorrupt},
-		{"v2 a byte too many", 2, append(set(m0), 0), ErrCorrupt},
+		{"v2 a byte too many", 2, append(set(m0), 0), nil}, // as Kafka 1.1.1 does
 		{"v2 log append time", 2, set(stamped), ErrInvalidTimestamp},
 		{"v2 timestamp out of range", 2, set(late), ErrInvalidTimestamp},
 		{"v2 message too large", 2, set(message{magic: 0, value: make([]byte, 2000)}), ErrTooLarge},
@@ -267,7 +267,7 @@ func TestLogAppendTime(t *testing.T) {
 		}
 		down, err := c.DownConvert(nil, p.Batches, DownRules{Magic: 1, MaxBytes: 1000})
 		must(t, err)
-		if m, _, err := nextMessage(down.Set, asProduced); err != nil || m.tsType != LogAppendTime || m.timestamp != testNow {
+		if m, _, err := nextMessage(down.Set); err != nil || m.tsType != LogAppendTime || m.timestamp != testNow {
 			t.Fatal(m, err)
 		}
 	}

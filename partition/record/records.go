@@ -14,6 +14,10 @@ import (
 //
 // decode is the complete parser. decodeSmall and skipPlain are fast paths for the usual records, and leave
 // every other record, including each malformed one, to it.
+//
+// A batch is dense if it has a record for each of its offsets, as every produced one must. A record's position
+// then determines its offset, and a wrong offset delta is ignored. Some clients write 0 for all, and Kafka
+// stores that in an uncompressed batch.
 
 // Record is one record of any format. Key and Value are nil if null, and not nil if empty. All slices belong to the batch
 // or to the Codecs that unpacked it.
@@ -69,25 +73,26 @@ type Records struct {
 	d    decoder
 	left int
 	last int32 // last offset delta seen, -1 before the first
+	// renumbered is set once Next has replaced a wrong offset delta.
+	renumbered bool
 }
 
 // Records unpacks a batch, which must have passed Check. The iterator, and each Record, live until the next use of c.
 // Errors: ErrCorrupt, ErrTooLarge (unpacked size over the cap), ErrUnsupportedCompression.
-func (c *Codecs) Records(b Batch) (Records, error) { return c.records(b, asStored) }
-
-func (c *Codecs) records(b Batch, how strictness) (Records, error) {
+func (c *Codecs) Records(b Batch) (Records, error) {
 	body := []byte(b[HeaderSize:])
 	if codec := b.Codec(); codec != None {
 		var err error
-		if how == asStored {
-			body, err = c.decompressStored(codec, 2, body, how)
-		} else {
-			body, err = c.decompress(codec, 2, body)
-		}
+		body, err = c.decompressStored(codec, 2, body, asStored)
 		if err != nil {
 			return Records{}, fmt.Errorf("batch at offset %d: %w", b.BaseOffset(), err)
 		}
 	}
+	return recordsIn(b, body)
+}
+
+// recordsIn returns the iterator for body, which has the uncompressed records of b.
+func recordsIn(b Batch, body []byte) (Records, error) {
 	if b.Count() > len(body)/minRecordSize {
 		return Records{}, invalidf("batch at offset %d: %d records in %d bytes", b.BaseOffset(), b.Count(), len(body))
 	}
@@ -107,6 +112,9 @@ func (r *Records) Next(rec *Record) (bool, error) {
 	if !ok {
 		delta, ok = r.decode(rec)
 	}
+	if delta != r.last+1 && r.b.isDense() {
+		delta, r.renumbered = r.last+1, true
+	}
 	if !ok || delta <= r.last || delta > r.b.LastOffsetDelta() {
 		n := r.b.Count() - r.left
 		r.left, r.d.p = 0, nil
@@ -123,9 +131,9 @@ func (r *Records) Next(rec *Record) (bool, error) {
 
 // skipPlain is the fast path of validation, which dominates the cost of small records. It skips
 // valid records without headers, requiring a key if keys is set, and returns their timestamp range.
-// It stops at the first record that needs the full check in Next.
+// It stops at the first record that needs the full check in Next. The batch must be dense.
 func (r *Records) skipPlain(keys bool) timestamps {
-	p, left, last, most := r.d.p, r.left, r.last, r.b.LastOffsetDelta()
+	p, left, last := r.d.p, r.left, r.last
 	base, seen := r.b.BaseTimestamp(), noTimestamps
 	for ; left > 0 && len(p) >= plainHead; left-- {
 		head := (*[plainHead]byte)(p)
@@ -152,8 +160,8 @@ func (r *Records) skipPlain(keys bool) timestamps {
 		if (size|delta|key|value)&(zigzagNegative|varintContinues) != 0 || later&varintContinues != 0 {
 			break
 		}
-		// The record must end with a header count of 0, and its offset must rise and stay within the batch.
-		if i+1 != end || end > uint(len(p)) || p[i] != 0 || int32(delta>>1) <= last || int32(delta>>1) > most {
+		// The record must end with a header count of 0, and have the next offset.
+		if i+1 != end || end > uint(len(p)) || p[i] != 0 || int32(delta>>1) != last+1 {
 			break
 		}
 		p, last = p[end:], int32(delta>>1)
@@ -255,7 +263,7 @@ func (r *Records) decode(rec *Record) (delta int32, ok bool) {
 	rec.Value = d.varBytes()
 	n := d.varint()
 	// A header takes at least two bytes, which bounds the loop below.
-	if d.bad || n < 0 || n > int64(len(d.p))/2 || offsetDelta < 0 || offsetDelta > math.MaxInt32 {
+	if d.bad || n < 0 || n > int64(len(d.p))/2 || offsetDelta < math.MinInt32 || offsetDelta > math.MaxInt32 {
 		return 0, false
 	}
 	rec.headers, rec.nHeaders = d.p, int(n)

@@ -37,7 +37,7 @@ func (c *Codecs) upConvert(dst, set []byte, epoch id.LeaderEpoch, how strictness
 			return nil, err
 		}
 		set = rest
-		m, err := decodeMessage(p, how)
+		m, err := decodeMessage(p)
 		if err == nil {
 			dst, err = c.appendAsBatch(dst, m, m.codec, epoch, how)
 		}
@@ -99,7 +99,7 @@ func (c *Codecs) innerRecords(wrapper message, how strictness) (records []Record
 		if how == asConsumed && checkMessageCRC(p) != nil {
 			return nil, corruptf("message %d inside the compressed message has a wrong checksum", len(records)+1)
 		}
-		m, err := decodeMessage(p, how)
+		m, err := decodeMessage(p)
 		if err != nil {
 			return nil, err
 		}

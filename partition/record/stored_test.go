@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/pierrec/lz4/v4"
@@ -15,7 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// oddMessage is a stored message that no producer may send, and its records or "refused".
+// oddMessage is a malformed stored message, and its records or "refused".
 type oddMessage struct {
 	name string
 	set  []byte
@@ -206,11 +207,24 @@ func TestImportedMessagesConvertAsAtTheirImport(t *testing.T) {
 	}
 }
 
-func TestProducersCannotSendWhatIsToleratedInALog(t *testing.T) {
+func TestProducersMaySendOnlyTheHarmlessFaultsOfALog(t *testing.T) {
+	// Kafka 1.1.1 refuses the first two from a producer. With the third it drops a record.
+	onlyInLogs := []string{"magic 0 inside magic 1", "magic 1 inside magic 0", "incomplete inner message"}
 	for _, m := range oddMessages(t) {
-		_, err := NewCodecs(0).PrepareProduce(m.set, ProduceRules{Version: 2, MaxBatchBytes: 1 << 20})
-		if err == nil && m.name != "wrapper at offset 0" { // the broker assigns the offsets
-			t.Errorf("%s was accepted", m.name)
+		p, err := NewCodecs(0).PrepareProduce(m.set, ProduceRules{Version: 2, MaxBatchBytes: 1 << 20})
+		if m.want == "refused" || slices.Contains(onlyInLogs, m.name) {
+			if err == nil {
+				t.Errorf("%s was accepted", m.name)
+			}
+			continue
+		}
+		if err != nil {
+			t.Errorf("%s: %v", m.name, err)
+			continue
+		}
+		want := strings.NewReplacer("10@", "0@", "11@", "1@", "3@", "0@").Replace(m.want) // the broker assigns the offsets
+		if got := describeBatch(p.Batches); got != want {
+			t.Errorf("%s: got %s, want %s", m.name, got, want)
 		}
 	}
 }
@@ -229,9 +243,9 @@ func TestStoredBatchMayHaveLooseFraming(t *testing.T) {
 		if got := describeBatch(b); got != describeBatch(built) {
 			t.Errorf("%d bytes are read as %s", len(b), got)
 		}
-		_, err = NewCodecs(0).PrepareProduce(b, ProduceRules{Version: 3, MaxBatchBytes: 1 << 20, Deep: true})
-		if !errors.Is(err, ErrCorrupt) {
-			t.Errorf("a producer of %d bytes gets %v", len(b), err)
+		p, err := NewCodecs(0).PrepareProduce(b, ProduceRules{Version: 3, MaxBatchBytes: 1 << 20, Deep: true})
+		if !bytes.Equal(p.Batches, built) {
+			t.Errorf("%d produced bytes become %x (%v), want %x", len(b), p.Batches, err, built)
 		}
 		_, err = NewCodecs(106).Records(b)
 		if err == nil {
