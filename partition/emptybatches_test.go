@@ -17,8 +17,8 @@ import (
 
 const largeValue = 30_000
 
-// newShapedLog writes t-0 with one offset for each letter of shape: r is a small record, R a large one, and e an empty
-// batch. A | starts a segment. An open transaction follows, so the shape ends at the last stable offset.
+// newShapedLog writes t-0 with one offset for each letter of shape: r is a small record, R a large one, e an empty
+// batch, and m an emptied marker. A | starts a segment. An open transaction follows, so the shape ends at the last stable offset.
 func newShapedLog(t *testing.T, shape string) *coldLog {
 	c := &coldLog{}
 	c.cluster = newClusterAt(t, state.MaxLevel, 2, Config{ReadNearby: true}, func(in *cluster) { in.remote = c })
@@ -30,6 +30,9 @@ func newShapedLog(t *testing.T, shape string) *coldLog {
 	now := time.Now().UnixMilli()
 	batches := map[rune][]byte{'r': batchOf(t, "r"), 'R': batchOf(t, strings.Repeat("R", largeValue))}
 	batches['e'] = record.Emptied(nil, batches['r'])
+	marker, err := record.AppendMarker(nil, record.Marker{ProducerID: 1 << 40, Commit: true, Timestamp: now})
+	must(t, err)
+	batches['m'] = record.Emptied(nil, marker)
 	for _, letter := range shape {
 		if letter == '|' {
 			must(t, l.Roll(now))
@@ -71,6 +74,9 @@ func TestFetchSkipsLeadingEmptyBatches(t *testing.T) {
 		{"limit below an empty batch", "ree|rr", 1, []id.Offset{3}},
 		{"more than one scan", "r" + strings.Repeat("e", 600) + "r", 100, []id.Offset{601}},
 		{"up to the last stable offset", "re|ee", 1 << 20, []id.Offset{3}},
+		{"a marker that ends a segment", "rrm|r", 1 << 20, []id.Offset{1}},
+		{"markers between records", "rmrmmremrm", 1 << 20, []id.Offset{2, 5, 6, 8}},
+		{"only markers", "rm|mm", 1 << 20, []id.Offset{3}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -80,6 +86,11 @@ func TestFetchSkipsLeadingEmptyBatches(t *testing.T) {
 						res := c.leader("t", 0).m.Fetch(t.Context(), coldRequest(version, 1, tc.maxBytes))[0]
 						if got := baseOffsets(t, res); !slices.Equal(got, tc.want) {
 							t.Errorf("%s, v%d: batches at %v, want %v", where, version, got, tc.want)
+						}
+						for _, b := range splitBatches(t, res.Records) {
+							if b.IsControl() || b.IsTransactional() || b.ProducerID() != record.NoProducer || b.Check() != nil {
+								t.Errorf("%s, v%d: got the batch %x", where, version, []byte(b))
+							}
 						}
 					}
 				}
@@ -119,7 +130,7 @@ func TestFollowerSkipsEmptyBatchesForConsumers(t *testing.T) {
 
 func TestEveryBatchIncludesEmptyOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newShapedLog(t, "ree|r")
+		c := newShapedLog(t, "rem|r")
 		req := coldRequest(12, 1, 1<<20)
 		req.EveryBatch = true
 		got := baseOffsets(t, c.leader("t", 0).m.Fetch(t.Context(), req)[0])

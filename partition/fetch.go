@@ -52,7 +52,7 @@ type FetchRequest struct {
 	Rack, Listener string
 	// AnyReplica lets an in-sync follower serve a client without a rack, and disables redirects (the debugging replica ID).
 	AnyReplica bool
-	// EveryBatch includes the empty batches at the start of a result, which consumers do not get. A mirror needs them
+	// EveryBatch includes the empty batches that consumers do not get (emptybatches.go). A mirror needs them
 	// for their producers' sequence numbers and their leader epochs.
 	EveryBatch bool
 	// Memory provides the buffers for the response's records. nil means unlimited.

@@ -51,6 +51,7 @@ var clients = []client{
 	{name: "kcat", committed: true, oneTopic: true, start: process(kcat)},
 	{name: "franz-go", committed: true, start: franz},
 	{name: "kafka-python", showsMarkers: true, start: python(testtool.Python, "kafka-python")},
+	{name: "aiokafka", committed: true, start: python(testtool.Python, "aiokafka")},
 	{name: "sarama", committed: true, oneTopic: true, start: goProgram(testtool.Sarama)},
 	{name: "kafka-go", oneTopic: true, showsMarkers: true, failsOn: stopsKafkaGo, start: goProgram(testtool.KafkaGo)},
 	{name: "kafkajs", committed: true, failsOn: hasOverlappingAborts, start: node("kafkajs")},

@@ -12,10 +12,12 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
 // While a record is left to read, every response has one. A consumer that moves only past records therefore gets
-// exactly those that were written and kept, with any Fetch version, size limit and isolation level.
+// exactly those that were written and kept, with any Fetch version, size limit and isolation level. No response has
+// a control batch without a record.
 func TestEveryFetchLetsAConsumerAdvance(t *testing.T) {
 	harness.Run(t, func(t *testing.T) {
 		seed := testtool.Seed(t)
@@ -28,7 +30,8 @@ func TestEveryFetchLetsAConsumerAdvance(t *testing.T) {
 			rest = append(rest, others[i])
 		}
 		c := startCluster(t, seed)
-		logs := append(c.buildAll(chosen), c.build("", rest...)...)
+		logs := c.build("", rest...) // first, because buildAll checks their segments
+		logs = append(logs, c.buildAll(chosen)...)
 		conn := fixture.DialRaw(t, c.Node(1).Kafka)
 		for _, l := range logs {
 			for _, r := range []rawReader{
@@ -71,9 +74,9 @@ func (r rawReader) read(conn *fixture.RawConn, l *testLog) error {
 			visible.IsolationLevel = kgo.ReadCommitted()
 		}
 		delivered, _ := kgo.ProcessFetchPartition(visible, p, decompressor, nil)
-		for _, record := range delivered.Records {
-			if len(want) == 0 || line(record) != want[0] {
-				return fmt.Errorf("unexpected record %.30q, with %d left", line(record), len(want))
+		for _, got := range delivered.Records {
+			if len(want) == 0 || line(got) != want[0] {
+				return fmt.Errorf("unexpected record %.30q, with %d left", line(got), len(want))
 			}
 			want = want[1:]
 		}
@@ -98,5 +101,15 @@ func (r rawReader) fetch(conn *fixture.RawConn, topic string, offset int64) (*km
 		return nil, err
 	}
 	fetched := &resp.Topics[0].Partitions[0]
+	for rest := fetched.RecordBatches; r.version >= 4 && len(rest) > 0; {
+		var b record.Batch
+		b, rest, err = record.Next(rest)
+		if err != nil {
+			return nil, err
+		}
+		if b.IsControl() && b.Count() == 0 {
+			return nil, fmt.Errorf("the control batch at offset %d has no record", b.BaseOffset())
+		}
+	}
 	return fetched, kerr.ErrorForCode(fetched.ErrorCode)
 }

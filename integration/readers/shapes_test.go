@@ -45,6 +45,8 @@ var shapes = []shape{
 	{name: "aborted", codec: plain, needsV2: true, write: transactions(1)},
 	{name: "overlapping", codec: plain, needsV2: true, write: transactions(3)},
 	{name: "compacted-aborted", codec: plain, needsV2: true, write: transactions(3), compact: true},
+	{name: "expiring", codec: plain, needsV2: true, write: writeExpiring},
+	{name: "expired", codec: plain, needsV2: true, write: writeExpired},
 	{name: "trimmed", codec: plain, write: writeAndTrim},
 	{name: "trimmed-gzip", codec: gzip, write: writeAndTrim},
 }
@@ -215,12 +217,7 @@ func writeTransactions(l *testLog, n int) {
 		open[i] = append(open[i], records...)
 	}
 	end := func(i int, commit bool) {
-		must(l.t, producers[i].EndTransaction(l.t.Context(), kgo.TransactionEndTry(commit)))
-		for j := range l.entries {
-			if slices.Contains(open[i], l.entries[j].Record) {
-				l.entries[j].aborted = !commit
-			}
-		}
+		l.endTransaction(producers[i], open[i], commit)
 		open[i] = nil
 	}
 	for i := range producers {
@@ -241,6 +238,61 @@ func writeTransactions(l *testLog, n int) {
 		end(i, i < n-1)
 	}
 	l.end()
+}
+
+func (l *testLog) endTransaction(producer *kgo.Client, records []*kgo.Record, commit bool) {
+	must(l.t, producer.EndTransaction(l.t.Context(), kgo.TransactionEndTry(commit)))
+	for i := range l.entries {
+		if slices.Contains(records, l.entries[i].Record) {
+			l.entries[i].aborted = !commit
+		}
+	}
+}
+
+// writeExpiring leaves tombstones and markers with a delete horizon (KIP-534), which Kafka before 3.1 never
+// writes. It is so far ahead that their timestamp deltas need more than 32 bits.
+func writeExpiring(l *testLog) {
+	writeDeletes(l, 365*24*time.Hour)
+	l.awaitCompaction()
+}
+
+// writeExpired leaves emptied markers, and batches that have lost some or all of their records as tombstones.
+func writeExpired(l *testLog) {
+	writeDeletes(l, 0)
+	l.entries = slices.DeleteFunc(l.entries, func(e entry) bool { return e.Value == nil })
+	l.awaitCompaction()
+}
+
+// writeDeletes ends segments with tombstones, and with the markers of transactions whose records are all aborted or
+// superseded. It starts three compactions. For a marker, the first removes its transaction's records, the second
+// starts its retention period, and the third removes it if that is over.
+func writeDeletes(l *testLog, retention time.Duration) {
+	l.configure(map[string]string{"delete.retention.ms": fmt.Sprint(retention.Milliseconds())})
+	filler := l.anonymous(plain)
+	for _, tombstones := range []int{1, 3} {
+		l.send(filler, l.records(70, 0))
+		records := l.records(3, 0)
+		for _, r := range records[:tombstones] {
+			r.Value = nil
+		}
+		l.send(filler, records)
+	}
+	producer := l.producer(kgo.TransactionalID(l.topic), kgo.TransactionTimeout(10*time.Minute))
+	for _, commit := range []bool{true, false, true} {
+		l.send(filler, l.records(70, 0))
+		must(l.t, producer.BeginTransaction())
+		records := l.records(2, 1)
+		l.send(producer, records)
+		l.endTransaction(producer, records, commit)
+		l.end()
+	}
+	for round := range 3 {
+		if round > 0 {
+			l.awaitCompaction()
+		}
+		l.send(filler, l.records(20, 1))
+		l.compact()
+	}
 }
 
 func writeUnique(l *testLog) {

@@ -140,7 +140,7 @@ func (c *cluster) repaired(all []shape) []*testLog {
 	short := c.build("repaired-", withEmptyEnd)[0]
 	node := c.Node(1)
 	node.Stop()
-	c.wantSegmentWithEmptyEnd("compacted")
+	c.wantCompactedShapes()
 	for _, l := range logs {
 		segments := c.dataBatches(l)
 		before, after := segments[0], segments[1]
@@ -217,12 +217,27 @@ func (c *cluster) corrupt(l *testLog, b storedBatch) {
 	l.drop(int64(b.BaseOffset()), int64(b.LastOffset()))
 }
 
-// wantSegmentWithEmptyEnd checks that compaction has left what once stopped KafkaJS, sarama and kafka-go.
-func (c *cluster) wantSegmentWithEmptyEnd(topic string) {
-	for _, batches := range c.segments(topic) {
-		if len(batches) > 1 && lastOf(batches).Count() == 0 {
-			return
+// wantCompactedShapes checks that the logs have each kind of batch that compaction leaves here, but not in Kafka 1.1.1.
+func (c *cluster) wantCompactedShapes() {
+	hasHorizon := func(b record.Batch) bool {
+		_, ok := b.DeleteHorizon()
+		return ok
+	}
+	for _, want := range []struct {
+		topic, what string
+		is          func(record.Batch) bool
+	}{
+		{"compacted", "an empty batch without a producer", func(b record.Batch) bool { return b.Count() == 0 && b.ProducerID() < 0 }},
+		{"expiring", "a tombstone with a delete horizon", func(b record.Batch) bool { return hasHorizon(b) && !b.IsControl() }},
+		{"expiring", "a marker with a delete horizon", func(b record.Batch) bool { return hasHorizon(b) && b.IsControl() }},
+		{"expired", "an emptied marker", record.Batch.IsEmptiedMarker},
+		{"expired", "an empty batch with a delete horizon", func(b record.Batch) bool {
+			return hasHorizon(b) && b.Count() == 0 && !b.IsControl()
+		}},
+	} {
+		endsWithIt := func(batches []storedBatch) bool { return len(batches) > 1 && want.is(lastOf(batches).Batch) }
+		if !slices.ContainsFunc(c.segments(want.topic), endsWithIt) {
+			c.t.Fatalf("no segment of %s ends with %s", want.topic, want.what)
 		}
 	}
-	c.t.Fatalf("no segment of %s ends with an empty batch", topic)
 }

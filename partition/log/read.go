@@ -302,6 +302,9 @@ func (r *segmentReader) check(buf []byte, pos int64, next, limit id.Offset) (n i
 			b.Assign(b.BaseOffset(), e)
 			r.verified = nil // the file has the wrong epoch, so the range stays unverified
 		}
+		if b.IsEmptiedMarker() {
+			r.verified = nil // consumers must not get it (sendfile.go)
+		}
 		next = b.LastOffset() + 1
 		last = r.entryOf(pos+int64(n), b.LastOffset())
 		n += len(b)

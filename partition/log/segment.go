@@ -149,6 +149,9 @@ func (a *active) add(b record.Batch, bytesSince, interval int64) int64 {
 		bytesSince = 0
 	}
 	a.size = a.size + size
+	if b.IsEmptiedMarker() {
+		a.verified.exclude(a.size)
+	}
 	a.tail = tailOf(b)
 	return bytesSince + size
 }

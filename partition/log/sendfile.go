@@ -53,6 +53,8 @@ const readAhead = 4 << 20
 //
 // The verified bytes are those below to, and those at or above from. A nil value has none. A change by another
 // process shows as a modification time that differs from modified.
+//
+// Invariant: an emptied marker is never verified, because the caller has to remove it from a consumer's response.
 type verifiedRanges struct {
 	from     atomic.Int64 // bytes from here on were written by this process
 	to       atomic.Int64 // bytes below were read and validated
@@ -80,6 +82,14 @@ func (p *verifiedRanges) forget(size int64) {
 		p.from.Store(size)
 		p.to.Store(0)
 		p.modified.Store(0)
+	}
+}
+
+// exclude marks the bytes below end, where an emptied marker ends, unverified.
+func (p *verifiedRanges) exclude(end int64) {
+	if p != nil {
+		p.from.Store(max(end, p.from.Load()))
+		p.to.Store(0)
 	}
 }
 

@@ -112,6 +112,44 @@ func TestStretch(t *testing.T) {
 	}
 }
 
+func TestStretchHasNoEmptiedMarker(t *testing.T) {
+	dir := t.TempDir()
+	l, _, err := Open(vfs.OS(), dir, Config{}, now)
+	must(t, err)
+	defer func() { must(t, l.Close()) }()
+	fill := func() {
+		for size := l.Size(); l.Size() < size+3*minStretch; {
+			appendN(t, l, 40, 0)
+		}
+	}
+	fill()
+	at := l.LogEnd()
+	marker, err := record.AppendMarker(nil, record.Marker{ProducerID: 7})
+	must(t, err)
+	_, err = l.AppendAsLeader(record.Emptied(nil, marker), 0, now)
+	must(t, err)
+	fill()
+	isSent := func(from, upTo id.Offset) bool {
+		s := l.Stretch(Fetch{Offset: from, UpTo: upTo, MaxBytes: 1 << 20})
+		if s != nil {
+			s.Close()
+		}
+		return s != nil
+	}
+	wantEqual(t, "the written marker is sent", isSent(0, All), false)
+	wantEqual(t, "later batches are sent", isSent(at+1, All), true)
+
+	must(t, l.Close())
+	l, _, err = Open(vfs.OS(), dir, Config{}, now)
+	must(t, err)
+	for _, upTo := range []id.Offset{at, All} {
+		_, err = l.Read(Fetch{UpTo: upTo, MaxBytes: 1 << 20})
+		must(t, err)
+	}
+	wantEqual(t, "the marker is sent once it has been read", isSent(0, All), false)
+	wantEqual(t, "earlier batches are sent", isSent(0, at), true)
+}
+
 func TestNoSendfileAfterExternalModification(t *testing.T) {
 	const flipped = 150 << 10
 	all := Fetch{MaxBytes: 300 << 10, UpTo: All}

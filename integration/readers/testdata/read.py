@@ -1,4 +1,5 @@
 """Prints "TOPIC OFFSET KEY VALUE" for each record of partition 0. Usage: read.py CLIENT BROKERS TOPIC..."""
+import asyncio
 import sys
 import threading
 from typing import Optional
@@ -39,6 +40,18 @@ def kafka_python(brokers: str, topics: list[str]) -> None:
         show(m.topic, m.offset, m.key, m.value)
 
 
+def aiokafka(brokers: str, topics: list[str]) -> None:
+    from aiokafka import AIOKafkaConsumer, TopicPartition
+
+    async def read() -> None:
+        async with AIOKafkaConsumer(bootstrap_servers=brokers, auto_offset_reset="earliest", isolation_level="read_committed") as consumer:
+            consumer.assign([TopicPartition(topic, 0) for topic in topics])
+            async for m in consumer:
+                show(m.topic, m.offset, m.key, m.value)
+
+    asyncio.run(read())
+
+
 def pykafka(brokers: str, topics: list[str]) -> None:
     from pykafka import KafkaClient
 
@@ -55,4 +68,4 @@ def pykafka(brokers: str, topics: list[str]) -> None:
         thread.join()
 
 
-{"confluent": confluent, "kafka-python": kafka_python, "pykafka": pykafka}[sys.argv[1]](sys.argv[2], sys.argv[3:])
+{"confluent": confluent, "kafka-python": kafka_python, "aiokafka": aiokafka, "pykafka": pykafka}[sys.argv[1]](sys.argv[2], sys.argv[3:])
