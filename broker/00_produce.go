@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -237,8 +238,9 @@ func (h *partitionHandlers) produced(c *call, req *kmsg.ProduceRequest, results 
 		for j := range req.Topics[i].Partitions {
 			r := &results[next]
 			next++
-			if failed == nil {
-				failed = r.Err
+			if r.Err != nil {
+				failed = cmp.Or(failed, r.Err)
+				h.logRefusedBatch(c, t.Topic, req.Topics[i].Partitions[j].Partition, r.Err)
 			}
 			p := producedPartition(req.Version, req.Topics[i].Partitions[j].Partition, r, &recordErrorsLeft)
 			if p.ErrorCode == kerr.InvalidTxnState.Code && req.Version == 11 && req.TransactionID != nil {

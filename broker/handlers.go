@@ -45,6 +45,7 @@ type partitionHandlers struct {
 	transactions *transactionHandlers
 	sessions     fetchSessions
 	delays       fetchDelays
+	refused      refusedBatches
 }
 
 // transactionHandlers give producers their ids, and begin and end transactions.

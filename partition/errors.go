@@ -1,6 +1,8 @@
 package partition
 
 import (
+	"errors"
+
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
@@ -46,6 +48,12 @@ var (
 
 // RecordsError says which records of a batch are wrong.
 type RecordsError = record.RecordsError
+
+// IsRefusedPayload reports whether an append has failed because of its records, and would on every broker.
+func IsRefusedPayload(err error) bool {
+	_, isRecordError := record.Code(err)
+	return isRecordError && !errors.Is(err, ErrStorage) // which may wrap the corruption of a stored batch
+}
 
 // Code returns the Kafka error code of an error of this package, package record or package log, wherever it is wrapped:
 // 0 for nil, -1 (UNKNOWN_SERVER_ERROR) for anything else.
