@@ -56,7 +56,7 @@ func LoadProfile(name string) (p Profile, err error) {
 
 // FormatProperties returns settings as the text of a properties file.
 func FormatProperties(settings map[string]string) string {
-	escape := strings.NewReplacer(`\`, `\\`, "\n", `\n`, "\r", `\r`)
+	escape := strings.NewReplacer(`\`, `\\`, "\n", `\n`, "\r", `\r`, "\x00", `\u0000`)
 	var text strings.Builder
 	for _, key := range slices.Sorted(maps.Keys(settings)) {
 		fmt.Fprintf(&text, "%s=%s\n", key, escape.Replace(settings[key]))
