@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -14,6 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/internal/records"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/livedata"
+	"github.com/barnabas-mq/barnabas/internal/terminal"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/record"
@@ -242,7 +242,7 @@ type dumpedBatch struct {
 
 func dumpBatch(out *output.Printer, b record.Batch, segment id.Offset, at int64) error {
 	if out.IsJSON() {
-		return json.NewEncoder(out.Data()).Encode(dumpedBatch{
+		return terminal.NewJSONEncoder(out.Data()).Encode(dumpedBatch{
 			First:         b.BaseOffset(),
 			Last:          b.LastOffset(),
 			Records:       b.Count(),
@@ -308,7 +308,7 @@ func dumpRecords(out *output.Printer, codecs *record.Codecs, b record.Batch, fro
 		}
 		*left--
 		if out.IsJSON() {
-			return json.NewEncoder(out.Data()).Encode(dumpedRecord{
+			return terminal.NewJSONEncoder(out.Data()).Encode(dumpedRecord{
 				Offset:    b.BaseOffset(),
 				Timestamp: m.Timestamp,
 				Marker:    marker(b),
@@ -338,7 +338,7 @@ func dumpRecords(out *output.Printer, codecs *record.Codecs, b record.Batch, fro
 			for _, h := range rec.FirstHeaders(rec.HeaderCount()) {
 				headers = append(headers, records.PairOf([]byte(h.Key), h.Value))
 			}
-			err = json.NewEncoder(out.Data()).Encode(dumpedRecord{
+			err = terminal.NewJSONEncoder(out.Data()).Encode(dumpedRecord{
 				Offset:    rec.Offset,
 				Timestamp: rec.Timestamp,
 				Pair:      records.PairOf(rec.Key, rec.Value),

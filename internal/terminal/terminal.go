@@ -5,6 +5,8 @@
 package terminal
 
 import (
+	"bytes"
+	"encoding/json"
 	"fmt"
 	"io"
 	"os"
@@ -40,6 +42,21 @@ func Data(w io.Writer) io.Writer {
 		return w
 	}
 	return Raw(w)
+}
+
+// NewJSONEncoder returns an encoder that also escapes DEL and the C1 control characters, which
+// encoding/json leaves as they are. The values keep their meaning, so this suits pipes and files too.
+func NewJSONEncoder(w io.Writer) *json.Encoder { return json.NewEncoder(jsonWriter{w}) }
+
+// jsonWriter relies on each write being a whole document.
+type jsonWriter struct{ w io.Writer }
+
+func (j jsonWriter) Write(document []byte) (int, error) {
+	const del, firstByteOfC1 = 0x7f, 0xc2
+	if bytes.IndexByte(document, del) < 0 && bytes.IndexByte(document, firstByteOfC1) < 0 {
+		return j.w.Write(document)
+	}
+	return Escaping(j.w).Write(document)
 }
 
 // Is reports whether a stream is a terminal.

@@ -2,7 +2,6 @@
 package output
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 
@@ -30,7 +29,7 @@ func (p *Printer) IsJSON() bool { return p.Format == "json" }
 
 // JSON writes v as one indented document.
 func (p *Printer) JSON(v any) error {
-	enc := json.NewEncoder(p.Data())
+	enc := terminal.NewJSONEncoder(p.Data())
 	enc.SetIndent("", "  ")
 	return enc.Encode(v)
 }

@@ -11,6 +11,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/barnabas-mq/barnabas/internal/terminal"
 )
 
 // jsonRecord is a line of `consume --format json`.
@@ -113,7 +115,7 @@ func printJSON(w *bufio.Writer, r *kgo.Record) error {
 	for _, h := range r.Headers {
 		v.Headers = append(v.Headers, PairOf([]byte(h.Key), h.Value))
 	}
-	return json.NewEncoder(w).Encode(v)
+	return terminal.NewJSONEncoder(w).Encode(v)
 }
 
 // ErrNoValue accompanies the record of a line that is valid, but has no field for its value.
