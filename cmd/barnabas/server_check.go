@@ -12,6 +12,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/barnabas-mq/barnabas/internal/jmxexporter/rules"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/node/config"
 )
@@ -21,6 +22,11 @@ const hiddenValue = "(hidden)"
 
 // printCheck reports a valid configuration, with its values as key=value lines.
 func printCheck(out io.Writer, c config.Config) error {
+	if jmx := c.JMXExporter; jmx.Listen != "" {
+		if err := rules.Check(jmx.Rules, jmx.Version); err != nil {
+			return fmt.Errorf("the node would start, but keep its jmx_exporter port closed: %w", err)
+		}
+	}
 	values := understoodValues(c)
 	var text strings.Builder
 	text.WriteString("the configuration is valid\n\n")

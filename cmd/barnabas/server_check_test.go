@@ -151,3 +151,16 @@ func TestKeysThatAreNamedLikeSecretsAreHidden(t *testing.T) {
 		}
 	}
 }
+
+func TestCheckReadsTheRulesOfJMXExporter(t *testing.T) {
+	for text, valid := range map[string]bool{"rules: [{pattern: '.*'}]": true, "rules: [{pattern: '('}]": false} {
+		file := filepath.Join(t.TempDir(), "rules.yml")
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		err := printCheck(new(bytes.Buffer), config.Config{JMXExporter: config.JMXExporter{Listen: ":7071", Rules: file}})
+		if (err == nil) != valid {
+			t.Errorf("%s: %v", text, err)
+		}
+	}
+}

@@ -37,7 +37,7 @@ var Components = []Component{
 	{Dir: "cmd", Imports: []string{
 		"internal/livedata", "internal/faultinject", "internal/vfs", "internal/terminal", "mirror/compare",
 		"internal/request", "node", "node/config", "node/configload", "cli", "cli/zkconsumer", "cli/devcluster",
-		"cli/demo", "migrate", "internal/display", "zkcompat/zkclient",
+		"cli/demo", "migrate", "internal/display", "zkcompat/zkclient", "internal/jmxexporter/rules",
 	}},
 	{Dir: "cli", Imports: []string{
 		"internal/lag", "internal/livedata", "internal/terminal", "internal/archive/api", "internal/recovery",
