@@ -4,12 +4,16 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/conversion"
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/mirror/extension"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -35,7 +39,7 @@ var describeConfigsRule = eachOf(func(r *kmsg.DescribeConfigsRequest) *[]kmsg.De
 // kilobytes of defaults.
 const maxNonTopicResources = 5000
 
-func (h *configHandlers) describeConfigs(_ context.Context, _ *call, req *kmsg.DescribeConfigsRequest) kmsg.Response {
+func (h *configHandlers) describeConfigs(_ context.Context, c *call, req *kmsg.DescribeConfigsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DescribeConfigsResponse)
 	v := h.deps.Views.View()
 	resp.Resources = []kmsg.DescribeConfigsResponseResource{}
@@ -50,7 +54,7 @@ func (h *configHandlers) describeConfigs(_ context.Context, _ *call, req *kmsg.D
 		var f *fault
 		switch typ := r.ResourceType; {
 		case typ == kmsg.ConfigResourceTypeTopic:
-			out.Configs, f = h.describeTopic(v, req, r)
+			out.Configs, f = h.describeTopic(v, c, req, r)
 		case others > maxNonTopicResources:
 			f = faultOf(kerr.InvalidRequest, "too many resources in one request; split it into several requests")
 		case typ == kmsg.ConfigResourceTypeGroupConfig:
@@ -81,6 +85,7 @@ func wants(r *kmsg.DescribeConfigsRequestResource, name string) bool {
 
 func (h *configHandlers) describeTopic(
 	v *state.View,
+	c *call,
 	req *kmsg.DescribeConfigsRequest,
 	r *kmsg.DescribeConfigsRequestResource,
 ) ([]kmsg.DescribeConfigsResponseResourceConfig, *fault) {
@@ -101,6 +106,7 @@ func (h *configHandlers) describeTopic(
 					h.topicSynonyms(v, def, entries, len(first.Replicas))))
 		}
 	}
+	out = withRatio(out, t.Ratio, c.clientID, req)
 	if t.Mirror != "" && wants(r, state.MirrorSetting) {
 		in := []synonym{{state.MirrorSetting, t.Mirror, kmsg.ConfigSourceDefaultConfig}} // tools do not write a default back
 		out = append(out,
@@ -119,6 +125,35 @@ func (h *configHandlers) describeTopic(
 		}
 	}
 	return out, nil
+}
+
+// scaledLimitSetting is the read-only entry with which the command line shows a scaled retention.bytes.
+const scaledLimitSetting = "barnabas.retention.bytes.scaled"
+
+// withRatio adds a topic's ratio to its entries, for barnabas's own clients. Others get Kafka's entries only,
+// because they may write all of them back.
+func withRatio(
+	entries []kmsg.DescribeConfigsResponseResourceConfig, ratio conversion.Ratio, clientID string, req *kmsg.DescribeConfigsRequest,
+) []kmsg.DescribeConfigsResponseResourceConfig {
+	i := slices.IndexFunc(entries, func(e kmsg.DescribeConfigsResponseResourceConfig) bool { return e.Name == setting.RetentionBytes.Name })
+	if i < 0 || !ratio.IsValid() {
+		return entries
+	}
+	entry := &entries[i]
+	limit, _ := strconv.ParseInt(*entry.Value, 10, 64) // only valid values are described
+	own := entry.Source == kmsg.ConfigSourceDynamicTopicConfig
+	scaled := strconv.FormatInt(ratio.Scale(limit, own), 10)
+	switch {
+	case extension.IsReader(clientID):
+		ratio.Published = ratio.Published && own // an inherited limit may become the copy's own
+		entry.Value = &scaled
+		extension.SetUnscaled(&entry.UnknownTags, extension.Unscaled{Limit: limit, Ratio: ratio})
+	case clientID == display.CLIClient:
+		in := []synonym{{scaledLimitSetting, scaled, kmsg.ConfigSourceDefaultConfig}}
+		entries = append(entries, described(req, scaledLimitSetting, kmsg.ConfigTypeLong,
+			"The size that a partition may have, because its records are larger in message format 2 than they were in Kafka.", true, in))
+	}
+	return entries
 }
 
 // described builds the entry of one setting. in lists its sources in order of precedence, and must not be

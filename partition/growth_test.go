@@ -63,6 +63,38 @@ func TestEveryLeaderLeavesGrowthOutOfRetention(t *testing.T) {
 	}
 }
 
+// Twelve records have doubled in size. The topic has that ratio, or a lower one that the growth exceeds.
+func TestRatioAndGrowthAreAllowedForOnce(t *testing.T) {
+	for _, c := range []struct {
+		tiered    bool
+		converted int64     // of 2 bytes
+		laterFrom id.Offset // the log start once there are 24 records
+	}{{false, 4, 12}, {true, 4, 12}, {false, 3, 14}} {
+		t.Run(fmt.Sprint(c), func(t *testing.T) {
+			withArchive(t, func(t *testing.T, a *archived) {
+				size := int64(len(batchAt(t, time.Now(), 400)))
+				a.fill(12, time.Now())
+				a.grow(12, size/2)
+				evicted := id.Offset(0)
+				if c.tiered {
+					evicted = 4
+					a.tierWith("local.retention.bytes", "1")
+					a.offload(evicted)
+				}
+				a.do(state.RatioCommand(&state.Topic{ID: a.topic}, conversion.Ratio{Kafka: 2, Converted: c.converted}, nil))
+				a.setConfig("t", "retention.bytes", fmt.Sprint(6*size))
+				a.wantStarts(0, evicted)
+				a.fill(2, time.Now())
+				if c.converted == 4 {
+					a.wantStarts(2, max(evicted, 2))
+				}
+				a.fill(10, time.Now())
+				a.wantStarts(c.laterFrom, c.laterFrom)
+			})
+		})
+	}
+}
+
 // Only a follower still has the file of an earlier release, and the leader is as good as rebuilt.
 func TestGrowthOfAnEarlierMigrationIsRecordedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -50,3 +50,43 @@ func (m *Manager) PreviewRetention() (all []RetentionPreview) {
 	}
 	return all
 }
+
+// PromotionPreview says which limits would delete records of a mirrored partition if it were promoted now.
+type PromotionPreview struct {
+	Topic          string
+	Partition      int32
+	ByTime, BySize bool
+}
+
+// PreviewPromotion lists the partitions of a mirror that this broker leads and can read, in no order.
+func (m *Manager) PreviewPromotion(ctx context.Context, mirror string) (all []PromotionPreview) {
+	ctx, cancel := context.WithTimeout(ctx, previewTimeout)
+	defer cancel()
+	for _, r := range m.replicas.All() {
+		if r.Meta.Mirror() != mirror {
+			continue
+		}
+		snapshot, err := r.BeginRead(-1)
+		if err != nil {
+			continue
+		}
+		snapshot.HighWatermark = snapshot.Log.LogEnd() // the followers are about to have the rest
+		conf := m.configOf(m.env.View(), r.ID.Topic, r.TopicID)
+		conf.AsPromoted = true
+		timeOnly, sizeOnly := *conf, *conf
+		timeOnly.RetentionBytes = -1
+		sizeOnly.RetentionMs = -1
+		byTime, timeErr := m.jobs.Preview(ctx, snapshot, &timeOnly)
+		bySize, sizeErr := m.jobs.Preview(ctx, snapshot, &sizeOnly)
+		if timeErr != nil || sizeErr != nil {
+			continue
+		}
+		all = append(all, PromotionPreview{
+			Topic:     r.ID.Topic,
+			Partition: r.ID.Partition,
+			ByTime:    byTime.To > byTime.From,
+			BySize:    bySize.To > bySize.From,
+		})
+	}
+	return all
+}

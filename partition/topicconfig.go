@@ -25,6 +25,7 @@ func (m *Manager) configOf(v *state.View, topic string, tid id.TopicID) *replica
 	self, _ := m.env.Self()
 	s := v.TopicSources(topic, self, m.cfg.BrokerDefaults)
 	policy, format := s.Text(setting.CleanupPolicy), s.Text(setting.MessageFormatVersion)
+	size := v.SizeLimit(topic, s)
 	c := &replica.TopicConfig{
 		MaxMessageBytes: int(min(s.Int(setting.MaxMessageBytes), MaxBatchBytes)),
 		MaxRecordBytes:  int(s.Int(setting.MaxDecompressedMessageBytes)),
@@ -40,7 +41,8 @@ func (m *Manager) configOf(v *state.View, topic string, tid id.TopicID) *replica
 		MinLagMs:        s.Int(setting.MinCompactionLagMs),
 		MaxLagMs:        s.Int(setting.MaxCompactionLagMs),
 		RetentionMs:     s.Int(setting.RetentionMs),
-		RetentionBytes:  s.Int(setting.RetentionBytes),
+		RetentionBytes:  size.Scaled,
+		ScaledBy:        size.Scaled - size.Bytes,
 		AgesByFile:      fetchVersionOf(format) == 0 || strings.HasPrefix(format, "0.10.0"), // as in Kafka before 0.10.1
 		DeleteDelay:     durationOf(s.Int(setting.FileDeleteDelayMs)),
 		FlushMessages:   s.Int(setting.FlushMessages),

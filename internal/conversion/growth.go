@@ -1,6 +1,7 @@
 // Package conversion accounts for the bytes that records gain when a migration or a mirror converts
-// them from message format 0 or 1 to format 2. Retention leaves those bytes out, so that
-// retention.bytes keeps the records that Kafka would keep. The package is pure.
+// them from message format 0 or 1 to format 2. Retention allows for those bytes, so that
+// retention.bytes keeps the records that Kafka would keep: by a topic's Ratio or by a partition's
+// Growth, whichever allows more. The package is pure.
 package conversion
 
 import (

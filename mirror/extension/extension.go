@@ -21,7 +21,7 @@ const (
 	VerifierID = "barnabas-verify"
 )
 
-// IsReader reports whether a client gets the tags of groups and their offsets.
+// IsReader reports whether a client gets the tags of groups, their offsets and topic settings.
 func IsReader(clientID string) bool {
 	return strings.HasPrefix(clientID, ClientPrefix) || clientID == VerifierID
 }
@@ -31,6 +31,7 @@ const (
 	indexTag    = 10100
 	growthTag   = 10101
 	separateTag = 10102
+	unscaledTag = 10103
 )
 
 // SetIndex tags a ListGroups or OffsetFetch response with the index at which it was read.
@@ -68,6 +69,37 @@ func Growth(tags *kmsg.Tags) (g conversion.Growth) {
 		}
 	})
 	return g
+}
+
+// Unscaled is what a scaled retention.bytes was computed from.
+type Unscaled struct {
+	Limit int64
+	Ratio conversion.Ratio
+}
+
+// SetUnscaled tags the entry retention.bytes of a DescribeConfigs response. Readers get the scaled limit as
+// the entry's value, so that a copy which cannot store the ratio keeps as many records as its source.
+func SetUnscaled(tags *kmsg.Tags, u Unscaled) {
+	var value []byte
+	for _, n := range []int64{u.Limit, u.Ratio.Kafka, u.Ratio.Converted} {
+		value = binary.BigEndian.AppendUint64(value, uint64(n))
+	}
+	var published byte
+	if u.Ratio.Published {
+		published = 1
+	}
+	tags.Set(unscaledTag, append(value, published))
+}
+
+// UnscaledOf returns what SetUnscaled stored, or nil.
+func UnscaledOf(tags *kmsg.Tags) (u *Unscaled) {
+	tags.Each(func(tag uint32, value []byte) {
+		if tag == unscaledTag && len(value) >= 25 {
+			number := func(i int) int64 { return int64(binary.BigEndian.Uint64(value[8*i:])) }
+			u = &Unscaled{number(0), conversion.Ratio{Kafka: number(1), Converted: number(2), Published: value[24] == 1}}
+		}
+	})
+	return u
 }
 
 // SetSeparate tags a group in a ListGroups response as having separate sides. OffsetFetch v0 reads its ZooKeeper side.

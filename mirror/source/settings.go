@@ -3,10 +3,14 @@ package source
 import (
 	"context"
 	"slices"
+	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/internal/conversion"
+	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/mirror/extension"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -15,6 +19,18 @@ type Settings struct {
 	Values    map[string]string
 	Inherited map[string]bool // the value is the broker's, not the topic's
 	Mirrored  bool            // the topic is itself a read-only copy
+	// Unscaled is set if a barnabas source has scaled the retention.bytes in Values.
+	Unscaled *extension.Unscaled
+}
+
+// Unscale gives retention.bytes the value that the source's operator knows, and returns the ratio that
+// applies to it.
+func (s *Settings) Unscale() conversion.Ratio {
+	if s.Unscaled == nil {
+		return conversion.Ratio{}
+	}
+	s.Values[setting.RetentionBytes.Name] = strconv.FormatInt(s.Unscaled.Limit, 10)
+	return s.Unscaled.Ratio
 }
 
 // TopicSettings reads the settings of topics, before Kafka 0.11 from ZooKeeper if the mirror has
@@ -57,6 +73,9 @@ func (c *Cluster) describeConfigs(ctx context.Context, topics []string, into map
 		}
 		s := &Settings{Values: map[string]string{}, Inherited: map[string]bool{}}
 		for _, entry := range r.Configs {
+			if entry.Name == setting.RetentionBytes.Name {
+				s.Unscaled = extension.UnscaledOf(&entry.UnknownTags)
+			}
 			if entry.Name == state.MirrorSetting {
 				// barnabas shows this setting only on a mirrored topic.
 				s.Mirrored = true

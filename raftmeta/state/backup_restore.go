@@ -95,10 +95,11 @@ func (s *backupOwner) importTopic(src *View, c *statepb.RestoreBackup, item *sta
 	}
 	created, _ := s.read.topics.get(item.Name)
 	t := new(*created)
+	t.Ratio = old.Ratio
 	if c.Cluster {
 		t.Mirror, t.SourceID, t.MirroredAt = old.Mirror, old.SourceID, old.MirroredAt
-		s.topicsOwner.putTopic(t)
 	}
+	s.topicsOwner.putTopic(t)
 	origin := &TopicRestore{
 		Point:      c.Point,
 		SourceID:   old.ID,

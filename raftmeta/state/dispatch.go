@@ -61,6 +61,8 @@ func (s *State) applyBody(c *statepb.Command, session int64) *statepb.Result {
 		return s.topicsOwner.releaseDeletedReplicas(b.ReleaseDeletedReplicas)
 	case *statepb.Command_RecordGrowth:
 		return s.topicsOwner.recordGrowth(b.RecordGrowth)
+	case *statepb.Command_SetRetentionRatio:
+		return s.topicsOwner.setRetentionRatio(b.SetRetentionRatio)
 	case *statepb.Command_RecordLoss:
 		return s.topicsOwner.recordLoss(b.RecordLoss)
 	case *statepb.Command_AcceptLoss:

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/barnabas-mq/barnabas/internal/conversion"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -67,7 +68,14 @@ func (im *Importer) SetTopicStat(name string, stat Stat) {
 	}
 }
 
-// SetScaledLimit sets Topic.ScaledLimit.
+// SetRatio sets Topic.Ratio.
+func (im *Importer) SetRatio(name string, r conversion.Ratio) {
+	if t, ok := im.s.topics.get(name); ok { // no View has the row yet
+		t.Ratio = r
+	}
+}
+
+// SetScaledLimit sets Topic.ScaledLimit, for tests of the clusters that earlier versions have migrated.
 func (im *Importer) SetScaledLimit(name string, limit int64) {
 	if t, ok := im.s.topics.get(name); ok { // no View has the row yet
 		t.ScaledLimit = limit

@@ -25,6 +25,9 @@ type mirrorsOwner struct {
 		putPartition(t *Topic, n int32, p *Partition, zx id.ZXID)
 		replaceTopic(t *Topic, change func(*Partition))
 	}
+	configsOwner interface {
+		writeConfig(typ, name string, entries []*statepb.ConfigEntry, replace bool) *Config
+	}
 	offsetsOwner interface {
 		commitOffsets(c *statepb.CommitOffsets) *statepb.Result
 		lowerZooKeeperSide(group, topic string, partition int32, end id.Offset, by string, zx id.ZXID)
@@ -39,3 +42,6 @@ type mirrorsOwner struct {
 		rewindTier(t *Topic, n int32, end id.Offset)
 	}
 }
+
+// PromotedSettingsLevel lets PromoteTopics change the settings of its topics.
+const PromotedSettingsLevel = release011Level

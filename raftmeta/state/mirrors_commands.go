@@ -150,6 +150,9 @@ func (s *mirrorsOwner) promoteTopics(c *statepb.PromoteTopics) *statepb.Result {
 			p.LeaderEpoch = max(p.LeaderEpoch, id.LeaderEpoch(item.SourceLeaderEpoch)) + PromotionEpochMargin
 			p.WritableEpoch, p.RewindPending = p.LeaderEpoch, false
 		})
+		if len(item.Settings) > 0 {
+			s.configsOwner.writeConfig("topics", t.Name, item.Settings, false)
+		}
 		names = append(names, t.Name)
 	}
 	m := *old

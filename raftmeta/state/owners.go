@@ -35,7 +35,7 @@ func (s *State) connectOwners() {
 	s.transactionsOwner = transactionsOwner{&s.applying, &s.transactionsTables, &s.topicsOwner,
 		&s.znodesOwner, &s.offsetsOwner, &s.accountsOwner}
 	s.mirrorsOwner = mirrorsOwner{&s.applying, &s.mirrorsTables, &s.clusterOwner, &s.topicsOwner,
-		&s.offsetsOwner, &s.transactionsOwner, &s.backupOwner}
+		&s.configsOwner, &s.offsetsOwner, &s.transactionsOwner, &s.backupOwner}
 	s.backupOwner = backupOwner{&s.applying, &s.backupTables, s, &s.clusterOwner, &s.topicsOwner,
 		&s.configsOwner, &s.znodesOwner, &s.groupsOwner, &s.offsetsOwner, &s.transactionsOwner, &s.mirrorsOwner}
 	s.accountsOwner = accountsOwner{&s.accountsTables}

@@ -19,8 +19,10 @@ type Topic struct {
 	SourceID   id.TopicID // of a mirrored topic, its id at the source; zero if the source has none
 	MirroredAt id.ZXID    // when it became mirrored
 
-	// ScaledLimit is the retention.bytes that a migration set in place of Kafka's, or 0. A rollback
-	// undoes that unless the setting has been changed since.
+	// Ratio scales whichever retention.bytes is in force (topics_ratio.go).
+	Ratio conversion.Ratio
+	// ScaledLimit is the retention.bytes that a migration up to version 0.10.0 set in place of Kafka's, or 0.
+	// A rollback undoes that unless the setting has been changed since.
 	ScaledLimit int64
 }
 
@@ -36,6 +38,9 @@ func (t *Topic) encode(e *enc) {
 		e.i64(8, int64(t.MirroredAt))
 	}
 	e.i64(9, t.ScaledLimit)
+	e.i64(10, t.Ratio.Kafka)
+	e.i64(11, t.Ratio.Converted)
+	e.flag(12, t.Ratio.Published)
 }
 
 func (t *Topic) decode(d *dec) {
@@ -59,6 +64,12 @@ func (t *Topic) decode(d *dec) {
 			t.MirroredAt = id.ZXID(d.i64())
 		case 9:
 			t.ScaledLimit = d.i64()
+		case 10:
+			t.Ratio.Kafka = d.i64()
+		case 11:
+			t.Ratio.Converted = d.i64()
+		case 12:
+			t.Ratio.Published = d.flag()
 		default:
 			d.unknown()
 		}

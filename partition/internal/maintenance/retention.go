@@ -276,7 +276,9 @@ func (j *Jobs) Preview(ctx context.Context, snapshot replica.Snapshot, conf *rep
 
 // hasLimits reports whether retention can delete anything.
 func hasLimits(r *replica.Replica, c *replica.TopicConfig) bool {
-	return c.Deletes && (c.RetentionMs >= 0 || c.RetentionBytes >= 0) && r.Meta.Mirror() == ""
+	isLimited := c.RetentionMs >= 0 || c.RetentionBytes >= 0
+	isSuspended := r.Meta.Mirror() != "" && !c.AsPromoted
+	return c.Deletes && isLimited && !isSuspended
 }
 
 // expired applies retention to the local log alone. It also returns the time at which the result may change.
@@ -313,8 +315,7 @@ func (j *Jobs) expired(snapshot replica.Snapshot, conf *replica.TopicConfig, now
 		}
 		reason := tooOld(conf, l.HasUntimed, s, now)
 		if reason == "" && conf.RetentionBytes >= 0 {
-			laterBytes := size - result.Bytes - s.Size - log.StoredGrowth(l, growth, end)
-			if laterBytes >= conf.RetentionBytes {
+			if conf.ReachesSizeLimit(size-result.Bytes-s.Size, log.StoredGrowth(l, growth, end)) {
 				reason = tooLarge(conf, size)
 			}
 		}
@@ -350,5 +351,9 @@ func tooOld(c *replica.TopicConfig, hasUntimed func(base id.Offset) bool, s log.
 }
 
 func tooLarge(c *replica.TopicConfig, size int64) string {
-	return fmt.Sprintf("the partition has %d bytes, retention.bytes is %d", size, c.RetentionBytes)
+	reason := fmt.Sprintf("the partition has %d bytes, retention.bytes is %d", size, c.RetentionBytes-c.ScaledBy)
+	if c.ScaledBy > 0 {
+		reason += fmt.Sprintf(" (%d in message format 2)", c.RetentionBytes)
+	}
+	return reason
 }

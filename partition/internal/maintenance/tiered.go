@@ -37,7 +37,7 @@ func (j *Jobs) expiredByMetadata(
 		return Expired{}, now, err
 	}
 	whole, reason := log.SegmentInfo{MaxTimestamp: row.MaxTimestamp, ModTime: row.MaxTimestamp}, ""
-	if conf.RetentionBytes >= 0 && tail-snapshot.Replica.Meta.Growth().From(row.End) >= conf.RetentionBytes {
+	if conf.ReachesSizeLimit(tail, snapshot.Replica.Meta.Growth().From(row.End)) {
 		reason = tooLarge(conf, row.Bytes+tail)
 	} else if row.MaxTimestamp >= 0 && (!conf.AgesByFile || local.To > max(local.From, row.End)) { // a later file bounds their age
 		reason = tooOld(conf, func(id.Offset) bool { return false }, whole, now)
@@ -124,7 +124,7 @@ func (j *Jobs) expiredRemote(
 		info := log.SegmentInfo{MaxTimestamp: s.MaxTimestamp, ModTime: s.ModTime}
 		reason := tooOld(conf, func(id.Offset) bool { return s.Untimed }, info, now)
 		end := min(s.End, row.End)
-		if reason == "" && conf.RetentionBytes >= 0 && e.left-s.Bytes+tail-growth.From(end) >= conf.RetentionBytes {
+		if reason == "" && conf.ReachesSizeLimit(e.left-s.Bytes+tail, growth.From(end)) {
 			reason = tooLarge(conf, e.Bytes+e.left+tail)
 		}
 		if reason == "" || end > snapshot.HighWatermark {

@@ -23,9 +23,11 @@ type TopicConfig struct {
 	DirtyRatio                            float64
 	Unclean                               bool // unclean.leader.election.enable
 	DeletesKeptMs, MinLagMs, MaxLagMs     int64
-	RetentionMs                           int64 // -1 means unlimited, as for RetentionBytes
-	AgesByFile                            bool  // a segment is no older than its file, whatever its timestamps
-	RetentionBytes                        int64
+	RetentionMs                           int64               // -1 means unlimited, as for RetentionBytes
+	AgesByFile                            bool                // a segment is no older than its file, whatever its timestamps
+	RetentionBytes                        int64               // scaled by the topic's ratio
+	ScaledBy                              int64               // the bytes that the ratio has added to RetentionBytes
+	AsPromoted                            bool                // a preview applies retention to a mirrored topic too
 	LocalRetentionMs, LocalRetentionBytes int64               // of a tiered topic; -1 means unlimited
 	DeleteDelay                           time.Duration       // file.delete.delay.ms
 	FlushMessages                         int64               // flush.messages
@@ -34,6 +36,12 @@ type TopicConfig struct {
 	Paused                                bool                // retention and compaction wait for the operator
 	ThrottledIn, ThrottledOut             ThrottledPartitions // follower. and leader.replication.throttled.replicas
 	Log                                   log.Config
+}
+
+// ReachesSizeLimit reports whether records of a stored size fill retention.bytes. growth is the part of
+// that size which conversion has added. It counts only as far as the topic's ratio does not allow for it.
+func (c *TopicConfig) ReachesSizeLimit(size, growth int64) bool {
+	return c.RetentionBytes >= 0 && size-max(growth-c.ScaledBy, 0) >= c.RetentionBytes
 }
 
 // ThrottledPartitions lists a topic's throttled partitions on this broker: "*" for all, or each

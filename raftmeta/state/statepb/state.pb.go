@@ -536,6 +536,7 @@ type Command struct {
 	//	*Command_TrackMirrorAcls
 	//	*Command_SetMirrorCheckpoint
 	//	*Command_RecordGrowth
+	//	*Command_SetRetentionRatio
 	//	*Command_BackupBarrier
 	//	*Command_SetBackupState
 	//	*Command_CommitTiers
@@ -1278,6 +1279,15 @@ func (x *Command) GetRecordGrowth() *RecordGrowth {
 	return nil
 }
 
+func (x *Command) GetSetRetentionRatio() *SetRetentionRatio {
+	if x != nil {
+		if x, ok := x.Body.(*Command_SetRetentionRatio); ok {
+			return x.SetRetentionRatio
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetBackupBarrier() *BackupBarrier {
 	if x != nil {
 		if x, ok := x.Body.(*Command_BackupBarrier); ok {
@@ -1688,6 +1698,10 @@ type Command_RecordGrowth struct {
 	RecordGrowth *RecordGrowth `protobuf:"bytes,260,opt,name=record_growth,json=recordGrowth,proto3,oneof"` // level 11
 }
 
+type Command_SetRetentionRatio struct {
+	SetRetentionRatio *SetRetentionRatio `protobuf:"bytes,261,opt,name=set_retention_ratio,json=setRetentionRatio,proto3,oneof"` // level 12
+}
+
 type Command_BackupBarrier struct {
 	BackupBarrier *BackupBarrier `protobuf:"bytes,140,opt,name=backup_barrier,json=backupBarrier,proto3,oneof"` // 140 to 145: level 7
 }
@@ -1883,6 +1897,8 @@ func (*Command_TrackMirrorAcls) isCommand_Body() {}
 func (*Command_SetMirrorCheckpoint) isCommand_Body() {}
 
 func (*Command_RecordGrowth) isCommand_Body() {}
+
+func (*Command_SetRetentionRatio) isCommand_Body() {}
 
 func (*Command_BackupBarrier) isCommand_Body() {}
 
@@ -9384,6 +9400,7 @@ type PromotedTopic struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	TopicId           []byte                 `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	SourceLeaderEpoch int32                  `protobuf:"varint,2,opt,name=source_leader_epoch,json=sourceLeaderEpoch,proto3" json:"source_leader_epoch,omitempty"` // the highest of its partitions
+	Settings          []*ConfigEntry         `protobuf:"bytes,3,rep,name=settings,proto3" json:"settings,omitempty"`                                               // that the topic gets with the promotion; level 12
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -9430,6 +9447,13 @@ func (x *PromotedTopic) GetSourceLeaderEpoch() int32 {
 		return x.SourceLeaderEpoch
 	}
 	return 0
+}
+
+func (x *PromotedTopic) GetSettings() []*ConfigEntry {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
 }
 
 // RaiseMirrorEpochs raises counters to at least the given values. The result has one part per partition.
@@ -9605,6 +9629,144 @@ func (x *RecordGrowth) GetKnown() []*KnownGrowth {
 	return nil
 }
 
+// SetRetentionRatio sets the ratio by which a topic's retention.bytes is scaled (conversion.Ratio).
+type SetRetentionRatio struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TopicId       []byte                 `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	Kafka         int64                  `protobuf:"varint,2,opt,name=kafka,proto3" json:"kafka,omitempty"` // 0 removes the ratio
+	Converted     int64                  `protobuf:"varint,3,opt,name=converted,proto3" json:"converted,omitempty"`
+	Published     bool                   `protobuf:"varint,4,opt,name=published,proto3" json:"published,omitempty"`
+	Mirror        string                 `protobuf:"bytes,5,opt,name=mirror,proto3" json:"mirror,omitempty"` // that the topic must belong to; "" for a writable topic
+	Limit         *LimitChange           `protobuf:"bytes,6,opt,name=limit,proto3" json:"limit,omitempty"`   // optional
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetRetentionRatio) Reset() {
+	*x = SetRetentionRatio{}
+	mi := &file_state_proto_msgTypes[110]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetRetentionRatio) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetRetentionRatio) ProtoMessage() {}
+
+func (x *SetRetentionRatio) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[110]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetRetentionRatio.ProtoReflect.Descriptor instead.
+func (*SetRetentionRatio) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{110}
+}
+
+func (x *SetRetentionRatio) GetTopicId() []byte {
+	if x != nil {
+		return x.TopicId
+	}
+	return nil
+}
+
+func (x *SetRetentionRatio) GetKafka() int64 {
+	if x != nil {
+		return x.Kafka
+	}
+	return 0
+}
+
+func (x *SetRetentionRatio) GetConverted() int64 {
+	if x != nil {
+		return x.Converted
+	}
+	return 0
+}
+
+func (x *SetRetentionRatio) GetPublished() bool {
+	if x != nil {
+		return x.Published
+	}
+	return false
+}
+
+func (x *SetRetentionRatio) GetMirror() string {
+	if x != nil {
+		return x.Mirror
+	}
+	return ""
+}
+
+func (x *SetRetentionRatio) GetLimit() *LimitChange {
+	if x != nil {
+		return x.Limit
+	}
+	return nil
+}
+
+// LimitChange replaces a topic's own retention.bytes if it still has the old value. "" stands for none.
+type LimitChange struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Old           string                 `protobuf:"bytes,1,opt,name=old,proto3" json:"old,omitempty"`
+	New           string                 `protobuf:"bytes,2,opt,name=new,proto3" json:"new,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LimitChange) Reset() {
+	*x = LimitChange{}
+	mi := &file_state_proto_msgTypes[111]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LimitChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LimitChange) ProtoMessage() {}
+
+func (x *LimitChange) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[111]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LimitChange.ProtoReflect.Descriptor instead.
+func (*LimitChange) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{111}
+}
+
+func (x *LimitChange) GetOld() string {
+	if x != nil {
+		return x.Old
+	}
+	return ""
+}
+
+func (x *LimitChange) GetNew() string {
+	if x != nil {
+		return x.New
+	}
+	return ""
+}
+
 // KnownGrowth is the whole growth of a partition, according to a replica's files or a mirror's source.
 type KnownGrowth struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -9618,7 +9780,7 @@ type KnownGrowth struct {
 
 func (x *KnownGrowth) Reset() {
 	*x = KnownGrowth{}
-	mi := &file_state_proto_msgTypes[110]
+	mi := &file_state_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9630,7 +9792,7 @@ func (x *KnownGrowth) String() string {
 func (*KnownGrowth) ProtoMessage() {}
 
 func (x *KnownGrowth) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[110]
+	mi := &file_state_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9643,7 +9805,7 @@ func (x *KnownGrowth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KnownGrowth.ProtoReflect.Descriptor instead.
 func (*KnownGrowth) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{110}
+	return file_state_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *KnownGrowth) GetTopicId() []byte {
@@ -9684,7 +9846,7 @@ type GrowthStep struct {
 
 func (x *GrowthStep) Reset() {
 	*x = GrowthStep{}
-	mi := &file_state_proto_msgTypes[111]
+	mi := &file_state_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9696,7 +9858,7 @@ func (x *GrowthStep) String() string {
 func (*GrowthStep) ProtoMessage() {}
 
 func (x *GrowthStep) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[111]
+	mi := &file_state_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9709,7 +9871,7 @@ func (x *GrowthStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrowthStep.ProtoReflect.Descriptor instead.
 func (*GrowthStep) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{111}
+	return file_state_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *GrowthStep) GetEnd() int64 {
@@ -9741,7 +9903,7 @@ type PartitionGrowth struct {
 
 func (x *PartitionGrowth) Reset() {
 	*x = PartitionGrowth{}
-	mi := &file_state_proto_msgTypes[112]
+	mi := &file_state_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9753,7 +9915,7 @@ func (x *PartitionGrowth) String() string {
 func (*PartitionGrowth) ProtoMessage() {}
 
 func (x *PartitionGrowth) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[112]
+	mi := &file_state_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9766,7 +9928,7 @@ func (x *PartitionGrowth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionGrowth.ProtoReflect.Descriptor instead.
 func (*PartitionGrowth) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{112}
+	return file_state_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *PartitionGrowth) GetTopicId() []byte {
@@ -9822,7 +9984,7 @@ type RequestRewind struct {
 
 func (x *RequestRewind) Reset() {
 	*x = RequestRewind{}
-	mi := &file_state_proto_msgTypes[113]
+	mi := &file_state_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9834,7 +9996,7 @@ func (x *RequestRewind) String() string {
 func (*RequestRewind) ProtoMessage() {}
 
 func (x *RequestRewind) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[113]
+	mi := &file_state_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9847,7 +10009,7 @@ func (x *RequestRewind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestRewind.ProtoReflect.Descriptor instead.
 func (*RequestRewind) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{113}
+	return file_state_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *RequestRewind) GetMirror() string {
@@ -9882,7 +10044,7 @@ type CompleteRewind struct {
 
 func (x *CompleteRewind) Reset() {
 	*x = CompleteRewind{}
-	mi := &file_state_proto_msgTypes[114]
+	mi := &file_state_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9894,7 +10056,7 @@ func (x *CompleteRewind) String() string {
 func (*CompleteRewind) ProtoMessage() {}
 
 func (x *CompleteRewind) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[114]
+	mi := &file_state_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9907,7 +10069,7 @@ func (x *CompleteRewind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteRewind.ProtoReflect.Descriptor instead.
 func (*CompleteRewind) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{114}
+	return file_state_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *CompleteRewind) GetTopicId() []byte {
@@ -9988,7 +10150,7 @@ type MirrorOffsets struct {
 
 func (x *MirrorOffsets) Reset() {
 	*x = MirrorOffsets{}
-	mi := &file_state_proto_msgTypes[115]
+	mi := &file_state_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10000,7 +10162,7 @@ func (x *MirrorOffsets) String() string {
 func (*MirrorOffsets) ProtoMessage() {}
 
 func (x *MirrorOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[115]
+	mi := &file_state_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10013,7 +10175,7 @@ func (x *MirrorOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorOffsets.ProtoReflect.Descriptor instead.
 func (*MirrorOffsets) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{115}
+	return file_state_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *MirrorOffsets) GetMirror() string {
@@ -10070,7 +10232,7 @@ type SetMirrorCheckpoint struct {
 
 func (x *SetMirrorCheckpoint) Reset() {
 	*x = SetMirrorCheckpoint{}
-	mi := &file_state_proto_msgTypes[116]
+	mi := &file_state_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10082,7 +10244,7 @@ func (x *SetMirrorCheckpoint) String() string {
 func (*SetMirrorCheckpoint) ProtoMessage() {}
 
 func (x *SetMirrorCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[116]
+	mi := &file_state_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10095,7 +10257,7 @@ func (x *SetMirrorCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMirrorCheckpoint.ProtoReflect.Descriptor instead.
 func (*SetMirrorCheckpoint) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{116}
+	return file_state_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *SetMirrorCheckpoint) GetMirror() string {
@@ -10134,7 +10296,7 @@ type MirrorCheckpoint struct {
 
 func (x *MirrorCheckpoint) Reset() {
 	*x = MirrorCheckpoint{}
-	mi := &file_state_proto_msgTypes[117]
+	mi := &file_state_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10146,7 +10308,7 @@ func (x *MirrorCheckpoint) String() string {
 func (*MirrorCheckpoint) ProtoMessage() {}
 
 func (x *MirrorCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[117]
+	mi := &file_state_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10159,7 +10321,7 @@ func (x *MirrorCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorCheckpoint.ProtoReflect.Descriptor instead.
 func (*MirrorCheckpoint) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{117}
+	return file_state_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *MirrorCheckpoint) GetTimeMs() int64 {
@@ -10205,17 +10367,20 @@ func (x *MirrorCheckpoint) GetGroups() []*MirrorOffsets {
 }
 
 type CheckpointTopic struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	TopicId       []byte                 `protobuf:"bytes,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"` // of the copy
-	Partitions    []*CheckpointPartition `protobuf:"bytes,3,rep,name=partitions,proto3" json:"partitions,omitempty"`          // by number
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Name       string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	TopicId    []byte                 `protobuf:"bytes,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"` // of the copy
+	Partitions []*CheckpointPartition `protobuf:"bytes,3,rep,name=partitions,proto3" json:"partitions,omitempty"`          // by number
+	// The copy has the retention limits that are in force at the source. Apply only stores this field, and
+	// version 0.10.0 preserves it, so it needs no feature level.
+	LimitsCopied  bool `protobuf:"varint,4,opt,name=limits_copied,json=limitsCopied,proto3" json:"limits_copied,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CheckpointTopic) Reset() {
 	*x = CheckpointTopic{}
-	mi := &file_state_proto_msgTypes[118]
+	mi := &file_state_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10227,7 +10392,7 @@ func (x *CheckpointTopic) String() string {
 func (*CheckpointTopic) ProtoMessage() {}
 
 func (x *CheckpointTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[118]
+	mi := &file_state_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10240,7 +10405,7 @@ func (x *CheckpointTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointTopic.ProtoReflect.Descriptor instead.
 func (*CheckpointTopic) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{118}
+	return file_state_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *CheckpointTopic) GetName() string {
@@ -10264,6 +10429,13 @@ func (x *CheckpointTopic) GetPartitions() []*CheckpointPartition {
 	return nil
 }
 
+func (x *CheckpointTopic) GetLimitsCopied() bool {
+	if x != nil {
+		return x.LimitsCopied
+	}
+	return false
+}
+
 type CheckpointPartition struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Start         int64                  `protobuf:"varint,1,opt,name=start,proto3" json:"start,omitempty"`   // the source's log start offset; the copy deletes nothing from here on
@@ -10275,7 +10447,7 @@ type CheckpointPartition struct {
 
 func (x *CheckpointPartition) Reset() {
 	*x = CheckpointPartition{}
-	mi := &file_state_proto_msgTypes[119]
+	mi := &file_state_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10287,7 +10459,7 @@ func (x *CheckpointPartition) String() string {
 func (*CheckpointPartition) ProtoMessage() {}
 
 func (x *CheckpointPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[119]
+	mi := &file_state_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10300,7 +10472,7 @@ func (x *CheckpointPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointPartition.ProtoReflect.Descriptor instead.
 func (*CheckpointPartition) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{119}
+	return file_state_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *CheckpointPartition) GetStart() int64 {
@@ -10336,7 +10508,7 @@ type TrackMirrorAcls struct {
 
 func (x *TrackMirrorAcls) Reset() {
 	*x = TrackMirrorAcls{}
-	mi := &file_state_proto_msgTypes[120]
+	mi := &file_state_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10348,7 +10520,7 @@ func (x *TrackMirrorAcls) String() string {
 func (*TrackMirrorAcls) ProtoMessage() {}
 
 func (x *TrackMirrorAcls) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[120]
+	mi := &file_state_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10361,7 +10533,7 @@ func (x *TrackMirrorAcls) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrackMirrorAcls.ProtoReflect.Descriptor instead.
 func (*TrackMirrorAcls) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{120}
+	return file_state_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *TrackMirrorAcls) GetMirror() string {
@@ -10394,7 +10566,7 @@ type BackupBarrier struct {
 
 func (x *BackupBarrier) Reset() {
 	*x = BackupBarrier{}
-	mi := &file_state_proto_msgTypes[121]
+	mi := &file_state_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10406,7 +10578,7 @@ func (x *BackupBarrier) String() string {
 func (*BackupBarrier) ProtoMessage() {}
 
 func (x *BackupBarrier) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[121]
+	mi := &file_state_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10419,7 +10591,7 @@ func (x *BackupBarrier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupBarrier.ProtoReflect.Descriptor instead.
 func (*BackupBarrier) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{121}
+	return file_state_proto_rawDescGZIP(), []int{123}
 }
 
 // SetBackupState replaces the BackupState. It is STALE unless state.version is the current one.
@@ -10432,7 +10604,7 @@ type SetBackupState struct {
 
 func (x *SetBackupState) Reset() {
 	*x = SetBackupState{}
-	mi := &file_state_proto_msgTypes[122]
+	mi := &file_state_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10444,7 +10616,7 @@ func (x *SetBackupState) String() string {
 func (*SetBackupState) ProtoMessage() {}
 
 func (x *SetBackupState) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[122]
+	mi := &file_state_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10457,7 +10629,7 @@ func (x *SetBackupState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetBackupState.ProtoReflect.Descriptor instead.
 func (*SetBackupState) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{122}
+	return file_state_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *SetBackupState) GetState() *BackupState {
@@ -10495,7 +10667,7 @@ type BackupState struct {
 
 func (x *BackupState) Reset() {
 	*x = BackupState{}
-	mi := &file_state_proto_msgTypes[123]
+	mi := &file_state_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10507,7 +10679,7 @@ func (x *BackupState) String() string {
 func (*BackupState) ProtoMessage() {}
 
 func (x *BackupState) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[123]
+	mi := &file_state_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10520,7 +10692,7 @@ func (x *BackupState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupState.ProtoReflect.Descriptor instead.
 func (*BackupState) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{123}
+	return file_state_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *BackupState) GetVersion() uint64 {
@@ -10662,7 +10834,7 @@ type LostRecords struct {
 
 func (x *LostRecords) Reset() {
 	*x = LostRecords{}
-	mi := &file_state_proto_msgTypes[124]
+	mi := &file_state_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10674,7 +10846,7 @@ func (x *LostRecords) String() string {
 func (*LostRecords) ProtoMessage() {}
 
 func (x *LostRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[124]
+	mi := &file_state_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10687,7 +10859,7 @@ func (x *LostRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostRecords.ProtoReflect.Descriptor instead.
 func (*LostRecords) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{124}
+	return file_state_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *LostRecords) GetPoint() string {
@@ -10723,7 +10895,7 @@ type LostTiers struct {
 
 func (x *LostTiers) Reset() {
 	*x = LostTiers{}
-	mi := &file_state_proto_msgTypes[125]
+	mi := &file_state_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10735,7 +10907,7 @@ func (x *LostTiers) String() string {
 func (*LostTiers) ProtoMessage() {}
 
 func (x *LostTiers) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[125]
+	mi := &file_state_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10748,7 +10920,7 @@ func (x *LostTiers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostTiers.ProtoReflect.Descriptor instead.
 func (*LostTiers) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{125}
+	return file_state_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *LostTiers) GetRecovery() uint64 {
@@ -10776,7 +10948,7 @@ type LostTier struct {
 
 func (x *LostTier) Reset() {
 	*x = LostTier{}
-	mi := &file_state_proto_msgTypes[126]
+	mi := &file_state_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10788,7 +10960,7 @@ func (x *LostTier) String() string {
 func (*LostTier) ProtoMessage() {}
 
 func (x *LostTier) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[126]
+	mi := &file_state_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10801,7 +10973,7 @@ func (x *LostTier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostTier.ProtoReflect.Descriptor instead.
 func (*LostTier) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{126}
+	return file_state_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *LostTier) GetTopicId() []byte {
@@ -10835,7 +11007,7 @@ type AllowRestoreGaps struct {
 
 func (x *AllowRestoreGaps) Reset() {
 	*x = AllowRestoreGaps{}
-	mi := &file_state_proto_msgTypes[127]
+	mi := &file_state_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10847,7 +11019,7 @@ func (x *AllowRestoreGaps) String() string {
 func (*AllowRestoreGaps) ProtoMessage() {}
 
 func (x *AllowRestoreGaps) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[127]
+	mi := &file_state_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10860,7 +11032,7 @@ func (x *AllowRestoreGaps) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllowRestoreGaps.ProtoReflect.Descriptor instead.
 func (*AllowRestoreGaps) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{127}
+	return file_state_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *AllowRestoreGaps) GetTopicIds() [][]byte {
@@ -10884,7 +11056,7 @@ type RecordRestoreGap struct {
 
 func (x *RecordRestoreGap) Reset() {
 	*x = RecordRestoreGap{}
-	mi := &file_state_proto_msgTypes[128]
+	mi := &file_state_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10896,7 +11068,7 @@ func (x *RecordRestoreGap) String() string {
 func (*RecordRestoreGap) ProtoMessage() {}
 
 func (x *RecordRestoreGap) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[128]
+	mi := &file_state_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10909,7 +11081,7 @@ func (x *RecordRestoreGap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordRestoreGap.ProtoReflect.Descriptor instead.
 func (*RecordRestoreGap) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{128}
+	return file_state_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *RecordRestoreGap) GetTopicId() []byte {
@@ -10962,7 +11134,7 @@ type Tier struct {
 
 func (x *Tier) Reset() {
 	*x = Tier{}
-	mi := &file_state_proto_msgTypes[129]
+	mi := &file_state_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10974,7 +11146,7 @@ func (x *Tier) String() string {
 func (*Tier) ProtoMessage() {}
 
 func (x *Tier) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[129]
+	mi := &file_state_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10987,7 +11159,7 @@ func (x *Tier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tier.ProtoReflect.Descriptor instead.
 func (*Tier) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{129}
+	return file_state_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *Tier) GetStart() int64 {
@@ -11042,7 +11214,7 @@ type CommitTiers struct {
 
 func (x *CommitTiers) Reset() {
 	*x = CommitTiers{}
-	mi := &file_state_proto_msgTypes[130]
+	mi := &file_state_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11054,7 +11226,7 @@ func (x *CommitTiers) String() string {
 func (*CommitTiers) ProtoMessage() {}
 
 func (x *CommitTiers) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[130]
+	mi := &file_state_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11067,7 +11239,7 @@ func (x *CommitTiers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitTiers.ProtoReflect.Descriptor instead.
 func (*CommitTiers) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{130}
+	return file_state_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *CommitTiers) GetPartitions() []*TierCommit {
@@ -11094,7 +11266,7 @@ type TierCommit struct {
 
 func (x *TierCommit) Reset() {
 	*x = TierCommit{}
-	mi := &file_state_proto_msgTypes[131]
+	mi := &file_state_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11106,7 +11278,7 @@ func (x *TierCommit) String() string {
 func (*TierCommit) ProtoMessage() {}
 
 func (x *TierCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[131]
+	mi := &file_state_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11119,7 +11291,7 @@ func (x *TierCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TierCommit.ProtoReflect.Descriptor instead.
 func (*TierCommit) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{131}
+	return file_state_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *TierCommit) GetTopicId() []byte {
@@ -11181,7 +11353,7 @@ type AdvanceTierStarts struct {
 
 func (x *AdvanceTierStarts) Reset() {
 	*x = AdvanceTierStarts{}
-	mi := &file_state_proto_msgTypes[132]
+	mi := &file_state_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11193,7 +11365,7 @@ func (x *AdvanceTierStarts) String() string {
 func (*AdvanceTierStarts) ProtoMessage() {}
 
 func (x *AdvanceTierStarts) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[132]
+	mi := &file_state_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11206,7 +11378,7 @@ func (x *AdvanceTierStarts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceTierStarts.ProtoReflect.Descriptor instead.
 func (*AdvanceTierStarts) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{132}
+	return file_state_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *AdvanceTierStarts) GetPartitions() []*TierStart {
@@ -11232,7 +11404,7 @@ type TierStart struct {
 
 func (x *TierStart) Reset() {
 	*x = TierStart{}
-	mi := &file_state_proto_msgTypes[133]
+	mi := &file_state_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11244,7 +11416,7 @@ func (x *TierStart) String() string {
 func (*TierStart) ProtoMessage() {}
 
 func (x *TierStart) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[133]
+	mi := &file_state_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11257,7 +11429,7 @@ func (x *TierStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TierStart.ProtoReflect.Descriptor instead.
 func (*TierStart) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{133}
+	return file_state_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *TierStart) GetTopicId() []byte {
@@ -11317,7 +11489,7 @@ type RestoreBackup struct {
 
 func (x *RestoreBackup) Reset() {
 	*x = RestoreBackup{}
-	mi := &file_state_proto_msgTypes[134]
+	mi := &file_state_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11329,7 +11501,7 @@ func (x *RestoreBackup) String() string {
 func (*RestoreBackup) ProtoMessage() {}
 
 func (x *RestoreBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[134]
+	mi := &file_state_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11342,7 +11514,7 @@ func (x *RestoreBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreBackup.ProtoReflect.Descriptor instead.
 func (*RestoreBackup) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{134}
+	return file_state_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *RestoreBackup) GetPoint() string {
@@ -11399,7 +11571,7 @@ type RestoredTopic struct {
 
 func (x *RestoredTopic) Reset() {
 	*x = RestoredTopic{}
-	mi := &file_state_proto_msgTypes[135]
+	mi := &file_state_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11411,7 +11583,7 @@ func (x *RestoredTopic) String() string {
 func (*RestoredTopic) ProtoMessage() {}
 
 func (x *RestoredTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[135]
+	mi := &file_state_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11424,7 +11596,7 @@ func (x *RestoredTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredTopic.ProtoReflect.Descriptor instead.
 func (*RestoredTopic) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{135}
+	return file_state_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *RestoredTopic) GetSource() string {
@@ -11472,7 +11644,7 @@ type RestoredPartition struct {
 
 func (x *RestoredPartition) Reset() {
 	*x = RestoredPartition{}
-	mi := &file_state_proto_msgTypes[136]
+	mi := &file_state_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11484,7 +11656,7 @@ func (x *RestoredPartition) String() string {
 func (*RestoredPartition) ProtoMessage() {}
 
 func (x *RestoredPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[136]
+	mi := &file_state_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11497,7 +11669,7 @@ func (x *RestoredPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredPartition.ProtoReflect.Descriptor instead.
 func (*RestoredPartition) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{136}
+	return file_state_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *RestoredPartition) GetReplicas() []int32 {
@@ -11569,7 +11741,7 @@ type ReplicasRestored struct {
 
 func (x *ReplicasRestored) Reset() {
 	*x = ReplicasRestored{}
-	mi := &file_state_proto_msgTypes[137]
+	mi := &file_state_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11581,7 +11753,7 @@ func (x *ReplicasRestored) String() string {
 func (*ReplicasRestored) ProtoMessage() {}
 
 func (x *ReplicasRestored) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[137]
+	mi := &file_state_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11594,7 +11766,7 @@ func (x *ReplicasRestored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicasRestored.ProtoReflect.Descriptor instead.
 func (*ReplicasRestored) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{137}
+	return file_state_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *ReplicasRestored) GetBroker() int32 {
@@ -11628,7 +11800,7 @@ type Annotate struct {
 
 func (x *Annotate) Reset() {
 	*x = Annotate{}
-	mi := &file_state_proto_msgTypes[138]
+	mi := &file_state_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11640,7 +11812,7 @@ func (x *Annotate) String() string {
 func (*Annotate) ProtoMessage() {}
 
 func (x *Annotate) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[138]
+	mi := &file_state_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11653,7 +11825,7 @@ func (x *Annotate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Annotate.ProtoReflect.Descriptor instead.
 func (*Annotate) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{138}
+	return file_state_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *Annotate) GetNote() string {
@@ -11671,7 +11843,7 @@ const file_state_proto_rawDesc = "" +
 	"\x05Entry\x12\"\n" +
 	"\rclock_step_ms\x18\x01 \x01(\x04R\vclockStepMs\x12\x17\n" +
 	"\awall_ms\x18\x02 \x01(\x03R\x06wallMs\x126\n" +
-	"\bcommands\x18\x03 \x03(\v2\x1a.barnabas.state.v1.CommandR\bcommands\"\x854\n" +
+	"\bcommands\x18\x03 \x03(\v2\x1a.barnabas.state.v1.CommandR\bcommands\"\xde4\n" +
 	"\aCommand\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\rR\x05level\x12!\n" +
@@ -11758,7 +11930,8 @@ const file_state_proto_rawDesc = "" +
 	"\x0emirror_offsets\x18\x89\x01 \x01(\v2 .barnabas.state.v1.MirrorOffsetsH\x00R\rmirrorOffsets\x12Q\n" +
 	"\x11track_mirror_acls\x18\x8a\x01 \x01(\v2\".barnabas.state.v1.TrackMirrorAclsH\x00R\x0ftrackMirrorAcls\x12]\n" +
 	"\x15set_mirror_checkpoint\x18\x8b\x01 \x01(\v2&.barnabas.state.v1.SetMirrorCheckpointH\x00R\x13setMirrorCheckpoint\x12G\n" +
-	"\rrecord_growth\x18\x84\x02 \x01(\v2\x1f.barnabas.state.v1.RecordGrowthH\x00R\frecordGrowth\x12J\n" +
+	"\rrecord_growth\x18\x84\x02 \x01(\v2\x1f.barnabas.state.v1.RecordGrowthH\x00R\frecordGrowth\x12W\n" +
+	"\x13set_retention_ratio\x18\x85\x02 \x01(\v2$.barnabas.state.v1.SetRetentionRatioH\x00R\x11setRetentionRatio\x12J\n" +
 	"\x0ebackup_barrier\x18\x8c\x01 \x01(\v2 .barnabas.state.v1.BackupBarrierH\x00R\rbackupBarrier\x12N\n" +
 	"\x10set_backup_state\x18\x8d\x01 \x01(\v2!.barnabas.state.v1.SetBackupStateH\x00R\x0esetBackupState\x12D\n" +
 	"\fcommit_tiers\x18\x8e\x01 \x01(\v2\x1e.barnabas.state.v1.CommitTiersH\x00R\vcommitTiers\x12W\n" +
@@ -12416,10 +12589,11 @@ const file_state_proto_rawDesc = "" +
 	"\x06mirror\x18\x01 \x01(\tR\x06mirror\x128\n" +
 	"\x06topics\x18\x02 \x03(\v2 .barnabas.state.v1.PromotedTopicR\x06topics\x12(\n" +
 	"\x10next_producer_id\x18\x03 \x01(\x03R\x0enextProducerId\x12\x16\n" +
-	"\x06finish\x18\x04 \x01(\bR\x06finish\"Z\n" +
+	"\x06finish\x18\x04 \x01(\bR\x06finish\"\x96\x01\n" +
 	"\rPromotedTopic\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12.\n" +
-	"\x13source_leader_epoch\x18\x02 \x01(\x05R\x11sourceLeaderEpoch\"\xaa\x01\n" +
+	"\x13source_leader_epoch\x18\x02 \x01(\x05R\x11sourceLeaderEpoch\x12:\n" +
+	"\bsettings\x18\x03 \x03(\v2\x1e.barnabas.state.v1.ConfigEntryR\bsettings\"\xaa\x01\n" +
 	"\x11RaiseMirrorEpochs\x12>\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2\x1e.barnabas.state.v1.MirrorEpochR\n" +
@@ -12434,7 +12608,17 @@ const file_state_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2\".barnabas.state.v1.PartitionGrowthR\n" +
 	"partitions\x124\n" +
-	"\x05known\x18\x02 \x03(\v2\x1e.barnabas.state.v1.KnownGrowthR\x05known\"\x98\x01\n" +
+	"\x05known\x18\x02 \x03(\v2\x1e.barnabas.state.v1.KnownGrowthR\x05known\"\xce\x01\n" +
+	"\x11SetRetentionRatio\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x14\n" +
+	"\x05kafka\x18\x02 \x01(\x03R\x05kafka\x12\x1c\n" +
+	"\tconverted\x18\x03 \x01(\x03R\tconverted\x12\x1c\n" +
+	"\tpublished\x18\x04 \x01(\bR\tpublished\x12\x16\n" +
+	"\x06mirror\x18\x05 \x01(\tR\x06mirror\x124\n" +
+	"\x05limit\x18\x06 \x01(\v2\x1e.barnabas.state.v1.LimitChangeR\x05limit\"1\n" +
+	"\vLimitChange\x12\x10\n" +
+	"\x03old\x18\x01 \x01(\tR\x03old\x12\x10\n" +
+	"\x03new\x18\x02 \x01(\tR\x03new\"\x98\x01\n" +
 	"\vKnownGrowth\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x123\n" +
@@ -12486,13 +12670,14 @@ const file_state_proto_rawDesc = "" +
 	"\x05exact\x18\x03 \x01(\bR\x05exact\x12:\n" +
 	"\x06topics\x18\x04 \x03(\v2\".barnabas.state.v1.CheckpointTopicR\x06topics\x12!\n" +
 	"\fother_topics\x18\x05 \x03(\tR\votherTopics\x128\n" +
-	"\x06groups\x18\x06 \x03(\v2 .barnabas.state.v1.MirrorOffsetsR\x06groups\"\x88\x01\n" +
+	"\x06groups\x18\x06 \x03(\v2 .barnabas.state.v1.MirrorOffsetsR\x06groups\"\xad\x01\n" +
 	"\x0fCheckpointTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\fR\atopicId\x12F\n" +
 	"\n" +
 	"partitions\x18\x03 \x03(\v2&.barnabas.state.v1.CheckpointPartitionR\n" +
-	"partitions\"U\n" +
+	"partitions\x12#\n" +
+	"\rlimits_copied\x18\x04 \x01(\bR\flimitsCopied\"U\n" +
 	"\x13CheckpointPartition\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\x03R\x05start\x12\x16\n" +
 	"\x06stable\x18\x02 \x01(\x03R\x06stable\x12\x10\n" +
@@ -12695,7 +12880,7 @@ func file_state_proto_rawDescGZIP() []byte {
 }
 
 var file_state_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_state_proto_msgTypes = make([]protoimpl.MessageInfo, 139)
+var file_state_proto_msgTypes = make([]protoimpl.MessageInfo, 141)
 var file_state_proto_goTypes = []any{
 	(Code)(0),                      // 0: barnabas.state.v1.Code
 	(OffsetOrigin)(0),              // 1: barnabas.state.v1.OffsetOrigin
@@ -12812,35 +12997,37 @@ var file_state_proto_goTypes = []any{
 	(*RaiseMirrorEpochs)(nil),      // 112: barnabas.state.v1.RaiseMirrorEpochs
 	(*MirrorEpoch)(nil),            // 113: barnabas.state.v1.MirrorEpoch
 	(*RecordGrowth)(nil),           // 114: barnabas.state.v1.RecordGrowth
-	(*KnownGrowth)(nil),            // 115: barnabas.state.v1.KnownGrowth
-	(*GrowthStep)(nil),             // 116: barnabas.state.v1.GrowthStep
-	(*PartitionGrowth)(nil),        // 117: barnabas.state.v1.PartitionGrowth
-	(*RequestRewind)(nil),          // 118: barnabas.state.v1.RequestRewind
-	(*CompleteRewind)(nil),         // 119: barnabas.state.v1.CompleteRewind
-	(*MirrorOffsets)(nil),          // 120: barnabas.state.v1.MirrorOffsets
-	(*SetMirrorCheckpoint)(nil),    // 121: barnabas.state.v1.SetMirrorCheckpoint
-	(*MirrorCheckpoint)(nil),       // 122: barnabas.state.v1.MirrorCheckpoint
-	(*CheckpointTopic)(nil),        // 123: barnabas.state.v1.CheckpointTopic
-	(*CheckpointPartition)(nil),    // 124: barnabas.state.v1.CheckpointPartition
-	(*TrackMirrorAcls)(nil),        // 125: barnabas.state.v1.TrackMirrorAcls
-	(*BackupBarrier)(nil),          // 126: barnabas.state.v1.BackupBarrier
-	(*SetBackupState)(nil),         // 127: barnabas.state.v1.SetBackupState
-	(*BackupState)(nil),            // 128: barnabas.state.v1.BackupState
-	(*LostRecords)(nil),            // 129: barnabas.state.v1.LostRecords
-	(*LostTiers)(nil),              // 130: barnabas.state.v1.LostTiers
-	(*LostTier)(nil),               // 131: barnabas.state.v1.LostTier
-	(*AllowRestoreGaps)(nil),       // 132: barnabas.state.v1.AllowRestoreGaps
-	(*RecordRestoreGap)(nil),       // 133: barnabas.state.v1.RecordRestoreGap
-	(*Tier)(nil),                   // 134: barnabas.state.v1.Tier
-	(*CommitTiers)(nil),            // 135: barnabas.state.v1.CommitTiers
-	(*TierCommit)(nil),             // 136: barnabas.state.v1.TierCommit
-	(*AdvanceTierStarts)(nil),      // 137: barnabas.state.v1.AdvanceTierStarts
-	(*TierStart)(nil),              // 138: barnabas.state.v1.TierStart
-	(*RestoreBackup)(nil),          // 139: barnabas.state.v1.RestoreBackup
-	(*RestoredTopic)(nil),          // 140: barnabas.state.v1.RestoredTopic
-	(*RestoredPartition)(nil),      // 141: barnabas.state.v1.RestoredPartition
-	(*ReplicasRestored)(nil),       // 142: barnabas.state.v1.ReplicasRestored
-	(*Annotate)(nil),               // 143: barnabas.state.v1.Annotate
+	(*SetRetentionRatio)(nil),      // 115: barnabas.state.v1.SetRetentionRatio
+	(*LimitChange)(nil),            // 116: barnabas.state.v1.LimitChange
+	(*KnownGrowth)(nil),            // 117: barnabas.state.v1.KnownGrowth
+	(*GrowthStep)(nil),             // 118: barnabas.state.v1.GrowthStep
+	(*PartitionGrowth)(nil),        // 119: barnabas.state.v1.PartitionGrowth
+	(*RequestRewind)(nil),          // 120: barnabas.state.v1.RequestRewind
+	(*CompleteRewind)(nil),         // 121: barnabas.state.v1.CompleteRewind
+	(*MirrorOffsets)(nil),          // 122: barnabas.state.v1.MirrorOffsets
+	(*SetMirrorCheckpoint)(nil),    // 123: barnabas.state.v1.SetMirrorCheckpoint
+	(*MirrorCheckpoint)(nil),       // 124: barnabas.state.v1.MirrorCheckpoint
+	(*CheckpointTopic)(nil),        // 125: barnabas.state.v1.CheckpointTopic
+	(*CheckpointPartition)(nil),    // 126: barnabas.state.v1.CheckpointPartition
+	(*TrackMirrorAcls)(nil),        // 127: barnabas.state.v1.TrackMirrorAcls
+	(*BackupBarrier)(nil),          // 128: barnabas.state.v1.BackupBarrier
+	(*SetBackupState)(nil),         // 129: barnabas.state.v1.SetBackupState
+	(*BackupState)(nil),            // 130: barnabas.state.v1.BackupState
+	(*LostRecords)(nil),            // 131: barnabas.state.v1.LostRecords
+	(*LostTiers)(nil),              // 132: barnabas.state.v1.LostTiers
+	(*LostTier)(nil),               // 133: barnabas.state.v1.LostTier
+	(*AllowRestoreGaps)(nil),       // 134: barnabas.state.v1.AllowRestoreGaps
+	(*RecordRestoreGap)(nil),       // 135: barnabas.state.v1.RecordRestoreGap
+	(*Tier)(nil),                   // 136: barnabas.state.v1.Tier
+	(*CommitTiers)(nil),            // 137: barnabas.state.v1.CommitTiers
+	(*TierCommit)(nil),             // 138: barnabas.state.v1.TierCommit
+	(*AdvanceTierStarts)(nil),      // 139: barnabas.state.v1.AdvanceTierStarts
+	(*TierStart)(nil),              // 140: barnabas.state.v1.TierStart
+	(*RestoreBackup)(nil),          // 141: barnabas.state.v1.RestoreBackup
+	(*RestoredTopic)(nil),          // 142: barnabas.state.v1.RestoredTopic
+	(*RestoredPartition)(nil),      // 143: barnabas.state.v1.RestoredPartition
+	(*ReplicasRestored)(nil),       // 144: barnabas.state.v1.ReplicasRestored
+	(*Annotate)(nil),               // 145: barnabas.state.v1.Annotate
 }
 var file_state_proto_depIdxs = []int32{
 	6,   // 0: barnabas.state.v1.Entry.commands:type_name -> barnabas.state.v1.Command
@@ -12890,7 +13077,7 @@ var file_state_proto_depIdxs = []int32{
 	94,  // 44: barnabas.state.v1.Command.fence_fetches:type_name -> barnabas.state.v1.FenceFetches
 	64,  // 45: barnabas.state.v1.Command.expire_offsets:type_name -> barnabas.state.v1.ExpireOffsets
 	95,  // 46: barnabas.state.v1.Command.explain_refusal:type_name -> barnabas.state.v1.ExplainRefusal
-	143, // 47: barnabas.state.v1.Command.annotate:type_name -> barnabas.state.v1.Annotate
+	145, // 47: barnabas.state.v1.Command.annotate:type_name -> barnabas.state.v1.Annotate
 	99,  // 48: barnabas.state.v1.Command.init_transactional_id:type_name -> barnabas.state.v1.InitTransactionalId
 	100, // 49: barnabas.state.v1.Command.add_to_transaction:type_name -> barnabas.state.v1.AddToTransaction
 	101, // 50: barnabas.state.v1.Command.stage_offsets:type_name -> barnabas.state.v1.StageOffsets
@@ -12910,132 +13097,135 @@ var file_state_proto_depIdxs = []int32{
 	109, // 64: barnabas.state.v1.Command.mirror_topic:type_name -> barnabas.state.v1.MirrorTopic
 	110, // 65: barnabas.state.v1.Command.promote_topics:type_name -> barnabas.state.v1.PromoteTopics
 	112, // 66: barnabas.state.v1.Command.raise_mirror_epochs:type_name -> barnabas.state.v1.RaiseMirrorEpochs
-	118, // 67: barnabas.state.v1.Command.request_rewind:type_name -> barnabas.state.v1.RequestRewind
-	119, // 68: barnabas.state.v1.Command.complete_rewind:type_name -> barnabas.state.v1.CompleteRewind
-	120, // 69: barnabas.state.v1.Command.mirror_offsets:type_name -> barnabas.state.v1.MirrorOffsets
-	125, // 70: barnabas.state.v1.Command.track_mirror_acls:type_name -> barnabas.state.v1.TrackMirrorAcls
-	121, // 71: barnabas.state.v1.Command.set_mirror_checkpoint:type_name -> barnabas.state.v1.SetMirrorCheckpoint
+	120, // 67: barnabas.state.v1.Command.request_rewind:type_name -> barnabas.state.v1.RequestRewind
+	121, // 68: barnabas.state.v1.Command.complete_rewind:type_name -> barnabas.state.v1.CompleteRewind
+	122, // 69: barnabas.state.v1.Command.mirror_offsets:type_name -> barnabas.state.v1.MirrorOffsets
+	127, // 70: barnabas.state.v1.Command.track_mirror_acls:type_name -> barnabas.state.v1.TrackMirrorAcls
+	123, // 71: barnabas.state.v1.Command.set_mirror_checkpoint:type_name -> barnabas.state.v1.SetMirrorCheckpoint
 	114, // 72: barnabas.state.v1.Command.record_growth:type_name -> barnabas.state.v1.RecordGrowth
-	126, // 73: barnabas.state.v1.Command.backup_barrier:type_name -> barnabas.state.v1.BackupBarrier
-	127, // 74: barnabas.state.v1.Command.set_backup_state:type_name -> barnabas.state.v1.SetBackupState
-	135, // 75: barnabas.state.v1.Command.commit_tiers:type_name -> barnabas.state.v1.CommitTiers
-	137, // 76: barnabas.state.v1.Command.advance_tier_starts:type_name -> barnabas.state.v1.AdvanceTierStarts
-	139, // 77: barnabas.state.v1.Command.restore_backup:type_name -> barnabas.state.v1.RestoreBackup
-	142, // 78: barnabas.state.v1.Command.replicas_restored:type_name -> barnabas.state.v1.ReplicasRestored
-	84,  // 79: barnabas.state.v1.Command.publish_views:type_name -> barnabas.state.v1.PublishViews
-	87,  // 80: barnabas.state.v1.Command.explain_shared_view:type_name -> barnabas.state.v1.ExplainSharedView
-	132, // 81: barnabas.state.v1.Command.allow_restore_gaps:type_name -> barnabas.state.v1.AllowRestoreGaps
-	133, // 82: barnabas.state.v1.Command.record_restore_gap:type_name -> barnabas.state.v1.RecordRestoreGap
-	86,  // 83: barnabas.state.v1.Command.purge_offsets:type_name -> barnabas.state.v1.PurgeOffsets
-	25,  // 84: barnabas.state.v1.Command.prepare_undelete:type_name -> barnabas.state.v1.UndeleteTopic
-	26,  // 85: barnabas.state.v1.Command.forget_deleted_topics:type_name -> barnabas.state.v1.ForgetDeletedTopics
-	88,  // 86: barnabas.state.v1.Command.report_rebalance:type_name -> barnabas.state.v1.ReportRebalance
-	0,   // 87: barnabas.state.v1.Result.code:type_name -> barnabas.state.v1.Code
-	9,   // 88: barnabas.state.v1.Result.stat:type_name -> barnabas.state.v1.Stat
-	8,   // 89: barnabas.state.v1.Result.parts:type_name -> barnabas.state.v1.Result
-	15,  // 90: barnabas.state.v1.RegisterBroker.endpoints:type_name -> barnabas.state.v1.Endpoint
-	15,  // 91: barnabas.state.v1.RegisterBroker.zookeeper:type_name -> barnabas.state.v1.Endpoint
-	15,  // 92: barnabas.state.v1.RegisterBroker.cluster:type_name -> barnabas.state.v1.Endpoint
-	15,  // 93: barnabas.state.v1.RegisterBroker.admin:type_name -> barnabas.state.v1.Endpoint
-	21,  // 94: barnabas.state.v1.CreateTopic.assignments:type_name -> barnabas.state.v1.Assignment
-	22,  // 95: barnabas.state.v1.CreateTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
-	21,  // 96: barnabas.state.v1.CreatePartitions.assignments:type_name -> barnabas.state.v1.Assignment
-	34,  // 97: barnabas.state.v1.ElectLeaders.elections:type_name -> barnabas.state.v1.Election
-	36,  // 98: barnabas.state.v1.ReassignPartitions.reassignments:type_name -> barnabas.state.v1.Reassignment
-	38,  // 99: barnabas.state.v1.CompleteReassignments.reassigned:type_name -> barnabas.state.v1.Reassigned
-	40,  // 100: barnabas.state.v1.AssignReplicasToDirs.dirs:type_name -> barnabas.state.v1.LogDir
-	41,  // 101: barnabas.state.v1.AssignReplicasToDirs.replicas:type_name -> barnabas.state.v1.ReplicasInDir
-	69,  // 102: barnabas.state.v1.ReplicasInDir.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	22,  // 103: barnabas.state.v1.SetConfig.entries:type_name -> barnabas.state.v1.ConfigEntry
-	61,  // 104: barnabas.state.v1.SetConfig.joined_offsets:type_name -> barnabas.state.v1.OffsetItem
-	46,  // 105: barnabas.state.v1.ExpireSessions.sessions:type_name -> barnabas.state.v1.CloseSession
-	50,  // 106: barnabas.state.v1.CreateZnode.acl:type_name -> barnabas.state.v1.Acl
-	50,  // 107: barnabas.state.v1.SetAcl.acl:type_name -> barnabas.state.v1.Acl
-	6,   // 108: barnabas.state.v1.Multi.parts:type_name -> barnabas.state.v1.Command
-	57,  // 109: barnabas.state.v1.Multi.pipeline:type_name -> barnabas.state.v1.PipelineStep
-	6,   // 110: barnabas.state.v1.PipelineStep.command:type_name -> barnabas.state.v1.Command
-	49,  // 111: barnabas.state.v1.PipelineStep.judged:type_name -> barnabas.state.v1.Judged
-	0,   // 112: barnabas.state.v1.PipelineStep.expected:type_name -> barnabas.state.v1.Code
-	50,  // 113: barnabas.state.v1.ClaimOwner.acl:type_name -> barnabas.state.v1.Acl
-	1,   // 114: barnabas.state.v1.CommitOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
-	61,  // 115: barnabas.state.v1.CommitOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	61,  // 116: barnabas.state.v1.DeleteOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	65,  // 117: barnabas.state.v1.ExpireOffsets.items:type_name -> barnabas.state.v1.ExpiredOffset
-	66,  // 118: barnabas.state.v1.GroupMember.protocols:type_name -> barnabas.state.v1.GroupProtocol
-	68,  // 119: barnabas.state.v1.GroupMember.consumer:type_name -> barnabas.state.v1.ConsumerMember
-	70,  // 120: barnabas.state.v1.GroupMember.streams:type_name -> barnabas.state.v1.StreamsMember
-	73,  // 121: barnabas.state.v1.GroupMember.share:type_name -> barnabas.state.v1.ShareMember
-	3,   // 122: barnabas.state.v1.ConsumerMember.state:type_name -> barnabas.state.v1.MemberState
-	69,  // 123: barnabas.state.v1.ConsumerMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
-	69,  // 124: barnabas.state.v1.ConsumerMember.revoking:type_name -> barnabas.state.v1.TopicPartitions
-	69,  // 125: barnabas.state.v1.ConsumerMember.target:type_name -> barnabas.state.v1.TopicPartitions
-	3,   // 126: barnabas.state.v1.StreamsMember.state:type_name -> barnabas.state.v1.MemberState
-	22,  // 127: barnabas.state.v1.StreamsMember.tags:type_name -> barnabas.state.v1.ConfigEntry
-	71,  // 128: barnabas.state.v1.StreamsMember.assigned:type_name -> barnabas.state.v1.StreamsTasks
-	71,  // 129: barnabas.state.v1.StreamsMember.revoking:type_name -> barnabas.state.v1.StreamsTasks
-	71,  // 130: barnabas.state.v1.StreamsMember.target:type_name -> barnabas.state.v1.StreamsTasks
-	72,  // 131: barnabas.state.v1.StreamsTasks.active:type_name -> barnabas.state.v1.StreamsTask
-	72,  // 132: barnabas.state.v1.StreamsTasks.standby:type_name -> barnabas.state.v1.StreamsTask
-	69,  // 133: barnabas.state.v1.ShareMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
-	75,  // 134: barnabas.state.v1.StreamsGroup.topology:type_name -> barnabas.state.v1.StreamsTopology
-	76,  // 135: barnabas.state.v1.StreamsTopology.subtopologies:type_name -> barnabas.state.v1.StreamsSubtopology
-	77,  // 136: barnabas.state.v1.StreamsSubtopology.repartitions:type_name -> barnabas.state.v1.StreamsTopic
-	77,  // 137: barnabas.state.v1.StreamsSubtopology.changelogs:type_name -> barnabas.state.v1.StreamsTopic
-	78,  // 138: barnabas.state.v1.StreamsSubtopology.copartitions:type_name -> barnabas.state.v1.StreamsCopartition
-	22,  // 139: barnabas.state.v1.StreamsTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
-	2,   // 140: barnabas.state.v1.PutGroup.state:type_name -> barnabas.state.v1.GroupState
-	67,  // 141: barnabas.state.v1.PutGroup.members:type_name -> barnabas.state.v1.GroupMember
-	79,  // 142: barnabas.state.v1.PutGroup.rebalance:type_name -> barnabas.state.v1.Rebalance
-	74,  // 143: barnabas.state.v1.PutGroup.streams:type_name -> barnabas.state.v1.StreamsGroup
-	82,  // 144: barnabas.state.v1.PublishGeneration.placeholders:type_name -> barnabas.state.v1.Placeholder
-	79,  // 145: barnabas.state.v1.PublishGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
-	85,  // 146: barnabas.state.v1.PublishViews.views:type_name -> barnabas.state.v1.MemberView
-	83,  // 147: barnabas.state.v1.PublishViews.next:type_name -> barnabas.state.v1.PublishGeneration
-	69,  // 148: barnabas.state.v1.MemberView.assigned:type_name -> barnabas.state.v1.TopicPartitions
-	69,  // 149: barnabas.state.v1.MemberView.revoking:type_name -> barnabas.state.v1.TopicPartitions
-	69,  // 150: barnabas.state.v1.MemberView.target:type_name -> barnabas.state.v1.TopicPartitions
-	79,  // 151: barnabas.state.v1.CompleteGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
-	90,  // 152: barnabas.state.v1.ReleaseOwners.owned:type_name -> barnabas.state.v1.OwnedPartition
-	90,  // 153: barnabas.state.v1.AwaitOffsets.partitions:type_name -> barnabas.state.v1.OwnedPartition
-	93,  // 154: barnabas.state.v1.FenceFetches.fetches:type_name -> barnabas.state.v1.FencedFetch
-	79,  // 155: barnabas.state.v1.ExplainRefusal.rebalance:type_name -> barnabas.state.v1.Rebalance
-	98,  // 156: barnabas.state.v1.SetShareOffsets.offsets:type_name -> barnabas.state.v1.ShareOffset
-	69,  // 157: barnabas.state.v1.AddToTransaction.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	62,  // 158: barnabas.state.v1.StageOffsets.offsets:type_name -> barnabas.state.v1.CommitOffsets
-	104, // 159: barnabas.state.v1.MarkersWritten.transactions:type_name -> barnabas.state.v1.WrittenMarkers
-	69,  // 160: barnabas.state.v1.WrittenMarkers.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	106, // 161: barnabas.state.v1.ForgetTransactionalIds.ids:type_name -> barnabas.state.v1.ForgottenId
-	23,  // 162: barnabas.state.v1.MirrorTopic.topic:type_name -> barnabas.state.v1.CreateTopic
-	111, // 163: barnabas.state.v1.PromoteTopics.topics:type_name -> barnabas.state.v1.PromotedTopic
-	113, // 164: barnabas.state.v1.RaiseMirrorEpochs.partitions:type_name -> barnabas.state.v1.MirrorEpoch
-	117, // 165: barnabas.state.v1.RecordGrowth.partitions:type_name -> barnabas.state.v1.PartitionGrowth
-	115, // 166: barnabas.state.v1.RecordGrowth.known:type_name -> barnabas.state.v1.KnownGrowth
-	116, // 167: barnabas.state.v1.KnownGrowth.steps:type_name -> barnabas.state.v1.GrowthStep
-	69,  // 168: barnabas.state.v1.RequestRewind.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	1,   // 169: barnabas.state.v1.MirrorOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
-	61,  // 170: barnabas.state.v1.MirrorOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	122, // 171: barnabas.state.v1.SetMirrorCheckpoint.checkpoint:type_name -> barnabas.state.v1.MirrorCheckpoint
-	123, // 172: barnabas.state.v1.MirrorCheckpoint.topics:type_name -> barnabas.state.v1.CheckpointTopic
-	120, // 173: barnabas.state.v1.MirrorCheckpoint.groups:type_name -> barnabas.state.v1.MirrorOffsets
-	124, // 174: barnabas.state.v1.CheckpointTopic.partitions:type_name -> barnabas.state.v1.CheckpointPartition
-	128, // 175: barnabas.state.v1.SetBackupState.state:type_name -> barnabas.state.v1.BackupState
-	4,   // 176: barnabas.state.v1.BackupState.mode:type_name -> barnabas.state.v1.BackupMode
-	129, // 177: barnabas.state.v1.BackupState.lost_records:type_name -> barnabas.state.v1.LostRecords
-	130, // 178: barnabas.state.v1.BackupState.lost_tiers:type_name -> barnabas.state.v1.LostTiers
-	131, // 179: barnabas.state.v1.LostTiers.partitions:type_name -> barnabas.state.v1.LostTier
-	136, // 180: barnabas.state.v1.CommitTiers.partitions:type_name -> barnabas.state.v1.TierCommit
-	134, // 181: barnabas.state.v1.TierCommit.tier:type_name -> barnabas.state.v1.Tier
-	138, // 182: barnabas.state.v1.AdvanceTierStarts.partitions:type_name -> barnabas.state.v1.TierStart
-	140, // 183: barnabas.state.v1.RestoreBackup.topics:type_name -> barnabas.state.v1.RestoredTopic
-	128, // 184: barnabas.state.v1.RestoreBackup.backup:type_name -> barnabas.state.v1.BackupState
-	141, // 185: barnabas.state.v1.RestoredTopic.partitions:type_name -> barnabas.state.v1.RestoredPartition
-	134, // 186: barnabas.state.v1.RestoredPartition.tier:type_name -> barnabas.state.v1.Tier
-	69,  // 187: barnabas.state.v1.ReplicasRestored.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	188, // [188:188] is the sub-list for method output_type
-	188, // [188:188] is the sub-list for method input_type
-	188, // [188:188] is the sub-list for extension type_name
-	188, // [188:188] is the sub-list for extension extendee
-	0,   // [0:188] is the sub-list for field type_name
+	115, // 73: barnabas.state.v1.Command.set_retention_ratio:type_name -> barnabas.state.v1.SetRetentionRatio
+	128, // 74: barnabas.state.v1.Command.backup_barrier:type_name -> barnabas.state.v1.BackupBarrier
+	129, // 75: barnabas.state.v1.Command.set_backup_state:type_name -> barnabas.state.v1.SetBackupState
+	137, // 76: barnabas.state.v1.Command.commit_tiers:type_name -> barnabas.state.v1.CommitTiers
+	139, // 77: barnabas.state.v1.Command.advance_tier_starts:type_name -> barnabas.state.v1.AdvanceTierStarts
+	141, // 78: barnabas.state.v1.Command.restore_backup:type_name -> barnabas.state.v1.RestoreBackup
+	144, // 79: barnabas.state.v1.Command.replicas_restored:type_name -> barnabas.state.v1.ReplicasRestored
+	84,  // 80: barnabas.state.v1.Command.publish_views:type_name -> barnabas.state.v1.PublishViews
+	87,  // 81: barnabas.state.v1.Command.explain_shared_view:type_name -> barnabas.state.v1.ExplainSharedView
+	134, // 82: barnabas.state.v1.Command.allow_restore_gaps:type_name -> barnabas.state.v1.AllowRestoreGaps
+	135, // 83: barnabas.state.v1.Command.record_restore_gap:type_name -> barnabas.state.v1.RecordRestoreGap
+	86,  // 84: barnabas.state.v1.Command.purge_offsets:type_name -> barnabas.state.v1.PurgeOffsets
+	25,  // 85: barnabas.state.v1.Command.prepare_undelete:type_name -> barnabas.state.v1.UndeleteTopic
+	26,  // 86: barnabas.state.v1.Command.forget_deleted_topics:type_name -> barnabas.state.v1.ForgetDeletedTopics
+	88,  // 87: barnabas.state.v1.Command.report_rebalance:type_name -> barnabas.state.v1.ReportRebalance
+	0,   // 88: barnabas.state.v1.Result.code:type_name -> barnabas.state.v1.Code
+	9,   // 89: barnabas.state.v1.Result.stat:type_name -> barnabas.state.v1.Stat
+	8,   // 90: barnabas.state.v1.Result.parts:type_name -> barnabas.state.v1.Result
+	15,  // 91: barnabas.state.v1.RegisterBroker.endpoints:type_name -> barnabas.state.v1.Endpoint
+	15,  // 92: barnabas.state.v1.RegisterBroker.zookeeper:type_name -> barnabas.state.v1.Endpoint
+	15,  // 93: barnabas.state.v1.RegisterBroker.cluster:type_name -> barnabas.state.v1.Endpoint
+	15,  // 94: barnabas.state.v1.RegisterBroker.admin:type_name -> barnabas.state.v1.Endpoint
+	21,  // 95: barnabas.state.v1.CreateTopic.assignments:type_name -> barnabas.state.v1.Assignment
+	22,  // 96: barnabas.state.v1.CreateTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
+	21,  // 97: barnabas.state.v1.CreatePartitions.assignments:type_name -> barnabas.state.v1.Assignment
+	34,  // 98: barnabas.state.v1.ElectLeaders.elections:type_name -> barnabas.state.v1.Election
+	36,  // 99: barnabas.state.v1.ReassignPartitions.reassignments:type_name -> barnabas.state.v1.Reassignment
+	38,  // 100: barnabas.state.v1.CompleteReassignments.reassigned:type_name -> barnabas.state.v1.Reassigned
+	40,  // 101: barnabas.state.v1.AssignReplicasToDirs.dirs:type_name -> barnabas.state.v1.LogDir
+	41,  // 102: barnabas.state.v1.AssignReplicasToDirs.replicas:type_name -> barnabas.state.v1.ReplicasInDir
+	69,  // 103: barnabas.state.v1.ReplicasInDir.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	22,  // 104: barnabas.state.v1.SetConfig.entries:type_name -> barnabas.state.v1.ConfigEntry
+	61,  // 105: barnabas.state.v1.SetConfig.joined_offsets:type_name -> barnabas.state.v1.OffsetItem
+	46,  // 106: barnabas.state.v1.ExpireSessions.sessions:type_name -> barnabas.state.v1.CloseSession
+	50,  // 107: barnabas.state.v1.CreateZnode.acl:type_name -> barnabas.state.v1.Acl
+	50,  // 108: barnabas.state.v1.SetAcl.acl:type_name -> barnabas.state.v1.Acl
+	6,   // 109: barnabas.state.v1.Multi.parts:type_name -> barnabas.state.v1.Command
+	57,  // 110: barnabas.state.v1.Multi.pipeline:type_name -> barnabas.state.v1.PipelineStep
+	6,   // 111: barnabas.state.v1.PipelineStep.command:type_name -> barnabas.state.v1.Command
+	49,  // 112: barnabas.state.v1.PipelineStep.judged:type_name -> barnabas.state.v1.Judged
+	0,   // 113: barnabas.state.v1.PipelineStep.expected:type_name -> barnabas.state.v1.Code
+	50,  // 114: barnabas.state.v1.ClaimOwner.acl:type_name -> barnabas.state.v1.Acl
+	1,   // 115: barnabas.state.v1.CommitOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
+	61,  // 116: barnabas.state.v1.CommitOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	61,  // 117: barnabas.state.v1.DeleteOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	65,  // 118: barnabas.state.v1.ExpireOffsets.items:type_name -> barnabas.state.v1.ExpiredOffset
+	66,  // 119: barnabas.state.v1.GroupMember.protocols:type_name -> barnabas.state.v1.GroupProtocol
+	68,  // 120: barnabas.state.v1.GroupMember.consumer:type_name -> barnabas.state.v1.ConsumerMember
+	70,  // 121: barnabas.state.v1.GroupMember.streams:type_name -> barnabas.state.v1.StreamsMember
+	73,  // 122: barnabas.state.v1.GroupMember.share:type_name -> barnabas.state.v1.ShareMember
+	3,   // 123: barnabas.state.v1.ConsumerMember.state:type_name -> barnabas.state.v1.MemberState
+	69,  // 124: barnabas.state.v1.ConsumerMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
+	69,  // 125: barnabas.state.v1.ConsumerMember.revoking:type_name -> barnabas.state.v1.TopicPartitions
+	69,  // 126: barnabas.state.v1.ConsumerMember.target:type_name -> barnabas.state.v1.TopicPartitions
+	3,   // 127: barnabas.state.v1.StreamsMember.state:type_name -> barnabas.state.v1.MemberState
+	22,  // 128: barnabas.state.v1.StreamsMember.tags:type_name -> barnabas.state.v1.ConfigEntry
+	71,  // 129: barnabas.state.v1.StreamsMember.assigned:type_name -> barnabas.state.v1.StreamsTasks
+	71,  // 130: barnabas.state.v1.StreamsMember.revoking:type_name -> barnabas.state.v1.StreamsTasks
+	71,  // 131: barnabas.state.v1.StreamsMember.target:type_name -> barnabas.state.v1.StreamsTasks
+	72,  // 132: barnabas.state.v1.StreamsTasks.active:type_name -> barnabas.state.v1.StreamsTask
+	72,  // 133: barnabas.state.v1.StreamsTasks.standby:type_name -> barnabas.state.v1.StreamsTask
+	69,  // 134: barnabas.state.v1.ShareMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
+	75,  // 135: barnabas.state.v1.StreamsGroup.topology:type_name -> barnabas.state.v1.StreamsTopology
+	76,  // 136: barnabas.state.v1.StreamsTopology.subtopologies:type_name -> barnabas.state.v1.StreamsSubtopology
+	77,  // 137: barnabas.state.v1.StreamsSubtopology.repartitions:type_name -> barnabas.state.v1.StreamsTopic
+	77,  // 138: barnabas.state.v1.StreamsSubtopology.changelogs:type_name -> barnabas.state.v1.StreamsTopic
+	78,  // 139: barnabas.state.v1.StreamsSubtopology.copartitions:type_name -> barnabas.state.v1.StreamsCopartition
+	22,  // 140: barnabas.state.v1.StreamsTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
+	2,   // 141: barnabas.state.v1.PutGroup.state:type_name -> barnabas.state.v1.GroupState
+	67,  // 142: barnabas.state.v1.PutGroup.members:type_name -> barnabas.state.v1.GroupMember
+	79,  // 143: barnabas.state.v1.PutGroup.rebalance:type_name -> barnabas.state.v1.Rebalance
+	74,  // 144: barnabas.state.v1.PutGroup.streams:type_name -> barnabas.state.v1.StreamsGroup
+	82,  // 145: barnabas.state.v1.PublishGeneration.placeholders:type_name -> barnabas.state.v1.Placeholder
+	79,  // 146: barnabas.state.v1.PublishGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
+	85,  // 147: barnabas.state.v1.PublishViews.views:type_name -> barnabas.state.v1.MemberView
+	83,  // 148: barnabas.state.v1.PublishViews.next:type_name -> barnabas.state.v1.PublishGeneration
+	69,  // 149: barnabas.state.v1.MemberView.assigned:type_name -> barnabas.state.v1.TopicPartitions
+	69,  // 150: barnabas.state.v1.MemberView.revoking:type_name -> barnabas.state.v1.TopicPartitions
+	69,  // 151: barnabas.state.v1.MemberView.target:type_name -> barnabas.state.v1.TopicPartitions
+	79,  // 152: barnabas.state.v1.CompleteGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
+	90,  // 153: barnabas.state.v1.ReleaseOwners.owned:type_name -> barnabas.state.v1.OwnedPartition
+	90,  // 154: barnabas.state.v1.AwaitOffsets.partitions:type_name -> barnabas.state.v1.OwnedPartition
+	93,  // 155: barnabas.state.v1.FenceFetches.fetches:type_name -> barnabas.state.v1.FencedFetch
+	79,  // 156: barnabas.state.v1.ExplainRefusal.rebalance:type_name -> barnabas.state.v1.Rebalance
+	98,  // 157: barnabas.state.v1.SetShareOffsets.offsets:type_name -> barnabas.state.v1.ShareOffset
+	69,  // 158: barnabas.state.v1.AddToTransaction.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	62,  // 159: barnabas.state.v1.StageOffsets.offsets:type_name -> barnabas.state.v1.CommitOffsets
+	104, // 160: barnabas.state.v1.MarkersWritten.transactions:type_name -> barnabas.state.v1.WrittenMarkers
+	69,  // 161: barnabas.state.v1.WrittenMarkers.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	106, // 162: barnabas.state.v1.ForgetTransactionalIds.ids:type_name -> barnabas.state.v1.ForgottenId
+	23,  // 163: barnabas.state.v1.MirrorTopic.topic:type_name -> barnabas.state.v1.CreateTopic
+	111, // 164: barnabas.state.v1.PromoteTopics.topics:type_name -> barnabas.state.v1.PromotedTopic
+	22,  // 165: barnabas.state.v1.PromotedTopic.settings:type_name -> barnabas.state.v1.ConfigEntry
+	113, // 166: barnabas.state.v1.RaiseMirrorEpochs.partitions:type_name -> barnabas.state.v1.MirrorEpoch
+	119, // 167: barnabas.state.v1.RecordGrowth.partitions:type_name -> barnabas.state.v1.PartitionGrowth
+	117, // 168: barnabas.state.v1.RecordGrowth.known:type_name -> barnabas.state.v1.KnownGrowth
+	116, // 169: barnabas.state.v1.SetRetentionRatio.limit:type_name -> barnabas.state.v1.LimitChange
+	118, // 170: barnabas.state.v1.KnownGrowth.steps:type_name -> barnabas.state.v1.GrowthStep
+	69,  // 171: barnabas.state.v1.RequestRewind.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	1,   // 172: barnabas.state.v1.MirrorOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
+	61,  // 173: barnabas.state.v1.MirrorOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	124, // 174: barnabas.state.v1.SetMirrorCheckpoint.checkpoint:type_name -> barnabas.state.v1.MirrorCheckpoint
+	125, // 175: barnabas.state.v1.MirrorCheckpoint.topics:type_name -> barnabas.state.v1.CheckpointTopic
+	122, // 176: barnabas.state.v1.MirrorCheckpoint.groups:type_name -> barnabas.state.v1.MirrorOffsets
+	126, // 177: barnabas.state.v1.CheckpointTopic.partitions:type_name -> barnabas.state.v1.CheckpointPartition
+	130, // 178: barnabas.state.v1.SetBackupState.state:type_name -> barnabas.state.v1.BackupState
+	4,   // 179: barnabas.state.v1.BackupState.mode:type_name -> barnabas.state.v1.BackupMode
+	131, // 180: barnabas.state.v1.BackupState.lost_records:type_name -> barnabas.state.v1.LostRecords
+	132, // 181: barnabas.state.v1.BackupState.lost_tiers:type_name -> barnabas.state.v1.LostTiers
+	133, // 182: barnabas.state.v1.LostTiers.partitions:type_name -> barnabas.state.v1.LostTier
+	138, // 183: barnabas.state.v1.CommitTiers.partitions:type_name -> barnabas.state.v1.TierCommit
+	136, // 184: barnabas.state.v1.TierCommit.tier:type_name -> barnabas.state.v1.Tier
+	140, // 185: barnabas.state.v1.AdvanceTierStarts.partitions:type_name -> barnabas.state.v1.TierStart
+	142, // 186: barnabas.state.v1.RestoreBackup.topics:type_name -> barnabas.state.v1.RestoredTopic
+	130, // 187: barnabas.state.v1.RestoreBackup.backup:type_name -> barnabas.state.v1.BackupState
+	143, // 188: barnabas.state.v1.RestoredTopic.partitions:type_name -> barnabas.state.v1.RestoredPartition
+	136, // 189: barnabas.state.v1.RestoredPartition.tier:type_name -> barnabas.state.v1.Tier
+	69,  // 190: barnabas.state.v1.ReplicasRestored.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	191, // [191:191] is the sub-list for method output_type
+	191, // [191:191] is the sub-list for method input_type
+	191, // [191:191] is the sub-list for extension type_name
+	191, // [191:191] is the sub-list for extension extendee
+	0,   // [0:191] is the sub-list for field type_name
 }
 
 func init() { file_state_proto_init() }
@@ -13114,6 +13304,7 @@ func file_state_proto_init() {
 		(*Command_TrackMirrorAcls)(nil),
 		(*Command_SetMirrorCheckpoint)(nil),
 		(*Command_RecordGrowth)(nil),
+		(*Command_SetRetentionRatio)(nil),
 		(*Command_BackupBarrier)(nil),
 		(*Command_SetBackupState)(nil),
 		(*Command_CommitTiers)(nil),
@@ -13135,7 +13326,7 @@ func file_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_state_proto_rawDesc), len(file_state_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   139,
+			NumMessages:   141,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
