@@ -38,7 +38,9 @@ Level 10 enables stored facts about ZooKeeper-based groups: recreated topics, un
 Level 11 enables groups with separate sides (legacy.sides), ignores persistent registrations and owner znodes toward
   Kafka-protocol members, applies OffsetCommit v0 from clients outside a group, and records each partition's growth from
   a conversion, which retention allows for. In a migrated cluster, it keeps ZooKeeper sessions and each new znode's side of
-  the chroot for a rollback.`
+  the chroot for a rollback.
+Level 12 gives a migrated topic Kafka's retention.bytes back, and scales whichever limit is in force by the growth of its
+  records, also in mirrors and restored topics.`
 
 func (a *app) clusterLevel() *cobra.Command {
 	var admin connect.AdminPort

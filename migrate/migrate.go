@@ -25,6 +25,8 @@ type (
 	Site = adoption.Site
 	// Node completes the adoption when the broker first starts.
 	Node = adoption.Node
+	// Metadata is a running node's access to the cluster's metadata.
+	Metadata = adoption.Metadata
 	// Options are the operator's choices for all steps.
 	Options = adoption.Options
 	// Rehearsal configures Host.Rehearse.

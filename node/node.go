@@ -263,6 +263,7 @@ func (n *node) work(ctx context.Context, systemd *lifecycle.Systemd) error {
 	do("limits", n.pages.Limits.Run)
 	do("history", n.pages.RecordHistory)
 	do("migration", n.watchOldFiles)
+	do("size limits", n.replacePublishedLimits)
 	do("client history", n.pages.RecordClients)
 	do("export of offsets", func(ctx context.Context) error { n.export.Run(ctx, n.raft.View()); return nil })
 	select {

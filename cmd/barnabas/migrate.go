@@ -50,8 +50,8 @@ With --zookeeper-files, or if ZooKeeper is still running, the command works alon
 not migrated, and the command names the applications that this affects.`
 
 const finishHelp = `Delete Kafka's files on this host, after which no rollback is possible. The node can keep running, and starts with the same command.
-Files that were not migrated are kept and listed. It also lists the settings to tighten, each retention.bytes that the migration has
-raised, and the groups whose sides are still separate.
+Files that were not migrated are kept and listed. It also lists the settings to tighten, each retention.bytes that an earlier
+release has raised, and the groups whose sides are still separate.
 
 With a zoo.cfg it deletes ZooKeeper's snapshots and transaction logs. After a rollback it deletes barnabas's files instead.`
 

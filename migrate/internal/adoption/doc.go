@@ -35,8 +35,8 @@
 //   - Sides: a consumer group's ZooKeeper-based members and its Kafka-protocol members, each with their
 //     offsets. Kafka keeps them separate, and barnabas does so for some groups.
 //   - Linked segment: one of Kafka's segments that the import hard-links instead of converting it into a copy.
-//   - Scaled limit: a retention.bytes that the adoption has raised, because conversion enlarges small
-//     messages (size_limits.go).
+//   - Scaled limit: the size that a topic's ratio makes of its retention.bytes, because conversion enlarges
+//     small messages (size_limits.go). Versions up to 0.10.0 wrote it into the setting (published_limits.go).
 //   - Exchange: how brokers agree while Raft is not running. Each submits its state (an offer) over the
 //     cluster port, and the coordinator, which has the lowest broker ID, makes the decision (exchange.go).
 //   - Formed: the brokers have agreed on the first metadata, so barnabas may have accepted writes.

@@ -1,22 +1,19 @@
 package adoption
 
 import (
-	"bytes"
 	"fmt"
-	"strconv"
 
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/setting"
-	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
-	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // This file lists what the migration has set for topics and groups, and the operator must know after Finish. A
 // failure here is only a warning, because Finish is the way to free a full disk.
 
-// ScaledLimit is the retention.bytes of a topic whose limit the migration has raised.
+// ScaledLimit is the retention.bytes of a topic whose limit a migration up to version 0.10.0 has raised, and that
+// has no ratio yet.
 type ScaledLimit struct {
 	Topic  string `json:"topic"`
 	Kafka  int64  `json:"kafka,omitempty"` // 0 if it is unknown
@@ -25,42 +22,17 @@ type ScaledLimit struct {
 	Changed bool `json:"changed,omitempty"`
 }
 
-// rememberKafkaLimits sets record.KafkaLimits, unless an earlier Finish has.
+// rememberKafkaLimits sets record.KafkaLimits and OwnLimits, unless an earlier Finish has.
 func (f *finisher) rememberKafkaLimits(findings *Findings) {
 	if f.record.Phase == finished || f.ZooKeeperOnly {
 		return
 	}
-	limits, err := f.readKafkaLimits()
+	limits, own, err := f.readKafkaLimits(&f.record)
 	if err != nil {
 		findings.warn("", "cannot read Kafka's values of %s: %v", setting.RetentionBytes.Name, err)
 	}
 	f.record.KafkaLimits = limits
-}
-
-func (f *finisher) readKafkaLimits() (map[string]int64, error) {
-	offer, err := f.readOwnOffer()
-	if err != nil {
-		return nil, err
-	}
-	var first decision[struct{ Snapshot []byte }]
-	err = readPacked(f.file(adoptionFile), &first)
-	if err != nil {
-		return nil, err
-	}
-	adopted, err := state.Restore(bytes.NewReader(first.Value.Snapshot), false)
-	if err != nil {
-		return nil, err
-	}
-	var inFile kafkalog.Retention
-	inFile.Bytes, _ = strconv.ParseInt(offer.Properties[setting.RetentionBytes.Broker], 10, 64) // 0 if it is not set
-	limits := map[string]int64{}
-	for t := range adopted.View().Topics {
-		if t.ScaledLimit > 0 {
-			retention := offer.Cluster.Retention(t.Name, f.record.Node, f.record.Release, offer.Properties, inFile)
-			limits[t.Name] = max(retention.Bytes, 0)
-		}
-	}
-	return limits, nil
+	f.record.OwnLimits = own
 }
 
 func (f *finisher) listFollowUps(r *FinishReport) {
@@ -79,7 +51,7 @@ func (f *finisher) listFollowUps(r *FinishReport) {
 
 func listScaledLimits(view *state.View, kafka map[string]int64) (limits []ScaledLimit) {
 	for t := range view.Topics {
-		if t.ScaledLimit > 0 {
+		if lacksRatio(t) {
 			now := view.TopicSources(t.Name, id.NoBroker, nil).Int(setting.RetentionBytes)
 			limits = append(limits, ScaledLimit{
 				Topic:   t.Name,
@@ -108,7 +80,9 @@ func describeScaledLimits(limits []ScaledLimit) string {
 		}
 		text += "\n"
 	}
-	return text + "For each, " + kafkameta.ScaledLimitRemedy + ".\n"
+	return text + fmt.Sprintf("For each, the new value is the topic's own setting, and your configuration management must adopt it, "+
+		"because applying the old one again deletes records that Kafka would keep. "+
+		"Feature level %d (`barnabas cluster level`) ends that and restores the old value, if that is shown and has not been changed.\n", state.RatioLevel)
 }
 
 func describeSeparateGroups(groups []string) string {

@@ -245,7 +245,7 @@ func (n *Node) decide(_ context.Context, offerOf func(id.BrokerID) (*adoptionOff
 	}
 	a.Zxid = in.Cluster.Zxid
 	limits := outgrownLimits(disks)
-	in.ScaledLimits = scaledLimits(limits)
+	in.Ratios = ratios(limits)
 	// Each broker has selected its logs by its own copy, so all copies must agree on topics and leaders.
 	newest := in.Cluster.Fingerprint()
 	outdated := slices.DeleteFunc(brokers, func(b id.BrokerID) bool { return fingerprints[b] == newest })

@@ -66,6 +66,8 @@ type record struct {
 	Rollback *rollbackPort `json:"rollback,omitempty"`
 	// KafkaLimits has Kafka's retention.bytes of each topic with a scaled one. Finish deletes the files that show it.
 	KafkaLimits map[string]int64 `json:"kafkaLimits,omitempty"`
+	// OwnLimits says for each of KafkaLimits whether it was the topic's own setting. Releases up to 0.10.0 did not set it.
+	OwnLimits map[string]bool `json:"ownLimits,omitempty"`
 }
 
 // plan is what a host has learned about its cluster and derived from it.

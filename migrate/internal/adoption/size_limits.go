@@ -8,17 +8,15 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/conversion"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
-	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 )
 
 // Conversion enlarges small messages, so retention.bytes would keep fewer of them than Kafka does. The
-// migration allows for a topic's growth in exactly one of two ways:
-//   - It scales the limit by the growth's ratio. That also covers new records, which grow as much if
-//     they come one to a request, but it uses the space for good. The disks must therefore hold it.
-//   - Otherwise the metadata records each partition's growth, which retention leaves out until the old
-//     records are deleted.
+// metadata records each partition's growth, which retention leaves out until the old records are deleted.
+// New records grow as much if they come one to a request. A topic therefore also gets the ratio of its growth,
+// which scales whichever limit is in force. That uses the space for good, so the disks must hold it.
 
 // diskSize is what a broker reports about one disk for that choice.
 type diskSize struct {
@@ -109,7 +107,8 @@ func (r replicaSize) peak() float64 {
 type outgrownLimit struct {
 	topic        string
 	kafka        int64   // the highest among its brokers
-	scaled       int64   // holds the same records in format v2
+	converted    int64   // holds as many new records in format v2
+	scaled       int64   // also holds all migrated records, which may exceed the limit by a segment
 	fewerRecords float64 // the fraction that the unscaled limit loses
 	fits         bool    // the disks can hold the scaled limit
 }
@@ -152,7 +151,7 @@ func outgrownLimits(disks []diskSize) (limits []outgrownLimit) {
 // scaleLimit scales a topic's limit for the replica that grows most. A few records say little about
 // the topic, so a replica below the mean size counts as if it had that size.
 //
-// Invariant: the limit rises by at least the growth of each replica, so its migrated records fit.
+// Invariant: scaled exceeds the limit by at least the growth of each replica, and is at least converted.
 func scaleLimit(replicas []replicaSize) (l outgrownLimit, outgrown bool) {
 	l.topic = replicas[0].Topic
 	var totalBytes int64
@@ -164,7 +163,7 @@ func scaleLimit(replicas []replicaSize) (l outgrownLimit, outgrown bool) {
 		totalBytes += r.Bytes
 	}
 	meanBytes := totalBytes / int64(len(replicas))
-	var raise float64
+	var raise, raiseForNew float64
 	for _, r := range replicas {
 		if r.Growth <= 0 || r.Bytes <= 0 {
 			continue
@@ -173,6 +172,7 @@ func scaleLimit(replicas []replicaSize) (l outgrownLimit, outgrown bool) {
 		// A full partition exceeds its limit by up to a segment, and all of its growth must fit.
 		raise = max(raise, math.Ceil(float64(r.Growth)*float64(l.kafka)/float64(min(bytes, l.kafka))))
 		if !r.EndsInV2 {
+			raiseForNew = max(raiseForNew, math.Ceil(float64(r.Growth)*float64(l.kafka)/float64(bytes)))
 			l.fewerRecords = max(l.fewerRecords, float64(r.Growth)/float64(bytes+r.Growth))
 		}
 	}
@@ -181,18 +181,19 @@ func scaleLimit(replicas []replicaSize) (l outgrownLimit, outgrown bool) {
 		return l, false
 	}
 	l.scaled = l.kafka + int64(raise)
+	l.converted = l.kafka + int64(raiseForNew)
 	return l, l.fewerRecords > 0
 }
 
-// scaledLimits returns each new retention.bytes by topic.
-func scaledLimits(limits []outgrownLimit) map[string]int64 {
-	scaled := map[string]int64{}
+// ratios returns the ratio of each topic whose scaled limit fits.
+func ratios(limits []outgrownLimit) map[string]conversion.Ratio {
+	all := map[string]conversion.Ratio{}
 	for _, l := range limits {
 		if l.fits {
-			scaled[l.topic] = l.scaled
+			all[l.topic] = conversion.Ratio{Kafka: l.kafka, Converted: l.converted}
 		}
 	}
-	return scaled
+	return all
 }
 
 // importedDiskSizes describes the disks after a finished import.
@@ -236,13 +237,13 @@ func (f *Findings) warnOfScaledLimits(limits []outgrownLimit) {
 	var changes []string
 	for _, l := range limits {
 		if l.fits {
-			changes = append(changes, fmt.Sprintf("%s (from %d to about %d)", l.topic, l.kafka, l.scaled))
+			changes = append(changes, fmt.Sprintf("%s (about %d bytes instead of %d)", l.topic, l.converted, l.kafka))
 		}
 	}
 	if len(changes) > 0 {
-		f.warn(kafkameta.ScaledLimitRemedy+". `migrate finish` prints the exact values, and a rollback restores Kafka's",
+		f.warn("leave retention.bytes as it is: the same ratio applies to any value that you set or the topic inherits",
 			"message format 2 is larger, so unless another broker's check says otherwise, "+
-				"the migration raises retention.bytes of %s",
+				"retention.bytes lets each partition of these topics take more space for the same records: %s",
 			strings.Join(changes, ", "))
 	}
 }
@@ -252,13 +253,13 @@ func (f *Findings) warnOfKeptLimits(limits []outgrownLimit) {
 	for _, l := range limits {
 		if !l.fits {
 			losses = append(losses, fmt.Sprintf("%s (%.0f%% fewer; the same number needs %d)",
-				l.topic, math.Ceil(100*l.fewerRecords), l.scaled))
+				l.topic, math.Ceil(100*l.fewerRecords), l.converted))
 		}
 	}
 	if len(losses) > 0 {
 		f.warn("let the producers send batches, "+
 			"or raise retention.bytes once the disks have the space and the old records have expired",
-			"retention.bytes stays as it is, because old segments are linked or a higher limit could fill a disk. "+
+			"retention.bytes is not scaled for message format 2, because old segments are linked or a higher limit could fill a disk. "+
 				"No migrated record is deleted early, "+
 				"but if producers send one message per request, these topics hold fewer new records than in Kafka: %s",
 			strings.Join(losses, ", "))

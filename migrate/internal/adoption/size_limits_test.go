@@ -22,7 +22,7 @@ func TestSizeLimitIsScaledOnlyForCopiesThatTheDiskHolds(t *testing.T) {
 		capacity int64
 		want     string
 	}{
-		{false, needed, "raises retention.bytes of old (from 400 to about 540)"},
+		{false, needed, "more space for the same records: old (about 540 bytes instead of 400)"},
 		{false, needed - 1, kept},
 		{false, -1, kept},
 		{true, needed, kept},
@@ -38,7 +38,7 @@ func TestSizeLimitIsScaledOnlyForCopiesThatTheDiskHolds(t *testing.T) {
 		if len(findings) != 1 || !strings.HasSuffix(findings[0].Message, c.want) {
 			t.Errorf("%+v: %v", c, findings)
 		}
-		expectEqual(t, strings.Contains(findings.String(), "configuration management must adopt it"), c.want != kept)
+		expectEqual(t, strings.Contains(findings.String(), "leave retention.bytes as it is"), c.want != kept)
 	}
 }
 
@@ -54,13 +54,14 @@ func TestScaledLimits(t *testing.T) {
 	segmented := replicaSize{Topic: "a", Bytes: 200, Growth: 70, Limit: 400, SegmentBytes: 100}
 	for name, c := range map[string]struct {
 		disks []diskSize
-		want  int64 // the limit of topic a; 0 if it stays
+		want  int64 // the scaled limit of topic a; 0 if it stays
 	}{
 		"half full":                    {[]diskSize{disk(large, half)}, 540},
-		"a segment above the limit":    {[]diskSize{disk(large, replica("a", 500, 175, 400))}, 575},
+		"a segment above the limit":    {[]diskSize{disk(large, replica("a", 500, 175, 400))}, 540},
+		"its growth does not fit":      {[]diskSize{disk(674, replica("a", 500, 175, 400))}, 0},
 		"the highest ratio and limit":  {[]diskSize{disk(large, half), disk(large, replica("a", 200, 100, 300))}, 600},
 		"a tiny replica's ratio":       {[]diskSize{disk(large, replica("a", 399, 4, 400), replica("a", 1, 2, 400))}, 405},
-		"a small replica's growth":     {[]diskSize{disk(large, replica("a", 900, 9, 400), replica("a", 100, 80, 400))}, 480},
+		"a small replica's growth":     {[]diskSize{disk(large, replica("a", 900, 9, 400), replica("a", 100, 80, 400))}, 464},
 		"a segment fits":               {[]diskSize{disk(640, segmented)}, 540},
 		"a segment does not fit":       {[]diskSize{disk(639, segmented)}, 0},
 		"segments exceed the disk":     {[]diskSize{disk(440, segmented)}, 0},
@@ -75,7 +76,7 @@ func TestScaledLimits(t *testing.T) {
 		"beside a topic that is large": {[]diskSize{disk(4540+70, replica("A", 200, 70, 4000), half)}, 540},
 		"after a topic that is small":  {[]diskSize{disk(540+53, half, replica("b", 20, 7, 40))}, 0},
 	} {
-		if got := scaledLimits(outgrownLimits(c.disks))["a"]; got != c.want {
+		if got := ratios(outgrownLimits(c.disks))["a"].Converted; got != c.want {
 			t.Errorf("%s: got %d, want %d", name, got, c.want)
 		}
 	}

@@ -44,10 +44,12 @@ func (v *verification) compareTopicSettings(ctx context.Context) {
 			_, wanted := want[name]
 			return served.Inherited[name] && !wanted
 		})
+		served.Unscale()
 		size := setting.RetentionBytes.Name
 		limit := settingNumber(want[size])
 		raised := v.initialSetting("topics", topic, size)
-		if limit >= 0 && settingNumber(raised) > limit {
+		wasRaised := limit >= 0 && settingNumber(raised) > limit // by a version up to 0.10.0
+		if wasRaised && served.Values[size] == raised {
 			v.report.Note("the adoption raised %s of %s from %d to %s for the new message format",
 				size, topic, limit, raised)
 			want[size] = raised

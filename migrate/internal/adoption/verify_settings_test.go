@@ -25,6 +25,7 @@ func TestVerifyOfTopicSettings(t *testing.T) {
 		"new override": {served: "segment.ms=1", difference: "segment.ms: unset at the source"},
 
 		"raised limit":     {kafka: "retention.bytes=10", initial: "retention.bytes=20", served: "retention.bytes=20", note: "from 10 to 20"},
+		"restored limit":   {kafka: "retention.bytes=10", initial: "retention.bytes=20", served: "retention.bytes=10"},
 		"lowered limit":    {kafka: "retention.bytes=10", initial: "retention.bytes=5", served: "retention.bytes=5", difference: "10 at the source and 5"},
 		"introduced limit": {initial: "retention.bytes=5", served: "retention.bytes=5", difference: "-1 at the source and 5"},
 

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/conversion"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/zkpassword"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
@@ -23,9 +24,8 @@ type Input struct {
 	Logs       map[id.BrokerID][]kafkalog.Summary
 	Properties map[string]string // of one broker
 	Now        time.Time
-	// ScaledLimits has the topics that get another retention.bytes, and its value. That allows for
-	// their growth, so their partitions do not record it.
-	ScaledLimits map[string]int64
+	// Ratios has the topics whose retention.bytes is scaled for the growth of their records.
+	Ratios map[string]conversion.Ratio
 	// Rehearsal means that Logs and Shares are those of one running broker.
 	Rehearsal bool
 }

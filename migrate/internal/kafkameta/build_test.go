@@ -117,9 +117,6 @@ func TestRetentionIsNotShortened(t *testing.T) {
 	c, _ := s.View().Config("topics", "events")
 	equal(t, "settings, although conversion has grown the log", c.Entries, []state.KV{{Name: "retention.ms", Value: "-1"}})
 	equal(t, "offset retention", s.offset("live").RetentionMs, month)
-	in.ScaledLimits = map[string]int64{"events": 1100}
-	c, _ = adopt(t, in).View().Config("topics", "events")
-	equal(t, "settings", c.Entries, []state.KV{{Name: "retention.bytes", Value: "1100"}, {Name: "retention.ms", Value: "-1"}})
 }
 
 func TestClientsContinue(t *testing.T) {

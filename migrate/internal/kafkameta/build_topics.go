@@ -3,12 +3,10 @@ package kafkameta
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -47,11 +45,11 @@ func (b *builder) addTopics() error {
 		if err := b.importer.AddTopic(t.Name, t.ID, rows); err != nil {
 			return err
 		}
-		b.importer.SetScaledLimit(t.Name, b.ScaledLimits[t.Name])
+		b.importer.SetRatio(t.Name, b.Ratios[t.Name])
 		if stat, ok := b.Cluster.TopicStats[t.Name]; ok {
 			b.importer.SetTopicStat(t.Name, importedStat(stat))
 		}
-		if err := b.importer.AddConfig("topics", t.Name, b.topicConfig(t)); err != nil {
+		if err := b.importer.AddConfig("topics", t.Name, b.Cluster.Config("topics", t.Name)); err != nil {
 			return err
 		}
 	}
@@ -70,9 +68,7 @@ func (b *builder) partition(tp id.TopicPartition, p Partition) state.Partition {
 	}
 	leader := b.authoritative(tp, p)
 	b.leaders[tp] = logs[leader]
-	if _, scaled := b.ScaledLimits[tp.Topic]; !scaled {
-		row.Growth = logs[leader].Growth
-	}
+	row.Growth = logs[leader].Growth
 	row.ISR = []id.BrokerID{leader}
 	for _, replica := range p.Replicas {
 		l, ok := logs[replica]
@@ -151,19 +147,4 @@ func (b *builder) missing(broker id.BrokerID, partition string) {
 	}
 	b.block(fmt.Sprintf("broker %d was the last leader of partitions whose logs are missing", broker),
 		"adopt that broker with all its log.dirs and check that this is the right ensemble; if the broker is lost, start Kafka and let it elect other leaders", partition)
-}
-
-// ScaledLimitRemedy goes with every list of the topics in Input.ScaledLimits.
-const ScaledLimitRemedy = "the new value is the topic's own setting, and your configuration management must adopt it, " +
-	"because applying the old one again deletes records that Kafka would keep"
-
-func (b *builder) topicConfig(t Topic) map[string]string {
-	values := map[string]string{}
-	maps.Copy(values, b.Cluster.Config("topics", t.Name))
-	if limit, raised := b.ScaledLimits[t.Name]; raised {
-		values[setting.RetentionBytes.Name] = strconv.FormatInt(limit, 10)
-		b.warn("retention.bytes is raised, because the same records take more space in message format 2", ScaledLimitRemedy,
-			fmt.Sprintf("%s (to %d)", t.Name, limit))
-	}
-	return values
 }

@@ -129,8 +129,9 @@ func (p *planner) replaceNegativeLimits(values map[string]string) {
 	}
 }
 
-// planSizeLimit gives Kafka its own retention.bytes back, unless the records stay in format v2 and so
-// keep their growth. values are the settings of the topic in Kafka.
+// planSizeLimit gives Kafka a retention.bytes that holds the same records. In an old format that is the
+// unscaled limit, and in format v2, where they keep their growth, the scaled one. values are the settings of
+// the topic in Kafka.
 func (p *planner) planSizeLimit(topic string, f kafkalog.Format, values map[string]string) {
 	t, exists := p.view.Topic(topic)
 	if !exists {
@@ -140,7 +141,7 @@ func (p *planner) planSizeLimit(topic string, f kafkalog.Format, values map[stri
 	stillScaled := t.ScaledLimit > 0 && number(values, key, -1) == t.ScaledLimit
 	switch {
 	case f.Magic >= 2:
-		p.warnOfGrowth(topic, values)
+		p.allowForGrowth(t, values)
 	case stillScaled:
 		delete(values, key)
 		if own, had := p.Source.Config("topics", topic)[key]; had {
@@ -153,19 +154,27 @@ func (p *planner) planSizeLimit(topic string, f kafkalog.Format, values map[stri
 	}
 }
 
-// warnOfGrowth reports a topic whose converted records Kafka may delete early, because it counts all their bytes.
-func (p *planner) warnOfGrowth(topic string, values map[string]string) {
+// allowForGrowth writes a topic's ratio into its limit, because Kafka counts all bytes of converted records.
+// It reports the growth that the ratio does not cover.
+func (p *planner) allowForGrowth(t *state.Topic, values map[string]string) {
+	key := setting.RetentionBytes
+	own, hasOwn := values[key.Name]
+	dynamic, _ := p.view.BrokerSettings(id.NoBroker).Get(key.Broker)
+	limit := number(map[string]string{key.Name: cmp.Or(own, dynamic, p.Properties[key.Broker])}, key.Name, -1)
+	scaled := t.Ratio.Scale(limit, hasOwn)
+	if scaled > limit {
+		values[key.Name] = strconv.FormatInt(scaled, 10)
+		p.warn("retention.bytes is raised, because the records stay in message format 2, where they take more space",
+			"the new value is the topic's own setting: adopt it in your configuration management", fmt.Sprintf("%s (to %d)", t.Name, scaled))
+	}
 	var growth int64
-	p.view.Partitions(topic, func(n int32, row *state.Partition) bool {
-		growth = max(growth, row.Growth.From(p.Leaders[partitionName(topic, n)].Start))
+	p.view.Partitions(t.Name, func(n int32, row *state.Partition) bool {
+		growth = max(growth, row.Growth.From(p.Leaders[partitionName(t.Name, n)].Start))
 		return true
 	})
-	key := setting.RetentionBytes
-	dynamic, _ := p.view.BrokerSettings(id.NoBroker).Get(key.Broker)
-	limit := map[string]string{key.Name: cmp.Or(values[key.Name], dynamic, p.Properties[key.Broker])}
-	if growth > 0 && number(limit, key.Name, -1) > 0 {
+	if uncovered := growth - (scaled - limit); uncovered > 0 && limit > 0 {
 		p.warn("Kafka counts converted records at their size in message format 2, so it may delete them early",
-			"raise retention.bytes by that much before you start Kafka", fmt.Sprintf("%s (by %d bytes)", topic, growth))
+			"raise retention.bytes by that much before you start Kafka", fmt.Sprintf("%s (by %d bytes)", t.Name, uncovered))
 	}
 }
 
