@@ -165,6 +165,9 @@ func (p *Partition) SetSourceEnd(end int64) {
 	}
 }
 
+// Expiry says which limits would delete records of a mirrored partition if it were promoted now.
+type Expiry struct{ ByTime, BySize bool }
+
 // SetAside describes the records at offsets [From, To) that a failover, failback or resync moved to a file.
 type SetAside struct {
 	Topic     string    `json:"topic"`

@@ -84,8 +84,9 @@ func (s *Service) failover(ctx context.Context, m *state.Mirror, req api.Request
 	if err != nil {
 		return nil, err
 	}
-	resp.Warnings = f.warnings.lines()
-	return resp, s.makeWritable(ctx, m, req, topics, remote, 0)
+	lifted := s.limitsToLift(ctx, m, topics, func(t *state.Topic) bool { return hadLimitsCopied(f.mirror, t) })
+	resp.Warnings = append(f.warnings.lines(), lifted.warnings()...)
+	return resp, s.makeWritable(ctx, m, req, topics, remote, 0, lifted)
 }
 
 // probe reads the source a last time if it responds, as in a drill. It does not use the worker's

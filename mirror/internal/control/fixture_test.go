@@ -44,6 +44,8 @@ type fixture struct {
 	metadata *state.Rehearsal
 	network  memoryNetwork
 	progress api.Partition // what the local leader reports
+	expiry   *api.Expiry   // and its preview of a promotion; nil if it does not respond
+	warnings []string      // of the last request
 
 	// The source's log end, and its response about group g.
 	sourceEnd, groupOffset, groupError atomic.Int64
@@ -62,6 +64,13 @@ func withMirror(t *testing.T, name string, test func(*fixture)) {
 				Propose:  func(_ context.Context, c *pb.Command) (*pb.Result, error) { return f.metadata.Do(0, c), nil },
 				Progress: func(context.Context, string) []api.Partition { return []api.Partition{f.progress} },
 			}
+			f.expiry = &api.Expiry{}
+			f.PreviewPromotion = func(context.Context, string) map[id.TopicPartition]api.Expiry {
+				if f.expiry == nil {
+					return nil
+				}
+				return map[id.TopicPartition]api.Expiry{{Topic: "t"}: *f.expiry}
+			}
 			m := state.Mirror{Name: "m", MirrorSettings: state.MirrorSettings{Servers: []string{"127.0.0.1:9092"}, Topics: ".*", Groups: ".*"}}
 			f.do(m.Put())
 			topic := &pb.CreateTopic{Name: "t", TopicId: copyID[:], Assignments: []*pb.Assignment{{Replicas: []int32{1}}}}
@@ -71,8 +80,8 @@ func withMirror(t *testing.T, name string, test func(*fixture)) {
 	})
 }
 
-func (f *fixture) startSource() *kfake.Cluster {
-	c, err := kfake.NewCluster(kfake.Ports(9092), kfake.ListenFn(f.network.pipes.Listen), kfake.SeedTopics(1, "t"))
+func (f *fixture) startSource(options ...kfake.Opt) *kfake.Cluster {
+	c, err := kfake.NewCluster(append(options, kfake.Ports(9092), kfake.ListenFn(f.network.pipes.Listen), kfake.SeedTopics(1, "t"))...)
 	if err != nil {
 		f.t.Fatal(err)
 	}
@@ -141,6 +150,7 @@ func (f *fixture) request(action api.Action, req api.Request, refusal string) {
 		got = err.Error()
 	} else {
 		got = strings.Join(resp.Waiting, "; ")
+		f.warnings = resp.Warnings
 	}
 	if !strings.Contains(got, refusal) || refusal == "" && got != "" {
 		f.t.Errorf("%s: got the refusal %q, want %q", action, got, refusal)

@@ -78,3 +78,13 @@ func raisedLimits(partitions []api.Partition, warnings findings) (commands []*st
 	}
 	return commands
 }
+
+// ratioChange returns the command, if any, that gives a copy the ratio of its source. It follows the command
+// with which the mirror creates or takes over the copy.
+func (r *round) ratioChange(p topicPlan, local state.Topic) []*statepb.Command {
+	if p.settings == nil || p.ratio == local.Ratio {
+		return nil
+	}
+	local.Mirror = r.mirror.Name
+	return []*statepb.Command{state.RatioCommand(&local, p.ratio, nil)}
+}

@@ -139,8 +139,9 @@ func (s *Service) promoteOver(ctx context.Context, l *link, m *state.Mirror, req
 	if err != nil {
 		return nil, err
 	}
-	resp.Warnings = now.notes.lines()
-	if err := s.makeWritable(ctx, m, req, now.selected, now.remote, producerID); err != nil || req.DryRun {
+	lifted := s.limitsToLift(ctx, m, now.selected, now.copiesLimits)
+	resp.Warnings = append(now.notes.lines(), lifted.warnings()...)
+	if err := s.makeWritable(ctx, m, req, now.selected, now.remote, producerID, lifted); err != nil || req.DryRun {
 		return resp, err
 	}
 	// Nothing fences the source's producers, so one may have written since the last observation.
@@ -180,7 +181,9 @@ func obstacle(p api.Partition, before, after map[id.TopicPartition]int64) string
 // makeWritable raises producer ids and leader epochs and ends the mirroring of the topics, in one command.
 // producerID is the source's next producer ID, or 0 if it is unknown. Promoting without a selection of topics
 // also finishes the mirror.
-func (s *Service) makeWritable(ctx context.Context, m *state.Mirror, req api.Request, topics []*state.Topic, remote *source.Cluster, producerID int64) error {
+func (s *Service) makeWritable(
+	ctx context.Context, m *state.Mirror, req api.Request, topics []*state.Topic, remote *source.Cluster, producerID int64, lifted liftedLimits,
+) error {
 	if req.DryRun {
 		return nil
 	}
@@ -196,7 +199,8 @@ func (s *Service) makeWritable(ctx context.Context, m *state.Mirror, req api.Req
 		}
 		cmd.Topics = append(cmd.Topics, item)
 	}
-	if err := s.commit(ctx, &statepb.Command{Body: &statepb.Command_PromoteTopics{PromoteTopics: cmd}}); err != nil {
+	err := s.commitPromotion(ctx, cmd, topics, lifted)
+	if err != nil {
 		return fmt.Errorf("%w: run the command again", err)
 	}
 	s.Log.Info("mirrored topics are now writable", "mirror", m.Name, "topics", abbreviate(topicNames(topics), 20))

@@ -36,13 +36,16 @@ type round struct {
 	only           *regexp.Regexp // optional further filter on topics
 	dryRun         bool
 
+	describesDefaults bool            // the source reports the settings that its topics inherit
+	unreadSettings    map[string]bool // the topics whose settings the source has not reported
+
 	problems findings // prevent a promotion
 	notes    findings
 }
 
 // begin starts a round with a new snapshot of the source's brokers and topics. It dials if necessary.
 func (l *link) begin(ctx context.Context, cfg *Config, m *state.Mirror) (r *round, err error) {
-	r = &round{Config: cfg, mirror: m, problems: findings{}, notes: findings{}}
+	r = &round{Config: cfg, mirror: m, unreadSettings: map[string]bool{}, problems: findings{}, notes: findings{}}
 	if r.topics, err = newFilter(m.Topics, m.ExcludeTopics); err != nil {
 		return nil, err
 	}
@@ -58,9 +61,11 @@ func (l *link) begin(ctx context.Context, cfg *Config, m *state.Mirror) (r *roun
 		l.close() // the source may return with other protocol versions
 		return nil, explain(err)
 	}
-	if l.client.MaxVersion(kmsg.DescribeConfigs) < 0 {
+	r.describesDefaults = l.client.MaxVersion(kmsg.DescribeConfigs) >= 0
+	if !r.describesDefaults {
 		r.notes.add("retention",
-			"Kafka before 0.11 does not expose its broker defaults; after a promotion this cluster's log.retention and log.cleanup.policy apply")
+			"Kafka before 0.11 does not expose its broker defaults; after a promotion this cluster's log.retention and log.cleanup.policy apply, "+
+				"except for a limit that would delete records at once")
 		if m.ZooKeeper == "" {
 			r.notes.add("ZooKeeper", "topic settings and the offsets of ZooKeeper-based consumers are not copied without --from-zookeeper")
 		}

@@ -132,7 +132,7 @@ func (r *round) checkpointOf(s *sample, topics []*state.Topic, zxid id.ZXID) *st
 			continue
 		}
 		delete(others, t.Name)
-		entry := &statepb.CheckpointTopic{Name: t.Name, TopicId: t.ID[:]}
+		entry := &statepb.CheckpointTopic{Name: t.Name, TopicId: t.ID[:], LimitsCopied: r.copiesLimits(t)}
 		for n := range original.Leaders {
 			tp := id.TopicPartition{Topic: t.Name, Partition: int32(n)}
 			entry.Partitions = append(entry.Partitions, &statepb.CheckpointPartition{Start: s.starts[tp], Stable: s.stable[tp], End: s.ends[tp]})

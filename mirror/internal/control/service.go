@@ -34,6 +34,7 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/feature"
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 	"github.com/barnabas-mq/barnabas/mirror/internal/keyring"
@@ -58,14 +59,17 @@ type Config struct {
 	// Propose commits a command in the current Raft term.
 	Propose func(context.Context, *statepb.Command) (*statepb.Result, error)
 	// Progress returns what the partition leaders report about a mirror.
-	Progress      func(ctx context.Context, mirror string) []api.Partition
-	Local         Local
-	Authorizer    bool // whether ACLs are enforced here
-	Keys          *keyring.Ring
-	Credentials   source.Opener
-	Network       machine.Network // default machine.TCP
-	MaxPartitions int32
-	Log           *slog.Logger
+	Progress func(ctx context.Context, mirror string) []api.Partition
+	// PreviewPromotion asks the partition leaders of a mirror what retention would delete. Partitions whose
+	// leader does not respond are missing.
+	PreviewPromotion func(ctx context.Context, mirror string) map[id.TopicPartition]api.Expiry
+	Local            Local
+	Authorizer       bool // whether ACLs are enforced here
+	Keys             *keyring.Ring
+	Credentials      source.Opener
+	Network          machine.Network // default machine.TCP
+	MaxPartitions    int32
+	Log              *slog.Logger
 }
 
 // Service runs all mirrors during one Raft term.

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/barnabas-mq/barnabas/internal/conversion"
 	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/mirror/source"
@@ -27,6 +28,7 @@ type topicPlan struct {
 	remote   *source.Topic
 	local    *state.Topic     // nil: to be created
 	settings *source.Settings // nil: not read
+	ratio    conversion.Ratio // that applies to the retention.bytes in settings
 }
 
 // takeOver reports whether the local topic is writable, so that copying it would be a takeover.
@@ -49,10 +51,15 @@ func (r *round) planTopics(ctx context.Context, full bool) []topicPlan {
 		}
 	}
 	settings := r.remote.TopicSettings(ctx, describe, func(topic string, err error) {
+		r.unreadSettings[topic] = true
 		r.problems.add(topic, fmt.Sprintf("cannot read the topic's settings (%v); the mirror needs the DescribeConfigs permission", err))
 	})
 	for i := range plans {
-		plans[i].settings = settings[plans[i].name]
+		p := &plans[i]
+		p.settings = settings[p.name]
+		if p.settings != nil && v.Level() >= state.RatioLevel { // otherwise the copy gets the scaled limit
+			p.ratio = p.settings.Unscale()
+		}
 	}
 	return slices.DeleteFunc(plans, func(p topicPlan) bool {
 		if p.takeOver() && p.settings != nil && p.settings.Mirrored {
@@ -160,7 +167,8 @@ func (r *round) topicCommands(p topicPlan, deleted func() map[id.TopicID]bool) (
 	settings := r.settingChanges(p)
 	if p.local == nil {
 		topicID := localID(p.remote.ID, deleted())
-		return attach(&statepb.CreateTopic{Name: p.name, TopicId: topicID[:], Assignments: added, Configs: settings, Most: r.MaxPartitions}), nil
+		commands = attach(&statepb.CreateTopic{Name: p.name, TopicId: topicID[:], Assignments: added, Configs: settings, Most: r.MaxPartitions})
+		return append(commands, r.ratioChange(p, state.Topic{ID: topicID})...), nil
 	}
 	if p.takeOver() {
 		commands = attach(&statepb.CreateTopic{Name: p.name, TopicId: p.local.ID[:]})
@@ -169,8 +177,12 @@ func (r *round) topicCommands(p topicPlan, deleted func() map[id.TopicID]bool) (
 		grow := &statepb.CreatePartitions{Name: p.name, From: p.local.Partitions, Assignments: added, Most: r.MaxPartitions, Mirror: r.mirror.Name}
 		commands = append(commands, &statepb.Command{Body: &statepb.Command_CreatePartitions{CreatePartitions: grow}})
 	}
-	// A failover may have happened while the source was being read.
-	if now, ok := r.View().Topic(p.name); ok && now.Mirror == p.local.Mirror && len(settings) > 0 {
+	now, exists := r.View().Topic(p.name)
+	if !exists || now.Mirror != p.local.Mirror { // a failover may have happened while the source was being read
+		return commands, nil
+	}
+	commands = append(commands, r.ratioChange(p, *now)...)
+	if len(settings) > 0 {
 		set := &statepb.SetConfig{Type: "topics", Name: p.name, Entries: settings, ZnodeVersion: -1}
 		commands = append(commands, &statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: set}})
 	}

@@ -9,6 +9,7 @@ package mirroring
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -40,8 +41,12 @@ import (
 const (
 	methodMirror         = "mirror.action"   // a mirrorCall to the Raft leader; returns a mirrorReply
 	methodMirrorProgress = "mirror.progress" // a mirror's name; returns the []api.Partition that the callee leads
-	mirrorElectionWait   = 10 * time.Second
-	retryPause           = 50 * time.Millisecond
+	// methodPreviewPromotion takes an 8-byte Raft index, which the callee awaits, and a mirror's name. It returns
+	// the []partition.PromotionPreview that the callee leads.
+	methodPreviewPromotion = "mirror.preview"
+	previewTimeout         = 10 * time.Second
+	mirrorElectionWait     = 10 * time.Second
+	retryPause             = 50 * time.Millisecond
 )
 
 // Deps holds the dependencies of Router.
@@ -69,6 +74,7 @@ func New(d Deps) *Router {
 	mr := &Router{Deps: d}
 	mr.Cluster.Handle(methodMirror, mr.handleMirror)
 	mr.Cluster.Handle(methodMirrorProgress, mr.handleMirrorProgress)
+	mr.Cluster.Handle(methodPreviewPromotion, mr.handlePreviewPromotion)
 	return mr
 }
 
@@ -94,7 +100,7 @@ func (mr *Router) Run(ctx context.Context, term id.Term) {
 	s := mirror.Start(ctx, mirror.Config{
 		View: mr.Raft.View, Progress: mr.mirrorProgress, Local: mr.Ports.Kafka(), Authorizer: mr.Authorizer != nil,
 		MaxPartitions: mr.Config.Topics.MaxPartitions, Log: mr.Log.With("component", "mirror"),
-		Keys: mr.Keys.ring, Credentials: mr.Keys.OpenCredentials, Network: mr.Network,
+		Keys: mr.Keys.ring, Credentials: mr.Keys.OpenCredentials, Network: mr.Network, PreviewPromotion: mr.previewPromotion,
 		Propose: func(ctx context.Context, cmd *statepb.Command) (*statepb.Result, error) {
 			res, err := mr.Raft.ProposeInTerm(ctx, term, cmd)
 			if err == nil && cmd.GetPromoteTopics() != nil { // a broker that lags would reject producers permanently
@@ -190,6 +196,45 @@ func (mr *Router) mirrorProgress(ctx context.Context, name string) []api.Partiti
 
 func (mr *Router) handleMirrorProgress(_ context.Context, _ cluster.Peer, name []byte) ([]byte, error) {
 	return json.Marshal(mr.ledMirrors()[string(name)])
+}
+
+// previewPromotion collects the previews of the current partition leaders.
+func (mr *Router) previewPromotion(ctx context.Context, name string) map[id.TopicPartition]api.Expiry {
+	ctx, cancel := context.WithTimeout(ctx, previewTimeout)
+	defer cancel()
+	v := mr.Raft.View()
+	payload := append(binary.BigEndian.AppendUint64(nil, uint64(v.Index())), name...)
+	all := map[id.TopicPartition]api.Expiry{}
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for _, b := range state.WithBrokerRole(v.LiveBrokers()) {
+		wg.Go(func() {
+			var led []partition.PromotionPreview
+			reply, err := mr.Cluster.CallBulk(ctx, cluster.ToBroker(b.ID), methodPreviewPromotion, payload)
+			if err != nil || json.Unmarshal(reply, &led) != nil {
+				return
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			for _, p := range led {
+				all[id.TopicPartition{Topic: p.Topic, Partition: p.Partition}] = api.Expiry{ByTime: p.ByTime, BySize: p.BySize}
+			}
+		})
+	}
+	wg.Wait()
+	return all
+}
+
+func (mr *Router) handlePreviewPromotion(ctx context.Context, from cluster.Peer, payload []byte) ([]byte, error) {
+	const indexBytes = 8
+	if len(payload) < indexBytes {
+		return nil, errors.New("malformed request for a preview")
+	}
+	_, err := mr.Proposer.HandleApplied(ctx, from, payload[:indexBytes])
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(mr.Parts.PreviewPromotion(ctx, string(payload[indexBytes:])))
 }
 
 // ledMirrors returns the mirrored partitions that this node leads, by mirror.
