@@ -32,12 +32,13 @@ between ZooKeeper-based and new consumers. Do not join them if they belong to di
 
 The command shows both offsets of each partition, and stores the lower one, or that of the side named by --offsets. If retention
 has deleted that record, it stores the log start. If one side's offsets are only left over, name the other side.
-A high-level consumer that commits only to Kafka needs --offsets kafka, because its znodes are out of date.
+For a high-level consumer that commits only to Kafka, that is --offsets kafka, because its znodes are out of date.
 
 Members of one side may keep running, but the join does not move them. Their next commit replaces the stored offset, and if they
 rebalance before that, they continue at the stored offset. Without --offsets, the command therefore refuses if the side with
 running members is ahead in a partition. Name that side to keep its offsets, which skips what the other side has not read.
-To continue at the lower offsets instead, stop the members first.`
+To continue at the lower offsets instead, stop the members first. If the Kafka side has never had members of its own, running
+ZooKeeper-based members count on both sides, because they may commit to either.`
 
 const (
 	lowerOffsets     = "lower"
@@ -104,9 +105,14 @@ func joinSides(cmd *cobra.Command, out *output.Printer, cl *kgo.Client, g groupV
 	if err := checkJoin(cmd, g, report); err != nil {
 		return report, err
 	}
-	if side, ahead := runningSideAhead(g, report.Partitions); ahead > 0 {
-		fmt.Fprintf(out.Stderr, "warning: the running members of the %s side are past the joined offset in %s: "+
-			"they will either overwrite it or repeat records\n", sideTitles[side], display.Count(ahead, "partition"))
+	ahead := runningSidesAhead(g, report.Partitions)
+	for _, side := range slices.Sorted(maps.Keys(ahead)) {
+		members := "the running members of the " + sideTitles[side] + " side"
+		if side == kafkaSide && len(g.Members) == 0 {
+			members = "running members that have offsets.storage=kafka"
+		}
+		fmt.Fprintf(out.Stderr, "warning: %s are past the joined offset in %s: they will either overwrite it or repeat records\n",
+			members, display.Count(ahead[side], "partition"))
 	}
 	if err := prompt.Confirm(cmd, "join the sides of group "+g.Name); err != nil {
 		return nil, err
@@ -166,37 +172,50 @@ func checkJoin(cmd *cobra.Command, g groupView, plan *joinReport) error {
 	if len(g.Members) > 0 && len(g.ZooKeeperSide.Members) > 0 {
 		return fmt.Errorf("join sides: group %s has both ZooKeeper-based and Kafka-protocol members: stop those of one side first", g.Name)
 	}
-	side, ahead := runningSideAhead(g, plan.Partitions)
-	if ahead == 0 || cmd.Flags().Changed("offsets") {
+	ahead := runningSidesAhead(g, plan.Partitions)
+	if len(ahead) == 0 || cmd.Flags().Changed("offsets") {
 		return nil
+	}
+	if len(g.Members) == 0 && ahead[kafkaSide] > 0 {
+		return fmt.Errorf("join sides: the Kafka side of group %s is ahead in %s and has never had members of its own, "+
+			"so its offsets may be those of the running ZooKeeper-based consumers, which would repeat records: "+
+			"add --offsets kafka if they have offsets.storage=kafka, and otherwise --offsets zookeeper, "+
+			"or stop them first to continue at the lower offsets",
+			g.Name, display.Count(ahead[kafkaSide], "partition"))
+	}
+	side := zooKeeperSide
+	if len(g.Members) > 0 {
+		side = kafkaSide
 	}
 	return fmt.Errorf("join sides: the %s side of group %s has running members and is ahead in %s, "+
 		"so they would either overwrite the lower offsets or repeat records: "+
 		"add %s to keep their offsets and skip what the other side has not read, or stop them first to continue at the lower offsets",
-		sideTitles[side], g.Name, display.Count(ahead, "partition"), shell.Option("--offsets", side))
+		sideTitles[side], g.Name, display.Count(ahead[side], "partition"), shell.Option("--offsets", side))
 }
 
-// runningSideAhead returns the side that has members, and the number of partitions in which its offset is past the joined
-// one. At most one side of g may have members.
-func runningSideAhead(g groupView, partitions []joinPartition) (side string, ahead int) {
-	if !g.hasMembers() {
-		return "", 0
-	}
-	side = zooKeeperSide
-	if len(g.Members) > 0 {
-		side = kafkaSide
-	}
+// runningSidesAhead returns the sides to which running members may commit and whose offsets are past the joined ones,
+// with the number of such partitions.
+//
+// A registration does not show where a ZooKeeper-based consumer commits. If the Kafka side has never had members of
+// its own, its offsets probably come from such a consumer, which therefore counts on both sides.
+func runningSidesAhead(g groupView, partitions []joinPartition) map[string]int {
+	runsOnZooKeeper := len(g.ZooKeeperSide.Members) > 0
+	mayCommitToKafka := runsOnZooKeeper && !g.hadMembers
+	runsOnKafka := len(g.Members) > 0 || mayCommitToKafka
+	ahead := map[string]int{}
 	for _, p := range partitions {
-		own := p.ZooKeeper
-		if side == kafkaSide {
-			own = p.Kafka
+		if runsOnZooKeeper && p.isBehind(p.ZooKeeper) {
+			ahead[zooKeeperSide]++
 		}
-		if own != nil && *own > p.Offset {
-			ahead++
+		if runsOnKafka && p.isBehind(p.Kafka) {
+			ahead[kafkaSide]++
 		}
 	}
-	return side, ahead
+	return ahead
 }
+
+// isBehind reports whether the joined offset is lower than that of a side, which may have none.
+func (p joinPartition) isBehind(side *int64) bool { return side != nil && p.Offset < *side }
 
 // pairOffsets returns the partitions in which either side has an offset, by topic and partition.
 func pairOffsets(g groupView) []joinPartition {

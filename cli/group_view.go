@@ -31,6 +31,8 @@ type groupView struct {
 	// ZooKeeperSide is set if the group has legacy.sides=separate: its ZooKeeper-based consumers then
 	// have other members and offsets than its Kafka-protocol ones, which the other fields describe.
 	ZooKeeperSide *groupView `json:"zookeeperSide,omitempty"`
+
+	hadMembers bool // false if the group has only ever had offsets
 }
 
 type memberView struct {
@@ -54,7 +56,7 @@ type offsetView struct {
 // groupViewOf converts a group description. kip848Kinds maps member IDs to kinds for a KIP-848
 // group, and is nil for other groups.
 func groupViewOf(g kadm.DescribedGroupLag, kip848Kinds map[string]string) groupView {
-	v := groupView{Name: g.Group, State: g.State, Strategy: g.Protocol, Members: []memberView{}}
+	v := groupView{Name: g.Group, State: g.State, Strategy: g.Protocol, Members: []memberView{}, hadMembers: g.ProtocolType != ""}
 	owners := map[string]string{} // "topic-partition" to the ID of its owner
 	var kinds []string
 	for _, m := range g.Members {

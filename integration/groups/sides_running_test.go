@@ -104,6 +104,22 @@ func TestJoinNeedsOffsetsIfTheRunningSideIsAhead(t *testing.T) {
 	})
 }
 
+// A high-level consumer with offsets.storage=kafka registers in ZooKeeper, where only its old offsets remain.
+func TestJoinDoesNotRewindAZooKeeperBasedMemberThatCommitsToKafka(t *testing.T) {
+	harness.Run(t, func(t *testing.T) {
+		c := startSidesCluster(t)
+		c.separateAt("10", 90)
+		c.register("static", "t")
+		for _, command := range []string{"join-sides g --yes", "move g --to new --join-sides --wait 1s"} {
+			c.run(false, "group "+command, "Kafka side of group g is ahead in 1 partition", "add --offsets kafka if")
+		}
+		c.wantOffsets("10", 90)
+		c.run(true, "group join-sides g --offsets zookeeper --dry-run", "warning: running members that have offsets.storage=kafka")
+		c.runWithout("group join-sides g --offsets kafka", "warning")
+		c.wantOffsets("90", 90)
+	})
+}
+
 func TestJoinNeedsNoOffsetsUnlessTheRunningSideIsAhead(t *testing.T) {
 	harness.Run(t, func(t *testing.T) {
 		c := startSidesCluster(t)
@@ -112,7 +128,10 @@ func TestJoinNeedsNoOffsetsUnlessTheRunningSideIsAhead(t *testing.T) {
 			running   string
 			zooKeeper string
 			kafka     int64
-		}{{"zookeeper", "10", 90}, {"zookeeper", "10", 10}, {"kafka", "90", 10}, {"kafka", "10", 10}, {"neither", "90", 10}} {
+		}{
+			{"neither", "10", 90}, {"zookeeper", "10", 10}, {"kafka", "90", 10}, {"kafka", "10", 10}, {"neither", "90", 10},
+			{"zookeeper", "10", 90}, // the Kafka side has had members by now
+		} {
 			t.Logf("%+v", test)
 			c.separateAt(test.zooKeeper, test.kafka)
 			leave := func() {}
@@ -158,7 +177,7 @@ func TestJoinKeepsCommitsMadeDuringItsPrompt(t *testing.T) {
 			args := append([]string{"group", "join-sides", "g", "-b", c.Bootstrap()}, flags...)
 			return harness.CLIStreams(t.Context(), "", io.Discard, atPrompt(func() { c.saveProgress(offset) }), args...)
 		}
-		c.separateAt("10", 20)
+		c.separateAt("20", 20)
 		c.register("static", "t")
 		err := joinWhileCommitting("30")
 		if err == nil || !strings.Contains(err.Error(), "add --offsets zookeeper") {
