@@ -30,6 +30,9 @@ A supervised process does the work: run the command again to follow or resume it
 The manual way is the only one for an ensemble that other Kafka clusters share. Stop barnabas on all hosts and start ZooKeeper. Run this
 with --manual on all hosts at the same time, and then start Kafka. All ZooKeeper clients need a restart.
 
+Message formats before Kafka 0.11 have no record headers. Either way lists the topics that would lose some, and then asks for
+confirmation, which --yes gives. Headers that arrive later do not stop the rollback, and its report counts them.
+
 On a host where barnabas has never started, it only deletes the import. It refuses if Kafka has run since the switch.
 
 --dry-run lists the blockers, the keys of server.properties that have changed since the switch, what the old release cannot hold, the

@@ -73,7 +73,7 @@ func (h *Host) ReturnToKafka(ctx context.Context, o SwitchOptions) (*RollbackRep
 	case isUnfinished(last), commitStands: // the command is repeated, perhaps after a crash of the agent
 		err = journal.Resume(ctx)
 	case h.newManagedRollback().isManual(ctx, o):
-		return h.Rollback(ctx)
+		return h.confirmedRollback(ctx, o)
 	default:
 		err = h.newManagedRollback().beginRollback(ctx, o, journal)
 	}

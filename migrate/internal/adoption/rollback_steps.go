@@ -90,6 +90,9 @@ func (rb *rollback) printOutline(ctx context.Context, out io.Writer) error {
 	if err != nil {
 		return err
 	}
+	if d != nil {
+		report.Findings = append(report.Findings, rb.lostHeaders(ctx, d)...)
+	}
 	if len(report.brokers) == 0 {
 		report.Findings.block("start it and let it join, or roll back manually", "this node's metadata has no broker")
 	}
