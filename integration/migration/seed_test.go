@@ -97,7 +97,8 @@ func (c *cluster) seedHistory() {
 	c.commit("idle-kafka", 17)
 	c.commit("idle-both", 5) // its znode below differs
 	c.setZnodes(object{c.Chroot + "/consumers/idle-zookeeper/offsets/codecs/0": 23, c.Chroot + "/consumers/idle-both/offsets/codecs/0": 29,
-		"/application/settings": object{"colour": "green"}})
+		c.Chroot + "/consumers/idle-zookeeper/ids": nil, // as a stopped consumer leaves it
+		"/application/settings":                    object{"colour": "green"}})
 	if c.hasTransactions() {
 		c.fillWith("trimmed", 12, codecs[0])
 		admin := kadm.NewClient(c.client())

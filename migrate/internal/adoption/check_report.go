@@ -39,7 +39,8 @@ type CheckReport struct {
 	MetadataBytes int64 `json:"metadataBytes"`
 	ZnodeBytes    int64 `json:"znodeBytes"`
 	IdleGroups    int   `json:"idleGroups"`
-	// SeparateGroups keep their ZooKeeper and Kafka sides separate. It covers those that this broker coordinates.
+	// SeparateGroups keep their ZooKeeper and Kafka sides separate. Of the groups that use both,
+	// it covers those that this broker coordinates.
 	SeparateGroups []string `json:"separateGroups,omitempty"`
 	// Expired is what the first retention pass deletes, by topic.
 	Expired map[string]kafkalog.Expired `json:"expired"`

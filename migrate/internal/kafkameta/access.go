@@ -5,7 +5,44 @@ import (
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/zkcompat/jute"
+	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
+
+// permRead is ZooKeeper's READ permission. All others allow some change.
+const permRead = 1
+
+// droppedACL is the ACL of a topic or configuration znode. barnabas renders those from its metadata, without an ACL.
+type droppedACL struct {
+	path string // inside the chroot
+	acl  []jute.ACL
+}
+
+// grantsEveryone reports whether a znode's ACL gives all of perms to a client without credentials.
+func grantsEveryone(list []jute.ACL, perms int32) bool {
+	var granted int32
+	for _, entry := range list {
+		if entry.Scheme == "world" {
+			granted |= entry.Perms
+		}
+	}
+	return len(list) == 0 || granted&perms == perms
+}
+
+// OpenedZnodes returns the znodes that a client without credentials could change or read on barnabas, although their
+// ACLs forbid it in ZooKeeper. setACL is the node's zookeeper.set.acl.
+func (c *Cluster) OpenedZnodes(setACL bool) (paths []string) {
+	for _, d := range c.droppedACLs {
+		opens := func(access ztree.Access, perms int32) bool {
+			staysProtected := setACL && ztree.Protected(access, d.path)
+			return !staysProtected && !grantsEveryone(d.acl, perms)
+		}
+		if opens(ztree.Read, permRead) || opens(ztree.SetData, jute.PermAll&^permRead) {
+			paths = append(paths, c.Chroot+d.path)
+		}
+	}
+	return paths
+}
 
 // AccessFindings reports the ZooKeeper clients that an authorizer with these settings would lock
 // out. barnabas applies Kafka's ACLs to Kafka's znodes, whereas a group that kept its offsets in

@@ -75,6 +75,8 @@ type Cluster struct {
 	Others   []string      `json:",omitempty"` // chroots of the ensemble's other Kafka clusters; the root is ""
 	Excluded []string      `json:",omitempty"` // topics that exist but are left out
 	Lost     []id.BrokerID `json:",omitempty"` // brokers whose logs are unavailable; the caller sets it
+
+	droppedACLs []droppedACL // by path; only the host that has parsed the znodes needs them
 }
 
 // Broker is a registration in /brokers/ids.

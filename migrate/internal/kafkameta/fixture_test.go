@@ -48,6 +48,7 @@ func sourceTree(more znodes) *zkclient.Tree {
 		"/kafka/brokers/topics/__transaction_state":                    `{"version":1,"partitions":{"0":[0,1]}}`,
 		"/kafka/brokers/topics/__transaction_state/partitions/0/state": leaderState(0, 5000, "0,1"),
 		"/kafka/config/topics/events":                                  `{"version":1,"config":{"retention.ms":"-2"}}`,
+		"/kafka/consumers/old/ids":                                     "",
 		"/kafka/consumers/old/offsets/events/0":                        "23",
 		"/kafka/manager/settings":                                      "inside",
 		"/app/settings":                                                "outside",

@@ -13,6 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
@@ -139,9 +140,9 @@ func (p *parser) readCounters() {
 func (p *parser) readInside(path string, n zkclient.Node) {
 	parent, name := state.SplitPath(path)
 	typ, entity, isConfig := configAt(path)
-	if len(n.ACL) > 0 && (isConfig || parent == topicsPath || state.ParsePath(path).Kind == state.PathOffset) {
-		p.warn("barnabas keeps no ZooKeeper ACLs on topic, configuration and offset znodes, which have them under",
-			"make sure that zookeeper.set.acl=true or an authorizer protects them", p.Chroot+"/"+topLevel(path))
+	isConverted := isConfig || parent == topicsPath
+	if isConverted && !grantsEveryone(n.ACL, jute.PermAll) {
+		p.droppedACLs = append(p.droppedACLs, droppedACL{path, n.ACL})
 	}
 	switch {
 	case parent == "/brokers/ids":

@@ -2,6 +2,7 @@ package kafkameta
 
 import (
 	"maps"
+	"strings"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
@@ -46,13 +47,32 @@ func TestClusterWithUnreadableTopicsIsRecognizedAndLeftAlone(t *testing.T) {
 	}
 }
 
-func TestZooKeeperACLsThatAreLostAreReported(t *testing.T) {
-	for at, lost := range map[string]bool{
-		eventsPath: true, "/kafka/config/topics/events": true, "/kafka/consumers/old/offsets/events/0": true, "/kafka/manager/settings": false,
+func TestACLsAreKeptOrTheirZnodesCountAsOpened(t *testing.T) {
+	const user = "/kafka/config/users/alice"
+	private := []jute.ACL{{Perms: jute.PermAll, Scheme: "sasl", ID: "kafka"}}
+	readable := append([]jute.ACL{{Perms: permRead, Scheme: "world", ID: "anyone"}}, private...)
+	for _, c := range []struct {
+		at                        string
+		acl                       []jute.ACL
+		kept, opened, evenWithSet bool
+	}{
+		{at: eventsPath, acl: readable, opened: true},
+		{at: eventsPath, acl: private, opened: true, evenWithSet: true},
+		{at: eventsPath, acl: append(private, jute.OpenACL...)},
+		{at: "/kafka/config/topics/events", acl: readable, opened: true},
+		{at: user, acl: private, opened: true},
+		{at: "/kafka/config/users", acl: private, kept: true},
+		{at: "/kafka/admin/delete_topics", acl: readable, kept: true},
+		{at: "/kafka/consumers/old/offsets/events/0", acl: readable, kept: true},
+		{at: "/kafka/manager/settings", acl: private, kept: true},
 	} {
-		tree := sourceTree(nil)
-		changeZnode(tree, at, func(n *zkclient.Node) { n.ACL = []jute.ACL{{Perms: 31, Scheme: "sasl", ID: "kafka"}} })
-		equal(t, at, mentions(sourceInput(t, tree).Cluster.Findings, "keeps no ZooKeeper ACLs"), lost)
+		tree := sourceTree(znodes{user: `{"version":1,"config":{}}`, "/kafka/admin/delete_topics": ""})
+		changeZnode(tree, c.at, func(n *zkclient.Node) { n.ACL = c.acl })
+		in := sourceInput(t, tree)
+		equal(t, c.at+" is opened", strings.Join(in.Cluster.OpenedZnodes(false), "") == c.at, c.opened)
+		equal(t, c.at+" is opened with zookeeper.set.acl", len(in.Cluster.OpenedZnodes(true)) > 0, c.evenWithSet)
+		z, stored := adopt(t, in).View().Znode(strings.TrimPrefix(c.at, "/kafka"))
+		equal(t, c.at+" keeps its ACL", stored && len(z.ACL) == len(c.acl), c.kept)
 	}
 }
 

@@ -7,12 +7,14 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
 
 // In Kafka, a group ID has two independent sides: its znodes, and its members and offsets at the group
 // coordinator. barnabas makes them one group by default. This file finds the groups for which that would change
-// what an application reads, because both sides use a common topic. Those keep their sides separate.
+// what an application reads, because both sides use a common topic or may do so later, and those whose offset znodes
+// would lose an ACL. They keep their sides separate.
 
 // ZooKeeperSide has the topics for which a group uses ZooKeeper.
 type ZooKeeperSide struct {
@@ -113,18 +115,38 @@ func (g Group) topics() (topics []string) {
 	return topics
 }
 
+// needsPlainZnodes reports whether a path is an offset znode that must not become a shared offset, whatever its
+// group has on the Kafka side.
+func (c *Cluster) needsPlainZnodes(path string) bool {
+	p := state.ParsePath(path)
+	if p.Kind != state.PathOffset {
+		return false
+	}
+	// ZooKeeper-based consumers leave their directory of registrations behind. Without one, the writer is a job that
+	// keeps its own progress. Its KafkaConsumer may commit too, even if those offsets have expired between two runs.
+	_, hadConsumers := c.Znodes[state.GroupDir(p.Group)+"/ids"]
+	hasACL := !grantsEveryone(c.Znodes[path].ACL, jute.PermAll) // a shared offset stores none
+	return !hadConsumers || hasACL
+}
+
 // separateSides must precede the znodes and offsets, which the setting tells the Importer how to store.
 func (b *builder) separateSides() error {
 	sides := b.Cluster.ZooKeeperSides()
 	for _, g := range b.groups {
-		if !sides[g.Name].Overlaps(g.topics(), g.Generation > 0) {
-			continue
+		if sides[g.Name].Overlaps(g.topics(), g.Generation > 0) {
+			b.separate[g.Name] = true
 		}
-		err := b.importer.AddConfig(state.GroupConfigs, g.Name, map[string]string{setting.LegacySides.Name: setting.SidesSeparate})
+	}
+	for path := range b.Cluster.Znodes {
+		if b.Cluster.needsPlainZnodes(path) {
+			b.separate[state.ParsePath(path).Group] = true
+		}
+	}
+	for _, group := range sortedKeys(b.separate) {
+		err := b.importer.AddConfig(state.GroupConfigs, group, map[string]string{setting.LegacySides.Name: setting.SidesSeparate})
 		if err != nil {
 			return err
 		}
-		b.separate[g.Name] = true
 	}
 	return nil
 }
@@ -132,7 +154,8 @@ func (b *builder) separateSides() error {
 // SeparateSidesFinding explains what happens to the groups in Result.Separate, which must not be empty.
 func SeparateSidesFinding(groups []string) Finding {
 	return Finding{
-		Message: "these groups use a topic both through ZooKeeper and through Kafka's group coordinator, so each keeps its two sides separate, " +
+		Message: "these groups use a topic both through ZooKeeper and through Kafka's group coordinator, " +
+			"or have offset znodes that a job writes itself or that have an ACL, so each keeps its two sides separate, " +
 			"as on Kafka (" + setting.LegacySides.Name + "=" + setting.SidesSeparate + "): " + abbreviate(groups),
 		Remedy: "before one of their applications moves from old to new consumers, run `barnabas group join-sides GROUP`",
 	}

@@ -19,7 +19,7 @@ func subscriber(protocolType, topic string) Group {
 
 func TestSidesAreSeparateIfBothUseACommonTopic(t *testing.T) {
 	const dir, registration = "/kafka/consumers/g", "/kafka/consumers/g/ids/g_a"
-	offsetZnode := znodes{dir + "/offsets/events/0": "23"}
+	offsetZnode := znodes{dir + "/ids": "", dir + "/offsets/events/0": "23"}
 	reader := znodes{registration: `{"version":1,"subscription":{"events":1},"pattern":"static"}`, dir + "/owners/other": ""}
 	filter := `{"version":1,"subscription":{"e.*":1},"pattern":"white_list"}`
 	committer := Group{Offsets: offsetAt(5, writtenMs)}
@@ -31,15 +31,15 @@ func TestSidesAreSeparateIfBothUseACommonTopic(t *testing.T) {
 	}{
 		"offsets on both sides":   {zooKeeper: offsetZnode, kafka: committer, separate: true},
 		"equal and years old":     {zooKeeper: offsetZnode, kafka: Group{Offsets: offsetAt(23, 1)}, separate: true},
-		"a serialized offset":     {zooKeeper: znodes{dir + "/offsets/events/0": "\xac\xed"}, kafka: committer, separate: true},
-		"different partitions":    {zooKeeper: znodes{dir + "/offsets/events/1": "23"}, kafka: committer, separate: true},
+		"a serialized offset":     {zooKeeper: znodes{dir + "/ids": "", dir + "/offsets/events/0": "\xac\xed"}, kafka: committer, separate: true},
+		"different partitions":    {zooKeeper: znodes{dir + "/ids": "", dir + "/offsets/events/1": "23"}, kafka: committer, separate: true},
 		"a pending offset":        {zooKeeper: offsetZnode, kafka: Group{Pending: map[int64][]Offset{2001: offsetAt(5, 1)}}, separate: true},
 		"members on both sides":   {zooKeeper: reader, kafka: subscriber("consumer", "events"), separate: true},
 		"a filter that matches":   {zooKeeper: znodes{registration: filter, dir + "/owners/events": ""}, kafka: subscriber("consumer", "events"), separate: true},
 		"a znode and a member":    {zooKeeper: offsetZnode, kafka: subscriber("consumer", "events"), separate: true},
 		"a stopped Kafka member":  {zooKeeper: reader, kafka: Group{Generation: 2, Offsets: offsetAt(5, writtenMs)}, separate: true},
 		"offsets.storage=kafka":   {zooKeeper: reader, kafka: committer},
-		"offsets in other topics": {zooKeeper: znodes{dir + "/offsets/other/0": "23"}, kafka: committer},
+		"offsets in other topics": {zooKeeper: znodes{dir + "/ids": "", dir + "/offsets/other/0": "23"}, kafka: committer},
 		"members of other topics": {zooKeeper: reader, kafka: subscriber("consumer", "other")},
 		"a filter that does not":  {zooKeeper: znodes{registration: filter, dir + "/offsets/events": ""}, kafka: subscriber("consumer", "events")},
 		"a leftover registration": {zooKeeper: reader, persistent: true, kafka: subscriber("consumer", "events")},
@@ -66,6 +66,21 @@ func TestSidesAreSeparateIfBothUseACommonTopic(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Kafka 1.1 keeps offsets for a day, so a weekly job has only its znodes at the migration.
+func TestJobWithOnlyZnodesKeepsItsProgress(t *testing.T) {
+	const at = "/consumers/weekly/offsets/events/0"
+	in := sourceInput(t, sourceTree(znodes{"/kafka" + at: "50", "/kafka/consumers/empty/offsets/events": ""}))
+	r, err := Build(in)
+	check(t, err)
+	equal(t, "separate groups", strings.Join(r.Separate, " "), "weekly")
+	equal(t, "reported", mentions(r.Findings, "legacy.sides=separate): weekly"), true)
+
+	s := adopt(t, in)
+	s.apply(`commit_offsets{group:"weekly" generation:-1 items{topic:"events" offset:100}}`)
+	progress, _ := s.View().ZooKeeperOffset("weekly", "events", 0)
+	equal(t, "the job's progress after an automatic commit", progress.Offset, 50)
 }
 
 func TestSeparateSidesSurviveAdoptionAndRollback(t *testing.T) {
