@@ -3,6 +3,7 @@ package adoption
 import (
 	"context"
 	"net"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,6 +23,8 @@ func joinAddress(host string, port int) string { return net.JoinHostPort(host, s
 
 func isWildcard(host string) bool { return host == "" || net.ParseIP(host).IsUnspecified() }
 
+func isLoopback(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }
+
 func resolve(ctx context.Context, host string) []net.IP {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -40,9 +43,6 @@ func sameHost(ctx context.Context, a, b string) bool {
 // isThisMachine reports whether host is an address of the machine that advertises own. Brokers that
 // advertise different loopback addresses count as different machines.
 func isThisMachine(ctx context.Context, host, own string) bool {
-	if net.ParseIP(own).IsLoopback() {
-		return false
-	}
 	addrs, _ := net.InterfaceAddrs()
 	var local []net.IP
 	for _, a := range addrs {
@@ -51,6 +51,10 @@ func isThisMachine(ctx context.Context, host, own string) bool {
 		}
 	}
 	ips := resolve(ctx, host)
+	name, _ := os.Hostname() // Debian gives it a loopback address
+	if net.ParseIP(own).IsLoopback() && host != name {
+		ips = slices.DeleteFunc(ips, net.IP.IsLoopback)
+	}
 	return overlap(ips, local) || slices.ContainsFunc(ips, net.IP.IsLoopback)
 }
 

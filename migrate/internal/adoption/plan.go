@@ -262,7 +262,7 @@ func (pl *planner) planController(ctx context.Context, in *inspection, tree *zkc
 		in.findings.block("pass --override node.id=N", "node ID %d belongs to a broker", p.Node)
 	}
 	// The node's host is the address that ZooKeeper binds. If that is a wildcard, it is the one in server.N.
-	bind, _ := splitAddress(pl.Config.ZooKeeperListen)
+	bind := pl.controllerBindHost()
 	host := hostOfServer(pl.Properties[fmt.Sprintf("server.%d", myID)])
 	if !isWildcard(bind) || isWildcard(host) {
 		host = bind
@@ -316,6 +316,20 @@ func (pl *planner) planController(ctx context.Context, in *inspection, tree *zkc
 	}
 	in.probePort(joinAddress(bind, port), "cluster.port")
 	return nil
+}
+
+// controllerBindHost returns the host at which the ZooKeeper server of a zoo.cfg serves its clients.
+func (pl *planner) controllerBindHost() string {
+	bind, _ := splitAddress(pl.Config.ZooKeeperListen)
+	if !isWildcard(bind) || pl.setsAny(zooKeeperListenerKey) {
+		return bind
+	}
+	server, err := readServer(absolute(pl.File), pl.zooKeeperWorkDir(pl.Origin.Sighting.JVM))
+	if err != nil { // planServer reports it
+		return bind
+	}
+	own, _ := splitAddress(server.ClientAddress)
+	return cmp.Or(own, bind)
 }
 
 // hostOfServer returns the host in a server.N value of a zoo.cfg, such as zk1:2888:3888 or [::1]:2888:3888.

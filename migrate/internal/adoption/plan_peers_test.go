@@ -205,5 +205,7 @@ func TestHostsAreComparedByAddress(t *testing.T) {
 		if !isThisMachine(t.Context(), ip, "") {
 			t.Errorf("%s does not count as this machine", ip)
 		}
+		// A broker on loopback is on this machine too, but other loopback addresses stand for other machines.
+		expectEqual(t, isThisMachine(t.Context(), ip, "127.0.0.12"), !net.ParseIP(ip).IsLoopback())
 	}
 }

@@ -111,7 +111,11 @@ func (pl *planner) inspect(ctx context.Context, readTree treeSource) (*inspectio
 		return nil, err
 	}
 	pl.planExporter(in)
-	return in, pl.planServer(ctx, in)
+	if err := pl.planServer(ctx, in); err != nil {
+		return nil, err
+	}
+	pl.blockExposure(in)
+	return in, nil
 }
 
 const wrongEnsemble = "correct zookeeper.connect and its chroot, or --zookeeper-files"

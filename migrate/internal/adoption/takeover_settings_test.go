@@ -178,12 +178,13 @@ func TestWhichOfZooKeepersSettingsAreTakenOver(t *testing.T) {
 		change                func(*Host, takeover.JVM) error
 		key, want             string
 	}{
-		"skipACL":                 {zooCfg: "skipACL=yes", key: "skipacl", want: "yes"},
-		"property without effect": {options: "-Dzookeeper.tickTime=1", key: "ticktime", want: defaultTickTime},
-		"address":                 {zooCfg: bound, key: zooKeeperListenerKey, want: "127.0.0.1:2181"},
-		"address of a member":     {zooCfg: bound + "server.1=a:1:2;b:2181", key: zooKeeperListenerKey},
-		"dynamic members":         {zooCfg: bound + "dynamicConfigFile=members", key: zooKeeperListenerKey},
-		"Kerberos":                {jaas: "Server { a.Krb5LoginModule required; };", key: zooKeeperLoginKey, want: "a.Krb5LoginModule required ;"},
+		"skipACL":                   {zooCfg: "skipACL=yes", key: "skipacl", want: "yes"},
+		"property without effect":   {options: "-Dzookeeper.tickTime=1", key: "ticktime", want: defaultTickTime},
+		"address":                   {zooCfg: bound, key: zooKeeperListenerKey, want: "127.0.0.1:2181"},
+		"address of another member": {zooCfg: bound + "server.2=a:1:2;b:2181", key: zooKeeperListenerKey, want: "127.0.0.1:2181"},
+		"address of this member":    {zooCfg: "server.1=a:1:2;zk1:2181", key: zooKeeperListenerKey, want: "zk1:2181"},
+		"member with another port":  {zooCfg: "server.1=a:1:2;zk1:2182", key: zooKeeperListenerKey},
+		"Kerberos":                  {jaas: "Server { a.Krb5LoginModule required; };", key: zooKeeperLoginKey, want: "a.Krb5LoginModule required ;"},
 		"optional SASL": {zooCfg: "zookeeper.sasl.required=false", key: "zookeeper.sasl.required", want: "false",
 			change: func(h *Host, _ takeover.JVM) error {
 				h.ZooKeeperWithoutSASL = true
@@ -207,6 +208,10 @@ func TestWhichOfZooKeepersSettingsAreTakenOver(t *testing.T) {
 			if c.change != nil {
 				noError(t, c.change(h, j))
 			}
+			putFile(t, "1", j.Dir, "data", "myid")
+			var err error
+			in.plan.Server, err = readServer(j.File, j.Dir)
+			noError(t, err)
 			z := h.newPlanner().readZooKeeperPort(in, zooKeeperPort{JVM: j})
 			expectEqual(t, z.Settings[c.key], c.want)
 			expectFindings(t, in.findings)

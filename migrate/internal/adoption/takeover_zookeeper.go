@@ -2,7 +2,9 @@ package adoption
 
 import (
 	"cmp"
+	"context"
 	"maps"
+	"net"
 	"regexp"
 	"slices"
 	"strconv"
@@ -11,6 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/javaconf"
 	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/internal/takeover"
+	"github.com/barnabas-mq/barnabas/migrate/internal/process"
 )
 
 // This file translates the settings of the host's ZooKeeper server into those of the node's ZooKeeper port. It
@@ -31,6 +34,8 @@ type zooKeeperPort struct {
 	Chosen   string            `json:"chosen,omitempty"` // --zoo-cfg
 	Settings map[string]string `json:"settings,omitempty"`
 	LeftOut  map[string]string `json:"leftOut,omitempty"` // the reasons, by key of zoo.cfg
+
+	RequiresCertificates bool `json:"requiresCertificates,omitempty"` // the server did, but the node does not
 }
 
 func (z zooKeeperPort) keytab() string {
@@ -86,9 +91,11 @@ func (pl *planner) readZooKeeperPort(in *inspection, earlier zooKeeperPort) zooK
 		}
 		entries = lowerKeys(values)
 	}
-	listener := clientAddress(entries, in.plan.Derived[zooKeeperListenerKey])
+	planned := in.plan.Derived[zooKeeperListenerKey]
+	listener := clientAddress(entries, in.plan.Server, planned)
 	pl.removeUnsupported(in, file, entries)
 	addSystemProperties(entries, z.JVM.System)
+	z.RequiresCertificates = requiresCertificates(entries, planned)
 	setDefault(entries, "ticktime", cmp.Or(pl.Properties["ticktime"], defaultTickTime))
 	section := cmp.Or(entries["sasl.serverconfig"], pl.Properties["sasl.serverconfig"], "Server")
 	for key, value := range entries {
@@ -129,28 +136,25 @@ func (pl *planner) readZooKeeperPort(in *inspection, earlier zooKeeperPort) zooK
 // removeIneffective removes the settings of z that ZooKeeper accepted but that had no effect there. The
 // node would reject or enforce them.
 func (pl *planner) removeIneffective(in *inspection, z, earlier zooKeeperPort) {
-	const (
-		requiredKey = "zookeeper.sasl.required"
-		digestKey   = "zookeeper.digestauthenticationprovider.superdigest"
-	)
+	const digestKey = "zookeeper.digestauthenticationprovider.superdigest"
 	leaveOut := func(key, reason string) {
 		delete(z.Settings, key)
 		z.LeftOut[key] = reason
 		in.findings.warn("to use it, pass it with --override", "%s is not taken over, because %s", key, reason)
 	}
-	for _, key := range []string{requiredKey, "readonlymode.enabled", "zookeeper.enforcequota"} {
+	for _, key := range []string{saslRequiredKey, "readonlymode.enabled", "zookeeper.enforcequota"} {
 		if !slices.Contains([]string{"", "true", "false"}, strings.ToLower(z.Settings[key])) {
 			leaveOut(key, "ZooKeeper reads its value as false")
 		}
 	}
 	// A running ZooKeeper has shown whether it serves this command without SASL. Otherwise the conclusion of
 	// an earlier step stands.
-	admitsAnonymous := hasKey(earlier.LeftOut, requiredKey)
+	admitsAnonymous := hasKey(earlier.LeftOut, saslRequiredKey)
 	if in.tree.Live {
 		admitsAnonymous = pl.ZooKeeperWithoutSASL
 	}
-	if admitsAnonymous && strings.EqualFold(z.Settings[requiredKey], "true") { // releases before 3.6 lack the setting
-		leaveOut(requiredKey, "ZooKeeper serves clients without SASL in spite of it")
+	if admitsAnonymous && strings.EqualFold(z.Settings[saslRequiredKey], "true") { // releases before 3.6 lack the setting
+		leaveOut(saslRequiredKey, "ZooKeeper serves clients without SASL in spite of it")
 	}
 	if hasKey(z.Settings, digestKey) {
 		_, err := pl.Config.WithDefaults(map[string]string{digestKey: z.Settings[digestKey]})
@@ -169,7 +173,7 @@ var passwordModule = regexp.MustCompile(`^\S+\.(Digest|Plain)LoginModule\s[^;]*;
 
 var (
 	// handledElsewhere matches the entries that describe ports, the ensemble, logging or the JAAS section.
-	handledElsewhere = regexp.MustCompile(`^(clientport(address)?|secureclientport|data(log)?dir|server\.\d+|` +
+	handledElsewhere = regexp.MustCompile(`^(clientport(address)?|secureclientport(address)?|data(log)?dir|server\.\d+|` +
 		`sasl\.serverconfig|log\.(dir|file)|root\.logger|jmx\..*)$`)
 	// fileOnlyKey matches the keys for which ZooKeeper has no system property.
 	fileOnlyKey = regexp.MustCompile(`^(ticktime|m(in|ax)sessiontimeout|maxclientcnxns)$`)
@@ -192,18 +196,50 @@ func addSystemProperties(entries, system map[string]string) {
 	}
 }
 
-// clientAddress returns the address at which ZooKeeper binds the port of planned, or "" if it is unknown.
-func clientAddress(entries map[string]string, planned string) string {
+// clientAddress returns the address at which ZooKeeper binds the port of planned, or "" if it is unknown. The host
+// stays as ZooKeeper's files have it: the node could not start after the loss of an address that a name had resolved to.
+func clientAddress(entries map[string]string, server *zooKeeperServer, planned string) string {
 	_, port := splitAddress(planned)
-	// A server.N value may end with ";" and a client address. That, or a dynamic configuration file, can
-	// replace clientPortAddress.
-	inMemberList := slices.ContainsFunc(slices.Collect(maps.Values(entries)), func(value string) bool {
-		return strings.Contains(value, ";")
-	})
-	if entries["clientport"] != strconv.Itoa(port) || inMemberList || hasKey(entries, "dynamicconfigfile") {
+	atPort := func(hostKey string) string { return joinAddress(strings.Trim(entries[hostKey], "[]"), port) }
+	if entries["secureclientport"] == strconv.Itoa(port) {
+		return atPort("secureclientportaddress")
+	}
+	if server != nil && server.ClientAddress != "" {
+		if _, own := splitAddress(server.ClientAddress); own != port {
+			return ""
+		}
+		return server.ClientAddress
+	}
+	if entries["clientport"] != strconv.Itoa(port) {
 		return ""
 	}
-	return joinAddress(strings.Trim(entries["clientportaddress"], "[]"), port)
+	return atPort("clientportaddress")
+}
+
+// requiresCertificates reports whether the port of planned is a secureClientPort with mutual TLS, which is its default.
+func requiresCertificates(entries map[string]string, planned string) bool {
+	_, port := splitAddress(planned)
+	isOptional := slices.Contains([]string{"none", "want"}, strings.ToLower(entries["ssl.clientauth"]))
+	return entries["secureclientport"] == strconv.Itoa(port) && !isOptional
+}
+
+// keepOnLoopback covers a running ZooKeeper whose files do not show its address. Its sockets still do.
+func keepOnLoopback(ctx context.Context, p *plan) {
+	planned := p.Derived[zooKeeperListenerKey]
+	host, port := splitAddress(planned)
+	if planned == "" || !isWildcard(host) {
+		return
+	}
+	bound, _ := process.BoundAddresses(ctx, port) // without /proc there are none, and planServer has warned
+	isPublic := func(ip net.IP) bool { return !ip.IsLoopback() }
+	if len(bound) == 0 || slices.ContainsFunc(bound, isPublic) {
+		return
+	}
+	settings := map[string]string{}
+	maps.Copy(settings, p.ZooKeeperPort.Settings)
+	settings[zooKeeperListenerKey] = joinAddress(bound[0].String(), port)
+	p.ZooKeeperPort.Settings = settings // for the steps after ZooKeeper has stopped
+	p.Derived[zooKeeperListenerKey] = settings[zooKeeperListenerKey]
 }
 
 const providerRemedy = "move its clients to the sasl, x509, digest or ip scheme"
@@ -227,8 +263,7 @@ func (pl *planner) removeUnsupported(in *inspection, file string, entries map[st
 	switch secure := entries["secureclientport"]; secure {
 	case "":
 	case strconv.Itoa(port):
-		in.findings.warn("give the broker ssl.keystore.location, "+
-			"and restrict the port with zookeeper.set.acl or zookeeper.sasl.required",
+		in.findings.warn("give the broker ssl.keystore.location",
 			"the node serves only ZooKeeper's secureClientPort %s, with the broker's certificate, "+
 				"and accepts plaintext clients there too",
 			secure)

@@ -69,9 +69,13 @@ func TestReadServer(t *testing.T) {
 	putFile(t, "2\n", data, "myid")
 	putFile(t, members, dir, "dynamic")
 	for text, want := range map[string]zooKeeperServer{
-		"dataLogDir=/log":           {Dirs: []string{data, "/log"}, Voters: []int{0}, Quorum: 1},
-		"dynamicConfigFile=dynamic": {2, []string{data}, []int{1, 2, 3}, []int{4}, 2},
-		members + "group.1=1:2:3":   {2, []string{data}, []int{1, 2, 3}, []int{4}, 3},
+		"dataLogDir=/log":               {Dirs: []string{data, "/log"}, Voters: []int{0}, Quorum: 1},
+		"server.2=a:1:2;localhost:2181": {Dirs: []string{data}, Voters: []int{0}, Quorum: 1, ClientAddress: "localhost:2181"},
+		"server.2=a:1:2;[::1]:2181":     {Dirs: []string{data}, Voters: []int{0}, Quorum: 1, ClientAddress: "[::1]:2181"},
+		"server.2=a:1:2;0.0.0.0:2181":   {Dirs: []string{data}, Voters: []int{0}, Quorum: 1, ClientAddress: ":2181"},
+		"server.1=a:1:2;a:2181":         {Dirs: []string{data}, Voters: []int{0}, Quorum: 1},
+		"dynamicConfigFile=dynamic":     {2, []string{data}, []int{1, 2, 3}, []int{4}, 2, ":2181"},
+		members + "group.1=1:2:3":       {2, []string{data}, []int{1, 2, 3}, []int{4}, 3, ":2181"},
 	} {
 		putFile(t, "dataDir=data\n"+text, dir, "zoo.cfg")
 		got, err := readServer("zoo.cfg", dir)

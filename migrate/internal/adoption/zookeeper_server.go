@@ -25,6 +25,9 @@ type zooKeeperServer struct {
 	Observers []int    `json:"observers,omitempty"`
 	// Quorum is a number of Voters among which one has every acknowledged write.
 	Quorum int `json:"quorum"`
+	// ClientAddress is the host:port at the end of the server's own server.N, or "". It replaces clientPortAddress
+	// and clientPort. The host is as written, and empty for all interfaces.
+	ClientAddress string `json:"clientAddress,omitempty"`
 }
 
 // planServer remembers the files and the settings of the ZooKeeper server on this host, because only its
@@ -44,12 +47,11 @@ func (pl *planner) planServer(ctx context.Context, in *inspection) (err error) {
 			running, _ = jvmOf(owner) // it has ZooKeeper's main class
 		}
 	}
-	workDir := cmp.Or(running.Dir, pl.record.ZooKeeperPort.JVM.Dir, absolute("."))
 	switch {
 	case pl.ZooKeeperOnly && pl.ZooConfig != "":
 		return errors.New("--zoo-cfg applies only to a broker's host: --config already names a zoo.cfg")
 	case pl.ZooKeeperOnly || pl.ZooConfig != "":
-		p.Server, err = readServer(absolute(cmp.Or(pl.ZooConfig, pl.File)), workDir)
+		p.Server, err = readServer(absolute(cmp.Or(pl.ZooConfig, pl.File)), pl.zooKeeperWorkDir(running))
 	default:
 		p.Server = cmp.Or(found, pl.record.Server)
 	}
@@ -63,7 +65,15 @@ func (pl *planner) planServer(ctx context.Context, in *inspection) (err error) {
 			searchErr)
 	}
 	pl.planZooKeeperSettings(in, running)
+	if in.tree.Live {
+		keepOnLoopback(ctx, p)
+	}
 	return nil
+}
+
+// zooKeeperWorkDir returns the directory at which the relative paths of a zoo.cfg start.
+func (pl *planner) zooKeeperWorkDir(running takeover.JVM) string {
+	return cmp.Or(running.Dir, pl.record.ZooKeeperPort.JVM.Dir, absolute("."))
 }
 
 // runningServer identifies the ZooKeeper server that listens at an address of this host.
@@ -110,19 +120,38 @@ func readServer(file, workDir string) (*zooKeeperServer, error) {
 	s := &zooKeeperServer{Dirs: slices.Compact([]string{dataDir, dataLogDir})}
 	hasGroups := s.addMembers(values)
 	isStandalone := len(s.Voters)+len(s.Observers) <= 1
-	if isStandalone {
+	myID, err := readMyID(dataDir)
+	switch {
+	case isStandalone:
 		s.Voters = []int{0}
-	} else {
-		s.ID, err = readMyID(dataDir)
-	}
-	if err != nil {
+	case err != nil:
 		return nil, err
+	default:
+		s.ID = myID
 	}
+	s.ClientAddress = clientAddressOfServer(values[fmt.Sprint("server.", myID)]) // a standalone server obeys it too
 	s.Quorum = len(s.Voters)/2 + 1
 	if hasGroups { // a hierarchical quorum need not be a majority, so only all voters are certain to meet it
 		s.Quorum = len(s.Voters)
 	}
 	return s, nil
+}
+
+// clientAddressOfServer returns the client address in a server.N value such as zk1:2888:3888;2181 or
+// zk1:2888:3888:participant;[::1]:2181, or "" if it has none.
+func clientAddressOfServer(value string) string {
+	_, addr, found := strings.Cut(value, ";")
+	addr = strings.TrimSpace(addr)
+	if !found {
+		return ""
+	}
+	if !strings.Contains(addr, ":") {
+		return ":" + addr
+	}
+	if host, port := splitAddress(addr); isWildcard(host) {
+		return joinAddress("", port)
+	}
+	return addr
 }
 
 // addMembers adds the servers of the keys server.N, and reports whether there is a key group.N.

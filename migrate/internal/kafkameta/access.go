@@ -44,11 +44,19 @@ func (c *Cluster) OpenedZnodes(setACL bool) (paths []string) {
 	return paths
 }
 
+var anonymous = acl.Client{Principal: "User:ANONYMOUS"}
+
+// DeniesAnonymous reports whether an authorizer with these settings denies a client without credentials whatever no ACL allows.
+func DeniesAnonymous(superUsers []string, allowIfNoACL bool) bool {
+	policy := acl.Policy{SuperUsers: superUsers}
+	return !allowIfNoACL && !policy.Super(anonymous)
+}
+
 // AccessFindings reports the ZooKeeper clients that an authorizer with these settings would lock
 // out. barnabas applies Kafka's ACLs to Kafka's znodes, whereas a group that kept its offsets in
 // ZooKeeper needed no ACL before.
 func (c *Cluster) AccessFindings(superUsers []string, allowIfNoACL bool) []Finding {
-	policy, anonymous := acl.Policy{SuperUsers: superUsers, Open: allowIfNoACL}, acl.Client{Principal: "User:ANONYMOUS"}
+	policy := acl.Policy{SuperUsers: superUsers, Open: allowIfNoACL}
 	if policy.Super(anonymous) {
 		return nil
 	}

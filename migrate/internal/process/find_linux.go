@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"slices"
 	"strconv"
@@ -23,7 +24,7 @@ func Listening(ctx context.Context, addr string) (*Process, error) {
 	}
 	owners := slices.DeleteFunc(all, func(p procfs.Proc) bool {
 		targets, _ := p.FileDescriptorTargets() // it has ended, or belongs to another user
-		return !slices.ContainsFunc(targets, func(target string) bool { return sockets[target] })
+		return !slices.ContainsFunc(targets, func(target string) bool { return sockets[target] != nil })
 	})
 	switch len(owners) {
 	case 0:
@@ -34,8 +35,15 @@ func Listening(ctx context.Context, addr string) (*Process, error) {
 	return nil, fmt.Errorf("both process %d and process %d listen at %s", owners[0].PID, owners[1].PID, addr)
 }
 
-// listeningSockets names sockets as the links in /proc/PID/fd do.
-func listeningSockets(ctx context.Context, addr string) (map[string]bool, error) {
+// BoundAddresses returns the local addresses of the sockets that listen at a port. Unlike Listening, it
+// also sees those of other users.
+func BoundAddresses(ctx context.Context, port int) ([]net.IP, error) {
+	sockets, err := listeningSockets(ctx, ":"+strconv.Itoa(port))
+	return slices.Collect(maps.Values(sockets)), err
+}
+
+// listeningSockets returns the local address of each socket, which it names as the links in /proc/PID/fd do.
+func listeningSockets(ctx context.Context, addr string) (map[string]net.IP, error) {
 	const stateListen = 10
 	host, port, err := net.SplitHostPort(addr)
 	var ips []net.IP // nil matches every address
@@ -51,12 +59,12 @@ func listeningSockets(ctx context.Context, addr string) (map[string]bool, error)
 	v4, err := proc.NetTCP()
 	//lint:ignore SA1019 as above
 	v6, _ := proc.NetTCP6() // IPv6 may be disabled
-	sockets := map[string]bool{}
+	sockets := map[string]net.IP{}
 	for _, s := range append(v4, v6...) {
 		matchesHost := ips == nil || s.LocalAddr.IsUnspecified() || slices.ContainsFunc(ips, s.LocalAddr.Equal)
 		listensAtPort := s.St == stateListen && strconv.FormatUint(s.LocalPort, 10) == port
 		if listensAtPort && matchesHost {
-			sockets[fmt.Sprintf("socket:[%d]", s.Inode)] = true
+			sockets[fmt.Sprintf("socket:[%d]", s.Inode)] = s.LocalAddr
 		}
 	}
 	return sockets, err
