@@ -64,6 +64,7 @@ func assemble(m machine.Machine, cfg config.Config, log *slog.Logger, trace *nod
 	if err != nil {
 		return nil, err
 	}
+	cfg = cfg.LeavingDutiesToBrokers()
 	n.cfg = cfg
 	disks, err := n.dir.OpenDisks(cfg.DataDirs[1:], cfg.Replace, m.MountPoint, health.StallTimeout(cfg))
 	if err != nil {
@@ -180,16 +181,17 @@ func (n *node) assembleServing(disks []partition.Dir) (err error) {
 		Log:     log.With("component", "groupcoord"),
 	})
 	n.authorizer = n.newAuthorizer()
-	n.proposer = propose.New(propose.Deps{Config: n.cfg, Cluster: n.cluster, Raft: n.raft, Life: n.life})
+	brokerConfig := func() *config.Config { return n.drift.Brokers.Config() } // assembleOperations sets n.drift
+	n.proposer = propose.New(propose.Deps{Config: brokerConfig, Cluster: n.cluster, Raft: n.raft, Life: n.life})
 	n.zkState, err = zkcompat.NewStateBackend(zkcompat.StateConfig{
 		Proposer:         n.proposer,
 		Views:            n.raft,
 		Coordinator:      n.client,
 		Broker:           n.life.BrokerID,
-		KeepTopics:       !cfg.Topics.Delete,
+		CheckDeletion:    func() error { return n.drift.Brokers.CheckDeletion(context.Background()) },
 		EnforceQuotas:    cfg.ZooKeeperQuotas,
 		MaxZnodeBytes:    cfg.ZooKeeperMaxBytes,
-		MaxMetadataBytes: cfg.Topics.MaxMetadataBytes,
+		MaxMetadataBytes: func() int { return brokerConfig().Topics.MaxMetadataBytes },
 		CheckSetting:     n.checkZnodeSetting,
 		CheckConfig:      broker.CheckZnodeConfig,
 		CatchUp:          n.proposer.CatchUp,
@@ -265,6 +267,7 @@ func (n *node) assembleOperations() (err error) {
 	})
 	adminAPI := admin.New(admin.Deps{
 		Cleaner: limits.Cleaner{View: n.raft.View, Date: n.date, Propose: n.proposer.Propose, Coordinate: n.client.Do},
+		Brokers: n.drift.Brokers,
 		Config:  n.cfg, Log: n.log, Dir: n.dir, Cluster: n.cluster, Raft: n.raft, Parts: n.parts,
 		Life: n.life, Certs: n.certs, Members: n.members, Proposer: n.proposer, Ports: n.ports, Health: n.health, Archive: n.archive,
 	})

@@ -52,8 +52,8 @@ type StateConfig struct {
 	CatchUp func(ctx context.Context) error
 	// Broker returns this broker's current ID, which is recorded in the sessions attached here.
 	Broker func() id.BrokerID
-	// KeepTopics refuses to delete topics (delete.topic.enable=false).
-	KeepTopics bool
+	// CheckDeletion, if not nil, returns why no topic may be deleted (delete.topic.enable), or nil.
+	CheckDeletion func() error
 	// EnforceQuotas rejects writes beyond the hard limits in /zookeeper/quota
 	// (zookeeper.enforceQuota).
 	EnforceQuotas bool
@@ -61,9 +61,9 @@ type StateConfig struct {
 	// get twice the limit, so that consumers keep working when other clients fill the tree. 0:
 	// unlimited.
 	MaxZnodeBytes int
-	// MaxMetadataBytes is the corresponding limit for offsets and configurations written as znodes
-	// (state.View.Full).
-	MaxMetadataBytes int
+	// MaxMetadataBytes, if not nil, returns the corresponding limit for offsets and configurations written as
+	// znodes (state.View.Full). It must not block.
+	MaxMetadataBytes func() int
 	// CheckSetting, if not nil, validates a topic configuration entry. It must accept unknown keys,
 	// which old tools may write.
 	CheckSetting func(name, value string) error
@@ -103,6 +103,9 @@ func NewStateBackend(cfg StateConfig) (*StateBackend, error) {
 	}
 	if cfg.Log == nil {
 		cfg.Log = slog.Default()
+	}
+	if cfg.MaxMetadataBytes == nil {
+		cfg.MaxMetadataBytes = func() int { return 0 }
 	}
 	if cfg.Broker == nil {
 		cfg.Broker = func() id.BrokerID { return id.NoBroker }
@@ -390,7 +393,7 @@ func (b *StateBackend) plan(v ztree.View, w *Write) ztree.Plan {
 	}
 	b.enforceQuotas(v.State(), plan.Command)
 	recordRoot(v.State(), plan.Command, w.root)
-	if why := cmp.Or(b.full(v.State(), w, plan.Command), v.State().Full(plan.Command, b.cfg.MaxMetadataBytes)); why != "" {
+	if why := cmp.Or(b.full(v.State(), w, plan.Command), v.State().Full(plan.Command, b.cfg.MaxMetadataBytes())); why != "" {
 		return ztree.Plan{Code: statepb.Code_INVALID, Text: why}
 	}
 	return plan
@@ -430,8 +433,10 @@ func (b *StateBackend) enforceQuotas(v *state.View, c *statepb.Command) {
 // forbids rejects topic deletion if it is disabled, and invalid configurations. In Kafka only the
 // tools validate those; its brokers log the error and then fail to restart.
 func (b *StateBackend) forbids(v *state.View, c *statepb.Command) (statepb.Code, string) {
-	if b.cfg.KeepTopics && c.GetDeleteTopic() != nil {
-		return statepb.Code_NO_AUTH, "topic deletion is disabled: delete.topic.enable is false"
+	if b.cfg.CheckDeletion != nil && c.GetDeleteTopic() != nil {
+		if err := b.cfg.CheckDeletion(); err != nil {
+			return statepb.Code_NO_AUTH, err.Error()
+		}
 	}
 	set := c.GetSetConfig()
 	if len(set.GetEntries()) == 0 {

@@ -2,6 +2,7 @@ package zkcompat_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -163,7 +164,7 @@ func TestZnodesHaveABound(t *testing.T) {
 func TestKeepTopics(t *testing.T) {
 	f := newFakeLog(t, 1)
 	n := f.node(t, 0)
-	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n, KeepTopics: true})
+	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n, CheckDeletion: func() error { return errors.New("disabled") }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -247,7 +248,7 @@ func TestNoLeader(t *testing.T) {
 // max.metadata.bytes limits new offset znodes. Existing ones stay writable.
 func TestOffsetsHaveABound(t *testing.T) {
 	n := newFakeLog(t, 1).node(t, 0)
-	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n, MaxMetadataBytes: 5000})
+	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n, MaxMetadataBytes: func() int { return 5000 }})
 	if err != nil {
 		t.Fatal(err)
 	}

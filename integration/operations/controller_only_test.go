@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/go-zookeeper/zk"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -81,5 +82,42 @@ func TestControllerOnlyNodes(t *testing.T) {
 			}
 			return nil
 		})
+	})
+}
+
+// A former ZooKeeper host has none of the brokers' settings in its file.
+func TestControllerOnlyNodeFollowsTheBrokersSettings(t *testing.T) {
+	harness.Run(t, func(t *testing.T) {
+		c := harness.Prepare(t, harness.Options{Nodes: 2, Joined: true})
+		broker, controller := c.Node(1), c.Node(2)
+		broker.Configure(map[string]string{"delete.topic.enable": "false", "log.segment.delete.delay.ms": "3600000"})
+		broker.Start()
+		broker.Init()
+		controller.Configure(map[string]string{"process.roles": "controller"})
+		controller.Start()
+		harness.CreateTopic(t, []string{broker.Kafka}, "t", 1, 1, nil)
+		session := fixture.DialZK(t, controller.ZooKeeper)
+		deleteTopic := func() error {
+			_, err := session.Create("/admin/delete_topics/t", nil, 0, zk.WorldACL(zk.PermAll))
+			return err
+		}
+		testtool.Eventually(t, harness.StartLimit, func() error {
+			if exists, _, err := session.Exists("/brokers/topics/t"); err != nil || !exists {
+				return fmt.Errorf("the controller-only node lacks the topic: %v", err)
+			}
+			return nil
+		})
+		if err := deleteTopic(); !errors.Is(err, zk.ErrNoAuth) {
+			t.Fatalf("a deletion that the broker forbids returned %v", err)
+		}
+
+		broker.Stop()
+		broker.Configure(map[string]string{"delete.topic.enable": "true"})
+		broker.Start()
+		testtool.Eventually(t, harness.StartLimit, deleteTopic)
+		out, err := fixture.RunCLI(t, "", "topic", "undelete", "t", "--admin", broker.Admin)
+		if err != nil {
+			t.Errorf("the topic was not kept for the broker's delay: %v\n%s", err, out)
+		}
 	})
 }

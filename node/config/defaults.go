@@ -26,6 +26,7 @@ func (c Config) WithDefaults(defaults map[string]string) (Config, error) {
 	if err != nil {
 		return c, err
 	}
+	next.MarkImplied(func(key string) bool { return !c.isChosen(key) })
 	c.Topics = next.Topics
 	c.Log = next.Log
 	c.Groups = next.Groups

@@ -15,10 +15,23 @@ type Setting struct {
 	Name      string
 	Value     string // in Kafka's form: a duration is a plain number in the key's unit. Empty if there is none, or if Sensitive
 	Default   string // empty if there is none, or if it depends on the cluster
-	Given     bool   // set by the file, the environment or a flag
+	Given     bool   // set by the file, the environment or a flag, or Implied
+	Implied   bool   // supplied by a migration or inherited from a migrated cluster, so the operator has not chosen it
 	Type      string // BOOLEAN, STRING, INT, SHORT, LONG, DOUBLE, LIST or PASSWORD
 	Sensitive bool
 	Help      string
+}
+
+// MarkImplied sets Setting.Implied for the keys that implied selects. The caller must own c.Settings.
+func (c Config) MarkImplied(implied func(key string) bool) {
+	for i, s := range c.Settings {
+		c.Settings[i].Implied = s.Given && implied(s.Name)
+	}
+}
+
+// isChosen reports whether the operator has set a key.
+func (c Config) isChosen(key string) bool {
+	return slices.ContainsFunc(c.Settings, func(s Setting) bool { return s.Name == key && s.Given && !s.Implied })
 }
 
 // units are the units of plain numbers in duration keys.

@@ -76,6 +76,7 @@ type gathered struct {
 	siteErr    error             // from reading site
 	takeover   takeover.State    // from the process that a migration replaces
 	adopted    bool              // from Kafka, by `barnabas migrate`
+	implied    map[string]string // the values that the migration has added
 	dir        node.DataDirInfo  // of the first of log.dirs; zero if it is new, and until gather sets it
 
 	inheritedJAAS bool // only the migration names the JAAS file
@@ -113,9 +114,12 @@ func (s Sources) gather() (*gathered, error) {
 	if err := g.readZooCfg(); err != nil {
 		return g, err
 	}
+	chosen := maps.Clone(g.values)
 	if g.adopted, err = g.site.Configure(g.values); err != nil {
 		return nil, err
 	}
+	g.implied = maps.Clone(g.values)
+	maps.DeleteFunc(g.implied, func(key, _ string) bool { _, isChosen := chosen[key]; return isChosen })
 	g.noteOpenFiles()
 	s.applyDefaults(g)
 	g.dir = node.DescribeDataDir(g.dataDir())
@@ -264,6 +268,7 @@ func (g *gathered) parse(upgraded bool) (c config.Config, err error) {
 			g.note("ssl.keystore.location", "no listener uses TLS, and the ZooKeeper and admin ports will not accept it: "+err.Error())
 		}
 	}
+	c.MarkImplied(func(key string) bool { _, isImplied := g.implied[key]; return isImplied })
 	c.Notes = slices.Concat(g.notes, c.Notes)
 	c.Providers = javaconf.ProvidersOf(g.values)
 	return c, c.CheckCertificates()

@@ -66,6 +66,21 @@ func storeMigration(t *testing.T, h *migrate.Host) string {
 	return overrides
 }
 
+// The defaults that a migration keeps must not take the place of the brokers' settings.
+func TestKeptDefaultsAreNotTheChoiceOfAControllerOnlyNode(t *testing.T) {
+	const key = "log.segment.delete.delay.ms"
+	for line, follows := range map[string]bool{"": true, key + "=60000": false} {
+		s := sourcesOf(t, "server.properties", "process.roles=controller\nbroker.id=0\nlog.dirs="+t.TempDir()+"\n"+line, nil)
+		h, _, err := s.MigrationHost(migrate.Options{}, false, io.Discard)
+		must(t, err)
+		storeMigration(t, h)
+		c, err := s.Load()
+		must(t, err)
+		expectEqual(t, "delay", c.Log.DeleteDelay.Milliseconds(), 60000)
+		expectEqual(t, "follows the brokers", c.FollowsBrokers(key), follows)
+	}
+}
+
 func TestNodeKeepsKafkasArguments(t *testing.T) {
 	s := sourcesOf(t, "server.properties", "broker.id=0\nbroker.rack=file\nlog.dirs="+t.TempDir(), nil)
 	logs := startKafka(t, s.File, "7")

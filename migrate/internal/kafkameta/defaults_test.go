@@ -150,6 +150,7 @@ func TestInheritedDefaultsEqualTheAdoptedOnes(t *testing.T) {
 			}
 			adopted, published := parse(values)
 			joined, own := parse(file)
+			adopted.MarkImplied(func(key string) bool { return own[key] == "" }) // as package configload does
 			joined, err := joined.WithDefaults(kafkadefaults.Inherit(kafkadefaults.KeptAmong(published), own))
 			check(t, err)
 			for field, got := range reflect.ValueOf(joined).Fields() {

@@ -22,6 +22,7 @@ import (
 	"github.com/barnabas-mq/barnabas/node/internal/certs"
 	"github.com/barnabas-mq/barnabas/node/internal/clientports"
 	"github.com/barnabas-mq/barnabas/node/internal/datadir"
+	"github.com/barnabas-mq/barnabas/node/internal/drift"
 	"github.com/barnabas-mq/barnabas/node/internal/health"
 	"github.com/barnabas-mq/barnabas/node/internal/lifecycle"
 	"github.com/barnabas-mq/barnabas/node/internal/limits"
@@ -50,6 +51,7 @@ type Deps struct {
 	Health   *health.Monitor
 	Archive  *archiving.Service
 	Cleaner  limits.Cleaner
+	Brokers  *drift.BrokerSettings
 }
 
 // API serves the admin port's /v1 routes and health checks.

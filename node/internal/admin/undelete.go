@@ -72,8 +72,10 @@ func (ap *API) Undelete(ctx context.Context, req recovery.UndeleteRequest) (done
 			"`barnabas topic undelete` lists those that are")
 	case len(found) > 1:
 		return done, fmt.Errorf("%d deleted topics had this name: list them with `barnabas topic undelete`, and select one with --id", len(found))
-	case req.Replace && !ap.Config.Topics.Delete:
-		return done, errors.New("--replace deletes a topic, and delete.topic.enable is false on this node")
+	case req.Replace:
+		if err := ap.Brokers.CheckDeletion(ctx); err != nil {
+			return done, fmt.Errorf("--replace deletes a topic, but %w", err)
+		}
 	}
 	topicID, err := base64.RawURLEncoding.DecodeString(found[0].ID)
 	if err != nil {
@@ -84,7 +86,7 @@ func (ap *API) Undelete(ctx context.Context, req recovery.UndeleteRequest) (done
 	if t, taken := v.Topic(req.Name); taken {
 		done.Replaced = &recovery.ReplacedTopic{ID: base64.RawURLEncoding.EncodeToString(t.ID[:]), Partitions: t.Partitions}
 	}
-	undelete := &statepb.UndeleteTopic{TopicId: topicID, Replace: req.Replace, Most: ap.Config.Topics.MaxPartitions}
+	undelete := &statepb.UndeleteTopic{TopicId: topicID, Replace: req.Replace, Most: ap.Brokers.Config().Topics.MaxPartitions}
 	cmd := &statepb.Command{Level: feature.Undelete, Body: &statepb.Command_UndeleteTopic{UndeleteTopic: undelete}}
 	var res *statepb.Result
 	// A dry run applies the command to a private copy of the view.

@@ -16,6 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/control"
 	"github.com/barnabas-mq/barnabas/node/internal/lifecycle"
@@ -57,18 +58,32 @@ type Deps struct {
 
 // Service publishes this node's settings and collects those of the others. It uses no metadata
 // command, so it works at every feature level. It is safe for concurrent use.
-type Service struct{ Deps }
+type Service struct {
+	Deps
+	Brokers *BrokerSettings
+}
 
 // New registers RPC handlers, so it must be called before the cluster port starts.
 func New(d Deps) *Service {
-	s := &Service{d}
+	s := &Service{Deps: d}
+	s.Brokers = &BrokerSettings{own: &s.Config, view: s.View, ask: s.valuesOf}
 	s.Cluster.Handle(methodOwn, func(context.Context, cluster.Peer, []byte) ([]byte, error) { return json.Marshal(s.own()) })
 	s.Cluster.Handle(methodKept, func(context.Context, cluster.Peer, []byte) ([]byte, error) { return json.Marshal(s.Defaults.inForce) })
 	s.Cluster.Handle(methodSurvey, s.handleSurvey)
 	return s
 }
 
-func (s *Service) own() Values { return describeConfig(s.Config, s.Resolved, s.ClientCAs()).values() }
+func (s *Service) own() Values {
+	d := describeConfig(s.Config, s.Resolved, s.ClientCAs())
+	values := d.values()
+	for _, key := range []string{keyMaxPartitions, setting.MaxMetadataBytes.Name} { // for BrokerSettings; no rule compares them
+		values[key] = d.text[key]
+	}
+	maps.DeleteFunc(values, func(key, _ string) bool {
+		return slices.Contains(followedKeys, key) && s.Config.FollowsBrokers(key)
+	})
+	return values
+}
 
 // Members returns the registered nodes in ascending ID. It takes at most peers.QueryTimeout.
 func (s *Service) Members(ctx context.Context) []Member {

@@ -25,7 +25,8 @@ import (
 
 // Deps holds the dependencies of Proposer.
 type Deps struct {
-	Config  config.Config
+	// Config returns the configuration with the brokers' settings for topics, also on a controller-only node.
+	Config  func() *config.Config
 	Cluster *cluster.Cluster
 	Raft    *raftmeta.Node
 	Life    *lifecycle.State
@@ -48,7 +49,7 @@ func New(d Deps) *Proposer {
 // creates a topic, Propose waits for all live brokers to learn of that. After other administrative
 // changes it waits for at most administrativeLimit. Within a Batch it leaves both waits to that.
 func (p *Proposer) Propose(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
-	makesTopic := limitPartitions(c, p.Config.Topics.MaxPartitions)
+	makesTopic := limitPartitions(c, p.Config().Topics.MaxPartitions)
 	p.addDeleteDelay(c)
 	if create := c.GetCreateTopic(); create != nil {
 		p.awaitPurge(ctx, create.Name)
@@ -177,7 +178,7 @@ func (p *Proposer) addDeleteDelay(c *statepb.Command) {
 	if d := c.GetDeleteTopic(); d != nil {
 		ms := p.Raft.View().BrokerSettings(p.Life.BrokerID()).Number(
 			setting.FileDeleteDelayMs.Broker,
-			float64(p.Config.Log.DeleteDelay.Milliseconds()),
+			float64(p.Config().Log.DeleteDelay.Milliseconds()),
 		)
 		d.DefaultDelayMs = int64(min(ms, 1<<62))
 	}
