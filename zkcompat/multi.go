@@ -60,7 +60,7 @@ func (m multi) write() {
 	for i := range ops {
 		ws[i] = ops[i].Write
 	}
-	if !c.syncIfDenied(m.r, ws...) {
+	if !c.prepareWrites(m.r, ws...) {
 		return
 	}
 	if results, ok := m.execute(ws); ok {

@@ -118,7 +118,8 @@ func NewStateBackend(cfg StateConfig) (*StateBackend, error) {
 func (b *StateBackend) Applied(v *state.View, changes []state.Change) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if old := b.view.Load(); old != nil && v.Index() <= old.Index() {
+	old := b.view.Load() // not nil once there is a subscriber
+	if old != nil && v.Index() <= old.Index() {
 		return // a subscriber began with a newer view
 	}
 	b.view.Store(v)
@@ -126,6 +127,7 @@ func (b *StateBackend) Applied(v *state.View, changes []state.Change) {
 		return
 	}
 	b.events, b.sessions = ztree.Events(v, changes, b.events[:0], b.sessions[:0])
+	b.events = ztree.AddImpliedEvents(old, v, changes, b.events)
 	for _, f := range b.subs {
 		f(Update{Tree: ztree.New(v), Events: b.events, Sessions: b.sessions})
 	}

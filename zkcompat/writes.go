@@ -125,7 +125,7 @@ func (c *conn) write(r request) {
 	}
 	o, code := c.s.newWriteOp(r.Op, rec)
 	if code == jute.OK {
-		if !c.syncIfDenied(r, o.Write) {
+		if !c.prepareWrites(r, o.Write) {
 			return
 		}
 		code = c.validate(&o.Write)
@@ -148,6 +148,15 @@ func (c *conn) respondToWrite(r request, o *writeOp, res Result) {
 		o.finish(t, c.observer(), &res)
 		return r.Xid, res.Code
 	}, func(b []byte) []byte { return o.append(b, &res) })
+}
+
+// prepareWrites must precede the validation of a request's writes. It returns false if the connection closed.
+func (c *conn) prepareWrites(r request, ws ...Write) bool {
+	open := c.syncIfDenied(r, ws...)
+	if !open {
+		return false
+	}
+	return c.storeImpliedDirs(r, ws...)
 }
 
 // syncIfDenied catches up with the Raft leader if any of ws would be denied, since the permission

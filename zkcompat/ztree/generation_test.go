@@ -35,11 +35,12 @@ type member struct {
 	origin *pb.Origin
 }
 
-// ensure creates a znode and its ancestors, unless they exist.
+// ensure creates a znode and its ancestors, unless they exist. Like the server, it stores implied directories.
 func (m *machine) ensure(path string) {
 	m.t.Helper()
 	_, exists := m.view().Node(path, ztree.Observer{})
-	if !exists {
+	_, isImplied := m.view().DirToStore(ztree.Write{Op: ztree.OpSetData, Path: path})
+	if !exists || isImplied {
 		m.ensure(ztree.Parent(path))
 		m.create(path, "")
 	}

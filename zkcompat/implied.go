@@ -1,0 +1,32 @@
+package zkcompat
+
+import (
+	"github.com/barnabas-mq/barnabas/zkcompat/jute"
+	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
+)
+
+// storeImpliedDirs creates the implied directories that the writes of a request need (ztree.View.DirToStore).
+// A client that has seen such a directory does not create it. It returns false if the connection closed.
+//
+// If a creation is refused, either another client was faster, or the request is about to fail by itself.
+func (c *conn) storeImpliedDirs(r request, ws ...Write) bool {
+	created := map[string]bool{} // by the request itself, which must not find them stored
+	for _, w := range ws {
+		if w.Op == jute.OpCreate {
+			created[w.Path] = true
+		}
+		path, needed := ztree.New(c.s.published().State()).DirToStore(planned(w))
+		if !needed || created[path] {
+			continue
+		}
+		dir := Write{Op: jute.OpCreate, Path: path, ACL: jute.OpenACL}
+		if c.validate(&dir) != jute.OK {
+			continue
+		}
+		res, err := c.executeWrite(&dir)
+		if !c.awaitApplied(r, res, err) {
+			return false
+		}
+	}
+	return true
+}
