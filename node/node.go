@@ -246,6 +246,7 @@ func (n *node) work(ctx context.Context, systemd *lifecycle.Systemd) error {
 	do("initial user", n.members.CreateInitialUser)
 	do("configuration risks", n.health.LogRisks)
 	do("configuration drift", n.drift.LogDifferences)
+	do("settings of the brokers", n.drift.Brokers.Run)
 	do("certificate expiry", n.expiry.Run)
 	do("contact record", n.members.SaveContact)
 	do("conflict detection", n.health.WatchConflicts)
