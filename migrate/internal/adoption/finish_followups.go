@@ -97,6 +97,5 @@ func describeSeparateGroups(groups []string) string {
 	}
 	return text + "If a side with running members is ahead of the other, " +
 		"that command refuses until you choose the offsets with --offsets.\n" +
-		"A high-level consumer that commits only to Kafka needs --offsets kafka, " +
-		"because the default would move it back to its old znodes.\n"
+		"A high-level consumer that commits only to Kafka needs --offsets kafka, because its znodes are out of date.\n"
 }
