@@ -8,6 +8,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/conversion"
 	"github.com/barnabas-mq/barnabas/internal/mirror/api"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 func TestPromotionAndFailoverRecordGrowth(t *testing.T) {
@@ -30,10 +31,13 @@ func TestPromotionAndFailoverRecordGrowth(t *testing.T) {
 
 func TestOnlyGrownTopicsWithASizeLimitAreWarnedOf(t *testing.T) {
 	withMirror(t, "warnings", func(f *fixture) {
+		var none conversion.Ratio
 		for _, c := range []struct {
 			growth, limit int64
 			warnings      int
-		}{{440, 1000, 1}, {0, 1000, 0}, {440, 0, 0}} {
+			ratio         conversion.Ratio
+		}{{440, 1000, 1, none}, {0, 1000, 0, none}, {440, 0, 0, none}, {440, 1000, 0, conversion.Ratio{Kafka: 1, Converted: 2}}} {
+			f.do(state.RatioCommand(&state.Topic{ID: copyID, Mirror: "m"}, c.ratio, nil))
 			warnings := findings{}
 			remainingGrowth(f.View(), []api.Partition{{Topic: "t", Growth: conversion.Span{To: 10, Bytes: c.growth}, SizeLimit: c.limit}, {Topic: "deleted"}}, warnings)
 			if len(warnings) != c.warnings {
