@@ -9,6 +9,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/usage"
+	"github.com/barnabas-mq/barnabas/partition/internal/maintenance"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
@@ -64,6 +65,12 @@ func (m *Manager) Sound() bool {
 		return st.Log == nil || st.Role == replica.Failed || st.CorruptFrom >= 0 || st.LostRecords
 	})
 }
+
+// Uncleanable is a log whose compaction keeps failing.
+type Uncleanable = maintenance.Uncleanable
+
+// Uncleanable lists this broker's logs whose compaction keeps failing. It does not access the disk.
+func (m *Manager) Uncleanable() []Uncleanable { return m.jobs.Uncleanable() }
 
 // DiskInfo describes a directory of replicas.
 type DiskInfo struct {

@@ -154,7 +154,7 @@ func (a *advice) brokers(reports []Report) {
 		if r.OldFiles != "" {
 			a.add(severityNote, where, "%s", r.OldFiles)
 		}
-		for _, finding := range r.Withheld {
+		for _, finding := range slices.Concat(r.Withheld, r.Uncleanable) {
 			a.add(severityWarning, where, "%s", finding)
 		}
 		for _, warning := range r.Warnings {

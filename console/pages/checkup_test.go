@@ -28,6 +28,12 @@ func TestCheckupShowsConfigurationWarnings(t *testing.T) {
 	assertPage(t, "warning", serve(t, n, nil)("/v1/checkup", ""), 200, `"care","where":"Broker 2","what":"configuration: some.key=100% is not in force."`)
 }
 
+func TestCheckupShowsFailingCompactions(t *testing.T) {
+	n := newNode(t)
+	n.reports[1].Uncleanable = []string{"Compaction of t-0 keeps failing."}
+	assertPage(t, "warning", serve(t, n, nil)("/v1/checkup", ""), 200, `"care","where":"Broker 2","what":"Compaction of t-0 keeps failing."`)
+}
+
 func TestCheckupOfRacksAndListeners(t *testing.T) {
 	broker := func(b int32, rack, listener string) *pb.Command {
 		return &pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: fmt.Sprint("d", b), Nonce: "m", WantedId: b, Build: "v1", MinLevel: 1, MaxLevel: 1,

@@ -59,6 +59,7 @@ type Report struct {
 	Withheld []string // partitions that a rebalance gate is withholding, with the remedy
 	OldFiles string   // the disk space that an unfinished migration holds, with the remedy
 
+	Uncleanable    []string // the logs whose compaction keeps failing, each with its remedy
 	UncoveredHosts []string // the listeners whose certificate does not cover their advertised host
 
 	MaxMetadata, MaxZnodes int // limits on client-created bytes; 0 if unlimited or unknown

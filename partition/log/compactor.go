@@ -368,6 +368,8 @@ func (c *compactor) keep(out []byte, b record.Batch) ([]byte, error) {
 	// This sets kept and keptTombstone through wanted. The 0 leaves the delete horizon as it is.
 	out, err := c.codecs.Filter(out, b, 0, wanted)
 	switch {
+	case err != nil && b.LastOffset() < c.v.start:
+		return append(out[:start], b...), nil // it is deleted, so it need not be readable
 	case err != nil:
 		return out[:start], err
 	case kept == 0 && !c.log.newestOfProducer(b):

@@ -75,6 +75,7 @@ func (pg *Pages) report() pages.Report {
 	r.UncoveredHosts = pg.Health.Expiry.UncoveredHosts()
 	r.Limits = pg.Limits.All()
 	r.Withheld = pg.Health.Withheld().Findings()
+	r.Uncleanable = pg.Health.UncleanableLogs()
 	for _, d := range pg.Health.DiskInfo() {
 		r.Disks = append(r.Disks, pages.Disk{Dir: d.Dir, Total: d.Total, Free: d.Usable})
 		if d.Usable >= 0 {

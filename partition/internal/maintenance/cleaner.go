@@ -69,6 +69,7 @@ type cleanerPass struct {
 
 // cleanDue runs one pass, and reports whether a recovery point would allow more compaction.
 func (j *Jobs) cleanDue(ctx context.Context, c CleanerConfig, pace *pace) (needsPoint bool) {
+	j.forgetObsoleteFailures()
 	j.toClean.Add(j.replicas.Active()...)
 	pass := &cleanerPass{candidates: j.toClean.Take(), taken: map[*replica.Replica]bool{}}
 	var wg sync.WaitGroup
@@ -123,6 +124,9 @@ func (j *Jobs) takeDirtiest(pass *cleanerPass) (best *replica.Replica, upTo id.O
 		canBecomeDueWithoutWrite := conf.MinLagMs > 0 || conf.MaxLagMs != math.MaxInt64 || r.Meta.Mirror() != ""
 		if canBecomeDueWithoutWrite && allowed.clean < l.Size() {
 			j.toClean.Add(r)
+		}
+		if !allowed.due {
+			j.failed.forget(r)
 		}
 		if allowed.due && (best == nil || allowed.ratio > most) {
 			best, most, upTo = r, allowed.ratio, allowed.upTo
@@ -207,8 +211,11 @@ func (j *Jobs) compact(ctx context.Context, r *replica.Replica, upTo id.Offset, 
 	switch {
 	case ctx.Err() != nil, errors.Is(err, log.ErrClosed): // the replica was deleted, or has moved
 	case err != nil:
-		r.Logger().Error("log compaction failed", slog.Any("error", r.CheckError("compact", l, err)))
+		err = r.CheckError("compact", l, err)
+		j.failed.add(r, err)
+		r.Logger().Error("log compaction failed", slog.Any("error", err))
 	case done.To > done.From:
+		j.failed.forget(r)
 		r.Logger().Info("log compacted", slog.Int64("from", int64(done.From)), slog.Int64("to", int64(done.To)),
 			slog.Int64("bytes", done.Before), slog.Int64("left", done.After))
 	}

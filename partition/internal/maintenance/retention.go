@@ -56,6 +56,7 @@ type Jobs struct {
 	toCheckpoint            []task.Pending[*replica.Replica] // likewise
 	toRetainRemote, toClean task.Pending[*replica.Replica]
 	cleaning                atomic.Bool // Clean runs
+	failed                  failedCompactions
 }
 
 // NewJobs starts nothing.
