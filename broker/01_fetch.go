@@ -76,7 +76,7 @@ func (h *partitionHandlers) fetch(ctx context.Context, c *call, req *kmsg.FetchR
 }
 
 // fetchNamed reads every partition in the request, and those idle ones of its session that change.
-// turn is nil without a session. Fetch v0 and v1 get magic 0, v2 and v3 magic 1, and later versions
+// turn is nil without a session. Fetch v0 and v1 get magic 0, v2 and v3 at most magic 1, and later versions
 // the stored format.
 func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.FetchRequest, turn *sessionTurn) *fetchResponse {
 	resp := &fetchResponse{FetchResponse: req.ResponseKind().(*kmsg.FetchResponse)}

@@ -13,7 +13,8 @@ import (
 )
 
 // Logs are read in message format v2. Fetch v0 and v1 need format v0, and Fetch v2 and v3 format v1, so their
-// records are converted on each read. A compressed batch becomes a wrapper message. That is costly, so the log
+// records are converted on each read. As in Kafka, no conversion yields a newer format than the topic's
+// message.format.version. A compressed batch becomes a wrapper message. That is costly, so the log
 // caches the wrappers. A mapped segment is one that a migration has linked into the log in an old format.
 //
 // A conversion returns a message set, and in Next the offset at which to continue. The set can be empty
@@ -24,9 +25,9 @@ func (r reader) readDown(req *FetchRequest, item *FetchItem, hw id.Offset, limit
 	stopsConsumer := atLeast && req.Version < 3 // a first message above limit does
 	rules := record.DownRules{
 		From: item.Offset, UpTo: hw, MaxBytes: limit, AtLeastOne: req.Version >= 3 && atLeast,
-		Cache: r.local.l.Wrappers(), Transient: true, SkipTight: !stopsConsumer,
+		Cache: r.local.l.Wrappers(), Transient: true, SkipTight: !stopsConsumer, StandardLZ4: req.Version >= 2,
 	}
-	if req.Version >= 2 {
+	if req.Version >= 2 && !r.local.r.Config().MagicZero {
 		rules.Magic = 1
 	}
 	var scratch memory.Arena

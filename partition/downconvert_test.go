@@ -238,3 +238,34 @@ func TestOnlyCompressedBatchesWaitForTheSameConversion(t *testing.T) {
 		})
 	}
 }
+
+func TestConversionYieldsNoNewerFormatThanTheTopics(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, Config{})
+		c.createTopic("t", 1, []int32{1})
+		b := c.leader("t", 0)
+		h := record.PlainHeader()
+		h.Codec = record.LZ4
+		must(t, b.produce("t", 0, -1, time.Minute, batchWith(t, h, "a", "b")).Err)
+		for format, magics := range map[string][]int8{ // by Fetch version, as from Kafka 1.1.1 up to v3
+			"0.8.2":   {0, 0, 0, 0, 2},
+			"0.9.0.1": {0, 0, 0, 0, 2},
+			"0.10.0":  {0, 0, 1, 1, 2},
+			"1.1-IV0": {0, 0, 1, 1, 2},
+		} {
+			c.setConfig("t", "message.format.version", format)
+			synctest.Wait()
+			for version, want := range magics {
+				req := &FetchRequest{Version: int16(version), Items: []FetchItem{{Topic: "t", LeaderEpoch: -1, MaxBytes: 1 << 20}}}
+				got := b.m.Fetch(t.Context(), req)[0].Records
+				_, magic, err := record.Peek(got)
+				must(t, err)
+				// Only the clients that predate magic 1 need the wrong LZ4 header checksum of magic 0.
+				_, err = record.NewCodecs(0).Unpack(record.LZ4, got[bytes.Index(got, []byte("\x04\x22\x4d\x18")):])
+				if magic != want || (err == nil) != (version >= 2) {
+					t.Errorf("format %s, Fetch v%d: magic %d, want %d; a standard LZ4 decoder returns %v", format, version, magic, want, err)
+				}
+			}
+		}
+	})
+}

@@ -35,8 +35,8 @@ const (
 
 // FetchRequest is a consumer's Fetch.
 type FetchRequest struct {
-	// Version is that of the request. It decides the format of the records (0 and 1: magic 0; 2 and 3: magic 1; from 4 on as
-	// stored, magic 2) and whether the first batch is returned though it is over the limits (from 3 on, KIP-74).
+	// Version is that of the request. It decides the format of the records (downconvert.go; from 4 on as stored, magic 2)
+	// and whether the first batch is returned though it is over the limits (from 3 on, KIP-74).
 	Version  int16
 	MinBytes int           // 0: answer at once
 	MaxWait  time.Duration // how long to wait for MinBytes; 0: answer at once

@@ -44,6 +44,7 @@ func (m *Manager) configOf(v *state.View, topic string, tid id.TopicID) *replica
 		RetentionBytes:  size.Scaled,
 		ScaledBy:        size.Scaled - size.Bytes,
 		AgesByFile:      fetchVersionOf(format) == 0 || strings.HasPrefix(format, "0.10.0"), // as in Kafka before 0.10.1
+		MagicZero:       fetchVersionOf(format) == 0,
 		DeleteDelay:     durationOf(s.Int(setting.FileDeleteDelayMs)),
 		FlushMessages:   s.Int(setting.FlushMessages),
 		FlushAfter:      durationOf(s.Int(setting.FlushMs)),

@@ -33,6 +33,7 @@ type TopicConfig struct {
 	FlushMessages                         int64               // flush.messages
 	FlushAfter                            time.Duration       // flush.ms; math.MaxInt64 means never
 	MinFetchVersion                       int16               // above 0 with message.downconversion.enable=false
+	MagicZero                             bool                // message.format.version is before 0.10.0
 	Paused                                bool                // retention and compaction wait for the operator
 	ThrottledIn, ThrottledOut             ThrottledPartitions // follower. and leader.replication.throttled.replicas
 	Log                                   log.Config
