@@ -253,19 +253,34 @@ func (l *testLog) endTransaction(producer *kgo.Client, records []*kgo.Record, co
 // writes. It is so far ahead that their timestamp deltas need more than 32 bits.
 func writeExpiring(l *testLog) {
 	writeDeletes(l, 365*24*time.Hour)
-	l.awaitCompaction()
+	l.compactThrice()
 }
 
 // writeExpired leaves emptied markers, and batches that have lost some or all of their records as tombstones.
 func writeExpired(l *testLog) {
 	writeDeletes(l, 0)
+	l.expireDeletes()
+}
+
+// expireDeletes removes the tombstones and unneeded markers of a log whose delete.retention.ms is 0.
+func (l *testLog) expireDeletes() {
+	l.compactThrice()
 	l.entries = slices.DeleteFunc(l.entries, func(e entry) bool { return e.Value == nil })
 	l.awaitCompaction()
 }
 
-// writeDeletes ends segments with tombstones, and with the markers of transactions whose records are all aborted or
-// superseded. It starts three compactions. For a marker, the first removes its transaction's records, the second
+// compactThrice is enough to remove a marker. The first compaction removes its transaction's records, the second
 // starts its retention period, and the third removes it if that is over.
+func (l *testLog) compactThrice() {
+	for range 3 {
+		l.send(l.anonymous(plain), l.records(20, 1))
+		l.compact()
+		l.awaitRemoval(func(r *kgo.Record) bool { return r.Value != nil })
+	}
+}
+
+// writeDeletes ends segments with tombstones, and with the markers of transactions whose records are all aborted or
+// superseded.
 func writeDeletes(l *testLog, retention time.Duration) {
 	l.configure(map[string]string{"delete.retention.ms": fmt.Sprint(retention.Milliseconds())})
 	filler := l.anonymous(plain)
@@ -285,13 +300,6 @@ func writeDeletes(l *testLog, retention time.Duration) {
 		l.send(producer, records)
 		l.endTransaction(producer, records, commit)
 		l.end()
-	}
-	for round := range 3 {
-		if round > 0 {
-			l.awaitCompaction()
-		}
-		l.send(filler, l.records(20, 1))
-		l.compact()
 	}
 }
 
@@ -358,8 +366,12 @@ func (l *testLog) configure(settings map[string]string) {
 }
 
 // awaitCompaction waits until the log holds no more records than its entries.
-func (l *testLog) awaitCompaction() {
+func (l *testLog) awaitCompaction() { l.awaitRemoval(func(*kgo.Record) bool { return true }) }
+
+// awaitRemoval is awaitCompaction for only the records that count.
+func (l *testLog) awaitRemoval(counts func(*kgo.Record) bool) {
 	last := l.entries[len(l.entries)-1].Offset
+	want := len(slices.DeleteFunc(slices.Clone(l.entries), func(e entry) bool { return !counts(e.Record) }))
 	testtool.Eventually(l.t, fixture.StepTimeout, func() error {
 		ctx, cancel := context.WithTimeout(l.t.Context(), fixture.StepTimeout)
 		defer cancel()
@@ -373,8 +385,9 @@ func (l *testLog) awaitCompaction() {
 			}
 			records = append(records, fetches.Records()...)
 		}
-		if len(records) > len(l.entries) {
-			return fmt.Errorf("%s has %d records, want %d", l.topic, len(records), len(l.entries))
+		records = slices.DeleteFunc(records, func(r *kgo.Record) bool { return !counts(r) })
+		if len(records) > want {
+			return fmt.Errorf("%s has %d records, want %d", l.topic, len(records), want)
 		}
 		return nil
 	})

@@ -59,6 +59,9 @@ func (c *cluster) restored(originals []*testLog) (logs []*testLog) {
 		l := *original
 		l.topic, l.entries = "restored-"+original.topic, slices.Clone(original.entries)
 		c.await("", "topic", "restore", original.topic, "--as", l.topic)
+		if l.shape.name == "expired" { // the backup has its tombstones from before they expired
+			l.expireDeletes()
+		}
 		logs = append(logs, &l)
 	}
 	return logs
@@ -67,6 +70,8 @@ func (c *cluster) restored(originals []*testLog) (logs []*testLog) {
 // restoredWithGap returns a log that was restored without a corrupt block of its backup.
 func (c *cluster) restoredWithGap() []*testLog {
 	l := c.build("restored-", withGap)[0]
+	c.await("", "backup", "create")
+	l.send(l.anonymous(plain), l.records(10, 0)) // for a later block, wherever the periodic backups have ended theirs
 	c.await("", "backup", "create")
 	c.await("", "topic", "delete", l.topic, "--yes")
 	lost := l.entries[len(l.entries)/2].Value
