@@ -77,6 +77,7 @@ func (ch *checker) check(ctx context.Context, in *inspection, inspectionTime tim
 	if !ch.ZooKeeperOnly {
 		ch.readSettings(r)
 		r.keepSessionTimeout(ch.Properties, p)
+		r.Findings.warnOfMislabelledRequests(p.Release)
 		ch.readCoordinators(ctx, in, r)
 	}
 	pendingBytes := ch.checkLogs(ctx, in, r)
@@ -124,6 +125,16 @@ func (ch *checker) warnOfPredictablePasswords(p plan, findings *Findings) {
 		findings.warn("to decline, pass --override zookeeper.predictable.passwords=false to `migrate prepare`",
 			"until `migrate finish`, a session's password can be computed from its ID, as in ZooKeeper, "+
 				"so that sessions survive a rollback")
+	}
+}
+
+// warnOfMislabelledRequests names the client that depends on Kafka 0.8 and 0.9 ignoring a request's version.
+// Nothing shows whether a cluster has such clients.
+func (f *Findings) warnOfMislabelledRequests(source kafkameta.Release) {
+	if source.Before("0.10.0") {
+		f.warn("if you use it, rebuild it to label its Metadata and Fetch requests v0, and try it against `barnabas dev`",
+			"Microsoft's C# client (Kafka.Client) mislabels the version of its requests, which Kafka %s ignores; "+
+				"it cannot read the responses of barnabas, or of Kafka 0.10 and later", source)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 )
 
 func TestCheckAddsUpDirectoriesOnOneDisk(t *testing.T) {
@@ -60,5 +61,14 @@ func TestCheckNamesTheCPUThatOldConsumersNeed(t *testing.T) {
 		"consumers before Kafka 0.11 need one core for each 130 MB/s (uncompressed) that they read from snappy topics: orders downtime"
 	if !strings.Contains(text, want) {
 		t.Errorf("got %s", text)
+	}
+}
+
+func TestCheckNamesTheCSharpClientOnlyBeforeKafka010(t *testing.T) {
+	for release, warns := range map[kafkameta.Release]bool{"0.8.2": true, "0.9.0.1": true, "0.10.0": false, "1.1": false} {
+		var findings Findings
+		findings.warnOfMislabelledRequests(release)
+		expectEqual(t, strings.Contains(findings.String(), "C# client"), warns)
+		expectEqual(t, findings.Blockers(), 0)
 	}
 }
