@@ -54,7 +54,17 @@ const noPermission ztree.Access = 0
 // may reports whether the client is allowed an access to path in t.
 func (c *conn) may(t Tree, want ztree.Access, path string) bool {
 	by := c.asker(t)
+	if want == ztree.See && c.s.cfg.ExistsSkipsACL {
+		by.Exempt = true
+	}
 	return want == noPermission || ztree.New(t.State()).May(&by, want, path)
+}
+
+// mayWatch reports whether the client may receive the events of a watch on path.
+func (c *conn) mayWatch(t Tree, path string) bool {
+	by := c.asker(t)
+	by.Exempt = by.Exempt || c.s.cfg.ExistsSkipsACL
+	return ztree.New(t.State()).May(&by, ztree.Read, path)
 }
 
 // asker combines the client's identity with the Kafka ACLs of t.
@@ -106,7 +116,7 @@ func (c *conn) visible(t Tree, path string, names []string) []string {
 // mayNotify reports whether the client may receive an event about changed. watched is that znode or
 // its parent.
 func (c *conn) mayNotify(t Tree, watched, changed string) bool {
-	return c.may(t, ztree.Read, watched) && (watched == changed || c.may(t, ztree.List, changed))
+	return c.mayWatch(t, watched) && (watched == changed || c.may(t, ztree.List, changed))
 }
 
 // mayNotifyPersistent is mayNotify for persistent watches, whose events can reveal names. A znode
@@ -120,7 +130,7 @@ func (c *conn) mayNotifyPersistent(t Tree, watched, changed string) bool {
 		}
 		nearest = ztree.Parent(nearest)
 	}
-	return c.mayNotify(t, watched, changed) && (nearest == watched || c.may(t, ztree.Read, nearest))
+	return c.mayNotify(t, watched, changed) && (nearest == watched || c.mayWatch(t, nearest))
 }
 
 // logDenied logs an authorization failure.

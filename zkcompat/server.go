@@ -83,6 +83,8 @@ type Config struct {
 	RequireSASL bool
 	// SkipACL disables enforcement of znode ACLs. They are still stored and returned.
 	SkipACL bool
+	// ExistsSkipsACL disables them only for exists and watch events, as in ZooKeeper before 3.8.4 and 3.9.2.
+	ExistsSkipsACL bool
 	// SuperDigest identifies the user who bypasses znode ACLs: user:base64(sha1(user:password)).
 	SuperDigest string
 	// ReadOnly enables read-only sessions while the Raft leader is unreachable.

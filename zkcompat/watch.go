@@ -461,7 +461,7 @@ func (s *Server) fireMissed(t table, path string, skip func(*watch) bool) {
 		switch {
 		case skip != nil && skip(w):
 			return true
-		case !w.c.may(s.tree, ztree.Read, path):
+		case !w.c.mayWatch(s.tree, path):
 			return true
 		case w.absent && w.c.hidesTopic(s.tree, path):
 			return true // to this client the topic still does not exist

@@ -49,7 +49,7 @@ func (w watchRequest) restore() {
 			// event.
 			if as, path := c.s.cutChroot(shown); absent && c.hidesTopic(t, path) {
 				c.arm(t, tab, as, path, absent)
-			} else if c.may(t, ztree.Read, path) {
+			} else if c.mayWatch(t, path) {
 				w.rearm(t, tab, shown, req.RelativeZxid, absent)
 			} else {
 				denied = cmp.Or(denied, path, "/")

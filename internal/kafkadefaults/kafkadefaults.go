@@ -18,6 +18,12 @@ import (
 // value depends on ZooKeeper, and a migration stores it.
 const SessionTimeoutKey = "broker.session.timeout.ms"
 
+// ExistsACLKey is false after a migration from a ZooKeeper that checks no ACL for exists and watches.
+const ExistsACLKey = "zookeeper.exists.checks.acl"
+
+// zooKeeperKeys are the kept defaults whose values a migration takes from the ensemble, not from All.
+var zooKeeperKeys = []string{SessionTimeoutKey, ExistsACLKey}
+
 // Unlimited is Java's Long.MAX_VALUE, which Kafka's settings use for no limit.
 const Unlimited = "9223372036854775807"
 
@@ -126,11 +132,13 @@ func KeptByNode(settings map[string]string) map[string]string {
 }
 
 // KeptAmong returns those of an adopted node's settings that have a value in All, of any release,
-// and its session timeout.
+// and its zooKeeperKeys.
 func KeptAmong(settings map[string]string) map[string]string {
 	kept := map[string]string{}
-	if settings[SessionTimeoutKey] != "" {
-		kept[SessionTimeoutKey] = settings[SessionTimeoutKey]
+	for _, key := range zooKeeperKeys {
+		if settings[key] != "" {
+			kept[key] = settings[key]
+		}
 	}
 	for _, d := range All {
 		if value := settings[d.Key]; value == d.Value || value != "" && value == settings[d.Inherits] {
@@ -143,8 +151,10 @@ func KeptAmong(settings map[string]string) map[string]string {
 // Inherit returns the kept defaults that apply to a node with these settings of its own.
 func Inherit(kept, own map[string]string) map[string]string {
 	inherited := map[string]string{}
-	if own[SessionTimeoutKey] == "" && kept[SessionTimeoutKey] != "" {
-		inherited[SessionTimeoutKey] = kept[SessionTimeoutKey]
+	for _, key := range zooKeeperKeys {
+		if own[key] == "" && kept[key] != "" {
+			inherited[key] = kept[key]
+		}
 	}
 	for _, d := range All {
 		if _, set := own[d.Key]; !set && kept[d.Key] != "" {

@@ -130,6 +130,8 @@ type Config struct {
 	ZooKeeperPredictablePasswords bool
 	// ZooKeeperSkipACL and ZooKeeperReadOnly are zookeeper.skipACL and readonlymode.enabled.
 	ZooKeeperSkipACL, ZooKeeperReadOnly bool
+	// ZooKeeperExistsSkipsACL means that zookeeper.exists.checks.acl is false.
+	ZooKeeperExistsSkipsACL bool
 	// ZooKeeperSuperDigest is the digest identity that bypasses znode ACLs.
 	ZooKeeperSuperDigest string
 	// ZooKeeperMaxBytes is zookeeper.max.bytes, the memory limit for all znodes together.

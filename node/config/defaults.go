@@ -12,8 +12,8 @@ type input struct {
 }
 
 // WithDefaults returns c, which Parse has built, with other defaults for keys that were not given. It
-// supports the keys for topics, logs, groups and transactions, zookeeper.set.acl and the session timeout.
-// The remaining fields keep what the caller has set since Parse.
+// supports the keys for topics, logs, groups and transactions, zookeeper.set.acl, zookeeper.exists.checks.acl and
+// the session timeout. The remaining fields keep what the caller has set since Parse.
 func (c Config) WithDefaults(defaults map[string]string) (Config, error) {
 	if len(defaults) == 0 {
 		return c, nil
@@ -32,6 +32,7 @@ func (c Config) WithDefaults(defaults map[string]string) (Config, error) {
 	c.Groups = next.Groups
 	c.Transactions = next.Transactions
 	c.ZooKeeperSetACL = next.ZooKeeperSetACL
+	c.ZooKeeperExistsSkipsACL = next.ZooKeeperExistsSkipsACL
 	c.ZooKeeperUsers = next.ZooKeeperUsers
 	c.ZooKeeperAdmins = next.ZooKeeperAdmins
 	c.Failover.SessionTimeout = next.Failover.SessionTimeout

@@ -230,6 +230,9 @@ var fileOnlySpecs = []spec{
 	{name: "zookeeper.set.acl", kind: kBool, added: true,
 		help: "Require ZooKeeper clients to authenticate before they read credentials or change Kafka's znodes outside /consumers. " +
 			"Defaults to true where Kafka clients must authenticate at the ZooKeeper port's address."},
+	{name: "zookeeper.exists.checks.acl", kind: kBool, def: "true", added: true,
+		help: "Require Read permission in a znode's ACL for exists and for watch events, as ZooKeeper does since 3.8.4 and 3.9.2. " +
+			"A cluster that is migrated from an earlier ZooKeeper defaults to false. Kafka ACLs and zookeeper.set.acl apply either way."},
 	{name: "zookeeper.sasl.required", kind: kBool, def: "false",
 		help: "Reject ZooKeeper clients that do not authenticate with SASL (sessionRequireClientSASLAuth)."},
 	{name: "zookeeper.predictable.passwords", kind: kBool, def: "true", added: true,

@@ -61,6 +61,7 @@ func (p *parser) scalars(c *Config) {
 	c.ZooKeeperWords = p.lists["4lw.commands.whitelist"]
 	c.ZooKeeperQuotas = n("zookeeper.enforcequota") == 1
 	c.ZooKeeperPredictablePasswords = n("zookeeper.predictable.passwords") == 1
+	c.ZooKeeperExistsSkipsACL = n("zookeeper.exists.checks.acl") == 0
 	c.ZooKeeperReadOnly = n("readonlymode.enabled") == 1
 	c.ZooKeeperSkipACL, c.ZooKeeperSuperDigest = p.skipACL(), p.superDigest()
 	c.ZooKeeperMaxBytes = int(n(setting.ZooKeeperMaxBytes.Name))

@@ -80,6 +80,7 @@ func (ch *checker) check(ctx context.Context, in *inspection, inspectionTime tim
 		r.Findings.warnOfMislabelledRequests(p.Release)
 		ch.readCoordinators(ctx, in, r)
 	}
+	r.keepExistsACL(ch.Properties, p)
 	pendingBytes := ch.checkLogs(ctx, in, r)
 	r.Takeover = ch.takeoverReport(p)
 	ch.warnOfPredictablePasswords(p, &r.Findings)

@@ -57,6 +57,7 @@ func (pl *planner) planNode(ctx context.Context, in *inspection, tree *zkclient.
 	}
 	p.Derived["node.id"] = fmt.Sprint(p.Node)
 	p.Derived[kafkameta.SessionTimeoutKey] = pl.sessionTimeout(ctx, in)
+	pl.planExistsACL(ctx, in)
 	return nil
 }
 

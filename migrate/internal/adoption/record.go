@@ -108,6 +108,8 @@ type plan struct {
 	Server *zooKeeperServer `json:"zooKeeperServer,omitempty"`
 	// SeparateServers are the cluster ports of the hosts in zookeeper.connect that have no broker.
 	SeparateServers []string `json:"separateServers,omitempty"`
+	// ExistsSkipsACL means that ZooKeeper checks no ACL for exists and watches. It is nil if that is unknown.
+	ExistsSkipsACL *bool `json:"existsSkipsAcl,omitempty"`
 	// SharedEnsemble means that ZooKeeper holds other Kafka clusters too.
 	SharedEnsemble bool `json:"sharedEnsemble,omitempty"`
 	// KeepsSessions lets the node derive session passwords until Finish. Releases up to 0.8.0 did not set it.

@@ -117,6 +117,8 @@ A test compares the numeric and boolean defaults with those in the jars of Kafka
 	}
 	fmt.Fprintf(&page, "\n`%s` becomes the session timeout that ZooKeeper granted to the brokers. That is `zookeeper.session.timeout.ms`, "+
 		"within ZooKeeper's bounds. Its default is %d, or %d from Kafka 2.5.\n", SessionTimeoutKey, oldestRelease.SessionTimeoutMs(), Release("2.5").SessionTimeoutMs())
+	fmt.Fprintf(&page, "\n`%s` is `false` if the cluster's ZooKeeper was older than 3.8.4, or was 3.9.0 or 3.9.1. "+
+		"Those releases check no znode ACL for `exists` and watch events.\n", kafkadefaults.ExistsACLKey)
 	page.WriteString("\n`barnabas.legacy.assignment` defaults to `client`, so ZooKeeper-based consumers assign their own partitions, as on Kafka.\n")
 	page.WriteString("\n## Differences that are not kept\n\n| Keys | Reason |\n|---|---|\n")
 	for _, why := range sortedKeys(notKept) {
@@ -145,6 +147,7 @@ func TestInheritedDefaultsEqualTheAdoptedOnes(t *testing.T) {
 		} {
 			values := maps.Clone(file)
 			values[SessionTimeoutKey] = "30000"
+			values[kafkadefaults.ExistsACLKey] = "false"
 			for _, d := range KeptDefaults(r, file) {
 				values[d.Key] = d.Value
 			}

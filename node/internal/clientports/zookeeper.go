@@ -44,6 +44,7 @@ func (sv *Servers) zooKeeperConfig() (zkcompat.Config, error) {
 		MaxOpenFiles:             OpenFiles(),
 		CurrentClientConnections: func() int { return sv.zooKeeperPerAddress(sv.Raft.View()) },
 		SkipACL:                  cfg.ZooKeeperSkipACL,
+		ExistsSkipsACL:           cfg.ZooKeeperExistsSkipsACL,
 		SuperDigest:              cfg.ZooKeeperSuperDigest,
 		ReadOnly:                 cfg.ZooKeeperReadOnly,
 		AwaitReceived:            sv.Raft.AwaitReceived,

@@ -53,7 +53,7 @@ func (s *Server) serve(conn net.Conn) {
 	for respond := welcome; ; respond = s.respond {
 		var size uint32
 		err := binary.Read(conn, binary.BigEndian, &size)
-		if err != nil {
+		if err != nil || size > 1<<24 { // a four-letter word reads as a huge size
 			return
 		}
 		request := make([]byte, size)
