@@ -35,7 +35,7 @@ func (f *fixture) replaceConfig(t *testing.T, of resourceKey, kv ...string) int1
 
 func (f *fixture) describedValue(t *testing.T, of resourceKey, key string) string {
 	req := &kmsg.DescribeConfigsRequest{Resources: []kmsg.DescribeConfigsRequestResource{{ResourceType: of.typ, ResourceName: of.name, ConfigNames: []string{key}}}}
-	configs := f.handlers.describeConfigs(t.Context(), nil, req).(*kmsg.DescribeConfigsResponse).Resources[0].Configs
+	configs := f.handlers.describeConfigs(t.Context(), &call{}, req).(*kmsg.DescribeConfigsResponse).Resources[0].Configs
 	if len(configs) != 1 || configs[0].Value == nil {
 		return "(none)"
 	}
