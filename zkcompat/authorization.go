@@ -144,8 +144,8 @@ func (c *conn) logDeniedAccess(op jute.Op, want ztree.Access, path string) {
 	switch {
 	case c.s.restricts(t, who) && ztree.Protected(want, path):
 		needs = "authentication as an administrator: see zookeeper.set.acl and zookeeper.sasl.jaas.config"
-	case c.s.isOutsideKafka(t, who) && tree.ChangesKafkaOffset(want, path):
-		needs = "authentication, because the group commits through Kafka listeners that require it: " +
+	case c.s.isOutsideKafka(t, who) && tree.DisturbsKafkaGroup(want, path):
+		needs = "authentication, because the group uses Kafka listeners that require it: " +
 			"see zookeeper.sasl.jaas.config, or give the group legacy.sides=separate"
 	}
 	c.s.logLimited(slog.LevelWarn, logKey{host: who.Host, why: "denied " + who.Principal + op.String()},

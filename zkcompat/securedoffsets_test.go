@@ -95,6 +95,45 @@ func TestAnonymousClientsCannotMoveSecuredOffsets(t *testing.T) {
 	}
 }
 
+// On Kafka, no ZooKeeper client takes partitions from a Kafka-protocol consumer.
+func TestAnonymousClientsCannotJoinARunningSecuredGroup(t *testing.T) {
+	const ephemeral = 1
+	running := []*statepb.GroupMember{{Id: "m"}}
+	for name, c := range map[string]struct {
+		open    bool
+		members []*statepb.GroupMember
+		want    jute.Code
+	}{
+		"running":              {members: running, want: jute.NoAuth},
+		"stopped":              {want: jute.OK},
+		"a plaintext listener": {open: true, members: running, want: jute.OK},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFakeLog(t, 1).raise(t, state.MaxLevel)
+			_, addr := serve(t, f.backend(t), func(cfg *zkcompat.Config) {
+				cfg.KafkaAuthenticates = func(*state.View) bool { return !c.open }
+			})
+			client := session(t, addr)
+			for _, p := range []string{"", "/ids", "/owners", "/owners/t"} {
+				client.create("/consumers/g"+p, "", 0)
+			}
+			client.create("/consumers/g/ids/earlier", "", 0)
+			g, _ := f.view().Group("g")
+			put := &statepb.PutGroup{Group: "g", GroupVersion: g.Version, ProtocolType: "consumer", Generation: 2, Members: c.members}
+			if c.members != nil {
+				put.State, put.Protocol, put.Leader = statepb.GroupState_GROUP_STABLE, "range", "m"
+			}
+			if r := f.apply(&statepb.Command{Body: &statepb.Command_PutGroup{PutGroup: put}}); r.Code != statepb.Code_OK {
+				t.Fatal(r)
+			}
+			client.must(jute.OpSync, &jute.Path{Path: "/"})
+			client.want(c.want, jute.OpCreate, createReq("/consumers/g/ids/g_a", nil, ephemeral))
+			client.want(c.want, jute.OpCreate, createReq("/consumers/g/owners/t/0", []byte("g_a-0"), ephemeral))
+			client.want(jute.OK, jute.OpDelete, &jute.PathVersion{Path: "/consumers/g/ids/earlier", Version: -1})
+		})
+	}
+}
+
 func TestSetACLCanFollowTheKafkaListeners(t *testing.T) {
 	for _, c := range []struct {
 		follows, authenticates bool

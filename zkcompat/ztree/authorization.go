@@ -40,7 +40,7 @@ type Asker struct {
 	// Restricted denies every access that is Protected.
 	Restricted bool
 	// OutsideKafka marks a client that no Kafka listener would admit. It denies every access for which
-	// View.ChangesKafkaOffset holds.
+	// View.DisturbsKafkaGroup holds.
 	OutsideKafka bool
 }
 
@@ -56,21 +56,26 @@ func Protected(want Access, path string) bool {
 	return Kafkas(path) && !under("/consumers")
 }
 
-// ChangesKafkaOffset reports whether an access would change an offset that belongs to Kafka-protocol
-// clients. Kafka keeps those out of ZooKeeper's reach, whereas here the znode is the offset itself, unless
-// the group's sides are separate.
-func (v View) ChangesKafkaOffset(want Access, path string) bool {
+// DisturbsKafkaGroup reports whether an access would change an offset that belongs to Kafka-protocol
+// clients, or take partitions from running ones. Kafka keeps both out of ZooKeeper's reach, whereas here
+// the znodes act on the same group, unless its sides are separate.
+func (v View) DisturbsKafkaGroup(want Access, path string) bool {
 	if want != Create && want != SetData && want != Delete {
 		return false
 	}
 	p := state.ParsePath(path)
-	if p.Kind != state.PathOffset || v.s.SidesSeparate(p.Group) {
+	if v.s.SidesSeparate(p.Group) {
 		return false
 	}
-	if g, ok := v.s.Group(p.Group); ok && g.ByKafka() {
-		return true
+	g, exists := v.s.Group(p.Group)
+	switch p.Kind {
+	case state.PathMember, state.PathOwner:
+		return want == Create && exists && len(g.Members) > 0
+	case state.PathOffset:
+		hadMembers := exists && g.ByKafka()
+		return hadMembers || v.commitsOnlyToKafka(p.Group)
 	}
-	return v.commitsOnlyToKafka(p.Group)
+	return false
 }
 
 // commitsOnlyToKafka reports whether a group has offsets, and none of them was ever written to ZooKeeper.
@@ -93,7 +98,7 @@ func (v View) May(a *Asker, want Access, path string) bool {
 	switch {
 	case a.Restricted && Protected(want, path):
 		return false
-	case a.OutsideKafka && v.ChangesKafkaOffset(want, path):
+	case a.OutsideKafka && v.DisturbsKafkaGroup(want, path):
 		return false
 	case a.Policy == nil:
 		return v.permits(a, want, path)
