@@ -97,7 +97,6 @@ func TestAnonymousClientsCannotMoveSecuredOffsets(t *testing.T) {
 
 // On Kafka, no ZooKeeper client takes partitions from a Kafka-protocol consumer.
 func TestAnonymousClientsCannotJoinARunningSecuredGroup(t *testing.T) {
-	const ephemeral = 1
 	running := []*statepb.GroupMember{{Id: "m"}}
 	for name, c := range map[string]struct {
 		open    bool
@@ -127,8 +126,8 @@ func TestAnonymousClientsCannotJoinARunningSecuredGroup(t *testing.T) {
 				t.Fatal(r)
 			}
 			client.must(jute.OpSync, &jute.Path{Path: "/"})
-			client.want(c.want, jute.OpCreate, createReq("/consumers/g/ids/g_a", nil, ephemeral))
-			client.want(c.want, jute.OpCreate, createReq("/consumers/g/owners/t/0", []byte("g_a-0"), ephemeral))
+			client.want(c.want, jute.OpCreate, createReq("/consumers/g/ids/g_a", nil, jute.FlagEphemeral))
+			client.want(c.want, jute.OpCreate, createReq("/consumers/g/owners/t/0", []byte("g_a-0"), jute.FlagEphemeral))
 			client.want(jute.OK, jute.OpDelete, &jute.PathVersion{Path: "/consumers/g/ids/earlier", Version: -1})
 		})
 	}
