@@ -74,7 +74,7 @@ var All = []Difference{
 	{
 		Key: setting.MessageFormatVersion.Broker, Value: "0.8.2",
 		From: "0.8.2", Before: "0.10.0",
-		Reason: "retention counts from a segment's last write",
+		Reason: "retention counts from a segment's last write, and clients before 0.11 get no timestamps",
 	},
 	{
 		Key: setting.MessageFormatVersion.Broker, Value: "0.10.0",
