@@ -41,6 +41,8 @@ func fromKafkaWithZooKeeper(t *testing.T, release reference.Release, opts ...kgo
 		"/consumers/legacy/offsets/orders/0":  "3",
 		"/consumers/billing/offsets/orders/0": "1", // from before it moved to Kafka's storage
 		"/consumers/members/ids":              "",
+		"/consumers/legacy/ids":               "",
+		"/consumers/job/offsets/orders/0":     "2", // its offsets in Kafka have expired
 		"/kafka-acl/Topic/orders":             `{"version":1,"acls":[{"principal":"User:alice","permissionType":"Allow","operation":"Read","host":"*"}]}`,
 		"/brokers/topics/orders":              fmt.Sprintf(`{"version":1,"partitions":{"0":[%d],"1":[%[1]d]}}`, kafka.Brokers[0].ID),
 	} {
@@ -56,6 +58,11 @@ func fromKafkaWithZooKeeper(t *testing.T, release reference.Release, opts ...kgo
 		t.Errorf("the offset znode: %s, %v", out, err)
 	}
 	to.awaitZnodeOffset("billing", 1)
+	to.awaitZnodeOffset("job", 2)
+	to.await("config get group job", `legacy.sides\W+separate`)
+	if settings := to.run("config get group legacy"); strings.Contains(settings, "separate") {
+		t.Errorf("a group of ZooKeeper-based consumers has separate sides: %s", settings)
+	}
 	if release.AtLeast("1.1.1") {
 		to.await("config get group members", `legacy.sides\W+separate`)
 		to.await("topic describe orders", `max.message.bytes=3000000`)

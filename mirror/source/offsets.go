@@ -40,7 +40,7 @@ type Group struct {
 
 	// KafkaSide and ZooKeeperSide have the offsets that each kind of consumer finds.
 	KafkaSide, ZooKeeperSide map[id.TopicPartition]Offset
-	// Separate means that the two sides are independent, and use a common topic.
+	// Separate means that the two sides are independent, and use a common topic or may do so later.
 	Separate bool
 }
 
@@ -270,6 +270,8 @@ func (r *offsetReader) readZnodes(ctx context.Context) error {
 			return false
 		case len(p) < 3:
 			return true
+		case p[2] == "ids":
+			return len(p) == 3
 		}
 		return p[2] == "offsets" && (len(p) < 4 || r.query.Topics[p[3]])
 	})

@@ -80,7 +80,9 @@ func (r *offsetReader) findSeparate(ctx context.Context) error {
 		}
 		hadMembers := r.listed[name].hadMembers
 		switch {
-		// The Kafka side has offsets in a topic that the ZooKeeper side uses too.
+		case side.BelongsToJob():
+			r.group(name).Separate = true
+			// The Kafka side has offsets in a topic that the ZooKeeper side uses too.
 		case side.Overlaps(topics, hadMembers):
 			r.group(name).Separate = true
 		// A Kafka-protocol member may read such a topic without having committed yet.

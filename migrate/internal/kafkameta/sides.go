@@ -20,7 +20,13 @@ import (
 type ZooKeeperSide struct {
 	committed map[string]bool // they have offset znodes
 	consumed  map[string]bool // live consumers read them
+	// hadConsumers means that the group has an ids znode, which ZooKeeper-based consumers leave behind.
+	hadConsumers bool
 }
+
+// BelongsToJob reports whether a job keeps its own progress in the offset znodes. Its KafkaConsumer may commit
+// too, even if those offsets have expired between two runs.
+func (s ZooKeeperSide) BelongsToJob() bool { return len(s.committed) > 0 && !s.hadConsumers }
 
 // Overlaps reports whether a topic of the group's Kafka side is in use on this side too. hadMembers means that the
 // group has or has had Kafka-protocol members. Without any, its offsets are those of the ZooKeeper-based consumers
@@ -39,7 +45,8 @@ func (c *Cluster) ZooKeeperSides() map[string]ZooKeeperSide {
 	sides := map[string]ZooKeeperSide{}
 	sideOf := func(group string) ZooKeeperSide {
 		if _, known := sides[group]; !known {
-			sides[group] = ZooKeeperSide{committed: map[string]bool{}, consumed: map[string]bool{}}
+			_, hasIDs := c.Znodes[state.GroupDir(group)+"/ids"]
+			sides[group] = ZooKeeperSide{committed: map[string]bool{}, consumed: map[string]bool{}, hadConsumers: hasIDs}
 		}
 		return sides[group]
 	}
@@ -115,20 +122,6 @@ func (g Group) topics() (topics []string) {
 	return topics
 }
 
-// needsPlainZnodes reports whether a path is an offset znode that must not become a shared offset, whatever its
-// group has on the Kafka side.
-func (c *Cluster) needsPlainZnodes(path string) bool {
-	p := state.ParsePath(path)
-	if p.Kind != state.PathOffset {
-		return false
-	}
-	// ZooKeeper-based consumers leave their directory of registrations behind. Without one, the writer is a job that
-	// keeps its own progress. Its KafkaConsumer may commit too, even if those offsets have expired between two runs.
-	_, hadConsumers := c.Znodes[state.GroupDir(p.Group)+"/ids"]
-	hasACL := !grantsEveryone(c.Znodes[path].ACL, jute.PermAll) // a shared offset stores none
-	return !hadConsumers || hasACL
-}
-
 // separateSides must precede the znodes and offsets, which the setting tells the Importer how to store.
 func (b *builder) separateSides() error {
 	sides := b.Cluster.ZooKeeperSides()
@@ -137,9 +130,15 @@ func (b *builder) separateSides() error {
 			b.separate[g.Name] = true
 		}
 	}
-	for path := range b.Cluster.Znodes {
-		if b.Cluster.needsPlainZnodes(path) {
-			b.separate[state.ParsePath(path).Group] = true
+	for group, side := range sides {
+		if side.BelongsToJob() {
+			b.separate[group] = true
+		}
+	}
+	for path, n := range b.Cluster.Znodes {
+		p := state.ParsePath(path)
+		if p.Kind == state.PathOffset && !grantsEveryone(n.ACL, jute.PermAll) { // a shared offset stores no ACL
+			b.separate[p.Group] = true
 		}
 	}
 	for _, group := range sortedKeys(b.separate) {
