@@ -19,6 +19,7 @@ func TestAnonymousClientsCannotMoveSecuredOffsets(t *testing.T) {
 	for _, c := range []struct {
 		name                           string
 		open, members, znode, separate bool // the Kafka listeners, and the group's history
+		noKafkaCommit                  bool
 		user, digest                   string
 		protected                      bool
 	}{
@@ -26,6 +27,7 @@ func TestAnonymousClientsCannotMoveSecuredOffsets(t *testing.T) {
 		{name: "a group that had members and znode commits", members: true, znode: true, protected: true},
 		{name: "a group that assigns its own partitions", protected: true},
 		{name: "an unverified digest", members: true, digest: "any:name", protected: true},
+		{name: "members that commit only to znodes", members: true, znode: true, noKafkaCommit: true},
 		{name: "a job that commits to both stores", znode: true},
 		{name: "a fallback to a plaintext listener", open: true, members: true},
 		{name: "an authenticated tool", members: true, user: "alice"},
@@ -65,8 +67,10 @@ func TestAnonymousClientsCannotMoveSecuredOffsets(t *testing.T) {
 				apply(&statepb.Command{Body: &statepb.Command_PutGroup{PutGroup: &statepb.PutGroup{
 					Group: "g", GroupVersion: g.Version, ProtocolType: "consumer", Generation: 2}}})
 			}
-			apply(&statepb.Command{Body: &statepb.Command_CommitOffsets{CommitOffsets: &statepb.CommitOffsets{Group: "g", Generation: -1,
-				Items: []*statepb.OffsetItem{{Topic: "t", Offset: 10, LeaderEpoch: -1, RetentionMs: -1}}}}})
+			if !c.noKafkaCommit {
+				apply(&statepb.Command{Body: &statepb.Command_CommitOffsets{CommitOffsets: &statepb.CommitOffsets{Group: "g", Generation: -1,
+					Items: []*statepb.OffsetItem{{Topic: "t", Offset: 10, LeaderEpoch: -1, RetentionMs: -1}}}}})
+			}
 			if c.separate {
 				apply(&statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{Type: state.GroupConfigs, Name: "g",
 					ZnodeVersion: -1, Entries: []*statepb.ConfigEntry{{Name: "legacy.sides", Value: "separate"}}}}})

@@ -72,10 +72,23 @@ func (v View) DisturbsKafkaGroup(want Access, path string) bool {
 	case state.PathMember, state.PathOwner:
 		return want == Create && exists && len(g.Members) > 0
 	case state.PathOffset:
-		hadMembers := exists && g.ByKafka()
-		return hadMembers || v.commitsOnlyToKafka(p.Group)
+		if exists && g.ByKafka() {
+			return !v.commitsOnlyToZooKeeper(p.Group)
+		}
+		return v.commitsOnlyToKafka(p.Group)
 	}
 	return false
+}
+
+// commitsOnlyToZooKeeper reports whether a group has offsets, and none of them was ever committed to Kafka.
+// That describes a job whose members keep their progress in znodes, as they did with ZooKeeper.
+func (v View) commitsOnlyToZooKeeper(group string) (only bool) {
+	v.s.Offsets(group, func(_ string, o *state.Offset) bool {
+		_, inKafka := v.s.OffsetStores(group, o)
+		only = !inKafka
+		return only
+	})
+	return only
 }
 
 // commitsOnlyToKafka reports whether a group has offsets, and none of them was ever written to ZooKeeper.
