@@ -25,8 +25,10 @@ type ZooKeeperSide struct {
 }
 
 // BelongsToJob reports whether a job keeps its own progress in the offset znodes. Its KafkaConsumer may commit
-// too, even if those offsets have expired between two runs.
-func (s ZooKeeperSide) BelongsToJob() bool { return len(s.committed) > 0 && !s.hadConsumers }
+// too, even if those offsets have expired between two runs. The znodes of topics that no longer exist do not count.
+func (s ZooKeeperSide) BelongsToJob(exists func(topic string) bool) bool {
+	return !s.hadConsumers && slices.ContainsFunc(sortedKeys(s.committed), exists)
+}
 
 // Overlaps reports whether a topic of the group's Kafka side is in use on this side too. hadMembers means that the
 // group has or has had Kafka-protocol members. Without any, its offsets are those of the ZooKeeper-based consumers
@@ -130,8 +132,12 @@ func (b *builder) separateSides() error {
 			b.separate[g.Name] = true
 		}
 	}
+	exists := func(topic string) bool {
+		_, found := b.Cluster.Topic(topic)
+		return found
+	}
 	for group, side := range sides {
-		if side.BelongsToJob() {
+		if side.BelongsToJob(exists) {
 			b.separate[group] = true
 		}
 	}

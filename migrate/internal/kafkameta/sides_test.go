@@ -71,7 +71,8 @@ func TestSidesAreSeparateIfBothUseACommonTopic(t *testing.T) {
 // Kafka 1.1 keeps offsets for a day, so a weekly job has only its znodes at the migration.
 func TestJobWithOnlyZnodesKeepsItsProgress(t *testing.T) {
 	const at = "/consumers/weekly/offsets/events/0"
-	in := sourceInput(t, sourceTree(znodes{"/kafka" + at: "50", "/kafka/consumers/empty/offsets/events": ""}))
+	in := sourceInput(t, sourceTree(znodes{"/kafka" + at: "50", "/kafka/consumers/empty/offsets/events": "",
+		"/kafka/consumers/leftover/offsets/deleted/0": "7"}))
 	r, err := Build(in)
 	check(t, err)
 	equal(t, "separate groups", strings.Join(r.Separate, " "), "weekly")
