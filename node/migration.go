@@ -113,7 +113,7 @@ func (n *node) watchOldFiles(ctx context.Context) error {
 // replacePublishedLimits gives Kafka's retention.bytes back to the topics that an earlier version has migrated.
 func (n *node) replacePublishedLimits(ctx context.Context) error {
 	if n.migration != nil && n.life.Await(ctx, n.life.Served) == nil {
-		md := migrate.Metadata{View: n.raft.View, Propose: n.proposer.Propose, TopicDefaults: topicDefaults(n.cfg)}
+		md := migrate.Metadata{View: n.raft.View, Propose: n.proposer.Propose, TopicDefaults: topicDefaults(n.cfg), FileLimits: n.drift.SizeLimits}
 		n.migration.ReplacePublishedLimits(ctx, md, n.log.With("component", "migration"))
 	}
 	return nil

@@ -13,6 +13,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/conversion"
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -67,6 +68,8 @@ type Metadata struct {
 	Propose func(context.Context, *statepb.Command) (*statepb.Result, error)
 	// TopicDefaults are the topic settings of the node's configuration file, by broker key.
 	TopicDefaults map[string]string
+	// FileLimits returns the log.retention.bytes in the configuration file of each broker that responds.
+	FileLimits func(context.Context) map[id.BrokerID]int64
 }
 
 const (
@@ -105,10 +108,14 @@ func (s *Site) replacePublishedLimits(ctx context.Context, md Metadata, log *slo
 	if err != nil {
 		return err
 	}
+	fileLimits := md.FileLimits(ctx)
 	for topic, kafka := range limits {
 		v := md.View() // other hosts do the same
 		t, exists := v.Topic(topic)
 		if !exists || !lacksRatio(t) {
+			continue
+		}
+		if !own[topic] && !hasLimitOfReplicas(v, topic, r.Node, fileLimits) {
 			continue
 		}
 		p := publishedLimit{kafka: kafka, scaled: t.ScaledLimit}
@@ -130,6 +137,21 @@ func (s *Site) replacePublishedLimits(ctx context.Context, md Metadata, log *slo
 		log.Info("replaced a scaled retention.bytes by a ratio", "topic", topic, "old", change.Old, "new", cmp.Or(change.New, "inherited"))
 	}
 	return nil
+}
+
+// hasLimitOfReplicas reports whether a broker's limit is the highest among a topic's replicas. The migration has
+// scaled that one, so a host with another limit would compute a wrong ratio.
+func hasLimitOfReplicas(v *state.View, topic string, self id.BrokerID, limits map[id.BrokerID]int64) bool {
+	var ofReplicas []int64
+	v.Partitions(topic, func(_ int32, p *state.Partition) bool {
+		for _, b := range p.Replicas {
+			if limit, known := limits[b]; known {
+				ofReplicas = append(ofReplicas, limit)
+			}
+		}
+		return true
+	})
+	return len(ofReplicas) == 0 || slices.Max(ofReplicas) == limits[self]
 }
 
 func (md Metadata) commit(ctx context.Context, cmd *statepb.Command) error {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"strings"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -25,19 +26,21 @@ func TestPublishedLimitsAreReplaced(t *testing.T) {
 		topic, brokers string // the settings now
 		want           state.SizeLimit
 	}{
-		"own":                        {unfinished, true, "1500", "1000", own(1000, 1500)},
-		"own, finished":              {finishedNow, true, "1500", "1000", own(1000, 1500)},
-		"inherited":                  {unfinished, false, "1500", "1000", inherited(1000, 1500)},
-		"brokers' raised":            {finishedNow, false, "1500", "2000", inherited(2000, 3000)},
-		"brokers' lowered":           {unfinished, false, "1500", "999", own(1000, 1500)},
-		"brokers' unlimited":         {unfinished, false, "1500", "-1", own(1000, 1500)},
-		"unknown, like the brokers'": {finishedEarlier, false, "1500", "1000", inherited(1000, 1500)},
-		"unknown, unlike theirs":     {finishedEarlier, true, "1500", "2000", own(1000, 1500)},
-		"applied again":              {unfinished, true, "1000", "1000", own(1000, 1500)},
-		"removed":                    {unfinished, false, "", "1000", inherited(1000, 1500)},
-		"adopted by the brokers":     {unfinished, false, "", "1500", inherited(1500, 1500)},
-		"rounded down":               {unfinished, true, "1400", "1000", own(1400, 1400)},
-		"rounded up":                 {unfinished, true, "1600", "1000", own(1600, 1600)},
+		"own":                              {unfinished, true, "1500", "1000", own(1000, 1500)},
+		"own, finished":                    {finishedNow, true, "1500", "1000", own(1000, 1500)},
+		"inherited":                        {unfinished, false, "1500", "1000", inherited(1000, 1500)},
+		"brokers' raised":                  {finishedNow, false, "1500", "2000", inherited(2000, 3000)},
+		"brokers' lowered":                 {unfinished, false, "1500", "999", own(1000, 1500)},
+		"brokers' unlimited":               {unfinished, false, "1500", "-1", own(1000, 1500)},
+		"unknown, like the brokers'":       {finishedEarlier, false, "1500", "1000", inherited(1000, 1500)},
+		"unknown, unlike theirs":           {finishedEarlier, true, "1500", "2000", own(1000, 1500)},
+		"applied again":                    {unfinished, true, "1000", "1000", own(1000, 1500)},
+		"removed":                          {unfinished, false, "", "1000", inherited(1000, 1500)},
+		"adopted by the brokers":           {unfinished, false, "", "1500", inherited(1500, 1500)},
+		"inherited, a replica's is higher": {unfinished, false, "1500", "1000", own(1500, 1500)},
+		"own, a replica's is higher":       {unfinished, true, "1500", "1000", own(1000, 1500)},
+		"rounded down":                     {unfinished, true, "1400", "1000", own(1400, 1400)},
+		"rounded up":                       {unfinished, true, "1600", "1000", own(1600, 1600)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := hostIn(t, started)
@@ -49,7 +52,8 @@ func TestPublishedLimitsAreReplaced(t *testing.T) {
 			noError(t, writePacked(h.file(offerFile), adoptionOffer{Cluster: kafka, Properties: settingsOf("log.retention.bytes=1000")}))
 			im := state.NewImporter(state.ImportHeader{ClusterID: "c"})
 			im.AddBroker(state.Broker{ID: 1001, Directory: "d1001"})
-			noError(t, im.AddTopic("t", id.TopicID{1}, []state.Partition{{Replicas: []id.BrokerID{1001}}}))
+			im.AddBroker(state.Broker{ID: 1002, Directory: "d1002"})
+			noError(t, im.AddTopic("t", id.TopicID{1}, []state.Partition{{Replicas: []id.BrokerID{1001, 1002}}}))
 			if c.topic != "" {
 				noError(t, im.AddConfig("topics", "t", map[string]string{"retention.bytes": c.topic}))
 			}
@@ -68,10 +72,15 @@ func TestPublishedLimitsAreReplaced(t *testing.T) {
 			}
 
 			cluster := s.View().Rehearse()
+			fileLimits := map[id.BrokerID]int64{h.record.Node: 1000, 1002: 1000, 1003: 9000} // 1003 has no replica
+			if strings.HasSuffix(name, "a replica's is higher") {
+				fileLimits[1002] = 1200
+			}
 			md := Metadata{
 				View:          cluster.View,
 				Propose:       func(_ context.Context, c *statepb.Command) (*statepb.Result, error) { return cluster.Do(0, c), nil },
 				TopicDefaults: map[string]string{"log.retention.bytes": c.brokers},
+				FileLimits:    func(context.Context) map[id.BrokerID]int64 { return fileLimits },
 			}
 			for start := range 2 {
 				noError(t, h.replacePublishedLimits(t.Context(), md, slog.New(slog.DiscardHandler)))

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 
@@ -100,6 +101,18 @@ func (s *Service) Members(ctx context.Context) []Member {
 	}
 	wg.Wait()
 	return members
+}
+
+// SizeLimits returns the log.retention.bytes in the configuration file of each broker that responds.
+func (s *Service) SizeLimits(ctx context.Context) map[id.BrokerID]int64 {
+	limits := map[id.BrokerID]int64{}
+	for _, m := range s.Members(ctx) {
+		limit, err := strconv.ParseInt(m.Values[setting.RetentionBytes.Broker], 10, 64)
+		if err == nil {
+			limits[m.ID] = limit
+		}
+	}
+	return limits
 }
 
 // valuesOf returns nil for a node that is down or does not respond.
