@@ -202,7 +202,8 @@ func (n *node) assembleServing(disks []partition.Dir) (err error) {
 		return err
 	}
 	n.ports, err = clientports.New(clientports.Deps{
-		Config: n.cfg, Log: n.log, Clock: n.clock, Date: n.date, Raft: n.raft, Authorizer: n.authorizer, Znodes: n.zkState,
+		BrokerConfig: brokerConfig,
+		Config:       n.cfg, Log: n.log, Clock: n.clock, Date: n.date, Raft: n.raft, Authorizer: n.authorizer, Znodes: n.zkState,
 		NewKafka: n.newKafka, NewAuthorizer: n.newAuthorizer, Life: n.life, Network: n.machine.Network,
 	})
 	return err

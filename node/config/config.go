@@ -103,6 +103,9 @@ type Config struct {
 	Console bool
 	// ConsoleHosts are additional host names under which browsers may open the console.
 	ConsoleHosts []string
+	// BrokersAdmitAnonymous is set on a controller-only node once a broker has reported a listener that needs
+	// no credentials. No key sets it.
+	BrokersAdmitAnonymous bool
 	// ConsoleChanges is barnabas.console.changes, or nil if unset.
 	ConsoleChanges *bool
 	// ConsoleAnonymous is barnabas.console.anonymous, or nil if unset.

@@ -114,7 +114,7 @@ func (pg *Pages) Self() id.BrokerID { return pg.Life.BrokerID() }
 func (pg *Pages) ZnodeAccess() pages.ZnodeAccess {
 	return pages.ZnodeAccess{
 		SkipACL: pg.Config.ZooKeeperSkipACL,
-		SetACL:  clientports.SetACLInForce(&pg.Config, pg.View()),
+		SetACL:  clientports.SetACLInForce(pg.Ports.BrokerConfig(), pg.View()),
 		Private: pg.Config.ZooKeeperRequireSASL || config.OnLoopback(pg.Config.ZooKeeperListen),
 	}
 }

@@ -24,7 +24,7 @@ func (ap *API) NewServer(c console.Config, pg *Pages) (_ *console.Console, err e
 	c.Listen = ap.Config.AdminListen
 	c.Hosts = ap.Config.ConsoleHosts
 	c.Audience = func() console.Audience {
-		return consoleAudience(&ap.Config, pg.Drift.Defaults.FromKafka(), ap.Raft.View())
+		return consoleAudience(ap.Brokers.Config(), pg.Drift.Defaults.FromKafka(), ap.Raft.View())
 	}
 	c.MaxConnections = clientports.AdminConnections()
 	c.Node = ap

@@ -33,6 +33,7 @@ import (
 // Deps holds the dependencies of Servers.
 type Deps struct {
 	Config        config.Config
+	BrokerConfig  func() *config.Config // Config, with what a controller-only node has learned from the brokers
 	Log           *slog.Logger
 	Clock         clock.Clock
 	Date          *date.Clock

@@ -7,12 +7,13 @@ import (
 
 // KafkaAuthenticates reports whether every Kafka listener requires credentials. A broker goes by its own
 // listeners. A controller-only node has none, and goes by those that the brokers in v advertise. A
-// registration does not show whether an SSL listener requires a certificate, so it is assumed to.
+// registration does not show whether an SSL listener requires a certificate, so it is assumed to until a
+// broker has said otherwise.
 func KafkaAuthenticates(cfg *config.Config, v *state.View) bool {
 	if !cfg.ControllerOnly {
 		return cfg.AuthenticatesEverywhere()
 	}
-	hasSecured, hasOpen := false, false
+	hasSecured, hasOpen := false, cfg.BrokersAdmitAnonymous
 	v.Brokers(func(b *state.Broker) bool {
 		for _, e := range b.Endpoints {
 			switch e.SecurityProtocol() {

@@ -45,6 +45,7 @@ func TestKafkaAuthenticates(t *testing.T) {
 		{"a broker with a plaintext listener", config.Config{Listeners: []config.Listener{sasl, plain}}, []string{"SASL_SSL"}, false},
 		{"a controller of secured brokers", controller, []string{"SASL_PLAINTEXT", "SASL_SSL", "SSL"}, true},
 		{"a controller with one plaintext broker", controller, []string{"SASL_SSL", "PLAINTEXT"}, false},
+		{"a controller of brokers that need no certificate", config.Config{ControllerOnly: true, BrokersAdmitAnonymous: true}, []string{"SSL"}, false},
 		{"a controller without brokers", controller, nil, false},
 	} {
 		if got := KafkaAuthenticates(&c.cfg, viewWithListeners(t, c.brokers...)); got != c.want {

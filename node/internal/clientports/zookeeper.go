@@ -33,7 +33,7 @@ func (sv *Servers) zooKeeperConfig() (zkcompat.Config, error) {
 		Names:                    PrincipalRule(cfg.ZooKeeperTLS),
 		SetACL:                   cfg.ZooKeeperSetACL,
 		SetACLFollowsKafka:       cfg.SetACLFollowsBrokers(),
-		KafkaAuthenticates:       func(v *state.View) bool { return KafkaAuthenticates(&cfg, v) },
+		KafkaAuthenticates:       func(v *state.View) bool { return KafkaAuthenticates(sv.BrokerConfig(), v) },
 		Admins:                   cfg.ZooKeeperAdmins,
 		RequireSASL:              cfg.ZooKeeperRequireSASL,
 		BrokerSessionTimeout:     cfg.Failover.SessionTimeout,

@@ -133,5 +133,12 @@ func following(c config.Config, broker Values) config.Config {
 	if n, ok := number(setting.MaxMetadataBytes.Name); ok {
 		c.Topics.MaxMetadataBytes = int(n)
 	}
+	c.BrokersAdmitAnonymous = slices.ContainsFunc(split(broker[keyListeners], setSeparator), admitsAnonymous)
 	return c
+}
+
+// admitsAnonymous reports whether a listener, as summarized in Values, needs no credentials.
+func admitsAnonymous(listener string) bool {
+	needs := requirements(listener)
+	return !slices.Contains(needs, "SASL") && !slices.Contains(needs, withCertificates)
 }

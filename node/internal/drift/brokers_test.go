@@ -10,6 +10,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
+	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -120,6 +122,21 @@ func TestControllerOnlyNodeDiffersOnlyInSettingsOfItsOwn(t *testing.T) {
 		}
 		if got := Objections(own, []Member{broker}); (len(got) > 0) != differs {
 			t.Errorf("%q: objections %q", settings, got)
+		}
+	}
+}
+
+func TestControllerOnlyNodeLearnsWhetherBrokersAdmitAnonymousClients(t *testing.T) {
+	tls := config.Listener{Protocol: "SSL", TLS: &tlsfiles.Config{}}
+	mutual := config.Listener{Protocol: "SSL", TLS: &tlsfiles.Config{ClientAuth: "required"}}
+	sasl := config.Listener{Protocol: "SASL_SSL"}
+	for _, c := range []struct {
+		listeners []config.Listener
+		want      bool
+	}{{[]config.Listener{sasl, tls}, true}, {[]config.Listener{sasl, mutual}, false}} {
+		summary := summarizeListeners(c.listeners)
+		if got := following(config.Config{ControllerOnly: true}, Values{keyListeners: summary}).BrokersAdmitAnonymous; got != c.want {
+			t.Errorf("%s: %t", summary, got)
 		}
 	}
 }

@@ -23,7 +23,7 @@ const riskInterval = 5 * time.Second
 // They affect neither readiness nor health, because a development setup may accept them.
 func (hm *Monitor) Risks() []string {
 	c, v := hm.Config, hm.Raft.View()
-	c.ZooKeeperSetACL = clientports.SetACLInForce(&c, v)
+	c.ZooKeeperSetACL = clientports.SetACLInForce(hm.Ports.BrokerConfig(), v)
 	return slices.Concat(hm.volatile, exposedCredentials(c, membership.HasSCRAMUser(v)))
 }
 
