@@ -121,14 +121,17 @@ func (c *conn) mayNotify(t Tree, watched, changed string) bool {
 
 // mayNotifyPersistent is mayNotify for persistent watches, whose events can reveal names. A znode
 // created and deleted in one log entry has no ACL in t, so its nearest stored ancestor must be
-// readable too.
-func (c *conn) mayNotifyPersistent(t Tree, watched, changed string) bool {
+// readable too. ExistsSkipsACL does not apply to a recursive watch, whose client has not named the znode.
+func (c *conn) mayNotifyPersistent(t Tree, watched, changed string, recursive bool) bool {
 	nearest := watched
 	for !c.s.cfg.SkipACL && nearest != "/" {
 		if _, there := t.State().Znode(nearest); there {
 			break
 		}
 		nearest = ztree.Parent(nearest)
+	}
+	if recursive && c.s.cfg.ExistsSkipsACL && !c.may(t, ztree.Read, nearest) {
+		return false
 	}
 	return c.mayNotify(t, watched, changed) && (nearest == watched || c.mayWatch(t, nearest))
 }

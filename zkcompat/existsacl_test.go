@@ -48,6 +48,23 @@ func TestExistsAndWatchesCanSkipZnodeACLs(t *testing.T) {
 	})
 }
 
+// ZooKeeper before 3.6 has no recursive watches, and so never names the znodes of a protected subtree.
+func TestSkippedZnodeACLsRevealNoNames(t *testing.T) {
+	for _, watched := range []string{"/", "/teams"} {
+		onVirtualNode(t, nodeOptions{server: existsSkipsACL}, func(t *testing.T, n *virtualNode) {
+			n.put("/teams", "")
+			n.protect("/teams")
+			c := n.session()
+			c.must(jute.OpAddWatch, &jute.PathKind{Path: watched, Kind: 1})
+			n.apply(&statepb.Command{Body: &statepb.Command_Multi{Multi: &statepb.Multi{Parts: []*statepb.Command{
+				{Body: &statepb.Command_CreateZnode{CreateZnode: &statepb.CreateZnode{Path: "/teams/secret"}}},
+				{Body: &statepb.Command_DeleteZnode{DeleteZnode: &statepb.DeleteZnode{Path: "/teams/secret", Version: -1}}},
+			}}}})
+			c.wantEvents()
+		})
+	}
+}
+
 func TestSkippedZnodeACLsRevealNothingThatTheAuthorizerHides(t *testing.T) {
 	options := nodeOptions{server: func(c *zkcompat.Config) {
 		withAuthorizer(c)

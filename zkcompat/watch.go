@@ -141,12 +141,12 @@ func (w *watches) take(t table, path string, keep func(*watch) bool) []watch {
 
 // persistent returns the persistent and recursive watches that match an event of kind t on path and
 // that match accepts.
-func (w *watches) persistent(t table, path string, match func(*watch) bool) (all []watch) {
+func (w *watches) persistent(t table, path string, match func(w *watch, recursive bool) bool) (all []watch) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	add := func(t table, path string) {
 		for i := range w.paths[t][path] {
-			if match(&w.paths[t][path][i]) {
+			if match(&w.paths[t][path][i], t == recursiveTable) {
 				all = append(all, w.paths[t][path][i])
 			}
 		}
@@ -340,8 +340,8 @@ func (s *Server) send(t table, n notification, typ jute.EventType, notified map[
 		// The client is not authorized for the event, so its watch stays armed while the budget lasts.
 		return inTime(w)
 	})
-	persistent := s.watches.persistent(t, path, func(w *watch) bool {
-		return inTime(w) && w.c.mayNotifyPersistent(n.tree, path, n.changed)
+	persistent := s.watches.persistent(t, path, func(w *watch, recursive bool) bool {
+		return inTime(w) && w.c.mayNotifyPersistent(n.tree, path, n.changed, recursive)
 	})
 	for _, c := range late { // close first, so that they get no unauthorized event
 		c.kill("a change triggered too many watches to process this client's in time")
