@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"slices"
 	"strconv"
 	"time"
@@ -109,20 +110,29 @@ func (s *Site) replacePublishedLimits(ctx context.Context, md Metadata, log *slo
 		return err
 	}
 	fileLimits := md.FileLimits(ctx)
+	var postponed []string
 	for topic, kafka := range limits {
 		v := md.View() // other hosts do the same
 		t, exists := v.Topic(topic)
 		if !exists || !lacksRatio(t) {
 			continue
 		}
-		if !own[topic] && !hasLimitOfReplicas(v, topic, r.Node, fileLimits) {
-			continue
-		}
 		p := publishedLimit{kafka: kafka, scaled: t.ScaledLimit}
+		if !own[topic] {
+			var ofReplicas []int64
+			ofReplicas, p.inherited = replicaLimits(v, topic, fileLimits)
+			if ofReplicas == nil {
+				postponed = append(postponed, topic)
+				continue
+			}
+			// The migration has scaled the highest limit, so a host with another one would compute a wrong ratio.
+			if slices.Max(ofReplicas) != fileLimits[r.Node] {
+				continue
+			}
+		}
 		p.wasOwn, p.originKnown = own[topic]
 		settings := v.TopicSources(topic, r.Node, md.TopicDefaults)
 		p.now = v.SizeLimit(topic, settings)
-		p.inherited = v.BrokerSources(r.Node, md.TopicDefaults).Int(setting.RetentionBytes)
 		config, _ := v.Config("topics", topic)
 		p.stored, _ = config.Get(setting.RetentionBytes.Name)
 		if !p.takesRatio() {
@@ -136,22 +146,34 @@ func (s *Site) replacePublishedLimits(ctx context.Context, md Metadata, log *slo
 		}
 		log.Info("replaced a scaled retention.bytes by a ratio", "topic", topic, "old", change.Old, "new", cmp.Or(change.New, "inherited"))
 	}
+	if len(postponed) > 0 {
+		slices.Sort(postponed)
+		return fmt.Errorf("a broker with a replica of %s does not respond: start it, or reassign its replicas", abbreviate(postponed))
+	}
 	return nil
 }
 
-// hasLimitOfReplicas reports whether a broker's limit is the highest among a topic's replicas. The migration has
-// scaled that one, so a host with another limit would compute a wrong ratio.
-func hasLimitOfReplicas(v *state.View, topic string, self id.BrokerID, limits map[id.BrokerID]int64) bool {
-	var ofReplicas []int64
+// replicaLimits returns the limit in the file of each broker that has a replica of a topic, and the lowest limit
+// that the topic would inherit on any of them. The limits are nil if one of those brokers has not responded.
+func replicaLimits(v *state.View, topic string, files map[id.BrokerID]int64) (limits []int64, inherited int64) {
+	brokers := map[id.BrokerID]bool{}
 	v.Partitions(topic, func(_ int32, p *state.Partition) bool {
 		for _, b := range p.Replicas {
-			if limit, known := limits[b]; known {
-				ofReplicas = append(ofReplicas, limit)
-			}
+			brokers[b] = true
 		}
 		return true
 	})
-	return len(ofReplicas) == 0 || slices.Max(ofReplicas) == limits[self]
+	inherited = math.MaxInt64
+	for b := range brokers {
+		limit, known := files[b]
+		if !known {
+			return nil, 0
+		}
+		limits = append(limits, limit)
+		file := map[string]string{setting.RetentionBytes.Broker: strconv.FormatInt(limit, 10)}
+		inherited = min(inherited, v.BrokerSources(b, file).Int(setting.RetentionBytes))
+	}
+	return limits, inherited
 }
 
 func (md Metadata) commit(ctx context.Context, cmd *statepb.Command) error {
@@ -170,7 +192,7 @@ type publishedLimit struct {
 	wasOwn, originKnown bool  // whether kafka was the topic's own setting
 	now                 state.SizeLimit
 	stored              string // the topic's own setting now, or ""
-	inherited           int64  // the limit that it would have without that
+	inherited           int64  // the lowest limit that a replica would have without that
 }
 
 func (p publishedLimit) ratio() conversion.Ratio {

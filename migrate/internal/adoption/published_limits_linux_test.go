@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -26,21 +27,23 @@ func TestPublishedLimitsAreReplaced(t *testing.T) {
 		topic, brokers string // the settings now
 		want           state.SizeLimit
 	}{
-		"own":                              {unfinished, true, "1500", "1000", own(1000, 1500)},
-		"own, finished":                    {finishedNow, true, "1500", "1000", own(1000, 1500)},
-		"inherited":                        {unfinished, false, "1500", "1000", inherited(1000, 1500)},
-		"brokers' raised":                  {finishedNow, false, "1500", "2000", inherited(2000, 3000)},
-		"brokers' lowered":                 {unfinished, false, "1500", "999", own(1000, 1500)},
-		"brokers' unlimited":               {unfinished, false, "1500", "-1", own(1000, 1500)},
-		"unknown, like the brokers'":       {finishedEarlier, false, "1500", "1000", inherited(1000, 1500)},
-		"unknown, unlike theirs":           {finishedEarlier, true, "1500", "2000", own(1000, 1500)},
-		"applied again":                    {unfinished, true, "1000", "1000", own(1000, 1500)},
-		"removed":                          {unfinished, false, "", "1000", inherited(1000, 1500)},
-		"adopted by the brokers":           {unfinished, false, "", "1500", inherited(1500, 1500)},
-		"inherited, a replica's is higher": {unfinished, false, "1500", "1000", own(1500, 1500)},
-		"own, a replica's is higher":       {unfinished, true, "1500", "1000", own(1000, 1500)},
-		"rounded down":                     {unfinished, true, "1400", "1000", own(1400, 1400)},
-		"rounded up":                       {unfinished, true, "1600", "1000", own(1600, 1600)},
+		"own":                               {unfinished, true, "1500", "1000", own(1000, 1500)},
+		"own, finished":                     {finishedNow, true, "1500", "1000", own(1000, 1500)},
+		"inherited":                         {unfinished, false, "1500", "1000", inherited(1000, 1500)},
+		"brokers' raised":                   {finishedNow, false, "1500", "2000", inherited(2000, 3000)},
+		"brokers' lowered":                  {unfinished, false, "1500", "999", own(1000, 1500)},
+		"brokers' unlimited":                {unfinished, false, "1500", "-1", own(1000, 1500)},
+		"unknown, like the brokers'":        {finishedEarlier, false, "1500", "1000", inherited(1000, 1500)},
+		"unknown, unlike theirs":            {finishedEarlier, true, "1500", "2000", own(1000, 1500)},
+		"applied again":                     {unfinished, true, "1000", "1000", own(1000, 1500)},
+		"removed":                           {unfinished, false, "", "1000", inherited(1000, 1500)},
+		"adopted by the brokers":            {unfinished, false, "", "1500", inherited(1500, 1500)},
+		"inherited, a replica's is higher":  {unfinished, false, "1500", "1000", own(1500, 1500)},
+		"own, a replica's is higher":        {unfinished, true, "1500", "1000", own(1000, 1500)},
+		"inherited, a replica's is lower":   {unfinished, false, "1500", "1000", own(1000, 1500)},
+		"inherited, a replica's is unknown": {unfinished, false, "1500", "1000", own(1500, 1500)},
+		"rounded down":                      {unfinished, true, "1400", "1000", own(1400, 1400)},
+		"rounded up":                        {unfinished, true, "1600", "1000", own(1600, 1600)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := hostIn(t, started)
@@ -72,9 +75,16 @@ func TestPublishedLimitsAreReplaced(t *testing.T) {
 			}
 
 			cluster := s.View().Rehearse()
-			fileLimits := map[id.BrokerID]int64{h.record.Node: 1000, 1002: 1000, 1003: 9000} // 1003 has no replica
-			if strings.HasSuffix(name, "a replica's is higher") {
+			limit, _ := strconv.ParseInt(c.brokers, 10, 64)
+			fileLimits := map[id.BrokerID]int64{h.record.Node: limit, 1001: limit, 1002: limit, 1003: 9000} // 1003 has no replica
+			_, replica, _ := strings.Cut(name, "a replica's is ")
+			switch replica {
+			case "higher":
 				fileLimits[1002] = 1200
+			case "lower":
+				fileLimits[1002] = 300
+			case "unknown":
+				delete(fileLimits, 1002)
 			}
 			md := Metadata{
 				View:          cluster.View,
@@ -83,7 +93,8 @@ func TestPublishedLimitsAreReplaced(t *testing.T) {
 				FileLimits:    func(context.Context) map[id.BrokerID]int64 { return fileLimits },
 			}
 			for start := range 2 {
-				noError(t, h.replacePublishedLimits(t.Context(), md, slog.New(slog.DiscardHandler)))
+				err := h.replacePublishedLimits(t.Context(), md, slog.New(slog.DiscardHandler))
+				expectEqual(t, err != nil, replica == "unknown")
 				v := cluster.View()
 				got := v.SizeLimit("t", v.TopicSources("t", 1001, md.TopicDefaults))
 				expectEqual(t, fmt.Sprint(start, got), fmt.Sprint(start, c.want))
