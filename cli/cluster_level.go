@@ -39,8 +39,8 @@ Level 11 enables groups with separate sides (legacy.sides), ignores persistent r
   Kafka-protocol members, applies OffsetCommit v0 from clients outside a group, and records each partition's growth from
   a conversion, which retention allows for. In a migrated cluster, it keeps ZooKeeper sessions and each new znode's side of
   the chroot for a rollback.
-Level 12 gives a migrated topic Kafka's retention.bytes back, and scales whichever limit is in force by the growth of its
-  records, also in mirrors and restored topics.`
+Level 12 enables a ratio that scales a migrated topic's retention.bytes by the growth of its records, also in mirrors and
+  restored topics. A topic whose limit an earlier migration has raised gets Kafka's value back.`
 
 func (a *app) clusterLevel() *cobra.Command {
 	var admin connect.AdminPort
