@@ -42,20 +42,32 @@ func (c *Codecs) decompressStored(codec Codec, magic int8, src []byte, how stric
 // endsInsideDeflateStream reports whether gzip data lacks more than a trailer. The gzip reader returns
 // the same error for both.
 func endsInsideDeflateStream(src []byte) bool {
+	_, err := skipGzipMembers(src)
+	return errors.Is(err, io.ErrUnexpectedEOF)
+}
+
+// hidesGzipMember reports whether a member begins in the bytes that a lenient decoder would ignore.
+func hidesGzipMember(src []byte) bool {
+	rest, _ := skipGzipMembers(src) // the decoder reports a broken stream
+	return bytes.Contains(rest, []byte{0x1f, 0x8b, 8})
+}
+
+// skipGzipMembers returns what follows the consecutive members at the start of src, or the error of a deflate stream.
+func skipGzipMembers(src []byte) (rest []byte, err error) {
 	const trailerSize = 8
 	for len(src) > 0 {
 		in := bytes.NewReader(src)
 		_, err := gzip.NewReader(in) // it reads only the member's header
 		if err != nil {
-			return false
+			return src, nil
 		}
 		_, err = io.CopyN(io.Discard, flate.NewReader(in), DefaultMaxUnpacked+1)
 		if err != io.EOF {
-			return errors.Is(err, io.ErrUnexpectedEOF)
+			return nil, err
 		}
 		src = src[len(src)-max(in.Len()-trailerSize, 0):]
 	}
-	return false
+	return nil, nil
 }
 
 // gunzipLoosely accepts a stream that ends early, or is followed by other bytes. It returns strictErr

@@ -14,7 +14,8 @@ import (
 //
 // Invariant: the result has none of these faults, so every consumer and every release can read it.
 //
-// Kafka also acknowledges a set whose last message is cut off, and drops that message. That is refused here.
+// Kafka also acknowledges a set whose last message is cut off, and drops that message. That is refused here,
+// unless too little of the message is left to tell it from padding.
 
 // skipPadding takes what follows a message or batch, and returns nil if that is padding. Padding is too short
 // for an entry's offset and size, or has no byte that could be the magic of one.
@@ -36,6 +37,9 @@ func (c *Codecs) decompressProduced(codec Codec, magic int8, src []byte) (out []
 	out, err = c.decompress(codec, magic, src)
 	if !errors.Is(err, ErrCorrupt) {
 		return out, false, err
+	}
+	if codec == Gzip && hidesGzipMember(src) {
+		return nil, false, corruptf("other bytes separate two gzip members")
 	}
 	out, err = c.decompressStored(codec, magic, src, asConsumed)
 	return out, true, err

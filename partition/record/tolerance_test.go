@@ -132,6 +132,21 @@ func TestBytesAfterAStreamAreNotStored(t *testing.T) {
 	}
 }
 
+// Kafka acknowledges such a wrapper, and drops the second member's messages.
+func TestGzipMemberAfterStrayBytesIsRefused(t *testing.T) {
+	c := NewCodecs(0)
+	member, err := c.compress(nil, Gzip, 0, []byte("messages"))
+	must(t, err)
+	_, _, err = c.decompressProduced(Gzip, 0, slices.Concat(member, []byte{0}, member))
+	if !errors.Is(err, ErrCorrupt) {
+		t.Errorf("got %v, want corruption", err)
+	}
+	out, _, err := c.decompressProduced(Gzip, 0, slices.Concat(member, member, []byte{0}))
+	if string(out) != "messagesmessages" {
+		t.Errorf("two members and padding: %q, %v", out, err)
+	}
+}
+
 func TestOldProduceVersionsTakeSeveralBatches(t *testing.T) {
 	rules := toleranceRules
 	rules.Version = 2
