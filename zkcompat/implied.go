@@ -1,6 +1,8 @@
 package zkcompat
 
 import (
+	"slices"
+
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
@@ -19,7 +21,7 @@ func (c *conn) storeImpliedDirs(r request, ws ...Write) bool {
 		if !needed || created[path] {
 			continue
 		}
-		dir := Write{Op: jute.OpCreate, Path: path, ACL: jute.OpenACL}
+		dir := Write{Op: jute.OpCreate, Path: path, ACL: directoryACL(w)}
 		if c.validate(&dir) != jute.OK {
 			continue
 		}
@@ -29,4 +31,14 @@ func (c *conn) storeImpliedDirs(r request, ws ...Write) bool {
 		}
 	}
 	return true
+}
+
+// directoryACL returns the ACL for the implied directory that a write needs. Client libraries give the missing
+// parents of a znode its own ACL, so a directory gets that of its first child, unless nobody could use it then.
+func directoryACL(w Write) []jute.ACL {
+	grantsAll := func(entry jute.ACL) bool { return entry.Perms == jute.PermAll }
+	if w.Op == jute.OpCreate && slices.ContainsFunc(w.ACL, grantsAll) {
+		return slices.Clone(w.ACL)
+	}
+	return jute.OpenACL
 }

@@ -65,6 +65,19 @@ func TestKafkaGroupHasEmptyIDsAndOwners(t *testing.T) {
 	c.wantChildrenOf("/consumers/g", "ids", "offsets", "owners")
 }
 
+// With ZooKeeper, the client would have created the directory with the same ACL.
+func TestImpliedDirectoryGetsTheACLOfItsFirstChild(t *testing.T) {
+	for perms, want := range map[int32]jute.Code{jute.PermAll: jute.NoAuth, 1: jute.OK} { // the latter would lock its creator out
+		f, owner := newKafkaGroup(t)
+		owner.addDigest("app:secret")
+		first := createReq("/consumers/g/ids/a", nil, 0)
+		first.ACL = []jute.ACL{{Perms: perms, Scheme: "auth"}}
+		owner.must(jute.OpCreate, first)
+		_, addr := serve(t, f.backend(t), nil)
+		session(t, addr).want(want, jute.OpCreate, createReq("/consumers/g/ids/b", nil, 0))
+	}
+}
+
 func TestGroupsThatZooKeeperWouldHaveGetNoExtraZnodes(t *testing.T) {
 	f := newFakeLog(t, 1).raise(t, state.MaxLevel)
 	_, addr := serve(t, f.backend(t), nil)
