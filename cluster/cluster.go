@@ -64,6 +64,7 @@ type Cluster struct {
 	refusalLog   loglimit.Limit[refusedPeer]
 	backoff      backoff
 	incarnations incarnations
+	contacts     contacts
 	singleCalls  atomic.Uint64 // counts the calls of CallOnce
 	// sought is the last cluster member that dialed this address expecting another data directory.
 	sought  atomic.Pointer[Peer]
@@ -122,7 +123,10 @@ func New(cfg Config) (*Cluster, error) {
 		listeners: map[*streams]struct{}{},
 	}
 	c.keys.Store(cfg.Keys)
+	c.contacts.created = time.Now()
 	c.Handle(methodIncarnation, c.incarnations.handleQuery)
+	c.Handle(methodCanRelay, c.handleCanRelay)
+	c.Handle(methodRelay, c.handleRelay)
 	var err error
 	if c.blank, err = trust.Blank(); err != nil {
 		return nil, err

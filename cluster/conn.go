@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/memory"
+	"github.com/barnabas-mq/barnabas/internal/optional"
 	"github.com/barnabas-mq/barnabas/internal/platform"
 )
 
@@ -142,12 +143,17 @@ func newConn(ctx context.Context, nc net.Conn, cfg *Config) *conn {
 
 func (c *conn) secured() bool { return c.tls != nil }
 
-// fail ends the connection; the first cause is kept, as ErrStopped or ErrLost.
+// fail ends the connection; the first cause is kept, as ErrStopped or ErrLost. Unless this node is stopping, it resets
+// the connection, because the peer takes an orderly close for an exit (contacts.go).
 func (c *conn) fail(cause error) {
 	if !errors.Is(cause, ErrLost) && !errors.Is(cause, ErrStopped) {
 		cause = fmt.Errorf("%w: %w", ErrLost, cause)
 	}
 	c.cancel(cause)
+	socket, canReset := c.nc.(optional.LingeringConn)
+	if canReset && !errors.Is(c.cause(), ErrStopped) {
+		_ = socket.SetLinger(0) // it fails only if the connection has ended already
+	}
 	c.nc.Close()
 }
 

@@ -14,6 +14,9 @@ var (
 	// ErrRefused: the peer's port refuses connections, so its process has ended, unless a firewall rejects them
 	// (docs/design/leases.md "Proof of death"). It also is an ErrUnreachable.
 	ErrRefused = errors.New("peer's port refuses connections")
+	// ErrExited: the peer's host has closed its connections as it does when the process ends; the call was not sent.
+	// It also is an ErrUnreachable.
+	ErrExited = fmt.Errorf("%w: its process has exited", ErrUnreachable)
 	// ErrLost: the connection broke after the call was queued; whether it ran is unknown.
 	ErrLost = errors.New("connection lost, outcome unknown")
 	// ErrTimeout: the caller's deadline passed; whether the call ran is unknown. It also is a context.DeadlineExceeded.

@@ -33,6 +33,7 @@ type handler struct {
 	allowExpired bool         // also serves members with an expired certificate
 	confirmation confirmation // whether the caller must have responded at its address (incarnations.go)
 	arena        bool         // the context carries a memory.Arena
+	relayed      bool         // a member may call it on behalf of another (relay.go)
 }
 
 // Handle registers the method for members of this cluster. A second registration of one name panics.
@@ -345,7 +346,8 @@ func (c *Cluster) runPeer(k peerKey, p *peerConn, addr string) {
 		p.conn.fail(ErrLost)
 	}
 	c.wg.Go(p.conn.runWriter)
-	err = p.readReplies(nc, k.class)
+	err = p.readReplies(nc, k.class, &c.contacts)
+	c.contacts.noteEnd(p.currentPeer(), p.conn, err)
 	p.conn.fail(fmt.Errorf("%w: %s: %w", ErrLost, addr, err))
 	c.remove(k, p)
 	if !errors.Is(p.conn.cause(), ErrStopped) && p.ctx.Err() == nil {
@@ -362,7 +364,7 @@ func (c *Cluster) remove(k peerKey, p *peerConn) {
 	c.mu.Unlock()
 }
 
-func (p *peerConn) readReplies(nc net.Conn, cl class) error {
+func (p *peerConn) readReplies(nc net.Conn, cl class, contacts *contacts) error {
 	replies := newReplyReader(nc, p.progress)
 	for {
 		// The argument makes the classes with large replies read them into recycled buffers, which f.arena holds.
@@ -370,6 +372,7 @@ func (p *peerConn) readReplies(nc net.Conn, cl class) error {
 		if err != nil {
 			return err
 		}
+		contacts.noteFrame(p.currentPeer())
 		switch f.typ {
 		case frameReply, frameError:
 			p.silentSince.Store(nil)

@@ -54,6 +54,7 @@ func (c *Cluster) serve(nc net.Conn, peer Peer) {
 	c.mu.Unlock()
 	s.wg.Go(s.conn.runWriter)
 	err := s.readRequests(nc)
+	c.contacts.noteEnd(s.currentPeer(), s.conn, err)
 	s.conn.fail(fmt.Errorf("%w: %w", ErrLost, err)) // cancels the handlers
 	s.wg.Wait()
 	c.mu.Lock()
@@ -79,13 +80,15 @@ func (s *serverConn) readRequests(nc net.Conn) error {
 	br := bufio.NewReaderSize(nc, 64<<10)
 	for {
 		limit := maxFrame
-		if !s.currentPeer().Member {
+		peer := s.currentPeer()
+		if !peer.Member {
 			limit = maxNonMemberFrame
 		}
 		f, err := readFrame(br, limit, false)
 		if err != nil {
 			return err
 		}
+		s.c.contacts.noteFrame(peer)
 		switch f.typ {
 		case frameRequest:
 			if err := s.request(f); err != nil {

@@ -83,6 +83,12 @@ func OpenFiles() int {
 	return int(min(limit.Cur, 1<<30))
 }
 
+// HasPeer reports whether a TCP socket is still connected. It is after the peer's FIN, but not after a reset.
+func HasPeer(fd uintptr) bool {
+	_, err := unix.Getpeername(int(fd))
+	return err == nil
+}
+
 // WriteNow writes as much of b as a non-blocking socket accepts immediately.
 func WriteNow(fd uintptr, b []byte) (n int, err error) {
 	err = ignoringEINTR(func() error {

@@ -57,6 +57,12 @@ func Owner(string) int { return -1 }
 // OpenFiles returns 0 (no known limit on open files) on Windows.
 func OpenFiles() int { return 0 }
 
+// HasPeer reports whether a TCP socket is connected.
+func HasPeer(fd uintptr) bool {
+	_, err := windows.Getpeername(windows.Handle(fd))
+	return err == nil
+}
+
 // WriteNow writes nothing on Windows, as if the socket's buffer were full.
 func WriteNow(uintptr, []byte) (n int, err error) { return 0, nil }
 

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/optional"
 )
 
 // window is how much unread data blocks a writer, like the socket buffers of both ends.
@@ -41,6 +43,7 @@ type conn struct {
 	unacknowledged bool      // data was sent while the peer's host was off
 	closed         bool
 	finished       bool // the end of the stream was sent
+	aborts         bool // Close sends RST
 }
 
 func newConn(owner *Process, addr netip.AddrPort) *conn {
@@ -222,8 +225,35 @@ func (c *conn) Close() error {
 	return nil
 }
 
+var _ optional.LingeringConn = (*conn)(nil)
+
+// SetLinger with 0 makes Close send RST instead of the end of the stream.
+func (c *conn) SetLinger(seconds int) error {
+	defer c.owner.enter().Unlock()
+	c.aborts = seconds == 0
+	return nil
+}
+
+// abort sends RST. That is not retransmitted, so behind a cut link the peer learns of it from its keepalive probes.
+func (c *conn) abort() {
+	here, there := c.owner.host, c.peer.owner.host
+	switch {
+	case here.off:
+	case here.net.links[direction{here, there}].Cut:
+		c.peer.resetAfter(keepAlive)
+	default:
+		c.peer.resetAfter(here.net.latency(here, there))
+	}
+}
+
 func (c *conn) close() {
-	c.finish()
+	switch {
+	case isPast(c.resetAt): // a socket that was reset sends nothing more
+	case c.aborts:
+		c.abort()
+	default:
+		c.finish()
+	}
 	c.closed, c.inbox, c.queued = true, nil, 0
 	delete(c.owner.host.net.conns, c)
 	c.reader.wake()

@@ -1,0 +1,76 @@
+package cluster
+
+import (
+	"io"
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
+)
+
+func TestOnlyAnOrderlyCloseShowsAnExit(t *testing.T) {
+	for name, c := range map[string]struct {
+		event func(trio)
+		want  peerState
+	}{
+		"nothing happens":           {func(trio) {}, peerActive},
+		"it sends nothing":          {func(trio) { time.Sleep(lease.Duration) }, peerSilent},
+		"it stops":                  {func(x trio) { x.b.Stop() }, peerExited},
+		"its connections are reset": {func(x trio) { x.net.Reset(x.hosts[ipA], x.hosts[ipB]) }, peerActive},
+		"it gives up a connection":  {func(x trio) { _, _ = x.b.CallOnce(testCtx(x.t), ToDirectory("a"), "usual", nil) }, peerActive},
+		"this node gives up one":    {func(x trio) { _, _ = x.a.CallOnce(testCtx(x.t), ToDirectory("b"), "usual", nil) }, peerActive},
+		"it stopped a long time ago": {func(x trio) {
+			x.b.Stop()
+			time.Sleep(lease.Duration)
+		}, peerUnknown},
+		"it has restarted and called": {func(x trio) {
+			x.b.Stop()
+			time.Sleep(2 * closeSlack)
+			x.exchange(x.start("b", ipB), x.a)
+		}, peerActive},
+	} {
+		onTrio(t, name, func(t *testing.T, x trio) {
+			c.event(x)
+			time.Sleep(10 * time.Millisecond)
+			if got := x.a.contacts.state("b"); got != c.want {
+				t.Errorf("state %d, want %d", got, c.want)
+			}
+		})
+	}
+}
+
+func TestNonMembersLeaveNoContact(t *testing.T) {
+	cs := contacts{created: time.Now()}
+	client := Peer{Identity: Identity{Directory: "x"}}
+	cs.noteFrame(client)
+	cs.noteEnd(client, &conn{}, io.EOF)
+	if _, stored := cs.members.Load(client.Directory); stored {
+		t.Error("an unauthenticated client has an entry")
+	}
+}
+
+// On real sockets, whoever uses a connection first after a reset gets the error, and a later read gets EOF.
+func TestEndOfStreamAfterAResetIsNoOrderlyClose(t *testing.T) {
+	for _, reset := range []bool{false, true} {
+		c, far := connPair(t, Config{})
+		if reset {
+			if err := far.SetLinger(0); err != nil {
+				t.Fatal(err)
+			}
+		}
+		far.Close()
+		if reset {
+			testtool.Eventually(t, testTimeout, func() error {
+				if _, err := c.nc.Write([]byte{0}); err == nil {
+					return io.ErrNoProgress
+				}
+				return nil
+			})
+		}
+		_, err := c.nc.Read(make([]byte, 1))
+		if got := c.wasClosedInOrder(err); got == reset {
+			t.Errorf("reset %v: the read error %v counts as an orderly close: %v", reset, err, got)
+		}
+	}
+}
