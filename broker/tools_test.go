@@ -27,6 +27,10 @@ import (
 
 type noPeers struct{}
 
+func (p noPeers) CallOrRelay(ctx context.Context, to id.BrokerID, method string, payload []byte) ([]byte, error) {
+	return p.Call(ctx, to, method, payload)
+}
+
 func (noPeers) Call(context.Context, id.BrokerID, string, []byte) ([]byte, error) {
 	return nil, errors.New("there are no peers")
 }

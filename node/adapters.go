@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/groupcoord"
@@ -46,6 +47,15 @@ func (p brokerPeers) Call(ctx context.Context, to id.BrokerID, method string, pa
 		err = partition.ErrNoMethod
 	}
 	return reply, err
+}
+
+func (p brokerPeers) CallOrRelay(ctx context.Context, to id.BrokerID, method string, payload []byte) ([]byte, error) {
+	reply, err := p.c.CallOrRelay(ctx, cluster.ToBroker(to), method, payload)
+	responded := err == nil || cluster.CodeOf(err) != 0
+	if responded || errors.Is(err, cluster.ErrExited) {
+		return reply, err
+	}
+	return nil, fmt.Errorf("%w: %w", partition.ErrNoResponse, err)
 }
 
 func (p brokerPeers) CallBacklog(ctx context.Context, to id.BrokerID, method string, payload []byte) ([]byte, error) {

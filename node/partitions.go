@@ -70,7 +70,7 @@ func (n *node) assemblePartitions(disks []partition.Dir) (err error) {
 	n.cluster.Handle(partition.MethodStopping, func(_ context.Context, p cluster.Peer, payload []byte) ([]byte, error) {
 		return n.parts.HandleStopping(p.Broker, p.Epoch, payload)
 	})
-	n.cluster.Handle(partition.MethodFinalFetch, func(_ context.Context, _ cluster.Peer, payload []byte) ([]byte, error) {
+	n.cluster.HandleRelayed(partition.MethodFinalFetch, func(_ context.Context, _ cluster.Peer, payload []byte) ([]byte, error) {
 		return n.parts.HandleFinalFetch(payload)
 	})
 	n.cluster.Handle(partition.MethodCanLead, func(_ context.Context, _ cluster.Peer, payload []byte) ([]byte, error) {

@@ -75,6 +75,7 @@ type broker struct {
 	fault          atomic.Pointer[func(vfs.Op) error]
 	usable         atomic.Int64 // free bytes of a 10 GiB disk; 0 means unknown
 	unreachable    sync.Map     // set of broker IDs to which calls fail
+	cutsAreSilent  atomic.Bool  // see CallOrRelay
 	calls          atomic.Int64
 	leaseChecks    atomic.Int64
 	isolated       atomic.Bool // see Deps.Isolated
@@ -266,6 +267,15 @@ func (b *broker) isLagging() bool {
 }
 
 var errUnreachable = errors.New("cut")
+
+// CallOrRelay has no relays. Unless cutsAreSilent is set, it takes a broker that it cannot reach for one that has exited.
+func (b *broker) CallOrRelay(ctx context.Context, to id.BrokerID, method string, payload []byte) ([]byte, error) {
+	reply, err := b.Call(ctx, to, method, payload)
+	if err == errUnreachable && b.cutsAreSilent.Load() {
+		err = ErrNoResponse
+	}
+	return reply, err
+}
 
 func (b *broker) Call(ctx context.Context, to id.BrokerID, method string, payload []byte) ([]byte, error) {
 	b.calls.Add(1)

@@ -202,6 +202,7 @@ func TestDeposedLeaderOmitsLogStartFromProduce(t *testing.T) {
 		}
 		old.holdMetadata(true)
 		old.leased.Store(false)
+		c.brokers[2].unreachable.Store(old.id, struct{}{}) // the final fetch would stop its appends
 		c.fence(1, false)
 		must(t, c.deleteBelow(5))
 		c.wantStart(5)

@@ -92,6 +92,7 @@ func New(cfg Config, deps Deps) (*Manager, error) {
 		InitialView:       deps.Views.View,
 		Propose:           deps.Proposer.Propose,
 		Call:              deps.Peers.Call,
+		CallOrRelay:       deps.Peers.CallOrRelay,
 		OpenCredentials:   deps.OpenCredentials,
 		Network:           deps.Network,
 		Remote:            deps.Remote,

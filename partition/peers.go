@@ -55,9 +55,9 @@ func (m *Manager) HandleReplicaFetch(
 	return Buffers(AppendFetchResponse(slices.Grow(peerwire.Header(), 64+64*len(res.Partitions)), res.Message(), nil, nil)), nil
 }
 
-// MethodFinalFetch is a new leader's last fetch from its predecessor. Request and response are bodies of Fetch at
-// peerwire.Version, without a session.
-// The request names the previous leader epoch. The response lists only partitions that have records.
+// MethodFinalFetch is a new leader's last fetch from its predecessor or another ISR member. Request and response are
+// bodies of Fetch at peerwire.Version, without a session. The request names the epoch before the new leader's. The
+// response has entries only for partitions with records, and lists those that are settled.
 const MethodFinalFetch = peerwire.MethodFinalFetch
 
 // HandleFinalFetch serves MethodFinalFetch.
@@ -70,8 +70,12 @@ func (m *Manager) HandleFinalFetch(payload []byte) ([]byte, error) {
 	left := m.cfg.ReplicaReplyBytes
 	for _, pos := range req.Positions {
 		part := replication.NewResponse(pos.Key)
+		settled := false
 		if r, err := m.replicas.ByKey(pos.Key); err == nil && left > 0 {
-			part.Records = r.ReadFinal(pos, left)
+			part.Records, settled = r.ReadFinal(pos, left, req.AcknowledgedOnly)
+		}
+		if settled {
+			res.Settled = append(res.Settled, pos.Key)
 		}
 		if len(part.Records) > 0 {
 			left -= len(part.Records)

@@ -136,6 +136,7 @@ func TestLeaderAcknowledgesNothingAfterAFreeze(t *testing.T) {
 			c := tenRecords(t, Config{})
 			leader := c.leader("t", 0)
 			leader.holdMetadata(true)
+			c.brokers[2].unreachable.Store(leader.id, struct{}{}) // the final fetch would stop its appends
 			c.fence(leader.id, false)
 			synctest.Wait()
 			freeze := func(op vfs.Op) error {

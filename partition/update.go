@@ -2,6 +2,7 @@ package partition
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"sync"
 
@@ -43,6 +44,7 @@ type update struct {
 	replica  *replica.Replica            // nil while there is none
 	dir      *logdir.Dir                 // nil until a new replica is placed
 	obsolete bool                        // replica must be closed for good
+	sources  replica.Sources             // of the final fetch, if a kept replica is elected
 	// retryDeletion is nil unless the deletion of the partition's log has failed.
 	retryDeletion func()
 }
@@ -111,30 +113,49 @@ func (round *updateRound) run(ctx context.Context) {
 	round.openAndClose(ctx, round.added)
 }
 
-// assignRoles updates the open replicas, in groups that depend on the same disk and the same broker.
+// assignRoles updates the open replicas, in groups that depend on the same disk and the same brokers.
 func (round *updateRound) assignRoles(ctx context.Context) {
 	type dependencies struct {
-		dir         *logdir.Dir
-		predecessor id.BrokerID
+		dir     *logdir.Dir
+		sources string // replica.Sources, in a comparable form
 	}
-	replicas := round.m.replicas
 	of := func(u *update) dependencies {
-		return dependencies{u.replica.Dir, replicas.Predecessor(u.replica, u.row)}
+		u.sources = round.m.replicas.Sources(u.replica, u.row)
+		if len(u.sources.Brokers) == 0 {
+			return dependencies{dir: u.replica.Dir}
+		}
+		return dependencies{u.replica.Dir, fmt.Sprint(u.sources)}
 	}
 	var groups sync.WaitGroup
 	defer groups.Wait()
 	for shared, updates := range task.GroupBy(round.kept, of) {
 		groups.Go(func() {
-			if shared.predecessor != id.NoBroker {
-				var elected []*replica.Replica
-				for _, u := range updates {
-					elected = append(elected, u.replica)
-				}
-				replicas.FetchFromPredecessor(ctx, shared.predecessor, elected)
+			if shared.sources != "" {
+				updates = round.finalFetch(ctx, updates)
 			}
 			task.OnDisk(updates, round.m.cfg.Workers, func(u *update) { round.apply(ctx, u) })
 		})
 	}
+}
+
+// finalFetch prepares elected replicas with the same sources, and returns the updates that remain to be applied.
+//
+// It ends those whose epoch is over, and leaves them to the round for the later one. Their fetch may have been
+// abandoned, and a replica that has begun to lead makes no other.
+func (round *updateRound) finalFetch(ctx context.Context, updates []*update) (current []*update) {
+	elections := replica.Elections{}
+	for _, u := range updates {
+		elections[u.replica] = u.row.LeaderEpoch
+	}
+	round.m.replicas.FinalFetch(ctx, updates[0].sources, elections)
+	for _, u := range updates {
+		if u.replica.IsPast(u.row.LeaderEpoch) {
+			round.end(u)
+		} else {
+			current = append(current, u)
+		}
+	}
+	return current
 }
 
 // openAndClose runs the updates that need the disk, each directory at its own pace.

@@ -93,28 +93,74 @@ func TestIsolationIsDecidedForTheBroker(t *testing.T) {
 	}
 }
 
-// The controller fences a leader whose only follower keeps fetching, and elects that follower.
+// wantStored checks that the topic "t" has the acknowledged records, and at most extra more.
+func wantStored(t *testing.T, c *harness.Cluster, acknowledged, extra int) {
+	t.Helper()
+	harness.AwaitInSync(t, c.Brokers(), "t")
+	stored := len(harness.ReadAll(t, c.Brokers(), "t", "final"))
+	if acknowledged == 0 || stored < acknowledged || stored > acknowledged+extra {
+		t.Errorf("%d records were acknowledged, and %d are stored", acknowledged, stored)
+	}
+}
+
+// The controller fences a leader, and elects its only follower. That has either kept fetching, or is the controller
+// itself, which makes its final fetch through the third node.
 func TestCutLinkToTheControllerLosesNoAcksOneRecord(t *testing.T) {
+	for name, controllerFollows := range map[string]bool{"a third node follows": false, "the controller follows": true} {
+		t.Run(name, func(t *testing.T) {
+			virtual.Run(t, func(t *testing.T) {
+				c := harness.Start(t, harness.Options{Nodes: 3, Proxied: true})
+				controller := c.Node(harness.Controller(t, c.Brokers()))
+				leader := c.Node(controller.ID%3 + 1)
+				follower, unacknowledged := c.Node(leader.ID%3+1), 1 // it may have fetched the write that fails
+				if controllerFollows {
+					follower, unacknowledged = controller, 0
+				}
+				write := leadWithFollower(t, c, leader, follower)
+				c.Links.Cut(leader.Name, controller.Name)
+				c.Links.Cut(controller.Name, leader.Name)
+				acknowledged := 0
+				for end := time.Now().Add(time.Minute); write().ErrorCode == 0; time.Sleep(20 * time.Millisecond) {
+					acknowledged++
+					if time.Now().After(end) {
+						t.Fatal("the leader was not replaced")
+					}
+				}
+				c.Links.Heal()
+				wantStored(t, c, acknowledged, unacknowledged)
+			})
+		})
+	}
+}
+
+// A reassignment elects the follower while the leader is isolated for less than the session timeout.
+func TestPlannedElectionWaitsForAnIsolatedLeader(t *testing.T) {
 	virtual.Run(t, func(t *testing.T) {
-		c := harness.Start(t, harness.Options{Nodes: 3, Proxied: true})
+		c := harness.Start(t, harness.Options{Nodes: 3, Proxied: true, Properties: map[string]string{"broker.session.timeout.ms": "6000"}})
 		controller := c.Node(harness.Controller(t, c.Brokers()))
 		leader := c.Node(controller.ID%3 + 1)
 		follower := c.Node(leader.ID%3 + 1)
 		write := leadWithFollower(t, c, leader, follower)
-		c.Links.Cut(leader.Name, controller.Name)
-		c.Links.Cut(controller.Name, leader.Name)
-		acknowledged := 0
-		for end := time.Now().Add(time.Minute); write().ErrorCode == 0; time.Sleep(20 * time.Millisecond) {
-			acknowledged++
-			if time.Now().After(end) {
-				t.Fatal("the leader was not replaced")
+		for _, other := range []*harness.Node{controller, follower} {
+			c.Links.Cut(leader.Name, other.Name)
+			c.Links.Cut(other.Name, leader.Name)
+		}
+		const acknowledged = 5
+		for range acknowledged {
+			if code := write().ErrorCode; code != 0 {
+				t.Fatal(kerr.ErrorForCode(code))
 			}
 		}
-		c.Links.Heal()
-		harness.AwaitInSync(t, c.Brokers(), "t")
-		stored := len(harness.ReadAll(t, c.Brokers(), "t", "final"))
-		if acknowledged == 0 || stored < acknowledged {
-			t.Errorf("%d records were acknowledged, and %d are stored", acknowledged, stored)
+		move := kmsg.NewPtrAlterPartitionAssignmentsRequest()
+		move.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: "t",
+			Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: []int32{int32(follower.ID)}}}}}
+		moved := move.ResponseKind().(*kmsg.AlterPartitionAssignmentsResponse)
+		if err := fixture.DialRaw(t, controller.Kafka).RoundTrip(move, moved); err != nil || moved.Topics[0].Partitions[0].ErrorCode != 0 {
+			t.Fatal(err, moved)
 		}
+		time.Sleep(4 * time.Second)
+		c.Links.Heal()
+		time.Sleep(5 * time.Second)
+		wantStored(t, c, acknowledged, 0)
 	})
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// A read error may pass. A repair moves the leadership without a final fetch and truncates the log, so it must wait
+// A read error may pass. A repair moves the leadership and truncates the log, so it must wait
 // for a second read (docs/design/damaged-disks.md). Haste loses a record only if a write is in flight at that
 // moment, so it is checked directly.
 

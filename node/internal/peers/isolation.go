@@ -59,12 +59,9 @@ func (is *Isolation) leased() bool {
 // Isolated is partition.Deps.Isolated.
 func (is *Isolation) Isolated() bool { return is.clock.Boot() >= time.Duration(is.sharedUntil.Load()) }
 
-// Run asks the other nodes while this broker has no lease, until ctx ends.
+// Run asks the other nodes while this broker has no lease, until ctx ends. The calls also show them that it runs,
+// so that they relay the final fetches of its successors (cluster.CallOrRelay).
 func (is *Isolation) Run(ctx context.Context) error {
-	f := is.nw.Config.Failover
-	if lease.IsolatedAfter(f.SessionTimeout, f.HeartbeatTimeout) == lease.ReplacedAfter(f.SessionTimeout, f.HeartbeatTimeout) {
-		return nil // as with the default timeouts, nothing depends on the decision
-	}
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	for clock.Sleep(ctx, clock.UntilBeat(is.clock, isolationInterval)) {

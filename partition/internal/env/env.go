@@ -49,6 +49,7 @@ type Env struct {
 	InitialView func() *state.View
 	Propose     func(context.Context, *statepb.Command) (*statepb.Result, error)
 	Call        Caller
+	CallOrRelay Caller // for a broker that may be fenced or cut off
 	CallBacklog Caller // its responses do not delay those of Call
 
 	OpenCredentials func(context.Context, state.Secret) (state.Secret, error)

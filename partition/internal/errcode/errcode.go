@@ -59,6 +59,7 @@ var (
 	ErrUnsupportedForFetch          = &Error{76, "zstd requires Fetch v10 or later"}
 	ErrStopped                      = errors.New("partition manager is stopped")
 	ErrNoMethod                     = errors.New("the broker does not support the method")
+	ErrNoResponse                   = errors.New("the broker has not responded")
 )
 
 const (

@@ -39,6 +39,7 @@ type Request struct {
 	Stamp                   *Stamp        // of the last response; nil: none
 	Positions               []replication.Position
 	Forgotten               []state.TopicIDPartition // the partitions to remove from the session
+	AcknowledgedOnly        bool                     // in a final fetch: the source is fenced, and gives only what it has acknowledged
 }
 
 // Response is the leader's response.
@@ -47,6 +48,7 @@ type Response struct {
 	Code       int16
 	Stamp      *Stamp
 	Partitions []replication.Response
+	Settled    []state.TopicIDPartition // in a final fetch: the partitions for which no other source is needed
 }
 
 // Header returns the bytes that precede the bodies of MethodFetch.
@@ -71,6 +73,9 @@ func (r *Request) AppendTo(dst []byte) []byte {
 	setNumber(&req.UnknownTags, tagSent, int64(r.Sent))
 	if r.Directory > 0 {
 		setNumber(&req.UnknownTags, tagDirectory, int64(r.Directory))
+	}
+	if r.AcknowledgedOnly {
+		req.UnknownTags.Set(tagAcknowledgedOnly, nil)
 	}
 	for _, key := range r.Forgotten {
 		req.ForgottenTopics = append(req.ForgottenTopics, kmsg.FetchRequestForgottenTopic{TopicID: key.Topic, Partitions: []int32{key.Partition}})
@@ -98,6 +103,7 @@ func ReadRequest(body []byte) (*Request, error) {
 		Stamp:        readStamp(&req.UnknownTags),
 	}
 	r.Directory = int(max(readNumber(&req.UnknownTags, tagDirectory), 0))
+	r.AcknowledgedOnly = hasTag(&req.UnknownTags, tagAcknowledgedOnly)
 	for _, t := range req.ForgottenTopics {
 		for _, p := range t.Partitions {
 			r.Forgotten = append(r.Forgotten, state.TopicIDPartition{Topic: t.TopicID, Partition: p})
@@ -141,6 +147,7 @@ func (r *Response) Message() *kmsg.FetchResponse {
 	if r.Stamp != nil {
 		r.Stamp.put(&res.UnknownTags)
 	}
+	setKeys(&res.UnknownTags, tagSettled, r.Settled)
 	return res
 }
 
@@ -151,6 +158,7 @@ func ReadResponse(body []byte) (*Response, error) {
 		return nil, err
 	}
 	r := &Response{SessionID: res.SessionID, Code: res.ErrorCode, Stamp: readStamp(&res.UnknownTags)}
+	r.Settled = readKeys(&res.UnknownTags, tagSettled)
 	for _, t := range res.Topics {
 		r.Partitions = slices.Grow(r.Partitions, len(t.Partitions))
 		for _, p := range t.Partitions {

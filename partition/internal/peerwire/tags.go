@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // Version is the Fetch version used between brokers. It has topic IDs, the last fetched epoch and
@@ -65,6 +66,36 @@ const tagProducers = 10010
 // tagDirectory (request) numbers the follower's log directory in 8 bytes, unless it is the first. The
 // leader keeps a session for each. It requires a leader that supports state.DirectorySessionsLevel.
 const tagDirectory = 10011
+
+// tagAcknowledgedOnly (request of a final fetch) asks a leader to withhold the records that it has not
+// acknowledged. Releases up to 0.10.0 ignore it, and give their whole log.
+const tagAcknowledgedOnly = 10012
+
+// tagSettled (response to a final fetch) lists the partitions that the source led in the requested epoch, and of
+// which it has no more records. Each takes keySize bytes. Releases up to 0.10.0 neither send nor read it.
+const tagSettled = 10013
+
+// keySize is the size of a topic ID followed by a partition number.
+const keySize = len(id.TopicID{}) + 4
+
+// setKeys omits an empty list.
+func setKeys(tags *kmsg.Tags, tag uint32, keys []state.TopicIDPartition) {
+	var b []byte
+	for _, key := range keys {
+		b = binary.BigEndian.AppendUint32(append(b, key.Topic[:]...), uint32(key.Partition))
+	}
+	if len(b) > 0 {
+		tags.Set(tag, b)
+	}
+}
+
+func readKeys(tags *kmsg.Tags, tag uint32) (keys []state.TopicIDPartition) {
+	for b := readBytes(tags, tag); len(b) >= keySize; b = b[keySize:] {
+		partition := int32(binary.BigEndian.Uint32(b[len(id.TopicID{}):]))
+		keys = append(keys, state.TopicIDPartition{Topic: id.TopicID(b), Partition: partition})
+	}
+	return keys
+}
 
 // setNumber omits a negative number.
 func setNumber(tags *kmsg.Tags, tag uint32, n int64) {

@@ -71,6 +71,13 @@ func (q *ackQueue) release(leader *replication.Leader, hw id.Offset) {
 // appendedOne records an acks=1 write that ends at end.
 func (q *ackQueue) appendedOne(end id.Offset) { q.acksOneEnd = max(q.acksOneEnd, end) }
 
+// abandonHeldOnes keeps a returning lease from acknowledging the acks=1 writes that wait now. Only their commit
+// can still do so. It returns acked.
+func (q *ackQueue) abandonHeldOnes() id.Offset {
+	q.acksOneEnd = min(q.acksOneEnd, q.acked)
+	return q.acked
+}
+
 // holdsOnes reports whether an acks=1 write has not been acknowledged.
 func (q *ackQueue) holdsOnes() bool { return q.acked < q.acksOneEnd }
 

@@ -138,9 +138,9 @@ func TestOnlyTheRegisteredProcessLeadsAnUnusedEpoch(t *testing.T) {
 			x.state = state.New()
 		}, Idle},
 		{"its log has records of the epoch", func(x *fixture) { x.write(6, 5) }, Idle},
-		{"it declined the epoch", func(x *fixture) { x.lead.decline() }, Idle},
+		{"it declined the epoch", func(x *fixture) { x.lead.decline(declinedElection{6, 2}) }, Idle},
 		{"it declined an earlier one", func(x *fixture) {
-			x.lead.declined = &declinedElection{epoch: 5, predecessor: 2}
+			x.lead.declined = &declinedElection{epoch: 5, source: 2}
 		}, Leading},
 	})
 }

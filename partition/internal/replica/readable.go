@@ -15,7 +15,7 @@ import (
 // A read error may pass, as after the reset of a disk controller. An unreadable block goes through two states:
 //
 //  1. It is suspected for Config.RetryFailed. Reads of it fail, and nothing else changes, because a repair
-//     would move the leadership without a final fetch, and truncate a log that may be intact.
+//     would move the leadership, which can lose acks=1 records, and truncate a log that may be intact.
 //  2. If it is still unreadable then, it is corruption. Nothing repairs a leader that has the only copy, so that
 //     one keeps reading it, and ends the report once it can. Each such read can take seconds, so the pauses grow.
 

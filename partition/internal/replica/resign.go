@@ -91,10 +91,10 @@ func (p *proposer) successor(
 	canLeadAgain := openAndIntact && p.lead.store.log.LatestEpoch() <= row.LeaderEpoch
 	declined := p.lead.declined
 	p.mu.Unlock()
-	handsBack := declined.is(row.LeaderEpoch) && p.canTakeBack(ctx, row, declined.predecessor)
+	handsBack := declined.is(row.LeaderEpoch) && p.canTakeBack(ctx, row, declined.source)
 	switch {
 	case handsBack:
-		to = declined.predecessor // it has records that this replica could not store (takeover.go)
+		to = declined.source // it has records that this replica could not store (takeover.go)
 	case heir != id.NoBroker:
 		to = heir
 	case canLeadAgain:
@@ -103,14 +103,13 @@ func (p *proposer) successor(
 		to = p.chooseSuccessor(ctx, row, self, role)
 	}
 	hasAllCommitted := intact && heir == id.NoBroker // an heir has records that this log lacks
-	// A replica that hands back would ask the next leader to remove it from an ISR that can spare it. It leaves
-	// now, because a reassignment would elect it again first, too soon for another final fetch.
-	leavesISR := handsBack && len(row.ISR) > p.meta.minISR()
+	// A replica that hands back leaves the ISR, even at its minimum, or a reassignment would elect it again at once.
+	// The next leader could commit nothing with it, and would remove it and end its eligibility after the lag limit.
 	switch {
 	case to == self:
 		return self, nil
 	case to == id.NoBroker: // the caller tries again
-	case hasAllCommitted && row.HasCommitted(to) && !leavesISR: // a clean election, after which this replica is still electable
+	case hasAllCommitted && row.HasCommitted(to) && !handsBack: // a clean election, after which this replica is still electable
 	case slices.Contains(row.ISR, to):
 		isr = slices.DeleteFunc(slices.Clone(row.ISR), func(b id.BrokerID) bool { return b == self })
 	default: // the successor is outside the ISR, and becomes its only member
@@ -122,10 +121,10 @@ func (p *proposer) successor(
 	return to, isr
 }
 
-// canTakeBack reports whether the previous leader is still in sync, and able to lead.
-func (p *proposer) canTakeBack(ctx context.Context, row *state.Partition, predecessor id.BrokerID) bool {
-	return slices.Contains(row.ISR, predecessor) &&
-		p.elector.condition(ctx, predecessor, p.meta.key()) == stepaside.Working
+// canTakeBack reports whether the source of a final fetch is in sync, and able to lead.
+func (p *proposer) canTakeBack(ctx context.Context, row *state.Partition, source id.BrokerID) bool {
+	return slices.Contains(row.ISR, source) &&
+		p.elector.condition(ctx, source, p.meta.key()) == stepaside.Working
 }
 
 // chooseSuccessor prefers an ISR member that can take over. If it is known that none can, it chooses:

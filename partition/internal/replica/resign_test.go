@@ -52,7 +52,7 @@ func TestSuccessorOfAResigningLeader(t *testing.T) {
 	allowUnclean := func(x *fixture) { x.configure(func(conf *TopicConfig) { conf.Unclean = true }) }
 	decline := func(x *fixture, isr ...id.BrokerID) {
 		x.update(ledBy(3, 6, 1, 2, 3))
-		x.lead.decline()
+		x.lead.decline(declinedElection{7, 3})
 		x.update(ledBy(1, 7, isr...))
 	}
 	runScenariosFrom(t, setup, observe, []scenario[string]{
@@ -111,8 +111,8 @@ func TestSuccessorOfAResigningLeader(t *testing.T) {
 			reopen(x)
 			x.write(9, 5)
 		}, "2 []"},
-		{"a declined partition returns to its predecessor", func(x *fixture) { decline(x, 1, 3) }, "3 []"},
-		{"and this replica leaves an ISR that can spare it", func(x *fixture) { decline(x, 1, 2, 3) }, "3 [2 3]"},
+		{"a declined partition returns to its predecessor", func(x *fixture) { decline(x, 1, 3) }, "3 [3]"},
+		{"and this replica leaves the ISR", func(x *fixture) { decline(x, 1, 2, 3) }, "3 [2 3]"},
 		{"not if that has left the ISR", func(x *fixture) { decline(x, 1, 2) }, "1 []"},
 		{"not if that cannot lead", func(x *fixture) {
 			decline(x, 1, 2, 3)

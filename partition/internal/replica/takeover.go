@@ -2,96 +2,192 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"log/slog"
+	"maps"
 	"slices"
+	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
+	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/replication"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// A preferred leader election or a reassignment replaces a leader, the predecessor, that is still
-// acknowledging acks=1 writes. So before its successor begins its epoch, it makes a final fetch for the
-// rest of the predecessor's log. That request also stops further appends there. For replication this is
-// the same as one more fetch in the previous epoch.
+// A leader acknowledges acks=1 writes before its followers have them. So before a successor begins its epoch, it makes
+// a final fetch for the rest of the log. Its sources are the predecessor, even if that is fenced, and then the other
+// ISR members. The request also stops appends in earlier epochs. finalread.go is the source's side.
 //
-// If the fetch fails, the successor begins with what it has, as after a crash. If it receives records
-// that it cannot store, it declines the epoch and hands the partition back (resign.go).
+// A source that cannot be reached is skipped, except in a planned election. If the successor receives records that it
+// cannot store, it declines the epoch and hands the partition to their source (resign.go).
 //
-// Invariant: both logs are complete, which means known to have every committed record. The successor
-// then only gains uncommitted records of the epoch that it has just followed.
+// Invariant: a source's log is complete, which means known to have every committed record, and continues the
+// successor's. The successor's log thus becomes one that the source could have led with.
 
-// Predecessor returns the broker to which a replica owes a final fetch before it leads in row's epoch, or NoBroker.
-func (s *Set) Predecessor(r *Replica, row *state.Partition) id.BrokerID {
-	self, _ := s.env.Self()
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	followedPreviousEpoch := r.lead.role == Following && r.lead.epoch+1 == row.LeaderEpoch
-	switch {
-	case row.Leader != self || !followedPreviousEpoch:
-		return id.NoBroker
-	case !r.repair.complete:
-		return id.NoBroker // it will compare logs with all replicas instead
-	case !slices.Contains(row.ISR, r.lead.leader):
-		return id.NoBroker // the predecessor is down, or its log is unfit
-	}
-	return r.lead.leader
+// fencePoll is how often a final fetch checks whether its source has been fenced.
+const fencePoll = 50 * time.Millisecond
+
+// Sources are the brokers to which a successor owes a final fetch.
+type Sources struct {
+	Brokers []id.BrokerID // in the order in which they are asked
+	// Planned means that the predecessor has not failed, as in a preferred leader election or a reassignment.
+	// Each source is then awaited until it responds or is fenced.
+	Planned bool
 }
 
-// FetchFromPredecessor makes the final fetches of replicas that have the same Predecessor.
-func (s *Set) FetchFromPredecessor(ctx context.Context, leader id.BrokerID, replicas []*Replica) {
-	for more := true; more; {
-		var err error
-		more, err = s.finalFetch(ctx, leader, replicas)
+// Sources returns whom a replica must ask before it leads in row's epoch.
+func (s *Set) Sources(r *Replica, row *state.Partition) (sources Sources) {
+	self, _ := s.env.Self()
+	if row.Leader != self {
+		return Sources{}
+	}
+	r.mu.Lock()
+	predecessor := r.lead.predecessor(row.LeaderEpoch)
+	r.mu.Unlock()
+	if predecessor == id.NoBroker {
+		return Sources{}
+	}
+	sources.Brokers = []id.BrokerID{predecessor}
+	sources.Planned = slices.Contains(row.ISR, predecessor)
+	for _, b := range slices.Sorted(slices.Values(row.ISR)) { // sorted, so that more partitions share their calls
+		if b != self && b != predecessor {
+			sources.Brokers = append(sources.Brokers, b)
+		}
+	}
+	return sources
+}
+
+// predecessor returns the last leader that this replica knows of before an epoch for which it was elected, or NoBroker
+// if no other broker can have records for it.
+func (ld *leadership) predecessor(elected id.LeaderEpoch) id.BrokerID {
+	switch {
+	case ld.role == Following && elected > ld.epoch:
+		return ld.leader
+	case ld.declined.is(ld.epoch) && elected > ld.epoch+1:
+		return ld.declined.source // it has handed the partition back, and was elected again before it followed
+	}
+	return id.NoBroker
+}
+
+// Elections maps replicas to the leader epochs that they are about to begin.
+type Elections map[*Replica]id.LeaderEpoch
+
+// FinalFetch makes the final fetches of replicas that have the same Sources.
+func (s *Set) FinalFetch(ctx context.Context, sources Sources, elections Elections) {
+	unsettled := maps.Clone(elections)
+	retryUntil := s.env.Clock.Boot()
+	if sources.Planned {
+		// This outlasts the session timeout, after which an isolated source is fenced. One that stays registered,
+		// as on a link that drops large packets, must not keep the partition without a leader.
+		retryUntil += s.env.ReplacedAfter + env.PeerTimeout
+	}
+	for _, source := range sources.Brokers {
+		err := s.drain(ctx, source, unsettled, retryUntil)
 		if err != nil {
-			s.env.Log.Info("taking over without a final fetch from the previous leader",
-				slog.Int("broker", int(leader)), slog.Any("error", err))
+			s.env.Log.Info("taking over without a final fetch from another replica",
+				slog.Int("broker", int(source)), slog.Any("error", err))
 		}
 	}
 }
 
-// finalFetch makes one call, and reports whether a log has grown, in which case more records may remain.
-func (s *Set) finalFetch(ctx context.Context, leader id.BrokerID, replicas []*Replica) (more bool, err error) {
+// drain fetches from one source until it has no more records, and removes the replicas that need no other source from
+// unsettled. A live source that does not respond is called again until retryUntil, which is in Boot time.
+func (s *Set) drain(ctx context.Context, source id.BrokerID, unsettled Elections, retryUntil time.Duration) error {
+	for len(unsettled) > 0 {
+		wasLive := s.env.IsLive(source)
+		more, err := s.fetchRest(ctx, source, wasLive, unsettled)
+		switch {
+		case err == nil && more:
+			continue
+		case !errors.Is(err, errcode.ErrNoResponse) || !wasLive:
+			return err
+		case !s.env.IsLive(source):
+			continue // its fence has ended the call, but it may be within reach
+		case s.env.Clock.Boot() >= retryUntil:
+			return err
+		}
+		if !clock.Sleep(ctx, env.RetryBackoff) {
+			return err
+		}
+		maps.DeleteFunc(unsettled, (*Replica).IsPast)
+	}
+	return nil
+}
+
+// IsPast reports whether the metadata has a later leader epoch than the given one.
+func (r *Replica) IsPast(epoch id.LeaderEpoch) bool { return r.Row().LeaderEpoch > epoch }
+
+// fetchRest makes one call, and reports whether a log has changed, in which case more records may remain.
+func (s *Set) fetchRest(ctx context.Context, source id.BrokerID, live bool, unsettled Elections) (more bool, err error) {
 	type pending struct {
 		r   *Replica
 		log *log.Log
 		end replication.EpochEnd
 	}
-	req := peerwire.Request{Replica: id.NoBroker, SessionEpoch: peerwire.NoSession}
+	req := peerwire.Request{Replica: id.NoBroker, SessionEpoch: peerwire.NoSession, AcknowledgedOnly: !live}
 	sent := map[state.TopicIDPartition]pending{}
-	for _, r := range replicas {
+	for r, epoch := range unsettled {
 		r.mu.Lock()
-		if r.lead.role == Following {
+		if r.lead.awaitsRecords(epoch) {
 			pos := r.lead.position(r.store.log.LogEnd(), true)
+			pos.Epoch = epoch - 1
 			req.Positions = append(req.Positions, pos)
 			sent[pos.Key] = pending{r, r.store.log, replication.EpochEnd{Epoch: pos.LastEpoch, End: pos.Offset}}
 		}
 		r.mu.Unlock()
 	}
-	ctx, cancel := context.WithTimeout(ctx, env.PeerTimeout)
-	defer cancel()
-	reply, err := s.env.Call(ctx, leader, peerwire.MethodFinalFetch, req.AppendTo(nil))
-	if err != nil {
-		return false, err
+	if len(sent) == 0 {
+		return false, nil
 	}
-	res, err := peerwire.ReadResponse(reply)
+	res, err := s.callSource(ctx, source, live, &req)
 	if err != nil {
 		return false, err
 	}
 	for _, part := range res.Partitions {
 		if p, ok := sent[part.Key]; ok {
-			p.r.appendFinal(p.log, p.end, part.Records)
-			more = more || p.log.LogEnd() > p.end.End
+			p.r.appendFinal(p.log, p.end, part.Records, declinedElection{unsettled[p.r], source})
+			more = more || replication.EndOf(p.log) != p.end
 		}
+	}
+	for _, key := range res.Settled {
+		delete(unsettled, sent[key].r)
 	}
 	return more, nil
 }
 
+// awaitsRecords reports whether a replica that was elected for an epoch can still use a final fetch.
+func (ld *leadership) awaitsRecords(elected id.LeaderEpoch) bool {
+	isOpen := ld.role == Following || ld.role == Idle
+	return isOpen && !ld.declined.is(elected)
+}
+
+// callSource sends a final fetch. The wait for a live source ends with its fence.
+func (s *Set) callSource(ctx context.Context, source id.BrokerID, live bool, req *peerwire.Request) (*peerwire.Response, error) {
+	ctx, cancel := context.WithTimeout(ctx, env.PeerTimeout)
+	defer cancel()
+	if live {
+		s.env.Go(func(context.Context) {
+			for clock.Sleep(ctx, fencePoll) {
+				if !s.env.IsLive(source) {
+					cancel()
+				}
+			}
+		})
+	}
+	reply, err := s.env.CallOrRelay(ctx, source, peerwire.MethodFinalFetch, req.AppendTo(nil))
+	if err != nil {
+		return nil, err
+	}
+	return peerwire.ReadResponse(reply)
+}
+
 // appendFinal appends the records of a final fetch, unless the regular fetcher has changed the log since the request.
-func (r *Replica) appendFinal(l *log.Log, end replication.EpochEnd, batches []byte) {
+// If they cannot be stored, the replica declines the election.
+func (r *Replica) appendFinal(l *log.Log, end replication.EpochEnd, batches []byte, election declinedElection) {
 	r.appendMu.Lock()
 	defer r.appendMu.Unlock()
 	if replication.EndOf(l) != end {
@@ -107,60 +203,18 @@ func (r *Replica) appendFinal(l *log.Log, end replication.EpochEnd, batches []by
 			slog.Any("error", err))
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.lead.decline()
+		r.lead.decline(election)
 	}
 }
 
-// declinedElection is a leader epoch that a follower did not begin, because its predecessor has more records.
+// declinedElection is a leader epoch that a replica did not begin, because a source has more records.
 type declinedElection struct {
-	epoch       id.LeaderEpoch
-	predecessor id.BrokerID
+	epoch  id.LeaderEpoch
+	source id.BrokerID
 }
 
-// decline makes mayLead refuse the epoch after the one that this replica follows in.
-func (ld *leadership) decline() { ld.declined = &declinedElection{ld.epoch + 1, ld.leader} }
+// decline makes mayLead refuse an epoch.
+func (ld *leadership) decline(election declinedElection) { ld.declined = &election }
 
 // is accepts a nil receiver.
 func (d *declinedElection) is(epoch id.LeaderEpoch) bool { return d != nil && d.epoch == epoch }
-
-// ReadFinal stops appends in the requested epoch and returns the records that the successor lacks. It
-// returns none unless this process led that epoch, and the successor's log is a prefix of this one with
-// all committed records.
-func (r *Replica) ReadFinal(pos replication.Position, maxBytes int) []byte {
-	r.mu.Lock()
-	stillLeads := r.lead.supersede(pos.Epoch)
-	hasHandedOver := r.lead.role == Following && r.lead.finishedEpoch == pos.Epoch
-	complete := r.repair.complete
-	hw := r.store.hw
-	l := r.store.log
-	r.mu.Unlock()
-	switch {
-	case !stillLeads && !hasHandedOver:
-		return nil
-	case !complete:
-		return nil // this log may have lost records
-	case pos.Offset < hw:
-		return nil // the successor lacks committed records, so its log is not complete
-	case pos.Offset >= l.LogEnd():
-		return nil // it has everything
-	}
-	if _, diverged := divergence(l, &pos); diverged {
-		return nil
-	}
-	batches, err := l.Read(log.Fetch{Offset: pos.Offset, MaxBytes: maxBytes, UpTo: log.All, MinOneBatch: true})
-	err = r.CheckError("replica fetch", l, err)
-	hasLaterLeader := r.Row().LeaderEpoch > pos.Epoch+1 // the batches may be that leader's
-	if err != nil || hasLaterLeader {
-		return nil
-	}
-	return batches
-}
-
-// supersede stops writes in an epoch, and reports whether this replica leads in it.
-func (ld *leadership) supersede(epoch id.LeaderEpoch) (leads bool) {
-	leads = ld.leadsIn(epoch)
-	if leads {
-		ld.term.superseded = true
-	}
-	return leads
-}
