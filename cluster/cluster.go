@@ -540,8 +540,8 @@ func (c *Cluster) clientHandshake(
 	return nc, peerOf(self, identity, certificate), nil
 }
 
-// Probe opens a fresh connection to the target and closes it. ErrRefused proves that the process is dead; nil means only
-// that something accepts and answers the handshake there; everything else proves nothing.
+// Probe opens a fresh connection to the target and closes it. nil means only that something accepts and answers the
+// handshake there. ErrRefused may come from a firewall; see ProbeExit.
 func (c *Cluster) Probe(ctx context.Context, t Target) (Peer, error) {
 	addr, dir, err := c.resolve(t)
 	if err != nil {

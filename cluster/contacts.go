@@ -1,7 +1,9 @@
 package cluster
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"io"
 	"sync"
 	"sync/atomic"
@@ -91,6 +93,20 @@ func (cs *contacts) state(d id.DirectoryID) peerState {
 		return peerActive
 	}
 	return peerSilent
+}
+
+// ProbeExit is Probe for a member that may have exited. It returns ErrRefused only as proof of that
+// (docs/design/leases.md "Proof of death"): a member whose frames this node has received must also have closed a
+// connection in an orderly way.
+func (c *Cluster) ProbeExit(ctx context.Context, d id.DirectoryID) error {
+	_, err := c.Probe(ctx, ToDirectory(d))
+	state := c.contacts.state(d)
+	mayRun := state == peerActive || state == peerSilent
+	//plant:refusal-is-death condition mayRun && false
+	if mayRun && errors.Is(err, ErrRefused) {
+		return fmt.Errorf("cluster: %s: %w: a firewall may be rejecting connections", d, ErrUnreachable)
+	}
+	return err
 }
 
 // wasClosedInOrder reports whether the error of the connection's reader stands for the peer's FIN.

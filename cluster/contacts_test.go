@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"io"
 	"testing"
 	"time"
@@ -72,5 +73,51 @@ func TestEndOfStreamAfterAResetIsNoOrderlyClose(t *testing.T) {
 		if got := c.wasClosedInOrder(err); got == reset {
 			t.Errorf("reset %v: the read error %v counts as an orderly close: %v", reset, err, got)
 		}
+	}
+}
+
+func TestRefusalProvesAnExitOnlyAfterAnOrderlyClose(t *testing.T) {
+	// The port refuses connections from then on, and the connections end without FIN.
+	reject := func(x trio) {
+		x.net.Reset(x.hosts[ipA], x.hosts[ipB])
+		x.b.Stop()
+	}
+	for name, c := range map[string]struct {
+		event func(trio) (prober *Cluster)
+		proof bool
+	}{
+		"it runs": {func(x trio) *Cluster { return x.a }, false},
+		"it has exited": {func(x trio) *Cluster {
+			x.b.Stop()
+			return x.a
+		}, true},
+		"it exited long ago": {func(x trio) *Cluster {
+			x.b.Stop()
+			time.Sleep(time.Minute)
+			return x.a
+		}, true},
+		"it exited before this node started": {func(x trio) *Cluster {
+			x.b.Stop()
+			x.a.Stop()
+			return x.start("a", ipA)
+		}, true},
+		"a firewall rejects": {func(x trio) *Cluster {
+			reject(x)
+			return x.a
+		}, false},
+		"it has done so for long": {func(x trio) *Cluster {
+			reject(x)
+			time.Sleep(time.Minute)
+			return x.a
+		}, false},
+	} {
+		onTrio(t, name, func(t *testing.T, x trio) {
+			prober := c.event(x)
+			time.Sleep(10 * time.Millisecond)
+			err := prober.ProbeExit(testCtx(t), "b")
+			if errors.Is(err, ErrRefused) != c.proof {
+				t.Errorf("got %v, want proof of an exit: %v", err, c.proof)
+			}
+		})
 	}
 }

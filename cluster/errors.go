@@ -12,7 +12,7 @@ var (
 	// ErrUnreachable: no connection could be made; the call was not sent.
 	ErrUnreachable = errors.New("peer unreachable")
 	// ErrRefused: the peer's port refuses connections, so its process has ended, unless a firewall rejects them
-	// (docs/design/leases.md "Proof of death"). It also is an ErrUnreachable.
+	// (see ProbeExit). It also is an ErrUnreachable.
 	ErrRefused = errors.New("peer's port refuses connections")
 	// ErrExited: the peer's host has closed its connections as it does when the process ends; the call was not sent.
 	// It also is an ErrUnreachable.

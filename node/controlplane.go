@@ -62,10 +62,7 @@ func (n *node) assembleLeading() {
 	})
 	n.deaths = control.NewDeaths(control.DeathsConfig{
 		Views: n.raft, Clock: n.clock, Log: n.log.With("component", "deaths"),
-		Probe: func(ctx context.Context, d id.DirectoryID) error {
-			_, err := n.cluster.Probe(ctx, cluster.ToDirectory(d))
-			return err
-		},
+		Probe: n.cluster.ProbeExit,
 		Dead:  n.provenDead,
 		Waits: func() []id.BrokerID { return n.parts.WaitsFor() },
 	})
@@ -180,7 +177,7 @@ func (n *node) suspect(b id.BrokerID) {
 // provenDead reports a broker whose process is known to have ended to the local partition leaders,
 // the controller and Raft, which starts an election if that broker was its leader.
 func (n *node) provenDead(b id.BrokerID, e id.BrokerEpoch, asked time.Duration) {
-	if !n.cfg.Failover.WaitForLease { // a firewall also refuses connections; an early Raft election is safe either way
+	if !n.cfg.Failover.WaitForLease { // a proxy can imitate an exit; an early Raft election is safe either way
 		n.parts.ProvenDead(b, e, asked)
 		n.controller.Dead(b, e)
 	}

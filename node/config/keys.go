@@ -440,8 +440,8 @@ var fileOnlySpecs = []spec{
 		help: "Longest time for which the disk of a demoted broker must be fast before the broker returns. " +
 			"The time starts at 10 s and quadruples with each relapse within an hour."},
 	{name: "cluster.failover.wait.for.lease", kind: kBool, def: "false",
-		help: "Wait for a broker's lease to expire before moving its partitions, even if its cluster port refuses connections. " +
-			"Prevents stale reads behind a rejecting firewall; failover after a crash takes about 2 s. " +
+		help: "Wait for broker.session.timeout.ms before moving a broker's partitions, even if its process seems to have exited. " +
+			"Prevents stale reads if a proxy between the nodes closes and then refuses connections while the broker runs. " +
 			"Set it on all nodes."},
 	{name: "auto.leader.rebalance.enable", kind: kBool, def: "true",
 		help: "Move partition leadership back to preferred replicas automatically."},

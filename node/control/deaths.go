@@ -30,7 +30,7 @@ type Views interface{ View() *state.View }
 type DeathsConfig struct {
 	Views Views
 	Clock clock.Clock
-	// Probe connects to a node's cluster port. cluster.ErrRefused is proof of death.
+	// Probe is Cluster.ProbeExit: cluster.ErrRefused is proof of death.
 	Probe func(ctx context.Context, d id.DirectoryID) error
 	// Dead is called for each proof, with the Boot time at which the probe began. It must not block.
 	Dead func(b id.BrokerID, epoch id.BrokerEpoch, asked time.Duration)
@@ -40,7 +40,7 @@ type DeathsConfig struct {
 	Log   *slog.Logger
 }
 
-// Deaths probes suspected brokers and reports those that refuse connections.
+// Deaths probes suspected brokers and reports those whose process has exited.
 //
 // A broker is in probing from Suspect until suspectEvery after its last probe, so each has at most one
 // goroutine. suspects holds those for which Run has yet to start it. mu guards both.
