@@ -76,7 +76,8 @@ func (c *chaos) namesDisk(_ context.Context, s step) (atPeak, afterwards func())
 	}, nil
 }
 
-// staleWindow bounds how long a leader behind a REJECT rule may return stale offsets (docs/design/leases.md).
+// staleWindow bounds how long a leader behind a REJECT rule holds its lease. Releases up to 0.10.0 replace it
+// earlier, so that it may return stale offsets.
 const staleWindow = 3 * time.Second
 
 // losesLease fails the run if the isolated node still answers as a partition leader after staleWindow.

@@ -41,7 +41,7 @@ func TestProtocolHistoriesFindLeaseFaults(t *testing.T) {
 	simulator, found := build(t, "build", "./integration/simulate"), regexp.MustCompile("BROKEN: (fencing|one leader|acks=1 loss)")
 	for name, history := range map[string]string{
 		"early-fence": "leases", "no-grace": "leases", "fetch-receipt": "leases", "lease-receipt": "leases",
-		"former-leases": "predecessor", "acks-on-fetches": "cut-link",
+		"former-leases": "predecessor", "fenced-unfetched": "cut-link", "refusal-is-death": "firewall",
 	} {
 		t.Run(name, func(t *testing.T) {
 			var out []byte

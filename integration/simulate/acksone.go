@@ -33,10 +33,6 @@ func (r *run) acksOneExemption(p *probe, a ack) exemption {
 		return excuse
 	case passedAcrossABridge(a, r.Config.slack(), successions, r.monitor.wonElections(), r.past):
 		return followersImpaired
-	case overlapsReassignments(a, r.moves, r.past):
-		return overlappingMoves
-	case wasFencedByMistake(a, r.monitor.committedMistakenFences(), r.past):
-		return fencedByMistake
 	case passedToAFaultyBroker(a, successions, r.past):
 		return faultySuccessor
 	case passedToASlowFollower(a, successions, r.past), wasSlowAndStranded(a, r.past):
@@ -112,7 +108,8 @@ func (f *fault) mayBeUnnoticed(a ack, slack time.Duration) bool {
 }
 
 // passedAcrossABridge reports whether the partition passed to a node that a bridge kept from fetching a record. The
-// leader cannot know of that for lossAfter after the bridge began, or after that node became the controller.
+// leader cannot know of that for lossAfter after the bridge began, or after that node became the controller. A third
+// node relays the final fetch, so the loss needs a second fault in the episode.
 func passedAcrossABridge(a ack, slack time.Duration, successions []succession, elections []election, faults []*fault) bool {
 	successor, copiedBy := successorOf(a, successions), copyDeadline(a, faults)
 	wonRecently := func(e election) bool {
@@ -121,15 +118,7 @@ func passedAcrossABridge(a ack, slack time.Duration, successions []succession, e
 	return slices.ContainsFunc(faults, func(f *fault) bool {
 		isBetweenBoth := f.affects(a.broker) && f.affects(successor) // only a bridge affects two nodes
 		isUnnoticed := f.mayBeUnnoticed(a, slack) || f.overlaps(a.sent, a.at) && slices.ContainsFunc(elections, wonRecently)
-		return isBetweenBoth && !f.began.After(copiedBy) && isUnnoticed
+		mayStopRelay := func(other *fault) bool { return other != f && other.Episode == f.Episode }
+		return isBetweenBoth && !f.began.After(copiedBy) && isUnnoticed && slices.ContainsFunc(faults, mayStopRelay)
 	})
-}
-
-// overlapsReassignments reports whether two reassignments began, and a node had a network delay, within
-// lossBefore of an acknowledgement (docs/RELIABILITY.md).
-func overlapsReassignments(a ack, moves []time.Time, faults []*fault) bool {
-	around := period{a.at.Add(-lossBefore), a.at.Add(lossBefore)}
-	nearby := slices.DeleteFunc(slices.Clone(moves), func(began time.Time) bool { return !around.contains(began) })
-	isDelay := func(f *fault) bool { return f.kind.Effect == plan.Lag && f.overlaps(around.from, around.to) }
-	return len(nearby) >= 2 && slices.ContainsFunc(faults, isDelay)
 }

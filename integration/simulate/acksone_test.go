@@ -54,30 +54,10 @@ func TestWhenAcksOneMayLose(t *testing.T) {
 	}
 }
 
-// The record is acknowledged at second 100.
-func TestOnlyOverlappingMovesBesideADelayExcuseALoss(t *testing.T) {
-	for name, c := range map[string]struct {
-		firstMove, faultEnded int64
-		kind                  string
-		excused               bool
-	}{
-		"two moves and a delay": {98, 101, "delay", true},
-		"one move is long past": {90, 101, "delay", false},
-		"the delay is over":     {98, 90, "delay", false},
-		"another fault":         {98, 101, "slow", false},
-	} {
-		f := &fault{kind: kinds[c.kind], began: time.Unix(80, 0), ended: time.Unix(c.faultEnded, 0)}
-		moves := []time.Time{time.Unix(c.firstMove, 0), time.Unix(99, 0)}
-		if got := overlapsReassignments(ack{at: time.Unix(100, 0)}, moves, []*fault{f}); got != c.excused {
-			t.Errorf("%s: %v", name, got)
-		}
-	}
-}
-
 // Node 1 acknowledges a record at second 100.
 func TestABridgeExcusesALossOnlyIfItsOtherEndLeads(t *testing.T) {
 	type scenario struct {
-		fault            *fault
+		fault, second    *fault
 		successor        int
 		controller       int
 		controllerBegins int64
@@ -91,6 +71,7 @@ func TestABridgeExcusesALossOnlyIfItsOtherEndLeads(t *testing.T) {
 		excused bool
 	}{
 		"the other end leads":                              {func(*scenario) {}, true},
+		"and a third node can relay":                       {func(s *scenario) { s.second.Episode = 1 }, false},
 		"a node that could fetch does":                     {func(s *scenario) { s.successor = 3 }, false},
 		"the bridge is between others":                     {func(s *scenario) { s.fault.node = 3 }, false},
 		"it begins too late":                               {func(s *scenario) { s.fault.began = time.Unix(106, 0) }, false},
@@ -105,13 +86,13 @@ func TestABridgeExcusesALossOnlyIfItsOtherEndLeads(t *testing.T) {
 			s.fault.ended = time.Unix(90, 0)
 		}, false},
 	} {
-		s := scenario{fault: endedFault("bridge", 1, 99, 110), successor: 2, controller: 2}
+		s := scenario{fault: endedFault("bridge", 1, 99, 110), second: endedFault("kill", 3, 90, 95), successor: 2, controller: 2}
 		s.fault.Peer = 2
 		c.change(&s)
 		a := ack{broker: 1, sent: time.Unix(100, 0), at: time.Unix(100, 0)}
 		changes := []succession{{at: time.Unix(101, 0), to: s.successor}}
 		won := []election{{at: time.Unix(s.controllerBegins, 0), winner: s.controller}}
-		got := passedAcrossABridge(a, 0, changes, won, []*fault{s.fault})
+		got := passedAcrossABridge(a, 0, changes, won, []*fault{s.fault, s.second})
 		if got != c.excused {
 			t.Errorf("%s: %v", name, got)
 		}

@@ -26,12 +26,9 @@ const (
 	leaderFailed
 	followersImpaired
 	stopBesideFailure
-	overlappingMoves
-	fencedByMistake
 	faultySuccessor
 	uncleanElection
 
-	mistakenForDead
 	uncleanPredecessor
 
 	controllerElection
@@ -117,20 +114,10 @@ var exemptions = [numExemptions]struct{ excuses, name, reason string }{
 	followersImpaired: {loss, "acks=1 without followers",
 		"The followers could not fetch the record while the leader still held its lease: a fault blocked all its links or " +
 			"its reads, or they were faulty until it failed. An isolation excuses only the records within isolatedLease. " +
-			"One cut link excuses a record only if the node at its other end became the leader. Avoiding these losses " +
-			"would make every acks=1 write wait for the followers."},
+			"One cut link excuses a record only if the node at its other end became the leader, and a second fault of the episode may have " +
+			"kept the final fetch from being relayed. Avoiding these losses would make every acks=1 write wait for the followers."},
 	stopBesideFailure: {loss, "acks=1 at a stop beside a failure",
 		"A controlled shutdown waits only a limited time for a failed follower or a quorum."},
-	overlappingMoves: {
-		loss,
-		"acks=1 in overlapping reassignments",
-		"Two reassignments began, and a node had a network delay, " +
-			"within lossBefore of the record (docs/RELIABILITY.md). Kafka can lose acks=1 records at any change of leader.",
-	},
-	fencedByMistake: {loss, "acks=1 at a leader that was mistaken for dead",
-		"The fault reject resets both ends of all connections and refuses new ones, exactly as an exit does. Its " +
-			"fence may commit once the fault has ended. This covers only that broker, from lossBefore before the commit " +
-			"until staleWindow after it. Kafka waits for the session timeout, and so does cluster.failover.wait.for.lease."},
 	faultySuccessor: {
 		loss,
 		"acks=1 at a leader whose successor had failed",
@@ -144,10 +131,6 @@ var exemptions = [numExemptions]struct{ excuses, name, reason string }{
 			"Records of earlier episodes are excused only if a disk was destroyed, or if a replica that a " +
 			"reassignment was adding was elected uncleanly and every original replica had a fault."},
 
-	mistakenForDead: {staleReads, "a leader that was mistaken for dead",
-		"The fault reject passes for proof of death, so the former leader serves until its lease ends " +
-			"(docs/design/leases.md). This lasts for staleWindow after the fault. For a running broker " +
-			"that was fenced for a refusal, it also lasts for staleWindow after the fence commits."},
 	uncleanPredecessor: {staleReads, "a leader that was replaced uncleanly",
 		"As in Kafka, it reports the offsets of its own log until it learns of the election."},
 

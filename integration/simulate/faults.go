@@ -134,9 +134,6 @@ func (r *run) admit(e event) (admitted []*fault) {
 	r.active, r.past = append(r.active, admitted...), append(r.past, admitted...)
 	r.applyLocked()
 	r.disturbLocked(admitted...)
-	if e.Kind == "reject" {
-		r.suspendOffsetCheck(staleWindow)
-	}
 	return admitted
 }
 

@@ -43,9 +43,7 @@ type monitor struct {
 	takeovers map[partitionID][]takeover // in this episode
 	elected   map[partitionID]partitionElections
 
-	fenceProposals map[id.BrokerEpoch]fenceProposal // the latest for each epoch
-	registered     map[id.BrokerEpoch]time.Time     // when each registration committed
-	mistakenFences []mistakenFence
+	registered map[id.BrokerEpoch]time.Time // when each registration committed
 
 	failedReads map[int]time.Time // when each node first logged one
 }
@@ -53,7 +51,7 @@ type monitor struct {
 func newMonitor(r *run) *monitor {
 	return &monitor{run: r, running: map[*virtual.Process]nodetrace.Node{}, newest: state.New().View(), hashes: map[id.Index]uint64{},
 		winners: map[int]int{}, nonces: map[id.BrokerEpoch]string{}, led: map[partitionID]map[int]id.LeaderEpoch{},
-		elected: map[partitionID]partitionElections{}, takeovers: map[partitionID][]takeover{}, fenceProposals: map[id.BrokerEpoch]fenceProposal{},
+		elected: map[partitionID]partitionElections{}, takeovers: map[partitionID][]takeover{},
 		registered: map[id.BrokerEpoch]time.Time{}, failedReads: map[int]time.Time{}, staleWins: map[int]time.Time{}}
 }
 
@@ -149,10 +147,6 @@ func (m *monitor) applied(node int, raft *raftmeta.Node, u raftmeta.Update) {
 			m.registered[b.Epoch] = time.Now()
 		case state.BrokerFenced:
 			if b, _ := u.View.Broker(c.Broker); b.Liveness == state.Fenced {
-				f, mistaken := m.noteFenceLocked(b)
-				if mistaken {
-					go m.run.allowStaleOffsets(f)
-				}
 				for p, inside := range m.running {
 					go m.run.checkFence(b, p, inside)
 				}
@@ -265,10 +259,7 @@ func (r *run) checkFence(fenced *state.Broker, p *virtual.Process, inside nodetr
 	if _, epoch := inside.Self(); !held || epoch != fenced.Epoch || !p.Alive() {
 		return
 	}
-	excused := r.excusesStaleLeader(int(fenced.ID), time.Now())
-	if !excused {
-		r.violate("fencing", "node %d is fenced, and its lease lasts for %v more", fenced.ID, until-now)
-	}
+	r.violate("fencing", "node %d is fenced, and its lease lasts for %v more", fenced.ID, until-now)
 }
 
 // checkSuccession checks that no earlier leader epoch serves a read once the epoch of row has served one.
@@ -278,11 +269,7 @@ func (r *run) checkSuccession(p partitionID, row *state.Partition, former map[in
 	}
 	for node, epoch := range former {
 		go func() {
-			if !r.beginsServing(node, p, epoch) {
-				return
-			}
-			excused := r.excusesStaleLeader(node, time.Now())
-			if !excused {
+			if r.beginsServing(node, p, epoch) {
 				r.violate("one leader", "node %d serves %v in epoch %d after node %d has in epoch %d", node, p, epoch, row.Leader, row.LeaderEpoch)
 			}
 		}()

@@ -27,9 +27,8 @@ const (
 	produceTimeout = 10 * time.Second
 	// One record in largeEvery exceeds plan.LargestPacket.
 	largeEvery = 16
-	// staleWindow bounds how long after a firewall, or a mistakenFence, a leader may return stale offsets
-	// (docs/design/leases.md).
-	staleWindow = 3 * time.Second
+	// graceLimit bounds how long a new leader waits for the lease of its predecessor (docs/design/leases.md).
+	graceLimit = 3 * time.Second
 )
 
 var codecs = record.NewCodecs(0)
@@ -226,13 +225,12 @@ func (p *probe) refusingLeader() int {
 func (p *probe) checkFormerLeader(ctx context.Context, leader *connection, former *harness.Node, a ack) {
 	end, served := p.endOffset(ctx, leader)
 	for ; !served; end, served = p.endOffset(ctx, leader) { // it waits for the lease of its predecessor
-		if time.Since(a.at) > staleWindow || !clock.Sleep(ctx, quickInterval) {
+		if time.Since(a.at) > graceLimit || !clock.Sleep(ctx, quickInterval) {
 			return
 		}
 	}
 	c := &connection{addr: former.Kafka}
 	defer c.close()
-	asked := time.Now()
 	stale, served := p.endOffset(ctx, c)
 	if !served || stale >= end {
 		return
@@ -242,10 +240,7 @@ func (p *probe) checkFormerLeader(ctx context.Context, leader *connection, forme
 		r.count(uncleanPredecessor)
 		return
 	}
-	excused := r.excusesStaleLeader(former.ID, asked)
-	if !excused {
-		r.violate("one leader", "node %d reports the end offset %d of %v after node %d has reported %d", former.ID, stale, p.partitionID, a.broker, end)
-	}
+	r.violate("one leader", "node %d reports the end offset %d of %v after node %d has reported %d", former.ID, stale, p.partitionID, a.broker, end)
 }
 
 func (p *probe) endOffset(ctx context.Context, c *connection) (end int64, served bool) {

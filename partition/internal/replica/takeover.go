@@ -51,6 +51,7 @@ func (s *Set) Sources(r *Replica, row *state.Partition) (sources Sources) {
 	if predecessor == id.NoBroker {
 		return Sources{}
 	}
+	//plant:fenced-unfetched if !s.env.IsLive(predecessor) { return Sources{} }
 	sources.Brokers = []id.BrokerID{predecessor}
 	sources.Planned = slices.Contains(row.ISR, predecessor)
 	for _, b := range slices.Sorted(slices.Values(row.ISR)) { // sorted, so that more partitions share their calls

@@ -34,6 +34,10 @@ func TestSourcesOfTheFinalFetch(t *testing.T) {
 		{"another broker does", func(x *fixture) { x.fenceWith(ledBy(3, 6, 1, 2, 3)) }, none},
 		{"it has missed an epoch", elect(7, 1, 2, 3), "{[2 3] true}"},
 		{"the predecessor has left the ISR", elect(6, 1, 3), "{[2 3] false}"},
+		{"it is fenced", func(x *fixture) {
+			x.fenceBroker(2, false)
+			elect(6, 1, 3)(x)
+		}, "{[2 3] false}"},
 		{"it succeeds itself", func(x *fixture) {
 			x.leadIn(6)
 			elect(7, 1, 2, 3)(x)
