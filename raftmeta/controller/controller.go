@@ -258,8 +258,12 @@ func (c *Controller) Heard(
 		if m.stalled {
 			return false
 		}
-		if last := max(m.lastHeartbeat, m.absentSince); now-last > Quiet {
+		last := max(m.lastHeartbeat, m.absentSince)
+		if now-last > Quiet {
 			c.reportsResumed(b, last, now)
+		}
+		if now-last > lease.FenceAfter { // topics may have been recreated without waiting for it
+			c.book.Need(b, c.view.Index())
 		}
 		m.lastHeartbeat = now
 	}

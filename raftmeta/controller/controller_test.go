@@ -399,6 +399,23 @@ func TestLeasesNeedCurrentMetadata(t *testing.T) {
 	}
 }
 
+// With a long session timeout, no fence makes such a broker catch up.
+func TestLeaseAfterALongSilenceNeedsCurrentMetadata(t *testing.T) {
+	for silence, wantLease := range map[time.Duration]bool{second: true, 3 * second: false} {
+		f := newFixture(t, 3)
+		f.begin(0)
+		f.c.book.SessionTimeout = 6 * second
+		f.run(second, 1, 2, 3)
+		before := f.v.Index()
+		f.topic("t", 1, 3)
+		f.run(silence, 1, 3)
+		f.c.Heard(2, f.epoch[2], before, nil, f.now)
+		if f.c.MayGrant(2, f.epoch[2], before) != wantLease || !f.c.MayGrant(2, f.epoch[2], f.v.Index()) {
+			t.Errorf("after %v of silence: want a lease with current metadata, and with older metadata: %v", silence, wantLease)
+		}
+	}
+}
+
 func TestElectionsByOthersStopLeasesToo(t *testing.T) {
 	f := newFixture(t, 3)
 	f.topic("t", 2, 1, 3)

@@ -125,7 +125,7 @@ func limitPartitions(c *statepb.Command, most int32) (makesTopic bool) {
 const methodApplied = "node.applied"
 
 const (
-	othersLimit = 5 * time.Second // an unresponsive broker is fenced by then
+	othersLimit = 5 * time.Second // after such a silence, a broker gets no lease until it has caught up
 	othersPause = 50 * time.Millisecond
 )
 
