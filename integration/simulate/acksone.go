@@ -7,7 +7,7 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/internal/plan"
 )
 
-// A leader acknowledges acks=1 alone only while nobody may replace it (docs/design/leases.md). Such a record may
+// A leader acknowledges acks=1 alone only while nobody may replace it (docs/design/acks1.md). Such a record may
 // therefore be lost only if the leader fails, or if its successor could not fetch it.
 
 const (
