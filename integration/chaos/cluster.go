@@ -70,6 +70,9 @@ func (c *cluster) options(p plan.Plan) harness.Options {
 	if !c.kafka && !c.earlier && !c.compared { // repeated faults must not keep a node demoted for the rest of the run
 		o.Properties["slow.broker.probation.max.ms"] = "10000"
 	}
+	if !c.kafka && !c.compared { // many faults would end before the default session timeout, without a failover
+		o.Properties["broker.session.timeout.ms"] = "2000"
+	}
 	if p.Count("last-year") > 0 { // otherwise a leader may reject the present as the future, as in Kafka
 		o.Properties["log.message.timestamp.after.max.ms"] = fmt.Sprint(int64(math.MaxInt64))
 	}

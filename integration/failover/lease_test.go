@@ -47,7 +47,7 @@ func TestWritesRefusedWithoutALeaseAreNotInTheLog(t *testing.T) {
 		c.Node(1).Kill()
 		c.Node(2).Kill()
 		appended, refused := 0, 0
-		for end := time.Now().Add(6 * time.Second); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+		for end := time.Now().Add(10 * time.Second); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 			switch err := kerr.ErrorForCode(write().ErrorCode); err {
 			case nil, kerr.RequestTimedOut:
 				appended++

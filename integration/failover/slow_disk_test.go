@@ -129,7 +129,7 @@ func TestSlowBrokerStaysRegistered(t *testing.T) {
 		slow := c.Node(harness.Controller(t, c.Brokers())%3 + 1)
 		slow.Strike(slowestDisk)
 		slow.Pause()
-		time.Sleep(5 * time.Second)
+		time.Sleep(9 * time.Second) // longer than the session timeout
 		slow.Resume()
 		time.Sleep(time.Minute)
 		if fenced := c.logged("fencing a broker"); len(fenced) != 1 {

@@ -17,7 +17,9 @@ const (
 	uncleanKey          = "unclean.leader.election.enable"
 )
 
-var defaultTimeouts = map[string]time.Duration{sessionTimeoutKey: 2 * time.Second, heartbeatTimeoutKey: 800 * time.Millisecond, lagTimeKey: 10 * time.Second}
+// baseTimeouts are those of a history that sets none, and the simulator's limits assume them. They are the defaults,
+// except that the session timeout is the shortest, so that short faults cause failovers.
+var baseTimeouts = map[string]time.Duration{sessionTimeoutKey: 2 * time.Second, heartbeatTimeoutKey: 800 * time.Millisecond, lagTimeKey: 10 * time.Second}
 
 // migratedReleases have different defaults.
 var migratedReleases = []string{"0.8.2.2", "1.1.1", "3.9.1"}
@@ -45,6 +47,7 @@ func (h history) properties() map[string]string {
 	c := h.Config
 	all := c.keptDefaults()
 	maps.Copy(all, map[string]string{
+		sessionTimeoutKey:     strconv.FormatInt(c.timeout(sessionTimeoutKey).Milliseconds(), 10),
 		"min.insync.replicas": strconv.Itoa(c.Shapes[0].MinISR),
 		// Roll segments, compact and take snapshots often enough to coincide with faults.
 		"log.roll.ms": "60000", "metadata.log.max.record.bytes.between.snapshots": "65536",
@@ -65,13 +68,13 @@ func (c config) timeout(key string) time.Duration {
 	if ms, err := strconv.Atoi(c.setting(key)); err == nil { // the nodes reject any other value
 		return time.Duration(ms) * time.Millisecond
 	}
-	return defaultTimeouts[key]
+	return baseTimeouts[key]
 }
 
-// slack is how much longer a failover may take than with the default timeouts. A voter notices a silent
+// slack is how much longer a failover may take than with baseTimeouts. A voter notices a silent
 // Raft leader within three heartbeat timeouts, and the successor then waits for the session timeout.
 func (c config) slack() time.Duration {
-	raised := func(key string) time.Duration { return max(0, c.timeout(key)-defaultTimeouts[key]) }
+	raised := func(key string) time.Duration { return max(0, c.timeout(key)-baseTimeouts[key]) }
 	return 3*raised(heartbeatTimeoutKey) + raised(sessionTimeoutKey) + raised(lagTimeKey)
 }
 
@@ -105,6 +108,8 @@ func (d *drawer) drawSettings() {
 	}
 	if d.oneIn(4) {
 		settings[sessionTimeoutKey], settings[heartbeatTimeoutKey] = "9000", pick(d, "3000", "6000")
+	} else if d.Seed > fixedSeeds && d.oneIn(2) {
+		settings[sessionTimeoutKey] = "6000" // the default
 	}
 	if len(settings) > 0 {
 		d.Config.Settings = settings

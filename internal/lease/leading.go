@@ -164,7 +164,7 @@ func (l *Leading) Held(now time.Duration, broker Lease, others []Member) (until 
 // ReplacedAfter returns how long a partition leader must have been without a lease before it assumes
 // that it was replaced. By then the controller has fenced an isolated broker. And if the controller
 // itself was silent, its successor grants leases again: Raft's randomized timer starts an election
-// within three heartbeat timeouts. Zero selects a default timeout.
+// within three heartbeat timeouts. Zero selects the shortest timeout.
 func ReplacedAfter(sessionTimeout, raftHeartbeatTimeout time.Duration) time.Duration {
 	return max(IsolatedAfter(sessionTimeout, raftHeartbeatTimeout), 3*raftHeartbeatTimeout-Duration)
 }
@@ -178,7 +178,7 @@ func IsolatedAfter(sessionTimeout, raftHeartbeatTimeout time.Duration) time.Dura
 
 // ReconnectAfter returns how long heartbeats may go without a response before they use a new connection:
 // two thirds of the session timeout, as in ZooKeeper's client. It is 0, meaning never, for the
-// default timeout, which leaves no time for that.
+// shortest timeout, which leaves no time for that.
 func ReconnectAfter(sessionTimeout time.Duration) time.Duration {
 	if sessionTimeout <= FenceAfter {
 		return 0

@@ -67,7 +67,7 @@ func TestDefaults(t *testing.T) {
 		Failover: Failover{
 			HeartbeatTimeout: 800 * time.Millisecond,
 			ElectionTimeout:  30 * time.Second,
-			SessionTimeout:   2 * time.Second,
+			SessionTimeout:   6 * time.Second,
 			DiskStallTimeout: 7 * time.Second,
 			MaxProbation:     30 * time.Minute,
 		},

@@ -431,7 +431,7 @@ var fileOnlySpecs = []spec{
 	{name: "cluster.election.timeout.ms", kind: kMillis, def: "30000", min: 1000, max: 600_000,
 		help: "Maximum time a Raft candidate waits for votes to be written to disk. " +
 			"A rejected candidate retries sooner."},
-	{name: "broker.session.timeout.ms", kind: kMillis, def: "2000", min: 2000, max: 600_000, added: true, clamp: true,
+	{name: "broker.session.timeout.ms", kind: kMillis, def: "6000", min: 2000, max: 600_000, added: true, clamp: true,
 		help: "Time without a broker heartbeat after which the controller fences the broker."},
 	{name: "disk.stall.timeout.ms", kind: kMillis, def: "7000", min: 1000, max: 3_600_000,
 		help: "Time a disk operation may be pending before its log directory goes offline. " +
