@@ -21,7 +21,7 @@ import (
 // container runtimes.
 var inTheUnit = []string{"Close", "Fadvise", "Fallocate", "FcntlFlock", "FcntlInt", "Fdatasync", "Flock", "Fsync", "Getrlimit", "IoctlGetWinsize", "Kill", "Poll",
 	"PrctlRetInt", "Rmdir", "SYS_CLOCK_GETTIME", "SYS_PRCTL", "Sendfile", "Setgid", "Setgroups", "Setuid", "Stat", "Statfs", "Syncfs", "Uname", "Write",
-	"Getsockname", "GetsockoptInt", "Listen", "PidfdOpen", "Recvmsg", "SYS_CONNECT", "Sendmsg", "Socket", "Mmap", "Munmap", "SyncFileRange",
+	"Getpeername", "Getsockname", "GetsockoptInt", "Listen", "PidfdOpen", "Recvmsg", "SYS_CONNECT", "Sendmsg", "Socket", "Mmap", "Munmap", "SyncFileRange",
 	"SYS_MINCORE", "Cachestat", "Access", "CloseOnExec", "Exec", "Setrlimit", "Umask"}
 
 // mayBeDenied lists entries of SystemCallFilter that cover none of those calls.
