@@ -73,9 +73,10 @@ type broker struct {
 	leased         atomic.Bool             // the broker lease is held
 	leaseGrantedAt atomic.Int64            // Boot time of the last grant while metadata is held; 0 means now
 	fault          atomic.Pointer[func(vfs.Op) error]
-	usable         atomic.Int64 // free bytes of a 10 GiB disk; 0 means unknown
-	unreachable    sync.Map     // set of broker IDs to which calls fail
-	cutsAreSilent  atomic.Bool  // see CallOrRelay
+	usable         atomic.Int64                   // free bytes of a 10 GiB disk; 0 means unknown
+	unreachable    sync.Map                       // set of broker IDs to which calls fail
+	cutsAreSilent  atomic.Bool                    // see CallOrRelay
+	finalFetch     atomic.Pointer[finalFetchFunc] // replaces CallOrRelay
 	calls          atomic.Int64
 	leaseChecks    atomic.Int64
 	isolated       atomic.Bool // see Deps.Isolated
@@ -268,8 +269,13 @@ func (b *broker) isLagging() bool {
 
 var errUnreachable = errors.New("cut")
 
+type finalFetchFunc func(ctx context.Context, to id.BrokerID, payload []byte) ([]byte, error)
+
 // CallOrRelay has no relays. Unless cutsAreSilent is set, it takes a broker that it cannot reach for one that has exited.
 func (b *broker) CallOrRelay(ctx context.Context, to id.BrokerID, method string, payload []byte) ([]byte, error) {
+	if call := b.finalFetch.Load(); call != nil {
+		return (*call)(ctx, to, payload)
+	}
 	reply, err := b.Call(ctx, to, method, payload)
 	if err == errUnreachable && b.cutsAreSilent.Load() {
 		err = ErrNoResponse

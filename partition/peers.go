@@ -60,14 +60,17 @@ func (m *Manager) HandleReplicaFetch(
 // response has entries only for partitions with records, and lists those that are settled.
 const MethodFinalFetch = peerwire.MethodFinalFetch
 
+// maxFinalFetchBytes lets a response cross a link of 8 Mbit/s within the caller's timeout, also twice if it is relayed.
+const maxFinalFetchBytes = 512 << 10
+
 // HandleFinalFetch serves MethodFinalFetch.
 func (m *Manager) HandleFinalFetch(payload []byte) ([]byte, error) {
 	req, err := peerwire.ReadRequest(payload)
 	if err != nil {
 		return nil, fmt.Errorf("%w: final fetch: %w", ErrInvalidRequest, err)
 	}
-	var res peerwire.Response
-	left := m.cfg.ReplicaReplyBytes
+	res := peerwire.Response{AcknowledgedOnly: req.AcknowledgedOnly}
+	left := min(m.cfg.ReplicaReplyBytes, maxFinalFetchBytes)
 	for _, pos := range req.Positions {
 		part := replication.NewResponse(pos.Key)
 		settled := false

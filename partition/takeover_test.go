@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"testing"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
+	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
 )
 
 // recordThatBroker2Lacks returns a cluster whose leader, broker 1, has committed one record. It has acknowledged a
@@ -38,6 +40,75 @@ func TestSuccessorFetchesFromTheISRIfItsPredecessorIsDown(t *testing.T) {
 		c.stopAndFence(1)
 		c.wantBothRecordsAt(2)
 	})
+}
+
+// asRelease010 answers a final fetch without the fields that 0.10.0 does not know.
+func (b *broker) asRelease010(payload []byte) ([]byte, error) {
+	req, err := peerwire.ReadRequest(payload)
+	if err != nil {
+		return nil, err
+	}
+	req.AcknowledgedOnly = false
+	reply, err := b.process.Load().m.HandleFinalFetch(req.AppendTo(nil))
+	if err != nil {
+		return nil, err
+	}
+	res, err := peerwire.ReadResponse(reply)
+	if err != nil {
+		return nil, err
+	}
+	res.Settled = nil
+	return res.Message().AppendTo(nil), nil
+}
+
+// A fenced leader of 0.10.0 also gives the records that their producers will send again.
+func TestFencedSourceMustConfirmThatItGivesOnlyAcknowledgedRecords(t *testing.T) {
+	for isOld, want := range map[bool]int{true: 1, false: 2} {
+		synctest.Test(t, func(t *testing.T) {
+			c := recordThatBroker2Lacks(t, Config{}, []int32{1, 2}, cutFromBroker1)
+			c.brokers[1].holdMetadata(true)
+			c.brokers[2].finalFetch.Store(new(finalFetchFunc(func(_ context.Context, _ id.BrokerID, payload []byte) ([]byte, error) {
+				if isOld {
+					return c.brokers[1].asRelease010(payload)
+				}
+				return c.brokers[1].process.Load().m.HandleFinalFetch(payload)
+			})))
+			c.fence(1, false)
+			time.Sleep(5 * time.Second) // outlasts the lease
+			if got, err := c.brokers[2].read("t", 0, 0); len(got) != want {
+				t.Errorf("old source %t: %d records (%v), want %d", isOld, len(got), err, want)
+			}
+		})
+	}
+}
+
+func TestHungFollowerHardlyDelaysAnElection(t *testing.T) {
+	for _, planned := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t, 3, Config{})
+			c.createTopic("t", 1, []int32{1, 2, 3})
+			c.produceAnywhere("t", 0)
+			c.brokers[2].finalFetch.Store(new(finalFetchFunc(func(ctx context.Context, to id.BrokerID, payload []byte) ([]byte, error) {
+				if to == 3 {
+					<-ctx.Done()
+					return nil, ErrNoResponse
+				}
+				if !planned {
+					return nil, errUnreachable
+				}
+				return c.brokers[1].asRelease010(payload)
+			})))
+			if planned {
+				c.elect("t", 0, 2)
+			} else {
+				c.stopAndFence(1)
+			}
+			time.Sleep(700 * time.Millisecond)
+			if err := c.brokers[2].produce("t", 0, 1, time.Second, batchOf(t, "v")).Err; err != nil {
+				t.Errorf("planned %t: %v", planned, err)
+			}
+		})
+	}
 }
 
 // The successor abandons the final fetch of an epoch that is over, so it must not begin that epoch.

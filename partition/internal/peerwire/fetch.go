@@ -49,6 +49,8 @@ type Response struct {
 	Stamp      *Stamp
 	Partitions []replication.Response
 	Settled    []state.TopicIDPartition // in a final fetch: the partitions for which no other source is needed
+	// AcknowledgedOnly confirms that field of a final fetch, which releases up to 0.10.0 ignore.
+	AcknowledgedOnly bool
 }
 
 // Header returns the bytes that precede the bodies of MethodFetch.
@@ -148,6 +150,9 @@ func (r *Response) Message() *kmsg.FetchResponse {
 		r.Stamp.put(&res.UnknownTags)
 	}
 	setKeys(&res.UnknownTags, tagSettled, r.Settled)
+	if r.AcknowledgedOnly {
+		res.UnknownTags.Set(tagAcknowledgedOnly, nil)
+	}
 	return res
 }
 
@@ -159,6 +164,7 @@ func ReadResponse(body []byte) (*Response, error) {
 	}
 	r := &Response{SessionID: res.SessionID, Code: res.ErrorCode, Stamp: readStamp(&res.UnknownTags)}
 	r.Settled = readKeys(&res.UnknownTags, tagSettled)
+	r.AcknowledgedOnly = hasTag(&res.UnknownTags, tagAcknowledgedOnly)
 	for _, t := range res.Topics {
 		r.Partitions = slices.Grow(r.Partitions, len(t.Partitions))
 		for _, p := range t.Partitions {

@@ -67,7 +67,7 @@ const tagProducers = 10010
 // leader keeps a session for each. It requires a leader that supports state.DirectorySessionsLevel.
 const tagDirectory = 10011
 
-// tagAcknowledgedOnly (request of a final fetch) asks a leader to withhold the records that it has not
+// tagAcknowledgedOnly (final fetch; the response repeats it) asks a leader to withhold the records that it has not
 // acknowledged. Releases up to 0.10.0 ignore it, and give their whole log.
 const tagAcknowledgedOnly = 10012
 

@@ -28,14 +28,18 @@ import (
 // Invariant: a source's log is complete, which means known to have every committed record, and continues the
 // successor's. The successor's log thus becomes one that the source could have led with.
 
-// fencePoll is how often a final fetch checks whether its source has been fenced.
-const fencePoll = 50 * time.Millisecond
+const (
+	// fencePoll is how often a final fetch checks whether its source has been fenced.
+	fencePoll = 50 * time.Millisecond
+	// followerTimeout limits a call to a source other than the predecessor, so that one that has just hung delays little.
+	followerTimeout = 500 * time.Millisecond
+)
 
 // Sources are the brokers to which a successor owes a final fetch.
 type Sources struct {
-	Brokers []id.BrokerID // in the order in which they are asked
+	Brokers []id.BrokerID // in the order in which they are asked, the predecessor first
 	// Planned means that the predecessor has not failed, as in a preferred leader election or a reassignment.
-	// Each source is then awaited until it responds or is fenced.
+	// It is then awaited until it responds or is fenced.
 	Planned bool
 }
 
@@ -80,27 +84,36 @@ type Elections map[*Replica]id.LeaderEpoch
 // FinalFetch makes the final fetches of replicas that have the same Sources.
 func (s *Set) FinalFetch(ctx context.Context, sources Sources, elections Elections) {
 	unsettled := maps.Clone(elections)
-	retryUntil := s.env.Clock.Boot()
+	limits := waitLimits{call: env.PeerTimeout}
 	if sources.Planned {
 		// This outlasts the session timeout, after which an isolated source is fenced. One that stays registered,
 		// as on a link that drops large packets, must not keep the partition without a leader.
-		retryUntil += s.env.ReplacedAfter + env.PeerTimeout
+		limits.retryUntil = s.env.Clock.Boot() + s.env.ReplacedAfter + env.PeerTimeout
 	}
 	for _, source := range sources.Brokers {
-		err := s.drain(ctx, source, unsettled, retryUntil)
+		err := s.drain(ctx, source, unsettled, limits)
 		if err != nil {
 			s.env.Log.Info("taking over without a final fetch from another replica",
 				slog.Int("broker", int(source)), slog.Any("error", err))
 		}
+		limits = waitLimits{call: followerTimeout}
 	}
 }
 
+// waitLimits say how long a successor waits for one source.
+type waitLimits struct {
+	call       time.Duration // for each response
+	retryUntil time.Duration // the Boot time until which a live source that does not respond is called again
+}
+
 // drain fetches from one source until it has no more records, and removes the replicas that need no other source from
-// unsettled. A live source that does not respond is called again until retryUntil, which is in Boot time.
-func (s *Set) drain(ctx context.Context, source id.BrokerID, unsettled Elections, retryUntil time.Duration) error {
+// unsettled.
+func (s *Set) drain(ctx context.Context, source id.BrokerID, unsettled Elections, limits waitLimits) error {
 	for len(unsettled) > 0 {
 		wasLive := s.env.IsLive(source)
-		more, err := s.fetchRest(ctx, source, wasLive, unsettled)
+		callCtx, cancel := context.WithTimeout(ctx, limits.call)
+		more, err := s.fetchRest(callCtx, source, wasLive, unsettled)
+		cancel()
 		switch {
 		case err == nil && more:
 			continue
@@ -108,7 +121,7 @@ func (s *Set) drain(ctx context.Context, source id.BrokerID, unsettled Elections
 			return err
 		case !s.env.IsLive(source):
 			continue // its fence has ended the call, but it may be within reach
-		case s.env.Clock.Boot() >= retryUntil:
+		case s.env.Clock.Boot() >= limits.retryUntil:
 			return err
 		}
 		if !clock.Sleep(ctx, env.RetryBackoff) {
@@ -148,6 +161,9 @@ func (s *Set) fetchRest(ctx context.Context, source id.BrokerID, live bool, unse
 	if err != nil {
 		return false, err
 	}
+	if req.AcknowledgedOnly && !res.AcknowledgedOnly {
+		return false, nil // its records may include those that producers will resend
+	}
 	for _, part := range res.Partitions {
 		if p, ok := sent[part.Key]; ok {
 			p.r.appendFinal(p.log, p.end, part.Records, declinedElection{unsettled[p.r], source})
@@ -168,7 +184,7 @@ func (ld *leadership) awaitsRecords(elected id.LeaderEpoch) bool {
 
 // callSource sends a final fetch. The wait for a live source ends with its fence.
 func (s *Set) callSource(ctx context.Context, source id.BrokerID, live bool, req *peerwire.Request) (*peerwire.Response, error) {
-	ctx, cancel := context.WithTimeout(ctx, env.PeerTimeout)
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if live {
 		s.env.Go(func(context.Context) {
