@@ -65,13 +65,13 @@ func (b *broker) asRelease010(payload []byte) ([]byte, error) {
 func TestFencedSourceMustConfirmThatItGivesOnlyAcknowledgedRecords(t *testing.T) {
 	for isOld, want := range map[bool]int{true: 1, false: 2} {
 		synctest.Test(t, func(t *testing.T) {
-			c := recordThatBroker2Lacks(t, Config{}, []int32{1, 2}, cutFromBroker1)
+			c := recordThatBroker2Lacks(t, Config{}, []int32{1, 2, 3}, cutFromBroker1)
 			c.brokers[1].holdMetadata(true)
-			c.brokers[2].finalFetch.Store(new(finalFetchFunc(func(_ context.Context, _ id.BrokerID, payload []byte) ([]byte, error) {
-				if isOld {
+			c.brokers[2].finalFetch.Store(new(finalFetchFunc(func(_ context.Context, to id.BrokerID, payload []byte) ([]byte, error) {
+				if isOld && to == 1 {
 					return c.brokers[1].asRelease010(payload)
 				}
-				return c.brokers[1].process.Load().m.HandleFinalFetch(payload)
+				return c.brokers[to].process.Load().m.HandleFinalFetch(payload)
 			})))
 			c.fence(1, false)
 			time.Sleep(5 * time.Second) // outlasts the lease

@@ -162,7 +162,8 @@ func (s *Set) fetchRest(ctx context.Context, source id.BrokerID, live bool, unse
 		return false, err
 	}
 	if req.AcknowledgedOnly && !res.AcknowledgedOnly {
-		return false, nil // its records may include those that producers will resend
+		clear(unsettled) // its log, like those of its followers, may have records that producers will resend
+		return false, nil
 	}
 	for _, part := range res.Partitions {
 		if p, ok := sent[part.Key]; ok {
