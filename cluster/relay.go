@@ -17,7 +17,7 @@ const (
 	methodCanRelay = "cluster.can-relay"
 	// methodRelay takes the target's directory ID, a method and its payload, and returns the target's reply.
 	methodRelay = "cluster.relay"
-	// relayDelay is how long a call to an active target runs before relays are tried too. It is also the time in which
+	// relayDelay is how often a call checks whether its target has fallen silent. It is also the time in which
 	// a member must offer to relay, and so the most that a frozen bystander adds to a call.
 	relayDelay = 250 * time.Millisecond
 )
@@ -56,15 +56,15 @@ func (c *Cluster) CallOrRelay(ctx context.Context, t Target, method string, payl
 	if err != nil {
 		return nil, err
 	}
-	state := c.contacts.state(target)
-	if state == peerExited {
+	if c.contacts.state(target) == peerExited {
 		return nil, fmt.Errorf("cluster: %s: %w", t, ErrExited)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	direct := inBackground(func() ([]byte, error) { return c.CallBulk(ctx, t, method, payload) })
 	var directErr error
-	if state == peerActive {
+	// A relay would repeat a large response that is only slow, and so delay it further.
+	for direct != nil && c.contacts.state(target) == peerActive {
 		select {
 		case r := <-direct:
 			if r.isResponse() {

@@ -59,7 +59,7 @@ func TestCallOrRelayWaitsOnlyForATargetThatSomebodyReaches(t *testing.T) {
 	}{
 		"the link works":        {func(trio) {}, nil, prompt},
 		"a bystander does not":  {func(x trio) { x.cut(ipA, ipC) }, nil, prompt},
-		"the link was just cut": {func(x trio) { x.cut(ipA, ipB) }, nil, relayDelay + prompt},
+		"the link was just cut": {func(x trio) { x.cut(ipA, ipB) }, nil, lease.Duration + prompt},
 		"the link has been cut for long": {func(x trio) {
 			x.cut(ipA, ipB)
 			x.outlastContact()
