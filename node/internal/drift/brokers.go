@@ -137,8 +137,8 @@ func following(c config.Config, broker Values) config.Config {
 	return c
 }
 
-// admitsAnonymous reports whether a listener, as summarized in Values, needs no credentials.
+// admitsAnonymous reports whether a listener, as summarized in Values, needs no credentials from other hosts.
 func admitsAnonymous(listener string) bool {
 	needs := requirements(listener)
-	return !slices.Contains(needs, "SASL") && !slices.Contains(needs, withCertificates)
+	return len(needs) == 0 || slices.Equal(needs, []string{"SSL"})
 }

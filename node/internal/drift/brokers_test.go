@@ -133,7 +133,8 @@ func TestControllerOnlyNodeLearnsWhetherBrokersAdmitAnonymousClients(t *testing.
 	for _, c := range []struct {
 		listeners []config.Listener
 		want      bool
-	}{{[]config.Listener{sasl, tls}, true}, {[]config.Listener{sasl, mutual}, false}} {
+	}{{[]config.Listener{sasl, tls}, true}, {[]config.Listener{sasl, mutual}, false},
+		{[]config.Listener{sasl, {Protocol: "PLAINTEXT"}}, true}, {[]config.Listener{sasl, {Protocol: "PLAINTEXT", Host: "127.0.0.1"}}, false}} {
 		summary := summarizeListeners(c.listeners)
 		if got := following(config.Config{ControllerOnly: true}, Values{keyListeners: summary}).BrokersAdmitAnonymous; got != c.want {
 			t.Errorf("%s: %t", summary, got)
