@@ -48,6 +48,8 @@ func fromKafkaWithZooKeeper(t *testing.T, release reference.Release, opts ...kgo
 	} {
 		createZnode(t, kafka.ZooKeeperAddrs()[0], "/kafka"+path, data)
 	}
+	_, err := fixture.DialZK(t, kafka.ZooKeeperAddrs()[0]).SetACL("/kafka/consumers/legacy/ids", zk.DigestACL(zk.PermAll, "app", "secret"), -1)
+	must(t, err)
 	kafka.StartKafka(kafka.Brokers...)
 	from := connect(t, kafka.Bootstrap()[0], opts...)
 	if release.AtLeast("1.1.1") {

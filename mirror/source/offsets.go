@@ -261,6 +261,7 @@ func (r *offsetReader) guess(name string) {
 }
 
 func (r *offsetReader) readZnodes(ctx context.Context) error {
+	var listedIDs sync.Map // the paths of the ids znodes, which are not read because they may have an ACL
 	parsed, err := r.ReadZooKeeper(ctx, func(path string) bool {
 		p := strings.Split(path[1:], "/") // consumers/GROUP/DIRECTORY/...
 		switch {
@@ -271,12 +272,15 @@ func (r *offsetReader) readZnodes(ctx context.Context) error {
 		case len(p) < 3:
 			return true
 		case p[2] == "ids":
-			return len(p) == 3
+			listedIDs.Store(path, nil)
 		}
 		return p[2] == "offsets" && (len(p) < 4 || r.query.Topics[p[3]])
 	})
 	if err != nil {
 		return err
+	}
+	for path := range listedIDs.Range {
+		parsed.Znodes[path.(string)] = zkclient.Node{}
 	}
 	for path := range parsed.Znodes {
 		if p := state.ParsePath(path); p.Kind != state.PathOffset {
