@@ -147,7 +147,7 @@ func (c *conn) logDeniedAccess(op jute.Op, want ztree.Access, path string) {
 	switch {
 	case c.s.restricts(t, who) && ztree.Protected(want, path):
 		needs = "authentication as an administrator: see zookeeper.set.acl and zookeeper.sasl.jaas.config"
-	case c.s.isOutsideKafka(t, who) && tree.DisturbsKafkaGroup(want, path):
+	case c.s.isOutsideKafka(t, who) && tree.DisturbsKafkaGroup(want, path, c.s.cfg.Authorizer != nil):
 		needs = "authentication, because the group uses Kafka listeners that require it: " +
 			"see zookeeper.sasl.jaas.config, or give the group legacy.sides=separate"
 	}

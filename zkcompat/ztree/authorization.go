@@ -58,8 +58,9 @@ func Protected(want Access, path string) bool {
 
 // DisturbsKafkaGroup reports whether an access would change an offset that belongs to Kafka-protocol
 // clients, or take partitions from running ones. Kafka keeps both out of ZooKeeper's reach, whereas here
-// the znodes act on the same group, unless its sides are separate.
-func (v View) DisturbsKafkaGroup(want Access, path string) bool {
+// the znodes act on the same group, unless its sides are separate. If there is an authorizer, its ACLs alone
+// decide who may join.
+func (v View) DisturbsKafkaGroup(want Access, path string, hasAuthorizer bool) bool {
 	if want != Create && want != SetData && want != Delete {
 		return false
 	}
@@ -70,7 +71,8 @@ func (v View) DisturbsKafkaGroup(want Access, path string) bool {
 	g, exists := v.s.Group(p.Group)
 	switch p.Kind {
 	case state.PathMember, state.PathOwner:
-		return want == Create && exists && len(g.Members) > 0
+		isRunning := exists && len(g.Members) > 0
+		return want == Create && isRunning && !hasAuthorizer
 	case state.PathOffset:
 		if exists && g.ByKafka() {
 			return !v.commitsOnlyToZooKeeper(p.Group)
@@ -111,7 +113,7 @@ func (v View) May(a *Asker, want Access, path string) bool {
 	switch {
 	case a.Restricted && Protected(want, path):
 		return false
-	case a.OutsideKafka && v.DisturbsKafkaGroup(want, path):
+	case a.OutsideKafka && v.DisturbsKafkaGroup(want, path, a.Policy != nil):
 		return false
 	case a.Policy == nil:
 		return v.permits(a, want, path)
