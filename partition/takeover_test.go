@@ -111,6 +111,18 @@ func TestHungFollowerHardlyDelaysAnElection(t *testing.T) {
 	}
 }
 
+func TestRegisteredSourceIsAskedAlthoughItSeemsToHaveExited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := recordThatBroker2Lacks(t, Config{}, []int32{1, 2}, cutFromBroker1)
+		c.brokers[2].finalFetch.Store(new(finalFetchFunc(func(context.Context, id.BrokerID, []byte) ([]byte, error) {
+			c.brokers[2].unreachable.Clear()
+			return nil, errUnreachable
+		})))
+		c.elect("t", 0, 2)
+		c.wantBothRecordsAt(2)
+	})
+}
+
 // The successor abandons the final fetch of an epoch that is over, so it must not begin that epoch.
 func TestFinalFetchIsStillOwedAfterAnotherElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -196,7 +196,12 @@ func (s *Set) callSource(ctx context.Context, source id.BrokerID, live bool, req
 			}
 		})
 	}
-	reply, err := s.env.CallOrRelay(ctx, source, peerwire.MethodFinalFetch, req.AppendTo(nil))
+	payload := req.AppendTo(nil)
+	reply, err := s.env.CallOrRelay(ctx, source, peerwire.MethodFinalFetch, payload)
+	seemsExited := err != nil && !errors.Is(err, errcode.ErrNoResponse)
+	if live && seemsExited { // a node that has just resumed can take a running source for exited, and a dead one refuses at once
+		reply, err = s.env.Call(ctx, source, peerwire.MethodFinalFetch, payload)
+	}
 	if err != nil {
 		return nil, err
 	}
