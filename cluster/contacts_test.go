@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bufio"
 	"errors"
 	"io"
 	"testing"
@@ -21,6 +22,16 @@ func TestOnlyAnOrderlyCloseShowsAnExit(t *testing.T) {
 		"its connections are reset": {func(x trio) { x.net.Reset(x.hosts[ipA], x.hosts[ipB]) }, peerActive},
 		"it gives up a connection":  {func(x trio) { _, _ = x.b.CallOnce(testCtx(x.t), ToDirectory("a"), "usual", nil) }, peerActive},
 		"this node gives up one":    {func(x trio) { _, _ = x.a.CallOnce(testCtx(x.t), ToDirectory("b"), "usual", nil) }, peerActive},
+		"it gives up a dial after its hello": {func(x trio) {
+			nc, _, err := x.b.dial(testCtx(x.t), kindRPC, "a:1", "a")
+			if err != nil {
+				x.t.Fatal(err)
+			}
+			if _, err := readFrame(bufio.NewReader(nc), maxFrame, false); err != nil { // unread data would cause a reset
+				x.t.Fatal(err)
+			}
+			nc.Close()
+		}, peerActive},
 		"it stopped a long time ago": {func(x trio) {
 			x.b.Stop()
 			time.Sleep(lease.Duration)
@@ -44,8 +55,9 @@ func TestOnlyAnOrderlyCloseShowsAnExit(t *testing.T) {
 func TestNonMembersLeaveNoContact(t *testing.T) {
 	cs := contacts{created: time.Now()}
 	client := Peer{Identity: Identity{Directory: "x"}}
-	cs.noteFrame(client)
-	cs.noteEnd(client, &conn{}, io.EOF)
+	cn := &conn{}
+	cs.noteFrame(client, cn)
+	cs.noteEnd(client, cn, io.EOF)
 	if _, stored := cs.members.Load(client.Directory); stored {
 		t.Error("an unauthenticated client has an entry")
 	}
