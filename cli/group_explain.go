@@ -25,7 +25,8 @@ func (a *app) groupExplain() *cobra.Command {
 		Example: "  barnabas group explain readers -b kafka1:9092",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var got explanation
-			path := "/v1/groups/" + url.PathEscape(args[0]) + "/rebalances"
+			// Dots are escaped too, or the server would resolve the names "." and ".." as path segments.
+			path := "/v1/groups/" + strings.ReplaceAll(url.PathEscape(args[0]), ".", "%2E") + "/rebalances"
 			if err := admin.Get(cmd.Context(), "group explain", path, &got); err != nil {
 				return err
 			}
