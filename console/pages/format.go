@@ -93,7 +93,10 @@ func formatDuration(d time.Duration) string {
 // link builds a URL path, escaping each segment.
 func link(parts ...string) string {
 	var b strings.Builder
-	for _, p := range parts {
+	for i, p := range parts {
+		if i == 1 && parts[0] == "groups" {
+			p = groupSegment(p)
+		}
 		b.WriteString("/" + url.PathEscape(p))
 	}
 	return b.String()

@@ -17,7 +17,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var groupPage = page{"GET /groups/{group}", "group", showGroupOrLag}
+var groupPage = page{"GET /groups/{group}", "group", withGroupID(showGroupOrLag)}
 
 // groupBody is the data of a group's page.
 type groupBody struct {
@@ -27,6 +27,7 @@ type groupBody struct {
 	Assignment  display.Assignment
 	Separate    bool   // its ZooKeeper side and its Kafka side are separate
 	Conflict    string // see state.View.OffsetConflict
+	Stalls      string // describes its stalled partitions, if it has any
 	Size        int    // members
 	Movable     bool   // its offsets can be reset
 	Members     *list[memberRow]
@@ -125,6 +126,7 @@ func showGroup(v *visit) (string, any, error) {
 	if word := zooKeeperSideState(v.view, name); word != "" && len(g.Members) == 0 {
 		b.Mood, b.State = groupState(word)
 	}
+	b.addStalls(v)
 	b.sortMembers()
 	b.findLibraries(v)
 	b.Assignment.Mode, b.Assignment.Reason = v.view.AssignedBy(name)

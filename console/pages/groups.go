@@ -37,6 +37,7 @@ func (r *groupRow) rebalance() cell {
 // showGroups lists groups of all kinds, as `barnabas group list` does.
 func showGroups(v *visit) (string, any, error) {
 	states, err := groupStates(v)
+	stalls := visibleStalls(v, "")
 	var rows []groupRow
 	v.view.Groups(func(g *state.Group) bool {
 		st, listed := states[g.Name]
@@ -54,6 +55,7 @@ func showGroups(v *visit) (string, any, error) {
 			r.Kind = display.Share
 		}
 		r.Mood, r.State = groupState(st)
+		r.Mood, r.State = stateDespiteStalls(r.Mood, r.State, stalls[g.Name])
 		if events := history.Events(v.view, g); len(events) > 0 {
 			last := events[len(events)-1]
 			r.rebalancedAt = last.Time.UnixMilli()
