@@ -13,6 +13,7 @@
 package lag
 
 import (
+	"slices"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -39,6 +40,9 @@ type Sample struct {
 	At         time.Duration     // since the measurement began
 	Hosts      map[string]string // of all members, by member ID
 	Partitions []Partition
+	// Unsubscribed has the committed offsets in topics to which none of the running members subscribes. They
+	// count for the lag, and are not diagnosed.
+	Unsubscribed []Partition
 
 	hiddenOwners []string // of the partitions that Restrict has removed
 }
@@ -49,21 +53,13 @@ type Partition struct {
 	Owner     string    // "": none
 	Committed id.Offset // -1: none
 	CommitAge time.Duration
+	Optional  bool // see Position.Optional
 	Log       *Log // nil if the leader did not report
 }
 
 // Next returns the first offset that the group has yet to commit. Without a commit, that is where its owner began to
 // read, because auto.offset.reset may have skipped the older records. Log must be set.
-func (p Partition) Next() id.Offset {
-	if p.Committed >= 0 || p.Owner == "" || len(p.Log.Fetches) == 0 {
-		return max(p.Committed, p.Log.Start)
-	}
-	lowest := p.Log.End
-	for _, f := range p.Log.Fetches {
-		lowest = min(lowest, f.Lowest)
-	}
-	return max(lowest, p.Log.Start)
-}
+func (p Partition) Next() id.Offset { return p.Position().Next() }
 
 // Log is what the leader of a partition reports.
 type Log struct {
@@ -71,6 +67,8 @@ type Log struct {
 	Fetches                []Fetch     `json:",omitempty"` // those that can be the group's
 	LastInterval           *Interval   `json:",omitempty"`
 	Inspection             *Inspection `json:",omitempty"` // only in some samples, because it reads the log
+	Begin                  id.Offset   `json:",omitempty"` // Position.Begin, as the leader remembers it
+	Skipped                *Skipped    `json:",omitempty"` // nil: none
 
 	// CommitWait is how long new records had waited for the last commit that the stall check has seen.
 	CommitWait time.Duration `json:",omitempty"`
@@ -149,7 +147,9 @@ func (s *Sample) Restrict(may Access) (hidesPartitions bool) {
 		}
 	}
 	s.Partitions = kept
-	return len(s.hiddenOwners) > 0
+	unsubscribed := len(s.Unsubscribed)
+	s.Unsubscribed = slices.DeleteFunc(s.Unsubscribed, func(p Partition) bool { return !may.Topic(p.Topic) })
+	return len(s.hiddenOwners) > 0 || len(s.Unsubscribed) < unsubscribed
 }
 
 func (l *Log) restrict(may Access) {
