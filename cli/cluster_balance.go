@@ -23,26 +23,36 @@ const balanceHelp = `Plan a partition reassignment that balances the brokers, an
 The plan spreads each partition over as many racks as possible, and balances disk usage and replica counts while copying as
 little data as possible. It evens out the leaders of each topic and their totals, and balances each broker's log.dirs.
 
-Partitions stay available: a replica is removed only when its replacement is in sync. With --yes the command waits for completion.
-Ctrl-C does not cancel the reassignment; "barnabas topic reassign --cancel" does.` + throttleHelp
+Partitions stay available: a replica is removed only when its replacement is in sync. With --yes the command waits for completion,
+and elects the preferred leader of every partition. Ctrl-C does not cancel the reassignment. --cancel does, for all
+reassignments in progress, whichever command has started them.` + throttleHelp
 
 func (a *app) clusterBalance() *cobra.Command {
 	var b connect.Brokers
-	var yes bool
+	var cancel, yes bool
 	var limit throttleFlag
 	cmd := &cobra.Command{
 		Use:     "balance",
 		Short:   "Balance replicas and leaders across brokers",
 		Long:    balanceHelp,
 		Args:    cobra.NoArgs,
-		Example: "  barnabas cluster balance\n  barnabas cluster balance --throttle 50MB --yes",
+		Example: "  barnabas cluster balance\n  barnabas cluster balance --throttle 50MB --yes\n  barnabas cluster balance --cancel --yes",
 		RunE: b.WithClient(func(cmd *cobra.Command, _ []string, cl *kgo.Client) error {
+			if cancel {
+				m, err := selectPartitions(cmd.Context(), cl, nil)
+				if err != nil {
+					return err
+				}
+				return cancelSelected(cmd.Context(), a.out, cl, m, yes)
+			}
 			return a.reassign(cmd.Context(), cl, kadm.BrokerDetails{}, yes, limit, shell.Barnabas("cluster balance"))
 		}),
 	}
 	b.AddFlags(cmd)
 	limit.addTo(cmd)
 	cmd.Flags().BoolVar(&yes, "yes", false, "execute the plan")
+	cmd.Flags().BoolVar(&cancel, "cancel", false, "cancel all reassignments in progress and keep the original replicas")
+	cmd.MarkFlagsMutuallyExclusive("throttle", "cancel")
 	return cmd
 }
 
@@ -78,18 +88,31 @@ func (a *app) reassign(ctx context.Context, cl *kgo.Client, leaving kadm.BrokerD
 	if err := showPlan(a.out, parts, all, now.dirs, moves, within); err != nil {
 		return err
 	}
+	work := now.newReassignment(moves, now.partitions())
+	elections := 0 // of partitions that do not move
+	if len(leaving) > 0 {
+		work.led = partitionsOf(slices.Concat(work.begun, moves))
+	} else {
+		moved := partitionsOf(moves)
+		now.toElect.Each(func(topic string, partition int32) {
+			if !moved.Lookup(topic, partition) {
+				elections++
+			}
+		})
+	}
+	if elections > 0 {
+		a.out.Progress("%s to return to the preferred leader without a reassignment\n", display.Count(elections, "partition"))
+	}
 	if !yes {
-		if len(moves)+len(within) > 0 {
+		if len(moves)+len(within)+elections > 0 {
 			a.out.Progress("\ndry run; to execute the plan: %s\n", limit.repeatIn(command).Flag("--yes"))
 		}
 		return nil
 	}
-	report := findEarlierThrottle(ctx, a.out, cl, now.topics)
-	defer report()
 	if len(now.moving) > 0 {
 		a.out.Progress("waiting for reassignments in progress\n")
 	}
-	if err := executeMoves(ctx, a.out, cl, moves, now.moving, limit); err != nil || len(leaving) > 0 {
+	if err := executeMoves(ctx, a.out, cl, work, limit); err != nil || len(leaving) > 0 {
 		return err
 	}
 	return balanceLogDirs(ctx, a.out, cl)
@@ -97,7 +120,7 @@ func (a *app) reassign(ctx context.Context, cl *kgo.Client, leaving kadm.BrokerD
 
 func showPlan(out *output.Printer, parts []balance.Partition, all []balance.Broker, dirs brokerDirs, moves []balance.Move, within []dirMove) error {
 	then := slices.Clone(parts)
-	var bytes int64
+	bytes := bytesToCopy(moves)
 	copies := 0
 	index := map[id.TopicPartition]int{}
 	for i, p := range parts {
@@ -106,7 +129,6 @@ func showPlan(out *output.Printer, parts []balance.Partition, all []balance.Brok
 	for _, m := range moves {
 		then[index[id.TopicPartition{Topic: m.Topic, Partition: m.Number}]].Replicas = m.To
 		copies += len(m.Copied())
-		bytes += int64(len(m.Copied())) * m.Bytes
 	}
 	if out.IsJSON() {
 		return out.JSON(struct {

@@ -21,24 +21,24 @@ import (
 // its target replicas. A size is that of the largest replica plus its growth; see growthOf.
 type layout struct {
 	parts   []balance.Partition // each with the size of a new replica
-	topics  []string
 	brokers []balance.Broker
 	dirs    brokerDirs
-	moving  kadm.TopicsSet
+	moving  []balance.Move // the reassignments in progress
+	toElect kadm.TopicsSet // the partitions whose preferred leader is in sync but does not lead
 }
 
 func fetchLayout(ctx context.Context, cl *kgo.Client) (l layout, err error) {
 	// Metadata lists both old and new replicas during a reassignment. One may start or finish
 	// concurrently, so list reassignments both before and after Metadata.
-	targets := map[id.TopicPartition][]int32{}
-	if err := addReassignmentTargets(ctx, cl, targets); err != nil {
+	inProgress := map[id.TopicPartition]balance.Move{}
+	if err := addReassignments(ctx, cl, inProgress); err != nil {
 		return l, err
 	}
 	m, err := kadm.NewClient(cl).Metadata(ctx)
 	if err != nil {
 		return l, err
 	}
-	if err := addReassignmentTargets(ctx, cl, targets); err != nil {
+	if err := addReassignments(ctx, cl, inProgress); err != nil {
 		return l, err
 	}
 	if l.dirs, err = describeDirs(ctx, cl); err != nil {
@@ -58,21 +58,34 @@ func fetchLayout(ctx context.Context, cl *kgo.Client) (l layout, err error) {
 	if err := checkReplicasVisible(ctx, cl, m.Topics, sizes); err != nil {
 		return l, err
 	}
-	l.topics = m.Topics.Names()
 	for _, t := range m.Topics.Sorted() {
 		if t.Err != nil {
 			return l, fmt.Errorf("topic %s: %w", t.Topic, t.Err)
 		}
 		for _, p := range t.Partitions.Sorted() {
 			tp := id.TopicPartition{Topic: t.Topic, Partition: p.Partition}
-			if target, moves := targets[tp]; moves {
-				p.Replicas = target
-				l.moving.Add(t.Topic, p.Partition)
+			if move, moves := inProgress[tp]; moves {
+				p.Replicas, move.Bytes = move.To, sizes[tp]
+				l.moving = append(l.moving, move)
+			} else if needsElection(p) {
+				l.toElect.Add(t.Topic, p.Partition)
 			}
 			l.parts = append(l.parts, balance.Partition{Topic: t.Topic, Number: p.Partition, Replicas: p.Replicas, Bytes: sizes[tp]})
 		}
 	}
 	return l, nil
+}
+
+func needsElection(p kadm.PartitionDetail) bool {
+	return len(p.Replicas) > 0 && p.Leader != p.Replicas[0] && slices.Contains(p.ISR, p.Replicas[0])
+}
+
+// partitions returns all partitions of the cluster.
+func (l layout) partitions() (all kadm.TopicsSet) {
+	for _, p := range l.parts {
+		all.Add(p.Topic, p.Number)
+	}
+	return all
 }
 
 // checkReplicasVisible fails if brokers hold replicas of a topic that the user may not describe: the
@@ -139,11 +152,11 @@ func checkDescribeAllowed(ctx context.Context, cl *kgo.Client, names map[string]
 	return nil
 }
 
-// addReassignmentTargets records the target replicas of all reassignments in progress.
-func addReassignmentTargets(ctx context.Context, cl *kgo.Client, targets map[id.TopicPartition][]int32) error {
+// addReassignments records all reassignments in progress.
+func addReassignments(ctx context.Context, cl *kgo.Client, inProgress map[id.TopicPartition]balance.Move) error {
 	moves, err := movesInProgress(ctx, cl)
 	for _, m := range moves {
-		targets[id.TopicPartition{Topic: m.Topic, Partition: m.Number}] = m.To
+		inProgress[id.TopicPartition{Topic: m.Topic, Partition: m.Number}] = m
 	}
 	return err
 }

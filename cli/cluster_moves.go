@@ -4,74 +4,133 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/cli/balance"
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
 	"github.com/barnabas-mq/barnabas/cli/internal/output"
 	"github.com/barnabas-mq/barnabas/cli/internal/throttle"
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
 // Reassignments run in batches, so that no broker copies everything at once.
 const (
 	reassignBatchSize    = 50
 	reassignPollInterval = 200 * time.Millisecond
-	pollsPerDiagnosis    = 10 // polls between calls to blockedReassignment
+	pollsPerDiagnosis    = 10 // polls between calls to blockedReassignment and measureCopies
 )
 
-// applyMoves executes the reassignments in batches and elects the preferred leaders after each.
+// reassignment is the work of one command that moves replicas.
+type reassignment struct {
+	moves []balance.Move // those that the command starts
+	begun []balance.Move // those in progress that it waits for, such as those of an interrupted run
+	// selected has the partitions that the command is about, and led those that end with their preferred leader.
+	selected, led kadm.TopicsSet
+}
+
+// newReassignment returns the work of a command that plans the moves for the selected partitions.
+func (l layout) newReassignment(moves []balance.Move, selected kadm.TopicsSet) reassignment {
+	begun := slices.DeleteFunc(slices.Clone(l.moving), func(m balance.Move) bool { return !selected.Lookup(m.Topic, m.Number) })
+	return reassignment{moves: moves, begun: begun, selected: selected, led: selected}
+}
+
+func partitionsOf(moves []balance.Move) (all kadm.TopicsSet) {
+	for _, m := range moves {
+		all.Add(m.Topic, m.Number)
+	}
+	return all
+}
+
+// run executes the moves in batches, waits for those that had begun, and elects the preferred leaders.
 // t is nil without a throttle.
-func applyMoves(ctx context.Context, out *output.Printer, adm *kadm.Client, moves []balance.Move, t *throttle.Throttle) error {
+func (r reassignment) run(ctx context.Context, out *output.Printer, cl *kgo.Client, t *throttle.Throttle) error {
+	replanned := partitionsOf(r.moves)
+	awaited := slices.DeleteFunc(slices.Clone(r.begun), func(m balance.Move) bool { return replanned.Lookup(m.Topic, m.Number) })
+	progress := copyProgress{total: bytesToCopy(r.moves) + bytesToCopy(awaited)}
 	done := 0
-	for some := range slices.Chunk(moves, reassignBatchSize) {
-		req := kadm.AlterPartitionAssignmentsReq{}
-		topics := kadm.TopicsSet{}
-		for _, m := range some {
-			req.Assign(m.Topic, m.Number, m.To)
-			topics.Add(m.Topic, m.Number)
-		}
-		if err := t.List(ctx, some); err != nil {
-			return fmt.Errorf("set the throttle: %w", err)
-		}
-		res, err := adm.AlterPartitionAssignments(ctx, req)
-		if err != nil {
-			return fmt.Errorf("reassign %s: %w", display.Count(len(some), "partition"), err)
-		}
-		for _, r := range res.Sorted() {
-			if r.Err != nil && !errors.Is(r.Err, kerr.UnknownTopicOrPartition) { // its topic may have been deleted since
-				return fmt.Errorf("reassign %s-%d: %w: %s", r.Topic, r.Partition, r.Err, r.ErrMessage)
-			}
-		}
-		if err := awaitMoves(ctx, out, adm, topics); err != nil {
+	finished := func(some []balance.Move) {
+		done += len(some)
+		progress.done += bytesToCopy(some)
+		out.Progress("%d of %s reassigned; %s\n", done, display.Count(len(r.moves)+len(awaited), "partition"), progress.describe(0))
+	}
+	for some := range slices.Chunk(r.moves, reassignBatchSize) {
+		if err := applyBatch(ctx, out, cl, some, t, progress); err != nil {
 			return err
 		}
-		if err := t.Unlist(ctx, some); err != nil {
-			return fmt.Errorf("remove the throttle: %w", err)
+		finished(some)
+	}
+	if len(awaited) > 0 {
+		if err := awaitMoves(ctx, out, cl, awaited, progress); err != nil {
+			return err
 		}
-		done += len(some)
-		if _, err := adm.ElectLeaders(ctx, kadm.ElectPreferredReplica, topics); err != nil {
-			return fmt.Errorf("elect preferred leaders: %w", err)
+		finished(awaited)
+	}
+	return electPreferredLeaders(ctx, out, kadm.NewClient(cl), r.led)
+}
+
+// applyBatch executes some moves, and elects their preferred leaders where that is possible at once.
+func applyBatch(ctx context.Context, out *output.Printer, cl *kgo.Client, moves []balance.Move, t *throttle.Throttle, progress copyProgress) error {
+	adm := kadm.NewClient(cl)
+	req := kadm.AlterPartitionAssignmentsReq{}
+	for _, m := range moves {
+		req.Assign(m.Topic, m.Number, m.To)
+	}
+	if err := t.List(ctx, moves); err != nil {
+		return fmt.Errorf("set the throttle: %w", err)
+	}
+	res, err := adm.AlterPartitionAssignments(ctx, req)
+	if err != nil {
+		return fmt.Errorf("reassign %s: %w", display.Count(len(moves), "partition"), err)
+	}
+	for _, r := range res.Sorted() {
+		if r.Err != nil && !errors.Is(r.Err, kerr.UnknownTopicOrPartition) { // its topic may have been deleted since
+			return fmt.Errorf("reassign %s-%d: %w: %s", r.Topic, r.Partition, r.Err, r.ErrMessage)
 		}
-		out.Progress("%d of %s reassigned\n", done, display.Count(len(moves), "partition"))
+	}
+	if err := awaitMoves(ctx, out, cl, moves, progress); err != nil {
+		return err
+	}
+	if err := t.Unlist(ctx, moves); err != nil {
+		return fmt.Errorf("remove the throttle: %w", err)
+	}
+	if _, err := adm.ElectLeaders(ctx, kadm.ElectPreferredReplica, partitionsOf(moves)); err != nil {
+		return fmt.Errorf("elect preferred leaders: %w", err)
 	}
 	return nil
 }
 
-// awaitMoves waits until the reassignment of each partition has finished.
-func awaitMoves(ctx context.Context, out *output.Printer, adm *kadm.Client, moving kadm.TopicsSet) error {
+// awaitMoves waits until each of the moves has ended, and shows the bytes copied meanwhile. It fails if one
+// was cancelled, so that a cancellation also stops the later batches.
+func awaitMoves(ctx context.Context, out *output.Printer, cl *kgo.Client, moves []balance.Move, progress copyProgress) error {
+	adm := kadm.NewClient(cl)
+	screen := out.Stdout
+	if out.IsJSON() {
+		screen = io.Discard
+	}
+	status := output.NewStatusLine(screen)
+	defer status.Start()()
+	moving := partitionsOf(moves)
 	polls := 0
 	reported := ""
-	return pollUntil(ctx, func() bool {
+	err := pollUntil(ctx, func() bool {
 		polls++
 		if polls%pollsPerDiagnosis == 0 {
-			if why := blockedReassignment(ctx, adm, moving); why != reported {
-				reported = why
-				out.Progress("%s", why)
+			why := blockedReassignment(ctx, adm, moving)
+			if why != reported && why != "" {
+				status.Println(why)
+			}
+			reported = why
+			if bytes, ok := measureCopies(ctx, adm, moves); ok {
+				status.Set(progress.describe(bytes))
 			}
 		}
 		if left, err := adm.ListPartitionReassignments(ctx, moving); err == nil {
@@ -80,6 +139,45 @@ func awaitMoves(ctx context.Context, out *output.Printer, adm *kadm.Client, movi
 		}
 		return len(moving) == 0
 	})
+	if err != nil {
+		return err
+	}
+	return confirmMoves(ctx, cl, moves)
+}
+
+// confirmMoves fails unless the partitions have their planned replicas or were deleted, because a
+// reassignment also ends when it is cancelled. It allows time for the brokers' metadata to catch up.
+func confirmMoves(ctx context.Context, cl *kgo.Client, moves []balance.Move) error {
+	req := kmsg.NewPtrMetadataRequest() // kadm's cache may predate the end of the moves
+	for _, topic := range partitionsOf(moves).Topics() {
+		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &topic})
+	}
+	deadline := time.Now().Add(connect.ResponseTimeout)
+	for {
+		resp, err := req.RequestWith(ctx, cl)
+		if err != nil {
+			return fmt.Errorf("confirm the reassignment: %w", err)
+		}
+		deleted, replicas := map[string]bool{}, map[id.TopicPartition][]int32{}
+		for _, t := range resp.Topics {
+			deleted[deref(t.Topic)] = t.ErrorCode == kerr.UnknownTopicOrPartition.Code
+			for _, p := range t.Partitions {
+				replicas[id.TopicPartition{Topic: deref(t.Topic), Partition: p.Partition}] = p.Replicas
+			}
+		}
+		i := slices.IndexFunc(moves, func(m balance.Move) bool {
+			return !deleted[m.Topic] && !slices.Equal(replicas[id.TopicPartition{Topic: m.Topic, Partition: m.Number}], m.To)
+		})
+		switch {
+		case i < 0:
+			return nil
+		case time.Now().After(deadline):
+			return fmt.Errorf("%s-%d is not on brokers %s: its reassignment was cancelled or replaced",
+				moves[i].Topic, moves[i].Number, joinInts(moves[i].To))
+		case !clock.Sleep(ctx, reassignPollInterval):
+			return ctx.Err()
+		}
+	}
 }
 
 // blockedReassignment describes the first reassignment that is waiting for an offline broker, or
@@ -98,7 +196,7 @@ func blockedReassignment(ctx context.Context, adm *kadm.Client, moving kadm.Topi
 		}
 		offline := slices.DeleteFunc(needed, func(b int32) bool { return slices.Contains(live, b) })
 		if known && len(offline) > 0 {
-			return fmt.Sprintf("%s-%d is waiting for offline brokers: %v\n", move.Topic, move.Partition, offline)
+			return fmt.Sprintf("%s-%d is waiting for offline brokers: %v", move.Topic, move.Partition, offline)
 		}
 	}
 	return ""

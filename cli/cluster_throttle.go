@@ -11,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/barnabas-mq/barnabas/cli/balance"
 	"github.com/barnabas-mq/barnabas/cli/internal/connect"
 	"github.com/barnabas-mq/barnabas/cli/internal/output"
 	"github.com/barnabas-mq/barnabas/cli/internal/throttle"
@@ -26,7 +25,8 @@ import (
 const throttleHelp = `
 
 --throttle limits the copying between brokers with Kafka's replication throttles, and restores the previous settings when the
-moves end. After Ctrl-C, the moves in progress stay throttled until you run "barnabas cluster unthrottle --yes".`
+moves end. After Ctrl-C, the moves in progress stay throttled. Repeat the command with --throttle, which then also removes the
+throttle of the interrupted run, or run "barnabas cluster unthrottle --yes".`
 
 const unthrottleAdvice = "`barnabas cluster unthrottle` lists the settings, and removes them with --yes"
 
@@ -66,45 +66,46 @@ func (f throttleFlag) repeatIn(command shell.Command) shell.Command {
 // cleanupTimeout bounds the removal of a throttle, which continues after Ctrl-C.
 const cleanupTimeout = time.Minute
 
-// executeMoves runs the moves, and waits for them and for the awaited partitions, which may be moving
-// already. The throttle covers both.
-func executeMoves(ctx context.Context, out *output.Printer, cl *kgo.Client, moves []balance.Move, awaited kadm.TopicsSet, limit throttleFlag) error {
-	adm := kadm.NewClient(cl)
-	run := func(t *throttle.Throttle) error {
-		if err := applyMoves(ctx, out, adm, moves, t); err != nil {
-			return err
+// executeMoves runs a reassignment with its throttle. At the end it reports the throttle settings that it has
+// found and left in place.
+func executeMoves(ctx context.Context, out *output.Printer, cl *kgo.Client, r reassignment, limit throttleFlag) error {
+	found := findThrottles(ctx, cl, r.selected.Topics())
+	defer func() {
+		if len(found) > 0 {
+			fmt.Fprintln(out.Stderr, earlierThrottleNotice)
 		}
-		return awaitMoves(ctx, out, adm, awaited)
-	}
+	}()
+	run := func(t *throttle.Throttle) error { return r.run(ctx, out, cl, t) }
 	if limit.bytesPerSecond == 0 {
 		return run(nil)
 	}
-	// begun holds the awaited moves that are in progress already. covered holds the partitions that need the
-	// throttle: those of either kind whose move copies data.
-	begun, err := movesInProgress(ctx, cl)
-	if err != nil {
-		return err
-	}
-	begun = slices.DeleteFunc(begun, func(m balance.Move) bool { return !awaited.Lookup(m.Topic, m.Number) })
-	var covered kadm.TopicsSet
-	for _, m := range slices.Concat(begun, moves) {
+	var covered kadm.TopicsSet // the partitions that need the throttle, because their move copies data
+	for _, m := range slices.Concat(r.begun, r.moves) {
 		if len(m.Copied()) > 0 {
 			covered.Add(m.Topic, m.Number)
 		}
 	}
-	if len(covered) == 0 {
+	if len(covered)+len(found) == 0 {
 		return run(nil)
 	}
 	t, err := throttle.Prepare(ctx, cl, limit.bytesPerSecond, covered.Topics())
-	if err != nil {
+	if err != nil && len(covered) > 0 {
 		return fmt.Errorf("cannot set the throttle, so no move was started: %w", err)
+	} else if err != nil {
+		return run(nil) // nothing needs the throttle, and what was found is reported
+	}
+	found = t.TakeOver(found, r.selected)
+	if t.TookOver() {
+		fmt.Fprintln(out.Stderr, "replacing the throttle of an earlier move of these partitions, which will not be restored")
+	} else if len(covered) == 0 {
+		return run(nil)
 	}
 	replaced := t.Replaced()
 	for _, key := range replaced.Keys() { // printed first, in case the process is killed
 		fmt.Fprintf(out.Stderr, "replacing %s=%s of broker %s during the moves\n", key.Name, replaced[key], key.Resource)
 	}
 	if err = t.SetRates(ctx); err == nil {
-		err = t.List(ctx, begun)
+		err = t.List(ctx, r.begun)
 	}
 	if err != nil {
 		err = fmt.Errorf("set the throttle: %w", err)
@@ -154,22 +155,17 @@ func endThrottle(ctx context.Context, out *output.Printer, cl *kgo.Client, t *th
 	return nil
 }
 
-// findEarlierThrottle looks for throttle settings that a command did not set, such as those of an interrupted
-// run. The command reports them when it ends. Errors are ignored: a move needs no permission to read settings.
-func findEarlierThrottle(ctx context.Context, out *output.Printer, cl *kgo.Client, topics []string) (report func()) {
+// findThrottles looks for throttle settings that a command did not set, such as those of an interrupted run.
+func findThrottles(ctx context.Context, cl *kgo.Client, topics []string) throttle.Settings {
 	ctx, cancel := context.WithTimeout(ctx, connect.ResponseTimeout)
 	defer cancel()
-	found, _ := throttle.Find(ctx, cl, topics)
-	return func() {
-		if len(found) > 0 {
-			fmt.Fprintln(out.Stderr, earlierThrottleNotice)
-		}
-	}
+	found, _ := throttle.Find(ctx, cl, topics) // a move needs no permission to read settings
+	return found
 }
 
 const earlierThrottleNotice = "a throttle from before this command is still set: " + unthrottleAdvice
 
-// reportThrottledTopics is findEarlierThrottle for a cancellation. It asks only the controller, which has just
+// reportThrottledTopics reports the throttles of topics after a cancellation. It asks only the controller, which has just
 // responded, because a hung broker is a common reason to cancel.
 func reportThrottledTopics(ctx context.Context, out *output.Printer, controller *kgo.Broker, topics []string) {
 	ctx, cancel := context.WithTimeout(ctx, connect.ResponseTimeout)

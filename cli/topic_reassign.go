@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -14,13 +13,15 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/balance"
 	"github.com/barnabas-mq/barnabas/cli/internal/connect"
 	"github.com/barnabas-mq/barnabas/cli/internal/output"
-	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
 const reassignHelp = `Add replicas to partitions, move them to given brokers, or cancel their reassignment.
 
-Without --yes the command only prints the plan. With --yes it waits for completion; Ctrl-C does not cancel the reassignment.
+Name the topics, or use --all. With --all, --replication-factor skips the partitions that have more replicas.
+
+Without --yes the command only prints the plan. With --yes it waits for completion, and elects the preferred leaders of the
+selected partitions. Ctrl-C does not cancel the reassignment.
 Partitions stay available: a replica is removed only when the new ones are in sync. A cancellation takes effect once the
 partition has a leader.` + throttleHelp
 
@@ -28,40 +29,39 @@ func (a *app) topicReassign() *cobra.Command {
 	var b connect.Brokers
 	var factor int
 	var target []int32
-	var cancel, yes bool
+	var all, cancel, yes bool
 	var limit throttleFlag
 	cmd := &cobra.Command{
-		Use:   "reassign TOPIC[:PARTITION,...]...",
+		Use:   "reassign [TOPIC[:PARTITION,...]...]",
 		Short: "Change the replicas of partitions",
 		Long:  reassignHelp,
-		Args:  cobra.MinimumNArgs(1),
+		Args: func(_ *cobra.Command, args []string) error {
+			if all == (len(args) > 0) {
+				return usagef("either name topics or partitions, such as orders or orders:3, or use --all")
+			}
+			return nil
+		},
 		Example: "  barnabas topic reassign orders --replication-factor 3 --yes\n" +
+			"  barnabas topic reassign --all --replication-factor 3 --throttle 50MB --yes\n" +
 			"  barnabas topic reassign orders:3 --brokers 4,5,6 --yes\n" +
 			"  barnabas topic reassign orders --cancel --yes",
 		RunE: b.WithClient(func(cmd *cobra.Command, args []string, cl *kgo.Client) error {
-			ctx, adm := cmd.Context(), kadm.NewClient(cl)
+			ctx := cmd.Context()
 			m, err := selectPartitions(ctx, cl, args)
 			if err != nil {
 				return err
 			}
-			wanted := m.Topics.TopicsSet()
 			if cancel {
-				err := cancelReassignments(ctx, a.out, adm, wanted, yes)
-				if err == nil && yes {
-					reportThrottledTopics(ctx, a.out, cl.Broker(int(m.Controller)), wanted.Topics())
-				}
-				return err
+				return cancelSelected(ctx, a.out, cl, m, yes)
 			}
-			if yes {
-				report := findEarlierThrottle(ctx, a.out, cl, wanted.Topics())
-				defer report()
-			}
+			wanted := m.Topics.TopicsSet()
 			now, err := fetchLayout(ctx, cl)
 			if err != nil {
 				return err
 			}
 			selected := slices.DeleteFunc(slices.Clone(now.parts), func(p balance.Partition) bool {
-				return !wanted.Lookup(p.Topic, p.Number)
+				hasMore := all && factor > 0 && len(p.Replicas) > factor
+				return hasMore || !wanted.Lookup(p.Topic, p.Number)
 			})
 			var moves []balance.Move
 			if len(target) > 0 {
@@ -81,10 +81,7 @@ func (a *app) topicReassign() *cobra.Command {
 				}
 				return nil
 			}
-			if err := executeMoves(ctx, a.out, cl, moves, wanted, limit); err != nil { // an interrupted run may have started some
-				return err
-			}
-			return confirmMoves(ctx, adm, wanted.Topics(), moves)
+			return executeMoves(ctx, a.out, cl, now.newReassignment(moves, wanted), limit)
 		}),
 	}
 	b.AddFlags(cmd)
@@ -92,36 +89,13 @@ func (a *app) topicReassign() *cobra.Command {
 	f := cmd.Flags()
 	f.IntVarP(&factor, "replication-factor", "r", 0, "add replicas until each partition has this many, spread over racks")
 	f.Int32SliceVar(&target, "brokers", nil, "IDs of the brokers that are to hold the replicas, the preferred leader first")
+	f.BoolVar(&all, "all", false, "select every topic")
 	f.BoolVar(&cancel, "cancel", false, "cancel reassignments in progress and keep the original replicas")
 	f.BoolVar(&yes, "yes", false, "execute the plan")
 	cmd.MarkFlagsOneRequired("replication-factor", "brokers", "cancel")
 	cmd.MarkFlagsMutuallyExclusive("replication-factor", "brokers", "cancel")
 	cmd.MarkFlagsMutuallyExclusive("throttle", "cancel")
 	return cmd
-}
-
-// confirmMoves fails unless the partitions have their planned replicas, because a reassignment also
-// ends when it is cancelled. It allows time for the brokers' metadata to catch up.
-func confirmMoves(ctx context.Context, adm *kadm.Client, names []string, moves []balance.Move) error {
-	deadline := time.Now().Add(connect.ResponseTimeout)
-	for {
-		topics, err := adm.ListTopicsWithInternal(ctx, names...)
-		if err != nil {
-			return fmt.Errorf("confirm the reassignment: %w", err)
-		}
-		i := slices.IndexFunc(moves, func(m balance.Move) bool {
-			return !slices.Equal(topics[m.Topic].Partitions[m.Number].Replicas, m.To)
-		})
-		switch {
-		case i < 0:
-			return nil
-		case time.Now().After(deadline):
-			return fmt.Errorf("%s-%d is not on brokers %s: its reassignment was cancelled or replaced",
-				moves[i].Topic, moves[i].Number, joinInts(moves[i].To))
-		case !clock.Sleep(ctx, reassignPollInterval):
-			return ctx.Err()
-		}
-	}
 }
 
 func (l layout) planGrowth(selected []balance.Partition, factor int) ([]balance.Move, error) {
@@ -155,6 +129,16 @@ func (l layout) planMoves(selected []balance.Partition, target []int32) (moves [
 		}
 	}
 	return moves, nil
+}
+
+// cancelSelected cancels the reassignments of the partitions in m, and reports a throttle that they leave behind.
+func cancelSelected(ctx context.Context, out *output.Printer, cl *kgo.Client, m kadm.Metadata, yes bool) error {
+	wanted := m.Topics.TopicsSet()
+	err := cancelReassignments(ctx, out, kadm.NewClient(cl), wanted, yes)
+	if err == nil && yes {
+		reportThrottledTopics(ctx, out, cl.Broker(int(m.Controller)), wanted.Topics())
+	}
+	return err
 }
 
 func cancelReassignments(ctx context.Context, printer *output.Printer, adm *kadm.Client, wanted kadm.TopicsSet, yes bool) error {

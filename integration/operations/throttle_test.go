@@ -123,17 +123,17 @@ func TestThrottleKeepsTheOwnersSettings(t *testing.T) {
 	})
 }
 
-// After Ctrl-C the move stays throttled. A second run speeds it up, and it and the doctor report what is left.
+// After Ctrl-C the move stays throttled. A second run without a throttle, and the doctor, report what is left.
 func TestThrottleOfAnInterruptedCommandIsReported(t *testing.T) {
 	harness.Run(t, func(t *testing.T) {
 		c := startThrottled(t, nil)
-		move := c.startMove("topic reassign t:0 --brokers 2 --throttle 1kB --yes")
+		move := c.startMove("topic reassign t:0 --brokers 2 --throttle 20kB --yes")
 		move.Interrupt()
 		fixture.WantContains(t, move.Output(), "the throttle stays set", "cluster unthrottle")
 		if out := c.doctor(); strings.Contains(out, "Throttles") {
 			t.Errorf("the throttle of a move in progress is reported:\n%s", out)
 		}
-		fixture.WantContains(t, c.run("topic reassign t:0 --brokers 2 --throttle 10MB --yes"), "from before this command is still set")
+		fixture.WantContains(t, c.run("topic reassign t:0 --brokers 2 --yes"), "from before this command is still set")
 		testtool.Eventually(t, harness.StartLimit, func() error {
 			if out := c.doctor(); !strings.Contains(out, "WARN  Throttles: No reassignment is in progress, but replicas of t are throttled") {
 				return fmt.Errorf("no warning in:\n%s", out)
@@ -143,6 +143,31 @@ func TestThrottleOfAnInterruptedCommandIsReported(t *testing.T) {
 		c.run("cluster unthrottle --yes")
 		c.wantSettings()
 	})
+}
+
+// A repeated command removes the throttle of its first attempt, however that attempt's move has fared.
+func TestRepeatedMoveLeavesNoThrottle(t *testing.T) {
+	for name, c := range map[string]struct{ first, between, repeated string }{
+		"still moving": {"topic reassign t --brokers 2", "", "topic reassign t --brokers 2"},
+		"finished":     {"topic reassign t --brokers 2", "topic reassign t --brokers 2 --yes", "topic reassign t --brokers 2"},
+		"cancelled":    {"topic reassign t --brokers 2", "cluster balance --cancel --yes", "topic reassign --all -r 3"},
+		"removal":      {"cluster remove 1", "", "cluster remove 1"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			harness.Run(t, func(t *testing.T) {
+				cluster := startThrottled(t, nil)
+				cluster.startMove(c.first + " --throttle 100kB --yes").Interrupt()
+				if c.between != "" {
+					cluster.run(c.between)
+				}
+				out := cluster.run(c.repeated + " --throttle 10MB --yes")
+				cluster.wantSettings()
+				if strings.Contains(out, "still set") || strings.Contains(cluster.run("config get topic t"), "throttled") {
+					t.Errorf("a throttle is left or reported:\n%s", out)
+				}
+			})
+		})
+	}
 }
 
 func TestThrottleLeavesTheRatesToAnotherMove(t *testing.T) {

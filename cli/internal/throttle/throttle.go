@@ -1,6 +1,7 @@
 // Package throttle limits the rate of partition reassignments with Kafka's replication quotas (KIP-73):
 // each broker gets a rate, and each topic lists the replicas that send and receive a move. A Throttle
-// undoes only its own changes. It is not safe for concurrent use.
+// undoes only its own changes and those of an earlier attempt at the same moves. It is not safe for
+// concurrent use.
 package throttle
 
 import (
@@ -12,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -25,12 +27,12 @@ import (
 //
 // A list is a topic's leader.replication.throttled.replicas or follower.replication.throttled.replicas, and
 // an item is one partition:broker pair in it. Other commands may share a list, so items are appended and
-// subtracted. before holds the settings that Prepare found.
+// subtracted. before holds the settings that Prepare found, without those that TakeOver has put in earlier.
 type Throttle struct {
 	cl              *kgo.Client
 	rate            string // bytes per second
 	brokers, topics []string
-	before          Settings
+	before, earlier Settings
 
 	// added holds every list item that a request may have added, even one that failed.
 	added map[Key][]string
@@ -54,6 +56,28 @@ func Prepare(ctx context.Context, cl *kgo.Client, bytesPerSecond int64, topics [
 	}
 	return t, alter(ctx, cl, trial, true)
 }
+
+// TakeOver makes t the owner of the throttle that an earlier move of the selected partitions has left among the
+// found settings, so that t removes it instead of restoring it. It returns the other settings, and changes
+// nothing on the brokers. It must precede SetRates.
+func (t *Throttle) TakeOver(found Settings, selected kadm.TopicsSet) (others Settings) {
+	t.earlier = found.earlierAttempt(selected, t.brokers)
+	for key, value := range t.earlier {
+		if key.Kind != topicKind {
+			continue
+		}
+		t.added[key] = setting.ListItems(value)
+		if !slices.Contains(t.topics, key.Resource) {
+			t.topics = append(t.topics, key.Resource)
+		}
+		t.before[key] = found[key]
+	}
+	t.before = t.before.without(t.earlier)
+	return found.without(t.earlier)
+}
+
+// TookOver reports whether TakeOver has found the throttle of an earlier attempt.
+func (t *Throttle) TookOver() bool { return len(t.earlier) > 0 }
 
 // Replaced returns the brokers' rates that SetRates overwrites.
 func (t *Throttle) Replaced() Settings {
@@ -169,7 +193,7 @@ func (t *Throttle) RestoreRates(ctx context.Context) error {
 		before, wasSet := t.before[key]
 		switch rate, isSet := now[key]; {
 		// Somebody else's rate stays.
-		case isSet && rate != t.rate && rate != before:
+		case isSet && rate != t.rate && rate != before && rate != t.earlier[key]:
 		case wasSet:
 			changes = append(changes, change{key, kmsg.IncrementalAlterConfigOpSet, before})
 		default:
