@@ -119,6 +119,7 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 			r.Records, r.File, r.Aborted = nil, nil, nil
 		}
 	}
+	c.countFetch(h.deps.Views.View(), fr.Items, results, turn)
 	h.addFetched(resp, c, req, names, fr.Items, results)
 	return resp
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/groupcoord"
+	"github.com/barnabas-mq/barnabas/internal/usage/topicuse"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -78,6 +79,9 @@ func (h *groupHandlers) offsetCommit(ctx context.Context, c *call, req *kmsg.Off
 			} else {
 				unknown = kerr.UnknownTopicID.Code
 			}
+		}
+		if whole == 0 {
+			c.countForGroup(v, topicuse.GroupOffsets, req.Group, t.Topic, 0)
 		}
 		t.Partitions = make([]kmsg.OffsetCommitResponseTopicPartition, len(req.Topics[i].Partitions))
 		for j := range req.Topics[i].Partitions {

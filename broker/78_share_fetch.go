@@ -11,6 +11,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/usage/topicuse"
 	"github.com/barnabas-mq/barnabas/sharepartition"
 	"github.com/barnabas-mq/barnabas/sharepartition/inflight"
 )
@@ -138,6 +139,7 @@ func (h *shareHandlers) shareRecords(
 	a.acls = h.aclChecker(c) // ACLs may have changed during the long poll
 	group := a.acls.refuses(permission{acl.Read, acl.Group, a.who.group})
 	builder.resp.ErrorCode = group // clients expect this error only at the top level
+	v := h.deps.Views.View()
 	for i, r := range results {
 		if code := cmp.Or(group, a.refusesTopic(asked[i].topic)); code != 0 {
 			builder.of(asked[i]).ErrorCode = code
@@ -147,6 +149,7 @@ func (h *shareHandlers) shareRecords(
 			)
 			continue
 		}
+		c.countForGroup(v, topicuse.Consumer, a.who.group, nameOfTopic(v, asked[i].topic), len(r.Records))
 		if r.Err == nil &&
 			len(r.Acquired) == 0 &&
 			req.ShareSessionEpoch != beginSession { // a session's first response lists all partitions

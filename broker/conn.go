@@ -20,6 +20,7 @@ import (
 	"github.com/barnabas-mq/barnabas/broker/quota"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/optional"
+	"github.com/barnabas-mq/barnabas/internal/usage/topicuse"
 )
 
 const (
@@ -70,6 +71,7 @@ type conn struct {
 	fetchCursor  id.TopicPartition // see partition.FetchRequest.Cursor; only the writer uses it
 	fetchGate    connGate
 	fetchListing fetchListing
+	topicUse     topicCounters
 }
 
 // software is the client's self-reported library (KIP-511).
@@ -109,6 +111,7 @@ func newConn(s *Server, nc net.Conn, as Listener) *conn {
 	if host, _, err := net.SplitHostPort(c.addr); err == nil {
 		c.host = host
 	}
+	c.topicUse.conn = c
 	c.backlog = transport.NewBacklog(s.unanswered, c.host)
 	c.out = transport.Outbox{Socket: c.sock, Pool: s.unsent}
 	return c
@@ -342,6 +345,12 @@ func (c *conn) accept(ctx context.Context, f *transport.Frame) (slot, error) {
 	c.backlog.Add(sl.bytes)
 	if c.srv.cfg.Authorizer != nil || cl.limited || a.needsPrincipal {
 		cl.principal, cl.delegates = c.principal(), c.delegates()
+	}
+	if usesTopics(f.Key) {
+		if c.topicUse.principal == "" { // reauthentication cannot change it
+			c.topicUse.principal = topicuse.Name(c.principal())
+		}
+		cl.topicUse = &c.topicUse
 	}
 	done := cl.working()
 	sl.turn = c.srv.begin(countWaits(ctx, cl), cl, req)

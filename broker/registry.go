@@ -80,6 +80,7 @@ type call struct {
 	fetchCursor  *id.TopicPartition // of its connection: see partition.FetchRequest.Cursor
 	fetchGate    *connGate          // of its connection
 	fetchListing *fetchListing      // of its connection
+	topicUse     *topicCounters     // of its connection; nil unless usesTopics
 }
 
 // Frame size limits for APIs other than Produce. They allow tens of thousands of list items.

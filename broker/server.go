@@ -134,6 +134,7 @@ func (s *Server) admit(nc net.Conn, as Listener) {
 	go func() {
 		defer s.running.Done()
 		c.serve(s.ctx)
+		c.topicUse.report(0)
 		if client, ok := c.who(); ok && s.cfg.Left != nil {
 			s.cfg.Left(client)
 		}

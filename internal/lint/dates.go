@@ -37,6 +37,8 @@ var mayReadLocalClock = []string{
 	// Nothing is deleted or refused by these dates.
 	"cluster/trust/keys.go:Blank", "mirror/internal/control/offsets.go:skipConsumed", "node/internal/metrics/elections.go:countElections",
 	"partition/append.go:systemNow", "node/internal/admin/lag.go:rebalancesOf", "node/internal/health/grouplogs.go:inspect",
+	// These date the use of topics, which is only displayed.
+	"broker/topicuse.go:takeChanges", "console/pages/clienthistory.go:useTime",
 }
 
 // LocalDates reports code of a node that trusts the date of one machine instead of a date.Clock.
