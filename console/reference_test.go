@@ -44,7 +44,7 @@ A local request comes from a program on the node's host, without a proxy.
 const apiPages = `
 ## Web console
 
-These routes serve HTML and downloads with the permissions of the user. ~barnabas.console=false~ disables them and ~/v1/checkup~.
+These routes serve HTML and downloads with the permissions of the user. ~barnabas.console=false~ disables them, ~/v1/checkup~ and the three routes that list clients and unused topics.
 The forms under ~/change/~ also accept POST, subject to ~barnabas.console.changes~.
 On a secured or migrated cluster, [anonymous requests must come from the node's host](../guide/security.md#the-web-console).
 
@@ -61,6 +61,11 @@ var endpoints = []struct{ pattern, access, description string }{
 	{"GET /v1/checkup", "describe", "Runs the checks of ~barnabas cluster doctor~, including a no-op metadata write; takes up to 13 s. Returns ~brokers~, ~topics~, " +
 		"~metadataWrite~ (~committed~ or ~failed~), ~backup~ (with an object store) and ~found~ (~where~, ~what~, ~mood~). ~mood~ is ~bad~ (error), ~care~ (warning) or ~note~. The status is 200 even with findings."},
 	{"GET /v1/groups/{group}/rebalances", "describe, on the group", "Returns ~group~, ~generation~ and the recent ~rebalances~ with their causes and ~moved~ partitions, oldest first. In a mixed group, each of those concerns one kind of member; ~events~ has the same fields, with one entry for each change of the whole group. With ZooKeeper-based members, ~assignment~ has the ~mode~ and its ~reason~. With ~?lag=true~, the node first measures the group for up to 12 s, and ~lag~ has the [result](../guide/troubleshooting.md#a-group-lags). 404 for an unknown group."},
+	{"GET /v1/clients", "describe", "Returns the ~clients~ of ~barnabas cluster clients~; ~?legacy=true~ selects those that need old protocols. " +
+		"Like the next two, it takes ~?since=~ (such as ~168h~), and returns ~watchedSince~, ~complete~ and the state of the ~brokers~."},
+	{"GET /v1/topics/clients", "describe", "Returns the producers and consumers of each ~?topic=~, or of all topics, in ~clients~. " +
+		"~?weakAcks=true~ selects producers with ~acks=0~ or ~1~. 404 for an unknown topic."},
+	{"GET /v1/topics/unused", "describe", "Returns the ~unused~ topics, and those whose use is ~unknown~, each with ~topic~ and ~notes~."},
 	{"POST /v1/cluster/init", "local", "Initializes a cluster on an empty node. An optional JSON body with ~user~ and ~password~ creates the first SCRAM user, also in an existing cluster to which no client can authenticate. " +
 		"Returns ~clusterId~, ~join~, ~token~ and, if the node is not ready yet, ~unready~. 400 for an invalid body, 409 on failure."},
 	{"POST /v1/cluster/token", "alter", "Creates a join token that is valid for an hour. ~?for=~ takes the broker or directory ID of a rejoining node. Returns ~join~ (the address), ~token~ and ~config~ (this node's configuration file). 409 on failure."},

@@ -7,18 +7,19 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/usage/topicuse"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 const (
 	historyRetention   = 90 * 24 * time.Hour
-	maxHistoryClients  = 4000 // bounded because clients choose their names
-	longestName        = 200
+	maxHistoryClients  = 4000        // bounded because clients choose their names
 	clientPollInterval = time.Minute // interval for polling connected clients
 	saveEvery          = time.Hour   // a new client is saved at the next poll
 )
@@ -30,7 +31,8 @@ type Guest struct {
 }
 
 // GuestBook is a node's client history. It persists across restarts, so that rare clients such as
-// monthly jobs are known before legacy protocols are dropped. It is safe for concurrent use.
+// monthly jobs are known before legacy protocols are dropped. The use of topics is kept in memory
+// only. It is safe for concurrent use.
 type GuestBook struct {
 	fs    vfs.FS
 	file  string
@@ -41,11 +43,15 @@ type GuestBook struct {
 	// seen has the time at which each client was last seen, in Unix milliseconds.
 	seen  map[Client]int64
 	dirty bool // a client has not been saved yet
+
+	opened   int64      // Unix milliseconds
+	topicsMu sync.Mutex // separate from mu, which the Raft log's application takes
+	topics   topicuse.Table
 }
 
 // OpenGuestBook loads the history. An unreadable file is only logged, so the broker still starts.
 func OpenGuestBook(fs vfs.FS, file string, c clock.Clock, log *slog.Logger) *GuestBook {
-	b := &GuestBook{fs: fs, file: file, clock: c, log: log, seen: map[Client]int64{}}
+	b := &GuestBook{fs: fs, file: file, clock: c, log: log, seen: map[Client]int64{}, opened: useTime()}
 	var all []Guest
 	text, err := vfs.ReadFile(fs, file)
 	if err == nil {
@@ -62,8 +68,7 @@ func OpenGuestBook(fs vfs.FS, file string, c clock.Clock, log *slog.Logger) *Gue
 
 // shortened truncates the client's names and makes them valid UTF-8.
 func (c Client) shortened() Client {
-	short := func(s string) string { return strings.Clone(strings.ToValidUTF8(s[:min(len(s), longestName)], "?")) }
-	c.ID, c.Library = short(c.ID), short(c.Library)
+	c.ID, c.Library = topicuse.ClientName(c.ID), topicuse.Name(c.Library)
 	return c
 }
 
@@ -80,6 +85,48 @@ func (b *GuestBook) Note(clients ...Client) {
 	if len(b.seen) > maxHistoryClients {
 		b.evictLocked()
 	}
+}
+
+// useTime returns the time in Unix milliseconds by the clock that dates requests, and so the use of topics.
+func useTime() int64 { return time.Now().UnixMilli() }
+
+// NoteUses records the use of topics.
+func (b *GuestBook) NoteUses(uses []topicuse.Use) {
+	now := useTime()
+	b.topicsMu.Lock()
+	defer b.topicsMu.Unlock()
+	for _, u := range uses {
+		b.topics.Add(u, now)
+	}
+}
+
+// NoteConsumer records the ZooKeeper-based consumers of a session.
+func (b *GuestBook) NoteConsumer(v *state.View, session id.SessionID) {
+	v.GroupsOf(session, func(group string) bool {
+		for _, m := range zooKeeperMembers(v, group) {
+			if m.session == session {
+				b.Note(m.Client)
+				b.NoteUses(m.uses(v, nil, useTime()))
+			}
+		}
+		return true
+	})
+}
+
+// SampleView records the subscriptions of all ZooKeeper-based consumers, and forgets deleted topics.
+func (b *GuestBook) SampleView(view func() *state.View) {
+	b.NoteUses(zooKeeperUses(view(), useTime()))
+	b.topicsMu.Lock()
+	defer b.topicsMu.Unlock()
+	v := view() // under the lock, so that it is not older than any entry
+	b.topics.Prune(func(topic id.TopicID) bool { _, exists := v.TopicByID(topic); return exists })
+}
+
+// TopicUse returns the recorded uses of some topics, or of all if none is named.
+func (b *GuestBook) TopicUse(topics []string) topicuse.NodeReport {
+	b.topicsMu.Lock()
+	defer b.topicsMu.Unlock()
+	return topicuse.NodeReport{Since: b.opened, Uses: b.topics.Uses(topics)}
 }
 
 // evictLocked shrinks the history to three quarters of its limit. It evicts modern clients before

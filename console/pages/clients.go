@@ -2,58 +2,61 @@ package pages
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/csv"
 	"fmt"
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 
-	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/internal/usage/topicuse"
 )
 
 var clientsPage = page{"GET /clients", "clients", limitConcurrency(showClients)}
 
 type clientsBody struct {
 	Mood, Verdict string
+	Watched       string
 	Silent        []id.BrokerID // brokers that did not report their clients
-	Clients       *list[Guest]
+	Gaps          []string      // what else is missing
+	WeakAcks      int           // applications that write with acks=0 or 1
+	Clients       *list[topicuse.Client]
 }
 
-// legacyRank is 1 for a client that needs old protocols, and else 0.
-func (c Client) legacyRank() int64 { return int64(min(len(c.Old), 1)) }
-
-func (g *Guest) needs() cell {
-	if g.Old == "" {
-		return textOr("", "nothing")
-	}
-	return inState(severityWarning, g.Old)
+func hasWeakAcks(c *topicuse.Client) bool {
+	return slices.ContainsFunc(c.Acks, func(acks string) bool { return acks != "all" })
 }
 
 // showClients lists current and past clients. It flags those that need legacy protocols: ZooKeeper,
 // or request versions that Apache Kafka 4 has removed.
 func showClients(v *visit) (string, any, error) {
-	if need := acl.OnCluster(acl.Describe); !v.May(v.view, need) {
-		return "", nil, forbidden(v, need)
+	if v.URL.Query().Get("download") == "topics" {
+		file, err := topicUseFile(v)
+		return "", file, err
 	}
-	connected, silent := v.node.Clients(v.Context())
-	rows, now := v.node.Guests(v.Context()), v.now.UnixMilli()
-	for _, c := range append(ZooKeeperClients(v.view), connected...) {
-		rows = append(rows, Guest{c.shortened(), now})
+	report, silent, err := collectClients(v)
+	if err != nil {
+		return "", nil, err
 	}
-	rows = merged(rows)
+	rows := report.Clients
 	if v.URL.Query().Has("download") {
-		return "", clientsFile(rows, silent), nil
+		return "", clientsFile(report), nil
 	}
-	old := int64(0)
-	for _, r := range rows {
-		old += r.legacyRank()
+	v.minPause = 5 // each broker sends its whole history
+	b := &clientsBody{Mood: severityOK, Verdict: "No client needs legacy protocols", Silent: silent, Watched: watched(v, &report.Coverage)}
+	responded := report.Coverage
+	responded.Brokers = slices.DeleteFunc(responded.Brokers, func(s topicuse.BrokerStatus) bool { return slices.Contains(silent, s.ID) })
+	b.Gaps = responded.Gaps()
+	old := 0
+	for i := range rows {
+		if rows[i].Needs != "" {
+			old++
+		}
+		if hasWeakAcks(&rows[i]) && !rows[i].Tool {
+			b.WeakAcks++
+		}
 	}
-	b := &clientsBody{Mood: severityOK, Verdict: "No client needs legacy protocols", Silent: silent}
 	if len(silent) > 0 {
 		b.Mood, b.Verdict = severityWarning, "No known client needs legacy protocols"
 	}
@@ -65,75 +68,108 @@ func showClients(v *visit) (string, any, error) {
 		b.Mood = severityWarning
 		b.Verdict = fmt.Sprintf("%s of %s %s legacy protocols", number(old), display.Count(len(rows), "client"), verb)
 	}
-	b.Clients = newList(v, "", "Clients", rows,
-		func(g *Guest) string { return fmt.Sprint(g.ID, " ", g.Host, " ", g.Library, " ", g.Old) },
-		[]column[Guest]{
-			{name: "Client", render: func(g *Guest) cell { return textOr(g.ID, "no client ID") }},
-			{name: "Address", render: func(g *Guest) cell { return text(g.Host) }},
-			{name: "Library", class: "wide", render: func(g *Guest) cell { return textOr(g.Library, "not reported") }},
-			{
-				name:   "Legacy protocols used",
-				help:   "Shows the oldest version used of each request",
-				render: (*Guest).needs,
-				sort:   "old",
-				by:     (*Guest).legacyRank,
-			},
-			{name: "Last seen", class: "n", sort: "seen", by: func(g *Guest) int64 { return g.Seen }, render: func(g *Guest) cell {
-				if g.Seen >= now {
-					return text("now")
-				}
-				return text(v.since(g.Seen) + " ago")
-			}},
-		})
+	b.Clients = newList(v, "", "Clients", rows, searchedText, clientColumns(v))
 	return "Clients", b, nil
 }
 
-// merged combines a client's entries from all brokers into one row. A client seen over an hour
-// after its last legacy request gets a second row, since it may have been upgraded.
-func merged(all []Guest) (out []Guest) {
-	order := func(a, b Guest) int {
-		return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Host, b.Host), cmp.Compare(a.Library, b.Library))
+func searchedText(c *topicuse.Client) string {
+	words := slices.Concat([]string{c.Client, c.Host, c.Library, c.Needs}, c.Principals, c.Writes, c.Reads, c.Groups, c.OldFormats)
+	for _, acks := range c.Acks {
+		words = append(words, "acks="+acks)
 	}
-	oldFirst := func(a, b Guest) int {
-		return cmp.Or(order(a, b), cmp.Compare(b.legacyRank(), a.legacyRank()), cmp.Compare(b.Seen, a.Seen))
+	return strings.Join(words, " ")
+}
+
+func clientColumns(v *visit) []column[topicuse.Client] {
+	type client = topicuse.Client
+	rank := func(first bool) int64 {
+		if first {
+			return 1
+		}
+		return 0
 	}
-	for _, g := range slices.SortedFunc(slices.Values(all), oldFirst) {
-		switch last := len(out) - 1; {
-		case last < 0 || order(out[last], g) != 0 || g.Seen-out[last].Seen > time.Hour.Milliseconds():
-			out = append(out, g)
-		case g.Old != "":
-			out[last].Old = oldest(out[last].Old, g.Old)
+	return []column[client]{
+		{name: "Client", render: func(c *client) cell { return textOr(c.Client, "no client ID") }},
+		{name: "Address", render: func(c *client) cell { return text(c.Host) }},
+		{name: "Library", class: "wide", render: func(c *client) cell { return textOr(c.Library, "not reported") }},
+		{name: "Legacy protocols used", help: "Shows the oldest version used of each request", sort: "old",
+			by: func(c *client) int64 { return rank(c.Needs != "") },
+			render: func(c *client) cell {
+				if c.Needs == "" {
+					return textOr("", "nothing")
+				}
+				return inState(severityWarning, c.Needs)
+			}},
+		{name: "Writes", help: "Sorts clients with acks=0 or 1 first", sort: "acks",
+			by: func(c *client) int64 { return rank(hasWeakAcks(c)) },
+			render: func(c *client) cell {
+				acks := "acks=" + strings.Join(c.Acks, ", ")
+				switch {
+				case len(c.Acks) == 0:
+					return nil
+				case hasWeakAcks(c):
+					return append(topicLinks(c.Writes), inState(severityWarning, acks)...)
+				}
+				return topicLinks(c.Writes).and(acks)
+			}},
+		{name: "Reads", render: func(c *client) cell {
+			if len(c.Groups) == 0 {
+				return topicLinks(c.Reads)
+			}
+			return topicLinks(c.Reads).and("in " + abbreviate(c.Groups))
+		}},
+		{name: "Last seen", class: "n", sort: "seen", by: func(c *client) int64 { return c.LastSeen.UnixMilli() },
+			render: func(c *client) cell { return lastSeen(v, c.LastSeen.UnixMilli()) }},
+	}
+}
+
+// topicLinks links the first few topics, and counts the rest.
+func topicLinks(topics []string) (c cell) {
+	const most = 3
+	for _, name := range topics[:min(len(topics), most)] {
+		c = append(c, linked(name, link("topics", name))...)
+	}
+	if len(topics) > most {
+		c = c.and("and " + number(len(topics)-most) + " more")
+	}
+	return c
+}
+
+// clientsFile returns the clients as CSV.
+func clientsFile(report *topicuse.Clients) *download {
+	lines := [][]string{{"client", "address", "library", "needs", "last seen",
+		"principals", "writes", "acks", "reads", "groups", "old formats", "topics watched since"}}
+	for _, c := range report.Clients {
+		line := []string{c.Client, c.Host, c.Library, c.Needs, timestamp(c.LastSeen)}
+		for _, names := range [][]string{c.Principals, c.Writes, c.Acks, c.Reads, c.Groups, c.OldFormats} {
+			line = append(line, strings.Join(names, " "))
+		}
+		lines = append(lines, append(line, timestamp(report.WatchedSince)))
+	}
+	return csvFile("clients", missingBrokers(&report.Coverage), lines)
+}
+
+func missingBrokers(c *topicuse.Coverage) (missing []id.BrokerID) {
+	for _, b := range c.Brokers {
+		if b.Problem != "" {
+			missing = append(missing, b.ID)
 		}
 	}
-	return out
+	return missing
 }
 
-// oldest merges two lists such as "Fetch 0, Produce 1", keeping the lowest version of each API.
-// Legacy versions have one digit, so string order suffices.
-func oldest(a, b string) string {
-	api := func(request string) string { name, _, _ := strings.Cut(request, " "); return name }
-	all := slices.Sorted(strings.SplitSeq(a+", "+b, ", "))
-	return strings.Join(slices.CompactFunc(all, func(x, y string) bool { return api(x) == api(y) }), ", ")
-}
-
-// clientsFile returns the clients as CSV. The file name lists the brokers that did not respond.
-func clientsFile(all []Guest, silent []id.BrokerID) *download {
-	name := "clients"
-	for _, b := range silent {
+// csvFile escapes each cell against formula injection. The file name lists the brokers whose data is missing.
+func csvFile(name string, missing []id.BrokerID, lines [][]string) *download {
+	for _, b := range missing {
 		name += fmt.Sprint("-without-broker-", b)
 	}
-	rows := [][]string{{"client", "address", "library", "needs", "last seen"}}
-	for _, g := range all {
-		rows = append(rows, []string{
-			noFormula(g.ID),
-			g.Host,
-			noFormula(g.Library),
-			g.Old,
-			time.UnixMilli(g.Seen).UTC().Format(time.RFC3339),
-		})
+	for _, line := range lines {
+		for i := range line {
+			line[i] = noFormula(line[i])
+		}
 	}
 	var b bytes.Buffer
-	_ = csv.NewWriter(&b).WriteAll(rows) // into memory
+	_ = csv.NewWriter(&b).WriteAll(lines) // into memory
 	return &download{name + ".csv", b.Bytes()}
 }
 
@@ -143,29 +179,3 @@ var formula = regexp.MustCompile(`(^|[;\t\r\n])([-=+@" ])`)
 
 // noFormula escapes a client-chosen name against spreadsheet formula injection.
 func noFormula(name string) string { return formula.ReplaceAllString(name, "$1'$2") }
-
-// SessionClient is the client of a ZooKeeper session, of which only the address is known.
-func SessionClient(v *state.View, session id.SessionID) Client {
-	c := Client{Old: "ZooKeeper"}
-	if s, ok := v.Session(session); ok {
-		c.Host = s.Host
-	}
-	return c
-}
-
-// ZooKeeperClients returns an entry for each ZooKeeper session and each ZooKeeper-based consumer.
-func ZooKeeperClients(v *state.View) (out []Client) {
-	v.Sessions(func(s *state.Session) bool { out = append(out, SessionClient(v, s.ID)); return true })
-	v.Groups(func(g *state.Group) bool {
-		add := func(member string, z *state.Znode) bool {
-			c := SessionClient(v, id.SessionID(z.Stat.EphemeralOwner))
-			c.ID, c.Library = member, dialects[z.Dialect]
-			out = append(out, c)
-			return true
-		}
-		v.Members(g.Name, add)
-		v.SeparateMembers(g.Name, add)
-		return true
-	})
-	return out
-}

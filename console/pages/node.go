@@ -9,6 +9,7 @@ import (
 	"github.com/barnabas-mq/barnabas/console"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/usage"
+	"github.com/barnabas-mq/barnabas/internal/usage/topicuse"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -26,6 +27,8 @@ type Node interface {
 	Clients(ctx context.Context) (all []Client, silent []id.BrokerID)
 	// Guests returns the client histories of the live brokers.
 	Guests(ctx context.Context) []Guest
+	// TopicUse returns one report for each registered broker that serves clients, sorted by ID.
+	TopicUse(ctx context.Context, q topicuse.Query) []topicuse.NodeReport
 	// Decode converts a key or value of a schema subject, such as orders-value, to JSON. It returns
 	// nil if there is no schema.
 	Decode(ctx context.Context, subject string, p []byte) ([]byte, error)

@@ -106,6 +106,9 @@ func (p *Pages) Pages() map[string]http.HandlerFunc {
 		out[pg.pattern] = func(w http.ResponseWriter, r *http.Request) { p.serve(pg, w, r) }
 	}
 	out["GET /v1/checkup"] = p.checkup
+	out["GET /v1/clients"] = serveJSON(p, listClients)
+	out["GET /v1/topics/clients"] = serveJSON(p, listTopicClients)
+	out["GET /v1/topics/unused"] = serveJSON(p, listUnusedTopics)
 	return out
 }
 

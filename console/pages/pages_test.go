@@ -22,6 +22,7 @@ import (
 	"github.com/barnabas-mq/barnabas/console"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/internal/usage/topicuse"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -34,6 +35,7 @@ type fakeNode struct {
 	history History
 	clients []Client
 	guests  []Guest
+	uses    []topicuse.NodeReport
 	respond func(kmsg.Request) kmsg.Response // handles Kafka requests; if nil, they fail
 	silent  []id.BrokerID                    // unreachable brokers
 	probe   func() error                     // nil: metadata writes commit
@@ -56,6 +58,8 @@ func (n *fakeNode) Watching(context.Context, string) []Watching { return nil }
 func (n *fakeNode) Clients(context.Context) ([]Client, []id.BrokerID) {
 	return n.clients, n.silent
 }
+
+func (n *fakeNode) TopicUse(context.Context, topicuse.Query) []topicuse.NodeReport { return n.uses }
 
 func (n *fakeNode) Histories(_ context.Context, of Subject) [][]Sample {
 	return [][]Sample{n.history.Samples(of)}

@@ -3,6 +3,8 @@ package admin
 import (
 	"context"
 	"encoding/json"
+	"path"
+	"sync"
 
 	"github.com/barnabas-mq/barnabas/broker"
 	"github.com/barnabas-mq/barnabas/cluster"
@@ -24,10 +26,61 @@ func pagesClient(c broker.Client) pages.Client {
 func (pg *Pages) RecordClients(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
+		return nil
 	case <-pg.Life.Served:
-		pg.guests.Run(ctx, func() []pages.Client { return append(pg.clients(), pages.ZooKeeperClients(pg.Raft.View())...) })
 	}
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() {
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case r := <-pg.registrations:
+				pg.guests.NoteConsumer(r.view, r.session)
+			}
+		}
+	})
+	pg.guests.Run(ctx, func() []pages.Client {
+		pg.collectTopicUse()
+		return append(pg.clients(), pages.ZooKeeperClients(pg.Raft.View())...)
+	})
 	return nil
+}
+
+// registration is the session of a ZooKeeper-based consumer, with the view in which it has registered.
+type registration struct {
+	view    *state.View
+	session id.SessionID
+}
+
+// maxQueuedRegistrations limits the views that wait for RecordClients.
+const maxQueuedRegistrations = 256
+
+// ZnodeCreated records ZooKeeper-based consumers that are too short-lived for periodic sampling. It runs
+// while the Raft log is applied, so it never waits.
+func (pg *Pages) ZnodeCreated(v *state.View, znode string) {
+	if isRegistration, _ := path.Match("/consumers/*/ids/*", znode); !isRegistration { // the pattern is valid
+		return
+	}
+	z, exists := v.Znode(znode)
+	if !exists || !pg.hasServed() {
+		return
+	}
+	select {
+	case pg.registrations <- registration{v, z.Stat.Session()}:
+	default: // sampling finds the consumer if it stays
+	}
+}
+
+// hasServed is false while the Raft log is replayed at the start.
+func (pg *Pages) hasServed() bool {
+	select {
+	case <-pg.Life.Served:
+		return true
+	default:
+		return false
+	}
 }
 
 // ClientLeft, like SessionOpened, records clients too short-lived for periodic sampling.
@@ -35,10 +88,8 @@ func (pg *Pages) ClientLeft(c broker.Client) { pg.guests.Note(pagesClient(c)) }
 
 // SessionOpened adds the client of a new ZooKeeper session to the history.
 func (pg *Pages) SessionOpened(v *state.View, session id.SessionID) {
-	select {
-	case <-pg.Life.Served:
+	if pg.hasServed() {
 		pg.guests.Note(pages.SessionClient(v, session))
-	default: // the Raft log is being replayed
 	}
 }
 

@@ -75,12 +75,14 @@ type Pages struct {
 	guests  *pages.GuestBook // clients seen in the past
 	schemas *schemas.Schemas // nil if the web console is disabled
 
+	registrations chan registration // of ZooKeeper-based consumers, for RecordClients
+
 	measurements atomic.Int32 // running calls of ExplainLag
 }
 
 // NewPages registers RPC handlers, so it must be called before the cluster port starts.
 func NewPages(d PagesDeps) *Pages {
-	pg := &Pages{PagesDeps: d}
+	pg := &Pages{PagesDeps: d, registrations: make(chan registration, maxQueuedRegistrations)}
 	pg.guests = pages.OpenGuestBook(pg.Dir.FS, pg.Dir.ClientsFile(), pg.Health.Clocks.Date, pg.Log.With("component", "console"))
 	if pg.Config.AdminListen != "" && pg.Config.Console {
 		pg.schemas = schemas.New(schemas.Config{
@@ -95,6 +97,7 @@ func NewPages(d PagesDeps) *Pages {
 	pg.Cluster.Handle(methodHistory, pg.handleHistory)
 	pg.Cluster.Handle(methodClients, pg.handleClients)
 	pg.Cluster.Handle(methodGuests, pg.handleGuests)
+	pg.Cluster.Handle(methodTopicUse, pg.handleTopicUse)
 	pg.Cluster.Handle(methodWatching, pg.handleWatching)
 	pg.Cluster.Handle(methodStalls, pg.handleStalls)
 	return pg
