@@ -44,6 +44,9 @@ type follower struct {
 	start, deletesFrom, newest, verifiedTo id.Offset
 
 	dirTime time.Time // the directory's before the last complete round
+
+	// isCorrupt leaves the log to Finish, which reads it in full and skips the corruption.
+	isCorrupt bool
 }
 
 // round describes one step of all followers.

@@ -95,6 +95,9 @@ func (g *Following) newFollower(r ExportReplica) *follower {
 
 // advance makes several attempts, because a change by the node can look like any fault.
 func (g *Following) advance(ctx context.Context, f *follower, r round, reserve Reserve) (err error) {
+	if f.isCorrupt {
+		return nil
+	}
 	for attempt := range maxAttempts {
 		clock.Sleep(ctx, time.Duration(max(attempt-1, 0))*retryDelay)
 		f.export.writer.reserve = reserve
@@ -117,6 +120,10 @@ func (g *Following) advance(ctx context.Context, f *follower, r round, reserve R
 		if ctx.Err() != nil || isFull(err) {
 			break
 		}
+	}
+	if f.skips(err) {
+		f.isCorrupt = true
+		return nil
 	}
 	if errors.Is(err, errOutdated) || errors.Is(err, errReplaced) {
 		err = fmt.Errorf("%w; raise --rate, so that the export keeps up with the node", err)

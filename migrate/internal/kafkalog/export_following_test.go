@@ -376,6 +376,32 @@ func TestCorruptionFailsTheRoundBeforeAnyPause(t *testing.T) {
 	}
 }
 
+func TestSkippedCorruptionCostsOnlyTheRestOfItsSegment(t *testing.T) {
+	for _, magic := range []int8{1, 2} {
+		l := newLiveLog(t, magic)
+		l.produce(3)
+		l.roll()
+		l.produce(3)
+		l.round()
+		intact, _ := l.exportAtOnce()
+		all, _ := committedState(t, intact)
+		first := filepath.Join(l.replica.Path, segmentName(0, ".log"))
+		data, err := os.ReadFile(first)
+		check(t, err)
+		data[len(data)/2] ^= 1 // in the second batch
+		check(t, errors.Join(os.WriteFile(first, data, 0o600), l.following.keepOnly(nil)))
+
+		l.replica.SkipsCorruption = true
+		l.round()
+		result := l.finish()
+		got, _ := committedState(t, l.exported())
+		want := slices.Concat(all[:2], all[6:]) // each batch has two
+		if !slices.Equal(got, want) || result.Losses.CorruptLogs != 1 {
+			t.Errorf("format %d: got %d records, want %d; losses: %+v", magic, len(got), len(want), result.Losses)
+		}
+	}
+}
+
 func TestExportFollowsChangesOfTheTopic(t *testing.T) {
 	for name, change := range map[string]func(*ExportReplica){
 		"format": func(r *ExportReplica) { r.Format.Magic = 0 },

@@ -3,6 +3,7 @@ package kafkalog
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"path/filepath"
@@ -10,6 +11,7 @@ import (
 	"sort"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/record"
@@ -66,7 +68,7 @@ func (e *logExport) replica(ctx context.Context, r ExportReplica, progress *mete
 	// A log whose first batch is corrupt seems to be empty, and eachBatch would not verify it.
 	seemsEmpty := r.Path != "" && own.Start == own.End
 	if seemsEmpty && r.Fetch == nil {
-		err = own.requireEmpty()
+		err = e.tolerate(r, own.requireEmpty())
 		if err != nil {
 			return err
 		}
@@ -81,7 +83,7 @@ func (e *logExport) replica(ctx context.Context, r ExportReplica, progress *mete
 	for base := range own.files {
 		active = max(active, base)
 	}
-	err = e.eachBatch(ctx, r.Path, func(segment id.Offset, b record.Batch) error {
+	err = e.eachBatch(ctx, r, func(segment id.Offset, b record.Batch) error {
 		err := progress.read(ctx, int64(len(b)))
 		if err == nil && segment != current {
 			current = segment
@@ -150,12 +152,12 @@ func (e *logExport) limitTo(end id.Offset, leader *Position) {
 	e.ownEnd = e.result.End
 }
 
-// eachBatch verifies the log in dir and calls fn for its batches below ownEnd.
-func (e *logExport) eachBatch(ctx context.Context, dir string, fn func(segment id.Offset, b record.Batch) error) error {
+// eachBatch verifies the replica's log and calls fn for its batches below ownEnd.
+func (e *logExport) eachBatch(ctx context.Context, r ExportReplica, fn func(segment id.Offset, b record.Batch) error) error {
 	if e.result.Start == e.ownEnd {
 		return nil
 	}
-	found, err := log.Inspect(vfs.OS(), dir, func(segment id.Offset, _ int64, b record.Batch) error {
+	found, err := log.Inspect(vfs.OS(), r.Path, func(segment id.Offset, _ int64, b record.Batch) error {
 		switch err := ctx.Err(); {
 		case err != nil:
 			return err
@@ -166,7 +168,21 @@ func (e *logExport) eachBatch(ctx context.Context, dir string, fn func(segment i
 		}
 		return fn(segment, b)
 	})
-	return cmp.Or(err, damageIn(found))
+	return cmp.Or(err, e.tolerate(r, damageIn(found)))
+}
+
+// tolerate returns err, unless that is corruption which the replica's export skips.
+func (e *logExport) tolerate(r ExportReplica, err error) error {
+	if !r.skips(err) {
+		return err
+	}
+	e.result.Losses.CorruptLogs = 1
+	return nil
+}
+
+func (r ExportReplica) skips(err error) bool {
+	_, isCorruption := errors.AsType[*log.CorruptError](err)
+	return isCorruption && r.SkipsCorruption
 }
 
 // damageIn ignores a torn tail, which the node would truncate.
@@ -174,13 +190,22 @@ func damageIn(found log.Inspection) error {
 	if len(found.Damaged) == 0 || found.Torn {
 		return nil
 	}
-	return fmt.Errorf("%w; let the running cluster restore the segment from another replica, then try again", found.Damaged[0])
+	return fmt.Errorf("%w; %s", found.Damaged[0], corruptionRemedy(found.Damaged[0].Dir))
+}
+
+// corruptionRemedy is for the log in dir.
+func corruptionRemedy(dir string) string {
+	tp, _ := parseReplicaName(filepath.Base(dir))
+	return fmt.Sprintf("let the running cluster restore the segment from another replica, or stop that node and run %s on its host, "+
+		"so that the rollback uses another replica's log. If no other takes part, pass `%s` on every host instead, "+
+		"which leaves out the rest of each corrupt segment",
+		shell.Barnabas("data set-aside", dir).Code(), shell.Option("--accept-loss", tp.Topic))
 }
 
 // findUncommitted finds the aborted and open transactions. In a format without markers their
 // records would appear committed.
 func (e *logExport) findUncommitted(ctx context.Context, r ExportReplica) error {
-	err := e.eachBatch(ctx, r.Path, func(_ id.Offset, b record.Batch) error { return e.noteOutcome(b) })
+	err := e.eachBatch(ctx, r, func(_ id.Offset, b record.Batch) error { return e.noteOutcome(b) })
 	if err == nil {
 		err = e.eachFetched(ctx, r, func(_ Chunk, b record.Batch) error { return e.noteOutcome(b) })
 	}

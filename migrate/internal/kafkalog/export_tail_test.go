@@ -101,7 +101,7 @@ func TestLeaderReadsTheEndOfALongLogFromNearby(t *testing.T) {
 		}
 	}
 	_, err = own.Chunk(Place{Offset: end - 40})
-	if !strings.Contains(fmt.Sprint(err), "restores the segment from another replica") {
+	if !strings.Contains(fmt.Sprint(err), "restore the segment from another replica") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -77,6 +77,7 @@ type Losses struct {
 	UndecidedRecords int64 `json:"undecidedRecords,omitempty"`
 	Recompressed     int64 `json:"recompressed,omitempty"`
 	Oversized        int64 `json:"oversized,omitempty"`
+	CorruptLogs      int64 `json:"corruptLogs,omitempty"`
 }
 
 // Add adds the counts of other.
@@ -88,6 +89,7 @@ func (l *Losses) Add(other Losses) {
 	l.UndecidedRecords += other.UndecidedRecords
 	l.Recompressed += other.Recompressed
 	l.Oversized += other.Oversized
+	l.CorruptLogs += other.CorruptLogs
 }
 
 // Describe returns one line for each kind of loss that occurs.
@@ -104,5 +106,6 @@ func (l Losses) Describe() (lines []string) {
 	add(l.UndecidedRecords, "records of open transactions, which are left out")
 	add(l.Recompressed, "records whose compression changes because this Kafka version cannot read it")
 	add(l.Oversized, "messages that exceed max.message.bytes after conversion (raise it, and the fetch sizes of replicas and consumers)")
+	add(l.CorruptLogs, "partitions that lose the rest of each corrupt segment")
 	return lines
 }
