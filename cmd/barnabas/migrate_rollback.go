@@ -33,6 +33,9 @@ with --manual on all hosts at the same time, and then start Kafka. All ZooKeeper
 Message formats before Kafka 0.11 have no record headers. Either way lists the topics that would lose some, and then asks for
 confirmation, which --yes gives. Headers that arrive later do not stop the rollback, and its report counts them.
 
+No remedy needs a running node. A reassignment in progress is completed if all its records are copied, and otherwise cancelled. The
+report lists the replicas of each such partition. The throttles of moves do not reach Kafka.
+
 On a host where barnabas has never started, it only deletes the import. It refuses if Kafka has run since the switch.
 
 --dry-run lists the blockers, the keys of server.properties that have changed since the switch, what the old release cannot hold, the
@@ -68,6 +71,8 @@ func migrateRollback() *cobra.Command {
 		"maximum bytes to read per second while the node serves; 0 is unlimited. A dry run has no default")
 	f.StringSliceVar(&s.inside, "inside-chroot", nil, "new top-level znodes that belong inside Kafka's chroot")
 	f.StringSliceVar(&s.outside, "outside-chroot", nil, "new top-level znodes that belong outside Kafka's chroot")
+	f.StringArrayVar(&s.options.AcceptedLosses, "accept-loss", nil,
+		"topic or znode that may return incomplete, as a blocker describes; repeat it for each, the same on all hosts")
 	f.StringVar(&s.step, "step", "", "run one step for a rollback")
 	f.Lookup("step").Hidden = true
 	s.MarkFlagsMutuallyExclusive("overwrite-kafka", "discard")
@@ -143,6 +148,9 @@ func (s *rollbackStep) apply(h *migrate.Host) (migrate.SwitchOptions, error) {
 	o.Flags = append(s.stepFlags(s.rate), "--max-pause", o.MaxPause.String(), "--source-version", s.release)
 	for _, b := range s.without {
 		o.Flags = append(o.Flags, "--without", fmt.Sprint(b))
+	}
+	for _, name := range h.AcceptedLosses {
+		o.Flags = append(o.Flags, "--accept-loss", name)
 	}
 	for flag, names := range map[string][]string{"--inside-chroot": s.inside, "--outside-chroot": s.outside} {
 		for _, name := range names {

@@ -174,7 +174,7 @@ func addNodesAndReplaceDisks(o *operator) {
 	o.must(os.RemoveAll(withFailedDisk.LogDirs[1]))
 	o.expectDryRun(withFailedDisk, blocks, "remove the directory from log.dirs")
 	o.configure(withFailedDisk, "log.dirs="+withFailedDisk.LogDirs[0]+","+withFailedDisk.LogDirs[2])
-	o.expectDryRun(withFailedDisk, blocks, "restart the node with this setting")
+	o.expectDryRun(withFailedDisk, passes, "fetched from the other replicas")
 	o.startNode(withFailedDisk)
 
 	disk := withNewDisk.LogDirs[1]

@@ -247,12 +247,20 @@ func TestStepsOfAManagedRollbackRefuseAHostThatHasChanged(t *testing.T) {
 		{switchover.StepExport, func(h *Host) { noError(t, h.enter(adopted)) }, "has changed since"},
 		{switchover.StepExport, func(h *Host) { putFile(t, "", h.file(rollbackFile)) }, "has changed since"},
 		{switchover.StepPlan, func(h *Host) { noError(t, os.Remove(h.file(offerFile))) }, offerFile},
-		{switchover.StepPlan, func(h *Host) { loseDiskWithReplica(t, h) }, "no log of a-0"},
+		{switchover.StepExport, func(h *Host) { loseDiskWithReplica(t, h) }, "no log of a-0"},
 	} {
 		h := newHost(t)
 		c.change(h)
 		expectError(t, runStep(t, h, c.step, io.Discard), c.refusal)
 	}
+
+	h := newHost(t)
+	loseDiskWithReplica(t, h)
+	var output bytes.Buffer
+	var outline rollbackOutline
+	noError(t, runStep(t, h, switchover.StepPlan, &output))
+	noError(t, json.Unmarshal(output.Bytes(), &outline))
+	expectError(t, outline.Report.Findings.Err(), "no log of a-0")
 }
 
 func TestRollbackIsBlockedBeforeAnyPauseAfterKafkaHasRun(t *testing.T) {
@@ -328,7 +336,9 @@ func TestRollbackForecastNamesTheNodesAndReplicasThatMatter(t *testing.T) {
 	}
 	view := im.Finish().View()
 	var findings Findings
-	findings.warnOfLaggingReplicas(view, 1)
+	returning := []kafkameta.Partition{{Replicas: []id.BrokerID{1, 2}}}
+	planned := &kafkameta.Rollback{Topics: []kafkameta.Topic{{Name: kafkameta.OffsetsTopic, Partitions: returning}, {Name: "behind", Partitions: returning}}}
+	findings.warnOfLaggingReplicas(view, planned, 1)
 	expectEqual(t, len(findings), 1)
 	expectEqual(t, strings.HasSuffix(findings[0].Message, "during the pause: behind-0"), true)
 

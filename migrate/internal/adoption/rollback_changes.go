@@ -10,7 +10,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/shell"
-	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -55,16 +54,20 @@ func changedKeys(before, now map[string]string) (changes []string) {
 }
 
 // requireReturnableDirs verifies that a rollback can give every log directory to Kafka. Until the rollback has
-// committed, adopted ones may have left log.dirs; requireAllReplicas then shows that nothing was left behind.
+// committed, adopted ones may have left log.dirs; checkMissingLogs then reports what was left behind.
 func (rb *rollback) requireReturnableDirs() error {
 	if rb.record.Phase != started || rb.rollingBack() {
 		return rb.requireAdoptedDirs()
 	}
 	for _, d := range rb.disks {
 		if !d.exists {
+			if err := rb.completeLogsOfAddedDisk(d); err != nil {
+				return fmt.Errorf("%s was not adopted from Kafka, and its logs cannot be completed: %w", d.source, err)
+			}
 			return fmt.Errorf("%s was not adopted from Kafka: mount its disk. "+
-				"If it has been added or replaced since the switch, stop the node, "+
-				"move the directories in %s to %s, remove it from log.dirs and start the node. If they do not fit, %s",
+				"If it has been added or replaced since the switch, stop the node and repeat this command, which completes its logs. Then "+
+				"move the directories in %s to %s, remove it from log.dirs, and start the node unless the cluster is down. "+
+				"If they do not fit, %s",
 				d.source, filepath.Join(d.source, partitionsDir), rb.disks[0].data(partitionsDir),
 				leaveOutRemedy(fmt.Sprint(rb.record.Node)))
 		}
@@ -72,40 +75,7 @@ func (rb *rollback) requireReturnableDirs() error {
 	return nil
 }
 
-// requireAllReplicas fails if a directory has left log.dirs with replicas that the node has not rebuilt.
-func (rb *rollback) requireAllReplicas(view *state.View) error {
-	// record.Disks is the number of directories at the last import, or at the last offer of a rollback.
-	if len(rb.disks) >= rb.record.Disks {
-		return nil
-	}
-	replicas, err := rb.localReplicas(view)
-	if err != nil {
-		return err
-	}
-	found := map[string]bool{}
-	for _, r := range slices.Concat(replicas...) {
-		found[replicaName(r.Topic, r.Partition)] = true
-	}
-	var missing []string
-	for t := range view.Topics {
-		view.Partitions(t.Name, func(n int32, p *state.Partition) bool {
-			needsLog := !kafkameta.Internal(t.Name) && slices.Contains(p.Replicas, rb.record.Node)
-			if needsLog && !found[replicaName(t.Name, n)] {
-				missing = append(missing, replicaName(t.Name, n))
-			}
-			return true
-		})
-	}
-	if len(missing) == 0 {
-		return nil
-	}
-	return fmt.Errorf("log.dirs lacks a directory that was adopted, and the others have no log of %s: "+
-		"list it again if its disk is intact. "+
-		"Otherwise restart the node with this setting, and wait until `barnabas cluster health --insync` succeeds",
-		abbreviate(missing))
-}
-
-// leaveOutRemedy is for a broker that runs, and cannot take part in a rollback.
+// leaveOutRemedy is for a broker that cannot take part in a rollback.
 func leaveOutRemedy(broker string) string {
 	return fmt.Sprintf("stop node %s, and pass %s to the dry run and the rollback on the other hosts", broker, shell.Option("--without", broker))
 }

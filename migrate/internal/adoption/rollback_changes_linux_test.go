@@ -79,8 +79,7 @@ func TestRemediesForAReplacedDiskLeadToARollback(t *testing.T) {
 	_, err = withDirs(first.source, filepath.Join(replaced, "failed")).PreviewRollback(t.Context())
 	expectError(t, err, "If the disk has failed, remove the directory from log.dirs")
 
-	_, err = withDirs(first.source).PreviewRollback(t.Context())
-	expectError(t, err, "no log of a-0")
+	expectError(t, dryRun(t, withDirs(first.source)).Findings.Err(), "no log of a-0")
 	_, err = h.Rollback(t.Context())
 	expectError(t, err, "no log of a-0")
 

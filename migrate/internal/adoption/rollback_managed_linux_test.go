@@ -183,17 +183,25 @@ func TestLongestLogOfTheLeadersLineageIsAuthoritative(t *testing.T) {
 		"later epoch, no leader":   {leader: position(0, 12), other: position(0, 10, elected), undecided: true, want: 2},
 		"earlier epoch, no leader": {leader: position(0, 10, elected), other: position(0, 12), undecided: true, want: 1},
 	} {
-		plan := &kafkameta.Rollback{Undecided: map[string]bool{"a-0": c.undecided},
-			Topics: []kafkameta.Topic{{Name: "a", Partitions: []kafkameta.Partition{{Leader: 1, Replicas: []id.BrokerID{1, 2, 3}}}}}}
+		holders := kafkameta.Holders{Leader: 1, Candidates: []id.BrokerID{1}, Replicas: []id.BrokerID{1, 2, 3}}
+		if c.undecided {
+			holders.Leader, holders.Candidates = id.NoBroker, holders.Replicas
+		}
+		plan := &kafkameta.Rollback{Holders: map[string]kafkameta.Holders{"a-0": holders},
+			Topics: []kafkameta.Topic{{Name: "a", Partitions: []kafkameta.Partition{{Leader: 1, Replicas: holders.Replicas}}}}}
 		d := emptyDecision(!c.manual)
-		logs := brokerLogs{1: {"a-0": c.leader}, 2: {"a-0": c.other}}
+		logs := brokerLogs{1: offerOfLog(c.leader), 2: offerOfLog(c.other)}
 		leaderless := d.chooseLogs(plan, logs)
-		if got := d.source(plan, "a", 0); got != c.want || leaderless != nil || d.Leaders["a-0"].End != logs[got]["a-0"].End {
+		if got := d.source(plan, "a", 0); got != c.want || leaderless != nil || d.Leaders["a-0"].End != logs[got].Logs["a-0"].End {
 			t.Errorf("%s: broker %d has the log %+v; without one: %v", name, got, d.Leaders, leaderless)
 		}
 		delete(logs, 1)
 		expectEqual(t, emptyDecision(!c.manual).chooseLogs(plan, logs) == nil, c.undecided)
 	}
+}
+
+func offerOfLog(position kafkalog.Position) *rollbackOffer {
+	return &rollbackOffer{Logs: map[string]kafkalog.Position{"a-0": position}}
 }
 
 func emptyDecision(managed bool) *rollbackDecision {

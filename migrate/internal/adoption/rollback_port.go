@@ -53,7 +53,7 @@ func (rb *rollback) rollbackPeers(view *state.View, findings *Findings) *rollbac
 		case rb.record.Peers[b.ID] == "":
 			remedy := fmt.Sprintf("move its replicas away with %s, stop it, "+
 				"and repeat that command to unregister it. "+
-				"If the other brokers are too few for its replicas, %s",
+				"Without a serving cluster, or if the other brokers are too few for its replicas, %s",
 				shell.Barnabas("cluster remove", b.ID).Flag("--yes").Code(), leaveOutRemedy(fmt.Sprint(b.ID)))
 			findings.block(remedy, "broker %d joined after the adoption, so it has no Kafka to return to", b.ID)
 		default:

@@ -90,6 +90,7 @@ func (rb *rollback) preview(ctx context.Context, mode rollbackMode) (*RollbackRe
 			"With --manual, every ZooKeeper client needs a restart"
 	}
 	report.Next += ". " + rb.finishAdvice()
+	rb.nodeIsStopped = !rb.nodeRuns()
 	d, err := rb.forecast(ctx, mode, report)
 	if err != nil || d == nil {
 		return report, err
@@ -122,11 +123,8 @@ func (rb *rollback) forecast(ctx context.Context, mode rollbackMode, report *Rol
 		return nil, err
 	}
 	offer, view, err := rb.readRunningMetadata()
-	if err == nil {
-		err = rb.requireAllReplicas(view)
-	}
 	if err != nil {
-		return nil, err
+		return nil, rb.unreadableMetadata(err)
 	}
 	port := rb.rollbackPeers(view, &report.Findings)
 	report.brokers = port.Peers
@@ -157,10 +155,14 @@ func (rb *rollback) forecast(ctx context.Context, mode rollbackMode, report *Rol
 	if err != nil {
 		return nil, err
 	}
-	report.Findings.requireLeaders(ledByAbsentBrokers(plan), plan.WithLogs)
+	if rb.hasLostDisk() || rb.nodeIsStopped { // a running node may be about to create a log
+		if err := rb.checkMissingLogs(view, port, &report.Findings); err != nil {
+			return nil, err
+		}
+	}
 	if mode == managedMode {
 		report.PauseSeconds = rb.predictRollbackPause(plan).Seconds()
-		report.Findings.warnOfLaggingReplicas(view, rb.record.Node)
+		report.Findings.warnOfLaggingReplicas(view, plan, rb.record.Node)
 	} else if protected := plan.NeedsCredentials(source); len(protected) > 0 {
 		report.Findings.warn("pass credentials with --zookeeper-auth or --zookeeper-config",
 			"ZooKeeper's ACLs protect znodes that have changed: %s", abbreviate(protected))
@@ -187,17 +189,6 @@ func (rb *rollback) checkOtherNodes(
 	rb.requireVoters(view, voters, members, &report.Findings)
 }
 
-func ledByAbsentBrokers(plan *kafkameta.Rollback) (names []string) {
-	for _, t := range plan.Topics {
-		for n, p := range t.Partitions {
-			if p.Leader != id.NoBroker && !slices.Contains(plan.WithLogs, p.Leader) {
-				names = append(names, replicaName(t.Name, int32(n)))
-			}
-		}
-	}
-	return names
-}
-
 func (rb *rollback) predictRollbackPause(plan *kafkameta.Rollback) time.Duration {
 	pause := rollbackPauseBase + time.Duration(len(plan.Znodes))*rollbackPausePerZnode
 	for _, t := range plan.Topics {
@@ -210,11 +201,11 @@ func (rb *rollback) predictRollbackPause(plan *kafkameta.Rollback) time.Duration
 	return pause
 }
 
-func (f *Findings) warnOfLaggingReplicas(view *state.View, broker id.BrokerID) {
+func (f *Findings) warnOfLaggingReplicas(view *state.View, plan *kafkameta.Rollback, broker id.BrokerID) {
 	var lagging []string
 	view.Topics(func(t *state.Topic) bool {
 		view.Partitions(t.Name, func(n int32, p *state.Partition) bool {
-			outOfSync := slices.Contains(p.Replicas, broker) && !slices.Contains(p.ISR, broker)
+			outOfSync := slices.Contains(plan.Partition(t.Name, n).Replicas, broker) && !slices.Contains(p.ISR, broker)
 			if outOfSync && !kafkameta.Internal(t.Name) {
 				lagging = append(lagging, replicaName(t.Name, n))
 			}

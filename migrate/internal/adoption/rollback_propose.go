@@ -21,8 +21,34 @@ import (
 // the stopped nodes it makes the proposal: the metadata that Kafka gets, and for each partition the
 // authoritative log, to which all its replicas are exported.
 
-// brokerLogs has the positions of each broker's logs, by partition name.
-type brokerLogs map[id.BrokerID]map[string]kafkalog.Position
+// brokerLogs has the offers of the participating nodes, for the positions of their logs.
+type brokerLogs map[id.BrokerID]*rollbackOffer
+
+// position returns a broker's log of a partition, unless it has none or one of a deleted topic with that name.
+func (l brokerLogs) position(b id.BrokerID, t kafkameta.Topic, partition int32) (kafkalog.Position, bool) {
+	offer := l[b]
+	if offer == nil {
+		return kafkalog.Position{}, false
+	}
+	position, exists := offer.Logs[replicaName(t.Name, partition)]
+	topicID, isKnown := offer.TopicIDs[t.Name]
+	isNamesake := isKnown && topicID != t.ID
+	return position, exists && !isNamesake
+}
+
+// newest returns the first of the brokers with the newest log of a partition, or NoBroker if none has a log.
+func (l brokerLogs) newest(brokers []id.BrokerID, t kafkameta.Topic, partition int32) id.BrokerID {
+	source := id.NoBroker
+	var chosen kafkalog.Position
+	for _, b := range brokers {
+		position, exists := l.position(b, t, partition)
+		wins := source == id.NoBroker || isNewer(position, chosen)
+		if exists && wins {
+			source, chosen = b, position
+		}
+	}
+	return source
+}
 
 // proposeRollback chooses the newest metadata, as a Raft election would, and the authoritative log
 // of each partition.
@@ -33,6 +59,7 @@ func (rb *rollback) proposeRollback(
 	newest := &rollbackOffer{}
 	logs := brokerLogs{}
 	inChroot := map[string]bool{} // Options.InChroot of all hosts
+	var acceptedLosses []string   // likewise
 	allRaiseReplicas := true
 	for b := range port.Peers {
 		offer, err := offerOf(b)
@@ -45,7 +72,8 @@ func (rb *rollback) proposeRollback(
 			}
 			inChroot[name] = inside
 		}
-		logs[b] = offer.Logs
+		logs[b] = offer
+		acceptedLosses = append(acceptedLosses, offer.AcceptedLosses...)
 		allRaiseReplicas = allRaiseReplicas && offer.RaisesReplicas
 		if cmp.Or(cmp.Compare(offer.Term, newest.Term), cmp.Compare(offer.Index, newest.Index)) > 0 {
 			newest = offer
@@ -63,13 +91,15 @@ func (rb *rollback) proposeRollback(
 	}
 	d := rb.newRollbackDecision(newest.Snapshot, source, port, mode)
 	d.Input.InChroot = inChroot
+	d.Input.AcceptedLosses = slices.Compact(slices.Sorted(slices.Values(acceptedLosses)))
 	d.Input.RaisesReplicas = allRaiseReplicas
 	view, plan, err := d.plan()
 	if err != nil {
 		return nil, err
 	}
 	findings := Findings(plan.Findings)
-	findings.requireLeaders(d.chooseLogs(plan, logs), plan.WithLogs)
+	findings.requireLogs(d.chooseLogs(plan, logs))
+	findings.requireSamePlacements(plan, logs)
 	if mode == managedMode {
 		rb.requireVoters(view, newest.Voters, port.Members, &findings)
 	}
@@ -97,6 +127,7 @@ func (rb *rollback) newRollbackDecision(
 			ReplacesFiles:  mode == managedMode,
 			RaisesReplicas: true,
 			InChroot:       rb.InChroot,
+			AcceptedLosses: rb.AcceptedLosses,
 		},
 	}
 }
@@ -113,36 +144,70 @@ func (s *Site) readOwnOffer() (*adoptionOffer, error) {
 	return offer, readPacked(s.file(offerFile), offer)
 }
 
-// chooseLogs fills in Leaders and Sources, and returns the partitions whose authoritative log is missing.
-//
-// The leader's log is chosen, with two exceptions. In a managed rollback (ReplacesFiles), a replica that has
-// all of it and more wins. If the plan knows no leader to trust (Undecided), the newest log wins.
-func (d *rollbackDecision) chooseLogs(plan *kafkameta.Rollback, logs brokerLogs) (leaderless []string) {
+// chooseLogs fills in Leaders, Sources and Unverified. It returns the partitions whose records should be on a
+// participating broker, and are not.
+func (d *rollbackDecision) chooseLogs(plan *kafkameta.Rollback, logs brokerLogs) (missing []id.TopicPartition) {
 	for _, t := range plan.Topics {
 		if kafkameta.Internal(t.Name) { // its logs are generated from the metadata
 			continue
 		}
-		for i, p := range t.Partitions {
-			name := replicaName(t.Name, int32(i))
-			chosen, found := logs[p.Leader][name]
-			for _, b := range p.Replicas {
-				other, exists := logs[b][name]
-				// While the nodes stop one by one, a replica can be elected without the last acks=1 records.
-				addsRecords := d.Input.ReplacesFiles && found && other.Extends(chosen) && other.Start >= chosen.Start
-				winsComparison := plan.Undecided[name] && exists && (!found || isNewer(other, chosen))
-				if addsRecords || winsComparison {
-					chosen = other
-					found = true
-					d.Sources[name] = b
-				}
+		for n := range int32(len(t.Partitions)) {
+			name := replicaName(t.Name, n)
+			holders := plan.Holders[name]
+			source := d.completeLog(holders, logs, t, n)
+			switch {
+			case source != id.NoBroker:
+			case d.Input.AcceptsLoss(t.Name):
+				source = logs.newest(d.Input.Present, t, n)
+				d.Unverified = append(d.Unverified, name)
+			case len(holders.Candidates) > 0: // otherwise the plan has reported it
+				missing = append(missing, id.TopicPartition{Topic: t.Name, Partition: n})
 			}
-			d.Leaders[name] = chosen
-			if !found {
-				leaderless = append(leaderless, name)
+			if source == id.NoBroker { // all replicas are empty
+				d.Leaders[name] = kafkalog.Position{}
+				continue
 			}
+			d.Sources[name] = source
+			d.Leaders[name], _ = logs.position(source, t, n)
 		}
 	}
-	return leaderless
+	return missing
+}
+
+// completeLog returns a broker whose log has all committed records of a partition, or NoBroker.
+//
+// That is the leader, with two exceptions. If there is none to trust or its log is lost, the newest log of the
+// candidates wins. In a managed rollback (ReplacesFiles), a replica that has all of the chosen log and more wins.
+func (d *rollbackDecision) completeLog(h kafkameta.Holders, logs brokerLogs, t kafkameta.Topic, n int32) id.BrokerID {
+	source := h.Leader
+	if _, exists := logs.position(source, t, n); !exists {
+		source = logs.newest(h.Candidates, t, n)
+	}
+	if source == id.NoBroker || !d.Input.ReplacesFiles {
+		return source
+	}
+	// While the nodes stop one by one, a replica can be elected without the last acks=1 records.
+	for _, b := range h.Replicas {
+		chosen, _ := logs.position(source, t, n)
+		other, exists := logs.position(b, t, n)
+		if exists && other.Extends(chosen) && other.Start >= chosen.Start {
+			source = b
+		}
+	}
+	return source
+}
+
+// warnOfUnverifiedLogs says what each partition of Unverified returns with.
+func (d *rollbackDecision) warnOfUnverifiedLogs(findings *Findings) {
+	for _, name := range d.Unverified {
+		position := d.Leaders[name]
+		if position.Start == position.End {
+			findings.warn("", "%s returns empty", name)
+		} else {
+			findings.warn("", "%s returns with the offsets %d to %d of broker %d's log, which may not be all",
+				name, position.Start, position.End-1, d.Sources[name])
+		}
+	}
 }
 
 // isNewer compares the last leader epochs, and then the log end offsets.
@@ -150,10 +215,26 @@ func isNewer(a, b kafkalog.Position) bool {
 	return cmp.Or(cmp.Compare(a.LastEpoch(), b.LastEpoch()), cmp.Compare(a.End, b.End)) > 0
 }
 
-func (f *Findings) requireLeaders(leaderless []string, present []id.BrokerID) {
-	if len(leaderless) > 0 {
-		f.block(kafkameta.MoveRemedy(present),
-			"no participating broker has the last leader's log of %s", abbreviate(leaderless))
+func (f *Findings) requireLogs(missing []id.TopicPartition) {
+	var names, topics []string
+	for _, tp := range missing {
+		names = append(names, partitionName(tp))
+		topics = append(topics, tp.Topic)
+	}
+	if len(missing) > 0 {
+		f.block("if a directory of log.dirs is missing or a log was set aside, put it back. "+kafkameta.MissingLogRemedy(topics),
+			"no participating broker has the last leader's log of %s, or another that was in sync", abbreviate(names))
+	}
+}
+
+// requireSamePlacements blocks if a broker would export other replicas than Kafka expects there, because each host
+// makes the plan with its own release.
+func (f *Findings) requireSamePlacements(plan *kafkameta.Rollback, offers brokerLogs) {
+	for _, b := range plan.WithLogs {
+		if len(plan.Placements) > 0 && !offers[b].PlacesReplicas {
+			f.block("install this release there and repeat the rollback. Its node need not start",
+				"broker %d has barnabas 0.10.0 or earlier, which cannot return a partition on other replicas (%s)", b, plan.Placements[0])
+		}
 	}
 }
 
@@ -170,7 +251,7 @@ func (rb *rollback) requireVoters(view *state.View, voters, members []id.Directo
 	}
 	if len(others) > len(voters)/2 {
 		findings.block("remove them one at a time with `barnabas cluster remove ID --yes`, so that the others take their votes, "+
-			"or roll back manually", "nodes %s were not migrated, and are a quorum", abbreviate(others))
+			"or stop them and name each in --without on every host, or roll back manually", "nodes %s were not migrated, and are a quorum", abbreviate(others))
 	} else if len(others) > 0 {
 		findings.warn("stop them afterwards", "nodes %s were not migrated, and keep running", abbreviate(others))
 	}

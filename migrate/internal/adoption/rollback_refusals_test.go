@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"os"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -54,7 +55,7 @@ func finalState(t *testing.T) (*state.View, []byte) {
 	return s.View(), snapshot.Bytes()
 }
 
-func TestRollbackRequiresKnownBrokersAndOneLogEach(t *testing.T) {
+func TestRollbackRequiresKnownBrokers(t *testing.T) {
 	h := hostIn(t, started)
 	withEnsemble(t, h)
 	view, _ := finalState(t)
@@ -63,8 +64,6 @@ func TestRollbackRequiresKnownBrokersAndOneLogEach(t *testing.T) {
 	h.newRollback().rollbackPeers(view, &findings)
 	expectError(t, findings.Err(), "broker 2 joined after the adoption")
 	expectError(t, findings.Err(), "listed in --without")
-	_, err := h.newRollback().localReplicas(view)
-	expectError(t, err, "let the move between disks complete")
 }
 
 func TestRollbackCommitsOnlyWithEveryLogAndExport(t *testing.T) {
@@ -117,7 +116,8 @@ func TestSwapRefusesTheExportOfAnotherDecision(t *testing.T) {
 	d := h.newRollback().newRollbackDecision(snapshot, ensemble, &rollbackPort{}, manualMode)
 	d.ID = 2
 	r := &rollbackRun{rollback: h.newRollback(), report: h.newRollback().rollbackReport()}
-	expectError(t, r.beginSwap(t.Context(), d), "let the move between disks complete") // so the new export fails
+	noError(t, os.Remove(h.disks[0].data(partitionsDir, "a-0", segment)))
+	expectError(t, r.beginSwap(t.Context(), d), "no log segment") // so the new export fails
 	expectEqual(t, reopenHost(t, h.logDirs()...).record.Phase, started)
 	expectEqual(t, exists(h.file(stagedFile)), false)
 }

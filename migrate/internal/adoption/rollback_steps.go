@@ -83,6 +83,7 @@ func (rb *rollback) runStep(ctx context.Context, step string, maxPause time.Dura
 func (rb *rollback) printOutline(ctx context.Context, out io.Writer) error {
 	report := rb.rollbackReport()
 	report.DryRun = true
+	rb.nodeIsStopped = !rb.nodeRuns()
 	d, err := rb.forecast(ctx, managedMode, report)
 	if err == nil && d != nil {
 		_, err = (&rollbackRun{rollback: rb}).layOut(d, report)

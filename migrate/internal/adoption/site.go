@@ -181,7 +181,7 @@ func (s *Site) requireDirs() error {
 		// The record has been read from the first directory, so this is the right host and user.
 		if err != nil && s.formed() {
 			return fmt.Errorf("%w: mount its disk or correct its permissions. "+
-				"If the disk has failed, remove the directory from log.dirs and restart the node", err)
+				"If the disk has failed, remove the directory from log.dirs, and restart the node if it runs", err)
 		}
 		if err != nil {
 			return fmt.Errorf("%w: run this on the host that the configuration belongs to, "+

@@ -4,10 +4,8 @@ import (
 	"maps"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta/zktest"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
 
@@ -76,23 +74,4 @@ func TestRollbackSparesTheZnodesOfOthers(t *testing.T) {
 	fails(t, err, "is ephemeral")
 	equal(t, "the ephemeral znode was written", z.Written()["/app/settings"], false)
 	equal(t, "the rollback was marked as complete", z.Written()["/kafka"+rollbackPath], false)
-}
-
-func TestUnsettledPartitionBlocksRollback(t *testing.T) {
-	one := []id.BrokerID{1}
-	for row, refusal := range map[*state.Partition]string{
-		{Replicas: one, ISR: one, Adding: one}:  "reassignment is in progress",
-		{Replicas: one, ISR: one, Unsure: true}: "no replica is known",
-		{Replicas: one}:                         "no replica is known",
-	} {
-		p := &planner{findings: findings{}, view: state.New().View(), RollbackInput: RollbackInput{Release: "1.1.1"}}
-		p.planPartition("events", 0, row)
-		fails(t, blockers(p.list()), refusal)
-	}
-}
-
-func TestMalformedACLBlocksRollback(t *testing.T) {
-	p := &planner{findings: findings{}, RollbackInput: RollbackInput{Release: "1.1.1"}}
-	p.supportedACLs("/kafka-acl/Topic/events", []byte("{"))
-	fails(t, blockers(p.list()), "ACL znodes are malformed")
 }

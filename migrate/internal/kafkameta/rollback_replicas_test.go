@@ -106,13 +106,3 @@ func TestMinISRAboveTheReturningReplicasIsReported(t *testing.T) {
 		equal(t, name, [2]bool{names(OffsetsTopic), names("events")}, [2]bool{c.groups, c.producer})
 	}
 }
-
-func TestLeaderlessPartitionOfAnAbsentBrokerGetsARemedyWithoutIt(t *testing.T) {
-	in := sourceInput(t, sourceTree(nil))
-	view := adopt(t, in).View()
-	for remedy, present := range map[string][]id.BrokerID{"TOPIC:PARTITION --brokers 0,2 --yes": {0, 2}, "run barnabas on all brokers": {0, 1, 2}} {
-		p := &planner{Rollback: &Rollback{}, findings: findings{}, view: view, RollbackInput: RollbackInput{Present: present}}
-		p.planPartition("events", 0, &state.Partition{Replicas: []id.BrokerID{1, 0}, Leader: id.NoBroker})
-		fails(t, blockers(p.list()), remedy)
-	}
-}

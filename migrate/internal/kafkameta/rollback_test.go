@@ -137,7 +137,7 @@ func TestRollbackWritesTopicIDsAndZstdOnlyWhereKafkaUsesThem(t *testing.T) {
 		equal(t, name+": ID in the topic's znode", contains(eventsPath, "topic_id"), c.topicIDs)
 		equal(t, name+": ID kept for the next adoption", contains("/kafka"+rollbackPath, "events"), !c.topicIDs)
 		equal(t, name+": zstd", r.Formats["events"].Zstd, c.zstd)
-		equal(t, name+": the offsets have a topic", r.Leader(OffsetsTopic, 0) != id.NoBroker, true)
+		equal(t, name+": the offsets have a topic", r.Partition(OffsetsTopic, 0).Leader != id.NoBroker, true)
 	}
 }
 
@@ -157,10 +157,10 @@ func TestRollbackPlacesLeadersAndInternalLogsOnBrokersThatReturn(t *testing.T) {
 	s := adopt(t, in)
 	r := s.planWith(in.Cluster, "1.1", "")
 	equal(t, "logs of a broker without internal replicas", r.Logs(3), nil)
-	equal(t, "leaders", ids{r.Leader("events", -1), r.Leader("events", 0), r.Leader("events", 1)}, ids{-1, 1, -1})
-	equal(t, "leader instead of an absent one", s.planWith(in.Cluster, "1.1", "", 0, 2).Leader("events", 0), 0)
-	equal(t, "leader if the ISR is absent", s.planWith(in.Cluster, "1.1", "", 2).Leader("events", 0), 1)
-	equal(t, "coordinator without any broker", s.planWith(in.Cluster, "1.1", "", 9).Leader(OffsetsTopic, 0), -1)
+	equal(t, "leaders", ids{r.Partition("events", -1).Leader, r.Partition("events", 0).Leader, r.Partition("events", 1).Leader}, ids{-1, 1, -1})
+	equal(t, "leader instead of an absent one", s.planWith(in.Cluster, "1.1", "", 0, 2).Partition("events", 0).Leader, 0)
+	fails(t, blockers(s.planWith(in.Cluster, "1.1", "", 2).Findings), "only brokers that are not rolled back")
+	equal(t, "coordinator without any broker", s.planWith(in.Cluster, "1.1", "", 9).Partition(OffsetsTopic, 0).Leader, -1)
 
 	in.Nodes = in.Nodes[1:] // broker 0 keeps its assignments without being adopted
 	equal(t, "logs of an unadopted broker", adopt(t, in).planWith(in.Cluster, "1.1", "").Logs(0), nil)
@@ -195,6 +195,6 @@ func TestInternalTopicReturnsCompactedIfKafkaHadOrNeedsIt(t *testing.T) {
 	s.apply(`create_topic{name:"__transaction_state" topic_id:"0123456789abcdef" assignments{replicas:[0]}}`)
 	in.Cluster.Topics = slices.DeleteFunc(in.Cluster.Topics, func(t Topic) bool { return t.Name == TransactionsTopic })
 	r := s.plan(in.Cluster, "1.1.1")
-	equal(t, "leader", r.Leader(TransactionsTopic, 0), id.NoBroker)
+	equal(t, "leader", r.Partition(TransactionsTopic, 0).Leader, id.NoBroker)
 	equal(t, "a client's topic of that name is reported", mentions(r.Findings, TransactionsTopic), true)
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"path"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -192,20 +191,6 @@ func TestZnodeThatZooKeeperCouldNotLoadIsABlocker(t *testing.T) {
 			RollbackInput: RollbackInput{ReplacesFiles: true, Source: &Cluster{Znodes: map[string]zkclient.Node{"/old": {Data: []byte(large[:c.adopted])}}}}}
 		p.put("/new", zkclient.Node{Data: []byte(large[:c.size])})
 		equal(t, fmt.Sprint(c), blockers(p.list()) != nil, c.blocked)
-	}
-}
-
-func TestPartitionWithoutAKnownLeaderIsComparedOnlyIfAllReplicasTakePart(t *testing.T) {
-	r := newReturning(t, sourceTree(nil))
-	for _, c := range []struct {
-		managed  bool
-		present  []id.BrokerID
-		compared bool
-	}{{true, []id.BrokerID{0, 1}, true}, {true, []id.BrokerID{0}, false}, {false, []id.BrokerID{0, 1}, false}} {
-		p := &planner{Rollback: &Rollback{Undecided: map[string]bool{}}, findings: findings{}, view: r.View(),
-			RollbackInput: RollbackInput{ReplacesFiles: c.managed, Present: c.present}}
-		out := p.planPartition("events", 0, &state.Partition{Replicas: []id.BrokerID{1, 0}, Leader: id.NoBroker})
-		equal(t, fmt.Sprint(c), []bool{p.Undecided["events-0"], blockers(p.list()) == nil, slices.Equal(out.ISR, out.Replicas)}, slices.Repeat([]bool{c.compared}, 3))
 	}
 }
 

@@ -48,7 +48,7 @@ func (p *planner) put(absolute string, n zkclient.Node) {
 	switch {
 	case p.ReplacesFiles && len(n.Data) > maxSnapshotZnodeBytes && len(n.Data) > p.largestAdopted():
 		p.block("ZooKeeper would not start with znodes that exceed its jute.maxbuffer",
-			"delete or shorten them, or raise that limit and roll back manually", absolute)
+			"delete or shorten them. Without a serving cluster, raise that limit for ZooKeeper and Kafka, and roll back manually", absolute)
 	case !p.ReplacesFiles && len(n.Data) > maxZnodeBytes:
 		p.warn("znodes may exceed ZooKeeper's request limit", "raise jute.maxbuffer for ZooKeeper and Kafka first", absolute)
 	}
@@ -211,7 +211,8 @@ func implicitDirectory(at string) bool {
 func (p *planner) supportedACLs(at string, data []byte) []byte {
 	entries, err := acl.Decode(data)
 	if err != nil {
-		p.block("ACL znodes are malformed and would stop Kafka's authorizer", "start barnabas and correct or delete them", at)
+		p.risk(malformedACLs, at)
+		return nil
 	}
 	known := !within(at, acl.EscapedRoot)
 	for dir, since := range aclDirs {
