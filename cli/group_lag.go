@@ -36,7 +36,7 @@ func measureLag(ctx context.Context, out *output.Printer, admin connect.AdminPor
 // printLag prints a report for each side of a group.
 func printLag(out *output.Printer, report *lag.Report) error {
 	for _, side := range report.Sides() {
-		out.Printf("\n%s: %s\n", side.Title, display.Count(int(side.Records), "record"))
+		out.Printf("\n%s: %s\n", side.Title, lagText(side.Total()))
 		for _, sentence := range append(side.Summary(), side.Notes...) {
 			out.Printf("    %s\n", sentence)
 		}
@@ -56,6 +56,10 @@ func printLag(out *output.Printer, report *lag.Report) error {
 		}
 	}
 	return nil
+}
+
+func lagText(total lag.Total) string {
+	return total.Format(func(n int64) string { return display.Count(int(n), "record") })
 }
 
 // printLagTables prints the members and partitions with the largest lag.

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/lag"
 )
 
@@ -15,9 +16,17 @@ type lagBody struct {
 
 type lagSide struct {
 	lag.Side
-	Faults, Harmless []lag.Finding
+	Lag              string
+	Faults, Harmless []lagFinding
 	Members          *list[lag.MemberReport]
 	Partitions       *list[lag.PartitionReport]
+}
+
+// lagFinding has the commands of its remedy set as code.
+type lagFinding struct {
+	Cause    lag.Cause
+	Evidence string
+	Remedy   []phrase
 }
 
 // showGroupOrLag does not count a measurement as a heavy request, since it mostly waits and has a limit of its own.
@@ -43,13 +52,13 @@ func showGroupOrLag(v *visit) (string, any, error) {
 	}
 	b := &lagBody{Name: g.Name}
 	for _, side := range report.Sides() {
-		s := lagSide{Side: side, Members: memberRates(side.Members), Partitions: partitionRates(side.Partitions)}
+		s := lagSide{Side: side, Lag: side.Total().Format(display.Thousands), Members: memberRates(side.Members), Partitions: partitionRates(side.Partitions)}
 		for _, f := range side.Findings {
-			f.Evidence = brief(f.Evidence)
+			shown := lagFinding{f.Cause, brief(f.Evidence), finding{What: f.Remedy}.Phrases()}
 			if f.IsFault() {
-				s.Faults = append(s.Faults, f)
+				s.Faults = append(s.Faults, shown)
 			} else {
-				s.Harmless = append(s.Harmless, f)
+				s.Harmless = append(s.Harmless, shown)
 			}
 		}
 		b.Reports = append(b.Reports, s)

@@ -197,8 +197,8 @@ func TestLagIsExplained(t *testing.T) {
 		{"healthy", 4, twoMembers(fast, fast, 2, 2, 2, 2), "keeps-up", ""},
 		{"healthy-skewed", 4, twoMembers(fast, fast, 9, 1, 1, 1), "keeps-up", ""},
 		{"healthy-old", 2, twoOldMembers(fast, fast, 5*time.Second, 2, 2), "keeps-up", ""},
-		{"rare", 1, func(a *app) { a.write(2); a.read("a", fast, kgo.AutoCommitInterval(time.Minute)) }, "rare-commits", "fetches are at the end"},
-		{"rare-old", 2, twoOldMembers(fast, fast, time.Minute, 2, 2), "rare-commits", "fetches are at the end"},
+		{"rare", 1, func(a *app) { a.write(2); a.read("a", fast, kgo.AutoCommitInterval(time.Minute)) }, "rare-commits", "were at the end"},
+		{"rare-old", 2, twoOldMembers(fast, fast, time.Minute, 2, 2), "rare-commits", "were at the end"},
 		{"slow", 4, twoMembers(slow, slow, 2, 2, 2, 2), "too-slow", `All 2 members.* reading [34]\.\d .* while [78]\.\d .*More members can help`},
 		{"slow-old", 2, twoOldMembers(slow, slow, 5*time.Second, 4, 4), "too-slow", "More members do not help"},
 		{"slow-rare-old", 2, twoOldMembers(slow, slow, time.Minute, 4, 4), "too-slow", `reading [34]\.\d `},
@@ -255,9 +255,9 @@ func TestLagIsExplained(t *testing.T) {
 		{"never-idle", 1, func(a *app) { writeOnce(a, a.batch(10)...); a.read("a", fast, kgo.DisableAutoCommit()) }, "never-committed", "10 records"},
 		{"catching-up", 1, func(a *app) { writeOnce(a, a.batch(1000)...); a.write(1); a.read("a", slow/2) }, "catching-up", "catches up in about"},
 		{"oversized", 1, func(a *app) { writeOnce(a, &kgo.Record{Value: make([]byte, 5000)}); a.fetchAgain(2, 1024) },
-			"never-committed oversized-batch", "offset 0 of oversized-0.* 5,034 bytes.* 1,024"},
+			"oversized-batch", "offset 0 of oversized-0.* 5,034 bytes.* 1,024"},
 		{"repeats", 1, func(a *app) { writeOnce(a, &kgo.Record{Value: make([]byte, 5000)}); a.fetchAgain(4, 1024) },
-			"never-committed repeated-fetch", "offset 0 of repeats-0.* 5,070 bytes"},
+			"repeated-fetch", "offset 0 of repeats-0.* 5,070 bytes"},
 		{"seeks-back", 1, func(a *app) {
 			a.write(2)
 			member := a.member("a", kgo.DisableAutoCommit(), kgo.FetchMaxWait(100*time.Millisecond))
@@ -267,7 +267,7 @@ func TestLagIsExplained(t *testing.T) {
 					member.PollFetches(a.ctx)
 				}
 			})
-		}, "never-committed repeated-fetch", "offset 0 of seeks-back-0"},
+		}, "repeated-fetch", "offset 0 of seeks-back-0"},
 		{"quota", 1, withQuota("300"), "quota", "consumer_byte_rate=300 of client quota-a"},
 		{"ample-quota", 1, withQuota("100000"), "keeps-up", ""},
 		{"open", 1, func(a *app) { writeOnce(a, a.batch(1)...); transact(a, false); a.read("a", fast, committedOnly) },
@@ -284,7 +284,7 @@ func TestLagIsExplained(t *testing.T) {
 				}
 			})
 			a.read("b", time.Hour, kgo.DisableAutoCommit())
-		}, "never-committed rebalances", "Repeated rebalances.*caused by leave"},
+		}, "rebalances", "Members keep leaving.*churn-0 at offset 0.* left"},
 		{"stopped", 1, func(a *app) {
 			a.write(2)
 			member := a.member("a")
@@ -329,7 +329,7 @@ func TestLagIsExplained(t *testing.T) {
 	})
 }
 
-// The marker of the last transaction is no unread record, and a dead broker's partitions are named as missing.
+// The marker of the last transaction counts for the lag but is no fault, and a dead broker's partitions are named as missing.
 func TestLagOfMarkersAndDeadBrokers(t *testing.T) {
 	harness.Run(t, func(t *testing.T) {
 		c := harness.Start(t, harness.Options{Nodes: 3})
@@ -344,12 +344,12 @@ func TestLagOfMarkersAndDeadBrokers(t *testing.T) {
 		a.readOld("a", 0, time.Second)
 		time.Sleep(10 * time.Second)
 		report, causes := a.explain()
-		if causes != "keeps-up" || report.Records != 0 || report.Seconds != 0 {
+		if causes != "keeps-up" || report.Records != 3 || report.Seconds != 0 {
 			t.Errorf("%+v", report)
 		}
 		c.Node(3).Kill()
 		time.Sleep(10 * time.Second)
-		fixture.WantContains(t, a.run("group", "explain", "g", "-a", c.Node(1).Admin), "omit 1 partition whose", "in the partitions that were measured")
+		fixture.WantContains(t, a.run("group", "explain", "g", "-a", c.Node(1).Admin), "omits 1 partition whose", "in the partitions that were measured")
 	})
 }
 

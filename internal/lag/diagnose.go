@@ -18,28 +18,25 @@ const (
 // group is a measurement, arranged by partition and by member.
 type group struct {
 	Measurement
-	length     time.Duration
-	size       int // members
-	tracks     []*track
-	members    []*member // the largest lag first
-	unmeasured int
+	length, now time.Duration // now is the time of the last sample
+	size        int           // members
+	tracks      []*track
+	members     []*member // the largest lag first
+	unmeasured  int
 }
 
 // groupOf builds the tracks and the members, and decides where each member is behind and how fast it reads.
 // Partitions without an owner go to a member with the ID "", which size does not count.
 func groupOf(m Measurement) *group {
 	end := m.Samples[len(m.Samples)-1]
-	g := &group{Measurement: m, length: end.At - m.Samples[0].At, size: len(end.Hosts)}
+	g := &group{Measurement: m, length: end.At - m.Samples[0].At, now: end.At, size: len(end.Hosts)}
 	tracks, unmeasured := tracksOf(m.Samples)
 	g.tracks, g.unmeasured = tracks, len(unmeasured)
-	if g.size == 0 && g.commitsAdvanced() { // its consumers assign partitions themselves, perhaps only some
-		g.tracks = slices.DeleteFunc(g.tracks, func(t *track) bool { return t.last().Committed < 0 })
-	}
 	measureLoads(g.tracks)
 	byID := map[string]*member{}
 	memberOf := func(id string) *member {
 		if byID[id] == nil {
-			byID[id] = &member{id: id, host: end.Hosts[id]}
+			byID[id] = &member{id: id, host: end.Hosts[id], now: g.now}
 			g.members = append(g.members, byID[id])
 		}
 		return byID[id]
@@ -50,7 +47,9 @@ func groupOf(m Measurement) *group {
 	for _, id := range slices.Concat(unmeasured, end.hiddenOwners) {
 		memberOf(id).partial = true
 	}
+	selfAssigned := g.commitsWithoutMembers()
 	for _, t := range g.tracks {
+		t.selfAssigned = selfAssigned
 		owner := memberOf(t.last().Owner)
 		owner.tracks = append(owner.tracks, t)
 		owner.written += t.writeRate()
@@ -58,12 +57,11 @@ func groupOf(m Measurement) *group {
 	}
 	commits := g.lastCommit() != Unknown
 	for _, owner := range g.members {
-		owner.findBehind(commits)
-		owner.measureReading(g.stableFor())
+		owner.examine(commits, g.now-g.stableFor())
 	}
 	// The rate of a stopped group is not unknown, but zero.
 	if g.isStopped() && len(g.members) > 0 {
-		g.members[0].read = new(0.0)
+		g.members[0].read, g.members[0].cycles = new(0.0), nil
 	}
 	slices.SortFunc(g.members, func(a, b *member) int { return cmp.Or(cmp.Compare(b.lag(), a.lag()), cmp.Compare(a.id, b.id)) })
 	return g
@@ -71,12 +69,6 @@ func groupOf(m Measurement) *group {
 
 func (g *group) commitsAdvanced() bool {
 	return slices.ContainsFunc(g.tracks, func(t *track) bool { return t.last().Committed > t.first().Committed })
-}
-
-// isStopped reports whether the group has neither members nor another consumer that shows progress.
-func (g *group) isStopped() bool {
-	fetches := func(t *track) bool { return t.lag() > 0 && t.hasFetchedAll() && t.readsAtEnd() }
-	return g.size == 0 && !g.commitsAdvanced() && !slices.ContainsFunc(g.tracks, fetches)
 }
 
 // lastCommit returns the age of the group's latest commit, or Unknown if it has none.
@@ -109,7 +101,7 @@ func (g *group) behind() (tracks []*track) {
 func IsComplete(m Measurement) bool {
 	g := groupOf(m)
 	switch {
-	case g.length >= Window || lagOf(g.tracks) == 0:
+	case g.length >= Window || g.NoController || lagOf(g.tracks) == 0:
 		return true
 	case g.length < shortWindow:
 		return false
@@ -123,7 +115,9 @@ func IsComplete(m Measurement) bool {
 // Diagnose explains a measurement. The report has at least one finding.
 func Diagnose(m Measurement) *Report {
 	g := groupOf(m)
-	r := &Report{Seconds: g.length.Seconds(), Records: lagOf(g.tracks), Findings: g.findings(), Unmeasured: g.unmeasured, Notes: g.notes()}
+	total := m.Samples[len(m.Samples)-1].Total()
+	r := &Report{Seconds: g.length.Seconds(), Records: total.Records, Findings: g.findings(), Unmeasured: total.Unmeasured,
+		Notes: append(total.Notes(), g.notes(total)...)}
 	measured := func(rate *float64) *float64 {
 		if g.length == 0 || len(g.tracks) == 0 {
 			return nil
@@ -139,7 +133,7 @@ func Diagnose(m Measurement) *Report {
 			read += *m.read
 		}
 		if m.id != "" {
-			r.Members = append(r.Members, MemberReport{ID: m.id, Host: m.host, Partitions: len(m.tracks), Records: m.lag(),
+			r.Members = append(r.Members, MemberReport{ID: m.id, Host: m.host, Partitions: len(m.tracks), Records: m.counted(),
 				WriteRate: measured(&m.written), ReadRate: measured(m.read)})
 		}
 	}
@@ -151,7 +145,7 @@ func Diagnose(m Measurement) *Report {
 	oldest := Unknown
 	for _, t := range g.tracks {
 		oldest = max(oldest, t.age())
-		if t.lag() > 0 {
+		if t.counted() > 0 {
 			r.Partitions = append(r.Partitions, t.report())
 		}
 	}
@@ -165,7 +159,7 @@ func Diagnose(m Measurement) *Report {
 
 func (t *track) report() PartitionReport {
 	p := t.last()
-	r := PartitionReport{Topic: p.Topic, Partition: p.Partition.Partition, Member: p.Owner, End: int64(p.Log.End), Records: t.lag(),
+	r := PartitionReport{Topic: p.Topic, Partition: p.Partition.Partition, Member: p.Owner, End: int64(p.Log.End), Records: t.counted(),
 		WriteRate: new(t.writeRate())}
 	if p.Committed >= 0 {
 		r.Committed = new(int64(p.Committed))
@@ -185,7 +179,7 @@ func (g *group) untilCaughtUp() (last *float64) {
 		if !m.catchesUp() {
 			return nil
 		}
-		if needs := float64(m.lag()) / (*m.read - m.written); last == nil || needs > *last {
+		if needs := float64(m.lag()) / (*m.read - m.load()); last == nil || needs > *last {
 			last = &needs
 		}
 	}
@@ -197,8 +191,8 @@ func (g *group) untilCaughtUp() (last *float64) {
 func (g *group) untilDeletion() (first *float64) {
 	for _, m := range g.members {
 		fractionRead := 0.0
-		if m.read != nil && *m.read > 0 {
-			fractionRead = *m.read / max(m.written, *m.read)
+		if m.read != nil && *m.read > 0 && len(m.stalled) == 0 {
+			fractionRead = *m.read / max(m.load(), *m.read)
 		}
 		for _, t := range m.behind {
 			if left, ok := t.untilDeletion(fractionRead); ok && (first == nil || left.Seconds() < *first) {
@@ -209,25 +203,23 @@ func (g *group) untilDeletion() (first *float64) {
 	return first
 }
 
-// notes returns what limits the numbers.
-func (g *group) notes() (notes []string) {
-	if g.unmeasured > 0 {
-		notes = append(notes, fmt.Sprintf("The numbers omit %s whose leader is down, did not respond or runs an older version.",
-			display.Count(g.unmeasured, "partition")))
+// notes returns what limits the numbers, beyond the notes of the total.
+func (g *group) notes(total Total) (notes []string) {
+	if more := g.unmeasured - total.Unmeasured; more > 0 {
+		notes = append(notes, fmt.Sprintf("The rates and findings omit %s whose leader did not respond throughout.", display.Count(more, "partition")))
 	}
-	var deleted int64
+	if skipped, ago := g.skipped(); skipped != "" && ago > recentSkip {
+		notes = append(notes, skipped)
+	}
+	if g.lastCommit() == Unknown && len(g.behind()) > 0 {
+		notes = append(notes, "The group has never committed.")
+	}
 	compacted, withoutAge := false, 0
 	for _, t := range g.tracks {
-		if p := t.last(); p.Committed >= 0 {
-			deleted += int64(p.Next() - p.Committed)
-		}
 		compacted = compacted || t.lag() > 0 && t.inspection != nil && t.inspection.Compacted
 		if t.isBehind && t.age() == Unknown {
 			withoutAge++
 		}
-	}
-	if deleted > 0 {
-		notes = append(notes, fmt.Sprintf("%s after the committed offsets had been deleted already.", records(deleted)))
 	}
 	if compacted {
 		notes = append(notes, "The numbers count offsets, so a compacted topic may have fewer records.")

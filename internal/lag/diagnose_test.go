@@ -3,7 +3,9 @@ package lag
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"math"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -69,6 +71,33 @@ func rebalanced(m Measurement, r Rebalance, ago ...time.Duration) Measurement {
 	return m
 }
 
+// seen gives a partition a history that begins at a second before the measurement. end returns the high watermark.
+func seen(since int, end func(second int) id.Offset, commits []Mark) func(int, *Partition) {
+	return func(second int, p *Partition) {
+		if second > 0 {
+			return
+		}
+		h := &History{Commits: commits, OwnedFor: time.Duration(-since) * time.Second}
+		for at := since; at <= 0; at += 5 {
+			if len(h.Ends) == 0 || end(at) > h.Ends[len(h.Ends)-1].Offset {
+				h.Ends = append(h.Ends, Mark{int64(-1000 * at), end(at)})
+			}
+		}
+		p.Log.History = h
+	}
+}
+
+func linear(now id.Offset, perSecond int) func(int) id.Offset {
+	return func(second int) id.Offset { return now + id.Offset(perSecond*second) }
+}
+
+func commitsAt(offsets map[int]id.Offset) (marks []Mark) {
+	for _, second := range slices.Sorted(maps.Keys(offsets)) {
+		marks = append(marks, Mark{int64(-1000 * second), offsets[second]})
+	}
+	return marks
+}
+
 func TestDiagnose(t *testing.T) {
 	healthy := func(owner string) flow { return flow{owner: owner, write: 10, read: 10} }
 	slow := func(owner string) flow { return flow{owner: owner, backlog: 5000, write: 10, read: 4} }
@@ -98,12 +127,26 @@ func TestDiagnose(t *testing.T) {
 	truncated := fetch(func(_ int, f *Fetch) {
 		f.Repeated, f.Repeats, f.BatchBytes, f.MaxBytes, f.Truncated = 5000, 2, 2000, 1000, true
 	})
-	interval := func(in Interval) flow {
-		return stuck.with(both(both(committedOnce(5000, 20), buffered), func(_ int, p *Partition) { p.Log.LastInterval = &in }))
+	slowInterval := seen(-90, linear(10_000, 10), commitsAt(map[int]id.Offset{-80: 4760, -20: 5000}))
+	between := func(edit func(int, *Partition)) flow {
+		return stuck.with(both(both(committedOnce(5000, 20), buffered), edit))
 	}
-	slowInterval := Interval{Length: time.Minute, EndedAgo: 32 * time.Second, Read: 240, Written: 600}
-	waitedBefore := func(d time.Duration) func(int, *Partition) { return func(_ int, p *Partition) { p.Log.CommitWait = d } }
-	everyMinute := both(committedOnce(9600, 40), waitedBefore(55*time.Second))
+	// waitedBefore is a history with two commits that were at the end, the last of them 40 s before the measurement.
+	waitedBefore := func(seconds int) func(int, *Partition) {
+		return func(second int, p *Partition) {
+			commits := map[int]id.Offset{-40: p.Committed, -40 - seconds: p.Committed - id.Offset(10*seconds)}
+			if seconds > 0 {
+				seen(-45-seconds, linear(10_000, 10), commitsAt(commits))(second, p)
+			}
+		}
+	}
+	everyMinute := both(committedOnce(9600, 40), waitedBefore(60))
+	burstAfterCommit := seen(-120, func(second int) id.Offset {
+		if second < -15 {
+			return min(linear(5400, 10)(second), 5000)
+		}
+		return 10_000
+	}, commitsAt(map[int]id.Offset{-100: 4400, -40: 5000}))
 	holding := func(f flow, records id.Offset) flow {
 		return f.with(func(_ int, p *Partition) { p.Log.Start = 10_000 - records })
 	}
@@ -121,29 +164,25 @@ func TestDiagnose(t *testing.T) {
 		f.Requested = id.Offset(6000 + 8*second)
 		f.Reached = f.Requested
 	}))
-	sinceCommit := func(offset id.Offset, before int, usual time.Duration) flow {
+	sinceCommit := func(offset id.Offset, before int, usual int) flow {
 		return slow("a").with(both(prefetched, both(committedOnce(offset, before), waitedBefore(usual))))
 	}
 	leave := Rebalance{Waited: 3 * time.Second, Cause: "leave", Why: "b left"}
 
-	for name, tc := range map[string]struct {
-		Measurement
-		causes, text string
-	}{
+	expectDiagnoses(t, diagnoses{
 		"healthy":                      {measure(healthy("a"), healthy("b")), "keeps-up", "wrote 20 records/s and the group read 20"},
 		"only markers":                 {measure(flow{owner: "a", backlog: 1}.with(func(_ int, p *Partition) { p.Log.Inspection.NoRecords = true })), "keeps-up", "every record"},
-		"rare commits":                 {measure(healthy("a").with(everyMinute)), "rare-commits", "52 s ago"},
+		"rare commits":                 {measure(healthy("a").with(everyMinute)), "rare-commits", "47 s ago"},
 		"hung, prefetches":             {measure(healthy("a").with(committedOnce(9600, 40))), "unproven", "may be stuck"},
-		"rare, overdue":                {measure(healthy("a").with(both(everyMinute, waitedBefore(25*time.Second)))), "unproven", "may be stuck"},
+		"rare, overdue":                {measure(healthy("a").with(both(everyMinute, waitedBefore(25)))), "unproven", "may be stuck"},
 		"rare in another partition":    {measure(healthy("a").with(everyMinute), healthy("a").with(committedOnce(9600, 40))), "rare-commits", ""},
 		"hung beside a rare one":       {measure(healthy("a").with(everyMinute), healthy("b").with(committedOnce(9600, 40))), "unproven", "Member b"},
 		"hung before its first commit": {measure(healthy("a"), healthy("b").with(committedOnce(-1, 0))), "unproven", "Member b"},
 		"first commit is near":         {measure(healthy("a"), healthy("b").with(both(committedOnce(-1, 0), aged(time.Second)))), "keeps-up", ""},
 		"rare, assigns itself":         {measure(healthy("").with(committedOnce(9600, 40))), "unproven", "no member of the group"},
-		"rare, after a burst":          {measure(flow{owner: "a"}.with(both(both(everyMinute, committedOnce(5000, 40)), aged(30*time.Second)))), "rare-commits", "30 s ago"},
+		"rare, after a burst":          {measure(flow{owner: "a"}.with(both(committedOnce(5000, 40), burstAfterCommit))), "rare-commits", "27 s ago"},
 		"rare, former owner":           {measure(healthy("a").with(both(everyMinute, formerOwner))), "rare-commits", ""},
 		"rare, no fetch":               {measure(healthy("a").with(both(everyMinute, unfetched))), "unproven", "too rarely"},
-		"commit too old":               {measure(healthy("a").with(both(committedOnce(7000, 300), waitedBefore(time.Hour)))), "unproven", "in its buffer"},
 		"commit was behind":            {measure(healthy("a").with(both(both(everyMinute, committedOnce(5000, 40)), aged(500*time.Second)))), "unproven", "in its buffer"},
 		"another reader":               {measure(flow{owner: "a", backlog: 400, write: 10}.with(both(everyMinute, otherReader))), "unproven", ""},
 
@@ -152,10 +191,8 @@ func TestDiagnose(t *testing.T) {
 		"slow with a buffer":        {measure(slow("a").with(buffered)), "too-slow", "reading 4.0"},
 		"slow by its fetches":       {measure(slow("a").with(committedOnce(4900, 20))), "too-slow", "reading 4.0"},
 		"fetches of two":            {measure(slow("a").with(both(committedOnce(4900, 20), otherReader))), "unproven", ""},
-		"slow between commits":      {measure(interval(slowInterval)), "too-slow", "reading 4.0"},
-		"idle between commits":      {measure(interval(Interval{Length: time.Minute, EndedAgo: time.Second, Read: 60, Written: 61})), "unproven", ""},
-		"outdated interval":         {measure(interval(Interval{Length: time.Minute, EndedAgo: time.Hour, Read: 240, Written: 600})), "unproven", ""},
-		"restarted in between":      {rebalanced(measure(interval(slowInterval)), leave, time.Minute), "unproven", ""},
+		"slow between commits":      {measure(between(slowInterval)), "too-slow", "reading 4.0"},
+		"restarted in between":      {rebalanced(measure(between(slowInterval)), leave, time.Minute), "unproven", ""},
 		"rates too close":           {measure(flow{owner: "a", backlog: 5000, write: 10, read: 9}), "unproven", "about as many"},
 		"catching up":               {measure(flow{owner: "a", backlog: 5000, write: 10, read: 110}), "catching-up", "catches up in about 41 s"},
 		"one at a time":             {measure(stuck, flow{owner: "a", backlog: 5000, write: 10, read: 100}), "catching-up", ""},
@@ -190,10 +227,10 @@ func TestDiagnose(t *testing.T) {
 		"quota, committed":             {measure(slow("a").with(both(fetch(func(_ int, f *Fetch) { f.Reached = 7 }), throttledFor(13)))), "quota", ""},
 		"quota, slow application":      {measure(slow("a").with(prefetched)), "too-slow", "of user u. That is no proven cause"},
 		"quota, hung application":      {measure(sinceCommit(5700, 40, 0)), "unproven", "rate of reading could not be measured"},
-		"quota, rare commits":          {measure(sinceCommit(5700, 40, time.Minute)), "quota", ""},
-		"quota, rare and slow":         {measure(sinceCommit(5000, 40, time.Minute)), "unproven", "no proven cause"},
+		"quota, rare commits":          {measure(sinceCommit(5700, 40, 60)), "quota", ""},
+		"quota, rare and slow":         {measure(sinceCommit(5000, 40, 60)), "unproven", "no proven cause"},
 		"quota, buffer begins to fill": {measure(flow{"a", 4050, 10, 4, prefetched}), "too-slow", ""},
-		"quota, no commit":             {measure(slow("a").with(both(prefetched, committedOnce(-1, 0)))), "never-committed quota", ""},
+		"quota, no commit":             {measure(slow("a").with(both(prefetched, committedOnce(-1, 0)))), "quota", "never committed"},
 		"another's quota":              {measure(slow("a").with(both(throttledFor(13), otherReader))), "too-slow", ""},
 		"slow before it":               {measure(slow("a").with(both(both(buffered, openAt(9000)), readCommitted))), "too-slow", ""},
 		"brief throttling":             {measure(slow("a").with(throttledFor(6))), "too-slow", ""},
@@ -212,7 +249,7 @@ func TestDiagnose(t *testing.T) {
 		"no commit between": {rebalanced(measure(stuck.with(committedOnce(5000, 600))), Rebalance{}, 2*time.Minute, time.Minute, time.Second), "rebalances", ""},
 		"members start":     {rebalanced(measure(slow("a")), Rebalance{Waited: time.Minute, Routine: true}, 3*time.Second, 2*time.Second, time.Second), "unproven", ""},
 
-		"no members":                  {measure(flow{backlog: 5000}.with(unfetched)), "no-members", "5,000 records"},
+		"no members":                  {rebalanced(measure(flow{backlog: 5000}.with(unfetched)), leave, time.Second), "no-members", "5,000 records"},
 		"assigns itself":              {measure(healthy("").with(unfetched)), "keeps-up", ""},
 		"never committed":             {measure(healthy("a").with(committedOnce(-1, 0))), "never-committed", "10,120 records, and its fetches are at the end"},
 		"began at the end":            {measure(flow{owner: "a"}.with(beganAt(10_000))), "keeps-up", "older records do not count"},
@@ -220,14 +257,25 @@ func TestDiagnose(t *testing.T) {
 		"began at an earlier end":     {measure(healthy("a").with(beganAt(9900))), "never-committed", "220 records"},
 		"one of two began at the end": {measure(flow{owner: "a"}.with(both(beganAt(10_000), otherReader))), "never-committed", "10,000 records"},
 		"no member began at the end":  {measure(healthy("a"), flow{}.with(beganAt(10_000))), "unproven", "No member is known to own t-1"},
-		"has not begun":               {measure(flow{owner: "a"}.with(both(beganAt(0), unfetched))), "never-committed unproven", "10,000 records"},
+		"has not begun":               {measure(flow{owner: "a"}.with(both(beganAt(0), unfetched))), "unproven", "10,000 records"},
 		"no owner":                    {measure(healthy("a"), flow{backlog: 5000}), "unproven", "No member is known to own t-1"},
-		"deleted":                     {measure(stuck.with(func(_ int, p *Partition) { p.Log.Start = 5100 })), "unproven", "100 records after the committed offsets"},
+		"deleted":                     {measure(stuck.with(func(_ int, p *Partition) { p.Log.Start = 5100 })), "unproven", "omits 100 records"},
 
 		"leader down":     {measure(healthy("a"), slow("b").with(unmeasured)), "keeps-up", "in the partitions that were measured"},
 		"partly measured": {measure(slow("a"), slow("a").with(unmeasured)), "unproven", "omit 1 partition"},
 		"none measured":   {measure(slow("a").with(unmeasured)), "unproven", "No partition could be measured"},
-	} {
+	})
+}
+
+// diagnoses has the expected causes of measurements, and a part of their reports.
+type diagnoses map[string]struct {
+	Measurement
+	causes, text string
+}
+
+func expectDiagnoses(t *testing.T, cases diagnoses) {
+	t.Helper()
+	for name, tc := range cases {
 		r := Diagnose(tc.Measurement)
 		var causes []string
 		text := fmt.Sprint(r.Summary(), r.Notes)
@@ -278,7 +326,7 @@ func TestLengthOfMeasurement(t *testing.T) {
 		"no lag":         {flow{owner: "a"}, 0},
 		"keeps up":       {flow{owner: "a", write: 10, read: 10}, 2},
 		"slow":           {flow{owner: "a", backlog: 5000, write: 10, read: 4}, 12},
-		"long stopped":   {flow{backlog: 5000}.with(committedOnce(5000, 600)), 2},
+		"long stopped":   {flow{backlog: 5000}.with(both(committedOnce(5000, 600), func(_ int, p *Partition) { p.Log.Fetches = nil })), 2},
 		"perhaps active": {flow{backlog: 5000}.with(committedOnce(5000, 10)), 12},
 	} {
 		samples, n := measure(tc.flow).Samples, 0

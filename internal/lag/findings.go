@@ -3,51 +3,91 @@ package lag
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
 const (
-	// Rebalances are repeated if there were minRebalances within rebalanceHistory, which is three times the default of
-	// max.poll.interval.ms. Routine ones do not count, because every group starts with some.
-	minRebalances    = 3
-	rebalanceHistory = 15 * time.Minute
 	// maxNamed limits the partitions in a sentence, and the findings of one cause.
 	maxNamed = 5
+	// recentSkip is how long skipped records remain a finding. It is twice the default of log.retention.check.interval.ms.
+	recentSkip = 10 * time.Minute
 )
 
-// findings tries the causes that stop a reader before those that compare rates, because a stopped reader is slow too.
+// findings returns at least one. Skipped records make a group's offsets jump, so that it only seems to keep up.
 func (g *group) findings() []Finding {
+	found := g.causes()
+	skipped, ago := g.skipped()
+	if skipped == "" || ago > recentSkip {
+		return found
+	}
+	found = slices.DeleteFunc(found, func(f Finding) bool { return !f.IsFault() || f.Cause == Unproven })
+	return append([]Finding{{SkippedRecords, skipped,
+		"Raise the topic's retention.ms or retention.bytes, or make the group read sooner. With auto.offset.reset=latest, a consumer " +
+			"whose offset was deleted also skips the records that remain."}}, found...)
+}
+
+// skipped describes the records that retention has cost the group, and returns the time since it last did.
+func (g *group) skipped() (text string, ago time.Duration) {
+	var tracks []*track
+	var count int64
+	ago, resets := longest, 0
+	for _, t := range g.tracks {
+		if s := t.last().Log.Skipped; s != nil && s.Records > 0 {
+			tracks, count, resets, ago = append(tracks, t), count+s.Records, resets+s.Resets, min(ago, s.Ago)
+		}
+	}
+	if tracks == nil {
+		return "", ago
+	}
+	text = fmt.Sprintf("The group has skipped %s in %s, most recently %s ago, because retention deleted records before it read them.",
+		records(count), names(tracks), span(ago))
+	if resets > 0 {
+		text += fmt.Sprintf(" Its consumers reset their position %s.", display.Count(resets, "time"))
+	}
+	return text, ago
+}
+
+// causes tries those that stop a reader before those that compare rates, because a stopped reader is slow too.
+func (g *group) causes() []Finding {
+	if g.NoController {
+		return []Finding{{Unproven, "This node knows no controller. Without one, groups can neither commit nor rebalance, " +
+			"and its offsets may be out of date.", "Run `barnabas cluster doctor`, and start the nodes that are down."}}
+	}
+	if f, ok := g.restartLoop(); ok {
+		return []Finding{f}
+	}
 	switch {
 	case len(g.tracks) == 0 && g.unmeasured > 0:
-		return []Finding{{Unproven, "No partition could be measured.", "Run `barnabas cluster doctor`, and `barnabas group describe` for the lag."}}
+		return []Finding{{Unproven, "No partition could be measured.", "Run `barnabas cluster doctor` to see which brokers are down."}}
 	case len(g.tracks) == 0:
 		return []Finding{{Unproven, "The group has neither subscriptions nor committed offsets to measure.", ""}}
 	case lagOf(g.tracks) == 0:
 		return []Finding{g.noLag()}
-	case g.isStopped():
-		return []Finding{g.noMembers()}
 	}
-	var found []Finding
-	if g.lastCommit() == Unknown {
-		found = append(found, g.neverCommitted())
+	if f, ok := g.scheduledJob(); ok {
+		return []Finding{f}
+	}
+	if g.isStopped() {
+		return []Finding{g.stopped()}
 	}
 	if len(g.behind()) == 0 {
-		if found == nil {
-			found = append(found, g.keepsUp())
-		}
-		return found
+		return []Finding{g.atEnd()}
 	}
 	if f, ok := g.rebalancing(); ok {
-		return append(found, f)
+		return []Finding{f}
 	}
+	var found []Finding
 	var unexplained []*member
 	for _, m := range g.members {
 		obstacles := g.obstacles(m)
-		found = append(found, obstacles...)
-		if len(obstacles) == 0 && len(m.behind) > 0 {
+		switch {
+		case len(obstacles) > 0:
+			found = append(found, obstacles...)
+		case len(m.stalled) > 0:
+			found = append(found, g.stall(m))
+		case len(m.behind) > 0:
 			unexplained = append(unexplained, m)
 		}
 	}
@@ -80,108 +120,58 @@ func shortened(found []Finding) (kept []Finding) {
 	return kept
 }
 
-func names(tracks []*track) string {
-	var named []string
-	for _, t := range tracks[:min(len(tracks), maxNamed)] {
-		named = append(named, t.name())
-	}
-	if more := len(tracks) - len(named); more > 0 {
-		return fmt.Sprintf("%s and %d more", strings.Join(named, ", "), more)
-	}
-	return strings.Join(named, ", ")
-}
-
 func (g *group) noLag() Finding {
 	beganAtEnd := func(t *track) bool { return t.last().Committed < 0 && t.last().Next() > t.last().Log.Start }
 	if slices.ContainsFunc(g.tracks, beganAtEnd) {
 		return Finding{KeepsUp, "The group has nothing to read" + g.scope() + ". Where it has no committed offset, its fetches " +
 			"began at the end, as with auto.offset.reset=latest, so the older records do not count.", ""}
 	}
-	return Finding{KeepsUp, "The group has committed every record" + g.scope() + ".", ""}
+	evidence := "The group has committed every record" + g.scope() + "."
+	if slices.ContainsFunc(g.tracks, func(t *track) bool { return t.counted() > 0 }) {
+		evidence += " Its lag consists of transaction markers or compacted offsets."
+	}
+	return Finding{KeepsUp, evidence, ""}
 }
 
-func (g *group) noMembers() Finding {
-	evidence := fmt.Sprintf("The group has no members, and has not committed %s.", records(lagOf(g.tracks)))
-	if age := g.lastCommit(); age != Unknown {
-		evidence += fmt.Sprintf(" Its last commit was %s ago.", span(age))
+// atEnd explains the lag of a group that is behind in no partition.
+func (g *group) atEnd() Finding {
+	if g.lastCommit() == Unknown {
+		return g.neverCommitted()
 	}
-	return Finding{NoMembers, evidence, "Start its consumers, or delete the group if it is no longer used. " +
-		"A job that assigns partitions itself is never a member; check whether it runs."}
-}
-
-func (g *group) neverCommitted() Finding {
-	var unfetched int64
-	for _, t := range g.behind() {
-		unfetched += t.lag()
-		if f := t.last().fetch; f != nil {
-			unfetched -= max(int64(f.Reached-t.last().Next()), 0)
-		}
-	}
-	evidence := fmt.Sprintf("The group has never committed. It has yet to commit %s, ", records(lagOf(g.tracks)))
-	if unfetched == 0 {
-		evidence += "and its fetches are at the end."
-	} else {
-		evidence += fmt.Sprintf("and %s of them lie beyond its latest known fetches.", display.Thousands(unfetched))
-	}
-	return Finding{NeverCommitted, evidence, "Make the consumers commit, unless they have just started or store their offsets elsewhere. " +
-		"Without a commit, auto.offset.reset makes a restarted consumer repeat or skip these records."}
-}
-
-func (g *group) keepsUp() Finding {
 	var wait time.Duration // the longest that a fetched record has waited for its commit
+	var trailing []*track
 	for _, t := range g.tracks {
 		wait = max(wait, t.commitWait())
-	}
-	if wait <= 2*commitDelay {
-		return Finding{KeepsUp, "The group keeps up" + g.scope() + ". The lag is what was written since its last commits.", ""}
-	}
-	return Finding{RareCommits,
-		fmt.Sprintf("The group keeps up%s, but commits rarely. Its fetches are at the end, and so were its commits %s ago.", g.scope(), span(wait)),
-		"Nothing is needed if the lag drops at the next commit. For a smaller lag, commit more often (auto.commit.interval.ms)."}
-}
-
-func (g *group) repeatedRebalances() []Rebalance {
-	return slices.DeleteFunc(slices.Clone(g.Rebalances), func(r Rebalance) bool { return r.Routine || r.Ago > rebalanceHistory })
-}
-
-// describeRebalances requires at least one.
-func describeRebalances(repeated []Rebalance) string {
-	last := repeated[len(repeated)-1]
-	return fmt.Sprintf("There were %d in the last %s, not counting joins. The last was caused by %s: %s.",
-		len(repeated), span(repeated[0].Ago), last.Cause, strings.TrimSuffix(last.Why, "."))
-}
-
-// rebalancing reports repeated rebalances that took a third of the measurement, or between which nothing was committed.
-func (g *group) rebalancing() (f Finding, ok bool) {
-	repeated := g.repeatedRebalances()
-	var waited time.Duration
-	for _, r := range g.Rebalances {
-		waited += max(min(r.Waited, g.length-r.Ago), 0)
-	}
-	behind := g.behind()
-	unowned, points := 0, 0
-	for _, t := range behind {
-		for _, p := range t.points {
-			points++
-			if p.Owner == "" {
-				unowned++
-			}
+		if t.trailsByOne() && t.lag() == t.lagOfOne() {
+			trailing = append(trailing, t)
 		}
 	}
-	rebalanced := g.stableFor() <= g.length
-	tookLong := 3*waited >= g.length || rebalanced && 3*unowned >= points
-	// A consumer that commits once a minute would also show no commit, so the last must be older than the rebalances.
-	progressed := func(t *track) bool {
-		return t.last().Committed >= 0 && t.last().CommitAge < repeated[len(repeated)-minRebalances].Ago
+	subject := "The group keeps up" + g.scope()
+	if g.commitsWithoutMembers() {
+		subject = "The group reads without members, because its consumers assign partitions themselves. Its commits advance, and it keeps up" + g.scope()
 	}
-	// Repeated rebalances are the cause if they took long, or if one fell into the measurement and no
-	// partition that is behind was committed during the last few.
-	if len(repeated) < minRebalances || !tookLong && (!rebalanced || slices.ContainsFunc(behind, progressed)) {
-		return f, false
+	switch {
+	case wait > 2*commitDelay:
+		return Finding{RareCommits, fmt.Sprintf("%s, but commits rarely. Its commits were at the end %s ago, and the next is not overdue.", subject, span(wait)),
+			"Nothing is needed if the lag drops at the next commit. For a smaller lag, commit more often (auto.commit.interval.ms)."}
+	case trailing != nil && lagOf(trailing) == lagOf(g.tracks):
+		return Finding{LagOfOne, fmt.Sprintf("The group has fetched every record, and has committed the offset of the last record instead of the next one in %s.", names(trailing)),
+			"A constant lag of 1 is harmless: many applications commit like that, and only read that record again after a restart. " +
+				"If the committed offset stays when more records arrive, the consumer is stuck at that record instead."}
 	}
-	return Finding{Rebalancing, "Repeated rebalances hold the group back. " + describeRebalances(repeated),
-		"Read the log of the member that keeps leaving. If it times out, raise its session timeout or max.poll.interval.ms, " +
-			"or lower max.poll.records."}, true
+	return Finding{KeepsUp, subject + ". The lag is what was written since its last commits.", ""}
+}
+
+// neverCommitted describes a group without commits whose fetches are at the end.
+func (g *group) neverCommitted() Finding {
+	evidence := fmt.Sprintf("It has yet to commit %s, and its fetches are at the end.", records(lagOf(g.tracks)))
+	if g.stableFor() < StalledAfter && len(g.departures(longest)) == 0 {
+		return Finding{Unproven, fmt.Sprintf("The group has not committed since its members joined %s ago. %s", span(g.stableFor()), evidence),
+			"Measure again in a minute. That is how often ZooKeeper-based JVM consumers commit by default."}
+	}
+	return Finding{NeverCommitted, "The group has never committed. " + evidence,
+		"Unless the consumers store their offsets elsewhere, check that they process records and commit. " +
+			"Without a commit, auto.offset.reset makes a restarted consumer repeat or skip these records."}
 }
 
 // obstacles returns what keeps a member from receiving records.

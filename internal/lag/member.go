@@ -14,8 +14,8 @@ const (
 	minSpan = 3 * time.Second
 	// minCommits and minFetches are the fewest advances that give a rate.
 	minCommits, minFetches = 2, 3
-	// minInterval is the shortest Interval that gives a rate, because the stall check samples only every 5 s.
-	minInterval = 20 * time.Second
+	// minInterval is the shortest time in a History that gives a rate.
+	minInterval = 2 * HistoryInterval
 )
 
 // member is the owner of some partitions. Rates are computed for members, because a client with a backlog drains
@@ -28,6 +28,14 @@ type member struct {
 	written  float64
 	usual    float64  // the sum of usualWriteRate
 	read     *float64 // nil: not measured
+
+	now          time.Duration // the end of the measurement
+	timeline     timeline      // of all tracks, if it has any
+	longestWait  time.Duration // for a commit, in any one track
+	cycles       []float64     // the loads of the last cycles, if its partitions are written in bursts
+	lagHasPeaked bool          // read comes from earlier commits, the last of which did not leave the largest lag
+	stalled      []*track      // those of behind in which it has stopped
+	isStalled    bool          // it has stopped altogether
 }
 
 func (m *member) String() string {
@@ -42,6 +50,13 @@ func (m *member) String() string {
 
 func (m *member) lag() int64 { return lagOf(m.tracks) }
 
+func (m *member) counted() (sum int64) {
+	for _, t := range m.tracks {
+		sum += t.counted()
+	}
+	return sum
+}
+
 func lagOf(tracks []*track) (sum int64) {
 	for _, t := range tracks {
 		sum += t.lag()
@@ -50,12 +65,31 @@ func lagOf(tracks []*track) (sum int64) {
 }
 
 // fallsBehind and catchesUp are both false if the rates are too close or prove nothing.
-func (m *member) fallsBehind() bool { return m.hasRates() && *m.read < margin*m.leastLoad() }
-func (m *member) catchesUp() bool   { return m.hasRates() && margin**m.read > m.mostLoad() }
+func (m *member) fallsBehind() bool {
+	lagGrows := !m.lagHasPeaked || len(m.cycles) > 0
+	return m.hasRates() && *m.read < margin*m.leastLoad() && lagGrows && m.overloadHasLasted()
+}
 
-// leastLoad and mostLoad bound the records per second that the member gets in the long run.
-func (m *member) leastLoad() float64 { return min(m.written, m.usual) }
-func (m *member) mostLoad() float64  { return max(m.written, m.usual) }
+func (m *member) catchesUp() bool { return m.hasRates() && margin**m.read > m.mostLoad() }
+
+// loads returns estimates of the records per second that the member gets in the long run. One cycle may be chance.
+func (m *member) loads() []float64 {
+	if len(m.cycles) > 1 {
+		return m.cycles
+	}
+	return append([]float64{m.written, m.usual}, m.cycles...)
+}
+
+func (m *member) leastLoad() float64 { return slices.Min(m.loads()) }
+func (m *member) mostLoad() float64  { return slices.Max(m.loads()) }
+
+// load returns the estimate that is reported.
+func (m *member) load() float64 {
+	if len(m.cycles) > 1 {
+		return (m.leastLoad() + m.mostLoad()) / 2
+	}
+	return m.written
+}
 
 // provenRate returns a rate that a healthy member can sustain. Its load is not enough, because a burst that began
 // during the measurement leaves it healthy however slowly it reads. Nor are its commits: offsets may have been compacted.
@@ -71,12 +105,23 @@ func (m *member) provenRate() float64 {
 
 // usualCommitWait returns how long records may wait before the member's commit is overdue. The client library of a
 // hung application keeps fetching, so only an earlier wait of similar length shows that the member commits rarely.
-func (m *member) usualCommitWait() time.Duration {
-	wait := 2 * commitDelay
-	for _, t := range m.tracks {
-		wait = max(wait, t.last().Log.CommitWait*3/2)
+func (m *member) usualCommitWait() time.Duration { return max(2*commitDelay, m.longestWait*3/2) }
+
+// examine decides where the member is behind, where it has stalled, and how fast it reads.
+func (m *member) examine(groupCommits bool, rebalancedAt time.Duration) {
+	if len(m.tracks) > 0 {
+		m.timeline = timelineOf(m.tracks, rebalancedAt)
 	}
-	return wait
+	for _, t := range m.tracks {
+		t.timeline = timelineOf([]*track{t}, rebalancedAt)
+		m.longestWait = max(m.longestWait, t.timeline.longestWait())
+	}
+	m.findBehind(groupCommits)
+	m.findStalls()
+	m.measureReading()
+	if m.hasRates() {
+		m.cycles = m.timeline.cycleLoads(*m.read, m.now)
+	}
 }
 
 // findBehind sets the partitions in which the member does not keep up. No commit is overdue in a group that never commits.
@@ -84,7 +129,7 @@ func (m *member) findBehind(groupCommits bool) {
 	usualWait := m.usualCommitWait()
 	for _, t := range m.tracks {
 		isOverdue := groupCommits && t.commitWait() > usualWait
-		t.isBehind = isOverdue || !t.readsAtEnd()
+		t.isBehind = isOverdue || !t.readsAtEnd(usualWait)
 		if t.isBehind {
 			m.behind = append(m.behind, t)
 		}
@@ -92,23 +137,39 @@ func (m *member) findBehind(groupCommits bool) {
 }
 
 // hasRates reports whether the member is behind, and its reading can be compared with its whole load.
-func (m *member) hasRates() bool { return len(m.behind) > 0 && m.read != nil && !m.partial }
+func (m *member) hasRates() bool {
+	return len(m.behind) > 0 && m.read != nil && !m.partial && len(m.stalled) == 0
+}
 
 // measureReading sets the rate of reading. Commits are preferred, because fetches include what only fills a buffer.
-// stableFor is the time since the last rebalance.
-func (m *member) measureReading(stableFor time.Duration) {
+func (m *member) measureReading() {
 	if len(m.behind) == 0 {
 		m.read = &m.written
 		return
 	}
+	if m.isStalled {
+		m.read = new(0.0)
+		return
+	}
 	m.read = rateOf(m.steps(committedAt), minCommits)
+	if m.read != nil {
+		return
+	}
+	var byFetches *float64
 	hidesReading := func(t *track) bool { return t.hasFetchedAll() || t.last().fetch == nil }
-	if m.read == nil && !slices.ContainsFunc(m.behind, hidesReading) && m.idleQuota() == nil {
-		m.read = rateOf(m.steps(fetchedAt), minFetches)
+	if !slices.ContainsFunc(m.behind, hidesReading) && m.idleQuota() == nil {
+		byFetches = rateOf(m.steps(fetchedAt), minFetches)
 	}
-	if m.read == nil {
-		m.read = m.rateBetweenCommits(stableFor)
+	busy := m.busyIntervals()
+	// The time before the first commit may include the application's start.
+	isOnlyFirst := len(busy) == 1 && busy[0].from == m.timeline.begin
+	if len(busy) == 0 || isOnlyFirst && byFetches != nil {
+		m.read = byFetches
+		return
 	}
+	l, last := m.timeline, busy[len(busy)-1].to
+	m.read = new(l.capacity(interval{busy[0].from, last}))
+	m.lagHasPeaked = slices.ContainsFunc(busy, func(in interval) bool { return l.backlog(in.from) > l.backlog(last) })
 }
 
 // step is an advance of a member's offsets.
@@ -172,28 +233,33 @@ func rateOf(steps []step, minSteps int) *float64 {
 	return new(float64(sum) / length.Seconds())
 }
 
-// rateBetweenCommits returns the rate of a member that commits too rarely for the measurement, or nil.
-func (m *member) rateBetweenCommits(stableFor time.Duration) *float64 {
-	rate := 0.0
-	for _, t := range m.tracks {
-		if !t.isBehind {
-			rate += t.writeRate()
-			continue
-		}
-		in := t.last().Log.LastInterval
-		if in == nil || in.Length < minInterval || in.Read <= 0 {
-			return nil
-		}
-		// The interval shows the member's speed only if it is recent, began after the last rebalance, and was
-		// not limited by a lack of records.
-		isCurrent := in.EndedAgo <= in.Length+commitDelay && in.EndedAgo+in.Length <= stableFor
-		hadEnoughToRead := in.Backlog >= in.Read || float64(in.Read) < margin*float64(in.Written)
-		if !isCurrent || !hadEnoughToRead {
-			return nil
-		}
-		rate += float64(in.Read) / in.Length.Seconds()
+// busyIntervals returns the last intervals between commits that left a backlog. They show the rate of a member that
+// commits too rarely for the measurement. There are none once its next commit is overdue.
+func (m *member) busyIntervals() []interval {
+	l := m.timeline
+	intervals := l.recent()
+	first := len(intervals)
+	for first > 0 && intervals[first-1].from >= l.endsSince() && !l.wasAtEnd(intervals[first-1].to) {
+		first--
 	}
-	return &rate
+	busy := intervals[first:]
+	if len(busy) > 0 && m.id == "" && !l.hasAdvanced() { // it is not known where it began
+		return nil
+	}
+	if len(busy) == 0 || busy[len(busy)-1].to-busy[0].from < minInterval || m.silence() > m.expectedWait() {
+		return nil
+	}
+	return busy
+}
+
+// capacity returns the lowest rate of reading that explains the commit at the end of an interval. It is above the
+// average if the member had to wait for records at first.
+func (l timeline) capacity(in interval) float64 {
+	rate, committed := l.read(in)/(in.to-in.from).Seconds(), l.committed(in.to)
+	for at := in.to - minInterval; at > in.from; at -= HistoryInterval {
+		rate = max(rate, (committed-l.end(at))/(in.to-at).Seconds())
+	}
+	return rate
 }
 
 // canShare reports whether a further member could take over some of its load.

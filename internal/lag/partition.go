@@ -12,9 +12,10 @@ import (
 const (
 	// commitDelay is how far a commit may trail the end of the log in a group that keeps up.
 	commitDelay = 5 * time.Second
-	// longestCommitInterval is twice the default of a ZooKeeper-based JVM consumer. After it, a consumer that only
-	// fills its buffer is as likely as one that commits rarely.
-	longestCommitInterval = 2 * time.Minute
+	// zooKeeperCommitInterval is the default of a ZooKeeper-based JVM consumer, and the longest of all clients.
+	zooKeeperCommitInterval = time.Minute
+	// After longestCommitInterval, only its earlier commits can show that a consumer commits rarely.
+	longestCommitInterval = 2 * zooKeeperCommitInterval
 	// minRepeats is how often a member must repeat a fetch during the measurement. A seek or a pause causes one repeat.
 	minRepeats = 3
 )
@@ -52,10 +53,15 @@ func pointOf(at time.Duration, p Partition) point {
 
 // track is a partition during the measurement. It has a point for the first and for the last sample.
 type track struct {
-	points     []point
+	points []point
+	past
+	timeline   timeline    // of this track alone
 	inspection *Inspection // the latest one, if the group has not committed since; its Age is that at the end
 	topic      *topicLoad
-	isBehind   bool // it is among its owner's behind
+
+	selfAssigned bool // the group commits without members
+	isBehind     bool // it is among its owner's behind
+	isStalled    bool // it is among its owner's stalled
 }
 
 func (t *track) first() point { return t.points[0] }
@@ -76,12 +82,16 @@ func tracksOf(samples []Sample) (tracks []*track, unmeasured []string) {
 	}
 	end := samples[len(samples)-1]
 	for _, p := range end.Partitions {
+		if p.Optional {
+			continue
+		}
 		t := &track{points: points[p.TopicPartition]}
 		isWhole := p.Log != nil && t.first().at == samples[0].At
 		if !isWhole || t.last().Log.End < t.first().Log.End { // the topic was created again
 			unmeasured = append(unmeasured, p.Owner)
 			continue
 		}
+		t.past = pastOf(t.points)
 		// Use the latest inspection that was made at the group's final position. Its NoRecords holds only if
 		// the log has not grown since.
 		for _, pt := range t.points {
@@ -98,11 +108,52 @@ func tracksOf(samples []Sample) (tracks []*track, unmeasured []string) {
 	return tracks, unmeasured
 }
 
+// counted returns the lag as it is reported, which counts offsets.
+func (t *track) counted() int64 { return t.last().Position().Lag().Records }
+
+// lag returns counted, or 0 if none of those offsets holds a record.
 func (t *track) lag() int64 {
 	if t.inspection != nil && t.inspection.NoRecords {
 		return 0
 	}
-	return max(int64(t.last().Log.End-t.last().Next()), 0)
+	return t.counted()
+}
+
+// lagOfOne returns the lag that one uncommitted record causes. A transaction's last record has a marker after it.
+func (t *track) lagOfOne() int64 {
+	if t.inspection != nil && t.inspection.Transactional {
+		return maxTrailing
+	}
+	return 1
+}
+
+// trailsByOne reports whether the group has fetched the records that existed when the measurement began, and has
+// committed the offset of the last of them. A commit from before that record existed does not count.
+func (t *track) trailsByOne() bool {
+	_, repeats := t.repeatedFetch()
+	isOne := t.last().Committed >= 0 && int64(t.first().Log.End-t.last().Committed) == t.lagOfOne()
+	existedAtCommit := t.ends.reached(t.lastCommit().at+HistoryInterval) > t.last().Committed
+	if t.lastCommit().at < t.ends[0].at && t.age() != Unknown {
+		existedAtCommit = t.age()+commitDelay >= t.last().CommitAge
+	}
+	return isOne && existedAtCommit && t.hasFetchedAll() && repeats == 0
+}
+
+func (t *track) fetchesFromFollower() bool {
+	return slices.ContainsFunc(t.last().Log.Fetches, func(f Fetch) bool { return f.Reached < 0 })
+}
+
+// stuckFor returns the time for which records have waited and the committed offset has not advanced, under any owner.
+func (t *track) stuckFor() time.Duration {
+	now, from := t.last().at, t.lastCommit().at
+	if t.lastCommit().offset < 0 {
+		from = -longest
+	}
+	since := t.waitingSince(from)
+	if since <= t.watchedSince && t.age() != Unknown { // they may have waited before the leader watched
+		since = max(from, min(since, now-t.age()))
+	}
+	return max(now-since, 0)
 }
 
 func (t *track) age() time.Duration {
@@ -130,8 +181,10 @@ func (t *track) hasFetchedAll() bool {
 // commitWait returns how long fetched records have waited for their commit, or 0 if the group keeps committing them.
 func (t *track) commitWait() time.Duration {
 	switch {
-	case t.hasCommittedAll():
+	case t.hasCommittedAll() || t.trailsByOne():
 		return 0
+	case t.hasHistory:
+		return max(t.last().at-t.waitingSince(t.lastCommit().at), 0)
 	case t.last().Committed < 0 && t.age() == Unknown:
 		return t.last().at - t.first().at
 	case t.last().Committed < 0:
@@ -143,20 +196,39 @@ func (t *track) commitWait() time.Duration {
 }
 
 // readsAtEnd reports whether the group receives records as they arrive. Fetches alone do not prove it, because a slow
-// consumer can have a large buffer. Its last commit must have been at the end too.
-func (t *track) readsAtEnd() bool {
+// consumer can have a large buffer. Its last commit must have been at the end too, and within usualWait.
+func (t *track) readsAtEnd(usualWait time.Duration) bool {
+	if t.hasCommittedAll() || t.trailsByOne() {
+		return true
+	}
 	_, repeats := t.repeatedFetch()
-	staysAtEnd := t.hasFetchedAll() && repeats == 0
-	return t.hasCommittedAll() || staysAtEnd && (t.last().Committed < 0 || t.lastCommitWasAtEnd())
+	fetchesAtEnd := t.hasFetchedAll() && repeats == 0
+	if t.last().Committed < 0 {
+		return fetchesAtEnd
+	}
+	isUnattributed := t.selfAssigned && len(t.last().Log.Fetches) == 0 && t.timeline.hasAdvanced()
+	hidesFetches := isUnattributed || t.fetchesFromFollower()
+	return (fetchesAtEnd || hidesFetches) && t.lastCommitWasAtEnd(max(usualWait, longestCommitInterval))
 }
 
-// lastCommitWasAtEnd reports whether the uncommitted records were written since about the last commit, and
-// recently. Either their timestamps or their number can show that; old formats have no timestamps.
-func (t *track) lastCommitWasAtEnd() bool {
-	limit := min(t.last().CommitAge+commitDelay, longestCommitInterval)
+// lastCommitWasAtEnd reports whether the uncommitted records were written since about the last commit, and within a
+// time. If the history is too short, their timestamps or their number can show that; old formats have no timestamps.
+func (t *track) lastCommitWasAtEnd(within time.Duration) bool {
+	if at := t.lastCommit().at; t.hasHistory && at-commitDelay >= t.ends[0].at {
+		return t.wasAtEnd(at) && t.last().at-t.waitingSince(at) <= within
+	}
+	limit := min(t.last().CommitAge+commitDelay, within)
 	byTimestamp := t.age() != Unknown && t.age() <= limit
-	byNumber := t.last().CommitAge <= longestCommitInterval && float64(t.lag()) <= t.writeRate()*limit.Seconds()
+	byNumber := t.last().CommitAge <= within && float64(t.lag()) <= t.writeRate()*limit.Seconds()
 	return byTimestamp || byNumber
+}
+
+// mayWaitForTransaction reports whether the group has reached an open transaction, and may read only committed records.
+func (t *track) mayWaitForTransaction() bool {
+	is := t.last()
+	hasReachedIt := is.Log.LastStable < is.Log.End && is.Next()+maxTrailing >= is.Log.LastStable
+	isReadCommitted := func(f Fetch) bool { return f.ReadCommitted }
+	return hasReachedIt && slices.ContainsFunc(is.Log.Fetches, isReadCommitted)
 }
 
 // waitsForTransaction reports whether a read_committed reader has reached a transaction that was open throughout.

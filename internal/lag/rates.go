@@ -26,6 +26,9 @@ func (g *group) compareRates(members []*member) (found []Finding) {
 				"If a rebalance is in progress, measure again after it. Otherwise check the members' subscriptions and logs."})
 		case g.stableFor() <= g.length:
 			found = append(found, g.unproven(m, g.whyRebalancesProveNothing()))
+		case len(m.overtaken()) > 0:
+			found = append(found, g.unproven(m, fmt.Sprintf("It keeps up in other partitions, but its commits have not advanced in %s. "+
+				"That counts as a stall once it lasts well beyond its usual time between commits.", offsets(m.overtaken()))))
 		case m.catchesUp():
 			catchingUp = append(catchingUp, m)
 		case !m.fallsBehind():
@@ -39,13 +42,13 @@ func (g *group) compareRates(members []*member) (found []Finding) {
 		case peer != nil && *m.read < margin*peerRate:
 			found = append(found, Finding{SlowMember,
 				fmt.Sprintf("%s is slow. It reads %s records/s of the %s written to its partitions. %s reads %s.",
-					m, Rate(m.read), Rate(&m.written), peer, Rate(peer.read)),
+					m, Rate(m.read), Rate(new(m.load())), peer, Rate(peer.read)),
 				"Check that member's host and log, and whether its records take longer to process. If it is stopped, the others take over."})
 		// It reads about as much as any healthy member gets, so its share is the cause.
 		case peer != nil && *m.read >= margin*mostHealthyLoad:
 			found = append(found, Finding{UnevenLoad,
 				fmt.Sprintf("%s gets more records than it can read: %s per second, of which it reads %s. No member that keeps up gets more than %s.",
-					m, Rate(&m.written), Rate(m.read), Rate(&mostHealthyLoad)), remedyForLoad([]*member{m})})
+					m, Rate(new(m.load())), Rate(m.read), Rate(&mostHealthyLoad)), remedyForLoad([]*member{m})})
 		default:
 			slow = append(slow, m)
 		}
@@ -53,19 +56,41 @@ func (g *group) compareRates(members []*member) (found []Finding) {
 	if slow != nil {
 		written, read := ratesOf(slow)
 		found = append(found, Finding{TooSlow, fmt.Sprintf("%s too slow, reading %s records/s while %s are written.%s",
-			g.subject(slow), Rate(&read), Rate(&written), slow[0].unconfirmedSkew()), remedyForLoad(slow)})
+			g.subject(slow), Rate(&read), Rate(&written), slow[0].averaging()+slow[0].rareProgress()+slow[0].unconfirmedSkew()), remedyForLoad(slow)})
 	}
 	if catchingUp != nil {
 		written, read := ratesOf(catchingUp)
-		found = append(found, Finding{CatchingUp, fmt.Sprintf("%s catching up, reading %s records/s while %s are written.",
-			g.subject(catchingUp), Rate(&read), Rate(&written)), ""})
+		found = append(found, Finding{CatchingUp, fmt.Sprintf("%s catching up, reading %s records/s while %s are written.%s",
+			g.subject(catchingUp), Rate(&read), Rate(&written), catchingUp[0].averaging()), ""})
 	}
 	return found
 }
 
+// overtaken returns the partitions that may have stalled. They lower the member's rate although it is not slow.
+func (m *member) overtaken() []*track {
+	return slices.DeleteFunc(slices.Clone(m.behind), func(t *track) bool { return !m.isOvertaken(t, shortWindow) })
+}
+
+// averaging explains a load that is not the measured one, or returns "".
+func (m *member) averaging() string {
+	isAverage := m.load() < margin*m.written || m.written < margin*m.load()
+	if !isAverage {
+		return ""
+	}
+	return " That is the average over the producers' last bursts."
+}
+
+// rareProgress explains why the stall check may report a member that is only slow, or returns "".
+func (m *member) rareProgress() string {
+	if max(m.timeline.longestWait(), m.silence()) < StalledAfter {
+		return ""
+	}
+	return " It takes so long for each batch that it is listed as stalled between its commits."
+}
+
 func ratesOf(members []*member) (written, read float64) {
 	for _, m := range members {
-		written += m.written
+		written += m.load()
 		read += *m.read
 	}
 	return written, read
@@ -147,7 +172,21 @@ func (g *group) whyRebalancesProveNothing() string {
 func (g *group) unproven(m *member, why string) Finding {
 	return Finding{Unproven,
 		fmt.Sprintf("The measurements prove no cause. %s is behind by %s in %s. %s", m, records(lagOf(m.behind)), names(m.behind), why),
-		"Measure again in a minute or two, and read that consumer's log."}
+		m.whatSettlesIt()}
+}
+
+// whatSettlesIt is the remedy for a member whose lag has no proven cause.
+func (m *member) whatSettlesIt() string {
+	const readLog = "The consumer's log or a thread dump shows it sooner."
+	switch {
+	case slices.ContainsFunc(m.tracks, func(t *track) bool { return !t.hasHistory }):
+		return "Some of its partitions' leaders have no history of the group: they are new, or run an older version. " +
+			"Measure again in two minutes, and read the consumer's log."
+	case m.read == nil && m.silence() > commitDelay:
+		return fmt.Sprintf("It has committed nothing for %s. Measure again after its next commit, which gives its rate, or in %s, "+
+			"to see whether it has stalled. %s", span(m.silence()), span(max(m.expectedWait()-m.silence(), zooKeeperCommitInterval)), readLog)
+	}
+	return "Measure again in two minutes, to see whether the lag grows. " + readLog
 }
 
 func (m *member) whyUnproven() string {
@@ -155,10 +194,17 @@ func (m *member) whyUnproven() string {
 	switch {
 	case m.partial:
 		return "Some of its partitions were not measured."
+	case m.read != nil && len(m.cycles) > 0:
+		return fmt.Sprintf("It reads %s records/s. Its partitions are written unevenly, at between %s and %s on average.",
+			Rate(m.read), Rate(new(m.leastLoad())), Rate(new(m.mostLoad())))
+	case m.read != nil && *m.read < margin*m.leastLoad():
+		return fmt.Sprintf("It reads %s records/s while %s are written, but its lag has not grown for long. That may be a burst.",
+			Rate(m.read), Rate(&m.written))
 	case m.read != nil && m.leastLoad() < margin*m.mostLoad():
 		return fmt.Sprintf("It reads %s records/s. Its partitions got %s, but their usual share may be %s.", Rate(m.read), Rate(&m.written), Rate(&m.usual))
 	case m.read != nil:
-		return fmt.Sprintf("It reads %s records/s, about as many as the %s that are written.", Rate(m.read), Rate(&m.written))
+		return fmt.Sprintf("It reads %s records/s, about as many as the %s that are written. It may be at its limit, "+
+			"or delay records on purpose.", Rate(m.read), Rate(&m.written))
 	case !slices.ContainsFunc(m.behind, isUnfetched):
 		return "Its fetches are at the end, but its commits are not. Its application may be stuck or slow while the records wait in its buffer, " +
 			"or it may commit rarely."

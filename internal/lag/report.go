@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/display"
@@ -23,6 +24,9 @@ const (
 	KeepsUp         Cause = "keeps-up"
 	RareCommits     Cause = "rare-commits"
 	CatchingUp      Cause = "catching-up"
+	LagOfOne        Cause = "lag-of-one"
+	Stalled         Cause = "stalled"
+	SkippedRecords  Cause = "skipped-records"
 	TooSlow         Cause = "too-slow"
 	SlowMember      Cause = "slow-member"
 	UnevenLoad      Cause = "uneven-load"
@@ -67,7 +71,7 @@ type Finding struct {
 
 // IsFault reports whether the finding needs attention.
 func (f Finding) IsFault() bool {
-	return f.Cause != KeepsUp && f.Cause != RareCommits && f.Cause != CatchingUp
+	return !slices.Contains([]Cause{KeepsUp, RareCommits, CatchingUp, LagOfOne}, f.Cause)
 }
 
 // MemberReport has the sums over a member's measured partitions.
@@ -109,6 +113,9 @@ func (r *Report) Sides() []Side {
 	}
 	return []Side{{"Lag of the Kafka side", r}, zooKeeper}
 }
+
+// Total returns the lag, and whether it is known.
+func (r *Report) Total() Total { return Total{Records: r.Records, Unmeasured: r.Unmeasured} }
 
 // Summary returns the report's numbers as sentences.
 func (r *Report) Summary() (sentences []string) {

@@ -7,9 +7,9 @@
 // log; lag alone does not make it so. Its load is the rate at which its partitions are written. All rates are
 // in records per second.
 //
-// Diagnose builds these (diagnose.go), looks for causes that stop a reader (findings.go), and then compares
-// rates (rates.go). The stall check is the node's periodic search for consumers that have stopped. It
-// supplies the history of commits from before the measurement.
+// Diagnose builds these (diagnose.go), looks for causes in the membership (membership.go) and for those that stop a
+// reader (findings.go, stalls.go), and then compares rates (rates.go, bursts.go). The stall check is the node's periodic
+// search for consumers that have stopped. It supplies the history from before the measurement (history.go).
 package lag
 
 import (
@@ -33,6 +33,14 @@ const Unknown time.Duration = -1
 type Measurement struct {
 	Samples    []Sample    // oldest first; there is at least one
 	Rebalances []Rebalance // oldest first
+
+	NoController bool // at the end, the measuring node knows no Raft leader
+}
+
+// Detail selects the parts of a sample that are expensive to collect.
+type Detail struct {
+	Inspect bool // the leaders read the first uncommitted batch of each partition
+	History bool
 }
 
 // Sample is the state of a group at one time.
@@ -65,13 +73,10 @@ func (p Partition) Next() id.Offset { return p.Position().Next() }
 type Log struct {
 	Start, LastStable, End id.Offset
 	Fetches                []Fetch     `json:",omitempty"` // those that can be the group's
-	LastInterval           *Interval   `json:",omitempty"`
+	History                *History    `json:",omitempty"` // only in the first sample
 	Inspection             *Inspection `json:",omitempty"` // only in some samples, because it reads the log
 	Begin                  id.Offset   `json:",omitempty"` // Position.Begin, as the leader remembers it
 	Skipped                *Skipped    `json:",omitempty"` // nil: none
-
-	// CommitWait is how long new records had waited for the last commit that the stall check has seen.
-	CommitWait time.Duration `json:",omitempty"`
 }
 
 // Fetch is the latest fetch of a partition on one connection.
@@ -98,28 +103,25 @@ type Quota struct {
 	User, Client string  // whose usage counts; either may be empty
 }
 
-// Interval describes the time between the last two commits of a partition that the stall check has seen.
-type Interval struct {
-	Length, EndedAgo       time.Duration
-	Backlog, Read, Written int64 // Backlog is the lag at its beginning
-}
-
 // Inspection describes the first records after the committed offset.
 type Inspection struct {
-	NoRecords               bool          // only transaction markers and compacted offsets follow
-	Age                     time.Duration // by the record's timestamp, or Unknown
-	BatchBytes, RecordBytes int           // of the first batch, and its average per offset
-	Compacted               bool
-	Retention               time.Duration // 0: unlimited
-	RetentionBytes          int64         // 0: unlimited
-	Transaction             string        // the ID of the one that is open at the last stable offset, if it is known
+	NoRecords                bool          // only transaction markers and compacted offsets follow
+	Age                      time.Duration // by the record's timestamp, or Unknown
+	BatchBytes, RecordBytes  int           // of the first batch, and its average per offset
+	Compacted, Transactional bool          // the topic, and the first batch
+	Retention                time.Duration // 0: unlimited
+	RetentionBytes           int64         // 0: unlimited
+	Transaction              string        // the ID of the one that is open at the last stable offset, if it is known
 }
 
 // Rebalance is one event of the group's history.
 type Rebalance struct {
-	Ago, Waited time.Duration // Ago counts from the last sample
-	Routine     bool          // it added members, or only followed from another rebalance
-	Cause, Why  string
+	Ago, Waited  time.Duration // Ago counts from the last sample
+	Routine      bool          // it added members, or only followed from another rebalance
+	Cause, Why   string
+	Joined, Left []string // member IDs
+	Emptied      bool     // it left the group without members
+	PollTimedOut bool     // a member left because it exceeded max.poll.interval.ms
 }
 
 // Access says what a caller may see.

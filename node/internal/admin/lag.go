@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
@@ -32,10 +33,13 @@ func (pg *Pages) ExplainLag(ctx context.Context, group string, may lag.Access) (
 			at = 0
 		}
 		sampled, complete := map[bool]lag.Measurement{}, true
-		for _, s := range pg.Health.SampleGroup(ctx, group, inspects(at)) {
+		for _, s := range pg.Health.SampleGroup(ctx, group, lag.Detail{Inspect: inspects(at), History: at == 0}) {
 			s.Sample.At = at
 			hides = s.Sample.Restrict(may) || hides
-			m := lag.Measurement{Samples: append(sides[s.ZooKeeper].Samples, s.Sample)}
+			m := lag.Measurement{Samples: append(sides[s.ZooKeeper].Samples, s.Sample), NoController: pg.Raft.Leader().ID == ""}
+			if !s.ZooKeeper { // the rebalances of a separate side are not recorded
+				m.Rebalances = rebalancesOf(pg.View(), group)
+			}
 			sampled[s.ZooKeeper] = m
 			complete = complete && lag.IsComplete(m)
 		}
@@ -50,10 +54,9 @@ func (pg *Pages) ExplainLag(ctx context.Context, group string, may lag.Access) (
 	}
 	report := &lag.Report{Findings: []lag.Finding{}}
 	if m, ok := sides[false]; ok {
-		m.Rebalances = rebalancesOf(pg.View(), group)
 		report = lag.Diagnose(m)
 	}
-	if m, ok := sides[true]; ok { // its rebalances are not recorded
+	if m, ok := sides[true]; ok {
 		report.ZooKeeperSide = lag.Diagnose(m)
 	}
 	if len(sides) == 0 {
@@ -91,7 +94,8 @@ func rebalancesOf(v *state.View, group string) (rebalances []lag.Rebalance) {
 		// In a mixed group, one kind of member also rebalances when the other kind does. That is no further event.
 		isReaction := len(r.Joined)+len(r.Left) == 0 && (r.Cause == "legacy" || r.Cause == "members" || r.Cause == "mode")
 		rebalances = append(rebalances, lag.Rebalance{Ago: max(ago, 0), Waited: waited, Routine: r.After > r.Before || isReaction,
-			Cause: r.Cause, Why: r.Text})
+			Cause: r.Cause, Why: r.Text, Joined: r.Joined, Left: r.Left, Emptied: r.After == 0,
+			PollTimedOut: strings.Contains(r.Text, "poll timeout has expired")}) // the reason that Java consumers give (KIP-800)
 	}
 	return rebalances
 }

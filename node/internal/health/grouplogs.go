@@ -33,8 +33,8 @@ const (
 )
 
 type logsRequest struct {
-	Group   []byte // a name need not be valid UTF-8
-	Inspect bool
+	Group []byte // a name need not be valid UTF-8
+	lag.Detail
 }
 
 type sidePartition struct {
@@ -50,11 +50,10 @@ type groupLog struct {
 	next id.Offset // the first uncommitted offset
 }
 
-// SampleGroup returns the present state of a group's sides. With inspect, the leaders also read the first
-// uncommitted batch of each partition.
-func (hm *Monitor) SampleGroup(ctx context.Context, group string, inspect bool) []stall.Side {
+// SampleGroup returns the present state of a group's sides.
+func (hm *Monitor) SampleGroup(ctx context.Context, group string, detail lag.Detail) []stall.Side {
 	sides := stall.SidesOf(hm.Raft.View(), group, time.Now())
-	req := logsRequest{[]byte(group), inspect}
+	req := logsRequest{[]byte(group), detail}
 	local := make(chan []groupLog, 1)
 	go func() { local <- hm.groupLogs(ctx, req) }()
 	payload, _ := json.Marshal(req) // it always encodes
@@ -116,9 +115,10 @@ func (hm *Monitor) groupLogs(ctx context.Context, req logsRequest) (logs []group
 				continue
 			}
 			p.Log = &lag.Log{Start: marks.Start, LastStable: marks.LastStable, End: marks.HighWatermark,
-				Fetches:      s.OwnFetches(p.TopicPartition, fetches[p.TopicPartition]),
-				CommitWait:   hm.Ports.Stalls.CommitWait(&s, p.TopicPartition),
-				LastInterval: hm.Ports.Stalls.LastInterval(&s, p.TopicPartition, hm.Clock.Boot())}
+				Fetches: s.OwnFetches(p.TopicPartition, fetches[p.TopicPartition])}
+			if req.History {
+				p.Log.History = hm.Ports.Stalls.History(&s, p, hm.Clock.Boot())
+			}
 			logs = append(logs, groupLog{sidePartition{s.ZooKeeper, p.TopicPartition}, p.Log, p.Next()})
 		}
 	}
@@ -165,6 +165,7 @@ func (hm *Monitor) inspect(ctx context.Context, v *state.View, l groupLog) *lag.
 		}
 		if !batch.IsControl() && batch.Count() > 0 {
 			in.BatchBytes, in.RecordBytes = len(batch), len(batch)/(int(batch.LastOffsetDelta())+1)
+			in.Transactional = batch.IsTransactional()
 			if batch.MaxTimestamp() > 0 {
 				in.Age = max(time.Since(time.UnixMilli(batch.MaxTimestamp())), 0)
 			}

@@ -3,6 +3,7 @@ package health
 import (
 	"context"
 	"encoding/json"
+	"time"
 
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/internal/clock"
@@ -44,7 +45,7 @@ func (hm *Monitor) scanGroups(ctx context.Context) {
 		return
 	}
 	v := hm.Raft.View()
-	sample := stall.Sample{Now: now, View: v, Fetches: map[id.TopicPartition][]stall.Fetch{}}
+	sample := stall.Sample{Now: now, Date: time.Now(), View: v, Fetches: map[id.TopicPartition][]stall.Fetch{}}
 	kafka.FetchPositions(v, func(clientID, host string, tp id.TopicPartition, offset id.Offset) {
 		sample.Fetches[tp] = append(sample.Fetches[tp], stall.Fetch{ClientID: clientID, Host: host, Offset: offset})
 	})

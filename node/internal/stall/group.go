@@ -10,7 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// This file supplies package lag, which explains why a group lags, with a group's sides and commit history.
+// This file supplies package lag, which explains why a group lags, with a group's sides and their fetches.
 // The Detector follows only one side of each group (sides.go), so only that side has a history.
 
 // Side is a group whose sides are shared, or one of its separate sides, as package lag measures it.
@@ -22,6 +22,8 @@ type Side struct {
 	checked bool // by the Detector
 	readers readers
 	index   *fetchIndex
+
+	heldElsewhere map[sender]map[id.TopicPartition]bool // the partitions of a client ID's members; filled on demand
 }
 
 // SidesOf returns the sides of a group that are in use, without their logs. now is the date.
@@ -114,40 +116,40 @@ func (s *Side) OwnFetches(tp id.TopicPartition, fetches []lag.Fetch) (own []lag.
 	senders := s.readers.of(tp).senders
 	isOwn := func(from sender) bool { return slices.Contains(senders, from) }
 	for _, f := range fetches {
-		if slices.ContainsFunc(s.index.sendersOf(Fetch{ClientID: f.ClientID, Host: f.Host}), isOwn) {
+		isSelfAssigned := len(s.Sample.Hosts) == 0 && s.isCommitters(tp, f)
+		if isSelfAssigned || slices.ContainsFunc(s.index.sendersOf(Fetch{ClientID: f.ClientID, Host: f.Host}), isOwn) {
 			own = append(own, f)
 		}
 	}
 	return own
 }
 
-// commit is a change of a committed offset, as a sample found it.
-type commit struct {
-	at          time.Duration // 0: none was seen
-	offset, end id.Offset
-}
-
-// LastInterval returns the time between a side's last two commits of a partition led here, or nil.
-func (d *Detector) LastInterval(s *Side, tp id.TopicPartition, now time.Duration) *lag.Interval {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	p := d.positions[groupPartition{s.group, tp}]
-	if !s.checked || p == nil || p.commits[0].at == 0 {
-		return nil
+// isCommitters reports whether a fetch has the client ID and address of a partition's last commit. That is all that
+// links a consumer without membership to its group. A member of another group that owns the partition takes precedence.
+func (s *Side) isCommitters(tp id.TopicPartition, f lag.Fetch) bool {
+	v := s.index.sample.View
+	o, committed := committedOffset(v, s.group, tp.Topic, tp.Partition)
+	if !committed || o.By != state.ClientKey(f.ClientID)+"@"+f.Host {
+		return false
 	}
-	from, to := p.commits[0], p.commits[1]
-	return &lag.Interval{Length: to.at - from.at, EndedAgo: now - to.at,
-		Backlog: int64(from.end - from.offset), Read: int64(to.offset - from.offset), Written: int64(to.end - from.end)}
-}
-
-// CommitWait returns how long new records had waited for a side's last commit of a partition led here, or 0. Unlike
-// LastInterval, it omits the time in which the partition was idle.
-func (d *Detector) CommitWait(s *Side, tp id.TopicPartition) time.Duration {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	p := d.positions[groupPartition{s.group, tp}]
-	if !s.checked || p == nil {
-		return 0
+	client := newSender(kafkaMember, f.ClientID, f.Host)
+	if s.heldElsewhere[client] == nil {
+		held := map[id.TopicPartition]bool{}
+		for g := range v.Groups {
+			for _, m := range g.Members {
+				if m.Client != f.ClientID || m.Host != f.Host {
+					continue
+				}
+				partitions, _ := heldBy(v, g, m)
+				for _, tp := range partitions {
+					held[tp] = true
+				}
+			}
+		}
+		if s.heldElsewhere == nil {
+			s.heldElsewhere = map[sender]map[id.TopicPartition]bool{}
+		}
+		s.heldElsewhere[client] = held
 	}
-	return p.commitWait
+	return !s.heldElsewhere[client][tp]
 }

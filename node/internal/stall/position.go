@@ -1,7 +1,6 @@
 package stall
 
 import (
-	"cmp"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -23,9 +22,7 @@ type position struct {
 	fetched   bool // by an open connection of the reader
 	waiting   bool // it has records that the group has neither fetched nor committed
 
-	commits      [2]commit     // the last two, oldest first
-	pendingSince time.Duration // since then, the log has had records that are newer than the last commit; 0: it has none
-	commitWait   time.Duration // how long such records had waited for the last commit
+	history commitHistory
 
 	sampledAt      time.Duration
 	movedAt        time.Duration // the last change of committed or fetchedTo; 0: none was seen
@@ -42,16 +39,13 @@ func (p *position) advance(s Sample, log Log, fetches activity, r *reader) {
 		p.fetchedTo = fetches.movedTo
 	}
 	p.committed = p.committedIn(s)
-	if before.reader != nil && p.committed != before.committed {
-		p.commits = [2]commit{p.commits[1], {s.Now, p.committed, log.HighWatermark}}
-		p.commitWait = s.Now - cmp.Or(p.pendingSince, s.Now)
-		p.pendingSince = 0
+	o, _ := committedOffset(s.View, p.group, p.Topic, p.Partition)
+	p.history.record(s, o, r.Member)
+	if p.fetchedTo != before.fetchedTo {
+		p.history.fetchedAt = s.Now
 	}
 	next := max(p.committed, log.Start)
 	p.lag = int64(log.HighWatermark - next)
-	if p.lag > 0 && log.HighWatermark > p.commits[1].end {
-		p.pendingSince = cmp.Or(p.pendingSince, s.Now)
-	}
 	p.waiting = next < log.LastStable && !fetches.atEnd
 
 	moved := before.reader != nil && (p.committed != before.committed || p.fetchedTo != before.fetchedTo)

@@ -21,6 +21,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lag"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -35,10 +36,10 @@ import (
 
 const (
 	// SampleInterval is the time between calls of Detector.Check.
-	SampleInterval = 5 * time.Second
+	SampleInterval = lag.HistoryInterval
 	// stalledAfter exceeds the 60 s between a JVM consumer's automatic commits. A slow consumer with a full
 	// buffer shows no other sign of life.
-	stalledAfter = 70 * time.Second
+	stalledAfter = lag.StalledAfter
 	// abandonedAfter applies if the partition has no owner, or its owner has stopped its fetchers.
 	abandonedAfter = 30 * time.Second
 	// askAfter is when the other brokers are first asked about an owner. It leaves time for failed requests.
@@ -63,6 +64,7 @@ type Move struct {
 // Sample is what one broker knows at one time.
 type Sample struct {
 	Now     time.Duration // monotonic, and not negative
+	Date    time.Time     // only dates the commits in the history
 	View    *state.View
 	Fetches map[id.TopicPartition][]Fetch // the detector keeps it until the next sample
 	// Log returns false for a partition that this broker does not serve as the leader.
@@ -74,10 +76,11 @@ type Sample struct {
 // Detector compares consecutive samples. The zero value is ready for use. Check must not be called
 // concurrently with itself.
 type Detector struct {
-	mu        sync.Mutex                    // guards the map of positions and their commits, for LastInterval and CommitWait
+	mu        sync.Mutex                    // guards the map of positions, their history and the recorder, for History
 	positions map[groupPartition]*position  // of the previous sample
 	fetches   map[id.TopicPartition][]Fetch // of the previous sample
 	last      atomic.Pointer[outcome]
+	recorder
 }
 
 // outcome is the immutable result of a sample.
@@ -145,22 +148,23 @@ func (d *Detector) advance(s Sample) []*position {
 	ordered := make([]*position, 0, len(d.positions))
 	if d.positions == nil {
 		d.positions = map[groupPartition]*position{}
+		d.recorder = recorder{partitions: map[id.TopicPartition]*endHistory{}, activeAt: map[string]time.Duration{}}
 	}
 	for g := range s.View.Groups {
+		subscribed := subscribedPartitions(s.View, g)
+		if len(subscribed) == 0 {
+			d.recordWithoutMembers(s, g, fetches)
+			continue
+		}
+		d.activeAt[g.Name] = s.Now
 		first := len(ordered) // where this group's positions begin
 		atRest := true
-		for _, tp := range subscribedPartitions(s.View, g) {
+		for _, tp := range subscribed {
 			led := fetches.partition(tp)
 			if led == nil {
 				continue
 			}
-			key := groupPartition{g.Name, tp}
-			p := d.positions[key]
-			if p == nil {
-				p = &position{groupPartition: key, fetchedTo: -1}
-				d.positions[key] = p
-			}
-			p.sampledAt = s.Now
+			p := d.positionOf(groupPartition{g.Name, tp}, s.Now)
 			atRest = atRest && p.isAtRest(s, led.log)
 			ordered = append(ordered, p)
 		}
@@ -176,7 +180,20 @@ func (d *Detector) advance(s Sample) []*position {
 	}
 	maps.DeleteFunc(d.positions, func(_ groupPartition, p *position) bool { return p.sampledAt != s.Now })
 	d.fetches = s.Fetches
+	d.finishSample(s, fetches)
 	return ordered
+}
+
+// positionOf returns a position, which may be new, and keeps it beyond this sample.
+func (d *Detector) positionOf(key groupPartition, now time.Duration) *position {
+	p := d.positions[key]
+	if p == nil {
+		p = &position{groupPartition: key, fetchedTo: -1}
+		d.positions[key] = p
+	}
+	p.sampledAt = now
+	d.noteRead(key.TopicPartition, now)
+	return p
 }
 
 // creditLocalMoves counts a member's move for all of its partitions at this broker. That includes those of
