@@ -189,6 +189,11 @@ func TestLeaderThatAMoveRemovesSuppliesItsLogAndExportsNone(t *testing.T) {
 	result.add(&report)
 	expectMentions(t, &result, "replicas: a-0 returns on broker 1, because its move has copied all records\n")
 
+	// Corruption makes a log seem shorter, and only an export would reveal it.
+	_, d, err = proposeFor(t, row, map[id.BrokerID]id.Offset{1: 5, 1001: 2}, nil, 1)
+	noError(t, err)
+	expectEqual(t, d.Sources["a-0"], 1)
+
 	oldRelease := func(b id.BrokerID, offer *rollbackOffer) { offer.PlacesReplicas = b != 2 }
 	_, _, err = proposeFor(t, row, ends, oldRelease, 1)
 	expectError(t, err, "broker 2 has barnabas 0.10.0 or earlier")

@@ -176,11 +176,13 @@ func (d *rollbackDecision) chooseLogs(plan *kafkameta.Rollback, logs brokerLogs)
 
 // completeLog returns a broker whose log has all committed records of a partition, or NoBroker.
 //
-// That is the leader, with two exceptions. If there is none to trust or its log is lost, the newest log of the
-// candidates wins. In a managed rollback (ReplacesFiles), a replica that has all of the chosen log and more wins.
+// That is the leader, with two exceptions. The newest log of the candidates wins if there is no leader to trust, if
+// its log is lost, or if it does not return as a replica: no export would then notice that corruption has shortened
+// its log. In a managed rollback (ReplacesFiles), a replica that has all of the chosen log and more wins.
 func (d *rollbackDecision) completeLog(h kafkameta.Holders, logs brokerLogs, t kafkameta.Topic, n int32) id.BrokerID {
 	source := h.Leader
-	if _, exists := logs.position(source, t, n); !exists {
+	_, hasLog := logs.position(source, t, n)
+	if !hasLog || !slices.Contains(t.Partitions[n].Replicas, source) {
 		source = logs.newest(h.Candidates, t, n)
 	}
 	if source == id.NoBroker || !d.Input.ReplacesFiles {
