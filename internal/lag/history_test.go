@@ -172,14 +172,15 @@ func TestDiagnoseWithHistory(t *testing.T) {
 			return inBursts(0, 20)(min(second, -100)) + id.Offset(20*max(second+100, 0))
 		})), "too-slow", ""},
 
-		"evicted":            {restarts(of(gone), evicted, 70, 40, 10), "rebalances", "stuck in t-0 at offset 9000. That happened 3 times"},
-		"crashes":            {restarts(of(until(5, -100, -100)), Rebalance{Cause: "join"}, 70, 30), "rebalances", "crash or time out"},
-		"crashes, no offset": {restarts(measure(), left, 70, 30), "rebalances", "never committed"},
-		"evicted once":       {restarts(of(gone), evicted, 10), "stalled", "stopped polling in t-0 at offset 9000"},
-		"gave up":            {restarts(of(gone), left, 100, 90, 80), "no-members", "a left"},
-		"scaled in":          {scaledIn, "unproven", ""},
-		"deployed":           {restarts(of(until(60, -10, stillFetches)), Rebalance{}, 20, 15), "rare-commits", ""},
-		"scheduled":          {restarts(of(with(ownedBy("", until(60, -30, 0)), unfetched)), left, 161, 101, 41), "rare-commits", "scheduled job"},
+		"evicted":                 {restarts(of(gone), evicted, 70, 40, 10), "rebalances", "stuck in t-0 at offset 9000. That happened 3 times"},
+		"crashes":                 {restarts(of(until(5, -100, -100)), Rebalance{Cause: "join"}, 70, 30), "rebalances", "crash on the record"},
+		"crashes, no offset":      {restarts(measure(), left, 70, 30), "rebalances", "never committed"},
+		"evicted once":            {restarts(of(gone), evicted, 10), "stalled", "stopped polling in t-0 at offset 9000"},
+		"left after five minutes": {restarts(of(with(ownedBy("", until(5, -330, 0)), unfetched)), left, 40), "stalled", "stopped polling"},
+		"gave up":                 {restarts(of(gone), left, 100, 90, 80), "no-members", "a left"},
+		"scaled in":               {scaledIn, "unproven", ""},
+		"deployed":                {restarts(of(until(60, -10, stillFetches)), Rebalance{}, 20, 15), "rare-commits", ""},
+		"scheduled":               {restarts(of(with(ownedBy("", until(60, -30, 0)), unfetched)), left, 161, 101, 41), "rare-commits", "scheduled job"},
 
 		"job":                     {of(ownedBy("", until(60, -30, stillFetches))), "rare-commits", "reads without members"},
 		"job, first commit":       {of(watched{"", steady, map[int]id.Offset{-20: 9800}, stillFetches, nil}), "rare-commits", "commits advance"},

@@ -75,7 +75,7 @@ func (g *group) restartLoop() (f Finding, ok bool) {
 	}
 	departures := g.departures(within)
 	last := departures[len(departures)-1]
-	remedy := "Read the log of the member that keeps leaving. It may crash or time out on the record at that offset, " +
+	remedy := "Read the log of the member that keeps leaving. It may crash on the record at that offset, exceed max.poll.interval.ms, " +
 		"or be restarted before its first commit."
 	if last.PollTimedOut {
 		remedy = "The records of one poll take longer than max.poll.interval.ms, so their commit fails and they are read again. " +
@@ -156,12 +156,23 @@ func (g *group) stopped() Finding {
 	if departures := g.departures(longest); len(departures) > 0 {
 		last := departures[len(departures)-1]
 		evidence += " The last member was removed " + describeDeparture(last)
-		if last.PollTimedOut && last.Ago <= RebalanceHistory {
+		if g.stoppedPolling(last) && last.Ago <= RebalanceHistory {
 			return Finding{Stalled, fmt.Sprintf("The application stopped polling in %s. %s", offsets(g.behind()), evidence),
 				"Read its log and a thread dump. It is blocked, or the records of one poll take longer than max.poll.interval.ms."}
 		}
 	}
 	return Finding{NoMembers, evidence, "If its consumers still run, read in their logs why they have not rejoined. Otherwise start them."}
+}
+
+// stoppedPolling reports whether a member left because it exceeded max.poll.interval.ms. Only newer Java clients say
+// so. The others leave once the default has passed since the group's last commit.
+func (g *group) stoppedPolling(departure Rebalance) bool {
+	stuckFor := longest
+	for _, t := range g.behind() {
+		stuckFor = min(stuckFor, t.stuckFor())
+	}
+	leftAtDefault := departure.Cause == "leave" && (stuckFor-departure.Ago-defaultMaxPoll).Abs() <= 3*HistoryInterval
+	return len(g.behind()) > 0 && (departure.PollTimedOut || leftAtDefault)
 }
 
 func (g *group) repeatedRebalances() []Rebalance {

@@ -18,8 +18,10 @@ const (
 	StalledAfter = 70 * time.Second
 	// partitionStalledAfter is the shortest stall of a partition whose owner keeps up in another.
 	partitionStalledAfter = 20 * time.Second
-	// longestPoll is the default of max.poll.interval.ms, less the time that a History takes to show waiting records.
-	longestPoll = 5*time.Minute - 2*HistoryInterval
+	// defaultMaxPoll is the default of max.poll.interval.ms.
+	defaultMaxPoll = 5 * time.Minute
+	// longestPoll allows for the time that a History takes to show waiting records.
+	longestPoll = defaultMaxPoll - 2*HistoryInterval
 )
 
 // expectedWait returns how long records can wait for the next commit of a member that works as it did before.
