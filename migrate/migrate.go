@@ -82,6 +82,11 @@ func InheritDefaults(kept, own map[string]string) map[string]string {
 // ParseRelease parses a Kafka version for Options.Release.
 func ParseRelease(text string) (kafkameta.Release, error) { return kafkameta.ParseRelease(text) }
 
+// ParseConfigOverrides parses the values of a rollback's --set-config and --omit-config for Options.ConfigOverrides.
+func ParseConfigOverrides(set, omit []string) (kafkameta.Overrides, error) {
+	return kafkameta.ParseOverrides(set, omit)
+}
+
 // FormatBytes formats a size in decimal units, as the reports do.
 func FormatBytes(n int64) string { return adoption.FormatBytes(n) }
 

@@ -36,6 +36,10 @@ confirmation, which --yes gives. Headers that arrive later do not stop the rollb
 No remedy needs a running node. A reassignment in progress is completed if all its records are copied, and otherwise cancelled. The
 report lists the replicas of each such partition. The throttles of moves do not reach Kafka.
 
+Kafka gets only the dynamic settings and quotas that its release accepts and honours. A value with which it would fail is a blocker.
+--set-config and --omit-config change what Kafka gets, also while the nodes are down. TYPE is topics, brokers, clients, users,
+user-clients or ips. NAME is as in the dry run, or * for each one whose value is a blocker.
+
 On a host where barnabas has never started, it only deletes the import. It refuses if Kafka has run since the switch.
 
 --dry-run lists the blockers, the keys of server.properties that have changed since the switch, what the old release cannot hold, the
@@ -52,6 +56,7 @@ type rollbackStep struct {
 	manual          bool
 	rate, step      string
 	inside, outside []string
+	set, omit       []string
 }
 
 func migrateRollback() *cobra.Command {
@@ -73,10 +78,14 @@ func migrateRollback() *cobra.Command {
 	f.StringSliceVar(&s.outside, "outside-chroot", nil, "new top-level znodes that belong outside Kafka's chroot")
 	f.StringArrayVar(&s.options.AcceptedLosses, "accept-loss", nil,
 		"topic or znode that may return incomplete, as a blocker describes; repeat it for each, the same on all hosts")
+	f.StringArrayVar(&s.set, "set-config", nil, "give Kafka this value, as TYPE/NAME/KEY=VALUE; repeat it for each, the same on all hosts")
+	f.StringArrayVar(&s.omit, "omit-config", nil, "do not give Kafka this setting, as TYPE/NAME/KEY; repeat it for each, the same on all hosts")
 	f.StringVar(&s.step, "step", "", "run one step for a rollback")
 	f.Lookup("step").Hidden = true
 	s.MarkFlagsMutuallyExclusive("overwrite-kafka", "discard")
 	s.MarkFlagsMutuallyExclusive("dry-run", "discard")
+	s.MarkFlagsMutuallyExclusive("set-config", "discard")
+	s.MarkFlagsMutuallyExclusive("omit-config", "discard")
 	s.MarkFlagsMutuallyExclusive("dry-run", "resolve")
 	s.MarkFlagsMutuallyExclusive("manual", "resolve")
 	return s.runs(s.run)
@@ -136,7 +145,8 @@ func (s *rollbackStep) apply(h *migrate.Host) (migrate.SwitchOptions, error) {
 	if f.Changed("rate") { // which it is for every step
 		h.BytesPerSecond = bytesPerSecond
 	}
-	var sidesErr error
+	var sidesErr, overridesErr error
+	h.ConfigOverrides, overridesErr = migrate.ParseConfigOverrides(s.set, s.omit)
 	h.InChroot, sidesErr = parseSides(s.inside, s.outside)
 	o.Managed = slices.ContainsFunc(managedFlags, f.Changed)
 	o.UnitChosen = f.Changed("unit")
@@ -157,7 +167,13 @@ func (s *rollbackStep) apply(h *migrate.Host) (migrate.SwitchOptions, error) {
 			o.Flags = append(o.Flags, flag, `"`+strings.ReplaceAll(name, `"`, `""`)+`"`) // the value is CSV
 		}
 	}
-	return o, errors.Join(rateErr, sidesErr, validateSwitch(o), s.applySupervisor(h, o))
+	for _, setting := range s.set {
+		o.Flags = append(o.Flags, "--set-config", setting)
+	}
+	for _, setting := range s.omit {
+		o.Flags = append(o.Flags, "--omit-config", setting)
+	}
+	return o, errors.Join(rateErr, sidesErr, overridesErr, validateSwitch(o), s.applySupervisor(h, o))
 }
 
 // parseSides returns whether each top-level name is inside the chroot.

@@ -93,6 +93,10 @@ func (rb *rollback) proposeRollback(
 	d.Input.InChroot = inChroot
 	d.Input.AcceptedLosses = slices.Compact(slices.Sorted(slices.Values(acceptedLosses)))
 	d.Input.RaisesReplicas = allRaiseReplicas
+	d.Input.Overrides, err = mergeOverrides(logs)
+	if err != nil {
+		return nil, err
+	}
 	view, plan, err := d.plan()
 	if err != nil {
 		return nil, err
@@ -127,6 +131,7 @@ func (rb *rollback) newRollbackDecision(
 			ReplacesFiles:  mode == managedMode,
 			RaisesReplicas: true,
 			InChroot:       rb.InChroot,
+			Overrides:      rb.ConfigOverrides,
 			AcceptedLosses: rb.AcceptedLosses,
 		},
 	}

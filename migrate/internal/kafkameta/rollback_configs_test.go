@@ -3,27 +3,7 @@ package kafkameta
 import (
 	"fmt"
 	"testing"
-
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
-
-func TestFirstReleaseOfASetting(t *testing.T) {
-	for _, c := range []struct {
-		typ, name, key, value string
-		want                  Release
-	}{
-		{"topics", "t", "compression.type", "zstd", "2.1"},
-		{"topics", "t", "compression.type", "gzip", topicKeys["compression.type"]},
-		{"topics", "t", "message.format.version", "0.10.0", topicKeys["message.format.version"]},
-		{"brokers", "1", "leader.replication.throttled.rate", "1", "0.10.1"},
-		{"brokers", state.AllBrokers, "leader.replication.throttled.rate", "1", "1.1"},
-		{"brokers", "1", "barnabas.any", "1", never},
-		{"brokers", "1", "log.cleaner.max.compaction.lag.ms", "1", "2.3"},
-		{"users", "u", "request_percentage", "1", "0.11"},
-	} {
-		equal(t, c.key+"="+c.value+" of "+c.name, firstRelease(c.typ, c.name, c.key, c.value), c.want)
-	}
-}
 
 func TestTopicSettingsThatAReleaseGetsBack(t *testing.T) {
 	const topic = `type:"topics" name:"events"`

@@ -60,7 +60,7 @@ func TestWriteToZooKeeper(t *testing.T) {
 	in := sourceInput(t, z.tree())
 	s := adopt(t, in)
 	s.apply(`delete_topic{name:"gone"}`, `create_topic{name:"new" topic_id:"0123456789abcdef" assignments{replicas:[2,1]}}`, `allocate_producer_ids{count:500}`,
-		`set_config{type:"users" name:"bob" entries{name:"SCRAM-SHA-256" value:"hash"}}`, `set_znode{path:"/consumers/old/offsets/events/0" data:"29" version:-1}`,
+		`set_config{type:"users" name:"bob" entries{name:"SCRAM-SHA-256" value:"salt=YQ==,stored_key=YQ==,server_key=YQ==,iterations=4096"}}`, `set_znode{path:"/consumers/old/offsets/events/0" data:"29" version:-1}`,
 		`set_znode{path:"/manager/settings" data:"new inside" version:-1}`, `set_znode{path:"/app/settings" data:"new outside" version:-1}`,
 		`set_acl{path:"/app/settings" version:-1 acl{perms:3 scheme:"world" id:"anyone"}}`, `create_znode{path:"/app/ttl" data:"t" ttl_ms:999999}`,
 		`delete_znode{path:"/app/deleted" version:-1}`, `raise_counter{path:"/app" creates:2000}`)

@@ -91,10 +91,12 @@ func (p *planner) warnOfMinISR(t Topic, values map[string]string) {
 		}
 		if Internal(t.Name) {
 			p.warn(fmt.Sprintf("consumer groups or transactions will not work, because Kafka's %s exceeds the replicas of these topics", key),
-				"lower it where it is set, in server.properties or with "+shell.Barnabas("config set broker all", fmt.Sprint(key, "=", inSync)).Code(), t.Name)
+				"lower it where it is set, in server.properties or with "+shell.Barnabas("config set broker all", fmt.Sprint(key, "=", inSync)).Code()+
+					", or "+overrideRemedy(topicEntity(t.Name), key, fmt.Sprint(inSync)), t.Name)
 		} else {
 			p.warn(fmt.Sprintf("Kafka can reject acks=all, because %s exceeds the in-sync replicas with which these topics return", key),
-				"give them more replicas, or run "+shell.Barnabas("config set topic", "TOPIC", fmt.Sprint(key, "=", inSync)).Code(), t.Name)
+				"give them more replicas, or run "+shell.Barnabas("config set topic", "TOPIC", fmt.Sprint(key, "=", inSync)).Code()+
+					", or "+overrideRemedy(topicEntity("TOPIC"), key, fmt.Sprint(inSync)), t.Name)
 		}
 	}
 }
@@ -102,10 +104,6 @@ func (p *planner) warnOfMinISR(t Topic, values map[string]string) {
 // minISR returns the min.insync.replicas that a leader in Kafka applies to a topic with these settings.
 func (p *planner) minISR(values map[string]string, leader id.BrokerID) int {
 	key := setting.MinInSyncReplicas
-	dynamic, _ := p.view.BrokerSettings(leader).Get(key.Broker)
-	if p.Release.Before("1.1") { // there are no dynamic broker defaults
-		dynamic = ""
-	}
-	effective := map[string]string{key.Name: cmp.Or(values[key.Name], dynamic, p.Properties[key.Broker])}
+	effective := map[string]string{key.Name: cmp.Or(values[key.Name], p.inKafka(brokerEntity(leader), key))}
 	return int(number(effective, key.Name, 1))
 }

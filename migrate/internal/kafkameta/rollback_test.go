@@ -62,7 +62,7 @@ func TestRollbackFitsTheRelease(t *testing.T) {
 		r := s.plan(in.Cluster, release)
 		equal(t, "settings", string(r.Znodes["/kafka/config/topics/events"].Data), `{"version":1,"config":{`+want+`}}`)
 		equal(t, "offset that a tool reset", string(r.Znodes["/kafka/consumers/reset/offsets/events/0"].Data), "8")
-		equal(t, "zstd is reported", mentions(r.Findings, "compression.type of topic events"), release != "2.8.2")
+		equal(t, "zstd is reported", mentions(r.Findings, "left out: compression.type of topic events"), release != "2.8.2")
 		equal(t, "the ACL is reported", mentions(r.Findings, "deny access"), release != "2.8.2")
 		equal(t, "the ACL is written", r.Znodes["/kafka/kafka-acl-extended/prefixed/Topic/e"].Data != nil, release == "2.8.2")
 	}

@@ -8,12 +8,12 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/setting"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // No reassignment continues in Kafka, so the throttle of one would only slow down every replica that catches up.
 // The settings do not record who made them, but their form does. A throttled move sets a rate on each broker and
-// lists single replicas, so such values return to what Kafka had. It never sets a cluster-wide rate or the list "*".
+// lists single replicas, so such values return to what Kafka had. It never sets the list "*". Kafka ignores a
+// cluster-wide rate, so a new one is not planned at all.
 
 var (
 	throttleRates = []string{setting.LeaderReplicationThrottledRate.Name, setting.FollowerReplicationThrottledRate.Name}
@@ -46,7 +46,7 @@ func (p *planner) removeThrottlesOf(typ, name string, values map[string]string) 
 			continue
 		}
 		before := p.Source.Config(typ, name)[key]
-		kept := throttleWithoutMoves(name, key, value, before)
+		kept := throttleWithoutMoves(key, value, before)
 		values[key] = kept
 		if kept == "" {
 			delete(values, key)
@@ -71,12 +71,10 @@ func (p *planner) removeThrottlesOf(typ, name string, values map[string]string) 
 
 // throttleWithoutMoves returns the value of a throttle setting without what a move may have set, or "" if nothing
 // remains. before is the value that Kafka had.
-func throttleWithoutMoves(entity, key, value, before string) string {
+func throttleWithoutMoves(key, value, before string) string {
 	isRate := slices.Contains(throttleRates, key)
 	switch {
 	case value == before:
-		return value
-	case isRate && entity == state.AllBrokers:
 		return value
 	case isRate:
 		return before

@@ -15,7 +15,7 @@ func TestThrottlesOfMovesDoNotReachKafka(t *testing.T) {
 		"rate of a move":            {"brokers", "1", rate, "", "100", ""},
 		"rate that a move replaced": {"brokers", "1", rate, "900", "100", "900"},
 		"Kafka's rate":              {"brokers", "1", rate, "900", "900", "900"},
-		"cluster-wide rate":         {"brokers", "<default>", rate, "", "100", "100"},
+		"cluster-wide rate":         {"brokers", "<default>", rate, "100", "100", "100"},
 		"list of a move":            {"topics", "events", list, "", "0:1,0:2", ""},
 		"list that a move extended": {"topics", "events", list, "0:0,0:1", "0:1,0:2", "0:1"},
 		"list that a move emptied":  {"topics", "events", list, "", "", ""},
