@@ -8,8 +8,10 @@ package quota
 
 import (
 	"fmt"
+	"maps"
 	"math"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -34,6 +36,9 @@ const (
 var kinds = map[Kind]struct{ whole, address bool }{
 	Produced: {whole: true}, Consumed: {whole: true}, RequestTime: {}, Mutations: {}, Connections: {whole: true, address: true},
 }
+
+// Kinds returns all quota keys, sorted.
+func Kinds() []Kind { return slices.Sorted(maps.Keys(kinds)) }
 
 // Check returns why a quota change is invalid, or "".
 func Check(e Entity, kind Kind, rate float64, remove bool) string {
