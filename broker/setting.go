@@ -32,6 +32,9 @@ func checkConfig(name, value string, find func(string) (*setting.Definition, boo
 		return fmt.Errorf("unknown %s config name: %s", kind, name)
 	}
 	if err := def.Valid.Check(value); err != nil {
+		if unit := setting.UnitOf(name); unit != "" {
+			err = fmt.Errorf("%w, in %s", err, unit)
+		}
 		return setting.KafkaMessage(fmt.Sprintf("Invalid value %s for configuration %s: %v", clip(value), name, err))
 	}
 	return nil
