@@ -16,6 +16,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/internal/connect"
 	"github.com/barnabas-mq/barnabas/cli/internal/output"
+	"github.com/barnabas-mq/barnabas/cli/internal/prompt"
 )
 
 func (a *app) configCommand() *cobra.Command {
@@ -41,7 +42,7 @@ func (a *app) configSet() *cobra.Command {
 		Use:   "set KIND NAME KEY=VALUE...",
 		Short: "Change settings of a topic, a group, a broker or client metrics",
 		Args:  cobra.MinimumNArgs(3),
-		Long:  setHelp,
+		Long:  setHelp + lossHelp,
 		Example: "  barnabas config set topic orders max.message.bytes=4194304 min.insync.replicas=2\n" +
 			"  barnabas config set group billing consumer.session.timeout.ms=20000\n" +
 			"  barnabas config set broker all log.retention.ms=86400000\n" +
@@ -63,6 +64,7 @@ func (a *app) configSet() *cobra.Command {
 			return alterConfig(cmd, a.out, b, args, changes)
 		},
 	}
+	prompt.YesFlag(cmd)
 	b.AddFlags(cmd)
 	return cmd
 }
@@ -73,6 +75,7 @@ func (a *app) configUnset() *cobra.Command {
 		Use:       "unset KIND NAME KEY...",
 		Short:     "Reset settings of a topic, a group, a broker or client metrics to their defaults",
 		Args:      cobra.MinimumNArgs(3),
+		Long:      "Reset settings of a topic, a group, a broker or client metrics to their defaults." + lossHelp,
 		Example:   "  barnabas config unset topic orders max.message.bytes",
 		ValidArgs: resourceKinds,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -86,6 +89,7 @@ func (a *app) configUnset() *cobra.Command {
 			return alterConfig(cmd, a.out, b, args, changes)
 		},
 	}
+	prompt.YesFlag(cmd)
 	b.AddFlags(cmd)
 	return cmd
 }
@@ -131,6 +135,9 @@ func alterConfig(cmd *cobra.Command, printer *output.Printer, b connect.Brokers,
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	r := kmsg.NewIncrementalAlterConfigsRequestResource()
 	r.ResourceType, r.ResourceName, r.Configs = kind, name, changes
+	if err := confirmLosses(cmd, printer, cl, &r); err != nil {
+		return err
+	}
 	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{r}
 	resp, err := req.RequestWith(cmd.Context(), cl)
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/internal/connect"
 	"github.com/barnabas-mq/barnabas/cli/internal/output"
 	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/internal/request"
 )
 
 func (a *app) topicCommand() *cobra.Command {
@@ -46,6 +47,11 @@ func (a *app) topicCreate() *cobra.Command {
 			set, err := configMap(configs)
 			if err != nil {
 				return err
+			}
+			for key, value := range set {
+				if mistake := request.UnitMistake(key, *value); mistake != "" {
+					fmt.Fprintln(a.out.Stderr, "warning: "+mistake)
+				}
 			}
 			adm, err := b.Admin(cmd.Context())
 			if err != nil {

@@ -25,7 +25,7 @@ func SafeguardFlags(cmd *cobra.Command) {
 }
 
 // Annotation marks the commands that call Confirm, for the list in docs/guide/commands.md. Its value
-// is the flag that makes a command ask, or "" if it always does.
+// is the flag that makes a command ask, or "" if no flag does.
 const Annotation = "confirms"
 
 // YesFlag adds --yes to a command that calls Confirm.
@@ -62,10 +62,7 @@ func Announce(cmd *cobra.Command, action string) {
 // test for a dry run.
 func Confirm(cmd *cobra.Command, action string) error {
 	Announce(cmd, action)
-	if cmdline.IsDryRun(cmd) ||
-		cmdline.FlagValue(cmd, "yes") == "true" ||
-		!output.IsTerminal(cmd.InOrStdin()) ||
-		!output.IsTerminal(cmd.ErrOrStderr()) {
+	if !Asks(cmd) {
 		return nil
 	}
 	fmt.Fprint(cmd.ErrOrStderr(), "Continue? [y/N] ")
@@ -78,6 +75,14 @@ func Confirm(cmd *cobra.Command, action string) error {
 		return ErrDeclined
 	}
 	return nil
+}
+
+// Asks reports whether Confirm waits for the user.
+func Asks(cmd *cobra.Command) bool {
+	return !cmdline.IsDryRun(cmd) &&
+		cmdline.FlagValue(cmd, "yes") != "true" &&
+		output.IsTerminal(cmd.InOrStdin()) &&
+		output.IsTerminal(cmd.ErrOrStderr())
 }
 
 // awaitInput makes a blocking read interruptible. An abandoned read ends with the process.
