@@ -246,7 +246,7 @@ func (c *Console) refuse(w http.ResponseWriter, r *http.Request, code int, why s
 	if code == http.StatusUnauthorized {
 		w.Header().Set("WWW-Authenticate", `Basic realm="barnabas", charset="UTF-8"`)
 	}
-	if c.cfg.Pages != nil && strings.Contains(r.Header.Get("Accept"), "text/html") {
+	if c.cfg.Pages != nil && wantsHTML(r) {
 		c.cfg.Pages.Refuse(w, r, code, why)
 		return
 	}

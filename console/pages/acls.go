@@ -254,7 +254,8 @@ var deleteACL = change{name: "delete-right", title: "Delete an ACL", up: toACLs,
 		}
 		p := &plan{Does: fmt.Sprintf("This deletes the %s ACL of %s: %s", does, r.Principal, scope), Destroys: true,
 			Command: command{line: aclCommand("delete", r, operands).With("--rule", does)},
-			Button:  "Delete the ACL", Done: "The ACL was deleted.", Next: toACLs(s)}
+			Button:  "Delete the ACL", Done: "The ACL was deleted.", Next: toACLs(s),
+			Afterwards: []note{{Text: "This command adds it again:", Command: aclCommand(does, r, operands).String()}}}
 		p.do = func() error {
 			req := r.Delete(permission)
 			req.SetVersion(3)

@@ -2,6 +2,7 @@ package pages
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"net/http"
 	"net/url"
@@ -39,7 +40,7 @@ type change struct {
 }
 
 var changes = []change{
-	createTopic, setTopic, deleteTopic, writeRecord, resetOffsets,
+	createTopic, setTopic, deleteTopic, undeleteTopic, writeRecord, resetOffsets,
 	deleteGroup, setBroker, setUser, deleteUser, addACL,
 	deleteACL, setQuota, abortTransaction,
 }
@@ -67,6 +68,7 @@ type input struct {
 	Name, Label, Help string
 	Value             string
 	Choices           []choice // nil for free text
+	Hints             []choice // help for each of the Choices; the form shows that of the chosen one
 	Given             bool     // fixed by the link; identifies the target
 	Optional          bool
 	Password          bool // entered in the last step, so it is never rendered
@@ -80,12 +82,17 @@ type input struct {
 type plan struct {
 	Does     string // preview sentence
 	Details  *list[detail]
+	Warnings []string // risks, shown before the visitor confirms
+	Notes    []note   // other facts for the preview
 	Destroys bool
 	Command  command
 	Button   string
 	Done     string   // success message
 	Next     pageLink // page that shows the result
+	// Afterwards accompanies Done, mostly with the way back. do may add to it.
+	Afterwards []note
 
+	basis  []any // see change_basis.go
 	do     func() error
 	dryRun func() error // nil if the API has no validate-only mode
 }
@@ -118,7 +125,33 @@ type changeBody struct {
 	Inputs []input
 	Wrong  string // validation error
 	Plan   *plan  // nil: the form is not filled in
-	Ended  bool   // the plan was applied
+	Token  string // see change_once.go
+	Stale  bool   // the visitor confirmed an outdated preview, so Plan is a new one
+
+	Result   *result // nil until the plan is applied
+	Repeated bool    // an earlier request applied it
+}
+
+// result is what the page shows after a change.
+type result struct {
+	Done  string
+	Notes []note
+	Next  pageLink
+}
+
+// address returns a URL that can be loaded again in place of this response to a POST request. It leaves out
+// records and passwords.
+func (b *changeBody) address() string {
+	if b.Result != nil {
+		return b.Result.Next.Path
+	}
+	q := url.Values{}
+	for _, i := range b.Inputs {
+		if !i.Password && !i.Exact {
+			q.Set(i.Name, i.Value)
+		}
+	}
+	return b.Path + "?" + q.Encode()
 }
 
 // Asked returns the inputs to fill in at this step: passwords in the preview, and all others before it.
@@ -152,8 +185,9 @@ const changeTimeout = 30 * time.Second
 // Changes implements console.Pages.
 func (p *Pages) Changes() map[string]http.HandlerFunc {
 	out := map[string]http.HandlerFunc{}
+	confirmed := &confirmations{outcomes: map[confirmationKey]*outcome{}}
 	for _, c := range changes {
-		serve := func(w http.ResponseWriter, r *http.Request) { p.change(&c, w, r) }
+		serve := func(w http.ResponseWriter, r *http.Request) { p.change(&c, confirmed, w, r) }
 		out["GET "+c.path()], out["POST "+c.path()] = serve, serve
 	}
 	return out
@@ -179,65 +213,55 @@ func actionColumn[T any](v *visit, of func(*T) cell) []column[T] {
 	return []column[T]{{name: "Change", class: "deeds", render: of}}
 }
 
-func (p *Pages) change(c *change, w http.ResponseWriter, r *http.Request) {
+func (p *Pages) change(c *change, confirmed *confirmations, w http.ResponseWriter, r *http.Request) {
 	if p.readOnly {
 		console.VisitorOf(r).Refused("the console is read-only (barnabas.console.changes)")
 		p.render(w, r, http.StatusForbidden, "refused", "The console is read-only",
 			"Changes are disabled on this node: see barnabas.console.changes.")
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), changeTimeout)
+	// A double click cancels the first request, whose outcome the second one then shows.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), changeTimeout)
 	defer cancel()
 	v := p.visit(ctx, r)
-	b, err := p.advanceChange(c, v)
+	b, err := p.advanceChange(c, confirmed, v)
+	var f frame
 	if err != nil {
-		p.renderError(w, r, err)
-		return
+		f = errorFrame(err)
+		f.Address = c.up(formValues(v.Form)).Path
+	} else {
+		f = frame{code: http.StatusOK, template: "change", Title: b.Title, Body: b, Address: b.address()}
 	}
-	p.render(w, r, http.StatusOK, "change", b.Title, b)
+	p.renderFrame(w, r, f)
 }
 
 // advanceChange runs the requested step: show the form, preview the plan, or apply it.
-func (p *Pages) advanceChange(c *change, v *visit) (*changeBody, error) {
+func (p *Pages) advanceChange(c *change, confirmed *confirmations, v *visit) (*changeBody, error) {
 	if err := v.ParseForm(); err != nil {
 		return nil, &pageError{http.StatusBadRequest, "Invalid form data", err.Error()}
 	}
 	s := formValues(v.Form)
 	step := v.PostForm.Get("step")
-	inputs, err := c.form(v, s)
-	if err != nil {
-		return nil, err
+	ended := &outcome{}
+	if step == stepApply {
+		ended = confirmed.outcomeOf(v)
+		ended.Lock()
+		defer ended.Unlock()
 	}
-	if step == stepPreview {
-		s.trim(inputs)
-		if inputs, err = c.form(v, s); err != nil {
-			return nil, err
-		}
+	if ended.attempted { // before the form is checked, because the change may have removed its target
+		return ended.repeat(c, s)
 	}
-	b := &changeBody{Title: c.title, Path: c.path(), Up: c.up(s), Inputs: inputs}
-	opensForm := b.Open() && v.Method == http.MethodGet // a change without a form goes straight to its preview
-	if opensForm || step == stepBack {
-		return b, nil
-	}
-	for _, i := range inputs {
-		wasAsked := !i.Password || step == stepApply
-		if i.Value == "" && !i.Optional && wasAsked {
-			b.Wrong = i.Label + " is required."
-			return b, nil
-		}
+	b, isComplete, err := fillForm(c, v, step)
+	if err != nil || !isComplete {
+		return b, err
 	}
 	plan, err := c.plan(v, s)
-	if err == nil && step == stepApply {
-		err = plan.do()
-		p.logChange(v, plan, err)
-		if unheard := (*requestError)(nil); errors.As(err, &unheard) {
-			return nil, &pageError{
-				http.StatusServiceUnavailable,
-				"The outcome is unknown",
-				"Check whether the change was applied before you retry: " + err.Error() + ".",
-			}
-		}
-	} else if err == nil && plan.dryRun != nil {
+	b.Stale = err == nil && step == stepApply && plan.isStale(s)
+	switch {
+	case err != nil:
+	case step == stepApply && !b.Stale:
+		b.Result, err = p.apply(v, plan, ended)
+	case plan.dryRun != nil:
 		err = plan.dryRun()
 	}
 	switch f := (*pageError)(nil); {
@@ -246,10 +270,56 @@ func (p *Pages) advanceChange(c *change, v *visit) (*changeBody, error) {
 	case err != nil:
 		b.Wrong = asSentence(err.Error())
 	default:
-		b.Plan = plan
-		b.Ended = step == stepApply
+		b.Plan, b.Token = plan, rand.Text()
 	}
 	return b, nil
+}
+
+// fillForm returns the form with the visitor's values. isComplete means that they are ready to be planned.
+func fillForm(c *change, v *visit, step string) (b *changeBody, isComplete bool, err error) {
+	s := formValues(v.Form)
+	inputs, err := c.form(v, s)
+	if err != nil {
+		return nil, false, err
+	}
+	if step == stepPreview {
+		s.trim(inputs)
+		if inputs, err = c.form(v, s); err != nil {
+			return nil, false, err
+		}
+	}
+	b = &changeBody{Title: c.title, Path: c.path(), Up: c.up(s), Inputs: inputs}
+	opensForm := b.Open() && v.Method == http.MethodGet // a change without a form goes straight to its preview
+	if opensForm || step == stepBack {
+		return b, false, nil
+	}
+	for _, i := range inputs {
+		wasAsked := !i.Password || step == stepApply
+		if i.Value == "" && !i.Optional && wasAsked {
+			b.Wrong = i.Label + " is required."
+			return b, false, nil
+		}
+	}
+	return b, true, nil
+}
+
+// apply carries out a plan, and records what became of it in ended.
+func (p *Pages) apply(v *visit, plan *plan, ended *outcome) (*result, error) {
+	err := plan.do()
+	p.logChange(v, plan, err)
+	if unanswered := (*requestError)(nil); errors.As(err, &unanswered) {
+		err = &pageError{
+			http.StatusServiceUnavailable,
+			"The outcome is unknown",
+			"Check whether the change was applied before you retry: " + err.Error() + ".",
+		}
+	}
+	ended.attempted, ended.err = true, err
+	if err != nil {
+		return nil, err
+	}
+	ended.result = result{plan.Done, plan.Afterwards, plan.Next}
+	return new(ended.result), nil
 }
 
 // logChange writes the audit log entry. Failures are logged too, since they may have taken effect.

@@ -53,7 +53,8 @@ func planReset(v *visit, s formValues) (*plan, error) {
 	if g, ok := v.view.Group(group); ok && len(memberKinds(v.view, g)) > 0 {
 		return nil, fmt.Errorf("the group has %s: stop them first", display.Count(len(memberKinds(v.view, g)), "member"))
 	}
-	if _, err := topicNamed(v, topic); err != nil {
+	target, err := topicNamed(v, topic)
+	if err != nil {
 		return nil, err
 	}
 	to, err := request.ParsePlace(s.get("to"), v.now)
@@ -70,6 +71,7 @@ func planReset(v *visit, s formValues) (*plan, error) {
 	t := kmsg.NewOffsetCommitRequestTopic()
 	t.Topic = topic
 	var moves []detail
+	var distance int64 // records that are skipped or read again
 	for _, tp := range of {
 		start, known := starts[tp]
 		end, ended := ends[tp]
@@ -89,6 +91,7 @@ func planReset(v *visit, s formValues) (*plan, error) {
 		now := ""
 		if o, ok := v.view.Offset(group, topic, tp.Partition); ok {
 			now = number(o.Offset)
+			distance += max(p.Offset-int64(o.Offset), int64(o.Offset)-p.Offset)
 		}
 		moves = append(moves, detail{fmt.Sprint(topic, " ", tp.Partition), now, number(p.Offset)})
 	}
@@ -107,6 +110,11 @@ func planReset(v *visit, s formValues) (*plan, error) {
 		Button:  "Reset offsets",
 		Done:    fmt.Sprintf("The offsets of group %s were reset.", group),
 		Next:    pageLink{"Back to the group", link("groups", group)},
+	}
+	basis, inUse := groupBasis(v.view, group)
+	p.basis = append(basis, target.ID, len(of), magnitude(distance))
+	if inUse {
+		p.Warnings = []string{groupInUse}
 	}
 	if v.view.SidesSeparate(group) {
 		p.Does = fmt.Sprintf("The offsets on the Kafka side of group %s will be reset. "+

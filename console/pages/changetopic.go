@@ -7,7 +7,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/request"
 	"github.com/barnabas-mq/barnabas/internal/shell"
@@ -41,7 +40,7 @@ var createTopic = change{
 				Value:    s.get("settings"),
 				Optional: true,
 				Wide:     true,
-				Help:     "Separated by spaces, for example retention.ms=86400000 min.insync.replicas=2",
+				Help:     "Separated by spaces, for example retention.ms=7d min.insync.replicas=2",
 			},
 		}, nil
 	},
@@ -81,19 +80,28 @@ func planTopic(v *visit, s formValues) (*plan, error) {
 	if copies > 0 {
 		line = line.With("--replication-factor", s.get("copies"))
 	}
+	p := &plan{
+		Button: "Create the topic",
+		Done:   "The topic " + name + " was created.",
+		Next:   pageLink{"Open the topic", link("topics", name)},
+	}
+	var overrides []detail
 	for _, kv := range strings.Fields(s.get("settings")) {
 		key, value, ok := strings.Cut(kv, "=")
 		if !ok || key == "" {
 			return nil, fmt.Errorf("settings: %q is not key=value", kv)
 		}
+		value = request.ParseConfigValue(key, value)
 		t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: &value})
-		line = line.With("--config", kv)
+		line = line.With("--config", key+"="+value)
+		overrides = append(overrides, detail{What: key, Then: shownValue(key, value)})
+		if mistake := request.UnitMistake(key, value); mistake != "" {
+			p.Warnings = append(p.Warnings, asSentence(mistake))
+		}
 	}
-	p := &plan{
-		Command: command{line: line},
-		Button:  "Create the topic",
-		Done:    "The topic " + name + " was created.",
-		Next:    pageLink{"Open the topic", link("topics", name)},
+	p.Command.line = line
+	if len(overrides) > 0 {
+		p.Details = settingsTable(overrides, false)
 	}
 	return p.withDryRun(func(trial bool) error {
 		req := kmsg.NewPtrCreateTopicsRequest()
@@ -129,95 +137,104 @@ var setTopic = change{name: "set-topic", title: "Change a setting", up: toTopic,
 		if err != nil {
 			return nil, err
 		}
-		all, _ := settings(v, t.Name)
-		in := input{Name: "setting", Label: "Setting", Choices: []choice{{"", "Choose one", false}}, Value: s.get("setting")}
-		value := input{
-			Name:     "value",
-			Label:    "Value",
-			Value:    s.get("value"),
-			Optional: true,
-			Wide:     true,
-			Help:     "Leave empty for the broker default.",
-		}
-		for _, one := range all {
-			in.Choices = append(in.Choices, choice{one.Name, one.Name, one.Name == in.Value})
-			if _, submitted := s["value"]; one.Name == in.Value && !submitted {
-				value.Value = one.Value
-			}
-		}
-		return []input{topicInput(s), in, value}, nil
+		configs, err := topicConfigs(v, t.Name)
+		key, value := settingInputs(s, configs)
+		value.Help = "Leave empty for the broker default."
+		return []input{topicInput(s), key, value}, err
 	},
-	plan: func(v *visit, s formValues) (*plan, error) {
-		topic := s.get("topic")
-		key := s.get("setting")
-		value := s.get("value")
-		p := &plan{
-			Does:    fmt.Sprintf("%s of the topic %s will be %s.", key, topic, value),
-			Command: command{line: shell.Barnabas("config set topic", topic, key+"="+value)},
-			Button:  "Apply",
-			Done:    fmt.Sprintf("%s of the topic %s is %s.", key, topic, value),
-			Next:    pageLink{"Back to the topic", link("topics", topic)},
-		}
-		if value == "" {
-			p.Command.line = shell.Barnabas("config unset topic", topic, key)
-			p.Does = fmt.Sprintf("%s of the topic %s will be reset to the broker default.", key, topic)
-			p.Done = fmt.Sprintf("%s of the topic %s was reset to the broker default.", key, topic)
-		}
-		return p.withDryRun(alterConfig(v, v.node.Self(), kmsg.ConfigResourceTypeTopic, topic, key, value)), nil
-	}}
+	plan: planTopicSetting}
 
-var deleteTopic = change{name: "delete-topic", title: "Delete a topic", up: toTopic,
-	form: func(v *visit, s formValues) ([]input, error) {
-		_, err := topicNamed(v, s.get("topic"))
-		return []input{topicInput(s)}, err
-	},
-	plan: func(v *visit, s formValues) (*plan, error) {
-		name := s.get("topic")
-		p := &plan{
-			Does: fmt.Sprintf("The topic %s will be permanently deleted, with %s and all its committed offsets.",
-				name, recordsIn(v, name)),
-			Destroys: true,
-			Command:  command{line: shell.Barnabas("topic delete", name)},
-			Button:   "Delete the topic " + name,
-			Done:     "The topic " + name + " was deleted.",
-			Next:     pageLink{"Back to topics", link("topics")},
-		}
-		p.do = func() error {
-			req, t := kmsg.NewPtrDeleteTopicsRequest(), kmsg.NewDeleteTopicsRequestTopic()
-			req.SetVersion(6)
-			t.Topic = &name
-			req.Topics, req.TimeoutMillis = append(req.Topics, t), changeMillis
-			resp, err := ask[*kmsg.DeleteTopicsResponse](v, v.node.Self(), req)
-			if err != nil {
-				return err
-			}
-			return firstError(resp.Topics, func(t *kmsg.DeleteTopicsResponseTopic) error {
-				return changeError(t.ErrorCode, t.ErrorMessage)
-			})
-		}
-		return p, nil
-	}}
+// settingLink returns the URL of the form for one setting of a topic.
+func settingLink(topic, key string) string {
+	return actionLink("Change", setTopic, key, "topic", topic, "setting", key).Link
+}
 
-// recordsIn describes a topic's record count, estimated from the offsets of reachable leaders.
-func recordsIn(v *visit, topic string) string {
+func topicConfigs(v *visit, topic string) ([]describedConfig, error) {
+	return describeConfigs(v, v.node.Self(), kmsg.ConfigResourceTypeTopic, topic)
+}
+
+func planTopicSetting(v *visit, s formValues) (*plan, error) {
+	t, err := topicNamed(v, s.get("topic"))
+	if err != nil {
+		return nil, err
+	}
+	configs, err := topicConfigs(v, t.Name)
+	if err != nil {
+		return nil, err
+	}
+	c := parseSettingChange(s, kmsg.ConfigSourceDynamicTopicConfig, configs)
+	p := &plan{
+		Does:    fmt.Sprintf("%s of the topic %s will be %s.", c.key, t.Name, shownValue(c.key, c.value)),
+		Command: command{line: shell.Barnabas("config set topic", t.Name, c.key+"="+c.value)},
+		Button:  "Apply",
+		Done:    fmt.Sprintf("%s of the topic %s is %s.", c.key, t.Name, shownValue(c.key, c.value)),
+		Next:    pageLink{"Back to the topic", link("topics", t.Name)},
+		basis:   []any{t.ID},
+	}
+	if c.value == "" {
+		p.Command.line = shell.Barnabas("config unset topic", t.Name, c.key)
+		p.Does = fmt.Sprintf("%s of the topic %s will be reset to the broker default.", c.key, t.Name)
+		p.Done = fmt.Sprintf("%s of the topic %s was reset to the broker default.", c.key, t.Name)
+	}
+	c.addTo(p)
+	if p.Destroys {
+		addRecordsAtRisk(v, t, c, p)
+	}
+	return p.withDryRun(alterConfig(v, v.node.Self(), kmsg.ConfigResourceTypeTopic, t.Name, c.key, c.value)), nil
+}
+
+// addRecordsAtRisk adds how many records a topic has, and how many of them are older than a shorter retention allows.
+func addRecordsAtRisk(v *visit, t *state.Topic, c settingChange, p *plan) {
+	all := countRecords(v, t, request.Latest)
+	p.basis = append(p.basis, magnitude(all.sum))
+	text := "The topic has " + describeRecords(all)
+	if ms, ok := c.ShorterRetention(); ok {
+		old := countRecords(v, t, max(v.now.UnixMilli()-ms, 0))
+		p.basis = append(p.basis, magnitude(old.sum))
+		switch {
+		case old.missing || all.sum == 0:
+		case old.sum >= all.sum:
+			text += ", and that affects all of them"
+		default:
+			text += ", of which that affects up to " + number(old.sum)
+		}
+	}
+	p.Warnings = append(p.Warnings, text+". Changing the setting back does not restore deleted records.")
+}
+
+// countRecords estimates from offsets how many records of a topic precede a timestamp, or request.Latest.
+func countRecords(v *visit, t *state.Topic, until int64) (count total) {
 	var of []id.TopicPartition
-	v.view.Partitions(topic, func(n int32, _ *state.Partition) bool {
-		of = append(of, id.TopicPartition{Topic: topic, Partition: n})
-		return true
-	})
+	for n := range t.Partitions {
+		of = append(of, id.TopicPartition{Topic: t.Name, Partition: n})
+	}
 	starts, ends := offsetsAt(v, of, request.Earliest), offsetsAt(v, of, request.Latest)
-	var all total
+	limits := ends
+	if until != request.Latest {
+		limits = offsetsAt(v, of, until)
+	}
 	for _, tp := range of {
-		start, known := starts[tp]
-		end, ended := ends[tp]
-		if !known || !ended {
-			all.missing = true
-			continue
+		start, hasStart := starts[tp]
+		end, hasEnd := ends[tp]
+		limit, hasLimit := limits[tp]
+		switch {
+		case !hasStart || !hasEnd || !hasLimit:
+			count.missing = true
+		case limit < 0: // no record at or after the timestamp
+			count.add(int64(end - start))
+		default:
+			count.add(int64(limit - start))
 		}
-		all.add(int64(end - start))
 	}
-	if all.missing && all.sum == 0 {
-		return "its records"
+	return count
+}
+
+func describeRecords(count total) string {
+	if count.missing && count.sum == 0 {
+		return "an unknown number of records"
 	}
-	return all.write(display.Thousands(all.sum)) + " records"
+	if count.sum == 1 {
+		return count.Number() + " record"
+	}
+	return count.Number() + " records"
 }

@@ -76,18 +76,13 @@ func (p *Pages) diagnose(r *http.Request) (*diagnosis, error) {
 		return d, nil
 	}
 	found := findRisks(v, b, reports)
-	found.uncoveredHosts(reports)
-	if finder, ok := p.node.(display.StallFinder); ok {
-		stalls, _ := finder.GroupStalls(ctx, "") // silent brokers are reported above
-		found.stalledPartitions(stalls)
-	}
 	clients, _ := v.node.Clients(ctx)
 	found.clients(clients)
 	d.Found = append(append(d.Found, b.Troubles...), found.all...)
 	return d, nil
 }
 
-// findRisks runs the checks that need only the metadata and the reports, which the visit has just collected.
+// findRisks runs the checks that the doctor and the cluster page share, on what examine has just collected.
 func findRisks(v *visit, b *clusterBody, reports []Report) *advice {
 	found := &advice{view: v.view, self: v.node.Self(), begun: v.now, ended: time.Now()}
 	found.brokers(reports)
@@ -106,6 +101,8 @@ func findRisks(v *visit, b *clusterBody, reports []Report) *advice {
 	found.fallbacks()
 	found.offsetConflicts()
 	found.topicsReadByBothSides()
+	found.uncoveredHosts(reports)
+	found.stalledPartitions(b.stalls)
 	return found
 }
 

@@ -2,8 +2,10 @@ package pages
 
 import "fmt"
 
-// uncoveredHosts reports the certificates that do not cover their advertised host, in one finding. The cluster page
-// omits it, because a cluster whose clients do not verify host names is healthy.
+const whereCertificates = "Certificates"
+
+// uncoveredHosts reports the certificates that do not cover their advertised host, in one finding. It leaves the
+// cluster page's verdict alone, because a cluster whose clients do not verify host names is healthy.
 func (a *advice) uncoveredHosts(reports []Report) {
 	var listeners []string
 	for _, r := range reports {
@@ -12,7 +14,7 @@ func (a *advice) uncoveredHosts(reports []Report) {
 		}
 	}
 	if len(listeners) > 0 {
-		a.add(severityWarning, "Certificates", "The certificate does not cover the advertised host of %s. "+
+		a.add(severityWarning, whereCertificates, "The certificate does not cover the advertised host of %s. "+
 			"Only clients that verify host names are affected: they cannot connect. "+
 			"If you have any, replace the certificate or correct advertised.listeners.", abbreviate(listeners))
 	}

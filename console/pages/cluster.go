@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -34,22 +35,25 @@ const (
 // clusterBody is what the page of the cluster shows.
 type clusterBody struct {
 	losses        []string // one description for each partition that lost records on every replica
-	offlineAdvice string   // for the first partition without a leader
+	stalls        []display.Stall
+	offlineAdvice string // for the first partition without a leader
 
-	Mood, Verdict string
-	Troubles      []finding // current problems, most severe first
-	Warnings      []finding // risks that do not affect clients yet
-	Figures       []figure
-	Brokers       *list[brokerRow]
-	Moves         *list[move]
-	Log           *list[logMember] // the members of the quorum that are not in Brokers; nil if it is unknown
-	Size, Topics  int              // numbers of brokers and topics
-	Partitions    display.Partitions
-	Quorum        string // empty if unknown
-	Term          int32  // 0 if unknown
-	Level         uint32
-	Index         id.Index
-	Backup        *api.Status // nil without an object store
+	Mood, Verdict   string
+	Troubles        []finding    // current problems, most severe first
+	Warnings        []finding    // risks that do not affect clients yet
+	WarningRows     []warningRow // the first of Warnings
+	HasMoreWarnings bool         // than WarningRows has
+	Figures         []figure
+	Brokers         *list[brokerRow]
+	Moves           *list[move]
+	Log             *list[logMember] // the members of the quorum that are not in Brokers; nil if it is unknown
+	Size, Topics    int              // numbers of brokers and topics
+	Partitions      display.Partitions
+	Quorum          string // empty if unknown
+	Term            int32  // 0 if unknown
+	Level           uint32
+	Index           id.Index
+	Backup          *api.Status // nil without an object store
 
 	brokers     []brokerRow
 	underMinISR []string    // partitions that have a leader, and too few replicas in sync for acks=all
@@ -115,23 +119,6 @@ func showCluster(v *visit) (string, any, error) {
 	return "Cluster", b, nil
 }
 
-// addWarnings adds the risks that need action. A cluster that has any is not called healthy.
-func (b *clusterBody) addWarnings(risks []finding) {
-	b.Warnings = slices.DeleteFunc(risks, func(f finding) bool { return f.Mood == severityNote })
-	if len(b.Warnings) > 0 && len(b.Troubles) == 0 {
-		b.Mood = severityWarning
-		b.Verdict = "The cluster is serving, with " + display.Count(len(b.Warnings), "warning")
-	}
-}
-
-// maxWarnings keeps the page small, because every group can have a warning.
-const maxWarnings = 10
-
-// FirstWarnings returns the warnings that the page lists.
-func (b *clusterBody) FirstWarnings() []finding {
-	return b.Warnings[:min(len(b.Warnings), maxWarnings)]
-}
-
 // examine collects the node reports and derives the cluster's health.
 func examine(v *visit) (*clusterBody, []Report, error) {
 	if need := acl.OnCluster(acl.Describe); !v.May(v.view, need) {
@@ -139,6 +126,11 @@ func examine(v *visit) (*clusterBody, []Report, error) {
 	}
 	b := &clusterBody{Level: v.view.Level(), Index: v.view.Index()}
 	settingFindings := compareSettings(v)
+	var stalls sync.WaitGroup // concurrently, because a hung broker delays both queries
+	if finder, ok := v.node.(display.StallFinder); ok {
+		stalls.Go(func() { b.stalls, _ = finder.GroupStalls(v.Context(), "") }) // the reports name silent brokers
+	}
+	defer stalls.Wait()
 	reports := v.node.Reports(v.Context())
 	offline := b.count(v.view)
 	quorum := askQuorum(v)

@@ -1,12 +1,14 @@
 package pages
 
 import (
-	"slices"
+	"log/slog"
+	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/console"
+	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
 func TestClusterPageShowsTheWarningsOfTheDoctor(t *testing.T) {
@@ -17,11 +19,30 @@ func TestClusterPageShowsTheWarningsOfTheDoctor(t *testing.T) {
 	n.reports[0].Warnings = []string{"data will not last"}
 	n.reports[1].Warnings = []string{"data will not last", "run `barnabas <i>` for `<b>`"}
 	assertPage(t, "warnings", open("/", ""), 200, "The cluster is serving, with 3 warnings", "!is healthy",
-		"Broker 2</strong> configuration: data will not last.", "run <code>barnabas &lt;i&gt;</code> for `&lt;b&gt;`.", "!lists the others")
+		"Brokers 1, 2</strong> configuration: data will not last.", "run <code>barnabas &lt;i&gt;</code> for `&lt;b&gt;`.", "!lists the others")
 	n.reports[0].Reasons = []console.Reason{{Name: "disk", Detail: "it is full"}}
 	assertPage(t, "a problem too", open("/", ""), 200, "1 problem needs attention", "data will not last")
-	n.reports[0].Warnings = slices.Repeat([]string{"another"}, maxWarnings)
-	assertPage(t, "many warnings", open("/", ""), 200, "12 warnings", "lists the others", "!data will not last")
+	n.reports[0].Warnings = strings.Split("abcdefghij", "")
+	assertPage(t, "many warnings", open("/", ""), 200, "12 more warnings", "lists the others", "!data will not last")
+}
+
+func TestClusterPageFoldsSimilarWarnings(t *testing.T) {
+	n := newNode(t)
+	n.reports[0].Warnings = []string{"/tmp/a is temporary", "another"}
+	n.reports[1].Warnings = []string{"/tmp/b is temporary"}
+	assertPage(t, "two paths", serve(t, n, nil)("/", ""), 200, "with 3 warnings",
+		"/tmp/a is temporary.<details><summary>1 similar warning</summary><p><strong>Broker 2</strong> configuration: /tmp/b is temporary.")
+}
+
+func TestClusterPageCountsEveryWarningOfTheDoctor(t *testing.T) {
+	n := newNode(t, topic("t", 1))
+	n.reports[0].UncoveredHosts = []string{"listener SSL"}
+	node := stalledNode{n, []display.Stall{{Group: "frozen", Topic: "t", Lag: 70, Seconds: 300}}}
+	send := startWith(t, n, nil, New(node, true, slog.New(slog.DiscardHandler)))
+	if ofDoctor := strings.Count(send("GET", "/v1/checkup", "", "").Body.String(), `"care"`); ofDoctor != 3 {
+		t.Errorf("the doctor has %d warnings, want 3", ofDoctor)
+	}
+	assertPage(t, "the page", send("GET", "/", "", ""), 200, "with 3 warnings", "Group frozen</strong> 1 partition stalled")
 }
 
 func TestClusterPageListsEachMemberOfTheQuorumOnce(t *testing.T) {

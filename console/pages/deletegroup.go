@@ -24,6 +24,15 @@ var deleteGroup = change{name: "delete-group", title: "Delete a group", up: toGr
 		p := &plan{Does: fmt.Sprintf("The group %s will be permanently deleted, with all its committed offsets.", g.Name), Destroys: true,
 			Command: command{line: shell.Barnabas("group delete", g.Name)}, Button: "Delete the group",
 			Done: "The group " + g.Name + " was deleted.", Next: pageLink{"Back to groups", link("groups")}}
+		basis, inUse := groupBasis(v.view, g.Name)
+		p.basis = basis
+		if inUse {
+			p.Warnings = []string{groupInUse}
+		}
+		if !g.Share {
+			export := shell.Barnabas("group reset-offsets", g.Name).Flag("--all-topics").With("--to", "+0").Flag("--dry-run", "--export")
+			p.Notes = []note{{Text: "To be able to restore the offsets with --from-file, first save the output of this command:", Command: export.String()}}
+		}
 		p.do = func() error {
 			coordinator, _ := v.view.Controller()
 			req := kmsg.NewPtrDeleteGroupsRequest()

@@ -71,6 +71,7 @@ func planRecord(v *visit, s formValues) (*plan, error) {
 	}
 	p := &plan{Does: fmt.Sprintf("The %s will be written to partition %d of %s.", kind, to, t.Name), Details: previewRecord(&r),
 		Command: produceCommand(t.Name, to, &r), Button: "Produce", Next: pageLink{"Browse records", link("topics", t.Name, "records")}}
+	p.basis = []any{t.ID, to}
 	p.do = func() error {
 		batch, err := record.NewCodecs(0).Build(nil, record.PlainHeader(), []record.Record{r})
 		if err != nil {

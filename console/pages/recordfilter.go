@@ -21,11 +21,13 @@ type recordFilter struct {
 	In    string // any, key, value, header or json
 	Name  string // header name or JSON path
 	Match string // contains or equals
+
+	IgnoreCase bool // of With, but not of Name
 }
 
 func parseFilter(q url.Values) recordFilter {
 	return recordFilter{With: q.Get("with"), In: cmp.Or(q.Get("in"), "any"),
-		Name: strings.TrimSpace(q.Get("name")), Match: cmp.Or(q.Get("match"), "contains")}
+		Name: strings.TrimSpace(q.Get("name")), Match: cmp.Or(q.Get("match"), "contains"), IgnoreCase: q.Get("case") == "any"}
 }
 
 // Filtered reports whether the user entered a condition.
@@ -39,6 +41,11 @@ func (f recordFilter) Scopes() []choice {
 // Operators lists the values of Match.
 func (f recordFilter) Operators() []choice {
 	return choices(f.Match, "contains", "contains", "equals", "equals")
+}
+
+// Cases lists the values of the parameter that sets IgnoreCase.
+func (f recordFilter) Cases() []choice {
+	return []choice{{"exact", "as entered", !f.IgnoreCase}, {"any", "any", f.IgnoreCase}}
 }
 
 func (f recordFilter) validate() error {
@@ -82,7 +89,7 @@ type matcher struct {
 }
 
 func newMatcher(ctx context.Context, node Node, topic string, f recordFilter) *matcher {
-	return &matcher{recordFilter: f, text: newSearchText(f.With, f.Match == "equals"), path: jsonPath(f.Name),
+	return &matcher{recordFilter: f, text: newSearchText(f.With, f.Match == "equals", f.IgnoreCase), path: jsonPath(f.Name),
 		decode: newSchemaDecoder(ctx, node, topic+"-value"), decodeKey: newSchemaDecoder(ctx, node, topic+"-key")}
 }
 
@@ -145,7 +152,11 @@ func (m *matcher) matchesHeader(r *record.Record) bool {
 		if m.Name != "" {
 			return h.Key == m.Name && m.text.matches(h.Value)
 		}
-		return m.text.matches(h.Value) || m.text.matches([]byte(h.Key))
+		if m.text.matches(h.Value) || m.text.matches([]byte(h.Key)) {
+			return true
+		}
+		// The form that produces a record takes a header as name=value.
+		return strings.Contains(m.With, "=") && m.text.matches(slices.Concat([]byte(h.Key), []byte("="), h.Value))
 	})
 }
 
@@ -162,7 +173,7 @@ func (m *matcher) matchesField(value []byte) bool {
 		return false
 	}
 	// Most records need no parsing: without escapes, the words of a match appear literally.
-	if !bytes.Contains(value, m.text.word) && bytes.IndexByte(value, '\\') < 0 {
+	if !m.text.mayMatch(m.text.folded(value)) {
 		return false
 	}
 	field := gjson.GetBytes(value, m.path)

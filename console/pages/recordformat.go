@@ -69,7 +69,20 @@ func readable(of rawBytes, as string) shown {
 	if as == "hex" || as == "auto" && !isText(p, more > 0) {
 		return shown{Kind: "hex", Text: strings.TrimSuffix(hex.Dump(p), "\n"), More: more}
 	}
-	return shown{Kind: "text", Text: strings.ToValidUTF8(string(p), "\uFFFD"), More: more}
+	if more > 0 {
+		p = withoutSplitRune(p)
+	}
+	return shown{Kind: "text", Text: strings.ToValidUTF8(string(p), "\uFFFD"), More: int64(of.size - len(p))}
+}
+
+// withoutSplitRune drops the beginning of a character that truncation has left at the end of p.
+func withoutSplitRune(p []byte) []byte {
+	for i := max(len(p)-utf8.UTFMax+1, 0); i < len(p); i++ {
+		if !utf8.FullRune(p[i:]) {
+			return p[:i]
+		}
+	}
+	return p
 }
 
 // depth is how deep JSON is nested.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"net/http"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -98,6 +99,8 @@ func showRecords(v *visit) (string, any, error) {
 		return "", nil, err
 	}
 	q := v.URL.Query()
+	resolvePosition(q)
+	v.URL = &url.URL{Path: v.URL.Path, RawPath: v.URL.RawPath, RawQuery: q.Encode()} // links start from the resolved position
 	b := &recordsBody{
 		Topic:        t.Name,
 		Partition:    q.Get("partition"),
@@ -251,7 +254,7 @@ func (b *recordsBody) startOffsets(
 }
 
 func parseTime(text string, now time.Time) (time.Time, bool) {
-	if ago, err := time.ParseDuration(text); err == nil && ago >= 0 {
+	if ago, err := request.ParseDuration(text); err == nil {
 		return now.Add(-ago), true
 	}
 	for _, layout := range []string{

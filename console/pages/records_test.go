@@ -180,7 +180,7 @@ func TestReadable(t *testing.T) {
 		in, as, kind string
 		more         int
 	}{{"plain\ttext\n", "auto", "text", 0}, {`{"a":`, "auto", "text", 0}, {`{"a":1}`, "text", "text", 0}, {"\x00", "auto", "hex", 0}, {"\x00", "text", "text", 0}, {"", "auto", "empty", 0},
-		{long, "auto", "text", len(long) - maxShownBytes}, {"a" + long, "auto", "text", 1 + len(long) - maxShownBytes}} {
+		{long, "auto", "text", len(long) - maxShownBytes}, {"a" + long, "auto", "text", 2 + len(long) - maxShownBytes}} {
 		if got := readable(beginning([]byte(c.in)), c.as); got.Kind != c.kind || got.More != int64(c.more) {
 			t.Errorf("%.20q as %s: %s, %d more", c.in, c.as, got.Kind, got.More)
 		}
@@ -269,7 +269,7 @@ func TestRefusedDownloadReadsNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	assertPage(t, "the third", startWith(t, n, nil, p)("GET", "/topics/t/records?download&from=oldest", "", ""), 503, "too many downloads")
+	assertPage(t, "the third", startWith(t, n, nil, p)("GET", "/topics/t/records?download&from=oldest", "", ""), 503, "Too many downloads")
 }
 
 // Values are read one at a time.

@@ -1,16 +1,46 @@
 package pages
 
 import (
+	"cmp"
+	"net/url"
+	"strconv"
+	"strings"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/request"
 	"github.com/barnabas-mq/barnabas/internal/shell"
 )
+
+// resolvePosition makes the parameters from and at agree, so that the one that the visitor changed applies. The
+// parameter shown has both as the form showed them.
+func resolvePosition(q url.Values) {
+	from, at := cmp.Or(q.Get("from"), "newest"), strings.TrimSpace(q.Get("at"))
+	shownFrom, shownAt, isFromForm := strings.Cut(q.Get("shown"), ":")
+	q.Del("shown")
+	takesNoPosition := from == "newest" || from == "oldest"
+	keptFrom, keptAt := isFromForm && from == shownFrom, isFromForm && at == shownAt
+	switch {
+	case takesNoPosition && keptAt, takesNoPosition && at == "":
+		q.Del("at")
+	case keptFrom && at == "":
+		q.Del("from")
+	case takesNoPosition, keptFrom && !keptAt:
+		q.Set("from", kindOfPosition(at))
+	}
+}
+
+func kindOfPosition(at string) string {
+	if _, err := strconv.ParseInt(at, 10, 64); err == nil {
+		return "offset"
+	}
+	return "time"
+}
 
 // HasOptions reports whether the form must show its less common fields, because one of them is in use.
 func (b *recordsBody) HasOptions() bool {
 	searchesAll := b.Filtered() && b.From == "oldest"
 	hasPosition := b.From != "newest" && !searchesAll
-	return hasPosition || b.As != "auto" || b.In != "any" || b.Name != "" || b.Match != "contains"
+	return hasPosition || b.As != "auto" || b.In != "any" || b.Name != "" || b.Match != "contains" || b.IgnoreCase
 }
 
 // Command returns the command that reads from the same position.
@@ -32,7 +62,7 @@ func (b *recordsBody) Command() shell.Command {
 
 // offsetArgument converts a valid time of the form, which is in UTC, for a command that assumes local time.
 func offsetArgument(entered string) string {
-	ago, err := time.ParseDuration(entered)
+	ago, err := request.ParseDuration(entered)
 	if err == nil {
 		return ago.String()
 	}

@@ -9,20 +9,38 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // frame is the template data of the layout around every page.
 type frame struct {
-	Title   string
-	Body    any
+	code     int // HTTP status
+	template string
+
+	Title string
+	Body  any
+	Notes []note // of an error page
+	// Address replaces a POST request in the browser's history, so that a reload or the back button does not repeat it.
+	Address string
+	// Final stops the refresh of an error page. Other errors may pass, as a missing page may appear during startup.
+	Final bool
+
+	// renderFrame sets the rest.
 	Tabs    []entry
 	Pages   []entry // of the current tab, if it has several
 	Self    id.BrokerID
 	Others  []other
-	Changes bool // changes are enabled on this node
-	Final   bool // access was denied, so stop refreshing; a missing page may still appear during startup
+	Changes bool   // changes are enabled on this node
+	Stale   string // why the page may be out of date, although this node responds
+}
+
+// QuorumWatcher is a Node that knows whether its metadata is current.
+type QuorumWatcher interface {
+	// LacksQuorum reports whether the node has lost contact with the metadata quorum.
+	LacksQuorum() bool
 }
 
 // other links to another node's console.
@@ -34,14 +52,30 @@ type other struct {
 // partHeader asks for the page without its frame.
 const partHeader = "Barnabas-Part"
 
-// render sends the template name, inside the frame unless the refresh script asks only for the page.
+// staleHeader carries frame.Stale to the refresh script.
+const staleHeader = "Barnabas-Stale"
+
 func (p *Pages) render(w http.ResponseWriter, r *http.Request, code int, name, title string, body any) {
+	p.renderFrame(w, r, frame{code: code, template: name, Title: title, Body: body})
+}
+
+// renderFrame sends a page, inside the frame unless the refresh script asks only for the page.
+func (p *Pages) renderFrame(w http.ResponseWriter, r *http.Request, f frame) {
+	code, name := f.code, f.template
 	top, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
 	if top == "brokers" {
 		top = ""
 	}
 	denied := code == http.StatusUnauthorized || code == http.StatusForbidden
-	f := frame{Title: title, Body: body, Self: p.node.Self(), Changes: !p.readOnly, Final: denied}
+	isPost := r.Method == http.MethodPost
+	f.Self, f.Changes, f.Final = p.node.Self(), !p.readOnly, f.Final || denied || isPost
+	if !isPost {
+		f.Address = ""
+	}
+	if node, ok := p.node.(QuorumWatcher); ok && !denied && node.LacksQuorum() {
+		f.Stale = "This node has no contact with the metadata quorum, so the page may be out of date."
+		w.Header().Set(staleHeader, f.Stale)
+	}
 	part := "main"
 	if r.Header.Get(partHeader) == "" {
 		part = "frame"
@@ -72,11 +106,33 @@ func (p *Pages) render(w http.ResponseWriter, r *http.Request, code int, name, t
 	_, _ = w.Write(b.Bytes()) // the client may be gone
 }
 
-// renderError renders an error page, with status 503 unless err is a pageError.
 func (p *Pages) renderError(w http.ResponseWriter, r *http.Request, err error) {
-	f := &pageError{code: http.StatusServiceUnavailable, title: "Temporarily unavailable", text: err.Error()}
-	errors.As(err, &f)
-	p.render(w, r, f.code, "refused", f.title, f.text)
+	p.renderFrame(w, r, errorFrame(err))
+}
+
+// errorFrame returns an error page, with status 503 unless err is a pageError.
+func errorFrame(err error) frame {
+	e := &pageError{code: http.StatusServiceUnavailable, title: "Temporarily unavailable", text: explainUnavailable(err)}
+	errors.As(err, &e)
+	f := frame{code: e.code, template: "refused", Title: e.title, Body: e.text}
+	if noted := (*notedError)(nil); errors.As(err, &noted) {
+		f.Notes = noted.notes
+	}
+	return f
+}
+
+// explainUnavailable words an error for a visitor who does not know Kafka's error codes.
+func explainUnavailable(err error) string {
+	var code *kerr.Error
+	if !errors.As(err, &code) {
+		return asSentence(err.Error())
+	}
+	switch code {
+	case kerr.NotCoordinator, kerr.CoordinatorNotAvailable, kerr.CoordinatorLoadInProgress:
+		return "The cluster has no group coordinator now. It needs a majority of the voters, and a few seconds after a failure. " +
+			"The cluster page shows which nodes are down."
+	}
+	return asSentence(strings.Replace(err.Error(), code.Error(), code.Description, 1))
 }
 
 // Refuse implements console.Pages.
@@ -85,10 +141,12 @@ func (p *Pages) Refuse(w http.ResponseWriter, r *http.Request, code int, why str
 	switch code {
 	case http.StatusUnauthorized:
 		title = "Authentication required"
+	case http.StatusNotFound:
+		title = "Page not found"
 	case http.StatusRequestEntityTooLarge:
 		title = "The record is too large"
 	}
-	p.render(w, r, code, "refused", title, why)
+	p.renderFrame(w, r, frame{code: code, template: "refused", Title: title, Body: why, Final: true})
 }
 
 // others are the consoles of the other live brokers, for when this node dies.

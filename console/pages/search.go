@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -55,6 +56,7 @@ type search struct {
 	PageFull bool
 	Problem  string // why the search cannot advance
 	Next     string // URL of the next step; empty when the search is complete
+	AnyCase  string // after a case-sensitive search without a match: URL that repeats it in any letter case
 	Skip     string // with Problem: URL that resumes at the next partition
 
 	matcher  *matcher
@@ -85,6 +87,12 @@ func (b *recordsBody) search(v *visit, of []id.TopicPartition, from, ends map[id
 		b.Records[i].write(v, b.Topic, b.As)
 	}
 	if complete {
+		hasLetters := strings.ToLower(b.With) != strings.ToUpper(b.With)
+		if s.Found == 0 && !b.IgnoreCase && hasLetters {
+			q.Del("cursor")
+			q.Set("case", "any")
+			s.AnyCase = "?" + q.Encode()
+		}
 		return nil
 	}
 	if at, ok := parseTime(b.At, v.now); ok && b.From == "time" {

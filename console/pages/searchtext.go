@@ -16,15 +16,20 @@ import (
 type searchText struct {
 	text  []byte
 	whole bool // the text must equal the data
+	// ignoreCase means that text is in lower case, and that data is converted before it is compared.
+	ignoreCase bool
 	// word is a part of the text that matching data contains literally, unless the data has escapes.
 	word []byte
 	// inJSON holds the text's possible normal forms. A fragment may begin inside or outside a string.
-	inJSON [][]byte
-	buffer []byte
+	inJSON        [][]byte
+	buffer, lower []byte
 }
 
-func newSearchText(text string, whole bool) *searchText {
-	s := &searchText{text: []byte(text), whole: whole}
+func newSearchText(text string, whole, ignoreCase bool) *searchText {
+	if ignoreCase {
+		text = string(appendLower(nil, []byte(text)))
+	}
+	s := &searchText{text: []byte(text), whole: whole, ignoreCase: ignoreCase}
 	s.inJSON = [][]byte{s.text, normalizeJSON(nil, s.text, true)}
 	if strings.ContainsAny(text, jsonPunctuation+`"`) {
 		s.inJSON = append(s.inJSON, normalizeJSON(nil, s.text, false))
@@ -43,7 +48,8 @@ func newSearchText(text string, whole bool) *searchText {
 }
 
 func (s *searchText) matches(p []byte) bool {
-	if !bytes.Contains(p, s.word) && bytes.IndexByte(p, '\\') < 0 {
+	p = s.folded(p)
+	if !s.mayMatch(p) {
 		return false
 	}
 	if s.matchesAny(p, s.text) {
@@ -54,7 +60,35 @@ func (s *searchText) matches(p []byte) bool {
 		return false
 	}
 	s.buffer = normalizeJSON(s.buffer[:0], p, false)
-	return s.matchesAny(s.buffer, s.inJSON...)
+	return s.matchesAny(s.folded(s.buffer), s.inJSON...) // an escape may have hidden a capital letter
+}
+
+// mayMatch cheaply rejects most data that does not match. p must be folded.
+func (s *searchText) mayMatch(p []byte) bool {
+	return bytes.Contains(p, s.word) || bytes.IndexByte(p, '\\') >= 0
+}
+
+// folded returns p in the letter case in which it is compared. The result is valid until the next call.
+func (s *searchText) folded(p []byte) []byte {
+	if !s.ignoreCase {
+		return p
+	}
+	s.lower = appendLower(s.lower[:0], p)
+	return s.lower
+}
+
+// appendLower appends p in lower case. Unlike bytes.ToLower, it preserves bytes that are not UTF-8.
+func appendLower(out, p []byte) []byte {
+	for len(p) > 0 {
+		r, size := utf8.DecodeRune(p)
+		if r == utf8.RuneError {
+			out = append(out, p[:size]...)
+		} else {
+			out = utf8.AppendRune(out, unicode.ToLower(r))
+		}
+		p = p[size:]
+	}
+	return out
 }
 
 func (s *searchText) matchesAny(p []byte, forms ...[]byte) bool {

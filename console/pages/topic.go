@@ -3,7 +3,6 @@ package pages
 import (
 	"cmp"
 	"fmt"
-	"net/http"
 	"slices"
 	"strconv"
 
@@ -59,7 +58,10 @@ func (r *partitionRow) replicasCell() (c cell) {
 	return c
 }
 
-type setting struct{ Name, Value, Help string }
+type setting struct {
+	Name, Value, Help string
+	Change            string // URL of its form; empty if it cannot be changed
+}
 
 // shape formats a partition count and replication factor.
 func shape(partitions, copies int) string {
@@ -76,7 +78,7 @@ func topicNamed(v *visit, name string) (*state.Topic, error) {
 	}
 	t, ok := v.view.Topic(name)
 	if !ok {
-		return nil, &pageError{http.StatusNotFound, "Unknown topic " + name, "It may have been deleted."}
+		return nil, unknownTopic(v, name)
 	}
 	return t, nil
 }
@@ -181,16 +183,10 @@ func (b *topicBody) measure(v *visit) {
 // settings returns a topic's configs, overrides first, and the number of overrides. It returns none
 // if the user is not authorized.
 func settings(v *visit, topic string) (out []setting, own int) {
-	req, r := kmsg.NewPtrDescribeConfigsRequest(), kmsg.NewDescribeConfigsRequestResource()
-	req.SetVersion(4)
-	req.IncludeDocumentation = true
-	r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeTopic, topic
-	req.Resources = append(req.Resources, r)
-	resp, err := ask[*kmsg.DescribeConfigsResponse](v, v.node.Self(), req)
-	if err != nil || len(resp.Resources) != 1 {
+	configs, err := topicConfigs(v, topic)
+	if err != nil {
 		return nil, 0
 	}
-	configs := resp.Resources[0].Configs
 	rank := func(c *kmsg.DescribeConfigsResponseResourceConfig) int {
 		if c.Source == kmsg.ConfigSourceDynamicTopicConfig {
 			return 0
@@ -203,7 +199,10 @@ func settings(v *visit, topic string) (out []setting, own int) {
 	for i := range configs {
 		s := setting{Name: configs[i].Name}
 		if configs[i].Value != nil {
-			s.Value = *configs[i].Value
+			s.Value = request.WithUnit(s.Name, *configs[i].Value)
+		}
+		if v.changes && editable(&configs[i]) {
+			s.Change = settingLink(topic, s.Name)
 		}
 		if configs[i].Documentation != nil {
 			s.Help = *configs[i].Documentation

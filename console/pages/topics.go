@@ -15,6 +15,11 @@ import (
 
 var topicsPage = page{"GET /topics", "topics", limitConcurrency(showTopics)}
 
+type topicsBody struct {
+	Live    *list[topicRow]
+	Deleted *list[*state.DeletedTopic]
+}
+
 type topicRow struct {
 	Name        string
 	Mood, State string
@@ -62,7 +67,7 @@ func showTopics(v *visit) (string, any, error) {
 		}},
 	})
 	findStored(v, l.Rows)
-	return "Topics", l, nil
+	return "Topics", &topicsBody{l, listDeletedTopics(v)}, nil
 }
 
 func partitionsState(p *display.Partitions) (mood, text string) {

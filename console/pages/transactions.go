@@ -124,6 +124,7 @@ var abortTransaction = change{
 			Button:   "Abort the transaction",
 			Done:     "The transaction of " + name + " was aborted.",
 			Next:     pageLink{"Transactions", link("transactions")},
+			basis:    []any{t.Producer, t.Began},
 		}
 		p.do = func() error {
 			// InitProducerID aborts the open transaction, as it does for a restarted producer.

@@ -76,6 +76,7 @@ var setUser = change{name: "set-user", title: "Set a user's password", up: toUse
 			Done:    fmt.Sprintf("The user %s was created.", name),
 			Command: command{line: shell.Barnabas("user set", name), after: " < password.txt"},
 			Next:    toUsers(s),
+			basis:   credentialsBasis(v.view, name),
 		}
 		if len(has) == 1 && has[0].CredentialInfos != nil {
 			p.Does = fmt.Sprintf("This changes the password of the user %s. Existing connections stay open.", name)
@@ -113,6 +114,7 @@ var deleteUser = change{name: "delete-user", title: "Delete a user", up: toUsers
 			Done:     fmt.Sprintf("The user %s was deleted.", name),
 			Command:  command{line: shell.Barnabas("user delete", name)},
 			Next:     toUsers(s),
+			basis:    credentialsBasis(v.view, name),
 		}
 		p.do = func() error { return changeUser(v, request.DeleteUsers(has)) }
 		return p, nil

@@ -3,7 +3,7 @@
 "use strict";
 
 const main = document.getElementById("main"), lost = document.getElementById("lost");
-let known = "", due = 0, pause = 2, asking = null;
+let known = "", due = 0, pause = 2, asking = null, updated = new Date();
 
 async function refresh() {
   clearTimeout(due);
@@ -14,20 +14,35 @@ async function refresh() {
     try {
       const answer = await fetch(location.href, { headers: { "Barnabas-Part": "main", "If-None-Match": known }, cache: "no-store", signal: ask.signal });
       if (answer.status === 401) location.reload();
-      if (answer.status < 500 && answer.status !== 304) { // keep the current content during a server error
-        const page = new DOMParser().parseFromString("<main>" + await answer.text() + "</main>", "text/html"); // the wrapper keeps leading whitespace, so that node positions match
-        children(main, page.body.firstChild);
+      const failed = answer.status >= 500;
+      const page = answer.status === 304 ? null : new DOMParser().parseFromString("<main>" + await answer.text() + "</main>", "text/html"); // the wrapper keeps leading whitespace, so that node positions match
+      const isOurs = answer.headers.has("ETag"), showsError = main.querySelector(".alone");
+      if (page && (!isOurs || (failed && !showsError))) { // old content is worth more than an error
+        warnOutdated((isOurs && page.querySelector(".lead")?.textContent) || `The server responded with status ${answer.status}.`);
+      } else {
+        if (page) children(main, page.body.firstChild);
         known = answer.headers.get("ETag") ?? "";
+        updated = new Date();
+        showBanner(answer.headers.get("Barnabas-Stale") ?? "");
       }
       pause = Number(answer.headers.get("Barnabas-Pause") ?? 2);
-      lost.hidden = true;
     } catch {
       if (ask !== asking) return; // superseded by a newer request
-      lost.hidden = false;
+      warnOutdated("Connection to this node lost.");
     }
     clearTimeout(late);
   }
   if (ask === asking) due = setTimeout(refresh, 1000 * pause);
+}
+
+function warnOutdated(reason) {
+  showBanner(`This page is out of date: it was last updated at ${updated.toLocaleString()}. ${reason}`);
+}
+
+// showBanner hides the banner if text is empty. It leaves unchanged text alone, which a screen reader would repeat.
+function showBanner(text) {
+  if (lost.firstChild.textContent !== text) lost.firstChild.textContent = text;
+  lost.hidden = !text;
 }
 
 // children patches the child nodes of one element to match those of another.
@@ -89,6 +104,23 @@ main.addEventListener("input", event => {
   history.replaceState(null, "", "?" + new URLSearchParams(new FormData(form)));
   refresh();
 });
+
+// The response to a form takes an address that is safe to load again, so that a reload or the back button
+// submits nothing. The address leaves out a record's content, which the history entry keeps instead.
+const changeForm = main.querySelector(".change form");
+if (main.dataset.address) {
+  const fields = [...changeForm?.elements ?? []].filter(field => field.name && field.matches("textarea, input:not([type=password], [type=checkbox])"));
+  history.replaceState(Object.fromEntries(fields.map(field => [field.name, field.value])), "", main.dataset.address);
+} else if (changeForm && history.state) {
+  for (const field of changeForm.querySelectorAll("textarea, input:not([type])")) field.value = history.state[field.name] ?? field.value;
+}
+
+// A form shows the help of the chosen setting.
+function showHint() {
+  for (const hint of main.querySelectorAll("[data-hint]")) hint.hidden = hint.dataset.hint !== changeForm.elements.setting.value;
+}
+changeForm?.addEventListener("change", showHint);
+addEventListener("pageshow", showHint); // the browser may have restored an earlier choice
 
 document.addEventListener("keydown", event => {
   if (event.key !== "/" || event.ctrlKey || event.metaKey || event.altKey || event.target.closest("input, select, textarea")) return;

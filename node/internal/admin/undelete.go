@@ -8,8 +8,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/archive/api"
 	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/recovery"
+	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -58,6 +60,14 @@ func (ap *API) DeletedTopics(ctx context.Context) (recovery.DeletedTopics, error
 	return recovery.DeletedTopics{Topics: describeDeleted(v)}, err
 }
 
+// restoreAdvice continues an error of Undelete with the way back that remains, if there is a backup.
+func (ap *API) restoreAdvice(topic string) string {
+	if ap.Archive.Status().State == api.Off {
+		return ""
+	}
+	return "; if a recovery point has the topic, " + shell.Barnabas("topic restore", topic).Code() + " restores it from the backup"
+}
+
 // Undelete implements recovery.Service.
 func (ap *API) Undelete(ctx context.Context, req recovery.UndeleteRequest) (done recovery.Undeleted, err error) {
 	deleted, err := ap.DeletedTopics(ctx)
@@ -69,7 +79,7 @@ func (ap *API) Undelete(ctx context.Context, req recovery.UndeleteRequest) (done
 		return done, err
 	case len(found) == 0:
 		return done, errors.New("no such topic is within its delete delay (file.delete.delay.ms): " +
-			"`barnabas topic undelete` lists those that are")
+			"`barnabas topic undelete` lists those that are" + ap.restoreAdvice(req.Name))
 	case len(found) > 1:
 		return done, fmt.Errorf("%d deleted topics had this name: list them with `barnabas topic undelete`, and select one with --id", len(found))
 	case req.Replace:

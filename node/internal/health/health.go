@@ -188,7 +188,6 @@ func (hm *Monitor) notServingReasons() (why []console.Reason) {
 		why = append(why, console.Reason{Name: display.ReasonDisk, Detail: full, Serves: !hm.replaceable.Load()})
 	}
 	_, epoch := hm.Life.BrokerEpoch() // 0 until the broker is registered
-	sent, reported := hm.Reporter.LastAcked()
 	switch removed := hm.Removed(); {
 	case full != "": // which is why there may be no Raft leader
 	case len(hm.Raft.Members()) == 0:
@@ -206,7 +205,7 @@ func (hm *Monitor) notServingReasons() (why []console.Reason) {
 		return why // all else follows from it
 	case hm.Raft.Leader().ID == "":
 		say("raft", "no Raft leader is known: a majority of voters must run and reach each other%s", hm.unreachableVoters.Text())
-	case epoch != 0 && reported && hm.Clock.Boot()-sent > leaseLate:
+	case hm.heartbeatsAreLate():
 		say("raft", "the Raft leader is not acknowledging this broker's heartbeats%s", hm.unreachableVoters.Text())
 	}
 	if epoch == 0 {
@@ -221,6 +220,21 @@ func (hm *Monitor) notServingReasons() (why []console.Reason) {
 		say("users", "%s", problem)
 	}
 	return why
+}
+
+// heartbeatsAreLate reports whether the Raft leader has stopped acknowledging the heartbeats of this registered broker.
+func (hm *Monitor) heartbeatsAreLate() bool {
+	_, epoch := hm.Life.BrokerEpoch()
+	sent, reported := hm.Reporter.LastAcked()
+	return epoch != 0 && reported && hm.Clock.Boot()-sent > leaseLate
+}
+
+// LacksQuorum reports whether this node belongs to a cluster and has no contact with a Raft leader. Its metadata may then be stale.
+func (hm *Monitor) LacksQuorum() bool {
+	if len(hm.Raft.Members()) == 0 {
+		return false
+	}
+	return hm.Raft.Leader().ID == "" || hm.heartbeatsAreLate()
 }
 
 // Removed explains that this node was replaced or unregistered, or returns "" if that is not known.

@@ -1,0 +1,29 @@
+package admin
+
+import (
+	"context"
+
+	"github.com/barnabas-mq/barnabas/console/pages"
+	"github.com/barnabas-mq/barnabas/internal/recovery"
+)
+
+// consoleNode is the web console's node: the data of Pages, and the operations of API that have a form.
+type consoleNode struct {
+	*Pages
+	api *API
+}
+
+var (
+	_ pages.Node          = consoleNode{}
+	_ pages.Undeleter     = consoleNode{}
+	_ pages.QuorumWatcher = consoleNode{}
+)
+
+// UndeleteTopic implements pages.Undeleter.
+func (n consoleNode) UndeleteTopic(ctx context.Context, name, id string, replace, dryRun bool) (offsets int64, err error) {
+	done, err := n.api.Undelete(ctx, recovery.UndeleteRequest{Name: name, ID: id, Replace: replace, DryRun: dryRun})
+	return done.Offsets, err
+}
+
+// LacksQuorum implements pages.QuorumWatcher.
+func (n consoleNode) LacksQuorum() bool { return n.Health.LacksQuorum() }
