@@ -82,6 +82,10 @@ func TestConsoleChanges(t *testing.T) {
 		{name: "abort-transaction", form: "id=copier", inspect: []string{"txn", "list"}, want: "!Ongoing", undo: func() { fixture.OpenTransaction(t, c, "copier", "orders") }},
 		{name: "set-quota", form: "user=carol&client=*&key=consumer_byte_rate&rate=5000", inspect: []string{"quota", "list"}, want: "consumer_byte_rate=5000",
 			undo: func() { run("quota", "unset", "--user", "carol", "--client-id", "*", "consumer_byte_rate") }},
+		{name: "undelete-topic", form: "topic=gone", inspect: []string{"topic", "list"}, want: "gone", undo: func() {
+			run("topic", "create", "gone", "--config", "file.delete.delay.ms=3600000")
+			run("topic", "delete", "gone")
+		}},
 		{name: "delete-topic", form: "topic=orders", inspect: []string{"topic", "describe", "orders"}, want: "UNKNOWN_TOPIC_OR_PARTITION", undo: func() { run("topic", "create", "orders") }},
 	} {
 		change.check(t, one, run)

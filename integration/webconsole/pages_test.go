@@ -37,7 +37,7 @@ func TestConsoleOfACluster(t *testing.T) {
 	const volatile = "data will not last" // the doctor's warning if the test's folder is a temporary one
 	if strings.Contains(fixture.AdminText(t, one.Admin, "/v1/checkup"), volatile) {
 		b.shows("h1", "The cluster is serving, with 3 warnings")
-		b.shows(".warnings li", "Broker 3", volatile)
+		b.shows(".warnings li", "Broker 1", volatile, "2 similar warnings")
 	} else {
 		b.shows("h1", "The cluster is healthy")
 	}

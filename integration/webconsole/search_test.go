@@ -158,7 +158,7 @@ func TestConsoleAdministration(t *testing.T) {
 	b.press(`[href$="setting=log.retention.ms"]`)
 	b.shows("h1", "Change a broker setting")
 	b.write("value", "86400000\r")
-	confirm("will be set to 86400000 for all brokers", "was set")
+	confirm("will be set to 86400000 (1 day) for all brokers", "was set")
 	b.press("a.button")
 	b.shows("tr", "log.retention.ms", "86400000 all brokers")
 
