@@ -47,6 +47,9 @@ func planTopicDeletion(v *visit, s formValues) (*plan, error) {
 	if isBackedUp {
 		p.Notes = append(p.Notes, restoreNote(t.Name))
 	}
+	if err := addActiveClients(v, t, p); err != nil {
+		return nil, err
+	}
 	p.do = func() error {
 		if err := deleteTopicByID(v, t); err != nil {
 			return err

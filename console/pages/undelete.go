@@ -90,7 +90,7 @@ func listDeletedTopics(v *visit) *list[*state.DeletedTopic] {
 	}, actionColumn(v, func(d *row) cell { return cell{undeleteLink(*d)} })...))
 }
 
-// undeleteName is a constant, because the change's own plan links to it through unknownTopic.
+// undeleteName is a constant, because links to undeleteTopic from unknownTopic would be an initialization cycle.
 const undeleteName = "undelete-topic"
 
 var undeleteTopic = change{name: undeleteName, title: "Undelete a topic",
@@ -130,6 +130,9 @@ func planUndelete(v *visit, s formValues) (*plan, error) {
 			"and can itself be undeleted for at least an hour.", describeRecords(records)))
 		p.Destroys, p.Button, p.Command.line = true, "Replace the topic "+name, p.Command.line.Flag("--replace")
 		p.basis = append(p.basis, namesake.ID, magnitude(records.sum))
+		if err := addActiveClients(v, namesake, p); err != nil {
+			return nil, err
+		}
 	}
 	return p.withDryRun(func(trial bool) error {
 		offsets, err := node.UndeleteTopic(v.Context(), name, deletedID(d), replaces, trial)

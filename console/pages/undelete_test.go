@@ -12,6 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/console"
 	"github.com/barnabas-mq/barnabas/internal/archive/api"
+	"github.com/barnabas-mq/barnabas/internal/usage/topicuse"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -108,4 +109,19 @@ func TestUndeleteNeedsThePermissionsOfTheAdminAPI(t *testing.T) {
 	if n.changed.Load() != 1 {
 		t.Errorf("%d undeletes, want 1", n.changed.Load())
 	}
+}
+
+func TestDeletePreviewNamesActiveClients(t *testing.T) {
+	n := newEditableNode(t)
+	s := n.open(nil, "")
+	const path = "/change/delete-topic?topic=t"
+	assertPage(t, "never used", s.get(path), 200, "No producer or consumer of it was seen")
+	n.use(topicuse.Key{Topic: "t", Role: topicuse.Producer, Client: "nightly"}, 3*time.Hour)
+	preview := s.get(path)
+	assertPage(t, "idle", preview, 200, "last seen 3 h ago", "!nightly")
+	n.use(topicuse.Key{Topic: "t", Role: topicuse.Producer, Client: "<shop>"}, 0)
+	n.use(topicuse.Key{Topic: "t", Role: topicuse.Consumer, Client: "billing", Group: "g"}, 0)
+	n.uses[1] = topicuse.NodeReport{Broker: 2, Problem: "runs an older version"}
+	assertPage(t, "in use since the preview", s.confirm("delete-topic", preview), 200, "out of date", "!last seen",
+		"1 producer used it in the last 5 min: &lt;shop&gt; at 10.0.0.1.", "billing at 10.0.0.1 (group g)", "Broker 2 runs an older version")
 }

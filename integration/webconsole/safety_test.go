@@ -55,7 +55,7 @@ func TestConsoleDeletesAndUndeletes(t *testing.T) {
 	run("a\nb\nc\n", "produce -t orders")
 	run("", "consume -t orders --group readers --from-beginning --count 3")
 	b.press("[value=do]")
-	b.shows(".change", "the preview was out of date", "will be deleted, with 3 records", "undeleted for 1 hour")
+	b.shows(".change", "the preview was out of date", "will be deleted, with 3 records", "undeleted for 1 hour", "1 producer used it", "(group readers)")
 	b.auditAndCapture("delete-stale")
 	b.press("[value=do]")
 	b.shows(".change", "was deleted", "barnabas topic undelete orders")
