@@ -276,7 +276,7 @@ func TestSettingPreviewWarnsOfDeletedRecords(t *testing.T) {
 	const harmless = `!class="destroys"`
 	for form, want := range map[string][]string{
 		"retention.ms&value=7": {"604800000 (7 days)", "7 (7 milliseconds)", "Records older than 7 milliseconds will be deleted.",
-			"The topic has 40 records, of which that affects up to 1.", "for 7 days, use 604800000", `class="destroys"`},
+			"The topic has 40 records, 1 of them beyond the new retention.", "for 7 days, use 604800000", `class="destroys"`},
 		"retention.ms&value=30d":       {"2592000000 (30 days)", "retention.ms=2592000000<", harmless, "!will be deleted"},
 		"retention.bytes&value=1MiB":   {"-1 (no limit)", "exceeds 1 MiB will be deleted", "The topic has 40 records."},
 		"cleanup.policy&value=compact": {"all but the latest record of each key"},

@@ -194,9 +194,9 @@ func addRecordsAtRisk(v *visit, t *state.Topic, c settingChange, p *plan) {
 		switch {
 		case old.missing || all.sum == 0:
 		case old.sum >= all.sum:
-			text += ", and that affects all of them"
+			text += ", all of them beyond the new retention"
 		default:
-			text += ", of which that affects up to " + number(old.sum)
+			text += ", " + number(old.sum) + " of them beyond the new retention"
 		}
 	}
 	p.Warnings = append(p.Warnings, text+". Changing the setting back does not restore deleted records.")

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"errors"
+	"fmt"
 	"io/fs"
 	"net/http"
 	"strings"
@@ -123,8 +124,11 @@ func errorFrame(err error) frame {
 
 // explainUnavailable words an error for a visitor who does not know Kafka's error codes.
 func explainUnavailable(err error) string {
-	var code *kerr.Error
-	if !errors.As(err, &code) {
+	if unanswered, ok := errors.AsType[*requestError](err); ok && unanswered.of != id.NoBroker {
+		return fmt.Sprintf("Broker %d did not respond (%v). The cluster page shows which nodes are down.", unanswered.of, unanswered.why)
+	}
+	code, ok := errors.AsType[*kerr.Error](err)
+	if !ok {
 		return asSentence(err.Error())
 	}
 	switch code {

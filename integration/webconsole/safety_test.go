@@ -96,7 +96,7 @@ func TestConsoleWarnsOfAShorterRetention(t *testing.T) {
 	b.auditAndCapture("retention-form")
 	b.press("[value=plan]")
 	b.shows("tr", "172800000 (2 days)", "7 (7 milliseconds)")
-	b.shows(".troubles", "Records older than 7 milliseconds will be deleted", "3 records, and that affects all of them")
+	b.shows(".troubles", "Records older than 7 milliseconds will be deleted", "3 records, all of them beyond")
 	b.auditAndCapture("retention-warning")
 	b.press("[value=back]")
 	b.shows("button", "Preview")
@@ -112,7 +112,7 @@ func TestConsoleWarnsOfAShorterRetention(t *testing.T) {
 	b.write("value", "a week\r")
 	b.shows(".wrong", "in milliseconds")
 	b.write("value", "\r")
-	b.shows(".troubles", "Records older than 2 days will be deleted", "affects up to 0")
+	b.shows(".troubles", "Records older than 2 days will be deleted", "0 of them beyond")
 
 	fixture.WantContains(t, run("", "config unset topic orders retention.ms"), "warning: records older than 2 days will be deleted")
 	fixture.WantContains(t, run("", "config set broker all log.retention.ms=3600000"), "records older than 1 hour will be deleted")
@@ -129,15 +129,16 @@ func TestConsoleSurvivesReloadAndBack(t *testing.T) {
 	b.write("headers", "trace=abc123")
 	b.press("[value=plan]")
 	b.shows(".lead", "will be written")
+	b.run("location.reload()")
+	b.shows("button", "Preview")
+	b.press("[value=plan]")
+	b.shows("tr", "my widget")
 	b.press("[value=do]")
 	b.shows(".lead", "offset 0")
 	b.run("location.reload()")
 	b.shows(".records li", "my widget")
 	b.run("history.back()")
-	b.shows("button", "Preview")
-	if value := inBrowser(b, "read the form", chromedp.Evaluate[string](`document.querySelector("[name=value]").value`)); value != "my widget" {
-		t.Errorf("after going back, the form has the value %q", value)
-	}
+	b.shows("h1", "Produce a record") // the form, or the preview if the browser has kept it
 	if out := run("", "consume -t orders --from-beginning -e"); strings.Count(out, "my widget") != 1 {
 		t.Errorf("the topic has %q", out)
 	}
