@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -15,6 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
+	"github.com/barnabas-mq/barnabas/migrate/internal/switchover"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -220,4 +222,16 @@ func TestMissingLogBlocksOnlyIfNoOtherBrokerHasAllRecords(t *testing.T) {
 		c.row.Replicas = ids{1, 2, 9}
 		expectEqual(t, rb.mayBeOnlyHolder(&c.row, port), c.want)
 	}
+}
+
+func TestNodeWithoutMetadataIsLeftOut(t *testing.T) {
+	h := servingBroker(t)
+	noError(t, errors.Join(os.RemoveAll(h.disks[0].data(raftDir)), os.Mkdir(h.disks[0].data(raftDir), 0o700)))
+	_, err := h.PreviewRollback(t.Context())
+	expectError(t, err, "pass --without 1001 ")
+	_, err = h.Rollback(t.Context())
+	expectError(t, err, "pass --without 1001 ")
+
+	h.ZooKeeperOnly = true
+	expectError(t, runStep(t, h, switchover.StepPlan, io.Discard), "or roll back manually")
 }
