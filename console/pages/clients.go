@@ -100,19 +100,16 @@ func clientColumns(v *visit) []column[topicuse.Client] {
 				}
 				return inState(severityWarning, c.Needs)
 			}},
-		{name: "Writes", help: "Sorts clients with acks=0 or 1 first", sort: "acks",
+		{name: "Writes", class: "wide", render: func(c *client) cell { return topicLinks(c.Writes) }},
+		{name: "Acks", help: "Sorts clients with acks=0 or 1 first", sort: "acks",
 			by: func(c *client) int64 { return rank(hasWeakAcks(c)) },
 			render: func(c *client) cell {
-				acks := "acks=" + strings.Join(c.Acks, ", ")
-				switch {
-				case len(c.Acks) == 0:
-					return nil
-				case hasWeakAcks(c):
-					return append(topicLinks(c.Writes), inState(severityWarning, acks)...)
+				if hasWeakAcks(c) {
+					return inState(severityWarning, strings.Join(c.Acks, ", "))
 				}
-				return topicLinks(c.Writes).and(acks)
+				return text(strings.Join(c.Acks, ", "))
 			}},
-		{name: "Reads", render: func(c *client) cell {
+		{name: "Reads", class: "wide", render: func(c *client) cell {
 			if len(c.Groups) == 0 {
 				return topicLinks(c.Reads)
 			}
@@ -138,15 +135,15 @@ func topicLinks(topics []string) (c cell) {
 // clientsFile returns the clients as CSV.
 func clientsFile(report *topicuse.Clients) *download {
 	lines := [][]string{{"client", "address", "library", "needs", "last seen",
-		"principals", "writes", "acks", "reads", "groups", "old formats", "topics watched since"}}
+		"principals", "writes", "acks", "reads", "groups", "old formats"}}
 	for _, c := range report.Clients {
 		line := []string{c.Client, c.Host, c.Library, c.Needs, timestamp(c.LastSeen)}
 		for _, names := range [][]string{c.Principals, c.Writes, c.Acks, c.Reads, c.Groups, c.OldFormats} {
 			line = append(line, strings.Join(names, " "))
 		}
-		lines = append(lines, append(line, timestamp(report.WatchedSince)))
+		lines = append(lines, line)
 	}
-	return csvFile("clients", missingBrokers(&report.Coverage), lines)
+	return csvFile("clients", &report.Coverage, lines)
 }
 
 func missingBrokers(c *topicuse.Coverage) (missing []id.BrokerID) {
@@ -158,15 +155,21 @@ func missingBrokers(c *topicuse.Coverage) (missing []id.BrokerID) {
 	return missing
 }
 
-// csvFile escapes each cell against formula injection. The file name lists the brokers whose data is missing.
-func csvFile(name string, missing []id.BrokerID, lines [][]string) *download {
-	for _, b := range missing {
+// csvFile escapes each cell against formula injection, and appends the coverage to each line. The first line is
+// the heading. The file name also lists the brokers whose data is missing.
+func csvFile(name string, c *topicuse.Coverage, lines [][]string) *download {
+	var missing []string
+	for _, b := range missingBrokers(c) {
 		name += fmt.Sprint("-without-broker-", b)
+		missing = append(missing, fmt.Sprint(b))
 	}
-	for _, line := range lines {
+	coverage := []string{"topics watched since", "missing brokers"}
+	for n, line := range lines {
 		for i := range line {
 			line[i] = noFormula(line[i])
 		}
+		lines[n] = append(line, coverage...)
+		coverage = []string{timestamp(c.WatchedSince), strings.Join(missing, " ")}
 	}
 	var b bytes.Buffer
 	_ = csv.NewWriter(&b).WriteAll(lines) // into memory

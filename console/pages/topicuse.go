@@ -144,7 +144,8 @@ func watched(v *visit, c *topicuse.Coverage) string {
 	if c.WatchedSince.IsZero() {
 		return "No broker has reported its clients."
 	}
-	return fmt.Sprintf("The use of topics has been watched for %s, since a broker last started.", v.since(c.WatchedSince.UnixMilli()))
+	return fmt.Sprintf("Topics have been watched for %s, since a broker last started. Earlier use may be missing.",
+		v.since(c.WatchedSince.UnixMilli()))
 }
 
 // lastSeen allows for a consumer's long poll, and for the time that the query took.
@@ -213,13 +214,13 @@ func topicUseFile(v *visit) (*download, error) {
 		return nil, err
 	}
 	lines := [][]string{{"topic", "role", "client", "principal", "address", "library", "acks", "format", "codecs", "group",
-		"bytes per second", "first seen", "last seen", "watched since"}}
+		"bytes per second", "first seen", "last seen"}}
 	for _, r := range report.Clients {
 		lines = append(lines, []string{r.Topic, string(r.Role), r.Name(), r.Principal, r.Host, r.Library, r.Acks,
 			topicuse.FormatName(r.Format), strings.Join(r.Codecs, " "), r.GroupText(), strconv.FormatInt(int64(r.BytesPerSecond), 10),
-			timestamp(r.FirstSeen), timestamp(r.LastSeen), timestamp(report.WatchedSince)})
+			timestamp(r.FirstSeen), timestamp(r.LastSeen)})
 	}
-	return csvFile("topic-clients", missingBrokers(&report.Coverage), lines), nil
+	return csvFile("topic-clients", &report.Coverage, lines), nil
 }
 
 func timestamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }
