@@ -20,6 +20,7 @@ func (a *app) clusterCommand() *cobra.Command {
 		a.clusterCertify(),
 		a.clusterStatus(),
 		a.clusterDoctor(),
+		a.clusterClients(),
 		a.clusterHealth(),
 		a.clusterLevel(),
 		a.clusterBalance(),

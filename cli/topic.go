@@ -20,6 +20,8 @@ func (a *app) topicCommand() *cobra.Command {
 		a.topicCreate(),
 		a.topicList(),
 		a.topicDescribe(),
+		a.topicClients(),
+		a.topicUnused(),
 		a.topicAlter(),
 		a.topicReassign(),
 		a.topicElect(),
