@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -24,9 +25,10 @@ type topicBody struct {
 	Shape       string // partition count and replication factor
 	Figures     []figure
 	Partitions  *list[partitionRow]
-	Settings    []setting // topic overrides first
-	Own         int       // number of overrides
-	Groups      []string  // groups with committed offsets
+	Settings    []setting         // topic overrides first
+	Own         int               // number of overrides
+	Groups      []string          // groups with committed offsets
+	Clients     *topicClientsBody // nil if the user may not describe the cluster
 }
 
 type partitionRow struct {
@@ -137,6 +139,11 @@ func showTopic(v *visit) (string, any, error) {
 	b.Partitions = newList(v, "", "Partitions", rows,
 		func(r *partitionRow) string { return strconv.Itoa(int(r.Number)) + " " + r.State },
 		columns)
+	var clientsErr error
+	var clients sync.WaitGroup // so that a silent broker does not cost another timeout
+	if v.mayDescribeCluster() {
+		clients.Go(func() { b.Clients, clientsErr = topicClients(v, t.Name) })
+	}
 	b.measure(v)
 	histories := v.node.Histories(v.Context(), Subject{Topic: t.Name})
 	if b.Figures = throughput(histories); v.mayDescribeCluster() {
@@ -154,7 +161,8 @@ func showTopic(v *visit) (string, any, error) {
 		}
 		return true
 	})
-	return t.Name, b, nil
+	clients.Wait()
+	return t.Name, b, clientsErr
 }
 
 // measure finds where the partitions that are shown begin and end, and how large they are.

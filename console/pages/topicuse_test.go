@@ -147,3 +147,13 @@ func TestTopicUseRespectsACLs(t *testing.T) {
 	assertPage(t, "hidden group", open("/v1/topics/clients", "alice"), 200, "reader", `"hiddenGroups":true`, `"restricted":true`)
 	assertPage(t, "hidden topic", open("/v1/topics/clients?topic=secret", "alice"), 403, "!writer")
 }
+
+func TestTopicPageListsClients(t *testing.T) {
+	n := newNode(t, topic("t", 1))
+	n.use(topicuse.Key{Topic: "t", Role: topicuse.Producer, Client: "<shop>", Acks: 1}, 2*time.Minute+time.Second)
+	open := serve(t, n, nil)
+	assertPage(t, "producer", open("/topics/t", ""), 200, "&lt;shop&gt;", "acks=1", "2 min ago", "No consumer was seen", "watched for 3 h", "!Incomplete")
+	n.use(topicuse.Key{Topic: "t", Role: topicuse.Consumer, Client: "reader"}, 0)
+	n.uses[1] = topicuse.NodeReport{Broker: 2, Problem: "is down"}
+	assertPage(t, "consumer", open("/topics/t", ""), 200, "reader", "(no group)", "Broker 2 is down")
+}
