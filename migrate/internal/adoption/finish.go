@@ -63,6 +63,7 @@ func (r *FinishReport) String() string {
 			text += fmt.Sprintf("  %s=%s: %s\n", d.Key, d.Value, d.Reason)
 		}
 		text += "The guide \"Your cluster after the switch\" has the commands that tighten them.\n"
+		text += "`barnabas topic clients --weak-acks` lists the producers that write with acks=0 or acks=1, and so can lose records.\n"
 	}
 	return text + describeScaledLimits(r.ScaledLimits) + describeSeparateGroups(r.SeparateGroups) + r.Findings.String()
 }
