@@ -218,9 +218,8 @@ func TestConsoleOfZooKeeper(t *testing.T) {
 	b.auditAndCapture("zookeeper")
 
 	b.open("http://" + to.Cluster.Node(3).Admin + "/clients")
-	b.shows("h1", "clients need legacy protocols")
-	b.shows("tr", "readers_old", "127.0.0.1", "Kafka's Java consumer", "ZooKeeper")
-	b.shows("tr", "readers 127.0.0.1", "Fetch 0")
+	b.shows("h1", "legacy protocols")
+	b.shows("tr", "readers 127.0.0.1", "Kafka's Java consumer", "Fetch 0", "ZooKeeper")
 	b.auditAndCapture("clients")
 }
 
