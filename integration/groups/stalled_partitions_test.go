@@ -16,7 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
 )
 
-// The doctor, `group explain` and the metric report the partitions that a live group has stopped reading,
+// The doctor, `group explain`, the console and the metric report the partitions that a live group has stopped reading,
 // although other groups at the same address read them. A group that fetches and never commits is healthy.
 func TestStalledPartitionsAreReported(t *testing.T) {
 	harness.Run(t, func(t *testing.T) {
@@ -69,6 +69,11 @@ func TestStalledPartitionsAreReported(t *testing.T) {
 				}
 			}
 		}
+		admin := c.Node(1).Admin
+		fixture.WantContains(t, fixture.AdminText(t, admin, "/"), "Group stuck</strong> 1 partition stalled")
+		fixture.WantContains(t, fixture.AdminText(t, admin, "/groups/stuck"), `"state care">Stalled`, "stop all of its consumers first")
+		fixture.WantContains(t, fixture.AdminText(t, admin, "/groups?q=old"), `"state care">Stalled`)
+		fixture.WantContains(t, fixture.AdminText(t, admin, "/groups/healthy"), `"state good">Stable`)
 		stuck.ResumeFetchPartitions(map[string][]int32{"t": {1}})
 		old.Close()
 		time.Sleep(90 * time.Second) // an idle topic is no stall either
