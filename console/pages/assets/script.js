@@ -16,7 +16,8 @@ async function refresh() {
       if (answer.status === 401) location.reload();
       const failed = answer.status >= 500;
       const page = answer.status === 304 ? null : new DOMParser().parseFromString("<main>" + await answer.text() + "</main>", "text/html"); // the wrapper keeps leading whitespace, so that node positions match
-      const isOurs = answer.headers.has("ETag"), showsError = main.querySelector(".alone");
+      const isOurs = answer.headers.has("Barnabas-Pause") || answer.headers.has("ETag"); // not a proxy's own page
+      const showsError = main.querySelector(".alone");
       if (page && (!isOurs || (failed && !showsError))) { // old content is worth more than an error
         warnOutdated((isOurs && page.querySelector(".lead")?.textContent) || `The server responded with status ${answer.status}.`);
       } else {
