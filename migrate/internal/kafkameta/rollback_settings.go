@@ -148,14 +148,19 @@ func (p *planner) implied(key, value string) bool {
 	return key == formatKey && value == impliedFormat(p.Release, p.Properties)
 }
 
+// withKeptDefaults returns the static settings of a node that was adopted from the release with these properties.
+func withKeptDefaults(r Release, properties map[string]string) map[string]string {
+	values := map[string]string{}
+	for _, kept := range KeptDefaults(r, properties) {
+		values[kept.Key] = kept.Value
+	}
+	maps.Copy(values, properties)
+	return values
+}
+
 // defaultInBarnabas returns the value that barnabas displays for an entity without one of its own.
 func (p *planner) defaultInBarnabas(e entity, d *setting.Definition) setting.Value {
-	file := map[string]string{}
-	for _, kept := range KeptDefaults(p.Release, p.Properties) {
-		file[kept.Key] = kept.Value
-	}
-	maps.Copy(file, p.Properties)
-	sources := p.view.BrokerSources(id.NoBroker, file)
+	sources := p.view.BrokerSources(id.NoBroker, p.nodeSettings)
 	if e == allBrokers {
 		sources.Cluster = nil
 	}

@@ -234,6 +234,9 @@ func TestPrintedRemedyRemovesEachBlockerOfASetting(t *testing.T) {
 				flags = append(flags, flag)
 			}
 		}
+		if len(flags) == 0 {
+			t.Errorf("%+v: no flag is printed", c)
+		}
 		var err error
 		blocked.overrides, err = ParseOverrides(flags, nil)
 		check(t, err)
