@@ -21,7 +21,7 @@ type explanation struct {
 // measureLag has the node that returned a group's history measure its lag. A failure is only reported, because the
 // history remains useful.
 func measureLag(ctx context.Context, out *output.Printer, admin connect.AdminPort, path string) *lag.Report {
-	admin.List, admin.ExtraTimeout = admin.Responder, lag.Window+5*time.Second
+	admin.List, admin.ExtraTimeout = admin.Responder, lag.LongestWindow+10*time.Second
 	var got explanation
 	err := admin.Get(ctx, "group explain", path+"?lag=true", &got)
 	if err != nil {

@@ -51,6 +51,12 @@ func (l timeline) cycleLoads(rate float64, now time.Duration) (loads []float64) 
 	return loads
 }
 
+// reliefHasLasted reports whether the member's load was below its rate before the measurement too, as far as that is known.
+func (m *member) reliefHasLasted() bool {
+	before := interval{-minOverload, 0}
+	return len(m.cycles) > 1 || m.timeline.endsSince() > before.from || m.timeline.load(before) < *m.read
+}
+
 // overloadHasLasted reports whether the member's load exceeded its rate well before the measurement. Without such a
 // long history, the size of its lag must show that.
 func (m *member) overloadHasLasted() bool {

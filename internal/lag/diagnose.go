@@ -13,6 +13,8 @@ const (
 	// shortWindow is enough for a group that keeps up or has stopped.
 	shortWindow   = 2 * time.Second
 	maxPartitions = 100
+	// LongestWindow is how far a measurement exceeds Window if a leader has missed its last sample.
+	LongestWindow = Window + 4*time.Second
 )
 
 // group is a measurement, arranged by partition and by member.
@@ -57,7 +59,7 @@ func groupOf(m Measurement) *group {
 	}
 	commits := g.lastCommit() != Unknown
 	for _, owner := range g.members {
-		owner.examine(commits, g.now-g.stableFor())
+		owner.examine(commits, g.interruptedAt())
 	}
 	// The rate of a stopped group is not unknown, but zero.
 	if g.isStopped() && len(g.members) > 0 {
@@ -90,6 +92,17 @@ func (g *group) stableFor() time.Duration {
 	return g.Rebalances[len(g.Rebalances)-1].Ago
 }
 
+// interruptedAt returns the time of the last rebalance that made the members wait. The tracks show which other ones
+// changed an owner.
+func (g *group) interruptedAt() time.Duration {
+	for _, r := range slices.Backward(g.Rebalances) {
+		if r.Waited >= minSpan || r.Emptied {
+			return g.now - r.Ago
+		}
+	}
+	return -longest
+}
+
 func (g *group) behind() (tracks []*track) {
 	for _, m := range g.members {
 		tracks = append(tracks, m.behind...)
@@ -97,10 +110,22 @@ func (g *group) behind() (tracks []*track) {
 	return tracks
 }
 
+// Missing returns the number of partitions whose leader did not report.
+func (s Sample) Missing() (n int) {
+	for _, p := range s.Partitions {
+		if p.Log == nil {
+			n++
+		}
+	}
+	return n
+}
+
 // IsComplete reports whether a measurement can end. That of a group without lag ends with the first sample.
 func IsComplete(m Measurement) bool {
 	g := groupOf(m)
 	switch {
+	case m.Samples[len(m.Samples)-1].Missing() > m.Samples[0].Missing() && g.length < LongestWindow:
+		return false // a busy leader may respond again
 	case g.length >= Window || g.NoController || lagOf(g.tracks) == 0:
 		return true
 	case g.length < shortWindow:

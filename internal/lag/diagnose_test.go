@@ -127,7 +127,7 @@ func TestDiagnose(t *testing.T) {
 	truncated := fetch(func(_ int, f *Fetch) {
 		f.Repeated, f.Repeats, f.BatchBytes, f.MaxBytes, f.Truncated = 5000, 2, 2000, 1000, true
 	})
-	slowInterval := seen(-90, linear(10_000, 10), commitsAt(map[int]id.Offset{-80: 4760, -20: 5000}))
+	slowInterval := seen(-150, linear(10_000, 10), commitsAt(map[int]id.Offset{-140: 4520, -80: 4760, -20: 5000}))
 	between := func(edit func(int, *Partition)) flow {
 		return stuck.with(both(both(committedOnce(5000, 20), buffered), edit))
 	}
@@ -261,7 +261,7 @@ func TestDiagnose(t *testing.T) {
 		"no owner":                    {measure(healthy("a"), flow{backlog: 5000}), "unproven", "No member is known to own t-1"},
 		"deleted":                     {measure(stuck.with(func(_ int, p *Partition) { p.Log.Start = 5100 })), "unproven", "omits 100 records"},
 
-		"leader down":     {measure(healthy("a"), slow("b").with(unmeasured)), "keeps-up", "in the partitions that were measured"},
+		"leader down":     {measure(healthy("a"), slow("b").with(unmeasured)), "unproven", "in the partitions that were measured"},
 		"partly measured": {measure(slow("a"), slow("a").with(unmeasured)), "unproven", "omit 1 partition"},
 		"none measured":   {measure(slow("a").with(unmeasured)), "unproven", "No partition could be measured"},
 	})
@@ -336,6 +336,19 @@ func TestLengthOfMeasurement(t *testing.T) {
 		if n != tc.seconds {
 			t.Errorf("%s: measured for %d s, want %d", name, n, tc.seconds)
 		}
+	}
+}
+
+func TestMeasurementWaitsForALeaderThatMissedTheLastSample(t *testing.T) {
+	m := measure(flow{"a", 5000, 10, 4, nil})
+	last := &m.Samples[len(m.Samples)-1]
+	last.Partitions[0].Log = nil
+	if IsComplete(m) {
+		t.Error("it ends without the partition")
+	}
+	last.At = LongestWindow
+	if !IsComplete(m) {
+		t.Error("it does not end")
 	}
 }
 

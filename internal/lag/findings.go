@@ -18,6 +18,10 @@ const (
 // findings returns at least one. Skipped records make a group's offsets jump, so that it only seems to keep up.
 func (g *group) findings() []Finding {
 	found := g.causes()
+	if g.unmeasured > 0 && !slices.ContainsFunc(found, Finding.IsFault) {
+		found = []Finding{{Unproven, fmt.Sprintf("%s Nothing is known of %s.", found[0].Evidence, display.Count(g.unmeasured, "other partition")),
+			"Measure again. If partitions are still missing, run `barnabas cluster doctor`."}}
+	}
 	skipped, ago := g.skipped()
 	if skipped == "" || ago > recentSkip {
 		return found

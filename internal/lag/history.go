@@ -178,7 +178,7 @@ type timeline struct {
 
 type interval struct{ from, to time.Duration }
 
-// timelineOf requires a track. rebalancedAt is the time of the group's last rebalance.
+// timelineOf requires a track. rebalancedAt is the time of the last rebalance that interrupted the members.
 func timelineOf(tracks []*track, rebalancedAt time.Duration) timeline {
 	// sameCommit allows for the time that one commit takes to reach all partitions.
 	const sameCommit = time.Second

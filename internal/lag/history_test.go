@@ -133,7 +133,8 @@ func TestDiagnoseWithHistory(t *testing.T) {
 		"fetches slowly, never commits": {of(watched{"a", steady, nil, -100, nil}), "unproven", ""},
 		"frozen, partly measured":       {of(until(5, -100, -100), with(healthy, func(_ int, p *Partition) { p.Log = nil })), "unproven", ""},
 		"frozen under a new leader":     {of(with(until(5, -100, -100), func(_ int, p *Partition) { p.Log.History = nil })), "unproven", "no history"},
-		"new owner":                     {rebalanced(of(until(5, -100, -100)), Rebalance{Routine: true}, 20*time.Second), "unproven", ""},
+		"short rebalance":               {rebalanced(of(until(5, -100, -100)), Rebalance{}, 20*time.Second), "stalled", ""},
+		"long rebalance":                {rebalanced(of(until(5, -100, -100)), Rebalance{Waited: time.Minute}, 20*time.Second), "unproven", ""},
 		"unowned":                       {of(healthy, gone), "stalled", "No member is known to own t-1"},
 		"no controller":                 {withoutController, "unproven", "no controller"},
 		"hung, prefetches":              {of(until(5, -100, stillFetches)), "stalled", "still fetches"},
@@ -143,6 +144,11 @@ func TestDiagnoseWithHistory(t *testing.T) {
 		"reads from a follower":         {of(with(until(60, -30, 0), fetch(func(_ int, f *Fetch) { f.Reached = -1 }))), "rare-commits", ""},
 		"long poll after a burst":       {of(watched{"a", jump(-100, 5000), every(5, -105, jump(0, 0)), -100, nil}), "unproven", ""},
 		"frozen after a burst":          {of(watched{"a", jump(-300, 5000), every(5, -305, jump(0, 0)), -300, nil}), "stalled", ""},
+		"hung between timed commits":    {of(watched{"a", steady, map[int]id.Offset{-140: 8600, -80: 9200, -20: 9400}, -55, nil}), "unproven", ""},
+		"the same, prefetches":          {of(watched{"a", steady, map[int]id.Offset{-140: 8600, -80: 9200, -20: 9400}, stillFetches, nil}), "unproven", ""},
+		"slow between timed commits":    {of(watched{"a", steady, map[int]id.Offset{-140: 8600, -80: 9200, -20: 9400}, -25, nil}), "too-slow", ""},
+		"next timed commit is missing":  {of(watched{"a", steady, map[int]id.Offset{-210: 7900, -150: 8500, -90: 8700}, -125, nil}), "stalled", ""},
+		"commits were held up":          {of(watched{"a", steady, map[int]id.Offset{-70: 9300, -65: 9350, -5: 9380}, -10, nil}), "unproven", ""},
 		"slow, then hung":               {of(polling(5, -100, 4)), "stalled", ""},
 		"slow, then silent":             {of(polling(5, -30, 4)), "unproven", ""},
 		"held by a transaction": {of(with(until(5, -100, -100), func(_ int, p *Partition) {
@@ -166,6 +172,7 @@ func TestDiagnoseWithHistory(t *testing.T) {
 		"in a burst":        {of(reads(10, inBursts(-5, 20))), "catching-up", "average over the producers' last bursts"},
 		"slow in a pause":   {of(reads(5, inBursts(-25, 30))), "too-slow", "reading 5.0 records/s while 10"},
 		"after a backfill":  {of(reads(5, jump(-100, 5000))), "catching-up", ""},
+		"first pause":       {of(reads(5, func(second int) id.Offset { return steady(min(second, -5)) })), "unproven", "until just now"},
 		"first burst":       {of(reads(5, func(second int) id.Offset { return id.Offset(1000 + 30*max(second+10, 0)) })), "unproven", "may be a burst"},
 		"bursts have ended": {of(reads(5, func(second int) id.Offset { return inBursts(0, 30)(min(second, -150)) })), "catching-up", ""},
 		"bursts became load": {of(reads(10, func(second int) id.Offset {
@@ -178,7 +185,7 @@ func TestDiagnoseWithHistory(t *testing.T) {
 		"evicted once":            {restarts(of(gone), evicted, 10), "stalled", "stopped polling in t-0 at offset 9000"},
 		"left after five minutes": {restarts(of(with(ownedBy("", until(5, -330, 0)), unfetched)), left, 40), "stalled", "stopped polling"},
 		"gave up":                 {restarts(of(gone), left, 100, 90, 80), "no-members", "a left"},
-		"scaled in":               {scaledIn, "unproven", ""},
+		"scaled in":               {scaledIn, "stalled", ""},
 		"deployed":                {restarts(of(until(60, -10, stillFetches)), Rebalance{}, 20, 15), "rare-commits", ""},
 		"scheduled":               {restarts(of(with(ownedBy("", until(60, -30, 0)), unfetched)), left, 161, 101, 41), "rare-commits", "scheduled job"},
 

@@ -70,7 +70,9 @@ func (m *member) fallsBehind() bool {
 	return m.hasRates() && *m.read < margin*m.leastLoad() && lagGrows && m.overloadHasLasted()
 }
 
-func (m *member) catchesUp() bool { return m.hasRates() && margin**m.read > m.mostLoad() }
+func (m *member) catchesUp() bool {
+	return m.hasRates() && margin**m.read > m.mostLoad() && m.reliefHasLasted()
+}
 
 // loads returns estimates of the records per second that the member gets in the long run. One cycle may be chance.
 func (m *member) loads() []float64 {
@@ -168,7 +170,11 @@ func (m *member) measureReading() {
 		return
 	}
 	l, last := m.timeline, busy[len(busy)-1].to
-	m.read = new(l.capacity(interval{busy[0].from, last}))
+	rate := l.capacity(interval{busy[0].from, last})
+	if m.mayHaveStopped(rate, len(busy)) || l.wasMuchFaster(rate, len(busy)) {
+		return
+	}
+	m.read = &rate
 	m.lagHasPeaked = slices.ContainsFunc(busy, func(in interval) bool { return l.backlog(in.from) > l.backlog(last) })
 }
 
@@ -250,6 +256,15 @@ func (m *member) busyIntervals() []interval {
 		return nil
 	}
 	return busy
+}
+
+// wasMuchFaster reports whether one of the last intervals, and at least two are compared, refutes a rate. Then an
+// outage or one difficult record may have lowered it.
+func (l timeline) wasMuchFaster(rate float64, intervals int) bool {
+	recent := l.recent()
+	return slices.ContainsFunc(recent[max(len(recent)-max(intervals, 2), 0):], func(in interval) bool {
+		return l.read(in) > 3*rate*(in.to-in.from).Seconds()
+	})
 }
 
 // capacity returns the lowest rate of reading that explains the commit at the end of an interval. It is above the

@@ -200,6 +200,8 @@ func (m *member) whyUnproven() string {
 	case m.read != nil && *m.read < margin*m.leastLoad():
 		return fmt.Sprintf("It reads %s records/s while %s are written, but its lag has not grown for long. That may be a burst.",
 			Rate(m.read), Rate(&m.written))
+	case m.read != nil && margin**m.read > m.mostLoad():
+		return fmt.Sprintf("It reads %s records/s while %s are written, but until just now more were written than it reads.", Rate(m.read), Rate(&m.written))
 	case m.read != nil && m.leastLoad() < margin*m.mostLoad():
 		return fmt.Sprintf("It reads %s records/s. Its partitions got %s, but their usual share may be %s.", Rate(m.read), Rate(&m.written), Rate(&m.usual))
 	case m.read != nil:

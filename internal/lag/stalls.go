@@ -46,7 +46,34 @@ func (m *member) batchTime() time.Duration {
 	if len(recent) > 2 && !slices.ContainsFunc(recent, tookMuch) {
 		batch = l.largestStep()
 	}
+	if held, known := m.held(); known {
+		batch = min(batch, held)
+	}
 	return seconds(min(max(batch, 0)/max(l.read(whole), 1)*(whole.to-whole.from).Seconds(), longestPoll.Seconds()))
+}
+
+// held returns the most uncommitted records that the member can have received: those that existed at its last fetches.
+func (m *member) held() (records float64, known bool) {
+	for _, t := range m.tracks {
+		if t.selfAssigned || len(t.last().Log.Fetches) == 0 || t.fetchesFromFollower() {
+			return 0, false
+		}
+		records += max(float64(t.ends.reached(t.fetchedAt)-t.last().Next()), 0)
+	}
+	return records, true
+}
+
+// mayHaveStopped reports whether a rate between commits may be low only because the member stopped in that time. A
+// consumer that commits by a timer then commits once more. If it works, it commits again, or fetches before it runs out
+// of records.
+func (m *member) mayHaveStopped(rate float64, intervals int) bool {
+	held, known := m.held()
+	prefetches := !slices.ContainsFunc(m.behind, func(t *track) bool { return !t.hasFetchedAll() })
+	if !known || prefetches {
+		return intervals < 2
+	}
+	runsOut := held < rate*max(m.silence(), zooKeeperCommitInterval/2).Seconds()
+	return runsOut && hasStoppedFetching(m.tracks, partitionStalledAfter)
 }
 
 // silentSince returns the time since which records have waited, and the member has committed in no partition.

@@ -3,11 +3,13 @@ package admin
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/lag"
+	"github.com/barnabas-mq/barnabas/node/internal/stall"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -17,7 +19,7 @@ const maxMeasurements = 16
 var _ lag.Explainer = (*Pages)(nil)
 
 // ExplainLag samples a group until its lag can be explained.
-// It takes a sample every lag.SampleInterval, for at most lag.Window. A group whose ZooKeeper-based members
+// It takes a sample every lag.SampleInterval, for at most lag.LongestWindow. A group whose ZooKeeper-based members
 // share no partitions with its Kafka-protocol members has two sides, which are measured separately. may
 // limits the report to the topics that the caller may describe.
 func (pg *Pages) ExplainLag(ctx context.Context, group string, may lag.Access) (*lag.Report, error) {
@@ -26,14 +28,19 @@ func (pg *Pages) ExplainLag(ctx context.Context, group string, may lag.Access) (
 		return nil, errors.New("this node is measuring too many groups: try again in a few seconds")
 	}
 	sides := map[bool]lag.Measurement{} // true: the separate ZooKeeper side
-	begun, hides := pg.Clock.Boot(), false
+	var begun time.Duration
+	hides := false
 	for {
-		at := pg.Clock.Boot() - begun
+		var at time.Duration
+		var sample []stall.Side
 		if len(sides) == 0 {
-			at = 0
+			sample, begun = pg.firstSample(ctx, group)
+		} else {
+			at = pg.Clock.Boot() - begun
+			sample = pg.Health.SampleGroup(ctx, group, lag.Detail{Inspect: inspects(at)})
 		}
 		sampled, complete := map[bool]lag.Measurement{}, true
-		for _, s := range pg.Health.SampleGroup(ctx, group, lag.Detail{Inspect: inspects(at), History: at == 0}) {
+		for _, s := range sample {
 			s.Sample.At = at
 			hides = s.Sample.Restrict(may) || hides
 			m := lag.Measurement{Samples: append(sides[s.ZooKeeper].Samples, s.Sample), NoController: pg.Raft.Leader().ID == ""}
@@ -44,7 +51,7 @@ func (pg *Pages) ExplainLag(ctx context.Context, group string, may lag.Access) (
 			complete = complete && lag.IsComplete(m)
 		}
 		sides = sampled
-		if complete || at >= lag.Window {
+		if complete {
 			break
 		}
 		next := (at + lag.SampleInterval).Truncate(lag.SampleInterval)
@@ -70,11 +77,25 @@ func (pg *Pages) ExplainLag(ctx context.Context, group string, may lag.Access) (
 	return report, nil
 }
 
-// inspects reports whether a sample reads the logs. The first and the last do, and the one that usually ends the
+// firstSample returns a sample with the history, and its time. A partition that it lacks is not measured at all, so
+// a leader that is busy gets a second chance.
+func (pg *Pages) firstSample(ctx context.Context, group string) (sides []stall.Side, at time.Duration) {
+	const attempts = 2
+	for range attempts {
+		at = pg.Clock.Boot()
+		sides = pg.Health.SampleGroup(ctx, group, lag.Detail{Inspect: true, History: true})
+		if !slices.ContainsFunc(sides, func(s stall.Side) bool { return s.Sample.Missing() > 0 }) {
+			break
+		}
+	}
+	return sides, at
+}
+
+// inspects reports whether a later sample reads the logs. The last does, and the one that usually ends the
 // measurement of a group that keeps up.
 func inspects(at time.Duration) bool {
 	n := at / lag.SampleInterval
-	return n == 0 || n == 2 || at >= lag.Window
+	return n == 2 || at >= lag.Window
 }
 
 func rebalancesOf(v *state.View, group string) (rebalances []lag.Rebalance) {
