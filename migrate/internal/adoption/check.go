@@ -107,7 +107,7 @@ func (ch *checker) checkLogs(ctx context.Context, in *inspection, r *CheckReport
 	budget := newSpaceBudget(kafkalog.WhileServing)
 	r.LinksOldSegments = budget.planLinks(surveys, ch.mustLink(ch.LinkOldSegments))
 	pendingBytes = r.addSurveys(surveys, budget)
-	r.forecastSpace(measureWrites(ctx, r.Dirs))
+	r.forecastSpace(growthByDevice(surveys, measureWrites(ctx, r.Dirs), ch.cleanups(in)))
 	r.forecastRebuild(surveys, emptyDiskSpace)
 
 	sizes := diskSizes(surveyedSizes(surveys), ch.retentionLimits(in), r.LinksOldSegments, emptyDiskSpace)

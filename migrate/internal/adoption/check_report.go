@@ -15,7 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 )
 
-// CheckReport is the result of Check. Counts cover the cluster, and the fields after it this host.
+// CheckReport is the result of Check. The first group of fields covers the cluster, and the others this host.
 type CheckReport struct {
 	ClusterID string                 `json:"clusterId"`
 	Release   kafkameta.Release      `json:"sourceVersion"`
@@ -74,9 +74,13 @@ type DirSpace struct {
 	// RebuiltBytes is the space that the directory's replicas need on a broker that fetches them again.
 	RebuiltBytes int64 `json:"rebuiltBytes"`
 	// WriteBytesPerSecond is Kafka's present rate on the whole file system, and LastsSeconds the time in
-	// which that uses the free space that the import leaves. Each is 0 if it is unknown.
+	// which that uses the free space that the import leaves. Each is 0 if it is unknown. If retention keeps
+	// the use within that space, LevelsOffBytes has its peak, and LastsSeconds is 0. Both allow for
+	// CompactionBytes, which compaction may write beside Kafka's files.
 	WriteBytesPerSecond int64 `json:"writeBytesPerSecond,omitempty"`
 	LastsSeconds        int64 `json:"lastsSeconds,omitempty"`
+	LevelsOffBytes      int64 `json:"levelsOffBytes,omitempty"`
+	CompactionBytes     int64 `json:"compactionBytes,omitempty"`
 }
 
 // Step is an action to complete on all its hosts before the next.

@@ -5,6 +5,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
+	"math"
 	"strings"
 	"time"
 
@@ -17,7 +19,6 @@ import (
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 )
 
-// From the switch until Finish, retention frees none of Kafka's files, so every write uses up space.
 const (
 	// writeSample is how long Check watches segments that were written recently.
 	writeSample = 2 * time.Second
@@ -25,8 +26,8 @@ const (
 	shortForecast = 24 * time.Hour
 )
 
-// measureWrites returns the bytes per second that Kafka writes to each file system, by device.
-func measureWrites(ctx context.Context, dirs []DirSpace) map[uint64]float64 {
+// measureWrites returns what Kafka writes to each replica, by its directory.
+func measureWrites(ctx context.Context, dirs []DirSpace) map[string]diskcheck.Writes {
 	scan := func(d DirSpace) diskcheck.Segments {
 		segments, _ := diskcheck.Scan(vfs.OS(), []string{d.Path}) // the survey has just listed the directory
 		return segments
@@ -40,15 +41,15 @@ func measureWrites(ctx context.Context, dirs []DirSpace) map[uint64]float64 {
 	if active {
 		clock.Sleep(ctx, writeSample)
 	}
-	rates := map[uint64]float64{}
+	writes := map[string]diskcheck.Writes{}
 	for i, d := range dirs {
-		rates[kafkalog.Device(d.Path)] += scan(d).Since(before[i]).BytesPerSecond
+		maps.Copy(writes, scan(d).ByPartitionSince(before[i]))
 	}
-	return rates
+	return writes
 }
 
-// forecastSpace works out how long the space lasts that the import leaves. rates is by device.
-func (r *CheckReport) forecastSpace(rates map[uint64]float64) {
+// forecastSpace works out how long the space lasts that the import leaves. disks is by device.
+func (r *CheckReport) forecastSpace(disks map[uint64]diskGrowth) {
 	needed := map[uint64]int64{}
 	for _, d := range r.Dirs {
 		needed[kafkalog.Device(d.Path)] += d.NeededBytes
@@ -57,11 +58,23 @@ func (r *CheckReport) forecastSpace(rates map[uint64]float64) {
 		d := &r.Dirs[i]
 		device := kafkalog.Device(d.Path)
 		left := d.FreeBytes - needed[device]
-		d.WriteBytesPerSecond = int64(rates[device])
+		disk := disks[device]
+		d.WriteBytesPerSecond = int64(disk.kafkaBytesPerSecond)
 		if left < 0 || d.WriteBytesPerSecond == 0 {
 			continue
 		}
-		d.LastsSeconds = max(1, left/d.WriteBytesPerSecond)
+		d.CompactionBytes = int64(disk.rewritten())
+		if peak := disk.useAfter(math.Inf(1)); peak <= float64(left) {
+			d.LevelsOffBytes = max(1, int64(peak))
+			continue
+		}
+		d.LastsSeconds = disk.secondsUntil(left)
+		if d.CompactionBytes > left {
+			r.Findings.warn("free some space first, or run barnabas with log.cleaner.enable=false until `barnabas migrate finish`",
+				"compaction may fill %s at any time after the switch: it writes up to %s, and frees none of Kafka's files",
+				d.Path, FormatBytes(d.CompactionBytes))
+			continue
+		}
 		if float64(d.LastsSeconds) >= shortForecast.Seconds() {
 			continue
 		}
@@ -146,8 +159,15 @@ func (r *CheckReport) printForecast(w io.Writer, d DirSpace) {
 	case d.LastsSeconds > 0:
 		fmt.Fprintf(w, "\tat the present %s/s, the rest lasts about %s without `migrate finish`\n",
 			FormatBytes(d.WriteBytesPerSecond), describeSeconds(d.LastsSeconds))
+	case d.LevelsOffBytes > 0:
+		fmt.Fprintf(w, "\tat the present %s/s, retention keeps the new records within about %s, so the rest suffices\n",
+			FormatBytes(d.WriteBytesPerSecond), FormatBytes(d.LevelsOffBytes))
 	case d.WriteBytesPerSecond == 0:
 		fmt.Fprintln(w, "\tKafka is writing nothing now, so how long the rest lasts is unknown")
+	}
+	if d.CompactionBytes > 0 {
+		fmt.Fprintf(w, "\tthat allows for %s that compaction may write beside Kafka's files, and assumes that it removes no new record\n",
+			FormatBytes(d.CompactionBytes))
 	}
 	fmt.Fprintf(w, "\ta rebuilt broker needs about %s for these replicas\n", FormatBytes(d.RebuiltBytes))
 }

@@ -1,6 +1,7 @@
 package adoption
 
 import (
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -15,7 +16,7 @@ func TestWritesAreSampledIfAnyDiskIsActive(t *testing.T) {
 		putFile(t, "x", active, "a-0", segment) // its time is later than the bubble's, so it counts as recent
 		time.AfterFunc(writeSample/2, func() { putFile(t, strings.Repeat("x", 1001), active, "a-0", segment) })
 		rates := measureWrites(t.Context(), []DirSpace{{Path: active}, {Path: idle}})
-		expectEqual(t, rates[kafkalog.Device(active)], 1000/writeSample.Seconds())
+		expectEqual(t, rates[filepath.Join(active, "a-0")].BytesPerSecond, 1000/writeSample.Seconds())
 	})
 }
 
@@ -32,7 +33,7 @@ func TestForecastOffersOnlyWhatIsLeftToDo(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			d := DirSpace{Path: t.TempDir(), NeededBytes: 1000, FreeBytes: c.free, LinkingSavesBytes: 1}
 			r := CheckReport{Dirs: []DirSpace{d}, LinksOldSegments: c.links}
-			r.forecastSpace(map[uint64]float64{kafkalog.Device(d.Path): 1})
+			r.forecastSpace(unlimitedGrowth(d, 1))
 			expectEqual(t, len(r.Findings) > 0, c.warns)
 			expectEqual(t, strings.Contains(r.Findings.String(), "--link-old-segments"), c.advises)
 		})

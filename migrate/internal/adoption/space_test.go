@@ -61,7 +61,7 @@ func TestForecastCoversTheWholeFileSystem(t *testing.T) {
 	d := DirSpace{Path: t.TempDir(), NeededBytes: 1e9, FreeBytes: 38e9}
 	for rate, want := range map[float64]string{1e6: "lasts about 10 hours", 1e5: "lasts about 4 days", 0: "is unknown"} {
 		r := CheckReport{Dirs: []DirSpace{d, d}}
-		r.forecastSpace(map[uint64]float64{kafkalog.Device(d.Path): rate})
+		r.forecastSpace(unlimitedGrowth(d, rate))
 		if warned := len(r.Findings) > 0; !strings.Contains(r.String(), want) || warned != (rate == 1e6) || r.Blockers() > 0 {
 			t.Errorf("at %v bytes per second:\n%s", rate, &r)
 		}

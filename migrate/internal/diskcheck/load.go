@@ -23,11 +23,20 @@ type Segments struct {
 	sizes map[string]int64 // by path; it includes idle partitions, which may become active
 	// average has each partition's rate since its last roll. A partition that never rolled adds nothing.
 	average Load
+	// partitions has that rate for each partition that has a segment, by directory.
+	partitions map[string]Writes
+}
+
+// Writes describes one partition.
+type Writes struct {
+	BytesPerSecond float64
+	// OldestAge is the time since the last write to its oldest segment.
+	OldestAge time.Duration
 }
 
 // Scan reads sizes and times in Kafka's log directories. It skips what Kafka deletes meanwhile.
 func Scan(fsys vfs.FS, logDirs []string) (Segments, error) {
-	s := Segments{at: time.Now(), sizes: map[string]int64{}}
+	s := Segments{at: time.Now(), sizes: map[string]int64{}, partitions: map[string]Writes{}}
 	for _, dir := range logDirs {
 		names, err := fsys.ReadDir(dir)
 		if err != nil {
@@ -52,13 +61,47 @@ func (s *Segments) addPartition(fsys vfs.FS, dir string) {
 			newest, s.sizes[path] = append(newest, info), info.Size
 		}
 	}
-	if len(newest) == 0 || newest[0].Size == 0 || s.at.Sub(newest[0].ModTime) > activeWithin {
+	if len(newest) == 0 {
+		return
+	}
+	writes := Writes{OldestAge: s.oldestAge(fsys, dir, names)}
+	s.partitions[dir] = writes
+	if newest[0].Size == 0 || s.at.Sub(newest[0].ModTime) > activeWithin {
 		return
 	}
 	if s.average.Partitions++; len(newest) == 2 {
 		sinceRoll := max(s.at.Sub(newest[1].ModTime), time.Minute) // a single batch is no rate
-		s.average.BytesPerSecond += float64(newest[0].Size) / sinceRoll.Seconds()
+		writes.BytesPerSecond = float64(newest[0].Size) / sinceRoll.Seconds()
+		s.partitions[dir] = writes
+		s.average.BytesPerSecond += writes.BytesPerSecond
 	}
+}
+
+func (s *Segments) oldestAge(fsys vfs.FS, dir string, names []string) time.Duration {
+	for _, name := range names {
+		if !strings.HasSuffix(name, ".log") {
+			continue
+		}
+		if info, err := fsys.Stat(filepath.Join(dir, name)); err == nil && info.Size > 0 {
+			return s.at.Sub(info.ModTime)
+		}
+	}
+	return 0
+}
+
+// ByPartitionSince is Since for each partition, by its directory.
+func (s Segments) ByPartitionSince(earlier Segments) map[string]Writes {
+	grown := map[string]int64{}
+	for path, size := range s.sizes {
+		grown[filepath.Dir(path)] += max(size-earlier.sizes[path], 0)
+	}
+	all := map[string]Writes{}
+	for dir, writes := range s.partitions {
+		present := float64(grown[dir]) / max(s.at.Sub(earlier.at).Seconds(), 1)
+		writes.BytesPerSecond = max(writes.BytesPerSecond, present)
+		all[dir] = writes
+	}
+	return all
 }
 
 // Since returns the load since an earlier scan, or the average if that is higher.
