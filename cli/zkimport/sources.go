@@ -2,7 +2,6 @@ package zkimport
 
 import (
 	"context"
-	"net"
 
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
@@ -15,14 +14,7 @@ var ErrLogin = zkclient.ErrLogin
 type Proof = jute.AuthRequest
 
 // Servers holds the connection settings of an ensemble.
-type Servers struct {
-	Addrs  []string // host:port
-	Chroot string   // prefix of every path, such as /a/b; may be empty
-	Auth   []Proof
-	// Dial opens a connection, with SASL authentication if configured. Errors from Dial or from the
-	// connection may wrap ErrLogin.
-	Dial func(ctx context.Context, addr string) (net.Conn, error)
-}
+type Servers zkclient.Servers
 
 func (s *Servers) at(path string) string { return (*zkclient.Servers)(s).At(path) }
 

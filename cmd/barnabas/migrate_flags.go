@@ -43,7 +43,7 @@ type migrateStep struct {
 
 	file, secretFile, release      string
 	zooKeeperConfig, zooKeeperAuth string
-	overrides, nodes               []string
+	overrides, nodes, leftZnodes   []string
 	without                        []int32
 	yes                            bool
 	options                        migrate.Options
@@ -97,6 +97,8 @@ func (s *migrateStep) importFlags() {
 		"topics to leave out, the same on all hosts; an empty value clears the list")
 	f.StringSliceVar(&s.options.CorruptSegments, "exclude-corrupt", nil,
 		"segments whose invalid batches are left out because no replica has them intact, as TOPIC-PARTITION/FILE.log")
+	f.StringSliceVar(&s.leftZnodes, "leave-znodes", nil,
+		"top-level znodes of other applications, for which ZooKeeper keeps running; the same on all hosts; an empty value clears the list")
 	f.BoolVar(&s.options.LinkOldSegments, "link-old-segments", false,
 		"link sealed segments in message formats 0 and 1 and convert them on every read (default: only if copies do not fit)")
 	f.StringVar(&s.options.ZooConfig, "zoo-cfg", "",
@@ -223,7 +225,7 @@ func (s *migrateStep) host() (*migrate.Host, error) {
 		settings = nil
 	}
 	servers, err := cli.ZooKeeperServers(h.Properties["zookeeper.connect"], s.zooKeeperConfig, s.zooKeeperAuth, settings)
-	h.ZooKeeper = zkclient.Servers(servers)
+	h.UseZooKeeper(zkclient.Servers(servers), s.leftZnodes)
 	h.ZooKeeperWithoutSASL = s.zooKeeperConfig == "" && settings["sasl.mechanism"] == ""
 	return h, err
 }

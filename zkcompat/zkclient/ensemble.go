@@ -18,6 +18,8 @@ type Servers struct {
 	Addrs  []string // host:port
 	Chroot string   // prefix of every path, such as /a/b, or ""
 	Auth   []jute.AuthRequest
+	// Omitted has the roots of the subtrees that Ensemble.Tree leaves out.
+	Omitted []string
 	// Dial opens a connection, including any TLS or SASL. Its errors, and the connection's, may
 	// wrap ErrLogin.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
@@ -137,6 +139,9 @@ func (s *Servers) At(path string) string {
 	return s.Chroot + path
 }
 
+// Omits reports whether a znode is in a subtree that is left out.
+func (s *Servers) Omits(path string) bool { return isWithinAny(path, s.Omitted) }
+
 // Sync waits until the connected server has applied all earlier writes.
 func (e *Ensemble) Sync(ctx context.Context) error {
 	_, err := e.Call(ctx, jute.OpSync, &jute.Path{Path: e.At("/")})
@@ -195,7 +200,7 @@ func (s *Servers) Creates(
 }
 
 func (n *Node) stat(s jute.Stat) {
-	n.Ephemeral, n.Children = s.EphemeralOwner != 0, s.NumChildren
+	n.Ephemeral, n.Session, n.Children = s.EphemeralOwner != 0, s.EphemeralOwner, s.NumChildren
 	n.Stat = Stat{s.Czxid, s.Mzxid, s.Pzxid, s.Ctime, s.Mtime, s.Version, s.Aversion}
 	n.Creates = int32(uint32(s.Cversion+s.NumChildren) >> 1) // DataNode.copyStat shows 2 x creates - children
 }

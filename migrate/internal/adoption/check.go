@@ -12,6 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
 
 // Assumptions behind the downtime estimate. They are several times slower than bench/migrate
@@ -26,7 +27,7 @@ const (
 type checker struct {
 	invocation
 	configuration
-	ensemble        []string // the addresses in zookeeper.connect
+	ZooKeeper       zkclient.Servers
 	LinkOldSegments bool
 }
 
@@ -34,7 +35,7 @@ func (h *Host) newChecker() *checker {
 	return &checker{
 		invocation:      h.invocation(),
 		configuration:   h.configuration(),
-		ensemble:        h.ZooKeeper.Addrs,
+		ZooKeeper:       h.ZooKeeper,
 		LinkOldSegments: h.LinkOldSegments,
 	}
 }
@@ -80,6 +81,7 @@ func (ch *checker) check(ctx context.Context, in *inspection, inspectionTime tim
 		r.Findings.warnOfMislabelledRequests(p.Release)
 		ch.readCoordinators(ctx, in, r)
 	}
+	r.OtherApplications = ch.checkApplications(ctx, in, &r.Findings)
 	r.keepExistsACL(ch.Properties, p)
 	pendingBytes := ch.checkLogs(ctx, in, r)
 	r.Takeover = ch.takeoverReport(p)

@@ -22,6 +22,7 @@ type CheckReport struct {
 	Evidence  string                 `json:"sourceVersionEvidence"`
 	Brokers   map[id.BrokerID]string `json:"brokers"`
 	kafkameta.Counts
+	OtherApplications *OtherApplications `json:"otherApplications,omitempty"`
 
 	Node             id.BrokerID          `json:"node"`
 	Groups           int                  `json:"groups"`
@@ -106,6 +107,7 @@ func (r *CheckReport) String() string {
 	if !r.zooKeeperOnly {
 		r.printBroker(w)
 	}
+	r.OtherApplications.print(w)
 	w.Flush()
 	fmt.Fprint(&b, r.Takeover)
 	if len(r.Findings) > 0 {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/shell"
 )
@@ -23,11 +24,12 @@ func (ch *checker) remainingSteps(ctx context.Context, p plan, canSwitch bool) (
 		brokers = append(brokers, fmt.Sprintf("%s (broker %d)", p.Hosts[b], b))
 		brokerHosts = append(brokerHosts, p.Hosts[b])
 	}
-	for _, addr := range ch.ensemble {
+	for _, addr := range ch.ZooKeeper.Addrs {
 		host, _ := splitAddress(addr)
 		ensemble = append(ensemble, host)
 		hasBroker := slices.ContainsFunc(brokerHosts, func(b string) bool { return sameHost(ctx, host, b) })
-		if !hasBroker && !isThisMachine(ctx, host, p.Hosts[p.Node]) {
+		isReplaced := len(p.LeftZnodes) == 0
+		if isReplaced && !hasBroker && !isThisMachine(ctx, host, p.Hosts[p.Node]) {
 			separate = append(separate, host)
 		}
 	}
@@ -60,6 +62,14 @@ func (ch *checker) remainingSteps(ctx context.Context, p plan, canSwitch bool) (
 		}
 		if ch.LinkOldSegments {
 			flags = append(flags, "--link-old-segments")
+		}
+		if len(p.LeftZnodes) > 0 {
+			flags = append(flags, leaveFlag, strings.Join(p.LeftZnodes, ","))
+			for _, key := range []string{"zookeeper.port", zooKeeperListenerKey} {
+				if value, isSet := p.Overrides[key]; isSet {
+					flags = append(flags, "--override", key+"="+value)
+				}
+			}
 		}
 		run("migrate prepare", slices.Concat(flags, repeatFlag("--without", p.Without), repeatFlag("--exclude-topic", p.ExcludedTopics)), "")
 		if canSwitch {

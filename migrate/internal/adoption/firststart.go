@@ -251,7 +251,7 @@ func (n *Node) decide(_ context.Context, offerOf func(id.BrokerID) (*adoptionOff
 	outdated := slices.DeleteFunc(brokers, func(b id.BrokerID) bool { return fingerprints[b] == newest })
 	if len(outdated) > 0 {
 		return nil, fmt.Errorf("topics or leaders changed in ZooKeeper after brokers %v were adopted, "+
-			"or their --exclude-topic differs: "+
+			"or their --exclude-topic or --leave-znodes differs: "+
 			"stop barnabas there, run `barnabas migrate adopt` again with ZooKeeper's final state, and start it", outdated)
 	}
 	result, err := kafkameta.Build(in)

@@ -231,16 +231,17 @@ func (pl *planner) planZooKeeperPort(ctx context.Context, in *inspection) {
 		}
 	}
 	rank := p.rank(p.Node) // several brokers on one host each take over one of its servers
+	taken := ""
 	if rank < len(local) {
-		p.Derived["zookeeper.listener"] = local[rank]
-		if p.SharedEnsemble && !pl.setsAny("zookeeper.port", "zookeeper.listener") {
-			in.findings.warn("if ZooKeeper keeps running for the other clusters, pass --override zookeeper.port=PORT",
-				"barnabas needs ZooKeeper's address %s", local[rank])
-		}
+		taken = local[rank]
+		p.Derived["zookeeper.listener"] = taken
 	} else {
 		p.Derived["zookeeper.port"] = "-1"
 	}
-	if len(elsewhere) > 0 {
+	if p.SharedEnsemble {
+		pl.requireOwnZooKeeperPort(in, taken)
+	}
+	if len(elsewhere) > 0 && len(p.LeftZnodes) == 0 {
 		in.findings.warn("to keep serving its clients, run the same commands there with --config zoo.cfg, "+
 			"and use one --secret-file on all hosts",
 			"ZooKeeper at %s is not on a broker's host", strings.Join(elsewhere, ", "))

@@ -49,6 +49,8 @@ const (
 	overridesVersion = 2
 	// linkedVersion marks a record with LinksOldSegments. Release 0.6.0 cannot read such segments.
 	linkedVersion = 3
+	// leftVersion marks a record with LeftZnodes. Release 0.10.0 must refuse it, because its rollback would delete them.
+	leftVersion = 4
 )
 
 // record is the persistent state of a host's migration.
@@ -110,7 +112,9 @@ type plan struct {
 	SeparateServers []string `json:"separateServers,omitempty"`
 	// ExistsSkipsACL means that ZooKeeper checks no ACL for exists and watches. It is nil if that is unknown.
 	ExistsSkipsACL *bool `json:"existsSkipsAcl,omitempty"`
-	// SharedEnsemble means that ZooKeeper holds other Kafka clusters too.
+	// LeftZnodes are the top-level znodes of the applications that stay in ZooKeeper (leave.go).
+	LeftZnodes []string `json:"leftZnodes,omitempty"`
+	// SharedEnsemble means that ZooKeeper keeps running, for other Kafka clusters or for LeftZnodes.
 	SharedEnsemble bool `json:"sharedEnsemble,omitempty"`
 	// KeepsSessions lets the node derive session passwords until Finish. Releases up to 0.8.0 did not set it.
 	KeepsSessions bool `json:"keepsSessions,omitempty"`
@@ -126,7 +130,7 @@ func (s *Site) load() error {
 			err, s.disks[0].source)
 	case err != nil:
 		return fmt.Errorf("cannot read the state of the migration: %w", err)
-	case !slices.Contains([]int{recordVersion, overridesVersion, linkedVersion}, r.Version):
+	case !slices.Contains([]int{recordVersion, overridesVersion, linkedVersion, leftVersion}, r.Version):
 		return fmt.Errorf("%s has version %d: use the barnabas release that wrote it", s.file(recordFile), r.Version)
 	}
 	// An abort resumes Kafka without rewriting the record, so the adoption that it names is outdated.
@@ -147,6 +151,9 @@ func (s *Site) enter(p phase) error {
 	}
 	if s.record.LinksOldSegments {
 		s.record.Version = linkedVersion
+	}
+	if len(s.record.LeftZnodes) > 0 {
+		s.record.Version = leftVersion
 	}
 	return writeJSON(s.file(recordFile), s.record)
 }

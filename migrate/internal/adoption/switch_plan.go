@@ -119,7 +119,7 @@ const noHandoverWarning = "Kafka's sockets cannot be handed over, which needs ro
 	"Requests that are sent during the pause fail at its end unless their clients retry, " +
 	"and those with acks=0 are lost"
 
-var errSharedEnsemble = errors.New("other Kafka clusters use this ZooKeeper ensemble, so it cannot be stopped")
+var errSharedEnsemble = errors.New("other Kafka clusters or the applications in --leave-znodes use this ZooKeeper ensemble, so it cannot be stopped")
 
 // inspectServers identifies the processes that own this configuration's files and ports, and verifies
 // that a switch can control them. If the error is switchover.ErrUnknownSupervisor, the job is still complete.

@@ -79,6 +79,19 @@ var versionLine = regexp.MustCompile(`Zookeeper version: (\d+)\.(\d+)\.(\d+)`)
 // zooKeeperVersion returns the three numbers of a server's release, or nil if it does not report them. srvr is
 // the only four-letter word that every release allows by default.
 func zooKeeperVersion(ctx context.Context, dial dialer, addr string) (version []int) {
+	match := versionLine.FindSubmatch(fourLetterWord(ctx, dial, addr, "srvr", 4096))
+	if match == nil {
+		return nil
+	}
+	for _, digits := range match[1:] {
+		n, _ := strconv.Atoi(string(digits))
+		version = append(version, n)
+	}
+	return version
+}
+
+// fourLetterWord returns up to limit bytes of a server's response, or nil if there is none.
+func fourLetterWord(ctx context.Context, dial dialer, addr, word string, limit int64) []byte {
 	const timeout = 2 * time.Second
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -88,19 +101,11 @@ func zooKeeperVersion(ctx context.Context, dial dialer, addr string) (version []
 	}
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(timeout))
-	if _, err := io.WriteString(conn, "srvr"); err != nil {
+	if _, err := io.WriteString(conn, word); err != nil {
 		return nil
 	}
-	response, _ := io.ReadAll(io.LimitReader(conn, 4096)) // a server may reset the connection after its response
-	match := versionLine.FindSubmatch(response)
-	if match == nil {
-		return nil
-	}
-	for _, digits := range match[1:] {
-		n, _ := strconv.Atoi(string(digits))
-		version = append(version, n)
-	}
-	return version
+	response, _ := io.ReadAll(io.LimitReader(conn, limit)) // a server may reset the connection after its response
+	return response
 }
 
 // readProtected returns the znodes that not everyone may read.

@@ -61,7 +61,9 @@ func (zr *znodeReader) readTree(ctx context.Context) (*zkclient.Tree, error) {
 		return nil, fmt.Errorf("%s has no transaction log, so its znodes are outdated: pass --zookeeper-files dataDir,dataLogDir",
 			dirs[0])
 	}
-	return files.Tree(), nil
+	tree := files.Tree()
+	tree.Omit(zr.ZooKeeper.Omitted)
+	return tree, nil
 }
 
 // readLive reads a running ensemble. remedy is the advice for a failure other than one of authentication.

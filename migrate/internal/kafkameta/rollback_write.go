@@ -27,7 +27,9 @@ import (
 //     the adoption excluded, or are shadowed: they lie outside the chroot, under a top-level name that also
 //     exists inside. The step protectExcluded edits the ISRs and settings of excluded topics, so that a broker
 //     that returns without logs cannot lead them (rollback_excluded.go).
-//   - An application's znode is merged. FirstZxid follows the last zxid that was adopted, so on either side a
+//   - The subtrees in Servers.Omitted were left in ZooKeeper. They are not read, so they are not deleted, and
+//     they are not written.
+//   - Another application's znode is merged. FirstZxid follows the last zxid that was adopted, so on either side a
 //     zxid of at least FirstZxid shows a change since. If both sides have written the data, the later write
 //     wins. A write of the data beats a deletion, whichever came first. The ACL is taken from barnabas if its
 //     version is higher there, or if barnabas has created the znode since the adoption.
@@ -207,7 +209,7 @@ func (w *writer) putAll(ctx context.Context) error {
 	for at, n := range w.Znodes {
 		// The other foreign znodes need no check. The plan puts a shadowed name inside the chroot, and a topic
 		// that barnabas has created does not count as excluded.
-		if w.source.ofOtherCluster(at) {
+		if w.source.ofOtherCluster(at) || w.zk.Omits(at) {
 			continue
 		}
 		_, own := w.kafkaPath(at)
