@@ -27,7 +27,7 @@ Ctrl-C starts barnabas again. Clients see one restart of the whole cluster. The 
 The servers are controlled as in the switch. After a manual switch, or with another supervisor than then, pass their shell commands.
 A supervised process does the work: run the command again to follow or resume it. --resolve is as in "migrate switch".
 
-The manual way is the only one for an ensemble that other Kafka clusters share. Stop barnabas on all hosts and start ZooKeeper. Run this
+The manual way is the only one if ZooKeeper has kept running for others. Stop barnabas on all hosts and start ZooKeeper. Run this
 with --manual on all hosts at the same time, and then start Kafka. All ZooKeeper clients need a restart.
 
 Message formats before Kafka 0.11 have no record headers. Either way lists the topics that would lose some, and then asks for

@@ -36,6 +36,7 @@ func TestZooKeeperKeepsServingOtherApplications(t *testing.T) {
 			o.produce()
 			o.readAs("readers", o.unread)
 
+			s.say("Checking")
 			checkLock := s.holdLock()
 			hbase := s.zookeeper()
 			defer hbase.Close()
@@ -65,7 +66,7 @@ func TestZooKeeperKeepsServingOtherApplications(t *testing.T) {
 			s.must(hbase.Delete("/hbase/dropped", -1))
 
 			s.say("Rolling back")
-			o.expectDryRun(s.Brokers[0], passes)
+			o.expectDryRun(s.Brokers[0], passes, "ZooKeeper keeps running", "!start ZooKeeper")
 			s.stopBarnabas()
 			s.run(s.Brokers, "rollback")
 			s.StartKafka(s.Brokers...)

@@ -85,7 +85,10 @@ func (rb *rollback) preview(ctx context.Context, mode rollbackMode) (*RollbackRe
 	}
 	report.Next = "stop and disable barnabas on all hosts, start ZooKeeper, " +
 		"and run " + rb.command("migrate rollback") + " on all brokers at the same time"
-	if mode == managedMode {
+	if rb.record.SharedEnsemble {
+		report.Next = "stop and disable barnabas on all hosts, and run " + rb.command("migrate rollback") +
+			" on all brokers at the same time. ZooKeeper keeps running, and the clients that stayed on it need no restart"
+	} else if mode == managedMode {
 		report.Next = "run " + rb.command("migrate rollback") + " on all hosts at the same time. " +
 			"With --manual, every ZooKeeper client needs a restart"
 	}
