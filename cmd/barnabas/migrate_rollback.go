@@ -55,6 +55,7 @@ type rollbackStep struct {
 	dryRun, discard bool
 	manual          bool
 	rate, step      string
+	clientFile      string
 	inside, outside []string
 	set, omit       []string
 }
@@ -68,6 +69,7 @@ func migrateRollback() *cobra.Command {
 	f := s.Flags()
 	f.Lookup("without").Usage = "IDs of stopped brokers that take no part, because they are lost, replaced or new; the same on all hosts"
 	f.BoolVar(&s.dryRun, "dry-run", false, "report what would happen, and change nothing")
+	f.StringVar(&s.clientFile, "command-config", "", "Kafka client properties file with which a dry run lists the clients of a secured cluster")
 	f.BoolVar(&s.manual, "manual", false, "take or preview the manual way (default: if the node is stopped and ZooKeeper runs)")
 	f.BoolVar(&s.discard, "discard", false, "keep Kafka's own files, without what was written to barnabas")
 	f.BoolVar(&s.yes, "yes", false, "do not ask for confirmation")
@@ -125,17 +127,28 @@ func (s *rollbackStep) run(h *migrate.Host) error {
 	case s.discard:
 		return s.print(h.Discard(s.confirm))
 	case s.dryRun:
-		report, err := h.PreviewReturn(s.Context(), o)
-		if err = s.print(report, err); err != nil {
-			return err
-		}
-		return report.Findings.Err()
+		return s.preview(h, o)
 	case h.OverwriteKafka:
 		if err := s.confirm("The records, offsets and topics that were written to Kafka since the switch will be replaced by barnabas's."); err != nil {
 			return err
 		}
 	}
 	return s.print(h.ReturnToKafka(s.Context(), o))
+}
+
+func (s *rollbackStep) preview(h *migrate.Host, o migrate.SwitchOptions) error {
+	listClients, err := cli.ClientLister(s.clientFile) // before the preview gives up root
+	if err != nil {
+		return err
+	}
+	report, err := h.PreviewReturn(s.Context(), o)
+	if err == nil {
+		report.NameClients(s.Context(), listClients)
+	}
+	if err = s.print(report, err); err != nil {
+		return err
+	}
+	return report.Findings.Err()
 }
 
 // apply validates the flags, and passes them to the host or returns them.
@@ -153,6 +166,9 @@ func (s *rollbackStep) apply(h *migrate.Host) (migrate.SwitchOptions, error) {
 	o.Manual = s.manual
 	if o.Managed && (s.discard || s.manual) {
 		return o, errors.New("--discard and --manual stop and start no server: leave out the flags for them")
+	}
+	if s.clientFile != "" && !s.dryRun {
+		return o, errors.New("only --dry-run uses --command-config: leave it out")
 	}
 	o.Confirm, o.Out = s.confirm, s.ErrOrStderr()
 	o.Flags = append(s.stepFlags(s.rate), "--max-pause", o.MaxPause.String(), "--source-version", s.release)

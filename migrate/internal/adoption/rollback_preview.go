@@ -131,6 +131,7 @@ func (rb *rollback) forecast(ctx context.Context, mode rollbackMode, report *Rol
 	}
 	port := rb.rollbackPeers(view, &report.Findings)
 	report.brokers = port.Peers
+	report.clusterID, report.adminPorts = view.ClusterID(), adminPorts(view, rb.record.Node)
 	if mode == managedMode {
 		rb.checkOtherNodes(ctx, view, offer.Voters, port, report)
 		report.removedServers = rb.removedServers(view)
