@@ -219,6 +219,25 @@ func TestStalePreviewChangesNothing(t *testing.T) {
 	}
 }
 
+func TestStalePreviewAbortsNoLaterTransaction(t *testing.T) {
+	n := newEditableNode(t)
+	n.do(&pb.Command{Body: &pb.Command_InitTransactionalId{InitTransactionalId: &pb.InitTransactionalId{Id: "x", Producer: -1, Epoch: -1, TimeoutMs: 60_000}}})
+	txn, _ := n.View().Transaction("x")
+	producer, epoch := int64(txn.Producer.ID), int32(txn.Producer.Epoch)
+	begin := &pb.Command{Body: &pb.Command_AddToTransaction{AddToTransaction: &pb.AddToTransaction{Id: "x", Producer: producer, Epoch: epoch}}}
+	n.do(begin)
+	s := n.open(nil, "")
+	preview := s.preview("abort-transaction", "id=x")
+	n.do(&pb.Command{Body: &pb.Command_EndTransaction{EndTransaction: &pb.EndTransaction{Id: "x", Producer: producer, Epoch: epoch, Commit: true}}})
+	n.do(begin)
+	preview = s.confirm("abort-transaction", preview)
+	assertPage(t, "the next transaction", preview, 200, "the preview was out of date")
+	assertPage(t, "confirmed again", s.confirm("abort-transaction", preview), 200, "was aborted")
+	if n.changed.Load() != 1 {
+		t.Errorf("%d aborts, want 1", n.changed.Load())
+	}
+}
+
 func TestBusyTopicsAndGroupsCanBeDeleted(t *testing.T) {
 	n := newEditableNode(t)
 	n.records = 1000
