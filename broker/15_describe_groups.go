@@ -29,6 +29,7 @@ var describeGroupsRule = both(eachName(acl.Describe, acl.Group, func(r *kmsg.Des
 		g := &resp.Groups[i]
 		g.AuthorizedOperations = a.operations(g.AuthorizedOperations, acl.Group, g.Group)
 		hideZooKeeperOffsets(a, g)
+		hideLags(a, g)
 	}
 }))
 
@@ -41,6 +42,7 @@ func (h *groupHandlers) describeGroups(ctx context.Context, c *call, req *kmsg.D
 				tagAssignment(h.deps.Views.View(), &described.Groups[i])
 				tagZooKeeperSide(h.deps.Views.View(), &described.Groups[i])
 			}
+			h.tagLags(ctx, req, described)
 		}
 		return resp
 	}

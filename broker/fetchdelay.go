@@ -87,7 +87,10 @@ func (h *partitionHandlers) delayFetch(
 		g.origin = begun
 	}
 	items := req.Items
-	g.fetched.record(items, results, req.Isolation)
+	resets := g.fetched.record(items, results, req.Isolation)
+	if len(resets) > 0 {
+		h.reportResets(c, resets)
+	}
 	g.positions = g.positions[:0]
 	records := false
 	for i, r := range results {

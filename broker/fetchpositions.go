@@ -24,6 +24,7 @@ type fetchPositions struct {
 	offsets   map[id.TopicPartition]fetchPosition
 	repeats   map[id.TopicPartition]repeatedFetch // nil until the client repeats a fetch that returned records
 	isolation partition.Isolation                 // of the latest fetch
+	refused   map[id.TopicPartition]refusedFetch  // see fetchresets.go
 
 	throttledBy atomic.Pointer[fetchQuota] // the quota that last throttled a fetch
 }
@@ -40,8 +41,8 @@ type fetchQuota struct {
 	user string
 }
 
-// fetchPosition is a connection's position in one partition. All offsets are -1 if the client was sent to
-// another replica.
+// fetchPosition is a connection's position in one partition. requested and reached are -1 if the client
+// was sent to another replica.
 type fetchPosition struct {
 	requested id.Offset
 	lowest    id.Offset // of all requested offsets
@@ -57,13 +58,16 @@ func (p fetchPosition) offset() id.Offset { return max(p.requested, p.reached) }
 
 func carriesRecords(r partition.FetchResult) bool { return len(r.Records) > 0 || r.File != nil }
 
-// record notes one fetch. results[i] belongs to items[i].
-func (f *fetchPositions) record(items []partition.FetchItem, results []partition.FetchResult, isolation partition.Isolation) {
+// record notes one fetch, and returns the offset resets that it completes. results[i] belongs to items[i].
+func (f *fetchPositions) record(items []partition.FetchItem, results []partition.FetchResult, isolation partition.Isolation) (resets []lag.Reset) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.isolation = isolation
 	if f.offsets == nil {
 		f.offsets = map[id.TopicPartition]fetchPosition{}
+	}
+	if len(f.refused) > 0 {
+		resets = f.completeResets(items, results)
 	}
 	// In a response with records, a partition may be empty only because the response is full.
 	emptyResponse := !slices.ContainsFunc(results, carriesRecords)
@@ -77,8 +81,9 @@ func (f *fetchPositions) record(items []partition.FetchItem, results []partition
 		}
 		switch {
 		case results[i].Err != nil: // the last successful position stays
+			f.noteError(tp, offset, results[i].Err)
 		case results[i].Nearby != nil:
-			f.offsets[tp] = fetchPosition{-1, -1, -1}
+			f.offsets[tp] = fetchPosition{-1, lowest, -1}
 		// The partition had room in the response and returned nothing, so the client has caught up.
 		case emptyResponse && items[i].MaxBytes > 0 && results[i].Diverging == nil:
 			if now := (fetchPosition{offset, lowest, max(offset, results[i].LastStable)}); !known || now != last {
@@ -101,6 +106,7 @@ func (f *fetchPositions) record(items []partition.FetchItem, results []partition
 			}
 		}
 	}
+	return resets
 }
 
 // noteRepeat counts a fetch of records that the client was sent before. records is empty if they are a file range.

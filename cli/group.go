@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -41,17 +40,36 @@ func (a *app) groupList() *cobra.Command {
 			if a.out.IsJSON() {
 				return a.out.JSON(views)
 			}
-			rows := [][]string{{"GROUP", "TYPE", "STATE", "MEMBERS", "LAG"}}
-			for _, g := range views {
-				for _, v := range g.listed() {
-					rows = append(rows, []string{v.Name, v.Type, v.State, strconv.Itoa(len(v.Members)), strconv.FormatInt(v.Lag, 10)})
-				}
-			}
-			return a.out.Table(rows)
+			return a.out.Table(groupTable(views))
 		},
 	}
 	b.AddFlags(cmd)
 	return a.watchable(cmd)
+}
+
+// groupTable has a column for notes only if a lag needs one.
+func groupTable(views []groupView) [][]string {
+	rows := [][]string{{"GROUP", "TYPE", "STATE", "MEMBERS", "LAG"}}
+	hasNotes := false
+	for _, g := range views {
+		for _, v := range g.listed() {
+			row := []string{v.Name, v.Type, v.State, strconv.Itoa(len(v.Members)), v.lagText()}
+			if notes := v.total.BriefNotes(); len(notes) > 0 {
+				row, hasNotes = append(row, strings.Join(notes, "; ")), true
+			}
+			rows = append(rows, row)
+		}
+	}
+	if !hasNotes {
+		return rows
+	}
+	rows[0] = append(rows[0], "NOTE")
+	for i, row := range rows {
+		if len(row) < len(rows[0]) {
+			rows[i] = append(row, "")
+		}
+	}
+	return rows
 }
 
 // allGroups describes all groups, which needs a response from every broker. A frozen broker stays in
@@ -128,24 +146,15 @@ func printGroup(out *output.Printer, v groupView) error {
 	return printSide(out, v.Name+", separate ZooKeeper side", *v.ZooKeeperSide)
 }
 
-// lagText does not call a group current that has records to read and no committed offset.
-func (v groupView) lagText() string {
-	hasCommit := slices.ContainsFunc(v.Offsets, func(o offsetView) bool { return o.Committed != nil })
-	if !hasCommit && v.WithoutCommit > 0 {
-		return "lag unknown"
-	}
-	return fmt.Sprintf("lag %d", v.Lag)
-}
-
 // printSide prints a group with shared sides, or one side of a group.
 func printSide(out *output.Printer, title string, v groupView) error {
 	out.Printf("%s: %s, %s", title, v.Type, v.State)
 	if v.Strategy != "" {
 		out.Printf(", strategy %s", v.Strategy)
 	}
-	out.Printf(", %s, %s\n", display.Count(len(v.Members), "member"), v.lagText())
-	if v.WithoutCommit > 0 {
-		out.Printf("Partitions without a committed offset hold %s, which the lag omits.\n", display.Count(int(v.WithoutCommit), "record"))
+	out.Printf(", %s, lag %s\n", display.Count(len(v.Members), "member"), v.lagText())
+	for _, note := range v.Notes {
+		out.Printf("%s\n", note)
 	}
 	printAssignment(out, v.Assignment)
 	if len(v.Members) > 0 {
@@ -162,12 +171,19 @@ func printSide(out *output.Printer, title string, v groupView) error {
 	}
 	rows := [][]string{{"TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER"}}
 	for _, o := range v.Offsets {
+		end, records := strconv.FormatInt(o.End, 10), orDash(o.Lag)
+		if o.End < 0 {
+			end = "-"
+		}
+		if o.isUnknown {
+			records = "unknown"
+		}
 		rows = append(rows, []string{
 			o.Topic,
 			strconv.Itoa(int(o.Partition)),
 			orDash(o.Committed),
-			strconv.FormatInt(o.End, 10),
-			orDash(o.Lag),
+			end,
+			records,
 			o.Member,
 		})
 	}

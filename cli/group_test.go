@@ -209,7 +209,7 @@ func TestUncommittedPartitionsHaveNoLag(t *testing.T) {
 	do("a\nb\nc\n", "produce -t t -p 0")
 	do("a\nb\nc\n", "produce -t t -p 1")
 	do("", "group reset-offsets g -t t:0 --to 1")
-	if got := do("", "group describe g"); !strings.Contains(got, "lag 2\nPartitions without a committed offset hold 3 records") {
+	if got := do("", "group describe g"); !strings.Contains(got, "lag 2\nThe lag omits 3 records in partitions without a committed offset") {
 		t.Error(got)
 	}
 }

@@ -2,17 +2,16 @@ package cli
 
 import (
 	"context"
-	"fmt"
-	"maps"
-	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lag"
 )
 
-// shareGroups describes the share groups (KIP-932) among names. The result is empty if the brokers
+// shareGroups describes the share groups (KIP-932) among names, without their offsets. The result is empty if the brokers
 // do not support them.
 func shareGroups(ctx context.Context, adm *kadm.Client, names []string) (map[string]groupView, error) {
 	out := map[string]groupView{}
@@ -20,7 +19,6 @@ func shareGroups(ctx context.Context, adm *kadm.Client, names []string) (map[str
 	if err != nil && len(described) == 0 {
 		return out, nil
 	}
-	var topics []string
 	for _, g := range described {
 		if g.Err != nil { // not a share group
 			continue
@@ -38,40 +36,35 @@ func shareGroups(ctx context.Context, adm *kadm.Client, names []string) (map[str
 				Kind:       display.Share,
 				Partitions: strings.Join(parts, " "),
 			})
-			topics = append(topics, m.SubscribedTopicNames...)
 		}
 		out[g.GroupID] = v
 	}
-	if len(out) == 0 {
-		return out, nil
-	}
-	shares := slices.Collect(maps.Keys(out))
-	offsets, err := adm.DescribeShareGroupOffsets(ctx, shares...)
-	if err != nil {
-		return nil, fmt.Errorf("describe groups: %w", err)
-	}
-	offsets.Each(func(g kadm.DescribedShareGroupOffsets) {
-		g.Offsets.Each(func(o kadm.ShareOffset) { topics = append(topics, o.Topic) })
-	})
-	slices.Sort(topics)
-	ends, err := adm.ListEndOffsets(ctx, slices.Compact(topics)...)
-	if err != nil {
-		return nil, fmt.Errorf("describe groups: %w", err)
-	}
-	for name, v := range out {
-		for _, o := range offsets[name].Offsets.Sorted() {
-			end, _ := ends.Lookup(o.Topic, o.Partition)
-			view := offsetView{Topic: o.Topic, Partition: o.Partition, End: end.Offset}
-			if o.StartOffset >= 0 {
-				view.Committed = &o.StartOffset
-			}
-			if o.Lag >= 0 {
-				view.Lag = &o.Lag
-				v.Lag += o.Lag
-			}
-			v.Offsets = append(v.Offsets, view)
-		}
-		out[name] = v
-	}
 	return out, nil
+}
+
+// addSharePositions adds the positions of share groups to rows, for a coordinator without lag.Tag.
+func addSharePositions(ctx context.Context, adm *kadm.Client, groups []string, rows map[string][]lag.Row) error {
+	if len(groups) == 0 {
+		return nil
+	}
+	described, err := adm.DescribeShareGroupOffsets(ctx, groups...)
+	if err != nil {
+		return err
+	}
+	for _, name := range groups {
+		offsets := described[name].Offsets.Sorted()
+		positions := make([]lag.Row, len(offsets))
+		for i, o := range offsets {
+			positions[i].TopicPartition = id.TopicPartition{Topic: o.Topic, Partition: o.Partition}
+			positions[i].Committed, positions[i].Optional = id.Offset(o.StartOffset), o.StartOffset < 0
+		}
+		listRanges(ctx, adm, positions)
+		for i, o := range offsets {
+			if o.Lag >= 0 { // the response does not say how many records are complete
+				positions[i].Done = max(int64(positions[i].End)-o.StartOffset-o.Lag, 0)
+			}
+		}
+		rows[name] = positions
+	}
+	return nil
 }

@@ -1,17 +1,16 @@
 package console
 
 import (
-	"context"
-	"maps"
 	"slices"
 	"strconv"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lag"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// StateMetrics collects a groupSums, and PartitionMetrics a groupPositions. Their series go to a groupSink,
+// StateMetrics collects a groupSums (lagmetrics.go), and PartitionMetrics a groupPositions. Their series go to a groupSink,
 // usually after the collection (groupstream.go). A position is a group's next offset in one partition.
 // View.Positions yields a group's ordinary ones, and View.SeparatePositions those of a separate ZooKeeper
 // side.
@@ -25,7 +24,7 @@ var (
 		"Committed offsets of a group summed over a topic's partitions. Exported by the controller.",
 		"consumergroup", "topic")
 	familyLagSum = newGroupFamily("kafka_consumergroup_lag_sum",
-		"Lag of a group summed over a topic's partitions; absent while a leader is unreachable. "+
+		"kafka_consumergroup_lag summed over a topic's partitions; absent while a leader is unreachable. "+
 			"Exported by the controller.",
 		"consumergroup", "topic")
 	familyZKSum = newGroupFamily("barnabas_group_zookeeper_offset_sum",
@@ -40,7 +39,8 @@ var (
 		"Committed offset of a group. Exported by the partition leader, or by the controller if there is none.",
 		"consumergroup", "topic", "partition")
 	familyLag = newGroupFamily("kafka_consumergroup_lag",
-		"Records between a group's committed offset and the high watermark. Exported by the partition leader.",
+		"Offsets between a group's committed offset and the high watermark, including deleted ones. For a group with separate sides, "+
+			"it is the Kafka side's if that has offsets in the topic, and otherwise the ZooKeeper side's. Exported by the partition leader.",
 		"consumergroup", "topic", "partition")
 	familyZKLag = newGroupFamily("kafka_consumergroupzookeeper_lag_zookeeper",
 		"Lag of a group whose offset was committed through ZooKeeper, also on a separate ZooKeeper side. "+
@@ -51,89 +51,8 @@ var (
 			"Exported by the controller.")
 )
 
-// groupSums is the input of the series per group and topic.
-type groupSums struct {
-	view *state.View
-	ends map[id.TopicPartition]id.Offset // high watermarks, -1 if unknown
-}
-
-// groupSums looks up the high watermarks of the partitions for which any group has an offset.
-func (m StateMetrics) groupSums(v *state.View) *groupSums {
-	s := &groupSums{v, map[id.TopicPartition]id.Offset{}}
-	if m.Ends == nil {
-		return s
-	}
-	for g := range v.Groups {
-		unknown := func(p state.Position) { s.ends[p.TopicPartition] = -1 }
-		v.Positions(g.Name, unknown)
-		v.SeparatePositions(g.Name, unknown)
-	}
-	maps.DeleteFunc(s.ends, func(tp id.TopicPartition, _ id.Offset) bool {
-		_, exists := v.Partition(tp.Topic, tp.Partition) // offsets can outlive their partition
-		return !exists
-	})
-	of := slices.Collect(maps.Keys(s.ends))
-	for i, end := range m.Ends(context.Background(), of) {
-		s.ends[of[i]] = end
-	}
-	return s
-}
-
-// emit omits a topic's lag if any partition's is unknown, because a partial sum would look as if the
-// group had caught up.
-func (s *groupSums) emit(out groupSink) {
-	for g := range s.view.Groups {
-		members := len(g.Members)
-		s.view.Members(g.Name, func(string, *state.Znode) bool { members++; return true })
-		out(familyMembers, float64(members), groupLabels{nameLabel(g.Name)})
-	}
-	s.eachTopic(s.view.Positions, func(t topicSum) { out(familyOffsetSum, t.offsets, groupLabels{t.group, t.topic}) })
-	s.eachTopic(s.view.SeparatePositions, func(t topicSum) { out(familyZKSum, t.offsets, groupLabels{t.group, t.topic}) })
-	lags := func(f *groupFamily, positions positionsOf) {
-		s.eachTopic(positions, func(t topicSum) {
-			if t.exists && !t.lagUnknown {
-				out(f, float64(t.lag), groupLabels{t.group, t.topic})
-			}
-		})
-	}
-	lags(familyLagSum, s.view.Positions)
-	lags(familyZKLagSum, s.view.SeparatePositions)
-}
-
-// positionsOf is View.Positions or View.SeparatePositions.
+// positionsOf calls fn for some of a group's positions.
 type positionsOf func(group string, fn func(state.Position))
-
-// topicSum adds up a group's positions in one topic.
-type topicSum struct {
-	group, topic string
-	offsets      float64
-	lag          int64
-	exists       bool // one of the partitions is in groupSums.ends
-	lagUnknown   bool // one of them has no known high watermark
-}
-
-func (s *groupSums) eachTopic(positions positionsOf, fn func(topicSum)) {
-	var sums []topicSum
-	for g := range s.view.Groups {
-		sums = sums[:0]
-		label := nameLabel(g.Name)
-		positions(g.Name, func(p state.Position) { // a topic's positions are adjacent
-			if len(sums) == 0 || sums[len(sums)-1].topic != p.Topic {
-				sums = append(sums, topicSum{group: label, topic: p.Topic})
-			}
-			t := &sums[len(sums)-1]
-			t.offsets += float64(p.At)
-			if end, ok := s.ends[p.TopicPartition]; ok {
-				t.lag += p.Behind(end)
-				t.exists = true
-				t.lagUnknown = t.lagUnknown || end < 0
-			}
-		})
-		for _, t := range sums {
-			fn(t)
-		}
-	}
-}
 
 // groupPositions is the input of the series per group and partition.
 type groupPositions struct {
@@ -158,10 +77,20 @@ func (s *groupPositions) emit(out groupSink, maxOffsets int) {
 			})
 		}
 	}
-	family(familyCommitted, s.view.Positions, s.committed)
-	family(familyLag, s.view.Positions, s.lag)
+	family(familyCommitted, s.exported, s.committed)
+	family(familyLag, s.exported, s.lag)
 	family(familyZKLag, s.view.Positions, s.zooKeeperLag)
 	family(familyZKLag, s.view.SeparatePositions, s.lag)
+}
+
+// exported yields the positions of kafka_exporter's series: see topicSum.isExported.
+func (s *groupPositions) exported(group string, fn func(state.Position)) {
+	s.view.Positions(group, fn)
+	s.view.SeparatePositions(group, func(p state.Position) {
+		if !hasKafkaOffsets(s.view, group, p.Topic) {
+			fn(p)
+		}
+	})
 }
 
 // committed, lag and zooKeeperLag return the value of a series, and whether this node exports it.
@@ -172,16 +101,17 @@ func (s *groupPositions) committed(_ string, p state.Position) (int64, bool) {
 
 func (s *groupPositions) lag(_ string, p state.Position) (int64, bool) {
 	marks, leads := s.logs[p.TopicPartition]
-	return p.Behind(marks.HighWatermark), leads
+	at := lag.Position{Committed: p.At, Done: p.Done, Start: marks.Start, End: marks.HighWatermark}
+	return at.Lag().SinceCommit(), leads
 }
 
 func (s *groupPositions) zooKeeperLag(group string, p state.Position) (int64, bool) {
-	lag, leads := s.lag(group, p)
+	records, leads := s.lag(group, p)
 	if !leads {
 		return 0, false
 	}
 	o, ok := s.view.Offset(group, p.Topic, p.Partition)
-	return lag, ok && o.Origin == state.FromZnode
+	return records, ok && o.Origin == state.FromZnode
 }
 
 // recentCommit is how long after a commit a group without members counts as in use.

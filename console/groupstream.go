@@ -50,16 +50,17 @@ func (s *GroupStream) writeAfter(collect func() error, w io.Writer, unlimited bo
 	return text.w.Flush()
 }
 
-// groupFamily describes a gauge both for the registry and for groupText.
+// groupFamily describes a metric both for the registry and for groupText. It is a counter if its name ends in _total.
 type groupFamily struct {
 	desc       *prometheus.Desc
 	name, help string
+	isCounter  bool
 	labels     []string
 	sorted     []int // indexes of labels, in the order in which the registry prints them
 }
 
 func newGroupFamily(name, help string, labels ...string) *groupFamily {
-	f := &groupFamily{desc: desc(name, help, labels...), name: name, help: help, labels: labels}
+	f := &groupFamily{desc: desc(name, help, labels...), name: name, help: help, labels: labels, isCounter: strings.HasSuffix(name, "_total")}
 	for _, label := range slices.Sorted(slices.Values(labels)) {
 		f.sorted = append(f.sorted, slices.Index(labels, label))
 	}
@@ -72,9 +73,15 @@ type groupLabels [3]string
 // groupSink receives series. Those of a family must be adjacent, as the text format requires.
 type groupSink func(f *groupFamily, value float64, labels groupLabels)
 
-// series is the groupSink of a collector without a GroupStream.
-func (gauge gaugeFunc) series(f *groupFamily, value float64, labels groupLabels) {
-	gauge(f.desc, value, labels[:len(f.labels)]...)
+// seriesTo returns the groupSink of a collector without a GroupStream.
+func seriesTo(ch chan<- prometheus.Metric) groupSink {
+	return func(f *groupFamily, value float64, labels groupLabels) {
+		kind := prometheus.GaugeValue
+		if f.isCounter {
+			kind = prometheus.CounterValue
+		}
+		ch <- prometheus.MustNewConstMetric(f.desc, kind, value, labels[:len(f.labels)]...)
+	}
 }
 
 // groupText writes the Prometheus text format. Flushing w returns any write error.
@@ -89,7 +96,11 @@ var labelEscaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
 func (t *groupText) write(f *groupFamily, value float64, labels groupLabels) {
 	b := t.line[:0]
 	if f != t.family {
-		b = fmt.Appendf(b, "# HELP %s %s\n# TYPE %s gauge\n", f.name, f.help, f.name)
+		kind := "gauge"
+		if f.isCounter {
+			kind = "counter"
+		}
+		b = fmt.Appendf(b, "# HELP %s %s\n# TYPE %s %s\n", f.name, f.help, f.name, kind)
 	}
 	b = append(b, f.name...)
 	separator := byte('{')

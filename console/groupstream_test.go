@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/barnabas-mq/barnabas/groupcoord"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -50,9 +51,15 @@ func scraperOfGroups(t *testing.T, stream *GroupStream, moreGroups ...string) fu
 	s, yes := state.New(), func() bool { return true }
 	s.Apply(1, 1, entry)
 	few, more := prometheus.NewRegistry(), prometheus.NewRegistry()
-	few.MustRegister(StateMetrics{View: s.View, Stream: stream, Ends: func(_ context.Context, of []id.TopicPartition) []id.Offset {
-		return slices.Repeat([]id.Offset{123456791}, len(of))
-	}})
+	ranges := &groupcoord.LagLogs{}
+	for tp, marks := range logs {
+		ranges.SetRange(tp, groupcoord.LogRange{End: marks.HighWatermark})
+	}
+	few.MustRegister(StateMetrics{View: s.View, Stream: stream,
+		Logs: func(context.Context, *state.View, []string) *groupcoord.LagLogs { return ranges },
+		Timings: func() []groupcoord.LagTiming {
+			return []groupcoord.LagTiming{{Group: "z", Topic: "t", Kind: groupcoord.SharedSide, Seconds: 7, IsLowerBound: true, Skipped: 3}}
+		}})
 	more.MustRegister(PartitionMetrics{View: s.View, Stream: stream, Controls: yes, Logs: func() map[id.TopicPartition]LogMarks { return logs }})
 	serve := New(Config{Metrics: few, Partitions: more, PartitionsByDefault: yes, Groups: stream}).metrics()
 	return func(query string) string {

@@ -90,11 +90,12 @@ func oneIf(b bool) float64 {
 // If Controls is nil, the node counts as the controller.
 type StateMetrics struct {
 	View     func() *state.View
-	Controls func() bool                                            // this node is the controller, and so the coordinator
-	Ends     func(context.Context, []id.TopicPartition) []id.Offset // high watermarks, -1 if unknown; nil disables lag metrics
-	Counts   func() groupcoord.Counts                               // of this node's coordinator
-	Unserved func(context.Context) []id.TopicPartition              // partitions whose leaders do not serve them; may be nil
-	Stream   *GroupStream                                           // takes the series of groups; nil: Collect emits them
+	Controls func() bool                               // this node is the controller, and so the coordinator
+	Logs     groupcoord.LagLookup                      // nil disables lag metrics
+	Timings  func() []groupcoord.LagTiming             // of the partitions that this node leads; may be nil
+	Counts   func() groupcoord.Counts                  // of this node's coordinator
+	Unserved func(context.Context) []id.TopicPartition // partitions whose leaders do not serve them; may be nil
+	Stream   *GroupStream                              // takes the series of groups; nil: Collect emits them
 }
 
 var _ prometheus.Collector = StateMetrics{}
@@ -107,6 +108,8 @@ func (StateMetrics) Describe(ch chan<- *prometheus.Desc) {
 		familyMembers.desc, familyLagSum.desc, familyZKSum.desc, familyZKLagSum.desc, descRebalances,
 		descGates, descSessions, descZnodes, descEphemerals, descZnodeBytes,
 		descMetadata, descIndex, descTerm, descTransactions, descOpenFor,
+		familyRecords.desc, familyWithoutCommit.desc, familyDeleted.desc, familyPastEnd.desc,
+		familySeconds.desc, familyLowerBound.desc, familySkipped.desc,
 	} {
 		ch <- d
 	}
@@ -122,12 +125,12 @@ func (m StateMetrics) Collect(ch chan<- prometheus.Metric) {
 	gauge(descController, oneIf(controls))
 	if controls {
 		m.wholeCluster(v, gauge)
-		if sums := m.groupSums(v); m.Stream != nil {
-			m.Stream.sums.Store(sums)
-		} else {
-			sums.emit(gauge.series)
-		}
 		transactions(v, time.Now(), gauge)
+	}
+	if sums := m.groupSums(v, controls); m.Stream != nil {
+		m.Stream.sums.Store(sums)
+	} else {
+		sums.emit(seriesTo(ch))
 	}
 	if m.Counts == nil {
 		return

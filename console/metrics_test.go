@@ -64,11 +64,12 @@ func TestGroupMetrics(t *testing.T) {
 	ends := []id.Offset{7, 8, 10}
 	node := func(self id.BrokerID) StateMetrics {
 		return StateMetrics{View: s.View, Controls: func() bool { return self == 1 },
-			Ends: func(_ context.Context, of []id.TopicPartition) (out []id.Offset) {
-				for _, tp := range of {
-					out = append(out, ends[tp.Partition])
+			Logs: func(context.Context, *state.View, []string) *groupcoord.LagLogs {
+				logs := &groupcoord.LagLogs{}
+				for n, end := range ends {
+					logs.SetRange(tp(int32(n)), groupcoord.LogRange{End: end})
 				}
-				return out
+				return logs
 			},
 			Counts: func() groupcoord.Counts {
 				return groupcoord.Counts{Rebalances: map[groupcoord.RebalanceKind]int64{{Kind: "legacy", Reason: "join"}: 3},

@@ -66,7 +66,7 @@ func (m PartitionMetrics) Collect(ch chan<- prometheus.Metric) {
 	if positions := (&groupPositions{v, logs, controls}); m.Stream != nil {
 		m.Stream.positions.Store(positions)
 	} else {
-		positions.emit(gauge.series, math.MaxInt)
+		positions.emit(seriesTo(ch), math.MaxInt)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/console/internal/history"
 	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/internal/lag"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -31,7 +32,7 @@ type groupBody struct {
 	Size        int    // members
 	Movable     bool   // its offsets can be reset
 	Members     *list[memberRow]
-	Lag         total
+	Lag         groupLag
 	LagCurve    curve
 	Topics      int
 	Partitions  *list[position]
@@ -164,13 +165,12 @@ func (b *groupBody) listMembers(v *visit) {
 // listPartitions fills in the lag and the table of the partitions that the user may see. Those with an
 // unusually high lag come first.
 func (b *groupBody) listPartitions(v *visit) {
-	all := positions(v, b.Name, endsFor(v, b.Name))
-	b.Lag = lagOf(v, all)
-	existing := 0
-	EachPosition(v.view, b.Name, func(state.Position, bool) { existing++ })
-	if len(all) == existing { // otherwise the chart would leak the lag of unauthorized topics
+	sides := visibleSides(v, b.Name, v.node.GroupLogs(v.Context(), v.view, []string{b.Name}))
+	all := positionsOf(sides)
+	b.Lag = lagOf(sides)
+	if !slices.ContainsFunc(b.Lag, func(t lag.Total) bool { return t.HidesTopics }) { // the chart would leak their lag
 		b.LagCurve = sum(v.node.Histories(v.Context(), Subject{Group: b.Name}), func(s Sample) int64 { return s.Lag })
-		b.LagCurve.Peak = max(b.LagCurve.Peak, b.Lag.sum) // the present lag is newer than the last sample
+		b.LagCurve.Peak = max(b.LagCurve.Peak, b.Lag.sum()) // the present lag is newer than the last sample
 	}
 	b.findReaders(all)
 	isOutlier := lagOutliers(all)
@@ -198,13 +198,13 @@ func (b *groupBody) listPartitions(v *visit) {
 				}
 				return c
 			}},
-			{name: "Committed offset", class: "n", render: func(p *position) cell { return text(number(p.At)) }},
+			{name: "Committed offset", class: "n", render: func(p *position) cell { return numberOr(p.Committed, "none") }},
 			{name: "End offset", class: "n wide", render: func(p *position) cell { return numberOr(p.End, "unknown") }},
 			{name: "Lag", class: "n", sort: "lag", by: (*position).Lag, render: func(p *position) cell {
 				if isOutlier(p) {
-					return inState(severityWarning, number(p.Lag()))
+					return inState(severityWarning, number(p.Lag())).and(p.note())
 				}
-				return numberOr(p.Lag(), "unknown")
+				return p.lagCell()
 			}},
 			{name: "Consumer", class: "wide", render: func(p *position) cell { return text(p.Reader) }},
 		})

@@ -11,13 +11,6 @@ import (
 // separateSide labels the members and offsets of a group's separate ZooKeeper side.
 const separateSide = "ZooKeeper side"
 
-// EachPosition calls fn for a group's positions on both of its sides. separate marks those of a separate
-// ZooKeeper side.
-func EachPosition(v *state.View, group string, fn func(p state.Position, separate bool)) {
-	v.Positions(group, func(p state.Position) { fn(p, false) })
-	v.SeparatePositions(group, func(p state.Position) { fn(p, true) })
-}
-
 // zooKeeperSideState returns the state, in Kafka's terms, of a separate ZooKeeper side that has members or
 // offsets. Otherwise it returns "".
 func zooKeeperSideState(v *state.View, group string) (word string) {

@@ -1,16 +1,11 @@
 package pages
 
 import (
-	"maps"
-	"slices"
-
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/console/internal/history"
 	"github.com/barnabas-mq/barnabas/internal/display"
-	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/request"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -20,7 +15,7 @@ type groupRow struct {
 	Name, Kind  string
 	Mood, State string
 	Members     int
-	Lag         total
+	Lag         groupLag
 	Rebalanced  string // how long ago; "": never
 	Cause       string
 
@@ -82,9 +77,9 @@ func showGroups(v *visit) (string, any, error) {
 		{
 			name:   "Lag",
 			class:  "n",
-			render: func(r *groupRow) cell { return text(r.Lag.Number()) },
+			render: func(r *groupRow) cell { return r.Lag.cell() },
 			sort:   "lag",
-			by:     func(r *groupRow) int64 { return r.Lag.sum },
+			by:     func(r *groupRow) int64 { return r.Lag.sum() },
 		},
 		{
 			name:   "Last rebalance",
@@ -105,9 +100,9 @@ func findLags(v *visit, rows []groupRow) {
 	for i := range rows {
 		names = append(names, rows[i].Name)
 	}
-	ends := endsFor(v, names...)
+	logs := v.node.GroupLogs(v.Context(), v.view, names)
 	for i := range rows {
-		rows[i].Lag = lagOf(v, positions(v, rows[i].Name, ends))
+		rows[i].Lag = lagOf(visibleSides(v, rows[i].Name, logs))
 	}
 }
 
@@ -161,76 +156,4 @@ func memberKind(m *state.Member) string {
 		return display.Classic
 	}
 	return display.Consumer
-}
-
-// position is a group's progress in one partition.
-type position struct {
-	state.Position
-	End    id.Offset // -1: not known
-	Reader string
-
-	separate bool // of a separate ZooKeeper side
-}
-
-// Lag is how many records the group has not read; -1: not known.
-func (p *position) Lag() int64 {
-	if p.End < 0 {
-		return -1
-	}
-	return p.Behind(p.End)
-}
-
-// positions returns a group's positions in the topics that the user may describe.
-func positions(v *visit, group string, ends map[id.TopicPartition]id.Offset) (out []position) {
-	may := map[string]bool{}
-	EachPosition(v.view, group, func(p state.Position, separate bool) {
-		if _, asked := may[p.Topic]; !asked {
-			may[p.Topic] = v.may(acl.Describe, acl.Topic, p.Topic)
-		}
-		end, known := ends[p.TopicPartition]
-		if !known {
-			end = -1
-		}
-		if may[p.Topic] {
-			out = append(out, position{Position: p, End: end, separate: separate})
-		}
-	})
-	return out
-}
-
-// Lags returns each group's total lag over the partitions in ends.
-func Lags(v *state.View, ends map[id.TopicPartition]id.Offset) map[Subject]Reading {
-	out := map[Subject]Reading{}
-	v.Groups(func(g *state.Group) bool {
-		if g.Name == "" { // it has no page, and would be taken for the whole node
-			return true
-		}
-		var r Reading
-		EachPosition(v, g.Name, func(p state.Position, _ bool) {
-			r.Lag += p.Behind(ends[p.TopicPartition]) // 0, and so no lag, where another node leads
-		})
-		out[Subject{Group: g.Name}] = r
-		return true
-	})
-	return out
-}
-
-// endsFor fetches the end offsets of the partitions that the groups consume.
-func endsFor(v *visit, groups ...string) map[id.TopicPartition]id.Offset {
-	of := map[id.TopicPartition]bool{}
-	for _, g := range groups {
-		for _, p := range positions(v, g, nil) {
-			of[p.TopicPartition] = true
-		}
-	}
-	return offsetsAt(v, slices.Collect(maps.Keys(of)), request.Latest)
-}
-
-func lagOf(v *visit, of []position) (lag total) {
-	for i := range of {
-		if _, ok := v.view.Partition(of[i].Topic, of[i].Partition); ok { // offsets may outlive their partition
-			lag.add(of[i].Lag())
-		}
-	}
-	return lag
 }

@@ -15,8 +15,11 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer"
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/console"
+	"github.com/barnabas-mq/barnabas/groupcoord"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lag"
 	"github.com/barnabas-mq/barnabas/partition/record"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -37,6 +40,25 @@ func TestGroupsWithoutACoordinator(t *testing.T) {
 	restricted := serve(t, n, &console.Access{Password: func(string, string) bool { return true }, Authorizer: authorizer.New(acl.Policy{}, slog.New(slog.DiscardHandler))})
 	assertPage(t, "unauthorized list", restricted("/groups", "alice"), 200, "!writers", "There are no groups yet")
 	assertPage(t, "unauthorized group", restricted("/groups/writers", "alice"), 403, "lacks the permission Describe on Group writers")
+}
+
+// GroupLogs takes the ends from the responses to ListOffsets. Every log starts at 0.
+func (n *fakeNode) GroupLogs(ctx context.Context, v *state.View, groups []string) *groupcoord.LagLogs {
+	logs := &groupcoord.LagLogs{}
+	for _, group := range groups {
+		for _, p := range positionsOf(groupcoord.MeasureLag(v, group, nil)) {
+			row, exists := v.Partition(p.Topic, p.Partition)
+			if !exists {
+				continue
+			}
+			topic := kmsg.ListOffsetsRequestTopic{Topic: p.Topic, Partitions: make([]kmsg.ListOffsetsRequestTopicPartition, 1)}
+			resp, _ := n.Ask(ctx, row.Leader, acl.Client{}, &kmsg.ListOffsetsRequest{Topics: []kmsg.ListOffsetsRequestTopic{topic}})
+			if listed, ok := resp.(*kmsg.ListOffsetsResponse); ok {
+				logs.SetRange(p.TopicPartition, groupcoord.LogRange{End: id.Offset(listed.Topics[0].Partitions[0].Offset)})
+			}
+		}
+	}
+	return logs
 }
 
 // serveOffsetsAndSizes makes every partition report end offset 10 and 1000 bytes. It returns a
@@ -80,11 +102,11 @@ func TestSumsWithoutABroker(t *testing.T) {
 	n.serveOffsetsAndSizes()
 	open := serve(t, n, nil)
 	for _, c := range []struct {
-		silent      []id.BrokerID
-		lag, stored string
-	}{{nil, "13", "2.0 KB"}, {[]id.BrokerID{2}, "at least 7", "at least 1.0 KB"}, {[]id.BrokerID{1, 2}, "unknown", "unknown"}} {
+		silent            []id.BrokerID
+		lag, note, stored string
+	}{{nil, "13", "</td>", "2.0 KB"}, {[]id.BrokerID{2}, "at least 7", " <small>1 partition not measured", "at least 1.0 KB"}, {[]id.BrokerID{1, 2}, "unknown", " <small>2 partitions not measured", "unknown"}} {
 		n.silent = c.silent
-		assertPage(t, fmt.Sprint("groups without ", c.silent), open("/groups", ""), 200, `<td class="n">`+c.lag+"</td>")
+		assertPage(t, fmt.Sprint("groups without ", c.silent), open("/groups", ""), 200, `<td class="n">`+c.lag+c.note)
 		assertPage(t, fmt.Sprint("topics without ", c.silent), open("/topics?q=both", ""), 200, `<td class="n">`+c.stored+"</td>")
 	}
 }
@@ -154,7 +176,9 @@ func TestGroupsHideTopics(t *testing.T) {
 		}
 		return nil
 	}
-	n.history.add(1, readings{of: Lags(n.View(), map[id.TopicPartition]id.Offset{{Topic: "secret"}: 47})})
+	logs := &groupcoord.LagLogs{}
+	logs.SetRange(id.TopicPartition{Topic: "secret"}, groupcoord.LogRange{End: 47})
+	n.history.add(1, readings{of: Lags(n.View(), logs)})
 	show := serve(t, n, &console.Access{Password: func(string, string) bool { return true },
 		Authorizer: authorizer.New(acl.Policy{Open: true}, slog.New(slog.DiscardHandler))})
 	assertPage(t, "bob", show("/groups/g", "bob"), 200, "reader", "open", "secret")
@@ -177,8 +201,8 @@ func TestSentence(t *testing.T) {
 func TestLagOutliers(t *testing.T) {
 	for want, lags := range map[string][]id.Offset{"[3000]": {0, 3000, 10}, "[500]": {20, 500}, "[]": {0, 0, 99}, "[401]": {100, 100, 100, 400, 401}} {
 		var all []position
-		for _, lag := range lags {
-			all = append(all, position{End: lag})
+		for _, end := range lags {
+			all = append(all, position{LagPartition: groupcoord.LagPartition{Position: lag.Position{End: end}}})
 		}
 		isOutlier := lagOutliers(all)
 		var got []int64

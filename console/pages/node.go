@@ -7,6 +7,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/console"
+	"github.com/barnabas-mq/barnabas/groupcoord"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/usage"
 	"github.com/barnabas-mq/barnabas/internal/usage/topicuse"
@@ -23,6 +24,8 @@ type Node interface {
 	Reports(ctx context.Context) []Report
 	// Histories returns each live broker's samples for a topic or group.
 	Histories(ctx context.Context, of Subject) [][]Sample
+	// GroupLogs implements groupcoord.LagLookup.
+	GroupLogs(ctx context.Context, v *state.View, groups []string) *groupcoord.LagLogs
 	// Clients returns the connected clients, and the brokers that did not report theirs.
 	Clients(ctx context.Context) (all []Client, silent []id.BrokerID)
 	// Guests returns the client histories of the live brokers.

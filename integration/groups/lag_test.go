@@ -323,7 +323,7 @@ func TestLagIsExplained(t *testing.T) {
 		}
 		explaining.Wait()
 		described := apps[0].run("group", "describe", "never", "-b", c.Bootstrap())
-		if !regexp.MustCompile(`lag unknown\nPartitions without a committed offset hold \d+ records`).MatchString(described) {
+		if !regexp.MustCompile(`lag [1-9]\d*\nThe lag includes \d+ records in partitions without a committed offset`).MatchString(described) {
 			t.Error(described)
 		}
 	})
@@ -408,5 +408,7 @@ func TestLagRespectsACLs(t *testing.T) {
 				t.Error(out)
 			}
 		}
+		fixture.WantContains(t, a.run("group", "describe", "g", "-b", c.Bootstrap()), "lag 1\n", "omits the topics that you may not describe")
+		fixture.WantContains(t, get("/groups"), `<td class="n">1 `, "omits topics that you may not describe")
 	})
 }

@@ -74,11 +74,12 @@ type Total struct {
 	WithoutCommit int64 // the part of Records in partitions without a committed offset
 	Unsubscribed  int64 // the part of Records in topics to which no member subscribes
 
-	Omitted    int64 // records in the partitions that are Position.Optional
-	Deleted    int64 // offsets between the committed offsets and the log starts
-	Skipped    int64 // Skipped.Records
-	Unmeasured int   // partitions whose leader has not reported
-	PastEnd    int   // partitions whose committed offset is above the high watermark
+	Omitted     int64 // records in the partitions that are Position.Optional
+	Deleted     int64 // offsets between the committed offsets and the log starts
+	Skipped     int64 // Skipped.Records
+	Unmeasured  int   // partitions whose leader has not reported
+	PastEnd     int   // partitions whose committed offset is above the high watermark
+	HidesTopics bool  // the caller may not describe some of the group's topics
 }
 
 // Add adds the lag of other partitions.
@@ -91,6 +92,7 @@ func (t *Total) Add(other Total) {
 	t.Skipped += other.Skipped
 	t.Unmeasured += other.Unmeasured
 	t.PastEnd += other.PastEnd
+	t.HidesTopics = t.HidesTopics || other.HidesTopics
 }
 
 // SinceCommit returns the lag as Kafka's tools define it: the distance from the committed offsets to the high
@@ -137,6 +139,9 @@ func (t Total) remarks() (all []remark) {
 		"The lag omits %s in partitions without a committed offset, which the group is not known to read.")
 	add(t.Unsubscribed, "record", "includes %s in unsubscribed topics",
 		"The lag includes %s in topics to which no running member subscribes.")
+	if t.HidesTopics {
+		all = append(all, remark{"omits topics that you may not describe", "The lag omits the topics that you may not describe."})
+	}
 	return all
 }
 

@@ -78,7 +78,9 @@ var Components = []Component{
 	{Dir: "zkcompat/jute"},
 	{Dir: "internal/jvmconsumer"},
 	{Dir: "zkcompat/ztree", Imports: []string{"internal/jvmconsumer", "authorizer/acl", "raftmeta/state"}},
-	{Dir: "groupcoord", Imports: []string{"authorizer/acl", "groupcoord/core", "groupcoord/topicfilter", "cluster", "raftmeta/state", "raftmeta/term"}},
+	{Dir: "groupcoord", Imports: []string{
+		"internal/lag", "authorizer/acl", "groupcoord/core", "groupcoord/topicfilter", "cluster", "raftmeta/state", "raftmeta/term",
+	}},
 	{Dir: "groupcoord/coordinator", Imports: []string{
 		"groupcoord/internal/sticky", "groupcoord/internal/subscription", "groupcoord/internal/subscribers",
 		"groupcoord/classic", "groupcoord/consumer", "groupcoord/share", "groupcoord/streams",
@@ -148,7 +150,7 @@ var Components = []Component{
 	}},
 	{Dir: "console/schemas", Imports: []string{"internal/vfs"}},
 	{Dir: "console/pages", Imports: []string{
-		"internal/lag", "internal/archive/api", "internal/mirror/api", "authorizer/acl", "console",
+		"internal/lag", "internal/archive/api", "internal/mirror/api", "authorizer/acl", "console", "groupcoord",
 		"partition/record", "raftmeta/state", "zkcompat/ztree", "internal/request", "internal/display",
 		"internal/vfs",
 	}},

@@ -61,9 +61,6 @@ type Position struct {
 	Done int64     // records after At that a share group has completed
 }
 
-// Behind returns the group's lag, given the partition's end offset.
-func (p Position) Behind(end id.Offset) int64 { return max(int64(end-p.At)-p.Done, 0) }
-
 // Positions calls fn for each partition in which a group has an offset. The partition may be gone.
 func (v *View) Positions(group string, fn func(Position)) {
 	if g, ok := v.Group(group); ok && g.Share {

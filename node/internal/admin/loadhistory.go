@@ -7,9 +7,8 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/console/pages"
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/groupcoord"
 	"github.com/barnabas-mq/barnabas/node/internal/peers"
-	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -57,20 +56,10 @@ func (pg *Pages) measure() map[pages.Subject]pages.Reading {
 // measureLags returns each group's lag in the partitions that this node leads.
 func (pg *Pages) measureLags() map[pages.Subject]pages.Reading {
 	v := pg.Raft.View()
-	ends := map[id.TopicPartition]id.Offset{} // high watermarks; 0 for a partition that another broker leads
-	self := pg.Life.BrokerID()
-	v.Groups(func(g *state.Group) bool { // partitions that no group reads are not visited
-		pages.EachPosition(v, g.Name, func(p state.Position, _ bool) {
-			if _, known := ends[p.TopicPartition]; known {
-				return
-			}
-			var marks partition.Marks
-			if row, ok := v.Partition(p.Topic, p.Partition); ok && row.Leader == self {
-				marks, _ = pg.Parts.Marks(p.Topic, p.Partition) // no lag is reported during a leader change
-			}
-			ends[p.TopicPartition] = marks.HighWatermark
-		})
-		return true
-	})
-	return pages.Lags(v, ends)
+	return pages.Lags(v, pg.Lags.OwnLogs(v))
+}
+
+// GroupLogs implements pages.Node.
+func (pg *Pages) GroupLogs(ctx context.Context, v *state.View, groups []string) *groupcoord.LagLogs {
+	return pg.Lags.Lookup(ctx, v, groups)
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/barnabas-mq/barnabas/node/internal/datadir"
 	"github.com/barnabas-mq/barnabas/node/internal/drift"
 	"github.com/barnabas-mq/barnabas/node/internal/health"
+	"github.com/barnabas-mq/barnabas/node/internal/lagwatch"
 	"github.com/barnabas-mq/barnabas/node/internal/lifecycle"
 	"github.com/barnabas-mq/barnabas/node/internal/limits"
 	"github.com/barnabas-mq/barnabas/node/internal/mirroring"
@@ -48,6 +49,7 @@ type PagesDeps struct {
 	Parts  *partition.Manager   // traffic, sizes and high watermarks
 	Ports  *clientports.Servers // serve the users' Kafka requests, and know the clients and watches
 	Health *health.Monitor
+	Lags   *lagwatch.Service
 
 	// Only the health report (report.go) reads these.
 	Limits      *limits.Monitor

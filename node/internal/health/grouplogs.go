@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/groupcoord"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lag"
 	"github.com/barnabas-mq/barnabas/internal/setting"
@@ -77,6 +78,9 @@ func (hm *Monitor) SampleGroup(ctx context.Context, group string, detail lag.Det
 		for i, p := range s.Sample.Partitions {
 			s.Sample.Partitions[i].Log = logs[sidePartition{s.ZooKeeper, p.TopicPartition}]
 		}
+		for i, p := range s.Sample.Unsubscribed {
+			s.Sample.Unsubscribed[i].Log = logs[sidePartition{s.ZooKeeper, p.TopicPartition}]
+		}
 	}
 	return sides
 }
@@ -108,8 +112,9 @@ func (hm *Monitor) groupLogs(ctx context.Context, req logsRequest) (logs []group
 			fetches[tp] = append(others, f)
 		}
 	})
+	details := hm.Lags.Details(string(req.Group))
 	for _, s := range sides {
-		for _, p := range s.Sample.Partitions {
+		for _, p := range slices.Concat(s.Sample.Partitions, s.Sample.Unsubscribed) {
 			marks, leads := hm.ledLog(v, p.TopicPartition)
 			if !leads {
 				continue
@@ -119,6 +124,8 @@ func (hm *Monitor) groupLogs(ctx context.Context, req logsRequest) (logs []group
 			if req.History {
 				p.Log.History = hm.Ports.Stalls.History(&s, p, hm.Clock.Boot())
 			}
+			d := details[groupcoord.LagKey{Group: string(req.Group), ZooKeeper: s.ZooKeeper, TopicPartition: p.TopicPartition}]
+			p.Log.Begin, p.Log.Skipped = d.Begin, d.Skipped
 			logs = append(logs, groupLog{sidePartition{s.ZooKeeper, p.TopicPartition}, p.Log, p.Next()})
 		}
 	}

@@ -50,6 +50,7 @@ func (hm *Monitor) scanGroups(ctx context.Context) {
 		sample.Fetches[tp] = append(sample.Fetches[tp], stall.Fetch{ClientID: clientID, Host: host, Offset: offset})
 	})
 	sample.Log = func(tp id.TopicPartition) (stall.Log, bool) { return hm.ledLog(v, tp) }
+	sample.Begin = hm.Lags.Begin
 	sample.MovesElsewhere = func(owners []stall.Owner) []stall.Move { return hm.movesElsewhere(ctx, owners) }
 	hm.Ports.Stalls.Check(sample)
 }

@@ -34,6 +34,7 @@ import (
 	"github.com/barnabas-mq/barnabas/node/internal/clockpoll"
 	"github.com/barnabas-mq/barnabas/node/internal/datadir"
 	"github.com/barnabas-mq/barnabas/node/internal/diskguard"
+	"github.com/barnabas-mq/barnabas/node/internal/lagwatch"
 	"github.com/barnabas-mq/barnabas/node/internal/lifecycle"
 	"github.com/barnabas-mq/barnabas/node/internal/membership"
 	"github.com/barnabas-mq/barnabas/node/internal/peers"
@@ -71,6 +72,7 @@ type Deps struct {
 	SlowDisk  *slowdisk.Watcher
 	DiskGuard *diskguard.FS
 	Expiry    *certexpiry.Monitor
+	Lags      *lagwatch.Service
 
 	TopicDefaults map[string]string // the topic settings of the configuration file
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/barnabas-mq/barnabas/node/internal/archiving"
 	"github.com/barnabas-mq/barnabas/node/internal/clientports"
 	"github.com/barnabas-mq/barnabas/node/internal/health"
+	"github.com/barnabas-mq/barnabas/node/internal/lagwatch"
 	"github.com/barnabas-mq/barnabas/node/internal/lifecycle"
 	"github.com/barnabas-mq/barnabas/node/internal/mirroring"
 	"github.com/barnabas-mq/barnabas/node/internal/peers"
@@ -37,7 +38,7 @@ type Sources struct {
 	Groups  *groupcoord.Driver
 	Znodes  *zkcompat.StateBackend
 	Peers   *peers.Network
-	Ends    *peers.LogEnds
+	Lags    *lagwatch.Service
 	Ports   *clientports.Servers
 	Health  *health.Monitor
 	Archive *archiving.Service
@@ -69,7 +70,8 @@ func (src *Sources) Register(registry, ofPartitions Registry) {
 			Stream:   &src.GroupStream,
 			View:     src.Raft.View,
 			Controls: src.Peers.IsController,
-			Ends:     src.Ends.Lookup,
+			Logs:     src.Lags.LookupLag,
+			Timings:  src.Lags.Timings,
 			Unserved: src.Health.Unserved,
 			Counts:   src.groupCounts,
 		}, clientMetrics{src.Ports.Kafka})

@@ -1,10 +1,10 @@
 package stall
 
 import (
-	"maps"
 	"slices"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/groupcoord"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lag"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -33,51 +33,25 @@ func SidesOf(v *state.View, group string, now time.Time) (sides []Side) {
 		return nil
 	}
 	index := newFetchIndex(Sample{View: v}, nil)
-	separate := v.SidesSeparate(group)
-	hasSeparateMembers := false
-	v.SeparateMembers(group, func(string, *state.Znode) bool { hasSeparateMembers = true; return false })
-	// Without Kafka-protocol members, the Kafka side's offsets may be those of the ZooKeeper-based consumers.
-	takesKafkaOffsets := hasSeparateMembers && len(g.Members) == 0
-
-	if !takesKafkaOffsets {
-		s := Side{group: group, checked: !checksZooKeeperSide(v, group), readers: readersOf(v, g, index), index: index}
-		topics := topicSet{}
+	for _, measured := range groupcoord.MeasureLag(v, group, nil) {
+		s := Side{ZooKeeper: measured.Kind == groupcoord.ZooKeeperSide, group: group, index: index}
+		s.readers = readersOfSide(v, g, s.ZooKeeper, index)
 		s.Sample.Hosts = map[string]string{}
-		for _, m := range g.Members {
-			s.Sample.Hosts[state.Clip(m.ID)] = m.Host
-		}
-		if !separate {
-			v.Members(group, s.addConsumer(v))
-		}
-		if len(s.Sample.Hosts) == 0 {
-			v.Positions(group, func(p state.Position) { topics[p.Topic] = true })
-		}
-		s.addPartitions(v, g, topics, now, v.Offset)
-		if !separate || len(s.Sample.Hosts)+len(s.Sample.Partitions) > 0 {
-			sides = append(sides, s)
-		}
-	}
-	if separate {
-		s := Side{ZooKeeper: true, group: group, checked: takesKafkaOffsets, index: index}
-		s.readers = readersOf(v, &state.Group{Name: group}, index)
-		s.Sample.Hosts = map[string]string{}
-		v.SeparateMembers(group, s.addConsumer(v))
-		topics, committed := topicSet{}, v.ZooKeeperOffset
-		for tp := range s.readers.owned {
-			topics[tp.Topic] = true
-		}
-		if !hasSeparateMembers {
-			v.SeparatePositions(group, func(p state.Position) { topics[p.Topic] = true })
-		}
-		if takesKafkaOffsets {
-			committed = func(group, topic string, partition int32) (*state.Offset, bool) {
-				return committedOffset(v, group, topic, partition)
+		if s.ZooKeeper {
+			v.SeparateMembers(group, s.addConsumer(v))
+			s.checked = measured.Live && len(g.Members) == 0
+		} else {
+			for _, m := range g.Members {
+				s.Sample.Hosts[state.Clip(m.ID)] = m.Host
 			}
+			v.Members(group, s.addConsumer(v))
+			s.checked = !checksZooKeeperSide(v, group)
 		}
-		s.addPartitions(v, g, topics, now, committed)
-		if len(s.Sample.Hosts)+len(s.Sample.Partitions) > 0 || sides == nil {
-			sides = append(sides, s)
+		if s.ZooKeeper && s.checked {
+			sides = nil // this side includes the offsets of the Kafka side, which has no members
 		}
+		s.addPartitions(measured.Partitions, now)
+		sides = append(sides, s)
 	}
 	return sides
 }
@@ -89,23 +63,18 @@ func (s *Side) addConsumer(v *state.View) func(string, *state.Znode) bool {
 	}
 }
 
-type offsetLookup func(group, topic string, partition int32) (*state.Offset, bool)
-
-// addPartitions adds the partitions of topics, and of the topics that the side's members subscribe to.
-func (s *Side) addPartitions(v *state.View, g *state.Group, topics topicSet, now time.Time, committed offsetLookup) {
-	if s.checked {
-		for _, tp := range subscribedPartitions(v, g) {
-			topics[tp.Topic] = true
+func (s *Side) addPartitions(partitions []groupcoord.LagPartition, now time.Time) {
+	for _, measured := range partitions {
+		p := lag.Partition{TopicPartition: measured.TopicPartition, Committed: measured.Committed, Optional: measured.Optional}
+		if measured.Commit != nil {
+			p.CommitAge = max(now.Sub(time.UnixMilli(measured.Commit.Mtime)), 0)
 		}
-	}
-	for _, name := range slices.Sorted(maps.Keys(topics)) {
-		t, exists := v.Topic(name)
-		for n := int32(0); exists && n < t.Partitions; n++ {
-			p := lag.Partition{TopicPartition: id.TopicPartition{Topic: name, Partition: n}, Committed: -1}
+		switch {
+		case measured.Gone:
+		case measured.Unsubscribed:
+			s.Sample.Unsubscribed = append(s.Sample.Unsubscribed, p)
+		default:
 			p.Owner = state.Clip(s.readers.of(p.TopicPartition).Member)
-			if o, ok := committed(s.group, name, n); ok && o.Offset >= 0 {
-				p.Committed, p.CommitAge = o.Offset, max(now.Sub(time.UnixMilli(o.Mtime)), 0)
-			}
 			s.Sample.Partitions = append(s.Sample.Partitions, p)
 		}
 	}

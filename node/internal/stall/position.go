@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lag"
 )
 
 type groupPartition struct {
@@ -45,7 +46,7 @@ func (p *position) advance(s Sample, log Log, fetches activity, r *reader) {
 		p.history.fetchedAt = s.Now
 	}
 	next := max(p.committed, log.Start)
-	p.lag = int64(log.HighWatermark - next)
+	p.lag = p.lagIn(s, log)
 	p.waiting = next < log.LastStable && !fetches.atEnd
 
 	moved := before.reader != nil && (p.committed != before.committed || p.fetchedTo != before.fetchedTo)
@@ -58,6 +59,14 @@ func (p *position) advance(s Sample, log Log, fetches activity, r *reader) {
 	if !before.isAbandoned() || !p.isAbandoned() {
 		p.abandonedSince = s.Now
 	}
+}
+
+func (p *position) lagIn(s Sample, log Log) int64 {
+	at := lag.Position{Committed: p.committed, Start: log.Start, End: log.HighWatermark}
+	if p.committed < 0 && s.Begin != nil {
+		at.Begin = s.Begin(p.group, checksZooKeeperSide(s.View, p.group), p.TopicPartition)
+	}
+	return at.Lag().Records
 }
 
 func (p *position) committedIn(s Sample) id.Offset {

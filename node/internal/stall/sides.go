@@ -1,6 +1,9 @@
 package stall
 
-import "github.com/barnabas-mq/barnabas/raftmeta/state"
+import (
+	"github.com/barnabas-mq/barnabas/groupcoord"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
 
 // A partition has one reader per group here. Of a group with separate sides, the Kafka side is checked while it
 // has members, and otherwise the ZooKeeper side.
@@ -29,12 +32,8 @@ func hasConsumers(v *state.View, group string) (found bool) {
 // committedOffset returns the offset of the side that is checked. ZooKeeper-based consumers may commit to either
 // side, so for them the later commit counts.
 func committedOffset(v *state.View, group, topic string, partition int32) (*state.Offset, bool) {
-	o, committed := v.Offset(group, topic, partition)
-	if !checksZooKeeperSide(v, group) {
-		return o, committed
+	if checksZooKeeperSide(v, group) {
+		return groupcoord.LaterCommit(v, group, topic, partition)
 	}
-	if inZnode, ok := v.ZooKeeperOffset(group, topic, partition); ok && (!committed || inZnode.Mtime >= o.Mtime) {
-		return inZnode, true
-	}
-	return o, committed
+	return v.Offset(group, topic, partition)
 }

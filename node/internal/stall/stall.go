@@ -69,6 +69,8 @@ type Sample struct {
 	Fetches map[id.TopicPartition][]Fetch // the detector keeps it until the next sample
 	// Log returns false for a partition that this broker does not serve as the leader.
 	Log func(id.TopicPartition) (Log, bool)
+	// Begin returns lag.Position.Begin for a side of a group. It may be nil.
+	Begin func(group string, zooKeeper bool, tp id.TopicPartition) id.Offset
 	// MovesElsewhere returns Detector.Moves of the other brokers that respond. It is called at most once.
 	MovesElsewhere func([]Owner) []Move
 }

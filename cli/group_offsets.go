@@ -1,0 +1,190 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"slices"
+	"strconv"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lag"
+)
+
+// The coordinator reports the positions from which the console and the metrics compute the lag too (lag.Tag). For
+// Kafka and for older releases, they are put together from Kafka's APIs.
+
+// addLags sets the offsets and the lag of groups and of their ZooKeeper sides.
+func addLags(ctx context.Context, cl *kgo.Client, views []groupView) error {
+	var names []string
+	for _, v := range views {
+		names = append(names, v.Name)
+	}
+	rows, err := reportedPositions(ctx, cl, names)
+	if err != nil {
+		return err
+	}
+	unreported := slices.DeleteFunc(slices.Clone(views), func(v groupView) bool { return rows[v.Name] != nil })
+	err = addStandardPositions(ctx, kadm.NewClient(cl), unreported, rows)
+	if err != nil {
+		return err
+	}
+	for i := range views {
+		v := &views[i]
+		v.setLag(rows[v.Name], false)
+		if v.ZooKeeperSide != nil {
+			v.ZooKeeperSide.setLag(rows[v.Name], true)
+		}
+	}
+	return nil
+}
+
+// reportedPositions has a list that is not nil for each group whose coordinator supports lag.Tag.
+func reportedPositions(ctx context.Context, cl *kgo.Client, names []string) (map[string][]lag.Row, error) {
+	req := kmsg.NewPtrDescribeGroupsRequest()
+	req.Groups = names
+	resp, err := req.RequestWith(ctx, cl)
+	if err != nil {
+		return nil, err
+	}
+	rows := map[string][]lag.Row{}
+	for _, g := range resp.Groups {
+		g.UnknownTags.Each(func(tag uint32, value []byte) {
+			if tag == lag.Tag {
+				var reported []lag.Row
+				err = errors.Join(err, json.Unmarshal(value, &reported))
+				rows[g.Group] = reported
+			}
+		})
+	}
+	return rows, err
+}
+
+// addStandardPositions adds the positions of groups to rows, using only Kafka's APIs.
+func addStandardPositions(ctx context.Context, adm *kadm.Client, views []groupView, rows map[string][]lag.Row) error {
+	var consumers, shares []string
+	for _, v := range views {
+		if v.Type == display.Share {
+			shares = append(shares, v.Name)
+		} else if v.State != deadState {
+			consumers = append(consumers, v.Name)
+		}
+		if v.ZooKeeperSide != nil {
+			rows[v.Name] = zooKeeperPositions(ctx, adm, v.ZooKeeperSide)
+		}
+	}
+	if len(consumers) > 0 {
+		groups, err := adm.Lag(ctx, consumers...)
+		err = cmp.Or(err, groups.Error())
+		if err != nil {
+			return err
+		}
+		for name, g := range groups {
+			rows[name] = append(rows[name], consumerPositions(g)...)
+		}
+	}
+	return addSharePositions(ctx, adm, shares, rows)
+}
+
+// consumerPositions counts a partition without a commit only for a group whose members have stopped. Kafka's APIs do
+// not show where a running member began.
+func consumerPositions(g kadm.DescribedGroupLag) (rows []lag.Row) {
+	hasStopped := g.ProtocolType != "" && len(g.Members) == 0
+	for _, l := range g.Lag.Sorted() {
+		rows = append(rows, lag.Row{
+			TopicPartition: id.TopicPartition{Topic: l.Topic, Partition: l.Partition},
+			Position: lag.Position{Committed: id.Offset(max(l.Commit.At, -1)), Start: listedOffset(l.Start), End: listedOffset(l.End),
+				Optional: l.Commit.At < 0 && !hasStopped},
+		})
+	}
+	return rows
+}
+
+func listedOffset(o kadm.ListedOffset) id.Offset {
+	if o.Err != nil {
+		return -1
+	}
+	return id.Offset(o.Offset)
+}
+
+// listRanges sets the Start and End of rows. An error leaves those of the affected partitions unknown.
+func listRanges(ctx context.Context, adm *kadm.Client, rows []lag.Row) {
+	if len(rows) == 0 {
+		return
+	}
+	var topics []string
+	for _, r := range rows {
+		topics = append(topics, r.Topic)
+	}
+	slices.Sort(topics)
+	topics = slices.Compact(topics)
+	starts, _ := adm.ListStartOffsets(ctx, topics...)
+	ends, _ := adm.ListEndOffsets(ctx, topics...)
+	for i := range rows {
+		lookup := func(in kadm.ListedOffsets) id.Offset {
+			if o, ok := in.Lookup(rows[i].Topic, rows[i].Partition); ok {
+				return listedOffset(o)
+			}
+			return -1
+		}
+		rows[i].Start, rows[i].End = lookup(starts), lookup(ends)
+	}
+}
+
+// setLag takes the rows of one side.
+func (v *groupView) setLag(rows []lag.Row, zooKeeper bool) {
+	v.Offsets = nil
+	for _, r := range rows {
+		if r.ZooKeeper != zooKeeper {
+			continue
+		}
+		if r.Hidden {
+			v.total.HidesTopics = true
+			continue
+		}
+		o := offsetView{Topic: r.Topic, Partition: r.Partition, End: int64(r.End), Member: v.owners[r.TopicPartition]}
+		if r.Committed >= 0 {
+			o.Committed = new(int64(r.Committed))
+		}
+		if !r.Gone {
+			one := r.Lag()
+			v.total.Add(one)
+			o.Deleted, o.isUnknown = one.Deleted, one.IsUnknown()
+			if r.IsMeasured() && !r.Optional {
+				o.Lag = &one.Records
+			}
+		}
+		v.Offsets = append(v.Offsets, o)
+	}
+	slices.SortFunc(v.Offsets, func(a, b offsetView) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+	})
+	t := v.total
+	v.lagView = lagView{Included: t.WithoutCommit, Omitted: t.Omitted, Deleted: t.Deleted, Skipped: t.Skipped,
+		Unmeasured: t.Unmeasured, PastEnd: t.PastEnd, Notes: t.Notes()}
+	if !t.IsUnknown() {
+		v.Lag = &t.Records
+	}
+}
+
+// lagView is a lag.Total in JSON.
+type lagView struct {
+	Lag        *int64   `json:"lag"` // null: unknown
+	Included   int64    `json:"lagWithoutCommit,omitempty"`
+	Omitted    int64    `json:"recordsWithoutCommit,omitempty"`
+	Deleted    int64    `json:"deletedRecords,omitempty"`
+	Skipped    int64    `json:"skippedRecords,omitempty"`
+	Unmeasured int      `json:"unmeasuredPartitions,omitempty"`
+	PastEnd    int      `json:"partitionsPastEnd,omitempty"`
+	Notes      []string `json:"notes,omitempty"`
+}
+
+func (v groupView) lagText() string {
+	return v.total.Format(func(n int64) string { return strconv.FormatInt(n, 10) })
+}

@@ -1,0 +1,86 @@
+package groupcoord
+
+import (
+	"context"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lag"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// LagLookup asks the leaders of the partitions that count for some groups. It waits only briefly for a leader that
+// does not respond, and omits its partitions.
+type LagLookup func(ctx context.Context, v *state.View, groups []string) *LagLogs
+
+// LagLogs is what partition leaders have reported. The zero value is empty.
+type LagLogs struct {
+	ranges  map[string][]LogRange // by topic and partition
+	details map[LagKey]LagDetail
+	groups  map[string]bool // those with details
+}
+
+// LogRange holds lag.Position.Start and End.
+type LogRange struct{ Start, End id.Offset }
+
+var unknownRange = LogRange{-1, -1}
+
+// LagDetail is what a leader knows of a position beyond the metadata. Most positions have none.
+type LagDetail struct {
+	Begin   id.Offset    `json:",omitempty"` // lag.Position.Begin
+	Skipped *lag.Skipped `json:",omitempty"`
+}
+
+// SetRange records the offsets of a partition's log.
+func (l *LagLogs) SetRange(tp id.TopicPartition, r LogRange) {
+	if l.ranges == nil {
+		l.ranges = map[string][]LogRange{}
+	}
+	ranges := l.ranges[tp.Topic]
+	for len(ranges) <= int(tp.Partition) {
+		ranges = append(ranges, unknownRange)
+	}
+	ranges[tp.Partition] = r
+	l.ranges[tp.Topic] = ranges
+}
+
+// SetDetail records what a leader knows of one position.
+func (l *LagLogs) SetDetail(k LagKey, d LagDetail) {
+	if l.details == nil {
+		l.details, l.groups = map[LagKey]LagDetail{}, map[string]bool{}
+	}
+	l.details[k], l.groups[k.Group] = d, true
+}
+
+// fill completes a side's positions. l may be nil.
+func (l *LagLogs) fill(s *LagSide) {
+	if l == nil {
+		l = &LagLogs{}
+	}
+	hasDetails := l.groups[s.Group.Name]
+	for topic, partitions := range s.EachTopic {
+		ranges := l.ranges[topic]
+		for i := range partitions {
+			p, r := &partitions[i], unknownRange
+			if int(p.Partition) < len(ranges) {
+				r = ranges[p.Partition]
+			}
+			p.Start, p.End = r.Start, r.End
+			if hasDetails {
+				d := l.details[s.Key(p.TopicPartition)]
+				p.Begin = d.Begin
+				if d.Skipped != nil {
+					p.Skipped = d.Skipped.Records
+				}
+			}
+		}
+	}
+}
+
+// LagTiming is what one broker knows of a side's progress in the partitions of a topic that it leads.
+type LagTiming struct {
+	Group, Topic string
+	Kind         SideKind
+	Seconds      float64 // for which the oldest record of the lag has been in the log; -1 if it leads none of them now
+	IsLowerBound bool    // a record of the lag is older than the broker's observations
+	Skipped      int64   // lag.Skipped.Records, summed since the broker started
+}
