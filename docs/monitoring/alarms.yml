@@ -114,12 +114,44 @@ groups:
           description: "The group has had a member or a commit within a day. Run `barnabas group describe` for its members and their lag."
 
       - alert: BarnabasZooKeeperSideFallsBehind
-        expr: min_over_time(deriv(sum by (job, consumergroup) (barnabas_group_zookeeper_lag_sum)[10m:1m])[20m:1m]) > 0 and sum by (job, consumergroup) (barnabas_group_zookeeper_lag_sum) > 10000 and on (job, consumergroup) changes(barnabas_group_zookeeper_offset_sum[1d]) > 0
+        expr: min_over_time(deriv(sum by (job, consumergroup) (barnabas_group_zookeeper_lag_sum)[10m:1m])[20m:1m]) > 0 and sum by (job, consumergroup) (barnabas_group_zookeeper_lag_sum) > 10000 and on (job, consumergroup) changes(barnabas_group_zookeeper_offset_sum[1d]) > 0 unless sum by (job, consumergroup) (barnabas_group_zookeeper_lag_sum) == sum by (job, consumergroup) (kafka_consumergroup_lag_sum)
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "The lag on the separate ZooKeeper side of consumer group {{ $labels.consumergroup }} keeps growing."
           description: "That side has had a commit within a day. Run `barnabas group describe` for its members and their lag."
+
+      # A lag of one offset per partition is harmless, and a stopped group or an abandoned topic is not late.
+      - alert: BarnabasGroupIsLate
+        expr: >-
+          (max by (job, consumergroup, topic, side) (barnabas_group_lag_seconds) > 900)
+          >= max by (job, consumergroup, topic, side) (barnabas_group_lag_seconds offset 5m)
+          and max by (job, consumergroup, topic, side) (barnabas_group_lag_records) > on (job, topic) group_left max by (job, topic) (kafka_topic_partitions)
+          and (
+            max by (job, consumergroup, topic, side) (barnabas_group_lag_seconds{side!="zookeeper"})
+            and on (job, consumergroup, topic) changes(kafka_consumergroup_current_offset_sum[1d]) > 0
+            and on (job, consumergroup) (kafka_consumergroup_members > 0 or changes(kafka_consumergroup_current_offset_sum[5m]) > 0)
+            or max by (job, consumergroup, topic, side) (barnabas_group_lag_seconds{side="zookeeper"})
+            and on (job, consumergroup, topic) changes(barnabas_group_zookeeper_offset_sum[5m]) > 0
+          )
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Consumer group {{ $labels.consumergroup }} is {{ $value | humanizeDuration }} behind in {{ $labels.topic }}."
+          description: "The group is running, and does not catch up. Run `barnabas group explain` for the cause."
+
+      - alert: BarnabasGroupSkippedRecords
+        expr: >-
+          sum by (job, consumergroup, topic, side) (increase(barnabas_group_skipped_records_total[15m])) > 0
+          and on (job, consumergroup) (
+            max_over_time(kafka_consumergroup_members[1d]) > 0
+            or changes(kafka_consumergroup_current_offset_sum[1d]) > 0
+            or changes(barnabas_group_zookeeper_offset_sum[1d]) > 0
+          )
+        labels: {severity: warning}
+        annotations:
+          summary: "Records of {{ $labels.topic }} were deleted before consumer group {{ $labels.consumergroup }} read them."
+          description: "Raise the topic's retention, and run `barnabas group explain` to see why the group is behind."
 
       - alert: BarnabasTransactionStaysOpen
         expr: barnabas_transaction_open_seconds > 900

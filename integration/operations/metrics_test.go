@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -135,6 +136,7 @@ func TestDocumentedMetricsExist(t *testing.T) {
 		}
 		fixture.AwaitCLI(t, "changed", "config", "set", "group", "legacy", "legacy.sides=separate", "-b", c.Bootstrap())
 		fixture.AwaitSums(t, c.Nodes, map[string]float64{"barnabas_group_zookeeper_offset_sum": 4})
+		time.Sleep(10 * time.Second) // the leader has to sample its logs for the lag in seconds
 
 		reference, err := os.ReadFile(filepath.Join(testtool.Root(t), "docs/reference/metrics.md"))
 		if err != nil {
@@ -157,6 +159,9 @@ func TestDocumentedMetricsExist(t *testing.T) {
 					continue
 				}
 				if filepath.Ext(file) == ".md" && strings.HasPrefix(name, "kafka_server_") { // named by the guide's rules for the jmx_exporter port
+					continue
+				}
+				if name == "barnabas_group_lag_seconds_is_lower_bound" { // checked after a restart, in package groups
 					continue
 				}
 				if strings.HasPrefix(name, "barnabas_mirror_") { // checked with a mirror, in package mirroring
