@@ -55,6 +55,8 @@ var (
 func firstRelease(e entity, key string) Release {
 	d, defined := e.definition(key)
 	switch {
+	case d == setting.RemoteLogCopyDisable, d == setting.RemoteLogDeleteOnDisable: // with ZooKeeper, 3.9 exits if one is true
+		return never
 	case e.typ == "topics":
 		return cmp.Or(topicKeys[key], never)
 	case e.name == state.AllBrokers && e.typ == "clients": // default quotas came with KIP-55
