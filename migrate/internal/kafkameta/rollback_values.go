@@ -126,6 +126,9 @@ func (p *planner) checkSetting(e entity, d *setting.Definition, value string) ve
 		}
 		return write(strings.NewReplacer("+", "", "-", "").Replace(value)) // Kafka accepts no signs
 	case setting.FileDeleteDelayMs:
+		if n == 0 && e.typ == "brokers" { // the task that deletes logs would block, and Kafka 1.1 could not shut down
+			return write("1")
+		}
 		if n > math.MaxInt32 && p.Release.Before("0.9") {
 			return refuse("it does not start with a delay that exceeds 32 bits", strconv.Itoa(math.MaxInt32))
 		}
