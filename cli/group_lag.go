@@ -40,7 +40,7 @@ func printLag(out *output.Printer, report *lag.Report) error {
 		for _, sentence := range append(side.Summary(), side.Notes...) {
 			out.Printf("    %s\n", sentence)
 		}
-		needsTables := false
+		needsTables := len(side.Members) == 0 // only its offsets show that such a group reads
 		for _, f := range side.Findings {
 			out.Printf("%s: %s\n", f.Cause, f.Evidence)
 			if f.Remedy != "" {

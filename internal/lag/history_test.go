@@ -143,6 +143,8 @@ func TestDiagnoseWithHistory(t *testing.T) {
 		"commits every five minutes":    {of(watched{"a", steady, map[int]id.Offset{-380: steady(-380), -150: steady(-150)}, stillFetches, nil}), "rare-commits", ""},
 		"reads from a follower":         {of(with(until(60, -30, 0), fetch(func(_ int, f *Fetch) { f.Reached = -1 }))), "rare-commits", ""},
 		"long poll after a burst":       {of(watched{"a", jump(-100, 5000), every(5, -105, jump(0, 0)), -100, nil}), "unproven", ""},
+		"its last fetch got a burst":    {of(watched{"a", jump(-100, 5000), every(5, -105, jump(0, 0)), -105, nil}), "unproven", ""},
+		"commits a burst first":         {of(watched{"a", jump(-100, 500), every(5, -100, jump(-100, 500)), -100, nil}), "unproven", ""},
 		"frozen after a burst":          {of(watched{"a", jump(-300, 5000), every(5, -305, jump(0, 0)), -300, nil}), "stalled", ""},
 		"hung between timed commits":    {of(watched{"a", steady, map[int]id.Offset{-140: 8600, -80: 9200, -20: 9400}, -55, nil}), "unproven", ""},
 		"the same, prefetches":          {of(watched{"a", steady, map[int]id.Offset{-140: 8600, -80: 9200, -20: 9400}, stillFetches, nil}), "unproven", ""},
@@ -164,6 +166,8 @@ func TestDiagnoseWithHistory(t *testing.T) {
 
 		"long polls":             {of(polling(50, -30, 4)), "too-slow", "reading 4.0 records/s while 10"},
 		"polls like a stall":     {of(polling(125, -100, 4)), "too-slow", "listed as stalled between its commits"},
+		"a little too slow":      {of(polling(60, -30, 9)), "too-slow", "reading 9.0"},
+		"hardly too slow":        {of(polling(20, -10, 9)), "unproven", ""},
 		"growing polls":          {of(watched{"a", steady, map[int]id.Offset{-160: 8400, -150: 8410, -100: 8460}, -100, nil}), "too-slow", "reading 1.0"},
 		"long polls, catches up": {of(polling(25, -20, 20)), "catching-up", ""},
 		"uneven polls":           {of(watched{"a", steady, map[int]id.Offset{-420: 5000, -100: 8000, -70: 8010, -40: 8800, -10: 8810}, -40, nil}), "unproven", ""},

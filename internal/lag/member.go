@@ -34,6 +34,7 @@ type member struct {
 	longestWait  time.Duration // for a commit, in any one track
 	cycles       []float64     // the loads of the last cycles, if its partitions are written in bursts
 	lagHasPeaked bool          // read comes from earlier commits, the last of which did not leave the largest lag
+	lagHasGrown  bool          // read comes from several earlier commits, each of which left a clearly larger lag
 	stalled      []*track      // those of behind in which it has stopped
 	isStalled    bool          // it has stopped altogether
 }
@@ -67,7 +68,11 @@ func lagOf(tracks []*track) (sum int64) {
 // fallsBehind and catchesUp are both false if the rates are too close or prove nothing.
 func (m *member) fallsBehind() bool {
 	lagGrows := !m.lagHasPeaked || len(m.cycles) > 0
-	return m.hasRates() && *m.read < margin*m.leastLoad() && lagGrows && m.overloadHasLasted()
+	factor := margin
+	if m.lagHasGrown { // the commits confirm even a small difference
+		factor = 1
+	}
+	return m.hasRates() && *m.read < factor*m.leastLoad() && lagGrows && m.overloadHasLasted()
 }
 
 func (m *member) catchesUp() bool {
@@ -175,6 +180,9 @@ func (m *member) measureReading() {
 		return
 	}
 	m.read = &rate
+	m.lagHasGrown = len(busy) > 1 && !slices.ContainsFunc(busy, func(in interval) bool {
+		return l.backlog(in.to)-l.backlog(in.from) <= l.load(in)*HistoryInterval.Seconds()
+	})
 	m.lagHasPeaked = slices.ContainsFunc(busy, func(in interval) bool { return l.backlog(in.from) > l.backlog(last) })
 }
 

@@ -39,7 +39,7 @@ func (m *member) batchTime() time.Duration {
 	if len(recent) == 0 {
 		return longestPoll
 	}
-	whole := interval{recent[0].from, recent[len(recent)-1].to}
+	last := recent[len(recent)-1]
 	batch := l.backlog(min(m.silentSince(), m.now) + HistoryInterval)
 	// A member that has left most of its backlog alone several times has shown the size of its batches.
 	tookMuch := func(in interval) bool { return 4*l.read(in) > l.backlog(in.from) }
@@ -49,7 +49,16 @@ func (m *member) batchTime() time.Duration {
 	if held, known := m.held(); known {
 		batch = min(batch, held)
 	}
-	return seconds(min(max(batch, 0)/max(l.read(whole), 1)*(whole.to-whole.from).Seconds(), longestPoll.Seconds()))
+	needed := l.timeFor(batch, interval{recent[0].from, last.to})
+	if len(recent) > 1 { // a consumer may commit a batch before it processes it
+		needed = max(needed, l.timeFor(l.read(last), interval{recent[0].from, last.from}))
+	}
+	return needed
+}
+
+// timeFor returns how long some records take at the pace of an interval, up to longestPoll.
+func (l timeline) timeFor(records float64, pace interval) time.Duration {
+	return min(seconds(max(records, 0)/max(l.read(pace), 1)*(pace.to-pace.from).Seconds()), longestPoll)
 }
 
 // held returns the most uncommitted records that the member can have received: those that existed at its last fetches.
@@ -58,7 +67,13 @@ func (m *member) held() (records float64, known bool) {
 		if t.selfAssigned || len(t.last().Log.Fetches) == 0 || t.fetchesFromFollower() {
 			return 0, false
 		}
-		records += max(float64(t.ends.reached(t.fetchedAt)-t.last().Next()), 0)
+		end := t.ends.reached(t.fetchedAt)
+		for _, f := range t.last().Log.Fetches { // one that waited at the end has received the next records
+			if i := slices.IndexFunc(t.ends, func(m mark) bool { return m.offset > f.Reached }); i >= 0 {
+				end = max(end, t.ends[i].offset)
+			}
+		}
+		records += max(float64(end-t.last().Next()), 0)
 	}
 	return records, true
 }
