@@ -143,7 +143,7 @@ func TestConsoleForms(t *testing.T) {
 		{"reset-offsets", "group=readers&topic=orders&to=7", true, "orders 0 3 7"},
 		{"set-user", "user=bob", true, "This creates the user bob"},
 		{"add-right", "who=User:bob&operations=read&name=orders", true, "This adds 1 ACL for User:bob"},
-		{"set-quota", "user=bob&key=consumer_byte_rate&rate=5000", true, "barnabas quota set --user bob consumer_byte_rate=5000"},
+		{"set-quota", "user=bob&key=consumer_byte_rate&rate=5000", true, "barnabas quota set consumer_byte_rate=5000 --user bob"},
 		{"delete-user", "user=alice", false, "The user alice will no longer be able to authenticate"},
 		{"delete-right", "who=User:bob&operations=read&type=topic&name=orders", false, "This deletes the allow ACL of User:bob"},
 		{"abort-transaction", "id=copier", false, "This aborts the open transaction of copier"},
