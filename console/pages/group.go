@@ -202,11 +202,12 @@ func (b *groupBody) listPartitions(v *visit) {
 			{name: "End offset", class: "n wide", render: func(p *position) cell { return numberOr(p.End, "unknown") }},
 			{name: "Lag", class: "n", sort: "lag", by: (*position).Lag, render: func(p *position) cell {
 				if isOutlier(p) {
-					return inState(severityWarning, number(p.Lag())).and(p.note())
+					return inState(severityWarning, number(p.Lag()))
 				}
 				return p.lagCell()
 			}},
 			{name: "Consumer", class: "wide", render: func(p *position) cell { return text(p.Reader) }},
+			{name: "About the lag", class: "wide", render: func(p *position) cell { return cell{}.and(p.note()) }},
 		})
 }
 

@@ -58,7 +58,7 @@ func (p *position) lagCell() cell {
 	case p.Optional:
 		return textOr("", "not counted")
 	}
-	return numberOr(p.Lag(), "unknown").and(p.note())
+	return numberOr(p.Lag(), "unknown")
 }
 
 // note says what the partition's lag omits.
@@ -113,12 +113,13 @@ func (l groupLag) Notes() []string {
 	return notes
 }
 
-func (l groupLag) cell() cell {
-	c := text(l.Number()).and(strings.Join(l[0].BriefNotes(), "; "))
+// briefNotes returns the lag of the second side and what each lag includes and omits, for a table.
+func (l groupLag) briefNotes() string {
+	notes := l[0].BriefNotes()
 	for _, t := range l[1:] {
-		c = c.and(strings.Join(slices.Insert(t.BriefNotes(), 0, l.OtherSide()), "; "))
+		notes = slices.Concat(notes, []string{l.OtherSide()}, t.BriefNotes())
 	}
-	return c
+	return strings.Join(notes, "; ")
 }
 
 // Lags returns each group's lag in the partitions that logs has.

@@ -77,10 +77,11 @@ func showGroups(v *visit) (string, any, error) {
 		{
 			name:   "Lag",
 			class:  "n",
-			render: func(r *groupRow) cell { return r.Lag.cell() },
+			render: func(r *groupRow) cell { return text(r.Lag.Number()) },
 			sort:   "lag",
 			by:     func(r *groupRow) int64 { return r.Lag.sum() },
 		},
+		{name: "About the lag", class: "wide", render: func(r *groupRow) cell { return cell{}.and(r.Lag.briefNotes()) }},
 		{
 			name:   "Last rebalance",
 			class:  "wide",

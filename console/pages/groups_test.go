@@ -104,9 +104,9 @@ func TestSumsWithoutABroker(t *testing.T) {
 	for _, c := range []struct {
 		silent            []id.BrokerID
 		lag, note, stored string
-	}{{nil, "13", "</td>", "2.0 KB"}, {[]id.BrokerID{2}, "at least 7", " <small>1 partition not measured", "at least 1.0 KB"}, {[]id.BrokerID{1, 2}, "unknown", " <small>2 partitions not measured", "unknown"}} {
+	}{{nil, "13", "!not measured", "2.0 KB"}, {[]id.BrokerID{2}, "at least 7", "1 partition not measured", "at least 1.0 KB"}, {[]id.BrokerID{1, 2}, "unknown", "2 partitions not measured", "unknown"}} {
 		n.silent = c.silent
-		assertPage(t, fmt.Sprint("groups without ", c.silent), open("/groups", ""), 200, `<td class="n">`+c.lag+c.note)
+		assertPage(t, fmt.Sprint("groups without ", c.silent), open("/groups", ""), 200, `<td class="n">`+c.lag+"</td>", c.note)
 		assertPage(t, fmt.Sprint("topics without ", c.silent), open("/topics?q=both", ""), 200, `<td class="n">`+c.stored+"</td>")
 	}
 }

@@ -409,6 +409,6 @@ func TestLagRespectsACLs(t *testing.T) {
 			}
 		}
 		fixture.WantContains(t, a.run("group", "describe", "g", "-b", c.Bootstrap()), "lag 1\n", "omits the topics that you may not describe")
-		fixture.WantContains(t, get("/groups"), `<td class="n">1 `, "omits topics that you may not describe")
+		fixture.WantContains(t, get("/groups"), `<td class="n">1<`, "omits topics that you may not describe")
 	})
 }
