@@ -2,7 +2,6 @@ package pages
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/groupcoord"
@@ -113,13 +112,16 @@ func (l groupLag) Notes() []string {
 	return notes
 }
 
-// briefNotes returns the lag of the second side and what each lag includes and omits, for a table.
-func (l groupLag) briefNotes() string {
+// briefNotes returns the lag of the second side and what each lag includes and omits, one per line.
+func (l groupLag) briefNotes() (c cell) {
 	notes := l[0].BriefNotes()
 	for _, t := range l[1:] {
 		notes = slices.Concat(notes, []string{l.OtherSide()}, t.BriefNotes())
 	}
-	return strings.Join(notes, "; ")
+	for _, note := range notes {
+		c = c.and(note)
+	}
+	return c
 }
 
 // Lags returns each group's lag in the partitions that logs has.

@@ -81,7 +81,7 @@ func showGroups(v *visit) (string, any, error) {
 			sort:   "lag",
 			by:     func(r *groupRow) int64 { return r.Lag.sum() },
 		},
-		{name: "About the lag", class: "wide", render: func(r *groupRow) cell { return cell{}.and(r.Lag.briefNotes()) }},
+		{name: "About the lag", class: "wide remarks", render: func(r *groupRow) cell { return r.Lag.briefNotes() }},
 		{
 			name:   "Last rebalance",
 			class:  "wide",
