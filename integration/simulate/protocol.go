@@ -29,10 +29,16 @@ func keptProtocolHistories() (all []history) {
 
 const protocolEpisodes = 8
 
+// handBackEvery is the interval between the seeds that draw hand-backs.
+const handBackEvery = 5
+
 // drawProtocol returns the protocol history of a seed. It always has topics with two replicas, whose
 // leaders keep their leases through a single follower.
 func drawProtocol(seed uint64) history {
 	d := &drawer{Rand: rand.New(rand.NewPCG(seed, 3)), history: history{Seed: seed}}
+	if seed%handBackEvery == 0 {
+		return d.drawHandBacks()
+	}
 	d.Config = config{Nodes: pick(d, 3, 3, 4, 5), Voters: 3, Dirs: 1, Shapes: []shape{shapeOf(3, 2), shapeOf(2, 1)}, Partitions: 6, Drift: true}
 	for ; d.episode < protocolEpisodes; d.episode++ {
 		d.add(event{Episode: d.episode, Kind: "elect", Node: 1}) // so that every node has partitions to lose
@@ -40,6 +46,29 @@ func drawProtocol(seed uint64) history {
 			d.drawLateResponses(at)
 		} else {
 			d.drawTriggered(at)
+		}
+	}
+	return d.history
+}
+
+// drawHandBacks elects a replica with a full disk, which hands the partition back and leaves an ISR that is at its
+// minimum. Further faults hit the nodes during that exchange, or before the replica has rejoined.
+func (d *drawer) drawHandBacks() history {
+	const fills, elected = duration(10 * time.Second), duration(13 * time.Second)
+	d.Config = config{Nodes: 3, Voters: 3, Dirs: 1, Shapes: []shape{shapeOf(2, 2), shapeOf(3, 3)}, Drift: true}
+	for ; d.episode < protocolEpisodes/2; d.episode++ {
+		full := 1 + d.IntN(d.Config.Nodes)
+		d.add(event{Episode: d.episode, Kind: "kill", Node: full, Lasts: duration(3 * time.Second)}) // it loses its leadership
+		d.add(event{Episode: d.episode, Kind: "full", Node: full, At: fills, Lasts: d.between(4*time.Second, 9*time.Second)})
+		d.add(event{Episode: d.episode, Kind: "elect", Node: 1, At: elected})
+		for range 1 + d.IntN(2) {
+			e := d.newEvent(func(k kind) int { return k.racing })
+			e.At, e.Lasts = elected+d.between(0, time.Second), d.between(50*time.Millisecond, 9*time.Second)
+			if d.oneIn(2) {
+				e.When, e.Node, e.Peer, e.All = leaderChange, pick(d, firstNode, secondNode), 0, false
+				e.At = elected - duration(time.Second)
+			}
+			d.add(e)
 		}
 	}
 	return d.history
