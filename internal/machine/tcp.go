@@ -30,7 +30,9 @@ func ForPeers(n Network) Network {
 	if _, ok := n.(*tcp); !ok {
 		return n
 	}
-	keepAlive := net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: time.Second, Count: 5}
+	// The first probe is early, because a firewall may reset only the leader's end of a connection. The follower then
+	// waits for its fetch until a probe reveals that, and acks=all waits for the follower.
+	keepAlive := net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second, Count: 9}
 	return &tcp{
 		listener: net.ListenConfig{KeepAliveConfig: keepAlive},
 		dialer:   net.Dialer{KeepAliveConfig: keepAlive, Control: faultinject.Control},
