@@ -16,7 +16,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/internal/connect"
 	"github.com/barnabas-mq/barnabas/cli/internal/output"
-	"github.com/barnabas-mq/barnabas/cli/internal/prompt"
 )
 
 func (a *app) configCommand() *cobra.Command {
@@ -64,7 +63,6 @@ func (a *app) configSet() *cobra.Command {
 			return alterConfig(cmd, a.out, b, args, changes)
 		},
 	}
-	prompt.YesFlag(cmd)
 	b.AddFlags(cmd)
 	return cmd
 }
@@ -89,7 +87,6 @@ func (a *app) configUnset() *cobra.Command {
 			return alterConfig(cmd, a.out, b, args, changes)
 		},
 	}
-	prompt.YesFlag(cmd)
 	b.AddFlags(cmd)
 	return cmd
 }
@@ -135,9 +132,7 @@ func alterConfig(cmd *cobra.Command, printer *output.Printer, b connect.Brokers,
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	r := kmsg.NewIncrementalAlterConfigsRequestResource()
 	r.ResourceType, r.ResourceName, r.Configs = kind, name, changes
-	if err := confirmLosses(cmd, printer, cl, &r); err != nil {
-		return err
-	}
+	warnings := lossWarnings(cmd.Context(), cl, &r)
 	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{r}
 	resp, err := req.RequestWith(cmd.Context(), cl)
 	if err != nil {
@@ -145,6 +140,11 @@ func alterConfig(cmd *cobra.Command, printer *output.Printer, b connect.Brokers,
 	}
 	var out []outcome
 	for _, r := range resp.Resources {
+		if r.ErrorCode == 0 {
+			for _, warning := range warnings {
+				fmt.Fprintln(printer.Stderr, "warning: "+warning)
+			}
+		}
 		o := outcome{Name: cmp.Or(r.ResourceName, allBrokers)}
 		if r.ResourceName == "" {
 			o.note = " brokers' settings"

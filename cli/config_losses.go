@@ -4,57 +4,49 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"time"
 
-	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/barnabas-mq/barnabas/cli/internal/output"
-	"github.com/barnabas-mq/barnabas/cli/internal/prompt"
 	"github.com/barnabas-mq/barnabas/internal/request"
 )
 
 const lossHelp = `
 
-A change that deletes records sooner, such as a lower retention.ms, prints a warning and asks for confirmation on a terminal.`
+A change that deletes records sooner, such as a lower retention.ms, prints a warning.`
 
-// confirmLosses warns of the records that a configuration change will delete, if any, and asks for confirmation.
-func confirmLosses(cmd *cobra.Command, out *output.Printer, cl *kgo.Client, r *kmsg.IncrementalAlterConfigsRequestResource) error {
+// describeTimeout keeps a hung broker from delaying a change that may have to free a disk.
+const describeTimeout = 2 * time.Second
+
+// lossWarnings describes the records that a configuration change will delete, if any.
+func lossWarnings(ctx context.Context, cl *kgo.Client, r *kmsg.IncrementalAlterConfigsRequestResource) []string {
 	change := request.ConfigChange{Values: map[string]*string{}}
 	for _, c := range r.Configs {
 		change.Values[c.Name] = c.Value
 	}
-	var target string
 	switch {
 	case r.ResourceType == kmsg.ConfigResourceTypeTopic:
-		change.Source, target = kmsg.ConfigSourceDynamicTopicConfig, "topic "+r.ResourceName
+		change.Source = kmsg.ConfigSourceDynamicTopicConfig
 	case r.ResourceType != kmsg.ConfigResourceTypeBroker:
 		return nil
 	case r.ResourceName == "":
-		change.Source, target = kmsg.ConfigSourceDynamicDefaultBrokerConfig, "all brokers"
+		change.Source = kmsg.ConfigSourceDynamicDefaultBrokerConfig
 	default:
-		change.Source, target = kmsg.ConfigSourceDynamicBrokerConfig, "broker "+r.ResourceName
+		change.Source = kmsg.ConfigSourceDynamicBrokerConfig
 	}
 	if !change.MayDeleteRecords() {
 		return nil
 	}
-	described, err := describeForChange(cmd.Context(), cl, r.ResourceType, r.ResourceName)
+	ctx, cancel := context.WithTimeout(ctx, describeTimeout)
+	defer cancel()
+	described, err := describeForChange(ctx, cl, r.ResourceType, r.ResourceName)
 	if err != nil {
-		return fmt.Errorf("get the present configuration: %w", err)
+		return []string{fmt.Sprintf("the change may delete records; the previous values could not be read: %v", err)}
 	}
-	if described.ErrorCode == kerr.UnknownTopicOrPartition.Code { // the change reports it
-		return nil
-	}
-	change.Current = described.Configs // empty after any other error, so that Losses assumes the worst
-	for _, warning := range change.Warnings() {
-		fmt.Fprintln(out.Stderr, "warning: "+warning)
-	}
-	if len(change.Losses()) == 0 {
-		return nil
-	}
-	return prompt.Confirm(cmd, "change the settings of "+target)
+	change.Current = described.Configs // empty after an error code, so that the warnings assume the worst
+	return change.Warnings()
 }
 
 // describeForChange describes a topic or a broker. For all brokers it describes one of them, because the cluster-wide

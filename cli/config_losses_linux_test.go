@@ -2,39 +2,36 @@ package cli
 
 import (
 	"bufio"
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kfake"
-
-	"github.com/barnabas-mq/barnabas/cli/internal/prompt"
 )
 
-func TestConfigChangeThatDeletesRecordsAsks(t *testing.T) {
+func TestConfigChangeThatDeletesRecordsWarns(t *testing.T) {
 	b := fakeCluster(t, kfake.SeedTopics(1, "t"))
-	for line, want := range map[string]error{
-		"config set topic t retention.ms=7":         prompt.ErrDeclined,
-		"config set topic t cleanup.policy=compact": prompt.ErrDeclined,
-		"config set broker all log.retention.ms=7":  prompt.ErrDeclined,
-		"config set topic t retention.ms=-1":        nil,
-		"config set topic t retention.ms=7 --yes":   nil,
-		"config set topic t max.message.bytes=1000": nil,
+	for line, want := range map[string]string{
+		"config set topic t retention.ms=7":         "warning: records older than 7 milliseconds will be deleted",
+		"config set topic t cleanup.policy=compact": "warning: ",
+		"config set broker all log.retention.ms=7":  "warning: ",
+		"config set topic t retention.ms=-1":        "",
+		"config set topic t max.message.bytes=1000": "",
+		"config set topic absent retention.ms=7":    "",
 	} {
-		mustRun(t, "", "config", "set", "topic", "t", "retention.ms=5000", "-b", b)
-		keyboard, tty := openTerminal(t)
-		fmt.Fprint(keyboard, "n\n")
-		root := New(Streams{In: tty, Out: tty, Err: tty}, "")
-		root.SetArgs(strings.Fields(line + " -b " + b))
-		if err := root.Execute(); !errors.Is(err, want) {
-			t.Errorf("%s: %v, want %v", line, err, want)
+		mustRun(t, "", "config", "set", "topic", "t", "retention.ms=5000", "cleanup.policy=delete", "-b", b)
+		r := run(t, "", strings.Fields(line+" -b "+b)...)
+		if !strings.Contains(r.err, want) || strings.Contains(r.err, "warning") != (want != "") {
+			t.Errorf("%s: %+v, want %q", line, r, want)
 		}
 	}
 	mustRun(t, "", "config", "set", "topic", "t", "retention.ms=5000", "-b", b)
-	script := run(t, "", "config", "set", "topic", "t", "retention.ms=7", "-b", b)
-	if script.out != "changed t\n" || !strings.Contains(script.err, "warning: records older than 7 milliseconds will be deleted") {
-		t.Errorf("without a terminal: %+v", script)
+	keyboard, tty := openTerminal(t)
+	fmt.Fprint(keyboard, "n\n")
+	root := New(Streams{In: tty, Out: tty, Err: tty}, "")
+	root.SetArgs(strings.Fields("config set topic t retention.ms=7 -b " + b))
+	if err := root.Execute(); err != nil {
+		t.Errorf("a script that runs from a terminal: %v", err)
 	}
 	if r := run(t, "", "topic", "create", "u", "--config", "retention.ms=7", "-b", b); !strings.Contains(r.err, "for 7 days, use 604800000") {
 		t.Errorf("a new topic: %+v", r)

@@ -25,7 +25,7 @@ func SafeguardFlags(cmd *cobra.Command) {
 }
 
 // Annotation marks the commands that call Confirm, for the list in docs/guide/commands.md. Its value
-// is the flag that makes a command ask, or "" if no flag does.
+// is the flag that makes a command ask, or "" if it always does.
 const Annotation = "confirms"
 
 // YesFlag adds --yes to a command that calls Confirm.
