@@ -72,7 +72,7 @@ func corpus() (groups []group) {
 	add(librdkafka, "frozen", two, stalled, "freezeAfter=100 session.timeout.ms=900000 max.poll.interval.ms=900000")
 	add(librdkafka, "hot", steady(9, 1, 1), because(lag.HotPartition), "workMs=250", "workMs=250", "workMs=250")
 	add(librdkafka, "healthy-skewed", steady(9, 1, 1), healthy, plain, plain, plain)
-	add(highLevel08, "dead-thread", two, paused, "streams=2 hangAfter=30")
+	add(highLevel08, "dead-thread", two, paused.saying(`has stalled in \S+-[01] at offset 30 for`), "streams=2 hangAfter=30")
 	add(highLevel08, "healthy-threads", two, healthy, "streams=2")
 
 	loop := because(lag.Rebalancing).saying(`stuck in \S+ at offset \d+`)
@@ -86,8 +86,9 @@ func corpus() (groups []group) {
 	add(librdkafka, "stopped-beside-another", traffic{}, because(lag.NoMembers), "stopAfter=50")
 	groups[len(groups)-1].readsTopicOf = "librdkafka-healthy"
 
-	add(java111, "job", two, healthy.saying("without members"), "assign=1 auto.commit.interval.ms=60000")
-	add(librdkafka, "job", two, healthy.saying("without members"), "assign=1")
+	job := healthy.saying("without members|committed every record")
+	add(java111, "job", two, job, "assign=1 auto.commit.interval.ms=60000")
+	add(librdkafka, "job", two, job, "assign=1")
 	add(java44, "slow-job", two, tooSlow, "assign=1 "+slow)
 	add(java44, "hung-job", two, stalled, "assign=1 hangAfter=200")
 	add(librdkafka, "never-commits", two, because(lag.NeverCommitted), manual)
