@@ -41,7 +41,7 @@ func showClients(v *visit) (string, any, error) {
 	}
 	rows := report.Clients
 	if v.URL.Query().Has("download") {
-		return "", clientsFile(report), nil
+		return "", clientsFile(report, silent), nil
 	}
 	v.minPause = 5 // each broker sends its whole history
 	b := &clientsBody{Mood: severityOK, Verdict: "No client needs legacy protocols", Silent: silent, Watched: watched(v, &report.Coverage)}
@@ -132,8 +132,8 @@ func topicLinks(topics []string) (c cell) {
 	return c
 }
 
-// clientsFile returns the clients as CSV.
-func clientsFile(report *topicuse.Clients) *download {
+// clientsFile returns the clients as CSV. silent lists the brokers that did not report theirs.
+func clientsFile(report *topicuse.Clients, silent []id.BrokerID) *download {
 	lines := [][]string{{"client", "address", "library", "needs", "last seen",
 		"principals", "writes", "acks", "reads", "groups", "old formats"}}
 	for _, c := range report.Clients {
@@ -143,7 +143,7 @@ func clientsFile(report *topicuse.Clients) *download {
 		}
 		lines = append(lines, line)
 	}
-	return csvFile("clients", &report.Coverage, lines)
+	return csvFile("clients", silent, &report.Coverage, lines)
 }
 
 func missingBrokers(c *topicuse.Coverage) (missing []id.BrokerID) {
@@ -156,14 +156,16 @@ func missingBrokers(c *topicuse.Coverage) (missing []id.BrokerID) {
 }
 
 // csvFile escapes each cell against formula injection, and appends the coverage to each line. The first line is
-// the heading. The file name also lists the brokers whose data is missing.
-func csvFile(name string, c *topicuse.Coverage, lines [][]string) *download {
+// the heading. The file name lists the brokers in without, whose lines are missing.
+func csvFile(name string, without []id.BrokerID, c *topicuse.Coverage, lines [][]string) *download {
+	for _, b := range without {
+		name += fmt.Sprint("-without-broker-", b)
+	}
 	var missing []string
 	for _, b := range missingBrokers(c) {
-		name += fmt.Sprint("-without-broker-", b)
 		missing = append(missing, fmt.Sprint(b))
 	}
-	coverage := []string{"topics watched since", "missing brokers"}
+	coverage := []string{"topics watched since", "topics missing from brokers"}
 	for n, line := range lines {
 		for i := range line {
 			line[i] = noFormula(line[i])

@@ -220,7 +220,7 @@ func topicUseFile(v *visit) (*download, error) {
 			topicuse.FormatName(r.Format), strings.Join(r.Codecs, " "), r.GroupText(), strconv.FormatInt(int64(r.BytesPerSecond), 10),
 			timestamp(r.FirstSeen), timestamp(r.LastSeen)})
 	}
-	return csvFile("topic-clients", &report.Coverage, lines), nil
+	return csvFile("topic-clients", missingBrokers(&report.Coverage), &report.Coverage, lines), nil
 }
 
 func timestamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }

@@ -48,7 +48,10 @@ func TestTopicClients(t *testing.T) {
 
 	n.uses[1] = topicuse.NodeReport{Broker: 2, Problem: "runs an older version"}
 	assertPage(t, "older broker", open("/clients", ""), 200, "Broker 2 runs an older version")
-	assertPage(t, "older broker", open("/clients?download", ""), 200, "missing brokers", "Z,2 ")
+	assertPage(t, "older broker", open("/clients?download", ""), 200, "topics missing from brokers", "Z,2 ")
+	if got := open("/clients?download", "").Header().Get("Content-Disposition"); got != "attachment; filename=clients.csv" {
+		t.Errorf("the broker has reported its clients: %s", got)
+	}
 	assertPage(t, "older broker", open("/v1/topics/clients", ""), 200, `"complete":false`, "runs an older version")
 	if got := open("/clients?download=topics", "").Header().Get("Content-Disposition"); !strings.Contains(got, "without-broker-2") {
 		t.Error(got)
