@@ -84,6 +84,7 @@ type endHistory struct {
 type recorder struct {
 	partitions map[id.TopicPartition]*endHistory
 	activeAt   map[string]time.Duration // when a group last had members or committed
+	hadMembers map[string]bool          // when a sample last visited the group
 	searchAt   time.Duration            // of the next search
 }
 
@@ -109,32 +110,55 @@ func (r *recorder) finishSample(s Sample, fetches *fetchIndex) {
 		h.ends = h.ends.with(mark{s.Now, led.log.HighWatermark}, lag.MaxEnds)
 	}
 	maps.DeleteFunc(r.activeAt, func(_ string, at time.Duration) bool { return s.Now-at > forgetAfter })
+	maps.DeleteFunc(r.hadMembers, func(group string, _ bool) bool { return r.activeAt[group] != s.Now })
 	if s.Now >= r.searchAt {
 		r.searchAt = s.Now + searchInterval
 	}
 }
 
-// recordWithoutMembers continues the history of a group that has lost its members, or commits without any.
+// recordWithoutMembers continues the history of a group that has lost its members, or commits without any. It
+// records only what may have changed. The positions then stay for forgetAfter without further visits.
 func (d *Detector) recordWithoutMembers(s Sample, g *state.Group, fetches *fetchIndex) {
-	_, isActive := d.activeAt[g.Name]
-	if g.Share || !isActive && s.Now < d.searchAt {
+	activeAt, isActive := d.activeAt[g.Name]
+	isSearch := s.Now >= d.searchAt
+	if g.Share || !isActive && !isSearch {
 		return
 	}
+	hadMembers := d.hadMembers[g.Name]
+	delete(d.hadMembers, g.Name)
+	changedWithin := 2 * SampleInterval
+	if !isActive {
+		changedWithin += searchInterval
+	}
+	dateMs := s.Date.UnixMilli()
 	s.View.Offsets(g.Name, func(topic string, o *state.Offset) bool {
-		age := max(s.Date.Sub(time.UnixMilli(o.Mtime)), 0)
-		if at, known := d.activeAt[g.Name]; age <= forgetAfter && (!known || at < s.Now-age) {
-			d.activeAt[g.Name] = s.Now - age
-		}
+		age := time.Duration(max(dateMs-o.Mtime, 0)) * time.Millisecond
 		tp := id.TopicPartition{Topic: topic, Partition: o.Partition}
-		if !isActive || fetches.partition(tp) == nil {
+		isRead := isSearch && age <= forgetAfter && len(s.Fetches[tp]) > 0 // its leader may be new
+		if !hadMembers && !isRead && age > changedWithin {
+			return true
+		}
+		if !isActive || activeAt < s.Now-age {
+			activeAt, isActive = s.Now-age, true
+			d.activeAt[g.Name] = activeAt
+		}
+		if fetches.partition(tp) == nil {
 			return true
 		}
 		p := d.positionOf(groupPartition{g.Name, tp}, s.Now)
-		*p = position{groupPartition: p.groupPartition, fetchedTo: -1, sampledAt: s.Now, history: p.history}
+		*p = position{groupPartition: p.groupPartition, fetchedTo: -1, sampledAt: s.Now, history: p.history, isMemberless: true}
 		o, _ = committedOffset(s.View, g.Name, topic, o.Partition)
 		p.history.record(s, o, "")
 		return true
 	})
+}
+
+// isKept reports whether a position outlasts a sample.
+func (r *recorder) isKept(p *position, now time.Duration) bool {
+	if p.sampledAt == now {
+		return true
+	}
+	return p.isMemberless && now-p.sampledAt <= forgetAfter && r.partitions[p.TopicPartition] != nil
 }
 
 // History returns what was recorded of a side in a partition that is led here, or nil.

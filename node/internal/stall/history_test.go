@@ -72,6 +72,26 @@ func TestHistoryHasAdvancesAndIsBounded(t *testing.T) {
 	}
 }
 
+func TestUnchangedOffsetsAreNotRecordedAgain(t *testing.T) {
+	s, apply := twoGroups(t)
+	apply(commitOf("job", 1))
+	o, _ := s.View().Offset("job", "t", 0)
+	run := func(from time.Duration) *position {
+		var d Detector
+		for now := from; now <= 5*time.Minute; now += SampleInterval {
+			d.Check(Sample{Now: now, Date: time.UnixMilli(o.Mtime).Add(now), View: s.View(), MovesElsewhere: noMoves,
+				Log: func(id.TopicPartition) (Log, bool) { return Log{}, true }})
+		}
+		return d.positions[groupPartition{"job", id.TopicPartition{Topic: "t"}}]
+	}
+	if p := run(SampleInterval); p == nil || p.sampledAt > searchInterval {
+		t.Errorf("a commit during the samples: %+v", p)
+	}
+	if p := run(time.Minute); p != nil {
+		t.Errorf("a commit before the first sample: %+v", p)
+	}
+}
+
 func TestFetchesOfAGroupWithoutMembersAreThoseOfItsCommitter(t *testing.T) {
 	s, apply := twoGroups(t)
 	apply(commitOf("job", 1))

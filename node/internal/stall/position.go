@@ -15,6 +15,8 @@ type groupPartition struct {
 // position is a group's progress in a partition. It outlives the partition's owners, so that a member that
 // keeps restarting without progress is reported too.
 type position struct {
+	isMemberless bool // it holds only a history, of a group without members
+
 	groupPartition
 	reader    *reader   // nil before the first sample
 	committed id.Offset // -1: none

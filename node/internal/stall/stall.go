@@ -150,7 +150,8 @@ func (d *Detector) advance(s Sample) []*position {
 	ordered := make([]*position, 0, len(d.positions))
 	if d.positions == nil {
 		d.positions = map[groupPartition]*position{}
-		d.recorder = recorder{partitions: map[id.TopicPartition]*endHistory{}, activeAt: map[string]time.Duration{}}
+		d.recorder = recorder{partitions: map[id.TopicPartition]*endHistory{}, activeAt: map[string]time.Duration{},
+			hadMembers: map[string]bool{}}
 	}
 	for g := range s.View.Groups {
 		subscribed := subscribedPartitions(s.View, g)
@@ -158,7 +159,7 @@ func (d *Detector) advance(s Sample) []*position {
 			d.recordWithoutMembers(s, g, fetches)
 			continue
 		}
-		d.activeAt[g.Name] = s.Now
+		d.activeAt[g.Name], d.hadMembers[g.Name] = s.Now, true
 		first := len(ordered) // where this group's positions begin
 		atRest := true
 		for _, tp := range subscribed {
@@ -180,9 +181,9 @@ func (d *Detector) advance(s Sample) []*position {
 			p.advance(s, fetches.partition(p.TopicPartition).log, fetches.activityOf(p.TopicPartition, r.senders), r)
 		}
 	}
-	maps.DeleteFunc(d.positions, func(_ groupPartition, p *position) bool { return p.sampledAt != s.Now })
 	d.fetches = s.Fetches
 	d.finishSample(s, fetches)
+	maps.DeleteFunc(d.positions, func(_ groupPartition, p *position) bool { return !d.isKept(p, s.Now) })
 	return ordered
 }
 
@@ -193,7 +194,7 @@ func (d *Detector) positionOf(key groupPartition, now time.Duration) *position {
 		p = &position{groupPartition: key, fetchedTo: -1}
 		d.positions[key] = p
 	}
-	p.sampledAt = now
+	p.sampledAt, p.isMemberless = now, false
 	d.noteRead(key.TopicPartition, now)
 	return p
 }
