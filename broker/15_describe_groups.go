@@ -9,6 +9,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/internal/lag"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -37,11 +38,14 @@ var describeGroupsRule = both(eachName(acl.Describe, acl.Group, func(r *kmsg.Des
 // operations, v4 static members, v6 an error for a group that does not exist ("Dead" before).
 func (h *groupHandlers) describeGroups(ctx context.Context, c *call, req *kmsg.DescribeGroupsRequest) kmsg.Response {
 	if resp, ok := h.forward(ctx, c, req, groupWait); ok {
-		if described, ok := resp.(*kmsg.DescribeGroupsResponse); ok && c.clientID == display.CLIClient {
+		described, ok := resp.(*kmsg.DescribeGroupsResponse)
+		if ok && c.clientID == display.CLIClient {
 			for i := range described.Groups {
 				tagAssignment(h.deps.Views.View(), &described.Groups[i])
 				tagZooKeeperSide(h.deps.Views.View(), &described.Groups[i])
 			}
+		}
+		if ok && c.clientID == lag.Client {
 			h.tagLags(ctx, req, described)
 		}
 		return resp

@@ -12,26 +12,19 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/lag"
 )
 
-// tagLags adds lag.Tag to the existing groups of a response, if the command line asks for it.
+// tagLags adds lag.Tag to the existing groups of a response.
 func (h *groupHandlers) tagLags(ctx context.Context, req *kmsg.DescribeGroupsRequest, resp *kmsg.DescribeGroupsResponse) {
-	if req.IncludeAuthorizedOperations || h.deps.GroupLogs == nil {
+	if h.deps.GroupLogs == nil {
 		return
 	}
 	v := h.deps.Views.View()
 	stopWaiting := waiting(ctx)
 	logs := h.deps.GroupLogs(ctx, v, req.Groups)
 	stopWaiting()
+	walker, sentRanges := groupcoord.LagWalker{View: v, Logs: logs}, groupcoord.TopicSet{}
 	for i := range resp.Groups {
-		rows := []lag.Row{}
-		sides := groupcoord.MeasureLag(v, resp.Groups[i].Group, logs)
-		for _, s := range sides {
-			for _, p := range s.Partitions {
-				rows = append(rows, lag.Row{TopicPartition: p.TopicPartition, Position: p.Position,
-					ZooKeeper: s.Kind == groupcoord.ZooKeeperSide, Gone: p.Gone})
-			}
-		}
-		if len(sides) > 0 {
-			setLag(&resp.Groups[i], rows)
+		if g, exists := v.Group(resp.Groups[i].Group); exists {
+			setLag(&resp.Groups[i], walker.Rows(g, sentRanges))
 		}
 	}
 }
@@ -54,5 +47,6 @@ func hideLags(a *aclChecker, g *kmsg.DescribeGroupsResponseGroup) {
 			rows[i] = lag.Row{ZooKeeper: r.ZooKeeper, Hidden: true}
 		}
 	}
-	setLag(g, slices.Compact(rows))
+	isRepeated := func(a, b lag.Row) bool { return a.Hidden && b.Hidden && a.ZooKeeper == b.ZooKeeper }
+	setLag(g, slices.CompactFunc(rows, isRepeated))
 }

@@ -20,7 +20,6 @@ func (v *groupView) addAssignment(ctx context.Context, cl *kgo.Client) error {
 		return nil
 	}
 	req := kmsg.NewPtrDescribeGroupsRequest()
-	req.IncludeAuthorizedOperations = true // so that the lag is not measured (lag.Tag)
 	req.Groups = []string{v.Name}
 	resp, err := req.RequestWith(ctx, cl)
 	if err == nil && len(resp.Groups) == 1 {

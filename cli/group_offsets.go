@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"maps"
 	"slices"
 	"strconv"
 
@@ -45,8 +46,28 @@ func addLags(ctx context.Context, cl *kgo.Client, views []groupView) error {
 	return nil
 }
 
+// groupsPerRequest limits the size of a response with lag.Tag, and the memory that the coordinator needs for it.
+const groupsPerRequest = 100
+
 // reportedPositions has a list that is not nil for each group whose coordinator supports lag.Tag.
-func reportedPositions(ctx context.Context, cl *kgo.Client, names []string) (map[string][]lag.Row, error) {
+func reportedPositions(ctx context.Context, like *kgo.Client, names []string) (map[string][]lag.Row, error) {
+	cl, err := kgo.NewClient(append(slices.Clone(like.Opts()), kgo.ClientID(lag.Client))...)
+	if err != nil {
+		return nil, err
+	}
+	defer cl.Close()
+	all := map[string][]lag.Row{}
+	for some := range slices.Chunk(names, groupsPerRequest) {
+		rows, err := requestPositions(ctx, cl, some)
+		if err != nil {
+			return nil, err
+		}
+		maps.Copy(all, rows)
+	}
+	return all, nil
+}
+
+func requestPositions(ctx context.Context, cl *kgo.Client, names []string) (map[string][]lag.Row, error) {
 	req := kmsg.NewPtrDescribeGroupsRequest()
 	req.Groups = names
 	resp, err := req.RequestWith(ctx, cl)
@@ -63,6 +84,7 @@ func reportedPositions(ctx context.Context, cl *kgo.Client, names []string) (map
 			}
 		})
 	}
+	lag.Expand(rows)
 	return rows, err
 }
 
@@ -92,15 +114,13 @@ func addStandardPositions(ctx context.Context, adm *kadm.Client, views []groupVi
 	return addSharePositions(ctx, adm, shares, rows)
 }
 
-// consumerPositions counts a partition without a commit only for a group whose members have stopped. Kafka's APIs do
-// not show where a running member began.
+// consumerPositions counts no partition without a commit, because Kafka's APIs do not show where a member began.
 func consumerPositions(g kadm.DescribedGroupLag) (rows []lag.Row) {
-	hasStopped := g.ProtocolType != "" && len(g.Members) == 0
 	for _, l := range g.Lag.Sorted() {
 		rows = append(rows, lag.Row{
 			TopicPartition: id.TopicPartition{Topic: l.Topic, Partition: l.Partition},
 			Position: lag.Position{Committed: id.Offset(max(l.Commit.At, -1)), Start: listedOffset(l.Start), End: listedOffset(l.End),
-				Optional: l.Commit.At < 0 && !hasStopped},
+				Optional: l.Commit.At < 0},
 		})
 	}
 	return rows

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/groupcoord"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lag"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -40,7 +41,7 @@ var (
 		"consumergroup", "topic", "partition")
 	familyLag = newGroupFamily("kafka_consumergroup_lag",
 		"Offsets between a group's committed offset and the high watermark, including deleted ones. For a group with separate sides, "+
-			"it is the Kafka side's if that has offsets in the topic, and otherwise the ZooKeeper side's. Exported by the partition leader.",
+			"it is the Kafka side's if that has members or offsets, and otherwise the ZooKeeper side's. Exported by the partition leader.",
 		"consumergroup", "topic", "partition")
 	familyZKLag = newGroupFamily("kafka_consumergroupzookeeper_lag_zookeeper",
 		"Lag of a group whose offset was committed through ZooKeeper, also on a separate ZooKeeper side. "+
@@ -86,11 +87,9 @@ func (s *groupPositions) emit(out groupSink, maxOffsets int) {
 // exported yields the positions of kafka_exporter's series: see topicSum.isExported.
 func (s *groupPositions) exported(group string, fn func(state.Position)) {
 	s.view.Positions(group, fn)
-	s.view.SeparatePositions(group, func(p state.Position) {
-		if !hasKafkaOffsets(s.view, group, p.Topic) {
-			fn(p)
-		}
-	})
+	if !hasKafkaSide(s.view, group) {
+		s.view.SeparatePositions(group, fn)
+	}
 }
 
 // committed, lag and zooKeeperLag return the value of a series, and whether this node exports it.
@@ -113,9 +112,6 @@ func (s *groupPositions) zooKeeperLag(group string, p state.Position) (int64, bo
 	o, ok := s.view.Offset(group, p.Topic, p.Partition)
 	return records, ok && o.Origin == state.FromZnode
 }
-
-// recentCommit is how long after a commit a group without members counts as in use.
-const recentCommit = 10 * time.Minute
 
 // detailedGroups selects whole groups with at most maxOffsets offsets in total, so that abandoned groups
 // do not displace those in use. It depends only on the metadata, so all nodes select the same groups.
@@ -159,11 +155,11 @@ func abandoned(v *state.View, g *state.Group) bool {
 
 func committedRecently(v *state.View, group string) (recent bool) {
 	v.Offsets(group, func(_ string, o *state.Offset) bool {
-		recent = v.OffsetAgeMs(o) < recentCommit.Milliseconds()
+		recent = v.OffsetAgeMs(o) < groupcoord.RecentCommit.Milliseconds()
 		return !recent
 	})
 	v.SeparateOffsets(group, func(_ string, o *state.Offset) {
-		recent = recent || v.OffsetAgeMs(o) < recentCommit.Milliseconds()
+		recent = recent || v.OffsetAgeMs(o) < groupcoord.RecentCommit.Milliseconds()
 	})
 	return recent
 }

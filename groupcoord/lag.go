@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lag"
@@ -14,8 +15,8 @@ import (
 // with what the partition leaders report. lag.Position.Lag defines the lag of each. It only reads, on any node.
 //
 // A partition counts if the group has committed an offset in it, or subscribes to its topic. Without running
-// members, that means the topics in which former members have committed. The other partitions of a topic with
-// a committed offset are lag.Position.Optional.
+// members, that means the topics in which former members have committed, if the leader knows where they began.
+// The other partitions of a topic with a committed offset are lag.Position.Optional.
 
 // SideKind says which consumers of a group a LagSide describes.
 type SideKind string
@@ -42,6 +43,8 @@ type LagPartition struct {
 	lag.Position
 	Commit *state.Offset // nil without a commit, and in a share group
 	Gone   bool          // the offset has outlived its partition
+	// Stopped marks a partition without a commit that former members have read. See lag.Position.OfStopped.
+	Stopped bool
 }
 
 // Lag is lag.Position.Lag. A partition that is gone has none.
@@ -71,6 +74,16 @@ func (s *LagSide) Total() lag.Total {
 		t.Add(s.Partitions[i].Lag())
 	}
 	return t
+}
+
+// RecentCommit is how long after a commit a group without members counts as running.
+const RecentCommit = 10 * time.Minute
+
+// IsRunning reports whether the side has members, or has committed within RecentCommit.
+func (s *LagSide) IsRunning(v *state.View) bool {
+	return s.Live || slices.ContainsFunc(s.Partitions, func(p LagPartition) bool {
+		return p.Commit != nil && v.OffsetAgeMs(p.Commit) < RecentCommit.Milliseconds()
+	})
 }
 
 // Restrict removes the topics that a caller may not see.
@@ -141,6 +154,37 @@ func (w *LagWalker) Sides(g *state.Group) []LagSide {
 	return w.sides
 }
 
+// Rows returns a group's positions for lag.Tag. The Optional partitions of a topic share one row, which has the ranges
+// of the logs unless the topic is in sentRanges. Rows adds those topics. w.Logs must be set.
+func (w *LagWalker) Rows(g *state.Group, sentRanges TopicSet) []lag.Row {
+	rows := []lag.Row{}
+	for _, s := range w.Sides(g) {
+		zooKeeper := s.Kind == ZooKeeperSide
+		for topic, partitions := range s.EachTopic {
+			var listed int32
+			for _, p := range partitions {
+				if p.Optional {
+					continue
+				}
+				rows = append(rows, lag.Row{TopicPartition: p.TopicPartition, Position: p.Position, ZooKeeper: zooKeeper, Gone: p.Gone})
+				if !p.Gone {
+					listed++
+				}
+			}
+			t, exists := w.View.Topic(topic)
+			if !exists || listed == t.Partitions || g.Share {
+				continue
+			}
+			rest := lag.Row{TopicPartition: id.TopicPartition{Topic: topic}, ZooKeeper: zooKeeper, Rest: true}
+			if !sentRanges[topic] {
+				rest.Ranges, sentRanges[topic] = w.Logs.rangesOf(topic, t.Partitions), true
+			}
+			rows = append(rows, rest)
+		}
+	}
+	return rows
+}
+
 func (s *LagSide) isUsed() bool { return s.Live || len(s.Partitions) > 0 }
 
 func (w *LagWalker) side(g *state.Group, kind SideKind) LagSide {
@@ -209,20 +253,16 @@ func (w *LagWalker) findCommits(s *LagSide) {
 		})
 	case s.Kind != ZooKeeperSide:
 		v.Offsets(group, func(topic string, o *state.Offset) bool { add(topic, o); return true })
-	case s.Live && len(s.Group.Members) == 0: // the Kafka side's offsets may be those of the ZooKeeper-based consumers
-		addIfLater := func(topic string, o *state.Offset) {
-			later, _ := LaterCommit(v, group, topic, o.Partition)
-			add(topic, later)
-		}
-		v.SeparateOffsets(group, addIfLater)
+	case s.Live && len(s.Group.Members) == 0: // consumers without offset znodes may commit to the Kafka side
+		v.SeparateOffsets(group, add)
 		v.Offsets(group, func(topic string, o *state.Offset) bool {
-			if w.subscribed[topic] {
-				addIfLater(topic, o)
+			_, hasZnode := v.ZooKeeperOffset(group, topic, o.Partition)
+			if w.subscribed[topic] && !hasZnode {
+				add(topic, o)
 			}
 			return true
 		})
 		slices.SortFunc(w.commits, func(a, b LagPartition) int { return cmp.Or(byTopic(a, b), cmp.Compare(a.Partition, b.Partition)) })
-		w.commits = slices.CompactFunc(w.commits, func(a, b LagPartition) bool { return a.TopicPartition == b.TopicPartition })
 	default:
 		v.SeparateOffsets(group, add)
 	}
@@ -268,7 +308,8 @@ func (w *LagWalker) addTopic(s *LagSide, topic string, commits []LagPartition, s
 			continue
 		}
 		tp := id.TopicPartition{Topic: topic, Partition: n}
-		w.found = append(w.found, LagPartition{TopicPartition: tp, Position: lag.Position{Committed: -1, Optional: optional}})
+		w.found = append(w.found, LagPartition{TopicPartition: tp, Position: lag.Position{Committed: -1, Optional: optional},
+			Stopped: !subscribes && !optional})
 	}
 	w.found = append(w.found, commits...)
 }

@@ -26,8 +26,10 @@ var unknownRange = LogRange{-1, -1}
 
 // LagDetail is what a leader knows of a position beyond the metadata. Most positions have none.
 type LagDetail struct {
-	Begin   id.Offset    `json:",omitempty"` // lag.Position.Begin
-	Skipped *lag.Skipped `json:",omitempty"`
+	Begin id.Offset `json:",omitempty"` // lag.Position.Begin
+	// HasBegin means that Begin is known in a partition that is LagPartition.Stopped.
+	HasBegin bool         `json:",omitempty"`
+	Skipped  *lag.Skipped `json:",omitempty"`
 }
 
 // SetRange records the offsets of a partition's log.
@@ -51,36 +53,58 @@ func (l *LagLogs) SetDetail(k LagKey, d LagDetail) {
 	l.details[k], l.groups[k.Group] = d, true
 }
 
+// rangesOf returns lag.Row.Ranges.
+func (l *LagLogs) rangesOf(topic string, partitions int32) [][2]id.Offset {
+	all := make([][2]id.Offset, partitions)
+	for n := range partitions {
+		r := rangeIn(l.ranges[topic], n)
+		all[n] = [2]id.Offset{r.Start, r.End}
+	}
+	return all
+}
+
+func rangeIn(ranges []LogRange, partition int32) LogRange {
+	if int(partition) < len(ranges) {
+		return ranges[partition]
+	}
+	return unknownRange
+}
+
 // fill completes a side's positions. l may be nil.
 func (l *LagLogs) fill(s *LagSide) {
 	if l == nil {
-		l = &LagLogs{}
+		for i := range s.Partitions {
+			s.Partitions[i].Start, s.Partitions[i].End = unknownRange.Start, unknownRange.End
+		}
+		return
 	}
 	hasDetails := l.groups[s.Group.Name]
 	for topic, partitions := range s.EachTopic {
 		ranges := l.ranges[topic]
 		for i := range partitions {
-			p, r := &partitions[i], unknownRange
-			if int(p.Partition) < len(ranges) {
-				r = ranges[p.Partition]
-			}
-			p.Start, p.End = r.Start, r.End
+			p := &partitions[i]
+			r := rangeIn(ranges, p.Partition)
+			var d LagDetail
 			if hasDetails {
-				d := l.details[s.Key(p.TopicPartition)]
-				p.Begin = d.Begin
-				if d.Skipped != nil {
-					p.Skipped = d.Skipped.Records
-				}
+				d = l.details[s.Key(p.TopicPartition)]
+			}
+			p.Start, p.End, p.Begin = r.Start, r.End, d.Begin
+			if d.Skipped != nil {
+				p.Skipped = d.Skipped.Records
+			}
+			if p.Stopped {
+				p.Position = p.OfStopped(d.HasBegin)
 			}
 		}
 	}
 }
 
-// LagTiming is what one broker knows of a side's progress in the partitions of a topic that it leads.
+// LagTiming is what one broker knows of a side's progress in the partitions of a topic that it leads. If Topic
+// is "", it covers the side's topics that have no Seconds of their own.
 type LagTiming struct {
 	Group, Topic string
 	Kind         SideKind
-	Seconds      float64 // for which the oldest record of the lag has been in the log; -1 if it leads none of them now
+	Seconds      float64 // for which the oldest record of the lag has been in the log; -1: not stated here
 	IsLowerBound bool    // a record of the lag is older than the broker's observations
 	Skipped      int64   // lag.Skipped.Records, summed since the broker started
 }

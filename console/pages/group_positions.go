@@ -54,7 +54,7 @@ func (p *position) lagCell() cell {
 	switch {
 	case p.Gone:
 		return textOr("", "partition deleted")
-	case p.Optional:
+	case p.Optional, p.LagPartition.Lag().WithoutStart > 0:
 		return textOr("", "not counted")
 	}
 	return numberOr(p.Lag(), "unknown")

@@ -140,9 +140,14 @@ groups:
           summary: "Consumer group {{ $labels.consumergroup }} is {{ $value | humanizeDuration }} behind in {{ $labels.topic }}."
           description: "The group is running, and does not catch up. Run `barnabas group explain` for the cause."
 
+      # The counter is absent while it is 0, so its appearance is its first increase.
       - alert: BarnabasGroupSkippedRecords
         expr: >-
-          sum by (job, consumergroup, topic, side) (increase(barnabas_group_skipped_records_total[15m])) > 0
+          sum by (job, consumergroup, topic, side) (
+            (barnabas_group_skipped_records_total unless last_over_time(barnabas_group_skipped_records_total[1h] offset 15m))
+            and on (job, instance) up offset 15m
+            or increase(barnabas_group_skipped_records_total[15m])
+          ) > 0
           and on (job, consumergroup) (
             max_over_time(kafka_consumergroup_members[1d]) > 0
             or changes(kafka_consumergroup_current_offset_sum[1d]) > 0

@@ -3,7 +3,7 @@ package groups
 import (
 	"context"
 	"fmt"
-	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -116,7 +116,7 @@ func TestSkippedRecordsAreCounted(t *testing.T) {
 		want := func(a *app, n int) {
 			t.Helper()
 			settle()
-			if got := a.sum(metric); got != fmt.Sprint(n) {
+			if got := strings.Replace(a.sum(metric), "unknown", "0", 1); got != fmt.Sprint(n) {
 				t.Errorf("%s: %s records count as skipped, want %d", a.name, got, n)
 			}
 		}
@@ -168,7 +168,7 @@ func TestSkippedRecordsAreCounted(t *testing.T) {
 		}
 		fixture.Retry(t, member.CommitUncommittedOffsets)
 		want(reset, 60)
-		if got := twin.series(metric); slices.Max(got) != 0 {
+		if got := twin.series(metric); len(got) != 0 {
 			t.Errorf("the group that keeps up has skipped %v", got)
 		}
 		fixture.WantContains(t, reset.run("group", "describe", "reset", "-b", c.Bootstrap()), "skipped at least 60 records")

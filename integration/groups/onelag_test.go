@@ -213,8 +213,6 @@ func TestEverySurfaceShowsTheSameLag(t *testing.T) {
 			{"separate-in-kafka", func(a *app) {
 				a.separateSides()
 				a.fill(100)
-				a.znode(conn, "/offsets/"+a.name+"/0", "10", 0)
-				a.sleep(time.Second)
 				a.commit(80)
 				a.register(conn)
 			}, lag.Total{Records: 20}, "20", "20"},

@@ -164,6 +164,9 @@ func TestDocumentedMetricsExist(t *testing.T) {
 				if name == "barnabas_group_lag_seconds_is_lower_bound" { // checked after a restart, in package groups
 					continue
 				}
+				if name == "barnabas_group_skipped_records_total" { // checked after a trim, in package groups
+					continue
+				}
 				if strings.HasPrefix(name, "barnabas_mirror_") { // checked with a mirror, in package mirroring
 					continue
 				}

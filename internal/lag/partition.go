@@ -82,7 +82,7 @@ func tracksOf(samples []Sample) (tracks []*track, unmeasured []string) {
 	}
 	end := samples[len(samples)-1]
 	for _, p := range end.Partitions {
-		if p.Optional {
+		if p.Position().Optional {
 			continue
 		}
 		t := &track{points: points[p.TopicPartition]}

@@ -37,9 +37,16 @@ func (p Position) Next() id.Offset {
 	return max(p.Begin, p.Start)
 }
 
+// OfStopped returns the position of a stopped group in a partition without a commit. That counts only if the leader
+// knows where the group began, because auto.offset.reset=latest may have skipped all of its records.
+func (p Position) OfStopped(hasBegin bool) Position {
+	p.Optional = p.End >= 0 && !hasBegin
+	return p
+}
+
 // IsMeasured reports whether the leader has reported the offsets that Lag needs.
 func (p Position) IsMeasured() bool {
-	hasOrigin := p.Committed >= 0 || p.Start >= 0
+	hasOrigin := p.Committed >= 0 || p.Start >= 0 || p.End == 0
 	return p.End >= 0 && hasOrigin
 }
 
@@ -47,11 +54,13 @@ func (p Position) IsMeasured() bool {
 // gaps that compaction leaves.
 func (p Position) Lag() (t Total) {
 	switch {
+	case !p.IsMeasured() && p.End >= 0:
+		t.WithoutStart = 1
 	case !p.IsMeasured() && p.Optional:
 	case !p.IsMeasured():
 		t.Unmeasured = 1
 	case p.Optional:
-		t.Omitted = max(int64(p.End-p.Start), 0)
+		t.Omitted = max(int64(p.End-max(p.Start, 0)), 0)
 	case p.Committed < 0:
 		t.Records = max(int64(p.End-p.Next()), 0)
 		t.WithoutCommit = t.Records
@@ -74,12 +83,13 @@ type Total struct {
 	WithoutCommit int64 // the part of Records in partitions without a committed offset
 	Unsubscribed  int64 // the part of Records in topics to which no member subscribes
 
-	Omitted     int64 // records in the partitions that are Position.Optional
-	Deleted     int64 // offsets between the committed offsets and the log starts
-	Skipped     int64 // Skipped.Records
-	Unmeasured  int   // partitions whose leader has not reported
-	PastEnd     int   // partitions whose committed offset is above the high watermark
-	HidesTopics bool  // the caller may not describe some of the group's topics
+	Omitted      int64 // records in the partitions that are Position.Optional
+	Deleted      int64 // offsets between the committed offsets and the log starts
+	Skipped      int64 // Skipped.Records
+	Unmeasured   int   // partitions whose leader has not reported
+	WithoutStart int   // partitions without a commit whose leader, of release 0.10.0, reports no log start
+	PastEnd      int   // partitions whose committed offset is above the high watermark
+	HidesTopics  bool  // the caller may not describe some of the group's topics
 }
 
 // Add adds the lag of other partitions.
@@ -91,6 +101,7 @@ func (t *Total) Add(other Total) {
 	t.Deleted += other.Deleted
 	t.Skipped += other.Skipped
 	t.Unmeasured += other.Unmeasured
+	t.WithoutStart += other.WithoutStart
 	t.PastEnd += other.PastEnd
 	t.HidesTopics = t.HidesTopics || other.HidesTopics
 }
@@ -125,6 +136,8 @@ func (t Total) remarks() (all []remark) {
 	}
 	add(int64(t.Unmeasured), "partition", "%s not measured",
 		"The lag omits %s whose leader is down, did not respond or runs an older version.")
+	add(int64(t.WithoutStart), "partition", "omits %s without a commit",
+		"The lag omits %s without a committed offset, whose leader runs an older version.")
 	add(t.Deleted, "record", "omits %s already deleted",
 		"The lag omits %s that retention or a trim deleted before the group committed them.")
 	if t.Skipped > t.Deleted {
@@ -136,7 +149,7 @@ func (t Total) remarks() (all []remark) {
 	add(t.WithoutCommit, "record", "includes %s without a commit",
 		"The lag includes %s in partitions without a committed offset. A consumer that starts with auto.offset.reset=latest skips them.")
 	add(t.Omitted, "record", "omits %s in other partitions",
-		"The lag omits %s in partitions without a committed offset, which the group is not known to read.")
+		"The lag omits %s in partitions without a committed offset, which the group is not known to read, or in which its starting point is unknown.")
 	add(t.Unsubscribed, "record", "includes %s in unsubscribed topics",
 		"The lag includes %s in topics to which no running member subscribes.")
 	if t.HidesTopics {
@@ -195,6 +208,9 @@ func (p Partition) Position() Position {
 	at.Start, at.End, at.Begin = p.Log.Start, p.Log.End, p.Log.Begin
 	if p.Owner != "" && len(p.Log.Fetches) > 0 {
 		at.Begin = min(BeginOf(p.Log.Fetches), at.End)
+	}
+	if p.Stopped {
+		at = at.OfStopped(p.Log.HasBegin)
 	}
 	if p.Log.Skipped != nil {
 		at.Skipped = p.Log.Skipped.Records

@@ -62,6 +62,7 @@ type Partition struct {
 	Committed id.Offset // -1: none
 	CommitAge time.Duration
 	Optional  bool // see Position.Optional
+	Stopped   bool // see Position.OfStopped
 	Log       *Log // nil if the leader did not report
 }
 
@@ -76,6 +77,7 @@ type Log struct {
 	History                *History    `json:",omitempty"` // only in the first sample
 	Inspection             *Inspection `json:",omitempty"` // only in some samples, because it reads the log
 	Begin                  id.Offset   `json:",omitempty"` // Position.Begin, as the leader remembers it
+	HasBegin               bool        `json:",omitempty"` // see Position.OfStopped
 	Skipped                *Skipped    `json:",omitempty"` // nil: none
 }
 

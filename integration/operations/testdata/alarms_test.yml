@@ -89,15 +89,19 @@ tests:
 - name: skipped records
   interval: 1m
   input_series:
-  - {series: 'barnabas_group_skipped_records_total{job="j",consumergroup="overtaken",topic="t",side="shared"}', values: 0x9 50x30}
+  - {series: 'barnabas_group_skipped_records_total{job="j",consumergroup="overtaken",topic="t",side="shared"}', values: _x20 50x30}
   - {series: 'kafka_consumergroup_members{job="j",consumergroup="overtaken"}', values: 1x40}
-  - {series: 'barnabas_group_skipped_records_total{job="j",consumergroup="healthy",topic="t",side="shared"}', values: 0x40}
-  - {series: 'kafka_consumergroup_members{job="j",consumergroup="healthy"}', values: 1x40}
+  - {series: 'up{job="j"}', values: 1x40}
+  - {series: 'barnabas_group_skipped_records_total{job="j",consumergroup="long-ago",topic="t",side="shared"}', values: 50x40}
+  - {series: 'kafka_consumergroup_members{job="j",consumergroup="long-ago"}', values: 1x40}
+  - {series: 'barnabas_group_skipped_records_total{job="j",consumergroup="again",topic="t",side="shared"}', values: 50x19 70x20}
+  - {series: 'kafka_consumergroup_members{job="j",consumergroup="again"}', values: 1x40}
   - {series: 'barnabas_group_skipped_records_total{job="j",consumergroup="abandoned",topic="t",side="shared"}', values: 0+50x40}
   - {series: 'kafka_consumergroup_members{job="j",consumergroup="abandoned"}', values: 0x40}
   promql_expr_test:
-  - {expr: 'count by (consumergroup)(ALERTS{alertname="BarnabasGroupSkippedRecords",alertstate="firing"})', eval_time: 12m, exp_samples: [{labels: '{consumergroup="overtaken"}', value: 1}]}
-  - {expr: 'count by (consumergroup)(ALERTS{alertname="BarnabasGroupSkippedRecords",alertstate="firing"})', eval_time: 30m, exp_samples: []}
+  - {expr: 'count by (consumergroup)(ALERTS{alertname="BarnabasGroupSkippedRecords",alertstate="firing"})', eval_time: 12m, exp_samples: []}
+  - {expr: 'count by (consumergroup)(ALERTS{alertname="BarnabasGroupSkippedRecords",alertstate="firing"})', eval_time: 22m, exp_samples: [{labels: '{consumergroup="again"}', value: 1},{labels: '{consumergroup="overtaken"}', value: 1}]}
+  - {expr: 'count by (consumergroup)(ALERTS{alertname="BarnabasGroupSkippedRecords",alertstate="firing"})', eval_time: 40m, exp_samples: []}
 - name: one alert for a job with separate sides
   interval: 1m
   input_series:

@@ -134,7 +134,7 @@ func ClientName(clientID string) string {
 }
 
 // tools has the client IDs of barnabas's own programs. One that ends in a hyphen is a prefix.
-var tools = []string{"barnabas-cli", "barnabas-console", "barnabas-migrate", "barnabas-verify", "barnabas-mirror-"}
+var tools = []string{"barnabas-cli", "barnabas-cli-lag", "barnabas-console", "barnabas-migrate", "barnabas-verify", "barnabas-mirror-"}
 
 // toolID returns the entry of tools that matches a client ID, or "".
 func toolID(clientID string) string {

@@ -125,7 +125,7 @@ func (hm *Monitor) groupLogs(ctx context.Context, req logsRequest) (logs []group
 				p.Log.History = hm.Ports.Stalls.History(&s, p, hm.Clock.Boot())
 			}
 			d := details[groupcoord.LagKey{Group: string(req.Group), ZooKeeper: s.ZooKeeper, TopicPartition: p.TopicPartition}]
-			p.Log.Begin, p.Log.Skipped = d.Begin, d.Skipped
+			p.Log.Begin, p.Log.HasBegin, p.Log.Skipped = d.Begin, d.HasBegin, d.Skipped
 			logs = append(logs, groupLog{sidePartition{s.ZooKeeper, p.TopicPartition}, p.Log, p.Next()})
 		}
 	}

@@ -93,6 +93,15 @@ func (a *arrivals) age(now time.Duration, offset id.Offset) (age time.Duration, 
 	return max(now.Truncate(time.Second)-time.Duration(at)*time.Second, 0), isLowerBound
 }
 
+// allSince reports whether no sample before a time has seen any of the records from the log start on.
+func (a *arrivals) allSince(at time.Duration, logStart id.Offset) bool {
+	if a.unseenBelow > logStart {
+		return false
+	}
+	i := a.find(logStart)
+	return i == len(a.spans) || time.Duration(a.spans[i].first+1)*time.Second > at
+}
+
 // endsSpan reports whether an offset was the last of the log at some sample.
 func (a *arrivals) endsSpan(offset id.Offset) bool {
 	i := a.find(offset)

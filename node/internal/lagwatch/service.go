@@ -264,6 +264,7 @@ func (s *Service) askOldLeader(ctx context.Context, req request) response {
 
 func (s *Service) respond(req request) response {
 	resp := response{Ranges: map[string][]id.Offset{}}
+	hasRecords := map[id.TopicPartition]bool{}
 	for topic, partitions := range req.Partitions {
 		offsets := make([]id.Offset, 0, 2*len(partitions))
 		for _, n := range partitions {
@@ -272,6 +273,7 @@ func (s *Service) respond(req request) response {
 				marks = partition.Marks{LogStart: -1, HighWatermark: -1}
 			}
 			offsets = append(offsets, marks.LogStart, marks.HighWatermark)
+			hasRecords[id.TopicPartition{Topic: topic, Partition: n}] = marks.HighWatermark > marks.LogStart
 		}
 		resp.Ranges[topic] = offsets
 	}
@@ -280,7 +282,9 @@ func (s *Service) respond(req request) response {
 		groups = append(groups, string(name))
 	}
 	for key, d := range s.tracker.details(new(s.moment()), groups) {
-		resp.Details = append(resp.Details, detail{[]byte(key.Group), key.ZooKeeper, key.TopicPartition, d})
+		if hasRecords[key.TopicPartition] || d.Skipped != nil {
+			resp.Details = append(resp.Details, detail{[]byte(key.Group), key.ZooKeeper, key.TopicPartition, d})
+		}
 	}
 	return resp
 }

@@ -257,10 +257,12 @@ func (t *tracker) details(m *moment, groups []string) map[groupcoord.LagKey]grou
 			continue
 		}
 		for _, side := range walker.Sides(g) {
+			lastCommit := m.lastCommit(&side)
 			for i := range side.Partitions {
 				p := &side.Partitions[i]
 				key := side.Key(p.TopicPartition)
 				d := groupcoord.LagDetail{Begin: t.beginOf(m, &side, p), Skipped: t.lossOf(key).report(m.now)}
+				d.HasBegin = p.Stopped && t.hasBegin(key, lastCommit)
 				if d != (groupcoord.LagDetail{}) {
 					details[key] = d
 				}
@@ -268,6 +270,33 @@ func (t *tracker) details(m *moment, groups []string) map[groupcoord.LagKey]grou
 		}
 	}
 	return details
+}
+
+// lastCommit returns the time of a side's latest commit on the scale of m.now.
+func (m *moment) lastCommit(side *groupcoord.LagSide) time.Duration {
+	var latest int64
+	for i := range side.Partitions {
+		if c := side.Partitions[i].Commit; c != nil {
+			latest = max(latest, c.Mtime)
+		}
+	}
+	return m.now - m.date.Sub(time.UnixMilli(latest))
+}
+
+// hasBegin reports whether it is known where a stopped group began in a partition without a commit: a sample saw its
+// reader, or all records have arrived since its last commit.
+func (t *tracker) hasBegin(key groupcoord.LagKey, lastCommit time.Duration) bool {
+	if _, known := t.readerOf(key); known {
+		return true
+	}
+	if l := t.log(key.TopicPartition); l != nil {
+		return l.arrivals.allSince(lastCommit, l.start)
+	}
+	if t.views[1] == nil {
+		return false
+	}
+	_, existed := t.views[1].Partition(key.Topic, key.Partition) // at the last sample
+	return !existed
 }
 
 // beginOf returns lag.Position.Begin.
@@ -292,26 +321,45 @@ func (t *tracker) readerOf(key groupcoord.LagKey) (reader, bool) {
 	return reader{}, false
 }
 
-// timings returns a Timing for each side and topic with a partition that is led here, or with skipped records.
+// timings describes each side with a partition that is led here, or with skipped records.
 func (t *tracker) timings(m *moment) (all []groupcoord.LagTiming) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	walker := groupcoord.LagWalker{View: m.view}
 	for g := range m.view.Groups {
 		for _, side := range walker.Sides(g) {
-			for topic, partitions := range side.EachTopic {
-				timing := groupcoord.LagTiming{Group: g.Name, Kind: side.Kind, Topic: topic, Seconds: -1}
-				timing.Skipped = t.skipped[topicOf(side.Key(partitions[0].TopicPartition))]
-				for p, l := range t.eachLed(topic, partitions) {
-					age, isLowerBound := t.ageOf(m, &side, p, l)
-					timing.Seconds = max(timing.Seconds, age.Seconds())
-					timing.IsLowerBound = timing.IsLowerBound || isLowerBound
-				}
-				if timing.Seconds >= 0 || timing.Skipped > 0 {
-					all = append(all, timing)
-				}
-			}
+			all = t.appendTimings(all, m, &side)
 		}
+	}
+	return all
+}
+
+// appendTimings gives a topic an age of its own only if a running side lags in it, so that the number of series does
+// not follow the number of stored offsets.
+func (t *tracker) appendTimings(all []groupcoord.LagTiming, m *moment, side *groupcoord.LagSide) []groupcoord.LagTiming {
+	isRunning, lastCommit := side.IsRunning(m.view), m.lastCommit(side)
+	none := groupcoord.LagTiming{Group: side.Group.Name, Kind: side.Kind, Seconds: -1}
+	rest := none
+	for topic, partitions := range side.EachTopic {
+		own := none
+		own.Topic, own.Skipped = topic, t.skipped[topicOf(side.Key(partitions[0].TopicPartition))]
+		for p, l := range t.eachLed(topic, partitions) {
+			if p.Stopped && !t.hasBegin(side.Key(p.TopicPartition), lastCommit) {
+				continue
+			}
+			age, isLowerBound := t.ageOf(m, side, p, l)
+			into := &rest
+			if isRunning && age > 0 {
+				into = &own
+			}
+			into.Seconds, into.IsLowerBound = max(into.Seconds, age.Seconds()), into.IsLowerBound || isLowerBound
+		}
+		if own.Seconds >= 0 || own.Skipped > 0 {
+			all = append(all, own)
+		}
+	}
+	if rest.Seconds >= 0 {
+		all = append(all, rest)
 	}
 	return all
 }

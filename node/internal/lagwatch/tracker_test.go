@@ -173,6 +173,59 @@ func TestWhichRecordGivesTheAge(t *testing.T) {
 	}
 }
 
+// The group has committed in u-0 as a member, and has stopped. No sample has seen it read u-1.
+func TestStoppedGroupLagsOnlyWhereItsBeginningIsKnown(t *testing.T) {
+	for name, tc := range map[string]struct {
+		writtenBefore, restarts bool
+		want                    lag.Total
+	}{
+		"written afterwards": {want: lag.Total{Records: 50, WithoutCommit: 50}},
+		"written before":     {writtenBefore: true, want: lag.Total{Omitted: 50}},
+		"restarted":          {restarts: true, want: lag.Total{Omitted: 50}},
+	} {
+		w := newWorld(t)
+		w.replica.Topic, w.replica.TopicID, w.replica.Partition = "u", id.TopicID{1}, 1
+		w.apply(&pb.Command{Body: &pb.Command_CreateTopic{CreateTopic: &pb.CreateTopic{
+			Name: "u", TopicId: w.replica.TopicID[:], Assignments: []*pb.Assignment{{Replicas: []int32{1}}, {Replicas: []int32{1}}}}}})
+		w.write(0)
+		if tc.writtenBefore {
+			w.write(50)
+		}
+		w.pass(time.Minute)
+		w.join()
+		w.apply(&pb.Command{Body: &pb.Command_CommitOffsets{CommitOffsets: &pb.CommitOffsets{Group: "g", Member: "m", Generation: 1,
+			Items: []*pb.OffsetItem{{Topic: "u"}}}}})
+		w.apply(&pb.Command{Body: &pb.Command_PutGroup{PutGroup: &pb.PutGroup{Group: "g", Generation: 2, State: pb.GroupState_GROUP_EMPTY,
+			ProtocolType: "consumer", GroupVersion: w.version()}}})
+		w.write(50)
+		if tc.restarts {
+			w.tracker = tracker{}
+		}
+		w.pass(time.Minute)
+		logs := &groupcoord.LagLogs{}
+		logs.SetRange(w.replica.TopicPartition, groupcoord.LogRange{End: 50})
+		for key, d := range w.tracker.details(new(w.moment()), []string{"g"}) {
+			logs.SetDetail(key, d)
+		}
+		got := groupcoord.MeasureLag(w.state.View(), "g", logs)[0].Partitions[2].Lag()
+		hasAge := len(w.tracker.timings(new(w.moment()))) > 0
+		if got != tc.want || hasAge != (tc.want.Records > 0) {
+			t.Errorf("%s: %+v; has an age: %v", name, got, hasAge)
+		}
+	}
+}
+
+func TestTopicWithoutLagHasNoAgeOfItsOwn(t *testing.T) {
+	w := newWorld(t)
+	if got := w.timing(); got.Topic != "t" {
+		t.Errorf("behind: %+v", got)
+	}
+	w.commit(100)
+	if got := w.timing(); got.Topic != "" || got.Seconds != 0 {
+		t.Errorf("at the end: %+v", got)
+	}
+}
+
 func TestDeletedGroupsAndReplicasAreForgotten(t *testing.T) {
 	w := newWorld(t)
 	w.trim(40)

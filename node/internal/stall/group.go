@@ -39,7 +39,7 @@ func SidesOf(v *state.View, group string, now time.Time) (sides []Side) {
 		s.Sample.Hosts = map[string]string{}
 		if s.ZooKeeper {
 			v.SeparateMembers(group, s.addConsumer(v))
-			s.checked = measured.Live && len(g.Members) == 0
+			s.checked = measured.Live && len(g.Members) == 0 && !hasLaterKafkaCommit(v, group, measured.Partitions)
 		} else {
 			for _, m := range g.Members {
 				s.Sample.Hosts[state.Clip(m.ID)] = m.Host
@@ -56,6 +56,14 @@ func SidesOf(v *state.View, group string, now time.Time) (sides []Side) {
 	return sides
 }
 
+// hasLaterKafkaCommit reports whether the Detector follows another offset than a ZooKeeper side's own in some partition.
+func hasLaterKafkaCommit(v *state.View, group string, partitions []groupcoord.LagPartition) bool {
+	return slices.ContainsFunc(partitions, func(p groupcoord.LagPartition) bool {
+		later, exists := groupcoord.LaterCommit(v, group, p.Topic, p.Partition)
+		return exists && later.Offset != p.Committed
+	})
+}
+
 func (s *Side) addConsumer(v *state.View) func(string, *state.Znode) bool {
 	return func(memberID string, z *state.Znode) bool {
 		s.Sample.Hosts[state.Clip(memberID)] = hostOf(v, z)
@@ -65,7 +73,8 @@ func (s *Side) addConsumer(v *state.View) func(string, *state.Znode) bool {
 
 func (s *Side) addPartitions(partitions []groupcoord.LagPartition, now time.Time) {
 	for _, measured := range partitions {
-		p := lag.Partition{TopicPartition: measured.TopicPartition, Committed: measured.Committed, Optional: measured.Optional}
+		p := lag.Partition{TopicPartition: measured.TopicPartition, Committed: measured.Committed, Optional: measured.Optional,
+			Stopped: measured.Stopped}
 		if measured.Commit != nil {
 			p.CommitAge = max(now.Sub(time.UnixMilli(measured.Commit.Mtime)), 0)
 		}
