@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/clientconfig"
 	"github.com/barnabas-mq/barnabas/cli/internal/connect"
 	"github.com/barnabas-mq/barnabas/internal/usage/topicuse"
 )
@@ -13,8 +14,12 @@ import (
 // clients. That asks all admin ports at once, and returns the first list, or else the most telling error.
 func ClientLister(config string) (func(ctx context.Context, clusterID string, adminPorts []string) (*topicuse.Clients, error), error) {
 	account, err := connect.ReadAccount(config)
-	if err != nil {
+	if err != nil && config != "" {
 		return nil, err
+	} else if err != nil { // the user did not ask for these credentials, so only the listing fails
+		return func(context.Context, string, []string) (*topicuse.Clients, error) {
+			return nil, fmt.Errorf("the %s variables are not usable without %w", clientconfig.VariablePrefix, err)
+		}, nil
 	}
 	return func(ctx context.Context, clusterID string, adminPorts []string) (*topicuse.Clients, error) {
 		ctx, cancel := context.WithCancel(ctx)

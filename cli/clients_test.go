@@ -71,3 +71,17 @@ func TestClientListerDoesNotWaitForAFrozenNode(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestOnlyAGivenClientFileFailsTheClientLister(t *testing.T) {
+	t.Setenv("BARNABAS_CLIENT_SECURITY_PROTOCOL", "SASL_SSL")
+	list, err := ClientLister("")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := list(t.Context(), "c", nil); !strings.Contains(fmt.Sprint(err), "BARNABAS_CLIENT_") {
+		t.Error(err)
+	}
+	if _, err := ClientLister(t.TempDir() + "/missing"); err == nil {
+		t.Error("a missing file is accepted")
+	}
+}
