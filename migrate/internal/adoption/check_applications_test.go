@@ -145,3 +145,12 @@ func TestNodeNeedsItsOwnPortBesideZooKeeper(t *testing.T) {
 		}
 	}
 }
+
+func TestInspectionBlocksOnAMisspelledLeftZnode(t *testing.T) {
+	h := unconfiguredHost(t)
+	putSnapshot(t, h.disks[0].source, withEnsemble(t, h).Tree)
+	h.ZooKeeper.Omitted = []string{"/hbaes"}
+	in, err := h.inspect(t.Context())
+	noError(t, err)
+	expectError(t, in.findings.Err(), "names no znode")
+}
