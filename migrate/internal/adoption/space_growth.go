@@ -21,6 +21,7 @@ type growth struct {
 	perSecond float64
 	limit     float64 // at which retention deletes as much as is written; +Inf if it never does
 	idleBytes float64 // that a replica without writes takes if it fills up to its present size again
+	reachable float64 // that its size limit keeps if its topic's writers turn to it; 0 if that limit never applies
 	rewritten float64 // by compaction, beside Kafka's files and at any time
 }
 
@@ -63,6 +64,20 @@ func (c cleanup) growthOf(replica kafkalog.ReplicaSurvey, writes diskcheck.Write
 	return g
 }
 
+// reachable returns the size at which retention.bytes holds a replica that gets all of its topic's writes, because
+// a producer may write to one partition at a time. It is 0 if retention.ms limits those writes first: that amount
+// is the same however they are spread, and the replicas that get them now account for it.
+func (c cleanup) reachable(replica kafkalog.ReplicaSurvey, writes diskcheck.Writes, topicBytesPerSecond float64) float64 {
+	writes.BytesPerSecond = topicBytesPerSecond
+	withoutSizeLimit := c
+	withoutSizeLimit.Bytes = -1
+	limit := c.growthOf(replica, writes).limit
+	if topicBytesPerSecond > 0 && limit < withoutSizeLimit.growthOf(replica, writes).limit {
+		return limit
+	}
+	return 0
+}
+
 // expiresByTime reports whether retention.ms limits the replica. It does not if Kafka has kept a segment well
 // beyond it, as it does for timestamps in the future.
 func (c cleanup) expiresByTime(writes diskcheck.Writes) bool {
@@ -102,6 +117,12 @@ type diskGrowth struct {
 func growthByDevice(
 	surveys []kafkalog.DirSurvey, writes map[string]diskcheck.Writes, rules map[id.TopicPartition]cleanup,
 ) map[uint64]diskGrowth {
+	topicRates := map[string]float64{}
+	for _, s := range surveys {
+		for _, replica := range s.Replicas {
+			topicRates[replica.Topic] += writes[replica.Path].BytesPerSecond
+		}
+	}
 	disks := map[uint64]diskGrowth{}
 	for _, s := range surveys {
 		device := kafkalog.Device(s.Source)
@@ -113,7 +134,9 @@ func growthByDevice(
 			}
 			written := writes[replica.Path]
 			disk.kafkaBytesPerSecond += written.BytesPerSecond
-			disk.replicas = append(disk.replicas, rule.growthOf(replica, written))
+			g := rule.growthOf(replica, written)
+			g.reachable = rule.reachable(replica, written, topicRates[replica.Topic])
+			disk.replicas = append(disk.replicas, g)
 		}
 		disks[device] = disk
 	}
@@ -135,9 +158,9 @@ func (d diskGrowth) useAfter(seconds float64) (bytes float64) {
 		switch {
 		case g.perSecond > 0:
 			uncapped += g.perSecond * seconds
-			capped += min(g.perSecond*seconds, g.limit)
+			capped += max(min(g.perSecond*seconds, g.limit), g.reachable)
 		case !math.IsInf(g.limit, 1): // it is idle now, but its writers may return
-			capped += g.idleBytes
+			capped += max(g.idleBytes, g.reachable)
 		}
 	}
 	return d.rewritten() + min(uncapped, capped)
