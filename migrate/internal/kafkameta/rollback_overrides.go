@@ -107,6 +107,12 @@ func (o Overrides) applyTo(e entity, values map[string]string) {
 	}
 }
 
+// isOverridden reports whether an override names an entity's key.
+func (p *planner) isOverridden(e entity, key string) bool {
+	_, named := p.Overrides[settingPath(e, key)]
+	return named
+}
+
 func isBrokerName(name string) bool {
 	_, err := strconv.ParseUint(name, 10, 31)
 	return err == nil || name == state.AllBrokers

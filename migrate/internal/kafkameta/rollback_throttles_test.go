@@ -38,3 +38,26 @@ func TestThrottlesOfMovesDoNotReachKafka(t *testing.T) {
 		equal(t, name+": reported as kept", mentions(r.Findings, "Kafka keeps these replication throttles"), c.want != "")
 	}
 }
+
+func TestRollbackKeepsTheOperatorsThrottle(t *testing.T) {
+	const (
+		rate, list = ofBroker + "leader.replication.throttled.rate", ofEvents + "leader.replication.throttled.replicas"
+		permanent  = " " + ofSingle + "leader.replication.throttled.replicas=*"
+		move       = " " + list + "=0:1"
+	)
+	for name, c := range map[string]struct {
+		settingsCase
+		path, want string
+	}{
+		"raised rate":            {settingsCase{had: rate + "=100", set: rate + "=900" + move}, rate, "900"},
+		"lowered rate in use":    {settingsCase{had: rate + "=900", set: rate + "=100" + permanent}, rate, "100"},
+		"new rate in use":        {settingsCase{set: rate + "=100" + permanent + move}, rate, "100"},
+		"rate in use and a move": {settingsCase{had: rate + "=900", set: rate + "=100" + permanent + move}, rate, "900"},
+		"rate of a move":         {settingsCase{set: rate + "=100" + move}, rate, noValue},
+		"overridden rate":        {settingsCase{had: rate + "=900", overrides: Overrides{rate: {Value: "77"}}}, rate, "77"},
+		"overridden list":        {settingsCase{overrides: Overrides{list: {Value: "0:1"}}}, list, "0:1"},
+	} {
+		c.release = "1.1"
+		equal(t, name, exportedValue(t, c.plan(t), c.path), c.want)
+	}
+}

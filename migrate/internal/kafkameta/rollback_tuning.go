@@ -7,22 +7,37 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/setting"
 )
 
-// This file has the rules for settings that only tune Kafka. Whether their values stop it depends on its heap, its
-// clients or the size of a segment, so the limits are estimates. A value beyond them is left out instead of
-// refused: if the estimate is wrong, Kafka still works, and the operator can set the value there.
+// This file has the rules for settings that only tune Kafka. A value with which Kafka may fail is left out instead
+// of refused, because Kafka works without it.
 
 const (
-	safeThreads = 64
+	safeThreads = 512
+	// safeCleanerBytes is half of the heap that Kafka's start script gives it.
+	safeCleanerBytes = 512 << 20
 	// cleanerBytesPerThread is what Kafka requires a cleaner thread's share of the deduplication buffer to exceed.
 	cleanerBytesPerThread = 1 << 20
 	// controlConnections is an upper estimate of a broker's connections to another, besides those of its fetchers.
-	controlConnections  = 4
-	timeIndexEntryBytes = 12
-	smallestEntryBytes  = 26 // of a log, in message format 0
+	controlConnections = 4
+	// smallestIndexBytes need not cover a segment: Kafka rolls a segment whose index is full, and recovers only
+	// the active segment of an exported log, which is empty.
+	smallestIndexBytes = 1024
 )
 
 // tuningHazard returns why Kafka may fail with the value n of a setting, or "".
 func (p *planner) tuningHazard(e entity, d *setting.Definition, n int64) string {
+	switch {
+	case d == setting.SegmentIndexBytes && n < smallestIndexBytes:
+		return "Kafka would fail with so small an index, or roll a segment every few batches"
+	case p.starvesCleaner(e, d, n):
+		return "Kafka requires more than 1 MiB of deduplication buffer for each cleaner thread"
+	case p.isOverridden(e, e.keyOf(d)):
+		return ""
+	}
+	return p.estimatedHazard(e, d, n)
+}
+
+// estimatedHazard has the limits that depend on Kafka's host, heap or clients, which the operator knows better.
+func (p *planner) estimatedHazard(e entity, d *setting.Definition, n int64) string {
 	// Kafka itself lets a dynamic change at most double a thread pool.
 	before := max(number(p.Source.Config(e.typ, e.name), e.keyOf(d), 0), number(p.Properties, e.keyOf(d), 0), d.DefaultInt())
 	moreThanDoubles := n-before > before
@@ -33,7 +48,7 @@ func (p *planner) tuningHazard(e entity, d *setting.Definition, n int64) string 
 			return "Kafka may be unable to start that many threads"
 		}
 	case setting.LogCleanerDedupeBufferSize:
-		if moreThanDoubles {
+		if n > safeCleanerBytes && moreThanDoubles {
 			return "the buffer may not fit into Kafka's heap"
 		}
 	case setting.MaxConnections, setting.MaxConnectionsPerIP:
@@ -44,13 +59,6 @@ func (p *planner) tuningHazard(e entity, d *setting.Definition, n int64) string 
 		if n <= needed {
 			return "Kafka also counts the connections between its brokers"
 		}
-	case setting.SegmentIndexBytes, setting.IndexIntervalBytes:
-		if !p.indexCoversSegment(e) {
-			return "Kafka rebuilds the index of the last segment when it starts, and exits if that is too small"
-		}
-	}
-	if p.starvesCleaner(e, d, n) {
-		return "Kafka requires more than 1 MiB of deduplication buffer for each cleaner thread"
 	}
 	return ""
 }
@@ -64,14 +72,6 @@ func (p *planner) starvesCleaner(e entity, d *setting.Definition, n int64) bool 
 		return p.numberInKafka(e, setting.LogCleanerDedupeBufferSize)/n <= cleanerBytesPerThread
 	}
 	return false
-}
-
-// indexCoversSegment reports whether the indexes that an entity asks for can hold the entries of a full segment.
-// Kafka keeps the last slot of a time index free.
-func (p *planner) indexCoversSegment(e entity) bool {
-	entries := p.wantedNumber(e, setting.SegmentIndexBytes)/timeIndexEntryBytes - 1
-	interval := max(p.wantedNumber(e, setting.IndexIntervalBytes), smallestEntryBytes)
-	return entries*interval >= p.numberInKafka(e, setting.SegmentBytes)
 }
 
 // numberInKafka is inKafka for an integer setting whose default is the same in Kafka and barnabas.

@@ -181,17 +181,18 @@ var decisions = []struct {
 	{release: "1.1", set: ofEvents + "segment.bytes=1048576"},
 
 	// Tuning.
-	{release: "1.1", set: ofEvents + "segment.index.bytes=1024", gets: noValue, report: "warning"},
-	{release: "1.1", set: ofEvents + "segment.index.bytes=4096 " + ofEvents + "segment.bytes=1048576"},
-	{release: "1.1", set: ofEvents + "index.interval.bytes=0", gets: noValue, report: "warning"},
-	{release: "1.1", set: ofEvents + "index.interval.bytes=0 " + ofAll + "log.segment.bytes=1048576"},
-	{release: "1.1", set: ofEvents + "index.interval.bytes=2048 " + ofEvents + "segment.index.bytes=-1"},
-	{release: "1.1", set: ofAll + "num.io.threads=64"},
-	{release: "1.1", set: ofAll + "num.io.threads=65", gets: noValue, report: "warning"},
-	{release: "1.1", set: ofAll + "num.io.threads=100", file: "num.io.threads=50"},
-	{release: "1.1", set: ofAll + "num.io.threads=100", had: ofAll + "num.io.threads=50"},
-	{release: "1.1", set: ofAll + "log.cleaner.dedupe.buffer.size=268435456"},
-	{release: "1.1", set: ofAll + "log.cleaner.dedupe.buffer.size=268435457", gets: noValue, report: "warning"},
+	{release: "1.1", set: ofEvents + "segment.index.bytes=1023", gets: noValue, report: "warning"},
+	{release: "1.1", set: ofEvents + "segment.index.bytes=1024"},
+	{release: "1.1", set: ofEvents + "segment.index.bytes=1048576"},
+	{release: "1.1", set: ofEvents + "index.interval.bytes=0"},
+	{release: "1.1", set: ofEvents + "index.interval.bytes=1024"},
+	{release: "1.1", set: ofAll + "num.io.threads=512"},
+	{release: "1.1", set: ofAll + "num.io.threads=513", gets: noValue, report: "warning"},
+	{release: "1.1", set: ofAll + "num.io.threads=1000", file: "num.io.threads=500"},
+	{release: "1.1", set: ofAll + "num.io.threads=1000", had: ofAll + "num.io.threads=500"},
+	{release: "1.1", set: ofAll + "log.cleaner.dedupe.buffer.size=536870912"},
+	{release: "1.1", set: ofAll + "log.cleaner.dedupe.buffer.size=536870913", gets: noValue, report: "warning"},
+	{release: "1.1", set: ofAll + "log.cleaner.dedupe.buffer.size=1073741824", file: "log.cleaner.dedupe.buffer.size=536870912"},
 	{release: "1.1", set: ofAll + "log.cleaner.dedupe.buffer.size=1048576", gets: noValue, report: "warning"},
 	{release: "1.1", set: ofAll + "log.cleaner.dedupe.buffer.size=4194304", file: "log.cleaner.threads=4", gets: noValue, report: "warning"},
 	{release: "1.1", set: ofAll + "log.cleaner.threads=3", file: "log.cleaner.dedupe.buffer.size=4194304"},
@@ -277,4 +278,11 @@ func TestLogsHaveTheFormatThatKafkaBelieves(t *testing.T) {
 		equal(t, name, exportedValue(t, r, ofEvents+"message.format.version"), c.version)
 		check(t, blockers(r.Findings))
 	}
+}
+
+func TestOverrideWinsOverAnEstimatedLimit(t *testing.T) {
+	const path, value = ofAll + "log.cleaner.dedupe.buffer.size", "2147483648"
+	r := settingsCase{release: "1.1", overrides: Overrides{path: {Value: value}}}.plan(t)
+	equal(t, "buffer", exportedValue(t, r, path), value)
+	check(t, blockers(r.Findings))
 }
