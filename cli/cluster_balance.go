@@ -89,6 +89,7 @@ func (a *app) reassign(ctx context.Context, cl *kgo.Client, leaving kadm.BrokerD
 		return err
 	}
 	work := now.newReassignment(moves, now.partitions())
+	work.acceptsBegun = avoids(leaving)
 	elections := 0 // of partitions that do not move
 	if len(leaving) > 0 {
 		work.led = partitionsOf(slices.Concat(work.begun, moves))

@@ -25,6 +25,7 @@ type layout struct {
 	dirs    brokerDirs
 	moving  []balance.Move // the reassignments in progress
 	toElect kadm.TopicsSet // the partitions whose preferred leader is in sync but does not lead
+	topics  kadm.TopicDetails
 }
 
 func fetchLayout(ctx context.Context, cl *kgo.Client) (l layout, err error) {
@@ -44,6 +45,7 @@ func fetchLayout(ctx context.Context, cl *kgo.Client) (l layout, err error) {
 	if l.dirs, err = describeDirs(ctx, cl); err != nil {
 		return l, err
 	}
+	l.topics = m.Topics
 	sizes := map[id.TopicPartition]int64{}
 	for _, b := range m.Brokers {
 		one := balance.Broker{ID: b.NodeID, Rack: deref(b.Rack)}

@@ -35,12 +35,28 @@ type reassignment struct {
 	begun []balance.Move // those in progress that it waits for, such as those of an interrupted run
 	// selected has the partitions that the command is about, and led those that end with their preferred leader.
 	selected, led kadm.TopicsSet
+	// topics are those of the plan. One that has another ID by now was deleted.
+	topics kadm.TopicDetails
+	// acceptsBegun decides on the outcome of the begun moves, which may be somebody else's.
+	acceptsBegun placementCheck
+}
+
+// placementCheck reports whether the replicas with which a move has ended serve the command.
+type placementCheck func(m balance.Move, replicas []int32) bool
+
+func reachedTarget(m balance.Move, replicas []int32) bool { return slices.Equal(replicas, m.To) }
+
+// avoids accepts any replicas that are not on the leaving brokers.
+func avoids(leaving kadm.BrokerDetails) placementCheck {
+	return func(_ balance.Move, replicas []int32) bool {
+		return !slices.ContainsFunc(leaving, func(b kadm.BrokerDetail) bool { return slices.Contains(replicas, b.NodeID) })
+	}
 }
 
 // newReassignment returns the work of a command that plans the moves for the selected partitions.
 func (l layout) newReassignment(moves []balance.Move, selected kadm.TopicsSet) reassignment {
 	begun := slices.DeleteFunc(slices.Clone(l.moving), func(m balance.Move) bool { return !selected.Lookup(m.Topic, m.Number) })
-	return reassignment{moves: moves, begun: begun, selected: selected, led: selected}
+	return reassignment{moves: moves, begun: begun, selected: selected, led: selected, topics: l.topics, acceptsBegun: reachedTarget}
 }
 
 func partitionsOf(moves []balance.Move) (all kadm.TopicsSet) {
@@ -57,28 +73,30 @@ func (r reassignment) run(ctx context.Context, out *output.Printer, cl *kgo.Clie
 	awaited := slices.DeleteFunc(slices.Clone(r.begun), func(m balance.Move) bool { return replanned.Lookup(m.Topic, m.Number) })
 	progress := copyProgress{total: bytesToCopy(r.moves) + bytesToCopy(awaited)}
 	done := 0
-	finished := func(some []balance.Move) {
-		done += len(some)
-		progress.done += bytesToCopy(some)
-		out.Progress("%d of %s reassigned; %s\n", done, display.Count(len(r.moves)+len(awaited), "partition"), progress.describe(0))
-	}
 	for some := range slices.Chunk(r.moves, reassignBatchSize) {
-		if err := applyBatch(ctx, out, cl, some, t, progress); err != nil {
+		if err := r.applyBatch(ctx, out, cl, some, t, progress); err != nil {
 			return err
 		}
-		finished(some)
+		done += len(some)
+		progress.done += bytesToCopy(some)
+		out.Progress("%d of %s reassigned; %s\n", done, display.Count(len(r.moves), "partition"), progress.describe(0))
 	}
 	if len(awaited) > 0 {
 		if err := awaitMoves(ctx, out, cl, awaited, progress); err != nil {
 			return err
 		}
-		finished(awaited)
+		if err := r.confirmMoves(ctx, cl, awaited, r.acceptsBegun); err != nil {
+			return err
+		}
+		out.Progress("%s in progress ended\n", display.Count(len(awaited), "reassignment"))
 	}
 	return electPreferredLeaders(ctx, out, kadm.NewClient(cl), r.led)
 }
 
 // applyBatch executes some moves, and elects their preferred leaders where that is possible at once.
-func applyBatch(ctx context.Context, out *output.Printer, cl *kgo.Client, moves []balance.Move, t *throttle.Throttle, progress copyProgress) error {
+func (r reassignment) applyBatch(
+	ctx context.Context, out *output.Printer, cl *kgo.Client, moves []balance.Move, t *throttle.Throttle, progress copyProgress,
+) error {
 	adm := kadm.NewClient(cl)
 	req := kadm.AlterPartitionAssignmentsReq{}
 	for _, m := range moves {
@@ -99,6 +117,9 @@ func applyBatch(ctx context.Context, out *output.Printer, cl *kgo.Client, moves 
 	if err := awaitMoves(ctx, out, cl, moves, progress); err != nil {
 		return err
 	}
+	if err := r.confirmMoves(ctx, cl, moves, reachedTarget); err != nil { // a cancellation also stops the later batches
+		return err
+	}
 	if err := t.Unlist(ctx, moves); err != nil {
 		return fmt.Errorf("remove the throttle: %w", err)
 	}
@@ -108,8 +129,7 @@ func applyBatch(ctx context.Context, out *output.Printer, cl *kgo.Client, moves 
 	return nil
 }
 
-// awaitMoves waits until each of the moves has ended, and shows the bytes copied meanwhile. It fails if one
-// was cancelled, so that a cancellation also stops the later batches.
+// awaitMoves waits until each of the moves has ended, and shows the bytes copied meanwhile.
 func awaitMoves(ctx context.Context, out *output.Printer, cl *kgo.Client, moves []balance.Move, progress copyProgress) error {
 	adm := kadm.NewClient(cl)
 	screen := out.Stdout
@@ -121,7 +141,7 @@ func awaitMoves(ctx context.Context, out *output.Printer, cl *kgo.Client, moves 
 	moving := partitionsOf(moves)
 	polls := 0
 	reported := ""
-	err := pollUntil(ctx, func() bool {
+	return pollUntil(ctx, func() bool {
 		polls++
 		if polls%pollsPerDiagnosis == 0 {
 			why := blockedReassignment(ctx, adm, moving)
@@ -139,15 +159,11 @@ func awaitMoves(ctx context.Context, out *output.Printer, cl *kgo.Client, moves 
 		}
 		return len(moving) == 0
 	})
-	if err != nil {
-		return err
-	}
-	return confirmMoves(ctx, cl, moves)
 }
 
-// confirmMoves fails unless the partitions have their planned replicas or were deleted, because a
+// confirmMoves fails unless the partitions have acceptable replicas or were deleted, because a
 // reassignment also ends when it is cancelled. It allows time for the brokers' metadata to catch up.
-func confirmMoves(ctx context.Context, cl *kgo.Client, moves []balance.Move) error {
+func (r reassignment) confirmMoves(ctx context.Context, cl *kgo.Client, moves []balance.Move, accepts placementCheck) error {
 	req := kmsg.NewPtrMetadataRequest() // kadm's cache may predate the end of the moves
 	for _, topic := range partitionsOf(moves).Topics() {
 		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &topic})
@@ -160,13 +176,14 @@ func confirmMoves(ctx context.Context, cl *kgo.Client, moves []balance.Move) err
 		}
 		deleted, replicas := map[string]bool{}, map[id.TopicPartition][]int32{}
 		for _, t := range resp.Topics {
-			deleted[deref(t.Topic)] = t.ErrorCode == kerr.UnknownTopicOrPartition.Code
+			recreated := t.ErrorCode == 0 && t.TopicID != r.topics[deref(t.Topic)].ID
+			deleted[deref(t.Topic)] = recreated || t.ErrorCode == kerr.UnknownTopicOrPartition.Code
 			for _, p := range t.Partitions {
 				replicas[id.TopicPartition{Topic: deref(t.Topic), Partition: p.Partition}] = p.Replicas
 			}
 		}
 		i := slices.IndexFunc(moves, func(m balance.Move) bool {
-			return !deleted[m.Topic] && !slices.Equal(replicas[id.TopicPartition{Topic: m.Topic, Partition: m.Number}], m.To)
+			return !deleted[m.Topic] && !accepts(m, replicas[id.TopicPartition{Topic: m.Topic, Partition: m.Number}])
 		})
 		switch {
 		case i < 0:

@@ -95,10 +95,12 @@ func executeMoves(ctx context.Context, out *output.Printer, cl *kgo.Client, r re
 		return run(nil) // nothing needs the throttle, and what was found is reported
 	}
 	found = t.TakeOver(found, r.selected)
-	if t.TookOver() {
-		fmt.Fprintln(out.Stderr, "replacing the throttle of an earlier move of these partitions, which will not be restored")
-	} else if len(covered) == 0 {
+	earlier := t.TakenOver()
+	if len(covered)+len(earlier) == 0 {
 		return run(nil)
+	}
+	for _, key := range earlier.Keys() {
+		fmt.Fprintf(out.Stderr, "removing %s=%s of %s %s, which an earlier move has left\n", key.Name, earlier[key], key.Kind, key.Resource)
 	}
 	replaced := t.Replaced()
 	for _, key := range replaced.Keys() { // printed first, in case the process is killed

@@ -1,6 +1,7 @@
 package operations
 
 import (
+	"errors"
 	"regexp"
 	"strings"
 	"testing"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
 // partitions returns a topic's partitions as a new client sees them.
@@ -97,4 +99,41 @@ func TestCancelEndsARunningBalance(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestBalanceOutlastsARecreatedTopic(t *testing.T) {
+	harness.Run(t, func(t *testing.T) {
+		c := startThrottled(t, nil)
+		running := harness.StartCLI(t, "", c.args("cluster balance --throttle 1kB --yes")...)
+		fixture.AwaitCLI(t, "would cancel", c.args("cluster balance --cancel")...)
+		c.run("topic delete t --yes")
+		c.run("topic create t -p 2 -r 3")
+		if err := running.Wait(); err != nil {
+			t.Errorf("%v:\n%s", err, running.Output())
+		}
+	})
+}
+
+// The cancelled move would have taken a replica from broker 1 to broker 2.
+func TestCancelledMoveOfAnotherCommandFailsOnlyARemovalThatNeedsIt(t *testing.T) {
+	for command, fails := range map[string]bool{"cluster balance": false, "cluster remove 3": false, "cluster remove 1": true} {
+		t.Run(command, func(t *testing.T) {
+			harness.Run(t, func(t *testing.T) {
+				c := startThrottled(t, nil)
+				c.run("topic reassign t:1 --brokers 3 --yes")
+				c.startMove("topic reassign t:0 --brokers 2 --throttle 1kB --yes").Interrupt()
+				waiting := harness.StartCLI(t, "", c.args(command+" --yes")...)
+				testtool.Eventually(t, harness.StartLimit, func() error {
+					if !strings.Contains(waiting.Output(), "waiting for reassignments") {
+						return errors.New("the command is not waiting")
+					}
+					return nil
+				})
+				c.run("topic reassign t:0 --cancel --yes")
+				if err := waiting.Wait(); (err != nil) != fails {
+					t.Errorf("the command ended with %v:\n%s", err, waiting.Output())
+				}
+			})
+		})
+	}
 }

@@ -161,6 +161,7 @@ func TestRepeatedMoveLeavesNoThrottle(t *testing.T) {
 					cluster.run(c.between)
 				}
 				out := cluster.run(c.repeated + " --throttle 10MB --yes")
+				fixture.WantContains(t, out, "leader.replication.throttled.rate=100000 of broker 1")
 				cluster.wantSettings()
 				if strings.Contains(out, "still set") || strings.Contains(cluster.run("config get topic t"), "throttled") {
 					t.Errorf("a throttle is left or reported:\n%s", out)
@@ -179,7 +180,7 @@ func TestThrottleLeavesTheRatesToAnotherMove(t *testing.T) {
 		c.run("topic reassign t:1 --cancel --yes")
 		first.AwaitOutput("another throttled move is in progress")
 		c.wantSettings("1 follower 1000", "1 leader 1000", "2 follower 1000", "2 leader 1000", "3 follower 1000", "3 leader 1000",
-			"t follower 0:2", "t leader 0:1")
+			"t follower 0:2147099991,0:2", "t leader 0:1")
 	})
 }
 
@@ -215,5 +216,21 @@ func TestCancelDoesNotWaitForAHungBroker(t *testing.T) {
 		if took := time.Since(begun); took >= 5*time.Second { // the time is virtual
 			t.Errorf("the cancellation took %v", took)
 		}
+	})
+}
+
+// The owner's throttle has the form of the very move that the command makes.
+func TestThrottleKeepsSettingsThatResembleItsOwn(t *testing.T) {
+	harness.Run(t, func(t *testing.T) {
+		c := startThrottled(t, nil)
+		for _, broker := range []string{"1", "2", "3"} {
+			c.run("config set broker " + broker + " leader.replication.throttled.rate=5 follower.replication.throttled.rate=5")
+		}
+		c.run("config set topic t leader.replication.throttled.replicas=0:1 follower.replication.throttled.replicas=0:2,0:3")
+		want := []string{"1 follower 5", "1 leader 5", "2 follower 5", "2 leader 5", "3 follower 5", "3 leader 5", "t follower 0:2,0:3", "t leader 0:1"}
+		c.wantSettings(want...)
+		c.run("topic reassign t -r 3 --throttle 50MB --yes")
+		c.run("cluster balance --throttle 50MB --yes") // it has nothing to copy
+		c.wantSettings(want...)
 	})
 }

@@ -1,6 +1,7 @@
 package throttle
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -11,42 +12,55 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/setting"
 )
 
-// Settings do not record who made them. The throttle of an earlier attempt is recognized by its form, which
-// needs both of these:
-//
-//   - A partition has items in both lists, and they differ, because they are the sources and the destinations
-//     of a move. A permanent throttle lists "*", or the same replicas on both sides.
-//   - Most live brokers have one and the same rate for both directions.
+// Settings do not record who made them, so a command marks its own. It adds one more item to the follower list of
+// each partition that the lists did not cover. The broker ID in that mark is no real one, so it throttles nothing,
+// and it is derived from the command's rate. All items of a marked partition are therefore a command's, and so is
+// a broker's rate that matches a mark.
+const (
+	firstMarkID = 2_147_000_000
+	markIDs     = 99_991 // a prime, so that round rates have different marks
+	// listsOnlyID matches no rate. A command uses it if a broker already has its rate, which is then the operator's.
+	listsOnlyID = firstMarkID + markIDs
+)
+
+// mark returns the item that marks a partition as throttled at a rate, or "" if the rate is no number.
+func mark(partition int32, rate string) string {
+	n, err := strconv.ParseUint(rate, 10, 64)
+	if err != nil {
+		return ""
+	}
+	return fmt.Sprintf("%d:%d", partition, firstMarkID+n%markIDs)
+}
+
+func isMark(item string) bool {
+	_, text, _ := strings.Cut(item, ":")
+	broker, _ := strconv.Atoi(text) // 0 if it is no number
+	return broker >= firstMarkID && broker <= listsOnlyID
+}
 
 // earlierAttempt returns the part of s that a throttled move of the selected partitions has left behind.
 func (s Settings) earlierAttempt(selected kadm.TopicsSet, brokers []string) Settings {
-	lists, rates := s.itemsOfMoves(selected), s.commonRate(brokers)
-	if len(lists) == 0 || len(rates) == 0 {
-		return nil
-	}
-	maps.Copy(lists, rates)
-	return lists
-}
-
-// itemsOfMoves returns the lists of the selected topics, reduced to the sources and destinations of moves.
-func (s Settings) itemsOfMoves(selected kadm.TopicsSet) Settings {
-	lists := Settings{}
+	earlier := Settings{}
 	for topic := range selected {
 		leaders, followers := Key{topicKind, topic, leaderList}, Key{topicKind, topic, followerList}
 		sources, destinations := itemsByPartition(s[leaders]), itemsByPartition(s[followers])
 		var sourceItems, destinationItems []string
 		for _, partition := range slices.Sorted(maps.Keys(destinations)) {
-			from, to := sources[partition], destinations[partition]
-			isMove := len(from) > 0 && !slices.Equal(from, to)
-			if isMove && selected.Lookup(topic, partition) {
-				sourceItems, destinationItems = append(sourceItems, from...), append(destinationItems, to...)
+			to := destinations[partition]
+			if !selected.Lookup(topic, partition) || !slices.ContainsFunc(to, isMark) {
+				continue
+			}
+			sourceItems, destinationItems = append(sourceItems, sources[partition]...), append(destinationItems, to...)
+			for _, key := range keys(brokerKind, brokers) {
+				if slices.Contains(to, mark(partition, s[key])) {
+					earlier[key] = s[key]
+				}
 			}
 		}
-		if len(destinationItems) > 0 {
-			lists[leaders], lists[followers] = strings.Join(sourceItems, ","), strings.Join(destinationItems, ",")
-		}
+		earlier[leaders], earlier[followers] = strings.Join(sourceItems, ","), strings.Join(destinationItems, ",")
 	}
-	return lists
+	maps.DeleteFunc(earlier, func(_ Key, value string) bool { return value == "" })
+	return earlier
 }
 
 // itemsByPartition groups and sorts the partition:broker pairs of a list. The list "*" has none.
@@ -59,24 +73,6 @@ func itemsByPartition(list string) map[int32][]string {
 		}
 	}
 	return items
-}
-
-// commonRate returns the settings that have the rate which most brokers have for both directions, if there is one.
-func (s Settings) commonRate(brokers []string) Settings {
-	holders := map[string]int{} // by rate
-	for _, broker := range brokers {
-		both := keys(brokerKind, []string{broker})
-		if rate := s[both[0]]; rate != "" && rate == s[both[1]] {
-			holders[rate]++
-		}
-	}
-	rates := Settings{}
-	for _, key := range keys(brokerKind, brokers) {
-		if 2*holders[s[key]] > len(brokers) {
-			rates[key] = s[key]
-		}
-	}
-	return rates
 }
 
 // without returns s without the rates and the list items of part.

@@ -2,9 +2,12 @@ package throttle
 
 import (
 	"maps"
+	"slices"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/barnabas-mq/barnabas/cli/balance"
 )
 
 // settingsOf returns the lists of topic t, and the leader and follower rate of brokers 1, 2 and 3 in turn.
@@ -17,24 +20,22 @@ func settingsOf(leaders, followers string, rates ...string) Settings {
 	return s
 }
 
-func TestEarlierAttemptIsRecognizedByItsForm(t *testing.T) {
+func TestEarlierAttemptIsRecognizedByItsMark(t *testing.T) {
 	everywhere := []string{"5", "5", "5", "5", "5", "5"}
+	const marked, other = "0:2,0:2147000005", "7:2,7:2147000005"
 	for name, c := range map[string]struct {
 		found, left Settings // left is nil if nothing is taken over
 	}{
-		"a move":                    {settingsOf("0:1", "0:2,0:3", everywhere...), Settings{}},
-		"two attempts":              {settingsOf("0:1,0:2", "0:2,0:3", everywhere...), Settings{}},
-		"a broker has joined since": {settingsOf("0:1", "0:2", "5", "5", "5", "5"), Settings{}},
-		"a rate was changed since":  {settingsOf("0:1", "0:2", "5", "5", "5", "5", "5", "9"), settingsOf("", "", "", "", "", "", "", "9")},
-		"another partition's move":  {settingsOf("0:1,7:1", "7:2,0:2", everywhere...), settingsOf("7:1", "7:2")},
-		"only another partition":    {found: settingsOf("7:1", "7:2", everywhere...)},
+		"a move":                    {settingsOf("0:1", marked, everywhere...), Settings{}},
+		"two attempts":              {settingsOf("0:1,0:2", "0:3,0:2147000009,"+marked, everywhere...), Settings{}},
+		"a broker has joined since": {settingsOf("0:1", marked, "5", "5", "5", "5"), Settings{}},
+		"the rates were changed":    {settingsOf("0:1", marked, "9", "9", "9", "9"), settingsOf("", "", "9", "9", "9", "9")},
+		"another partition's move":  {settingsOf("0:1,7:1", other+","+marked, everywhere...), settingsOf("7:1", other)},
+		"only another partition":    {found: settingsOf("7:1", other, everywhere...)},
+		"the form of a move":        {found: settingsOf("0:1", "0:2,0:3", everywhere...)},
+		"a high broker ID":          {found: settingsOf("0:1", "0:2147483647", everywhere...)},
 		"every replica":             {found: settingsOf("*", "*", everywhere...)},
-		"the same replicas":         {found: settingsOf("0:1,0:2", "0:2,0:1", everywhere...)},
-		"only followers":            {found: settingsOf("", "0:2", everywhere...)},
 		"only rates":                {found: settingsOf("", "", everywhere...)},
-		"only lists":                {found: settingsOf("0:1", "0:2")},
-		"the rate of one broker":    {found: settingsOf("0:1", "0:2", "5", "5")},
-		"a rate for each direction": {found: settingsOf("0:1", "0:2", "5", "6", "5", "6", "5", "6")},
 	} {
 		want := c.left
 		if want == nil {
@@ -44,5 +45,27 @@ func TestEarlierAttemptIsRecognizedByItsForm(t *testing.T) {
 		if left := c.found.without(earlier); !maps.Equal(left, want) {
 			t.Errorf("%s: %v stays, want %v", name, left, want)
 		}
+	}
+}
+
+func TestOnlyPartitionsWithoutItemsAreMarked(t *testing.T) {
+	move := balance.Move{Partition: balance.Partition{Topic: "t", Replicas: []int32{1}}, To: []int32{2}}
+	for lists, want := range map[[2]string]bool{
+		{"", ""}: true, {"10:1", "10:2"}: true, {"*", ""}: true, {"0:3", ""}: false, {"", "0:3"}: false, {"", "*"}: false,
+	} {
+		throttle := &Throttle{rate: "5", before: settingsOf(lists[0], lists[1])}
+		items := throttle.items([]balance.Move{move})[Key{topicKind, "t", followerList}]
+		if got := slices.Contains(items, "0:2147000005"); got != want {
+			t.Errorf("with the lists %q, the follower list gets %q", lists, items)
+		}
+	}
+}
+
+func TestMarkDoesNotClaimARateThatWasAlreadySet(t *testing.T) {
+	brokers := []string{"1", "2", "3"}
+	first := &Throttle{rate: "5", brokers: brokers, before: settingsOf("", "", "5", "5")}
+	found := settingsOf("0:1", "0:2,"+first.markOf(0), "5", "5")
+	if left := found.without(found.earlierAttempt(kadm.TopicsSet{"t": {0: {}}}, brokers)); !maps.Equal(left, first.before) {
+		t.Errorf("%v stays, want %v", left, first.before)
 	}
 }

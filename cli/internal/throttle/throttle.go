@@ -76,8 +76,8 @@ func (t *Throttle) TakeOver(found Settings, selected kadm.TopicsSet) (others Set
 	return found.without(t.earlier)
 }
 
-// TookOver reports whether TakeOver has found the throttle of an earlier attempt.
-func (t *Throttle) TookOver() bool { return len(t.earlier) > 0 }
+// TakenOver returns the settings of an earlier attempt that TakeOver has found.
+func (t *Throttle) TakenOver() Settings { return t.earlier }
 
 // Replaced returns the brokers' rates that SetRates overwrites.
 func (t *Throttle) Replaced() Settings {
@@ -118,13 +118,17 @@ func (t *Throttle) Unlist(ctx context.Context, moves []balance.Move) error {
 	return t.alterLists(ctx, kmsg.IncrementalAlterConfigOpSubtract, t.items(moves))
 }
 
-// items returns the partition:broker pairs of the moves that the lists did not cover before. Every
-// present replica is a source, because leadership may change.
+// items returns the partition:broker pairs of the moves that the lists did not cover before, and their marks.
+// Every present replica is a source, because leadership may change.
 func (t *Throttle) items(moves []balance.Move) map[Key][]string {
 	all := map[Key][]string{}
 	for _, m := range moves {
 		if len(m.Copied()) == 0 {
 			continue
+		}
+		if t.mayMark(m) {
+			key := Key{topicKind, m.Topic, followerList}
+			all[key] = append(all[key], t.markOf(m.Number))
 		}
 		for list, brokers := range map[string][]int32{leaderList: m.Replicas, followerList: m.Copied()} {
 			key := Key{topicKind, m.Topic, list}
@@ -138,6 +142,21 @@ func (t *Throttle) items(moves []balance.Move) map[Key][]string {
 		}
 	}
 	return all
+}
+
+// mayMark reports whether the items of a move's partition will all be t's own, and the follower list takes one more.
+func (t *Throttle) mayMark(m balance.Move) bool {
+	leaders, followers := t.before[Key{topicKind, m.Topic, leaderList}], t.before[Key{topicKind, m.Topic, followerList}]
+	isOfPartition := func(item string) bool { return strings.HasPrefix(item, fmt.Sprint(m.Number, ":")) }
+	wasListed := slices.ContainsFunc(slices.Concat(setting.ListItems(leaders), setting.ListItems(followers)), isOfPartition)
+	return !wasListed && !slices.Contains(setting.ListItems(followers), everyReplica)
+}
+
+func (t *Throttle) markOf(partition int32) string {
+	if slices.ContainsFunc(keys(brokerKind, t.brokers), func(key Key) bool { return t.before[key] == t.rate }) {
+		return fmt.Sprintf("%d:%d", partition, listsOnlyID)
+	}
+	return mark(partition, t.rate)
 }
 
 // itemsPerOperation is the most that a broker appends or subtracts at once.
