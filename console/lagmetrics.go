@@ -41,8 +41,8 @@ func newSideFamily(name, help string) *groupFamily {
 
 // groupSums is the input of the series per group and topic.
 type groupSums struct {
-	view    *state.View // nil unless this node is the controller
-	topics  []topicSum
+	view    *state.View  // nil unless this node is the controller
+	topics  [][]topicSum // by side, because one growing slice would be copied again and again
 	lags    []sideLag
 	timings []groupcoord.LagTiming
 }
@@ -103,10 +103,15 @@ func (s *groupSums) addSide(side *groupcoord.LagSide) {
 	label, isRunning := nameLabel(side.Group.Name), side.IsRunning(s.view)
 	isExported := side.Kind != groupcoord.ZooKeeperSide || !hasKafkaSide(s.view, side.Group.Name)
 	first, rest := len(s.lags), sideLag{labels: groupLabels{label, "", string(side.Kind)}}
+	count := 0
+	for range side.EachTopic {
+		count++
+	}
+	topics := make([]topicSum, 0, count)
 	for topic, partitions := range side.EachTopic {
 		t, total := sumOf(partitions)
 		t.labels, t.kind, t.isExported = groupLabels{label, topic, string(side.Kind)}, side.Kind, isExported
-		s.topics = append(s.topics, t)
+		topics = append(topics, t)
 		rest.isPartial = rest.isPartial || total.Unmeasured > 0
 		if isRunning && total.Records > 0 {
 			s.lags = append(s.lags, sideLag{labels: t.labels, Total: total})
@@ -114,7 +119,7 @@ func (s *groupSums) addSide(side *groupcoord.LagSide) {
 			rest.Add(total)
 		}
 	}
-	s.lags = append(s.lags, rest)
+	s.topics, s.lags = append(s.topics, topics), append(s.lags, rest)
 	for i := first; i < len(s.lags); i++ {
 		s.lags[i].isPartial = rest.isPartial
 	}
@@ -174,9 +179,11 @@ func (s *groupSums) emitSums(out groupSink) {
 		out(familyMembers, float64(members), groupLabels{nameLabel(g.Name)})
 	}
 	family := func(f *groupFamily, valueOf func(*topicSum) (float64, bool)) {
-		for i := range s.topics {
-			if value, ok := valueOf(&s.topics[i]); ok {
-				out(f, value, s.topics[i].labels)
+		for _, topics := range s.topics {
+			for i := range topics {
+				if value, ok := valueOf(&topics[i]); ok {
+					out(f, value, topics[i].labels)
+				}
 			}
 		}
 	}

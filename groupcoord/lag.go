@@ -134,6 +134,7 @@ type LagWalker struct {
 	sides          []LagSide
 	commits, found []LagPartition
 	subscribed     TopicSet
+	partitions     map[string]int32 // of the topics looked up so far
 }
 
 // Sides is MeasureLag. Its result is valid until the next call.
@@ -171,13 +172,13 @@ func (w *LagWalker) Rows(g *state.Group, sentRanges TopicSet) []lag.Row {
 					listed++
 				}
 			}
-			t, exists := w.View.Topic(topic)
-			if !exists || listed == t.Partitions || g.Share {
+			all := w.partitionsOf(topic)
+			if listed == all || g.Share {
 				continue
 			}
 			rest := lag.Row{TopicPartition: id.TopicPartition{Topic: topic}, ZooKeeper: zooKeeper, Rest: true}
 			if !sentRanges[topic] {
-				rest.Ranges, sentRanges[topic] = w.Logs.rangesOf(topic, t.Partitions), true
+				rest.Ranges, sentRanges[topic] = w.Logs.rangesOf(topic, all), true
 			}
 			rows = append(rows, rest)
 		}
@@ -282,12 +283,25 @@ func LaterCommit(v *state.View, group, topic string, partition int32) (*state.Of
 	return inZnode, true
 }
 
+// partitionsOf returns 0 for a topic that does not exist.
+func (w *LagWalker) partitionsOf(topic string) int32 {
+	n, known := w.partitions[topic]
+	if known {
+		return n
+	}
+	if t, exists := w.View.Topic(topic); exists {
+		n = t.Partitions
+	}
+	if w.partitions == nil {
+		w.partitions = map[string]int32{}
+	}
+	w.partitions[topic] = n
+	return n
+}
+
 // addTopic appends a topic's commits to w.found, and its partitions without one.
 func (w *LagWalker) addTopic(s *LagSide, topic string, commits []LagPartition, subscribes bool) {
-	var partitions int32
-	if t, exists := w.View.Topic(topic); exists {
-		partitions = t.Partitions
-	}
+	partitions := w.partitionsOf(topic)
 	existing := len(commits)
 	for existing > 0 && commits[existing-1].Partition >= partitions {
 		existing--
