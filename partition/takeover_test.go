@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -121,6 +123,40 @@ func TestRegisteredSourceIsAskedAlthoughItSeemsToHaveExited(t *testing.T) {
 		c.elect("t", 0, 2)
 		c.wantBothRecordsAt(2)
 	})
+}
+
+// Each call costs a round trip, during which the partition has no leader, and must end within its timeout.
+func TestFinalFetchGrowsOnlyOnAFastLink(t *testing.T) {
+	const backlog = 32 // records of 128 KiB
+	for delay, grows := range map[time.Duration]bool{100 * time.Millisecond: true, 600 * time.Millisecond: false} {
+		synctest.Test(t, func(t *testing.T) {
+			c := recordThatBroker2Lacks(t, Config{}, []int32{1, 2}, cutFromBroker1)
+			for range backlog {
+				if err := c.brokers[1].produce("t", 0, 1, time.Second, batchOf(t, strings.Repeat("v", 128<<10))).Err; err != nil {
+					t.Fatal(err)
+				}
+			}
+			var largest, calls atomic.Int64
+			c.brokers[2].finalFetch.Store(new(finalFetchFunc(func(_ context.Context, _ id.BrokerID, payload []byte) ([]byte, error) {
+				time.Sleep(delay)
+				call := calls.Add(1)
+				if call == 2 {
+					return nil, ErrNoResponse
+				}
+				reply, err := c.brokers[1].process.Load().m.HandleFinalFetch(payload)
+				if call == 3 && len(reply) > 512<<10 {
+					t.Errorf("after a call without a response, the next has %d bytes", len(reply))
+				}
+				largest.Store(max(largest.Load(), int64(len(reply))))
+				return reply, err
+			})))
+			c.elect("t", 0, 2)
+			time.Sleep(10 * time.Second)
+			if largest.Load() == 0 || (largest.Load() > 1<<20) != grows {
+				t.Errorf("calls of %v: the largest response has %d bytes", delay, largest.Load())
+			}
+		})
+	}
 }
 
 // The successor abandons the final fetch of an epoch that is over, so it must not begin that epoch.
