@@ -12,6 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
+	"github.com/barnabas-mq/barnabas/partition/replication"
 )
 
 // recordThatBroker2Lacks returns a cluster whose leader, broker 1, has committed one record. It has acknowledged a
@@ -157,6 +158,42 @@ func TestFinalFetchGrowsOnlyOnAFastLink(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestBacklogOfOnePartitionDelaysNoOtherElection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, Config{})
+		c.createTopic("t", 1, []int32{1, 2}, []int32{1, 2})
+		c.produceAnywhere("t", 0)
+		c.produceAnywhere("t", 1)
+		cutFromBroker1(c.brokers[2])
+		for range 16 {
+			must(t, c.brokers[1].produce("t", 0, 1, time.Second, batchOf(t, strings.Repeat("v", 600<<10))).Err)
+		}
+		c.brokers[2].finalFetch.Store(new(finalFetchFunc(func(_ context.Context, _ id.BrokerID, payload []byte) ([]byte, error) {
+			time.Sleep(time.Second)
+			req, err := peerwire.ReadRequest(payload)
+			if err != nil {
+				return nil, err
+			}
+			// The backlog comes first, and fills the response.
+			slices.SortFunc(req.Positions, func(a, b replication.Position) int { return int(a.Key.Partition - b.Key.Partition) })
+			return c.brokers[1].process.Load().m.HandleFinalFetch(req.AppendTo(nil))
+		})))
+		c.brokers[2].holdMetadata(true) // it learns of both elections at once
+		c.elect("t", 0, 2)
+		c.elect("t", 1, 2)
+		c.brokers[2].holdMetadata(false)
+		time.Sleep(3 * time.Second)
+		if err := c.brokers[2].produce("t", 1, 1, time.Second, batchOf(t, "v")).Err; err != nil {
+			t.Errorf("the partition without a backlog: %v", err)
+		}
+		if c.brokers[2].produce("t", 0, 1, time.Second, batchOf(t, "v")).Err == nil {
+			t.Error("the partition with a backlog has not waited for it")
+		}
+		time.Sleep(20 * time.Second)
+		must(t, c.brokers[2].produce("t", 0, 1, time.Second, batchOf(t, "v")).Err)
+	})
 }
 
 // The successor abandons the final fetch of an epoch that is over, so it must not begin that epoch.

@@ -47,6 +47,9 @@ func (r *Replica) ReadFinal(pos replication.Position, maxBytes int, acknowledged
 	if pos.Offset >= limit {
 		return nil, ledOrRefused && l.LatestEpoch() == pos.Epoch // a refused epoch is not in the log
 	}
+	if maxBytes <= 0 {
+		return nil, false // the response is full
+	}
 	batches, err := l.Read(log.Fetch{Offset: pos.Offset, MaxBytes: maxBytes, UpTo: limit, MinOneBatch: true})
 	err = r.CheckError("replica fetch", l, err)
 	truncatedMeanwhile := endOfEpoch(l, pos.Epoch) < limit // the batches may be a later leader's

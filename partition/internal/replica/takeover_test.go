@@ -104,7 +104,7 @@ func TestWhomASuccessorWaitsFor(t *testing.T) {
 				}
 				return res.Message().AppendTo(nil), err
 			}
-			x.set.FinalFetch(t.Context(), Sources{[]id.BrokerID{2, 3}, c.planned}, Elections{x.Replica: 6})
+			x.set.FinalFetch(t.Context(), Sources{[]id.BrokerID{2, 3}, c.planned}, Elections{x.Replica: 6}, func([]*Replica) {})
 			if got := strings.Join(called, " "); got != c.want {
 				t.Errorf("%s: called %q, want %q", name, got, c.want)
 			}
@@ -122,7 +122,7 @@ func TestReplicaThatHasDeclinedAsksNoOtherSource(t *testing.T) {
 		part.Records = x.batches(5, 4, 5)
 		return (&peerwire.Response{Partitions: []replication.Response{part}}).Message().AppendTo(nil), nil
 	}
-	x.set.FinalFetch(t.Context(), Sources{Brokers: []id.BrokerID{3, 2}}, Elections{x.Replica: 7})
+	x.set.FinalFetch(t.Context(), Sources{Brokers: []id.BrokerID{3, 2}}, Elections{x.Replica: 7}, func([]*Replica) {})
 	if want := (declinedElection{7, 3}); calls != 1 || *x.lead.declined != want {
 		t.Errorf("declined %v after %d calls, want %v after one", *x.lead.declined, calls, want)
 	}
@@ -157,7 +157,7 @@ func TestFinalFetchIsRepeatedWhileAnyLogGrows(t *testing.T) {
 		res := peerwire.Response{Partitions: []replication.Response{grows, replication.NewResponse(second.Key())}}
 		return res.Message().AppendTo(nil), nil
 	}
-	x.set.FinalFetch(t.Context(), Sources{Brokers: []id.BrokerID{2}}, Elections{x.Replica: 6, second: 6})
+	x.set.FinalFetch(t.Context(), Sources{Brokers: []id.BrokerID{2}}, Elections{x.Replica: 6, second: 6}, func([]*Replica) {})
 	if end := x.store.log.LogEnd(); end != 6 {
 		t.Errorf("the log ends at %d, want 6", end)
 	}
@@ -178,7 +178,7 @@ func TestSuccessorReceivesItsPredecessorsLastRecords(t *testing.T) {
 		}
 		return res.Message().AppendTo(nil), nil
 	}
-	x.set.FinalFetch(t.Context(), Sources{Brokers: []id.BrokerID{2}}, Elections{x.Replica: 6})
+	x.set.FinalFetch(t.Context(), Sources{Brokers: []id.BrokerID{2}}, Elections{x.Replica: 6}, func([]*Replica) {})
 	late := predecessor.produceOne(1)
 	if end := x.store.log.LogEnd(); end != 5 || late != errcode.ErrNotLeader {
 		t.Errorf("the log ends at %d, and a later write got %v; want 5 and %v", end, late, errcode.ErrNotLeader)
