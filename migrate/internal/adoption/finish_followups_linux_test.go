@@ -65,7 +65,7 @@ func TestFinishSucceedsWithoutItsLists(t *testing.T) {
 	putFile(t, "cluster.id=c\n", h.disks[0].data(metaFile))
 	report, err := h.finishConfirmed(t.Context())
 	noError(t, err)
-	expectEqual(t, strings.HasSuffix(report.String(), "that tighten them.\n"), true)
+	expectEqual(t, strings.HasSuffix(report.String(), "and so can lose records.\n"), true)
 
 	noError(t, os.RemoveAll(h.disks[0].data(raftDir)))
 	report, err = h.finishConfirmed(t.Context())
