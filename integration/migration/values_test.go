@@ -48,8 +48,10 @@ func TestKafkaWorksWithEveryExportedValue(t *testing.T) {
 		t.Run(string(release), func(t *testing.T) {
 			t.Parallel()
 			layout := reference.Layout{Release: release, Brokers: 2, JVM: []string{"-Xmx1G"}} // the heap of Kafka's start script
-			// All brokers stop at once, and a controlled shutdown would wait for another leader.
-			common := []string{"controlled.shutdown.enable=false", "delete.topic.enable=true", "log.index.size.max.bytes=10485760"}
+			// All brokers stop at once, and a controlled shutdown would wait for another leader. The probes use acks=1,
+			// and Kafka loses such a record in the preferred election that follows its start.
+			common := []string{"controlled.shutdown.enable=false", "auto.leader.rebalance.enable=false",
+				"delete.topic.enable=true", "log.index.size.max.bytes=10485760"}
 			c := newCluster(t, layout, false, append(common, properties...)...)
 			v := &valueTrial{scenario: &scenario{binary: harness.Binary(t, false), began: time.Now(), clients: &clients{cluster: c}}}
 			v.declare("first", v.spread(1), object{})
