@@ -1,5 +1,5 @@
 // Package archive keeps a cluster's data in object storage: continuous backup, restore, and the
-// remote part of tiered topics. See docs/design/object-storage.md.
+// remote part of tiered topics. See docs/dev/design/object-storage.md.
 //
 // This package only wires its internal packages for one node. The Raft leader runs round, gc,
 // verify and restore; every broker runs upload and remote. All share store and format.

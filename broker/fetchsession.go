@@ -114,7 +114,7 @@ func weightOf(topics []kmsg.FetchRequestTopic) (n int64) {
 
 // begin finds or creates the request's session, and expands req to its pending partitions. A nil turn with
 // code 0 means a sessionless fetch. Otherwise the caller must call end. Sessions require feature level
-// state.FetchSessionsLevel (docs/design/replication.md). acls is the version of the ACLs in the caller's
+// state.FetchSessionsLevel (docs/dev/design/replication.md). acls is the version of the ACLs in the caller's
 // view.
 func (fs *fetchSessions) begin(
 	who acl.Client,

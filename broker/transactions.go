@@ -15,7 +15,7 @@ import (
 )
 
 // The transaction coordinator is stateless: transactions are stored in the metadata
-// (docs/design/transactions.md).
+// (docs/dev/design/transactions.md).
 
 // transactionWait is how long a request waits for the previous transaction's markers. Returning
 // CONCURRENT_TRANSACTIONS would cost the client a backoff of 20 ms or more.

@@ -34,7 +34,7 @@ func TestVersionOfEachKindOfBuild(t *testing.T) {
 func TestVersionIsNotYetReleased(t *testing.T) {
 	for _, r := range releases.All() {
 		if r.Version == strings.TrimSuffix(Version, "-dev") {
-			t.Errorf("%s is released: set Version to the next one, as docs/RELEASING.md describes", r.Version)
+			t.Errorf("%s is released: set Version to the next one, as docs/dev/RELEASING.md describes", r.Version)
 		}
 	}
 }

@@ -14,7 +14,7 @@ import (
 
 // A copy of a data directory has the ID and the certificate of its original. Only the address tells
 // them apart, so an incarnation is confirmed by a handshake on a connection that this node has dialed,
-// or else a witness (witness.go). See "Copies of nodes" in docs/design/peers.md.
+// or else a witness (witness.go). See "Copies of nodes" in docs/dev/design/peers.md.
 
 const (
 	// checkLifetime is how long the result of a check is reused.

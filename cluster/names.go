@@ -16,7 +16,7 @@ import (
 )
 
 // Names are resolved in the background. If DNS does not lead to a member, it is dialed at the IP address
-// where it last responded. The handshake proves who is there. See "Host names" in docs/design/peers.md.
+// where it last responded. The handshake proves who is there. See "Host names" in docs/dev/design/peers.md.
 
 const (
 	// lookupGrace is how long a dial that has addresses to try waits for newer ones, unless the previous

@@ -2,7 +2,7 @@
 // the entry point for the command line (Host, Site) and for a running broker (Node). Under
 // internal/, adoption orders the steps, kafkalog converts logs, kafkameta converts metadata,
 // switchover replaces the running processes, and original reads Kafka's data independently for
-// verification. See docs/design/migration.md.
+// verification. See docs/dev/design/migration.md.
 package migrate
 
 import (

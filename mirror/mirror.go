@@ -1,7 +1,7 @@
 // Package mirror keeps an offset-preserving copy of another cluster. It is the entry point to the
 // control plane (internal/control), which runs on the Raft leader. Partition leaders copy the
 // records. Other components share the subpackages: api (admin JSON), source (the source cluster's
-// client), extension (protocol additions) and compare (verification). See docs/design/mirroring.md.
+// client), extension (protocol additions) and compare (verification). See docs/dev/design/mirroring.md.
 package mirror
 
 import (

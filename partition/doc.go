@@ -11,7 +11,7 @@
 //     least min.insync.replicas. With a smaller ISR the high watermark stops at the log end that
 //     the leader inherited (KIP-966), so those records stay readable.
 //   - The high watermark advances without a lease, since it only states what every electable
-//     replica has. Exposing it to clients requires the leader lease (docs/design/leases.md,
+//     replica has. Exposing it to clients requires the leader lease (docs/dev/design/leases.md,
 //     internal/lease), checked after the read. So does expanding the ISR. A new leader serves no
 //     reads until its high watermark reaches the inherited log end (KIP-207), so no client sees it
 //     go back.
@@ -23,7 +23,7 @@
 //   - Only a committed deletion removes data. Unknown directories are kept and reported.
 //
 // The Manager has the request entry points and the reconciler, and connects the packages under
-// internal/, none of which refers back to it (docs/design/replication.md). Run owns all goroutines;
+// internal/, none of which refers back to it (docs/dev/design/replication.md). Run owns all goroutines;
 // requests run on their caller's.
 //
 // Terms:

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the Make targets of the release check in a worktree of one commit, and keeps their results under its hash.
 # Usage: tools/release-check.sh run [TARGET...] | report
-# The Makefile calls it, and sets BARNABAS_TOOLS and the lists of targets BLOCKING and ADVISORY. See docs/RELEASING.md.
+# The Makefile calls it, and sets BARNABAS_TOOLS and the lists of targets BLOCKING and ADVISORY. See docs/dev/RELEASING.md.
 set -euo pipefail
 shopt -s nullglob
 

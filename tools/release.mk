@@ -1,4 +1,4 @@
-# The targets of the release check (docs/RELEASING.md). Together they run every test that has a build tag.
+# The targets of the release check (docs/dev/RELEASING.md). Together they run every test that has a build tag.
 
 RELEASE_BLOCKING := release-unit release-clients release-operations release-compat release-liveness release-deploy
 RELEASE_ADVISORY := release-suites

@@ -30,7 +30,7 @@ source tools/process-tests.sh
 # The slowest packages start first, so that none runs alone at the end.
 [ $# != 0 ] || set -- broker zkcompat cli raftmeta partition partition/log integration/failover integration/groups ...
 packages=$(go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' "${@/#/./}" | sed "s|^$(go list -m)|.|")
-[ -n "$packages" ] || { echo "test-ci: every test in $* needs a build tag: see docs/TESTING.md" >&2; exit 2; }
+[ -n "$packages" ] || { echo "test-ci: every test in $* needs a build tag: see docs/dev/TESTING.md" >&2; exit 2; }
 
 matching() { grep "$@" || [ $? = 1 ]; }
 unit=$(matching -Ev -e "$concurrent" -e "$integration" <<<"$packages")

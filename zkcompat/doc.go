@@ -41,7 +41,7 @@
 // Only the Raft leader expires sessions. Each node reports its active sessions to the leader
 // (TouchReport), and stops responding to clients while those reports go unacknowledged.
 //
-// A comment that starts with "plant:" defines a deliberate bug for the tests; see docs/TESTING.md.
+// A comment that starts with "plant:" defines a deliberate bug for the tests; see docs/dev/TESTING.md.
 //
 // # Concurrency
 //

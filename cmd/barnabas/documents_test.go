@@ -15,7 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
-var documents = []string{"README.md", "CHANGELOG.md", "SECURITY.md", "CONTRIBUTING.md", "docs/guide/*.md", "docs/*.md", "docs/design/*.md"}
+var documents = []string{"README.md", "CHANGELOG.md", "SECURITY.md", "CONTRIBUTING.md", "docs/guide/*.md", "docs/*.md", "docs/dev/*.md", "docs/dev/design/*.md"}
 
 // forEachSnippet calls fn for each indented code line and each inline code span in the docs.
 func forEachSnippet(t *testing.T, fn func(where, code string, line bool)) {

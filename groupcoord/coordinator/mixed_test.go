@@ -25,7 +25,7 @@ func (w *mixedGroup) want(t *testing.T, when, want string) {
 	w.out.Reset()
 }
 
-// The example of docs/design/mixed-groups.md: three ZooKeeper-based members, joined by two and then
+// The example of docs/dev/design/mixed-groups.md: three ZooKeeper-based members, joined by two and then
 // three Kafka-protocol members.
 func TestMixedDocumentedExample(t *testing.T) {
 	w := newMixedGroup(t)

@@ -302,7 +302,7 @@ func TestHoldsOfAGenerationShareOneLimit(t *testing.T) {
 	}
 }
 
-// Pins the limits that docs/design/zookeeper-groups.md documents.
+// Pins the limits that docs/dev/design/zookeeper-groups.md documents.
 func TestBounds(t *testing.T) {
 	got := []time.Duration{zookeeper.SettleAfter, zookeeper.SettleAtMost, zookeeper.CompleteWithin, zookeeper.JoinBound, zookeeper.ClaimBound, zookeeper.FetchBound, zookeeper.GaveUpAfter}
 	want := []time.Duration{300 * time.Millisecond, 3 * time.Second, 10 * time.Second, 13 * time.Second, 8 * time.Second, 2 * time.Second, 4 * time.Second}

@@ -23,7 +23,7 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
-// zkGroup simulates ZooKeeper-based consumers (docs/design/old-consumers.md). They read through
+// zkGroup simulates ZooKeeper-based consumers (docs/dev/design/old-consumers.md). They read through
 // ztree, and their watches fire as in zkcompat.
 type zkGroup struct {
 	*harness

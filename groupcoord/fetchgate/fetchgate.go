@@ -18,7 +18,7 @@
 // The broker calls Observe when a fetch has its response ready, and sends records only once Delayed returns
 // nil. In the code, the pause gate is state.GateWithhold, and a state.Legacy is a group's published
 // generation. A "plant:" comment defines a deliberate bug for the tests, and has no effect on a normal
-// build (docs/TESTING.md).
+// build (docs/dev/TESTING.md).
 package fetchgate
 
 import (

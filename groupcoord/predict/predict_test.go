@@ -92,7 +92,7 @@ func TestSharesMatchRecordedAssignments(t *testing.T) {
 	}
 }
 
-// The example of docs/design/mixed-groups.md.
+// The example of docs/dev/design/mixed-groups.md.
 func TestPlaceholderDocumentedExample(t *testing.T) {
 	zkMembers := []Member{jvm("g_L1", "t:2"), jvm("g_L2", "t:2"), jvm("g_L3", "t:2")}
 	partitions := map[string][]int32{"t": count(12)}

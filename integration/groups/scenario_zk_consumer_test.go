@@ -15,7 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-// oldConsumer simulates the JVM's ZooKeeper-based consumer (docs/design/old-consumers.md). Its
+// oldConsumer simulates the JVM's ZooKeeper-based consumer (docs/dev/design/old-consumers.md). Its
 // breakpoints are "release", "read" (of offsets) and "claim".
 type oldConsumer struct {
 	breakpoints

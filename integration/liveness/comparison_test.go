@@ -144,7 +144,7 @@ func meanSeconds(all []time.Duration) (mean float64) {
 	return mean
 }
 
-// String returns the Markdown tables of docs/LIVENESS.md. Pairs are Kafka / barnabas.
+// String returns the Markdown tables of docs/dev/LIVENESS.md. Pairs are Kafka / barnabas.
 func (c *comparison) String() string {
 	var b strings.Builder
 	row := func(name string, f *figures, counts ...[2]int) {

@@ -7,7 +7,7 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/internal/plan"
 )
 
-// A leader acknowledges acks=1 alone only while nobody may replace it (docs/design/acks1.md). Such a record may
+// A leader acknowledges acks=1 alone only while nobody may replace it (docs/dev/design/acks1.md). Such a record may
 // therefore be lost only if the leader fails, or if its successor could not fetch it.
 
 const (
@@ -19,7 +19,7 @@ const (
 	isolatedLease = 2 * time.Second
 	// aftermath is how long after its end the fault of a disk may still fail a log.
 	aftermath = 4 * time.Second
-	// fullDiskPause is how long a disk rejects records after space was freed (docs/design/replication.md).
+	// fullDiskPause is how long a disk rejects records after space was freed (docs/dev/design/replication.md).
 	fullDiskPause = 10 * time.Second
 )
 

@@ -137,7 +137,7 @@ var exemptions = [numExemptions]struct{ excuses, name, reason string }{
 	controllerElection: {
 		disconnections,
 		"an election of the controller",
-		"Without a controller, a node holds its responses and then closes the connection (docs/design/leases.md). " +
+		"Without a controller, a node holds its responses and then closes the connection (docs/dev/design/leases.md). " +
 			"After a single fault, that is accepted only if a vote was split, " +
 			"or if noticing a silent controller may take longer than the node holds them. " +
 			"The client must keep its session, and be served again in time.",

@@ -118,7 +118,7 @@ func (o *oracle) mayLackReplicas(p *partition, impaired []int) bool {
 }
 
 // racksMayMoveVotes reports whether moving a vote would put fewer pairs of voters in one rack
-// (docs/design/partial-failures.md).
+// (docs/dev/design/partial-failures.md).
 func (o *oracle) racksMayMoveVotes(c config) bool {
 	if c.Racks == 0 {
 		return false

@@ -7,7 +7,7 @@ import (
 )
 
 // A read error may pass. A repair moves the leadership and truncates the log, so it must wait
-// for a second read (docs/design/damaged-disks.md). Haste loses a record only if a write is in flight at that
+// for a second read (docs/dev/design/damaged-disks.md). Haste loses a record only if a write is in flight at that
 // moment, so it is checked directly.
 
 // rereadAfter is the manual's 10 s, less the delay with which a node logs a failed read.

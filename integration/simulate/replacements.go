@@ -107,7 +107,7 @@ func (r *run) checkElection(former int) {
 }
 
 // mayLoseOffice reports whether the faults may get a controller replaced. Its slow disk may only if the
-// other voters have a majority without it (docs/design/partial-failures.md).
+// other voters have a majority without it (docs/dev/design/partial-failures.md).
 func mayLoseOffice(controller int, voters []int, faults []*fault) bool {
 	spare := (len(voters) - 1) / 2
 	failed := map[int]bool{} // voters

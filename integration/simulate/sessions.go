@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// The checks of what a single fault may cost the ZooKeeper clients of locks.go (docs/design/leases.md).
+// The checks of what a single fault may cost the ZooKeeper clients of locks.go (docs/dev/design/leases.md).
 
 // disconnection is the loss of a client's connection to a healthy node, after a single fault of the controller.
 type disconnection struct {

@@ -22,10 +22,10 @@ const (
 	singleFaultMargin = 2 * time.Second
 	// refusalFailover is from docs/RELIABILITY.md.
 	refusalFailover = 100 * time.Millisecond
-	// stallFailover is disk.stall.timeout.ms, and what docs/design/raft.md adds to the session timeout for a withdrawal.
+	// stallFailover is disk.stall.timeout.ms, and what docs/dev/design/raft.md adds to the session timeout for a withdrawal.
 	stallFailover = 7*time.Second + 2*time.Second
 	// silenceTimeouts and splitVoteTimeouts are the most heartbeat timeouts that the voters need to notice a
-	// silent controller, and to repeat a split vote (docs/design/raft.md).
+	// silent controller, and to repeat a split vote (docs/dev/design/raft.md).
 	silenceTimeouts   = 3
 	splitVoteTimeouts = 2
 )

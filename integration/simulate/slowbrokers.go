@@ -9,7 +9,7 @@ import (
 
 // A broker with slow syncs learns of each change several syncs late, and its followers get longer to catch up. Beside
 // a second event, that has the four consequences below. The exemption slowBroker accepts each only in its exact
-// circumstances (docs/design/partial-failures.md).
+// circumstances (docs/dev/design/partial-failures.md).
 
 // stepDownSyncs is about how many syncs a node performs in series before it follows a new controller.
 const stepDownSyncs = 6

@@ -13,7 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/harness"
 )
 
-// deliberate matches the differences that docs/design/znodes.md explains. A difference reads "name: Kafka's value => ours", with "-" for what is absent.
+// deliberate matches the differences that docs/dev/design/znodes.md explains. A difference reads "name: Kafka's value => ours", with "-" for what is absent.
 var deliberate = []string{
 	// Broker registrations that Kafka 0.9 can parse.
 	`/brokers/ids/1 .version: 4 => 2`,

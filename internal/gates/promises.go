@@ -9,7 +9,7 @@ import (
 // that the test runs only in the release check, and not in CI.
 
 // PromisesFile is the page that lists the tests of documented behavior.
-const PromisesFile = "integration/PROMISES.md"
+const PromisesFile = "docs/dev/PROMISES.md"
 
 // citedTest matches a test's name, optionally after its package, and its mark.
 var citedTest = regexp.MustCompile("(`(?:([\\w/]+) )?((?:Test|Fuzz)\\w+)`)(?: \\(release\\))?")

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// The rows follow the table in docs/design/member-views.md.
+// The rows follow the table in docs/dev/design/member-views.md.
 func TestHoldLimitDependsOnWhatTheMemberHasAndAwaits(t *testing.T) {
 	for name, tc := range map[string]struct {
 		starting, empty, lacksOffset bool

@@ -13,7 +13,7 @@
 //
 // A failed attempt is repeated a few times, and then the consumer waits for an event. Its ZooKeeper
 // library calls exists on a watched znode before it triggers a rebalance, so an attempt without such a
-// call is a retry. docs/design/member-views.md lists each inference, and what follows if it is wrong.
+// call is a retry. docs/dev/design/member-views.md lists each inference, and what follows if it is wrong.
 //
 // # Terms
 //

@@ -1,5 +1,5 @@
 // Package lag explains why a group lags. Diagnose is a pure function of a series of samples, and names a cause
-// only if they prove it (docs/design/groups.md).
+// only if they prove it (docs/dev/design/groups.md).
 //
 // A measurement is a series of samples. A point is one partition in one sample, and a track is its points
 // over the measurement (partition.go). A member has the tracks of the partitions that it owns at the end

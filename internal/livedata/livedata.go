@@ -20,7 +20,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/textfile"
 )
 
-// Names in a migrated log directory. docs/design/migration.md shows the layout.
+// Names in a migrated log directory. docs/dev/design/migration.md shows the layout.
 const (
 	HomeTopic  = "__barnabas" // followed by a hyphen and a number
 	DataDir    = "data"       // in the home directory

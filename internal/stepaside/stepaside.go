@@ -1,6 +1,6 @@
 // Package stepaside decides whether a node with a fault may give up some of its work. Every such
 // action asks Decide, and asks again for as long as it lasts, so that it ends when the node is needed.
-// docs/design/partial-failures.md has the table of decisions.
+// docs/dev/design/partial-failures.md has the table of decisions.
 //
 // The package is pure. Callers detect the fault, collect the evidence and carry out the action.
 package stepaside

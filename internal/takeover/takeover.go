@@ -3,7 +3,7 @@
 // migration reads it from the running process and stores it, and the node applies it at every start.
 //
 // JVM is a parsed command line, and State is what the node applies. A pointer file leads from a
-// configuration file to directories that it does not name. See docs/design/migration.md.
+// configuration file to directories that it does not name. See docs/dev/design/migration.md.
 package takeover
 
 import (

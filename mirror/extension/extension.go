@@ -1,6 +1,6 @@
 // Package extension defines the additions to the Kafka protocol with which a mirror reads a barnabas
 // source: its offsets and log ends as of one metadata index, the growth of its converted records, and the
-// groups with separate sides (docs/design/mirroring.md).
+// groups with separate sides (docs/dev/design/mirroring.md).
 package extension
 
 import (

@@ -8,7 +8,7 @@ import (
 )
 
 // Checkpointer writes recovery checkpoints for the open logs of a log directory, so that a start after a
-// crash reads only what was appended since. See docs/design/log-recovery.md.
+// crash reads only what was appended since. See docs/dev/design/log-recovery.md.
 //
 // A recovery checkpoint is a description of a log: its segments, indexes, epochs and producer state. A clean shutdown
 // writes a description too (closed.go). A start resumes a log from a valid one, and otherwise needs a full Open: the

@@ -59,7 +59,7 @@
 // # Planted bugs
 //
 // A comment that begins with "plant:" defines a deliberate bug, which shows that the tests can find it. Only a
-// build with PLANT set compiles it (docs/TESTING.md).
+// build with PLANT set compiles it (docs/dev/TESTING.md).
 package log
 
 import (

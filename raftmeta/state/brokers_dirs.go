@@ -8,7 +8,7 @@ import (
 )
 
 // A broker with several log.dirs reports where its replicas are and which directories are offline
-// (docs/design/damaged-disks.md "Several directories"). The default is the first directory, so
+// (docs/dev/design/damaged-disks.md "Several directories"). The default is the first directory, so
 // brokers with only one write nothing. Assignments are kept outside the Partition row, so that a
 // move between disks does not bump the partition epoch and invalidate pending commands.
 

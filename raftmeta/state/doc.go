@@ -36,7 +36,7 @@
 //
 // Views share rows, so a command changes a copy of a row and puts that. A refusal is a Result with an error
 // code. A helper that only checks returns one, or nil to accept. A "plant" directive defines a deliberate
-// fault for the tests (docs/TESTING.md), and has no effect in a normal build.
+// fault for the tests (docs/dev/TESTING.md), and has no effect in a normal build.
 //
 // # Feature levels
 //

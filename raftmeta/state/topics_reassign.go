@@ -59,7 +59,7 @@ func (s *topicsOwner) reassign(c *statepb.Reassignment) (*Topic, *statepb.Result
 }
 
 // completeReassignments drops the Removing replicas. The leader must have waited out its
-// predecessors' leases, since only listed replicas are waited for (docs/design/reassignment.md).
+// predecessors' leases, since only listed replicas are waited for (docs/dev/design/reassignment.md).
 func (s *topicsOwner) completeReassignments(c *statepb.CompleteReassignments) *statepb.Result {
 	res := &statepb.Result{}
 	for _, r := range c.Reassigned {

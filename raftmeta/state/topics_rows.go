@@ -89,7 +89,7 @@ type Partition struct {
 	Epoch           id.PartitionEpoch // of this row: every change but RecordGrowth adds one; also the version of its state znode
 	ControllerEpoch int32
 	// GraceNeeded means that an earlier leader may still be running, so this one must wait out its
-	// leases before serving consumers (docs/design/leases.md "The new partition leader").
+	// leases before serving consumers (docs/dev/design/leases.md "The new partition leader").
 	GraceNeeded bool
 	// Unclean means that an uncleanly elected leader has not begun serving. It, or its successor,
 	// first compares logs with the other replicas.

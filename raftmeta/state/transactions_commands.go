@@ -10,7 +10,7 @@ import (
 )
 
 // One entry decides a transaction's outcome, its offsets and the producer's next epoch. Partition
-// leaders write the markers afterwards. See docs/design/transactions.md.
+// leaders write the markers afterwards. See docs/dev/design/transactions.md.
 //
 // The Phase of a transactional ID changes as follows:
 //

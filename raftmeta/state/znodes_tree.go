@@ -111,7 +111,7 @@ func HoldsRights(path string) bool {
 	return strings.HasPrefix(path, "/kafka-acl/") || strings.HasPrefix(path, "/kafka-acl-extended/")
 }
 
-// roots are the znodes that clients expect in a new cluster (docs/design/znodes.md "What old
+// roots are the znodes that clients expect in a new cluster (docs/dev/design/znodes.md "What old
 // clients need"): directories with null data, and singletons whose data ztree renders. They cannot
 // be deleted.
 var roots = []string{

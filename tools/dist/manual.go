@@ -17,7 +17,7 @@ var relativeLink = regexp.MustCompile(`\]\(([^):#\s]+)[)#]`)
 // links lead to, in lexical order.
 func manualFiles(root fs.FS) ([]string, error) {
 	var names []string
-	for _, pattern := range []string{"README.md", "CHANGELOG.md", "docs/*.md", "docs/*/*.md"} {
+	for _, pattern := range []string{"README.md", "CHANGELOG.md", "docs/*.md", "docs/*/*.md", "docs/dev/design/*.md"} {
 		pages, err := fs.Glob(root, pattern)
 		if err != nil {
 			return nil, err

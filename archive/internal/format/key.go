@@ -1,5 +1,5 @@
 // Package format defines the objects in the store, and reads and writes them. Every object is
-// checksummed, versioned and, except for the Head, immutable. See docs/design/object-storage.md.
+// checksummed, versioned and, except for the Head, immutable. See docs/dev/design/object-storage.md.
 //
 // A Point names a metadata snapshot and one Chain per partition. A chain is a Manifest of segment
 // objects, followed by a tail of blocks in packs that partitions share. Offset ranges are half-open,

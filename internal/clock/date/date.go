@@ -1,6 +1,6 @@
 // Package date provides the wall clock by which a node deletes and expires things: the latest time
 // that a majority of the voters has reached. One machine with a wrong clock cannot advance it. See
-// docs/design/clocks.md.
+// docs/dev/design/clocks.md.
 package date
 
 import (

@@ -2,7 +2,7 @@
 //
 // A broker's connections count their requests, and periodically pass them to the node's Table as Uses.
 // A query collects the Uses of all nodes, and Rows merges them into one Row for each application and topic.
-// Times of type int64 are Unix milliseconds. See docs/design/topic-use.md.
+// Times of type int64 are Unix milliseconds. See docs/dev/design/topic-use.md.
 package topicuse
 
 import (

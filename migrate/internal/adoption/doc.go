@@ -1,5 +1,5 @@
 // Package adoption adopts a cluster of Kafka and ZooKeeper in place, and returns it to Kafka. Every
-// operation runs on one host and can be repeated after a crash. docs/design/migration.md describes
+// operation runs on one host and can be repeated after a crash. docs/dev/design/migration.md describes
 // the steps.
 //
 // A Host runs Check, Prepare, and Switch or Rehearse and Adopt, and later Verify, Rollback or Finish.

@@ -2,7 +2,7 @@ package diskcheck
 
 import "time"
 
-// These follow docs/design/journal.md, and were checked against bench/DISKS.md.
+// These follow docs/dev/design/journal.md, and were checked against bench/DISKS.md.
 const (
 	// checkpointBytes is what a checkpoint covers on a busy disk with enough free space.
 	checkpointBytes = 400 << 20

@@ -5,7 +5,7 @@
 // rest after Kafka has stopped. Align then truncates each replica to the part that matches the last
 // leader. Export writes a Kafka log directory for a rollback. Rehearse reads a prepared import
 // back, and PreviewRetention reports what is about to expire. Each step can be killed and repeated.
-// See docs/design/migration-logs.md.
+// See docs/dev/design/migration-logs.md.
 //
 // An import reads a source (Kafka's log directory) and writes a target, whose manifest records the
 // progress. A sealed segment, meaning any but the active one, is hard-linked if it needs no

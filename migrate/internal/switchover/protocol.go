@@ -1,6 +1,6 @@
 // Package switchover moves clients from a running Kafka to barnabas in a two-phase commit. Each host
 // runs an agent, which drives the pure state machine of this file and acts on the local processes. The
-// broker with the lowest ID coordinates. See docs/design/migration-switch.md.
+// broker with the lowest ID coordinates. See docs/dev/design/migration-switch.md.
 //
 // Invariant: Kafka and barnabas are never both writable. A host votes only while its Kafka is frozen
 // and its ZooKeeper is dead, and resumes them after that only if the coordinator has aborted. No node

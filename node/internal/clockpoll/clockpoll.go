@@ -1,5 +1,5 @@
 // Package clockpoll reads the system clocks of the voters for the node's date.Clock, and reports
-// those that are wrong. See docs/design/clocks.md.
+// those that are wrong. See docs/dev/design/clocks.md.
 //
 // The date is the wall-clock time on which a majority of the voters agrees; date.Clock derives it from the
 // readings. In its Status, Confirmed means that a majority has responded, Exact that the date is known to

@@ -9,7 +9,7 @@
 // has stopped serving, so that the other nodes take over its partitions.
 //
 // A gate is a rule that delays or rejects a request of a ZooKeeper-based consumer to make its
-// group's rebalance safe (docs/design/zookeeper-groups.md).
+// group's rebalance safe (docs/dev/design/zookeeper-groups.md).
 package health
 
 import (

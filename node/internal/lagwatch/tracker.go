@@ -1,4 +1,4 @@
-// Package lagwatch supplies what only partition leaders know about groups' lag (docs/design/groups.md): the offsets of
+// Package lagwatch supplies what only partition leaders know about groups' lag (docs/dev/design/groups.md): the offsets of
 // their logs, where a group without a commit began, when each record arrived (arrivals.go), and which records were
 // deleted before a group read them (losses.go). It only observes, and keeps everything in memory.
 //

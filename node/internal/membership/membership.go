@@ -1,5 +1,5 @@
 // Package membership bootstraps or joins a cluster, and registers the node as a broker. See
-// docs/design/membership.md.
+// docs/dev/design/membership.md.
 //
 // A seed is an address in barnabas.join, and an initial voter a node in barnabas.voters. A blank or empty
 // node has no Raft state. A contact is a cluster that has looked for a member at an empty node's address,

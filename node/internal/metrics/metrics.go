@@ -3,7 +3,7 @@
 // concurrent use.
 //
 // A gate is a rule that delays or rejects a request of a ZooKeeper-based consumer to make its
-// group's rebalance safe (docs/design/zookeeper-groups.md).
+// group's rebalance safe (docs/dev/design/zookeeper-groups.md).
 package metrics
 
 import (

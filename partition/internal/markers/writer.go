@@ -1,5 +1,5 @@
 // Package markers writes the transaction markers of the partitions that this broker leads
-// (docs/design/transactions.md). A Writer appends them in decision order, and reports them to the
+// (docs/dev/design/transactions.md). A Writer appends them in decision order, and reports them to the
 // metadata only once they are replicated. It is safe for concurrent use.
 //
 // No coordinator sends WriteTxnMarkers: a transaction's outcome is decided in the Raft log, and

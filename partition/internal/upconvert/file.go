@@ -5,7 +5,7 @@
 // The stored file is Kafka's segment. An entry is one of its messages, compressed wrappers or v2
 // batches, and becomes exactly one batch. A position map divides the entries into blocks, and gives
 // the position of each block before and after conversion. The map is derived data: it can be
-// rebuilt from an intact stored file. See docs/design/migration-logs.md.
+// rebuilt from an intact stored file. See docs/dev/design/migration-logs.md.
 package upconvert
 
 import (

@@ -10,7 +10,7 @@ import (
 
 // `cluster recover` creates a sole voter without consensus, so a second recovery, or the return of the
 // lost voters, leaves logs that Raft cannot reconcile. This file decides which side gives up its log.
-// The rules are in docs/design/membership.md.
+// The rules are in docs/dev/design/membership.md.
 //
 // A recovery advances the log index by at least state.IndexLeap, and adds the new index to the state's
 // history (Recoveries). One history is overtaken by another that has a later recovery and lacks its last

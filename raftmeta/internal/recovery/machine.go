@@ -2,7 +2,7 @@
 //
 // Raft assumes that a voter never forgets a vote or an acknowledged entry. Disks break that
 // assumption, so a starting node verifies its state against its peers' reports, and a node that has
-// lost state catches up before it counts again. The argument is in docs/design/damaged-disks.md.
+// lost state catches up before it counts again. The argument is in docs/dev/design/damaged-disks.md.
 //
 // A Machine advances from Verifying to Active. It passes through CatchingUp if it must fetch entries first: after
 // a loss that peers can repair, or if the cluster has continued without this node. Its driver, in package

@@ -19,7 +19,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/raftlog"
 )
 
-// openWAL opens raft-wal with the workarounds listed in docs/design/raft.md.
+// openWAL opens raft-wal with the workarounds listed in docs/dev/design/raft.md.
 func openWAL(fs vfs.FS, dir string, segmentBytes int, log *slog.Logger) (*walLog, error) {
 	return openWALWith(fs, dir, &walMeta{fs: fs}, segmentBytes, log)
 }
