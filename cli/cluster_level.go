@@ -15,27 +15,8 @@ const levelHelp = `Raise the cluster's feature level after all nodes have been u
 Features that change the metadata or storage formats stay disabled until the level is raised, so that versions can be mixed and
 downgraded. The default is the highest level that all live nodes support. Raising the level cannot be undone.` + adminAccessHelp + "\n\n" + levelsHelp
 
-const levelsHelp = `Level 2 enables:
-  Kafka clients       transactions, share groups, streams groups, very large groups, fetch sessions, fetching from followers
-  ZooKeeper clients   multi, container and TTL znodes, quotas, zk import
-  operations          partition reassignment, broker removal, user/client and IP quotas, client metrics, eligible leader replicas
-Level 3 enables rejection of stale transactional offset commits and broker registrations, and removal of unregistered nodes
-  from the Raft configuration.
-Level 4 enables hashed ZooKeeper session passwords, joining without sending the token, detection of conflicting recoveries,
-  atomic version checks on topic znodes, and accurate session expiry after a network partition.
-Level 5 enables strictly increasing broker epochs.
-Level 6 enables mirrors, controller-only nodes, pipelined ZooKeeper writes and named listeners in the ZooKeeper tree.
-Level 7 enables object storage, topic undelete, consistent mirror failover, encrypted mirror credentials, and
-  ZooKeeper's rules for owner znodes.
-Level 8 enables server-side assignment for ZooKeeper-based consumers, separate deletion of ZooKeeper and Kafka offsets,
-  demotion of slow brokers, a record of lost records, changing shared limits without a restart, and further
-  backup and undelete features.
-Level 9 enables deleting the znode of an offset that has a Kafka commit, any resource name in ACLs, a limit on deleted
-  topics by name prefix, a cleanup that notices concurrent writes, and share acknowledgements that survive a loss of
-  later records.
-Level 10 enables stored facts about ZooKeeper-based groups: recreated topics, unfinished rebalances and the fallback
-  to the shared view.
-Level 11 enables groups with separate sides (legacy.sides), ignores persistent registrations and owner znodes toward
+// levelsHelp describes the levels of the last release and of this one.
+const levelsHelp = `Level 11 enables groups with separate sides (legacy.sides), ignores persistent registrations and owner znodes toward
   Kafka-protocol members, applies OffsetCommit v0 from clients outside a group, and records each partition's growth from
   a conversion, which retention allows for. In a migrated cluster, it keeps ZooKeeper sessions and each new znode's side of
   the chroot for a rollback.
@@ -50,7 +31,7 @@ func (a *app) clusterLevel() *cobra.Command {
 		Short:   "Raise the feature level after an upgrade",
 		Long:    levelHelp,
 		Args:    cobra.NoArgs,
-		Example: "  barnabas cluster level\n  barnabas cluster level --dry-run\n  barnabas cluster level --to 2",
+		Example: "  barnabas cluster level\n  barnabas cluster level --dry-run\n  barnabas cluster level --to 11",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cmdline.IsDryRun(cmd) {
 				return previewLevel(cmd.Context(), a.out, &admin, to)
