@@ -82,12 +82,10 @@ var endpoints = []struct{ pattern, access, description string }{
 	{"GET /v1/backups", "describe", "Returns the recovery ~points~ in the object store (~name~, ~time~, ~generation~, ~partial~) and the ~status~. 409 on failure, 503 without a controller."},
 	{"GET /v1/backups/status", "describe", "Returns the backup's ~state~, ~url~, ~ageSeconds~ and ~lastError~, without contacting the store."},
 	{"GET /v1/backups/progress", "describe", "Returns ~restore~ with the ~pendingPartitions~, ~pendingBytes~ and ~errors~ of the cluster restore, or of one ~?topic=~. 409 on failure, 503 without a controller."},
-	{"POST /v1/backups/{action}", "alter", "Runs ~create~, ~verify~, ~release~, ~restore-cluster~ or ~restore-topic~. ~internal/archive/api/api.go~ defines the bodies. " +
-		"A restore continues after the response. 400 for an invalid body, 409 on failure, 503 without a controller."},
+	{"POST /v1/backups/{action}", "alter", "Runs a [backup action](#backup-actions). 400 for an invalid body, 409 on failure, 503 without a controller."},
 	{"GET /v1/mirrors", "describe", "Returns ~mirrors~, as ~barnabas mirror list -o json~ prints them. 503 without a controller."},
 	{"GET /v1/mirrors/{name}", "describe", "Returns ~mirrors~ with one mirror and its ~partitions~. 409 for an unknown name."},
-	{"POST /v1/mirrors/{name}/{action}", "alter", "Runs ~create~, ~alter~, ~pause~, ~resume~, ~promote~, ~failover~ or ~delete~. ~internal/mirror/api/api.go~ defines the bodies. " +
-		"~promote~ makes one attempt, which succeeded unless ~waiting~ lists obstacles. 400 for an invalid body, 409 on failure, 503 without a controller."},
+	{"POST /v1/mirrors/{name}/{action}", "alter", "Runs a [mirror action](#mirror-actions). 400 for an invalid body, 409 on failure, 503 without a controller."},
 	{"GET /commands", "public", "Lists the ZooKeeper AdminServer commands, as HTML."},
 	{"GET /commands/{name}", "describe", "Runs a ZooKeeper AdminServer command. ~ruok~, ~isro~, ~mntr~, ~srvr~ and their long names are public. Commands that reset statistics need alter."},
 	{"GET /debug/pprof/", "alter", "Go runtime profiles, such as ~heap~ and ~goroutine~, in pprof format."},
@@ -107,7 +105,7 @@ func TestGeneratedReferenceAdminAPI(t *testing.T) {
 		routes = slices.Delete(routes, i, i+1)
 		page += fmt.Sprintf("| ~%s~ | %s | %s |\n", e.pattern, e.access, e.description)
 	}
-	page += apiPages
+	page += describeBodies(t) + apiPages
 	slices.Sort(routes)
 	for _, route := range routes {
 		if strings.Contains(route, " /v1/") || web.Pages()[route] == nil && web.Changes()[route] == nil {
