@@ -35,6 +35,7 @@ var mayReadLocalClock = []string{
 	// This compares the controller's clock with the confirmed date.
 	"node/internal/limits/cleanup.go:dateConfirmed",
 	// Nothing is deleted or refused by these dates.
+	"partition/log/sendfile.go:wrote",
 	"cluster/trust/keys.go:Blank", "mirror/internal/control/offsets.go:skipConsumed", "node/internal/metrics/elections.go:countElections",
 	"partition/append.go:systemNow", "node/internal/admin/lag.go:rebalancesOf", "node/internal/health/grouplogs.go:inspect",
 	// These date the use of topics, which is only displayed.

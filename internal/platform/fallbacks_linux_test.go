@@ -20,7 +20,7 @@ import (
 // `systemd-analyze syscall-filter` for each of mayBeDenied, and against the default seccomp profiles of
 // container runtimes.
 var inTheUnit = []string{"Close", "Fadvise", "Fallocate", "FcntlFlock", "FcntlInt", "Fdatasync", "Flock", "Fsync", "Getrlimit", "IoctlGetWinsize", "Kill", "Poll",
-	"PrctlRetInt", "Rmdir", "SYS_CLOCK_GETTIME", "SYS_PRCTL", "Sendfile", "Setgid", "Setgroups", "Setuid", "Stat", "Statfs", "Syncfs", "Uname", "Write",
+	"PrctlRetInt", "Rmdir", "SYS_CLOCK_GETTIME", "SYS_PRCTL", "Sendfile", "Setgid", "Setgroups", "Setuid", "Stat", "Statfs", "Statx", "Syncfs", "Uname", "Write",
 	"Getpeername", "Getsockname", "GetsockoptInt", "Listen", "PidfdOpen", "Recvmsg", "SYS_CONNECT", "Sendmsg", "Socket", "Mmap", "Munmap", "SyncFileRange",
 	"SYS_MINCORE", "Cachestat", "Access", "CloseOnExec", "Exec", "Setrlimit", "Umask"}
 
@@ -29,7 +29,7 @@ var mayBeDenied = strings.Fields(`@clock @cpu-emulation @debug @module @mount @o
 	acct bpf fanotify_init fanotify_mark open_by_handle_at perf_event_open ptrace quotactl setdomainname sethostname syslog vhangup`)
 
 // noCallOfTheirOwn are conversions, and functions that take a SYS_ constant.
-var noCallOfTheirOwn = []string{"AllThreadsSyscall", "ByteSliceToString", "ParseSocketControlMessage", "ParseUnixRights", "RawSyscall", "Syscall", "UnixRights"}
+var noCallOfTheirOwn = []string{"AllThreadsSyscall", "ByteSliceToString", "Mkdev", "ParseSocketControlMessage", "ParseUnixRights", "RawSyscall", "Syscall", "UnixRights"}
 
 // outsideTheUnit are used only by `migrate switch`, `migrate rollback` and their agent, which has a unit without a filter.
 var outsideTheUnit = []string{"PidfdGetfd", "Waitid"}

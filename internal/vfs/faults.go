@@ -154,6 +154,8 @@ func (f *faultFS) Stat(name string) (Info, error) {
 	return f.FS.Stat(name)
 }
 
+func (f *faultFS) Lookup(name string) (Entry, error) { return EntryOf(f.Stat(name)) }
+
 func (f *faultFS) SyncDir(name string) error {
 	if err := f.check(OpSyncDir, name); err != nil {
 		return err

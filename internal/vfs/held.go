@@ -157,6 +157,8 @@ func (h *heldFS) Stat(name string) (Info, error) {
 	return info, err
 }
 
+func (h *heldFS) Lookup(name string) (Entry, error) { return EntryOf(h.Stat(name)) }
+
 func (h *heldFS) Lock(name string) (io.Closer, error) {
 	lock, err := h.FS.Lock(name)
 	if err != nil {

@@ -19,12 +19,12 @@ func Identify(f File) (FileID, error) {
 // ErrDisplaced reports that a path no longer leads to the file that was opened through it.
 var ErrDisplaced = errors.New("was moved, removed, replaced or remounted while in use")
 
-// StatSame is Stat, but returns ErrDisplaced unless name still refers to the file with that ID.
-func StatSame(fsys FS, name string, id FileID) (Info, error) {
-	info, err := fsys.Stat(name)
-	replaced := err == nil && id != FileID{} && info.ID != id
+// LookupSame is Lookup, but returns ErrDisplaced unless name still refers to the file with that ID.
+func LookupSame(fsys FS, name string, id FileID) (Entry, error) {
+	entry, err := fsys.Lookup(name)
+	replaced := err == nil && id != FileID{} && entry.ID != id
 	if replaced || errors.Is(err, ErrNotExist) {
-		return info, fmt.Errorf("%s %w", name, ErrDisplaced)
+		return entry, fmt.Errorf("%s %w", name, ErrDisplaced)
 	}
-	return info, err
+	return entry, err
 }

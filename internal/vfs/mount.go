@@ -42,6 +42,7 @@ func (m *mountFS) Mkdir(name string, perm fs.FileMode) error { return m.at(name)
 func (m *mountFS) MkdirAll(name string) error                { return m.at(name).MkdirAll(name) }
 func (m *mountFS) ReadDir(name string) ([]string, error)     { return m.at(name).ReadDir(name) }
 func (m *mountFS) Stat(name string) (Info, error)            { return m.at(name).Stat(name) }
+func (m *mountFS) Lookup(name string) (Entry, error)         { return m.at(name).Lookup(name) }
 func (m *mountFS) SetModTime(name string, t time.Time) error { return m.at(name).SetModTime(name, t) }
 func (m *mountFS) SyncDir(name string) error                 { return m.at(name).SyncDir(name) }
 func (m *mountFS) Lock(name string) (io.Closer, error)       { return m.at(name).Lock(name) }

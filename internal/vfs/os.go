@@ -84,6 +84,14 @@ func (osFS) Stat(name string) (Info, error) {
 	return Info{Size: fi.Size(), ModTime: fi.ModTime(), IsDir: fi.IsDir(), HardLinked: platform.HardLinked(fi), ID: idOf(fi)}, nil
 }
 
+func (o osFS) Lookup(name string) (Entry, error) {
+	device, inode, size, err := platform.Lookup(name)
+	if errors.Is(err, errors.ErrUnsupported) {
+		return EntryOf(o.Stat(name))
+	}
+	return Entry{Size: size, ID: FileID{Device: device, Inode: inode}}, err
+}
+
 func (osFS) SetModTime(name string, t time.Time) error { return os.Chtimes(name, time.Time{}, t) }
 
 func idOf(fi fs.FileInfo) FileID {

@@ -83,6 +83,11 @@ func (t trackedFS) Stat(name string) (Info, error) {
 	return t.inner.Stat(name)
 }
 
+func (t trackedFS) Lookup(name string) (Entry, error) {
+	defer t.Track("stat", name).Done()
+	return t.inner.Lookup(name)
+}
+
 func (t trackedFS) SetModTime(name string, at time.Time) error {
 	defer t.Track("chtimes", name).Done()
 	return t.inner.SetModTime(name, at)

@@ -65,6 +65,9 @@ type FS interface {
 	ReadDir(name string) ([]string, error)
 	// Stat describes a file or directory.
 	Stat(name string) (Info, error)
+	// Lookup is Stat for a file that is being written and synced. It does not read the file's times, because Linux
+	// 6.13 and later then give the next write a new timestamp, which the next sync may have to store too.
+	Lookup(name string) (Entry, error)
 	// SetModTime sets a file's modification time. The change is not synced.
 	SetModTime(name string, t time.Time) error
 	// SyncDir makes the names in a directory durable.
@@ -105,6 +108,15 @@ type Info struct {
 	HardLinked bool
 	ID         FileID
 }
+
+// Entry is the result of Lookup.
+type Entry struct {
+	Size int64
+	ID   FileID
+}
+
+// EntryOf reduces a result of Stat to that of Lookup.
+func EntryOf(info Info, err error) (Entry, error) { return Entry{Size: info.Size, ID: info.ID}, err }
 
 // EnsureDir makes a directory with all its parents, durably: every level that was missing is synced
 // in its parent.

@@ -48,6 +48,8 @@ func (d *testDisk) Stat(name string) (vfs.Info, error) {
 	return info, err
 }
 
+func (d *testDisk) Lookup(name string) (vfs.Entry, error) { return vfs.EntryOf(d.Stat(name)) }
+
 // fail makes one kind of operation fail on the names with a suffix.
 func (d *testDisk) fail(kind vfs.OpKind, suffix string, err error) {
 	d.before = func(op vfs.Op) error {

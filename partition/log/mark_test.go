@@ -92,6 +92,8 @@ func (s segmentsElsewhere) Stat(name string) (vfs.Info, error) {
 	return info, err
 }
 
+func (s segmentsElsewhere) Lookup(name string) (vfs.Entry, error) { return vfs.EntryOf(s.Stat(name)) }
+
 func elsewhere(f vfs.File, err error) (vfs.File, error) {
 	if err != nil || !strings.HasSuffix(f.Name(), logSuffix) {
 		return f, err

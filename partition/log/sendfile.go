@@ -3,6 +3,7 @@ package log
 import (
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/platform"
@@ -52,14 +53,15 @@ const readAhead = 4 << 20
 // in the page cache, because the disk may return different data.
 //
 // The verified bytes are those below to, and those at or above from. A nil value has none. A change by another
-// process shows as a modification time that differs from modified.
+// process shows as a modification time that this process cannot have caused (see changedByOthers).
 //
 // Invariant: an emptied marker is never verified, because the caller has to remove it from a consumer's response.
 type verifiedRanges struct {
 	from     atomic.Int64 // bytes from here on were written by this process
 	to       atomic.Int64 // bytes below were read and validated
 	bad      atomic.Bool  // corruption was found; disables zero-copy
-	modified atomic.Int64 // last known modification time, or 0
+	modified atomic.Int64 // modification time when the first bytes were verified, or 0
+	appended atomic.Int64 // the machine's time after the last append, or 0
 }
 
 // verifiedFrom returns the ranges of a file whose first size bytes are unverified.
@@ -69,11 +71,19 @@ func verifiedFrom(size int64) *verifiedRanges {
 	return p
 }
 
-// wrote records the modification time after an append, so that it is not taken for another process's change.
+// wrote records the time of an append, so that it is not taken for another process's change. Reading the file's own
+// time after each append would make the journal's syncs slower (see vfs.FS.Lookup).
 func (p *verifiedRanges) wrote(f vfs.File) {
 	if p != nil {
-		p.modified.Store(vfs.Modified(f))
+		p.beforeCheck(f)
+		p.appended.Store(time.Now().UnixNano())
 	}
+}
+
+// changedByOthers reports whether the file's modification time is neither the known one nor that of a later append.
+func (p *verifiedRanges) changedByOthers(f vfs.File) bool {
+	modified, known := vfs.Modified(f), p.modified.Load()
+	return modified < known || modified > max(known, p.appended.Load())
 }
 
 // forget marks a whole file of that size unverified.
@@ -82,6 +92,7 @@ func (p *verifiedRanges) forget(size int64) {
 		p.from.Store(size)
 		p.to.Store(0)
 		p.modified.Store(0)
+		p.appended.Store(0)
 	}
 }
 
@@ -93,7 +104,7 @@ func (p *verifiedRanges) exclude(end int64) {
 	}
 }
 
-// beforeCheck records the modification time before the first validating read.
+// beforeCheck records the modification time, unless earlier bytes were verified.
 func (p *verifiedRanges) beforeCheck(f vfs.File) {
 	if p != nil && p.modified.Load() == 0 {
 		p.modified.CompareAndSwap(0, vfs.Modified(f))
@@ -183,8 +194,8 @@ func (l *Log) Stretch(f Fetch) *Stretch {
 		return nil // the last bytes are only in the journal's write cache
 	case !r.verified.holds(at.pos, to):
 		return nil // sendfile checks no CRC
-	case vfs.Modified(r.log) != r.verified.modified.Load():
-		return nil // another process has changed the file
+	case r.verified.changedByOthers(r.log):
+		return nil
 	}
 	inUse := stretches.Add(1)
 	if inUse > maxStretches {

@@ -323,3 +323,36 @@ func TestStretchDoesNotStartWithAnEmptyBatch(t *testing.T) {
 		}
 	}
 }
+
+// datedFile has a modification time of the test's choice, and counts how often that is read.
+type datedFile struct {
+	vfs.File
+	modified time.Time
+	reads    int
+}
+
+func (f *datedFile) Modified() int64 {
+	f.reads++
+	return f.modified.UnixNano()
+}
+
+func TestAppendsAreToldFromOtherChangesWithoutReadingTheFileTime(t *testing.T) {
+	began := time.Now()
+	f, p := &datedFile{modified: began.Add(-time.Hour)}, verifiedFrom(0)
+	for range 100 {
+		p.wrote(f)
+	}
+	wantEqual(t, "reads of the modification time", f.reads, 1)
+	for name, c := range map[string]struct {
+		modified time.Time
+		changed  bool
+	}{
+		"the appends are in the write cache": {f.modified, false},
+		"the last append":                    {began, false},
+		"an older copy was restored":         {f.modified.Add(-1), true},
+		"a later write":                      {time.Now().Add(time.Second), true},
+	} {
+		f.modified = c.modified
+		wantEqual(t, name, p.changedByOthers(f), c.changed)
+	}
+}

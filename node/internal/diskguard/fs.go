@@ -88,6 +88,9 @@ func (g *FS) ReadDir(name string) ([]string, error) { return onPath(g, name, g.i
 // Stat implements vfs.FS.
 func (g *FS) Stat(name string) (vfs.Info, error) { return onPath(g, name, g.inner.Stat, nil) }
 
+// Lookup implements vfs.FS.
+func (g *FS) Lookup(name string) (vfs.Entry, error) { return onPath(g, name, g.inner.Lookup, nil) }
+
 // Lock implements vfs.FS.
 func (g *FS) Lock(name string) (io.Closer, error) { return onPath(g, name, g.inner.Lock, closeUnused) }
 

@@ -65,6 +65,15 @@ func (j *Journal) Stat(path string) (vfs.Info, error) {
 	return j.FS.Stat(path)
 }
 
+// Lookup implements vfs.FS. Only a segment can differ from its file. The journals of other log directories look up
+// their own files through this one.
+func (j *Journal) Lookup(path string) (vfs.Entry, error) {
+	if j.isInPartitionDir(path) {
+		return vfs.EntryOf(j.Stat(path))
+	}
+	return j.FS.Lookup(path)
+}
+
 // complete restores the segments at or below path that may lack entries, before they are read.
 func (j *Journal) complete(path string) error {
 	j.mu.Lock()

@@ -56,7 +56,7 @@ func (j *Journal) checkDir() error {
 	j.mu.Lock()
 	id := j.dirID
 	j.mu.Unlock()
-	_, err := vfs.StatSame(j.FS, j.dir, id)
+	_, err := vfs.LookupSame(j.FS, j.dir, id)
 	return err
 }
 
@@ -94,8 +94,8 @@ func (j *Journal) CheckFiles() {
 
 // checkPath fails unless a replay would find this file, with at least size bytes.
 func (f *file) checkPath(fsys vfs.FS, size int64) error {
-	info, err := vfs.StatSame(fsys, f.Name(), f.id)
-	if err == nil && info.Size < size {
+	entry, err := vfs.LookupSame(fsys, f.Name(), f.id)
+	if err == nil && entry.Size < size {
 		return fmt.Errorf("%s was truncated while in use", f.Name())
 	}
 	return err

@@ -312,7 +312,7 @@ func (s *segment) flush() error {
 		err = s.File.Sync()
 	}
 	if err == nil && id != nil {
-		_, err = vfs.StatSame(j.FS, s.path, *id)
+		_, err = vfs.LookupSame(j.FS, s.path, *id)
 	}
 
 	j.mu.Lock()
