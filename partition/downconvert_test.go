@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/memory"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/log"
@@ -165,8 +164,8 @@ func TestOldFetchReportsAReadErrorInALinkedSegment(t *testing.T) {
 func TestNothingIsConvertedOfABatchThatReachesTheHighWatermark(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := openLinked(t, func([][]byte) {})
-		var scratch memory.Arena
-		defer scratch.Release()
+		var scratch conversionMemory
+		defer scratch.release()
 		down, err := l.convertBatches(record.DownRules{UpTo: perWrapper / 2, MaxBytes: 1 << 20}, &scratch)
 		if err != nil || len(down.Set) > 0 {
 			t.Errorf("%d bytes, %v", len(down.Set), err)
@@ -268,4 +267,32 @@ func TestConversionYieldsNoNewerFormatThanTheTopics(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestResponseTakesOverOnlyABufferThatItFills(t *testing.T) {
+	const capacity = 8 << 10
+	for size, isTakenOver := range map[int]bool{capacity / 2: false, capacity/2 + 1: true, capacity: true, capacity + 1: false} {
+		var scratch conversionMemory
+		var response borrowingMemory
+		want := bytes.Repeat([]byte{1}, size)
+		set := append(scratch.setBuffer(record.DownRules{MaxBytes: capacity}, make([]byte, capacity)), want...)
+		got := scratch.handOver(set, &response)
+		if scratch.set != nil { // as the next conversion would
+			clear((*scratch.set)[:capacity])
+		}
+		scratch.release()
+		isCopy := &got[0] != &set[0]
+		if !bytes.Equal(got, want) || isCopy == isTakenOver || (len(response.releases) == 1) != isTakenOver {
+			t.Errorf("%d bytes: intact: %t, copied: %t, %d buffers borrowed", size, bytes.Equal(got, want), isCopy, len(response.releases))
+		}
+	}
+}
+
+func TestResponseThatCannotBorrowGetsACopy(t *testing.T) {
+	var scratch conversionMemory
+	defer scratch.release()
+	set := scratch.setBuffer(record.DownRules{MaxBytes: 64}, make([]byte, 64))[:64]
+	if got := scratch.handOver(set, unlimitedMemory{}); &got[0] == &set[0] || !bytes.Equal(got, set) {
+		t.Errorf("got %x, which is not a copy of %x", got, set)
+	}
 }

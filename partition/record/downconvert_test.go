@@ -198,3 +198,32 @@ func TestConversionPassesItsLimitUntilItHasAMessage(t *testing.T) {
 		t.Errorf("got %x, want the message at offset 6", got)
 	}
 }
+
+func TestBacklogOfSingleMessagesIsConvertedWithoutAllocating(t *testing.T) {
+	var backlog []byte
+	for i := range 100 {
+		backlog = append(backlog, storedEntries(t, offset(i), 1, 2, PlainHeader())...)
+	}
+	c, buf := NewCodecs(0), make([]byte, 0, 1<<20)
+	allocations := testing.AllocsPerRun(10, func() {
+		down, err := c.DownConvert(buf, backlog, DownRules{MaxBytes: cap(buf)})
+		if err != nil || down.Next != 100 {
+			t.Fatalf("converted up to offset %d: %v", down.Next, err)
+		}
+	})
+	if allocations > 0 {
+		t.Errorf("%v allocations", allocations)
+	}
+}
+
+func TestConversionReportsAWrongRecordCount(t *testing.T) {
+	for name, count := range map[string]uint32{"bytes after the last record": 1, "missing record": 3} {
+		b := build(t, PlainHeader(), Record{Value: csv(20)}, Record{Value: csv(20)})
+		binary.BigEndian.PutUint32(b[atCount:], count)
+		binary.BigEndian.PutUint32(b[atLastDelta:], count-1)
+		b.seal()
+		if _, err := NewCodecs(0).DownConvert(nil, b, DownRules{MaxBytes: 1 << 20}); !errors.Is(err, ErrInvalidRecord) {
+			t.Errorf("%s: got %v", name, err)
+		}
+	}
+}

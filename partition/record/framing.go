@@ -49,8 +49,11 @@ func endsInsideDeflateStream(src []byte) bool {
 // hidesGzipMember reports whether a member begins in the bytes that a lenient decoder would ignore.
 func hidesGzipMember(src []byte) bool {
 	rest, _ := skipGzipMembers(src) // the decoder reports a broken stream
-	return bytes.Contains(rest, []byte{0x1f, 0x8b, 8})
+	return bytes.Contains(rest, gzipMagic)
 }
+
+// gzipMagic begins each gzip member. A byte of flags follows it.
+var gzipMagic = []byte{0x1f, 0x8b, 8}
 
 // skipGzipMembers returns what follows the consecutive members at the start of src, or the error of a deflate stream.
 func skipGzipMembers(src []byte) (rest []byte, err error) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"math"
+	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
@@ -151,23 +152,24 @@ func takeBytes32(p []byte) (out, rest []byte, ok bool) {
 
 // appendMessage appends a message, with the CRC, to a set.
 func appendMessage(dst []byte, m *message) []byte {
-	start := len(dst)
-	attrs := byte(m.codec)
-	if m.magic == 1 && m.tsType == LogAppendTime {
-		attrs |= msgAttrLogAppendTime
-	}
-	dst = binary.BigEndian.AppendUint64(dst, 0) // offset
-	dst = binary.BigEndian.AppendUint64(dst, 0) // size and CRC
-	dst = append(dst, byte(m.magic), attrs)
+	start, size := len(dst), m.size()
+	dst = slices.Grow(dst, size)[:start+size]
+	msg := dst[start:]
+	*(*[atMsgMagic]byte)(msg) = [atMsgMagic]byte{}
+	msg[atMsgMagic], msg[atMsgAttrs] = byte(m.magic), byte(m.codec)
+	body := msg[atMsgTimestamp:]
 	if m.magic == 1 {
-		dst = binary.BigEndian.AppendUint64(dst, uint64(m.timestamp))
+		if m.tsType == LogAppendTime {
+			msg[atMsgAttrs] |= msgAttrLogAppendTime
+		}
+		binary.BigEndian.PutUint64(body, uint64(m.timestamp))
+		body = body[8:]
 	}
-	dst = appendBytes32(dst, m.key)
-	dst = appendBytes32(dst, m.value)
+	putBytes32(body, m.key)
+	putBytes32(body[4+len(m.key):], m.value)
 
 	// hash/crc32 takes as long for a remainder of a few bytes as for hundreds in 16-byte blocks. The
 	// fields before the magic are still zero, and serve as padding to a whole number of blocks.
-	msg := dst[start:]
 	pad := -len(msg) & 15
 	crc := crc32.Update(paddedCRCSeeds[pad], crc32.IEEETable, msg[atMsgMagic-pad:])
 	binary.BigEndian.PutUint64(msg, uint64(m.offset))
@@ -190,12 +192,14 @@ var paddedCRCSeeds = func() (seeds [16]uint32) {
 	return seeds
 }()
 
-func appendBytes32(dst, p []byte) []byte {
+// putBytes32 writes an int32 length, which is -1 for null, and the bytes.
+func putBytes32(dst, p []byte) {
 	if p == nil {
-		return binary.BigEndian.AppendUint32(dst, math.MaxUint32)
+		binary.BigEndian.PutUint32(dst, math.MaxUint32)
+		return
 	}
-	dst = binary.BigEndian.AppendUint32(dst, uint32(len(p)))
-	return append(dst, p...)
+	binary.BigEndian.PutUint32(dst, uint32(len(p)))
+	copy(dst[4:], p)
 }
 
 // MessageSet reads a set of magic 0 and 1 and calls fn for each record, wrappers opened, in order. Offsets are absolute
@@ -203,11 +207,25 @@ func appendBytes32(dst, p []byte) []byte {
 // It is how an old client reads what DownConvert wrote. Errors: ErrCorrupt, ErrInvalidRecord, ErrTooLarge,
 // ErrUnsupportedCompression, ErrUnsupportedFormat (magic 2), and those of fn.
 func (c *Codecs) MessageSet(set []byte, fn func(*Record) error) error {
-	return c.walkSet(set, func(_ *message, rec *Record) error { return fn(rec) })
+	var current Record // one allocation for all records
+	return c.walkSet(set, func(_ outerMessage, rec Record) error {
+		current = rec
+		return fn(&current)
+	})
 }
 
+// outerMessage describes the message of a set that is a record, or the wrapper around it.
+type outerMessage struct {
+	codec     Codec
+	tsType    TimestampType
+	misframed bool // only a lenient decoder can read its value
+}
+
+// recordFunc receives a record of a set. A pointer would cost an allocation for each.
+type recordFunc func(outer outerMessage, rec Record) error
+
 // walkSet is MessageSet with the outer message beside each record.
-func (c *Codecs) walkSet(set []byte, fn func(outer *message, rec *Record) error) error {
+func (c *Codecs) walkSet(set []byte, fn recordFunc) error {
 	ignored := 0 // decompressed bytes that belong to no record, and that fn therefore cannot limit
 	for len(set) > 0 {
 		m, rest, err := nextMessage(set)
@@ -217,7 +235,7 @@ func (c *Codecs) walkSet(set []byte, fn func(outer *message, rec *Record) error)
 		set = rest
 		if m.codec == None {
 			rec := Record{Offset: id.Offset(m.offset), Timestamp: m.timestamp, Key: m.key, Value: m.value}
-			err = fn(&m, &rec)
+			err = fn(outerMessage{tsType: m.tsType}, rec)
 		} else {
 			err = c.walkWrapper(&m, fn, &ignored)
 		}
@@ -234,11 +252,11 @@ func (c *Codecs) walkSet(set []byte, fn func(outer *message, rec *Record) error)
 // walkWrapper decompresses and walks a wrapper. Inner offsets are absolute in magic 0. In magic 1
 // they are relative, and the wrapper has the last record's absolute offset (KIP-31). It adds the size of
 // any padding, and of any bytes after a value, to ignored.
-func (c *Codecs) walkWrapper(outer *message, fn func(*message, *Record) error, ignored *int) error {
+func (c *Codecs) walkWrapper(outer *message, fn recordFunc, ignored *int) error {
 	if outer.value == nil {
 		return invalidf("compressed message has a null value")
 	}
-	inner, _, err := c.decompressProduced(outer.codec, outer.magic, outer.value)
+	inner, misframed, err := c.decompressProduced(outer.codec, outer.magic, outer.value)
 	if err != nil {
 		return err
 	}
@@ -268,7 +286,7 @@ func (c *Codecs) walkWrapper(outer *message, fn func(*message, *Record) error, i
 		if outer.tsType == LogAppendTime {
 			rec.Timestamp = outer.timestamp
 		}
-		if err := fn(outer, &rec); err != nil {
+		if err := fn(outerMessage{outer.codec, outer.tsType, misframed}, rec); err != nil {
 			return err
 		}
 	}

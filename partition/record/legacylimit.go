@@ -33,6 +33,11 @@ func (c *Codecs) buildWithin(dst []byte, h BatchHeader, records []Record, limit 
 	if len(out)-start <= limit.maxBytes {
 		return out, nil
 	}
+	return c.shrink(out, start, h, records, limit)
+}
+
+// shrink replaces out[start:], which is the batch of records and exceeds the limit, with batches that fit.
+func (c *Codecs) shrink(out []byte, start int, h BatchHeader, records []Record, limit legacyLimit) (_ []byte, err error) {
 	if len(records) == 1 {
 		b, err := c.fitRecord(out[start:], h, records[0], limit)
 		return append(out[:start], b...), err
