@@ -28,7 +28,6 @@ func TestProduceInputForms(t *testing.T) {
 		{"-f json", "\ufeff" + record + " \r\n\ufeff" + record + "\n", "k=v;k=v;"},
 		{"", asUTF16("a\r\nb\r\n"), "=a;=b;"},
 		{"-k split", "\xfe\xff\x00k\x00\t\x01\x0a\x00\n", "k=\u010a;"},
-		{"", "\xff\xfe\x00\x00a\x00\x00\x00", "=a;"},
 		{"-f json", `{"key":"k","value":null}`, "k=;"},
 		{"-f json --tombstone", `{"key":"k"}`, "k=;"},
 		{"-f json", asUTF16(record), "k=v;"},
@@ -51,7 +50,10 @@ func TestProduceInputForms(t *testing.T) {
 func TestProduceWarnsOfGarbledText(t *testing.T) {
 	brokers := fakeCluster(t)
 	wide := asUTF16("one\ntwo\n")
-	for in, want := range map[string]bool{wide: false, "a\n\x00\x00\x01\n": false, wide[2:]: true, wide + "x": true, "plain\n" + wide: true} {
+	for in, want := range map[string]bool{
+		wide: false, "a\n\x00\x00\x01\n": false, wide[2:]: true, wide + "x": true, "plain\n" + wide: true,
+		"\xff\xfe\x00\x00a\x00\x00\x00": true, "\x00\x00\xfe\xff\x00\x00\x00a": true, // UTF-32
+	} {
 		if r := run(t, in, "produce", "-t", "t", "-b", brokers); r.failure != nil || strings.Contains(r.err, "may be garbled") != want {
 			t.Errorf("%q: %+v", in, r)
 		}
@@ -94,6 +96,25 @@ func TestPasswordFileForms(t *testing.T) {
 		if got, err := prompt.ReadPassword(t.Context(), strings.NewReader(content), io.Discard); got != "p w" || err != nil {
 			t.Errorf("%q: %q, %v", content, got, err)
 		}
+	}
+}
+
+func TestPasswordInAnotherEncodingIsRefused(t *testing.T) {
+	for content, want := range map[string]string{
+		"gr\xfcn\n": "not valid UTF-8", asUTF16("pw\r\n")[2:]: "UTF-16 without a byte order mark", asUTF16("pw") + "\n": "not valid UTF-16",
+	} {
+		if got, err := prompt.ReadPassword(t.Context(), strings.NewReader(content), io.Discard); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%q: %q, %v", content, got, err)
+		}
+	}
+}
+
+func TestOnlyClientPropertiesMayBeLatin1(t *testing.T) {
+	if got, err := clientconfig.Properties(fileWith(t, "sasl.password=gr\xfcn"), nil); got["sasl.password"] != "grün" || err != nil {
+		t.Errorf("properties: %q, %v", got, err)
+	}
+	if got, err := clientconfig.Properties(fileWith(t, "{\n\"sasl.password\":\"gr\xfcn\"}"), nil); !strings.Contains(fmt.Sprint(err), "line 2 is not valid UTF-8") {
+		t.Errorf("JSON: %q, %v", got, err)
 	}
 }
 

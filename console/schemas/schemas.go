@@ -153,6 +153,13 @@ func (s *Schemas) read(name string) (string, error) {
 	if !filepath.IsLocal(name) {
 		return "", fmt.Errorf("%s is outside the schema directory", name)
 	}
-	text, err := vfs.ReadFile(s.cfg.FS, filepath.Join(s.cfg.Folder, name))
-	return textfile.Decode(text), err
+	data, err := vfs.ReadFile(s.cfg.FS, filepath.Join(s.cfg.Folder, name))
+	if err != nil {
+		return "", err
+	}
+	text, err := textfile.Decode(data)
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", name, err)
+	}
+	return text, nil
 }

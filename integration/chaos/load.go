@@ -15,6 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/internal/plan"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/internal/textfile"
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
@@ -65,7 +66,7 @@ func (b backend) load(name string) (*job, error) {
 	case isBuiltIn:
 	case scenarioTests[name] == nil:
 		var err error
-		if text, err = plan.ReadText(name); err != nil {
+		if text, err = textfile.Read(name); err != nil {
 			return nil, fmt.Errorf("there is no scenario %q (%w); choose a file, all, %s", name, err, strings.Join(scenarioNames(), ", "))
 		}
 		dir = filepath.Dir(name)

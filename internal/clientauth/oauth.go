@@ -86,7 +86,7 @@ func (l loader) tokenSource() (tokenSource, error) {
 	// A local loader reads the file here only to put it in the bundle. If that fails, each authentication
 	// tries again.
 	if bundled, err := l.read(tokenPurpose, path); !l.local {
-		return func(context.Context) (string, error) { return textfile.Decode(bundled), nil }, err
+		return func(context.Context) (string, error) { return textfile.Decode(bundled) }, err
 	}
 	// A local token may be renewed between connections.
 	return func(context.Context) (string, error) { return textfile.Read(path) }, nil

@@ -44,13 +44,15 @@ func TestPropertiesMatchJava(t *testing.T) {
 }
 
 func TestEncodings(t *testing.T) {
-	for _, file := range []string{"k=ü", "\ufeffk=ü", "k=\xfc", "\xff\xfek\x00=\x00\xfc\x00", "\xfe\xff\x00k\x00=\x00\xfc", "k\x00=\x00\xfc\x00"} {
+	for _, file := range []string{"k=ü", "\ufeffk=ü", "k=\xfc", "\xff\xfek\x00=\x00\xfc\x00", "\xfe\xff\x00k\x00=\x00\xfc"} {
 		if got, err := Properties([]byte(file)); err != nil || !slices.Equal(got, []Property{{"k", "ü", 1}}) {
 			t.Errorf("%q: %v, %v", file, got, err)
 		}
 	}
-	if got, err := Properties([]byte("\xff\xfek\x00=\x001")); err == nil {
-		t.Errorf("truncated UTF-16: %v", got)
+	for _, file := range []string{"\xff\xfek\x00=\x001", "k\x00=\x00\xfc\x00"} {
+		if got, err := Properties([]byte(file)); err == nil {
+			t.Errorf("%q: %v", file, got)
+		}
 	}
 }
 

@@ -24,15 +24,16 @@ const blanks = " \t\f"
 // Properties parses a file by the grammar of java.util.Properties. Entries are in file order; of
 // two with one key, Java uses the later. Errors never quote the file, which may hold passwords.
 func Properties(data []byte) (out []Property, err error) {
-	lines := strings.Split(textfile.Decode(data), "\n")
+	text, err := textfile.DecodeProperties(data)
+	if err != nil {
+		return nil, err
+	}
+	lines := strings.Split(text, "\n")
 	// logical collects an entry that continues over several lines, and first is its line number. The added
 	// empty line ends an entry whose last line has a trailing backslash.
 	var logical []byte
 	first := 0
 	for i, line := range append(lines, "") {
-		if strings.ContainsRune(line, 0) {
-			return nil, fmt.Errorf("line %d contains a NUL byte: save the file as UTF-8 text", i+1)
-		}
 		line = strings.TrimLeft(line, blanks)
 		if len(logical) == 0 {
 			if line == "" || line[0] == '#' || line[0] == '!' {

@@ -157,11 +157,11 @@ func provideVariable(name, pattern string) (string, error) {
 }
 
 func provideProperty(file, key string) (string, error) {
-	text, err := textfile.Read(file)
+	data, err := os.ReadFile(file)
 	if err != nil {
 		return "", err
 	}
-	properties, err := Properties([]byte(text))
+	properties, err := Properties(data)
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", file, err)
 	}

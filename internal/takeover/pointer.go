@@ -12,7 +12,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/javaconf"
 	"github.com/barnabas-mq/barnabas/internal/platform"
-	"github.com/barnabas-mq/barnabas/internal/textfile"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
@@ -76,8 +75,8 @@ func Pointers(configFile string) (pointers []Pointer) {
 		if !matches || err != nil || !e.Type().IsRegular() || !trusted(file, configFile) {
 			continue
 		}
-		text, _ := textfile.Read(file)
-		properties, _ := javaconf.Properties([]byte(text))
+		data, _ := os.ReadFile(file)
+		properties, _ := javaconf.Properties(data)
 		for _, p := range properties {
 			pointers = append(pointers, Pointer{p.Key, p.Value})
 		}

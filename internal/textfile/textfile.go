@@ -1,27 +1,42 @@
-// Package textfile reads the text that operators supply, however their editor or shell saved it.
-// `go test ./internal/lint` fails if other code reads such a file by itself.
+// Package textfile reads the text that operators supply. Text is UTF-8, or UTF-16 with a byte order mark.
+// Only Java properties may also be ISO-8859-1. Other input is an error, so that no password is misread.
 package textfile
 
 import (
+	"bufio"
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"strings"
 	"unicode/utf8"
 
-	"golang.org/x/text/encoding"
 	"golang.org/x/text/encoding/charmap"
 	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
-// Read returns the decoded text of a file. It rejects binary files and mixed or truncated encodings.
-func Read(name string) (string, error) {
-	data, err := os.ReadFile(name)
-	if err != nil {
-		return "", err
-	}
-	return decodeFile(name, data)
+// ByteOrderMark is U+FEFF, which some editors write at the start of a UTF-8 file.
+const ByteOrderMark = "\ufeff"
+
+// ErrEncoding is part of each error about text that is not valid. Its message is the remedy.
+var ErrEncoding = errors.New("save the file as UTF-8 text")
+
+// Read returns the text of a file, as Decode does.
+func Read(name string) (string, error) { return read(name, Decode) }
+
+// ReadProperties returns the text of a Java properties file, as DecodeProperties does.
+func ReadProperties(name string) (string, error) { return read(name, DecodeProperties) }
+
+// ReadSecret is Read for a file that may hold random bytes instead of text. Those are returned unchanged.
+func ReadSecret(name string) (string, error) {
+	return read(name, func(data []byte) (string, error) {
+		if utf8.Valid(data) || LooksLikeUTF16(data) {
+			return Decode(data)
+		}
+		return string(data), nil
+	})
 }
 
 // ReadLimited is Read for a file of at most maxMiB mebibytes. It reads no more than that.
@@ -38,53 +53,92 @@ func ReadLimited(name string, maxMiB int) (string, error) {
 	if len(data) > maxMiB<<20 {
 		return "", fmt.Errorf("%s exceeds the limit of %d MiB: check that it is the right file, or shorten it", name, maxMiB)
 	}
-	return decodeFile(name, data)
-}
-
-func decodeFile(name string, data []byte) (string, error) {
-	text := Decode(data)
-	if before, _, found := strings.Cut(text, "\x00"); found {
-		return "", fmt.Errorf("%s: line %d contains a NUL byte: save the file as UTF-8 text", name, strings.Count(before, "\n")+1)
+	text, err := Decode(data)
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", name, err)
 	}
 	return text, nil
 }
 
-// ReadSecret is Read for a file that may hold random bytes instead of text. Those are returned unchanged.
-func ReadSecret(name string) (string, error) {
+func read(name string, toText func([]byte) (string, error)) (string, error) {
 	data, err := os.ReadFile(name)
-	if !utf8.Valid(data) && !LooksLikeUTF16(data) {
-		return string(data), err
+	if err != nil {
+		return "", err
 	}
-	return Decode(data), err
+	text, err := toText(data)
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", name, err)
+	}
+	return text, nil
 }
 
-var lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n")
+// Decode returns UTF-8 whose lines end in LF. No line begins with a byte order mark, even where files
+// were concatenated. An error names the line but does not quote it, because it may hold a password.
+func Decode(data []byte) (string, error) { return decode(data, transform.Nop) }
 
-// Decode converts UTF-8, UTF-16, UTF-32 with a byte order mark, or else Latin-1, to UTF-8. Lines end
-// in LF, and none begins with a byte order mark, even where files were concatenated.
-func Decode(data []byte) string {
-	text := lineEnds.Replace(string(toUTF8(data)))
-	return strings.ReplaceAll(strings.TrimLeft(text, ByteOrderMark), "\n"+ByteOrderMark, "\n")
+// DecodeProperties is Decode for Java properties. Like Java's PropertyResourceBundle, it reads a file
+// that is not valid UTF-8 as ISO-8859-1, the format's original encoding, unless it has a byte order mark.
+func DecodeProperties(data []byte) (string, error) {
+	if utf8.Valid(data) {
+		return Decode(data)
+	}
+	return decode(data, charmap.ISO8859_1.NewDecoder())
 }
 
-func toUTF8(data []byte) []byte {
-	if r, converted := NewReader(bytes.NewReader(data)); converted && len(data)%2 == 0 {
-		text, _ := io.ReadAll(r) // reads from memory, and replaces what is invalid
-		return text
+var normalizeLineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace
+
+func decode(data []byte, withoutMark transform.Transformer) (string, error) {
+	decoded, _, err := transform.Bytes(unicode.BOMOverride(withoutMark), data)
+	if err != nil {
+		return "", err
 	}
-	data = bytes.TrimPrefix(data, []byte(ByteOrderMark))
-	// Without a byte order mark, UTF-16 shows in the zero byte of its first character, if that is ASCII.
-	var from encoding.Encoding
-	switch inPairs := len(data) > 0 && len(data)%2 == 0; {
-	case inPairs && data[1] == 0:
-		from = unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM)
-	case inPairs && data[0] == 0:
-		from = unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM)
-	case utf8.Valid(data):
-		return data
-	default:
-		from = charmap.ISO8859_1
+	text := normalizeLineEnds(string(decoded))
+	lineAt := func(offset int) int { return strings.Count(text[:offset], "\n") + 1 }
+	if nul := strings.IndexByte(text, 0); nul >= 0 {
+		return "", fmt.Errorf("line %d contains a NUL byte, as UTF-16 without a byte order mark and UTF-32 do: %w", lineAt(nul), ErrEncoding)
 	}
-	text, _ := from.NewDecoder().Bytes(data) // replaces what is invalid
-	return text
+	// This finds both invalid UTF-8 and U+FFFD, which replaces invalid UTF-16. In valid UTF-8, U+FFFD is text.
+	invalid := strings.IndexRune(text, utf8.RuneError)
+	switch {
+	case invalid < 0 || utf8.Valid(data):
+		return strings.ReplaceAll(strings.TrimLeft(text, ByteOrderMark), "\n"+ByteOrderMark, "\n"), nil
+	case hasUTF16Mark(data):
+		return "", fmt.Errorf("line %d is not valid UTF-16, perhaps because the file was cut off or appended to: %w", lineAt(invalid), ErrEncoding)
+	}
+	return "", fmt.Errorf("line %d is not valid UTF-8, but perhaps ISO-8859-1 or Windows-1252: %w", lineAt(invalid), ErrEncoding)
+}
+
+// NewReader converts a stream that starts with a UTF-16 byte order mark, as the output of Windows
+// PowerShell does. What is invalid in it becomes U+FFFD. Any other stream is passed on unchanged.
+func NewReader(r io.Reader) (_ io.Reader, converted bool) {
+	br := bufio.NewReader(r)
+	// BOMOverride waits for three bytes, which would hold back a short line that is typed.
+	first, err := br.Peek(1)
+	switch {
+	case err == io.EOF: // a terminal reports the end only once
+		return bytes.NewReader(nil), false
+	case string(first) != "\xff" && string(first) != "\xfe":
+		return br, false
+	}
+	return transform.NewReader(br, unicode.BOMOverride(transform.Nop)), true
+}
+
+func hasUTF16Mark(data []byte) bool {
+	return bytes.HasPrefix(data, []byte("\xff\xfe")) || bytes.HasPrefix(data, []byte("\xfe\xff"))
+}
+
+// LooksLikeUTF16 reports whether data has a UTF-16 byte order mark, or begins with ASCII characters that
+// alternate with zero bytes. It lets a reader that accepts any bytes report text in the wrong encoding.
+func LooksLikeUTF16(data []byte) bool {
+	if hasUTF16Mark(data) {
+		return true
+	}
+	const examined = 8
+	data = bytes.TrimPrefix(data, []byte{0})
+	for i, c := range data[:min(len(data), examined)] {
+		if isText := c >= '\t' && c <= '~'; i%2 == 0 && !isText || i%2 == 1 && c != 0 {
+			return false
+		}
+	}
+	return len(data) >= 2
 }

@@ -1,6 +1,8 @@
 package textfile
 
 import (
+	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -20,38 +22,85 @@ func saved(t *testing.T, content string) string {
 	return name
 }
 
+func encoded(t *testing.T, to encoding.Encoding, text string) string {
+	content, err := to.NewEncoder().String(text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return content
+}
+
+type reader func(name string) (string, error)
+
+func readLimited(name string) (string, error) { return ReadLimited(name, 1) }
+
 func TestEveryEncodingAndLineEndGivesTheSameText(t *testing.T) {
 	const text = "password=grün\n\nlast\n"
 	for _, to := range []encoding.Encoding{
-		unicode.UTF8, unicode.UTF8BOM, charmap.ISO8859_1,
-		unicode.UTF16(unicode.LittleEndian, unicode.UseBOM), unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM),
-		unicode.UTF16(unicode.BigEndian, unicode.UseBOM), unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM),
-		utf32.UTF32(utf32.LittleEndian, utf32.UseBOM), utf32.UTF32(utf32.BigEndian, utf32.UseBOM),
+		unicode.UTF8, unicode.UTF8BOM, unicode.UTF16(unicode.LittleEndian, unicode.UseBOM), unicode.UTF16(unicode.BigEndian, unicode.UseBOM),
 	} {
 		for _, lineEnd := range []string{"\n", "\r\n", "\r"} {
-			content, err := to.NewEncoder().String(strings.ReplaceAll(text, "\n", lineEnd))
-			if err != nil {
-				t.Fatal(err)
+			content := encoded(t, to, strings.ReplaceAll(text, "\n", lineEnd))
+			for i, read := range []reader{Read, ReadProperties, ReadSecret, readLimited} {
+				if got, err := read(saved(t, content+content)); got != text+text || err != nil {
+					t.Errorf("reader %d, %v with %q: %q, %v", i, to, lineEnd, got, err)
+				}
 			}
-			if got, err := Read(saved(t, content+content)); got != text+text || err != nil {
-				t.Errorf("%v with %q: %q, %v", to, lineEnd, got, err)
-			}
+		}
+	}
+}
+
+func TestPropertiesAreUTF8OrElseLatin1(t *testing.T) {
+	for content, want := range map[string]string{
+		"p=grün": "p=grün", "p=gr\xfcn": "p=grün", "p=\ufffd": "p=\ufffd",
+		"#\xfc\np=grün": "#ü\np=grÃ¼n", // a file has one encoding
+	} {
+		if got, err := ReadProperties(saved(t, content)); got != want || err != nil {
+			t.Errorf("%q: %q, %v", content, got, err)
 		}
 	}
 }
 
 func TestBinarySecretsAreUnchanged(t *testing.T) {
-	for content, want := range map[string]string{"\x9c\x00\r\n\xff\x01": "\x9c\x00\r\n\xff\x01", "\xff\xfep\x00w\x00": "pw", "\ufeffpw\r\n": "pw\n"} {
-		if got, err := ReadSecret(saved(t, content)); got != want || err != nil {
+	for _, content := range []string{"\x9c\x00\r\n\xff\x01", "gr\xfcn"} {
+		if got, err := ReadSecret(saved(t, content)); got != content || err != nil {
 			t.Errorf("%q: %q, %v", content, got, err)
 		}
 	}
 }
 
-func TestMixedEncodingsAreRejected(t *testing.T) {
-	for _, content := range []string{"\xff\xfep\x00w\x00\n", "key=1\nk\x00=\x002\x00"} {
-		if got, err := Read(saved(t, content)); err == nil || !strings.Contains(err.Error(), "save the file as UTF-8") {
-			t.Errorf("%q: %q, %v", content, got, err)
+func TestInvalidTextIsReportedWithFileLineAndCause(t *testing.T) {
+	const text = "a=1\r\nsecret=grün\r\n"
+	const noMark = "line 1 contains a NUL byte, as UTF-16 without a byte order mark and UTF-32 do"
+	all := []reader{Read, readLimited, ReadProperties, ReadSecret}
+	for _, c := range []struct {
+		content, want string
+		readers       []reader
+	}{
+		{encoded(t, charmap.ISO8859_1, text), "line 2 is not valid UTF-8", all[:2]},
+		{ByteOrderMark + encoded(t, charmap.ISO8859_1, text), "line 2 is not valid UTF-8", all[:3]},
+		{encoded(t, unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM), text), noMark, all},
+		{encoded(t, unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM), text), noMark, all},
+		{encoded(t, utf32.UTF32(utf32.LittleEndian, utf32.UseBOM), text), noMark, all},
+		{encoded(t, utf32.UTF32(utf32.BigEndian, utf32.UseBOM), text), noMark, all[:3]},
+		{encoded(t, unicode.UTF16(unicode.LittleEndian, unicode.UseBOM), text) + "\n", "line 3 is not valid UTF-16", all},
+		{"\xfe\xff\xd8\x00\x00a", "line 1 is not valid UTF-16", all},
+		{"key=1\nk\x00=\x002\x00", "line 2 contains a NUL byte", all},
+	} {
+		name := saved(t, c.content)
+		for i, read := range c.readers {
+			got, err := read(name)
+			if !errors.Is(err, ErrEncoding) || !strings.HasPrefix(err.Error(), name+": "+c.want) || strings.Contains(err.Error(), "secret") {
+				t.Errorf("reader %d, %q: %q, %v", i, c.content, got, err)
+			}
 		}
+	}
+}
+
+func TestStreamDoesNotHoldBackAShortLine(t *testing.T) {
+	rest := strings.NewReader("later")
+	r, _ := NewReader(io.MultiReader(strings.NewReader("a\n"), rest))
+	if n, err := r.Read(make([]byte, 10)); n != 2 || err != nil || rest.Len() == 0 {
+		t.Errorf("read %d bytes, and left %d: %v", n, rest.Len(), err)
 	}
 }

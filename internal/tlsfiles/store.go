@@ -37,7 +37,8 @@ var pemBlock = regexp.MustCompile(`\s*(-----BEGIN [A-Z0-9 ]+-----)\s*([^-]+?)\s*
 // PEM.
 func (s Store) read() (data []byte, typ string, err error) {
 	if s.PEM != "" {
-		return []byte(pemBlock.ReplaceAllString(textfile.Decode([]byte(s.PEM)), "$1\n$2\n$3\n")), "PEM", nil
+		text, err := textfile.Decode([]byte(s.PEM))
+		return []byte(pemBlock.ReplaceAllString(text, "$1\n$2\n$3\n")), "PEM", err
 	}
 	if s.Location == "" {
 		return nil, "", errors.New("location is missing")
@@ -47,9 +48,15 @@ func (s Store) read() (data []byte, typ string, err error) {
 	} else if data, err = os.ReadFile(s.Location); err != nil {
 		return nil, "", err
 	}
-	switch text := textfile.Decode(data); { // like Java, accept either binary format whichever is configured
-	case strings.Contains(text, "-----BEGIN "):
+	const begin = "-----BEGIN "
+	text, invalid := textfile.Decode(data)
+	switch { // like Java, accept either binary format whichever is configured
+	case strings.Contains(text, begin):
 		data, typ = []byte(text), "PEM"
+	case bytes.Contains(data, []byte(begin)): // OpenSSL writes names in ISO-8859-1 between the blocks, where nothing is read
+		data, typ = bytes.TrimPrefix(data, []byte(textfile.ByteOrderMark)), "PEM"
+	case strings.Contains(strings.ReplaceAll(string(data), "\x00", ""), begin) && invalid != nil:
+		return nil, "", fmt.Errorf("%s: %w", s.Location, invalid)
 	case bytes.HasPrefix(data, []byte{0xfe, 0xed, 0xfe, 0xed}):
 		typ = "JKS"
 	default:

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -19,15 +20,15 @@ import (
 
 // readFile reads .yaml and .yml as YAML, and everything else as Java properties.
 func (g *gathered) readFile(file string) error {
-	text, err := textfile.Read(file)
+	data, err := os.ReadFile(file)
 	if err != nil {
 		return fmt.Errorf("cannot read the configuration: %w", err)
 	}
 	switch strings.ToLower(filepath.Ext(file)) {
 	case ".yaml", ".yml":
-		err = readYAML(g.values, text)
+		err = readYAML(g.values, data)
 	default:
-		err = g.readProperties([]byte(text))
+		err = g.readProperties(data)
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", file, err)
@@ -47,7 +48,11 @@ func (g *gathered) readProperties(data []byte) error {
 	return err
 }
 
-func readYAML(into map[string]string, text string) error {
+func readYAML(into map[string]string, data []byte) error {
+	text, err := textfile.Decode(data)
+	if err != nil {
+		return err
+	}
 	decoder := yaml.NewDecoder(strings.NewReader(text))
 	for {
 		var document yaml.Node

@@ -1,12 +1,14 @@
 package configload
 
 import (
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/javaconf"
+	"github.com/barnabas-mq/barnabas/internal/textfile"
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
@@ -89,6 +91,8 @@ func (g *gathered) needs(c config.Config, f javaconf.JAASFault) bool {
 	inCredentials := f.Option == "username" || f.Option == "password"
 	mayBeInPrincipal := f.Option == "" || f.Option == "principal"
 	switch {
+	case errors.Is(f.Err, textfile.ErrEncoding): // Java reads such a file, so its users may be in use
+		return true
 	case f.Section == "": // a node that restricts no access outlives an inherited file
 		return !g.inheritedJAAS || hasSASLListener || guardsZnodes
 	case f.Section == "Client" && inCredentials: // a migration authenticates with them

@@ -24,7 +24,7 @@ type inputLine struct {
 	text    []byte
 	number  int64 // within its file, from 1
 	tooLong bool  // the text was discarded
-	garbled bool  // it seems to be UTF-16 that was not converted, or its conversion met invalid data
+	garbled bool  // it seems to be UTF-16 or UTF-32 that was not converted, or its conversion met invalid data
 	innerCR bool  // the start of the line has a CR that is followed by more than an LF
 }
 
@@ -48,7 +48,7 @@ func readLine(br *bufio.Reader, limit int64) (line inputLine, err error) {
 	return line, errors.New("no line ending within 1 GiB: the input must have one record per line")
 }
 
-// stripsEncoding reports whether UTF-16 and UTF-32 are converted and a byte order mark is dropped.
+// stripsEncoding reports whether UTF-16 is converted and a byte order mark is dropped.
 // --keep-cr asks for the input's exact bytes, so it turns both off, except for JSON, which must be
 // UTF-8 to be parsed.
 func (l *lineFormat) stripsEncoding() bool { return l.isJSON() || !l.keepCR }
@@ -92,7 +92,9 @@ func (o produceOptions) readLines(ctx context.Context, r io.Reader, out chan<- [
 		atEnd := err != nil
 		line.number = number
 		invalid := converted && bytes.Contains(line.text, []byte("\uFFFD")) // the decoder's replacement character
-		line.garbled = invalid || textfile.LooksLikeUTF16(line.text)
+		// The little-endian mark of UTF-32 begins with that of UTF-16, and the converted text looks like UTF-16.
+		isUTF32 := bytes.HasPrefix(line.text, []byte("\x00\x00\xfe\xff"))
+		line.garbled = invalid || isUTF32 || textfile.LooksLikeUTF16(line.text)
 		mayStartFile := number == 1 || o.line.isJSON() // concatenated JSON files have a mark each
 		if mayStartFile && o.line.stripsEncoding() {
 			line.text = bytes.TrimPrefix(line.text, []byte(textfile.ByteOrderMark))

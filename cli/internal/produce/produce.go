@@ -24,7 +24,7 @@ import (
 const produceHelp = `Produce each line of the files, or of standard input, as one record.
 
 The line ending (LF or CRLF) is not sent, and is optional on the last line. An empty line is a record with an empty value.
-UTF-16 and UTF-32 with a byte order mark are converted to UTF-8.
+UTF-16 with a byte order mark is converted to UTF-8.
 A leading byte order mark is dropped. So are blank lines in JSON, and a blank last line with --key split.
 By default the producer is idempotent, uses acks=all and retries, so each line is written exactly once. The command exits with
 status 1 if any line fails, and stops reading after an error that affects all lines, such as a deleted topic.
@@ -176,7 +176,8 @@ func produce(ctx context.Context, stdin io.Reader, out *output.Printer, o produc
 		fmt.Fprintf(out.Stderr, "warning: %s without \"value\" got a null value\n", display.Count(run.valueless, "line"))
 	}
 	if run.garbled > 0 {
-		fmt.Fprintf(out.Stderr, "warning: %s may be garbled: the input looks like UTF-16 that is invalid or was not converted; save it as UTF-8\n",
+		fmt.Fprintf(out.Stderr, "warning: %s may be garbled: the input looks like UTF-16 that is invalid or has no byte order mark, or like UTF-32; "+
+			"save it as UTF-8\n",
 			display.Count(run.garbled, "line"))
 	}
 	if run.crFiles > 0 {

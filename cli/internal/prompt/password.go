@@ -3,10 +3,12 @@ package prompt
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"strings"
+	"unicode/utf8"
 
 	"golang.org/x/term"
 
@@ -18,9 +20,12 @@ import (
 // ReadPassword reads the first line of standard input, because other users can see a command line.
 func ReadPassword(ctx context.Context, stdin io.Reader, stderr io.Writer) (string, error) {
 	read := func() ([]byte, error) {
-		decoded, _ := textfile.NewReader(stdin)
+		decoded, converted := textfile.NewReader(stdin)
 		in := bufio.NewScanner(decoded)
 		in.Scan()
+		if converted && strings.ContainsRune(in.Text(), utf8.RuneError) {
+			return nil, fmt.Errorf("line 1 is not valid UTF-16: %w", textfile.ErrEncoding)
+		}
 		return in.Bytes(), in.Err()
 	}
 	if f, ok := stdin.(*os.File); ok && output.IsTerminal(f) {
@@ -40,7 +45,14 @@ func ReadPassword(ctx context.Context, stdin io.Reader, stderr io.Writer) (strin
 	if ctx.Err() != nil {
 		return "", ctx.Err()
 	}
-	if password, _, _ = strings.Cut(textfile.Decode([]byte(password)), "\n"); err != nil || password == "" {
+	if err == nil {
+		password, err = textfile.Decode([]byte(password))
+	}
+	if errors.Is(err, textfile.ErrEncoding) {
+		return "", cmdline.Usagef("the password on standard input: %v", err)
+	}
+	password, _, _ = strings.Cut(password, "\n")
+	if err != nil || password == "" {
 		return "", cmdline.Usagef("no password on the first line of standard input")
 	}
 	return password, nil

@@ -18,6 +18,7 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/internal/plan"
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/internal/textfile"
 )
 
 // defaultRate is the number of generated records per second.
@@ -47,7 +48,7 @@ type feed struct {
 
 // ReadInput returns the records of a topic's input file. It ignores blank lines.
 func ReadInput(t plan.Topic) (records []*kgo.Record, err error) {
-	text, err := plan.ReadText(t.Input)
+	text, err := textfile.Read(t.Input)
 	if err != nil {
 		return nil, err
 	}

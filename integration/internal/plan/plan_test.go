@@ -1,8 +1,6 @@
 package plan
 
 import (
-	"os"
-	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
@@ -67,18 +65,6 @@ func TestOverlappingFaultsCombineOnALink(t *testing.T) {
 		l.Add(Event{Kind: "delay"}, 2, ends[0], ends[1])
 		if l != want {
 			t.Errorf("%v: %+v", ends, l)
-		}
-	}
-}
-
-func TestTextKeepsItsCharactersInEachEncoding(t *testing.T) {
-	for saved, want := range map[string]string{"5 \x80 \x96 Z\xfcrich\r\n": "5 € – Zürich\n", "5 € \u0080": "5 € \u0080", "\xff\xfe\xac\x20": "€"} {
-		file := filepath.Join(t.TempDir(), "input")
-		if err := os.WriteFile(file, []byte(saved), 0o644); err != nil {
-			t.Fatal(err)
-		}
-		if got, err := ReadText(file); got != want || err != nil {
-			t.Errorf("%q was read as %q, %v", saved, got, err)
 		}
 	}
 }

@@ -175,7 +175,7 @@ func (ns *nodeStartup) servicePaths() pathAccess {
 		text += "\n" + ns.Origin.Takeover.JVM.AbsoluteLogin(strings.Join(modules, " "))
 	}
 	for _, file := range []string{ns.File, ns.Properties[javaconf.JAASProperty]} {
-		content, _ := textfile.Read(file) // an error is reported with the configuration
+		content, _ := textfile.ReadProperties(file) // an error is reported with the configuration
 		text += "\n" + commentLine.ReplaceAllString(content, "")
 	}
 	paths := pathAccess{absolute(ns.File): false}

@@ -11,8 +11,6 @@ import (
 
 	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
-
-	"github.com/barnabas-mq/barnabas/internal/textfile"
 )
 
 // deletedSuffix ends a link in /proc whose target was removed or replaced.
@@ -53,7 +51,8 @@ func inOtherPIDNamespace(pid int) bool {
 }
 
 func readProcFile(pid int, name string) (string, error) {
-	return textfile.Read(fmt.Sprintf("/proc/%d/%s", pid, name))
+	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", pid, name))
+	return string(data), err
 }
 
 // readStatus sets the effective user and group, the other groups and the umask.
@@ -136,6 +135,6 @@ func argumentsInMemory(pid int) ([]string, error) {
 }
 
 func bootID() string {
-	text, _ := textfile.Read("/proc/sys/kernel/random/boot_id") // the start time must then suffice
-	return strings.TrimSpace(text)
+	data, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // the start time must then suffice
+	return strings.TrimSpace(string(data))
 }

@@ -2,36 +2,12 @@ package plan
 
 import (
 	"fmt"
-	"os"
 	"regexp"
 	"strconv"
 	"strings"
-	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
-	"golang.org/x/text/encoding/charmap"
-
-	"github.com/barnabas-mq/barnabas/internal/textfile"
 )
-
-// ReadText reads a plan or an input file. Text that is not Unicode is taken as Windows-1252, which has
-// characters such as the euro sign where Latin-1 has control codes.
-func ReadText(name string) (string, error) {
-	text, err := textfile.Read(name)
-	if err != nil {
-		return "", err
-	}
-	raw, err := os.ReadFile(name)
-	if err != nil || utf8.Valid(raw) || textfile.LooksLikeUTF16(raw) {
-		return text, err
-	}
-	return strings.Map(func(r rune) rune {
-		if r < 0x80 || r > 0x9f {
-			return r
-		}
-		return charmap.Windows1252.DecodeByte(byte(r))
-	}, text), nil
-}
 
 var syntaxError = regexp.MustCompile(`^yaml: (?:line (\d+): )?(.*)`)
 
