@@ -6,7 +6,6 @@ package gates
 
 import (
 	"fmt"
-	"io/fs"
 	"regexp"
 )
 
@@ -22,21 +21,6 @@ const (
 // releaseConstraint matches the build constraints by which the Makefile selects the tests of the release check.
 var releaseConstraint = regexp.MustCompile(`(?m)^//go:build (release|compat|deploy)\b`)
 
-// Gates holds the tests of a repository.
-type Gates struct {
-	root  fs.FS
-	Tests []Test
-}
-
-// Load reads the repository at root.
-func Load(root fs.FS) (*Gates, error) {
-	tests, err := findTests(root)
-	if err != nil {
-		return nil, fmt.Errorf("cannot list the tests: %w", err)
-	}
-	return &Gates{root: root, Tests: tests}, nil
-}
-
 // Gate returns the gate that runs the test.
 func (t Test) Gate() Gate {
 	constraint := releaseConstraint.FindSubmatch(t.header)
@@ -49,20 +33,13 @@ func (t Test) Gate() Gate {
 	return None
 }
 
-// Check reports the tests that no gate runs, and a PromisesFile that names the wrong gate.
-func (g *Gates) Check() (faults []string, err error) {
-	for _, t := range g.Tests {
+// Check reports the tests that no gate runs.
+func Check(tests []Test) (faults []string) {
+	for _, t := range tests {
 		if t.Gate() == None {
 			faults = append(faults,
 				fmt.Sprintf("%s: neither CI nor the release check runs %s: put it in the main module, with no build constraint or with release, compat or deploy", t.File, t.Name))
 		}
 	}
-	page, err := fs.ReadFile(g.root, PromisesFile)
-	if err != nil {
-		return nil, err
-	}
-	if g.MarkPromises(string(page)) != string(page) {
-		faults = append(faults, PromisesFile+" marks a test wrongly: run `go run ./tools/gates promises`")
-	}
-	return append(faults, g.checkCitations(string(page))...), nil
+	return faults
 }

@@ -10,7 +10,6 @@ import (
 func repository(files ...string) fstest.MapFS {
 	root := fstest.MapFS{}
 	files = append([]string{
-		PromisesFile, "",
 		"a/a_test.go", "package a\nfunc TestMain(m *testing.M) {}\nfunc TestOne(t *testing.T) {}\nfunc FuzzTwo(f *testing.F) {}\n",
 		"b/b_linux_test.go", "package b\nfunc TestOne(t *testing.T) {}\nfunc TestThree(t *testing.T) {}\n",
 		"b/testdata/c_test.go", "//go:build never\n\npackage c\nfunc TestIgnored(t *testing.T) {}\n",
@@ -33,11 +32,11 @@ func TestBuildConstraintDecidesTheGate(t *testing.T) {
 		"other": None, "release && compat": None, "release && windows": None,
 		"linux && release": None, // the Makefile selects by the first tag
 	} {
-		g, err := Load(fstest.MapFS{"b/b_test.go": {Data: []byte(tagged(constraint))}})
+		tests, err := FindTests(fstest.MapFS{"b/b_test.go": {Data: []byte(tagged(constraint))}})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := g.Tests[0].Gate(); got != want {
+		if got := tests[0].Gate(); got != want {
 			t.Errorf("%s: the gate is %d, want %d", constraint, got, want)
 		}
 	}
@@ -52,20 +51,12 @@ func TestCheckReportsEachFault(t *testing.T) {
 		{"neither CI nor the release check runs TestTagged", []string{"b/tagged_test.go", tagged("other")}},
 		{"neither CI nor the release check runs TestMac", []string{"a/a_darwin_test.go", "package a\nfunc TestMac(t *testing.T) {}\n"}},
 		{"neither CI nor the release check runs TestAlone", []string{"m/go.mod", "module m\n", "m/x/x_test.go", "package x\nfunc TestAlone(t *testing.T) {}\n"}},
-		{"marks a test wrongly", []string{PromisesFile, "`TestThree` (release)"}},
-		{"marks a test wrongly", []string{PromisesFile, "`b TestTagged`", "b/tagged_test.go", tagged("release")}},
-		{"", []string{PromisesFile, "`TestTagged` (release), `a TestOne`, `FuzzTwo`, `TestDist`", "b/tagged_test.go", tagged("compat")}},
-		{"several packages have `TestOne`", []string{PromisesFile, "`TestOne`"}},
-		{"there is no test `a TestThree`", []string{PromisesFile, "`a TestThree`"}},
 	} {
-		var faults []string
-		g, err := Load(repository(c.files...))
-		if err == nil {
-			faults, err = g.Check()
-		}
+		tests, err := FindTests(repository(c.files...))
 		if err != nil {
-			faults = append(faults, err.Error())
+			t.Fatal(err)
 		}
+		faults := Check(tests)
 		if c.want == "" && len(faults) > 0 || c.want != "" && (len(faults) != 1 || !strings.Contains(faults[0], c.want)) {
 			t.Errorf("%q: got %q, want %q", c.files, faults, c.want)
 		}

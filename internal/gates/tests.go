@@ -29,8 +29,8 @@ var (
 	packageClause = regexp.MustCompile(`(?m)^package \w+`)
 )
 
-// findTests lists the tests in all directories that the go command does not ignore.
-func findTests(root fs.FS) (tests []Test, err error) {
+// FindTests lists the tests in all directories that the go command does not ignore.
+func FindTests(root fs.FS) (tests []Test, err error) {
 	err = fs.WalkDir(root, ".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil || name == "." {
 			return err

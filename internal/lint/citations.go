@@ -17,8 +17,8 @@ var (
 	// nonCitation matches text to ignore: URLs and link labels.
 	nonCitation = regexp.MustCompile(`\w+://\S+|\[[^\]]*\]\(`)
 	punctuation = regexp.MustCompile(`[^\w\- ]`)
-	// testRef matches a test name in backquotes.
-	testRef = regexp.MustCompile("`(Test\\w+)`")
+	// testRef matches a test name in backquotes, optionally after its package.
+	testRef = regexp.MustCompile("`(?:[\\w/]+ )?(Test\\w+)`")
 )
 
 // checkedExtensions selects the files whose references are checked.

@@ -276,7 +276,6 @@ var Only = map[string][]string{
 
 	// Only tests may import these.
 	Module + "/migrate/internal/filefault": {"migrate/internal/filefault"},
-	Module + "/partition/internal/owners":  {"partition/internal/owners"},
 }
 
 // Imports reports the imports that Components or Only forbid, and packages outside every component. Tests

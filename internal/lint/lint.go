@@ -1,6 +1,6 @@
 // Package lint checks the repository rules that the compiler does not: the import graph
 // (imports.go), the restrictions on pure packages (purity.go), access to the host (host.go), the use of
-// dates (dates.go) and references in comments and docs (citations.go). It also reports the largest functions and files (largest.go).
+// dates (dates.go) and references in comments and docs (citations.go).
 //
 // Load parses the source into a Tree, which the checks only read. `go test ./internal/lint` applies
 // them to this repository.
@@ -30,7 +30,6 @@ type File struct {
 	Package string // the name in its package clause
 	Test    bool   // a _test.go file
 	AST     *ast.File
-	Lines   int
 }
 
 // Tree is the Go source of a repository.
@@ -86,7 +85,7 @@ func (t *Tree) add(root fs.FS, name string) error {
 	}
 	t.Files = append(t.Files, File{
 		Path: name, Dir: path.Dir(name), Package: parsed.Name.Name, Test: strings.HasSuffix(name, "_test.go"),
-		AST: parsed, Lines: t.Fset.File(parsed.Pos()).LineCount(),
+		AST: parsed,
 	})
 	return nil
 }
