@@ -17,6 +17,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/internal/connect"
 	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/internal/usage/topicuse"
 )
 
@@ -36,24 +37,10 @@ func (q *clientQuery) addFlags(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&q.since, "since", "90d", "count only use within this period, such as 30m, 12h or 7d")
 }
 
-// parsePeriod is time.ParseDuration with whole days.
-func parsePeriod(text string) (time.Duration, error) {
-	period, err := time.ParseDuration(text)
-	if digits, inDays := strings.CutSuffix(text, "d"); inDays {
-		var days uint64
-		days, err = strconv.ParseUint(digits, 10, 16)
-		period = time.Duration(days) * 24 * time.Hour
-	}
-	if err != nil || period <= 0 {
-		return 0, usagef("--since %q: use a period such as 30m, 12h or 7d", text)
-	}
-	return period, nil
-}
-
 func (q *clientQuery) get(ctx context.Context, command, path string, params url.Values, result any) error {
-	period, err := parsePeriod(q.since)
-	if err != nil {
-		return err
+	period, err := setting.ParseDuration(q.since)
+	if err != nil || period == 0 {
+		return usagef("--since %q: use a period such as 30m, 12h or 7d", q.since)
 	}
 	params.Set("since", period.String())
 	who, err := q.admin.Prepare(ctx)

@@ -36,7 +36,7 @@ func TestClientCommands(t *testing.T) {
 		"cluster clients --legacy --since 30m": "ZooKeeper, format v0",
 		"topic unused --since 90d":             "INCOMPLETE: Broker 2 is down",
 		"topic unused --since 0d":              "use a period such as",
-		"topic unused --since 1.5d":            "use a period such as",
+		"topic unused --since -1d":             "use a period such as",
 		"cluster clients":                      "Older versions",
 	} {
 		var out bytes.Buffer

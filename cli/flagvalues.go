@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/barnabas-mq/barnabas/cli/internal/cmdline"
-	"github.com/barnabas-mq/barnabas/internal/request"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 )
 
 // singleValue wraps a flag that holds one value. It records values that a repetition overrides, and
@@ -21,7 +21,7 @@ type singleValue struct {
 
 func (v *singleValue) Set(text string) error {
 	if v.Type() == "duration" {
-		d, err := request.ParseDuration(text)
+		d, err := setting.ParseDuration(text)
 		if err != nil {
 			return err
 		}

@@ -253,7 +253,7 @@ func (a *advice) topics() {
 			when = fmt.Sprintf(", once %d brokers are live", factor)
 		}
 		a.add(severityWarning, "Topics", "%s with replication factor 1, where a disk failure loses records: %s. "+
-			"Add replicas with %s%s.", display.Count(len(single), "topic"), abbreviate(single),
+			"Add replicas with %s%s.", display.Count(len(single), "topic"), display.Abbreviate(single),
 			shell.Barnabas("topic reassign", "TOPIC").With("--replication-factor", factor).Flag("--yes").Code(), when)
 	}
 	if len(strict) > 0 {
@@ -261,7 +261,7 @@ func (a *advice) topics() {
 			"%s with min.insync.replicas equal to the replication factor, "+
 				"where acks=all writes fail during any broker restart: %s. "+
 				"Lower min.insync.replicas or add replicas with `barnabas topic reassign`.",
-			display.Count(len(strict), "topic"), abbreviate(strict))
+			display.Count(len(strict), "topic"), display.Abbreviate(strict))
 	}
 }
 
@@ -277,14 +277,6 @@ func (a *advice) clients(all []Client) {
 		names := slices.Sorted(maps.Keys(old))
 		a.add(severityNote, "Clients", "%s that Apache Kafka 4 does not support: %s. "+
 			"See the Clients page of the console.",
-			display.Count(len(names), "client"), abbreviate(names))
+			display.Count(len(names), "client"), display.Abbreviate(names))
 	}
-}
-
-// abbreviate lists up to five names and counts the rest.
-func abbreviate(names []string) string {
-	if len(names) <= 5 {
-		return strings.Join(names, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:5], ", "), len(names)-5)
 }

@@ -1,6 +1,10 @@
 package pages
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/barnabas-mq/barnabas/internal/display"
+)
 
 const whereCertificates = "Certificates"
 
@@ -16,6 +20,6 @@ func (a *advice) uncoveredHosts(reports []Report) {
 	if len(listeners) > 0 {
 		a.add(severityWarning, whereCertificates, "The certificate does not cover the advertised host of %s. "+
 			"Only clients that verify host names are affected: they cannot connect. "+
-			"If you have any, replace the certificate or correct advertised.listeners.", abbreviate(listeners))
+			"If you have any, replace the certificate or correct advertised.listeners.", display.Abbreviate(listeners))
 	}
 }

@@ -29,7 +29,7 @@ func (a *advice) stalledMembers(g *state.Legacy) {
 		a.add(severityWarning, "Group "+g.Group,
 			"%s stalled and left partitions unread: %s. "+
 				"A consumer that has given up tries again when a member joins or leaves. "+
-				"Check the log of each stalled consumer, and restart it.", display.Count(len(stalled), "member"), abbreviate(stalled))
+				"Check the log of each stalled consumer, and restart it.", display.Count(len(stalled), "member"), display.Abbreviate(stalled))
 	}
 }
 
@@ -79,7 +79,7 @@ func (a *advice) topicsReadByBothSides() {
 			a.add(severityWarning, "Group "+g.Name, "Its sides are separate, and both have members that read %s, "+
 				"so the group receives each record twice. That is expected if they are different applications. "+
 				"If they are one, stop the members of one side, run `%s`, and start them again.",
-				abbreviate(both), display.JoinSidesCommand(g.Name))
+				display.Abbreviate(both), display.JoinSidesCommand(g.Name))
 		}
 	}
 }

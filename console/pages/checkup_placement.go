@@ -39,7 +39,7 @@ func (a *advice) racks() {
 	if len(confined) > 0 {
 		a.add(severityWarning, "Racks", "%s with all replicas in one rack, unavailable if that rack fails: %s. "+
 			"Spread the replicas with `barnabas cluster balance`.",
-			display.Count(len(confined), "partition"), abbreviate(confined))
+			display.Count(len(confined), "partition"), display.Abbreviate(confined))
 	}
 }
 
@@ -71,7 +71,7 @@ func (a *advice) legacyEndpoints() {
 		mood = severityWarning
 	}
 	a.add(mood, "Listeners", "ZooKeeper-based consumers (Kafka 0.8 to 1.1) cannot reach %s without a PLAINTEXT endpoint in /brokers/ids: %s. %s",
-		display.Count(len(hidden), "broker"), abbreviate(hidden), remedy)
+		display.Count(len(hidden), "broker"), display.Abbreviate(hidden), remedy)
 }
 
 func hasLegacyConsumers(view *state.View) bool {

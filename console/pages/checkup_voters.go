@@ -1,6 +1,10 @@
 package pages
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/barnabas-mq/barnabas/internal/display"
+)
 
 // voterRacks reports a rack whose failure would end the metadata quorum, if the cluster has several.
 func (a *advice) voterRacks(nodes []brokerRow) {
@@ -26,7 +30,7 @@ func (a *advice) voterRacks(nodes []brokerRow) {
 	for rack := range racks {
 		if held := votersIn[rack]; len(held) > voters/2 {
 			a.add(severityWarning, "Racks", "Rack %s holds a majority of the voters (%d of %d: %s), so the cluster stops if it fails. %s",
-				rack, len(held), voters, abbreviate(held), remedy)
+				rack, len(held), voters, display.Abbreviate(held), remedy)
 		}
 	}
 }

@@ -113,7 +113,7 @@ func clientColumns(v *visit) []column[topicuse.Client] {
 			if len(c.Groups) == 0 {
 				return topicLinks(c.Reads)
 			}
-			return topicLinks(c.Reads).and("in " + abbreviate(c.Groups))
+			return topicLinks(c.Reads).and("in " + display.Abbreviate(c.Groups))
 		}},
 		{name: "Last seen", class: "n", sort: "seen", by: func(c *client) int64 { return c.LastSeen.UnixMilli() },
 			render: func(c *client) cell { return lastSeen(v, c.LastSeen.UnixMilli()) }},

@@ -55,14 +55,14 @@ func startedWithoutQuorum(r Report) bool {
 func (b *clusterBody) findPartitionTroubles(v *state.View, offline []string, reports []Report) {
 	if n := len(offline); n > 0 {
 		b.addTrouble(severityError, "Partitions", "%s without a leader, offline until a replica with all committed records returns: %s. %s.",
-			display.Count(n, "partition"), abbreviate(offline), b.offlineAdvice)
+			display.Count(n, "partition"), display.Abbreviate(offline), b.offlineAdvice)
 	}
 	for _, loss := range b.losses {
 		b.addTrouble(severityError, "Partitions", "%s.", loss)
 	}
 	if n := len(b.underMinISR); n > 0 {
 		b.addTrouble(severityError, "Partitions", "%s with fewer in-sync replicas than min.insync.replicas, where acks=all writes fail: %s. %s",
-			display.Count(n, "partition"), abbreviate(b.underMinISR), b.required.explain(v, reports)+b.alone.advise(v, reports))
+			display.Count(n, "partition"), display.Abbreviate(b.underMinISR), b.required.explain(v, reports)+b.alone.advise(v, reports))
 	}
 	if n := b.Partitions.UnderReplicated - len(b.underMinISR); n > 0 {
 		b.addTrouble(severityWarning, "Partitions", "%s under-replicated. %s", display.Count(n, "partition"), b.spare.explain(v, reports))

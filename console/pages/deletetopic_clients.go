@@ -39,7 +39,7 @@ func addActiveClients(v *visit, t *state.Topic, p *plan) error {
 		p.basis = append(p.basis, len(names) > 0)
 		if len(names) > 0 {
 			p.Warnings = append(p.Warnings, fmt.Sprintf("%s used it in the last %s: %s.",
-				display.Count(len(names), string(role)), formatDuration(recentUse), abbreviate(names)))
+				display.Count(len(names), string(role)), formatDuration(recentUse), display.Abbreviate(names)))
 		}
 	}
 	p.Warnings = append(p.Warnings, use.Gaps()...)

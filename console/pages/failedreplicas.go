@@ -45,7 +45,7 @@ func groupFailedReplicas(reasons []console.Reason) (out []console.Reason) {
 		detail := g.example
 		if others := g.replicas[1:]; len(others) > 0 {
 			slices.Sort(others)
-			detail = fmt.Sprintf("%s. The same applies to %s", strings.TrimSuffix(detail, "."), abbreviate(others))
+			detail = fmt.Sprintf("%s. The same applies to %s", strings.TrimSuffix(detail, "."), display.Abbreviate(others))
 		}
 		out = append(out, console.Reason{Name: display.ReasonReplicaFailed, Detail: detail})
 	}

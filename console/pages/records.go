@@ -13,6 +13,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/request"
+	keys "github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/partition/record"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -254,7 +255,7 @@ func (b *recordsBody) startOffsets(
 }
 
 func parseTime(text string, now time.Time) (time.Time, bool) {
-	if ago, err := request.ParseDuration(text); err == nil {
+	if ago, err := keys.ParseDuration(text); err == nil {
 		return now.Add(-ago), true
 	}
 	for _, layout := range []string{

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/request"
+	keys "github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/internal/shell"
 )
 
@@ -62,7 +62,7 @@ func (b *recordsBody) Command() shell.Command {
 
 // offsetArgument converts a valid time of the form, which is in UTC, for a command that assumes local time.
 func offsetArgument(entered string) string {
-	ago, err := request.ParseDuration(entered)
+	ago, err := keys.ParseDuration(entered)
 	if err == nil {
 		return ago.String()
 	}

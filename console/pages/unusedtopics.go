@@ -115,7 +115,7 @@ func (t *topicTraces) notes(topic *state.Topic) (notes []string) {
 		notes = append(notes, "filled by mirror "+topic.Mirror)
 	}
 	if len(t.tools) > 0 {
-		notes = append(notes, fmt.Sprintf("used by %s: %s", display.Count(len(t.tools), "barnabas tool"), abbreviate(t.tools)))
+		notes = append(notes, fmt.Sprintf("used by %s: %s", display.Count(len(t.tools), "barnabas tool"), display.Abbreviate(t.tools)))
 	}
 	return notes
 }

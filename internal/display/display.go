@@ -149,6 +149,17 @@ func Count(n int, what string) string {
 	return fmt.Sprintf("%s %s", Thousands(int64(n)), what)
 }
 
+// Shorten returns the first items, up to a limit, followed by one that counts the rest.
+func Shorten(items []string, limit int) []string {
+	if len(items) <= limit {
+		return items
+	}
+	return append(items[:limit:limit], fmt.Sprintf("and %d more", len(items)-limit))
+}
+
+// Abbreviate lists up to five names and counts the rest.
+func Abbreviate(names []string) string { return strings.Join(Shorten(names, 5), ", ") }
+
 // Thousands writes 1234567 as 1,234,567.
 func Thousands(n int64) string {
 	s, sign := fmt.Sprint(n), ""

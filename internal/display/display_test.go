@@ -65,3 +65,12 @@ func TestThousands(t *testing.T) {
 		}
 	}
 }
+
+func TestAbbreviate(t *testing.T) {
+	names := []string{"a", "b", "c", "d", "e", "f", "g"}
+	for n, want := range map[int]string{0: "", 5: "a, b, c, d, e", 7: "a, b, c, d, e, and 2 more"} {
+		if got := Abbreviate(names[:n]); got != want || names[5] != "f" {
+			t.Errorf("%d of %q: %q, want %q", n, names, got, want)
+		}
+	}
+}

@@ -18,7 +18,7 @@ var Common = []string{
 	"internal/feature", "internal/setting", "internal/usage", "internal/id", "internal/idle", "internal/clock",
 	"internal/conversion", "internal/deadline", "internal/lease", "internal/machine", "internal/memory",
 	"internal/optional", "internal/parallel", "internal/platform", "internal/ratelimit", "internal/redact",
-	"internal/shell", "internal/stepaside", "internal/textfile", "internal/zkpassword",
+	"internal/display", "internal/shell", "internal/stepaside", "internal/textfile", "internal/zkpassword",
 }
 
 // Closed lists the components whose packages may be imported only if named in Component.Imports.

@@ -67,7 +67,7 @@ func ParseConfigValue(key, text string) string {
 	}
 	switch setting.UnitOf(key) {
 	case setting.Milliseconds:
-		if d, err := ParseDuration(text); err == nil && d%time.Millisecond == 0 {
+		if d, err := setting.ParseDuration(text); err == nil && d%time.Millisecond == 0 {
 			return strconv.FormatInt(d.Milliseconds(), 10)
 		}
 	case setting.Bytes:

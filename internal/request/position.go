@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/setting"
 )
 
 // Place is a target position in a partition: the earliest or latest offset, a time, or an explicit
@@ -38,7 +40,7 @@ func ParseTime(text string, now time.Time) (ms int64, ok bool) {
 			return max(when.UnixMilli(), 0), true // negative times have other meanings in ListOffsets
 		}
 	}
-	ago, err := ParseDuration(text)
+	ago, err := setting.ParseDuration(text)
 	return max(now.Add(-ago).UnixMilli(), 0), err == nil && !strings.ContainsAny(text, "+-")
 }
 

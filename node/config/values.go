@@ -183,7 +183,7 @@ func (p *parser) duration(s spec, v string, unit time.Duration) {
 		return
 	}
 	shortest := time.Duration(max(s.min, 0)) * unit
-	switch d, err := parseDuration(v); {
+	switch d, err := setting.ParseDuration(v); {
 	case err != nil:
 		p.fault(s.name, "%q is not a duration: write a number of %s, or one with a unit such as 500ms or 2h", v, unitName(unit))
 	case d < shortest:
@@ -208,20 +208,4 @@ func unitName(unit time.Duration) string {
 		return "hours"
 	}
 	return "milliseconds"
-}
-
-// parseDuration is time.ParseDuration with days.
-func parseDuration(v string) (time.Duration, error) {
-	if days, ok := strings.CutSuffix(v, "d"); ok {
-		n, err := strconv.ParseFloat(days, 64)
-		if err != nil || n < 0 || n > 100000 {
-			return 0, fmt.Errorf("%q is not a number of days", v)
-		}
-		return time.Duration(n * float64(24*time.Hour)), nil
-	}
-	d, err := time.ParseDuration(v)
-	if err == nil && d < 0 {
-		err = fmt.Errorf("%q is negative", v)
-	}
-	return d, err
 }

@@ -4,10 +4,10 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/barnabas-mq/barnabas/archive/internal/format"
 	"github.com/barnabas-mq/barnabas/internal/archive/api"
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/setting"
@@ -182,17 +182,8 @@ func (p *plan) finish() error {
 
 func (p *plan) warnAbout(names []string, text string) {
 	if len(names) > 0 {
-		p.warn("%s: %s", text, strings.Join(shorten(names), ", "))
+		p.warn("%s: %s", text, display.Abbreviate(names))
 	}
-}
-
-// shorten limits a list for display.
-func shorten(items []string) []string {
-	const limit = 5
-	if len(items) <= limit {
-		return items
-	}
-	return append(items[:limit:limit], fmt.Sprintf("and %d more", len(items)-limit))
 }
 
 func (p *plan) command() *statepb.Command {

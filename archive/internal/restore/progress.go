@@ -9,6 +9,7 @@ import (
 	"github.com/barnabas-mq/barnabas/archive/internal/format"
 	"github.com/barnabas-mq/barnabas/internal/archive/api"
 	"github.com/barnabas-mq/barnabas/internal/archive/tier"
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -62,7 +63,7 @@ func (s *Service) progress(ctx context.Context, topics []restoredTopic) *api.Res
 		r.Skipped = append(r.Skipped, skippedOffsets(v, t)...)
 		addPending(r, v, t, downloads)
 	}
-	r.Errors = shorten(r.Errors)
+	r.Errors = display.Shorten(r.Errors, 5)
 	return r
 }
 

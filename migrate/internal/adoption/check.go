@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
@@ -267,7 +268,7 @@ func (r *CheckReport) addSurveys(surveys []kafkalog.DirSurvey, budget *spaceBudg
 	if len(elsewhere) > 0 {
 		r.Findings.warn("to keep them on their disks, add those to Kafka's log.dirs and move the replicas there first",
 			"these replicas are on other file systems, so they are copied into their log directory and will grow there: %s",
-			abbreviate(elsewhere))
+			display.Abbreviate(elsewhere))
 	}
 	return pending
 }

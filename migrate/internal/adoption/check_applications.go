@@ -74,10 +74,10 @@ func (f *Findings) warnOfApplications(found []kafkameta.Application, p plan) {
 	case len(paths) == 0:
 	case p.SharedEnsemble:
 		f.warn("point their clients at the node's ZooKeeper port, or leave them in ZooKeeper with "+leave,
-			"ZooKeeper keeps running, but these znodes of other applications are copied to barnabas (%s)", abbreviate(paths))
+			"ZooKeeper keeps running, but these znodes of other applications are copied to barnabas (%s)", display.Abbreviate(paths))
 	default:
 		f.warn("barnabas then serves them, and its restarts and outages are theirs too; to leave ZooKeeper running for them, pass "+leave,
-			"other applications have znodes in this ZooKeeper (%s), and the switch replaces it", abbreviate(paths))
+			"other applications have znodes in this ZooKeeper (%s), and the switch replaces it", display.Abbreviate(paths))
 	}
 }
 
@@ -181,7 +181,7 @@ func describeApplications(found []kafkameta.Application, tree *zkclient.Tree, c 
 
 	unknown := func(format string, args ...any) { r.Unknown = append(r.Unknown, fmt.Sprintf(format, args...)) }
 	if len(hidden) > 0 {
-		unknown("the znodes and sessions in %s, which ACLs hide", abbreviate(hidden))
+		unknown("the znodes and sessions in %s, which ACLs hide", display.Abbreviate(hidden))
 	}
 	if len(c.refusing) > 0 {
 		unknown("the clients of %s, where 4lw.commands.whitelist does not allow cons", strings.Join(c.refusing, ", "))
@@ -233,5 +233,5 @@ func describeHosts(sessions []Session) string {
 		hosts = append(hosts, cmp.Or(s.Host, "unknown"))
 	}
 	slices.Sort(hosts)
-	return cmp.Or(abbreviate(slices.Compact(hosts)), "-")
+	return cmp.Or(display.Abbreviate(slices.Compact(hosts)), "-")
 }

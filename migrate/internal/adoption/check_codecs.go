@@ -5,6 +5,8 @@ import (
 	"io"
 	"maps"
 	"slices"
+
+	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
 // conversionRates are the bytes of uncompressed records that one 2 GHz core converts in a second for
@@ -31,7 +33,7 @@ func (r *CheckReport) printConversionCost(w io.Writer) {
 			continue
 		}
 		fmt.Fprintf(w, "%s\tconsumers before Kafka 0.11 need one core for each %d MB/s (uncompressed) that they read from %s topics: %s\n",
-			label, rate.perSecond/1e6, rate.codec, abbreviate(topics))
+			label, rate.perSecond/1e6, rate.codec, display.Abbreviate(topics))
 		label = ""
 	}
 }

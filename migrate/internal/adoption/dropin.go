@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/javaconf"
 	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/internal/takeover"
@@ -236,7 +237,7 @@ func (ns *nodeStartup) checkUnit(dirs []string, findings *Findings, report func(
 	}
 	if hidden, directives := unreachable(u, ns.servicePaths()); len(hidden) > 0 {
 		report(remedy, "the sandbox of %s denies access to %s unless it has %s",
-			name, abbreviate(hidden), strings.Join(directives, ", "))
+			name, display.Abbreviate(hidden), strings.Join(directives, ", "))
 	}
 }
 

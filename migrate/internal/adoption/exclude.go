@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
@@ -143,13 +144,13 @@ func (pl *planner) excludeLost(in *inspection) {
 	}
 	const outOfSync = "no remaining replica of %s is known to be in sync, so the newest records may be lost"
 	if len(unclean) > 0 && pl.AcceptDataLoss {
-		in.findings.warn("", outOfSync, abbreviate(unclean))
+		in.findings.warn("", outOfSync, display.Abbreviate(unclean))
 	} else if len(unclean) > 0 {
-		in.findings.block("restore the broker, or add --accept-data-loss on every host", outOfSync, abbreviate(unclean))
+		in.findings.block("restore the broker, or add --accept-data-loss on every host", outOfSync, display.Abbreviate(unclean))
 	}
 	if len(gone) > 0 {
 		in.findings.block("leave the topic out with --exclude-topic, "+
 			"or start a new Kafka broker with the lost ID and migrate it with the others",
-			"all replicas of %s are on the brokers of --without", abbreviate(gone))
+			"all replicas of %s are on the brokers of --without", display.Abbreviate(gone))
 	}
 }

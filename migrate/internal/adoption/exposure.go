@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 )
 
@@ -42,7 +43,7 @@ func (pl *planner) blockExposure(in *inspection) {
 	isGuarded := a != nil && kafkameta.DeniesAnonymous(a.SuperUsers, a.Open)
 	if len(opened) > 0 && enforcesACLs && !isGuarded {
 		in.findings.block(remedy, "the node keeps no ZooKeeper ACLs on topic and configuration znodes, "+
-			"so it would open these to clients without credentials (%s)", abbreviate(opened))
+			"so it would open these to clients without credentials (%s)", display.Abbreviate(opened))
 	}
 }
 

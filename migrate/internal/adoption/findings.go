@@ -60,15 +60,6 @@ func describeFinding(f kafkameta.Finding) string {
 	return strings.TrimSuffix(f.Message, ".") + ": " + f.Remedy
 }
 
-// abbreviate lists the first few names.
-func abbreviate(names []string) string {
-	const shown = 5
-	if len(names) > shown {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
-	}
-	return strings.Join(names, ", ")
-}
-
 // FormatBytes uses decimal units.
 func FormatBytes(n int64) string {
 	if n < 1000 {

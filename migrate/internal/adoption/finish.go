@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 )
@@ -55,7 +56,7 @@ func (r *FinishReport) String() string {
 	text := fmt.Sprintf("%s: %s in %s (%s, of which %s are not shared with logs in use)\n",
 		verb, r.What, strings.Join(r.Directories, ", "), FormatBytes(r.Bytes), FormatBytes(r.ExclusiveBytes))
 	if len(r.Kept) > 0 {
-		text += "kept, because they are outside the log directories or barnabas has no copy: " + abbreviate(r.Kept) + "\n"
+		text += "kept, because they are outside the log directories or barnabas has no copy: " + display.Abbreviate(r.Kept) + "\n"
 	}
 	if len(r.WeakSettings) > 0 {
 		text += "These settings still follow Kafka, unless `barnabas config set` has overridden them:\n"

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
@@ -141,7 +142,7 @@ func (s *Site) requireCurrentData() error {
 		return fmt.Errorf("Kafka has run since the adoption and written to %s, so its logs and barnabas's have diverged: "+
 			"keep barnabas's with `barnabas migrate finish`, "+
 			"or Kafka's with `barnabas migrate rollback --discard`, on every host",
-			abbreviate(written))
+			display.Abbreviate(written))
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/shell"
 )
 
@@ -127,7 +128,7 @@ func (inv invocation) requireKafkaIdle() error {
 	}
 	changes := "may have changed topics, settings or offsets"
 	if len(written) > 0 {
-		changes = "has written to " + abbreviate(written)
+		changes = "has written to " + display.Abbreviate(written)
 	}
 	return fmt.Errorf("%w and %s. The two histories cannot be merged, so choose one on every host: "+
 		"%s keeps Kafka's and sets barnabas's aside, and %s does the opposite",

@@ -14,6 +14,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/conversion"
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
@@ -148,7 +149,7 @@ func (s *Site) replacePublishedLimits(ctx context.Context, md Metadata, log *slo
 	}
 	if len(postponed) > 0 {
 		slices.Sort(postponed)
-		return fmt.Errorf("a broker with a replica of %s does not respond: start it, or reassign its replicas", abbreviate(postponed))
+		return fmt.Errorf("a broker with a replica of %s does not respond: start it, or reassign its replicas", display.Abbreviate(postponed))
 	}
 	return nil
 }

@@ -134,7 +134,7 @@ func (h *Host) rehearseData(ctx context.Context, in *inspection, bytesPerSecond 
 	r.Records = logs.Records
 	r.Bytes = logs.Bytes
 	if len(logs.Unprepared) > 0 {
-		r.Findings.block(again, "these replicas have no import to read back: %s", abbreviate(logs.Unprepared))
+		r.Findings.block(again, "these replicas have no import to read back: %s", display.Abbreviate(logs.Unprepared))
 	}
 	block("", h.newImporter().requireImportSpace(ctx, in, incrementalPass))
 	h.configuration().previewRetention(ctx, h.dirsOf(in.plan), in, &r.Findings)

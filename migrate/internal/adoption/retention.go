@@ -59,7 +59,7 @@ func (cfg configuration) previewRetention(
 	if len(early) > 0 {
 		findings.block("raise retention.ms until it covers their timestamps, or wait until Kafka has deleted them",
 			"Kafka keeps segments of %s only because their time indexes are empty, and barnabas would delete them",
-			abbreviate(early))
+			display.Abbreviate(early))
 	}
 	return expired
 }
@@ -70,5 +70,5 @@ func describeExpired(expired map[string]kafkalog.Expired) string {
 		segments := display.Count(expired[topic].Segments, "segment")
 		topics = append(topics, fmt.Sprintf("%s of %s (%s)", segments, topic, FormatBytes(expired[topic].Bytes)))
 	}
-	return cmp.Or(abbreviate(topics), "nothing")
+	return cmp.Or(display.Abbreviate(topics), "nothing")
 }

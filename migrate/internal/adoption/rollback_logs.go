@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
@@ -135,14 +136,14 @@ func (rb *rollback) checkMissingLogs(view *state.View, port *rollbackPort, findi
 	const relist = "if their directory has left log.dirs and is intact, list it again"
 	const onlyHolder = "this broker has no log of %s, and no other is known to have all records"
 	if len(refused) > 0 {
-		findings.block(relist+". "+kafkameta.MissingLogRemedy(topics), onlyHolder, abbreviate(refused))
+		findings.block(relist+". "+kafkameta.MissingLogRemedy(topics), onlyHolder, display.Abbreviate(refused))
 	}
 	if len(accepted) > 0 {
-		findings.warn(kafkameta.NewestLogOutcome, onlyHolder, abbreviate(accepted))
+		findings.warn(kafkameta.NewestLogOutcome, onlyHolder, display.Abbreviate(accepted))
 	}
 	if len(fetched) > 0 && rb.hasLostDisk() {
 		findings.warn(relist+". Otherwise they are fetched from the other replicas during the pause, so allow for that with --max-pause",
-			"log.dirs lacks a directory that was adopted, and the others have no log of %s", abbreviate(fetched))
+			"log.dirs lacks a directory that was adopted, and the others have no log of %s", display.Abbreviate(fetched))
 	}
 	return nil
 }

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/migrate/internal/switchover"
 	"github.com/barnabas-mq/barnabas/migrate/internal/zkdata"
@@ -264,7 +265,7 @@ func (m *managedRollback) checkZooKeeperFiles(job *switchover.Job, findings *Fin
 	if len(written) > 0 {
 		findings.warn("a manual rollback merges them",
 			"clients have written to ZooKeeper since the adoption, and these changes will be set aside with its files: %s",
-			abbreviate(written))
+			display.Abbreviate(written))
 	}
 	free := server.Free()
 	if free >= 0 && free < needed {

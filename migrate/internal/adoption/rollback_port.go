@@ -9,6 +9,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/cluster/trust"
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -76,7 +77,7 @@ func (rb *rollback) rollbackPeers(view *state.View, findings *Findings) *rollbac
 	}
 	if _, written, _ := rb.kafkaActivity(); len(written) > 0 && rb.overwriteKafka {
 		findings.warn("its logs are kept in "+rb.retired(rb.disks[0]),
-			"Kafka has written to %s since the adoption, and barnabas's records replace those", abbreviate(written))
+			"Kafka has written to %s since the adoption, and barnabas's records replace those", display.Abbreviate(written))
 	}
 	return port
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
@@ -169,7 +170,7 @@ func (rb *rollback) forecast(ctx context.Context, mode rollbackMode, report *Rol
 		report.Findings.warnOfLaggingReplicas(view, plan, rb.record.Node)
 	} else if protected := plan.NeedsCredentials(source); len(protected) > 0 {
 		report.Findings.warn("pass credentials with --zookeeper-auth or --zookeeper-config",
-			"ZooKeeper's ACLs protect znodes that have changed: %s", abbreviate(protected))
+			"ZooKeeper's ACLs protect znodes that have changed: %s", display.Abbreviate(protected))
 	}
 	return d, nil
 }
@@ -219,7 +220,7 @@ func (f *Findings) warnOfLaggingReplicas(view *state.View, plan *kafkameta.Rollb
 	})
 	if len(lagging) > 0 {
 		f.warn("let them catch up, or allow for that with --max-pause",
-			"replicas are out of sync, and fetch the rest during the pause: %s", abbreviate(lagging))
+			"replicas are out of sync, and fetch the rest during the pause: %s", display.Abbreviate(lagging))
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
@@ -230,7 +231,7 @@ func (f *Findings) requireLogs(missing []id.TopicPartition) {
 	}
 	if len(missing) > 0 {
 		f.block("if a directory of log.dirs is missing or a log was set aside, put it back. "+kafkameta.MissingLogRemedy(topics),
-			"no participating broker has the last leader's log of %s, or another that was in sync", abbreviate(names))
+			"no participating broker has the last leader's log of %s, or another that was in sync", display.Abbreviate(names))
 	}
 }
 
@@ -258,9 +259,9 @@ func (rb *rollback) requireVoters(view *state.View, voters, members []id.Directo
 	}
 	if len(others) > len(voters)/2 {
 		findings.block("remove them one at a time with `barnabas cluster remove ID --yes`, so that the others take their votes, "+
-			"or stop them and name each in --without on every host, or roll back manually", "nodes %s were not migrated, and are a quorum", abbreviate(others))
+			"or stop them and name each in --without on every host, or roll back manually", "nodes %s were not migrated, and are a quorum", display.Abbreviate(others))
 	} else if len(others) > 0 {
-		findings.warn("stop them afterwards", "nodes %s were not migrated, and keep running", abbreviate(others))
+		findings.warn("stop them afterwards", "nodes %s were not migrated, and keep running", display.Abbreviate(others))
 	}
 }
 

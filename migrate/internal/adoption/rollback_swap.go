@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
@@ -72,7 +73,7 @@ func (sw swapper) staying(st stamp, incoming map[string]disk) ([][]string, error
 	}
 	if len(obstacles) > 0 {
 		return nil, fmt.Errorf("the exported logs need the place of files that were not adopted: move %s out of log.dirs",
-			abbreviate(obstacles))
+			display.Abbreviate(obstacles))
 	}
 	return replicas, nil
 }

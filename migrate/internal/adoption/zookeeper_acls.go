@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/kafkadefaults"
 	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
@@ -37,7 +38,7 @@ func (pl *planner) planExistsACL(ctx context.Context, in *inspection) {
 			override := shell.Option("--override", existsACLKey+"=false")
 			in.findings.warn(fmt.Sprintf("if it is older than 3.8.4, or is 3.9.0 or 3.9.1, pass %s on every host", override),
 				"ZooKeeper does not report its release, so exists and watches will need Read permission on %s",
-				abbreviate(protected))
+				display.Abbreviate(protected))
 		}
 	case *p.ExistsSkipsACL:
 		p.Derived[existsACLKey] = "false"

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
@@ -226,6 +227,6 @@ func (in *inspection) warnOfWriters() {
 	if writers := in.cluster.OtherWriters(in.tree, dayAgo.UnixMilli()); len(writers) > 0 {
 		in.findings.warn(remedy, "ZooKeeper is still running, so the clients that use %s lose their sessions, "+
 			"their locks and their writes from now on",
-			abbreviate(writers))
+			display.Abbreviate(writers))
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
 // Finding is a blocker or a warning for the operator.
@@ -34,20 +36,16 @@ func (f findings) add(key Finding, subjects []string) {
 
 func (f findings) list() (all []Finding) {
 	for finding, subjects := range f {
-		finding.Message += ": " + abbreviate(subjects)
+		finding.Message += ": " + listSorted(subjects)
 		all = append(all, finding)
 	}
 	slices.SortFunc(all, func(a, b Finding) int { return strings.Compare(a.Message, b.Message) })
 	return all
 }
 
-func abbreviate(names []string) string {
-	const shown = 10
-	names = slices.Compact(slices.Sorted(slices.Values(names)))
-	if len(names) > shown {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
-	}
-	return strings.Join(names, ", ")
+// listSorted lists the first ten distinct names.
+func listSorted(names []string) string {
+	return strings.Join(display.Shorten(slices.Compact(slices.Sorted(slices.Values(names))), 10), ", ")
 }
 
 // blockers returns an error for all blockers, or nil.

@@ -92,7 +92,7 @@ func (w *writer) awaitBrokers(ctx context.Context) error {
 			return err
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("brokers are registered in ZooKeeper (%s): stop Kafka and barnabas on all hosts, and run only ZooKeeper", abbreviate(ids))
+			return fmt.Errorf("brokers are registered in ZooKeeper (%s): stop Kafka and barnabas on all hosts, and run only ZooKeeper", listSorted(ids))
 		}
 		if !clock.Sleep(ctx, 250*time.Millisecond) {
 			return ctx.Err()

@@ -161,7 +161,7 @@ func SeparateSidesFinding(groups []string) Finding {
 	return Finding{
 		Message: "these groups use a topic both through ZooKeeper and through Kafka's group coordinator, " +
 			"or have offset znodes that a job writes itself or that have an ACL, so each keeps its two sides separate, " +
-			"as on Kafka (" + setting.LegacySides.Name + "=" + setting.SidesSeparate + "): " + abbreviate(groups),
+			"as on Kafka (" + setting.LegacySides.Name + "=" + setting.SidesSeparate + "): " + listSorted(groups),
 		Remedy: "before one of their applications moves from old to new consumers, run `barnabas group join-sides GROUP`",
 	}
 }

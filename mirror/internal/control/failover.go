@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/mirror/api"
@@ -51,7 +52,7 @@ func unfinishedFailover(m *state.Mirror) string {
 		names = append(names, t.Name)
 	}
 	return fmt.Sprintf("a failover of %s has begun and nothing is copied to them: repeat that command, or cancel it with %s",
-		strings.Join(abbreviate(names, 5), ", "), shell.Barnabas("mirror resume", m.Name).Code())
+		display.Abbreviate(names), shell.Barnabas("mirror resume", m.Name).Code())
 }
 
 // failover rolls topics back to the latest checkpoint that they contain, and makes them writable.
@@ -165,7 +166,7 @@ func (f *failover) plan(req api.Request) (*statepb.MirrorCheckpoint, error) {
 	case c == nil && f.copied.transactional():
 		cause := ""
 		if len(behind) > 0 {
-			cause = " (behind: " + strings.Join(abbreviate(behind, 5), ", ") + ")"
+			cause = " (behind: " + display.Abbreviate(behind) + ")"
 		}
 		return nil, fmt.Errorf("the copy contains no consistent state of the source%s: select the topics that have caught up with --topics, "+
 			"or accept partial transactions and skipped input with --as-is", cause)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/mirror/source"
 )
 
@@ -27,17 +28,10 @@ func (f findings) lines() (lines []string) {
 		if strings.HasSuffix(message, source.ErrGroupDenied.Error()) { // no other command lists these
 			limit = 1000
 		}
-		lines = append(lines, strings.Join(abbreviate(slices.Compact(slices.Sorted(slices.Values(subjects))), limit), ", ")+": "+message)
+		lines = append(lines, strings.Join(display.Shorten(slices.Compact(slices.Sorted(slices.Values(subjects))), limit), ", ")+": "+message)
 	}
 	slices.Sort(lines)
-	return abbreviate(lines, 20)
-}
-
-func abbreviate(items []string, limit int) []string {
-	if len(items) <= limit {
-		return items
-	}
-	return append(items[:limit], fmt.Sprintf("and %d more", len(items)-limit))
+	return display.Shorten(lines, 20)
 }
 
 // explain adds the remedy to an error in connecting to a source.

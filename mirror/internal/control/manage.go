@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 	"github.com/barnabas-mq/barnabas/mirror/source"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -173,7 +174,7 @@ func (s *Service) resume(ctx context.Context, m *state.Mirror, req api.Request) 
 func (s *Service) delete(ctx context.Context, m *state.Mirror, req api.Request) (*api.Response, error) {
 	if topics := s.View().MirroredTopics(m.Name); len(topics) > 0 {
 		return nil, fmt.Errorf("mirror %s still has read-only topics (%s): keep them with `barnabas mirror promote` or `failover`, or pause the mirror and delete them",
-			m.Name, strings.Join(abbreviate(topicNames(topics), 5), ", "))
+			m.Name, display.Abbreviate(topicNames(topics)))
 	}
 	return &api.Response{}, s.apply(ctx, req, &statepb.Command{Body: &statepb.Command_DeleteMirror{DeleteMirror: &statepb.DeleteMirror{Name: m.Name}}})
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 	"github.com/barnabas-mq/barnabas/internal/shell"
@@ -203,6 +204,6 @@ func (s *Service) makeWritable(
 	if err != nil {
 		return fmt.Errorf("%w: run the command again", err)
 	}
-	s.Log.Info("mirrored topics are now writable", "mirror", m.Name, "topics", abbreviate(topicNames(topics), 20))
+	s.Log.Info("mirrored topics are now writable", "mirror", m.Name, "topics", display.Shorten(topicNames(topics), 20))
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 	"github.com/barnabas-mq/barnabas/internal/setting"
@@ -50,7 +51,7 @@ func Verify(ctx context.Context, m api.Mirror, patterns string, source, copied *
 		report.Note("the mirror is %s: see %s", m.State, shell.Barnabas("mirror describe", m.Name).Code())
 	}
 	if len(m.Promoted) > 0 {
-		report.Note("promoted topics are not compared: %s", strings.Join(abbreviate(m.Promoted, 5), ", "))
+		report.Note("promoted topics are not compared: %s", display.Abbreviate(m.Promoted))
 	}
 	return report, ctx.Err()
 }

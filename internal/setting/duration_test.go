@@ -1,4 +1,4 @@
-package request
+package setting
 
 import (
 	"testing"
@@ -14,15 +14,6 @@ func TestParseDuration(t *testing.T) {
 	for _, text := range []string{"", "5", "d", "-1d", "1d-1h", "1d2", "1h1d", "1..d", "106752d"} {
 		if got, err := ParseDuration(text); err == nil {
 			t.Errorf("%q: %v", text, got)
-		}
-	}
-}
-
-func TestTimeSpellings(t *testing.T) {
-	now := time.Date(2026, 2, 2, 0, 0, 0, 0, time.FixedZone("", 3600))
-	for _, text := range []string{"2d", "48h", "2026-01-31", "@2026-01-31", "2026-01-31 00:00", "2026-01-31T00:00:00.000", "2026-01-30T23:00:00Z", "@1769814000000"} {
-		if got, ok := ParseTime(text, now); !ok || got != 1769814000000 {
-			t.Errorf("%s: %d, %t", text, got, ok)
 		}
 	}
 }
