@@ -26,6 +26,9 @@ type JVM struct {
 	Agents    []Agent           `json:"agents,omitempty"`
 	Tuning    []string          `json:"tuning,omitempty"` // -X and -XX
 
+	// ArgumentsError says why an @FILE argument could not be read. It is not stored.
+	ArgumentsError error `json:"-"`
+
 	environment map[string]string
 }
 
@@ -70,7 +73,8 @@ func ParseJVM(args, environ []string, dir string) (j JVM, ok bool) {
 	if truncated && len(args) > 0 {
 		args = args[:len(args)-1]
 	}
-	options := j.expandFiles(slices.Concat(variable("JDK_JAVA_OPTIONS"), args))
+	options, err := j.expandFiles(slices.Concat(variable("JDK_JAVA_OPTIONS"), args))
+	j.ArgumentsError = err
 	main := slices.IndexFunc(options, isServerClass)
 	if main >= 0 {
 		j.readServerArguments(options[main+1:])
@@ -103,7 +107,7 @@ func splitWords(text string) (words []string) {
 }
 
 // expandFiles replaces each @FILE argument with the file's content, as Java does since version 9.
-func (j JVM) expandFiles(args []string) (expanded []string) {
+func (j JVM) expandFiles(args []string) (expanded []string, _ error) {
 	for _, arg := range args {
 		name, isFile := strings.CutPrefix(arg, "@")
 		if !isFile {
@@ -112,11 +116,11 @@ func (j JVM) expandFiles(args []string) (expanded []string) {
 		}
 		text, err := textfile.Read(j.Path(name))
 		if err != nil {
-			return expanded // without the main class, so that the arguments count as unknown
+			return expanded, err // without the main class, so that the arguments count as unknown
 		}
 		expanded = append(expanded, splitWords(commentLine.ReplaceAllString(text, ""))...)
 	}
-	return expanded
+	return expanded, nil
 }
 
 // readServerArguments accepts the spellings of Kafka's option parser: one or two hyphens, any

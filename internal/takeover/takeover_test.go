@@ -1,6 +1,7 @@
 package takeover
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -99,5 +100,14 @@ func TestArgumentsOfADistributionsMainClass(t *testing.T) {
 	for _, class := range []string{"io.confluent.support.metrics.SupportedKafka", "com.cloudera.kafka.wrap.Kafka"} {
 		j, _ := ParseJVM([]string{"java", class, "/etc/kafka.properties", "--override", "a=1"}, nil, "/")
 		expectEqual(t, j.Overrides, map[string]string{"a": "1"})
+	}
+}
+
+func TestInvalidTextInAnArgumentFileIsNamed(t *testing.T) {
+	dir := t.TempDir()
+	expectEqual(t, os.WriteFile(filepath.Join(dir, "options"), []byte("-Xmx1g\n-Dpassword=gr\xfcn"), 0o600), nil)
+	j, _ := ParseJVM([]string{"java", "@options", "kafka.Kafka", "server.properties"}, nil, dir)
+	if j.File != "" || !strings.Contains(fmt.Sprint(j.ArgumentsError), "options: line 2 is not valid UTF-8") {
+		t.Errorf("%+v", j)
 	}
 }

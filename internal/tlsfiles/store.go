@@ -55,8 +55,8 @@ func (s Store) read() (data []byte, typ string, err error) {
 		data, typ = []byte(text), "PEM"
 	case bytes.Contains(data, []byte(begin)): // OpenSSL writes names in ISO-8859-1 between the blocks, where nothing is read
 		data, typ = bytes.TrimPrefix(data, []byte(textfile.ByteOrderMark)), "PEM"
-	case strings.Contains(strings.ReplaceAll(string(data), "\x00", ""), begin) && invalid != nil:
-		return nil, "", fmt.Errorf("%s: %w", s.Location, invalid)
+	case strings.Contains(strings.ReplaceAll(string(data), "\x00", ""), begin): // PEM in wide characters that Decode refuses
+		return nil, "", fmt.Errorf("%s: %w", s.Location, cmp.Or(invalid, textfile.ErrEncoding))
 	case bytes.HasPrefix(data, []byte{0xfe, 0xed, 0xfe, 0xed}):
 		typ = "JKS"
 	default:

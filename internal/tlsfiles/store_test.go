@@ -2,6 +2,7 @@ package tlsfiles
 
 import (
 	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"os"
 	"path/filepath"
@@ -83,5 +84,20 @@ func TestTruncatedStoresAreRefused(t *testing.T) {
 				t.Errorf("%s was accepted with %d of %d bytes", name, size, len(data))
 			}
 		}
+	}
+}
+
+func TestEncodingsOfPEMStores(t *testing.T) {
+	text := block("CERTIFICATE", []byte("content"))
+	wide := strings.Join(strings.Split(text, ""), "\x00") + "\x00"
+	for _, content := range []string{"\ufeff" + text, "\xff\xfe" + wide, "friendlyName: Z\xfcrich\n" + text, "\ufeff" + text + "\xfc"} {
+		data, typ, err := Store{Location: "ca.pem", Content: content}.read()
+		if found, _ := pem.Decode(data); err != nil || typ != "PEM" || found == nil {
+			t.Errorf("%q: %q, %s, %v", content, data, typ, err)
+		}
+	}
+	_, _, err := Store{Location: "ca.pem", Content: wide}.read()
+	if err == nil || !strings.Contains(err.Error(), "ca.pem: line 1 contains a NUL byte, as UTF-16 without a byte order mark") {
+		t.Errorf("UTF-16 without a mark: %v", err)
 	}
 }

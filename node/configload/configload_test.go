@@ -80,6 +80,12 @@ func TestPropertiesKeepDotsAndPrefixes(t *testing.T) {
 	expectEqual(t, "values", got, want)
 }
 
+func TestPasswordInPropertiesMayBeUTF8OrLatin1(t *testing.T) {
+	for _, saved := range []string{"grün", "gr\xfcn", `gr\u00fcn`} {
+		expectEqual(t, saved, gatherValues(t, "server.properties", "ssl.key.password="+saved+"\r\n", nil)["ssl.key.password"], "grün")
+	}
+}
+
 func TestYAML(t *testing.T) {
 	got := gatherValues(t, "b.yaml", "node.id: 3\nlog:\n  dirs: [/a, /b]\n  retention: {ms: 500ms, bytes: 1073741824}\nlisteners: \"PLAINTEXT://:9092\"\n"+
 		"auto.create.topics.enable: false\nssl.key.password: 012345\nnum.partitions: 1_000\nlistener.name.a: &a {x: 1, y: 1}\nlistener.name.b: {<<: *a, y: 2}\n", nil)
@@ -122,6 +128,8 @@ func TestEmptyValues(t *testing.T) {
 func TestBadFiles(t *testing.T) {
 	for name, c := range map[string]struct{ text, wantError string }{
 		"a.properties":      {"log.dirs=${HOME}/x\n", "log.dirs: ${...} is not expanded"},
+		"latin1.yaml":       {"port: 1\nssl.key.password: gr\xfcn\n", "latin1.yaml: line 2 is not valid UTF-8"},
+		"wide.properties":   {"a\x00=\x001\x00", "wide.properties: line 1 contains a NUL byte, as UTF-16 without a byte order mark"},
 		"b.yaml":            {"a: [", "is not valid YAML"},
 		"empty.yaml":        {"port: 1\nlog.retention.hours:\n", "line 2: log.retention.hours has no value"},
 		"twice.yaml":        {"log.retention.hours: 1\nlog:\n  Retention.hours: 720\n", "line 3: log.retention.hours is set twice"},

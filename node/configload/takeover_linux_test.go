@@ -134,6 +134,10 @@ func TestRemovedJAASFileOfKafkaHasARemedy(t *testing.T) {
 		must(t, err)
 	}
 
+	const latin1 = "Server {\na.DigestLoginModule required user_a=\"gr\xfcn\"; };"
+	must(t, os.WriteFile(s.File, nil, 0o600), os.WriteFile(h.Origin.Takeover.JAAS, []byte(latin1), 0o600))
+	expectLoadError(t, s, h.Origin.Takeover.JAAS+": line 2 is not valid UTF-8")
+
 	must(t, os.WriteFile(s.File, nil, 0o600), os.WriteFile(h.Origin.Takeover.JAAS, []byte("Client {"), 0o600))
 	_, err = s.Load()
 	must(t, err)

@@ -176,9 +176,9 @@ func produce(ctx context.Context, stdin io.Reader, out *output.Printer, o produc
 		fmt.Fprintf(out.Stderr, "warning: %s without \"value\" got a null value\n", display.Count(run.valueless, "line"))
 	}
 	if run.garbled > 0 {
-		fmt.Fprintf(out.Stderr, "warning: %s may be garbled: the input looks like UTF-16 that is invalid or has no byte order mark, or like UTF-32; "+
+		fmt.Fprintf(out.Stderr, "warning: %s may be garbled, beginning with line %d: the input looks like UTF-16 that is invalid or has no byte order mark, or like UTF-32; "+
 			"save it as UTF-8\n",
-			display.Count(run.garbled, "line"))
+			display.Count(run.garbled, "line"), run.firstGarbled)
 	}
 	if run.crFiles > 0 {
 		fmt.Fprintf(out.Stderr, "warning: the first line of %s contains carriage returns (CR), which do not end a record: "+

@@ -1,6 +1,7 @@
 package produce
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,6 +35,7 @@ type produceRun struct {
 	unsplit                    atomic.Int64   // lines without the key separator
 	aborts                     int            // abort markers in a log dump
 	garbled                    int            // see inputLine.garbled
+	firstGarbled               int64          // the number of the first such line
 	crFiles                    int            // inputs whose first line seems to hold several, separated by CR
 	valueless                  int            // JSON lines with neither a key nor a value
 	pending                    sync.WaitGroup // records whose callback has not returned
@@ -149,6 +151,7 @@ func (p *produceRun) send(ctx context.Context, line inputLine) {
 	}
 	if line.garbled {
 		p.garbled++
+		p.firstGarbled = cmp.Or(p.firstGarbled, line.number)
 	}
 	p.read.Add(1)
 	now := time.Now()

@@ -38,6 +38,9 @@ func (pl *planner) planTakeover(in *inspection) {
 	case failure != nil && !stopped:
 		f.warn("if they have changed, "+argumentsRemedy,
 			"%s's process cannot be inspected (%v), so the arguments from an earlier step apply", pl.oldSystem(), failure)
+	case t.JVM.ArgumentsError != nil:
+		f.warn(argumentsRemedy, "the arguments of process %d are unknown, because it names an unreadable file (%v). "+
+			"They may decide retention or access", t.JVM.PID, t.JVM.ArgumentsError)
 	case t.JVM.File == "":
 		f.warn(argumentsRemedy, "the arguments of process %d are unknown, because its command line is truncated, "+
 			"has an unknown main class or names an unreadable file. "+
