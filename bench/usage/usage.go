@@ -1,33 +1,25 @@
-// Package usage reads the CPU and memory use of processes from /proc. Linux only.
+// Package usage reads the CPU and memory use of processes. Linux only.
 package usage
 
 import (
 	"fmt"
 	"os"
-	"strconv"
 	"strings"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
-// ticksPerSecond is USER_HZ, which is 100 on every Linux that Go runs on.
-const ticksPerSecond = 100
-
-// CPU returns the total CPU time of the processes.
+// CPU returns the total CPU time of the processes. It reads their CPU clocks, because /proc rounds to 10 ms.
 func CPU(pids []int) (total time.Duration, err error) {
 	for _, pid := range pids {
-		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+		const scheduled = 2 // the kind of clock that clock_getcpuclockid(3) returns
+		var used unix.Timespec
+		err := unix.ClockGettime(int32(^pid<<3|scheduled), &used)
 		if err != nil {
 			return 0, fmt.Errorf("process %d has ended: %w", pid, err)
 		}
-		_, rest, _ := strings.Cut(string(b), ") ") // the name may hold spaces
-		f := strings.Fields(rest)
-		for _, ticks := range f[11:13] { // utime, stime
-			n, err := strconv.ParseInt(ticks, 10, 64)
-			if err != nil {
-				return 0, err
-			}
-			total += time.Duration(n) * time.Second / ticksPerSecond
-		}
+		total += time.Duration(used.Nano())
 	}
 	return total, nil
 }
