@@ -243,12 +243,8 @@ func (l *load) advance(resp *kmsg.FetchResponse, offsets map[int32]int64, tail b
 }
 
 func (c *conn) logEnd(topic string, partition int32) (int64, error) {
-	req, resp := kmsg.NewPtrListOffsetsRequest(), kmsg.NewPtrListOffsetsResponse()
-	req.Version, resp.Version = 4, 4
-	rt, rp := kmsg.NewListOffsetsRequestTopic(), kmsg.NewListOffsetsRequestTopicPartition()
-	rp.Partition, rp.Timestamp = partition, -1
-	rt.Topic, rt.Partitions = topic, append(rt.Partitions, rp)
-	req.Topics = append(req.Topics, rt)
+	req, resp := listOffsets(4, []string{topic}, []int32{partition}, latest), kmsg.NewPtrListOffsetsResponse()
+	resp.Version = req.Version
 	for {
 		err := c.roundTrip(req, resp)
 		if err != nil || resp.Topics[0].Partitions[0].ErrorCode == 0 {

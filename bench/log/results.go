@@ -34,6 +34,16 @@ func (r *report) add(head, row string) {
 	r.tables[head], r.lastHead = cmp.Or(r.tables[head], "\n"+head)+row, head
 }
 
+func cpuMicros(r result) float64 { return r.cpu / 1e3 }
+func perSecond(r result) float64 { return r.rate }
+
+func figures(results []result, figure func(result) float64) (all []float64) {
+	for _, r := range results {
+		all = append(all, figure(r))
+	}
+	return all
+}
+
 // jitShare returns the median share of a side's CPU time that JIT compilers used.
 func (s *side) jitShare() float64 {
 	var shares []float64
@@ -47,10 +57,7 @@ func (s *side) jitShare() float64 {
 func row(s, base *side) string {
 	bothWarm := jit.Warm(s.jitShare()) && jit.Warm(base.jitShare())
 	cells := func(figure func(result) float64) string {
-		var own, others []float64
-		for i, r := range s.results {
-			own, others = append(own, figure(r)), append(others, figure(base.results[i]))
-		}
+		own, others := figures(s.results, figure), figures(base.results, figure)
 		if median(own) == 0 {
 			return " | |"
 		}
@@ -61,8 +68,8 @@ func row(s, base *side) string {
 		return fmt.Sprintf(" %s | %s |", formatFigure(median(own)), relative)
 	}
 	return fmt.Sprintf("| %s | %s |%s%s%s%s %d | %.0f |\n", s.name, s.Name,
-		cells(func(r result) float64 { return r.rate }),
-		cells(func(r result) float64 { return r.cpu / 1e3 }),
+		cells(perSecond),
+		cells(cpuMicros),
 		cells(func(r result) float64 { return r.p50.Seconds() * 1e3 }),
 		cells(func(r result) float64 { return r.p99.Seconds() * 1e3 }),
 		s.results[len(s.results)-1].peak/1e6, 100*s.jitShare())

@@ -5,12 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"reflect"
+	"slices"
 	"strconv"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/bench/internal/launch"
 	"github.com/barnabas-mq/barnabas/bench/usage"
@@ -20,7 +23,10 @@ import (
 type system struct {
 	*launch.Cluster
 	Name        string
-	topicConfig map[string]*string
+	binary      string // empty for a peer
+	topicConfig map[string]string
+	pinsTopics  bool              // the first broker leads all partitions of new topics
+	fixtures    map[*fixture]bool // those that the cluster has
 }
 
 const (
@@ -29,37 +35,77 @@ const (
 )
 
 func (s system) admin(do func(*kadm.Client) error) error {
+	return s.withClient(func(c *kgo.Client) error { return do(kadm.NewClient(c)) })
+}
+
+func (s system) withClient(do func(*kgo.Client) error) error {
 	c, err := kgo.NewClient(kgo.SeedBrokers(s.Brokers...), kgo.MetadataMinAge(50*time.Millisecond),
 		kgo.RetryBackoffFn(func(int) time.Duration { return retryPause }), kgo.DialTLSConfig(s.TLS))
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	return do(kadm.NewClient(c))
+	return do(c)
 }
 
 // await waits until the cluster can create a topic with a replica on every node.
 func (s system) await(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, startLimit, fmt.Errorf("%s is not ready after %v", s.Name, startLimit))
 	defer cancel()
-	for {
+	err := eventually(ctx, func() error {
 		_, err := s.topic(ctx, "first", nodes)
-		if err == nil {
-			return s.drop(ctx, "first")
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return s.drop(ctx, "first")
+}
+
+// nodeIDs returns the IDs of the nodes, which ascend in the order of Brokers.
+func (s system) nodeIDs(ctx context.Context) (ids []int32, err error) {
+	err = s.admin(func(a *kadm.Client) error {
+		brokers, err := a.ListBrokers(ctx)
+		ids = slices.Sorted(slices.Values(brokers.NodeIDs()))
+		return errors.Join(err, expect("brokers", len(ids), nodes))
+	})
+	return ids, err
+}
+
+// createTopics asks the controller for topics, and does not wait for their leaders.
+func (s system) createTopics(ctx context.Context, names []string, partitions int32, replicas int16) error {
+	rt := kmsg.CreateTopicsRequestTopic{NumPartitions: partitions, ReplicationFactor: replicas}
+	if s.pinsTopics {
+		ids, err := s.nodeIDs(ctx)
+		if err != nil {
+			return err
 		}
-		select {
-		case <-ctx.Done():
-			return errors.Join(context.Cause(ctx), err)
-		case <-time.After(100 * time.Millisecond):
+		rt.NumPartitions, rt.ReplicationFactor = -1, -1
+		for p := range partitions {
+			rt.ReplicaAssignment = append(rt.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: p, Replicas: ids[:replicas]})
 		}
 	}
+	for key, value := range s.topicConfig {
+		rt.Configs = append(rt.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: &value})
+	}
+	req := kmsg.NewPtrCreateTopicsRequest()
+	for _, rt.Topic = range names {
+		req.Topics = append(req.Topics, rt)
+	}
+	return s.withClient(func(c *kgo.Client) error {
+		resp, err := req.RequestWith(ctx, c)
+		if err != nil {
+			return err
+		}
+		return firstError(reflect.ValueOf(*resp))
+	})
 }
 
 // topic creates a topic and waits until every partition has a leader and a full ISR.
 func (s system) topic(ctx context.Context, name string, partitions int32) (t topic, err error) {
 	t = topic{name: name, led: map[string][]int32{}, tls: s.TLS}
 	return t, s.admin(func(a *kadm.Client) error {
-		_, err := a.CreateTopic(ctx, partitions, nodes, s.topicConfig, name)
+		err := s.createTopics(ctx, []string{name}, partitions, nodes)
 		underway := errors.Is(err, kerr.TopicAlreadyExists) || errors.Is(err, kerr.RequestTimedOut) // Kafka 1.1.1 is slow with many partitions
 		if err != nil && !underway {
 			return err

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"math/rand/v2"
 	"net"
 	"slices"
 	"time"
@@ -18,8 +17,9 @@ import (
 
 // The versions that both systems serve.
 const (
-	produceVersion = 9
-	fetchVersion   = 12
+	produceVersion     = 9
+	fetchVersion       = 12
+	listOffsetsVersion = 7
 )
 
 // conn is a minimal broker connection, which leaves most of the shared CPU to the brokers. One
@@ -30,6 +30,7 @@ type conn struct {
 	format *kmsg.RequestFormatter
 	out    []byte
 	buf    []byte
+	detach func() bool // from the context that closes the connection
 }
 
 // dial connects to a broker that leads partitions of the topic.
@@ -43,8 +44,14 @@ func (t topic) dial(ctx context.Context, addr string) (*conn, error) {
 		nc = tls.Client(nc, t.tls)
 	}
 	c := &conn{Conn: nc, in: bufio.NewReaderSize(nc, 64<<10), format: kmsg.NewRequestFormatter(kmsg.FormatterClientID("bench"))}
-	context.AfterFunc(ctx, func() { _ = nc.Close() }) // unblocks pending reads
+	c.detach = context.AfterFunc(ctx, func() { _ = nc.Close() }) // unblocks pending reads
 	return c, nil
+}
+
+// Close closes the connection before its context ends.
+func (c *conn) Close() error {
+	c.detach()
+	return c.Conn.Close()
 }
 
 func (c *conn) send(req kmsg.Request) error {
@@ -88,7 +95,10 @@ const (
 	batchCovered    = 21 // the CRC covers everything from here on
 	batchAttributes = 22 // the lower byte
 	batchDelta      = 23
+	batchFirstTime  = 27
+	batchMaxTime    = 35
 	batchProducer   = 43
+	batchEpoch      = 51
 	batchSequence   = 53
 	batchCount      = 57
 	batchHead       = 61
@@ -100,28 +110,33 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // newBatch returns an idempotent producer's batch of random values.
 func newBatch(records, size int, producer int64) []byte {
-	now := time.Now().UnixMilli()
-	b := make([]byte, batchHead, batchHead+records*(size+12))
-	b[16] = 2
-	binary.BigEndian.PutUint32(b[batchDelta:], uint32(records-1))
-	binary.BigEndian.PutUint64(b[27:], uint64(now))
-	binary.BigEndian.PutUint64(b[35:], uint64(now))
+	return batchOf(slices.Collect(slices.Chunk(randomBytes(records*size), size)), producer)
+}
+
+// batchOf returns an uncompressed batch. setSequence completes it.
+func batchOf(values [][]byte, producer int64) []byte {
+	b := make([]byte, batchHead)
+	b[entryMagic] = 2
+	binary.BigEndian.PutUint32(b[batchDelta:], uint32(len(values)-1))
+	setTimestamp(b, time.Now().UnixMilli())
 	binary.BigEndian.PutUint64(b[batchProducer:], uint64(producer))
-	binary.BigEndian.PutUint32(b[batchCount:], uint32(records))
-	value := make([]byte, size)
-	for i := range records {
-		for j := range value {
-			value[j] = byte(rand.Uint32())
-		}
+	binary.BigEndian.PutUint32(b[batchCount:], uint32(len(values)))
+	for i, value := range values {
 		body := []byte{0, 0} // attributes, timestamp delta
 		body = binary.AppendVarint(body, int64(i))
 		body = binary.AppendVarint(body, -1) // no key
-		body = binary.AppendVarint(body, int64(size))
+		body = binary.AppendVarint(body, int64(len(value)))
 		body = append(append(body, value...), 0)
 		b = append(binary.AppendVarint(b, int64(len(body))), body...)
 	}
 	binary.BigEndian.PutUint32(b[batchLength:], uint32(len(b)-12))
 	return b
+}
+
+// setTimestamp gives all records of a batch one timestamp. It leaves the CRC to setSequence.
+func setTimestamp(b []byte, millis int64) {
+	binary.BigEndian.PutUint64(b[batchFirstTime:], uint64(millis))
+	binary.BigEndian.PutUint64(b[batchMaxTime:], uint64(millis))
 }
 
 // setSequence updates a batch's base sequence and CRC in place.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 )
 
 // workload describes a benchmark and the systems that it compares.
@@ -29,7 +30,19 @@ type workload struct {
 	// dataset names a topic that lasts for all rounds, and for the next workload if that has the
 	// same dataset. Without one, each round gets a new topic.
 	dataset string
+
+	about     string            // the client and the unit of the figures, for the wide comparison
+	config    map[string]string // of the topic
+	pinned    bool              // the first broker leads all partitions
+	overTLS   bool              // clients use the TLS listeners of kafkaSecured and barnabasSecured
+	format    int8              // of the records that encode returns
+	batch     int               // the number of those records
+	shared    *fixture          // what the cluster must hold besides the topic
+	setupTime time.Duration     // an estimate of what the first round waits for: new clusters, fill and shared
 }
+
+// fixture is a state that is created once in a cluster, and stays.
+type fixture struct{ create step }
 
 // step runs a workload against one system for about one round.
 type step func(context.Context, *bench, *side) (result, error)
@@ -116,15 +129,23 @@ func anyPaced(lines []workload) bool {
 	return slices.ContainsFunc(lines, func(l workload) bool { return l.paced })
 }
 
+func find(all []workload, name string) (workload, error) {
+	at := slices.IndexFunc(all, func(l workload) bool { return l.name == name })
+	if at < 0 {
+		return workload{}, fmt.Errorf("unknown workload %q; choose from %s", name, names(all))
+	}
+	return all[at], nil
+}
+
 // selectWorkloads resolves the -lines and -systems flags.
 func selectWorkloads(selected, systems string) (lines []workload, err error) {
 	all := slices.Concat(clientWorkloads, generatorWorkloads)
 	for name := range strings.SplitSeq(selected, ",") {
-		at := slices.IndexFunc(all, func(l workload) bool { return l.name == name })
-		if at < 0 {
-			return nil, fmt.Errorf("unknown workload %q; choose from %s", name, names(all))
+		l, err := find(all, name)
+		if err != nil {
+			return nil, err
 		}
-		l, possible := all[at], []string{all[at].systems[0], barnabas, unsynced, plain}
+		possible := []string{l.systems[0], barnabas, unsynced, plain}
 		if l.systems[0] == kafka {
 			possible = append(possible, kafkaFlush)
 			if name != "java-1k" {

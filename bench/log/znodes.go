@@ -44,17 +44,69 @@ func commitOffsets(ctx context.Context, b *bench, s *side) (result, error) {
 	return s.timed(func() ([]time.Duration, error) { return rounds.ClosedLoop(s.groups, b.length, l.Do) })
 }
 
+// withZnodes makes a step of a function that needs the workload's sessions and their parent znode.
+func withZnodes(op znodeload.Operation, f func(context.Context, *bench, *side, *znodeload.Load) (result, error)) step {
+	return func(ctx context.Context, b *bench, s *side) (result, error) {
+		l, err := znodeload.Open(ctx, s.ZooKeeper, s.producers, op, s.size)
+		if err != nil {
+			return result{}, err
+		}
+		defer l.Close()
+		return f(ctx, b, s, l)
+	}
+}
+
+// repeatOnZnodes has each session repeat a request, and then deletes what they have created.
+func repeatOnZnodes(op znodeload.Operation, do func(l *znodeload.Load, client int) error) step {
+	return withZnodes(op, func(_ context.Context, b *bench, s *side, l *znodeload.Load) (result, error) {
+		r, err := b.repeat(s, s.producers, func(client int) (int, error) { return 1, do(l, client) })
+		return r, errors.Join(err, l.Clear())
+	})
+}
+
+// The znode that listChildren reads.
+const (
+	crowdedZnode = "/bench-crowded"
+	crowd        = 5000
+)
+
+var (
+	readZnode     = repeatOnZnodes(znodeload.Read, (*znodeload.Load).Do)
+	setZnode      = repeatOnZnodes(znodeload.Read, (*znodeload.Load).Set)
+	createInMulti = repeatOnZnodes(znodeload.Multi, (*znodeload.Load).Do)
+	listChildren  = repeatOnZnodes(znodeload.Read, func(l *znodeload.Load, client int) error { return l.List(client, crowdedZnode, crowd) })
+)
+
+var createChildren = withZnodes(znodeload.Read, func(_ context.Context, _ *bench, _ *side, l *znodeload.Load) (result, error) {
+	return result{}, l.Populate(crowdedZnode, crowd)
+})
+
+// notifyWatchers counts watch events.
+var notifyWatchers = withZnodes(znodeload.Read, func(ctx context.Context, b *bench, s *side, l *znodeload.Load) (result, error) {
+	return b.repeat(s, 1, func(int) (int, error) { return s.producers, l.Notify(ctx) })
+})
+
+// openSessions has one client for each server, and counts their short sessions.
+var openSessions = withZnodes(znodeload.Read, func(ctx context.Context, b *bench, s *side, l *znodeload.Load) (result, error) {
+	return b.repeat(s, nodes, func(client int) (int, error) { return 1, l.Visit(ctx, s.ZooKeeper[client]) })
+})
+
+// monitor repeats mntr at the first server.
+func monitor(_ context.Context, b *bench, s *side) (result, error) {
+	return b.repeat(s, 1, func(int) (int, error) {
+		text, err := fourLetterWord(s.ZooKeeper[0], "mntr")
+		if err == nil && !bytes.Contains(text, []byte("zk_open_file_descriptor_count")) {
+			err = fmt.Errorf("mntr returned %q", text)
+		}
+		return 1, err
+	})
+}
+
 // findFollower returns the first server that reports itself as a follower.
 func findFollower(servers []string) (string, error) {
 	for _, addr := range servers {
-		c, err := net.Dial("tcp", addr)
+		status, err := fourLetterWord(addr, "srvr")
 		if err != nil {
-			return "", err
-		}
-		_, sendErr := io.WriteString(c, "srvr")
-		deadlineErr := c.SetDeadline(time.Now().Add(startLimit))
-		status, err := io.ReadAll(c)
-		if err = errors.Join(sendErr, deadlineErr, err, c.Close()); err != nil {
 			return "", err
 		}
 		if bytes.Contains(status, []byte("Mode: follower")) {
@@ -62,4 +114,15 @@ func findFollower(servers []string) (string, error) {
 		}
 	}
 	return "", fmt.Errorf("none of %v is a follower", servers)
+}
+
+func fourLetterWord(addr, word string) ([]byte, error) {
+	c, err := net.Dial("tcp", addr)
+	if err != nil {
+		return nil, err
+	}
+	_, sendErr := io.WriteString(c, word)
+	deadlineErr := c.SetDeadline(time.Now().Add(startLimit))
+	text, err := io.ReadAll(c)
+	return text, errors.Join(sendErr, deadlineErr, err, c.Close())
 }

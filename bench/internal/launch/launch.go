@@ -42,6 +42,7 @@ type Cluster struct {
 	ZooKeeper []string    // ZooKeeper addresses; nil for Kafka 4.4
 	Admin     []string    // admin HTTP addresses; nil unless the system is barnabas
 	TLS       *tls.Config // for Kafka clients; nil if they use plaintext
+	Listeners Listeners   // empty unless the system has MoreListeners
 
 	scope    *scope
 	measured []process

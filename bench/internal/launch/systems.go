@@ -23,6 +23,8 @@ type Barnabas struct {
 	Settings  Settings
 	LogDirs   []string // one for each node; nil for temporary ones
 	Proxied   bool     // enables Cluster.SetRoundTrip
+
+	MoreListeners bool // enables Cluster.Listeners; not with TLS
 }
 
 func (b Barnabas) start(c *Cluster) {
@@ -36,6 +38,15 @@ func (b Barnabas) start(c *Cluster) {
 		for _, n := range h.Nodes {
 			n.Configure(stores)
 			n.Configure(Settings{"listeners": "SSL://" + n.Kafka, "advertised.listeners": "SSL://" + n.Kafka})
+		}
+	}
+	if b.MoreListeners {
+		settings := c.addListeners()
+		for i, n := range h.Nodes {
+			n.Configure(settings)
+			for _, key := range listenerKeys {
+				n.Configure(Settings{key: n.Property(key) + "," + c.Listeners.of(i)})
+			}
 		}
 	}
 	for i, n := range h.Nodes {
@@ -72,8 +83,9 @@ func kafkaDefaults() Settings {
 
 // Kafka is Apache Kafka 4.4. Each node is both broker and controller.
 type Kafka struct {
-	TLS      bool // for clients and between nodes
-	Settings Settings
+	TLS           bool // for clients and between nodes
+	MoreListeners bool // enables Cluster.Listeners; not with TLS
+	Settings      Settings
 }
 
 func (k Kafka) start(c *Cluster) {
@@ -87,8 +99,16 @@ func (k Kafka) start(c *Cluster) {
 		settings["listener.security.protocol.map"] = "PLAINTEXT:SSL,CONTROLLER:SSL"
 		settings["inter.broker.listener.name"] = "PLAINTEXT"
 	}
+	if k.MoreListeners {
+		maps.Copy(settings, c.addListeners())
+		settings["listener.security.protocol.map"] = "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT"
+	}
 	maps.Copy(settings, k.Settings)
-	c.startNodes(harness.Prepare(c.scope, harness.Options{Nodes: Nodes, Kafka44: true, Properties: settings}))
+	h := harness.Prepare(c.scope, harness.Options{Nodes: Nodes, Kafka44: true, Properties: settings})
+	if k.MoreListeners {
+		c.listenOnKafka(h.Nodes)
+	}
+	c.startNodes(h)
 }
 
 // OldKafka is Apache Kafka 1.1.1 with one server of ZooKeeper 3.9.5.

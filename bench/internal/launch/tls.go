@@ -17,8 +17,14 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// secure creates one certificate for all nodes, makes c.TLS trust it, and returns the nodes' settings.
-func (c *Cluster) secure() Settings {
+// secure makes c.TLS trust a new certificate, and returns the nodes' settings.
+func (c *Cluster) secure() (stores Settings) {
+	stores, c.TLS = c.certify()
+	return stores
+}
+
+// certify creates one certificate for all nodes, and returns their settings and those of clients that trust it.
+func (c *Cluster) certify() (Settings, *tls.Config) {
 	must := func(err error) {
 		if err != nil {
 			c.scope.Fatalf("cannot create the nodes' certificate: %v", err)
@@ -35,8 +41,8 @@ func (c *Cluster) secure() Settings {
 	secret, err := x509.MarshalPKCS8PrivateKey(key)
 	must(err)
 	certificate := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: raw})
-	c.TLS = &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "127.0.0.1"}
-	c.TLS.RootCAs.AppendCertsFromPEM(certificate)
+	trust := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "127.0.0.1"}
+	trust.RootCAs.AppendCertsFromPEM(certificate)
 
 	dir := testtool.Folder(c.scope)
 	own, trusted := filepath.Join(dir, "node.pem"), filepath.Join(dir, "trusted.pem")
@@ -45,5 +51,5 @@ func (c *Cluster) secure() Settings {
 	return Settings{
 		"ssl.keystore.type": "PEM", "ssl.keystore.location": own,
 		"ssl.truststore.type": "PEM", "ssl.truststore.location": trusted,
-	}
+	}, trust
 }

@@ -15,9 +15,15 @@ const generatedFrom = "Machine: "
 
 // Setup describes the machine and a barnabas binary. The results of a run must begin with it.
 func Setup(bin string) (string, error) {
+	build, err := Build(bin)
+	return fmt.Sprintf("%s%s\n\nBuild: %s.", generatedFrom, machine(), build), err
+}
+
+// Build returns the version of a barnabas binary.
+func Build(bin string) (string, error) {
 	version, err := exec.Command(bin, "version").Output()
 	build, _, _ := strings.Cut(string(version), "\n")
-	return fmt.Sprintf("%s%s\n\nBuild: %s.", generatedFrom, machine(), build), err
+	return build, err
 }
 
 // Replace replaces all earlier results, so that the file never mixes runs.

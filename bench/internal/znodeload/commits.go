@@ -18,7 +18,7 @@ type Commits struct {
 
 // OpenCommits connects a client for each group, and creates the offsets that do not exist yet.
 func OpenCommits(ctx context.Context, servers []string, groups, partitions int) (*Commits, error) {
-	conns, err := dialAll(ctx, servers, groups)
+	conns, err := dialAll(ctx, servers, groups, 0)
 	if err != nil {
 		return nil, err
 	}

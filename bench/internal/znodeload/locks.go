@@ -12,7 +12,7 @@ type Locks struct{ conns []*zk.Conn }
 
 // OpenLocks connects the clients. A client's first Do creates the parent znode of its lock.
 func OpenLocks(ctx context.Context, servers []string, clients int) (*Locks, error) {
-	conns, err := dialAll(ctx, servers, clients)
+	conns, err := dialAll(ctx, servers, clients, 0)
 	if err != nil {
 		return nil, err
 	}

@@ -27,11 +27,17 @@ const (
 
 var openACL = zk.WorldACL(zk.PermAll)
 
+// requestBytes is the size of a connection's buffer for requests, apart from the data of one znode.
+const requestBytes = 4096
+
 // Dial returns a connection that has a session.
-func Dial(ctx context.Context, addr string) (*zk.Conn, error) {
+func Dial(ctx context.Context, addr string) (*zk.Conn, error) { return dial(ctx, addr, 0) }
+
+// dial is Dial for a client that writes znodes of the given size.
+func dial(ctx context.Context, addr string, size int) (*zk.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute)
 	defer cancel()
-	c, events, err := zk.Connect([]string{addr}, 20*time.Second, zk.WithLogger(log.New(io.Discard, "", 0)), zk.WithMaxConnBufferSize(4096))
+	c, events, err := zk.Connect([]string{addr}, 20*time.Second, zk.WithLogger(log.New(io.Discard, "", 0)), zk.WithMaxConnBufferSize(requestBytes+size))
 	for err == nil && c.State() != zk.StateHasSession {
 		select {
 		case <-events:
@@ -44,10 +50,10 @@ func Dial(ctx context.Context, addr string) (*zk.Conn, error) {
 }
 
 // dialAll spreads the clients over the servers, and connects to each server at least once.
-func dialAll(ctx context.Context, servers []string, clients int) ([]*zk.Conn, error) {
+func dialAll(ctx context.Context, servers []string, clients, size int) ([]*zk.Conn, error) {
 	var conns []*zk.Conn
 	for i := range max(clients, len(servers)) {
-		c, err := Dial(ctx, servers[i%len(servers)])
+		c, err := dial(ctx, servers[i%len(servers)], size)
 		if err != nil {
 			closeAll(conns)
 			return nil, err
@@ -90,7 +96,7 @@ func Open(ctx context.Context, servers []string, clients int, op Operation, size
 			l.Close()
 		}
 	}()
-	l.conns, err = dialAll(ctx, servers, clients)
+	l.conns, err = dialAll(ctx, servers, clients, size)
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +117,11 @@ func (l *Load) Do(client int) (err error) {
 	n := l.done[client]
 	switch l.op {
 	case Read:
-		_, _, err = c.Get(l.root)
+		var data []byte
+		data, _, err = c.Get(l.root)
+		if err == nil && len(data) != len(l.data) {
+			err = fmt.Errorf("%s has %d bytes, not %d", l.root, len(data), len(l.data))
+		}
 	case Create:
 		_, err = c.Create(l.path(client, n), l.data, 0, openACL)
 	default:
@@ -131,7 +141,7 @@ func (l *Load) path(client, znode int) string { return fmt.Sprintf("%s/%d-%d", l
 
 // Clear deletes the znodes that Do has created, so that a long warm-up does not fill a server's heap.
 func (l *Load) Clear() error {
-	const perRequest = 50 // fits the buffer that Dial sets
+	const perRequest = 50 // fits requestBytes
 	errs := make([]error, len(l.done))
 	var running sync.WaitGroup
 	for client, done := range l.done {
