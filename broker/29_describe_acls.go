@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -31,16 +32,19 @@ func (h *securityHandlers) describeACLs(_ context.Context, _ *call, req *kmsg.De
 		resp.ErrorCode, resp.ErrorMessage = f.codeAndMessage()
 		return resp
 	}
-	for _, l := range h.rules().Chosen(&filter) {
+	chosen := h.rules().Chosen(&filter)
+	resp.Resources = slices.Grow(resp.Resources, len(chosen))
+	for _, l := range chosen {
 		out := kmsg.NewDescribeACLsResponseResource()
 		out.ResourceType, out.ResourceName, out.ResourcePatternType = l.Type, l.Name, l.Kind()
-		for _, e := range l.Entries {
-			out.ACLs = append(out.ACLs, kmsg.DescribeACLsResponseResourceACL{
+		out.ACLs = make([]kmsg.DescribeACLsResponseResourceACL, len(l.Entries))
+		for i, e := range l.Entries {
+			out.ACLs[i] = kmsg.DescribeACLsResponseResourceACL{
 				Principal:      e.Principal,
 				Host:           e.Host,
 				Operation:      e.Operation,
 				PermissionType: e.Permission(),
-			})
+			}
 		}
 		resp.Resources = append(resp.Resources, out)
 	}

@@ -1,6 +1,8 @@
 package acl
 
 import (
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -93,5 +95,30 @@ func TestUnknownEnumValuesAreInvalid(t *testing.T) {
 	}
 	if Known(kmsg.ACLResourceTypeAny, Read) || Known(Topic, kmsg.ACLOperationAny) {
 		t.Error("ANY is valid in an ACL")
+	}
+}
+
+func TestChoosingAllRulesAllocatesNothingForEachPattern(t *testing.T) {
+	const patterns = 1000
+	lists := map[Pattern][]Entry{}
+	for i := range patterns {
+		lists[Pattern{Type: Topic, Name: fmt.Sprint("topic-with-a-long-name-", i)}] = []Entry{{Principal: "a"}, {Principal: "b"}}
+	}
+	rules, f := NewRules(lists), anyFilter()
+	if n := testing.AllocsPerRun(1, func() { rules.Chosen(&f) }); n > patterns/10 {
+		t.Errorf("%v allocations for %d patterns", n, patterns)
+	}
+}
+
+func TestChoosingSomeEntriesLeavesTheRulesUnchanged(t *testing.T) {
+	p, entries := Pattern{Type: Topic, Name: "t"}, []Entry{{Principal: "a"}, {Principal: "b"}, {Principal: "c"}}
+	rules, f := NewRules(map[Pattern][]Entry{p: slices.Clone(entries)}), anyFilter()
+	f.Principal = new("b")
+	if got := rules.Chosen(&f)[0].Entries; !slices.Equal(got, entries[1:2]) {
+		t.Errorf("entries of one principal: %v", got)
+	}
+	f.Principal = nil
+	if got := rules.Chosen(&f)[0].Entries; !slices.Equal(got, entries) {
+		t.Errorf("all entries: %v", got)
 	}
 }
