@@ -157,13 +157,18 @@ const (
 // members first, and then ZooKeeper-based consumers. An empty group keeps the type of its last Kafka-protocol
 // members. It refreshes the Row of a group that is rebalancing.
 func (c *Coordinator) kind(name string) (kind, string) {
+	row, _ := c.View.Group(name)
+	return c.kindOf(name, row)
+}
+
+// kindOf is kind for a caller that has the group's row, which is nil if there is none.
+func (c *Coordinator) kindOf(name string, row *state.Group) (kind, string) {
 	if g := c.All[name]; g != nil && (g.Rebalance != nil || len(g.Joins) > 0) {
-		g.Row, _ = c.View.Group(name)
+		g.Row = row
 		return kindClassic, g.State()
 	}
-	row, ok := c.View.Group(name)
 	switch {
-	case !ok:
+	case row == nil:
 		return kindNone, "Dead"
 	case row.Share:
 		return kindShare, (&group.Group{Row: row}).State()
@@ -197,7 +202,7 @@ func (c *Coordinator) kind(name string) (kind, string) {
 // list answers ListGroups.
 func (c *Coordinator) list(r core.Request, req *kmsg.ListGroupsRequest) {
 	resp := req.ResponseKind().(*kmsg.ListGroupsResponse)
-	resp.Groups = []kmsg.ListGroupsResponseGroup{}
+	resp.Groups = make([]kmsg.ListGroupsResponseGroup, 0, len(c.All))
 	wanted := func(filter []string) func(is string) bool { // a filter may have many more names than there are states
 		if len(filter) == 0 {
 			return func(string) bool { return true }
@@ -220,7 +225,7 @@ func (c *Coordinator) list(r core.Request, req *kmsg.ListGroupsRequest) {
 		}
 	}
 	c.View.Groups(func(row *state.Group) bool {
-		switch kind, st := c.kind(row.Name); kind {
+		switch kind, st := c.kindOf(row.Name, row); kind {
 		case kindClassic, kindSimple:
 			add(row.Name, row.ProtocolType, st, "classic")
 		case kindLegacy:
@@ -234,11 +239,10 @@ func (c *Coordinator) list(r core.Request, req *kmsg.ListGroupsRequest) {
 		}
 		return true
 	})
-	for _, name := range c.Names() { // groups in their first rebalance have no row yet
-		if g := c.All[name]; g.Rebalance != nil {
-			if _, ok := c.View.Group(name); !ok {
-				add(name, g.ProtocolType(), g.State(), "classic")
-			}
+	for _, name := range c.Rebalancing() { // groups in their first rebalance have no row yet
+		if _, ok := c.View.Group(name); !ok {
+			g := c.All[name]
+			add(name, g.ProtocolType(), g.State(), "classic")
 		}
 	}
 	c.Do(core.Action{Request: r.ID, Answer: resp})

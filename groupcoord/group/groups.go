@@ -3,7 +3,6 @@ package group
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"time"
@@ -86,9 +85,15 @@ func (c *Groups) WatchUnused(g *Group) {
 	}
 }
 
-// Names returns the group names, sorted to keep the coordinator deterministic.
-func (c *Groups) Names() []string {
-	return slices.Sorted(maps.Keys(c.All))
+// Rebalancing returns the names of the groups that are rebalancing, sorted to keep the coordinator deterministic.
+func (c *Groups) Rebalancing() (names []string) {
+	for name, g := range c.All {
+		if g.Rebalance != nil {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
 }
 
 // Fail answers a request with an error.
