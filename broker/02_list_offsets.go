@@ -13,6 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/mirror/extension"
 	"github.com/barnabas-mq/barnabas/partition"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 var listOffsetsAPI = deduplicated(register(2, 11, (*handlers).listOffsets, listOffsetsRule).frames(listFrames), dedupeListOffsets)
@@ -76,34 +77,70 @@ func followerOffsetsOf(p Partitions) (followerOffsets, bool) {
 // maxOldOffsets bounds the list of a ListOffsets v0, whatever the client asks.
 const maxOldOffsets = 100_000
 
-// listOffsets returns one offset per partition, or a list of offsets for v0.
+// offsetLookup is one partition of a ListOffsets request, with its place in the response.
+type offsetLookup struct {
+	topic string
+	asked *kmsg.ListOffsetsRequestTopicPartition
+	out   *kmsg.ListOffsetsResponseTopicPartition
+}
+
+// mayNeedObjectStorage reports whether the lookup may be slow.
+func (l offsetLookup) mayNeedObjectStorage(v *state.View) bool {
+	onlyLogEnd := l.asked.Timestamp == partition.TimestampLatest && l.asked.MaxNumOffsets <= 1
+	return !onlyLogEnd && hasTieredRecords(v, l.topic)
+}
+
+// listOffsets returns one offset per partition, or a list of offsets for v0. It tries each local lookup at once,
+// because finding out whether a partition is worth waiting for costs as much as the lookup.
 func (h *partitionHandlers) listOffsets(ctx context.Context, _ *call, req *kmsg.ListOffsetsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
-	h.awaitFollowers(ctx, req)
-	var lookups tieredLookups
+	resp.Topics = make([]kmsg.ListOffsetsResponseTopic, len(req.Topics))
+	var unanswered []offsetLookup
 	for i := range req.Topics {
-		t := kmsg.NewListOffsetsResponseTopic()
-		t.Topic = req.Topics[i].Topic
-		t.Partitions = make([]kmsg.ListOffsetsResponseTopicPartition, len(req.Topics[i].Partitions))
-		topic, tiered := t.Topic, hasTieredRecords(h.deps.Views.View(), t.Topic)
-		for j := range req.Topics[i].Partitions {
+		asked, t := &req.Topics[i], &resp.Topics[i]
+		t.Topic = asked.Topic
+		t.Partitions = make([]kmsg.ListOffsetsResponseTopicPartition, len(asked.Partitions))
+		for j := range asked.Partitions {
 			if ctx.Err() != nil { // the client is gone, and timestamp lookups can be expensive
 				return resp
 			}
-			p, out := &req.Topics[i].Partitions[j], &t.Partitions[j]
-			onlyLogEnd := p.Timestamp == partition.TimestampLatest && p.MaxNumOffsets <= 1
-			if !tiered || onlyLogEnd { // needs no object storage
-				*out = h.listOffset(req, topic, p)
-				continue
+			l := offsetLookup{t.Topic, &asked.Partitions[j], &t.Partitions[j]}
+			if !l.mayNeedObjectStorage(h.deps.Views.View()) {
+				*l.out = h.listOffset(req, l.topic, l.asked)
+				if l.out.ErrorCode == 0 {
+					continue
+				}
 			}
-			// The client gets this retriable error if the lookup does not start within tieredLookupWindow.
-			*out = failedOffsetLookup(p.Partition, oldCode(kerr.KafkaStorageError.Code, req.Version, listOffsetsCodes))
-			lookups = append(lookups, func() { *out = h.listOffset(req, topic, p) })
+			unanswered = append(unanswered, l)
 		}
-		resp.Topics = append(resp.Topics, t)
 	}
-	lookups.run(ctx)
+	if len(unanswered) > 0 {
+		h.listOffsetsAfterWaiting(ctx, req, unanswered)
+	}
 	return resp
+}
+
+// listOffsetsAfterWaiting performs lookups once their partitions are as ready as they will be.
+func (h *partitionHandlers) listOffsetsAfterWaiting(ctx context.Context, req *kmsg.ListOffsetsRequest, lookups []offsetLookup) {
+	wait := h.beginPartitionWait(newPartitionWait)
+	for _, l := range lookups {
+		wait.awaitReadable(ctx, l.topic, l.asked.Partition)
+	}
+	h.awaitFollowers(ctx, req)
+	var tiered tieredLookups
+	for _, l := range lookups {
+		if ctx.Err() != nil {
+			return
+		}
+		if !l.mayNeedObjectStorage(h.deps.Views.View()) {
+			*l.out = h.listOffset(req, l.topic, l.asked)
+			continue
+		}
+		// The client gets this retriable error if the lookup does not start within tieredLookupWindow.
+		*l.out = failedOffsetLookup(l.asked.Partition, oldCode(kerr.KafkaStorageError.Code, req.Version, listOffsetsCodes))
+		tiered = append(tiered, func() { *l.out = h.listOffset(req, l.topic, l.asked) })
+	}
+	tiered.run(ctx)
 }
 
 // awaitFollowers briefly delays a debugging request until this broker's in-sync replicas are

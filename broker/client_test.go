@@ -335,6 +335,16 @@ func TestFetchOfEveryVersion(t *testing.T) {
 	}
 }
 
+func TestListOffsetsLooksUpAReadablePartitionOnce(t *testing.T) {
+	f := start(t, nil)
+	c := f.dial(t)
+	f.meta.mustApply(t, createT())
+	got := roundTrip[*kmsg.ListOffsetsResponse](c, offsetByTime(7, -1)).Topics[0].Partitions[0]
+	if n := f.parts.lookups.Load(); got.ErrorCode != 0 || n != 1 {
+		t.Errorf("%+v after %d lookups", got, n)
+	}
+}
+
 func TestListOffsetsAndEpochs(t *testing.T) {
 	f := start(t, nil)
 	c := f.dial(t)

@@ -109,17 +109,11 @@ func (b *broker) awaitFetchable(ctx context.Context, fr *partition.FetchRequest)
 	fr.MaxWait = max(fr.MaxWait-time.Since(w.begun), 0)
 }
 
-// awaitNewPartitions waits for the local replicas that an authorized request names. Produce and Fetch
-// have their own limits: see awaitOpen and awaitFetchable.
+// awaitNewPartitions waits for the local replicas that an authorized request names. Produce, Fetch and
+// ListOffsets wait in their own ways: see awaitOpen, awaitFetchable and listOffsets.
 func (b *broker) awaitNewPartitions(ctx context.Context, req kmsg.Request) {
 	w := b.beginPartitionWait(newPartitionWait)
 	switch req := req.(type) {
-	case *kmsg.ListOffsetsRequest:
-		for _, t := range req.Topics {
-			for _, p := range t.Partitions {
-				w.awaitReadable(ctx, t.Topic, p.Partition)
-			}
-		}
 	case *kmsg.OffsetForLeaderEpochRequest:
 		for _, t := range req.Topics {
 			for _, p := range t.Partitions {
