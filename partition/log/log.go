@@ -454,7 +454,11 @@ type SegmentInfo struct {
 }
 
 // Segments lists the segments, oldest first; the last is the active one.
-func (l *Log) Segments() ([]SegmentInfo, error) {
+func (l *Log) Segments() ([]SegmentInfo, error) { return l.SegmentsBackTo(math.MinInt64) }
+
+// SegmentsBackTo is like Segments, but saves system calls. It reads the modification times from the newest
+// segment back to the first that is at most ms, and leaves the others zero. For math.MaxInt64 it reads none.
+func (l *Log) SegmentsBackTo(ms int64) ([]SegmentInfo, error) {
 	v := l.view.Load()
 	if v.closed {
 		return nil, fmt.Errorf("%s: %w", l.files.dir, ErrClosed)
@@ -464,15 +468,17 @@ func (l *Log) Segments() ([]SegmentInfo, error) {
 		out = append(out, SegmentInfo{Base: s.base, Size: s.storedSize(), MaxTimestamp: s.maxTS})
 	}
 	out = append(out, SegmentInfo{Base: v.active.base, Size: v.active.size, MaxTimestamp: v.active.maxTS})
-	for i := range out {
+	modified := int64(math.MaxInt64)
+	for i := len(out) - 1; i >= 0 && modified > ms; i-- {
 		info, err := l.files.fs.Stat(segmentPath(l.files.dir, out[i].Base, logSuffix))
 		if err != nil && l.viewAfterRenames().gen != v.gen {
-			return l.Segments() // removed meanwhile
+			return l.SegmentsBackTo(ms) // removed meanwhile
 		}
 		if err != nil {
 			return nil, err
 		}
-		out[i].ModTime = info.ModTime.UnixMilli()
+		modified = info.ModTime.UnixMilli()
+		out[i].ModTime = modified
 	}
 	return out, nil
 }
