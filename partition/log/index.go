@@ -114,12 +114,20 @@ func loadIndexes(fsys vfs.FS, dir string, base id.Offset, size int64) ([]indexEn
 				errBadIndex, i)
 		}
 	}
-	for i, e := range times {
-		if i > 0 && !times[i-1].precedes(e) {
-			return nil, nil, fmt.Errorf("%w: time index entry %d is out of order", errBadIndex, i)
-		}
+	if err := checkTimeOrder(times); err != nil {
+		return nil, nil, err
 	}
 	return index, times, nil
+}
+
+// checkTimeOrder returns errBadIndex unless each entry precedes the next.
+func checkTimeOrder(times []timeEntry) error {
+	for i := 1; i < len(times); i++ {
+		if !times[i-1].precedes(times[i]) {
+			return fmt.Errorf("%w: time index entry %d is out of order", errBadIndex, i)
+		}
+	}
+	return nil
 }
 
 // readIndex returns errBadIndex for an unreadable block. Zeros could pass for valid entries.
@@ -164,40 +172,75 @@ func floorTime(times []timeEntry, ts int64) timeEntry {
 // indexWindow is the number of entries that a search of an index file reads at once, to save its last steps.
 const indexWindow = 128
 
-// lastEntryInFile is lastEntry on the index file of a sealed segment, by binary search with small reads. An index
-// that cannot be used costs a scan from the start, never an error.
-func lastEntryInFile(fsys vfs.FS, dir string, s *segment, bound indexBound) indexEntry {
-	f, err := fsys.Open(segmentPath(dir, s.base, indexSuffix))
+// searchIndexFile is a binary search with small reads, for the last entry of an index file that is not excluded.
+// It returns up to indexWindow encoded entries, which include that entry if there is one. Entries that are
+// unreadable or missing count as excluded, so the search ends at an earlier entry, or returns none.
+func searchIndexFile(fsys vfs.FS, path string, entrySize int64, excludes func(entry []byte) bool) ([]byte, error) {
+	f, err := fsys.Open(path)
 	if err != nil {
-		return indexEntry{}
+		return nil, err
 	}
-	defer func() { _ = f.Close() }()
+	defer func() { _ = f.Close() }() // it was only read
 	size, err := f.Size()
 	if err != nil {
-		return indexEntry{}
+		return nil, err
 	}
-	var buf [indexWindow * indexEntrySize]byte
-	read := func(from, to int64) []indexEntry {
-		p := buf[:(to-from)*indexEntrySize]
-		if n, _ := f.ReadAt(p, from*indexEntrySize); n < len(p) {
-			return nil
+	buf := make([]byte, min(size, indexWindow*entrySize))
+	read := func(from, to int64) ([]byte, error) {
+		p := buf[:(to-from)*entrySize]
+		_, err := readFull(f, p, from*entrySize)
+		if errors.Is(err, record.ErrCorrupt) {
+			return nil, nil
 		}
-		return decodeIndex(p)
+		return p, err
 	}
-	from, to := int64(0), size/indexEntrySize // the result, if any, is in [from, to)
+	from, to := int64(0), size/entrySize // the result, if any, is in [from, to)
 	for to-from > indexWindow {
 		middle := (from + to) / 2
-		if entries := read(middle, middle+1); entries == nil || bound.excludes(entries[0]) {
+		entry, err := read(middle, middle+1)
+		switch {
+		case err != nil:
+			return nil, err
+		case entry == nil || excludes(entry):
 			to = middle
-		} else {
+		default:
 			from = middle
 		}
 	}
-	e := lastEntry(read(from, to), bound)
+	return read(from, to)
+}
+
+// lastEntryInFile is lastEntry on the index file of a sealed segment. An index that cannot be used costs a scan
+// from the start, never an error.
+func lastEntryInFile(fsys vfs.FS, dir string, s *segment, bound indexBound) indexEntry {
+	excludes := func(entry []byte) bool { return bound.excludes(decodeIndex(entry)[0]) }
+	window, err := searchIndexFile(fsys, segmentPath(dir, s.base, indexSuffix), indexEntrySize, excludes)
+	if err != nil {
+		return indexEntry{}
+	}
+	e := lastEntry(decodeIndex(window), bound)
 	if int64(e.position) >= s.size {
 		return indexEntry{}
 	}
 	return e
+}
+
+// floorTimeInFile is floorTime on the time index file of a sealed segment. It returns the start of the segment if
+// the file is missing, or out of order around ts. Other corruption is left for segmentReader.confirmed to find.
+func floorTimeInFile(fsys vfs.FS, dir string, s *segment, ts int64) (timeEntry, error) {
+	excludes := func(entry []byte) bool { return decodeTimes(entry)[0].timestamp >= ts }
+	window, err := searchIndexFile(fsys, segmentPath(dir, s.base, timeIndexSuffix), timeEntrySize, excludes)
+	if errors.Is(err, vfs.ErrNotExist) {
+		return timeEntry{}, nil
+	}
+	if err != nil {
+		return timeEntry{}, err
+	}
+	times := decodeTimes(window)
+	if checkTimeOrder(times) != nil {
+		return timeEntry{}, nil
+	}
+	return floorTime(times, ts), nil
 }
 
 const (

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -35,6 +36,92 @@ func TestLargeIndexFileIsSearchedLikeOneInMemory(t *testing.T) {
 	}
 	f.disk.fail(vfs.OpReadAt, indexSuffix, syscall.EIO)
 	wantEqual(t, "entry after a read error", lastEntryInFile(f.disk, logDir, s, indexBound{99, 9999}), indexEntry{})
+}
+
+func TestLargeTimeIndexFileIsSearchedLikeOneInMemory(t *testing.T) {
+	f := newFixture(t)
+	var times []timeEntry
+	for i := range uint32(3 * indexWindow) {
+		times = append(times, timeEntry{int64(2*i + 1), i})
+	}
+	f.overwrite(pathOf(0, timeIndexSuffix), encodeTimes(times))
+	for ts := range int64(2*len(times) + 1) {
+		got, err := floorTimeInFile(f.disk, logDir, &segment{}, ts)
+		must(t, err)
+		wantEqual(t, fmt.Sprint("entry for ", ts), got, floorTime(times, ts))
+	}
+}
+
+// timedSegment returns a log with one sealed segment. Each batch is indexed, and its timestamp is its offset.
+func timedSegment(t *testing.T, batches int64) *fixture {
+	f := newFixture(t)
+	f.reopen(Config{IndexIntervalBytes: 1})
+	for timestamp := range batches {
+		f.lead(batchAt(t, 1, 10, "v", timestamp, nil))
+	}
+	f.roll()
+	f.sync()
+	return f
+}
+
+func TestSearchByTimeReadsLittleOfTheIndexes(t *testing.T) {
+	const batches = 16 * indexWindow
+	f := timedSegment(t, batches)
+	read := 0
+	f.disk.before = func(op vfs.Op) error {
+		if op.Kind == vfs.OpReadAt && !strings.HasSuffix(op.Name, logSuffix) {
+			read += op.Len
+		}
+		return nil
+	}
+	got, _, err := f.OffsetForTime(batches / 3)
+	must(t, err)
+	wantEqual(t, "offset", got.Offset, batches/3)
+	if read == 0 || read > 2*indexWindow*(indexEntrySize+timeEntrySize) {
+		t.Errorf("read %d bytes of indexes with %d entries", read, batches)
+	}
+}
+
+func TestSearchByTimeNeedsNoTimeIndex(t *testing.T) {
+	const batches = 3 * indexWindow
+	path := pathOf(0, timeIndexSuffix)
+	for name, damage := range map[string]func(*fixture){
+		"missing":    func(f *fixture) { must(t, f.disk.Remove(path)) },
+		"empty":      func(f *fixture) { f.overwrite(path, nil) },
+		"zeros":      func(f *fixture) { f.overwrite(path, make([]byte, batches*timeEntrySize)) },
+		"torn":       func(f *fixture) { f.overwrite(path, encodeTimes([]timeEntry{{1, 1}, {2, 2}})[:timeEntrySize+5]) },
+		"unreadable": func(f *fixture) { f.disk.fail(vfs.OpReadAt, timeIndexSuffix, syscall.EIO) },
+	} {
+		f := timedSegment(t, batches)
+		damage(f)
+		got, _, err := f.OffsetForTime(batches - 2)
+		must(t, err)
+		wantEqual(t, name, got.Offset, batches-2)
+	}
+}
+
+// Both entries match their batches, so only their order shows that the second would skip a record.
+func TestSearchByTimeIgnoresTimeEntriesOutOfOrder(t *testing.T) {
+	f := newFixture(t)
+	for _, timestamp := range []int64{30, 10, 40} {
+		f.lead(batchAt(t, 1, 10, "v", timestamp, nil))
+	}
+	f.roll()
+	f.overwrite(pathOf(0, timeIndexSuffix), encodeTimes([]timeEntry{{30, 0}, {10, 1}}))
+	first, _, err := f.OffsetForTime(20)
+	must(t, err)
+	wantEqual(t, "offset", first.Offset, 0)
+}
+
+func TestSearchByTimeReportsErrorsOtherThanCorruption(t *testing.T) {
+	for _, batches := range []int64{3, 3 * indexWindow} {
+		for _, kind := range []vfs.OpKind{vfs.OpOpen, vfs.OpSize, vfs.OpReadAt} {
+			f := timedSegment(t, batches)
+			f.disk.fail(kind, timeIndexSuffix, syscall.ENOMEM)
+			_, _, err := f.OffsetForTime(1)
+			wantError(t, err, syscall.ENOMEM)
+		}
+	}
 }
 
 func TestLargeBatchesAreNotReadInVain(t *testing.T) {

@@ -1,12 +1,10 @@
 package log
 
 import (
-	"errors"
 	"fmt"
 	"sync/atomic"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
@@ -125,15 +123,14 @@ func (vr *viewReader) retainedMax(v *view, i int, all maxTimestamp) (maxTimestam
 	return m, err
 }
 
-// segmentTimes returns the largest timestamp of segment i, and its time index if that is usable.
-func (vr *viewReader) segmentTimes(v *view, i int) (maxTimestamp, []timeEntry, error) {
+// timeEntryBefore is floorTime for segment i. found is false if all of the segment's records are older than ts.
+func (vr *viewReader) timeEntryBefore(v *view, i int, ts int64) (e timeEntry, found bool, err error) {
 	if i == len(v.sealed) {
-		return v.active.maxTimestamp, v.active.times, nil
+		return floorTime(v.active.times, ts), v.active.maxTS >= ts, nil
 	}
-	s := v.sealed[i]
-	_, times, err := loadIndexes(vr.files.fs, vr.files.dir, s.base, s.size)
-	if errors.Is(err, errBadIndex) || errors.Is(err, vfs.ErrNotExist) {
-		return s.maxTimestamp, nil, nil // the search begins at the segment's start
+	if v.sealed[i].maxTS < ts {
+		return timeEntry{}, false, nil
 	}
-	return s.maxTimestamp, times, err
+	e, err = floorTimeInFile(vr.files.fs, vr.files.dir, v.sealed[i], ts)
+	return e, true, err
 }
