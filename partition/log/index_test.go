@@ -77,7 +77,8 @@ func TestSearchByTimeReadsLittleOfTheIndexes(t *testing.T) {
 	got, _, err := f.OffsetForTime(batches / 3)
 	must(t, err)
 	wantEqual(t, "offset", got.Offset, batches/3)
-	if read == 0 || read > 2*indexWindow*(indexEntrySize+timeEntrySize) {
+	// Each index gets one search, of a few single entries and a window.
+	if read == 0 || read > (indexWindow+8)*(indexEntrySize+timeEntrySize) {
 		t.Errorf("read %d bytes of indexes with %d entries", read, batches)
 	}
 }
