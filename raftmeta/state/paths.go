@@ -135,11 +135,14 @@ type Path struct {
 
 // ParsePath classifies a valid path.
 func ParsePath(path string) Path {
-	p := Path{Partition: -1}
-	parts := strings.Split(strings.TrimPrefix(path, "/"), "/")
-	p.Name = parts[len(parts)-1]
+	p := Path{Partition: -1, Name: path[strings.LastIndexByte(path, '/')+1:]}
+	var parts []string // only below the roots whose paths have a structure
+	relative := strings.TrimPrefix(path, "/")
+	if root, _, _ := strings.Cut(relative, "/"); root == "consumers" || root == "brokers" || root == "config" {
+		parts = strings.Split(relative, "/")
+	}
 	switch {
-	case parts[0] == "consumers" && len(parts) >= 2:
+	case len(parts) >= 2 && parts[0] == "consumers":
 		parseGroup(&p, parts)
 	case len(parts) == 3 && parts[0] == "brokers" && parts[1] == "ids":
 		p.Kind = PathBroker

@@ -4,7 +4,10 @@ import "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 
 // Rehearsal is a private copy of a View, for dry runs of commands. It is not safe for concurrent
 // use.
-type Rehearsal struct{ s *State }
+type Rehearsal struct {
+	s     *State
+	after View // what s.view points to from the first Do on
+}
 
 // Rehearse starts a dry run from v.
 func (v *View) Rehearse() *Rehearsal {
@@ -18,7 +21,7 @@ func (v *View) Rehearse() *Rehearsal {
 		t.fork()
 	}
 	s.connectOwners()
-	return &Rehearsal{s}
+	return &Rehearsal{s: s}
 }
 
 // Do applies a command's body on behalf of a session.
@@ -26,7 +29,9 @@ func (r *Rehearsal) Do(session int64, c *statepb.Command) *statepb.Result {
 	s := r.s
 	res := s.applyBody(c, session)
 	// Skip freeze, which would make the next command copy B-tree nodes again.
-	s.view = &View{index: s.index, term: s.term, meta: s.meta, tables: s.tables}
+	r.after = View{index: s.index, term: s.term, meta: s.meta, tables: s.tables}
+	s.view = &r.after
+	s.changes = s.changes[:0] // a dry run notifies nobody
 	return res
 }
 
