@@ -15,6 +15,9 @@ import (
 // zeroAhead is the number of bytes that are zeroed beyond the write position of a segment.
 const zeroAhead = 256 << 10
 
+// zeros is never modified.
+var zeros [zeroAhead]byte
+
 // walFS adapts vfs.FS to raft-wal, and keeps syncs cheap. Segments are preallocated and zeroed
 // ahead, because the first write to a preallocated block would go through the file system's
 // journal.
@@ -130,7 +133,7 @@ func (w *walFile) WriteAt(p []byte, off int64) (int, error) {
 	if end := off + int64(n); err == nil && end > w.zeroed {
 		w.zeroed = end
 		if ahead := min(end+zeroAhead, w.size) - end; ahead > 0 {
-			if _, err := w.File.WriteAt(make([]byte, ahead), end); err != nil {
+			if _, err := w.File.WriteAt(zeros[:ahead], end); err != nil {
 				return n, err
 			}
 			w.zeroed += ahead
