@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 	"unicode/utf16"
 	"unicode/utf8"
@@ -84,6 +85,11 @@ func (h *groupHandlers) offsetCommit(ctx context.Context, c *call, req *kmsg.Off
 			c.countForGroup(v, topicuse.GroupOffsets, req.Group, t.Topic, 0)
 		}
 		t.Partitions = make([]kmsg.OffsetCommitResponseTopicPartition, len(req.Topics[i].Partitions))
+		cmd.Items, taken = slices.Grow(cmd.Items, len(t.Partitions)), slices.Grow(taken, len(t.Partitions))
+		var topicID []byte // keeps the offsets from applying to a recreated topic
+		if row, ok := v.Topic(t.Topic); ok {
+			topicID = row.ID[:]
+		}
 		for j := range req.Topics[i].Partitions {
 			p, out := &req.Topics[i].Partitions[j], &t.Partitions[j]
 			out.Partition = p.Partition
@@ -92,7 +98,7 @@ func (h *groupHandlers) offsetCommit(ctx context.Context, c *call, req *kmsg.Off
 				out.ErrorCode = refuseOffset(v, t.Topic, p)
 			}
 			if out.ErrorCode == 0 {
-				cmd.Items = append(cmd.Items, offsetItem(v, req, t.Topic, p))
+				cmd.Items = append(cmd.Items, offsetItem(req, t.Topic, topicID, p))
 				taken = append(taken, &out.ErrorCode)
 			}
 		}
@@ -166,12 +172,12 @@ func refuseOffset(v *state.View, topic string, p *kmsg.OffsetCommitRequestTopicP
 }
 
 func offsetItem(
-	v *state.View,
 	req *kmsg.OffsetCommitRequest,
 	topic string,
+	topicID []byte,
 	p *kmsg.OffsetCommitRequestTopicPartition,
 ) *statepb.OffsetItem {
-	it := &statepb.OffsetItem{Topic: topic, Partition: p.Partition, Offset: p.Offset, LeaderEpoch: -1, RetentionMs: -1}
+	it := &statepb.OffsetItem{Topic: topic, TopicId: topicID, Partition: p.Partition, Offset: p.Offset, LeaderEpoch: -1, RetentionMs: -1}
 	if req.Version >= 6 {
 		it.LeaderEpoch = p.LeaderEpoch
 	}
@@ -180,9 +186,6 @@ func offsetItem(
 	}
 	if p.Metadata != nil {
 		it.Metadata = text(*p.Metadata)
-	}
-	if row, ok := v.Topic(topic); ok { // keeps the offset from applying to a recreated topic
-		it.TopicId = row.ID[:]
 	}
 	return it
 }
