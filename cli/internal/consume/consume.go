@@ -11,6 +11,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"strconv"
 	"time"
 
@@ -112,6 +113,10 @@ func (o consumeOptions) isolationLevel() kgo.Opt {
 // errConsumeDone stops a consumer that has satisfied --count or --exit-at-end.
 var errConsumeDone = records.ErrLimitReached
 
+// heapBallast is the size of an allocation that is never touched, and so occupies no memory. It allows as much
+// more garbage between collections. A consumer keeps so little that it would otherwise collect every few fetches.
+const heapBallast = 16 << 20
+
 func consume(cmd *cobra.Command, out *output.Printer, o consumeOptions) error {
 	if len(o.topics) == 0 {
 		return cmdline.Usagef("--topic is required")
@@ -167,6 +172,7 @@ func consume(cmd *cobra.Command, out *output.Printer, o consumeOptions) error {
 	}
 	ctx, stop := untilPipeCloses(cmd.Context(), out.Data())
 	defer stop()
+	defer runtime.KeepAlive(make([]byte, heapBallast))
 	switch {
 	case o.zookeeper != "":
 		err = consumeInZooKeeperGroup(ctx, out.Stderr, o, print)

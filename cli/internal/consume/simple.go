@@ -130,28 +130,44 @@ func poll(ctx context.Context, stderr io.Writer, cl *kgo.Client, topics []string
 // printFetched prints records and removes finished partitions from spans. It returns errConsumeDone
 // after the last wanted record.
 func (o consumeOptions) printFetched(fetches kgo.Fetches, spans map[topicPartition]span, print *records.Printer) error {
-	for it := fetches.RecordIter(); !it.Done(); {
-		r := it.Next()
-		s, wanted := spans[topicPartition{r.Topic, r.Partition}]
-		if !wanted {
+	var err error
+	fetches.EachPartition(func(p kgo.FetchTopicPartition) {
+		tp := topicPartition{p.Topic, p.Partition}
+		s, wanted := spans[tp]
+		if err != nil || !wanted || len(p.Records) == 0 {
+			return
+		}
+		err = o.printSpan(p.Records, s, print)
+		if err != nil || !o.exitAtEnd {
+			return
+		}
+		s.from = p.Records[len(p.Records)-1].Offset + 1
+		spans[tp] = s
+		if s.from >= s.end {
+			delete(spans, tp)
+		}
+		if len(spans) == 0 {
+			err = errConsumeDone
+		}
+	})
+	return err
+}
+
+// printSpan prints the wanted records of one partition. It returns errConsumeDone at the limit of --count.
+func (o consumeOptions) printSpan(fetched []*kgo.Record, s span, print *records.Printer) error {
+	for _, r := range fetched {
+		if o.exitAtEnd && r.Offset >= s.end {
+			break
+		}
+		if r.Attrs.IsControl() {
 			continue
 		}
-		if !r.Attrs.IsControl() && (!o.exitAtEnd || r.Offset < s.end) {
-			if err := print.Record(r); err != nil {
-				return err
-			}
-			if print.LimitReached() {
-				return errConsumeDone
-			}
+		if err := print.Record(r); err != nil {
+			return err
 		}
-		if o.exitAtEnd && r.Offset+1 >= s.end {
-			delete(spans, topicPartition{r.Topic, r.Partition})
-			if len(spans) == 0 {
-				return errConsumeDone
-			}
-		} else if o.exitAtEnd {
-			spans[topicPartition{r.Topic, r.Partition}] = span{r.Offset + 1, s.end}
-		}
+	}
+	if print.LimitReached() {
+		return errConsumeDone
 	}
 	return nil
 }
