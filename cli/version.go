@@ -3,12 +3,13 @@ package cli
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"runtime"
 	"runtime/debug"
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 )
 
 // Version is the version of this source tree. Only the commit of a release lacks the suffix -dev.
@@ -16,9 +17,9 @@ const Version = "0.11.0-dev"
 
 var (
 	// untagged matches what `git describe --always --dirty` prints for a commit without a tag.
-	untagged = regexp.MustCompile(`^(?:.*-\d+-g)?([0-9a-f]{7,40}(?:-dirty)?)$`)
+	untagged = lazyregexp.New(`^(?:.*-\d+-g)?([0-9a-f]{7,40}(?:-dirty)?)$`)
 	// embeddedCommit finds the commit in the version of a package or in a Go pseudo-version.
-	embeddedCommit = regexp.MustCompile(`(?:\.g|\d{14}-)([0-9a-f]{12})`)
+	embeddedCommit = lazyregexp.New(`(?:\.g|\d{14}-)([0-9a-f]{12})`)
 )
 
 // BuildVersion returns the release version set by the linker. Without one it returns Version,
@@ -79,7 +80,7 @@ func recordedCommit() string {
 	return commit + dirty
 }
 
-func submatch(re *regexp.Regexp, s string) string {
+func submatch(re *lazyregexp.Regexp, s string) string {
 	if m := re.FindStringSubmatch(s); m != nil {
 		return m[1]
 	}

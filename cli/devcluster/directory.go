@@ -10,10 +10,10 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strconv"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/internal/textfile"
@@ -183,7 +183,7 @@ func (d *directory) resume(c Config) error {
 	return nil
 }
 
-var logDirsLine = regexp.MustCompile(`(?m)^log\.dirs=.*$`)
+var logDirsLine = lazyregexp.New(`(?m)^log\.dirs=.*$`)
 
 // writeConfigs creates missing configuration files. Existing files keep manual edits, except for
 // paths if the directory was moved, and listener hosts that changed.

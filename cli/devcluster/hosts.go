@@ -4,8 +4,9 @@ import (
 	"cmp"
 	"fmt"
 	"net"
-	"regexp"
 	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 )
 
 // hosts are where the client ports listen and what clients are told to connect to. The zero value is
@@ -15,7 +16,7 @@ type hosts struct {
 	Advertise string `json:"advertise,omitempty"`
 }
 
-var hostName = regexp.MustCompile(`^[A-Za-z0-9._-]*$`)
+var hostName = lazyregexp.New(`^[A-Za-z0-9._-]*$`)
 
 // CheckHosts validates Config.Listen and Config.Advertise.
 func CheckHosts(listen, advertise string) error {
@@ -43,10 +44,10 @@ func (h hosts) local() string {
 func (h hosts) advertised() string { return cmp.Or(h.Advertise, h.local()) }
 
 var (
-	listenersLine   = regexp.MustCompile(`(?m)^listeners=.*$`)
-	advertisedLine  = regexp.MustCompile(`(?m)^advertised\.listeners=.*\n?`)
-	clusterPortLine = regexp.MustCompile(`(?m)^cluster\.port=`)
-	listenerHost    = regexp.MustCompile(`://[^,]*:`)
+	listenersLine   = lazyregexp.New(`(?m)^listeners=.*$`)
+	advertisedLine  = lazyregexp.New(`(?m)^advertised\.listeners=.*\n?`)
+	clusterPortLine = lazyregexp.New(`(?m)^cluster\.port=`)
+	listenerHost    = lazyregexp.New(`://[^,]*:`)
 )
 
 // apply rewrites the hosts in a node's configuration and keeps the listeners' names and ports. The

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/barnabas-mq/barnabas/console"
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 	"github.com/barnabas-mq/barnabas/internal/shell"
 )
 
@@ -333,7 +333,7 @@ func (p *Pages) logChange(v *visit, done *plan, err error) {
 }
 
 // word matches a leading plain word, which unlike an identifier may be capitalized.
-var word = regexp.MustCompile(`^[a-z]+[ :]`)
+var word = lazyregexp.New(`^[a-z]+[ :]`)
 
 // asSentence makes a sentence of an error.
 func asSentence(text string) string {

@@ -2,7 +2,6 @@ package pages
 
 import (
 	"cmp"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 	"github.com/barnabas-mq/barnabas/internal/usage/topicuse"
 )
 
@@ -80,7 +80,7 @@ type clientAt struct{ id, host string }
 
 // jvmMemberID matches the member ID of Kafka's ZooKeeper-based consumer, and captures its group. Nodes up to
 // version 0.10.0 have stored such IDs in their history.
-var jvmMemberID = regexp.MustCompile(`^(.+)_[^_]+-\d{13}-[0-9a-f]{8}$`)
+var jvmMemberID = lazyregexp.New(`^(.+)_[^_]+-\d{13}-[0-9a-f]{8}$`)
 
 // nameConsumers gives each ZooKeeper-based consumer the client ID that it has on the Kafka port.
 func nameConsumers(guests []Guest, rows []topicuse.Row) {

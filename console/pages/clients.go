@@ -4,12 +4,12 @@ import (
 	"bytes"
 	"encoding/csv"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 	"github.com/barnabas-mq/barnabas/internal/usage/topicuse"
 )
 
@@ -180,7 +180,7 @@ func csvFile(name string, without []id.BrokerID, c *topicuse.Coverage, lines [][
 
 // formula matches the first character of a formula wherever a cell may begin. In many countries a
 // spreadsheet splits lines at semicolons.
-var formula = regexp.MustCompile(`(^|[;\t\r\n])([-=+@" ])`)
+var formula = lazyregexp.New(`(^|[;\t\r\n])([-=+@" ])`)
 
 // noFormula escapes a client-chosen name against spreadsheet formula injection.
 func noFormula(name string) string { return formula.ReplaceAllString(name, "$1'$2") }

@@ -1,11 +1,11 @@
 package pages
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 )
 
 // addWarnings adds the risks that need action. A cluster that has any is not called healthy, unless they concern
@@ -31,7 +31,7 @@ type warningRow struct {
 }
 
 // particulars matches the words in which the same warning differs between brokers.
-var particulars = regexp.MustCompile(`\S*[/0-9]\S*`)
+var particulars = lazyregexp.New(`\S*[/0-9]\S*`)
 
 // mergeWarnings gives a warning one row, however many brokers report it.
 func mergeWarnings(all []finding) (rows []warningRow) {

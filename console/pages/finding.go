@@ -1,6 +1,6 @@
 package pages
 
-import "regexp"
+import "github.com/barnabas-mq/barnabas/internal/lazyregexp"
 
 // finding is a problem or risk reported to the operator.
 type finding struct {
@@ -12,7 +12,7 @@ type finding struct {
 // phrase is a stretch of a finding's text, and the command that follows it, if any.
 type phrase struct{ Text, Command string }
 
-var commandInText = regexp.MustCompile("`(barnabas [^`]*)`")
+var commandInText = lazyregexp.New("`(barnabas [^`]*)`")
 
 // Phrases splits the text, so that a page can set its commands as code.
 func (f finding) Phrases() (all []phrase) {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"net/http"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -15,6 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/console/internal/history"
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/lag"
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -69,10 +69,10 @@ type rebalance struct {
 }
 
 // uuidSuffix matches the suffix that turns a client name into a member ID, and captures its beginning.
-var uuidSuffix = regexp.MustCompile(`(-[0-9a-f]{8})(-[0-9a-f]{4}){3}-[0-9a-f]{12}`)
+var uuidSuffix = lazyregexp.New(`(-[0-9a-f]{8})(-[0-9a-f]{4}){3}-[0-9a-f]{12}`)
 
 // opening matches explanations that start with a plain word, which may be capitalized.
-var opening = regexp.MustCompile(`^(members?|the|its|topics) `)
+var opening = lazyregexp.New(`^(members?|the|its|topics) `)
 
 // brief shortens the UUIDs of the member IDs in text. What remains tells apart members with one client ID.
 func brief(text string) string { return uuidSuffix.ReplaceAllString(text, "$1") }

@@ -2,11 +2,11 @@ package javaconf
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 	"github.com/barnabas-mq/barnabas/internal/textfile"
 )
 
@@ -24,11 +24,11 @@ const jaasComment = `(?s:/\*.*?(?:\*/|$))|//.*`
 
 var (
 	// jaasOption matches a comment, or an option of a login module such as user_alice="secret".
-	jaasOption = regexp.MustCompile(jaasComment + `|("[^"=]+"|[^=\s;"']+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|'([^']*)'|([^\s;"']+))`)
-	jaasToken  = regexp.MustCompile(jaasComment + `|"(?:[^"\\\n]|\\.)*("?)|'[^'\n]*('?)|[^\s{};="'/]+|\S`) // the groups are closing quotes
-	jaasEscape = regexp.MustCompile(`\\(?:[0-3][0-7]{2}|[0-7]{1,2}|.)`)
-	jaasFlag   = regexp.MustCompile(`^(?i:required|requisite|sufficient|optional)$`)
-	variable   = regexp.MustCompile(`\$\{[^}]*\}`)
+	jaasOption = lazyregexp.New(jaasComment + `|("[^"=]+"|[^=\s;"']+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|'([^']*)'|([^\s;"']+))`)
+	jaasToken  = lazyregexp.New(jaasComment + `|"(?:[^"\\\n]|\\.)*("?)|'[^'\n]*('?)|[^\s{};="'/]+|\S`) // the groups are closing quotes
+	jaasEscape = lazyregexp.New(`\\(?:[0-3][0-7]{2}|[0-7]{1,2}|.)`)
+	jaasFlag   = lazyregexp.New(`^(?i:required|requisite|sufficient|optional)$`)
+	variable   = lazyregexp.New(`\$\{[^}]*\}`)
 )
 
 // Options returns the options in a value of sasl.jaas.config. balanced is false if a quote belongs

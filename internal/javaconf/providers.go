@@ -10,14 +10,15 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 	"github.com/barnabas-mq/barnabas/internal/textfile"
 )
 
 const providerPackage = "org.apache.kafka.common.config.provider."
 
 var (
-	placeholder       = regexp.MustCompile(`\$\{[^}]*\}`)
-	providerReference = regexp.MustCompile(`\$\{([^}:]*):(?:([^}:]*):)?([^}]*)\}`)
+	placeholder       = lazyregexp.New(`\$\{[^}]*\}`)
+	providerReference = lazyregexp.New(`\$\{([^}:]*):(?:([^}:]*):)?([^}]*)\}`)
 )
 
 // Providers holds the settings that start with config.providers, by lower-case key. They resolve

@@ -16,7 +16,7 @@ type Component struct {
 // Common lists the components that any package may import.
 var Common = []string{
 	"internal/feature", "internal/setting", "internal/usage", "internal/id", "internal/idle", "internal/clock",
-	"internal/conversion", "internal/deadline", "internal/lease", "internal/machine", "internal/memory",
+	"internal/conversion", "internal/deadline", "internal/lazyregexp", "internal/lease", "internal/machine", "internal/memory",
 	"internal/optional", "internal/parallel", "internal/platform", "internal/ratelimit", "internal/redact",
 	"internal/display", "internal/shell", "internal/stepaside", "internal/textfile", "internal/zkpassword",
 }
@@ -208,6 +208,7 @@ var Components = []Component{
 	{Dir: "internal/platform"},
 	{Dir: "internal/clock", Imports: []string{"internal/faultinject"}},
 	{Dir: "internal/conversion"},
+	{Dir: "internal/lazyregexp"},
 	{Dir: "internal/lease"},
 	{Dir: "internal/nodetrace"},
 	{Dir: "internal/stepaside"},

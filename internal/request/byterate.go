@@ -2,12 +2,13 @@ package request
 
 import (
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 )
 
-var byteRate = regexp.MustCompile(`^(\d{1,12}) ?(?:([KMG])(I?))?B?(?:/S)?$`)
+var byteRate = lazyregexp.New(`^(\d{1,12}) ?(?:([KMG])(I?))?B?(?:/S)?$`)
 
 // ParseByteRate reads bytes per second with an optional unit.
 func ParseByteRate(text string) (int64, error) {

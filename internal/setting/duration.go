@@ -4,12 +4,13 @@ import (
 	"cmp"
 	"fmt"
 	"math"
-	"regexp"
 	"strings"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 )
 
-var withDays = regexp.MustCompile(`^([0-9.]+)d(.*)$`)
+var withDays = lazyregexp.New(`^([0-9.]+)d(.*)$`)
 
 // ParseDuration reads a duration that is not negative. It is time.ParseDuration with days of 24
 // hours, as in 7d or 1d12h.

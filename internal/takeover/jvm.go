@@ -2,12 +2,12 @@ package takeover
 
 import (
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/javaconf"
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 	"github.com/barnabas-mq/barnabas/internal/textfile"
 )
 
@@ -93,9 +93,9 @@ func ParseJVM(args, environ []string, dir string) (j JVM, ok bool) {
 }
 
 var (
-	word        = regexp.MustCompile(`(?:"[^"]*"|'[^']*'|[^\s"'])+`)
-	quotedText  = regexp.MustCompile(`"([^"]*)"|'([^']*)'`)
-	commentLine = regexp.MustCompile(`(?m)(^|\s)#.*`)
+	word        = lazyregexp.New(`(?:"[^"]*"|'[^']*'|[^\s"'])+`)
+	quotedText  = lazyregexp.New(`"([^"]*)"|'([^']*)'`)
+	commentLine = lazyregexp.New(`(?m)(^|\s)#.*`)
 )
 
 // splitWords splits options at white space outside quotes, and removes the quotes.
@@ -174,10 +174,10 @@ func (j JVM) JAAS() string {
 }
 
 // exporterOptions matches [host:]port:file.
-var exporterOptions = regexp.MustCompile(`^(?:([\w.-]+|\[.+\]):)?(\d{1,5}):(.+)$`)
+var exporterOptions = lazyregexp.New(`^(?:([\w.-]+|\[.+\]):)?(\d{1,5}):(.+)$`)
 
 // exporterName matches the name of jmx_exporter's jar or of its rules file. Either is often renamed.
-var exporterName = regexp.MustCompile(`(?i)jmx|prometheus|exporter|\.ya?ml$`)
+var exporterName = lazyregexp.New(`(?i)jmx|prometheus|exporter|\.ya?ml$`)
 
 // Exporter returns the address and the rules file of Prometheus's jmx_exporter. ok is false for any
 // other agent.

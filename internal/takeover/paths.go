@@ -2,9 +2,10 @@ package takeover
 
 import (
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 )
 
 // DirectoryKeys name the directories that hold a migration's state, in falling precedence.
@@ -51,7 +52,7 @@ func (j JVM) MakeAbsolute(values map[string]string) {
 }
 
 // fileOption matches an option of a login module that names a file.
-var fileOption = regexp.MustCompile(`(\s(?:keyTab|ssl\.truststore\.location)\s*=\s*)(?:"([^"]*)"|([^\s;"']+))`)
+var fileOption = lazyregexp.New(`(\s(?:keyTab|ssl\.truststore\.location)\s*=\s*)(?:"([^"]*)"|([^\s;"']+))`)
 
 // AbsoluteLogin is MakeAbsolute for JAAS login modules.
 func (j JVM) AbsoluteLogin(modules string) string {

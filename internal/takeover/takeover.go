@@ -12,12 +12,12 @@ import (
 	"io/fs"
 	"maps"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf16"
 
 	"github.com/barnabas-mq/barnabas/internal/javaconf"
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 )
 
 // State is what a node takes over from the server that it replaces. The zero value changes nothing.
@@ -61,10 +61,10 @@ func Of(j JVM, file map[string]string) State {
 func (s State) Empty() bool { return !s.JVM.Known() && len(s.Overrides) == 0 }
 
 // reference matches ${provider:key} and ${provider:path:key}.
-var reference = regexp.MustCompile(`\$\{([^}:]*):(?:([^}:]*):)?([^}]*)\}`)
+var reference = lazyregexp.New(`\$\{([^}:]*):(?:([^}:]*):)?([^}]*)\}`)
 
 // placeholder also matches a ${...} that names no provider.
-var placeholder = regexp.MustCompile(`\$\{[^}]*\}`)
+var placeholder = lazyregexp.New(`\$\{[^}]*\}`)
 
 func providerClass(name string, values map[string]string) string {
 	return strings.TrimSpace(values["config.providers."+strings.ToLower(name)+".class"])

@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"maps"
 	"net"
-	"regexp"
 	"slices"
 	"sort"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 )
 
@@ -143,9 +143,9 @@ func (p *parser) note(key, why string) {
 func (p *parser) has(key string) bool { _, ok := p.given[key]; return ok }
 
 var (
-	clusterIDForm   = regexp.MustCompile(`^[A-Za-z0-9_-]{22}$`)
-	directoryIDForm = regexp.MustCompile(`^[A-Za-z0-9_-]{1,64}$`)
-	listenerName    = regexp.MustCompile(`^[A-Z0-9_.-]+$`)
+	clusterIDForm   = lazyregexp.New(`^[A-Za-z0-9_-]{22}$`)
+	directoryIDForm = lazyregexp.New(`^[A-Za-z0-9_-]{1,64}$`)
+	listenerName    = lazyregexp.New(`^[A-Z0-9_.-]+$`)
 )
 
 func splitHostPort(v string) (host string, port int, err error) {

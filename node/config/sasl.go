@@ -3,13 +3,13 @@ package config
 import (
 	"cmp"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/javaconf"
 	"github.com/barnabas-mq/barnabas/internal/kerberos"
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
 )
 
@@ -190,7 +190,7 @@ func (p *parser) tokens(listener string) *Tokens {
 }
 
 // serverPrincipal matches a Kerberos service principal, service/host@REALM.
-var serverPrincipal = regexp.MustCompile(`^[^/@]+/[^/@]+@[^/@]+$`)
+var serverPrincipal = lazyregexp.New(`^[^/@]+/[^/@]+@[^/@]+$`)
 
 const (
 	kerberosNames   = "sasl.kerberos.principal.to.local.rules"

@@ -3,12 +3,12 @@ package config
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 )
 
@@ -17,7 +17,7 @@ import (
 // records an error, p.note a warning, and p.refuse an error that a data directory of version 0.1.0 survives.
 
 // reference matches a reference to a config provider, or a placeholder that a template left behind.
-var reference = regexp.MustCompile(`\$\{[^}]*\}`)
+var reference = lazyregexp.New(`\$\{[^}]*\}`)
 
 // accept stores the text of one key, with references resolved.
 func (p *parser) accept(key, value string) {
@@ -98,7 +98,7 @@ func listenerKeySpec(key string) (spec, bool) {
 }
 
 // javaSuffix matches the type suffix that Java allows in 0.5d.
-var javaSuffix = regexp.MustCompile(`(\d)[dDfF]$`)
+var javaSuffix = lazyregexp.New(`(\d)[dDfF]$`)
 
 func (p *parser) readOne(s spec, v string) {
 	switch s.kind {

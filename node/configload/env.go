@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"maps"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/javaconf"
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 	"github.com/barnabas-mq/barnabas/internal/textfile"
 	"github.com/barnabas-mq/barnabas/node/config"
 )
@@ -25,11 +25,11 @@ const (
 var (
 	// processVariable matches variables that configure the process, the client commands or a JVM,
 	// not the broker.
-	processVariable = regexp.MustCompile(`^BARNABAS_(CONFIG|LOG_LEVEL|LOG_FORMAT|TOOLS|PROFILE|` +
+	processVariable = lazyregexp.New(`^BARNABAS_(CONFIG|LOG_LEVEL|LOG_FORMAT|TOOLS|PROFILE|` +
 		`BOOTSTRAP_SERVER|ZOOKEEPER|ADMIN|COMMAND_CONFIG|CLIENT_(SECURITY|SASL|SSL)_.*)$|` +
 		`^KAFKA_((.*_)?OPTS|HOME|VERSION|DEBUG|CREATE_TOPICS(_SEPARATOR)?|JMX_.*|(TOOLS_)?LOG4J_.*)$`)
 	// serviceLink matches what Kubernetes sets in every pod for a service called kafka or barnabas.
-	serviceLink = regexp.MustCompile(`_SERVICE_(HOST|PORT)|_PORT_\d+_(TCP|UDP)`)
+	serviceLink = lazyregexp.New(`_SERVICE_(HOST|PORT)|_PORT_\d+_(TCP|UDP)`)
 )
 
 // imageKeys are the variables that an image's start script turns into a key of another name.

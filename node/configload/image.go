@@ -1,10 +1,10 @@
 package configload
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 	"github.com/barnabas-mq/barnabas/node"
 )
 
@@ -15,7 +15,7 @@ import (
 var imageVolumes = []string{"/var/lib/kafka/data", "/bitnami/kafka/data", "/kafka"}
 
 // listenerHost matches the host in each NAME://host:port of a list.
-var listenerHost = regexp.MustCompile(`://[^,]*:`)
+var listenerHost = lazyregexp.New(`://[^,]*:`)
 
 // items returns the entries of a comma-separated setting.
 func (g *gathered) items(key string) (items []string) {

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
-	"regexp"
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/node"
 	"github.com/barnabas-mq/barnabas/node/config"
@@ -16,7 +16,7 @@ import (
 
 // containerID matches the host name that Docker and Podman generate. It does not resolve on the
 // container's host.
-var containerID = regexp.MustCompile(`^[0-9a-f]{12}$`)
+var containerID = lazyregexp.New(`^[0-9a-f]{12}$`)
 
 // defaultHost returns the host that is advertised when none is configured.
 func (g *gathered) defaultHost(hostname string, upgraded bool) string {

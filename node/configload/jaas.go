@@ -3,11 +3,11 @@ package configload
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/javaconf"
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 	"github.com/barnabas-mq/barnabas/internal/textfile"
 	"github.com/barnabas-mq/barnabas/node/config"
 )
@@ -31,7 +31,7 @@ func (g *gathered) readJAAS() (javaconf.JAAS, []javaconf.JAASFault) {
 }
 
 // nodeSection matches the sections that a node may read, and the empty name of a fault that may be in any.
-var nodeSection = regexp.MustCompile(`^((.+\.)?KafkaServer|Server|Client|)$`)
+var nodeSection = lazyregexp.New(`^((.+\.)?KafkaServer|Server|Client|)$`)
 
 // loadJAAS is readJAAS without the faults in the sections of other programs.
 func (g *gathered) loadJAAS() (javaconf.JAAS, []javaconf.JAASFault) {
@@ -82,7 +82,7 @@ func (g *gathered) jaasError(f javaconf.JAASFault) error {
 }
 
 // serverOption matches the options with which a node authenticates its clients.
-var serverOption = regexp.MustCompile(`^(user_.*|principal|keyTab|ssl\.truststore\..*)$`)
+var serverOption = lazyregexp.New(`^(user_.*|principal|keyTab|ssl\.truststore\..*)$`)
 
 // needs reports whether the part of the JAAS file that has a fault could change the configuration c.
 func (g *gathered) needs(c config.Config, f javaconf.JAASFault) bool {

@@ -8,12 +8,12 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
@@ -33,7 +33,7 @@ const (
 	derivedPrefix = "kraft-"
 )
 
-var kafkaClusterID = regexp.MustCompile(`^[A-Za-z0-9_-]{22}$`)
+var kafkaClusterID = lazyregexp.New(`^[A-Za-z0-9_-]{22}$`)
 
 // quorum is a parsed KRaft quorum setting.
 type quorum struct {

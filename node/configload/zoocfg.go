@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"maps"
 	"net"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 )
 
@@ -30,8 +30,8 @@ var zooKeys = []struct{ zoo, broker string }{
 }
 
 var (
-	ensembleKey      = regexp.MustCompile(`^(datadir|datalogdir|initlimit|synclimit|server\.\d+|autopurge\..*|snapcount|quorum.*)$`)
-	builtInZooScheme = regexp.MustCompile(`^org\.apache\.zookeeper\.server\.auth\.(SASL|X509|Digest|IP)AuthenticationProvider$`)
+	ensembleKey      = lazyregexp.New(`^(datadir|datalogdir|initlimit|synclimit|server\.\d+|autopurge\..*|snapcount|quorum.*)$`)
+	builtInZooScheme = lazyregexp.New(`^org\.apache\.zookeeper\.server\.auth\.(SASL|X509|Digest|IP)AuthenticationProvider$`)
 )
 
 // zooCfg holds the entries of a zoo.cfg that have not been translated yet, by lower-case key.

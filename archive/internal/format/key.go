@@ -16,8 +16,9 @@ import (
 	"cmp"
 	"crypto/rand"
 	"fmt"
-	"regexp"
 	"strconv"
+
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 )
 
 // ObjectPrefix begins the key of every object that a point or a tier row can reference.
@@ -53,7 +54,7 @@ func (r Round) NewKey(kind Kind) string {
 	return fmt.Sprintf("%s%x/%d-%d-%x.%s", ObjectPrefix, unique[:1], r.Generation, r.Number, unique[1:], kind)
 }
 
-var objectKey = regexp.MustCompile(`^objects/[0-9a-f]{2}/(\d+)-(\d+)-[0-9a-f]{16}\.(?:segment|pack|manifest|page|snapshot)$`)
+var objectKey = lazyregexp.New(`^objects/[0-9a-f]{2}/(\d+)-(\d+)-[0-9a-f]{16}\.(?:segment|pack|manifest|page|snapshot)$`)
 
 // RoundOf returns the round in a key, or false if NewKey cannot have returned the key.
 func RoundOf(key string) (Round, bool) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -12,6 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/archive/internal/store"
 	"github.com/barnabas-mq/barnabas/internal/archive/api"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 	"github.com/barnabas-mq/barnabas/internal/shell"
 )
 
@@ -75,7 +75,7 @@ func (p PointInfo) API() api.Point {
 	return api.Point{Name: p.Name(), Time: p.Time(), Generation: p.Round.Generation, Partial: p.Partial}
 }
 
-var pointName = regexp.MustCompile(`^(\d+)-(\d+)-([0-9T.]+Z)(-d)?(-partial)?$`)
+var pointName = lazyregexp.New(`^(\d+)-(\d+)-([0-9T.]+Z)(-d)?(-partial)?$`)
 
 // ParsePointKey is the inverse of PointInfo.Key.
 func ParsePointKey(key string) (PointInfo, bool) {

@@ -6,10 +6,11 @@ import (
 	"maps"
 	"net/url"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 )
 
 // Location is a parsed object.storage.url. Either Dir or Bucket is set.
@@ -41,8 +42,8 @@ func FileURL(dir string) string {
 const urlForms = "write file:///DIRECTORY, s3://BUCKET/PREFIX?region=REGION or s3://BUCKET/PREFIX?endpoint=https://HOST:PORT"
 
 var (
-	bucketName = regexp.MustCompile(`^[A-Za-z0-9][\w.-]{1,61}[A-Za-z0-9]$`)
-	regionName = regexp.MustCompile(`^[\w.-]+$`)
+	bucketName = lazyregexp.New(`^[A-Za-z0-9][\w.-]{1,61}[A-Za-z0-9]$`)
+	regionName = lazyregexp.New(`^[\w.-]+$`)
 
 	errCredentialsInURL = errors.New("must not contain credentials: set object.storage.access.key.id and object.storage.secret.access.key")
 )

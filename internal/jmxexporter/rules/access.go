@@ -15,11 +15,11 @@ import (
 	"log/slog"
 	"maps"
 	"os"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
 )
 
@@ -30,11 +30,11 @@ type Access map[string]string
 const basic = "authentication.basic."
 
 var (
-	supportedAccess = regexp.MustCompile(`^(` +
+	supportedAccess = lazyregexp.New(`^(` +
 		`(threads|metrics)(\.\w+)?|maximumRequestSeconds|` +
 		`authentication(\.basic(\.(username|password|passwordHash|algorithm|salt|iterations|keyLength))?)?|` +
 		`ssl(\.(mutualTLS|protocols|ciphers|certificate(\.alias)?|(key|trust)Store(\.(filename|type|password))?))?)$`)
-	variable = regexp.MustCompile(`^\s*\$\{\s*(.*?)\s*\}\s*$`)
+	variable = lazyregexp.New(`^\s*\$\{\s*(.*?)\s*\}\s*$`)
 )
 
 // passwordHashes lists the agent's algorithms. iterations is its default for PBKDF2, and 0 for a plain digest.

@@ -3,12 +3,13 @@ package rules
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"regexp/syntax"
 	"strings"
 	"time"
 
 	"github.com/dlclark/regexp2/v2"
+
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 )
 
 // matchTimeout ends a match that backtracks exponentially. A usual one takes microseconds.
@@ -25,10 +26,10 @@ type pattern struct {
 
 var (
 	// patternToken matches a quotation, a named class, an escape, an intersection or one character.
-	patternToken = regexp.MustCompile(`(?s)\\Q.*?\\E|\\p\{\w+\}|\\.|&&|.`)
-	posixClass   = regexp.MustCompile(`^\\p\{(Lower|Upper|ASCII|Alpha|Digit|Alnum|Punct|Graph|Print|Blank|Cntrl|XDigit|Space)\}$`)
+	patternToken = lazyregexp.New(`(?s)\\Q.*?\\E|\\p\{\w+\}|\\.|&&|.`)
+	posixClass   = lazyregexp.New(`^\\p\{(Lower|Upper|ASCII|Alpha|Digit|Alnum|Punct|Graph|Print|Blank|Cntrl|XDigit|Space)\}$`)
 	// neutralDigits matches the digits of a pattern that cannot distinguish the digits of a value.
-	neutralDigits = regexp.MustCompile(`0-9|\d+thPercentile`)
+	neutralDigits = lazyregexp.New(`0-9|\d+thPercentile`)
 )
 
 func compilePattern(java string) (*pattern, error) {

@@ -4,11 +4,12 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"unique"
+
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 )
 
 // ruleDocument is the YAML form of rule.
@@ -218,7 +219,7 @@ func trimReservedSuffixes(name string) string {
 	return name
 }
 
-var wordStart = regexp.MustCompile(`([^A-Z_])([A-Z])`)
+var wordStart = lazyregexp.New(`([^A-Z_])([A-Z])`)
 
 func snakeCase(name string) string {
 	return strings.ToLower(wordStart.ReplaceAllString(name, "${1}_$2"))

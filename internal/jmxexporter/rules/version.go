@@ -6,7 +6,8 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
-	"regexp"
+
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 )
 
 // defaultVersion is assumed for an unknown agent.
@@ -30,8 +31,8 @@ func (v Version) atLeast(major, minor int) bool {
 }
 
 var (
-	versionInJar  = regexp.MustCompile(`(?m)^(?:version=|Implementation-Version: )(\d+\.\d+(?:\.\d+)?)`)
-	versionInName = regexp.MustCompile(`\d+\.\d+(?:\.\d+)?`)
+	versionInJar  = lazyregexp.New(`(?m)^(?:version=|Implementation-Version: )(\d+\.\d+(?:\.\d+)?)`)
+	versionInName = lazyregexp.New(`\d+\.\d+(?:\.\d+)?`)
 )
 
 // AgentVersion returns the version of the agent's jar, from its contents or else from its name.

@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 
 	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -107,7 +107,7 @@ type connections struct {
 
 // connectionLine matches a connection with a session in the output of cons. Java prints an IPv6 address in
 // brackets only since release 14.
-var connectionLine = regexp.MustCompile(`(?m)^ *[^/\s]*/\[?(\S+?)\]?:\d+\[\d+\]\(.*\bsid=0x([0-9a-f]+)`)
+var connectionLine = lazyregexp.New(`(?m)^ *[^/\s]*/\[?(\S+?)\]?:\d+\[\d+\]\(.*\bsid=0x([0-9a-f]+)`)
 
 func listConnections(ctx context.Context, addrs []string, secure dialer) connections {
 	const limit = 64 << 20 // far above the 300 bytes for each of a server's connections

@@ -8,13 +8,13 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/javaconf"
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/internal/takeover"
 	"github.com/barnabas-mq/barnabas/internal/textfile"
@@ -127,7 +127,7 @@ func hasRelativePath(paths pathAccess) bool {
 const packagedOpenFiles = 1 << 20
 
 // propertyOption matches a -D option and its name.
-var propertyOption = regexp.MustCompile(`(?:^|\s)["']?-D([^=\s]+)(?:"[^"]*"|\S)*`)
+var propertyOption = lazyregexp.New(`(?:^|\s)["']?-D([^=\s]+)(?:"[^"]*"|\S)*`)
 
 // unitOptions returns the system properties in this command's KAFKA_OPTS that the node would otherwise
 // lack. Every user can read a unit, so a password is included only if the JAAS file refers to it.
@@ -146,7 +146,7 @@ func (ns *nodeStartup) unitOptions() string {
 	return strings.Join(options, " ")
 }
 
-var secretProperty = regexp.MustCompile(`(?i)pass|secret|token|key$|digest`)
+var secretProperty = lazyregexp.New(`(?i)pass|secret|token|key$|digest`)
 
 func absolute(path string) string {
 	if abs, err := filepath.Abs(path); err == nil {
@@ -156,8 +156,8 @@ func absolute(path string) string {
 }
 
 var (
-	pathInText  = regexp.MustCompile(`/[^\s"',;:}]+`)
-	commentLine = regexp.MustCompile(`(?m)^\s*(#|//).*`)
+	pathInText  = lazyregexp.New(`/[^\s"',;:}]+`)
+	commentLine = lazyregexp.New(`(?m)^\s*(#|//).*`)
 )
 
 // servicePaths returns what the node opens, and whether it writes there: its directories, and every

@@ -4,10 +4,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 )
@@ -25,13 +25,13 @@ const (
 
 // The names that Kafka and ZooKeeper give their files.
 var (
-	replicaDirName  = regexp.MustCompile(`^[\w.-]+-\d+(\.\w+-stray)?$`)
-	obsoleteDirName = regexp.MustCompile(`^[\w.-]+-\d+\.[0-9a-f]+-(delete|future)$`)
-	checkpointName  = regexp.MustCompile(`^(\.kafka_cleanshutdown|` +
+	replicaDirName  = lazyregexp.New(`^[\w.-]+-\d+(\.\w+-stray)?$`)
+	obsoleteDirName = lazyregexp.New(`^[\w.-]+-\d+\.[0-9a-f]+-(delete|future)$`)
+	checkpointName  = lazyregexp.New(`^(\.kafka_cleanshutdown|` +
 		`(recovery-point|replication|log-start|cleaner)-offset-checkpoint(\.tmp)?)$`)
-	replicaFileName = regexp.MustCompile(`^(\d{20}\.(log|index|timeindex|txnindex|snapshot)(\.(deleted|cleaned|swap))*|` +
+	replicaFileName = lazyregexp.New(`^(\d{20}\.(log|index|timeindex|txnindex|snapshot)(\.(deleted|cleaned|swap))*|` +
 		`(leader-epoch-checkpoint|partition\.metadata)(\.tmp)?)$`)
-	zooKeeperFileName = regexp.MustCompile(`^((log|snapshot)\.[0-9a-f]+(\.gz|\.snappy)?|(accepted|current)Epoch(\.tmp)?)$`)
+	zooKeeperFileName = lazyregexp.New(`^((log|snapshot)\.[0-9a-f]+(\.gz|\.snappy)?|(accepted|current)Epoch(\.tmp)?)$`)
 )
 
 func isSegment(name string) bool {

@@ -9,12 +9,12 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 	"github.com/barnabas-mq/barnabas/migrate/internal/process"
 	"github.com/barnabas-mq/barnabas/migrate/internal/switchover"
 	"github.com/barnabas-mq/barnabas/node/config"
@@ -214,7 +214,7 @@ func (ns *nodeStartup) nodeService(self, replaced process.Command) switchover.Se
 }
 
 // nodeVariable matches the variables that configure barnabas but not a JVM.
-var nodeVariable = regexp.MustCompile(`^(KAFKA_\w+|BARNABAS_\w+|CLUSTER_ID|NOTIFY_SOCKET|GO(GC|MEMLIMIT|MAXPROCS|DEBUG|TRACEBACK)|` +
+var nodeVariable = lazyregexp.New(`^(KAFKA_\w+|BARNABAS_\w+|CLUSTER_ID|NOTIFY_SOCKET|GO(GC|MEMLIMIT|MAXPROCS|DEBUG|TRACEBACK)|` +
 	`AWS_\w+|(?i:(https?|no)_proxy)|SSL_CERT_(FILE|DIR)|KRB5_CONFIG)=`)
 
 // nodeEnvironment takes each nodeVariable from the operator, so that the node has the settings that were

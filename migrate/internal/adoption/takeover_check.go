@@ -4,12 +4,12 @@ import (
 	"errors"
 	"maps"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/javaconf"
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/internal/takeover"
 	"github.com/barnabas-mq/barnabas/migrate/internal/process"
@@ -54,7 +54,7 @@ func (pl *planner) planTakeover(in *inspection) {
 }
 
 // protectiveKey matches the keys that decide what is deleted and who has access.
-var protectiveKey = regexp.MustCompile(`^(log|offsets)\.(.*retention\.(ms|minutes|hours|bytes)|cleanup\.policy)$|` +
+var protectiveKey = lazyregexp.New(`^(log|offsets)\.(.*retention\.(ms|minutes|hours|bytes)|cleanup\.policy)$|` +
 	`^authorizer\.|^super\.users$|^allow\.everyone|ssl\.client\.auth$`)
 
 // compareFiles accepts an edited copy of the server's file, unless it changes retention or access

@@ -3,11 +3,11 @@ package adoption
 import (
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/javaconf"
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 	"github.com/barnabas-mq/barnabas/internal/takeover"
 	"github.com/barnabas-mq/barnabas/node/config"
 )
@@ -89,7 +89,7 @@ func (cfg configuration) takeoverReport(p plan) (r TakeoverReport) {
 }
 
 // reportedProperty matches the system properties that are taken over, or that checkMonitoring covers.
-var reportedProperty = regexp.MustCompile(`^(java\.security\.auth\.login\.config|zookeeper\.sasl\.client(config)?|` +
+var reportedProperty = lazyregexp.New(`^(java\.security\.auth\.login\.config|zookeeper\.sasl\.client(config)?|` +
 	`com\.sun\.management\..*|java\.rmi\..*|log4j.*|kafka\.logs\.dir)$`)
 
 // serverReport shows the value in force for each of the settings, because the operator's own win.

@@ -3,11 +3,11 @@ package adoption
 import (
 	"maps"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 	"github.com/barnabas-mq/barnabas/internal/textfile"
 )
 
@@ -75,7 +75,7 @@ func (u unit) enabled(key string) bool {
 	return !slices.Contains([]string{"", "no", "false", "off", "0"}, u.last(key))
 }
 
-var unitWord = regexp.MustCompile(`"(?:\\.|[^"\\])*"|\S+`)
+var unitWord = lazyregexp.New(`"(?:\\.|[^"\\])*"|\S+`)
 
 // words returns the items of a directive that is a list.
 func (u unit) words(key string) []string {

@@ -6,13 +6,13 @@ import (
 	"io"
 	"maps"
 	"net"
-	"regexp"
 	"slices"
 	"strconv"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/kafkadefaults"
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
@@ -75,7 +75,7 @@ func checksExists(version []int) bool {
 
 type dialer = func(ctx context.Context, addr string) (net.Conn, error)
 
-var versionLine = regexp.MustCompile(`Zookeeper version: (\d+)\.(\d+)\.(\d+)`)
+var versionLine = lazyregexp.New(`Zookeeper version: (\d+)\.(\d+)\.(\d+)`)
 
 // zooKeeperVersion returns the three numbers of a server's release, or nil if it does not report them. srvr is
 // the only four-letter word that every release allows by default.

@@ -2,11 +2,11 @@ package kafkameta
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 )
 
@@ -15,7 +15,7 @@ type Release string
 
 const oldestRelease Release = "0.8.2"
 
-var releaseForm = regexp.MustCompile(`^\d{1,3}(\.\d{1,3}){1,3}$`)
+var releaseForm = lazyregexp.New(`^\d{1,3}(\.\d{1,3}){1,3}$`)
 
 // ParseRelease accepts the releases that can be adopted, also in the form of inter.broker.protocol.version.
 func ParseRelease(text string) (Release, error) {
@@ -27,7 +27,7 @@ func ParseRelease(text string) (Release, error) {
 	return r, nil
 }
 
-var leadingRelease = regexp.MustCompile(`^\d{1,3}(\.\d{1,3}){1,3}`)
+var leadingRelease = lazyregexp.New(`^\d{1,3}(\.\d{1,3}){1,3}`)
 
 // configuredRelease reads a version in a setting, or returns "" if no Kafka accepts it. Kafka ignores what
 // follows the numbers that it needs, as in 0.10.2.x.

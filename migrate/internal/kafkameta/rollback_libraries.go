@@ -2,9 +2,10 @@ package kafkameta
 
 import (
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 )
 
 // LibraryRestart is a kind of client library that cannot continue on Kafka without a restart.
@@ -44,13 +45,13 @@ func LibraryRestarts(release Release) []LibraryRestart {
 // Each pattern captures a major and a minor version. Bindings of librdkafka either append its version to
 // their own, or report it as their own.
 var (
-	javaVersion       = regexp.MustCompile(`^apache-kafka-java (\d{1,4})\.(\d{1,4})`)
-	librdkafkaVersion = regexp.MustCompile(`^(?:.*rdkafka-|librdkafka |confluent-kafka-(?:go|dotnet|python) )v?(\d{1,4})\.(\d{1,4})`)
+	javaVersion       = lazyregexp.New(`^apache-kafka-java (\d{1,4})\.(\d{1,4})`)
+	librdkafkaVersion = lazyregexp.New(`^(?:.*rdkafka-|librdkafka |confluent-kafka-(?:go|dotnet|python) )v?(\d{1,4})\.(\d{1,4})`)
 )
 
 func isFranzGo(library string) bool { return strings.HasPrefix(library, "kgo ") }
 
-func isAtLeast(version *regexp.Regexp, library string, major, minor int) bool {
+func isAtLeast(version *lazyregexp.Regexp, library string, major, minor int) bool {
 	found := version.FindStringSubmatch(library)
 	if found == nil {
 		return false

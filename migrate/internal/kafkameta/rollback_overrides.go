@@ -3,11 +3,11 @@ package kafkameta
 import (
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -58,7 +58,7 @@ func ParseOverrides(set, omit []string) (Overrides, error) {
 	return all, nil
 }
 
-var znodeName = regexp.MustCompile(`^(<default>|\*|[\w%.:-]*[\w%:-][\w%.:-]*)$`)
+var znodeName = lazyregexp.New(`^(<default>|\*|[\w%.:-]*[\w%:-][\w%.:-]*)$`)
 
 // isZnodeName reports whether an entity's name has the form under which Kafka stores its settings.
 func isZnodeName(e entity) bool {

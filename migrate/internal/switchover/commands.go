@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"regexp"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 	"github.com/barnabas-mq/barnabas/migrate/internal/process"
 )
 
@@ -53,7 +53,7 @@ func (c *Commands) start(logFile string, failed func()) error {
 }
 
 // plainProgram matches the first word of a command, unless the shell would expand it.
-var plainProgram = regexp.MustCompile(`^\s*([\w./-]+)(\s|$)`)
+var plainProgram = lazyregexp.New(`^\s*([\w./-]+)(\s|$)`)
 
 // check finds syntax errors and missing programs without running the commands.
 func (c *Commands) check(ctx context.Context) error {

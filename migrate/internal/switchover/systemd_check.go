@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 	"github.com/barnabas-mq/barnabas/internal/shell"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
@@ -26,10 +26,10 @@ func unitProperties(ctx context.Context, unit, names string) (map[string]string,
 
 var (
 	// bootUnit matches the units that run an administrator's or a cloud's scripts at boot.
-	bootUnit = regexp.MustCompile(`^((rc|boot|after)[-.]local|local|cloud-(init.*|config|final)|google-(startup-scripts|guest-agent)|` +
+	bootUnit = lazyregexp.New(`^((rc|boot|after)[-.]local|local|cloud-(init.*|config|final)|google-(startup-scripts|guest-agent)|` +
 		`waagent|walinuxagent|amazon-ssm-agent|crond?|atd)\.service$`)
 	// serverUnit matches the units that are named after a server.
-	serverUnit = regexp.MustCompile(`(?i)kafka|confluent|broker|zookeeper|zk`)
+	serverUnit = lazyregexp.New(`(?i)kafka|confluent|broker|zookeeper|zk`)
 )
 
 // ownUnit returns the unit in which a server runs, or "" if that may have other work. A switch
@@ -62,7 +62,7 @@ func requireNoReaction(ctx context.Context, s *Service) error {
 	return err
 }
 
-var execStartPath = regexp.MustCompile(`^\{ path=(/.*?) ;`)
+var execStartPath = lazyregexp.New(`^\{ path=(/.*?) ;`)
 
 // checkUnit verifies that a unit is loaded and that its program exists.
 func checkUnit(ctx context.Context, unit string) error {
@@ -109,7 +109,7 @@ func tryUnit(ctx context.Context, unit string) error {
 }
 
 // lifecycleDirective matches the directives that supervise a service or have effects outside it.
-var lifecycleDirective = regexp.MustCompile(`^(Type|Restart\w*|Exec(StartP|Stop|Reload|Condition)\w*|` +
+var lifecycleDirective = lazyregexp.New(`^(Type|Restart\w*|Exec(StartP|Stop|Reload|Condition)\w*|` +
 	`Timeout\w*|Watchdog\w*|StartLimit\w*|FailureAction|PIDFile|RemainAfterExit)\s*=`)
 
 // trialUnitText keeps the [Service] sections of a unit and its drop-ins.

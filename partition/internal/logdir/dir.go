@@ -222,7 +222,7 @@ func (d *Dir) probeWrite() error {
 	defer func() { <-d.probing }()
 	name := filepath.Join(d.Path, "barnabas.room")
 	fsys := d.journal.FS // a detached journal rejects all changes
-	err := vfs.WriteFileAtomic(fsys, name, probeData)
+	err := vfs.WriteFileAtomic(fsys, name, probeData[:])
 	if err == nil {
 		err = readFromDisk(fsys, name)
 	}
@@ -245,7 +245,8 @@ func readFromDisk(fsys vfs.FS, name string) error {
 	return errors.Join(err, f.Close())
 }
 
-var probeData = make([]byte, 1<<20)
+// probeData is an array, because a heap allocation would bring every command closer to a garbage collection.
+var probeData [1 << 20]byte
 
 // SyncVolume syncs the whole file system. If it returns false, each log must be synced separately.
 func (d *Dir) SyncVolume() bool { return d.journal.SyncVolume() }
