@@ -18,6 +18,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/bench/internal/page"
 )
 
 type options struct {
@@ -48,7 +50,6 @@ const allScenarios = "steady,min-bytes,max-rate,background"
 type bench struct {
 	options
 	systems []*system // the first is the baseline of ratios
-	traces  []trace   // of the steady scenario, for the plots
 }
 
 func main() {
@@ -58,7 +59,7 @@ func main() {
 	flag.BoolVar(&o.kafka, "kafka", true, "measure Kafka 4.4 too")
 	flag.StringVar(&o.dir, "dir", "", "parent of the temporary data directory, on the disk to measure")
 	flag.StringVar(&o.store, "store", "/dev/shm", "absolute path of the parent of the object store, which should not be on the measured disk")
-	flag.StringVar(&o.results, "results", "", "Markdown file whose results are replaced if the whole run succeeds; the plots are written beside it")
+	flag.StringVar(&o.results, "results", "", "Markdown file whose results are replaced if the whole run succeeds")
 	flag.StringVar(&o.profile, "profile", "", "directory for a CPU profile of the first barnabas node in the steady scenario")
 	flag.IntVar(&o.rate, "rate", 2500, "records per second; it should saturate neither system")
 	flag.IntVar(&o.rounds, "rounds", 5, "rounds per system in each scenario but max-rate")
@@ -131,5 +132,5 @@ func run(o options, selected []string) (err error) {
 	if o.results == "" {
 		return nil
 	}
-	return b.publish(results)
+	return page.Replace(b.results, results)
 }

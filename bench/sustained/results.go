@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -52,13 +51,4 @@ func (b *bench) describe(ctx context.Context) (string, error) {
 	idle := syncs.sorted()
 	return fmt.Sprintf("%s Load: %d records/s, %d MiB segments. On the idle machine the disk probe takes %.1f ms at p50 and %.1f ms at p99.\n",
 		setup, b.rate, b.segmentMiB, idle.ms(50), idle.ms(99)), err
-}
-
-func (b *bench) publish(results string) error {
-	if b.traces != nil {
-		if err := savePlots(filepath.Dir(b.results), b.traces); err != nil {
-			return err
-		}
-	}
-	return page.Replace(b.results, results)
 }

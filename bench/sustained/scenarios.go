@@ -50,9 +50,8 @@ func (b *bench) steady(ctx context.Context) (string, error) {
 		t.row("%s | %.1f | %.1f | %s | %.1f | %s | %.0f | %.1f, %.1f | %.2f | %.0f | %.0f | %d", s.name, records.ms(50),
 			records.ms(99), ratio(all[i], all[0], latency(99)), records.ms(99.9), ratio(all[i], all[0], latency(99.9)),
 			records.ms(100), disk.ms(99), disk.ms(99.9), r.cpu, 100*r.jit, 100*r.steal, memory/1e6)
-		b.traces = append(b.traces, trace{s.name, r})
 	}
-	return t.String() + plotLinks, nil
+	return t.String(), nil
 }
 
 func (b *bench) steadyRound(ctx context.Context, s *system) (result, error) {

@@ -2,9 +2,6 @@ package main
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 )
@@ -41,19 +38,6 @@ func TestSearchBracketsTheLimit(t *testing.T) {
 		tight := failed*5 <= passed*6 || limit < 125 && passed == 0
 		if err != nil || passed > limit || failed <= limit || !tight {
 			t.Errorf("limit %d: %d passed and %d failed, %v", limit, passed, failed, err)
-		}
-	}
-}
-
-func TestPlotsShowEverySystem(t *testing.T) {
-	dir := t.TempDir()
-	if err := savePlots(dir, []trace{{"kafka", rising(time.Millisecond)}, {"a<b", rising(time.Microsecond)}}); err != nil {
-		t.Fatal(err)
-	}
-	for _, name := range []string{timePlot, percentilePlot} {
-		svg, err := os.ReadFile(filepath.Join(dir, name))
-		if err != nil || !strings.Contains(string(svg), ">kafka<") || !strings.Contains(string(svg), "beside a&lt;b<") {
-			t.Errorf("%s lacks a system: %v", name, err)
 		}
 	}
 }

@@ -268,7 +268,6 @@ var Only = map[string][]string{
 	"github.com/dlclark/regexp2":                        {"internal/jmxexporter/rules"},
 	"github.com/twmb/avro":                              {"console/schemas"},
 	"github.com/hanwen/go-fuse":                         {"integration/internal/realdisk"},
-	"gonum.org/v1/plot":                                 {"bench"},
 	"github.com/chromedp":                               {"integration"},
 	"github.com/go-zookeeper/zk":                        {"cli", "integration", "bench", "tools"},
 	"github.com/twmb/franz-go/pkg/kgo":                  {"cli", "cmd", "mirror/compare", "mirror/source", "integration", "bench", "tools"},

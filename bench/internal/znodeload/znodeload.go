@@ -1,4 +1,4 @@
-// Package znodeload has the znode workloads of bench/log, bench/znodes and bench/distance.
+// Package znodeload has the znode workloads of bench/log and bench/distance.
 package znodeload
 
 import (
