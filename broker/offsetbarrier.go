@@ -18,9 +18,6 @@ func (h *groupHandlers) confirmView(ctx context.Context, req *kmsg.OffsetFetchRe
 		defer waiting(ctx)()
 		h.deps.AwaitReceived(ctx, func(_ *state.View, c *statepb.Command) bool { return writesFetchedZnode(c, req) })
 	case req.Version == 0:
-	case h.deps.ProveCurrent != nil:
-		defer waiting(ctx)()
-		return h.deps.ProveCurrent(ctx, func(*state.View, *statepb.Command) bool { return true })
 	case h.deps.ProveLeading != nil:
 		return h.deps.ProveLeading(ctx)
 	}

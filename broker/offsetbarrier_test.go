@@ -12,28 +12,20 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// A program that was written against 0.9.0 may set the deprecated ProveCurrent, and rely on its call.
 func TestEachRequestCallsItsOwnBarrier(t *testing.T) {
 	type affects = func(*state.View, *statepb.Command) bool
 	f := start(t, nil)
 	calls := make(chan string, 10)
 	f.deps.ProveLeading = func(context.Context) error {
 		calls <- "ProveLeading"
-		return nil
-	}
-	f.deps.ProveCurrent = func(_ context.Context, selects affects) error {
-		calls <- "ProveCurrent"
-		if !selects(nil, &statepb.Command{}) {
-			t.Error("ProveCurrent would not wait for a command")
-		}
 		return errors.New("deposed")
 	}
 	f.deps.AwaitReceived = func(context.Context, affects) { calls <- "AwaitReceived" }
 	c := f.dial(t)
-	for want, req := range map[string]kmsg.Request{
-		"AwaitReceived": &kmsg.OffsetFetchRequest{Version: 0, Group: "g"},
-		"ProveCurrent":  &kmsg.OffsetFetchRequest{Version: 1, Group: "g"},
-		"ProveLeading":  &kmsg.FindCoordinatorRequest{Version: 1, CoordinatorType: 1, CoordinatorKey: "t"},
+	for req, want := range map[kmsg.Request]string{
+		&kmsg.OffsetFetchRequest{Version: 0, Group: "g"}:                                  "AwaitReceived",
+		&kmsg.OffsetFetchRequest{Version: 1, Group: "g"}:                                  "ProveLeading",
+		&kmsg.FindCoordinatorRequest{Version: 1, CoordinatorType: 1, CoordinatorKey: "t"}: "ProveLeading",
 	} {
 		roundTrip[kmsg.Response](c, req)
 		if len(calls) != 1 || <-calls != want {
@@ -42,7 +34,7 @@ func TestEachRequestCallsItsOwnBarrier(t *testing.T) {
 	}
 	resp := roundTrip[*kmsg.OffsetFetchResponse](c, &kmsg.OffsetFetchRequest{Version: 2, Group: "g"})
 	if resp.ErrorCode != kerr.NotCoordinator.Code {
-		t.Errorf("error code %d after a failed ProveCurrent", resp.ErrorCode)
+		t.Errorf("error code %d after a failed ProveLeading", resp.ErrorCode)
 	}
 }
 

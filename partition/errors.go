@@ -7,41 +7,33 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// Error is a sentinel error with the Kafka error code for the newest protocol version.
-type Error errcode.Error
-
-func (e *Error) Error() string { return e.Unwrap().Error() }
-
-// Unwrap returns the same error as the internal packages declare it.
-func (e *Error) Unwrap() error { return (*errcode.Error)(e) }
-
 // Sentinel errors, named as in Kafka. The Manager's errors wrap one of these or one of package
 // record; Code handles both.
 var (
-	ErrOffsetOutOfRange             = (*Error)(errcode.ErrOffsetOutOfRange)
-	ErrUnknownTopicOrPartition      = (*Error)(errcode.ErrUnknownTopicOrPartition)
-	ErrNotLeader                    = (*Error)(errcode.ErrNotLeader)
-	ErrRequestTimedOut              = (*Error)(errcode.ErrRequestTimedOut)
-	ErrReplicaNotAvailable          = (*Error)(errcode.ErrReplicaNotAvailable)
-	ErrNotEnoughReplicas            = (*Error)(errcode.ErrNotEnoughReplicas)
-	ErrNotEnoughReplicasAfterAppend = (*Error)(errcode.ErrNotEnoughReplicasAfterAppend)
-	ErrInvalidRequest               = (*Error)(errcode.ErrInvalidRequest)
-	ErrPolicyViolation              = (*Error)(errcode.ErrPolicyViolation)
-	ErrOutOfOrderSequence           = (*Error)(errcode.ErrOutOfOrderSequence)
-	ErrInvalidProducerEpoch         = (*Error)(errcode.ErrInvalidProducerEpoch)
+	ErrOffsetOutOfRange             = errcode.ErrOffsetOutOfRange
+	ErrUnknownTopicOrPartition      = errcode.ErrUnknownTopicOrPartition
+	ErrNotLeader                    = errcode.ErrNotLeader
+	ErrRequestTimedOut              = errcode.ErrRequestTimedOut
+	ErrReplicaNotAvailable          = errcode.ErrReplicaNotAvailable
+	ErrNotEnoughReplicas            = errcode.ErrNotEnoughReplicas
+	ErrNotEnoughReplicasAfterAppend = errcode.ErrNotEnoughReplicasAfterAppend
+	ErrInvalidRequest               = errcode.ErrInvalidRequest
+	ErrPolicyViolation              = errcode.ErrPolicyViolation
+	ErrOutOfOrderSequence           = errcode.ErrOutOfOrderSequence
+	ErrInvalidProducerEpoch         = errcode.ErrInvalidProducerEpoch
 	// ErrTransactionState: the batch's transaction is not open or does not include this partition.
-	ErrTransactionState = (*Error)(errcode.ErrTransactionState)
-	ErrUnknownProducer  = (*Error)(errcode.ErrUnknownProducer)
+	ErrTransactionState = errcode.ErrTransactionState
+	ErrUnknownProducer  = errcode.ErrUnknownProducer
 	// ErrStorage: the partition's disk failed or is full (KAFKA_STORAGE_ERROR).
-	ErrStorage             = (*Error)(errcode.ErrStorage)
-	ErrLogDirNotFound      = (*Error)(errcode.ErrLogDirNotFound)
-	ErrFencedLeaderEpoch   = (*Error)(errcode.ErrFencedLeaderEpoch)
-	ErrUnknownLeaderEpoch  = (*Error)(errcode.ErrUnknownLeaderEpoch)
-	ErrStaleBrokerEpoch    = (*Error)(errcode.ErrStaleBrokerEpoch)
-	ErrOffsetNotAvailable  = (*Error)(errcode.ErrOffsetNotAvailable)
-	ErrUnknownTopicID      = (*Error)(errcode.ErrUnknownTopicID)
-	ErrUnsupportedForFetch = (*Error)(errcode.ErrUnsupportedForFetch)
-	ErrNoDownconversion    = (*Error)(errcode.ErrNoDownconversion)
+	ErrStorage             = errcode.ErrStorage
+	ErrLogDirNotFound      = errcode.ErrLogDirNotFound
+	ErrFencedLeaderEpoch   = errcode.ErrFencedLeaderEpoch
+	ErrUnknownLeaderEpoch  = errcode.ErrUnknownLeaderEpoch
+	ErrStaleBrokerEpoch    = errcode.ErrStaleBrokerEpoch
+	ErrOffsetNotAvailable  = errcode.ErrOffsetNotAvailable
+	ErrUnknownTopicID      = errcode.ErrUnknownTopicID
+	ErrUnsupportedForFetch = errcode.ErrUnsupportedForFetch
+	ErrNoDownconversion    = errcode.ErrNoDownconversion
 	// ErrStopped: the Manager is not running any more.
 	ErrStopped = errcode.ErrStopped
 )

@@ -65,10 +65,6 @@ type Config struct {
 	// it retries. Default 800 ms. Lease (hashicorp/raft's leader lease) defaults to the same: a leader
 	// steps down if a heartbeat interval and a round trip take longer.
 	HeartbeatTimeout, Lease time.Duration
-	// RetryTimeout, if set, is an upper limit for HeartbeatTimeout and Lease.
-	//
-	// Deprecated: Set HeartbeatTimeout, which paces heartbeats and all elections.
-	RetryTimeout time.Duration
 	// ElectionTimeout is how long a candidate that has not been rejected waits for votes. Default 30 s.
 	ElectionTimeout time.Duration
 	// ResendAfter is how long forwarded commands wait for a result before a resend. Default 1 s.
@@ -97,10 +93,6 @@ func (c Config) withDefaults() Config {
 		}
 	}
 	def(&c.HeartbeatTimeout, 800*time.Millisecond)
-	if c.RetryTimeout > 0 {
-		c.HeartbeatTimeout = min(c.HeartbeatTimeout, c.RetryTimeout)
-		c.Lease = min(c.Lease, c.HeartbeatTimeout)
-	}
 	def(&c.Lease, c.HeartbeatTimeout)
 	def(&c.ElectionTimeout, 30*time.Second)
 	def(&c.ResendAfter, time.Second)
@@ -152,8 +144,6 @@ func (c Config) validate() error {
 	bad(c.Peers == nil, "Peers is missing")
 	bad(c.HeartbeatTimeout < 5*time.Millisecond, "HeartbeatTimeout %v is below 5 ms", c.HeartbeatTimeout)
 	bad(c.Lease > c.HeartbeatTimeout, "Lease %v is above HeartbeatTimeout %v", c.Lease, c.HeartbeatTimeout)
-	bad(c.RetryTimeout < 0 || c.RetryTimeout > c.HeartbeatTimeout,
-		"RetryTimeout %v is not between 0 and HeartbeatTimeout %v", c.RetryTimeout, c.HeartbeatTimeout)
 	bad(c.TickEvery > 10*time.Second, "TickEvery %v is above 10 s", c.TickEvery)
 	bad(c.SnapshotBytes < 0 || c.TrailingBytes < 0 || c.SegmentBytes < 0, "a size is negative")
 	for i, s := range c.Bootstrap {

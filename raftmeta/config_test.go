@@ -3,7 +3,6 @@ package raftmeta
 import (
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
@@ -15,8 +14,6 @@ func TestInvalidConfigIsRejected(t *testing.T) {
 		change func(*Config)
 		want   string
 	}{
-		{func(k *Config) { k.RetryTimeout = -1 }, "RetryTimeout"},
-		{func(k *Config) { k.RetryTimeout = time.Hour }, "RetryTimeout"},
 		{func(k *Config) { k.SnapshotBytes = -1 }, "a size is negative"},
 		{func(k *Config) { k.TrailingBytes = -1 }, "a size is negative"},
 		{func(k *Config) { k.SegmentBytes = -1 }, "a size is negative"},
@@ -28,15 +25,6 @@ func TestInvalidConfigIsRejected(t *testing.T) {
 		_, err := New(cfg)
 		if err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("got %v, want an error about %q", err, c.want)
-		}
-	}
-}
-
-func TestRetryTimeoutLimitsTheOtherTimeouts(t *testing.T) {
-	for lease, want := range map[time.Duration]time.Duration{0: time.Second, 4 * time.Second: time.Second} {
-		k := Config{HeartbeatTimeout: 4 * time.Second, RetryTimeout: time.Second, Lease: lease}.withDefaults()
-		if k.HeartbeatTimeout != time.Second || k.Lease != want {
-			t.Errorf("with lease %v: heartbeat timeout %v, lease %v", lease, k.HeartbeatTimeout, k.Lease)
 		}
 	}
 }

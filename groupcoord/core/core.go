@@ -136,11 +136,6 @@ type Config struct {
 	// total wait is capped at 1 s. Default 200 ms; negative disables it.
 	Settle time.Duration
 
-	// Fetching lists the client connections that fetch a partition or did.
-	//
-	// Deprecated: the coordinator does not call it; brokers apply fences on their own.
-	Fetching func(id.TopicPartition) []Fetcher
-
 	// Silence returns how long a ZooKeeper session has been idle, as brokers report. It may be nil.
 	Silence func(id.SessionID) time.Duration
 
@@ -209,36 +204,3 @@ func (m Migration) Upgrades() bool { return m == MigrateBoth || m == MigrateUp }
 
 // Downgrades reports whether consumer groups may become classic groups.
 func (m Migration) Downgrades() bool { return m == MigrateBoth || m == MigrateDown }
-
-// Fetcher is a client connection that fetches a partition, or did, as the brokers report it.
-type Fetcher struct {
-	Broker   id.BrokerID
-	Epoch    id.BrokerEpoch
-	Conn     uint64
-	ClientID string
-	Host     string
-	Idle     time.Duration // time since its last known fetch of the partition
-	// Closed means that the connection ended without receiving any record at or after End. A leader
-	// reports the last one per client ID and host. An entry without a host covers all others,
-	// including those of previous leaders.
-	Closed bool
-	End    id.Offset
-}
-
-// Is reports whether x is the same connection. Connection numbers are unique only within one broker
-// epoch.
-func (f Fetcher) Is(x Fetcher) bool {
-	sameBrokerEpoch := f.Broker == x.Broker && f.Epoch == x.Epoch
-	return sameBrokerEpoch && f.Conn == x.Conn
-}
-
-// From returns the fence entry for this connection and a partition.
-func (f Fetcher) From(tp id.TopicPartition) *statepb.FencedFetch {
-	return &statepb.FencedFetch{
-		Broker:    int32(f.Broker),
-		Epoch:     uint64(f.Epoch),
-		Conn:      f.Conn,
-		Topic:     tp.Topic,
-		Partition: tp.Partition,
-	}
-}

@@ -42,17 +42,3 @@ func TestMigrationPolicies(t *testing.T) {
 		}
 	}
 }
-
-func TestFetcherIsIdentifiedByItsConnection(t *testing.T) {
-	fetcher := core.Fetcher{Broker: 1, Epoch: 2, Conn: 3}
-	for other, want := range map[core.Fetcher]bool{
-		{Broker: 1, Epoch: 2, Conn: 3, Closed: true}: true,
-		{Broker: 9, Epoch: 2, Conn: 3}:               false,
-		{Broker: 1, Epoch: 9, Conn: 3}:               false,
-		{Broker: 1, Epoch: 2, Conn: 9}:               false,
-	} {
-		if fetcher.Is(other) != want {
-			t.Errorf("%+v is the same connection: %t", other, !want)
-		}
-	}
-}

@@ -226,13 +226,6 @@ func (c *Groups) NoRoom(g *Group, m *state.Member) string {
 	return c.View.FullForGroup(g.Name, 0, c.Config.MaxMetadata)
 }
 
-// Crowded is the former name of RefuseIfTooLarge.
-//
-// Deprecated: Use RefuseIfTooLarge.
-func (c *Groups) Crowded(g *Group, r core.Request, m *state.Member) bool {
-	return c.RefuseIfTooLarge(g, r, m)
-}
-
 // RefuseIfTooLarge rejects r and returns true if m would exceed a size limit.
 func (c *Groups) RefuseIfTooLarge(g *Group, r core.Request, m *state.Member) bool {
 	why := c.NoRoom(g, m)

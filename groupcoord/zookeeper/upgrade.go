@@ -1,26 +1,9 @@
 package zookeeper
 
 import (
-	"time"
-
-	"github.com/barnabas-mq/barnabas/groupcoord/core"
-	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
-
-// How long version 0.2.0 waited for the brokers' fetch reports.
-//
-// Deprecated: the coordinator does not use fetch reports.
-const (
-	ReportsSettle = 500 * time.Millisecond
-	ReportsBegin  = 2 * time.Second
-)
-
-// Fencing reports whether a partition must be fenced before it is assigned, which is never the case.
-//
-// Deprecated: brokers apply fences on their own; see package fetchgate.
-func (c *Groups) Fencing(group string, tp id.TopicPartition) bool { return false }
 
 // turnLeftovers removes reservations, which Apply creates below feature.PlainClaims, and the fences
 // that a coordinator of version 0.2.0 stored. A reservation keeps other consumers from claiming an
@@ -43,8 +26,13 @@ func (gn *generation) turnLeftovers() {
 	var fenced []*statepb.FencedFetch
 	gn.View.Fences(func(f *state.Fence) bool {
 		if f.Group == gn.name {
-			conn := core.Fetcher{Broker: f.Broker, Epoch: f.Epoch, Conn: f.Conn}
-			fenced = append(fenced, conn.From(id.TopicPartition{Topic: f.Topic, Partition: f.Partition}))
+			fenced = append(fenced, &statepb.FencedFetch{
+				Broker:    int32(f.Broker),
+				Epoch:     uint64(f.Epoch),
+				Conn:      f.Conn,
+				Topic:     f.Topic,
+				Partition: f.Partition,
+			})
 		}
 		return true
 	})

@@ -111,15 +111,6 @@ func Earlier(t testing.TB) (barnabas, replay string) {
 	return OfCommit(t, earlierBuild)
 }
 
-// The commits of versions 0.1.0, 0.2.0 and 0.3.0.
-//
-// Deprecated: these no longer follow the releases, which internal/testtool/releases lists.
-const (
-	FirstReleaseCommit  = "5a20c002960833fb8f4ece0c41e68523a24685ce"
-	SecondReleaseCommit = "bf0b818a6b174b2a6d6a2ffede0de26f534c0f18"
-	ReleasedCommit      = "26254f213d3703be2dcb2718a6afbd81e7384a3a"
-)
-
 // NeedCommit skips the test in a shallow clone or source archive that lacks the commit.
 func NeedCommit(t testing.TB, commit string) {
 	t.Helper()

@@ -20,8 +20,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool/releases"
 )
 
-// These tests compare the interfaces of this build with those of the last release. tools/apidiff.sh
-// does so for the Go API.
+// These tests compare the interfaces of this build with those of the last release.
 
 func releasedBuild(t *testing.T) (barnabas, replay string) {
 	t.Helper()

@@ -1,5 +1,4 @@
-// Package releases reads the table of barnabas's releases. Programs written against a release, and
-// data written by it, must keep working.
+// Package releases reads the table of barnabas's releases. Data that any of them has written must still open.
 package releases
 
 import (

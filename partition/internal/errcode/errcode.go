@@ -4,7 +4,6 @@ package errcode
 import (
 	"errors"
 	"fmt"
-	"reflect"
 
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/record"
@@ -17,21 +16,6 @@ type Error struct {
 }
 
 func (e *Error) Error() string { return e.msg }
-
-// Is matches the same sentinel under its public type, partition.Error, which this package cannot import.
-func (e *Error) Is(target error) bool {
-	return reflect.TypeOf(e).ConvertibleTo(reflect.TypeOf(target)) && errors.Unwrap(target) == error(e)
-}
-
-// As converts the sentinel to its public type.
-func (e *Error) As(target any) bool {
-	from, to := reflect.ValueOf(e), reflect.ValueOf(target).Elem()
-	if !from.CanConvert(to.Type()) {
-		return false
-	}
-	to.Set(from.Convert(to.Type()))
-	return true
-}
 
 // Package partition exports and documents these.
 var (
