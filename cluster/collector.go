@@ -42,10 +42,9 @@ type CollectorConfig struct {
 type Collector struct {
 	cfg CollectorConfig
 
-	mu       sync.Mutex
-	term     id.Term
-	ledger   Ledger                         // nil: this node does not lead
-	registry map[id.BrokerID]*brokerFetches // see deprecated_fetchregistry.go
+	mu     sync.Mutex
+	term   id.Term
+	ledger Ledger // nil: this node does not lead
 }
 
 // NewCollector makes a Collector that refuses every report until Begin.
@@ -55,7 +54,7 @@ func NewCollector(cfg CollectorConfig) *Collector { return &Collector{cfg: cfg} 
 func (c *Collector) Begin(term id.Term, l Ledger) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.term, c.ledger, c.registry = term, l, map[id.BrokerID]*brokerFetches{}
+	c.term, c.ledger = term, l
 }
 
 // End resumes rejecting reports, unless a later term has begun.
@@ -63,7 +62,7 @@ func (c *Collector) End(term id.Term) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.term == term {
-		c.ledger, c.registry = nil, nil
+		c.ledger = nil
 	}
 }
 
@@ -97,7 +96,7 @@ func (c *Collector) HandleReport(ctx context.Context, peer Peer, payload []byte)
 	if err != nil || proven != term {
 		return nil, &Error{Code: CodeNotLeader, Message: fmt.Sprintf("leadership in term %d is not confirmed: %v", term, err)}
 	}
-	reply := ReportReply{Term: term, ClockMs: c.cfg.ClockMs(), Granted: ledger.MayGrant(r), RegistrySeq: c.register(term, r)}
+	reply := ReportReply{Term: term, ClockMs: c.cfg.ClockMs(), Granted: ledger.MayGrant(r)}
 	return reply.encode(), nil
 }
 

@@ -7,9 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/idle"
-	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 
@@ -81,36 +79,4 @@ func TestCallsTimeOutOnlyWithoutProgress(t *testing.T) {
 			}
 		})
 	}
-}
-
-// slowCaller delivers requests at 200 kB/s.
-type slowCaller struct{ Caller }
-
-func (s slowCaller) Call(ctx context.Context, to Target, method string, p []byte) ([]byte, error) {
-	select {
-	case <-time.After(time.Duration(len(p)) * 5 * time.Microsecond):
-		return s.Caller.Call(ctx, to, method, p)
-	case <-ctx.Done():
-		return nil, ctxError(ctx, method)
-	}
-}
-
-func TestLargeFetchRegistryCrossesASlowLink(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		clock := synctest.NewClock()
-		fetches := make([]Fetch, 600)
-		for i := range fetches {
-			fetches[i] = Fetch{Conn: uint64(i), ClientID: string(make([]byte, 1000)), Age: time.Hour}
-		}
-		r := NewReporter(ReporterConfig{Caller: slowCaller{newFakeLeader(clock)}, Clock: clock,
-			Applied: func() id.Index { return 1 }, Fetches: func() []Fetch { return fetches }})
-		var err error
-		for range 20 {
-			err = r.report(t.Context(), "l", 4, 9)
-			time.Sleep(lease.ReportEvery)
-		}
-		if got := len(r.registry.known); err != nil || got != len(fetches) {
-			t.Errorf("the leader has acknowledged %d of %d fetches: %v", got, len(fetches), err)
-		}
-	})
 }

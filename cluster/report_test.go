@@ -5,13 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"pgregory.net/rapid"
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -244,131 +241,38 @@ func TestSessionTouchesNeedConfirmedLeadership(t *testing.T) {
 	})
 }
 
-// Despite lost messages, the leader's fetch registry converges on the broker's. Only the latest
-// fetch time of an active consumer may lag.
-func TestFetchRegistryConverges(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
-		c := &manualClock{now: time.Hour}
-		f := newFakeLeader(c)
-		type entry struct {
-			Fetch
-			last time.Duration
-		}
-		have := map[FetchKey]entry{}
-		var r *Reporter
-		r = NewReporter(ReporterConfig{Caller: f, Clock: c, Self: func() (id.BrokerID, id.BrokerEpoch) { return 4, 9 }, Leader: f.Leader,
-			Applied: func() id.Index { return 1 }, Fetches: func() (out []Fetch) {
-				r.Lease() // the callback may read the lease
-				for _, x := range have {
-					x.Age = c.now - x.last
-					out = append(out, x.Fetch)
-				}
-				return out
-			}})
-		report := func() error { return r.report(context.Background(), "l", 4, 9) }
-		for range rapid.IntRange(1, 40).Draw(rt, "steps") {
-			k := FetchKey{uint64(rapid.IntRange(1, 4).Draw(rt, "conn")), id.TopicPartition{Topic: "t", Partition: int32(rapid.IntRange(0, 3).Draw(rt, "p"))}}
-			switch rapid.IntRange(0, 7).Draw(rt, "what") {
-			case 0, 1:
-				if !have[k].Closed {
-					have[k] = entry{Fetch{Conn: k.Conn, ClientID: fmt.Sprint("c", k.Conn), Host: "a", TopicPartition: k.TopicPartition}, c.now}
-				}
-			case 2:
-				delete(have, k)
-			case 6:
-				if x, ok := have[k]; ok {
-					x.Closed, x.End = true, x.End+5
-					have[k] = x
-				}
-			case 7:
-				c.now += time.Duration(rapid.IntRange(1, 7000).Draw(rt, "ms")) * time.Millisecond
-			case 3:
-				_ = report()
-			case 4: // the answer is lost
-				f.hasQuorum = false
-				_ = report()
-				f.hasQuorum = true
-			case 5: // another term on the same node
-				f.col.Begin(3, f)
-			}
-		}
-		for range 3 { // a lost delta, a reset, then the full registry
-			if err := report(); err != nil {
-				rt.Fatal(err)
-			}
-		}
-		n := 0
-		for p := range int32(4) {
-			for _, x := range f.col.Fetching(id.TopicPartition{Topic: "t", Partition: p}) {
-				n++
-				w, ok := have[FetchKey{x.Conn, x.TopicPartition}]
-				if !ok || w.ClientID != x.ClientID || w.Closed != x.Closed || w.End != x.End || x.Broker != 4 {
-					rt.Fatalf("the leader has a stale or wrong entry: %+v", x)
-				}
-				// An active consumer's latest fetches may not be reported yet.
-				exact := w.Closed || c.now-w.last > registryIdle
-				if late := w.last - x.Last; late < 0 || exact && late > 0 {
-					rt.Fatalf("the leader has %+v, but the last fetch was at %v (now %v)", x, w.last, c.now)
-				}
-			}
-		}
-		if n != len(have) {
-			rt.Fatalf("the leader has %d entries, the broker %d", n, len(have))
-		}
-	})
-}
-
-// A registry that exceeds one report is split in order, without interrupting the lease.
-func TestLargeRegistryIsReportedInParts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // fake time does not advance during encoding
-		c := &manualClock{now: time.Hour}
-		f := newFakeLeader(c)
-		var entries []Fetch
-		for i := range 30_000 {
-			entries = append(entries, Fetch{Conn: uint64(i + 1), ClientID: strings.Repeat("x", 255), Host: "h", Closed: true, TopicPartition: id.TopicPartition{Topic: "t"}})
-		}
-		r := NewReporter(ReporterConfig{Caller: sizeLimitedCaller{t, f}, Clock: c, Self: func() (id.BrokerID, id.BrokerEpoch) { return 4, 9 }, Leader: f.Leader,
-			Applied: func() id.Index { return 1 }, Fetches: func() []Fetch { return entries }})
-		reports := 0
-		for reported := 0; reported < len(entries); reports++ {
-			if err := r.report(t.Context(), "l", 4, 9); err != nil {
-				t.Fatal(err)
-			}
-			now := f.col.Fetching(id.TopicPartition{Topic: "t"})
-			if len(now) <= reported {
-				t.Fatalf("no progress: still %d of %d entries after report %d", reported, len(entries), reports+1)
-			}
-			reported = len(now)
-			for _, x := range now {
-				if x.Conn > uint64(reported) {
-					t.Fatalf("row %d was reported out of order, among the first %d", x.Conn, reported)
-				}
-			}
-			c.now += lease.ReportEvery
-		}
-		if _, held := r.Lease().Held(c.now); !held || reports < 2 {
-			t.Errorf("lease held %v after %d reports", held, reports)
-		}
-	})
-}
-
-// sizeLimitedCaller enforces the cluster port's payload limit.
-type sizeLimitedCaller struct {
-	t *testing.T
-	Caller
-}
-
-func (s sizeLimitedCaller) Call(ctx context.Context, to Target, method string, p []byte) ([]byte, error) {
-	if len(p) > registryBytes+1<<10 {
-		s.t.Errorf("a report of %d bytes", len(p))
+// These are the bytes that releases 0.9.0 and 0.10.0 send and expect.
+func TestReportWireFormat(t *testing.T) {
+	report := &Report{Broker: 1, Epoch: 2, Applied: 3, Voted: 4, Sessions: []id.SessionID{5},
+		Earlier: map[id.SessionID]time.Duration{6: 7 * time.Millisecond}}
+	const wantReport = "02" + "00000001" + "0000000000000002" + "0000000000000003" + "0000000000000004" +
+		"00000001" + "0000000000000005" + "0000000000000000" + "00000000" + "00000000" +
+		"00000001" + "0000000000000006" + "00000007"
+	encoded := report.encode()
+	if got := fmt.Sprintf("%x", encoded); got != wantReport {
+		t.Errorf("the report is %s, want %s", got, wantReport)
 	}
-	return s.Caller.Call(ctx, to, method, p)
+	if got, err := decodeReport(encoded); err != nil || !reflect.DeepEqual(got, report) {
+		t.Errorf("decoded %+v, %v", got, err)
+	}
+	const firstUnused = 41
+	encoded[firstUnused] = 1
+	if got, err := decodeReport(encoded); err == nil {
+		t.Errorf("a report with data in an unused field was decoded as %+v", got)
+	}
+
+	reply := ReportReply{Term: 1, ClockMs: 2, Granted: true}
+	const wantReply = "02" + "0000000000000001" + "0000000000000002" + "01" + "0000000000000000"
+	if got := fmt.Sprintf("%x", reply.encode()); got != wantReply {
+		t.Errorf("the reply is %s, want %s", got, wantReply)
+	}
+	if got, err := decodeReportReply(reply.encode()); err != nil || got != reply {
+		t.Errorf("decoded %+v, %v", got, err)
+	}
 }
 
 func FuzzDecodeReport(f *testing.F) {
-	f.Add((&Report{Broker: 1, Epoch: 2, Applied: 3, Voted: 7, Sessions: []id.SessionID{4}, RegistrySeq: 5,
-		Fetches: []Fetch{{Conn: 6, ClientID: "c", Host: "a", TopicPartition: id.TopicPartition{Topic: "t", Partition: 7}, Age: time.Second, Closed: true, End: 9}},
-		Gone:    []FetchKey{{8, id.TopicPartition{Topic: "u"}}}}).encode())
+	f.Add((&Report{Broker: 1, Epoch: 2, Applied: 3, Voted: 7, Sessions: []id.SessionID{4}}).encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		r, err := decodeReport(b)
 		if err != nil {

@@ -21,11 +21,6 @@ type Report struct {
 	// not in Sessions. A leader whose build predates state.SessionAgeLevel rejects a report that
 	// has any.
 	Earlier map[id.SessionID]time.Duration
-	// RegistrySeq numbers the fetch registry delta in Fetches and Gone. 0 means no delta, and 1
-	// replaces the whole registry. Nodes leave all three empty, but they are part of the wire format.
-	RegistrySeq uint64
-	Fetches     []Fetch
-	Gone        []FetchKey
 }
 
 // ReportReply acknowledges a Report. It implies that the leader confirmed its leadership after the
@@ -34,11 +29,13 @@ type ReportReply struct {
 	Term    id.Term
 	ClockMs int64 // cluster clock
 	Granted bool  // lease granted; withheld while the broker has not applied a loss of leadership
-	// RegistrySeq is the last delta that the leader applied. 0 requests the whole registry.
-	RegistrySeq uint64
 }
 
 const reportVersion = 2
+
+// The wire format has unused fields, which are zero: 16 bytes after the sessions of a report, and 8 at the
+// end of a reply.
+const unusedInReport, unusedInReply = 16, 8
 
 func (r *Report) encode() []byte {
 	b := []byte{reportVersion}
@@ -50,22 +47,8 @@ func (r *Report) encode() []byte {
 	for _, s := range r.Sessions {
 		b = binary.BigEndian.AppendUint64(b, uint64(s))
 	}
-	b = binary.BigEndian.AppendUint64(b, r.RegistrySeq)
-	b = binary.BigEndian.AppendUint32(b, uint32(len(r.Fetches)))
-	for i := range r.Fetches {
-		f := &r.Fetches[i]
-		b = appendFetchKey(b, FetchKey{f.Conn, f.TopicPartition})
-		b = appendString(b, f.ClientID)
-		b = appendString(b, f.Host)
-		b = appendAge(b, f.Age)
-		b = append(b, flag(f.Closed))
-		b = binary.BigEndian.AppendUint64(b, uint64(f.End))
-	}
-	b = binary.BigEndian.AppendUint32(b, uint32(len(r.Gone)))
-	for _, k := range r.Gone {
-		b = appendFetchKey(b, k)
-	}
-	// Earlier is an optional trailer, so that a report without it stays readable for older builds.
+	b = append(b, make([]byte, unusedInReport)...)
+	// Earlier is an optional trailer.
 	if len(r.Earlier) == 0 {
 		return b
 	}
@@ -80,18 +63,6 @@ func appendAge(b []byte, age time.Duration) []byte {
 	return binary.BigEndian.AppendUint32(b, uint32(min(max(age, 0)/time.Millisecond, 1<<32-1)))
 }
 
-func appendFetchKey(b []byte, k FetchKey) []byte {
-	b = binary.BigEndian.AppendUint64(b, k.Conn)
-	b = appendString(b, k.Topic)
-	return binary.BigEndian.AppendUint32(b, uint32(k.Partition))
-}
-
-const fetchKeyMin = 8 + 2 + 4
-
-func (r *reader) fetchKey() FetchKey {
-	return FetchKey{Conn: r.uint64(), TopicPartition: id.TopicPartition{Topic: r.string(), Partition: int32(r.uint32())}}
-}
-
 func decodeReport(b []byte) (*Report, error) {
 	d := &reader{b: b}
 	if v := d.uint8(); v != reportVersion {
@@ -102,21 +73,9 @@ func decodeReport(b []byte) (*Report, error) {
 	for range d.count(8) {
 		r.Sessions = append(r.Sessions, id.SessionID(d.uint64()))
 	}
-	r.RegistrySeq = d.uint64()
-	for range d.count(fetchKeyMin + 2 + 2 + 4 + 1 + 8) {
-		k := d.fetchKey()
-		r.Fetches = append(r.Fetches, Fetch{
-			Conn:           k.Conn,
-			TopicPartition: k.TopicPartition,
-			ClientID:       d.string(),
-			Host:           d.string(),
-			Age:            time.Duration(d.uint32()) * time.Millisecond,
-			Closed:         d.uint8() == 1,
-			End:            id.Offset(d.uint64()),
-		})
-	}
-	for range d.count(fetchKeyMin) {
-		r.Gone = append(r.Gone, d.fetchKey())
+	for range unusedInReport {
+		isZero := d.uint8() == 0
+		d.bad = d.bad || !isZero
 	}
 	if len(d.b) > 0 {
 		r.Earlier = map[id.SessionID]time.Duration{}
@@ -135,7 +94,7 @@ func decodeReport(b []byte) (*Report, error) {
 func (r *ReportReply) encode() []byte {
 	b := binary.BigEndian.AppendUint64([]byte{reportVersion}, uint64(r.Term))
 	b = binary.BigEndian.AppendUint64(b, uint64(r.ClockMs))
-	return binary.BigEndian.AppendUint64(append(b, flag(r.Granted)), r.RegistrySeq)
+	return append(append(b, flag(r.Granted)), make([]byte, unusedInReply)...)
 }
 
 func flag(set bool) byte {
@@ -148,7 +107,8 @@ func flag(set bool) byte {
 func decodeReportReply(b []byte) (ReportReply, error) {
 	d := &reader{b: b}
 	v := d.uint8()
-	r := ReportReply{Term: id.Term(d.uint64()), ClockMs: int64(d.uint64()), Granted: d.uint8() == 1, RegistrySeq: d.uint64()}
+	r := ReportReply{Term: id.Term(d.uint64()), ClockMs: int64(d.uint64()), Granted: d.uint8() == 1}
+	d.uint64() // unused
 	if d.bad || v != reportVersion {
 		return ReportReply{}, fmt.Errorf("malformed reply to a report (%d bytes, version %d)", len(b), v)
 	}

@@ -22,7 +22,7 @@ func testFetchFromFollower(t *testing.T) {
 	c.createTopic("t", 1, []int32{1, 2, 3})
 	leader := c.leader("t", 0)
 	fetch := func(b *broker, version int16, rack string, from id.Offset, wait time.Duration) FetchResult {
-		return b.m.Fetch(context.Background(), &FetchRequest{Version: version, MaxBytes: 1 << 20, MinBytes: 1, MaxWait: wait, Rack: rack, Listener: "L", Client: Client{Conn: 7},
+		return b.m.Fetch(context.Background(), &FetchRequest{Version: version, MaxBytes: 1 << 20, MinBytes: 1, MaxWait: wait, Rack: rack, Listener: "L",
 			Items: []FetchItem{{Topic: "t", Offset: from, LeaderEpoch: -1, MaxBytes: 1 << 20}}})[0]
 	}
 	for i := range 5 {
@@ -31,9 +31,6 @@ func testFetchFromFollower(t *testing.T) {
 	near := c.brokers[leader.id%3+1]
 	rack := fmt.Sprint("rack-", near.id)
 	eventually(t, "the follower to know what is committed", func() bool { return fetch(near, 11, rack, 0, 0).HighWatermark == 5 })
-	if got := near.m.Fetches(); len(got) != 1 || got[0].Conn != 7 {
-		t.Errorf("the follower does not track its consumer for group fencing: %+v", got)
-	}
 
 	if res := fetch(leader, 11, rack, 0, time.Hour); res.Err != nil || res.Nearby == nil || *res.Nearby != near.id || len(res.Records) > 0 {
 		t.Errorf("got %+v, want broker %d as the preferred read replica", res, near.id)

@@ -630,8 +630,7 @@ func testLongPollEndsWithClientAndLeader(t *testing.T) {
 		done := make(chan FetchResult, 1)
 		go func() {
 			done <- b.m.Fetch(ctx, &FetchRequest{Version: 12, MinBytes: 1, MaxWait: time.Minute, MaxBytes: 1 << 20,
-				Client: Client{Conn: 7, ClientID: "c", Host: "a"},
-				Items:  []FetchItem{{Topic: "t", LeaderEpoch: -1, MaxBytes: 1 << 20}}})[0]
+				Items: []FetchItem{{Topic: "t", LeaderEpoch: -1, MaxBytes: 1 << 20}}})[0]
 		}()
 		eventually(t, "the poll to be parked", func() bool {
 			return r.Status().Waiters == 1
@@ -640,15 +639,8 @@ func testLongPollEndsWithClientAndLeader(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := park(ctx)
-	if got := b.m.Fetches(); len(got) != 2 || got[0].ClientID != "c" || got[0].Topic != "t" || !got[1].Closed {
-		t.Errorf("fetches %+v", got)
-	}
 	cancel()
 	<-done
-	b.m.ConnectionClosed(7)
-	if got := b.m.Fetches(); len(got) != 2 || !got[0].Closed || !got[1].Closed {
-		t.Errorf("fetches of a closed connection: %+v", got)
-	}
 	done = park(context.Background())
 	c.elect("t", 0, 2)
 	if res := <-done; !errors.Is(res.Err, ErrNotLeader) {

@@ -356,16 +356,13 @@ func testAppendWakesAllParkedFetches(t *testing.T) {
 	r := b.m.replicas.Find(id.TopicPartition{Topic: "t"})
 	const n = 100
 	done := make(chan []FetchResult, n)
-	for i := range n {
+	for range n {
 		go func() {
-			done <- b.m.Fetch(context.Background(), &FetchRequest{Version: 12, MinBytes: 1, MaxWait: time.Minute, MaxBytes: 1 << 20, Client: Client{Conn: uint64(i + 1)},
+			done <- b.m.Fetch(context.Background(), &FetchRequest{Version: 12, MinBytes: 1, MaxWait: time.Minute, MaxBytes: 1 << 20,
 				Items: []FetchItem{{Topic: "t", LeaderEpoch: -1, MaxBytes: 1 << 20}, {Topic: "t", Partition: 1, LeaderEpoch: -1, MaxBytes: 1 << 20}}})
 		}()
 	}
 	eventually(t, "all to be parked", func() bool { return r.Status().Waiters == n })
-	if got := b.m.Fetches(); len(got) != 2*n+2 { // plus one entry per partition for closed connections
-		t.Errorf("%d fetches", len(got))
-	}
 	mustProduce(t, b, "t", 1, "x")
 	for range n {
 		if res := <-done; res[0].Err != nil || res[1].Err != nil || len(res[1].Records) == 0 {

@@ -61,13 +61,6 @@ func (r *Replica) Status() Status {
 	return st
 }
 
-// Leadership returns the first offset of the leader epoch and the high watermark, if the replica leads.
-func (r *Replica) Leadership() (start, hw id.Offset, ok bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.lead.term.epochStart, r.store.hw, r.lead.role == Leading
-}
-
 // counts holds metrics since startup.
 type counts struct {
 	topics       sync.Map     // id.TopicID -> *Traffic
