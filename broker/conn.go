@@ -158,7 +158,6 @@ func (c *conn) serve(ctx context.Context) {
 	<-written
 	c.backlog.Close()
 	c.srv.handlers.partitionHandlers.sessions.closeListing(&c.fetchListing)
-	c.srv.deps.Partitions.ConnectionClosed(c.id)
 	c.srv.handlers.connectionClosed(c.id)
 }
 

@@ -34,8 +34,6 @@ type Partitions interface {
 	MoveReplica(topic string, n int32, dir string) error
 	Producers(topic string, n int32) ([]partition.ProducerInfo, error)
 	AbortHanging(ctx context.Context, in []id.TopicPartition) []error
-	// ConnectionClosed ends the fetches of a connection.
-	ConnectionClosed(conn uint64)
 }
 
 // Appending is a set of appends that wait for their acks.

@@ -35,6 +35,10 @@ func (noPeers) Call(context.Context, id.BrokerID, string, []byte) ([]byte, error
 	return nil, errors.New("there are no peers")
 }
 
+func (p noPeers) CallBacklog(ctx context.Context, to id.BrokerID, method string, payload []byte) ([]byte, error) {
+	return p.Call(ctx, to, method, payload)
+}
+
 // startReal starts a broker with a real partition.Manager on an in-memory file system. The metadata
 // log is still a fake.
 func startReal(t testing.TB, change func(*Config)) *fixture {

@@ -20,7 +20,6 @@ import (
 
 type restoringNode struct {
 	*fakeNode
-	recovery.Service
 }
 
 func (restoringNode) BackupStatus() api.Status { return api.Status{} }

@@ -17,15 +17,9 @@ func (c *Console) registerBackups(mux router) {
 	mux.HandleFunc("POST "+api.Path+"/{action}", c.authorized(alterCluster, c.backups(serveBackupAction)))
 }
 
-// backups serves a request if the Node is an api.Service.
+// backups binds a handler to the Node.
 func (c *Console) backups(serve func(api.Service, http.ResponseWriter, *http.Request)) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		if s, ok := c.cfg.Node.(api.Service); ok {
-			serve(s, w, r)
-		} else {
-			http.NotFound(w, r)
-		}
-	}
+	return func(w http.ResponseWriter, r *http.Request) { serve(c.cfg.Node, w, r) }
 }
 
 func serveBackupStatus(s api.Service, w http.ResponseWriter, _ *http.Request) {

@@ -10,11 +10,6 @@ import (
 
 // cleanup serves `barnabas cluster cleanup`.
 func (c *Console) cleanup(w http.ResponseWriter, r *http.Request) {
-	cleaner, ok := c.cfg.Node.(usage.Cleaner)
-	if !ok {
-		http.NotFound(w, r)
-		return
-	}
 	var req usage.Cleanup
 	decoder := json.NewDecoder(r.Body)
 	decoder.DisallowUnknownFields() // a misspelled dryRun must not delete
@@ -29,7 +24,7 @@ func (c *Console) cleanup(w http.ResponseWriter, r *http.Request) {
 	describeChange(r, req.DryRun, "kind", req.Kind, "match", clip(req.Match))
 	ctx, cancel := context.WithTimeout(r.Context(), recoveryTimeout)
 	defer cancel()
-	done, err := cleaner.Cleanup(ctx, req)
+	done, err := c.cfg.Node.Cleanup(ctx, req)
 	if err != nil {
 		replyError(w, http.StatusConflict, err.Error())
 		return

@@ -19,6 +19,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 type fakeNode struct {
+	Node                       // nil: the other methods are not called
 	unready, behind, unhealthy []Reason
 	initErr                    error
 }

@@ -51,17 +51,12 @@ func (c *Console) undelete(w http.ResponseWriter, r *http.Request) {
 	})(w, r)
 }
 
-// recovery serves a call if the Node is a recovery.Service.
+// recovery serves a call of the Node within recoveryTimeout.
 func (c *Console) recovery(call func(recovery.Service, *http.Request) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		s, ok := c.cfg.Node.(recovery.Service)
-		if !ok {
-			http.NotFound(w, r)
-			return
-		}
 		ctx, cancel := context.WithTimeout(r.Context(), recoveryTimeout)
 		defer cancel()
-		switch response, err := call(s, r.WithContext(ctx)); {
+		switch response, err := call(c.cfg.Node, r.WithContext(ctx)); {
 		case errors.Is(err, context.DeadlineExceeded):
 			replyError(w, http.StatusServiceUnavailable,
 				"the metadata quorum did not respond, so the outcome is unknown: run `barnabas cluster doctor`")

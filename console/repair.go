@@ -8,13 +8,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/recovery"
 )
 
-// repair serves `barnabas topic repair` if the Node is a recovery.Repairer.
+// repair serves `barnabas topic repair`.
 func (c *Console) repair(w http.ResponseWriter, r *http.Request) {
-	node, ok := c.cfg.Node.(recovery.Repairer)
-	if !ok {
-		http.NotFound(w, r)
-		return
-	}
 	var req recovery.RepairRequest
 	decoder := json.NewDecoder(r.Body)
 	decoder.DisallowUnknownFields()
@@ -24,7 +19,7 @@ func (c *Console) repair(w http.ResponseWriter, r *http.Request) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), recovery.RepairTimeout)
 	defer cancel()
-	done, err := node.Repair(ctx, req)
+	done, err := c.cfg.Node.Repair(ctx, req)
 	if err != nil {
 		replyError(w, http.StatusConflict, err.Error())
 		return

@@ -184,6 +184,8 @@ type Proposer interface {
 // Peers carries calls to another broker's Handle methods over the cluster port. A call may be parked there.
 type Peers interface {
 	Call(ctx context.Context, to id.BrokerID, method string, payload []byte) ([]byte, error)
+	// CallBacklog is Call over a second connection, for the fetches of replicas that catch up.
+	CallBacklog(ctx context.Context, to id.BrokerID, method string, payload []byte) ([]byte, error)
 	// CallOrRelay is Call for a broker that may be fenced or cut off. It goes through another broker if necessary, and
 	// does not wait for one that is silent to all. It returns ErrNoResponse if a later call may succeed.
 	CallOrRelay(ctx context.Context, to id.BrokerID, method string, payload []byte) ([]byte, error)

@@ -327,6 +327,10 @@ func (b *broker) Call(ctx context.Context, to id.BrokerID, method string, payloa
 	return reply, err
 }
 
+func (b *broker) CallBacklog(ctx context.Context, to id.BrokerID, method string, payload []byte) ([]byte, error) {
+	return b.Call(ctx, to, method, payload)
+}
+
 func decodeFetch(payload []byte) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
 	req.Version = peerwire.Version

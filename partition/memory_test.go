@@ -32,6 +32,7 @@ func (m *scarceMemory) Whole(_ context.Context, n int) bool {
 }
 
 func (m *scarceMemory) Hold(*Stretch)       {}
+func (m *scarceMemory) Borrow(func()) bool  { return false }
 func (m *scarceMemory) Drop()               { m.Keep(0) }
 func (m *scarceMemory) Buffer(n int) []byte { return make([]byte, n) }
 

@@ -8,7 +8,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/archive/tier"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/optional"
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/record"
@@ -210,8 +209,9 @@ func (s *tieredSource) consumed(next id.Offset) {
 // detach makes the result of the latest read valid for the life of the response. A small part of a
 // block is copied, because the response would otherwise pin far more memory than it accounts for.
 func (s *tieredSource) detach(records []byte, mem Memory) []byte {
-	if b, ok := mem.(optional.Borrower); ok && 2*len(records) >= len(s.last.Batches) {
-		b.Borrow(s.last.Release)
+	isMostOfBlock := 2*len(records) >= len(s.last.Batches)
+	borrowed := isMostOfBlock && mem.Borrow(s.last.Release)
+	if borrowed {
 		s.held = s.held[:len(s.held)-1]
 		return records
 	}

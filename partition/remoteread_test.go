@@ -303,7 +303,10 @@ type borrowingMemory struct {
 	releases []func()
 }
 
-func (m *borrowingMemory) Borrow(release func()) { m.releases = append(m.releases, release) }
+func (m *borrowingMemory) Borrow(release func()) bool {
+	m.releases = append(m.releases, release)
+	return true
+}
 
 func TestResponseBorrowsOnlyMostOfABlock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

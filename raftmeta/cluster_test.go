@@ -154,6 +154,14 @@ func (p meshPeers) Call(ctx context.Context, to id.DirectoryID, method string, p
 	return b, err
 }
 
+func (p meshPeers) CallProbe(ctx context.Context, to id.DirectoryID, method string, payload []byte) ([]byte, error) {
+	return p.Call(ctx, to, method, payload)
+}
+
+func (p meshPeers) CallOnce(ctx context.Context, to id.DirectoryID, method string, payload []byte) ([]byte, error) {
+	return p.Call(ctx, to, method, payload)
+}
+
 type testNode struct {
 	*Node
 	id string

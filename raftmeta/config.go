@@ -29,6 +29,11 @@ const (
 // Peers sends RPCs to other nodes by directory ID. A call that failed may still have taken effect.
 type Peers interface {
 	Call(ctx context.Context, to id.DirectoryID, method string, payload []byte) ([]byte, error)
+	// CallProbe is Call over a connection that only small calls share, because a large one on a bad link
+	// blocks its connection.
+	CallProbe(ctx context.Context, to id.DirectoryID, method string, payload []byte) ([]byte, error)
+	// CallOnce is Call over a connection of its own.
+	CallOnce(ctx context.Context, to id.DirectoryID, method string, payload []byte) ([]byte, error)
 }
 
 // Handler serves one RPC method. from is the caller's directory ID, as established by its

@@ -277,11 +277,27 @@ func (p heldPeers) Call(ctx context.Context, to id.DirectoryID, method string, p
 	return p.Peers.Call(context.WithoutCancel(ctx), to, method, payload)
 }
 
+func (p heldPeers) CallProbe(ctx context.Context, to id.DirectoryID, method string, payload []byte) ([]byte, error) {
+	return p.Call(ctx, to, method, payload)
+}
+
+func (p heldPeers) CallOnce(ctx context.Context, to id.DirectoryID, method string, payload []byte) ([]byte, error) {
+	return p.Call(ctx, to, method, payload)
+}
+
 // mutePeers fails every call with a timeout.
 type mutePeers struct{ Peers }
 
 func (mutePeers) Call(context.Context, id.DirectoryID, string, []byte) ([]byte, error) {
 	return nil, os.ErrDeadlineExceeded
+}
+
+func (p mutePeers) CallProbe(ctx context.Context, to id.DirectoryID, method string, payload []byte) ([]byte, error) {
+	return p.Call(ctx, to, method, payload)
+}
+
+func (p mutePeers) CallOnce(ctx context.Context, to id.DirectoryID, method string, payload []byte) ([]byte, error) {
+	return p.Call(ctx, to, method, payload)
 }
 
 // A heartbeat does not show the leader's log end, so the rejection is remembered for that leader's term.

@@ -8,7 +8,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/optional"
 	"github.com/barnabas-mq/barnabas/internal/stepaside"
 )
 
@@ -117,24 +116,6 @@ func (n *Node) checksBeforeWithdrawal() int {
 	return max(starvedChecks, int(n.cfg.HeartbeatTimeout/progressInterval)+margin)
 }
 
-// plainProber adapts Peers that have only Call.
-type plainProber struct{ Peers }
-
-func (p plainProber) CallProbe(ctx context.Context, to id.DirectoryID, method string, payload []byte) ([]byte, error) {
-	return p.Call(ctx, to, method, payload)
-}
-
-func (p plainProber) CallOnce(ctx context.Context, to id.DirectoryID, method string, payload []byte) ([]byte, error) {
-	return p.Call(ctx, to, method, payload)
-}
-
-func (n *Node) prober() optional.ProbingPeers {
-	if p, ok := n.cfg.Peers.(optional.ProbingPeers); ok {
-		return p
-	}
-	return plainProber{n.cfg.Peers}
-}
-
 // askProgress returns the progress of each member, or nil for one that does not respond.
 func (n *Node) askProgress(members []id.DirectoryID) []*followerProgress {
 	ctx, cancel := context.WithTimeout(n.ctx, progressInterval*3/4)
@@ -144,7 +125,7 @@ func (n *Node) askProgress(members []id.DirectoryID) []*followerProgress {
 	for i, member := range members {
 		calls.Go(func() {
 			var progress followerProgress
-			response, err := n.prober().CallProbe(ctx, member, methodProgress, nil)
+			response, err := n.cfg.Peers.CallProbe(ctx, member, methodProgress, nil)
 			if err == nil && json.Unmarshal(response, &progress) == nil {
 				all[i] = &progress
 			}

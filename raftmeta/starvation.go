@@ -223,7 +223,7 @@ func (n *Node) askToTestLinks(voter id.DirectoryID, members []id.DirectoryID) (r
 	ctx, cancel := context.WithTimeout(n.ctx, linkTestTimeout+progressInterval)
 	defer cancel()
 	request, _ := json.Marshal(members) // strings cannot fail
-	response, err := n.prober().CallProbe(ctx, voter, methodTestLinks, request)
+	response, err := n.cfg.Peers.CallProbe(ctx, voter, methodTestLinks, request)
 	if err != nil || json.Unmarshal(response, &reached) != nil {
 		return nil
 	}
@@ -254,7 +254,7 @@ func (n *Node) testLinks(ctx context.Context, members []id.DirectoryID, timeout 
 	var calls sync.WaitGroup
 	for i, member := range members {
 		if member != n.cfg.ID {
-			calls.Go(func() { _, errs[i] = n.prober().CallOnce(ctx, member, methodProgress, padding) })
+			calls.Go(func() { _, errs[i] = n.cfg.Peers.CallOnce(ctx, member, methodProgress, padding) })
 		}
 	}
 	calls.Wait()

@@ -254,3 +254,11 @@ func (e virtualEndpoint) Call(ctx context.Context, to id.DirectoryID, method str
 	}
 	return call.deliver()
 }
+
+func (e virtualEndpoint) CallProbe(ctx context.Context, to id.DirectoryID, method string, payload []byte) ([]byte, error) {
+	return e.Call(ctx, to, method, payload)
+}
+
+func (e virtualEndpoint) CallOnce(ctx context.Context, to id.DirectoryID, method string, payload []byte) ([]byte, error) {
+	return e.Call(ctx, to, method, payload)
+}

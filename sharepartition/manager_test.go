@@ -176,6 +176,7 @@ func (unlimitedMemory) Some(n int) int                  { return n }
 func (unlimitedMemory) Whole(context.Context, int) bool { return true }
 func (unlimitedMemory) Buffer(n int) []byte             { return make([]byte, n) }
 func (unlimitedMemory) Hold(*partition.Stretch)         {}
+func (unlimitedMemory) Borrow(func()) bool              { return false }
 func (unlimitedMemory) Drop()                           {}
 func (unlimitedMemory) Keep(int)                        {}
 

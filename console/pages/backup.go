@@ -18,11 +18,7 @@ const backupPause = 10
 
 // examineBackup adds the status of the backup, if one is configured, and its findings.
 func (b *clusterBody) examineBackup(v *visit) {
-	node, ok := v.node.(api.Reporter)
-	if !ok {
-		return
-	}
-	s := node.BackupStatus()
+	s := v.node.BackupStatus()
 	if s.State != api.Off {
 		b.Backup = &s
 	}
@@ -56,10 +52,7 @@ func showBackup(v *visit) (string, any, error) {
 		return "", nil, forbidden(v, acl.OnCluster(acl.Describe))
 	}
 	v.minPause = backupPause
-	b := &backupBody{Status: api.Status{State: api.Off}}
-	if node, ok := v.node.(api.Reporter); ok {
-		b.Status = node.BackupStatus()
-	}
+	b := &backupBody{Status: v.node.BackupStatus()}
 	b.Off = b.Status.State == api.Off
 	b.listTopics(v)
 	b.listPoints(v)
@@ -93,8 +86,8 @@ func (b *backupBody) listTopics(v *visit) {
 
 func (b *backupBody) listPoints(v *visit) {
 	var points []api.Point
-	if node, ok := v.node.(api.PointLister); ok && !b.Off {
-		resp, err := node.RecoveryPoints(v.Context())
+	if !b.Off {
+		resp, err := v.node.RecoveryPoints(v.Context())
 		if b.ListError = err; err == nil {
 			points, b.Warnings = slices.Clone(resp.Points), resp.Warnings
 		}

@@ -23,12 +23,6 @@ import (
 // severityNote marks a finding that needs no action.
 const severityNote = "note"
 
-// MetadataProber is implemented by a Node that can test the write path of the metadata log.
-type MetadataProber interface {
-	// ProbeMetadata returns once an entry that changes nothing is committed and applied on this node.
-	ProbeMetadata(ctx context.Context) error
-}
-
 // probeTimeout allows for several consecutive syncs of 2 s, which is slow but supported.
 const probeTimeout = 8 * time.Second
 
@@ -108,13 +102,9 @@ func findRisks(v *visit, b *clusterBody, reports []Report) *advice {
 
 // probe starts a diagnosis with the outcome of a metadata write.
 func (p *Pages) probe(ctx context.Context) *diagnosis {
-	prober, ok := p.node.(MetadataProber)
-	if !ok {
-		return &diagnosis{Found: []finding{}}
-	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	err := prober.ProbeMetadata(ctx)
+	err := p.node.ProbeMetadata(ctx)
 	if err == nil {
 		return &diagnosis{MetadataWrite: "committed", Found: []finding{}}
 	}

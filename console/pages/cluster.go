@@ -126,10 +126,8 @@ func examine(v *visit) (*clusterBody, []Report, error) {
 	}
 	b := &clusterBody{Level: v.view.Level(), Index: v.view.Index()}
 	settingFindings := compareSettings(v)
-	var stalls sync.WaitGroup // concurrently, because a hung broker delays both queries
-	if finder, ok := v.node.(display.StallFinder); ok {
-		stalls.Go(func() { b.stalls, _ = finder.GroupStalls(v.Context(), "") }) // the reports name silent brokers
-	}
+	var stalls sync.WaitGroup                                               // concurrently, because a hung broker delays both queries
+	stalls.Go(func() { b.stalls, _ = v.node.GroupStalls(v.Context(), "") }) // the reports name silent brokers
 	defer stalls.Wait()
 	reports := v.node.Reports(v.Context())
 	offline := b.count(v.view)

@@ -105,16 +105,9 @@ func deleteDelay(v *visit, t *state.Topic) (ms int64, explanation note) {
 		request.Amount(ms, keys.Milliseconds), key)}
 }
 
-func backupStatus(v *visit) api.Status {
-	if node, ok := v.node.(api.Reporter); ok {
-		return node.BackupStatus()
-	}
-	return api.Status{State: api.Off}
-}
-
 // isInBackup reports whether this cluster has made a recovery point with the topic's records.
 func isInBackup(v *visit, t *state.Topic) bool {
-	s := backupStatus(v)
+	s := v.node.BackupStatus()
 	return s.State == api.Active && s.CurrentAt.After(time.UnixMilli(t.Stat.Ctime)) && !v.view.ExcludedFromBackup(t.Name)
 }
 

@@ -1,8 +1,6 @@
 package pages
 
 import (
-	"errors"
-
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/lag"
@@ -38,11 +36,7 @@ func showGroupOrLag(v *visit) (string, any, error) {
 	if err != nil {
 		return "", nil, err
 	}
-	explainer, ok := v.node.(lag.Explainer)
-	if !ok {
-		return "", nil, errors.New("this node cannot measure lag")
-	}
-	report, err := explainer.ExplainLag(v.untimed, g.Name, lag.Access{
+	report, err := v.node.ExplainLag(v.untimed, g.Name, lag.Access{
 		Topic:       func(name string) bool { return v.may(acl.Describe, acl.Topic, name) },
 		Transaction: func(name string) bool { return v.may(acl.Describe, acl.TransactionalID, name) },
 		Quotas:      v.May(v.view, acl.OnCluster(acl.DescribeConfigs)),

@@ -10,11 +10,7 @@ import (
 // visibleStalls returns the stalled partitions of a group, or of all groups for "", by group. It leaves out the
 // topics that the visitor may not describe. The leaders look for stalls in the background, so asking is cheap.
 func visibleStalls(v *visit, group string) map[string][]display.Stall {
-	finder, ok := v.node.(display.StallFinder)
-	if !ok {
-		return nil
-	}
-	stalls, _ := finder.GroupStalls(v.Context(), group) // the lag of a silent broker's partitions is shown as unknown
+	stalls, _ := v.node.GroupStalls(v.Context(), group) // the lag of a silent broker's partitions is shown as unknown
 	hidden := func(s display.Stall) bool { return !v.may(acl.Describe, acl.Topic, s.Topic) }
 	byGroup := map[string][]display.Stall{}
 	for _, s := range slices.DeleteFunc(stalls, hidden) {

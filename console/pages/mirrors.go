@@ -22,11 +22,10 @@ func describeMirrors(v *visit, name string) ([]api.Mirror, error) {
 	if !v.mayDescribeCluster() {
 		return nil, forbidden(v, acl.OnCluster(acl.Describe))
 	}
-	node, ok := v.node.(api.Describer)
-	if _, exists := v.view.Mirror(name); !ok || len(v.view.Mirrors()) == 0 || name != "" && !exists {
+	if _, exists := v.view.Mirror(name); len(v.view.Mirrors()) == 0 || name != "" && !exists {
 		return nil, nil
 	}
-	resp, err := node.DescribeMirrors(v.Context(), name)
+	resp, err := v.node.DescribeMirrors(v.Context(), name)
 	if err != nil {
 		return nil, err
 	}

@@ -8,7 +8,11 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/console"
 	"github.com/barnabas-mq/barnabas/groupcoord"
+	archiveapi "github.com/barnabas-mq/barnabas/internal/archive/api"
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lag"
+	mirrorapi "github.com/barnabas-mq/barnabas/internal/mirror/api"
 	"github.com/barnabas-mq/barnabas/internal/usage"
 	"github.com/barnabas-mq/barnabas/internal/usage/topicuse"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -39,6 +43,25 @@ type Node interface {
 	Watching(ctx context.Context, path string) []Watching
 	// ZnodeAccess returns the restrictions of this node's ZooKeeper port.
 	ZnodeAccess() ZnodeAccess
+	// LacksQuorum reports whether the node has lost contact with the metadata quorum.
+	LacksQuorum() bool
+	// ProbeMetadata returns once an entry that changes nothing is committed and applied on this node.
+	ProbeMetadata(ctx context.Context) error
+	// SettingDifferences maps each key on which the running nodes disagree to a description of the values.
+	SettingDifferences(ctx context.Context) map[string]string
+	// GroupStalls returns the stalled partitions of a group, or of all groups for "", and the brokers that
+	// did not report theirs.
+	GroupStalls(ctx context.Context, group string) (all []display.Stall, silent []id.BrokerID)
+	lag.Explainer
+	// BackupStatus returns the state of the backup in object storage.
+	BackupStatus() archiveapi.Status
+	// RecoveryPoints lists the recovery points of that backup.
+	RecoveryPoints(ctx context.Context) (*archiveapi.Response, error)
+	// DescribeMirrors describes one mirror, or all for "".
+	DescribeMirrors(ctx context.Context, name string) (*mirrorapi.Response, error)
+	// UndeleteTopic is `barnabas topic undelete`. It checks no permissions, and returns the number of
+	// restored group offsets.
+	UndeleteTopic(ctx context.Context, name, id string, replace, dryRun bool) (offsets int64, err error)
 }
 
 // Client identifies a connected client. ID and Library are self-reported.

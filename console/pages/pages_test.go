@@ -20,7 +20,11 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer"
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/console"
+	archiveapi "github.com/barnabas-mq/barnabas/internal/archive/api"
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lag"
+	mirrorapi "github.com/barnabas-mq/barnabas/internal/mirror/api"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/usage/topicuse"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -47,6 +51,30 @@ func (n *fakeNode) ProbeMetadata(context.Context) error {
 		return nil
 	}
 	return n.probe()
+}
+
+func (*fakeNode) LacksQuorum() bool                                    { return false }
+func (*fakeNode) SettingDifferences(context.Context) map[string]string { return nil }
+func (*fakeNode) BackupStatus() archiveapi.Status                      { return archiveapi.Status{State: archiveapi.Off} }
+
+func (*fakeNode) GroupStalls(context.Context, string) ([]display.Stall, []id.BrokerID) {
+	return nil, nil
+}
+
+func (*fakeNode) RecoveryPoints(context.Context) (*archiveapi.Response, error) {
+	return &archiveapi.Response{}, nil
+}
+
+func (*fakeNode) DescribeMirrors(context.Context, string) (*mirrorapi.Response, error) {
+	return &mirrorapi.Response{}, nil
+}
+
+func (*fakeNode) ExplainLag(context.Context, string, lag.Access) (*lag.Report, error) {
+	return nil, errors.New("this node cannot measure lag")
+}
+
+func (*fakeNode) UndeleteTopic(context.Context, string, string, bool, bool) (int64, error) {
+	return 0, errors.New("this node cannot undelete topics")
 }
 
 func (n *fakeNode) View() *state.View                           { return n.state.View() }

@@ -38,12 +38,6 @@ type frame struct {
 	Stale   string // why the page may be out of date, although this node responds
 }
 
-// QuorumWatcher is a Node that knows whether its metadata is current.
-type QuorumWatcher interface {
-	// LacksQuorum reports whether the node has lost contact with the metadata quorum.
-	LacksQuorum() bool
-}
-
 // other links to another node's console.
 type other struct {
 	Broker id.BrokerID
@@ -73,7 +67,7 @@ func (p *Pages) renderFrame(w http.ResponseWriter, r *http.Request, f frame) {
 	if !isPost {
 		f.Address = ""
 	}
-	if node, ok := p.node.(QuorumWatcher); ok && !denied && node.LacksQuorum() {
+	if !denied && p.node.LacksQuorum() {
 		f.Stale = "This node has no contact with the metadata quorum, so the page may be out of date."
 		w.Header().Set(staleHeader, f.Stale)
 	}

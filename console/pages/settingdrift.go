@@ -5,18 +5,13 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
-	"github.com/barnabas-mq/barnabas/internal/optional"
 )
 
 // compareSettings starts a comparison, and returns a function that waits for its findings. It runs
 // in the background so that a silent node does not delay the page once more.
 func compareSettings(v *visit) (await func() []finding) {
 	result := make(chan map[string]string, 1)
-	if comparer, ok := v.node.(optional.SettingComparer); ok {
-		go func() { result <- comparer.SettingDifferences(v.Context()) }()
-	} else {
-		close(result)
-	}
+	go func() { result <- v.node.SettingDifferences(v.Context()) }()
 	return func() (found []finding) {
 		differences := <-result
 		for _, key := range slices.Sorted(maps.Keys(differences)) {

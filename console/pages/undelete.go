@@ -17,12 +17,6 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Undeleter is a Node that can restore a topic within its delete delay. It checks no permissions.
-type Undeleter interface {
-	// UndeleteTopic is `barnabas topic undelete`. It returns the number of restored group offsets.
-	UndeleteTopic(ctx context.Context, name, id string, replace, dryRun bool) (offsets int64, err error)
-}
-
 // deletedTopics returns the topics within their delete delay that the visitor may see, in order of expiry.
 func deletedTopics(v *visit) []*state.DeletedTopic {
 	if !v.mayDescribeCluster() {
@@ -72,7 +66,7 @@ func unknownTopic(v *visit, name string) error {
 			e.text, e.notes = "It was deleted.", append(e.notes, undeleteNotes(v, v.view, d)...)
 		}
 	}
-	if v.mayDescribeCluster() && backupStatus(v).State != api.Off {
+	if v.mayDescribeCluster() && v.node.BackupStatus().State != api.Off {
 		e.notes = append(e.notes, note{Text: "If a recovery point has it, this command restores it from the backup:",
 			Command: shell.Barnabas("topic restore", name).String()})
 	}
@@ -110,10 +104,6 @@ func planUndelete(v *visit, s formValues) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	node, ok := v.node.(Undeleter)
-	if !ok {
-		return nil, errors.New("this node cannot undelete topics")
-	}
 	p := &plan{
 		Command: command{line: undeleteCommand(v.view, d)},
 		Button:  "Undelete the topic " + name,
@@ -135,7 +125,7 @@ func planUndelete(v *visit, s formValues) (*plan, error) {
 		}
 	}
 	return p.withDryRun(func(trial bool) error {
-		offsets, err := node.UndeleteTopic(v.Context(), name, deletedID(d), replaces, trial)
+		offsets, err := v.node.UndeleteTopic(v.Context(), name, deletedID(d), replaces, trial)
 		if errors.Is(err, context.DeadlineExceeded) {
 			return &requestError{v.node.Self(), err}
 		}

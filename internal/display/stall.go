@@ -2,18 +2,10 @@ package display
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"slices"
 	"strings"
-
-	"github.com/barnabas-mq/barnabas/internal/id"
 )
-
-// StallFinder is a pages.Node that can collect the stalled partitions of the cluster.
-type StallFinder interface {
-	GroupStalls(ctx context.Context, group string) ([]Stall, []id.BrokerID)
-}
 
 // Stall is a partition in which records wait for a live group, and whose owner is missing or does not move.
 type Stall struct {

@@ -6,7 +6,6 @@ import (
 	"sync"
 
 	"github.com/barnabas-mq/barnabas/internal/memory"
-	"github.com/barnabas-mq/barnabas/internal/optional"
 	"github.com/barnabas-mq/barnabas/partition"
 )
 
@@ -124,10 +123,11 @@ type Loan struct {
 // Hold takes ownership of a file range.
 func (l *Loan) Hold(s *partition.Stretch) { l.Borrow(s.Close) }
 
-var _ optional.Borrower = (*Loan)(nil)
-
 // Borrow registers a function that releases something that the response refers to.
-func (l *Loan) Borrow(release func()) { l.borrowed = append(l.borrowed, release) }
+func (l *Loan) Borrow(release func()) bool {
+	l.borrowed = append(l.borrowed, release)
+	return true
+}
 
 // minPooled is the size in bytes below which recycling a buffer costs more than allocating it.
 const minPooled = 2 << 10

@@ -16,11 +16,6 @@ func (ap *API) BackupAction(ctx context.Context, action api.Action, req api.Requ
 // BackupStatus implements api.Service.
 func (ap *API) BackupStatus() api.Status { return ap.Archive.Status() }
 
-var (
-	_ api.Reporter    = (*Pages)(nil)
-	_ api.PointLister = (*Pages)(nil)
-)
-
 // BackupStatus serves the cluster page and `cluster doctor`.
 func (pg *Pages) BackupStatus() api.Status { return pg.Archive.Status() }
 

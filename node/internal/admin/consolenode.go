@@ -13,17 +13,13 @@ type consoleNode struct {
 	api *API
 }
 
-var (
-	_ pages.Node          = consoleNode{}
-	_ pages.Undeleter     = consoleNode{}
-	_ pages.QuorumWatcher = consoleNode{}
-)
+var _ pages.Node = consoleNode{}
 
-// UndeleteTopic implements pages.Undeleter.
+// UndeleteTopic implements pages.Node.
 func (n consoleNode) UndeleteTopic(ctx context.Context, name, id string, replace, dryRun bool) (offsets int64, err error) {
 	done, err := n.api.Undelete(ctx, recovery.UndeleteRequest{Name: name, ID: id, Replace: replace, DryRun: dryRun})
 	return done.Offsets, err
 }
 
-// LacksQuorum implements pages.QuorumWatcher.
+// LacksQuorum implements pages.Node.
 func (n consoleNode) LacksQuorum() bool { return n.Health.LacksQuorum() }

@@ -13,7 +13,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/jmxexporter"
 	"github.com/barnabas-mq/barnabas/internal/mirror/api"
-	"github.com/barnabas-mq/barnabas/internal/optional"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/internal/archiving"
 	"github.com/barnabas-mq/barnabas/node/internal/certs"
@@ -62,7 +61,7 @@ type PagesDeps struct {
 	Mirrors *mirroring.Router
 }
 
-// Pages implements pages.Node: it collects the web console's data from the cluster, in two ways.
+// Pages implements most of pages.Node: it collects the web console's data from the cluster, in two ways.
 //
 //   - Data that the Kafka protocol offers is requested as the console's user, from the broker that
 //     has it. That broker checks the user's ACLs (forward.go).
@@ -105,13 +104,6 @@ func NewPages(d PagesDeps) *Pages {
 	return pg
 }
 
-var (
-	_ pages.Node               = (*Pages)(nil)
-	_ pages.MetadataProber     = (*Pages)(nil)
-	_ optional.SettingComparer = (*Pages)(nil)
-	_ api.Describer            = (*Pages)(nil)
-)
-
 func (pg *Pages) View() *state.View { return pg.Raft.View() }
 func (pg *Pages) Self() id.BrokerID { return pg.Life.BrokerID() }
 
@@ -143,7 +135,7 @@ func (pg *Pages) SettingDifferences(ctx context.Context) map[string]string {
 	return drift.Differences(pg.Drift.Members(ctx))
 }
 
-// DescribeMirrors implements api.Describer.
+// DescribeMirrors implements pages.Node.
 func (pg *Pages) DescribeMirrors(ctx context.Context, name string) (*api.Response, error) {
 	return pg.Mirrors.Do(ctx, name, api.Describe, api.Request{})
 }

@@ -14,8 +14,6 @@ import (
 // methodStalls takes a group, or nothing for all groups, and returns a JSON []display.Stall.
 const methodStalls = "console.stalls"
 
-var _ display.StallFinder = (*Pages)(nil)
-
 // GroupStalls collects a group's stalled partitions from all live brokers, or those of all groups for "".
 // silent lists the brokers that did not report theirs.
 func (pg *Pages) GroupStalls(ctx context.Context, group string) (all []display.Stall, silent []id.BrokerID) {
