@@ -56,7 +56,7 @@ func (a *app) backupStatus() *cobra.Command {
 	cmd.RunE = func(*cobra.Command, []string) error {
 		var s api.Status
 		if err := c.admin.Get(cmd.Context(), "backup status", api.Path+"/status", &s); err != nil {
-			return explainOldVersion(err)
+			return err
 		}
 		err := a.out.Result(s, "%s\n", output.Escape(s.String()))
 		if s.State == api.Off {

@@ -60,7 +60,7 @@ func (c *backupClient) do(action api.Action, req api.Request) (*api.Response, er
 		resp, err = c.send(ctx, action, req)
 	}
 	if err != nil {
-		return nil, explainOldVersion(err)
+		return nil, err
 	}
 	c.warn(resp.Warnings)
 	return resp, nil
@@ -118,13 +118,6 @@ func (c *backupClient) warn(warnings []string) {
 			c.progress.Println("warning: " + output.Escape(w))
 		}
 	}
-}
-
-func explainOldVersion(err error) error {
-	if errors.Is(err, connect.ErrNotAdmin) {
-		return fmt.Errorf("%w Versions up to 0.2.0 have no object storage", err)
-	}
-	return err
 }
 
 // pointFlag is the value of --at.

@@ -18,7 +18,7 @@ func previewLevel(ctx context.Context, out *output.Printer, admin *connect.Admin
 		Brokers []struct {
 			ID       int32
 			Live     bool
-			MaxLevel *uint32
+			MaxLevel uint32
 		}
 	}
 	if err := admin.Get(ctx, "cluster level", "/v1/status", &status); err != nil {
@@ -27,13 +27,11 @@ func previewLevel(ctx context.Context, out *output.Printer, admin *connect.Admin
 	var supported uint32 // by all live nodes
 	for _, b := range status.Brokers {
 		switch {
-		case b.MaxLevel == nil:
-			return errors.New("cluster level: this node's version does not support --dry-run: run the command against an upgraded node")
 		case !b.Live:
-		case *b.MaxLevel < requested:
-			return fmt.Errorf("cluster level: broker %d supports levels up to %d, not %d: upgrade it first", b.ID, *b.MaxLevel, requested)
-		case supported == 0 || *b.MaxLevel < supported:
-			supported = *b.MaxLevel
+		case b.MaxLevel < requested:
+			return fmt.Errorf("cluster level: broker %d supports levels up to %d, not %d: upgrade it first", b.ID, b.MaxLevel, requested)
+		case supported == 0 || b.MaxLevel < supported:
+			supported = b.MaxLevel
 		}
 	}
 	if supported == 0 {
@@ -46,10 +44,10 @@ func previewLevel(ctx context.Context, out *output.Printer, admin *connect.Admin
 	}
 	needUpgrade := []int32{}
 	for _, b := range status.Brokers {
-		if *b.MaxLevel < target {
+		if b.MaxLevel < target {
 			needUpgrade = append(needUpgrade, b.ID)
 			text += fmt.Sprintf("offline broker %d supports levels up to %d, and must be upgraded before it can rejoin\n",
-				b.ID, *b.MaxLevel)
+				b.ID, b.MaxLevel)
 		}
 	}
 	return out.Result(map[string]any{"level": status.Level, "target": target, "needUpgrade": needUpgrade}, "%s", text)

@@ -16,7 +16,6 @@ func TestLevelDryRunOnlyReads(t *testing.T) {
 		{upgraded + `,{"id":2,"live":true,"maxLevel":7}`, "0", "from 6 to 7"},
 		{upgraded + `,{"id":2,"live":true,"maxLevel":7}`, "8", "broker 2 supports levels up to 7, not 8"},
 		{upgraded + `,{"id":2,"maxLevel":7}`, "0", "offline broker 2"},
-		{`{"id":1,"live":true}`, "0", "does not support --dry-run"},
 	} {
 		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.Method != http.MethodGet {

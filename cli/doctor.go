@@ -48,16 +48,9 @@ func (a *app) clusterDoctor() *cobra.Command {
 			}
 			err := admin.Get(cmd.Context(), "cluster doctor", "/v1/checkup", &got)
 			if errors.Is(err, connect.ErrNotAdmin) {
-				return fmt.Errorf("%w Older versions and nodes with barnabas.console=false do not support this command", err)
+				return fmt.Errorf("%w Nodes with barnabas.console=false do not support this command", err)
 			} else if err != nil {
 				return err
-			}
-			if got.MetadataWrite == "" {
-				got.Found = append(got.Found, finding{
-					Mood:  "care",
-					Where: "Metadata",
-					What:  "Writes were not tested, because this node runs an older version. Run the command against an upgraded node.",
-				})
 			}
 			var wrong error
 			if slices.ContainsFunc(got.Found, func(f finding) bool { return f.Mood == "bad" }) {

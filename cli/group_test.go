@@ -185,10 +185,6 @@ func TestDoctor(t *testing.T) {
 	}))
 	defer srv.Close()
 	admin := strings.TrimPrefix(srv.URL, "http://")
-	answer = `{"brokers":3,"topics":1,"found":[]}` // of version 0.1.0
-	if got := mustRun(t, "", "cluster", "doctor", "-a", admin); !strings.HasPrefix(got, "WARN  Metadata: Writes were not tested") {
-		t.Errorf("%q", got)
-	}
 	answer = `{"brokers":3,"topics":1,"metadataWrite":"committed","found":[]}`
 	if got := mustRun(t, "", "cluster", "doctor", "-a", admin); got != "3 brokers, 1 topic: no problems found\n" {
 		t.Errorf("%q", got)

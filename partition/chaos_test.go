@@ -156,7 +156,7 @@ func (c *cluster) fault(t *testing.T, rng *rand.Rand) {
 		}
 	}
 	if rng.IntN(4) == 0 {
-		b.oldBuild.Store(!b.oldBuild.Load()) // simulate an upgrade or rollback
+		b.sessionless.Store(!b.sessionless.Load())
 	}
 	for _, b := range c.brokers { // either is safe, since acknowledged records are synced
 		b.keepsISR = rng.IntN(4) != 0

@@ -194,9 +194,6 @@ type Peers interface {
 // ErrNoResponse is what Peers.CallOrRelay returns when the broker has not responded, and is not known to have exited.
 var ErrNoResponse = errcode.ErrNoResponse
 
-// ErrNoMethod is what Peers returns when the other broker's build does not know a method.
-var ErrNoMethod = errcode.ErrNoMethod
-
 // Deps is what a Manager needs from the node. Views, Proposer, Peers, Lease and Self are required.
 type Deps struct {
 	FS       vfs.FS       // default: the machine's

@@ -188,12 +188,18 @@ func TestCorruptFollowerKeepsSegmentThatLeaderLost(t *testing.T) {
 	})
 }
 
-// Repair works even if the leader's build lacks MethodCheck.
-func TestCorruptFollowerOfOldLeaderIsRepaired(t *testing.T) {
+func TestCorruptFollowerTruncatesOnlyWhatItsLeaderHasVerified(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := fillSegments(t, 150, 1, 2)
-		c.brokers[1].oldBuild.Store(true)
+		c.brokers[1].refusesChecks.Store(true)
 		flip(t, c.brokers[2].disk, segmentAt(10), 70)
+		corrupt := segmentBytes(t, c.brokers[2])
+		eventually(t, "the follower to ask again", func() bool { return c.brokers[1].refusedChecks.Load() > 1 })
+		synctest.Wait()
+		if !bytes.Equal(segmentBytes(t, c.brokers[2]), corrupt) {
+			t.Fatal("the follower has changed its log, though its leader has verified nothing")
+		}
+		c.brokers[1].refusesChecks.Store(false)
 		eventually(t, "the follower to heal", func() bool {
 			synctest.Wait()
 			return bytes.Equal(segmentBytes(t, c.brokers[1]), segmentBytes(t, c.brokers[2]))

@@ -80,8 +80,10 @@ type broker struct {
 	calls          atomic.Int64
 	leaseChecks    atomic.Int64
 	isolated       atomic.Bool // see Deps.Isolated
-	oldBuild       atomic.Bool // supports only MethodFetch, without sessions
-	lagging        bool        // applied entries are held back, guarded by c.mu
+	sessionless    atomic.Bool // its replica fetches, and those from it, have no session
+	refusesChecks  atomic.Bool // it fails calls of MethodCheck
+	refusedChecks  atomic.Int64
+	lagging        bool // applied entries are held back, guarded by c.mu
 	held           []state.Applied
 	view           atomic.Pointer[state.View]
 }
@@ -295,8 +297,9 @@ func (b *broker) Call(ctx context.Context, to id.BrokerID, method string, payloa
 	}
 	at := peer.process.Load()
 	switch {
-	case method != MethodFetch && peer.oldBuild.Load():
-		return nil, ErrNoMethod
+	case method == MethodCheck && peer.refusesChecks.Load():
+		peer.refusedChecks.Add(1)
+		return nil, errors.New("no method " + method + " here")
 	case method == MethodCheck:
 		return at.m.HandleCheck(payload)
 	case method == MethodSalvage:
@@ -313,7 +316,7 @@ func (b *broker) Call(ctx context.Context, to id.BrokerID, method string, payloa
 	defer context.AfterFunc(at.dead, cancel)()
 	defer context.AfterFunc(self.dead, cancel)()
 	epoch := id.BrokerEpoch(b.epoch.Load())
-	if b.oldBuild.Load() || peer.oldBuild.Load() {
+	if b.sessionless.Load() || peer.sessionless.Load() {
 		payload = withoutSession(payload)
 	}
 	res, err := at.m.HandleReplicaFetch(ctx, b.id, epoch, payload)

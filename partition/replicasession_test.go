@@ -238,15 +238,15 @@ func testLostResponsesAreResent(t *testing.T) {
 	}
 }
 
-// Replication works between builds with and without sessions, through upgrade and rollback.
-func TestSessionsAndEarlierBuilds(t *testing.T) { synctest.Test(t, testSessionsAndEarlierBuilds) }
+// Replication works between brokers with and without sessions.
+func TestSessionsAreOptional(t *testing.T) { synctest.Test(t, testSessionsAreOptional) }
 
-func testSessionsAndEarlierBuilds(t *testing.T) {
+func testSessionsAreOptional(t *testing.T) {
 	c := newCluster(t, 3, Config{})
 	c.createTopic("t", 1, []int32{1, 2, 3}, []int32{2, 3, 1}, []int32{3, 1, 2})
 	for upgraded := range 4 {
 		for i := 1; i <= 3; i++ {
-			c.brokers[id.BrokerID(i)].oldBuild.Store(i > upgraded)
+			c.brokers[id.BrokerID(i)].sessionless.Store(i > upgraded)
 		}
 		for p := range int32(3) {
 			for range 3 {
@@ -258,7 +258,7 @@ func testSessionsAndEarlierBuilds(t *testing.T) {
 			}
 		}
 	}
-	c.brokers[2].oldBuild.Store(true) // and back
+	c.brokers[2].sessionless.Store(true) // and back
 	mustProduce(t, c.leader("t", 1), "t", 1, "a")
 	mustProduce(t, c.leader("t", 0), "t", 0, "a")
 }

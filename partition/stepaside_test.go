@@ -90,18 +90,6 @@ func TestFailedReplicaStaysEligible(t *testing.T) {
 	}
 }
 
-func TestFailedLeaderHandsOverToAnOlderRelease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := tenRecords(t, Config{MinISR: 2})
-		c.brokers[2].oldBuild.Store(true)
-		c.brokers[3].oldBuild.Store(true)
-		c.brokers[1].failLog()
-		if took := c.produceAnywhere("t", 0); took > 3*time.Second {
-			t.Errorf("writes resumed after %v", took)
-		}
-	})
-}
-
 func TestShutdownWaitsForTheDemotedBroker(t *testing.T) {
 	for _, stopping := range []id.BrokerID{1, 2} {
 		t.Run(fmt.Sprint("broker ", stopping), func(t *testing.T) {

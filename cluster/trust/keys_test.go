@@ -191,7 +191,7 @@ func TestOperatorFileWithAnRSAKeyTrustsNoLeaf(t *testing.T) {
 	}
 }
 
-func TestJoinResponseIsSealedUnlessTheTokenIsOld(t *testing.T) {
+func TestJoinResponseIsSealed(t *testing.T) {
 	a := newVoter(t, "c").Signer
 	end := time.Now().Add(time.Hour)
 	token := parsedToken(t, a.Token(end, ""))
@@ -200,8 +200,5 @@ func TestJoinResponseIsSealedUnlessTheTokenIsOld(t *testing.T) {
 	}
 	if opened, err := token.Open([]byte("unsealed")); err == nil {
 		t.Errorf("an unsealed response: %q", opened)
-	}
-	if opened, err := parsedToken(t, a.OldToken(end)).Open([]byte("unsealed")); err != nil || string(opened) != "unsealed" {
-		t.Errorf("the response of an older build: %q, %v", opened, err)
 	}
 }

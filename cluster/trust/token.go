@@ -26,22 +26,19 @@ var (
 var tokenEncoding = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
 
 // A token is `expiry u32 | scope u8 | secret`, where the secret is a MAC of the preceding bytes.
-// The older format has no scope and a shorter secret.
 const (
-	endSize       = 4
-	secretSize    = 20
-	oldSecretSize = 16
+	endSize    = 4
+	secretSize = 20
 
 	forNewNodes  byte = 0
 	forDirectory byte = 1 // the directory ID is in the MAC's input, but not in the token
 )
 
 // Token authorizes a node's first certificate. Requester and issuer both prove knowledge of its
-// secret without sending it, except with older builds.
+// secret without sending it.
 type Token struct {
 	Fingerprint  string // of the CA; authenticates the cluster to the joining node
 	head, secret []byte
-	bearer       bool // the secret itself is the proof, as for older builds
 }
 
 // Token issues a token for one data directory, or for any new node if of is "".
@@ -53,21 +50,13 @@ func (a *Authority) Token(ends time.Time, of id.DirectoryID) Token {
 	return a.token(append(binary.BigEndian.AppendUint32(nil, uint32(ends.Unix())), whom), of)
 }
 
-// OldToken issues a token for new nodes in the format that older builds can verify.
-func (a *Authority) OldToken(ends time.Time) Token {
-	return a.token(binary.BigEndian.AppendUint32(nil, uint32(ends.Unix())), "")
-}
-
 func (a *Authority) token(head []byte, of id.DirectoryID) Token {
-	t := Token{Fingerprint: Fingerprint(a.Certificate), head: head, bearer: len(head) == endSize}
+	t := Token{Fingerprint: Fingerprint(a.Certificate), head: head}
 	if !t.Named() {
 		of = ""
 	}
 	key, _ := hkdf.Key(sha256.New, a.key.Seed(), nil, "barnabas join token", sha256.Size) // fails for other lengths only
 	t.secret = mac(key, head, []byte(of))
-	if t.bearer {
-		t.secret = t.secret[:oldSecretSize]
-	}
 	return t
 }
 
@@ -78,7 +67,7 @@ func mac(key []byte, parts ...[]byte) []byte {
 }
 
 // Named reports whether the token is bound to one data directory.
-func (t Token) Named() bool { return len(t.head) > endSize && t.head[endSize] == forDirectory }
+func (t Token) Named() bool { return t.head[endSize] == forDirectory }
 
 // Expired reports whether the token has expired.
 func (t Token) Expired(now time.Time) bool {
@@ -95,23 +84,19 @@ func ParseToken(text string) (Token, error) {
 	first, fingerprint, _ := strings.Cut(text, ".")
 	head, secret, ok := split(first)
 	if b, err := hex.DecodeString(fingerprint); !ok || err != nil || len(b) != sha256.Size {
-		return Token{}, fmt.Errorf("a join token has %d or %d characters, a dot and %d more, as `barnabas cluster token` prints them",
-			tokenEncoding.EncodedLen(endSize+oldSecretSize), tokenEncoding.EncodedLen(endSize+1+secretSize),
-			2*sha256.Size)
+		return Token{}, fmt.Errorf("a join token has %d characters, a dot and %d more, as `barnabas cluster token` prints them",
+			tokenEncoding.EncodedLen(endSize+1+secretSize), 2*sha256.Size)
 	}
-	return Token{Fingerprint: fingerprint, head: head, secret: secret, bearer: len(head) == endSize}, nil
+	return Token{Fingerprint: fingerprint, head: head, secret: secret}, nil
 }
 
 // split takes a token or a proof apart.
 func split(text string) (head, rest []byte, ok bool) {
-	switch b, err := tokenEncoding.DecodeString(text); {
-	case err != nil:
-	case len(b) == endSize+oldSecretSize:
-		return b[:endSize], b[endSize:], true
-	case len(b) == endSize+1+secretSize:
-		return b[:endSize+1], b[endSize+1:], true
+	b, err := tokenEncoding.DecodeString(text)
+	if err != nil || len(b) != endSize+1+secretSize {
+		return nil, nil, false
 	}
-	return nil, nil, false
+	return b[:endSize+1], b[endSize+1:], true
 }
 
 // Proof authenticates a certificate request. It is bound to the directory and public key, so an
@@ -121,9 +106,6 @@ func (t Token) Proof(d id.DirectoryID, key []byte) string {
 }
 
 func (t Token) proof(d id.DirectoryID, key []byte) []byte {
-	if t.bearer {
-		return t.secret
-	}
 	sum := sha256.Sum256(key)
 	return mac(t.secret, []byte("question"), sum[:], []byte(d))
 }
@@ -135,7 +117,6 @@ func (a *Authority) Admits(proof string, d id.DirectoryID, key []byte, now time.
 		return Token{}, ErrToken
 	}
 	t := a.token(head, d)
-	t.bearer = t.bearer || hmac.Equal(said, t.secret) // older builds send the secret itself, in either format
 	if !hmac.Equal(said, t.proof(d, key)) {
 		return Token{}, ErrToken
 	}
@@ -148,17 +129,11 @@ func (a *Authority) Admits(proof string, d id.DirectoryID, key []byte, now time.
 // Seal authenticates a join response with a MAC. The relaying node may have been removed from the
 // cluster, and could otherwise add a CA of its own.
 func (t Token) Seal(answer []byte) []byte {
-	if t.bearer {
-		return answer
-	}
 	return append(mac(t.secret, []byte("answer"), answer), answer...)
 }
 
 // Open verifies and strips the MAC added by Seal.
 func (t Token) Open(sealed []byte) ([]byte, error) {
-	if t.bearer {
-		return sealed, nil
-	}
 	if len(sealed) < secretSize || !hmac.Equal(sealed, t.Seal(sealed[secretSize:])) {
 		return nil, errors.New("the remote node does not recognize the join token: join through another node")
 	}

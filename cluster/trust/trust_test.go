@@ -37,7 +37,7 @@ func TestTokens(t *testing.T) {
 	must(t, err)
 	now, key := time.Now(), []byte("key")
 	ends := now.Add(time.Hour)
-	for _, token := range []Token{a.Token(ends, ""), a.Token(ends, "dir"), a.OldToken(ends)} {
+	for _, token := range []Token{a.Token(ends, ""), a.Token(ends, "dir")} {
 		token = parsedToken(t, token)
 		if token.Fingerprint != Fingerprint(a.Certificate) {
 			t.Errorf("the fingerprint is %s", token.Fingerprint)
@@ -70,6 +70,21 @@ func TestTokens(t *testing.T) {
 	}
 }
 
+// Whoever relays a request could use a secret in it, and forge the response.
+func TestSecretIsNotItsOwnProof(t *testing.T) {
+	a, err := SharedAuthority("c", "s")
+	must(t, err)
+	ends := time.Unix(2e9, 0)
+	const withoutScope = "o42ziac42eddacivnolgempcwxpftf4x" // the format of 16 bytes, for this authority and expiry
+	forNewNodes, _, _ := strings.Cut(a.Token(ends, "").Text(), ".")
+	forDirectory, _, _ := strings.Cut(a.Token(ends, "dir").Text(), ".")
+	for _, secret := range []string{withoutScope, forNewNodes, forDirectory} {
+		if _, err := a.Admits(secret, "dir", nil, began); !errors.Is(err, ErrToken) {
+			t.Errorf("%s: %v, want ErrToken", secret, err)
+		}
+	}
+}
+
 // A joining node may contact a removed one, which must be unable to reuse the request or forge a
 // response.
 func TestJoinRequestDoesNotRevealToken(t *testing.T) {
@@ -97,24 +112,6 @@ func TestJoinRequestDoesNotRevealToken(t *testing.T) {
 	for _, forged := range [][]byte{nil, []byte("answer"), guessed.Seal([]byte("answer")), append(sealed, '!')} {
 		if _, err := token.Open(forged); err == nil {
 			t.Errorf("%q was accepted as the cluster's response", forged)
-		}
-	}
-}
-
-// Older builds send the part before the dot and do not support seals. The first token is from such
-// a build.
-func TestTokensOfOlderBuilds(t *testing.T) {
-	a, err := SharedAuthority("c", "s")
-	must(t, err)
-	ends := time.Unix(2e9, 0)
-	const old = "o42ziac42eddacivnolgempcwxpftf4x"
-	if got := parsedToken(t, a.OldToken(ends)).Proof("dir", nil); got != old {
-		t.Errorf("the proof for an older build has changed to %s", got)
-	}
-	newer, _, _ := strings.Cut(a.Token(ends, "dir").Text(), ".")
-	for _, presented := range []string{old, newer} {
-		if token, err := a.Admits(presented, "dir", nil, began); err != nil || string(token.Seal([]byte("answer"))) != "answer" {
-			t.Errorf("%s: %v", presented, err)
 		}
 	}
 }

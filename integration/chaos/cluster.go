@@ -292,7 +292,7 @@ func (c *cluster) leaderAt(ctx context.Context, node *kgo.Broker) int32 {
 		leader, _ := harness.QuorumLeader(ctx, node)
 		return int32(leader)
 	}
-	req := kmsg.NewPtrMetadataRequest() // the earlier build does not describe its quorum
+	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{}
 	resp, err := req.RequestWith(ctx, node)
 	if err != nil {

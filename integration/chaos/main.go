@@ -20,7 +20,7 @@
 //   - A strict plan also checks the expected effects of each fault (expect.go), and holds a long fault: it
 //     prolongs the fault until the clients have made progress.
 //   - A backend is the system under test: this build, another barnabas or Apache Kafka. The earlier build is
-//     the commit from which the fault "upgrade" starts (harness.Earlier).
+//     the last release, from which the fault "upgrade" starts (harness.Earlier).
 //   - Disk faults are simulated by hooks in the broker, unless the run has real disks (realdisks.go).
 //   - A check is a row of the report, and a finding is one violation of it. A failure whose text begins with an
 //     ID, as in "C13: ", belongs to that check. The checks of an application have IDs such as "NAME/lost".

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/internal/testtool/releases"
 )
 
 // built has the paths of what this process has built.
@@ -102,13 +103,10 @@ func Replay(t testing.TB) string {
 	return buildOnce(t, "replay", func(root, to string) { compile(t, root, "./"+filepath.Dir(replaySource), to) })
 }
 
-// earlierBuild is the commit whose build a cluster is upgraded from, node by node.
-const earlierBuild = "dea74e9d0b9958c454016918c5573a88833962dd"
-
-// Earlier is OfCommit for earlierBuild.
+// Earlier is OfCommit for the last release, from which a cluster is upgraded node by node.
 func Earlier(t testing.TB) (barnabas, replay string) {
 	t.Helper()
-	return OfCommit(t, earlierBuild)
+	return OfCommit(t, releases.Last().Commit)
 }
 
 // NeedCommit skips the test in a shallow clone or source archive that lacks the commit.

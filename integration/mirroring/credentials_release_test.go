@@ -32,9 +32,6 @@ func TestUpgradeEncryptsCredentials(t *testing.T) {
 	if out := to.run("mirror alter m" + from.config("hunter2")); !strings.Contains(out, "stored unencrypted") {
 		t.Error("no warning below the feature level")
 	}
-	n.Exchange(released)
-	from.reaches(to)
-	n.Exchange(harness.Binary(t, false))
 	to.run("cluster level")
 	testtool.Eventually(t, waitTimeout, func() error {
 		if n.Logged("encrypted a mirror's credentials") == 0 {

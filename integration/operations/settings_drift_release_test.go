@@ -14,9 +14,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool/releases"
 )
 
-func TestSettingsAreComparedWithVersion050(t *testing.T) {
+func TestSettingsAreComparedWithVersion090(t *testing.T) {
 	t.Parallel()
-	old, _ := harness.OfCommit(t, releases.Named("0.5.0").Commit)
+	old, _ := harness.OfCommit(t, releases.Named("0.9.0").Commit)
 	c := harness.Start(t, harness.Options{Nodes: 3, Binary: old, Properties: map[string]string{"log.retention.hours": "-1", "min.insync.replicas": "2"}})
 	n := c.Node(3)
 	n.Kill()

@@ -13,7 +13,6 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
-	"github.com/barnabas-mq/barnabas/internal/testtool/releases"
 )
 
 // laxReplacement returns a cluster that keeps records forever, and a replacement for its dead third
@@ -112,8 +111,8 @@ func TestNewNodesInheritKeptDefaults(t *testing.T) {
 	harness.Run(t, func(t *testing.T) { checkInheritance(t, harness.Prepare(t, harness.Options{Nodes: 3}), "") })
 }
 
-func TestKeptDefaultsAreInheritedFromVersion060(t *testing.T) {
+func TestKeptDefaultsAreInheritedFromTheLastRelease(t *testing.T) {
 	t.Parallel()
-	old, _ := harness.OfCommit(t, releases.Named("0.6.0").Commit)
+	old, _ := harness.Earlier(t)
 	checkInheritance(t, harness.Prepare(t, harness.Options{Nodes: 3, Binary: old}), harness.Binary(t, false))
 }

@@ -7,6 +7,8 @@ package operations
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -18,36 +20,66 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/member"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/testtool/releases"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// A rolling upgrade and rollback under load, with a mixed group, loses no record. Both builds
-// derive the same state from the metadata log.
-func TestUpgradeNodeByNodeAndBack(t *testing.T) {
+// firstRollingRelease is the oldest release whose nodes can run beside this build.
+const firstRollingRelease = "0.9.0"
+
+func TestUpgradeFromOlderReleases(t *testing.T) {
 	t.Parallel()
-	earlier, earlierReplay := harness.Earlier(t)
-	upgradeAndBack(t, earlier, earlierReplay)
-	if fixture.Long() {
-		for name, commit := range map[string]string{
-			"from before retention": "cffe22103d718ab4e6f96c3267093058bf0bab45",
-			"from feature level 4":  "e26526b6d6262083d9c1df288c68d6e3747fdb2e",
-		} {
-			t.Run(name, func(t *testing.T) {
-				earlier, earlierReplay := harness.OfCommit(t, commit)
-				upgradeAndBack(t, earlier, earlierReplay)
-			})
-		}
+	all := releases.All()
+	firstRolling := slices.Index(all, releases.Named(firstRollingRelease))
+	for i, release := range all[:len(all)-1] {
+		t.Run(release.Version, func(t *testing.T) {
+			t.Parallel()
+			if i >= firstRolling {
+				upgradeFromRelease(t, release)
+			} else {
+				upgradeAllAtOnce(t, release)
+			}
+		})
 	}
 }
 
-func TestUpgradeFromOlderReleasesAndRollback(t *testing.T) {
-	t.Parallel()
-	all := releases.All()
-	for _, release := range all[:len(all)-1] {
-		t.Run(release.Version, func(t *testing.T) {
-			t.Parallel()
-			upgradeFromRelease(t, release)
-		})
+// upgradeAllAtOnce stops all nodes of a release, and starts them with this build. The metadata and all
+// records must be there, also after the feature level was raised and each node has restarted.
+func upgradeAllAtOnce(t *testing.T, release releases.Release) {
+	released, releasedReplay := harness.OfCommit(t, release.Commit)
+	this := harness.Binary(t, false)
+	c := runMixedGroup(t, released, released, released) // the restarts add elections to the metadata log
+	harness.CreateTopic(t, c.Brokers(), "kept", fixture.Partitions, 3, nil)
+	var history check.History
+	producer := harness.Produce(t, c.Brokers(), "kept", &history, harness.ProducerOptions{Interval: 10 * time.Millisecond})
+	producer.AwaitAcks(t, 200)
+	for _, err := range producer.Stop(t) {
+		t.Error(err)
 	}
+	stopAndCompareStates(t, c, releasedReplay)
+	for _, n := range c.Nodes {
+		n.Use(this)
+		n.Start()
+	}
+	c.AwaitServing()
+	checkRecords := func(when string) {
+		records := harness.ReadAll(t, c.Brokers(), "kept", when)
+		history.Fail(t, records, check.NoLoss(history.Acks(), records))
+	}
+	checkRecords("upgraded")
+
+	migrated := func(n *harness.Node) error {
+		_, err := os.Stat(filepath.Join(fixture.RaftDir(n), "stable.db"))
+		return err
+	}
+	if release.Level < state.Release02Level && migrated(c.Node(1)) == nil {
+		t.Error("term and vote were migrated before the feature level was raised")
+	}
+	outputOf(t, this, "cluster", "level", "-a", c.Node(1).Admin)
+	for _, n := range c.Nodes {
+		testtool.Eventually(t, time.Minute, func() error { return migrated(n) })
+		n.Exchange(this)
+	}
+	checkRecords("raised")
 }
 
 // Clients keep working through a rolling upgrade, rollback or restart. This shows that no build

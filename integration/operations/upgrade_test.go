@@ -16,10 +16,8 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/integration/internal/consumers"
 	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
-	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/testtool/releases"
 	"github.com/barnabas-mq/barnabas/raftmeta"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 func TestUpgradeFromReleaseAndRollback(t *testing.T) {
@@ -28,10 +26,11 @@ func TestUpgradeFromReleaseAndRollback(t *testing.T) {
 }
 
 // upgradeFromRelease upgrades a cluster and rolls it back under load. After a second upgrade it
-// raises the feature level, if this build has a higher one, and restarts from the migrated data.
+// raises the feature level, if this build has a higher one, and restarts each node.
 func upgradeFromRelease(t *testing.T, release releases.Release) {
 	released, releasedReplay := harness.OfCommit(t, release.Commit)
-	c := upgradeAndBack(t, released, releasedReplay)
+	c := runMixedGroup(t, released, harness.Binary(t, false), released)
+	stopAndCompareStates(t, c, releasedReplay)
 	for _, n := range c.Nodes {
 		n.Use(harness.Binary(t, false))
 		n.Start()
@@ -40,16 +39,8 @@ func upgradeFromRelease(t *testing.T, release releases.Release) {
 	harness.CreateTopic(t, c.Brokers(), "raised", fixture.Partitions, 3, nil)
 	producer := harness.Produce(t, c.Brokers(), "raised", &check.History{}, harness.ProducerOptions{Interval: 10 * time.Millisecond})
 	producer.AwaitAcks(t, 100)
-	migrated := func(n *harness.Node) error {
-		_, err := os.Stat(filepath.Join(fixture.RaftDir(n), "stable.db"))
-		return err
-	}
-	if release.Level < state.Release02Level && migrated(c.Node(1)) == nil {
-		t.Error("term and vote were migrated before the feature level was raised")
-	}
 	outputOf(t, harness.Binary(t, false), "cluster", "level", "-a", c.Node(1).Admin)
 	for _, n := range c.Nodes {
-		testtool.Eventually(t, time.Minute, func() error { return migrated(n) })
 		n.Exchange(harness.Binary(t, false))
 		producer.AwaitAcks(t, 100)
 	}
@@ -58,8 +49,9 @@ func upgradeFromRelease(t *testing.T, release releases.Release) {
 	}
 }
 
-// upgradeAndBack returns the cluster stopped.
-func upgradeAndBack(t *testing.T, earlier, earlierReplay string) *harness.Cluster {
+// runMixedGroup starts a cluster with the binary earlier. While a mixed group consumes, it restarts each
+// node with each of the further binaries. It returns the cluster running.
+func runMixedGroup(t *testing.T, earlier string, further ...string) *harness.Cluster {
 	c := harness.Prepare(t, harness.Options{Nodes: 3})
 	for _, n := range c.Nodes {
 		n.Use(earlier)
@@ -72,20 +64,24 @@ func upgradeAndBack(t *testing.T, earlier, earlierReplay string) *harness.Cluste
 	g.Join(consumers.CommittingClient("consumer"), "new")
 	g.Until("all members", func() error { return g.CheckAssigned(2, 1) })
 	g.StartLoad()
-	for _, to := range []struct{ name, binary string }{{"this build", harness.Binary(t, false)}, {"the earlier build", earlier}} {
+	for _, binary := range further {
 		for _, n := range c.Nodes {
 			g.Producer.AwaitAcks(t, 200)
-			n.Exchange(to.binary)
-			g.Until(fmt.Sprintf("node %d with %s", n.ID, to.name), func() error { return g.CheckAssigned(2, 1) })
+			n.Exchange(binary)
+			g.Until(fmt.Sprintf("node %d with %s", n.ID, binary), func() error { return g.CheckAssigned(2, 1) })
 		}
 	}
 	g.Producer.AwaitAcks(t, 200)
 	g.Finish()
+	return c
+}
+
+// stopAndCompareStates stops all nodes, and replays the metadata log with this build and an earlier one.
+func stopAndCompareStates(t *testing.T, c *harness.Cluster, earlierReplay string) {
 	for _, n := range c.Nodes {
 		n.Stop()
 	}
 	sameStates(t, fixture.RaftDir(c.Node(1)), harness.Replay(t), earlierReplay)
-	return c
 }
 
 // sameStates replays a stopped node's log with two builds. Their state hashes must match after each

@@ -1,7 +1,6 @@
 //go:build release
 
 // CI leaves out tests that check what only a broker process has, such as its memory or its files.
-// CI leaves out tests that build the broker once more.
 
 package security
 
@@ -35,28 +34,15 @@ func TestKeyFilesArePrivate(t *testing.T) {
 	}
 }
 
-// A plaintext cluster is upgraded and switches to TLS under load. Its CA is then rotated, and a
+// A plaintext cluster switches to TLS under load. Its CA is then rotated, and a
 // node that was offline during the rotation rejoins with a token.
 func TestPlainClusterGetsCertificates(t *testing.T) {
 	t.Parallel()
-	earlier, _ := harness.Earlier(t)
-	c := harness.Prepare(t, harness.Options{Nodes: 3})
-	for _, n := range c.Nodes {
-		n.Use(earlier)
-		n.Start()
-	}
-	c.AwaitServing()
+	c := harness.Start(t, harness.Options{Nodes: 3})
 	harness.CreateTopic(t, c.Brokers(), "t", 6, 3, nil)
 	var h check.History
 	p := harness.Produce(t, c.Brokers(), "t", &h, harness.ProducerOptions{})
-	p.AwaitAcks(t, 100) // connect first: the earlier build's shutdown makes new clients fail
-	for i, n := range c.Nodes {
-		if i == 2 {
-			fixture.AwaitPost(t, c.Node(1), "/v1/cluster/certify", http.StatusConflict, "does not support TLS between nodes")
-		}
-		n.Exchange(harness.Binary(t, false))
-		p.AwaitAcks(t, 100)
-	}
+	p.AwaitAcks(t, 100)
 	fixture.AwaitLog(t, c.Node(1), "traffic between nodes is unencrypted")
 	c.Node(1).AwaitVoters(3)
 	p.ResetStall()

@@ -70,9 +70,6 @@ const (
 	SessionVerifierLevel = 4
 	// SessionAgeLevel adds the age of ZooKeeper session activity to broker heartbeats.
 	SessionAgeLevel = 4
-	// ProvedTokenLevel lets nodes prove that they have a join token without sending it. Voters on
-	// older builds cannot verify that.
-	ProvedTokenLevel = 4
 	// CommitterLevel stores the ClientKey of a ZooKeeper-based consumer's ID in Offset.By.
 	CommitterLevel = 4
 	// WriterLevel enables Znode.Writer.

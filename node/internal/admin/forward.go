@@ -18,7 +18,7 @@ import (
 // request body. It returns the response body.
 const methodAsk = "console.ask"
 
-// consoleClientID is the client ID of the Kafka requests that Ask and Forward send.
+// consoleClientID is the client ID of the Kafka requests that Ask sends.
 const consoleClientID = "barnabas-console"
 
 // forwardedRequest is the header of a methodAsk call.
@@ -32,11 +32,11 @@ func (pg *Pages) Ask(ctx context.Context, at id.BrokerID, who acl.Client, req km
 	if at == pg.Life.BrokerID() {
 		return pg.serveLocally(ctx, who, req)
 	}
-	return Forward(ctx, pg.Cluster, cluster.ToBroker(at), who, req)
+	return forward(ctx, pg.Cluster, cluster.ToBroker(at), who, req)
 }
 
-// Forward has another node authorize and serve a client's Kafka request.
-func Forward(ctx context.Context, port *cluster.Cluster, to cluster.Target, who acl.Client, req kmsg.Request) (kmsg.Response, error) {
+// forward has another node authorize and serve a client's Kafka request.
+func forward(ctx context.Context, port *cluster.Cluster, to cluster.Target, who acl.Client, req kmsg.Request) (kmsg.Response, error) {
 	head, err := json.Marshal(forwardedRequest{who, req.Key(), req.GetVersion()})
 	if err != nil {
 		return nil, err

@@ -94,8 +94,6 @@ func (ap *API) repairAt(ctx context.Context, leader id.BrokerID, req recovery.Re
 		err = json.Unmarshal(payload, &res)
 	}
 	switch {
-	case cluster.CodeOf(err) == cluster.CodeNoMethod:
-		err = fmt.Errorf("the leader, broker %d, runs a version that cannot repair: upgrade it", leader)
 	case err != nil:
 		err = fmt.Errorf("the leader, broker %d, did not respond (%w): a dry run shows what remains to be done", leader, err)
 	case res.Error != "":

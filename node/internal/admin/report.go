@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/cluster"
@@ -26,12 +25,7 @@ func (pg *Pages) Reports(ctx context.Context) []pages.Report {
 	out := []pages.Report{pg.report()}
 	query := peers.Request{Method: methodHealth, Fenced: true}
 	for b, answer := range peers.Query[pages.Report](ctx, pg.Peers, query) {
-		var remote *cluster.Error
-		lacksMethod := errors.As(answer.Err, &remote) && remote.Code == cluster.CodeNoMethod
-		switch {
-		case lacksMethod: // an older build, only known to be live
-			answer.Value = pages.Report{Broker: b, Serves: true, Free: unknownBytes}
-		case answer.Err != nil:
+		if answer.Err != nil {
 			answer.Value = pages.Report{Broker: b, Silent: true, Free: unknownBytes}
 		}
 		out = append(out, answer.Value)

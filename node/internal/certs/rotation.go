@@ -44,17 +44,10 @@ func (cm *Manager) Recertify(ctx context.Context) (away []string, err error) {
 		return nil, errors.New("no Raft leader is known: retry")
 	}
 	answer, err := cm.Cluster.Call(ctx, cluster.ToDirectory(lead), methodRecertify, nil)
-	if err = tooOld(err); err != nil {
+	if err != nil {
 		return nil, fmt.Errorf("the Raft leader: %w", err)
 	}
 	return away, json.Unmarshal(answer, &away)
-}
-
-func tooOld(err error) error {
-	if cluster.CodeOf(err) == cluster.CodeNoMethod {
-		return errors.New("its version does not support TLS between nodes: upgrade all nodes first")
-	}
-	return err
 }
 
 func (cm *Manager) handleRecertify(ctx context.Context, _ cluster.Peer, _ []byte) ([]byte, error) {
@@ -176,7 +169,7 @@ func (cm *Manager) forEachMember(ctx context.Context, members []peers.Member, st
 			ctx, cancel := context.WithTimeout(ctx, keysLimit)
 			defer cancel()
 			err := step(ctx, m)
-			if err = tooOld(err); err != nil {
+			if err != nil {
 				errs[i] = fmt.Errorf("%s: %w", m.Name(), err)
 			}
 		})

@@ -13,7 +13,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/node/control"
 	"github.com/barnabas-mq/barnabas/node/internal/peers"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // Obtain obtains a certificate with the join token, unless this node has a valid one.
@@ -89,10 +88,6 @@ func (cm *Manager) token() (string, error) {
 // newToken creates a join token for one directory, or for any new node if of is empty.
 func (cm *Manager) newToken(a *trust.Authority, of id.DirectoryID) string {
 	ends := cm.Date.Now().Add(trust.TokenLifetime)
-	// Below this level, a voter may run a build that verifies only the old format.
-	if of == "" && cm.Raft.View().Level() < state.ProvedTokenLevel {
-		return a.OldToken(ends).Text()
-	}
 	return a.Token(ends, of).Text()
 }
 

@@ -25,10 +25,7 @@ import (
 )
 
 const (
-	// methodClock returns a JSON response. Releases up to 0.5.0 lack it, but have the same field in
-	// their response to methodHealth.
-	methodClock  = "node.clock"
-	methodHealth = "console.health"
+	methodClock = "node.clock" // returns a response as JSON
 
 	checkInterval = 2 * time.Second  // between polls while a clock is in doubt
 	pollInterval  = 10 * time.Second // between polls otherwise
@@ -150,9 +147,6 @@ func (p *Poller) read(ctx context.Context, voter id.DirectoryID) (date.Reading, 
 	defer cancel()
 	sent := p.System.Boot()
 	text, err := p.Cluster.Call(ctx, cluster.ToDirectory(voter), methodClock, nil)
-	if cluster.CodeOf(err) == cluster.CodeNoMethod {
-		text, err = p.Cluster.CallBulk(ctx, cluster.ToDirectory(voter), methodHealth, nil)
-	}
 	var r response
 	if err == nil {
 		err = json.Unmarshal(text, &r)

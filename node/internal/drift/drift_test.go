@@ -2,12 +2,9 @@ package drift
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/node/config"
 )
@@ -124,32 +121,6 @@ func TestRulesNameRealKeys(t *testing.T) {
 	for _, r := range rules {
 		if !slices.ContainsFunc(config.Keys(), func(k config.Key) bool { return k.Name == r.key }) {
 			t.Errorf("%s is not a key", r.key)
-		}
-	}
-}
-
-func TestDescribeConfigsYieldsTheSameValues(t *testing.T) {
-	for _, c := range laxerCases {
-		for _, settings := range []string{c.lax, c.strict} {
-			var described []kmsg.DescribeConfigsResponseResourceConfig
-			for _, s := range parse(t, settings).Settings {
-				source := kmsg.ConfigSourceDefaultConfig
-				if s.Given {
-					source = kmsg.ConfigSourceStaticBrokerConfig
-				} else if s.Name == keyReplication || s.Name == "min.insync.replicas" {
-					s.Value = "1" // a broker evaluates the formula
-				}
-				described = append(described, kmsg.DescribeConfigsResponseResourceConfig{Name: s.Name, Value: &s.Value, IsSensitive: s.Sensitive, Source: source})
-			}
-			want := valuesFor(t, settings)
-			delete(want, keyPlainUsers)
-			delete(want, keyTrustStore)
-			if !strings.Contains(settings, keySetACL) {
-				delete(want, keySetACL)
-			}
-			if got := surveyOf(1, described).Members[0].Values; !maps.Equal(got, want) {
-				t.Errorf("%s:\n got %v\nwant %v", settings, got, want)
-			}
 		}
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/setting"
-	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
@@ -181,34 +180,6 @@ func summarizeListeners(listeners []config.Listener) string {
 		all = append(all, summary)
 	}
 	return setOf(all)
-}
-
-// parseListeners derives the listeners of a node that is known only through DescribeConfigs.
-func (d *description) parseListeners() (out []config.Listener) {
-	protocols := map[string]string{}
-	for _, item := range split(strings.ToUpper(d.text["listener.security.protocol.map"]), ",") {
-		name, protocol, _ := strings.Cut(item, ":")
-		protocols[strings.TrimSpace(name)] = strings.TrimSpace(protocol)
-	}
-	for _, item := range split(d.text[keyListeners], ",") {
-		name, address, _ := strings.Cut(item, "://")
-		l := config.Listener{Name: name, Protocol: cmp.Or(protocols[name], name)}
-		prefix := listenerPrefix(name)
-		l.Host, _, _ = net.SplitHostPort(address) // its node has validated it
-		clientAuth := d.text[prefix+"ssl.client.auth"]
-		if strings.HasPrefix(l.Protocol, "SASL_") {
-			l.SASL = &config.SASL{
-				Mechanisms: split(strings.ToUpper(cmp.Or(d.text[prefix+keyMechanisms], d.text[keyMechanisms], "GSSAPI")), ","),
-			}
-		} else {
-			clientAuth = cmp.Or(clientAuth, d.text["ssl.client.auth"])
-		}
-		if strings.HasSuffix(l.Protocol, "SSL") {
-			l.TLS = &tlsfiles.Config{ClientAuth: strings.ToLower(clientAuth)}
-		}
-		out = append(out, l)
-	}
-	return out
 }
 
 // overriddenBy returns a copy of v in which dynamic values replace those of the file.

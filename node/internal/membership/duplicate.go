@@ -13,9 +13,6 @@ import (
 // Raft vote and a broker registration. A node therefore looks for its original before it starts Raft.
 // If it misses it, the peers refuse the copy (cluster/incarnations.go).
 
-// methodWho returns the callee's directory ID. Releases up to 0.5.0 call it.
-const methodWho = "node.who"
-
 const whoLimit = 2 * time.Second
 
 // CheckNotDuplicate fails if another process with this directory ID responds at the previous or the

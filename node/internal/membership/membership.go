@@ -72,7 +72,6 @@ type Manager struct {
 // New registers RPC handlers, so it must be called before the cluster port starts.
 func New(d Deps) *Manager {
 	mm := &Manager{Deps: d, open: make(chan struct{}), bootstrapID: cmp.Or(d.Config.ClusterID, datadir.NewUUID())}
-	mm.Cluster.HandleOpen(methodWho, func(context.Context, cluster.Peer, []byte) ([]byte, error) { return []byte(mm.Dir.Directory), nil })
 	mm.Cluster.HandleOpen(methodJoin, mm.handleJoin)
 	mm.Cluster.Handle(methodKnows, mm.handleKnows)
 	mm.Cluster.HandleOpen(methodEmpty, mm.handleEmpty)

@@ -42,7 +42,6 @@ var (
 	ErrUnknownTopicID               = &Error{100, "unknown topic ID"}
 	ErrUnsupportedForFetch          = &Error{76, "zstd requires Fetch v10 or later"}
 	ErrStopped                      = errors.New("partition manager is stopped")
-	ErrNoMethod                     = errors.New("the broker does not support the method")
 	ErrNoResponse                   = errors.New("the broker has not responded")
 )
 

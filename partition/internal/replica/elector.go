@@ -3,14 +3,12 @@ package replica
 import (
 	"context"
 	"encoding/binary"
-	"errors"
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/internal/stepaside"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
-	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -56,8 +54,7 @@ func (e elector) reachable(ctx context.Context, b id.BrokerID) bool {
 	return err == nil
 }
 
-// condition asks a broker whether its replica could lead. An older release is assessed by what it does
-// report: that it is running, and which of its directories are offline.
+// condition asks a broker whether its replica could lead.
 func (e elector) condition(ctx context.Context, b id.BrokerID, key state.TopicIDPartition) stepaside.Condition {
 	v := e.env.View()
 	row, ok := v.Broker(b)
@@ -76,8 +73,6 @@ func (e elector) condition(ctx context.Context, b id.BrokerID, key state.TopicID
 		return stepaside.Working
 	case err == nil:
 		return stepaside.Impaired // its log has failed
-	case errors.Is(err, errcode.ErrNoMethod) && e.reachable(ctx, b):
-		return stepaside.Working // an older release
 	}
 	return stepaside.Unknown
 }

@@ -1,18 +1,14 @@
 package replica
 
 import (
-	"errors"
-
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 )
 
 // rangeCheck is the pure state machine by which a corrupt follower has its leader verify the records
 // that it is about to truncate. repair.go drives it.
 //
 // Invariant: the leader could read every offset in [corruptFrom, at). The follower truncates only
-// when at has reached its log end, so it never erases the last readable copy. The exception is a
-// leader whose build cannot verify.
+// when at has reached its log end, so it never erases the last readable copy.
 type rangeCheck struct {
 	at          id.Offset // the next offset to ask about
 	corruptFrom id.Offset // where the follower will truncate
@@ -35,8 +31,6 @@ func (c rangeCheck) after(verified id.Offset, err error) (rangeCheck, checkStep)
 	offered := c.offer
 	c.offer = false
 	switch {
-	case errors.Is(err, errcode.ErrNoMethod): // the leader's release cannot verify
-		c.at = c.end
 	case err != nil:
 		return c, askLater
 	case verified > c.at:

@@ -25,7 +25,6 @@ func TestRangeCheck(t *testing.T) {
 		{"no patch for records that stay", offers(9), 9, nil, asks(10), askNow},
 		{"no patch for records to truncate", offers(10), 10, nil, asks(10), bothCorrupt},
 		{"a failed call verifies nothing", offers(12), 15, errcode.ErrNotLeader, asks(12), askLater},
-		{"an older leader", asks(0), 0, errcode.ErrNoMethod, asks(20), askNow},
 	} {
 		if got, step := c.from.after(c.verified, c.err); got != c.want || step != c.step {
 			t.Errorf("%s: got %+v and step %d, want %+v and %d", c.name, got, step, c.want, c.step)

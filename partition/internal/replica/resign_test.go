@@ -8,8 +8,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/stepaside"
-	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
-	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
 	"github.com/barnabas-mq/barnabas/partition/replication"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -154,16 +152,6 @@ func TestConditionOfASuccessor(t *testing.T) {
 		x.canLead(2, 9)
 		return x
 	}
-	olderRelease := func(fetchErr error) func(*fixture) {
-		return func(x *fixture) {
-			x.env.Call = func(_ context.Context, _ id.BrokerID, method string, _ []byte) ([]byte, error) {
-				if method == peerwire.MethodFetch {
-					return nil, fetchErr
-				}
-				return nil, errcode.ErrNoMethod
-			}
-		}
-	}
 	observe := func(x *fixture) stepaside.Condition { return x.elector.condition(x.t.Context(), asked, x.Key()) }
 	runScenariosFrom(t, setup, observe, []scenario[stepaside.Condition]{
 		{"it can lead", nothing, stepaside.Working},
@@ -176,8 +164,9 @@ func TestConditionOfASuccessor(t *testing.T) {
 				Dirs: []*statepb.LogDir{{Path: []byte("a"), Lost: true}, {Path: []byte("b")}},
 			}})
 		}, stepaside.Impaired},
-		{"an older release that runs", olderRelease(nil), stepaside.Working},
-		{"an older release that has just stopped", olderRelease(errPeer), stepaside.Unknown},
+		{"it does not respond", func(x *fixture) {
+			x.env.Call = func(context.Context, id.BrokerID, string, []byte) ([]byte, error) { return nil, errPeer }
+		}, stepaside.Unknown},
 	})
 }
 
