@@ -143,10 +143,6 @@ func runServer(cmd *cobra.Command, o serverOptions) error {
 	for _, n := range c.Notes {
 		log.Warn("configuration warning", "key", n.Key, "reason", n.Why)
 	}
-	// These settings would stop the start of any newer data directory.
-	for _, problem := range c.Unhonoured {
-		log.Warn("SETTING NOT IN FORCE: tolerated only because the data directory is from version 0.1.0", "problem", problem)
-	}
 	if o.check {
 		return printCheck(cmd.OutOrStdout(), c)
 	}

@@ -78,7 +78,6 @@ type File struct {
 	Type      Type   // replaces Definition.Type
 	Valid     *Rule  // replaces Definition.Valid
 	Clamp     bool   // Kafka accepts values out of range: the nearest is used, with a warning
-	Added     bool   // version 0.1.0 ignored the key, so an invalid value must not stop one of its data directories
 	Lenient   bool   // version 0.4.0 ignored the key, so an invalid value is only a warning
 	Help      string // replaces Definition.Help
 	Kafka     string // how the key differs from Kafka's, apart from its default and range

@@ -507,16 +507,6 @@ func TestEveryKeyOfKafkaIsKnown(t *testing.T) {
 	}
 }
 
-func TestCheckText(t *testing.T) {
-	if err := CheckText("# ${ok}\nlog.dirs=/x\n  ! ${ok}\n"); err != nil {
-		t.Error(err)
-	}
-	err := CheckText("a=1\nlog.dirs=${HOME}/kafka\nport=${P}\n")
-	if err == nil || !strings.Contains(err.Error(), "line 2: ") || !strings.Contains(err.Error(), "line 3: ") {
-		t.Error(err)
-	}
-}
-
 func TestKeys(t *testing.T) {
 	seen := map[string]string{}
 	for _, k := range Keys() {

@@ -24,7 +24,7 @@ func specsOf(key string, d *setting.Definition) []spec {
 	valid := cmp.Or(d.File.Valid, &d.Valid)
 	first := spec{
 		name: key, kind: kindOf(key, cmp.Or(d.File.Type, d.Type)),
-		min: valid.Min, max: valid.Max, clamp: d.File.Clamp, added: d.File.Added, lenient: d.File.Lenient,
+		min: valid.Min, max: valid.Max, clamp: d.File.Clamp, lenient: d.File.Lenient,
 		help: cmp.Or(d.File.Help, d.Help), kafka: d.File.Kafka,
 	}
 	if first.kind == kText {

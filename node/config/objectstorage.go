@@ -15,8 +15,8 @@ import (
 // A problem is reported in one of four ways:
 //
 //   - fault rejects a value, which stops the node. For a key that an earlier version ignored, it drops the value
-//     and may act as note or refuse instead.
-//   - refuse stops a new node. An upgraded node starts, and reports the setting in Config.Unhonoured.
+//     and acts as note instead.
+//   - refuse stops the node, whatever the key.
 //   - note records a warning.
 //   - unused notes that keys have no effect, if they are set.
 //

@@ -23,7 +23,6 @@ import (
 type parser struct {
 	Options
 	references map[string]string // the unresolved text of the values that came from a config provider
-	unhonoured []string          // see refuse
 	hasStore   bool              // object.storage.url is set
 	given      map[string]string // as given, keys lower-cased and trimmed
 	faults     Faults
@@ -43,9 +42,6 @@ type Options struct {
 	// Resolve replaces the ${...} references to config providers in a value. If it is nil,
 	// references are refused.
 	Resolve func(value string) (string, error)
-	// Upgraded is set for a data directory of version 0.1.0, which must still start: what that
-	// version ignored is reported in Config.Unhonoured.
-	Upgraded bool
 	// CleanerMemory returns the default of log.cleaner.dedupe.buffer.size for
 	// barnabas.memory.limit.bytes. It may be nil.
 	CleanerMemory func(limit int64) int64
@@ -94,15 +90,13 @@ func ParseWith(values map[string]string, o Options) (Config, error) {
 		return Config{}, slices.Compact(p.faults)
 	}
 	sort.Slice(p.notes, func(i, j int) bool { return p.notes[i].Key < p.notes[j].Key })
-	sort.Strings(p.unhonoured)
 	c.Notes = p.notes
-	c.Unhonoured = p.unhonoured
 	c.Settings = p.settings()
 	return c, nil
 }
 
-// fault records an invalid value. If an earlier version ignored the key, the value is dropped and the
-// error may be downgraded, so that an upgrade does not stop a node.
+// fault records an invalid value. If an earlier version ignored the key, the value is dropped with
+// a warning, so that an upgrade does not stop a node.
 func (p *parser) fault(key, format string, args ...any) {
 	if slices.Contains(formerlyIgnored, key) && !p.hasStore {
 		p.note(key, "has no effect without "+storeURLKey)
@@ -114,23 +108,12 @@ func (p *parser) fault(key, format string, args ...any) {
 		delete(p.given, key)
 		return
 	}
-	if known[key].added {
-		p.refuse(key, format, args...)
-		delete(p.given, key)
-		return
-	}
-	p.faults = append(p.faults, key+": "+fmt.Sprintf(format, args...))
+	p.refuse(key, format, args...)
 }
 
-// refuse records an error in a setting that version 0.1.0 tolerated. On an upgraded node it is
-// reported in Config.Unhonoured instead of preventing startup.
+// refuse records an error that stops the node, whatever the key.
 func (p *parser) refuse(key, format string, args ...any) {
-	text := key + ": " + fmt.Sprintf(format, args...)
-	if p.Upgraded {
-		p.unhonoured = append(p.unhonoured, text)
-	} else {
-		p.faults = append(p.faults, text)
-	}
+	p.faults = append(p.faults, key+": "+fmt.Sprintf(format, args...))
 }
 
 // note records the first warning about a key.

@@ -70,8 +70,7 @@ func TestGeneratedReference(t *testing.T) {
 			row(code(s.name), strings.ToLower(s.typeName()), rangeOf(s), code(s.def), s.help)
 		}
 	}
-	page.WriteString("\n## Refused settings\n\nThese affect security or retention and cannot be honoured, so they stop the start. So does a custom `sasl.server.callback.handler.class`.\n" +
-		"[Some upgraded nodes](../guide/upgrades.md#steps-by-release) still start, with a warning in the log and in `barnabas cluster doctor`.\n\n| Key | Accepted values | Remedy |\n|---|---|---|\n")
+	page.WriteString("\n## Refused settings\n\nThese affect security or retention and cannot be honoured, so they stop the start. So does a custom `sasl.server.callback.handler.class`.\n\n| Key | Accepted values | Remedy |\n|---|---|---|\n")
 	for _, g := range guarded {
 		row(code(g.key), cmp.Or(code(g.harmless...), "none"), g.remedy)
 		delete(inKafka, g.key)

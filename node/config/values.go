@@ -14,7 +14,7 @@ import (
 
 // This file is the first pass of ParseWith: it stores the text of each key in p.given, and converts it to its
 // kind. A spec (keys.go) declares a key's kind, default and range, and known holds the specs by name. p.fault
-// records an error, p.note a warning, and p.refuse an error that a data directory of version 0.1.0 survives.
+// records an error, and p.note a warning.
 
 // reference matches a reference to a config provider, or a placeholder that a template left behind.
 var reference = lazyregexp.New(`\$\{[^}]*\}`)

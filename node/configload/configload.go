@@ -33,7 +33,7 @@ import (
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
-// noDelimiter keeps viper and its codec from splitting keys at dots, which would lose broker.id
+// noDelimiter keeps viper from splitting keys at dots, which would lose broker.id
 // when broker.id.generation.enable is also set.
 const noDelimiter = "\x00"
 
@@ -72,7 +72,7 @@ type gathered struct {
 	system     map[string]string // Java system properties, from KAFKA_OPTS
 	fromZooCfg []string          // the translations of zoo.cfg keys, to explain errors
 	init       bool              // --init
-	site       *migrate.Site     // nil for the parser of version 0.1.0
+	site       *migrate.Site     // the state of a migration on this machine
 	siteErr    error             // from reading site
 	takeover   takeover.State    // from the process that a migration replaces
 	adopted    bool              // from Kafka, by `barnabas migrate`
@@ -84,24 +84,14 @@ type gathered struct {
 
 // Load reads and validates the configuration and the files that it names.
 func (s Sources) Load() (config.Config, error) {
-	// An error counts only after configureUpgraded has declined, because version 0.1.0 may have accepted the
-	// file.
 	g, err := s.gather()
-	exists, upgraded := false, false
 	if err == nil {
-		exists, upgraded = node.InspectDataDir(g.dataDir())
-		fromLaterVersion := exists && !upgraded
-		if g.strict() || g.adopted || fromLaterVersion {
-			return g.parse(false)
-		}
-	}
-	if c, ok := s.configureUpgraded(); ok {
-		return c, nil
+		err = s.checkUpgrade(g)
 	}
 	if err != nil {
 		return config.Config{}, err
 	}
-	return g.parse(upgraded)
+	return g.parse()
 }
 
 // gather returns the settings of a node. Those of zoo.cfg and of a migration apply where no source
@@ -168,19 +158,10 @@ func (s Sources) mergeWith(file *gathered, t takeover.State) (*gathered, error) 
 	return g, nil
 }
 
-// applyDefaults applies --default-log-dir. The image of 0.1.0 used that directory regardless of
-// log.dirs, so its nodes stay there until the data is moved.
+// applyDefaults applies --default-log-dir.
 func (s Sources) applyDefaults(g *gathered) {
-	if s.DefaultLogDir == "" {
+	if s.DefaultLogDir == "" || g.values["log.dirs"] != "" || g.values["log.dir"] != "" {
 		return
-	}
-	if g.values["log.dirs"] != "" || g.values["log.dir"] != "" {
-		moved, _ := node.InspectDataDir(g.dataDir())
-		if _, upgraded := node.InspectDataDir(s.DefaultLogDir); moved || !upgraded || g.strict() {
-			return
-		}
-		g.note("log.dirs", fmt.Sprintf("not in force: version 0.1.0 stored this node's data in %s; "+
-			"stop the node and move it to %s", s.DefaultLogDir, g.dataDir()))
 	}
 	g.values["log.dirs"] = s.imageVolume(platform.MountPoint)
 }
@@ -237,16 +218,16 @@ func (g *gathered) dataDir() string {
 	return strings.TrimSpace(first)
 }
 
-func (g *gathered) parse(upgraded bool) (c config.Config, err error) {
+func (g *gathered) parse() (c config.Config, err error) {
 	o := config.Options{
-		Upgraded:      upgraded,
 		Resolve:       g.resolve,
 		CleanerMemory: func(limit int64) int64 { return memory.Resolve(limit).Size(memory.Compaction) },
 	}
 	if o.Hostname, err = os.Hostname(); err != nil {
 		o.Hostname = "localhost"
 	}
-	o.Hostname = g.defaultHost(o.Hostname, upgraded)
+	_, upgraded := node.InspectDataDir(g.dataDir())
+	o.Hostname = g.defaultHost(o.Hostname, upgraded && !g.strict())
 	jaas, jaasFaults := g.loadJAAS()
 	o.JAAS = jaas
 	c, err = config.ParseWith(g.values, o)

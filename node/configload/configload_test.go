@@ -250,39 +250,54 @@ func TestZooCfg(t *testing.T) {
 	}
 }
 
-// Whatever version 0.1.0 ran on a data directory still starts there, with a warning. Strict mode refuses or applies it.
-func TestUpgradedDataDirectory(t *testing.T) {
-	dir := filepath.Dir(writeFile(t, "meta.properties", "version=1\ndirectory.id=a\n"))
-	for _, c := range []struct{ file, text, env, warning string }{
-		{"s", "create.topic.policy.class.name=x.Y", "", "create.topic.policy.class.name"},
-		{"s", "compression.type=brotli", "", "compression.type"},
-		{"s", "listeners=SASL_PLAINTEXT://:1\nsasl.enabled.mechanisms=SCRAM-SHA-512", "", "zookeeper.set.acl=true"},
-		{"s", "\ufeffnode.id=7", "", "another ID"},
-		{"s", "", "KAFKA_LOG_DIRS=/elsewhere", "KAFKA_LOG_DIRS"},
-		{"s", "", "KAFKA_OPTS=-Djava.security.auth.login.config=/gone", "KAFKA_OPTS"},
-		{"s.yaml", "log.retention.hours:", "", "has no value"},
+func dataDirOf010(t *testing.T) string {
+	return filepath.Dir(writeFile(t, "meta.properties", "version=1\ndirectory.id=a\n"))
+}
+
+// Version 0.1.0 ignored KAFKA_ variables, so its data directory takes them only after a confirmation.
+func TestUpgradedDataDirectoryRefusesNewVariables(t *testing.T) {
+	old := dataDirOf010(t)
+	later := filepath.Dir(writeFile(t, "meta.properties", "version=1\ndirectory.id=a\nconfig.strict=true\n"))
+	for name, c := range map[string]struct {
+		dir, text, env string
+		refused        bool
+	}{
+		"no variable":              {old, "", "", false},
+		"another directory":        {old, "", "KAFKA_LOG_DIRS=" + t.TempDir(), true},
+		"another ID":               {old, "", "KAFKA_NODE_ID=7", true},
+		"another retention":        {old, "log.retention.hours=9", "KAFKA_LOG_RETENTION_HOURS=1", true},
+		"the same value":           {old, "log.retention.hours=1", "KAFKA_LOG_RETENTION_HOURS=1", false},
+		"no key":                   {old, "", "KAFKA_UNHEARD_OF=1", false},
+		"confirmed":                {old, strictKey + "=true", "KAFKA_NODE_ID=7", false},
+		"a later directory":        {later, "", "KAFKA_NODE_ID=7", false},
+		"to a later directory":     {old, "", "KAFKA_LOG_DIRS=" + later, false},
+		"a directory without data": {t.TempDir(), "", "KAFKA_NODE_ID=7", false},
 	} {
-		t.Run(c.warning, func(t *testing.T) {
-			s := sourcesOf(t, c.file, c.text+"\nlog.dirs: "+dir, strings.Fields(c.env))
-			asBefore := func(c config.Config) bool { return c.DataDirs[0] == dir && c.NodeID != 7 && !c.ZooKeeperSetACL }
-			got, err := s.Load()
-			if err != nil {
-				t.Fatal(err)
-			}
-			if !asBefore(got) {
-				t.Errorf("the setting was applied: log.dirs=%v node.id=%d zookeeper.set.acl=%v", got.DataDirs, got.NodeID, got.ZooKeeperSetACL)
-			}
-			if len(got.Unhonoured) != 1 || !strings.Contains(got.Unhonoured[0], c.warning) {
-				t.Errorf("warnings = %q, want one with %q", got.Unhonoured, c.warning)
-			}
-			s.Overrides = []string{strictKey + "=true"}
-			if got, err := s.Load(); err == nil && asBefore(got) {
-				t.Error("strict mode neither refused nor applied the setting")
+		t.Run(name, func(t *testing.T) {
+			_, err := sourcesOf(t, "s", c.text+"\nlog.dirs="+c.dir, strings.Fields(c.env)).Load()
+			variable, _, _ := strings.Cut(c.env, "=")
+			if (err != nil) != c.refused || c.refused && !strings.Contains(err.Error(), variable+": unset it") {
+				t.Errorf("got %v, want a refusal: %t", err, c.refused)
 			}
 		})
 	}
-	// Supported settings still apply.
-	c := configure(t, "zookeeper.set.acl=true\r\nlog.cleanup.policy=delete,\\\r\n compact\r\nlog.dirs="+dir)
-	expectEqual(t, "zookeeper.set.acl", c.ZooKeeperSetACL, true)
-	expectEqual(t, "log.cleanup.policy", c.Log.CleanupPolicy, "delete,compact")
+}
+
+// Version 0.1.0 missed a log.dirs that followed a byte order mark, and used the default directory.
+func TestUpgradeDoesNotAbandonTheDefaultDirectory(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if err := os.Rename(dataDirOf010(t), config.DefaultDataDir); err != nil {
+		t.Fatal(err)
+	}
+	_, err := sourcesOf(t, "s", "\ufefflog.dirs="+t.TempDir(), nil).Load()
+	if err == nil || !strings.Contains(err.Error(), "set log.dirs="+config.DefaultDataDir) {
+		t.Errorf("got %v, want a refusal that names the default directory", err)
+	}
+}
+
+func TestUpgradedDataDirectoryRefusesUnsupportedSettings(t *testing.T) {
+	_, err := sourcesOf(t, "s", "create.topic.policy.class.name=x.Y\nlog.dirs="+dataDirOf010(t), nil).Load()
+	if err == nil || !strings.Contains(err.Error(), "create.topic.policy.class.name") {
+		t.Errorf("got %v, want a refusal that names the key", err)
+	}
 }

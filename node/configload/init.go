@@ -43,7 +43,7 @@ func (s Sources) MayInit(c *config.Config, log *slog.Logger) (bool, error) {
 	if !s.Init {
 		return false, nil
 	}
-	exists, upgraded := node.InspectDataDir(c.DataDirs[0])
+	exists, _ := node.InspectDataDir(c.DataDirs[0])
 	// An empty log.dirs with a node's data in a likely place suggests a wrong path, and --init would then
 	// create a second cluster.
 	for _, other := range []string{s.DefaultLogDir, filepath.Dir(c.DataDirs[0])} {
@@ -55,9 +55,7 @@ func (s Sources) MayInit(c *config.Config, log *slog.Logger) (bool, error) {
 		}
 	}
 	g, err := s.gather()
-	if err != nil && upgraded {
-		return false, nil // only the parser of 0.1.0 accepts this configuration
-	} else if err != nil {
+	if err != nil {
 		return false, err
 	}
 	if g.adopted {

@@ -36,13 +36,16 @@ func TestInitAppliesOnlyToALoneNode(t *testing.T) {
 
 // The image of 0.1.0 wrote to its own directory despite BARNABAS_LOG_DIRS. An upgrade must not start an empty cluster instead.
 func TestUpgradedImageKeepsItsData(t *testing.T) {
-	nodeOf010 := func() string { return filepath.Dir(writeFile(t, "meta.properties", "version=1\ndirectory.id=a\n")) }
-	image, moved := nodeOf010(), nodeOf010()
-	for logDirs, want := range map[string]string{t.TempDir(): image, moved: moved} {
+	image, moved, empty := dataDirOf010(t), dataDirOf010(t), t.TempDir()
+	for logDirs, refused := range map[string]bool{empty: true, moved: false, image: false} {
 		s := sourcesOf(t, "", "", []string{"BARNABAS_LOG_DIRS=" + logDirs})
 		s.DefaultLogDir = image
-		if c, err := s.Load(); err != nil || c.DataDirs[0] != want || (len(c.Notes) > 0) != (want == image) {
-			t.Errorf("want %s: %v, warnings %v, %v", want, c.DataDirs, c.Notes, err)
+		c, err := s.Load()
+		switch {
+		case refused && (err == nil || !strings.Contains(err.Error(), "set log.dirs="+image)):
+			t.Errorf("%s: got %v, want a refusal that names %s", logDirs, err, image)
+		case !refused && (err != nil || c.DataDirs[0] != logDirs):
+			t.Errorf("%s: got %v, %v", logDirs, c.DataDirs, err)
 		}
 	}
 }

@@ -55,7 +55,6 @@ func (pg *Pages) report() pages.Report {
 		MaxMetadata: pg.Config.Topics.MaxMetadataBytes,
 		MaxZnodes:   pg.Config.ZooKeeperMaxBytes,
 		Warnings: slices.Concat(
-			pg.Config.Unhonoured,
 			filecache.Failures(),
 			pg.Certs.Warnings(),
 			pg.Health.Risks(),
