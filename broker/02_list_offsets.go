@@ -56,24 +56,6 @@ func failedOffsetLookup(n int32, code int16) kmsg.ListOffsetsResponseTopicPartit
 // debuggingReplica is the replica ID of tools that compare replicas, and so also read from followers.
 const debuggingReplica = -2
 
-// followerOffsets looks up offsets on a replica that need not be the leader. partition.Manager
-// implements it. It is separate from Partitions, because a released interface cannot gain methods.
-type followerOffsets interface {
-	ListReplicaOffset(topic string, n int32, ts int64, epoch id.LeaderEpoch, level partition.Isolation) (partition.TimedOffset, error)
-}
-
-var _ followerOffsets = (*partition.Manager)(nil)
-
-// followerOffsetsOf returns p's implementation, if it has one. The server wraps p in timedPartitions,
-// which hides every method that Partitions does not declare.
-func followerOffsetsOf(p Partitions) (followerOffsets, bool) {
-	if timed, ok := p.(timedPartitions); ok {
-		p = timed.Partitions
-	}
-	replicas, ok := p.(followerOffsets)
-	return replicas, ok
-}
-
 // maxOldOffsets bounds the list of a ListOffsets v0, whatever the client asks.
 const maxOldOffsets = 100_000
 
@@ -146,15 +128,14 @@ func (h *partitionHandlers) listOffsetsAfterWaiting(ctx context.Context, req *km
 // awaitFollowers briefly delays a debugging request until this broker's in-sync replicas are
 // readable. A follower is not until its first fetch from a new leader has returned.
 func (h *partitionHandlers) awaitFollowers(ctx context.Context, req *kmsg.ListOffsetsRequest) {
-	replicas, ok := followerOffsetsOf(h.deps.Partitions)
-	if !ok || req.ReplicaID != debuggingReplica {
+	if req.ReplicaID != debuggingReplica {
 		return
 	}
 	wait := poller{begun: time.Now(), pause: openPoll}
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
 			wait.until(ctx, func() time.Duration {
-				_, err := replicas.ListReplicaOffset(t.Topic, p.Partition, partition.TimestampLatest, -1, partition.ReadUncommitted)
+				_, err := h.deps.Partitions.ListReplicaOffset(t.Topic, p.Partition, partition.TimestampLatest, -1, partition.ReadUncommitted)
 				row, exists := h.deps.Views.View().Partition(t.Topic, p.Partition)
 				if errors.Is(err, partition.ErrNotLeader) && exists && slices.Contains(row.ISR, h.cfg.ID) {
 					return 2 * openWait
@@ -209,8 +190,8 @@ func (h *partitionHandlers) listOffset(
 		return out
 	}
 	lookup := h.deps.Partitions.ListOffset
-	if replicas, ok := followerOffsetsOf(h.deps.Partitions); ok && req.ReplicaID == debuggingReplica {
-		lookup = replicas.ListReplicaOffset
+	if req.ReplicaID == debuggingReplica {
+		lookup = h.deps.Partitions.ListReplicaOffset
 	}
 	at, err := lookup(topic, p.Partition, p.Timestamp, id.LeaderEpoch(p.CurrentLeaderEpoch), partition.Isolation(req.IsolationLevel))
 	if err != nil {

@@ -411,8 +411,9 @@ func TestLongPoll(t *testing.T) {
 		parked.send(fetch)
 	}
 	waitFor(t, func() bool { f.parts.mu.Lock(); defer f.parts.mu.Unlock(); return f.parts.last.Items[0].Offset == 1 })
+	open := f.srv.Connections()
 	_ = parked.c.Close()
-	waitFor(t, func() bool { f.parts.mu.Lock(); defer f.parts.mu.Unlock(); return len(f.parts.closedConns) == 1 })
+	waitFor(t, func() bool { return f.srv.Connections() < open })
 	f.assertServing(t)
 }
 

@@ -157,7 +157,6 @@ type fakePartitions struct {
 	appended       chan struct{} // closed at each append
 	hold           chan struct{} // when set, acks wait until it is closed
 	disks          []partition.DiskInfo
-	closedConns    []uint64               // closed connections
 	replaced       string                 // topic for which this broker is a deposed leader
 	acks           int16                  // of the last append
 	unserved       atomic.Bool            // leaders report no log ends
@@ -375,6 +374,12 @@ func (f *fakePartitions) Leads(topic string, p int32) error {
 	return err
 }
 
+func (f *fakePartitions) ListReplicaOffset(
+	topic string, p int32, ts int64, epoch id.LeaderEpoch, level partition.Isolation,
+) (partition.TimedOffset, error) {
+	return f.ListOffset(topic, p, ts, epoch, level)
+}
+
 func (f *fakePartitions) ListOffset(topic string, p int32, ts int64, _ id.LeaderEpoch, _ partition.Isolation) (partition.TimedOffset, error) {
 	if f.lookups.Add(1) == 2 && f.onSecondLookup != nil {
 		f.onSecondLookup()
@@ -424,12 +429,6 @@ func (f *fakePartitions) EndOffsetForEpoch(topic string, p int32, _, epoch id.Le
 		return -1, -1, err
 	}
 	return 0, l.end, nil
-}
-
-func (f *fakePartitions) ConnectionClosed(conn uint64) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.closedConns = append(f.closedConns, conn)
 }
 
 func (f *fakePartitions) ends(_ context.Context, of []id.TopicPartition) (out []id.Offset) {

@@ -26,6 +26,8 @@ type Partitions interface {
 	Replaced(topic string, n int32) bool
 	Fetch(ctx context.Context, req *partition.FetchRequest) []partition.FetchResult
 	ListOffset(topic string, n int32, ts int64, epoch id.LeaderEpoch, level partition.Isolation) (partition.TimedOffset, error)
+	// ListReplicaOffset is ListOffset on a replica that need not be the leader.
+	ListReplicaOffset(topic string, n int32, ts int64, epoch id.LeaderEpoch, level partition.Isolation) (partition.TimedOffset, error)
 	ListOffsetsV0(topic string, n int32, ts int64, max int) ([]id.Offset, error)
 	EndOffsetForEpoch(topic string, n int32, current, asked id.LeaderEpoch) (id.LeaderEpoch, id.Offset, error)
 	DeleteRecords(ctx context.Context, items []partition.DeleteItem, timeout time.Duration) []partition.DeleteResult

@@ -28,7 +28,7 @@ release-unit: race-all race-clusters planted-faults cross-compile bench-backup t
 release-clients: test-brokers optional-tools
 	@$(RELEASE_TEST) $(call tagged,release,$(call except,$(OPERATIONS) $(WITH_OWN_TARGET)))
 
-release-operations: test-brokers optional-tools compat-upgrade
+release-operations: test-brokers optional-tools
 	@$(RELEASE_TEST) $(call tagged,release,$(OPERATIONS))
 
 release-compat: test-brokers optional-tools

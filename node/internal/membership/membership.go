@@ -152,7 +152,7 @@ func (mm *Manager) joinThrough(ctx context.Context, seed string, me []byte) erro
 			seed, peer.Addr, err)
 	}
 	mm.Cluster.SetClusterID(peer.ClusterID) // to accept the leader's Raft streams
-	if err := mm.Drift.CheckJoin(ctx, seed, peer.Broker); err != nil {
+	if err := mm.Drift.CheckJoin(ctx, seed); err != nil {
 		return err
 	}
 	_, err = mm.Cluster.Call(ctx, cluster.ToAddr(seed), methodJoin, me)

@@ -60,3 +60,14 @@ has a higher ordinal than one that is down. That still permits the correction of
   {{- end }}
 {{- end }}
 {{- end }}
+
+{{- /* Charts before 0.4.0 let Kubernetes fill in rollingUpdate. OnDelete forbids that field, and Helm cannot remove what it did not set. */}}
+{{- define "barnabas.checkOnDelete" }}
+{{- $name := include "barnabas.name" . }}
+{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $fromOlderChart := not (dig "metadata" "annotations" "checksum/pod" "" $live) }}
+{{- if and $fromOlderChart (dig "spec" "updateStrategy" "rollingUpdate" "" $live) }}
+  {{- $patch := `{"spec": {"updateStrategy": {"rollingUpdate": null}}}` }}
+  {{- fail (printf "an older chart created the StatefulSet with a field that OnDelete forbids. Run `kubectl -n %s patch statefulset %s -p '%s'`, which restarts nothing, and repeat the upgrade" .Release.Namespace $name $patch) }}
+{{- end }}
+{{- end }}

@@ -4,6 +4,7 @@
 {{- if and .Release.IsUpgrade (eq $strategy "RollingUpdate") }}
   {{- include "barnabas.refuseUnsafeUpdate" (dict "top" . "checksum" (sha256sum $pod)) }}
 {{- else if .Release.IsUpgrade }}
+  {{- include "barnabas.checkOnDelete" . }}
 {{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
