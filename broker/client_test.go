@@ -411,9 +411,9 @@ func TestLongPoll(t *testing.T) {
 		parked.send(fetch)
 	}
 	waitFor(t, func() bool { f.parts.mu.Lock(); defer f.parts.mu.Unlock(); return f.parts.last.Items[0].Offset == 1 })
-	open := f.srv.Connections()
+	open := f.Connections()
 	_ = parked.c.Close()
-	waitFor(t, func() bool { return f.srv.Connections() < open })
+	waitFor(t, func() bool { return f.Connections() < open })
 	f.assertServing(t)
 }
 

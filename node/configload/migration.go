@@ -27,7 +27,7 @@ func (g *gathered) parseAdopted() (config.Config, error) {
 	}
 	g.site.Derive(g.values)
 	g.adopted = true
-	return g.parse(false)
+	return g.parse()
 }
 
 // loadAdoptedWith is LoadAdopted with a state that may not be stored yet. It reads the files again,
@@ -74,7 +74,7 @@ func (s Sources) MigrationHost(options migrate.Options, asNode bool, _ io.Writer
 		if asNode {
 			_, _ = g.site.Configure(g.values) // fails in the phases that do not need the node's settings
 		}
-		h.Config, h.ConfigError = g.parse(false)
+		h.Config, h.ConfigError = g.parse()
 	}
 	return h, g.zooKeeperClient(), nil
 }
