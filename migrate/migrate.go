@@ -10,8 +10,6 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cluster"
-	"github.com/barnabas-mq/barnabas/internal/kafkadefaults"
-	"github.com/barnabas-mq/barnabas/internal/livedata"
 	"github.com/barnabas-mq/barnabas/migrate/internal/adoption"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 	"github.com/barnabas-mq/barnabas/migrate/internal/process"
@@ -61,23 +59,6 @@ func RunLauncher() (status int, isLauncher bool) { return process.RunLauncher() 
 
 // Switching reports whether a switch in progress holds the client ports of the node in dataDirs.
 func Switching(dataDirs []string) bool { return adoption.Switching(dataDirs) }
-
-// DataDir returns the data directory inside an adopted log directory, and any other dir unchanged.
-func DataDir(dir string) string {
-	dir, _ = livedata.Resolve(dir) // unchanged after an error
-	return dir
-}
-
-// KeptDefaults returns Kafka's defaults among the settings that a running node was given, or nil if
-// the node was not adopted.
-func KeptDefaults(settings map[string]string) map[string]string {
-	return kafkadefaults.KeptByNode(settings)
-}
-
-// InheritDefaults returns the part of KeptDefaults that applies to a new node with these settings of its own.
-func InheritDefaults(kept, own map[string]string) map[string]string {
-	return kafkadefaults.Inherit(kept, own)
-}
 
 // ParseRelease parses a Kafka version for Options.Release.
 func ParseRelease(text string) (kafkameta.Release, error) { return kafkameta.ParseRelease(text) }
