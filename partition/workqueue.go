@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/parallel"
 	"github.com/barnabas-mq/barnabas/partition/internal/fetcher"
 	"github.com/barnabas-mq/barnabas/partition/internal/maintenance"
 	"github.com/barnabas-mq/barnabas/partition/internal/schedule"
@@ -129,11 +128,6 @@ func (q *workQueue) take() batch {
 	b := q.b
 	q.b = newBatch()
 	return b
-}
-
-// InParallel runs fn on each item, at most n at a time, and waits for all. One item runs on the caller's goroutine.
-func InParallel[T any](items []T, n int, fn func(T)) {
-	parallel.Each(items, n, fn)
 }
 
 // awaitRoles waits until the latest round has ended, and so has assigned its roles. Fetchers call it before

@@ -98,12 +98,6 @@ func (d *Definition) DefaultInt() int64 {
 	return n
 }
 
-// DefaultFloat returns the default of a numeric setting, or 0 if it has none.
-func (d *Definition) DefaultFloat() float64 {
-	f, _ := strconv.ParseFloat(d.Default, 64) // a test validates the defaults
-	return f
-}
-
 // Canonical returns a value as Kafka describes it after parsing. The configuration APIs validate
 // and store this form.
 func (d *Definition) Canonical(value string) string {

@@ -171,9 +171,6 @@ func (v *View) FullForGroup(group string, promised, most int) string {
 	return v.fullText(groupAccount(group), most)
 }
 
-// FullForMembers is FullForMembersBeside without promised bytes.
-func (v *View) FullForMembers(most int) string { return v.FullForMembersBeside(0, most) }
-
 // FullForMembersBeside is FullForGroup for an unknown group, which gets no headroom.
 func (v *View) FullForMembersBeside(promised, most int) string {
 	limit := v.SharedLimit(sharing.MetadataKey, most)
