@@ -106,7 +106,7 @@ func TestRoutePermissions(t *testing.T) {
 		{Type: acl.Group, Name: "g"}:               {{Principal: "User:reader", Host: "127.0.0.1", Operation: acl.Read, Allow: true}},
 	})
 	lines := &testtool.Log{}
-	c := New(Config{Listen: "127.0.0.1:0", Node: &fakeNode{}, Metrics: prometheus.NewRegistry(), View: s.View, Log: slog.New(slog.NewTextHandler(lines, nil)),
+	c := New(Config{Listen: "127.0.0.1:0", Node: restoringNode{&fakeNode{}}, Metrics: prometheus.NewRegistry(), View: s.View, Log: slog.New(slog.NewTextHandler(lines, nil)),
 		ZooKeeper: zooKeeper{}, Routes: map[string]http.HandlerFunc{"POST /v1/more": func(w http.ResponseWriter, _ *http.Request) { reply(w, http.StatusOK, nil) }},
 		Access: &Access{Password: checkPassword, IsUser: func(user string) bool { return user == "false admin" },
 			Authorizer: authorizer.New(acl.Policy{SuperUsers: []string{"User:admin"}}, slog.New(slog.DiscardHandler))}})
@@ -139,7 +139,8 @@ func TestRoutePermissions(t *testing.T) {
 			}
 			code, text := httpDo(t, client, method, "http://"+c.Addr().String()+path, as)
 			allowed := strings.Contains(" "+allowedUsers+" ", " "+user+" ")
-			if allowed && code != http.StatusOK && code != http.StatusNotFound || !allowed && code != refused {
+			lacksBody := path == "/v1/backups/restore-topic" && code == http.StatusBadRequest
+			if allowed && code != http.StatusOK && code != http.StatusNotFound && !lacksBody || !allowed && code != refused {
 				t.Errorf("%s %s as %s: %d %s", method, path, user, code, text)
 			}
 		}
