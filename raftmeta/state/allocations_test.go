@@ -29,17 +29,18 @@ func TestOrdinaryPathIsParsedWithoutAllocating(t *testing.T) {
 	}
 }
 
-// Growing by one change at a time would leave a third of the capacity unused here.
+// A slice that grows by one change at a time has much unused capacity at some of these sizes.
 func TestChangesOfACommitAreAllocatedAtOnce(t *testing.T) {
-	const partitions = 140
-	c := commit("g", "t", 0, 1)
-	for p := range int32(partitions - 1) {
-		c.GetCommitOffsets().Items = append(c.GetCommitOffsets().Items, &pb.OffsetItem{Topic: "t", Partition: p + 1})
-	}
-	f := newFixture(t)
-	f.ok(c) // which also creates the group
-	f.ok(c)
-	if changes := f.last.Changes; len(changes) != partitions || cap(changes) > partitions*5/4 {
-		t.Errorf("%d changes in a capacity of %d", len(changes), cap(changes))
+	for _, partitions := range []int{100, 130, 160, 200} {
+		c := commit("g", "t", 0, 1)
+		for p := range int32(partitions - 1) {
+			c.GetCommitOffsets().Items = append(c.GetCommitOffsets().Items, &pb.OffsetItem{Topic: "t", Partition: p + 1})
+		}
+		f := newFixture(t)
+		f.ok(c) // which also creates the group
+		f.ok(c)
+		if changes := f.last.Changes; len(changes) != partitions || cap(changes) > partitions*5/4 {
+			t.Errorf("%d changes in a capacity of %d", len(changes), cap(changes))
+		}
 	}
 }
