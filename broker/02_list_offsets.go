@@ -76,10 +76,10 @@ func (l offsetLookup) mayNeedObjectStorage(v *state.View) bool {
 // because finding out whether a partition is worth waiting for costs as much as the lookup.
 func (h *partitionHandlers) listOffsets(ctx context.Context, _ *call, req *kmsg.ListOffsetsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
-	resp.Topics = make([]kmsg.ListOffsetsResponseTopic, len(req.Topics))
+	resp.Topics = make([]kmsg.ListOffsetsResponseTopic, 0, len(req.Topics))
 	var unanswered []offsetLookup
 	for i := range req.Topics {
-		asked, t := &req.Topics[i], &resp.Topics[i]
+		asked, t := &req.Topics[i], kmsg.NewListOffsetsResponseTopic()
 		t.Topic = asked.Topic
 		t.Partitions = make([]kmsg.ListOffsetsResponseTopicPartition, len(asked.Partitions))
 		for j := range asked.Partitions {
@@ -87,14 +87,17 @@ func (h *partitionHandlers) listOffsets(ctx context.Context, _ *call, req *kmsg.
 				return resp
 			}
 			l := offsetLookup{t.Topic, &asked.Partitions[j], &t.Partitions[j]}
-			if !l.mayNeedObjectStorage(h.deps.Views.View()) {
+			if l.mayNeedObjectStorage(h.deps.Views.View()) {
+				// The client gets this retriable error if the lookup does not start within tieredLookupWindow.
+				*l.out = failedOffsetLookup(l.asked.Partition, oldCode(kerr.KafkaStorageError.Code, req.Version, listOffsetsCodes))
+			} else {
 				*l.out = h.listOffset(req, l.topic, l.asked)
-				if l.out.ErrorCode == 0 {
-					continue
-				}
 			}
-			unanswered = append(unanswered, l)
+			if l.out.ErrorCode != 0 {
+				unanswered = append(unanswered, l)
+			}
 		}
+		resp.Topics = append(resp.Topics, t)
 	}
 	if len(unanswered) > 0 {
 		h.listOffsetsAfterWaiting(ctx, req, unanswered)
@@ -102,7 +105,8 @@ func (h *partitionHandlers) listOffsets(ctx context.Context, _ *call, req *kmsg.
 	return resp
 }
 
-// listOffsetsAfterWaiting performs lookups once their partitions are as ready as they will be.
+// listOffsetsAfterWaiting performs lookups once their partitions are as ready as they will be. A lookup
+// that it skips keeps its error.
 func (h *partitionHandlers) listOffsetsAfterWaiting(ctx context.Context, req *kmsg.ListOffsetsRequest, lookups []offsetLookup) {
 	wait := h.beginPartitionWait(newPartitionWait)
 	for _, l := range lookups {
@@ -114,13 +118,12 @@ func (h *partitionHandlers) listOffsetsAfterWaiting(ctx context.Context, req *km
 		if ctx.Err() != nil {
 			return
 		}
-		if !l.mayNeedObjectStorage(h.deps.Views.View()) {
-			*l.out = h.listOffset(req, l.topic, l.asked)
-			continue
+		lookUp := func() { *l.out = h.listOffset(req, l.topic, l.asked) }
+		if l.mayNeedObjectStorage(h.deps.Views.View()) {
+			tiered = append(tiered, lookUp)
+		} else {
+			lookUp()
 		}
-		// The client gets this retriable error if the lookup does not start within tieredLookupWindow.
-		*l.out = failedOffsetLookup(l.asked.Partition, oldCode(kerr.KafkaStorageError.Code, req.Version, listOffsetsCodes))
-		tiered = append(tiered, func() { *l.out = h.listOffset(req, l.topic, l.asked) })
 	}
 	tiered.run(ctx)
 }

@@ -335,13 +335,33 @@ func TestFetchOfEveryVersion(t *testing.T) {
 	}
 }
 
-func TestListOffsetsLooksUpAReadablePartitionOnce(t *testing.T) {
+func TestListOffsetsProbesOnlyANewPartitionThatIsNotOpen(t *testing.T) {
+	for name, c := range map[string]struct{ earlyLookups, lookups int64 }{
+		"open":    {0, 1},
+		"opening": {2, 4}, // a lookup, two probes and another lookup
+	} {
+		f := start(t, nil)
+		f.meta.mu.Lock()
+		f.meta.wallMs = time.Now().UnixMilli()
+		f.meta.mu.Unlock()
+		f.meta.mustApply(t, createT())
+		f.parts.earlyLookups = c.earlyLookups
+		got := roundTrip[*kmsg.ListOffsetsResponse](f.dial(t), offsetByTime(7, -1)).Topics[0].Partitions[0]
+		if n := f.parts.lookups.Load(); got.ErrorCode != 0 || n != c.lookups {
+			t.Errorf("%s: %+v after %d lookups", name, got, n)
+		}
+	}
+}
+
+// A zero entry would tell the client that partition 0 ends at offset 0.
+func TestInterruptedListOffsetsHasNoUnansweredPartition(t *testing.T) {
 	f := start(t, nil)
-	c := f.dial(t)
 	f.meta.mustApply(t, createT())
-	got := roundTrip[*kmsg.ListOffsetsResponse](c, offsetByTime(7, -1)).Topics[0].Partitions[0]
-	if n := f.parts.lookups.Load(); got.ErrorCode != 0 || n != 1 {
-		t.Errorf("%+v after %d lookups", got, n)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	h := &partitionHandlers{broker: f.broker}
+	if resp := h.listOffsets(ctx, nil, offsetByTime(7, -1)).(*kmsg.ListOffsetsResponse); len(resp.Topics) > 0 {
+		t.Errorf("%+v", resp.Topics)
 	}
 }
 

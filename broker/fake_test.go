@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -27,6 +28,8 @@ import (
 
 // fakeMeta is a metadata log without Raft. It applies commands synchronously.
 type fakeMeta struct {
+	wallMs int64 // of the entries; 0 means long ago
+
 	mu        sync.Mutex
 	st        *state.State
 	index     id.Index
@@ -67,7 +70,7 @@ func (m *fakeMeta) Propose(ctx context.Context, cmd *statepb.Command) (*statepb.
 	}
 	cmd = proto.CloneOf(cmd)
 	cmd.Version, cmd.Level = state.CommandVersion, max(cmd.Level, 1)
-	data, err := proto.Marshal(&statepb.Entry{ClockStepMs: 1, WallMs: 1_600_000_000_000, Commands: []*statepb.Command{cmd}})
+	data, err := proto.Marshal(&statepb.Entry{ClockStepMs: 1, WallMs: cmp.Or(m.wallMs, 1_600_000_000_000), Commands: []*statepb.Command{cmd}})
 	if err != nil {
 		return nil, err
 	}
@@ -161,6 +164,7 @@ type fakePartitions struct {
 	acks           int16                  // of the last append
 	unserved       atomic.Bool            // leaders report no log ends
 	lookups        atomic.Int64           // counts ListOffset and other per-partition operations
+	earlyLookups   int64                  // this many calls of ListOffset find the replica not open yet
 	onSecondLookup func()                 // optional hook in ListOffset
 	last           partition.FetchRequest // the last long poll
 }
@@ -389,6 +393,8 @@ func (f *fakePartitions) ListOffset(topic string, p int32, ts int64, _ id.Leader
 	l, err := f.log(topic, p)
 	none := partition.TimedOffset{Offset: -1, Timestamp: -1, LeaderEpoch: -1}
 	switch {
+	case f.lookups.Load() <= f.earlyLookups:
+		return none, partition.ErrNotLeader
 	case err != nil:
 		return none, err
 	case ts == partition.TimestampLatest:
