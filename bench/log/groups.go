@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/errgroup"
 )
 
 // This file has the workloads of group coordinators. Their groups consume the workload's topic.
@@ -173,19 +174,30 @@ var sendHeartbeats = withConn(func(ctx context.Context, b *bench, s *side, c *co
 const applicationPrefix = "application-"
 
 // fillGroups creates the workload's groups, each with one member.
-var fillGroups = preparation(func(ctx context.Context, s *side, c *conn) error {
-	for i := range s.groups {
-		m, err := s.newMember(ctx, c, fmt.Sprint(applicationPrefix, i))
-		if err != nil {
+func fillGroups(ctx context.Context, b *bench, s *side) (result, error) {
+	const workers = 10
+	var running errgroup.Group
+	for worker := range workers {
+		joinSome := preparation(func(ctx context.Context, s *side, c *conn) error {
+			for i := worker; i < s.groups; i += workers {
+				m, err := s.newMember(ctx, c, fmt.Sprint(applicationPrefix, i))
+				if err != nil {
+					return err
+				}
+				_, err = s.join(m)
+				if err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+		running.Go(func() error {
+			_, err := joinSome(ctx, b, s)
 			return err
-		}
-		_, err = s.join(m)
-		if err != nil {
-			return err
-		}
+		})
 	}
-	return nil
-})
+	return result{}, running.Wait()
+}
 
 // describeGroups lists and describes the groups of every broker, as a monitor does, and counts such passes.
 var describeGroups = withConn(func(ctx context.Context, b *bench, s *side, _ *conn) (_ result, err error) {

@@ -23,30 +23,20 @@ const (
 	retryPause = 20 * time.Millisecond // the Java client's backoff after CONCURRENT_TRANSACTIONS
 )
 
+// runTransactions runs concurrent producers for one round, which begins when all are initialized.
 func runTransactions(ctx context.Context, b *bench, s *side) (result, error) {
-	n := 0
-	r, err := s.timed(func() ([]time.Duration, error) {
-		took, err := transactions(ctx, s.data, s.producers, b.length)
-		n = len(took)
-		return took, err
-	})
-	r.rate = float64(n) / b.length.Seconds() // without the producers' initialization
-	return r, err
-}
-
-// transactions runs concurrent producers for the given time and returns each transaction's latency.
-func transactions(ctx context.Context, t topic, producers int, length time.Duration) (took []time.Duration, err error) {
+	var took []time.Duration
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var running, ready sync.WaitGroup
 	var mu sync.Mutex
 	begin := make(chan struct{})
-	for i := range producers {
+	for i := range s.producers {
 		ready.Add(1)
 		running.Go(func() {
 			once := sync.OnceFunc(ready.Done)
 			defer once()
-			mine, err := transact(ctx, t, fmt.Sprintf("%s-%d", t.name, i), length, func() { once(); <-begin })
+			mine, err := transact(ctx, s.data, fmt.Sprintf("%s-%d", s.data.name, i), b.length, func() { once(); <-begin })
 			if err != nil {
 				cancel(err)
 			}
@@ -56,12 +46,13 @@ func transactions(ctx context.Context, t topic, producers int, length time.Durat
 		})
 	}
 	ready.Wait()
-	close(begin)
-	running.Wait()
-	if err := context.Cause(ctx); err != nil {
-		return nil, err
-	}
-	return took, nil
+	start := sync.OnceFunc(func() { close(begin) })
+	defer start() // even if the round cannot be measured
+	return s.timed(func() ([]time.Duration, error) {
+		start()
+		running.Wait()
+		return took, context.Cause(ctx)
+	})
 }
 
 // client returns a franz-go client that bootstraps from the topic's leaders.
