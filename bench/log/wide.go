@@ -50,19 +50,25 @@ func (b *bench) compareWidely(ctx context.Context, lines []workload) error {
 }
 
 // warmUpShare returns how long the first of the remaining workloads may warm its peer. They share
-// equally what their preparation and rounds will leave of the time. It is always positive.
+// what their preparation, head starts and rounds will leave of the time. It is always positive.
 func (o options) warmUpShare(left time.Duration, remaining []workload) time.Duration {
 	const (
-		betweenRounds = 300 * time.Millisecond // for topics, connections and syncs
+		betweenRounds = 150 * time.Millisecond // for topics, connections and syncs
 		margin        = 45 * time.Second
 	)
 	left -= margin
+	shares := 0
 	for _, l := range remaining {
 		rounds := (o.rounds+1)*len(o.bins) + o.rounds // each build has one for its warm-up
-		left -= l.setupTime + time.Duration(rounds)*(o.length+betweenRounds)
+		left -= l.setupTime + l.headStart + time.Duration(rounds)*(o.length+betweenRounds)
+		shares += warmUpShares[l.systems[0]]
 	}
-	return max(left/time.Duration(len(remaining)), o.length)
+	own := warmUpShares[remaining[0].systems[0]]
+	return max(left*time.Duration(own)/time.Duration(max(shares, 1)), o.length)
 }
+
+// warmUpShares reflects how much code each peer has to compile.
+var warmUpShares = map[string]int{zookeeper: 1, oldKafka: 2, kafkaSecured: 2}
 
 // stuckAfter is the time after which a workload fails, apart from its warm-up, so that it leaves time for the others.
 const stuckAfter = 3 * time.Minute
@@ -78,10 +84,10 @@ func (b *bench) measureWide(ctx context.Context, l workload, rest []workload) (w
 	if err != nil {
 		return row, err
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, b.jitTime+stuckAfter, errors.New("the workload is stuck"))
+	b.warmUpLeft = b.jitTime + l.headStart
+	ctx, cancel := context.WithTimeoutCause(ctx, b.warmUpLeft+stuckAfter, errors.New("the workload is stuck"))
 	defer cancel()
 	defer b.stopDrivers() // they end with ctx
-	b.warmUpLeft = b.jitTime
 	for {
 		_, err = b.measureRounds(ctx, l, sides)
 		if err != nil {

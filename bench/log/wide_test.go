@@ -84,11 +84,24 @@ func TestWideRowCells(t *testing.T) {
 }
 
 func TestWarmUpGetsTheTimeThatRoundsLeave(t *testing.T) {
-	o := options{bins: []string{"old", "new"}, rounds: 3, length: 700 * time.Millisecond} // 11 s for each workload
-	remaining := []workload{{}, {setupTime: 33 * time.Second}}
-	for left, want := range map[time.Duration]time.Duration{160 * time.Second: 30 * time.Second, time.Minute: o.length} {
-		if got := o.warmUpShare(left, remaining); got != want {
-			t.Errorf("with %v left: got %v, want %v", left, got, want)
+	o := options{bins: []string{"old", "new"}, rounds: 3, length: 850 * time.Millisecond} // 11 s for each workload
+	remaining := []workload{
+		{systems: againstOldKafka, headStart: 20 * time.Second},
+		{systems: againstZooKeeper, setupTime: 12 * time.Second},
+		{systems: []string{kcat, barnabas}},
+	}
+	for name, c := range map[string]struct {
+		left      time.Duration
+		remaining []workload
+		want      time.Duration
+	}{
+		"two of three shares": {200 * time.Second, remaining, time.Minute},
+		"the only share":      {100 * time.Second, remaining[1:], 21 * time.Second},
+		"no JVM":              {100 * time.Second, remaining[2:], o.length},
+		"behind the plan":     {time.Minute, remaining, o.length},
+	} {
+		if got := o.warmUpShare(c.left, c.remaining); got != c.want {
+			t.Errorf("%s: got %v, want %v", name, got, c.want)
 		}
 	}
 }

@@ -48,7 +48,7 @@ func writeAndReadCompressed(format int, codec string) workload {
 
 var oldClientWorkloads = []workload{
 	{name: "old-acks1", about: "Request with one message of 100 bytes", run: produceAcks1(0),
-		dataset: "old-small", config: format0, pinned: true, partitions: 1, batch: 1, size: 100, setupTime: time.Minute}, // the first warm-up is the longest
+		dataset: "old-small", config: format0, pinned: true, partitions: 1, batch: 1, size: 100, headStart: time.Minute},
 	{name: "old-acks0", about: "The same with `acks=0`, and `acks=1` in every hundredth", run: produceAcks1(99),
 		dataset: "old-small", config: format0, pinned: true, partitions: 1, batch: 1, size: 100},
 	{name: "old-tail-10", about: "Message of 100 bytes, written and read by 10 waiting consumers", run: writeAndRead,
@@ -84,7 +84,7 @@ var commandWorkloads = []workload{
 }
 
 var znodeWorkloads = []workload{
-	{name: "znodes-32", about: "`create` of 100 bytes, from 32 sessions", run: createZnodes, size: 100, producers: 32},
+	{name: "znodes-32", about: "`create` of 100 bytes, from 32 sessions", run: createZnodes, size: 100, producers: 32, headStart: 20 * time.Second},
 	{name: "commits-3", about: "`setData` of an offset under `/consumers`, from 3 groups", run: commitOffsets, groups: 3},
 	{name: "zk-get", about: "`getData` of 100 bytes, from 3 sessions", run: readZnode, size: 100, producers: 3},
 	{name: "zk-get-500k", about: "`getData` of 500 KB", run: readZnode, size: 500_000, producers: 1},

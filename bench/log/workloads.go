@@ -39,6 +39,7 @@ type workload struct {
 	batch     int               // the number of those records
 	shared    *fixture          // what the cluster must hold besides the topic
 	setupTime time.Duration     // an estimate of what the first round waits for: new clusters, fill and shared
+	headStart time.Duration     // more warm-up time, for the first workload of a peer
 }
 
 // fixture is a state that is created once in a cluster, and stays.
