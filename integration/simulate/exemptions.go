@@ -76,7 +76,7 @@ var exemptions = [numExemptions]struct{ excuses, name, reason string }{
 		outage,
 		"two failures in quick succession",
 		"A replica that failed less than detectionTime before another may have committed records without it, " +
-			"as far as the cluster can know. Kafka waits for it too.",
+			"as far as the cluster can know. That time begins again after a loss of the quorum. Kafka waits for it too.",
 	},
 	sharedStall: {outage, "a stop while all disks hang",
 		"A node that stops or is cut off leaves the ISR. The others stay, and with min.insync.replicas=1 nothing proves that they committed no more."},

@@ -31,7 +31,7 @@ type conditions func(node, dir int) condition
 // catchUpTime is how long a working replica of an available partition may take to be in sync.
 const catchUpTime = 45 * time.Second
 
-// detectionTime is how long the cluster may take a stopped replica for a working one.
+// detectionTime is how long a cluster with a quorum may take a stopped replica for a working one.
 const detectionTime = 15 * time.Second
 
 type partitionID struct {
@@ -46,6 +46,8 @@ type replica struct {
 	behind exemption
 	// impairedSince is when it became worse than slow; zero if it is not.
 	impairedSince time.Time
+	// detectableSince is impairedSince, or the end of a loss of the quorum that came before detectionTime had passed.
+	detectableSince time.Time
 	// catchingUpSince is when it last began to work in an available partition; zero if it does not.
 	catchingUpSince time.Time
 }
@@ -81,6 +83,8 @@ type oracle struct {
 	noEligible bool          // only ISR members can be elected
 	// quorumAdaptedBy is when the voters must have adapted to the events that reached them.
 	quorumAdaptedBy time.Time
+	// quorumLostAt is when the quorum became uncertain; zero if the last update found one.
+	quorumLostAt time.Time
 
 	// Once votes may have moved, any node may hold them.
 	votesMoved   bool
@@ -130,6 +134,16 @@ func (o *oracle) update(now time.Time, of conditions, dirs int) {
 			p.grace.grant(now, now.Add(crashBound+o.slack))
 		}
 	}
+	if quorum {
+		o.quorumLostAt = time.Time{}
+	} else if o.quorumLostAt.IsZero() {
+		o.quorumLostAt = now
+	}
+}
+
+// mayBeUndetected reports whether the cluster may take an impaired replica for a working one at some time.
+func (o *oracle) mayBeUndetected(r *replica, at time.Time) bool {
+	return at.Sub(r.detectableSince) < detectionTime+o.slack
 }
 
 // usable counts the members that certainly work. A bridge costs one of its two nodes.
@@ -205,7 +219,7 @@ func (o *oracle) mayFallBehind(p *partition, r *replica, of conditions) exemptio
 			running++
 		case earlier == 0:
 			together++
-		case earlier > 0 && earlier < detectionTime+o.slack:
+		case earlier > 0 && o.mayBeUndetected(other, r.impairedSince):
 			undetected++
 		}
 	}
@@ -227,10 +241,13 @@ func (o *oracle) mayFallBehind(p *partition, r *replica, of conditions) exemptio
 // for catchUpTime, plus the slack, in an available partition.
 func (o *oracle) trackReplicas(p *partition, now time.Time, of conditions) {
 	for _, r := range p.replicas {
-		if of(r.node, r.dir) <= slow {
+		switch {
+		case of(r.node, r.dir) <= slow:
 			r.impairedSince = time.Time{}
-		} else if r.impairedSince.IsZero() {
-			r.impairedSince = now
+		case r.impairedSince.IsZero():
+			r.impairedSince, r.detectableSince = now, now
+		case !o.quorumLostAt.IsZero() && o.mayBeUndetected(r, o.quorumLostAt):
+			r.detectableSince = now // no failure is recorded without a quorum
 		}
 	}
 	for _, r := range p.replicas {
