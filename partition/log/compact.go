@@ -126,7 +126,8 @@ func (l *Log) Compact(ctx context.Context, r CompactRules) (done Compacted, err 
 	if err != nil && !truncated {
 		return c.done, err
 	}
-	defer l.lockToCommitCompaction()()
+	l.writer.Lock()
+	defer l.writer.Unlock()
 	current, err := l.writable()
 	if err != nil {
 		return c.done, err

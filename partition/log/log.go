@@ -175,8 +175,6 @@ type Log struct {
 	evictedTo atomic.Int64 // position in the active segment; see TrimPageCache
 	// replacing is read-locked by readers, and write-locked to rename or replace segment files.
 	replacing sync.RWMutex
-	// committingCompaction is set while a compaction holds the writer lock for its syncs.
-	committingCompaction atomic.Bool
 
 	// writer is the writer lock, and the fields that only its holder uses.
 	writer struct {

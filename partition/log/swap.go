@@ -118,21 +118,10 @@ func (l *Log) swap(s *segmentSwap) (*segment, error) {
 	return installed, err
 }
 
-// CommitsCompaction reports whether an append would wait for a compaction, which may take a dozen syncs.
-func (l *Log) CommitsCompaction() bool { return l.committingCompaction.Load() }
-
-func (l *Log) lockToCommitCompaction() (unlock func()) {
-	l.writer.Lock()
-	l.committingCompaction.Store(true)
-	return func() {
-		l.committingCompaction.Store(false)
-		l.writer.Unlock()
-	}
-}
-
 // publishSwap is swap, but leaves the files of the old segments open.
 func (l *Log) publishSwap(s *segmentSwap) (*segment, error) {
-	defer l.lockToCommitCompaction()()
+	l.writer.Lock()
+	defer l.writer.Unlock()
 	v, err := l.writable()
 	if err != nil {
 		return nil, s.abandon(err)
