@@ -35,6 +35,7 @@ const (
 	fieldSeq         protowire.Number = 4
 	fieldSeen        protowire.Number = 5
 	fieldTerm        protowire.Number = 6
+	fieldTick        protowire.Number = 17
 )
 
 // proposal is a numbered command that awaits its result.

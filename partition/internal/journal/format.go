@@ -164,7 +164,7 @@ func (f *file) recycle(generation uint64, observe func(time.Duration)) error {
 }
 
 // zeros extend a file ahead of its frames.
-var zeros = make([]byte, 512<<10)
+var zeros [512 << 10]byte
 
 // write durably writes a frame at f.end, and returns where it ends. If the file grows, up to ahead
 // zeros follow the frame, so that the next commits change no metadata. It leaves f.end to the caller,
