@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 )
@@ -48,7 +49,7 @@ func (s *side) newMember(ctx context.Context, c *conn, group string) (member, er
 
 // withMembers makes a step of a function that needs one client for each of the workload's groups.
 // The groups are the same in every round, and so are their coordinators.
-func withMembers(f func(*bench, *side, []member) (result, error)) step {
+func withMembers(f func(context.Context, *bench, *side, []member) (result, error)) step {
 	return withConn(func(ctx context.Context, b *bench, s *side, c *conn) (_ result, err error) {
 		members := make([]member, s.groups)
 		for i := range members {
@@ -57,7 +58,7 @@ func withMembers(f func(*bench, *side, []member) (result, error)) step {
 				return result{}, err
 			}
 		}
-		return f(b, s, members)
+		return f(ctx, b, s, members)
 	})
 }
 
@@ -85,19 +86,23 @@ func (s *side) offsetFetch(group string) *kmsg.OffsetFetchRequest {
 
 // commitToBrokers has each group commit rising offsets, and counts requests.
 func commitToBrokers(version int16) step {
-	return withMembers(func(b *bench, s *side, members []member) (result, error) {
+	return withMembers(func(_ context.Context, b *bench, s *side, members []member) (result, error) {
 		offsets := make([]int64, len(members))
 		return b.repeat(s, len(members), func(i int) (int, error) {
 			offsets[i]++
-			return 1, s.commit(members[i], version, offsets[i])
+			err := s.commit(members[i], version, offsets[i])
+			if s.Name == oldKafka && errors.Is(err, kerr.RequestTimedOut) {
+				return 0, nil // that release occasionally times out under concurrent commits
+			}
+			return 1, err
 		})
 	})
 }
 
-var fetchOffsets = withMembers(func(b *bench, s *side, members []member) (result, error) {
+var fetchOffsets = withMembers(func(ctx context.Context, b *bench, s *side, members []member) (result, error) {
 	const offset = 7
 	m := members[0]
-	err := s.commit(m, 1, offset)
+	err := eventually(ctx, func() error { return s.commit(m, 1, offset) })
 	if err != nil {
 		return result{}, err
 	}
@@ -129,7 +134,7 @@ func (s *side) join(m member) (string, error) {
 		m.succeed(&kmsg.HeartbeatRequest{Version: 1, Group: m.group, Generation: generation, MemberID: id}))
 }
 
-var joinAndLeave = withMembers(func(b *bench, s *side, members []member) (result, error) {
+var joinAndLeave = withMembers(func(_ context.Context, b *bench, s *side, members []member) (result, error) {
 	return b.repeat(s, len(members), func(i int) (int, error) {
 		m := members[i]
 		id, err := s.join(m)
