@@ -30,12 +30,6 @@ type fakeLeader struct {
 	leader        id.DirectoryID
 }
 
-// manualClock advances only when set.
-type manualClock struct{ now time.Duration }
-
-func (c *manualClock) Now() time.Time      { return time.Unix(0, 0) }
-func (c *manualClock) Boot() time.Duration { return c.now }
-
 func newFakeLeader(c clock.Clock) *fakeLeader {
 	f := &fakeLeader{hasQuorum: true, grants: true, changed: make(chan struct{}), leader: "l"}
 	f.col = NewCollector(CollectorConfig{Clock: c, ClockMs: func() int64 { return 777 }, Prove: func(context.Context, id.DirectoryID, id.Term) (id.Term, error) {

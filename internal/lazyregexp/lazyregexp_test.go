@@ -13,7 +13,9 @@ func TestExpressionIsCompiledOnFirstUse(t *testing.T) {
 	if !panics(func() { invalid.MatchString("") }) {
 		t.Error("an invalid expression was used")
 	}
-	if valid := uncompiled(`b+`); valid.FindString("abbc") != "bb" || valid.compiled() != valid.compiled() {
+	valid := uncompiled(`b+`)
+	first := valid.compiled()
+	if valid.FindString("abbc") != "bb" || valid.compiled() != first {
 		t.Error("the expression does not match, or is compiled for each use")
 	}
 }
