@@ -59,6 +59,10 @@ func TestJoinTokens(t *testing.T) {
 		two.Configure(map[string]string{"barnabas.token": token})
 		two.Start()
 		c.AwaitServing()
+		two.Kill()
+		two.Configure(map[string]string{"barnabas.token": "unneeded." + fingerprint}) // a member has its certificate
+		two.Start()
+		c.AwaitServing()
 		public, err := x509.MarshalPKIXPublicKey(fixture.NodeKeys(t, one).Own.Leaf.PublicKey)
 		if err != nil {
 			t.Fatal(err)

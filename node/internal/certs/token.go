@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cluster"
@@ -21,12 +22,14 @@ func (cm *Manager) Obtain(ctx context.Context) error {
 	if text == "" {
 		return err
 	}
+	// A token may stay in the configuration long after its use, so its secret is not examined unless it is needed.
+	_, fingerprint, _ := strings.Cut(text, ".")
+	if cm.certified(ctx, fingerprint) {
+		return nil
+	}
 	token, err := trust.ParseToken(text)
 	if err != nil {
 		return err
-	}
-	if cm.certified(ctx, token.Fingerprint) {
-		return nil
 	}
 	seeds := slices.Clone(cm.Config.Join)
 	for _, m := range cm.Raft.Members() { // for a member that was down when the cluster enabled TLS
