@@ -1,10 +1,12 @@
 package javaconf
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
 	"github.com/barnabas-mq/barnabas/internal/textfile"
@@ -104,10 +106,11 @@ const maxJAASMiB = 8
 func ReadJAAS(location string, system map[string]string) (JAAS, []JAASFault) {
 	path := strings.TrimPrefix(strings.TrimPrefix(location, "="), "file:")
 	text, err := textfile.ReadLimited(path, maxJAASMiB)
-	if err != nil {
+	notUTF8 := errors.Is(err, textfile.ErrNotUTF8) // as in Java, that does not matter in a comment
+	if err != nil && !notUTF8 {
 		return nil, []JAASFault{{Err: fmt.Errorf("cannot read the JAAS file: %w", err)}}
 	}
-	j, faults := parseJAAS(text, system)
+	j, faults := parseJAAS(text, notUTF8, system)
 	for i := range faults {
 		faults[i].Err = fmt.Errorf("JAAS file %s: %w", path, faults[i].Err)
 	}
@@ -163,13 +166,14 @@ func jaasWords(text string) (words []jaasWord) {
 
 // jaasParser collects the sections of a file.
 type jaasParser struct {
-	system map[string]string
-	jaas   JAAS
-	faults []JAASFault
+	system  map[string]string
+	notUTF8 bool // the file has invalid bytes, so utf8.RuneError is no character of it
+	jaas    JAAS
+	faults  []JAASFault
 }
 
-func parseJAAS(text string, system map[string]string) (JAAS, []JAASFault) {
-	p := &jaasParser{system: system, jaas: JAAS{}}
+func parseJAAS(text string, notUTF8 bool, system map[string]string) (JAAS, []JAASFault) {
+	p := &jaasParser{system: system, notUTF8: notUTF8, jaas: JAAS{}}
 	for words := jaasWords(text); len(words) > 0; {
 		if words[0].text == ";" {
 			words = words[1:]
@@ -256,12 +260,17 @@ func (p *jaasParser) addModule(section string, body []jaasWord) ([]jaasWord, err
 		}
 		name, nameOK := p.expand(body[0].text)
 		value, valueOK := p.expand(body[2].text)
-		if nameOK && valueOK {
+		var err error
+		switch {
+		case p.notUTF8 && strings.ContainsRune(body[0].text+body[2].text, utf8.RuneError):
+			err = fmt.Errorf("line %d %w", body[2].line, textfile.ErrNotUTF8)
+		case !nameOK || !valueOK:
+			err = fmt.Errorf("line %d: ${...} names a system property that KAFKA_OPTS does not set", body[2].line)
+		default:
 			module = append(module, name, "=", value)
 			continue
 		}
-		p.faults = append(p.faults, JAASFault{section, class, strings.Trim(body[0].text, `"`),
-			fmt.Errorf("line %d: ${...} names a system property that KAFKA_OPTS does not set", body[2].line)})
+		p.faults = append(p.faults, JAASFault{section, class, strings.Trim(body[0].text, `"`), err})
 	}
 	p.jaas[section] = append(p.jaas[section], strings.Join(module, " ")+" ;")
 	return body, nil

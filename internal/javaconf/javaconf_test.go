@@ -62,7 +62,7 @@ func TestJAAS(t *testing.T) {
 			user_ann = "p;}//\"\\\101" "user_b@c"=word;
 		a.PlainLoginModule optional user_ann="second";
 		a.Krb5LoginModule required keyTab="${dir}/k";
-	};`, SystemProperties(`-Xmx1g "-Ddir=/etc"`))
+	};`, false, SystemProperties(`-Xmx1g "-Ddir=/etc"`))
 	if faults != nil {
 		t.Fatal(faults)
 	}
@@ -74,7 +74,7 @@ func TestJAAS(t *testing.T) {
 	for _, bad := range []string{`A { M required a="secret" };`, `A { M a="secret"; };`, `A { M required a="secret; };`, `A { M required a= b="secret"; };`,
 		`A { M required;`, `M required a="secret";`, `A { M required; }; A { M required; };`, `A { M required a="${secret}"; };`,
 		`A { M required "${secret}"=a; };`, `A { = required; };`, `A { M };`, `A { M required a };`, `A { M required a='secret; };`, `{ };`, `A`} {
-		_, faults := parseJAAS("\n"+bad, nil)
+		_, faults := parseJAAS("\n"+bad, false, nil)
 		if len(faults) != 1 || !strings.HasPrefix(faults[0].Err.Error(), "line 2: ") || strings.Contains(faults[0].Err.Error(), "secret") {
 			t.Errorf("%s: %v", bad, faults)
 		}
@@ -105,7 +105,7 @@ func TestJAASParsingIsLinear(t *testing.T) {
 			text := "A { PlainLoginModule required " + strings.Repeat(user, users) + "; };"
 			var before, after runtime.MemStats
 			runtime.ReadMemStats(&before)
-			j, faults := parseJAAS(text, nil)
+			j, faults := parseJAAS(text, false, nil)
 			read := strings.Count(j.Module("A", "PLAIN"), "user_a")
 			runtime.ReadMemStats(&after)
 			if read != users {

@@ -23,6 +23,19 @@ const ByteOrderMark = "\ufeff"
 // ErrEncoding is part of each error about text that is not valid. Its message is the remedy.
 var ErrEncoding = errors.New("save the file as UTF-8 text")
 
+// ErrNotUTF8 is the ErrEncoding for bytes that are not valid UTF-8. The text is returned with it, for a format that
+// ignores some of its parts. strings.ContainsRune finds such a byte as utf8.RuneError.
+var ErrNotUTF8 = fmt.Errorf("is not valid UTF-8, but perhaps ISO-8859-1 or Windows-1252: %w", ErrEncoding)
+
+// ReadPEM is Read for PEM, which ignores all text between its blocks. OpenSSL writes names there in ISO-8859-1.
+func ReadPEM(name string) (string, error) {
+	text, err := Read(name)
+	if errors.Is(err, ErrNotUTF8) {
+		return text, nil
+	}
+	return text, err
+}
+
 // Read returns the text of a file, as Decode does.
 func Read(name string) (string, error) { return read(name, Decode) }
 
@@ -55,7 +68,7 @@ func ReadLimited(name string, maxMiB int) (string, error) {
 	}
 	text, err := Decode(data)
 	if err != nil {
-		return "", fmt.Errorf("%s: %w", name, err)
+		return text, fmt.Errorf("%s: %w", name, err)
 	}
 	return text, nil
 }
@@ -67,7 +80,7 @@ func read(name string, toText func([]byte) (string, error)) (string, error) {
 	}
 	text, err := toText(data)
 	if err != nil {
-		return "", fmt.Errorf("%s: %w", name, err)
+		return text, fmt.Errorf("%s: %w", name, err)
 	}
 	return text, nil
 }
@@ -99,13 +112,14 @@ func decode(data []byte, withoutMark transform.Transformer) (string, error) {
 	}
 	// This finds both invalid UTF-8 and U+FFFD, which replaces invalid UTF-16. In valid UTF-8, U+FFFD is text.
 	invalid := strings.IndexRune(text, utf8.RuneError)
+	unmarked := strings.ReplaceAll(strings.TrimLeft(text, ByteOrderMark), "\n"+ByteOrderMark, "\n")
 	switch {
 	case invalid < 0 || utf8.Valid(data):
-		return strings.ReplaceAll(strings.TrimLeft(text, ByteOrderMark), "\n"+ByteOrderMark, "\n"), nil
+		return unmarked, nil
 	case hasUTF16Mark(data):
 		return "", fmt.Errorf("line %d is not valid UTF-16, perhaps because the file was cut off or appended to: %w", lineAt(invalid), ErrEncoding)
 	}
-	return "", fmt.Errorf("line %d is not valid UTF-8, but perhaps ISO-8859-1 or Windows-1252: %w", lineAt(invalid), ErrEncoding)
+	return unmarked, fmt.Errorf("line %d %w", lineAt(invalid), ErrNotUTF8)
 }
 
 // NewReader converts a stream that starts with a UTF-16 byte order mark, as the output of Windows

@@ -104,3 +104,13 @@ func TestStreamDoesNotHoldBackAShortLine(t *testing.T) {
 		t.Errorf("read %d bytes, and left %d: %v", n, rest.Len(), err)
 	}
 }
+
+func TestPEMMayHaveLatin1BetweenItsBlocks(t *testing.T) {
+	const block = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
+	if got, err := ReadPEM(saved(t, "friendlyName: Z\xfcrich\r\n"+block)); !strings.HasSuffix(got, "rich\n"+block) || err != nil {
+		t.Errorf("got %q, %v", got, err)
+	}
+	if got, err := ReadPEM(saved(t, "-\x00-\x00")); !errors.Is(err, ErrEncoding) {
+		t.Errorf("UTF-16 without a byte order mark: %q, %v", got, err)
+	}
+}

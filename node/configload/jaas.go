@@ -91,7 +91,7 @@ func (g *gathered) needs(c config.Config, f javaconf.JAASFault) bool {
 	inCredentials := f.Option == "username" || f.Option == "password"
 	mayBeInPrincipal := f.Option == "" || f.Option == "principal"
 	switch {
-	case errors.Is(f.Err, textfile.ErrEncoding): // Java reads such a file, so its users may be in use
+	case f.Section == "" && errors.Is(f.Err, textfile.ErrEncoding): // the file is there, so its users may be in use
 		return true
 	case f.Section == "": // a node that restricts no access outlives an inherited file
 		return !g.inheritedJAAS || hasSASLListener || guardsZnodes

@@ -30,7 +30,7 @@ func Read(name string, environ []string) (map[string]string, error) {
 		"ssl.certificate.location": "ssl.keystore.certificate.chain",
 	} {
 		if set[key] != "" && set[javaKey] == "" && set["ssl.keystore.location"] == "" {
-			pem, err := textfile.Read(set[key])
+			pem, err := textfile.ReadPEM(set[key])
 			if err != nil {
 				return nil, fmt.Errorf("%s: %w", key, err)
 			}

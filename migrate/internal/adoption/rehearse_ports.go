@@ -145,7 +145,7 @@ func rehearsalKeys(p plan, c config.Config) (*trust.Keys, error) {
 		}
 		return trust.Found(authority, rehearsalDirectory(p.Node), time.Now())
 	}
-	text, err := textfile.Read(c.Certificate)
+	text, err := textfile.ReadPEM(c.Certificate)
 	if err != nil {
 		return nil, err
 	}

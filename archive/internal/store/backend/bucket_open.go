@@ -58,7 +58,7 @@ func newCore(endpoint string, options minio.Options) (*minio.Core, error) {
 func newTransport(network machine.Network, s settings.Store) (*http.Transport, error) {
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
 	if s.CAFile != "" {
-		pem, err := textfile.Read(s.CAFile)
+		pem, err := textfile.ReadPEM(s.CAFile)
 		if err != nil {
 			return nil, err
 		}
