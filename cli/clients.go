@@ -74,7 +74,7 @@ func getLarge(ctx context.Context, who connect.AdminCaller, command, admin, path
 		case why != "":
 			return fmt.Errorf("%s: %w: %s", command, errRejected, why)
 		}
-		return fmt.Errorf("%w Nodes with barnabas.console=false do not support this command", connect.NotAdmin(command, admin))
+		return fmt.Errorf("%w Older versions and nodes with barnabas.console=false do not support this command", connect.NotAdmin(command, admin))
 	})
 }
 
