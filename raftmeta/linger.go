@@ -28,12 +28,12 @@ func (c *combiner) linger(stop <-chan struct{}, count int, took time.Duration) {
 	proposers := count + c.count
 	c.mu.Unlock()
 	limit := min(2*took, maxLinger)
-	mayShareSlowEntry := took >= slowEntry && proposers > 1
+	mayShareSlowEntry := took >= slowEntry && proposers > 1 && proposers < lingerMinCommands
 	switch {
 	case count >= lingerMinCommands:
 		c.awaitCommands(stop, min(proposers*7/8, lingerMaxCommands), limit)
 	case mayShareSlowEntry && c.gathering.takeTurn():
-		returned := c.awaitCommands(stop, min(proposers-proposers/8, lingerMaxCommands), limit)
+		returned := c.awaitCommands(stop, proposers-proposers/8, limit)
 		c.gathering.observe(returned)
 	case c.unannounced.index > 0:
 		c.awaitCommands(stop, 1, limit)

@@ -146,3 +146,18 @@ func TestGatheringBacksOffAndRecovers(t *testing.T) {
 		t.Errorf("skipped %d entries after one wait in vain among successful ones", got)
 	}
 }
+
+func TestManyQueuedCommandsDoNotWaitForTheProposersOfASmallEntry(t *testing.T) {
+	const count = 4
+	for queued, want := range map[int]time.Duration{lingerMinCommands - count - 1: maxLinger, lingerMinCommands - count: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCombiner()
+			c.count = queued
+			began := time.Now()
+			c.linger(nil, count, slowEntry)
+			if waited := time.Since(began); waited != want {
+				t.Errorf("%d queued commands waited for %v, want %v", queued, waited, want)
+			}
+		})
+	}
+}

@@ -133,3 +133,30 @@ func TestDistantLeaderConfirmsItsTermOrStepsDown(t *testing.T) {
 		})
 	}
 }
+
+// A follower that is slower than the leader is still busy when the next entry is sent ahead.
+func TestSlowerFollowerDoesNotStayASyncBehind(t *testing.T) {
+	const sync = 8 * time.Millisecond
+	withVoters(t, 3, 3, func(c *cluster, leader *host) {
+		for _, h := range c.hosts {
+			h.syncTime.Store(int64(sync))
+		}
+		slower := c.hosts[2]
+		slower.syncTime.Store(int64(14 * time.Millisecond))
+		// The follower applies the second entry after 32 ms, or after 38 if it gets it only at the end of the leader's sync.
+		c.startWriteAfterAnother(leader, 35*time.Millisecond)
+		if !slower.hasPending() {
+			c.t.Error("the follower got the second entry only after the leader's sync")
+		}
+	})
+}
+
+// startWriteAfterAnother is startWrite, with another entry in flight when the write is proposed. after counts from
+// the start of that entry.
+func (c *cluster) startWriteAfterAnother(h *host, after time.Duration) {
+	c.commit(1) // the log now knows how long a sync takes
+	time.Sleep(time.Second)
+	go c.write(h, 1)
+	time.Sleep(time.Millisecond)
+	c.startWrite(h, 1, after-time.Millisecond)
+}

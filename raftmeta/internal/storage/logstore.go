@@ -17,7 +17,9 @@ import (
 const (
 	// CachedEntries is the number of recent entries that are served from memory.
 	CachedEntries = 256
-	// slowAppend is the append duration above which an extra message is cheaper than waiting for a sync.
+	// costlyAppend is the append duration above which an extra message is cheaper than waiting for a sync.
+	costlyAppend = 3 * time.Millisecond
+	// slowAppend is the append duration above which the disk may be faulty.
 	slowAppend = 50 * time.Millisecond
 )
 
@@ -71,11 +73,11 @@ func configurations(entries ...*raft.Log) (configs []Configuration) {
 // It must not implement raft.MonotonicLogStore. Raft would then delete the whole log after every
 // InstallSnapshot, including later entries that this node has acknowledged.
 type LogStore struct {
-	opts  Options
-	wal   *walLog
-	cache *raft.LogCache // over wal; deletions must go through it
-	state *StateStore
-	slow  atomic.Bool
+	opts       Options
+	wal        *walLog
+	cache      *raft.LogCache // over wal; deletions must go through it
+	state      *StateStore
+	lastAppend atomic.Int64 // its duration
 
 	writeMu   sync.Mutex // serializes Raft's main loop and compaction
 	truncated bool       // a suffix was deleted, and Raft updates its log end only after an append
@@ -139,7 +141,10 @@ func (l *LogStore) Term(index uint64) uint64 {
 }
 
 // Slow reports whether the last append took longer than slowAppend.
-func (l *LogStore) Slow() bool { return l.slow.Load() }
+func (l *LogStore) Slow() bool { return time.Duration(l.lastAppend.Load()) > slowAppend }
+
+// Costly reports whether the last append took longer than costlyAppend.
+func (l *LogStore) Costly() bool { return time.Duration(l.lastAppend.Load()) > costlyAppend }
 
 // FirstIndex implements raft.LogStore.
 func (l *LogStore) FirstIndex() (uint64, error) { return l.wal.FirstIndex() }
@@ -206,7 +211,7 @@ func (l *LogStore) append(entries []*raft.Log, configs []Configuration) error {
 	}
 	start := time.Now()
 	err := l.cache.StoreLogs(entries)
-	l.slow.Store(time.Since(start) > slowAppend)
+	l.lastAppend.Store(int64(time.Since(start)))
 	if err != nil {
 		return errors.Join(err, l.refresh()) // takes back the end and the configurations
 	}
