@@ -167,7 +167,7 @@ func jaasWords(text string) (words []jaasWord) {
 // jaasParser collects the sections of a file.
 type jaasParser struct {
 	system  map[string]string
-	notUTF8 bool // the file has invalid bytes, so utf8.RuneError is no character of it
+	notUTF8 bool // the file has invalid bytes, so only its ASCII characters have a certain meaning
 	jaas    JAAS
 	faults  []JAASFault
 }
@@ -262,8 +262,8 @@ func (p *jaasParser) addModule(section string, body []jaasWord) ([]jaasWord, err
 		value, valueOK := p.expand(body[2].text)
 		var err error
 		switch {
-		case p.notUTF8 && strings.ContainsRune(body[0].text+body[2].text, utf8.RuneError):
-			err = fmt.Errorf("line %d %w", body[2].line, textfile.ErrNotUTF8)
+		case p.notUTF8 && !isASCII(body[0].text+body[2].text):
+			err = fmt.Errorf("line %d has characters beyond ASCII, and the file %w", body[2].line, textfile.ErrNotUTF8)
 		case !nameOK || !valueOK:
 			err = fmt.Errorf("line %d: ${...} names a system property that KAFKA_OPTS does not set", body[2].line)
 		default:
@@ -274,6 +274,10 @@ func (p *jaasParser) addModule(section string, body []jaasWord) ([]jaasWord, err
 	}
 	p.jaas[section] = append(p.jaas[section], strings.Join(module, " ")+" ;")
 	return body, nil
+}
+
+func isASCII(text string) bool {
+	return !strings.ContainsFunc(text, func(r rune) bool { return r >= utf8.RuneSelf })
 }
 
 var jaasQuoter = strings.NewReplacer(`\`, `\\`, `"`, `\"`)

@@ -24,7 +24,7 @@ const ByteOrderMark = "\ufeff"
 var ErrEncoding = errors.New("save the file as UTF-8 text")
 
 // ErrNotUTF8 is the ErrEncoding for bytes that are not valid UTF-8. The text is returned with it, for a format that
-// ignores some of its parts. strings.ContainsRune finds such a byte as utf8.RuneError.
+// ignores some of its parts.
 var ErrNotUTF8 = fmt.Errorf("is not valid UTF-8, but perhaps ISO-8859-1 or Windows-1252: %w", ErrEncoding)
 
 // ReadPEM is Read for PEM, which ignores all text between its blocks. OpenSSL writes names there in ISO-8859-1.
