@@ -1,6 +1,6 @@
 # Builds the image from source: docker build --tag barnabas .
 # `make dist` builds an equivalent image without a container engine (tools/dist/image.go).
-FROM golang:1.26 AS build
+FROM golang:1.27 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

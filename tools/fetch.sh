@@ -51,7 +51,7 @@ once() {
 
 # The jars of one pom, all versions as the pom resolves them.
 get_jars() {
-	has java "a JDK of 17 or later"; has mvn Maven
+	has java "JDK 25"; has mvn Maven
 	rm -rf "${dir:?}/$1"
 	again mvn -q -B -U -f "$root/tools/maven/$1.xml" \
 		org.apache.maven.plugins:maven-dependency-plugin:copy-dependencies \
@@ -60,7 +60,7 @@ get_jars() {
 
 # Our Java test programs, against the 0.8.2.2 client that they are written for.
 get_classes() {
-	has javac "a JDK of 17 or later"
+	has javac "JDK 25"
 	rm -rf "$dir/classes"
 	mkdir -p "$dir/classes"
 	javac -nowarn -Xlint:-options --release 8 -cp "$dir/kafka-0.8.2.2/lib/*" -d "$dir/classes" "$root"/integration/java/*.java
@@ -82,7 +82,7 @@ get_program() {
 
 # get_venv NAME REQUIREMENTS
 get_venv() {
-	has python3 "Python 3"
+	has python3 "Python 3.15"
 	rm -rf "${dir:?}/$1"
 	python3 -m venv "$dir/$1"
 	again "$dir/$1/bin/pip" install -q --disable-pip-version-check -r "$2"

@@ -13,7 +13,7 @@ import (
 func inModule(t *testing.T, files map[string]string) {
 	t.Helper()
 	t.Chdir(t.TempDir())
-	files["go.mod"] = "module example\n\ngo 1.26\n"
+	files["go.mod"] = "module example\n\ngo 1.27\n"
 	for name, text := range files {
 		err := os.WriteFile(name, []byte(text), 0o644)
 		if err != nil {

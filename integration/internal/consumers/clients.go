@@ -158,7 +158,7 @@ func Java44(protocol string) Client {
 	}}
 }
 
-var saramaMember = Client{Name: "sarama 1.43.3", Command: func(t *testing.T, j JoinConfig) *exec.Cmd {
+var saramaMember = Client{Name: "sarama 1.63.0", Command: func(t *testing.T, j JoinConfig) *exec.Cmd {
 	return exec.Command(testtool.Need(t, testtool.Sarama), j.Bootstrap, j.Group, j.Topic)
 }}
 
@@ -170,7 +170,7 @@ var kafkaGoMember = Client{Name: "kafka-go 0.4.51", Command: func(t *testing.T, 
 func ClassicClients() []Client {
 	return []Client{
 		Script("kafkajs 2.2.4", testtool.Node, false, kafkajsMember), Script("kafka-python 2.0.2", testtool.Python, false, KafkaPythonMember),
-		Script("confluent-kafka 2.16.1", testtool.Python, false, confluentMember), saramaMember, kafkaGoMember,
+		Script("confluent-kafka 2.16.2", testtool.Python, false, confluentMember), saramaMember, kafkaGoMember,
 		GoClient("franz-go 1.22.3", "franz", false, nil), Java44("classic"),
 	}
 }
@@ -197,7 +197,7 @@ func franzConsumer() Client {
 
 // KIP848Clients are the clients that join groups by ConsumerGroupHeartbeat.
 func KIP848Clients() []Client {
-	return []Client{franzConsumer(), Script("confluent-kafka 2.16.1 consumer", testtool.Python, false, confluentConsumer), Java44("consumer")}
+	return []Client{franzConsumer(), Script("confluent-kafka 2.16.2 consumer", testtool.Python, false, confluentConsumer), Java44("consumer")}
 }
 
 // CommittingClient is franz-go, committing all consumed records before each revocation.

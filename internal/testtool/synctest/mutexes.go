@@ -34,7 +34,7 @@ func PrepareMutexes() error {
 	return nil
 }
 
-// idleTable is the content of runtime.isIdleInSynctest in Go 1.26, which is indexed by wait reason.
+// idleTable is the content of runtime.isIdleInSynctest in Go 1.27, which is indexed by wait reason.
 // It is a string, so that it lies in read-only memory and the search cannot find it.
 const idleTable = "\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00" +
 	"\x01\x01\x01\x01" + // sleep, nil channels, empty select
