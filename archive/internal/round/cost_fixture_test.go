@@ -34,7 +34,7 @@ func (m *meteredStore) Put(ctx context.Context, key string, data []byte) error {
 	m.sizes[key] = int64(len(data))
 	m.uploaded += int64(len(data))
 	m.mu.Unlock()
-	return m.Memory.Put(ctx, key, s2.Encode(nil, data))
+	return m.Memory.Put(ctx, key, s2.EncodeSnappy(nil, data))
 }
 
 func (m *meteredStore) Get(ctx context.Context, key string) ([]byte, error) {

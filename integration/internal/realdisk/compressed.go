@@ -28,7 +28,7 @@ func (c *compressedImage) write(data []byte, at int64) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for sector := range slices.Chunk(data, sectorSize) {
-		c.sectors[at] = bytes.Clone(s2.Encode(c.scratch[:], sector))
+		c.sectors[at] = bytes.Clone(s2.EncodeSnappy(c.scratch[:], sector))
 		at += sectorSize
 	}
 	return nil
