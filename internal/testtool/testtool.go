@@ -213,6 +213,8 @@ func javaCommand(ctx context.Context, t testing.TB, lib Tool, path, class string
 		path = extra + string(os.PathListSeparator) + path
 	}
 	argv := append([]string{"-Xmx256m", "-Xss512k", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto",
+		// Java 25 otherwise warns of Kafka's native codecs and of sun.misc.Unsafe. Java 8 knows neither option.
+		"-XX:+IgnoreUnrecognizedVMOptions", "--enable-native-access=ALL-UNNAMED", "--sun-misc-unsafe-memory-access=allow",
 		"-cp", path, class}, args...)
 	return exec.CommandContext(ctx, Need(t, Java), argv...)
 }
