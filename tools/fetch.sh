@@ -15,6 +15,7 @@ helm_version=v4.3.3
 helm_package=kubernetes-helm=4
 kubernetes_packages=(kubernetes-server=1.34 kubernetes-node=1.34 kubernetes-client=1.34 etcd)
 java8_package=openjdk=8
+old_python_package=python=3.11 # the last that imports kafka-python 1.4
 seaweedfs_package=seaweedfs=4.18
 librdkafka_package=@confluentinc/kafka-javascript@1.11.1 # has the source of librdkafka 2.16.0, with its tests
 
@@ -86,6 +87,12 @@ get_venv() {
 	rm -rf "${dir:?}/$1"
 	python3 -m venv "$dir/$1"
 	again "$dir/$1/bin/pip" install -q --disable-pip-version-check -r "$2"
+}
+
+# get_old_python NAME REQUIREMENTS: get_venv for libraries that run on no current Python.
+get_old_python() {
+	get_conda "$1" "$old_python_package" pip
+	again "$dir/$1/bin/pip" install -q --disable-pip-version-check --root-user-action=ignore -r "$2"
 }
 
 # get_conda NAME PACKAGE...: programs from conda-forge.
@@ -226,7 +233,7 @@ for step in "$@"; do
 	case $step in
 	kafka-go) once "$step" "$root"/tools/kafka-go/* -- get_kafka_go ;;
 	kafka-go-tests) once "$step" "$root"/tools/kafka-go/go.* -- get_kafka_go_tests ;;
-	kafka-utils) once "$step" "$root/tools/$step.txt" -- get_venv "$step" "$root/tools/$step.txt" ;;
+	kafka-utils) once "$step" "$root/tools/$step.txt" <(echo "$old_python_package") -- get_old_python "$step" "$root/tools/$step.txt" ;;
 	kafka-* | zookeeper-* | curator-* | kerby-* | storm-* | spark-* | flink-* | flume-*) once "$step" "$root/tools/maven/$step.xml" -- get_jars "$step" ;;
 	classes) once classes "$root"/integration/java/*.java -- get_classes ;;
 	modules) again go -C "$root" mod download; again go -C "$root/tools/dist" mod download ;; # those of go.mod

@@ -169,7 +169,7 @@ var kafkaGoMember = Client{Name: "kafka-go 0.4.51", Command: func(t *testing.T, 
 // ClassicClients are the clients that join groups by JoinGroup.
 func ClassicClients() []Client {
 	return []Client{
-		Script("kafkajs 2.2.4", testtool.Node, false, kafkajsMember), Script("kafka-python 2.0.2", testtool.Python, false, KafkaPythonMember),
+		Script("kafkajs 2.2.4", testtool.Node, false, kafkajsMember), Script("kafka-python 2.0.3", testtool.Python, false, KafkaPythonMember),
 		Script("confluent-kafka 2.16.2", testtool.Python, false, confluentMember), saramaMember, kafkaGoMember,
 		GoClient("franz-go 1.22.3", "franz", false, nil), Java44("classic"),
 	}
