@@ -25,8 +25,8 @@ type pattern struct {
 }
 
 var (
-	// patternToken matches a quotation, a named class, an escape, an intersection or one character.
-	patternToken = lazyregexp.New(`(?s)\\Q.*?\\E|\\p\{\w+\}|\\.|&&|.`)
+	// patternToken matches a quotation, a named class, an escape, an intersection, inline flags or one character.
+	patternToken = lazyregexp.New(`(?s)\\Q.*?\\E|\\p\{\w+\}|\\.|&&|\(\?[a-zA-Z-]+[:)]|.`)
 	posixClass   = lazyregexp.New(`^\\p\{(Lower|Upper|ASCII|Alpha|Digit|Alnum|Punct|Graph|Print|Blank|Cntrl|XDigit|Space)\}$`)
 	// neutralDigits matches the digits of a pattern that cannot distinguish the digits of a value.
 	neutralDigits = lazyregexp.New(`0-9|\d+thPercentile`)
@@ -62,6 +62,8 @@ func convertClasses(java string) (string, error) {
 			depth++
 		case token == "]" && depth > 0:
 			depth--
+		case depth == 0 && strings.HasPrefix(token, "(?"):
+			token = strings.ReplaceAll(token, "U", "u") // U selects Unicode classes in Java, and lazy matching here
 		case posixClass.MatchString(token):
 			token = strings.ToLower(posixClass.ReplaceAllString(token, "[:$1:]"))
 			if depth == 0 {
