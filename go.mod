@@ -26,7 +26,7 @@ require (
 	github.com/mattn/go-isatty v0.0.24
 	github.com/minio/minio-go/v7 v7.4.1
 	github.com/pavlo-v-chernykh/keystore-go/v4 v4.6.1
-	github.com/pierrec/lz4/v4 v4.2.1
+	github.com/pierrec/lz4/v4 v4.1.33 // the levels of 4.2 compress some data far worse, which stops old consumers at large records
 	github.com/prometheus/client_golang v1.25.0
 	github.com/prometheus/common v0.75.0
 	github.com/prometheus/procfs v0.23.0

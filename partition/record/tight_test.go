@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"testing"
 
@@ -220,5 +221,19 @@ func TestKafkaReadsTheOutputOfEveryTightEncoder(t *testing.T) {
 		if got != fmt.Sprintf("7@-1=%s;", value) {
 			t.Errorf("Kafka reads message %d as %.40s", i, got)
 		}
+	}
+}
+
+// From 4.2 the library's levels make such data a quarter larger, so that a stored record no longer fits the fetch
+// size of an old consumer.
+func TestTightLZ4CompressesDataWithFewDistinctBytes(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 1))
+	src := make([]byte, 300_000)
+	for i := range src {
+		src[i] = "ACGT"[random.IntN(4)]
+	}
+	got, err := lz4InLargeBlocks(nil, 0, src)
+	if limit := len(src) * 40 / 100; err != nil || len(got) > limit {
+		t.Errorf("%d bytes, want at most %d: %v", len(got), limit, err)
 	}
 }
