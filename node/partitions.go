@@ -10,6 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/internal/clientports"
 	"github.com/barnabas-mq/barnabas/node/internal/diskguard"
+	"github.com/barnabas-mq/barnabas/node/internal/mirroring"
 	"github.com/barnabas-mq/barnabas/node/internal/peers"
 	"github.com/barnabas-mq/barnabas/partition"
 )
@@ -44,25 +45,24 @@ func (n *node) assemblePartitions(disks []partition.Dir) (err error) {
 		BackupInterval:      n.archive.Interval,
 		MaxProducerBytes:    cmp.Or(cfg.Transactions.MaxProducerBytes, int(memory.Resolve(cfg.MemoryLimit)/8)),
 	}, partition.Deps{
-		Clock:           n.clock,
-		Date:            n.date,
-		Logger:          log.With("component", "partition"),
-		Views:           n.raft,
-		Proposer:        n.replicaProposer(),
-		Peers:           brokerPeers{n.cluster},
-		Lease:           n.reporter.Lease,
-		Isolated:        n.isolation.Isolated,
-		Self:            n.life.BrokerEpoch,
-		Synced:          n.synced,
-		Activity:        n.activity,
-		RolledBack:      n.raft.RolledBack,
-		FS:              n.diskGuard,
-		Disk:            func(path string) (total, usable int64) { return n.diskGuard.DiskUsage(path, n.machine.DiskUsage) },
-		Network:         n.machine.Network,
-		OpenCredentials: n.mirrorKeys.OpenCredentials,
-		Remote:          n.archive.Remote,
-		Restorer:        n.archive.Restorer,
-		RequestPoint:    n.archive.RequestPoint,
+		Clock:         n.clock,
+		Date:          n.date,
+		Logger:        log.With("component", "partition"),
+		Views:         n.raft,
+		Proposer:      n.replicaProposer(),
+		Peers:         brokerPeers{n.cluster},
+		Lease:         n.reporter.Lease,
+		Isolated:      n.isolation.Isolated,
+		Self:          n.life.BrokerEpoch,
+		Synced:        n.synced,
+		Activity:      n.activity,
+		RolledBack:    n.raft.RolledBack,
+		FS:            n.diskGuard,
+		Disk:          func(path string) (total, usable int64) { return n.diskGuard.DiskUsage(path, n.machine.DiskUsage) },
+		MirrorSources: mirroring.Sources{Keys: n.mirrorKeys, Network: n.machine.Network},
+		Remote:        n.archive.Remote,
+		Restorer:      n.archive.Restorer,
+		RequestPoint:  n.archive.RequestPoint,
 	})
 	if err != nil {
 		return err

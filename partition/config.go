@@ -13,9 +13,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/jmxexporter/activity"
 	"github.com/barnabas-mq/barnabas/internal/lease"
-	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/internal/fetchsession"
 	"github.com/barnabas-mq/barnabas/partition/internal/maintenance"
@@ -194,6 +194,13 @@ type Peers interface {
 // ErrNoResponse is what Peers.CallOrRelay returns when the broker has not responded, and is not known to have exited.
 var ErrNoResponse = errcode.ErrNoResponse
 
+type (
+	// MirrorSources connects to the clusters that mirrors copy.
+	MirrorSources = env.MirrorSources
+	// MirrorSource is a client of one such cluster.
+	MirrorSource = env.MirrorSource
+)
+
 // Deps is what a Manager needs from the node. Views, Proposer, Peers, Lease and Self are required.
 type Deps struct {
 	FS       vfs.FS       // default: the machine's
@@ -203,10 +210,8 @@ type Deps struct {
 	Views    Views
 	Proposer Proposer
 	Peers    Peers
-	// Network connects to the sources of mirrors. Default machine.TCP.
-	Network machine.Network
-	// OpenCredentials decrypts the stored credentials of a mirror. Default: they are used as they are.
-	OpenCredentials func(context.Context, state.Secret) (state.Secret, error)
+	// MirrorSources is used only while the broker leads a partition of a mirror, and is required then.
+	MirrorSources MirrorSources
 	// Remote and Restorer give access to object storage. Both are nil if none is configured.
 	Remote   tier.Remote
 	Restorer tier.Restorer

@@ -383,6 +383,7 @@ func (b *broker) start() {
 			return -1, -1
 		},
 		FS: fsys, Clock: c.clock, Date: c.clock.date, Logger: slog.New(testLog{c, b.id}), Views: b, Proposer: b, Peers: b, Remote: c.remote, Restorer: c.restorer,
+		MirrorSources: plainSources{},
 		Lease: func() lease.Lease {
 			b.leaseChecks.Add(1)
 			var l lease.Lease

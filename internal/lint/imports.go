@@ -115,7 +115,7 @@ var Components = []Component{
 	{Dir: "groupcoord/export", Imports: []string{"raftmeta/state"}},
 	{Dir: "partition", Imports: []string{
 		"internal/jmxexporter/activity", "internal/recovery", "internal/archive/tier", "partition/internal/journal",
-		"partition/internal/task", "mirror/extension", "mirror/source", "partition/log", "partition/record",
+		"partition/internal/task", "mirror/extension", "partition/log", "partition/record",
 		"partition/replication", "raftmeta/state", "internal/vfs", "internal/lease",
 	}},
 	{Dir: "partition/internal/journal", Imports: []string{"partition/internal/task", "partition/record", "internal/vfs"}},

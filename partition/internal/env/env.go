@@ -16,7 +16,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/jmxexporter/activity"
 	"github.com/barnabas-mq/barnabas/internal/lease"
-	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -52,9 +51,7 @@ type Env struct {
 	CallOrRelay Caller // for a broker that may be fenced or cut off
 	CallBacklog Caller // its responses do not delay those of Call
 
-	OpenCredentials func(context.Context, state.Secret) (state.Secret, error)
-	// Network connects to the sources of mirrors.
-	Network machine.Network
+	MirrorSources MirrorSources
 
 	Remote         tier.Remote
 	Restorer       tier.Restorer

@@ -8,7 +8,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/shell"
-	"github.com/barnabas-mq/barnabas/mirror/source"
+	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
@@ -74,12 +74,12 @@ var (
 )
 
 // asFault explains the failure of a request to the source.
-func asFault(err error) *fault {
+func asFault(err error, sources env.MirrorSources) *fault {
 	if f, ok := errors.AsType[*fault](err); ok {
 		return f
 	}
 	switch {
-	case source.IsAuthError(err):
+	case sources.IsAuthError(err):
 		return faultf(faultAuthentication, "authentication at the source failed (%v): if the credentials have changed, replace them with `barnabas mirror alter --from-config`",
 			err)
 	case errors.Is(err, kerr.TopicAuthorizationFailed):

@@ -16,7 +16,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/parallel"
 	"github.com/barnabas-mq/barnabas/mirror/extension"
-	"github.com/barnabas-mq/barnabas/mirror/source"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/fetcher"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -36,7 +35,7 @@ const (
 // for a group of partitions, so there is at most one of each kind.
 type session struct {
 	link     *link
-	client   *source.Client
+	client   env.MirrorSource
 	scope    *env.Env // owns the goroutines
 	cancel   context.CancelFunc
 	fetchers *fetcher.Pool[*sink]
@@ -51,7 +50,7 @@ type session struct {
 }
 
 func openSession(ctx context.Context, l *link, m *state.Mirror) (*session, error) {
-	client, err := source.Opener(l.env.OpenCredentials).DialOn(ctx, l.env.Network, m)
+	client, err := l.env.MirrorSources.Dial(ctx, m)
 	if err != nil {
 		return nil, err
 	}
@@ -82,7 +81,7 @@ func (s *session) close() {
 	}
 }
 
-func (s *session) source(client *source.Client, b id.BrokerID) *kafkaSource {
+func (s *session) source(client env.MirrorSource, b id.BrokerID) *kafkaSource {
 	return &kafkaSource{broker: client.Broker(int32(b)), route: s.route, failed: s.link.fail, maxBytes: initialResponseBytes}
 }
 
@@ -218,7 +217,7 @@ func findRoute(t *kmsg.MetadataResponseTopic, tp id.TopicPartition, sourceID id.
 
 // forEach runs a job on each partition. It uses a client of its own, whose requests do not queue behind long polls.
 func (s *session) forEach(ctx context.Context, m *state.Mirror, sinks []*sink, workers int, job func(*sink, *kafkaSource) error) {
-	client, dialErr := source.Opener(s.link.env.OpenCredentials).DialOn(ctx, s.link.env.Network, m)
+	client, dialErr := s.link.env.MirrorSources.Dial(ctx, m)
 	if dialErr == nil {
 		defer client.Close()
 	}

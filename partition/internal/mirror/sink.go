@@ -316,7 +316,7 @@ func (s *sink) succeed(at point, previousEnd id.Offset, progress bool) {
 // fail records a fault. The next fetch compares the logs again, because the source's leader or log
 // may have changed.
 func (s *sink) fail(err error) {
-	f := asFault(err)
+	f := asFault(err, s.env.MirrorSources)
 	if f.code == faultUnreachable {
 		s.link.staleRoutes()
 	}
