@@ -21,7 +21,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/platform"
+	"github.com/barnabas-mq/barnabas/internal/base/platform"
 )
 
 // An Option configures a cluster.

@@ -13,8 +13,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/node"
-	"github.com/barnabas-mq/barnabas/node/config"
+	"github.com/barnabas-mq/barnabas/internal/cluster/config"
+	"github.com/barnabas-mq/barnabas/server/node"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/cli/internal/cmdline"
+	"github.com/barnabas-mq/barnabas/cli/cmdline"
 )
 
 func TestAdminAcceptsURLs(t *testing.T) {

@@ -7,9 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/barnabas-mq/barnabas/cli/internal/output"
-	"github.com/barnabas-mq/barnabas/cli/internal/prompt"
-	"github.com/barnabas-mq/barnabas/internal/archive/api"
+	"github.com/barnabas-mq/barnabas/cli/output"
+	"github.com/barnabas-mq/barnabas/cli/prompt"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/backupapi"
 )
 
 const backupStatusHelp = `Show the state of the backup and the age of the last recovery point.
@@ -54,13 +54,13 @@ func (a *app) backupStatus() *cobra.Command {
 	}
 	c := newBackupClient(cmd, a.out)
 	cmd.RunE = func(*cobra.Command, []string) error {
-		var s api.Status
-		if err := c.admin.Get(cmd.Context(), "backup status", api.Path+"/status", &s); err != nil {
+		var s backupapi.Status
+		if err := c.admin.Get(cmd.Context(), "backup status", backupapi.Path+"/status", &s); err != nil {
 			return err
 		}
 		err := a.out.Result(s, "%s\n", output.Escape(s.String()))
-		if s.State == api.Off {
-			return errors.Join(err, api.ErrNotConfigured)
+		if s.State == backupapi.Off {
+			return errors.Join(err, backupapi.ErrNotConfigured)
 		}
 		if problem := s.Problem(); problem != "" {
 			return errors.Join(err, errors.New(problem))
@@ -80,7 +80,7 @@ func (a *app) backupList() *cobra.Command {
 	}
 	c := newBackupClient(cmd, a.out)
 	cmd.RunE = func(*cobra.Command, []string) error {
-		resp, err := c.do(api.List, api.Request{})
+		resp, err := c.do(backupapi.List, backupapi.Request{})
 		if err != nil {
 			return err
 		}
@@ -122,14 +122,14 @@ func (a *app) backupTakeOver() *cobra.Command {
 		Example: "  barnabas backup take-over\n  barnabas backup take-over --force",
 	}
 	c := newBackupClient(cmd, a.out)
-	var req api.Request
+	var req backupapi.Request
 	cmd.Flags().BoolVar(&req.Force, "force", false, "take over even if the owner is running, which ends its backup")
 	prompt.YesFlag(cmd)
 	cmd.RunE = func(*cobra.Command, []string) error {
 		if err := prompt.Confirm(cmd, "take the backup over from its current owner"); err != nil {
 			return err
 		}
-		if _, err := c.do(api.TakeOver, req); err != nil {
+		if _, err := c.do(backupapi.TakeOver, req); err != nil {
 			return err
 		}
 		return createPoint(a.out, c)
@@ -141,9 +141,9 @@ func (a *app) backupTakeOver() *cobra.Command {
 func createPoint(out *output.Printer, c *backupClient) error {
 	defer c.progress.Start()()
 	c.progress.Set("uploading")
-	resp, err := c.do(api.Create, api.Request{})
+	resp, err := c.do(backupapi.Create, backupapi.Request{})
 	for err == nil && resp.Pending {
-		resp, err = c.poll(api.Create, api.Request{})
+		resp, err = c.poll(backupapi.Create, backupapi.Request{})
 	}
 	c.progress.Set("")
 	switch {
@@ -163,4 +163,4 @@ func createPoint(out *output.Printer, c *backupClient) error {
 // before it.
 func pointTime(t time.Time) string { return t.Local().Format("2006-01-02T15:04:05.000Z07:00") }
 
-func describePoint(p api.Point) string { return "recovery point " + output.Escape(p.Name) }
+func describePoint(p backupapi.Point) string { return "recovery point " + output.Escape(p.Name) }

@@ -14,11 +14,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/barnabas-mq/barnabas/cli/internal/connect"
-	"github.com/barnabas-mq/barnabas/cli/internal/output"
-	"github.com/barnabas-mq/barnabas/internal/archive/api"
-	"github.com/barnabas-mq/barnabas/internal/clock"
-	"github.com/barnabas-mq/barnabas/internal/request"
+	"github.com/barnabas-mq/barnabas/cli/connect"
+	"github.com/barnabas-mq/barnabas/cli/output"
+	"github.com/barnabas-mq/barnabas/internal/base/clock"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/backupapi"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/request"
 )
 
 const (
@@ -43,7 +43,7 @@ func newBackupClient(cmd *cobra.Command, out *output.Printer) *backupClient {
 }
 
 // do runs an action and prints its warnings. It retries while the cluster is briefly unavailable.
-func (c *backupClient) do(action api.Action, req api.Request) (*api.Response, error) {
+func (c *backupClient) do(action backupapi.Action, req backupapi.Request) (*backupapi.Response, error) {
 	ctx := c.cmd.Context()
 	if c.caller == nil {
 		who, err := c.admin.Prepare(ctx)
@@ -67,7 +67,7 @@ func (c *backupClient) do(action api.Action, req api.Request) (*api.Response, er
 }
 
 // poll is do after a pause.
-func (c *backupClient) poll(action api.Action, req api.Request) (*api.Response, error) {
+func (c *backupClient) poll(action backupapi.Action, req backupapi.Request) (*backupapi.Response, error) {
 	if !clock.Sleep(c.cmd.Context(), backupPollInterval) {
 		return nil, c.cmd.Context().Err()
 	}
@@ -78,28 +78,28 @@ func (c *backupClient) poll(action api.Action, req api.Request) (*api.Response, 
 // responded, so that a wrong address fails at once.
 func (c *backupClient) retriable(err error) bool {
 	_, disconnected := errors.AsType[*url.Error](err)
-	return errors.Is(err, api.ErrUnavailable) || disconnected && c.reached
+	return errors.Is(err, backupapi.ErrUnavailable) || disconnected && c.reached
 }
 
-func (c *backupClient) send(ctx context.Context, action api.Action, req api.Request) (*api.Response, error) {
-	ctx, cancel := context.WithTimeout(ctx, api.Timeout+2*connect.ResponseTimeout)
+func (c *backupClient) send(ctx context.Context, action backupapi.Action, req backupapi.Request) (*backupapi.Response, error) {
+	ctx, cancel := context.WithTimeout(ctx, backupapi.Timeout+2*connect.ResponseTimeout)
 	defer cancel()
 	command := c.cmd.Parent().Name() + " " + c.cmd.Name()
-	method, path := http.MethodPost, api.Path+"/"+string(action)
+	method, path := http.MethodPost, backupapi.Path+"/"+string(action)
 	switch action {
-	case api.Progress:
+	case backupapi.Progress:
 		method, path = http.MethodGet, path+"?topic="+url.QueryEscape(req.Topic)
-	case api.List:
-		method, path = http.MethodGet, api.Path
+	case backupapi.List:
+		method, path = http.MethodGet, backupapi.Path
 	}
-	resp := &api.Response{}
+	resp := &backupapi.Response{}
 	return resp, c.admin.FirstReachable(func(admin string) error {
 		return c.caller.Call(ctx, method, command, admin, path, req, func(ok bool, from io.Reader) error {
 			c.reached = true
 			text, err := io.ReadAll(io.LimitReader(from, 256<<20))
 			switch why := connect.AdminErrorMessage(text); {
-			case strings.HasPrefix(why, api.ErrUnavailable.Error()):
-				return fmt.Errorf("%s: %w: run `barnabas cluster doctor`", command, api.ErrUnavailable)
+			case strings.HasPrefix(why, backupapi.ErrUnavailable.Error()):
+				return fmt.Errorf("%s: %w: run `barnabas cluster doctor`", command, backupapi.ErrUnavailable)
 			case why != "":
 				return errors.New(why)
 			case err == nil && (!ok || json.Unmarshal(text, resp) != nil || !resp.Answers(action)):
@@ -122,11 +122,11 @@ func (c *backupClient) warn(warnings []string) {
 
 // pointFlag is the value of --at.
 type pointFlag struct {
-	selector *api.Selector
+	selector *backupapi.Selector
 	text     string
 }
 
-func addPointFlag(cmd *cobra.Command, s *api.Selector, byDefault string) {
+func addPointFlag(cmd *cobra.Command, s *backupapi.Selector, byDefault string) {
 	cmd.Flags().Var(&pointFlag{selector: s}, "at",
 		"name of a recovery point, or the last complete one up to a time such as 2026-01-31T12:00:00Z or 2h (default: "+byDefault+")")
 }
@@ -141,11 +141,11 @@ func (f *pointFlag) Set(text string) error {
 	case text == "":
 		return errors.New("expected a time or the name of a recovery point")
 	case !isTime:
-		*f.selector = api.Selector{Point: text}
+		*f.selector = backupapi.Selector{Point: text}
 	case time.UnixMilli(ms).After(now.Add(time.Minute)): // it would select the newest point, which has the mistake to undo
 		return fmt.Errorf("this time is in the future: check its time zone, because it is now %s", now.Format(time.RFC3339))
 	default:
-		*f.selector = api.Selector{At: time.UnixMilli(ms).UTC()}
+		*f.selector = backupapi.Selector{At: time.UnixMilli(ms).UTC()}
 	}
 	return nil
 }

@@ -3,9 +3,9 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/barnabas-mq/barnabas/cli/internal/cmdline"
-	"github.com/barnabas-mq/barnabas/cli/internal/prompt"
-	"github.com/barnabas-mq/barnabas/internal/archive/api"
+	"github.com/barnabas-mq/barnabas/cli/cmdline"
+	"github.com/barnabas-mq/barnabas/cli/prompt"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/backupapi"
 )
 
 const backupReleaseHelp = `Let a recovery point expire that is kept because it has records which the cluster lost.
@@ -24,11 +24,11 @@ func (a *app) backupRelease() *cobra.Command {
 	c := newBackupClient(cmd, a.out)
 	prompt.SafeguardFlags(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		point := describePoint(api.Point{Name: args[0]})
+		point := describePoint(backupapi.Point{Name: args[0]})
 		if err := prompt.Confirm(cmd, "give up the lost records in "+point); err != nil {
 			return err
 		}
-		resp, err := c.do(api.Release, api.Request{Selector: api.Selector{Point: args[0]}, DryRun: cmdline.IsDryRun(cmd)})
+		resp, err := c.do(backupapi.Release, backupapi.Request{Selector: backupapi.Selector{Point: args[0]}, DryRun: cmdline.IsDryRun(cmd)})
 		switch {
 		case err != nil:
 			return err

@@ -10,13 +10,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/archive/api"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/backupapi"
 )
 
 // backupExchange is an expected request. Its reply is a value, an error, or nil to drop the connection.
 type backupExchange struct {
 	path  string // below api.Path
-	want  api.Request
+	want  backupapi.Request
 	reply any
 }
 
@@ -25,9 +25,9 @@ func runBackup(t *testing.T, line string, script ...backupExchange) result {
 	t.Helper()
 	var served atomic.Int32
 	admin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var got api.Request
+		var got backupapi.Request
 		err, i := json.NewDecoder(r.Body).Decode(&got), int(served.Add(1))-1
-		if err != nil || i >= len(script) || r.RequestURI != api.Path+script[i].path || got != script[i].want {
+		if err != nil || i >= len(script) || r.RequestURI != backupapi.Path+script[i].path || got != script[i].want {
 			t.Errorf("%s: unexpected request %d: %s %+v (%v)", line, i, r.RequestURI, got, err)
 			return
 		}
@@ -49,18 +49,18 @@ func runBackup(t *testing.T, line string, script ...backupExchange) result {
 	return r
 }
 
-var testPoint = api.Point{Name: "p1", Time: time.Date(2020, 1, 31, 12, 0, 0, 789e6, time.UTC)}
+var testPoint = backupapi.Point{Name: "p1", Time: time.Date(2020, 1, 31, 12, 0, 0, 789e6, time.UTC)}
 
 func TestRestoreIsFollowedThroughAnOutage(t *testing.T) {
-	progress := api.Request{Topic: "copy"}
-	pending := api.Response{Restore: &api.Restore{Point: testPoint, Partitions: 2, PendingPartitions: 1, Errors: []string{"throttled"}}}
+	progress := backupapi.Request{Topic: "copy"}
+	pending := backupapi.Response{Restore: &backupapi.Restore{Point: testPoint, Partitions: 2, PendingPartitions: 1, Errors: []string{"throttled"}}}
 	r := runBackup(t, "topic restore orders --as copy -o json",
-		backupExchange{"/restore-topic", api.Request{Topic: "orders", As: "copy"}, pending},
+		backupExchange{"/restore-topic", backupapi.Request{Topic: "orders", As: "copy"}, pending},
 		backupExchange{"/progress?topic=copy", progress, nil},
-		backupExchange{"/progress?topic=copy", progress, api.ErrUnavailable},
+		backupExchange{"/progress?topic=copy", progress, backupapi.ErrUnavailable},
 		backupExchange{"/progress?topic=copy", progress, pending},
-		backupExchange{"/progress?topic=copy", progress, api.Response{Restore: &api.Restore{}}})
-	var got api.Response
+		backupExchange{"/progress?topic=copy", progress, backupapi.Response{Restore: &backupapi.Restore{}}})
+	var got backupapi.Response
 	if err := errors.Join(r.failure, json.Unmarshal([]byte(r.out), &got)); err != nil {
 		t.Fatal(err)
 	}
@@ -70,10 +70,10 @@ func TestRestoreIsFollowedThroughAnOutage(t *testing.T) {
 }
 
 func TestListedTimeSelectsItsPoint(t *testing.T) {
-	listed := strings.Fields(runBackup(t, "backup list", backupExchange{reply: api.Response{Points: []api.Point{testPoint}}}).out)
-	for at, want := range map[string]api.Selector{listed[4]: {Point: testPoint.Name}, listed[5]: {At: testPoint.Time}} {
+	listed := strings.Fields(runBackup(t, "backup list", backupExchange{reply: backupapi.Response{Points: []backupapi.Point{testPoint}}}).out)
+	for at, want := range map[string]backupapi.Selector{listed[4]: {Point: testPoint.Name}, listed[5]: {At: testPoint.Time}} {
 		r := runBackup(t, "cluster restore --drill --dry-run --at "+at, backupExchange{"/restore-cluster",
-			api.Request{Selector: want, Drill: true, DryRun: true}, api.Response{Restore: &api.Restore{PendingPartitions: 1}}})
+			backupapi.Request{Selector: want, Drill: true, DryRun: true}, backupapi.Response{Restore: &backupapi.Restore{PendingPartitions: 1}}})
 		if r.failure != nil || !strings.HasPrefix(r.out, "dry run: would restore") {
 			t.Errorf("%+v", r)
 		}
@@ -89,34 +89,34 @@ func TestInvalidRestoresSendNothing(t *testing.T) {
 }
 
 func TestBackupVerifyStaysOnOnePoint(t *testing.T) {
-	first := &api.Verification{Cursor: "next", Problems: []api.Problem{{Kind: api.Missing, Topic: "orders", Key: "segments/a"}}}
+	first := &backupapi.Verification{Cursor: "next", Problems: []backupapi.Problem{{Kind: backupapi.Missing, Topic: "orders", Key: "segments/a"}}}
 	r := runBackup(t, "backup verify",
-		backupExchange{"/verify", api.Request{}, api.Response{Point: &testPoint, Verification: first}},
-		backupExchange{"/verify", api.Request{Selector: api.Selector{Point: "p1"}, Cursor: "next"}, api.Response{Point: &testPoint, Verification: &api.Verification{}}})
+		backupExchange{"/verify", backupapi.Request{}, backupapi.Response{Point: &testPoint, Verification: first}},
+		backupExchange{"/verify", backupapi.Request{Selector: backupapi.Selector{Point: "p1"}, Cursor: "next"}, backupapi.Response{Point: &testPoint, Verification: &backupapi.Verification{}}})
 	if r.failure == nil || !strings.Contains(r.out, "orders-0   segments/a") {
 		t.Errorf("%+v", r)
 	}
 }
 
 func TestBackupCreateWaitsForACompletePoint(t *testing.T) {
-	partial := &api.Point{Partial: true}
+	partial := &backupapi.Point{Partial: true}
 	r := runBackup(t, "backup create",
-		backupExchange{path: "/create", reply: api.Response{Point: partial, Pending: true}},
-		backupExchange{path: "/create", reply: api.Response{Point: &testPoint}})
+		backupExchange{path: "/create", reply: backupapi.Response{Point: partial, Pending: true}},
+		backupExchange{path: "/create", reply: backupapi.Response{Point: &testPoint}})
 	if r.failure != nil || !strings.Contains(r.out, "p1") {
 		t.Errorf("after a backlog: %+v", r)
 	}
-	if r := runBackup(t, "backup create", backupExchange{path: "/create", reply: api.Response{Point: partial}}); r.failure == nil {
+	if r := runBackup(t, "backup create", backupExchange{path: "/create", reply: backupapi.Response{Point: partial}}); r.failure == nil {
 		t.Errorf("with an offline partition: %+v", r)
 	}
 }
 
 func TestBackupStatusFailsUnlessTheBackupWorks(t *testing.T) {
-	for status, works := range map[api.Status]bool{
-		{State: api.Active, IntervalMs: 60_000, AgeSeconds: 180}: true,
-		{State: api.Active, IntervalMs: 60_000, AgeSeconds: 181}: false,
-		{State: api.Active, Error: "access is denied"}:           false,
-		{State: api.Off}: false, {State: api.Foreign}: false, {State: api.Superseded}: false, {State: api.Drill}: false,
+	for status, works := range map[backupapi.Status]bool{
+		{State: backupapi.Active, IntervalMs: 60_000, AgeSeconds: 180}: true,
+		{State: backupapi.Active, IntervalMs: 60_000, AgeSeconds: 181}: false,
+		{State: backupapi.Active, Error: "access is denied"}:           false,
+		{State: backupapi.Off}: false, {State: backupapi.Foreign}: false, {State: backupapi.Superseded}: false, {State: backupapi.Drill}: false,
 	} {
 		r := runBackup(t, "backup status", backupExchange{path: "/status", reply: status})
 		if (r.failure == nil) != works || !strings.HasPrefix(r.out, string(status.State)) {

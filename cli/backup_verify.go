@@ -8,9 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/barnabas-mq/barnabas/cli/internal/output"
-	"github.com/barnabas-mq/barnabas/internal/archive/api"
-	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/cli/output"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/backupapi"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
 )
 
 const backupVerifyHelp = `Check that a recovery point can be restored.
@@ -30,7 +30,7 @@ func (a *app) backupVerify() *cobra.Command {
 		Example: "  barnabas backup verify\n  barnabas backup verify --at 2d\n  barnabas backup verify --repair",
 	}
 	c := newBackupClient(cmd, a.out)
-	var req api.Request
+	var req backupapi.Request
 	addPointFlag(cmd, &req.Selector, "the last complete recovery point")
 	cmd.Flags().BoolVar(&req.Repair, "repair", false, "upload partitions with missing or corrupt objects again")
 	cmd.RunE = func(*cobra.Command, []string) error {
@@ -44,12 +44,12 @@ func (a *app) backupVerify() *cobra.Command {
 }
 
 // verify follows the cursor to the end of a point, and returns the totals.
-func (c *backupClient) verify(req api.Request) (*api.Response, error) {
+func (c *backupClient) verify(req backupapi.Request) (*backupapi.Response, error) {
 	defer c.progress.Start()()
 	c.progress.Set("verifying")
-	var total api.Verification
+	var total backupapi.Verification
 	for {
-		resp, err := c.do(api.Verify, req)
+		resp, err := c.do(backupapi.Verify, req)
 		if err != nil {
 			return nil, err
 		}
@@ -60,14 +60,14 @@ func (c *backupClient) verify(req api.Request) (*api.Response, error) {
 		total.Bytes += part.Bytes
 		total.Problems = append(total.Problems, part.Problems...)
 		if part.Cursor == "" {
-			return &api.Response{Point: resp.Point, Verification: &total, Warnings: c.warnings}, nil
+			return &backupapi.Response{Point: resp.Point, Verification: &total, Warnings: c.warnings}, nil
 		}
-		req.Selector, req.Cursor = api.Selector{Point: resp.Point.Name}, part.Cursor // newer points appear meanwhile
+		req.Selector, req.Cursor = backupapi.Selector{Point: resp.Point.Name}, part.Cursor // newer points appear meanwhile
 		c.progress.Set(fmt.Sprintf("verified %d of %d partitions, %s", total.Partitions, total.TotalPartitions, size(total.Bytes)))
 	}
 }
 
-func printVerification(out *output.Printer, resp *api.Response) error {
+func printVerification(out *output.Printer, resp *backupapi.Response) error {
 	v := resp.Verification
 	if out.IsJSON() || len(v.Problems) == 0 {
 		return out.Result(resp, "%s is intact: %s, %s, %s\n", describePoint(*resp.Point),
@@ -85,14 +85,14 @@ func printVerification(out *output.Printer, resp *api.Response) error {
 	return out.Table(rows)
 }
 
-func verificationError(problems []api.Problem, repair bool) error {
+func verificationError(problems []backupapi.Problem, repair bool) error {
 	found := display.Count(len(problems), "problem")
 	switch {
 	case len(problems) == 0:
 		return nil
 	case !repair:
 		return fmt.Errorf("found %s: run the command with --repair on the cluster that writes the backup, or choose another recovery point with --at", found)
-	case slices.ContainsFunc(problems, func(p api.Problem) bool { return !p.Repairing }):
+	case slices.ContainsFunc(problems, func(p backupapi.Problem) bool { return !p.Repairing }):
 		return fmt.Errorf("found %s, and the brokers cannot upload everything again: recover the objects from the bucket's versions or replicas", found)
 	}
 	return fmt.Errorf("found %s, which the next recovery point will not have: run `barnabas backup create`, then verify again", found)

@@ -21,7 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.uber.org/goleak"
 
-	"github.com/barnabas-mq/barnabas/cli/internal/produce"
+	"github.com/barnabas-mq/barnabas/cli/produce"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )

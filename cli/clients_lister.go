@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/barnabas-mq/barnabas/cli/internal/clientconfig"
-	"github.com/barnabas-mq/barnabas/cli/internal/connect"
-	"github.com/barnabas-mq/barnabas/internal/usage/topicuse"
+	"github.com/barnabas-mq/barnabas/cli/clientconfig"
+	"github.com/barnabas-mq/barnabas/cli/connect"
+	"github.com/barnabas-mq/barnabas/internal/cluster/usage/topicuse"
 )
 
 // ClientLister reads a --command-config file, which may be "", and returns a function that lists a cluster's

@@ -11,11 +11,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/barnabas-mq/barnabas/cli/balance"
-	"github.com/barnabas-mq/barnabas/cli/internal/connect"
-	"github.com/barnabas-mq/barnabas/cli/internal/output"
-	"github.com/barnabas-mq/barnabas/internal/display"
-	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/shell"
+	"github.com/barnabas-mq/barnabas/cli/connect"
+	"github.com/barnabas-mq/barnabas/cli/output"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/base/shell"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
 )
 
 const balanceHelp = `Plan a partition reassignment that balances the brokers, and execute it with --yes.

@@ -10,11 +10,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/barnabas-mq/barnabas/cli/internal/connect"
-	"github.com/barnabas-mq/barnabas/cli/internal/output"
-	"github.com/barnabas-mq/barnabas/internal/clock"
-	"github.com/barnabas-mq/barnabas/internal/display"
-	"github.com/barnabas-mq/barnabas/internal/shell"
+	"github.com/barnabas-mq/barnabas/cli/connect"
+	"github.com/barnabas-mq/barnabas/cli/output"
+	"github.com/barnabas-mq/barnabas/internal/base/clock"
+	"github.com/barnabas-mq/barnabas/internal/base/shell"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
 )
 
 // This file implements the elections with which a reassignment command ends.

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/barnabas-mq/barnabas/cli/internal/connect"
-	"github.com/barnabas-mq/barnabas/cli/internal/output"
+	"github.com/barnabas-mq/barnabas/cli/connect"
+	"github.com/barnabas-mq/barnabas/cli/output"
 )
 
 // previewLevel implements `cluster level --dry-run`. It only reads the status: an older node would

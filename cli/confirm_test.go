@@ -9,7 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kfake"
 
-	"github.com/barnabas-mq/barnabas/cli/internal/cmdline"
+	"github.com/barnabas-mq/barnabas/cli/cmdline"
 )
 
 func TestConflictingAddresses(t *testing.T) {

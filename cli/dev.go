@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/barnabas-mq/barnabas/cli/devcluster"
-	"github.com/barnabas-mq/barnabas/cli/internal/output"
+	"github.com/barnabas-mq/barnabas/cli/output"
 )
 
 const devHelp = `Run a local cluster of one or three brokers until Ctrl-C.

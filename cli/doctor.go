@@ -8,10 +8,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/barnabas-mq/barnabas/cli/internal/connect"
-	"github.com/barnabas-mq/barnabas/cli/internal/output"
-	"github.com/barnabas-mq/barnabas/internal/archive/api"
-	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/cli/connect"
+	"github.com/barnabas-mq/barnabas/cli/output"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/backupapi"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
 )
 
 const doctorHelp = `Diagnose a cluster and suggest remedies.
@@ -40,11 +40,11 @@ func (a *app) clusterDoctor() *cobra.Command {
 			"  barnabas cluster doctor -a kafka1:8080   # works while the Kafka port is closed",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var got struct {
-				Brokers       int         `json:"brokers"`
-				Topics        int         `json:"topics"`
-				MetadataWrite string      `json:"metadataWrite,omitempty"`
-				Found         []finding   `json:"found"`
-				Backup        *api.Status `json:"backup,omitempty"`
+				Brokers       int               `json:"brokers"`
+				Topics        int               `json:"topics"`
+				MetadataWrite string            `json:"metadataWrite,omitempty"`
+				Found         []finding         `json:"found"`
+				Backup        *backupapi.Status `json:"backup,omitempty"`
 			}
 			err := admin.Get(cmd.Context(), "cluster doctor", "/v1/checkup", &got)
 			if errors.Is(err, connect.ErrNotAdmin) {

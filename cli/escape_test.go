@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/cli/internal/output"
+	"github.com/barnabas-mq/barnabas/cli/output"
 )
 
 // Control characters in client-chosen names are escaped, so they cannot inject terminal sequences or

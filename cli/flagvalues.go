@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/barnabas-mq/barnabas/cli/internal/cmdline"
-	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/cli/cmdline"
+	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 )
 
 // singleValue wraps a flag that holds one value. It records values that a repetition overrides, and

@@ -13,8 +13,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/barnabas-mq/barnabas/cli/internal/consume"
-	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/cli/consume"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
 )
 
 // --watch repeats the command, even after errors, until it is interrupted.

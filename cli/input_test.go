@@ -8,9 +8,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kfake"
 
-	"github.com/barnabas-mq/barnabas/cli/internal/clientconfig"
-	"github.com/barnabas-mq/barnabas/cli/internal/prompt"
-	"github.com/barnabas-mq/barnabas/cli/internal/records"
+	"github.com/barnabas-mq/barnabas/cli/clientconfig"
+	"github.com/barnabas-mq/barnabas/cli/prompt"
+	"github.com/barnabas-mq/barnabas/cli/records"
 )
 
 // asUTF16 encodes ASCII text as Windows PowerShell does.

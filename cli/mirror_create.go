@@ -10,11 +10,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/barnabas-mq/barnabas/cli/internal/clientconfig"
-	"github.com/barnabas-mq/barnabas/cli/internal/output"
-	"github.com/barnabas-mq/barnabas/internal/clientauth"
-	"github.com/barnabas-mq/barnabas/internal/mirror/api"
-	"github.com/barnabas-mq/barnabas/internal/request"
+	"github.com/barnabas-mq/barnabas/cli/clientconfig"
+	"github.com/barnabas-mq/barnabas/cli/output"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/mirrorapi"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/request"
+	"github.com/barnabas-mq/barnabas/internal/interop/clientauth"
 )
 
 const mirrorCreateHelp = `The source is Kafka 0.8.2 or later, or barnabas. Records keep their offsets. New topics and partitions, topic settings and
@@ -27,7 +27,7 @@ level 7. No command shows them. A reference such as ${file:/run/secrets/east:pas
 
 func (a *app) mirrorCreate() *cobra.Command {
 	return a.mirrorConfigure(
-		api.Create,
+		mirrorapi.Create,
 		"created",
 		"Start to mirror another cluster into this one",
 		mirrorCreateHelp,
@@ -38,7 +38,7 @@ func (a *app) mirrorCreate() *cobra.Command {
 }
 
 func (a *app) mirrorAlter() *cobra.Command {
-	return a.mirrorConfigure(api.Alter, "altered", "Change a mirror's settings or credentials",
+	return a.mirrorConfigure(mirrorapi.Alter, "altered", "Change a mirror's settings or credentials",
 		"Settings without a flag keep their values. A topic that no longer matches is mirrored until it is promoted or deleted.",
 		"  barnabas mirror alter east --rate-limit 50MiB\n  barnabas mirror alter east --from-config east.properties")
 }
@@ -51,15 +51,15 @@ func ifChanged[T any](cmd *cobra.Command, name string, get func(string) (T, erro
 	return nil
 }
 
-func (a *app) mirrorConfigure(action api.Action, done, short, long, example string) *cobra.Command {
+func (a *app) mirrorConfigure(action mirrorapi.Action, done, short, long, example string) *cobra.Command {
 	c := newMirrorCall(action, short, long, example, func(c *mirrorCall) error {
 		if err := readMirrorSettings(a.out, c); err != nil {
 			return err
 		}
-		if action == api.Create && c.req.Settings.From == nil {
+		if action == mirrorapi.Create && c.req.Settings.From == nil {
 			return usagef("--from is required")
 		}
-		if c.req.Settings == (api.Settings{}) && c.req.Credentials == nil {
+		if c.req.Settings == (mirrorapi.Settings{}) && c.req.Credentials == nil {
 			return usagef("specify at least one setting to change")
 		}
 		return a.runMirrorAction(done)(c)
@@ -90,7 +90,7 @@ func readMirrorSettings(out *output.Printer, c *mirrorCall) (err error) {
 		}
 		return nil
 	}
-	c.req.Settings = api.Settings{
+	c.req.Settings = mirrorapi.Settings{
 		From:              text("from"),
 		ZooKeeper:         text("from-zookeeper"),
 		Topics:            patterns("topics"),
@@ -161,7 +161,7 @@ func bundleCredentials(out *output.Printer, file string) (json.RawMessage, error
 		return nil, err
 	}
 	encoded, err := json.Marshal(bundle)
-	if len(encoded) > api.MaxRequestBytes*9/10 {
+	if len(encoded) > mirrorapi.MaxRequestBytes*9/10 {
 		return nil, errors.New("its key and trust stores exceed 500 KiB: keep only the certificates that the source needs")
 	}
 	return encoded, err

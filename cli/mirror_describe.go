@@ -7,23 +7,23 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/barnabas-mq/barnabas/cli/internal/connect"
-	"github.com/barnabas-mq/barnabas/cli/internal/output"
-	"github.com/barnabas-mq/barnabas/internal/display"
-	"github.com/barnabas-mq/barnabas/internal/mirror/api"
+	"github.com/barnabas-mq/barnabas/cli/connect"
+	"github.com/barnabas-mq/barnabas/cli/output"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/mirrorapi"
 )
 
 const mirrorLagHelp = `LAG counts the offsets that were not yet copied at the last contact with the source. TIME-LAG is the time since the copy last had
 everything; it also grows while the source is unreachable or the mirror is paused.`
 
 func (a *app) mirrorList() *cobra.Command {
-	c := newMirrorCall(api.Describe, "List mirrors with their lag", mirrorLagHelp, "  barnabas mirror list", func(c *mirrorCall) error {
+	c := newMirrorCall(mirrorapi.Describe, "List mirrors with their lag", mirrorLagHelp, "  barnabas mirror list", func(c *mirrorCall) error {
 		resp, err := c.send()
 		if err != nil {
 			return err
 		}
 		if a.out.IsJSON() {
-			return a.out.JSON(append([]api.Mirror{}, resp.Mirrors...))
+			return a.out.JSON(append([]mirrorapi.Mirror{}, resp.Mirrors...))
 		}
 		rows := [][]string{{"MIRROR", "STATE", "TOPICS", "LAG", "TIME-LAG", "SOURCE"}}
 		for _, m := range resp.Mirrors {
@@ -32,7 +32,7 @@ func (a *app) mirrorList() *cobra.Command {
 				m.State,
 				fmt.Sprint(m.Topics),
 				orUnknown(m.LagRecords),
-				api.Seconds(m.LagSeconds),
+				mirrorapi.Seconds(m.LagSeconds),
 				*m.Settings.From,
 			})
 		}
@@ -43,7 +43,7 @@ func (a *app) mirrorList() *cobra.Command {
 }
 
 func (a *app) mirrorDescribe() *cobra.Command {
-	return a.watchable(newMirrorCall(api.Describe, "Show a mirror's settings, lag and problems", mirrorLagHelp,
+	return a.watchable(newMirrorCall(mirrorapi.Describe, "Show a mirror's settings, lag and problems", mirrorLagHelp,
 		"  barnabas mirror describe east", func(c *mirrorCall) error {
 			resp, err := c.send()
 			switch {
@@ -58,7 +58,7 @@ func (a *app) mirrorDescribe() *cobra.Command {
 		}).Command)
 }
 
-func printMirror(out *output.Printer, m *api.Mirror) error {
+func printMirror(out *output.Printer, m *mirrorapi.Mirror) error {
 	set := m.Settings
 	line := func(show bool, label, value string) {
 		if show && value != "" {
@@ -77,7 +77,7 @@ func printMirror(out *output.Printer, m *api.Mirror) error {
 	line(*set.Failback, "Failback", "yes")
 	line(*set.BytesPerSecond > 0, "Rate limit", size(*set.BytesPerSecond)+"/s")
 	line(*set.ReplicationFactor > 0, "Replication factor", fmt.Sprint(*set.ReplicationFactor))
-	line(m.SyncSeconds >= 0, "Offsets", display.Count(m.Groups, "group")+", copied "+api.Seconds(m.SyncSeconds)+" ago")
+	line(m.SyncSeconds >= 0, "Offsets", display.Count(m.Groups, "group")+", copied "+mirrorapi.Seconds(m.SyncSeconds)+" ago")
 	line(m.Topics > 0, "Checkpoint", m.Checkpoint.String())
 	line(true, "Promoted topics", strings.Join(m.Promoted, ", "))
 	if len(m.Partitions) > 0 {
@@ -90,7 +90,7 @@ func printMirror(out *output.Printer, m *api.Mirror) error {
 				orUnknown(p.End),
 				orUnknown(p.SourceEnd),
 				orUnknown(p.LagRecords),
-				api.Seconds(p.LagSeconds),
+				mirrorapi.Seconds(p.LagSeconds),
 			})
 		}
 		out.Printf("\n")
@@ -111,7 +111,7 @@ func printMirror(out *output.Printer, m *api.Mirror) error {
 	return nil
 }
 
-func printSetAside(out *output.Printer, all []api.SetAside) {
+func printSetAside(out *output.Printer, all []mirrorapi.SetAside) {
 	for _, s := range all {
 		out.Printf("Set aside: %s-%d: %s at offsets %d to %d, on broker %d in %s\n",
 			s.Topic, s.Partition, display.Count(int(s.Records), "record"), s.From, s.To-1, s.Broker, s.File)

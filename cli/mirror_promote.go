@@ -8,10 +8,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/barnabas-mq/barnabas/cli/internal/output"
-	"github.com/barnabas-mq/barnabas/cli/internal/prompt"
-	"github.com/barnabas-mq/barnabas/internal/clock"
-	"github.com/barnabas-mq/barnabas/internal/mirror/api"
+	"github.com/barnabas-mq/barnabas/cli/output"
+	"github.com/barnabas-mq/barnabas/cli/prompt"
+	"github.com/barnabas-mq/barnabas/internal/base/clock"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/mirrorapi"
 )
 
 const mirrorPromoteHelp = `Stop the producers and consumers at the source first. The command waits until no record or offset has changed there for the
@@ -30,10 +30,10 @@ If the source is available, use "mirror promote", which loses nothing.`
 
 func (a *app) mirrorPromote() *cobra.Command {
 	var quiet, timeout time.Duration
-	c := newMirrorCall(api.Promote, "Make mirrored topics writable in a planned switch", mirrorPromoteHelp,
+	c := newMirrorCall(mirrorapi.Promote, "Make mirrored topics writable in a planned switch", mirrorPromoteHelp,
 		"  barnabas mirror promote east\n  barnabas mirror promote east --topics orders --dry-run", func(c *mirrorCall) error {
-			if quiet < time.Millisecond || quiet > api.MaxQuietPeriod || timeout <= 0 {
-				return usagef("--quiet-period must be between 1ms and %v, and --timeout positive", api.MaxQuietPeriod)
+			if quiet < time.Millisecond || quiet > mirrorapi.MaxQuietPeriod || timeout <= 0 {
+				return usagef("--quiet-period must be between 1ms and %v, and --timeout positive", mirrorapi.MaxQuietPeriod)
 			}
 			c.req.QuietMs = quiet.Milliseconds()
 			return awaitPromotion(a.out, c, time.Now().Add(timeout))
@@ -53,8 +53,8 @@ func awaitPromotion(out *output.Printer, c *mirrorCall, deadline time.Time) erro
 		resp, err := c.send()
 		last := c.req.DryRun || time.Now().After(deadline)
 		switch {
-		case errors.Is(err, api.ErrUnavailable) && !last:
-			resp.Waiting = []string{api.ErrUnavailable.Error()}
+		case errors.Is(err, mirrorapi.ErrUnavailable) && !last:
+			resp.Waiting = []string{mirrorapi.ErrUnavailable.Error()}
 		case err != nil:
 			return err
 		case len(resp.Waiting) == 0:
@@ -75,7 +75,7 @@ func awaitPromotion(out *output.Printer, c *mirrorCall, deadline time.Time) erro
 }
 
 func (a *app) mirrorFailover() *cobra.Command {
-	c := newMirrorCall(api.Failover, "Make mirrored topics writable when the source is lost", mirrorFailoverHelp,
+	c := newMirrorCall(mirrorapi.Failover, "Make mirrored topics writable when the source is lost", mirrorFailoverHelp,
 		"  barnabas mirror failover east --dry-run\n  barnabas mirror failover east", func(c *mirrorCall) error {
 			if err := prompt.Confirm(c.Command, "fail over mirror "+c.name); err != nil {
 				return err
@@ -92,7 +92,7 @@ func (a *app) mirrorFailover() *cobra.Command {
 						fmt.Sprint(p.Partition),
 						orUnknown(p.End),
 						orUnknown(p.LagRecords),
-						api.Seconds(p.ContactSeconds),
+						mirrorapi.Seconds(p.ContactSeconds),
 						fmt.Sprint(p.OpenTransactions),
 					})
 				}

@@ -12,12 +12,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/barnabas-mq/barnabas/cli/internal/clientconfig"
-	"github.com/barnabas-mq/barnabas/cli/internal/cmdline"
-	"github.com/barnabas-mq/barnabas/cli/internal/connect"
-	"github.com/barnabas-mq/barnabas/internal/mirror/api"
-	"github.com/barnabas-mq/barnabas/mirror"
-	"github.com/barnabas-mq/barnabas/mirror/compare"
+	"github.com/barnabas-mq/barnabas/cli/clientconfig"
+	"github.com/barnabas-mq/barnabas/cli/cmdline"
+	"github.com/barnabas-mq/barnabas/cli/connect"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/mirrorapi"
+	"github.com/barnabas-mq/barnabas/transfer/compare"
+	"github.com/barnabas-mq/barnabas/transfer/mirror"
 )
 
 const mirrorVerifyHelp = `It compares topics, offset ranges, the checksum of every record, group offsets, topic settings and
@@ -36,7 +36,7 @@ type mirrorVerification struct {
 
 func (a *app) mirrorVerify() *cobra.Command {
 	var v mirrorVerification
-	c := newMirrorCall(api.Describe, "Compare a mirror's copy with its source", mirrorVerifyHelp,
+	c := newMirrorCall(mirrorapi.Describe, "Compare a mirror's copy with its source", mirrorVerifyHelp,
 		"  barnabas mirror verify east\n"+
 			"  barnabas mirror verify east --topics orders --from-config east.properties", func(c *mirrorCall) error {
 			v.options.Progress = a.out.Stderr
@@ -75,7 +75,7 @@ func (v *mirrorVerification) run(c *mirrorCall) (*compare.Report, error) {
 		return nil, connect.NotAdmin("mirror verify", c.admin.List)
 	}
 	ctx, m := c.Context(), resp.Mirrors[0]
-	if m.State == api.Promoted {
+	if m.State == mirrorapi.Promoted {
 		return nil, fmt.Errorf("mirror %s has ended, so its topics no longer follow the source: verify a mirror before promoting it", m.Name)
 	}
 	local, err := kafkaAddress(ctx, &c.admin)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/barnabas-mq/barnabas/internal/textfile"
+	"github.com/barnabas-mq/barnabas/internal/base/textfile"
 )
 
 // readOffsets reads what `group reset-offsets` prints with --export or -o json.

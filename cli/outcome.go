@@ -3,7 +3,7 @@ package cli
 import (
 	"fmt"
 
-	"github.com/barnabas-mq/barnabas/cli/internal/output"
+	"github.com/barnabas-mq/barnabas/cli/output"
 )
 
 // outcome is the result for one resource of a command that accepts several.

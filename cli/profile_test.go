@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kfake"
 
-	"github.com/barnabas-mq/barnabas/cli/internal/clientconfig"
+	"github.com/barnabas-mq/barnabas/cli/clientconfig"
 )
 
 func TestAddressPrecedence(t *testing.T) {

@@ -3,8 +3,8 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/barnabas-mq/barnabas/cli/internal/consume"
-	"github.com/barnabas-mq/barnabas/cli/internal/produce"
+	"github.com/barnabas-mq/barnabas/cli/consume"
+	"github.com/barnabas-mq/barnabas/cli/produce"
 )
 
 func (a *app) produceCommand() *cobra.Command {

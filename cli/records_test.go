@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/barnabas-mq/barnabas/cli/internal/cmdline"
-	"github.com/barnabas-mq/barnabas/cli/internal/consume"
+	"github.com/barnabas-mq/barnabas/cli/cmdline"
+	"github.com/barnabas-mq/barnabas/cli/consume"
 )
 
 func fileWith(t *testing.T, content string) string {

@@ -7,12 +7,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/barnabas-mq/barnabas/cli/internal/cmdline"
-	"github.com/barnabas-mq/barnabas/cli/internal/output"
-	"github.com/barnabas-mq/barnabas/cli/internal/prompt"
-	"github.com/barnabas-mq/barnabas/internal/archive/api"
-	"github.com/barnabas-mq/barnabas/internal/display"
-	"github.com/barnabas-mq/barnabas/internal/shell"
+	"github.com/barnabas-mq/barnabas/cli/cmdline"
+	"github.com/barnabas-mq/barnabas/cli/output"
+	"github.com/barnabas-mq/barnabas/cli/prompt"
+	"github.com/barnabas-mq/barnabas/internal/base/shell"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/backupapi"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
 )
 
 const restoreResumeHelp = `
@@ -48,7 +48,7 @@ func (a *app) clusterRestore() *cobra.Command {
 			"  barnabas cluster restore --drill",
 	}
 	c := newBackupClient(cmd, a.out)
-	var req api.Request
+	var req backupapi.Request
 	addPointFlag(cmd, &req.Selector, "the last complete recovery point")
 	cmd.Flags().BoolVar(&req.TakeOver, "take-over", false, "replace the original cluster, and continue its backup")
 	cmd.Flags().BoolVar(&req.Force, "force", false, "take over even if the original cluster is running, which ends its backup")
@@ -57,7 +57,7 @@ func (a *app) clusterRestore() *cobra.Command {
 	prompt.SafeguardFlags(cmd)
 	cmd.Annotations[prompt.Annotation] = "--take-over"
 	cmd.RunE = func(*cobra.Command, []string) error {
-		if err := req.Check(api.RestoreCluster); err != nil {
+		if err := req.Check(backupapi.RestoreCluster); err != nil {
 			return Usage(err)
 		}
 		if req.Drill {
@@ -65,7 +65,7 @@ func (a *app) clusterRestore() *cobra.Command {
 		} else if err := prompt.Confirm(cmd, "take the backup over from its cluster and restore it"); err != nil {
 			return err
 		}
-		if err := runRestore(a.out, c, api.RestoreCluster, req); err != nil || cmdline.IsDryRun(cmd) {
+		if err := runRestore(a.out, c, backupapi.RestoreCluster, req); err != nil || cmdline.IsDryRun(cmd) {
 			return err
 		}
 		fmt.Fprintln(a.out.Stderr, "a restore pauses retention and compaction: review `barnabas cluster retention`, then add --resume")
@@ -83,7 +83,7 @@ func (a *app) topicRestore() *cobra.Command {
 		Example: "  barnabas topic restore orders\n  barnabas topic restore orders --at 2026-01-31T12:00:00Z --as orders-restored",
 	}
 	c := newBackupClient(cmd, a.out)
-	var req api.Request
+	var req backupapi.Request
 	addPointFlag(cmd, &req.Selector, "the last recovery point that has the topic")
 	cmd.Flags().StringVar(&req.As, "as", "", "name of the restored topic (default: its original name)")
 	cmd.Flags().BoolVar(&req.WithOffsets, "with-offsets", false,
@@ -94,7 +94,7 @@ func (a *app) topicRestore() *cobra.Command {
 		if req.Topic = args[0]; req.Topic == "" || req.As == "" && cmd.Flags().Changed("as") {
 			return usagef("the topic name is empty")
 		}
-		return runRestore(a.out, c, api.RestoreTopic, req)
+		return runRestore(a.out, c, backupapi.RestoreTopic, req)
 	}
 	return cmd
 }
@@ -102,7 +102,7 @@ func (a *app) topicRestore() *cobra.Command {
 // runRestore starts a restore or attaches to it, and reports it when it is complete.
 // The cluster decides which: it sets Attached if the request matches a restore that was started earlier. For
 // a cluster restore, topic is empty.
-func runRestore(out *output.Printer, c *backupClient, action api.Action, req api.Request) error {
+func runRestore(out *output.Printer, c *backupClient, action backupapi.Action, req backupapi.Request) error {
 	defer c.progress.Start()()
 	c.progress.Set("reading the recovery point")
 	req.DryRun = cmdline.IsDryRun(c.cmd)
@@ -136,7 +136,7 @@ func runRestore(out *output.Printer, c *backupClient, action api.Action, req api
 }
 
 // describeSkipped returns a line for each range.
-func describeSkipped(all []api.Skipped) string {
+func describeSkipped(all []backupapi.Skipped) string {
 	var text strings.Builder
 	for _, s := range all {
 		fmt.Fprintf(&text, "skipped offsets %d to %d of %s-%d", s.First, s.Last, output.Escape(s.Topic), s.Partition)
@@ -149,13 +149,13 @@ func describeSkipped(all []api.Skipped) string {
 }
 
 // awaitRestore updates the progress in r until no partition is pending.
-func (c *backupClient) awaitRestore(topic string, r *api.Restore) error {
+func (c *backupClient) awaitRestore(topic string, r *backupapi.Restore) error {
 	defer c.progress.Set("")
 	for r.PendingPartitions > 0 {
 		c.warn(r.Errors)
 		c.progress.Set(fmt.Sprintf("restored %d of %d partitions, %s left",
 			max(r.Partitions-r.PendingPartitions, 0), r.Partitions, size(r.PendingBytes)))
-		resp, err := c.poll(api.Progress, api.Request{Topic: topic})
+		resp, err := c.poll(backupapi.Progress, backupapi.Request{Topic: topic})
 		if err != nil {
 			return err
 		}

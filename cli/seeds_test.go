@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/cli/internal/connect"
-	"github.com/barnabas-mq/barnabas/internal/machine"
+	"github.com/barnabas-mq/barnabas/cli/connect"
+	"github.com/barnabas-mq/barnabas/internal/base/machine"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 

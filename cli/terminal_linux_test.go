@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 	"golang.org/x/sys/unix"
 
-	"github.com/barnabas-mq/barnabas/cli/internal/prompt"
+	"github.com/barnabas-mq/barnabas/cli/prompt"
 )
 
 // openTerminal returns both ends of a pseudo-terminal.

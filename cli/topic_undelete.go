@@ -7,10 +7,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/barnabas-mq/barnabas/cli/internal/connect"
-	"github.com/barnabas-mq/barnabas/cli/internal/output"
-	"github.com/barnabas-mq/barnabas/internal/display"
-	"github.com/barnabas-mq/barnabas/internal/recovery"
+	"github.com/barnabas-mq/barnabas/cli/connect"
+	"github.com/barnabas-mq/barnabas/cli/output"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
 )
 
 const undeleteHelp = `Restore deleted topics with their records, settings and group offsets. Without a topic, list them.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
+	"github.com/barnabas-mq/barnabas/internal/base/lazyregexp"
 )
 
 // Version is the version of this source tree. Only the commit of a release lacks the suffix -dev.

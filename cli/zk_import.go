@@ -14,11 +14,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/barnabas-mq/barnabas/cli/internal/cmdline"
-	"github.com/barnabas-mq/barnabas/cli/internal/connect"
-	"github.com/barnabas-mq/barnabas/cli/internal/output"
+	"github.com/barnabas-mq/barnabas/cli/cmdline"
+	"github.com/barnabas-mq/barnabas/cli/connect"
+	"github.com/barnabas-mq/barnabas/cli/output"
 	"github.com/barnabas-mq/barnabas/cli/zkimport"
-	"github.com/barnabas-mq/barnabas/internal/textfile"
+	"github.com/barnabas-mq/barnabas/internal/base/textfile"
 )
 
 const zkImportHelp = `Import a ZooKeeper tree into the cluster: data, ACLs and the counters of sequential znodes.

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/cli/internal/clientconfig"
-	"github.com/barnabas-mq/barnabas/cli/internal/connect"
+	"github.com/barnabas-mq/barnabas/cli/clientconfig"
+	"github.com/barnabas-mq/barnabas/cli/connect"
 	"github.com/barnabas-mq/barnabas/cli/zkimport"
 )
 

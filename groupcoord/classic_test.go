@@ -10,10 +10,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/barnabas-mq/barnabas/authorizer/acl"
-	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/groupcoord/coordinator"
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
+	"github.com/barnabas-mq/barnabas/internal/cluster/peer"
+	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -218,7 +218,7 @@ func TestLocalRequestsSkipRPC(t *testing.T) {
 	}
 	bad := claim(1)
 	bad.GetClaimOwner().Name = "\xff"
-	if _, err := c.Do(testContext(t), bad); cluster.CodeOf(err) != codeMalformed {
+	if _, err := c.Do(testContext(t), bad); peer.CodeOf(err) != codeMalformed {
 		t.Fatalf("invalid UTF-8: %v", err)
 	}
 }

@@ -9,17 +9,17 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/barnabas-mq/barnabas/authorizer/acl"
-	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/peer"
+	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // Caller sends RPCs to other nodes.
 type Caller interface {
-	Call(ctx context.Context, t cluster.Target, method string, payload []byte) ([]byte, error)
+	Call(ctx context.Context, t peer.Target, method string, payload []byte) ([]byte, error)
 }
 
 // Leaders locates the Raft leader, which runs the coordinator.
@@ -113,14 +113,14 @@ func (c *Client) do(ctx context.Context, req core.Request) (*reply, error) {
 			if err == nil {
 				return re, nil
 			}
-			if cluster.CodeOf(err) == codeMalformed {
+			if peer.CodeOf(err) == codeMalformed {
 				return nil, err
 			}
 			if waited := time.Since(asked); waited > findCoordinatorTimeout { // it was parked there, not lost
 				lost = time.Time{}
 			}
 			// The request may have reached the coordinator, so the next one must expect that it was executed.
-			if !cluster.NotSent(err) {
+			if !peer.NotSent(err) {
 				req.Repeat = true
 			}
 			c.cfg.Log.Debug("retrying group request", "coordinator", leader, "error", err)
@@ -177,7 +177,7 @@ func (c *Client) call(ctx context.Context, leader id.DirectoryID, req *core.Requ
 	if err != nil {
 		return nil, malformed(err)
 	}
-	if b, err = c.cfg.Caller.Call(ctx, cluster.ToDirectory(leader), Method, b); err != nil {
+	if b, err = c.cfg.Caller.Call(ctx, peer.ToDirectory(leader), Method, b); err != nil {
 		return nil, err
 	}
 	re, err := decodeReply(req, b)

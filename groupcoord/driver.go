@@ -27,10 +27,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
-	"github.com/barnabas-mq/barnabas/internal/clock"
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/clock"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/peer"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/raftmeta/term"
@@ -41,7 +41,7 @@ const Method = "group.request"
 
 // RPC error codes. A Client retries after CodeNotCoordinator.
 const (
-	CodeNotCoordinator cluster.Code = cluster.CodeFirstOfRooms + 0x100 + iota
+	CodeNotCoordinator peer.Code = peer.CodeFirstOfRooms + 0x100 + iota
 	codeMalformed
 )
 
@@ -155,7 +155,7 @@ func (d *Driver) Run(ctx context.Context, n id.Term) {
 func (d *Driver) Applied(v *state.View, changes []state.Change) { d.terms.Applied(v, changes) }
 
 // Handle answers Method. It waits as long as the coordinator holds the request; when ctx ends the request is cancelled.
-func (d *Driver) Handle(ctx context.Context, _ cluster.Peer, payload []byte) ([]byte, error) {
+func (d *Driver) Handle(ctx context.Context, _ peer.Peer, payload []byte) ([]byte, error) {
 	r, err := decodeRequest(payload)
 	if err != nil {
 		return nil, malformed(err)
@@ -168,7 +168,7 @@ func (d *Driver) Handle(ctx context.Context, _ cluster.Peer, payload []byte) ([]
 }
 
 func malformed(err error) error {
-	return &cluster.Error{Code: codeMalformed, Message: "group request: " + err.Error()}
+	return &peer.Error{Code: codeMalformed, Message: "group request: " + err.Error()}
 }
 
 // ask is do for a client of this node.
@@ -213,7 +213,7 @@ func cloneRequest(r core.Request) (core.Request, error) {
 	return r, nil
 }
 
-var errNotCoordinator = &cluster.Error{Code: CodeNotCoordinator, Message: "this node is not the group coordinator"}
+var errNotCoordinator = &peer.Error{Code: CodeNotCoordinator, Message: "this node is not the group coordinator"}
 
 // do waits for the answer until ctx ends.
 func (d *Driver) do(ctx context.Context, req core.Request) (*reply, error) {

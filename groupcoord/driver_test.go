@@ -10,11 +10,11 @@ import (
 	"go.uber.org/goleak"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/groupcoord/coordinator"
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
-	"github.com/barnabas-mq/barnabas/internal/clock"
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/clock"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/peer"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -104,11 +104,11 @@ func (w *fakeCluster) Leader() (id.DirectoryID, <-chan struct{}) {
 	return w.leader, w.changed
 }
 
-func (w *fakeCluster) Call(ctx context.Context, t cluster.Target, method string, payload []byte) ([]byte, error) {
+func (w *fakeCluster) Call(ctx context.Context, t peer.Target, method string, payload []byte) ([]byte, error) {
 	if method != Method {
 		w.t.Errorf("method %s", method)
 	}
-	return w.drivers[t.Directory].Handle(ctx, cluster.Peer{}, payload)
+	return w.drivers[t.Directory].Handle(ctx, peer.Peer{}, payload)
 }
 
 // lead runs a driver until the returned function is called.

@@ -3,8 +3,8 @@ package partition
 import (
 	"fmt"
 
-	"github.com/barnabas-mq/barnabas/internal/archive/tier"
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/partition/tier"
 )
 
 // ArchiveSource returns this broker's replicas as backup and restore see them.

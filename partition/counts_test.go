@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
-	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
 // Replication does not count as client traffic.

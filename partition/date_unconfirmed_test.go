@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/clock/date"
+	"github.com/barnabas-mq/barnabas/internal/base/clock/date"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 

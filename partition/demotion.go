@@ -3,7 +3,7 @@ package partition
 import (
 	"context"
 
-	"github.com/barnabas-mq/barnabas/internal/stepaside"
+	"github.com/barnabas-mq/barnabas/internal/cluster/stepaside"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"

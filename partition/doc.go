@@ -12,7 +12,7 @@
 //     the leader inherited (KIP-966), so those records stay readable.
 //   - The high watermark advances without a lease, since it only states what every electable
 //     replica has. Exposing it to clients requires the leader lease (docs/dev/design/leases.md,
-//     internal/lease), checked after the read. So does expanding the ISR. A new leader serves no
+//     internal/cluster/lease), checked after the read. So does expanding the ISR. A new leader serves no
 //     reads until its high watermark reaches the inherited log end (KIP-207), so no client sees it
 //     go back.
 //   - A replica leads only in a leader epoch that began under the current broker epoch and is not

@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/recovery"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
-	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
 // dropCorrupt repairs t-0 after a dry run, which must predict the dropped offsets and change nothing.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/internal/cluster/lease"
 )
 
 // controllerPoll is how often a fetch that awaits a controller reads its items again.

@@ -4,8 +4,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/usage"
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
+	"github.com/barnabas-mq/barnabas/internal/cluster/usage"
 )
 
 // activeFor is how long a replica counts as needing a file descriptor after a write. It covers the

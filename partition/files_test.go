@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/cluster/usage"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
-	"github.com/barnabas-mq/barnabas/internal/usage"
 )
 
 func TestFileUsageCountsActivePartitions(t *testing.T) {

@@ -1,7 +1,7 @@
 package partition
 
 import (
-	"github.com/barnabas-mq/barnabas/internal/jmxexporter/activity"
+	"github.com/barnabas-mq/barnabas/internal/cluster/activity"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 )
 

@@ -10,11 +10,11 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/barnabas-mq/barnabas/internal/conversion"
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
+	"github.com/barnabas-mq/barnabas/internal/cluster/conversion"
+	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
-	"github.com/barnabas-mq/barnabas/internal/vfs"
-	"github.com/barnabas-mq/barnabas/mirror/extension"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -200,7 +200,7 @@ func copyOfGrownSource(t *testing.T, level uint32, late bool) *mirrorFixture {
 		addr := netip.MustParseAddrPort(f.fake.ListenAddrs()[0])
 		p := kmsg.NewMetadataResponseTopicPartition()
 		if reports.Load() {
-			extension.SetGrowth(&p.UnknownTags, conversion.Growth{{End: 1, Bytes: 40}, {End: 3, Bytes: 7}, {End: 9, Bytes: 500}}) // the last is not copied yet
+			kafkaext.SetGrowth(&p.UnknownTags, conversion.Growth{{End: 1, Bytes: 40}, {End: 3, Bytes: 7}, {End: 9, Bytes: 500}}) // the last is not copied yet
 		}
 		return &kmsg.MetadataResponse{Version: req.GetVersion(),
 			Brokers: []kmsg.MetadataResponseBroker{{Host: addr.Addr().String(), Port: int32(addr.Port())}},

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/setting"
-	"github.com/barnabas-mq/barnabas/internal/stepaside"
+	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
+	"github.com/barnabas-mq/barnabas/internal/cluster/stepaside"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
 	"github.com/barnabas-mq/barnabas/partition/internal/maintenance"

@@ -3,8 +3,8 @@ package partition
 import (
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/conversion"
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/conversion"
 )
 
 // MirrorStatus is the progress of a mirrored partition.

@@ -4,9 +4,9 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
-	"github.com/barnabas-mq/barnabas/mirror/extension"
 )
 
 // A leader that learns of several commits at once still separates them in the order of the metadata log.
@@ -27,7 +27,7 @@ func TestEndAtSeparatesCommits(t *testing.T) {
 			w.end(true)
 			indexes = append(indexes, c.view().Index())
 		}
-		if at, err := b.m.ListOffset("t", 0, extension.EndAt(indexes[1]), -1, ReadUncommitted); !errors.Is(err, ErrOffsetNotAvailable) {
+		if at, err := b.m.ListOffset("t", 0, kafkaext.EndAt(indexes[1]), -1, ReadUncommitted); !errors.Is(err, ErrOffsetNotAvailable) {
 			t.Errorf("before the markers: %v, %v", at, err)
 		}
 		b.holdMetadata(false)
@@ -36,13 +36,13 @@ func TestEndAtSeparatesCommits(t *testing.T) {
 		}
 		synctest.Wait()
 		for i, index := range indexes {
-			if at, err := b.m.ListOffset("t", 0, extension.EndAt(index), -1, ReadUncommitted); err != nil || at.Offset != id.Offset(3+i) {
+			if at, err := b.m.ListOffset("t", 0, kafkaext.EndAt(index), -1, ReadUncommitted); err != nil || at.Offset != id.Offset(3+i) {
 				t.Errorf("after %d commits: %v, %v", i, at, err)
 			}
 		}
 		c.elect("t", 0, 2)
 		eventually(t, "a refusal by the next leader", func() bool {
-			_, err := c.brokers[2].m.ListOffset("t", 0, extension.EndAt(indexes[1]), -1, ReadUncommitted)
+			_, err := c.brokers[2].m.ListOffset("t", 0, kafkaext.EndAt(indexes[1]), -1, ReadUncommitted)
 			return errors.Is(err, ErrOffsetOutOfRange)
 		})
 	})

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
-	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
 func TestStartReportsItsProgress(t *testing.T) {

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/archive/tier"
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/record"
+	"github.com/barnabas-mq/barnabas/partition/tier"
 )
 
 // A cold read is a consumer's read of records that are only in object storage. They come in blocks of batches

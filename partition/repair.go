@@ -5,7 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
-	"github.com/barnabas-mq/barnabas/internal/recovery"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
 	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
 )
 

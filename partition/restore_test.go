@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/archive/tier"
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/partition/tier"
 )
 
 func TestRestoreResumesAfterAnOutageAndARestart(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
 // RetentionPreview is what a partition's settings would remove now, even if retention is paused.

@@ -8,9 +8,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
-	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -65,7 +65,7 @@ func TestUncleanElectionIsAllowed(t *testing.T) {
 						}
 						row, tid := c.partitionState("t", 0), id.TopicID{1, 1}
 						c.do(&statepb.Command{Body: &statepb.Command_ElectLeaders{ElectLeaders: &statepb.ElectLeaders{Elections: []*statepb.Election{
-							{TopicId: tid[:], PartitionEpoch: int32(row.Epoch), Leader: 1, Unclean: true}, // as for an operator (broker/43_elect_leaders.go)
+							{TopicId: tid[:], PartitionEpoch: int32(row.Epoch), Leader: 1, Unclean: true}, // as for an operator (server/kafka/43_elect_leaders.go)
 						}}}})
 					}
 					if got, err := c.leader("t", 0).read("t", 0, 0); err != nil || len(got) != 2 || c.partitionState("t", 0).Leader != 3 {

@@ -3,7 +3,7 @@ package partition
 import (
 	"iter"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 )
 

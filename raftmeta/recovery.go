@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/shell"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/base/shell"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/storage"
 )

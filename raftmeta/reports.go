@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/clock"
-	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/idle"
+	"github.com/barnabas-mq/barnabas/internal/base/clock"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/base/idle"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/storage"
 )

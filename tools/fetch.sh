@@ -64,7 +64,7 @@ get_classes() {
 	has javac "JDK 25"
 	rm -rf "$dir/classes"
 	mkdir -p "$dir/classes"
-	javac -nowarn -Xlint:-options --release 8 -cp "$dir/kafka-0.8.2.2/lib/*" -d "$dir/classes" "$root"/integration/java/*.java
+	javac -nowarn -Xlint:-options --release 8 -cp "$dir/kafka-0.8.2.2/lib/*" -d "$dir/classes" "$root"/integration/rig/java/*.java
 }
 
 # install_package NAME: a package of the distribution, installed when we may and asked for when not.
@@ -235,7 +235,7 @@ for step in "$@"; do
 	kafka-go-tests) once "$step" "$root"/tools/kafka-go/go.* -- get_kafka_go_tests ;;
 	kafka-utils) once "$step" "$root/tools/$step.txt" <(echo "$old_python_package") -- get_old_python "$step" "$root/tools/$step.txt" ;;
 	kafka-* | zookeeper-* | curator-* | kerby-* | storm-* | spark-* | flink-* | flume-*) once "$step" "$root/tools/maven/$step.xml" -- get_jars "$step" ;;
-	classes) once classes "$root"/integration/java/*.java -- get_classes ;;
+	classes) once classes "$root"/integration/rig/java/*.java -- get_classes ;;
 	modules) again go -C "$root" mod download; again go -C "$root/tools/dist" mod download ;; # those of go.mod
 	java-8) once java-8 <(printf '%s' "$java8_package") -- get_conda java-8 "$java8_package" ;; # for programs that run on no later version
 	seaweedfs) once seaweedfs <(printf '%s' "$seaweedfs_package") -- get_conda seaweedfs "$seaweedfs_package" ;;

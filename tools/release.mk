@@ -7,9 +7,9 @@ RELEASE_CHECK := BLOCKING='$(RELEASE_BLOCKING)' ADVISORY='$(RELEASE_ADVISORY)' t
 RELEASE_TEST := $(GOTEST) -timeout 2h -p 1 -parallel 3
 RELEASE_COMPAT_TEST := $(GOTEST) -timeout 3h -p 1
 
-OPERATIONS := $(addprefix integration/,backup chaos disaster failover guides install internal migration mirroring operations tiered)
+OPERATIONS := integration/chaos integration/rig $(addprefix integration/test/,backup disaster failover guides install migration mirroring operations tiered)
 # `make planted-faults` and `make bench-backup` run these.
-WITH_OWN_TARGET := integration/plants archive/internal/round/cost_release_test.go
+WITH_OWN_TARGET := integration/plants transfer/backup/round/cost_release_test.go
 
 .PHONY: release-check release-report optional-tools $(RELEASE_BLOCKING) $(RELEASE_ADVISORY)
 
@@ -33,10 +33,10 @@ release-operations: test-brokers optional-tools
 
 release-compat: test-brokers optional-tools
 	@tools/fetch.sh kafka-2.8.2 kafka-3.9.1 kafka-streams-3.9.1 java-8 helm
-	@$(RELEASE_COMPAT_TEST) $(call tagged,compat,$(call except,integration/liveness integration/suites))
+	@$(RELEASE_COMPAT_TEST) $(call tagged,compat,$(call except,integration/test/liveness integration/test/thirdparty))
 
 release-liveness: test-brokers optional-tools
-	@$(RELEASE_COMPAT_TEST) $(call tagged,compat,integration/liveness)
+	@$(RELEASE_COMPAT_TEST) $(call tagged,compat,integration/test/liveness)
 
 release-deploy: test-deploy
 
@@ -47,12 +47,12 @@ release-suites: test-brokers optional-tools
 
 # The suites spend much of their time waiting, so two groups of them run at once. The longest is first.
 SUITE_GROUPS := suites-libraries suites-apache suites-applications
-APACHE_SUITE := integration/suites/apache_test.go
-LIBRARY_SUITES := $(patsubst %,integration/suites/%_test.go,curator kafkago kazoo librdkafka suites)
+APACHE_SUITE := integration/test/thirdparty/apache_test.go
+LIBRARY_SUITES := $(patsubst %,integration/test/thirdparty/%_test.go,curator kafkago kazoo librdkafka suites)
 .PHONY: $(SUITE_GROUPS)
 suites-apache:
 	@CI= $(RELEASE_COMPAT_TEST) $(call tagged,compat,$(APACHE_SUITE))
 suites-libraries:
 	@CI= $(RELEASE_COMPAT_TEST) $(call tagged,compat,$(LIBRARY_SUITES))
 suites-applications:
-	@CI= $(RELEASE_COMPAT_TEST) $(call tagged,compat,integration/suites $(call except,$(APACHE_SUITE) $(LIBRARY_SUITES)))
+	@CI= $(RELEASE_COMPAT_TEST) $(call tagged,compat,integration/test/thirdparty $(call except,$(APACHE_SUITE) $(LIBRARY_SUITES)))

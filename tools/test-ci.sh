@@ -16,10 +16,11 @@ case $mode in
 esac
 
 # The unit tests of these packages run with the race detector. The others are pure or mostly sequential.
-concurrent='^\./((broker|cluster|groupcoord|partition|sharepartition|zkcompat)(/internal/.*)?|raftmeta(/internal/transport)?|node/(control|internal/diskguard))$'
+concurrent='^\./((groupcoord|partition|zkcompat)(/internal/.*)?|partition/share|raftmeta(/internal/transport)?|internal/cluster/peer'
+concurrent+='|server/kafka(/auth|/growth|/transport)?|server/node/(control|diskguard))$'
 integration='^\./integration(/|$)'
 # So do the clusters in virtual time of these packages.
-racing_subjects='^\./integration/(failover|groups)$'
+racing_subjects='^\./integration/test/(failover|groups)$'
 
 # These repeat one workload many times, or idle for virtual hours. Only `make race-all` runs them with the race detector.
 repetitive='TestBackupFromBeforeAMove|TestOldBackupLosesNoRecords|TestOneDiskFaultLosesNoRecords|TestOperatorAcceptsLostDisk'
@@ -28,7 +29,7 @@ repetitive+='|TestResponsesLikeKafka111|TestLockStep|TestZnodeACLsMatchZooKeeper
 source tools/process-tests.sh
 
 # The slowest packages start first, so that none runs alone at the end.
-[ $# != 0 ] || set -- broker zkcompat cli raftmeta partition partition/log integration/failover integration/groups ...
+[ $# != 0 ] || set -- server/kafka zkcompat cli raftmeta partition partition/log integration/test/failover integration/test/groups ...
 packages=$(go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' "${@/#/./}" | sed "s|^$(go list -m)|.|")
 [ -n "$packages" ] || { echo "test-ci: every test in $* needs a build tag: see docs/dev/TESTING.md" >&2; exit 2; }
 

@@ -8,11 +8,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/authorizer"
-	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
+	"github.com/barnabas-mq/barnabas/raftmeta/acl"
+	"github.com/barnabas-mq/barnabas/raftmeta/authorizer"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat"
-	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
 // aclFixture runs two servers on the same metadata: open skips all checks, and closed has an

@@ -12,12 +12,12 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/groupcoord"
 	"github.com/barnabas-mq/barnabas/groupcoord/coordinator"
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
-	"github.com/barnabas-mq/barnabas/internal/clock"
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/clock"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/peer"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -128,8 +128,8 @@ func (c *testCoordinator) stop() {
 }
 
 // Call implements groupcoord.Caller.
-func (c *testCoordinator) Call(ctx context.Context, _ cluster.Target, _ string, payload []byte) ([]byte, error) {
-	return c.driver.Handle(ctx, cluster.Peer{}, payload)
+func (c *testCoordinator) Call(ctx context.Context, _ peer.Target, _ string, payload []byte) ([]byte, error) {
+	return c.driver.Handle(ctx, peer.Peer{}, payload)
 }
 
 // Leader implements groupcoord.Leaders. The same node leads in every term.

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
 // disconnectedSessions tracks sessions whose connection closed before its last activity was

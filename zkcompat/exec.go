@@ -4,7 +4,7 @@ import (
 	"errors"
 	"log/slog"
 
-	"github.com/barnabas-mq/barnabas/zkcompat/jute"
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 )
 
 // execute handles one request. It returns once the reply is queued or the connection has closed.

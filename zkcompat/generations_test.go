@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
-	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
 func jvmRegistration(topic string) []byte {

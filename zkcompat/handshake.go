@@ -7,9 +7,9 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/lease"
-	"github.com/barnabas-mq/barnabas/zkcompat/jute"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/lease"
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 )
 
 // handshake handles the connect request. ok means that a session is attached; an error or !ok ends

@@ -11,11 +11,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/authorizer"
-	"github.com/barnabas-mq/barnabas/authorizer/acl"
-	"github.com/barnabas-mq/barnabas/internal/optional"
-	"github.com/barnabas-mq/barnabas/zkcompat/digestmd5"
-	"github.com/barnabas-mq/barnabas/zkcompat/jute"
+	"github.com/barnabas-mq/barnabas/internal/base/netconn"
+	"github.com/barnabas-mq/barnabas/internal/interop/digestmd5"
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
+	"github.com/barnabas-mq/barnabas/raftmeta/acl"
+	"github.com/barnabas-mq/barnabas/raftmeta/authorizer"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
@@ -35,7 +35,7 @@ const (
 // identify sets the initial identity from the client's TLS certificate, or to anonymous.
 func (c *conn) identify() error {
 	who := &identity{Client: acl.Client{Principal: authorizer.Anonymous, Host: hostOf(c.nc)}}
-	if s, ok := c.nc.(optional.TLSConn); ok {
+	if s, ok := c.nc.(netconn.TLSConn); ok {
 		tls := s.ConnectionState()
 		who.secure = tls.HandshakeComplete
 		if shown := tls.PeerCertificates; len(shown) > 0 {

@@ -16,12 +16,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/authorizer"
-	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
+	"github.com/barnabas-mq/barnabas/internal/interop/tlsfiles"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
-	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
+	"github.com/barnabas-mq/barnabas/raftmeta/acl"
+	"github.com/barnabas-mq/barnabas/raftmeta/authorizer"
 	"github.com/barnabas-mq/barnabas/zkcompat"
-	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
 // In an aclFixture, g.closed is the address of a server with an authorizer. g.root and g.make write

@@ -3,7 +3,7 @@ package zkcompat
 import (
 	"slices"
 
-	"github.com/barnabas-mq/barnabas/zkcompat/jute"
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 

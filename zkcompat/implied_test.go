@@ -4,9 +4,9 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
-	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
 func commitFrom(origin pb.OffsetOrigin) *pb.Command {

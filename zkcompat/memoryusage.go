@@ -1,6 +1,6 @@
 package zkcompat
 
-import "github.com/barnabas-mq/barnabas/internal/memory"
+import "github.com/barnabas-mq/barnabas/internal/base/memory"
 
 // MemoryUsage returns the state of the server's memory pools.
 func (s *Server) MemoryUsage() []memory.Usage {

@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/zkcompat"
-	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
 // The Raft leader's mntr reports its followers and pending syncs. Sending on s.hold blocks the next

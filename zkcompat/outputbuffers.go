@@ -3,7 +3,7 @@ package zkcompat
 import (
 	"slices"
 
-	"github.com/barnabas-mq/barnabas/internal/memory"
+	"github.com/barnabas-mq/barnabas/internal/base/memory"
 )
 
 // keptOutput is the capacity of the largest output buffer that an idle connection keeps.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/zkcompat/jute"
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 )
 
 func TestLargeRepliesReuseTheirBuffers(t *testing.T) {

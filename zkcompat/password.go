@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"crypto/sha256"
 
-	"github.com/barnabas-mq/barnabas/internal/feature"
-	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/zkpassword"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
+	"github.com/barnabas-mq/barnabas/internal/interop/zkpassword"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
-	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
 const onBroker1 = `{"version":1,"partitions":{"0":[1]}}`

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
-	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
 // Cruise Control adds moves with a conditional setData.

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/zkcompat/jute"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 

@@ -10,12 +10,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/authorizer"
-	"github.com/barnabas-mq/barnabas/internal/clock"
-	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/kerberos"
-	"github.com/barnabas-mq/barnabas/internal/loglimit"
-	"github.com/barnabas-mq/barnabas/internal/memory"
+	"github.com/barnabas-mq/barnabas/internal/base/clock"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/base/loglimit"
+	"github.com/barnabas-mq/barnabas/internal/base/memory"
+	"github.com/barnabas-mq/barnabas/internal/interop/kerberos"
+	"github.com/barnabas-mq/barnabas/raftmeta/authorizer"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )

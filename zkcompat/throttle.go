@@ -3,8 +3,8 @@ package zkcompat
 import (
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/clock"
-	"github.com/barnabas-mq/barnabas/internal/ratelimit"
+	"github.com/barnabas-mq/barnabas/internal/base/clock"
+	"github.com/barnabas-mq/barnabas/internal/base/ratelimit"
 )
 
 // throttleRead delays a group member that exceeds the read rate. Some old consumers poll in a tight

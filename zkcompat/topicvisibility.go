@@ -3,10 +3,10 @@ package zkcompat
 import (
 	"context"
 
-	"github.com/barnabas-mq/barnabas/authorizer/acl"
-	"github.com/barnabas-mq/barnabas/internal/jvmconsumer"
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
+	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
-	"github.com/barnabas-mq/barnabas/zkcompat/jute"
+	"github.com/barnabas-mq/barnabas/zkcompat/jvmconsumer"
 )
 
 // watchTopicACLs notifies watchers when an ACL change reveals or hides a topic. from provides the

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/zkcompat/jute"
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 )
 
 // latency accumulates the times from request arrival to reply.

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"fmt"
 
-	"github.com/barnabas-mq/barnabas/internal/jvmconsumer"
-	"github.com/barnabas-mq/barnabas/zkcompat/jute"
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
+	"github.com/barnabas-mq/barnabas/zkcompat/jvmconsumer"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 

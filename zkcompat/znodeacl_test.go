@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat"
-	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
 // Compares every operation and permission set with ZooKeeper 3.9.5, for an unauthorized client, the

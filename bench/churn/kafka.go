@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/barnabas-mq/barnabas/bench/internal/launch"
+	"github.com/barnabas-mq/barnabas/bench/rig/launch"
 )
 
 // withClient calls use with a new client. It leaves half of the job's time for cleaning up.

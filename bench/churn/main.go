@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/bench/internal/launch"
-	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/bench/rig/launch"
+	"github.com/barnabas-mq/barnabas/internal/base/clock"
 )
 
 // settings make all that can expire do so within about three minutes.

@@ -8,8 +8,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/bench/internal/launch"
-	"github.com/barnabas-mq/barnabas/bench/usage"
+	"github.com/barnabas-mq/barnabas/bench/rig/launch"
+	"github.com/barnabas-mq/barnabas/bench/rig/usage"
 )
 
 // crashAndRestart kills all brokers and drops their files from the page cache. It prints the time from

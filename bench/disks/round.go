@@ -13,9 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/barnabas-mq/barnabas/bench/internal/launch"
-	"github.com/barnabas-mq/barnabas/bench/usage"
-	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/bench/rig/launch"
+	"github.com/barnabas-mq/barnabas/bench/rig/usage"
+	"github.com/barnabas-mq/barnabas/internal/base/clock"
 )
 
 const (

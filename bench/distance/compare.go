@@ -9,7 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/barnabas-mq/barnabas/bench/internal/jit"
+	"github.com/barnabas-mq/barnabas/bench/rig/jit"
 )
 
 // compare measures a comparison's operations on new clusters, and adds them to the report.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/bench/internal/launch"
+	"github.com/barnabas-mq/barnabas/bench/rig/launch"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 

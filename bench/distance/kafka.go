@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/barnabas-mq/barnabas/bench/internal/launch"
+	"github.com/barnabas-mq/barnabas/bench/rig/launch"
 )
 
 const (

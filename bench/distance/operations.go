@@ -3,7 +3,7 @@ package main
 import (
 	"context"
 
-	"github.com/barnabas-mq/barnabas/bench/internal/launch"
+	"github.com/barnabas-mq/barnabas/bench/rig/launch"
 )
 
 // clients is the number of clients of each operation. They share no partition, group or lock.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/bench/internal/jit"
+	"github.com/barnabas-mq/barnabas/bench/rig/jit"
 )
 
 const tableHead = `| Round trip | Operation | Clients | Peer | Peer, ms | barnabas, ms | Ratio | Peer's JIT % |

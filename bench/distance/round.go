@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/bench/internal/launch"
-	"github.com/barnabas-mq/barnabas/bench/internal/rounds"
+	"github.com/barnabas-mq/barnabas/bench/rig/launch"
+	"github.com/barnabas-mq/barnabas/bench/rig/rounds"
 )
 
 const (

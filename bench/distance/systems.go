@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/barnabas-mq/barnabas/bench/internal/launch"
+	"github.com/barnabas-mq/barnabas/bench/rig/launch"
 )
 
 const (

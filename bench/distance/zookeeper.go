@@ -3,8 +3,8 @@ package main
 import (
 	"context"
 
-	"github.com/barnabas-mq/barnabas/bench/internal/launch"
-	"github.com/barnabas-mq/barnabas/bench/internal/znodeload"
+	"github.com/barnabas-mq/barnabas/bench/rig/launch"
+	"github.com/barnabas-mq/barnabas/bench/rig/znodeload"
 )
 
 func openZnodeCommits(ctx context.Context, cluster *launch.Cluster) (load, error) {

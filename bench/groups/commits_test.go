@@ -12,7 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/barnabas-mq/barnabas/bench/commit"
+	"github.com/barnabas-mq/barnabas/bench/rig/commit"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 

@@ -35,7 +35,7 @@ const (
 	legacyGroup    = "old"
 )
 
-// host is one JVM with high-level consumers of 0.8.2.2 (integration/java/Members).
+// host is one JVM with high-level consumers of 0.8.2.2 (integration/rig/java/Members).
 type host struct {
 	*testtool.Process
 	commands io.WriteCloser

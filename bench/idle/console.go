@@ -11,7 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/barnabas-mq/barnabas/bench/internal/launch"
+	"github.com/barnabas-mq/barnabas/bench/rig/launch"
 )
 
 // withConsole creates a group per topic and measures with each console page open on node 1. The

@@ -19,8 +19,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/barnabas-mq/barnabas/bench/internal/launch"
-	"github.com/barnabas-mq/barnabas/bench/usage"
+	"github.com/barnabas-mq/barnabas/bench/rig/launch"
+	"github.com/barnabas-mq/barnabas/bench/rig/usage"
 )
 
 const (

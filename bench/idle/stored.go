@@ -11,9 +11,9 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/bench/internal/launch"
-	"github.com/barnabas-mq/barnabas/bench/usage"
-	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/bench/rig/launch"
+	"github.com/barnabas-mq/barnabas/bench/rig/usage"
+	"github.com/barnabas-mq/barnabas/internal/base/clock"
 )
 
 // storedRun measures what stored records cost a node while it is idle and when it restarts.

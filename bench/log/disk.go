@@ -11,7 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/barnabas-mq/barnabas/bench/internal/rounds"
+	"github.com/barnabas-mq/barnabas/bench/rig/rounds"
 )
 
 // diskRate measures the bytes per second of synced 1 MiB appends to as many files as the workloads have replicas.

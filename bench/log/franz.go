@@ -8,8 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/barnabas-mq/barnabas/bench/internal/jit"
-	"github.com/barnabas-mq/barnabas/bench/internal/rounds"
+	"github.com/barnabas-mq/barnabas/bench/rig/jit"
+	"github.com/barnabas-mq/barnabas/bench/rig/rounds"
 )
 
 // franzProducer returns an idempotent franz-go producer without compression, once the topic has accepted a record.

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/barnabas-mq/barnabas/bench/internal/rounds"
+	"github.com/barnabas-mq/barnabas/bench/rig/rounds"
 )
 
 // This file has what the workloads share that send requests of fixed versions, one at a time on each

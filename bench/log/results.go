@@ -6,8 +6,8 @@ import (
 	"math"
 	"slices"
 
-	"github.com/barnabas-mq/barnabas/bench/internal/jit"
-	"github.com/barnabas-mq/barnabas/bench/internal/page"
+	"github.com/barnabas-mq/barnabas/bench/rig/jit"
+	"github.com/barnabas-mq/barnabas/bench/rig/page"
 )
 
 const tableHead = `| Workload | System | Per second | Ratio | CPU µs | Ratio | p50 ms | Ratio | p99 ms | Ratio | Memory MB | JIT % |

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/bench/internal/jit"
-	"github.com/barnabas-mq/barnabas/bench/internal/page"
+	"github.com/barnabas-mq/barnabas/bench/rig/jit"
+	"github.com/barnabas-mq/barnabas/bench/rig/page"
 )
 
 // compareWidely runs the workloads within -limit, prints each row when it is known, and writes the

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/bench/internal/jit"
+	"github.com/barnabas-mq/barnabas/bench/rig/jit"
 )
 
 // farBehind is the ratio of CPU times above which the summary counts a row.

@@ -9,8 +9,8 @@ import (
 	"net"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/bench/internal/rounds"
-	"github.com/barnabas-mq/barnabas/bench/internal/znodeload"
+	"github.com/barnabas-mq/barnabas/bench/rig/rounds"
+	"github.com/barnabas-mq/barnabas/bench/rig/znodeload"
 )
 
 // createZnodes has each client create persistent znodes, one at a time.

@@ -20,9 +20,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/barnabas-mq/barnabas/bench/internal/jit"
-	"github.com/barnabas-mq/barnabas/bench/usage"
-	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/bench/rig/jit"
+	"github.com/barnabas-mq/barnabas/bench/rig/usage"
+	"github.com/barnabas-mq/barnabas/integration/rig/harness"
 )
 
 var (

@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/barnabas-mq/barnabas/bench/usage"
-	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/bench/rig/usage"
+	"github.com/barnabas-mq/barnabas/integration/rig/harness"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/platform"
+	"github.com/barnabas-mq/barnabas/internal/base/platform"
 )
 
 const probeEvery = 20 * time.Millisecond

@@ -16,8 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/barnabas-mq/barnabas/bench/internal/jit"
-	"github.com/barnabas-mq/barnabas/bench/usage"
+	"github.com/barnabas-mq/barnabas/bench/rig/jit"
+	"github.com/barnabas-mq/barnabas/bench/rig/usage"
 )
 
 const (

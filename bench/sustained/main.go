@@ -19,7 +19,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/bench/internal/page"
+	"github.com/barnabas-mq/barnabas/bench/rig/page"
 )
 
 type options struct {

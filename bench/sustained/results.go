@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/bench/internal/page"
+	"github.com/barnabas-mq/barnabas/bench/rig/page"
 )
 
 // table is a section of the results page.

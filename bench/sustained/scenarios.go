@@ -10,8 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/barnabas-mq/barnabas/bench/internal/launch"
-	"github.com/barnabas-mq/barnabas/bench/usage"
+	"github.com/barnabas-mq/barnabas/bench/rig/launch"
+	"github.com/barnabas-mq/barnabas/bench/rig/usage"
 )
 
 // alternate runs the rounds of all systems in turn, and returns them by system.

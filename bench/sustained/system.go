@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/barnabas-mq/barnabas/bench/internal/jit"
-	"github.com/barnabas-mq/barnabas/bench/internal/launch"
+	"github.com/barnabas-mq/barnabas/bench/rig/jit"
+	"github.com/barnabas-mq/barnabas/bench/rig/launch"
 )
 
 const (

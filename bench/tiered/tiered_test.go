@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/bench/usage"
-	"github.com/barnabas-mq/barnabas/integration/harness"
-	"github.com/barnabas-mq/barnabas/internal/archive/settings"
+	"github.com/barnabas-mq/barnabas/bench/rig/usage"
+	"github.com/barnabas-mq/barnabas/integration/rig/harness"
+	"github.com/barnabas-mq/barnabas/internal/cluster/config/objectstore"
 	"github.com/barnabas-mq/barnabas/internal/testtool/s3test"
 )
 
@@ -146,7 +146,7 @@ func restore(b *testing.B, r *results) {
 }
 
 func directoryStore(dir string) map[string]string {
-	return map[string]string{"object.storage.url": settings.FileURL(dir)}
+	return map[string]string{"object.storage.url": objectstore.FileURL(dir)}
 }
 
 func tempDir(b *testing.B, parent string) string {

@@ -26,7 +26,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/platform"
+	"github.com/barnabas-mq/barnabas/internal/base/platform"
 )
 
 // Config specifies a local cluster. Node n listens on each base port + n - 1. A port of 0 selects

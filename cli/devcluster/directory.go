@@ -13,10 +13,10 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
-	"github.com/barnabas-mq/barnabas/internal/platform"
-	"github.com/barnabas-mq/barnabas/internal/shell"
-	"github.com/barnabas-mq/barnabas/internal/textfile"
+	"github.com/barnabas-mq/barnabas/internal/base/lazyregexp"
+	"github.com/barnabas-mq/barnabas/internal/base/platform"
+	"github.com/barnabas-mq/barnabas/internal/base/shell"
+	"github.com/barnabas-mq/barnabas/internal/base/textfile"
 )
 
 const (

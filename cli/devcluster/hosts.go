@@ -6,7 +6,7 @@ import (
 	"net"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/internal/lazyregexp"
+	"github.com/barnabas-mq/barnabas/internal/base/lazyregexp"
 )
 
 // hosts are where the client ports listen and what clients are told to connect to. The zero value is

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/node/config"
+	"github.com/barnabas-mq/barnabas/internal/cluster/config"
 )
 
 func TestHostsApplyToOneRun(t *testing.T) {

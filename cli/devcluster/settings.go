@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/node/config"
+	"github.com/barnabas-mq/barnabas/internal/cluster/config"
 )
 
 // managedKeys are the settings that differ per node or define cluster membership. They can be set

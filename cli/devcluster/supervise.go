@@ -15,8 +15,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/platform"
-	"github.com/barnabas-mq/barnabas/internal/shell"
+	"github.com/barnabas-mq/barnabas/internal/base/platform"
+	"github.com/barnabas-mq/barnabas/internal/base/shell"
 )
 
 // child is one running node. err may be read once done is closed.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 	"github.com/barnabas-mq/barnabas/cli/zkconsumer"
-	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/base/clock"
 )
 
 // groups is the workload that runs one consumer group per supported protocol. They read the output

@@ -9,7 +9,7 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
-	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/base/clock"
 )
 
 // A fetch names no group member, so a broker that holds back the fetches of an expired ZooKeeper-based member

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
-	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/base/clock"
 )
 
 // marks (C14) is the workload that checks that high watermarks and last stable offsets never

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
-	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/base/clock"
 )
 
 // progress counts how often each kind of client has succeeded.

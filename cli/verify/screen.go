@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
-	"github.com/barnabas-mq/barnabas/internal/terminal"
+	"github.com/barnabas-mq/barnabas/internal/base/terminal"
 )
 
 // Screen displays a run's progress, in place on a terminal and otherwise as periodic lines.

@@ -11,7 +11,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
-	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/base/clock"
 )
 
 // sessions is the part of the znodes workload that checks ephemeral znodes and watches, under the

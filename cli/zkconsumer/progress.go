@@ -9,7 +9,7 @@ import (
 )
 
 // A barnabas node follows a member's rebalance by the requests that the JVM consumer sends
-// (internal/jvmconsumer), and interrupts a member whose outcome it does not know at every change of the
+// (zkcompat/jvmconsumer), and interrupts a member whose outcome it does not know at every change of the
 // group. This consumer therefore sends the same reads, although it does not need their results.
 
 // showTrigger marks the next attempt as a new rebalance. A retry would suggest a failed listener.

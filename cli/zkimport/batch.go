@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/barnabas-mq/barnabas/zkcompat/jute"
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 )
 
 const (

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/barnabas-mq/barnabas/zkcompat/jute"
-	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
+	"github.com/barnabas-mq/barnabas/internal/interop/zkclient"
 )
 
 // directory is a znode that has children at the source, the target or both.

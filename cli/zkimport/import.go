@@ -7,8 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/barnabas-mq/barnabas/zkcompat/jute"
-	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
+	"github.com/barnabas-mq/barnabas/internal/interop/zkclient"
 )
 
 const connections = 32 // to the target, which serializes the writes of each connection

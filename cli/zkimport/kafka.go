@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/zkcompat/jute"
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 

@@ -7,8 +7,8 @@ import (
 	"net"
 	"testing"
 
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
-	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
 func TestExposureCheckUsesTheAnonymousDialer(t *testing.T) {

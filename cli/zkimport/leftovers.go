@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/barnabas-mq/barnabas/zkcompat/jute"
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 )
 
 // reason explains why a znode differs between source and target after an import.

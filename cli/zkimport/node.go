@@ -20,7 +20,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/barnabas-mq/barnabas/zkcompat/jute"
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 )
 
 // Node is one znode.

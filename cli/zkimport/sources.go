@@ -3,8 +3,8 @@ package zkimport
 import (
 	"context"
 
-	"github.com/barnabas-mq/barnabas/zkcompat/jute"
-	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
+	"github.com/barnabas-mq/barnabas/internal/interop/zkclient"
 )
 
 // ErrLogin reports that a server rejected the credentials. Retrying would not help.

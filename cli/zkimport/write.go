@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"path"
 
-	"github.com/barnabas-mq/barnabas/zkcompat/jute"
-	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
+	"github.com/barnabas-mq/barnabas/internal/interop/zkclient"
 )
 
 // put creates or updates the target's znode to match n, and returns its previous state. why is 0 unless the

@@ -5,8 +5,8 @@ package main
 import (
 	"os"
 
-	"github.com/barnabas-mq/barnabas/internal/faultinject"
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/faultinject"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
 // Only this file has the build tag, so that both builds share every compiled package.

@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/cli"
-	"github.com/barnabas-mq/barnabas/internal/machine"
+	"github.com/barnabas-mq/barnabas/internal/base/machine"
 )
 
 func runData(args ...string) (string, error) {

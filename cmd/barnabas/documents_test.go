@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/barnabas-mq/barnabas/internal/cluster/config"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
-	"github.com/barnabas-mq/barnabas/node/config"
 )
 
 var documents = []string{"README.md", "CHANGELOG.md", "SECURITY.md", "CONTRIBUTING.md", "docs/guide/*.md", "docs/*.md", "docs/dev/*.md", "docs/dev/design/*.md"}

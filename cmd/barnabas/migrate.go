@@ -6,8 +6,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/barnabas-mq/barnabas/cli"
-	"github.com/barnabas-mq/barnabas/internal/display"
-	"github.com/barnabas-mq/barnabas/migrate"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/transfer/migrate"
 )
 
 const migrateHelp = `Migrate a cluster of Kafka and ZooKeeper in place, or return it to Kafka.

@@ -17,14 +17,14 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli"
 	"github.com/barnabas-mq/barnabas/cli/devcluster"
-	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/platform"
-	"github.com/barnabas-mq/barnabas/internal/request"
-	"github.com/barnabas-mq/barnabas/internal/shell"
-	"github.com/barnabas-mq/barnabas/internal/textfile"
-	"github.com/barnabas-mq/barnabas/migrate"
-	"github.com/barnabas-mq/barnabas/node/configload"
-	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/base/platform"
+	"github.com/barnabas-mq/barnabas/internal/base/shell"
+	"github.com/barnabas-mq/barnabas/internal/base/textfile"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/request"
+	"github.com/barnabas-mq/barnabas/internal/interop/zkclient"
+	"github.com/barnabas-mq/barnabas/server/configload"
+	"github.com/barnabas-mq/barnabas/transfer/migrate"
 )
 
 // This file holds what the subcommands of migrate share. Each builds a migrateStep, adds the groups of flags

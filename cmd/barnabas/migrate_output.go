@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/terminal"
-	"github.com/barnabas-mq/barnabas/migrate"
+	"github.com/barnabas-mq/barnabas/internal/base/terminal"
+	"github.com/barnabas-mq/barnabas/transfer/migrate"
 )
 
 // print writes the report of a step that succeeded, and otherwise returns its error.

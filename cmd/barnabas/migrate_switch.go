@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/barnabas-mq/barnabas/cli"
-	"github.com/barnabas-mq/barnabas/migrate"
+	"github.com/barnabas-mq/barnabas/transfer/migrate"
 )
 
 // `migrate switch` runs in three roles. The operator's command validates the flags and follows the switch.

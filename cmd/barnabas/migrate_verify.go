@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/barnabas-mq/barnabas/cli"
-	"github.com/barnabas-mq/barnabas/migrate"
-	"github.com/barnabas-mq/barnabas/mirror/compare"
+	"github.com/barnabas-mq/barnabas/transfer/compare"
+	"github.com/barnabas-mq/barnabas/transfer/migrate"
 )
 
 const migrateVerifyHelp = `Compare what barnabas serves with the files and znodes that Kafka left: topics, offset ranges,

@@ -11,9 +11,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/barnabas-mq/barnabas/internal/display"
-	"github.com/barnabas-mq/barnabas/internal/livedata"
-	"github.com/barnabas-mq/barnabas/node"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/server/node"
+	"github.com/barnabas-mq/barnabas/transfer/livedata"
 )
 
 const recoverHelp = `Recover a cluster from one node after a permanent loss of quorum.

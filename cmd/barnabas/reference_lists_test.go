@@ -19,7 +19,7 @@ func TestGeneratedReferenceCommandLists(t *testing.T) {
 	var walk func(*cobra.Command)
 	walk = func(c *cobra.Command) {
 		name := strings.TrimPrefix(c.CommandPath(), "barnabas ")
-		if flag, asks := c.Annotations["confirms"]; asks { // see cli/internal/prompt
+		if flag, asks := c.Annotations["confirms"]; asks { // see cli/prompt
 			lists["confirms"] = append(lists["confirms"], "`"+strings.TrimSpace(name+" "+flag)+"`")
 		}
 		if c.Flags().Lookup("admin") != nil {

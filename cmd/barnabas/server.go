@@ -16,12 +16,12 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli"
 	"github.com/barnabas-mq/barnabas/cli/devcluster"
-	"github.com/barnabas-mq/barnabas/cmd/barnabas/internal/timerslack"
-	"github.com/barnabas-mq/barnabas/internal/platform"
-	"github.com/barnabas-mq/barnabas/migrate"
-	"github.com/barnabas-mq/barnabas/node"
-	"github.com/barnabas-mq/barnabas/node/config"
-	"github.com/barnabas-mq/barnabas/node/configload"
+	"github.com/barnabas-mq/barnabas/internal/base/platform"
+	"github.com/barnabas-mq/barnabas/internal/base/timerslack"
+	"github.com/barnabas-mq/barnabas/internal/cluster/config"
+	"github.com/barnabas-mq/barnabas/server/configload"
+	"github.com/barnabas-mq/barnabas/server/node"
+	"github.com/barnabas-mq/barnabas/transfer/migrate"
 )
 
 const serverHelp = `Run one broker until SIGINT or SIGTERM. SIGHUP is ignored.

@@ -12,9 +12,9 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/barnabas-mq/barnabas/internal/jmxexporter/rules"
-	"github.com/barnabas-mq/barnabas/internal/setting"
-	"github.com/barnabas-mq/barnabas/node/config"
+	"github.com/barnabas-mq/barnabas/internal/cluster/config"
+	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
+	"github.com/barnabas-mq/barnabas/internal/interop/jmxrules"
 )
 
 // hiddenValue stands for a secret in the output of `server --check`.
@@ -23,7 +23,7 @@ const hiddenValue = "(hidden)"
 // printCheck reports a valid configuration, with its values as key=value lines.
 func printCheck(out io.Writer, c config.Config) error {
 	if jmx := c.JMXExporter; jmx.Listen != "" {
-		if err := rules.Check(jmx.Rules, jmx.Version); err != nil {
+		if err := jmxrules.Check(jmx.Rules, jmx.Version); err != nil {
 			return fmt.Errorf("the node would start, but keep its jmx_exporter port closed: %w", err)
 		}
 	}

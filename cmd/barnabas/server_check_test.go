@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/node/config"
+	"github.com/barnabas-mq/barnabas/internal/cluster/config"
 )
 
 // checkProperties runs `server --check` on a valid file, and returns its standard output and error.

@@ -10,7 +10,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/node/config"
+	"github.com/barnabas-mq/barnabas/internal/cluster/config"
 )
 
 const healthTimeout = 4 * time.Second

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/node/config"
+	"github.com/barnabas-mq/barnabas/internal/cluster/config"
 )
 
 // --check, like a normal start, opens the key stores and reports each unusable one.

@@ -8,7 +8,7 @@ import (
 	"github.com/barnabas-mq/barnabas/groupcoord/assign"
 	"github.com/barnabas-mq/barnabas/groupcoord/group"
 	"github.com/barnabas-mq/barnabas/groupcoord/internal/sticky"
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 

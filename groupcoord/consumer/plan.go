@@ -10,7 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/groupcoord/group"
 	"github.com/barnabas-mq/barnabas/groupcoord/internal/subscription"
 	"github.com/barnabas-mq/barnabas/groupcoord/topicfilter"
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
 // aclBatchDelay is how long ACL changes are batched. Tools write many in a row, and each batch

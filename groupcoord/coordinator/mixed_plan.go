@@ -13,7 +13,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/groupcoord/internal/subscription"
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 

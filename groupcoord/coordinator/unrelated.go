@@ -8,7 +8,7 @@ import (
 	"github.com/barnabas-mq/barnabas/groupcoord/classic"
 	"github.com/barnabas-mq/barnabas/groupcoord/internal/subscription"
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
-	"github.com/barnabas-mq/barnabas/internal/feature"
+	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 

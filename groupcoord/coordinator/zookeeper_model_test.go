@@ -16,10 +16,10 @@ import (
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
 	"github.com/barnabas-mq/barnabas/groupcoord/topicfilter"
-	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/jvmconsumer"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+	"github.com/barnabas-mq/barnabas/zkcompat/jvmconsumer"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 

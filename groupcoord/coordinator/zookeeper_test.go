@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/barnabas-mq/barnabas/groupcoord/zookeeper"
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )

@@ -5,9 +5,9 @@ import (
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
-	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/setting"
-	"github.com/barnabas-mq/barnabas/internal/setting/settingtest"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
+	"github.com/barnabas-mq/barnabas/internal/cluster/setting/settingtest"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 

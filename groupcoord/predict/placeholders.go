@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
 // Placeholders returns the members to publish on behalf of Kafka-protocol members, whom readers

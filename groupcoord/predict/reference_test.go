@@ -19,7 +19,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// oldAssignors is a JVM that computes with the assignors of one release of the old consumer: integration/java/Assignments.java.
+// oldAssignors is a JVM that computes with the assignors of one release of the old consumer: integration/rig/java/Assignments.java.
 type oldAssignors struct {
 	t   *testing.T
 	in  io.Writer

@@ -3,7 +3,7 @@
 //
 // Members may share partitions, so there is no revocation. A change of members or topics bumps the
 // epoch of the group and all members at once, and each learns of it at its next heartbeat.
-// Partition leaders distribute the records (package sharepartition).
+// Partition leaders distribute the records (partition/share).
 //
 // Protocol keeps its state in group.Group, and runs on the coordinator's goroutine.
 //
@@ -25,7 +25,7 @@ import (
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/groupcoord/group"
 	"github.com/barnabas-mq/barnabas/groupcoord/internal/subscription"
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )

@@ -3,8 +3,8 @@ package zookeeper
 import (
 	"fmt"
 
-	"github.com/barnabas-mq/barnabas/internal/setting"
-	"github.com/barnabas-mq/barnabas/internal/shell"
+	"github.com/barnabas-mq/barnabas/internal/base/shell"
+	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
-	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )

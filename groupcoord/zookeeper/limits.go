@@ -3,7 +3,7 @@ package zookeeper
 import (
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
 // maxDelay limits how much later than on ZooKeeper a member learns of a change, and how long a

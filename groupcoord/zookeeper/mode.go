@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
-	"github.com/barnabas-mq/barnabas/internal/feature"
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )

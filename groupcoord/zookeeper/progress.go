@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )

@@ -10,11 +10,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/integration/harness"
-	"github.com/barnabas-mq/barnabas/integration/internal/plan"
+	"github.com/barnabas-mq/barnabas/integration/rig/harness"
+	"github.com/barnabas-mq/barnabas/integration/rig/plan"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/testtool/releases"
-	"github.com/barnabas-mq/barnabas/migrate"
+	"github.com/barnabas-mq/barnabas/transfer/migrate"
 )
 
 // backend is what a plan runs on. The zero value is this build with simulated disk faults.

@@ -15,12 +15,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/barnabas-mq/barnabas/cli/verify"
-	"github.com/barnabas-mq/barnabas/integration/harness"
-	"github.com/barnabas-mq/barnabas/integration/internal/apps"
-	"github.com/barnabas-mq/barnabas/integration/internal/audit"
-	"github.com/barnabas-mq/barnabas/integration/internal/plan"
+	"github.com/barnabas-mq/barnabas/integration/rig/apps"
+	"github.com/barnabas-mq/barnabas/integration/rig/audit"
+	"github.com/barnabas-mq/barnabas/integration/rig/harness"
+	"github.com/barnabas-mq/barnabas/integration/rig/plan"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
-	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
 // This file has the course of one run. IDs such as "C1" name the checks of the report, which checks.go lists.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/integration/internal/plan"
+	"github.com/barnabas-mq/barnabas/integration/rig/plan"
 )
 
 // inTurn returns an event that begins a second after the previous one. Node 0 is the controller.

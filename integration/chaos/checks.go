@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/integration/internal/apps"
-	"github.com/barnabas-mq/barnabas/integration/internal/audit"
+	"github.com/barnabas-mq/barnabas/integration/rig/apps"
+	"github.com/barnabas-mq/barnabas/integration/rig/audit"
 )
 
 // runCheck is the ID of the row for failures that belong to no other check.

@@ -22,9 +22,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/barnabas-mq/barnabas/integration/harness"
-	"github.com/barnabas-mq/barnabas/integration/internal/plan"
-	"github.com/barnabas-mq/barnabas/integration/internal/realdisk"
+	"github.com/barnabas-mq/barnabas/integration/rig/harness"
+	"github.com/barnabas-mq/barnabas/integration/rig/plan"
+	"github.com/barnabas-mq/barnabas/integration/rig/realdisk"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/integration/internal/plan"
+	"github.com/barnabas-mq/barnabas/integration/rig/plan"
 )
 
 const (

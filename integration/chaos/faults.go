@@ -8,9 +8,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/barnabas-mq/barnabas/integration/harness"
-	"github.com/barnabas-mq/barnabas/integration/internal/apps"
-	"github.com/barnabas-mq/barnabas/integration/internal/audit"
+	"github.com/barnabas-mq/barnabas/integration/rig/apps"
+	"github.com/barnabas-mq/barnabas/integration/rig/audit"
+	"github.com/barnabas-mq/barnabas/integration/rig/harness"
 )
 
 // injector implements the begin and end actions of each kind of fault, to which kinds.go assigns them.

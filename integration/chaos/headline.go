@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/cli/verify"
-	"github.com/barnabas-mq/barnabas/integration/internal/audit"
-	"github.com/barnabas-mq/barnabas/integration/internal/plan"
-	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/integration/rig/audit"
+	"github.com/barnabas-mq/barnabas/integration/rig/plan"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
 )
 
 // maxClauses bounds the programs that a headline names. The table below it has all.

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/integration/internal/apps"
-	"github.com/barnabas-mq/barnabas/integration/internal/audit"
-	"github.com/barnabas-mq/barnabas/integration/internal/plan"
+	"github.com/barnabas-mq/barnabas/integration/rig/apps"
+	"github.com/barnabas-mq/barnabas/integration/rig/audit"
+	"github.com/barnabas-mq/barnabas/integration/rig/plan"
 )
 
 // idleRun returns the report of a passed run in which billing was killed at 6 s, and was idle from then until 62 s.

@@ -8,8 +8,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/integration/internal/apps"
-	"github.com/barnabas-mq/barnabas/integration/internal/plan"
+	"github.com/barnabas-mq/barnabas/integration/rig/apps"
+	"github.com/barnabas-mq/barnabas/integration/rig/plan"
 )
 
 // kind is how this program injects a plan.Fault.

@@ -11,12 +11,12 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/integration/internal/apps"
-	"github.com/barnabas-mq/barnabas/integration/internal/plan"
-	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/integration/rig/apps"
+	"github.com/barnabas-mq/barnabas/integration/rig/plan"
+	"github.com/barnabas-mq/barnabas/internal/base/textfile"
+	"github.com/barnabas-mq/barnabas/internal/cluster/config"
+	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
-	"github.com/barnabas-mq/barnabas/internal/textfile"
-	"github.com/barnabas-mq/barnabas/node/config"
 )
 
 // job is a plan that has been fitted to a backend.

@@ -43,8 +43,8 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cli/verify"
-	"github.com/barnabas-mq/barnabas/integration/internal/audit"
-	"github.com/barnabas-mq/barnabas/integration/internal/realdisk"
+	"github.com/barnabas-mq/barnabas/integration/rig/audit"
+	"github.com/barnabas-mq/barnabas/integration/rig/realdisk"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 

@@ -9,9 +9,9 @@ import (
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
-	"github.com/barnabas-mq/barnabas/integration/harness"
-	"github.com/barnabas-mq/barnabas/integration/internal/audit"
-	"github.com/barnabas-mq/barnabas/internal/platform"
+	"github.com/barnabas-mq/barnabas/integration/rig/audit"
+	"github.com/barnabas-mq/barnabas/integration/rig/harness"
+	"github.com/barnabas-mq/barnabas/internal/base/platform"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 

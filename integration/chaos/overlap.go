@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/integration/internal/apps"
-	"github.com/barnabas-mq/barnabas/integration/internal/plan"
+	"github.com/barnabas-mq/barnabas/integration/rig/apps"
+	"github.com/barnabas-mq/barnabas/integration/rig/plan"
 )
 
 // Faults may overlap. Those of links combine; a process, a disk or a clock has one fault at a time.

@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/integration/harness"
-	"github.com/barnabas-mq/barnabas/integration/internal/plan"
-	"github.com/barnabas-mq/barnabas/integration/internal/realdisk"
+	"github.com/barnabas-mq/barnabas/integration/rig/harness"
+	"github.com/barnabas-mq/barnabas/integration/rig/plan"
+	"github.com/barnabas-mq/barnabas/integration/rig/realdisk"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/rig/harness"
 )
 
 // Planned stops. They must not lose any acknowledged record, not even with acks=1.

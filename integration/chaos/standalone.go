@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/integration/internal/audit"
+	"github.com/barnabas-mq/barnabas/integration/rig/audit"
 )
 
 // standaloneT implements testing.TB outside `go test`, so that this program can use the test

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/integration/internal/audit"
+	"github.com/barnabas-mq/barnabas/integration/rig/audit"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/integration/internal/plan"
+	"github.com/barnabas-mq/barnabas/integration/rig/plan"
 )
 
 // A leader acknowledges acks=1 alone only while nobody may replace it (docs/dev/design/acks1.md). Such a record may

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/integration/internal/plan"
+	"github.com/barnabas-mq/barnabas/integration/rig/plan"
 	"github.com/barnabas-mq/barnabas/internal/testtool/disktime"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )

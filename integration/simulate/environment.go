@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/integration/harness"
-	"github.com/barnabas-mq/barnabas/integration/internal/plan"
-	"github.com/barnabas-mq/barnabas/integration/internal/virtual"
+	"github.com/barnabas-mq/barnabas/integration/rig/harness"
+	"github.com/barnabas-mq/barnabas/integration/rig/plan"
+	"github.com/barnabas-mq/barnabas/integration/rig/virtual"
 	"github.com/barnabas-mq/barnabas/internal/testtool/memnet"
 )
 

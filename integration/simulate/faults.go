@@ -7,8 +7,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/integration/harness"
-	"github.com/barnabas-mq/barnabas/integration/internal/plan"
+	"github.com/barnabas-mq/barnabas/integration/rig/harness"
+	"github.com/barnabas-mq/barnabas/integration/rig/plan"
 	"github.com/barnabas-mq/barnabas/internal/testtool/memnet"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/integration/internal/plan"
+	"github.com/barnabas-mq/barnabas/integration/rig/plan"
 )
 
 // ongoingFault returns a fault that began at the given Unix second and still lasts.

@@ -5,7 +5,7 @@ import (
 	"regexp"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
 // fenceProposal is a controller's decision to fence a broker.

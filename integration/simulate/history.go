@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/integration/internal/plan"
-	"github.com/barnabas-mq/barnabas/migrate"
+	"github.com/barnabas-mq/barnabas/integration/rig/plan"
+	"github.com/barnabas-mq/barnabas/transfer/migrate"
 )
 
 // history is the part of a plan.Plan that the simulator runs. As a file it is a regression test.

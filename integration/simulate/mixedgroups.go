@@ -10,9 +10,9 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 	"github.com/barnabas-mq/barnabas/cli/zkconsumer"
-	"github.com/barnabas-mq/barnabas/integration/harness"
-	"github.com/barnabas-mq/barnabas/internal/clock"
-	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/integration/rig/harness"
+	"github.com/barnabas-mq/barnabas/internal/base/clock"
+	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 )
 
 // A migrated cluster with workloads has two more groups, each with a ZooKeeper-based and a classic

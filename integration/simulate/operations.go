@@ -11,7 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/rig/harness"
 )
 
 // An operator's routine, with the commands of docs/guide/operations.md. An operation may fail while

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
 // Each step gives the conditions of nodes 1 to 5 (working, slow, bridged, ? for suspect, X for

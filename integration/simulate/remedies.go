@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/rig/harness"
 )
 
 // A replica is repaired only while it cannot be elected. If min.insync.replicas equals the replication factor, that

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/integration/internal/plan"
+	"github.com/barnabas-mq/barnabas/integration/rig/plan"
 )
 
 // A needless fence or change of the controller costs an outage or a loss only if more faults follow at the

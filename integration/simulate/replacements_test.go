@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/integration/internal/plan"
+	"github.com/barnabas-mq/barnabas/integration/rig/plan"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 

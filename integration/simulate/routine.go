@@ -3,7 +3,7 @@ package main
 import (
 	"time"
 
-	"github.com/barnabas-mq/barnabas/integration/internal/plan"
+	"github.com/barnabas-mq/barnabas/integration/rig/plan"
 )
 
 // A burst has so many faults that one of them excuses most outages and losses, and each ends before the

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/migrate"
+	"github.com/barnabas-mq/barnabas/transfer/migrate"
 )
 
 // The broker settings that change what a cluster promises.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/verify"
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
-	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/rig/harness"
 	"github.com/barnabas-mq/barnabas/internal/testtool/disktime"
 )
 
@@ -35,7 +35,7 @@ const (
 	workloadPartitions = 3
 	// patience exceeds the timeouts of the clients.
 	patience = 2 * time.Minute
-	// maxDrift is the difference in clock rates that internal/lease allows for.
+	// maxDrift is the difference in clock rates that internal/cluster/lease allows for.
 	maxDrift = 0.01
 )
 

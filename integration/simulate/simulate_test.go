@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/rig/harness"
 )
 
 // simulate runs the program, which is built without the race detector because that would make a

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
 // A broker with slow syncs learns of each change several syncs late, and its followers get longer to catch up. Beside

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
 // slowScenario has a stall of node 2 from second 90 to 120, by 1 s per sync.

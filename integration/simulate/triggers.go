@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/integration/internal/plan"
+	"github.com/barnabas-mq/barnabas/integration/rig/plan"
 )
 
 // A trigger is a step of a protocol for which an event can wait. These last only milliseconds, so a

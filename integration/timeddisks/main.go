@@ -17,7 +17,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/barnabas-mq/barnabas/integration/internal/realdisk"
+	"github.com/barnabas-mq/barnabas/integration/rig/realdisk"
 	"github.com/barnabas-mq/barnabas/internal/testtool/disktime"
 )
 

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/platform"
+	"github.com/barnabas-mq/barnabas/internal/base/platform"
 )
 
 // Process is a program that a test started. It is killed and waited for when the test ends, and the

@@ -38,7 +38,7 @@ const (
 	ZooKeeper395   Tool = "zookeeper-3.9.5"   // org.apache.zookeeper:zookeeper:3.9.5: server and client
 	ZooKeeperC     Tool = "cli_mt"            // the shell of ZooKeeper's C client, where Debian puts it
 	Kerby          Tool = "kerby-2.1.1"       // org.apache.kerby:kerb-simplekdc:2.1.1: a KDC
-	Programs       Tool = "classes"           // our Java test programs of integration/java, compiled against Kafka082
+	Programs       Tool = "classes"           // our Java test programs of integration/rig/java, compiled against Kafka082
 	Python         Tool = "venv"              // a Python with kazoo, kafka-python and confluent-kafka
 	PyKafka        Tool = "pykafka"           // a Python with pykafka and the kazoo of its time
 	Node           Tool = "node"              // Node.js with kafka-node and kafkajs

@@ -1,6 +1,6 @@
 package log
 
-import "github.com/barnabas-mq/barnabas/internal/vfs"
+import "github.com/barnabas-mq/barnabas/internal/base/vfs"
 
 // bulkSyncBytes bounds what a sync of a rewritten or copied segment has to write. The syncs of
 // producers queue behind it, and a whole segment would hold them up for seconds.

@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
 func TestBulkWriteSyncsWhenItReachesAMultipleOfItsLimit(t *testing.T) {

@@ -3,8 +3,8 @@ package log
 import (
 	"path/filepath"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
 // Checkpointer writes recovery checkpoints for the open logs of a log directory, so that a start after a

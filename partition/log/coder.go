@@ -3,7 +3,7 @@ package log
 import (
 	"encoding/binary"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
 // coder encodes or decodes varints, so that one function defines both directions of a format.

@@ -6,8 +6,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
 // Cursor lets a tool continue to read a log's files where it stopped. The tool must verify that the

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 	"github.com/barnabas-mq/barnabas/partition/internal/journal"
 )
 

@@ -13,7 +13,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
 // barnabas.recovery is a sequence of entries, each with these big-endian fields:

@@ -1,8 +1,8 @@
 package log
 
 import (
-	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
 // logFiles is the directory of a log. Its methods change files, and no state in memory.

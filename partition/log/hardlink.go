@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
 // After a migration, a sealed segment may be a hard link to one of Kafka's files, which must never change.

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
-	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
 // kafka-dump-log reads our markers and transaction indexes.

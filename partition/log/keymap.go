@@ -3,7 +3,7 @@ package log
 import (
 	"hash/maphash"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
 // keyMap is a fixed-size table from a key's 128-bit hash to its newest offset, at 24 bytes per

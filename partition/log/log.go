@@ -71,8 +71,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 	"github.com/barnabas-mq/barnabas/partition/internal/journal"
 )
 

@@ -1,7 +1,7 @@
 package log
 
 import (
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
 // AppendMirrored is AppendAsFollower for a leader that copies another cluster's partition. Its followers compare

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
 // A file that compaction removes while it is being copied does not remain at the destination.

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
 // Open recovers a log from its files alone. It takes these steps:

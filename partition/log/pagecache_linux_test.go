@@ -4,8 +4,8 @@ import (
 	"os"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/platform"
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/platform"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
 func TestTrimPageCache(t *testing.T) {

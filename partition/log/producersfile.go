@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
 // A producers file is a snapshot of a log's idempotent producers (producers.go), like Kafka's .snapshot file. It is

@@ -3,7 +3,7 @@ package log
 import (
 	"sync"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
 // The entries of a thinned index are far apart. A reader that lags would walk the headers between

@@ -1,7 +1,7 @@
 package log
 
 import (
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
 // resumer opens a log from its description (description.go), as an opener does from its files. It owns the

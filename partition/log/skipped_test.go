@@ -9,10 +9,10 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/recovery"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
-	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 

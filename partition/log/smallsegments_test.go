@@ -3,7 +3,7 @@ package log
 import (
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
 // The number of small segments is limited, whatever triggers the rolls. At the limit the active

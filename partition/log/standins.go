@@ -5,8 +5,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/recovery"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"syscall"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
 // On a full disk the checkpoint cannot be written until segments are deleted, yet they must not be

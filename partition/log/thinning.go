@@ -3,7 +3,7 @@ package log
 import (
 	"math/bits"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 	"github.com/barnabas-mq/barnabas/partition/internal/upconvert"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )

@@ -7,7 +7,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
 // Layout of a message of magic 0 and 1 (LegacyRecord), with the offset and size that precede it in a set. The CRC

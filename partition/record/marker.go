@@ -3,7 +3,7 @@ package record
 import (
 	"encoding/binary"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
 // Marker ends a transaction in one partition: the only record of a control batch (EndTransactionMarker).

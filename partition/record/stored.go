@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
 // UpConvert appends one magic 2 batch to dst for each message of a stored or fetched set of magic 0 or 1. A compressed

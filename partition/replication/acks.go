@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
 // A leader normally acknowledges acks=1 before any follower has the record, and relies on the followers to fetch

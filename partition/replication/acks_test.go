@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
 // The leader has 500 records, of which 8 are committed. Broker 2 has all, and broker 3 has 10.

@@ -3,8 +3,8 @@ package replication
 import (
 	"slices"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/stepaside"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/stepaside"
 )
 
 // This file decides who leaves the ISR. A member that could stay, because it has all committed records,

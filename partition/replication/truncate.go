@@ -1,6 +1,6 @@
 package replication
 
-import "github.com/barnabas-mq/barnabas/internal/id"
+import "github.com/barnabas-mq/barnabas/internal/base/id"
 
 // EpochEnd is an OffsetForLeaderEpoch result: a log's largest epoch up to the requested one, and
 // its end offset. It is (-1, -1) if unknown.

@@ -3,9 +3,9 @@ package controller
 import (
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/deadline"
-	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/internal/base/deadline"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/lease"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 

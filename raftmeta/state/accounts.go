@@ -4,8 +4,8 @@ import (
 	"math/bits"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
-	sharing "github.com/barnabas-mq/barnabas/internal/usage"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	sharing "github.com/barnabas-mq/barnabas/internal/cluster/usage"
 )
 
 // Every byte of ClientBytes and ZnodeBytes is charged to an account, which stands for one

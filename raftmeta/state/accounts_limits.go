@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	sharing "github.com/barnabas-mq/barnabas/internal/usage"
+	sharing "github.com/barnabas-mq/barnabas/internal/cluster/usage"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 

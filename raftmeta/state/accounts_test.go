@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	sharing "github.com/barnabas-mq/barnabas/internal/usage"
+	sharing "github.com/barnabas-mq/barnabas/internal/cluster/usage"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 

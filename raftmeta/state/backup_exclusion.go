@@ -3,8 +3,8 @@ package state
 import (
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/internal/feature"
-	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
+	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 )
 
 // ExcludedFromBackup reports whether backup.enable=false is in effect for a topic. A znode write

@@ -6,7 +6,7 @@ import (
 	"encoding/hex"
 	"hash"
 
-	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 )
 
 // BackupSnapshot encodes the metadata for a recovery point, in the format that Restore reads. It

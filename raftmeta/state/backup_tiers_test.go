@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 

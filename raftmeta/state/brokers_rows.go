@@ -1,6 +1,6 @@
 package state
 
-import "github.com/barnabas-mq/barnabas/internal/id"
+import "github.com/barnabas-mq/barnabas/internal/base/id"
 
 // Endpoint is an address that a broker offers.
 type Endpoint struct {

@@ -1,6 +1,6 @@
 package state
 
-import "github.com/barnabas-mq/barnabas/internal/id"
+import "github.com/barnabas-mq/barnabas/internal/base/id"
 
 // Change describes one effect of a command. Changes are reported in command order. Apply returns them to this
 // node's subscribers. They are neither stored nor replicated. Only the fields of its Kind are set.

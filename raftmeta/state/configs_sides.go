@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 

@@ -1,8 +1,8 @@
 package state
 
 import (
-	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 )
 
 // Config returns the dynamic configuration of an entity of a type (topics, brokers, clients, users).

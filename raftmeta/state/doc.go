@@ -44,7 +44,7 @@
 // reproduce what older builds did, faults included. Where a level has changed a rule, the older
 // behavior is often a function in x_oldlevels.go whose name begins with oldLevel. At the newest level such
 // a function does nothing and returns zero values, so a reader of today's rules can skip it. Elsewhere the
-// code compares the level with a constant that names the change (levels.go and internal/feature).
+// code compares the level with a constant that names the change (levels.go and internal/cluster/feature).
 //
 // # Terms
 //

@@ -1,7 +1,7 @@
 package state
 
 import (
-	"github.com/barnabas-mq/barnabas/internal/feature"
+	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 

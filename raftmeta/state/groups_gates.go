@@ -3,7 +3,7 @@ package state
 import (
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 )
 
 // Gate names a safeguard for ZooKeeper-based consumers that deviates from plain ZooKeeper behavior.

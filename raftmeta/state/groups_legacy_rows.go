@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
 // Legacy is the coordinator's state for a group's ZooKeeper-based members. It holds the current

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/barnabas-mq/barnabas/internal/feature"
-	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
+	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 )
 
 // MemberView is the assignment of a ZooKeeper-based consumer in a group that the coordinator assigns

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
 // A JVM consumer keeps committing its positions in a deleted topic until it rebalances, and repeats a

@@ -1,6 +1,6 @@
 package state
 
-import "github.com/barnabas-mq/barnabas/internal/id"
+import "github.com/barnabas-mq/barnabas/internal/base/id"
 
 // These rules define what `cluster cleanup` may delete. From feature.CheckedCleanup, Apply checks them again,
 // so a write that precedes the deletion in the log always prevents it.

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/barnabas-mq/barnabas/internal/conversion"
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/conversion"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 

@@ -3,7 +3,7 @@ package state
 import (
 	"encoding/binary"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 

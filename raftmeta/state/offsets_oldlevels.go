@@ -3,7 +3,7 @@ package state
 import (
 	"slices"
 
-	"github.com/barnabas-mq/barnabas/internal/feature"
+	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 

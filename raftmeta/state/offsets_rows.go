@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
 // OffsetOrigin says by which protocol an offset was last committed.

@@ -1,6 +1,6 @@
 package state
 
-import "github.com/barnabas-mq/barnabas/internal/id"
+import "github.com/barnabas-mq/barnabas/internal/base/id"
 
 // SharePartition is a share group's progress in a partition, as last written by the partition
 // leader. Acquisitions exist only in the leader's memory, so the next leader redelivers them.
@@ -10,7 +10,7 @@ type SharePartition struct {
 	Began       uint64         // state epoch; rises with each offset reset
 	LeaderEpoch id.LeaderEpoch // of the last writer; -1 after a reset
 	Start       id.Offset      // share-partition start offset
-	Records     []byte         // delivery states from Start, encoded by sharepartition/inflight
+	Records     []byte         // delivery states from Start, encoded by partition/share/inflight
 	Done        int64          // completed records in Records
 	// Of is the topic's partition count when the group first read it. Partitions added later are
 	// read from the beginning.

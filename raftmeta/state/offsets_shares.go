@@ -1,8 +1,8 @@
 package state
 
 import (
-	"github.com/barnabas-mq/barnabas/internal/feature"
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 

@@ -3,7 +3,7 @@ package state
 import (
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 

@@ -3,8 +3,8 @@ package state
 import (
 	"fmt"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/shell"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/base/shell"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
 // Kafka keeps offsets in two stores, ZooKeeper and __consumer_offsets, and removing an offset from

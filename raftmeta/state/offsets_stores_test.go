@@ -4,7 +4,7 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 

@@ -1,6 +1,6 @@
 package state
 
-import "github.com/barnabas-mq/barnabas/internal/id"
+import "github.com/barnabas-mq/barnabas/internal/base/id"
 
 // restoreShares returns how many share partitions it restored. It skips groups that are no longer
 // share groups.

@@ -1,6 +1,6 @@
 package state
 
-import "github.com/barnabas-mq/barnabas/internal/id"
+import "github.com/barnabas-mq/barnabas/internal/base/id"
 
 // Offset returns a group's committed offset.
 func (v *View) Offset(g, topic string, p int32) (*Offset, bool) {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
 // PartitionSet is an immutable, sorted set of partitions, grouped by topic. No topic is empty. Use

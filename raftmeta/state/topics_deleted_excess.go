@@ -6,7 +6,7 @@ import (
 	"sort"
 	"strings"
 
-	sharing "github.com/barnabas-mq/barnabas/internal/usage"
+	sharing "github.com/barnabas-mq/barnabas/internal/cluster/usage"
 )
 
 // Deleting a topic is never rejected, so the deleted topics are bounded by ending delete delays early.

@@ -3,7 +3,7 @@ package state
 import (
 	"slices"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
 // DeletedTopic is a topic within its delete delay. Brokers keep its logs while this row exists.

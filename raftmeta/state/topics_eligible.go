@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 )
 
 // Eligible leader replicas (KIP-966): a replica that leaves the ISR stays electable while the ISR

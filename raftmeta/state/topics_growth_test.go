@@ -4,8 +4,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/conversion"
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/conversion"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 

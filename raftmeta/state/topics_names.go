@@ -3,7 +3,7 @@ package state
 import (
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/internal/feature"
+	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 )
 
 const maxTopicName = 249

@@ -1,6 +1,6 @@
 package state
 
-import "github.com/barnabas-mq/barnabas/internal/feature"
+import "github.com/barnabas-mq/barnabas/internal/cluster/feature"
 
 // This file has what topics do at older feature levels: see "Feature levels" in doc.go.
 

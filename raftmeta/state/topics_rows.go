@@ -3,8 +3,8 @@ package state
 import (
 	"slices"
 
-	"github.com/barnabas-mq/barnabas/internal/conversion"
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/conversion"
 )
 
 // Topic is a topic's row. Its partitions are stored separately, in chunks.

@@ -1,6 +1,6 @@
 package state
 
-import "github.com/barnabas-mq/barnabas/internal/id"
+import "github.com/barnabas-mq/barnabas/internal/base/id"
 
 // Topic returns a topic by name.
 func (v *View) Topic(name string) (*Topic, bool) { return v.topics.get(name) }

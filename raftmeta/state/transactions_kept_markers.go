@@ -1,8 +1,8 @@
 package state
 
 import (
-	"github.com/barnabas-mq/barnabas/internal/feature"
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 )
 
 // A transaction does not wait for markers in a deleted topic, because its producer would stall for

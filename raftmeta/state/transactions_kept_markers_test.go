@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
 // Whenever a transaction ends relative to the deletion and the undelete, the topic gets its marker

@@ -1,6 +1,6 @@
 package state
 
-import "github.com/barnabas-mq/barnabas/internal/id"
+import "github.com/barnabas-mq/barnabas/internal/base/id"
 
 // View is an immutable snapshot of the state after one Raft entry. It is safe for concurrent use
 // and may be kept indefinitely. Callers must not modify its rows.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
 // Iteration is ordered, and stops when the callback returns false, even within a row.

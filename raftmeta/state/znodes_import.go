@@ -3,7 +3,7 @@ package state
 import (
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
 // Znodes enter the tree without a client's command in two ways. A restore copies them from the metadata

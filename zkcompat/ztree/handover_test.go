@@ -3,10 +3,10 @@ package ztree_test
 import (
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/jvmconsumer"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+	"github.com/barnabas-mq/barnabas/zkcompat/jvmconsumer"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 

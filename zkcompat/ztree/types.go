@@ -21,7 +21,7 @@
 package ztree
 
 import (
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
 // Files charges the syncs of an in-memory file system to a device. Writes and reads use the page

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/optional"
+	"github.com/barnabas-mq/barnabas/internal/base/netconn"
 )
 
 // window is how much unread data blocks a writer, like the socket buffers of both ends.
@@ -225,7 +225,7 @@ func (c *conn) Close() error {
 	return nil
 }
 
-var _ optional.LingeringConn = (*conn)(nil)
+var _ netconn.LingeringConn = (*conn)(nil)
 
 // SetLinger with 0 makes Close send RST instead of the end of the stream.
 func (c *conn) SetLinger(seconds int) error {

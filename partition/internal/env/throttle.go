@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/ratelimit"
+	"github.com/barnabas-mq/barnabas/internal/base/ratelimit"
 )
 
 // Replication quotas (KIP-73): a topic lists its throttled replicas, and a broker has a follower

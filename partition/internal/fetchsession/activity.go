@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/jmxexporter/activity"
+	"github.com/barnabas-mq/barnabas/internal/cluster/activity"
 	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
 )
 

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
 const cacheSpaceName = "barnabas.writecache"

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/clock"
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/clock"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
 // This file starts, checkpoints and stops the journal. It has two files: commits go to the active one, and a

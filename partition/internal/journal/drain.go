@@ -6,8 +6,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/barnabas-mq/barnabas/internal/parallel"
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/parallel"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
 // A restore collects entries in memory, its window, and writes them to their segments, its targets, in steps

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
 // failEachOperation runs an action on a new disk for each of its operations, and makes only that operation

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
 // This file defines the layout of a journal file, and writes it. read.go reads it.

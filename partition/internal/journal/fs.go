@@ -3,7 +3,7 @@ package journal
 import (
 	"slices"
 
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
 // This file makes a Journal a vfs.FS, so that nothing reaches a segment without the journal's knowledge. After a

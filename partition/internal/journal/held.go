@@ -7,7 +7,7 @@ import (
 	"maps"
 	"path/filepath"
 
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
 // An unreadable frame may have entries of any partition, and the error may pass. A partition without another

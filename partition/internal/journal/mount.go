@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
 // The journal holds open files, but a replay finds files by path. This file handles the cases in

@@ -7,8 +7,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
-	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
 // replaceByCopy gives a file a new identity behind the journal's back.

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
 // After a crash, acknowledged records may be only in the journal. This file lets read-only tools see them. When a

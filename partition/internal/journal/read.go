@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
 // This file reads journal files, whose layout is in format.go. A file has a header and then frames, each at the

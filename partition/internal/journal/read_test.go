@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
 func journalPath(i int) string { return filepath.Join(root, fileNames[i]) }

@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
 // withOnlyCopy returns a crashed disk on which only the journal has a record of partition 0.

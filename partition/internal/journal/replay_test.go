@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
 // withBacklog returns a disk whose journal has interleaved appends that no segment has synced, and

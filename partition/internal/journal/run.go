@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/internal/parallel"
+	"github.com/barnabas-mq/barnabas/internal/base/parallel"
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
 )
 

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
 // Entries are unapplied if their segment is missing, too short or holds other batches, usually because

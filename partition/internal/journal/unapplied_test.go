@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
 // withSavedEntries returns a disk that was replayed while the directory of partition 0 was at /away, and the

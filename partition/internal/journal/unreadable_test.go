@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
 // withThreeFrames returns a crashed disk whose journal has partition p in block 2 and 3, 4 and 5, or 6 and 7.

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/barnabas-mq/barnabas/internal/parallel"
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/parallel"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
 // This file restores segments: after a crash or a failed sync, it writes the journal's copies of their appends back.

@@ -4,8 +4,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/memory"
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/memory"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
 func TestWindowIsFullAtItsShareOfMemory(t *testing.T) {

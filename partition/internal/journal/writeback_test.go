@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
-	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
 func (d *disk) setHook(hook func(vfs.Op) error) {

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
 // Linux writes all dirty files back every 30 seconds, and commits queue behind that. With hundreds of

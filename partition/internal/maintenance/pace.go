@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/clock"
-	"github.com/barnabas-mq/barnabas/internal/ratelimit"
+	"github.com/barnabas-mq/barnabas/internal/base/clock"
+	"github.com/barnabas-mq/barnabas/internal/base/ratelimit"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/base/clock"
 )
 
 const (

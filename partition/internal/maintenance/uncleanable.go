@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 )
 

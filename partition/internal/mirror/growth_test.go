@@ -3,7 +3,7 @@ package mirror
 import (
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/conversion"
+	"github.com/barnabas-mq/barnabas/internal/cluster/conversion"
 )
 
 func TestMeterKeepsWhatIsNotRecorded(t *testing.T) {

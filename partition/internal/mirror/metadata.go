@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 
-	"github.com/barnabas-mq/barnabas/internal/feature"
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"

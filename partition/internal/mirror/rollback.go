@@ -3,9 +3,9 @@ package mirror
 import (
 	"context"
 
-	"github.com/barnabas-mq/barnabas/internal/clock"
-	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/parallel"
+	"github.com/barnabas-mq/barnabas/internal/base/clock"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/base/parallel"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 )
 

@@ -12,10 +12,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/barnabas-mq/barnabas/internal/conversion"
-	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/parallel"
-	"github.com/barnabas-mq/barnabas/mirror/extension"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/base/parallel"
+	"github.com/barnabas-mq/barnabas/internal/cluster/conversion"
+	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/fetcher"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -212,7 +212,7 @@ func findRoute(t *kmsg.MetadataResponseTopic, tp id.TopicPartition, sourceID id.
 	if p.Leader < 0 {
 		return route{}, nil, kerr.LeaderNotAvailable
 	}
-	return route{tp, t.TopicID, id.BrokerID(p.Leader), id.LeaderEpoch(p.LeaderEpoch)}, extension.Growth(&p.UnknownTags), nil
+	return route{tp, t.TopicID, id.BrokerID(p.Leader), id.LeaderEpoch(p.LeaderEpoch)}, kafkaext.Growth(&p.UnknownTags), nil
 }
 
 // forEach runs a job on each partition. It uses a client of its own, whose requests do not queue behind long polls.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -17,7 +17,7 @@ const Version = 13
 
 // tagStamp (request and response) is the leader's broker epoch and its Boot time (monotonic, in
 // nanoseconds) when it sent a response, 8 bytes each. The follower echoes the last stamp in its
-// next fetch, which renews the leader's lease (internal/lease: Leading.Fetched).
+// next fetch, which renews the leader's lease (internal/cluster/lease: Leading.Fetched).
 const tagStamp = 10000
 
 // tagSent (request) is the follower's Boot time in nanoseconds, in 8 bytes. It identifies cancelled

@@ -1,7 +1,7 @@
 package replica
 
 import (
-	"github.com/barnabas-mq/barnabas/internal/jmxexporter/activity"
+	"github.com/barnabas-mq/barnabas/internal/cluster/activity"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/replication"
 )

@@ -4,10 +4,10 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/barnabas-mq/barnabas/internal/archive/tier"
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/tier"
 )
 
 // A backup takes a cut of every partition at one barrier, which is an index of the metadata log. A cut includes

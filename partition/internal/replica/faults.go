@@ -3,7 +3,7 @@ package replica
 import (
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/base/clock"
 )
 
 // faults owns a replica's disk errors. Replica.mu guards it, and failure.go drives it.

@@ -3,7 +3,7 @@ package replica
 import (
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
 func TestRepairState(t *testing.T) {

@@ -1,7 +1,7 @@
 package replica
 
 import (
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
 // rangeCheck is the pure state machine by which a corrupt follower has its leader verify the records

@@ -1,7 +1,7 @@
 package replica
 
 import (
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
 // retention owns the agreement on the log start offset, and how far compaction may go. Replica.mu

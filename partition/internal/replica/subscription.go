@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/internal/cluster/lease"
 	"github.com/barnabas-mq/barnabas/partition/replication"
 )
 

@@ -1,7 +1,7 @@
 package replica
 
 import (
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/partition/replication"
 )
 

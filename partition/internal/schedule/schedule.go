@@ -9,7 +9,7 @@
 //   - A deletion starts when no other task with its name is running, and the scan when none at all is.
 package schedule
 
-import "github.com/barnabas-mq/barnabas/internal/id"
+import "github.com/barnabas-mq/barnabas/internal/base/id"
 
 // Update is permission to update a partition.
 type Update struct {

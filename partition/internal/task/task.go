@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/base/clock"
 )
 
 // Signal wakes one goroutine. Notifications that arrive while it is busy are merged.

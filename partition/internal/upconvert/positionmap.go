@@ -6,8 +6,8 @@ import (
 	"hash/crc32"
 	"io"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
 // A position map is big-endian. It has a Layout with its CRC-32, a boundary for each block, and one

@@ -41,7 +41,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
 // ErrNotActive rejects a request that the node's phase does not permit.

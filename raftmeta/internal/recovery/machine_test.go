@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
 // ids turns each letter into a node ID.

@@ -17,7 +17,7 @@ import (
 	boltdb "github.com/hashicorp/raft-boltdb/v2"
 	wal "github.com/hashicorp/raft-wal"
 
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/transport"

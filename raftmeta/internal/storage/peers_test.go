@@ -3,7 +3,7 @@ package storage
 import (
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
 )

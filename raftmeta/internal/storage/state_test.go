@@ -14,7 +14,7 @@ import (
 
 	boltdb "github.com/hashicorp/raft-boltdb/v2"
 
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 )
 

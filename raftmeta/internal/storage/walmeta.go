@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft-wal/types"
 
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
 const walSegmentsFile = "segments"

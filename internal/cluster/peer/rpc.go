@@ -1,0 +1,484 @@
+package peer
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/base/memory"
+)
+
+// This file registers methods and makes calls; serve.go is the called side, and conn.go has the frames. Calls
+// to one peer share a pooled connection per class, on which call numbers match replies to requests.
+
+// HandlerFunc answers one call. It runs in its own goroutine and may wait as long as ctx lives: ctx ends with the caller's
+// deadline or cancellation, with the connection, and with Stop. payload is the handler's own; the returned slice belongs
+// to the port. An *Error reaches the caller as it is, any other error as CodeInternal.
+type HandlerFunc func(ctx context.Context, peer Peer, payload []byte) ([]byte, error)
+
+// VecHandlerFunc is a HandlerFunc whose reply is written from several slices without joining them (replica fetch). They
+// may come from the memory.Arena of ctx.
+type VecHandlerFunc func(ctx context.Context, peer Peer, payload []byte) (net.Buffers, error)
+
+// handler is a method and its admission rules, which serverConn.request and serverConn.run apply.
+type handler struct {
+	f            VecHandlerFunc
+	open         bool         // also serves nodes that are not members
+	allowExpired bool         // also serves members with an expired certificate
+	confirmation confirmation // whether the caller must have responded at its address (incarnations.go)
+	arena        bool         // the context carries a memory.Arena
+	relayed      bool         // a member may call it on behalf of another (relay.go)
+}
+
+// Handle registers the method for members of this cluster. A second registration of one name panics.
+func (c *Cluster) Handle(method string, f HandlerFunc) { c.handle(method, handler{f: vec(f)}) }
+
+// HandleOpen registers a method that also serves nodes without a cluster id (joining, discovery).
+func (c *Cluster) HandleOpen(method string, f HandlerFunc) {
+	c.handle(method, handler{f: vec(f), open: true})
+}
+
+// HandleLate registers a method that also serves members with an expired certificate, so that they
+// can renew it. Such methods carry credentials, so they serve a member in the address book only if
+// the process has responded at its address.
+func (c *Cluster) HandleLate(method string, f HandlerFunc) {
+	c.handle(method, handler{f: vec(f), allowExpired: true, confirmation: confirmationIfListed})
+}
+
+// HandleRaft is HandleLate for the methods of Raft. Like a Raft stream, they require that response
+// from every caller, whether or not it is in the address book.
+func (c *Cluster) HandleRaft(method string, f HandlerFunc) {
+	c.handle(method, handler{f: vec(f), allowExpired: true, confirmation: confirmationRequired})
+}
+
+// HandleVec is Handle for large replies.
+func (c *Cluster) HandleVec(method string, f VecHandlerFunc) {
+	c.handle(method, handler{f: f, arena: true})
+}
+
+func vec(f HandlerFunc) VecHandlerFunc {
+	return func(ctx context.Context, peer Peer, payload []byte) (net.Buffers, error) {
+		b, err := f(ctx, peer, payload)
+		return net.Buffers{b}, err
+	}
+}
+
+func (c *Cluster) handle(method string, h handler) {
+	if method == "" || len(method) > 255 { // a request has one byte for the length
+		panic(fmt.Sprintf("cluster: method name %q", method))
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if _, dup := c.handlers[method]; dup {
+		panic(fmt.Sprintf("cluster: method %s registered twice", method))
+	}
+	c.handlers[method] = h
+}
+
+// Call sends payload to a method of the target and waits for the reply, which is the caller's own. payload must not be
+// changed any more, even after Call has returned. A call to this node itself runs the handler here. Errors: *Error from the
+// handler or the port, ErrUnreachable (with ErrRefused, ErrWrongPeer, ErrHandshake), ErrLost, ErrTimeout,
+// context.Canceled, ErrStopped, ErrTooLarge; NotSent tells which of them are safe to repeat.
+// If the request or reply can be large, bound the call with idle.WithTimeout instead of a deadline.
+func (c *Cluster) Call(ctx context.Context, t Target, method string, payload []byte) ([]byte, error) {
+	return c.call(ctx, t, classControl, method, payload)
+}
+
+// CallBulk is Call over a connection of its own, so that megabytes do not delay small calls. If ctx has a memory.Arena,
+// the reply is valid until that is released.
+func (c *Cluster) CallBulk(ctx context.Context, t Target, method string, payload []byte) ([]byte, error) {
+	return c.call(ctx, t, classBulk, method, payload)
+}
+
+// CallBacklog is CallBulk over a further connection, for transfers that can fill the link and that no client waits for.
+func (c *Cluster) CallBacklog(ctx context.Context, t Target, method string, payload []byte) ([]byte, error) {
+	return c.call(ctx, t, classBacklog, method, payload)
+}
+
+// CallProbe is Call over a connection that carries only such calls. If requests and replies fit in one packet, they get
+// through a link that drops large packets, where one of those blocks every later call on its connection.
+func (c *Cluster) CallProbe(ctx context.Context, t Target, method string, payload []byte) ([]byte, error) {
+	return c.call(ctx, t, classProbe, method, payload)
+}
+
+// CallOnce is Call over a new connection, which it closes afterwards. It tests a link without the risk of
+// blocking other calls.
+func (c *Cluster) CallOnce(ctx context.Context, t Target, method string, payload []byte) ([]byte, error) {
+	own := classProbe + class(c.singleCalls.Add(1))
+	defer c.dropPeers(ErrLost, func(k peerKey, _ *peerConn) bool { return k.class == own })
+	return c.call(ctx, t, own, method, payload)
+}
+
+// class separates the connections to one peer. Each value above classProbe belongs to one CallOnce.
+type class uint64
+
+const (
+	classControl class = iota
+	classBulk
+	classBacklog
+	classProbe
+)
+
+type peerKey struct {
+	dir   id.DirectoryID // "" when only the address is known
+	addr  string         // "" when dir is known
+	class class
+}
+
+func (c *Cluster) call(ctx context.Context, t Target, cl class, method string, payload []byte) ([]byte, error) {
+	if len(payload) > MaxPayload {
+		return nil, fmt.Errorf("cluster: %s to %s: %w: %d bytes, at most %d", method, t, ErrTooLarge, len(payload), MaxPayload)
+	}
+	if ctx.Err() != nil {
+		return nil, ctxError(ctx, method)
+	}
+	addr, dir, err := c.resolve(t)
+	if err != nil {
+		return nil, err
+	}
+	if dir == c.cfg.Directory {
+		return c.callSelf(ctx, method, payload)
+	}
+	for {
+		p, err := c.peer(addr, dir, cl)
+		if err != nil {
+			return nil, err
+		}
+		select {
+		case <-p.ready:
+		case <-ctx.Done():
+			return nil, fmt.Errorf("%w (%w: still connecting to %s)", ctxError(ctx, method), ErrUnreachable, t)
+		}
+		if p.err != nil {
+			return nil, p.err
+		}
+		b, err := p.call(ctx, method, payload)
+		// This call keeps its error, and later ones get a new connection. Only a call that a retired
+		// connection never sent is repeated.
+		// refusesCaller means that the peer rejects this node rather than the call, perhaps for the certificate or
+		// the address of this connection. renewLocked retires the connection.
+		if err != nil && refusesCaller(err) && time.Since(p.opened) >= redialAfter {
+			c.mu.Lock()
+			c.renewLocked(p.key, p)
+			c.mu.Unlock()
+		}
+		if !errors.Is(err, errRetired) {
+			return b, err
+		}
+	}
+}
+
+// redialAfter is the age from which a connection is replaced when the peer refuses its caller, so that
+// no refusal outlives its cause.
+const redialAfter = time.Second
+
+// callSelf runs a handler of this node as a call from itself.
+func (c *Cluster) callSelf(ctx context.Context, method string, payload []byte) ([]byte, error) {
+	c.mu.Lock()
+	h, ok := c.handlers[method]
+	self, up := c.self, c.started && !c.stopped
+	if up {
+		c.wg.Add(1)
+	}
+	c.mu.Unlock()
+	if !up {
+		return nil, ErrStopped
+	}
+	if !ok {
+		c.wg.Done()
+		return nil, &Error{Code: CodeNoMethod, Message: "no method " + method}
+	}
+	type result struct {
+		b   net.Buffers
+		err error
+	}
+	done := make(chan result, 1)
+	hctx, cancel := context.WithCancel(memory.WithArena(ctx, nil)) // the handler may outlive the call
+	defer cancel()
+	stop := context.AfterFunc(c.ctx, cancel)
+	defer stop()
+	go func() {
+		defer c.wg.Done()
+		b, err := h.f(hctx, Peer{Identity: self, Member: true, Certified: true}, payload)
+		done <- result{b, err}
+	}()
+	select {
+	case r := <-done:
+		if r.err != nil {
+			return nil, toWire(r.err)
+		}
+		return join(r.b), nil
+	case <-ctx.Done():
+		return nil, ctxError(ctx, method)
+	case <-c.ctx.Done():
+		return nil, ErrStopped
+	}
+}
+
+func join(b net.Buffers) []byte {
+	if len(b) == 1 {
+		return b[0]
+	}
+	var all []byte
+	for _, p := range b {
+		all = append(all, p...)
+	}
+	return all
+}
+
+// peer returns the pooled connection, dialing it if there is none; its ready channel tells when the dial has ended.
+func (c *Cluster) peer(addr string, dir id.DirectoryID, cl class) (*peerConn, error) {
+	k := peerKey{dir: dir, class: cl}
+	if dir == "" {
+		k.addr = addr
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.started || c.stopped {
+		return nil, ErrStopped
+	}
+	c.replaceIfSilentLocked(k) // retires a control connection whose calls have had no reply for too long
+	if p := c.peers[k]; p != nil {
+		return p, nil
+	}
+	p := &peerConn{key: k, opened: time.Now(), ready: make(chan struct{}), pending: map[uint64]pendingCall{}}
+	p.ctx, p.cancel = context.WithCancel(c.ctx)
+	c.peers[k] = p
+	c.wg.Go(func() { c.runPeer(k, p, addr) })
+	return p, nil
+}
+
+// dropPeers closes the pooled connections that match.
+func (c *Cluster) dropPeers(cause error, match func(peerKey, *peerConn) bool) {
+	c.mu.Lock()
+	var drop []*peerConn
+	for k, p := range c.peers {
+		if match(k, p) {
+			drop = append(drop, p)
+			delete(c.peers, k)
+		}
+	}
+	c.mu.Unlock()
+	for _, p := range drop {
+		p.cancel()
+		if cn := p.established(); cn != nil {
+			cn.fail(cause)
+		}
+	}
+}
+
+// peerConn is the calling side of one RPC connection.
+//
+// It is dialing until ready is closed, and then has either failed (err) or is established (conn). Neither
+// field changes afterwards. An established one is retired when a new connection must take its place: it
+// leaves Cluster.peers, rejects new calls with errRetired, and closes once the pending ones have ended.
+type peerConn struct {
+	key    peerKey
+	opened time.Time       // when the dial began
+	ctx    context.Context // ends the dial
+	cancel context.CancelFunc
+	ready  chan struct{} // closed when conn or err is set
+	err    error
+	conn   *conn
+
+	mu      sync.Mutex
+	peer    Peer
+	next    uint64 // the latest call number
+	pending map[uint64]pendingCall
+	retired bool // ends with its last call
+
+	// silentSince is the time of the first call after the last reply, or nil. replaceIfSilentLocked (silence.go)
+	// sets it, on control connections only, and each reply clears it.
+	silentSince atomic.Pointer[time.Time]
+}
+
+// pendingCall waits for its reply.
+type pendingCall struct {
+	ctx   context.Context
+	reply chan frame // buffered
+}
+
+// established returns the connection once the dial has succeeded, else nil.
+func (p *peerConn) established() *conn {
+	select {
+	case <-p.ready:
+		return p.conn
+	default:
+		return nil
+	}
+}
+
+func (p *peerConn) currentPeer() Peer {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.peer
+}
+
+// runPeer dials, then reads replies until the connection ends.
+func (c *Cluster) runPeer(k peerKey, p *peerConn, addr string) {
+	defer p.cancel()
+	nc, peer, err := c.dial(p.ctx, kindRPC, addr, k.dir)
+	if err != nil {
+		p.err = err
+		if c.ctx.Err() != nil {
+			p.err = ErrStopped
+		}
+		c.remove(k, p) // before ready, so that a retry dials again
+		close(p.ready)
+		return
+	}
+	p.peer = peer
+	p.conn = newConn(c.ctx, nc, &c.cfg)
+	p.conn.sending.report = p.progress // restarts the idle timeouts of the pending calls
+	// changeSelf sends each new identity to the established connections under c.mu. Sending the current one and
+	// closing ready under that lock ensures that the peer misses no change, and receives them in order.
+	c.mu.Lock()
+	p.conn.push(frameIdentity, 0, c.self.append(nil)) // the identity may have changed since the handshake
+	close(p.ready)
+	c.mu.Unlock()
+	if p.ctx.Err() != nil {
+		p.conn.fail(ErrLost)
+	}
+	c.wg.Go(p.conn.runWriter)
+	err = p.readReplies(nc, k.class, &c.contacts)
+	c.contacts.noteEnd(p.currentPeer(), p.conn, err)
+	p.conn.fail(fmt.Errorf("%w: %s: %w", ErrLost, addr, err))
+	c.remove(k, p)
+	if !errors.Is(p.conn.cause(), ErrStopped) && p.ctx.Err() == nil {
+		c.log.Info("cluster: connection lost", "addr", addr, "directory", peer.Directory, "error", p.conn.cause())
+		c.peerLost(p.currentPeer())
+	}
+}
+
+func (c *Cluster) remove(k peerKey, p *peerConn) {
+	c.mu.Lock()
+	if c.peers[k] == p {
+		delete(c.peers, k)
+	}
+	c.mu.Unlock()
+}
+
+func (p *peerConn) readReplies(nc net.Conn, cl class, contacts *contacts) error {
+	replies := newReplyReader(nc, p.progress)
+	for {
+		// The argument makes the classes with large replies read them into recycled buffers, which f.arena holds.
+		f, err := replies.next(cl == classBulk || cl == classBacklog)
+		if err != nil {
+			return err
+		}
+		contacts.noteFrame(p.currentPeer(), p.conn)
+		switch f.typ {
+		case frameReply, frameError:
+			p.silentSince.Store(nil)
+			p.mu.Lock()
+			if ch := p.pending[f.call].reply; ch != nil { // else the caller has gone
+				ch <- f // buffered, so it never blocks
+			}
+			p.doneLocked(f.call)
+			p.mu.Unlock()
+		case frameIdentity:
+			r := &reader{b: f.body}
+			if identity := readIdentity(r); !r.bad {
+				p.mu.Lock()
+				p.peer.Identity = identity
+				p.mu.Unlock()
+			}
+		default:
+			return fmt.Errorf("unexpected frame type %d", f.typ)
+		}
+	}
+}
+
+func (p *peerConn) call(ctx context.Context, method string, payload []byte) ([]byte, error) {
+	ch := make(chan frame, 1)
+	p.mu.Lock()
+	if p.retired {
+		p.mu.Unlock()
+		return nil, errRetired
+	}
+	p.next++
+	call := p.next
+	p.pending[call] = pendingCall{ctx, ch}
+	p.mu.Unlock()
+	// The payload follows this header:
+	//
+	//  bytes 0-3  the timeout in milliseconds, big-endian; 0 means none
+	//  byte  4    the length of the method's name
+	//  bytes 5-   the name, of at most 255 bytes
+	var fixed [5 + 255]byte
+	if d, ok := ctx.Deadline(); ok {
+		binary.BigEndian.PutUint32(fixed[:], uint32(min(max(time.Until(d).Milliseconds(), 1), 1<<31)))
+	}
+	fixed[4] = byte(len(method))
+	n := 5 + copy(fixed[5:], method)
+	if err := p.conn.enqueue(ctx, frameRequest, call, fixed[:n], payload); err != nil {
+		p.forget(call)
+		if ctx.Err() != nil {
+			return nil, ctxError(ctx, method)
+		}
+		return nil, fmt.Errorf("cluster: %s: %w: %w", method, ErrUnreachable, err) // not queued, so not sent
+	}
+	select {
+	case f := <-ch:
+		// The caller's arena, if it has one, takes over the reply's buffer and recycles it on release.
+		memory.ArenaFrom(ctx).Take(&f.arena)
+		return decodeReply(f)
+	case <-ctx.Done():
+		p.forget(call)
+		p.conn.push(frameCancel, call, nil)
+		return nil, ctxError(ctx, method)
+	case <-p.conn.ctx.Done():
+		p.forget(call)
+		select {
+		case f := <-ch: // the reply came first
+			// No arena takes this buffer, so it stays valid and is garbage collected instead of recycled.
+			return decodeReply(f)
+		default:
+		}
+		return nil, fmt.Errorf("cluster: %s: %w", method, p.conn.cause())
+	}
+}
+
+func (p *peerConn) forget(call uint64) {
+	p.mu.Lock()
+	p.doneLocked(call)
+	p.mu.Unlock()
+}
+
+// errRetired: the call was not sent, since a newer connection takes its place.
+var errRetired = errors.New("connection retired")
+
+// retire rejects new calls, and closes the connection once the pending ones finish.
+func (p *peerConn) retire() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.retired = true
+	p.endLocked()
+}
+
+func (p *peerConn) doneLocked(call uint64) {
+	delete(p.pending, call)
+	p.endLocked()
+}
+
+func (p *peerConn) endLocked() {
+	if p.retired && len(p.pending) == 0 {
+		p.cancel() // a deliberate close: suppresses OnPeerLost
+		p.conn.fail(errRetired)
+	}
+}
+
+func decodeReply(f frame) ([]byte, error) {
+	if f.typ == frameReply {
+		return f.body, nil
+	}
+	r := &reader{b: f.body}
+	code := Code(r.uint16())
+	return nil, &Error{Code: code, Message: string(r.b)}
+}

@@ -1,0 +1,95 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+)
+
+// These are the handlers of /v1/status and /v1/cluster. Console.register authorizes their requests.
+
+func (c *Console) status(w http.ResponseWriter, _ *http.Request) {
+	reply(w, http.StatusOK, c.cfg.Node.Status())
+}
+
+// initLimit bounds the wait for a new cluster to serve clients. It is below the CLI's 30 s timeout.
+const initLimit = 20 * time.Second
+
+// init takes the first user as {"user": ..., "password": ...}, or nothing.
+func (c *Console) init(w http.ResponseWriter, r *http.Request) {
+	var first struct{ User, Password string }
+	err := json.NewDecoder(r.Body).Decode(&first)
+	malformed := err != nil && !errors.Is(err, io.EOF)
+	incomplete := (first.User == "") != (first.Password == "")
+	if malformed || incomplete {
+		replyError(w, http.StatusBadRequest, "the first user needs a name and a password")
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), initLimit)
+	defer cancel()
+	clusterID, err := c.cfg.Node.InitCluster(ctx, first.User, first.Password)
+	if err != nil {
+		replyError(w, http.StatusConflict, err.Error())
+		return
+	}
+	token, address, err := c.cfg.Node.JoinToken(r.Context(), "")
+	if err != nil {
+		c.cfg.Log.Warn("failed to create a join token", "error", err) // not fatal: `cluster token` can create one later
+	}
+	answer := map[string]string{"clusterId": clusterID, "join": address, "token": token, "config": c.cfg.ConfigFile}
+	reasons := c.cfg.Node.Unready()
+	if i := slices.IndexFunc(reasons, Reason.stops); i >= 0 {
+		answer["unready"] = reasons[i].Detail
+	}
+	reply(w, http.StatusOK, answer)
+}
+
+// token creates a join token. ?for= restricts it to one broker or directory ID.
+func (c *Console) token(w http.ResponseWriter, r *http.Request) {
+	token, address, err := c.cfg.Node.JoinToken(r.Context(), r.URL.Query().Get("for"))
+	if err != nil {
+		replyError(w, http.StatusConflict, err.Error())
+		return
+	}
+	reply(w, http.StatusOK, map[string]string{"join": address, "token": token, "config": c.cfg.ConfigFile})
+}
+
+// certify rotates the cluster's CA, and lists the nodes that were down as "away".
+func (c *Console) certify(w http.ResponseWriter, r *http.Request) {
+	away, err := c.cfg.Node.Recertify(r.Context())
+	if err != nil {
+		replyError(w, http.StatusConflict, err.Error())
+		return
+	}
+	reply(w, http.StatusOK, map[string][]string{"away": away})
+}
+
+func (c *Console) backup(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Content-Type", "application/octet-stream")
+	if err := c.cfg.Node.Backup(r.Context(), w); err != nil { // the checksum exposes a truncated backup
+		replyError(w, http.StatusServiceUnavailable, err.Error())
+	}
+}
+
+// level raises the feature level to ?level=n, by default the highest that all live brokers support.
+func (c *Console) level(w http.ResponseWriter, r *http.Request) {
+	level := uint64(0)
+	if text := r.URL.Query().Get("level"); text != "" {
+		var err error
+		if level, err = strconv.ParseUint(text, 10, 32); err != nil || level == 0 {
+			replyError(w, http.StatusBadRequest, "level must be a positive integer")
+			return
+		}
+	}
+	now, err := c.cfg.Node.RaiseLevel(r.Context(), uint32(level))
+	if err != nil {
+		replyError(w, http.StatusConflict, err.Error())
+		return
+	}
+	reply(w, http.StatusOK, map[string]uint32{"level": now})
+}

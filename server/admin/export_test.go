@@ -1,0 +1,16 @@
+package admin
+
+import "net/http"
+
+type patternRecorder []string
+
+func (p *patternRecorder) HandleFunc(pattern string, _ func(http.ResponseWriter, *http.Request)) {
+	*p = append(*p, pattern)
+}
+
+// Patterns lists the routes that Start registers.
+func (c *Console) Patterns() []string {
+	var all patternRecorder
+	c.register(&all)
+	return all
+}

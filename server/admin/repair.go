@@ -1,0 +1,29 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
+)
+
+// repair serves `barnabas topic repair`.
+func (c *Console) repair(w http.ResponseWriter, r *http.Request) {
+	var req recovery.RepairRequest
+	decoder := json.NewDecoder(r.Body)
+	decoder.DisallowUnknownFields()
+	if err := decoder.Decode(&req); err != nil {
+		replyError(w, http.StatusBadRequest, "invalid request body: "+err.Error())
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), recovery.RepairTimeout)
+	defer cancel()
+	done, err := c.cfg.Node.Repair(ctx, req)
+	if err != nil {
+		replyError(w, http.StatusConflict, err.Error())
+		return
+	}
+	describeChange(r, req.DryRun)
+	reply(w, http.StatusOK, done)
+}

@@ -1,0 +1,169 @@
+package console
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/base/shell"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/request"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+var resetOffsets = change{name: "reset-offsets", title: "Reset group offsets", up: toGroup,
+	form: func(v *visit, s formValues) ([]input, error) {
+		g, err := groupNamed(v, s.get("group"))
+		if err != nil {
+			return nil, err
+		}
+		topic := input{Name: "topic", Label: "Topic", Value: s.get("topic")}
+		for _, p := range positions(v, g.Name, nil) {
+			if !slices.ContainsFunc(topic.Choices, func(c choice) bool { return c.Value == p.Topic }) {
+				topic.Choices = append(topic.Choices, choice{p.Topic, p.Topic, p.Topic == topic.Value})
+			}
+		}
+		return []input{{Name: "group", Label: "Group", Value: g.Name, Given: true}, topic,
+			{
+				Name:     "partitions",
+				Label:    "Partitions",
+				Value:    s.get("partitions"),
+				Optional: true,
+				Help:     "For example 0,3. Leave empty for all.",
+			},
+			{
+				Name:  "to",
+				Label: "Reset to",
+				Value: s.get("to"),
+				Help:  "earliest, latest, an offset, a time like 2026-01-31T12:00:00Z, or 2h for that long ago.",
+			},
+		}, nil
+	},
+	plan: planReset}
+
+// planReset resolves the target to an offset in each partition, and plans to commit those.
+func planReset(v *visit, s formValues) (*plan, error) {
+	group := s.get("group")
+	topic := s.get("topic")
+	some := strings.ReplaceAll(s.get("partitions"), " ", "")
+	if g, ok := v.view.Group(group); ok && len(memberKinds(v.view, g)) > 0 {
+		return nil, fmt.Errorf("the group has %s: stop them first", display.Count(len(memberKinds(v.view, g)), "member"))
+	}
+	target, err := topicNamed(v, topic)
+	if err != nil {
+		return nil, err
+	}
+	to, err := request.ParsePlace(s.get("to"), v.now)
+	if err != nil {
+		return nil, err
+	}
+	of, err := partitionsOf(v, topic, some)
+	if err != nil {
+		return nil, err
+	}
+	starts := offsetsAt(v, of, request.Earliest)
+	ends := offsetsAt(v, of, request.Latest)
+	listed := offsetsAt(v, of, to.Time)
+	t := kmsg.NewOffsetCommitRequestTopic()
+	t.Topic = topic
+	var moves []detail
+	var distance int64 // records that are skipped or read again
+	for _, tp := range of {
+		start, known := starts[tp]
+		end, ended := ends[tp]
+		at, found := listed[tp]
+		if !known || !ended || !found {
+			return nil, fmt.Errorf("cannot get offsets from the leader of partition %d: retry when it is available", tp.Partition)
+		}
+		if err := to.Check(int64(end)); err != nil {
+			return nil, err
+		}
+		if at < 0 { // no record at or after the timestamp
+			at = end
+		}
+		p := kmsg.NewOffsetCommitRequestTopicPartition()
+		p.Partition, p.Offset = tp.Partition, to.In(int64(start), int64(end), int64(at))
+		t.Partitions = append(t.Partitions, p)
+		now := ""
+		if o, ok := v.view.Offset(group, topic, tp.Partition); ok {
+			now = number(o.Offset)
+			distance += max(p.Offset-int64(o.Offset), int64(o.Offset)-p.Offset)
+		}
+		moves = append(moves, detail{fmt.Sprint(topic, " ", tp.Partition), now, number(p.Offset)})
+	}
+	where := topic
+	if some != "" {
+		where += ":" + some
+	}
+	p := &plan{
+		Does: fmt.Sprintf("The offsets of group %s will be reset:", group),
+		Details: &list[detail]{Name: "Partitions", Rows: moves, columns: []column[detail]{
+			{name: "Partition", render: func(d *detail) cell { return text(d.What) }},
+			{name: "Current offset", class: "n", render: func(d *detail) cell { return textOr(d.Now, "nothing committed") }},
+			{name: "New offset", class: "n", render: func(d *detail) cell { return text(d.Then) }},
+		}},
+		Command: command{line: shell.Barnabas("group reset-offsets", group).With("--topic", where).With("--to", s.get("to"))},
+		Button:  "Reset offsets",
+		Done:    fmt.Sprintf("The offsets of group %s were reset.", group),
+		Next:    pageLink{"Back to the group", link("groups", group)},
+	}
+	basis, inUse := groupBasis(v.view, group)
+	p.basis = append(basis, target.ID, len(of), magnitude(distance))
+	if inUse {
+		p.Warnings = []string{groupInUse}
+	}
+	if v.view.SidesSeparate(group) {
+		p.Does = fmt.Sprintf("The offsets on the Kafka side of group %s will be reset. "+
+			"For its separate ZooKeeper side, use the command with --side zookeeper.", group)
+		p.Command.line = p.Command.line.With("--side", "kafka")
+	}
+	p.do = func() error {
+		coordinator, _ := v.view.Controller()
+		req := kmsg.NewPtrOffsetCommitRequest()
+		req.SetVersion(8)
+		req.Group = group
+		// This is a commit from outside the group, which the coordinator accepts only while it has no
+		// members.
+		req.Generation = -1
+		req.Topics = append(req.Topics, t)
+		resp, err := ask[*kmsg.OffsetCommitResponse](v, coordinator, req)
+		if err != nil {
+			return err
+		}
+		for _, t := range resp.Topics {
+			for _, p := range t.Partitions {
+				if err := changeError(p.ErrorCode, nil); err != nil {
+					return fmt.Errorf("partition %d: %w", p.Partition, err)
+				}
+			}
+		}
+		return nil
+	}
+	return p, nil
+}
+
+// partitionsOf parses a partition list such as "0,3". An empty list selects all partitions.
+func partitionsOf(v *visit, topic, some string) (out []id.TopicPartition, err error) {
+	if some == "" {
+		v.view.Partitions(topic, func(n int32, _ *state.Partition) bool {
+			out = append(out, id.TopicPartition{Topic: topic, Partition: n})
+			return true
+		})
+		return out, nil
+	}
+	for _, word := range strings.Split(some, ",") {
+		n, err := strconv.ParseInt(word, 10, 32)
+		if err != nil {
+			return nil, fmt.Errorf("%q is not a partition: use a list such as 0,3", word)
+		}
+		if _, ok := v.view.Partition(topic, int32(n)); !ok {
+			return nil, fmt.Errorf("the topic %s has no partition %d", topic, n)
+		}
+		out = append(out, id.TopicPartition{Topic: topic, Partition: int32(n)})
+	}
+	return out, nil
+}

@@ -1,0 +1,129 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/server/admin"
+)
+
+// A trouble is a finding about a present problem, as opposed to a risk. examine (cluster.go) calls
+// findTroubles after it has counted the partitions and listed the brokers in the clusterBody.
+
+// findTroubles lists the findings, most severe first, and sets the verdict. quorum is nil if it is
+// unknown, and offline names the partitions without a leader.
+func (b *clusterBody) findTroubles(v *state.View, quorum *kmsg.DescribeQuorumResponseTopicPartition, offline []string, reports []Report) {
+	b.findQuorumTroubles(quorum, reports)
+	b.findPartitionTroubles(v, offline, reports)
+	b.findBrokersOutOfService()
+	b.addReportedTroubles(reports)
+	b.setVerdict()
+}
+
+func (b *clusterBody) addTrouble(mood, where, format string, args ...any) {
+	b.Troubles = append(b.Troubles, finding{mood, where, fmt.Sprintf(format, args...)})
+}
+
+func (b *clusterBody) findQuorumTroubles(quorum *kmsg.DescribeQuorumResponseTopicPartition, reports []Report) {
+	if quorum != nil {
+		q := display.QuorumOf(quorum)
+		b.Quorum = q.String()
+		// MayFail is the number of further voters that the quorum can lose. It is negative without a
+		// majority.
+		if q.MayFail < 0 {
+			b.addTrouble(severityError, "Metadata", "%s. Topics, groups and leaders cannot change until the quorum is restored. %s.",
+				b.Quorum, display.QuorumRemedy)
+		} else if q.MayFail == 0 && q.Voters > 1 {
+			b.addTrouble(severityWarning, "Metadata", "%s.", b.Quorum)
+		}
+	} else if slices.ContainsFunc(reports, startedWithoutQuorum) {
+		b.addTrouble(severityError, "Metadata", "A node that starts without a quorum serves no clients. %s.", display.QuorumRemedy)
+	}
+}
+
+func startedWithoutQuorum(r Report) bool {
+	return r.Broker == id.NoBroker && slices.ContainsFunc(r.Reasons, func(why admin.Reason) bool { return why.Name == "raft" })
+}
+
+func (b *clusterBody) findPartitionTroubles(v *state.View, offline []string, reports []Report) {
+	if n := len(offline); n > 0 {
+		b.addTrouble(severityError, "Partitions", "%s without a leader, offline until a replica with all committed records returns: %s. %s.",
+			display.Count(n, "partition"), display.Abbreviate(offline), b.offlineAdvice)
+	}
+	for _, loss := range b.losses {
+		b.addTrouble(severityError, "Partitions", "%s.", loss)
+	}
+	if n := len(b.underMinISR); n > 0 {
+		b.addTrouble(severityError, "Partitions", "%s with fewer in-sync replicas than min.insync.replicas, where acks=all writes fail: %s. %s",
+			display.Count(n, "partition"), display.Abbreviate(b.underMinISR), b.required.explain(v, reports)+b.alone.advise(v, reports))
+	}
+	if n := b.Partitions.UnderReplicated - len(b.underMinISR); n > 0 {
+		b.addTrouble(severityWarning, "Partitions", "%s under-replicated. %s", display.Count(n, "partition"), b.spare.explain(v, reports))
+	}
+}
+
+func (b *clusterBody) findBrokersOutOfService() {
+	for _, r := range b.brokers {
+		if r.ControllerOnly {
+			if r.State == stopped || r.State == fenced || r.State == silent {
+				b.addTrouble(severityWarning, fmt.Sprintf("Node %d", r.ID), "The controller-only node at %s is out of service. "+
+					"It holds no partitions, but ZooKeeper clients may depend on its address.", r.Address)
+			}
+			continue
+		}
+		switch r.State {
+		case stopped:
+			b.addTrouble(r.Mood, fmt.Sprintf("Broker %d", r.ID), "The broker was shut down and is still registered%s.", r.atAddress())
+		case fenced:
+			b.addTrouble(r.Mood, fmt.Sprintf("Broker %d", r.ID),
+				"The broker is running%s, but the controller has fenced it, so it leads no partitions.", r.atAddress())
+		case silent:
+			b.addTrouble(r.Mood, fmt.Sprintf("Broker %d", r.ID),
+				"The broker does not respond%s. "+
+					"Check its process, its disks and the network between the nodes.", r.atAddress())
+		}
+	}
+}
+
+// addReportedTroubles adds the problems that the nodes report about themselves.
+func (b *clusterBody) addReportedTroubles(reports []Report) {
+	for _, r := range reports {
+		where := fmt.Sprintf("Broker %d", r.Broker)
+		if r.Broker == id.NoBroker {
+			where = "This node"
+		}
+		for _, why := range groupFailedReplicas(r.Reasons) {
+			mood := severityWarning
+			switch {
+			case why.Name == display.ReasonNoLeader, why.Name == display.ReasonMinISR, why.Name == display.ReasonLoss:
+				continue // reported above for the whole cluster
+			case !r.Serves,
+				why.Name == "recovery",
+				why.Name == display.ReasonUnavailable,
+				why.Name == display.ReasonConflict,
+				why.Name == display.ReasonExpired:
+				mood = severityError
+			}
+			b.addTrouble(mood, where, "%s: %s.", why.Name, strings.TrimSuffix(why.Detail, "."))
+		}
+	}
+}
+
+func (b *clusterBody) setVerdict() {
+	slices.SortStableFunc(b.Troubles, func(x, y finding) int { return cmp.Compare(x.Mood, y.Mood) }) // "bad" sorts before "care"
+	switch n := len(b.Troubles); {
+	case n == 0:
+		b.Mood, b.Verdict = severityOK, "The cluster is healthy"
+	case n == 1:
+		b.Mood, b.Verdict = b.Troubles[0].Mood, "1 problem needs attention"
+	default:
+		b.Mood, b.Verdict = b.Troubles[0].Mood, fmt.Sprintf("%d problems need attention", n)
+	}
+}

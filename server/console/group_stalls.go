@@ -1,0 +1,37 @@
+package console
+
+import (
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/raftmeta/acl"
+)
+
+// visibleStalls returns the stalled partitions of a group, or of all groups for "", by group. It leaves out the
+// topics that the visitor may not describe. The leaders look for stalls in the background, so asking is cheap.
+func visibleStalls(v *visit, group string) map[string][]display.Stall {
+	stalls, _ := v.node.GroupStalls(v.Context(), group) // the lag of a silent broker's partitions is shown as unknown
+	hidden := func(s display.Stall) bool { return !v.may(acl.Describe, acl.Topic, s.Topic) }
+	byGroup := map[string][]display.Stall{}
+	for _, s := range slices.DeleteFunc(stalls, hidden) {
+		byGroup[s.Group] = append(byGroup[s.Group], s)
+	}
+	return byGroup
+}
+
+// stateDespiteStalls corrects a state that looks healthy. Kafka calls a group stable as long as its members send heartbeats.
+func stateDespiteStalls(mood, state string, stalls []display.Stall) (string, string) {
+	if mood == severityOK && len(stalls) > 0 {
+		return severityWarning, "Stalled"
+	}
+	return mood, state
+}
+
+// addStalls reports the group's stalled partitions in the words of `barnabas cluster doctor`.
+func (b *groupBody) addStalls(v *visit) {
+	stalls := visibleStalls(v, b.Name)[b.Name]
+	b.Mood, b.State = stateDespiteStalls(b.Mood, b.State, stalls)
+	if len(stalls) > 0 {
+		b.Stalls = display.DescribeStalls(stalls)
+	}
+}

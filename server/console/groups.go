@@ -1,0 +1,160 @@
+package console
+
+import (
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/raftmeta/acl"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/server/admin/history"
+)
+
+var groupsPage = page{"GET /groups", "groups", limitConcurrency(showGroups)}
+
+type groupRow struct {
+	Name, Kind  string
+	Mood, State string
+	Members     int
+	Lag         groupLag
+	Rebalanced  string // how long ago; "": never
+	Cause       string
+
+	rebalancedAt int64
+}
+
+func (r *groupRow) rebalance() cell {
+	if r.Rebalanced == "" {
+		return textOr("", "never")
+	}
+	return text(r.Rebalanced + " ago").and(r.Cause)
+}
+
+// showGroups lists groups of all kinds, as `barnabas group list` does.
+func showGroups(v *visit) (string, any, error) {
+	states, err := groupStates(v)
+	stalls := visibleStalls(v, "")
+	var rows []groupRow
+	v.view.Groups(func(g *state.Group) bool {
+		st, listed := states[g.Name]
+		separate := zooKeeperSideState(v.view, g.Name)
+		fromMetadata := err != nil || separate != "" // the coordinator has failed, or does not know that side
+		if !listed && (!fromMetadata || !v.may(acl.Describe, acl.Group, g.Name)) {
+			return true
+		}
+		if separate != "" && len(g.Members) == 0 {
+			st = separate
+		}
+		kinds := memberKinds(v.view, g)
+		r := groupRow{Name: g.Name, Kind: groupKind(v.view, g, kinds), Members: len(kinds)}
+		if g.Share {
+			r.Kind = display.Share
+		}
+		r.Mood, r.State = groupState(st)
+		r.Mood, r.State = stateDespiteStalls(r.Mood, r.State, stalls[g.Name])
+		if events := history.Events(v.view, g); len(events) > 0 {
+			last := events[len(events)-1]
+			r.rebalancedAt = last.Time.UnixMilli()
+			r.Rebalanced, r.Cause = v.since(r.rebalancedAt), last.Cause
+		}
+		rows = append(rows, r)
+		return true
+	})
+	byLag := v.URL.Query().Get("sort") == "lag"
+	if byLag {
+		findLags(v, rows)
+	}
+	l := newList(v, "", "Groups", rows, func(r *groupRow) string { return r.Name + " " + r.Kind + " " + r.State }, []column[groupRow]{
+		{name: "Group", render: func(r *groupRow) cell { return linked(r.Name, link("groups", r.Name)) }},
+		{name: "State", render: func(r *groupRow) cell { return inState(r.Mood, r.State) }},
+		{name: "Type", help: "Group protocol used by the members", class: "wide", render: func(r *groupRow) cell { return text(r.Kind) }},
+		{
+			name:   "Members",
+			class:  "n",
+			render: func(r *groupRow) cell { return text(number(r.Members)) },
+			sort:   "members",
+			by:     func(r *groupRow) int64 { return int64(r.Members) },
+		},
+		{
+			name:   "Lag",
+			class:  "n",
+			render: func(r *groupRow) cell { return text(r.Lag.Number()) },
+			sort:   "lag",
+			by:     func(r *groupRow) int64 { return r.Lag.sum() },
+		},
+		{name: "About the lag", class: "wide remarks", render: func(r *groupRow) cell { return r.Lag.briefNotes() }},
+		{
+			name:   "Last rebalance",
+			class:  "wide",
+			render: (*groupRow).rebalance,
+			sort:   "rebalance",
+			by:     func(r *groupRow) int64 { return r.rebalancedAt },
+		},
+	})
+	if !byLag {
+		findLags(v, l.Rows)
+	}
+	return "Groups", l, nil
+}
+
+func findLags(v *visit, rows []groupRow) {
+	var names []string
+	for i := range rows {
+		names = append(names, rows[i].Name)
+	}
+	logs := v.node.GroupLogs(v.Context(), v.view, names)
+	for i := range rows {
+		rows[i].Lag = lagOf(visibleSides(v, rows[i].Name, logs))
+	}
+}
+
+// groupStates asks the coordinator for the states of all groups that the visitor may see.
+func groupStates(v *visit) (map[string]string, error) {
+	controller, _ := v.view.Controller()
+	req := kmsg.NewPtrListGroupsRequest()
+	req.SetVersion(5)
+	resp, err := ask[*kmsg.ListGroupsResponse](v, controller, req)
+	if err != nil {
+		return nil, err
+	}
+	out := map[string]string{}
+	for _, g := range resp.Groups {
+		out[g.Group] = g.GroupState
+	}
+	return out, readError(resp.ErrorCode)
+}
+
+// groupState maps a Kafka group state to a severity and label.
+func groupState(word string) (mood, text string) {
+	switch word {
+	case "Stable":
+		return severityOK, word
+	case "Empty", "Dead":
+		return "", word
+	case "":
+		return severityWarning, "Unknown"
+	}
+	return severityWarning, "Rebalancing"
+}
+
+// memberKinds are the kinds of all members of a group.
+func memberKinds(v *state.View, g *state.Group) (kinds []string) {
+	for _, m := range g.Members {
+		kinds = append(kinds, memberKind(m))
+	}
+	add := func(string, *state.Znode) bool { kinds = append(kinds, display.ZooKeeper); return true }
+	v.Members(g.Name, add)
+	v.SeparateMembers(g.Name, add)
+	return kinds
+}
+
+func memberKind(m *state.Member) string {
+	switch {
+	case m.Share != nil:
+		return display.Share
+	case m.Streams != nil:
+		return display.Streams
+	case m.Classic():
+		return display.Classic
+	}
+	return display.Consumer
+}

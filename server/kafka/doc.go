@@ -1,0 +1,49 @@
+// Package kafka serves the Kafka protocol.
+//
+// A Server accepts connections. Each API has one file (00_produce.go, 01_fetch.go, ...) with its
+// handler, its authorization rule and its versions, from which ApiVersions is derived. A handler
+// receives the decoded request and a call, the request's context, but never the connection. It
+// reads metadata from an immutable state.View, and changes it by proposing commands to the Raft
+// log. A fault is a Kafka error code with a message, and a turn is the part of a request that runs
+// in response order. internal/transport does framing and memory accounting, internal/auth does
+// SASL, and conn.go drives both.
+//
+// register(key, maxVersion, handler, rule) declares an API. A rule (rule.go) removes the
+// unauthorized parts of a request before the handler runs, and adds their errors to the response.
+// topLevel and wholeRequest authorize a request as a unit, and eachOf and eachName item by item.
+// both chains two rules, unlessRefused omits item errors after a top-level error, and
+// filterResponse hides what the client may not see.
+//
+// A row is a record in the metadata, which is full once it reaches max.metadata.bytes. The
+// cluster's feature level (state.ShareLevel and others) enables commands once all nodes support
+// them. The Raft leader is the coordinator of all groups. An "old" or "legacy" consumer is
+// ZooKeeper-based, and a gate (state.Gate) is a safeguard that delays or rejects its requests.
+//
+// Other terms that several files share:
+//   - The controller (state.View.Controller) is the broker on the Raft leader. It also coordinates all
+//     transactions. The local view of any broker may trail the Raft log (catchup.go).
+//   - The lease is what the Raft leader grants a broker in response to its heartbeats. A broker without one
+//     may be cut off, with an outdated view. Deps.InTouch waits for it.
+//   - An error code of 0 and a nil *fault mean success. The "refuses" methods of aclChecker return such a
+//     code and log a denial, whereas aclChecker.can only tests a permission.
+//   - A login is one SASL authentication. A request's weight is its estimated memory once decoded, and a loan
+//     (transport.Loan) is the memory that its response holds.
+//   - A mirror copies topics from another cluster, and its target topics are read-only. A tiered topic keeps
+//     records in object storage.
+//   - A group's ZooKeeper side is its znodes and OffsetCommit v0, and its Kafka side is its Kafka-protocol
+//     members and offsets. They share partitions and offsets unless a setting separates them.
+//
+// Invariants:
+//   - Responses leave a connection in request order. Read-ahead is bounded, and a handler runs once
+//     all earlier requests have completed. Only SASL requests and Produce act when they are read,
+//     the latter so that pipelined requests share disk syncs.
+//   - No input causes a panic. A peer's memory is bounded by the API's frame limit, by MaxInFlight,
+//     and by shared pools for frames, decoded requests and unsent responses.
+//   - Duplicate items in a request cause no extra work (dedupe.go).
+//   - An unknown ApiVersions version gets UNSUPPORTED_VERSION in a v0 response. Any other
+//     undecodable or unsupported request closes the connection, with one log line naming the
+//     client, address, API and version.
+//
+// Each connection has a reader and a writer goroutine, and Stop waits for all of them. State shared
+// between requests is declared in handlers.go and guarded by locks.
+package kafka

@@ -1,0 +1,155 @@
+package kafka
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// configKind is a kind of resource whose settings can be changed while brokers run.
+type configKind struct {
+	entity  string                   // config type in the metadata
+	row     func(name string) string // maps a resource name to its config name; nil if equal
+	exists  func(v *state.View, name string) *fault
+	setting func(name string) (*setting.Definition, bool)
+	check   func(map[string]string) *fault // validates the values being set
+	fits    func(map[string]string) *fault // validates the resulting configuration as a whole; optional
+}
+
+// accept rewrites the values being set to their canonical form, in both maps, and validates them:
+// first individually, then together with the resource's other settings in all.
+func (k *configKind) accept(set, all map[string]string) *fault {
+	for name, value := range set {
+		if def, ok := k.setting(name); ok {
+			set[name] = def.Canonical(value)
+		}
+		all[name] = set[name]
+	}
+	if f := k.check(set); f != nil || k.fits == nil {
+		return f
+	}
+	return k.fits(all)
+}
+
+var configKinds = map[kmsg.ConfigResourceType]*configKind{
+	kmsg.ConfigResourceTypeBroker:        &brokerConfigs,
+	kmsg.ConfigResourceTypeClientMetrics: &subscriptionConfigs,
+	kmsg.ConfigResourceTypeTopic: {"topics", nil, func(v *state.View, name string) *fault {
+		if why := state.ValidTopicName(name); why != "" {
+			return faultOf(kerr.InvalidTopicException, why)
+		}
+		if _, ok := v.Topic(name); !ok {
+			return faultOf(kerr.UnknownTopicOrPartition, "")
+		}
+		return nil
+	}, topicSetting, func(set map[string]string) *fault {
+		return checkConfigs(set, topicSetting, "topic", kerr.InvalidConfig)
+	}, topicConfigsFit},
+	// A group may be configured before it has members (KIP-848).
+	kmsg.ConfigResourceTypeGroupConfig: {state.GroupConfigs, nil, func(_ *state.View, name string) *fault {
+		if why := state.ValidGroupID(name); why != "" {
+			return faultOf(kerr.InvalidRequest, why)
+		}
+		return nil
+	}, groupSetting, func(set map[string]string) *fault {
+		return checkConfigs(set, groupSetting, "group", kerr.InvalidConfig)
+	}, nil},
+}
+
+// groupSettings is every group setting. Those defined here have no broker key, and their rules
+// need code that package setting cannot import.
+var groupSettings = setting.Groups().With(
+	setting.Definition{
+		Name: state.GatesOff, Type: setting.List, Valid: setting.Rule{Check: gates},
+		Help: "Rebalance safeguards (gates) to disable for the group's ZooKeeper-based consumers. " +
+			"The value all gives plain ZooKeeper behaviour.",
+		Kafka: "Not in Kafka.",
+	},
+	setting.Definition{
+		Name: state.ShareReset, Type: setting.String, Default: "latest", Valid: setting.Rule{Check: shareReset},
+		Help: "Where a share group starts reading a partition for which it has no offset.",
+	},
+	setting.Definition{
+		Name: "streams.assignor.name", Type: setting.String, Default: "sticky", Valid: setting.Rule{Check: taskAssignor},
+		Help:  "Task assignor of a streams group.",
+		Kafka: "Kafka supports plug-in assignors.",
+	},
+)
+
+func taskAssignor(v string) error {
+	if !strings.EqualFold(v, "sticky") {
+		return fmt.Errorf("'%s' is not a registered task assignor; expected sticky", clip(v))
+	}
+	return nil
+}
+
+// defaultOf returns a group or broker setting's default in this cluster.
+func defaultOf(v *state.View, def *setting.Definition) string {
+	if def.Name == state.LegacyAssignment || def.Name == state.ClusterLegacyAssignment {
+		return v.DefaultLegacyAssignment()
+	}
+	return def.Default
+}
+
+func groupSetting(name string) (*setting.Definition, bool) { return groupSettings.Find(name) }
+
+// checkGroupLevel rejects a value that comes before its setting's feature level, and so would be ignored.
+func checkGroupLevel(v *state.View, entries []*statepb.ConfigEntry) *fault {
+	for _, e := range entries {
+		if def, known := groupSetting(e.Name); known && !e.Remove && int(v.Level()) < def.Level {
+			return faultOf(kerr.InvalidConfig, fmt.Sprintf(
+				"%s needs feature level %d; upgrade all nodes, then run `barnabas cluster level`", e.Name, def.Level))
+		}
+	}
+	return nil
+}
+
+// checkGroupTimeouts checks the heartbeat intervals and session timeouts that would be in force with
+// a group's overrides.
+func (b *broker) checkGroupTimeouts(overrides *state.Config) *fault {
+	s := setting.Sources{Group: overrides, File: b.cfg.Static}
+	for _, of := range [][2]*setting.Definition{
+		{setting.ConsumerHeartbeatIntervalMs, setting.ConsumerSessionTimeoutMs},
+		{setting.ShareHeartbeatIntervalMs, setting.ShareSessionTimeoutMs},
+		{setting.StreamsHeartbeatIntervalMs, setting.StreamsSessionTimeoutMs},
+	} {
+		if s.Int(of[0]) >= s.Int(of[1]) {
+			return faultOf(kerr.InvalidConfig, fmt.Sprintf("%s must be less than %s", of[0].Name, of[1].Name))
+		}
+	}
+	return nil
+}
+
+// gates validates a possibly empty list of rebalance gate names, or "all".
+func gates(v string) error {
+	words := []string{"all"}
+	for _, g := range state.Gates {
+		words = append(words, string(g))
+	}
+	return setting.ListOf(words...).Check(v)
+}
+
+func (h *configHandlers) describeGroup(
+	v *state.View,
+	req *kmsg.DescribeConfigsRequest,
+	r *kmsg.DescribeConfigsRequestResource,
+) ([]kmsg.DescribeConfigsResponseResourceConfig, *fault) {
+	if f := configKinds[kmsg.ConfigResourceTypeGroupConfig].exists(v, r.ResourceName); f != nil {
+		return nil, f
+	}
+	sources := v.GroupSources(r.ResourceName, h.cfg.ID, h.cfg.Static)
+	var out []kmsg.DescribeConfigsResponseResourceConfig
+	for _, def := range groupSettings {
+		if wants(r, def.Name) {
+			out = append(out,
+				described(req, def.Name, kmsg.ConfigType(def.Type), def.Help, false, synonymsOf(sources, def, defaultOf(v, def))))
+		}
+	}
+	return out, nil
+}

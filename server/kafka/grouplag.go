@@ -1,0 +1,52 @@
+package kafka
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/groupcoord"
+	"github.com/barnabas-mq/barnabas/internal/cluster/lag"
+	"github.com/barnabas-mq/barnabas/raftmeta/acl"
+)
+
+// tagLags adds lag.Tag to the existing groups of a response.
+func (h *groupHandlers) tagLags(ctx context.Context, req *kmsg.DescribeGroupsRequest, resp *kmsg.DescribeGroupsResponse) {
+	if h.deps.GroupLogs == nil {
+		return
+	}
+	v := h.deps.Views.View()
+	stopWaiting := waiting(ctx)
+	logs := h.deps.GroupLogs(ctx, v, req.Groups)
+	stopWaiting()
+	walker, sentRanges := groupcoord.LagWalker{View: v, Logs: logs}, groupcoord.TopicSet{}
+	for i := range resp.Groups {
+		if g, exists := v.Group(resp.Groups[i].Group); exists {
+			setLag(&resp.Groups[i], walker.Rows(g, sentRanges))
+		}
+	}
+}
+
+func setLag(g *kmsg.DescribeGroupsResponseGroup, rows []lag.Row) {
+	data, _ := json.Marshal(rows) // strings and numbers always marshal
+	g.UnknownTags.Set(lag.Tag, data)
+}
+
+// hideLags removes the partitions of topics that the client may not describe, as OffsetFetch does.
+func hideLags(a *aclChecker, g *kmsg.DescribeGroupsResponseGroup) {
+	data, tagged := taggedField(&g.UnknownTags, lag.Tag)
+	if !tagged || a == nil {
+		return
+	}
+	var rows []lag.Row
+	_ = json.Unmarshal(data, &rows) // setLag wrote it
+	for i, r := range rows {
+		if !a.can(permission{acl.Describe, acl.Topic, r.Topic}) {
+			rows[i] = lag.Row{ZooKeeper: r.ZooKeeper, Hidden: true}
+		}
+	}
+	isRepeated := func(a, b lag.Row) bool { return a.Hidden && b.Hidden && a.ZooKeeper == b.ZooKeeper }
+	setLag(g, slices.CompactFunc(rows, isRepeated))
+}

@@ -1,0 +1,28 @@
+package kafka
+
+import (
+	"context"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// groupWait limits how long a non-blocking group request waits during a failover, before the client
+// is sent to rediscover the coordinator.
+const groupWait = 5 * time.Second
+
+// forward passes a group request to the coordinator. If ok is false, the client must rediscover the
+// coordinator. A wait of 0 means no timeout, for JoinGroup and SyncGroup. As in Kafka, the SASL
+// session may expire meanwhile, because a blocked member cannot re-authenticate.
+func (h *groupHandlers) forward(ctx context.Context, c *call, req kmsg.Request, wait time.Duration) (resp kmsg.Response, ok bool) {
+	if ctl, _ := h.deps.Views.View().Controller(); ctl != h.cfg.ID {
+		return nil, false
+	}
+	if wait > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, wait)
+		defer cancel()
+	}
+	resp, err := h.deps.Groups.Ask(ctx, c.clientID, c.who(), req)
+	return resp, err == nil
+}

@@ -1,0 +1,102 @@
+package kafka
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/partition"
+	"github.com/barnabas-mq/barnabas/server/kafka/transport"
+)
+
+// expectsLargeResponse reports whether a request covers all or many resources. Fetch and Produce
+// are bounded separately.
+func expectsLargeResponse(req kmsg.Request) bool {
+	const many = 100
+	switch req := req.(type) {
+	case *kmsg.MetadataRequest:
+		return asksForAll(req) || len(req.Topics) > many
+	case *kmsg.DescribeLogDirsRequest:
+		return req.Topics == nil || len(req.Topics) > many
+	case *kmsg.ListGroupsRequest, *kmsg.ListTransactionsRequest, *kmsg.ListConfigResourcesRequest:
+		return true
+	case *kmsg.DescribeGroupsRequest:
+		return len(req.Groups) > many
+	case *kmsg.ConsumerGroupDescribeRequest:
+		return len(req.Groups) > many
+	case *kmsg.DescribeTransactionsRequest:
+		return len(req.TransactionalIDs) > many
+	case *kmsg.DescribeConfigsRequest:
+		return len(req.Resources) > many
+	}
+	return false
+}
+
+// responseOverhead is the assumed ratio of the memory for building a response to its encoded size.
+const responseOverhead = 8
+
+// reserveResponse waits for memory for a potentially large response, estimated from the API's
+// previous one. Other responses never wait. It returns false if the client has disconnected.
+func (c *call) reserveResponse(ctx context.Context) bool {
+	return !c.large || c.lent.Whole(ctx, responseOverhead*int(c.api.lastLargeResponse.Load()))
+}
+
+// respond queues the response to a request, nil for none.
+func (c *conn) respond(cl *call, resp kmsg.Response) {
+	if resp != nil {
+		c.last = cl
+		n := c.out.Append(func(b []byte, p []partition.Piece) ([]byte, []partition.Piece) { return appendResponse(b, p, cl, resp) })
+		if cl.large {
+			// The reservation was an estimate. It shrinks to the encoded size, which also predicts the next
+			// one.
+			cl.api.lastLargeResponse.Store(int64(n))
+			cl.lent.Keep(n)
+		}
+		cl.lent.Cover(n)
+	}
+	c.out.Hold(&cl.lent)
+}
+
+// flush writes the queued responses and reports whether the connection is still usable.
+func (c *conn) flush() bool {
+	if len(c.phases.unsent) > 0 {
+		defer c.phases.sent(time.Now())
+	}
+	err := c.out.Flush()
+	if r, ok := errors.AsType[*transport.Refusal](err); ok {
+		c.logClosed(r.Reason, r.Message, c.last.clientID, c.last.api.key, c.last.version)
+	}
+	return err == nil
+}
+
+// appendResponse appends a framed response. ApiVersions keeps the old response header in every
+// version, so that a client can read the answer to a version that the server does not know
+// (KIP-511).
+//
+// The records of a Fetch are not copied: they are returned, to be sent in between.
+func appendResponse(out []byte, pieces []partition.Piece, c *call, resp kmsg.Response) ([]byte, []partition.Piece) {
+	if bare, ok := resp.(bareToken); ok {
+		out = binary.BigEndian.AppendUint32(out, uint32(len(bare.SASLAuthBytes)))
+		return append(out, bare.SASLAuthBytes...), pieces
+	}
+	at := len(out)
+	out = append(out, 0, 0, 0, 0) // the frame's size, set below
+	out = binary.BigEndian.AppendUint32(out, uint32(c.corr))
+	if resp.IsFlexible() && c.api.key != apiVersionsKey {
+		out = append(out, 0) // no tagged fields in the header
+	}
+	records, known := 0, len(pieces)
+	if f, ok := resp.(*fetchResponse); ok {
+		out, pieces = partition.AppendFetchResponse(out, f.FetchResponse, f.files, pieces)
+		for i := range pieces[known:] {
+			records += pieces[known+i].Size()
+		}
+	} else {
+		out = resp.AppendTo(out)
+	}
+	binary.BigEndian.PutUint32(out[at:], uint32(len(out)-at-4+records))
+	return out, pieces
+}

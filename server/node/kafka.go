@@ -1,0 +1,99 @@
+package node
+
+import (
+	"context"
+	"math"
+
+	"github.com/barnabas-mq/barnabas/internal/base/memory"
+	"github.com/barnabas-mq/barnabas/internal/cluster/config"
+	"github.com/barnabas-mq/barnabas/raftmeta"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+	"github.com/barnabas-mq/barnabas/server/kafka"
+	"github.com/barnabas-mq/barnabas/server/kafka/quota"
+)
+
+// newKafka builds the Kafka server, which needs the broker ID from the first registration.
+func (n *node) newKafka() (*kafka.Server, error) {
+	for _, warning := range n.certs.Warnings() {
+		n.log.Warn(warning)
+	}
+	c := n.cfg
+	self, _ := n.life.BrokerEpoch()
+	var checkTiering func() error
+	if c.ObjectStorage != nil {
+		checkTiering = n.checkTiering
+	}
+	return kafka.New(kafka.Config{
+		ID:                self,
+		NumPartitions:     c.Topics.Partitions,
+		ReplicationFactor: c.Topics.Replication,
+		MinISR:            c.Topics.MinISR,
+		NoAutoCreate:      !c.Topics.AutoCreate,
+		NoDelete:          !c.Topics.Delete,
+		RequestMaxBytes:   c.Network.RequestMaxBytes,
+		IdleTimeout:       c.Network.MaxIdle,
+		RefusalDelay:      c.Network.RefusalDelay,
+		FetchMaxBytes:     c.Network.FetchMaxBytes,
+		SendBuffer:        c.Network.SendBuffer,
+		ReceiveBuffer:     c.Network.ReceiveBuffer,
+		SlowRequest:       c.Network.SlowRequest,
+		Logger:            n.log.With("component", "broker"),
+		Metrics:           n.metrics,
+		Left:              n.pages.ClientLeft,
+		Used:              n.pages.TopicsUsed,
+		Static:            static(c),
+		Keys:              configKeys(c),
+		OffsetsTopic: kafka.OffsetsTopic{Off: !c.Groups.OffsetsTopic, Partitions: c.Groups.OffsetsTopicPartitions,
+			Replication: c.Groups.OffsetsTopicReplication, SegmentBytes: c.Groups.OffsetsTopicSegmentBytes},
+		MaxMetadataBytes:      c.Topics.MaxMetadataBytes,
+		TransactionMaxTimeout: c.Transactions.MaxTimeout,
+		Authorizer:            n.authorizer,
+		Quotas:                quotas(c.Quotas),
+		Delegation:            kafka.Delegation{Key: c.Delegation.Key, MaxLifetime: c.Delegation.MaxLifetime, Expiry: c.Delegation.Expiry},
+		MemoryLimit:           int64(memory.Resolve(c.MemoryLimit)),
+		Activity:              n.activity,
+		Secret:                func() []byte { return n.cluster.Keys().Secret() },
+	}, kafka.Deps{
+		Date:          n.date,
+		Views:         n.raft,
+		Proposer:      n.proposer,
+		Partitions:    kafka.FromManager(n.parts),
+		Groups:        n.client,
+		Loggers:       n.logLevels,
+		ProveLeading:  n.proveLeading,
+		AwaitReceived: n.awaitReceived,
+		CatchUp:       n.proposer.CatchUp,
+		Batch:         n.proposer.Batch,
+		InTouch:       n.reporter.AwaitLease,
+		Quorum:        n.peers.DescribeQuorum,
+		LogEnds:       n.ends.Lookup,
+		GroupLogs:     n.lags.Lookup,
+		OffsetReset:   n.lags.NoteReset,
+		CheckTiering:  checkTiering,
+	})
+}
+
+// proveLeading precedes a read of the view. A re-elected leader's view may lack the entries of the terms in between.
+func (n *node) proveLeading(ctx context.Context) error {
+	proof, err := n.raft.Prove(ctx)
+	if err == nil && n.raft.View().Term() != proof.Term {
+		return raftmeta.ErrNotLeader
+	}
+	return err
+}
+
+func (n *node) awaitReceived(ctx context.Context, affects func(*state.View, *statepb.Command) bool) {
+	n.raft.AwaitReceived(ctx, n.date.Boot(), affects)
+}
+
+// quotas converts the static quota configuration.
+func quotas(c config.Quotas) kafka.Quotas {
+	q := kafka.Quotas{Window: c.Window, MutationWindow: c.MutationWindow, Others: map[quota.Kind]float64{}}
+	for kind, rate := range map[quota.Kind]int64{quota.Produced: c.Producer, quota.Consumed: c.Consumer} {
+		if rate < math.MaxInt64 {
+			q.Others[kind] = float64(rate)
+		}
+	}
+	return q
+}

@@ -1,0 +1,247 @@
+package lagwatch
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/groupcoord"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/lag"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// A group skips records when the log start overtakes it. There are two kinds of evidence:
+//
+//   - The log start advances past the committed offset (observeLoss). A running consumer may have received those
+//     records already, so the decision then waits for its next commit.
+//   - A consumer's fetch is out of range, and it continues at a later offset (countResets).
+//
+// Compaction does not move the log start, and an operator's offset reset causes neither event.
+
+// loss is a position that the log start has overtaken.
+type loss struct {
+	topicID id.TopicID
+	seenAt  int
+
+	records   int64
+	resets    int
+	grewAt    time.Duration
+	counted   id.Offset // no offset below it counts again
+	resumedAt id.Offset // the target of the last reset
+
+	// A loss is undecided while the offsets from undecidedFrom to the log start may have been read.
+	undecided      bool
+	undecidedFrom  id.Offset
+	committed      id.Offset
+	committedSince time.Duration
+}
+
+// report accepts nil.
+func (l *loss) report(now time.Duration) *lag.Skipped {
+	if l == nil || l.records == 0 {
+		return nil
+	}
+	return &lag.Skipped{Records: l.records, Resets: l.resets, Ago: now - l.grewAt}
+}
+
+// lossOf returns nil unless a position has been overtaken in the present incarnation of its topic.
+func (t *tracker) lossOf(key groupcoord.LagKey) *loss {
+	l := t.losses[key]
+	if l == nil {
+		return nil
+	}
+	if log := t.log(key.TopicPartition); log == nil || log.topicID != l.topicID {
+		return nil
+	}
+	return l
+}
+
+// newLoss stores the loss if there is room. Otherwise only what is certain at once is counted.
+func (t *tracker) newLoss(key groupcoord.LagKey, log *watchedLog) *loss {
+	l := &loss{topicID: log.topicID, seenAt: t.samples}
+	if len(t.losses) < maxPositions {
+		t.losses[key] = l
+	}
+	return l
+}
+
+// count adds the offsets from from up to to, unless they have counted before.
+func (t *tracker) count(key groupcoord.LagKey, l *loss, from, to id.Offset, now time.Duration) {
+	if n := int64(to - max(from, l.counted)); n > 0 {
+		l.records, l.counted, l.grewAt = l.records+n, to, now
+		t.skipped[topicOf(key)] += n
+	}
+}
+
+func (t *tracker) undecidedGroups() map[string]bool {
+	groups := map[string]bool{}
+	for key, l := range t.losses {
+		if l.undecided {
+			groups[key.Group] = true
+		}
+	}
+	return groups
+}
+
+// observeLoss compares a committed offset with the log start. It counts only what is deleted while this broker
+// watches, so that neither a restart nor a leader change counts a record again.
+func (t *tracker) observeLoss(m *moment, side *groupcoord.LagSide, p *groupcoord.LagPartition, log *watchedLog) {
+	key := side.Key(p.TopicPartition)
+	l := t.lossOf(key)
+	// A group that has read everything can be one offset behind: see leftOnPurpose.
+	isOvertaken := p.Committed >= 0 && p.Committed+1 < log.start
+	if l == nil {
+		if !isOvertaken || log.start == log.previousStart {
+			return
+		}
+		l = t.newLoss(key, log)
+	}
+	l.seenAt = t.samples
+	if !isOvertaken {
+		l.undecided = false
+		return
+	}
+	if !l.undecided {
+		l.undecidedFrom, l.committed, l.committedSince = log.previousStart, p.Committed, m.now
+	}
+	if l.committed != p.Committed {
+		l.committed, l.committedSince = p.Committed, m.now
+	}
+	from := max(p.Committed, l.undecidedFrom, l.counted)
+	l.undecided = from < log.start && mayHaveRead(m, side, p, log, m.now-l.committedSince)
+	if !l.undecided {
+		t.count(key, l, from, log.start, m.now)
+	}
+}
+
+// mayHaveRead reports whether a consumer of a side may have received the deleted records, and not committed them
+// yet. unchangedFor is how long the committed offset has stayed below the log start without moving.
+func mayHaveRead(m *moment, side *groupcoord.LagSide, p *groupcoord.LagPartition, log *watchedLog, unchangedFor time.Duration) bool {
+	if len(m.fetches()[p.TopicPartition]) == 0 {
+		return false
+	}
+	own := m.ownFetches(side, p)
+	if side.Live {
+		hasPassed := len(own) > 0 && !slices.ContainsFunc(own, func(f lag.Fetch) bool { return f.Reached < log.start })
+		return hasPassed || unchangedFor < commitInterval
+	}
+	if p.Commit == nil || m.commitAge(p) >= commitInterval || unchangedFor >= commitInterval {
+		return false
+	}
+	committerIsKnown := strings.Contains(p.Commit.By, "@") // a znode write names no client
+	return len(own) > 0 || !committerIsKnown
+}
+
+// suspect is a position whose consumer may have caused a reset.
+type suspect struct {
+	key       groupcoord.LagKey
+	live      bool
+	committed id.Offset // before the reset; -1: none
+}
+
+// countResets attributes each reset to one group. Clients of several groups may have the same ID and address.
+func (t *tracker) countResets(s *sample) {
+	resets := slices.DeleteFunc(s.resets, func(r lag.Reset) bool {
+		log := t.log(r.TopicPartition)
+		return log == nil || !log.leads || r.From >= log.start
+	})
+	if len(resets) == 0 {
+		return
+	}
+	suspects := t.suspectsOf(s, resets)
+	for i, r := range resets {
+		if len(suspects[i]) == 0 {
+			continue
+		}
+		key := slices.MinFunc(suspects[i], func(a, b suspect) int { return t.compareSuspects(r, a, b) }).key
+		log, l := t.log(r.TopicPartition), t.lossOf(key)
+		// Otherwise the offset was out of range before the consumer was told to start there.
+		wasOvertaken := r.WasReading || r.From >= log.previousStart || l.isOpen(log)
+		if !wasOvertaken {
+			continue
+		}
+		if l == nil {
+			l = t.newLoss(key, log)
+		}
+		l.resets, l.resumedAt = l.resets+1, r.To
+		t.count(key, l, r.From, r.To, s.now)
+	}
+}
+
+// isOpen reports whether the position was below the log start at the previous sample. It accepts nil.
+func (l *loss) isOpen(log *watchedLog) bool {
+	if l == nil {
+		return false
+	}
+	return l.undecided || l.counted >= log.previousStart
+}
+
+// suspectsOf returns, for each reset, the positions that its client can own and whose commit had not passed it.
+func (t *tracker) suspectsOf(s *sample, resets []lag.Reset) [][]suspect {
+	suspects, byPartition := make([][]suspect, len(resets)), map[id.TopicPartition][]int{}
+	for i, r := range resets {
+		byPartition[r.TopicPartition] = append(byPartition[r.TopicPartition], i)
+	}
+	walker := groupcoord.LagWalker{View: s.view}
+	for g := range s.view.Groups {
+		for _, side := range walker.Sides(g) {
+			for n := range side.Partitions {
+				p := &side.Partitions[n]
+				for _, i := range byPartition[p.TopicPartition] {
+					r, key := resets[i], side.Key(p.TopicPartition)
+					committed := t.earlierCommit(key, p.Committed)
+					wasThere := committed >= 0 || r.WasReading
+					if wasThere && committed <= r.From && s.canOwn(&side, p, r.ClientID, r.Host) {
+						suspects[i] = append(suspects[i], suspect{key, side.Live, committed})
+					}
+				}
+			}
+		}
+	}
+	return suspects
+}
+
+// earlierCommit returns the lowest of a position's present offset and those of the last samples, because the consumer
+// may have committed since its reset. It is -1 if the position had none.
+func (t *tracker) earlierCommit(key groupcoord.LagKey, lowest id.Offset) id.Offset {
+	hadCommit := false
+	for _, v := range t.views {
+		if v == nil {
+			continue
+		}
+		var o *state.Offset
+		var exists bool
+		if key.ZooKeeper {
+			o, exists = groupcoord.LaterCommit(v, key.Group, key.Topic, key.Partition)
+		} else {
+			o, exists = v.Offset(key.Group, key.Topic, key.Partition)
+		}
+		if exists && o.Offset >= 0 {
+			lowest, hadCommit = min(lowest, o.Offset), true
+		}
+	}
+	if !hadCommit {
+		return -1
+	}
+	return lowest
+}
+
+// compareSuspects puts the likelier first: one that has not jumped past the offset already, that has members, that
+// has a commit, and that is further behind.
+func (t *tracker) compareSuspects(r lag.Reset, a, b suspect) int {
+	doubts := func(s suspect) (n int) {
+		if l := t.lossOf(s.key); l != nil && l.resumedAt > r.From {
+			n += 4
+		}
+		if !s.live {
+			n += 2
+		}
+		if s.committed < 0 {
+			n++
+		}
+		return n
+	}
+	return cmp.Or(cmp.Compare(doubts(a), doubts(b)), cmp.Compare(a.committed, b.committed))
+}

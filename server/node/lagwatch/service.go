@@ -1,0 +1,299 @@
+package lagwatch
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/groupcoord"
+	"github.com/barnabas-mq/barnabas/internal/base/clock"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/base/idle"
+	"github.com/barnabas-mq/barnabas/internal/cluster/lag"
+	"github.com/barnabas-mq/barnabas/internal/cluster/peer"
+	"github.com/barnabas-mq/barnabas/partition"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/server/node/clientports"
+	"github.com/barnabas-mq/barnabas/server/node/lifecycle"
+	"github.com/barnabas-mq/barnabas/server/node/peers"
+	"github.com/barnabas-mq/barnabas/server/node/stall"
+)
+
+// methodLogs takes a JSON request, and returns a JSON response.
+const methodLogs = "lag.logs"
+
+// maxResets limits the resets that wait for the next sample.
+const maxResets = 10_000
+
+// Deps holds the dependencies of Service.
+type Deps struct {
+	Clock   clock.Clock
+	Cluster *peer.Cluster
+	View    func() *state.View
+	Parts   *partition.Manager
+	Life    *lifecycle.State
+	Ports   *clientports.Servers
+	Ends    *peers.LogEnds // for the leaders that lack methodLogs
+}
+
+// Service watches this broker's partitions, and asks the other brokers about theirs. It is safe for concurrent use.
+type Service struct {
+	Deps
+	tracker tracker
+
+	mu     sync.Mutex
+	resets []lag.Reset
+}
+
+// New registers RPC handlers, so it must be called before the cluster port starts.
+func New(d Deps) *Service {
+	s := &Service{Deps: d}
+	s.Cluster.Handle(methodLogs, s.handleLogs)
+	return s
+}
+
+// Run takes samples until ctx ends. It begins when the node serves, because until then its metadata is being replayed.
+func (s *Service) Run(ctx context.Context) error {
+	select {
+	case <-ctx.Done():
+		return nil
+	case <-s.Life.Served:
+	}
+	beat := clock.NewBeat(s.Clock, sampleInterval)
+	defer beat.Stop()
+	for {
+		s.mu.Lock()
+		resets := s.resets
+		s.resets = nil
+		s.mu.Unlock()
+		// The logs are read outside the tracker's lock, so that a hung replica blocks no query.
+		replicas := slices.Collect(s.Parts.AllMarks())
+		s.tracker.observe(sample{moment: s.moment(), self: s.Life.BrokerID(), replicas: replicas, resets: resets})
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-beat.C:
+			beat.Next()
+		}
+	}
+}
+
+func (s *Service) moment() moment {
+	v := s.View()
+	fetches := sync.OnceValue(func() map[id.TopicPartition][]lag.Fetch {
+		all := map[id.TopicPartition][]lag.Fetch{}
+		if kafka := s.Ports.Kafka(); kafka != nil {
+			kafka.LatestFetches(v, func(tp id.TopicPartition, f lag.Fetch) { all[tp] = append(all[tp], f) })
+		}
+		return all
+	})
+	return moment{now: s.Clock.Boot(), date: time.Now(), view: v, fetches: fetches, owners: stall.NewAttribution(v)}
+}
+
+// NoteReset implements broker.Deps.OffsetReset.
+func (s *Service) NoteReset(r lag.Reset) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.resets) < maxResets {
+		s.resets = append(s.resets, r)
+	}
+}
+
+// Timings describes all groups in the partitions that this broker leads.
+func (s *Service) Timings() []groupcoord.LagTiming { return s.tracker.timings(new(s.moment())) }
+
+// Details returns a group's positions here that have a Detail.
+func (s *Service) Details(group string) map[groupcoord.LagKey]groupcoord.LagDetail {
+	return s.tracker.details(new(s.moment()), []string{group})
+}
+
+// Begin returns lag.Position.Begin as of the last sample.
+func (s *Service) Begin(group string, zooKeeper bool, tp id.TopicPartition) id.Offset {
+	s.tracker.mu.Lock()
+	defer s.tracker.mu.Unlock()
+	r, _ := s.tracker.readerOf(groupcoord.LagKey{Group: group, ZooKeeper: zooKeeper, TopicPartition: tp})
+	return r.begin
+}
+
+type request struct {
+	Partitions map[string][]int32 // by topic
+	Groups     [][]byte           // whose details are wanted; a name need not be valid UTF-8
+}
+
+type response struct {
+	Ranges  map[string][]id.Offset // the log start and the high watermark of each requested partition; -1: unknown
+	Details []detail
+}
+
+type detail struct {
+	Group     []byte
+	ZooKeeper bool `json:",omitempty"`
+	id.TopicPartition
+	groupcoord.LagDetail
+}
+
+// Lookup implements groupcoord.LagLookup.
+func (s *Service) Lookup(ctx context.Context, v *state.View, groups []string) *groupcoord.LagLogs {
+	return s.lookup(ctx, v, groups, true)
+}
+
+// LookupLag is Lookup for callers that need only the lag. It may omit skipped records.
+func (s *Service) LookupLag(ctx context.Context, v *state.View, groups []string) *groupcoord.LagLogs {
+	return s.lookup(ctx, v, groups, false)
+}
+
+// OwnLogs is LookupLag for all groups, in the partitions that this broker leads.
+func (s *Service) OwnLogs(v *state.View) *groupcoord.LagLogs {
+	var groups []string
+	for g := range v.Groups {
+		groups = append(groups, g.Name)
+	}
+	logs, req := &groupcoord.LagLogs{}, requestsFor(v, groups, false)[s.Life.BrokerID()]
+	addResponse(logs, req, s.respond(req))
+	return logs
+}
+
+func (s *Service) lookup(ctx context.Context, v *state.View, groups []string, everything bool) *groupcoord.LagLogs {
+	ctx, cancel := idle.WithTimeout(ctx, peers.QueryTimeout)
+	defer cancel()
+	type result struct {
+		request
+		response
+	}
+	requests := requestsFor(v, groups, everything)
+	results := make(chan result, len(requests))
+	for leader, req := range requests {
+		go func() { results <- result{req, s.ask(ctx, leader, req)} }()
+	}
+	logs := &groupcoord.LagLogs{}
+	for range requests {
+		select {
+		case r := <-results:
+			addResponse(logs, r.request, r.response)
+		case <-ctx.Done():
+			return logs
+		}
+	}
+	return logs
+}
+
+// requestsFor returns the request for each leader of a topic that counts for one of the groups.
+func requestsFor(v *state.View, groups []string, everything bool) map[id.BrokerID]request {
+	topics, walker := groupcoord.TopicSet{}, groupcoord.LagWalker{View: v}
+	var detailed [][]byte
+	for _, name := range groups {
+		g, exists := v.Group(name)
+		if !exists {
+			continue
+		}
+		needsDetails := everything
+		for _, side := range walker.Sides(g) {
+			for topic, partitions := range side.EachTopic {
+				topics[topic] = true
+				needsDetails = needsDetails || slices.ContainsFunc(partitions, func(p groupcoord.LagPartition) bool { return p.Committed < 0 })
+			}
+		}
+		if needsDetails {
+			detailed = append(detailed, []byte(name))
+		}
+	}
+	requests := map[id.BrokerID]request{}
+	for topic := range topics {
+		v.Partitions(topic, func(n int32, p *state.Partition) bool {
+			if _, known := requests[p.Leader]; !known {
+				requests[p.Leader] = request{map[string][]int32{}, detailed}
+			}
+			requests[p.Leader].Partitions[topic] = append(requests[p.Leader].Partitions[topic], n)
+			return true
+		})
+	}
+	delete(requests, id.NoBroker)
+	return requests
+}
+
+func addResponse(logs *groupcoord.LagLogs, req request, resp response) {
+	for topic, partitions := range req.Partitions {
+		offsets := resp.Ranges[topic]
+		if len(offsets) != 2*len(partitions) {
+			continue
+		}
+		for i, n := range partitions {
+			logs.SetRange(id.TopicPartition{Topic: topic, Partition: n}, groupcoord.LogRange{Start: offsets[2*i], End: offsets[2*i+1]})
+		}
+	}
+	for _, d := range resp.Details {
+		if slices.Contains(req.Partitions[d.Topic], d.Partition) { // a former leader may remember the position too
+			logs.SetDetail(groupcoord.LagKey{Group: string(d.Group), ZooKeeper: d.ZooKeeper, TopicPartition: d.TopicPartition}, d.LagDetail)
+		}
+	}
+}
+
+// ask returns an empty response if the leader fails, which leaves its partitions unmeasured.
+func (s *Service) ask(ctx context.Context, leader id.BrokerID, req request) (resp response) {
+	if leader == s.Life.BrokerID() {
+		return s.respond(req)
+	}
+	payload, _ := json.Marshal(req) // strings and numbers always encode
+	text, err := s.Cluster.CallBulk(ctx, peer.ToBroker(leader), methodLogs, payload)
+	if peer.CodeOf(err) == peer.CodeNoMethod {
+		return s.askOldLeader(ctx, req)
+	}
+	if err != nil || json.Unmarshal(text, &resp) != nil {
+		return response{}
+	}
+	return resp
+}
+
+// askOldLeader gets the high watermarks from a node of release 0.10.0, which reports no log starts.
+func (s *Service) askOldLeader(ctx context.Context, req request) response {
+	var asked []id.TopicPartition
+	for topic, partitions := range req.Partitions {
+		for _, n := range partitions {
+			asked = append(asked, id.TopicPartition{Topic: topic, Partition: n})
+		}
+	}
+	resp := response{Ranges: map[string][]id.Offset{}}
+	for i, end := range s.Ends.Lookup(ctx, asked) {
+		resp.Ranges[asked[i].Topic] = append(resp.Ranges[asked[i].Topic], -1, end)
+	}
+	return resp
+}
+
+func (s *Service) respond(req request) response {
+	resp := response{Ranges: map[string][]id.Offset{}}
+	hasRecords := map[id.TopicPartition]bool{}
+	for topic, partitions := range req.Partitions {
+		offsets := make([]id.Offset, 0, 2*len(partitions))
+		for _, n := range partitions {
+			marks, err := s.Parts.Marks(topic, n)
+			if err != nil { // it no longer leads, or does not serve yet
+				marks = partition.Marks{LogStart: -1, HighWatermark: -1}
+			}
+			offsets = append(offsets, marks.LogStart, marks.HighWatermark)
+			hasRecords[id.TopicPartition{Topic: topic, Partition: n}] = marks.HighWatermark > marks.LogStart
+		}
+		resp.Ranges[topic] = offsets
+	}
+	var groups []string
+	for _, name := range req.Groups {
+		groups = append(groups, string(name))
+	}
+	for key, d := range s.tracker.details(new(s.moment()), groups) {
+		if hasRecords[key.TopicPartition] || d.Skipped != nil {
+			resp.Details = append(resp.Details, detail{[]byte(key.Group), key.ZooKeeper, key.TopicPartition, d})
+		}
+	}
+	return resp
+}
+
+func (s *Service) handleLogs(_ context.Context, _ peer.Peer, payload []byte) ([]byte, error) {
+	var req request
+	err := json.Unmarshal(payload, &req)
+	if err != nil {
+		return nil, fmt.Errorf("malformed request for the logs of groups: %w", err)
+	}
+	return json.Marshal(s.respond(req))
+}

@@ -1,0 +1,393 @@
+// Package lagwatch supplies what only partition leaders know about groups' lag (docs/dev/design/groups.md): the offsets of
+// their logs, where a group without a commit began, when each record arrived (arrivals.go), and which records were
+// deleted before a group read them (losses.go). It only observes, and keeps everything in memory.
+//
+// A tracker compares samples, does no I/O and reads no clock. The Service takes the samples, and serves the
+// results to the other nodes.
+package lagwatch
+
+import (
+	"iter"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/groupcoord"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/lag"
+	"github.com/barnabas-mq/barnabas/partition"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/server/node/stall"
+)
+
+const (
+	sampleInterval = 5 * time.Second
+	// maxPositions limits each of tracker.readers and tracker.losses.
+	maxPositions = 50_000
+	// commitInterval exceeds the 60 s between a ZooKeeper-based JVM consumer's automatic commits.
+	commitInterval = 70 * time.Second
+	// pruneEvery is the number of samples after which all groups are visited, to forget deleted ones.
+	pruneEvery = 60
+)
+
+// moment is the metadata and the consumers' fetches at one time.
+type moment struct {
+	now     time.Duration // monotonic
+	date    time.Time
+	view    *state.View
+	fetches func() map[id.TopicPartition][]lag.Fetch // expensive at its first call
+	owners  *stall.Attribution
+}
+
+// sample is what one broker knows at one time.
+type sample struct {
+	moment
+	self     id.BrokerID
+	replicas []partition.ReplicaMarks
+	resets   []lag.Reset // since the previous sample
+}
+
+// canOwn reports whether a client can be the one that reads a partition for a side.
+func (m *moment) canOwn(s *groupcoord.LagSide, p *groupcoord.LagPartition, clientID, host string) bool {
+	isCommitter := p.Commit != nil && p.Commit.By == state.ClientKey(clientID)+"@"+host
+	return isCommitter || m.owners.CanOwn(s.Group, s.Kind == groupcoord.ZooKeeperSide, p.TopicPartition, clientID, host)
+}
+
+func (m *moment) ownFetches(s *groupcoord.LagSide, p *groupcoord.LagPartition) (own []lag.Fetch) {
+	for _, f := range m.fetches()[p.TopicPartition] {
+		if m.canOwn(s, p, f.ClientID, f.Host) {
+			own = append(own, f)
+		}
+	}
+	return own
+}
+
+// commitAge must be called only for a partition with a Commit.
+func (m *moment) commitAge(p *groupcoord.LagPartition) time.Duration {
+	return m.date.Sub(time.UnixMilli(p.Commit.Mtime))
+}
+
+// watchedLog is a replica on this broker. Followers are watched too, so that ages survive a leader change.
+type watchedLog struct {
+	topicID              id.TopicID
+	leads, inSync        bool
+	start, previousStart id.Offset // the log start at the last two samples
+	arrivals             arrivals
+	seenAt               int // the number of the last sample that had it
+}
+
+// reader is a consumer of a partition in which its group has no commit. It is kept after the consumer stops.
+type reader struct {
+	begin, reached id.Offset
+	topicID        id.TopicID
+	seenAt         int
+}
+
+// tracker is safe for concurrent use. The zero value is ready.
+type tracker struct {
+	mu      sync.Mutex
+	samples int
+	views   [2]*state.View           // of the last two samples, oldest first
+	logs    map[string][]*watchedLog // by topic and partition; nil: no replica is here
+	readers map[groupcoord.LagKey]reader
+	losses  map[groupcoord.LagKey]*loss
+	skipped map[topicKey]int64 // only grows while the side has the topic
+}
+
+// topicKey identifies a side's positions in a topic.
+type topicKey struct {
+	group     string
+	zooKeeper bool
+	topic     string
+}
+
+func topicOf(k groupcoord.LagKey) topicKey { return topicKey{k.Group, k.ZooKeeper, k.Topic} }
+
+func (t *tracker) log(tp id.TopicPartition) *watchedLog {
+	if logs := t.logs[tp.Topic]; int(tp.Partition) < len(logs) {
+		return logs[tp.Partition]
+	}
+	return nil
+}
+
+// eachLed yields those of a topic's partitions that this broker led at the last sample.
+func (t *tracker) eachLed(topic string, partitions []groupcoord.LagPartition) iter.Seq2[*groupcoord.LagPartition, *watchedLog] {
+	return func(yield func(*groupcoord.LagPartition, *watchedLog) bool) {
+		logs := t.logs[topic]
+		for i := range partitions {
+			p := &partitions[i]
+			if p.Gone || int(p.Partition) >= len(logs) {
+				return
+			}
+			if l := logs[p.Partition]; l != nil && l.leads && !yield(p, l) {
+				return
+			}
+		}
+	}
+}
+
+// observe applies a sample. It visits the groups without members only if they may have lost records.
+func (t *tracker) observe(s sample) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.logs == nil {
+		t.logs, t.readers = map[string][]*watchedLog{}, map[groupcoord.LagKey]reader{}
+		t.losses, t.skipped = map[groupcoord.LagKey]*loss{}, map[topicKey]int64{}
+	}
+	t.samples++
+	deleted := t.observeLogs(&s)
+	t.countResets(&s)
+	visitsAll := deleted || t.samples%pruneEvery == 0
+	undecided := t.undecidedGroups()
+	inUse := map[topicKey]bool{}
+	walker := groupcoord.LagWalker{View: s.view}
+	for g := range s.view.Groups {
+		if !visitsAll && !undecided[g.Name] && !s.view.GroupActive(g.Name) {
+			continue
+		}
+		for _, side := range walker.Sides(g) {
+			t.observeSide(&s.moment, &side, inUse)
+		}
+	}
+	if visitsAll {
+		maps.DeleteFunc(t.readers, func(_ groupcoord.LagKey, r reader) bool { return r.seenAt != t.samples })
+		maps.DeleteFunc(t.losses, func(_ groupcoord.LagKey, l *loss) bool { return l.seenAt != t.samples })
+		maps.DeleteFunc(t.skipped, func(k topicKey, _ int64) bool { return !inUse[k] })
+	}
+	t.views = [2]*state.View{t.views[1], s.view}
+}
+
+// observeSide also adds the side's keys in t.skipped to inUse.
+func (t *tracker) observeSide(m *moment, side *groupcoord.LagSide, inUse map[topicKey]bool) {
+	for topic, partitions := range side.EachTopic {
+		for p, l := range t.eachLed(topic, partitions) {
+			if p.Committed < 0 {
+				t.observeReader(m, side, p, l)
+			}
+			t.observeLoss(m, side, p, l)
+		}
+		if k := topicOf(side.Key(partitions[0].TopicPartition)); t.skipped[k] > 0 {
+			inUse[k] = true
+		}
+	}
+}
+
+// observeLogs updates t.logs, and reports whether the log start of a partition led here has advanced.
+func (t *tracker) observeLogs(s *sample) (deleted bool) {
+	for _, r := range s.replicas {
+		l := t.log(r.TopicPartition)
+		if l == nil || l.topicID != r.TopicID {
+			l = t.watch(r)
+		}
+		wasInSync := l.inSync
+		l.leads, l.inSync = r.Leads, r.Leads
+		if !r.Leads {
+			row, exists := s.view.Partition(r.Topic, r.Partition)
+			l.inSync = exists && slices.Contains(row.ISR, s.self)
+		}
+		if !wasInSync || !l.inSync {
+			l.arrivals.unseenBelow = r.LogEnd
+		}
+		l.previousStart, l.start, l.seenAt = min(l.start, r.LogStart), r.LogStart, t.samples
+		l.arrivals.add(s.now, r.LogStart, r.HighWatermark)
+		if l.leads && l.start > l.previousStart {
+			deleted = true
+		}
+	}
+	for topic, logs := range t.logs {
+		for n, l := range logs {
+			if l != nil && l.seenAt != t.samples {
+				logs[n] = nil
+			}
+		}
+		if !slices.ContainsFunc(logs, func(l *watchedLog) bool { return l != nil }) {
+			delete(t.logs, topic)
+		}
+	}
+	return deleted
+}
+
+// watch begins to watch a replica. Its past is unknown, unless its partition was created since the last sample.
+func (t *tracker) watch(r partition.ReplicaMarks) *watchedLog {
+	l := &watchedLog{topicID: r.TopicID, start: r.LogStart}
+	if last := t.views[1]; last != nil {
+		topic, existed := last.TopicByID(r.TopicID)
+		l.inSync = !existed || r.Partition >= topic.Partitions
+	}
+	logs := t.logs[r.Topic]
+	for len(logs) <= int(r.Partition) {
+		logs = append(logs, nil)
+	}
+	logs[r.Partition], t.logs[r.Topic] = l, logs
+	return l
+}
+
+// observeReader notes how far a running member has read a partition in which its group has no commit.
+func (t *tracker) observeReader(m *moment, side *groupcoord.LagSide, p *groupcoord.LagPartition, l *watchedLog) {
+	key := side.Key(p.TopicPartition)
+	r, known := t.readers[key]
+	var own []lag.Fetch
+	if side.Live {
+		own = m.ownFetches(side, p)
+	}
+	if len(own) > 0 {
+		r = reader{begin: lag.BeginOf(own), topicID: l.topicID}
+		for _, f := range own {
+			r.reached = max(r.reached, f.Reached, r.begin)
+		}
+	}
+	hasRoom := known || len(t.readers) < maxPositions
+	if hasRoom && r.topicID == l.topicID {
+		r.seenAt = t.samples
+		t.readers[key] = r
+	}
+}
+
+// details returns the positions of some groups that have a Detail. It looks at
+// the present fetches only for the readers that no sample has found yet.
+func (t *tracker) details(m *moment, groups []string) map[groupcoord.LagKey]groupcoord.LagDetail {
+	details := map[groupcoord.LagKey]groupcoord.LagDetail{}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	walker := groupcoord.LagWalker{View: m.view}
+	for _, name := range groups {
+		g, exists := m.view.Group(name)
+		if !exists {
+			continue
+		}
+		for _, side := range walker.Sides(g) {
+			lastCommit := m.lastCommit(&side)
+			for i := range side.Partitions {
+				p := &side.Partitions[i]
+				key := side.Key(p.TopicPartition)
+				d := groupcoord.LagDetail{Begin: t.beginOf(m, &side, p), Skipped: t.lossOf(key).report(m.now)}
+				d.HasBegin = p.Stopped && t.hasBegin(key, lastCommit)
+				if d != (groupcoord.LagDetail{}) {
+					details[key] = d
+				}
+			}
+		}
+	}
+	return details
+}
+
+// lastCommit returns the time of a side's latest commit on the scale of m.now.
+func (m *moment) lastCommit(side *groupcoord.LagSide) time.Duration {
+	var latest int64
+	for i := range side.Partitions {
+		if c := side.Partitions[i].Commit; c != nil {
+			latest = max(latest, c.Mtime)
+		}
+	}
+	return m.now - m.date.Sub(time.UnixMilli(latest))
+}
+
+// hasBegin reports whether it is known where a stopped group began in a partition without a commit: a sample saw its
+// reader, or all records have arrived since its last commit.
+func (t *tracker) hasBegin(key groupcoord.LagKey, lastCommit time.Duration) bool {
+	if _, known := t.readerOf(key); known {
+		return true
+	}
+	if l := t.log(key.TopicPartition); l != nil {
+		return l.arrivals.allSince(lastCommit, l.start)
+	}
+	if t.views[1] == nil {
+		return false
+	}
+	_, existed := t.views[1].Partition(key.Topic, key.Partition) // at the last sample
+	return !existed
+}
+
+// beginOf returns lag.Position.Begin.
+func (t *tracker) beginOf(m *moment, side *groupcoord.LagSide, p *groupcoord.LagPartition) id.Offset {
+	if p.Committed >= 0 {
+		return 0
+	}
+	if r, known := t.readerOf(side.Key(p.TopicPartition)); known || !side.Live {
+		return r.begin
+	}
+	if own := m.ownFetches(side, p); len(own) > 0 {
+		return lag.BeginOf(own)
+	}
+	return 0
+}
+
+func (t *tracker) readerOf(key groupcoord.LagKey) (reader, bool) {
+	r, known := t.readers[key]
+	if l := t.log(key.TopicPartition); known && l != nil && l.topicID == r.topicID {
+		return r, true
+	}
+	return reader{}, false
+}
+
+// timings describes each side with a partition that is led here, or with skipped records.
+func (t *tracker) timings(m *moment) (all []groupcoord.LagTiming) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	walker := groupcoord.LagWalker{View: m.view}
+	for g := range m.view.Groups {
+		for _, side := range walker.Sides(g) {
+			all = t.appendTimings(all, m, &side)
+		}
+	}
+	return all
+}
+
+// appendTimings gives a topic an age of its own only if a running side lags in it, so that the number of series does
+// not follow the number of stored offsets.
+func (t *tracker) appendTimings(all []groupcoord.LagTiming, m *moment, side *groupcoord.LagSide) []groupcoord.LagTiming {
+	isRunning, lastCommit := side.IsRunning(m.view), m.lastCommit(side)
+	none := groupcoord.LagTiming{Group: side.Group.Name, Kind: side.Kind, Seconds: -1}
+	rest := none
+	for topic, partitions := range side.EachTopic {
+		own := none
+		own.Topic, own.Skipped = topic, t.skipped[topicOf(side.Key(partitions[0].TopicPartition))]
+		for p, l := range t.eachLed(topic, partitions) {
+			if p.Stopped && !t.hasBegin(side.Key(p.TopicPartition), lastCommit) {
+				continue
+			}
+			age, isLowerBound := t.ageOf(m, side, p, l)
+			into := &rest
+			if isRunning && age > 0 {
+				into = &own
+			}
+			into.Seconds, into.IsLowerBound = max(into.Seconds, age.Seconds()), into.IsLowerBound || isLowerBound
+		}
+		if own.Seconds >= 0 || own.Skipped > 0 {
+			all = append(all, own)
+		}
+	}
+	if rest.Seconds >= 0 {
+		all = append(all, rest)
+	}
+	return all
+}
+
+// ageOf returns how long the first record that a side has yet to process has been in a partition.
+func (t *tracker) ageOf(m *moment, side *groupcoord.LagSide, p *groupcoord.LagPartition, l *watchedLog) (_ time.Duration, isLowerBound bool) {
+	p.Start = l.start
+	if p.Committed < 0 { // only the fetches show its progress, because it may never commit
+		r, known := t.readerOf(side.Key(p.TopicPartition))
+		p.Begin = r.reached
+		if !known {
+			p.Begin = t.beginOf(m, side, p)
+		}
+	}
+	next := p.Next()
+	age, isLowerBound := l.arrivals.age(m.now, next)
+	if age > 0 && p.Commit != nil && next == p.Committed && l.arrivals.endsSpan(next) && leftOnPurpose(side.Live, m.commitAge(p), age, isLowerBound) {
+		return l.arrivals.age(m.now, next+1)
+	}
+	return age, isLowerBound
+}
+
+// leftOnPurpose reports whether a group committed the last offset of a log after that had arrived. The offset is
+// then a transaction marker, or the application commits the record that it has processed instead of the next one.
+// Its age would grow for as long as the partition is idle. A running member may commit before the marker is written.
+func leftOnPurpose(live bool, commitAge, age time.Duration, isLowerBound bool) bool {
+	if live {
+		return isLowerBound || commitAge <= age+commitInterval
+	}
+	return commitAge <= age
+}

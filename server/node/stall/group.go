@@ -1,0 +1,133 @@
+package stall
+
+import (
+	"slices"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/groupcoord"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/lag"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// This file supplies package lag, which explains why a group lags, with a group's sides and their fetches.
+// The Detector follows only one side of each group (sides.go), so only that side has a history.
+
+// Side is a group whose sides are shared, or one of its separate sides, as package lag measures it.
+type Side struct {
+	ZooKeeper bool // it is a separate ZooKeeper side
+	Sample    lag.Sample
+
+	group   string
+	checked bool // by the Detector
+	readers readers
+	index   *fetchIndex
+
+	heldElsewhere map[sender]map[id.TopicPartition]bool // the partitions of a client ID's members; filled on demand
+}
+
+// SidesOf returns the sides of a group that are in use, without their logs. now is the date.
+func SidesOf(v *state.View, group string, now time.Time) (sides []Side) {
+	g, exists := v.Group(group)
+	if !exists || g.Share {
+		return nil
+	}
+	index := newFetchIndex(Sample{View: v}, nil)
+	for _, measured := range groupcoord.MeasureLag(v, group, nil) {
+		s := Side{ZooKeeper: measured.Kind == groupcoord.ZooKeeperSide, group: group, index: index}
+		s.readers = readersOfSide(v, g, s.ZooKeeper, index)
+		s.Sample.Hosts = map[string]string{}
+		if s.ZooKeeper {
+			v.SeparateMembers(group, s.addConsumer(v))
+			s.checked = measured.Live && len(g.Members) == 0 && !hasLaterKafkaCommit(v, group, measured.Partitions)
+		} else {
+			for _, m := range g.Members {
+				s.Sample.Hosts[state.Clip(m.ID)] = m.Host
+			}
+			v.Members(group, s.addConsumer(v))
+			s.checked = !checksZooKeeperSide(v, group)
+		}
+		if s.ZooKeeper && s.checked {
+			sides = nil // this side includes the offsets of the Kafka side, which has no members
+		}
+		s.addPartitions(measured.Partitions, now)
+		sides = append(sides, s)
+	}
+	return sides
+}
+
+// hasLaterKafkaCommit reports whether the Detector follows another offset than a ZooKeeper side's own in some partition.
+func hasLaterKafkaCommit(v *state.View, group string, partitions []groupcoord.LagPartition) bool {
+	return slices.ContainsFunc(partitions, func(p groupcoord.LagPartition) bool {
+		later, exists := groupcoord.LaterCommit(v, group, p.Topic, p.Partition)
+		return exists && later.Offset != p.Committed
+	})
+}
+
+func (s *Side) addConsumer(v *state.View) func(string, *state.Znode) bool {
+	return func(memberID string, z *state.Znode) bool {
+		s.Sample.Hosts[state.Clip(memberID)] = hostOf(v, z)
+		return true
+	}
+}
+
+func (s *Side) addPartitions(partitions []groupcoord.LagPartition, now time.Time) {
+	for _, measured := range partitions {
+		p := lag.Partition{TopicPartition: measured.TopicPartition, Committed: measured.Committed, Optional: measured.Optional,
+			Stopped: measured.Stopped}
+		if measured.Commit != nil {
+			p.CommitAge = max(now.Sub(time.UnixMilli(measured.Commit.Mtime)), 0)
+		}
+		switch {
+		case measured.Gone:
+		case measured.Unsubscribed:
+			s.Sample.Unsubscribed = append(s.Sample.Unsubscribed, p)
+		default:
+			p.Owner = state.Clip(s.readers.of(p.TopicPartition).Member)
+			s.Sample.Partitions = append(s.Sample.Partitions, p)
+		}
+	}
+}
+
+// OwnFetches returns those fetches of a partition that can be the side's.
+func (s *Side) OwnFetches(tp id.TopicPartition, fetches []lag.Fetch) (own []lag.Fetch) {
+	senders := s.readers.of(tp).senders
+	isOwn := func(from sender) bool { return slices.Contains(senders, from) }
+	for _, f := range fetches {
+		isSelfAssigned := len(s.Sample.Hosts) == 0 && s.isCommitters(tp, f)
+		if isSelfAssigned || slices.ContainsFunc(s.index.sendersOf(Fetch{ClientID: f.ClientID, Host: f.Host}), isOwn) {
+			own = append(own, f)
+		}
+	}
+	return own
+}
+
+// isCommitters reports whether a fetch has the client ID and address of a partition's last commit. That is all that
+// links a consumer without membership to its group. A member of another group that owns the partition takes precedence.
+func (s *Side) isCommitters(tp id.TopicPartition, f lag.Fetch) bool {
+	v := s.index.sample.View
+	o, committed := committedOffset(v, s.group, tp.Topic, tp.Partition)
+	if !committed || o.By != state.ClientKey(f.ClientID)+"@"+f.Host {
+		return false
+	}
+	client := newSender(kafkaMember, f.ClientID, f.Host)
+	if s.heldElsewhere[client] == nil {
+		held := map[id.TopicPartition]bool{}
+		for g := range v.Groups {
+			for _, m := range g.Members {
+				if m.Client != f.ClientID || m.Host != f.Host {
+					continue
+				}
+				partitions, _ := heldBy(v, g, m)
+				for _, tp := range partitions {
+					held[tp] = true
+				}
+			}
+		}
+		if s.heldElsewhere == nil {
+			s.heldElsewhere = map[sender]map[id.TopicPartition]bool{}
+		}
+		s.heldElsewhere[client] = held
+	}
+	return !s.heldElsewhere[client][tp]
+}

@@ -1,0 +1,141 @@
+package kafkameta
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/transfer/kafkalog"
+)
+
+// This file plans the znodes of the dynamic settings, from the values that rollback_settings.go has decided on.
+// The planner's view is barnabas's final metadata, and its Source is the cluster as Kafka had it.
+
+// planConfigs plans the settings of all entities other than topics.
+func (p *planner) planConfigs() {
+	p.checkOverrides()
+	entities := slices.DeleteFunc(p.Overrides.entities(), func(e entity) bool { return e.typ == "topics" })
+	for typ := range entityTypes {
+		p.view.Configs(typ, func(c *state.Config) bool {
+			entities = append(entities, entity{typ, c.Name})
+			return true
+		})
+	}
+	for _, e := range entities {
+		values := p.supported(e)
+		if len(values) > 0 || p.Source.Config(e.typ, e.name) != nil {
+			p.putJSON(configPath(e.typ, e.name), configDoc{1, values})
+		}
+	}
+}
+
+// topicConfig expresses a topic's settings so that the release deletes no record earlier than
+// barnabas would.
+func (p *planner) topicConfig(topic string) map[string]string {
+	values := p.supported(topicEntity(topic))
+	if Internal(topic) {
+		return values
+	}
+	p.addClusterDefaults(values)
+	switch policy, set := values[setting.CleanupPolicy.Name]; {
+	case set && policy == "": // it keeps every record, which Kafka expresses as unlimited retention
+		values[setting.CleanupPolicy.Name] = "delete"
+		values[setting.RetentionMs.Name] = "-1"
+		values[setting.RetentionBytes.Name] = "-1"
+	case strings.Contains(policy, ",") && p.Release.Before("0.10.1"):
+		values[setting.CleanupPolicy.Name] = "compact"
+		p.cannotHold("settings", settingName("topics", topic, "delete in cleanup.policy"))
+	}
+	p.replaceNegativeLimits(values)
+	return values
+}
+
+func (p *planner) replaceNegativeLimits(values map[string]string) {
+	for _, key := range []string{setting.RetentionMs.Name, setting.RetentionBytes.Name} {
+		if values[key] == "-1" && p.Release.Before("0.9") { // it rejects negative values
+			values[key] = unlimited
+		}
+	}
+}
+
+// planSizeLimit gives Kafka a retention.bytes that holds the same records. In an old format that is the
+// unscaled limit, and in format v2, where they keep their growth, the scaled one. values are the settings of
+// the topic in Kafka.
+func (p *planner) planSizeLimit(topic string, f kafkalog.Format, values map[string]string) {
+	t, exists := p.view.Topic(topic)
+	if !exists {
+		return
+	}
+	key := setting.RetentionBytes.Name
+	stillScaled := t.ScaledLimit > 0 && number(values, key, -1) == t.ScaledLimit
+	switch {
+	case f.Magic >= 2:
+		p.allowForGrowth(t, values)
+	case stillScaled:
+		delete(values, key)
+		if own, had := p.Source.Config("topics", topic)[key]; had {
+			values[key] = own
+		}
+		if p.Release.Before("1.1") { // the scaled limit has hidden a cluster-wide default
+			p.addClusterDefaults(values)
+			p.replaceNegativeLimits(values)
+		}
+	}
+}
+
+// allowForGrowth writes a topic's ratio into its limit, because Kafka counts all bytes of converted records.
+// It reports the growth that the ratio does not cover.
+func (p *planner) allowForGrowth(t *state.Topic, values map[string]string) {
+	key := setting.RetentionBytes
+	own, hasOwn := values[key.Name]
+	limit := numberOr(cmp.Or(own, p.defaultInKafka(topicEntity(t.Name), key)), key)
+	scaled := t.Ratio.Scale(limit, hasOwn)
+	if scaled > limit {
+		values[key.Name] = strconv.FormatInt(scaled, 10)
+		p.warn("retention.bytes is raised, because the records stay in message format 2, where they take more space",
+			"the new value is the topic's own setting: adopt it in your configuration management", fmt.Sprintf("%s (to %d)", t.Name, scaled))
+	}
+	var growth int64
+	p.view.Partitions(t.Name, func(n int32, row *state.Partition) bool {
+		growth = max(growth, row.Growth.From(p.Leaders[partitionName(t.Name, n)].Start))
+		return true
+	})
+	if uncovered := growth - (scaled - limit); uncovered > 0 && limit > 0 {
+		p.warn("Kafka counts converted records at their size in message format 2, so it may delete them early",
+			"raise retention.bytes by that much before you start Kafka", fmt.Sprintf("%s (by %d bytes)", t.Name, uncovered))
+	}
+}
+
+// addClusterDefaults adds to a topic's settings the cluster-wide defaults that Kafka does not take as such.
+func (p *planner) addClusterDefaults(values map[string]string) {
+	for brokerKey := range p.wantedValues(allBrokers) {
+		v := p.decide(allBrokers, brokerKey)
+		if v.outcome != copied {
+			continue
+		}
+		key := topicKeyOf(brokerKey)
+		if _, hasOwn := values[key]; !hasOwn {
+			values[key] = v.value
+			p.warn("cluster-wide defaults become settings of each existing topic",
+				"put them in server.properties for new topics", brokerKey)
+		}
+	}
+}
+
+func (p *planner) internalConfig(topic string) map[string]string {
+	if values := p.Source.Config("topics", topic); values != nil {
+		return maps.Clone(values)
+	}
+	values := map[string]string{setting.CleanupPolicy.Name: "compact", setting.SegmentBytes.Name: "104857600"}
+	if topic == TransactionsTopic {
+		t, _ := findTopic(p.Topics, topic)
+		values[setting.MinInSyncReplicas.Name] = strconv.Itoa(min(int(number(p.Properties, "transaction.state.log.min.isr", 2)), len(t.Partitions[0].Replicas)))
+		values[setting.UncleanLeaderElectionEnable.Name] = "false"
+	}
+	return values
+}
