@@ -1,4 +1,4 @@
-// Package lint checks the repository rules that the compiler does not: the import graph
+// Package lint checks the repository rules that the compiler does not: the order of the layers
 // (imports.go), the restrictions on pure packages (purity.go), access to the host (host.go), the use of
 // dates (dates.go) and references in comments and docs (citations.go).
 //

@@ -84,22 +84,16 @@ func planted(t *testing.T, files ...string) *Tree {
 
 func TestForbiddenImportsAreReported(t *testing.T) {
 	for _, c := range []struct{ file, imports, want string }{
-		{"server/kafka/a.go", Module + "/zkcompat", "forbidden import broker -> zkcompat"},
-		{"server/kafka/a.go", Module + "/groupcoord/core", "forbidden import broker -> groupcoord/core"},
-		{"server/kafka/a.go", Module + "/partition/record", "forbidden import broker -> partition/record"},
-		{"zkcompat/ztree/a.go", Module + "/zkcompat/jute", "forbidden import zkcompat/ztree -> internal/interop/jute"},
-		{"raftmeta/state/a.go", Module + "/raftmeta", "forbidden import raftmeta/state -> raftmeta"},
-		{"cmd/barnabas/a.go", Module + "/broker", "forbidden import cmd -> broker"},
-		{"cli/zkconsumer/a.go", Module + "/zkcompat/jute", "forbidden import cli/zkconsumer -> internal/interop/jute"},
-		{"server/node/a.go", Module + "/cmd/barnabas", "must not import cmd"},
-		{"server/node/a_test.go", Module + "/integration", "must not import integration"},
-		{"server/node/a.go", "github.com/spf13/viper", "belongs to server/configload"},
-		{"server/kafka/a.go", "github.com/hashicorp/raft", "belongs to raftmeta"},
-		{"server/kafka/a.go", Module + "/internal/testtool", "belongs to internal/testtool, integration"},
-		{"internal/vfs/a.go", Module + "/raftmeta/state", "internal/ is the lowest layer"},
-		{"server/node/internal/drift/a.go", Module + "/migrate", "migrate stands above server/node/drift"},
-		{"transfer/mirror/compare/a.go", Module + "/migrate/zkmeta", "migrate stands above transfer/compare"},
-		{"cellar/a.go", "fmt", "belongs to no component"},
+		{"raftmeta/state/a.go", Module + "/partition", "in a higher layer"},
+		{"partition/internal/mirror/a_test.go", Module + "/transfer/source", "in a higher layer"},
+		{"internal/base/vfs/a.go", Module + "/internal/interop/jute", "in a higher layer"},
+		{"server/node/a_test.go", Module + "/integration/rig/harness", "in a higher layer"},
+		{"zkcompat/a.go", Module + "/groupcoord", "in the same layer"},
+		{"cmd/barnabas/a.go", Module + "/internal/testtool", "is for tests"},
+		{"internal/testtool/a.go", Module + "/internal/interop/jute", "the tests of every layer use it"},
+		{"server/a_test.go", "testing/synctest", "use internal/testtool/synctest"},
+		{"cellar/a.go", "fmt", "belongs to no layer"},
+		{"internal/cellar/a.go", "fmt", "belongs to no layer"},
 	} {
 		got := Imports(planted(t, c.file, "package a\nimport _ \""+c.imports+"\"\n"))
 		if len(got) != 1 || !strings.Contains(got[0].What, c.want) {
@@ -111,15 +105,15 @@ func TestForbiddenImportsAreReported(t *testing.T) {
 func TestAllowedImportsPass(t *testing.T) {
 	for _, c := range []struct{ file, imports string }{
 		{"server/kafka/a.go", Module + "/groupcoord"},
-		{"server/kafka/a.go", Module + "/internal/id"},
-		{"server/kafka/b.go", Module + "/broker/frame"},
-		{"server/kafka/a_test.go", Module + "/raftmeta"},
-		{"server/kafka/a_test.go", "github.com/twmb/franz-go/pkg/kgo"},
-		{"raftmeta/internal/storage/a.go", "github.com/hashicorp/raft-wal/types"},
-		{"raftmeta/state/a.go", Module + "/raftmeta/state/statepb"},
-		{"server/node/a.go", Module + "/zkcompat/jute"},
-		{"server/node/a.go", Module + "/migrate"},
-		{"cmd/barnabas/a.go", Module + "/migrate"},
+		{"server/kafka/a.go", Module + "/internal/base/id"},
+		{"server/kafka/a.go", "github.com/twmb/franz-go/pkg/kmsg"},
+		{"server/node/a.go", Module + "/server/kafka"},
+		{"zkcompat/a_test.go", Module + "/groupcoord"},
+		{"internal/base/clock/a_test.go", Module + "/internal/testtool/synctest"},
+		{"integration/chaos/a.go", Module + "/internal/testtool"},
+		{"internal/testtool/memnet/a.go", Module + "/internal/base/netconn"},
+		{"internal/testtool/memnet/a.go", Module + "/internal/testtool"},
+		{"internal/testtool/synctest/a.go", "testing/synctest"},
 	} {
 		expectNoFaults(t, Imports(planted(t, c.file, "package a\nimport _ \""+c.imports+"\"\n")))
 	}
