@@ -15,8 +15,8 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/cmdline"
 	"github.com/barnabas-mq/barnabas/cli/connect"
 	"github.com/barnabas-mq/barnabas/cli/prompt"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/request"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/request"
 )
 
 func (a *app) aclCommand() *cobra.Command {

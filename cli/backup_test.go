@@ -15,7 +15,7 @@ import (
 
 // backupExchange is an expected request. Its reply is a value, an error, or nil to drop the connection.
 type backupExchange struct {
-	path  string // below api.Path
+	path  string // below backupapi.Path
 	want  backupapi.Request
 	reply any
 }

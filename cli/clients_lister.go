@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/barnabas-mq/barnabas/cli/clientconfig"
 	"github.com/barnabas-mq/barnabas/cli/connect"
 	"github.com/barnabas-mq/barnabas/internal/cluster/usage/topicuse"
 )
@@ -18,7 +17,7 @@ func ClientLister(config string) (func(ctx context.Context, clusterID string, ad
 		return nil, err
 	} else if err != nil { // the user did not ask for these credentials, so only the listing fails
 		return func(context.Context, string, []string) (*topicuse.Clients, error) {
-			return nil, fmt.Errorf("the %s variables are not usable without %w", clientconfig.VariablePrefix, err)
+			return nil, fmt.Errorf("the %s variables are not usable without %w", connect.VariablePrefix, err)
 		}, nil
 	}
 	return func(ctx context.Context, clusterID string, adminPorts []string) (*topicuse.Clients, error) {

@@ -18,7 +18,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/balance"
 	"github.com/barnabas-mq/barnabas/cli/output"
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
 // This file implements the last step of `cluster balance`: moving replicas between the log

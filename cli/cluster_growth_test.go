@@ -9,7 +9,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/balance"
 	"github.com/barnabas-mq/barnabas/cli/output"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
 func TestPlanShowsGrowthOnlyForNewReplicas(t *testing.T) {

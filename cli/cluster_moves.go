@@ -19,7 +19,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/throttle"
 	"github.com/barnabas-mq/barnabas/internal/base/clock"
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
 // Reassignments run in batches, so that no broker copies everything at once.

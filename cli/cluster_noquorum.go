@@ -10,7 +10,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/output"
 	"github.com/barnabas-mq/barnabas/internal/base/clock"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
 // electionWait is how long `cluster status` waits for reachable voters to elect a controller.

@@ -17,7 +17,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/output"
 	"github.com/barnabas-mq/barnabas/cli/prompt"
 	"github.com/barnabas-mq/barnabas/internal/base/shell"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
 const removeHelp = `Decommission a broker: reassign its replicas to other brokers and unregister it. No other replica moves.

@@ -10,8 +10,8 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/connect"
 	"github.com/barnabas-mq/barnabas/cli/output"
 	"github.com/barnabas-mq/barnabas/cli/prompt"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
 const retentionHelp = `Show what retention would delete now, and resume it after a recovery.
@@ -29,7 +29,7 @@ func (a *app) clusterRetention() *cobra.Command {
 		Args:    cobra.NoArgs,
 		Example: "  barnabas cluster retention\n  barnabas cluster retention --resume",
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			var report recovery.Retention
+			var report adminapi.Retention
 			switch {
 			case resume:
 				prompt.Announce(cmd, "resume retention")
@@ -51,7 +51,7 @@ func (a *app) clusterRetention() *cobra.Command {
 	return cmd
 }
 
-func printRetention(out *output.Printer, report recovery.Retention) error {
+func printRetention(out *output.Printer, report adminapi.Retention) error {
 	if out.IsJSON() {
 		return out.JSON(report)
 	}

@@ -17,7 +17,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/connect"
 	"github.com/barnabas-mq/barnabas/cli/output"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
 // clusterView is what `cluster status` shows. It is filled in steps: the quorum first, then Metadata and the

@@ -16,7 +16,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/cli/connect"
-	"github.com/barnabas-mq/barnabas/cli/stall"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
@@ -272,7 +271,7 @@ func TestSmallISRExplainsOnlyWrites(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer cl.Close()
-	if write, read := stall.Diagnose(t.Context(), cl, "t", true), stall.Diagnose(t.Context(), cl, "t", false); !strings.Contains(write, "1 of its 2 replicas in sync") || read != "" {
+	if write, read := connect.DiagnoseStall(t.Context(), cl, "t", true), connect.DiagnoseStall(t.Context(), cl, "t", false); !strings.Contains(write, "1 of its 2 replicas in sync") || read != "" {
 		t.Errorf("producer: %q, consumer: %q", write, read)
 	}
 }

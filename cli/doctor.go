@@ -11,7 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/connect"
 	"github.com/barnabas-mq/barnabas/cli/output"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/backupapi"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
 const doctorHelp = `Diagnose a cluster and suggest remedies.

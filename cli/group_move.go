@@ -18,7 +18,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/prompt"
 	"github.com/barnabas-mq/barnabas/internal/base/clock"
 	"github.com/barnabas-mq/barnabas/internal/base/shell"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
 const movePollInterval = time.Second

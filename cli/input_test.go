@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kfake"
 
-	"github.com/barnabas-mq/barnabas/cli/clientconfig"
+	"github.com/barnabas-mq/barnabas/cli/connect"
 	"github.com/barnabas-mq/barnabas/cli/prompt"
 	"github.com/barnabas-mq/barnabas/cli/records"
 )
@@ -110,10 +110,10 @@ func TestPasswordInAnotherEncodingIsRefused(t *testing.T) {
 }
 
 func TestOnlyClientPropertiesMayBeLatin1(t *testing.T) {
-	if got, err := clientconfig.Properties(fileWith(t, "sasl.password=gr\xfcn"), nil); got["sasl.password"] != "grün" || err != nil {
+	if got, err := connect.ReadProperties(fileWith(t, "sasl.password=gr\xfcn"), nil); got["sasl.password"] != "grün" || err != nil {
 		t.Errorf("properties: %q, %v", got, err)
 	}
-	if got, err := clientconfig.Properties(fileWith(t, "{\n\"sasl.password\":\"gr\xfcn\"}"), nil); !strings.Contains(fmt.Sprint(err), "line 2 is not valid UTF-8") {
+	if got, err := connect.ReadProperties(fileWith(t, "{\n\"sasl.password\":\"gr\xfcn\"}"), nil); !strings.Contains(fmt.Sprint(err), "line 2 is not valid UTF-8") {
 		t.Errorf("JSON: %q, %v", got, err)
 	}
 }
@@ -125,7 +125,7 @@ func TestImportOfShownProfileKeepsSecrets(t *testing.T) {
 	for _, shown := range []string{text, asJSON, "\ufeff" + asJSON + "\r\n", asUTF16(asJSON)} {
 		mustRun(t, "", "profile", "set", "p", "sasl.username=changed")
 		mustRun(t, "", "profile", "set", "p", "--from-file", fileWith(t, shown))
-		if p, err := clientconfig.LoadProfile("p"); err != nil || p.Settings["sasl.username"] != `a\b` || p.Settings["sasl.password"] != "secret" {
+		if p, err := connect.LoadProfile("p"); err != nil || p.Settings["sasl.username"] != `a\b` || p.Settings["sasl.password"] != "secret" {
 			t.Errorf("%q: %v, %v", shown, p, err)
 		}
 	}

@@ -10,10 +10,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/barnabas-mq/barnabas/cli/clientconfig"
+	"github.com/barnabas-mq/barnabas/cli/connect"
 	"github.com/barnabas-mq/barnabas/cli/output"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/mirrorapi"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/request"
+	"github.com/barnabas-mq/barnabas/internal/cluster/request"
 	"github.com/barnabas-mq/barnabas/internal/interop/clientauth"
 )
 
@@ -136,13 +136,13 @@ var nodeResolvedKeys = []string{
 // bundleCredentials reads a client file and the files that it names. BARNABAS_CLIENT_ variables are
 // for the local cluster and do not apply.
 func bundleCredentials(out *output.Printer, file string) (json.RawMessage, error) {
-	settings, err := clientconfig.Read(file, nil)
+	settings, err := connect.ReadSettings(file, nil)
 	if err != nil {
 		return nil, err
 	}
-	clientconfig.WarnIgnored(out.Stderr, "--from-config", settings, nil)
-	maps.DeleteFunc(settings, func(key, _ string) bool { return !slices.Contains(clientconfig.SecurityKeys, key) })
-	referring, err := clientconfig.ReferringKeys(file)
+	connect.WarnIgnored(out.Stderr, "--from-config", settings, nil)
+	maps.DeleteFunc(settings, func(key, _ string) bool { return !slices.Contains(connect.SecurityKeys, key) })
+	referring, err := connect.ReferringKeys(file)
 	if err != nil {
 		return nil, err
 	}

@@ -9,8 +9,8 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/connect"
 	"github.com/barnabas-mq/barnabas/cli/output"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/mirrorapi"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
 const mirrorLagHelp = `LAG counts the offsets that were not yet copied at the last contact with the source. TIME-LAG is the time since the copy last had

@@ -12,7 +12,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/barnabas-mq/barnabas/cli/clientconfig"
 	"github.com/barnabas-mq/barnabas/cli/cmdline"
 	"github.com/barnabas-mq/barnabas/cli/connect"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/mirrorapi"
@@ -60,11 +59,11 @@ func (v *mirrorVerification) run(c *mirrorCall) (*compare.Report, error) {
 	if v.options.Wait < 0 {
 		return nil, usagef("--wait must not be negative")
 	}
-	settings, err := clientconfig.Read(v.fromConfig, nil)
+	settings, err := connect.ReadSettings(v.fromConfig, nil)
 	if err != nil {
 		return nil, usagef("--from-config: %v", err)
 	}
-	if keys, _ := clientconfig.ReferringKeys(v.fromConfig); len(keys) > 0 { // the file was just read
+	if keys, _ := connect.ReferringKeys(v.fromConfig); len(keys) > 0 { // the file was just read
 		return nil, usagef("--from-config: %s refers to a config provider, and this command connects by itself: declare config.providers in the file", keys[0])
 	}
 	resp, err := c.send()

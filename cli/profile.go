@@ -11,7 +11,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/barnabas-mq/barnabas/cli/clientconfig"
 	"github.com/barnabas-mq/barnabas/cli/connect"
 	"github.com/barnabas-mq/barnabas/cli/output"
 	"github.com/barnabas-mq/barnabas/internal/base/redact"
@@ -48,12 +47,12 @@ func (a *app) profileCommand() *cobra.Command {
 }
 
 func completeProfile(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
-	names, _ := clientconfig.ProfileNames() // completion cannot report errors
+	names, _ := connect.ProfileNames() // completion cannot report errors
 	return names, cobra.ShellCompDirectiveNoFileComp
 }
 
 func isProfileKey(key string) bool {
-	return slices.Contains(clientconfig.SecurityKeys, key) || slices.Contains(connect.ProfileKeys(), key)
+	return slices.Contains(connect.SecurityKeys, key) || slices.Contains(connect.ProfileKeys(), key)
 }
 
 func (a *app) profileSet() *cobra.Command {
@@ -67,8 +66,8 @@ func (a *app) profileSet() *cobra.Command {
 		Example: "  barnabas profile set prod bootstrap.servers=kafka1:9092,kafka2:9092\n" +
 			"  barnabas profile set prod --from-file client.properties",
 		RunE: func(_ *cobra.Command, args []string) error {
-			p, err := clientconfig.LoadProfile(args[0])
-			if err != nil && !errors.Is(err, clientconfig.ErrNoProfile) {
+			p, err := connect.LoadProfile(args[0])
+			if err != nil && !errors.Is(err, connect.ErrNoProfile) {
 				return err
 			}
 			changes, err := profileChanges(a.out, from, args[1:])
@@ -85,7 +84,7 @@ func (a *app) profileSet() *cobra.Command {
 				}
 				delete(p.Settings, key)
 			}
-			if err := clientconfig.WritePrivateFile(p.File, clientconfig.FormatProperties(p.Settings)); err != nil {
+			if err := connect.WritePrivateFile(p.File, connect.FormatProperties(p.Settings)); err != nil {
 				return err
 			}
 			return a.out.Result(map[string]string{"profile": args[0], "file": p.File}, "saved profile %s in %s\n", args[0], p.File)
@@ -99,7 +98,7 @@ func (a *app) profileSet() *cobra.Command {
 // profileChanges merges a file with KEY=VALUE arguments. Paths become absolute, because a profile is
 // used from any directory.
 func profileChanges(out *output.Printer, file string, pairs []string) (map[string]string, error) {
-	changes, err := clientconfig.Properties(file, nil)
+	changes, err := connect.ReadProperties(file, nil)
 	if err != nil {
 		return nil, usagef("--from-file: %w", err)
 	}
@@ -117,7 +116,7 @@ func profileChanges(out *output.Printer, file string, pairs []string) (map[strin
 		key, value, ok := strings.Cut(pair, "=")
 		if !ok || !isProfileKey(key) {
 			return nil, usagef("%q: use KEY=VALUE with one of %s",
-				key, strings.Join(slices.Concat(connect.ProfileKeys(), clientconfig.SecurityKeys), ", "))
+				key, strings.Join(slices.Concat(connect.ProfileKeys(), connect.SecurityKeys), ", "))
 		}
 		changes[key] = value
 	}
@@ -146,11 +145,11 @@ func (a *app) profileUse() *cobra.Command {
 			name, message := "", "there is no default profile"
 			if !none {
 				name, message = args[0], "the default profile is "+args[0]
-				if _, err := clientconfig.LoadProfile(name); err != nil {
+				if _, err := connect.LoadProfile(name); err != nil {
 					return err
 				}
 			}
-			if err := clientconfig.SetDefaultProfile(name); err != nil {
+			if err := connect.SetDefaultProfile(name); err != nil {
 				return err
 			}
 			return a.out.Result(map[string]string{"default": name}, "%s\n", message)
@@ -167,17 +166,17 @@ func (a *app) profileList() *cobra.Command {
 		Args:    cobra.NoArgs,
 		Example: "  barnabas profile list",
 		RunE: func(*cobra.Command, []string) error {
-			names, err := clientconfig.ProfileNames()
+			names, err := connect.ProfileNames()
 			if err != nil {
 				return err
 			}
-			current, err := clientconfig.DefaultProfile()
+			current, err := connect.DefaultProfile()
 			if err != nil {
 				return err
 			}
 			rows, all := [][]string{{"PROFILE", "DEFAULT", "BROKERS"}}, []map[string]any{}
 			for _, name := range names {
-				p, err := clientconfig.LoadProfile(name)
+				p, err := connect.LoadProfile(name)
 				if err != nil {
 					return err
 				}
@@ -204,7 +203,7 @@ func (a *app) profileShow() *cobra.Command {
 		ValidArgsFunction: completeProfile,
 		Example:           "  barnabas profile show prod",
 		RunE: func(_ *cobra.Command, args []string) error {
-			p, err := clientconfig.LoadProfile(args[0])
+			p, err := connect.LoadProfile(args[0])
 			if err != nil {
 				return err
 			}
@@ -216,7 +215,7 @@ func (a *app) profileShow() *cobra.Command {
 					p.Settings[key] = hiddenValue
 				}
 			}
-			return a.out.Result(p.Settings, "%s", clientconfig.FormatProperties(p.Settings))
+			return a.out.Result(p.Settings, "%s", connect.FormatProperties(p.Settings))
 		},
 	}
 }
@@ -229,13 +228,13 @@ func (a *app) profileDelete() *cobra.Command {
 		ValidArgsFunction: completeProfile,
 		Example:           "  barnabas profile delete prod",
 		RunE: func(_ *cobra.Command, args []string) error {
-			p, err := clientconfig.LoadProfile(args[0])
+			p, err := connect.LoadProfile(args[0])
 			if errors.Is(err, ErrUsage) { // a malformed file can still be deleted
 				return err
 			}
-			current, err := clientconfig.DefaultProfile()
+			current, err := connect.DefaultProfile()
 			if err == nil && current == args[0] {
-				err = clientconfig.SetDefaultProfile("")
+				err = connect.SetDefaultProfile("")
 			}
 			if err == nil {
 				err = os.Remove(p.File)

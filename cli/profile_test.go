@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kfake"
 
-	"github.com/barnabas-mq/barnabas/cli/clientconfig"
+	"github.com/barnabas-mq/barnabas/cli/connect"
 )
 
 func TestAddressPrecedence(t *testing.T) {
@@ -54,12 +54,12 @@ func TestCredentialSources(t *testing.T) {
 	if shown := mustRun(t, "", "profile", "show", "prod"); strings.Contains(shown, "cret") || strings.Contains(shown, "stale") || !strings.Contains(shown, secured) {
 		t.Error(shown)
 	}
-	p, _ := clientconfig.LoadProfile("prod")
+	p, _ := connect.LoadProfile("prod")
 	if info, err := os.Stat(p.File); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("%v, %v", info, err)
 	}
 	mustRun(t, "", "profile", "delete", "prod")
-	if name, err := clientconfig.DefaultProfile(); name != "" || err != nil || mustRun(t, "", "profile", "list", "-o", "json") != "[]\n" {
+	if name, err := connect.DefaultProfile(); name != "" || err != nil || mustRun(t, "", "profile", "list", "-o", "json") != "[]\n" {
 		t.Errorf("after the deletion the default is %q, %v", name, err)
 	}
 

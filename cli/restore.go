@@ -12,7 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/prompt"
 	"github.com/barnabas-mq/barnabas/internal/base/shell"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/backupapi"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
 const restoreResumeHelp = `

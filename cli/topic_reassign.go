@@ -13,7 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/balance"
 	"github.com/barnabas-mq/barnabas/cli/connect"
 	"github.com/barnabas-mq/barnabas/cli/output"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
 const reassignHelp = `Add replicas to partitions, move them to given brokers, or cancel their reassignment.

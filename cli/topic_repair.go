@@ -13,7 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/connect"
 	"github.com/barnabas-mq/barnabas/cli/output"
 	"github.com/barnabas-mq/barnabas/cli/prompt"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 )
 
 const repairHelp = `Give up the records of a partition that no replica can read, and keep all others at their offsets.
@@ -39,7 +39,7 @@ func (a *app) topicRepair() *cobra.Command {
 			if err != nil || topic == "" {
 				return usagef("%q is not TOPIC:PARTITION, such as orders:3", args[0])
 			}
-			return repairPartition(cmd, a.out, &admin, recovery.RepairRequest{Topic: topic, Partition: int32(partition), Force: force})
+			return repairPartition(cmd, a.out, &admin, adminapi.RepairRequest{Topic: topic, Partition: int32(partition), Force: force})
 		},
 	}
 	admin.AddFlags(cmd, "admin address of a node")
@@ -49,7 +49,7 @@ func (a *app) topicRepair() *cobra.Command {
 }
 
 // repairPartition always begins with a dry run, so that the repair gives up only what was confirmed.
-func repairPartition(cmd *cobra.Command, out *output.Printer, admin *connect.AdminPort, req recovery.RepairRequest) error {
+func repairPartition(cmd *cobra.Command, out *output.Printer, admin *connect.AdminPort, req adminapi.RepairRequest) error {
 	name := fmt.Sprintf("%s-%d", req.Topic, req.Partition)
 	req.DryRun = true
 	res, err := requestRepair(cmd.Context(), admin, req)
@@ -77,19 +77,19 @@ func repairPartition(cmd *cobra.Command, out *output.Printer, admin *connect.Adm
 	return fmt.Errorf("another segment of %s is corrupt: repeat the command", name)
 }
 
-func requestRepair(ctx context.Context, p *connect.AdminPort, req recovery.RepairRequest) (res recovery.Repair, err error) {
+func requestRepair(ctx context.Context, p *connect.AdminPort, req adminapi.RepairRequest) (res adminapi.Repair, err error) {
 	who, err := p.Prepare(ctx)
 	if err != nil {
 		return res, err
 	}
 	err = p.FirstReachable(func(admin string) error {
-		return who.Ask(ctx, recovery.RepairTimeout+connect.ResponseTimeout,
+		return who.Ask(ctx, adminapi.RepairTimeout+connect.ResponseTimeout,
 			http.MethodPost, "topic repair", admin, "/v1/topics/repair", req, &res)
 	})
 	return res, err
 }
 
-func repairSummary(res recovery.Repair) string {
+func repairSummary(res adminapi.Repair) string {
 	var parts []string
 	for _, r := range res.Drop {
 		parts = append(parts, fmt.Sprintf("offsets %v dropped", r))
@@ -109,7 +109,7 @@ func repairSummary(res recovery.Repair) string {
 	return strings.Join(parts, ", ")
 }
 
-func repairNotes(res recovery.Repair) (lines string) {
+func repairNotes(res adminapi.Repair) (lines string) {
 	if len(res.Unasked) > 0 {
 		lines += fmt.Sprintf("brokers %v could not be asked for their copies\n", res.Unasked)
 	}

@@ -9,8 +9,8 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/connect"
 	"github.com/barnabas-mq/barnabas/cli/output"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
 const undeleteHelp = `Restore deleted topics with their records, settings and group offsets. Without a topic, list them.
@@ -22,7 +22,7 @@ With an authorizer, --replace also needs the Delete permission on the topic.` + 
 
 func (a *app) topicUndelete() *cobra.Command {
 	var admin connect.AdminPort
-	var req recovery.UndeleteRequest
+	var req adminapi.UndeleteRequest
 	cmd := &cobra.Command{
 		Use:     "undelete [TOPIC...]",
 		Short:   "Restore or list topics within their delete delay",
@@ -42,7 +42,7 @@ func (a *app) topicUndelete() *cobra.Command {
 			}
 			var out []outcome
 			for _, req.Name = range names {
-				var done recovery.Undeleted
+				var done adminapi.Undeleted
 				o := outcome{Name: req.Name}
 				if err := admin.Post(cmd.Context(), "topic undelete", "/v1/topics/undelete", req, &done); err != nil {
 					o.Error = err.Error()
@@ -69,7 +69,7 @@ func (a *app) topicUndelete() *cobra.Command {
 }
 
 func listDeleted(ctx context.Context, out *output.Printer, admin *connect.AdminPort) error {
-	var deleted recovery.DeletedTopics
+	var deleted adminapi.DeletedTopics
 	if err := admin.Get(ctx, "topic undelete", "/v1/topics/deleted", &deleted); err != nil {
 		return err
 	}
@@ -79,7 +79,7 @@ func listDeleted(ctx context.Context, out *output.Printer, admin *connect.AdminP
 	return out.Table(deletedRows(deleted.Topics))
 }
 
-func deletedRows(topics []recovery.DeletedTopic) [][]string {
+func deletedRows(topics []adminapi.DeletedTopic) [][]string {
 	rows := [][]string{{"DELETED TOPIC", "ID", "PARTITIONS", "DELETED", "EXPIRES", "COMPLETE"}}
 	for _, t := range topics {
 		rows = append(rows, []string{

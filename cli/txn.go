@@ -18,7 +18,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/cmdline"
 	"github.com/barnabas-mq/barnabas/cli/connect"
 	"github.com/barnabas-mq/barnabas/cli/prompt"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/request"
+	"github.com/barnabas-mq/barnabas/internal/cluster/request"
 )
 
 func (a *app) txnCommand() *cobra.Command {

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/cli/clientconfig"
 	"github.com/barnabas-mq/barnabas/cli/connect"
 	"github.com/barnabas-mq/barnabas/cli/zkimport"
 )
@@ -17,7 +16,7 @@ import (
 func ZooKeeperServers(connectString, configFile, authFile string, settings map[string]string) (s zkimport.Servers, err error) {
 	var environ []string
 	for key, value := range settings {
-		environ = append(environ, clientconfig.VariablePrefix+key+"="+value)
+		environ = append(environ, connect.VariablePrefix+key+"="+value)
 	}
 	who, err := connect.ReadAccountWith(configFile, environ)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	"github.com/barnabas-mq/barnabas/partition/log"
@@ -260,10 +260,10 @@ func TestSoleReplicaStaysAvailableWithoutAMarker(t *testing.T) {
 			}
 			r.restart(only, func() {})
 		}
-		request := recovery.RepairRequest{Topic: "t", DryRun: true}
+		request := adminapi.RepairRequest{Topic: "t", DryRun: true}
 		plan, err := r.leader("t", 0).m.DropCorrupt(t.Context(), request)
 		must(t, err)
-		if !slices.Equal(plan.Undecided, []recovery.Range{{First: 2, Last: 2}}) {
+		if !slices.Equal(plan.Undecided, []adminapi.OffsetRange{{First: 2, Last: 2}}) {
 			t.Errorf("the repair names %v", plan.Undecided)
 		}
 		request.DryRun, request.Drop = false, plan.Drop

@@ -11,20 +11,20 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 
 // dropCorrupt repairs t-0 after a dry run, which must predict the dropped offsets and change nothing.
-func dropCorrupt(t *testing.T, c *cluster, want ...recovery.Range) recovery.Repair {
+func dropCorrupt(t *testing.T, c *cluster, want ...adminapi.OffsetRange) adminapi.Repair {
 	t.Helper()
 	b := c.leader("t", 0)
 	before := segmentBytes(t, b)
-	plan, err := b.m.DropCorrupt(t.Context(), recovery.RepairRequest{Topic: "t", DryRun: true})
+	plan, err := b.m.DropCorrupt(t.Context(), adminapi.RepairRequest{Topic: "t", DryRun: true})
 	if err != nil || !slices.Equal(plan.Drop, want) || !bytes.Equal(before, segmentBytes(t, b)) {
 		t.Fatalf("dry run: %+v, %v; want %v and an unchanged log", plan, err, want)
 	}
-	done, err := b.m.DropCorrupt(t.Context(), recovery.RepairRequest{Topic: "t", Drop: want})
+	done, err := b.m.DropCorrupt(t.Context(), adminapi.RepairRequest{Topic: "t", Drop: want})
 	must(t, err)
 	return done
 }
@@ -62,7 +62,7 @@ func TestCorruptBatchWithoutCopyCostsOnlyThatBatch(t *testing.T) {
 					t.Errorf("no remedy in %q", why)
 				}
 				first := id.Offset(5 * it.batch)
-				done := dropCorrupt(t, c, recovery.Range{First: first, Last: first + 4})
+				done := dropCorrupt(t, c, adminapi.OffsetRange{First: first, Last: first + 4})
 				b.keepsISR = true
 				b.crash(rand.New(rand.NewPCG(1, 1)), 0)
 				b.start()
@@ -85,12 +85,12 @@ func TestRepairCopiesWhatAnotherReplicaCanRead(t *testing.T) {
 		must(t, leader.disk.Remove(segmentAt(50)))
 		flip(t, follower.disk, segmentAt(50), int64(2*size+9))
 		leader.start()
-		if _, err := c.leader("t", 0).m.DropCorrupt(t.Context(), recovery.RepairRequest{Topic: "t", DryRun: true}); err == nil {
+		if _, err := c.leader("t", 0).m.DropCorrupt(t.Context(), adminapi.RepairRequest{Topic: "t", DryRun: true}); err == nil {
 			t.Error("the repair does not wait for the other replica")
 		}
 		follower.start()
 		time.Sleep(90 * time.Second)
-		dropCorrupt(t, c, recovery.Range{First: 60, Last: 64})
+		dropCorrupt(t, c, adminapi.OffsetRange{First: 60, Last: 64})
 		wantHealed(t, c, 195)
 	})
 }
@@ -100,7 +100,7 @@ func TestRepairReportsTheNextCorruptSegment(t *testing.T) {
 		c := fillSegments(t, 150, 1)
 		flip(t, c.brokers[1].disk, segmentAt(10), 70)
 		flip(t, c.brokers[1].disk, segmentAt(100), 70)
-		if !dropCorrupt(t, c, recovery.Range{First: 10, Last: 14}).More || dropCorrupt(t, c, recovery.Range{First: 100, Last: 104}).More {
+		if !dropCorrupt(t, c, adminapi.OffsetRange{First: 10, Last: 14}).More || dropCorrupt(t, c, adminapi.OffsetRange{First: 100, Last: 104}).More {
 			t.Error("only the first repair should report more corruption")
 		}
 		wantHealed(t, c, 190)
@@ -122,7 +122,7 @@ func TestCorruptHeaderFoundByCrashRecoveryCostsOnlyThatBatch(t *testing.T) {
 				c.brokers[id.BrokerID(n)].start()
 			}
 			time.Sleep(20 * time.Second)
-			dropCorrupt(t, c, recovery.Range{First: 15, Last: 19})
+			dropCorrupt(t, c, adminapi.OffsetRange{First: 15, Last: 19})
 			wantHealed(t, c, 195)
 		})
 	}

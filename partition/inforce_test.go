@@ -56,7 +56,7 @@ var meanings = map[string]any{
 }
 
 // The extremes of each topic setting are in force at each level. TestSettingsAreDescribedAsSet in
-// package broker checks that DescribeConfigs reports the same values.
+// package kafka checks that DescribeConfigs reports the same values.
 func TestTopicSettingsAreInForceAsSet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, Config{})

@@ -7,7 +7,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/maintenance"
-	"github.com/barnabas-mq/barnabas/partition/internal/schedule"
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -16,7 +15,7 @@ import (
 // does no I/O, so a hung disk or a busy log delays only the tasks that need it.
 // workqueue.go describes the tasks.
 func (m *Manager) reconcile(ctx context.Context) {
-	tasks := schedule.New[maintenance.DeletedTopic]()
+	tasks := task.NewSchedule[maintenance.DeletedTopic]()
 	for m.work.kick.Wait(ctx) {
 		b := m.work.take()
 		v := m.env.View()

@@ -5,16 +5,16 @@ import (
 	"encoding/binary"
 	"fmt"
 
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
 )
 
 // DropCorrupt rewrites the first corrupt segment of a partition that this broker leads, without the
 // batches that no replica can read.
-func (m *Manager) DropCorrupt(ctx context.Context, req recovery.RepairRequest) (recovery.Repair, error) {
+func (m *Manager) DropCorrupt(ctx context.Context, req adminapi.RepairRequest) (adminapi.Repair, error) {
 	r, err := m.replicas.Lookup(req.Topic, req.Partition)
 	if err != nil {
-		return recovery.Repair{}, err
+		return adminapi.Repair{}, err
 	}
 	return r.DropCorrupt(ctx, req)
 }

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 
@@ -69,16 +69,16 @@ func TestRefusedRepairDropsNoRecord(t *testing.T) {
 		b := fillSegments(t, 150, 1).brokers[1]
 		flip(t, b.disk, segmentAt(10), 70)
 		before := segmentBytes(t, b)
-		expectRefusal := func(ctx context.Context, drop recovery.Range, refusal string) {
+		expectRefusal := func(ctx context.Context, drop adminapi.OffsetRange, refusal string) {
 			t.Helper()
-			_, err := b.m.DropCorrupt(ctx, recovery.RepairRequest{Topic: "t", Drop: []recovery.Range{drop}, Force: true})
+			_, err := b.m.DropCorrupt(ctx, adminapi.RepairRequest{Topic: "t", Drop: []adminapi.OffsetRange{drop}, Force: true})
 			if err == nil || !strings.Contains(err.Error(), refusal) || !bytes.Equal(segmentBytes(t, b), before) {
 				t.Errorf("got %v, want %q and an unchanged log", err, refusal)
 			}
 		}
-		expectRefusal(t.Context(), recovery.Range{First: 10, Last: 10}, "repeat the dry run")
+		expectRefusal(t.Context(), adminapi.OffsetRange{First: 10, Last: 10}, "repeat the dry run")
 		abandoned, cancel := context.WithCancel(t.Context())
 		cancel()
-		expectRefusal(abandoned, recovery.Range{First: 10, Last: 14}, "canceled")
+		expectRefusal(abandoned, adminapi.OffsetRange{First: 10, Last: 14}, "canceled")
 	})
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -60,7 +60,7 @@ func TestRepairDropsNothingThatItCannotSetAside(t *testing.T) {
 			flip(t, b.disk, segmentAt(10), 70)
 			before := segmentBytes(t, b)
 			obstruct(b)
-			_, err := b.m.DropCorrupt(t.Context(), recovery.RepairRequest{Topic: "t", Drop: []recovery.Range{{First: 10, Last: 14}}})
+			_, err := b.m.DropCorrupt(t.Context(), adminapi.RepairRequest{Topic: "t", Drop: []adminapi.OffsetRange{{First: 10, Last: 14}}})
 			if err == nil || !strings.Contains(err.Error(), refusal) || !bytes.Equal(segmentBytes(t, b), before) {
 				t.Errorf("got %v, want %q and an unchanged log", err, refusal)
 			}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
 )
@@ -45,11 +45,11 @@ func (b *broker) awaitRepair(t *testing.T) {
 	}
 }
 
-func (b *broker) dropCorrupt(t *testing.T) []recovery.Range {
+func (b *broker) dropCorrupt(t *testing.T) []adminapi.OffsetRange {
 	t.Helper()
-	plan, err := b.m.DropCorrupt(t.Context(), recovery.RepairRequest{Topic: "t", DryRun: true})
+	plan, err := b.m.DropCorrupt(t.Context(), adminapi.RepairRequest{Topic: "t", DryRun: true})
 	must(t, err)
-	_, err = b.m.DropCorrupt(t.Context(), recovery.RepairRequest{Topic: "t", Drop: plan.Drop})
+	_, err = b.m.DropCorrupt(t.Context(), adminapi.RepairRequest{Topic: "t", Drop: plan.Drop})
 	must(t, err)
 	if !b.m.Sound() {
 		t.Errorf("after the repair: %s", b.problem())

@@ -9,7 +9,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/fetcher"
 	"github.com/barnabas-mq/barnabas/partition/internal/maintenance"
-	"github.com/barnabas-mq/barnabas/partition/internal/schedule"
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
 )
 
@@ -20,7 +19,7 @@ import (
 //   - A deletion removes the logs of deleted topics.
 //   - The scan searches the log directories for entries that the metadata does not know.
 //
-// Package schedule holds back a task that conflicts with a running one. Each task reports its end through this
+// task.Schedule holds back a task that conflicts with a running one. Each task reports its end through this
 // queue, so that the reconciler can start those that have waited for it.
 
 // workQueue collects what the reconciler must revisit. It holds only names, because the reconciler
@@ -55,7 +54,7 @@ type endedTasks struct {
 
 // reportTo passes the ended tasks and the new deletions to the schedule, and adds the partitions
 // that were waiting for those tasks to the batch.
-func (b *batch) reportTo(tasks *schedule.Schedule[maintenance.DeletedTopic]) {
+func (b *batch) reportTo(tasks *task.Schedule[maintenance.DeletedTopic]) {
 	for _, tp := range b.ended.updates {
 		if tasks.EndUpdate(tp) { // it was requested again while its update ran
 			b.partitions[tp] = struct{}{}

@@ -17,7 +17,7 @@ esac
 
 # The unit tests of these packages run with the race detector. The others are pure or mostly sequential.
 concurrent='^\./((groupcoord|partition|zkcompat)(/internal/.*)?|partition/share|raftmeta(/internal/transport)?|internal/cluster/peer'
-concurrent+='|server/kafka(/auth|/growth|/transport)?|server/node/(control|diskguard))$'
+concurrent+='|server/kafka(/auth|/transport)?|server/node/(control|diskguard))$'
 integration='^\./integration(/|$)'
 # So do the clusters in virtual time of these packages.
 racing_subjects='^\./integration/test/(failover|groups)$'

@@ -6,7 +6,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
-	"github.com/barnabas-mq/barnabas/internal/interop/zkpassword"
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -23,14 +23,14 @@ func verifier(password []byte) []byte {
 
 // credential returns what the metadata has stored for a session if password is the right one. The state
 // machine compares the two. A session stores one of three things: the password itself, its verifier, or the
-// marker zkpassword.Derived, which means that the password is computed from the session ID.
+// marker jute.IsDerivedPassword, which means that the password is computed from the session ID.
 func credential(v *state.View, session id.SessionID, password []byte) []byte {
 	row, known := v.Session(session)
 	switch {
 	case !known:
 	case !bytes.HasPrefix(row.Password, []byte(verifierMark)): // it is stored unhashed
 		return password
-	case string(row.Password) == zkpassword.Derived && bytes.Equal(password, zkpassword.Of(int64(session))):
+	case string(row.Password) == jute.IsDerivedPassword && bytes.Equal(password, jute.DerivedPassword(int64(session))):
 		return row.Password
 	}
 	return verifier(password)

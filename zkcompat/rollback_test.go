@@ -9,7 +9,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
-	"github.com/barnabas-mq/barnabas/internal/interop/zkpassword"
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat"
 )
@@ -53,12 +53,12 @@ func TestPasswordsAreDerivedOnlyOnRequestAndWhenAllNodesCanVerifyThem(t *testing
 		if err != nil {
 			t.Fatal(err)
 		}
-		computed := zkpassword.Of(int64(s.Session))
+		computed := jute.DerivedPassword(int64(s.Session))
 		if bytes.Equal(s.Password, computed) != c.want {
 			t.Errorf("%s: the password is %x", name, s.Password)
 		}
 		for _, view := range []*state.View{nil, before} { // on a node that is current, and on one that is behind
-			for password, valid := range map[string]bool{string(s.Password): true, zkpassword.Derived: false, "0123456789abcdef": false} {
+			for password, valid := range map[string]bool{string(s.Password): true, jute.IsDerivedPassword: false, "0123456789abcdef": false} {
 				_, err := backendOf(t, &staleNode{n, view}, nil).AttachSession(t.Context(), s.Session, []byte(password), time.Minute, "h")
 				if errors.Is(err, zkcompat.ErrSessionGone) == valid {
 					t.Errorf("%s: resuming with %q gives %v", name, password, err)

@@ -20,7 +20,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/internal/cluster/usage"
 	"github.com/barnabas-mq/barnabas/internal/interop/jute"
-	"github.com/barnabas-mq/barnabas/internal/interop/zkpassword"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
@@ -196,7 +195,7 @@ func (b *StateBackend) OpenSession(ctx context.Context, timeout time.Duration, h
 	derived := b.derivesPassword()
 	switch {
 	case derived:
-		stored = []byte(zkpassword.Derived)
+		stored = []byte(jute.IsDerivedPassword)
 	case b.cfg.Views.View().Level() >= state.SessionVerifierLevel:
 		stored = verifier(s.Password)
 	}
@@ -210,7 +209,7 @@ func (b *StateBackend) OpenSession(ctx context.Context, timeout time.Duration, h
 	}
 	s.Session, s.AttachEpoch, s.Index = id.SessionID(r.Value), r.Epoch, id.Index(r.Index)
 	if derived {
-		s.Password = zkpassword.Of(r.Value)
+		s.Password = jute.DerivedPassword(r.Value)
 	}
 	return s, nil
 }

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/bench/rig/launch"
-	"github.com/barnabas-mq/barnabas/bench/rig/usage"
+	"github.com/barnabas-mq/barnabas/bench/rig/measure"
 )
 
 // crashAndRestart kills all brokers and drops their files from the page cache. It prints the time from
@@ -17,7 +17,7 @@ import (
 func (r *round) crashAndRestart(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, setupLimit)
 	defer cancel()
-	peak, err := usage.Peak(r.cluster.PIDs())
+	peak, err := measure.Peak(r.cluster.PIDs())
 	err = errors.Join(err, r.cluster.Kill(), writeBack(r.dirs), evictAll(r.dirs))
 	if err != nil {
 		return err

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/barnabas-mq/barnabas/bench/rig/launch"
-	"github.com/barnabas-mq/barnabas/bench/rig/usage"
+	"github.com/barnabas-mq/barnabas/bench/rig/measure"
 	"github.com/barnabas-mq/barnabas/internal/base/clock"
 )
 
@@ -123,7 +123,7 @@ func (r *round) meter(ctx context.Context) error {
 	for _, at := range []time.Duration{r.from, r.to} {
 		clock.Sleep(ctx, at-time.Since(r.start))
 		busy, diskErr := busyTime(r.dirs[0])
-		cpu, err := usage.CPU(r.cluster.PIDs())
+		cpu, err := measure.CPU(r.cluster.PIDs())
 		if err = errors.Join(diskErr, err); err != nil {
 			return err
 		}

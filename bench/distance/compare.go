@@ -9,7 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/barnabas-mq/barnabas/bench/rig/jit"
+	"github.com/barnabas-mq/barnabas/bench/rig/measure"
 )
 
 // compare measures a comparison's operations on new clusters, and adds them to the report.
@@ -42,7 +42,7 @@ func (o options) compare(ctx context.Context, c comparison, out *report) (err er
 		for _, op := range c.operations {
 			for _, concurrent := range []int{1, clients} {
 				var r row
-				if err := jit.Measure(func() (share float64, err error) {
+				if err := measure.UntilJITWarm(func() (share float64, err error) {
 					r = row{operation: op, peer: c.peer, roundTrip: roundTrip, clients: concurrent}
 					err = o.measure(ctx, systems, &r)
 					warmsPeer := r.compiling != nil && o.jitTime > 0
@@ -78,7 +78,7 @@ func (o options) warmUp(ctx context.Context, s *system, operations []operation, 
 		return err
 	}
 	began := time.Now()
-	if err := jit.Await(s.PIDs(), o.jitTime, pass); err != nil {
+	if err := measure.AwaitJIT(s.PIDs(), o.jitTime, pass); err != nil {
 		return err
 	}
 	out.addWarmUp(s.name, time.Since(began), o.jitTime)
@@ -91,7 +91,7 @@ func (o options) measure(ctx context.Context, systems []*system, r *row) error {
 		for i := range systems {
 			s := systems[(i+round)%len(systems)]
 			var took sample
-			compiling, err := jit.Share(s.PIDs(), func() (err error) {
+			compiling, err := measure.JITShare(s.PIDs(), func() (err error) {
 				took, err = timeRound(ctx, s.loads[r.operation.name], turns(r.clients, round), o.length)
 				return err
 			})

@@ -17,7 +17,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/bench/rig/page"
+	"github.com/barnabas-mq/barnabas/bench/rig/measure"
 )
 
 type options struct {
@@ -80,7 +80,7 @@ func run(o options) (err error) {
 	if err != nil {
 		return err
 	}
-	text, err := page.Setup(o.bin)
+	text, err := measure.DescribeSetup(o.bin)
 	if err != nil {
 		return err
 	}
@@ -99,5 +99,5 @@ func run(o options) (err error) {
 	if o.results == "" {
 		return nil
 	}
-	return page.Replace(o.results, text+out.rows+out.warmUps)
+	return measure.ReplaceResults(o.results, text+out.rows+out.warmUps)
 }

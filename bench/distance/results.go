@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/bench/rig/jit"
+	"github.com/barnabas-mq/barnabas/bench/rig/measure"
 )
 
 const tableHead = `| Round trip | Operation | Clients | Peer | Peer, ms | barnabas, ms | Ratio | Peer's JIT % |
@@ -79,8 +79,8 @@ func (r row) ratio() string {
 	if r.ours == nil || r.theirs == nil {
 		return ""
 	}
-	if !jit.Warm(mean(r.compiling)) {
-		return jit.NotWarm
+	if !measure.IsJITWarm(mean(r.compiling)) {
+		return measure.NotWarm
 	}
 	var ratios []float64
 	for i := range r.ours {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/bench/rig/launch"
-	"github.com/barnabas-mq/barnabas/bench/rig/rounds"
+	"github.com/barnabas-mq/barnabas/bench/rig/measure"
 )
 
 const (
@@ -54,7 +54,7 @@ func timeRound(ctx context.Context, l load, sets [][]int, length time.Duration) 
 	defer cancel()
 	for _, set := range sets {
 		took := make(sample, len(set))
-		_, err := rounds.ClosedLoop(len(set), length/time.Duration(len(sets)), func(i int) error {
+		_, err := measure.ClosedLoop(len(set), length/time.Duration(len(sets)), func(i int) error {
 			time.Sleep(rand.N(maxPause))
 			began := time.Now()
 			if err := l.do(ctx, set[i]); err != nil {
@@ -75,7 +75,7 @@ func timeRound(ctx context.Context, l load, sets [][]int, length time.Duration) 
 func saturate(ctx context.Context, l load, length time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, length+overrunLimit)
 	defer cancel()
-	_, err := rounds.ClosedLoop(clients, length, func(client int) error {
+	_, err := measure.ClosedLoop(clients, length, func(client int) error {
 		if err := l.do(ctx, client); err != nil {
 			return err
 		}

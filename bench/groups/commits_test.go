@@ -12,7 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/barnabas-mq/barnabas/bench/rig/commit"
+	"github.com/barnabas-mq/barnabas/bench/rig/measure"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
@@ -60,10 +60,10 @@ func (s system) commits(b *testing.B, groups int, length time.Duration) []time.D
 	ctx, cancel := context.WithTimeout(context.Background(), length+startLimit)
 	defer cancel()
 	admin := kadm.NewClient(s.client(b))
-	all := make([]*commit.Conn, groups)
+	all := make([]*measure.Committer, groups)
 	for g := range all {
 		testtool.Eventually(b, startLimit, func() (err error) { // Kafka must create __consumer_offsets first
-			all[g], err = commit.Dial(ctx, admin, fmt.Sprint("committer-", g), commitTopic)
+			all[g], err = measure.DialCommitter(ctx, admin, fmt.Sprint("committer-", g), commitTopic)
 			return err
 		})
 		b.Cleanup(func() { _ = all[g].Close() })

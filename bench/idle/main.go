@@ -20,7 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/barnabas-mq/barnabas/bench/rig/launch"
-	"github.com/barnabas-mq/barnabas/bench/rig/usage"
+	"github.com/barnabas-mq/barnabas/bench/rig/measure"
 )
 
 const (
@@ -207,7 +207,7 @@ func idle(ctx context.Context, with string, nodes []int, settle, length time.Dur
 		100*total.cpu.Seconds()/took.Seconds(), strings.Join(each, " "), float64(total.runs)/took.Seconds())
 	var sizes []string
 	for _, pid := range nodes {
-		size, err := usage.Resident([]int{pid})
+		size, err := measure.Resident([]int{pid})
 		if err != nil {
 			return err
 		}

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/bench/rig/launch"
-	"github.com/barnabas-mq/barnabas/bench/rig/usage"
+	"github.com/barnabas-mq/barnabas/bench/rig/measure"
 	"github.com/barnabas-mq/barnabas/internal/base/clock"
 )
 
@@ -81,13 +81,13 @@ func perNode(total int64) float64 { return float64(total) / launch.Nodes }
 
 func (r storedRun) printIdle(ctx context.Context, c *launch.Cluster, state string) error {
 	clock.Sleep(ctx, r.settle)
-	before, errBefore := usage.CPU(c.PIDs())
+	before, errBefore := measure.CPU(c.PIDs())
 	began := time.Now()
 	clock.Sleep(ctx, r.length)
-	after, errAfter := usage.CPU(c.PIDs())
+	after, errAfter := measure.CPU(c.PIDs())
 	cores := perNode(int64(after-before)) / float64(time.Since(began))
 	heap, errHeap := liveHeap(ctx, c)
-	files, errFiles := usage.OpenFiles(c.PIDs())
+	files, errFiles := measure.OpenFiles(c.PIDs())
 	err := errors.Join(errBefore, errAfter, errHeap, errFiles)
 	if err != nil {
 		return err
@@ -110,8 +110,8 @@ func printRestart(ctx context.Context, c *launch.Cluster, how string, stop func(
 	if err != nil {
 		return err
 	}
-	read, errRead := usage.BytesRead(c.PIDs())
-	cpu, errCPU := usage.CPU(c.PIDs())
+	read, errRead := measure.BytesRead(c.PIDs())
+	cpu, errCPU := measure.CPU(c.PIDs())
 	err = errors.Join(errRead, errCPU)
 	if err != nil {
 		return err

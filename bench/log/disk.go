@@ -11,7 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/barnabas-mq/barnabas/bench/rig/rounds"
+	"github.com/barnabas-mq/barnabas/bench/rig/measure"
 )
 
 // diskRate measures the bytes per second of synced 1 MiB appends to as many files as the workloads have replicas.
@@ -29,7 +29,7 @@ func diskRate(dir string, length time.Duration) (float64, error) {
 	block := randomBytes(1 << 20)
 	syscall.Sync()
 	start := time.Now()
-	writes, err := rounds.ClosedLoop(len(files), length, func(i int) error {
+	writes, err := measure.ClosedLoop(len(files), length, func(i int) error {
 		_, err := files[i].Write(block)
 		return errors.Join(err, files[i].Sync())
 	})

@@ -8,8 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/barnabas-mq/barnabas/bench/rig/jit"
-	"github.com/barnabas-mq/barnabas/bench/rig/rounds"
+	"github.com/barnabas-mq/barnabas/bench/rig/measure"
 )
 
 // franzProducer returns an idempotent franz-go producer without compression, once the topic has accepted a record.
@@ -74,7 +73,7 @@ func franzLatency(ctx context.Context, b *bench, s *side) (result, error) {
 	defer c.Close()
 	value := randomBytes(s.size)
 	return s.timed(func() ([]time.Duration, error) {
-		return rounds.ClosedLoop(1, b.length, func(int) error { return c.ProduceSync(ctx, &kgo.Record{Value: value}).FirstErr() })
+		return measure.ClosedLoop(1, b.length, func(int) error { return c.ProduceSync(ctx, &kgo.Record{Value: value}).FirstErr() })
 	})
 }
 
@@ -90,8 +89,8 @@ func sendSmallRequests(ctx context.Context, s system, limit time.Duration) error
 		return err
 	}
 	value := randomBytes(1024)
-	err = jit.Await(s.PIDs(), limit, func() error {
-		_, err := rounds.ClosedLoop(nodes, 5*time.Second, func(partition int) error {
+	err = measure.AwaitJIT(s.PIDs(), limit, func() error {
+		_, err := measure.ClosedLoop(nodes, 5*time.Second, func(partition int) error {
 			return c.ProduceSync(ctx, &kgo.Record{Partition: int32(partition), Value: value}).FirstErr()
 		})
 		return err
@@ -107,7 +106,7 @@ func franzConsume(ctx context.Context, b *bench, s *side) (result, error) {
 		return result{}, err
 	}
 	return s.metered(func() (int64, error) {
-		passes, err := rounds.ClosedLoop(1, b.length, func(int) error {
+		passes, err := measure.ClosedLoop(1, b.length, func(int) error {
 			c, err := s.data.client(kgo.ConsumeTopics(s.data.name))
 			if err != nil {
 				return err

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/barnabas-mq/barnabas/bench/rig/rounds"
+	"github.com/barnabas-mq/barnabas/bench/rig/measure"
 )
 
 // This file has what the workloads share that send requests of fixed versions, one at a time on each
@@ -115,7 +115,7 @@ func (s system) dial(ctx context.Context, addr string) (*conn, error) {
 // loop has each client repeat op for one round, and returns the sum of the operations that op reports.
 func (b *bench) loop(clients int, op func(client int) (int, error)) (int64, error) {
 	var total atomic.Int64
-	_, err := rounds.ClosedLoop(clients, b.length, func(client int) error {
+	_, err := measure.ClosedLoop(clients, b.length, func(client int) error {
 		n, err := op(client)
 		total.Add(int64(n))
 		return err

@@ -6,8 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/barnabas-mq/barnabas/bench/rig/jit"
-	"github.com/barnabas-mq/barnabas/bench/rig/page"
+	"github.com/barnabas-mq/barnabas/bench/rig/measure"
 )
 
 const tableHead = `| Workload | System | Per second | Ratio | CPU µs | Ratio | p50 ms | Ratio | p99 ms | Ratio | Memory MB | JIT % |
@@ -55,13 +54,13 @@ func (s *side) jitShare() float64 {
 
 // row formats the medians of a side, and its ratios to the baseline if both were warm.
 func row(s, base *side) string {
-	bothWarm := jit.Warm(s.jitShare()) && jit.Warm(base.jitShare())
+	bothWarm := measure.IsJITWarm(s.jitShare()) && measure.IsJITWarm(base.jitShare())
 	cells := func(figure func(result) float64) string {
 		own, others := figures(s.results, figure), figures(base.results, figure)
 		if median(own) == 0 {
 			return " | |"
 		}
-		relative := jit.NotWarm
+		relative := measure.NotWarm
 		if bothWarm {
 			relative = ratio(own, others)
 		}
@@ -84,7 +83,7 @@ func formatFigure(x float64) string {
 
 // describe states the conditions of a run. disk has the measured rates in MB/s.
 func describe(o options, lines []workload, disk []float64) (string, error) {
-	text, err := page.Setup(o.bins[0])
+	text, err := measure.DescribeSetup(o.bins[0])
 	text += fmt.Sprintf(" %d rounds of %v.\n", o.rounds, o.length)
 	if anyPaced(lines) {
 		text += fmt.Sprintf("\nFixed rate: %d records/s.\n", o.rate)

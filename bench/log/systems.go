@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/bench/rig/launch"
-	"github.com/barnabas-mq/barnabas/bench/rig/usage"
+	"github.com/barnabas-mq/barnabas/bench/rig/measure"
 )
 
 // system is a cluster of three nodes.
@@ -162,7 +162,7 @@ func (s system) count(ctx context.Context, name string) (n int64, err error) {
 
 // cpu returns the total CPU time of the nodes since they started.
 func (s system) cpu() (time.Duration, error) {
-	total, err := usage.CPU(s.PIDs())
+	total, err := measure.CPU(s.PIDs())
 	if err != nil {
 		return 0, fmt.Errorf("%s: %w", s.Name, err)
 	}
@@ -171,7 +171,7 @@ func (s system) cpu() (time.Duration, error) {
 
 // peak returns the sum of the nodes' peak resident sizes, in bytes.
 func (s system) peak() (int64, error) {
-	total, err := usage.Peak(s.PIDs())
+	total, err := measure.Peak(s.PIDs())
 	if err != nil {
 		return 0, fmt.Errorf("%s: %w", s.Name, err)
 	}

@@ -8,8 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/bench/rig/jit"
-	"github.com/barnabas-mq/barnabas/bench/rig/page"
+	"github.com/barnabas-mq/barnabas/bench/rig/measure"
 )
 
 // compareWidely runs the workloads within -limit, prints each row when it is known, and writes the
@@ -41,7 +40,7 @@ func (b *bench) compareWidely(ctx context.Context, lines []workload) error {
 	results := setup + "\n" + table.String()
 	fmt.Print("\n", results)
 	if b.results != "" {
-		err = errors.Join(err, page.Replace(b.results, results))
+		err = errors.Join(err, measure.ReplaceResults(b.results, results))
 	}
 	if failed != nil {
 		err = errors.Join(err, fmt.Errorf("failed workloads: %s", names(failed)))
@@ -94,7 +93,7 @@ func (b *bench) measureWide(ctx context.Context, l workload, rest []workload) (w
 			return row, errors.Join(err, context.Cause(ctx))
 		}
 		b.warmUpLeft -= time.Duration(len(sides)*b.rounds) * b.length
-		if !b.warmsPeers() || b.warmUpLeft <= 0 || jit.Warm(sides[0].jitShare()) {
+		if !b.warmsPeers() || b.warmUpLeft <= 0 || measure.IsJITWarm(sides[0].jitShare()) {
 			break
 		}
 	}
@@ -110,7 +109,7 @@ func (b *bench) measureWide(ctx context.Context, l workload, rest []workload) (w
 func (b *bench) warmBriefly(ctx context.Context, s *side) error {
 	began := time.Now()
 	defer func() { b.warmUpLeft -= time.Since(began) }()
-	return jit.Await(s.PIDs(), b.warmUpLeft, func() (err error) {
+	return measure.AwaitJIT(s.PIDs(), b.warmUpLeft, func() (err error) {
 		for n := 0; n < b.rounds && err == nil; n++ {
 			_, err = b.round(ctx, s, false)
 		}
@@ -134,10 +133,10 @@ func (b *bench) recoverFromFailure() {
 
 // describeWide states the conditions of a run. Its rows are those of the last binary.
 func (o options) describeWide(took time.Duration) (string, error) {
-	text, err := page.Setup(o.bins[len(o.bins)-1])
+	text, err := measure.DescribeSetup(o.bins[len(o.bins)-1])
 	text += fmt.Sprintf(" %d rounds of %v, %.0f minutes in all.\n", o.rounds, o.length, took.Minutes())
 	if len(o.bins) > 1 {
-		first, firstErr := page.Build(o.bins[0])
+		first, firstErr := measure.DescribeBuild(o.bins[0])
 		text, err = text+fmt.Sprintf("\nEarlier build: %s.\n", first), errors.Join(err, firstErr)
 	}
 	return text, err

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/bench/rig/jit"
+	"github.com/barnabas-mq/barnabas/bench/rig/measure"
 )
 
 // farBehind is the ratio of CPU times above which the summary counts a row.
@@ -79,8 +79,8 @@ func (t wideTable) format(r wideRow) string {
 	switch {
 	case r.own == nil:
 		toPeer = "failed"
-	case !jit.Warm(r.jit):
-		toPeer = jit.NotWarm
+	case !measure.IsJITWarm(r.jit):
+		toPeer = measure.NotWarm
 	}
 	cells := []string{"`" + r.name + "`", r.about, r.peerName, toPeer,
 		medianOf(r.own, cpuMicros), medianOf(r.peer, cpuMicros), medianOf(r.own, perSecond), medianOf(r.peer, perSecond), share}
@@ -108,7 +108,7 @@ func (t wideTable) summary() (text string) {
 		toFirst = append(toFirst, r.cpuRatio(r.first))
 		switch {
 		case r.peer == nil:
-		case jit.Warm(r.jit):
+		case measure.IsJITWarm(r.jit):
 			warm = append(warm, r.cpuRatio(r.peer))
 		default:
 			cold = append(cold, r.cpuRatio(r.peer))

@@ -9,7 +9,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/bench/rig/rounds"
+	"github.com/barnabas-mq/barnabas/bench/rig/measure"
 	"github.com/barnabas-mq/barnabas/bench/rig/znodeload"
 )
 
@@ -28,7 +28,7 @@ func createZnodes(ctx context.Context, b *bench, s *side) (result, error) {
 		return result{}, err
 	}
 	defer l.Close()
-	return s.timed(func() ([]time.Duration, error) { return rounds.ClosedLoop(s.producers, b.length, l.Do) })
+	return s.timed(func() ([]time.Duration, error) { return measure.ClosedLoop(s.producers, b.length, l.Do) })
 }
 
 // commitPartitions is the number of offsets that a group commits in turn.
@@ -41,7 +41,7 @@ func commitOffsets(ctx context.Context, b *bench, s *side) (result, error) {
 		return result{}, err
 	}
 	defer l.Close()
-	return s.timed(func() ([]time.Duration, error) { return rounds.ClosedLoop(s.groups, b.length, l.Do) })
+	return s.timed(func() ([]time.Duration, error) { return measure.ClosedLoop(s.groups, b.length, l.Do) })
 }
 
 // withZnodes makes a step of a function that needs the workload's sessions and their parent znode.

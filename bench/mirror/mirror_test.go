@@ -20,8 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/barnabas-mq/barnabas/bench/rig/jit"
-	"github.com/barnabas-mq/barnabas/bench/rig/usage"
+	"github.com/barnabas-mq/barnabas/bench/rig/measure"
 	"github.com/barnabas-mq/barnabas/integration/rig/harness"
 )
 
@@ -61,12 +60,12 @@ func BenchmarkMirror(b *testing.B) {
 		return
 	}
 	fmt.Println("\n| Measurement | Built-in | MirrorMaker 2 | Ratio |\n|---|---:|---:|---:|")
-	isWarm := jit.Warm(theirs.jitShare)
+	isWarm := measure.IsJITWarm(theirs.jitShare)
 	row := func(name string, ours, theirs float64) {
 		if ours == 0 && theirs == 0 {
 			return // -bench did not select this measurement
 		}
-		ratio := jit.NotWarm
+		ratio := measure.NotWarm
 		if isWarm {
 			ratio = fmt.Sprintf("%.2f", ours/theirs)
 		}
@@ -112,7 +111,7 @@ func start(b *testing.B, copier startCopier, roundTrip time.Duration) *pair {
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerBatchMaxBytes(256<<10), kgo.RecordDeliveryTimeout(harness.StartLimit))
 	p.admin = kadm.NewClient(harness.Client(b, p.target.Brokers()))
 	for _, n := range p.target.Nodes {
-		resident, err := usage.Resident([]int{n.Pid()})
+		resident, err := measure.Resident([]int{n.Pid()})
 		must(b, err)
 		p.idle[n.Pid()] = resident
 	}
@@ -170,7 +169,7 @@ func (p *pair) awaitCopied(records int) (now progress) {
 		pids = append(pids, n.Pid())
 	}
 	var err error
-	now.cpu, err = usage.CPU(pids)
+	now.cpu, err = measure.CPU(pids)
 	must(p.b, err)
 	return now
 }
@@ -182,7 +181,7 @@ func (p *pair) measureThroughput(r *results, warmups int) {
 		must(p.b, p.produce(*backlog, 0))
 		syscall.Sync() // writing back the source's log is not part of the copy
 		var first, last progress
-		share, err := jit.Share(p.copier.pids, func() error {
+		share, err := measure.JITShare(p.copier.pids, func() error {
 			p.copier.resume()
 			first = p.awaitCopied(p.sent - *backlog*19/20) // leaves out the time to resume
 			last = p.awaitCopied(p.sent)
@@ -204,11 +203,11 @@ func (p *pair) measureThroughput(r *results, warmups int) {
 	r.throughput, r.cpu = percentile(throughput[warmups:], 50), percentile(cpu[warmups:], 50)
 	r.jitShare = percentile(compiling[warmups:], 50)
 	for pid, idle := range p.idle {
-		peak, err := usage.Peak([]int{pid})
+		peak, err := measure.Peak([]int{pid})
 		must(p.b, err)
 		r.nodeMemory = max(r.nodeMemory, float64(peak-idle)/megabyte)
 	}
-	peak, err := usage.Peak(p.copier.pids)
+	peak, err := measure.Peak(p.copier.pids)
 	must(p.b, err)
 	r.processMemory = float64(peak) / megabyte
 }

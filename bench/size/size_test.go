@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/barnabas-mq/barnabas/bench/rig/usage"
+	"github.com/barnabas-mq/barnabas/bench/rig/measure"
 	"github.com/barnabas-mq/barnabas/integration/rig/harness"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
@@ -144,12 +144,12 @@ func (c *cluster) measure() {
 // percent of a core, and of resident memory in MB.
 func (c *cluster) meter(pids []int) func() (cpu, memory float64) {
 	began := time.Now()
-	before, err := usage.CPU(pids)
+	before, err := measure.CPU(pids)
 	c.check(err)
 	return func() (cpu, memory float64) {
-		after, err := usage.CPU(pids)
+		after, err := measure.CPU(pids)
 		c.check(err)
-		size, err := usage.Resident(pids)
+		size, err := measure.Resident(pids)
 		c.check(err)
 		n := float64(len(pids))
 		return 100 * float64(after-before) / float64(time.Since(began)) / n, float64(size) / 1e6 / n

@@ -16,8 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/barnabas-mq/barnabas/bench/rig/jit"
-	"github.com/barnabas-mq/barnabas/bench/rig/usage"
+	"github.com/barnabas-mq/barnabas/bench/rig/measure"
 )
 
 const (
@@ -174,7 +173,7 @@ func (b *bench) round(parent context.Context, s *system, l load) (r result, err 
 		time.Sleep(rampUp)
 		from = time.Since(o.start)
 		used, err := s.metered(func() (err error) {
-			r.jit, err = jit.Share(s.PIDs(), func() error { return l.during(ctx) })
+			r.jit, err = measure.JITShare(s.PIDs(), func() error { return l.during(ctx) })
 			return err
 		})
 		r.length = time.Since(o.start) - from
@@ -201,14 +200,14 @@ func (b *bench) round(parent context.Context, s *system, l load) (r result, err 
 
 // metered returns the CPU time that the brokers use while work runs.
 func (s *system) metered(work func() error) (time.Duration, error) {
-	before, err := usage.CPU(s.PIDs())
+	before, err := measure.CPU(s.PIDs())
 	if err != nil {
 		return 0, err
 	}
 	if err := work(); err != nil {
 		return 0, err
 	}
-	after, err := usage.CPU(s.PIDs())
+	after, err := measure.CPU(s.PIDs())
 	return after - before, err
 }
 

@@ -19,7 +19,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/bench/rig/page"
+	"github.com/barnabas-mq/barnabas/bench/rig/measure"
 )
 
 type options struct {
@@ -132,5 +132,5 @@ func run(o options, selected []string) (err error) {
 	if o.results == "" {
 		return nil
 	}
-	return page.Replace(b.results, results)
+	return measure.ReplaceResults(b.results, results)
 }

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/bench/rig/page"
+	"github.com/barnabas-mq/barnabas/bench/rig/measure"
 )
 
 // table is a section of the results page.
@@ -41,7 +41,7 @@ func ratio(own, base []result, figure func(result) float64) string {
 
 // describe states the conditions of the run. It probes the disk before any cluster has started.
 func (b *bench) describe(ctx context.Context) (string, error) {
-	setup, err := page.Setup(b.bins[0])
+	setup, err := measure.DescribeSetup(b.bins[0])
 	if err != nil {
 		return "", err
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/barnabas-mq/barnabas/bench/rig/launch"
-	"github.com/barnabas-mq/barnabas/bench/rig/usage"
+	"github.com/barnabas-mq/barnabas/bench/rig/measure"
 )
 
 // alternate runs the rounds of all systems in turn, and returns them by system.
@@ -43,7 +43,7 @@ func (b *bench) steady(ctx context.Context) (string, error) {
 			return "", fmt.Errorf("%s deleted no segment; raise -time or -rate, or lower -segment", s.name)
 		}
 		records, disk := r.records.sorted(), r.disk.sorted()
-		memory, err := usage.Resident(s.PIDs())
+		memory, err := measure.Resident(s.PIDs())
 		if err != nil {
 			return "", err
 		}

@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/barnabas-mq/barnabas/bench/rig/jit"
 	"github.com/barnabas-mq/barnabas/bench/rig/launch"
+	"github.com/barnabas-mq/barnabas/bench/rig/measure"
 )
 
 const (
@@ -102,7 +102,7 @@ func (b *bench) start(ctx context.Context, s *system, config launch.System) (err
 // warmUp runs the load until Kafka's JIT compilers have little left to do. barnabas has none.
 func (b *bench) warmUp(ctx context.Context, s *system) error {
 	_, err := b.round(ctx, s, load{name: "warm-up", rate: b.rate, during: func(ctx context.Context) error {
-		return jit.Await(s.PIDs(), b.warm, func() error { return lasting(b.step)(ctx) })
+		return measure.AwaitJIT(s.PIDs(), b.warm, func() error { return lasting(b.step)(ctx) })
 	}})
 	if errors.Is(err, errSaturated) {
 		return fmt.Errorf("%w; lower -rate", err)

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/bench/rig/usage"
+	"github.com/barnabas-mq/barnabas/bench/rig/measure"
 	"github.com/barnabas-mq/barnabas/integration/rig/harness"
 	"github.com/barnabas-mq/barnabas/internal/cluster/config/objectstore"
 	"github.com/barnabas-mq/barnabas/internal/testtool/s3test"
@@ -117,7 +117,7 @@ func readFromS3(b *testing.B, r *results) {
 	}
 	restart(wide)
 	_, throughput := wide.read(wideEnds)
-	peak, err := usage.Peak([]int{c.Node(1).Pid()})
+	peak, err := measure.Peak([]int{c.Node(1).Pid()})
 	must(b, err)
 	r.add(name+"200 partitions, MB/s", throughput)
 	r.add(name+"200 partitions, peak memory with a 512 MiB limit, MiB", float64(peak)/mebibyte)

@@ -10,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl"
 
-	"github.com/barnabas-mq/barnabas/cli/clientconfig"
 	"github.com/barnabas-mq/barnabas/cli/cmdline"
 	"github.com/barnabas-mq/barnabas/internal/interop/clientauth"
 )
@@ -31,7 +30,7 @@ func ReadAccount(name string) (Account, error) { return ReadAccountWith(name, os
 
 // ReadAccountWith is ReadAccount with the given environment.
 func ReadAccountWith(name string, environ []string) (who Account, err error) {
-	set, err := clientconfig.Read(name, environ)
+	set, err := ReadSettings(name, environ)
 	if err != nil {
 		return who, cmdline.Usagef("--command-config: %v", err)
 	}

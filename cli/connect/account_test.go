@@ -6,8 +6,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/barnabas-mq/barnabas/cli/clientconfig"
 )
 
 // Client properties are parsed as in Java, in each syntax that Kafka's documentation uses.
@@ -66,7 +64,7 @@ func TestClientFileForms(t *testing.T) {
 	if _, err := ReadAccount(write(sasl + `sasl.jaas.config=M required serviceName=kafka ticketCache="/no/cache";`)); err == nil || !strings.Contains(err.Error(), "/no/cache") {
 		t.Errorf("GSSAPI by default, with serviceName: %v", err)
 	}
-	set, err := clientconfig.Read(write("ssl.ca.location=/ca\nssl.key.location="+write("key")+"\nssl.certificate.location="+write("chain")), nil)
+	set, err := ReadSettings(write("ssl.ca.location=/ca\nssl.key.location="+write("key")+"\nssl.certificate.location="+write("chain")), nil)
 	if err != nil || set["ssl.truststore.location"] != "/ca" || set["ssl.keystore.key"] != "key" || set["ssl.keystore.certificate.chain"] != "chain" {
 		t.Errorf("librdkafka's TLS keys: %v, %v", set, err)
 	}

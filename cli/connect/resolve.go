@@ -9,7 +9,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/barnabas-mq/barnabas/cli/clientconfig"
 	"github.com/barnabas-mq/barnabas/cli/cmdline"
 )
 
@@ -49,7 +48,7 @@ func Resolve(cmd *cobra.Command, profile string, stderr io.Writer) error {
 	}
 	if name == "" && !addressed { // the default profile's credentials are not sent to another address
 		var err error
-		if name, err = clientconfig.DefaultProfile(); err != nil {
+		if name, err = DefaultProfile(); err != nil {
 			return err
 		}
 	}
@@ -62,7 +61,7 @@ func Resolve(cmd *cobra.Command, profile string, stderr io.Writer) error {
 		used = append(used, "isolation.level")
 	}
 	if name != "" {
-		p, err := clientconfig.LoadProfile(name)
+		p, err := LoadProfile(name)
 		if err != nil {
 			return err
 		}
@@ -80,7 +79,7 @@ func Resolve(cmd *cobra.Command, profile string, stderr io.Writer) error {
 			source, used = "profile "+name, ProfileKeys()
 		}
 	}
-	settings, err := clientconfig.Properties(config.Value.String(), os.Environ())
+	settings, err := ReadProperties(config.Value.String(), os.Environ())
 	if err != nil {
 		return cmdline.Usagef("%s: %v", source, err)
 	}
@@ -102,9 +101,9 @@ func Resolve(cmd *cobra.Command, profile string, stderr io.Writer) error {
 		used = append(used, "bootstrap.servers")
 	}
 	if config.Value.String() == "" {
-		source = clientconfig.VariablePrefix + "*"
+		source = VariablePrefix + "*"
 	}
-	clientconfig.WarnIgnored(stderr, source, settings, used)
+	WarnIgnored(stderr, source, settings, used)
 	return nil
 }
 
@@ -145,7 +144,7 @@ func OriginOf(cmd *cobra.Command, flag string) string {
 	return cmp.Or(strings.Join(cmd.Flag(flag).Annotations[originAnnotation], ""), "--"+flag)
 }
 
-// ProfileKeys returns what a profile may hold besides clientconfig.SecurityKeys.
+// ProfileKeys returns what a profile may hold besides SecurityKeys.
 func ProfileKeys() []string {
 	keys := []string{"isolation.level"}
 	for _, f := range addressFlags {

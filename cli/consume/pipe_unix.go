@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/barnabas-mq/barnabas/cli/periodic"
+	"github.com/barnabas-mq/barnabas/internal/base/clock"
 )
 
 // untilPipeCloses returns a context that ends when out is a pipe and loses its reader. An idle
@@ -30,7 +30,7 @@ func untilPipeCloses(parent context.Context, out io.Writer) (_ context.Context, 
 	if info, err := f.Stat(); err == nil && info.Mode()&os.ModeNamedPipe != 0 {
 		fds := []unix.PollFd{{Fd: int32(f.Fd()), Events: unix.POLLOUT}}
 		watcher.Go(func() {
-			periodic.Repeat(ctx, 250*time.Millisecond, func() {
+			clock.Repeat(ctx, 250*time.Millisecond, func() {
 				if _, err := unix.Poll(fds, 0); err == nil && fds[0].Revents&(unix.POLLERR|unix.POLLHUP) != 0 {
 					cancel(&os.PathError{Op: "write", Path: f.Name(), Err: unix.EPIPE})
 				}

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/cli/connect"
-	"github.com/barnabas-mq/barnabas/cli/periodic"
+	"github.com/barnabas-mq/barnabas/internal/base/clock"
 )
 
 const topicIDInterval = 2 * time.Second
@@ -75,7 +75,7 @@ func (w *topicWatch) run(ctx context.Context, consume func(context.Context) erro
 	defer watcher.Wait()
 	defer cancel(nil)
 	watcher.Go(func() {
-		periodic.Repeat(ctx, topicIDInterval, func() {
+		clock.Repeat(ctx, topicIDInterval, func() {
 			if err := w.refresh(ctx); err != nil {
 				cancel(err)
 			}

@@ -14,9 +14,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/barnabas-mq/barnabas/cli/periodic"
+	"github.com/barnabas-mq/barnabas/cli/connect"
 	"github.com/barnabas-mq/barnabas/cli/records"
-	"github.com/barnabas-mq/barnabas/cli/stall"
+	"github.com/barnabas-mq/barnabas/internal/base/clock"
 )
 
 // span is the offset range [from, end) of a partition. Consumers stop at end only with
@@ -79,7 +79,7 @@ func consumeSimple(ctx context.Context, stderr io.Writer, o consumeOptions, prin
 		ctx, finish := context.WithCancelCause(ctx)
 		defer finish(nil)
 		if o.exitAtEnd {
-			defer periodic.Every(time.Second, func(ctx context.Context) {
+			defer clock.Every(time.Second, func(ctx context.Context) {
 				if unread.skipEmpty(ctx, watch.client, o.topics) {
 					finish(errConsumeDone)
 				}
@@ -108,7 +108,7 @@ func poll(ctx context.Context, stderr io.Writer, cl *kgo.Client, topics []string
 	var last atomic.Int64 // arrival of the latest record, in Unix nanoseconds
 	last.Store(time.Now().UnixNano())
 	for _, topic := range topics {
-		defer stall.Report(stderr, cl, topic, false, func() time.Duration { return time.Since(time.Unix(0, last.Load())) })()
+		defer connect.ReportStalls(stderr, cl, topic, false, func() time.Duration { return time.Since(time.Unix(0, last.Load())) })()
 	}
 	for {
 		fetches := cl.PollFetches(ctx)

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/cli/periodic"
+	"github.com/barnabas-mq/barnabas/internal/base/clock"
 	"github.com/barnabas-mq/barnabas/internal/base/terminal"
 )
 
@@ -18,7 +18,7 @@ func ShowProgress(w io.Writer, draw func(elapsed time.Duration) string) (hide fu
 		return func() {}
 	}
 	begin, shown := time.Now(), false
-	stop := periodic.Every(200*time.Millisecond, func(context.Context) {
+	stop := clock.Every(200*time.Millisecond, func(context.Context) {
 		if elapsed := time.Since(begin); elapsed > 2*time.Second {
 			line := draw(elapsed)
 			terminal.EraseLine(w)

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/cli/periodic"
+	"github.com/barnabas-mq/barnabas/internal/base/clock"
 	"github.com/barnabas-mq/barnabas/internal/base/terminal"
 )
 
@@ -31,7 +31,7 @@ func (s *StatusLine) Start() (stop func()) {
 		interval = 500 * time.Millisecond
 	}
 	began := time.Now()
-	halt := periodic.Every(interval, func(context.Context) {
+	halt := clock.Every(interval, func(context.Context) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if s.text == "" {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/barnabas-mq/barnabas/cli/periodic"
+	"github.com/barnabas-mq/barnabas/internal/base/clock"
 )
 
 // ackLog writes acknowledged records to --acks-file. add and close do nothing on a nil ackLog. close
@@ -34,7 +34,7 @@ func openAcks(name string) (*ackLog, error) {
 		return nil, fmt.Errorf("--acks-file: %w", err)
 	}
 	l := &ackLog{f: f, w: bufio.NewWriterSize(f, 64<<10)}
-	l.stop = periodic.Every(100*time.Millisecond, func(context.Context) { // for processes that tail the file
+	l.stop = clock.Every(100*time.Millisecond, func(context.Context) { // for processes that tail the file
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		l.keep(l.w.Flush())

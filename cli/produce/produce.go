@@ -17,8 +17,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/cmdline"
 	"github.com/barnabas-mq/barnabas/cli/connect"
 	"github.com/barnabas-mq/barnabas/cli/output"
-	"github.com/barnabas-mq/barnabas/cli/stall"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
 const produceHelp = `Produce each line of the files, or of standard input, as one record.
@@ -161,7 +160,7 @@ func produce(ctx context.Context, stdin io.Reader, out *output.Printer, o produc
 		return fmt.Errorf("no broker is reachable: %w", err)
 	}
 	run := &produceRun{o: o, client: cl, acks: acks, begin: time.Now(), fatal: make(chan struct{})}
-	stop := stall.Report(out.Stderr, cl, o.topic, true, run.ackWait)
+	stop := connect.ReportStalls(out.Stderr, cl, o.topic, true, run.ackWait)
 	hideProgress := output.ShowProgress(out.Stderr, func(d time.Duration) string { return run.line(d, total) })
 	err = run.sendAll(ctx, in)
 	hideProgress()

@@ -15,7 +15,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/output"
 	"github.com/barnabas-mq/barnabas/cli/records"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
 // produceRun is the state of one `produce` command. One goroutine reads lines, sendAll passes each to send,

@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/barnabas-mq/barnabas/cli/cmdline"
-	"github.com/barnabas-mq/barnabas/cli/periodic"
+	"github.com/barnabas-mq/barnabas/internal/base/clock"
 )
 
 // ErrLimitReached means that no more records are wanted.
@@ -57,7 +57,7 @@ func NewPrinter(w io.Writer, format string, count int64) (*Printer, error) {
 	if count == 0 {
 		p.left = -1
 	}
-	p.stop = periodic.Every(100*time.Millisecond, func(context.Context) {
+	p.stop = clock.Every(100*time.Millisecond, func(context.Context) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if err := p.w.Flush(); p.failed == nil {

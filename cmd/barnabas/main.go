@@ -21,7 +21,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/barnabas-mq/barnabas/cli"
-	"github.com/barnabas-mq/barnabas/transfer/migrate"
+	"github.com/barnabas-mq/barnabas/transfer/migrate/process"
 )
 
 // version is set by the linker; cli falls back to what the Go tool recorded.
@@ -29,7 +29,7 @@ var version string
 
 func main() {
 	// `migrate switch` starts servers through a copy of this program, the launcher, which runs no subcommand.
-	status, isLauncher := migrate.RunLauncher()
+	status, isLauncher := process.RunLauncher()
 	if !isLauncher {
 		status = run(os.Args[1:])
 	}

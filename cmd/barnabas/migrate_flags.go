@@ -21,9 +21,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/platform"
 	"github.com/barnabas-mq/barnabas/internal/base/shell"
 	"github.com/barnabas-mq/barnabas/internal/base/textfile"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/request"
+	"github.com/barnabas-mq/barnabas/internal/cluster/request"
 	"github.com/barnabas-mq/barnabas/internal/interop/zkclient"
 	"github.com/barnabas-mq/barnabas/server/configload"
+	"github.com/barnabas-mq/barnabas/transfer/kafkameta"
 	"github.com/barnabas-mq/barnabas/transfer/migrate"
 )
 
@@ -149,7 +150,7 @@ func (s *migrateStep) parseOptions() (err error) {
 		return errors.New("--config is required: pass the broker's server.properties")
 	}
 	if s.release != "" {
-		if o.Release, err = migrate.ParseRelease(s.release); err != nil {
+		if o.Release, err = kafkameta.ParseRelease(s.release); err != nil {
 			return fmt.Errorf("--source-version: %w", err)
 		}
 	}

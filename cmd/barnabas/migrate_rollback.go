@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/barnabas-mq/barnabas/cli"
+	"github.com/barnabas-mq/barnabas/transfer/kafkameta"
 	"github.com/barnabas-mq/barnabas/transfer/migrate"
 )
 
@@ -159,7 +160,7 @@ func (s *rollbackStep) apply(h *migrate.Host) (migrate.SwitchOptions, error) {
 		h.BytesPerSecond = bytesPerSecond
 	}
 	var sidesErr, overridesErr error
-	h.ConfigOverrides, overridesErr = migrate.ParseConfigOverrides(s.set, s.omit)
+	h.ConfigOverrides, overridesErr = kafkameta.ParseOverrides(s.set, s.omit)
 	h.InChroot, sidesErr = parseSides(s.inside, s.outside)
 	o.Managed = slices.ContainsFunc(managedFlags, f.Changed)
 	o.UnitChosen = f.Changed("unit")

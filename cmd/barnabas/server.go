@@ -17,11 +17,10 @@ import (
 	"github.com/barnabas-mq/barnabas/cli"
 	"github.com/barnabas-mq/barnabas/cli/devcluster"
 	"github.com/barnabas-mq/barnabas/internal/base/platform"
-	"github.com/barnabas-mq/barnabas/internal/base/timerslack"
 	"github.com/barnabas-mq/barnabas/internal/cluster/config"
 	"github.com/barnabas-mq/barnabas/server/configload"
 	"github.com/barnabas-mq/barnabas/server/node"
-	"github.com/barnabas-mq/barnabas/transfer/migrate"
+	"github.com/barnabas-mq/barnabas/transfer/migrate/switchover"
 )
 
 const serverHelp = `Run one broker until SIGINT or SIGTERM. SIGHUP is ignored.
@@ -116,7 +115,7 @@ func runServer(cmd *cobra.Command, o serverOptions) error {
 	}
 	// `migrate switch` launches the server this way to prove that it starts and can read its future
 	// configuration.
-	if os.Getenv(migrate.TrialVariable) != "" {
+	if os.Getenv(switchover.TrialVariable) != "" {
 		_, err := from.LoadAdopted()
 		return err
 	}
@@ -155,7 +154,7 @@ func runServer(cmd *cobra.Command, o serverOptions) error {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(gcPercent)
 	}
-	if err := timerslack.Raise(); err != nil {
+	if err := platform.RaiseTimerSlack(); err != nil {
 		log.Info("failed to raise the timer slack; small requests cost more CPU time", "error", err)
 	}
 	for _, f := range platform.Fallbacks() {

@@ -3,7 +3,6 @@ package consumer
 import (
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/groupcoord/group"
-	"github.com/barnabas-mq/barnabas/groupcoord/internal/reconcile"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -12,7 +11,7 @@ func (c *Protocol) advance(g *group.Group, m *state.Member, owned state.Partitio
 	if group.Reconciled(g.Current(), m) {
 		return m
 	}
-	cm := reconcile.Step(m.Consumer, g.Current().Generation, owned, reported, c.Free(g))
+	cm := reconcileStep(m.Consumer, g.Current().Generation, owned, reported, c.Free(g))
 	if cm == m.Consumer {
 		return m
 	}

@@ -53,7 +53,6 @@ import (
 	"github.com/barnabas-mq/barnabas/groupcoord/consumer"
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/groupcoord/group"
-	"github.com/barnabas-mq/barnabas/groupcoord/internal/subscribers"
 	"github.com/barnabas-mq/barnabas/groupcoord/share"
 	"github.com/barnabas-mq/barnabas/groupcoord/streams"
 	"github.com/barnabas-mq/barnabas/groupcoord/zookeeper"
@@ -76,7 +75,7 @@ type Coordinator struct {
 	migration *migration
 	mixed     *mixedGroups
 
-	subscribers *subscribers.Index      // of groups with members and server-side assignment
+	subscribers *core.Subscribers       // of groups with members and server-side assignment
 	unindexed   map[string]*state.Group // rows that subscribers does not reflect yet
 	parking     map[string]*group.Group // includes every group with a parked or queued request
 
@@ -93,7 +92,7 @@ func New(cfg core.Config) *Coordinator {
 		open:   map[core.RequestID]bool{},
 		expiry: expiry{busy: map[core.RequestID]string{}},
 	}
-	c.subscribers, c.unindexed, c.parking = subscribers.New(), map[string]*state.Group{}, map[string]*group.Group{}
+	c.subscribers, c.unindexed, c.parking = core.NewSubscribers(), map[string]*state.Group{}, map[string]*group.Group{}
 	c.conflictsReported = map[string]time.Duration{}
 	c.migration, c.mixed = &migration{c}, newMixedGroups(c)
 	c.Others = c.mixed

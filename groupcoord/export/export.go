@@ -12,7 +12,7 @@
 // comparison with a view has begun, and a key is dirty if it has changed since. A round is one pass that
 // compares the partitions that are not loaded, and writes the dirty keys of the others.
 //
-// Nothing is exported until the topic exists. Package broker creates it on first request.
+// Nothing is exported until the topic exists. Package kafka creates it on first request.
 //
 // Run takes one goroutine. Applied and Reset may be called from others, but not concurrently.
 package export

@@ -5,7 +5,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/groupcoord/internal/sticky"
-	"github.com/barnabas-mq/barnabas/groupcoord/internal/subscribers"
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -24,7 +23,7 @@ type term struct {
 	parser   parser
 	inFlight inFlight
 	filters  filters
-	byTopic  *subscribers.Index // as of membership.want
+	byTopic  *core.Subscribers // as of membership.want
 }
 
 // scope tells a component its term and its group. It never changes.

@@ -14,7 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/rig/plan"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/testtool/releases"
-	"github.com/barnabas-mq/barnabas/transfer/migrate"
+	"github.com/barnabas-mq/barnabas/transfer/kafkameta"
 )
 
 // backend is what a plan runs on. The zero value is this build with simulated disk faults.
@@ -144,7 +144,7 @@ func (b backend) adoptedDefaults(release string) (map[string]string, error) {
 	if release == "" {
 		return nil, nil
 	}
-	source, err := migrate.ParseRelease(strings.TrimPrefix(release, "kafka-"))
+	source, err := kafkameta.ParseRelease(strings.TrimPrefix(release, "kafka-"))
 	if err != nil {
 		return nil, err
 	}

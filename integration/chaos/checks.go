@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/integration/rig/apps"
+	"github.com/barnabas-mq/barnabas/integration/chaos/apps"
 	"github.com/barnabas-mq/barnabas/integration/rig/audit"
 )
 

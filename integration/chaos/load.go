@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/integration/rig/apps"
+	"github.com/barnabas-mq/barnabas/integration/chaos/apps"
 	"github.com/barnabas-mq/barnabas/integration/rig/plan"
 	"github.com/barnabas-mq/barnabas/internal/base/textfile"
 	"github.com/barnabas-mq/barnabas/internal/cluster/config"

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/integration/rig/apps"
+	"github.com/barnabas-mq/barnabas/integration/chaos/apps"
 	"github.com/barnabas-mq/barnabas/integration/rig/plan"
 )
 

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/integration/rig/plan"
-	"github.com/barnabas-mq/barnabas/transfer/migrate"
+	"github.com/barnabas-mq/barnabas/transfer/kafkameta"
 )
 
 // history is the part of a plan.Plan that the simulator runs. As a file it is a regression test.
@@ -132,7 +132,7 @@ func adapt(p *plan.Plan, m *plan.Mistakes) {
 	}
 	m.Require(len(p.Apps) == 0, "/apps", "applications need `make chaos`")
 	m.Require(len(p.Topics) == 0, "/topics", "topics need `make chaos`; the simulator has config.shapes")
-	_, err := migrate.ParseRelease(p.Config.Adopted)
+	_, err := kafkameta.ParseRelease(p.Config.Adopted)
 	m.Require(p.Config.Adopted == "" || err == nil, "/config/adopted", "%v", err)
 	isStatic := p.Config.Nodes == 3 && p.Count("join")+p.Count("wipe")+p.Count("forget") == 0
 	m.Require(!p.Config.Plaintext || isStatic, "/config/plaintext", "plaintext needs three nodes, and no join, wipe or forget")

@@ -19,7 +19,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
-	"github.com/barnabas-mq/barnabas/server/node/nodetrace"
+	"github.com/barnabas-mq/barnabas/server/node"
 )
 
 // monitor observes the inside of the nodes, fires the triggers, and checks internal invariants.
@@ -30,7 +30,7 @@ type monitor struct {
 	run *run
 
 	mu      sync.Mutex
-	running map[*virtual.Process]nodetrace.Node
+	running map[*virtual.Process]node.TracedNode
 	newest  *state.View                            // the most advanced view of any node
 	hashes  map[id.Index]uint64                    // of the first node that reached each index
 	winners map[int]int                            // by Raft term
@@ -49,7 +49,7 @@ type monitor struct {
 }
 
 func newMonitor(r *run) *monitor {
-	return &monitor{run: r, running: map[*virtual.Process]nodetrace.Node{}, newest: state.New().View(), hashes: map[id.Index]uint64{},
+	return &monitor{run: r, running: map[*virtual.Process]node.TracedNode{}, newest: state.New().View(), hashes: map[id.Index]uint64{},
 		winners: map[int]int{}, nonces: map[id.BrokerEpoch]string{}, led: map[partitionID]map[int]id.LeaderEpoch{},
 		elected: map[partitionID]partitionElections{}, takeovers: map[partitionID][]takeover{},
 		registered: map[id.BrokerEpoch]time.Time{}, failedReads: map[int]time.Time{}, staleWins: map[int]time.Time{}}
@@ -62,11 +62,11 @@ func (m *monitor) attach(n *harness.Node) {
 		m.noteFenceProposal(n.ID, line)
 		m.checkReadError(n.ID, line)
 	}
-	n.Machine().Trace = func(p *virtual.Process) *nodetrace.Hooks {
-		return &nodetrace.Hooks{
-			Started: func(inside nodetrace.Node) func() { return m.started(n.ID, p, inside) },
-			Proposing: func(command any) {
-				if change := command.(*statepb.Command).GetAlterPartition(); change != nil && p.Alive() {
+	n.Machine().Trace = func(p *virtual.Process) *node.Trace {
+		return &node.Trace{
+			Started: func(inside node.TracedNode) func() { return m.started(n.ID, p, inside) },
+			Proposing: func(command *statepb.Command) {
+				if change := command.GetAlterPartition(); change != nil && p.Alive() {
 					m.proposing(change)
 				}
 			},
@@ -74,8 +74,8 @@ func (m *monitor) attach(n *harness.Node) {
 	}
 }
 
-func (m *monitor) started(node int, p *virtual.Process, inside nodetrace.Node) (stopped func()) {
-	raft := inside.Raft.(*raftmeta.Node)
+func (m *monitor) started(node int, p *virtual.Process, inside node.TracedNode) (stopped func()) {
+	raft := inside.Raft
 	_, unsubscribe := raft.Subscribe(func(u raftmeta.Update) {
 		if p.Alive() {
 			m.applied(node, raft, u)
@@ -253,7 +253,7 @@ func (m *monitor) proposing(c *statepb.AlterPartition) {
 
 // checkFence checks that a process holds no lease for a fenced broker epoch, because new leaders do
 // not wait for it. It blocks while the process is frozen.
-func (r *run) checkFence(fenced *state.Broker, p *virtual.Process, inside nodetrace.Node) {
+func (r *run) checkFence(fenced *state.Broker, p *virtual.Process, inside node.TracedNode) {
 	lease, now := inside.Lease(), p.Boot()
 	until, held := lease.Held(now)
 	if _, epoch := inside.Self(); !held || epoch != fenced.Epoch || !p.Alive() {

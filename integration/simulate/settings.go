@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/transfer/migrate"
+	"github.com/barnabas-mq/barnabas/transfer/kafkameta"
 )
 
 // The broker settings that change what a cluster promises.
@@ -26,7 +26,7 @@ var migratedReleases = []string{"0.8.2.2", "1.1.1", "3.9.1"}
 
 // keptDefaults returns the settings that a migration from c.Adopted gives the nodes.
 func (c config) keptDefaults() map[string]string {
-	release, err := migrate.ParseRelease(c.Adopted)
+	release, err := kafkameta.ParseRelease(c.Adopted)
 	if !c.isMigrated() || err != nil { // adapt rejects an invalid release
 		return map[string]string{}
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/conversion"
 	"github.com/barnabas-mq/barnabas/partition/internal/upconvert"
 	"github.com/barnabas-mq/barnabas/partition/record"
@@ -224,7 +224,7 @@ var mappedScenarios = map[string]func(m *mappedLog){
 		plan, err := l.PlanRewrite(13, func(_, _ id.Offset) [][]byte { return nil })
 		must(m.T, err)
 		aside, err := plan.Apply("id", func(int64) error { return nil })
-		if err != nil || !slices.Equal(plan.Drop, []recovery.Range{{First: 13, Last: 13}}) {
+		if err != nil || !slices.Equal(plan.Drop, []adminapi.OffsetRange{{First: 13, Last: 13}}) {
 			m.Fatalf("dropped %v: %v", plan.Drop, err)
 		}
 		m.expect(l, 14, 30)

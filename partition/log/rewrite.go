@@ -10,7 +10,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
@@ -30,10 +30,10 @@ var errLogChanged = errors.New("the log or its copies changed during the repair;
 // fill each corrupt range from other replicas, and drop the offsets that remain. Only Apply writes, and it
 // fails with errLogChanged if it meets corruption or a drop that is not in the plan.
 type Rewrite struct {
-	Drop   []recovery.Range // the offsets that no replica could supply
-	Copied int              // batches taken from other replicas
+	Drop   []adminapi.OffsetRange // the offsets that no replica could supply
+	Copied int                    // batches taken from other replicas
 	// Undecided has the offsets of the transactions whose marker may be among the dropped batches.
-	Undecided []recovery.Range
+	Undecided []adminapi.OffsetRange
 
 	l        *Log
 	old      *segment
@@ -59,7 +59,7 @@ func (l *Log) PlanRewrite(offset id.Offset, copies func(from, to id.Offset) [][]
 	}
 	keep := func(b record.Batch) error { w.standIns.observe(b); return nil }
 	copied := func(b record.Batch) error { w.Copied++; return keep(b) }
-	drop := func(r recovery.Range) error {
+	drop := func(r adminapi.OffsetRange) error {
 		w.Drop = append(w.Drop, r)
 		w.standIns.undecided.observeDrop(r)
 		return nil
@@ -82,7 +82,7 @@ func (l *Log) PlanRewrite(offset id.Offset, copies func(from, to id.Offset) [][]
 }
 
 // fill visits the offsets of d in order, as other replicas' batches and as ranges that none has.
-func (w *Rewrite) fill(d damage, copied func(record.Batch) error, drop func(recovery.Range) error) error {
+func (w *Rewrite) fill(d damage, copied func(record.Batch) error, drop func(adminapi.OffsetRange) error) error {
 	for next := d.from; next < d.to; {
 		// The copy that begins earliest wins, so that the fewest offsets are dropped.
 		var best []record.Batch
@@ -94,7 +94,7 @@ func (w *Rewrite) fill(d damage, copied func(record.Batch) error, drop func(reco
 			}
 		}
 		if found > next {
-			if err := drop(recovery.Range{First: next, Last: found - 1}); err != nil {
+			if err := drop(adminapi.OffsetRange{First: next, Last: found - 1}); err != nil {
 				return err
 			}
 			next = found
@@ -177,7 +177,7 @@ func (w *Rewrite) write(a *active) (err error) {
 		_, err := out.Write(b)
 		return err
 	}
-	drop := func(r recovery.Range) error {
+	drop := func(r adminapi.OffsetRange) error {
 		if !slices.Contains(w.Drop, r) {
 			return errLogChanged
 		}

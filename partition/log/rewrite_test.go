@@ -10,7 +10,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
@@ -82,7 +82,7 @@ func TestRewriteKeepsOtherBatchesAndOutcomes(t *testing.T) {
 		batches, want := c.read(l)
 		segment, first := batches[12*c.rng.IntN(3):][:12], c.rng.IntN(12)
 		victims := segment[first:min(12, first+1+c.rng.IntN(4))]
-		dropped := recovery.Range{First: victims[0].BaseOffset(), Last: victims[len(victims)-1].LastOffset()}
+		dropped := adminapi.OffsetRange{First: victims[0].BaseOffset(), Last: victims[len(victims)-1].LastOffset()}
 		for _, b := range victims {
 			at := c.rng.IntN(len(b))
 			if at/4 == 3 { // a corrupt leader epoch is corrected on read
@@ -99,7 +99,7 @@ func TestRewriteKeepsOtherBatchesAndOutcomes(t *testing.T) {
 
 		plan, err := l.PlanRewrite(dropped.First, func(id.Offset, id.Offset) [][]byte { return nil })
 		c.ok(err)
-		if !slices.Equal(plan.Drop, []recovery.Range{dropped}) {
+		if !slices.Equal(plan.Drop, []adminapi.OffsetRange{dropped}) {
 			t.Fatalf("seed %d: would drop %v, want %v", seed, plan.Drop, dropped)
 		}
 		_, err = plan.Apply("corrupt", func(int64) error { return nil })

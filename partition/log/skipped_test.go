@@ -11,7 +11,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
@@ -295,7 +295,7 @@ func TestSkippedCorruptionIsReportedUntilItIsGone(t *testing.T) {
 		}, "complete, open 5, aborted 1"},
 		"repair without the index or a copy": {func(m *lostMarker) {
 			m.restart(segmentPath("", 0, txnIndexSuffix))
-			if plan := rewrite(m); fmt.Sprint(plan.Undecided) != fmt.Sprint([]recovery.Range{{First: 1, Last: 1}}) {
+			if plan := rewrite(m); fmt.Sprint(plan.Undecided) != fmt.Sprint([]adminapi.OffsetRange{{First: 1, Last: 1}}) {
 				t.Errorf("the repair names %v", plan.Undecided)
 			}
 		}, "complete, open 5, aborted 1"},

@@ -9,7 +9,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
@@ -52,7 +52,7 @@ func TestRecoveryKeepsSyncedBatchesAfterCorruptHeader(t *testing.T) {
 			}
 			plan, err := l.PlanRewrite(3, func(id.Offset, id.Offset) [][]byte { return nil })
 			c.ok(err)
-			if !slices.Equal(plan.Drop, []recovery.Range{{First: 3, Last: 3}}) {
+			if !slices.Equal(plan.Drop, []adminapi.OffsetRange{{First: 3, Last: 3}}) {
 				t.Fatalf("step %d: a repair would drop %v", step, plan.Drop)
 			}
 			c.ok(l.Close())

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
@@ -27,13 +27,13 @@ import (
 // for each range from cover.
 type standIns struct {
 	segment     *segment
-	aborted     []aborted                  // the transaction indexes' entries, from this segment on
-	uncommitted map[int64][]recovery.Range // by producer: its aborted and open transactions
-	latest      map[int64]producer         // epoch and last batch at the log end
-	abortEpochs map[id.Offset]int16        // by the offset of an abort marker
-	unmarked    map[int64]missingCommit    // producers with committed records and no marker since
-	missing     []missingCommit            // the commit markers that need a stand-in
-	placed      map[id.Offset]record.Batch // each takes one offset
+	aborted     []aborted                        // the transaction indexes' entries, from this segment on
+	uncommitted map[int64][]adminapi.OffsetRange // by producer: its aborted and open transactions
+	latest      map[int64]producer               // epoch and last batch at the log end
+	abortEpochs map[id.Offset]int16              // by the offset of an abort marker
+	unmarked    map[int64]missingCommit          // producers with committed records and no marker since
+	missing     []missingCommit                  // the commit markers that need a stand-in
+	placed      map[id.Offset]record.Batch       // each takes one offset
 
 	undecided undecidedTransactions
 	aborts    []missingAbort // the markers that end undecided transactions
@@ -43,7 +43,7 @@ type standIns struct {
 type missingAbort struct {
 	producer int64
 	epoch    int16
-	dropped  recovery.Range
+	dropped  adminapi.OffsetRange
 }
 
 // missingCommit is a commit marker that belongs anywhere between committed records and their
@@ -56,7 +56,7 @@ type missingCommit struct {
 
 func (l *Log) newStandIns(v *view, seg *segment) (*standIns, error) {
 	s := &standIns{
-		segment: seg, uncommitted: map[int64][]recovery.Range{}, latest: map[int64]producer{},
+		segment: seg, uncommitted: map[int64][]adminapi.OffsetRange{}, latest: map[int64]producer{},
 		abortEpochs: map[id.Offset]int16{}, unmarked: map[int64]missingCommit{}, placed: map[id.Offset]record.Batch{},
 		undecided: newUndecidedTransactions(new(*v).takeSkipped(seg.base, seg.next)),
 	}
@@ -64,7 +64,7 @@ func (l *Log) newStandIns(v *view, seg *segment) (*standIns, error) {
 	l.writer.Lock()
 	for pid, p := range l.producers.byID {
 		if p.open != nil {
-			s.uncommitted[pid] = []recovery.Range{{First: p.open.first, Last: All}}
+			s.uncommitted[pid] = []adminapi.OffsetRange{{First: p.open.first, Last: All}}
 		}
 		if n := len(p.batches); n > 0 {
 			s.latest[pid] = producer{epoch: p.epoch, batches: slices.Clone(p.batches[n-1:])}
@@ -80,7 +80,7 @@ func (l *Log) newStandIns(v *view, seg *segment) (*standIns, error) {
 	}
 	for _, a := range s.aborted {
 		s.uncommitted[a.ProducerID] = append(s.uncommitted[a.ProducerID],
-			recovery.Range{First: a.First, Last: a.marker})
+			adminapi.OffsetRange{First: a.First, Last: a.marker})
 	}
 	before, from, err := l.replayer.loadProducers(seg.base)
 	if err == nil && from < seg.base {
@@ -149,7 +149,7 @@ func (s *standIns) abortUndecided(gap *undecidedGap) {
 }
 
 // place assigns dropped offsets to the stand-ins. It follows the last call of observe.
-func (s *standIns) place(dropped []recovery.Range) error {
+func (s *standIns) place(dropped []adminapi.OffsetRange) error {
 	s.abortUndecided(s.undecided.confirm()) // no batch follows the last gap
 	for _, a := range s.aborted {
 		if at, ok := s.firstFree(dropped, a.marker, a.marker+1); ok {
@@ -198,7 +198,7 @@ func (s *standIns) place(dropped []recovery.Range) error {
 }
 
 // firstFree returns the first dropped offset in [from, to) that has no stand-in yet.
-func (s *standIns) firstFree(dropped []recovery.Range, from, to id.Offset) (id.Offset, bool) {
+func (s *standIns) firstFree(dropped []adminapi.OffsetRange, from, to id.Offset) (id.Offset, bool) {
 	for _, r := range dropped {
 		for at := max(from, r.First); at < min(to, r.Last+1); at++ {
 			if s.placed[at] == nil {
@@ -216,7 +216,7 @@ func (s *standIns) placeMarker(at id.Offset, m Marker) (err error) {
 
 // cover emits contiguous batches for a dropped range. None spans two leader epochs.
 func (s *standIns) cover(
-	r recovery.Range, epochs []EpochStart, timestamp int64, emit func(record.Batch) error,
+	r adminapi.OffsetRange, epochs []EpochStart, timestamp int64, emit func(record.Batch) error,
 ) (err error) {
 	bounds := []id.Offset{r.First, r.Last + 1}
 	for at := range s.placed {

@@ -4,7 +4,7 @@ import (
 	"maps"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
@@ -17,11 +17,11 @@ import (
 // dismisses it if the sequences show that it held only one producer's records, and confirms it otherwise.
 // standIns then plans abort markers for the transactions of a confirmed gap.
 type undecidedTransactions struct {
-	skipped  []skippedBatches      // in the segment
-	open     map[int64]lastRecords // producers with transactional records and no marker since
-	previous record.Batch          // the header of the last batch
-	pending  *undecidedGap         // it awaits the next batch, which may explain it
-	offsets  []recovery.Range      // of the transactions at the confirmed gaps
+	skipped  []skippedBatches       // in the segment
+	open     map[int64]lastRecords  // producers with transactional records and no marker since
+	previous record.Batch           // the header of the last batch
+	pending  *undecidedGap          // it awaits the next batch, which may explain it
+	offsets  []adminapi.OffsetRange // of the transactions at the confirmed gaps
 }
 
 // lastRecords is the end of the last batch that was seen of a transaction.
@@ -32,7 +32,7 @@ type lastRecords struct {
 
 // undecidedGap is a dropped range, with the transactions that were open before it, by producer ID.
 type undecidedGap struct {
-	dropped recovery.Range
+	dropped adminapi.OffsetRange
 	open    map[int64]lastRecords
 }
 
@@ -40,7 +40,7 @@ func newUndecidedTransactions(skipped []skippedBatches) undecidedTransactions {
 	return undecidedTransactions{skipped: skipped, open: map[int64]lastRecords{}}
 }
 
-func (u *undecidedTransactions) observeDrop(dropped recovery.Range) {
+func (u *undecidedTransactions) observeDrop(dropped adminapi.OffsetRange) {
 	// A range that ends before the first skip was still readable when the log's state was derived.
 	isGap := len(u.skipped) > 0 && u.skipped[0].offset <= dropped.Last
 	if isGap && len(u.open) > 0 {
@@ -74,7 +74,7 @@ func (u *undecidedTransactions) confirm() *undecidedGap {
 	for _, s := range u.skipped {
 		first = min(first, s.openSince)
 	}
-	u.offsets = append(u.offsets, recovery.Range{First: first, Last: gap.dropped.First - 1})
+	u.offsets = append(u.offsets, adminapi.OffsetRange{First: first, Last: gap.dropped.First - 1})
 	u.pending = nil
 	clear(u.open)
 	return gap

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
@@ -45,14 +45,14 @@ func TestUndecidedTransactionsAtAGap(t *testing.T) {
 		if c.before != nil {
 			observe(c.before, 1)
 		}
-		u.observeDrop(recovery.Range{First: 2, Last: 3})
+		u.observeDrop(adminapi.OffsetRange{First: 2, Last: 3})
 		if c.after != nil {
 			observe(c.after, 4)
 		}
 		u.confirm()
-		var want []recovery.Range
+		var want []adminapi.OffsetRange
 		if c.undecided {
-			want = []recovery.Range{{First: 0, Last: 1}}
+			want = []adminapi.OffsetRange{{First: 0, Last: 1}}
 		}
 		if fmt.Sprint(u.offsets) != fmt.Sprint(want) {
 			t.Errorf("%s: %v, want %v", name, u.offsets, want)
@@ -72,13 +72,13 @@ func TestUndecidedTransactionIsAbortedUnlessTheIndexHasIt(t *testing.T) {
 		"a later one":      {aborted{AbortedTransaction{7, 8}, 9, 10}, 1},
 	} {
 		s := standIns{aborted: []aborted{c.indexed}}
-		s.abortUndecided(&undecidedGap{recovery.Range{First: 6, Last: 6}, map[int64]lastRecords{7: {offset: 5}}})
+		s.abortUndecided(&undecidedGap{adminapi.OffsetRange{First: 6, Last: 6}, map[int64]lastRecords{7: {offset: 5}}})
 		wantEqual(t, name, len(s.aborts), c.markers)
 	}
 }
 
 func TestStandInTakesOnlyADroppedOffsetOfItsRange(t *testing.T) {
-	dropped := []recovery.Range{{First: 3, Last: 4}}
+	dropped := []adminapi.OffsetRange{{First: 3, Last: 4}}
 	s := standIns{placed: map[id.Offset]record.Batch{3: numbered(t, 3, 0)}}
 	for _, c := range []struct {
 		from, to id.Offset

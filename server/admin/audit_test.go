@@ -10,9 +10,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/backupapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/mirrorapi"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
 	"github.com/barnabas-mq/barnabas/internal/cluster/usage"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/authorizer"
@@ -28,12 +28,12 @@ func (restoringNode) BackupAction(context.Context, backupapi.Action, backupapi.R
 	return &backupapi.Response{Restore: &backupapi.Restore{Point: backupapi.Point{Name: "p1"}}}, nil
 }
 
-func (restoringNode) Undelete(context.Context, recovery.UndeleteRequest) (recovery.Undeleted, error) {
-	return recovery.Undeleted{ID: "old", Replaced: &recovery.ReplacedTopic{ID: "new"}}, nil
+func (restoringNode) Undelete(context.Context, adminapi.UndeleteRequest) (adminapi.Undeleted, error) {
+	return adminapi.Undeleted{ID: "old", Replaced: &adminapi.ReplacedTopic{ID: "new"}}, nil
 }
 
-func (restoringNode) Repair(context.Context, recovery.RepairRequest) (recovery.Repair, error) {
-	return recovery.Repair{}, nil
+func (restoringNode) Repair(context.Context, adminapi.RepairRequest) (adminapi.Repair, error) {
+	return adminapi.Repair{}, nil
 }
 
 func (restoringNode) Cleanup(context.Context, usage.Cleanup) (usage.Cleaned, error) {

@@ -7,10 +7,9 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/internal/cluster/lag"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
-	"github.com/barnabas-mq/barnabas/server/admin/history"
 )
 
 // rebalances serves a group's recent rebalances, oldest first, from the local metadata, and its present faults.
@@ -25,8 +24,8 @@ func (c *Console) rebalances(w http.ResponseWriter, r *http.Request) {
 	out := display.RebalanceHistory{
 		Group:      name,
 		Generation: row.Generation,
-		Rebalances: history.Records(row),
-		Events:     history.Events(c.cfg.View(), row),
+		Rebalances: RebalanceRecords(row),
+		Events:     RebalanceEvents(c.cfg.View(), row),
 	}
 	if mode, reason := c.cfg.View().AssignedBy(name); mode != "" {
 		out.Assignment = &display.Assignment{Mode: mode, Reason: reason}

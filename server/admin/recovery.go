@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 )
 
@@ -15,21 +15,21 @@ import (
 const recoveryTimeout = 25 * time.Second
 
 func (c *Console) registerRecovery(mux router) {
-	mux.HandleFunc("GET /v1/topics/deleted", c.authorized(describeCluster, c.recovery(func(s recovery.Service, r *http.Request) (any, error) {
+	mux.HandleFunc("GET /v1/topics/deleted", c.authorized(describeCluster, c.recovery(func(s adminapi.Recoverer, r *http.Request) (any, error) {
 		return s.DeletedTopics(r.Context())
 	})))
 	mux.HandleFunc("POST /v1/topics/undelete", c.authorized(alterCluster, c.undelete))
 	mux.HandleFunc("POST /v1/topics/repair", c.authorized(alterCluster, c.repair))
-	mux.HandleFunc("GET /v1/cluster/retention", c.authorized(describeCluster, c.recovery(func(s recovery.Service, r *http.Request) (any, error) {
+	mux.HandleFunc("GET /v1/cluster/retention", c.authorized(describeCluster, c.recovery(func(s adminapi.Recoverer, r *http.Request) (any, error) {
 		return s.Retention(r.Context())
 	})))
-	mux.HandleFunc("POST /v1/cluster/retention/resume", c.authorized(alterCluster, c.recovery(func(s recovery.Service, r *http.Request) (any, error) {
+	mux.HandleFunc("POST /v1/cluster/retention/resume", c.authorized(alterCluster, c.recovery(func(s adminapi.Recoverer, r *http.Request) (any, error) {
 		return s.ResumeRetention(r.Context(), r.URL.Query().Get("force") == "true")
 	})))
 }
 
 func (c *Console) undelete(w http.ResponseWriter, r *http.Request) {
-	var req recovery.UndeleteRequest
+	var req adminapi.UndeleteRequest
 	decoder := json.NewDecoder(r.Body)
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&req); err != nil {
@@ -40,7 +40,7 @@ func (c *Console) undelete(w http.ResponseWriter, r *http.Request) {
 	if req.Replace && !c.alsoAuthorized(w, r, acl.Need{Operation: acl.Delete, Type: acl.Topic, Name: req.Name}) {
 		return
 	}
-	c.recovery(func(s recovery.Service, r *http.Request) (any, error) {
+	c.recovery(func(s adminapi.Recoverer, r *http.Request) (any, error) {
 		done, err := s.Undelete(r.Context(), req)
 		details := []any{"topic", req.Name, "id", done.ID}
 		if done.Replaced != nil {
@@ -52,7 +52,7 @@ func (c *Console) undelete(w http.ResponseWriter, r *http.Request) {
 }
 
 // recovery serves a call of the Node within recoveryTimeout.
-func (c *Console) recovery(call func(recovery.Service, *http.Request) (any, error)) http.HandlerFunc {
+func (c *Console) recovery(call func(adminapi.Recoverer, *http.Request) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), recoveryTimeout)
 		defer cancel()

@@ -5,19 +5,19 @@ import (
 	"encoding/json"
 	"net/http"
 
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 )
 
 // repair serves `barnabas topic repair`.
 func (c *Console) repair(w http.ResponseWriter, r *http.Request) {
-	var req recovery.RepairRequest
+	var req adminapi.RepairRequest
 	decoder := json.NewDecoder(r.Body)
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&req); err != nil {
 		replyError(w, http.StatusBadRequest, "invalid request body: "+err.Error())
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), recovery.RepairTimeout)
+	ctx, cancel := context.WithTimeout(r.Context(), adminapi.RepairTimeout)
 	defer cancel()
 	done, err := c.cfg.Node.Repair(ctx, req)
 	if err != nil {

@@ -182,7 +182,7 @@ func (b *changeBody) Open() bool {
 // changeTimeout is how long brokers may take for a change.
 const changeTimeout = 30 * time.Second
 
-// Changes implements console.Pages.
+// Changes implements admin.Pages.
 func (p *Pages) Changes() map[string]http.HandlerFunc {
 	out := map[string]http.HandlerFunc{}
 	confirmed := &confirmations{outcomes: map[confirmationKey]*outcome{}}

@@ -5,7 +5,7 @@ import (
 	"path"
 
 	"github.com/barnabas-mq/barnabas/internal/base/shell"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 

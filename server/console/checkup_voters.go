@@ -3,7 +3,7 @@ package console
 import (
 	"fmt"
 
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
 // voterRacks reports a rack whose failure would end the metadata quorum, if the cluster has several.

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/base/lazyregexp"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
 // addWarnings adds the risks that need action. A cluster that has any is not called healthy, unless they concern

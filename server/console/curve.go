@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
 // curve is a time-series chart, as SVG paths in a box of curveWide by curveHigh.

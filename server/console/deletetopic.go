@@ -9,8 +9,8 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/shell"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/backupapi"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/request"
 	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
+	"github.com/barnabas-mq/barnabas/internal/cluster/request"
 	keys "github.com/barnabas-mq/barnabas/internal/cluster/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/internal/cluster/usage/topicuse"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/base/shell"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 

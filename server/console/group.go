@@ -11,11 +11,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/base/lazyregexp"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/internal/cluster/lag"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
-	"github.com/barnabas-mq/barnabas/server/admin/history"
+	"github.com/barnabas-mq/barnabas/server/admin"
 )
 
 var groupPage = page{"GET /groups/{group}", "group", withGroupID(showGroupOrLag)}
@@ -387,7 +387,7 @@ func (b *groupBody) findReaders(all []position) {
 
 // recentRebalances returns a group's recorded changes, newest first.
 func recentRebalances(v *visit, g *state.Group) (out []rebalance) {
-	events := history.Events(v.view, g)
+	events := admin.RebalanceEvents(v.view, g)
 	longest := int64(1)
 	for _, r := range events {
 		longest = max(longest, r.WaitedMs)

@@ -3,7 +3,7 @@ package console
 import (
 	"slices"
 
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 )
 

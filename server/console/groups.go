@@ -3,10 +3,10 @@ package console
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
-	"github.com/barnabas-mq/barnabas/server/admin/history"
+	"github.com/barnabas-mq/barnabas/server/admin"
 )
 
 var groupsPage = page{"GET /groups", "groups", limitConcurrency(showGroups)}
@@ -51,7 +51,7 @@ func showGroups(v *visit) (string, any, error) {
 		}
 		r.Mood, r.State = groupState(st)
 		r.Mood, r.State = stateDespiteStalls(r.Mood, r.State, stalls[g.Name])
-		if events := history.Events(v.view, g); len(events) > 0 {
+		if events := admin.RebalanceEvents(v.view, g); len(events) > 0 {
 			last := events[len(events)-1]
 			r.rebalancedAt = last.Time.UnixMilli()
 			r.Rebalanced, r.Cause = v.since(r.rebalancedAt), last.Cause

@@ -58,7 +58,7 @@ var all = []page{
 //go:embed *.html assets
 var files embed.FS
 
-// Pages implements console.Pages.
+// Pages implements admin.Pages.
 type Pages struct {
 	node      Node
 	readOnly  bool

@@ -19,8 +19,8 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/backupapi"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/mirrorapi"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/internal/cluster/lag"
 	"github.com/barnabas-mq/barnabas/internal/cluster/usage/topicuse"
 	"github.com/barnabas-mq/barnabas/internal/testtool"

@@ -133,7 +133,7 @@ func explainUnavailable(err error) string {
 	return asSentence(strings.Replace(err.Error(), code.Error(), code.Description, 1))
 }
 
-// Refuse implements console.Pages.
+// Refuse implements admin.Pages.
 func (p *Pages) Refuse(w http.ResponseWriter, r *http.Request, code int, why string) {
 	title := "Access denied"
 	switch code {
@@ -178,7 +178,7 @@ func asset(name string) (string, error) {
 	return "/assets/" + name + "?" + strings.Trim(tag(b), `"`), err
 }
 
-// Files implements console.Pages.
+// Files implements admin.Pages.
 func (p *Pages) Files() http.Handler {
 	assets, err := fs.Sub(files, "assets")
 	if err != nil {

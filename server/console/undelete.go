@@ -11,8 +11,8 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/shell"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/backupapi"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/request"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/request"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )

@@ -8,7 +8,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/memory"
 	"github.com/barnabas-mq/barnabas/partition/share"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
-	"github.com/barnabas-mq/barnabas/server/kafka/growth"
 	"github.com/barnabas-mq/barnabas/server/kafka/telemetry"
 )
 
@@ -19,7 +18,7 @@ type broker struct {
 	log      *slog.Logger
 	lines    loglimit.Limit[lineKind] // rate-limits the log lines that clients can cause
 	throttle *throttle
-	growth   growth.Ledger // which clients have added to the metadata; see metadatalimit.go
+	growth   growthLedger // which clients have added to the metadata; see metadatalimit.go
 	barrier  readBarrier
 
 	unanswered *memory.Quota // memory pool for decoded requests

@@ -9,12 +9,11 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/usage"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
-	"github.com/barnabas-mq/barnabas/server/kafka/growth"
 )
 
 // The broker enforces max.metadata.bytes before it proposes a command, and state.View.Full decides whether
 // the command fits. Once the metadata is half full, the broker also records what each client adds
-// (growth.Ledger). A client that has added little may then borrow from a reserve beyond the limit, so that
+// (growthLedger). A client that has added little may then borrow from a reserve beyond the limit, so that
 // one leaking application does not stop the others.
 
 // requester is the sender of a request about one group or transactional ID.
@@ -31,9 +30,9 @@ func withRequester(ctx context.Context, c *call, name string) context.Context {
 }
 
 // client omits the name from the client ID, because Java's default client IDs contain it.
-func (r requester) client() growth.Client {
+func (r requester) client() growthClient {
 	pattern := usage.PathPattern(strings.Replace(r.call.clientID, r.name, "", 1))
-	return growth.Client{Principal: r.call.principal, Host: r.call.host, ID: strings.Clone(pattern)}
+	return growthClient{Principal: r.call.principal, Host: r.call.host, ID: strings.Clone(pattern)}
 }
 
 // full returns why cmd would exceed max.metadata.bytes, or "". It charges an admitted command to the

@@ -25,29 +25,25 @@ import (
 	"github.com/barnabas-mq/barnabas/server/admin"
 	"github.com/barnabas-mq/barnabas/server/kafka"
 	"github.com/barnabas-mq/barnabas/server/node/adminops"
-	"github.com/barnabas-mq/barnabas/server/node/certexpiry"
 	"github.com/barnabas-mq/barnabas/server/node/certs"
 	"github.com/barnabas-mq/barnabas/server/node/clientports"
-	"github.com/barnabas-mq/barnabas/server/node/clockpoll"
 	"github.com/barnabas-mq/barnabas/server/node/datadir"
 	"github.com/barnabas-mq/barnabas/server/node/drift"
 	"github.com/barnabas-mq/barnabas/server/node/health"
 	"github.com/barnabas-mq/barnabas/server/node/lagwatch"
 	"github.com/barnabas-mq/barnabas/server/node/lifecycle"
 	"github.com/barnabas-mq/barnabas/server/node/limits"
-	"github.com/barnabas-mq/barnabas/server/node/loglevel"
 	"github.com/barnabas-mq/barnabas/server/node/membership"
 	"github.com/barnabas-mq/barnabas/server/node/metrics"
 	"github.com/barnabas-mq/barnabas/server/node/mirroring"
-	"github.com/barnabas-mq/barnabas/server/node/nodetrace"
 	"github.com/barnabas-mq/barnabas/server/node/peers"
 	"github.com/barnabas-mq/barnabas/server/node/propose"
 	"github.com/barnabas-mq/barnabas/zkcompat"
 )
 
 // assemble opens the data directory and builds the components without starting them.
-func assemble(m machine.Machine, cfg config.Config, log *slog.Logger, trace *nodetrace.Hooks) (_ *node, err error) {
-	log, logLevels := loglevel.Wrap(log)
+func assemble(m machine.Machine, cfg config.Config, log *slog.Logger, trace *Trace) (_ *node, err error) {
+	log, logLevels := withLogLevels(log)
 	n := &node{machine: m, cfg: cfg, log: log, logLevels: logLevels, clock: m.Clock, date: date.New(m.Clock), trace: trace}
 	n.dir, err = datadir.Open(m.FS, cfg.DataDirs[0], datadir.Identity{Directory: cfg.DirectoryID, ClusterID: cfg.ClusterID})
 	if err != nil {
@@ -119,7 +115,7 @@ func assemble(m machine.Machine, cfg config.Config, log *slog.Logger, trace *nod
 		return nil, err
 	}
 	n.peers = peers.New(peers.Deps{Config: n.cfg, Log: n.log, Dir: n.dir, Cluster: n.cluster, Raft: n.raft, Life: n.life})
-	n.clocks = clockpoll.New(clockpoll.Deps{Log: n.log, System: n.clock, Date: n.date, Cluster: n.cluster, Raft: n.raft})
+	n.clocks = peers.NewClockPoller(peers.ClockDeps{Log: n.log, System: n.clock, Date: n.date, Cluster: n.cluster, Raft: n.raft})
 	n.certs = certs.New(certs.Deps{
 		Config: n.cfg, Log: n.log, Clock: n.clock, Date: n.date, Dir: n.dir, Cluster: n.cluster, Raft: n.raft,
 		Life: n.life, Peers: n.peers,
@@ -213,7 +209,7 @@ func (n *node) assembleServing(disks []partition.Dir) (err error) {
 // assembleOperations builds membership, mirroring, health checks, metrics and the admin port.
 func (n *node) assembleOperations() (err error) {
 	access := adminops.Access(n.cfg, n.authorizer, n.raft.View)
-	n.expiry = certexpiry.New(certexpiry.Deps{
+	n.expiry = certs.NewExpiryMonitor(certs.ExpiryDeps{
 		Config:          n.cfg,
 		Log:             n.log,
 		Clock:           n.date,

@@ -42,10 +42,8 @@ import (
 	"github.com/barnabas-mq/barnabas/server/jmxexporter"
 	"github.com/barnabas-mq/barnabas/server/node/adminops"
 	"github.com/barnabas-mq/barnabas/server/node/archiving"
-	"github.com/barnabas-mq/barnabas/server/node/certexpiry"
 	"github.com/barnabas-mq/barnabas/server/node/certs"
 	"github.com/barnabas-mq/barnabas/server/node/clientports"
-	"github.com/barnabas-mq/barnabas/server/node/clockpoll"
 	"github.com/barnabas-mq/barnabas/server/node/control"
 	"github.com/barnabas-mq/barnabas/server/node/datadir"
 	"github.com/barnabas-mq/barnabas/server/node/diskguard"
@@ -53,11 +51,9 @@ import (
 	"github.com/barnabas-mq/barnabas/server/node/health"
 	"github.com/barnabas-mq/barnabas/server/node/lagwatch"
 	"github.com/barnabas-mq/barnabas/server/node/lifecycle"
-	"github.com/barnabas-mq/barnabas/server/node/loglevel"
 	"github.com/barnabas-mq/barnabas/server/node/membership"
 	"github.com/barnabas-mq/barnabas/server/node/metrics"
 	"github.com/barnabas-mq/barnabas/server/node/mirroring"
-	"github.com/barnabas-mq/barnabas/server/node/nodetrace"
 	"github.com/barnabas-mq/barnabas/server/node/peers"
 	"github.com/barnabas-mq/barnabas/server/node/propose"
 	"github.com/barnabas-mq/barnabas/server/node/slowdisk"
@@ -72,19 +68,19 @@ type node struct {
 	machine   machine.Machine
 	cfg       config.Config
 	log       *slog.Logger
-	logLevels *loglevel.Registry
+	logLevels *logLevels
 	clock     clock.Clock
 	date      *date.Clock // for whatever deletes or expires by the date
 	dir       *datadir.Dir
 	life      *lifecycle.State
-	migration *migrate.Node    // nil unless the node was adopted from Kafka
-	trace     *nodetrace.Hooks // nil outside simulations
+	migration *migrate.Node // nil unless the node was adopted from Kafka
+	trace     *Trace        // nil outside simulations
 
 	cluster   *peer.Cluster
 	raft      *raftmeta.Node
 	peers     *peers.Network
 	isolation *peers.Isolation
-	clocks    *clockpoll.Poller
+	clocks    *peers.ClockPoller
 	certs     *certs.Manager
 	members   *membership.Manager
 	reporter  *peer.Reporter
@@ -114,7 +110,7 @@ type node struct {
 	health                      *health.Monitor
 	drift                       *drift.Service
 	defaults                    *drift.Defaults
-	expiry                      *certexpiry.Monitor
+	expiry                      *certs.ExpiryMonitor
 	slowDisk                    *slowdisk.Watcher
 	pages                       *adminops.Pages
 	console                     *admin.Console // nil if the admin port is disabled
@@ -141,7 +137,7 @@ func RunOn(ctx context.Context, m machine.Machine, cfg config.Config, log *slog.
 	m.FS = vfs.Tracked(m.FS)
 	for {
 		stopLogging := logStalls(ctx, m.FS, health.StallTimeout(cfg), log)
-		n, err := assemble(m, cfg, log, nodetrace.From(ctx))
+		n, err := assemble(m, cfg, log, traceFrom(ctx))
 		stopLogging()
 		if err != nil {
 			return err

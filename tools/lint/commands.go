@@ -10,7 +10,7 @@ import (
 )
 
 // mayFormatCommands lists the directories whose messages no operator of a cluster reads, and the one that builds commands.
-var mayFormatCommands = []string{"internal/base/shell", "tools/lint", "tools/gates", "internal/testtool", "integration", "bench", "tools"}
+var mayFormatCommands = []string{"internal/base/shell", "tools/lint", "tools/lint", "internal/testtool", "integration", "bench", "tools"}
 
 // variable stands for the parts of a message that are only known at run time.
 const variable = "\x00"

@@ -15,7 +15,8 @@ import (
 var expiryCode = []string{
 	"transfer/backup/gc", "transfer/backup/round/collect.go", "transfer/backup/round/copies.go", "transfer/backup/round/round.go",
 	"server/kafka/38_create_delegation_token.go", "server/kafka/delegation", "server/kafka/auth/bearer.go", "server/kafka/auth/scram.go",
-	"internal/cluster/peer/secure.go", "internal/cluster/peer/trust", "server/node/certs", "server/node/clientports/clientports.go", "server/node/limits/cleanup.go",
+	"internal/cluster/peer/secure.go", "internal/cluster/peer/trust", "server/node/certs/certs.go", "server/node/certs/revocation.go", "server/node/certs/rotation.go",
+	"server/node/certs/signer.go", "server/node/certs/token.go", "server/node/clientports/clientports.go", "server/node/limits/cleanup.go",
 	"partition/append.go", "partition/internal/maintenance", "partition/log", "partition/record",
 }
 
@@ -36,7 +37,7 @@ var mayReadLocalClock = []string{
 	"server/node/limits/cleanup.go:dateConfirmed",
 	// Nothing is deleted or refused by these dates.
 	"partition/log/sendfile.go:wrote",
-	"internal/cluster/peer/trust/keys.go:Blank", "transfer/mirror/control/offsets.go:skipConsumed", "server/node/metrics/elections.go:countElections",
+	"internal/cluster/peer/trust/keys.go:Blank", "transfer/mirror/offsets.go:skipConsumed", "server/node/metrics/elections.go:countElections",
 	"partition/append.go:systemNow", "server/node/adminops/lag.go:rebalancesOf", "server/node/health/grouplogs.go:inspect",
 	// These date the use of topics, which is only displayed.
 	"server/kafka/topicuse.go:takeChanges", "server/console/clienthistory.go:useTime",

@@ -28,7 +28,7 @@ var hostAccess = map[string]*regexp.Regexp{
 // mayAccessHost lists the files and folders of nodeCode that are exempt.
 var mayAccessHost = []string{
 	// Defaults for callers that pass no machine.
-	"transfer/backup/archive.go", "internal/cluster/peer/config.go", "server/admin/console.go", "internal/cluster/connlimit/connlimit.go", "transfer/mirror/keyring/keyring.go",
+	"transfer/backup/backup.go", "internal/cluster/peer/config.go", "server/admin/admin.go", "internal/cluster/connlimit/connlimit.go", "transfer/mirror/keyring.go",
 	"transfer/source/opener.go", "server/node/node.go", "partition/config.go", "raftmeta/config.go", "raftmeta/internal/storage/stores.go", "zkcompat/server.go",
 	// Commands and test support that run outside a node.
 	"server/configload", "server/node/datadir/datadir.go", "server/node/recover.go", "raftmeta/disaster_recovery.go", "raftmeta/seed.go", "raftmeta/internal/rafttest",

@@ -6,8 +6,6 @@ import (
 	"sync"
 	"testing"
 	"testing/fstest"
-
-	"github.com/barnabas-mq/barnabas/tools/gates"
 )
 
 // loadRepository parses the source once for all tests, which must not change the result.
@@ -56,14 +54,14 @@ func TestCitations(t *testing.T) {
 }
 
 func TestAGateRunsEveryTest(t *testing.T) {
-	tests, err := gates.FindTests(os.DirFS("../.."))
+	tests, err := FindTests(os.DirFS("../.."))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if len(tests) < 1000 {
 		t.Fatalf("only %d tests found", len(tests))
 	}
-	for _, f := range gates.Check(tests) {
+	for _, f := range Ungated(tests) {
 		t.Error(f)
 	}
 }

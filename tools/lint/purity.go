@@ -10,19 +10,20 @@ import (
 // the same results on every node and in every test.
 var Pure = []string{
 	"internal/cluster/setting", "internal/cluster/usage", "cli/balance", "raftmeta/state", "raftmeta/controller",
-	"server/node/slowdisk/outlier", "raftmeta/internal/recovery", "raftmeta/acl", "server/kafka/delegation",
+	"raftmeta/internal/recovery", "raftmeta/acl", "server/kafka/delegation",
 	"server/kafka/quota", "server/kafka/telemetry", "groupcoord/core", "groupcoord/coordinator", "groupcoord/classic",
-	"groupcoord/consumer", "groupcoord/group", "groupcoord/internal/subscribers", "groupcoord/internal/subscription",
+	"groupcoord/consumer", "groupcoord/group", "groupcoord/internal/subscription",
 	"groupcoord/share", "groupcoord/zookeeper", "groupcoord/fetchgate", "groupcoord/assign", "groupcoord/predict",
-	"groupcoord/internal/reconcile", "groupcoord/internal/sticky", "zkcompat/ztree", "zkcompat/jvmconsumer",
+	"groupcoord/internal/sticky", "zkcompat/ztree", "zkcompat/jvmconsumer",
 	"internal/interop/jute", "internal/interop/digestmd5", "partition/record", "partition/replication", "partition/share/inflight",
-	"internal/cluster/conversion", "internal/base/deadline", "internal/cluster/lease", "internal/cluster/stepaside", "internal/cluster/adminapi/display",
+	"internal/cluster/conversion", "internal/base/deadline", "internal/cluster/lease", "internal/cluster/stepaside", "internal/cluster/display",
 	"internal/cluster/lag", "internal/base/shell",
 }
 
 // PureFiles lists the files that follow the same rules inside a package that does not.
 var PureFiles = []string{"transfer/migrate/switchover/protocol.go", "partition/internal/replica/verdict.go", "partition/internal/replica/repairstep.go",
-	"partition/internal/replica/isrstate.go", "partition/internal/replica/retentionstate.go", "partition/internal/replica/repairstate.go"}
+	"partition/internal/replica/isrstate.go", "partition/internal/replica/retentionstate.go", "partition/internal/replica/repairstate.go",
+	"server/node/slowdisk/outlier.go"}
 
 // PureExempt lists the exceptions below Pure: generated code and its generator.
 var PureExempt = []string{"raftmeta/state/statepb"}

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
 // Kind classifies a Finding.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/conversion"
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/internal/interop/zkclient"
-	"github.com/barnabas-mq/barnabas/internal/interop/zkpassword"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/transfer/kafkalog"
 )
@@ -147,7 +147,7 @@ func (b *builder) addConfigs() error {
 func (b *builder) addZnodes() error {
 	for session, timeoutMs := range b.Cluster.Sessions {
 		if timeoutMs > 0 {
-			b.importer.AddSession(id.SessionID(session), zkpassword.Of(session), timeoutMs)
+			b.importer.AddSession(id.SessionID(session), jute.DerivedPassword(session), timeoutMs)
 		}
 	}
 	for _, path := range sortedKeys(b.Cluster.Znodes) {

@@ -11,7 +11,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/internal/interop/zkclient"
-	"github.com/barnabas-mq/barnabas/internal/interop/zkpassword"
 )
 
 // This file has what a managed rollback asks of ZooKeeper while Kafka starts.
@@ -55,7 +54,7 @@ func AwaitController(ctx context.Context, servers zkclient.Servers) error {
 
 // closePlaceholder needs no permission on the znode, and cannot hit a real controller's.
 func closePlaceholder(ctx context.Context, servers zkclient.Servers) {
-	resume := jute.ConnectRequest{TimeoutMs: placeholderTimeoutMs, SessionID: placeholderSession, Password: zkpassword.Of(placeholderSession)}
+	resume := jute.ConnectRequest{TimeoutMs: placeholderTimeoutMs, SessionID: placeholderSession, Password: jute.DerivedPassword(placeholderSession)}
 	for _, addr := range servers.Addrs {
 		timeoutMs := connectAndClose(ctx, servers, addr, resume)
 		if timeoutMs > 0 {

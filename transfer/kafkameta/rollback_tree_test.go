@@ -11,7 +11,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/internal/interop/zkclient"
-	"github.com/barnabas-mq/barnabas/internal/interop/zkpassword"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -75,7 +74,7 @@ func TestTreeKeepsTheSessionsWhosePasswordsZooKeeperAccepts(t *testing.T) {
 	}
 	r := newReturning(t, adopted)
 	r.apply(`delete_znode {path: "/manager/ended" version: -1}`)
-	r.openSession(zkpassword.Derived)
+	r.openSession(jute.IsDerivedPassword)
 	r.openSession("\x00sha-of-a-random")
 	r.createEphemeral(firstSession, "/manager/leader", "")
 	r.createEphemeral(firstSession, "/top", "/kafka")

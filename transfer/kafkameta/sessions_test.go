@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/internal/interop/zkclient"
-	"github.com/barnabas-mq/barnabas/internal/interop/zkpassword"
 )
 
 func changeZnode(tree *zkclient.Tree, at string, change func(*zkclient.Node)) {
@@ -36,7 +36,7 @@ func TestSessionsKeepTheirEphemeralZnodes(t *testing.T) {
 		equal(t, "owner", lock.Stat.Session(), id.SessionID(session))
 		unused, _ := s.View().UnusedZnodes(1<<62, "", 10)
 		equal(t, "expired like a TTL znode", unused, nil)
-		s.apply(fmt.Sprintf("attach_session {session: %d password: %q}", session, zkpassword.Of(session)), fmt.Sprintf("close_session {session: %d attach_epoch: 1}", session))
+		s.apply(fmt.Sprintf("attach_session {session: %d password: %q}", session, jute.DerivedPassword(session)), fmt.Sprintf("close_session {session: %d attach_epoch: 1}", session))
 		_, ok = s.View().Znode("/app/lock")
 		equal(t, fmt.Sprint("the lock outlives its session with myid ", myID), ok, false)
 	}
@@ -53,7 +53,7 @@ func TestNewSessionsAvoidImportedIDs(t *testing.T) {
 
 // This ID makes the seed 0, for which the output of java.util.Random is well known.
 func TestSessionPassword(t *testing.T) {
-	equal(t, "password", hex.EncodeToString(zkpassword.Of(0xB3415C00)), "60b420bb3851d9d47acb933dbe70399b")
+	equal(t, "password", hex.EncodeToString(jute.DerivedPassword(0xB3415C00)), "60b420bb3851d9d47acb933dbe70399b")
 }
 
 func TestOtherWritersAreNamed(t *testing.T) {

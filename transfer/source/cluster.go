@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/transfer/kafkameta/zkmeta"
+	"github.com/barnabas-mq/barnabas/transfer/kafkameta"
 )
 
 // Cluster is a snapshot of a source's brokers and topics, through which its other metadata is read.
@@ -66,8 +66,8 @@ func (c *Client) Describe(ctx context.Context) (*Cluster, error) {
 			continue
 		}
 		name := *t.Topic
-		out.hasOffsetsTopic = out.hasOffsetsTopic || name == zkmeta.OffsetsTopic
-		if t.IsInternal || zkmeta.Internal(name) {
+		out.hasOffsetsTopic = out.hasOffsetsTopic || name == kafkameta.OffsetsTopic
+		if t.IsInternal || kafkameta.Internal(name) {
 			continue
 		}
 		topic := &Topic{ID: t.TopicID, Leaders: slices.Repeat([]int32{-1}, len(t.Partitions))}

@@ -16,7 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
 	"github.com/barnabas-mq/barnabas/internal/interop/zkclient"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
-	"github.com/barnabas-mq/barnabas/transfer/kafkameta/zkmeta"
+	"github.com/barnabas-mq/barnabas/transfer/kafkameta"
 )
 
 // This file reads the committed offsets of the source cluster. A group ID has two sides there: the Kafka side is its
@@ -64,8 +64,8 @@ type offsetReader struct {
 	*Cluster
 	query  OffsetQuery
 	listed map[string]listedGroup
-	index  id.Index                        // of a barnabas source's metadata, in the last response
-	znodes map[string]zkmeta.ZooKeeperSide // by group
+	index  id.Index                           // of a barnabas source's metadata, in the last response
+	znodes map[string]kafkameta.ZooKeeperSide // by group
 	// inZooKeeper has the groups with a directory in /consumers.
 	inZooKeeper map[string]bool
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/interop/zkclient"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
-	"github.com/barnabas-mq/barnabas/transfer/kafkameta/zkmeta"
+	"github.com/barnabas-mq/barnabas/transfer/kafkameta"
 )
 
 // This file finds the groups whose ZooKeeper and Kafka sides a copy must keep separate. A barnabas source
@@ -134,7 +134,7 @@ func (r *offsetReader) compareMembers(ctx context.Context, name string) error {
 	for _, g := range resp.Groups {
 		err = cmp.Or(err, offsetError(g.ErrorCode))
 		for _, m := range g.Members {
-			topics = append(topics, zkmeta.SubscribedTopics(m.ProtocolMetadata)...)
+			topics = append(topics, kafkameta.SubscribedTopics(m.ProtocolMetadata)...)
 		}
 	}
 	topics = slices.DeleteFunc(topics, func(topic string) bool { return !r.query.Topics[topic] })

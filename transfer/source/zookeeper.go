@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/interop/zkclient"
-	"github.com/barnabas-mq/barnabas/transfer/kafkameta/zkmeta"
+	"github.com/barnabas-mq/barnabas/transfer/kafkameta"
 )
 
 // ReadZooKeeper parses the znodes that wants selects. It must select their ancestors too.
-func (c *Cluster) ReadZooKeeper(ctx context.Context, wants func(path string) bool) (*zkmeta.Cluster, error) {
+func (c *Cluster) ReadZooKeeper(ctx context.Context, wants func(path string) bool) (*kafkameta.Cluster, error) {
 	parsed, err := c.client.readZooKeeper(ctx, wants)
 	if err == nil && parsed.ClusterID != "" && c.ID != "" && parsed.ClusterID != c.ID {
 		err = fmt.Errorf("it belongs to cluster %s, but the brokers to %s", parsed.ClusterID, c.ID)
@@ -23,7 +23,7 @@ func (c *Cluster) ReadZooKeeper(ctx context.Context, wants func(path string) boo
 	return parsed, nil
 }
 
-func (c *Client) readZooKeeper(ctx context.Context, wants func(path string) bool) (*zkmeta.Cluster, error) {
+func (c *Client) readZooKeeper(ctx context.Context, wants func(path string) bool) (*kafkameta.Cluster, error) {
 	c.zooKeeperMu.Lock()
 	defer c.zooKeeperMu.Unlock()
 	if c.zooKeeper == nil {
@@ -49,7 +49,7 @@ func (c *Client) readZooKeeper(ctx context.Context, wants func(path string) bool
 	if _, ok := tree.Nodes["/brokers/topics"]; !ok {
 		return nil, errors.New("no Kafka cluster is there: use the value of the source's zookeeper.connect, with its chroot")
 	}
-	return zkmeta.Parse(tree, "")
+	return kafkameta.Parse(tree, "")
 }
 
 // related reports whether path is root, one of its ancestors or one of its descendants.

@@ -14,7 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool/disktime"
 	"github.com/barnabas-mq/barnabas/internal/testtool/memnet"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
-	"github.com/barnabas-mq/barnabas/server/node/nodetrace"
+	"github.com/barnabas-mq/barnabas/server/node"
 )
 
 // Machine is the host of one node, with its disks. Set its fields while no process runs.
@@ -35,7 +35,7 @@ type Machine struct {
 	// ObserveLog, unless nil, is called for each line that a live process logs.
 	ObserveLog func(line []byte)
 	// Trace, unless nil, returns the hooks for a new process.
-	Trace func(*Process) *nodetrace.Hooks
+	Trace func(*Process) *node.Trace
 	// Drift is the fraction by which the boot clock runs fast. Timers keep the bubble's rate, so it
 	// must not be negative: they would fire early.
 	Drift float64

@@ -20,7 +20,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/config"
 	"github.com/barnabas-mq/barnabas/internal/testtool/memnet"
 	"github.com/barnabas-mq/barnabas/server/node"
-	"github.com/barnabas-mq/barnabas/server/node/nodetrace"
 )
 
 // Process is one run of a node.
@@ -52,7 +51,7 @@ func (m *Machine) Start(cfg config.Config, invalid error, log io.WriteCloser) *P
 	p := &Process{machine: m, sockets: m.Host.Start(), files: mount(m.disks, m.dirs), log: log, cancel: cancel, done: make(chan struct{})}
 	m.process = p
 	if m.Trace != nil {
-		ctx = nodetrace.With(ctx, m.Trace(p))
+		ctx = node.WithTrace(ctx, m.Trace(p))
 	}
 	m.world.runs.Go(func() {
 		err := invalid

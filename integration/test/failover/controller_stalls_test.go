@@ -14,7 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/rig/fixture"
 	"github.com/barnabas-mq/barnabas/integration/rig/harness"
 	"github.com/barnabas-mq/barnabas/integration/rig/virtual"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/request"
+	"github.com/barnabas-mq/barnabas/internal/cluster/request"
 )
 
 // startWithSession returns a settled cluster with the session timeout of a migrated one.

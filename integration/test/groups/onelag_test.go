@@ -16,7 +16,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/integration/rig/fixture"
 	"github.com/barnabas-mq/barnabas/integration/rig/harness"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/internal/cluster/lag"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
 func TestLagOfAPosition(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
 // A member catches up if it reads clearly faster than its load, and falls behind if it reads clearly slower

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
 // A member that neither commits nor fetches may only be slow: a Java consumer does both once for up to 500 records.

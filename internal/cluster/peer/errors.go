@@ -75,7 +75,7 @@ var _ error = (*Error)(nil)
 
 func (e *Error) Error() string { return e.Message }
 
-// Is matches another *Error of the same code, so that `errors.Is(err, &cluster.Error{Code: c})` works.
+// Is matches another *Error of the same code, so that `errors.Is(err, &Error{Code: c})` works.
 func (e *Error) Is(target error) bool {
 	t, ok := target.(*Error)
 	return ok && t.Code == e.Code

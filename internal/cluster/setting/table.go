@@ -79,7 +79,7 @@ func addToFile(key string, d *Definition) {
 // Topics returns the topic settings.
 func Topics() Table { return topics }
 
-// Groups returns the group settings, except those that package broker adds.
+// Groups returns the group settings, except those that package kafka adds.
 func Groups() Table { return groups }
 
 // Brokers returns the dynamic broker settings that are not topic defaults.

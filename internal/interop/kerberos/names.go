@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/internal/interop/javaregexp"
+	"github.com/barnabas-mq/barnabas/internal/interop/javaconf"
 )
 
 // Names holds sasl.kerberos.principal.to.local.rules, which map principals such as
@@ -16,12 +16,12 @@ type Names []nameRule
 // nameRule is DEFAULT, or RULE:[parts:format](match)s/from/to/g/L.
 type nameRule struct {
 	text       string
-	parts      int                     // number of components that a principal must have
-	format     string                  // $0 is the realm, $1 and $2 the components; empty for DEFAULT
-	match      *javaregexp.Replacement // filter on the formatted name; nil matches all
-	change     *javaregexp.Replacement // optional substitution
-	all        bool                    // the g flag
-	changeCase func(string) string     // the L or U flag, or nil
+	parts      int                   // number of components that a principal must have
+	format     string                // $0 is the realm, $1 and $2 the components; empty for DEFAULT
+	match      *javaconf.Replacement // filter on the formatted name; nil matches all
+	change     *javaconf.Replacement // optional substitution
+	all        bool                  // the g flag
+	changeCase func(string) string   // the L or U flag, or nil
 }
 
 var (
@@ -38,7 +38,7 @@ func ParseNames(rules []string) (out Names, err error) {
 		}
 		// The groups are 1: parts, 2: format, 3: match, 4: the whole substitution, 5: from, 6: to, 7: the g
 		// flag, and 8: the L or U flag.
-		r := nameRule{text: text, format: m[2], all: m[7] != "", changeCase: map[string]func(string) string{"L": javaregexp.Lower, "U": strings.ToUpper}[m[8]]}
+		r := nameRule{text: text, format: m[2], all: m[7] != "", changeCase: map[string]func(string) string{"L": javaconf.ToLowerCase, "U": strings.ToUpper}[m[8]]}
 		r.parts, _ = strconv.Atoi(m[1]) // an overflowing count matches no principal
 		for _, p := range parameter.FindAllString(r.format, -1) {
 			if n, err := strconv.Atoi(p[1:]); err != nil || n > r.parts {
@@ -46,12 +46,12 @@ func ParseNames(rules []string) (out Names, err error) {
 			}
 		}
 		if m[3] != "" {
-			if r.match, err = javaregexp.Compile(m[3], ""); err != nil {
+			if r.match, err = javaconf.CompileReplacement(m[3], ""); err != nil {
 				return nil, err
 			}
 		}
 		if m[4] != "" {
-			if r.change, err = javaregexp.Compile(m[5], m[6]); err != nil {
+			if r.change, err = javaconf.CompileReplacement(m[5], m[6]); err != nil {
 				return nil, err
 			}
 		}

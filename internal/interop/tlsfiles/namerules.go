@@ -5,7 +5,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/internal/interop/javaregexp"
+	"github.com/barnabas-mq/barnabas/internal/interop/javaconf"
 )
 
 // NameRules holds ssl.principal.mapping.rules, which map the distinguished names of client
@@ -14,7 +14,7 @@ type NameRules []nameRule
 
 // nameRule is RULE:pattern/replacement/[LU], or DEFAULT, which has no pattern.
 type nameRule struct {
-	*javaregexp.Replacement
+	*javaconf.Replacement
 	changeCase func(string) string // the L or U flag, or nil
 }
 
@@ -33,9 +33,9 @@ func ParseNameRules(text string) (rules NameRules, err error) {
 			return nil, fmt.Errorf("%q is not a valid rule: write DEFAULT, or RULE:pattern/replacement/ with an optional L or U", rest)
 		}
 		rest = strings.TrimSpace(rest[len(m[0]):])
-		r := nameRule{changeCase: map[string]func(string) string{"L": javaregexp.Lower, "U": strings.ToUpper}[m[3]]}
+		r := nameRule{changeCase: map[string]func(string) string{"L": javaconf.ToLowerCase, "U": strings.ToUpper}[m[3]]}
 		if strings.Contains(m[0], "RULE:") {
-			if r.Replacement, err = javaregexp.Compile(m[1], m[2]); err != nil {
+			if r.Replacement, err = javaconf.CompileReplacement(m[1], m[2]); err != nil {
 				return nil, err
 			}
 		}

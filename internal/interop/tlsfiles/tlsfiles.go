@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/base/filecache"
-	"github.com/barnabas-mq/barnabas/internal/interop/certchain"
 )
 
 // Config is ssl.* of one listener, without that prefix.
@@ -65,13 +64,13 @@ func (c Config) server() (*tls.Config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("ssl.truststore: %w", err)
 	}
-	checkClients(out, certchain.Trust(trusted))
+	checkClients(out, TrustRoots(trusted))
 	return out, nil
 }
 
 // checkClients verifies client certificates, also on resumed sessions. It replaces the check in
 // crypto/tls, whose cost an unauthenticated peer controls.
-func checkClients(c *tls.Config, roots certchain.Roots) {
+func checkClients(c *tls.Config, roots Roots) {
 	c.ClientCAs = roots.Pool // advertised, so that clients can select a certificate
 	c.VerifyConnection = func(s tls.ConnectionState) error {
 		if len(s.PeerCertificates) == 0 {

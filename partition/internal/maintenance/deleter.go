@@ -22,7 +22,7 @@ import (
 )
 
 // Deleter removes the logs of deleted topics and reassigned replicas, and tracks directories that the metadata
-// does not know. Package schedule keeps its deletions apart from the opening of the same replicas.
+// does not know. task.Schedule keeps its deletions apart from the opening of the same replicas.
 //
 // A deletion first discards a directory, which is a rename, and removes its files in the background. The log of
 // a deleted topic is identified by its topic ID. That of an unassigned replica is deleted only if the metadata

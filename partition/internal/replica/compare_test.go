@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/partition/replication"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -184,7 +184,7 @@ func TestLossCountsAsRecordedOnlyOnceItIsCommitted(t *testing.T) {
 	type result struct{ done, warned bool }
 	observe := func(x *fixture) result {
 		var step prerequisite
-		x.proposer.recordLoss(&step, 0, recovery.Range{First: 3, Last: 8})
+		x.proposer.recordLoss(&step, 0, adminapi.OffsetRange{First: 3, Last: 8})
 		x.env.Wait()
 		return result{step.done, x.hasLogged("will retry")}
 	}

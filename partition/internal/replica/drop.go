@@ -11,7 +11,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/base/idle"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/record"
@@ -28,7 +28,7 @@ import (
 const verifyWait = 10 * time.Second
 
 // DropCorrupt rewrites the leader's first corrupt segment without the batches that no replica can read.
-func (r *Replica) DropCorrupt(ctx context.Context, req recovery.RepairRequest) (res recovery.Repair, err error) {
+func (r *Replica) DropCorrupt(ctx context.Context, req adminapi.RepairRequest) (res adminapi.Repair, err error) {
 	r.mu.Lock()
 	started := r.repair.startDrop()
 	r.mu.Unlock()
@@ -116,7 +116,7 @@ func planRewrite(ctx context.Context, l *log.Log, at id.Offset, peers *salvage) 
 
 // checkDrop decides whether a request covers a plan. Records are dropped only if the operator has
 // seen exactly their offsets, and every replica has said that it lacks them or was waived.
-func checkDrop(req recovery.RepairRequest, plan recovery.Repair) error {
+func checkDrop(req adminapi.RepairRequest, plan adminapi.Repair) error {
 	switch {
 	case len(plan.Drop) == 0:
 		return nil

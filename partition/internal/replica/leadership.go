@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/lease"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/log"
@@ -56,7 +56,7 @@ type leadershipDeps struct {
 type leaderTasks interface {
 	propose(epoch id.LeaderEpoch, c *isrChange)
 	resign(epoch id.LeaderEpoch, heir id.BrokerID)
-	recordLoss(step *prerequisite, epoch id.LeaderEpoch, lost recovery.Range)
+	recordLoss(step *prerequisite, epoch id.LeaderEpoch, lost adminapi.OffsetRange)
 	lowerOffsets(step *prerequisite, epoch id.LeaderEpoch, end id.Offset)
 }
 

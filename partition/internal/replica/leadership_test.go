@@ -13,7 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/clock"
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/lease"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
@@ -44,7 +44,7 @@ func (r *recordedTasks) resign(epoch id.LeaderEpoch, heir id.BrokerID) {
 	*r = append(*r, fmt.Sprint("resign from ", epoch, " to ", heir))
 }
 
-func (r *recordedTasks) recordLoss(_ *prerequisite, _ id.LeaderEpoch, lost recovery.Range) {
+func (r *recordedTasks) recordLoss(_ *prerequisite, _ id.LeaderEpoch, lost adminapi.OffsetRange) {
 	*r = append(*r, fmt.Sprint("record loss to ", lost.Last))
 }
 

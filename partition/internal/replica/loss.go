@@ -6,7 +6,7 @@ import (
 	"log/slog"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -22,12 +22,12 @@ func (ld *leadership) lossRecorded(from id.Offset) bool {
 	step := &ld.term.compare.recordLoss
 	started := step.start()
 	if started {
-		ld.tasks.recordLoss(step, ld.epoch, recovery.Range{First: from, Last: ld.repair.lostBelow - 1})
+		ld.tasks.recordLoss(step, ld.epoch, adminapi.OffsetRange{First: from, Last: ld.repair.lostBelow - 1})
 	}
 	return step.done
 }
 
-func (p *proposer) recordLoss(step *prerequisite, epoch id.LeaderEpoch, lost recovery.Range) {
+func (p *proposer) recordLoss(step *prerequisite, epoch id.LeaderEpoch, lost adminapi.OffsetRange) {
 	p.complete(step, "record a data loss", func(ctx context.Context) error {
 		err := p.commitLoss(ctx, epoch, lost)
 		if err != nil {
@@ -39,7 +39,7 @@ func (p *proposer) recordLoss(step *prerequisite, epoch id.LeaderEpoch, lost rec
 	})
 }
 
-func (p *proposer) commitLoss(ctx context.Context, epoch id.LeaderEpoch, lost recovery.Range) error {
+func (p *proposer) commitLoss(ctx context.Context, epoch id.LeaderEpoch, lost adminapi.OffsetRange) error {
 	if p.env.View().Level() < feature.LossRecords {
 		p.mu.Lock()
 		defer p.mu.Unlock()

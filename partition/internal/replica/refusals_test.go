@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -33,7 +33,7 @@ func TestRepairsOfAReplicaDoNotOverlap(t *testing.T) {
 	r := &Replica{}
 	r.repair.startDrop()
 	for range 2 { // a refusal must not end the running repair
-		_, err := r.DropCorrupt(t.Context(), recovery.RepairRequest{Force: true})
+		_, err := r.DropCorrupt(t.Context(), adminapi.RepairRequest{Force: true})
 		if err == nil || !strings.Contains(err.Error(), "another repair") {
 			t.Fatalf("got %v, want a refusal", err)
 		}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -168,7 +168,7 @@ func TestOperatorsRepairLeavesAloneWhatOthersCanRepair(t *testing.T) {
 	type result struct{ corrupt, refused bool }
 	observe := func(x *fixture) result {
 		x.startBackground()
-		req := recovery.RepairRequest{Force: true, Drop: []recovery.Range{{First: 2, Last: 2}}}
+		req := adminapi.RepairRequest{Force: true, Drop: []adminapi.OffsetRange{{First: 2, Last: 2}}}
 		res, err := x.DropCorrupt(x.t.Context(), req)
 		x.env.Wait()
 		if res.SetAside != "" {
@@ -208,9 +208,9 @@ func TestDryRunOfARepairChangesNoRecord(t *testing.T) {
 	x.flipBit(2)
 	x.findCorruptionAt(2)
 	x.startBackground()
-	res, err := x.DropCorrupt(t.Context(), recovery.RepairRequest{DryRun: true, Force: true})
+	res, err := x.DropCorrupt(t.Context(), adminapi.RepairRequest{DryRun: true, Force: true})
 	x.env.Wait()
-	if err != nil || !slices.Equal(res.Drop, []recovery.Range{{First: 2, Last: 2}}) || !x.repair.corrupt() {
+	if err != nil || !slices.Equal(res.Drop, []adminapi.OffsetRange{{First: 2, Last: 2}}) || !x.repair.corrupt() {
 		t.Errorf("got %+v, %v with corrupt = %v; want a plan for offset 2", res, err, x.repair.corrupt())
 	}
 }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/base/shell"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
@@ -26,7 +26,7 @@ type repair struct {
 	tailVerified bool           // the current leader has verified the last batch (log.Tail)
 	matchedIn    id.LeaderEpoch // the latest epoch in which the log was known to be a prefix of the leader's
 	// unrecordedLoss takes the place of the row's Loss below feature.LossRecords.
-	unrecordedLoss *recovery.Range
+	unrecordedLoss *adminapi.OffsetRange
 
 	suspects []id.Offset // unreadable, but not counted as corruption yet (readable.go)
 
@@ -148,7 +148,7 @@ func (s *repair) describe(tp id.TopicPartition, l *log.Log, leadsAlone bool) str
 	return text
 }
 
-func (s *repair) rememberLoss(lost recovery.Range) { s.unrecordedLoss = &lost }
+func (s *repair) rememberLoss(lost adminapi.OffsetRange) { s.unrecordedLoss = &lost }
 
 // lossProblem describes a loss that the metadata cannot hold, or returns nil.
 func (s *repair) lossProblem() error {

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 )
 
@@ -33,19 +33,19 @@ func TestRangeCheck(t *testing.T) {
 }
 
 func TestCheckDrop(t *testing.T) {
-	one, other, down := []recovery.Range{{First: 3, Last: 4}}, []recovery.Range{{First: 3, Last: 9}}, []id.BrokerID{2}
+	one, other, down := []adminapi.OffsetRange{{First: 3, Last: 4}}, []adminapi.OffsetRange{{First: 3, Last: 9}}, []id.BrokerID{2}
 	for _, c := range []struct {
 		name    string
-		req     recovery.RepairRequest
-		plan    recovery.Repair
+		req     adminapi.RepairRequest
+		plan    adminapi.Repair
 		allowed bool
 	}{
-		{"confirmed", recovery.RepairRequest{Drop: one}, recovery.Repair{Drop: one}, true},
-		{"more than confirmed", recovery.RepairRequest{Drop: one, Force: true}, recovery.Repair{Drop: other}, false},
-		{"a dry run", recovery.RepairRequest{DryRun: true}, recovery.Repair{Drop: one}, true},
-		{"a replica is down", recovery.RepairRequest{Drop: one}, recovery.Repair{Drop: one, Unasked: down}, false},
-		{"it is waived", recovery.RepairRequest{Drop: one, Force: true}, recovery.Repair{Drop: one, Unasked: down}, true},
-		{"it is not needed", recovery.RepairRequest{}, recovery.Repair{Unasked: down}, true},
+		{"confirmed", adminapi.RepairRequest{Drop: one}, adminapi.Repair{Drop: one}, true},
+		{"more than confirmed", adminapi.RepairRequest{Drop: one, Force: true}, adminapi.Repair{Drop: other}, false},
+		{"a dry run", adminapi.RepairRequest{DryRun: true}, adminapi.Repair{Drop: one}, true},
+		{"a replica is down", adminapi.RepairRequest{Drop: one}, adminapi.Repair{Drop: one, Unasked: down}, false},
+		{"it is waived", adminapi.RepairRequest{Drop: one, Force: true}, adminapi.Repair{Drop: one, Unasked: down}, true},
+		{"it is not needed", adminapi.RepairRequest{}, adminapi.Repair{Unasked: down}, true},
 	} {
 		if err := checkDrop(c.req, c.plan); (err == nil) != c.allowed {
 			t.Errorf("%s: %v", c.name, err)

@@ -30,9 +30,9 @@ type Credentials struct {
 // scramLogin is the server side of one SCRAM exchange. No library is used, because librdkafka 2.0
 // repeats its client nonce, which Kafka accepts and libraries reject.
 type scramLogin struct {
-	tokenKey string // see broker.Delegation
+	tokenKey string // see kafka.Delegation
 	date     *date.Clock
-	secret   func() []byte // see broker.Config
+	secret   func() []byte // see kafka.Config
 
 	// begin sets the remaining fields.
 	hash           func() hash.Hash

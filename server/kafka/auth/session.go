@@ -30,7 +30,7 @@ import (
 	"github.com/barnabas-mq/barnabas/server/kafka/transport"
 )
 
-// Config is broker.SASL.
+// Config is kafka.SASL.
 type Config struct {
 	Mechanisms []string
 	Passwords  map[string]string
@@ -55,9 +55,9 @@ var SCRAMs = map[int8]struct {
 // sending another request.
 type Session struct {
 	Config   *Config
-	TokenKey string        // see broker.Delegation
-	Secret   func() []byte // see broker.Config
-	Date     *date.Clock   // see broker.Deps
+	TokenKey string        // see kafka.Delegation
+	Secret   func() []byte // see kafka.Config
+	Date     *date.Clock   // see kafka.Deps
 	Addr     string        // the client's
 
 	exchange // zero unless one is in progress

@@ -1,4 +1,4 @@
-// Package adminops implements the node's side of the admin port, whose HTTP server is package console.
+// Package adminops implements the node's side of the admin port, whose HTTP server is package admin.
 // API performs operators' requests, and Pages supplies the web console's data. The port opens
 // first, so methods are called concurrently and even before Raft starts.
 //
@@ -67,7 +67,7 @@ func New(d Deps) *API {
 
 var _ admin.Node = (*API)(nil)
 
-// Unready and the following methods delegate their part of console.Node.
+// Unready and the following methods delegate their part of admin.Node.
 func (ap *API) Unready() []admin.Reason                         { return ap.Health.Unready() }
 func (ap *API) Unhealthy() []admin.Reason                       { return ap.Health.Unhealthy() }
 func (ap *API) Behind() []admin.Reason                          { return ap.Health.Behind() }

@@ -8,12 +8,12 @@ import (
 
 var _ backupapi.Service = (*API)(nil)
 
-// BackupAction implements api.Service.
+// BackupAction implements backupapi.Service.
 func (ap *API) BackupAction(ctx context.Context, action backupapi.Action, req backupapi.Request) (*backupapi.Response, error) {
 	return ap.Archive.Do(ctx, action, req)
 }
 
-// BackupStatus implements api.Service.
+// BackupStatus implements backupapi.Service.
 func (ap *API) BackupStatus() backupapi.Status { return ap.Archive.Status() }
 
 // BackupStatus serves the cluster page and `cluster doctor`.

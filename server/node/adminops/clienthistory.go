@@ -14,7 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/server/node/peers"
 )
 
-// methodGuests returns the callee's client history as a JSON []pages.Guest. It has no payload.
+// methodGuests returns the callee's client history as a JSON []console.Guest. It has no payload.
 const methodGuests = "console.guests"
 
 func pagesClient(c kafka.Client) console.Client {

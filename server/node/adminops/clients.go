@@ -11,7 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/server/node/peers"
 )
 
-// methodClients returns a JSON []pages.Client.
+// methodClients returns a JSON []console.Client.
 const methodClients = "console.clients"
 
 // Clients collects the clients of all live brokers. silent lists those that did not respond or are

@@ -3,7 +3,7 @@ package adminops
 import (
 	"context"
 
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/server/console"
 )
 
@@ -15,11 +15,11 @@ type consoleNode struct {
 
 var _ console.Node = consoleNode{}
 
-// UndeleteTopic implements pages.Node.
+// UndeleteTopic implements console.Node.
 func (n consoleNode) UndeleteTopic(ctx context.Context, name, id string, replace, dryRun bool) (offsets int64, err error) {
-	done, err := n.api.Undelete(ctx, recovery.UndeleteRequest{Name: name, ID: id, Replace: replace, DryRun: dryRun})
+	done, err := n.api.Undelete(ctx, adminapi.UndeleteRequest{Name: name, ID: id, Replace: replace, DryRun: dryRun})
 	return done.Offsets, err
 }
 
-// LacksQuorum implements pages.Node.
+// LacksQuorum implements console.Node.
 func (n consoleNode) LacksQuorum() bool { return n.Health.LacksQuorum() }

@@ -12,7 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/server/node/peers"
 )
 
-// methodHistory takes a pages.Subject and returns []pages.Sample, both as JSON.
+// methodHistory takes a console.Subject and returns []console.Sample, both as JSON.
 const methodHistory = "console.history"
 
 // Histories collects the samples of all live brokers.
@@ -59,7 +59,7 @@ func (pg *Pages) measureLags() map[console.Subject]console.Reading {
 	return console.Lags(v, pg.Lags.OwnLogs(v))
 }
 
-// GroupLogs implements pages.Node.
+// GroupLogs implements console.Node.
 func (pg *Pages) GroupLogs(ctx context.Context, v *state.View, groups []string) *groupcoord.LagLogs {
 	return pg.Lags.Lookup(ctx, v, groups)
 }

@@ -61,13 +61,13 @@ type PagesDeps struct {
 	Mirrors *mirroring.Router
 }
 
-// Pages implements most of pages.Node: it collects the web console's data from the cluster, in two ways.
+// Pages implements most of console.Node: it collects the web console's data from the cluster, in two ways.
 //
 //   - Data that the Kafka protocol offers is requested as the console's user, from the broker that
 //     has it. That broker checks the user's ACLs (forward.go).
 //   - Other data, such as health, load and clients, is gathered from all brokers. Each such query is
 //     an exported method that adds the peers' responses to the local data, and a handle* method that
-//     responds to a peer. These check no ACLs: package pages does, before it shows the data.
+//     responds to a peer. These check no ACLs: package console does, before it shows the data.
 type Pages struct {
 	PagesDeps
 	OldFiles lifecycle.Problem // the disk space that Kafka's files hold after a migration
@@ -135,7 +135,7 @@ func (pg *Pages) SettingDifferences(ctx context.Context) map[string]string {
 	return drift.Differences(pg.Drift.Members(ctx))
 }
 
-// DescribeMirrors implements pages.Node.
+// DescribeMirrors implements console.Node.
 func (pg *Pages) DescribeMirrors(ctx context.Context, name string) (*mirrorapi.Response, error) {
 	return pg.Mirrors.Do(ctx, name, mirrorapi.Describe, mirrorapi.Request{})
 }

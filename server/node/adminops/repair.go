@@ -7,21 +7,21 @@ import (
 	"fmt"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/internal/cluster/peer"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var _ recovery.Repairer = (*API)(nil)
+var _ adminapi.Repairer = (*API)(nil)
 
-// methodRepair is an inter-node RPC to a partition's leader. It takes a recovery.RepairRequest and
+// methodRepair is an inter-node RPC to a partition's leader. It takes a adminapi.RepairRequest and
 // returns a repairResponse, both as JSON.
 const methodRepair = "partition.repair"
 
 type repairResponse struct {
-	recovery.Repair
+	adminapi.Repair
 	Error string `json:"error,omitempty"`
 }
 
@@ -33,7 +33,7 @@ func (ap *API) registerRepair() {
 }
 
 func (ap *API) handleRepair(ctx context.Context, _ peer.Peer, payload []byte) ([]byte, error) {
-	var req recovery.RepairRequest
+	var req adminapi.RepairRequest
 	if err := json.Unmarshal(payload, &req); err != nil {
 		return nil, err
 	}
@@ -44,11 +44,11 @@ func (ap *API) handleRepair(ctx context.Context, _ peer.Peer, payload []byte) ([
 	return json.Marshal(repairResponse{Repair: done})
 }
 
-// Repair implements recovery.Repairer.
+// Repair implements adminapi.Repairer.
 // It has two parts. The partition's leader drops corrupt records. Then, if the metadata records that every
 // replica lost some (row.Loss), a dry run reports that range, and a request that names it accepts the loss. A
-// recovery.Range includes its last offset, whereas Loss.To is exclusive.
-func (ap *API) Repair(ctx context.Context, req recovery.RepairRequest) (done recovery.Repair, err error) {
+// adminapi.OffsetRange includes its last offset, whereas Loss.To is exclusive.
+func (ap *API) Repair(ctx context.Context, req adminapi.RepairRequest) (done adminapi.Repair, err error) {
 	brief, cancel := context.WithTimeout(ctx, previewTimeout)
 	defer cancel()
 	v, err := ap.latestView(brief)
@@ -66,7 +66,7 @@ func (ap *API) Repair(ctx context.Context, req recovery.RepairRequest) (done rec
 		return done, err
 	}
 	if req.DryRun {
-		done.Lost = &recovery.Range{First: row.Loss.From, Last: row.Loss.To - 1}
+		done.Lost = &adminapi.OffsetRange{First: row.Loss.From, Last: row.Loss.To - 1}
 	} else if req.Lost != nil {
 		topic, _ := v.Topic(req.Topic)
 		accept := &statepb.AcceptLoss{
@@ -84,7 +84,7 @@ func (ap *API) Repair(ctx context.Context, req recovery.RepairRequest) (done rec
 	return done, nil
 }
 
-func (ap *API) repairAt(ctx context.Context, leader id.BrokerID, req recovery.RepairRequest) (recovery.Repair, error) {
+func (ap *API) repairAt(ctx context.Context, leader id.BrokerID, req adminapi.RepairRequest) (adminapi.Repair, error) {
 	payload, err := json.Marshal(req)
 	if err == nil {
 		payload, err = ap.Cluster.CallBulk(ctx, peer.ToBroker(leader), methodRepair, payload)

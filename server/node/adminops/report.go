@@ -13,10 +13,10 @@ import (
 	"github.com/barnabas-mq/barnabas/server/node/peers"
 )
 
-// methodHealth returns a JSON pages.Report.
+// methodHealth returns a JSON console.Report.
 const methodHealth = "console.health"
 
-// unknownBytes is the value of pages.Report.Free if no disk has reported its free space.
+// unknownBytes is the value of console.Report.Free if no disk has reported its free space.
 const unknownBytes = -1
 
 // Reports queries all live and fenced brokers concurrently. Only a fenced broker itself knows which

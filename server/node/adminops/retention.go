@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/peer"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -61,16 +61,16 @@ func (ap *API) previewRetention(ctx context.Context, v *state.View) map[id.Topic
 	return all
 }
 
-// Retention implements recovery.Service.
-func (ap *API) Retention(ctx context.Context) (recovery.Retention, error) {
+// Retention implements adminapi.Recoverer.
+func (ap *API) Retention(ctx context.Context) (adminapi.Retention, error) {
 	v, err := ap.latestView(ctx)
 	if err != nil {
-		return recovery.Retention{}, err
+		return adminapi.Retention{}, err
 	}
-	report := recovery.Retention{Paused: v.RetentionPaused(), Topics: []recovery.TopicRetention{}, Deleted: describeDeleted(v)}
+	report := adminapi.Retention{Paused: v.RetentionPaused(), Topics: []adminapi.TopicRetention{}, Deleted: describeDeleted(v)}
 	previews := ap.previewRetention(ctx, v)
 	v.Topics(func(t *state.Topic) bool {
-		var sum recovery.TopicRetention
+		var sum adminapi.TopicRetention
 		for i := range t.Partitions {
 			p, ok := previews[id.TopicPartition{Topic: t.Name, Partition: i}]
 			if !ok {
@@ -81,7 +81,7 @@ func (ap *API) Retention(ctx context.Context) (recovery.Retention, error) {
 			sum.CompactableBytes += p.CompactableBytes
 			sum.Reason = cmp.Or(sum.Reason, p.Reason)
 		}
-		if sum != (recovery.TopicRetention{}) && !state.InternalTopic(t.Name) {
+		if sum != (adminapi.TopicRetention{}) && !state.InternalTopic(t.Name) {
 			sum.Name = t.Name
 			report.Topics = append(report.Topics, sum)
 		}
@@ -90,8 +90,8 @@ func (ap *API) Retention(ctx context.Context) (recovery.Retention, error) {
 	return report, nil
 }
 
-// ResumeRetention implements recovery.Service.
-func (ap *API) ResumeRetention(ctx context.Context, force bool) (recovery.Retention, error) {
+// ResumeRetention implements adminapi.Recoverer.
+func (ap *API) ResumeRetention(ctx context.Context, force bool) (adminapi.Retention, error) {
 	report, err := ap.Retention(ctx)
 	if err != nil || !report.Paused {
 		return report, err

@@ -102,7 +102,7 @@ func consoleAudience(cfg *config.Config, migrated bool, v *state.View) admin.Aud
 	return admin.AnyHost
 }
 
-// zkCommands implements console.ZooKeeper.
+// zkCommands implements admin.ZooKeeper.
 type zkCommands struct{ server func() *zkcompat.Server }
 
 func (z zkCommands) CommandNames() []string { return z.server().CommandNames() }

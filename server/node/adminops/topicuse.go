@@ -15,7 +15,7 @@ import (
 // version 0.10.0 lack it.
 const methodTopicUse = "console.topicuse"
 
-// TopicsUsed is broker.Config.Used.
+// TopicsUsed is kafka.Config.Used.
 func (pg *Pages) TopicsUsed(uses []topicuse.Use) { pg.guests.NoteUses(uses) }
 
 // collectTopicUse brings the history up to date with the open connections and the metadata.

@@ -9,14 +9,14 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/base/shell"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/backupapi"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/recovery"
 	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var _ recovery.Service = (*API)(nil)
+var _ adminapi.Recoverer = (*API)(nil)
 
 // proposeForAdmin returns a rejection as an error.
 func (ap *API) proposeForAdmin(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
@@ -33,10 +33,10 @@ func (ap *API) latestView(ctx context.Context) (*state.View, error) {
 	return ap.Raft.View(), err
 }
 
-func describeDeleted(v *state.View) []recovery.DeletedTopic {
-	all := []recovery.DeletedTopic{}
+func describeDeleted(v *state.View) []adminapi.DeletedTopic {
+	all := []adminapi.DeletedTopic{}
 	for _, t := range v.DeletedTopics() {
-		all = append(all, recovery.DeletedTopic{
+		all = append(all, adminapi.DeletedTopic{
 			Name:       t.Topic.Name,
 			ID:         base64.RawURLEncoding.EncodeToString(t.Topic.ID[:]),
 			Partitions: t.Topic.Partitions,
@@ -49,15 +49,15 @@ func describeDeleted(v *state.View) []recovery.DeletedTopic {
 	return all
 }
 
-// DeletedTopics implements recovery.Service.
-func (ap *API) DeletedTopics(ctx context.Context) (recovery.DeletedTopics, error) {
+// DeletedTopics implements adminapi.Recoverer.
+func (ap *API) DeletedTopics(ctx context.Context) (adminapi.DeletedTopics, error) {
 	v, err := ap.latestView(ctx)
 	if err == nil && v.Level() < feature.Undelete {
 		err = fmt.Errorf("only topics deleted at feature level %d can be undeleted, and the cluster is at %d: "+
 			"upgrade all nodes, then run `barnabas cluster level`",
 			feature.Undelete, v.Level())
 	}
-	return recovery.DeletedTopics{Topics: describeDeleted(v)}, err
+	return adminapi.DeletedTopics{Topics: describeDeleted(v)}, err
 }
 
 // restoreAdvice continues an error of Undelete with the way back that remains, if there is a backup.
@@ -68,10 +68,10 @@ func (ap *API) restoreAdvice(topic string) string {
 	return "; if a recovery point has the topic, " + shell.Barnabas("topic restore", topic).Code() + " restores it from the backup"
 }
 
-// Undelete implements recovery.Service.
-func (ap *API) Undelete(ctx context.Context, req recovery.UndeleteRequest) (done recovery.Undeleted, err error) {
+// Undelete implements adminapi.Recoverer.
+func (ap *API) Undelete(ctx context.Context, req adminapi.UndeleteRequest) (done adminapi.Undeleted, err error) {
 	deleted, err := ap.DeletedTopics(ctx)
-	found := slices.DeleteFunc(deleted.Topics, func(t recovery.DeletedTopic) bool {
+	found := slices.DeleteFunc(deleted.Topics, func(t adminapi.DeletedTopic) bool {
 		return t.Name != req.Name || req.ID != "" && t.ID != req.ID
 	})
 	switch {
@@ -92,9 +92,9 @@ func (ap *API) Undelete(ctx context.Context, req recovery.UndeleteRequest) (done
 		return done, err
 	}
 	v := ap.Raft.View()
-	done = recovery.Undeleted{ID: found[0].ID, Partitions: found[0].Partitions}
+	done = adminapi.Undeleted{ID: found[0].ID, Partitions: found[0].Partitions}
 	if t, taken := v.Topic(req.Name); taken {
-		done.Replaced = &recovery.ReplacedTopic{ID: base64.RawURLEncoding.EncodeToString(t.ID[:]), Partitions: t.Partitions}
+		done.Replaced = &adminapi.ReplacedTopic{ID: base64.RawURLEncoding.EncodeToString(t.ID[:]), Partitions: t.Partitions}
 	}
 	undelete := &statepb.UndeleteTopic{TopicId: topicID, Replace: req.Replace, Most: ap.Brokers.Config().Topics.MaxPartitions}
 	cmd := &statepb.Command{Level: feature.Undelete, Body: &statepb.Command_UndeleteTopic{UndeleteTopic: undelete}}

@@ -1,4 +1,4 @@
-// Package archiving connects package archive to the cluster. It carries the RPCs of backup rounds,
+// Package archiving connects package backup to the cluster. It carries the RPCs of backup rounds,
 // forwards admin requests to the Raft leader, and reports the backup's status and metrics.
 //
 // The store is the object store of object.storage.url. In a round, which the Raft leader runs, the brokers
@@ -28,7 +28,7 @@ import (
 
 const (
 	methodAction = "archive.action" // an actionCall to the Raft leader; returns an actionReply
-	methodBroker = "archive.broker" // from the Raft leader; package archive defines the payloads
+	methodBroker = "archive.broker" // from the Raft leader; package backup defines the payloads
 )
 
 // Deps holds the dependencies of Service. The functions are not called before the node starts.

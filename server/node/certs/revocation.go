@@ -110,7 +110,7 @@ func loadMembership(d *datadir.Dir) (l membershipRecord) {
 	return l
 }
 
-// Standing returns a peer's membership status. It implements cluster.Config.Standing.
+// Standing returns a peer's membership status. It implements peer.Config.Standing.
 func (cm *Manager) Standing(d id.DirectoryID, since id.Index) peer.Standing {
 	v := cm.Raft.View()
 	select {

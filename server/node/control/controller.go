@@ -320,7 +320,7 @@ type ledger struct{ term *term.Term[*service] }
 
 var _ peer.Ledger = ledger{}
 
-// Heard implements cluster.Ledger. After the term ends it treats every broker as live; the loss of
+// Heard implements peer.Ledger. After the term ends it treats every broker as live; the loss of
 // leadership is detected before the response is sent.
 func (l ledger) Heard(r *peer.Report) bool {
 	live := true
@@ -333,13 +333,13 @@ func (l ledger) Heard(r *peer.Report) bool {
 	return live
 }
 
-// MayGrant implements cluster.Ledger.
+// MayGrant implements peer.Ledger.
 func (l ledger) MayGrant(r *peer.Report) (may bool) {
 	l.term.Do(func(s *service, _ time.Duration) { may = s.controller.MayGrant(r.Broker, r.Epoch, r.Applied) })
 	return may
 }
 
-// Goodbye implements cluster.Ledger.
+// Goodbye implements peer.Ledger.
 func (l ledger) Goodbye(ctx context.Context, b id.BrokerID, epoch id.BrokerEpoch) error {
 	for {
 		waiting := true

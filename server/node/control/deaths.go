@@ -30,7 +30,7 @@ type Views interface{ View() *state.View }
 type DeathsConfig struct {
 	Views Views
 	Clock clock.Clock
-	// Probe is Cluster.ProbeExit: cluster.ErrRefused is proof of death.
+	// Probe is Cluster.ProbeExit: peer.ErrRefused is proof of death.
 	Probe func(ctx context.Context, d id.DirectoryID) error
 	// Dead is called for each proof, with the Boot time at which the probe began. It must not block.
 	Dead func(b id.BrokerID, epoch id.BrokerEpoch, asked time.Duration)
@@ -61,7 +61,7 @@ func NewDeaths(cfg DeathsConfig) *Deaths {
 	return &Deaths{cfg: cfg, wake: make(chan struct{}, 1), probing: map[id.BrokerID]bool{}}
 }
 
-// PeerLost suspects the peer of a closed connection (cluster.OnPeerLost). It does not block.
+// PeerLost suspects the peer of a closed connection (peer.OnPeerLost). It does not block.
 func (d *Deaths) PeerLost(p peer.Peer) {
 	if p.Member && p.Broker >= 0 {
 		d.Suspect(p.Broker)

@@ -15,7 +15,7 @@ import (
 // CodeNotTakenIn rejects a join that needs operator action. It is not retriable.
 const CodeNotTakenIn peer.Code = peer.CodeFirstOfRooms
 
-// Join adds the node that will register with c as a non-voter. It returns a *cluster.Error with
+// Join adds the node that will register with c as a non-voter. It returns a *peer.Error with
 // CodeNotTakenIn if operator action is needed.
 func (q *Quorum) Join(ctx context.Context, c *statepb.RegisterBroker) error {
 	v := q.view()

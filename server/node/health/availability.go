@@ -9,7 +9,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/clock"
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/internal/cluster/peer"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -112,7 +112,7 @@ func (hm *Monitor) handleOffline(context.Context, peer.Peer, []byte) ([]byte, er
 	return json.Marshal(hm.offlineHere())
 }
 
-// Unserved is console.StateMetrics.Unserved. A broker that does not respond is about to be fenced,
+// Unserved is admin.StateMetrics.Unserved. A broker that does not respond is about to be fenced,
 // or runs an older version.
 func (hm *Monitor) Unserved(ctx context.Context) []id.TopicPartition {
 	all := hm.offlineHere()

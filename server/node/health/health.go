@@ -5,7 +5,7 @@
 // concurrently, even before Raft starts, and must not block on a hung disk (see diskQuery).
 //
 // A node is ready if it can serve clients, and healthy if it also has no problem that needs an operator.
-// A console.Reason describes one problem; with Serves set, it leaves the node ready. A withdrawn node
+// A admin.Reason describes one problem; with Serves set, it leaves the node ready. A withdrawn node
 // has stopped serving, so that the other nodes take over its partitions.
 //
 // A gate is a rule that delays or rejects a request of a ZooKeeper-based consumer to make its
@@ -23,17 +23,15 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/clock"
 	"github.com/barnabas-mq/barnabas/internal/base/shell"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
 	"github.com/barnabas-mq/barnabas/internal/cluster/config"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/internal/cluster/lease"
 	"github.com/barnabas-mq/barnabas/internal/cluster/peer"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 	"github.com/barnabas-mq/barnabas/server/admin"
-	"github.com/barnabas-mq/barnabas/server/node/certexpiry"
 	"github.com/barnabas-mq/barnabas/server/node/certs"
 	"github.com/barnabas-mq/barnabas/server/node/clientports"
-	"github.com/barnabas-mq/barnabas/server/node/clockpoll"
 	"github.com/barnabas-mq/barnabas/server/node/datadir"
 	"github.com/barnabas-mq/barnabas/server/node/diskguard"
 	"github.com/barnabas-mq/barnabas/server/node/lagwatch"
@@ -58,7 +56,7 @@ type Deps struct {
 	Config    config.Config
 	Log       *slog.Logger
 	Clock     clock.Clock
-	Clocks    *clockpoll.Poller
+	Clocks    *peers.ClockPoller
 	Dir       *datadir.Dir
 	Cluster   *peer.Cluster
 	Raft      *raftmeta.Node
@@ -71,7 +69,7 @@ type Deps struct {
 	Ports     *clientports.Servers
 	SlowDisk  *slowdisk.Watcher
 	DiskGuard *diskguard.FS
-	Expiry    *certexpiry.Monitor
+	Expiry    *certs.ExpiryMonitor
 	Lags      *lagwatch.Service
 
 	TopicDefaults map[string]string // the topic settings of the configuration file

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/internal/cluster/stepaside"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -20,7 +20,7 @@ import (
 // These checks pace a rolling restart. A reason with Serves set only informs, and does not hold it up. A
 // broker is demoted while its slow disk keeps it out of leadership, and out of the ISRs that can spare it.
 
-// Behind implements console.Node. It lists why it is not yet safe to stop the next node.
+// Behind implements admin.Node. It lists why it is not yet safe to stop the next node.
 func (hm *Monitor) Behind() (why []admin.Reason) {
 	why = hm.brokenLinks() // first, because it may wait
 	v := hm.Raft.View()

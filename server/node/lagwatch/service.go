@@ -93,7 +93,7 @@ func (s *Service) moment() moment {
 	return moment{now: s.Clock.Boot(), date: time.Now(), view: v, fetches: fetches, owners: stall.NewAttribution(v)}
 }
 
-// NoteReset implements broker.Deps.OffsetReset.
+// NoteReset implements kafka.Deps.OffsetReset.
 func (s *Service) NoteReset(r lag.Reset) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

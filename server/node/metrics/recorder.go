@@ -20,7 +20,7 @@ const maxLegacySeries = 500
 // maxClientID is the length in bytes to which labels truncate a client ID, which can be 32 KB.
 const maxClientID = 200
 
-// Recorder holds this node's own counters. console.StateMetrics exports those derived from metadata.
+// Recorder holds this node's own counters. admin.StateMetrics exports those derived from metadata.
 type Recorder struct {
 	requests  *prometheus.HistogramVec
 	queued    *prometheus.HistogramVec
@@ -82,7 +82,7 @@ func NewRecorder(reg prometheus.Registerer) *Recorder {
 	return m
 }
 
-// Request implements broker.Metrics.
+// Request implements kafka.Metrics.
 func (m *Recorder) Request(api string, version int16, client string, took time.Duration) {
 	k := apiVersion{api, version}
 	o, ok := m.byAPI.Load(k)
@@ -105,23 +105,23 @@ func (m *Recorder) Request(api string, version int16, client string, took time.D
 	c.(prometheus.Counter).Inc()
 }
 
-// Queued implements broker.QueueMetrics.
+// Queued implements kafka.QueueMetrics.
 func (m *Recorder) Queued(api string, waited time.Duration) {
 	m.queued.WithLabelValues(api).Observe(waited.Seconds())
 }
 
-// Failed implements broker.Metrics.
+// Failed implements kafka.Metrics.
 func (m *Recorder) Failed(api string, code int16) {
 	m.failed.WithLabelValues(api, kerr.TypedErrorForCode(code).Message).Inc()
 }
 
-// Connections implements broker.Metrics.
+// Connections implements kafka.Metrics.
 func (m *Recorder) Connections(delta int) { m.open.Add(float64(delta)) }
 
-// Throttled implements broker.Metrics.
+// Throttled implements kafka.Metrics.
 func (m *Recorder) Throttled(rest time.Duration) { m.throttled.Add(rest.Seconds()) }
 
-// Refused implements broker.Metrics.
+// Refused implements kafka.Metrics.
 func (m *Recorder) Refused(why string) { m.refused.WithLabelValues(why).Inc() }
 
 // Synced records the duration of a log sync.

@@ -40,7 +40,7 @@ import (
 
 const (
 	methodMirror         = "mirror.action"   // a mirrorCall to the Raft leader; returns a mirrorReply
-	methodMirrorProgress = "mirror.progress" // a mirror's name; returns the []api.Partition that the callee leads
+	methodMirrorProgress = "mirror.progress" // a mirror's name; returns the []mirrorapi.Partition that the callee leads
 	// methodPreviewPromotion takes an 8-byte Raft index, which the callee awaits, and a mirror's name. It returns
 	// the []partition.PromotionPreview that the callee leads.
 	methodPreviewPromotion = "mirror.preview"
@@ -114,7 +114,7 @@ func (mr *Router) Run(ctx context.Context, term id.Term) {
 	mr.service.CompareAndSwap(s, nil)
 }
 
-// Do is an api.Handler that forwards to the Raft leader.
+// Do is an mirrorapi.Handler that forwards to the Raft leader.
 func (mr *Router) Do(ctx context.Context, name string, action mirrorapi.Action, req mirrorapi.Request) (*mirrorapi.Response, error) {
 	if level := mr.Raft.View().Level(); level < feature.Mirrors {
 		return nil, fmt.Errorf("mirrors need feature level %d, and the cluster is at %d: "+

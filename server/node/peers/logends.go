@@ -40,7 +40,7 @@ func NewLogEnds(d LogEndsDeps) *LogEnds {
 	return le
 }
 
-// Lookup implements broker.Deps.LogEnds by querying the leaders concurrently.
+// Lookup implements kafka.Deps.LogEnds by querying the leaders concurrently.
 func (le *LogEnds) Lookup(ctx context.Context, of []id.TopicPartition) []id.Offset {
 	out := make([]id.Offset, len(of))
 	led := map[id.BrokerID][]int{}

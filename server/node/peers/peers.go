@@ -96,7 +96,7 @@ func (nw *Network) ProbeMembers(ctx context.Context) []Member {
 	return all
 }
 
-// DescribeQuorum is broker.Deps.Quorum.
+// DescribeQuorum is kafka.Deps.Quorum.
 func (nw *Network) DescribeQuorum(ctx context.Context) kafka.Quorum {
 	v, lead := nw.Raft.View(), nw.Raft.Leader()
 	q := kafka.Quorum{Leader: id.NoBroker, Term: lead.Term, Index: v.Index()}

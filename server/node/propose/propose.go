@@ -130,7 +130,7 @@ const (
 )
 
 // AwaitOthers waits until every other broker has applied index or is no longer live, in which case
-// it serves no metadata until it catches up (see broker.Deps.InTouch). A client that switches
+// it serves no metadata until it catches up (see kafka.Deps.InTouch). A client that switches
 // brokers thus never sees the earlier state.
 func (p *Proposer) AwaitOthers(ctx context.Context, index id.Index) {
 	ctx, cancel := context.WithTimeout(ctx, othersLimit)

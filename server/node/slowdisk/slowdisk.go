@@ -2,7 +2,7 @@
 // (docs/dev/design/partial-failures.md).
 //
 // The duration of ordinary syncs depends on each broker's load, so a slow one only raises a suspicion.
-// The broker then has all brokers time the same small sync, once a second, and package outlier
+// The broker then has all brokers time the same small sync, once a second, and outlierDetector
 // evaluates these rounds. A healthy cluster makes no such measurements.
 //
 // A demoted broker gives up leadership, and leaves the ISRs, wherever the other replicas suffice. It sets
@@ -29,7 +29,6 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/server/node/lifecycle"
 	"github.com/barnabas-mq/barnabas/server/node/peers"
-	"github.com/barnabas-mq/barnabas/server/node/slowdisk/outlier"
 )
 
 const (
@@ -62,7 +61,7 @@ type Watcher struct {
 	problem   lifecycle.Problem
 
 	// Owned by Run:
-	detector outlier.Detector
+	detector outlierDetector
 	evidence string // describes the last round in which the disk was slow
 	effect   string // as last logged
 }
@@ -82,7 +81,7 @@ func New(d Deps) *Watcher {
 
 // Synced takes the duration of each sync of partition logs.
 func (w *Watcher) Synced(took time.Duration) {
-	if took >= outlier.SlowSync {
+	if took >= SlowSync {
 		w.suspected.Store(true)
 	}
 }
@@ -127,7 +126,7 @@ func (w *Watcher) runRound(ctx context.Context) {
 	go func() { local <- w.prober.measure() }()
 	replies := peers.Query[measurement](ctx, w.Peers, peers.Request{Method: methodProbe})
 	own := <-local
-	round := outlier.Round{Own: own.Took, Scheduling: own.Scheduling}
+	round := outlierRound{Own: own.Took, Scheduling: own.Scheduling}
 	for b, reply := range replies {
 		switch row, ok := v.Broker(b); {
 		case !ok || row.ControllerOnly: // its disk is idle even when all brokers are overloaded
@@ -139,7 +138,7 @@ func (w *Watcher) runRound(ctx context.Context) {
 	}
 	w.detector.Observe(round, w.Clock.Boot())
 	w.Log.Debug("compared sync latencies", "own", round.Own, "scheduling", round.Scheduling, "peers", round.Peers, "silent", round.Silent)
-	if w.detector.Slow() && own.Took >= outlier.SlowSync && len(round.Peers) > 0 {
+	if w.detector.Slow() && own.Took >= SlowSync && len(round.Peers) > 0 {
 		w.evidence = fmt.Sprintf("%s is slow: a sync took at least %v, and %v on the fastest other broker", own.Dir,
 			own.Took.Round(time.Millisecond), slices.Min(round.Peers).Round(10*time.Microsecond))
 	}

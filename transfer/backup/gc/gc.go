@@ -20,7 +20,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/base/parallel"
 	"github.com/barnabas-mq/barnabas/transfer/backup/format"
-	"github.com/barnabas-mq/barnabas/transfer/backup/index"
 	"github.com/barnabas-mq/barnabas/transfer/backup/store"
 )
 
@@ -61,7 +60,7 @@ type Collector struct {
 	Delay     time.Duration // from finding an object unreferenced to deleting it
 	Log       *slog.Logger
 	Owner     Owner
-	Index     index.Cache
+	Index     format.RefCache
 
 	// roots and points are the argument of the last Expire and the points that it kept, oldest first. Sweep
 	// marks from them.

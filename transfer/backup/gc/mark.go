@@ -9,7 +9,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/base/parallel"
 	"github.com/barnabas-mq/barnabas/transfer/backup/format"
-	"github.com/barnabas-mq/barnabas/transfer/backup/index"
 )
 
 // starts maps the key of a manifest or page to the lowest offset that anything needs from it.
@@ -102,7 +101,7 @@ func (m *marker) chain(c *format.Chain) {
 }
 
 // markIndex marks a manifest or page, and those of its children that end above start.
-func (m *marker) markIndex(key string, start id.Offset, children []index.Ref) {
+func (m *marker) markIndex(key string, start id.Offset, children []format.Ref) {
 	m.referenced[key] = true
 	for _, child := range children {
 		switch {

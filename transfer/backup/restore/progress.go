@@ -8,7 +8,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/backupapi"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/partition/tier"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/transfer/backup/format"
@@ -30,7 +30,7 @@ func restoredTopics(v *state.View, name string) (topics []restoredTopic) {
 	return topics
 }
 
-// Progress implements api.Progress. It makes no request to the store.
+// Progress implements backupapi.Progress. It makes no request to the store.
 func (s *Service) Progress(ctx context.Context, req backupapi.Request) (*backupapi.Response, error) {
 	topics := restoredTopics(s.View(), req.Topic)
 	if len(topics) == 0 && req.Topic != "" {

@@ -48,7 +48,7 @@ type Service struct {
 	Downloads func(context.Context) map[id.BrokerID][]tier.RestoreProgress
 }
 
-// Cluster implements api.RestoreCluster.
+// Cluster implements backupapi.RestoreCluster.
 func (s *Service) Cluster(ctx context.Context, req backupapi.Request) (*backupapi.Response, error) {
 	return s.withSkipping(ctx, req, "", s.restoreCluster)
 }
@@ -115,7 +115,7 @@ func (s *Service) backupState(ctx context.Context, mode statepb.BackupMode, from
 	return b, nil
 }
 
-// Topic implements api.RestoreTopic.
+// Topic implements backupapi.RestoreTopic.
 func (s *Service) Topic(ctx context.Context, req backupapi.Request) (*backupapi.Response, error) {
 	return s.withSkipping(ctx, req, cmp.Or(req.As, req.Topic), s.restoreTopic)
 }

@@ -166,7 +166,7 @@ func (l *Leader) Exclusive(ctx context.Context, fn func() error) error {
 	return fn()
 }
 
-// Create implements api.Create.
+// Create implements backupapi.Create.
 func (l *Leader) Create(ctx context.Context) (*backupapi.Response, error) {
 	err := l.Exclusive(ctx, func() error {
 		if cmp.Or(l.damage.err, l.checkErr) == nil || l.ownActive(ctx) != nil {
@@ -195,7 +195,7 @@ func (l *Leader) Create(ctx context.Context) (*backupapi.Response, error) {
 	}
 }
 
-// Flush implements api.Flush.
+// Flush implements backupapi.Flush.
 func (l *Leader) Flush(ctx context.Context) error {
 	requested := l.cfg.View().Index()
 	clock.Sleep(ctx, flushDelay)

@@ -54,7 +54,7 @@ func (l *Leader) checkOwnerStopped(ctx context.Context, latest claim.Claim, forc
 		"to restore a copy beside it, use `barnabas cluster restore --drill`", l.cfg.Location, owner)
 }
 
-// Reclaim implements api.TakeOver. It makes this cluster, with the data that it has, the owner of a
+// Reclaim implements backupapi.TakeOver. It makes this cluster, with the data that it has, the owner of a
 // prefix that holds its backup. It does nothing if the cluster is the owner.
 func (l *Leader) Reclaim(ctx context.Context, force bool) error {
 	defer l.Wake()

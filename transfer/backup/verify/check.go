@@ -12,7 +12,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/parallel"
 	"github.com/barnabas-mq/barnabas/transfer/backup/format"
-	"github.com/barnabas-mq/barnabas/transfer/backup/index"
 	"github.com/barnabas-mq/barnabas/transfer/backup/store"
 )
 
@@ -25,9 +24,9 @@ const (
 // Checker runs the periodic integrity check. It is safe for concurrent use.
 type Checker struct {
 	Store store.Store
-	Index *index.Cache
+	Index *format.RefCache
 
-	sampled atomic.Pointer[index.Ref] // the end of the previous sample
+	sampled atomic.Pointer[format.Ref] // the end of the previous sample
 }
 
 // Report is the result of a completed check.
@@ -122,7 +121,7 @@ func (c *Checker) checkExistence(ctx context.Context, refs []Reference, report *
 // sample returns the sorted references that follow the previous sample. Keys are random, so a sample
 // has objects of all partitions and ages. The first begins at a random key.
 func (c *Checker) sample(refs []Reference) (sample []Reference) {
-	previous := Reference{Ref: *cmp.Or(c.sampled.Load(), &index.Ref{Key: format.Round{}.NewKey(format.PackKind)})}
+	previous := Reference{Ref: *cmp.Or(c.sampled.Load(), &format.Ref{Key: format.Round{}.NewKey(format.PackKind)})}
 	first := max(slices.IndexFunc(refs, func(r Reference) bool { return compareReferences(r, previous) > 0 }), 0)
 	for size := int64(0); len(sample) < min(len(refs), sampleReferences) && size < sampleBytes; {
 		r := refs[(first+len(sample))%len(refs)]
@@ -158,7 +157,7 @@ func (c *Checker) read(ctx context.Context, r Reference) (err error) {
 	case format.SnapshotKind:
 		_, err = format.ReadSnapshot(ctx, c.Store, r.Key)
 	case format.ManifestKind, format.PageKind:
-		_, err = index.Read(ctx, c.Store, r.Kind, r.Key)
+		_, err = format.ReadIndexObject(ctx, c.Store, r.Kind, r.Key)
 	case format.PackKind:
 		_, _, err = format.ReadBlock(ctx, c.Store, *r.block, nil)
 	case format.SegmentKind:
@@ -170,7 +169,7 @@ func (c *Checker) read(ctx context.Context, r Reference) (err error) {
 }
 
 func (c *Checker) readSegment(ctx context.Context, r Reference) error {
-	m, err := index.Read(ctx, c.Store, r.parent.Kind, r.parent.Key)
+	m, err := format.ReadIndexObject(ctx, c.Store, r.parent.Kind, r.parent.Key)
 	if err != nil {
 		return err
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/backupapi"
 	"github.com/barnabas-mq/barnabas/transfer/backup/format"
-	"github.com/barnabas-mq/barnabas/transfer/backup/index"
 	"github.com/barnabas-mq/barnabas/transfer/backup/store"
 	"github.com/barnabas-mq/barnabas/transfer/backup/store/storetest"
 )
@@ -23,7 +22,7 @@ func (b *backup) subject() Subject {
 }
 
 func (b *backup) check(s Subject, suspects Keys) (Report, error) {
-	c := &Checker{Store: b, Index: new(index.Cache)}
+	c := &Checker{Store: b, Index: new(format.RefCache)}
 	return c.Check(b.t.Context(), s, []format.PointInfo{b.point.PointInfo}, suspects)
 }
 
@@ -119,7 +118,7 @@ func TestCheckReadsASampleAndTheSuspects(t *testing.T) {
 			}
 			return nil
 		})
-		c := &Checker{Store: b, Index: new(index.Cache)}
+		c := &Checker{Store: b, Index: new(format.RefCache)}
 		for checks := 1; checks <= 3; checks++ {
 			_, err := c.Check(t.Context(), b.subject(), nil, nil)
 			b.must(err)
@@ -181,7 +180,7 @@ func TestLossesNameTheOffsetsOfTheirObjects(t *testing.T) {
 	withBackup(t, func(t *testing.T, b *backup) {
 		b.chain.Start = 3
 		b.Corrupt(b.keys[format.PageKind])
-		c := &Checker{Store: b, Index: new(index.Cache)}
+		c := &Checker{Store: b, Index: new(format.RefCache)}
 		losses, err := c.Losses(t.Context(), b.subject(), Keys{b.point.Snapshot: true})
 		b.must(err)
 		want := []string{b.point.Snapshot + " with metadata", b.keys[format.PageKind] + " with offsets 3 to 255 of orders-0"}

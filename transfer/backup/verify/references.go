@@ -10,7 +10,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/parallel"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/transfer/backup/format"
-	"github.com/barnabas-mq/barnabas/transfer/backup/index"
 )
 
 // Keys is a set of object keys.
@@ -32,10 +31,10 @@ type Log struct {
 
 // Reference is one use of an object by a Subject.
 type Reference struct {
-	index.Ref      // Kind is "" for a point
-	Log       *Log // nil for a point or a snapshot
+	format.Ref      // Kind is "" for a point
+	Log        *Log // nil for a point or a snapshot
 
-	parent *index.Ref    // the manifest or page that lists a segment object
+	parent *format.Ref   // the manifest or page that lists a segment object
 	block  *format.Block // in a pack
 }
 
@@ -69,10 +68,10 @@ func compareReferences(a, b Reference) int {
 // walk visits every reference of s, one at a time.
 func (c *Checker) walk(ctx context.Context, s Subject, visit func(r Reference, unreadable bool)) error {
 	for _, key := range s.Points {
-		visit(Reference{Ref: index.Ref{Key: key}}, false)
+		visit(Reference{Ref: format.Ref{Key: key}}, false)
 	}
 	for _, key := range s.Snapshots {
-		visit(Reference{Ref: index.Ref{Key: key, Kind: format.SnapshotKind}}, false)
+		visit(Reference{Ref: format.Ref{Key: key, Kind: format.SnapshotKind}}, false)
 	}
 	var mu sync.Mutex
 	locked := func(r Reference, unreadable bool) {
@@ -84,7 +83,7 @@ func (c *Checker) walk(ctx context.Context, s Subject, visit func(r Reference, u
 		log := &s.Logs[i]
 		for n, b := range log.Chain.Tail {
 			if b.End > log.Chain.Start {
-				ref := index.Ref{Key: b.Key, Kind: format.PackKind, Base: b.Base, End: b.End, MinSize: b.Position + int64(b.Size)}
+				ref := format.Ref{Key: b.Key, Kind: format.PackKind, Base: b.Base, End: b.End, MinSize: b.Position + int64(b.Size)}
 				locked(Reference{Ref: ref, Log: log, block: &log.Chain.Tail[n]}, false)
 			}
 		}
@@ -92,11 +91,11 @@ func (c *Checker) walk(ctx context.Context, s Subject, visit func(r Reference, u
 		if m.Key == "" {
 			return nil
 		}
-		return c.walkIndex(ctx, log, index.Ref{Key: m.Key, Kind: format.ManifestKind, Base: m.Base, End: m.End}, locked)
+		return c.walkIndex(ctx, log, format.Ref{Key: m.Key, Kind: format.ManifestKind, Base: m.Base, End: m.End}, locked)
 	})
 }
 
-func (c *Checker) walkIndex(ctx context.Context, log *Log, ref index.Ref, visit func(Reference, bool)) error {
+func (c *Checker) walkIndex(ctx context.Context, log *Log, ref format.Ref, visit func(Reference, bool)) error {
 	children, err := c.Index.Children(ctx, c.Store, ref.Kind, ref.Key)
 	if err != nil && !format.IsLost(err) {
 		return err

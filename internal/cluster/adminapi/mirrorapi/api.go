@@ -4,8 +4,6 @@
 // offsets. Promote makes them writable once they have caught up, and failover does so without the
 // source. A failback mirrors in the reverse direction. A resync truncates a copy to match its
 // source.
-//
-// It keeps this import path because the exported console.Config refers to Handler.
 package mirrorapi
 
 import (

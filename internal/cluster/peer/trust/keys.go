@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/interop/certchain"
+	"github.com/barnabas-mq/barnabas/internal/interop/tlsfiles"
 )
 
 // Plain is a node's policy for plaintext connections while a cluster migrates to TLS.
@@ -212,7 +212,7 @@ func (k *Keys) Read(shown []*x509.Certificate, now time.Time) (Card, error) {
 	if at.Before(own.NotBefore) { // a clock that is behind must not make the peer look like another cluster's
 		at = own.NotBefore
 	}
-	if err := certchain.Trust(k.Authorities).Verify(shown, at, x509.ExtKeyUsageAny); err != nil {
+	if err := tlsfiles.TrustRoots(k.Authorities).Verify(shown, at, x509.ExtKeyUsageAny); err != nil {
 		if unknown := (x509.UnknownAuthorityError{}); errors.As(err, &unknown) {
 			if slices.ContainsFunc(k.Authorities, func(a *x509.Certificate) bool { return bytes.Equal(a.RawSubject, own.RawIssuer) }) {
 				return Card{}, ErrOtherAuthority

@@ -1,0 +1,66 @@
+package mirror
+
+import (
+	"fmt"
+	"math"
+	"strings"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/mirrorapi"
+	"github.com/barnabas-mq/barnabas/internal/cluster/conversion"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+func TestPromotionAndFailoverRecordGrowth(t *testing.T) {
+	for _, action := range []mirrorapi.Action{mirrorapi.Promote, mirrorapi.Failover} {
+		for dryRun, want := range map[bool]int64{false: 440, true: 0} {
+			withMirror(t, fmt.Sprint(action, " dry run ", dryRun), func(f *fixture) {
+				if action == mirrorapi.Promote {
+					f.startSource()
+				}
+				f.progress.Growth = conversion.Span{To: 10, Bytes: 440}
+				f.request(action, mirrorapi.Request{QuietMs: quietPeriod.Milliseconds(), DryRun: dryRun}, "")
+				f.expectWritable(!dryRun)
+				if got := f.partition().Growth.From(0); got != want {
+					f.t.Errorf("the growth is %d, want %d", got, want)
+				}
+			})
+		}
+	}
+}
+
+func TestOnlyGrownTopicsWithASizeLimitAreWarnedOf(t *testing.T) {
+	withMirror(t, "warnings", func(f *fixture) {
+		var none conversion.Ratio
+		for _, c := range []struct {
+			growth, limit int64
+			warnings      int
+			ratio         conversion.Ratio
+		}{{440, 1000, 1, none}, {0, 1000, 0, none}, {440, 0, 0, none}, {440, 1000, 0, conversion.Ratio{Kafka: 1, Converted: 2}}} {
+			f.do(state.RatioCommand(&state.Topic{ID: copyID, Mirror: "m"}, c.ratio, nil))
+			warnings := findings{}
+			remainingGrowth(f.View(), []mirrorapi.Partition{{Topic: "t", Growth: conversion.Span{To: 10, Bytes: c.growth}, SizeLimit: c.limit}, {Topic: "deleted"}}, warnings)
+			if len(warnings) != c.warnings {
+				f.t.Errorf("%+v: %v", c, warnings)
+			}
+		}
+	})
+}
+
+func TestLimitIsRaisedBelowTheGrowthLevel(t *testing.T) {
+	withMirror(t, "raise", func(f *fixture) {
+		partition := func(topic string, limit, growth int64) mirrorapi.Partition {
+			return mirrorapi.Partition{Topic: topic, SizeLimit: limit, Growth: conversion.Span{To: 10, Bytes: growth}}
+		}
+		warnings := findings{}
+		commands := raisedLimits([]mirrorapi.Partition{partition("t", 1000, 440), partition("t", 1000, 100),
+			partition("unlimited", 0, 440), partition("not grown", 1000, 0), partition("huge", math.MaxInt64, 440)}, warnings)
+		if len(commands) != 1 || !strings.HasPrefix(warnings.lines()[0], "t (to 1440): retention.bytes is raised") {
+			f.t.Fatalf("commands %v, warnings %v", commands, warnings)
+		}
+		f.do(commands[0])
+		if config, _ := f.View().Config("topics", "t"); fmt.Sprint(config.Entries) != "[{retention.bytes 1440}]" {
+			f.t.Errorf("settings %v", config.Entries)
+		}
+	})
+}

@@ -1,0 +1,155 @@
+package mirror
+
+import (
+	"context"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/base/clock"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+const (
+	// Rounds are at most syncInterval apart, unless they take longer than that. A source that responds
+	// quickly is read more often, because a failover discards the transactions since the last round.
+	syncInterval          = 2 * time.Second
+	minSyncInterval       = 500 * time.Millisecond
+	transactionalInterval = 200 * time.Millisecond
+	settingsInterval      = 10 * time.Second
+	syncTimeout           = 2 * time.Minute
+)
+
+// SyncStatus is the outcome of a mirror's latest metadata sync.
+type SyncStatus struct {
+	Started         time.Time // when this controller began to run the mirror
+	Synced          time.Time // when the last complete read of offsets began; zero: none yet
+	Groups          int
+	Problems, Notes []string
+}
+
+// SyncStatus returns the status of a mirror's metadata sync.
+func (s *Service) SyncStatus(name string) SyncStatus {
+	if w := s.worker(name); w != nil {
+		return *w.status.Load()
+	}
+	return SyncStatus{Started: time.Now()}
+}
+
+// worker syncs the metadata of one version of a mirror.
+type worker struct {
+	*Config
+	name    string
+	version uint64
+	stop    context.CancelFunc
+	link    chan *link // taken for each round, so that older offsets never overwrite newer ones; closed at the end
+	status  atomic.Pointer[SyncStatus]
+	history *history
+
+	// Only run uses the rest.
+	copied   *copyState                // in the last round
+	reached  *statepb.MirrorCheckpoint // the last candidate that became the checkpoint
+	advanced time.Time                 // when it did, or when the source was last unreachable
+	// storeAfter is the earliest time for storing another checkpoint, and aclsAt that of the last ACL sync.
+	storeAfter time.Time
+	aclsAt     time.Time
+}
+
+func newWorker(cfg *Config, m *state.Mirror, h *history, stop context.CancelFunc) *worker {
+	w := &worker{Config: cfg, name: m.Name, version: m.Version, stop: stop, link: make(chan *link, 1),
+		history: h, copied: &copyState{}, advanced: time.Now()}
+	w.link <- &link{}
+	w.status.Store(&SyncStatus{Started: time.Now()})
+	return w
+}
+
+// run does rounds until ctx ends or the mirror is paused, finished or deleted. A full round also reads the
+// settings of existing topics and renews the notes. Every round is full while there are problems.
+func (w *worker) run(ctx context.Context) {
+	defer func() {
+		(<-w.link).close()
+		close(w.link)
+	}()
+	var settingsAt time.Time
+	for pause := time.Duration(0); clock.Sleep(ctx, pause); {
+		m, ok := w.View().Mirror(w.name)
+		if !ok || m.Paused || m.Finished {
+			return
+		}
+		l := <-w.link
+		began := time.Now()
+		full := began.Sub(settingsAt) >= settingsInterval || len(w.status.Load().Problems) > 0
+		if full {
+			settingsAt = began
+		}
+		w.sync(ctx, l, m, full)
+		w.link <- l
+		pause = w.pauseAfter(time.Since(began))
+	}
+}
+
+// pauseAfter returns the pause after a round. A large or failing source is polled less often.
+func (w *worker) pauseAfter(took time.Duration) time.Duration {
+	longest := min(max(syncInterval, took), settingsInterval)
+	switch {
+	case len(w.status.Load().Problems) > 0:
+		return longest
+	case w.copied.transactional():
+		return min(max(transactionalInterval, 3*took), longest)
+	}
+	return min(max(minSyncInterval, 10*took), longest)
+}
+
+// syncOffsets samples the source, advances the checkpoint and copies the offsets.
+func (w *worker) syncOffsets(ctx context.Context, r *round, full bool) *sample {
+	topics := w.View().MirroredTopics(w.name)
+	s := r.sample(ctx, topics, w.copied.partitions)
+	if s.checkpoint != nil {
+		w.history.add(s, r.mirror.Checkpoint == nil)
+	}
+	w.copied = w.copyState(ctx, r.mirror, topics)
+	r.problems.check("checkpoint", w.advance(ctx, w.copied))
+	w.checkStall(ctx, r, s, w.copied)
+	r.storeOffsets(ctx, s.groups, w.copied.partitions)
+	r.skipConsumed(ctx, s, w.copied)
+	if full {
+		r.noteHiddenGroups(ctx, topics, s.groups)
+	}
+	return s
+}
+
+// sync does one round and publishes its status.
+func (w *worker) sync(ctx context.Context, l *link, m *state.Mirror, full bool) {
+	limited, cancel := context.WithTimeout(ctx, syncTimeout)
+	defer cancel()
+	status := *w.status.Load()
+	known := status.Problems
+	if r, err := l.begin(limited, w.Config, m); err != nil {
+		status.Problems, w.advanced = []string{err.Error()}, time.Now()
+		// The last records may have completed a candidate.
+		if err := w.advance(limited, w.copyState(limited, m, w.View().MirroredTopics(m.Name))); err != nil {
+			status.Problems = append(status.Problems, "checkpoint: "+err.Error())
+		}
+	} else {
+		r.syncTopics(limited, full)
+		if full || time.Since(w.aclsAt) >= syncInterval {
+			w.aclsAt = time.Now()
+			r.syncACLs(limited)
+		}
+		if s := w.syncOffsets(limited, r, full); s.complete {
+			status.Synced, status.Groups = s.began, len(s.groups)
+		}
+		if status.Problems = r.problems.lines(); full {
+			status.Notes = r.notes.lines()
+		}
+	}
+	// The worker was stopped, so the round's errors say nothing about the source.
+	if ctx.Err() != nil {
+		return
+	}
+	if len(status.Problems) > len(known) {
+		w.Log.Warn("mirror cannot copy all metadata", "mirror", m.Name, "problems", strings.Join(status.Problems, "; "))
+	}
+	w.status.Store(&status)
+}
