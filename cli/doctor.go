@@ -24,9 +24,9 @@ ERROR means that clients are affected now, and makes the command exit with statu
 With -o json the field "mood" holds these severities as bad, care and note.`
 
 type finding struct {
-	Mood  string `json:"mood"` // severity: bad (ERROR), care (WARN) or note (NOTE)
-	Where string `json:"where"`
-	What  string `json:"what"`
+	Severity string `json:"mood"` // bad (ERROR), care (WARN) or note (NOTE)
+	Where    string `json:"where"`
+	What     string `json:"what"`
 }
 
 func (a *app) clusterDoctor() *cobra.Command {
@@ -53,7 +53,7 @@ func (a *app) clusterDoctor() *cobra.Command {
 				return err
 			}
 			var wrong error
-			if slices.ContainsFunc(got.Found, func(f finding) bool { return f.Mood == "bad" }) {
+			if slices.ContainsFunc(got.Found, func(f finding) bool { return f.Severity == "bad" }) {
 				wrong = errors.New("found problems that affect clients")
 			}
 			if a.out.IsJSON() {
@@ -64,7 +64,7 @@ func (a *app) clusterDoctor() *cobra.Command {
 			}
 			words := map[string]string{"bad": "ERROR", "care": "WARN ", "note": "NOTE "}
 			for _, f := range got.Found {
-				a.out.Printf("%s %s: %s\n", words[f.Mood], f.Where, f.What)
+				a.out.Printf("%s %s: %s\n", words[f.Severity], f.Where, f.What)
 			}
 			if got.Backup != nil {
 				a.out.Printf("backup: %s\n", output.Escape(got.Backup.String()))

@@ -39,7 +39,7 @@ func (s TopicSet) AddOfKafkaMembers(v *state.View, g *state.Group) {
 func (s TopicSet) AddOfConsumers(v *state.View, group string) {
 	// row is the generation that the coordinator has published to these consumers, or nil. If it has views,
 	// the coordinator assigns their partitions, and its targets name the topics.
-	row, published := v.Legacy(group)
+	row, published := v.ZooKeeperGroup(group)
 	if row.HasViews() {
 		for _, m := range row.Members {
 			s.addAssigned(v, m.View.Target)

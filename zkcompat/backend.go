@@ -31,7 +31,7 @@ type Tree interface {
 	// groups with state.GateLoad on.
 	Unlimited(o ztree.Observer) bool
 	// Listing returns the generation that o sees if path is a group's ids directory, or else nil.
-	Listing(path string, o ztree.Observer) *state.Legacy
+	Listing(path string, o ztree.Observer) *state.ZooKeeperGroup
 	// State is the metadata that the tree shows.
 	State() *state.View
 	// Session returns a session's latest attach epoch, or false if it does not exist.

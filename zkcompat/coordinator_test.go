@@ -82,7 +82,7 @@ func (c *testCoordinator) awaitHold(t testing.TB) {
 func (c *testCoordinator) advanceToGeneration(t testing.TB, n int32) {
 	t.Helper()
 	testtool.Eventually(t, time.Minute, func() error {
-		row, _ := c.f.view().Legacy("g")
+		row, _ := c.f.view().ZooKeeperGroup("g")
 		if row.Generation() == n {
 			return nil
 		}

@@ -8,7 +8,7 @@
 // Members see their group's last published generation instead of the live tree. Each such
 // intervention is called a gate (state.Gate, unrelated to the lock Server.gate).
 //
-// A generation (state.Legacy) is a snapshot of a group's members and topics, so that all members
+// A generation (state.ZooKeeperGroup) is a snapshot of a group's members and topics, so that all members
 // compute the same assignment. The published tree is unrelated: it is the Tree that this server
 // currently reads from. A transaction is a multi request, and its parts are its operations. A
 // feature level (state.MultiLevel and others) enables commands once all nodes support them.

@@ -193,11 +193,11 @@ func TestFailureToStoreProgressDoesNotDisturbTheConsumer(t *testing.T) {
 
 		// The next publication makes it try again.
 		n.interceptProposals(nil)
-		row, _ := n.f.view().Legacy("g")
+		row, _ := n.f.view().ZooKeeperGroup("g")
 		n.apply(&statepb.Command{Body: &statepb.Command_PublishViews{PublishViews: &statepb.PublishViews{
 			Group: "g", Generation: row.Number, Revision: row.Revision,
 		}}})
-		row, _ = n.f.view().Legacy("g")
+		row, _ = n.f.view().ZooKeeperGroup("g")
 		if got := row.ViewOf(c.id).Progress; got != state.RebalanceFinished {
 			t.Errorf("the stored progress is %v", got)
 		}

@@ -87,7 +87,7 @@ func (t *memTree) Children(path string, _ ztree.Observer, names []string) ([]str
 	return slices.AppendSeq(names, maps.Keys(n.children)), n.shown(), true
 }
 
-func (t *memTree) Listing(string, ztree.Observer) *state.Legacy { return nil }
+func (t *memTree) Listing(string, ztree.Observer) *state.ZooKeeperGroup { return nil }
 
 // Gated reports the path and session in t.gate, whose events are withheld until ztree.Shown.
 func (t *memTree) Gated(path string, o ztree.Observer) (id.ZXID, bool) {

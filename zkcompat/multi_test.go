@@ -138,7 +138,7 @@ func TestMultiRegistersAConsumer(t *testing.T) {
 	c.wantMulti([]jute.Code{0, jute.NoNode}, register, checks("/none", -1))
 	c.wantMulti([]jute.Code{jute.BadArguments, jute.RuntimeInconsistency}, register, creates("/a", strings.Repeat("x", 64<<10), 0))
 	c.wantMulti(nil, register, creates("/a", "", 0))
-	if row, ok := f.view().Legacy("g"); !ok || len(row.Members) != 1 {
+	if row, ok := f.view().ZooKeeperGroup("g"); !ok || len(row.Members) != 1 {
 		t.Errorf("the multi returned before its generation was published: %+v", row)
 	}
 }

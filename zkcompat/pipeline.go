@@ -165,12 +165,12 @@ func (p *pipeline) add(r request, orders []writeOp) bool {
 
 // plan authorizes and plans a write, and returns false if it must be executed alone. That holds for a denial,
 // which needs this node to catch up with the leader first, and for a change of Kafka's ACLs
-// (state.HoldsRights), which must apply to the next request. It also holds for a write that creates a quota,
+// (state.HoldsACLs), which must apply to the next request. It also holds for a write that creates a quota,
 // that needs an implied directory stored, that the coordinator may hold, or whose plan needs an up-to-date view
 // (ztree.Plan.Current).
 func (p *pipeline) plan(w *Write) (ztree.Plan, bool) {
 	now := ztree.New(p.stage.View())
-	if makesQuota(*w) || state.HoldsRights(w.Path) {
+	if makesQuota(*w) || state.HoldsACLs(w.Path) {
 		return ztree.Plan{}, false
 	}
 	if _, needed := now.DirToStore(planned(*w)); needed {

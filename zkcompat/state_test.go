@@ -332,7 +332,7 @@ func TestOwnerWithInvalidUTF8(t *testing.T) {
 	first.create("/consumers/g/ids/a", string(jvmRegistration("one")), jute.FlagEphemeral)
 	first.create("/consumers/g/owners/one/0", "\xff", jute.FlagEphemeral)
 	testtool.Eventually(t, time.Minute, func() error {
-		if row, _ := f.view().Legacy("g"); !row.Complete {
+		if row, _ := f.view().ZooKeeperGroup("g"); !row.Complete {
 			return fmt.Errorf("generation %d is incomplete", row.Number)
 		}
 		return nil

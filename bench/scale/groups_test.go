@@ -154,7 +154,7 @@ func (g *group) isAssigned() bool {
 		}
 		read += m.partitions()
 	}
-	row, _ := g.state.View().Legacy(groupName)
+	row, _ := g.state.View().ZooKeeperGroup(groupName)
 	needsViews := g.kind.assignment == state.AssignAuto && g.state.View().HasConsumers(groupName)
 	return read >= g.size.topics*g.size.partitions && row.HasViews() == needsViews
 }

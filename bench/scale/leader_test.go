@@ -185,8 +185,8 @@ func (l *leader) register(group, topic, pattern string) (session int64) {
 	origin := &pb.Origin{Session: l.createSession(forever), AttachEpoch: 1}
 	l.do(&pb.Command{Origin: origin, Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: state.GroupDir(group) + "/ids/m", Ephemeral: true,
 		Data: fmt.Appendf(nil, `{"version":1,"subscription":{%q:1},"pattern":%q,"timestamp":"1"}`, topic, pattern)}}})
-	l.await("a generation", func(v *state.View) bool { g, _ := v.Legacy(group); return g.Shows("m") != nil })
+	l.await("a generation", func(v *state.View) bool { g, _ := v.ZooKeeperGroup(group); return g.Shows("m") != nil })
 	l.do(&pb.Command{Origin: origin, Body: &pb.Command_ClaimOwner{ClaimOwner: &pb.ClaimOwner{Group: group, Topic: topic, Name: "0", Ephemeral: true, Data: []byte("m-0")}}})
-	l.await("a complete generation", func(v *state.View) bool { g, _ := v.Legacy(group); return g.Complete })
+	l.await("a complete generation", func(v *state.View) bool { g, _ := v.ZooKeeperGroup(group); return g.Complete })
 	return origin.Session
 }

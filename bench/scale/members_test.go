@@ -246,7 +246,7 @@ func (m *zooKeeperMember) write(c *pb.Command) {
 }
 
 func (m *zooKeeperMember) act() {
-	row, _ := m.state.View().Legacy(groupName)
+	row, _ := m.state.View().ZooKeeperGroup(groupName)
 	shown := row.Shows(m.id)
 	if m.origin == nil {
 		m.register()
@@ -285,7 +285,7 @@ func (m *zooKeeperMember) register() {
 		Data: fmt.Appendf(nil, `{"version":1,"subscription":%s,"pattern":"static","timestamp":"1"}`, subscription)}}})
 }
 
-func (m *zooKeeperMember) assignment(row *state.Legacy, shown *state.Shown) (partitions []id.TopicPartition) {
+func (m *zooKeeperMember) assignment(row *state.ZooKeeperGroup, shown *state.Shown) (partitions []id.TopicPartition) {
 	if shown.View != nil {
 		shown.View.Assigned.Each(func(p state.TopicIDPartition, _ int32) {
 			t, _ := m.state.View().TopicByID(p.Topic)

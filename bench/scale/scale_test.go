@@ -56,7 +56,7 @@ var operations = []struct {
 	}},
 	{"join and leave by ZooKeeper", func(l *leader) {
 		l.do(&pb.Command{Body: &pb.Command_CloseSession{CloseSession: &pb.CloseSession{Session: l.joinByZooKeeper("old", "own"), AttachEpoch: 1}}})
-		l.await("an empty generation", func(v *state.View) bool { g, _ := v.Legacy("old"); return g.Shows("m") == nil })
+		l.await("an empty generation", func(v *state.View) bool { g, _ := v.ZooKeeperGroup("old"); return g.Shows("m") == nil })
 	}},
 	{"create and expire a session", func(l *leader) {
 		session := id.SessionID(l.createSession(10 * time.Millisecond))

@@ -436,7 +436,7 @@ func (c *Protocol) Tell(g *group.Group, t group.Reply) {
 	case *kmsg.JoinGroupRequest:
 		resp = joinedConsumer(m, req.Version)
 		if s := g.Sessions[m.ID]; s != nil {
-			legacy, ok := c.View.Legacy(g.Name)
+			legacy, ok := c.View.ZooKeeperGroup(g.Name)
 			s.JoinedAt = c.Now
 			s.JoinedInInterim = ok && len(legacy.Omitted) > 0
 			s.JoinBy = core.Never

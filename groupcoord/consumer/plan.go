@@ -113,8 +113,8 @@ func (c *Protocol) TopicsMoved(g *group.Group) {
 	}
 }
 
-// RightsMoved requests a new epoch if an ACL change alters the target assignment.
-func (c *Protocol) RightsMoved(g *group.Group) {
+// ACLsChanged requests a new epoch if an ACL change alters the target assignment.
+func (c *Protocol) ACLsChanged(g *group.Group) {
 	row := g.Current()
 	if !g.IsConsumer() || !slices.ContainsFunc(row.Members, func(m *state.Member) bool { return m.Principal != "" }) {
 		return

@@ -52,7 +52,7 @@ func (c *Coordinator) applyACLChanges() {
 			c.acls.at = c.Now + aclBatchDelay
 			continue
 		}
-		c.consumer.RightsMoved(g)
+		c.consumer.ACLsChanged(g)
 		c.step(g)
 		c.scheduleDeadlines(g)
 	}

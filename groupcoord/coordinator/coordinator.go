@@ -30,7 +30,7 @@
 //
 // Such an "old" or "legacy" consumer joins by creating a registration znode, whose format
 // identifies its client library (dialect). It claims a partition by creating its owner znode.
-// Changes are batched into generations (state.Legacy): published member lists, each complete once
+// Changes are batched into generations (state.ZooKeeperGroup): published member lists, each complete once
 // no more claims are expected. In a mixed group, the list includes placeholders: fake consumers
 // whose partitions go to the Kafka-protocol members.
 //

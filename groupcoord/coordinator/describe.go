@@ -52,8 +52,8 @@ func (c *Coordinator) describe(r core.Request, req *kmsg.DescribeGroupsRequest) 
 				c.describeTasks(&out)
 			case kindClassic:
 				c.describeMembers(&out, st == "Stable")
-			case kindLegacy:
-				c.describeLegacy(&out)
+			case kindZooKeeper:
+				c.describeZooKeeperGroup(&out)
 			}
 		}
 		resp.Groups = append(resp.Groups, out)
@@ -91,8 +91,8 @@ func (c *Coordinator) describeMembers(out *kmsg.DescribeGroupsResponseGroup, sta
 	}
 }
 
-// describeLegacy shows znode consumers as members, with the partitions whose owner znodes they hold.
-func (c *Coordinator) describeLegacy(out *kmsg.DescribeGroupsResponseGroup) {
+// describeZooKeeperGroup shows znode consumers as members, with the partitions whose owner znodes they hold.
+func (c *Coordinator) describeZooKeeperGroup(out *kmsg.DescribeGroupsResponseGroup) {
 	out.ProtocolType, out.Protocol = "consumer", "zookeeper"
 	c.legacyMembers(out)
 }
@@ -144,13 +144,13 @@ func (c *Coordinator) describeAsClassic(out *kmsg.DescribeGroupsResponseGroup) {
 type kind int
 
 const (
-	kindNone     kind = iota
-	kindSimple        // offsets alone
-	kindClassic       // classic protocol
-	kindConsumer      // KIP-848
-	kindStreams       // KIP-1071
-	kindShare         // KIP-932
-	kindLegacy        // only ZooKeeper-based consumers
+	kindNone      kind = iota
+	kindSimple         // offsets alone
+	kindClassic        // classic protocol
+	kindConsumer       // KIP-848
+	kindStreams        // KIP-1071
+	kindShare          // KIP-932
+	kindZooKeeper      // only ZooKeeper-based consumers
 )
 
 // kind returns a group's type and Kafka's name for its state. Current members decide the type: Kafka-protocol
@@ -183,7 +183,7 @@ func (c *Coordinator) kindOf(name string, row *state.Group) (kind, string) {
 	case len(row.Members) > 0:
 		return kindClassic, (&group.Group{Row: row}).State()
 	case c.View.HasConsumers(name):
-		return kindLegacy, c.zookeeper.State(name)
+		return kindZooKeeper, c.zookeeper.State(name)
 	case row.Consumer:
 		return kindConsumer, "Empty"
 	case row.Streams != nil:
@@ -228,7 +228,7 @@ func (c *Coordinator) list(r core.Request, req *kmsg.ListGroupsRequest) {
 		switch kind, st := c.kindOf(row.Name, row); kind {
 		case kindClassic, kindSimple:
 			add(row.Name, row.ProtocolType, st, "classic")
-		case kindLegacy:
+		case kindZooKeeper:
 			add(row.Name, "consumer", st, "classic")
 		case kindConsumer:
 			add(row.Name, "consumer", st, "consumer")

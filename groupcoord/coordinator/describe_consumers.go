@@ -91,7 +91,7 @@ func (c *Coordinator) describeConsumer(m *state.Member) kmsg.ConsumerGroupDescri
 // describeZooKeeper adds ZooKeeper-based consumers to a ConsumerGroupDescribe response, as classic
 // members whose epoch is the published generation.
 func (c *Coordinator) describeZooKeeper(out *kmsg.ConsumerGroupDescribeResponseGroup) {
-	row, _ := c.View.Legacy(out.Group)
+	row, _ := c.View.ZooKeeperGroup(out.Group)
 	all := kmsg.NewDescribeGroupsResponseGroup()
 	all.Group = out.Group
 	c.legacyMembers(&all)

@@ -119,12 +119,12 @@ func TestJoinHoldsDoNotAddUp(t *testing.T) {
 		t.Errorf("starting 20 consumers in turn took %v", took)
 	}
 	p.pass(15 * time.Second)
-	before, _ := p.s.View().Legacy("g")
+	before, _ := p.s.View().ZooKeeperGroup("g")
 	for _, name := range "abcd" {
 		p.execAll("start "+string(name), "pass 100ms")
 	}
 	p.pass(3 * time.Second)
-	if after, _ := p.s.View().Legacy("g"); after.Number != before.Number+1 {
+	if after, _ := p.s.View().ZooKeeperGroup("g"); after.Number != before.Number+1 {
 		t.Errorf("a later burst took %d generations", after.Number-before.Number)
 	}
 }

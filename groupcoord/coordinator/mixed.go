@@ -68,7 +68,7 @@ func (c *mixedGroups) hasConsumers(group string) bool {
 	if c.View.HasConsumers(group) {
 		return true
 	}
-	row, ok := c.View.Legacy(group)
+	row, ok := c.View.ZooKeeperGroup(group)
 	if !ok {
 		return false
 	}
@@ -82,7 +82,7 @@ func (c *mixedGroups) consumersGone(group string) bool {
 	if c.View.HasConsumers(group) {
 		return false
 	}
-	row, _ := c.View.Legacy(group)
+	row, _ := c.View.ZooKeeperGroup(group)
 	return !c.hasConsumers(group) || len(row.Reserved) == 0 && len(c.View.Claimed(group)) == 0
 }
 
@@ -108,7 +108,7 @@ func (c *mixedGroups) Free(group string, t id.TopicID, partition int32) bool {
 	if has := c.View.Holding(group, topic, partition); c.View.BindsMembers(has.Owner) || has.Reserved != nil {
 		return false
 	}
-	if row, _ := c.View.Legacy(group); row.Holder(state.TopicIDPartition{Topic: t, Partition: partition}) != nil {
+	if row, _ := c.View.ZooKeeperGroup(group); row.Holder(state.TopicIDPartition{Topic: t, Partition: partition}) != nil {
 		return false
 	}
 	p := c.plan(group)
@@ -217,7 +217,7 @@ func (c *mixedGroups) keeps(row *state.Group, l *predict.Layout) bool {
 
 // FallsToPlaceholder implements zookeeper.Others.
 func (c *mixedGroups) FallsToPlaceholder(group, topic string, partition int32) bool {
-	if row, _ := c.View.Legacy(group); !row.Placeholders() {
+	if row, _ := c.View.ZooKeeperGroup(group); !row.Placeholders() {
 		return false // fast path: this is called for every partition
 	}
 	return c.plan(group).published.FallsToPlaceholder(topic, partition)
@@ -368,7 +368,7 @@ func (c *mixedGroups) turn(group string) {
 		}
 		return
 	}
-	if shown, _ := c.View.Legacy(group); len(row.Members) == 0 && c.asked[group] == "" && !shown.Placeholders() {
+	if shown, _ := c.View.ZooKeeperGroup(group); len(row.Members) == 0 && c.asked[group] == "" && !shown.Placeholders() {
 		return // not mixed: compute the plan on demand instead of for every claim
 	}
 	p := c.plan(group)

@@ -17,7 +17,7 @@ import (
 // assigns to a ZooKeeper-based consumer.
 func (w *mixedGroup) checkDisjoint() {
 	w.checkOneOwner()
-	shown, _ := w.s.View().Legacy("g")
+	shown, _ := w.s.View().ZooKeeperGroup("g")
 	for _, old := range w.members {
 		if shown.Shows(old.name) == nil {
 			continue
@@ -71,7 +71,7 @@ func newStalledKafkaMember(t *testing.T) *mixedGroup {
 
 // generationNumber returns the published generation, or 0.
 func (p *zkGroup) generationNumber() int32 {
-	g, _ := p.s.View().Legacy("g")
+	g, _ := p.s.View().ZooKeeperGroup("g")
 	return g.Generation()
 }
 

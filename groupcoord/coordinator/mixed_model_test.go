@@ -398,7 +398,7 @@ func (w *mixedGroup) checkOneOwner() {
 		})
 		return true
 	})
-	if l, ok := v.Legacy("g"); ok {
+	if l, ok := v.ZooKeeperGroup("g"); ok {
 		for _, r := range l.Reserved {
 			own(id.TopicPartition{Topic: r.Topic, Partition: r.Partition}, "reserved for "+r.Member)
 		}

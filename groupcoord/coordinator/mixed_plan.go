@@ -18,7 +18,7 @@ import (
 )
 
 // ZooKeeper-based consumers ("consumers", see mixed.go) assign partitions by themselves, from the published
-// member list (a generation, state.Legacy). A plan predicts that assignment, chooses the placeholders that the
+// member list (a generation, state.ZooKeeperGroup). A plan predicts that assignment, chooses the placeholders that the
 // list needs, and so derives the layout: the partitions that are left to the Kafka-protocol members
 // ("members"). A claim is a consumer's attempt to own a partition, and reveals which assignor it runs.
 
@@ -49,7 +49,7 @@ type plan struct {
 
 // planKey summarizes the consumers' side of a plan's inputs.
 type planKey struct {
-	legacy         *state.Legacy
+	legacy         *state.ZooKeeperGroup
 	topics         state.TopicsVersion
 	acls           id.Index
 	registered     int     // live registrations
@@ -153,7 +153,7 @@ func (c *mixedGroups) keyOf(group string) planKey {
 		generationsOff: !c.View.GateOn(group, state.GateGenerations),
 		views:          c.zookeeper.Coordinates(group),
 	}
-	k.legacy, _ = c.View.Legacy(group)
+	k.legacy, _ = c.View.ZooKeeperGroup(group)
 	c.View.Members(group, func(_ string, z *state.Znode) bool {
 		k.registered++
 		k.written = max(k.written, z.Stat.Mzxid)
@@ -229,7 +229,7 @@ func (p *plan) compute(c *mixedGroups, group string) {
 
 // topicsInReach calls fn for the topics that the consumers name, or for all if a live or published
 // consumer has a pattern.
-func (c *mixedGroups) topicsInReach(consumers []predict.Consumer, row *state.Legacy, fn func(*state.Topic) bool) {
+func (c *mixedGroups) topicsInReach(consumers []predict.Consumer, row *state.ZooKeeperGroup, fn func(*state.Topic) bool) {
 	named := map[string]bool{}
 	all := row != nil && row.AllTopics
 	for _, consumer := range consumers {

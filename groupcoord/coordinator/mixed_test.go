@@ -79,7 +79,7 @@ func TestMixedWithRoundRobin(t *testing.T) {
 					old()
 				}
 				w.pass(60 * time.Second)
-				row, _ := w.s.View().Legacy("g")
+				row, _ := w.s.View().ZooKeeperGroup("g")
 				got := w.assignments()
 				if strings.Contains(got, "nobody") || !w.steady() || predict.AssignorsOf(row) != assignor.Only() && zkFirst || w.coordinator.mixed.plan("g").assignors != assignor.Only() {
 					t.Errorf("%s\n%s\n%s", got, w.dump(), w.out.String())
@@ -274,7 +274,7 @@ func TestMixedNeedsTheBarrier(t *testing.T) {
 	w.failover()
 	w.pass(5 * time.Second)
 	w.want(t, "with another coordinator", "M1 t[2 3]; g_a t[0 1]")
-	if row, _ := w.s.View().Legacy("g"); row.Withdrawn {
+	if row, _ := w.s.View().ZooKeeperGroup("g"); row.Withdrawn {
 		t.Error("the generation was withdrawn")
 	}
 	w.kafkaMember("M1").leave()
@@ -467,7 +467,7 @@ func (w *mixedGroup) awaitStable(t interface{ Fatalf(string, ...any) }, what str
 	w.out.Reset()
 	since := w.now
 	for begun := w.now; w.now-since < stableFor; w.pass(500 * time.Millisecond) {
-		l, ok := w.s.View().Legacy("g")
+		l, ok := w.s.View().ZooKeeperGroup("g")
 		claimed := !ok || l.Complete
 		if !strings.Contains(w.assignments(), "nobody") && w.steady() && claimed {
 			continue
@@ -485,8 +485,8 @@ func (w *mixedGroup) awaitStable(t interface{ Fatalf(string, ...any) }, what str
 // dump formats the state for failure messages.
 func (w *mixedGroup) dump() string {
 	var b strings.Builder
-	row, l := w.row(), (*state.Legacy)(nil)
-	l, _ = w.s.View().Legacy("g")
+	row, l := w.row(), (*state.ZooKeeperGroup)(nil)
+	l, _ = w.s.View().ZooKeeperGroup("g")
 	if row != nil {
 		fmt.Fprintf(&b, "group: consumer %v, epoch %d\n", row.Consumer, row.Generation)
 		for _, m := range row.Members {

@@ -140,7 +140,7 @@ func (c *mixedGroups) Shared(group string) sticky.Shared {
 // Kafka-protocol members. Such a group needs no placeholders.
 func (c *mixedGroups) leftByViews(group string, t *state.Topic) []int32 {
 	all := state.AllPartitions(t.Partitions)
-	row, _ := c.View.Legacy(group)
+	row, _ := c.View.ZooKeeperGroup(group)
 	if !row.HasViews() { // the first views start from the current owners
 		return slices.DeleteFunc(all, func(n int32) bool { return c.View.BindsMembers(c.View.Holding(group, t.Name, n).Owner) })
 	}

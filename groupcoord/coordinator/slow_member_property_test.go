@@ -114,7 +114,7 @@ func (a *fleet) isShareOf(name string, tp id.TopicPartition) bool {
 		stored := a.row().Member(m.id).Consumer
 		return stored.Target.Has(p) || stored.Revoking.Has(p)
 	}
-	row, _ := a.s.View().Legacy("g")
+	row, _ := a.s.View().ZooKeeperGroup("g")
 	return row.ViewOf(name).Target.Has(p)
 }
 
@@ -184,7 +184,7 @@ func TestSlowMemberDelaysOnlyItsOwnPartitions(t *testing.T) {
 			by, why := a.s.View().AssignedBy("g")
 			rt.Fatalf("%s\n%s\nassigned by %s: %s", fmt.Sprintf(format, args...), a.assignments(), by, why)
 		}
-		hasViews := func() bool { row, _ := a.s.View().Legacy("g"); return row.HasViews() }
+		hasViews := func() bool { row, _ := a.s.View().ZooKeeperGroup("g"); return row.HasViews() }
 
 		hung := rapid.SampledFrom(a.running).Draw(rt, "hung member")
 		a.setHung(hung, true)
@@ -226,7 +226,7 @@ func TestSlowMemberDelaysOnlyItsOwnPartitions(t *testing.T) {
 		a.pass(10 * time.Second)
 		oldRange, classicRange := a.oldAssignor == predict.Range, a.classicAssignor == "range"
 		isRange := members[0] == zooKeeperKind && oldRange || members[0] == classicKind && classicRange
-		row, _ := a.s.View().Legacy("g")
+		row, _ := a.s.View().ZooKeeperGroup("g")
 		isOutvoted := members[0] != zooKeeperKind && (!slices.Contains(a.running, "M0") || a.outnumbered && isRange != oldRange)
 		switch {
 		case len(a.readers()) != len(a.allPartitions()):

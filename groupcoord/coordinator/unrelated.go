@@ -81,7 +81,7 @@ func (c *mixedGroups) consumesAny(group string, topics []string, joining ...pred
 		found = reads(reg, valid) || !valid && c.claimsAny(group, topics)
 		return !found
 	})
-	if row, ok := c.View.Legacy(group); ok && !row.Withdrawn && !found {
+	if row, ok := c.View.ZooKeeperGroup(group); ok && !row.Withdrawn && !found {
 		found = slices.ContainsFunc(row.Members, func(m *state.Shown) bool {
 			return !m.Placeholder && reads(c.zookeeper.Shown(group, m))
 		})

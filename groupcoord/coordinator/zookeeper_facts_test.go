@@ -409,7 +409,7 @@ func TestRecreatedPartitionReturnsToItsOwnerAtOnce(t *testing.T) {
 		w.unreadTopic("t", 1)
 		w.pass(time.Second)
 
-		row, _ := w.s.View().Legacy("g")
+		row, _ := w.s.View().ZooKeeperGroup("g")
 		topic, _ := w.s.View().Topic("t")
 		if got := row.ViewOf(m.name).Assigned.Has(state.TopicIDPartition{Topic: topic.ID}); got != want {
 			t.Errorf("level %d: the partition is in the view before its release: %v, want %v", level, got, want)

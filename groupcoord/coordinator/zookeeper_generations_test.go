@@ -67,7 +67,7 @@ func TestGenerationListsOnlyMatchingTopics(t *testing.T) {
 	a, b := p.add("a", state.DialectJVM, "~t.*"), p.add("b", state.DialectJVM, "~.*")
 	a.start()
 	p.pass(time.Second)
-	g, _ := p.s.View().Legacy("g")
+	g, _ := p.s.View().ZooKeeperGroup("g")
 	if len(g.Topics) != 1 || g.Topics[0].Name != "t1" || !g.Complete {
 		t.Fatalf("published topics %v, complete %v", g.Topics, g.Complete)
 	}
@@ -79,7 +79,7 @@ func TestGenerationListsOnlyMatchingTopics(t *testing.T) {
 	a.quit(false)
 	b.start()
 	p.pass(2 * time.Second)
-	g, _ = p.s.View().Legacy("g")
+	g, _ = p.s.View().ZooKeeperGroup("g")
 	if len(g.Topics) != 2 || !g.Complete {
 		t.Errorf("published topics %v, complete %v", g.Topics, g.Complete)
 	}
@@ -103,11 +103,11 @@ func TestGenerationEndsASecondAfterADeath(t *testing.T) {
 		p.advance(500 * time.Millisecond)
 		p.exec(parse("claim a of=t/0"))
 		p.advance(time.Second - time.Millisecond)
-		if g, _ := p.s.View().Legacy("g"); g.Number != 2 || g.Complete {
+		if g, _ := p.s.View().ZooKeeperGroup("g"); g.Number != 2 || g.Complete {
 			t.Errorf("%s: generation %d is complete before a second is over: %v", how, g.Number, g.Complete)
 		}
 		p.advance(2 * time.Millisecond)
-		if g, _ := p.s.View().Legacy("g"); g.Number == 2 && !g.Complete {
+		if g, _ := p.s.View().ZooKeeperGroup("g"); g.Number == 2 && !g.Complete {
 			t.Errorf("%s: the generation is still incomplete", how)
 		}
 	}
@@ -121,7 +121,7 @@ func TestNoGenerationWhenTheGateIsOff(t *testing.T) {
 	p.exec(parse("register a"))
 	p.wantResponses("nothing is held", "a: OK")
 	p.advance(15 * time.Second)
-	if g, ok := p.s.View().Legacy("g"); ok {
+	if g, ok := p.s.View().ZooKeeperGroup("g"); ok {
 		t.Errorf("generation %d", g.Number)
 	}
 }
@@ -172,7 +172,7 @@ func TestPykafkaGenerationOfATopicThatGrows(t *testing.T) {
 		claim := &pb.ClaimOwner{Group: "g", Topic: "t", Name: node, Data: []byte(name), Ephemeral: true}
 		p.must(&pb.Command{Origin: p.origin(name), Body: &pb.Command_ClaimOwner{ClaimOwner: claim}})
 	}
-	if g, _ := p.s.View().Legacy("g"); g.Number != 1 || !g.Complete {
+	if g, _ := p.s.View().ZooKeeperGroup("g"); g.Number != 1 || !g.Complete {
 		t.Errorf("generation %d, complete %v", g.Number, g.Complete)
 	}
 }
@@ -245,11 +245,11 @@ func TestLostPublishIsRepeated(t *testing.T) {
 		}
 		p.lose = "dropped"
 		p.release()
-		if g, _ := p.s.View().Legacy("g"); g.Number == 2 && (g.Complete || what == "publish") {
+		if g, _ := p.s.View().ZooKeeperGroup("g"); g.Number == 2 && (g.Complete || what == "publish") {
 			t.Errorf("%s was lost, and retried without back-off", what)
 		}
 		p.advance(core.RetryAfter + time.Millisecond)
-		if g, _ := p.s.View().Legacy("g"); g.Number != 2 || g.Complete != (what == "complete") {
+		if g, _ := p.s.View().ZooKeeperGroup("g"); g.Number != 2 || g.Complete != (what == "complete") {
 			t.Errorf("%s was lost, and %v later it is generation %d, complete %v", what, core.RetryAfter, g.Number, g.Complete)
 		}
 	}
@@ -262,12 +262,12 @@ func TestGenerationsOffAndOnAgain(t *testing.T) {
 	p.advance(time.Second)
 	p.execAll("gates g off=barrier")
 	p.advance(time.Second)
-	if g, _ := p.s.View().Legacy("g"); !g.Withdrawn {
+	if g, _ := p.s.View().ZooKeeperGroup("g"); !g.Withdrawn {
 		t.Fatalf("generation %d is not withdrawn", g.Number)
 	}
 	p.execAll("gates g off=")
 	p.advance(time.Second)
-	if g, _ := p.s.View().Legacy("g"); g.Withdrawn || len(g.Members) != 3 {
+	if g, _ := p.s.View().ZooKeeperGroup("g"); g.Withdrawn || len(g.Members) != 3 {
 		t.Errorf("generation %d with %d members, withdrawn %v", g.Number, len(g.Members), g.Withdrawn)
 	}
 }
@@ -368,7 +368,7 @@ func newUnclaimedGeneration(t *testing.T, as string) *zkScript {
 
 func (p *zkScript) wantComplete(when string, want bool) {
 	p.t.Helper()
-	if g, _ := p.s.View().Legacy("g"); g.Number != 2 || g.Complete != want {
+	if g, _ := p.s.View().ZooKeeperGroup("g"); g.Number != 2 || g.Complete != want {
 		p.t.Errorf("%s: generation %d, complete %v", when, g.Number, g.Complete)
 	}
 }
@@ -422,7 +422,7 @@ func TestLostReleaseIsRepeated(t *testing.T) {
 	p.lose = "dropped"
 	p.release()
 	p.exec(parse("claim b of=t/0"))
-	if g, _ := p.s.View().Legacy("g"); len(g.Reserved) != 1 {
+	if g, _ := p.s.View().ZooKeeperGroup("g"); len(g.Reserved) != 1 {
 		t.Error("ReleaseOwners was retried without back-off")
 	}
 	p.advance(core.RetryAfter + time.Millisecond)

@@ -66,7 +66,7 @@ func TestNewGroupBatchesAllButItsFirstMember(t *testing.T) {
 		p.execAll("start "+string(name), "pass 50ms")
 	}
 	p.pass(2 * time.Second)
-	if g, _ := p.s.View().Legacy("g"); g.Number != 2 || len(g.Members) != 8 || !g.Complete || p.failures > 0 {
+	if g, _ := p.s.View().ZooKeeperGroup("g"); g.Number != 2 || len(g.Members) != 8 || !g.Complete || p.failures > 0 {
 		t.Errorf("generation %d with %d members, %d failures", g.Number, len(g.Members), p.failures)
 	}
 }

@@ -286,7 +286,7 @@ func (p *zkGroup) applied(v *state.View, changes []state.Change) {
 				if gated != (e.Type == ztree.Shown) {
 					continue
 				}
-				if row, _ := v.Legacy("g"); gated && row.ViewOf(m.name) != nil && !m.viewChanged(ztree.New(v), path, since) {
+				if row, _ := v.ZooKeeperGroup("g"); gated && row.ViewOf(m.name) != nil && !m.viewChanged(ztree.New(v), path, since) {
 					continue
 				}
 				p.events++
@@ -476,7 +476,7 @@ func (m *zkMember) plan() {
 		m.fail()
 		return
 	}
-	if g, ok := m.p.s.View().Legacy("g"); ok {
+	if g, ok := m.p.s.View().ZooKeeperGroup("g"); ok {
 		m.seenGen = g.Number
 	}
 	if m.dialect == state.DialectPykafka {

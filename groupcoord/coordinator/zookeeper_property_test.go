@@ -121,7 +121,7 @@ func (p *zkGroup) checkBounds(rt *rapid.T) {
 
 // checkConverged verifies that all members own their share of one complete, up-to-date generation.
 func (p *zkGroup) checkConverged(rt *rapid.T) {
-	g, _ := p.s.View().Legacy("g")
+	g, _ := p.s.View().ZooKeeperGroup("g")
 	want := map[id.TopicPartition]string{}
 	for _, m := range p.members {
 		if m.act == actGone || m.act == actIdle {

@@ -33,7 +33,7 @@ func TestUnmixedGroupComputesNoPlanPerClaim(t *testing.T) {
 		}
 	}
 	p.pass(5 * time.Second)
-	if row, ok := p.s.View().Legacy("g"); !ok || !row.Complete || len(p.owners()) == 0 {
+	if row, ok := p.s.View().ZooKeeperGroup("g"); !ok || !row.Complete || len(p.owners()) == 0 {
 		t.Fatal("the group has not converged")
 	}
 	if len(plans) > 3 {
@@ -70,7 +70,7 @@ func TestWorkGrowsWithTheGroup(t *testing.T) {
 		p.pass(5 * time.Second)
 		p.member("g_m0000").quit(false)
 		p.pass(5 * time.Second)
-		row, ok := p.s.View().Legacy("g")
+		row, ok := p.s.View().ZooKeeperGroup("g")
 		if !ok || row.Number != 2 || !row.Complete || p.failures != 0 {
 			t.Fatalf("%d members: %+v, %d failures", members, row, p.failures)
 		}
@@ -108,7 +108,7 @@ func TestMemoryPerPartitionIsSmall(t *testing.T) {
 		}
 		p.must(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: dir + "/ids/m", Data: []byte(`{"version":1,"subscription":{"t":1},"pattern":"static"}`)}}})
 		p.pass(time.Second)
-		if row, _ := p.s.View().Legacy(group); row.Generation() == 0 {
+		if row, _ := p.s.View().ZooKeeperGroup(group); row.Generation() == 0 {
 			t.Fatal("nothing is published")
 		}
 	})

@@ -150,7 +150,7 @@ func (p *zkScript) execRaw(l line, topic string, n int32) {
 			p.printf("%s %s tries %d", m.name, [...]string{"idle", "joining", "steady", "to rebalance", "reading", "claiming", "backing off", "given up", "gone"}[m.act], m.tries)
 		}
 	case "state":
-		g, ok := p.s.View().Legacy("g")
+		g, ok := p.s.View().ZooKeeperGroup("g")
 		if !ok {
 			p.printf("nothing")
 			return

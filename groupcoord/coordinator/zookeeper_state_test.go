@@ -64,7 +64,7 @@ func TestWhoMayDeleteAnOwner(t *testing.T) {
 }
 
 func (p *zkScript) reserved() string {
-	g, _ := p.s.View().Legacy("g")
+	g, _ := p.s.View().ZooKeeperGroup("g")
 	var all []string
 	for _, r := range g.Reserved {
 		all = append(all, fmt.Sprintf("%s/%d for %s", r.Topic, r.Partition, r.Member))
@@ -126,7 +126,7 @@ func TestWhatIsReserved(t *testing.T) {
 	p.must(&pb.Command{Body: &pb.Command_DeleteZnode{DeleteZnode: &pb.DeleteZnode{Path: "/consumers/g/ids/a", Version: -1}}})
 	p.must(&pb.Command{Origin: p.origin("a"), Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/g/ids/a", Data: []byte(readsT), Ephemeral: true}}})
 	p.owner("a", "t/1", "a-0")
-	g, _ := p.s.View().Legacy("g")
+	g, _ := p.s.View().ZooKeeperGroup("g")
 	for of, exists := range map[string]bool{"u/1": true, "t/1": false, "u/0": false} {
 		if topic, n := partitionOf(of); (g.Reservation(topic, n) != nil) != exists {
 			t.Errorf("%s is reserved: %v", of, !exists)
@@ -147,7 +147,7 @@ func TestReservationsOfTwoGroups(t *testing.T) {
 	p.owner("a", "t/0", "a-0")
 	p.must(&pb.Command{Origin: p.origin("a"), Body: &pb.Command_ClaimOwner{ClaimOwner: &pb.ClaimOwner{Group: "h", Topic: "t", Name: "1", Data: []byte("z-0"), Ephemeral: true}}})
 	p.execAll("expire a")
-	h, ok := p.s.View().Legacy("h")
+	h, ok := p.s.View().ZooKeeperGroup("h")
 	if got := p.reserved(); got != "t/0 for a" || !ok || len(h.Reserved) != 1 || h.Reserved[0].Partition != 1 || h.Reserved[0].Member != "z" {
 		t.Errorf("reserved in g: %s, in h: %v", got, h)
 	}

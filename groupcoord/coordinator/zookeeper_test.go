@@ -27,7 +27,7 @@ func TestZooKeeperHerd(t *testing.T) {
 		p.pass(50 * time.Millisecond)
 	}
 	p.pass(time.Second)
-	g, _ := p.s.View().Legacy("g")
+	g, _ := p.s.View().ZooKeeperGroup("g")
 	if g.Number != 1 || !g.Complete || p.failures != 0 || p.events != 0 {
 		t.Errorf("generation %d, %d failures, %d events, %s\n%s", g.Number, p.failures, p.events, p.owners(), p.out.String())
 	}
@@ -37,7 +37,7 @@ func TestZooKeeperHerd(t *testing.T) {
 	p.member("c").quit(false)
 	p.member("d").quit(false)
 	p.pass(time.Second)
-	if g, _ := p.s.View().Legacy("g"); g.Number != 2 || !g.Complete || p.failures != 0 || p.events != 6 {
+	if g, _ := p.s.View().ZooKeeperGroup("g"); g.Number != 2 || !g.Complete || p.failures != 0 || p.events != 6 {
 		t.Errorf("generation %d complete %v, %d failures, %d events, %s\n%s", g.Number, g.Complete, p.failures, p.events, p.owners(), p.out.String())
 	}
 }
@@ -81,7 +81,7 @@ func TestTopicsComeAndGo(t *testing.T) {
 					}
 				}
 			}
-			g, _ := p.s.View().Legacy("g")
+			g, _ := p.s.View().ZooKeeperGroup("g")
 			if !g.Complete || p.failures > 0 {
 				rt.Fatalf("%s, and after %s generation %d is complete %v, %d failures: %s\n%s", what, soon, g.Number, g.Complete, p.failures, p.owners(), p.out.String())
 			}
@@ -100,13 +100,13 @@ func TestZooKeeperCrashOfSeveral(t *testing.T) {
 		p.add(string(rune('a'+i)), state.DialectJVM, "t:1").start()
 	}
 	p.pass(2 * time.Second)
-	before, _ := p.s.View().Legacy("g")
+	before, _ := p.s.View().ZooKeeperGroup("g")
 	for _, name := range []string{"b", "e", "h", "k"} {
 		crash(p, name)
 		p.pass(450 * time.Millisecond)
 	}
 	p.pass(10 * time.Second)
-	g, _ := p.s.View().Legacy("g")
+	g, _ := p.s.View().ZooKeeperGroup("g")
 	if g.Number != before.Number+1 || !g.Complete || p.failures != 0 {
 		t.Errorf("generation %d after %d, complete %v, %d failures, %s\n%s", g.Number, before.Number, g.Complete, p.failures, p.owners(), p.out.String())
 	}
@@ -127,7 +127,7 @@ func TestZooKeeperCrashIsOneGenerationAtOnce(t *testing.T) {
 		p.add(string(rune('a'+i)), state.DialectJVM, "t:1").start()
 	}
 	p.pass(2 * time.Second)
-	before, _ := p.s.View().Legacy("g")
+	before, _ := p.s.View().ZooKeeperGroup("g")
 	crashed := p.now
 	for i, name := range []string{"b", "e", "h", "k"} { // their last pings are staggered
 		silent[p.member(name).session] = crashed - time.Duration(i)*450*time.Millisecond
@@ -140,17 +140,17 @@ func TestZooKeeperCrashIsOneGenerationAtOnce(t *testing.T) {
 	}
 	delete(silent, frozen)
 	p.pass(silent[p.member("b").session] + 6*time.Second - p.now)
-	if g, _ := p.s.View().Legacy("g"); g.Number != before.Number {
+	if g, _ := p.s.View().ZooKeeperGroup("g"); g.Number != before.Number {
 		t.Errorf("generation %d was published before the last expiry", g.Number)
 	}
 	crash(p, "b")
 	p.pass(zookeeper.SilenceBeat)
-	g, _ := p.s.View().Legacy("g")
+	g, _ := p.s.View().ZooKeeperGroup("g")
 	if g.Number != before.Number+1 || len(g.Members) != 8 {
 		t.Errorf("%v after the last session's end: generation %d after %d, %d members", zookeeper.SilenceBeat, g.Number, before.Number, len(g.Members))
 	}
 	p.pass(12 * time.Second)
-	if g, _ := p.s.View().Legacy("g"); g.Number != before.Number+1 || !g.Complete || p.failures != 0 {
+	if g, _ := p.s.View().ZooKeeperGroup("g"); g.Number != before.Number+1 || !g.Complete || p.failures != 0 {
 		t.Errorf("generation %d after %d, complete %v, %d failures, %s\n%s", g.Number, before.Number, g.Complete, p.failures, p.owners(), p.out.String())
 	}
 }
@@ -164,14 +164,14 @@ func TestZooKeeperWaitForSilentMembersIsBounded(t *testing.T) {
 		p.add(name, state.DialectJVM, "t:1").start()
 	}
 	p.pass(2 * time.Second)
-	before, _ := p.s.View().Legacy("g")
+	before, _ := p.s.View().ZooKeeperGroup("g")
 	crash(p, "b")
 	p.pass(1450 * time.Millisecond)
-	if g, _ := p.s.View().Legacy("g"); g.Number != before.Number {
+	if g, _ := p.s.View().ZooKeeperGroup("g"); g.Number != before.Number {
 		t.Errorf("generation %d: the silent members were not waited for", g.Number)
 	}
 	p.pass(100 * time.Millisecond)
-	if g, _ := p.s.View().Legacy("g"); g.Number != before.Number+1 {
+	if g, _ := p.s.View().ZooKeeperGroup("g"); g.Number != before.Number+1 {
 		t.Errorf("generation %d after %d", g.Number, before.Number)
 	}
 }
@@ -198,7 +198,7 @@ func TestZooKeeperStreamOfJoins(t *testing.T) {
 		p.pass(500 * time.Millisecond)
 	}
 	p.pass(5 * time.Second)
-	g, _ := p.s.View().Legacy("g")
+	g, _ := p.s.View().ZooKeeperGroup("g")
 	if g.Number > 7 || !g.Complete || len(g.Members) != 20 || p.failures != 0 {
 		t.Errorf("generation %d, complete %v, %d members, %d failures\n%s", g.Number, g.Complete, len(g.Members), p.failures, p.out.String())
 	}
@@ -212,18 +212,18 @@ func TestZooKeeperDeathInAGeneration(t *testing.T) {
 		p.add(name, state.DialectJVM, "t:1").start()
 	}
 	p.pass(2 * time.Second)
-	before, _ := p.s.View().Legacy("g")
+	before, _ := p.s.View().ZooKeeperGroup("g")
 	p.add("d", state.DialectJVM, "t:1").start()
-	for now, _ := p.s.View().Legacy("g"); now.Number == before.Number; now, _ = p.s.View().Legacy("g") {
+	for now, _ := p.s.View().ZooKeeperGroup("g"); now.Number == before.Number; now, _ = p.s.View().ZooKeeperGroup("g") {
 		p.pass(10 * time.Millisecond)
 	}
 	crash(p, "c")
 	p.pass(500 * time.Millisecond)
-	if g, _ := p.s.View().Legacy("g"); g.Number != before.Number+1 {
+	if g, _ := p.s.View().ZooKeeperGroup("g"); g.Number != before.Number+1 {
 		t.Errorf("generation %d half a second after an expiry in generation %d", g.Number, before.Number+1)
 	}
 	p.pass(15 * time.Second)
-	if g, _ := p.s.View().Legacy("g"); g.Number != before.Number+2 || !g.Complete || p.failures != 0 {
+	if g, _ := p.s.View().ZooKeeperGroup("g"); g.Number != before.Number+2 || !g.Complete || p.failures != 0 {
 		t.Errorf("generation %d after %d, complete %v, %d failures, %s\n%s", g.Number, before.Number, g.Complete, p.failures, p.owners(), p.out.String())
 	}
 }

@@ -324,7 +324,7 @@ func TestViewsInMixedGroups(t *testing.T) {
 			w.join(2, "t:2", predict.Assignor(i))
 			w.pass(15 * time.Second)
 			w.wantShares(slices.Repeat([]int{share}, len(w.members))...)
-			if row, _ := w.s.View().Legacy("g"); len(m.owned) != share || row.Placeholders() || w.failures != 0 {
+			if row, _ := w.s.View().ZooKeeperGroup("g"); len(m.owned) != share || row.Placeholders() || w.failures != 0 {
 				t.Errorf("%s, %d failures", w.assignments(), w.failures)
 			}
 		}
@@ -387,7 +387,7 @@ func testViewsProperty(t *testing.T, level uint32) {
 			}
 		}
 		// In the shared view that a listener may have caused, different assignors conflict as on Kafka.
-		if row, _ := w.s.View().Legacy("g"); threw && row != nil && row.Nonconforming != "" && w.member(row.Nonconforming).act != actGone {
+		if row, _ := w.s.View().ZooKeeperGroup("g"); threw && row != nil && row.Nonconforming != "" && w.member(row.Nonconforming).act != actGone {
 			w.member(row.Nonconforming).quit(false)
 		}
 		w.configure(state.GroupConfigs, "g", "legacy.fallback", "")

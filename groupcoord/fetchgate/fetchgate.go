@@ -16,7 +16,7 @@
 // All state belongs to one Conn, which is not safe for concurrent use.
 //
 // The broker calls Observe when a fetch has its response ready, and sends records only once Delayed returns
-// nil. In the code, the pause gate is state.GateWithhold, and a state.Legacy is a group's published
+// nil. In the code, the pause gate is state.GateWithhold, and a state.ZooKeeperGroup is a group's published
 // generation. A "plant:" comment defines a deliberate bug for the tests, and has no effect on a normal
 // build (docs/dev/TESTING.md).
 package fetchgate
@@ -87,7 +87,7 @@ type Conn struct {
 
 // Observe records a fetch, and starts a delay if a gate applies to it.
 func (c *Conn) Observe(v *state.View, f Fetch, now time.Duration) {
-	group, _ := v.Legacy(f.ClientID)
+	group, _ := v.ZooKeeperGroup(f.ClientID)
 	// No gate is considered during a delay, or for MaxDelay after it.
 	if c.delay == nil || now >= c.delay.until+MaxDelay {
 		c.delay = c.fence(v, group, f, now)
@@ -123,7 +123,7 @@ func (c *Conn) Delayed(v *state.View, now time.Duration) *Delay {
 // partition that has passed from that session to another member. If the client ID names a group, only
 // that group's sessions count. A delay affects the whole response, so there is none if the fetch has another
 // partition of that session, which nobody has taken over.
-func (c *Conn) fence(v *state.View, named *state.Legacy, f Fetch, now time.Duration) *Delay {
+func (c *Conn) fence(v *state.View, named *state.ZooKeeperGroup, f Fetch, now time.Duration) *Delay {
 	lost := map[id.TopicPartition]claim{}
 	for _, cl := range c.claims {
 		// A connection that was silent for less than half the session timeout is not taken to have been
@@ -178,7 +178,7 @@ func resumesOtherGroup(v *state.View, host, except string, p Position) (resumes 
 }
 
 // publications counts the generations and view changes of the group that a client ID names.
-func publications(g *state.Legacy) int32 {
+func publications(g *state.ZooKeeperGroup) int32 {
 	if g == nil {
 		return 0
 	}
@@ -187,7 +187,7 @@ func publications(g *state.Legacy) int32 {
 
 // pause applies if the client ID names a group, which is the JVM consumer's default, and that group's
 // member list has changed since the previous fetch. Not every change of topics causes a rebalance.
-func (c *Conn) pause(v *state.View, g *state.Legacy, f Fetch, now time.Duration) *Delay {
+func (c *Conn) pause(v *state.View, g *state.ZooKeeperGroup, f Fetch, now time.Duration) *Delay {
 	// c.generation is 0 if the previous fetch saw no generation to compare with. IDs.Pzxid equals Zxid if
 	// consumers see the generation as a change of the member list.
 	if g == nil || c.generation == 0 || publications(g) == c.generation || g.IDs.Pzxid != g.Zxid {

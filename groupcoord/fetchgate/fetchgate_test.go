@@ -65,7 +65,7 @@ func (g *group) join(registration string) *pb.Origin {
 	r := g.apply(&pb.Command{Body: &pb.Command_CreateSession{CreateSession: &pb.CreateSession{TimeoutMs: 6000, Password: make([]byte, 16), Host: host}}})
 	o, name := &pb.Origin{Session: r.Value, AttachEpoch: r.Epoch}, fmt.Sprint(r.Value)
 	g.create(o, "/ids/"+name, registration)
-	if row, _ := g.state.View().Legacy(g.name); registration == jvm {
+	if row, _ := g.state.View().ZooKeeperGroup(g.name); registration == jvm {
 		g.apply(&pb.Command{Body: &pb.Command_PublishGeneration{PublishGeneration: &pb.PublishGeneration{Group: g.name, Generation: row.Generation() + 1, Members: []string{name}}}})
 	}
 	return o

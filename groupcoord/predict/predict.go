@@ -51,10 +51,10 @@ func (s Assignor) String() string {
 }
 
 // Assignors is a bit set of the assignors that a group's consumers may be using. It is persisted in
-// Legacy.Strategy, so values must not change: 1 and 2 are the round-robins, and 0 is unknown.
+// ZooKeeperGroup.Strategy, so values must not change: 1 and 2 are the round-robins, and 0 is unknown.
 // Range is 4. These bits are unrelated to the values of Assignor, and Only converts from one to the other.
 //
-// state.Legacy is the coordinator's stored row for a group's ZooKeeper-based members. It holds their generation:
+// state.ZooKeeperGroup is the coordinator's stored row for a group's ZooKeeper-based members. It holds their generation:
 // the frozen copy of registrations and topics from which they compute their shares.
 type Assignors int32
 
@@ -67,7 +67,7 @@ func (s Assignor) Only() Assignors {
 }
 
 // AssignorsOf returns the set stored in a generation, or AnyAssignor.
-func AssignorsOf(row *state.Legacy) Assignors {
+func AssignorsOf(row *state.ZooKeeperGroup) Assignors {
 	if row == nil || row.Strategy <= 0 || row.Strategy > int32(AnyAssignor) {
 		return AnyAssignor
 	}

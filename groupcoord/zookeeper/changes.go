@@ -30,10 +30,10 @@ type batch struct {
 	urgent       bool           // publish without batching
 	reconnecting []id.SessionID // former sessions of kafka-node members; see mayBeReconnecting
 
-	publishAt      time.Duration // last publication in this term, or core.Never
-	interrupted    *state.Legacy // the generation before the interim ones, or nil if it is not known
-	rejoinDueSince time.Duration // see turnBusyReceiver, or core.Never
-	loneJoins      int           // consecutive generations whose batching window caught only one join
+	publishAt      time.Duration         // last publication in this term, or core.Never
+	interrupted    *state.ZooKeeperGroup // the generation before the interim ones, or nil if it is not known
+	rejoinDueSince time.Duration         // see turnBusyReceiver, or core.Never
+	loneJoins      int                   // consecutive generations whose batching window caught only one join
 }
 
 // compare opens, extends or ends the batch after the wanted generation was recomputed. before is that

@@ -13,7 +13,7 @@ import (
 
 // This file follows the claims of the published generation, and completes it.
 //
-// A generation (state.Legacy, or "row") is the member list and the topics from which consumers compute their
+// A generation (state.ZooKeeperGroup, or "row") is the member list and the topics from which consumers compute their
 // partitions. After its publication, each consumer releases its partitions and claims its new ones, by
 // deleting and creating owner znodes. The generation is complete when every partition has been claimed since,
 // or when no more claims are expected. The next one normally waits for that, so that it interrupts nobody.
@@ -26,10 +26,10 @@ import (
 
 // isInForce reports whether consumers read a generation instead of the live tree. row may be nil, or have no
 // number if it only stores reservations.
-func isInForce(row *state.Legacy) bool { return row.Generation() > 0 && !row.Withdrawn }
+func isInForce(row *state.ZooKeeperGroup) bool { return row.Generation() > 0 && !row.Withdrawn }
 
 // isBeingClaimed reports whether a generation is in force and not yet complete.
-func isBeingClaimed(row *state.Legacy) bool { return isInForce(row) && !row.Complete }
+func isBeingClaimed(row *state.ZooKeeperGroup) bool { return isInForce(row) && !row.Complete }
 
 // generation tracks the published generation and its claims.
 //
@@ -40,11 +40,11 @@ type generation struct {
 	sched *schedule
 	live  *membership
 
-	row       *state.Legacy     // as of the last refresh; nil if there is none
-	number    int32             // of row
-	began     time.Duration     // when it was published, or seen first in this term
-	published map[string]parsed // its registrations by member ID
-	digest    string            // comparable with wanted.digest
+	row       *state.ZooKeeperGroup // as of the last refresh; nil if there is none
+	number    int32                 // of row
+	began     time.Duration         // when it was published, or seen first in this term
+	published map[string]parsed     // its registrations by member ID
+	digest    string                // comparable with wanted.digest
 
 	subscribed       map[string]bool // the topics of its consumers, not counting placeholders
 	missing          predict.Set     // their unclaimed partitions
@@ -63,7 +63,7 @@ type generation struct {
 }
 
 // update takes a later version of the same generation's row.
-func (gn *generation) update(row *state.Legacy) { gn.row = row }
+func (gn *generation) update(row *state.ZooKeeperGroup) { gn.row = row }
 
 // updateDigest must follow a change of the topics that are hidden from the members.
 func (gn *generation) updateDigest() { gn.digest = gn.publishedDigest() }
@@ -77,7 +77,7 @@ func (gn *generation) memberRegisteredAgain() { gn.mayStayUnclaimed = !gn.row.Co
 
 // expectNoClaims notes that a member has left, possibly before it claimed its share.
 func (gn *generation) expectNoClaims(memberID string) {
-	row, _ := gn.View.Legacy(gn.name)
+	row, _ := gn.View.ZooKeeperGroup(gn.name)
 	hadShare := row.Shows(memberID) != nil
 	if hadShare && !row.Complete {
 		gn.mayStayUnclaimed = true
@@ -85,7 +85,7 @@ func (gn *generation) expectNoClaims(memberID string) {
 }
 
 // begin resets claim tracking for a newly published generation. claimsWait means that claims are parked.
-func (gn *generation) begin(row *state.Legacy, claimsWait bool) {
+func (gn *generation) begin(row *state.ZooKeeperGroup, claimsWait bool) {
 	// The fields still describe the previous generation. Outdated claims may have completed that, although a
 	// member has since released partitions or is waiting for some.
 	gn.overlaps = gn.row == nil || !gn.row.Complete
@@ -226,7 +226,7 @@ func (gn *generation) pykafkaOwner(tp id.TopicPartition) string {
 
 // trackClaim updates the unclaimed partitions after a change to the owner znode p of tp.
 func (gn *generation) trackClaim(p state.Path, tp id.TopicPartition, kind state.ChangeKind) {
-	row, ok := gn.View.Legacy(gn.name)
+	row, ok := gn.View.ZooKeeperGroup(gn.name)
 	switch {
 	case !ok || row.Number != gn.number:
 		return // the generation has just changed, and begin will count from scratch

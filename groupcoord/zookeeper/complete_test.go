@@ -49,13 +49,13 @@ func TestInvalidPublishedRegistrationIsNoUnsupportedFilter(t *testing.T) {
 func TestClaimsMayBeOutdatedWhileAMemberIsStillRebalancing(t *testing.T) {
 	unclaimed := predict.Set{}
 	unclaimed.Add("t", 0)
-	complete := &state.Legacy{Number: 1, Complete: true}
+	complete := &state.ZooKeeperGroup{Number: 1, Complete: true}
 	for name, tc := range map[string]struct {
 		previous   generation
 		claimsWait bool
 		outdated   bool
 	}{
-		"previous one interrupted": {generation{row: &state.Legacy{Number: 1}}, false, true},
+		"previous one interrupted": {generation{row: &state.ZooKeeperGroup{Number: 1}}, false, true},
 		"previous one unknown":     {generation{}, false, true},
 		"previous one complete":    {generation{row: complete, missing: unclaimed}, true, false},
 		"doubtful, but at rest":    {generation{row: complete, mayBeOutdated: true}, false, false},
@@ -66,7 +66,7 @@ func TestClaimsMayBeOutdatedWhileAMemberIsStillRebalancing(t *testing.T) {
 		gn := tc.previous
 		gn.scope = g.scope
 		gn.live = g.live
-		gn.begin(&state.Legacy{Number: 2}, tc.claimsWait)
+		gn.begin(&state.ZooKeeperGroup{Number: 2}, tc.claimsWait)
 		expect(t, name, gn.mayBeOutdated, tc.outdated)
 	}
 }

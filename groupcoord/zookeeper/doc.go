@@ -18,7 +18,7 @@
 //
 // # What they read
 //
-// The live tree is the znodes as they are. A generation (state.Legacy, "row" in the code) is a numbered,
+// The live tree is the znodes as they are. A generation (state.ZooKeeperGroup, "row" in the code) is a numbered,
 // frozen copy of the registrations and topics, which consumers read instead. It is:
 //
 //	wanted     as computed from the live tree (membership.go)

@@ -252,8 +252,8 @@ func (f *fixture) view() *state.View { return f.state.View() }
 func (f *fixture) group() *group { return f.groups.groups["g"] }
 
 // row returns the published generation, or nil.
-func (f *fixture) row() *state.Legacy {
-	row, _ := f.view().Legacy("g")
+func (f *fixture) row() *state.ZooKeeperGroup {
+	row, _ := f.view().ZooKeeperGroup("g")
 	return row
 }
 

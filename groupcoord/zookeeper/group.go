@@ -42,12 +42,12 @@ func newGroup(t *term, name string) *group {
 
 // load starts from the stored generation.
 func (g *group) load() {
-	row, _ := g.View.Legacy(g.name)
+	row, _ := g.View.ZooKeeperGroup(g.name)
 	g.mode.restore(row)
 	g.beginGeneration(row)
 }
 
-func (g *group) beginGeneration(row *state.Legacy) {
+func (g *group) beginGeneration(row *state.ZooKeeperGroup) {
 	g.failures.forgetRefusals()
 	g.requests.resetHandover()
 	g.gen.begin(row, len(g.requests.claims) > 0)
@@ -55,7 +55,7 @@ func (g *group) beginGeneration(row *state.Legacy) {
 
 // refresh loads the published generation and, if the membership is stale, compares it with the live tree.
 func (g *group) refresh() {
-	row, _ := g.View.Legacy(g.name)
+	row, _ := g.View.ZooKeeperGroup(g.name)
 	if row.Generation() != g.gen.number {
 		g.beginGeneration(row)
 		g.batch.generationPublished()

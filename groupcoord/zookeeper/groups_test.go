@@ -73,7 +73,7 @@ func TestClusterSettingReachesEveryGroup(t *testing.T) {
 	assignBy := func(who string) { f.setConfig("brokers", state.AllBrokers, state.ClusterLegacyAssignment, who) }
 	withViews := func() (n int) {
 		for i := range groups {
-			if row, _ := f.view().Legacy(fmt.Sprint("g", i)); row.HasViews() {
+			if row, _ := f.view().ZooKeeperGroup(fmt.Sprint("g", i)); row.HasViews() {
 				n++
 			}
 		}

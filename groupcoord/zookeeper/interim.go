@@ -43,7 +43,7 @@ import (
 // group's history. Those named turn... run in the group's turn, one pass that decides whatever can be decided now.
 // They use these fields:
 //
-//	gen.row    the published generation (state.Legacy), or nil, which its methods accept; state.Shown is a member
+//	gen.row    the published generation (state.ZooKeeperGroup), or nil, which its methods accept; state.Shown is a member
 //	live.want  the next regular generation, as the current registrations call for
 //	View       the current metadata
 //	mode       what is known about the consumers, such as the group's setting that records a fallback
@@ -171,7 +171,7 @@ func (bt *batch) publishInterim() {
 	if !bt.gen.isInterim() {
 		// For restoreFullMaps. Before the first generation the member list was empty. Repeating that makes all
 		// consumers newcomers again, so that they wait instead of failing.
-		bt.interrupted = cmp.Or(bt.gen.row, &state.Legacy{})
+		bt.interrupted = cmp.Or(bt.gen.row, &state.ZooKeeperGroup{})
 	}
 	if len(bt.why) == 0 {
 		bt.addReason("members", "partitions have no reader")
@@ -267,7 +267,7 @@ func (bt *batch) proposeBridge(next *statepb.PublishGeneration) {
 }
 
 // memberListOf splits a generation's members into consumers and placeholders.
-func memberListOf(row *state.Legacy) (consumers []string, placeholders []*statepb.Placeholder) {
+func memberListOf(row *state.ZooKeeperGroup) (consumers []string, placeholders []*statepb.Placeholder) {
 	for _, m := range row.Members {
 		if !m.Placeholder {
 			consumers = append(consumers, m.ID)

@@ -176,7 +176,7 @@ func isLiteralFilter(r state.Registration, topic string) bool {
 
 // topicListNotifies reports whether the change to the topic list is enough to make every member with
 // a filter rebalance. They ignore the event unless their set of matching topics changed.
-func (ms *membership) topicListNotifies(published *state.Legacy) bool {
+func (ms *membership) topicListNotifies(published *state.ZooKeeperGroup) bool {
 	var moved []string // the topics that enter or leave the generation
 	for _, name := range ms.want.topics {
 		if _, ok := published.Topic(name); !ok {

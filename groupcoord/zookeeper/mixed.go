@@ -22,7 +22,7 @@ func (gn *generation) claimsHavePaused() bool {
 // Claims returns the claims from which the consumers' assignor can be inferred: those granted in a
 // generation that is complete or whose claims have paused, and those parked for at least claimsQuiet.
 // A younger one may stem from the previous generation.
-func (c *Groups) Claims(group string, row *state.Legacy) (granted, waiting []predict.Claim) {
+func (c *Groups) Claims(group string, row *state.ZooKeeperGroup) (granted, waiting []predict.Claim) {
 	g := c.groups[group]
 	tracksRow := g != nil && g.gen.number == row.Number
 	havePaused := tracksRow && g.gen.claimsHavePaused()
@@ -55,7 +55,7 @@ func (c *Groups) CountClaims(group string) (granted, waiting int) {
 			waiting++
 		}
 	}
-	row, ok := c.View.Legacy(group)
+	row, ok := c.View.ZooKeeperGroup(group)
 	isComplete := ok && row.Complete
 	if isComplete || g.gen.claimsHavePaused() {
 		granted = g.gen.granted

@@ -51,7 +51,7 @@ type mode struct {
 }
 
 // restore continues with the previous coordinator's choice. row may be nil.
-func (md *mode) restore(row *state.Legacy) {
+func (md *mode) restore(row *state.ZooKeeperGroup) {
 	md.followsKafka = followedKafka(row)
 	md.assignors = predict.AssignorsOf(row)
 	if row != nil {
@@ -271,7 +271,7 @@ const (
 )
 
 // nonconformityOf returns what the nonconforming member of a generation did.
-func nonconformityOf(row *state.Legacy) string {
+func nonconformityOf(row *state.ZooKeeperGroup) string {
 	if strings.HasSuffix(row.SharedBecause, failedInView) {
 		return failedInView
 	}

@@ -91,7 +91,7 @@ type strayClaim struct {
 // consumer.
 func (vs *views) checkConformance(h *parked, refused bool) {
 	memberID, _ := vs.View.MemberOf(h.session, vs.name)
-	row, _ := vs.View.Legacy(vs.name)
+	row, _ := vs.View.ZooKeeperGroup(vs.name)
 	view := row.ViewOf(memberID)
 	p := vs.progress[memberID]
 	session, alive := vs.View.Session(h.session)

@@ -132,7 +132,7 @@ func (bt *batch) publish(withdraw bool) {
 // explanation builds a generation's history entry.
 func (bt *batch) explanation(withdraw bool) *statepb.Rebalance {
 	why := bt.summary()
-	r := &statepb.Rebalance{Cause: why.cause, Text: why.text, Kind: state.KindLegacy}
+	r := &statepb.Rebalance{Cause: why.cause, Text: why.text, Kind: state.KindZooKeeper}
 	bt.mode.explainMode(r, len(bt.why) == 0)
 	if withdraw {
 		r.Cause = "gate"
@@ -180,7 +180,7 @@ func (bt *batch) generationPublished() {
 	if bt.gen.number == 0 {
 		return
 	}
-	bt.Do(core.Action{Count: &core.Count{Kind: state.KindLegacy, Reason: bt.lastCause()}, Note: bt.publishedNote()})
+	bt.Do(core.Action{Count: &core.Count{Kind: state.KindZooKeeper, Reason: bt.lastCause()}, Note: bt.publishedNote()})
 }
 
 func (bt *batch) lastCause() string {
@@ -197,7 +197,7 @@ func (bt *batch) lastRecord() *state.Rebalance {
 		return nil
 	}
 	for i := len(head.Rebalances) - 1; i >= 0; i-- {
-		if r := head.Rebalances[i]; r.Kind == state.KindLegacy && r.Generation == bt.gen.row.Number {
+		if r := head.Rebalances[i]; r.Kind == state.KindZooKeeper && r.Generation == bt.gen.row.Number {
 			return r
 		}
 	}

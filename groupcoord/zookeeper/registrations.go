@@ -97,7 +97,7 @@ func (c *Groups) Shown(group string, m *state.Shown) (reg state.Registration, ok
 }
 
 // readPublished rebuilds published, reusing cached registrations.
-func (gn *generation) readPublished(row *state.Legacy) {
+func (gn *generation) readPublished(row *state.ZooKeeperGroup) {
 	before := gn.published
 	gn.published = map[string]parsed{}
 	if row == nil {

@@ -17,7 +17,7 @@ import (
 // read. This file computes the targets, and views.go moves the partitions.
 
 // kafkaDigest summarizes what the targets depend on in the group's Kafka-protocol members. The digest is
-// stored with the views (Legacy.KafkaSide), and is "" without such members. epoch is their generation.
+// stored with the views (ZooKeeperGroup.KafkaSide), and is "" without such members. epoch is their generation.
 func (vs *views) kafkaDigest() (digest string, epoch int32) {
 	head, ok := vs.View.Group(vs.name)
 	switch {
@@ -30,7 +30,7 @@ func (vs *views) kafkaDigest() (digest string, epoch int32) {
 }
 
 // followedKafka returns mode.followsKafka as kafkaDigest has stored it. row may be nil.
-func followedKafka(row *state.Legacy) bool {
+func followedKafka(row *state.ZooKeeperGroup) bool {
 	return row.HasViews() && strings.HasSuffix(row.KafkaSide, " follows=true") // 0.6.0 ends it with another flag
 }
 
@@ -122,7 +122,7 @@ func (vs *views) assignorChanges() bool {
 func identity(streams map[string]int) uintptr { return reflect.ValueOf(streams).Pointer() }
 
 // previousTargets maps partitions to the consumer that was to read them, which may have left.
-func previousTargets(row *state.Legacy, members []*viewMember) map[state.TopicIDPartition]string {
+func previousTargets(row *state.ZooKeeperGroup, members []*viewMember) map[state.TopicIDPartition]string {
 	targets := map[state.TopicIDPartition]string{}
 	if row.HasViews() {
 		for _, m := range row.Members {

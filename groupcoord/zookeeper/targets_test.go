@@ -9,7 +9,7 @@ import (
 // Version 0.6.0 ends the digest with whether a Kafka-protocol member asks for range.
 func TestStoredRangeRequestDoesNotChangeTheAssignor(t *testing.T) {
 	for stored, want := range map[string]bool{"digesttrue": false, "digest follows=false": false, "digest follows=true": true} {
-		if got := followedKafka(&state.Legacy{Coordinated: true, KafkaSide: stored}); got != want {
+		if got := followedKafka(&state.ZooKeeperGroup{Coordinated: true, KafkaSide: stored}); got != want {
 			t.Errorf("%q: %v", stored, got)
 		}
 	}

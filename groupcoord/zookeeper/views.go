@@ -47,7 +47,7 @@ import (
 // Their owner znodes stay until the next rebalance, and count for a new topic of the same name (returnsToOwner).
 //
 // The views are stored with the published generation, a numbered snapshot of the group's members and topics. That is
-// gen.row, of type state.Legacy. They change by proposals to the metadata log, whose state machine (Apply) rejects
+// gen.row, of type state.ZooKeeperGroup. They change by proposals to the metadata log, whose state machine (Apply) rejects
 // one if a claim or release has overtaken it. New members, topics, targets or assignors start a new generation, and
 // all other steps only revise the current one. A turn is one pass that decides whatever can be decided now.
 //
@@ -92,7 +92,7 @@ type views struct {
 	kafkaSide  string                    // what the stored targets assumed of the Kafka-protocol members, as a digest
 	planned    map[string]map[string]int // mode.streams at that time, or nil; retarget finds changes by it
 	kafkaEpoch int32                     // their generation in the last turn, which can change without the digest
-	checked    *state.Legacy             // the row that the last reconciliation saw
+	checked    *state.ZooKeeperGroup     // the row that the last reconciliation saw
 	checkAt    time.Duration             // when to reconcile again even if that row is still current
 }
 

@@ -134,7 +134,10 @@ func (c *chaos) checkDoctor() {
 func (c *cluster) complaints() (all []string) {
 	out, exit := exec.Command(c.binary(c.t), "cluster", "doctor", "-o", "json", "-a", c.Node(1).Admin).Output()
 	var result struct {
-		Found []struct{ Mood, Where, What string }
+		Found []struct {
+			Severity    string `json:"mood"`
+			Where, What string
+		}
 	}
 	err := json.Unmarshal(out, &result)
 	if err != nil {
@@ -142,7 +145,7 @@ func (c *cluster) complaints() (all []string) {
 	}
 	for _, f := range result.Found {
 		aboutRunDirectory := strings.Contains(f.What, "data will not last") // it is temporary on purpose
-		if f.Mood != "note" && !aboutRunDirectory {
+		if f.Severity != "note" && !aboutRunDirectory {
 			all = append(all, f.Where+": "+f.What)
 		}
 	}

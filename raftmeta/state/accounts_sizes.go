@@ -58,7 +58,7 @@ func (v *View) FilterSize() (n int) {
 	return n
 }
 
-func (g *Legacy) size() int {
+func (g *ZooKeeperGroup) size() int {
 	n := rowSize + 2*len(g.Group) + sizeOfTexts(g.All)
 	for _, m := range g.Members {
 		n += len(m.ID) + m.Node.Size() + m.View.size()
@@ -201,6 +201,6 @@ func sizeOfEntries(entries []KV) (n int) {
 // ClientBytes estimates the memory used by offsets, groups, transactional IDs, configurations and
 // deleted topics.
 func (v *View) ClientBytes() int {
-	return v.offsets.weight + v.staged.weight + v.groups.weight + v.legacies.weight + v.transactions.weight + v.configs.weight +
+	return v.offsets.weight + v.staged.weight + v.groups.weight + v.zooKeeperGroups.weight + v.transactions.weight + v.configs.weight +
 		v.shares.weight + v.restorable.weight + v.keptMarkers.weight
 }

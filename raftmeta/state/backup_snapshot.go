@@ -17,7 +17,7 @@ func (v *View) BackupSnapshot() []byte {
 	emptied := []anyTable{
 		asAny(&saved.sessions),
 		asAny(&saved.parts),
-		asAny(&saved.legacies),
+		asAny(&saved.zooKeeperGroups),
 		asAny(&saved.deleted),
 		asAny(&saved.restorable),
 		asAny(&saved.mirrors),

@@ -12,7 +12,7 @@ import (
 // members and offsets). They share partitions and offsets unless setting.LegacySides separates them.
 //
 // Invariants of a group with separate sides: all of its znodes are stored and follow ZooKeeper's rules
-// alone, none of its offset rows has a znode, and it has no Legacy row. The command that changes the
+// alone, none of its offset rows has a znode, and it has no ZooKeeperGroup row. The command that changes the
 // setting also converts the group, so these hold after every command.
 
 // SeparateSidesLevel is the feature level from which a group's sides can be separate.

@@ -5,7 +5,7 @@
 // entry and returns a View, the Changes and a Result per command. Each broker epoch numbers its
 // commands in a sequence, so that retries apply once. Time is the cluster clock, which leaders
 // advance in each entry. A group can have Kafka-protocol members (Group) and ZooKeeper-based ones
-// (Legacy), which claim partitions by creating owner znodes.
+// (ZooKeeperGroup), which claim partitions by creating owner znodes.
 //
 // Apply depends on no clock, randomness or map order, so equal indexes mean equal states on every
 // node, whether replayed or restored. Any change of behavior therefore needs a feature level. An

@@ -169,7 +169,7 @@ func (d drawer) publish() *pb.PublishGeneration {
 	name, version := d.group()
 	p := &pb.PublishGeneration{Group: name, Generation: 1, GroupVersion: version, Members: []string{"g0_a", "g0_b"}[:2-d.n("hidden", 0, 2)], Topics: []string{d.name("t", 2)},
 		AllTopics: d.yes("all"), Withdraw: d.n("withdraw", 0, 4) == 0, Rebalance: &pb.Rebalance{Cause: "join", Text: "a joined"}, Strategy: d.n("strategy", 0, 7)}
-	if old, ok := d.v.Legacy(name); ok {
+	if old, ok := d.v.ZooKeeperGroup(name); ok {
 		p.Generation = old.Number + 1
 	}
 	if d.yes("placeholders") {
@@ -389,7 +389,7 @@ var kinds = map[protoreflect.Name]func(d drawer) *pb.Command{
 		next := d.publish()
 		assigned := []*pb.TopicPartitions{{TopicId: topicID(100), Partitions: []int32{d.n("partition", 0, 2)}}}
 		c := &pb.PublishViews{Group: next.Group, Views: []*pb.MemberView{{Id: "g0_a", Assigned: assigned, Target: assigned, Stalled: d.yes("stalled"), Rebalances: d.yes("rebalances")}}}
-		old, ok := d.v.Legacy(c.Group)
+		old, ok := d.v.ZooKeeperGroup(c.Group)
 		if ok {
 			c.Generation, c.Revision = old.Number, old.Revision
 		}
@@ -409,14 +409,14 @@ var kinds = map[protoreflect.Name]func(d drawer) *pb.Command{
 	},
 	"complete_generation": func(d drawer) *pb.Command {
 		c := &pb.CompleteGeneration{Group: d.name("g", 1), Rebalance: &pb.Rebalance{WaitedMs: 5}}
-		if g, ok := d.v.Legacy(c.Group); ok {
+		if g, ok := d.v.ZooKeeperGroup(c.Group); ok {
 			c.Generation = g.Number
 		}
 		return &pb.Command{Body: &pb.Command_CompleteGeneration{CompleteGeneration: c}}
 	},
 	"release_owners": func(d drawer) *pb.Command {
 		c := &pb.ReleaseOwners{Group: "g0"}
-		if g, ok := d.v.Legacy("g0"); ok && len(g.Reserved) > 0 {
+		if g, ok := d.v.ZooKeeperGroup("g0"); ok && len(g.Reserved) > 0 {
 			r := g.Reserved[0]
 			c.Session, c.Owned = int64(r.Session), []*pb.OwnedPartition{{Topic: r.Topic, Partition: r.Partition}}
 		}

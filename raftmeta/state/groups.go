@@ -7,9 +7,9 @@ import (
 
 // groupsTables are written only by groupsOwner.
 type groupsTables struct {
-	groups   table[*Group]  // by name; every group directory in /consumers has a row
-	legacies table[*Legacy] // by group
-	fences   table[*Fence]  // by fenceKey: only rows from earlier versions
+	groups          table[*Group]          // by name; every group directory in /consumers has a row
+	zooKeeperGroups table[*ZooKeeperGroup] // by group
+	fences          table[*Fence]          // by fenceKey: only rows from earlier versions
 }
 
 // groupsOwner owns the members and assignments of groups, and decides who may hold a partition. The
@@ -43,6 +43,6 @@ type groupsOwner struct {
 func (s *groupsOwner) defineTables() {
 	s.groups.weigh = func(_ string, g *Group) int { return g.size() }
 	s.groups.charge = s.accountsOwner.chargeGroup
-	s.legacies.weigh = func(_ string, g *Legacy) int { return g.size() }
-	s.legacies.charge = s.accountsOwner.chargeGroup
+	s.zooKeeperGroups.weigh = func(_ string, g *ZooKeeperGroup) int { return g.size() }
+	s.zooKeeperGroups.charge = s.accountsOwner.chargeGroup
 }

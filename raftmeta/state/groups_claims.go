@@ -73,7 +73,7 @@ func (s *groupsOwner) checkNewAssignments(old *Group, c *statepb.PutGroup) *stat
 	if !c.Consumer || old == nil || s.separate(c.Group) || !s.zooKeeperOwns(c.Group) {
 		return nil
 	}
-	views, _ := s.legacies.get(c.Group)
+	views, _ := s.zooKeeperGroups.get(c.Group)
 	for _, m := range c.Members {
 		for _, tp := range partsRow(m.GetConsumer().GetAssigned()) {
 			t, ok := s.read.names.get(string(tp.TopicID[:]))
@@ -98,7 +98,7 @@ func (s *groupsOwner) checkNewAssignments(old *Group, c *statepb.PutGroup) *stat
 
 // zooKeeperOwns reports whether znode consumers have, or may have, partitions of a group.
 func (s *groupsOwner) zooKeeperOwns(group string) bool {
-	if row, ok := s.legacies.get(group); ok && (len(row.Reserved) > 0 || row.Coordinated) {
+	if row, ok := s.zooKeeperGroups.get(group); ok && (len(row.Reserved) > 0 || row.Coordinated) {
 		return true
 	}
 	owners, ok := s.read.znodes.get(znodeKey(GroupDir(group) + "/owners"))

@@ -11,7 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// The coordinator publishes a generation as the group's Legacy row, and completes it when the rebalance has
+// The coordinator publishes a generation as the group's ZooKeeperGroup row, and completes it when the rebalance has
 // ended. Members then read the row's Members and Topics in place of the live znodes, unless it is Withdrawn.
 // ZooKeeper-based consumers rebalance only when a watch fires, so this file also decides which paths change for
 // them. Here all members share one view. groups_memberviews.go gives each its own.
@@ -23,9 +23,9 @@ const placeholderOwner = brokerEphemeral | 1<<40
 // publishGeneration freezes the registrations and topics that a group's ZooKeeper-based members
 // see, so that all compute their assignments from the same input.
 func (s *groupsOwner) publishGeneration(c *statepb.PublishGeneration) *statepb.Result {
-	old, ok := s.legacies.get(c.Group)
+	old, ok := s.zooKeeperGroups.get(c.Group)
 	if !ok {
-		old = &Legacy{Group: c.Group}
+		old = &ZooKeeperGroup{Group: c.Group}
 	}
 	group, exists := s.groups.get(c.Group)
 	if ValidGroupID(c.Group) != "" || !exists {
@@ -36,7 +36,7 @@ func (s *groupsOwner) publishGeneration(c *statepb.PublishGeneration) *statepb.R
 		return s.refuse(statepb.Code_STALE, "group %s has changed", c.Group)
 	}
 	zx := s.zxid()
-	g := &Legacy{
+	g := &ZooKeeperGroup{
 		Group:     c.Group,
 		Number:    c.Generation,
 		Index:     uint64(s.index),
@@ -61,7 +61,7 @@ func (s *groupsOwner) publishGeneration(c *statepb.PublishGeneration) *statepb.R
 		g.Omitted = group.heldPartitions()
 	}
 	g.Complete = len(g.Members) == 0
-	s.legacies.put(c.Group, g)
+	s.zooKeeperGroups.put(c.Group, g)
 	s.notifyGeneration(old, g, zx)
 	s.recordRebalance(c.Group, generationRecord(s.wallMs, old, g, c.Rebalance))
 	return &statepb.Result{Zxid: int64(zx), Value: int64(g.Number)}
@@ -83,7 +83,7 @@ func (g *Group) heldPartitions() PartitionSet {
 
 // showMembers fills in the registrations of generation g, which follows old, and the Stat of their
 // directory. A new Pzxid there makes the members rebalance.
-func (s *groupsOwner) showMembers(g, old *Legacy, c *statepb.PublishGeneration, zx id.ZXID) {
+func (s *groupsOwner) showMembers(g, old *ZooKeeperGroup, c *statepb.PublishGeneration, zx id.ZXID) {
 	dir := GroupDir(c.Group) + "/ids"
 	for _, memberID := range c.Members {
 		if z, ok := s.read.znodes.get(znodeKey(dir + "/" + memberID)); ok && !z.Null {
@@ -127,7 +127,7 @@ func sameShown(a, b *Shown) bool {
 // topicWatchesNotifyAll reports whether a watch on a topic or on the topic list fires for every member. All
 // members must rebalance, including those that read none of the changed topics. listTells means that each
 // member with a topic filter reads a topic that was created or deleted.
-func (g *Legacy) topicWatchesNotifyAll(old *Legacy, listTells bool) bool {
+func (g *ZooKeeperGroup) topicWatchesNotifyAll(old *ZooKeeperGroup, listTells bool) bool {
 	listFires := listTells && old.AllZxid != g.AllZxid
 	topicFires := func(s Subscription) bool {
 		is, _ := g.Topic(s.Topic)
@@ -167,7 +167,7 @@ func registrationTopics(raw []byte) []byte {
 
 // showTopics fills in the topics of generation g, which follows old: those that members name and, if
 // c asks for it, the list of all.
-func (s *groupsOwner) showTopics(g *Legacy, c *statepb.PublishGeneration, zx id.ZXID, old *Legacy) {
+func (s *groupsOwner) showTopics(g *ZooKeeperGroup, c *statepb.PublishGeneration, zx id.ZXID, old *ZooKeeperGroup) {
 	names := slices.Clone(c.Topics)
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
@@ -195,7 +195,7 @@ func (s *groupsOwner) showTopics(g *Legacy, c *statepb.PublishGeneration, zx id.
 }
 
 // notifyGeneration emits GenerationShown for each path whose content changes for members.
-func (s *groupsOwner) notifyGeneration(old, g *Legacy, zx id.ZXID) {
+func (s *groupsOwner) notifyGeneration(old, g *ZooKeeperGroup, zx id.ZXID) {
 	notify := func(path string) { s.changed(Change{Kind: GenerationShown, ZXID: zx, Group: g.Group, Path: path}) }
 	all := old.Number == 0 || old.Withdrawn || g.Withdrawn // switching from or to the live tree
 	ids := GroupDir(g.Group) + "/ids"
@@ -216,7 +216,7 @@ func (s *groupsOwner) notifyGeneration(old, g *Legacy, zx id.ZXID) {
 }
 
 // notifyTopics is the part of notifyGeneration for the paths below /brokers.
-func (s *groupsOwner) notifyTopics(old, g *Legacy, zx id.ZXID) {
+func (s *groupsOwner) notifyTopics(old, g *ZooKeeperGroup, zx id.ZXID) {
 	notify := func(path string) { s.changed(Change{Kind: GenerationShown, ZXID: zx, Group: g.Group, Path: path}) }
 	all := old.Number == 0 || old.Withdrawn || g.Withdrawn
 	for _, t := range g.Topics {
@@ -238,15 +238,15 @@ func (s *groupsOwner) notifyTopics(old, g *Legacy, zx id.ZXID) {
 	}
 }
 
-// KindLegacy is the Rebalance.Kind for ZooKeeper-based members.
-const KindLegacy = "legacy"
+// KindZooKeeper is the Rebalance.Kind for ZooKeeper-based members.
+const KindZooKeeper = "legacy"
 
 // generationRecord builds a generation's history record. It omits placeholders, since
 // Kafka-protocol members have their own records.
-func generationRecord(wallMs int64, old, g *Legacy, r *statepb.Rebalance) *Rebalance {
-	out := &Rebalance{WallMs: wallMs, Kind: KindLegacy, Generation: g.Number, Cause: r.GetCause(), Text: r.GetText(),
+func generationRecord(wallMs int64, old, g *ZooKeeperGroup, r *statepb.Rebalance) *Rebalance {
+	out := &Rebalance{WallMs: wallMs, Kind: KindZooKeeper, Generation: g.Number, Cause: r.GetCause(), Text: r.GetText(),
 		WaitedMs: r.GetWaitedMs(), WaitedFor: r.GetWaitedFor(), Holds: r.GetHolds(), Moved: r.GetMoved()}
-	count := func(in, other *Legacy) (n int32, alone []string) {
+	count := func(in, other *ZooKeeperGroup) (n int32, alone []string) {
 		for _, m := range in.Members {
 			if m.Placeholder {
 				continue
@@ -265,17 +265,17 @@ func generationRecord(wallMs int64, old, g *Legacy, r *statepb.Rebalance) *Rebal
 
 // completeGeneration closes a generation and its record.
 func (s *groupsOwner) completeGeneration(c *statepb.CompleteGeneration) *statepb.Result {
-	old, ok := s.legacies.get(c.Group)
+	old, ok := s.zooKeeperGroups.get(c.Group)
 	if !ok || old.Number != c.Generation || old.Complete {
 		return s.refuse(statepb.Code_STALE, "generation %d of group %s is not being claimed", c.Generation, c.Group)
 	}
 	g := *old
 	g.Complete = true
-	s.legacies.put(c.Group, &g)
+	s.zooKeeperGroups.put(c.Group, &g)
 	group, ok := s.groups.get(c.Group)
 	if ok && c.Rebalance != nil {
 		for i := len(group.Rebalances) - 1; i >= 0; i-- {
-			if r := group.Rebalances[i]; r.Kind == KindLegacy && r.Generation == c.Generation {
+			if r := group.Rebalances[i]; r.Kind == KindZooKeeper && r.Generation == c.Generation {
 				updated := *r
 				updated.WaitedMs, updated.WaitedFor, updated.Holds = c.Rebalance.WaitedMs, c.Rebalance.WaitedFor, c.Rebalance.Holds
 				h := *group
@@ -290,8 +290,8 @@ func (s *groupsOwner) completeGeneration(c *statepb.CompleteGeneration) *statepb
 	return &statepb.Result{Zxid: int64(s.meta.ZXID)}
 }
 
-// dropLegacy removes a deleted group's generation and fetch fences.
-func (s *groupsOwner) dropLegacy(group string) {
-	s.legacies.del(group)
+// dropZooKeeperGroup removes a deleted group's generation and fetch fences.
+func (s *groupsOwner) dropZooKeeperGroup(group string) {
+	s.zooKeeperGroups.del(group)
 	s.liftFences(func(f *Fence) bool { return f.Group == group })
 }

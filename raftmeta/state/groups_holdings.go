@@ -30,7 +30,7 @@ func (v *View) Holding(group, topic string, partition int32) (h Holding) {
 	if v.SidesSeparate(group) {
 		return h
 	}
-	row, _ := v.Legacy(group)
+	row, _ := v.ZooKeeperGroup(group)
 	h.Owner = v.newestOwner(group, topic, partition)
 	// pykafka on Python 3 names the directory of its claims b'topic'.
 	h.Reserved = cmp.Or(row.Reservation(topic, partition), row.Reservation("b'"+topic+"'", partition))
@@ -173,7 +173,7 @@ func (s *groupsOwner) zooKeeperOwner(group, topic string, partition int32) strin
 	if z, ok := s.read.znodes.get(znodeKey(path)); ok && z.bindsMembers(s.meta.Level) {
 		return Clip(z.Data)
 	}
-	row, _ := s.legacies.get(group)
+	row, _ := s.zooKeeperGroups.get(group)
 	if r := row.Reservation(topic, partition); r != nil {
 		return Clip(r.Member)
 	}
@@ -184,10 +184,10 @@ func (s *groupsOwner) zooKeeperOwner(group, topic string, partition int32) strin
 // progress and its claim predates it. The host must match because unrelated clients may use the
 // group's name as their client ID.
 func (v *View) GivesUp(group, host, topic string, partition int32) bool {
-	if v.legacies.size() == 0 {
+	if v.zooKeeperGroups.size() == 0 {
 		return false
 	}
-	g, ok := v.Legacy(group)
+	g, ok := v.ZooKeeperGroup(group)
 	// A rebalance is in progress only while members are shown a generation that is not complete.
 	if !ok || g.Number == 0 || g.Withdrawn || g.Complete {
 		return false
@@ -215,7 +215,7 @@ func (v *View) OffsetAwaited(s id.SessionID, group, topic string, partition int3
 // or transaction). s is the reader's session, or 0 if unknown. An unknown reader waits only while
 // the generation is incomplete.
 func (v *View) OffsetWaits(s id.SessionID, group, topic string, partition int32) (by id.SessionID, waits bool) {
-	g, ok := v.Legacy(group)
+	g, ok := v.ZooKeeperGroup(group)
 	showsGeneration := ok && g.Number != 0 && !g.Withdrawn
 	if !showsGeneration || !v.GateOn(group, GateOffset) {
 		return 0, false

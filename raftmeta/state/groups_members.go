@@ -137,7 +137,7 @@ func memberRow(old *Member, m *statepb.GroupMember) *Member {
 // generation, and otherwise -1.
 func lastRecord(records []*Rebalance, generation int32) int {
 	for i := len(records) - 1; i >= 0; i-- {
-		if records[i].Kind != KindLegacy && records[i].Cause != "refused" {
+		if records[i].Kind != KindZooKeeper && records[i].Cause != "refused" {
 			if records[i].Generation == generation {
 				return i
 			}
@@ -300,7 +300,7 @@ func (s *groupsOwner) noteGroup(path string) {
 		}
 		_, there := s.read.znodes.get(znodeKey(GroupDir(p.Group)))
 		if !there {
-			s.dropLegacy(p.Group)
+			s.dropZooKeeperGroup(p.Group)
 		}
 		s.keepRowWhileUsed(p.Group, there)
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 // MemberView is the assignment of a ZooKeeper-based consumer in a group that the coordinator assigns
-// (Legacy.Coordinated). The consumer sees no other member, and only the Assigned partitions of its
+// (ZooKeeperGroup.Coordinated). The consumer sees no other member, and only the Assigned partitions of its
 // topics, so it claims exactly those. The three sets mean the same as in ConsumerMember.
 type MemberView struct {
 	// The member holds Assigned and Revoking. No partition is held by two members of a group, of
@@ -30,7 +30,7 @@ func (m *MemberView) Holds(p TopicIDPartition) bool {
 }
 
 // ViewOf returns a member's view, or nil if it has none.
-func (g *Legacy) ViewOf(memberID string) *MemberView {
+func (g *ZooKeeperGroup) ViewOf(memberID string) *MemberView {
 	if m := g.Shows(memberID); m != nil {
 		return m.View
 	}
@@ -38,10 +38,10 @@ func (g *Legacy) ViewOf(memberID string) *MemberView {
 }
 
 // HasViews reports whether the coordinator assigns the partitions of the published members.
-func (g *Legacy) HasViews() bool { return g != nil && g.Coordinated }
+func (g *ZooKeeperGroup) HasViews() bool { return g != nil && g.Coordinated }
 
 // Holder returns the member whose view holds a partition, or nil.
-func (g *Legacy) Holder(p TopicIDPartition) *Shown {
+func (g *ZooKeeperGroup) Holder(p TopicIDPartition) *Shown {
 	if !g.HasViews() {
 		return nil
 	}
@@ -52,7 +52,7 @@ func (g *Legacy) Holder(p TopicIDPartition) *Shown {
 }
 
 // rebalancesSince returns when a member was last asked to rebalance. It will release older claims.
-func (g *Legacy) rebalancesSince(memberID string) id.ZXID {
+func (g *ZooKeeperGroup) rebalancesSince(memberID string) id.ZXID {
 	if view := g.ViewOf(memberID); view != nil {
 		return view.Changed
 	}
@@ -141,7 +141,7 @@ func (v *View) AssignedBy(group string) (mode, reason string) {
 	if !v.HasConsumers(group) {
 		return "", ""
 	}
-	row, _ := v.Legacy(group)
+	row, _ := v.ZooKeeperGroup(group)
 	setting, source := v.LegacyAssignment(group)
 	switch {
 	case row.HasViews():
@@ -159,7 +159,7 @@ func (v *View) AssignedBy(group string) (mode, reason string) {
 
 // viewsAdvice returns a clause that recommends member views to a group that has opted out only by the
 // cluster's default and would benefit, or "".
-func (v *View) viewsAdvice(row *Legacy) string {
+func (v *View) viewsAdvice(row *ZooKeeperGroup) string {
 	if row == nil {
 		return ""
 	}

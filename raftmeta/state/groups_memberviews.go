@@ -13,14 +13,14 @@ import (
 // plans on a state that may be outdated, so the checks here keep every partition to one holder.
 //
 // A member holds the Assigned and Revoking partitions of its view, and owns those whose owner znode its session
-// has created. A command applies only at the Legacy.Number and Revision that it was planned on. With Next it
+// has created. A command applies only at the ZooKeeperGroup.Number and Revision that it was planned on. With Next it
 // starts a generation, and without it changes views within the current one.
 
 // publishViews changes some members' views, and optionally starts a generation with them.
 func (s *groupsOwner) publishViews(c *statepb.PublishViews) *statepb.Result {
-	old, ok := s.legacies.get(c.Group)
+	old, ok := s.zooKeeperGroups.get(c.Group)
 	if !ok {
-		old = &Legacy{Group: c.Group}
+		old = &ZooKeeperGroup{Group: c.Group}
 	}
 	switch _, exists := s.groups.get(c.Group); {
 	case s.meta.Level < feature.MemberViews:
@@ -61,7 +61,7 @@ func (s *groupsOwner) publishViews(c *statepb.PublishViews) *statepb.Result {
 			g.Members[i] = &Shown{ID: m.ID, Node: m.Node, View: views[m.ID]}
 		}
 	}
-	s.legacies.put(c.Group, &g)
+	s.zooKeeperGroups.put(c.Group, &g)
 	if c.Next != nil {
 		s.notifyTopics(old, &g, zx)
 		s.recordRebalance(c.Group, generationRecord(s.wallMs, old, &g, c.Next.Rebalance))
@@ -72,18 +72,18 @@ func (s *groupsOwner) publishViews(c *statepb.PublishViews) *statepb.Result {
 }
 
 // coordinatedGeneration returns the generation after old, still without views.
-func (s *groupsOwner) coordinatedGeneration(old *Legacy, c *statepb.PublishGeneration, zx id.ZXID) Legacy {
-	g := Legacy{Group: old.Group, Number: old.Number + 1, Index: uint64(s.index), Zxid: zx, Coordinated: true,
+func (s *groupsOwner) coordinatedGeneration(old *ZooKeeperGroup, c *statepb.PublishGeneration, zx id.ZXID) ZooKeeperGroup {
+	g := ZooKeeperGroup{Group: old.Group, Number: old.Number + 1, Index: uint64(s.index), Zxid: zx, Coordinated: true,
 		AllTopics: c.AllTopics, AllZxid: old.AllZxid, Reserved: old.Reserved, Strategy: c.Strategy}
 	s.showTopics(&g, c, zx, old)
-	s.showMembers(&g, &Legacy{}, &statepb.PublishGeneration{Group: old.Group, Members: c.Members}, zx)
+	s.showMembers(&g, &ZooKeeperGroup{}, &statepb.PublishGeneration{Group: old.Group, Members: c.Members}, zx)
 	g.deleted = s.deletedTopicsOf(old, &g)
 	return g
 }
 
 // viewsAfter returns the view of each member that the group has after c. Those that c names are new
 // objects, which the caller may modify.
-func viewsAfter(old *Legacy, c *statepb.PublishViews) map[string]*MemberView {
+func viewsAfter(old *ZooKeeperGroup, c *statepb.PublishViews) map[string]*MemberView {
 	views := map[string]*MemberView{}
 	if c.Next == nil {
 		for _, m := range old.Members {
@@ -114,7 +114,7 @@ func viewsAfter(old *Legacy, c *statepb.PublishViews) map[string]*MemberView {
 }
 
 // checkViews returns why the views in c no longer fit the group's owner znodes and members, or "".
-func (s *groupsOwner) checkViews(old *Legacy, c *statepb.PublishViews, views map[string]*MemberView) (why string) {
+func (s *groupsOwner) checkViews(old *ZooKeeperGroup, c *statepb.PublishViews, views map[string]*MemberView) (why string) {
 	holders := map[TopicIDPartition]int{}
 	for _, view := range views {
 		slices.Concat(view.Assigned, view.Revoking).Each(func(p TopicIDPartition, _ int32) { holders[p]++ })
@@ -156,7 +156,7 @@ func (s *groupsOwner) checkViews(old *Legacy, c *statepb.PublishViews, views map
 // checkViewClaim rejects a claim of a partition that the coordinator assigns, unless the session's
 // member holds it.
 func (s *groupsOwner) checkViewClaim(session int64, c *statepb.ClaimOwner) *statepb.Result {
-	g, _ := s.legacies.get(c.Group)
+	g, _ := s.zooKeeperGroups.get(c.Group)
 	topic, covered := g.Topic(OwnersTopic(c.Topic))
 	partition, _ := claimPartition(c.Name)
 	if !g.HasViews() || !covered || partition < 0 {
@@ -171,7 +171,7 @@ func (s *groupsOwner) checkViewClaim(session int64, c *statepb.ClaimOwner) *stat
 
 // explainSharedView records why a group's members have no views.
 func (s *groupsOwner) explainSharedView(c *statepb.ExplainSharedView) *statepb.Result {
-	old, ok := s.legacies.get(c.Group)
+	old, ok := s.zooKeeperGroups.get(c.Group)
 	switch {
 	case s.meta.Level < feature.MemberViews:
 		return s.refuse(statepb.Code_LEVEL, "member views need feature level %d", feature.MemberViews)
@@ -180,6 +180,6 @@ func (s *groupsOwner) explainSharedView(c *statepb.ExplainSharedView) *statepb.R
 	}
 	g := *old
 	g.SharedBecause, g.Nonconforming = c.Reason, c.Nonconforming
-	s.legacies.put(c.Group, &g)
+	s.zooKeeperGroups.put(c.Group, &g)
 	return &statepb.Result{Zxid: int64(s.meta.ZXID)}
 }

@@ -15,7 +15,7 @@ func TestMemberViewsStayExclusive(t *testing.T) {
 	partition := []*pb.TopicPartitions{{TopicId: topicID(1), Partitions: []int32{0}}}
 	views := func(views ...*pb.MemberView) *pb.Command {
 		c := &pb.PublishViews{Group: "g", Views: views}
-		if g, ok := f.s.View().Legacy("g"); ok {
+		if g, ok := f.s.View().ZooKeeperGroup("g"); ok {
 			c.Generation, c.Revision = g.Number, g.Revision
 		} else {
 			c.Next = &pb.PublishGeneration{Members: []string{"a", "b"}, Topics: []string{"t"}}

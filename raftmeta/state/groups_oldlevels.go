@@ -45,7 +45,7 @@ func (s *groupsOwner) oldLevelCheckClaim(session int64, c *statepb.ClaimOwner) *
 	if taken != nil {
 		return taken
 	}
-	g, _ := s.legacies.get(c.Group)
+	g, _ := s.zooKeeperGroups.get(c.Group)
 	if r := g.Reservation(c.Topic, partition); r != nil && s.read.gateOn(c.Group, GateReservation) {
 		if member, ok := s.read.memberOf(session, c.Group); !ok || member != r.Member {
 			return s.refuse(statepb.Code_NODE_EXISTS, "partition %d of %s is reserved for %s, whose session expired",
@@ -101,28 +101,28 @@ func (s *groupsOwner) oldLevelReservations(ses *Session) []owned {
 // reserve keeps what an expired session owned.
 func (s *groupsOwner) reserve(all []owned) {
 	for _, o := range all {
-		g := Legacy{Group: o.group}
-		if old, ok := s.legacies.get(o.group); ok {
+		g := ZooKeeperGroup{Group: o.group}
+		if old, ok := s.zooKeeperGroups.get(o.group); ok {
 			g = *old
 		}
 		g.Reserved = append(slices.Clone(g.Reserved), o.reserve...)
-		s.legacies.put(o.group, &g)
+		s.zooKeeperGroups.put(o.group, &g)
 		s.changed(Change{Kind: GroupChanged, Group: o.group})
 	}
 }
 
-// unreserve drops the matching reservations, and the Legacy row if that leaves it empty.
+// unreserve drops the matching reservations, and the ZooKeeperGroup row if that leaves it empty.
 func (s *groupsOwner) unreserve(group string, drop func(*Reservation) bool) {
-	old, ok := s.legacies.get(group)
+	old, ok := s.zooKeeperGroups.get(group)
 	if !ok || !slices.ContainsFunc(old.Reserved, drop) {
 		return
 	}
 	g := *old
 	g.Reserved = slices.DeleteFunc(slices.Clone(old.Reserved), drop)
 	if g.Number == 0 && len(g.Reserved) == 0 {
-		s.legacies.del(group)
+		s.zooKeeperGroups.del(group)
 	} else {
-		s.legacies.put(group, &g)
+		s.zooKeeperGroups.put(group, &g)
 	}
 	s.changed(Change{Kind: GroupChanged, Group: group})
 }

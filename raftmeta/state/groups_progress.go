@@ -7,7 +7,7 @@ import (
 )
 
 // GroupFactsLevel stores MemberView.Progress, a group's recreated topics and its need of the shared view.
-// It also enables Legacy.Omitted.
+// It also enables ZooKeeperGroup.Omitted.
 const GroupFactsLevel = release06Level
 
 // RebalanceProgress is how far a member with a view has come in its latest rebalance, as its node saw it.
@@ -29,9 +29,9 @@ func (m *MemberView) Unfinished() bool {
 	return m != nil && len(m.Assigned)+len(m.Revoking) > 0 && (m.Progress == RebalanceUnfinished || m.Progress == RebalanceFailing)
 }
 
-// reportRebalance stores a member's progress. No assignment depends on it, so Legacy.Revision stays.
+// reportRebalance stores a member's progress. No assignment depends on it, so ZooKeeperGroup.Revision stays.
 func (s *groupsOwner) reportRebalance(c *statepb.ReportRebalance) *statepb.Result {
-	old, _ := s.legacies.get(c.Group)
+	old, _ := s.zooKeeperGroups.get(c.Group)
 	switch {
 	case s.meta.Level < GroupFactsLevel:
 		return s.refuse(statepb.Code_LEVEL, "storing a member's progress needs feature level %d", GroupFactsLevel)
@@ -44,6 +44,6 @@ func (s *groupsOwner) reportRebalance(c *statepb.ReportRebalance) *statepb.Resul
 	g, member, view := *old, *was, *was.View
 	g.Members, member.View, view.Progress = slices.Clone(old.Members), &view, RebalanceProgress(c.Progress)
 	g.Members[slices.Index(g.Members, was)] = &member
-	s.legacies.put(c.Group, &g)
+	s.zooKeeperGroups.put(c.Group, &g)
 	return &statepb.Result{Zxid: int64(s.meta.ZXID)}
 }

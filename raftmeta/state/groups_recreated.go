@@ -27,12 +27,12 @@ type deletionMark struct {
 // maxDeletionMarks bounds the marks of a group whose filter matches short-lived topics. The oldest go first.
 const maxDeletionMarks = 1000
 
-func (g *Legacy) findMark(topic string) (int, bool) {
+func (g *ZooKeeperGroup) findMark(topic string) (int, bool) {
 	return slices.BinarySearchFunc(g.deleted, topic, func(m deletionMark, topic string) int { return cmp.Compare(m.topic, topic) })
 }
 
 // deletedTopicsOf returns the marks of the generation that follows old.
-func (s *groupsOwner) deletedTopicsOf(old, next *Legacy) (marks []deletionMark) {
+func (s *groupsOwner) deletedTopicsOf(old, next *ZooKeeperGroup) (marks []deletionMark) {
 	if s.meta.Level < GroupFactsLevel {
 		return nil
 	}
@@ -51,7 +51,7 @@ func (s *groupsOwner) deletedTopicsOf(old, next *Legacy) (marks []deletionMark) 
 }
 
 // hasJVMConsumerFrom reports whether a JVM consumer of a generation has been registered since before a change.
-func (t *tables) hasJVMConsumerFrom(g *Legacy, before id.ZXID, level uint32) bool {
+func (t *tables) hasJVMConsumerFrom(g *ZooKeeperGroup, before id.ZXID, level uint32) bool {
 	return slices.ContainsFunc(g.Members, func(m *Shown) bool {
 		z, registered := t.znodes.get(znodeKey(GroupDir(g.Group) + "/ids/" + m.ID))
 		if !registered || z.Dialect != DialectJVM || z.Stat.Czxid >= before {
@@ -65,7 +65,7 @@ func (t *tables) hasJVMConsumerFrom(g *Legacy, before id.ZXID, level uint32) boo
 
 // unmark ends the mark of a partition that has just been claimed.
 func (s *groupsOwner) unmark(group, topic string, partition int32) {
-	old, ok := s.legacies.get(group)
+	old, ok := s.zooKeeperGroups.get(group)
 	if !ok {
 		return
 	}
@@ -80,7 +80,7 @@ func (s *groupsOwner) unmark(group, topic string, partition int32) {
 	if len(mark.unclaimed) == 0 {
 		g.deleted = slices.Concat(g.deleted[:i], g.deleted[i+1:])
 	}
-	s.legacies.put(group, &g)
+	s.zooKeeperGroups.put(group, &g)
 }
 
 // isRecreated reports whether a consumer's commit of a partition can only be a position in a deleted topic
@@ -89,7 +89,7 @@ func (s *groupsOwner) unmark(group, topic string, partition int32) {
 // That requires a deletion that the generation still shows or has marked, a JVM consumer that was registered
 // before it, and no Kafka-protocol member that may hold the partition.
 func (t *tables) isRecreated(group, topic string, partition int32, who holders) bool {
-	g, published := t.legacies.get(group)
+	g, published := t.zooKeeperGroups.get(group)
 	if !published || who.level < GroupFactsLevel {
 		return false
 	}
@@ -117,7 +117,7 @@ func (t *tables) isRecreated(group, topic string, partition int32, who holders) 
 // RecreatedPartitions returns the partitions whose topic was deleted and created again under a group's JVM
 // consumers, and that none has claimed since. Their consumers' commits do not count.
 func (v *View) RecreatedPartitions(group string) (partitions []id.TopicPartition) {
-	g, ok := v.Legacy(group)
+	g, ok := v.ZooKeeperGroup(group)
 	if !ok {
 		return nil
 	}

@@ -118,7 +118,7 @@ type Rebalance struct {
 	Joined, Left  []string
 	WaitedMs      int64
 	WaitedFor     string
-	Kind          string   // KindLegacy; "": classic or consumer members
+	Kind          string   // KindZooKeeper; "": classic or consumer members
 	Holds         []string // requests that were held for it
 	Moved         []string // partitions that the coordinator reassigned among ZooKeeper-based consumers
 }

@@ -37,16 +37,16 @@ func (s *groupsOwner) convertSides(group string, chosen []*statepb.OffsetItem) {
 // endGenerations returns a group's ZooKeeper-based consumers to the live tree. They all rebalance, because
 // their views or the placeholders may have kept partitions from them.
 func (s *groupsOwner) endGenerations(group string) {
-	old, published := s.legacies.get(group)
+	old, published := s.zooKeeperGroups.get(group)
 	if !published {
 		return
 	}
-	s.dropLegacy(group)
+	s.dropZooKeeperGroup(group)
 	zx, ids := s.zxid(), GroupDir(group)+"/ids"
 	if _, ok := s.read.znodes.get(znodeKey(ids)); ok {
 		s.znodesOwner.bumpParent(ids, 0, zx) // a watch fires only if the list is newer, also after a reconnection
 	}
-	s.notifyGeneration(old, &Legacy{Group: group, Withdrawn: true}, zx)
+	s.notifyGeneration(old, &ZooKeeperGroup{Group: group, Withdrawn: true}, zx)
 }
 
 // deleteKafkaSide deletes a group with separate sides as Kafka does, which leaves its znodes.

@@ -91,10 +91,12 @@ func (v *View) GroupsFrom(first string, fn func(*Group) bool) {
 }
 
 // Legacies calls fn for each group's published generation until it returns false.
-func (v *View) Legacies(fn func(*Legacy) bool) { walk(v.legacies.rows, "", fn) }
+func (v *View) Legacies(fn func(*ZooKeeperGroup) bool) { walk(v.zooKeeperGroups.rows, "", fn) }
 
-// Legacy returns the state of a group's ZooKeeper-based members.
-func (v *View) Legacy(group string) (*Legacy, bool) { return v.legacies.get(group) }
+// ZooKeeperGroup returns the state of a group's ZooKeeper-based members.
+func (v *View) ZooKeeperGroup(group string) (*ZooKeeperGroup, bool) {
+	return v.zooKeeperGroups.get(group)
+}
 
 // MemberOf returns the consumer id that a session is registered with in a group.
 func (v *View) MemberOf(s id.SessionID, group string) (memberID string, ok bool) {
@@ -144,11 +146,11 @@ func (v *View) GroupsOf(s id.SessionID, fn func(group string) bool) {
 
 // Generation returns the generation that a session sees in a group, or nil if it sees the live
 // tree, as members with unknown client libraries do.
-func (v *View) Generation(s id.SessionID, group string) *Legacy {
-	if v.legacies.size() == 0 || s == 0 {
+func (v *View) Generation(s id.SessionID, group string) *ZooKeeperGroup {
+	if v.zooKeeperGroups.size() == 0 || s == 0 {
 		return nil
 	}
-	g, ok := v.Legacy(group)
+	g, ok := v.ZooKeeperGroup(group)
 	if !ok || g.Number == 0 || g.Withdrawn {
 		return nil
 	}

@@ -18,7 +18,7 @@ func (s *offsetsOwner) isMixed(g *Group) bool {
 	if !g.Consumer || len(g.Members) == 0 {
 		return false
 	}
-	if row, ok := s.read.legacies.get(g.Name); ok && len(row.Reserved) > 0 {
+	if row, ok := s.read.zooKeeperGroups.get(g.Name); ok && len(row.Reserved) > 0 {
 		return true
 	}
 	return s.hasConsumers(g.Name)

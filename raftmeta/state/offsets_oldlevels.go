@@ -93,7 +93,7 @@ func (s *offsetsOwner) looksRecreated(group, topic string, partition int32, clai
 		claimedInDeletedTopic := exists && claim.Stat.Czxid < t.Stat.Czxid
 		return claimedInDeletedTopic && claim.Dialect == DialectJVM
 	}
-	g, published := s.read.legacies.get(group)
+	g, published := s.read.zooKeeperGroups.get(group)
 	if !published {
 		return false
 	}

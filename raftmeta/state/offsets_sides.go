@@ -100,7 +100,7 @@ func (s *offsetsOwner) readersOf(group, topic string) (sides offsetStores) {
 	if g, _ := s.read.groups.get(group); len(g.Members) > 0 && g.mayConsume(topic) {
 		sides |= inKafka
 	}
-	generation, _ := s.read.legacies.get(group)
+	generation, _ := s.read.zooKeeperGroups.get(group)
 	_, subscribed := generation.Topic(topic)
 	if _, claimed := s.read.znodes.get(znodeKey(GroupDir(group) + "/owners/" + topic)); claimed || subscribed {
 		sides |= inZooKeeper

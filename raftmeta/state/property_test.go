@@ -295,7 +295,7 @@ func checkCounts(t *rapid.T, s *State) {
 		bytes += g.size()
 		return true
 	})
-	s.legacies.rows.Scan(func(_ string, g *Legacy) bool { bytes += g.size(); return true })
+	s.zooKeeperGroups.rows.Scan(func(_ string, g *ZooKeeperGroup) bool { bytes += g.size(); return true })
 	s.configs.rows.Scan(func(_ string, c *Config) bool { bytes += c.size(); return true })
 	s.shares.rows.Scan(func(key string, p *SharePartition) bool { bytes += len(key) + p.size(); return true })
 	bytes += keptMarkerSize * s.keptMarkers.size()

@@ -55,7 +55,7 @@ func (t *tables) all() []registered {
 		{10, stored, asAny(&t.groups)},
 		{11, stored, asAny(&t.offsets)},
 		{12, derived, asAny(&t.names)},
-		{13, stored, asAny(&t.legacies)},
+		{13, stored, asAny(&t.zooKeeperGroups)},
 		{14, stored, asAny(&t.fences)},
 		{15, ifAny, asAny(&t.transactions)},
 		{16, ifAny, asAny(&t.staged)},

@@ -52,7 +52,7 @@ func TestTableNumbersAreStable(t *testing.T) {
 	s.ephemerals.put(ephemeralKey(firstSession, "/x"), &marker{})
 	s.groups.put("g", &Group{Name: "g"})
 	s.offsets.put(offsetsKey("g", "t", 0), &offsets{rows: []*Offset{{Offset: 3}}})
-	s.legacies.put("g", &Legacy{Group: "g"})
+	s.zooKeeperGroups.put("g", &ZooKeeperGroup{Group: "g"})
 	s.fences.put(fenceKey(1, 9, "t", 0), &Fence{Broker: 1, Topic: "t"})
 	s.claims.put(claimsOf("h", "t", 0), &marker{}) // affects neither snapshot nor hash
 	s.view = s.freeze()

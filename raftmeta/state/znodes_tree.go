@@ -101,13 +101,13 @@ func (s *znodesOwner) noteWritten(z *Znode) {
 }
 
 func (s *znodesOwner) noteACL(path string) {
-	if HoldsRights(path) {
+	if HoldsACLs(path) {
 		s.acls = s.index
 	}
 }
 
-// HoldsRights reports whether path is in one of the subtrees that store Kafka ACLs.
-func HoldsRights(path string) bool {
+// HoldsACLs reports whether path is in one of the subtrees that store Kafka ACLs.
+func HoldsACLs(path string) bool {
 	return strings.HasPrefix(path, "/kafka-acl/") || strings.HasPrefix(path, "/kafka-acl-extended/")
 }
 

@@ -14,7 +14,7 @@ import (
 //
 // The records do not name each other, so the merge goes by cause and time. It affects only what is displayed.
 
-// A record's Kind is state.KindLegacy if it concerns the ZooKeeper-based members, and its Before and After
+// A record's Kind is state.KindZooKeeper if it concerns the ZooKeeper-based members, and its Before and After
 // count only the members of its own kind. A record with the cause "refused" changed nothing. merge turns each
 // record into a step that counts both kinds, and joins consecutive steps into events.
 
@@ -53,7 +53,7 @@ func (s sizes) isMixed() bool { return s.zooKeeper > 0 && s.kafka > 0 }
 func (s sizes) with(r display.Rebalance, n int32) sizes {
 	switch {
 	case r.Cause == "refused":
-	case r.Kind == state.KindLegacy:
+	case r.Kind == state.KindZooKeeper:
 		s.zooKeeper = n
 	default:
 		s.kafka = n
@@ -116,7 +116,7 @@ func (e *event) moves() (lines []string) {
 // began returns when a rebalance began. A record of ZooKeeper-based members has that time, and any other
 // is written again at the end.
 func began(r display.Rebalance) time.Time {
-	if r.Kind == state.KindLegacy {
+	if r.Kind == state.KindZooKeeper {
 		return r.Time
 	}
 	return r.Time.Add(-waited(r))

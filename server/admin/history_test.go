@@ -25,7 +25,7 @@ func parse(t *testing.T, text string) (records []display.Rebalance) {
 		r.Time = time.Unix(second, 0)
 		r.WaitedMs = 1000 * waited
 		if kind == "Z" {
-			r.Kind = state.KindLegacy
+			r.Kind = state.KindZooKeeper
 		}
 		r.Joined = make([]string, max(0, r.After-r.Before))
 		r.Left = make([]string, max(0, r.Before-r.After))
@@ -94,7 +94,7 @@ func TestEventKeepsTheDetailsOfItsRecords(t *testing.T) {
 	at := time.Unix(100, 0)
 	got := merge([]display.Rebalance{
 		{Time: at, Generation: 2, Cause: "legacy", Why: "the coordinator takes over", Before: 1, After: 1},
-		{Time: at, Generation: 1, Kind: state.KindLegacy, Cause: "join", Why: "a joined", After: 1, Joined: []string{"a"}, Holds: []string{"1 claim"}, Moved: []string{"t-0 to a"}},
+		{Time: at, Generation: 1, Kind: state.KindZooKeeper, Cause: "join", Why: "a joined", After: 1, Joined: []string{"a"}, Holds: []string{"1 claim"}, Moved: []string{"t-0 to a"}},
 		{Time: at.Add(time.Second), Generation: 3, Cause: "legacy", Why: routineTexts[1], Before: 1, After: 1, WaitedMs: 1000, WaitedFor: "b"},
 		{Time: at.Add(time.Second), Generation: 4, Cause: "legacy", Why: "the coordinator takes over", Before: 1, After: 1},
 	}, sizes{})
@@ -109,7 +109,7 @@ func TestMovesWithoutADestination(t *testing.T) {
 	moved := []string{"t-0 from a to no ZooKeeper-based member", "t-1 from a to b"}
 	for want, r := range map[string]display.Rebalance{
 		"t-0 from a to the Kafka-protocol members": {Kind: display.KindMixed, Joined: []string{"kcat"}},
-		"t-0 away from a":                          {Kind: state.KindLegacy, Joined: []string{"b"}},
+		"t-0 away from a":                          {Kind: state.KindZooKeeper, Joined: []string{"b"}},
 	} {
 		r.Moved = moved
 		got := (&event{Rebalance: r}).moves()

@@ -15,7 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/request"
 )
 
-var aclsPage = page{"GET /rights", "rights", limitConcurrency(showACLs)}
+var aclsPage = page{"GET /rights", "acls", limitConcurrency(showACLs)}
 
 // aclRow is one ACL binding.
 type aclRow struct {

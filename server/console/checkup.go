@@ -88,7 +88,7 @@ func findRisks(v *visit, b *clusterBody, reports []Report) *advice {
 	found.racks()
 	found.voterRacks(b.brokers)
 	found.legacyEndpoints()
-	v.view.Legacies(func(g *state.Legacy) bool {
+	v.view.Legacies(func(g *state.ZooKeeperGroup) bool {
 		found.stalledMembers(g)
 		return true
 	})
@@ -125,8 +125,8 @@ type advice struct {
 	all          []finding
 }
 
-func (a *advice) add(mood, where, format string, args ...any) {
-	a.all = append(a.all, finding{mood, where, fmt.Sprintf(format, args...)})
+func (a *advice) add(severity, where, format string, args ...any) {
+	a.all = append(a.all, finding{severity, where, fmt.Sprintf(format, args...)})
 }
 
 const (

@@ -10,12 +10,12 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// These are the checkup's checks of groups. A state.Legacy is the coordinator's record of a group's
+// These are the checkup's checks of groups. A state.ZooKeeperGroup is the coordinator's record of a group's
 // ZooKeeper-based consumers. If it has views, the coordinator assigns their partitions. In a fallback, it has
 // left that to the consumers again.
 
 // stalledMembers reports the ZooKeeper-based consumers that do not follow the coordinator's assignment.
-func (a *advice) stalledMembers(g *state.Legacy) {
+func (a *advice) stalledMembers(g *state.ZooKeeperGroup) {
 	if !g.HasViews() {
 		return
 	}

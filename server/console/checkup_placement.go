@@ -66,11 +66,11 @@ func (a *advice) legacyEndpoints() {
 	if len(hidden) == 0 || !servesZooKeeper {
 		return
 	}
-	mood := severityNote
+	severity := severityNote
 	if len(hidden) < len(state.WithBrokerRole(live)) || hasLegacyConsumers(a.view) {
-		mood = severityWarning
+		severity = severityWarning
 	}
-	a.add(mood, "Listeners", "ZooKeeper-based consumers (Kafka 0.8 to 1.1) cannot reach %s without a PLAINTEXT endpoint in /brokers/ids: %s. %s",
+	a.add(severity, "Listeners", "ZooKeeper-based consumers (Kafka 0.8 to 1.1) cannot reach %s without a PLAINTEXT endpoint in /brokers/ids: %s. %s",
 		display.Count(len(hidden), "broker"), display.Abbreviate(hidden), remedy)
 }
 

@@ -24,16 +24,16 @@ const (
 	saveEvery          = time.Hour   // a new client is saved at the next poll
 )
 
-// Guest is an entry of the client history.
-type Guest struct {
+// SeenClient is an entry of the client history.
+type SeenClient struct {
 	Client
 	Seen int64 // last seen, in Unix milliseconds
 }
 
-// GuestBook is a node's client history. It persists across restarts, so that rare clients such as
+// ClientHistory is a node's client history. It persists across restarts, so that rare clients such as
 // monthly jobs are known before legacy protocols are dropped. The use of topics is kept in memory
 // only. It is safe for concurrent use.
-type GuestBook struct {
+type ClientHistory struct {
 	fs    vfs.FS
 	file  string
 	clock clock.Clock
@@ -49,10 +49,10 @@ type GuestBook struct {
 	topics   topicuse.Table
 }
 
-// OpenGuestBook loads the history. An unreadable file is only logged, so the broker still starts.
-func OpenGuestBook(fs vfs.FS, file string, c clock.Clock, log *slog.Logger) *GuestBook {
-	b := &GuestBook{fs: fs, file: file, clock: c, log: log, seen: map[Client]int64{}, opened: useTime()}
-	var all []Guest
+// OpenClientHistory loads the history. An unreadable file is only logged, so the broker still starts.
+func OpenClientHistory(fs vfs.FS, file string, c clock.Clock, log *slog.Logger) *ClientHistory {
+	b := &ClientHistory{fs: fs, file: file, clock: c, log: log, seen: map[Client]int64{}, opened: useTime()}
+	var all []SeenClient
 	text, err := vfs.ReadFile(fs, file)
 	if err == nil {
 		err = json.Unmarshal(text, &all)
@@ -73,7 +73,7 @@ func (c Client) shortened() Client {
 }
 
 // Note records the clients as seen now. It does no I/O.
-func (b *GuestBook) Note(clients ...Client) {
+func (b *ClientHistory) Note(clients ...Client) {
 	now := b.clock.Now().UnixMilli()
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -91,7 +91,7 @@ func (b *GuestBook) Note(clients ...Client) {
 func useTime() int64 { return time.Now().UnixMilli() }
 
 // NoteUses records the use of topics.
-func (b *GuestBook) NoteUses(uses []topicuse.Use) {
+func (b *ClientHistory) NoteUses(uses []topicuse.Use) {
 	now := useTime()
 	b.topicsMu.Lock()
 	defer b.topicsMu.Unlock()
@@ -101,7 +101,7 @@ func (b *GuestBook) NoteUses(uses []topicuse.Use) {
 }
 
 // NoteConsumer records the ZooKeeper-based consumers of a session.
-func (b *GuestBook) NoteConsumer(v *state.View, session id.SessionID) {
+func (b *ClientHistory) NoteConsumer(v *state.View, session id.SessionID) {
 	v.GroupsOf(session, func(group string) bool {
 		for _, m := range zooKeeperMembers(v, group) {
 			if m.session == session {
@@ -114,7 +114,7 @@ func (b *GuestBook) NoteConsumer(v *state.View, session id.SessionID) {
 }
 
 // SampleView records the subscriptions of all ZooKeeper-based consumers, and forgets deleted topics.
-func (b *GuestBook) SampleView(view func() *state.View) {
+func (b *ClientHistory) SampleView(view func() *state.View) {
 	b.NoteUses(zooKeeperUses(view(), useTime()))
 	b.topicsMu.Lock()
 	defer b.topicsMu.Unlock()
@@ -123,7 +123,7 @@ func (b *GuestBook) SampleView(view func() *state.View) {
 }
 
 // TopicUse returns the recorded uses of some topics, or of all if none is named.
-func (b *GuestBook) TopicUse(topics []string) topicuse.NodeReport {
+func (b *ClientHistory) TopicUse(topics []string) topicuse.NodeReport {
 	b.topicsMu.Lock()
 	defer b.topicsMu.Unlock()
 	return topicuse.NodeReport{Since: b.opened, Uses: b.topics.Uses(topics)}
@@ -131,9 +131,9 @@ func (b *GuestBook) TopicUse(topics []string) topicuse.NodeReport {
 
 // evictLocked shrinks the history to three quarters of its limit. It evicts modern clients before
 // legacy ones, least recently seen first.
-func (b *GuestBook) evictLocked() {
-	all := b.guestsLocked()
-	slices.SortFunc(all, func(x, y Guest) int {
+func (b *ClientHistory) evictLocked() {
+	all := b.seenClientsLocked()
+	slices.SortFunc(all, func(x, y SeenClient) int {
 		return cmp.Or(cmp.Compare(y.legacyRank(), x.legacyRank()), cmp.Compare(y.Seen, x.Seen))
 	})
 	for _, g := range all[min(len(all), maxHistoryClients*3/4):] {
@@ -141,21 +141,21 @@ func (b *GuestBook) evictLocked() {
 	}
 }
 
-// Guests returns the clients seen in the last 90 days, unordered.
-func (b *GuestBook) Guests() []Guest {
+// SeenClients returns the clients seen in the last 90 days, unordered.
+func (b *ClientHistory) SeenClients() []SeenClient {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.guestsLocked()
+	return b.seenClientsLocked()
 }
 
-// guestsLocked returns the entries within historyRetention, and deletes the older ones.
-func (b *GuestBook) guestsLocked() (all []Guest) {
+// seenClientsLocked returns the entries within historyRetention, and deletes the older ones.
+func (b *ClientHistory) seenClientsLocked() (all []SeenClient) {
 	first := b.clock.Now().Add(-historyRetention).UnixMilli()
 	for c, seen := range b.seen {
 		if seen < first {
 			delete(b.seen, c)
 		} else {
-			all = append(all, Guest{c, seen})
+			all = append(all, SeenClient{c, seen})
 		}
 	}
 	return all
@@ -163,7 +163,7 @@ func (b *GuestBook) guestsLocked() (all []Guest) {
 
 // Run periodically records the connected clients and saves the history, with a final save when ctx
 // ends.
-func (b *GuestBook) Run(ctx context.Context, connected func() []Client) {
+func (b *ClientHistory) Run(ctx context.Context, connected func() []Client) {
 	beat := clock.NewBeat(b.clock, clientPollInterval)
 	defer beat.Stop()
 	for saved, last := b.clock.Boot(), false; !last; {
@@ -181,15 +181,15 @@ func (b *GuestBook) Run(ctx context.Context, connected func() []Client) {
 	}
 }
 
-func (b *GuestBook) takeDirty() (news bool) {
+func (b *ClientHistory) takeDirty() (news bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	news, b.dirty = b.dirty, false
 	return news
 }
 
-func (b *GuestBook) save() {
-	text, err := json.Marshal(b.Guests())
+func (b *ClientHistory) save() {
+	text, err := json.Marshal(b.SeenClients())
 	if err == nil {
 		err = vfs.WriteFileAtomic(b.fs, b.file, text)
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 
-func openClientHistory(fs vfs.FS) *GuestBook {
-	return OpenGuestBook(fs, "clients.json", synctest.NewClock(), slog.New(slog.DiscardHandler))
+func openClientHistory(fs vfs.FS) *ClientHistory {
+	return OpenClientHistory(fs, "clients.json", synctest.NewClock(), slog.New(slog.DiscardHandler))
 }
 
 func TestClientHistoryPersistsAndExpires(t *testing.T) {
@@ -25,7 +25,7 @@ func TestClientHistoryPersistsAndExpires(t *testing.T) {
 		after := func(d time.Duration, want int) {
 			t.Helper()
 			time.Sleep(d)
-			if got := openClientHistory(fs).Guests(); len(got) != want {
+			if got := openClientHistory(fs).SeenClients(); len(got) != want {
 				t.Errorf("reopened %v later: got %v, want %d clients", d, got, want)
 			}
 		}
@@ -46,7 +46,7 @@ func TestClientHistoryEvictsModernClientsFirst(t *testing.T) {
 	for n := range 3 * maxHistoryClients {
 		b.Note(Client{ID: strconv.Itoa(n)})
 	}
-	if all := b.Guests(); len(all) > maxHistoryClients || !slices.ContainsFunc(all, func(g Guest) bool { return g.Client == old }) {
+	if all := b.SeenClients(); len(all) > maxHistoryClients || !slices.ContainsFunc(all, func(g SeenClient) bool { return g.Client == old }) {
 		t.Errorf("%d entries: the limit is exceeded, or the client with old protocols was evicted", len(all))
 	}
 }

@@ -41,10 +41,10 @@ func collectClients(v *visit) (_ *topicuse.Clients, silent []id.BrokerID, err er
 		return nil, nil, forbidden(v, need)
 	}
 	var connected []Client
-	var guests []Guest
+	var seen []SeenClient
 	var wg sync.WaitGroup // so that a silent broker costs only one timeout
 	wg.Go(func() { connected, silent = v.node.Clients(v.Context()) })
-	wg.Go(func() { guests = v.node.Guests(v.Context()) })
+	wg.Go(func() { seen = v.node.SeenClients(v.Context()) })
 	use, err := collectTopicUse(v, topicuse.Query{})
 	wg.Wait()
 	if err != nil {
@@ -56,17 +56,17 @@ func collectClients(v *visit) (_ *topicuse.Clients, silent []id.BrokerID, err er
 			use.Brokers, use.Complete = append(use.Brokers, topicuse.BrokerStatus{ID: b, Problem: "did not respond"}), false
 		}
 	}
-	var sessions []Guest
+	var sessions []SeenClient
 	for _, c := range append(ZooKeeperClients(v.view), connected...) {
-		if g := (Guest{c.shortened(), v.now.UnixMilli()}); c.isBareSession() {
+		if g := (SeenClient{c.shortened(), v.now.UnixMilli()}); c.isBareSession() {
 			sessions = append(sessions, g)
 		} else {
-			guests = append(guests, g)
+			seen = append(seen, g)
 		}
 	}
-	nameConsumers(guests, use.rows)
-	guests = merged(append(joinConsumers(guests), sessions...))
-	return &topicuse.Clients{Coverage: use.Coverage, Clients: withTopics(guests, use.rows)}, silent, nil
+	nameConsumers(seen, use.rows)
+	seen = merged(append(joinConsumers(seen), sessions...))
+	return &topicuse.Clients{Coverage: use.Coverage, Clients: withTopics(seen, use.rows)}, silent, nil
 }
 
 // legacyRank is 1 for a client that needs old protocols, and else 0.
@@ -83,7 +83,7 @@ type clientAt struct{ id, host string }
 var jvmMemberID = lazyregexp.New(`^(.+)_[^_]+-\d{13}-[0-9a-f]{8}$`)
 
 // nameConsumers gives each ZooKeeper-based consumer the client ID that it has on the Kafka port.
-func nameConsumers(guests []Guest, rows []topicuse.Row) {
+func nameConsumers(seen []SeenClient, rows []topicuse.Row) {
 	fetchers := map[clientAt]string{} // by group
 	for _, r := range rows {
 		if r.ZooKeeper && r.Client != "" {
@@ -92,8 +92,8 @@ func nameConsumers(guests []Guest, rows []topicuse.Row) {
 			}
 		}
 	}
-	for i := range guests {
-		g := &guests[i]
+	for i := range seen {
+		g := &seen[i]
 		g.Client = g.shortened() // older nodes keep the suffixes of Kafka 0.8.1
 		if g.isZooKeeperConsumer() {
 			group := jvmMemberID.ReplaceAllString(g.ID, "$1")
@@ -105,17 +105,17 @@ func nameConsumers(guests []Guest, rows []topicuse.Row) {
 // joinConsumers prepares the entries of each ZooKeeper-based consumer for merged. Its registration and its
 // Kafka connections get the same library. The past sessions of its host are dropped, because a session is
 // recorded before it registers. Entries that outlast the consumer by an hour are another application's.
-func joinConsumers(guests []Guest) []Guest {
-	consumers, hosts := map[clientAt]Guest{}, map[string]int64{}
-	for _, g := range guests {
+func joinConsumers(seen []SeenClient) []SeenClient {
+	consumers, hosts := map[clientAt]SeenClient{}, map[string]int64{}
+	for _, g := range seen {
 		if at := (clientAt{g.ID, g.Host}); g.isZooKeeperConsumer() && g.Seen > consumers[at].Seen {
 			consumers[at], hosts[g.Host] = g, max(hosts[g.Host], g.Seen)
 		}
 	}
 	const hourMs = int64(time.Hour / time.Millisecond)
 	reported := map[clientAt]string{} // the library on the Kafka port; "" if any connection has reported none
-	for i := range guests {
-		g := &guests[i]
+	for i := range seen {
+		g := &seen[i]
 		at := clientAt{g.ID, g.Host}
 		consumer, exists := consumers[at]
 		if !exists || g.isZooKeeperConsumer() || g.Seen > consumer.Seen+hourMs {
@@ -126,12 +126,12 @@ func joinConsumers(guests []Guest) []Guest {
 		}
 		g.Library = cmp.Or(g.Library, consumer.Library)
 	}
-	for i := range guests {
-		if g := &guests[i]; g.isZooKeeperConsumer() {
+	for i := range seen {
+		if g := &seen[i]; g.isZooKeeperConsumer() {
 			g.Library = cmp.Or(reported[clientAt{g.ID, g.Host}], g.Library)
 		}
 	}
-	return slices.DeleteFunc(guests, func(g Guest) bool {
+	return slices.DeleteFunc(seen, func(g SeenClient) bool {
 		seen, hasConsumer := hosts[g.Host]
 		return g.isBareSession() && hasConsumer && g.Seen <= seen+hourMs
 	})
@@ -139,11 +139,11 @@ func joinConsumers(guests []Guest) []Guest {
 
 // merged combines a client's entries from all brokers into one row. A client seen over an hour
 // after its last legacy request gets a second row, since it may have been upgraded.
-func merged(all []Guest) (out []Guest) {
-	order := func(a, b Guest) int {
+func merged(all []SeenClient) (out []SeenClient) {
+	order := func(a, b SeenClient) int {
 		return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Host, b.Host), cmp.Compare(a.Library, b.Library))
 	}
-	oldFirst := func(a, b Guest) int {
+	oldFirst := func(a, b SeenClient) int {
 		return cmp.Or(order(a, b), cmp.Compare(b.legacyRank(), a.legacyRank()), cmp.Compare(b.Seen, a.Seen))
 	}
 	for _, g := range slices.SortedFunc(slices.Values(all), oldFirst) {
@@ -167,8 +167,8 @@ func oldest(a, b string) string {
 
 // withTopics adds each use of a topic to the client that fits it best. If the history has evicted that
 // client, the use brings it back.
-func withTopics(guests []Guest, rows []topicuse.Row) []topicuse.Client {
-	clients := make([]topicuse.Client, 0, len(guests))
+func withTopics(seen []SeenClient, rows []topicuse.Row) []topicuse.Client {
+	clients := make([]topicuse.Client, 0, len(seen))
 	indexes := map[clientAt][]int{}
 	add := func(c topicuse.Client) {
 		at := clientAt{c.Client, c.Host}
@@ -176,7 +176,7 @@ func withTopics(guests []Guest, rows []topicuse.Row) []topicuse.Client {
 		indexes[at] = append(indexes[at], len(clients))
 		clients = append(clients, c)
 	}
-	for _, g := range guests {
+	for _, g := range seen {
 		add(topicuse.Client{Client: g.ID, Host: g.Host, Library: g.Library, Needs: g.Old, LastSeen: time.UnixMilli(g.Seen).UTC()})
 	}
 	for i := range rows {

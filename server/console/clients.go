@@ -16,12 +16,12 @@ import (
 var clientsPage = page{"GET /clients", "clients", limitConcurrency(showClients)}
 
 type clientsBody struct {
-	Mood, Verdict string
-	Watched       string
-	Silent        []id.BrokerID // brokers that did not report their clients
-	Gaps          []string      // what else is missing
-	WeakAcks      int           // applications that write with acks=0 or 1
-	Clients       *list[topicuse.Client]
+	Severity, Verdict string
+	Watched           string
+	Silent            []id.BrokerID // brokers that did not report their clients
+	Gaps              []string      // what else is missing
+	WeakAcks          int           // applications that write with acks=0 or 1
+	Clients           *list[topicuse.Client]
 }
 
 func hasWeakAcks(c *topicuse.Client) bool {
@@ -44,7 +44,7 @@ func showClients(v *visit) (string, any, error) {
 		return "", clientsFile(report, silent), nil
 	}
 	v.minPause = 5 // each broker sends its whole history
-	b := &clientsBody{Mood: severityOK, Verdict: "No client needs legacy protocols", Silent: silent, Watched: watched(v, &report.Coverage)}
+	b := &clientsBody{Severity: severityOK, Verdict: "No client needs legacy protocols", Silent: silent, Watched: watched(v, &report.Coverage)}
 	responded := report.Coverage
 	responded.Brokers = slices.DeleteFunc(responded.Brokers, func(s topicuse.BrokerStatus) bool { return slices.Contains(silent, s.ID) })
 	b.Gaps = responded.Gaps()
@@ -58,14 +58,14 @@ func showClients(v *visit) (string, any, error) {
 		}
 	}
 	if len(silent) > 0 {
-		b.Mood, b.Verdict = severityWarning, "No known client needs legacy protocols"
+		b.Severity, b.Verdict = severityWarning, "No known client needs legacy protocols"
 	}
 	if old > 0 {
 		verb := "need"
 		if old == 1 {
 			verb = "needs"
 		}
-		b.Mood = severityWarning
+		b.Severity = severityWarning
 		b.Verdict = fmt.Sprintf("%s of %s %s legacy protocols", number(old), display.Count(len(rows), "client"), verb)
 	}
 	b.Clients = newList(v, "", "Clients", rows, searchedText, clientColumns(v))

@@ -37,8 +37,8 @@ func TestClientsThatHaveLeft(t *testing.T) {
 	open := serve(t, n, nil)
 	then := time.Now().Add(-30 * 24 * time.Hour)
 	n.clients = []Client{{ID: "=1+1", Host: "10.0.0.1"}}
-	n.guests = []Guest{{n.clients[0], 1}, {Client{ID: "monthly", Host: "10.0.0.2", Old: "Fetch 2, Produce 1"}, then.UnixMilli()}, {Client{ID: "monthly", Host: "10.0.0.2", Old: "Fetch 0"}, 1}}
-	n.guests = append(n.guests, Guest{Client{ID: "monthly", Host: "10.0.0.2"}, then.UnixMilli() + 1}) // its connection for metadata
+	n.seen = []SeenClient{{n.clients[0], 1}, {Client{ID: "monthly", Host: "10.0.0.2", Old: "Fetch 2, Produce 1"}, then.UnixMilli()}, {Client{ID: "monthly", Host: "10.0.0.2", Old: "Fetch 0"}, 1}}
+	n.seen = append(n.seen, SeenClient{Client{ID: "monthly", Host: "10.0.0.2"}, then.UnixMilli() + 1}) // its connection for metadata
 	assertPage(t, "the page", open("/clients", ""), 200, "1 of 2 clients", "Fetch 0, Produce 1", "30 days ago", ">now<")
 	n.clients = append(n.clients, Client{ID: "monthly", Host: "10.0.0.2"})
 	assertPage(t, "upgraded", open("/clients", ""), 200, "1 of 3 clients", "30 days ago")

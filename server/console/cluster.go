@@ -18,7 +18,7 @@ import (
 
 var clusterPage = page{"GET /{$}", "cluster", showCluster}
 
-// Severities, which are stored in Mood fields and used as CSS classes.
+// The severities of findings and states, which are also CSS classes.
 const (
 	severityOK      = "good"
 	severityWarning = "care" // needs attention
@@ -38,22 +38,22 @@ type clusterBody struct {
 	stalls        []display.Stall
 	offlineAdvice string // for the first partition without a leader
 
-	Mood, Verdict   string
-	Troubles        []finding    // current problems, most severe first
-	Warnings        []finding    // risks that do not affect clients yet
-	WarningRows     []warningRow // the first of Warnings
-	HasMoreWarnings bool         // than WarningRows has
-	Figures         []figure
-	Brokers         *list[brokerRow]
-	Moves           *list[move]
-	Log             *list[logMember] // the members of the quorum that are not in Brokers; nil if it is unknown
-	Size, Topics    int              // numbers of brokers and topics
-	Partitions      display.Partitions
-	Quorum          string // empty if unknown
-	Term            int32  // 0 if unknown
-	Level           uint32
-	Index           id.Index
-	Backup          *backupapi.Status // nil without an object store
+	Severity, Verdict string
+	Troubles          []finding    // current problems, most severe first
+	Warnings          []finding    // risks that do not affect clients yet
+	WarningRows       []warningRow // the first of Warnings
+	HasMoreWarnings   bool         // than WarningRows has
+	Figures           []figure
+	Brokers           *list[brokerRow]
+	Moves             *list[move]
+	Log               *list[logMember] // the members of the quorum that are not in Brokers; nil if it is unknown
+	Size, Topics      int              // numbers of brokers and topics
+	Partitions        display.Partitions
+	Quorum            string // empty if unknown
+	Term              int32  // 0 if unknown
+	Level             uint32
+	Index             id.Index
+	Backup            *backupapi.Status // nil without an object store
 
 	brokers     []brokerRow
 	underMinISR []string    // partitions that have a leader, and too few replicas in sync for acks=all
@@ -67,7 +67,7 @@ type brokerRow struct {
 	ID                    id.BrokerID
 	Address, Rack         string
 	Build                 string
-	Mood, State           string
+	Severity, State       string
 	Controller, Votes     bool
 	ControllerOnly        bool
 	Leads, InSync         int
@@ -90,7 +90,7 @@ func showCluster(v *visit) (string, any, error) {
 		func(r *brokerRow) string { return fmt.Sprint(r.ID, " ", r.Address, " ", r.Rack, " ", r.State) },
 		[]column[brokerRow]{
 			{name: "Broker", render: (*brokerRow).who},
-			{name: "State", render: func(r *brokerRow) cell { return inState(r.Mood, r.State).and(r.role()) }},
+			{name: "State", render: func(r *brokerRow) cell { return inState(r.Severity, r.State).and(r.role()) }},
 			{
 				name:   "Leaders",
 				help:   "Partitions that this broker leads",
@@ -144,7 +144,7 @@ func examine(v *visit) (*clusterBody, []Report, error) {
 		// Peers ignore a removed node and its metadata is stale, so its other findings are invalid.
 		b.removed = true
 		b.Troubles = []finding{{severityError, "This node", "membership: " + reports[i].Removed + "."}}
-		b.Mood, b.Verdict = severityError, "This node is no longer a member of the cluster"
+		b.Severity, b.Verdict = severityError, "This node is no longer a member of the cluster"
 	}
 	b.Size = len(state.WithBrokerRole(v.view.RegisteredBrokers()))
 	return b, reports, nil
@@ -217,17 +217,17 @@ func (b *clusterBody) listBrokers(v *state.View, reports []Report) {
 		i := slices.IndexFunc(reports, func(r Report) bool { return r.Broker == row.ID })
 		switch {
 		case row.Liveness == state.Left:
-			r.Mood, r.State = severityWarning, stopped
+			r.Severity, r.State = severityWarning, stopped
 		case i < 0 || reports[i].Silent:
-			r.Mood, r.State = severityError, silent
+			r.Severity, r.State = severityError, silent
 		case row.Liveness != state.Live:
-			r.Mood, r.State = severityError, fenced
+			r.Severity, r.State = severityError, fenced
 		case !reports[i].Serves:
-			r.Mood, r.State = severityError, "Not ready"
+			r.Severity, r.State = severityError, "Not ready"
 		case len(reports[i].Reasons) > 0:
-			r.Mood, r.State = severityWarning, "Degraded"
+			r.Severity, r.State = severityWarning, "Degraded"
 		default:
-			r.Mood, r.State = severityOK, "Healthy"
+			r.Severity, r.State = severityOK, "Healthy"
 		}
 		if i >= 0 {
 			r.measure(&reports[i])

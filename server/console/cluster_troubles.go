@@ -27,8 +27,8 @@ func (b *clusterBody) findTroubles(v *state.View, quorum *kmsg.DescribeQuorumRes
 	b.setVerdict()
 }
 
-func (b *clusterBody) addTrouble(mood, where, format string, args ...any) {
-	b.Troubles = append(b.Troubles, finding{mood, where, fmt.Sprintf(format, args...)})
+func (b *clusterBody) addTrouble(severity, where, format string, args ...any) {
+	b.Troubles = append(b.Troubles, finding{severity, where, fmt.Sprintf(format, args...)})
 }
 
 func (b *clusterBody) findQuorumTroubles(quorum *kmsg.DescribeQuorumResponseTopicPartition, reports []Report) {
@@ -80,12 +80,12 @@ func (b *clusterBody) findBrokersOutOfService() {
 		}
 		switch r.State {
 		case stopped:
-			b.addTrouble(r.Mood, fmt.Sprintf("Broker %d", r.ID), "The broker was shut down and is still registered%s.", r.atAddress())
+			b.addTrouble(r.Severity, fmt.Sprintf("Broker %d", r.ID), "The broker was shut down and is still registered%s.", r.atAddress())
 		case fenced:
-			b.addTrouble(r.Mood, fmt.Sprintf("Broker %d", r.ID),
+			b.addTrouble(r.Severity, fmt.Sprintf("Broker %d", r.ID),
 				"The broker is running%s, but the controller has fenced it, so it leads no partitions.", r.atAddress())
 		case silent:
-			b.addTrouble(r.Mood, fmt.Sprintf("Broker %d", r.ID),
+			b.addTrouble(r.Severity, fmt.Sprintf("Broker %d", r.ID),
 				"The broker does not respond%s. "+
 					"Check its process, its disks and the network between the nodes.", r.atAddress())
 		}
@@ -100,7 +100,7 @@ func (b *clusterBody) addReportedTroubles(reports []Report) {
 			where = "This node"
 		}
 		for _, why := range groupFailedReplicas(r.Reasons) {
-			mood := severityWarning
+			severity := severityWarning
 			switch {
 			case why.Name == display.ReasonNoLeader, why.Name == display.ReasonMinISR, why.Name == display.ReasonLoss:
 				continue // reported above for the whole cluster
@@ -109,21 +109,21 @@ func (b *clusterBody) addReportedTroubles(reports []Report) {
 				why.Name == display.ReasonUnavailable,
 				why.Name == display.ReasonConflict,
 				why.Name == display.ReasonExpired:
-				mood = severityError
+				severity = severityError
 			}
-			b.addTrouble(mood, where, "%s: %s.", why.Name, strings.TrimSuffix(why.Detail, "."))
+			b.addTrouble(severity, where, "%s: %s.", why.Name, strings.TrimSuffix(why.Detail, "."))
 		}
 	}
 }
 
 func (b *clusterBody) setVerdict() {
-	slices.SortStableFunc(b.Troubles, func(x, y finding) int { return cmp.Compare(x.Mood, y.Mood) }) // "bad" sorts before "care"
+	slices.SortStableFunc(b.Troubles, func(x, y finding) int { return cmp.Compare(x.Severity, y.Severity) }) // "bad" sorts before "care"
 	switch n := len(b.Troubles); {
 	case n == 0:
-		b.Mood, b.Verdict = severityOK, "The cluster is healthy"
+		b.Severity, b.Verdict = severityOK, "The cluster is healthy"
 	case n == 1:
-		b.Mood, b.Verdict = b.Troubles[0].Mood, "1 problem needs attention"
+		b.Severity, b.Verdict = b.Troubles[0].Severity, "1 problem needs attention"
 	default:
-		b.Mood, b.Verdict = b.Troubles[0].Mood, fmt.Sprintf("%d problems need attention", n)
+		b.Severity, b.Verdict = b.Troubles[0].Severity, fmt.Sprintf("%d problems need attention", n)
 	}
 }

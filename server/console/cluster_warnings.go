@@ -11,10 +11,10 @@ import (
 // addWarnings adds the risks that need action. A cluster that has any is not called healthy, unless they concern
 // only clients that it may not have (uncoveredHosts).
 func (b *clusterBody) addWarnings(risks []finding) {
-	b.Warnings = slices.DeleteFunc(risks, func(f finding) bool { return f.Mood == severityNote })
+	b.Warnings = slices.DeleteFunc(risks, func(f finding) bool { return f.Severity == severityNote })
 	isAtRisk := slices.ContainsFunc(b.Warnings, func(f finding) bool { return f.Where != whereCertificates })
 	if isAtRisk && len(b.Troubles) == 0 {
-		b.Mood = severityWarning
+		b.Severity = severityWarning
 		b.Verdict = "The cluster is serving, with " + display.Count(len(b.Warnings), "warning")
 	}
 	rows := mergeWarnings(b.Warnings)

@@ -4,9 +4,9 @@ import "github.com/barnabas-mq/barnabas/internal/base/lazyregexp"
 
 // finding is a problem or risk reported to the operator.
 type finding struct {
-	Mood  string `json:"mood"`
-	Where string `json:"where"`
-	What  string `json:"what"`
+	Severity string `json:"mood"`
+	Where    string `json:"where"`
+	What     string `json:"what"`
 }
 
 // phrase is a stretch of a finding's text, and the command that follows it, if any.

@@ -22,21 +22,21 @@ var groupPage = page{"GET /groups/{group}", "group", withGroupID(showGroupOrLag)
 
 // groupBody is the data of a group's page.
 type groupBody struct {
-	Name, Kind  string
-	Mood, State string
-	Strategy    string // current assignor, if any
-	Assignment  display.Assignment
-	Separate    bool   // its ZooKeeper side and its Kafka side are separate
-	Conflict    string // see state.View.OffsetConflict
-	Stalls      string // describes its stalled partitions, if it has any
-	Size        int    // members
-	Movable     bool   // its offsets can be reset
-	Members     *list[memberRow]
-	Lag         groupLag
-	LagCurve    curve
-	Topics      int
-	Partitions  *list[position]
-	Rebalances  []rebalance // newest first
+	Name, Kind      string
+	Severity, State string
+	Strategy        string // current assignor, if any
+	Assignment      display.Assignment
+	Separate        bool   // its ZooKeeper side and its Kafka side are separate
+	Conflict        string // see state.View.OffsetConflict
+	Stalls          string // describes its stalled partitions, if it has any
+	Size            int    // members
+	Movable         bool   // its offsets can be reset
+	Members         *list[memberRow]
+	Lag             groupLag
+	LagCurve        curve
+	Topics          int
+	Partitions      *list[position]
+	Rebalances      []rebalance // newest first
 
 	members []memberRow
 }
@@ -125,7 +125,7 @@ func showGroup(v *visit) (string, any, error) {
 		b.addSeparateMembers(v.view)
 	}
 	if word := zooKeeperSideState(v.view, name); word != "" && len(g.Members) == 0 {
-		b.Mood, b.State = groupState(word)
+		b.Severity, b.State = groupState(word)
 	}
 	b.addStalls(v)
 	b.sortMembers()
@@ -252,7 +252,7 @@ func (b *groupBody) describe(v *visit, g *state.Group) error {
 	if err := readError(got.ErrorCode); err != nil {
 		return err
 	}
-	b.Mood, b.State = groupState(got.State)
+	b.Severity, b.State = groupState(got.State)
 	b.Strategy = got.Protocol
 	for i := range got.Members {
 		m := &got.Members[i]
@@ -281,7 +281,7 @@ func (b *groupBody) describeShare(v *visit, g *state.Group) {
 	if len(g.Members) > 0 {
 		phase = "Stable"
 	}
-	b.Mood, b.State = groupState(phase)
+	b.Severity, b.State = groupState(phase)
 	for _, m := range g.Members {
 		r := memberRow{ID: m.ID, Client: m.Client, Instance: m.Instance, Host: m.Host, Kind: display.Share}
 		for _, t := range m.Share.Assigned {

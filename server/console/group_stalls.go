@@ -20,17 +20,17 @@ func visibleStalls(v *visit, group string) map[string][]display.Stall {
 }
 
 // stateDespiteStalls corrects a state that looks healthy. Kafka calls a group stable as long as its members send heartbeats.
-func stateDespiteStalls(mood, state string, stalls []display.Stall) (string, string) {
-	if mood == severityOK && len(stalls) > 0 {
+func stateDespiteStalls(severity, state string, stalls []display.Stall) (string, string) {
+	if severity == severityOK && len(stalls) > 0 {
 		return severityWarning, "Stalled"
 	}
-	return mood, state
+	return severity, state
 }
 
 // addStalls reports the group's stalled partitions in the words of `barnabas cluster doctor`.
 func (b *groupBody) addStalls(v *visit) {
 	stalls := visibleStalls(v, b.Name)[b.Name]
-	b.Mood, b.State = stateDespiteStalls(b.Mood, b.State, stalls)
+	b.Severity, b.State = stateDespiteStalls(b.Severity, b.State, stalls)
 	if len(stalls) > 0 {
 		b.Stalls = display.DescribeStalls(stalls)
 	}

@@ -12,12 +12,12 @@ import (
 var groupsPage = page{"GET /groups", "groups", limitConcurrency(showGroups)}
 
 type groupRow struct {
-	Name, Kind  string
-	Mood, State string
-	Members     int
-	Lag         groupLag
-	Rebalanced  string // how long ago; "": never
-	Cause       string
+	Name, Kind      string
+	Severity, State string
+	Members         int
+	Lag             groupLag
+	Rebalanced      string // how long ago; "": never
+	Cause           string
 
 	rebalancedAt int64
 }
@@ -49,8 +49,8 @@ func showGroups(v *visit) (string, any, error) {
 		if g.Share {
 			r.Kind = display.Share
 		}
-		r.Mood, r.State = groupState(st)
-		r.Mood, r.State = stateDespiteStalls(r.Mood, r.State, stalls[g.Name])
+		r.Severity, r.State = groupState(st)
+		r.Severity, r.State = stateDespiteStalls(r.Severity, r.State, stalls[g.Name])
 		if events := admin.RebalanceEvents(v.view, g); len(events) > 0 {
 			last := events[len(events)-1]
 			r.rebalancedAt = last.Time.UnixMilli()
@@ -65,7 +65,7 @@ func showGroups(v *visit) (string, any, error) {
 	}
 	l := newList(v, "", "Groups", rows, func(r *groupRow) string { return r.Name + " " + r.Kind + " " + r.State }, []column[groupRow]{
 		{name: "Group", render: func(r *groupRow) cell { return linked(r.Name, link("groups", r.Name)) }},
-		{name: "State", render: func(r *groupRow) cell { return inState(r.Mood, r.State) }},
+		{name: "State", render: func(r *groupRow) cell { return inState(r.Severity, r.State) }},
 		{name: "Type", help: "Group protocol used by the members", class: "wide", render: func(r *groupRow) cell { return text(r.Kind) }},
 		{
 			name:   "Members",
@@ -124,7 +124,7 @@ func groupStates(v *visit) (map[string]string, error) {
 }
 
 // groupState maps a Kafka group state to a severity and label.
-func groupState(word string) (mood, text string) {
+func groupState(word string) (severity, text string) {
 	switch word {
 	case "Stable":
 		return severityOK, word

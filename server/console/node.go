@@ -32,8 +32,8 @@ type Node interface {
 	GroupLogs(ctx context.Context, v *state.View, groups []string) *groupcoord.LagLogs
 	// Clients returns the connected clients, and the brokers that did not report theirs.
 	Clients(ctx context.Context) (all []Client, silent []id.BrokerID)
-	// Guests returns the client histories of the live brokers.
-	Guests(ctx context.Context) []Guest
+	// SeenClients returns the client histories of the live brokers.
+	SeenClients(ctx context.Context) []SeenClient
 	// TopicUse returns one report for each registered broker that serves clients, sorted by ID.
 	TopicUse(ctx context.Context, q topicuse.Query) []topicuse.NodeReport
 	// Decode converts a key or value of a schema subject, such as orders-value, to JSON. It returns

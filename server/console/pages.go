@@ -5,12 +5,11 @@
 // Pages holds the HTTP handlers, which reach the cluster through Node. A visit is one request, with
 // its user (the visitor) and one immutable metadata view. A change is a form that modifies the
 // cluster, and a list is a paginated table whose columns render cells. ask sends a Kafka request as
-// the visitor. History and GuestBook record a node's load and clients. In routes and template
-// names, "rights" means ACLs.
+// the visitor. History and ClientHistory record a node's load and clients.
 //
-// A plan is what a change will do, shown for confirmation. A finding is a problem or risk, and a Mood
-// field holds its severity (cluster.go). The checkup lists the findings of `barnabas cluster doctor`.
-// A guest is a client that a broker has seen, whether or not it is still connected. A silent broker did
+// A plan is what a change will do, shown for confirmation. A finding is a problem or a risk. The
+// checkup lists the findings of `barnabas cluster doctor`.
+// A silent broker did
 // not respond. A position is a group's progress in one partition. The sides of a group are its
 // ZooKeeper-based members and its Kafka-protocol members; separate sides share neither partitions nor
 // offsets. A type named *Body is the data of one page's template, which reads its exported fields.

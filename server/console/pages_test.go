@@ -38,7 +38,7 @@ type fakeNode struct {
 	reports []Report
 	history History
 	clients []Client
-	guests  []Guest
+	seen    []SeenClient
 	uses    []topicuse.NodeReport
 	respond func(kmsg.Request) kmsg.Response // handles Kafka requests; if nil, they fail
 	silent  []id.BrokerID                    // unreachable brokers
@@ -81,7 +81,7 @@ func (n *fakeNode) View() *state.View                           { return n.state
 func (n *fakeNode) Self() id.BrokerID                           { return max(n.self, 1) }
 func (n *fakeNode) ZnodeAccess() ZnodeAccess                    { return n.znodes }
 func (n *fakeNode) Reports(context.Context) []Report            { return n.reports }
-func (n *fakeNode) Guests(context.Context) []Guest              { return n.guests }
+func (n *fakeNode) SeenClients(context.Context) []SeenClient    { return n.seen }
 func (n *fakeNode) Watching(context.Context, string) []Watching { return nil }
 func (n *fakeNode) Clients(context.Context) ([]Client, []id.BrokerID) {
 	return n.clients, n.silent
@@ -277,7 +277,7 @@ func TestCheckup(t *testing.T) {
 		}
 		findings := ""
 		for _, f := range answer.Found {
-			findings += f.Mood + " " + f.Where + ": " + f.What
+			findings += f.Severity + " " + f.Where + ": " + f.What
 		}
 		if len(answer.Found) > 1 || (c.want == "") != (findings == "") || !strings.HasPrefix(findings, c.want) {
 			t.Errorf("want %q, got %q", c.want, findings)

@@ -28,8 +28,8 @@ func text(s string) cell { return cell{{Text: s}} }
 func linked(s, to string) cell { return cell{{Text: s, Link: to}} }
 
 // inState returns a state label coloured by severity.
-func inState(mood, state string) cell {
-	return cell{{Text: state, Class: strings.TrimSpace("state " + mood)}}
+func inState(severity, state string) cell {
+	return cell{{Text: state, Class: strings.TrimSpace("state " + severity)}}
 }
 
 // and appends secondary text, unless it is empty.

@@ -19,25 +19,25 @@ import (
 var topicPage = page{"GET /topics/{topic}", "topic", limitConcurrency(showTopic)}
 
 type topicBody struct {
-	Name        string
-	Mood, State string
-	Count       int32
-	Shape       string // partition count and replication factor
-	Figures     []figure
-	Partitions  *list[partitionRow]
-	Settings    []setting         // topic overrides first
-	Own         int               // number of overrides
-	Groups      []string          // groups with committed offsets
-	Clients     *topicClientsBody // nil if the user may not describe the cluster
+	Name            string
+	Severity, State string
+	Count           int32
+	Shape           string // partition count and replication factor
+	Figures         []figure
+	Partitions      *list[partitionRow]
+	Settings        []setting         // topic overrides first
+	Own             int               // number of overrides
+	Groups          []string          // groups with committed offsets
+	Clients         *topicClientsBody // nil if the user may not describe the cluster
 }
 
 type partitionRow struct {
-	Number      int32
-	Leader      id.BrokerID
-	Copies      []replicaRow
-	Start, End  id.Offset // -1: not known
-	Size        int64     // bytes of the largest replica; -1 if unknown
-	Mood, State string
+	Number          int32
+	Leader          id.BrokerID
+	Copies          []replicaRow
+	Start, End      id.Offset // -1: not known
+	Size            int64     // bytes of the largest replica; -1 if unknown
+	Severity, State string
 }
 
 // replicaRow is one replica.
@@ -104,7 +104,7 @@ func showTopic(v *visit) (string, any, error) {
 		}
 		var one display.Partitions
 		display.Add(&one, p.Leader, p.Replicas, p.ISR)
-		if r.Mood, r.State = partitionsState(&one); one.Offline > 0 {
+		if r.Severity, r.State = partitionsState(&one); one.Offline > 0 {
 			r.State = "No leader"
 		} else if one.UnderReplicated > 0 {
 			r.State = "Under-replicated"
@@ -112,7 +112,7 @@ func showTopic(v *visit) (string, any, error) {
 		rows = append(rows, r)
 		return true
 	})
-	b.Mood, b.State = partitionsState(&all)
+	b.Severity, b.State = partitionsState(&all)
 	b.Shape = shape(int(t.Partitions), copies)
 	if t.Mirror != "" {
 		b.Shape += " · read-only copy of mirror " + t.Mirror
@@ -125,7 +125,7 @@ func showTopic(v *visit) (string, any, error) {
 			n := strconv.Itoa(int(r.Number))
 			return linked(n, link("topics", t.Name, "records")+"?partition="+n)
 		}},
-		{name: "State", render: func(r *partitionRow) cell { return inState(r.Mood, r.State) }},
+		{name: "State", render: func(r *partitionRow) cell { return inState(r.Severity, r.State) }},
 		{name: "Leader", render: func(r *partitionRow) cell { return numberOr(r.Leader, "none") }},
 		{name: "Replicas", help: "Brokers that host a replica. Those in brackets are out of sync.", render: (*partitionRow).replicasCell},
 		{name: "Start offset", class: "n wide", render: func(r *partitionRow) cell { return numberOr(r.Start, "–") }},

@@ -21,11 +21,11 @@ type topicsBody struct {
 }
 
 type topicRow struct {
-	Name        string
-	Mood, State string
-	Partitions  int32
-	Copies      int
-	Stored      *total // bytes of all replicas; nil if the user is not authorized
+	Name            string
+	Severity, State string
+	Partitions      int32
+	Copies          int
+	Stored          *total // bytes of all replicas; nil if the user is not authorized
 
 	replicas int // of all partitions
 }
@@ -43,14 +43,14 @@ func showTopics(v *visit) (string, any, error) {
 				r.Copies = max(r.Copies, len(row.Target()))
 				return true
 			})
-			r.Mood, r.State = partitionsState(&p)
+			r.Severity, r.State = partitionsState(&p)
 			rows = append(rows, r)
 		}
 		return true
 	})
 	l := newList(v, "", "Topics", rows, func(r *topicRow) string { return r.Name }, []column[topicRow]{
 		{name: "Topic", render: func(r *topicRow) cell { return linked(r.Name, link("topics", r.Name)) }},
-		{name: "State", render: func(r *topicRow) cell { return inState(r.Mood, r.State) }},
+		{name: "State", render: func(r *topicRow) cell { return inState(r.Severity, r.State) }},
 		{
 			name:   "Partitions",
 			class:  "n",
@@ -70,7 +70,7 @@ func showTopics(v *visit) (string, any, error) {
 	return "Topics", &topicsBody{l, listDeletedTopics(v)}, nil
 }
 
-func partitionsState(p *display.Partitions) (mood, text string) {
+func partitionsState(p *display.Partitions) (severity, text string) {
 	switch {
 	case p.Offline > 0:
 		return severityError, fmt.Sprintf("%d without a leader", p.Offline)

@@ -94,23 +94,23 @@ func TestUnusedTopics(t *testing.T) {
 func TestZooKeeperConsumerIsOneRow(t *testing.T) {
 	const host, jvm = "10.0.0.1", "Kafka's Java consumer"
 	now := time.Now().UnixMilli()
-	session, member := Guest{Client{Host: host, Old: "ZooKeeper"}, now - 1e7}, Guest{Client{"g", host, jvm, "ZooKeeper"}, now}
+	session, member := SeenClient{Client{Host: host, Old: "ZooKeeper"}, now - 1e7}, SeenClient{Client{"g", host, jvm, "ZooKeeper"}, now}
 	for name, c := range map[string]struct {
-		guests  []Guest
+		seen    []SeenClient
 		fetcher string
 		want    string
 	}{
-		"default client ID": {[]Guest{session, member, {Client{ID: "g", Host: host}, now}, {Client{"g", host, "", "Fetch 0"}, now}}, "g",
+		"default client ID": {[]SeenClient{session, member, {Client{ID: "g", Host: host}, now}, {Client{"g", host, "", "Fetch 0"}, now}}, "g",
 			"g, " + jvm + ", Fetch 0, ZooKeeper, [t]"},
-		"own client ID":    {[]Guest{session, member, {Client{ID: "app", Host: host}, now}}, "app", "app, " + jvm + ", ZooKeeper, [t]"},
-		"reported library": {[]Guest{member, {Client{"g", host, "kgo 1", ""}, now}}, "", "g, kgo 1, ZooKeeper, []"},
-		"stored by 0.10.0": {[]Guest{member, {Client{"g_host-1700000000000-0123abcd", host, jvm, "ZooKeeper"}, now - 1}}, "",
+		"own client ID":    {[]SeenClient{session, member, {Client{ID: "app", Host: host}, now}}, "app", "app, " + jvm + ", ZooKeeper, [t]"},
+		"reported library": {[]SeenClient{member, {Client{"g", host, "kgo 1", ""}, now}}, "", "g, kgo 1, ZooKeeper, []"},
+		"stored by 0.10.0": {[]SeenClient{member, {Client{"g_host-1700000000000-0123abcd", host, jvm, "ZooKeeper"}, now - 1}}, "",
 			"g, " + jvm + ", ZooKeeper, []"},
-		"outlasted": {[]Guest{{session.Client, now}, {member.Client, now - 1e7}, {Client{"g", host, "kgo 1", ""}, now}}, "",
+		"outlasted": {[]SeenClient{{session.Client, now}, {member.Client, now - 1e7}, {Client{"g", host, "kgo 1", ""}, now}}, "",
 			", , ZooKeeper, []; g, " + jvm + ", ZooKeeper, []; g, kgo 1, , []"},
 	} {
 		n := newNode(t, topic("t", 1))
-		n.guests = c.guests
+		n.seen = c.seen
 		if c.fetcher != "" {
 			n.use(topicuse.Key{Topic: "t", Role: topicuse.Consumer, Client: c.fetcher}, 0)
 			n.use(topicuse.Key{Topic: "t", Role: topicuse.Member, Client: "g", Group: "g", Library: jvm, ZooKeeper: true}, 0)

@@ -68,7 +68,7 @@ func tagAssignment(v *state.View, g *kmsg.DescribeGroupsResponseGroup) {
 		return
 	}
 	for _, r := range row.Rebalances {
-		if r.Kind == state.KindLegacy {
+		if r.Kind == state.KindZooKeeper {
 			a.Moved = r.Moved
 		}
 	}

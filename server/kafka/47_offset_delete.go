@@ -136,7 +136,7 @@ func readByZnodes(v *state.View, group string, topics map[string]bool) {
 	if !live || topics == nil {
 		return
 	}
-	if row, ok := v.Legacy(group); ok {
+	if row, ok := v.ZooKeeperGroup(group); ok {
 		for _, t := range row.Topics {
 			topics[t.Name] = true
 		}

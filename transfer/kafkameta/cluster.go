@@ -226,7 +226,7 @@ func (c *Cluster) Counts() (n Counts) {
 		switch parent, _ := state.SplitPath(path); {
 		case parent == "/consumers":
 			n.ZooKeeperGroups++
-		case state.HoldsRights(path):
+		case state.HoldsACLs(path):
 			entries, _ := acl.Decode(z.Data) // Parse has reported a failure
 			n.ACLs += len(entries)
 		case !ztree.Kafkas(path) && !within(path, "/zookeeper"):

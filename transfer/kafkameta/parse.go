@@ -164,7 +164,7 @@ func (p *parser) readInside(path string, n zkclient.Node) {
 	case below(path, "/consumers") && state.ParsePath(parent).Kind == state.PathOffset:
 		p.malformed(parent, "an offset znode has children")
 	case isCopied(path):
-		if state.HoldsRights(path) {
+		if state.HoldsACLs(path) {
 			if _, err := acl.Decode(n.Data); err != nil {
 				p.malformed(path, err.Error())
 			}

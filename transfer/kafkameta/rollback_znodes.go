@@ -163,7 +163,7 @@ func (p *planner) copyZnode(prefix, at string, z *state.Znode) {
 	case had && bytes.Equal(old.Data, n.Data): // Kafka has run with it
 	case !had && len(n.Data) == 0 && implicitDirectory(at):
 		return
-	case state.HoldsRights(at):
+	case state.HoldsACLs(at):
 		n.Data = p.supportedACLs(at, n.Data)
 		if n.Data == nil {
 			return

@@ -8,7 +8,7 @@ import (
 )
 
 // A ZooKeeper-based consumer sees its group's members and topics as of the published generation
-// (state.Legacy). All members therefore compute their assignment from the same input, and learn of
+// (state.ZooKeeperGroup). All members therefore compute their assignment from the same input, and learn of
 // a change only when it is complete. A member's own registration is always live, as is the whole
 // tree for other clients.
 //
@@ -60,7 +60,7 @@ func (v View) Unlimited(o Observer) bool {
 }
 
 // Listing returns the generation that o sees if path is a group's ids directory, or else nil.
-func (v View) Listing(path string, o Observer) *state.Legacy {
+func (v View) Listing(path string, o Observer) *state.ZooKeeperGroup {
 	if !strings.HasPrefix(path, groupsDir) || !strings.HasSuffix(path, "/ids") {
 		return nil
 	}
@@ -68,7 +68,7 @@ func (v View) Listing(path string, o Observer) *state.Legacy {
 }
 
 // generation returns the generation through which o sees path, or nil for the live tree.
-func (v View) generation(path string, o Observer) *state.Legacy {
+func (v View) generation(path string, o Observer) *state.ZooKeeperGroup {
 	if o.Session == 0 {
 		return nil
 	}
@@ -94,7 +94,7 @@ func (v View) generation(path string, o Observer) *state.Legacy {
 	if !ok {
 		return nil
 	}
-	var found *state.Legacy // from the first of the session's groups that covers the path
+	var found *state.ZooKeeperGroup // from the first of the session's groups that covers the path
 	v.s.GroupsOf(o.Session, func(group string) bool {
 		if g := v.s.Generation(o.Session, group); g != nil && coversTopicPath(g, rest) {
 			found = g
@@ -105,7 +105,7 @@ func (v View) generation(path string, o Observer) *state.Legacy {
 }
 
 // coversTopicPath reports whether g determines the znode at "/brokers/topics" + rest.
-func coversTopicPath(g *state.Legacy, rest string) bool {
+func coversTopicPath(g *state.ZooKeeperGroup, rest string) bool {
 	switch {
 	case rest == "":
 		return g.AllTopics
@@ -118,7 +118,7 @@ func coversTopicPath(g *state.Legacy, rest string) bool {
 }
 
 // shownNode is Node for a member of g.
-func (v View) shownNode(path string, g *state.Legacy, o Observer) (Node, bool) {
+func (v View) shownNode(path string, g *state.ZooKeeperGroup, o Observer) (Node, bool) {
 	viewer := v.viewer(g, o)
 	switch {
 	case strings.HasPrefix(path, groupsDir):
@@ -178,7 +178,7 @@ func (v View) shownNode(path string, g *state.Legacy, o Observer) (Node, bool) {
 	return Node{Data: data, Stat: s}, true
 }
 
-func (v View) shownIDs(g *state.Legacy, o Observer, names []string) []string {
+func (v View) shownIDs(g *state.ZooKeeperGroup, o Observer, names []string) []string {
 	if m := v.viewer(g, o); m != nil {
 		return append(names, m.ID)
 	}
@@ -191,7 +191,7 @@ func (v View) shownIDs(g *state.Legacy, o Observer, names []string) []string {
 	return names
 }
 
-func (v View) shownTopics(g *state.Legacy, names []string) []string {
+func (v View) shownTopics(g *state.ZooKeeperGroup, names []string) []string {
 	for _, t := range g.All {
 		if _, ok := v.s.Topic(t); ok {
 			names = append(names, t)
@@ -201,7 +201,7 @@ func (v View) shownTopics(g *state.Legacy, names []string) []string {
 }
 
 // shownChildren is Children for a member of g.
-func (v View) shownChildren(path string, g *state.Legacy, o Observer, names []string) ([]string, Stat, bool) {
+func (v View) shownChildren(path string, g *state.ZooKeeperGroup, o Observer, names []string) ([]string, Stat, bool) {
 	n, ok := v.shownNode(path, g, o)
 	if !ok {
 		return names, Stat{}, false

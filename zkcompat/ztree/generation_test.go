@@ -80,7 +80,7 @@ func (m *machine) publish(next *pb.PublishGeneration) id.ZXID {
 	if next.Group == "" {
 		next.Group = "g"
 	}
-	row, _ := m.s.View().Legacy(next.Group)
+	row, _ := m.s.View().ZooKeeperGroup(next.Group)
 	next.Generation = row.Generation() + 1
 	return id.ZXID(m.must(&pb.Command{Body: &pb.Command_PublishGeneration{PublishGeneration: next}}).Zxid)
 }

@@ -14,7 +14,7 @@ import (
 func (m *machine) publishViews(next *pb.PublishGeneration, views ...*pb.MemberView) id.ZXID {
 	m.t.Helper()
 	c := &pb.PublishViews{Group: "g", Next: next, Views: views}
-	row, exists := m.s.View().Legacy("g")
+	row, exists := m.s.View().ZooKeeperGroup("g")
 	if exists {
 		c.Generation = row.Number
 		c.Revision = row.Revision

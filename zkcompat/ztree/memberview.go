@@ -17,10 +17,10 @@ import (
 // In a view, Assigned and Revoking are the partitions that the member holds, and Target those that it should
 // have. Stalled means that it has not followed its view for some time. Notified is the zxid at which its
 // watch on the member list last fired. An interim generation is one that all members share, and whose
-// partition maps omit what Kafka-protocol members held (state.Legacy.Omitted).
+// partition maps omit what Kafka-protocol members held (state.ZooKeeperGroup.Omitted).
 
 // viewer returns o's member if that has its own view in g, or else nil.
-func (v View) viewer(g *state.Legacy, o Observer) *state.Shown {
+func (v View) viewer(g *state.ZooKeeperGroup, o Observer) *state.Shown {
 	if !g.Coordinated {
 		return nil
 	}
@@ -31,7 +31,7 @@ func (v View) viewer(g *state.Legacy, o Observer) *state.Shown {
 // MemberView describes o's member view, if it has one. Such a session belongs to only one group.
 func (v View) MemberView(o Observer) (view jvmconsumer.View, ok bool) {
 	v.s.GroupsOf(o.Session, func(group string) bool {
-		g, _ := v.s.Legacy(group)
+		g, _ := v.s.ZooKeeperGroup(group)
 		if !g.HasViews() {
 			return true
 		}
@@ -50,7 +50,7 @@ func (v View) MemberView(o Observer) (view jvmconsumer.View, ok bool) {
 // OmitsPartitions reports whether o's partition maps are those of a member view or an interim generation.
 func (v View) OmitsPartitions(o Observer) (omits bool) {
 	v.s.GroupsOf(o.Session, func(group string) bool {
-		g, ok := v.s.Legacy(group)
+		g, ok := v.s.ZooKeeperGroup(group)
 		omits = ok && (len(g.Omitted) > 0 || v.viewer(g, o) != nil)
 		return !omits
 	})
@@ -59,7 +59,7 @@ func (v View) OmitsPartitions(o Observer) (omits bool) {
 
 // incoming returns who holds the partitions of a member's target that its view lacks. It omits those who
 // will not release them.
-func (v View) incoming(g *state.Legacy, o Observer, view *state.MemberView) (from jvmconsumer.Holders) {
+func (v View) incoming(g *state.ZooKeeperGroup, o Observer, view *state.MemberView) (from jvmconsumer.Holders) {
 	failuresAreKnown := v.s.Level() >= state.GroupFactsLevel
 	view.Target.Each(func(p state.TopicIDPartition, _ int32) {
 		if view.Assigned.Has(p) {
@@ -117,7 +117,7 @@ func (v View) mustRelease(o Observer, view *state.MemberView) bool {
 }
 
 // groupChangedSince reports whether ZooKeeper would have fired a member's watch that its view mutes.
-func (v View) groupChangedSince(g *state.Legacy, since id.ZXID) bool {
+func (v View) groupChangedSince(g *state.ZooKeeperGroup, since id.ZXID) bool {
 	if ids, ok := v.s.Znode(state.GroupDir(g.Group) + "/ids"); ok && ids.Stat.Pzxid > since {
 		return true
 	}
@@ -128,7 +128,7 @@ func (v View) groupChangedSince(g *state.Legacy, since id.ZXID) bool {
 }
 
 // lastEvent returns the zxid of the last change of path that fires the watches of m.
-func (v View) lastEvent(path string, g *state.Legacy, m *state.Shown) id.ZXID {
+func (v View) lastEvent(path string, g *state.ZooKeeperGroup, m *state.Shown) id.ZXID {
 	if path == "/brokers/topics" {
 		return g.AllZxid
 	}

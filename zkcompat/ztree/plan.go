@@ -129,7 +129,7 @@ func (v View) Plan(w Write, topicID []byte) Plan {
 	if name, ok := strings.CutPrefix(w.Path, ipsPath+"/"); ok {
 		return v.planIPConfig(w, name)
 	}
-	if state.HoldsRights(w.Path) && w.mayExpire() {
+	if state.HoldsACLs(w.Path) && w.mayExpire() {
 		return refuse(statepb.Code_NO_AUTH, "%s: a Kafka ACL must be a persistent znode, so that every change can be audited", w.Path)
 	}
 	switch p := state.ParsePath(w.Path); p.Kind {

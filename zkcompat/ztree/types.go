@@ -6,7 +6,7 @@
 // are rendered from their tables on each read. Members of a consumer group see part of the tree as
 // of the group's published generation (generation.go).
 //
-// A generation (state.Legacy) is a snapshot of a group's members and topics that the group
+// A generation (state.ZooKeeperGroup) is a snapshot of a group's members and topics that the group
 // coordinator publishes, so that all members compute the same assignment. A path is gated for a
 // reader (Observer) that sees it through a generation instead of the live tree. A registration is a
 // znode under /consumers/<group>/ids, and a claim creates one under owners. A row is a record in a
@@ -59,7 +59,7 @@ type Observer struct {
 	// Listed is the generation from which the session last listed the members (View.Listing), or
 	// nil. Their registrations stay readable, because old consumers fetch them one by one and fail
 	// if one has vanished.
-	Listed *state.Legacy
+	Listed *state.ZooKeeperGroup
 }
 
 // EventType is what happened to a node.

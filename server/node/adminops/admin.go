@@ -2,8 +2,8 @@
 // API performs operators' requests, and Pages supplies the web console's data. The port opens
 // first, so methods are called concurrently and even before Raft starts.
 //
-// A method* constant names an RPC on the inter-node port. A guest is a client that a broker has seen,
-// whether or not it is still connected. A silent broker is one that did not respond to a query.
+// A method* constant names an RPC on the inter-node port.
+// A silent broker is one that did not respond to a query.
 package adminops
 
 import (

@@ -14,8 +14,8 @@ import (
 	"github.com/barnabas-mq/barnabas/server/node/peers"
 )
 
-// methodGuests returns the callee's client history as a JSON []console.Guest. It has no payload.
-const methodGuests = "console.guests"
+// methodSeenClients returns the callee's client history as a JSON []console.SeenClient. It has no payload.
+const methodSeenClients = "console.guests"
 
 func pagesClient(c kafka.Client) console.Client {
 	return console.Client{ID: c.ID, Host: c.Host, Library: c.Software, Old: c.Old}
@@ -37,11 +37,11 @@ func (pg *Pages) RecordClients(ctx context.Context) error {
 			case <-ctx.Done():
 				return
 			case r := <-pg.registrations:
-				pg.guests.NoteConsumer(r.view, r.session)
+				pg.clientHistory.NoteConsumer(r.view, r.session)
 			}
 		}
 	})
-	pg.guests.Run(ctx, func() []console.Client {
+	pg.clientHistory.Run(ctx, func() []console.Client {
 		pg.collectTopicUse()
 		return append(pg.clients(), console.ZooKeeperClients(pg.Raft.View())...)
 	})
@@ -84,24 +84,24 @@ func (pg *Pages) hasServed() bool {
 }
 
 // ClientLeft, like SessionOpened, records clients too short-lived for periodic sampling.
-func (pg *Pages) ClientLeft(c kafka.Client) { pg.guests.Note(pagesClient(c)) }
+func (pg *Pages) ClientLeft(c kafka.Client) { pg.clientHistory.Note(pagesClient(c)) }
 
 // SessionOpened adds the client of a new ZooKeeper session to the history.
 func (pg *Pages) SessionOpened(v *state.View, session id.SessionID) {
 	if pg.hasServed() {
-		pg.guests.Note(console.SessionClient(v, session))
+		pg.clientHistory.Note(console.SessionClient(v, session))
 	}
 }
 
-// Guests collects the client histories of all live brokers concurrently.
-func (pg *Pages) Guests(ctx context.Context) []console.Guest {
-	all := pg.guests.Guests()
-	for _, answer := range peers.Query[[]console.Guest](ctx, pg.Peers, peers.Request{Method: methodGuests, Bulk: true}) {
+// SeenClients collects the client histories of all live brokers concurrently.
+func (pg *Pages) SeenClients(ctx context.Context) []console.SeenClient {
+	all := pg.clientHistory.SeenClients()
+	for _, answer := range peers.Query[[]console.SeenClient](ctx, pg.Peers, peers.Request{Method: methodSeenClients, Bulk: true}) {
 		all = append(all, answer.Value...)
 	}
 	return all
 }
 
-func (pg *Pages) handleGuests(context.Context, peer.Peer, []byte) ([]byte, error) {
-	return json.Marshal(pg.guests.Guests())
+func (pg *Pages) handleSeenClients(context.Context, peer.Peer, []byte) ([]byte, error) {
+	return json.Marshal(pg.clientHistory.SeenClients())
 }

@@ -109,7 +109,7 @@ func rebalancesOf(v *state.View, group string) (rebalances []lag.Rebalance) {
 		}
 		waited := time.Duration(r.WaitedMs) * time.Millisecond
 		ago := time.Since(time.UnixMilli(r.WallMs))
-		if r.Kind == state.KindLegacy { // it has the time of its beginning
+		if r.Kind == state.KindZooKeeper { // it has the time of its beginning
 			ago -= waited
 		}
 		// In a mixed group, one kind of member also rebalances when the other kind does. That is no further event.

@@ -72,9 +72,9 @@ type Pages struct {
 	PagesDeps
 	OldFiles lifecycle.Problem // the disk space that Kafka's files hold after a migration
 
-	history console.History    // recent samples of traffic and lag; see loadhistory.go
-	guests  *console.GuestBook // clients seen in the past
-	schemas *schemas.Schemas   // nil if the web console is disabled
+	history       console.History        // recent samples of traffic and lag; see loadhistory.go
+	clientHistory *console.ClientHistory // clients seen in the past
+	schemas       *schemas.Schemas       // nil if the web console is disabled
 
 	registrations chan registration // of ZooKeeper-based consumers, for RecordClients
 
@@ -84,7 +84,7 @@ type Pages struct {
 // NewPages registers RPC handlers, so it must be called before the cluster port starts.
 func NewPages(d PagesDeps) *Pages {
 	pg := &Pages{PagesDeps: d, registrations: make(chan registration, maxQueuedRegistrations)}
-	pg.guests = console.OpenGuestBook(pg.Dir.FS, pg.Dir.ClientsFile(), pg.Health.Clocks.Date, pg.Log.With("component", "console"))
+	pg.clientHistory = console.OpenClientHistory(pg.Dir.FS, pg.Dir.ClientsFile(), pg.Health.Clocks.Date, pg.Log.With("component", "console"))
 	if pg.Config.AdminListen != "" && pg.Config.Console {
 		pg.schemas = schemas.New(schemas.Config{
 			Folder:   pg.Config.Schemas,
@@ -97,7 +97,7 @@ func NewPages(d PagesDeps) *Pages {
 	pg.Cluster.Handle(methodHealth, pg.handleHealth)
 	pg.Cluster.Handle(methodHistory, pg.handleHistory)
 	pg.Cluster.Handle(methodClients, pg.handleClients)
-	pg.Cluster.Handle(methodGuests, pg.handleGuests)
+	pg.Cluster.Handle(methodSeenClients, pg.handleSeenClients)
 	pg.Cluster.Handle(methodTopicUse, pg.handleTopicUse)
 	pg.Cluster.Handle(methodWatching, pg.handleWatching)
 	pg.Cluster.Handle(methodStalls, pg.handleStalls)

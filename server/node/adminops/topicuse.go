@@ -16,7 +16,7 @@ import (
 const methodTopicUse = "console.topicuse"
 
 // TopicsUsed is kafka.Config.Used.
-func (pg *Pages) TopicsUsed(uses []topicuse.Use) { pg.guests.NoteUses(uses) }
+func (pg *Pages) TopicsUsed(uses []topicuse.Use) { pg.clientHistory.NoteUses(uses) }
 
 // collectTopicUse brings the history up to date with the open connections and the metadata.
 func (pg *Pages) collectTopicUse() {
@@ -24,7 +24,7 @@ func (pg *Pages) collectTopicUse() {
 		kafka.ReportTopicUse()
 	}
 	if pg.hasServed() {
-		pg.guests.SampleView(pg.Raft.View)
+		pg.clientHistory.SampleView(pg.Raft.View)
 	}
 }
 
@@ -58,7 +58,7 @@ func (pg *Pages) TopicUse(ctx context.Context, q topicuse.Query) (reports []topi
 
 func (pg *Pages) ownTopicUse(q topicuse.Query) (report topicuse.NodeReport, err error) {
 	pg.collectTopicUse()
-	report = pg.guests.TopicUse(q.Topics)
+	report = pg.clientHistory.TopicUse(q.Topics)
 	if q.LastWrites {
 		report.LastWrites, err = pg.Parts.LastWrites()
 	}

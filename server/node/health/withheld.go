@@ -11,7 +11,7 @@ import (
 )
 
 // ZooKeeper-based consumers do not see the live members and partitions, but a generation: the snapshot of
-// them that the coordinator last published (state.Legacy). A change reaches them only with the next
+// them that the coordinator last published (state.ZooKeeperGroup). A change reaches them only with the next
 // generation.
 
 // Withheld maps a group and gate to the partitions that the gate keeps from the group's consumers.
@@ -46,7 +46,7 @@ func (w Withheld) addDelays(delays []fetchgate.Delay) {
 // addUnpublished adds the unowned partitions that members cannot know about: new ones, and those of a
 // member that left but is still in the published generation.
 func (w Withheld) addUnpublished(v *state.View) {
-	v.Legacies(func(g *state.Legacy) bool {
+	v.Legacies(func(g *state.ZooKeeperGroup) bool {
 		if !v.HasConsumers(g.Group) {
 			return true
 		}

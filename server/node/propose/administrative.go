@@ -86,5 +86,5 @@ func isAdministrative(c *statepb.Command) bool {
 	case *statepb.Command_DeleteZnode:
 		path = body.DeleteZnode.Path
 	}
-	return state.HoldsRights(path) || strings.HasPrefix(path, "/delegation_token/")
+	return state.HoldsACLs(path) || strings.HasPrefix(path, "/delegation_token/")
 }

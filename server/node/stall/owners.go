@@ -69,7 +69,7 @@ func readersOf(v *state.View, g *state.Group, fetches *fetchIndex) readers {
 // addClaims adds the partitions of ZooKeeper-based consumers. They register no client ID, so any
 // unidentified fetch from their address can be theirs.
 func (r readers) addClaims(v *state.View, group string) {
-	row, _ := v.Legacy(group)
+	row, _ := v.ZooKeeperGroup(group)
 	for member, topics := range v.Claimed(group) {
 		registration, _ := v.Znode(state.GroupDir(group) + "/ids/" + member)
 		for topic, partitions := range topics {

@@ -51,7 +51,7 @@ func TestGenerations(t *testing.T) {
 	who := f.consumers("g", "a", "b")
 	f.want(pb.Code_STALE, publish(2, "a"))
 	f.ok(publish(1, "a", "gone"))
-	g, _ := f.s.View().Legacy("g")
+	g, _ := f.s.View().ZooKeeperGroup("g")
 	if st, ok := g.Topic("t"); g.Number != 1 || len(g.Members) != 1 || g.Shows("a") == nil || !ok || st.Partitions != 2 || !slices.Equal(g.All, []string{"t"}) {
 		t.Fatalf("%+v", g)
 	}
@@ -66,7 +66,7 @@ func TestGenerations(t *testing.T) {
 	f.ok(&pb.Command{Body: &pb.Command_CompleteGeneration{CompleteGeneration: &pb.CompleteGeneration{Group: "g", Generation: 1, Rebalance: &pb.Rebalance{WaitedMs: 7, WaitedFor: "a-0"}}}})
 	f.ok(publish(2, "a", "b"))
 	head, _ := f.s.View().Group("g")
-	if r := head.Rebalances; len(r) != 2 || r[0].WaitedMs != 7 || r[0].Kind != KindLegacy || !slices.Equal(r[1].Joined, []string{"b"}) {
+	if r := head.Rebalances; len(r) != 2 || r[0].WaitedMs != 7 || r[0].Kind != KindZooKeeper || !slices.Equal(r[1].Joined, []string{"b"}) {
 		t.Fatalf("%+v", head.Rebalances)
 	}
 	var notified []string
@@ -82,7 +82,7 @@ func TestGenerations(t *testing.T) {
 	f.ok(expireSession(who["a"]))
 	f.ok(expireSession(who["b"]))
 	f.ok(&pb.Command{Body: &pb.Command_DeleteGroup{DeleteGroup: &pb.DeleteGroup{Group: "g"}}})
-	if _, ok := f.s.View().Legacy("g"); ok {
+	if _, ok := f.s.View().ZooKeeperGroup("g"); ok {
 		t.Fatal("a deleted group still has a generation")
 	}
 }
@@ -100,7 +100,7 @@ func TestReservations(t *testing.T) {
 	f.ok(expireSession(who["a"]))
 	f.want(pb.Code_NODE_EXISTS, claimAs(who["c"], "0", "c-0"))
 	f.s = roundTrip(t, f.s)
-	g, _ := f.s.View().Legacy("g")
+	g, _ := f.s.View().ZooKeeperGroup("g")
 	if r := g.Reservation("t", 0); r == nil || r.Member != "a" || r.Host != "10.0.0.0" {
 		t.Fatalf("%+v", g)
 	}

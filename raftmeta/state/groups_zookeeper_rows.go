@@ -7,10 +7,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
-// Legacy is the coordinator's state for a group's ZooKeeper-based members. It holds the current
+// ZooKeeperGroup is the coordinator's state for a group's ZooKeeper-based members. It holds the current
 // generation, a frozen copy of registrations and topics that members see instead of the live tree,
 // and the partitions reserved for expired sessions.
-type Legacy struct {
+type ZooKeeperGroup struct {
 	Group     string
 	Number    int32    // of the generation; 0: there never was one
 	Index     uint64   // of the entry that published it
@@ -70,7 +70,7 @@ type Reservation struct {
 }
 
 // Generation returns the last published generation, or 0.
-func (g *Legacy) Generation() int32 {
+func (g *ZooKeeperGroup) Generation() int32 {
 	if g == nil {
 		return 0
 	}
@@ -78,7 +78,7 @@ func (g *Legacy) Generation() int32 {
 }
 
 // Shows returns the registration of an id, nil if it is not shown.
-func (g *Legacy) Shows(memberID string) *Shown {
+func (g *ZooKeeperGroup) Shows(memberID string) *Shown {
 	if g == nil {
 		return nil
 	}
@@ -90,7 +90,7 @@ func (g *Legacy) Shows(memberID string) *Shown {
 }
 
 // Topic returns a topic as members see it, or false if the generation does not cover it.
-func (g *Legacy) Topic(name string) (t ShownTopic, ok bool) {
+func (g *ZooKeeperGroup) Topic(name string) (t ShownTopic, ok bool) {
 	if g == nil {
 		return ShownTopic{}, false
 	}
@@ -102,17 +102,17 @@ func (g *Legacy) Topic(name string) (t ShownTopic, ok bool) {
 }
 
 // PartitionsOf returns the partitions in a topic's map of a shared generation.
-func (g *Legacy) PartitionsOf(t ShownTopic) []int32 {
+func (g *ZooKeeperGroup) PartitionsOf(t ShownTopic) []int32 {
 	return slices.DeleteFunc(AllPartitions(t.Partitions), func(n int32) bool { return g.Omitted.Has(TopicIDPartition{t.ID, n}) })
 }
 
 // Placeholders reports whether the generation has stand-ins for Kafka-protocol members.
-func (g *Legacy) Placeholders() bool {
+func (g *ZooKeeperGroup) Placeholders() bool {
 	return g != nil && slices.ContainsFunc(g.Members, func(m *Shown) bool { return m.Placeholder })
 }
 
 // Reservation returns a partition's reservation, or nil.
-func (g *Legacy) Reservation(topic string, partition int32) *Reservation {
+func (g *ZooKeeperGroup) Reservation(topic string, partition int32) *Reservation {
 	if g == nil {
 		return nil
 	}
@@ -124,7 +124,7 @@ func (g *Legacy) Reservation(topic string, partition int32) *Reservation {
 	return nil
 }
 
-func (g *Legacy) encode(e *enc) {
+func (g *ZooKeeperGroup) encode(e *enc) {
 	e.str(1, g.Group)
 	e.i64(2, int64(g.Number))
 	e.u64(3, g.Index)
@@ -160,7 +160,7 @@ func (g *Legacy) encode(e *enc) {
 	e.str(21, g.KafkaSide)
 }
 
-func (g *Legacy) decode(d *dec) {
+func (g *ZooKeeperGroup) decode(d *dec) {
 	for d.next() {
 		switch d.num {
 		case 1:
