@@ -7,7 +7,8 @@ RELEASE_CHECK := BLOCKING='$(RELEASE_BLOCKING)' ADVISORY='$(RELEASE_ADVISORY)' t
 RELEASE_TEST := $(GOTEST) -timeout 2h -p 1 -parallel 3
 RELEASE_COMPAT_TEST := $(GOTEST) -timeout 3h -p 1
 
-OPERATIONS := integration/chaos integration/rig $(addprefix integration/test/,backup disaster failover guides install migration mirroring operations tiered)
+OPERATIONS := integration/chaos integration/rig $(addprefix integration/test/,backup failover migration mirroring operations packaging)
+LIVENESS := integration/test/groups/liveness_*
 # `make planted-faults` and `make bench-backup` run these.
 WITH_OWN_TARGET := integration/plants transfer/backup/round/cost_release_test.go
 
@@ -33,10 +34,10 @@ release-operations: test-brokers optional-tools
 
 release-compat: test-brokers optional-tools
 	@tools/fetch.sh kafka-2.8.2 kafka-3.9.1 kafka-streams-3.9.1 java-8 helm
-	@$(RELEASE_COMPAT_TEST) $(call tagged,compat,$(call except,integration/test/liveness integration/test/thirdparty))
+	@$(RELEASE_COMPAT_TEST) $(call tagged,compat,$(call except,$(LIVENESS) integration/test/thirdparty))
 
 release-liveness: test-brokers optional-tools
-	@$(RELEASE_COMPAT_TEST) $(call tagged,compat,integration/test/liveness)
+	@$(RELEASE_COMPAT_TEST) $(call tagged,compat,'$(LIVENESS)')
 
 release-deploy: test-deploy
 

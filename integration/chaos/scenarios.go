@@ -43,7 +43,7 @@ var scenarioTests = map[string][]string{
 	"S32": {"internal/base/clock/date/TestJumpsOfTheClock"},
 
 	"backup": {"integration/test/backup/TestAllDisksLost", "integration/test/backup/TestPointsAreConsistentUnderKills"},
-	"mirror": {"integration/test/disaster/TestDisasterRecovery"},
+	"mirror": {"integration/test/mirroring/TestDisasterRecovery"},
 }
 
 func scenarioNames() []string {

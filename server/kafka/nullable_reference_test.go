@@ -22,7 +22,7 @@ type nullableCase struct {
 	fields   map[string]any // values of the other fields
 }
 
-// nullableCases omits ACL filters and delegation tokens, which need a secured broker: integration/test/javaclient compares those.
+// nullableCases omits ACL filters and delegation tokens, which need a secured broker: integration/test/clients compares those.
 // TxnOffsetCommit needs an open transaction, and has the same nullable fields as OffsetCommit.
 func nullableCases(topicID [16]byte) []nullableCase {
 	type f = map[string]any

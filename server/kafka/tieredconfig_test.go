@@ -11,7 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// integration/test/tiered compares the rules between settings with Kafka.
+// integration/test/backup compares the rules between settings with Kafka.
 func TestTieringIsRefusedWithARemedy(t *testing.T) {
 	available := func() error { return nil }
 	tiered := configEntries(map[string]string{"remote.storage.enable": "true"})

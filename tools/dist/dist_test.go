@@ -185,7 +185,7 @@ func TestImage(t *testing.T) {
 	}
 }
 
-// integration/test/install runs the Dockerfile's commands, so this extends its results to the released image.
+// integration/test/packaging runs the Dockerfile's commands, so this extends its results to the released image.
 func TestDockerfileMatchesTheImage(t *testing.T) {
 	list := func(args []string) string {
 		text, _ := json.Marshal(args)

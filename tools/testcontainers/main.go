@@ -1,5 +1,5 @@
 // Command testcontainers starts an image with the Kafka module of Testcontainers for Go, and runs a
-// shell command with the broker's address in $BROKERS. integration/test/deploy runs it in its virtual
+// shell command with the broker's address in $BROKERS. integration/test/packaging runs it in its virtual
 // machine. It is a separate module, so that barnabas does not depend on Docker's libraries.
 package main
 

@@ -21,4 +21,12 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/rig/consumers"
 )
 
-func TestMain(m *testing.M) { os.Exit(consumers.Main(m)) }
+// otherMain, if a build tag sets it, may run the test binary as another program.
+var otherMain func() (ran bool)
+
+func TestMain(m *testing.M) {
+	if otherMain != nil && otherMain() {
+		return
+	}
+	os.Exit(consumers.Main(m))
+}

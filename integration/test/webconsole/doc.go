@@ -1,2 +1,0 @@
-// Package webconsole tests the web console of a running cluster, mostly in headless Chromium.
-package webconsole
