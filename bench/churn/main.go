@@ -1,6 +1,16 @@
 // Command churn checks that the resource use of a three-node cluster levels off while clients, groups
 // and topics come and go. The first third of a run fills caches and retention windows, and the
 // verdict compares the other two. It needs Linux. Run it with `make bench-churn`.
+//
+// Beside a steady producer and consumer, short-lived clients use unique client IDs, transactional IDs, groups and
+// topics. Half of them drop their connections instead of closing. A median is level if it grew by at most 5% plus
+// a fixed margin (gauges.go), so a slower leak would pass. The run does not reach these bounds:
+//   - The metadata keeps the IDs of the last 10,000 deleted topics, and brokers up to 20,000 names. They grow
+//     throughout the run, within the margins of the heap and the snapshots.
+//   - Each node's client history keeps 4,000 clients, and its charts one hour for each topic and group.
+//   - By default, 32 MiB of Raft log are retained behind a snapshot. The run takes a snapshot after each MiB.
+//   - The two files of the commit journal keep the size of their busiest period (docs/dev/design/journal.md#operation).
+//   - Share group offsets and persistent znodes never expire, as in Kafka and ZooKeeper. The load deletes its own.
 package main
 
 import (
@@ -45,7 +55,6 @@ var (
 	bin      = flag.String("bin", "bin/barnabas", "the barnabas binary")
 	length   = flag.Duration("time", 30*time.Minute, "length of the run; caches take 10 minutes to fill at -rate 1, which must fit into a third")
 	rate     = flag.Float64("rate", 1, "multiplier of all churn rates, 0.1 to 100")
-	results  = flag.String("results", "", "write the results page to this file")
 	profiles = flag.String("profiles", "", "save each node's last heap and goroutine profiles of each third in this directory")
 )
 
@@ -89,13 +98,12 @@ func run() (err error) {
 		return context.Cause(ctx)
 	}
 	tables, failure := verdict(thirds[1], thirds[2])
-	err = errors.Join(err, failure)
-	page := resultsPage(tables, records, err)
-	fmt.Print("\n", page)
-	if *results != "" {
-		err = errors.Join(err, os.WriteFile(*results, []byte(page), 0o644))
+	fmt.Print("\n", tables)
+	if err := errors.Join(err, failure); err != nil {
+		return err
 	}
-	return err
+	fmt.Printf("Resource use leveled off, and all %d acknowledged records of the steady producer were read in order.\n", records)
+	return nil
 }
 
 // observe takes and prints the samples of one third of the run.
