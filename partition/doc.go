@@ -43,6 +43,10 @@
 //   - Log end checkpoint: each log's durable range, stored with the metadata log to reveal lost records.
 //   - Tier row (state.Tier): the offsets [Start, End) that a tiered partition has in object storage. To evict
 //     is to delete local records that object storage has. A logSpan locates the records in both tiers.
+//   - Growth: the bytes that conversion from an old message format adds to a partition's records.
+//   - Offline, full, stalled: a log directory that has failed, is out of space, or waits for a disk that does not
+//     respond.
+//   - Item: one partition's part of a request.
 //   - Recovery point: a backup of the cluster as of one metadata index, its barrier.
 //   - Demoted: of a broker, known to be slow. It leads and stays in an ISR only where it is needed.
 //   - Level: the cluster's feature level, like Kafka's metadata.version.
