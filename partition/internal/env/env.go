@@ -1,6 +1,9 @@
 // Package env gives the parts of package partition access to the node's settings, clock, disk,
 // metadata and peers through Env, and provides the replication Throttle. Both are safe for
-// concurrent use.
+// concurrent use. Pressure slows background work while producers wait for the disk.
+//
+// A view is an immutable snapshot of the metadata. A journal commit is the one sync that makes small appends to all
+// logs of a directory durable (package journal). A mirror copies the topics of another cluster, its source.
 package env
 
 import (
