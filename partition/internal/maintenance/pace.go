@@ -22,7 +22,8 @@ func (p *pace) wait(ctx context.Context, bytes int) error {
 // yieldBytes is the work between two pauses of a yielder.
 const yieldBytes = 512 << 10
 
-// yielder pauses the work of one goroutine while producers wait for commits.
+// yielder pauses the work of one goroutine while producers wait for the syncs of the commit journal, whose latency
+// env.Pressure follows.
 type yielder struct {
 	pressure *env.Pressure
 	since    time.Time // the end of the last pause
