@@ -11,6 +11,9 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
+// This file decodes the source's fetch responses, and iterates over and compares runs of batches. "Ours" is the
+// copy, and "theirs" the source. An entry of a response is a batch, or a message in format v0 or v1.
+
 var codecs = sync.Pool{New: func() any { return record.NewCodecs(record.DefaultMaxUnpacked) }}
 
 // decode returns the complete, valid entries of a fetch response in message format v2. If the very first is incomplete,
