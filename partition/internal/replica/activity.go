@@ -6,6 +6,9 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/replication"
 )
 
+// This file feeds Env.Activity, which records the metrics behind Kafka's MBeans. It is nil unless the node
+// replaces jmx_exporter.
+
 // countFetched measures a leader's response that has been applied to l.
 func (r *Replica) countFetched(l *log.Log, part *replication.Response) {
 	if r.env.Activity != nil {

@@ -7,6 +7,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
+// This file explains to operators why clients cannot use a partition that this broker should lead. Some obstacles
+// also occur briefly in a healthy cluster, so partition.Manager.OutageScanner reports one as an outage only when
+// it has outlasted its Grace.
+
 const (
 	// electionGrace covers an ordinary leader change, including the wait for the previous lease.
 	electionGrace = 5 * time.Second

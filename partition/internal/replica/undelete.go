@@ -10,6 +10,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// A deleted topic can be undeleted during its delete delay. A transaction that ends meanwhile cannot write its
+// marker to the topic's partitions, so the metadata keeps that marker (state.KeptMarker). This file finds the
+// kept markers that a log still needs after the undelete.
+
 // keptMarkers returns the markers that a leader's log lacks because their transactions ended while
 // the topic was deleted. They must precede all other markers and transactional records.
 func (m *Metadata) keptMarkers(v *state.View, l *log.Log) (due []log.Marker) {
