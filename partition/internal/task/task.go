@@ -1,4 +1,8 @@
-// Package task has the concurrency helpers that the parts of package partition share.
+// Package task has the concurrency helpers that the parts of package partition share: signals, sets of
+// pending work, goroutine groups, and parallel loops over logs whose disks may be slow.
+//
+// It also has the Schedule of the reconciler, the part of package partition that opens, updates and deletes
+// replicas to match the metadata.
 package task
 
 import (
