@@ -18,6 +18,10 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
+// This file is the counterpart of Kafka's leader epoch cache: the offset at which each leader epoch begins in the
+// log. A batch's CRC does not cover its epoch, so a read takes the epoch from this list, and a rebuild of the
+// list from batch headers tolerates a single wrong one.
+
 // epochsFile is Kafka's leader-epoch-checkpoint: version 0, count, and a line "epoch startOffset" each.
 const epochsFile = "leader-epoch-checkpoint"
 

@@ -34,6 +34,13 @@
 //   - A mapped segment is one with a .posmap file. Its size and positions refer to the converted bytes.
 //   - DeletesFrom and ReplacedBy bound what compaction has removed. Below the first, tombstones and markers may
 //     be gone. Below the second are all records that have superseded an older one (compact.go).
+//   - A log's parts are the fields of Log that own its state besides the view, such as its producers and
+//     durability.
+//   - The commit journal is a log directory's write-ahead file, which makes appends to many logs durable with one
+//     sync (package journal).
+//   - A wrapper is a compressed message of format v0 or v1, which holds the records of one batch.
+//   - To set records aside is to move them to a *-stray directory, which is left to the operator.
+//   - To thin an index is to drop some of the active segment's entries, which bounds their memory (thinning.go).
 //   - To fail a log is to make it reject writes until it is opened again (durability.go).
 //
 // A batch's CRC covers neither its base offset nor its leader epoch, and the offset and time indexes have no

@@ -7,6 +7,9 @@ import (
 	"weak"
 )
 
+// A wrapper that an old producer has sent can be served to an old consumer without being compressed again. This
+// file decides whether it goes into the cache of down-converted batches.
+
 // A producer's wrapper is worth a place in the cache (converted.go) only if a consumer is about to fetch it. Each
 // fetch that could have used one, and that reaches the end of the log, therefore renews an allowance from which the
 // following wrappers are paid. A log whose consumer leaves or falls behind caches only that much in vain.
