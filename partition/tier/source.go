@@ -1,12 +1,15 @@
 // Package tier defines the contracts between a broker's replicas and object storage, so that neither
 // imports the other. Package partition implements Source, from which backups are read. Package
-// archive implements Remote, which serves tiered records, and Restorer, which refills replicas.
+// backup implements Remote, which serves tiered records, and Restorer, which refills replicas.
 //
 // A recovery point is a consistent state of the cluster in the object store, and a round is one attempt to
 // create one. A round's barrier is the Raft index as of which it takes the Cut of every partition. A tier row
 // is the metadata record of the offsets that a tiered partition has in the store. A manifest lists a
 // partition's segment objects, which consist of blocks of whole batches. A restore target is the metadata
 // record of a partition's pending restore.
+//
+// A gap is a range of offsets that a restore skips, with the operator's consent, because their objects are
+// missing or corrupt. To evict records is to delete them from the local log once the store has them.
 package tier
 
 import (
