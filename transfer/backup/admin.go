@@ -13,7 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/transfer/backup/verify"
 )
 
-// Handle is an backupapi.Handler. It returns backupapi.ErrUnavailable unless Run is running.
+// Handle is a backupapi.Handler. It returns backupapi.ErrUnavailable unless Run is running.
 func (a *Archive) Handle(ctx context.Context, action backupapi.Action, req backupapi.Request) (*backupapi.Response, error) {
 	l := a.leader.Load()
 	if l == nil {

@@ -1,8 +1,13 @@
 // Package backup keeps a cluster's data in object storage: continuous backup, restore, and the
 // remote part of tiered topics. See docs/dev/design/object-storage.md.
 //
-// This package only wires its internal packages for one node. The Raft leader runs round, gc,
+// This package only wires its subpackages for one node. The Raft leader runs round, gc,
 // verify and restore; every broker runs upload and remote. All share store and format.
+//
+// A round is one run of the backup. It writes a recovery point: a snapshot of the metadata and, for each
+// partition, a chain, which lists the objects that hold its records. Only one cluster, the owner, may write to a
+// store. A tier row is a partition's entry in the metadata with the offsets that consumers can read from the
+// store, so that brokers may evict them from disk. The controller is the Raft leader.
 package backup
 
 import (
