@@ -10,6 +10,10 @@
 // (state.Tier) is a partition's entry in the cluster's metadata. It names the manifest through which
 // consumers read the records that brokers have evicted from their disks. An object is lost if it is missing
 // or corrupt (see IsLost).
+//
+// A block is a checksummed run of whole batches, and the unit of a download. A Page holds a run of a manifest's
+// segments, so that successive manifests can share it. Manifests and pages are index objects, and a RefCache
+// remembers which objects they reference.
 package format
 
 import (

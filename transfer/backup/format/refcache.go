@@ -12,9 +12,9 @@ import (
 )
 
 // This file caches which objects each manifest and page references. Both are immutable, so the
-// collector and the integrity check need to download each only once.
+// garbage collector (package gc) and the integrity check (package verify) need to download each only once.
 
-// maxIdle is how long an unused entry stays. It exceeds the time between sweeps of a busy cluster.
+// maxIdle is how long an unused entry stays. It exceeds the time between garbage collections of a busy cluster.
 const maxIdle = 3 * time.Hour
 
 // Ref is a reference to an object that holds or indexes the offsets [Base, End).
@@ -25,7 +25,7 @@ type Ref struct {
 	MinSize   int64 // of the object, in bytes; 0 if unknown
 }
 
-// RefCache is safe for concurrent use. The zero Cache is empty.
+// RefCache is safe for concurrent use. The zero RefCache is empty.
 type RefCache struct {
 	mu      sync.Mutex
 	entries map[string]*entry
