@@ -7,6 +7,9 @@
 // manifests of tier rows, through which consumers read evicted records. Manifests and their pages are index
 // objects: they list the objects that hold the records. Every key names the round that wrote the object. An
 // object is lost if it is missing or corrupt.
+//
+// A round is one run of the backup, which writes a recovery point. A point has a chain for each partition: a
+// manifest, a tail of further blocks, and possibly a draft, which is an unfinished replacement for the chain.
 package gc
 
 import (
