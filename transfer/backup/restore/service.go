@@ -12,6 +12,9 @@
 // A cluster restore is either a take-over, which claims the store and continues the backup, or a drill, which
 // never writes to the store. A request that repeats an earlier restore attaches to it: it only reports the
 // progress.
+//
+// A restore target is the metadata's record of a partition's pending download. A tier row is its record of the
+// offsets that consumers read from the store. The head (format.Head) is an object that names the retained points.
 package restore
 
 import (
