@@ -15,6 +15,10 @@ import (
 	"github.com/barnabas-mq/barnabas/transfer/backup/verify"
 )
 
+// An integrity check verifies that the objects which a restore or a consumer would read still exist, and
+// downloads a sample of them (verify.Checker). It also downloads every suspect: an object that is known to be
+// lost, or that a broker has failed to read. What it finds lost goes into Leader.damage, for rounds to repair.
+
 const (
 	checkIntervals = 10 // backup intervals between integrity checks
 	checkDutyCycle = 10 // a check is followed by a pause of at least this many times its duration

@@ -15,6 +15,10 @@ import (
 	"github.com/barnabas-mq/barnabas/transfer/backup/store"
 )
 
+// This file schedules garbage collections. Each first expires old points, in a turn, and then sweeps: it deletes
+// the objects that neither the remaining points nor the roots reference. The roots are the points and manifests
+// that the metadata or the next round needs (package gc).
+
 // errSuspended ends a collection or a check for a cause that rounds and checks report themselves.
 var errSuspended = errors.New("the cluster does not own an intact backup")
 

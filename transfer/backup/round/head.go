@@ -11,6 +11,10 @@ import (
 	"github.com/barnabas-mq/barnabas/transfer/backup/format"
 )
 
+// The head is the one object that the owner overwrites. It names the Leader that wrote it, by a random ID, and
+// has a sequence number. The metadata records both, so that a cluster notices a head from a copy of itself.
+// Leader.own is the check of the claim (ownership.go).
+
 // maxWriters is the number of Leaders whose heads a cluster recognizes as its own.
 const maxWriters = 16
 

@@ -14,6 +14,9 @@ import (
 	"github.com/barnabas-mq/barnabas/transfer/backup/format"
 )
 
+// This file runs one round, whose steps are in backUp. Afterwards assess (damage.go) determines whether the point or
+// a tier row still needs a lost object. own and stillOwn check the claim (ownership.go).
+
 // commitBatch is the number of tier rows per command, which is about 200 KB.
 const commitBatch = 1000
 

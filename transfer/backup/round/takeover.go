@@ -12,6 +12,14 @@ import (
 	"github.com/barnabas-mq/barnabas/transfer/backup/claim"
 )
 
+// This file has the two ways in which an operator makes this cluster the owner of a prefix in place of another.
+// TakeOver precedes a cluster restore, which fills a new cluster from the store. Reclaim is for a cluster that
+// has its own data, and whose store another cluster has claimed. Unless forced, both first challenge the owner
+// through the store, and fail if it responds (presence.go).
+//
+// A claim has its cluster's owner token, a random string that is also in that cluster's metadata. Claim.Since is
+// the first generation whose points the claim continues.
+
 // TakeOver claims the next generation for a cluster restore, and suspends rounds until the restore
 // sets the mode to active. It is idempotent, and must be called within Exclusive.
 func (l *Leader) TakeOver(ctx context.Context, force bool) (generation int64, _ error) {
