@@ -4,6 +4,10 @@
 //
 // The two sides are the source and the copy. A Cluster reads a running side, a Log is one side of a
 // partition, and a Report collects the findings. A Report is not safe for concurrent use.
+//
+// A Finding is a difference (Report.Differ) or a change (Report.Change), which is a difference that normal use of
+// the copy explains. A group has separate sides if its offsets in ZooKeeper and those at Kafka's group
+// coordinator are kept apart. That use of "side" is unrelated to source and copy.
 package compare
 
 import (
