@@ -19,6 +19,9 @@
 //     (a compressed message that contains others) in v0 and v1, the old formats.
 //   - Magic: the number of a message format.
 //   - Position map: the file with which the broker reads a linked segment in an old format as v2 batches.
+//   - Cursor: a position between two entries of a segment. It keeps the header of the earlier one, and so reveals
+//     whether that is still in its place (reader.go).
+//   - Growth: the bytes that records gain when they are converted to format v2.
 //   - Node: the barnabas server whose logs an export reads. Export needs it stopped, except for a dry run. A
 //     Following begins while it serves, and reads the logs in rounds.
 //   - Reserve: the disk space that imports and exports leave free for the broker.

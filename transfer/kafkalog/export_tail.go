@@ -17,6 +17,13 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
+// This file reads a log for an export that runs while the node serves. The node may truncate, compact or delete
+// segments between two readings, so each first checks that the last batch is still in its place. If it is not,
+// requireLineage decides whether the log still continues what was read.
+//
+// A mark is a known batch boundary, from which a StoppedLog can read without scanning its segment. It is
+// unrelated to the Mark of a Summary.
+
 // tail reads each batch of a barnabas log once, in steps, while the node may change the files. If compaction
 // replaces the segment that it is in, it continues at the same offset in the new one.
 type tail struct {
