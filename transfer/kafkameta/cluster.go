@@ -3,6 +3,7 @@
 // Parse reads the znodes. ReadShare reads one broker's part of the internal topics (a Share, which
 // is unrelated to share groups). Build makes the initial metadata state from both, and PlanRollback
 // is the reverse. Only ReadShare and the functions that take ZooKeeper's servers do I/O, and equal input gives equal output.
+// Mirrors of old clusters also use Parse, and the rules for a group's sides (package source).
 //
 // Adoption is the move from Kafka to barnabas, and rollback the move back. A partition's
 // authoritative log is the one that the other replicas must match, normally its last leader's.
@@ -15,6 +16,9 @@
 //   - Chroot: barnabas serves Kafka's chroot as an alias of the root. A znode's path in barnabas therefore
 //     lacks the chroot, and its absolute path, in ZooKeeper, has it.
 //   - Kafka's znodes: those with Kafka's top-level names, as ztree.Kafkas decides. The others are applications'.
+//   - Sides: a consumer group's znodes, and its members and offsets at Kafka's group coordinator (sides.go).
+//   - Entity: what dynamic settings or quotas belong to, such as a topic, a broker or a user.
+//   - Release: the Kafka version of the source, whose limits a rollback must keep to.
 //   - Creates: a znode's sequence counter, which is the number of children that have been created below it.
 //   - Present and absent: a broker that takes part in a rollback, and one that returns to Kafka without logs.
 //   - Manual and managed rollback: the first writes the plan to a running ZooKeeper (Rollback.Write). The

@@ -13,6 +13,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/interop/zkclient"
 )
 
+// This file is part of Rollback.Write, which a writer carries out. The marker is the znode at rollbackPath, which
+// Write stores last to show that the rollback is complete.
+//
 // An application may have given a znode an ACL that does not admit the writer, which must still create its
 // children and raise its counter. Such an ACL is first written with one more entry, the key: a digest identity
 // that only the writer has. The znode is thus never open to others. Once everything is written, the marker

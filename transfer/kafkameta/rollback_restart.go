@@ -119,7 +119,8 @@ func readIfExists(ctx context.Context, zk *zkclient.Ensemble, at string, doc any
 }
 
 // PromptRebalances fires one child event on the ids of each group that has ZooKeeper-based members. barnabas
-// may have been holding an event back, and ZooKeeper knows nothing of member views.
+// may have been holding an event back, and ZooKeeper knows nothing of member views, the separate
+// versions of a group's znodes through which barnabas assigns partitions (docs/dev/design/member-views.md).
 func PromptRebalances(ctx context.Context, servers zkclient.Servers) error {
 	zk := zkclient.NewEnsemble(servers, 0, nil)
 	defer zk.Close()
