@@ -27,14 +27,23 @@
 //   - Finding: a blocker or a warning for the operator. Findings.block and Findings.warn take the remedy
 //     first, and then the message.
 //   - Takeover: the configuration that only the running Kafka and ZooKeeper reveal, such as arguments.
+//   - Derived settings: those that the node needs and the configuration file lacks. The plan stores them.
+//   - Kept defaults: the defaults of the source's Kafka release that the node applies in place of its own.
+//   - Rehearsal: a trial of the adoption and the first start on disposable copies, while Kafka serves
+//     (rehearse.go).
 //   - Pointer: a setting that is stored beside the configuration file, and names the disks if that file does not.
 //   - Agreement code: a digest of the parts of the plan that must be equal on all hosts.
+//   - Shared ensemble: a ZooKeeper that keeps running after the adoption, for other Kafka clusters or
+//     applications.
 //   - Lost broker: one that the operator has listed in --without. It takes no part.
 //   - Last leader: the replica that led when Kafka stopped, whose log is authoritative.
 //   - Share: one broker's part of Kafka's internal topics. It is unrelated to share groups.
 //   - Sides: a consumer group's ZooKeeper-based members and its Kafka-protocol members, each with their
 //     offsets. Kafka keeps them separate, and barnabas does so for some groups.
+//   - Survey: an estimate of the space and work that the import of one log directory needs (kafkalog.Survey).
 //   - Linked segment: one of Kafka's segments that the import hard-links instead of converting it into a copy.
+//   - Ratio: how much larger a topic's records are in message format v2 than in Kafka's format
+//     (conversion.Ratio).
 //   - Scaled limit: the size that a topic's ratio makes of its retention.bytes, because conversion enlarges
 //     small messages (size_limits.go). Versions up to 0.10.0 wrote it into the setting (published_limits.go).
 //   - Exchange: how brokers agree while Raft is not running. Each submits its state (an offer) over the
@@ -49,6 +58,7 @@
 //   - Pause: the time in which neither system serves. In a switch, Kafka is then frozen with SIGSTOP.
 //   - Gate: the interlocks and the commit marker, through which the agent lets a node start or serve.
 //   - Provisional: adopted by a switch that can still abort. Such a node has never served.
+//   - Absent broker: an adopted one that takes no part in a rollback, and so returns to Kafka without logs.
 //   - Export and swap: a rollback writes logs in Kafka's format to the work directory, and then
 //     moves them into the place of Kafka's old logs. Replaced data is retired: set aside until Finish.
 //   - Managed rollback: one that the agents run, and that stops and starts the servers. In a manual one

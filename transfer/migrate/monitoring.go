@@ -13,6 +13,10 @@ import (
 	"github.com/barnabas-mq/barnabas/transfer/migrate/takeover"
 )
 
+// This file deals with the monitoring that depends on the old servers' JVMs. The node can serve the port of
+// Kafka's Prometheus jmx_exporter, with the same rules. For the rest it warns. An agent here is a Java agent, not
+// that of a switch.
+
 const (
 	exporterListenerKey = "barnabas.jmx.exporter.listener"
 	exporterRulesKey    = "barnabas.jmx.exporter.rules"

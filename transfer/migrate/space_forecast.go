@@ -19,6 +19,9 @@ import (
 	"github.com/barnabas-mq/barnabas/transfer/migrate/diskcheck"
 )
 
+// This file has the forecasts of disk space in the report of Check. Until Finish, Kafka's files stay on the disk,
+// so retention and compaction free none of them. space_growth.go models the use of the remaining space over time.
+
 const (
 	// writeSample is how long Check watches segments that were written recently.
 	writeSample = 2 * time.Second

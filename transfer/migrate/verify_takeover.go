@@ -12,6 +12,9 @@ import (
 	"github.com/barnabas-mq/barnabas/transfer/migrate/takeover"
 )
 
+// This file is the part of Verify that checks the takeover. ranWith has Kafka's settings at the adoption. A
+// change, unlike a difference, is something that the operator can have caused since.
+
 // readAdoptedProperties reads Kafka's settings as they were at the adoption, so that the expected
 // values do not come from the files that the node reads.
 func (v *verification) readAdoptedProperties() error {

@@ -12,6 +12,9 @@ import (
 	"github.com/barnabas-mq/barnabas/transfer/kafkameta"
 )
 
+// This file is the part of Verify that compares the znodes of other applications with v.initial, the metadata
+// with which barnabas started.
+
 const kindZnode compare.Kind = "znode"
 
 // finalZnodes returns ZooKeeper's last state, or nil if this host does not have it.
