@@ -11,6 +11,10 @@ import (
 	"github.com/barnabas-mq/barnabas/transfer/migrate/process"
 )
 
+// The operator's command runs these checks before it begins a rollback. A commit must be able to start Kafka and
+// ZooKeeper, and an abort to start the node again. A supervisor is whatever starts and restarts a server: its
+// systemd unit, or the program behind the operator's Commands.
+
 // servers is what a switch has found out about a host, because a rollback cannot inspect servers that have ended.
 type servers struct{ Kafka, ZooKeeper, Barnabas *Service }
 
