@@ -23,9 +23,9 @@ import (
 
 // This file encrypts the credentials of mirrors for the metadata log.
 //
-// Each value has its own random AES-256-GCM key. Keys are files on every node and travel only over
-// the cluster port. Deleting a key makes the copies of its value in old log segments and snapshots
-// unreadable.
+// A value is one mirror's credentials. Each has its own random AES-256-GCM key. Keys are files on every node
+// and travel only over the cluster port, the listener for RPCs between nodes. Deleting a key makes the copies of its
+// value in old log segments and snapshots unreadable.
 
 const (
 	prefix  = "aes-gcm:" // followed by KEY-ID:BASE64

@@ -18,6 +18,10 @@ import (
 	"github.com/barnabas-mq/barnabas/transfer/source"
 )
 
+// This file promotes topics. Nothing fences the source's clients, so the operator must stop them first. The
+// source counts as quiet if its log ends and group offsets stay the same for a quiet period. A link is the
+// worker's connection to the source, and whoever holds it may run a round.
+
 func alreadyWritable() *mirrorapi.Response {
 	return &mirrorapi.Response{Warnings: []string{"the selected topics are already writable"}}
 }
