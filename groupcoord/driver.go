@@ -1,7 +1,7 @@
 // Package groupcoord runs the group coordinator. Every node has a Client, and a Driver that runs
 // the state machine (package coordinator) while the node is the Raft leader. Local requests are
-// passed directly, and others over the cluster port. The client's node retries a request after a
-// failover, and responds only once its own view has reached the response's index.
+// passed directly, and others over the cluster port, the listener for RPCs between nodes. The client's node
+// retries a request after a failover, and responds only once its own view has reached the response's index.
 //
 // A request is either a Kafka group request (Client.Ask) or a metadata command (Client.Do), such as
 // a ZooKeeper-based consumer's claim of a partition. The coordinator may park (hold) it, which
@@ -13,6 +13,11 @@
 //
 // Offset commits bypass the state machine: they are proposed directly, and it only learns their result
 // (commit.go). Package raftmeta/term supplies the event loop of one Raft term.
+//
+// The files lag*.go measure the lag of groups. They run on any node, without the coordinator. A group's two
+// sides are its ZooKeeper-based and its Kafka-protocol consumers. They share their offsets, and so count as one
+// LagSide, unless the setting legacy.sides separates them. A position (lag.Position) is a side's committed offset
+// in one partition, together with that log's start offset and high watermark.
 package groupcoord
 
 import (

@@ -16,7 +16,8 @@ import (
 //
 // A partition counts if the group has committed an offset in it, or subscribes to its topic. Without running
 // members, that means the topics in which former members have committed, if the leader knows where they began.
-// The other partitions of a topic with a committed offset are lag.Position.Optional.
+// The other partitions of a topic with a committed offset are optional (lag.Position.Optional): a consumer that
+// assigns partitions itself may not read them.
 
 // SideKind says which consumers of a group a LagSide describes.
 type SideKind string

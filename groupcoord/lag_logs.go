@@ -19,15 +19,15 @@ type LagLogs struct {
 	groups  map[string]bool // those with details
 }
 
-// LogRange holds lag.Position.Start and End.
+// LogRange is a partition's log start offset and high watermark.
 type LogRange struct{ Start, End id.Offset }
 
 var unknownRange = LogRange{-1, -1}
 
 // LagDetail is what a leader knows of a position beyond the metadata. Most positions have none.
 type LagDetail struct {
-	Begin id.Offset `json:",omitempty"` // lag.Position.Begin
-	// HasBegin means that Begin is known in a partition that is LagPartition.Stopped.
+	Begin id.Offset `json:",omitempty"` // where a group without a commit began to read, or 0
+	// HasBegin means that Begin is known in a partition that former members have read (LagPartition.Stopped).
 	HasBegin bool         `json:",omitempty"`
 	Skipped  *lag.Skipped `json:",omitempty"`
 }
@@ -53,7 +53,7 @@ func (l *LagLogs) SetDetail(k LagKey, d LagDetail) {
 	l.details[k], l.groups[k.Group] = d, true
 }
 
-// rangesOf returns lag.Row.Ranges.
+// rangesOf returns the start and end of each of a topic's partitions, for lag.Row.Ranges.
 func (l *LagLogs) rangesOf(topic string, partitions int32) [][2]id.Offset {
 	all := make([][2]id.Offset, partitions)
 	for n := range partitions {

@@ -5,6 +5,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// This file finds the topics to which a group's running members subscribe. Their partitions count for its lag
+// even without a committed offset.
+
 // TopicSet is a set of topic names.
 type TopicSet map[string]bool
 
