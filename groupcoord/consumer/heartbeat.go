@@ -4,8 +4,8 @@
 // The group's metadata row holds each member's epoch and its assigned, revoking and target
 // partitions. A change of members, subscriptions or topics bumps the group epoch and computes new
 // targets in the same update (plan.go). Members converge by heartbeats: each revokes first, and
-// then receives only partitions that nobody else holds (reconcile.go). Classic members take part
-// during an online migration; see coordinator/migration.go.
+// then receives only partitions that nobody else holds (reconcile.go, and reconcilestep.go for one
+// member's state machine). Classic members take part during an online migration; see coordinator/migration.go.
 //
 // Kafka's states Empty, Reconciling and Stable occur, but Assigning does not. Protocol keeps its
 // state in group.Group, and runs on the coordinator's goroutine.

@@ -6,7 +6,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// advance reconciles a member and updates its revocation timer.
+// advance reconciles a member: it moves it one step toward its target (reconcileStep), in the group's draft. It
+// also updates the member's revocation timer. owned is valid only if the heartbeat has reported it.
 func (c *Protocol) advance(g *group.Group, m *state.Member, owned state.PartitionSet, reported bool) *state.Member {
 	if group.Reconciled(g.Current(), m) {
 		return m

@@ -13,7 +13,7 @@ import "github.com/barnabas-mq/barnabas/raftmeta/state"
 // receives free partitions only after it has acknowledged its revocations.
 //
 // epoch is the group epoch. owned is what the member reports owning, and is valid only if reported is
-// set. Step returns m itself if nothing changes.
+// set. free reports whether nobody holds a partition. The result is m itself if nothing changes.
 func reconcileStep(
 	m *state.ConsumerMember,
 	epoch int32,
