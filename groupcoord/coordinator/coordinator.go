@@ -24,7 +24,8 @@
 // Do adds an action, which the driver executes after the call returns, and At asks for a call of Expire.
 // All[name] only looks at a group's in-memory state, whereas Get creates it if necessary, refreshes its Row
 // and makes its timer due. Under server-side assignment, the coordinator computes the members' partitions
-// (targets). In a classic group, the group's leader does.
+// (targets). In a classic group, the group's leader does. A group's history is the stored list of its recent
+// rebalances and rejected joins.
 //
 // # ZooKeeper-based consumers
 //
@@ -32,7 +33,13 @@
 // identifies its client library (dialect). It claims a partition by creating its owner znode.
 // Changes are batched into generations (state.ZooKeeperGroup): published member lists, each complete once
 // no more claims are expected. In a mixed group, the list includes placeholders: fake consumers
-// whose partitions go to the Kafka-protocol members.
+// whose partitions go to the Kafka-protocol members. An interim generation has no placeholders, and instead omits
+// the partitions that a slow Kafka-protocol member still holds.
+//
+// The consumers normally run their own assignor on that list. With member views, each instead reads a list
+// that has only itself and its partitions, so the coordinator assigns. A group's two sides are its
+// ZooKeeper-based and its Kafka-protocol members. They share partitions and offsets, unless a setting makes
+// them separate.
 //
 // A gate (state.Gate) is a safeguard for these consumers that can be disabled per group:
 //

@@ -34,7 +34,7 @@ func (c *Coordinator) describe(r core.Request, req *kmsg.DescribeGroupsRequest) 
 		switch {
 		case name != "" && state.ValidGroupID(name) != "": // Kafka allows an empty ID, so that group is merely unknown
 			out.ErrorCode = kerr.InvalidGroupID.Code
-		case kind == kindNone, kind == kindShare: // no member of a share group is like one of the others
+		case kind == kindNone, kind == kindShare: // DescribeGroups does not cover share groups
 			out.State = "Dead"
 			if req.Version >= 6 {
 				why := "Group " + name + " not found."
@@ -91,13 +91,13 @@ func (c *Coordinator) describeMembers(out *kmsg.DescribeGroupsResponseGroup, sta
 	}
 }
 
-// describeZooKeeperGroup shows znode consumers as members, with the partitions whose owner znodes they hold.
+// describeZooKeeperGroup shows ZooKeeper-based consumers as members, with the partitions whose owner znodes they hold.
 func (c *Coordinator) describeZooKeeperGroup(out *kmsg.DescribeGroupsResponseGroup) {
 	out.ProtocolType, out.Protocol = "consumer", "zookeeper"
 	c.legacyMembers(out)
 }
 
-// legacyMembers adds the znode consumers of a group.
+// legacyMembers adds the ZooKeeper-based consumers of a group.
 func (c *Coordinator) legacyMembers(out *kmsg.DescribeGroupsResponseGroup) {
 	owned := c.View.Claimed(out.Group)
 	c.View.Members(out.Group, func(member string, z *state.Znode) bool {

@@ -8,6 +8,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// c.subscribers indexes the groups with server-side assignment by topic, so that the creation, deletion or growth
+// of a topic need not visit every group.
+
 // noteGroupChange marks a group's entry in c.subscribers as outdated. Entries are rebuilt on demand,
 // because groups change far more often than topics.
 func (c *Coordinator) noteGroupChange(name string) {
