@@ -9,7 +9,9 @@
 // Apply is the replicated state machine's (package state), and a view is an immutable snapshot of
 // its metadata. A parked or held request is one whose response is deferred. A Turn is one call of
 // the Coordinator. A gate is a safeguard that delays or rejects requests of ZooKeeper-based
-// consumers.
+// consumers. A group's history is the stored list of its recent rebalances and rejected joins.
+//
+// Subscribers is the index from topics to the groups that subscribe to them.
 package core
 
 import (

@@ -12,7 +12,7 @@ type Subscribers struct {
 	topics map[string][]string        // by group
 }
 
-// NewSubscribers returns an empty Index.
+// NewSubscribers returns an empty index.
 func NewSubscribers() *Subscribers {
 	return &Subscribers{groups: map[string]map[string]bool{}, topics: map[string][]string{}}
 }
