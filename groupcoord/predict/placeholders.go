@@ -9,6 +9,11 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
+// This file decides how many placeholders a mixed group needs. A placeholder is a fake consumer with one stream,
+// for which the real consumers' assignors leave partitions unclaimed. readers is the number of Kafka-protocol
+// members that subscribe to each topic, and a topic's size is its number of placeholders. The receiver p is the
+// set of assignors that the consumers may be using.
+
 // Placeholders returns the members to publish on behalf of Kafka-protocol members, whom readers
 // counts per topic. An error explains why they can get no partition of the consumers' topics.
 func (p Assignors) Placeholders(
