@@ -16,10 +16,13 @@
 // A consumer claims a partition by creating its owner znode, and releases it by deleting that. In between,
 // it owns the partition. A claim is refused (NODE_EXISTS) if another member has the partition.
 //
+// A JVM consumer is Kafka's own ZookeeperConsumerConnector. A stream is one of a consumer's threads. The writer
+// of a registration is the client that last wrote it, whose ACLs limit the topics that the member sees.
+//
 // # What they read
 //
-// The live tree is the znodes as they are. A generation (state.ZooKeeperGroup, "row" in the code) is a numbered,
-// frozen copy of the registrations and topics, which consumers read instead. It is:
+// The live tree is the znodes as they are. A generation (state.ZooKeeperGroup, "row" in the code) is a
+// numbered, frozen copy of the registrations and topics, which consumers read instead. It is:
 //
 //	wanted     as computed from the live tree (membership.go)
 //	published  once it is in the metadata; each consumer then gets one watch event (publish.go)
@@ -30,7 +33,11 @@
 // consumers can instead be coordinated (mode.go). Each member then reads a member view, which has only
 // itself and its partitions, and so claims exactly those. Its target is the set of partitions that the
 // coordinator wants it to have (targets.go), and its view converges on that (views.go). The field View is
-// unrelated: it is the current snapshot of the metadata.
+// unrelated: it is the current snapshot of the metadata. A fallback returns a group to the shared view,
+// because a member's rebalance listener fails in its member view (fallback.go).
+//
+// A newcomer is a registered consumer that the published generation lacks, or has with another subscription.
+// A generation is disputed if two members computed the same partition from it, so their assignors disagree.
 //
 // A mixed group also has Kafka-protocol members (Others), which use JoinGroup or ConsumerGroupHeartbeat.
 // In the shared view, its generations include placeholders: fake consumers whose partitions go to those
@@ -44,7 +51,8 @@
 // published (joins.go), a claim until the partition is free (claims.go), and an offset read until the
 // previous owner has committed (offsets.go). When the wait reaches its limit (limits.go), the client gets
 // ZooKeeper's response. Requests of unknown dialects are not parked. Each kind of wait is a gate
-// (state.Gate), which can be disabled per group. The design pages and the group's history call it a hold.
+// (state.Gate), which can be disabled per group. The design pages and the group's history, which is the stored
+// list of its recent rebalances, call it a hold. A handover is a partition's move from one member to the next.
 //
 // # Structure
 //
@@ -59,7 +67,7 @@
 // made after that publication. "head" is the group's row for its Kafka-protocol members (state.Group). An
 // offset is staged while an open transaction is about to commit it. If a group's sides are separate
 // (View.SidesSeparate), its znodes are independent of its Kafka-protocol members, and the wanted generation
-// is empty.
+// is empty. A feature level is the cluster-wide version of the metadata's rules, like Kafka's metadata.version.
 //
 // A group's state is divided among components. Only a component's methods write its fields, each points
 // only to those above it in this list, and none refers back to Groups (owners_test.go):

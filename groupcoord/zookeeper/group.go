@@ -8,6 +8,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// This file orders the work on one group. advance is the group's turn: it refreshes the published and the
+// wanted generation, and then runs each component's steps. The package comment lists the components.
+
 // group connects the components of one group's state, and calls them in order. Its fields never change.
 type group struct {
 	scope

@@ -11,7 +11,7 @@ import (
 // for metadata commits.
 const maxDelay = 1500 * time.Millisecond
 
-// Batching of changes into generations.
+// Batching of changes into generations. Config.Silence, if set, reports how long a ZooKeeper session has been idle.
 const (
 	SettleAfter    = 300 * time.Millisecond // quiet time after the last change
 	settleInBurst  = 800 * time.Millisecond // the same in a burst of joins, or of expiries without Config.Silence

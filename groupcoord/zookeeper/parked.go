@@ -11,6 +11,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// This file has what all parked requests share: their lists, their response and their statistics. The rules
+// for each kind are in joins.go, claims.go and offsets.go. A request is due if something that it waits for has
+// changed. A turn normally rechecks only those, and the ones whose deadline has passed.
+
 // requests keeps a group's parked requests.
 //
 // Invariants: each list is in arrival order, a request is in at most one list or else being proposed

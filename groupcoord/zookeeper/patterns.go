@@ -7,6 +7,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// This file evaluates the topic filters of registrations. Consumers match a filter with Java's regular
+// expressions, and the coordinator with RE2's syntax and a limited budget (package topicfilter). A filter is
+// supported if it compiles here and stays within that budget. A topic for which the result is not known counts
+// as a match.
+
 // hasFilter reports whether a registration has a whitelist or blacklist instead of topic names.
 func hasFilter(r state.Registration) bool { return r.Pattern != "static" }
 

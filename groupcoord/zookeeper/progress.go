@@ -14,6 +14,10 @@ import (
 // of Revoking. A reconciliation compares every view with the owner znodes. Between two of them, this file
 // counts claims and releases to find when the next is worthwhile. It also detects members that stall, or that
 // do not follow their view.
+//
+// Assigned are the partitions that a view shows, and Revoking those that it no longer shows but that the member
+// has yet to release. A surplus partition is in Assigned, unclaimed, and no longer in the member's target. It
+// stays in the view for claimGrace, in case the member is about to claim it.
 
 // progress tracks how a member follows its view.
 type progress struct {

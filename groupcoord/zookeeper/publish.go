@@ -14,6 +14,9 @@ import (
 // This file decides when to publish a shared generation, and builds it. Every generation makes all consumers
 // rebalance, so changes are collected in a batch (changes.go) until they have settled: none has arrived for a
 // while. The response to a join is deferred meanwhile.
+//
+// batch.since and batch.last are the times of the first and the latest change, why has their reasons, and deaths
+// means that they include a session expiry. limits.go has the durations.
 
 // dueAt returns when to publish the pending changes. enabled means that the group uses generations, and
 // inForce that its members read one now.

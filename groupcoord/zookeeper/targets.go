@@ -15,6 +15,9 @@ import (
 
 // In a group with member views, a member's target is the set of partitions that the coordinator wants it to
 // read. This file computes the targets, and views.go moves the partitions.
+//
+// A viewMember is a member during one such computation: Target is its next target, and was its published view.
+// mode.streams has each member's number of streams per topic, and views.planned had it at the last computation.
 
 // kafkaDigest summarizes what the targets depend on in the group's Kafka-protocol members. The digest is
 // stored with the views (ZooKeeperGroup.KafkaSide), and is "" without such members. epoch is their generation.
