@@ -13,8 +13,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Seed creates a Raft log in dir that begins with a state.Snapshot. All members must be seeded with
-// the same snapshot and members. After an error, dir must be deleted.
+// Seed creates a Raft log in dir that begins with a state.Snapshot. A migration from Kafka starts its
+// cluster this way. All members must be seeded with the same snapshot and members. After an error, dir must be deleted.
 func Seed(dir string, snapshot io.Reader, members []Member, log *slog.Logger) (err error) {
 	if storage.Exists(vfs.OS(), dir) {
 		return fmt.Errorf("raftmeta: %s already has a log", dir)

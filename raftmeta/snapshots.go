@@ -36,7 +36,8 @@ func (n *Node) runSnapshots() {
 		case <-again:
 		}
 		full, again = n.snapshotDue, nil
-		// Stagger the voters by a fifth of the limit each, so that they do not snapshot together.
+		// Stagger the voters by a fifth of the limit each, so that they do not snapshot together. The rank
+		// is the number of voters with a lower ID.
 		if n.fsm.bytes.Load() < n.snapshotThreshold.Load()+n.snapshotThreshold.Load()/5*int64(n.rank("")) {
 			continue
 		}

@@ -13,6 +13,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// This file has the encoding of the commands that a node forwards to the leader: a batch of its sequence
+// (MethodForward), or one unsequenced command (MethodRaw). A command's envelope is its fields outside the body,
+// such as the broker epoch and the number.
+
 // The first byte of a MethodForward or MethodRaw response.
 const (
 	statusAccepted byte = iota
