@@ -9,7 +9,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// sessions tracks the last activity of each ZooKeeper session.
+// sessions tracks the last activity of each ZooKeeper session. Brokers report that activity in their heartbeats.
+// A broker responds to its clients for up to lease.AnswersFor after an acknowledged heartbeat, so if the next one
+// never arrives, its sessions may have been active for that much longer (maybeTouched).
 type sessions struct {
 	rows map[id.SessionID]*session
 	// checks holds, for each session without a pending expiry, a time no later than its deadline.
