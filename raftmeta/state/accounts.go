@@ -11,11 +11,12 @@ import (
 // Every byte of ClientBytes and ZnodeBytes is charged to an account, which stands for one
 // application: the groups or transactional IDs with one usage.Pattern, the configurations of one
 // type, the deleted topics with one pattern, or a subtree of znodes. Accounts decide who is rejected
-// at a limit, before a command is proposed. They are derived and private, and Apply never reads them.
+// at a limit, before a command is proposed. They are in neither snapshots nor the state hash, and
+// Apply never reads them.
 //
 // There are two limits: max.metadata.bytes for View.ClientBytes, and zookeeper.max.bytes for View.ZnodeBytes
-// (accounts_sizes.go estimates the sizes). A pattern is what package sharing makes of a name, so that the names
-// which one application generates fall into one account.
+// (accounts_sizes.go estimates the sizes). A pattern is a name with its generated end masked, such as
+// "sink-<id>", so that the names which one application generates fall into one account.
 
 // accountsTables are written only by accountsOwner.
 type accountsTables struct {

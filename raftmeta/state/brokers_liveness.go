@@ -54,8 +54,8 @@ func (s *brokersOwner) unregisterBroker(c *statepb.UnregisterBroker) *statepb.Re
 	return &statepb.Result{}
 }
 
-// setBrokerVisible removes or adds a broker's znode. The last one is never removed, since old
-// clients misbehave on an empty list.
+// setBrokerVisible removes or adds a broker's znode. The last one is never removed, since
+// ZooKeeper-based clients misbehave on an empty list.
 func (s *brokersOwner) setBrokerVisible(c *statepb.SetBrokerVisible) *statepb.Result {
 	old, ok := s.brokers.get(keyU32(uint32(c.Broker)))
 	if !ok || uint64(old.Epoch) != c.Epoch {

@@ -48,6 +48,14 @@
 //
 // # Terms
 //
+// Commands and brokers:
+//   - A proposer is the node that submits a command. It decides on its own View, which may be outdated.
+//   - A broker epoch identifies one registration of a broker, and ends when the broker is fenced.
+//   - The controller and the group coordinator run on the Raft leader.
+//   - A lease is a broker's time-limited permission to act as partition leader.
+//   - A multi-part command is too large for one entry, and is applied with its last part. Result.Parts is
+//     unrelated: it has the results of a command's items.
+//
 // Znodes:
 //   - A stored znode is a row of the znodes table. A rendered one, such as a topic's or an offset's, is
 //     computed from another owner's row.
@@ -62,13 +70,15 @@
 //     (KIP-1071) group. A mixed group is a consumer group that also has ZooKeeper-based consumers.
 //   - A group's ZooKeeper side is its znodes and OffsetCommit v0. Its Kafka side is its Kafka-protocol
 //     members and their offsets. The sides share partitions and offsets unless they are separate
-//     (configs_sides.go).
+//     (configs_sides.go). To join the sides is to make them shared again.
 //   - A partition's holder is the member of either kind that may be reading it (Holding).
 //   - An offset's stores are the places where Kafka would keep it: ZooKeeper, __consumer_offsets or both.
 //   - An outside write or commit comes from a client that is not one of the group's consumers. A late one
 //     comes from a consumer that has lost the partition.
 //   - Staged offsets are the pending offset commits of an open transaction.
 //   - A group's positions are its committed offsets or, in a share group, its SharePartitions.
+//   - A SharePartition's state epoch (Began) changes with each reset, and so fences writes based on the old row.
+//   - A group's history is the list of its recent rebalances (Rebalance).
 //   - A chunk is one row that holds the offsets, or the states, of several consecutive partitions.
 //
 // ZooKeeper-based consumers:
@@ -83,7 +93,8 @@
 //     to it. It is unrelated to View.
 //   - A Gate is a safeguard that deviates from plain ZooKeeper, and can be disabled per group.
 //   - A stored Fence is a leftover of earlier versions. No node creates or enforces one.
-//   - A Dialect is the client library that wrote a znode.
+//   - A Dialect is the client library that wrote a znode. The JVM consumer is Kafka's own
+//     ZookeeperConsumerConnector.
 //
 // Partitions:
 //   - An eligible replica has left the ISR, but still has every committed record (KIP-966).
@@ -91,6 +102,8 @@
 //     Unsure leader compares logs with other replicas, to find the longest, before it serves.
 //   - A deleted topic is restorable, by an undelete, until its delay ends. A purge removes its offsets
 //     over several entries.
+//   - A partition's growth is the bytes that conversion from old message formats has added to its log. A
+//     migrated topic's ratio scales its retention.bytes for the same reason.
 //
 // Copies and recovery:
 //   - A mirror copies topics from another cluster until they are promoted (made writable). Its

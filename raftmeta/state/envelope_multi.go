@@ -5,7 +5,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// multi applies a ZooKeeper multi atomically, with one zxid.
+// multi applies a ZooKeeper multi atomically, with one zxid. Its parts are its operations. If one fails, nothing
+// is applied, and the result is that part's refusal, with its index in Value.
 func (s *State) multi(session int64, c *statepb.Multi) *statepb.Result {
 	// The same message also carries independent requests (envelope_pipeline.go).
 	if len(c.Pipeline) > 0 && s.meta.Level >= feature.PipelinedWrites {

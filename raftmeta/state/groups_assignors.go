@@ -8,6 +8,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
+// This file tells operators where the coordinator's assignment differs from what a member asked for. An assignor's
+// promise is what applications may rely on: range gives a member the same partition numbers of equally sized
+// topics, and the others even out the members' totals.
+
 // rangeAssignor has this name in both group protocols.
 const rangeAssignor = "range"
 

@@ -96,7 +96,7 @@ func (s *groupsOwner) checkNewAssignments(old *Group, c *statepb.PutGroup) *stat
 	return nil
 }
 
-// zooKeeperOwns reports whether znode consumers have, or may have, partitions of a group.
+// zooKeeperOwns reports whether ZooKeeper-based consumers have, or may have, partitions of a group.
 func (s *groupsOwner) zooKeeperOwns(group string) bool {
 	if row, ok := s.zooKeeperGroups.get(group); ok && (len(row.Reserved) > 0 || row.Coordinated) {
 		return true

@@ -6,8 +6,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// GroupFactsLevel stores MemberView.Progress, a group's recreated topics and its need of the shared view.
-// It also enables ZooKeeperGroup.Omitted.
+// GroupFactsLevel is the feature level that stores MemberView.Progress, a group's recreated topics and its need
+// of the shared view, in which consumers run their own assignor. It also enables ZooKeeperGroup.Omitted.
 const GroupFactsLevel = release06Level
 
 // RebalanceProgress is how far a member with a view has come in its latest rebalance, as its node saw it.

@@ -13,8 +13,8 @@ func (v *View) Group(g string) (*Group, bool) { return v.groups.get(g) }
 // Groups calls fn for each group in ascending name until it returns false.
 func (v *View) Groups(fn func(*Group) bool) { walk(v.groups.rows, "", fn) }
 
-// Members calls fn for each registration of a group that BindsMembers, in ascending ID, until it returns
-// false. A group with separate sides has none: see SeparateMembers.
+// Members calls fn for each registration that Kafka-protocol members must respect (BindsMembers), in ascending
+// ID, until it returns false. A group with separate sides has none: see SeparateMembers.
 func (v *View) Members(g string, fn func(memberID string, z *Znode) bool) {
 	switch {
 	case oldLevelCountsPersistentZnodes(v.Level()):
@@ -90,7 +90,7 @@ func (v *View) GroupsFrom(first string, fn func(*Group) bool) {
 	ascend(v.groups.rows, first, func(_ string, g *Group) bool { return fn(g) })
 }
 
-// Legacies calls fn for each group's published generation until it returns false.
+// Legacies calls fn for each ZooKeeperGroup, which holds a group's published generation, until it returns false.
 func (v *View) Legacies(fn func(*ZooKeeperGroup) bool) { walk(v.zooKeeperGroups.rows, "", fn) }
 
 // ZooKeeperGroup returns the state of a group's ZooKeeper-based members.

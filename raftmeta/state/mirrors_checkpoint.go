@@ -7,6 +7,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// A mirror's checkpoint has the source's offsets of each covered partition, and those of its groups, at one time.
+// The copy neither deletes nor compacts the records that a return to it needs. A failover freezes the covered
+// topics in order to roll them back to a checkpoint. Mirror.Failover holds that one meanwhile.
+
 func checkpointTopic(c *statepb.MirrorCheckpoint, name string) *statepb.CheckpointTopic {
 	i, found := slices.BinarySearchFunc(c.GetTopics(), name, func(t *statepb.CheckpointTopic, name string) int {
 		return strings.Compare(t.Name, name)

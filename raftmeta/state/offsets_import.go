@@ -7,6 +7,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// This file writes positions that no client has committed here. A restore takes them from a backup (import...),
+// and an Importer gives an offset's znode the Stat that it had in ZooKeeper (adoptOffsetStat).
+
 // importOffset restarts the offset's retention period. keepStat preserves its zxids, by which a
 // mirror distinguishes the commits before and after it began.
 func (s *offsetsOwner) importOffset(group, topic string, o Offset, keepStat bool) {

@@ -2,6 +2,10 @@ package state
 
 import "github.com/barnabas-mq/barnabas/internal/base/id"
 
+// This file restores the groups' positions in a topic that is undeleted (topics_undelete.go). If they are many,
+// that takes several entries before the topic reappears. The topic's name is in the purges table meanwhile, so that
+// the offsets of an abandoned undelete are removed again.
+
 // restoreShares returns how many share partitions it restored. It skips groups that are no longer
 // share groups.
 func (s *offsetsOwner) restoreShares(t *Topic, groups []deletedPositions) (restored int64) {
