@@ -4,6 +4,9 @@
 //
 // Calls into a service are serialized. The package starts no goroutines: Run and Do call the
 // service on their callers' goroutines.
+//
+// A term is a Raft term. Its barrier is an entry of that term: once that is applied, so are the entries of all
+// earlier terms. A view (state.View) is an immutable snapshot of the metadata after one entry.
 package term
 
 import (
