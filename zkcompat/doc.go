@@ -18,6 +18,11 @@
 // library that wrote a registration. A chroot (Config.Chroots) is an alias of the root, and is cut from a
 // client's path to find the znode.
 //
+// Kafka's znodes are those of its ZooKeeper layout, such as /brokers, /config and /consumers. A stored znode is a
+// record in the metadata, and a rendered one is computed from other metadata, such as a topic. To plan a write is
+// to translate it into a metadata command (ztree.Plan). A session is attached to one connection at a time, and
+// its attach epoch rises with each reconnection.
+//
 // Two kinds of ACL apply: each znode's own ZooKeeper ACL and, with an authorizer, Kafka's ACLs on
 // the paths of topics, groups and configurations.
 //
@@ -39,7 +44,9 @@
 //     after that command's events.
 //
 // Only the Raft leader expires sessions. Each node reports its active sessions to the leader
-// (TouchReport), and stops responding to clients while those reports go unacknowledged.
+// (TouchReport), and stops responding to clients while those reports go unacknowledged. A session's
+// lease (lease.Session) is the time before which the leader cannot expire it. Each acknowledged report of the
+// session extends that, and a ping gets its reply only if the lease lasts until the next ping.
 //
 // A comment that starts with "plant:" defines a deliberate bug for the tests; see docs/dev/TESTING.md.
 //

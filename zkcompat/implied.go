@@ -7,6 +7,10 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
+// An implied directory is /consumers/<group>/ids or owners of a group that commits to Kafka. The tree shows it,
+// because old monitors expect it, although it is not stored (ztree/implied.go). It must be stored before a client
+// can write to it.
+
 // storeImpliedDirs creates the implied directories that the writes of a request need (ztree.View.DirToStore).
 // A client that has seen such a directory does not create it. It returns false if the connection closed.
 //

@@ -12,6 +12,10 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
+// A ZooKeeper-based consumer keeps its registration and its partitions for as long as its session lives, without
+// another request that could be denied. This file therefore ends such a session once Kafka's ACLs no longer
+// authorize it. conn.checkedACLs is the version of the ACLs against which a connection was last checked.
+
 // revokeInterval is how often sessions are checked against changed Kafka ACLs.
 const revokeInterval = time.Second
 

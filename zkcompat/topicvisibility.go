@@ -9,6 +9,9 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jvmconsumer"
 )
 
+// A client sees only the topics that Kafka's ACLs let it describe. A change of the ACLs can thus add or remove a
+// topic for that client although no znode changes. This file fires the watches that such a change concerns.
+
 // watchTopicACLs notifies watchers when an ACL change reveals or hides a topic. from provides the
 // initial ACLs.
 func (s *Server) watchTopicACLs(ctx context.Context, from Tree) {
