@@ -49,7 +49,8 @@ type View struct {
 	GroupChangedSince func(id.ZXID) bool
 }
 
-// Progress has the values and meanings of state.RebalanceProgress.
+// Progress is how far a consumer has come in its latest rebalance. It has the values and meanings of
+// state.RebalanceProgress.
 type Progress uint8
 
 // The values of Progress.
