@@ -10,6 +10,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// This file predicts which znodes a command changes, before it is applied. The server uses that to delay a read
+// while this node has received a write to the same znode, but has yet to apply it.
+
 // MayChange reports whether applying c may change the data, Stat, ACL or child list of the znode at
 // path. It covers the commands behind znode writes, closeSession, and the Kafka requests that change
 // topics, configurations and offsets. It is false for others, such as those of the controller.

@@ -32,7 +32,8 @@ func ipName(config string) string {
 	return config
 }
 
-// ipConfig returns the configuration that is shown under a znode name. An adopted one is not escaped.
+// ipConfig returns the configuration that is shown under a znode name. One that was migrated from
+// Kafka is not escaped.
 func (v View) ipConfig(name string) (*state.Config, bool) {
 	for _, config := range []string{state.ConfigName(name), name} {
 		if c, ok := v.s.Config(state.IPConfigs, config); ok && ipName(config) == name {
