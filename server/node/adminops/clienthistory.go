@@ -14,6 +14,9 @@ import (
 	"github.com/barnabas-mq/barnabas/server/node/peers"
 )
 
+// The client history (console.ClientHistory) lists the clients that a node has seen, including those that have
+// disconnected. This file feeds it, and collects the histories of the other brokers.
+
 // methodSeenClients returns the callee's client history as a JSON []console.SeenClient. It has no payload.
 const methodSeenClients = "console.guests"
 

@@ -17,6 +17,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// This file serves `barnabas cluster retention`. A metadata recovery pauses retention and compaction, because the
+// recovered settings may be outdated. The operator previews what they would delete, and then resumes them.
+
 const (
 	// methodRetention is an inter-node RPC. The callee waits until it has applied the Raft index in
 	// the 8-byte payload, and returns []partition.RetentionPreview.

@@ -15,6 +15,7 @@ import (
 const methodStalls = "console.stalls"
 
 // GroupStalls collects a group's stalled partitions from all live brokers, or those of all groups for "".
+// A partition is stalled if records wait in it and its consumer makes no progress (package stall).
 // silent lists the brokers that did not report theirs.
 func (pg *Pages) GroupStalls(ctx context.Context, group string) (all []display.Stall, silent []id.BrokerID) {
 	all = pg.localStalls(group)

@@ -11,6 +11,9 @@ import (
 	"github.com/barnabas-mq/barnabas/server/node/peers"
 )
 
+// Each node records which clients write and read each topic (package topicuse). This file keeps that record
+// current, and collects those of the other brokers.
+
 // methodTopicUse takes a topicuse.Query and returns a topicuse.NodeReport, both as JSON. Nodes up to
 // version 0.10.0 lack it.
 const methodTopicUse = "console.topicuse"

@@ -29,7 +29,7 @@ type actionReply struct {
 	Unavailable bool
 }
 
-// Do is an backupapi.Handler that forwards to the Raft leader.
+// Do is a backupapi.Handler that forwards to the Raft leader.
 func (s *Service) Do(ctx context.Context, action backupapi.Action, req backupapi.Request) (*backupapi.Response, error) {
 	if err := s.Usable(); err != nil {
 		return nil, err

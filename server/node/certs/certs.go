@@ -1,5 +1,9 @@
-// Package certs issues, stores, renews and revokes the certificates for mutual TLS between nodes.
-// Voters hold the key of the cluster's CA (the "signer"). See docs/dev/design/certificates.md.
+// Package certs looks after a node's certificates. Manager issues, stores, renews and revokes those for
+// mutual TLS between nodes (docs/dev/design/certificates.md). ExpiryMonitor reports the expiry of all that the
+// node has loaded, including those of its listeners and mirrors.
+//
+// A node's keys (trust.Keys) are its private key, its certificate and the CAs that it trusts. Raft voters also
+// hold the key of the cluster's CA (the "signer"). A certificate names its node by the ID of its data directory.
 //
 // Load reads the keys before the cluster port exists. Afterwards the port holds the current keys,
 // and Manager saves new ones before it installs them. RPC handlers run concurrently with Maintain.
@@ -14,7 +18,8 @@
 //
 // A node signs (trust.Keys.Signs) if it holds the key of the current CA. While a running cluster enables TLS,
 // its nodes go from PlainSpoken (they also dial in plaintext) through PlainTaken (they only accept it) to
-// PlainRefused. A join token is named if it is bound to one data directory, which lets that member rejoin.
+// PlainRefused. A join token is the short-lived secret with which a node obtains a certificate from a member.
+// It is named if it is bound to one data directory, which lets that member rejoin.
 package certs
 
 import (

@@ -20,8 +20,8 @@ import (
 
 // This file reports when the certificates that a node has loaded expire: as a metric, in the
 // log and in `cluster doctor`. It also reports a certificate that does not cover its listener's advertised host.
-// Run reads the files in the background, so that no query waits for a disk.
-// The other methods of ExpiryMonitor are safe for concurrent use.
+// ExpiryMonitor.Run reads the files in the background, so that no query waits for a disk.
+// The other methods are safe for concurrent use.
 
 const (
 	refreshInterval  = 5 * time.Second
@@ -43,7 +43,7 @@ type source struct {
 	managed      bool // the cluster renews these certificates
 }
 
-// ExpiryDeps holds the dependencies of Monitor.
+// ExpiryDeps holds the dependencies of ExpiryMonitor.
 type ExpiryDeps struct {
 	Config          config.Config
 	Log             *slog.Logger

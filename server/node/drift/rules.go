@@ -7,7 +7,8 @@
 //
 // A value is laxer than another if it admits clients or deletes data that the other does not. A value that
 // is laxer than every member's is an objection to a node's joining; any other difference is only reported.
-// An adopted cluster is one that was migrated from Kafka.
+// An adopted cluster is one that was migrated from Kafka, and keeps some of Kafka's defaults. A controller-only
+// node holds no partitions, and takes some settings from the brokers (BrokerSettings).
 package drift
 
 import (

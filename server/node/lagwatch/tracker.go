@@ -4,6 +4,16 @@
 //
 // A tracker compares samples, does no I/O and reads no clock. The Service takes the samples, and serves the
 // results to the other nodes.
+//
+// Terms:
+//   - Side: the ZooKeeper-based or the Kafka-protocol consumers of a group, with their offsets. The two count as
+//     one side unless the group keeps them separate. A side is live if it has members.
+//   - Position: a side's progress in one partition. A groupcoord.LagKey identifies it.
+//   - Begin: the offset at which a side started to read a partition in which it has no commit.
+//   - Reset: a consumer's jump to a later offset after OFFSET_OUT_OF_RANGE.
+//   - Skipped records: those that were deleted before the side read them, and those that a reset jumped over.
+//   - Detail: a position's begin and skipped records (groupcoord.LagDetail).
+//   - Timing: the age of the oldest record that a side has yet to process, and its count of skipped records.
 package lagwatch
 
 import (

@@ -39,7 +39,7 @@ type response struct {
 	Clock int64 // the system clock in Unix milliseconds
 }
 
-// ClockDeps holds the dependencies of Poller.
+// ClockDeps holds the dependencies of ClockPoller.
 type ClockDeps struct {
 	Log     *slog.Logger
 	System  clock.Clock

@@ -8,6 +8,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/clock/date"
 )
 
+// This file turns the readings of the ClockPoller into warnings. In a date.Status, Error is how far this node's
+// system clock is ahead of the date, Confirmed means that a majority of the voters has responded, and Exact that
+// the date is known to within date.Tolerance.
+
 // condition classifies the state of the clocks. Each change is logged.
 type condition int
 

@@ -60,7 +60,8 @@ func (is *Isolation) leased() bool {
 func (is *Isolation) Isolated() bool { return is.clock.Boot() >= time.Duration(is.sharedUntil.Load()) }
 
 // Run asks the other nodes while this broker has no lease, until ctx ends. The calls also show them that it runs,
-// so that they relay the final fetches of its successors (peer.CallOrRelay).
+// so that they relay the fetches with which its successors as partition leader collect its last records
+// (peer.CallOrRelay).
 func (is *Isolation) Run(ctx context.Context) error {
 	var calls sync.WaitGroup
 	defer calls.Wait()

@@ -26,7 +26,7 @@ const (
 type measurement struct {
 	Dir        string        `json:"dir"` // empty if no directory accepts writes
 	Took       time.Duration `json:"took"`
-	Scheduling time.Duration `json:"scheduling"` // see outlier.Round
+	Scheduling time.Duration `json:"scheduling"` // see outlierRound
 }
 
 // prober times a small write and sync in each log directory. It is safe for concurrent use, and does

@@ -10,8 +10,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// This file records the lag.History of the partitions that are led here. It is in memory only: up to lag.MaxEnds marks
-// for each partition that is read, and lag.MaxCommits for each position. No stall depends on it.
+// This file records the recent high watermarks and commits of the partitions that are led here (lag.History), from
+// which package lag explains a group's lag. A mark is an offset with the time at which it was reached. The history is in
+// memory only: up to lag.MaxEnds marks for each partition that is read, and lag.MaxCommits for each position. No stall
+// depends on it.
 
 const (
 	// forgetAfter is how long a group without members, and a partition without readers, are still recorded.
@@ -88,7 +90,7 @@ type recorder struct {
 	searchAt   time.Duration            // of the next search
 }
 
-// noteRead makes recordEnds include a partition.
+// noteRead makes finishSample record a partition's high watermarks.
 func (r *recorder) noteRead(tp id.TopicPartition, now time.Duration) {
 	if r.partitions[tp] == nil {
 		r.partitions[tp] = &endHistory{}

@@ -7,6 +7,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/lag"
 )
 
+// A position's reader is its owner, with the senders whose fetches can be the owner's (owners.go). Times are
+// values of Sample.Now.
+
 type groupPartition struct {
 	group string
 	id.TopicPartition
