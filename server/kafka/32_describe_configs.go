@@ -131,7 +131,8 @@ func (h *configHandlers) describeTopic(
 const scaledLimitSetting = "barnabas.retention.bytes.scaled"
 
 // withRatio adds a topic's ratio to its entries, for barnabas's own clients. Others get Kafka's entries only,
-// because they may write all of them back.
+// because they may write all of them back. The ratio says how much the topic's records grew in their conversion to
+// message format 2, and retention.bytes is scaled up by it.
 func withRatio(
 	entries []kmsg.DescribeConfigsResponseResourceConfig, ratio conversion.Ratio, clientID string, req *kmsg.DescribeConfigsRequest,
 ) []kmsg.DescribeConfigsResponseResourceConfig {

@@ -5,7 +5,7 @@
 // receives the decoded request and a call, the request's context, but never the connection. It
 // reads metadata from an immutable state.View, and changes it by proposing commands to the Raft
 // log. A fault is a Kafka error code with a message, and a turn is the part of a request that runs
-// in response order. internal/transport does framing and memory accounting, internal/auth does
+// in response order. Package transport does framing and memory accounting, package auth does
 // SASL, and conn.go drives both.
 //
 // register(key, maxVersion, handler, rule) declares an API. A rule (rule.go) removes the
@@ -22,12 +22,19 @@
 // Other terms that several files share:
 //   - The controller (state.View.Controller) is the broker on the Raft leader. It also coordinates all
 //     transactions. The local view of any broker may trail the Raft log (catchup.go).
+//   - A command is a metadata change in the Raft log. To apply it is to execute it on a node's copy of the metadata.
+//   - Znodes are part of the metadata, and the ZooKeeper port serves them. As in ZooKeeper-based Kafka, ACLs and
+//     delegation tokens are stored as znodes.
 //   - The lease is what the Raft leader grants a broker in response to its heartbeats. A broker without one
 //     may be cut off, with an outdated view. Deps.InTouch waits for it.
 //   - An error code of 0 and a nil *fault mean success. The "refuses" methods of aclChecker return such a
 //     code and log a denial, whereas aclChecker.can only tests a permission.
 //   - A login is one SASL authentication. A request's weight is its estimated memory once decoded, and a loan
 //     (transport.Loan) is the memory that its response holds.
+//   - A partition is idle for a consumer that has fetched up to its high watermark. Package partition watches it
+//     for changes, so that later fetches need not read it (fetchsession.go, fetchlisting.go).
+//   - barnabas's own tools are recognized by their client IDs. Their responses have extra data, mostly in
+//     tagged fields (packages display, lag and kafkaext).
 //   - A mirror copies topics from another cluster, and its target topics are read-only. A tiered topic keeps
 //     records in object storage.
 //   - A group's ZooKeeper side is its znodes and OffsetCommit v0, and its Kafka side is its Kafka-protocol

@@ -7,7 +7,7 @@ import "sync"
 // The metadata attributes its size to applications by the names of their groups and transactional
 // IDs. That fails if leaked names have no common pattern, or the same one as another application's.
 // A growthLedger tells such applications apart by their connections, and lends a reserve beyond the limit
-// to those that did not fill it. It belongs to one broker and starts empty.
+// (max.metadata.bytes) to those that did not fill it. It belongs to one broker and starts empty.
 
 // Fractions of the limit, as divisors.
 const (
@@ -16,7 +16,7 @@ const (
 	hostShare    = 32  // the most that one host borrows, however many client IDs it uses
 )
 
-// maxClients bounds a Ledger's memory.
+// maxClients bounds a growthLedger's memory.
 const maxClients = 4096
 
 // growthClient identifies an application instance. ID is the pattern of its client ID.

@@ -8,7 +8,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/usage"
 )
 
-// identify tells the connection limit which application holds this connection.
+// This file attributes connections and producer IDs to applications, for the reports on shared limits. An
+// application is named by its client ID without the generated parts, such as counters and UUIDs.
+
+// identify passes the name of this connection's application to the connection limit.
 func (c *conn) identify(clientID string) {
 	if slot, ok := c.sock.Wire.(netconn.IdentifiedConn); ok {
 		slot.Identify(applicationName(clientID))

@@ -30,7 +30,7 @@ import (
 	"github.com/barnabas-mq/barnabas/server/kafka/transport"
 )
 
-// Config is kafka.SASL.
+// Config is a listener's SASL configuration. kafka.SASL describes the fields.
 type Config struct {
 	Mechanisms []string
 	Passwords  map[string]string

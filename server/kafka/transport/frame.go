@@ -4,6 +4,10 @@
 // A connection's reader goroutine owns a FrameReader, and its writer owns an Outbox. They share a
 // Socket and a Backlog. Large requests and responses are charged to pools shared by all
 // connections; small ones never wait for a pool. A *Refusal error closes the connection.
+//
+// A Loan is the pool memory, buffers and file ranges that one response holds until it is written. A piece
+// (partition.Piece) is a run of fetched records, in memory or in a file, that is sent without being copied into
+// the response's buffer.
 package transport
 
 import (
