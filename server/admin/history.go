@@ -19,7 +19,7 @@ import (
 // record into a step that counts both kinds, and joins consecutive steps into events.
 
 // maxPause is the longest time between two steps of one event. It exceeds the 10 s for which the coordinator
-// waits for a generation's claims.
+// waits for ZooKeeper-based consumers to claim their partitions after a rebalance.
 const maxPause = 15 * time.Second
 
 // RebalanceRecords returns a group's rebalances as they are stored, oldest first. The result is not nil.
@@ -61,7 +61,7 @@ func (s sizes) with(r display.Rebalance, n int32) sizes {
 	return s
 }
 
-// merge implements Events. present gives the number of a kind of member that has no record.
+// merge implements RebalanceEvents. present gives the number of a kind of member that has no record.
 func merge(records []display.Rebalance, present sizes) []display.Rebalance {
 	slices.SortStableFunc(records, func(a, b display.Rebalance) int { return began(a).Compare(began(b)) })
 	// Going backwards leaves, for each kind, the size before its first record.
@@ -160,7 +160,8 @@ func (e *event) isContinuedBy(next *event) bool {
 }
 
 // prepares reports whether a reaction is closer to the change that follows it than to the previous event.
-// With the shared view, Kafka-protocol members release their partitions before a consumer's join is recorded.
+// If the ZooKeeper-based consumers compute their own assignment, Kafka-protocol members release their partitions
+// before such a consumer's join is recorded.
 func (e *event) prepares(later []event, previous *event) bool {
 	i := slices.IndexFunc(later, func(step event) bool { return !step.isReaction && step.Cause != "refused" })
 	return e.isReaction && i >= 0 && e.pauseBefore(&later[i]) < previous.pauseBefore(e)

@@ -8,6 +8,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// This file computes the lag series of each group and topic for StateMetrics. A family (groupFamily) is one metric
+// name, and a groupSink receives its series. A position is a group's progress in one partition. A side is running
+// if it has members or has committed recently.
+
 // The families of the lag as the commands and pages show it. Those with kafka_exporter's names keep its meaning.
 var (
 	familyRecords = newSideFamily("barnabas_group_lag_records",

@@ -11,6 +11,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 )
 
+// These routes undelete topics, repair partitions (repair.go), and preview and resume the retention that a
+// recovery of the metadata has paused.
+
 // recoveryTimeout is below the command line's 30 s.
 const recoveryTimeout = 25 * time.Second
 

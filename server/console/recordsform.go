@@ -11,6 +11,9 @@ import (
 	keys "github.com/barnabas-mq/barnabas/internal/cluster/setting"
 )
 
+// This file handles the form of the records page (records.go). The query parameter from says where to start:
+// newest, oldest, offset or time. For the last two, at holds the offset or the time.
+
 // resolvePosition makes the parameters from and at agree, so that the one that the visitor changed applies. The
 // parameter shown has both as the form showed them.
 func resolvePosition(q url.Values) {
