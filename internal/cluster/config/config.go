@@ -7,6 +7,14 @@
 // other key that is ignored or clamped is returned as a Note. A spec declares
 // one key's syntax, default and range.
 //
+// Most files add methods to parser (parse.go). p.given has the text of the keys that are set, and p.has tests
+// for one. p.ints, p.numbers and p.lists have the given or default values, with booleans as 0 or 1 and durations
+// in nanoseconds. p.fault records an error, and p.note a warning.
+//
+// A node has Kafka listeners, a cluster (inter-node) port, a ZooKeeper port and an HTTP admin port. A
+// controller-only node holds no partitions and opens no Kafka listener. A migrated node has replaced a Kafka
+// broker or ZooKeeper server in place.
+//
 // Parsing reads no file, environment or clock, and is safe for concurrent use.
 package config
 

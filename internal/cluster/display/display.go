@@ -1,5 +1,9 @@
 // Package display summarizes cluster status (Partitions, Quorum, group types) for the CLI and the web
 // console, so that both use the same counts and wording. It does no I/O and keeps no state.
+//
+// It also defines what the nodes send to those two beyond Kafka's protocol: tagged fields, a group's rebalance
+// history, and the names of reasons. A reason is one problem in the response of /healthz, and the doctor is
+// `barnabas cluster doctor`.
 package display
 
 import (

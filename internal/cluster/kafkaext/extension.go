@@ -1,6 +1,10 @@
 // Package kafkaext defines the additions to the Kafka protocol with which a mirror reads a barnabas
 // source: its offsets and log ends as of one metadata index, the growth of its converted records, and the
 // groups with separate sides (docs/dev/design/mirroring.md).
+//
+// A mirror copies topics and offsets from another cluster, its source. An index is a position in the source's
+// metadata log. Package conversion defines growth and the ratio that scales retention.bytes. A group with separate
+// sides keeps the offsets of its ZooKeeper-based consumers apart from those of its Kafka-protocol ones.
 package kafkaext
 
 import (

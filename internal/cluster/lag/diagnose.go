@@ -13,7 +13,7 @@ const (
 	// shortWindow is enough for a group that keeps up or has stopped.
 	shortWindow   = 2 * time.Second
 	maxPartitions = 100
-	// LongestWindow is how far a measurement exceeds Window if a leader has missed its last sample.
+	// LongestWindow is how long a measurement may take, instead of Window, if a leader has missed its last sample.
 	LongestWindow = Window + 4*time.Second
 )
 

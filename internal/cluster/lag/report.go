@@ -150,7 +150,7 @@ func Rate(perSecond *float64) string {
 	return display.Thousands(int64(math.Round(*perSecond)))
 }
 
-// longest bounds estimates, so that they fit a time.Duration.
+// longest bounds estimates, so that they fit a time.Duration. It also stands for an infinite time.
 const longest = 100 * 365 * 24 * time.Hour
 
 func seconds(n float64) time.Duration {

@@ -2,6 +2,10 @@ package lag
 
 import "github.com/barnabas-mq/barnabas/internal/base/id"
 
+// This file extends DescribeGroups, so that the command line gets a group's positions from the coordinator and
+// shows the same lag as the console and the metrics. A Position is Optional if the group has no commit in the
+// partition and is not known to read it.
+
 // Client is the client ID with which the command line asks for Tag. A request cannot ask with a tag, because
 // brokers discard unknown ones.
 const Client = "barnabas-cli-lag"

@@ -1,5 +1,5 @@
-// Package lag explains why a group lags. Diagnose is a pure function of a series of samples, and names a cause
-// only if they prove it (docs/dev/design/groups.md).
+// Package lag defines a consumer group's lag (position.go), and explains why a group lags. Diagnose is a pure
+// function of a series of samples, and names a cause only if they prove it (docs/dev/design/groups.md).
 //
 // A measurement is a series of samples. A point is one partition in one sample, and a track is its points
 // over the measurement (partition.go). A member has the tracks of the partitions that it owns at the end
@@ -10,6 +10,17 @@
 // Diagnose builds these (diagnose.go), looks for causes in the membership (membership.go) and for those that stop a
 // reader (findings.go, stalls.go), and then compares rates (rates.go, bursts.go). The stall check is the node's periodic
 // search for consumers that have stopped. It supplies the history from before the measurement (history.go).
+//
+// Other terms:
+//   - End: a partition's high watermark.
+//   - Timeline: the ends and commits of a member's tracks over time, including the history. Its intervals are the
+//     times between commits. Times count from the start of the measurement, so earlier ones are negative.
+//   - Rate of reading (member.read): how fast a member commits records, or failing that, fetches them.
+//   - Stalled: behind, and proven to have stopped instead of being slow.
+//   - Inspection: the leader's reading of the first batch after the committed offset.
+//   - Finding: a cause with its evidence and remedy.
+//   - Side: the ZooKeeper-based or the Kafka-protocol consumers of a group, with their offsets. If a group keeps
+//     them separate, each is measured like a group of its own.
 package lag
 
 import (

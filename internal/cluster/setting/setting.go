@@ -9,7 +9,8 @@
 //
 // A topic's value is the first of these that is set: its own, the dynamic value of the broker key
 // for one broker, that for all brokers, the broker key in the configuration file, and the default.
-// Sources implements this order.
+// Sources implements this order. A value is in force if it is the first, and stored if it is in the cluster's
+// metadata. Keys with "legacy" in their names concern ZooKeeper-based consumers.
 package setting
 
 import (

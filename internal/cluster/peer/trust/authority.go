@@ -6,6 +6,10 @@
 // sends a proof derived from a token, which Authority.Admits verifies. The response is sealed with
 // a MAC, so that a relaying node cannot alter it. Keys.Read verifies a peer's certificate chain and
 // returns its identity as a Card.
+//
+// A node's identity is the ID of its data directory. A first certificate is one that was issued before the node
+// became a member. Later ones record an index of the metadata log at which it was one. An operator's (foreign)
+// certificate comes from an external CA, and names no directory.
 package trust
 
 import (
