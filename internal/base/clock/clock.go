@@ -1,6 +1,8 @@
 // Package clock abstracts wall time and boot time, so that tests can control them. Timers use
 // package time directly, which testing/synctest virtualizes. System is the real Clock and is safe
 // for concurrent use.
+//
+// The package also has the helpers for waiting and for periodic work: Sleep, Every, Repeat and Beat.
 package clock
 
 import (

@@ -1,6 +1,8 @@
 // Package netconn declares the capabilities that only some network connections have, and that a type
 // assertion finds. A failed assertion turns a feature off without an error, so each implementation has a
 // compile-time check against the declaration here.
+//
+// A slot is a connection's place under a connection limit (package connlimit).
 package netconn
 
 import (

@@ -1,7 +1,8 @@
 // Package javaconf parses the configuration formats of Java programs: properties files, JAAS files
 // and JVM options.
 //
-// Providers resolves ${provider:path:key} references in values (KIP-421).
+// Providers resolves ${provider:path:key} references in values (KIP-421). Replacement and ToLowerCase
+// reproduce the Java string operations that Kafka's principal mapping rules use.
 package javaconf
 
 import (

@@ -1,5 +1,6 @@
 // Package jute is ZooKeeper's wire format: records as bytes and back. It is pure: no sockets, no clocks, no
 // goroutines. A frame is four bytes of length and a body; this package reads and writes bodies only.
+// DerivedPassword computes the session password that ZooKeeper puts in a connect response.
 //
 // Decoding is bounded by the body's length: a count or a length that the remaining bytes cannot hold is refused
 // before anything is allocated for it. Encoding appends to a caller's slice and cannot fail.

@@ -2,8 +2,8 @@ package jute
 
 import "encoding/binary"
 
-// IsDerivedPassword is what the metadata stores for a session whose password is Of its ID. It has the length and
-// the prefix of a verifier, so that it is never taken for a password.
+// IsDerivedPassword is the marker that barnabas's metadata stores for a session whose password is the DerivedPassword
+// of its ID. It has the length and the prefix of a stored password hash, so that it is never taken for a password.
 const IsDerivedPassword = "\x00sha-from-its-id"
 
 // DerivedPassword returns the password of a session. ZooKeeper does not store it, but draws it from a java.util.Random

@@ -1,6 +1,10 @@
 // Package tlsfiles builds TLS configurations from Kafka's ssl.* settings (Config) and from PEM,
 // PKCS12 and JKS files (Store). A server configuration reloads changed files, so certificates can
 // be renewed without a restart. It is safe for concurrent handshakes.
+//
+// The package also has the rest of TLS that the ports share: Roots verifies a peer's chain with bounded work,
+// NameRules maps a certificate to a user, Accept limits the size of a handshake, and Either serves TLS and
+// plaintext on one port. Certificates lists the contents of the stores, for reports on expiry and host names.
 package tlsfiles
 
 import (
