@@ -3,7 +3,7 @@
 //
 // Commands are ordinary clients: they use franz-go for the Kafka port, go-zookeeper for the
 // ZooKeeper port and HTTP for the admin port. This package defines the commands, and app holds their
-// streams and global flags. The packages under internal do the rest: connect opens connections,
+// streams and global flags. The subpackages do the rest: connect opens connections,
 // output prints results, prompt asks the user, and produce and consume move records.
 //
 // Several commands share these terms:
@@ -14,6 +14,10 @@
 //
 // In `cluster` and `topic` commands, a move is the reassignment of one partition (package balance). A
 // recovery point is a state of the cluster that can be restored from the backup in object storage.
+//
+// The quorum is the Raft group of the metadata log, and the controller is its leader. The feature level is the
+// cluster-wide number that decides which features are in use. A mirror copies topics from another cluster, its
+// source, and promoting a copy makes it writable. A profile is a named, stored set of connection settings.
 //
 // Nothing here exits the process. Errors are returned, and ErrUsage marks those caused by the
 // command line or configuration. A command tree stores its flag values, so it must not be executed

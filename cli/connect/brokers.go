@@ -1,7 +1,15 @@
 // Package connect turns a command's connection flags, environment and profile into connections.
 //
 // Resolve fills in the flags before a command runs. Brokers, ZooKeeper and AdminPort hold the flags
-// for one port each, and connect with the credentials of an Account.
+// for one port each, and connect with the credentials of an Account. The package also explains failures:
+// AddAdvice those to connect, and DiagnoseStall a producer or consumer without progress.
+//
+// Terms:
+//   - Client properties, or client file: the settings of a Kafka client, as --command-config names them.
+//   - Profile: client properties and addresses that are stored under a name (profile.go).
+//   - Admin port: a node's HTTP API. Brokers.Admin is unrelated: it uses Kafka's admin requests.
+//   - Seed: an address in --bootstrap-server.
+//   - Origin: the flag, variable or profile that an address came from, for error messages.
 package connect
 
 import (
@@ -57,7 +65,7 @@ func (b *Brokers) Client(ctx context.Context, opts ...kgo.Opt) (*kgo.Client, err
 	return cl, nil
 }
 
-// Admin is Client for the admin API.
+// Admin is Client for Kafka's admin requests.
 func (b *Brokers) Admin(ctx context.Context) (*kadm.Client, error) {
 	cl, err := b.Client(ctx)
 	if err != nil {
@@ -78,7 +86,7 @@ func (b *Brokers) WithClient(run func(*cobra.Command, []string, *kgo.Client) err
 	}
 }
 
-// WithAdmin is WithClient for commands that use the admin API.
+// WithAdmin is WithClient for commands that use Kafka's admin requests.
 func (b *Brokers) WithAdmin(run func(*cobra.Command, []string, *kadm.Client) error) func(*cobra.Command, []string) error {
 	return b.WithClient(func(cmd *cobra.Command, args []string, cl *kgo.Client) error {
 		return run(cmd, args, kadm.NewClient(cl))

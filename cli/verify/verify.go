@@ -11,6 +11,9 @@
 // counts and faults while the clients run. A client's progress is its count of successes; one that stops
 // succeeding for longer than Options.Patience is a fault too. load.paced converts Options.Rate into the
 // pauses of the other clients.
+//
+// The records topic is the one that the idempotent producers write (records.go), and the transactions topic that of
+// the transactional producer. The groups consume them (groups.go).
 package verify
 
 import (

@@ -5,6 +5,9 @@
 //
 // This package adds `server`, `migrate` and `cluster recover` to the subcommands of package cli.
 // SIGINT and SIGTERM cancel the context of the running subcommand.
+//
+// `migrate` replaces Kafka and ZooKeeper in place, on their hosts and with their data. A switch does that to a
+// running cluster, and a rollback returns to Kafka. Package migrate defines the other terms.
 package main
 
 import (
