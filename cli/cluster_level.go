@@ -13,13 +13,13 @@ import (
 const levelHelp = `Raise the cluster's feature level after all nodes have been upgraded.
 
 Features that change the metadata or storage formats stay disabled until the level is raised, so that versions can be mixed and
-downgraded. The default is the highest level that all live nodes support. Raising the level cannot be undone.` + adminAccessHelp + "\n\n" + levelsHelp
+downgraded. The default is the highest level that all live nodes support. Raising the level cannot be undone.
+
+Below level 11, a node of this version serves no clients. Start all nodes and run this command, and they open without a
+restart. Name the node with --admin, because --bootstrap-server needs an open Kafka port.` + adminAccessHelp + "\n\n" + levelsHelp
 
 // levelsHelp describes the levels of the last release and of this one.
-const levelsHelp = `Level 11 enables groups with separate sides (legacy.sides), ignores persistent registrations and owner znodes toward
-  Kafka-protocol members, applies OffsetCommit v0 from clients outside a group, and records each partition's growth from
-  a conversion, which retention allows for. In a migrated cluster, it keeps ZooKeeper sessions and each new znode's side of
-  the chroot for a rollback.
+const levelsHelp = `Level 11 is the lowest at which this version serves clients. It is the level of versions 0.9.0 and 0.10.0.
 Level 12 enables a ratio that scales a migrated topic's retention.bytes by the growth of its records, also in mirrors and
   restored topics. A topic whose limit an earlier migration has raised gets Kafka's value back.`
 
@@ -53,9 +53,7 @@ func (a *app) clusterLevel() *cobra.Command {
 				return a.out.JSON(answer)
 			}
 			fmt.Fprintf(a.out.Stdout, "the cluster is at feature level %d\n", answer.Level)
-			if answer.Level > 1 {
-				fmt.Fprintln(a.out.Stdout, "This cannot be undone: versions that do not support this level can no longer run in the cluster.")
-			}
+			fmt.Fprintln(a.out.Stdout, "This cannot be undone: versions that do not support this level can no longer run in the cluster.")
 			_, err := fmt.Fprintln(a.out.Stdout, levelsHelp)
 			return err
 		},

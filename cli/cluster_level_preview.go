@@ -18,16 +18,17 @@ func previewLevel(ctx context.Context, out *output.Printer, admin *connect.Admin
 		Brokers []struct {
 			ID       int32
 			Live     bool
+			Waiting  bool // for a higher level
 			MaxLevel uint32
 		}
 	}
 	if err := admin.Get(ctx, "cluster level", "/v1/status", &status); err != nil {
 		return err
 	}
-	var supported uint32 // by all live nodes
+	var supported uint32 // by all live and waiting nodes
 	for _, b := range status.Brokers {
 		switch {
-		case !b.Live:
+		case !b.Live && !b.Waiting:
 		case b.MaxLevel < requested:
 			return fmt.Errorf("cluster level: broker %d supports levels up to %d, not %d: upgrade it first", b.ID, b.MaxLevel, requested)
 		case supported == 0 || b.MaxLevel < supported:

@@ -75,7 +75,7 @@ func (d *drawer) drawConfig() {
 		c.Voters = 5
 	}
 	if d.oneIn(5) {
-		c.Level = pick[uint32](d, state.Release02Level, state.Release03Level)
+		c.Level = state.MinServedLevel + uint32(d.IntN(state.MaxLevel-state.MinServedLevel)) // below the highest
 	}
 	c.Shapes = []shape{pick(d, shapeOf(3, 2), shapeOf(3, 2), shapeOf(3, 2), shapeOf(3, 1), shapeOf(2, 1), shapeOf(2, 1), shapeOf(2, 2), shapeOf(1, 1))}
 	for _, s := range []shape{shapeOf(3, 2), shapeOf(2, 1), shapeOf(3, 1)} {

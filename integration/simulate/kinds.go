@@ -7,7 +7,6 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/rig/harness"
 	"github.com/barnabas-mq/barnabas/integration/rig/plan"
 	"github.com/barnabas-mq/barnabas/integration/rig/virtual"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // The times within which an affected partition must accept writes after an event begins or ends.
@@ -140,7 +139,7 @@ func init() { // avoids an initialization cycle: the actions read kinds
 		"join":     {meanwhile: 2, operate: (*run).join, fits: both(once("join"), alone("move", "remove"))},
 		"remove":   {meanwhile: 3, operate: (*run).remove, fits: both(canShrink, alone("move", "join", "undelete"))},
 		"level":    {meanwhile: 8, operate: (*run).raiseLevel, fits: both(once("level"), belowHighestLevel)},
-		"undelete": {meanwhile: 2, operate: (*run).undelete, fits: both(canUndelete, alone("undelete", "remove"))},
+		"undelete": {meanwhile: 2, operate: (*run).undelete, fits: alone("undelete", "remove")},
 	}
 	for name, k := range kinds {
 		k.Fault, k.name = plan.Faults[name], name
@@ -182,7 +181,3 @@ func alone(names ...string) func(history, int) bool {
 
 func canShrink(h history, _ int) bool         { return h.Config.Nodes > h.Config.Voters && !h.has("remove") }
 func belowHighestLevel(h history, _ int) bool { return h.Config.Level > 0 }
-
-func canUndelete(h history, _ int) bool {
-	return h.Config.Level == 0 || h.Config.Level >= state.Release03Level
-}

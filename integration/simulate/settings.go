@@ -84,7 +84,7 @@ func (c config) keepsEligibleReplicas() bool { return c.setting(strictMinISRKey)
 func (d *drawer) drawMigration() {
 	c := &d.Config
 	c.Adopted = pick(d, migratedReleases...)
-	c.Level = 0 // groups with separate sides need the highest
+	c.Level = 0 // a migration founds the cluster at the highest
 	c.Unclean = c.setting(uncleanKey) == "true"
 	c.Imported = d.oneIn(3)
 }

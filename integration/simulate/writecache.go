@@ -10,7 +10,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 	"github.com/barnabas-mq/barnabas/integration/rig/harness"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/internal/testtool/disktime"
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
@@ -26,9 +25,9 @@ const (
 	cacheReached = "the write cache is in use"
 )
 
-// cachesWrites reports whether the cluster has slow disks and a commit journal from its start.
+// cachesWrites reports whether the cluster has slow disks and a commit journal.
 func (c config) cachesWrites() bool {
-	return c.Device != "" && (c.Level == 0 || c.Level >= feature.Journal) && c.Settings["flush.on.ack"] != "false"
+	return c.Device != "" && c.Settings["flush.on.ack"] != "false"
 }
 
 // startWideLoad returns once the write cache is in use.

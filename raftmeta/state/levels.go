@@ -1,8 +1,11 @@
 package state
 
 const (
-	// MinLevel and MaxLevel (level.go) are the feature levels that this build can serve.
+	// MinLevel and MaxLevel (level.go) are the feature levels whose entries this build can apply.
 	MinLevel = 1
+	// MinServedLevel is the lowest feature level at which a node registers and serves clients. Code outside
+	// this package can rely on every feature up to that level.
+	MinServedLevel = release09Level
 	// TransactionsLevel enables transactions.
 	TransactionsLevel = 2
 	// StreamsLevel enables streams groups.

@@ -77,6 +77,9 @@ func assemble(m machine.Machine, cfg config.Config, log *slog.Logger, trace *Tra
 		return nil, err
 	}
 	n.life = lifecycle.New(blank, n.dir.ClusterID() != "")
+	if cfg.ImitatedLevel != 0 {
+		n.life.Levels = lifecycle.Levels{Min: state.MinLevel, Max: cfg.ImitatedLevel}
+	}
 	keys, err := certs.Load(cfg, n.dir, n.life, n.date.Now())
 	if err != nil {
 		return nil, err
@@ -98,8 +101,8 @@ func assemble(m machine.Machine, cfg config.Config, log *slog.Logger, trace *Tra
 		ClusterID:          cmp.Or(n.dir.ClusterID(), cfg.ClusterID),
 		Incarnation:        incarnation(),
 		Version:            cfg.Version,
-		MinLevel:           state.MinLevel,
-		MaxLevel:           state.MaxLevel,
+		MinLevel:           n.life.Levels.Min,
+		MaxLevel:           n.life.Levels.Max,
 		Logger:             log.With("component", "cluster"),
 	})
 	if err != nil {

@@ -101,6 +101,7 @@ func (n *node) assembleLeading() {
 		Entrust:      n.certs.SendCAKey,
 		Log:          n.log.With("component", "quorum"),
 		ReplaceAfter: n.cfg.VoterReplaceAfter,
+		MinLevel:     n.life.Levels.Min,
 		Dial:         func(ctx context.Context, s raftmeta.Server) error { return n.peers.Dial(ctx, s.ID, s.Addr) },
 		Heard:        n.peers.GossipPeers,
 		Unfound:      func(ctx context.Context) string { _, why := n.peers.Reachable(ctx); return why },

@@ -10,7 +10,8 @@
 //
 // The admin port starts first, then the cluster port and Raft. Replicas open only after the
 // metadata has caught up, and the client ports only after registration (read-only ZooKeeper service
-// aside). A graceful shutdown transfers leadership before anything stops.
+// aside). Below state.MinServedLevel the node does not register. A graceful shutdown transfers
+// leadership before anything stops.
 //
 // Each background task is a goroutine started by node.work; an error from any of them stops the
 // node. RPC and HTTP handlers run concurrently with them, and read immutable metadata views.

@@ -29,6 +29,8 @@ type Machine struct {
 	LosesAllUnsynced bool
 	// InitialLevel is the feature level of a cluster that this node creates; 0 is the highest.
 	InitialLevel uint32
+	// ImitatedLevel, unless 0, makes the node stand in for an earlier release that has this highest feature level.
+	ImitatedLevel uint32
 	// Observe, unless nil, is called when a disk operation begins. Its result, unless nil, is
 	// called when the operation takes effect.
 	Observe func(vfs.Op) (applied func())

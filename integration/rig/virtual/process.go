@@ -56,7 +56,7 @@ func (m *Machine) Start(cfg config.Config, invalid error, log io.WriteCloser) *P
 	m.world.runs.Go(func() {
 		err := invalid
 		if err == nil {
-			cfg.Version, cfg.InitialLevel = "virtual", m.InitialLevel
+			cfg.Version, cfg.InitialLevel, cfg.ImitatedLevel = "virtual", m.InitialLevel, m.ImitatedLevel
 			err = node.RunOn(ctx, p.resources(), cfg, slog.New(slog.NewTextHandler(output{p}, nil)))
 		}
 		if err != nil {

@@ -37,8 +37,8 @@ func TestOneLevelOlderInTheQuorum(t *testing.T) {
 	harness.CreateTopic(t, c.Brokers(), "level", 3, 3, nil)
 
 	raise := fmt.Sprintf("/v1/cluster/level?level=%d", next)
-	fixture.AwaitPost(t, c.Node(1), raise, http.StatusConflict, fmt.Sprintf("broker 3 serves levels 1 to %d", now))
-	fixture.AwaitPost(t, c.Node(3), raise, http.StatusConflict, fmt.Sprintf("supports feature levels 1 to %d", now))
+	fixture.AwaitPost(t, c.Node(1), raise, http.StatusConflict, fmt.Sprintf("broker 3 supports feature levels up to %d", now))
+	fixture.AwaitPost(t, c.Node(3), raise, http.StatusConflict, fmt.Sprintf("supports feature levels %d to %d", state.MinServedLevel, now))
 	fixture.AwaitPost(t, c.Node(1), "/v1/annotate?note=x", http.StatusConflict, fmt.Sprintf("needs feature level %d", next))
 	fixture.AwaitPost(t, c.Node(2), "/v1/cluster/level", http.StatusOK, fmt.Sprintf(`"level":%d`, now))
 	c.AwaitServing() // the rejected requests crashed no node

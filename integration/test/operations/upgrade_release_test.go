@@ -42,8 +42,8 @@ func TestUpgradeFromOlderReleases(t *testing.T) {
 	}
 }
 
-// upgradeAllAtOnce stops all nodes of a release, and starts them with this build. The metadata and all
-// records must be there, also after the feature level was raised and each node has restarted.
+// upgradeAllAtOnce stops all nodes of a release, and starts them with this build. They wait until the feature level
+// is raised. The metadata and all records must be there then, also after each node has restarted.
 func upgradeAllAtOnce(t *testing.T, release releases.Release) {
 	released, releasedReplay := harness.OfCommit(t, release.Commit)
 	this := harness.Binary(t, false)
@@ -60,12 +60,13 @@ func upgradeAllAtOnce(t *testing.T, release releases.Release) {
 		n.Use(this)
 		n.Start()
 	}
-	c.AwaitServing()
+	for _, n := range c.Nodes {
+		fixture.AwaitLog(t, n, levelRemedy)
+	}
 	checkRecords := func(when string) {
 		records := harness.ReadAll(t, c.Brokers(), "kept", when)
 		history.Fail(t, records, check.NoLoss(history.Acks(), records))
 	}
-	checkRecords("upgraded")
 
 	migrated := func(n *harness.Node) error {
 		_, err := os.Stat(filepath.Join(fixture.RaftDir(n), "stable.db"))
@@ -75,11 +76,13 @@ func upgradeAllAtOnce(t *testing.T, release releases.Release) {
 		t.Error("term and vote were migrated before the feature level was raised")
 	}
 	outputOf(t, this, "cluster", "level", "-a", c.Node(1).Admin)
+	c.AwaitServing()
+	checkRecords("upgraded")
 	for _, n := range c.Nodes {
 		testtool.Eventually(t, time.Minute, func() error { return migrated(n) })
 		n.Exchange(this)
 	}
-	checkRecords("raised")
+	checkRecords("restarted")
 }
 
 // Clients keep working through a rolling upgrade, rollback or restart. This shows that no build

@@ -50,6 +50,9 @@ type Config struct {
 	// InitialLevel is the feature level of a cluster that this node creates, or 0 for the highest. The
 	// caller sets it after Parse.
 	InitialLevel uint32
+	// ImitatedLevel, unless 0, lets a test's node stand in for an earlier release that serves every feature
+	// level up to this one. The caller sets it after Parse.
+	ImitatedLevel uint32
 	// NodeID is the requested broker ID; id.NoBroker lets the cluster assign one.
 	NodeID id.BrokerID
 	// ControllerOnly is process.roles=controller: the node holds no partitions and opens no Kafka listener.

@@ -8,7 +8,6 @@ package adminops
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -20,7 +19,6 @@ import (
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
-	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/server/admin"
 	"github.com/barnabas-mq/barnabas/server/node/archiving"
 	"github.com/barnabas-mq/barnabas/server/node/certs"
@@ -103,7 +101,8 @@ type brokerStatus struct {
 	Kafka string         `json:"kafka"`
 	Dirs  []dirStatus    `json:"dirs,omitempty"` // only with several log.dirs
 
-	MaxLevel       uint32 `json:"maxLevel"` // the highest feature level that its version supports
+	MaxLevel       uint32 `json:"maxLevel"`          // the highest feature level that its version supports
+	Waiting        bool   `json:"waiting,omitempty"` // for a higher feature level; only a node that also waits reports it
 	ControllerOnly bool   `json:"controllerOnly,omitempty"`
 	Demoted        bool   `json:"demoted,omitempty"` // for a slow disk
 }
@@ -155,6 +154,7 @@ func (ap *API) Status() any {
 		Members:    ap.Raft.Members(),
 		Logs:       ap.Parts.DescribeLogs(),
 	}
+	survey := ap.Members.SurveyLevels(context.Background())
 	v.Brokers(func(b *state.Broker) bool {
 		if b.Liveness == state.Unregistered {
 			return true
@@ -162,9 +162,10 @@ func (ap *API) Status() any {
 		bs := brokerStatus{
 			ID:             b.ID,
 			Epoch:          b.Epoch,
-			Live:           b.Liveness == state.Live,
+			Live:           survey.IsLive(b),
 			Dirs:           dirsOf(v, b),
-			MaxLevel:       b.MaxLevel,
+			MaxLevel:       survey.MaxLevel(b),
+			Waiting:        survey.IsWaiting(b),
 			ControllerOnly: b.ControllerOnly,
 			Demoted:        v.Demoted(b.ID),
 		}
@@ -177,25 +178,9 @@ func (ap *API) Status() any {
 	return s
 }
 
-// RaiseLevel raises the feature level; 0 means the highest that every live broker serves.
+// RaiseLevel implements admin.Node.
 func (ap *API) RaiseLevel(ctx context.Context, level uint32) (uint32, error) {
-	if level == 0 {
-		level = state.MaxLevel
-		for _, b := range ap.Raft.View().LiveBrokers() {
-			level = min(level, b.MaxLevel)
-		}
-	}
-	if level > state.MaxLevel {
-		return 0, fmt.Errorf("this build supports feature levels %d to %d, not %d: use a newer node", state.MinLevel, state.MaxLevel, level)
-	}
-	res, err := ap.Raft.Propose(ctx, &statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: level}}})
-	if err != nil {
-		return 0, err
-	}
-	if res.Code != statepb.Code_OK {
-		return 0, errors.New(res.Text)
-	}
-	return ap.Raft.View().Level(), nil
+	return ap.Members.RaiseLevel(ctx, level)
 }
 
 // Backup writes a snapshot of the current metadata.

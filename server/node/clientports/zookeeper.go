@@ -96,6 +96,9 @@ func (sv *Servers) serveAlone(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if v.Level() < sv.Life.Levels.Min {
+		return fmt.Errorf("the local metadata is at feature level %d: start the other nodes, then run `barnabas cluster level`", v.Level())
+	}
 	cfg := sv.zkConfig
 	cfg.Alone, cfg.Authorizer = true, sv.NewAuthorizer()
 	if cfg.Backend, err = zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: stored{v}, Views: stored{v}, Log: cfg.Log}); err != nil {

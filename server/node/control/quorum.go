@@ -54,7 +54,9 @@ type QuorumConfig struct {
 	YieldPartitions func(context.Context, *state.View)
 	// ReplaceAfter is how long a voter may be unavailable before it is replaced. 0 means never.
 	ReplaceAfter time.Duration
-	Log          *slog.Logger
+	// MinLevel is the lowest feature level at which this node serves clients.
+	MinLevel uint32
+	Log      *slog.Logger
 }
 
 // Quorum manages the Raft configuration on the leader. Nodes join as non-voters, so one that is
@@ -202,6 +204,9 @@ func (q *Quorum) Run(ctx context.Context) {
 				"correct cluster.advertised.listener or check the network",
 				"next", betterConnected.ID, "why", whyUnreachable, "unreachable_from", unreachableFrom(surveyed, q.cfg.Self))
 			err = q.cfg.Raft.TransferTo(ctx, betterConnected.Server)
+		case successor != nil && v.Level() < q.cfg.MinLevel:
+			q.cfg.Log.Info("transferring Raft leadership to a voter that serves the cluster's feature level", "next", successor.ID)
+			err = q.cfg.Raft.TransferTo(ctx, successor.Server)
 		case successor != nil && isControllerOnly(q.cfg.Self, surveyed):
 			q.cfg.Log.Info("transferring Raft leadership to a broker, where clients can reach the coordinators", "next", successor.ID)
 			err = q.cfg.Raft.TransferTo(ctx, successor.Server)

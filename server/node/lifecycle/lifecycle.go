@@ -11,6 +11,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/raftmeta"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // UnreadyLogDelay is how long a node waits for its peers before it logs the reason.
@@ -18,8 +19,9 @@ const UnreadyLogDelay = 5 * time.Second
 
 // State is the progress of one run of a node.
 type State struct {
-	Blank     bool // Raft had never run in the data directory; immutable
-	WasMember bool // the data directory had been registered in an earlier run; immutable
+	Blank     bool   // Raft had never run in the data directory; immutable
+	WasMember bool   // the data directory had been registered in an earlier run; immutable
+	Levels    Levels // immutable
 
 	Started    chan struct{} // closed by package node when Raft runs
 	Registered chan struct{} // closed by package membership at the first registration
@@ -35,11 +37,15 @@ type State struct {
 	Unresolved  Problem // this node's own name is not in DNS
 }
 
+// Levels is the range of feature levels at which a node serves clients.
+type Levels struct{ Min, Max uint32 }
+
 // New returns the state of a node that has not started.
 func New(blank, wasMember bool) *State {
 	return &State{
 		Blank:      blank,
 		WasMember:  wasMember,
+		Levels:     Levels{state.MinServedLevel, state.MaxLevel},
 		Started:    make(chan struct{}),
 		Registered: make(chan struct{}),
 		Served:     make(chan struct{}),

@@ -15,7 +15,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/peer/trust"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/server/node/certs"
 )
@@ -216,7 +215,7 @@ func (mm *Manager) BootstrapState(ctx context.Context, term id.Term) bool {
 	if mm.Raft.View().ClusterID() != "" {
 		return true
 	}
-	level := cmp.Or(mm.Config.InitialLevel, state.MaxLevel)
+	level := max(cmp.Or(mm.Config.InitialLevel, mm.Life.Levels.Max), mm.Life.Levels.Min)
 	return mm.proposeInTerm(ctx, term, &statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{
 		ClusterId:   mm.bootstrapID,
 		Level:       level,

@@ -61,6 +61,7 @@ type Manager struct {
 	Deps
 	open     chan struct{} // closed when the replicas may be opened
 	openOnce sync.Once
+	waiting  atomic.Bool // for a higher feature level (level.go)
 
 	bootstrapID     string      // ID of the cluster if this node bootstraps one; immutable
 	bootstrapMu     sync.Mutex  // serializes InitCluster

@@ -10,7 +10,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/clock"
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -77,21 +76,28 @@ func (mm *Manager) Register(ctx context.Context) error {
 	}
 }
 
-// openKnown waits until the view has every entry committed before the call. If the directory
-// belongs to a known broker, it also waits for the replicas to open.
-func (mm *Manager) openKnown(ctx context.Context) error {
+// catchUp waits until the view has every entry committed before the call.
+func (mm *Manager) catchUp(ctx context.Context) error {
 	res, err := mm.commitRaw(ctx, &statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}})
 	if err != nil {
 		return err
 	}
-	if err := mm.Raft.WaitIndex(ctx, id.Index(res.Index)); err != nil {
+	return mm.Raft.WaitIndex(ctx, id.Index(res.Index))
+}
+
+// openKnown waits until the view has caught up, and is at a feature level that this node serves. If the
+// directory belongs to a known broker, it also waits for the replicas to open.
+func (mm *Manager) openKnown(ctx context.Context) error {
+	if err := mm.catchUp(ctx); err != nil {
 		return err
 	}
 	b, known := mm.Raft.View().BrokerByDirectory(mm.Dir.Directory)
-	if !known {
-		return nil
+	if known {
+		mm.Life.Self.Store(&lifecycle.Registration{Broker: b.ID})
 	}
-	mm.Life.Self.Store(&lifecycle.Registration{Broker: b.ID})
+	if err := mm.awaitLevel(ctx); err != nil || !known {
+		return err
+	}
 	mm.mayOpen()
 	select {
 	case <-ctx.Done():
@@ -124,7 +130,7 @@ func (mm *Manager) registerOnce(ctx context.Context, first bool) (*lifecycle.Reg
 	if err != nil {
 		return nil, err
 	}
-	if why := mm.Raft.View().RefusesRole(reg); why != "" { // keep the field out of a log that version 0.1.0 reads
+	if why := mm.Raft.View().RefusesRole(reg); why != "" {
 		return nil, errors.New(why)
 	}
 	reg.Alone = first && reg.KeepsLog && mm.Parts.Sound()
@@ -196,8 +202,8 @@ func (mm *Manager) registerCommand() (*statepb.RegisterBroker, error) {
 		DirectoryId: string(mm.Dir.Directory),
 		Nonce:       datadir.NewUUID(),
 		WantedId:    int32(mm.Config.NodeID),
-		MinLevel:    state.MinLevel,
-		MaxLevel:    state.MaxLevel,
+		MinLevel:    state.MinLevel, // it may join at any level, and then waits
+		MaxLevel:    mm.Life.Levels.Max,
 		Build:       mm.Config.Version,
 		Rack:        mm.Config.Rack,
 		KeepsLog:    mm.Dir.KeepsLog && !mm.Raft.RolledBack(),
@@ -210,7 +216,6 @@ func (mm *Manager) registerCommand() (*statepb.RegisterBroker, error) {
 	if mm.Config.ControllerOnly {
 		r.ControllerOnly = true
 		r.Endpoints = nil
-		r.MinLevel = max(r.MinLevel, feature.ControllerOnlyNodes)
 	}
 	var err error
 	if r.Cluster, err = ParseEndpoint(mm.Peers.Advertised(), ""); err != nil {
