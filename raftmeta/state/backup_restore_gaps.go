@@ -72,24 +72,3 @@ func (s *backupOwner) recordRestoreGap(c *statepb.RecordRestoreGap) *statepb.Res
 	s.restoreTargets.put(key, &next)
 	return &statepb.Result{}
 }
-
-func (g *RestoreGap) encode(e *enc) {
-	e.i64(1, int64(g.From))
-	e.i64(2, int64(g.To))
-	e.i64(3, int64(g.Aborted))
-}
-
-func (g *RestoreGap) decode(d *dec) {
-	for d.next() {
-		switch d.num {
-		case 1:
-			g.From = id.Offset(d.i64())
-		case 2:
-			g.To = id.Offset(d.i64())
-		case 3:
-			g.Aborted = d.i32()
-		default:
-			d.unknown()
-		}
-	}
-}

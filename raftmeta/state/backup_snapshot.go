@@ -79,7 +79,11 @@ func (v *View) encode() []byte {
 func (v *View) BackupDigest() string {
 	h := sha256.New()
 	digestRows(h, &v.topics, func(e *enc, _ string, t *Topic) { t.encode(e) })
-	digestRows(h, &v.configs, func(e *enc, _ string, c *Config) { pairs(e, 1, c.Entries) })
+	digestRows(h, &v.configs, func(e *enc, _ string, c *Config) {
+		for i := range c.Entries {
+			e.sub(1, c.Entries[i].encode)
+		}
+	})
 	digestRows(h, &v.transactions, func(e *enc, _ string, t *Transaction) { e.i64(1, int64(t.TimeoutMs)) })
 	digestRows(h, &v.groups, func(e *enc, _ string, g *Group) { e.str(1, g.ProtocolType) })
 	digestRows(h, &v.tiers, func(e *enc, _ string, t *Tier) { e.i64(1, int64(t.Start)) })

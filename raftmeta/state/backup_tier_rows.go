@@ -80,33 +80,3 @@ func (t *tables) topicValue(topic, key string) (value string) {
 	}
 	return value
 }
-
-func (t *Tier) encode(e *enc) {
-	e.i64(1, int64(t.Start))
-	e.i64(2, int64(t.End))
-	e.i64(3, t.Bytes)
-	e.i64(4, int64(t.LastEpoch))
-	e.str(5, t.Manifest)
-	e.i64(6, t.MaxTimestamp)
-}
-
-func (t *Tier) decode(d *dec) {
-	for d.next() {
-		switch d.num {
-		case 1:
-			t.Start = id.Offset(d.i64())
-		case 2:
-			t.End = id.Offset(d.i64())
-		case 3:
-			t.Bytes = d.i64()
-		case 4:
-			t.LastEpoch = id.LeaderEpoch(d.i32())
-		case 5:
-			t.Manifest = d.str()
-		case 6:
-			t.MaxTimestamp = d.i64()
-		default:
-			d.unknown()
-		}
-	}
-}

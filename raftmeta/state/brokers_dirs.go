@@ -18,39 +18,9 @@ type LogDir struct {
 	Lost bool // offline, with all its replicas
 }
 
-func (l *LogDir) encode(e *enc) {
-	e.str(1, l.Path)
-	e.flag(2, l.Lost)
-}
-
-func (l *LogDir) decode(d *dec) {
-	for d.next() {
-		switch d.num {
-		case 1:
-			l.Path = d.str()
-		case 2:
-			l.Lost = d.flag()
-		default:
-			d.unknown()
-		}
-	}
-}
-
 // dirAssignments holds the log directories of a broker's replicas for one chunk of partitions.
 type dirAssignments struct {
 	of []int32 // index into Broker.Dirs by partition, without trailing zeros
-}
-
-func (r *dirAssignments) encode(e *enc) { ints(e, 1, r.of) }
-
-func (r *dirAssignments) decode(d *dec) {
-	for d.next() {
-		if d.num != 1 {
-			d.unknown()
-			continue
-		}
-		r.of = decInts[int32](d)
-	}
 }
 
 func dirAssignmentsKey(b id.BrokerID, t id.TopicID, p int32) string {

@@ -9,9 +9,10 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// The row encoding: protobuf wire format written by hand, fields in ascending order, zero values
-// left out. It is the form of a row in a snapshot and under the state hash, so equal rows have
-// equal bytes in every build.
+// The row encoding is the protobuf wire format, with fields in ascending order and zero values left
+// out. It is the form of a row in a snapshot and under the state hash, so equal rows have equal bytes
+// in every build. rows.layout declares each row's fields, and the methods generated from it call the
+// primitives in this file.
 
 var errRow = errors.New("state: malformed row")
 
@@ -157,29 +158,6 @@ func textList(e *enc, f protowire.Number, ss []string) {
 	}
 }
 
-// pairs writes a list of names with their values.
-func pairs(e *enc, f protowire.Number, kvs []KV) {
-	for _, kv := range kvs {
-		e.sub(f, func(e *enc) { e.str(1, kv.Name); e.str(2, kv.Value) })
-	}
-}
-
-func decPair(d *dec) (kv KV) {
-	d.sub(func(d *dec) {
-		for d.next() {
-			switch d.num {
-			case 1:
-				kv.Name = d.str()
-			case 2:
-				kv.Value = d.str()
-			default:
-				d.unknown()
-			}
-		}
-	})
-	return kv
-}
-
 // message writes a part of a command, unless it is a nil pointer.
 func (e *enc) message(f protowire.Number, m proto.Message) {
 	if m.ProtoReflect().IsValid() {
@@ -188,9 +166,30 @@ func (e *enc) message(f protowire.Number, m proto.Message) {
 	}
 }
 
-func decMessage[M proto.Message](d *dec, m M) M {
-	if err := proto.Unmarshal(d.raw(), m); err != nil {
+// The generated methods decode through the following functions, whose type constraints let the compiler
+// compare each field's Go type with its encoding in rows.layout.
+
+func setInt[T ~int | ~int8 | ~int16 | ~int32 | ~int64](to *T, v int64) { *to = T(v) }
+func setUint[T ~uint8 | ~uint16 | ~uint32 | ~uint64](to *T, v uint64)  { *to = T(v) }
+func setString[T ~string](to *T, v string)                             { *to = T(v) }
+func setUUID[T ~[16]byte](to *T, v []byte)                             { copy((*to)[:], v) }
+func decPacked[T ~int32](d *dec, to *[]T)                              { *to = decInts[T](d) }
+
+func decMessage(d *dec, to proto.Message) {
+	if err := proto.Unmarshal(d.raw(), to); err != nil {
 		d.err = err
 	}
-	return m
+}
+
+// setNew points *p at a new zero value, and returns that pointer.
+func setNew[T any](p **T) *T {
+	*p = new(T)
+	return *p
+}
+
+// appendZero appends a zero value to *list, and returns its address.
+func appendZero[S ~[]T, T any](list *S) *T {
+	var zero T
+	*list = append(*list, zero)
+	return &(*list)[len(*list)-1]
 }

@@ -22,27 +22,3 @@ func (c *Config) Get(name string) (string, bool) {
 	}
 	return "", false
 }
-
-func (c *Config) encode(e *enc) {
-	e.str(1, c.Type)
-	e.str(2, c.Name)
-	pairs(e, 3, c.Entries)
-	e.sub(4, c.Stat.encode)
-}
-
-func (c *Config) decode(d *dec) {
-	for d.next() {
-		switch d.num {
-		case 1:
-			c.Type = d.str()
-		case 2:
-			c.Name = d.str()
-		case 3:
-			c.Entries = append(c.Entries, decPair(d))
-		case 4:
-			d.sub(c.Stat.decode)
-		default:
-			d.unknown()
-		}
-	}
-}

@@ -14,24 +14,6 @@ type part struct {
 	data    []byte
 }
 
-func (p *part) encode(e *enc) {
-	e.u64(1, p.command)
-	e.bytes(2, p.data)
-}
-
-func (p *part) decode(d *dec) {
-	for d.next() {
-		switch d.num {
-		case 1:
-			p.command = d.u64()
-		case 2:
-			p.data = d.copy()
-		default:
-			d.unknown()
-		}
-	}
-}
-
 // Cut splits an encoded Command into parts. id must be unique per command.
 func Cut(id uint64, encoded []byte) (parts []*statepb.Command) {
 	for n := uint32(0); n == 0 || len(encoded) > 0; n++ {

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"fmt"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -34,43 +33,6 @@ func (l *sequence) forget(seen uint64) {
 	clear(l.results[:n]) // the backing array must not pin them
 	l.results = l.results[n:]
 	l.seen = seen
-}
-
-func (l *sequence) encode(e *enc) {
-	e.i64(1, int64(l.broker))
-	e.u64(2, l.last)
-	e.u64(3, l.seen)
-	for _, r := range l.results {
-		b, err := proto.MarshalOptions{Deterministic: true}.Marshal(r)
-		if err != nil {
-			panic(fmt.Sprintf("state: a result does not encode: %v", err))
-		}
-		e.put(4, b)
-	}
-}
-
-func (l *sequence) decode(d *dec) {
-	for d.next() {
-		switch d.num {
-		case 1:
-			l.broker = id.BrokerID(d.i32())
-		case 2:
-			l.last = d.u64()
-		case 3:
-			l.seen = d.u64()
-		case 4:
-			r := new(statepb.Result)
-			if err := proto.Unmarshal(d.raw(), r); err != nil {
-				d.err = err
-			}
-			l.results = append(l.results, r)
-		default:
-			d.unknown()
-		}
-	}
-	if d.err == nil && uint64(len(l.results)) != l.last-l.seen {
-		d.err = errRow
-	}
 }
 
 // SequenceResult returns a command's retained result, for a proposer that skipped its entry by

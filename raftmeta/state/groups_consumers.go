@@ -133,24 +133,3 @@ func (s *groupsOwner) isOutsideCommit(c *statepb.CommitOffsets) bool {
 	}
 	return !found
 }
-
-func (d *departure) encode(e *enc) {
-	e.str(1, d.host)
-	e.u64(2, uint64(d.dialect))
-	e.i64(3, d.atMs)
-}
-
-func (d *departure) decode(in *dec) {
-	for in.next() {
-		switch in.num {
-		case 1:
-			d.host = in.str()
-		case 2:
-			d.dialect = Dialect(in.u64())
-		case 3:
-			d.atMs = in.i64()
-		default:
-			in.unknown()
-		}
-	}
-}

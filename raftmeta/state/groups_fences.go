@@ -21,39 +21,6 @@ func fenceKey(b id.BrokerID, conn uint64, topic string, partition int32) string 
 	return keyU32(uint32(b)) + keyU64(conn) + keyU32(uint32(partition)) + topic
 }
 
-func (f *Fence) encode(e *enc) {
-	e.i64(1, int64(f.Broker))
-	e.u64(2, uint64(f.Epoch))
-	e.u64(3, f.Conn)
-	e.str(4, f.Topic)
-	e.i64(5, int64(f.Partition))
-	e.str(6, f.Group)
-	e.str(7, f.Member)
-}
-
-func (f *Fence) decode(d *dec) {
-	for d.next() {
-		switch d.num {
-		case 1:
-			f.Broker = id.BrokerID(d.i32())
-		case 2:
-			f.Epoch = id.BrokerEpoch(d.u64())
-		case 3:
-			f.Conn = d.u64()
-		case 4:
-			f.Topic = d.str()
-		case 5:
-			f.Partition = d.i32()
-		case 6:
-			f.Group = d.str()
-		case 7:
-			f.Member = d.str()
-		default:
-			d.unknown()
-		}
-	}
-}
-
 // Fence returns the fence on a connection and partition, or nil.
 func (v *View) Fence(b id.BrokerID, e id.BrokerEpoch, conn uint64, topic string, partition int32) *Fence {
 	if v.fences.size() == 0 {

@@ -192,32 +192,3 @@ func (m *MemberView) size() (n int) {
 	}
 	return rowSize + n
 }
-
-func (m *MemberView) encode(e *enc) {
-	e.sub(1, (&ConsumerMember{Assigned: m.Assigned, Revoking: m.Revoking, Target: m.Target}).encode)
-	e.flag(2, m.Stalled)
-	e.i64(3, int64(m.Changed))
-	e.i64(4, int64(m.Notified))
-	e.u64(5, uint64(m.Progress))
-}
-
-func (m *MemberView) decode(d *dec) {
-	for d.next() {
-		switch d.num {
-		case 1:
-			var sets ConsumerMember
-			d.sub(sets.decode)
-			m.Assigned, m.Revoking, m.Target = sets.Assigned, sets.Revoking, sets.Target
-		case 2:
-			m.Stalled = d.flag()
-		case 3:
-			m.Changed = id.ZXID(d.i64())
-		case 4:
-			m.Notified = id.ZXID(d.i64())
-		case 5:
-			m.Progress = RebalanceProgress(d.u64())
-		default:
-			d.unknown()
-		}
-	}
-}

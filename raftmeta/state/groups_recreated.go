@@ -131,28 +131,3 @@ func (v *View) RecreatedPartitions(group string) (partitions []id.TopicPartition
 	}
 	return partitions
 }
-
-func (m *deletionMark) encode(e *enc) {
-	e.str(1, m.topic)
-	e.i64(2, int64(m.since))
-	e.sub(3, (&ConsumerMember{Assigned: PartitionSet{{TopicID: m.id, Partitions: m.unclaimed}}}).encode)
-}
-
-func (m *deletionMark) decode(d *dec) {
-	for d.next() {
-		switch d.num {
-		case 1:
-			m.topic = d.str()
-		case 2:
-			m.since = id.ZXID(d.i64())
-		case 3:
-			var sets ConsumerMember
-			d.sub(sets.decode)
-			for _, t := range sets.Assigned {
-				m.id, m.unclaimed = t.TopicID, t.Partitions
-			}
-		default:
-			d.unknown()
-		}
-	}
-}

@@ -92,78 +92,6 @@ func (m *Mirror) Put() *statepb.Command {
 	}}}
 }
 
-func (m *Mirror) encode(e *enc) {
-	e.str(1, m.Name)
-	e.u64(2, m.Version)
-	textList(e, 3, m.Servers)
-	e.str(4, m.ZooKeeper)
-	e.str(5, string(m.Credentials))
-	e.str(6, m.SourceCluster)
-	e.str(7, m.Topics)
-	e.str(8, m.ExcludeTopics)
-	e.str(9, m.Groups)
-	e.str(10, m.ExcludeGroups)
-	e.flag(11, m.ACLs)
-	e.i64(12, m.BytesPerSecond)
-	e.i64(13, int64(m.ReplicationFactor))
-	e.flag(14, m.Paused)
-	e.flag(15, m.Failback)
-	textList(e, 16, m.Promoted)
-	e.flag(17, m.Finished)
-	textList(e, 18, m.CopiedACLs)
-	e.message(19, m.Checkpoint)
-	e.message(20, m.Failover)
-}
-
-func (m *Mirror) decode(d *dec) {
-	for d.next() {
-		switch d.num {
-		case 1:
-			m.Name = d.str()
-		case 2:
-			m.Version = d.u64()
-		case 3:
-			m.Servers = append(m.Servers, d.str())
-		case 4:
-			m.ZooKeeper = d.str()
-		case 5:
-			m.Credentials = Secret(d.str())
-		case 6:
-			m.SourceCluster = d.str()
-		case 7:
-			m.Topics = d.str()
-		case 8:
-			m.ExcludeTopics = d.str()
-		case 9:
-			m.Groups = d.str()
-		case 10:
-			m.ExcludeGroups = d.str()
-		case 11:
-			m.ACLs = d.flag()
-		case 12:
-			m.BytesPerSecond = d.i64()
-		case 13:
-			m.ReplicationFactor = int32(d.i64())
-		case 14:
-			m.Paused = d.flag()
-		case 15:
-			m.Failback = d.flag()
-		case 16:
-			m.Promoted = append(m.Promoted, d.str())
-		case 17:
-			m.Finished = d.flag()
-		case 18:
-			m.CopiedACLs = append(m.CopiedACLs, d.str())
-		case 19:
-			m.Checkpoint = decMessage(d, &statepb.MirrorCheckpoint{})
-		case 20:
-			m.Failover = decMessage(d, &statepb.MirrorCheckpoint{})
-		default:
-			d.unknown()
-		}
-	}
-}
-
 // Rewind describes the records at offsets [From, To) that a leader moved from its log to a file.
 type Rewind struct {
 	From, To id.Offset
@@ -171,36 +99,6 @@ type Rewind struct {
 	Broker   id.BrokerID
 	File     string
 	WallMs   int64
-}
-
-func (r *Rewind) encode(e *enc) {
-	e.i64(1, int64(r.From))
-	e.i64(2, int64(r.To))
-	e.i64(3, r.Records)
-	e.i64(4, int64(r.Broker))
-	e.str(5, r.File)
-	e.i64(6, r.WallMs)
-}
-
-func (r *Rewind) decode(d *dec) {
-	for d.next() {
-		switch d.num {
-		case 1:
-			r.From = id.Offset(d.i64())
-		case 2:
-			r.To = id.Offset(d.i64())
-		case 3:
-			r.Records = d.i64()
-		case 4:
-			r.Broker = id.BrokerID(d.i64())
-		case 5:
-			r.File = d.str()
-		case 6:
-			r.WallMs = d.i64()
-		default:
-			d.unknown()
-		}
-	}
 }
 
 // Mirror returns a mirror by name.

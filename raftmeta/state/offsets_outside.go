@@ -120,33 +120,3 @@ func (v *View) OffsetConflict(group string) string {
 		"To keep both values, as Kafka does, run %s.",
 		partitions, shell.Barnabas("config set group", group, setting.LegacySides.Name+"="+setting.SidesSeparate).Code())
 }
-
-func (w *outsideWrite) encode(e *enc) {
-	e.i64(1, int64(w.offset))
-	e.flag(2, w.replaced)
-	e.i64(3, int64(w.inARow))
-	e.i64(4, w.lastMs)
-	e.flag(5, w.besideMembers)
-	e.i64(6, int64(w.membersOffset))
-}
-
-func (w *outsideWrite) decode(d *dec) {
-	for d.next() {
-		switch d.num {
-		case 1:
-			w.offset = id.Offset(d.i64())
-		case 2:
-			w.replaced = d.flag()
-		case 3:
-			w.inARow = d.i32()
-		case 4:
-			w.lastMs = d.i64()
-		case 5:
-			w.besideMembers = d.flag()
-		case 6:
-			w.membersOffset = id.Offset(d.i64())
-		default:
-			d.unknown()
-		}
-	}
-}

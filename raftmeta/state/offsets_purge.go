@@ -92,27 +92,3 @@ func (t *tables) duePurge(clockMs int64) (topic string) {
 	})
 	return topic
 }
-
-func (p *purge) encode(e *enc) {
-	e.bytes(1, p.undelete[:])
-	e.i64(2, int64(p.groups))
-	e.i64(3, p.offsets)
-	e.i64(4, p.heldUntilMs)
-}
-
-func (p *purge) decode(d *dec) {
-	for d.next() {
-		switch d.num {
-		case 1:
-			copy(p.undelete[:], d.raw())
-		case 2:
-			p.groups = int(d.i64())
-		case 3:
-			p.offsets = d.i64()
-		case 4:
-			p.heldUntilMs = d.i64()
-		default:
-			d.unknown()
-		}
-	}
-}

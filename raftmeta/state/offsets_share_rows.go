@@ -17,42 +17,6 @@ type SharePartition struct {
 	Of int32
 }
 
-func (p *SharePartition) encode(e *enc) {
-	e.bytes(1, p.Topic[:])
-	e.i64(2, int64(p.Partition))
-	e.u64(3, p.Began)
-	e.i64(4, int64(p.LeaderEpoch))
-	e.i64(5, int64(p.Start))
-	e.bytes(6, p.Records)
-	e.i64(7, p.Done)
-	e.i64(8, int64(p.Of))
-}
-
-func (p *SharePartition) decode(d *dec) {
-	for d.next() {
-		switch d.num {
-		case 1:
-			copy(p.Topic[:], d.raw())
-		case 2:
-			p.Partition = d.i32()
-		case 3:
-			p.Began = d.u64()
-		case 4:
-			p.LeaderEpoch = id.LeaderEpoch(d.i32())
-		case 5:
-			p.Start = id.Offset(d.i64())
-		case 6:
-			p.Records = d.copy()
-		case 7:
-			p.Done = d.i64()
-		case 8:
-			p.Of = d.i32()
-		default:
-			d.unknown()
-		}
-	}
-}
-
 func shareTopicKey(group string, t id.TopicID) string { return keyName(group) + string(t[:]) }
 
 func sharePartitionKey(group string, t id.TopicID, partition int32) string {

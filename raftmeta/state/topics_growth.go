@@ -16,25 +16,6 @@ import (
 // GrowthLevel enables Partition.Growth, Topic.ScaledLimit and the command RecordGrowth.
 const GrowthLevel = release09Level
 
-func encodeGrowthStep(e *enc, s conversion.Step) {
-	e.i64(1, int64(s.End))
-	e.i64(2, s.Bytes)
-}
-
-func decodeGrowthStep(d *dec) (s conversion.Step) {
-	for d.next() {
-		switch d.num {
-		case 1:
-			s.End = id.Offset(d.i64())
-		case 2:
-			s.Bytes = d.i64()
-		default:
-			d.unknown()
-		}
-	}
-	return s
-}
-
 const growthItemsPerCommand = 2000
 
 func growthCommand(c *statepb.RecordGrowth) *statepb.Command {

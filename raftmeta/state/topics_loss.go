@@ -11,24 +11,6 @@ type Loss struct {
 	From, To id.Offset // To is exclusive, and a lower bound: replicas checkpoint their log end once a second
 }
 
-func (l *Loss) encode(e *enc) {
-	e.i64(1, int64(l.From))
-	e.i64(2, int64(l.To))
-}
-
-func (l *Loss) decode(d *dec) {
-	for d.next() {
-		switch d.num {
-		case 1:
-			l.From = id.Offset(d.i64())
-		case 2:
-			l.To = id.Offset(d.i64())
-		default:
-			d.unknown()
-		}
-	}
-}
-
 func (s *topicsOwner) recordLoss(c *statepb.RecordLoss) *statepb.Result {
 	t, old, r := s.partitionByID(c.TopicId, c.Partition)
 	switch {

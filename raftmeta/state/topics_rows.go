@@ -26,56 +26,6 @@ type Topic struct {
 	ScaledLimit int64
 }
 
-func (t *Topic) encode(e *enc) {
-	e.str(1, t.Name)
-	e.bytes(2, t.ID[:])
-	e.i64(3, int64(t.Partitions))
-	e.sub(4, t.Stat.encode)
-	e.i64(5, int64(t.Pzxid))
-	if t.Mirror != "" {
-		e.str(6, t.Mirror)
-		e.bytes(7, t.SourceID[:])
-		e.i64(8, int64(t.MirroredAt))
-	}
-	e.i64(9, t.ScaledLimit)
-	e.i64(10, t.Ratio.Kafka)
-	e.i64(11, t.Ratio.Converted)
-	e.flag(12, t.Ratio.Published)
-}
-
-func (t *Topic) decode(d *dec) {
-	for d.next() {
-		switch d.num {
-		case 1:
-			t.Name = d.str()
-		case 2:
-			copy(t.ID[:], d.raw())
-		case 3:
-			t.Partitions = d.i32()
-		case 4:
-			d.sub(t.Stat.decode)
-		case 5:
-			t.Pzxid = id.ZXID(d.i64())
-		case 6:
-			t.Mirror = d.str()
-		case 7:
-			copy(t.SourceID[:], d.raw())
-		case 8:
-			t.MirroredAt = id.ZXID(d.i64())
-		case 9:
-			t.ScaledLimit = d.i64()
-		case 10:
-			t.Ratio.Kafka = d.i64()
-		case 11:
-			t.Ratio.Converted = d.i64()
-		case 12:
-			t.Ratio.Published = d.flag()
-		default:
-			d.unknown()
-		}
-	}
-}
-
 // Partition is a partition's replica assignment, leader and ISR. Its slices are immutable.
 type Partition struct {
 	Replicas        []id.BrokerID // preferred leader first, Removing last
@@ -116,39 +66,6 @@ type Partition struct {
 	Growth conversion.Growth
 }
 
-func (p *Partition) encode(e *enc) {
-	ints(e, 1, p.Replicas)
-	ints(e, 2, p.ISR)
-	e.i64(3, int64(p.Leader))
-	e.i64(4, int64(p.LeaderEpoch))
-	e.i64(5, int64(p.Epoch))
-	e.i64(6, int64(p.ControllerEpoch))
-	e.flag(7, p.GraceNeeded)
-	e.i64(8, int64(p.Czxid))
-	e.i64(9, int64(p.Mzxid))
-	e.i64(10, p.Ctime)
-	e.i64(11, p.Mtime)
-	e.flag(12, p.Unclean)
-	ints(e, 13, p.Adding)
-	ints(e, 14, p.Removing)
-	ints(e, 15, p.Eligible)
-	ints(e, 16, p.LastKnown)
-	e.flag(17, p.Unsure)
-	e.flag(18, p.MetadataLost)
-	e.i64(19, int64(p.WritableEpoch))
-	e.flag(20, p.RewindPending)
-	if p.Rewind != nil {
-		e.sub(21, p.Rewind.encode)
-	}
-	e.i64(30, int64(p.UncleanEpoch))
-	if p.Loss != nil {
-		e.sub(35, p.Loss.encode)
-	}
-	for _, step := range p.Growth {
-		e.sub(36, func(e *enc) { encodeGrowthStep(e, step) })
-	}
-}
-
 // Reassigned reports whether a reassignment is in progress.
 func (p *Partition) Reassigned() bool { return len(p.Adding)+len(p.Removing) > 0 }
 
@@ -176,84 +93,7 @@ func (p *Partition) Arriving() []id.BrokerID { return without(p.Adding, p.Removi
 // Target returns the replica list after any reassignment.
 func (p *Partition) Target() []id.BrokerID { return p.Replicas[:len(p.Replicas)-len(p.Removing)] }
 
-func (p *Partition) decode(d *dec) {
-	for d.next() {
-		switch d.num {
-		case 1:
-			p.Replicas = decInts[id.BrokerID](d)
-		case 2:
-			p.ISR = decInts[id.BrokerID](d)
-		case 3:
-			p.Leader = id.BrokerID(d.i32())
-		case 4:
-			p.LeaderEpoch = id.LeaderEpoch(d.i32())
-		case 5:
-			p.Epoch = id.PartitionEpoch(d.i32())
-		case 6:
-			p.ControllerEpoch = d.i32()
-		case 7:
-			p.GraceNeeded = d.flag()
-		case 8:
-			p.Czxid = id.ZXID(d.i64())
-		case 9:
-			p.Mzxid = id.ZXID(d.i64())
-		case 10:
-			p.Ctime = d.i64()
-		case 11:
-			p.Mtime = d.i64()
-		case 12:
-			p.Unclean = d.flag()
-		case 13:
-			p.Adding = decInts[id.BrokerID](d)
-		case 14:
-			p.Removing = decInts[id.BrokerID](d)
-		case 15:
-			p.Eligible = decInts[id.BrokerID](d)
-		case 16:
-			p.LastKnown = decInts[id.BrokerID](d)
-		case 17:
-			p.Unsure = d.flag()
-		case 18:
-			p.MetadataLost = d.flag()
-		case 19:
-			p.WritableEpoch = id.LeaderEpoch(d.i32())
-		case 20:
-			p.RewindPending = d.flag()
-		case 21:
-			p.Rewind = new(Rewind)
-			d.sub(p.Rewind.decode)
-		case 30:
-			p.UncleanEpoch = id.LeaderEpoch(d.i32())
-		case 35:
-			p.Loss = new(Loss)
-			d.sub(p.Loss.decode)
-		case 36:
-			d.sub(func(d *dec) { p.Growth = append(p.Growth, decodeGrowthStep(d)) })
-		default:
-			d.unknown()
-		}
-	}
-}
-
 const partitionChunk = 64 // partitions in a row: written together, and an array slot costs less than a row
 
 // partitions is one chunk; every slot up to the topic's count is set.
 type partitions struct{ rows []*Partition }
-
-func (c *partitions) encode(e *enc) {
-	for _, p := range c.rows {
-		e.sub(1, p.encode)
-	}
-}
-
-func (c *partitions) decode(d *dec) {
-	for d.next() {
-		if d.num != 1 {
-			d.unknown()
-			return
-		}
-		p := new(Partition)
-		d.sub(p.decode)
-		c.rows = append(c.rows, p)
-	}
-}

@@ -38,27 +38,6 @@ func (s *transactionsOwner) keepMarker(t *Transaction, p TopicIDPartition) {
 	s.keptMarkers.put(key, &KeptMarker{Producer: t.Marker, Commit: t.Phase == Committed, LeaderEpoch: epoch})
 }
 
-func (m *KeptMarker) encode(e *enc) {
-	e.sub(1, m.Producer.encode)
-	e.flag(2, m.Commit)
-	e.i64(3, int64(m.LeaderEpoch))
-}
-
-func (m *KeptMarker) decode(d *dec) {
-	for d.next() {
-		switch d.num {
-		case 1:
-			d.sub(m.Producer.decode)
-		case 2:
-			m.Commit = d.flag()
-		case 3:
-			m.LeaderEpoch = id.LeaderEpoch(d.i32())
-		default:
-			d.unknown()
-		}
-	}
-}
-
 // dropKeptMarkers forgets the outcomes in a topic whose deletion is final.
 func (s *transactionsOwner) dropKeptMarkers(topic id.TopicID) {
 	delPrefix(&s.keptMarkers, string(topic[:]))

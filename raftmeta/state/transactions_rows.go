@@ -39,21 +39,6 @@ type ProducerEpoch struct {
 	Epoch int16
 }
 
-func (p *ProducerEpoch) encode(e *enc) { e.i64(1, p.ID); e.i64(2, int64(p.Epoch)) }
-
-func (p *ProducerEpoch) decode(d *dec) {
-	for d.next() {
-		switch d.num {
-		case 1:
-			p.ID = d.i64()
-		case 2:
-			p.Epoch = int16(d.i64())
-		default:
-			d.unknown()
-		}
-	}
-}
-
 // Transaction is the state of a transactional ID: its producer and its latest transaction.
 type Transaction struct {
 	ID       string
@@ -104,63 +89,6 @@ func (t *Transaction) Abort() *statepb.Command {
 	}}}
 }
 
-func (t *Transaction) encode(e *enc) {
-	e.str(1, t.ID)
-	e.sub(2, t.Producer.encode)
-	e.sub(3, t.Former.encode)
-	e.i64(4, int64(t.TimeoutMs))
-	e.u64(5, uint64(t.Phase))
-	e.u64(6, uint64(t.Began))
-	e.i64(7, t.BeganMs)
-	e.i64(8, t.BeganWall)
-	e.i64(9, t.UsedMs)
-	for _, p := range t.Partitions {
-		e.sub(10, p.encode)
-	}
-	for _, g := range t.Groups {
-		e.put(11, []byte(g))
-	}
-	e.sub(12, t.Marker.encode)
-	e.u64(13, uint64(t.Decided))
-}
-
-func (t *Transaction) decode(d *dec) {
-	for d.next() {
-		switch d.num {
-		case 1:
-			t.ID = d.str()
-		case 2:
-			d.sub(t.Producer.decode)
-		case 3:
-			d.sub(t.Former.decode)
-		case 4:
-			t.TimeoutMs = d.i32()
-		case 5:
-			t.Phase = TransactionPhase(d.u64())
-		case 6:
-			t.Began = id.Index(d.u64())
-		case 7:
-			t.BeganMs = d.i64()
-		case 8:
-			t.BeganWall = d.i64()
-		case 9:
-			t.UsedMs = d.i64()
-		case 10:
-			var p TopicPartitions
-			d.sub(p.decode)
-			t.Partitions = append(t.Partitions, p)
-		case 11:
-			t.Groups = append(t.Groups, d.str())
-		case 12:
-			d.sub(t.Marker.decode)
-		case 13:
-			t.Decided = id.Index(d.u64())
-		default:
-			d.unknown()
-		}
-	}
-}
-
 // stagedOffset is a pending transactional offset commit.
 type stagedOffset struct {
 	topic   string
@@ -170,38 +98,6 @@ type stagedOffset struct {
 
 // staged is what one open transaction commits to one group, by topic and partition.
 type staged struct{ rows []stagedOffset }
-
-func (s *staged) encode(e *enc) {
-	for i := range s.rows {
-		o := &s.rows[i]
-		e.sub(1, func(e *enc) { e.str(1, o.topic); e.bytes(2, o.topicID[:]); e.sub(3, o.offset.encode) })
-	}
-}
-
-func (s *staged) decode(d *dec) {
-	for d.next() {
-		if d.num != 1 {
-			d.unknown()
-			return
-		}
-		var o stagedOffset
-		d.sub(func(d *dec) {
-			for d.next() {
-				switch d.num {
-				case 1:
-					o.topic = d.str()
-				case 2:
-					copy(o.topicID[:], d.raw())
-				case 3:
-					d.sub(o.offset.decode)
-				default:
-					d.unknown()
-				}
-			}
-		})
-		s.rows = append(s.rows, o)
-	}
-}
 
 // markerKey returns the key of a pending transaction marker.
 func markerKey(tp TopicIDPartition, transactionalID string) string {

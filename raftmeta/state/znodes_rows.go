@@ -20,48 +20,6 @@ type Stat struct {
 // (DataNode.copyStat).
 func (s *Stat) Cversion() int32 { return 2*s.Creates - s.Children }
 
-func (s *Stat) encode(e *enc) {
-	e.i64(1, int64(s.Czxid))
-	e.i64(2, int64(s.Mzxid))
-	e.i64(3, int64(s.Pzxid))
-	e.i64(4, s.Ctime)
-	e.i64(5, s.Mtime)
-	e.i64(6, int64(s.Version))
-	e.i64(7, int64(s.Aversion))
-	e.i64(8, int64(s.Creates))
-	e.i64(9, int64(s.Children))
-	e.i64(10, s.EphemeralOwner)
-}
-
-func (s *Stat) decode(d *dec) {
-	for d.next() {
-		switch d.num {
-		case 1:
-			s.Czxid = id.ZXID(d.i64())
-		case 2:
-			s.Mzxid = id.ZXID(d.i64())
-		case 3:
-			s.Pzxid = id.ZXID(d.i64())
-		case 4:
-			s.Ctime = d.i64()
-		case 5:
-			s.Mtime = d.i64()
-		case 6:
-			s.Version = d.i32()
-		case 7:
-			s.Aversion = d.i32()
-		case 8:
-			s.Creates = d.i32()
-		case 9:
-			s.Children = d.i32()
-		case 10:
-			s.EphemeralOwner = d.i64()
-		default:
-			d.unknown()
-		}
-	}
-}
-
 // ACL is one ZooKeeper access rule.
 type ACL struct {
 	Perms      int32
@@ -93,89 +51,6 @@ type Znode struct {
 // Writer identifies the client that wrote a znode, for Kafka ACL checks.
 type Writer struct{ Principal, Host string }
 
-func (w *Writer) encode(e *enc) {
-	e.str(1, w.Principal)
-	e.str(2, w.Host)
-}
-
-func (w *Writer) decode(d *dec) {
-	for d.next() {
-		switch d.num {
-		case 1:
-			w.Principal = d.str()
-		case 2:
-			w.Host = d.str()
-		default:
-			d.unknown()
-		}
-	}
-}
-
-func (z *Znode) encode(e *enc) {
-	e.bytes(1, z.Data)
-	e.flag(2, z.Null)
-	for _, a := range z.ACL {
-		e.sub(3, func(e *enc) { e.i64(1, int64(a.Perms)); e.str(2, a.Scheme); e.str(3, a.ID) })
-	}
-	e.sub(4, z.Stat.encode)
-	e.u64(5, uint64(z.Dialect))
-	e.i64(6, int64(z.Partition))
-	e.i64(7, z.WrittenMs)
-	if z.Writer != nil {
-		e.sub(8, z.Writer.encode)
-	}
-	e.i64(9, z.ChildDeletedMs)
-	e.str(10, z.Root)
-}
-
-func (z *Znode) decode(d *dec) {
-	for d.next() {
-		switch d.num {
-		case 1:
-			z.Data = d.copy()
-		case 2:
-			z.Null = d.flag()
-		case 3:
-			var a ACL
-			d.sub(func(d *dec) {
-				for d.next() {
-					switch d.num {
-					case 1:
-						a.Perms = d.i32()
-					case 2:
-						a.Scheme = d.str()
-					case 3:
-						a.ID = d.str()
-					default:
-						d.unknown()
-					}
-				}
-			})
-			z.ACL = append(z.ACL, a)
-		case 4:
-			d.sub(z.Stat.decode)
-		case 5:
-			z.Dialect = Dialect(d.u64())
-			if z.Dialect > DialectWvanbergen {
-				d.unknown()
-			}
-		case 6:
-			z.Partition = d.i32()
-		case 7:
-			z.WrittenMs = d.i64()
-		case 8:
-			z.Writer = new(Writer)
-			d.sub(z.Writer.decode)
-		case 9:
-			z.ChildDeletedMs = d.i64()
-		case 10:
-			z.Root = d.str()
-		default:
-			d.unknown()
-		}
-	}
-}
-
 // Session is a ZooKeeper session.
 type Session struct {
 	ID          id.SessionID
@@ -184,36 +59,6 @@ type Session struct {
 	AttachEpoch uint64      // raised by every attach; writes carry it
 	Broker      id.BrokerID // where its connection is
 	Host        string      // the client's address at its newest connection; "": unknown
-}
-
-func (s *Session) encode(e *enc) {
-	e.i64(1, int64(s.ID))
-	e.bytes(2, s.Password)
-	e.i64(3, int64(s.TimeoutMs))
-	e.u64(4, s.AttachEpoch)
-	e.i64(5, int64(s.Broker))
-	e.str(6, s.Host)
-}
-
-func (s *Session) decode(d *dec) {
-	for d.next() {
-		switch d.num {
-		case 1:
-			s.ID = id.SessionID(d.i64())
-		case 2:
-			s.Password = d.copy()
-		case 3:
-			s.TimeoutMs = d.i32()
-		case 4:
-			s.AttachEpoch = d.u64()
-		case 5:
-			s.Broker = id.BrokerID(d.i32())
-		case 6:
-			s.Host = d.str()
-		default:
-			d.unknown()
-		}
-	}
 }
 
 func (z *Znode) stat() *statepb.Stat { return z.Stat.toProto(len(z.Data)) }

@@ -1,14 +1,14 @@
-// Command gen writes state.pb.go from state.proto without protoc: bufbuild/protocompile parses, protoc-gen-go generates.
-// Run it by `make generate`.
+// Command gen writes the generated code of the metadata state: state.pb.go from state.proto, and the row
+// codecs ../rows_gen.go from ../rows.layout. Run it by `make generate`.
 package main
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
-
-	"bytes"
 
 	"github.com/bufbuild/protocompile"
 	"google.golang.org/protobuf/proto"
@@ -18,13 +18,14 @@ import (
 )
 
 func main() {
-	if err := run(); err != nil {
+	if err := errors.Join(writeMessages(), writeRowCodecs()); err != nil {
 		fmt.Fprintln(os.Stderr, "gen:", err)
 		os.Exit(1)
 	}
 }
 
-func run() error {
+// writeMessages needs no protoc: bufbuild/protocompile parses, and protoc-gen-go generates.
+func writeMessages() error {
 	c := protocompile.Compiler{Resolver: &protocompile.SourceResolver{}, SourceInfoMode: protocompile.SourceInfoStandard}
 	files, err := c.Compile(context.Background(), "state.proto")
 	if err != nil {
