@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/backupapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
@@ -23,10 +24,10 @@ func (b *clusterBody) examineBackup(v *visit) {
 		b.Backup = &s
 	}
 	if problem := s.Problem(); problem != "" {
-		b.Troubles = append(b.Troubles, finding{severityWarning, "Backup", strings.TrimSuffix(problem, ".") + "."})
+		b.Troubles = append(b.Troubles, adminapi.Finding{Severity: severityWarning, Where: "Backup", What: strings.TrimSuffix(problem, ".") + "."})
 	}
 	if n := s.RestoringPartitions; n > 0 {
-		b.Troubles = append(b.Troubles, finding{severityError, "Restore", display.Count(n, "partition") +
+		b.Troubles = append(b.Troubles, adminapi.Finding{Severity: severityError, Where: "Restore", What: display.Count(n, "partition") +
 			" unavailable until downloaded from the object store. Run the restore command again to see its progress."})
 	}
 }
@@ -78,7 +79,7 @@ func (b *backupBody) listTopics(v *visit) {
 	columns := []column[storedTopic]{
 		{name: "Topic", render: func(t *storedTopic) cell { return linked(t.name, link("topics", t.name)) }},
 		{name: "Tiered size", help: tieredSizeHelp, class: "n", sort: "size", by: func(t *storedTopic) int64 { return t.bytes },
-			render: func(t *storedTopic) cell { return text(inBytes(t.bytes)) }},
+			render: func(t *storedTopic) cell { return text(display.Bytes(t.bytes)) }},
 	}
 	b.Tiered = newList(v, "tiered-", "Tiered topics", tiered, name, columns)
 	b.Excluded = newList(v, "excluded-", "Excluded topics", excluded, name, columns[:1])

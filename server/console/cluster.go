@@ -9,11 +9,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/backupapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/internal/cluster/request"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/server/doctor"
 )
 
 var clusterPage = page{"GET /{$}", "cluster", showCluster}
@@ -21,8 +23,8 @@ var clusterPage = page{"GET /{$}", "cluster", showCluster}
 // The severities of findings and states, which are also CSS classes.
 const (
 	severityOK      = "good"
-	severityWarning = "care" // needs attention
-	severityError   = "bad"  // affects clients
+	severityWarning = adminapi.SeverityWarning
+	severityError   = adminapi.SeverityError
 )
 
 // States of brokers that are out of service.
@@ -39,10 +41,10 @@ type clusterBody struct {
 	offlineAdvice string // for the first partition without a leader
 
 	Severity, Verdict string
-	Troubles          []finding    // current problems, most severe first
-	Warnings          []finding    // risks that do not affect clients yet
-	WarningRows       []warningRow // the first of Warnings
-	HasMoreWarnings   bool         // than WarningRows has
+	Troubles          []adminapi.Finding // current problems, most severe first
+	Warnings          []adminapi.Finding // risks that do not affect clients yet
+	WarningRows       []warningRow       // the first of Warnings
+	HasMoreWarnings   bool               // than WarningRows has
 	Figures           []figure
 	Brokers           *list[brokerRow]
 	Moves             *list[move]
@@ -84,7 +86,7 @@ func showCluster(v *visit) (string, any, error) {
 		return "", nil, err
 	}
 	if !b.removed {
-		b.addWarnings(findRisks(v, b, reports).all)
+		b.addWarnings(doctor.Check(doctorInput(v, b, reports)))
 	}
 	b.Brokers = newList(v, "", "Brokers", b.brokers,
 		func(r *brokerRow) string { return fmt.Sprint(r.ID, " ", r.Address, " ", r.Rack, " ", r.State) },
@@ -143,7 +145,7 @@ func examine(v *visit) (*clusterBody, []Report, error) {
 	if i := slices.IndexFunc(reports, func(r Report) bool { return r.Removed != "" && r.Broker == v.node.Self() }); i >= 0 {
 		// Peers ignore a removed node and its metadata is stale, so its other findings are invalid.
 		b.removed = true
-		b.Troubles = []finding{{severityError, "This node", "membership: " + reports[i].Removed + "."}}
+		b.Troubles = []adminapi.Finding{{Severity: severityError, Where: "This node", What: "membership: " + reports[i].Removed + "."}}
 		b.Severity, b.Verdict = severityError, "This node is no longer a member of the cluster"
 	}
 	b.Size = len(state.WithBrokerRole(v.view.RegisteredBrokers()))
@@ -241,7 +243,7 @@ func eachSecond(bytes int64) cell {
 	if bytes < 0 {
 		return textOr("", "–")
 	}
-	return text(inBytes(bytes) + "/s")
+	return text(display.Bytes(bytes) + "/s")
 }
 
 func (r *brokerRow) who() cell {

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/server/admin"
@@ -28,7 +29,7 @@ func (b *clusterBody) findTroubles(v *state.View, quorum *kmsg.DescribeQuorumRes
 }
 
 func (b *clusterBody) addTrouble(severity, where, format string, args ...any) {
-	b.Troubles = append(b.Troubles, finding{severity, where, fmt.Sprintf(format, args...)})
+	b.Troubles = append(b.Troubles, adminapi.Finding{Severity: severity, Where: where, What: fmt.Sprintf(format, args...)})
 }
 
 func (b *clusterBody) findQuorumTroubles(quorum *kmsg.DescribeQuorumResponseTopicPartition, reports []Report) {
@@ -117,7 +118,7 @@ func (b *clusterBody) addReportedTroubles(reports []Report) {
 }
 
 func (b *clusterBody) setVerdict() {
-	slices.SortStableFunc(b.Troubles, func(x, y finding) int { return cmp.Compare(x.Severity, y.Severity) }) // "bad" sorts before "care"
+	slices.SortStableFunc(b.Troubles, func(x, y adminapi.Finding) int { return cmp.Compare(x.Severity, y.Severity) }) // "bad" sorts before "care"
 	switch n := len(b.Troubles); {
 	case n == 0:
 		b.Severity, b.Verdict = severityOK, "The cluster is healthy"

@@ -17,7 +17,8 @@ import (
 )
 
 var templateFuncs = template.FuncMap{
-	"asset": asset, "bytes": inBytes, "number": number, "count": count, "took": formatDuration, "link": link, "barnabas": shell.Barnabas,
+	"asset": asset, "bytes": display.Bytes, "number": number, "count": count, "took": formatDuration, "link": link,
+	"barnabas": shell.Barnabas, "phrases": phrases,
 }
 
 func number(n any) string             { return display.Thousands(integer(n)) }
@@ -55,23 +56,7 @@ func (t total) write(sum string) string {
 }
 
 func (t total) Number() string { return t.write(number(t.sum)) }
-func (t total) Bytes() string  { return t.write(inBytes(t.sum)) }
-
-// inBytes writes 1536 as 1.5 KB.
-func inBytes(n int64) string {
-	const units = "KMGTPE"
-	if n < 1000 {
-		return fmt.Sprintf("%d B", n)
-	}
-	v, unit := float64(n), -1
-	for v >= 999.5 && unit < len(units)-1 {
-		v, unit = v/1000, unit+1
-	}
-	if v < 9.95 {
-		return fmt.Sprintf("%.1f %cB", v, units[unit])
-	}
-	return fmt.Sprintf("%.0f %cB", v, units[unit])
-}
+func (t total) Bytes() string  { return t.write(display.Bytes(t.sum)) }
 
 // formatDuration rounds d to a single suitable unit.
 func formatDuration(d time.Duration) string {

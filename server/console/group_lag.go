@@ -48,7 +48,7 @@ func showGroupOrLag(v *visit) (string, any, error) {
 	for _, side := range report.Sides() {
 		s := lagSide{Side: side, Lag: side.Total().Format(display.Thousands), Members: memberRates(side.Members), Partitions: partitionRates(side.Partitions)}
 		for _, f := range side.Findings {
-			shown := lagFinding{f.Cause, brief(f.Evidence), finding{What: f.Remedy}.Phrases()}
+			shown := lagFinding{f.Cause, brief(f.Evidence), phrases(f.Remedy)}
 			if f.IsFault() {
 				s.Faults = append(s.Faults, shown)
 			} else {

@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"github.com/barnabas-mq/barnabas/internal/base/shell"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/mirrorapi"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 )
@@ -92,10 +93,10 @@ func showMirror(v *visit) (string, any, error) {
 }
 
 // mirrorTroubles lists the mirrors that would lose data in a failover.
-func mirrorTroubles(v *visit) (found []finding) {
+func mirrorTroubles(v *visit) (found []adminapi.Finding) {
 	mirrors, err := describeMirrors(v, "")
 	if err != nil {
-		return []finding{{severityWarning, "Mirrors", fmt.Sprintf("Their state is unknown: %v.", err)}}
+		return []adminapi.Finding{{Severity: severityWarning, Where: "Mirrors", What: fmt.Sprintf("Their state is unknown: %v.", err)}}
 	}
 	for _, m := range mirrors {
 		problems := m.Problems
@@ -105,7 +106,7 @@ func mirrorTroubles(v *visit) (found []finding) {
 			problems = []string{"The copy is " + mirrorapi.Seconds(m.LagSeconds) + " behind. Check the rate limit and the network"}
 		}
 		for _, p := range problems {
-			found = append(found, finding{severityWarning, "Mirror " + m.Name, p + "."})
+			found = append(found, adminapi.Finding{Severity: severityWarning, Where: "Mirror " + m.Name, What: p + "."})
 		}
 	}
 	return found

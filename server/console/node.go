@@ -11,11 +11,11 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/mirrorapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/internal/cluster/lag"
-	"github.com/barnabas-mq/barnabas/internal/cluster/usage"
 	"github.com/barnabas-mq/barnabas/internal/cluster/usage/topicuse"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/server/admin"
+	"github.com/barnabas-mq/barnabas/server/doctor"
 )
 
 // Node is the console's interface to the local node and the cluster.
@@ -79,25 +79,7 @@ type Report struct {
 	Reasons []admin.Reason // why it is not ready, or degraded
 	Free    int64          // bytes on all of its disks; -1: unknown
 	History []Sample
-	Disks   []Disk
-	Clock   int64  // time of the report in Unix milliseconds; 0 from older builds
-	Files   int    // open file limit; 0 if unknown
 	Removed string // why it was removed from the cluster; empty for a member
 
-	Warnings []string // settings that are not in force, each with its remedy
-	Withheld []string // partitions that a rebalance gate is withholding, with the remedy
-	OldFiles string   // the disk space that an unfinished migration holds, with the remedy
-
-	Uncleanable    []string // the logs whose compaction keeps failing, each with its remedy
-	UncoveredHosts []string // the listeners whose certificate does not cover their advertised host
-
-	MaxMetadata, MaxZnodes int // limits on client-created bytes; 0 if unlimited or unknown
-
-	Limits []usage.Limit // supersedes MaxMetadata and MaxZnodes; nil from older builds
-}
-
-// Disk is one of log.dirs.
-type Disk struct {
-	Dir         string
-	Total, Free int64 // bytes in total and available for records; -1 if unknown
+	doctor.Facts
 }

@@ -10,9 +10,9 @@
 // the visitor. History and ClientHistory record a node's load and clients.
 //
 // A plan is what a change will do, shown for confirmation. A finding is a problem or a risk. The
-// checkup lists the findings of `barnabas cluster doctor`. A silent broker did
-// not respond. A position is a group's progress in one partition. The sides of a group are its
-// ZooKeeper-based members and its Kafka-protocol members; separate sides share neither partitions nor
+// checkup lists the findings of `barnabas cluster doctor`, and package doctor finds the risks among them.
+// A silent broker did not respond. A position is a group's progress in one partition. The sides of a group
+// are its ZooKeeper-based members and its Kafka-protocol members; separate sides share neither partitions nor
 // offsets. A type named *Body is the data of one page's template, which reads its exported fields.
 //
 // Other terms that several files share:

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/backupapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/mirrorapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
@@ -29,6 +30,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/server/admin"
+	"github.com/barnabas-mq/barnabas/server/doctor"
 )
 
 // fakeNode is one of two brokers, the first unless self says otherwise.
@@ -262,7 +264,7 @@ func TestCheckup(t *testing.T) {
 	} {
 		n := newNode(t, c.more...)
 		for i := range n.reports {
-			n.reports[i].Clock, n.reports[i].Files, n.reports[i].Disks = 0, 1<<20, []Disk{{"/data", 100e9, 50e9}}
+			n.reports[i].Clock, n.reports[i].Files, n.reports[i].Disks = 0, 1<<20, []doctor.Disk{{Dir: "/data", Total: 100e9, Free: 50e9}}
 		}
 		if c.change != nil {
 			c.change(n)
@@ -270,7 +272,7 @@ func TestCheckup(t *testing.T) {
 		got := serve(t, n, nil)("/v1/checkup", "")
 		var answer struct {
 			Brokers int
-			Found   []finding
+			Found   []adminapi.Finding
 		}
 		if err := json.Unmarshal(got.Body.Bytes(), &answer); err != nil || got.Code != http.StatusOK || answer.Brokers != 2 {
 			t.Fatalf("%s: %d %s: %v", c.want, got.Code, got.Body, err)
@@ -409,11 +411,6 @@ func TestSum(t *testing.T) {
 }
 
 func TestFormatting(t *testing.T) {
-	for in, want := range map[int64]string{0: "0 B", 999: "999 B", 1000: "1.0 KB", 9949: "9.9 KB", 9951: "10 KB", 999_499: "999 KB", 999_500: "1.0 MB", 1_234_567_890: "1.2 GB"} {
-		if got := inBytes(in); got != want {
-			t.Errorf("%d: %s, want %s", in, got, want)
-		}
-	}
 	for _, c := range []struct {
 		in   []int32
 		want string

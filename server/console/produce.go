@@ -11,6 +11,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/base/shell"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/internal/cluster/request"
 	"github.com/barnabas-mq/barnabas/partition/record"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -140,7 +141,7 @@ func previewRecord(r *record.Record) *list[detail] {
 		if p == nil {
 			return detail{What: name, Now: "null"}
 		}
-		return detail{What: name, Now: inBytes(int64(len(p))), Then: string(p)}
+		return detail{What: name, Now: display.Bytes(int64(len(p))), Then: string(p)}
 	}
 	rows := []detail{part("Key", r.Key), part("Value", r.Value)}
 	for _, h := range r.Headers() {

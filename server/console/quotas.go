@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/base/shell"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/internal/cluster/request"
 )
 
@@ -79,7 +80,7 @@ func inDigits(rate float64) string { return strconv.FormatFloat(rate, 'f', -1, 6
 func (r *quotaRow) most() cell {
 	amount := inDigits(r.Rate)
 	if strings.HasSuffix(r.Key, "_byte_rate") {
-		amount = inBytes(int64(r.Rate))
+		amount = display.Bytes(int64(r.Rate))
 	}
 	return text(amount + kindOf(r.Key).unit)
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -58,7 +59,7 @@ func (m *move) copied(sizes map[replica]int64) cell {
 		}
 		least = min(least, size)
 	}
-	return text(inBytes(least)).and("of " + inBytes(whole))
+	return text(display.Bytes(least)).and("of " + display.Bytes(whole))
 }
 
 func brokersCell(brokers []id.BrokerID) cell { return textOr(ranges(brokers), "none") }

@@ -1,6 +1,10 @@
 package console
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
+)
 
 // column defines a table column. The first column identifies the row.
 type column[T any] struct {
@@ -60,7 +64,7 @@ func bytesOr(n int64, unknown string) cell {
 	if n < 0 {
 		return cell{}.and(unknown)
 	}
-	return text(inBytes(n))
+	return text(display.Bytes(n))
 }
 
 const (

@@ -134,7 +134,7 @@ func showTopic(v *visit) (string, any, error) {
 	}
 	if isTiered(v, t) && v.mayDescribeCluster() {
 		columns = append(columns, column[partitionRow]{name: "Tiered size", help: tieredSizeHelp, class: "n wide",
-			render: func(r *partitionRow) cell { return text(inBytes(tieredBytes(v, t, r.Number))) }})
+			render: func(r *partitionRow) cell { return text(display.Bytes(tieredBytes(v, t, r.Number))) }})
 	}
 	b.Partitions = newList(v, "", "Partitions", rows,
 		func(r *partitionRow) string { return strconv.Itoa(int(r.Number)) + " " + r.State },

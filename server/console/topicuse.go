@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/internal/cluster/usage/topicuse"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -181,7 +182,7 @@ func topicClients(v *visit, topic string) (*topicClientsBody, error) {
 				return format.and(strings.Join(r.Codecs, ", "))
 			}},
 		{name: "Rate", class: "n wide", sort: "rate", by: func(r *row) int64 { return int64(r.BytesPerSecond) },
-			render: func(r *row) cell { return text(inBytes(int64(r.BytesPerSecond)) + "/s") }},
+			render: func(r *row) cell { return text(display.Bytes(int64(r.BytesPerSecond)) + "/s") }},
 		{name: "Last seen", class: "n", sort: "seen", by: func(r *row) int64 { return r.LastSeen.UnixMilli() },
 			render: func(r *row) cell { return lastSeen(v, r.LastSeen.UnixMilli()) }},
 	}

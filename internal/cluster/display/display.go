@@ -175,3 +175,19 @@ func Thousands(n int64) string {
 	}
 	return sign + s
 }
+
+// Bytes formats a size in decimal units, such as 1536 as 1.5 KB.
+func Bytes(n int64) string {
+	const units = "KMGTPE"
+	if n < 1000 {
+		return fmt.Sprintf("%d B", n)
+	}
+	v, unit := float64(n), -1
+	for v >= 999.5 && unit < len(units)-1 {
+		v, unit = v/1000, unit+1
+	}
+	if v < 9.95 {
+		return fmt.Sprintf("%.1f %cB", v, units[unit])
+	}
+	return fmt.Sprintf("%.0f %cB", v, units[unit])
+}

@@ -74,3 +74,11 @@ func TestAbbreviate(t *testing.T) {
 		}
 	}
 }
+
+func TestBytes(t *testing.T) {
+	for in, want := range map[int64]string{0: "0 B", 999: "999 B", 1000: "1.0 KB", 9949: "9.9 KB", 9951: "10 KB", 999_499: "999 KB", 999_500: "1.0 MB", 1_234_567_890: "1.2 GB"} {
+		if got := Bytes(in); got != want {
+			t.Errorf("%d: %s, want %s", in, got, want)
+		}
+	}
+}

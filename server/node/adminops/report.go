@@ -9,6 +9,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/peer"
 	"github.com/barnabas-mq/barnabas/server/admin"
 	"github.com/barnabas-mq/barnabas/server/console"
+	"github.com/barnabas-mq/barnabas/server/doctor"
 	"github.com/barnabas-mq/barnabas/server/node/clientports"
 	"github.com/barnabas-mq/barnabas/server/node/peers"
 )
@@ -43,25 +44,27 @@ func (pg *Pages) report() console.Report {
 	unready := pg.Health.Unready()
 	preventsService := func(r admin.Reason) bool { return !r.Serves }
 	r := console.Report{
-		Broker:      pg.Life.BrokerID(),
-		Serves:      !slices.ContainsFunc(unready, preventsService),
-		Reasons:     append(unready, pg.Health.Unhealthy()...),
-		Free:        unknownBytes,
-		History:     pg.history.Samples(console.Subject{}),
-		Clock:       pg.Clock.Now().UnixMilli(),
-		Files:       clientports.OpenFiles(),
-		Removed:     pg.Health.Removed(),
-		OldFiles:    pg.OldFiles.Text(),
-		MaxMetadata: pg.Config.Topics.MaxMetadataBytes,
-		MaxZnodes:   pg.Config.ZooKeeperMaxBytes,
-		Warnings: slices.Concat(
-			filecache.Failures(),
-			pg.Certs.Warnings(),
-			pg.Health.Risks(),
-			pg.Health.Clocks.Warnings(),
-			pg.Cluster.Warnings(),
-			pg.JMXExporter.Problems(),
-		),
+		Broker:  pg.Life.BrokerID(),
+		Serves:  !slices.ContainsFunc(unready, preventsService),
+		Reasons: append(unready, pg.Health.Unhealthy()...),
+		Free:    unknownBytes,
+		History: pg.history.Samples(console.Subject{}),
+		Removed: pg.Health.Removed(),
+		Facts: doctor.Facts{
+			Clock:       pg.Clock.Now().UnixMilli(),
+			Files:       clientports.OpenFiles(),
+			OldFiles:    pg.OldFiles.Text(),
+			MaxMetadata: pg.Config.Topics.MaxMetadataBytes,
+			MaxZnodes:   pg.Config.ZooKeeperMaxBytes,
+			Warnings: slices.Concat(
+				filecache.Failures(),
+				pg.Certs.Warnings(),
+				pg.Health.Risks(),
+				pg.Health.Clocks.Warnings(),
+				pg.Cluster.Warnings(),
+				pg.JMXExporter.Problems(),
+			),
+		},
 	}
 	expiring, _ := pg.Health.Expiry.Findings()
 	r.Warnings = append(r.Warnings, expiring...)
@@ -70,7 +73,7 @@ func (pg *Pages) report() console.Report {
 	r.Withheld = pg.Health.Withheld().Findings()
 	r.Uncleanable = pg.Health.UncleanableLogs()
 	for _, d := range pg.Health.DiskInfo() {
-		r.Disks = append(r.Disks, console.Disk{Dir: d.Dir, Total: d.Total, Free: d.Usable})
+		r.Disks = append(r.Disks, doctor.Disk{Dir: d.Dir, Total: d.Total, Free: d.Usable})
 		if d.Usable >= 0 {
 			r.Free = max(r.Free, 0) + d.Usable
 		}

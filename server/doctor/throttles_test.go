@@ -1,4 +1,4 @@
-package console
+package doctor
 
 import (
 	"testing"
@@ -21,7 +21,7 @@ func TestCheckupOfThrottles(t *testing.T) {
 	rate := func(side, broker string) *pb.Command {
 		return set("brokers", broker, side+".replication.throttled.rate", "1")
 	}
-	const none, warning, note = `"found":[]`, `"care","where":"Throttles"`, `"note","where":"Throttles"`
+	const none, warning, note = noFindings, "care Throttles:", "note Throttles:"
 	for name, c := range map[string]struct {
 		want     string
 		commands []*pb.Command
@@ -33,8 +33,8 @@ func TestCheckupOfThrottles(t *testing.T) {
 		"a rate without a list": {note, []*pb.Command{rate("leader", "1")}},
 		"a permanent throttle":  {none, []*pb.Command{list("leader", "*"), rate("leader", state.AllBrokers)}},
 	} {
-		n := newNode(t, append([]*pb.Command{topic("t", 1, 2)}, c.commands...)...)
-		assertPage(t, name, serve(t, n, nil)("/v1/checkup", ""), 200, c.want)
+		s := newState(t, append([]*pb.Command{topic("t", 1, 2)}, c.commands...)...)
+		assertFound(t, name, Input{View: s.View(), Begun: time.Now()}, c.want)
 
 		// A command that has just changed a setting is between two batches of moves.
 		latest := c.commands[0]
@@ -42,10 +42,10 @@ func TestCheckupOfThrottles(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		n.state.Apply(2, 1, entry)
-		row, _ := n.View().Config(latest.GetSetConfig().Type, latest.GetSetConfig().Name)
+		s.Apply(2, 1, entry)
+		row, _ := s.View().Config(latest.GetSetConfig().Type, latest.GetSetConfig().Name)
 		for age, want := range map[time.Duration]bool{0: false, throttleGrace: c.want != none} {
-			a := &advice{view: n.View(), begun: time.UnixMilli(row.Stat.Mtime).Add(age)}
+			a := &advice{view: s.View(), begun: time.UnixMilli(row.Stat.Mtime).Add(age)}
 			a.throttles()
 			if found := len(a.all) > 0; found != want {
 				t.Errorf("%s, %v after a change: %v", name, age, a.all)

@@ -1,13 +1,14 @@
-package console
+package doctor
 
 import (
 	"fmt"
 
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
 // voterRacks reports a rack whose failure would end the metadata quorum, if the cluster has several.
-func (a *advice) voterRacks(nodes []brokerRow) {
+func (a *advice) voterRacks(nodes []Node) {
 	racks := map[string]bool{}
 	votersIn := map[string][]string{}
 	voters := 0
@@ -29,7 +30,7 @@ func (a *advice) voterRacks(nodes []brokerRow) {
 	}
 	for rack := range racks {
 		if held := votersIn[rack]; len(held) > voters/2 {
-			a.add(severityWarning, "Racks", "Rack %s holds a majority of the voters (%d of %d: %s), so the cluster stops if it fails. %s",
+			a.add(adminapi.SeverityWarning, "Racks", "Rack %s holds a majority of the voters (%d of %d: %s), so the cluster stops if it fails. %s",
 				rack, len(held), voters, display.Abbreviate(held), remedy)
 		}
 	}

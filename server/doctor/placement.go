@@ -1,10 +1,11 @@
-package console
+package doctor
 
 import (
 	"fmt"
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -37,7 +38,7 @@ func (a *advice) racks() {
 		return true
 	})
 	if len(confined) > 0 {
-		a.add(severityWarning, "Racks", "%s with all replicas in one rack, unavailable if that rack fails: %s. "+
+		a.add(adminapi.SeverityWarning, "Racks", "%s with all replicas in one rack, unavailable if that rack fails: %s. "+
 			"Spread the replicas with `barnabas cluster balance`.",
 			display.Count(len(confined), "partition"), display.Abbreviate(confined))
 	}
@@ -66,9 +67,9 @@ func (a *advice) legacyEndpoints() {
 	if len(hidden) == 0 || !servesZooKeeper {
 		return
 	}
-	severity := severityNote
+	severity := adminapi.SeverityNote
 	if len(hidden) < len(state.WithBrokerRole(live)) || hasLegacyConsumers(a.view) {
-		severity = severityWarning
+		severity = adminapi.SeverityWarning
 	}
 	a.add(severity, "Listeners", "ZooKeeper-based consumers (Kafka 0.8 to 1.1) cannot reach %s without a PLAINTEXT endpoint in /brokers/ids: %s. %s",
 		display.Count(len(hidden), "broker"), display.Abbreviate(hidden), remedy)

@@ -1,4 +1,4 @@
-package console
+package doctor
 
 import (
 	"fmt"
@@ -16,9 +16,9 @@ func TestCheckupOfVoterRacks(t *testing.T) {
 		"a,a,a":   "",
 		",,a,b":   "",
 	} {
-		var nodes []brokerRow
+		var nodes []Node
 		for i, rack := range strings.Split(racks, ",") {
-			nodes = append(nodes, brokerRow{ID: id.BrokerID(i + 1), Rack: rack, Votes: i < 3})
+			nodes = append(nodes, Node{ID: id.BrokerID(i + 1), Rack: rack, Votes: i < 3})
 		}
 		var a advice
 		if a.voterRacks(nodes); (len(a.all) == 0) != (want == "") || !strings.Contains(fmt.Sprint(a.all), want) {

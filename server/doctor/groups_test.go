@@ -1,4 +1,4 @@
-package console
+package doctor
 
 import (
 	"fmt"
@@ -32,11 +32,10 @@ func TestCheckupMentionsAStoredFallback(t *testing.T) {
 		return &pb.Command{Body: &pb.Command_SetConfig{SetConfig: &pb.SetConfig{Type: state.GroupConfigs, Name: group, ZnodeVersion: -1,
 			Entries: []*pb.ConfigEntry{{Name: key, Value: value}}}}}
 	}
-	n := newNode(t, set("billing", "legacy.fallback", "billing_host-1"), set("healthy", "legacy.assignor", "range"))
-	got := serve(t, n, nil)("/v1/checkup", "")
-	assertPage(t, "checkup", got, 200, "legacy.fallback=billing_host-1", "barnabas config unset group billing legacy.fallback")
-	if strings.Contains(got.Body.String(), "Group healthy") {
-		t.Errorf("a group without a fallback is mentioned: %s", got.Body)
+	s := newState(t, set("billing", "legacy.fallback", "billing_host-1"), set("healthy", "legacy.assignor", "range"))
+	got := assertFound(t, "checkup", Input{View: s.View()}, "legacy.fallback=billing_host-1", "barnabas config unset group billing legacy.fallback")
+	if strings.Contains(got, "Group healthy") {
+		t.Errorf("a group without a fallback is mentioned: %s", got)
 	}
 }
 

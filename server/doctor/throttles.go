@@ -1,4 +1,4 @@
-package console
+package doctor
 
 import (
 	"fmt"
@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	keys "github.com/barnabas-mq/barnabas/internal/cluster/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -48,10 +49,10 @@ func (a *advice) throttles() {
 	switch {
 	case moving || justChanged:
 	case len(topics) > 0 && (len(brokers) > 0 || hasThrottleRate(clusterWide)):
-		a.add(severityWarning, "Throttles", "No reassignment is in progress, but replicas of %s are throttled, "+
+		a.add(adminapi.SeverityWarning, "Throttles", "No reassignment is in progress, but replicas of %s are throttled, "+
 			"so they catch up slowly after a restart. %s", display.Abbreviate(topics), remedy)
 	case len(brokers) > 0:
-		a.add(severityNote, "Throttles", "No reassignment is in progress, but these brokers have their own throttle rate: %s. %s",
+		a.add(adminapi.SeverityNote, "Throttles", "No reassignment is in progress, but these brokers have their own throttle rate: %s. %s",
 			display.Abbreviate(brokers), remedy)
 	}
 }

@@ -1,16 +1,17 @@
-package console
+package doctor
 
 import (
 	"maps"
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/base/shell"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	keys "github.com/barnabas-mq/barnabas/internal/cluster/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// These are the checkup's checks of groups. A state.ZooKeeperGroup is the coordinator's record of a group's
+// These are the checks of groups. A state.ZooKeeperGroup is the coordinator's record of a group's
 // ZooKeeper-based consumers. If it has views, the coordinator assigns their partitions. In a fallback, it has
 // left that to the consumers again.
 
@@ -26,7 +27,7 @@ func (a *advice) stalledMembers(g *state.ZooKeeperGroup) {
 		}
 	}
 	if len(stalled) > 0 {
-		a.add(severityWarning, "Group "+g.Group,
+		a.add(adminapi.SeverityWarning, "Group "+g.Group,
 			"%s stalled and left partitions unread: %s. "+
 				"A consumer that has given up tries again when a member joins or leaves. "+
 				"Check the log of each stalled consumer, and restart it.", display.Count(len(stalled), "member"), display.Abbreviate(stalled))
@@ -37,7 +38,7 @@ func (a *advice) stalledMembers(g *state.ZooKeeperGroup) {
 func (a *advice) fallbacks() {
 	a.view.Configs(state.GroupConfigs, func(c *state.Config) bool {
 		if member, _ := c.Get(keys.LegacyFallbackKey); member != "" {
-			a.add(severityNote, "Group "+c.Name,
+			a.add(adminapi.SeverityNote, "Group "+c.Name,
 				"It has %s=%s, so its ZooKeeper-based consumers assign the partitions themselves, and all of them stop for each rebalance. "+
 					"The coordinator sets this when a member's rebalance listener fails without the whole group's assignment. "+
 					"If the listener does not need that, run %s.",
@@ -54,7 +55,7 @@ func (a *advice) stalledPartitions(stalls []display.Stall) {
 		byGroup[s.Group] = append(byGroup[s.Group], s)
 	}
 	for _, group := range slices.Sorted(maps.Keys(byGroup)) {
-		a.add(severityWarning, "Group "+group, "%s", display.DescribeStalls(byGroup[group]))
+		a.add(adminapi.SeverityWarning, "Group "+group, "%s", display.DescribeStalls(byGroup[group]))
 	}
 }
 
@@ -62,7 +63,7 @@ func (a *advice) stalledPartitions(stalls []display.Stall) {
 func (a *advice) offsetConflicts() {
 	for g := range a.view.Groups {
 		if conflict := a.view.OffsetConflict(g.Name); conflict != "" {
-			a.add(severityWarning, "Group "+g.Name, "%s", conflict)
+			a.add(adminapi.SeverityWarning, "Group "+g.Name, "%s", conflict)
 		}
 	}
 }
@@ -76,10 +77,55 @@ func (a *advice) topicsReadByBothSides() {
 		ofKafkaSide := kafkaSideTopics(a.view, g)
 		both := slices.DeleteFunc(zooKeeperSideTopics(a.view, g.Name), func(topic string) bool { return !ofKafkaSide[topic] })
 		if len(both) > 0 {
-			a.add(severityWarning, "Group "+g.Name, "Its sides are separate, and both have members that read %s, "+
+			a.add(adminapi.SeverityWarning, "Group "+g.Name, "Its sides are separate, and both have members that read %s, "+
 				"so the group receives each record twice. That is expected if they are different applications. "+
 				"If they are one, stop the members of one side, run `%s`, and start them again.",
 				display.Abbreviate(both), display.JoinSidesCommand(g.Name))
 		}
 	}
+}
+
+// zooKeeperSideTopics returns the topics that the members of a separate ZooKeeper side read, in order. A topic
+// filter or an unknown registration format counts for the topics in which its member has claimed partitions.
+func zooKeeperSideTopics(v *state.View, group string) (topics []string) {
+	claimed := v.Claimed(group)
+	v.SeparateMembers(group, func(memberID string, z *state.Znode) bool {
+		topics = slices.AppendSeq(topics, maps.Keys(claimed[memberID]))
+		if registration, _ := state.ParseRegistration(z.Data); registration.Pattern == "static" {
+			for _, subscription := range registration.Topics {
+				topics = append(topics, subscription.Topic)
+			}
+		}
+		return true
+	})
+	slices.Sort(topics)
+	return slices.Compact(topics)
+}
+
+// kafkaSideTopics returns the topics that a group's Kafka-protocol members read.
+func kafkaSideTopics(v *state.View, g *state.Group) map[string]bool {
+	topics := map[string]bool{}
+	add := func(names ...string) {
+		for _, name := range names {
+			topics[name] = true
+		}
+	}
+	if g.Streams != nil && g.Streams.Topology != nil {
+		for _, subtopology := range g.Streams.Topology.Subtopologies {
+			add(subtopology.Sources...)
+		}
+	}
+	for _, m := range g.Members {
+		if m.Consumer != nil {
+			for _, assigned := range m.Consumer.Target { // which includes the matches of a regular expression
+				if t, exists := v.TopicByID(assigned.TopicID); exists {
+					add(t.Name)
+				}
+			}
+		} else if g.ProtocolType == "consumer" && len(m.Protocols) > 0 {
+			subscribed, _ := m.Protocols[0].SubscribedTopics() // a malformed subscription has none
+			add(subscribed...)
+		}
+	}
+	return topics
 }

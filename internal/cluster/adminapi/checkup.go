@@ -1,0 +1,26 @@
+package adminapi
+
+import "github.com/barnabas-mq/barnabas/internal/cluster/adminapi/backupapi"
+
+// Checkup is the response of GET /v1/checkup.
+type Checkup struct {
+	Brokers       int               `json:"brokers"`
+	Topics        int               `json:"topics"`
+	MetadataWrite string            `json:"metadataWrite,omitempty"` // committed or failed; "": not tested
+	Found         []Finding         `json:"found"`
+	Backup        *backupapi.Status `json:"backup,omitempty"`
+}
+
+// Finding is a problem or a risk that is reported to the operator.
+type Finding struct {
+	Severity string `json:"mood"`
+	Where    string `json:"where"` // such as "Broker 2" or "Racks"
+	What     string `json:"what"`  // whole sentences, with commands in backquotes
+}
+
+// The severities of a Finding.
+const (
+	SeverityError   = "bad"  // affects clients
+	SeverityWarning = "care" // needs attention
+	SeverityNote    = "note" // needs no action
+)
