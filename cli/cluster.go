@@ -10,6 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/connect"
 	"github.com/barnabas-mq/barnabas/cli/output"
 	"github.com/barnabas-mq/barnabas/internal/base/shell"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 )
 
@@ -34,23 +35,20 @@ func (a *app) clusterCommand() *cobra.Command {
 	)
 }
 
-// initResponse is the admin API's response to `cluster init`.
-type initResponse struct {
-	ClusterID string `json:"clusterId"`
-	Unready   string `json:"unready,omitempty"` // why the node is not ready, if it is not
-	joinInfo
-}
-
-// joinInfo holds the --join and --token values for new nodes.
-type joinInfo struct {
-	Join  string `json:"join,omitempty"`  // address; empty if not yet available
-	Token string `json:"token,omitempty"` // empty if not required
-	// Config is the responding node's configuration file: empty if it has none, and nil before version 0.6.0.
-	Config *string `json:"config,omitempty"`
+// joinJSON returns the -o json output of `cluster init` and `cluster token`. Unlike the admin API's response,
+// it omits empty values.
+func joinJSON(i adminapi.Initialized) any {
+	return struct {
+		ClusterID string  `json:"clusterId,omitempty"`
+		Unready   string  `json:"unready,omitempty"`
+		Join      string  `json:"join,omitempty"`
+		Token     string  `json:"token,omitempty"`
+		Config    *string `json:"config,omitempty"`
+	}{i.ClusterID, i.Unready, i.Join, i.Token, i.Config}
 }
 
 // printJoin prints the command that starts a new node with the settings of the responding one.
-func printJoin(out *output.Printer, i joinInfo) error {
+func printJoin(out *output.Printer, i adminapi.JoinInfo) error {
 	file := "server.properties"
 	if i.Config != nil {
 		file = *i.Config
@@ -89,7 +87,7 @@ func (a *app) clusterToken() *cobra.Command {
 		Long:    tokenHelp,
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var answer joinInfo
+			var answer adminapi.JoinInfo
 			path := "/v1/cluster/token"
 			if member != "" {
 				path += "?for=" + url.QueryEscape(member)
@@ -101,7 +99,7 @@ func (a *app) clusterToken() *cobra.Command {
 				return connect.NotAdmin("cluster token", admin.List)
 			}
 			if a.out.IsJSON() {
-				return a.out.JSON(answer)
+				return a.out.JSON(joinJSON(adminapi.Initialized{JoinInfo: answer}))
 			}
 			if member != "" && answer.Token != "" {
 				_, err := fmt.Fprintf(a.out.Stdout, "within an hour, start that node once with its usual command and\n  %s\n",
@@ -131,9 +129,7 @@ func (a *app) clusterCertify() *cobra.Command {
 		Long:    certifyHelp,
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var answer struct {
-				Away []string `json:"away"`
-			}
+			var answer adminapi.Certified
 			if err := admin.Post(cmd.Context(), "cluster certify", "/v1/cluster/certify", nil, &answer); err != nil {
 				return err
 			}

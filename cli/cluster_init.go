@@ -13,6 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/output"
 	"github.com/barnabas-mq/barnabas/cli/prompt"
 	"github.com/barnabas-mq/barnabas/internal/base/clock"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 )
 
 const initHelp = `Initialize a new cluster on its first node.
@@ -31,10 +32,7 @@ func (a *app) clusterInit() *cobra.Command {
 	var admin connect.AdminPort
 	var wait time.Duration
 	var ifNotExists bool
-	var first struct {
-		User     string `json:"user,omitempty"`
-		Password string `json:"password,omitempty"`
-	}
+	var first adminapi.InitRequest
 	cmd := &cobra.Command{
 		Use:   "init",
 		Short: "Initialize a new cluster on a running, empty node",
@@ -52,7 +50,7 @@ func (a *app) clusterInit() *cobra.Command {
 					return err
 				}
 			}
-			var answer initResponse
+			var answer adminapi.Initialized
 			err = retryDial(cmd.Context(), a.out, wait, admin.List, func() error {
 				return admin.Post(cmd.Context(), "cluster init", "/v1/cluster/init", first, &answer)
 			})
@@ -98,9 +96,9 @@ func retryDial(ctx context.Context, out *output.Printer, wait time.Duration, add
 	}
 }
 
-func printInitialized(out *output.Printer, answer initResponse) error {
+func printInitialized(out *output.Printer, answer adminapi.Initialized) error {
 	if out.IsJSON() {
-		return out.JSON(answer)
+		return out.JSON(joinJSON(answer))
 	}
 	fmt.Fprintf(out.Stdout, "cluster %s initialized\n", answer.ClusterID)
 	if answer.Unready != "" {
@@ -110,5 +108,5 @@ func printInitialized(out *output.Printer, answer initResponse) error {
 		_, err := fmt.Fprintln(out.Stdout, "could not create a join token (see the node's log); create one with `barnabas cluster token`")
 		return err
 	}
-	return printJoin(out, answer.joinInfo)
+	return printJoin(out, answer.JoinInfo)
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/connect"
 	"github.com/barnabas-mq/barnabas/cli/output"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/backupapi"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
@@ -23,12 +23,6 @@ the backup, clients, and whether ZooKeeper-based consumers can reach the brokers
 ERROR means that clients are affected now, and makes the command exit with status 1. WARN needs attention. NOTE is informational.
 With -o json the field "mood" holds these severities as bad, care and note.`
 
-type finding struct {
-	Severity string `json:"mood"` // bad (ERROR), care (WARN) or note (NOTE)
-	Where    string `json:"where"`
-	What     string `json:"what"`
-}
-
 func (a *app) clusterDoctor() *cobra.Command {
 	admin := connect.AdminPort{ExtraTimeout: 10 * time.Second} // the node waits up to 8 s for its test write
 	cmd := &cobra.Command{
@@ -39,13 +33,7 @@ func (a *app) clusterDoctor() *cobra.Command {
 		Example: "  barnabas cluster doctor -b kafka1:9092,kafka2:9092\n" +
 			"  barnabas cluster doctor -a kafka1:8080   # works while the Kafka port is closed",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var got struct {
-				Brokers       int               `json:"brokers"`
-				Topics        int               `json:"topics"`
-				MetadataWrite string            `json:"metadataWrite,omitempty"`
-				Found         []finding         `json:"found"`
-				Backup        *backupapi.Status `json:"backup,omitempty"`
-			}
+			var got adminapi.Checkup
 			err := admin.Get(cmd.Context(), "cluster doctor", "/v1/checkup", &got)
 			if errors.Is(err, connect.ErrNotAdmin) {
 				return fmt.Errorf("%w Nodes with barnabas.console=false do not support this command", err)
@@ -53,7 +41,7 @@ func (a *app) clusterDoctor() *cobra.Command {
 				return err
 			}
 			var wrong error
-			if slices.ContainsFunc(got.Found, func(f finding) bool { return f.Severity == "bad" }) {
+			if slices.ContainsFunc(got.Found, func(f adminapi.Finding) bool { return f.Severity == adminapi.SeverityError }) {
 				wrong = errors.New("found problems that affect clients")
 			}
 			if a.out.IsJSON() {
@@ -62,7 +50,7 @@ func (a *app) clusterDoctor() *cobra.Command {
 			if len(got.Found) == 0 {
 				a.out.Printf("%s, %s: no problems found\n", display.Count(got.Brokers, "broker"), display.Count(got.Topics, "topic"))
 			}
-			words := map[string]string{"bad": "ERROR", "care": "WARN ", "note": "NOTE "}
+			words := map[string]string{adminapi.SeverityError: "ERROR", adminapi.SeverityWarning: "WARN ", adminapi.SeverityNote: "NOTE "}
 			for _, f := range got.Found {
 				a.out.Printf("%s %s: %s\n", words[f.Severity], f.Where, f.What)
 			}

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/barnabas-mq/barnabas/cli/connect"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
@@ -24,7 +25,7 @@ func (a *app) groupExplain() *cobra.Command {
 			"A cause is named only if the measurements prove it.",
 		Example: "  barnabas group explain readers -b kafka1:9092",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var got explanation
+			var got adminapi.GroupExplanation
 			// Dots are escaped too, or the server would resolve the names "." and ".." as path segments.
 			path := "/v1/groups/" + strings.ReplaceAll(url.PathEscape(args[0]), ".", "%2E") + "/rebalances"
 			if err := admin.Get(cmd.Context(), "group explain", path, &got); err != nil {

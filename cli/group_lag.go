@@ -8,21 +8,16 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/connect"
 	"github.com/barnabas-mq/barnabas/cli/output"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/internal/cluster/lag"
 )
-
-// explanation is the result of `group explain`.
-type explanation struct {
-	display.RebalanceHistory
-	Lag *lag.Report `json:"lag,omitempty"`
-}
 
 // measureLag has the node that returned a group's history measure its lag. A failure is only reported, because the
 // history remains useful.
 func measureLag(ctx context.Context, out *output.Printer, admin connect.AdminPort, path string) *lag.Report {
 	admin.List, admin.ExtraTimeout = admin.Responder, lag.LongestWindow+10*time.Second
-	var got explanation
+	var got adminapi.GroupExplanation
 	err := admin.Get(ctx, "group explain", path+"?lag=true", &got)
 	if err != nil {
 		fmt.Fprintf(out.Stderr, "The lag was not measured: %v\n", err)

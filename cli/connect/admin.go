@@ -17,6 +17,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/cmdline"
 	"github.com/barnabas-mq/barnabas/internal/base/machine"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 )
 
 // AdminPort holds the flags of commands that call a node's HTTP admin API. Responses are JSON:
@@ -183,9 +184,7 @@ func (who AdminCaller) Ask(ctx context.Context, limit time.Duration, method, com
 
 // AdminErrorMessage returns the "error" field of a response body, or "" if there is none.
 func AdminErrorMessage(text []byte) string {
-	var answer struct {
-		Error string `json:"error"`
-	}
+	var answer adminapi.Failure
 	_ = json.Unmarshal(text, &answer) // callers report a malformed body
 	return answer.Error
 }

@@ -314,5 +314,5 @@ func reply(w http.ResponseWriter, code int, body any) {
 }
 
 func replyError(w http.ResponseWriter, code int, message string) {
-	reply(w, code, map[string]string{"error": message})
+	reply(w, code, adminapi.Failure{Error: message})
 }

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strconv"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 )
 
 // These are the handlers of /v1/status and /v1/cluster. Console.register authorizes their requests.
@@ -22,7 +24,7 @@ const initLimit = 20 * time.Second
 
 // init takes the first user as {"user": ..., "password": ...}, or nothing.
 func (c *Console) init(w http.ResponseWriter, r *http.Request) {
-	var first struct{ User, Password string }
+	var first adminapi.InitRequest
 	err := json.NewDecoder(r.Body).Decode(&first)
 	malformed := err != nil && !errors.Is(err, io.EOF)
 	incomplete := (first.User == "") != (first.Password == "")
@@ -41,10 +43,10 @@ func (c *Console) init(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		c.cfg.Log.Warn("failed to create a join token", "error", err) // not fatal: `cluster token` can create one later
 	}
-	answer := map[string]string{"clusterId": clusterID, "join": address, "token": token, "config": c.cfg.ConfigFile}
+	answer := adminapi.Initialized{ClusterID: clusterID, JoinInfo: c.joinInfo(address, token)}
 	reasons := c.cfg.Node.Unready()
 	if i := slices.IndexFunc(reasons, Reason.stops); i >= 0 {
-		answer["unready"] = reasons[i].Detail
+		answer.Unready = reasons[i].Detail
 	}
 	reply(w, http.StatusOK, answer)
 }
@@ -56,7 +58,11 @@ func (c *Console) token(w http.ResponseWriter, r *http.Request) {
 		replyError(w, http.StatusConflict, err.Error())
 		return
 	}
-	reply(w, http.StatusOK, map[string]string{"join": address, "token": token, "config": c.cfg.ConfigFile})
+	reply(w, http.StatusOK, c.joinInfo(address, token))
+}
+
+func (c *Console) joinInfo(address, token string) adminapi.JoinInfo {
+	return adminapi.JoinInfo{Config: &c.cfg.ConfigFile, Join: address, Token: token}
 }
 
 // certify rotates the cluster's CA, and lists the nodes that were down as "away".
@@ -66,7 +72,7 @@ func (c *Console) certify(w http.ResponseWriter, r *http.Request) {
 		replyError(w, http.StatusConflict, err.Error())
 		return
 	}
-	reply(w, http.StatusOK, map[string][]string{"away": away})
+	reply(w, http.StatusOK, adminapi.Certified{Away: away})
 }
 
 func (c *Console) backup(w http.ResponseWriter, r *http.Request) {

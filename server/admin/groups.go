@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/internal/cluster/lag"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
@@ -55,10 +56,7 @@ func (c *Console) rebalances(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	c.addFaults(r.Context(), &out, access.Topic)
-	reply(w, http.StatusOK, struct {
-		display.RebalanceHistory
-		Lag *lag.Report `json:"lag,omitempty"`
-	}{out, report})
+	reply(w, http.StatusOK, adminapi.GroupExplanation{RebalanceHistory: out, Lag: report})
 }
 
 // addFaults sets a history's stalls and warnings. It names only visible topics.

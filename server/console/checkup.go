@@ -22,7 +22,7 @@ func (p *Pages) checkup(w http.ResponseWriter, r *http.Request) {
 	d, err := p.diagnose(r)
 	code, answer := http.StatusOK, any(d)
 	if f := (*pageError)(nil); errors.As(err, &f) {
-		code, answer = f.code, map[string]string{"error": f.text}
+		code, answer = f.code, adminapi.Failure{Error: f.text}
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/internal/cluster/usage/topicuse"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
@@ -28,7 +29,7 @@ func serveJSON[T any](p *Pages, query func(*visit) (T, error)) http.HandlerFunc 
 		})(p.visit(ctx, r))
 		code := http.StatusOK
 		if err != nil {
-			code, body = http.StatusServiceUnavailable, map[string]string{"error": err.Error()}
+			code, body = http.StatusServiceUnavailable, adminapi.Failure{Error: err.Error()}
 		}
 		if f, ok := errors.AsType[*pageError](err); ok {
 			code = f.code
