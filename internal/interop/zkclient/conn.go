@@ -16,26 +16,30 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 )
 
-// wantedTimeout is the session timeout that is asked for.
+// wantedTimeout is the session timeout that an Ensemble asks for. It also limits a handshake and each write.
 const wantedTimeout = 30 * time.Second
 
-// session is the state kept across reconnects. Resuming it stops the server from serving older
+// Session is the state kept across reconnects. Resuming it stops the server from serving older
 // data, and from applying a write of the old connection after one of the new.
-type session struct {
-	id       int64
+type Session struct {
+	ID       int64        // set by NewConn
+	Zxid     atomic.Int64 // the last that was seen
 	password []byte
-	zxid     atomic.Int64 // the last that was seen
+	timeout  time.Duration // the one that is asked for
 }
 
-func newSession() *session { return &session{password: make([]byte, 16)} }
+// NewSession returns a session that its first connection opens.
+func NewSession(timeout time.Duration) *Session {
+	return &Session{password: make([]byte, 16), timeout: timeout}
+}
 
-// errExpired means that the client must start a new session.
-var errExpired = errors.New("the session has expired")
+// ErrExpired means that the client must start a new session.
+var ErrExpired = errors.New("the session has expired")
 
 // Conn is a connection to one server. It is safe for concurrent use: requests are pipelined, and
 // replies arrive in order.
 type Conn struct {
-	*session
+	session     *Session
 	nc          net.Conn
 	in          *bufio.Reader
 	onEvent     func(jute.Event) // called in order with the replies
@@ -66,8 +70,8 @@ type Reply struct {
 	Body []byte
 }
 
-// newConn opens or resumes a session on nc. It closes nc on failure.
-func newConn(ctx context.Context, nc net.Conn, s *session, auth []jute.AuthRequest, onEvent func(jute.Event)) (*Conn, error) {
+// NewConn opens or resumes a session on nc. It closes nc on failure.
+func NewConn(ctx context.Context, nc net.Conn, s *Session, auth []jute.AuthRequest, onEvent func(jute.Event)) (*Conn, error) {
 	stop := context.AfterFunc(ctx, func() { _ = nc.Close() })
 	defer stop()
 	c := &Conn{
@@ -89,10 +93,10 @@ func newConn(ctx context.Context, nc net.Conn, s *session, auth []jute.AuthReque
 
 func (c *Conn) handshake(auth []jute.AuthRequest) error {
 	hello := jute.ConnectRequest{
-		LastZxidSeen: c.zxid.Load(),
-		TimeoutMs:    int32(wantedTimeout.Milliseconds()),
-		SessionID:    c.id,
-		Password:     c.password,
+		LastZxidSeen: c.session.Zxid.Load(),
+		TimeoutMs:    int32(c.session.timeout.Milliseconds()),
+		SessionID:    c.session.ID,
+		Password:     c.session.password,
 		HasReadOnly:  true,
 	}
 	if err := c.send(hello.Append); err != nil {
@@ -107,9 +111,9 @@ func (c *Conn) handshake(auth []jute.AuthRequest) error {
 		return fmt.Errorf("no session (%w): is that a ZooKeeper port?", err)
 	}
 	if welcome.TimeoutMs <= 0 {
-		return errExpired
+		return ErrExpired
 	}
-	c.id, c.password = welcome.SessionID, welcome.Password
+	c.session.ID, c.session.password = welcome.SessionID, welcome.Password
 	c.readTimeout = time.Duration(welcome.TimeoutMs) * time.Millisecond * 2 / 3
 	for _, a := range auth {
 		if err := c.send(func(b []byte) []byte {
@@ -200,7 +204,7 @@ func (c *Conn) read() {
 			w := c.waiting[0]
 			c.waiting = slices.Delete(c.waiting, 0, 1)
 			c.mu.Unlock()
-			c.zxid.Store(max(c.zxid.Load(), h.Zxid))
+			c.session.Zxid.Store(max(c.session.Zxid.Load(), h.Zxid))
 			w.reply <- Reply{h.Err, body}
 		}
 	}

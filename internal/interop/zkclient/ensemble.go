@@ -35,7 +35,7 @@ type Ensemble struct {
 	onEvent func(jute.Event)
 
 	mu   sync.Mutex
-	s    *session // nil: none has begun, or it has expired
+	s    *Session // nil: none has begun, or it has expired
 	c    *Conn
 	next int // server to try first
 
@@ -71,11 +71,11 @@ func (e *Ensemble) Conn(ctx context.Context) (*Conn, error) {
 	e.refused = 0
 	s := e.s
 	if s == nil {
-		s = newSession()
+		s = NewSession(wantedTimeout)
 	}
-	c, err := newConn(ctx, nc, s, e.Auth, e.onEvent)
+	c, err := NewConn(ctx, nc, s, e.Auth, e.onEvent)
 	if err != nil {
-		if errors.Is(err, errExpired) {
+		if errors.Is(err, ErrExpired) {
 			e.s = nil
 		}
 		return nil, fmt.Errorf("%s: %w", addr, err)

@@ -20,7 +20,7 @@ func (n zeros) Append(b []byte) []byte { return append(b, make([]byte, n)...) }
 // pipeConn returns an established connection without pings, and the server's unbuffered end.
 func pipeConn(t *testing.T) (*Conn, net.Conn) {
 	client, server := net.Pipe()
-	c := &Conn{session: newSession(), nc: client, in: bufio.NewReader(client), readTimeout: wantedTimeout, ended: make(chan struct{})}
+	c := &Conn{session: NewSession(wantedTimeout), nc: client, in: bufio.NewReader(client), readTimeout: wantedTimeout, ended: make(chan struct{})}
 	go c.read()
 	t.Cleanup(func() { _ = server.Close() })
 	return c, server

@@ -111,7 +111,7 @@ func (e *Ensemble) PartialTree(ctx context.Context, wants func(path string) bool
 	if err != nil {
 		return nil, err
 	}
-	t := &Tree{Zxid: c.zxid.Load(), Live: true, Nodes: map[string]Node{}}
+	t := &Tree{Zxid: c.session.Zxid.Load(), Live: true, Nodes: map[string]Node{}}
 	var mu sync.Mutex
 	for level := []string{"/"}; len(level) > 0; {
 		var next []string
