@@ -6,7 +6,6 @@ package main
 
 import (
 	"path/filepath"
-	"runtime"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/testtool"
@@ -33,8 +32,6 @@ func TestDemo(t *testing.T) {
 				testtool.Need(t, testtool.Kafka082)
 				tools = filepath.Dir(testtool.Need(t, testtool.Programs))
 			}
-			runtime.LockOSThread() // the children die with this thread
-			defer runtime.UnlockOSThread()
 			first := testtool.FreePorts(t, 12)
 			r, dir, err := run(t.Context(), options{bin: bin, tools: tools, dir: testtool.Folder(t), members: 4, partitions: 12, limit: 120_000, kill: c.kill,
 				kafkaPort: first, zkPort: first + 3, admin: first + 6, peers: first + 9})

@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"hash/crc32"
-	"math/bits"
 	"sync"
 )
 
@@ -135,8 +134,7 @@ func (l *ledger) total() totals {
 	defer l.mu.Unlock()
 	a := totals{sent: int64(len(l.sent)), acked: l.acked, received: l.received, redelivered: l.redelivered, corrupt: l.corrupt,
 		unknownRecords: l.unknownRecords + l.unknownAcks, contradictory: l.twoKeys, members: append([]int64(nil), l.byOwner...)}
-	places := newBitmap(len(l.sent) + 1)
-	twice := newBitmap(len(l.sent) + 1)
+	offsets := make([]uint32, len(l.sent)+1) // by key, how many offsets hold it
 	for n, p := range l.parts {
 		for o := range max(len(p.acked), len(p.got)) {
 			acked, got := at(p.acked, o), at(p.got, o)
@@ -152,13 +150,12 @@ func (l *ledger) total() totals {
 				l.fault("partition %d offset %d was acked for key %d and received with key %d", n, o, acked, got)
 			}
 			key := max(acked, got)
-			if key != 0 && places.set(key) {
-				twice.set(key)
+			if offsets[key]++; key != 0 && offsets[key] == 2 {
+				a.keysTwice++
 				l.fault("key %d is at two offsets, one of them %d/%d", key, n, o)
 			}
 		}
 	}
-	a.keysTwice = twice.count()
 	a.firstFault = l.firstFault
 	return a
 }
@@ -168,23 +165,4 @@ func at(s []uint32, i int) uint32 {
 		return s[i]
 	}
 	return 0
-}
-
-// bitmap is a set of small numbers.
-type bitmap []uint64
-
-func newBitmap(n int) bitmap { return make(bitmap, n/64+1) }
-
-// set adds n and says whether it was there.
-func (b bitmap) set(n uint32) bool {
-	was := b[n/64]&(1<<(n%64)) != 0
-	b[n/64] |= 1 << (n % 64)
-	return was
-}
-
-func (b bitmap) count() (n int64) {
-	for _, w := range b {
-		n += int64(bits.OnesCount64(w))
-	}
-	return n
 }

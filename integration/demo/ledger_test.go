@@ -63,6 +63,16 @@ func TestRedeliveryIsNoFault(t *testing.T) {
 	}
 }
 
+// Offsets that nobody has seen hold no key, and a key counts once however often it is repeated.
+func TestRepeatedKeyCountsOnce(t *testing.T) {
+	l := cleanLedger()
+	l.receive(0, 0, 5, 1, digestOf("a"))
+	l.receive(0, 0, 9, 1, digestOf("a"))
+	if a := l.total(); a.keysTwice != 1 || a.firstFault != "key 1 is at two offsets, one of them 0/5" {
+		t.Errorf("%+v", a)
+	}
+}
+
 func TestParseRecord(t *testing.T) {
 	r, ok := parseRecord([]byte(`{"partition":3,"offset":123456,"key":"42","len":7,"crc":4294967295}`))
 	if !ok || r != (record{3, 123456, 42, digest{7, 4294967295}}) {

@@ -59,28 +59,17 @@ func chooseMembers(bin, tools string) memberKind {
 
 // startMember starts consumer i and records its deliveries in the ledger.
 func (d *demo) startMember(ctx context.Context, i int) error {
-	cmd := d.kind.command(ctx, d.zookeeper())
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		return err
-	}
-	p, err := d.spawn(fmt.Sprintf("member-%d", i+1), cmd)
-	if err != nil {
-		return err
-	}
-	d.members = append(d.members, p)
-	d.wg.Go(func() {
-		err := eachLine(out, func(line []byte) {
-			if r, ok := parseRecord(line); ok {
-				d.ledger.receive(i, r.partition, r.offset, r.key, r.digest)
-			}
-		})
-		p.wait()
-		if err != nil {
-			d.addFault(fmt.Errorf("output of %s: %w", p.name, err))
+	cmd := d.kind.command(ctx, d.zookeeper)
+	cmd.Stdout = &lineWriter{handle: func(line []byte) {
+		if r, ok := parseRecord(line); ok {
+			d.ledger.receive(i, r.partition, r.offset, r.key, r.digest)
 		}
-	})
-	return nil
+	}}
+	p, err := d.start(fmt.Sprintf("member-%d", i+1), cmd)
+	if err == nil {
+		d.members = append(d.members, p)
+	}
+	return err
 }
 
 // waitSettled returns the shares once every partition has an owner, every member owns one, and two

@@ -1,84 +1,61 @@
 package main
 
 import (
+	"bytes"
 	"fmt"
-	"os"
 	"os/exec"
-	"path/filepath"
+	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/base/platform"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// process is a child of the demo. Its standard error goes to <dir>/<name>.log.
-type process struct {
-	name, log string
-	cmd       *exec.Cmd
-	done      chan struct{}
-	err       error // valid once done is closed
-	stopped   bool  // stop was called
-}
+// stopLimit is how long a client may take to exit before it is killed.
+const stopLimit = 30 * time.Second
 
-// spawn starts cmd in its own process group, so that Ctrl-C reaches only the demo. Where the OS
-// supports it, the child gets SIGTERM when the calling thread exits.
-func spawn(dir, name string, cmd *exec.Cmd) (*process, error) {
-	p := &process{name: name, log: filepath.Join(dir, name+".log"), cmd: cmd, done: make(chan struct{})}
-	log, err := os.OpenFile(p.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
-	if err != nil {
-		return nil, err
-	}
-	defer log.Close()
-	cmd.Stderr = log
-	if cmd.Stdout == nil {
-		cmd.Stdout = log
-	}
+// start runs cmd in its own process group, so that Ctrl-C reaches only the demo. Its log is <dir>/<name>.log.
+func (d *demo) start(name string, cmd *exec.Cmd) (*testtool.Process, error) {
 	platform.OwnGroup(cmd)
-	platform.EndWithThread(cmd, syscall.SIGTERM)
-	if err := cmd.Start(); err != nil {
-		return nil, fmt.Errorf("start %s: %w", name, err)
-	}
-	return p, nil
+	return testtool.StartIn(d.dir, name, cmd)
 }
 
-// wait is called once, when everything that reads from the process's pipes has ended.
-func (p *process) wait() {
-	p.err = p.cmd.Wait()
-	close(p.done)
+// stop ends a client, and returns an error unless it exits cleanly.
+func stop(p *testtool.Process) error {
+	if err := p.Stop(stopLimit); err != nil {
+		return fmt.Errorf("%s: %w\n%s", p.Name, err, tail(p))
+	}
+	return nil
 }
 
-func (p *process) ended() bool {
-	select {
-	case <-p.done:
-		return true
-	default:
-		return false
+// anyEnded returns an error if a server or a member has exited unexpectedly.
+func (d *demo) anyEnded() error {
+	for _, p := range slices.Concat(d.servers, d.members) {
+		if !p.Alive() {
+			return fmt.Errorf("%s exited: %v\n%s", p.Name, p.WaitFor(stopLimit), tail(p))
+		}
 	}
+	return nil
 }
 
-// stop sends sig and waits for the process to exit, killing it after limit.
-func (p *process) stop(sig syscall.Signal, limit time.Duration) error {
-	p.stopped = true
-	_ = p.cmd.Process.Signal(sig) // fails only if the process has exited
-	t := time.NewTimer(limit)
-	defer t.Stop()
-	select {
-	case <-p.done:
-		return p.err
-	case <-t.C:
-	}
-	_ = p.cmd.Process.Kill()
-	<-p.done
-	return fmt.Errorf("%s did not stop within %s and was killed", p.name, limit)
+// tail is the end of a child's log, for an error message.
+func tail(p *testtool.Process) string {
+	return "last lines of " + p.Log + ":\n" + strings.Trim(p.Tail(12), "\n")
 }
 
-// tail is the end of the log, for an error message.
-func (p *process) tail() string {
-	text, err := os.ReadFile(p.log)
-	if err != nil {
-		return err.Error()
+// lineWriter passes each complete line of a child's output to handle.
+type lineWriter struct {
+	handle func(line []byte)
+	rest   []byte
+}
+
+func (w *lineWriter) Write(p []byte) (int, error) {
+	w.rest = append(w.rest, p...)
+	end := bytes.LastIndexByte(w.rest, '\n') + 1
+	for line := range bytes.Lines(w.rest[:end]) {
+		w.handle(line)
 	}
-	lines := strings.Split(strings.TrimRight(string(text), "\n"), "\n")
-	return "last lines of " + p.log + ":\n  " + strings.Join(lines[max(0, len(lines)-12):], "\n  ")
+	w.rest = slices.Delete(w.rest, 0, end)
+	return len(p), nil
 }

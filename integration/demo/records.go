@@ -1,9 +1,7 @@
 package main
 
 import (
-	"bufio"
 	"bytes"
-	"io"
 	"strconv"
 )
 
@@ -55,14 +53,4 @@ func parseAck(line []byte) (partition int, offset int64, key uint64, ok bool) {
 	o, err2 := strconv.ParseInt(string(f[1]), 10, 64)
 	k, err3 := strconv.ParseUint(string(f[2]), 10, 64)
 	return p, o, k, err1 == nil && err2 == nil && err3 == nil
-}
-
-// eachLine calls fn for each line of r until its end.
-func eachLine(r io.Reader, fn func(line []byte)) error {
-	s := bufio.NewScanner(r)
-	s.Buffer(make([]byte, 64<<10), 1<<20)
-	for s.Scan() {
-		fn(s.Bytes())
-	}
-	return s.Err()
 }

@@ -2,10 +2,7 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"slices"
-	"syscall"
-	"time"
 )
 
 // replaceMember starts a new consumer and then stops the first, as a rolling deploy does. It returns how
@@ -24,8 +21,8 @@ func (d *demo) replaceMember(ctx context.Context) (interrupted int, err error) {
 	}
 	old := d.members[0]
 	d.members = d.members[1:]
-	if err := old.stop(syscall.SIGTERM, 30*time.Second); err != nil {
-		return 0, fmt.Errorf("%s: %w\n%s", old.name, err, old.tail())
+	if err := stop(old); err != nil {
+		return 0, err
 	}
 	after, err := d.waitSettled(ctx, size)
 	for member, claims := range after {

@@ -5,7 +5,8 @@ import (
 	"os"
 	"time"
 
-	"github.com/mattn/go-isatty"
+	"github.com/barnabas-mq/barnabas/internal/base/terminal"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
 // show is the progress line: overwritten on a terminal, one line every five seconds otherwise.
@@ -18,7 +19,7 @@ type show struct {
 }
 
 func newShow(total int64) *show {
-	return &show{total: total, begin: time.Now(), terminal: isatty.IsTerminal(os.Stdout.Fd())}
+	return &show{total: total, begin: time.Now(), terminal: terminal.Is(os.Stdout)}
 }
 
 func (s *show) update(sent, acked, received int64) {
@@ -31,7 +32,7 @@ func (s *show) update(sent, acked, received int64) {
 	}
 	s.last = time.Now()
 	line := fmt.Sprintf("%5.1f s  %3d %%  sent %s  acked %s  received %s", time.Since(s.begin).Seconds(), received*100/max(s.total, 1),
-		comma(sent), comma(acked), comma(received))
+		display.Thousands(sent), display.Thousands(acked), display.Thousands(received))
 	if s.terminal {
 		fmt.Printf("\r\x1b[K%s", line)
 		s.drawn = true
@@ -48,16 +49,7 @@ func (s *show) event(format string, args ...any) {
 
 func (s *show) end() {
 	if s.drawn {
-		fmt.Print("\r\x1b[K")
+		terminal.EraseLine(os.Stdout)
 		s.drawn = false
 	}
-}
-
-// comma writes 1234567 as 1,234,567.
-func comma(n int64) string {
-	s := fmt.Sprint(n)
-	for i := len(s) - 3; i > 0 && s[i-1] != '-'; i -= 3 {
-		s = s[:i] + "," + s[i:]
-	}
-	return s
 }
