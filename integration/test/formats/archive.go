@@ -17,7 +17,7 @@ import (
 // ArchiveSuffix ends the name of an archive.
 const ArchiveSuffix = ".tar.zst"
 
-// Pack returns an archive of the files below dir. It keeps their permissions and times, but not their owners.
+// Pack returns an archive of the files below dir. It keeps their permissions, times and hard links, but not their owners.
 func Pack(dir string) ([]byte, error) {
 	var packed bytes.Buffer
 	compressor, err := zstd.NewWriter(&packed, zstd.WithEncoderLevel(zstd.SpeedBetterCompression))
@@ -25,6 +25,7 @@ func Pack(dir string) ([]byte, error) {
 		return nil, err
 	}
 	archive, files := tar.NewWriter(compressor), os.DirFS(dir)
+	stored := map[string]fs.FileInfo{}
 	err = fs.WalkDir(files, ".", func(name string, entry fs.DirEntry, err error) error {
 		if err != nil || name == "." {
 			return err
@@ -41,6 +42,13 @@ func Pack(dir string) ([]byte, error) {
 		if !info.Mode().IsRegular() {
 			return fmt.Errorf("%s is neither a regular file nor a directory", name)
 		}
+		for other, otherInfo := range stored {
+			if os.SameFile(info, otherInfo) {
+				header.Typeflag, header.Linkname = tar.TypeLink, other
+				return archive.WriteHeader(header)
+			}
+		}
+		stored[name] = info
 		data, err := fs.ReadFile(files, name)
 		if err != nil {
 			return err
@@ -80,6 +88,8 @@ func Unpack(file, prefix, dir string) error {
 		case !strings.HasPrefix(header.Name, prefix):
 		case header.Typeflag == tar.TypeDir:
 			err = os.MkdirAll(to, fs.FileMode(header.Mode))
+		case header.Typeflag == tar.TypeLink:
+			err = os.Link(filepath.Join(dir, filepath.FromSlash(header.Linkname)), to)
 		default:
 			err = writeSparse(to, header, archive)
 		}

@@ -119,22 +119,15 @@ func readPartition(ctx context.Context, client *kgo.Client, topic string, id [16
 		return nil, err
 	}
 	options := kgo.ProcessFetchPartitionOpts{Offset: starts[topic][partition].Offset}
-	request := kmsg.NewPtrFetchRequest()
 	if committedOnly {
-		options.IsolationLevel, request.IsolationLevel = kgo.ReadCommitted(), 1
+		options.IsolationLevel = kgo.ReadCommitted()
 	}
 	for {
-		position := kmsg.NewFetchRequestTopicPartition()
-		position.Partition, position.FetchOffset, position.PartitionMaxBytes = partition, options.Offset, 1<<20
-		request.Topics = []kmsg.FetchRequestTopic{{Topic: topic, TopicID: id, Partitions: []kmsg.FetchRequestTopicPartition{position}}}
-		response, err := request.RequestWith(ctx, client)
-		if err == nil {
-			err = kerr.ErrorForCode(response.ErrorCode)
-		}
+		response, err := fetch(ctx, client, topic, id, partition, options.Offset, committedOnly)
 		if err != nil {
 			return nil, err
 		}
-		fetched, next := kgo.ProcessFetchPartition(options, &response.Topics[0].Partitions[0], kgo.DefaultDecompressor(), nil)
+		fetched, next := kgo.ProcessFetchPartition(options, response, kgo.DefaultDecompressor(), nil)
 		if fetched.Err != nil || next == options.Offset {
 			return all, fetched.Err
 		}
@@ -143,6 +136,25 @@ func readPartition(ctx context.Context, client *kgo.Client, topic string, id [16
 		}
 		options.Offset = next
 	}
+}
+
+// fetch sends one request, and returns the partition's error too.
+func fetch(ctx context.Context, client *kgo.Client, topic string, id [16]byte, partition int32, offset int64, committedOnly bool) (*kmsg.FetchResponseTopicPartition, error) {
+	request, position := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
+	if committedOnly {
+		request.IsolationLevel = 1
+	}
+	position.Partition, position.FetchOffset, position.PartitionMaxBytes = partition, offset, 1<<20
+	request.Topics = []kmsg.FetchRequestTopic{{Topic: topic, TopicID: id, Partitions: []kmsg.FetchRequestTopicPartition{position}}}
+	response, err := request.RequestWith(ctx, client)
+	if err == nil {
+		err = kerr.ErrorForCode(response.ErrorCode)
+	}
+	if err != nil {
+		return nil, err
+	}
+	fetched := &response.Topics[0].Partitions[0]
+	return fetched, kerr.ErrorForCode(fetched.ErrorCode)
 }
 
 func (s *sample) compareOffsets(ctx context.Context, admin *kadm.Client) error {

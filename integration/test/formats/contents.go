@@ -4,6 +4,11 @@
 // release's binary. It contains two samples of a single node: its data directory after a clean stop, and
 // after SIGKILL. Beside each sample are its Contents, which the generator noted as it wrote them. Archives
 // are never regenerated, so Contents may gain fields, but must keep reading the existing files.
+//
+// The node of a migrated archive has adopted a real Kafka, whose files are still in its log directory. It has
+// linked segments: hard links to Kafka's segments in message formats 0 and 1, each with a position map
+// (.posmap) for reading it as format 2. From release 0.8.0 it also has a .skipped file, which records that a
+// recovery has rebuilt a log's state without a corrupt batch.
 package formats
 
 import (
@@ -28,6 +33,20 @@ const (
 
 // ZnodeRoot is the parent of all znodes that are not offsets.
 const ZnodeRoot = "/application"
+
+// MarkerTopic is the topic of a migrated archive whose partition 0 begins with an aborted transaction. If that
+// partition has a .skipped file, the transaction's marker is corrupt.
+const MarkerTopic = "marker"
+
+// OldTopic is a topic that Kafka wrote before a migration.
+type OldTopic struct {
+	Name       string
+	Magic      byte // the message format
+	Compressed bool
+}
+
+// OldTopics are the topics with linked segments in every migrated archive.
+var OldTopics = []OldTopic{{"v0", 0, false}, {"v0-compressed", 0, true}, {"v1", 1, false}, {"v1-compressed", 1, true}}
 
 // Contents is what clients wrote to a node. A part is empty if the release lacked its API.
 type Contents struct {

@@ -41,13 +41,13 @@ func forEachFormat(t *testing.T, formats []string, test func(t *testing.T, forma
 }
 
 func TestReleasedDataOpensAfterCleanStop(t *testing.T) {
-	forEachFormat(t, slices.Concat(unversioned, versions()), func(t *testing.T, format string) {
+	forEachFormat(t, slices.Concat(unversioned, versions(), migrated), func(t *testing.T, format string) {
 		unpackSample(t, format, Stopped).checkUpgrade()
 	})
 }
 
 func TestReleasedDataOpensAfterKill(t *testing.T) {
-	forEachFormat(t, slices.Concat(unversioned, versions()), func(t *testing.T, format string) {
+	forEachFormat(t, slices.Concat(unversioned, versions(), migrated), func(t *testing.T, format string) {
 		s := unpackSample(t, format, Killed)
 		if !slices.Contains(withoutJournal, format) {
 			s.dropJournaledAppends()
@@ -58,16 +58,17 @@ func TestReleasedDataOpensAfterKill(t *testing.T) {
 
 // A node that has lost its Raft directory must get all metadata back from the release's backup.
 func TestReleasedMetadataBackupsRecover(t *testing.T) {
-	forEachFormat(t, versions(), func(t *testing.T, format string) {
+	forEachFormat(t, slices.Concat(versions(), migrated), func(t *testing.T, format string) {
 		s := unpackSample(t, format, Stopped)
 		s.unpack(Backup)
-		if err := os.Rename(fixture.RaftDir(s.node), filepath.Join(s.dir, "lost")); err != nil {
+		if err := os.Rename(filepath.Join(s.dataDir, "raft"), filepath.Join(s.dir, "lost")); err != nil {
 			t.Fatal(err)
 		}
 		if out, err := fixture.RunCLI(t, "", "cluster", "recover", s.node.LogDirs()[0], "--from", filepath.Join(s.dir, Backup), "--yes"); err != nil {
 			t.Fatal(out)
 		}
 		s.startAndRaiseLevel()
+		s.repairSkippedMarker()
 		s.compare()
 	})
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/rig/harness"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/transfer/livedata"
 )
 
 // sample is a data directory of an archive, with a node of this build that is configured to open it.
@@ -26,6 +27,7 @@ type sample struct {
 	t           *testing.T
 	format      string
 	dir         string // where the archive is unpacked
+	dataDir     string // the log directory, or the node's part of it after a migration
 	node        *harness.Node
 	saslAddress string   // empty if the sample has no users
 	credentials []string // flags for subcommands that use the admin port
@@ -41,6 +43,15 @@ func unpackSample(t *testing.T, format, name string) *sample {
 	text, err := os.ReadFile(filepath.Join(s.dir, name+ContentsSuffix))
 	if err = errors.Join(err, json.Unmarshal(text, &s.want)); err != nil {
 		t.Fatal(err)
+	}
+	if s.dataDir, err = livedata.Resolve(s.node.LogDirs()[0]); err != nil {
+		t.Fatal(err)
+	}
+	if slices.Contains(migrated, format) {
+		s.requireLinkedSegments()
+	}
+	if slices.Contains(withSkips, format) {
+		s.files(MarkerTopic, ".skipped")
 	}
 	if slices.Contains(unversioned, format) {
 		return s
@@ -83,10 +94,7 @@ func (s *sample) unpack(prefix string) {
 // has left the journaled appends in the segments too, where they would hide a journal that is not replayed.
 func (s *sample) dropJournaledAppends() {
 	s.t.Helper()
-	segments, err := filepath.Glob(filepath.Join(s.node.LogDirs()[0], "partitions", Killed+"-0", "*.log"))
-	if err != nil || len(segments) == 0 {
-		s.t.Fatalf("found no segments: %v", err)
-	}
+	segments := s.files(Killed, ".log")
 	if err := os.Truncate(segments[len(segments)-1], 0); err != nil {
 		s.t.Fatal(err)
 	}
@@ -97,6 +105,7 @@ func (s *sample) dropJournaledAppends() {
 func (s *sample) checkUpgrade() {
 	s.t.Helper()
 	s.startAndRaiseLevel()
+	s.repairSkippedMarker()
 	s.compare()
 	if s.want.Open != nil {
 		s.commitOpenTransaction()

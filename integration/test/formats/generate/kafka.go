@@ -36,11 +36,16 @@ func connect(ctx context.Context, contents *formats.Contents) (_ *writer, err er
 		return nil, err
 	}
 	w.admin = kadm.NewClient(client)
-	metadata, err := w.admin.BrokerMetadata(ctx)
+	metadata, err := w.admin.Metadata(ctx)
 	if err != nil {
 		return nil, err
 	}
 	contents.ClusterID = metadata.Cluster
+	for name, topic := range contents.Topics {
+		if [16]byte(topic.ID) == [16]byte{} { // Kafka had no topic IDs, so the migration has assigned one
+			topic.ID = new(metadata.Topics[name].ID)[:]
+		}
+	}
 	apis, err := w.admin.ApiVersions(ctx)
 	if w.apis = apis[1]; err != nil || w.apis.Err != nil {
 		return nil, errors.Join(err, w.apis.Err)
@@ -86,10 +91,8 @@ func (w *writer) fill(sample string) error {
 
 // createTopic creates a topic whose records never expire, and whose segments hold only a few batches.
 func (w *writer) createTopic(name string) error {
-	const partitions = 3
-	created, err := w.admin.CreateTopic(w.ctx, partitions, 1, map[string]*string{"retention.ms": new("-1"), "segment.bytes": new("1024")}, name)
-	if err != nil {
-		return fmt.Errorf("creating the topic %s: %w", name, err)
+	if err := w.createTopicWith(name, map[string]string{"retention.ms": "-1", "segment.bytes": "1024"}); err != nil {
+		return err
 	}
 	altered, err := w.admin.AlterTopicConfigs(w.ctx, []kadm.AlterConfig{{Name: "max.message.bytes", Value: new("123456")}}, name)
 	if err == nil {
@@ -98,11 +101,21 @@ func (w *writer) createTopic(name string) error {
 	if err != nil {
 		return fmt.Errorf("configuring the topic %s: %w", name, err)
 	}
-	w.contents.Topics[name] = &formats.Topic{
-		ID:         created.ID[:],
-		Configs:    map[string]string{"retention.ms": "-1", "segment.bytes": "1024", "max.message.bytes": "123456"},
-		Partitions: make([][]formats.Record, partitions),
+	w.contents.Topics[name].Configs["max.message.bytes"] = "123456"
+	return nil
+}
+
+func (w *writer) createTopicWith(name string, configs map[string]string) error {
+	const partitions = 3
+	values := map[string]*string{}
+	for key, value := range configs {
+		values[key] = &value
 	}
+	created, err := w.admin.CreateTopic(w.ctx, partitions, 1, values, name)
+	if err != nil {
+		return fmt.Errorf("creating the topic %s: %w", name, err)
+	}
+	w.contents.Topics[name] = &formats.Topic{ID: created.ID[:], Configs: configs, Partitions: make([][]formats.Record, partitions)}
 	return nil
 }
 

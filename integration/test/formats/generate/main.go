@@ -2,14 +2,20 @@
 // release's binary as a single node, and fills it through the Kafka and ZooKeeper ports:
 //
 //	go run ./integration/test/formats/generate BINARY integration/test/formats/testdata/VERSION.tar.zst
+//
+// With -migrate JARS, the node does not begin empty. It adopts a Kafka 1.1.1 that runs from the jars in that
+// directory, and later recovers a log with a corrupt transaction marker. That needs java in PATH.
 package main
 
 import (
 	"bytes"
+	"compress/gzip"
 	"context"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"os/signal"
@@ -21,17 +27,19 @@ import (
 )
 
 func main() {
-	if len(os.Args) != 3 || !strings.HasSuffix(os.Args[2], formats.ArchiveSuffix) {
-		fmt.Fprintln(os.Stderr, "usage: generate BINARY VERSION"+formats.ArchiveSuffix)
+	jars := flag.String("migrate", "", "begin with a migration from the Kafka 1.1.1 whose jars are in this directory")
+	flag.Parse()
+	if flag.NArg() != 2 || !strings.HasSuffix(flag.Arg(1), formats.ArchiveSuffix) {
+		fmt.Fprintln(os.Stderr, "usage: generate [-migrate JARS] BINARY VERSION"+formats.ArchiveSuffix)
 		os.Exit(2)
 	}
-	if err := run(os.Args[1], os.Args[2]); err != nil {
+	if err := run(flag.Arg(0), *jars, flag.Arg(1)); err != nil {
 		fmt.Fprintln(os.Stderr, "generate:", err)
 		os.Exit(1)
 	}
 }
 
-func run(binary, archive string) error {
+func run(binary, jars, archive string) error {
 	if _, err := os.Stat(archive); err == nil {
 		return fmt.Errorf("%s exists: a release keeps its archive, so remove it first if it is wrong", archive)
 	}
@@ -40,6 +48,9 @@ func run(binary, archive string) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 	defer cancel()
 	binary, err := filepath.Abs(binary)
+	if err == nil && jars != "" {
+		jars, err = filepath.Abs(jars)
+	}
 	if err != nil {
 		return err
 	}
@@ -48,7 +59,7 @@ func run(binary, archive string) error {
 		return err
 	}
 	samples := filepath.Join(work, "samples")
-	if err := makeSamples(ctx, &node{binary: binary, dir: work}, samples); err != nil {
+	if err := makeSamples(ctx, &node{binary: binary, dir: work, configuration: configuration}, jars, samples); err != nil {
 		return fmt.Errorf("%w (the node's logs and data are in %s)", err, work)
 	}
 	if err := checkNoPath(samples, filepath.Base(work)); err != nil {
@@ -65,8 +76,8 @@ func run(binary, archive string) error {
 	return os.RemoveAll(work)
 }
 
-// makeSamples puts the files of the archive into the directory samples.
-func makeSamples(ctx context.Context, n *node, samples string) error {
+// makeSamples puts the files of the archive into the directory samples. jars is empty unless the node is migrated.
+func makeSamples(ctx context.Context, n *node, jars, samples string) (err error) {
 	if err := os.Mkdir(samples, 0o755); err != nil {
 		return err
 	}
@@ -84,7 +95,13 @@ func makeSamples(ctx context.Context, n *node, samples string) error {
 		return errors.Join(os.WriteFile(to+formats.ContentsSuffix, text, 0o644), n.copyData(ctx, to))
 	}
 
-	if err := n.initialize(ctx); err != nil {
+	migrated := jars != ""
+	if migrated {
+		err = n.migrate(ctx, jars, contents)
+	} else {
+		err = n.initialize(ctx)
+	}
+	if err != nil {
 		return err
 	}
 	first, err := connect(ctx, contents)
@@ -92,13 +109,23 @@ func makeSamples(ctx context.Context, n *node, samples string) error {
 		return err
 	}
 	defer first.close()
+	if migrated {
+		if err := first.abortTransaction(); err != nil {
+			return err
+		}
+	}
 	if err := first.fill(formats.Stopped); err != nil {
 		return err
 	}
 	first.close()
 	time.Sleep(3 * time.Second) // a new node writes some files in the background, such as its second copy of the vote
-	if err := n.process.Stop(time.Minute); err != nil {
-		return fmt.Errorf("stopping the node: %w", err)
+	if err := n.stop(); err != nil {
+		return err
+	}
+	if migrated {
+		if err := n.skipMarker(ctx); err != nil {
+			return err
+		}
 	}
 	if err := save(formats.Stopped); err != nil {
 		return err
@@ -139,6 +166,9 @@ func checkNoPath(dir, workName string) error {
 			return err
 		}
 		data, err := os.ReadFile(path)
+		if unpacked, gzipErr := gzip.NewReader(bytes.NewReader(data)); gzipErr == nil { // some files of a migration
+			data, err = io.ReadAll(unpacked)
+		}
 		if bytes.Contains(data, []byte(workName)) {
 			return fmt.Errorf("%s contains a path of this machine, which must not be committed", path)
 		}

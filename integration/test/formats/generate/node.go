@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/transfer/livedata"
 )
 
 // The node's addresses end up in its metadata. Their ports are below those of testtool.FreePorts, so that a
@@ -27,6 +28,8 @@ const (
 // dataDir is the node's log directory, relative to its working directory.
 const dataDir = "data"
 
+const configFile = "server.properties"
+
 // configuration has only keys that every release knows.
 const configuration = "node.id=1\noffsets.topic.num.partitions=2\nlog.dirs=" + dataDir +
 	"\nlisteners=PLAINTEXT://" + kafkaAddress + "\nadvertised.listeners=PLAINTEXT://" + kafkaAddress +
@@ -35,13 +38,15 @@ const configuration = "node.id=1\noffsets.topic.num.partitions=2\nlog.dirs=" + d
 
 // node is the single node that a release's binary runs.
 type node struct {
-	binary  string
-	dir     string // the working directory
-	starts  int
-	process *testtool.Process
+	binary        string
+	dir           string // the working directory
+	configuration string
+	starts        int
+	process       *testtool.Process
 }
 
-func (n *node) start() (err error) {
+// prepareStart checks the ports and writes the configuration file.
+func (n *node) prepareStart() error {
 	for _, address := range []string{kafkaAddress, zooKeeperAddress, adminAddress, clusterAddress} {
 		listener, err := net.Listen("tcp", address) // the clients must not write to another server
 		if err != nil {
@@ -51,15 +56,25 @@ func (n *node) start() (err error) {
 			return err
 		}
 	}
-	const file = "server.properties"
-	if err := os.WriteFile(filepath.Join(n.dir, file), []byte(configuration), 0o644); err != nil {
+	return os.WriteFile(filepath.Join(n.dir, configFile), []byte(n.configuration), 0o644)
+}
+
+func (n *node) start() (err error) {
+	if err := n.prepareStart(); err != nil {
 		return err
 	}
-	cmd := exec.Command(n.binary, "server", "--config", file)
+	cmd := exec.Command(n.binary, "server", "--config", configFile)
 	cmd.Dir = n.dir
 	n.starts++
 	n.process, err = testtool.StartIn(n.dir, fmt.Sprint("run-", n.starts), cmd)
 	return err
+}
+
+func (n *node) stop() error {
+	if err := n.process.Stop(time.Minute); err != nil {
+		return fmt.Errorf("stopping the node: %w", err)
+	}
+	return nil
 }
 
 // kill sends SIGKILL if the node runs, and waits for its exit.
@@ -124,7 +139,9 @@ func (n *node) backUp(ctx context.Context, file string) error {
 
 // command runs a subcommand of the release and returns its output.
 func (n *node) command(ctx context.Context, args ...string) (string, error) {
-	out, err := exec.CommandContext(ctx, n.binary, args...).CombinedOutput()
+	cmd := exec.CommandContext(ctx, n.binary, args...)
+	cmd.Dir = n.dir
+	out, err := cmd.CombinedOutput()
 	if err != nil {
 		return "", fmt.Errorf("barnabas %s: %w: %s", strings.Join(args, " "), err, out)
 	}
@@ -132,11 +149,15 @@ func (n *node) command(ctx context.Context, args ...string) (string, error) {
 }
 
 func (n *node) hasSnapshot() (bool, error) {
-	snapshots, err := filepath.Glob(filepath.Join(n.dir, dataDir, "raft", "snapshots", "*.snap"))
+	live, err := livedata.Resolve(filepath.Join(n.dir, dataDir))
+	if err != nil {
+		return false, err
+	}
+	snapshots, err := filepath.Glob(filepath.Join(live, "raft", "snapshots", "*.snap"))
 	return len(snapshots) > 0, err
 }
 
-// copyData copies the stopped node's data directory. Unlike os.CopyFS, cp keeps permissions and times.
+// copyData copies the stopped node's data directory. Unlike os.CopyFS, cp keeps permissions, times and hard links.
 func (n *node) copyData(ctx context.Context, to string) error {
 	if out, err := exec.CommandContext(ctx, "cp", "-a", filepath.Join(n.dir, dataDir), to).CombinedOutput(); err != nil {
 		return fmt.Errorf("copying the data directory: %w: %s", err, out)
