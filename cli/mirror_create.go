@@ -22,8 +22,8 @@ committed offsets follow automatically. The copies are read-only until "mirror p
 
 Patterns are regular expressions that match whole names, separated by commas.
 
-The contents of --from-config and of the files that it names are stored in the cluster's metadata, encrypted from feature
-level 7. No command shows them. A reference such as ${file:/run/secrets/east:password} is resolved by each node's config.providers.`
+The contents of --from-config and of the files that it names are stored in the cluster's metadata, encrypted.
+No command shows them. A reference such as ${file:/run/secrets/east:password} is resolved by each node's config.providers.`
 
 func (a *app) mirrorCreate() *cobra.Command {
 	return a.mirrorConfigure(

@@ -73,9 +73,6 @@ func (c *Client) Do(ctx context.Context, cmd *statepb.Command) (*statepb.Result,
 // up if no coordinator can be found. After an error the outcome is unknown, and the client should
 // rediscover its coordinator.
 func (c *Client) Ask(ctx context.Context, clientID string, who acl.Client, req kmsg.Request) (kmsg.Response, error) {
-	if c.cfg.Views.View().Level() < state.PrincipalsLevel {
-		who.Principal = ""
-	}
 	re, err := c.do(ctx, core.Request{Kafka: &core.KafkaRequest{Body: req, ClientID: clientID, Client: who, Nonce: nonce(req)}})
 	if err != nil {
 		return nil, err

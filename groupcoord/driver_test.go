@@ -42,7 +42,7 @@ func newFakeCluster(t *testing.T, coordinator func() core.Coordinator) *fakeClus
 	for _, n := range []id.DirectoryID{"a", "b"} {
 		w.drivers[n] = NewDriver(DriverConfig{Proposer: w, Views: w, Clock: clock.System{}, NewCoordinator: coordinator})
 	}
-	w.apply(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: 1}}})
+	w.apply(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: state.MinServedLevel}}})
 	for _, path := range []string{"/consumers/g", "/consumers/g/owners", "/consumers/g/owners/t"} {
 		w.apply(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: path}}})
 	}

@@ -35,7 +35,7 @@ func (e *matchProbe) Request(_ *state.View, r core.Request, _ time.Duration) []c
 func TestExpressionsAreMatchedBeforeTheCoordinator(t *testing.T) {
 	coordinator := &matchProbe{parker: newParker(time.Hour)}
 	w := newFakeCluster(t, func() core.Coordinator { return coordinator })
-	w.apply(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: "d", Nonce: "d", WantedId: 1, MinLevel: 1, MaxLevel: 1,
+	w.apply(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: "d", Nonce: "d", WantedId: 1, MinLevel: 1, MaxLevel: state.MinServedLevel,
 		Endpoints: []*pb.Endpoint{{Listener: "PLAINTEXT", Host: "h", Port: 1}}}}})
 	if r := w.apply(&pb.Command{Body: &pb.Command_CreateTopic{CreateTopic: &pb.CreateTopic{Name: strings.Repeat("a", 200), TopicId: []byte("0123456789abcdef"),
 		Assignments: []*pb.Assignment{{Replicas: []int32{1}}}}}}); r.Code != pb.Code_OK {
@@ -70,8 +70,10 @@ func TestExpressionsAreMatchedBeforeTheCoordinator(t *testing.T) {
 	stop()
 
 	stored := complex(100)
+	origin := &pb.Origin{Session: w.session(), AttachEpoch: 1}
 	for _, path := range []string{"/consumers/g/ids", "/consumers/g/ids/m"} {
-		if r := w.apply(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: path, Data: registration(stored)}}}); r.Code != pb.Code_OK {
+		create := &pb.CreateZnode{Path: path, Data: registration(stored), Ephemeral: strings.HasSuffix(path, "/m")}
+		if r := w.apply(&pb.Command{Origin: origin, Body: &pb.Command_CreateZnode{CreateZnode: create}}); r.Code != pb.Code_OK {
 			t.Fatal(path, r)
 		}
 	}
@@ -86,7 +88,7 @@ func TestExpressionsAreMatchedBeforeTheCoordinator(t *testing.T) {
 // Hidden topics are skipped, because the matching time could reveal their names.
 func TestHiddenTopicsAreNotMatched(t *testing.T) {
 	w := newFakeCluster(t, nil)
-	w.apply(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: "d", Nonce: "d", WantedId: 1, MinLevel: 1, MaxLevel: 1,
+	w.apply(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: "d", Nonce: "d", WantedId: 1, MinLevel: 1, MaxLevel: state.MinServedLevel,
 		Endpoints: []*pb.Endpoint{{Listener: "PLAINTEXT", Host: "h", Port: 1}}}}})
 	const hidden, open = "hidden-topic-abc", "open-topic-abcde"
 	for _, name := range []string{hidden, open} {

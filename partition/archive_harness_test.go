@@ -50,7 +50,6 @@ func withArchive(t *testing.T, test func(*testing.T, *archived)) {
 
 func (a *archived) command(cmd *statepb.Command) {
 	a.t.Helper()
-	cmd.Level = state.Release03Level
 	if res := a.do(cmd); res.Code != statepb.Code_OK || len(res.Parts) > 0 && res.Parts[0].Code != statepb.Code_OK {
 		a.t.Fatal(res)
 	}

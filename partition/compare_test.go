@@ -71,7 +71,7 @@ func (c *cluster) wantRecords(want int) {
 // After a metadata recovery, a lagging broker starts first. It waits indefinitely for the others,
 // and no acknowledged record is truncated.
 func TestOldBackupLosesNoRecords(t *testing.T) {
-	for _, level := range []uint32{state.MinLevel, state.MaxLevel} {
+	for _, level := range []uint32{state.MinServedLevel, state.MaxLevel} {
 		for _, pause := range []time.Duration{3 * time.Second, time.Hour} {
 			for _, restarted := range []bool{false, true} {
 				t.Run(fmt.Sprintf("level %d, a broker every %s, the first one restarted: %v", level, pause, restarted), func(t *testing.T) {

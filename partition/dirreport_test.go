@@ -14,8 +14,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	"github.com/barnabas-mq/barnabas/partition/internal/maintenance"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
-	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // replicaDirs returns each replica's log directory according to the metadata and the broker.
@@ -60,22 +58,18 @@ func (b *broker) awaitDirsReported() (lost int) {
 	return lost
 }
 
-// From DirsLevel on, the metadata follows every change of log directories and assignments, even if
+// The metadata follows every change of log directories and assignments, even if
 // proposals are lost.
 func TestMetadataKnowsDirectories(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const partitions = 9
-		c := newClusterAt(t, state.DirsLevel-1, 3, Config{Dirs: threeDirs})
+		c := newCluster(t, 3, Config{Dirs: threeDirs})
 		c.createTopic("t", 1, rotated(partitions)...)
 		for p := range int32(partitions) {
 			c.produceAnywhere("t", p)
 		}
 		b := c.brokers[1]
-		if reported, actual := b.replicaDirs(); len(actual) != partitions || slices.ContainsFunc(dirsOf(reported), func(dir string) bool { return dir != "data" }) {
-			t.Fatalf("reported %v below DirsLevel; actual %v", reported, actual)
-		}
 		c.flaky.Store(true)
-		c.do(&statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: state.DirsLevel}}})
 		for _, b := range c.brokers {
 			b.awaitDirsReported()
 		}

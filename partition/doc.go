@@ -49,7 +49,6 @@
 //   - Item: one partition's part of a request.
 //   - Recovery point: a backup of the cluster as of one metadata index, its barrier.
 //   - Demoted: of a broker, known to be slow. It leads and stays in an ISR only where it is needed.
-//   - Level: the cluster's feature level, like Kafka's metadata.version.
 //
 // Sources: kafka.cluster.Partition, kafka.server.ReplicaManager, AbstractFetcherThread.
 package partition

@@ -100,7 +100,7 @@ func TestGrowthOfAnEarlierMigrationIsRecordedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := fastRetention
 		cfg.SegmentBytes = 1000
-		a := &archived{cluster: newClusterAt(t, state.GrowthLevel-1, 3, cfg)}
+		a := &archived{cluster: newClusterAt(t, state.MinServedLevel, 3, cfg)}
 		a.topic = a.createTopic("t", 1, []int32{1, 2, 3})
 		size := int64(len(batchAt(t, time.Now(), 400)))
 		a.fill(12, time.Now())
@@ -111,6 +111,8 @@ func TestGrowthOfAnEarlierMigrationIsRecordedOnce(t *testing.T) {
 			want = append(want, conversion.Step{End: base + 2, Bytes: size})
 		}
 		migrated := a.brokers[2]
+		migrated.stop()
+		a.fence(2, true)
 		must(t, vfs.WriteFileAtomic(migrated.disk, "data/t-0/barnabas.growth", file))
 		expect := func(when string, want conversion.Growth) {
 			t.Helper()
@@ -119,9 +121,8 @@ func TestGrowthOfAnEarlierMigrationIsRecordedOnce(t *testing.T) {
 				t.Fatalf("%s: the growth is %v, want %v", when, got, want)
 			}
 		}
-		expect("below the feature level", nil)
-		a.do(&statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: state.GrowthLevel}}})
-		expect("at the feature level", want)
+		migrated.start()
+		expect("after the upgrade", want)
 		migrated.stop()
 		a.fence(2, true)
 		migrated.start()
@@ -179,20 +180,14 @@ func TestMirrorEstimatesGrowthThatWasNotRecorded(t *testing.T) {
 }
 
 func TestMirrorInheritsGrowthFromBarnabas(t *testing.T) {
-	t.Run("known from the start", func(t *testing.T) { copyOfGrownSource(t, state.GrowthLevel, false).expectGrowth(47) })
-	t.Run("recorded after the copy", func(t *testing.T) { copyOfGrownSource(t, state.GrowthLevel, true).expectGrowth(47) })
-	t.Run("left to the promotion", func(t *testing.T) {
-		f := copyOfGrownSource(t, state.GrowthLevel-1, true)
-		eventually(t, "the growth in the status", func() bool {
-			status := f.leader("t", 0).m.MirrorStatus()
-			return len(status) == 1 && status[0].Growth == conversion.Span{To: 3, Bytes: 47}
-		})
-	})
+	t.Run("known from the start", func(t *testing.T) { copyOfGrownSource(t, false).expectGrowth(47) })
+	t.Run("recorded after the copy", func(t *testing.T) { copyOfGrownSource(t, true).expectGrowth(47) })
+
 }
 
 // copyOfGrownSource has three records with a growth of 47 bytes, which a late source reports only after they are copied.
-func copyOfGrownSource(t *testing.T, level uint32, late bool) *mirrorFixture {
-	f := newMirrorFixtureAt(t, level, 0)
+func copyOfGrownSource(t *testing.T, late bool) *mirrorFixture {
+	f := newMirrorFixture(t, 0)
 	var reports atomic.Bool
 	reports.Store(!late)
 	f.fake.ControlKey(kmsg.Metadata.Int16(), func(req kmsg.Request) (kmsg.Response, error, bool) {

@@ -2,7 +2,6 @@ package partition
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -62,8 +61,7 @@ type broker struct {
 	m        *Manager
 	epoch    atomic.Uint64
 	nonce    int
-	maxLevel uint32 // to register with; 0: that of this build
-	keepsISR bool   // register as having synced all acks, to stay in the ISRs
+	keepsISR bool // register as having synced all acks, to stay in the ISRs
 	// rolledBack makes the next start report that the disk was restored from a backup.
 	rolledBack     bool
 	cancel         context.CancelFunc
@@ -413,7 +411,7 @@ func (b *broker) start() {
 		<-m.Ready()
 	}
 	res := c.do(&statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{
-		DirectoryId: fmt.Sprintf("dir-%d", b.id), Nonce: fmt.Sprint(b.nonce), WantedId: int32(b.id), MinLevel: state.MinLevel, MaxLevel: cmp.Or(b.maxLevel, state.MaxLevel),
+		DirectoryId: fmt.Sprintf("dir-%d", b.id), Nonce: fmt.Sprint(b.nonce), WantedId: int32(b.id), MinLevel: state.MinLevel, MaxLevel: state.MaxLevel,
 		KeepsLog: b.keepsISR && !rolledBack, Alone: b.keepsISR && !rolledBack && m.Sound(), MinIsr: int32(c.cfg.MinISR),
 		Rack: fmt.Sprint("rack-", b.id), Endpoints: []*statepb.Endpoint{{Listener: "L", Host: "h", Port: int32(b.id)}},
 	}}})

@@ -97,21 +97,15 @@ func TestFollowerCatchesUpFromOverdueReads(t *testing.T) {
 	})
 }
 
-// Releases up to 0.5.0 keep one session for each follower, and a second would displace it.
-func TestOnlyTheFirstDirectoryHasASessionWithAnOlderLeader(t *testing.T) {
-	for leaderLevel, want := range map[uint32]int{state.Release05Level: 1, state.DirectorySessionsLevel: 2} {
-		synctest.Test(t, func(t *testing.T) {
-			c := newClusterAt(t, state.Release05Level, 2, Config{Dirs: []Dir{{Path: "a"}, {Path: "b"}}, MinISR: 2})
-			c.stopAndFence(1)
-			c.brokers[1].maxLevel = leaderLevel
-			c.brokers[1].start()
-			for i, topic := range []string{"first", "second"} {
-				c.createTopic(topic, byte(i+1), []int32{1, 2})
-				c.promptly("a write", topic)
-			}
-			if got := len(c.brokers[1].m.sessions.Heartbeats()); got != want {
-				t.Errorf("a leader with level %d has %d sessions, want %d", leaderLevel, got, want)
-			}
-		})
-	}
+func TestEachDirectoryOfAFollowerHasASession(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newClusterAt(t, state.MinServedLevel, 2, Config{Dirs: []Dir{{Path: "a"}, {Path: "b"}}, MinISR: 2})
+		for i, topic := range []string{"first", "second"} {
+			c.createTopic(topic, byte(i+1), []int32{1, 2})
+			c.promptly("a write", topic)
+		}
+		if got := len(c.brokers[1].m.sessions.Heartbeats()); got != 2 {
+			t.Errorf("the leader has %d sessions, want 2", got)
+		}
+	})
 }

@@ -34,26 +34,19 @@ func loseTails(t *testing.T, level uint32, kept ...int) *cluster {
 }
 
 func TestLossOnEveryReplicaIsReported(t *testing.T) {
-	for _, level := range []uint32{state.Release03Level, state.Release04Level} {
-		for _, kept := range [][]int{{6, 6, 6}, {2, 4, 6}, {6, 0, 3}, {3, 6, 0}} {
-			t.Run(fmt.Sprint(level, kept), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
-					c := loseTails(t, level, kept...)
-					for b := range id.BrokerID(3) {
-						c.brokers[b+1].start()
-					}
-					c.produceAnywhere("t", 0)
-					loss, local := c.partitionState("t", 0).Loss, c.leader("t", 0).m.DescribeLogs()[0].Failure
-					reported := loss != nil && *loss == state.Loss{From: 6, To: 10}
-					if level < state.Release04Level {
-						reported = loss == nil && strings.Contains(fmt.Sprint(local), "offsets 6 to 9")
-					}
-					if !reported {
-						t.Errorf("the metadata has %+v, and the leader reports %v", loss, local)
-					}
-				})
+	for _, kept := range [][]int{{6, 6, 6}, {2, 4, 6}, {6, 0, 3}, {3, 6, 0}} {
+		t.Run(fmt.Sprint(kept), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := loseTails(t, state.MinServedLevel, kept...)
+				for b := range id.BrokerID(3) {
+					c.brokers[b+1].start()
+				}
+				c.produceAnywhere("t", 0)
+				if loss := c.partitionState("t", 0).Loss; loss == nil || *loss != (state.Loss{From: 6, To: 10}) {
+					t.Errorf("the metadata has the loss %+v", loss)
+				}
 			})
-		}
+		})
 	}
 }
 

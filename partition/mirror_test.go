@@ -36,14 +36,10 @@ type mirrorFixture struct {
 }
 
 func newMirrorFixture(t *testing.T, start id.Offset) *mirrorFixture {
-	return newMirrorFixtureAt(t, state.MaxLevel, start)
-}
-
-func newMirrorFixtureAt(t *testing.T, level uint32, start id.Offset) *mirrorFixture {
 	t.Parallel()
 	fake := kfake.MustCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
 	t.Cleanup(fake.Close)
-	f := &mirrorFixture{cluster: newClusterAt(t, level, 3, Config{}), topic: id.TopicID{1}, fake: fake, start: start, end: start}
+	f := &mirrorFixture{cluster: newCluster(t, 3, Config{}), topic: id.TopicID{1}, fake: fake, start: start, end: start}
 	for _, key := range []kmsg.Key{kmsg.Fetch, kmsg.ListOffsets} {
 		fake.ControlKey(key.Int16(), func(req kmsg.Request) (kmsg.Response, error, bool) {
 			fake.KeepControl()
@@ -57,7 +53,6 @@ func newMirrorFixtureAt(t *testing.T, level uint32, start id.Offset) *mirrorFixt
 
 func (f *mirrorFixture) command(cmd *statepb.Command) {
 	f.t.Helper()
-	cmd.Level = state.Release02Level
 	if res := f.do(cmd); res.Code != statepb.Code_OK {
 		f.t.Fatal(res)
 	}

@@ -19,7 +19,7 @@ import (
 func (c *cluster) reassign(topic string, replicas ...int32) {
 	c.t.Helper()
 	t, _ := c.view().Topic(topic)
-	r := c.do(&statepb.Command{Level: state.ReassignLevel, Body: &statepb.Command_ReassignPartitions{ReassignPartitions: &statepb.ReassignPartitions{
+	r := c.do(&statepb.Command{Body: &statepb.Command_ReassignPartitions{ReassignPartitions: &statepb.ReassignPartitions{
 		Reassignments: []*statepb.Reassignment{{TopicId: t.ID[:], Replicas: replicas}}}}})
 	if r.Code != statepb.Code_OK || r.Parts[0].Code != statepb.Code_OK {
 		c.t.Fatal(r)
@@ -35,7 +35,7 @@ func (c *cluster) completeReassignment(topic string) {
 	}
 	eventually(c.t, "the end of the move", func() bool {
 		t, _ := c.view().Topic(topic)
-		r := c.do(&statepb.Command{Level: state.ReassignLevel, Body: &statepb.Command_CompleteReassignments{CompleteReassignments: &statepb.CompleteReassignments{
+		r := c.do(&statepb.Command{Body: &statepb.Command_CompleteReassignments{CompleteReassignments: &statepb.CompleteReassignments{
 			Reassigned: []*statepb.Reassigned{{TopicId: t.ID[:], PartitionEpoch: int32(c.partitionState(topic, 0).Epoch)}}}}})
 		return r.Parts[0].Code == statepb.Code_OK
 	})

@@ -58,7 +58,7 @@ func (m *Manager) reconcile(ctx context.Context) {
 
 // scan looks for unknown directories. The first scan completes the startup.
 func (m *Manager) scan(v *state.View) {
-	m.deleter.ScanUnknown(v, m.localDeleteDelay(v, ""))
+	m.deleter.ScanUnknown(v)
 	if task.Closed(m.ready) {
 		return
 	}

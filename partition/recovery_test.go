@@ -32,7 +32,7 @@ func (b *broker) stores(value string) bool {
 }
 
 func atBothLevels(t *testing.T, test func(t *testing.T, level uint32)) {
-	for _, level := range []uint32{state.Release02Level, state.Release03Level} {
+	for _, level := range []uint32{state.MinServedLevel, state.MaxLevel} {
 		t.Run(fmt.Sprint("level ", level), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { test(t, level) }) })
 	}
 }
@@ -68,7 +68,7 @@ func TestUncleanElectionSetsRecordsAside(t *testing.T) {
 		b := c.brokers[1]
 		b.start()
 		c.waitISR("t", 0, 2)
-		if !b.stores("precious") || !b.stores("other") || (len(b.m.Unknown()) == 1) != (level == state.Release03Level) {
+		if !b.stores("precious") || !b.stores("other") || len(b.m.Unknown()) != 1 {
 			t.Errorf("directories %v, reported %v", b.dirs(), b.m.Unknown())
 		}
 	})
@@ -175,7 +175,7 @@ func TestPartitionAddedAgainAfterARestore(t *testing.T) {
 			b.start()
 			time.Sleep(time.Minute)
 			got, err := c.leader("t", 1).read("t", 1, 0)
-			if served := level == state.Release03Level && len(replicas) == 2; err != nil || !b.stores("precious") || served && got[0] != "precious" {
+			if served := len(replicas) == 2; err != nil || !b.stores("precious") || served && got[0] != "precious" {
 				t.Errorf("replicas %v: read %v, %v; directories %v", replicas, got, err, b.dirs())
 			}
 		})

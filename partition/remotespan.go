@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/tier"
@@ -59,7 +58,7 @@ func tierMayBeLost(v *state.View, r *replica.Replica, start id.Offset) bool {
 	}
 	// The store has not been read yet, and the lost metadata may have tiered any topic. An operator
 	// who resumes retention accepts the metadata as it is.
-	willBeChecked := v.Level() >= feature.TierRecovery && !state.InternalTopic(r.ID.Topic)
+	willBeChecked := !state.InternalTopic(r.ID.Topic)
 	return v.RetentionPaused() && (willBeChecked || v.Tiered(r.ID.Topic))
 }
 

@@ -3,6 +3,7 @@ package partition
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -12,7 +13,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // syncfs reports a writeback error only once, possibly to a round that began before the failed
@@ -20,13 +20,22 @@ import (
 func TestVolumeSyncErrorFallsBackToFileSyncs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const partitions = 3 * replica.VolumeSyncThreshold
-		c := newClusterAt(t, state.Release02Level, 1, Config{}) // no journal, so that small appends need the sync
+		c := newCluster(t, 1, Config{})
+		b := c.brokers[1]
+		withoutJournal := func(op vfs.Op) error { // so that small appends need the sync
+			if op.Kind == vfs.OpCreate && strings.Contains(op.Name, "barnabas.journal") {
+				return unix.EPERM
+			}
+			return nil
+		}
+		b.stop()
+		b.fault.Store(&withoutJournal)
+		b.start()
 		assignments, items := make([][]int32, partitions), make([]AppendItem, partitions)
 		for p := range partitions {
 			assignments[p] = []int32{1}
 		}
 		c.createTopic("t", 1, assignments...)
-		b := c.brokers[1]
 		eventually(t, "all leaders", func() bool {
 			for p := range int32(partitions) {
 				if b.m.Leads("t", p) != nil {
@@ -41,7 +50,7 @@ func TestVolumeSyncErrorFallsBackToFileSyncs(t *testing.T) {
 		volumeSyncs, failed := 0, false
 		disk := func(op vfs.Op) error {
 			if op.Kind != vfs.OpSync || op.Name != "data" {
-				return nil
+				return withoutJournal(op)
 			}
 			time.Sleep(time.Microsecond) // until the request's other appends are done
 			mu.Lock()

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/log"
@@ -167,12 +166,4 @@ func (c *Config) topicDefaults() map[string]string {
 	}
 	maps.Copy(all, c.BrokerDefaults)
 	return all
-}
-
-// localDeleteDelay is the delete delay of a topic if the metadata does not track it, and otherwise 0.
-func (m *Manager) localDeleteDelay(v *state.View, topic string) time.Duration {
-	if v.Level() >= feature.Undelete {
-		return 0
-	}
-	return m.configOf(v, topic, id.TopicID{}).DeleteDelay
 }

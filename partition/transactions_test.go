@@ -37,7 +37,7 @@ func (c *cluster) writer(name string) *writer {
 	c.t.Helper()
 	var r *statepb.Result
 	eventually(c.t, "the end of the last transaction", func() bool {
-		r = c.do(&statepb.Command{Level: state.TransactionsLevel, Body: &statepb.Command_InitTransactionalId{InitTransactionalId: &statepb.InitTransactionalId{
+		r = c.do(&statepb.Command{Body: &statepb.Command_InitTransactionalId{InitTransactionalId: &statepb.InitTransactionalId{
 			Id: name, Producer: -1, Epoch: -1, TimeoutMs: 60_000}}})
 		return r.Code != statepb.Code_MARKERS_MISSING
 	})
@@ -50,7 +50,7 @@ func (c *cluster) writer(name string) *writer {
 func (w *writer) add(topic string, partitions ...int32) {
 	w.c.t.Helper()
 	t, _ := w.c.view().Topic(topic)
-	r := w.c.do(&statepb.Command{Level: state.TransactionsLevel, Body: &statepb.Command_AddToTransaction{AddToTransaction: &statepb.AddToTransaction{
+	r := w.c.do(&statepb.Command{Body: &statepb.Command_AddToTransaction{AddToTransaction: &statepb.AddToTransaction{
 		Id: w.id, Producer: w.producer.ID, Epoch: int32(w.producer.Epoch), Partitions: []*statepb.TopicPartitions{{TopicId: t.ID[:], Partitions: partitions}}}}})
 	if r.Code != statepb.Code_OK {
 		w.c.t.Fatal(r)
@@ -59,7 +59,7 @@ func (w *writer) add(topic string, partitions ...int32) {
 
 func (w *writer) end(commit bool) {
 	w.c.t.Helper()
-	r := w.c.do(&statepb.Command{Level: state.TransactionsLevel, Body: &statepb.Command_EndTransaction{EndTransaction: &statepb.EndTransaction{
+	r := w.c.do(&statepb.Command{Body: &statepb.Command_EndTransaction{EndTransaction: &statepb.EndTransaction{
 		Id: w.id, Producer: w.producer.ID, Epoch: int32(w.producer.Epoch), Commit: commit, NextEpoch: w.epochs}}})
 	if r.Code != statepb.Code_OK {
 		w.c.t.Fatal(r)
@@ -275,7 +275,7 @@ func (w *writer) abortWithoutMarker(leader *broker, topic id.TopicID) {
 	leader.holdMetadata(true)
 	w.end(false)
 	row, _ := w.c.view().Transaction(w.id)
-	w.c.do(&statepb.Command{Level: state.TransactionsLevel, Body: &statepb.Command_MarkersWritten{MarkersWritten: &statepb.MarkersWritten{Transactions: []*statepb.WrittenMarkers{{
+	w.c.do(&statepb.Command{Body: &statepb.Command_MarkersWritten{MarkersWritten: &statepb.MarkersWritten{Transactions: []*statepb.WrittenMarkers{{
 		Id: w.id, Producer: row.Marker.ID, Epoch: int32(row.Marker.Epoch), Partitions: []*statepb.TopicPartitions{{TopicId: topic[:], Partitions: []int32{0}}}}}}}})
 	r := leader.m.replicas.Find(id.TopicPartition{Topic: "t"})
 	_, err := r.AppendMarkers(func(*state.View, *log.Log) []log.Marker { // blocks the marker writer until both entries are applied
@@ -449,7 +449,7 @@ func TestDuplicateMarkerReportIsIgnored(t *testing.T) {
 			must(t, w.write(b, "t", 0, "v"))
 			b.holdMetadata(true)
 			w.end(commit)
-			c.do(&statepb.Command{Level: state.TransactionsLevel, Body: &statepb.Command_MarkersWritten{MarkersWritten: &statepb.MarkersWritten{Transactions: markers.Merge(late)}}})
+			c.do(&statepb.Command{Body: &statepb.Command_MarkersWritten{MarkersWritten: &statepb.MarkersWritten{Transactions: markers.Merge(late)}}})
 			if w.completed() {
 				t.Fatal("the transaction is over, and has no marker")
 			}

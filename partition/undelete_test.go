@@ -36,12 +36,11 @@ func (c *cluster) passMinutes(n int) {
 	}
 }
 
-// A deleted topic's logs survive a restart and are removed after the delete delay. At the feature
-// level of 0.2 the metadata does not track that delay, so a restarted broker uses its own default.
+// A deleted topic's logs survive a restart and are removed after the delete delay.
 func TestDeletedTopicStaysForTheDelay(t *testing.T) {
 	atBothLevels(t, func(t *testing.T, level uint32) {
 		name := strings.Repeat("t", 249)
-		c := delayedTopic(t, level, name, Config{DeleteDelay: 150 * time.Second})
+		c := delayedTopic(t, level, name, Config{})
 		c.deleteTopic(name)
 		time.Sleep(time.Second)
 		c.brokers[2].stop()

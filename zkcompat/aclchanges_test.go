@@ -13,7 +13,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
-	"github.com/barnabas-mq/barnabas/raftmeta/authorizer"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/zkcompat"
@@ -68,7 +67,7 @@ func (f *fakeLog) laggingNode(t *testing.T) *laggingNode {
 // A write is authorized by the znode's ACL at its position in the log, so a client of a lagging
 // node cannot modify a znode that was just created or restricted.
 func TestWritesAreAuthorizedInLogOrder(t *testing.T) {
-	f := newFakeLog(t, 1).raise(t, state.JudgedLevel)
+	f := newFakeLog(t, 1)
 	lagging := f.laggingNode(t)
 	g := newACLFixture(t, f.backend(t), lagging.b, nil)
 	client := session(t, g.closed)
@@ -155,7 +154,7 @@ func TestStaleNodeRejectsNoValidWrite(t *testing.T) {
 }
 
 func TestStaleNodeEnforcesNewRootACL(t *testing.T) {
-	f := newFakeLog(t, 1).raise(t, state.JudgedLevel)
+	f := newFakeLog(t, 1)
 	lagging := f.laggingNode(t)
 	_, here := serve(t, f.backend(t), nil)
 	_, there := serve(t, lagging.b, nil)
@@ -163,27 +162,6 @@ func TestStaleNodeEnforcesNewRootACL(t *testing.T) {
 	lagging.hold()
 	owner.must(jute.OpSetACL, &jute.SetACLRequest{Path: "/", ACL: []jute.ACL{{Perms: jute.PermAll, Scheme: "digest", ID: "owner:x"}}, Version: -1})
 	if m, _ := unauthorized.call(jute.OpSetACL, &jute.SetACLRequest{Path: "/", ACL: jute.OpenACL, Version: -1}); m.Err != jute.NoAuth {
-		t.Error(m)
-	}
-}
-
-// At feature level 1, commands contain nothing that an older release would apply differently.
-func TestWritesAtFeatureLevel1(t *testing.T) {
-	f := newFakeLog(t, 2)
-	lagging := f.laggingNode(t)
-	g := newACLFixture(t, f.backend(t), lagging.b, func(c *zkcompat.Config) {
-		c.Authorizer = authorizer.New(acl.Policy{Open: true}, slog.New(slog.DiscardHandler))
-	})
-	g.make("/brokers/topics/t", `{"version":1,"partitions":{"0":[1]}}`)
-	client := session(t, g.closed)
-	lagging.hold()
-	client.create("/free", "", 0)
-	if c := <-lagging.next; c.Judged != nil || c.Level != 1 {
-		t.Errorf("%v", c)
-	}
-	lagging.next = nil // ends the hold
-	move := []byte(`{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[2]}]}`)
-	if m, _ := client.call(jute.OpCreate, createReq("/admin/reassign_partitions", move, 0)); m.Err != jute.NoAuth {
 		t.Error(m)
 	}
 }
@@ -259,7 +237,7 @@ func TestClaimsAreNotKeptByConnectingAgain(t *testing.T) {
 // A persistent registration or claim cannot be revoked and would block a partition forever, so it
 // requires Alter on the cluster.
 func TestRegistrationsAndClaimsEndWithTheirSession(t *testing.T) {
-	b := newFakeLog(t, 1).raise(t, state.MultiLevel).backend(t)
+	b := newFakeLog(t, 1).backend(t)
 	g := newACLFixture(t, b, b, nil)
 	g.make("/consumers/g/ids", "")
 	g.make("/consumers/g/owners/t", "")
@@ -303,16 +281,14 @@ func TestACLChangeFiresTopicListWatch(t *testing.T) {
 }
 
 // The group coordinator reserves metadata space for topic filters. Registrations that would bypass
-// it are rejected: persistent or sequential ones, and several in one multi.
+// it are rejected: sequential ephemeral ones, and several in one multi.
 func TestFiltersCannotBypassTheCoordinator(t *testing.T) {
-	b := newFakeLog(t, 1).raise(t, state.MultiLevel).backend(t)
+	b := newFakeLog(t, 1).backend(t)
 	g := newACLFixture(t, b, b, nil)
 	g.make("/consumers/g/ids", "")
 	filter := []byte(`{"version":1,"subscription":{".*":1},"pattern":"white_list"}`)
-	for _, flags := range []int32{0, jute.FlagSequential, jute.FlagSequential | jute.FlagEphemeral} {
-		if m, _ := g.root.call(jute.OpCreate, createReq("/consumers/g/ids/m", filter, flags)); m.Err != jute.BadArguments {
-			t.Errorf("with flags %d: %v", flags, m.Err)
-		}
+	if m, _ := g.root.call(jute.OpCreate, createReq("/consumers/g/ids/m", filter, jute.FlagSequential|jute.FlagEphemeral)); m.Err != jute.BadArguments {
+		t.Errorf("a sequential one: %v", m.Err)
 	}
 	part := func(path string) jute.Part {
 		return jute.Part{Op: jute.OpCreate, Record: createReq(path, filter, jute.FlagEphemeral)}
@@ -326,35 +302,33 @@ func TestFiltersCannotBypassTheCoordinator(t *testing.T) {
 // another's by overwriting its registration.
 func TestFiltersRecordTheirWriter(t *testing.T) {
 	filter := []byte(`{"version":1,"subscription":{".*":1},"pattern":"white_list"}`)
-	for _, level := range []uint32{state.WriterLevel - 1, state.WriterLevel} {
-		f := newFakeLog(t, 1).raise(t, level)
-		b := f.backend(t)
-		g := newACLFixture(t, b, b, withUsers)
-		g.make("/consumers/g/ids", "")
-		g.grant(group(acl.Read))
-		want := func(path, principal string) {
-			t.Helper()
-			z, _ := f.view().Znode(path)
-			if level < state.WriterLevel || principal == "" {
-				if z.Writer != nil {
-					t.Errorf("level %d: %s was written by %v", level, path, z.Writer)
-				}
-			} else if z.Writer == nil || *z.Writer != (state.Writer{Principal: principal, Host: "127.0.0.1"}) {
-				t.Errorf("%s was written by %v, want %s", path, z.Writer, principal)
+	f := newFakeLog(t, 1)
+	b := f.backend(t)
+	g := newACLFixture(t, b, b, withUsers)
+	g.make("/consumers/g/ids", "")
+	g.grant(group(acl.Read))
+	want := func(path, principal string) {
+		t.Helper()
+		z, _ := f.view().Znode(path)
+		if principal == "" {
+			if z.Writer != nil {
+				t.Errorf("%s was written by %v", path, z.Writer)
 			}
+		} else if z.Writer == nil || *z.Writer != (state.Writer{Principal: principal, Host: "127.0.0.1"}) {
+			t.Errorf("%s was written by %v, want %s", path, z.Writer, principal)
 		}
-		const alone, inMulti = "/consumers/g/ids/a", "/consumers/g/ids/b"
-		c, root := session(t, g.closed), session(t, g.closed)
-		root.authenticate("root", "r")
-		root.must(jute.OpCreate, createReq(alone, filter, jute.FlagEphemeral))
-		want(alone, "User:root")
-		root.wantMulti(nil, jute.Part{Op: jute.OpCreate, Record: createReq(inMulti, filter, jute.FlagEphemeral)})
-		want(inMulti, "User:root")
-		c.must(jute.OpSetData, &jute.SetDataRequest{Path: alone, Data: filter, Version: -1})
-		want(alone, "User:ANONYMOUS")
-		c.must(jute.OpSetData, &jute.SetDataRequest{Path: alone, Data: []byte(`{"version":1,"subscription":{"t":1},"pattern":"static"}`), Version: -1})
-		want(alone, "User:ANONYMOUS") // a JVM consumer's view depends on its ACLs too
-		c.must(jute.OpSetData, &jute.SetDataRequest{Path: alone, Data: []byte("t"), Version: -1})
-		want(alone, "")
 	}
+	const alone, inMulti = "/consumers/g/ids/a", "/consumers/g/ids/b"
+	c, root := session(t, g.closed), session(t, g.closed)
+	root.authenticate("root", "r")
+	root.must(jute.OpCreate, createReq(alone, filter, jute.FlagEphemeral))
+	want(alone, "User:root")
+	root.wantMulti(nil, jute.Part{Op: jute.OpCreate, Record: createReq(inMulti, filter, jute.FlagEphemeral)})
+	want(inMulti, "User:root")
+	c.must(jute.OpSetData, &jute.SetDataRequest{Path: alone, Data: filter, Version: -1})
+	want(alone, "User:ANONYMOUS")
+	c.must(jute.OpSetData, &jute.SetDataRequest{Path: alone, Data: []byte(`{"version":1,"subscription":{"t":1},"pattern":"static"}`), Version: -1})
+	want(alone, "User:ANONYMOUS") // a JVM consumer's view depends on its ACLs too
+	c.must(jute.OpSetData, &jute.SetDataRequest{Path: alone, Data: []byte("t"), Version: -1})
+	want(alone, "")
 }

@@ -218,7 +218,7 @@ func without(needed anyOf) []acl.Need {
 // Tries every operation on every kind of znode with no permissions, with all but the required one,
 // and with only that one. An operation or znode missing from the tables fails the test.
 func TestKafkaPathPermissions(t *testing.T) {
-	b := newFakeLog(t, 1).raise(t, state.TransientLevel).backend(t)
+	b := newFakeLog(t, 1).backend(t)
 	g := newACLFixture(t, b, dryRunBackend{b}, nil)
 	g.make("/brokers/topics/t", `{"version":1,"partitions":{"0":[1]}}`)
 	for _, path := range []string{"/consumers/g/ids/m", "/consumers/g/owners/t/0", "/config/changes/config_change_0000000000", "/kafka-acl/Topic/secret"} {
@@ -337,7 +337,7 @@ func (g *aclFixture) names(c *rawClient, path string) []string {
 // A quota limits other clients' znodes, including Kafka's, so it requires AlterConfigs on the
 // cluster even though /zookeeper/quota has an open ACL.
 func TestQuotaPermissions(t *testing.T) {
-	b := newFakeLog(t, 1).raise(t, state.TransientLevel).backend(t)
+	b := newFakeLog(t, 1).backend(t)
 	g := newACLFixture(t, b, dryRunBackend{b}, nil)
 	c, need := session(t, g.closed), onCluster(acl.AlterConfigs)
 	for want, grants := range map[jute.Code][]acl.Need{jute.NoAuth: without(anyOf{need}), reachedBackend: {need}} {

@@ -14,7 +14,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/internal/interop/tlsfiles"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
@@ -33,7 +32,7 @@ func TestACLSizeIsBounded(t *testing.T) {
 		excessCreates     = 1000    // with one "auth" entry each
 		excessNameBytes   = 100_000 // above both maxACLBytes and maxDigestName
 	)
-	_, addr := serve(t, newFakeLog(t, 1).raise(t, state.MultiLevel).backend(t), nil)
+	_, addr := serve(t, newFakeLog(t, 1).backend(t), nil)
 	c := session(t, addr)
 	for i := range identities {
 		c.must(jute.OpAuth, &jute.AuthRequest{Scheme: "digest", Auth: fmt.Appendf(nil, "%d:x", i)})
@@ -81,7 +80,7 @@ func TestPersistentWatchesDoNotStallTheNode(t *testing.T) {
 		"unauthorized": func(c *rawClient) { c.must(jute.OpExists, &jute.PathWatch{Path: "/forbidden", Watch: true}) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newFakeLog(t, 1).raise(t, state.MultiLevel).backend(t)
+			b := newFakeLog(t, 1).backend(t)
 			// The fixture runs two servers on one tree. g.make and g.root write through the one that checks
 			// nothing, and the watchers connect to the one that enforces ACLs.
 			g := newACLFixture(t, b, b, func(c *zkcompat.Config) { c.Clock = &fastClock{} })

@@ -27,8 +27,7 @@ func (p *disconnectedSessions) add(h lastHeard) {
 }
 
 // unreported returns the sessions active since the last acknowledged report, and drops the rest. It
-// also drops activity older than a third of the timeout, which a leader below state.SessionAgeLevel
-// would treat as current.
+// also drops activity older than a third of the timeout.
 func (p *disconnectedSessions) unreported(since, now time.Duration) []lastHeard {
 	p.mu.Lock()
 	defer p.mu.Unlock()

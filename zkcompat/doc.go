@@ -10,8 +10,7 @@
 //
 // A generation (state.ZooKeeperGroup) is a snapshot of a group's members and topics, so that all members
 // compute the same assignment. The published tree is unrelated: it is the Tree that this server
-// currently reads from. A transaction is a multi request, and its parts are its operations. A
-// feature level (state.MultiLevel and others) enables commands once all nodes support them.
+// currently reads from. A transaction is a multi request, and its parts are its operations.
 //
 // A member view (jvmconsumer.View) replaces the generation's shared view for a JVM consumer whose partitions
 // the coordinator assigns: the consumer sees only itself and those partitions. A dialect is the client

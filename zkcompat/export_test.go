@@ -1,5 +1,12 @@
 package zkcompat
 
+import (
+	"maps"
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+)
+
 // BlockLargeResponses holds the lock for building large responses until done is called.
 func (s *Server) BlockLargeResponses() (done func()) {
 	s.large.Lock()
@@ -11,3 +18,8 @@ func (s *Server) Unsent() int64 { return s.unsent.Load() }
 
 // Pending returns the bytes of all clients' unanswered requests.
 func (s *Server) Pending() int64 { return s.pending.Load() }
+
+// All returns the sessions of both Sessions and Earlier.
+func (r TouchReport) All() []id.SessionID {
+	return slices.AppendSeq(slices.Clip(r.Sessions), maps.Keys(r.Earlier))
+}

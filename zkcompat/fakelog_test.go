@@ -53,7 +53,7 @@ func newFakeLog(t testing.TB, brokers int) *fakeLog {
 			t.Fatal(r)
 		}
 	}
-	must(&statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: "abcdefghijklmnopqrstuv", Level: 1}}})
+	must(&statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: "abcdefghijklmnopqrstuv", Level: state.MinServedLevel}}})
 	for n := range brokers {
 		must(&statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{
 			DirectoryId: fmt.Sprintf("dir%d", n+1), Nonce: "n", WantedId: int32(n + 1), MinLevel: 1, MaxLevel: state.MaxLevel,

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/zkcompat/jvmconsumer"
@@ -45,7 +44,6 @@ func (b *StateBackend) reportRebalance(
 	progress jvmconsumer.Progress,
 ) (id.Index, error) {
 	r, err := b.propose(ctx, &statepb.Command{
-		Level:  state.GroupFactsLevel,
 		Origin: c.origin(),
 		Body: &statepb.Command_ReportRebalance{
 			ReportRebalance: &statepb.ReportRebalance{Group: v.Group, Member: v.Member, Progress: uint32(progress)},
@@ -60,7 +58,7 @@ func (b *StateBackend) explainSharedView(ctx context.Context, c Caller, report *
 	if b.cfg.Coordinator == nil {
 		return false
 	}
-	r, err := b.cfg.Coordinator.Do(ctx, &statepb.Command{Version: state.CommandVersion, Level: feature.MemberViews, Origin: c.origin(),
+	r, err := b.cfg.Coordinator.Do(ctx, &statepb.Command{Version: state.CommandVersion, Origin: c.origin(),
 		Body: &statepb.Command_ExplainSharedView{ExplainSharedView: report}})
 	return err == nil && r.Code == statepb.Code_OK
 }

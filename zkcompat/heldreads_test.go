@@ -162,24 +162,22 @@ func TestReadOfAViewWaitsForOneLimitOnly(t *testing.T) {
 	})
 }
 
-func TestProgressIsProposedOnlyWhenItCanBeStoredAndHasChanged(t *testing.T) {
-	for level, want := range map[uint32]int32{state.GroupFactsLevel - 1: 0, state.GroupFactsLevel: 1} {
-		inVirtualTime(t, fmt.Sprint("level ", level), nodeOptions{level: level}, func(t *testing.T, n *virtualNode) {
-			c := n.viewer(0, 1)
-			var reports atomic.Int32
-			n.interceptProposals(func(_ context.Context, cmd *statepb.Command) (*statepb.Result, error) {
-				if cmd.GetReportRebalance() != nil {
-					reports.Add(1)
-				}
-				return nil, nil
-			})
-			c.rebalance() // the steps of a starting consumer are Unknown until the last
-			settle()
-			if reports.Load() != want {
-				t.Errorf("%d reports, want %d", reports.Load(), want)
+func TestProgressIsProposedOnlyWhenItHasChanged(t *testing.T) {
+	onVirtualNode(t, nodeOptions{}, func(t *testing.T, n *virtualNode) {
+		c := n.viewer(0, 1)
+		var reports atomic.Int32
+		n.interceptProposals(func(_ context.Context, cmd *statepb.Command) (*statepb.Result, error) {
+			if cmd.GetReportRebalance() != nil {
+				reports.Add(1)
 			}
+			return nil, nil
 		})
-	}
+		c.rebalance() // the steps of a starting consumer are Unknown until the last
+		settle()
+		if reports.Load() != 1 {
+			t.Errorf("%d reports, want 1", reports.Load())
+		}
+	})
 }
 
 func TestFailureToStoreProgressDoesNotDisturbTheConsumer(t *testing.T) {

@@ -202,7 +202,7 @@ func TestKafkasZnodesGetTwiceTheLimit(t *testing.T) {
 
 func TestHardQuotasApplyOnlyIfEnforced(t *testing.T) {
 	for enforce, want := range map[bool]jute.Code{true: jute.QuotaExceeded, false: jute.OK} {
-		o := nodeOptions{level: state.ZnodeQuotasLevel, backend: func(c *zkcompat.StateConfig) { c.EnforceQuotas = enforce }}
+		o := nodeOptions{backend: func(c *zkcompat.StateConfig) { c.EnforceQuotas = enforce }}
 		onVirtualNode(t, o, func(_ *testing.T, n *virtualNode) {
 			c := n.session()
 			n.put("/a", "")
@@ -268,8 +268,8 @@ func TestClientLibrariesMayMixInAMultiIfTheGateIsOff(t *testing.T) {
 	})
 }
 
-func TestEmptyMultiNeedsNoFeatureLevel(t *testing.T) {
-	onVirtualNode(t, nodeOptions{level: state.MinLevel}, func(_ *testing.T, n *virtualNode) { n.session().wantMulti(nil) })
+func TestEmptyMultiSucceeds(t *testing.T) {
+	onVirtualNode(t, nodeOptions{}, func(_ *testing.T, n *virtualNode) { n.session().wantMulti(nil) })
 }
 
 func TestOnlyReadsAboveTheBurstAreThrottled(t *testing.T) {

@@ -90,7 +90,7 @@ func (c *conn) storeProgress() {
 		}
 		tree := c.s.published()
 		v, hasView := c.memberView(tree)
-		if !observed || !hasView || v.Progress == progress || tree.State().Level() < state.GroupFactsLevel {
+		if !observed || !hasView || v.Progress == progress {
 			continue
 		}
 		index, err := backend.reportRebalance(c.ctx, c.caller, v, progress)
@@ -188,7 +188,7 @@ func (w *watch) memberListEvent(t Tree, path string, missed jute.EventType) jute
 		progress, observed := tracker.Progress()
 		unstored = observed && progress != v.Progress
 	})
-	if unstored && t.State().Level() >= state.GroupFactsLevel { // for example, this is its first view
+	if unstored { // for example, this is its first view
 		w.c.reportProgress()
 	}
 	if fire {

@@ -27,7 +27,7 @@ type viewGroup struct {
 }
 
 func newViewGroup(t *testing.T) *viewGroup {
-	f := newFakeLog(t, 1).raise(t, state.GroupFactsLevel)
+	f := newFakeLog(t, 1)
 	g := &viewGroup{t: t, node: f.coordinated(t, f.coordinate(t), 0)}
 	_, g.addr = serve(t, g.node.b, nil)
 	f.group(t, session(t, g.addr))
@@ -201,7 +201,7 @@ func TestFailedAttemptEndsMemberViews(t *testing.T) {
 func TestForbiddenTopicIsAbsentForConsumers(t *testing.T) {
 	const path = "/brokers/topics/t"
 	for _, permitted := range [][]acl.Need{{group(acl.Read)}, {group(acl.Read), topic(acl.Describe)}} {
-		f := newFakeLog(t, 1).raise(t, state.Release04Level)
+		f := newFakeLog(t, 1)
 		n := f.coordinated(t, f.coordinate(t), 0)
 		g := newACLFixture(t, n.b, n.b, nil)
 		f.group(t, g.root)

@@ -47,10 +47,6 @@ func (m multi) write() {
 	if !ok {
 		return
 	}
-	if len(parts) > 0 && c.s.published().State().Level() < state.MultiLevel {
-		c.unimplemented(m.r)
-		return
-	}
 	ops, err := c.s.writeOpsOf(parts)
 	if err != nil {
 		c.malformed(m.r, err)

@@ -69,7 +69,7 @@ func (c *rawClient) exists(path string) bool {
 // A multi changes topics, configurations and ordinary znodes atomically. Each operation sees the
 // effects of the earlier ones.
 func TestMultiOnKafkasPaths(t *testing.T) {
-	_, addr := serve(t, newFakeLog(t, 2).raise(t, state.MultiLevel).backend(t), nil)
+	_, addr := serve(t, newFakeLog(t, 2).backend(t), nil)
 	c := session(t, addr)
 	topic := []jute.Part{
 		creates("/config/topics/t", `{"version":1,"config":{"retention.ms":"1000"}}`, 0),
@@ -129,7 +129,7 @@ func TestMultiReadResponseIsBounded(t *testing.T) {
 
 // A multi that registers a consumer returns once a generation includes it.
 func TestMultiRegistersAConsumer(t *testing.T) {
-	f := newFakeLog(t, 1).raise(t, state.MultiLevel)
+	f := newFakeLog(t, 1)
 	n := f.coordinated(t, f.coordinate(t), 0)
 	_, addr := serve(t, n.b, nil)
 	c := session(t, addr)
@@ -145,7 +145,7 @@ func TestMultiRegistersAConsumer(t *testing.T) {
 
 // Client libraries with incompatible assignors cannot enter one group through a single multi.
 func TestMultiRegistersOneLibrary(t *testing.T) {
-	f := newFakeLog(t, 1).raise(t, state.MultiLevel)
+	f := newFakeLog(t, 1)
 	_, addr := serve(t, f.coordinated(t, f.coordinate(t), 0).b, nil)
 	c := session(t, addr)
 	f.group(t, c)
@@ -164,7 +164,7 @@ func TestMultiRegistersOneLibrary(t *testing.T) {
 // coordinator failover, and is then applied exactly once. A non-member is rejected immediately, as
 // by ZooKeeper.
 func TestMultiWaitsForAClaim(t *testing.T) {
-	f := newFakeLog(t, 1).raise(t, state.MultiLevel)
+	f := newFakeLog(t, 1)
 	coordinator := f.pausedCoordinator(t)
 	_, addr := serve(t, f.coordinated(t, coordinator, 0).b, nil)
 	tool, a, b := session(t, addr), session(t, addr), session(t, addr)
@@ -213,19 +213,9 @@ func TestMultiLimitsQuotaCreation(t *testing.T) {
 	c.wantMulti(want, parts...)
 }
 
-func TestMultiNeedsItsLevel(t *testing.T) {
-	f := newFakeLog(t, 1)
-	_, addr := serve(t, f.backend(t), nil)
-	c := session(t, addr)
-	c.wantMulti([]jute.Code{jute.Unimplemented}, creates("/a", "", 0))
-	f.raise(t, state.MultiLevel)
-	c.must(jute.OpSync, &jute.Path{Path: "/"})
-	c.wantMulti(nil, creates("/a", "", 0))
-}
-
 // Each operation is authorized against the ACLs that the earlier ones leave.
 func TestMultiAuthorization(t *testing.T) {
-	b := newFakeLog(t, 1).raise(t, state.MultiLevel).backend(t)
+	b := newFakeLog(t, 1).backend(t)
 	g := newACLFixture(t, b, b, nil)
 	g.make("/brokers/topics/t", `{"version":1,"partitions":{"0":[1]}}`)
 	g.make("/free", "")
@@ -256,7 +246,7 @@ func TestMultiAuthorization(t *testing.T) {
 
 // A multi planned on stale metadata succeeds or fails according to the state in which it is applied.
 func TestMultiPlannedOnStaleMetadata(t *testing.T) {
-	f := newFakeLog(t, 1).raise(t, state.MultiLevel)
+	f := newFakeLog(t, 1)
 	lagging := f.laggingNode(t)
 	g := newACLFixture(t, f.backend(t), lagging.b, func(c *zkcompat.Config) {
 		c.Authorizer = authorizer.New(acl.Policy{Open: true}, slog.New(slog.DiscardHandler))

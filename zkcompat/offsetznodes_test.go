@@ -7,7 +7,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/interop/jute"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
@@ -15,16 +14,12 @@ import (
 // An offset znode keeps any data and stays the same znode. Only a number is a committed offset.
 func TestOffsetZnodeKeepsAnyData(t *testing.T) {
 	const dir, path = "/consumers/g/offsets/t", "/consumers/g/offsets/t/0"
-	f := newFakeLog(t, 1).raise(t, state.Release02Level-1)
+	f := newFakeLog(t, 1)
 	_, addr := serve(t, f.backend(t), nil)
 	c := session(t, addr)
 	for _, p := range []string{"/consumers/g", "/consumers/g/offsets", dir} {
 		c.create(p, "", 0)
 	}
-	if m, _ := c.call(jute.OpCreate, createReq(path, []byte{}, 0)); m.Err != jute.BadArguments {
-		t.Fatalf("while version 0.1.0 may be running: %v", m)
-	}
-	f.raise(t, state.Release02Level)
 	c.must(jute.OpCreate, createReq(path, []byte{}, 0))
 	created, version := int64(f.view().ZXID()), int32(0)
 	const none id.Offset = -99
@@ -56,28 +51,11 @@ func TestOffsetZnodeKeepsAnyData(t *testing.T) {
 		check(w.data, w.offset)
 	}
 	f.apply(&statepb.Command{Body: &statepb.Command_CommitOffsets{CommitOffsets: &statepb.CommitOffsets{Group: "g", Generation: -1,
+		From:  statepb.OffsetOrigin_ORIGIN_ZNODE,
 		Items: []*statepb.OffsetItem{{Topic: "t", Offset: 42, LeaderEpoch: -1, RetentionMs: -1}}}}})
 	version++
 	check([]byte("42"), 42)
 	c.must(jute.OpSetData, &jute.SetDataRequest{Path: path, Version: -1})
 	c.must(jute.OpDelete, &jute.PathVersion{Path: path, Version: version + 1})
 	c.must(jute.OpDelete, &jute.PathVersion{Path: dir, Version: -1})
-}
-
-// A __consumer_offsets that was created by version 0.1.0 appears in the tree when the feature level is raised.
-func TestOffsetsTopicAppearsWithTheLevel(t *testing.T) {
-	f := newFakeLog(t, 1).raise(t, state.Release02Level-1)
-	check := func(want ...string) {
-		t.Helper()
-		if names, stat, _ := ztree.New(f.view()).Children("/brokers/topics", ztree.Observer{}, nil); !slices.Equal(names, want) || int(stat.NumChildren) != len(want) {
-			t.Fatalf("topics %v, %+v; want %v", names, stat, want)
-		}
-	}
-	f.apply(&statepb.Command{Body: &statepb.Command_CreateTopic{CreateTopic: &statepb.CreateTopic{Name: state.OffsetsTopic, TopicId: bytes.Repeat([]byte{1}, 16),
-		Assignments: []*statepb.Assignment{{Replicas: []int32{1}}}}}})
-	check()
-	f.raise(t, state.Release02Level)
-	check(state.OffsetsTopic)
-	f.apply(&statepb.Command{Body: &statepb.Command_DeleteTopic{DeleteTopic: &statepb.DeleteTopic{Name: state.OffsetsTopic}}})
-	check()
 }

@@ -5,13 +5,12 @@ import (
 	"crypto/sha256"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // verifierMark distinguishes verifiers from the plain passwords of sessions created below
-// state.SessionVerifierLevel.
+// feature level 4.
 const verifierMark = "\x00sha"
 
 // verifier returns the hash that the metadata stores in place of a session password. Both are 16
@@ -37,6 +36,5 @@ func credential(v *state.View, session id.SessionID, password []byte) []byte {
 }
 
 func (b *StateBackend) derivesPassword() bool {
-	allNodesVerifyIt := b.cfg.Views.View().Level() >= feature.DerivedPasswords
-	return allNodesVerifyIt && b.cfg.DerivesPasswords != nil && b.cfg.DerivesPasswords()
+	return b.cfg.DerivesPasswords != nil && b.cfg.DerivesPasswords()
 }

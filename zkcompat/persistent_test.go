@@ -10,7 +10,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat"
 )
 
@@ -81,7 +80,7 @@ func TestRecursiveWatchesRespectACLs(t *testing.T) {
 
 // Persistent watches produce output without requests, so a client that reads nothing is disconnected.
 func TestStalledWatchersAreDisconnected(t *testing.T) {
-	_, addr := serve(t, newFakeLog(t, 1).raise(t, state.MultiLevel).backend(t), func(c *zkcompat.Config) { c.MaxOutput = 1 << 10 })
+	_, addr := serve(t, newFakeLog(t, 1).backend(t), func(c *zkcompat.Config) { c.MaxOutput = 1 << 10 })
 	a, w := session(t, addr), session(t, addr)
 	path := "/" + strings.Repeat("a", 1000)
 	a.create(path, "", 0)
@@ -147,7 +146,7 @@ func TestResetEndsPersistentWatches(t *testing.T) {
 // A znode created and deleted in one entry has no stored ACL. Its ancestor's ACL decides who gets
 // the events.
 func TestShortLivedZnodeEventsRespectACLs(t *testing.T) {
-	b := newFakeLog(t, 1).raise(t, state.MultiLevel).backend(t)
+	b := newFakeLog(t, 1).backend(t)
 	g := newACLFixture(t, b, b, nil)
 	restricted := func(path string) jute.Part {
 		return jute.Part{Op: jute.OpCreate, Record: &jute.CreateRequest{Path: path, ACL: []jute.ACL{{Perms: jute.PermAll, Scheme: "sasl", ID: "owner"}}}}

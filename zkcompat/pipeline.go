@@ -7,7 +7,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -79,9 +78,6 @@ func (c *conn) planPipeline() *pipeline {
 		}
 	}
 	before := b.view.Load()
-	if before.Level() < feature.PipelinedWrites {
-		return nil
-	}
 	c.sentRequest.Store(true)
 	p := &pipeline{backend: b, caller: c.caller, validator: c.validator(ztree.New(before)), before: before, stage: before.Rehearse()}
 	for {
@@ -190,7 +186,7 @@ func (p *pipeline) plan(w *Write) (ztree.Plan, bool) {
 // propose returns the outcome of the command, and the results of the requests that were applied. Those of a
 // transaction end with the part that failed.
 func (p *pipeline) propose(ctx context.Context) (overall Result, results [][]Result, err error) {
-	all, err := p.backend.propose(ctx, &statepb.Command{Level: feature.PipelinedWrites, Origin: p.caller.origin(),
+	all, err := p.backend.propose(ctx, &statepb.Command{Origin: p.caller.origin(),
 		Body: &statepb.Command_Multi{Multi: &statepb.Multi{Pipeline: p.steps}}})
 	if err != nil {
 		return Result{}, nil, err

@@ -95,17 +95,15 @@ func (s *burstServer) burst(t *testing.T, requests ...rawRequest) (responses []m
 func TestPipelinedWritesShareCommits(t *testing.T) {
 	for _, tc := range []struct {
 		name         string
-		level        uint32
 		writes, size int
 		commits      int32
 	}{
-		{"small", state.Release02Level, 500, 1, 1},
-		{"too many writes for one command", state.Release02Level, 2500, 1, 3},
-		{"larger than a Raft entry", state.Release02Level, 20, 100 << 10, 3},
-		{"during a rolling upgrade", state.Release02Level - 1, 20, 1, 20},
+		{"small", 500, 1, 1},
+		{"too many writes for one command", 2500, 1, 3},
+		{"larger than a Raft entry", 20, 100 << 10, 3},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			s := newBurstServer(t, tc.level, nil)
+			s := newBurstServer(t, state.MinServedLevel, nil)
 			requests := []rawRequest{{jute.OpCreate, createReq("/x", nil, 0)}}
 			for version := range int32(tc.writes - 1) {
 				requests = append(requests, setRequest("/x", string(make([]byte, tc.size)), version))
@@ -141,7 +139,7 @@ func TestPipelinedEqualsSerial(t *testing.T) {
 		}
 		requests = append(requests, choices[random.IntN(len(choices))])
 	}
-	pipelined, serial := newBurstServer(t, state.Release02Level, nil), newBurstServer(t, state.Release02Level, nil)
+	pipelined, serial := newBurstServer(t, state.MinServedLevel, nil), newBurstServer(t, state.MinServedLevel, nil)
 	for i, got := range pipelined.burst(t, requests...) {
 		r := requests[i]
 		want, _ := serial.client.call(r.op, r.rec)
@@ -181,7 +179,7 @@ func TestPipelineWithConcurrentWrite(t *testing.T) {
 			setRequest("/readonly", "", -1), setRequest("/c", "", -1)}, []jute.Code{jute.OK, jute.NoAuth, jute.NoNode}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			s := newBurstServer(t, state.Release02Level, nil)
+			s := newBurstServer(t, state.MinServedLevel, nil)
 			s.client.create("/a", "", 0)
 			s.client.create("/b", "", 0)
 			s.client.must(jute.OpCreate, &jute.CreateRequest{Path: "/readonly", ACL: []jute.ACL{{Perms: 1, Scheme: "world", ID: "anyone"}}})
@@ -198,14 +196,14 @@ func TestPipelineWithConcurrentWrite(t *testing.T) {
 }
 
 func TestPipelinedWritesNeedAuthentication(t *testing.T) {
-	s := newBurstServer(t, state.Release02Level, func(c *zkcompat.Config) { c.SetACL = true })
+	s := newBurstServer(t, state.MinServedLevel, func(c *zkcompat.Config) { c.SetACL = true })
 	create := func(path string) rawRequest { return rawRequest{jute.OpCreate, createReq(path, nil, 0)} }
 	got := s.burst(t, create("/consumers/g"), create("/app"), create("/config/users/eve"))
 	if got[0].Err != jute.OK || got[1].Err != jute.OK || got[2].Err != jute.NoAuth {
 		t.Errorf("with zookeeper.set.acl: %v", got)
 	}
 
-	s = newBurstServer(t, state.Release02Level, func(c *zkcompat.Config) { c.RequireSASL = true })
+	s = newBurstServer(t, state.MinServedLevel, func(c *zkcompat.Config) { c.RequireSASL = true })
 	if m, _ := s.client.call(jute.OpCreate, createReq("/app", nil, 0)); m.Err != jute.SASLRequired {
 		t.Errorf("with SASL required: %v", m)
 	}

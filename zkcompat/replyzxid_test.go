@@ -46,7 +46,7 @@ func checkOwnZxid(t *testing.T, op jute.Op, reply message) {
 }
 
 func TestWriteRepliesCarryTheirOwnZxid(t *testing.T) {
-	n := overtakenNode{newFakeLog(t, 1).raise(t, state.Release02Level).node(t, 0), make(chan chan struct{}, 1)}
+	n := overtakenNode{newFakeLog(t, 1).node(t, 0), make(chan chan struct{}, 1)}
 	var err error
 	if n.b, err = zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n}); err != nil {
 		t.Fatal(err)
@@ -73,7 +73,7 @@ func TestWriteRepliesCarryTheirOwnZxid(t *testing.T) {
 }
 
 func TestPipelinedRepliesCarryTheirOwnZxid(t *testing.T) {
-	s := newBurstServer(t, state.Release02Level, nil)
+	s := newBurstServer(t, state.MinServedLevel, nil)
 	s.client.create("/x", "", 0)
 	set, refused := setRequest("/x", "", -1), setRequest("/x", "", 99)
 	requests := []rawRequest{refused, set, inMulti(set), refused, inMulti(set), set}

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat"
@@ -26,8 +25,8 @@ func backendOf(t *testing.T, n *staleNode, derives func() bool) *zkcompat.StateB
 }
 
 // nodeAt returns a node that has applied a feature level.
-func nodeAt(t *testing.T, level uint32) *fakeNode {
-	n := newFakeLog(t, 1).raise(t, level).node(t, 0)
+func newNode(t *testing.T) *fakeNode {
+	n := newFakeLog(t, 1).node(t, 0)
 	_, err := n.b.Sync(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -35,19 +34,17 @@ func nodeAt(t *testing.T, level uint32) *fakeNode {
 	return n
 }
 
-func TestPasswordsAreDerivedOnlyOnRequestAndWhenAllNodesCanVerifyThem(t *testing.T) {
+func TestPasswordsAreDerivedOnlyOnRequest(t *testing.T) {
 	always, never := func() bool { return true }, func() bool { return false }
 	for name, c := range map[string]struct {
-		level   uint32
 		derives func() bool
 		want    bool
 	}{
-		"migrated":     {feature.DerivedPasswords, always, true},
-		"older nodes":  {feature.DerivedPasswords - 1, always, false},
-		"finished":     {feature.DerivedPasswords, never, false},
-		"not migrated": {feature.DerivedPasswords, nil, false},
+		"migrated":     {always, true},
+		"finished":     {never, false},
+		"not migrated": {nil, false},
 	} {
-		n := nodeAt(t, c.level)
+		n := newNode(t)
 		before := n.View()
 		s, err := backendOf(t, &staleNode{fakeNode: n}, c.derives).OpenSession(t.Context(), time.Minute, "h")
 		if err != nil {
@@ -74,19 +71,17 @@ func TestPasswordsAreDerivedOnlyOnRequestAndWhenAllNodesCanVerifyThem(t *testing
 
 func TestTopLevelZnodesRememberTheirSideOfAChroot(t *testing.T) {
 	for name, c := range map[string]struct {
-		level   uint32
 		chroots []string
 		created string
 		stored  string
 		want    string
 	}{
-		"inside":      {feature.ZnodeRoots, []string{"/kafka"}, "/kafka/app", "/app", "/kafka"},
-		"outside":     {feature.ZnodeRoots, []string{"/kafka"}, "/app", "/app", "/"},
-		"nested":      {feature.ZnodeRoots, []string{"/kafka"}, "/kafka/consumers/g", "/consumers/g", ""},
-		"no chroot":   {feature.ZnodeRoots, nil, "/app", "/app", ""},
-		"older nodes": {feature.ZnodeRoots - 1, []string{"/kafka"}, "/kafka/app", "/app", ""},
+		"inside":    {[]string{"/kafka"}, "/kafka/app", "/app", "/kafka"},
+		"outside":   {[]string{"/kafka"}, "/app", "/app", "/"},
+		"nested":    {[]string{"/kafka"}, "/kafka/consumers/g", "/consumers/g", ""},
+		"no chroot": {nil, "/app", "/app", ""},
 	} {
-		n := nodeAt(t, c.level)
+		n := newNode(t)
 		_, addr := serve(t, n.b, func(cfg *zkcompat.Config) { cfg.Chroots = c.chroots })
 		session(t, addr).create(c.created, "", 0)
 		if z, _ := n.View().Znode(c.stored); z.Root != c.want {

@@ -17,15 +17,16 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat"
 )
 
-// Reading the metadata is not enough to hijack a session. Sessions from before SessionVerifierLevel
+// Reading the metadata is not enough to hijack a session. Sessions from below feature level 4
 // keep working.
 func TestMetadataHasNoPasswordOfASession(t *testing.T) {
 	f := newFakeLog(t, 1)
 	n := f.node(t, 0)
 	_, addr := serve(t, n.b, nil)
-	earlier := session(t, addr).resp
-	f.raise(t, state.SessionVerifierLevel)
-	session(t, addr) // makes the node apply the new level
+	unhashed := []byte("0123456789abcdef")
+	created := f.apply(&statepb.Command{Body: &statepb.Command_CreateSession{CreateSession: &statepb.CreateSession{
+		TimeoutMs: 10_000, Password: unhashed, Broker: 1}}})
+	earlier := jute.ConnectResponse{SessionID: created.Value, Password: unhashed}
 	later := session(t, addr).resp
 	stored := func(of jute.ConnectResponse) []byte {
 		row, _ := n.View().Session(id.SessionID(of.SessionID))
@@ -33,9 +34,6 @@ func TestMetadataHasNoPasswordOfASession(t *testing.T) {
 	}
 	resumes := func(to jute.ConnectResponse, password []byte) bool {
 		return connect(t, addr, jute.ConnectRequest{SessionID: to.SessionID, Password: password, TimeoutMs: 10_000}).resp.SessionID == to.SessionID
-	}
-	if !bytes.Equal(stored(earlier), earlier.Password) {
-		t.Error("below SessionVerifierLevel the password must be stored unhashed, for older releases")
 	}
 	if bytes.Equal(stored(later), later.Password) || resumes(later, stored(later)) {
 		t.Error("the stored value works as the session password")
@@ -60,21 +58,19 @@ func (n *staleNode) Propose(ctx context.Context, c *statepb.Command) (*statepb.R
 
 // A node that has not yet applied a session cannot know whether its password or a verifier is stored.
 func TestSessionsMoveToNodesThatAreBehind(t *testing.T) {
-	for _, level := range []uint32{state.SessionVerifierLevel - 1, state.SessionVerifierLevel} {
-		f := newFakeLog(t, 1).raise(t, level)
-		n := f.node(t, 0)
-		late := &staleNode{n, n.View()}
-		b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: late, Views: late, Broker: func() id.BrokerID { return 1 }, Log: slog.New(slog.DiscardHandler)})
-		if err != nil {
-			t.Fatal(err)
-		}
-		s, err := n.b.OpenSession(t.Context(), time.Minute, "h")
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := b.AttachSession(t.Context(), s.Session, s.Password, time.Minute, "h"); err != nil {
-			t.Errorf("at level %d: %v", level, err)
-		}
+	f := newFakeLog(t, 1)
+	n := f.node(t, 0)
+	late := &staleNode{n, n.View()}
+	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: late, Views: late, Broker: func() id.BrokerID { return 1 }, Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, err := n.b.OpenSession(t.Context(), time.Minute, "h")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := b.AttachSession(t.Context(), s.Session, s.Password, time.Minute, "h"); err != nil {
+		t.Error(err)
 	}
 }
 

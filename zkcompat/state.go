@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/internal/cluster/usage"
 	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -190,14 +189,11 @@ func checkEnvelope(r *statepb.Result) (*statepb.Result, error) {
 // OpenSession implements Backend. The password is 16 random bytes, unless it is derived.
 func (b *StateBackend) OpenSession(ctx context.Context, timeout time.Duration, host string) (Session, error) {
 	s := Session{Password: make([]byte, 16), Timeout: timeout}
-	_, _ = rand.Read(s.Password) // never fails (crypto/rand)
-	stored := s.Password         // what the metadata keeps to check the password
+	_, _ = rand.Read(s.Password)   // never fails (crypto/rand)
+	stored := verifier(s.Password) // what the metadata keeps to check the password
 	derived := b.derivesPassword()
-	switch {
-	case derived:
+	if derived {
 		stored = []byte(jute.IsDerivedPassword)
-	case b.cfg.Views.View().Level() >= state.SessionVerifierLevel:
-		stored = verifier(s.Password)
 	}
 	r, err := b.propose(ctx, &statepb.Command{Body: &statepb.Command_CreateSession{CreateSession: &statepb.CreateSession{
 		TimeoutMs: int32(timeout.Milliseconds()), Password: stored, Broker: int32(b.cfg.Broker()), Host: host}}})
@@ -293,11 +289,6 @@ func (b *StateBackend) proposeNoOp(ctx context.Context) (id.Index, error) {
 // maxReplans limits the attempts of a write that conflicts with concurrent metadata changes.
 const maxReplans = 10
 
-// errNoStat closes the connection, as ZooKeeper does when it syncs from a snapshot. Reading the
-// Stat from the tree is unsafe: it may belong to a later write, and with that version the client
-// could overwrite data it has never seen.
-var errNoStat = errors.New("zkcompat: the write was applied, but its Stat is missing from the snapshot that this node installed")
-
 // Write implements Backend. Subscribe must have been called.
 //
 // It plans the write against the local view, which may lag. A plan without a command, or one that is
@@ -323,11 +314,8 @@ func (b *StateBackend) Write(ctx context.Context, c Caller, w Write) (Result, er
 		}
 		r := &statepb.Result{Code: plan.Code, Text: plan.Text, Index: uint64(v.Index())}
 		if plan.Command != nil {
-			if w.Judged != nil && v.State().Level() >= state.JudgedLevel {
-				// The state machine rejects the command if the ACL that authorized it has changed.
-				plan.Command.Judged = w.Judged
-				plan.Command.Level = max(plan.Command.Level, state.JudgedLevel)
-			}
+			// The state machine rejects the command if the ACL that authorized it has changed.
+			plan.Command.Judged = w.Judged
 			var err error
 			if r, err = b.submit(ctx, c, plan); err != nil {
 				return Result{}, err
@@ -339,9 +327,6 @@ func (b *StateBackend) Write(ctx context.Context, c Caller, w Write) (Result, er
 				return Result{Index: id.Index(r.Index), Stale: true}, nil
 			}
 			b.count(plan, r)
-		}
-		if plan.LacksStat(r) {
-			return Result{}, errNoStat
 		}
 		return result(plan, r), nil
 	}
@@ -392,8 +377,8 @@ func (b *StateBackend) plan(v ztree.View, w *Write) ztree.Plan {
 	if code, why := b.forbids(v.State(), plan.Command); code != statepb.Code_OK {
 		return ztree.Plan{Code: code, Text: why}
 	}
-	b.enforceQuotas(v.State(), plan.Command)
-	recordRoot(v.State(), plan.Command, w.root)
+	b.enforceQuotas(plan.Command)
+	recordRoot(plan.Command, w.root)
 	if why := cmp.Or(b.full(v.State(), w, plan.Command), v.State().Full(plan.Command, b.cfg.MaxMetadataBytes())); why != "" {
 		return ztree.Plan{Code: statepb.Code_INVALID, Text: why}
 	}
@@ -407,27 +392,24 @@ func newTopicID() []byte {
 }
 
 // recordRoot makes the creation of a top-level znode store its state.Znode.Root.
-func recordRoot(v *state.View, c *statepb.Command, root string) {
+func recordRoot(c *statepb.Command, root string) {
 	create := c.GetCreateZnode()
 	isTopLevel := create != nil && strings.LastIndexByte(create.Path, '/') == 0
-	if isTopLevel && root != "" && v.Level() >= feature.ZnodeRoots {
+	if isTopLevel && root != "" {
 		create.Root = root
-		c.Level = max(c.Level, feature.ZnodeRoots)
 	}
 }
 
 // enforceQuotas marks a command for quota checks if they are enabled.
-func (b *StateBackend) enforceQuotas(v *state.View, c *statepb.Command) {
-	if !b.cfg.EnforceQuotas || v.Level() < state.ZnodeQuotasLevel {
+func (b *StateBackend) enforceQuotas(c *statepb.Command) {
+	if !b.cfg.EnforceQuotas {
 		return
 	}
 	switch body := c.GetBody().(type) {
 	case *statepb.Command_CreateZnode:
 		body.CreateZnode.Quota = true
-		c.Level = max(c.Level, state.ZnodeQuotasLevel)
 	case *statepb.Command_SetZnode:
 		body.SetZnode.Quota = true
-		c.Level = max(c.Level, state.ZnodeQuotasLevel)
 	}
 }
 
@@ -526,7 +508,6 @@ func (b *StateBackend) submit(ctx context.Context, c Caller, plan ztree.Plan) (*
 	if plan.Then != nil {
 		both := &statepb.Multi{Parts: []*statepb.Command{cmd, plan.Then}}
 		r, err := b.propose(ctx, &statepb.Command{
-			Level:  state.MultiLevel,
 			Origin: c.origin(),
 			Body:   &statepb.Command_Multi{Multi: both},
 		})

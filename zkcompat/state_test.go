@@ -275,7 +275,7 @@ func TestOffsetsHaveABound(t *testing.T) {
 // Watches fire the same events whether the node applies entries or installs a snapshot.
 func TestWatchesOverASnapshot(t *testing.T) {
 	const clients, config = "/config/users/u/clients", `{"version":1,"config":{}}`
-	f := newFakeLog(t, 1).raise(t, state.MultiLevel)
+	f := newFakeLog(t, 1)
 	ahead, behind := f.node(t, 0), f.node(t, 0)
 	_, addr := serve(t, ahead.b, nil)
 	_, other := serve(t, behind.b, nil)
@@ -305,7 +305,7 @@ func TestWatchesOverASnapshot(t *testing.T) {
 // A snapshot may hide a znode's creation and deletion. As in ZooKeeper, a client with an exists
 // watch is disconnected, and so knows that it may have missed events.
 func TestNodeComesAndGoesWithinASnapshot(t *testing.T) {
-	f := newFakeLog(t, 1).raise(t, state.MultiLevel)
+	f := newFakeLog(t, 1)
 	ahead, behind := f.node(t, 0), f.node(t, 0)
 	_, addr := serve(t, ahead.b, nil)
 	_, other := serve(t, behind.b, nil)

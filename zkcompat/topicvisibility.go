@@ -43,7 +43,7 @@ func (s *Server) notifyTopicVisibility(before, now *acl.Rules) {
 	for who := range moved { // without the gate: there may be many topics
 		v.Topics(func(t *state.Topic) bool {
 			sees := acl.Need{Operation: acl.Describe, Type: acl.Topic, Name: t.Name}
-			moved[who] = v.HasZnodes(t.Name) && policy.Has(before, who, sees) != policy.Has(now, who, sees)
+			moved[who] = policy.Has(before, who, sees) != policy.Has(now, who, sees)
 			return !moved[who]
 		})
 	}

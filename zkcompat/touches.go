@@ -2,8 +2,6 @@ package zkcompat
 
 import (
 	"context"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
@@ -22,11 +20,6 @@ type TouchReport struct {
 	Sessions []id.SessionID
 	Earlier  map[id.SessionID]time.Duration // sessions with older activity, by age at At; not in Sessions
 	conns    []*conn                        // connections of the reported sessions
-}
-
-// All returns the sessions of both Sessions and Earlier.
-func (r TouchReport) All() []id.SessionID {
-	return slices.AppendSeq(slices.Clip(r.Sessions), maps.Keys(r.Earlier))
 }
 
 func (r *TouchReport) add(session id.SessionID, lastSeen time.Duration) {

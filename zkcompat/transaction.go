@@ -7,7 +7,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/interop/jute"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
@@ -47,15 +46,11 @@ func (b *StateBackend) Multi(ctx context.Context, c Caller, ws []Write, examine 
 			return t.results, nil
 		}
 		r, err := b.propose(ctx, &statepb.Command{
-			Level:  state.MultiLevel,
 			Origin: c.origin(),
 			Body:   &statepb.Command_Multi{Multi: &t.command},
 		})
 		if err != nil {
 			return nil, err
-		}
-		if t.lacksStat(r) {
-			return nil, errNoStat
 		}
 		if t.settle(ws, r) {
 			return t.results, nil
@@ -159,16 +154,6 @@ func (b *StateBackend) rehearse(c Caller, ws []Write, examine func(Tree, *Write)
 		}
 	}
 	return t
-}
-
-// lacksStat is ztree.Plan.LacksStat for all parts.
-func (t *transaction) lacksStat(r *statepb.Result) bool {
-	for i, part := range r.Parts {
-		if r.Code == statepb.Code_OK && t.parts[i].plan.LacksStat(part) {
-			return true
-		}
-	}
-	return false
 }
 
 // fillRepeatStats gives each repeated write the Stat of the previous write to the same znode.

@@ -1,7 +1,6 @@
 package zkcompat_test
 
 import (
-	"cmp"
 	"context"
 	"io"
 	"log/slog"
@@ -44,7 +43,6 @@ type interceptor func(context.Context, *statepb.Command) (*statepb.Result, error
 
 // nodeOptions configures a virtualNode. All fields are optional.
 type nodeOptions struct {
-	level    uint32 // default: the highest
 	server   func(*zkcompat.Config)
 	backend  func(*zkcompat.StateConfig)
 	listener func(net.Listener) net.Listener
@@ -60,7 +58,7 @@ func onVirtualNode(t *testing.T, o nodeOptions, f func(*testing.T, *virtualNode)
 }
 
 func newVirtualNode(t *testing.T, o nodeOptions) *virtualNode {
-	f := newFakeLog(t, 1).raise(t, cmp.Or(o.level, state.MaxLevel))
+	f := newFakeLog(t, 1).raise(t, state.MaxLevel)
 	n := &virtualNode{fakeNode: &fakeNode{f: f}, t: t}
 	n.cond.L = &n.mu
 	backend := zkcompat.StateConfig{Proposer: n, Views: n, Coordinator: n}

@@ -104,23 +104,11 @@ func (o *writeOp) append(b []byte, res *Result) []byte {
 	return b
 }
 
-// levelOf maps operations to their required feature level, if above the minimum.
-var levelOf = map[jute.Op]uint32{
-	jute.OpContainer:    state.TransientLevel,
-	jute.OpCreateTTL:    state.TransientLevel,
-	jute.OpDropUnowned:  state.TransientLevel,
-	jute.OpRaiseCounter: state.CounterLevel,
-}
-
 // write executes a single write. It blocks until the write is rejected or applied on this node.
 func (c *conn) write(r request) {
 	rec := r.Op.Record()
 	if err := rec.Decode(r.body); err != nil {
 		c.malformed(r, err)
-		return
-	}
-	if need := levelOf[r.Op]; need > 0 && c.s.published().State().Level() < need {
-		c.unimplemented(r)
 		return
 	}
 	o, code := c.s.newWriteOp(r.Op, rec)

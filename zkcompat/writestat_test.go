@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -63,7 +62,7 @@ func TestWriteReturnsItsOwnVersion(t *testing.T) {
 
 // An unconditional write must not return an earlier write's version either.
 func TestUnconditionalWriteReturnsItsOwnVersion(t *testing.T) {
-	n := racingNode{newFakeLog(t, 1).raise(t, state.MultiLevel).node(t, 0), make(chan *statepb.Command, 1), make(chan *statepb.Command, 2)}
+	n := racingNode{newFakeLog(t, 1).node(t, 0), make(chan *statepb.Command, 1), make(chan *statepb.Command, 2)}
 	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n})
 	if err != nil {
 		t.Fatal(err)
@@ -108,7 +107,7 @@ func versionsOf(response []byte) (versions []int32) {
 
 // An operation of a multi does not return a later operation's version.
 func TestMultiOperationReturnsItsOwnVersion(t *testing.T) {
-	_, addr := serve(t, newFakeLog(t, 1).raise(t, state.MultiLevel).backend(t), nil)
+	_, addr := serve(t, newFakeLog(t, 1).backend(t), nil)
 	c := session(t, addr)
 	const config, topic = "/config/clients/c", "/brokers/topics/t"
 	c.create(config, noSettings, 0)
@@ -129,8 +128,8 @@ type contendedNode struct {
 	written    chan ztree.Stat // the Stat of path immediately after the write
 }
 
-func newContendedNode(t *testing.T, level uint32, bySnapshot bool, path string) (*contendedNode, string) {
-	f := newFakeLog(t, 3).raise(t, level)
+func newContendedNode(t *testing.T, bySnapshot bool, path string) (*contendedNode, string) {
+	f := newFakeLog(t, 3)
 	f.apply(&statepb.Command{Body: &statepb.Command_CreateTopic{CreateTopic: &statepb.CreateTopic{Name: "t", TopicId: make([]byte, 16),
 		Assignments: []*statepb.Assignment{{Replicas: []int32{1, 2}}}}}})
 	n := &contendedNode{&fakeNode{f: f}, bySnapshot, path, make(chan [2]*statepb.Command, 1), make(chan ztree.Stat, 1)}
@@ -179,10 +178,7 @@ func configure(typ, value string) *statepb.Command {
 // A write returns exactly the Stat that it produced, despite concurrent writes.
 func TestWriteReturnsItsOwnStat(t *testing.T) {
 	const settings = `{"config": {"b": "\"", "a": "1"}, "version": 1}`
-	for _, mode := range []struct {
-		level      uint32
-		bySnapshot bool
-	}{{state.KeptStatLevel - 1, false}, {state.KeptStatLevel, false}, {state.KeptStatLevel, true}} {
+	for _, bySnapshot := range []bool{false, true} {
 		for _, inMulti := range []bool{false, true} {
 			for _, w := range []struct {
 				op         jute.Op
@@ -195,8 +191,8 @@ func TestWriteReturnsItsOwnStat(t *testing.T) {
 				{jute.OpCreate2, "/brokers/topics/u", `{"partitions":{"0":[1]}}`, [2]*statepb.Command{reorder(2, 1),
 					{Body: &statepb.Command_DeleteTopic{DeleteTopic: &statepb.DeleteTopic{Name: "u"}}}}},
 			} {
-				t.Run(fmt.Sprintf("%+v multi %v %s", mode, inMulti, w.path), func(t *testing.T) {
-					n, addr := newContendedNode(t, mode.level, mode.bySnapshot, w.path)
+				t.Run(fmt.Sprintf("snapshot %v multi %v %s", bySnapshot, inMulti, w.path), func(t *testing.T) {
+					n, addr := newContendedNode(t, bySnapshot, w.path)
 					c, part := session(t, addr), sets(w.path, w.data)
 					if w.op == jute.OpCreate2 {
 						part = creates(w.path, w.data, 0)
@@ -222,33 +218,10 @@ func TestWriteReturnsItsOwnStat(t *testing.T) {
 	}
 }
 
-// Older releases' snapshots lack a write's Stat. The outcome is then reported as unknown, as when a
-// ZooKeeper server installs a snapshot.
-func TestStatMissingFromSnapshotIsNotGuessed(t *testing.T) {
-	const path = "/config/topics/t"
-	for _, inMulti := range []bool{false, true} {
-		n, _ := newContendedNode(t, state.KeptStatLevel-1, true, path)
-		ses, err := n.b.OpenSession(t.Context(), time.Minute, "")
-		if err != nil {
-			t.Fatal(err)
-		}
-		n.others <- [2]*statepb.Command{configure("topics", "1"), configure("topics", "2")}
-		w := zkcompat.Write{Op: jute.OpSetData, Path: path, Data: []byte(noSettings), Version: -1}
-		if inMulti {
-			_, err = n.b.Multi(t.Context(), ses.Caller, []zkcompat.Write{w}, func(zkcompat.Tree, *zkcompat.Write) jute.Code { return jute.OK })
-		} else {
-			_, err = n.b.Write(t.Context(), ses.Caller, w)
-		}
-		if written := <-n.written; err == nil || written.Version != 2 {
-			t.Errorf("in a multi %v: znode version %d, error %v; want version 2 and an error", inMulti, written.Version, err)
-		}
-	}
-}
-
 // A write that changes nothing returns the topic's version at that point of the multi.
 func TestUnchangedAssignmentReturnsCurrentVersion(t *testing.T) {
 	const topic, one, two, three = "/brokers/topics/t", `{"partitions":{"0":[1,2]}}`, `{"partitions":{"0":[1,2],"1":[1]}}`, `{"partitions":{"0":[1,2],"1":[1],"2":[1]}}`
-	_, addr := newContendedNode(t, state.MultiLevel, false, topic)
+	_, addr := newContendedNode(t, false, topic)
 	m := session(t, addr).must(jute.OpMulti, &jute.Multi{Parts: []jute.Part{sets(topic, one), sets(topic, two), sets(topic, two), sets(topic, three)}})
 	if versions, want := versionsOf(m.body), []int32{0, 1, 1, 2}; !slices.Equal(versions, want) {
 		t.Errorf("versions %v, want %v", versions, want)
@@ -260,7 +233,7 @@ func TestTopicIsNotWrittenAtAnOldVersion(t *testing.T) {
 	const topic = "/brokers/topics/t"
 	part := jute.Part{Op: jute.OpSetData, Record: &jute.SetDataRequest{Path: topic, Data: []byte(`{"partitions":{"0":[1,2],"1":[3]}}`)}}
 	for _, inMulti := range []bool{false, true} {
-		n, addr := newContendedNode(t, state.TopicVersionLevel, false, topic)
+		n, addr := newContendedNode(t, false, topic)
 		c, got := session(t, addr), jute.OK
 		n.others <- [2]*statepb.Command{reorder(2, 1), configure("topics", "1")}
 		if inMulti {

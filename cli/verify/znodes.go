@@ -96,7 +96,7 @@ func (zs *znodes) start(ctx context.Context) error {
 		return fmt.Errorf("create %s at %s: %w", zs.znodeRoot(), zs.o.ZooKeeper, err)
 	}
 	_, err = first.Multi(&zk.CheckVersionRequest{Path: zs.znodeRoot(), Version: -1})
-	hasMulti := err == nil // multi requires feature level 2
+	hasMulti := err == nil // ZooKeeper has it from 3.4 on
 	shared := make(chan *znode)
 	zs.writers.wg.Go(func() { // hands each znode out until it has been written to often enough
 		defer close(shared)

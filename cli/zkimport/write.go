@@ -3,6 +3,7 @@ package zkimport
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"path"
 
@@ -132,7 +133,7 @@ func (im *Import) raiseCounter(ctx context.Context, path string, creates, here i
 		case code == jute.NoNode:
 			return nil
 		case code == jute.Unimplemented:
-			return errLevel
+			return errNoCounters
 		case code != jute.OK:
 			im.left.add(counterRejected, path)
 			return nil
@@ -142,8 +143,8 @@ func (im *Import) raiseCounter(ctx context.Context, path string, creates, here i
 	return nil
 }
 
-var errLevel = fmt.Errorf("the target cannot import sequence counters, so locks and queues would break: " +
-	"it must be barnabas at feature level 2 or higher (upgrade all nodes, then run `barnabas cluster level`)")
+var errNoCounters = errors.New("the target cannot import sequence counters, so locks and queues would break: " +
+	"it must be barnabas")
 
 // remove deletes a subtree at the target, except for ephemeral znodes and their ancestors.
 func (im *Import) remove(ctx context.Context, dir string) error {

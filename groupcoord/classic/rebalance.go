@@ -233,7 +233,7 @@ func (c *Protocol) PutGroup(g *group.Group, d *group.Draft) {
 	if g.Rebalance != nil && !d.Completes && len(row.Members) > 0 {
 		row.State = state.GroupPreparing
 	}
-	c.PutRow(g, d, 0, &statepb.PutGroup{ProtocolType: row.ProtocolType, Leader: row.Leader})
+	c.PutRow(g, d, &statepb.PutGroup{ProtocolType: row.ProtocolType, Leader: row.Leader})
 }
 
 // Stands handles an applied put. If it completed the join phase, the JoinGroup responses are sent.

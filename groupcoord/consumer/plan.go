@@ -51,7 +51,7 @@ func (c *Protocol) PutGroup(g *group.Group, d *group.Draft) {
 	if len(row.Members) == 0 {
 		row.State, row.Protocol, row.Subscribed = state.GroupEmpty, "", 0
 	}
-	c.PutRow(g, d, 0, &statepb.PutGroup{
+	c.PutRow(g, d, &statepb.PutGroup{
 		ProtocolType: "consumer",
 		Consumer:     true,
 		Delta:        g.Row != nil && g.Row.Consumer && !d.KindChanged,

@@ -115,7 +115,7 @@ func seesNoSecret(_ *state.View, who acl.Client) func(string) bool {
 
 // Rejecting a costly regex must not reveal hidden topics, even if an authorized client used the same one.
 func TestRegexCostRevealsNoHiddenTopics(t *testing.T) {
-	s := newLargeGroupWith(t, core.Config{Sees: seesNoSecret}, "", state.PartsLevel)
+	s := newLargeGroupWith(t, core.Config{Sees: seesNoSecret}, "")
 	s.grow("open", 1)
 	s.grow("secret-topic", 1)
 	expression := costlyFor("sec")
@@ -157,7 +157,7 @@ func TestFilterCostRevealsNoHiddenTopics(t *testing.T) {
 }
 
 // hide hides topics from the ZooKeeper-based consumers. With principalKnown, their registration
-// znodes record their principal, as they do from state.WriterLevel on.
+// znodes record their principal, which those from below feature level 4 lack.
 func (w *mixedGroup) hide(principalKnown bool, topics ...string) {
 	w.hidden = map[string]bool{}
 	for _, t := range topics {

@@ -64,9 +64,14 @@ type gateUse struct {
 }
 
 func newHarness(t testing.TB, cfg core.Config) *harness {
+	return newHarnessAt(t, cfg, state.MinServedLevel)
+}
+
+// newHarnessAt takes a level below the served ones only to produce what such a level has left in the metadata.
+func newHarnessAt(t testing.TB, cfg core.Config, level uint32) *harness {
 	s := &harness{t: t, cfg: cfg, s: state.New(), term: 1, entry: 1 << 20, open: map[core.RequestID]core.Request{}, names: map[core.RequestID]string{}, asked: map[core.RequestID]time.Duration{},
 		members: map[string]string{}, gens: map[string]int32{}, counted: map[string]int{}, gates: map[state.Gate]gateUse{}}
-	s.apply(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: 1}}})
+	s.apply(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: level}}})
 	s.coordinator = New(cfg)
 	s.expire()
 	return s
@@ -155,13 +160,10 @@ func (s *harness) settle(a core.Action) {
 	s.act(coordinator.Settled(s.s.View(), a.Request, res, s.now-s.start))
 }
 
-// propose applies a command as raftmeta does: a large one is split if the feature level allows it.
+// propose applies a command as raftmeta does: a large one is split.
 func (s *harness) propose(c *pb.Command) (res *pb.Result) {
 	if proto.Size(c) <= s.entry {
 		return s.apply(c)
-	}
-	if s.s.View().Level() < state.PartsLevel {
-		return &pb.Result{Code: pb.Code_TOO_LARGE, Text: "the command is too large"}
 	}
 	c = proto.Clone(c).(*pb.Command)
 	c.Version = state.CommandVersion
@@ -417,6 +419,8 @@ func (s *harness) exec(l line) {
 		s.ask("delete", core.Request{Command: &pb.Command{Body: &pb.Command_DeleteGroup{DeleteGroup: &pb.DeleteGroup{Group: "g"}}}})
 	case "znode":
 		s.apply(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: l.name, Data: []byte(l.kv["data"])}}})
+	case "ephemeral":
+		s.createEphemeral(l.name, l.kv["data"])
 	case "describe":
 		req := kmsg.NewPtrDescribeGroupsRequest()
 		req.Groups = []string{l.str("group", "g")}
@@ -512,6 +516,17 @@ func runScripts(t *testing.T, pattern string, begin func(t *testing.T, text stri
 	}
 }
 
+// newSession opens a ZooKeeper session from a host.
+func (s *harness) newSession(host string) *pb.Origin {
+	res := s.apply(&pb.Command{Body: &pb.Command_CreateSession{CreateSession: &pb.CreateSession{TimeoutMs: 6000, Password: make([]byte, 16), Host: host}}})
+	return &pb.Origin{Session: res.Value, AttachEpoch: res.Epoch}
+}
+
+// createEphemeral creates a znode in a new session, without asking the coordinator.
+func (s *harness) createEphemeral(path, data string) {
+	s.must(&pb.Command{Origin: s.newSession(""), Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: path, Data: []byte(data), Ephemeral: true}}})
+}
+
 // takeOutput returns and clears the transcript.
 func (s *harness) takeOutput() string {
 	defer s.out.Reset()
@@ -542,13 +557,14 @@ func TestOversizedMemberMetadata(t *testing.T) {
 		req.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: make([]byte, kib<<10)}}
 		s.kafka(name, req)
 	}
-	join("huge", 769)
-	join("a", 300)
+	const limit, part = 32 << 10, 12 << 10 // KiB
+	join("huge", limit+1)
+	join("a", part)
 	s.exec(parse("sync a assign=a:0"))
-	join("b", 300)
-	join("c", 300)
-	join("a", 300)
-	join("a", 600) // an existing member cannot grow either
+	join("b", part)
+	join("c", part)
+	join("a", part)
+	join("a", 2*part) // an existing member cannot grow either
 	s.exec(parse("sync a assign=a:0,b:1"))
 	output := s.takeOutput()
 	for _, name := range []string{"huge", "c", "a"} {

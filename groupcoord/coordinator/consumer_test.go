@@ -337,9 +337,10 @@ func TestRejectedUpdateHasBoundedRetries(t *testing.T) {
 	s := newConsumerScript(t, core.Config{InitialDelay: -1, Settle: -1})
 	s.coordinator.Others = &noOthers{}
 	s.grow("t", 1)
-	for _, path := range []string{"/consumers/g", "/consumers/g/owners", "/consumers/g/owners/t", "/consumers/g/owners/t/0"} {
-		s.must(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: path, Data: []byte("x-0")}}})
+	for _, path := range []string{"/consumers/g", "/consumers/g/owners", "/consumers/g/owners/t"} {
+		s.must(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: path}}})
 	}
+	s.createEphemeral("/consumers/g/owners/t/0", "x-0")
 	before := s.index
 	s.exec(parse("beat a reads=t"))
 	s.advance(5 * time.Second)

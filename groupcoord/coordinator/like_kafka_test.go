@@ -65,7 +65,7 @@ func TestUnrelatedApplicationsShareAGroupID(t *testing.T) {
 		for _, classic := range []bool{true, false} {
 			for _, oldFirst := range []bool{true, false} {
 				t.Run(fmt.Sprintf("%s, classic %v, old first %v", library, classic, oldFirst), func(t *testing.T) {
-					w := mixedGroupOf(newZKGroupAt(t, state.Release04Level))
+					w := mixedGroupOf(newZKGroupAt(t, state.MinServedLevel))
 					p := &zkScript{zkGroup: w.zkGroup, raw: map[string]int64{}}
 					w.topic("t", 1)
 					w.topic("u", 2)
@@ -144,16 +144,13 @@ func TestConsumerWithALongBackoffIsNotExpired(t *testing.T) {
 }
 
 func TestOffsetWithAZooKeeperCopyNeverExpires(t *testing.T) {
-	for _, level := range []uint32{state.Release03Level, state.Release04Level} {
-		s := newExpiryHarness(t)
-		s.must(&pb.Command{Body: &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: level}}})
-		s.commit(commit{group: "dual", topic: "t", from: pb.OffsetOrigin_ORIGIN_ZNODE})
-		s.must(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/dual/owners"}}})
-		s.commit(commit{group: "dual", topic: "t"})
-		s.commit(commit{group: "kafka", topic: "t"})
-		s.pass(11 * hour)
-		s.wantLeft(fmt.Sprint("at level ", level), "dual/t")
-	}
+	s := newExpiryHarness(t)
+	s.commit(commit{group: "dual", topic: "t", from: pb.OffsetOrigin_ORIGIN_ZNODE})
+	s.must(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/dual/owners"}}})
+	s.commit(commit{group: "dual", topic: "t"})
+	s.commit(commit{group: "kafka", topic: "t"})
+	s.pass(11 * hour)
+	s.wantLeft("after the retention", "dual/t")
 }
 
 func TestKafkaNodeReconnectsWithoutARebalance(t *testing.T) {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // sessionBudget is the memory limit of sessions when max.metadata.bytes is maxMetadata.
@@ -46,7 +45,7 @@ func TestUnusedMemberIDsAreBounded(t *testing.T) {
 		"after canceled joins": {"", func(int) acl.Client { return acl.Client{Principal: "User:bad", Host: "h"} }, func(int) string { return "g" }, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newLargeGroupWith(t, core.Config{MaxMetadata: maxMetadata}, "", state.PartsLevel)
+			s := newLargeGroupWith(t, core.Config{MaxMetadata: maxMetadata}, "")
 			s.kind, s.topics = c.kind, []string{"t"}
 			if c.kind != "" {
 				s.beat("member")
@@ -84,7 +83,7 @@ func TestUnusedMemberIDsAreBounded(t *testing.T) {
 // Task offsets reported by Streams members share that bound.
 func TestOffsetsOfTasksAreBounded(t *testing.T) {
 	const tasks, members = 200, 8
-	s := newLargeGroupWith(t, core.Config{MaxMetadata: maxMetadata}, "", state.PartsLevel)
+	s := newLargeGroupWith(t, core.Config{MaxMetadata: maxMetadata}, "")
 	s.grow("t", tasks)
 	name := strings.Repeat("0", 1000)
 	offsets := make([]kmsg.TaskOffset, tasks)
@@ -115,7 +114,7 @@ func TestMembersCannotGrowWhenMetadataIsFull(t *testing.T) {
 	long := strings.Repeat("x", 10_000)
 	full := func(s *largeGroup) { s.coordinator.Config.MaxMetadata = s.s.View().ClientBytes() / 2 }
 	t.Run("a consumer's rack", func(t *testing.T) {
-		s := newLargeGroupWith(t, core.Config{}, "", state.PartsLevel)
+		s := newLargeGroupWith(t, core.Config{}, "")
 		s.kind, s.topics = "consumer", []string{"t"}
 		s.beat("a")
 		full(s)
@@ -130,7 +129,7 @@ func TestMembersCannotGrowWhenMetadataIsFull(t *testing.T) {
 		}
 	})
 	t.Run("a classic member of a consumer group", func(t *testing.T) {
-		s := newLargeGroupWith(t, core.Config{}, "", state.PartsLevel)
+		s := newLargeGroupWith(t, core.Config{}, "")
 		s.kind, s.topics = "consumer", []string{"t"}
 		s.beat("a")
 		_, given := s.joinAs(acl.Client{}, "c", "g", "", nil)
@@ -144,7 +143,7 @@ func TestMembersCannotGrowWhenMetadataIsFull(t *testing.T) {
 		}
 	})
 	t.Run("a topology's description", func(t *testing.T) {
-		s := newLargeGroupWith(t, core.Config{}, "", state.PartsLevel)
+		s := newLargeGroupWith(t, core.Config{}, "")
 		s.grow("t", 1)
 		s.kind = "streams"
 		s.beat("a")
@@ -160,7 +159,7 @@ func TestMembersCannotGrowWhenMetadataIsFull(t *testing.T) {
 
 // The rebalance history truncates long IDs, and stops growing when metadata is full.
 func TestHistoryIsBounded(t *testing.T) {
-	s := newLargeGroupWith(t, core.Config{}, "", state.PartsLevel)
+	s := newLargeGroupWith(t, core.Config{}, "")
 	long := strings.Repeat("x", 10_000)
 	_, given := s.joinAs(acl.Client{}, long, "g", "", []byte{0})
 	s.joinAs(acl.Client{}, long, "g", given.MemberID, []byte{0})

@@ -88,6 +88,9 @@ func (w *mixedGroup) awaitPublication(t *testing.T, limit time.Duration) time.Du
 	return w.now
 }
 
+// noInterim is the ID of a consumer that gets no interim generation, because it lacks the JVM consumer's prefix.
+const noInterim = "x"
+
 // A generation waits for Kafka-protocol members to revoke, up to their rebalance or session timeout.
 func TestMixedGenerationWaitsForMembers(t *testing.T) {
 	for dead, limit := range map[bool]time.Duration{false: time.Minute, true: 45 * time.Second} {
@@ -96,7 +99,7 @@ func TestMixedGenerationWaitsForMembers(t *testing.T) {
 			w.kafkaMember("M1").kill()
 		}
 		begun := w.now
-		w.add("g_a", state.DialectJVM, "t:1").start()
+		w.add(noInterim, state.DialectJVM, "t:1").start()
 		if waited := w.awaitPublication(t, 2*time.Minute) - begun; waited < limit-time.Second || waited > limit+2*time.Second {
 			t.Errorf("a join was held for %v, want %v", waited, limit)
 		}
@@ -107,7 +110,7 @@ func TestMixedGenerationWaitsForMembers(t *testing.T) {
 func TestMixedGenerationComesWithoutAJoin(t *testing.T) {
 	w := newStalledKafkaMember(t)
 	begun := w.now
-	a := w.add("g_a", state.DialectJVM, "t:1")
+	a := w.add(noInterim, state.DialectJVM, "t:1")
 	a.start()
 	w.pass(time.Second)
 	a.paused = true
@@ -152,29 +155,6 @@ func TestMixedReplansWhenTheLastOneLeavesUnseen(t *testing.T) {
 	w.want(t, "alone again", "M1 t[0 1 2 3]")
 }
 
-// A ZooKeeper-based consumer is rejected if current or joining members use an incompatible protocol.
-func TestIncompatibleProtocolBlocksRegistration(t *testing.T) {
-	for _, c := range []struct {
-		name, protocolType string
-		metadata           []byte
-		delay              time.Duration
-	}{
-		{"Connect", "connect", []byte("x"), 0}, {"Connect, joining", "connect", []byte("x"), time.Minute}, {"undecodable subscription", "consumer", []byte("x"), 0},
-	} {
-		p := &zkScript{zkGroup: newZKGroup(t), raw: map[string]int64{}}
-		p.coordinator.Config.InitialDelay = c.delay
-		p.topic("t", 2)
-		join := kmsg.NewPtrJoinGroupRequest()
-		join.Version, join.Group, join.ProtocolType, join.SessionTimeoutMillis, join.RebalanceTimeoutMillis = 1, "g", c.protocolType, 60_000, 60_000
-		join.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "mine", Metadata: c.metadata}}
-		p.kafka("m", join)
-		p.execAll("session a", "register a")
-		begun := p.now
-		p.wantResponses(c.name, "")
-		p.wantResponseAt(begun, 10*time.Second, "a: NODE_EXISTS")
-	}
-}
-
 func TestKafkaMemberTakesOverFromAnExpiredConsumer(t *testing.T) {
 	w := newMixedGroup(t)
 	w.topic("t", 4)
@@ -198,4 +178,19 @@ func TestLayoutFollowsTopics(t *testing.T) {
 	w.topic("t", 6)
 	w.pass(10 * time.Second)
 	w.want(t, "grown", "M1 t[3 4 5]; g_a t[0 1 2]")
+}
+
+// A ZooKeeper-based consumer is rejected if it is unknown what a member reads.
+func TestUndecodableSubscriptionBlocksRegistration(t *testing.T) {
+	p := &zkScript{zkGroup: newZKGroup(t), raw: map[string]int64{}}
+	p.coordinator.Config.InitialDelay = 0
+	p.topic("t", 2)
+	join := kmsg.NewPtrJoinGroupRequest()
+	join.Version, join.Group, join.ProtocolType, join.SessionTimeoutMillis, join.RebalanceTimeoutMillis = 1, "g", "consumer", 60_000, 60_000
+	join.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "mine", Metadata: []byte("x")}}
+	p.kafka("m", join)
+	p.execAll("session a", "register a")
+	begun := p.now
+	p.wantResponses("at once", "")
+	p.wantResponseAt(begun, 10*time.Second, "a: NODE_EXISTS")
 }

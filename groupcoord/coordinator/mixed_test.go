@@ -210,14 +210,14 @@ func TestMixedRejectsIncompatibleMembers(t *testing.T) {
 			}
 		})
 	}
-	t.Run("another protocol", func(t *testing.T) {
+	t.Run("Connect's workers are unrelated", func(t *testing.T) {
 		w := newMixedGroup(t)
 		w.topic("t", 4)
 		w.exec(line{command: "join", name: "w1", kv: map[string]string{"type": "connect", "v": "2", "session": "60"}})
 		w.pass(time.Second)
 		w.add("g_a", state.DialectJVM, "t:1").start()
 		w.pass(12 * time.Second)
-		if got := w.refusals(); len(got) == 0 || got[0] != `g_a was refused: the group has members with protocol type "connect"` {
+		if got := w.refusals(); len(got) != 0 || w.generationNumber() == 0 {
 			t.Errorf("%q\n%s", got, w.out.String())
 		}
 	})
@@ -241,16 +241,16 @@ func TestMixedMemberThatDoesNotPoll(t *testing.T) {
 				}
 				before, number := w.assignments(), w.generationNumber()
 				m.paused = true
-				w.add("g_b", state.DialectJVM, "t:1").start()
+				w.add(noInterim, state.DialectJVM, "t:1").start()
 				w.pass(pollInterval - 5*time.Second)
-				if got := strings.ReplaceAll(w.assignments(), "; g_b", ""); got != before || w.generationNumber() != number {
+				if got := strings.ReplaceAll(w.assignments(), "; "+noInterim, ""); got != before || w.generationNumber() != number {
 					t.Errorf("classic %v: %s while a member was busy, before %s\n%s", classic, got, before, w.out.String())
 				}
 				if pollInterval > time.Minute {
 					m.paused = false
 				}
 				w.pass(10 * time.Second)
-				if got := w.assignments(); strings.Contains(got, "nobody") || strings.Contains(got, "g_b;") || w.generationNumber() == number || w.failures > 0 || w.row().Member(m.id) != nil == m.paused {
+				if got := w.assignments(); strings.Contains(got, "nobody") || strings.Contains(got, noInterim+";") || w.generationNumber() == number || w.failures > 0 || w.row().Member(m.id) != nil == m.paused {
 					t.Errorf("classic %v, already mixed %v: %s, %d attempts failed\n%s\n%s", classic, alreadyMixed, got, w.failures, w.dump(), w.out.String())
 				}
 			}
@@ -534,7 +534,7 @@ func TestUpgradeBesideAStaleOwner(t *testing.T) {
 	for _, dir := range []string{"/consumers/g", "/consumers/g/ids", "/consumers/g/owners", "/consumers/g/owners/t"} {
 		w.must(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: dir, Null: true}}})
 	}
-	w.must(&pb.Command{Body: &pb.Command_ClaimOwner{ClaimOwner: &pb.ClaimOwner{Group: "g", Topic: "t", Name: "0", Data: []byte("M1-1")}}}) // uses M1's member ID to satisfy checkOneOwner
+	w.must(&pb.Command{Origin: w.newSession(""), Body: &pb.Command_ClaimOwner{ClaimOwner: &pb.ClaimOwner{Group: "g", Topic: "t", Name: "0", Data: []byte("M1-1"), Ephemeral: true}}}) // uses M1's member ID to satisfy checkOneOwner
 	m1, m2 := w.consumer("M1", "t"), w.consumer("M2", "t")
 	m1.classic = true
 	m1.start()

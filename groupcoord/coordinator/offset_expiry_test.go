@@ -171,10 +171,7 @@ func TestZnodeConsumersKeepOffsets(t *testing.T) {
 	for _, path := range []string{"/consumers/g", "/consumers/g/ids"} {
 		s.apply(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: path}}})
 	}
-	id := &pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/g/ids/c", Data: []byte("{}")}}}
-	if res := s.apply(id); res.Code != pb.Code_OK {
-		t.Fatal(res)
-	}
+	s.createEphemeral("/consumers/g/ids/c", "{}")
 	s.commit(commit{group: "g", topic: "t"})
 	s.pass(30 * hour)
 	s.wantLeft("while the consumer is registered", "g/t")
@@ -224,7 +221,7 @@ func TestOffsetsOfAMixedGroup(t *testing.T) {
 	for _, path := range []string{"/consumers/g", "/consumers/g/ids"} {
 		s.apply(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: path}}})
 	}
-	s.apply(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/g/ids/c", Data: []byte("{}")}}})
+	s.createEphemeral("/consumers/g/ids/c", "{}")
 	s.commit(commit{group: "g", topic: "t", member: "m", generation: 2})
 	s.pass(30 * hour)
 	s.wantLeft("while the ZooKeeper-based consumer is registered", "g/t")

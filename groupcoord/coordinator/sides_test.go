@@ -43,7 +43,7 @@ func eachKindOfMixedGroup(t *testing.T, level uint32, test func(t *testing.T, w 
 
 func TestSidesAreSeparatedAndJoinedWhileMembersRun(t *testing.T) {
 	for _, route := range [][3]string{{state.GroupConfigs, "g", "legacy.sides"}, {"brokers", state.AllBrokers, "barnabas.legacy.sides"}} {
-		eachKindOfMixedGroup(t, state.SeparateSidesLevel, func(t *testing.T, w *mixedGroup, member *kafkaMember) {
+		eachKindOfMixedGroup(t, state.MinServedLevel, func(t *testing.T, w *mixedGroup, member *kafkaMember) {
 			old := w.add("g_a", state.DialectJVM, "t:1")
 			old.start()
 			w.pass(5 * time.Second)
@@ -86,31 +86,27 @@ func TestSidesAreSeparatedAndJoinedWhileMembersRun(t *testing.T) {
 const leftoverRegistration = `{"version":1,"subscription":{"t":1},"pattern":"static","timestamp":"1500000000000"}`
 
 func TestPersistentZnodesStarveNoMember(t *testing.T) {
-	for _, level := range []uint32{state.SeparateSidesLevel - 1, state.SeparateSidesLevel} {
-		eachKindOfMixedGroup(t, level, func(t *testing.T, w *mixedGroup, member *kafkaMember) {
-			w.createPersistent("ids/reader", leftoverRegistration)
-			for n := range 4 {
-				w.createPersistent("owners/t/"+strconv.Itoa(n), "reader-0")
-			}
-			w.pass(5 * time.Second)
-			member.start()
-			w.pass(15 * time.Second)
-			w.must(&pb.Command{Body: &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: state.SeparateSidesLevel}}})
-			w.pass(15 * time.Second)
-			w.want(t, "beside the znodes", "M t[0 1 2 3]")
-			w.consumer("N", "t").start()
-			w.pass(15 * time.Second)
-			if got := w.assignments(); strings.Contains(got, "nobody") || !strings.Contains(got, "N t[") {
-				t.Errorf("after a second member joined: %s\n%s", got, w.out.String())
-			}
-		})
-	}
+	eachKindOfMixedGroup(t, state.MinServedLevel, func(t *testing.T, w *mixedGroup, member *kafkaMember) {
+		w.createPersistent("ids/reader", leftoverRegistration)
+		for n := range 4 {
+			w.createPersistent("owners/t/"+strconv.Itoa(n), "reader-0")
+		}
+		w.pass(5 * time.Second)
+		member.start()
+		w.pass(15 * time.Second)
+		w.want(t, "beside the znodes", "M t[0 1 2 3]")
+		w.consumer("N", "t").start()
+		w.pass(15 * time.Second)
+		if got := w.assignments(); strings.Contains(got, "nobody") || !strings.Contains(got, "N t[") {
+			t.Errorf("after a second member joined: %s\n%s", got, w.out.String())
+		}
+	})
 }
 
 // ZooKeeper-based consumers leave a share to a persistent registration, as in ZooKeeper, but not at the cost of
 // Kafka-protocol members.
 func TestPersistentRegistrationInAMixedGroup(t *testing.T) {
-	eachKindOfMixedGroup(t, state.SeparateSidesLevel, func(t *testing.T, w *mixedGroup, member *kafkaMember) {
+	eachKindOfMixedGroup(t, state.MinServedLevel, func(t *testing.T, w *mixedGroup, member *kafkaMember) {
 		w.createPersistent("ids/reader", leftoverRegistration)
 		w.createPersistent("ids/wildcard", strings.Replace(leftoverRegistration, "static", "white_list", 1))
 		w.add("g_a", state.DialectJVM, "t:1").start()
@@ -123,7 +119,7 @@ func TestPersistentRegistrationInAMixedGroup(t *testing.T) {
 }
 
 func TestReplacedZnodeWritesAreLoggedOnceAnHour(t *testing.T) {
-	w := mixedGroupOf(newZKGroupAt(t, state.SeparateSidesLevel))
+	w := mixedGroupOf(newZKGroupAt(t, state.MinServedLevel))
 	w.topic("t", 1)
 	for _, step := range []struct {
 		after    time.Duration

@@ -14,8 +14,7 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Tests of group size limits. From feature level state.PartsLevel on, a command may span several
-// Raft entries. Below it, a larger command is rejected.
+// Tests of group size limits. A command may span several Raft entries.
 
 const (
 	// smallEntry replaces the size limit of a Raft entry, in bytes, so that modest groups exceed it.
@@ -35,13 +34,13 @@ type largeGroup struct {
 	tasks     map[string]int           // number of active tasks, by client name
 }
 
-func newLargeGroup(t *testing.T, kind string, level uint32) *largeGroup {
-	return newLargeGroupWith(t, core.Config{}, kind, level)
+func newLargeGroup(t *testing.T, kind string) *largeGroup {
+	return newLargeGroupWith(t, core.Config{}, kind)
 }
 
-// newLargeGroupWith returns a fixture at the given feature level. For the kinds that beat speaks,
+// newLargeGroupWith returns a fixture. For the kinds that beat speaks,
 // it creates manyPartitions partitions. For any other kind, it creates no topic.
-func newLargeGroupWith(t *testing.T, cfg core.Config, kind string, level uint32) *largeGroup {
+func newLargeGroupWith(t *testing.T, cfg core.Config, kind string) *largeGroup {
 	cfg.InitialDelay, cfg.Settle = -1, -1 // a join does not wait for further members
 	s := &largeGroup{
 		kafkaGroup: &kafkaGroup{harness: newHarness(t, cfg), topics: map[string]int32{}},
@@ -50,9 +49,6 @@ func newLargeGroupWith(t *testing.T, cfg core.Config, kind string, level uint32)
 		tasks:      map[string]int{},
 	}
 	s.onReply = func(name string, _ core.Request, resp kmsg.Response, _ *pb.Result) { s.responses[name] = resp }
-	if level > 1 {
-		s.must(&pb.Command{Body: &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: level}}})
-	}
 	s.must(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
 		DirectoryId: "d", Nonce: "n", WantedId: 1, MinLevel: 1, MaxLevel: state.MaxLevel,
 		Endpoints: []*pb.Endpoint{{Listener: "PLAINTEXT", Host: "h", Port: 1}},
@@ -155,7 +151,7 @@ func TestLargeGroupUpdatesAreSplit(t *testing.T) {
 	const all = manyPartitions
 	for _, kind := range []string{"consumer", "share", "streams"} {
 		t.Run(kind, func(t *testing.T) {
-			s := newLargeGroup(t, kind, state.PartsLevel)
+			s := newLargeGroup(t, kind)
 			if code, given := s.beat("a"); code != 0 || given != all {
 				t.Fatalf("the first member: %s, %d partitions of %d", errName(code), given, all)
 			}
@@ -181,128 +177,13 @@ func TestLargeGroupUpdatesAreSplit(t *testing.T) {
 	}
 }
 
-// Below PartsLevel, commands cannot be split. A member that makes its group too large is rejected
-// with a remedy, existing members continue, and retries are bounded.
-func TestLargeGroupsBelowPartsLevel(t *testing.T) {
-	s := newLargeGroup(t, "consumer", 1)
-	few := s.topics[:10]
-	all := s.topics
-	s.topics = few
-	if code, n := s.beat("a"); code != 0 || n != len(few) {
-		t.Fatalf("a small group: %s, %d", errName(code), n)
-	}
-	before := s.index // of the Raft log, which gains an entry with each command
-	s.topics = nil
-	for i := range 30 { // 900 KB
-		s.topics = append(s.topics, fmt.Sprint(strings.Repeat("x", 30_000), i))
-	}
-	if code, _ := s.beat("b"); code != kerr.GroupMaxSizeReached.Code {
-		t.Errorf("oversized subscription: %s", errName(code))
-	}
-	if out := s.takeOutput(); !strings.Contains(out, "barnabas cluster level") {
-		t.Errorf("the log does not say what to do: %s", out)
-	}
-	s.topics = all
-	regex := ".*" // a small subscription with a large assignment
-	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	req.Version, req.Group, req.MemberID, req.RebalanceTimeoutMillis, req.SubscribedTopicRegex = 1, "g", "c", 60_000, &regex
-	req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
-	s.kafka("c", req)
-	if resp := s.responses["c"].(*kmsg.ConsumerGroupHeartbeatResponse); resp.ErrorCode != kerr.GroupMaxSizeReached.Code {
-		t.Errorf("oversized assignment: %s", errName(resp.ErrorCode))
-	}
-	s.advance(5 * time.Second)
-	if out := s.takeOutput(); !strings.Contains(out, "code=TOO_LARGE") {
-		t.Errorf("the log does not say why: %s", out)
-	}
-	if code, n := s.beat("a"); code != 0 || n != len(few) {
-		t.Errorf("existing member: %s, %d", errName(code), n)
-	}
-	if tries := s.index - before; tries > 50 {
-		t.Errorf("%d commands in 5 s", tries)
-	}
-}
-
-// newLongSubscriptions returns a consumer group below PartsLevel whose members subscribe to t and
-// to 150 KB of nonexistent topic names.
-func newLongSubscriptions(t *testing.T, partitions int32) *largeGroup {
-	s := newLargeGroupWith(t, core.Config{}, "", 1)
-	s.kind = "consumer"
-	s.entry = 1 << 20
-	for i := range 5 {
-		s.topics = append(s.topics, fmt.Sprint(i, strings.Repeat("x", 30_000)))
-	}
-	s.topics = append(s.topics, "t")
-	s.grow("t", partitions)
-	return s
-}
-
-// assignedPartitions counts the partitions of all members of a consumer group.
-func (s *largeGroup) assignedPartitions() (n int) {
-	for _, m := range s.row().Members {
-		m.Consumer.Assigned.Each(func(state.TopicIDPartition, int32) { n++ })
-	}
-	return n
-}
-
-// Below PartsLevel, a consumer group admits members only while an update of all of them fits one entry.
-func TestFullUpdateFitsBelowPartsLevel(t *testing.T) {
-	const limit = 8
-	s := newLongSubscriptions(t, limit)
-	members := 0
-	for ; members < limit; members++ {
-		if code, _ := s.beat(fmt.Sprint("m", members)); code == kerr.GroupMaxSizeReached.Code {
-			break
-		} else if code != 0 {
-			t.Fatalf("member %d: %s", members, errName(code))
-		}
-	}
-	s.grow("t", 2*limit)
-	for range 3 { // revocations come first
-		for i := range members {
-			if code, _ := s.beat(fmt.Sprint("m", i)); code != 0 {
-				t.Fatalf("member %d of %d: %s", i, members, errName(code))
-			}
-		}
-	}
-	if n := s.assignedPartitions(); members < 2 || n != 2*limit {
-		t.Errorf("%d members read %d partitions of %d", members, n, 2*limit)
-	}
-}
-
-// A group that an older release let grow past that limit still admits members, so that they can restart.
-func TestOversizedGroupAdmitsMembersBelowPartsLevel(t *testing.T) {
-	const members = 7 // their subscriptions exceed one command
-	s := newLongSubscriptions(t, members)
-	topic, _ := s.s.View().Topic("t")
-	put := &pb.PutGroup{Group: "g", Generation: 2, State: pb.GroupState_GROUP_STABLE, ProtocolType: "consumer", Protocol: "uniform", Consumer: true}
-	for i := range int32(members) {
-		has := []*pb.TopicPartitions{{TopicId: topic.ID[:], Partitions: []int32{i}, Epochs: []int32{2}}}
-		put.Members = append(put.Members, &pb.GroupMember{Id: fmt.Sprint("m", i), SessionMs: 45_000, RebalanceMs: 60_000,
-			Consumer: &pb.ConsumerMember{Epoch: 2, Previous: 2, Topics: s.topics, Assigned: has, Target: has}})
-	}
-	s.must(&pb.Command{Body: &pb.Command_PutGroup{PutGroup: put}})
-	s.failover()
-	s.grow("t", members+1)
-	for range 3 {
-		for i := range members + 1 {
-			if code, _ := s.beat(fmt.Sprint("m", i)); code != 0 {
-				t.Fatalf("member %d: %s", i, errName(code))
-			}
-		}
-	}
-	if n := s.assignedPartitions(); n != members+1 {
-		t.Errorf("%d partitions are read, of %d", n, members+1)
-	}
-}
-
 // Member metadata counts towards max.metadata.bytes, with 25% extra headroom. Existing members
 // continue at the limit, and departures free space.
 func TestMembersCountInMetadata(t *testing.T) {
 	const limit, memberBytes = 200_000, 10_000
 	for _, kind := range []string{"consumer", "share", "classic"} {
 		t.Run(kind, func(t *testing.T) {
-			s := newLargeGroupWith(t, core.Config{MaxMetadata: limit}, "", state.PartsLevel)
+			s := newLargeGroupWith(t, core.Config{MaxMetadata: limit}, "")
 			s.kind = kind
 			if kind != "classic" {
 				s.topics = []string{strings.Repeat("x", memberBytes)}
@@ -346,7 +227,7 @@ func TestMembersCountInMetadata(t *testing.T) {
 
 // A classic group works with large subscriptions and assignments.
 func TestLargeClassicGroup(t *testing.T) {
-	s := newLargeGroup(t, "classic", state.PartsLevel)
+	s := newLargeGroup(t, "classic")
 	const members = 30
 	ids := make([]string, members)
 	long := strings.Repeat("x", 50_000)
@@ -396,7 +277,7 @@ func TestLargeClassicGroup(t *testing.T) {
 // Leaders' assignments also count towards max.metadata.bytes. One of ordinary size is always accepted.
 func TestAssignmentsCountInMetadata(t *testing.T) {
 	const limit, assigned, groups = 200_000, 50_000, 20
-	s := newLargeGroupWith(t, core.Config{MaxMetadata: limit}, "", state.PartsLevel)
+	s := newLargeGroupWith(t, core.Config{MaxMetadata: limit}, "")
 	for i := range groups {
 		req := kmsg.NewPtrJoinGroupRequest()
 		req.Version, req.Group, req.ProtocolType, req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = 2, fmt.Sprint(i), "other", 10_000, 60_000

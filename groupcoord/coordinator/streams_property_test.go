@@ -73,7 +73,6 @@ func newApplication(t *testing.T, rt *rapid.T) *application {
 	}
 	a := &application{kafkaGroup: &kafkaGroup{harness: newHarness(t, cfg), rt: rt, topics: map[string]int32{}, epochs: map[string]int32{}}, standbys: cfg.StreamsStandbys}
 	a.onReply = a.receive
-	a.must(&pb.Command{Body: &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: state.StreamsLevel}}})
 	a.must(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: "d", Nonce: "n", WantedId: 1, MinLevel: 1, MaxLevel: state.MaxLevel,
 		Endpoints: []*pb.Endpoint{{Listener: "PLAINTEXT", Host: "h", Port: 1}}}}})
 	n := int32(rapid.IntRange(1, 6).Draw(rt, "partitions"))

@@ -25,7 +25,6 @@ func newStreamsGroup(t *testing.T, cfg core.Config) *streamsGroup {
 	cfg.InitialDelay, cfg.Settle = -1, -1
 	s := &streamsGroup{kafkaGroup: &kafkaGroup{harness: newHarness(t, cfg), topics: map[string]int32{}}, epoch: map[string]int32{}}
 	s.onReply = func(_ string, _ core.Request, resp kmsg.Response, _ *pb.Result) { s.last = resp }
-	s.must(&pb.Command{Body: &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: state.StreamsLevel}}})
 	s.must(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: "d", Nonce: "n", WantedId: 1, MinLevel: 1, MaxLevel: state.MaxLevel,
 		Endpoints: []*pb.Endpoint{{Listener: "PLAINTEXT", Host: "h", Port: 1}}}}})
 	return s

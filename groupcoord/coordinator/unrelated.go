@@ -8,7 +8,6 @@ import (
 	"github.com/barnabas-mq/barnabas/groupcoord/classic"
 	"github.com/barnabas-mq/barnabas/groupcoord/internal/subscription"
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -54,10 +53,6 @@ func topicSubscribers(protocolType string, members []*state.Member) []*state.Mem
 
 // sharesTopic reports whether a consumer may read a topic of one of members.
 func (c *mixedGroups) sharesTopic(group string, members []*state.Member, joining ...predict.Consumer) bool {
-	if len(members) == 0 {
-		// This is true only below feature.UnrelatedConsumers, where the sides always count as related.
-		return c.consumesAny(group, nil)
-	}
 	checked := map[*subscription.Topics]bool{}
 	for i, topics := range c.Subscriptions(c.Get(group), members) {
 		mayReadAny := topics.Malformed || members[i].Streams != nil || members[i].Share != nil
@@ -70,11 +65,8 @@ func (c *mixedGroups) sharesTopic(group string, members []*state.Member, joining
 }
 
 // consumesAny reports whether a live, published or joining consumer may read one of the sorted
-// topics. Below feature.UnrelatedConsumers, Apply gives a classic group's members all topics.
+// topics.
 func (c *mixedGroups) consumesAny(group string, topics []string, joining ...predict.Consumer) (found bool) {
-	if c.View.Level() < feature.UnrelatedConsumers {
-		return true
-	}
 	reads := func(reg state.Registration, valid bool) bool { return valid && c.consumes(group, reg, topics) }
 	c.View.Members(group, func(memberID string, z *state.Znode) bool {
 		reg, valid := c.zookeeper.Registration(group, memberID, z)

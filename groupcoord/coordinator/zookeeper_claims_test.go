@@ -350,7 +350,6 @@ func TestDialectOfARegistrationBySetData(t *testing.T) {
 func (p *zkScript) openTransaction() (commit *pb.Command) {
 	p.t.Helper()
 	transactional := func(c *pb.Command) *pb.Command {
-		c.Level = state.TransactionsLevel
 		return c
 	}
 	r := p.must(transactional(&pb.Command{Body: &pb.Command_InitTransactionalId{InitTransactionalId: &pb.InitTransactionalId{

@@ -197,15 +197,13 @@ func TestStartingMemberWaitsForPartitionsWithoutOffsets(t *testing.T) {
 }
 
 func TestStartDoesNotWaitForAFailingMember(t *testing.T) {
-	for level, limit := range map[uint32]time.Duration{state.Release05Level: 16 * time.Second, state.GroupFactsLevel: 5 * time.Second} {
-		w := newViewGroupAt(t, level)
-		w.topic("t", 12)
-		w.join(2, "t:1", predict.Range).throws[beforeRelease] = true
-		m := w.jvm("t:1", predict.Range)
-		m.start()
-		if w.pass(limit); len(m.owned) != 2 {
-			t.Errorf("level %d: %s", level, w.assignments())
-		}
+	w := newViewGroup(t)
+	w.topic("t", 12)
+	w.join(2, "t:1", predict.Range).throws[beforeRelease] = true
+	m := w.jvm("t:1", predict.Range)
+	m.start()
+	if w.pass(5 * time.Second); len(m.owned) != 2 {
+		t.Error(w.assignments())
 	}
 }
 
@@ -397,29 +395,27 @@ func TestRecreationOutlivesTheCoordinator(t *testing.T) {
 // A 0.8.1 consumer reads its view before it releases. If the view lacked the recreated partition until
 // then, the consumer would rebalance twice, and repeat its uncommitted records twice.
 func TestRecreatedPartitionReturnsToItsOwnerAtOnce(t *testing.T) {
-	for level, want := range map[uint32]bool{state.Release05Level: false, state.GroupFactsLevel: true} {
-		w := newViewGroupAt(t, level)
-		w.unreadTopic("t", 1)
-		m := w.join(1, "t:1", predict.Range)
-		commit := w.committer(m, pb.OffsetOrigin_ORIGIN_KAFKA)
-		commit(46)
-		m.paused = true
-		w.deleteTopic("t")
-		w.pass(time.Second)
-		w.unreadTopic("t", 1)
-		w.pass(time.Second)
+	w := newViewGroup(t)
+	w.unreadTopic("t", 1)
+	m := w.join(1, "t:1", predict.Range)
+	commit := w.committer(m, pb.OffsetOrigin_ORIGIN_KAFKA)
+	commit(46)
+	m.paused = true
+	w.deleteTopic("t")
+	w.pass(time.Second)
+	w.unreadTopic("t", 1)
+	w.pass(time.Second)
 
-		row, _ := w.s.View().ZooKeeperGroup("g")
-		topic, _ := w.s.View().Topic("t")
-		if got := row.ViewOf(m.name).Assigned.Has(state.TopicIDPartition{Topic: topic.ID}); got != want {
-			t.Errorf("level %d: the partition is in the view before its release: %v, want %v", level, got, want)
-		}
-		commit(47)
-		m.paused = false
-		w.pass(time.Second)
-		start, _ := w.s.View().Offset("g", "t", 0)
-		if start.Offset != 0 || w.unread() > 0 {
-			t.Errorf("level %d: the new topic starts at %d, and %d partitions are unread", level, start.Offset, w.unread())
-		}
+	row, _ := w.s.View().ZooKeeperGroup("g")
+	topic, _ := w.s.View().Topic("t")
+	if !row.ViewOf(m.name).Assigned.Has(state.TopicIDPartition{Topic: topic.ID}) {
+		t.Error("the partition is not in the view before its release")
+	}
+	commit(47)
+	m.paused = false
+	w.pass(time.Second)
+	start, _ := w.s.View().Offset("g", "t", 0)
+	if start.Offset != 0 || w.unread() > 0 {
+		t.Errorf("the new topic starts at %d, and %d partitions are unread", start.Offset, w.unread())
 	}
 }

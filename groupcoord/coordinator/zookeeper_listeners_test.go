@@ -49,7 +49,7 @@ func (m *zkMember) beginAttempt() {
 func (m *zkMember) storeProgress() bool {
 	view, hasView := m.view().MemberView(m.observer())
 	progress, observed := m.tracker.Progress()
-	if !hasView || !observed || progress == view.Progress || m.p.s.View().Level() < state.GroupFactsLevel {
+	if !hasView || !observed || progress == view.Progress {
 		return false
 	}
 	m.p.must(&pb.Command{Body: &pb.Command_ReportRebalance{ReportRebalance: &pb.ReportRebalance{Group: "g", Member: m.name, Progress: uint32(progress)}}})
@@ -401,22 +401,20 @@ func (w viewGroup) committer(m *zkMember, origin pb.OffsetOrigin) func(int64) id
 // A commit for the deleted topic that a consumer repeats after its release does not move the start of the
 // new one. Commits count again once the partition is claimed.
 func TestViewsDropCommitsOfADeletedTopic(t *testing.T) {
-	for level, want := range map[uint32]id.Offset{state.Release04Level: 46, state.Release05Level: 0, state.GroupFactsLevel: 0} {
-		for _, origin := range []pb.OffsetOrigin{pb.OffsetOrigin_ORIGIN_KAFKA, pb.OffsetOrigin_ORIGIN_ZNODE} {
-			w := newViewGroupAt(t, level)
-			w.unreadTopic("t", 1)
-			m := w.join(1, "t:1", predict.Range)
-			commit := w.committer(m, origin)
-			commit(46)
-			w.deleteTopic("t")
-			w.unreadTopic("t", 1)
-			m.release(slices.Clone(m.owned))
-			if got := commit(46); got != want {
-				t.Errorf("level %d, %v: the new topic starts at %d", level, origin, got)
-			}
-			if w.run(); commit(3) != 3 {
-				t.Errorf("level %d, %v: the owner's commit was dropped", level, origin)
-			}
+	for _, origin := range []pb.OffsetOrigin{pb.OffsetOrigin_ORIGIN_KAFKA, pb.OffsetOrigin_ORIGIN_ZNODE} {
+		w := newViewGroup(t)
+		w.unreadTopic("t", 1)
+		m := w.join(1, "t:1", predict.Range)
+		commit := w.committer(m, origin)
+		commit(46)
+		w.deleteTopic("t")
+		w.unreadTopic("t", 1)
+		m.release(slices.Clone(m.owned))
+		if got := commit(46); got != 0 {
+			t.Errorf("%v: the new topic starts at %d", origin, got)
+		}
+		if w.run(); commit(3) != 3 {
+			t.Errorf("%v: the owner's commit was dropped", origin)
 		}
 	}
 }
@@ -448,7 +446,7 @@ func TestViewsAreRecommended(t *testing.T) {
 // With the shared view, offset 0 is committed while the deleted topic's owner still has its claim. Neither
 // its commits nor those that it repeats after the release move the start of the new topic.
 func TestSharedViewDropsCommitsOfADeletedTopic(t *testing.T) {
-	for _, level := range []uint32{state.Release05Level, state.GroupFactsLevel} {
+	for _, level := range []uint32{state.MinServedLevel, state.MaxLevel} {
 		t.Run(fmt.Sprint("level ", level), func(t *testing.T) { testSharedViewDropsCommits(t, level) })
 	}
 }

@@ -23,7 +23,7 @@ import (
 //	gates g off=NAME      disable only the named gate
 
 func newScript(t *testing.T) *zkScript {
-	return &zkScript{zkGroup: newZKGroupAt(t, state.Release03Level), raw: map[string]int64{}}
+	return &zkScript{zkGroup: newZKGroupAt(t, state.MinServedLevel), raw: map[string]int64{}}
 }
 
 // wantOwners checks the owner znodes, formatted as topic/partition=member-thread.
@@ -35,7 +35,7 @@ func (p *zkScript) wantOwners(when, want string) {
 }
 
 func TestPartitionsOfAnExpiredMemberAreTakenOverPromptly(t *testing.T) {
-	for _, level := range []uint32{state.Release02Level, state.Release03Level} {
+	for _, level := range []uint32{state.MinServedLevel, state.MaxLevel} {
 		p := &zkScript{zkGroup: newZKGroupAt(t, level)}
 		p.execAll("topic t partitions=3", "start a", "start b", "start c", "pass 5s", "expire b and=dead", "expire c and=dead", "pass 1s")
 		p.wantOwners("1 s after the expiry", "t/0=a-0 t/1=a-0 t/2=a-0")

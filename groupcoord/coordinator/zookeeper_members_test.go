@@ -142,7 +142,7 @@ func TestMemberChangesItsLibrary(t *testing.T) {
 
 // Dropped stale commits and rejected registrations appear in the gate metrics.
 func TestOtherGatesAreCounted(t *testing.T) {
-	p := twoMembers(t)
+	p := twoMembersOnTwoHosts(t)
 	p.execAll("claim b of=t/0", "commit k of=t/0 offset=6 by=c@10.0.0.1")
 	if n := p.gates[state.GateCommit].n; n != 0 {
 		t.Errorf("%d commits were not applied", n)

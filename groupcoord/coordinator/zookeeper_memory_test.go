@@ -13,7 +13,7 @@ import (
 
 // The console consumer deletes its group's znodes as it exits, before the empty generation is published.
 func TestDeletedZooKeeperGroupLeavesNoState(t *testing.T) {
-	for _, level := range []uint32{state.Release03Level, state.MaxLevel} {
+	for _, level := range []uint32{state.MinServedLevel, state.MaxLevel} {
 		p := &zkScript{zkGroup: newZKGroupAt(t, level), raw: map[string]int64{}}
 		p.unreadTopic("t", 1)
 		p.execAll("session a", "register a", "pass 2s", "claim a of=t/0", "write a of=t/0 offset=1", "pass 2s")

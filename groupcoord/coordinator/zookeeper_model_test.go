@@ -90,17 +90,14 @@ type zkMember struct {
 	listSeen   id.ZXID             // the version of the member list that its watch has seen
 }
 
-func newZKGroup(t testing.TB) *zkGroup { return newZKGroupAt(t, 1) }
+func newZKGroup(t testing.TB) *zkGroup { return newZKGroupAt(t, state.MinServedLevel) }
 
 func newZKGroupAt(t testing.TB, level uint32) *zkGroup {
 	p := &zkGroup{}
-	p.harness = newHarness(t, core.Config{InitialDelay: -1})
+	p.harness = newHarnessAt(t, core.Config{InitialDelay: -1}, level)
 	p.apply(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: "d", Nonce: "n", WantedId: 1, MinLevel: 1, MaxLevel: state.MaxLevel}}})
 	p.onReply = func(name string, r core.Request, _ kmsg.Response, res *pb.Result) { p.replied(name, r, res) }
 	p.onApply = p.applied
-	if level > 1 {
-		p.must(&pb.Command{Body: &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: level}}})
-	}
 	return p
 }
 

@@ -18,7 +18,7 @@ import (
 // faults stop, each member owns the partitions that it computes.
 func TestZooKeeperProperty(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		p := newZKGroupAt(t, rapid.SampledFrom([]uint32{state.Release02Level, state.Release03Level}).Draw(rt, "level"))
+		p := newZKGroupAt(t, rapid.SampledFrom([]uint32{state.MinServedLevel, state.MaxLevel}).Draw(rt, "level"))
 		p.check = func() { p.checkOwners(rt); p.checkBounds(rt) }
 		p.topic("t", rapid.IntRange(1, 7).Draw(rt, "partitions of t"))
 		p.topic("u", rapid.IntRange(1, 4).Draw(rt, "partitions of u"))

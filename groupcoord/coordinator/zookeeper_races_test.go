@@ -14,12 +14,12 @@ import (
 )
 
 // twoMembers returns a group whose sessions a and b are in a complete generation, and own nothing.
-func twoMembers(t *testing.T) *zkScript { return twoMembersAt(t, state.Release03Level) }
+func twoMembers(t *testing.T) *zkScript { return twoMembersAt(t, state.MinServedLevel) }
 
 func twoMembersAt(t *testing.T, level uint32) *zkScript { return pairAt(t, level, "a", "b") }
 
 // twoJVMConsumers is twoMembers with the IDs g_a and g_b, whose prefix identifies the JVM consumer.
-func twoJVMConsumers(t *testing.T) *zkScript { return pairAt(t, state.Release03Level, "g_a", "g_b") }
+func twoJVMConsumers(t *testing.T) *zkScript { return pairAt(t, state.MinServedLevel, "g_a", "g_b") }
 
 func pairAt(t *testing.T, level uint32, a, b string) *zkScript {
 	t.Helper()
@@ -91,4 +91,9 @@ func TestLateCommitsByTheCoordinatorAreCounted(t *testing.T) {
 	if !counted || !answered {
 		t.Errorf("counted %v, answered %v: %+v", counted, answered, acts)
 	}
+}
+
+// twoMembersOnTwoHosts has member a at 10.0.0.2, and b at 10.0.0.1.
+func twoMembersOnTwoHosts(t *testing.T) *zkScript {
+	return pairAt(t, state.MinServedLevel, "a host=10.0.0.2", "b")
 }

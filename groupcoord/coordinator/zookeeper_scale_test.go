@@ -106,7 +106,7 @@ func TestMemoryPerPartitionIsSmall(t *testing.T) {
 		for _, path := range []string{dir, dir + "/ids"} {
 			p.must(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: path}}})
 		}
-		p.must(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: dir + "/ids/m", Data: []byte(`{"version":1,"subscription":{"t":1},"pattern":"static"}`)}}})
+		p.createEphemeral(dir+"/ids/m", `{"version":1,"subscription":{"t":1},"pattern":"static"}`)
 		p.pass(time.Second)
 		if row, _ := p.s.View().ZooKeeperGroup(group); row.Generation() == 0 {
 			t.Fatal("nothing is published")
@@ -162,7 +162,7 @@ func TestFilterMemoryIsAccounted(t *testing.T) {
 		for _, path := range []string{dir, dir + "/ids"} {
 			p.must(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: path}}})
 		}
-		p.must(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: dir + "/ids/m", Data: []byte(`{"version":1,"subscription":{".*":1},"pattern":"white_list"}`)}}})
+		p.createEphemeral(dir+"/ids/m", `{"version":1,"subscription":{".*":1},"pattern":"white_list"}`)
 	}
 	p.pass(time.Second)
 	used, accounted := (heap()-before)/(groups*topics), (p.s.View().ClientBytes()-accountedBefore)/(groups*topics)

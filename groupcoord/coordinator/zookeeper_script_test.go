@@ -92,7 +92,7 @@ func (p *zkScript) exec(l line) {
 func (p *zkScript) execRaw(l line, topic string, n int32) {
 	switch l.command {
 	case "session":
-		p.raw[l.name] = p.openSession(6000)
+		p.raw[l.name] = p.newSession(l.str("host", "10.0.0.1")).Session
 	case "register":
 		data := l.str("as", `{"version":1,"subscription":{"t":1},"pattern":"static","timestamp":"1"}`)
 		path := "/consumers/g/ids/" + l.name
@@ -174,7 +174,7 @@ func (p *zkScript) execRaw(l line, topic string, n int32) {
 // See runScripts for the file format. The output omits simulated consumers' successful responses.
 func TestZooKeeperScripts(t *testing.T) {
 	runScripts(t, "testdata/zookeeper/*.txt", func(t *testing.T, text string) func(line) string {
-		p := &zkScript{zkGroup: newZKGroupAt(t, state.Release03Level), raw: map[string]int64{}}
+		p := &zkScript{zkGroup: newZKGroupAt(t, state.MinServedLevel), raw: map[string]int64{}}
 		p.onReply = func(name string, r core.Request, _ kmsg.Response, res *pb.Result) { p.replied(name, r, res) }
 		return func(l line) string {
 			p.out.Reset()

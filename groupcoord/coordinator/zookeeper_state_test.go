@@ -222,7 +222,7 @@ func TestWhichCommitIsLate(t *testing.T) {
 		{"the owner has written the znode", "", []string{"claim b of=t/0", "write b of=t/0 offset=9"}, 9},
 		{"the partition has no owner", "", []string{"claim b of=t/0", "commit k of=t/0 offset=9 " + owner, "delete b of=t/0"}, 7},
 	} {
-		p := twoMembers(t)
+		p := twoMembersOnTwoHosts(t)
 		p.execAll("gates g off=" + c.off)
 		for _, step := range append(c.steps, "commit k of=t/0 offset=7 "+other) {
 			p.exec(parse(step))
@@ -400,12 +400,12 @@ func TestItemsOfACommitToAMixedGroup(t *testing.T) {
 	commits("before the owner's first commit", v0, "n@10.0.0.9", nil, 1, []int32{3}, pb.Code_OK)
 	commits("again before the owner's first commit", v0, "n@10.0.0.9", nil, 2, []int32{3}, pb.Code_OK)
 	commits("by the owning member", kafka, "m@h", m, 3, []int32{3}, pb.Code_OK)
-	commits("after the owner's commit", v0, "n@10.0.0.9", nil, 4, []int32{3}, pb.Code_OFFSET_STALE)
+	commits("from outside the group, after the owner's commit", v0, "n@10.0.0.9", nil, 4, []int32{3}, pb.Code_OK)
 	commits("without a member ID", kafka, "n@10.0.0.9", nil, 5, []int32{3}, pb.Code_UNKNOWN_MEMBER)
 	commits("g_a's partition, OffsetCommit v0", v0, "x@10.0.0.9", nil, 6, []int32{0}, pb.Code_OK)
 	commits("g_a's partition, v0 from another client", v0, "n@10.0.0.9", nil, 7, []int32{0}, pb.Code_OK)
 	commits("g_a's partition, by a consumer protocol member", kafka, "m@h", m, 8, []int32{0}, pb.Code_STALE_EPOCH)
 	commits("g_a's partition, by a classic member", kafka, "c@h", c, 9, []int32{0}, pb.Code_ILLEGAL_GENERATION)
 	commits("g_a's partition, from its host", kafka, "a@10.0.0.1", nil, 10, []int32{0}, pb.Code_OK)
-	commits("M1's and g_a's partitions, by neither owner", kafka, "d@10.0.0.9", nil, 11, []int32{3, 0}, pb.Code_UNKNOWN_MEMBER, pb.Code_OFFSET_STALE)
+	commits("M1's and g_a's partitions, by neither owner", kafka, "d@10.0.0.9", nil, 11, []int32{3, 0}, pb.Code_UNKNOWN_MEMBER, pb.Code_OK)
 }

@@ -20,7 +20,7 @@ import (
 // viewGroup is a simulated group in an upgraded cluster that has turned member views on.
 type viewGroup struct{ *mixedGroup }
 
-func newViewGroup(t testing.TB) viewGroup { return newViewGroupAt(t, state.GroupFactsLevel) }
+func newViewGroup(t testing.TB) viewGroup { return newViewGroupAt(t, state.MinServedLevel) }
 
 func newViewGroupAt(t testing.TB, level uint32) viewGroup {
 	w := viewGroup{newMixedGroup(t)}
@@ -333,9 +333,7 @@ func TestViewsInMixedGroups(t *testing.T) {
 
 // Under random faults, listeners, topic changes and switches of mode, no partition has two owners. Afterwards all
 // partitions are read, and a new coordinator changes nothing.
-func TestViewsProperty(t *testing.T) { testViewsProperty(t, state.GroupFactsLevel) }
-
-func TestViewsPropertyWithoutStoredFacts(t *testing.T) { testViewsProperty(t, state.Release04Level) }
+func TestViewsProperty(t *testing.T) { testViewsProperty(t, state.MinServedLevel) }
 
 func testViewsProperty(t *testing.T, level uint32) {
 	rapid.Check(t, func(rt *rapid.T) {

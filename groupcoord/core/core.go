@@ -50,9 +50,9 @@ type Request struct {
 
 // KafkaRequest is a request of Kafka's group protocols with the identity of its client.
 type KafkaRequest struct {
-	Body       kmsg.Request
-	ClientID   string
-	acl.Client // without a principal below state.PrincipalsLevel
+	Body     kmsg.Request
+	ClientID string
+	acl.Client
 	// Nonce is the random part of a new member's ID. The client's node generates it and reuses it
 	// on retries.
 	Nonce string

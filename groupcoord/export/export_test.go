@@ -56,10 +56,10 @@ type broker struct {
 
 func newFakeCluster(t rapidTB) *fakeCluster {
 	w := &fakeCluster{t: t, s: state.New(), leaders: map[int32]id.BrokerID{}, log: map[int32][]Record{}, epochs: map[int32]uint64{}}
-	w.apply(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: 1}}})
+	w.apply(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: state.MinServedLevel}}})
 	for n := range int32(2) {
 		res := w.apply(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
-			DirectoryId: fmt.Sprint("d", n), Nonce: "n", WantedId: n + 1, MinLevel: 1, MaxLevel: 1}}})
+			DirectoryId: fmt.Sprint("d", n), Nonce: "n", WantedId: n + 1, MinLevel: 1, MaxLevel: state.MinServedLevel}}})
 		w.epochs[n+1] = res.Epoch
 	}
 	return w
@@ -485,9 +485,9 @@ func TestKeys(t *testing.T) {
 // Kafka writes GroupMetadata records only for classic groups.
 func TestShareGroupsAreNotExported(t *testing.T) {
 	w := &fakeCluster{t: t, s: state.New()}
-	w.apply(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: state.ShareLevel}}})
+	w.apply(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: state.MinServedLevel}}})
 	put := &pb.PutGroup{Group: "g", Generation: 1, State: pb.GroupState_GROUP_EMPTY, ProtocolType: "share", Share: true}
-	if res := w.apply(&pb.Command{Level: state.ShareLevel, Body: &pb.Command_PutGroup{PutGroup: put}}); res.Code != pb.Code_OK {
+	if res := w.apply(&pb.Command{Body: &pb.Command_PutGroup{PutGroup: put}}); res.Code != pb.Code_OK {
 		t.Fatal(res)
 	}
 	if b, known := value(w.s.View(), key{group: "g"}, Format3); b != nil || !known {

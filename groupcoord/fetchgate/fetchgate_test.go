@@ -31,7 +31,7 @@ type group struct {
 
 func newGroup(t *testing.T, registration string) *group {
 	g := &group{t: t, name: "g", state: state.New()}
-	g.apply(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: state.Release03Level}}})
+	g.apply(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: state.MinServedLevel}}})
 	g.start(registration, "100")
 	g.fetch("g", 0)
 	return g

@@ -142,9 +142,8 @@ func (d *Draft) Remove(member string) {
 }
 
 // PutRow proposes a draft. The caller sets the group type in cmd, and cmd.Delta to send only changed members.
-// level is the feature level that the command requires, or 0. The command carries the version of g.Row, so
-// that Apply rejects it if the row has changed since.
-func (c *Groups) PutRow(g *Group, d *Draft, level uint32, cmd *statepb.PutGroup) {
+// The command carries the version of g.Row, so that Apply rejects it if the row has changed since.
+func (c *Groups) PutRow(g *Group, d *Draft, cmd *statepb.PutGroup) {
 	row := &d.Row
 	cmd.Group = g.Name
 	cmd.Generation = max(row.Generation, 1)
@@ -165,13 +164,13 @@ func (c *Groups) PutRow(g *Group, d *Draft, level uint32, cmd *statepb.PutGroup)
 			continue
 		}
 		out := memberMessage(m, row.State)
-		if cmd.Delta && c.View.Level() >= state.PartsLevel {
+		if cmd.Delta {
 			leaveOutTopics(out, g.Row.Member(m.ID))
 		}
 		cmd.Members = append(cmd.Members, out)
 	}
 	g.Put = &Put{Draft: *d, ID: c.NewPut(g)}
-	c.Do(core.Action{Request: g.Put.ID, Propose: &statepb.Command{Level: level, Body: &statepb.Command_PutGroup{PutGroup: cmd}}})
+	c.Do(core.Action{Request: g.Put.ID, Propose: &statepb.Command{Body: &statepb.Command_PutGroup{PutGroup: cmd}}})
 }
 
 // leaveOutTopics omits an unchanged subscription, which is most of a member's size.

@@ -185,12 +185,8 @@ func Failure(req kmsg.Request, e *kerr.Error, member string) kmsg.Response {
 	return resp
 }
 
-// Limits in bytes on a group's total member metadata, all of which may have to fit in one command.
-const (
-	maxMemberMetadata = 32 << 20
-	// maxMemberMetadataUnsplit applies below state.PartsLevel, where commands cannot be split.
-	maxMemberMetadataUnsplit = 768 << 10
-)
+// maxMemberMetadata limits the bytes of a group's member metadata, all of which may have to fit in one command.
+const maxMemberMetadata = 32 << 20
 
 // NoRoom returns why adding or updating m would exceed a size limit, or "". A member whose metadata
 // does not grow is always accepted.
@@ -207,21 +203,11 @@ func (c *Groups) NoRoom(g *Group, m *state.Member) string {
 			growth -= size
 		}
 	}
-	size, whose := total+growth, "the group's member metadata"
-	limit, hint := maxMemberMetadata, ""
-	if c.View.Level() < state.PartsLevel {
-		limit = maxMemberMetadataUnsplit
-		hint = "; feature level 2 raises the limit: run `barnabas cluster level` after upgrading all brokers"
-		storedAsConsumer := g.IsConsumer() && (g.Draft == nil || !g.Draft.KindChanged)
-		if total > limit && storedAsConsumer { // an earlier build let it grow, and its members must be able to restart
-			size, whose = m.Told(), "the member's metadata"
-		}
-	}
-	switch {
+	switch size := total + growth; {
 	case growth <= 0:
 		return ""
-	case size > limit:
-		return fmt.Sprintf("%s would take %d bytes, over the limit of %d%s", whose, size, limit, hint)
+	case size > maxMemberMetadata:
+		return fmt.Sprintf("the group's member metadata would take %d bytes, over the limit of %d", size, maxMemberMetadata)
 	}
 	return c.View.FullForGroup(g.Name, 0, c.Config.MaxMetadata)
 }

@@ -331,7 +331,7 @@ func (c *Protocol) PutGroup(g *group.Group, d *group.Draft) {
 	if len(row.Members) == 0 {
 		row.State = state.GroupEmpty
 	}
-	c.PutRow(g, d, state.ShareLevel, &statepb.PutGroup{
+	c.PutRow(g, d, &statepb.PutGroup{
 		ProtocolType: "share",
 		Share:        true,
 		Delta:        g.Row != nil && g.Row.Share && !d.KindChanged,

@@ -148,7 +148,7 @@ func (c *Protocol) PutGroup(g *group.Group, d *group.Draft) {
 	if !cmd.Delta || !bytes.Equal(s.Description, g.Row.Streams.Description) {
 		cmd.Streams.Description = s.Description
 	}
-	c.PutRow(g, d, state.StreamsLevel, cmd)
+	c.PutRow(g, d, cmd)
 }
 
 // topologyOf converts a request's topology to its stored form.

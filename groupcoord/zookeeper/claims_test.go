@@ -102,9 +102,9 @@ func TestTimedOutClaimAbortsOnlyAFormerHoldersTransaction(t *testing.T) {
 		holder func(f *fixture, a *consumer)
 		aborts int
 	}{
-		"nobody":         {state.GroupFactsLevel, func(*fixture, *consumer) {}, 1},
-		"a consumer":     {state.GroupFactsLevel, func(_ *fixture, a *consumer) { a.own("t", 0) }, 0},
-		"a Kafka member": {state.GroupFactsLevel, func(f *fixture, _ *consumer) { f.kafkaMemberHolds(0) }, 0},
+		"nobody":         {state.MinServedLevel, func(*fixture, *consumer) {}, 1},
+		"a consumer":     {state.MinServedLevel, func(_ *fixture, a *consumer) { a.own("t", 0) }, 0},
+		"a Kafka member": {state.MinServedLevel, func(f *fixture, _ *consumer) { f.kafkaMemberHolds(0) }, 0},
 		"a reservation": {state.Release02Level, func(_ *fixture, a *consumer) {
 			a.own("t", 0)
 			a.expire()

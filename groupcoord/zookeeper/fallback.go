@@ -28,18 +28,14 @@ func (md *mode) fallbackReason() string {
 		state.Clip(md.fallbackFor()), failedInView, shell.Barnabas("config unset group", md.name, setting.LegacyFallbackKey).Code())
 }
 
-// fallBack ends the member views. Below state.GroupFactsLevel, that lasts only until the member leaves.
+// fallBack ends the member views.
 func (md *mode) fallBack(memberID string) {
-	if md.View.Level() < state.GroupFactsLevel {
-		md.blame(memberID, failedInView)
-		return
-	}
 	md.configure(&statepb.ConfigEntry{Name: setting.LegacyFallbackKey, Value: state.ClientKey(memberID)})
 }
 
 // withdrawFallback undoes fallBack for the same member.
 func (md *mode) withdrawFallback(memberID string) {
-	if md.nonconforming == memberID && md.nonconformity == failedInView {
+	if md.nonconforming == memberID && md.nonconformity == failedInView { // a generation from below state.GroupFactsLevel
 		md.blame("", "")
 	}
 	if md.fallbackFor() == state.ClientKey(memberID) {

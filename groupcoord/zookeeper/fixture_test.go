@@ -94,14 +94,13 @@ func (o *fakeOthers) Assign(_ string, c sticky.Consumers) []state.PartitionSet {
 }
 
 // newFixture returns a cluster in which groups use the shared view.
-func newFixture(t *testing.T) *fixture { return newFixtureAt(t, state.GroupFactsLevel) }
+func newFixture(t *testing.T) *fixture { return newFixtureAt(t, state.MinServedLevel) }
 
 func newFixtureAt(t *testing.T, level uint32) *fixture {
 	f := &fixture{t: t, state: state.New(), others: &fakeOthers{}, now: time.Minute}
-	f.must(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: 1}}})
+	f.must(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: level}}})
 	broker := &pb.RegisterBroker{DirectoryId: "d", Nonce: "n", WantedId: 1, MinLevel: 1, MaxLevel: state.MaxLevel}
 	f.must(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: broker}})
-	f.must(&pb.Command{Body: &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: level}}})
 	f.failover()
 	return f
 }

@@ -39,7 +39,7 @@ func newGroup(t *term, name string) *group {
 		since: core.Never, publishAt: core.Never, rejoinDueSince: core.Never}
 	g.views = &views{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, batch: g.batch, mode: g.mode,
 		requests: g.requests, progress: map[string]*progress{}}
-	g.starts = &newPartitions{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, mode: g.mode}
+	g.starts = &newPartitions{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen}
 	return g
 }
 

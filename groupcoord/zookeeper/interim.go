@@ -95,8 +95,6 @@ func (bt *batch) allowsInterim() bool {
 	switch {
 	case !ok || !kafkaGroup.Consumer:
 		return false // not a consumer group: a classic group's leader assigns, so what is held is not known
-	case bt.View.Level() < state.GroupFactsLevel:
-		return false // this feature level cannot store omitted partitions
 	case bt.mode.fallbackFor() != "":
 		return false // a listener needs all partitions
 	case bt.mode.nonconforming != "":
@@ -261,8 +259,7 @@ func (bt *batch) withoutPlaceholders() *statepb.PublishGeneration {
 func (bt *batch) proposeBridge(next *statepb.PublishGeneration) {
 	next.Strategy = bt.others.Assignors(bt.name)
 	bt.sched.put(&statepb.Command{
-		Level: state.GroupFactsLevel,
-		Body:  &statepb.Command_PublishGeneration{PublishGeneration: next},
+		Body: &statepb.Command_PublishGeneration{PublishGeneration: next},
 	})
 }
 

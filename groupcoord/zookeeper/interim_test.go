@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -105,12 +104,7 @@ func TestInterimGenerationNeedsConsumersThatAcceptPartialMaps(t *testing.T) {
 			expect(t, "generation", g.row().Number, 1)
 		})
 	}
-	t.Run("feature level", func(t *testing.T) {
-		g := newBusyGroup(newFixtureAt(t, state.GroupFactsLevel-1), busyReader, true)
-		g.memberLeaves()
-		g.pass(2 * busyAfter)
-		expect(t, "proposed generations", countProposals[*pb.Command_PublishGeneration](g.fixture), 1)
-	})
+
 }
 
 func TestHiddenTopicCausesNoInterimGeneration(t *testing.T) {

@@ -32,11 +32,6 @@ type membership struct {
 // mayShowPersistent reports whether generations include registrations without a session. Consumers see them
 // as in ZooKeeper, until Kafka-protocol members join, whose share they must not reduce.
 func (ms *membership) mayShowPersistent() bool {
-	// BindsMembers reports whether Kafka-protocol members must respect a znode. The empty one has no session,
-	// and so stands for any persistent registration.
-	if bindMembers := ms.View.BindsMembers(&state.Znode{}); bindMembers {
-		return true // at an older feature level
-	}
 	return ms.View.HasConsumers(ms.name) && !ms.waitsForOthers()
 }
 
@@ -159,7 +154,7 @@ func (ms *membership) mayMatch(r state.Registration, topic string) bool {
 	if !state.InternalTopic(topic) {
 		return true
 	}
-	return ms.View.HasZnodes(topic) && isLiteralFilter(r, topic)
+	return isLiteralFilter(r, topic)
 }
 
 // completeWanted adds the parts of want that depend on the mode.

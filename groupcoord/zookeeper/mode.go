@@ -9,7 +9,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -257,8 +256,7 @@ func (md *mode) streamsOf(memberID string, writer state.Writer) (map[string]int,
 	reads := md.cfg.Reads.OfWriter(md.View, writer)
 	streams := members[0].Streams
 	maps.DeleteFunc(streams, func(topic string, _ int) bool {
-		authorized := sees(topic) && reads(topic)
-		return !authorized || !md.View.HasZnodes(topic)
+		return !sees(topic) || !reads(topic)
 	})
 	return streams, nil
 }
@@ -313,7 +311,6 @@ func (md *mode) turnSharedReason() {
 	}
 	explain := &statepb.ExplainSharedView{Group: md.name, Reason: md.sharedBecause, Nonconforming: md.nonconforming}
 	md.sched.put(&statepb.Command{
-		Level: feature.MemberViews,
-		Body:  &statepb.Command_ExplainSharedView{ExplainSharedView: explain},
+		Body: &statepb.Command_ExplainSharedView{ExplainSharedView: explain},
 	})
 }

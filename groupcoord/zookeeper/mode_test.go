@@ -84,13 +84,14 @@ func TestMembersThatReadTheLiveTreeGetASharedGenerationFirst(t *testing.T) {
 	}
 }
 
-// Below state.GroupFactsLevel, the generation stores the member whose listener failed.
-func TestFallbackWithoutStoredFactsLastsUntilItsMemberWithdrawsIt(t *testing.T) {
-	f := newFixtureAt(t, state.GroupFactsLevel-1)
+// Below state.GroupFactsLevel, the generation stored the member whose listener failed.
+func TestFallbackInAGenerationLastsUntilItsMemberWithdrawsIt(t *testing.T) {
+	f := newFixture(t)
 	f.configure(state.LegacyAssignment, state.AssignByCoordinator)
 	f.createTopic("t", 1)
 	a, b := f.startPair(jvmReader)
-	f.report(&pb.ExplainSharedView{Nonconforming: a.id})
+	f.group().mode.blame(a.id, failedInView)
+	f.report(&pb.ExplainSharedView{WithdrawnBy: b.id}) // gives the group a turn
 	expect(t, "blamed", f.row().Nonconforming, a.id)
 	a.own("t", 0)
 	f.failover()

@@ -25,11 +25,9 @@ type newPartitions struct {
 	sched *schedule
 	live  *membership
 	gen   *generation
-	mode  *mode
 
-	grown       []string        // topics that changed since the last turn
-	staleClaims []staleClaim    // partitions that get their offset once they are released
-	committers  map[string]bool // by member ID; see rememberCommitters
+	grown      []string        // topics that changed since the last turn
+	committers map[string]bool // by member ID; see rememberCommitters
 }
 
 func (np *newPartitions) topicChanged(topic string) { np.grown = append(np.grown, topic) }
@@ -50,7 +48,7 @@ func (np *newPartitions) findUnpublished() {
 
 // turnNewPartitions commits the start offsets that are due.
 func (np *newPartitions) turnNewPartitions() {
-	if len(np.grown)+len(np.staleClaims) == 0 {
+	if len(np.grown) == 0 {
 		return
 	}
 	mayPut := np.sched.mayPut()
@@ -63,7 +61,6 @@ func (np *newPartitions) turnNewPartitions() {
 		items = append(items, np.startOffsetsOf(name)...)
 	}
 	np.grown = nil
-	items = append(items, np.takeReleasedClaims()...)
 	if len(items) == 0 || !np.View.GateOn(np.name, state.GateOffset) {
 		return
 	}
@@ -76,27 +73,21 @@ func (np *newPartitions) turnNewPartitions() {
 	}}})
 }
 
-// startOffsetsOf returns the start offsets of a topic's unpublished partitions. It adds those that must wait
-// for a release to staleClaims instead.
+// startOffsetsOf returns the start offsets of a topic's unpublished partitions.
 func (np *newPartitions) startOffsetsOf(topic string) (items []*statepb.OffsetItem) {
 	t, exists := np.View.Topic(topic)
 	if !exists || t.Mirror != "" { // a mirror copies the offsets from its source
 		return nil
 	}
-	commits := np.hasCommittingReader(topic) && !np.mayResumeAfterOffset(topic)
-	waitsForReleases := np.View.Level() < state.GroupFactsLevel && np.mode.coordinated
+	if !np.hasCommittingReader(topic) || np.mayResumeAfterOffset(topic) {
+		return nil
+	}
 	first := int32(0)
 	if published, _ := np.gen.row.Topic(topic); published.ID == t.ID {
 		first = published.Partitions
 	}
 	for p := first; p < t.Partitions; p++ {
-		switch {
-		case !np.startsEmpty(topic, p):
-			// The group may have read its records before.
-		case waitsForReleases && np.hasStaleClaim(t, p):
-			partition := state.TopicIDPartition{Topic: t.ID, Partition: p}
-			np.staleClaims = append(np.staleClaims, staleClaim{partition, commits})
-		case commits && !np.hasOwnOffset(t, p):
+		if np.startsEmpty(topic, p) && !np.hasOwnOffset(t, p) {
 			items = append(items, startOffset(t, p))
 		}
 	}
@@ -116,40 +107,12 @@ func (np *newPartitions) hasOwnOffset(t *state.Topic, partition int32) bool {
 	return !np.hasStaleClaim(t, partition)
 }
 
-// takeReleasedClaims removes the staleClaims that need no longer wait, and returns their start offsets.
-func (np *newPartitions) takeReleasedClaims() (items []*statepb.OffsetItem) {
-	np.staleClaims = slices.DeleteFunc(np.staleClaims, func(claim staleClaim) bool {
-		t, exists := np.View.TopicByID(claim.Topic)
-		switch {
-		case !exists:
-			return true
-		case !np.mode.coordinated:
-			return true // in the shared view, the next owner does not wait for the start offset
-		case np.hasStaleClaim(t, claim.Partition):
-			return false
-		}
-		// Any offset is the former owner's position in the deleted topic.
-		if _, committed := np.View.Offset(np.name, t.Name, claim.Partition); committed || claim.commits {
-			items = append(items, startOffset(t, claim.Partition))
-		}
-		return true
-	})
-	return items
-}
-
 func startOffset(t *state.Topic, partition int32) *statepb.OffsetItem {
 	return &statepb.OffsetItem{Topic: t.Name, TopicId: t.ID[:], Partition: partition, LeaderEpoch: -1, RetentionMs: -1}
 }
 
-// staleClaim is a partition of a new topic whose owner znode was created for a deleted topic of the same
-// name. Until the owner releases it, it commits its position in the deleted topic, or the log end to which
-// it has reset that. Offset 0 is therefore committed after the release, before a view gets the partition.
-// From state.GroupFactsLevel, Apply marks such partitions instead.
-type staleClaim struct {
-	state.TopicIDPartition
-	commits bool // the partition gets a start offset even if it has none; see startOffsetsOf
-}
-
+// hasStaleClaim reports whether a partition's owner znode was created for a deleted topic of the same name.
+// Until the owner releases it, it commits its position in the deleted topic.
 func (np *newPartitions) hasStaleClaim(t *state.Topic, partition int32) bool {
 	owner := np.View.Holding(np.name, t.Name, partition).Owner
 	return owner != nil && owner.Stat.Czxid < t.Stat.Czxid

@@ -1,10 +1,8 @@
 package zookeeper
 
 import (
-	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
@@ -91,19 +89,17 @@ func TestNewPartitionStartsAtZeroOnlyForLibrariesThatStoreTheNextOffset(t *testi
 }
 
 func TestNewPartitionKeepsAnOffsetThatWasCommittedFirst(t *testing.T) {
-	for _, level := range []uint32{state.GroupFactsLevel - 1, state.GroupFactsLevel} {
-		for _, assignment := range []string{state.AssignByClient, state.AssignByCoordinator} {
-			f := newFixtureAt(t, level)
-			f.configure(state.LegacyAssignment, assignment)
-			f.createTopic("t", 1)
-			f.register("a", jvmReader)
-			f.commit(committer, "t", 0, 5)
-			f.together(func() {
-				f.addPartition("t")
-				f.commit("", "t", 1, 9)
-			})
-			expect(t, fmt.Sprint(assignment, " at level ", level), f.offset("t", 1), "9")
-		}
+	for _, assignment := range []string{state.AssignByClient, state.AssignByCoordinator} {
+		f := newFixture(t)
+		f.configure(state.LegacyAssignment, assignment)
+		f.createTopic("t", 1)
+		f.register("a", jvmReader)
+		f.commit(committer, "t", 0, 5)
+		f.together(func() {
+			f.addPartition("t")
+			f.commit("", "t", 1, 9)
+		})
+		expect(t, assignment, f.offset("t", 1), "9")
 	}
 }
 
@@ -147,26 +143,6 @@ func TestPositionInADeletedTopicIsReplaced(t *testing.T) {
 			})
 			expect(t, "offset", f.offset("t", 0), tc.want)
 		})
-	}
-}
-
-// In the shared view the next owner does not wait for the coordinator, so a late offset 0 could undo its commits.
-func TestStartOffsetAwaitsAReleaseOnlyWithViews(t *testing.T) {
-	for assignment, want := range map[string]string{state.AssignByCoordinator: "0", state.AssignByClient: "77"} {
-		f := newFixtureAt(t, state.GroupFactsLevel-1)
-		f.configure(state.LegacyAssignment, state.AssignByCoordinator)
-		f.createTopic("t", 1)
-		a := f.register("a", jvmReader)
-		a.follow(predict.Range)
-		f.commit(committer, "t", 0, 5)
-		f.deleteTopic("t")
-		f.createTopic("t", 1)
-		f.configure(state.LegacyAssignment, assignment)
-		f.commit("", "t", 0, 77)
-		f.pass(time.Second)
-		expect(t, "offset before the release", f.offset("t", 0), "77")
-		a.release("t", 0)
-		expect(t, assignment, f.offset("t", 0), want)
 	}
 }
 
@@ -261,42 +237,22 @@ func TestStartOffsetDoesNotReplaceACommitThatOvertakesIt(t *testing.T) {
 }
 
 func TestStartOffsetOfARecreatedPartitionInAView(t *testing.T) {
-	const withoutMarks = state.GroupFactsLevel - 1
-	for name, tc := range map[string]struct {
-		level                 uint32
-		commits, commitsLater bool   // before the deletion, and after the creation
-		before, after         string // the release
-	}{
-		"with marks":          {level: state.GroupFactsLevel, commits: true, before: "0", after: "0"},
-		"without marks":       {level: withoutMarks, commits: true, before: "none", after: "0"},
-		"first commit is old": {level: withoutMarks, commitsLater: true, before: "77", after: "0"},
-		"never commits":       {level: withoutMarks, before: "none", after: "none"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			f := newFixtureAt(t, tc.level)
-			f.configure(state.LegacyAssignment, state.AssignByCoordinator)
-			f.createTopic("t", 1)
-			a := f.register("a", jvmReader)
-			a.follow(predict.Range)
-			if tc.commits {
-				f.commit(committer, "t", 0, 5)
-			}
-			f.deleteTopic("t")
-			f.createTopic("t", 1)
-			if tc.commitsLater {
-				f.commit(committer, "t", 0, 77)
-			}
-			expect(t, "before the release", f.offset("t", 0), tc.before)
-			a.release("t", 0)
-			expect(t, "after the release", f.offset("t", 0), tc.after)
-		})
-	}
+	f := newFixture(t)
+	f.configure(state.LegacyAssignment, state.AssignByCoordinator)
+	f.createTopic("t", 1)
+	a := f.register("a", jvmReader)
+	a.follow(predict.Range)
+	f.commit(committer, "t", 0, 5)
+	f.deleteTopic("t")
+	f.createTopic("t", 1)
+	expect(t, "before the release", f.offset("t", 0), "0")
+	a.release("t", 0)
+	expect(t, "after the release", f.offset("t", 0), "0")
 }
 
-// Only below state.GroupFactsLevel, and only with views, does an old owner znode delay the start offset.
-func TestStartOffsetIsCommittedAtOnceIfNothingDelaysIt(t *testing.T) {
+func TestStartOffsetIsCommittedAtOnce(t *testing.T) {
 	for assignment, owned := range map[string]bool{state.AssignByClient: true, state.AssignByCoordinator: false} {
-		f := newFixtureAt(t, state.GroupFactsLevel-1)
+		f := newFixture(t)
 		f.configure(state.LegacyAssignment, assignment)
 		f.createTopic("t", 1)
 		a := f.register("a", jvmReader)
@@ -351,18 +307,4 @@ func TestStartOffsetNeedsAReaderThatIsPublishedAndRegistered(t *testing.T) {
 		f.addPartition("t")
 		expect(t, "offset", f.offset("t", 1), "none")
 	})
-}
-
-func TestStartOffsetStopsWaitingWhenItsTopicIsDeleted(t *testing.T) {
-	f := newFixtureAt(t, state.GroupFactsLevel-1)
-	f.configure(state.LegacyAssignment, state.AssignByCoordinator)
-	f.createTopic("t", 1)
-	a := f.register("a", jvmReader)
-	a.follow(predict.Range)
-	f.commit(committer, "t", 0, 5)
-	f.deleteTopic("t")
-	f.createTopic("t", 1)
-	f.deleteTopic("t")
-	a.release("t", 0)
-	expect(t, "proposed offsets", countProposals[*pb.Command_CommitOffsets](f), 0)
 }

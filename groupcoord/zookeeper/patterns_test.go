@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -50,16 +49,14 @@ func TestFilterWithoutExactlyOneExpression(t *testing.T) {
 func TestInternalTopicMatchesOnlyItsLiteralName(t *testing.T) {
 	withSecondExpression := strings.Replace(jvmFilter(state.OffsetsTopic), `":1}`, `":1,"x":1}`, 1)
 	for _, tc := range []struct {
-		level        uint32
 		registration string
 		covered      bool
 	}{
-		{state.GroupFactsLevel, jvmFilter(state.OffsetsTopic), true},
-		{state.GroupFactsLevel, jvmFilter(".*"), false},
-		{state.GroupFactsLevel, withSecondExpression, false},
-		{feature.InternalTopicZnodes - 1, jvmFilter(state.OffsetsTopic), false},
+		{jvmFilter(state.OffsetsTopic), true},
+		{jvmFilter(".*"), false},
+		{withSecondExpression, false},
 	} {
-		f := newFixtureAt(t, tc.level)
+		f := newFixture(t)
 		f.createTopic(state.OffsetsTopic, 1)
 		f.startPair(tc.registration)
 		_, covered := f.row().Topic(state.OffsetsTopic)

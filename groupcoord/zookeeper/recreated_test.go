@@ -26,10 +26,9 @@ func (c *consumer) writeOffset(offset int64) {
 func (c *consumer) sendOffset(offset int64) { c.f.commit(committer, "t", 0, offset) }
 
 // The owner of a deleted topic's partition commits its position, 77, around the topic's recreation. Only the
-// marks of state.GroupFactsLevel, which cover JVM consumers, replace it whenever it arrives. Without them,
+// marks of Apply, which cover JVM consumers, replace it whenever it arrives. Without them,
 // Apply takes the start offset for a late commit. The position then stays, as it does in ZooKeeper.
 func TestPositionOfAStaleOwnerInTheSharedView(t *testing.T) {
-	const withoutMarks = state.GroupFactsLevel - 1
 	timings := []func(f *fixture, commit func()){
 		func(f *fixture, commit func()) { // while the topic is absent
 			commit()
@@ -58,9 +57,8 @@ func TestPositionOfAStaleOwnerInTheSharedView(t *testing.T) {
 		registration string
 		want         string // the next owner's offset for each of the timings
 	}{
-		"JVM consumer":                   {state.GroupFactsLevel, "g_a", jvmReader, "0 0 0 0"},
-		"JVM consumer, without marks":    {withoutMarks, "g_a", jvmReader, "77 77 77 0"},
-		"kafka-node":                     {state.GroupFactsLevel, "g_a", kafkaNodeReader, "77 77 77 77"},
+		"JVM consumer":                   {state.MinServedLevel, "g_a", jvmReader, "0 0 0 0"},
+		"kafka-node":                     {state.MinServedLevel, "g_a", kafkaNodeReader, "77 77 77 77"},
 		"JVM consumer, newest level":     {state.MaxLevel, "g_a", jvmReader, "0 0 0 0"},
 		"another format":                 {state.MaxLevel, "g_a", lookalikeReader, "77 77 77 77"},
 		"another ID":                     {state.MaxLevel, "a", jvmReader, "77 77 77 77"},

@@ -59,8 +59,7 @@ func (sc *schedule) put(cmd *statepb.Command) {
 	sc.inFlight.beginPut(sc.putting, sc.name)
 }
 
-// tooLargePause is the back-off after a command that was too large for the log. It cannot succeed
-// until an operator raises the feature level.
+// tooLargePause is the back-off after a command that was too large for the log.
 const tooLargePause = 10 * time.Second
 
 // staleViewPause is the back-off after Apply has rejected views because a member claimed or released.

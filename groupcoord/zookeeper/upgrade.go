@@ -5,7 +5,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// turnLeftovers removes reservations, which Apply creates below feature.PlainClaims, and the fences
+// turnLeftovers removes reservations, which Apply created below state.PlainClaimsLevel, and the fences
 // that a coordinator of version 0.2.0 stored. A reservation keeps other consumers from claiming an
 // expired member's partition. A fence barred one connection from fetching a partition.
 func (gn *generation) turnLeftovers() {

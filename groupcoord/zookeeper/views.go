@@ -7,7 +7,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -385,7 +384,8 @@ func (vs *views) unowned(p state.TopicIDPartition) bool {
 
 // returnsToOwner reports whether a member may get a partition of a recreated topic although it still has
 // the owner znode from the deleted one. Waiting for that release would cost a 0.8.1 consumer a second
-// rebalance, because it releases only after it has read its view.
+// rebalance, because it releases only after it has read its view. Apply ignores the position in the deleted
+// topic that the owner still commits.
 func (vs *views) returnsToOwner(m *viewMember, p state.TopicIDPartition) bool {
 	// Only the generation that reveals a topic makes this exception. Until then the published one has no partitions
 	// for it, because the topic was deleted or has never been published.
@@ -393,11 +393,6 @@ func (vs *views) returnsToOwner(m *viewMember, p state.TopicIDPartition) bool {
 	switch {
 	case published.Partitions != 0:
 		return false // the members already see a topic of this name
-	case vs.View.Level() < state.GroupFactsLevel:
-		// The owner still commits its position in the deleted topic, which would skip records of the new one. From this
-		// feature level, Apply ignores such commits. Below it, the partition must wait for the release, after which
-		// the coordinator commits offset 0 (newpartitions.go).
-		return false
 	case vs.View.ClaimOf(vs.name, m.id, p) == nil:
 		return false // the owner znode, which goes by the topic's name, is not this member's
 	}
@@ -411,11 +406,8 @@ func (vs *views) proposeChanges(members []*viewMember, newGeneration bool, kafka
 		cmd.Generation = vs.gen.row.Number
 		cmd.Revision = vs.gen.row.Revision
 	}
-	kafkaSideChanged := false
-	if vs.View.Level() >= state.GroupFactsLevel { // older feature levels cannot store the digest
-		cmd.KafkaSide = []byte(kafkaSide)
-		kafkaSideChanged = vs.gen.row.HasViews() && vs.gen.row.KafkaSide != kafkaSide
-	}
+	cmd.KafkaSide = []byte(kafkaSide)
+	kafkaSideChanged := vs.gen.row.HasViews() && vs.gen.row.KafkaSide != kafkaSide
 	switch {
 	case newGeneration:
 		cmd.Next = vs.nextGeneration(members, kafkaSide)
@@ -433,7 +425,7 @@ func (vs *views) proposeChanges(members []*viewMember, newGeneration bool, kafka
 	}
 	vs.converged = false
 	vs.checkAt = vs.Now // a rejection changes no row, and so would cause no reconciliation; sched adds a back-off
-	vs.sched.put(&statepb.Command{Level: feature.MemberViews, Body: &statepb.Command_PublishViews{PublishViews: cmd}})
+	vs.sched.put(&statepb.Command{Body: &statepb.Command_PublishViews{PublishViews: cmd}})
 	return true
 }
 

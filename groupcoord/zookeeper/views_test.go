@@ -67,16 +67,14 @@ func TestViewsEndForAMemberThatDoesNotClaimLikeTheJVMConsumer(t *testing.T) {
 // The owner znode of a deleted topic gives its member no right to a partition that somebody else holds.
 func TestRecreatedPartitionReturnsToItsOwnerOnlyIfItIsFree(t *testing.T) {
 	for name, tc := range map[string]struct {
-		level   uint32
 		classic bool
 		want    string
 	}{
-		"free":                             {state.GroupFactsLevel, false, "t/0"},
-		"a classic member may hold it":     {state.GroupFactsLevel, true, ""},
-		"its offset waits for the release": {state.GroupFactsLevel - 1, false, ""},
+		"free":                         {false, "t/0"},
+		"a classic member may hold it": {true, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newFixtureAt(t, tc.level)
+			f := newFixture(t)
 			f.configure(state.LegacyAssignment, state.AssignByCoordinator)
 			f.createTopic("t", 1)
 			a := f.register("a", jvmReader)

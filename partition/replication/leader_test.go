@@ -32,9 +32,9 @@ func apply(t *testing.T, s *state.State, c *pb.Command) *pb.Result {
 func leader(t *testing.T) *Leader {
 	s := state.New()
 	var epochs [4]id.BrokerEpoch
-	apply(t, s, &pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: 1}}})
+	apply(t, s, &pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: state.MinServedLevel}}})
 	for b := int32(1); b <= 3; b++ {
-		r := apply(t, s, &pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: string('a' + b), Nonce: "n", WantedId: b, MinLevel: 1, MaxLevel: 1,
+		r := apply(t, s, &pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: string('a' + b), Nonce: "n", WantedId: b, MinLevel: 1, MaxLevel: state.MinServedLevel,
 			Rack: []string{"", "a", "b", "b"}[b], Endpoints: []*pb.Endpoint{{Listener: "L", Host: "h", Port: b}}}}})
 		epochs[b] = id.BrokerEpoch(r.Epoch)
 	}

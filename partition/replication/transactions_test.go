@@ -18,7 +18,7 @@ const producerEpoch = 2
 func withTransaction(t *testing.T, phase state.TransactionPhase) (v *state.View, topic id.TopicID, producer int64) {
 	s := state.New()
 	topic = id.TopicID{1}
-	const level = state.TransactionsLevel
+	const level = state.MinServedLevel
 	apply(t, s, &pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: level}}})
 	apply(t, s, &pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
 		DirectoryId: "d", Nonce: "n", WantedId: 1, MinLevel: 1, MaxLevel: level,

@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -39,7 +38,6 @@ func TestAcquisitionsLastWhileNoOtherLeaderWrites(t *testing.T) {
 		"an unclean election": {func(c *cluster) { c.elect(2, false, 2); c.elect(1, true, 1) }, "[{0 9 1}]"},
 	} {
 		c := newCluster(t, 1)
-		c.must(&statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: feature.ElectionRecords}}})
 		c.write(0, 2)
 		m := c.leader(1)
 		fetched(t, m, "a", 5)

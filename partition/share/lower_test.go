@@ -7,7 +7,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/partition/share/inflight"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -15,7 +14,6 @@ import (
 // log end.
 func TestLoweringKeepsAcknowledgementsBelowTheLogEnd(t *testing.T) {
 	c := newCluster(t, 1)
-	c.must(&statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: state.Release05Level}}})
 	load := func() (records *inflight.Records, began uint64) {
 		row, ok := c.View().SharePartition("g", topic, 0)
 		if !ok {

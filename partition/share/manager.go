@@ -359,7 +359,7 @@ const proposeTimeout = 15 * time.Second
 func (m *Manager) propose(ctx context.Context, row *statepb.WriteSharePartition) error {
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
-	cmd := &statepb.Command{Level: state.ShareLevel, Body: &statepb.Command_WriteSharePartition{WriteSharePartition: row}}
+	cmd := &statepb.Command{Body: &statepb.Command_WriteSharePartition{WriteSharePartition: row}}
 	if why := m.deps.Full(m.deps.Views.View(), cmd); why != "" {
 		return fmt.Errorf("%w: %s", errFull, why)
 	}

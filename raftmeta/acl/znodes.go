@@ -18,7 +18,7 @@ const (
 
 	// EscapedRoot holds the ACLs of names that are not znode paths, such as the prefix "sales/". They
 	// are percent-encoded below a copy of the other two roots. Only KRaft-based Kafka can store such
-	// names, and nodes before feature.EscapedACLs ignore them.
+	// names.
 	EscapedRoot = "/kafka-acl-extended/escaped"
 )
 

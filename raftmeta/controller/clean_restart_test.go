@@ -2,15 +2,11 @@ package controller
 
 import (
 	"testing"
-
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
-	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // pykafka and kafka-node rebalance whenever /brokers/ids changes.
 func TestBrokerZnodeOutlastsACleanRestart(t *testing.T) {
 	f := newFixture(t, 2)
-	f.apply(&statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: state.Release04Level}}})
 	f.begin(0)
 	f.run(second, 1, 2)
 	before := f.row(2).Stat

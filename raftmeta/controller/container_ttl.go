@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -29,7 +28,6 @@ func (c *Controller) decideUnused(out []Decision, now time.Duration) []Decision 
 		return out
 	}
 	return append(out, c.newDecision(&statepb.Command{
-		Level: state.TransientLevel,
-		Body:  &statepb.Command_RemoveUnused{RemoveUnused: &statepb.RemoveUnused{Paths: paths}},
+		Body: &statepb.Command_RemoveUnused{RemoveUnused: &statepb.RemoveUnused{Paths: paths}},
 	}, pendingCommand{broker: id.NoBroker}))
 }

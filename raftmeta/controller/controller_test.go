@@ -32,7 +32,7 @@ const second = time.Second
 
 func newFixture(t interface{ Fatalf(string, ...any) }, brokers int) *fixture {
 	f := &fixture{t: t, st: state.New(), now: 1000 * second, last: 1000 * second, epoch: map[id.BrokerID]id.BrokerEpoch{}}
-	f.apply(&statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: "c", Level: 1}}})
+	f.apply(&statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: "c", Level: state.MinServedLevel}}})
 	f.apply(&statepb.Command{Body: &statepb.Command_TermStarted{TermStarted: &statepb.TermStarted{Broker: 1}}})
 	for b := 1; b <= brokers; b++ {
 		f.register(id.BrokerID(b), "first")
@@ -294,7 +294,7 @@ func TestShutdownUnlistsAllButTheLastBroker(t *testing.T) {
 	if f.c.Goodbye(2, f.epoch[2]-1) || !f.c.Goodbye(2, f.epoch[2]) {
 		t.Fatal("a controlled shutdown must be accepted only for the current broker epoch")
 	}
-	f.decide()
+	f.run(HideAfter+second, 1)
 	if r := f.row(2); r.Liveness != state.Left || r.Visible {
 		t.Fatalf("%+v", r)
 	}
@@ -304,7 +304,7 @@ func TestShutdownUnlistsAllButTheLastBroker(t *testing.T) {
 		t.Fatalf("the last broker must stay in /brokers/ids: %+v", r)
 	}
 	f.register(2, "second")
-	f.run(second, 2)
+	f.run(HideAfter+second, 2)
 	if f.row(1).Visible {
 		t.Fatal("a stopped broker stays in /brokers/ids although another is live")
 	}
@@ -868,7 +868,6 @@ func TestReassignmentIsCompleted(t *testing.T) {
 			DirectoryId: fmt.Sprint("d", b+1), Nonce: "newer", WantedId: b + 1, MinLevel: 1, MaxLevel: state.MaxLevel}}})
 		f.epoch[id.BrokerID(b+1)] = id.BrokerEpoch(r.Epoch)
 	}
-	f.apply(&statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: state.ReassignLevel}}})
 	f.topic("t", 1, 2)
 	f.begin(0)
 	f.run(second, 1, 2, 3, 4)

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -22,7 +21,7 @@ type excessCheck struct {
 // decideDeletedTopics ends the delete delays of topics that exceed the bound on deleted topics.
 func (c *Controller) decideDeletedTopics(out []Decision, now time.Duration) []Decision {
 	_, inFlight := c.pending[c.excess.decision]
-	if inFlight || now < c.excess.next || c.view.Level() < feature.DeletedTopicBound {
+	if inFlight || now < c.excess.next {
 		return out
 	}
 	c.excess.next = now + excessCheckInterval
@@ -34,7 +33,7 @@ func (c *Controller) decideDeletedTopics(out []Decision, now time.Duration) []De
 		return out
 	}
 	body := &statepb.Command_ForgetDeletedTopics{ForgetDeletedTopics: forget}
-	d := c.newDecision(&statepb.Command{Level: feature.DeletedTopicBound, Body: body}, pendingCommand{broker: id.NoBroker})
+	d := c.newDecision(&statepb.Command{Body: body}, pendingCommand{broker: id.NoBroker})
 	c.excess.decision = d.ID
 	return append(out, d)
 }

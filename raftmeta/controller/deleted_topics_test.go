@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -12,12 +11,6 @@ func TestDeletedTopicsAreBoundedOldestFirst(t *testing.T) {
 	f := newFixture(t, 1)
 	f.begin(0)
 	f.c.MaxMetadataBytes = 20_000
-	raise := func(level uint32) {
-		if r := f.apply(&statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: level}}}); r.Code != statepb.Code_OK {
-			t.Fatal(r)
-		}
-	}
-	raise(state.Release04Level)
 	const deleted = 30
 	for n := range deleted {
 		f.now += second / 100
@@ -25,11 +18,6 @@ func TestDeletedTopicsAreBoundedOldestFirst(t *testing.T) {
 			Name: "t", TopicId: fmt.Appendf(nil, "%16d", n), Assignments: []*statepb.Assignment{{Replicas: []int32{1}}}}}})
 		f.apply(&statepb.Command{Body: &statepb.Command_DeleteTopic{DeleteTopic: &statepb.DeleteTopic{Name: "t", DefaultDelayMs: 1e9}}})
 	}
-	f.run(second, 1)
-	if len(f.v.DeletedTopics()) != deleted {
-		t.Fatal("the controller proposed a command that version 0.4.0 does not know")
-	}
-	raise(state.Release05Level)
 	f.run(second, 1)
 	kept := f.v.DeletedTopics()
 	if len(kept) == 0 || f.v.ClientBytes() > f.c.MaxMetadataBytes/2 || string(kept[0].Topic.ID[:]) != fmt.Sprintf("%16d", deleted-len(kept)) {

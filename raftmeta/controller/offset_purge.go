@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -27,8 +26,7 @@ func (c *Controller) decidePurge(out []Decision, now time.Duration, at func(time
 		return out
 	}
 	step := c.newDecision(&statepb.Command{
-		Level: feature.OffsetSteps,
-		Body:  &statepb.Command_PurgeOffsets{PurgeOffsets: &statepb.PurgeOffsets{}},
+		Body: &statepb.Command_PurgeOffsets{PurgeOffsets: &statepb.PurgeOffsets{}},
 	}, pendingCommand{broker: id.NoBroker})
 	c.purge = purge{decision: step.ID, next: now + purgeInterval}
 	return append(out, step)

@@ -68,6 +68,6 @@ func (c *Controller) decideReassignments(out []Decision) []Decision {
 	if len(done) == 0 {
 		return out
 	}
-	return append(out, c.newDecision(&statepb.Command{Level: state.ReassignLevel, Body: &statepb.Command_CompleteReassignments{
+	return append(out, c.newDecision(&statepb.Command{Body: &statepb.Command_CompleteReassignments{
 		CompleteReassignments: &statepb.CompleteReassignments{Reassigned: done}}}, f))
 }

@@ -59,7 +59,7 @@ func (c *Controller) forgetTransactionalIDs(out []Decision, now time.Duration) [
 		return out
 	}
 	body := &statepb.Command_ForgetTransactionalIds{ForgetTransactionalIds: cmd}
-	return append(out, c.newDecision(&statepb.Command{Level: state.TransactionsLevel, Body: body}, pendingCommand{broker: id.NoBroker}))
+	return append(out, c.newDecision(&statepb.Command{Body: body}, pendingCommand{broker: id.NoBroker}))
 }
 
 // transactionalIDExpiryMs returns the cluster-wide dynamic setting if it is a positive int32, else the static

@@ -14,7 +14,6 @@ func TestOnlyIdleTransactionalIDsExpire(t *testing.T) {
 		f.apply(&statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{
 			DirectoryId: "d1", Nonce: "newer", WantedId: 1, MinLevel: 1, MaxLevel: state.MaxLevel,
 		}}})
-		f.apply(&statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: state.TransactionsLevel}}})
 		f.apply(&statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{
 			Type: "brokers", Name: state.AllBrokers, ZnodeVersion: -1,
 			Entries: []*statepb.ConfigEntry{{Name: "transactional.id.expiration.ms", Value: dynamic}},

@@ -18,9 +18,6 @@ func TestTransactionsAndIDsExpire(t *testing.T) {
 	f := newFixture(t, 1)
 	f.apply(&statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{
 		DirectoryId: "d1", Nonce: "newer", WantedId: 1, MinLevel: 1, MaxLevel: state.MaxLevel}}})
-	if r := f.apply(&statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: state.TransactionsLevel}}}); r.Code != statepb.Code_OK {
-		t.Fatal(r)
-	}
 	b, _ := f.v.Broker(1)
 	f.epoch[1] = b.Epoch
 	f.topic("t", 1)
@@ -104,7 +101,6 @@ func TestExpiryKeepsUpWithLeakedIDs(t *testing.T) {
 	f := newFixture(t, 1)
 	f.apply(&statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{
 		DirectoryId: "d1", Nonce: "newer", WantedId: 1, MinLevel: 1, MaxLevel: state.MaxLevel}}})
-	f.apply(&statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: state.TransactionsLevel}}})
 	b, _ := f.v.Broker(1)
 	f.epoch[1] = b.Epoch
 	f.begin(0)

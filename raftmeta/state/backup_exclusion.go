@@ -3,7 +3,6 @@ package state
 import (
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 )
 
@@ -11,7 +10,7 @@ import (
 // can also set it on a tiered topic, where it is not: tiered records are the backup's objects.
 func (v *View) ExcludedFromBackup(topic string) bool {
 	disabled := strings.EqualFold(strings.TrimSpace(v.topicValue(topic, setting.BackupEnable.Name)), "false")
-	if !disabled || v.meta.Level < feature.BackupExclusion {
+	if !disabled || v.meta.Level < BackupExclusionLevel {
 		return false
 	}
 	t, ok := v.Topic(topic)

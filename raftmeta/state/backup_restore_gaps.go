@@ -2,7 +2,6 @@ package state
 
 import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -22,9 +21,9 @@ func (v *View) RestoreGaps(t id.TopicID, partition int32) []*RestoreGap {
 }
 
 func (s *backupOwner) allowRestoreGaps(c *statepb.AllowRestoreGaps) *statepb.Result {
-	if s.meta.Level < feature.RestoreGaps {
+	if s.meta.Level < RestoreGapsLevel {
 		return s.refuse(statepb.Code_LEVEL, "needs feature level %d, the cluster is at %d",
-			feature.RestoreGaps, s.meta.Level)
+			RestoreGapsLevel, s.meta.Level)
 	}
 	for _, topicID := range c.TopicIds {
 		if old, ok := s.topicRestores.get(string(topicID)); ok {

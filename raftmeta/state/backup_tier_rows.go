@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 )
 
@@ -51,7 +50,7 @@ func (v *View) HasTiers(t id.TopicID) (has bool) {
 // compacted, mirrored or internal topic, where it is not. A cleanup policy in a broker's
 // configuration file is not known here.
 func (v *View) Tiered(topic string) bool {
-	return v.meta.Level >= feature.ObjectStorage && v.tiered(topic)
+	return v.meta.Level >= ObjectStorageLevel && v.tiered(topic)
 }
 
 func (t *tables) tiered(topic string) bool {

@@ -2,7 +2,6 @@ package state
 
 import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -23,7 +22,7 @@ func (s *backupOwner) commitTiers(c *statepb.CommitTiers) *statepb.Result {
 // compare-and-set on the leader epoch and the manifest, so that no upload replaces a later one.
 func (s *backupOwner) commitTier(c *statepb.TierCommit) *statepb.Result {
 	// A metadata recovery may have lost the row and remote.storage.enable, so the topic need not be tiered.
-	recovered := c.Recovered && s.meta.Level >= feature.TierRecovery
+	recovered := c.Recovered && s.meta.Level >= TierRecoveryLevel
 	t, old, r := s.tierInEpoch(c.TopicId, c.Partition, c.LeaderEpoch, recovered)
 	switch {
 	case r != nil:

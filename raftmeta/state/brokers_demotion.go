@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -22,8 +21,8 @@ func (v *View) Demoted(b id.BrokerID) bool {
 // setBrokerDemoted only sets the flag. Partition leaders change the ISRs, because they alone know
 // which followers can take the broker's place.
 func (s *brokersOwner) setBrokerDemoted(c *statepb.SetBrokerDemoted) *statepb.Result {
-	if s.meta.Level < feature.Demotion {
-		return s.refuse(statepb.Code_LEVEL, "needs feature level %d, the cluster is at %d", feature.Demotion, s.meta.Level)
+	if s.meta.Level < DemotionLevel {
+		return s.refuse(statepb.Code_LEVEL, "needs feature level %d, the cluster is at %d", DemotionLevel, s.meta.Level)
 	}
 	old, ok := s.brokers.get(keyU32(uint32(c.Broker)))
 	if !ok || uint64(old.Epoch) != c.Epoch || old.Liveness != Live {

@@ -2,7 +2,6 @@ package state
 
 import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -32,7 +31,7 @@ func (s *brokersOwner) oldLevelOmitDetails(b *Broker) {
 	if s.meta.Level < EligibleLevel {
 		b.MinISR = 0
 	}
-	if s.meta.Level < feature.ListenerDetails {
+	if s.meta.Level < ListenerDetailsLevel {
 		for i := range b.Endpoints {
 			b.Endpoints[i].Protocol = ""
 		}
@@ -41,13 +40,13 @@ func (s *brokersOwner) oldLevelOmitDetails(b *Broker) {
 
 // oldLevelIgnoresRackChanges reports whether a broker keeps its znode when it returns in another rack.
 func (s *brokersOwner) oldLevelIgnoresRackChanges() bool {
-	return s.meta.Level < feature.ListenerDetails
+	return s.meta.Level < ListenerDetailsLevel
 }
 
 // oldLevelHideAtShutdown removes the znode of a broker that has shut down in the entry that fences it.
 // At later levels the znode outlasts a quick restart.
 func (s *brokersOwner) oldLevelHideAtShutdown(c *statepb.FenceBroker) {
-	if c.Left && s.meta.Level < feature.LastingBrokerZnodes {
+	if c.Left && s.meta.Level < LastingBrokerZnodesLevel {
 		s.setBrokerVisible(&statepb.SetBrokerVisible{Broker: c.Broker, Epoch: c.Epoch})
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -26,10 +25,10 @@ func (v *View) RefusesRole(c *statepb.RegisterBroker) string {
 func refusesRole(level uint32, old *Broker, c *statepb.RegisterBroker) string {
 	switch {
 	case !c.ControllerOnly:
-	case level < feature.ControllerOnlyNodes:
+	case level < ControllerOnlyNodesLevel:
 		return fmt.Sprintf(
 			"process.roles=controller needs feature level %d, and the cluster is at %d: run `barnabas cluster level`",
-			feature.ControllerOnlyNodes, level)
+			ControllerOnlyNodesLevel, level)
 	case old != nil && !old.ControllerOnly: // partitions may list it as a replica
 		return fmt.Sprintf(
 			"node %d is a broker and cannot change to process.roles=controller: add the role broker, or use an empty directory and a new node.id",

@@ -7,7 +7,7 @@ type Endpoint struct {
 	Listener string
 	Host     string
 	Port     int32
-	Protocol string // empty below feature.ListenerDetails; see SecurityProtocol
+	Protocol string // empty below ListenerDetailsLevel; see SecurityProtocol
 }
 
 // Liveness is a broker's registration state.
@@ -52,7 +52,7 @@ func (b *Broker) Endpoint(listener string) (Endpoint, bool) {
 }
 
 // SecurityProtocol returns PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. For a broker that registered
-// below feature.ListenerDetails it goes by the listener's name, and returns "" for a custom name.
+// below ListenerDetailsLevel it goes by the listener's name, and returns "" for a custom name.
 func (p *Endpoint) SecurityProtocol() string {
 	if p.Protocol != "" {
 		return p.Protocol

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -41,7 +40,7 @@ func (s *clusterOwner) bootstrap(c *statepb.Bootstrap) *statepb.Result {
 		panic(newer("the cluster was founded at feature level %d, this build serves %d to %d", c.Level, MinLevel, MaxLevel))
 	}
 	s.meta.ClusterID, s.meta.Level = c.ClusterId, c.Level
-	s.meta.MemberViews = c.MemberViews && c.Level >= feature.MemberViews
+	s.meta.MemberViews = c.MemberViews && c.Level >= MemberViewsLevel
 	zx := s.zxid()
 	s.znodesOwner.createRoots(zx)
 	return &statepb.Result{Zxid: int64(zx)}

@@ -44,7 +44,7 @@
 // reproduce what older builds did, faults included. Where a level has changed a rule, the older
 // behavior is often a function in x_oldlevels.go whose name begins with oldLevel. At the newest level such
 // a function does nothing and returns zero values, so a reader of today's rules can skip it. Elsewhere the
-// code compares the level with a constant that names the change (levels.go and internal/cluster/feature).
+// code compares the level with a constant that names the change (levels.go).
 //
 // # Terms
 //
@@ -84,7 +84,7 @@
 // ZooKeeper-based consumers:
 //   - A registration is a consumer's znode in /consumers/<group>/ids.
 //   - A claim is an owner znode, in /consumers/<group>/owners. "Owner" then means the consumer, and not
-//     the writer of a table. Below feature.PlainClaims, a reservation briefly keeps an expired session's
+//     the writer of a table. Below PlainClaimsLevel, a reservation briefly keeps an expired session's
 //     partition for it.
 //   - A generation is a frozen copy of registrations and topics that members are "shown" instead of
 //     the live tree, so that all compute the same assignment. A placeholder is a synthetic

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -9,7 +8,7 @@ import (
 // is applied, and the result is that part's refusal, with its index in Value.
 func (s *State) multi(session int64, c *statepb.Multi) *statepb.Result {
 	// The same message also carries independent requests (envelope_pipeline.go).
-	if len(c.Pipeline) > 0 && s.meta.Level >= feature.PipelinedWrites {
+	if len(c.Pipeline) > 0 && s.meta.Level >= PipelinedWritesLevel {
 		return s.pipeline(session, c.Pipeline)
 	}
 	for _, part := range c.Parts {

@@ -14,7 +14,7 @@ const (
 	GateGenerations Gate = "barrier"     // generations: held joins, merged events, one view for all
 	GateClaim       Gate = "claim"       // a claim waits until the previous owner releases the partition
 	GateOffset      Gate = "offset"      // members' reads of offsets wait for the release
-	GateReservation Gate = "reservation" // below feature.PlainClaims, an expired session's partitions take one more entry to become free
+	GateReservation Gate = "reservation" // below PlainClaimsLevel, an expired session's partitions take one more entry to become free
 	GateDelete      Gate = "delete"      // owners are deleted by their own sessions and by tools only
 	GateGaveUp      Gate = "ghost"       // sessions of members that gave up are expired
 	GateDialect     Gate = "dialect"     // members with incompatible client libraries are rejected

@@ -9,7 +9,7 @@ import (
 )
 
 // Kafka keeps ZooKeeper-based and Kafka-protocol groups apart, so unrelated applications may have
-// the same group ID. From feature.UnrelatedConsumers, Kafka-protocol members restrict the claims and commits of
+// the same group ID. From UnrelatedConsumersLevel, Kafka-protocol members restrict the claims and commits of
 // ZooKeeper-based consumers only in topics that they may consume.
 
 // SubscribedTopics returns the topic names in a classic consumer's metadata. It reads only the

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -207,7 +206,7 @@ func (s *groupsOwner) deleteGroup(c *statepb.DeleteGroup) *statepb.Result {
 		return &statepb.Result{Zxid: int64(s.meta.ZXID)}
 	}
 	zx := s.zxid()
-	if c.KeepZookeeper && s.meta.Level >= feature.OffsetStores {
+	if c.KeepZookeeper && s.meta.Level >= OffsetStoresLevel {
 		if znodesRemain := s.offsetsOwner.deleteKafkaOffsets(c.Group, zx); znodesRemain {
 			s.bumpGroupVersion(c.Group) // every group directory has a row
 			return &statepb.Result{Zxid: int64(zx)}

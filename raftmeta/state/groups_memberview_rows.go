@@ -5,7 +5,6 @@ import (
 	"strconv"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 )
 
@@ -101,7 +100,7 @@ const (
 )
 
 // DefaultLegacyAssignment returns the default of ClusterLegacyAssignment. Migrated clusters, and those
-// created before feature.MemberViews, keep the behavior that their consumers know.
+// created before MemberViewsLevel, keep the behavior that their consumers know.
 func (v *View) DefaultLegacyAssignment() string {
 	if v.meta.MemberViews {
 		return AssignAuto
@@ -111,7 +110,7 @@ func (v *View) DefaultLegacyAssignment() string {
 
 // LegacyAssignment returns a group's effective value of that setting, and a sentence on its source.
 func (v *View) LegacyAssignment(group string) (value, source string) {
-	if v.Level() < feature.MemberViews {
+	if v.Level() < MemberViewsLevel {
 		return AssignByClient, "assignment by the coordinator needs feature level 8"
 	}
 	if !v.GateOn(group, GateGenerations) {

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -23,8 +22,8 @@ func (s *groupsOwner) publishViews(c *statepb.PublishViews) *statepb.Result {
 		old = &ZooKeeperGroup{Group: c.Group}
 	}
 	switch _, exists := s.groups.get(c.Group); {
-	case s.meta.Level < feature.MemberViews:
-		return s.refuse(statepb.Code_LEVEL, "member views need feature level %d", feature.MemberViews)
+	case s.meta.Level < MemberViewsLevel:
+		return s.refuse(statepb.Code_LEVEL, "member views need feature level %d", MemberViewsLevel)
 	case !exists:
 		return s.refuse(statepb.Code_UNKNOWN_GROUP, "there is no group %s", c.Group)
 	case c.Generation != old.Number, c.Revision != old.Revision, c.Next == nil && !old.Coordinated:
@@ -173,8 +172,8 @@ func (s *groupsOwner) checkViewClaim(session int64, c *statepb.ClaimOwner) *stat
 func (s *groupsOwner) explainSharedView(c *statepb.ExplainSharedView) *statepb.Result {
 	old, ok := s.zooKeeperGroups.get(c.Group)
 	switch {
-	case s.meta.Level < feature.MemberViews:
-		return s.refuse(statepb.Code_LEVEL, "member views need feature level %d", feature.MemberViews)
+	case s.meta.Level < MemberViewsLevel:
+		return s.refuse(statepb.Code_LEVEL, "member views need feature level %d", MemberViewsLevel)
 	case !ok:
 		return s.refuse(statepb.Code_STALE, "group %s has no generation", c.Group)
 	}

@@ -3,7 +3,6 @@ package state
 import (
 	"slices"
 
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -15,15 +14,15 @@ func oldLevelCountsPersistentZnodes(level uint32) bool { return level < liveCons
 
 // oldLevelHoldsEveryTopic reports whether the members of a group whose assignment is not known here are
 // taken to hold the partitions of all topics, even of those to which none subscribes.
-func oldLevelHoldsEveryTopic(level uint32) bool { return level < feature.UnrelatedConsumers }
+func oldLevelHoldsEveryTopic(level uint32) bool { return level < UnrelatedConsumersLevel }
 
 // oldLevelMarksForJVMLookalikes reports whether every member with DialectJVM causes a deletionMark.
 func oldLevelMarksForJVMLookalikes(level uint32) bool { return level < exactJVMConsumersLevel }
 
 // oldLevelGatesEveryLibrary reports whether the gates ignore which client library wrote a znode.
-func (s *groupsOwner) oldLevelGatesEveryLibrary() bool { return s.meta.Level < feature.PlainClaims }
+func (s *groupsOwner) oldLevelGatesEveryLibrary() bool { return s.meta.Level < PlainClaimsLevel }
 
-// Below feature.PlainClaims, the partitions of an expired session are reserved for its consumer, until
+// Below PlainClaimsLevel, the partitions of an expired session are reserved for its consumer, until
 // ReleaseOwners or the next claim ends the reservation. A reservation can outlast a raise of the level,
 // so the code that reads or ends one runs at every level.
 
@@ -31,7 +30,7 @@ func (s *groupsOwner) oldLevelGatesEveryLibrary() bool { return s.meta.Level < f
 // reserved for another consumer.
 func (s *groupsOwner) oldLevelCheckClaim(session int64, c *statepb.ClaimOwner) *statepb.Result {
 	partition, _ := claimPartition(c.Name)
-	if partition < 0 || s.meta.Level >= feature.PlainClaims {
+	if partition < 0 || s.meta.Level >= PlainClaimsLevel {
 		return nil
 	}
 	var taken *statepb.Result
@@ -63,7 +62,7 @@ type owned struct {
 
 // oldLevelReservations lists an expiring session's partitions in groups with GateReservation on.
 func (s *groupsOwner) oldLevelReservations(ses *Session) []owned {
-	if s.meta.Level >= feature.PlainClaims {
+	if s.meta.Level >= PlainClaimsLevel {
 		return nil
 	}
 	var all []owned

@@ -10,7 +10,6 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -65,10 +64,7 @@ func (f *fixture) wantSides(want string) {
 	}
 }
 
-func TestSettingHasTheLevelOfSeparateSides(t *testing.T) {
-	if setting.LegacySides.Level != SeparateSidesLevel || setting.ClusterLegacySides.Level != SeparateSidesLevel {
-		t.Fatalf("the settings need level %d and %d", setting.LegacySides.Level, setting.ClusterLegacySides.Level)
-	}
+func TestSettingSeparatesSidesOnlyFromItsLevel(t *testing.T) {
 	f := foundedAt(t, SeparateSidesLevel-1)
 	f.ok(commit("g", "t", 0, 5))
 	f.ok(setSides("separate")) // version 0.8.0 would only store it

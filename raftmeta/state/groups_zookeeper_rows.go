@@ -56,7 +56,7 @@ type ShownTopic struct {
 }
 
 // Reservation keeps a partition from everybody but the consumer whose session expired while it had it.
-// Only logs below feature.PlainClaims create reservations, and the coordinator releases them immediately.
+// Only logs below PlainClaimsLevel create reservations, and the coordinator releases them immediately.
 type Reservation struct {
 	Topic     string // as in the owner's path: pykafka may write b'topic'
 	Name      string // of the owner znode

@@ -2,7 +2,7 @@ package state
 
 import "github.com/barnabas-mq/barnabas/internal/base/id"
 
-// These rules define what `cluster cleanup` may delete. From feature.CheckedCleanup, Apply checks them again,
+// These rules define what `cluster cleanup` may delete. From CheckedCleanupLevel, Apply checks them again,
 // so a write that precedes the deletion in the log always prevents it.
 
 // ZnodeIdle reports whether z is persistent, and for idleMs has not been written or lost a child.

@@ -8,26 +8,10 @@ const (
 	MinServedLevel = release09Level
 	// TransactionsLevel enables transactions.
 	TransactionsLevel = 2
-	// StreamsLevel enables streams groups.
-	StreamsLevel = 2
-	// ShareLevel enables share groups.
-	ShareLevel = 2
-	// UnregisterLevel enables unregistering brokers.
-	UnregisterLevel = 2
 	// QuotasLevel enables quotas per user and client ID, and per IP address.
 	QuotasLevel = 2
 	// ClientMetricsLevel enables client metrics subscriptions.
 	ClientMetricsLevel = 2
-	// JudgedLevel makes znode writes name the ACL version that authorized them.
-	JudgedLevel = 2
-	// ReassignLevel enables partition reassignment.
-	ReassignLevel = 2
-	// PrincipalsLevel stores the principals of group members.
-	PrincipalsLevel = 2
-	// MultiLevel enables ZooKeeper's multi.
-	MultiLevel = 2
-	// TransientLevel enables container and TTL znodes.
-	TransientLevel = 2
 	// ZnodeQuotasLevel enables usage tracking in /zookeeper/quota, and adds ServersPath.
 	ZnodeQuotasLevel = 2
 	// EligibleLevel enables eligible leader replicas.
@@ -40,16 +24,8 @@ const (
 	UnsureLevel = 2
 	// DeletedLevel keeps tombstones of deleted topics.
 	DeletedLevel = 2
-	// FetchSessionsLevel enables fetch sessions for clients.
-	FetchSessionsLevel = 2
-	// NearbyLevel enables fetching from a follower in the consumer's rack.
-	NearbyLevel = 2
 	// AddressesLevel forbids two live brokers to advertise the same address.
 	AddressesLevel = 2
-	// CounterLevel enables raising the counter of sequential znodes.
-	CounterLevel = 2
-	// DirsLevel tracks the log directory of each replica.
-	DirsLevel = 2
 	// SuccessionLevel refuses a registration that a later one has overtaken.
 	SuccessionLevel = 3
 	// StagedOrderLevel orders transactional offsets by when they were sent, and rejects those sent
@@ -57,26 +33,13 @@ const (
 	StagedOrderLevel = 3
 	// FormerLevel forgets a producer's former epoch when a transaction ends in the present one.
 	FormerLevel = 3
-	// DismissLevel removes unregistered nodes from the Raft configuration. A leader on an older
-	// build would not re-add them.
-	DismissLevel = 3
 	// RecoveriesLevel records each `cluster recover`.
 	RecoveriesLevel = 4
 	// KeptStatLevel keeps the Stat of a topic or configuration with the result of its write, and so
 	// in snapshots.
 	KeptStatLevel = 4
-	// TopicVersionLevel checks a topic znode's expected version at apply time, not only when the
-	// write is planned.
-	TopicVersionLevel = 4
-	// SessionVerifierLevel stores verifiers instead of ZooKeeper session passwords. Older builds
-	// would compare them with the passwords.
-	SessionVerifierLevel = 4
-	// SessionAgeLevel adds the age of ZooKeeper session activity to broker heartbeats.
-	SessionAgeLevel = 4
 	// CommitterLevel stores the ClientKey of a ZooKeeper-based consumer's ID in Offset.By.
 	CommitterLevel = 4
-	// WriterLevel enables Znode.Writer.
-	WriterLevel = 4
 	// RisingEpochsLevel gives each registration a broker epoch above all earlier ones.
 	RisingEpochsLevel = 5
 	// Release02Level enables every change of the metadata and of stored formats that version 0.1.0
@@ -94,9 +57,6 @@ const (
 	// release06Level enables every change of the metadata and of stored formats that version 0.5.0
 	// cannot read. Code compares with a constant that names the feature and has this value.
 	release06Level = 10
-	// DirectorySessionsLevel lets a follower keep one fetch session for each of its log directories. Nothing
-	// is stored, so it suffices that the leader's build supports this level.
-	DirectorySessionsLevel = release06Level
 	// release09Level enables every change of the metadata and of stored formats that version 0.8.0
 	// cannot read. Code compares with a constant that names the feature and has this value.
 	release09Level = 11
@@ -104,4 +64,65 @@ const (
 	// cannot read. Code compares with a constant that names the feature and has this value.
 	release011Level = 12
 	newestLevel     = release011Level
+)
+
+// The rules that changed at levels 6 to 9.
+const (
+	// MirrorsLevel enables mirrors.
+	MirrorsLevel = Release02Level
+	// ControllerOnlyNodesLevel enables process.roles=controller.
+	ControllerOnlyNodesLevel = Release02Level
+	// ListenerDetailsLevel publishes the security protocols of a broker's listeners, and changes of its rack.
+	ListenerDetailsLevel = Release02Level
+	// BoltStableStoreLevel keeps Raft's term and vote in raft-boltdb.
+	BoltStableStoreLevel = Release02Level
+	// PipelinedWritesLevel lets pipelined znode writes share a command.
+	PipelinedWritesLevel = Release02Level
+	// FreeOffsetZnodesLevel lets an offset znode hold any data.
+	FreeOffsetZnodesLevel = Release02Level
+	// InternalTopicZnodesLevel gives internal topics their znodes.
+	InternalTopicZnodesLevel = Release02Level
+	// MirrorRecopyLevel lets a mirror copy a promoted and deleted topic again.
+	MirrorRecopyLevel = Release03Level
+	// ObjectStorageLevel enables backups and tiered topics.
+	ObjectStorageLevel = Release03Level
+	// UndeleteLevel keeps deleted topics in the metadata for their delete delay.
+	UndeleteLevel = Release03Level
+	// ElectionRecordsLevel records the epochs of unclean elections, recoveries and promotions.
+	ElectionRecordsLevel = Release03Level
+	// PlainClaimsLevel ends reservations, and gives unknown client libraries ZooKeeper's behavior.
+	PlainClaimsLevel = Release03Level
+	// DecisionIndexLevel records the entry that ended a transaction.
+	DecisionIndexLevel = Release03Level
+	// RestoreGapsLevel lets a restore skip corrupt objects.
+	RestoreGapsLevel = Release04Level
+	// TierRecoveryLevel finds tiered records that recovered metadata has forgotten.
+	TierRecoveryLevel = Release04Level
+	// BackupExclusionLevel enables backup.enable=false.
+	BackupExclusionLevel = Release04Level
+	// UnrelatedConsumersLevel lets members restrict only the topics that they consume.
+	UnrelatedConsumersLevel = Release04Level
+	// MemberViewsLevel gives each ZooKeeper-based consumer its own view of its group.
+	MemberViewsLevel = Release04Level
+	// DemotionLevel enables the demotion of slow brokers.
+	DemotionLevel = Release04Level
+	// LastingBrokerZnodesLevel keeps a broker's znode during a quick restart.
+	LastingBrokerZnodesLevel = Release04Level
+	// OffsetStepsLevel deletes and restores a topic's offsets in steps.
+	OffsetStepsLevel = Release04Level
+	// KeptMarkersLevel keeps the outcomes of transactions with a deleted topic.
+	KeptMarkersLevel = Release04Level
+	// PendingOffsetsLevel protects the partitions with pending transactional offsets from deletions.
+	PendingOffsetsLevel = Release04Level
+	// OffsetStoresLevel records in which of Kafka's two stores an offset would be.
+	OffsetStoresLevel = Release04Level
+	// CheckedCleanupLevel records when groups and znodes were last used, and checks that again when they are cleaned up.
+	CheckedCleanupLevel = Release05Level
+	// DeletedTopicBoundLevel lets the controller release deleted topics beyond their bound.
+	DeletedTopicBoundLevel = Release05Level
+	// SeparateOffsetRecordsLevel keeps the record of each of Kafka's stores when the other changes.
+	SeparateOffsetRecordsLevel = Release05Level
+	// InferredRecreationLevel is the only level at which an offset 0 without a committer is taken for the
+	// sign of a recreated topic. A tool's write looks the same.
+	InferredRecreationLevel = Release05Level
 )

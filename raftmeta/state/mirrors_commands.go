@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -92,7 +91,7 @@ func (s *mirrorsOwner) mirrorTopic(c *statepb.MirrorTopic) *statepb.Result {
 	copyable := c.Topic != nil && !InternalTopic(c.Topic.Name)
 	running := !m.Paused && !m.Finished
 	// A promoted topic may have the only copy of its records, so it is mirrored again only once deleted.
-	mayCopyAgain := !exists && s.meta.Level >= feature.MirrorRecopy
+	mayCopyAgain := !exists && s.meta.Level >= MirrorRecopyLevel
 	staysPromoted := promoted && !mayCopyAgain
 	if !copyable || !running || staysPromoted {
 		return s.refuse(statepb.Code_INVALID, "mirror %s does not copy topic %s", m.Name, c.Topic.GetName())

@@ -6,7 +6,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/base/shell"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -73,7 +72,7 @@ func (m *Mirror) HasPromoted(topic string) bool {
 
 // Put returns the command that stores m's settings if the row is still at m.Version.
 func (m *Mirror) Put() *statepb.Command {
-	return &statepb.Command{Level: feature.Mirrors, Body: &statepb.Command_PutMirror{PutMirror: &statepb.PutMirror{
+	return &statepb.Command{Level: MirrorsLevel, Body: &statepb.Command_PutMirror{PutMirror: &statepb.PutMirror{
 		Name:              m.Name,
 		Version:           m.Version,
 		Servers:           m.Servers,

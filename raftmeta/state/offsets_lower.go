@@ -47,7 +47,7 @@ func (s *offsetsOwner) lowerOffsets(c *statepb.LowerOffsets) *statepb.Result {
 }
 
 // MayExceed reports whether the group has completed any offset after Start, or Start is beyond end.
-// Below feature.SeparateOffsetRecords, lowering such a row discards all of its Records.
+// Below SeparateOffsetRecordsLevel, lowering such a row discards all of its Records.
 func (p *SharePartition) MayExceed(end id.Offset) bool { return p.Start > end || p.Done > 0 }
 
 // Exceeds reports whether the group has state for an offset at or beyond end.

@@ -3,7 +3,6 @@ package state
 import (
 	"slices"
 
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -26,7 +25,7 @@ func (s *offsetsOwner) oldLevelKeepsWholeConsumerIDs() bool { return s.meta.Leve
 // oldLevelAllowsOnlyNumbers reports whether an offset znode must hold a decimal number. The number may then
 // have any length, and the znode shows its shortest form.
 func (s *offsetsOwner) oldLevelAllowsOnlyNumbers() bool {
-	return s.meta.Level < feature.FreeOffsetZnodes
+	return s.meta.Level < FreeOffsetZnodesLevel
 }
 
 // oldLevelCheckCreate rejects the creation of an offset znode that is not a persistent number.
@@ -42,25 +41,25 @@ func (s *offsetsOwner) oldLevelCheckCreate(c *statepb.CreateZnode) *statepb.Resu
 
 // oldLevelIgnoresStaged reports whether a partition's staged offsets neither keep its offset from
 // expiring nor survive the deletion of its znode.
-func (s *offsetsOwner) oldLevelIgnoresStaged() bool { return s.meta.Level < feature.PendingOffsets }
+func (s *offsetsOwner) oldLevelIgnoresStaged() bool { return s.meta.Level < PendingOffsetsLevel }
 
 // oldLevelPurgesAtOnce reports whether the entry that deletes a topic also removes all of its offsets.
-func (s *offsetsOwner) oldLevelPurgesAtOnce() bool { return s.meta.Level < feature.OffsetSteps }
+func (s *offsetsOwner) oldLevelPurgesAtOnce() bool { return s.meta.Level < OffsetStepsLevel }
 
 // oldLevelTracksNoStores reports whether rows lack their offsetStores, so that a deletion through the
 // Kafka API also removes the offset from ZooKeeper.
-func (s *offsetsOwner) oldLevelTracksNoStores() bool { return s.meta.Level < feature.OffsetStores }
+func (s *offsetsOwner) oldLevelTracksNoStores() bool { return s.meta.Level < OffsetStoresLevel }
 
 // oldLevelKeepsOneValue reports whether a row forgets its last commit through the Kafka API when its
 // znode is written or removed.
 func (s *offsetsOwner) oldLevelKeepsOneValue() bool {
-	return s.meta.Level < feature.SeparateOffsetRecords
+	return s.meta.Level < SeparateOffsetRecordsLevel
 }
 
 // oldLevelProtectKafkaOffset refuses to remove an offset through its znode if Kafka would keep it. It
 // acts at the one level that knows an offset's stores, but cannot keep a row without a znode.
 func (s *offsetsOwner) oldLevelProtectKafkaOffset(p Path, o *Offset) *statepb.Result {
-	if s.meta.Level != feature.OffsetStores || storesOf(s.read.znodes.rows, p.Group, o)&inKafka == 0 {
+	if s.meta.Level != OffsetStoresLevel || storesOf(s.read.znodes.rows, p.Group, o)&inKafka == 0 {
 		return nil
 	}
 	return s.refuse(statepb.Code_NO_AUTH,
@@ -72,13 +71,13 @@ func (s *offsetsOwner) oldLevelProtectKafkaOffset(p Path, o *Offset) *statepb.Re
 // oldLevelDiscardsDeliveries reports whether lowering a share partition discards the delivery states of
 // all its records, and not only those beyond the log end.
 func (s *offsetsOwner) oldLevelDiscardsDeliveries() bool {
-	return s.meta.Level < feature.SeparateOffsetRecords
+	return s.meta.Level < SeparateOffsetRecordsLevel
 }
 
 // oldLevelInfersRecreation reports whether looksRecreated decides in place of the marks of deleted topics
 // (groups_recreated.go).
 func (s *offsetsOwner) oldLevelInfersRecreation() bool {
-	return s.meta.Level == feature.InferredRecreation
+	return s.meta.Level == InferredRecreationLevel
 }
 
 // looksRecreated takes an offset 0 without a committer for the coordinator's sign of a recreated topic.

@@ -2,7 +2,6 @@ package state
 
 import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -78,7 +77,7 @@ func (s *offsetsOwner) setShareOffsets(c *statepb.SetShareOffsets) *statepb.Resu
 			Share:        true,
 		})
 		s.changed(Change{Kind: GroupChanged, Group: c.Group})
-	case s.meta.Level >= feature.CheckedCleanup: // share partitions have no time of their own for GroupIdle
+	case s.meta.Level >= CheckedCleanupLevel: // share partitions have no time of their own for GroupIdle
 		reset := *g
 		reset.EmptySinceMs = 0
 		s.groupsOwner.putGroupRow(&reset)

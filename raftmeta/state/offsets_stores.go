@@ -10,11 +10,11 @@ import (
 
 // Kafka keeps offsets in two stores, ZooKeeper and __consumer_offsets, and removing an offset from
 // one leaves the other. Here both are one row, which records the stores that Kafka would have
-// written. From feature.OffsetStores, no expiry or deletion that concerns one store loses an offset that
+// written. From OffsetStoresLevel, no expiry or deletion that concerns one store loses an offset that
 // is in the other (docs/dev/design/offsets.md). A row that is removed from __consumer_offsets becomes a
 // stored znode. One that is removed from ZooKeeper stays, marked as having no znode.
 
-// offsetStores is a set of Kafka's stores. It is empty in rows written below feature.OffsetStores.
+// offsetStores is a set of Kafka's stores. It is empty in rows written below OffsetStoresLevel.
 type offsetStores uint8
 
 const (

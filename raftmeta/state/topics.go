@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -113,7 +112,7 @@ func (s *topicsOwner) partitionByID(topic []byte, n int32) (*Topic, *Partition, 
 // and keeps p, which must be a copy. The state znode is /brokers/topics/<topic>/partitions/<n>/state.
 func (s *topicsOwner) putPartition(t *Topic, n int32, p *Partition, zx id.ZXID) {
 	p.Epoch++
-	if (p.Unclean || p.Unsure) && s.meta.Level >= feature.ElectionRecords {
+	if (p.Unclean || p.Unsure) && s.meta.Level >= ElectionRecordsLevel {
 		p.UncleanEpoch = p.LeaderEpoch
 	}
 	p.Mzxid, p.Mtime, p.ControllerEpoch = zx, s.wallMs, s.meta.ControllerEpoch

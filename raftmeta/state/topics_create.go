@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -172,7 +171,7 @@ func (s *topicsOwner) createPartitions(c *statepb.CreatePartitions) *statepb.Res
 // went through a recovery, and otherwise 0. The lost metadata may have had that partition, so its
 // leader must look for existing logs, in an epoch above theirs.
 func (s *topicsOwner) recoveredEpoch(t *Topic) id.LeaderEpoch {
-	if s.meta.Level < feature.ElectionRecords {
+	if s.meta.Level < ElectionRecordsLevel {
 		return 0
 	}
 	first, ok := s.read.partition(t.Name, 0)

@@ -5,7 +5,6 @@ import (
 	"strconv"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -90,7 +89,7 @@ func (s *topicsOwner) deleteDelayMs(topic string, defaultMs int64) int64 {
 
 // keepRestorable saves the rows that the deletion of a topic is about to remove.
 func (s *topicsOwner) keepRestorable(t *Topic, delayMs int64) {
-	if delayMs <= 0 || s.meta.Level < feature.Undelete || InternalTopic(t.Name) {
+	if delayMs <= 0 || s.meta.Level < UndeleteLevel || InternalTopic(t.Name) {
 		s.finishDeletion(t.ID)
 		return
 	}

@@ -2,8 +2,6 @@ package state
 
 import (
 	"strings"
-
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 )
 
 const maxTopicName = 249
@@ -34,10 +32,7 @@ const OffsetsTopic = "__consumer_offsets"
 // InternalTopic reports whether a topic is written by the cluster alone.
 func InternalTopic(name string) bool { return name == OffsetsTopic }
 
-// HasZnodes reports whether a topic of that name appears in /brokers/topics. Internal topics do
-// from feature.InternalTopicZnodes on.
-func (v *View) HasZnodes(topic string) bool { return hasZnodes(topic, v.meta.Level) }
-
+// hasZnodes reports whether a topic of that name appears in /brokers/topics.
 func hasZnodes(topic string, level uint32) bool {
-	return level >= feature.InternalTopicZnodes || !InternalTopic(topic)
+	return level >= InternalTopicZnodesLevel || !InternalTopic(topic)
 }

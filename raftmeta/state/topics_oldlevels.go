@@ -1,7 +1,5 @@
 package state
 
-import "github.com/barnabas-mq/barnabas/internal/cluster/feature"
-
 // This file has what topics do at older feature levels: see "Feature levels" in doc.go.
 
 // oldLevelForgetsUncleanElections reports whether the next election clears Partition.Unclean. At later
@@ -11,5 +9,5 @@ func (s *topicsOwner) oldLevelForgetsUncleanElections() bool { return s.meta.Lev
 // oldLevelEvictsDeletedTopic reports whether Apply must make the next deletion final, despite its delay
 // and any pause of retention, because too many topics can be undeleted.
 func (s *topicsOwner) oldLevelEvictsDeletedTopic() bool {
-	return s.meta.Level < feature.DeletedTopicBound && s.restorable.size() > maxDeleted
+	return s.meta.Level < DeletedTopicBoundLevel && s.restorable.size() > maxDeleted
 }

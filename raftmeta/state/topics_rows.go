@@ -51,7 +51,7 @@ type Partition struct {
 	// replica may have the longest log.
 	MetadataLost bool
 	// UncleanEpoch is the latest leader epoch that was Unclean or Unsure. Committed records of earlier
-	// epochs may be missing from the leader's log. It is 0 below feature.ElectionRecords.
+	// epochs may be missing from the leader's log. It is 0 below ElectionRecordsLevel.
 	UncleanEpoch id.LeaderEpoch
 	Czxid, Mzxid id.ZXID // of the state znode
 	Ctime, Mtime int64

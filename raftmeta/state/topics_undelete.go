@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -164,7 +163,7 @@ func (s *topicsOwner) changeDeletedPartitions(change func(*Partition)) {
 // process the transaction's input a second time. It reports whether the offset took effect.
 func (s *topicsOwner) commitToDeleted(group string, o stagedOffset, zx id.ZXID) bool {
 	old := s.read.deletedTopic(o.topicID[:])
-	if old == nil || s.meta.Level < feature.OffsetSteps {
+	if old == nil || s.meta.Level < OffsetStepsLevel {
 		return false
 	}
 	d := *old

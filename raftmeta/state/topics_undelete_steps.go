@@ -2,7 +2,6 @@ package state
 
 import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -16,7 +15,7 @@ const undeleteHoldMs = 30_000
 // NeedsPreparation reports whether a topic has too many positions to undelete it in one entry.
 func (v *View) NeedsPreparation(c *statepb.UndeleteTopic) bool {
 	d := v.deletedTopic(c.TopicId)
-	return d != nil && v.Level() >= feature.OffsetSteps && groupsInStep(d.groups) < len(d.groups)
+	return d != nil && v.Level() >= OffsetStepsLevel && groupsInStep(d.groups) < len(d.groups)
 }
 
 func groupsInStep(groups []deletedPositions) (n int) {

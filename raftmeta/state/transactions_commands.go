@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -226,7 +225,7 @@ func (s *transactionsOwner) endTransaction(c *statepb.EndTransaction) *statepb.R
 // which the caller stores.
 func (s *transactionsOwner) finishTransaction(t *Transaction, outcome TransactionPhase, epoch epochPolicy) {
 	t.Phase, t.Marker = outcome, t.Producer
-	if s.meta.Level >= feature.DecisionIndex {
+	if s.meta.Level >= DecisionIndexLevel {
 		t.Decided = s.index
 	}
 	if epoch == bumpEpoch {

@@ -2,11 +2,10 @@ package state
 
 import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 )
 
 // A transaction does not wait for markers in a deleted topic, because its producer would stall for
-// the whole delete delay. From feature.KeptMarkers its outcome is kept with the topic instead, so that an
+// the whole delete delay. From KeptMarkersLevel its outcome is kept with the topic instead, so that an
 // undelete brings back all or nothing of it.
 
 // KeptMarker is the marker of a transaction that a partition could not write, because its topic was
@@ -30,7 +29,7 @@ func (v *View) KeptMarkers(p TopicIDPartition) []*KeptMarker {
 // keepMarker records the outcome of t for a partition, if its topic can be undeleted.
 func (s *transactionsOwner) keepMarker(t *Transaction, p TopicIDPartition) {
 	d := s.read.deletedTopic(p.Topic[:])
-	if d == nil || s.meta.Level < feature.KeptMarkers {
+	if d == nil || s.meta.Level < KeptMarkersLevel {
 		return
 	}
 	epoch := d.partitions.rows[p.Partition].LeaderEpoch

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -154,7 +153,7 @@ func compareStaged(a, b stagedOffset) int {
 // keepStagedAhead ensures that the offsets which an undelete writes at zx do not supersede those
 // that open transactions staged after them.
 func (s *transactionsOwner) keepStagedAhead(topic id.TopicID, saved deletedPositions, zx id.ZXID) {
-	if s.meta.Level < feature.OffsetSteps {
+	if s.meta.Level < OffsetStepsLevel {
 		return
 	}
 	keys, all := s.staged.collect(keyName(saved.group))

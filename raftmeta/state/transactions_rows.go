@@ -58,7 +58,7 @@ type Transaction struct {
 	Groups []string
 	// Marker is the producer that the markers name.
 	Marker ProducerEpoch
-	// Decided is the entry that ended the last transaction; 0 below feature.DecisionIndex.
+	// Decided is the entry that ended the last transaction; 0 below DecisionIndexLevel.
 	Decided id.Index
 }
 

@@ -3,7 +3,6 @@ package state
 import (
 	"fmt"
 
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -278,7 +277,7 @@ func (s *znodesOwner) topicVersion(p Path) (int32, bool) {
 // isNonNumeric reports whether a stored znode is at the path of an offset, in a group with shared sides. Its
 // data is then not a number, unless deleteKafkaOffset has left it (see offsets_znodes.go).
 func (s *znodesOwner) isNonNumeric(path string) bool {
-	if s.meta.Level < feature.FreeOffsetZnodes || s.pathOf(path).Kind != PathOffset {
+	if s.meta.Level < FreeOffsetZnodesLevel || s.pathOf(path).Kind != PathOffset {
 		return false
 	}
 	_, ok := s.znodes.get(znodeKey(path))

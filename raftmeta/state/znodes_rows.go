@@ -39,12 +39,12 @@ type Znode struct {
 	// WrittenMs is the cluster time of a TTL znode's last write.
 	WrittenMs int64
 	// ChildDeletedMs is the wall clock when an application's child znode was last deleted, from
-	// feature.CheckedCleanup. It shows that an empty lock or queue directory is in use.
+	// CheckedCleanupLevel. It shows that an empty lock or queue directory is in use.
 	ChildDeletedMs int64
-	// Writer is set for a JVM consumer's registration and for any with a topic filter, from WriterLevel.
+	// Writer is set for a JVM consumer's registration and for any with a topic filter, from feature level 4.
 	Writer *Writer
 	// Root is the chroot, or "/", under which a client created this top-level znode. All chroots are aliases
-	// here, so only a rollback to ZooKeeper needs it. It is empty below feature.ZnodeRoots and without chroots.
+	// here, so only a rollback to ZooKeeper needs it. It is empty below feature level 11 and without chroots.
 	Root string
 }
 
@@ -54,7 +54,7 @@ type Writer struct{ Principal, Host string }
 // Session is a ZooKeeper session.
 type Session struct {
 	ID          id.SessionID
-	Password    []byte // 16 bytes; from SessionVerifierLevel on a verifier of it
+	Password    []byte // 16 bytes; from feature level 4 on a verifier of it
 	TimeoutMs   int32
 	AttachEpoch uint64      // raised by every attach; writes carry it
 	Broker      id.BrokerID // where its connection is

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 )
 
 // These functions change the stored tree, and their callers have done the checks. Besides the row, addNode and
@@ -34,7 +33,7 @@ func (s *znodesOwner) removeNode(path string, zx id.ZXID) {
 	s.unlinkNode(path, zx)
 	parent, _ := SplitPath(path)
 	// The time is for the cleanup of idle znodes (idle.go), and is kept only for the directories of applications.
-	if s.meta.Level < feature.CheckedCleanup || IsRoot(parent) || s.pathOf(path).Kind != Free {
+	if s.meta.Level < CheckedCleanupLevel || IsRoot(parent) || s.pathOf(path).Kind != Free {
 		return
 	}
 	if old, ok := s.znodes.get(znodeKey(parent)); ok && old.ChildDeletedMs != s.wallMs {

@@ -36,7 +36,7 @@ import (
 // stateWithACLs returns metadata that contains the given ACLs.
 func stateWithACLs(t *testing.T, all map[acl.Pattern][]acl.Entry) *state.State {
 	t.Helper()
-	entry := &pb.Entry{Commands: []*pb.Command{{Version: 1, Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: 1}}}}}
+	entry := &pb.Entry{Commands: []*pb.Command{{Version: 1, Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: state.MinServedLevel}}}}}
 	add := func(path string, data []byte) {
 		entry.Commands = append(entry.Commands, &pb.Command{Version: 1, Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: path, Data: data}}})
 	}

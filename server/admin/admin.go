@@ -74,8 +74,8 @@ type Node interface {
 	JoinToken(ctx context.Context, member string) (token, address string, err error)
 	// Recertify rotates the cluster's CA and returns the nodes that were down.
 	Recertify(ctx context.Context) (away []string, err error)
-	// RaiseLevel raises the cluster's feature level; level 0 means the highest that all live
-	// brokers serve. It returns the level after that.
+	// RaiseLevel raises the cluster's feature level; level 0 means the highest that all running
+	// nodes support. It returns the level after that.
 	RaiseLevel(ctx context.Context, level uint32) (uint32, error)
 	// Backup writes a snapshot of the current metadata.
 	Backup(ctx context.Context, w io.Writer) error

@@ -82,7 +82,7 @@ func (c *Console) backup(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// level raises the feature level to ?level=n, by default the highest that all live brokers support.
+// level raises the feature level to ?level=n, by default the highest that all running nodes support.
 func (c *Console) level(w http.ResponseWriter, r *http.Request) {
 	level := uint64(0)
 	if text := r.URL.Query().Get("level"); text != "" {

@@ -50,8 +50,8 @@ func (f *fakeNode) RaiseLevel(_ context.Context, level uint32) (uint32, error) {
 func TestConsole(t *testing.T) {
 	s := state.New()
 	e, err := proto.Marshal(&pb.Entry{Commands: []*pb.Command{
-		{Version: 1, Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: 1}}},
-		{Version: 1, Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: "d", Nonce: "n", WantedId: 1, MinLevel: 1, MaxLevel: 1}}},
+		{Version: 1, Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: state.MinServedLevel}}},
+		{Version: 1, Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: "d", Nonce: "n", WantedId: 1, MinLevel: 1, MaxLevel: state.MinServedLevel}}},
 		{Version: 1, Body: &pb.Command_CreateTopic{CreateTopic: &pb.CreateTopic{Name: "t", TopicId: make([]byte, 16), Assignments: []*pb.Assignment{{Replicas: []int32{1}}}}}},
 		{Version: 1, Body: &pb.Command_CommitOffsets{CommitOffsets: &pb.CommitOffsets{Group: "g", Generation: -1, Items: []*pb.OffsetItem{{Topic: "t", Offset: 5}}}}},
 	}})

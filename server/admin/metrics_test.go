@@ -45,9 +45,9 @@ func samples(t *testing.T, reg prometheus.Gatherer) string {
 func TestGroupMetrics(t *testing.T) {
 	s := state.New()
 	e, err := proto.Marshal(&pb.Entry{Commands: []*pb.Command{
-		{Version: 1, Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: 1}}},
-		{Version: 1, Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: "d", Nonce: "n", WantedId: 1, MinLevel: 1, MaxLevel: 1}}},
-		{Version: 1, Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: "e", Nonce: "n", WantedId: 2, MinLevel: 1, MaxLevel: 1}}},
+		{Version: 1, Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: state.MinServedLevel}}},
+		{Version: 1, Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: "d", Nonce: "n", WantedId: 1, MinLevel: 1, MaxLevel: state.MinServedLevel}}},
+		{Version: 1, Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: "e", Nonce: "n", WantedId: 2, MinLevel: 1, MaxLevel: state.MinServedLevel}}},
 		{Version: 1, Term: 1, Body: &pb.Command_TermStarted{TermStarted: &pb.TermStarted{Broker: 1}}},
 		{Version: 1, Body: &pb.Command_CreateTopic{CreateTopic: &pb.CreateTopic{Name: "t", TopicId: make([]byte, 16),
 			Assignments: []*pb.Assignment{{Replicas: []int32{1}}, {Replicas: []int32{1}}, {Replicas: []int32{2}}}}}},

@@ -18,7 +18,7 @@ func TestOpenTransactionsAreShown(t *testing.T) {
 	s, index := state.New(), uint64(0)
 	do := func(c *pb.Command) *pb.Result {
 		t.Helper()
-		c.Version, c.Level = 1, state.TransactionsLevel
+		c.Version, c.Level = 1, state.MinServedLevel
 		index++
 		e, err := proto.Marshal(&pb.Entry{WallMs: time.Now().Add(-time.Hour).UnixMilli(), Commands: []*pb.Command{c}})
 		if err != nil {
@@ -30,7 +30,7 @@ func TestOpenTransactionsAreShown(t *testing.T) {
 		}
 		return r
 	}
-	do(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: state.TransactionsLevel}}})
+	do(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: state.MinServedLevel}}})
 	for _, name := range []string{"left", "over"} {
 		r := do(&pb.Command{Body: &pb.Command_InitTransactionalId{InitTransactionalId: &pb.InitTransactionalId{Id: name, Producer: -1, Epoch: -1, TimeoutMs: 1}}})
 		do(&pb.Command{Body: &pb.Command_AddToTransaction{AddToTransaction: &pb.AddToTransaction{Id: name, Producer: r.Value, Epoch: int32(r.Epoch)}}})

@@ -9,7 +9,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/shell"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/backupapi"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/internal/cluster/request"
 	keys "github.com/barnabas-mq/barnabas/internal/cluster/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -83,9 +82,6 @@ func deleteTopicByID(v *visit, t *state.Topic) error {
 
 // deleteDelay returns for how many milliseconds a topic could be undeleted, or -1 if that is unknown, and a note that says so.
 func deleteDelay(v *visit, t *state.Topic) (ms int64, explanation note) {
-	if v.view.Level() < feature.Undelete {
-		return 0, note{Text: fmt.Sprintf("It cannot be undeleted, because the cluster's feature level is below %d.", feature.Undelete)}
-	}
 	if state.InternalTopic(t.Name) {
 		return 0, note{Text: "An internal topic cannot be undeleted."}
 	}

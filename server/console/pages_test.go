@@ -108,14 +108,14 @@ func (n *fakeNode) Ask(_ context.Context, at id.BrokerID, _ acl.Client, req kmsg
 
 func newNode(t *testing.T, more ...*pb.Command) *fakeNode {
 	t.Helper()
-	entry := &pb.Entry{Commands: []*pb.Command{{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: 1}}}}}
+	entry := &pb.Entry{Commands: []*pb.Command{{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: state.MinServedLevel}}}}}
 	for b := int32(1); b <= 2; b++ {
 		entry.Commands = append(entry.Commands, &pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
 			DirectoryId: fmt.Sprint("d", b),
 			Nonce:       "n",
 			WantedId:    b,
 			MinLevel:    1,
-			MaxLevel:    1,
+			MaxLevel:    state.MinServedLevel,
 			Build:       "v1",
 			Zookeeper:   &pb.Endpoint{Host: "127.0.0.1", Port: 2181},
 			Admin:       &pb.Endpoint{Host: fmt.Sprintf("kafka%d.example", b), Port: 8080},
@@ -224,7 +224,7 @@ func assertPage(t *testing.T, what string, got *httptest.ResponseRecorder, code 
 func TestCheckup(t *testing.T) {
 	both := topic("both", 1, 2)
 	strict := &pb.Command{Body: &pb.Command_SetConfig{SetConfig: &pb.SetConfig{Type: "topics", Name: "both", ZnodeVersion: -1, Entries: []*pb.ConfigEntry{{Name: "min.insync.replicas", Value: "2"}}}}}
-	upgraded := &pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: "d2", Nonce: "m", WantedId: 2, Build: "v2", MinLevel: 1, MaxLevel: 2,
+	upgraded := &pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: "d2", Nonce: "m", WantedId: 2, Build: "v2", MinLevel: 1, MaxLevel: state.MaxLevel,
 		Zookeeper: &pb.Endpoint{Host: "127.0.0.1", Port: 2181}, Endpoints: []*pb.Endpoint{{Listener: "PLAINTEXT", Host: "kafka2.example", Port: 9092}}}}}
 	for _, c := range []struct {
 		want   string // prefix of the only finding ("bad" is an error, "care" a warning); empty for none

@@ -7,7 +7,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
@@ -51,18 +50,13 @@ func (a *advice) legacyEndpoints() {
 	live := a.view.LiveBrokers()
 	var hidden []string
 	servesZooKeeper := false
-	remedy := "Add a listener with the security protocol PLAINTEXT if you run such consumers."
+	const remedy = "Add a listener with the security protocol PLAINTEXT if you run such consumers."
 	for _, b := range live {
 		servesZooKeeper = servesZooKeeper || b.ZooKeeper.Port > 0
 		if _, ok := b.PlaintextEndpoint(); ok || b.ControllerOnly {
 			continue
 		}
 		hidden = append(hidden, fmt.Sprint(b.ID))
-		if slices.ContainsFunc(b.Endpoints, func(e state.Endpoint) bool { return e.Protocol == "" }) {
-			remedy = fmt.Sprintf("Add a listener named PLAINTEXT. "+
-				"A plaintext listener with another name is published when the broker restarts at feature level %d.",
-				feature.ListenerDetails)
-		}
 	}
 	if len(hidden) == 0 || !servesZooKeeper {
 		return

@@ -53,7 +53,7 @@ func (c *call) fetchWait(millis int32) time.Duration {
 func (h *partitionHandlers) fetch(ctx context.Context, c *call, req *kmsg.FetchRequest) kmsg.Response {
 	full := req.SessionEpoch <= beginSession
 	v := h.deps.Views.View()
-	turn, code := h.sessions.begin(c.who(), req, v.Level(), v.ACLs(), time.Now())
+	turn, code := h.sessions.begin(c.who(), req, v.ACLs(), time.Now())
 	// The request's own weight excludes the partitions that its session has cached.
 	if n := weightOf(req.Topics); turn != nil && !full && n > transport.LightRequest {
 		if h.unanswered.TryAcquire(c.host, n) {

@@ -2,8 +2,6 @@ package kafka
 
 import (
 	"context"
-	"log/slog"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -90,11 +88,6 @@ func (h *transactionHandlers) initTransactionalID(
 	})
 	if f := transactionFault(r, err, req.Version >= 4); f != nil {
 		resp.ErrorCode = f.code
-		if r != nil && r.Code == statepb.Code_LEVEL {
-			h.lines.Log(h.log, slog.LevelWarn, lineKind{c.host, "transaction", c.api.key, c.version}, time.Now(),
-				"transactional producer rejected because the feature level is too low; upgrade all nodes, then run `barnabas cluster level`",
-				"client", c.clientID, "address", c.addr, "transactional.id", clip(name))
-		}
 		return
 	}
 	resp.ProducerID, resp.ProducerEpoch = r.Value, int16(r.Epoch)

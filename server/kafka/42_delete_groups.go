@@ -7,7 +7,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -29,7 +28,6 @@ func (h *groupHandlers) deleteGroups(ctx context.Context, c *call, req *kmsg.Del
 	resp.Groups = make([]kmsg.DeleteGroupsResponseGroup, len(req.Groups))
 	v := h.deps.Views.View()
 	ownTool := c.clientID == "barnabas-cli" || c.clientID == "barnabas-console" || c.clientID == "barnabas-verify"
-	keepZooKeeper := !ownTool && v.Level() >= feature.OffsetStores
 	each(len(req.Groups), func(i int) {
 		out := kmsg.NewDeleteGroupsResponseGroup()
 		out.Group = req.Groups[i]
@@ -39,7 +37,7 @@ func (h *groupHandlers) deleteGroups(ctx context.Context, c *call, req *kmsg.Del
 			out.ErrorCode = h.refuseGroup(v, out.Group, 1)
 		}
 		if out.ErrorCode == 0 {
-			out.ErrorCode = h.deleteGroup(ctx, &statepb.DeleteGroup{Group: out.Group, KeepZookeeper: keepZooKeeper})
+			out.ErrorCode = h.deleteGroup(ctx, &statepb.DeleteGroup{Group: out.Group, KeepZookeeper: !ownTool})
 		}
 		resp.Groups[i] = out
 	})

@@ -88,7 +88,7 @@ func (h *topicHandlers) withoutServing(ctx context.Context, v *state.View, open 
 	var led []openElection
 	var asked []id.TopicPartition
 	for _, p := range open {
-		if row, ok := v.Partition(p.topic, p.out.Partition); ok && row.Leader != id.NoBroker && !isUnsure(v, row) {
+		if row, ok := v.Partition(p.topic, p.out.Partition); ok && row.Leader != id.NoBroker && !row.Unsure {
 			led, asked = append(led, p), append(asked, id.TopicPartition{Topic: p.topic, Partition: p.out.Partition})
 		} else {
 			rest = append(rest, p)
@@ -102,11 +102,6 @@ func (h *topicHandlers) withoutServing(ctx context.Context, v *state.View, open 
 		}
 	}
 	return rest
-}
-
-// isUnsure reports whether a partition's leader may be waiting for all replicas after a metadata loss.
-func isUnsure(v *state.View, row *state.Partition) bool {
-	return row.Unsure || v.Level() < state.UnsureLevel && slices.ContainsFunc(row.Replicas, v.Awaited)
 }
 
 // openElection is a partition whose result is not final yet. out points into the response, whose partition
@@ -168,7 +163,7 @@ func election(v *state.View, topic string, p int32, unclean, all bool) (*statepb
 	e := &statepb.Election{TopicId: t.ID[:], Partition: p, PartitionEpoch: int32(row.Epoch), Unclean: unclean}
 	first := row.Replicas[0]
 	switch {
-	case !unclean && row.Leader == first, unclean && all && row.Leader != id.NoBroker && !isUnsure(v, row):
+	case !unclean && row.Leader == first, unclean && all && row.Leader != id.NoBroker && !row.Unsure:
 		return nil, faultOf(kerr.ElectionNotNeeded, "")
 	case !unclean && (!live(first) || !slices.Contains(row.ISR, first)):
 		return nil, faultOf(kerr.PreferredLeaderNotAvailable, fmt.Sprintf(

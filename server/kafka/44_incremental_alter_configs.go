@@ -1,7 +1,6 @@
 package kafka
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -98,13 +97,13 @@ func (h *configHandlers) alterResource(ctx context.Context, typ kmsg.ConfigResou
 		}
 		cmd, f := decide(row, k)
 		if f == nil && typ == kmsg.ConfigResourceTypeBroker {
-			f = checkBrokerScope(v, entity, cmd.Entries)
+			f = checkBrokerScope(entity, cmd.Entries)
 		}
 		if f == nil && typ == kmsg.ConfigResourceTypeTopic {
 			f = h.checkTiering(v, name, row, configAfter(row, cmd))
 		}
 		if f == nil && typ == kmsg.ConfigResourceTypeGroupConfig {
-			f = cmp.Or(checkGroupLevel(v, cmd.Entries), h.checkGroupTimeouts(configAfter(row, cmd)))
+			f = h.checkGroupTimeouts(configAfter(row, cmd))
 		}
 		if f != nil || validateOnly {
 			return f

@@ -58,8 +58,7 @@ func (h *topicHandlers) alterPartitionReassignments(
 		return resp
 	}
 	res, err := h.propose(ctx, req.TimeoutMillis, &statepb.Command{
-		Level: state.ReassignLevel,
-		Body:  &statepb.Command_ReassignPartitions{ReassignPartitions: cmd},
+		Body: &statepb.Command_ReassignPartitions{ReassignPartitions: cmd},
 	})
 	for i, o := range asked {
 		part := res // without a result per reassignment, that of the command applies to each

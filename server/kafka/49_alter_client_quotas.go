@@ -10,9 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/server/kafka/quota"
 )
@@ -86,16 +84,6 @@ func (h *configHandlers) alterQuotas(
 			return faultOf(kerr.InvalidRequest, why)
 		}
 		cmd.Entries, changes = append(cmd.Entries, entry), append(changes, entry.Name+"="+entry.Value)
-	}
-	v := h.deps.Views.View()
-	if (cmd.Type == state.UserClientConfigs || cmd.Type == state.IPConfigs) && v.Level() < state.QuotasLevel {
-		return faultOf(kerr.UnsupportedVersion, fmt.Sprintf(
-			"ip quotas and combined user and client-id quotas require feature level %d; upgrade all nodes, then run `barnabas cluster level`",
-			state.QuotasLevel))
-	}
-	if named := quota.Named(quota.Default); (e.User == named || e.Client == named) &&
-		v.Level() < feature.LiteralDefaultQuota { // 0.3.0 would apply it to everyone
-		return faultOf(kerr.UnsupportedVersion, needsLevel("quotas for the name "+quota.Default, feature.LiteralDefaultQuota))
 	}
 	if validateOnly {
 		return nil

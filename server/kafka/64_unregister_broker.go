@@ -30,6 +30,6 @@ func (h *clusterHandlers) unregister(ctx context.Context, b id.BrokerID, unknown
 	case row.Liveness == state.Live:
 		return faultOf(kerr.InvalidRequest, fmt.Sprintf("broker %d is still running; stop it first", b))
 	}
-	return resultFault(h.propose(ctx, 0, &statepb.Command{Level: state.UnregisterLevel,
+	return resultFault(h.propose(ctx, 0, &statepb.Command{
 		Body: &statepb.Command_UnregisterBroker{UnregisterBroker: &statepb.UnregisterBroker{Broker: int32(b)}}}))
 }

@@ -5,8 +5,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 var shareGroupHeartbeatAPI = register(76, 1, (*handlers).shareGroupHeartbeat, shareGroupHeartbeatRule).from(1).frames(listFrames)
@@ -19,10 +17,6 @@ var shareGroupHeartbeatRule = topLevel(func(a *aclChecker, r *kmsg.ShareGroupHea
 // non-exclusive assignment, and leaves with epoch -1.
 func (h *groupHandlers) shareGroupHeartbeat(ctx context.Context, c *call, req *kmsg.ShareGroupHeartbeatRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.ShareGroupHeartbeatResponse)
-	if h.deps.Views.View().Level() < state.ShareLevel {
-		resp.ErrorCode, resp.ErrorMessage = faultOf(kerr.UnsupportedVersion, needsLevel("share groups", state.ShareLevel)).codeAndMessage()
-		return resp
-	}
 	if resp, ok := h.forward(ctx, c, req, groupWait); ok {
 		return resp
 	}

@@ -30,10 +30,6 @@ func (h *groupHandlers) streamsGroupHeartbeat(ctx context.Context, c *call, req 
 		resp.ErrorCode = kerr.UnsupportedVersion.Code
 		return resp
 	}
-	if h.deps.Views.View().Level() < state.StreamsLevel {
-		resp.ErrorCode, resp.ErrorMessage = faultOf(kerr.UnsupportedVersion, needsLevel("streams groups", state.StreamsLevel)).codeAndMessage()
-		return resp
-	}
 	answer, ok := h.forward(ctx, c, req, groupWait)
 	if !ok {
 		resp.ErrorCode = kerr.NotCoordinator.Code

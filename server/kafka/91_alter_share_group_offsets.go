@@ -7,7 +7,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -91,7 +90,7 @@ func (h *groupHandlers) setShareOffsets(ctx context.Context, cmd *statepb.SetSha
 	if code := h.refuseGroup(h.deps.Views.View(), cmd.Group, 1); code != 0 {
 		return nil, &fault{code: code}
 	}
-	command := &statepb.Command{Level: state.ShareLevel, Body: &statepb.Command_SetShareOffsets{SetShareOffsets: cmd}}
+	command := &statepb.Command{Body: &statepb.Command_SetShareOffsets{SetShareOffsets: cmd}}
 	if why := h.full(ctx, h.deps.Views.View(), command); why != "" {
 		return nil, faultOf(kerr.InvalidRequest, why)
 	}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -109,7 +108,6 @@ func produceRequest(t testing.TB, version int16, topics ...string) *kmsg.Produce
 // A waiting fetch, with or without a session, returns no records once Read is revoked.
 func TestLongPollIsReauthorized(t *testing.T) {
 	f := startWithACLs(t)
-	f.meta.raise(t, state.FetchSessionsLevel)
 	for i, session := range []int32{noSession, beginSession} {
 		f.grant(t, onT(acl.Read, acl.Topic))
 		req := kmsg.NewPtrFetchRequest()
@@ -215,7 +213,6 @@ func TestACLRequests(t *testing.T) {
 	add(acl.Topic, "t", kmsg.ACLResourcePatternTypeMatch, "User:ann", acl.Read)
 	add(acl.Topic, "t", literal, "ann", acl.Read)
 	add(acl.Topic, "t", literal, "User:ann", kmsg.ACLOperationAny)
-	add(acl.Group, "a/../b", literal, "User:ann", acl.Read)
 	for i, r := range roundTrip[*kmsg.CreateACLsResponse](c, create).Results {
 		if (r.ErrorCode == 0) != (i < good) || i >= good && r.ErrorCode != kerr.InvalidRequest.Code {
 			t.Errorf("creation %d: %d", i, r.ErrorCode)

@@ -59,16 +59,10 @@ var brokerConfigs = configKind{
 	},
 }
 
-// checkBrokerScope rejects a change that some broker would ignore: it comes before the setting's
-// feature level, or names one broker for a cluster-wide setting.
-func checkBrokerScope(v *state.View, entity string, entries []*statepb.ConfigEntry) *fault {
+// checkBrokerScope rejects a change that names one broker for a cluster-wide setting, which would be ignored.
+func checkBrokerScope(entity string, entries []*statepb.ConfigEntry) *fault {
 	for _, e := range entries {
-		switch def, known := setting.Dynamic(e.Name); {
-		case !known: // an unknown key can be removed
-		case int(v.Level()) < def.Level:
-			return faultOf(kerr.InvalidRequest, fmt.Sprintf(
-				"%s is dynamic from feature level %d; upgrade all nodes, then run `barnabas cluster level`", e.Name, def.Level))
-		case def.ClusterWide && entity != state.AllBrokers:
+		if def, known := setting.Dynamic(e.Name); known && def.ClusterWide && entity != state.AllBrokers {
 			return faultOf(kerr.InvalidRequest, e.Name+" is a cluster-wide setting; set it as the default for all brokers")
 		}
 	}

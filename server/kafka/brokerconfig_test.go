@@ -116,26 +116,17 @@ func TestDescribeConfigsHidesBrokerPasswords(t *testing.T) {
 	}
 }
 
-// A dynamic value is refused while some broker would ignore it.
+// A cluster-wide setting is refused for one broker, which would ignore it.
 func TestBrokerSettingScope(t *testing.T) {
-	f := start(t, nil)
-	for _, c := range []struct {
-		level                uint32
-		entity, key, refusal string
-	}{
-		{state.Release03Level, "1", "barnabas.retention.paused", "cluster-wide"},
-		{state.Release03Level, state.AllBrokers, "barnabas.retention.paused", ""},
-		{state.Release03Level, state.AllBrokers, "max.metadata.bytes", "feature level"},
-		{state.Release03Level, "1", "max.producer.state.bytes", "feature level"},
-		{state.Release04Level, state.AllBrokers, "max.metadata.bytes", ""},
-		{state.Release04Level, "1", "max.metadata.bytes", "cluster-wide"},
-		{state.Release04Level, "1", "max.producer.state.bytes", ""},
-		{state.Release04Level, "1", "unknown.key", ""},
+	for _, c := range []struct{ entity, key, refusal string }{
+		{"1", "barnabas.retention.paused", "cluster-wide"},
+		{state.AllBrokers, "barnabas.retention.paused", ""},
+		{state.AllBrokers, "max.metadata.bytes", ""},
+		{"1", "max.metadata.bytes", "cluster-wide"},
+		{"1", "max.producer.state.bytes", ""},
+		{"1", "unknown.key", ""},
 	} {
-		if f.meta.View().Level() < c.level {
-			f.meta.raise(t, c.level)
-		}
-		code, message := checkBrokerScope(f.meta.View(), c.entity, []*statepb.ConfigEntry{{Name: c.key}}).codeAndMessage()
+		code, message := checkBrokerScope(c.entity, []*statepb.ConfigEntry{{Name: c.key}}).codeAndMessage()
 		if refused := code != 0; refused != (c.refusal != "") {
 			t.Errorf("%+v: error %d", c, code)
 		} else if refused && !strings.Contains(*message, c.refusal) {

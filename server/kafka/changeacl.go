@@ -8,7 +8,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -38,10 +37,6 @@ func (h *securityHandlers) changeLists(
 // changeList applies change to the ACL znode of a resource pattern by compare-and-set, retrying on
 // conflict.
 func (h *securityHandlers) changeList(ctx context.Context, c *call, p acl.Pattern, change func([]acl.Entry) []acl.Entry) *fault {
-	if p.Escaped() && h.deps.Views.View().Level() < feature.EscapedACLs {
-		return faultOf(kerr.InvalidRequest, fmt.Sprintf("the resource name %q needs feature level %d, because it is not a znode path: "+
-			"upgrade all nodes, then run `barnabas cluster level`", clip(p.Name), feature.EscapedACLs))
-	}
 	path := p.Path()
 	for range znodeUpdateTries {
 		z, there := h.deps.Views.View().Znode(path)

@@ -671,7 +671,6 @@ func TestUnknownOutcomeIsTimedOutNotFailed(t *testing.T) {
 func TestMetadataWithFailedLogDir(t *testing.T) {
 	f := start(t, nil)
 	f.meta.register(t, 2, "127.0.0.1:2")
-	f.meta.mustApply(t, &statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: state.DirsLevel}}})
 	c := f.dial(t)
 	if got := createTopic(c, 5, "t", 2, 2, nil); got.ErrorCode != 0 {
 		t.Fatalf("%+v", got)
@@ -705,7 +704,7 @@ func TestMetadataWithFailedLogDir(t *testing.T) {
 		Replicas: []*statepb.ReplicasInDir{{Dir: 1, Partitions: []*statepb.TopicPartitions{{TopicId: topic.ID[:], Partitions: []int32{1}}}}}}
 	for _, lost := range []bool{false, true, false} {
 		cmd.Dirs[1].Lost = lost
-		f.meta.mustApply(t, &statepb.Command{Level: state.DirsLevel, Body: &statepb.Command_AssignReplicasToDirs{AssignReplicasToDirs: cmd}})
+		f.meta.mustApply(t, &statepb.Command{Body: &statepb.Command_AssignReplicasToDirs{AssignReplicasToDirs: cmd}})
 		want := map[bool]string{false: "[[] []]", true: "[[] [2]]"}[lost]
 		if got := offline(); got != want {
 			t.Errorf("lost %v: %s are offline, want %s", lost, got, want)

@@ -15,8 +15,7 @@
 // filterResponse hides what the client may not see.
 //
 // A row is a record in the metadata, which is full once it reaches max.metadata.bytes. The
-// cluster's feature level (state.ShareLevel and others) enables commands once all nodes support
-// them. The Raft leader is the coordinator of all groups. An "old" or "legacy" consumer is
+// Raft leader is the coordinator of all groups. An "old" or "legacy" consumer is
 // ZooKeeper-based, and a gate (state.Gate) is a safeguard that delays or rejects its requests.
 //
 // Other terms that several files share:

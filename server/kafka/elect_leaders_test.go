@@ -8,7 +8,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -80,25 +79,22 @@ func TestElectLeadersOverEveryVersion(t *testing.T) {
 // After a metadata recovery, leaders wait for the missing replicas. An unclean election of all
 // partitions includes these, although they have a leader.
 func TestElectLeadersAfterARecovery(t *testing.T) {
-	for _, level := range []uint32{state.MinLevel, state.MaxLevel} {
-		m := newMeta(t)
-		m.register(t, 1, "127.0.0.1:1")
-		m.register(t, 2, "127.0.0.1:2")
-		m.mustApply(t, &statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: level}}})
-		cmd := createT()
-		cmd.GetCreateTopic().Assignments = []*statepb.Assignment{{Replicas: []int32{1, 2}}}
-		m.mustApply(t, cmd)
-		if _, f := election(m.View(), "t", 0, true, true); f == nil || f.code != kerr.ElectionNotNeeded.Code {
-			t.Errorf("level %d, before: %+v", level, f)
-		}
-		m.index = m.st.Resume(0, 0, time.Now()).Index()
-		m.register(t, 1, "127.0.0.1:1")
-		if row, _ := m.View().Partition("t", 0); row.Leader != 1 {
-			t.Fatalf("level %d: broker %d leads", level, row.Leader)
-		}
-		if e, f := election(m.View(), "t", 0, true, true); f != nil || e.Leader != 1 {
-			t.Errorf("level %d: %+v, %+v", level, e, f)
-		}
+	m := newMeta(t)
+	m.register(t, 1, "127.0.0.1:1")
+	m.register(t, 2, "127.0.0.1:2")
+	cmd := createT()
+	cmd.GetCreateTopic().Assignments = []*statepb.Assignment{{Replicas: []int32{1, 2}}}
+	m.mustApply(t, cmd)
+	if _, f := election(m.View(), "t", 0, true, true); f == nil || f.code != kerr.ElectionNotNeeded.Code {
+		t.Errorf("before: %+v", f)
+	}
+	m.index = m.st.Resume(0, 0, time.Now()).Index()
+	m.register(t, 1, "127.0.0.1:1")
+	if row, _ := m.View().Partition("t", 0); row.Leader != 1 {
+		t.Fatalf("broker %d leads", row.Leader)
+	}
+	if e, f := election(m.View(), "t", 0, true, true); f != nil || e.Leader != 1 {
+		t.Errorf("%+v, %+v", e, f)
 	}
 }
 

@@ -127,11 +127,11 @@ func (m *fakeMeta) raise(t testing.TB, level uint32) {
 	m.mustApply(t, &statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: level}}})
 }
 
-// newMeta bootstraps a cluster with ID cluster44, at feature level 1 and without brokers.
+// newMeta bootstraps a cluster with ID cluster44, at the lowest served feature level and without brokers.
 func newMeta(t testing.TB) *fakeMeta {
 	m := &fakeMeta{st: state.New()}
 	m.view.Store(m.st.View())
-	m.mustApply(t, &statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: cluster44, Level: 1}}})
+	m.mustApply(t, &statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: cluster44, Level: state.MinServedLevel}}})
 	return m
 }
 

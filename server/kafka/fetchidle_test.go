@@ -10,13 +10,11 @@ import (
 
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/authorizer"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // startIdleSession opens a session on the empty topic "t" of a real partition manager. It returns the session's next request.
 func startIdleSession(t *testing.T) (*fixture, *client, *kmsg.FetchRequest) {
 	f := startReal(t, func(c *Config) { c.Authorizer = authorizer.New(acl.Policy{}, slog.New(slog.DiscardHandler)) })
-	f.meta.raise(t, state.FetchSessionsLevel)
 	f.meta.mustApply(t, createT())
 	f.grant(t, onT(acl.Read, acl.Topic), onT(acl.Write, acl.Topic))
 	c, req := f.dial(t), fetchOne(12, "t", 0, 0, 0)
@@ -90,7 +88,7 @@ func TestListingsLeaveSpaceForSessions(t *testing.T) {
 	}
 	req := fetchOne(12, "t", 0, 0, 0)
 	req.SessionEpoch = beginSession
-	if s, _ := fs.begin(annAtHost1, req, state.FetchSessionsLevel, 0, time.Now()); s == nil {
+	if s, _ := fs.begin(annAtHost1, req, 0, time.Now()); s == nil {
 		t.Error("no session")
 	}
 	if fs.listing(&first, half+1) != nil || fs.listing(&second, 1) == nil {

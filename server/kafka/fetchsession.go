@@ -15,7 +15,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/memory"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // A fetch session (KIP-227) caches a client's partitions, so that requests and responses carry only
@@ -113,16 +112,9 @@ func weightOf(topics []kmsg.FetchRequestTopic) (n int64) {
 }
 
 // begin finds or creates the request's session, and expands req to its pending partitions. A nil turn with
-// code 0 means a sessionless fetch. Otherwise the caller must call end. Sessions require feature level
-// state.FetchSessionsLevel (docs/dev/design/replication.md). acls is the version of the ACLs in the caller's
-// view.
-func (fs *fetchSessions) begin(
-	who acl.Client,
-	req *kmsg.FetchRequest,
-	level uint32,
-	acls id.Index,
-	now time.Time,
-) (*sessionTurn, int16) {
+// code 0 means a sessionless fetch. Otherwise the caller must call end. acls is the version of the ACLs in the
+// caller's view.
+func (fs *fetchSessions) begin(who acl.Client, req *kmsg.FetchRequest, acls id.Index, now time.Time) (*sessionTurn, int16) {
 	if req.Version < 7 || req.SessionEpoch == noSession && req.SessionID == 0 {
 		return nil, 0
 	}
@@ -134,7 +126,7 @@ func (fs *fetchSessions) begin(
 	}
 	if req.SessionEpoch == beginSession || req.SessionEpoch == noSession {
 		fs.dropLocked(s) // closed by the client
-		if req.SessionEpoch == noSession || len(req.Topics) == 0 || level < state.FetchSessionsLevel {
+		if req.SessionEpoch == noSession || len(req.Topics) == 0 {
 			return nil, 0
 		}
 		s = &fetchSession{owner: who, epoch: 1, used: now, byID: req.Version >= 13, idle: &partition.FetchSession{}, acls: acls}

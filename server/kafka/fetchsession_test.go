@@ -8,8 +8,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // TestFetchSession covers the KIP-227 session lifecycle, with topic names and with topic IDs.
@@ -21,7 +19,6 @@ func TestFetchSession(t *testing.T) {
 
 func testFetchSession(t *testing.T, version int16) {
 	f := startReal(t, nil)
-	f.meta.raise(t, state.FetchSessionsLevel)
 	c := f.dial(t)
 	for _, topic := range []string{"a", "b"} {
 		if got := createTopic(c, 4, topic, 2, 1, nil); got.ErrorCode != 0 {
@@ -128,35 +125,6 @@ func testFetchSession(t *testing.T, version int16) {
 	}
 }
 
-// Below FetchSessionsLevel, fetches are served without a session, because the cluster may roll back
-// to a release that rejects session IDs.
-func TestNoFetchSessionsBelowTheirLevel(t *testing.T) {
-	f := start(t, nil)
-	c := f.dial(t)
-	if got := createTopic(c, 4, "t", 1, 1, nil); got.ErrorCode != 0 {
-		t.Fatalf("%+v", got)
-	}
-	fetch := func(id, epoch int32) *kmsg.FetchResponse {
-		req := fetchOne(12, "t", 0, 0, 0)
-		req.SessionID, req.SessionEpoch = id, epoch
-		return roundTrip[*kmsg.FetchResponse](c, req)
-	}
-	for _, id := range []int32{0, 5} {
-		for _, epoch := range []int32{beginSession, noSession} {
-			if got := fetch(id, epoch); got.ErrorCode != 0 || got.SessionID != 0 || len(got.Topics) != 1 {
-				t.Errorf("session %d, epoch %d: %+v", id, epoch, got)
-			}
-		}
-	}
-	if got := fetch(5, 1); got.ErrorCode != kerr.FetchSessionIDNotFound.Code {
-		t.Errorf("a session of an earlier process: error %d", got.ErrorCode)
-	}
-	f.meta.raise(t, state.FetchSessionsLevel)
-	if got := fetch(0, beginSession); got.SessionID == 0 {
-		t.Errorf("no session at FetchSessionsLevel: %+v", got)
-	}
-}
-
 // When the session cache is full, a fetch gets no session unless an idle one can be evicted.
 func TestFetchSessionsAreBounded(t *testing.T) {
 	var fs fetchSessions
@@ -164,7 +132,7 @@ func TestFetchSessionsAreBounded(t *testing.T) {
 	begin := func() *sessionTurn {
 		req := fetchOne(12, "t", 0, 0, 0)
 		req.SessionEpoch = 0
-		s, code := fs.begin(annAtHost1, req, state.FetchSessionsLevel, 0, now)
+		s, code := fs.begin(annAtHost1, req, 0, now)
 		if code != 0 {
 			t.Fatal(code)
 		}
@@ -198,7 +166,7 @@ func TestFetchSessionsMemoryIsBounded(t *testing.T) {
 			ask.Partition = int32(first + p)
 			req.Topics[0].Partitions = append(req.Topics[0].Partitions, ask)
 		}
-		s, code := fs.begin(annAtHost1, req, state.FetchSessionsLevel, 0, now)
+		s, code := fs.begin(annAtHost1, req, 0, now)
 		held := 0
 		for _, s := range fs.all {
 			for _, p := range s.index {

@@ -9,7 +9,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
-	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // configKind is a kind of resource whose settings can be changed while brokers run.
@@ -98,17 +97,6 @@ func defaultOf(v *state.View, def *setting.Definition) string {
 }
 
 func groupSetting(name string) (*setting.Definition, bool) { return groupSettings.Find(name) }
-
-// checkGroupLevel rejects a value that comes before its setting's feature level, and so would be ignored.
-func checkGroupLevel(v *state.View, entries []*statepb.ConfigEntry) *fault {
-	for _, e := range entries {
-		if def, known := groupSetting(e.Name); known && !e.Remove && int(v.Level()) < def.Level {
-			return faultOf(kerr.InvalidConfig, fmt.Sprintf(
-				"%s needs feature level %d; upgrade all nodes, then run `barnabas cluster level`", e.Name, def.Level))
-		}
-	}
-	return nil
-}
 
 // checkGroupTimeouts checks the heartbeat intervals and session timeouts that would be in force with
 // a group's overrides.

@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"encoding/json"
-	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -29,20 +28,12 @@ func alterSides(c *client, typ kmsg.ConfigResourceType, name, key, value, joined
 	return got.ErrorCode, *got.ErrorMessage
 }
 
-func TestSeparateSidesNeedTheirFeatureLevel(t *testing.T) {
-	const group, broker = kmsg.ConfigResourceTypeGroupConfig, kmsg.ConfigResourceTypeBroker
+func TestSeparateSidesAreSetForAGroup(t *testing.T) {
+	const group = kmsg.ConfigResourceTypeGroupConfig
 	f := start(t, nil)
 	c := f.dial(t)
-	f.meta.raise(t, state.SeparateSidesLevel-1)
-	if code, text := alterSides(c, group, "g", "legacy.sides", "separate", ""); code == 0 || !strings.Contains(text, "barnabas cluster level") {
-		t.Errorf("the group's setting: error %d, %s", code, text)
-	}
-	if code, text := alterSides(c, broker, "", "barnabas.legacy.sides", "separate", ""); code == 0 || !strings.Contains(text, "barnabas cluster level") {
-		t.Errorf("the default: error %d, %s", code, text)
-	}
-	f.meta.raise(t, state.SeparateSidesLevel)
 	if code, text := alterSides(c, group, "g", "legacy.sides", "separate", ""); code != 0 || !f.meta.View().SidesSeparate("g") {
-		t.Errorf("after the level was raised: error %d, %s", code, text)
+		t.Errorf("error %d, %s", code, text)
 	}
 	if code, _ := alterSides(c, group, "g", "legacy.sides", "shared", "{"); code != kerr.InvalidRequest.Code {
 		t.Errorf("malformed offsets: error %d", code)
@@ -51,7 +42,6 @@ func TestSeparateSidesNeedTheirFeatureLevel(t *testing.T) {
 
 func TestZooKeeperSideHidesUnauthorizedTopics(t *testing.T) {
 	f := startWithACLs(t)
-	f.meta.raise(t, state.SeparateSidesLevel)
 	f.meta.mustApply(t, &statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{Type: state.GroupConfigs, Name: "job",
 		Entries: []*statepb.ConfigEntry{{Name: "legacy.sides", Value: "separate"}}}}})
 	f.meta.mustApply(t, &statepb.Command{Body: &statepb.Command_CommitOffsets{CommitOffsets: &statepb.CommitOffsets{Group: "job", Generation: -1,

@@ -8,7 +8,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -29,7 +28,7 @@ func readOnly(v *state.View, topic string) *fault {
 
 // tagForMirror adds a view's index to a response for another cluster's mirror.
 func tagForMirror(c *call, v *state.View, tags *kmsg.Tags) {
-	if kafkaext.IsReader(c.clientID) && v.Level() >= feature.MirrorCheckpoints {
+	if kafkaext.IsReader(c.clientID) {
 		kafkaext.SetIndex(tags, v.Index())
 	}
 }

@@ -15,7 +15,7 @@ const offsetsTopicCreateWait = 2 * time.Second
 // again.
 func (b *broker) ensureOffsetsTopic(ctx context.Context, c *call) {
 	v := b.deps.Views.View()
-	if _, exists := v.Topic(state.OffsetsTopic); exists || !v.HasZnodes(state.OffsetsTopic) { // tools crash on a topic that only Metadata lists
+	if _, exists := v.Topic(state.OffsetsTopic); exists {
 		return
 	}
 	topics := &topicHandlers{broker: b}

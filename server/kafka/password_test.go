@@ -17,7 +17,7 @@ func TestRightPassword(t *testing.T) {
 	}
 	cmd.Version = 1
 	entry, err := proto.Marshal(&statepb.Entry{Commands: []*statepb.Command{
-		{Version: 1, Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: "c", Level: 1}}}, cmd}})
+		{Version: 1, Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: "c", Level: state.MinServedLevel}}}, cmd}})
 	if err != nil {
 		t.Fatal(err)
 	}

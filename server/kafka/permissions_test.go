@@ -410,9 +410,6 @@ func TestACLsOnAnyResourceName(t *testing.T) {
 				Principal: anonymous, Host: "*", Operation: acl.Read, PermissionType: kmsg.ACLPermissionTypeAllow})
 		}
 	}
-	if r := roundTrip[*kmsg.CreateACLsResponse](f.dial(t), create).Results[0]; r.ErrorCode == 0 || !strings.Contains(*r.ErrorMessage, "feature level 9") {
-		t.Errorf("an ACL that older nodes would ignore: %+v", r)
-	}
 	f.raiseLevel(t)
 	if codes := errorCodes(reflect.ValueOf(roundTrip[*kmsg.CreateACLsResponse](f.dial(t), create))); slices.Max(codes) != 0 {
 		t.Fatalf("errors %v", codes)

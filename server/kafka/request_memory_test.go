@@ -135,7 +135,6 @@ func TestBlockedFramesReserveNoMemory(t *testing.T) {
 // Group and member IDs are length-limited, because a share session retains them.
 func TestShareSessionIDsAreBounded(t *testing.T) {
 	f := start(t, nil)
-	f.meta.raise(t, state.ShareLevel)
 	short, long := "x", strings.Repeat("x", state.MaxText+1)
 	for _, names := range [][2]*string{{&short, &long}, {&long, &short}} {
 		req := kmsg.NewPtrShareFetchRequest()
@@ -187,7 +186,6 @@ func TestClientSoftwareIsTruncated(t *testing.T) {
 func TestPendingFetchIsChargedForItsSession(t *testing.T) {
 	const partitions = 1000
 	f := start(t, func(c *Config) { c.UnansweredMaxBytes = partitions * 300 })
-	f.meta.raise(t, state.FetchSessionsLevel)
 	f.meta.mustApply(t, createT())
 	all := fetchOne(12, "t", 0, 0, 0)
 	for n := range int32(partitions - 1) {

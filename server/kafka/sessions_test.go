@@ -9,7 +9,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -138,7 +137,7 @@ func TestShareSessionMemoryIsFair(t *testing.T) {
 func (f *fixture) shareGroup(t *testing.T) *kmsg.ShareFetchRequest {
 	t.Helper()
 	f.meta.mustApply(t, createT())
-	f.meta.mustApply(t, &statepb.Command{Level: state.ShareLevel, Body: &statepb.Command_PutGroup{PutGroup: &statepb.PutGroup{Group: "g", Generation: 1, ProtocolType: "share", Share: true}}})
+	f.meta.mustApply(t, &statepb.Command{Body: &statepb.Command_PutGroup{PutGroup: &statepb.PutGroup{Group: "g", Generation: 1, ProtocolType: "share", Share: true}}})
 	topic, _ := f.meta.View().Topic("t")
 	req := shareFetchOf("m", beginSession, 0, 1)
 	req.Topics[0].TopicID, req.MaxBytes, req.MaxRecords = topic.ID, 1<<20, 1

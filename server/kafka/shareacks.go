@@ -46,14 +46,8 @@ func (h *shareHandlers) newShareRequest(c *call, group, member *string) *shareRe
 	a.who, a.settings = shareMember{*group, *member}, h.shareSettings(*group)
 	if code := a.acls.refuses(permission{acl.Read, acl.Group, *group}); code != 0 {
 		a.fault = &fault{code: code}
-	} else if h.deps.Views.View().Level() < state.ShareLevel {
-		a.fault = faultOf(kerr.UnsupportedVersion, needsLevel("share groups", state.ShareLevel))
 	}
 	return a
-}
-
-func needsLevel(what string, level int) string {
-	return fmt.Sprintf("%s require feature level %d; upgrade all nodes, then run `barnabas cluster level`", what, level)
 }
 
 // refusesTopic returns the authorization error code for reading a topic, or 0. An unknown topic

@@ -12,7 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/testtool/reference"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // owning makes a heartbeat report the member's last assignment as owned.
@@ -246,7 +245,6 @@ func TestStreamsGroupsLikeKafka(t *testing.T) {
 	kafka.kafka = server
 	kafka.play()
 	f := start(t, nil)
-	f.meta.raise(t, state.StreamsLevel)
 	ours := newStreamsScenario(t, f.addr)
 	ours.play()
 	ours.assertMatches(kafka.scenario)

@@ -13,14 +13,9 @@ import (
 
 // subscriptionConfigs are the client metrics subscriptions (KIP-714). A subscription exists while
 // it has a setting.
-var subscriptionConfigs = configKind{state.ClientMetrics, nil, func(v *state.View, name string) *fault {
-	switch {
-	case name == "":
+var subscriptionConfigs = configKind{state.ClientMetrics, nil, func(_ *state.View, name string) *fault {
+	if name == "" {
 		return faultOf(kerr.InvalidRequest, "the name of a client metrics subscription must not be empty")
-	case v.Level() < state.ClientMetricsLevel:
-		return faultOf(kerr.UnsupportedVersion, fmt.Sprintf(
-			"client metrics require feature level %d; upgrade all nodes, then run `barnabas cluster level`",
-			state.ClientMetricsLevel))
 	}
 	return nil
 }, subscriptionSetting, checkSubscription, nil}

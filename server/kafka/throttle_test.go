@@ -9,7 +9,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/server/kafka/quota"
 )
 
@@ -199,7 +198,6 @@ func TestTopicsOverTheQuota(t *testing.T) {
 // Connections above an address's creation rate are closed. Other addresses are unaffected.
 func TestConnectionsOverTheQuota(t *testing.T) {
 	f := start(t, func(c *Config) { c.Quotas = Quotas{Window: time.Second, MutationWindow: time.Second} })
-	f.meta.raise(t, state.QuotasLevel)
 	admin := f.dial(t)
 	setQuota(admin, quotaIP, clientHost, quota.Connections, 1)
 	var answered, closed int

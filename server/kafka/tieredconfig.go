@@ -8,7 +8,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -45,9 +44,6 @@ func (b *broker) checkTiering(v *state.View, topic string, before, after *state.
 	switch {
 	case is && !c.enabled(setting.BackupEnable):
 		err = errors.New("a tiered topic cannot be excluded from the backup, whose objects hold its records; remove backup.enable=false or remote.storage.enable=true")
-	case !c.enabled(setting.BackupEnable) && v.Level() < feature.BackupExclusion:
-		err = fmt.Errorf("backup.enable=false requires feature level %d, and the cluster is at level %d; finalize the upgrade first",
-			feature.BackupExclusion, v.Level())
 	case is && !was:
 		err = b.checkTieringAvailable(v, topic)
 	case was && !is && !c.enabled(setting.RemoteLogDeleteOnDisable):
@@ -67,9 +63,6 @@ func (b *broker) checkTieringAvailable(v *state.View, topic string) error {
 	switch t, exists := v.Topic(topic); {
 	case b.deps.CheckTiering == nil:
 		return errors.New("remote.storage.enable=true requires object storage; set object.storage.url on every node")
-	case v.Level() < feature.ObjectStorage:
-		return fmt.Errorf("remote.storage.enable=true requires feature level %d, and the cluster is at level %d; finalize the upgrade first",
-			feature.ObjectStorage, v.Level())
 	case state.InternalTopic(topic):
 		return fmt.Errorf("%s is an internal topic and cannot be tiered", topic)
 	case exists && t.Mirror != "":

@@ -19,7 +19,6 @@ func TestTieringIsRefusedWithARemedy(t *testing.T) {
 	both := configEntries(map[string]string{"backup.enable": "FALSE", "remote.storage.enable": "true"})
 	for _, tc := range []struct {
 		topic         string
-		upgrading     bool
 		check         func() error
 		static        map[string]string
 		before, after *state.Config
@@ -27,7 +26,6 @@ func TestTieringIsRefusedWithARemedy(t *testing.T) {
 	}{
 		{after: tiered, check: available},
 		{after: tiered, want: "set object.storage.url"},
-		{after: tiered, check: available, upgrading: true, want: "finalize the upgrade"},
 		{after: tiered, before: tiered}, // other settings can change without a store
 		{after: tiered, check: func() error { return errors.New("finish the migration") }, want: "finish the migration"},
 		{after: tiered, check: available, topic: state.OffsetsTopic, want: "internal topic"},
@@ -35,14 +33,11 @@ func TestTieringIsRefusedWithARemedy(t *testing.T) {
 		{after: tiered, check: available, static: map[string]string{"log.local.retention.ms": "-1"}, want: "must not retain more"},
 		{after: configAfter(tiered, &statepb.SetConfig{Replace: true}), before: tiered, want: "remote.log.delete.on.disable=true"},
 		{after: excluded},
-		{after: excluded, upgrading: true, want: "finalize the upgrade"},
 		{after: both, before: tiered, check: available, want: "cannot be excluded"},
 		{after: both, before: excluded, check: available, want: "cannot be excluded"},
 	} {
 		meta := newMeta(t)
-		if meta.register(t, 1, "localhost:1"); !tc.upgrading {
-			meta.raise(t, state.MaxLevel)
-		}
+		meta.register(t, 1, "localhost:1")
 		b := &broker{cfg: Config{Static: tc.static}, deps: Deps{CheckTiering: tc.check}}
 		f := b.checkTiering(meta.View(), tc.topic, tc.before, tc.after)
 		if code, text := f.codeAndMessage(); (f == nil) != (tc.want == "") || f != nil && (code != kerr.InvalidConfig.Code || !strings.Contains(*text, tc.want)) {

@@ -16,7 +16,6 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/authorizer"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // useLog collects what a server passes to Config.Used.
@@ -63,7 +62,6 @@ func TestTopicUse(t *testing.T) {
 		log.configure(c)
 		c.Authorizer = authorizer.New(acl.Policy{SuperUsers: []string{"User:root"}}, slog.New(slog.DiscardHandler))
 	})
-	f.meta.raise(t, state.FetchSessionsLevel)
 	f.meta.mustApply(t, createT())
 	c := f.dial(t)
 	produceResult(c, produceOne(9, 1, "t", 0, batch(t, "denied")))

@@ -84,7 +84,7 @@ func (p *transactor) reportMarkers() {
 	for _, tp := range row.Partitions {
 		written.Partitions = append(written.Partitions, &statepb.TopicPartitions{TopicId: tp.TopicID[:], Partitions: tp.Partitions})
 	}
-	p.f.meta.mustApply(p.t, &statepb.Command{Level: state.TransactionsLevel, Body: &statepb.Command_MarkersWritten{
+	p.f.meta.mustApply(p.t, &statepb.Command{Body: &statepb.Command_MarkersWritten{
 		MarkersWritten: &statepb.MarkersWritten{Transactions: []*statepb.WrittenMarkers{written}},
 	}})
 	p.f.Applied(p.f.meta.View(), p.f.meta.takeChanges())

@@ -155,7 +155,6 @@ func (h *transactionHandlers) unlessCutOff(ctx context.Context) (_ context.Conte
 // transact proposes a transaction command, retrying for up to transactionWait while the previous
 // transaction's markers are pending.
 func (h *transactionHandlers) transact(ctx context.Context, name string, cmd *statepb.Command) (*statepb.Result, error) {
-	cmd.Level = state.TransactionsLevel
 	until := time.Now().Add(transactionWait)
 	for {
 		r, err := h.propose(ctx, 0, cmd)

@@ -42,7 +42,6 @@ func TestPartitionsAreAddedToThePresentTransaction(t *testing.T) {
 	f.meta.racingCommand = func() *statepb.Command { // completes the transaction after the handler has read its view
 		f.meta.racingCommand = nil
 		command := func(c *statepb.Command) {
-			c.Level = state.TransactionsLevel
 			f.meta.mustApply(t, c)
 		}
 		command(&statepb.Command{Body: &statepb.Command_EndTransaction{EndTransaction: &statepb.EndTransaction{Id: "x", Producer: p.ProducerID, Epoch: int32(p.ProducerEpoch), Commit: true}}})
@@ -209,7 +208,6 @@ func TestProduceThatCannotJoinItsTransactionYet(t *testing.T) {
 			Partitions: []*statepb.TopicPartitions{{TopicId: topic.ID[:], Partitions: []int32{0}}}}}},
 		{Body: &statepb.Command_EndTransaction{EndTransaction: &statepb.EndTransaction{Id: "x", Producer: p.ProducerID, Epoch: int32(p.ProducerEpoch), Commit: true, NextEpoch: true}}},
 	} {
-		c.Level = state.TransactionsLevel
 		f.meta.mustApply(t, c)
 	}
 	for _, c := range []struct {
@@ -280,7 +278,7 @@ func TestWaitForATransactionSeesTheLastEntry(t *testing.T) {
 	before := f.meta.View()
 	topic, _ := before.Topic("t")
 	f.meta.takeChanges()
-	f.meta.mustApply(t, &statepb.Command{Level: state.TransactionsLevel, Body: &statepb.Command_AddToTransaction{AddToTransaction: &statepb.AddToTransaction{
+	f.meta.mustApply(t, &statepb.Command{Body: &statepb.Command_AddToTransaction{AddToTransaction: &statepb.AddToTransaction{
 		Id: "x", Producer: p.ProducerID, Epoch: int32(p.ProducerEpoch), Partitions: []*statepb.TopicPartitions{{TopicId: topic.ID[:], Partitions: []int32{0}}}}}})
 	after := f.meta.View()
 	f.meta.view.Store(before)

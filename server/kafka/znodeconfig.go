@@ -36,7 +36,7 @@ func checkZnodeBroker(v *state.View, name string, changed []*statepb.ConfigEntry
 	for _, e := range changed {
 		values[e.Name] = e.Value
 	}
-	if f := cmp.Or(brokerConfigs.accept(values, map[string]string{}), checkBrokerScope(v, name, changed)); f != nil {
+	if f := cmp.Or(brokerConfigs.accept(values, map[string]string{}), checkBrokerScope(name, changed)); f != nil {
 		return errors.New(f.text)
 	}
 	return nil

@@ -124,16 +124,12 @@ func (n *node) assembleLeading() {
 
 // touches returns the ZooKeeper sessions to report as active in the next broker heartbeat, and a
 // function to call when it is acknowledged.
-// earlier holds sessions that were active before, with their age. A feature level without ages reports all as
-// active.
+// earlier holds sessions that were active before, with their age.
 func (n *node) touches() (_ []id.SessionID, earlier map[id.SessionID]time.Duration, answered func()) {
 	r := n.ports.ZooKeeper.Touches()
 	answered = func() { n.ports.ZooKeeper.AckTouches(r) }
 	if waiting := n.sessionsAwaitingPorts(); waiting != nil {
 		return waiting, nil, func() {}
-	}
-	if n.raft.View().Level() < state.SessionAgeLevel {
-		return r.All(), nil, answered
 	}
 	return r.Sessions, r.Earlier, answered
 }

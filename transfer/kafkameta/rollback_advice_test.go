@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/prototext"
 
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -57,10 +57,10 @@ func TestCompletedRestoreDoesNotBlockRollback(t *testing.T) {
 	topic, _ := s.View().Topic("events")
 	restored := &pb.RestoredTopic{Source: "events", Name: "restored", TopicId: []byte(topicID), Partitions: []*pb.RestoredPartition{{Replicas: []int32{1}, End: 1}}}
 	restore := &pb.RestoreBackup{Point: "p", Snapshot: s.View().TopicSnapshot(topic), Topics: []*pb.RestoredTopic{restored}}
-	s.apply(prototext.Format(&pb.Command{Level: feature.ObjectStorage, Body: &pb.Command_RestoreBackup{RestoreBackup: restore}}))
+	s.apply(prototext.Format(&pb.Command{Body: &pb.Command_RestoreBackup{RestoreBackup: restore}}))
 	fails(t, blockers(s.plan(in.Cluster, "1.1.1").Findings), "still being restored")
 	broker, _ := s.View().Broker(1)
-	s.apply(fmt.Sprintf(`level:%d replicas_restored{broker:1 broker_epoch:%d partitions{topic_id:%q partitions:0}}`, feature.ObjectStorage, broker.Epoch, topicID))
+	s.apply(fmt.Sprintf(`level:%d replicas_restored{broker:1 broker_epoch:%d partitions{topic_id:%q partitions:0}}`, state.MinServedLevel, broker.Epoch, topicID))
 	check(t, blockers(s.plan(in.Cluster, "1.1.1").Findings))
 }
 

@@ -7,7 +7,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -25,7 +24,7 @@ func TestDeletedOffsetZnodeDoesNotReturn(t *testing.T) {
 	const at = "/consumers/old/offsets/events/0"
 	in := sourceInput(t, sourceTree(nil))
 	s := adopt(t, in)
-	level := fmt.Sprintf("level:%d ", feature.SeparateOffsetRecords)
+	level := fmt.Sprintf("level:%d ", state.MinServedLevel)
 	s.apply(level+`commit_offsets{group:"old" generation:-1 items{topic:"events" offset:8}}`,
 		level+`delete_znode{path:"`+at+`" version:-1}`)
 	equal(t, "offset in Kafka's store", s.offset("old").Offset, 8)

@@ -8,7 +8,6 @@ import (
 
 	"google.golang.org/protobuf/encoding/prototext"
 
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -28,7 +27,7 @@ func TestPrintedFlagsEndTheBlockersThatProtectData(t *testing.T) {
 	restore := &pb.RestoreBackup{Point: "p", Snapshot: s.View().TopicSnapshot(topic), Topics: []*pb.RestoredTopic{{
 		Source: "events", Name: "restored", TopicId: []byte("a restored topic"), Partitions: []*pb.RestoredPartition{{Replicas: []int32{1}, End: 1}},
 	}}}
-	s.apply(prototext.Format(&pb.Command{Level: feature.ObjectStorage, Body: &pb.Command_RestoreBackup{RestoreBackup: restore}}),
+	s.apply(prototext.Format(&pb.Command{Body: &pb.Command_RestoreBackup{RestoreBackup: restore}}),
 		`set_config{type:"topics" name:"events" entries{name:"remote.storage.enable" value:"true"} entries{name:"local.retention.ms" value:"5"}}`,
 		`create_znode{path:"/kafka-acl"}`, `create_znode{path:"/kafka-acl/Topic"}`, `create_znode{path:"`+malformed+`" data:"{"}`)
 	plan := func(accepted ...string) *Rollback {

@@ -5,7 +5,6 @@ import (
 
 	"google.golang.org/protobuf/encoding/prototext"
 
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/transfer/kafkameta/zktest"
 )
@@ -21,7 +20,7 @@ func TestPendingRestoreBlocksRollback(t *testing.T) {
 		restored.Partitions = append(restored.Partitions, &pb.RestoredPartition{Replicas: []int32{int32(row.Replicas[0])}, End: 1})
 	}
 	restore := &pb.RestoreBackup{Point: "p", Snapshot: s.View().TopicSnapshot(topic), Topics: []*pb.RestoredTopic{restored}}
-	s.apply(prototext.Format(&pb.Command{Level: feature.ObjectStorage, Body: &pb.Command_RestoreBackup{RestoreBackup: restore}}))
+	s.apply(prototext.Format(&pb.Command{Body: &pb.Command_RestoreBackup{RestoreBackup: restore}}))
 	_, err := s.plan(in.Cluster, "1.1.1").Write(t.Context(), z.Servers())
 	fails(t, err, "still being restored")
 	equal(t, "writes", z.Written(), nil)

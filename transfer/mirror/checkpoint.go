@@ -11,7 +11,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/mirrorapi"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -123,7 +122,7 @@ func describeCheckpoint(c *statepb.MirrorCheckpoint) *mirrorapi.Checkpoint {
 }
 
 func setCheckpoint(mirror string, c *statepb.MirrorCheckpoint, failover bool) *statepb.Command {
-	return &statepb.Command{Level: feature.MirrorCheckpoints, Body: &statepb.Command_SetMirrorCheckpoint{
+	return &statepb.Command{Body: &statepb.Command_SetMirrorCheckpoint{
 		SetMirrorCheckpoint: &statepb.SetMirrorCheckpoint{Mirror: mirror, Checkpoint: c, Failover: failover}}}
 }
 

@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/mirrorapi"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/internal/interop/clientauth"
 	"github.com/barnabas-mq/barnabas/internal/interop/javaconf"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -14,7 +13,7 @@ import (
 )
 
 // A mirror's credentials are a clientauth.Bundle in JSON: the client properties of --from-config. They are
-// stored in the metadata, encrypted with a key of the keyring from feature.MirrorSecrets on. A bundle with
+// stored in the metadata, encrypted with a key of the keyring. A bundle with
 // References has placeholders that each node resolves with its own config providers.
 
 // NewOpener decrypts credentials with a node's keys and resolves their references with its providers.
@@ -59,34 +58,23 @@ func unencrypted(m *state.Mirror) bool {
 	return m.Credentials != "" && m.Credentials != state.RemovedCredentials && !isEncrypted(m.Credentials)
 }
 
-// protect encrypts the credentials of a mirror that is about to be stored, if all nodes can
-// decrypt them.
+// protect encrypts the credentials of a mirror that is about to be stored.
 func (s *Service) protect(ctx context.Context, m *state.Mirror, dryRun bool, resp *mirrorapi.Response) (err error) {
-	const remedy = "upgrade all nodes, then run `barnabas cluster level`"
 	bundle := parseBundle(m.Credentials)
 	if path, ok := bundle.TokenFile(); ok {
 		resp.Warnings = append(resp.Warnings, fmt.Sprintf("the mirror stops when the uploaded OAuth token expires, unless every node has a current one in %s "+
 			"and lists that file in a config provider's param.allowed.paths", path))
 	}
-	switch old := s.View().Level() < feature.MirrorSecrets; {
-	case !unencrypted(m):
-	case bundle.RequestsTokens() && s.View().Level() < feature.MirrorOAuth:
-		return fmt.Errorf("an OAuth token endpoint needs feature level %d: %s", feature.MirrorOAuth, remedy)
-	case old && bundle.References:
-		return fmt.Errorf("references to the nodes' config providers need feature level %d: %s", feature.MirrorSecrets, remedy)
-	case old:
-		resp.Warnings = append(resp.Warnings, fmt.Sprintf("credentials are stored unencrypted below feature level %d: %s", feature.MirrorSecrets, remedy))
-	case !dryRun:
+	if unencrypted(m) && !dryRun {
 		m.Credentials, err = s.Keys.Seal(ctx, m.Credentials)
 	}
 	return err
 }
 
-// encryptStored encrypts the credentials that were stored below feature.MirrorSecrets.
+// encryptStored encrypts the credentials that were stored below feature level 7.
 func (s *Service) encryptStored(ctx context.Context) {
-	v := s.View()
-	for _, stored := range v.Mirrors() {
-		if v.Level() < feature.MirrorSecrets || !unencrypted(stored) {
+	for _, stored := range s.View().Mirrors() {
+		if !unencrypted(stored) {
 			continue
 		}
 		m := *stored

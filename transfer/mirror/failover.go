@@ -14,7 +14,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/shell"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/mirrorapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/transfer/source"
@@ -152,9 +151,6 @@ func (f *failover) plan(req mirrorapi.Request) (*statepb.MirrorCheckpoint, error
 		return nil, nil
 	case len(f.topics) == 0:
 		return nil, nil
-	case f.copied.view.Level() < feature.MirrorCheckpoints:
-		f.warnings.add("checkpoint", fmt.Sprint("needs feature level ", feature.MirrorCheckpoints, inconsistent))
-		return nil, nil
 	case m.Failover != nil && slices.ContainsFunc(f.topics, func(t *state.Topic) bool { return !m.FailingOver(t.Name) }):
 		return nil, errors.New(unfinishedFailover(m))
 	}
@@ -265,7 +261,7 @@ func (f *failover) restoreOffsets(ctx context.Context, plan *statepb.MirrorCheck
 		}
 		if len(cmd.Items) > 0 {
 			commands["group "+g.Group] = append(commands["group "+g.Group],
-				&statepb.Command{Level: feature.MirrorCheckpoints, Body: &statepb.Command_MirrorOffsets{MirrorOffsets: cmd}})
+				&statepb.Command{Body: &statepb.Command_MirrorOffsets{MirrorOffsets: cmd}})
 		}
 	}
 	r := &round{Config: &f.Config, problems: findings{}}

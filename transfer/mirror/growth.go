@@ -3,32 +3,22 @@ package mirror
 import (
 	"context"
 	"fmt"
-	"math"
-	"strconv"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/mirrorapi"
-	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // Records in message format 0 or 1 are converted to format 2 as they are copied, and may become larger. The
-// bytes that they gain are the growth. From state.GrowthLevel on, the metadata records it for each partition,
+// bytes that they gain are the growth. The metadata records it for each partition,
 // and retention does not count it. In a leader's report, Growth is the part that the metadata still lacks,
 // and SizeLimit is the retention.bytes that applies after a promotion, or 0.
 
 // allowForGrowth keeps retention.bytes from deleting converted records earlier than the source would.
 // It precedes the promotion, with which retention begins.
 func (s *Service) allowForGrowth(ctx context.Context, req mirrorapi.Request, partitions []mirrorapi.Partition, warnings findings) error {
-	v := s.View()
-	var commands []*statepb.Command
-	if v.Level() >= state.GrowthLevel {
-		commands = remainingGrowth(v, partitions, warnings)
-	} else {
-		commands = raisedLimits(partitions, warnings)
-	}
-	for _, cmd := range commands {
+	for _, cmd := range remainingGrowth(s.View(), partitions, warnings) {
 		err := s.apply(ctx, req, cmd)
 		if err != nil {
 			return fmt.Errorf("cannot allow for the growth of converted records: %w: run the command again", err)
@@ -57,26 +47,6 @@ func remainingGrowth(v *state.View, partitions []mirrorapi.Partition, warnings f
 		}
 	}
 	return state.GrowthCommands(items)
-}
-
-// raisedLimits raises each limit by the largest growth among the topic's partitions. It is for a
-// cluster that cannot record growth. If the promotion then fails, the next sync restores the source's value.
-func raisedLimits(partitions []mirrorapi.Partition, warnings findings) (commands []*statepb.Command) {
-	limits := map[string]int64{}
-	for _, p := range partitions {
-		fitsSetting := p.SizeLimit <= math.MaxInt64-p.Growth.Bytes
-		if p.Growth.Bytes > 0 && p.SizeLimit > 0 && fitsSetting {
-			limits[p.Topic] = max(limits[p.Topic], p.SizeLimit+p.Growth.Bytes)
-		}
-	}
-	for topic, limit := range limits {
-		entry := &statepb.ConfigEntry{Name: setting.RetentionBytes.Name, Value: strconv.FormatInt(limit, 10)}
-		commands = append(commands, &statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{
-			Type: "topics", Name: topic, ZnodeVersion: -1, Entries: []*statepb.ConfigEntry{entry}}}})
-		warnings.add(fmt.Sprintf("%s (to %d)", topic, limit), fmt.Sprintf("retention.bytes is raised, because the records are larger in message format 2 "+
-			"and the cluster is below feature level %d", state.GrowthLevel))
-	}
-	return commands
 }
 
 // ratioChange returns the command, if any, that gives a copy the ratio of its source. It follows the command

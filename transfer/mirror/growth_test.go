@@ -2,8 +2,6 @@ package mirror
 
 import (
 	"fmt"
-	"math"
-	"strings"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/mirrorapi"
@@ -43,24 +41,6 @@ func TestOnlyGrownTopicsWithASizeLimitAreWarnedOf(t *testing.T) {
 			if len(warnings) != c.warnings {
 				f.t.Errorf("%+v: %v", c, warnings)
 			}
-		}
-	})
-}
-
-func TestLimitIsRaisedBelowTheGrowthLevel(t *testing.T) {
-	withMirror(t, "raise", func(f *fixture) {
-		partition := func(topic string, limit, growth int64) mirrorapi.Partition {
-			return mirrorapi.Partition{Topic: topic, SizeLimit: limit, Growth: conversion.Span{To: 10, Bytes: growth}}
-		}
-		warnings := findings{}
-		commands := raisedLimits([]mirrorapi.Partition{partition("t", 1000, 440), partition("t", 1000, 100),
-			partition("unlimited", 0, 440), partition("not grown", 1000, 0), partition("huge", math.MaxInt64, 440)}, warnings)
-		if len(commands) != 1 || !strings.HasPrefix(warnings.lines()[0], "t (to 1440): retention.bytes is raised") {
-			f.t.Fatalf("commands %v, warnings %v", commands, warnings)
-		}
-		f.do(commands[0])
-		if config, _ := f.View().Config("topics", "t"); fmt.Sprint(config.Entries) != "[{retention.bytes 1440}]" {
-			f.t.Errorf("settings %v", config.Entries)
 		}
 	})
 }

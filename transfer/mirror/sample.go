@@ -12,7 +12,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/clock"
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/mirrorapi"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/transfer/source"
@@ -36,14 +35,14 @@ type sample struct {
 	// outputs are the high watermarks right after the offsets were read; nil for an exact sample. The
 	// offsets are safe to use once all transactions below these have their markers.
 	outputs    source.Watermarks
-	checkpoint *statepb.MirrorCheckpoint // nil with err, or below feature.MirrorCheckpoints
+	checkpoint *statepb.MirrorCheckpoint // nil with err
 }
 
 // sample reads the source's offsets, and then log ends that include the output for those offsets.
 // partitions is a recent state of the copy.
 func (r *round) sample(ctx context.Context, topics []*state.Topic, partitions []mirrorapi.Partition) *sample {
 	s, v, names := &sample{began: time.Now()}, r.View(), r.atSource(topics)
-	if v.Level() < feature.MirrorCheckpoints || len(names) == 0 {
+	if len(names) == 0 {
 		s.sourceOffsets = r.readOffsets(ctx, topics)
 		return s
 	}

@@ -35,7 +35,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/base/machine"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/mirrorapi"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -204,7 +203,6 @@ func (s *Service) apply(ctx context.Context, req mirrorapi.Request, cmd *statepb
 
 // commit proposes a command and waits for its result. A rejection by the state machine is an error too.
 func (c *Config) commit(ctx context.Context, cmd *statepb.Command) error {
-	cmd.Level = max(cmd.Level, feature.Mirrors)
 	res, err := c.Propose(ctx, cmd)
 	if err == nil && res.Code != statepb.Code_OK {
 		err = errors.New(res.Text)

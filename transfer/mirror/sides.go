@@ -3,7 +3,6 @@ package mirror
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -30,14 +29,11 @@ func (r *round) separateSides(ctx context.Context, groups map[string]*source.Gro
 		case g.Separate && v.SidesSeparate(name):
 			r.notes.add("group "+name, separateAdvice)
 		case !g.Separate || hasOwnSides(v, name):
-		case v.Level() < state.SeparateSidesLevel:
-			r.notes.add("group "+name, fmt.Sprintf("has separate offsets in ZooKeeper and Kafka, and gets the higher ones, so one application may skip records: "+
-				"raise the feature level to %d to keep both", state.SeparateSidesLevel))
 		case v.GroupActive(name): // storeOffsets reports it
 		default:
 			set := &statepb.SetConfig{Type: state.GroupConfigs, Name: name, ZnodeVersion: -1,
 				Entries: []*statepb.ConfigEntry{{Name: setting.LegacySides.Name, Value: setting.SidesSeparate}}}
-			commands["group "+name] = []*statepb.Command{{Level: state.SeparateSidesLevel, Body: &statepb.Command_SetConfig{SetConfig: set}}}
+			commands["group "+name] = []*statepb.Command{{Body: &statepb.Command_SetConfig{SetConfig: set}}}
 		}
 	}
 	r.writeAll(ctx, commands)

@@ -1,14 +1,11 @@
 package mirror
 
 import (
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/mirrorapi"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
-	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/transfer/source"
 )
 
@@ -84,16 +81,6 @@ func TestSeparateGroupIsReportedWithTheCommandThatJoinsIt(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestSeparateGroupIsReportedBelowItsFeatureLevel(t *testing.T) {
-	metadata := state.New().View().Rehearse()
-	metadata.Do(0, &pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: state.SeparateSidesLevel - 1}}})
-	r := &round{Config: &Config{View: metadata.View}, problems: findings{}, notes: findings{}}
-	r.separateSides(t.Context(), map[string]*source.Group{"g": separateGroup(2, 6)})
-	if !slices.ContainsFunc(r.notes.lines(), func(line string) bool { return strings.Contains(line, "raise the feature level") }) {
-		t.Errorf("notes: %q", r.notes.lines())
-	}
 }
 
 func TestPromotionNoticesEitherSideMove(t *testing.T) {

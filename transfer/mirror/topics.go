@@ -11,7 +11,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/conversion"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/transfer/source"
@@ -83,10 +82,6 @@ func (r *round) selects(v *state.View, p topicPlan) bool {
 		return false
 	case r.mirror.HasPromoted(p.name) && p.local != nil:
 		r.notes.add(p.name, "writable here and no longer copied")
-		return false
-	case r.mirror.HasPromoted(p.name) && v.Level() < feature.MirrorRecopy:
-		r.problems.add(p.name,
-			fmt.Sprintf("was promoted and deleted; copying it again needs feature level %d: run `barnabas cluster level`, or add it to --exclude-topics", feature.MirrorRecopy))
 		return false
 	case p.local == nil:
 		return true

@@ -139,12 +139,7 @@ func (v View) planMoves(w Write) Plan {
 	if len(cmd.Reassignments) == 0 {
 		return Plan{}
 	}
-	if v.s.Level() < state.ReassignLevel {
-		return refuse(statepb.Code_NO_AUTH,
-			"%s: partition reassignment requires feature level %d: upgrade all nodes, then run `barnabas cluster level`",
-			w.Path, state.ReassignLevel)
-	}
-	return command(&statepb.Command{Level: state.ReassignLevel, Body: &statepb.Command_ReassignPartitions{ReassignPartitions: cmd}})
+	return command(&statepb.Command{Body: &statepb.Command_ReassignPartitions{ReassignPartitions: cmd}})
 }
 
 // checkReplicas rejects a target that the state machine would. That refuses partitions one by one,

@@ -21,9 +21,6 @@ func Events(v *state.View, changes []state.Change, events []Event, sessions []id
 	events = slices.Grow(events, expected) // a topic's deletion can have a million events
 	for i := range changes {
 		c := &changes[i]
-		if topicKind(c.Kind) && !v.HasZnodes(c.Topic) {
-			continue // hidden
-		}
 		switch c.Kind {
 		case state.ZnodeCreated:
 			events = append(events, Event{Path: c.Path, Type: Created})
@@ -78,10 +75,6 @@ func Events(v *state.View, changes []state.Change, events []Event, sessions []id
 		}
 	}
 	return events, sessions
-}
-
-func topicKind(k state.ChangeKind) bool {
-	return k == state.TopicCreated || k == state.TopicDeleted || k == state.TopicGrown || k == state.PartitionChanged
 }
 
 func partitionPath(topic string, p int32) string {

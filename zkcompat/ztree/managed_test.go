@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
@@ -21,73 +20,48 @@ func (m *machine) setConfig(typ, name string) *pb.Command {
 	return c
 }
 
-// Each write is refused, or has an older form, up to the level before the one that introduces it.
-func TestWritesBeginAtTheirFeatureLevel(t *testing.T) {
+func TestWritesAreAvailableAtTheLowestServedLevel(t *testing.T) {
 	isAccepted := func(p ztree.Plan) bool { return p.Command != nil }
 	registration := ztree.Write{Op: ztree.OpCreate, Path: memberList + "/a", Data: []byte(jvmConsumer), Ephemeral: true, Principal: "User:ann"}
 	growth := ztree.Write{Op: ztree.OpSetData, Path: topicT, Data: []byte(twoPartitions)}
 	for _, c := range []struct {
-		level   uint32
 		write   ztree.Write
 		enabled func(ztree.Plan) bool
 	}{
-		{state.ReassignLevel, creation(reassignPath, move("1,3")), isAccepted},
-		{state.QuotasLevel, creation("/config/ips/192.0.2.1", connectionQuota), isAccepted},
-		{state.QuotasLevel, creation("/config/users/ann/clients/c", noSettings), isAccepted},
-		{state.WriterLevel, registration, func(p ztree.Plan) bool { return p.Command.GetCreateZnode().GetPrincipal() != "" }},
-		{state.TopicVersionLevel, growth, func(p ztree.Plan) bool { return p.Command.GetCreatePartitions().GetNextVersion() != 0 }},
+		{creation(reassignPath, move("1,3")), isAccepted},
+		{creation("/config/ips/192.0.2.1", connectionQuota), isAccepted},
+		{creation("/config/users/ann/clients/c", noSettings), isAccepted},
+		{registration, func(p ztree.Plan) bool { return p.Command.GetCreateZnode().GetPrincipal() != "" }},
+		{growth, func(p ztree.Plan) bool { return p.Command.GetCreatePartitions().GetNextVersion() != 0 }},
 	} {
-		for _, level := range []uint32{c.level - 1, c.level} {
-			m := machineAt(t, level)
-			m.create(topicT, onePartition)
-			m.create("/config/users/ann", noSettings)
-			plan := m.view().Plan(c.write, nil)
-			if c.enabled(plan) != (level == c.level) {
-				t.Errorf("%s at level %d: %+v", c.write.Path, level, plan)
-			}
+		m := machineAt(t, state.MinServedLevel)
+		m.create(topicT, onePartition)
+		m.create("/config/users/ann", noSettings)
+		plan := m.view().Plan(c.write, nil)
+		if !c.enabled(plan) {
+			t.Errorf("%s: %+v", c.write.Path, plan)
 		}
 	}
 }
 
-// An older node would apply these as plain writes.
-func TestCommandsForTransientZnodesStateTheirLevel(t *testing.T) {
-	v := newMachine(t).view()
-	for _, w := range []ztree.Write{
-		{Op: ztree.OpCreate, Path: "/a", Container: true},
-		{Op: ztree.OpCreate, Path: "/a", TTL: 1},
-		{Op: ztree.OpDelete, Path: "/a", NoEphemeral: true},
-	} {
-		if level := v.Plan(w, nil).Command.Level; level != state.TransientLevel {
-			t.Errorf("%+v needs level %d", w, level)
-		}
-	}
-}
-
-func TestOffsetsTopicIsReadOnlyAndAppearsWithItsLevel(t *testing.T) {
+func TestOffsetsTopicIsReadOnly(t *testing.T) {
 	const path = "/brokers/topics/" + state.OffsetsTopic
-	for level, visible := range map[uint32]bool{feature.InternalTopicZnodes - 1: false, feature.InternalTopicZnodes: true} {
-		m := machineAt(t, level)
-		m.want(pb.Code_NO_AUTH, creation(path, onePartition))
-		m.must(&pb.Command{Body: &pb.Command_CreateTopic{CreateTopic: &pb.CreateTopic{
-			Name: state.OffsetsTopic, TopicId: []byte("0123456789abcdef"), Assignments: []*pb.Assignment{{Replicas: []int32{1, 2}}},
-		}}})
-		if slices.Contains(m.events(), ztree.Event{Path: path, Type: ztree.Created}) != visible {
-			t.Errorf("level %d: %v", level, m.events())
-		}
-		if visible {
-			m.wantData(tool, path, onePartition)
-			m.want(pb.Code_NODE_EXISTS, creation(path, onePartition))
-		} else {
-			m.wantData(tool, path, absent)
-			m.want(pb.Code_NO_AUTH, creation(path, onePartition))
-		}
-		m.want(pb.Code_NO_AUTH, update(path, twoPartitions))
-		m.must(&pb.Command{Body: &pb.Command_CreatePartitions{CreatePartitions: &pb.CreatePartitions{
-			Name: state.OffsetsTopic, From: 1, Assignments: []*pb.Assignment{{Replicas: []int32{1}}},
-		}}})
-		if (len(m.events()) > 0) != visible {
-			t.Errorf("level %d: its growth fires %v", level, m.events())
-		}
+	m := machineAt(t, state.MinServedLevel)
+	m.want(pb.Code_NO_AUTH, creation(path, onePartition))
+	m.must(&pb.Command{Body: &pb.Command_CreateTopic{CreateTopic: &pb.CreateTopic{
+		Name: state.OffsetsTopic, TopicId: []byte("0123456789abcdef"), Assignments: []*pb.Assignment{{Replicas: []int32{1, 2}}},
+	}}})
+	if !slices.Contains(m.events(), ztree.Event{Path: path, Type: ztree.Created}) {
+		t.Errorf("its creation fires %v", m.events())
+	}
+	m.wantData(tool, path, onePartition)
+	m.want(pb.Code_NODE_EXISTS, creation(path, onePartition))
+	m.want(pb.Code_NO_AUTH, update(path, twoPartitions))
+	m.must(&pb.Command{Body: &pb.Command_CreatePartitions{CreatePartitions: &pb.CreatePartitions{
+		Name: state.OffsetsTopic, From: 1, Assignments: []*pb.Assignment{{Replicas: []int32{1}}},
+	}}})
+	if len(m.events()) == 0 {
+		t.Error("its growth fires no event")
 	}
 }
 
@@ -172,7 +146,7 @@ func TestPersistentOwnerOfASeparateGroupIsAPlainZnode(t *testing.T) {
 func TestReplicasCannotMoveToAControllerOnlyNode(t *testing.T) {
 	m := withTopic(t)
 	m.must(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
-		DirectoryId: "d4", Nonce: "n", WantedId: 4, MinLevel: feature.ControllerOnlyNodes, MaxLevel: state.MaxLevel, ControllerOnly: true,
+		DirectoryId: "d4", Nonce: "n", WantedId: 4, MinLevel: state.MinServedLevel, MaxLevel: state.MaxLevel, ControllerOnly: true,
 	}}})
 	m.want(pb.Code_INVALID, creation(reassignPath, move("1,4")))
 }
@@ -331,25 +305,6 @@ func TestReadsWaitForIndirectChanges(t *testing.T) {
 	} {
 		if !m.view().MayChange(command, path) {
 			t.Errorf("a read of %s does not wait for %v", path, command)
-		}
-	}
-}
-
-func TestOnlyASuccessfulWriteCanLackItsStat(t *testing.T) {
-	v := newMachine(t).view()
-	topic, plain := v.Plan(creation(topicT, onePartition), nil), v.Plan(creation("/a", ""), nil)
-	for i, c := range []struct {
-		plan   ztree.Plan
-		result *pb.Result
-		want   bool
-	}{
-		{topic, &pb.Result{}, true},
-		{topic, &pb.Result{Stat: &pb.Stat{}}, false},
-		{topic, &pb.Result{Code: pb.Code_TOPIC_EXISTS}, false},
-		{plain, &pb.Result{}, false},
-	} {
-		if c.plan.LacksStat(c.result) != c.want {
-			t.Errorf("case %d: %t", i, !c.want)
 		}
 	}
 }

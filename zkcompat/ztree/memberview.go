@@ -60,7 +60,6 @@ func (v View) OmitsPartitions(o Observer) (omits bool) {
 // incoming returns who holds the partitions of a member's target that its view lacks. It omits those who
 // will not release them.
 func (v View) incoming(g *state.ZooKeeperGroup, o Observer, view *state.MemberView) (from jvmconsumer.Holders) {
-	failuresAreKnown := v.s.Level() >= state.GroupFactsLevel
 	view.Target.Each(func(p state.TopicIDPartition, _ int32) {
 		if view.Assigned.Has(p) {
 			return
@@ -80,7 +79,7 @@ func (v View) incoming(g *state.ZooKeeperGroup, o Observer, view *state.MemberVi
 			// help.
 		case !owner.Stalled:
 			from |= jvmconsumer.ActiveConsumer
-		case failuresAreKnown:
+		default:
 			from |= jvmconsumer.SlowConsumer
 		}
 	})

@@ -92,20 +92,14 @@ func (p Plan) Stat(r *statepb.Result) *Stat {
 	return made
 }
 
-// LacksStat reports whether a successful topic or configuration write has no Stat in its result.
-// That happens to results restored from a snapshot below state.KeptStatLevel.
-func (p Plan) LacksStat(r *statepb.Result) bool {
-	return p.length > 0 && r.Code == statepb.Code_OK && r.Stat == nil
-}
-
 func refuse(code statepb.Code, format string, args ...any) Plan {
 	return Plan{Code: code, Text: fmt.Sprintf(format, args...)}
 }
 
 func command(body *statepb.Command) Plan { return Plan{Command: body} }
 
-// Plan turns a write into a command. topicID is 16 random bytes, for a topic that the write may create. The origin,
-// sequence and level of the command are the caller's to set.
+// Plan turns a write into a command. topicID is 16 random bytes, for a topic that the write may create. The origin
+// and sequence of the command are the caller's to set.
 func (v View) Plan(w Write, topicID []byte) Plan {
 	needsNoZnode := w.Op == OpDelete || w.Op == OpCheck
 	if needsNoZnode && v.isImplied(w.Path) {
@@ -116,8 +110,7 @@ func (v View) Plan(w Write, topicID []byte) Plan {
 		return v.planCheck(w)
 	case OpRaiseCounter: // only stored znodes have sequential children
 		return command(&statepb.Command{
-			Level: state.CounterLevel,
-			Body:  &statepb.Command_RaiseCounter{RaiseCounter: &statepb.RaiseCounter{Path: w.Path, Creates: w.Version}},
+			Body: &statepb.Command_RaiseCounter{RaiseCounter: &statepb.RaiseCounter{Path: w.Path, Creates: w.Version}},
 		})
 	}
 	if p, ok := v.planAdmin(w); ok {
@@ -195,9 +188,6 @@ func (v View) planOwner(w Write, p state.Path) Plan {
 // isPlainRegistration reports whether a write to a registration does not concern the coordinator, because the
 // group's sides are separate or the znode has no session.
 func (v View) isPlainRegistration(w Write, p state.Path) bool {
-	if v.s.Level() < state.SeparateSidesLevel {
-		return false
-	}
 	z, exists := v.s.Znode(w.Path)
 	createsPersistent := w.Op == OpCreate && !w.Ephemeral
 	updatesPersistent := w.Op == OpSetData && exists && z.Stat.Session() == 0
@@ -224,16 +214,11 @@ func (v View) planMember(w Write, p state.Path) Plan {
 	if hasFilter && bypassesCoordinator { // the coordinator must reserve capacity for the filter
 		return refuse(statepb.Code_INVALID, "%s: a registration with a topic filter must be ephemeral, and not sequential", w.Path)
 	}
-	if v.s.Level() < state.WriterLevel {
-		return plan
-	}
 	switch c := plan.Command; w.Op {
 	case OpCreate:
 		c.GetCreateZnode().Principal = w.Principal
-		c.Level = state.WriterLevel
 	case OpSetData:
 		c.GetSetZnode().Principal = w.Principal
-		c.Level = state.WriterLevel
 	}
 	return plan
 }
@@ -259,12 +244,12 @@ func planStored(w Write) Plan {
 	null := w.Data == nil
 	switch w.Op {
 	case OpCreate:
-		return w.command(&statepb.Command{
+		return command(&statepb.Command{
 			Body: &statepb.Command_CreateZnode{CreateZnode: &statepb.CreateZnode{Path: w.Path, Data: w.Data, Null: null,
 				Acl: toACL(w.ACL), Ephemeral: w.Ephemeral, Sequential: w.Sequential, Container: w.Container, TtlMs: w.TTL}},
 		})
 	case OpDelete:
-		return w.command(&statepb.Command{Body: &statepb.Command_DeleteZnode{DeleteZnode: &statepb.DeleteZnode{
+		return command(&statepb.Command{Body: &statepb.Command_DeleteZnode{DeleteZnode: &statepb.DeleteZnode{
 			Path: w.Path, Version: w.Version, NoEphemeral: w.NoEphemeral}}})
 	case OpSetData:
 		return command(&statepb.Command{Body: &statepb.Command_SetZnode{SetZnode: &statepb.SetZnode{
@@ -273,14 +258,6 @@ func planStored(w Write) Plan {
 		return command(&statepb.Command{Body: &statepb.Command_SetAcl{SetAcl: &statepb.SetAcl{
 			Path: w.Path, Acl: toACL(w.ACL), Version: w.Version}}})
 	}
-}
-
-// command wraps c in a Plan and sets the feature level that the kind of znode requires.
-func (w *Write) command(c *statepb.Command) Plan {
-	if w.Container || w.TTL > 0 || w.NoEphemeral {
-		c.Level = state.TransientLevel
-	}
-	return command(c)
 }
 
 func toACL(in []ACL) []*statepb.Acl {

@@ -53,11 +53,6 @@ func (v View) planConfig(w Write, p state.Path) Plan {
 		set.ZnodeVersion = -1
 	}
 	_, exists := v.s.Config(p.Type, p.Name)
-	if (p.Type == state.UserClientConfigs || p.Type == state.IPConfigs) && v.s.Level() < state.QuotasLevel {
-		return refuse(statepb.Code_NO_AUTH,
-			"%s: quotas per address, or per user and client id, require feature level %d: upgrade all nodes, then run `barnabas cluster level`",
-			w.Path, state.QuotasLevel)
-	}
 	user, _, belowUser := strings.Cut(p.Name, "/")
 	if _, userExists := v.s.Config("users", user); belowUser && !userExists {
 		return refuse(statepb.Code_NO_NODE, "%s: user %s does not exist", w.Path, user)

@@ -44,11 +44,10 @@ func (v View) planTopic(w Write, p state.Path, topicID []byte) Plan {
 		return v.planReadOnly(w)
 	}
 	t, exists := v.s.Topic(p.Topic)
-	// An internal topic cannot be written. But where the client can see its znode, which depends on the
-	// feature level (HasZnodes), a create fails with NODE_EXISTS as for any other topic.
-	createsVisibleZnode := w.Op == OpCreate && exists && v.s.HasZnodes(p.Topic)
+	// An internal topic cannot be written. But a create fails with NODE_EXISTS as for any other topic.
+	createsExisting := w.Op == OpCreate && exists
 	switch {
-	case state.InternalTopic(p.Topic) && !createsVisibleZnode:
+	case state.InternalTopic(p.Topic) && !createsExisting:
 		return refuse(statepb.Code_NO_AUTH, "topic %s is internal and cannot be changed", p.Topic)
 	case w.Op == OpCreate && exists:
 		return refuse(statepb.Code_NODE_EXISTS, "topic %s exists", p.Topic)
@@ -117,9 +116,7 @@ func (v View) planGrowth(w Write, t *state.Topic, assignments []*statepb.Assignm
 		return Plan{Unchanged: new(stat(&t.Stat, length))} // no-op: no watch fires
 	}
 	grow := &statepb.CreatePartitions{Name: t.Name, From: t.Partitions, Assignments: assignments[t.Partitions:]}
-	if v.s.Level() >= state.TopicVersionLevel {
-		grow.NextVersion = w.Version + 1 // 0 for a write with version -1, which matches any
-	}
+	grow.NextVersion = w.Version + 1 // 0 for a write with version -1, which matches any
 	plan := command(&statepb.Command{Body: &statepb.Command_CreatePartitions{CreatePartitions: grow}})
 	// The command holds only the partitions from t.Partitions on. If another write adds partitions first, it
 	// is STALE, and Moved has the caller plan again from a newer view.

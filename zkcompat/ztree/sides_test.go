@@ -14,16 +14,16 @@ func TestWritesThatBypassTheCoordinator(t *testing.T) {
 	const coordinator, stored, refused = "coordinator", "stored", "refused"
 	filter := []byte(`{"version":1,"subscription":{"t.*":1},"pattern":"white_list","timestamp":"1"}`)
 	writes := []struct {
-		write                   ztree.Write
-		older, shared, separate string
+		write            ztree.Write
+		shared, separate string
 	}{
-		{ztree.Write{Op: ztree.OpCreate, Path: "/consumers/g/ids/a", Data: filter, Ephemeral: true}, coordinator, coordinator, stored},
-		{ztree.Write{Op: ztree.OpCreate, Path: "/consumers/g/ids/a", Data: filter}, refused, stored, stored},
-		{ztree.Write{Op: ztree.OpSetData, Path: "/consumers/g/ids/persistent", Data: filter}, coordinator, stored, stored},
-		{ztree.Write{Op: ztree.OpSetData, Path: "/consumers/g/ids/ephemeral", Data: filter}, coordinator, coordinator, stored},
-		{ztree.Write{Op: ztree.OpCreate, Path: "/consumers/g/owners/t/0", Ephemeral: true}, coordinator, coordinator, stored},
-		{ztree.Write{Op: ztree.OpCreate, Path: "/consumers/g/owners/t/0"}, coordinator, coordinator, stored},
-		{ztree.Write{Op: ztree.OpSetACL, Path: "/consumers/g/offsets/t/0"}, refused, refused, stored},
+		{ztree.Write{Op: ztree.OpCreate, Path: "/consumers/g/ids/a", Data: filter, Ephemeral: true}, coordinator, stored},
+		{ztree.Write{Op: ztree.OpCreate, Path: "/consumers/g/ids/a", Data: filter}, stored, stored},
+		{ztree.Write{Op: ztree.OpSetData, Path: "/consumers/g/ids/persistent", Data: filter}, stored, stored},
+		{ztree.Write{Op: ztree.OpSetData, Path: "/consumers/g/ids/ephemeral", Data: filter}, coordinator, stored},
+		{ztree.Write{Op: ztree.OpCreate, Path: "/consumers/g/owners/t/0", Ephemeral: true}, coordinator, stored},
+		{ztree.Write{Op: ztree.OpCreate, Path: "/consumers/g/owners/t/0"}, coordinator, stored},
+		{ztree.Write{Op: ztree.OpSetACL, Path: "/consumers/g/offsets/t/0"}, refused, stored},
 	}
 	s := state.New()
 	apply := func(c *pb.Command) *pb.Result {
@@ -52,16 +52,12 @@ func TestWritesThatBypassTheCoordinator(t *testing.T) {
 			t.Errorf("%s, %+v: %s, want %s", when, w, got, want)
 		}
 	}
-	apply(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: state.SeparateSidesLevel - 1}}})
+	apply(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: state.MinServedLevel}}})
 	session := apply(&pb.Command{Body: &pb.Command_CreateSession{CreateSession: &pb.CreateSession{TimeoutMs: 1, Password: make([]byte, 16)}}})
 	for _, path := range []string{"", "/ids", "/ids/persistent", "/ids/ephemeral"} {
 		apply(&pb.Command{Origin: &pb.Origin{Session: session.Value, AttachEpoch: session.Epoch},
 			Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/g" + path, Ephemeral: path == "/ids/ephemeral"}}})
 	}
-	for _, c := range writes {
-		check("at an older level", c.write, c.older)
-	}
-	apply(&pb.Command{Body: &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: state.SeparateSidesLevel}}})
 	for _, c := range writes {
 		check("with shared sides", c.write, c.shared)
 	}

@@ -13,8 +13,7 @@
 // metadata table.
 //
 // A member view (memberview.go) is a member's own version of a generation, with only the partitions that the
-// coordinator has assigned to it. A dialect is the client library that wrote a registration. A feature level
-// (state.View.Level) enables a command once all nodes support it.
+// coordinator has assigned to it. A dialect is the client library that wrote a registration.
 //
 // A group's two sides are its ZooKeeper-based and its Kafka-protocol members. They share partitions and offsets
 // unless they are separate (state.View.SidesSeparate), in which case the group's znodes are ordinary ones. A gate

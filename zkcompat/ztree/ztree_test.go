@@ -356,7 +356,7 @@ func draw(r *rapid.T, m *machine, names *rapid.Generator[string]) *statepb.Comma
 			Epoch: uint64(b.Epoch), Left: rapid.Bool().Draw(r, "left")}}}
 	case 2:
 		return &statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{
-			DirectoryId: fmt.Sprint("d", num+1), Nonce: fmt.Sprint(m.index), WantedId: int32(num + 1), MinLevel: 1, MaxLevel: 1}}}
+			DirectoryId: fmt.Sprint("d", num+1), Nonce: fmt.Sprint(m.index), WantedId: int32(num + 1), MinLevel: 1, MaxLevel: state.MinServedLevel}}}
 	}
 	w := ztree.Write{Op: rapid.SampledFrom([]ztree.Op{ztree.OpCreate, ztree.OpCreate, ztree.OpCreate, ztree.OpDelete, ztree.OpSetData}).Draw(r, "op"),
 		Path: rapid.SampledFrom(paths).Draw(r, "path"), Data: data, Version: -1}
@@ -435,7 +435,7 @@ func TestReassignmentNodeShrinks(t *testing.T) {
 		m.must(&statepb.Command{Body: &statepb.Command_AlterPartition{AlterPartition: &statepb.AlterPartition{TopicId: topic.ID[:], Partition: n, Broker: 1,
 			BrokerEpoch: uint64(leader.Epoch), LeaderEpoch: int32(p.LeaderEpoch), PartitionEpoch: int32(p.Epoch), Isr: []int32{1, 2}, Waited: true}}})
 		p, _ = m.s.View().Partition("t", n)
-		m.must(&statepb.Command{Level: state.ReassignLevel, Body: &statepb.Command_CompleteReassignments{CompleteReassignments: &statepb.CompleteReassignments{
+		m.must(&statepb.Command{Body: &statepb.Command_CompleteReassignments{CompleteReassignments: &statepb.CompleteReassignments{
 			Reassigned: []*statepb.Reassigned{{TopicId: topic.ID[:], Partition: n, PartitionEpoch: int32(p.Epoch)}}}}})
 	}
 	if node, ok := m.view().Node(path, ztree.Observer{}); ok {

@@ -18,8 +18,7 @@ type Report struct {
 	Voted    id.Term
 	Sessions []id.SessionID // ZooKeeper sessions active since the last acknowledged report
 	// Earlier holds the idle times of sessions last active before a gap in the reports. They are
-	// not in Sessions. A leader whose build predates state.SessionAgeLevel rejects a report that
-	// has any.
+	// not in Sessions.
 	Earlier map[id.SessionID]time.Duration
 }
 

@@ -2,8 +2,6 @@ package setting
 
 import (
 	"math"
-
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 )
 
 // fewestConnections is the lowest connection limit at which an admin tool can still revert the
@@ -31,9 +29,9 @@ var (
 	ClusterLegacySides = broker(Definition{
 		Name: clusterLegacySidesKey,
 		Type: String, Default: SidesShared, Valid: legacySides,
-		ClusterWide: true, Level: legacySidesLevel,
-		Help: "Default of the group setting legacy.sides, also for existing groups. Can only be set cluster-wide.",
-		File: File{Absent: true},
+		ClusterWide: true,
+		Help:        "Default of the group setting legacy.sides, also for existing groups. Can only be set cluster-wide.",
+		File:        File{Absent: true},
 	})
 
 	RetentionPaused = broker(Definition{
@@ -118,7 +116,7 @@ var (
 	MaxMetadataBytes = broker(Definition{
 		Name: MaxMetadataBytesKey,
 		Type: Int, Default: "536870912", Valid: Within(1<<20, math.MaxInt32),
-		ClusterWide: true, Level: feature.DynamicLimits,
+		ClusterWide: true,
 		Help: "Memory limit for committed offsets, groups, transactional IDs and dynamic configuration. " +
 			"Beyond it, the applications that hold the most are rejected.",
 	})
@@ -126,7 +124,6 @@ var (
 	MaxProducerStateBytes = broker(Definition{
 		Name: MaxProducerStateBytesKey,
 		Type: Long, Default: "0", Valid: atLeast(1 << 20),
-		Level: feature.DynamicLimits,
 		Help: "Memory limit for the state of idempotent producers in all partitions of a broker. " +
 			"Beyond it, the partitions with the most producers evict idle ones. " +
 			"0 means an eighth of barnabas.memory.limit.bytes.",
@@ -187,21 +184,20 @@ var (
 	TransactionalIDExpirationMs = broker(Definition{
 		Name: TransactionalIDExpirationMsKey,
 		Type: Int, Default: "604800000", Valid: Within(1, math.MaxInt32),
-		ClusterWide: true, Level: feature.DynamicLimits,
-		Help: "Time after which an unused transactional ID expires.",
+		ClusterWide: true,
+		Help:        "Time after which an unused transactional ID expires.",
 	})
 
 	ZooKeeperMaxBytes = broker(Definition{
 		Name: ZooKeeperMaxBytesKey,
 		Type: Int, Default: "268435456", Valid: Within(1<<20, math.MaxInt32),
-		ClusterWide: true, Level: feature.DynamicLimits,
-		Help: "Memory limit for znodes created by clients. Beyond it, writes to the largest subtrees are rejected.",
+		ClusterWide: true,
+		Help:        "Memory limit for znodes created by clients. Beyond it, writes to the largest subtrees are rejected.",
 	})
 
 	ZooKeeperMaxClientCnxns = broker(Definition{
 		Name: ZooKeeperMaxClientCnxnsKey,
 		Type: Int, Default: "0", Valid: Within(0, math.MaxInt32),
-		Level: feature.DynamicLimits,
-		Help:  "Maximum number of ZooKeeper connections from one IP address (maxClientCnxns). 0 means half of the port's capacity.",
+		Help: "Maximum number of ZooKeeper connections from one IP address (maxClientCnxns). 0 means half of the port's capacity.",
 	})
 )

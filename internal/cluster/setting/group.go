@@ -17,10 +17,7 @@ const (
 	SidesSeparate = "separate"
 )
 
-const (
-	clusterLegacySidesKey = "barnabas.legacy.sides"
-	legacySidesLevel      = 11 // state.SeparateSidesLevel
-)
+const clusterLegacySidesKey = "barnabas.legacy.sides"
 
 var legacySides = oneOf(SidesShared, SidesSeparate)
 
@@ -81,16 +78,16 @@ var (
 		Name: LegacyFallbackKey,
 		Type: String, Valid: Anything,
 		Help: "The ZooKeeper-based member whose rebalance listener failed without the whole group's assignment. " +
-			"The coordinator sets it from feature level 10. " +
+			"The coordinator sets it. " +
 			"Until it is unset, the members assign the partitions themselves.",
 		Kafka: "Not in Kafka.",
 	})
 
 	LegacySides = group(Definition{
 		Name: "legacy.sides", Broker: clusterLegacySidesKey,
-		Type: String, Default: SidesShared, Valid: legacySides, Level: legacySidesLevel,
+		Type: String, Default: SidesShared, Valid: legacySides,
 		Help: "Whether the group's znodes and OffsetCommit v0 share partitions and offsets with its Kafka-protocol members, " +
-			"or are plain ZooKeeper data as on Kafka. Needs feature level 11.",
+			"or are plain ZooKeeper data as on Kafka.",
 		Kafka: "Not in Kafka, where the sides are always separate. The cluster-wide default is `barnabas.legacy.sides`.",
 		File:  File{Absent: true},
 	})

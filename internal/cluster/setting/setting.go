@@ -63,8 +63,6 @@ type Definition struct {
 
 	// ClusterWide forbids a dynamic value for a single broker.
 	ClusterWide bool
-	// Level is the feature level from which every node honours a dynamic value of a broker or group setting.
-	Level int
 	// HiddenUnlessSet omits a broker setting's default from DescribeConfigs, as Kafka does for
 	// throttle rates. Cruise Control waits for a rate that it has removed to disappear.
 	HiddenUnlessSet bool

@@ -26,9 +26,6 @@ func TestDefinitionsAreConsistent(t *testing.T) {
 		if _, ofBroker := Brokers().Find(d.Name); !ofBroker && (d.ClusterWide || d.HiddenUnlessSet) {
 			t.Errorf("%s sets a field that applies only to broker settings", d.Name)
 		}
-		if slices.Contains(Topics(), d) && d.Level != 0 {
-			t.Errorf("%s sets a feature level, which nothing checks for a topic setting", d.Name)
-		}
 	}
 }
 

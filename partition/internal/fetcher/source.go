@@ -82,9 +82,6 @@ func NewBacklogSource(e *env.Env, leader id.BrokerID, directory, maxBytes int) *
 func (s *PeerSource) Fetch(ctx context.Context, req *Request) (Response, error) {
 	if req.Full {
 		s.session, s.epoch = 0, peerwire.InitialEpoch
-		if !s.mayOpenSession() {
-			s.epoch = peerwire.NoSession
-		}
 	}
 	res, err := s.call(ctx, req)
 	if err != nil {
@@ -100,13 +97,6 @@ func (s *PeerSource) Fetch(ctx context.Context, req *Request) (Response, error) 
 	s.session = res.SessionID // always 0 from a leader without sessions
 	s.epoch++
 	return Response{Partitions: res.Partitions, Session: s.session != 0 && s.epoch > 0}, nil
-}
-
-// mayOpenSession is false if a session would displace that of the first directory, because the leader's
-// release keeps only one for each follower.
-func (s *PeerSource) mayOpenSession() bool {
-	leader, ok := s.env.View().Broker(s.leader)
-	return s.directory == 0 || ok && leader.MaxLevel >= state.DirectorySessionsLevel
 }
 
 // call times out on lack of progress. The leader gets a second per MiB to read the largest batch.

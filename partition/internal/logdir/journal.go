@@ -10,7 +10,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/internal/journal"
 	"github.com/barnabas-mq/barnabas/partition/log"
@@ -26,9 +25,9 @@ import (
 func (d *Dir) MaintainJournal(ctx context.Context) { d.journal.Maintain(ctx, d.journalSizes) }
 
 // journalSizes lets a journal file grow from a quarter of the reserved space to a sixteenth of the free
-// space. It returns zeros if the journal is not to be used. Releases before feature.Journal would ignore it after a crash.
+// space. It returns zeros if the journal is not to be used.
 func (d *Dir) journalSizes() journal.Sizes {
-	if d.env.UnsyncedAcks || d.env.View().Level() < feature.Journal || d.Offline() != nil || d.Full() != nil {
+	if d.env.UnsyncedAcks || d.Offline() != nil || d.Full() != nil {
 		return journal.Sizes{}
 	}
 	total, usable := d.env.Disk(d.Path)

@@ -70,7 +70,6 @@ func (p *DirReporter) assign(ctx context.Context, cmd *statepb.AssignReplicasToD
 	defer cancel()
 	res, err := p.env.Propose(ctx, &statepb.Command{
 		Version: state.CommandVersion,
-		Level:   state.DirsLevel,
 		Body:    &statepb.Command_AssignReplicasToDirs{AssignReplicasToDirs: cmd},
 	})
 	if err == nil && res.Code != statepb.Code_OK {
@@ -91,8 +90,6 @@ func (p *DirReporter) Corrections() (cmds []*statepb.AssignReplicasToDirs) {
 	switch {
 	case !isRegistered:
 		return nil // the view does not describe this process yet
-	case v.Level() < state.DirsLevel:
-		return nil // the metadata cannot hold assignments
 	case len(p.dirs.All) == 1 && row.Dirs == nil:
 		return nil // a sole directory is reported as none, and no earlier list is left to clear
 	}

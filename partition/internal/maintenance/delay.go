@@ -9,10 +9,8 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
@@ -22,17 +20,10 @@ import (
 )
 
 // The logs of a deleted topic stay for as long as the metadata can restore it. Its expiry there is
-// final, so no broker removes what an undelete needs. Below feature.Undelete each broker times the
-// delay itself and, like Kafka, restarts it when it starts.
+// final, so no broker removes what an undelete needs.
 //
 // View.RestorableUntil is above 0 while the metadata can restore a topic. Deleter.delayed lists the topics
 // whose logs are kept: delay and foundKept add to it, and takeDue removes those that may go.
-
-// delayed is a deleted topic whose logs are kept.
-type delayed struct {
-	DeletedTopic
-	since time.Duration // Boot time
-}
 
 // isCurrent reports whether a view includes this run's registration. Earlier ones may be very old.
 func (x *Deleter) isCurrent(v *state.View) bool {
@@ -41,8 +32,7 @@ func (x *Deleter) isCurrent(v *state.View) bool {
 	return ok && epoch != 0 && b.Epoch >= epoch
 }
 
-// delay starts the delete delays, and decides whose logs to keep. It returns the topics that have
-// not been undeleted, without their Delay so that a retry does not restart it.
+// delay decides whose logs to keep. It returns the topics that have not been undeleted.
 func (x *Deleter) delay(topics []DeletedTopic) (keep map[id.TopicID]bool, deleted []DeletedTopic) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -53,23 +43,23 @@ func (x *Deleter) delay(topics []DeletedTopic) (keep map[id.TopicID]bool, delete
 			continue
 		}
 		_, kept := x.delayed[t.ID]
-		if !kept && (t.Delay > 0 || v.RestorableUntil(t.ID) > 0) {
-			x.delayed[t.ID], kept = delayed{t, x.env.Clock.Boot()}, true
+		if !kept && v.RestorableUntil(t.ID) > 0 {
+			x.delayed[t.ID], kept = t, true
 		}
-		keep[t.ID], t.Delay = kept, 0
+		keep[t.ID] = kept
 		deleted = append(deleted, t)
 	}
 	return keep, deleted
 }
 
 // foundKept handles a kept log that ScanUnknown found, and returns its name afterwards.
-func (x *Deleter) foundKept(v *state.View, d *logdir.Dir, name string, k state.TopicIDPartition, delay time.Duration) string {
+func (x *Deleter) foundKept(v *state.View, d *logdir.Dir, name string, k state.TopicIDPartition) string {
 	t, exists := v.TopicByID(k.Topic)
 	if !exists {
 		x.mu.Lock()
 		defer x.mu.Unlock()
 		if _, ok := x.delayed[k.Topic]; !ok {
-			x.delayed[k.Topic] = delayed{DeletedTopic{ID: k.Topic, Delay: delay}, x.env.Clock.Boot()}
+			x.delayed[k.Topic] = DeletedTopic{ID: k.Topic}
 		}
 		return name
 	}
@@ -116,9 +106,9 @@ func (x *Deleter) takeDue() (due []DeletedTopic, left int) {
 	defer x.mu.Unlock()
 	v := x.env.View()
 	for _, t := range x.delayed {
-		if v.RestorableUntil(t.ID) == 0 && x.env.Clock.Boot()-t.since >= t.Delay {
+		if v.RestorableUntil(t.ID) == 0 {
 			delete(x.delayed, t.ID)
-			due = append(due, DeletedTopic{Name: t.Name, ID: t.ID})
+			due = append(due, t)
 		}
 	}
 	return due, len(x.delayed)
@@ -162,7 +152,6 @@ func (x *Deleter) release(ctx context.Context, topic id.TopicID, partitions []in
 	self, _ := x.env.Self()
 	return x.env.Propose(ctx, &statepb.Command{
 		Version: state.CommandVersion,
-		Level:   feature.Undelete,
 		Body: &statepb.Command_ReleaseDeletedReplicas{
 			ReleaseDeletedReplicas: &statepb.ReleaseDeletedReplicas{
 				TopicId:    topic[:],

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/base/parallel"
@@ -35,7 +34,7 @@ type Deleter struct {
 
 	mu      sync.Mutex // guards the fields below
 	unknown []UnknownDirectory
-	delayed map[id.TopicID]delayed // the deleted topics whose logs are kept (delay.go)
+	delayed map[id.TopicID]DeletedTopic // the deleted topics whose logs are kept (delay.go)
 	// undeleted has the logs of reassigned replicas whose deletion has failed.
 	undeleted map[id.TopicPartition]reassignedLog
 }
@@ -47,8 +46,6 @@ type UnknownDirectory struct{ Path, Why string }
 type DeletedTopic struct {
 	Name string
 	ID   id.TopicID
-	// Delay is how long its logs stay in any case. From feature.Undelete on, the metadata decides.
-	Delay time.Duration
 }
 
 // NewDeleter returns a Deleter with nothing to do.
@@ -57,7 +54,7 @@ func NewDeleter(e *env.Env, replicas *replica.Set, dirs *logdir.Set) *Deleter {
 		env:       e,
 		replicas:  replicas,
 		dirs:      dirs,
-		delayed:   map[id.TopicID]delayed{},
+		delayed:   map[id.TopicID]DeletedTopic{},
 		undeleted: map[id.TopicPartition]reassignedLog{},
 	}
 }
@@ -213,8 +210,8 @@ func (x *Deleter) DeleteTopics(deleted []DeletedTopic) {
 }
 
 // ScanUnknown records the directories that the metadata does not know. It deletes empty ones, and
-// those deleted or reassigned while this broker was down. delay is their DeletedTopic.Delay.
-func (x *Deleter) ScanUnknown(v *state.View, delay time.Duration) {
+// those deleted or reassigned while this broker was down.
+func (x *Deleter) ScanUnknown(v *state.View) {
 	x.mu.Lock()
 	known := slices.Clone(x.unknown)
 	x.mu.Unlock()
@@ -233,7 +230,7 @@ func (x *Deleter) ScanUnknown(v *state.View, delay time.Duration) {
 		}
 		for _, name := range names {
 			if k, ok := logdir.ParseKept(name); ok {
-				name = x.foundKept(v, d, name, k, delay)
+				name = x.foundKept(v, d, name, k)
 			}
 			u := UnknownDirectory{filepath.Join(d.Path, name), x.whyUnknown(v, name)}
 			if u.Why == "" {
@@ -243,7 +240,7 @@ func (x *Deleter) ScanUnknown(v *state.View, delay time.Duration) {
 			topic, partition, named := logdir.ParseName(name)
 			// The metadata remembers the topic's deletion, which this broker has missed.
 			if err == nil && deleted()[t] {
-				missed = append(missed, DeletedTopic{topic, t, delay})
+				missed = append(missed, DeletedTopic{topic, t})
 				continue
 			}
 			// A directory that lacks even its topic ID was left by a crash during its creation.

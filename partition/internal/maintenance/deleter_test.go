@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"math"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -14,7 +13,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/clock"
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
@@ -128,11 +126,11 @@ func (f *fixture) registerAt(epoch id.BrokerEpoch) {
 }
 
 func (f *fixture) deleteTopic(delay time.Duration) {
-	f.do(&pb.Command{Level: feature.Undelete, Body: &pb.Command_DeleteTopic{DeleteTopic: &pb.DeleteTopic{Name: "t", DefaultDelayMs: delay.Milliseconds()}}})
+	f.do(&pb.Command{Body: &pb.Command_DeleteTopic{DeleteTopic: &pb.DeleteTopic{Name: "t", DefaultDelayMs: delay.Milliseconds()}}})
 }
 
 func (f *fixture) undeleteTopic() {
-	f.do(&pb.Command{Level: feature.Undelete, Body: &pb.Command_UndeleteTopic{UndeleteTopic: &pb.UndeleteTopic{TopicId: topicID[:]}}})
+	f.do(&pb.Command{Body: &pb.Command_UndeleteTopic{UndeleteTopic: &pb.UndeleteTopic{TopicId: topicID[:]}}})
 }
 
 func (f *fixture) pauseRetention() {
@@ -170,7 +168,7 @@ func TestUnassignedLogIsKeptInDoubt(t *testing.T) {
 	} {
 		withLog(t, name, func(f *fixture) {
 			obstruct(f)
-			f.ScanUnknown(f.metadata.View(), 0)
+			f.ScanUnknown(f.metadata.View())
 			f.expectRecord(logPath, name != unobstructed)
 		})
 	}
@@ -207,7 +205,11 @@ func TestDeletedTopicIsFreedEarlyOnlyAfterItsRelease(t *testing.T) {
 		"release rejected":             respond(&pb.Result{Code: pb.Code_INVALID}, nil),
 		"undeleted": func(f *fixture) {
 			f.undeleteTopic()
-			f.DeleteTopics([]DeletedTopic{{Name: "other", ID: id.TopicID{9}, Delay: math.MaxInt64}}) // keeps the purge looking for space
+			other := id.TopicID{9} // keeps the purge looking for space
+			f.do(&pb.Command{Body: &pb.Command_CreateTopic{CreateTopic: &pb.CreateTopic{
+				Name: "other", TopicId: other[:], Assignments: []*pb.Assignment{{Replicas: []int32{1}}}}}})
+			f.do(&pb.Command{Body: &pb.Command_DeleteTopic{DeleteTopic: &pb.DeleteTopic{Name: "other", DefaultDelayMs: time.Hour.Milliseconds()}}})
+			f.DeleteTopics([]DeletedTopic{{Name: "other", ID: other}})
 		},
 		"undeleted during the release, on a full disk": func(f *fixture) {
 			f.dirs.Events = logdir.Events{SpaceChanged: func() {}, Unwritable: func() {}}

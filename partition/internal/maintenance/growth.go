@@ -17,13 +17,10 @@ import (
 )
 
 // RecordGrowth copies into the metadata the growth that a migration up to version 0.8.0 left in the
-// replicas of a directory. It waits for the feature level, and returns when that is done. Followers
+// replicas of a directory. It returns when that is done. Followers
 // take part, because the leader may be a rebuilt replica already.
 func (j *Jobs) RecordGrowth(ctx context.Context, d *logdir.Dir) {
 	for range task.Ticks(ctx, j.env.Clock, time.Second) {
-		if j.env.View().Level() < state.GrowthLevel {
-			continue
-		}
 		replicas := slices.DeleteFunc(j.replicas.All(), func(r *replica.Replica) bool { return r.Dir != d })
 		known := unrecordedGrowth(replicas)
 		err := j.proposeGrowth(ctx, known)

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/base/clock"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
@@ -138,7 +137,7 @@ func (d *Downloads) Report(ctx context.Context) {
 				report.Partitions = append(report.Partitions, &statepb.TopicPartitions{TopicId: r.TopicID[:], Partitions: []int32{r.ID.Partition}})
 			}
 			attempt, cancel := context.WithTimeout(ctx, env.ProposeTimeout)
-			res, err := d.env.Propose(attempt, &statepb.Command{Version: state.CommandVersion, Level: feature.ObjectStorage,
+			res, err := d.env.Propose(attempt, &statepb.Command{Version: state.CommandVersion,
 				Body: &statepb.Command_ReplicasRestored{ReplicasRestored: report}})
 			cancel()
 			if err != nil || res.Code != statepb.Code_OK {

@@ -172,7 +172,7 @@ func (w *Writer) reportMarkers(ctx context.Context) {
 		written := w.takeWritten()
 		for len(written) > 0 && ctx.Err() == nil {
 			n := portion(written)
-			cmd := &statepb.Command{Version: state.CommandVersion, Level: state.TransactionsLevel,
+			cmd := &statepb.Command{Version: state.CommandVersion,
 				Body: &statepb.Command_MarkersWritten{MarkersWritten: &statepb.MarkersWritten{Transactions: Merge(written[:n])}}}
 			once, cancel := context.WithTimeout(ctx, env.ProposeTimeout)
 			res, err := w.env.Propose(once, cmd)

@@ -15,8 +15,8 @@ import (
 
 // Messages of format v0 and v1 grow when they are copied, and the log does not show by how much. Each
 // leader therefore measures what it appends, and adds that to the metadata once a second. A promotion
-// adds the rest. Records that nobody has recorded, because their leader failed or the feature level
-// was too low, are assumed to have grown like the next response. A barnabas source has converted its
+// adds the rest. Records that nobody has recorded, because their leader failed or an earlier release
+// copied them, are assumed to have grown like the next response. A barnabas source has converted its
 // records already, and reports their growth with its metadata, possibly long after they were copied.
 
 // growthMeter is what a sink has measured.
@@ -128,9 +128,6 @@ func (m *growthMeter) within(start, end id.Offset) conversion.Span {
 // recordGrowth runs apart from the link's goroutine, which a lost source can block.
 func (l *link) recordGrowth(ctx context.Context) {
 	for range task.Ticks(ctx, l.env.Clock, stepInterval) {
-		if l.env.View().Level() < state.GrowthLevel {
-			continue
-		}
 		err := l.proposeGrowth(ctx)
 		if err != nil && ctx.Err() == nil {
 			l.env.Log.Debug("cannot record the growth of mirrored records yet",

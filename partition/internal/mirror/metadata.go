@@ -5,7 +5,6 @@ import (
 	"errors"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -106,7 +105,6 @@ func propose(ctx context.Context, e *env.Env, cmd *statepb.Command) (*statepb.Re
 	ctx, cancel := context.WithTimeout(ctx, env.ProposeTimeout)
 	defer cancel()
 	cmd.Version = state.CommandVersion
-	cmd.Level = max(cmd.Level, feature.Mirrors)
 	res, err := e.Propose(ctx, cmd)
 	if err == nil && res.Code != statepb.Code_OK {
 		err = errors.New(res.Text)

@@ -56,7 +56,7 @@ const tagTail = 10007
 
 // tagReceived (request partition) is the follower's log end offset in 8 bytes, sent when it has
 // unsynced records beyond the fetch offset. The leader sends records from there on, but only the
-// fetch offset counts as replicated. It requires the feature level feature.OverlappedFetches.
+// fetch offset counts as replicated.
 const tagReceived = 10009
 
 // tagProducers (response partition) is the producer state at the log start offset, for a follower of
@@ -64,7 +64,7 @@ const tagReceived = 10009
 const tagProducers = 10010
 
 // tagDirectory (request) numbers the follower's log directory in 8 bytes, unless it is the first. The
-// leader keeps a session for each. It requires a leader that supports state.DirectorySessionsLevel.
+// leader keeps a session for each.
 const tagDirectory = 10011
 
 // tagAcknowledgedOnly (final fetch; the response repeats it) asks a leader to withhold the records that it has not

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -17,15 +16,14 @@ import (
 // an unclean election or a metadata recovery it may not have them. Its followers then set such records
 // aside: they move them to a sibling directory, which is left to the operator.
 //
-// A metadata recovery makes leader epochs jump, which state.Leapt detects. From feature.ElectionRecords
-// on, the row (the partition's metadata) also remembers the latest unclean election.
+// A metadata recovery makes leader epochs jump, which state.Leapt detects. The row
+// (the partition's metadata) also remembers the latest unclean election.
 
 // suffixKind is what is known about records that a follower has to give up.
 type suffixKind uint8
 
 const (
 	expendable suffixKind = iota // never committed, or available elsewhere
-	unverified                   // below feature.ElectionRecords, an unclean election leaves no trace
 	committed                    // possibly the only copy of committed records
 )
 
@@ -35,7 +33,7 @@ const (
 )
 
 // NeedsAttention reports whether a directory that was set aside is a health problem. It is not if it
-// is only a precaution, which any failover can leave below feature.ElectionRecords, or if it holds corrupt
+// is only a precaution, which any failover could leave below state.ElectionRecordsLevel, or if it holds corrupt
 // bytes that an operator has given up.
 func NeedsAttention(name string) bool {
 	label := name[strings.LastIndexByte(name, '.')+1:] // a topic's name can resemble one
@@ -46,15 +44,14 @@ func NeedsAttention(name string) bool {
 // leader epoch.
 func MayHaveLost(v *state.View, topic string, row *state.Partition, epoch id.LeaderEpoch) bool {
 	leaderMayBeShort := row.Unclean || row.Unsure
-	recoveriesAreListed := v.Level() >= state.RecoveriesLevel
 	switch {
 	case epoch < row.UncleanEpoch:
 		return true // an unclean election has followed
 	case epoch > row.LeaderEpoch:
 		return true // the metadata has forgotten the epoch
 	case leaderMayBeShort && epoch < row.LeaderEpoch:
-		return true // such an election is under way, even if the level does not record it
-	case recoveriesAreListed && len(v.Recoveries()) == 0:
+		return true // such an election is under way
+	case len(v.Recoveries()) == 0:
 		return false // epochs also jump for other reasons, such as mirroring
 	case state.Leapt(epoch, row.LeaderEpoch):
 		return true // a metadata recovery has followed
@@ -63,7 +60,7 @@ func MayHaveLost(v *state.View, topic string, row *state.Partition, epoch id.Lea
 }
 
 // addedAfterRecovery reports whether a partition was added to a recovered topic below
-// feature.ElectionRecords. It then reuses the epochs of any partition that the metadata has forgotten.
+// state.ElectionRecordsLevel. It then reuses the epochs of any partition that the metadata has forgotten.
 func addedAfterRecovery(v *state.View, topic string, row *state.Partition) bool {
 	first, ok := v.Partition(topic, 0)
 	topicWasRecovered := ok && state.Leapt(0, first.LeaderEpoch)
@@ -88,13 +85,11 @@ func (r *Replica) MayHoldLostRecords() bool {
 
 // classifySuffix classifies the log suffix that the leader does not have.
 func (m *Metadata) classifySuffix(l *log.Log, from, hw id.Offset) suffixKind {
-	self, _ := m.env.Self()
 	v := m.env.View()
 	row := m.Row()
 	from = max(from, l.LogStart())
-	electionsAreRecorded := v.Level() >= feature.ElectionRecords
 	// The last record, and any unclean election, date from before mirroring ended.
-	wasMirrored := electionsAreRecorded && max(l.EpochAt(l.LogEnd()-1), row.UncleanEpoch) < row.WritableEpoch
+	wasMirrored := max(l.EpochAt(l.LogEnd()-1), row.UncleanEpoch) < row.WritableEpoch
 	switch {
 	case m.Mirror() != "" || wasMirrored:
 		return expendable // the source has the records, or the leader has set them aside
@@ -102,8 +97,6 @@ func (m *Metadata) classifySuffix(l *log.Log, from, hw id.Offset) suffixKind {
 		return committed // this replica has seen them committed
 	case MayHaveLost(v, m.tp.Topic, row, max(l.EpochAt(from), 0)):
 		return committed // its high watermark may lag
-	case !electionsAreRecorded && !row.HasCommitted(self):
-		return unverified // it may have missed an unclean election while it was not electable
 	}
 	return expendable
 }
@@ -123,11 +116,7 @@ func (st *storage) truncateAside(l *log.Log, to id.Offset, suffix suffixKind, ep
 		_, err := l.TruncateTo(to)
 		return err
 	}
-	label := "epoch-"
-	if suffix == unverified {
-		label = unverifiedLabel
-	}
-	aside, err := l.TruncateAside(to, fmt.Sprint(label, epoch), st.dir.Fits)
+	aside, err := l.TruncateAside(to, fmt.Sprint("epoch-", epoch), st.dir.Fits)
 	if aside.Dir != "" {
 		st.meta.logger().Warn("set aside records that may have been committed; inspect them with barnabas log dump",
 			slog.Int64("firstOffset", int64(aside.From)), slog.Int64("lastOffset", int64(aside.To-1)),

@@ -1,17 +1,16 @@
 package replica
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/partition/replication"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 func TestMayHaveLost(t *testing.T) {
 	current := newFixture(t).state.View()
-	old := newFixtureAt(t, state.RecoveriesLevel-1).state.View() // it does not list recoveries
 	x := newFixture(t)
 	leapt := x.recoverMetadata()
 	recovered := x.state.View()
@@ -31,8 +30,6 @@ func TestMayHaveLost(t *testing.T) {
 		{"before an unsure leader", current, "t", state.Partition{LeaderEpoch: 5, Unsure: true}, 4, true},
 		{"that leader's own epoch", current, "t", state.Partition{LeaderEpoch: 5, Unclean: true}, 5, false},
 		{"epochs jumped without a recovery", current, "t", state.Partition{LeaderEpoch: leapt}, 3, false},
-		{"they jumped, and recoveries are not listed", old, "t", state.Partition{LeaderEpoch: leapt}, 3, true},
-		{"they did not, and recoveries are not listed", old, "t", state.Partition{LeaderEpoch: 5}, 3, false},
 		{"before a recovery", recovered, "t", state.Partition{LeaderEpoch: leapt}, 3, true},
 		{"after it", recovered, "t", state.Partition{LeaderEpoch: leapt + 1}, leapt, false},
 		{"a partition added after it", recovered, "t", state.Partition{LeaderEpoch: 5}, 3, true},
@@ -99,29 +96,17 @@ func TestSuffixIsExpendableOnlyIfItWasNeverCommitted(t *testing.T) {
 		{"written before mirroring ended", promoteIn(4), expendable},
 		{"written after it ended", promoteIn(3), committed},
 	})
-	withoutElectionRecords := func(t *testing.T) *fixture { return newFollowerAt(t, feature.ElectionRecords-1) }
-	runScenariosFrom(t, withoutElectionRecords, classify, []scenario[suffixKind]{
-		{"an older level, in the ISR", nothing, expendable},
-		{"an older level, outside the ISR", (*fixture).leaveISR, unverified},
-		{"an older level, written before mirroring ended", promoteIn(4), committed},
-	})
+
 }
 
 func TestOnlyCommittedRecordsThatWereSetAsideNeedAttention(t *testing.T) {
-	for kind, want := range map[suffixKind]bool{committed: true, unverified: false} {
-		x := newFollower(t)
-		x.must(x.store.truncateAside(x.store.log, 2, kind, 5))
-		if len(x.setAside) != 1 || NeedsAttention(x.setAside[0]) != want {
-			t.Errorf("suffix kind %d: set aside %v, want one directory with NeedsAttention = %v", kind, x.setAside, want)
-		}
+	x := newFollower(t)
+	x.must(x.store.truncateAside(x.store.log, 2, committed, 5))
+	if len(x.setAside) != 1 || !NeedsAttention(x.setAside[0]) {
+		t.Fatalf("set aside %v, want one directory that needs attention", x.setAside)
 	}
-}
-
-func TestSuffixIsExpendableFromTheLevelThatRecordsElections(t *testing.T) {
-	x := newFollowerAt(t, feature.ElectionRecords)
-	x.leaveISR()
-	if got := x.Meta.classifySuffix(x.store.log, 2, 0); got != expendable {
-		t.Errorf("got the suffix kind %d, want %d", got, expendable)
+	if precaution := strings.Replace(x.setAside[0], "epoch-", "unverified-epoch-", 1); NeedsAttention(precaution) {
+		t.Errorf("%s, which an earlier release has set aside, needs attention", precaution)
 	}
 }
 

@@ -58,15 +58,6 @@ func (p *prerequisite) finish(succeeded bool) (done bool) {
 	return p.done
 }
 
-// longestLogUnknown reports whether the replica with the longest log is unknown, as after a metadata
-// recovery. An operator's unclean election clears this.
-func longestLogUnknown(v *state.View, row *state.Partition, latest id.LeaderEpoch) bool {
-	if v.Level() >= state.UnsureLevel {
-		return row.Unsure
-	}
-	return !row.Unclean && state.Leapt(latest, row.LeaderEpoch)
-}
-
 // awaited lists the replicas that the partition waits for indefinitely: after a metadata
 // loss, an offline one may have the longest log.
 func (ld *leadership) awaited(v *state.View) (brokers []id.BrokerID) {
@@ -78,20 +69,11 @@ func (ld *leadership) awaited(v *state.View) (brokers []id.BrokerID) {
 		reports = c.logEnds
 	}
 	notServing := comparing || row.Leader == id.NoBroker
-	comparingUnsure := comparing && c.unsure
-	var isAwaited func(id.BrokerID) bool
-	switch {
-	case row.MetadataLost && notServing:
-		isAwaited = v.Away // any broker that is down
-	case comparingUnsure && v.Level() < state.UnsureLevel:
-		// The row does not show whether a leader has begun since the recovery, so only the brokers
-		// that have not returned since then are awaited.
-		isAwaited = v.Awaited
-	default:
+	if !row.MetadataLost || !notServing {
 		return nil
 	}
 	for _, b := range row.Replicas {
-		if _, reported := reports[b]; !reported && isAwaited(b) {
+		if _, reported := reports[b]; !reported && v.Away(b) {
 			brokers = append(brokers, b)
 		}
 	}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/partition/replication"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -94,16 +93,6 @@ func TestComparisonEndsOnlyAfterItsPrerequisites(t *testing.T) {
 	})
 }
 
-func TestOperatorsElectionEndsTheSearchForTheLongestLog(t *testing.T) {
-	v := newFixtureAt(t, state.UnsureLevel-1).state.View()
-	leapt := newFixture(t).recoverMetadata()
-	for _, unclean := range []bool{false, true} {
-		if got := longestLogUnknown(v, &state.Partition{LeaderEpoch: leapt, Unclean: unclean}, 3); got == unclean {
-			t.Errorf("with Unclean = %v, got %v", unclean, got)
-		}
-	}
-}
-
 func TestDeathOfAnHeirResumesOnlyItsOwnComparison(t *testing.T) {
 	yieldIn := func(x *fixture, epoch id.LeaderEpoch) {
 		x.compareIn(epoch, 0)
@@ -123,14 +112,12 @@ func TestDeathOfAnHeirResumesOnlyItsOwnComparison(t *testing.T) {
 	})
 }
 
-func TestUncleanFlagIsClearedOnlyWhereTheLevelAllowsIt(t *testing.T) {
-	for level, want := range map[uint32]bool{state.BegunLevel - 1: false, state.BegunLevel: true} {
-		x := newFixtureAt(t, level)
-		x.leadIn(1)
-		x.update(func(p *state.Partition) { p.Unclean = true })
-		if got := x.lead.isr.pending != nil; got != want {
-			t.Errorf("level %d: proposed = %v, want %v", level, got, want)
-		}
+func TestLeaderProposesToClearTheUncleanFlag(t *testing.T) {
+	x := newFixture(t)
+	x.leadIn(1)
+	x.update(func(p *state.Partition) { p.Unclean = true })
+	if x.lead.isr.pending == nil {
+		t.Error("nothing was proposed")
 	}
 }
 
@@ -171,13 +158,8 @@ func TestOnlyOffsetsBeyondTheLogEndAreLowered(t *testing.T) {
 		{"a share group of another partition", share(1, 6), result{}},
 		{"the proposal is rejected", answer(statepb.Code_STALE, nil), failed},
 		{"its outcome is unknown", answer(statepb.Code_OK, errPeer), failed},
-		{"it can never succeed", answer(statepb.Code_INVALID, nil), lowered},
 	})
-	older := func(t *testing.T) *fixture { return newFixtureAt(t, feature.LowerOffsets-1) }
-	runScenariosFrom(t, older, observe, []scenario[result]{
-		{"an older level", commit(0, 6), lowered},
-		{"an older level cannot lower share groups", share(0, 6), result{}},
-	})
+
 }
 
 func TestLossCountsAsRecordedOnlyOnceItIsCommitted(t *testing.T) {
@@ -303,31 +285,11 @@ func TestOnlyAnElectableReplicaWithoutLossesVouchesForALog(t *testing.T) {
 	})
 }
 
-func TestLongestLogIsUnknownOnlyAfterARecovery(t *testing.T) {
-	older := newFixtureAt(t, state.UnsureLevel-1).state.View()
-	current := newFixtureAt(t, state.UnsureLevel).state.View()
-	leapt := newFixture(t).recoverMetadata()
-	for _, c := range []struct {
-		name string
-		view *state.View
-		row  state.Partition
-		want bool
-	}{
-		{"the row says so", current, state.Partition{LeaderEpoch: 4, Unsure: true}, true},
-		{"it does not, although epochs have jumped", current, state.Partition{LeaderEpoch: leapt}, false},
-		{"an ordinary election at an older level", older, state.Partition{LeaderEpoch: 4}, false},
-	} {
-		if got := longestLogUnknown(c.view, &c.row, 3); got != c.want {
-			t.Errorf("%s: got %v, want %v", c.name, got, c.want)
-		}
-	}
-}
-
 func TestBrokersAreAwaitedIndefinitelyOnlyAfterARecovery(t *testing.T) {
 	// Brokers 1 and 2 have registered since the recovery, and broker 3 has not.
-	recovered := func(level uint32, change func(*state.Partition)) func(*testing.T) *fixture {
+	recovered := func(change func(*state.Partition)) func(*testing.T) *fixture {
 		return func(t *testing.T) *fixture {
-			x := newFixtureAt(t, level)
+			x := newFixture(t)
 			x.write(0, 4)
 			epoch := x.recoverMetadata()
 			x.register(1, "second")
@@ -346,19 +308,15 @@ func TestBrokersAreAwaitedIndefinitelyOnlyAfterARecovery(t *testing.T) {
 		setup func(*testing.T) *fixture
 		want  string
 	}{
-		{"the partition has no leader", recovered(state.MaxLevel, func(p *state.Partition) {
+		{"the partition has no leader", recovered(func(p *state.Partition) {
 			p.MetadataLost = true
 			p.Leader = id.NoBroker
 		}), "[3]"},
-		{"another broker leads", recovered(state.MaxLevel, func(p *state.Partition) {
+		{"another broker leads", recovered(func(p *state.Partition) {
 			p.MetadataLost = true
 			p.Leader = 2
 		}), "[]"},
-		{"a leader has begun since", recovered(state.UnsureLevel, func(p *state.Partition) { p.Unsure = true }), "[]"},
-		{"an older level does not show that", recovered(state.UnsureLevel-1, func(*state.Partition) {}), "[3]"},
-		{"an operator has elected the leader", recovered(state.UnsureLevel-1, func(p *state.Partition) {
-			p.Unclean = true
-		}), "[]"},
+		{"a leader has begun since", recovered(func(p *state.Partition) { p.Unsure = true }), "[]"},
 	} {
 		if got := fmt.Sprint(c.setup(t).Status().Awaited); got != c.want {
 			t.Errorf("%s: got %s, want %s", c.name, got, c.want)

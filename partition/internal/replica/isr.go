@@ -91,8 +91,6 @@ func (ld *leadership) isNewlyEstablished(row *state.Partition) bool {
 		return false
 	case ld.term.compare != nil:
 		return false // another replica may yet report a longer log
-	case ld.env.View().Level() < state.BegunLevel:
-		return false // the command cannot clear the flags
 	}
 	// Otherwise a successor from the ISR could lack records, and skip the comparison.
 	return ld.store.hw >= ld.term.epochStart

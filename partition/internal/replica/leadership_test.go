@@ -71,10 +71,10 @@ func newLeadershipTest(t *testing.T) *leadershipTest {
 		}
 		s.Apply(s.View().Index()+1, 1, data)
 	}
-	apply(&statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: "c", Level: 1}}})
+	apply(&statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: "c", Level: state.MinServedLevel}}})
 	for b := int32(1); b <= 3; b++ {
 		apply(&statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{
-			DirectoryId: fmt.Sprint("d", b), Nonce: "n", WantedId: b, MinLevel: 1, MaxLevel: 1, Endpoints: []*statepb.Endpoint{{Listener: "L", Host: "h", Port: b}}}}})
+			DirectoryId: fmt.Sprint("d", b), Nonce: "n", WantedId: b, MinLevel: 1, MaxLevel: state.MinServedLevel, Endpoints: []*statepb.Endpoint{{Listener: "L", Host: "h", Port: b}}}}})
 	}
 	x := &leadershipTest{clock: manualClock{boot: time.Hour}, leased: true}
 	e := &env.Env{Clock: &x.clock, Log: slog.New(slog.DiscardHandler), InitialView: s.View, ReplicaLagMax: testLagMax, FS: vfs.NewMem(nil)}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -40,18 +39,12 @@ func (p *proposer) recordLoss(step *prerequisite, epoch id.LeaderEpoch, lost adm
 }
 
 func (p *proposer) commitLoss(ctx context.Context, epoch id.LeaderEpoch, lost adminapi.OffsetRange) error {
-	if p.env.View().Level() < feature.LossRecords {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		p.repair.rememberLoss(lost)
-		return nil
-	}
 	p.proposals <- struct{}{}
 	defer func() { <-p.proposals }()
 	ctx, cancel := context.WithTimeout(ctx, env.ProposeTimeout)
 	defer cancel()
 	res, err := p.env.Propose(ctx, &statepb.Command{
-		Version: state.CommandVersion, Level: feature.LossRecords,
+		Version: state.CommandVersion,
 		Body: &statepb.Command_RecordLoss{RecordLoss: &statepb.RecordLoss{
 			TopicId: p.meta.topicID[:], Partition: p.meta.tp.Partition, LeaderEpoch: int32(epoch),
 			From: int64(lost.First), To: int64(lost.Last + 1),

@@ -3,11 +3,9 @@ package replica
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -16,9 +14,7 @@ import (
 // After a loss, an unclean election or a metadata recovery, committed offsets can exceed the log end, and
 // their groups would skip the next records. The leader lowers them before it accepts any.
 //
-// This is a prerequisite of the log comparison (compare.go). From feature.LowerOffsets on, one command lowers
-// the offsets of all groups. Below that level, each offset is written through the znode under which
-// ZooKeeper-based consumers see it.
+// This is a prerequisite of the log comparison (compare.go). One command lowers the offsets of all groups.
 
 // offsetsLowered reports whether the leader may begin, and otherwise starts to lower the
 // offsets. Tick repeats a failed attempt.
@@ -49,21 +45,23 @@ func (p *proposer) lowerOffsets(step *prerequisite, epoch id.LeaderEpoch, end id
 func (p *proposer) commitLowerOffsets(ctx context.Context, epoch id.LeaderEpoch, end id.Offset) error {
 	p.proposals <- struct{}{}
 	defer func() { <-p.proposals }()
-	beyond, commands := p.meta.planLowerOffsets(p.env.View(), epoch, end)
+	beyond := p.meta.offsetsBeyond(p.env.View(), end)
+	if len(beyond) == 0 {
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, env.ProposeTimeout)
 	defer cancel()
-	for _, cmd := range commands {
-		cmd.Version = state.CommandVersion
-		res, err := p.env.Propose(ctx, cmd)
-		switch {
-		case err != nil:
-			return err
-		case res.Code == statepb.Code_INVALID: // permanent, so the partition must not wait for it
-			p.meta.logger().Error("a committed offset exceeds the log end; correct it with barnabas group reset",
-				slog.String("path", cmd.GetSetZnode().GetPath()), slog.String("reason", res.Text))
-		case res.Code != statepb.Code_OK:
-			return errors.New(res.Text)
-		}
+	res, err := p.env.Propose(ctx, &statepb.Command{
+		Version: state.CommandVersion,
+		Body: &statepb.Command_LowerOffsets{LowerOffsets: &statepb.LowerOffsets{
+			TopicId: p.meta.topicID[:], Partition: p.meta.tp.Partition, LeaderEpoch: int32(epoch), LogEnd: int64(end),
+		}},
+	})
+	switch {
+	case err != nil:
+		return err
+	case res.Code != statepb.Code_OK:
+		return errors.New(res.Text)
 	}
 	for group, from := range beyond {
 		if from > end { // a share group may only have had state for single records beyond end
@@ -74,24 +72,13 @@ func (p *proposer) commitLowerOffsets(ctx context.Context, epoch id.LeaderEpoch,
 	return nil
 }
 
-// planLowerOffsets returns the present offsets of the groups that are beyond end, and the commands that
-// lower them.
-func (m *Metadata) planLowerOffsets(
-	v *state.View, epoch id.LeaderEpoch, end id.Offset,
-) (beyond map[string]id.Offset, commands []*statepb.Command) {
-	hasCommand := v.Level() >= feature.LowerOffsets
-	beyond = map[string]id.Offset{}
+// offsetsBeyond returns the present offsets of the groups that are beyond end.
+func (m *Metadata) offsetsBeyond(v *state.View, end id.Offset) map[string]id.Offset {
+	beyond := map[string]id.Offset{}
 	v.TopicGroups(m.tp.Topic, m.topicID, func(g *state.Group) bool {
 		if o, ok := v.Offset(g.Name, m.tp.Topic, m.tp.Partition); ok && o.Offset > end {
-			// Without the command, only a write of its znode changes the offset of an active group.
 			beyond[g.Name] = o.Offset
-			write := &statepb.SetZnode{
-				Path: fmt.Sprintf("%s/offsets/%s/%d", state.GroupDir(g.Name), m.tp.Topic, m.tp.Partition),
-				Data: fmt.Append(nil, int64(end)), Version: o.Version,
-			}
-			body := &statepb.Command_SetZnode{SetZnode: write}
-			commands = append(commands, &statepb.Command{Level: state.MinLevel, Body: body})
-		} else if g.Share && hasCommand { // a share group has no znode
+		} else if g.Share {
 			if share, ok := v.SharePartition(g.Name, m.topicID, m.tp.Partition); ok && share.Exceeds(end) {
 				beyond[g.Name] = share.Start
 			}
@@ -102,11 +89,5 @@ func (m *Metadata) planLowerOffsets(
 		}
 		return true
 	})
-	if len(beyond) > 0 && hasCommand { // it covers all groups
-		body := &statepb.Command_LowerOffsets{LowerOffsets: &statepb.LowerOffsets{
-			TopicId: m.topicID[:], Partition: m.tp.Partition, LeaderEpoch: int32(epoch), LogEnd: int64(end),
-		}}
-		commands = []*statepb.Command{{Level: feature.LowerOffsets, Body: body}}
-	}
-	return beyond, commands
+	return beyond
 }

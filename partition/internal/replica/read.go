@@ -88,14 +88,12 @@ func (ld *leadership) followerMayServe(row *state.Partition, leased bool) bool {
 	return !ld.repair.corrupt()
 }
 
-// PreferredReplica returns the preferred read replica (KIP-392), or nil. It requires NearbyLevel:
-// older followers reject consumers, and franz-go would retry a downgraded one for half an hour.
+// PreferredReplica returns the preferred read replica (KIP-392), or nil.
 func (s *Snapshot) PreferredReplica(rack, listener string, offset id.Offset, now time.Duration) *id.BrokerID {
 	r := s.Replica
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	followersServe := r.env.ReadNearby && r.env.View().Level() >= state.NearbyLevel
-	if r.lead.role != Leading || !followersServe {
+	if r.lead.role != Leading || !r.env.ReadNearby {
 		return nil
 	}
 	leader := r.lead.input(now)

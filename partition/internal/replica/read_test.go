@@ -62,16 +62,13 @@ func TestReadIsConfirmedOnlyInItsOwnTerm(t *testing.T) {
 }
 
 func TestConsumerIsRedirectedOnlyIfFollowersServe(t *testing.T) {
-	for _, c := range []struct {
-		level         uint32
-		enabled, want bool
-	}{{state.NearbyLevel, true, true}, {state.NearbyLevel, false, false}, {state.NearbyLevel - 1, true, false}} {
-		x := newFixtureAt(t, c.level)
-		x.env.ReadNearby = c.enabled
+	for _, enabled := range []bool{true, false} {
+		x := newFixture(t)
+		x.env.ReadNearby = enabled
 		x.leadIn(1)
 		s := Snapshot{Replica: x.Replica}
-		if got := s.PreferredReplica("rack2", "L", 0, x.clock.boot) != nil; got != c.want {
-			t.Errorf("%+v: redirected = %v", c, got)
+		if got := s.PreferredReplica("rack2", "L", 0, x.clock.boot) != nil; got != enabled {
+			t.Errorf("enabled %v: redirected = %v", enabled, got)
 		}
 	}
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/base/shell"
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
@@ -25,8 +24,6 @@ type repair struct {
 	lostBelow    id.Offset      // records up to here were durable and are gone; 0: none known
 	tailVerified bool           // the current leader has verified the last batch (log.Tail)
 	matchedIn    id.LeaderEpoch // the latest epoch in which the log was known to be a prefix of the leader's
-	// unrecordedLoss takes the place of the row's Loss below feature.LossRecords.
-	unrecordedLoss *adminapi.OffsetRange
 
 	suspects []id.Offset // unreadable, but not counted as corruption yet (readable.go)
 
@@ -146,17 +143,6 @@ func (s *repair) describe(tp id.TopicPartition, l *log.Log, leadsAlone bool) str
 		text += "; unless another replica repairs it, run " + shell.Barnabas("topic repair", tp.Operand()).Flag("--dry-run").String()
 	}
 	return text
-}
-
-func (s *repair) rememberLoss(lost adminapi.OffsetRange) { s.unrecordedLoss = &lost }
-
-// lossProblem describes a loss that the metadata cannot hold, or returns nil.
-func (s *repair) lossProblem() error {
-	if s.unrecordedLoss == nil {
-		return nil
-	}
-	return fmt.Errorf("acknowledged records at offsets %v are missing from every replica. "+
-		"Produce them again or restore a backup, then restart this node to end the report", s.unrecordedLoss)
 }
 
 // startTruncation reports whether the caller must carry out due, because it is not running already.

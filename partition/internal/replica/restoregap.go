@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/record"
@@ -37,7 +36,7 @@ func (s restoreSink) Skip(ctx context.Context, gap tier.RestoreGap) error {
 	r := s.r
 	ctx, cancel := context.WithTimeout(ctx, env.ProposeTimeout)
 	defer cancel()
-	res, err := r.env.Propose(ctx, &statepb.Command{Version: state.CommandVersion, Level: feature.RestoreGaps,
+	res, err := r.env.Propose(ctx, &statepb.Command{Version: state.CommandVersion,
 		Body: &statepb.Command_RecordRestoreGap{RecordRestoreGap: &statepb.RecordRestoreGap{
 			TopicId: r.TopicID[:], Partition: r.ID.Partition,
 			From: int64(gap.From), To: int64(gap.To), Aborted: int32(unknown)}}})

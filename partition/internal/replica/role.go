@@ -79,7 +79,6 @@ func (r *Replica) becomeIdle(row *state.Partition) {
 
 func (r *Replica) becomeLeader(v *state.View, row *state.Partition) {
 	r.unfollow()
-	unsure := longestLogUnknown(v, row, r.store.log.LatestEpoch())
 	err := r.continueTier(v, r.store.log)
 	if err != nil {
 		r.fail("continue after the tiered records", err)
@@ -100,7 +99,7 @@ func (r *Replica) becomeLeader(v *state.View, row *state.Partition) {
 	}
 	now := r.env.Clock.Boot()
 	r.mu.Lock()
-	r.lead.beginLeading(v, row, unsure, now)
+	r.lead.beginLeading(v, row, row.Unsure, now)
 	end := r.lead.term.epochStart
 	dirty := r.lead.syncedEnd(r.store.log) < r.store.log.LogEnd()
 	corrupt := r.repair.corrupt()

@@ -43,7 +43,7 @@ func (r *Replica) Status() Status {
 		CorruptFrom:   r.repair.corruptFrom,
 		CaughtUp:      r.lead.caughtUp,
 		LostRecords:   r.repair.lostBelow > 0,
-		Problem:       cmp.Or(r.faults.failure, r.faults.writeErr, r.repair.lossProblem()),
+		Problem:       cmp.Or(r.faults.failure, r.faults.writeErr),
 		Awaited:       r.lead.awaited(r.env.View()),
 		Waiters:       r.watch.hw.count(),
 		UnderMinISR:   r.lead.role == Leading && len(r.lead.isr.members) < r.Meta.minISR(),

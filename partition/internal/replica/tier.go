@@ -6,7 +6,6 @@ import (
 	"log/slog"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/log"
@@ -86,8 +85,8 @@ func (m *Metadata) advanceTierStart(ctx context.Context, epoch id.LeaderEpoch, d
 		Start: int64(d.To), PreviousStart: int64(d.From), RemovedBytes: d.RemoteBytes,
 	}}}
 	res, err := m.env.Propose(ctx, &statepb.Command{
-		Version: state.CommandVersion, Level: feature.ObjectStorage,
-		Body: &statepb.Command_AdvanceTierStarts{AdvanceTierStarts: starts},
+		Version: state.CommandVersion,
+		Body:    &statepb.Command_AdvanceTierStarts{AdvanceTierStarts: starts},
 	})
 	if err != nil {
 		return fmt.Errorf("%w: commit the log start offset of %s: %w", errcode.ErrRequestTimedOut, m, err)

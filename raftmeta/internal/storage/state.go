@@ -76,7 +76,7 @@ func (p Record) hasVote(r voteRecord) bool {
 
 // StateStore is Raft's StableStore, and holds the node's recovery state.
 //
-// From feature.BoltStableStore on, term and vote are in raft-boltdb (stableFile). stateFile holds the
+// From state.BoltStableStoreLevel on, term and vote are in raft-boltdb (stableFile). stateFile holds the
 // rest, and follows the store's revision in the background. That exposes a store that was rolled
 // back, as bolt does silently when its newest meta page is corrupt. While the store is not open,
 // stateFile holds everything in the format of version 0.1.0.

@@ -20,7 +20,7 @@ import (
 func quotas(t *testing.T, others map[Kind]float64, all ...Entity) *Quotas {
 	t.Helper()
 	s := state.New()
-	for i, c := range append([]*statepb.Command{{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: "clusterclusterclusterc", Level: state.QuotasLevel}}}},
+	for i, c := range append([]*statepb.Command{{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: "clusterclusterclusterc", Level: state.MinServedLevel}}}},
 		commands(all)...) {
 		c.Version, c.Level = state.CommandVersion, 1
 		data, err := proto.Marshal(&statepb.Entry{Commands: []*statepb.Command{c}})

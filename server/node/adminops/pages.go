@@ -121,7 +121,7 @@ func (pg *Pages) Decode(ctx context.Context, subject string, p []byte) ([]byte, 
 	return pg.schemas.JSON(ctx, subject, p)
 }
 
-// ProbeMetadata commits an empty Tick, which every feature level applies and which is safe to repeat.
+// ProbeMetadata commits an empty Tick, which is safe to repeat.
 func (pg *Pages) ProbeMetadata(ctx context.Context) error {
 	if len(pg.Raft.Members()) == 0 || pg.Health.Removed() != "" {
 		return errors.New("it is not a member of a cluster")

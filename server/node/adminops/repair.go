@@ -8,7 +8,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/internal/cluster/peer"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -75,7 +74,7 @@ func (ap *API) Repair(ctx context.Context, req adminapi.RepairRequest) (done adm
 			From:      int64(req.Lost.First),
 			To:        int64(req.Lost.Last + 1),
 		}
-		if _, err := ap.proposeForAdmin(ctx, &statepb.Command{Level: feature.LossRecords, Body: &statepb.Command_AcceptLoss{AcceptLoss: accept}}); err != nil {
+		if _, err := ap.proposeForAdmin(ctx, &statepb.Command{Body: &statepb.Command_AcceptLoss{AcceptLoss: accept}}); err != nil {
 			return done, err
 		}
 		done.Lost = req.Lost

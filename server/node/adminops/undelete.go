@@ -11,7 +11,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/shell"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/backupapi"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -52,11 +51,6 @@ func describeDeleted(v *state.View) []adminapi.DeletedTopic {
 // DeletedTopics implements adminapi.Recoverer.
 func (ap *API) DeletedTopics(ctx context.Context) (adminapi.DeletedTopics, error) {
 	v, err := ap.latestView(ctx)
-	if err == nil && v.Level() < feature.Undelete {
-		err = fmt.Errorf("only topics deleted at feature level %d can be undeleted, and the cluster is at %d: "+
-			"upgrade all nodes, then run `barnabas cluster level`",
-			feature.Undelete, v.Level())
-	}
 	return adminapi.DeletedTopics{Topics: describeDeleted(v)}, err
 }
 
@@ -97,7 +91,7 @@ func (ap *API) Undelete(ctx context.Context, req adminapi.UndeleteRequest) (done
 		done.Replaced = &adminapi.ReplacedTopic{ID: base64.RawURLEncoding.EncodeToString(t.ID[:]), Partitions: t.Partitions}
 	}
 	undelete := &statepb.UndeleteTopic{TopicId: topicID, Replace: req.Replace, Most: ap.Brokers.Config().Topics.MaxPartitions}
-	cmd := &statepb.Command{Level: feature.Undelete, Body: &statepb.Command_UndeleteTopic{UndeleteTopic: undelete}}
+	cmd := &statepb.Command{Body: &statepb.Command_UndeleteTopic{UndeleteTopic: undelete}}
 	var res *statepb.Result
 	// A dry run applies the command to a private copy of the view.
 	if req.DryRun {

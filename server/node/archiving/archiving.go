@@ -109,7 +109,7 @@ func (s *Service) Usable() error {
 	if s.archive == nil {
 		return backupapi.ErrNotConfigured
 	}
-	return checkLevel(s.Raft.View())
+	return checkMember(s.Raft.View())
 }
 
 func (s *Service) callBroker(ctx context.Context, broker id.BrokerID, payload []byte) ([]byte, error) {

@@ -8,7 +8,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/backupapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/config/objectstore"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -45,7 +44,7 @@ func statusOf(v *state.View, cfg *objectstore.Settings, nodeStarted, now time.Ti
 	}
 	since := cmp.Or(b.CurrentMs, b.SinceMs, nodeStarted.UnixMilli())
 	s.AgeSeconds = float64(max(now.UnixMilli()-since, 0)) / 1000
-	switch err := checkLevel(v); {
+	switch err := checkMember(v); {
 	case err != nil:
 		s.Error = err.Error()
 	case b.Mode == statepb.BackupMode_BACKUP_TAKING_OVER:
@@ -54,14 +53,9 @@ func statusOf(v *state.View, cfg *objectstore.Settings, nodeStarted, now time.Ti
 	return s
 }
 
-func checkLevel(v *state.View) error {
-	switch level := v.Level(); {
-	case v.ClusterID() == "":
+func checkMember(v *state.View) error {
+	if v.ClusterID() == "" {
 		return errors.New("this node is not part of a cluster yet: run `barnabas cluster init`, or wait until it has joined")
-	case level < feature.ObjectStorage:
-		return fmt.Errorf("object storage needs feature level %d, and the cluster is at %d: "+
-			"upgrade all nodes, then run `barnabas cluster level`",
-			feature.ObjectStorage, level)
 	}
 	return nil
 }

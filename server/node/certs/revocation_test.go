@@ -17,7 +17,7 @@ func TestStanding(t *testing.T) {
 	st := state.New()
 	register := func(directory string, replace bool) *statepb.Command {
 		return &statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{
-			DirectoryId: directory, Nonce: directory, WantedId: 2, MinLevel: 1, MaxLevel: 1, Replace: replace, Cluster: &statepb.Endpoint{Host: directory, Port: 1}}}}
+			DirectoryId: directory, Nonce: directory, WantedId: 2, MinLevel: 1, MaxLevel: state.MinServedLevel, Replace: replace, Cluster: &statepb.Endpoint{Host: directory, Port: 1}}}}
 	}
 	fence := func() *statepb.Command {
 		b, _ := st.View().Broker(2)
@@ -38,7 +38,7 @@ func TestStanding(t *testing.T) {
 		standing peer.Standing
 	}{
 		{"bootstrapped", func() *statepb.Command {
-			return &statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: "c", Level: 1}}}
+			return &statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: "c", Level: state.MinServedLevel}}}
 		}, peer.Unknown},
 		{"another node registered", func() *statepb.Command { return other }, peer.Unknown},
 		{"registered", func() *statepb.Command { return register("d", false) }, peer.Member},

@@ -59,7 +59,7 @@ func newFixture(t *testing.T, brokers int) *fixture {
 		}
 		return fmt.Errorf("dial: %w", peer.ErrRefused)
 	}})
-	r.apply(&statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: "c", Level: 1}}})
+	r.apply(&statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: "c", Level: state.MinServedLevel}}})
 	for b := 1; b <= brokers; b++ {
 		r.register(id.BrokerID(b))
 	}
@@ -105,7 +105,7 @@ func (r *fixture) register(b id.BrokerID) {
 	r.up[id.DirectoryID(d)] = true
 	r.mu.Unlock()
 	res := r.apply(&statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{
-		DirectoryId: d, Nonce: fmt.Sprint(time.Now()), WantedId: int32(b), MinLevel: 1, MaxLevel: 1}}})
+		DirectoryId: d, Nonce: fmt.Sprint(time.Now()), WantedId: int32(b), MinLevel: 1, MaxLevel: state.MinServedLevel}}})
 	if res.Code != statepb.Code_OK {
 		r.t.Error(res)
 	}

@@ -51,9 +51,6 @@ func (q *Quorum) demote(ctx context.Context, v *state.View) {
 // dismiss removes unregistered, unreachable non-voters, which Raft would otherwise dial forever. It
 // reports whether no unregistered members remain.
 func (q *Quorum) dismiss(ctx context.Context, v *state.View) (done bool) {
-	if v.Level() < state.DismissLevel {
-		return true
-	}
 	done = true
 	for _, m := range q.cfg.Raft.Members() {
 		if b, ok := v.BrokerByDirectory(m.ID); !ok || b.Liveness != state.Unregistered {

@@ -43,9 +43,7 @@ type fakeCluster struct {
 	changes        []time.Time             // times of promotions and demotions
 }
 
-func newFakeCluster(t *testing.T) *fakeCluster { return newFakeClusterAt(t, 1) }
-
-func newFakeClusterAt(t *testing.T, level uint32) *fakeCluster {
+func newFakeCluster(t *testing.T) *fakeCluster {
 	s := &fakeCluster{t: t, st: state.New(), closed: map[id.DirectoryID]bool{}, blocked: map[string]bool{}, down: map[id.DirectoryID]bool{}, hasCAKey: map[id.DirectoryID]bool{}}
 	s.q = NewQuorum(QuorumConfig{
 		Self:    "d1",
@@ -58,7 +56,7 @@ func newFakeClusterAt(t *testing.T, level uint32) *fakeCluster {
 	})
 	s.q.cfg.Heard = func() []raftmeta.Server { s.mu.Lock(); defer s.mu.Unlock(); return s.gossiped }
 	s.members = []raftmeta.Member{{Server: raftmeta.Server{ID: "d1", Addr: "h:1"}, Voter: true}}
-	s.apply(&statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: "c", Level: level}}})
+	s.apply(&statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: "c", Level: state.MinServedLevel}}})
 	s.register(registration(1))
 	return s
 }
@@ -228,7 +226,7 @@ func TestRejectedJoinLeavesRaftUnchanged(t *testing.T) {
 			r.WantedId = 2
 			s.apply(&statepb.Command{Body: &statepb.Command_FenceBroker{FenceBroker: &statepb.FenceBroker{Broker: 2, Epoch: 3, Left: true}}})
 		}, "broker 2 is away, and has another data directory (d2)", true},
-		"incompatible feature levels": {func(_ *fakeCluster, r *statepb.RegisterBroker) { r.MinLevel, r.MaxLevel = 2, 3 }, "the cluster is at feature level 1, this build serves 2 to 3", true},
+		"incompatible feature levels": {func(_ *fakeCluster, r *statepb.RegisterBroker) { r.MinLevel, r.MaxLevel = 98, 99 }, "this build serves 98 to 99", true},
 		"an unreachable address": {
 			func(s *fakeCluster, r *statepb.RegisterBroker) { s.blocked["d1>d9"] = true },
 			"cannot reach this node at its advertised address h:9: no answer: correct its cluster.advertised.listener",
@@ -416,7 +414,7 @@ func TestMemberSurvivesAddressReuse(t *testing.T) {
 	})
 }
 
-// Another node replaces an unregistered voter, which may return as a non-voter.
+// Another node replaces an unregistered voter, which stays a non-voter while it runs.
 func TestUnregisteredVoterIsDemoted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newFakeCluster(t)
@@ -426,7 +424,6 @@ func TestUnregisteredVoterIsDemoted(t *testing.T) {
 			epoch = s.register(registration(n)).Epoch
 		}
 		s.lead(func() {
-			s.change(func() { s.down["d3"] = true })
 			s.apply(&statepb.Command{Body: &statepb.Command_FenceBroker{FenceBroker: &statepb.FenceBroker{Broker: 3, Epoch: epoch}}})
 			s.want("d1 d2 d3 / ")
 			s.apply(&statepb.Command{Body: &statepb.Command_UnregisterBroker{UnregisterBroker: &statepb.UnregisterBroker{Broker: 3}}})
@@ -436,7 +433,6 @@ func TestUnregisteredVoterIsDemoted(t *testing.T) {
 			}
 			s.register(registration(4))
 			s.want("d1 d2 d4 / d3")
-			s.change(func() { delete(s.down, "d3") })
 			back := registration(3)
 			back.Nonce = "y"
 			s.register(back)
@@ -450,7 +446,7 @@ func TestUnregisteredVoterIsDemoted(t *testing.T) {
 func TestUnregisteredNodeIsDismissed(t *testing.T) {
 	for _, addr := range []string{"h:3", "h:2"} {
 		synctest.Test(t, func(t *testing.T) {
-			s := newFakeClusterAt(t, state.DismissLevel)
+			s := newFakeCluster(t)
 			var epoch uint64
 			for n := int32(2); n <= 3; n++ {
 				s.set(raftmeta.Server{ID: id.DirectoryID(fmt.Sprint("d", n)), Addr: fmt.Sprint("h:", n)}, true)

@@ -16,7 +16,7 @@ import (
 // clusterInRacks has a node for each rack name, of which the first few vote. "-" is no rack, and
 // upper case marks a controller-only node.
 func clusterInRacks(t *testing.T, racks string, voters, target int) *fakeCluster {
-	s := newFakeClusterAt(t, state.Release04Level)
+	s := newFakeCluster(t)
 	s.apply(&statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{Type: "brokers", Name: state.AllBrokers,
 		Entries: []*statepb.ConfigEntry{{Name: state.VoterCount, Value: fmt.Sprint(target)}}}}})
 	for i, rack := range strings.Fields(racks) {

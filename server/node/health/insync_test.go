@@ -27,9 +27,9 @@ func viewWith(t *testing.T, isr []id.BrokerID, demoted bool) *state.View {
 			t.Fatal(res)
 		}
 	}
-	apply(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: 1}}})
+	apply(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: state.MinServedLevel}}})
 	for b := int32(1); b <= 3; b++ {
-		apply(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: fmt.Sprint("d", b), Nonce: "n", WantedId: b, MinLevel: 1, MaxLevel: 1,
+		apply(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: fmt.Sprint("d", b), Nonce: "n", WantedId: b, MinLevel: 1, MaxLevel: state.MinServedLevel,
 			Endpoints: []*pb.Endpoint{{Listener: "L", Host: "h", Port: b}}}}})
 	}
 	apply(&pb.Command{Body: &pb.Command_CreateTopic{CreateTopic: &pb.CreateTopic{Name: "t", TopicId: []byte("0123456789abcdef"), Assignments: []*pb.Assignment{{Replicas: []int32{1, 2, 3}}}}}})

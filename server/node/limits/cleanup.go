@@ -14,7 +14,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/clock/date"
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/base/parallel"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/internal/cluster/usage"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -24,7 +23,7 @@ import (
 // A cleanup (`barnabas cluster cleanup`) selects from one view the objects that match the request and have
 // been idle for IdleMs, and then deletes them in waves. Only znodes need several waves, one for each height
 // in the tree. A client may use an object in between, so each remove function checks again. Apply is the
-// state machine's execution of a committed command, which repeats that check where the feature level allows.
+// state machine's execution of a committed command, which repeats that check.
 
 const (
 	// cleanupFor is how long one request deletes. It is below the admin port's timeout.
@@ -145,7 +144,7 @@ func (c Cleaner) transactionalIDs(v *state.View, req usage.Cleanup) (s selection
 	s.remove = func(ctx context.Context, name string) (bool, error) {
 		t, _ := v.Transaction(name)
 		forget := &statepb.ForgetTransactionalIds{Ids: []*statepb.ForgottenId{{Id: name, UsedMs: t.UsedMs}}}
-		_, err := c.Propose(ctx, &statepb.Command{Level: state.TransactionsLevel,
+		_, err := c.Propose(ctx, &statepb.Command{
 			Body: &statepb.Command_ForgetTransactionalIds{ForgetTransactionalIds: forget}})
 		_, exists := c.View().Transaction(name) // Apply skips an ID whose UsedMs has changed
 		return !exists, err
@@ -164,15 +163,13 @@ func (c Cleaner) groups(v *state.View, req usage.Cleanup) (s selection) {
 		}
 		return true
 	})
-	if v.Level() >= feature.CheckedCleanup {
-		v.DeletedPositions(req.IdleMs, func(group string, topic id.TopicID, idle bool) {
-			if usage.Selects(req.Match, group) {
-				soFar, seen := unused[group]
-				unused[group] = idle && (soFar || !seen)
-				deletedTopics[group] = append(deletedTopics[group], topic[:])
-			}
-		})
-	}
+	v.DeletedPositions(req.IdleMs, func(group string, topic id.TopicID, idle bool) {
+		if usage.Selects(req.Match, group) {
+			soFar, seen := unused[group]
+			unused[group] = idle && (soFar || !seen)
+			deletedTopics[group] = append(deletedTopics[group], topic[:])
+		}
+	})
 	for _, name := range slices.Sorted(maps.Keys(unused)) {
 		s.add(0, name, unused[name])
 	}
@@ -186,7 +183,7 @@ func (c Cleaner) groups(v *state.View, req usage.Cleanup) (s selection) {
 			return deleted, nil
 		}
 		forget := &statepb.ForgetDeletedTopics{TopicIds: deletedTopics[name], Group: name}
-		return applied(c.Propose(ctx, &statepb.Command{Level: feature.CheckedCleanup,
+		return applied(c.Propose(ctx, &statepb.Command{
 			Body: &statepb.Command_ForgetDeletedTopics{ForgetDeletedTopics: forget}}))
 	}
 	return s
@@ -197,16 +194,8 @@ func (c Cleaner) deleteGroup(ctx context.Context, name string, idleMs int64) (bo
 	if !v.GroupIdle(name, idleMs) {
 		return false, nil
 	}
-	body := &statepb.Command_DeleteGroup{DeleteGroup: &statepb.DeleteGroup{Group: name, IdleMs: checkedByApply(v, idleMs)}}
+	body := &statepb.Command_DeleteGroup{DeleteGroup: &statepb.DeleteGroup{Group: name, IdleMs: idleMs}}
 	return applied(c.Coordinate(ctx, &statepb.Command{Version: state.CommandVersion, Level: state.MinLevel, Body: body}))
-}
-
-// checkedByApply returns the IdleMs of a command, which must be 0 while a node may not know the field.
-func checkedByApply(v *state.View, idleMs int64) int64 {
-	if v.Level() < feature.CheckedCleanup {
-		return 0
-	}
-	return idleMs
 }
 
 // znodes selects descendants of req.Match, children before their parents.
@@ -247,7 +236,7 @@ func (c Cleaner) znodes(v *state.View, req usage.Cleanup) (s selection, err erro
 		body := &statepb.Command_DeleteZnode{DeleteZnode: &statepb.DeleteZnode{
 			Path:    path,
 			Version: z.Stat.Version,
-			IdleMs:  checkedByApply(v, req.IdleMs),
+			IdleMs:  req.IdleMs,
 		}}
 		return applied(c.Propose(ctx, &statepb.Command{Body: body}))
 	}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/clock"
 	"github.com/barnabas-mq/barnabas/internal/base/clock/date"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/internal/cluster/usage"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -26,9 +25,9 @@ type metadata struct {
 }
 
 // newMetadata starts two hours ago, so that its first znodes are idle after age.
-func newMetadata(t *testing.T, level uint32, paths ...string) *metadata {
+func newMetadata(t *testing.T, paths ...string) *metadata {
 	m := &metadata{t: t, state: state.New(), now: time.Now().Add(-2 * time.Hour)}
-	m.do(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "clusterclusterclusterc", Level: level}}})
+	m.do(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "clusterclusterclusterc", Level: state.MinServedLevel}}})
 	for _, path := range paths {
 		m.create(path)
 	}
@@ -94,7 +93,7 @@ func idleFor1h(kind, match string) usage.Cleanup {
 
 func TestCleanupDeletesOnlyIdleUnprotectedDescendants(t *testing.T) {
 	kept := []string{"/app", "/app/secured", "/app/secured/old", "/app/busy", "/app/busy/new", "/application", "/application/old"}
-	m := newMetadata(t, feature.CheckedCleanup, append(kept, "/app/old")...)
+	m := newMetadata(t, append(kept, "/app/old")...)
 	readOnly := []*pb.Acl{{Perms: 1, Scheme: "world", Id: "anyone"}}
 	m.do(&pb.Command{Body: &pb.Command_SetAcl{SetAcl: &pb.SetAcl{Path: "/app/secured", Acl: readOnly, Version: -1}}})
 	m.age()
@@ -115,7 +114,7 @@ func TestCleanupDeletesOnlyIdleUnprotectedDescendants(t *testing.T) {
 }
 
 func TestRefusedCleanupProposesNothing(t *testing.T) {
-	m := newMetadata(t, feature.CheckedCleanup, "/app", "/app/old")
+	m := newMetadata(t, "/app", "/app/old")
 	expectRefusal := func(kind, match, refusal string) {
 		t.Helper()
 		before := m.view()
@@ -137,16 +136,15 @@ func TestRefusedCleanupProposesNothing(t *testing.T) {
 
 func TestCleanupKeepsAZnodeThatIsUsedAfterItsSelection(t *testing.T) {
 	for name, tc := range map[string]struct {
-		level    uint32
 		use      func(*metadata, string)
 		inFlight bool // the use directly precedes the deletion in the log
 	}{
-		"recreated before the proposal": {feature.CheckedCleanup - 1, (*metadata).recreate, false},
-		"written during the proposal":   {feature.CheckedCleanup - 1, (*metadata).write, true},
-		"recreated during the proposal": {feature.CheckedCleanup, (*metadata).recreate, true},
+		"recreated before the proposal": {(*metadata).recreate, false},
+		"written during the proposal":   {(*metadata).write, true},
+		"recreated during the proposal": {(*metadata).recreate, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := newMetadata(t, tc.level, "/app", "/app/job")
+			m := newMetadata(t, "/app", "/app/job")
 			m.age()
 			selected := m.view()
 			cleaner := m.cleaner()

@@ -25,7 +25,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/machine"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/mirrorapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/config"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/internal/cluster/peer"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta"
@@ -116,11 +115,6 @@ func (mr *Router) Run(ctx context.Context, term id.Term) {
 
 // Do is an mirrorapi.Handler that forwards to the Raft leader.
 func (mr *Router) Do(ctx context.Context, name string, action mirrorapi.Action, req mirrorapi.Request) (*mirrorapi.Response, error) {
-	if level := mr.Raft.View().Level(); level < feature.Mirrors {
-		return nil, fmt.Errorf("mirrors need feature level %d, and the cluster is at %d: "+
-			"upgrade all nodes, then run `barnabas cluster level`",
-			feature.Mirrors, level)
-	}
 	payload, err := json.Marshal(mirrorCall{name, action, req})
 	if err != nil {
 		return nil, err

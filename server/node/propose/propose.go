@@ -14,7 +14,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/clock"
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/config"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/internal/cluster/peer"
 	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta"
@@ -82,8 +81,7 @@ func (p *Proposer) CatchUp(ctx context.Context) error {
 func (p *Proposer) prepareUndelete(ctx context.Context, undelete *statepb.UndeleteTopic) (*statepb.Result, error) {
 	for {
 		res, err := p.Raft.Propose(ctx, &statepb.Command{
-			Level: feature.OffsetSteps,
-			Body:  &statepb.Command_PrepareUndelete{PrepareUndelete: undelete},
+			Body: &statepb.Command_PrepareUndelete{PrepareUndelete: undelete},
 		})
 		if err != nil || res.Code != statepb.Code_OK || res.Value == 0 {
 			return res, err

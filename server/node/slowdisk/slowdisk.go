@@ -21,7 +21,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/clock"
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 	"github.com/barnabas-mq/barnabas/internal/cluster/config"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/internal/cluster/peer"
 	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta"
@@ -160,7 +159,7 @@ func (w *Watcher) reconcile(ctx context.Context) (obstacle string) {
 	if wanted := obstacle == ""; wanted != row.Demoted {
 		ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 		defer cancel()
-		res, err := w.Raft.Propose(ctx, &statepb.Command{Version: state.CommandVersion, Level: feature.Demotion,
+		res, err := w.Raft.Propose(ctx, &statepb.Command{Version: state.CommandVersion,
 			Body: &statepb.Command_SetBrokerDemoted{SetBrokerDemoted: &statepb.SetBrokerDemoted{
 				Broker:  int32(self),
 				Epoch:   uint64(epoch),
@@ -185,8 +184,6 @@ func demotionObstacle(v *state.View, self *state.Broker, enabled bool) string {
 		return state.SlowBrokerDemotion + " is false"
 	case self.ControllerOnly:
 		return "it has no replicas"
-	case v.Level() < feature.Demotion:
-		return fmt.Sprintf("that needs feature level %d (`barnabas cluster level`)", feature.Demotion)
 	}
 	for _, other := range v.LiveBrokers() {
 		if other.ID != self.ID && other.Demoted {

@@ -71,13 +71,11 @@ func TestDemotionObstacles(t *testing.T) {
 	configure := func(value string) {
 		apply(&pb.Command{Body: &pb.Command_SetConfig{SetConfig: &pb.SetConfig{Type: "brokers", Name: state.AllBrokers, Entries: []*pb.ConfigEntry{{Name: state.SlowBrokerDemotion, Value: value}}}}})
 	}
-	apply(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: state.Release03Level}}})
+	apply(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: state.MinServedLevel}}})
 	var epoch uint64
 	for b := int32(1); b <= 2; b++ {
 		epoch = apply(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: fmt.Sprint(b), Nonce: "n", WantedId: b, MinLevel: 1, MaxLevel: state.MaxLevel}}}).Epoch
 	}
-	want(true, "feature level 8")
-	apply(&pb.Command{Body: &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: state.Release04Level}}})
 	want(true, "")
 	want(false, "is false")
 	configure("false")

@@ -7,7 +7,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/backupapi"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/partition/tier"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/transfer/backup/format"
@@ -35,7 +34,7 @@ func TestGapOfAnotherReplicaIsSkipped(t *testing.T) {
 	topic := f.topic("t", 1, format.Chain{})
 	f.point(format.PointInfo{}, topic)
 	must(f.Cluster(t.Context(), backupapi.Request{Drill: true, SkipCorrupt: true}))
-	f.metadata.Do(0, &pb.Command{Level: feature.RestoreGaps, Body: &pb.Command_RecordRestoreGap{
+	f.metadata.Do(0, &pb.Command{Body: &pb.Command_RecordRestoreGap{
 		RecordRestoreGap: &pb.RecordRestoreGap{TopicId: topic.ID[:], From: 3, To: 5, Aborted: 2},
 	}})
 	if to := f.skipping(&sink{}); to.skipped() != "[3,5)" || len(to.offsets) != 8 {

@@ -9,7 +9,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/shell"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/backupapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -187,7 +186,7 @@ func (p *plan) warnAbout(names []string, text string) {
 }
 
 func (p *plan) command() *statepb.Command {
-	return &statepb.Command{Level: feature.ObjectStorage, Body: &statepb.Command_RestoreBackup{RestoreBackup: p.restore}}
+	return &statepb.Command{Body: &statepb.Command_RestoreBackup{RestoreBackup: p.restore}}
 }
 
 func (p *plan) response(dryRun bool) *backupapi.Response {

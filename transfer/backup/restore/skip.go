@@ -3,10 +3,8 @@ package restore
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/backupapi"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -16,10 +14,6 @@ import (
 func (s *Service) withSkipping(
 	ctx context.Context, req backupapi.Request, name string, restore func(context.Context, backupapi.Request) (*backupapi.Response, error),
 ) (*backupapi.Response, error) {
-	if level := s.View().Level(); req.SkipCorrupt && level < feature.RestoreGaps {
-		return nil, fmt.Errorf("--skip-corrupt needs feature level %d, and the cluster is at %d: upgrade all nodes, then run `barnabas cluster level`",
-			feature.RestoreGaps, level)
-	}
 	resp, err := restore(ctx, req)
 	if err != nil || !req.SkipCorrupt || req.DryRun {
 		return resp, err
@@ -28,7 +22,7 @@ func (s *Service) withSkipping(
 	for _, t := range restoredTopics(v, name) {
 		allow.TopicIds, tiered = append(allow.TopicIds, t.ID[:]), tiered || v.HasTiers(t.ID)
 	}
-	res, err := s.Propose(ctx, &statepb.Command{Level: feature.RestoreGaps, Body: &statepb.Command_AllowRestoreGaps{AllowRestoreGaps: allow}})
+	res, err := s.Propose(ctx, &statepb.Command{Body: &statepb.Command_AllowRestoreGaps{AllowRestoreGaps: allow}})
 	if err != nil {
 		return nil, err
 	}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/backupapi"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/partition/tier"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -121,7 +120,7 @@ func TestCopyOfATopicGivesOffsetsToExistingGroupsOnlyOnRequest(t *testing.T) {
 }
 
 func (f *fixture) setBackupState(b *pb.BackupState) {
-	f.metadata.Do(0, &pb.Command{Level: feature.LossRecords, Body: &pb.Command_SetBackupState{SetBackupState: &pb.SetBackupState{State: b}}})
+	f.metadata.Do(0, &pb.Command{Body: &pb.Command_SetBackupState{SetBackupState: &pb.SetBackupState{State: b}}})
 }
 
 func TestEarlierPointWithLostRecordsIsMentioned(t *testing.T) {
@@ -215,7 +214,7 @@ func TestProgressFollowsARestoreToItsEnd(t *testing.T) {
 	f.downloads[0].Error = "access denied"
 	wantLine(t, progress("t").Errors, "access denied")
 
-	f.metadata.Do(0, &pb.Command{Level: feature.ObjectStorage, Body: &pb.Command_ReplicasRestored{ReplicasRestored: &pb.ReplicasRestored{
+	f.metadata.Do(0, &pb.Command{Body: &pb.Command_ReplicasRestored{ReplicasRestored: &pb.ReplicasRestored{
 		Broker: 2, BrokerEpoch: uint64(live.Epoch), Partitions: []*pb.TopicPartitions{{TopicId: topic.ID[:], Partitions: []int32{0}}},
 	}}})
 	req.Point = first.Name()

@@ -61,7 +61,7 @@ func check(err error) {
 }
 
 func newCluster(t *testing.T, clusterID string, s *storetest.Memory) *testCluster {
-	return newClusterAt(t, state.Release03Level, clusterID, s)
+	return newClusterAt(t, state.MinServedLevel, clusterID, s)
 }
 
 func newClusterAt(t *testing.T, level uint32, clusterID string, s *storetest.Memory) *testCluster {

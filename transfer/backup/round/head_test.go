@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/transfer/backup/format"
 	"github.com/barnabas-mq/barnabas/transfer/backup/store"
@@ -17,7 +16,7 @@ func (c *testCluster) storedHead() format.Head { return must(format.ReadHead(c.t
 func (c *testCluster) setBackupState(change func(*pb.BackupState)) {
 	b := c.view.Load().Backup()
 	change(b)
-	c.do(&pb.Command{Level: state.Release03Level, Body: &pb.Command_SetBackupState{SetBackupState: &pb.SetBackupState{State: b}}})
+	c.do(&pb.Command{Body: &pb.Command_SetBackupState{SetBackupState: &pb.SetBackupState{State: b}}})
 }
 
 // A challenger takes both from the head.

@@ -35,7 +35,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/clock/date"
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/backupapi"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/transfer/backup/claim"
@@ -107,11 +106,6 @@ func New(cfg Config) *Leader {
 
 // Run runs rounds, checks and collections until ctx ends.
 func (l *Leader) Run(ctx context.Context) {
-	for l.cfg.View().Level() < feature.ObjectStorage {
-		if !clock.Sleep(ctx, time.Second) {
-			return
-		}
-	}
 	var background sync.WaitGroup
 	defer background.Wait()
 	background.Go(func() { l.answerChallenges(ctx) })
@@ -221,7 +215,6 @@ func (l *Leader) Repair(ctx context.Context, partitions []state.TopicIDPartition
 }
 
 func (l *Leader) propose(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
-	c.Level = feature.ObjectStorage
 	res, err := l.cfg.Propose(ctx, c)
 	if err == nil && res.Code != statepb.Code_OK {
 		err = errors.New(res.Text)

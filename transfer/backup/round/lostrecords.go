@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/transfer/backup/format"
@@ -35,9 +34,6 @@ func (l *Leader) keepLostRecords(ctx context.Context, p *format.Point, partition
 			"topic", lost.Topic, "partitions", lost.Partitions, "point", l.previous.Name())
 	}
 	v := l.cfg.View()
-	if v.Level() < feature.LossRecords {
-		return nil
-	}
 	return l.update(ctx, func(b *statepb.BackupState) {
 		b.LostRecords = slices.DeleteFunc(b.LostRecords, func(old *statepb.LostRecords) bool {
 			info, _ := format.ParsePointKey(old.Point)

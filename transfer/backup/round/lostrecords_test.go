@@ -17,7 +17,7 @@ import (
 )
 
 func newUpgradedCluster(t *testing.T) *testCluster {
-	return newClusterAt(t, state.Release04Level, "a", storetest.New())
+	return newClusterAt(t, state.MinServedLevel, "a", storetest.New())
 }
 
 func TestPointWithLostRecordsIsKeptUntilReleased(t *testing.T) {
@@ -100,7 +100,7 @@ func (c *testCluster) finishRestore(name string, records int) {
 	topic, _ := v.Topic(name)
 	for b := range id.BrokerID(brokers) {
 		row, _ := v.Broker(b)
-		c.do(&pb.Command{Level: state.Release03Level, Body: &pb.Command_ReplicasRestored{ReplicasRestored: &pb.ReplicasRestored{
+		c.do(&pb.Command{Body: &pb.Command_ReplicasRestored{ReplicasRestored: &pb.ReplicasRestored{
 			Broker: int32(b), BrokerEpoch: uint64(row.Epoch), Partitions: []*pb.TopicPartitions{{TopicId: topic.ID[:], Partitions: []int32{0}}},
 		}}})
 	}

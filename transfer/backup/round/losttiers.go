@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/transfer/backup/format"
@@ -19,7 +18,7 @@ import (
 // not wait until this cluster owns it.
 func (l *Leader) findLostTiers(ctx context.Context) error {
 	v := l.cfg.View()
-	if v.Level() < feature.TierRecovery || len(v.Recoveries()) == 0 || v.LostTiers() != nil {
+	if len(v.Recoveries()) == 0 || v.LostTiers() != nil {
 		return nil
 	}
 	points, err := format.ListPoints(ctx, l.cfg.Store)

@@ -127,7 +127,7 @@ func TestStaleRowCatchesUpFromTheNewestPoint(t *testing.T) {
 	withPartition(t, "tiered", func(t *testing.T, c *testCluster, p *testPartition) {
 		c.backUp()
 		p.evictBelow(20)
-		c.do(&pb.Command{Level: state.Release03Level, Body: &pb.Command_CommitTiers{CommitTiers: &pb.CommitTiers{Partitions: []*pb.TierCommit{{
+		c.do(&pb.Command{Body: &pb.Command_CommitTiers{CommitTiers: &pb.CommitTiers{Partitions: []*pb.TierCommit{{
 			TopicId: p.key.Topic[:], PreviousManifest: p.tier().Manifest, Tier: &pb.Tier{End: 5, Manifest: "objects/deleted"}}}}}})
 		c.restart()
 		if c.backUp(); p.tier().End != 20 {

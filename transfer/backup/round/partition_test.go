@@ -118,7 +118,7 @@ func (p *testPartition) evictBelow(offset id.Offset) {
 func (p *testPartition) deleteBelow(offset id.Offset) {
 	p.start = offset
 	if p.topic == "tiered" {
-		p.c.do(&pb.Command{Level: state.Release03Level, Body: &pb.Command_AdvanceTierStarts{AdvanceTierStarts: &pb.AdvanceTierStarts{Partitions: []*pb.TierStart{{
+		p.c.do(&pb.Command{Body: &pb.Command_AdvanceTierStarts{AdvanceTierStarts: &pb.AdvanceTierStarts{Partitions: []*pb.TierStart{{
 			TopicId: p.key.Topic[:], Partition: p.key.Partition, LeaderEpoch: int32(p.row().LeaderEpoch), Start: int64(offset)}}}}})
 	}
 	p.evictBelow(offset)

@@ -245,7 +245,7 @@ func TestLostManifestNeverDropsEvictedRecords(t *testing.T) {
 func TestRewoundRowTruncatesChain(t *testing.T) {
 	withPartition(t, "tiered", func(t *testing.T, c *testCluster, p *testPartition) {
 		manifest := firstChain(c.backUp()).Manifest.Key
-		c.do(&pb.Command{Level: state.Release03Level, Body: &pb.Command_CommitTiers{CommitTiers: &pb.CommitTiers{Partitions: []*pb.TierCommit{{
+		c.do(&pb.Command{Body: &pb.Command_CommitTiers{CommitTiers: &pb.CommitTiers{Partitions: []*pb.TierCommit{{
 			TopicId: p.key.Topic[:], PreviousManifest: manifest, Tier: &pb.Tier{End: 12, Manifest: manifest}}}}}})
 		p.electUncleanly(12)
 		p.evictBelow(12)

@@ -9,8 +9,6 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/transfer/backup/store"
 	"github.com/barnabas-mq/barnabas/transfer/backup/store/storetest"
@@ -25,18 +23,6 @@ func (c *testCluster) restartWith(adjust func(*Config)) {
 func hourly(cfg *Config) {
 	cfg.Interval = time.Hour
 	cfg.DeleteDelay = time.Hour
-}
-
-func TestLeaderWaitsForItsFeatureLevel(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newClusterAt(t, state.Release02Level, "a", storetest.New())
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		c.leader.Run(ctx)
-		if n := c.store.Requests(store.OpGet); n > 0 {
-			t.Errorf("%d requests", n)
-		}
-	})
 }
 
 func TestBacklogIsUploadedWithoutPauses(t *testing.T) {

@@ -111,7 +111,7 @@ func TestSharedManifestKeepsWhatItsLowestRowNeeds(t *testing.T) {
 			c.expectFailure(pb.BackupMode_BACKUP_ACTIVE, "denied")
 			whole := partitions[0].tier()
 			for n, p := range partitions {
-				c.do(&pb.Command{Level: state.Release03Level, Body: &pb.Command_CommitTiers{CommitTiers: &pb.CommitTiers{Partitions: []*pb.TierCommit{{
+				c.do(&pb.Command{Body: &pb.Command_CommitTiers{CommitTiers: &pb.CommitTiers{Partitions: []*pb.TierCommit{{
 					TopicId: p.key.Topic[:], Partition: int32(n), PreviousManifest: p.tier().Manifest,
 					Tier: &pb.Tier{Start: starts[n], End: 20, Manifest: whole.Manifest},
 				}}}}})

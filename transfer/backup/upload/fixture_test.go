@@ -231,7 +231,7 @@ func (p *partition) commit(c *pb.TierCommit) {
 		TopicId: topicID[:], LeaderEpoch: int32(row.LeaderEpoch), Recovered: c.Recovered,
 		PreviousManifest: c.PreviousManifest, PreviousBytes: c.PreviousBytes, Tier: c.Tier,
 	}
-	p.do(&pb.Command{Level: state.Release04Level, Body: &pb.Command_CommitTiers{CommitTiers: &pb.CommitTiers{Partitions: []*pb.TierCommit{commit}}}})
+	p.do(&pb.Command{Body: &pb.Command_CommitTiers{CommitTiers: &pb.CommitTiers{Partitions: []*pb.TierCommit{commit}}}})
 }
 
 func (p *partition) request() *upload.Request {

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/partition/record"
 	"github.com/barnabas-mq/barnabas/partition/tier"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -172,7 +171,7 @@ func TestDeletedRecordsOfATieredPartitionStayDeleted(t *testing.T) {
 		p.tiered = true
 		p.produce(20)
 		p.backUp()
-		p.do(&pb.Command{Level: feature.ObjectStorage, Body: &pb.Command_AdvanceTierStarts{AdvanceTierStarts: &pb.AdvanceTierStarts{
+		p.do(&pb.Command{Body: &pb.Command_AdvanceTierStarts{AdvanceTierStarts: &pb.AdvanceTierStarts{
 			Partitions: []*pb.TierStart{{TopicId: topicID[:], Start: 12}},
 		}}})
 		if c := p.backUp(); c.Start != 12 || p.row().Start != 12 {

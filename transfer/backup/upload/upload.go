@@ -33,7 +33,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/base/parallel"
 	"github.com/barnabas-mq/barnabas/internal/base/ratelimit"
-	"github.com/barnabas-mq/barnabas/internal/cluster/feature"
 	"github.com/barnabas-mq/barnabas/partition/tier"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -196,7 +195,7 @@ func (j *job) takeCut() (err error) {
 // tierCommit returns the update that points the tier row at the chain's manifest, or nil.
 func (j *job) tierCommit() *statepb.TierCommit {
 	m := j.chain.Manifest
-	recovered := j.rowIsOutdated() && j.View().Level() >= feature.TierRecovery
+	recovered := j.rowIsOutdated()
 	switch {
 	case !j.mayBecomeRow(&j.chain) && !recovered:
 		return nil
