@@ -146,6 +146,7 @@ func RunOn(ctx context.Context, m machine.Machine, cfg config.Config, log *slog.
 		err = n.run(ctx)
 		needsRestart := errors.Is(err, raftmeta.ErrStartAgain) ||
 			errors.Is(err, membership.ErrNewIdentity) ||
+			errors.Is(err, membership.ErrLevelFell) ||
 			errors.Is(err, drift.ErrNewDefaults)
 		if !needsRestart || ctx.Err() != nil {
 			return err

@@ -3,6 +3,8 @@ package operations
 import (
 	"context"
 	"fmt"
+	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -18,8 +20,10 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/rig/fixture"
 	"github.com/barnabas-mq/barnabas/integration/rig/harness"
 	"github.com/barnabas-mq/barnabas/integration/rig/virtual"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/raftmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -235,9 +239,13 @@ func TestClusterAtALowLevelOpensWhole(t *testing.T) {
 					if got := harness.ReadAll(t, brokers, "t", "reader"); len(got) != 10*fixture.Partitions {
 						t.Errorf("%d of %d records are left", len(got), 10*fixture.Partitions)
 					}
-					offsets, err := kadm.NewClient(harness.Client(t, brokers)).FetchOffsets(t.Context(), "g")
-					if o, _ := offsets.Lookup("t", 0); err != nil || o.At != 7 {
-						t.Errorf("the group is at %d: %v", o.At, err)
+					var offsets kadm.OffsetResponses
+					fixture.Retry(t, func(ctx context.Context) (err error) {
+						offsets, err = kadm.NewClient(harness.Client(t, brokers)).FetchOffsets(ctx, "g")
+						return err
+					})
+					if o, _ := offsets.Lookup("t", 0); o.At != 7 {
+						t.Errorf("the group is at %d", o.At)
 					}
 				}
 				awaitReady(running)
@@ -327,4 +335,82 @@ func TestLevelOfASecuredCluster(t *testing.T) {
 		wantOutput(t, true, fmt.Sprint("is at feature level ", state.MaxLevel), "cluster", "level", "-a", n.Admin, "--command-config", credentials)
 		fixture.AwaitStatus(t, n, "/readyz", 200)
 	})
+}
+
+// The other nodes are a majority of the former voters, and serve at a higher level until the recovered node
+// replaces their metadata.
+func TestRecoveryFromABackupAtALowLevel(t *testing.T) {
+	virtual.Run(t, func(t *testing.T) {
+		c := prepareAtLowLevel(t, harness.Options{Nodes: 3}, lowLevel)
+		startNodes(c.Nodes...)
+		c.AwaitServing()
+		harness.CreateTopic(t, c.Brokers(), "t", fixture.Partitions, 3, nil)
+		fixture.Fill(t, c.Brokers(), "t", 0, 10)
+		recovered, backup := c.Node(1), filepath.Join(t.TempDir(), "metadata")
+		wantOutput(t, true, "wrote", "cluster", "backup", backup, "-a", recovered.Admin)
+		for _, n := range c.Nodes {
+			n.Stop()
+		}
+		startUpgraded(t, c.Nodes...)
+		wantOutput(t, true, "is at feature level", "cluster", "level", "-a", recovered.Admin)
+		c.AwaitServing()
+
+		recovered.Stop()
+		recoverVirtualNode(t, recovered, backup)
+		for _, n := range c.Nodes[1:] { // a recovered node exits if it finds their leader at once
+			n.Pause()
+		}
+		recovered.Start()
+		time.Sleep(10 * time.Second)
+		for _, n := range c.Nodes[1:] {
+			n.Resume()
+		}
+		for _, n := range c.Nodes {
+			testtool.Eventually(t, harness.StartLimit, func() error {
+				if err := fixture.CheckReady(n); err == nil || !strings.Contains(err.Error(), levelRemedy) {
+					return fmt.Errorf("node %d does not wait for the feature level: %v", n.ID, err)
+				}
+				return nil
+			})
+			wantClientPortsClosed(t, n)
+		}
+		wantOutput(t, true, fmt.Sprint("is at feature level ", state.MaxLevel), "cluster", "level", "-a", recovered.Admin)
+		c.AwaitServing()
+		if got := harness.ReadAll(t, c.Brokers(), "t", "reader"); len(got) != 10*fixture.Partitions {
+			t.Errorf("%d of %d records are left", len(got), 10*fixture.Partitions)
+		}
+	})
+}
+
+// recoverVirtualNode does to the Raft directory what `cluster recover --from` does, which needs real files.
+func recoverVirtualNode(t *testing.T, n *harness.Node, backup string) {
+	t.Helper()
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	dir := fixture.RaftDir(n)
+	copied := n.RealCopy(dir)
+	remains, err := raftmeta.OpenRemains(copied, slog.New(slog.DiscardHandler))
+	must(err)
+	must(remains.TakeBackup(backup))
+	self := raftmeta.Server{ID: id.DirectoryID(n.Property("barnabas.directory.id")), Addr: n.Property("cluster.advertised.listener")}
+	must(remains.Recover(self))
+	must(remains.Close())
+	must(vfs.RemoveAll(n.FS(), dir))
+	must(fs.WalkDir(os.DirFS(copied), ".", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		if entry.IsDir() {
+			return vfs.EnsureDir(n.FS(), filepath.Join(dir, name))
+		}
+		content, err := os.ReadFile(filepath.Join(copied, name))
+		if err != nil {
+			return err
+		}
+		return vfs.WriteFileAtomic(n.FS(), filepath.Join(dir, name), content)
+	}))
 }

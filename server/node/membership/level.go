@@ -40,6 +40,10 @@ func (mm *Manager) awaitLevel(ctx context.Context) error {
 	return nil
 }
 
+// ErrLevelFell makes node.Run start the node again, so that it waits with its replicas and ports closed. A node
+// that has passed awaitLevel meets a lower level if a recovered leader replaces its metadata, which also fences it.
+var ErrLevelFell = errors.New("the feature level has changed to one that this version does not serve")
+
 // LevelSurvey shows what runs in place of the broker rows, which may be outdated in a cluster with waiting nodes.
 // The zero value leaves the rows as they are.
 type LevelSurvey struct {

@@ -29,6 +29,7 @@ import (
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/authorizer"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/server/admin"
 	"github.com/barnabas-mq/barnabas/server/node/certs"
@@ -99,6 +100,7 @@ func (mm *Manager) Join(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	reg.MinLevel = state.MinLevel // it may join at any level, and then waits (level.go)
 	me, err := proto.Marshal(reg)
 	if err != nil {
 		return err

@@ -11,7 +11,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/clock"
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/raftmeta"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/server/node/datadir"
 	"github.com/barnabas-mq/barnabas/server/node/lifecycle"
@@ -146,6 +145,8 @@ func (mm *Manager) registerOnce(ctx context.Context, first bool) (*lifecycle.Reg
 	switch {
 	case err != nil:
 		return nil, err
+	case res.Code == statepb.Code_LEVEL: // a level that is too high stops the metadata log instead
+		return nil, fmt.Errorf("%w: %s", ErrLevelFell, res.Text)
 	case res.Code != statepb.Code_OK:
 		return nil, fmt.Errorf("this broker cannot join the cluster: %s", res.Text)
 	}
@@ -202,7 +203,7 @@ func (mm *Manager) registerCommand() (*statepb.RegisterBroker, error) {
 		DirectoryId: string(mm.Dir.Directory),
 		Nonce:       datadir.NewUUID(),
 		WantedId:    int32(mm.Config.NodeID),
-		MinLevel:    state.MinLevel, // it may join at any level, and then waits
+		MinLevel:    mm.Life.Levels.Min,
 		MaxLevel:    mm.Life.Levels.Max,
 		Build:       mm.Config.Version,
 		Rack:        mm.Config.Rack,
