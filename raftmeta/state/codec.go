@@ -112,7 +112,6 @@ func (d *dec) u64() uint64 {
 }
 
 func (d *dec) i64() int64  { return protowire.DecodeZigZag(d.u64()) }
-func (d *dec) i32() int32  { return int32(d.i64()) }
 func (d *dec) flag() bool  { return d.u64() != 0 }
 func (d *dec) str() string { return string(d.raw()) }
 func (d *dec) unknown() {
