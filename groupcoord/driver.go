@@ -46,7 +46,7 @@ const Method = "group.request"
 
 // RPC error codes. A Client retries after CodeNotCoordinator.
 const (
-	CodeNotCoordinator peer.Code = peer.CodeFirstOfRooms + 0x100 + iota
+	CodeNotCoordinator peer.Code = peer.FirstHandlerCode + 0x100 + iota
 	codeMalformed
 )
 

@@ -22,14 +22,14 @@ func verifier(password []byte) []byte {
 
 // credential returns what the metadata has stored for a session if password is the right one. The state
 // machine compares the two. A session stores one of three things: the password itself, its verifier, or the
-// marker jute.IsDerivedPassword, which means that the password is computed from the session ID.
+// marker jute.DerivedPasswordMarker, which means that the password is computed from the session ID.
 func credential(v *state.View, session id.SessionID, password []byte) []byte {
 	row, known := v.Session(session)
 	switch {
 	case !known:
 	case !bytes.HasPrefix(row.Password, []byte(verifierMark)): // it is stored unhashed
 		return password
-	case string(row.Password) == jute.IsDerivedPassword && bytes.Equal(password, jute.DerivedPassword(int64(session))):
+	case string(row.Password) == jute.DerivedPasswordMarker && bytes.Equal(password, jute.DerivedPassword(int64(session))):
 		return row.Password
 	}
 	return verifier(password)

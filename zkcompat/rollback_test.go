@@ -55,7 +55,7 @@ func TestPasswordsAreDerivedOnlyOnRequest(t *testing.T) {
 			t.Errorf("%s: the password is %x", name, s.Password)
 		}
 		for _, view := range []*state.View{nil, before} { // on a node that is current, and on one that is behind
-			for password, valid := range map[string]bool{string(s.Password): true, jute.IsDerivedPassword: false, "0123456789abcdef": false} {
+			for password, valid := range map[string]bool{string(s.Password): true, jute.DerivedPasswordMarker: false, "0123456789abcdef": false} {
 				_, err := backendOf(t, &staleNode{n, view}, nil).AttachSession(t.Context(), s.Session, []byte(password), time.Minute, "h")
 				if errors.Is(err, zkcompat.ErrSessionGone) == valid {
 					t.Errorf("%s: resuming with %q gives %v", name, password, err)

@@ -193,7 +193,7 @@ func (b *StateBackend) OpenSession(ctx context.Context, timeout time.Duration, h
 	stored := verifier(s.Password) // what the metadata keeps to check the password
 	derived := b.derivesPassword()
 	if derived {
-		stored = []byte(jute.IsDerivedPassword)
+		stored = []byte(jute.DerivedPasswordMarker)
 	}
 	r, err := b.propose(ctx, &statepb.Command{Body: &statepb.Command_CreateSession{CreateSession: &statepb.CreateSession{
 		TimeoutMs: int32(timeout.Milliseconds()), Password: stored, Broker: int32(b.cfg.Broker()), Host: host}}})

@@ -9,6 +9,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 	"github.com/barnabas-mq/barnabas/internal/base/terminal"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
 // Screen displays a run's progress, in place on a terminal and otherwise as periodic lines.
@@ -83,23 +84,16 @@ func (s *Screen) clear() {
 
 // Line formats a status line, with rates since the snapshot before, whose age is ago.
 func (n Numbers) Line(before Numbers, ago time.Duration) string {
-	rate := func(now, then int) string { return Comma(int(float64(now-then) / max(ago.Seconds(), 0.001))) }
+	rate := func(now, then int) string {
+		return display.Thousands(int(float64(now-then) / max(ago.Seconds(), 0.001)))
+	}
 	text := fmt.Sprintf("%s/s acknowledged, %s/s received, lag %s, longest wait %v",
 		rate(n.Acked, before.Acked), rate(n.Received, before.Received),
-		Comma(n.Unread), n.Stall.Round(time.Millisecond))
+		display.Thousands(n.Unread), n.Stall.Round(time.Millisecond))
 	if n.Faults > 0 {
 		text = fmt.Sprintf("FAILED (%d): %s", n.Faults, text) // a narrow terminal cuts off the end
 	}
 	return text
-}
-
-// Comma writes 1234567 as 1,234,567.
-func Comma(n int) string {
-	s := fmt.Sprint(n)
-	for i := len(s) - 3; i > 0 && s[i-1] != '-'; i -= 3 {
-		s = s[:i] + "," + s[i:]
-	}
-	return s
 }
 
 // shownFaults limits the faults of each rule that a verdict prints.
@@ -120,7 +114,7 @@ func writeFaults(w io.Writer, faults []check.Fault) {
 			fmt.Fprintf(w, "  %s\n", f)
 		}
 		if more := len(all) - shownFaults; more > 0 {
-			fmt.Fprintf(w, "  %s: ... and %s more\n", rule, Comma(more))
+			fmt.Fprintf(w, "  %s: ... and %s more\n", rule, display.Thousands(more))
 		}
 	}
 }
@@ -130,9 +124,9 @@ func (v Verdict) String() string {
 	var b strings.Builder
 	if len(v.Faults) == 0 {
 		fmt.Fprintf(&b, "PASSED: all %s acknowledged records are there, once and in order, and %d groups have received each of them.\n",
-			Comma(v.Acked), v.Groups)
+			display.Thousands(v.Acked), v.Groups)
 	} else {
-		fmt.Fprintf(&b, "FAILED, with %s acknowledged records. Violations: %s\n", Comma(v.Acked), Comma(len(v.Faults)))
+		fmt.Fprintf(&b, "FAILED, with %s acknowledged records. Violations: %s\n", display.Thousands(v.Acked), display.Thousands(len(v.Faults)))
 		writeFaults(&b, v.Faults)
 	}
 	if v.Unfinished {
@@ -140,11 +134,11 @@ func (v Verdict) String() string {
 	} else {
 		fmt.Fprintf(&b, "%s transactions committed, %s aborted, %s with unknown outcome; %s offsets committed; "+
 			"%s writes to znodes, %s events; %s topics created; %s partitions reassigned.\n",
-			Comma(v.Committed), Comma(v.Aborted), Comma(v.Unknown), Comma(v.Commits), Comma(v.ZnodeWrites),
-			Comma(v.Events), Comma(v.TopicsMade), Comma(v.Moves))
+			display.Thousands(v.Committed), display.Thousands(v.Aborted), display.Thousands(v.Unknown), display.Thousands(v.Commits), display.Thousands(v.ZnodeWrites),
+			display.Thousands(v.Events), display.Thousands(v.TopicsMade), display.Thousands(v.Moves))
 		fmt.Fprintf(&b, "The longest wait for an acknowledgement was %v; %s records failed, %s were redelivered.",
-			v.Stall.Round(time.Millisecond), Comma(v.Failed), Comma(v.Redelivered))
-		fmt.Fprintf(&b, " Of %s additional records with acks=1, %s were lost.", Comma(v.AckedOne), Comma(v.LostOne))
+			v.Stall.Round(time.Millisecond), display.Thousands(v.Failed), display.Thousands(v.Redelivered))
+		fmt.Fprintf(&b, " Of %s additional records with acks=1, %s were lost.", display.Thousands(v.AckedOne), display.Thousands(v.LostOne))
 	}
 	if len(v.Unjudged) > 0 {
 		fmt.Fprintf(&b, "\nNot verified within the time limit: %s.", strings.Join(v.Unjudged, ", "))

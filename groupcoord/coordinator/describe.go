@@ -94,11 +94,11 @@ func (c *Coordinator) describeMembers(out *kmsg.DescribeGroupsResponseGroup, sta
 // describeZooKeeperGroup shows ZooKeeper-based consumers as members, with the partitions whose owner znodes they hold.
 func (c *Coordinator) describeZooKeeperGroup(out *kmsg.DescribeGroupsResponseGroup) {
 	out.ProtocolType, out.Protocol = "consumer", "zookeeper"
-	c.legacyMembers(out)
+	c.addZooKeeperMembers(out)
 }
 
-// legacyMembers adds the ZooKeeper-based consumers of a group.
-func (c *Coordinator) legacyMembers(out *kmsg.DescribeGroupsResponseGroup) {
+// addZooKeeperMembers adds the ZooKeeper-based consumers of a group.
+func (c *Coordinator) addZooKeeperMembers(out *kmsg.DescribeGroupsResponseGroup) {
 	owned := c.View.Claimed(out.Group)
 	c.View.Members(out.Group, func(member string, z *state.Znode) bool {
 		o := kmsg.NewDescribeGroupsResponseGroupMember()
@@ -138,7 +138,7 @@ func (c *Coordinator) describeAsClassic(out *kmsg.DescribeGroupsResponseGroup) {
 		o.ProtocolMetadata, o.MemberAssignment = meta.AppendTo(nil), c.migration.assignment(m, m.Consumer.Assigned)
 		out.Members = append(out.Members, o)
 	}
-	c.legacyMembers(out) // of a mixed group
+	c.addZooKeeperMembers(out) // of a mixed group
 }
 
 type kind int

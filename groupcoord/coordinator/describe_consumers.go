@@ -94,7 +94,7 @@ func (c *Coordinator) describeZooKeeper(out *kmsg.ConsumerGroupDescribeResponseG
 	row, _ := c.View.ZooKeeperGroup(out.Group)
 	all := kmsg.NewDescribeGroupsResponseGroup()
 	all.Group = out.Group
-	c.legacyMembers(&all)
+	c.addZooKeeperMembers(&all)
 	for _, m := range all.Members {
 		o := kmsg.NewConsumerGroupDescribeResponseGroupMember()
 		o.MemberID = m.MemberID

@@ -398,7 +398,7 @@ func (c *mixedGroups) turn(group string) {
 			c.zookeeper.Rebalance(group, "members", textOf(p, len(row.Members)))
 		}
 	}
-	followsOwners := p.key.views && !p.key.legacy.HasViews() // see leftByViews
+	followsOwners := p.key.views && !p.key.zooKeeperGroup.HasViews() // see leftByViews
 	if row.Consumer && len(row.Members) > 0 && !c.handBack(group) && (changed || followsOwners) {
 		c.Replan(group, "legacy", "the assignment of the ZooKeeper-based consumers changed")
 	}

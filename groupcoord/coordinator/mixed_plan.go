@@ -49,7 +49,7 @@ type plan struct {
 
 // planKey summarizes the consumers' side of a plan's inputs.
 type planKey struct {
-	legacy         *state.ZooKeeperGroup
+	zooKeeperGroup *state.ZooKeeperGroup
 	topics         state.TopicsVersion
 	acls           id.Index
 	registered     int     // live registrations
@@ -106,7 +106,7 @@ func (c *mixedGroups) plan(group string) *plan {
 func (p *plan) publishesSame(other *plan) bool {
 	return other != nil &&
 		!p.key.views &&
-		p.key.legacy == other.key.legacy &&
+		p.key.zooKeeperGroup == other.key.zooKeeperGroup &&
 		p.assignors == other.assignors &&
 		reflect.DeepEqual(p.published, other.published)
 }
@@ -153,7 +153,7 @@ func (c *mixedGroups) keyOf(group string) planKey {
 		generationsOff: !c.View.GateOn(group, state.GateGenerations),
 		views:          c.zookeeper.Coordinates(group),
 	}
-	k.legacy, _ = c.View.ZooKeeperGroup(group)
+	k.zooKeeperGroup, _ = c.View.ZooKeeperGroup(group)
 	c.View.Members(group, func(_ string, z *state.Znode) bool {
 		k.registered++
 		k.written = max(k.written, z.Stat.Mzxid)
@@ -182,7 +182,7 @@ func (p *plan) compute(c *mixedGroups, group string) {
 	if p.key.views {
 		return
 	}
-	row := p.key.legacy
+	row := p.key.zooKeeperGroup
 	// The consumers read a shared member list that is not empty. Coordinated means member views.
 	isPublished := row != nil && row.Number > 0 && !row.Withdrawn && !row.Coordinated && len(row.Members) > 0
 	var registered []predict.Consumer
@@ -276,7 +276,7 @@ func (c *mixedGroups) seenBy(registrations []*state.Znode, group string, readers
 
 // computePublished computes the published member list's layout, and infers the consumers' assignor.
 func (p *plan) computePublished(c *mixedGroups, group string, names []string) error {
-	row := p.key.legacy
+	row := p.key.zooKeeperGroup
 	var all []predict.Consumer
 	var withFilter []*state.Znode
 	for _, s := range row.Members {
@@ -334,7 +334,7 @@ func (p *plan) computeNext(
 	}
 	p.digest = digest(p.placeholders)
 	p.next = predict.LayoutOf(p.assignors, group, append(slices.Clone(members), p.placeholders...), counts)
-	if row := p.key.legacy; row != nil && len(row.Omitted) > 0 {
+	if row := p.key.zooKeeperGroup; row != nil && len(row.Omitted) > 0 {
 		p.covering = p.coverOmitted(c, group, members, counts)
 	}
 	return nil
@@ -350,7 +350,7 @@ func (p *plan) coverOmitted(c *mixedGroups, group string, consumers []predict.Me
 	for padded := p.placeholders; padded != nil && len(padded) <= len(p.placeholders)+maxPadding; padded = predict.Pad(group, padded) {
 		layout := predict.LayoutOf(p.assignors, group, slices.Concat(consumers, padded), counts)
 		covers := true
-		p.key.legacy.Omitted.Each(func(omitted state.TopicIDPartition, _ int32) {
+		p.key.zooKeeperGroup.Omitted.Each(func(omitted state.TopicIDPartition, _ int32) {
 			covers = covers && layout.Leaves(c.TopicName(omitted.Topic), omitted.Partition)
 		})
 		if covers {

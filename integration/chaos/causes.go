@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/cli/verify"
 	"github.com/barnabas-mq/barnabas/integration/rig/audit"
 	"github.com/barnabas-mq/barnabas/integration/rig/plan"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
 // The report relates findings to faults by their times. This affects no verdict.
@@ -114,7 +114,7 @@ func (r report) afterCause(c audit.Check) string {
 	if causes := r.causes[c.ID]; causes != nil && causes[0].event != noCause {
 		after := " after " + r.Events[causes[0].event].clause()
 		if len(causes) > 1 {
-			return fmt.Sprintf(", %s of them%s", verify.Comma(causes[0].count), after)
+			return fmt.Sprintf(", %s of them%s", display.Thousands(causes[0].count), after)
 		}
 		return after
 	}

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/cli/verify"
 	"github.com/barnabas-mq/barnabas/integration/rig/audit"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
@@ -180,7 +179,7 @@ type curve struct {
 	Name, Points, Most string
 }
 
-func asCount(n float64) string { return verify.Comma(int(n)) }
+func asCount(n float64) string { return display.Thousands(int(n)) }
 
 func asSeconds(s float64) string {
 	if s < 1 {

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/cli/verify"
 	"github.com/barnabas-mq/barnabas/integration/rig/audit"
 	"github.com/barnabas-mq/barnabas/integration/rig/plan"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
@@ -69,7 +68,7 @@ func (c *chaos) clusterResult(r report) program {
 	lost := lostByCluster(r.Checks)
 	keptRecords := !slices.ContainsFunc(checks, func(row audit.Check) bool { return row.ID == "C1" })
 	p.Summary = fmt.Sprintf("lost %s of %s records acknowledged with acks=all",
-		verify.Comma(lost), verify.Comma(c.history.acks))
+		display.Thousands(lost), display.Thousands(c.history.acks))
 	switch {
 	case slices.ContainsFunc(checks, func(row audit.Check) bool { return row.ID == "C18" }):
 		p.Summary = "lost acknowledged records on at least one disk"
@@ -77,7 +76,7 @@ func (c *chaos) clusterResult(r report) program {
 		p.Summary = "was not checked for losses"
 	case c.verdict.AckedOne > 0:
 		p.Summary += fmt.Sprintf(", and %s of %s with acks=1",
-			verify.Comma(c.verdict.LostOne), verify.Comma(c.verdict.AckedOne))
+			display.Thousands(c.verdict.LostOne), display.Thousands(c.verdict.AckedOne))
 		if c.verdict.LostOne > 0 && keptRecords {
 			p.Summary += ", which acks=1 allows"
 		}

@@ -15,7 +15,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/cli/verify"
 	"github.com/barnabas-mq/barnabas/integration/rig/audit"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
@@ -28,7 +27,7 @@ var pageText string
 
 var page = template.Must(template.New("report").Funcs(template.FuncMap{
 	"seconds": func(d time.Duration) string { return fmt.Sprintf("%.1f", d.Seconds()) },
-	"comma":   verify.Comma,
+	"comma":   display.Thousands[int],
 	"count":   display.Count,
 	"prose":   prose,
 }).Parse(pageText))
@@ -185,7 +184,7 @@ func (r report) text(file string) string {
 		switch {
 		case c.Count > 0:
 			example := strings.ReplaceAll(r.Example(c), "\n", "\n         | ")
-			fmt.Fprintf(&b, "%-8s %s %s: %s\n%9s%s\n", c.Verdict, c.ID, c.Name, verify.Comma(c.Count), "", example)
+			fmt.Fprintf(&b, "%-8s %s %s: %s\n%9s%s\n", c.Verdict, c.ID, c.Name, display.Thousands(c.Count), "", example)
 		case c.Note != "":
 			fmt.Fprintf(&b, "%-8s %s %s\n%9s%s\n", c.Verdict, c.ID, c.Name, "", c.Note)
 		default:

@@ -90,8 +90,8 @@ func (v *View) GroupsFrom(first string, fn func(*Group) bool) {
 	ascend(v.groups.rows, first, func(_ string, g *Group) bool { return fn(g) })
 }
 
-// Legacies calls fn for each ZooKeeperGroup, which holds a group's published generation, until it returns false.
-func (v *View) Legacies(fn func(*ZooKeeperGroup) bool) { walk(v.zooKeeperGroups.rows, "", fn) }
+// ZooKeeperGroups calls fn for each ZooKeeperGroup, which holds a group's published generation, until it returns false.
+func (v *View) ZooKeeperGroups(fn func(*ZooKeeperGroup) bool) { walk(v.zooKeeperGroups.rows, "", fn) }
 
 // ZooKeeperGroup returns the state of a group's ZooKeeper-based members.
 func (v *View) ZooKeeperGroup(group string) (*ZooKeeperGroup, bool) {

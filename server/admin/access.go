@@ -47,7 +47,7 @@ func withConn(ctx context.Context, nc net.Conn) context.Context {
 }
 
 // client authenticates a request. Basic authentication takes precedence over a client certificate.
-func (c *Console) client(r *http.Request) (acl.Client, error) {
+func (c *Server) client(r *http.Request) (acl.Client, error) {
 	who := acl.Client{Principal: authorizer.Anonymous}
 	who.Host, _, _ = net.SplitHostPort(r.RemoteAddr)
 	if user, password, given := r.BasicAuth(); given {
@@ -71,7 +71,7 @@ func (c *Console) client(r *http.Request) (acl.Client, error) {
 
 // checkPassword waits for its turn and verifies a password. Only one check runs at a time, and each
 // remote host has at most one more in the queue, so that no host starves the others.
-func (c *Console) checkPassword(r *http.Request, host, user, password string) error {
+func (c *Server) checkPassword(r *http.Request, host, user, password string) error {
 	ctx := r.Context()
 	if !c.isLocalRequest(r) {
 		release, err := c.awaitHostTurn(ctx, host)
@@ -96,7 +96,7 @@ func (c *Console) checkPassword(r *http.Request, host, user, password string) er
 
 // awaitHostTurn waits until no other password check from host is queued or running. The caller
 // holds the turn until it calls release.
-func (c *Console) awaitHostTurn(ctx context.Context, host string) (release func(), err error) {
+func (c *Server) awaitHostTurn(ctx context.Context, host string) (release func(), err error) {
 	released := make(chan struct{})
 	for {
 		other, taken := c.waiting.LoadOrStore(host, released)
@@ -116,7 +116,7 @@ func (c *Console) awaitHostTurn(ctx context.Context, host string) (release func(
 
 // may reports whether a client has a permission. Anonymous changes must be local, even if ACLs
 // allow them.
-func (c *Console) may(r *http.Request, who acl.Client, need acl.Need) bool {
+func (c *Server) may(r *http.Request, who acl.Client, need acl.Need) bool {
 	a := c.cfg.Access.Authorizer
 	isAuthenticated := who.Principal != authorizer.Anonymous
 	mayChangeRemotely := a != nil && isAuthenticated
@@ -144,7 +144,7 @@ func isBrowser(r *http.Request) bool {
 }
 
 // authorized wraps an API handler with cross-site, host name and permission checks.
-func (c *Console) authorized(need func(*http.Request) acl.Need, serve http.HandlerFunc) http.HandlerFunc {
+func (c *Server) authorized(need func(*http.Request) acl.Need, serve http.HandlerFunc) http.HandlerFunc {
 	local := c.localOnly(serve)
 	return func(w http.ResponseWriter, r *http.Request) {
 		needs := need(r)
@@ -180,7 +180,7 @@ func (c *Console) authorized(need func(*http.Request) acl.Need, serve http.Handl
 // publicWithoutAuthorizer is authorized if there is an authorizer, and otherwise serves everyone. The
 // metrics use it because they name every topic and group. They are refused rather than filtered, because
 // a failed scrape raises an alert, whereas a missing series silences one.
-func (c *Console) publicWithoutAuthorizer(need func(*http.Request) acl.Need, serve http.HandlerFunc) http.HandlerFunc {
+func (c *Server) publicWithoutAuthorizer(need func(*http.Request) acl.Need, serve http.HandlerFunc) http.HandlerFunc {
 	if c.cfg.Access == nil || c.cfg.Access.Authorizer == nil {
 		return serve
 	}
@@ -188,7 +188,7 @@ func (c *Console) publicWithoutAuthorizer(need func(*http.Request) acl.Need, ser
 }
 
 // identify authenticates a request. On failure it responds with 401 and returns false.
-func (c *Console) identify(w http.ResponseWriter, r *http.Request) (acl.Client, bool) {
+func (c *Server) identify(w http.ResponseWriter, r *http.Request) (acl.Client, bool) {
 	who, err := c.client(r)
 	if err != nil {
 		var named []any
@@ -201,7 +201,7 @@ func (c *Console) identify(w http.ResponseWriter, r *http.Request) (acl.Client, 
 }
 
 // serve runs a handler, and logs the principal of each successful POST.
-func (c *Console) serve(w http.ResponseWriter, r *http.Request, who acl.Client, serve http.HandlerFunc) {
+func (c *Server) serve(w http.ResponseWriter, r *http.Request, who acl.Client, serve http.HandlerFunc) {
 	if r.Method != http.MethodPost {
 		serve(w, r)
 		return
@@ -235,13 +235,13 @@ type refusal struct {
 	code int
 }
 
-func (c *Console) logRefusal(r *http.Request, code int, why string, args ...any) {
+func (c *Server) logRefusal(r *http.Request, code int, why string, args ...any) {
 	host, _, _ := net.SplitHostPort(r.RemoteAddr)
 	c.logLimit.Log(c.cfg.Log, slog.LevelWarn, refusal{host, code}, time.Now(), "console: not authorized",
 		append(args, "address", r.RemoteAddr, "method", r.Method, "path", clip(r.URL.Path), "reason", why)...)
 }
 
-func (c *Console) refuse(w http.ResponseWriter, r *http.Request, code int, why string, args ...any) {
+func (c *Server) refuse(w http.ResponseWriter, r *http.Request, code int, why string, args ...any) {
 	c.logRefusal(r, code, why, args...)
 	if code == http.StatusUnauthorized {
 		w.Header().Set("WWW-Authenticate", `Basic realm="barnabas", charset="UTF-8"`)
@@ -258,7 +258,7 @@ func clip(s string) string { return s[:min(len(s), 200)] }
 
 // localOnly accepts only programs on this machine, not proxies or pages in a browser. Anyone who
 // can run a program here is trusted with the cluster.
-func (c *Console) localOnly(serve http.HandlerFunc) http.HandlerFunc {
+func (c *Server) localOnly(serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if !c.isLocalRequest(r) {
 			c.refuse(w, r, http.StatusForbidden,
@@ -271,13 +271,13 @@ func (c *Console) localOnly(serve http.HandlerFunc) http.HandlerFunc {
 
 // isLocalRequest reports whether a program on this machine sent the request to this node on its own
 // behalf. A proxy or a web page may be relaying someone else's.
-func (c *Console) isLocalRequest(r *http.Request) bool {
+func (c *Server) isLocalRequest(r *http.Request) bool {
 	isRelayed := r.Header.Get("Origin") != "" || isForwarded(r)
 	return !isRelayed && c.namesThisNode(r) && comesFromThisMachine(r)
 }
 
 // namesThisNode checks the Host header. Browsers may use fewer names, because of DNS rebinding.
-func (c *Console) namesThisNode(r *http.Request) bool {
+func (c *Server) namesThisNode(r *http.Request) bool {
 	if isBrowser(r) {
 		return isMachine(r.Host)
 	}
@@ -298,7 +298,7 @@ func comesFromThisMachine(r *http.Request) bool {
 }
 
 // isConfiguredName reports whether a Host header names one of Config.OwnHosts.
-func (c *Console) isConfiguredName(host string) bool {
+func (c *Server) isConfiguredName(host string) bool {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name
 	}

@@ -1,7 +1,7 @@
 // Package admin serves the HTTP admin port: health checks, metrics, the web console, and the
 // admin API, including the operations that must work before the Kafka port opens.
 //
-// Console is the server. It reaches the broker through Node and renders HTML through Pages.
+// Server reaches the broker through Node and renders HTML through Pages.
 // StateMetrics and PartitionMetrics are Prometheus collectors over the metadata. Health checks are
 // public; access.go guards the metrics and the API, and visitor.go and audience.go guard the pages.
 //
@@ -127,8 +127,8 @@ type Config struct {
 	Log       *slog.Logger
 }
 
-// Console is the HTTP port.
-type Console struct {
+// Server is the HTTP port.
+type Server struct {
 	cfg Config
 
 	// Start sets ln and srv, which are nil until then.
@@ -144,7 +144,7 @@ type Console struct {
 }
 
 // New returns a Console that is not listening yet.
-func New(cfg Config) *Console {
+func New(cfg Config) *Server {
 	cfg.MaxConnections = cmp.Or(cfg.MaxConnections, 128)
 	if cfg.View == nil {
 		cfg.View = state.New().View
@@ -155,7 +155,7 @@ func New(cfg Config) *Console {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	return &Console{cfg: cfg, end: make(chan struct{}), authSlot: make(chan struct{}, 1)}
+	return &Server{cfg: cfg, end: make(chan struct{}), authSlot: make(chan struct{}, 1)}
 }
 
 // describeCluster, alterCluster and describeGroup return the permission that a request needs.
@@ -171,7 +171,7 @@ type router interface {
 }
 
 // register adds all routes. The wrapper around a handler decides who may call it.
-func (c *Console) register(mux router) {
+func (c *Server) register(mux router) {
 	mux.HandleFunc("GET /livez", livez)
 	mux.HandleFunc("GET /readyz", c.readyz)
 	mux.HandleFunc("GET /healthz", c.healthz)
@@ -207,7 +207,7 @@ func (c *Console) register(mux router) {
 }
 
 // Start binds the port and serves it.
-func (c *Console) Start() error {
+func (c *Server) Start() error {
 	ln, err := cmp.Or(c.cfg.Network, machine.TCP()).Listen(c.cfg.Listen)
 	if err != nil {
 		return fmt.Errorf("admin port: %w", err)
@@ -232,7 +232,7 @@ func (c *Console) Start() error {
 }
 
 // limitConnections enforces Config.MaxConnections.
-func (c *Console) limitConnections(ln net.Listener) net.Listener {
+func (c *Server) limitConnections(ln net.Listener) net.Listener {
 	return connlimit.New(connlimit.Config{
 		Clients: "admin port",
 		Max:     c.cfg.MaxConnections,
@@ -246,14 +246,14 @@ func (c *Console) limitConnections(ln net.Listener) net.Listener {
 	}).Listener(ln)
 }
 
-func (c *Console) logFailedHandshake(client net.Addr, err error) {
+func (c *Server) logFailedHandshake(client net.Addr, err error) {
 	host, _, _ := net.SplitHostPort(client.String())
 	c.logLimit.Log(c.cfg.Log, slog.LevelWarn, refusal{host: host}, time.Now(), "console: TLS handshake failed",
 		"address", client, "error", err)
 }
 
 // rejectCrossOrigin protects against CSRF. It lets GET requests pass, which Console.authorized covers.
-func (c *Console) rejectCrossOrigin(serve http.Handler) http.Handler {
+func (c *Server) rejectCrossOrigin(serve http.Handler) http.Handler {
 	protection := http.NewCrossOriginProtection()
 	protection.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c.refuse(w, r, http.StatusForbidden, crossSiteRejected)
@@ -263,7 +263,7 @@ func (c *Console) rejectCrossOrigin(serve http.Handler) http.Handler {
 
 // checkClusterID rejects requests meant for another cluster. Behind a tunnel, the CLI's -b flag can
 // lead it to the wrong admin port.
-func (c *Console) checkClusterID(serve http.Handler) http.Handler {
+func (c *Server) checkClusterID(serve http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if meant := r.Header.Get("Barnabas-Cluster"); meant != "" && meant != c.cfg.View().ClusterID() {
 			replyError(w, http.StatusConflict,
@@ -275,10 +275,10 @@ func (c *Console) checkClusterID(serve http.Handler) http.Handler {
 }
 
 // Addr is the bound address, after Start.
-func (c *Console) Addr() net.Addr { return c.ln.Addr() }
+func (c *Server) Addr() net.Addr { return c.ln.Addr() }
 
 // Stop closes the port and waits for running requests until ctx ends.
-func (c *Console) Stop(ctx context.Context) {
+func (c *Server) Stop(ctx context.Context) {
 	if c.srv == nil {
 		return
 	}
@@ -289,7 +289,7 @@ func (c *Console) Stop(ctx context.Context) {
 }
 
 // metrics returns the handler of /metrics, whose ?partitions= selects the per-partition series.
-func (c *Console) metrics() http.HandlerFunc {
+func (c *Server) metrics() http.HandlerFunc {
 	groups := cmp.Or(c.cfg.Groups, &GroupStream{})
 	both := prometheus.Gatherers{c.cfg.Metrics, c.cfg.Partitions}
 	withoutPartitions := &scrapes{of: c.cfg.Metrics, groups: groups}

@@ -17,7 +17,7 @@ const (
 )
 
 // inAudience reports whether an anonymous request may open a page.
-func (c *Console) inAudience(r *http.Request) bool {
+func (c *Server) inAudience(r *http.Request) bool {
 	switch c.cfg.Audience() {
 	case ThisHost:
 		return comesFromThisMachine(r)
@@ -29,7 +29,7 @@ func (c *Console) inAudience(r *http.Request) bool {
 }
 
 // refuseOutsider rejects an anonymous request that is not in the audience, and says how to get access.
-func (c *Console) refuseOutsider(w http.ResponseWriter, r *http.Request) {
+func (c *Server) refuseOutsider(w http.ResponseWriter, r *http.Request) {
 	const (
 		rule     = "without authentication, the console opens only on the node's host: "
 		remedies = "open it at localhost through an SSH tunnel, or set barnabas.console.anonymous=true " +

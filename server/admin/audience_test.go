@@ -14,7 +14,7 @@ import (
 )
 
 // getFrom sends a GET request from a client's IP address to a console at 192.0.2.1.
-func getFrom(c *Console, client, path, user string, headers ...string) *httptest.ResponseRecorder {
+func getFrom(c *Server, client, path, user string, headers ...string) *httptest.ResponseRecorder {
 	ctx := context.WithValue(context.Background(), http.LocalAddrContextKey, &net.TCPAddr{IP: net.ParseIP("192.0.2.1"), Port: 8080})
 	r := httptest.NewRequestWithContext(ctx, http.MethodGet, "http://192.0.2.1:8080"+path, nil)
 	r.RemoteAddr = net.JoinHostPort(client, "50000")

@@ -25,7 +25,7 @@ func describeChange(r *http.Request, dryRun bool, details ...any) {
 
 // alsoAuthorized checks a permission that depends on the body of an authorized POST request. On
 // failure it responds and returns false. Without an authorizer there are no ACLs to check.
-func (c *Console) alsoAuthorized(w http.ResponseWriter, r *http.Request, need acl.Need) bool {
+func (c *Server) alsoAuthorized(w http.ResponseWriter, r *http.Request, need acl.Need) bool {
 	if c.cfg.Access == nil || c.cfg.Access.Authorizer == nil {
 		return true
 	}

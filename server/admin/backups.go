@@ -10,7 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/backupapi"
 )
 
-func (c *Console) registerBackups(mux router) {
+func (c *Server) registerBackups(mux router) {
 	mux.HandleFunc("GET "+backupapi.Path, c.authorized(describeCluster, c.backups(serveBackupList)))
 	mux.HandleFunc("GET "+backupapi.Path+"/progress", c.authorized(describeCluster, c.backups(serveRestoreProgress)))
 	mux.HandleFunc("GET "+backupapi.Path+"/status", c.authorized(describeCluster, c.backups(serveBackupStatus)))
@@ -18,7 +18,7 @@ func (c *Console) registerBackups(mux router) {
 }
 
 // backups binds a handler to the Node.
-func (c *Console) backups(serve func(backupapi.Service, http.ResponseWriter, *http.Request)) http.HandlerFunc {
+func (c *Server) backups(serve func(backupapi.Service, http.ResponseWriter, *http.Request)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) { serve(c.cfg.Node, w, r) }
 }
 

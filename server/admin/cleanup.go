@@ -9,7 +9,7 @@ import (
 )
 
 // cleanup serves `barnabas cluster cleanup`.
-func (c *Console) cleanup(w http.ResponseWriter, r *http.Request) {
+func (c *Server) cleanup(w http.ResponseWriter, r *http.Request) {
 	var req usage.Cleanup
 	decoder := json.NewDecoder(r.Body)
 	decoder.DisallowUnknownFields() // a misspelled dryRun must not delete

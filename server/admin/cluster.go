@@ -15,7 +15,7 @@ import (
 
 // These are the handlers of /v1/status and /v1/cluster. Console.register authorizes their requests.
 
-func (c *Console) status(w http.ResponseWriter, _ *http.Request) {
+func (c *Server) status(w http.ResponseWriter, _ *http.Request) {
 	reply(w, http.StatusOK, c.cfg.Node.Status())
 }
 
@@ -23,7 +23,7 @@ func (c *Console) status(w http.ResponseWriter, _ *http.Request) {
 const initLimit = 20 * time.Second
 
 // init takes the first user as {"user": ..., "password": ...}, or nothing.
-func (c *Console) init(w http.ResponseWriter, r *http.Request) {
+func (c *Server) init(w http.ResponseWriter, r *http.Request) {
 	var first adminapi.InitRequest
 	err := json.NewDecoder(r.Body).Decode(&first)
 	malformed := err != nil && !errors.Is(err, io.EOF)
@@ -52,7 +52,7 @@ func (c *Console) init(w http.ResponseWriter, r *http.Request) {
 }
 
 // token creates a join token. ?for= restricts it to one broker or directory ID.
-func (c *Console) token(w http.ResponseWriter, r *http.Request) {
+func (c *Server) token(w http.ResponseWriter, r *http.Request) {
 	token, address, err := c.cfg.Node.JoinToken(r.Context(), r.URL.Query().Get("for"))
 	if err != nil {
 		replyError(w, http.StatusConflict, err.Error())
@@ -61,12 +61,12 @@ func (c *Console) token(w http.ResponseWriter, r *http.Request) {
 	reply(w, http.StatusOK, c.joinInfo(address, token))
 }
 
-func (c *Console) joinInfo(address, token string) adminapi.JoinInfo {
+func (c *Server) joinInfo(address, token string) adminapi.JoinInfo {
 	return adminapi.JoinInfo{Config: &c.cfg.ConfigFile, Join: address, Token: token}
 }
 
 // certify rotates the cluster's CA, and lists the nodes that were down as "away".
-func (c *Console) certify(w http.ResponseWriter, r *http.Request) {
+func (c *Server) certify(w http.ResponseWriter, r *http.Request) {
 	away, err := c.cfg.Node.Recertify(r.Context())
 	if err != nil {
 		replyError(w, http.StatusConflict, err.Error())
@@ -75,7 +75,7 @@ func (c *Console) certify(w http.ResponseWriter, r *http.Request) {
 	reply(w, http.StatusOK, adminapi.Certified{Away: away})
 }
 
-func (c *Console) backup(w http.ResponseWriter, r *http.Request) {
+func (c *Server) backup(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/octet-stream")
 	if err := c.cfg.Node.Backup(r.Context(), w); err != nil { // the checksum exposes a truncated backup
 		replyError(w, http.StatusServiceUnavailable, err.Error())
@@ -83,7 +83,7 @@ func (c *Console) backup(w http.ResponseWriter, r *http.Request) {
 }
 
 // level raises the feature level to ?level=n, by default the highest that all running nodes support.
-func (c *Console) level(w http.ResponseWriter, r *http.Request) {
+func (c *Server) level(w http.ResponseWriter, r *http.Request) {
 	level := uint64(0)
 	if text := r.URL.Query().Get("level"); text != "" {
 		var err error

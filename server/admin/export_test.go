@@ -9,7 +9,7 @@ func (p *patternRecorder) HandleFunc(pattern string, _ func(http.ResponseWriter,
 }
 
 // Patterns lists the routes that Start registers.
-func (c *Console) Patterns() []string {
+func (c *Server) Patterns() []string {
 	var all patternRecorder
 	c.register(&all)
 	return all

@@ -15,7 +15,7 @@ import (
 
 // rebalances serves a group's recent rebalances, oldest first, from the local metadata, and its present faults.
 // With ?lag=true, it first measures the lag.
-func (c *Console) rebalances(w http.ResponseWriter, r *http.Request) {
+func (c *Server) rebalances(w http.ResponseWriter, r *http.Request) {
 	name := r.PathValue("group")
 	row, ok := c.cfg.View().Group(name)
 	if !ok {
@@ -60,7 +60,7 @@ func (c *Console) rebalances(w http.ResponseWriter, r *http.Request) {
 }
 
 // addFaults sets a history's stalls and warnings. It names only visible topics.
-func (c *Console) addFaults(ctx context.Context, out *display.RebalanceHistory, visible func(topic string) bool) {
+func (c *Server) addFaults(ctx context.Context, out *display.RebalanceHistory, visible func(topic string) bool) {
 	v := c.cfg.View()
 	out.Warnings = v.UnhonoredAssignors(out.Group)
 	warn := func(format string, args ...any) { out.Warnings = append(out.Warnings, fmt.Sprintf(format, args...)) }

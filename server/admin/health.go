@@ -10,7 +10,7 @@ func livez(w http.ResponseWriter, _ *http.Request) {
 }
 
 // readyz reports whether the node serves clients. With ?insync it must also have caught up.
-func (c *Console) readyz(w http.ResponseWriter, r *http.Request) {
+func (c *Server) readyz(w http.ResponseWriter, r *http.Request) {
 	reasons := c.cfg.Node.Unready()
 	if r.URL.Query().Has("insync") {
 		reasons = append(reasons, c.cfg.Node.Behind()...)
@@ -19,7 +19,7 @@ func (c *Console) readyz(w http.ResponseWriter, r *http.Request) {
 }
 
 // healthz fails for any problem, even one that leaves the node ready. ?verbose lists the problems.
-func (c *Console) healthz(w http.ResponseWriter, r *http.Request) {
+func (c *Server) healthz(w http.ResponseWriter, r *http.Request) {
 	reasons := append(c.cfg.Node.Unready(), c.cfg.Node.Unhealthy()...)
 	if !r.URL.Query().Has("verbose") {
 		code := http.StatusOK

@@ -13,7 +13,7 @@ import (
 
 const mirrorsPath = "/v1/mirrors"
 
-func (c *Console) registerMirrors(mux router) {
+func (c *Server) registerMirrors(mux router) {
 	mux.HandleFunc("GET "+mirrorsPath, c.authorized(describeCluster, c.mirrors))
 	mux.HandleFunc("GET "+mirrorsPath+"/{name}", c.authorized(describeCluster, c.mirrors))
 	mux.HandleFunc("POST "+mirrorsPath+"/{name}/{action}", c.authorized(alterCluster, c.mirrors))
@@ -25,7 +25,7 @@ func readsOwnBody(r *http.Request) bool {
 	return r.Method == http.MethodPost && strings.HasPrefix(r.URL.Path, mirrorsPath+"/")
 }
 
-func (c *Console) mirrors(w http.ResponseWriter, r *http.Request) {
+func (c *Server) mirrors(w http.ResponseWriter, r *http.Request) {
 	if c.cfg.Mirrors == nil {
 		http.NotFound(w, r)
 		return

@@ -17,7 +17,7 @@ import (
 // recoveryTimeout is below the command line's 30 s.
 const recoveryTimeout = 25 * time.Second
 
-func (c *Console) registerRecovery(mux router) {
+func (c *Server) registerRecovery(mux router) {
 	mux.HandleFunc("GET /v1/topics/deleted", c.authorized(describeCluster, c.recovery(func(s adminapi.Recoverer, r *http.Request) (any, error) {
 		return s.DeletedTopics(r.Context())
 	})))
@@ -31,7 +31,7 @@ func (c *Console) registerRecovery(mux router) {
 	})))
 }
 
-func (c *Console) undelete(w http.ResponseWriter, r *http.Request) {
+func (c *Server) undelete(w http.ResponseWriter, r *http.Request) {
 	var req adminapi.UndeleteRequest
 	decoder := json.NewDecoder(r.Body)
 	decoder.DisallowUnknownFields()
@@ -55,7 +55,7 @@ func (c *Console) undelete(w http.ResponseWriter, r *http.Request) {
 }
 
 // recovery serves a call of the Node within recoveryTimeout.
-func (c *Console) recovery(call func(adminapi.Recoverer, *http.Request) (any, error)) http.HandlerFunc {
+func (c *Server) recovery(call func(adminapi.Recoverer, *http.Request) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), recoveryTimeout)
 		defer cancel()

@@ -9,7 +9,7 @@ import (
 )
 
 // repair serves `barnabas topic repair`.
-func (c *Console) repair(w http.ResponseWriter, r *http.Request) {
+func (c *Server) repair(w http.ResponseWriter, r *http.Request) {
 	var req adminapi.RepairRequest
 	decoder := json.NewDecoder(r.Body)
 	decoder.DisallowUnknownFields()

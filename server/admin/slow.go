@@ -68,7 +68,7 @@ func readBody(w http.ResponseWriter, r *http.Request, limit int64) bool {
 }
 
 // markRequestComplete protects a connection from eviction now that it has sent a complete request.
-// The connection limiter (Console.limitConnections) provides the netconn.ReservingConn.
+// The connection limiter (Server.limitConnections) provides the netconn.ReservingConn.
 func markRequestComplete(nc any) {
 	if place, ok := nc.(netconn.ReservingConn); ok {
 		place.Asked()

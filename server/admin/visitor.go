@@ -52,7 +52,7 @@ func VisitorOf(r *http.Request) Visitor { return r.Context().Value(visitorKey{})
 // readPage wraps a page handler and supplies its Visitor. With access control, it requires
 // authentication unless anonymous clients may describe the cluster. An anonymous visitor must also
 // be in Config.Audience.
-func (c *Console) readPage(page http.HandlerFunc) http.HandlerFunc {
+func (c *Server) readPage(page http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		// The CLI reads pages under /v1/, and may use any host name. DNS rebinding needs a browser.
 		isAPI := strings.HasPrefix(r.URL.Path, "/v1/")
@@ -85,7 +85,7 @@ func (c *Console) readPage(page http.HandlerFunc) http.HandlerFunc {
 
 // withNotFoundPage gives a browser the console's own page for a URL without a route. A catch-all route would
 // also change the responses to programs, which tell an unknown route from a wrong method.
-func (c *Console) withNotFoundPage(mux *http.ServeMux) http.Handler {
+func (c *Server) withNotFoundPage(mux *http.ServeMux) http.Handler {
 	if c.cfg.Pages == nil {
 		return mux
 	}
@@ -107,7 +107,7 @@ func wantsHTML(r *http.Request) bool { return strings.Contains(r.Header.Get("Acc
 
 // changePage wraps a page that modifies the cluster. With access control, it rejects anonymous
 // clients regardless of ACLs. It also rejects links from other sites, which could prefill a form.
-func (c *Console) changePage(page http.HandlerFunc) http.HandlerFunc {
+func (c *Server) changePage(page http.HandlerFunc) http.HandlerFunc {
 	named := c.readPage(func(w http.ResponseWriter, r *http.Request) {
 		if c.cfg.Access != nil && VisitorOf(r).Principal == authorizer.Anonymous {
 			c.refuse(w, r, http.StatusUnauthorized,
@@ -142,17 +142,17 @@ func (c *Console) changePage(page http.HandlerFunc) http.HandlerFunc {
 
 // allowsHost reports whether a Host header names this machine, a broker or a configured host. Any
 // other name may be a DNS rebinding attack.
-func (c *Console) allowsHost(host string) bool {
+func (c *Server) allowsHost(host string) bool {
 	return isOwnName(host) || c.isBroker(host)
 }
 
-func (c *Console) refuseName(w http.ResponseWriter, r *http.Request) {
+func (c *Server) refuseName(w http.ResponseWriter, r *http.Request) {
 	c.refuse(w, r, http.StatusForbidden, "unrecognized host name "+clip(r.Host)+
 		": use the node's IP address or a host in advertised.listeners, or add the name to barnabas.console.hosts")
 }
 
 // isBroker reports whether a Host header names one of Config.Hosts, or a host that a broker advertises.
-func (c *Console) isBroker(host string) bool {
+func (c *Server) isBroker(host string) bool {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name
 	}

@@ -26,7 +26,7 @@ var openCommands = map[string]bool{
 	"srvr":         true,
 }
 
-func (c *Console) serveCommands(mux router) {
+func (c *Server) serveCommands(mux router) {
 	mux.HandleFunc("GET /commands", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/html; charset=utf-8")
 		for _, name := range c.cfg.ZooKeeper.CommandNames() {

@@ -84,7 +84,7 @@ func Check(in Input) []adminapi.Finding {
 	a.racks()
 	a.voterRacks(in.Nodes)
 	a.legacyEndpoints()
-	in.View.Legacies(func(g *state.ZooKeeperGroup) bool {
+	in.View.ZooKeeperGroups(func(g *state.ZooKeeperGroup) bool {
 		a.stalledMembers(g)
 		return true
 	})

@@ -114,7 +114,7 @@ type node struct {
 	expiry                      *certs.ExpiryMonitor
 	slowDisk                    *slowdisk.Watcher
 	pages                       *adminops.Pages
-	console                     *admin.Console // nil if the admin port is disabled
+	console                     *admin.Server // nil if the admin port is disabled
 	metrics                     *metrics.Recorder
 	registry, partitionRegistry metrics.Registry
 

@@ -77,7 +77,7 @@ func (b *treeBuilder) addPersistent() {
 
 // survivesRollback reports whether ZooKeeper will accept the password that the session's client has.
 func survivesRollback(s *state.Session) bool {
-	return string(s.Password) == jute.IsDerivedPassword || bytes.Equal(s.Password, jute.DerivedPassword(int64(s.ID)))
+	return string(s.Password) == jute.DerivedPasswordMarker || bytes.Equal(s.Password, jute.DerivedPassword(int64(s.ID)))
 }
 
 // addSession leaves out a session that cannot survive, so that its locks are free at once.

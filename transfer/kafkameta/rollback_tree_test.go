@@ -74,7 +74,7 @@ func TestTreeKeepsTheSessionsWhosePasswordsZooKeeperAccepts(t *testing.T) {
 	}
 	r := newReturning(t, adopted)
 	r.apply(`delete_znode {path: "/manager/ended" version: -1}`)
-	r.openSession(jute.IsDerivedPassword)
+	r.openSession(jute.DerivedPasswordMarker)
 	r.openSession("\x00sha-of-a-random")
 	r.createEphemeral(firstSession, "/manager/leader", "")
 	r.createEphemeral(firstSession, "/top", "/kafka")

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-const packagedUnitDir = "../../../tools/dist/files"
+const packagedUnitDir = "../../tools/dist/files"
 
 // The expected directives follow systemd.exec(5).
 func TestSandboxOfThePackagedUnit(t *testing.T) {

@@ -20,7 +20,7 @@ import (
 // which no open transaction began (Stable), and the log end (End). While it is the checkpoint, the copy
 // deletes nothing from Start on, and does not compact beyond Stable.
 //
-// The leader of each local partition reports an mirrorapi.Partition:
+// The leader of each local partition reports a mirrorapi.Partition:
 //   - Start and End are the copy's first retained offset and its high watermark.
 //   - Below CompactedTo, compaction may have dropped records in favour of later ones.
 //   - Unverified means that the copy may have missed tombstones or transaction markers.

@@ -1,6 +1,7 @@
 // Package mirror is the control plane of mirroring. On the Raft leader it copies topics, settings,
 // ACLs and consumer offsets from each mirror's source, and runs the operator's actions. Partition
-// leaders copy the records.
+// leaders copy the records. Every node has a Keyring, which encrypts the mirrors' credentials. Verify
+// compares a source with its copy, as a client of both.
 //
 // A Service runs one worker goroutine per mirror, which polls the source in rounds. Each round
 // samples log ends and group offsets. A sample is a candidate until the local cluster (the copy)
@@ -141,7 +142,7 @@ func (s *Service) historyOf(name string) *history {
 	return &history{}
 }
 
-// Handle is an mirrorapi.Handler.
+// Handle is a mirrorapi.Handler.
 func (s *Service) Handle(ctx context.Context, name string, action mirrorapi.Action, req mirrorapi.Request) (*mirrorapi.Response, error) {
 	ctx, cancel := context.WithTimeout(ctx, mirrorapi.Timeout)
 	defer cancel()

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/cli/verify"
 	"github.com/barnabas-mq/barnabas/integration/rig/audit"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
@@ -55,7 +54,7 @@ func times(n int) string {
 
 func (s *sheet) losses() string {
 	total := s.sum.processed + s.count("lost") + len(s.sum.behind)
-	text := fmt.Sprintf("lost %s of %s records", verify.Comma(s.count("lost")), verify.Comma(total))
+	text := fmt.Sprintf("lost %s of %s records", display.Thousands(s.count("lost")), display.Thousands(total))
 	if s.target != nil {
 		text += " that it reported as sent"
 	}
@@ -82,20 +81,20 @@ func (s *sheet) stall() string {
 
 // summary gives any stall or exit, and the counts of records.
 func (s *sheet) summary() (text string) {
-	repeated := verify.Comma(s.count("repeated"))
+	repeated := display.Thousands(s.count("repeated"))
 	switch {
 	case !s.ran("lost"):
 		text = "could not be checked for losses"
 	case s.target != nil:
 		text = fmt.Sprintf("%s, repeated %s and reported %s failed sends",
-			s.losses(), repeated, verify.Comma(s.sum.failedSends))
+			s.losses(), repeated, display.Thousands(s.sum.failedSends))
 	case s.ran("reordered"):
-		text = fmt.Sprintf("%s, repeated %s and reordered %s", s.losses(), repeated, verify.Comma(s.count("reordered")))
+		text = fmt.Sprintf("%s, repeated %s and reordered %s", s.losses(), repeated, display.Thousands(s.count("reordered")))
 	default:
 		text = fmt.Sprintf("%s and repeated %s", s.losses(), repeated)
 	}
 	if s.ran("lost") && s.sum.early > 0 {
-		text += fmt.Sprintf(" (it began after %s earlier records)", verify.Comma(s.sum.early))
+		text += fmt.Sprintf(" (it began after %s earlier records)", display.Thousands(s.sum.early))
 	}
 	for _, id := range []string{"crashes", "behind"} {
 		if s.count(id) > 0 {

@@ -165,7 +165,7 @@ func Shorten(items []string, limit int) []string {
 func Abbreviate(names []string) string { return strings.Join(Shorten(names, 5), ", ") }
 
 // Thousands writes 1234567 as 1,234,567.
-func Thousands(n int64) string {
+func Thousands[N int | int64](n N) string {
 	s, sign := fmt.Sprint(n), ""
 	if n < 0 {
 		s, sign = s[1:], "-"

@@ -24,7 +24,7 @@
 //     elapsed time that the Raft leaders have added to the metadata log.
 //   - A report also lists the ZooKeeper sessions that were active ("touched").
 //   - Methods serve cluster members only, but "open" ones also serve nodes that have yet to join,
-//     and "late" ones members with an expired certificate. Other callers get CodeStranger.
+//     and "late" ones members with an expired certificate. Other callers get CodeNotMember.
 //
 // Whether a node uses plaintext depends on its keys (its certificate and the CAs that it trusts). A
 // cluster that enables TLS while it runs passes through the last three rows in order.

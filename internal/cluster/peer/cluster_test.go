@@ -266,7 +266,7 @@ func TestHandshakeRefusals(t *testing.T) {
 	if _, err := nonMember.Call(ctx, to(a), "open", nil); err != nil {
 		t.Errorf("open method for a non-member: %v", err)
 	}
-	if _, err := nonMember.Call(ctx, to(a), "closed", nil); CodeOf(err) != CodeStranger {
+	if _, err := nonMember.Call(ctx, to(a), "closed", nil); CodeOf(err) != CodeNotMember {
 		t.Errorf("restricted method for a non-member: %v", err)
 	}
 	nonMember.SetClusterID(testCluster) // the open connection becomes a member's

@@ -41,7 +41,7 @@ var (
 )
 
 // Code classifies a handler's error on the wire. Other packages number theirs from
-// CodeFirstOfRooms.
+// FirstHandlerCode.
 type Code uint16
 
 // Codes of the cluster port itself.
@@ -52,17 +52,17 @@ const (
 	CodeNoMethod Code = 2
 	// CodeBusy: the connection already carries as many calls or bytes as the peer allows; not run.
 	CodeBusy Code = 3
-	// CodeStranger: the method is for cluster members, and one side has no cluster ID yet or the
+	// CodeNotMember: the method is for cluster members, and one side has no cluster ID yet or the
 	// caller's certificate has expired, or the caller does not respond at its address; not run.
-	CodeStranger Code = 4
+	CodeNotMember Code = 4
 	// CodeCanceled: the handler gave up because its context ended.
 	CodeCanceled Code = 5
 	// CodeNotLeader: the peer is not (or not surely any more) the Raft leader; ask the leader.
 	CodeNotLeader Code = 6
 	// CodeDuplicate: another process with the caller's data directory responds at its address; not run.
 	CodeDuplicate Code = 8
-	// CodeFirstOfRooms is the first code that other packages may define.
-	CodeFirstOfRooms Code = 100
+	// FirstHandlerCode is the first code that other packages may define.
+	FirstHandlerCode Code = 100
 )
 
 // Error is an error that crosses the wire: a handler returns it, and Call returns an equal one to the caller.
@@ -96,7 +96,7 @@ func NotSent(err error) bool {
 		return true
 	}
 	switch CodeOf(err) {
-	case CodeNoMethod, CodeBusy, CodeStranger, CodeDuplicate:
+	case CodeNoMethod, CodeBusy, CodeNotMember, CodeDuplicate:
 		return true
 	}
 	return false

@@ -125,7 +125,7 @@ func TestOnlyTheProcessAtTheAddressIsBelieved(t *testing.T) {
 		s.wantCodes("a copy", duplicate, CodeDuplicate, CodeDuplicate)
 		s.wantCodes("the original", original, 0, 0)
 		original.Stop()
-		s.wantCodes("a copy while the original is down", duplicate, 0, CodeStranger)
+		s.wantCodes("a copy while the original is down", duplicate, 0, CodeNotMember)
 		s.wantRaftStreamClosed(a, duplicate)
 
 		original = s.start("b", ipB)
@@ -149,11 +149,11 @@ func TestUnlistedCallerNeedsConfirmationForRaft(t *testing.T) {
 				t.Errorf("%s, a late method: %v, want code %d", when, err, want)
 			}
 		}
-		wantLate("a listed caller", CodeStranger)
+		wantLate("a listed caller", CodeNotMember)
 
 		a.Forget("b")
 		wantLate("an unlisted caller", 0)
-		s.wantCodes("a copy while the original is down", duplicate, 0, CodeStranger)
+		s.wantCodes("a copy while the original is down", duplicate, 0, CodeNotMember)
 		s.wantRaftStreamClosed(a, duplicate)
 		original := s.start("b", ipB)
 		s.wantCodes("the original", original, 0, 0)
@@ -179,16 +179,16 @@ func TestWitnessConfirmsAMemberThatCannotBeDialed(t *testing.T) {
 			_, _ = from.Call(testCtx(t), ToDirectory("a"), "raft", nil)
 			s.wantCodes(when, from, 0, raft)
 		}
-		wantAfterCheck("before anyone has reached it", original, CodeStranger)
+		wantAfterCheck("before anyone has reached it", original, CodeNotMember)
 		s.wantProbe("by the witness", witness, nil)
 		wantAfterCheck("the original", original, 0)
-		wantAfterCheck("a copy", duplicate, CodeStranger)
+		wantAfterCheck("a copy", duplicate, CodeNotMember)
 
 		witness.Stop()
 		time.Sleep(2 * checkMemory)
 		wantAfterCheck("the original, after the witness has stopped", original, 0)
 		original.Stop()
-		wantAfterCheck("a copy while the original is down", duplicate, CodeStranger)
+		wantAfterCheck("a copy while the original is down", duplicate, CodeNotMember)
 	})
 }
 
@@ -225,7 +225,7 @@ func TestOutdatedIPAddressIsNoProofOfDeath(t *testing.T) {
 		b.Stop()
 		s.resolveB("", 0)
 		b = s.start("b", ipOther)
-		s.wantCodes("moved, without a record", b, 0, CodeStranger)
+		s.wantCodes("moved, without a record", b, 0, CodeNotMember)
 		s.wantProbe("moved, without a record", a, ErrUnreachable)
 		s.resolveB(ipOther, 0)
 		s.wantProbe("moved", a, nil)
@@ -327,7 +327,7 @@ func TestRefusalForExpiryEndsWithItsCause(t *testing.T) {
 			}
 			confirm(2 * trust.Lifetime)
 			a, b := s.start("a", ipA, func(c *Config) { c.Date = dates }), s.start("b", ipB)
-			s.wantCodes("expired", b, CodeStranger, 0)
+			s.wantCodes("expired", b, CodeNotMember, 0)
 			confirm(0)
 			heal(a, b)
 			s.wantCodes(name, b, 0, 0)

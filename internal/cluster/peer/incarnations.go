@@ -55,7 +55,7 @@ type incarnation struct {
 type incarnationCheck struct {
 	running chan struct{} // closed when the probe ends; nil unless one runs
 	ended   time.Time     // of the last probe; zero before the first has ended
-	refusal error         // its result: nil, or an *Error with CodeDuplicate or CodeStranger
+	refusal error         // its result: nil, or an *Error with CodeDuplicate or CodeNotMember
 }
 
 // incarnations records which process each member is. An incarnation is accepted if it is its directory's
@@ -151,14 +151,14 @@ func (c *Cluster) runCheck(check *incarnationCheck, peer Identity) {
 	close(check.running)
 	check.running, check.ended, check.refusal = nil, time.Now(), refusal
 	c.incarnations.mu.Unlock()
-	if CodeOf(refusal) == CodeStranger { // after the check has ended, so that no call waits for a silent witness
+	if CodeOf(refusal) == CodeNotMember { // after the check has ended, so that no call waits for a silent witness
 		c.askWitness(peer)
 	}
 }
 
 // locate probes the member's known address and then, in case it has moved, the one that the caller
 // advertises. The first process of that directory to respond is the member. It returns nil if that is the
-// caller, CodeDuplicate if it is another process, and CodeStranger if none responds.
+// caller, CodeDuplicate if it is another process, and CodeNotMember if none responds.
 func (c *Cluster) locate(caller Identity) error {
 	if caller.Directory == c.cfg.Directory {
 		return errDuplicate(caller.Directory, c.Self().Addr)
@@ -181,7 +181,7 @@ func (c *Cluster) locate(caller Identity) error {
 		return nil
 	}
 	return &Error{
-		Code: CodeStranger,
+		Code: CodeNotMember,
 		Message: fmt.Sprintf("%s does not respond at its advertised address (%v): correct its cluster.advertised.listener or check the network",
 			caller.Directory, failure),
 	}
@@ -199,5 +199,5 @@ func errDuplicate(d id.DirectoryID, addr string) error {
 // the connection: the certificate that was presented, or the IP address that was dialed.
 func refusesCaller(err error) bool {
 	var e *Error
-	return errors.As(err, &e) && (e.Code == CodeStranger || e.Code == CodeDuplicate)
+	return errors.As(err, &e) && (e.Code == CodeNotMember || e.Code == CodeDuplicate)
 }

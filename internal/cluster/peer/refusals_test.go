@@ -67,13 +67,13 @@ func TestRefusedJoinRequestsYieldNoCertificate(t *testing.T) {
 	b.HandleJoin(func(_ context.Context, request []byte) ([]byte, error) {
 		switch string(request) {
 		case "late":
-			return nil, &Error{Code: CodeFirstOfRooms, Message: "the token has expired"}
+			return nil, &Error{Code: FirstHandlerCode, Message: "the token has expired"}
 		case "wrong":
 			return nil, trust.ErrToken
 		}
 		return []byte("certificate"), nil
 	})
-	if got, err := ask("late"); CodeOf(err) != CodeFirstOfRooms {
+	if got, err := ask("late"); CodeOf(err) != FirstHandlerCode {
 		t.Errorf("an expired token: %q, %v", got, err)
 	}
 	if got, err := ask("wrong"); !errors.Is(err, errTokenRefused) {

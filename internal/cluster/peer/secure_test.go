@@ -75,7 +75,7 @@ func TestUnauthenticatedPeersAreRejected(t *testing.T) {
 	b.HandleJoin(func(_ context.Context, request []byte) ([]byte, error) {
 		requested <- string(request)
 		if string(request) == "late" {
-			return nil, &Error{Code: CodeFirstOfRooms, Message: "the token has expired"}
+			return nil, &Error{Code: FirstHandlerCode, Message: "the token has expired"}
 		}
 		return nil, trust.ErrToken
 	})
@@ -175,7 +175,7 @@ func TestExpiredAndRemovedMembers(t *testing.T) {
 	if _, err := a.Call(testCtx(t), ToDirectory("b"), "late", nil); err != nil {
 		t.Errorf("expired certificate, method registered with HandleLate: %v", err)
 	}
-	if _, err := a.Call(testCtx(t), ToDirectory("b"), "usual", nil); CodeOf(err) != CodeStranger {
+	if _, err := a.Call(testCtx(t), ToDirectory("b"), "usual", nil); CodeOf(err) != CodeNotMember {
 		t.Errorf("expired certificate, ordinary method: %v", err)
 	}
 	raft, err := a.StreamLayer().Dial("b", testTimeout)
@@ -415,7 +415,7 @@ func TestCertificatesExpireOnOpenConnections(t *testing.T) {
 	if err := errors.Join(<-ended, call(renewed, "usual")); err != nil {
 		t.Errorf("a member that has renewed its certificate in time: %v", err)
 	}
-	if err := call(late, "usual"); CodeOf(err) != CodeStranger {
+	if err := call(late, "usual"); CodeOf(err) != CodeNotMember {
 		t.Errorf("expired member, ordinary method: %v", err)
 	}
 	if err := call(late, "late"); err != nil {

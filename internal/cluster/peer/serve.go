@@ -150,9 +150,9 @@ func (s *serverConn) request(f frame) error {
 	case !ok:
 		refusal = &Error{Code: CodeNoMethod, Message: "no method " + method + " here"}
 	case !h.open && !peer.Member:
-		refusal = &Error{Code: CodeStranger, Message: method + " is restricted to cluster members"}
+		refusal = &Error{Code: CodeNotMember, Message: method + " is restricted to cluster members"}
 	case !h.allowExpired && peer.Expired:
-		refusal = &Error{Code: CodeStranger, Message: method + " is not available with an expired certificate"}
+		refusal = &Error{Code: CodeNotMember, Message: method + " is not available with an expired certificate"}
 	case len(s.running) >= s.c.cfg.MaxCalls || s.inflight+len(f.body) > maxInflight && s.inflight > 0:
 		refusal = &Error{
 			Code:    CodeBusy,

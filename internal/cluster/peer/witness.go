@@ -50,7 +50,7 @@ func (in *incarnations) witness(i incarnation) (recorded bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	check := in.checks[i]
-	if stillUnreachable := check != nil && CodeOf(check.refusal) == CodeStranger; !stillUnreachable {
+	if stillUnreachable := check != nil && CodeOf(check.refusal) == CodeNotMember; !stillUnreachable {
 		return false
 	}
 	in.witnessed[i.directory] = i.number

@@ -2,9 +2,9 @@ package jute
 
 import "encoding/binary"
 
-// IsDerivedPassword is the marker that barnabas's metadata stores for a session whose password is the DerivedPassword
+// DerivedPasswordMarker is the marker that barnabas's metadata stores for a session whose password is the DerivedPassword
 // of its ID. It has the length and the prefix of a stored password hash, so that it is never taken for a password.
-const IsDerivedPassword = "\x00sha-from-its-id"
+const DerivedPasswordMarker = "\x00sha-from-its-id"
 
 // DerivedPassword returns the password of a session. ZooKeeper does not store it, but draws it from a java.util.Random
 // that is seeded with the ID and a constant.

@@ -15,7 +15,7 @@ import (
 
 var _ adminapi.Repairer = (*API)(nil)
 
-// methodRepair is an inter-node RPC to a partition's leader. It takes a adminapi.RepairRequest and
+// methodRepair is an inter-node RPC to a partition's leader. It takes an adminapi.RepairRequest and
 // returns a repairResponse, both as JSON.
 const methodRepair = "partition.repair"
 

@@ -17,7 +17,7 @@ import (
 
 // NewServer builds the admin port's HTTP server. It completes c, which must have the fields for
 // access control, metrics and mirrors.
-func (ap *API) NewServer(c admin.Config, pg *Pages) (_ *admin.Console, err error) {
+func (ap *API) NewServer(c admin.Config, pg *Pages) (_ *admin.Server, err error) {
 	if c.Secure, err = clientports.ServerTLS(ap.Config.AdminTLS, ap.Log.With("component", "node", "port", "admin")); err != nil {
 		return nil, err
 	}

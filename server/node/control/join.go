@@ -13,7 +13,7 @@ import (
 )
 
 // CodeNotTakenIn rejects a join that needs operator action. It is not retriable.
-const CodeNotTakenIn peer.Code = peer.CodeFirstOfRooms
+const CodeNotTakenIn peer.Code = peer.FirstHandlerCode
 
 // Join adds the node that will register with c as a non-voter. It returns a *peer.Error with
 // CodeNotTakenIn if operator action is needed.

@@ -5,7 +5,7 @@
 // concurrently, even before Raft starts, and must not block on a hung disk (see diskQuery).
 //
 // A node is ready if it can serve clients, and healthy if it also has no problem that needs an operator.
-// A admin.Reason describes one problem; with Serves set, it leaves the node ready. A withdrawn node
+// An admin.Reason describes one problem; with Serves set, it leaves the node ready. A withdrawn node
 // has stopped serving, so that the other nodes take over its partitions.
 //
 // A gate is a rule that delays or rejects a request of a ZooKeeper-based consumer to make its

@@ -46,7 +46,7 @@ func (w Withheld) addDelays(delays []fetchgate.Delay) {
 // addUnpublished adds the unowned partitions that members cannot know about: new ones, and those of a
 // member that left but is still in the published generation.
 func (w Withheld) addUnpublished(v *state.View) {
-	v.Legacies(func(g *state.ZooKeeperGroup) bool {
+	v.ZooKeeperGroups(func(g *state.ZooKeeperGroup) bool {
 		if !v.HasConsumers(g.Group) {
 			return true
 		}

@@ -113,7 +113,7 @@ func (mr *Router) Run(ctx context.Context, term id.Term) {
 	mr.service.CompareAndSwap(s, nil)
 }
 
-// Do is an mirrorapi.Handler that forwards to the Raft leader.
+// Do is a mirrorapi.Handler that forwards to the Raft leader.
 func (mr *Router) Do(ctx context.Context, name string, action mirrorapi.Action, req mirrorapi.Request) (*mirrorapi.Response, error) {
 	payload, err := json.Marshal(mirrorCall{name, action, req})
 	if err != nil {
