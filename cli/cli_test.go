@@ -401,7 +401,7 @@ func (w *outputBuffer) waitFor(t *testing.T, n int) {
 func TestClusterInit(t *testing.T) {
 	answers := map[string]http.HandlerFunc{
 		"good": func(w http.ResponseWriter, _ *http.Request) {
-			fmt.Fprint(w, `{"clusterId":"abc","join":"kafka1:7946","token":"x.y"}`)
+			fmt.Fprint(w, `{"clusterId":"abc","config":"server.properties","join":"kafka1:7946","token":"x.y"}`)
 		},
 		"no join token": func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"clusterId":"abc"}`) },
 		"not ready": func(w http.ResponseWriter, _ *http.Request) {

@@ -39,26 +39,22 @@ func (a *app) clusterCommand() *cobra.Command {
 // it omits empty values.
 func joinJSON(i adminapi.Initialized) any {
 	return struct {
-		ClusterID string  `json:"clusterId,omitempty"`
-		Unready   string  `json:"unready,omitempty"`
-		Join      string  `json:"join,omitempty"`
-		Token     string  `json:"token,omitempty"`
-		Config    *string `json:"config,omitempty"`
+		ClusterID string `json:"clusterId,omitempty"`
+		Unready   string `json:"unready,omitempty"`
+		Join      string `json:"join,omitempty"`
+		Token     string `json:"token,omitempty"`
+		Config    string `json:"config"`
 	}{i.ClusterID, i.Unready, i.Join, i.Token, i.Config}
 }
 
 // printJoin prints the command that starts a new node with the settings of the responding one.
 func printJoin(out *output.Printer, i adminapi.JoinInfo) error {
-	file := "server.properties"
-	if i.Config != nil {
-		file = *i.Config
-	}
 	settings := "this node's variables and flags"
 	command := shell.Barnabas("server")
 	deadline := ""
-	if file != "" {
+	if i.Config != "" {
 		settings = "a copy of this node's configuration"
-		command = command.With("--config", file)
+		command = command.With("--config", i.Config)
 	}
 	command = command.With("--join", i.Join)
 	if i.Token != "" {

@@ -37,11 +37,7 @@ func (a *app) groupExplain() *cobra.Command {
 				}
 				return a.out.JSON(got)
 			}
-			events := got.Events
-			if len(events) == 0 { // nodes up to version 0.7.0 send none
-				events = got.Rebalances
-			}
-			for _, r := range events {
+			for _, r := range got.Events {
 				a.out.Printf("%s  %s  %s: %s\n", r.Time.Local().Format(time.DateTime), generationLabel(r), r.Cause, r.Why)
 				a.out.Printf("    members %d -> %d, waited %s", r.Before, r.After, time.Duration(r.WaitedMs)*time.Millisecond)
 				if r.WaitedFor != "" {

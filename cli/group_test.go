@@ -127,7 +127,7 @@ func TestGroupExplain(t *testing.T) {
 		if r.Method != http.MethodGet || r.URL.EscapedPath() != "/v1/groups/my%20group/rebalances" {
 			t.Errorf("%s %s", r.Method, r.URL.EscapedPath())
 		}
-		_, _ = w.Write([]byte(`{"group":"my group","generation":2,"rebalances":[{"time":"2026-01-31T12:00:00Z","generation":2,"cause":"leave",
+		_, _ = w.Write([]byte(`{"group":"my group","generation":2,"events":[{"time":"2026-01-31T12:00:00Z","generation":2,"cause":"leave",
 			"why":"member a left","membersBefore":2,"membersAfter":1,"left":["a"],"waitedMs":1500,"waitedFor":"b","kind":"legacy",
 			"holds":["2 claims, 1.2s"]}]}`))
 	}))

@@ -37,7 +37,7 @@ const (
 // followerProgress shows whether a follower is working on the leader's entries.
 type followerProgress struct {
 	LastIndex uint64 `json:"lastIndex"`
-	Applied   uint64 `json:"applied"`  // 0 from releases up to 0.5.0
+	Applied   uint64 `json:"applied"`
 	Received  uint64 `json:"received"` // bytes of Raft requests since the node started
 	Blocked   bool   `json:"blocked"`  // by its disk or its state machine
 }

@@ -24,7 +24,7 @@ import (
 
 const (
 	// methodTestLinks takes a JSON list of members, and returns those to which the callee can deliver a
-	// large request. Releases up to 0.5.0 do not serve it.
+	// large request.
 	methodTestLinks = "raft.test-links"
 
 	linkTestBytes = 32 << 10 // several jumbo frames

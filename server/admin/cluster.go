@@ -62,7 +62,7 @@ func (c *Server) token(w http.ResponseWriter, r *http.Request) {
 }
 
 func (c *Server) joinInfo(address, token string) adminapi.JoinInfo {
-	return adminapi.JoinInfo{Config: &c.cfg.ConfigFile, Join: address, Token: token}
+	return adminapi.JoinInfo{Config: c.cfg.ConfigFile, Join: address, Token: token}
 }
 
 // certify rotates the cluster's CA, and lists the nodes that were down as "away".

@@ -15,10 +15,10 @@ type Initialized struct {
 
 // JoinInfo is the response of POST /v1/cluster/token. It holds the --config, --join and --token values for new nodes.
 type JoinInfo struct {
-	// Config is the responding node's configuration file: empty if it has none, and nil before version 0.6.0.
-	Config *string `json:"config"`
-	Join   string  `json:"join"`  // address; empty if not yet available
-	Token  string  `json:"token"` // empty if not required
+	// Config is the responding node's configuration file, or empty if it has none.
+	Config string `json:"config"`
+	Join   string `json:"join"`  // address; empty if not yet available
+	Token  string `json:"token"` // empty if not required
 }
 
 // Certified is the response of POST /v1/cluster/certify.

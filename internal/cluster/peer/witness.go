@@ -14,7 +14,7 @@ import (
 // work. A third member, the witness, can then say which process it has found at that member's address.
 
 // methodIncarnation takes a directory ID, and returns the incarnation that the callee itself has
-// confirmed for it, or 0, as a big-endian uint64. Releases up to 0.5.0 lack it.
+// confirmed for it, or 0, as a big-endian uint64.
 const methodIncarnation = "cluster.incarnation"
 
 func (in *incarnations) handleQuery(_ context.Context, _ Peer, directory []byte) ([]byte, error) {

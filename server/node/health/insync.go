@@ -102,8 +102,7 @@ func replicasBehind(v *state.View, self id.BrokerID, standingOf func(id.TopicPar
 	return why
 }
 
-// canSpareDemoted reports whether an ISR is large enough without the demoted broker. A leader that
-// runs 0.4.0 keeps it out of smaller ones too, and does not wait for it in a shutdown.
+// canSpareDemoted reports whether an ISR is large enough without the demoted broker.
 func canSpareDemoted(v *state.View, topic string, p *state.Partition) bool {
 	s := stepaside.Situation{
 		Fault:  stepaside.SlowDisk,

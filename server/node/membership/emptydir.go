@@ -24,7 +24,7 @@ import (
 const methodKnows = "node.knows"
 
 // asInitialVoter is the payload of methodKnows from a node of barnabas.voters. If the Raft configuration
-// lacks such a node, it was replaced or removed. Version 0.2.0 ignores the payload.
+// lacks such a node, it was replaced or removed.
 const asInitialVoter = "v"
 
 const (

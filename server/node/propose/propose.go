@@ -66,7 +66,7 @@ func (p *Proposer) Propose(ctx context.Context, c *statepb.Command) (*statepb.Re
 }
 
 // CatchUp waits until this node has applied every entry that was committed before the call. It writes
-// to the log only if the leader supplies no read index, as during an election or an upgrade from 0.4.0.
+// to the log only if the leader supplies no read index, as during an election.
 // Clients without any permission can cause calls.
 func (p *Proposer) CatchUp(ctx context.Context) error {
 	if err := p.Raft.AwaitReadIndex(ctx); err == nil || ctx.Err() != nil {
