@@ -226,6 +226,8 @@ func (d *Driver) do(ctx context.Context, req core.Request) (*reply, error) {
 	if t == nil {
 		return nil, errNotCoordinator
 	}
+	// Matching a regular expression against all topics is slow. This caches the matches on the caller's goroutine,
+	// so that the coordinator need not compute them. learnGroups does the same for existing members.
 	learnTopics(ctx, d.cfg.Views.View(), d.cfg.Sees, &req)
 	r := &request{Request: req, reply: make(chan *reply, 1)}
 	t.Post(func(s *service, now time.Duration) { s.request(r, now) })

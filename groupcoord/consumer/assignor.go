@@ -140,6 +140,9 @@ func inTopics[T any](set state.PartitionSet, topics map[id.TopicID]T) state.Part
 
 // divide runs an assignor. If the coordinator has taken over from the members' own assignors, range leaves
 // partitions where they are, as far as its promise allows.
+//
+// A member's Has is its previous target, which sticky assignment tries to keep. sticky.Range is that variant of
+// range. It counts in streams, the threads of a ZooKeeper-based consumer, and takes each member here for one.
 func (c *Protocol) divide(
 	g *group.Group,
 	assignor string,

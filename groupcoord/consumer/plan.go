@@ -65,6 +65,10 @@ func (c *Protocol) Reads(g *group.Group, m *state.Member) []id.TopicID {
 }
 
 // assignorInput returns the assignable partitions, and the members sorted by ID.
+//
+// In a mixed group, the assignable partitions are those that the ZooKeeper-based consumers leave
+// (Others.Partitions). Members with equal subscriptions share one *subscription.Topics, so each subscription is
+// visited once.
 func (c *Protocol) assignorInput(g *group.Group) (map[id.TopicID][]int32, []assign.Member) {
 	partitions, seats := map[id.TopicID][]int32{}, []assign.Member{}
 	added := map[*subscription.Topics]bool{}
@@ -108,6 +112,8 @@ func (c *Protocol) TopicsMoved(g *group.Group) {
 	if p == nil || !g.IsConsumer() {
 		return
 	}
+	// In a mixed group with member views, the targets are planned together with those of the ZooKeeper-based
+	// consumers, and can change although the partitions do not (lagsBehindPlan).
 	if partitions, members := c.assignorInput(g); digest(partitions) != g.Current().Subscribed || c.lagsBehindPlan(g, members, partitions) {
 		g.NewEpoch(p.Cause, p.Text)
 	}

@@ -50,7 +50,9 @@
 //	delete       a member cannot delete another's owner znode
 //	dialect      a consumer with an incompatible library is rejected
 //	ghost        a member that gave up rebalancing is expired, so that it rejoins
-//	reservation  below feature level 7, an expired member's partitions await an explicit release
+//
+// A reservation keeps the partition of an expired session for its consumer. Only entries below feature level 7
+// create one. It blocks the partition until package zookeeper releases it.
 package coordinator
 
 import (

@@ -343,6 +343,7 @@ func (c *migration) join(g *group.Group, r core.Request, req *kmsg.JoinGroupRequ
 	// under the consumer protocol ends here.
 	changed := upgrades || old == nil || m.Consumer.Regex != "" || !slices.Equal(m.Consumer.Topics, topicsOf(meta))
 	if changed {
+		// Joins that arrive together share one epoch. A parked one is dispatched here again with its batch.
 		parked := c.Gather(g, r)
 		if parked {
 			return
@@ -388,6 +389,7 @@ func (c *migration) join(g *group.Group, r core.Request, req *kmsg.JoinGroupRequ
 		g.Draft.Replies = append(g.Draft.Replies, reply)
 		return
 	}
+	// Tell moves the member one step toward its target, and sends the JoinGroup response.
 	c.consumer.Tell(g, reply)
 }
 
@@ -471,6 +473,9 @@ func (c *migration) sync(g *group.Group, r core.Request, req *kmsg.SyncGroupRequ
 		c.Fail(r, kerr.InconsistentGroupProtocol)
 		return
 	}
+	// In a mixed group, a member may be about to get partitions that ZooKeeper-based consumers are releasing. Its
+	// SyncGroup waits for a bounded time, and fails below once they are free, so that it rejoins and receives them
+	// at once (mixed_newcomers.go).
 	if c.awaitsFirstPartitions(g, m) {
 		parked := c.Postpone(g, r)
 		if parked {

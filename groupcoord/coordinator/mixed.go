@@ -121,6 +121,7 @@ func (c *mixedGroups) Refusal(group string) string {
 	if !c.hasConsumers(group) {
 		return ""
 	}
+	// An obstacle rules out a mixed group: the consumers' assignment is unpredictable, or the barrier gate is off.
 	why := c.obstacle(group)
 	if why == "" || c.unrelated(group) {
 		return ""
@@ -170,6 +171,9 @@ func (c *mixedGroups) Assignors(group string) int32 { return int32(c.plan(group)
 
 // GaveUp implements zookeeper.Others. As in Kafka, a slow member has its whole rebalance timeout to
 // revoke before it is removed. Publishing sooner would make consumers exhaust their claim attempts.
+//
+// It reports whether the next member list may be published, because no member holds a partition that it gives to
+// the consumers. until limits only the wait for a classic group, whose assignment is unknown.
 func (c *mixedGroups) GaveUp(group string, until time.Duration) bool {
 	row, ok := c.View.Group(group)
 	if !ok || len(row.Members) == 0 {
@@ -182,6 +186,9 @@ func (c *mixedGroups) GaveUp(group string, until time.Duration) bool {
 }
 
 // AwaitsRejoin implements sticky.GroupAssignor.
+//
+// It reports whether a classic member must still rejoin to receive partitions of its target, while some member has
+// an assignment.
 func (c *mixedGroups) AwaitsRejoin(group string) bool {
 	row, ok := c.View.Group(group)
 	holds := func(m *state.Member) bool { return len(m.Consumer.Assigned) > 0 }
@@ -348,6 +355,10 @@ func (c *mixedGroups) turnAt(group string, at time.Duration) {
 }
 
 // turn re-evaluates a group, and notifies both sides if its plan changed.
+//
+// For the consumers, zookeeper.Recount recomputes which partitions are still unclaimed, LookAgain rechecks their
+// parked requests, and Rebalance requests a new member list. For the members, Replan starts a new epoch if their
+// assignable partitions have changed.
 func (c *mixedGroups) turn(group string) {
 	row, ok := c.View.Group(group)
 	if !ok || len(row.Members) == 0 || !c.zookeeper.Coordinates(group) {

@@ -27,6 +27,10 @@ var (
 )
 
 // Assign implements sticky.GroupAssignor.
+//
+// It returns the targets of consumers.Members, in their order. If the group also has Kafka-protocol members, it
+// appends them to the assignor's input, each with as many streams as the average consumer of a topic. It keeps
+// their targets in divisions, by sticky.Key: the instance ID of a static member, and otherwise the member ID.
 func (c *mixedGroups) Assign(group string, consumers sticky.Consumers) []state.PartitionSet {
 	// A classic group's leader assigns its topics until the coordinator has taken that over.
 	maps.DeleteFunc(consumers.Partitions, func(topic id.TopicID, _ []int32) bool {

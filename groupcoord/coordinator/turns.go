@@ -156,6 +156,9 @@ func (c *Coordinator) hasZnodes(name string) bool {
 }
 
 // plan computes a new epoch, if needed, for a group with server-side assignment.
+//
+// Each protocol's TopicsMoved requests an epoch if g.TopicsMoved is set and the subscribed topics have indeed
+// changed. Its Plan then computes the targets of a requested epoch, and builds the responses that awaited them.
 func (c *Coordinator) plan(g *group.Group) {
 	switch {
 	case g.IsShare():
@@ -256,6 +259,7 @@ func (c *Coordinator) putApplied(g *group.Group, p *group.Put) {
 		if g.Row.State == state.GroupStable || len(g.Row.Members) == 0 {
 			g.AssignedUserData = !g.Row.Coordinated() && assignsUserData(g.Row)
 		}
+		// If the put has ended a classic join phase, Stands sends the JoinGroup responses.
 		c.classic.Stands(g, p)
 		c.WatchUnused(g)
 	}

@@ -96,6 +96,7 @@ func (c *Conn) Observe(v *state.View, f Fetch, now time.Duration) {
 		}
 	}
 	c.answered, c.generation, c.claims = now, publications(group), c.claims[:0]
+	// The next call's fence needs to know which of these partitions a group member at this host owns now.
 	c.claims = c.owners.appendClaims(c.claims, v, f)
 }
 

@@ -52,6 +52,8 @@ func (c *Protocol) assign(g *group.Group) {
 	row := &g.Draft.Row
 	s := *row.Streams
 	row.Streams = &s
+	// The layout has each subtopology's number of tasks. A problem, such as a missing or wrongly partitioned
+	// topic, makes the group not Ready, and all targets empty.
 	layout, problem := topology.Of(s.Topology, c.partitions)
 	row.Subscribed, s.Ready, s.Standbys = c.digest(s.Topology), problem == nil, c.standbys(g.Name)
 	if c.Now < g.AssignAt && len(row.Members) > 0 {
