@@ -115,6 +115,8 @@ func (r *Remains) TakeBackup(file string) error {
 	if ours, theirs := r.state.View().ClusterID(), st.View().ClusterID(); ours != "" && ours != theirs {
 		return fmt.Errorf("%s belongs to cluster %s, but this node belongs to %s", file, theirs, ours)
 	}
+	// The cluster ran on after the backup, so its pending commit markers become aborts: a repeated one could
+	// commit a later transaction.
 	st.Outdated()
 	r.state = st
 	r.members = members
@@ -151,6 +153,8 @@ func (r *Remains) recoverAt(self Server, now time.Time) error {
 	}
 	end := r.stores.Log.End()
 	had := uint64(r.state.View().Index())
+	// Resume advances the index, term, epochs and IDs past any that the lost entries may have issued. It also
+	// fences all brokers and closes all sessions. next is the snapshot that replaces the log.
 	next := r.state.Resume(id.Index(end.Index), id.Term(max(end.Term, r.stores.State.Load().Term)), now)
 	term := uint64(next.Term())
 	// A new generation invalidates the peers' records of this node. This has no effect until the

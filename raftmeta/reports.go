@@ -102,6 +102,8 @@ func (d *recoveryDriver) pollPeer(peer id.DirectoryID, first bool) (sent recover
 		return recovery.Progress{}, r, err
 	}
 	d.resolveConflict(peer, r)
+	// If this node's metadata conflicts with the peer's after a `cluster recover`, resolveConflict or
+	// discardAtRestart may stop the node. Its log is set aside no sooner than at the next start (conflicts.go).
 	if d.local().DivergesFromLeader(snapshot, r) {
 		d.discardAtRestart(peer, r, fmt.Sprintf("the metadata of leader %s diverged from this node's at a `cluster recover`",
 			peer))
@@ -162,6 +164,8 @@ func (d *recoveryDriver) handleReport(_ context.Context, peer id.DirectoryID, pa
 	if err != nil {
 		return nil, err
 	}
+	// The peer is catching up, and can vote only for demoted nodes such as this one, which Raft's timers never
+	// make a candidate (recovery.Machine.NeedsCampaignBy).
 	if request.Campaign {
 		d.n.campaignWhileDemoted()
 	}

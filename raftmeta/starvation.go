@@ -127,6 +127,9 @@ func isLive(v *state.View, member id.DirectoryID) bool {
 }
 
 // wouldKeepLeading excludes the nodes that pass leadership on as soon as they get it.
+//
+// Those are brokers that are not live, controller-only nodes, and a broker that is demoted for being slow
+// (state.View.Demoted), which is unrelated to the demotion of a Raft voter.
 func wouldKeepLeading(v *state.View, member id.DirectoryID) bool {
 	b, ok := v.BrokerByDirectory(member)
 	switch {

@@ -133,6 +133,7 @@ func (s *backupOwner) importPartition(t *Topic, n int32, was *Partition, item *s
 	p := *created
 	// Clients ignore a leader whose epoch is below one that they saw after the point.
 	p.LeaderEpoch = max(was.LeaderEpoch, id.LeaderEpoch(item.LastEpoch)) + PromotionEpochMargin
+	// Growth records the added bytes by offset, so the part beyond the restored end is dropped.
 	p.Growth = was.Growth.Truncated(id.Offset(item.End))
 	if t.Mirror == "" {
 		p.WritableEpoch = p.LeaderEpoch

@@ -13,7 +13,7 @@ type Change struct {
 	Group     string // of Offset and Group kinds
 	Topic     string // of Topic, Partition and Offset kinds
 	TopicID   id.TopicID
-	Partition int32
+	Partition int32 // of TopicDeleted: how many partitions the topic had
 	Following int32 // of OffsetDeleted: how many partitions directly after Partition lost their offsets too
 	NoZnode   bool  // of Offset kinds: the offset's znode was deleted earlier, so ZooKeeper clients see no change
 	Broker    id.BrokerID

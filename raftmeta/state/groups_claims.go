@@ -57,6 +57,9 @@ func (s *groupsOwner) checkHolder(c *statepb.ClaimOwner) *statepb.Result {
 }
 
 // claimed drops the partition's deletion mark, its reservation and the new owner's fetch fences after a claim.
+//
+// A deletion mark keeps consumers' positions in a deleted topic from being committed in a new topic of the same
+// name, until the partition is claimed there (groups_recreated.go).
 func (s *groupsOwner) claimed(session int64, c *statepb.ClaimOwner) {
 	partition, _ := claimPartition(c.Name)
 	s.unmark(c.Group, c.Topic, partition)

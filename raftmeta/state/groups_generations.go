@@ -55,8 +55,11 @@ func (s *groupsOwner) publishGeneration(c *statepb.PublishGeneration) *statepb.R
 	if !c.Withdraw {
 		s.showTopics(g, c, zx, old)
 		s.showMembers(g, old, c, zx)
+		// These marks keep positions in a deleted topic out of a new topic of the same name (groups_recreated.go).
 		g.deleted = s.deletedTopicsOf(old, g)
 	}
+	// In an interim generation, consumers do not see the partitions that Kafka-protocol members still hold, and so
+	// can rebalance without waiting for a slow member.
 	if c.OmitHeld && s.meta.Level >= GroupFactsLevel {
 		g.Omitted = group.heldPartitions()
 	}

@@ -16,6 +16,10 @@ import (
 // starts a generation, and without it changes views within the current one.
 
 // publishViews changes some members' views, and optionally starts a generation with them.
+//
+// In c, Rebalances asks a member to rebalance, which it must do to follow a changed view. A view's Changed and
+// Notified are the zxids of that request and of the last event on the member's watch. Progress is how far its node
+// has seen that rebalance get.
 func (s *groupsOwner) publishViews(c *statepb.PublishViews) *statepb.Result {
 	old, ok := s.zooKeeperGroups.get(c.Group)
 	if !ok {

@@ -237,6 +237,9 @@ func (s *mirrorsOwner) requestRewind(c *statepb.RequestRewind) *statepb.Result {
 
 // completeRewind records that a leader has truncated its log, and moves the positions of inactive
 // groups and the tier back with it. The new leader epoch makes followers truncate too.
+//
+// The removed records had the offsets [FromOffset, ToOffset), and are now in File on Broker. Partition.Rewind
+// keeps that for the operator.
 func (s *mirrorsOwner) completeRewind(c *statepb.CompleteRewind) *statepb.Result {
 	t, old, r := s.mirroredPartition(c.TopicId, c.Partition)
 	if r != nil {

@@ -40,6 +40,7 @@ func (t *tables) mirroredOffsetChanges(c *statepb.MirrorOffsets, at meta) (items
 		if mirrored := ok && topic.Mirror != "" && topic.Mirror == c.Mirror; !mirrored || item.Offset < 0 {
 			continue
 		}
+		// A failover freezes a topic while it rolls the topic back to the mirror's checkpoint.
 		if frozen := t.failingOver(topic) && !c.Failover; frozen { // only the failover itself sets offsets now
 			continue
 		}

@@ -99,6 +99,9 @@ func (t *tables) replacedBy(from statepb.OffsetOrigin, group string, it *statepb
 
 // putZooKeeperSide writes the offsets that belong on the ZooKeeper side of a group with separate sides,
 // and returns the rows for its Kafka side. A restored row may be from a time when the sides were shared.
+//
+// Such a row goes to each side whose store it was in. zooKeeperSide and kafkaSide give the value for each, which
+// may be an earlier one that the row remembers (offsets_sides.go).
 func (s *offsetsOwner) putZooKeeperSide(group, topic string, news []*Offset, zx id.ZXID) (rows []*Offset) {
 	for _, o := range news {
 		stores := o.stores | o.Origin.store()

@@ -151,6 +151,9 @@ func (s *offsetsOwner) deleteKafkaOffsets(group string, zx id.ZXID) (remain bool
 }
 
 // replaceWithZnode stores a znode where an offset was shown. To ZooKeeper clients that is a write.
+//
+// The znode inherits o's Stat, with the next version. The parent's child count stays, because takeOverOffset only
+// changes the table from which the path is served.
 func (s *offsetsOwner) replaceWithZnode(group, topic string, o *Offset, z *Znode, zx id.ZXID) {
 	path := offsetZnodePath(group, topic, o.Partition)
 	z.Stat = Stat{Czxid: o.Czxid, Pzxid: o.Czxid, Mzxid: zx, Ctime: o.Ctime, Mtime: s.wallMs, Version: o.Version + 1}

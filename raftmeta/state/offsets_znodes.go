@@ -83,6 +83,9 @@ func (s *offsetsOwner) committer(session int64, group string) string {
 }
 
 // writeOffsetZnode creates or overwrites the znode. The caller has checked the version.
+//
+// by is empty unless the session is a registered consumer of the group. Only such a consumer's write can be late,
+// or stem from a deleted topic of the same name (isRecreated). Any other is recorded as an outside write.
 func (s *offsetsOwner) writeOffsetZnode(session int64, p Path, c *statepb.SetZnode) *statepb.Result {
 	by := s.committer(session, p.Group)
 	// A late write is dropped, but reported as a success (offsets_commits_holders.go).

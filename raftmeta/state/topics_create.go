@@ -92,6 +92,7 @@ func (s *topicsOwner) addPartitions(t *Topic, as []*statepb.Assignment, zx id.ZX
 			Ctime:           s.wallMs,
 			Mtime:           s.wallMs,
 		}
+		// recovered is 0 unless metadata was lost, in which case the first leader must compare logs (Unsure).
 		p.LeaderEpoch, p.UncleanEpoch, p.Unsure = recovered, recovered, recovered > 0
 		for _, r := range a.Replicas {
 			b := id.BrokerID(r)
