@@ -68,6 +68,9 @@ func (c *conn) mayWatch(t Tree, path string) bool {
 }
 
 // asker combines the client's identity with the Kafka ACLs of t.
+//
+// Means matches the client against a znode ACL entry, and Exempt skips those ACLs. Restricted denies what
+// zookeeper.set.acl protects. OutsideKafka denies writes that would disturb a group of Kafka-protocol clients.
 func (c *conn) asker(t Tree) ztree.Asker {
 	who := c.who.Load()
 	by := ztree.Asker{
@@ -100,6 +103,8 @@ func (s *Server) isOutsideKafka(t Tree, who *identity) bool {
 }
 
 // visible filters names, in place, to the children that the client may list.
+//
+// Only Kafka's ACLs hide children, so nothing is filtered outside Kafka's znodes (ztree.Kafkas).
 func (c *conn) visible(t Tree, path string, names []string) []string {
 	if c.s.cfg.Authorizer == nil || !ztree.Kafkas(path) {
 		return names

@@ -392,6 +392,8 @@ func newTopicID() []byte {
 }
 
 // recordRoot makes the creation of a top-level znode store its state.Znode.Root.
+//
+// That is the chroot under which the client created the znode, or "/". root is empty if the server has no chroots.
 func recordRoot(c *statepb.Command, root string) {
 	create := c.GetCreateZnode()
 	isTopLevel := create != nil && strings.LastIndexByte(create.Path, '/') == 0

@@ -83,6 +83,10 @@ const maxTopics = 100
 const maxMultiACLBytes = 4 << 20
 
 // rehearse plans a transaction by a dry run, in which each write sees the effects of earlier ones.
+//
+// A write's ztree.Plan usually has one Command. Without one, its Code is the result, and Unchanged the Stat of a
+// write that changes nothing. Then is a second command that must follow the first, and Known an error code that
+// counts as success. Judged names the version of the znode ACL that authorized the write.
 func (b *StateBackend) rehearse(c Caller, ws []Write, examine func(Tree, *Write) jute.Code) *transaction {
 	before := b.view.Load() // never older than what the session has seen
 	dryRun := before.Rehearse()

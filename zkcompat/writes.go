@@ -131,6 +131,7 @@ func (c *conn) write(r request) {
 // respondToWrite sends the result of a write that this node has applied.
 func (c *conn) respondToWrite(r request, o *writeOp, res Result) {
 	c.logWrite(o, &res)
+	// The writes of a JVM consumer show how far its rebalance has got (memberviews.go).
 	c.trackWrite(&o.Write, res.Code)
 	c.replyAt(res.zxid, func(t Tree) (int32, jute.Code) {
 		o.finish(t, c.observer(), &res)
@@ -144,6 +145,8 @@ func (c *conn) prepareWrites(r request, ws ...Write) bool {
 	if !open {
 		return false
 	}
+	// The tree shows an empty ids and owners directory in a group that commits to Kafka, without storing them.
+	// Such an implied directory must be created before a write to it or below it can apply.
 	return c.storeImpliedDirs(r, ws...)
 }
 

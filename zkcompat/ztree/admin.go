@@ -23,6 +23,10 @@ const (
 )
 
 // planAdmin plans a request to the controller. ok is false for other writes.
+//
+// In a Plan, Path is the created path for the reply, Known an error code that counts as success, and Then a second
+// command that applies atomically with the first. Current makes the server catch up with the Raft leader and plan
+// again. A Plan without a command or a code is a successful no-op.
 func (v View) planAdmin(w Write) (p Plan, ok bool) {
 	topic, deletes := strings.CutPrefix(w.Path, deleteDir)
 	deletes = deletes && !strings.Contains(topic, "/")

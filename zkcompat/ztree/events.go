@@ -10,6 +10,10 @@ import (
 
 // Events appends the znode events for one log entry's changes, in order, and the sessions that
 // ended or were reattached. v is the view after the entry.
+//
+// Change.Partition is the number of partitions of a deleted topic, and the first new partition of a grown one.
+// Change.Following counts further consecutive partitions whose offsets were deleted. NoZnode marks an offset that
+// ZooKeeper clients do not see.
 func Events(v *state.View, changes []state.Change, events []Event, sessions []id.SessionID) ([]Event, []id.SessionID) {
 	expected := len(changes)
 	for i := range changes {
