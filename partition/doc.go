@@ -49,6 +49,12 @@
 //   - Item: one partition's part of a request.
 //   - Recovery point: a backup of the cluster as of one metadata index, its barrier.
 //   - Demoted: of a broker, known to be slow. It leads and stays in an ISR only where it is needed.
+//   - Final fetch: a newly elected leader's request for the rest of its predecessor's log, before it begins to
+//     lead. Its sources are the predecessor and then the other ISR members.
+//   - Rebuild: a follower whose log cannot be truncated to match its leader's replicates into a new directory.
+//   - Wrapper: a compressed message of format v0 or v1. One that a producer sent may be cached for old consumers,
+//     which saves converting its batch back.
+//   - Paused retention: a cluster-wide setting that stops retention and compaction. A metadata recovery sets it.
 //
 // Sources: kafka.cluster.Partition, kafka.server.ReplicaManager, AbstractFetcherThread.
 package partition

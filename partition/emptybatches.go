@@ -20,6 +20,7 @@ import (
 const emptyScanBytes = 16 << 10
 
 // readItem reads an item's records, without the empty batches that consumers must not get.
+// readShare and readFor read below b.end, within b.limit bytes unless b.first allows one larger batch.
 func (r reader) readItem(ctx context.Context, req *FetchRequest, item *FetchItem, b readBounds) ([]byte, error) {
 	data, err := r.readShare(ctx, req, item, b.end, b.limit, b.share, b.first)
 	if err != nil || req.Version < 4 || req.EveryBatch { // down-conversion has dropped them already

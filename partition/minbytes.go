@@ -64,6 +64,7 @@ func (m *Manager) countNew(
 			rest.Offset, rest.LastFetchedEpoch = a.items[i].next, nil // the epoch describes the original offset
 		}
 		// Without space, fetchItem returns only the offsets.
+		// wait is how long the fetch may delay the item's error, and 0 if it must return that at once.
 		res, wait := m.fetchItem(ctx, req, &rest, req.watch.items[i], 0, noShare, false)
 		if res.hasRecordsFrom(req, rest.Offset) {
 			if anyRecordSuffices := goal-a.bytes <= 1; anyRecordSuffices {
@@ -72,6 +73,7 @@ func (m *Manager) countNew(
 			space := req.Memory.Some(min(rest.MaxBytes, limit))
 			res, wait = m.fetchItem(ctx, req, &rest, req.watch.items[i], space, noShare, true)
 			a.add(req, i, &res)
+			// cutShort means that the item has more records than it could return, so waiting would not enlarge it.
 			atLimit := res.cutShort(req) || a.items[i].bytes > rest.MaxBytes
 			ready = atLimit || m.rolledBetween(&req.Items[i], rest.Offset, req.now)
 			req.Memory.Drop()

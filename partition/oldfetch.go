@@ -18,6 +18,7 @@ import (
 const noShare = math.MaxInt
 
 // planOldFetch returns the item to read first and each item's share of budget bytes.
+// Only unsettled items count, which are those that are not known to be at their high watermark.
 func (m *Manager) planOldFetch(req *FetchRequest, budget int) (start, share int) {
 	var asked int64
 	unsettled := req.appendUnsettled(nil)

@@ -24,6 +24,7 @@ func (m *Manager) configOf(v *state.View, topic string, tid id.TopicID) *replica
 	self, _ := m.env.Self()
 	s := v.TopicSources(topic, self, m.cfg.BrokerDefaults)
 	policy, format := s.Text(setting.CleanupPolicy), s.Text(setting.MessageFormatVersion)
+	// size.Bytes is retention.bytes. size.Scaled is that times the topic's ratio, which allows for growth.
 	size := v.SizeLimit(topic, s)
 	c := &replica.TopicConfig{
 		MaxMessageBytes: int(min(s.Int(setting.MaxMessageBytes), MaxBatchBytes)),

@@ -51,6 +51,7 @@ func (l *Log) TruncateAside(offset id.Offset, unique string, admit func(bytes in
 	if err != nil {
 		return Aside{}, fmt.Errorf("set aside offsets %d to %d of %s: %w", from, v.end-1, l.files.dir, err)
 	}
+	// cut is the truncation of TruncateTo. It passes each whole segment that it removes to the callback.
 	end, err := l.cut(v, from, func(base id.Offset, f vfs.File) error { return l.files.moveSegment(base, f, dir) })
 	if err != nil {
 		return Aside{}, l.durability.fail(fmt.Sprintf("truncate to %d", offset), err)
@@ -82,6 +83,7 @@ func (l *Log) copyAside(v *view, offset id.Offset, dir string, admit func(int64)
 	i := v.find(offset)
 	leaveToCut := func(*CorruptError) error { return nil } // it reads the same batches, and records the skips
 	// kept is the part of the segment that stays. Its end offset becomes the base of the copy.
+	// reopenAt changes no segment, and true lets it begin at an index entry.
 	kept, base, _, err := l.reopenAt(v, i, offset, true, leaveToCut)
 	size := l.reader.segment(v, i).size
 	if err == nil && admit != nil {

@@ -47,6 +47,8 @@ func ForgetConversion(fsys vfs.FS, dir string) error {
 
 // StoredGrowth returns how much of a partition's growth is included in the sizes that l.Segments has for
 // the segments from a base offset on. Mapped segments have Kafka's size already.
+// g is a list of steps, each with an end offset and the bytes added since the previous one. g.From sums those that
+// end above an offset.
 func StoredGrowth(l *Log, g conversion.Growth, from id.Offset) int64 {
 	bytes := g.From(from)
 	for _, s := range l.view.Load().sealed {
@@ -108,6 +110,7 @@ func DiscountConversion(l *Log, segments []SegmentInfo) error {
 
 // ImportedGrowth returns the growth that l's own files show for the records from start on: that of the
 // segments in growthFile, even if they have been evicted, and that of mapped segments.
+// An evicted segment is one that was deleted locally because object storage has it.
 func ImportedGrowth(l *Log, start id.Offset) (g conversion.Growth, err error) {
 	imported, err := l.files.readGrowth()
 	if err != nil {

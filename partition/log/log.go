@@ -26,8 +26,19 @@
 //     Any other invalid bytes are corruption.
 //   - A marker is the control batch that ends a transaction. A start mark is a file that holds the log
 //     start offset on a full disk (startmark.go).
+//   - An empty batch has offsets and a producer but no records. An emptied marker is a marker whose record
+//     compaction has removed. It stays to preserve its producer's epoch or the end of a segment, and some consumers
+//     fail on it.
+//   - A transaction is unstable while it holds back the last stable offset: until the high watermark has passed its
+//     marker. Type unstable tracks those, and yields the transaction index entry of each abort (transactions.go).
 //   - A snapshot is the producer state at an offset.
 //   - A skip is corruption that was passed while state was derived from the batches (skipped.go).
+//   - The function scan reads whole batches and checks their CRCs and offsets. Invalid bytes are no error of it:
+//     its scanEnd has their position, the offset expected there and the cause. seek reads only headers, checks no
+//     CRC, and stops at the first for which its callback returns true.
+//   - Verified bytes are those of a segment that this process has written or checked. Only they may be sent with
+//     sendfile, which checks no CRC. verifiedFrom(size) counts the first size bytes as unverified (sendfile.go).
+//   - A Tail is the end offset and CRC of the last batch, which replicas compare to detect divergence (tail.go).
 //   - A placeholder is an empty segment that Open creates in place of lost ones.
 //   - A position counts bytes in a segment, whereas an offset counts records in the log. Segment i of a view is
 //     sealed[i], or the active segment if i is len(sealed).

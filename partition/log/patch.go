@@ -32,6 +32,7 @@ func (l *Log) Patch(offset id.Offset, theirs []byte) (int, error) {
 	if n == 0 {
 		return 0, nil
 	}
+	// A segment that is a hard link to Kafka's file, or is mapped, is first replaced by a private copy.
 	v, err = l.unshareSealed(v, i)
 	if err != nil {
 		return 0, err

@@ -35,6 +35,7 @@ func (l *Log) IndexBehindCorruption(offset id.Offset) error {
 		return nil
 	}
 	// The walk may be long, so appends do not wait for it.
+	// It calls skip for each corrupt range, and then visit for the first valid batch behind that.
 	err := r.walkPastCorruption(r.batchNotAfter(offset), offset+1, visit, skip)
 	if err != nil || len(added) == 0 {
 		return err

@@ -21,6 +21,12 @@ import (
 //   - Empty batches, as compaction leaves them, stand for the dropped offsets. The log gets no hole,
 //     and each leader epoch keeps its first offset.
 //   - Every transaction keeps its outcome, unless the plan names it as undecided (standins.go).
+//
+// Stand-ins are the batches that take the dropped offsets. Most are empty. A lost marker, however, gets a new one
+// with the same producer and outcome, or its transaction would share the outcome of that producer's next one. A
+// producer's latest batch gets an empty one with its last sequence. A transaction is undecided if a dropped batch
+// may have been its marker and nothing else records the outcome. It is then aborted, if a dropped offset is left
+// for that marker.
 
 var errLogChanged = errors.New("the log or its copies changed during the repair; try again")
 
@@ -29,6 +35,10 @@ var errLogChanged = errors.New("the log or its copies changed during the repair;
 // PlanRewrite and Apply each pass over the segment with segmentReader.salvage. They keep the valid batches,
 // fill each corrupt range from other replicas, and drop the offsets that remain. Only Apply writes, and it
 // fails with errLogChanged if it meets corruption or a drop that is not in the plan.
+//
+// The plan shows standIns each kept batch (observe), and then has it assign dropped offsets to the markers and
+// producers that need one (place). Apply gets the batches for each dropped range from it (cover). A damage is one
+// corrupt range, both as bytes and as the offsets [from, to).
 type Rewrite struct {
 	Drop   []adminapi.OffsetRange // the offsets that no replica could supply
 	Copied int                    // batches taken from other replicas
@@ -151,6 +161,8 @@ func (w *Rewrite) Apply(unique string, admit func(bytes int64) error) (aside str
 	if err != nil {
 		return "", errors.Join(err, l.files.fs.Remove(name))
 	}
+	// The swap is compaction's (swap.go). notCompacted keeps it from recording that the log has holes, and
+	// errTruncated means that the old segment has left the log.
 	_, err = l.swap(&segmentSwap{
 		files: l.files, temp: name, replacement: &a, old: []*segment{w.old}, replacedBy: notCompacted,
 	})

@@ -17,6 +17,8 @@ var errSplit = errors.New("the newest segment was split after a corrupt batch")
 
 // findSplit returns the corrupt range behind which the log continues. It returns nil if the tail may be truncated.
 // It changes nothing.
+// t is the bytes of the newest segment from its first invalid batch (t.bad) on. t.durableTo, the checkpointed end,
+// is the offset known to have been synced. The result has the corrupt bytes [position, end) and offsets [from, to).
 func (t *invalidTail) findSplit() (*damage, error) {
 	d, err := t.findUnreadableRange()
 	if d != nil || err != nil {
@@ -38,6 +40,8 @@ func (t *invalidTail) findUnreadableRange() (*damage, error) {
 		}
 		return nil, nil
 	}
+	// nextIntact searches from here for a valid batch. It returns that batch's position and offset, or the file's
+	// size if there is none.
 	behind := scanEnd{position: blocks[len(blocks)-1].End() - 1, next: t.bad.next}
 	// An offset is confirmed by the batch that follows. For the last batch, only the checkpointed end can do that.
 	for _, end := range []id.Offset{All, t.durableTo} {

@@ -131,6 +131,7 @@ func (s *standIns) observeRecords(pid int64, epoch int16, offset id.Offset) {
 }
 
 // abortUndecided plans a marker for each transaction of a gap, which may be nil, unless the index has it as aborted.
+// A gap is a dropped range that may have held the markers of the transactions that were open before it.
 func (s *standIns) abortUndecided(gap *undecidedGap) {
 	if gap == nil {
 		return

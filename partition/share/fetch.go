@@ -239,6 +239,8 @@ func (f *fetch) plan(item int, w *waiter) planned {
 	if records.Expire(f.set.Limits, now) {
 		p.wakeLocked()
 	}
+	// Owed numbers the last change that no acknowledgement will save, such as a lock expiry, and p.saved the last
+	// that the row has.
 	if owed := records.Owed(); owed > p.saved { // persist delivery counts before redelivering
 		out.write = func(ctx context.Context) error { return f.m.save(ctx, p, records, owed) }
 		return out

@@ -49,6 +49,8 @@ func (f *fetcher[S]) apply(responses []replication.Response, arena *memory.Arena
 			size += len(responses[i].Records)
 		}
 	}
+	// This returns once each application has ended or has run for applyOverdue. The overdue ones continue, and
+	// applied is closed after the last.
 	applied := task.UntilOverdue(all, 1, applyOverdue, func(a *application[S]) {
 		a.wrote, a.err = a.to.sink.ApplyFetch(a.pos, a.res)
 		a.done.Store(true)

@@ -15,6 +15,10 @@
 //   - Interrupt: cancel the request in progress, so that the next one includes a change.
 //   - Overlap: send the next request while the previous appends are still being synced. Position.Received then
 //     asks for the records after them, without acknowledging them.
+//   - Live and backlog fetcher: the first fetcher of a leader and directory, and the second, for the partitions
+//     that are below the leader's high watermark. While live responses are large, the backlog fetcher gets one turn
+//     for each (turns.go).
+//   - Pause: a partition that catches up skips fetches while producers wait for the disk (catchup.go).
 //   - Boot time: monotonic time since the machine booted.
 package fetcher
 

@@ -10,6 +10,10 @@
 //     Idle ones read the session's replica.Heartbeat instead.
 //   - A fetch is parked while it waits for data.
 //   - A temporary session serves a single fetch, and is not in the Cache.
+//   - A Tail is the end offset and checksum of the follower's last batch. Its position counts as progress only once
+//     the leader has found no different batch there.
+//   - A read is settled if there is nothing more to send until the replica wakes the item.
+//   - A stamp is the leader's Boot time in a response. The next fetch echoes it, which extends the leader's lease.
 //   - Boot time is monotonic time since the machine booted.
 //
 // The lock order is session.turn, the replica's lock, that of replica.Changes.
@@ -33,8 +37,8 @@ import (
 )
 
 // As in KIP-227, the leader remembers the follower's position in each partition, and both sides
-// send only changes. A fetch implicitly confirms the positions that it omits. Followers of earlier
-// builds get a temporary session per fetch.
+// send only changes. A fetch implicitly confirms the positions that it omits. A fetch without a
+// session, such as a leader's probe of its successor, gets a temporary one.
 //
 // SessionEpoch counts the responses that the follower has received. After cancelling a fetch, it
 // repeats that fetch's changes with the same epoch, so it does not matter whether the first

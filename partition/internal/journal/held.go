@@ -132,6 +132,9 @@ func (j *Journal) ApplyAllHeld() error {
 func (j *Journal) applyHeldRun(files []*file, r *run) error {
 	saved := &unappliedWriter{j: j, run: r}
 	defer saved.discard()
+	// copyEntries writes and syncs the run's entries to this segment, and leaves a write error in t.failure.
+	// Entries that do not fit go to saved if an acknowledgement may depend on them, which is so below the position
+	// reliedOn.
 	t := &target{
 		path:      r.path,
 		reliedOn:  r.reliedOn,

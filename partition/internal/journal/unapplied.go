@@ -199,6 +199,8 @@ func (j *Journal) Reapply(dir string) error {
 			if err != nil {
 				return err
 			}
+			// copyEntries writes and syncs the entries to this segment up to the first that does not fit, and
+			// records the outcome in t. An acknowledgement may depend on those below the position reliedOn.
 			t := &target{path: path, reliedOn: r.reliedOn, restarted: true, obsolete: func() bool { return false }}
 			err = j.copyEntries(files, map[uint64]*target{id: t})
 			if err != nil {

@@ -15,6 +15,9 @@ import (
 //
 // Invariant: a block is given up only if the journal has its content, or other brokers have every committed
 // record that it may hold. Otherwise the partition waits (held.go), or the restore fails and is repeated.
+//
+// A target is a segment that is being restored, and its pending entries are those of its next write (window.go).
+// vfs.OnlyCopy adds the operator's remedy to the error of a block that is not given up.
 
 // readAround is readPadded with zeros in place of unreadable blocks, which it returns.
 func readAround(f vfs.File, b []byte, at int64) ([]*vfs.UnreadableError, error) {

@@ -18,6 +18,10 @@ import (
 // before the file's limit takes a larger share of the disk.
 //
 // Durability does not depend on this file: a checkpoint flushes whatever these steps have left.
+//
+// A checkpoint's lag is the fraction of its size limit by which the active file is fuller than the checkpoint's
+// progress warrants. The strain rises from 0 to 1 with the lag, and shortens the rests. The tuner (tuner.go) sizes
+// the steps from the lag and the disk's latency.
 
 const (
 	// maxSteps is how many steps a checkpoint plans on a fast disk.

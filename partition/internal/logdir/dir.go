@@ -337,6 +337,8 @@ func (d *Dir) OpenClean(path string, c log.Config) (*log.Log, error) {
 
 // Recover opens or creates a log that OpenClean did not return.
 func (d *Dir) Recover(path string, c log.Config) (*log.Log, log.Recovery, error) {
+	// The journal may have kept records for this log: held ones if it had an unreadable block, and unapplied ones
+	// if the log's directory was elsewhere. Both are written before the log is scanned.
 	if err := d.journal.ApplyHeld(path); err != nil {
 		return nil, log.Recovery{}, err
 	}

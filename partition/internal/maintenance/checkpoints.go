@@ -143,6 +143,8 @@ func (s *checkpointSchedule) capture(ctx context.Context) (captured bool) {
 		default:
 			continue
 		}
+		// bytes is 0 if the log was not captured. again then means that a later round may succeed without a change
+		// of the log.
 		bytes, again := s.checkpointer.Capture(d.log, worthwhile)
 		s.budget -= max(bytes-d.backlog/backlogPerByte, 0)
 		captured = captured || bytes > 0

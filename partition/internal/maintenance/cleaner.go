@@ -189,11 +189,13 @@ func (j *Jobs) compact(ctx context.Context, r *replica.Replica, upTo id.Offset, 
 	}
 	today := j.env.Date.Status()
 	now := reachedMs(today)
+	// hasRoom aborts the compaction well before it would fill the disk.
 	hasRoom := r.Dir.CompactionGuard()
 	deletesKept := conf.DeletesKeptMs
 	if !today.Exact { // now may be far behind, so a later compaction starts the retention period of the tombstones
 		deletesKept = math.MaxInt64
 	}
+	// Without a configured rate, a yielder pauses the compaction while producers wait for the disk.
 	throttle := p.wait
 	if configured := p.perSecond > 0; !configured && !r.Dir.Short() {
 		throttle = newYielder(&j.env.Pressure).wait

@@ -19,6 +19,10 @@ import (
 // RecordGrowth copies into the metadata the growth that a migration up to version 0.8.0 left in the
 // replicas of a directory. It returns when that is done. Followers
 // take part, because the leader may be a rebuilt replica already.
+//
+// A replica's files show its growth (log.ImportedGrowth) as a list of steps, each with an end offset and the bytes
+// added below it. A KnownGrowth proposes such a list, and the metadata keeps the larger sum from each offset on, so
+// several replicas may propose theirs. One that the metadata already covers is not proposed.
 func (j *Jobs) RecordGrowth(ctx context.Context, d *logdir.Dir) {
 	for range task.Ticks(ctx, j.env.Clock, time.Second) {
 		replicas := slices.DeleteFunc(j.replicas.All(), func(r *replica.Replica) bool { return r.Dir != d })

@@ -79,6 +79,7 @@ func (s *sink) noteGaps(l *log.Log, batches []byte, next, sourceEnd id.Offset) e
 		return nil
 	}
 	// Any record of the source may have replaced the missing ones, so no earlier state can be restored.
+	// This raises ReplacedBy to sourceEnd. The 0 leaves the log's other compaction bound as it is.
 	if err := l.FilledFrom(0, sourceEnd); err != nil {
 		return localFault(s.replica.CheckError("record a compaction gap", l, err))
 	}
@@ -130,6 +131,7 @@ func (s *sink) audit(ctx context.Context, source *kafkaSource, throttle *env.Thr
 }
 
 // compareCompacted returns errStale if consumers would build different tables from the two logs.
+// It returns errNotYet, which is no fault, if copying stops or the leader epoch ends meanwhile.
 func (s *sink) compareCompacted(ctx context.Context, source *kafkaSource, throttle *env.Throttle, g gaps) error {
 	snap, err := s.replica.BeginRead(-1)
 	if err != nil {

@@ -18,6 +18,15 @@ import (
 // adds the rest. Records that nobody has recorded, because their leader failed or an earlier release
 // copied them, are assumed to have grown like the next response. A barnabas source has converted its
 // records already, and reports their growth with its metadata, possibly long after they were copied.
+//
+// The metadata keeps a conversion.Growth for each partition, so that retention.bytes does not count those bytes
+// after a promotion. It is a list of steps with ascending end offsets, each with the bytes added since the previous
+// end. End is the last of those offsets, and From sums the steps that end above an offset. A conversion.Span is the
+// growth of one range of offsets.
+//
+// Measured growth is proposed as a PartitionGrowth, a span of which the metadata appends only the part beyond its
+// End. The source's is proposed as a KnownGrowth, a whole list, and the metadata then keeps the larger sum from
+// each offset on. Either can thus be repeated without counting twice.
 
 // growthMeter is what a sink has measured.
 type growthMeter struct {

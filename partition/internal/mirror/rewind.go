@@ -94,6 +94,7 @@ func (s *sink) rewind(ctx context.Context, source *kafkaSource) error {
 		return err
 	}
 	if keep < l.LogEnd() {
+		// This lowers keep if object storage would retain part of a transaction that the source has not committed.
 		if keep, err = s.beforeUncommitted(ctx, source, keep); err != nil {
 			return err
 		}
@@ -112,6 +113,7 @@ func (s *sink) rewind(ctx context.Context, source *kafkaSource) error {
 		s.gaps = gaps{}
 	}
 	s.mu.Unlock()
+	// This clears the fault. The zero point verifies nothing, so the next fetch compares the logs again.
 	s.succeed(point{}, 0, true)
 	return s.reportRewind(ctx, snap)
 }

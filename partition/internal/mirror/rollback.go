@@ -36,6 +36,7 @@ func (l *link) serveFailovers(ctx context.Context) {
 
 // wantedRollback returns the state that a failover in progress requires of the log, or false if it
 // requires none.
+// The checkpoint is the one that the failover has chosen. It requires none if that does not cover the topic.
 func (s *sink) wantedRollback(snap replica.Snapshot) (rollback, bool) {
 	v := s.env.View()
 	m, mirrored := v.Mirror(s.mirror)
@@ -70,6 +71,7 @@ func (s *sink) rollBack(ctx context.Context) error {
 			return err
 		}
 	}
+	// s.unreported describes the records that dropCommits has set aside, until the metadata has its report.
 	// The report ends the leader epoch, so a later call records the completion.
 	if s.unreported != (saved{}) {
 		return s.reportRewind(ctx, snap)

@@ -229,6 +229,8 @@ func (a *Acks) addFlush(i int, r *Replica, need id.Offset) *ackWait {
 }
 
 // await queues a write that was appended in epoch, or settles it at once.
+// Even a committed write waits until Acknowledges: the ISR has min.insync.replicas, and every electable follower
+// has matched its log with the leader's.
 func (ld *leadership) await(epoch id.LeaderEpoch, w *ackWait) {
 	ld.watch.touch()
 	switch {

@@ -27,11 +27,13 @@ func (r *Replica) Cut(barrier id.Index) (*tier.Cut, error) {
 	defer r.mu.Unlock()
 	err := r.lead.leads(-1)
 	if err == nil {
+		// This fails unless the leader may expose its high watermark to consumers (lease.go).
 		_, err = r.lead.visible(r.store.hw, r.env.Clock.Boot())
 	}
 	l := r.store.log
 	end := r.store.hw
 	if err == nil && !r.lead.term.mirrored { // a mirror's transactions are decided in another cluster
+		// The cut ends at the high watermark, or before the first commit marker that was decided after the barrier.
 		end, err = r.lead.endAt(v, barrier)
 	}
 	// The leader cannot locate the commits around this barrier, for example because it was elected afterwards.

@@ -43,6 +43,8 @@ func (r *Replica) Position(leader id.BrokerID, maxBytes int32) (replication.Posi
 	if end := r.store.log.LogEnd(); end > pos.Offset {
 		pos.Received = end // it need not fetch its unsynced records again
 	}
+	// A follower with a full disk, a failed write or an unsound log asks to leave the ISR. With a full disk it also
+	// asks for no records.
 	pos.Limit(maxBytes, replication.Health{
 		DiskFull:     r.Dir.Full() != nil,
 		WriteFailed:  r.faults.writeFailed(r.env.Clock),

@@ -69,6 +69,8 @@ func (ld *leadership) considerISR(now time.Duration) {
 	leader.CannotWrite = ld.store.dir.RejectsWrites()
 	isr := leader.NextISR(ld.store.hw, mayServe)
 	leasesExpired := row.GraceNeeded && mayServe()
+	// GoesAlone is true if a replica outside isr must lose its eligibility, for example because it blocks reads or
+	// a deletion, or because records will be committed without it.
 	clearEligible := !comparing && leader.GoesAlone(isr, ld.store.hw, ld.retention.target)
 	leaderEstablished := ld.isNewlyEstablished(row)
 	changesRow := !slices.Equal(isr, ld.isr.members) || leasesExpired || leaderEstablished || clearEligible

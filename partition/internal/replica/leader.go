@@ -269,6 +269,8 @@ func (ld *leadership) confirmResponse(
 	}
 	if from := l.DeletesFrom(); pos.Offset < from {
 		leader := ld.input(0)
+		// A follower that has been copying from the log start offset on is exempt, because it has no record whose
+		// tombstone it could have missed.
 		if leader.Lacks(follower) {
 			// The follower missed tombstones or markers that compaction removed, and must refetch the log.
 			out.Records = nil

@@ -153,6 +153,8 @@ func (r *Replica) awaitCheck(ctx context.Context, due truncation) bool {
 		if check.offer {
 			own, _ = readToCheck(due.log, check.at) // empty if the local batches are corrupt too
 		}
+		// The check advances to what the leader could read. Where it could not, the next call offers this log's
+		// batches. If that does not help either within the range to truncate, the step is bothCorrupt.
 		next, step := check.after(due.askLeader(ctx, &r.Meta, check.at, own))
 		if next.at > check.at {
 			pause = env.RetryBackoff

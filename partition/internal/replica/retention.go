@@ -173,6 +173,7 @@ func (r *Replica) Compactable() (*log.Log, id.Offset) {
 		return nil, 0 // it is offline, has no leader, or is still comparing logs
 	}
 	if p := r.Meta.MirrorCheckpoint(); p != nil { // a failover may remove the later records
+		// p.Stable is the last stable offset of the state to which a mirror's failover would return.
 		return r.store.log, min(r.store.hw, id.Offset(p.Stable))
 	}
 	return r.store.log, r.store.hw

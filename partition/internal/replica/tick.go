@@ -72,6 +72,7 @@ func (r *Replica) tick(now time.Duration) (active bool) {
 	r.lead.considerISR(now)
 	r.lead.checkLease(now)
 	if r.quiescentLocked(now) {
+		// This counts ticksLeft down. Each touch resets that to ticksAfterChange.
 		r.watch.quietTick()
 	}
 	unhealthy := r.faults.writeErr != nil || r.repair.corruptOrLost()

@@ -39,6 +39,7 @@ func (m *Metadata) Offloads() bool {
 }
 
 // ClientStart returns the log start offset that clients see, given the local one.
+// The local one is higher once records are evicted, which means deleted locally because object storage has them.
 func (m *Metadata) ClientStart(local id.Offset) id.Offset {
 	row, ok := m.env.View().Tier(m.topicID, m.tp.Partition)
 	switch {
