@@ -24,6 +24,7 @@
 //   - Growth: the bytes that records gain when they are converted to format v2.
 //   - Node: the barnabas server whose logs an export reads. Export needs it stopped, except for a dry run. A
 //     Following begins while it serves, and reads the logs in rounds.
+//   - Meter: the helper that reports the progress of reads and limits their rate (work.go).
 //   - Reserve: the disk space that imports and exports leave free for the broker.
 //
 // Imports and exports process replicas in parallel. Callers must not run two steps on one target at

@@ -121,10 +121,12 @@ func (g *Following) advance(ctx context.Context, f *follower, r round, reserve R
 			break
 		}
 	}
+	// The log is corrupt, and the replica has SkipsCorruption. Finish then exports it in one pass.
 	if f.skips(err) {
 		f.isCorrupt = true
 		return nil
 	}
+	// Both mean that the node has changed the log faster than it was read.
 	if errors.Is(err, errOutdated) || errors.Is(err, errReplaced) {
 		err = fmt.Errorf("%w; raise --rate, so that the export keeps up with the node", err)
 	}

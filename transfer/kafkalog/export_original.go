@@ -67,6 +67,7 @@ func (e *logExport) beginSegment(r ExportReplica, base id.Offset, name string, m
 	if err != nil {
 		return err
 	}
+	// A segment with a position map is Kafka's own file, which the import has linked.
 	mapped, err := log.HasPositionMap(vfs.OS(), path)
 	if err != nil {
 		return err
@@ -84,6 +85,8 @@ func (e *logExport) beginSegment(r ExportReplica, base id.Offset, name string, m
 		e.openOriginal(filepath.Join(r.Adopted, name), false)
 	}
 	if e.original == nil {
+		// roll begins a segment with the time of a source file. With true, it becomes a hard link to that file,
+		// unless stopLinking is called or less than the whole file is appended.
 		return e.writer.roll(e.segmentBase(base), path, e.format.Magic == 2 && mayLink && !mapped)
 	}
 	err = e.writer.roll(e.segmentBase(base), e.original.file.Name(), true)

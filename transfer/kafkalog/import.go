@@ -108,6 +108,7 @@ func (run *importRun) run(ctx context.Context, dirs []Dir) (summaries []Summary,
 		}
 		// Completed work is kept after an error too.
 		defer func() { err = cmp.Or(err, t.commit(), t.fs.Close()) }()
+		// closing leaves each imported log as a clean shutdown would, so that the broker opens it without a scan.
 		closing := log.CloseAll(t.fs, t.Target)
 		defer func() { err = cmp.Or(err, closing.End()) }()
 		if err := run.plan(t, closing, replicas); err != nil {

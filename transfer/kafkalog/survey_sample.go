@@ -13,6 +13,10 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
+// This file estimates, from a few short reads, the size of a segment in format v2 and that of the files which an
+// import adds. The offset and time indexes have an entry for each indexInterval, a position map one for each
+// mapInterval, and a digest file one of sampleSize bytes for each sampleInterval.
+
 // Sizes in bytes of what an import writes, for estimates.
 const (
 	blockSize = 4096 // of common file systems

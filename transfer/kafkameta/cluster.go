@@ -21,6 +21,12 @@
 //   - Release: the Kafka version of the source, whose limits a rollback must keep to.
 //   - Creates: a znode's sequence counter, which is the number of children that have been created below it.
 //   - Present and absent: a broker that takes part in a rollback, and one that returns to Kafka without logs.
+//   - Kept defaults: the defaults of the source's release that an adopted node applies in place of its own
+//     (KeptDefaults).
+//   - Growth and ratio: the bytes that a partition's old records gain in message format 2, and the factor by
+//     which barnabas therefore scales a topic's retention.bytes (conversion.Growth and conversion.Ratio).
+//   - Verdict: a rollback's decision on one dynamic setting. Kafka gets the value, or it is left out with a
+//     warning, or it is refused, which is a blocker (rollback_settings.go).
 //   - Manual and managed rollback: the first writes the plan to a running ZooKeeper (Rollback.Write). The
 //     second replaces the files of a stopped one (Rollback.Tree), and has RollbackInput.ReplacesFiles.
 package kafkameta

@@ -72,6 +72,8 @@ func (p *planner) planSizeLimit(topic string, f kafkalog.Format, values map[stri
 		return
 	}
 	key := setting.RetentionBytes.Name
+	// ScaledLimit is a raised retention.bytes that an adoption up to version 0.10.0 stored as the topic's own
+	// setting.
 	stillScaled := t.ScaledLimit > 0 && number(values, key, -1) == t.ScaledLimit
 	switch {
 	case f.Magic >= 2:
@@ -115,6 +117,7 @@ func (p *planner) allowForGrowth(t *state.Topic, values map[string]string) {
 func (p *planner) addClusterDefaults(values map[string]string) {
 	for brokerKey := range p.wantedValues(allBrokers) {
 		v := p.decide(allBrokers, brokerKey)
+		// copied means that Kafka ignores the value as a cluster-wide default, but honours it on a topic.
 		if v.outcome != copied {
 			continue
 		}

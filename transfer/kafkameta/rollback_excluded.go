@@ -15,6 +15,9 @@ import (
 
 // A topic that was not adopted still has the ISRs that Kafka left. A broker that takes no part in the
 // rollback returns without logs, and would win even a clean election there.
+//
+// w.Excluded names those topics, and w.WithLogs the brokers that take part. w.source and w.found are the cluster
+// and the znodes as ZooKeeper has them before the rollback's changes.
 
 // protectExcluded writes the result of excludedChanges. The parents of its znodes exist.
 func (w *writer) protectExcluded(ctx context.Context) error {

@@ -12,6 +12,9 @@ import (
 
 // This file chooses the format of each topic's logs. It must be the one that Kafka believes the topic to have,
 // because Kafka converts records for an old consumer only if that belief calls for it.
+//
+// p.protocol is Kafka's inter.broker.protocol.version. p.inKafka returns the value of a setting that Kafka will
+// apply after the rollback, or "" for Kafka's default.
 
 const protocolKey = "inter.broker.protocol.version"
 

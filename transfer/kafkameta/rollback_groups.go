@@ -71,6 +71,8 @@ func (p *planner) planGroup(g *state.Group) (records []record.Record) {
 	_, usesZooKeeper := p.view.Znode(state.GroupDir(g.Name) + "/ids") // its offsets may have been reset through the Kafka protocol
 	p.view.Offsets(g.Name, func(topic string, o *state.Offset) bool {
 		path := offsetPath(g.Name, topic, o.Partition)
+		// barnabas has one offset for both sides of a group. OffsetStores says where Kafka would keep it, and
+		// ByKafka that the group has ever had Kafka-protocol members.
 		inZooKeeper, inKafka := p.view.OffsetStores(g.Name, o)
 		old, had := p.Source.Znodes[path]
 		mayBeReadFromZooKeeper := had || inZooKeeper || usesZooKeeper
@@ -123,6 +125,7 @@ func (p *planner) offsetRecord(group, topic string, o *state.Offset) record.Reco
 
 func (p *planner) transactionRecord(t *state.Transaction, offsetPartitions int32) record.Record {
 	producer := t.Producer
+	// The transaction has ended, and Kafka must still write its markers, which carry the ID and epoch in t.Marker.
 	if t.MarkersMissing() {
 		producer = t.Marker
 	}

@@ -98,6 +98,8 @@ func (p *planner) planPartition(t *state.Topic, n int32, row *state.Partition) P
 
 func (p *planner) findHolders(row *state.Partition) Holders {
 	h := Holders{Leader: id.NoBroker, Replicas: row.Replicas}
+	// Unsure means that the metadata cannot tell which replica has the longest log. The replicas in Eligible are
+	// outside the ISR, but have every committed record.
 	anyMayBeLongest := len(row.ISR) == 0 || row.Unsure
 	switch {
 	case anyMayBeLongest && slices.ContainsFunc(row.Replicas, p.absent):

@@ -61,6 +61,8 @@ func (r *Rollback) Tree(view *state.View, in RollbackInput, adopted *zkclient.Tr
 	return b.tree, nil
 }
 
+// addPersistent adds the adopted znodes (found) that stay even if the plan lacks them (survives), and then the
+// planned ones, which take precedence.
 func (b *treeBuilder) addPersistent() {
 	for at, n := range b.found {
 		if !n.Ephemeral && b.survives(at, n) {
@@ -131,6 +133,7 @@ func (b *treeBuilder) complete(at string) zkclient.Node {
 	n, added := b.tree.Nodes[at]
 	old, had := b.found[at]
 	z, wasShown := b.shown(at)
+	// own means that the znode is one of Kafka's, and inside is then its path within the chroot.
 	inside, own := b.kafkaPath(at)
 	if !added {
 		n = old

@@ -9,6 +9,9 @@ import (
 
 // This file has the rules for settings that only tune Kafka. A value with which Kafka may fail is left out instead
 // of refused, because Kafka works without it.
+//
+// p.inKafka returns the value of a setting that Kafka will apply after the rollback, or "" for Kafka's default. A
+// value is overridden if the operator has named it in a flag of the rollback.
 
 const (
 	safeThreads = 512

@@ -108,12 +108,17 @@ func (ch *checker) checkLogs(ctx context.Context, in *inspection, r *CheckReport
 		surveys = append(surveys, survey)
 	}
 	budget := newSpaceBudget(kafkalog.WhileServing)
+	// Sealed segments in old formats are linked if the operator has chosen that, or if their copies do not fit.
+	// The forecasts then cover the free space until Finish, and the space of a broker that fetches every record
+	// again.
 	r.LinksOldSegments = budget.planLinks(surveys, ch.mustLink(ch.LinkOldSegments))
 	pendingBytes = r.addSurveys(surveys, budget)
 	r.forecastSpace(growthByDevice(surveys, measureWrites(ctx, r.Dirs), ch.cleanups(in)))
 	r.forecastRebuild(surveys, emptyDiskSpace)
 
 	sizes := diskSizes(surveyedSizes(surveys), ch.retentionLimits(in), r.LinksOldSegments, emptyDiskSpace)
+	// These are the retention.bytes that would hold fewer records in format v2. Each is scaled if the disks allow
+	// it.
 	limits := outgrownLimits(sizes)
 	r.Findings.warnOfScaledLimits(limits)
 	r.Findings.warnOfKeptLimits(limits)

@@ -59,6 +59,9 @@
 //   - Gate: the interlocks and the commit marker, through which the agent lets a node start or serve.
 //   - Provisional: adopted by a switch that can still abort. Such a node has never served.
 //   - Absent broker: an adopted one that takes no part in a rollback, and so returns to Kafka without logs.
+//   - Proposal: the metadata, and the authoritative log of each partition, that the stopped nodes agree to return
+//     to Kafka. A forecast is the proposal that one host's metadata would lead to (rollback_preview.go). A
+//     proposal's plan (kafkameta.Rollback) translates it into Kafka's topics and znodes.
 //   - Export and swap: a rollback writes logs in Kafka's format to the work directory, and then
 //     moves them into the place of Kafka's old logs. Replaced data is retired: set aside until Finish.
 //   - Managed rollback: one that the agents run, and that stops and starts the servers. In a manual one

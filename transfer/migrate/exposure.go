@@ -20,6 +20,7 @@ const (
 func (pl *planner) blockExposure(in *inspection) {
 	p := &in.plan
 	choosesPort := pl.setsAny("zookeeper.port", zooKeeperListenerKey)
+	// The node opens a ZooKeeper port if the operator has set one, or if it replaces a ZooKeeper server.
 	isOpened := choosesPort || pl.hasZooKeeper(*p)
 	if pl.Config.ZooKeeperListen == "" || !isOpened {
 		return

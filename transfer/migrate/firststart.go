@@ -132,6 +132,8 @@ func (s *Site) requireCurrentData() error {
 	if s.record.Phase == finished {
 		return nil
 	}
+	// By the stamp, ran means that Kafka has run since the adoption, and written names the logs that it has
+	// changed.
 	switch ran, written, err := s.kafkaActivity(); {
 	case err != nil && !s.formed():
 		return err
@@ -245,6 +247,8 @@ func (n *Node) decide(_ context.Context, offerOf func(id.BrokerID) (*adoptionOff
 		a.Members = append(a.Members, raftmeta.Member{Server: server, Voter: i == 0 || amongThreeVoters})
 	}
 	a.Zxid = in.Cluster.Zxid
+	// These are the retention.bytes that would hold fewer records in format v2. Their topics get a ratio if the
+	// disks have the space for it.
 	limits := outgrownLimits(disks)
 	in.Ratios = ratios(limits)
 	// Each broker has selected its logs by its own copy, so all copies must agree on topics and leaders.

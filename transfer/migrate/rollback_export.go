@@ -103,6 +103,7 @@ func (r *rollbackRun) planExport(
 		return nil, err
 	}
 	// A follower cannot fetch from its leader in a dry run, or in a rollback that release 0.2.0 began.
+	// r.commit, the exchange whose port serves the fetches, is nil in a dry run.
 	catchUp := r.commit != nil && d.Input.Present != nil
 	found := map[string]bool{}
 	for i := range replicas {
@@ -161,7 +162,8 @@ type exportLayout struct {
 	shrunk    []kafkameta.Assignment     // see reassignmentFile
 }
 
-// layOut also adds the plan's findings to the report.
+// layOut decides what the export writes to each disk, and fails if the swap could not put that in place. It also
+// adds the plan's findings to the report.
 func (r *rollbackRun) layOut(d *rollbackDecision, report *RollbackReport) (*exportLayout, error) {
 	view, plan, err := d.plan()
 	if err != nil {

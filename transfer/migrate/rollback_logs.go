@@ -150,6 +150,7 @@ func (rb *rollback) checkMissingLogs(view *state.View, port *rollbackPort, findi
 
 // mayBeOnlyHolder reports whether a partition may have committed records that only this broker can supply.
 func (rb *rollback) mayBeOnlyHolder(p *state.Partition, port *rollbackPort) bool {
+	// Unsure means that the metadata cannot tell which replica has the longest log.
 	if p.Unsure || len(p.ISR) == 0 {
 		return true
 	}

@@ -159,6 +159,8 @@ func (d *rollbackDecision) chooseLogs(plan *kafkameta.Rollback, logs brokerLogs)
 		}
 		for n := range int32(len(t.Partitions)) {
 			name := replicaName(t.Name, n)
+			// holders.Candidates are participating brokers, the newest of whose logs has all committed records.
+			// There are none if the metadata cannot show that.
 			holders := plan.Holders[name]
 			source := d.completeLog(holders, logs, t, n)
 			switch {

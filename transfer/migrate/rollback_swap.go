@@ -40,6 +40,8 @@ func (sw swapper) staying(st stamp, incoming map[string]disk) ([][]string, error
 		if err := v.addLogDir(d.source, st); err != nil {
 			return nil, err
 		}
+		// addLogDir has sorted the directory's paths into superseded and kept ones. v.unread has the errors of the
+		// kept replicas that it could not read.
 		for _, path := range v.superseded {
 			if dir := filepath.Dir(path); dir != d.source && kafkalog.Device(dir) != kafkalog.Device(d.source) {
 				return nil, fmt.Errorf("%s is a mount point, so the rollback cannot replace it: "+

@@ -67,6 +67,8 @@ func (r *CheckReport) forecastSpace(disks map[uint64]diskGrowth) {
 			continue
 		}
 		d.CompactionBytes = int64(disk.rewritten())
+		// useAfter gives the free space that is in use after some seconds, so this is the level at which retention
+		// holds it.
 		if peak := disk.useAfter(math.Inf(1)); peak <= float64(left) {
 			d.LevelsOffBytes = max(1, int64(peak))
 			continue

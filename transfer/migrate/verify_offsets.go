@@ -40,6 +40,7 @@ func (v *verification) readOffsets(ctx context.Context) *kafkaOffsets {
 	}
 	for n := range int32(k.partitions) {
 		tp := id.TopicPartition{Topic: state.OffsetsTopic, Partition: n}
+		// l is nil if other hosts verify the partition. whole means that this broker was the last leader.
 		l, whole := v.witness(tp)
 		if l == nil {
 			continue

@@ -44,6 +44,7 @@ func (v *verification) compareTopicSettings(ctx context.Context) {
 			_, wanted := want[name]
 			return served.Inherited[name] && !wanted
 		})
+		// barnabas describes a scaled retention.bytes. This restores the value that the operator knows.
 		served.Unscale()
 		size := setting.RetentionBytes.Name
 		limit := settingNumber(want[size])

@@ -127,6 +127,7 @@ func newGathering(
 }
 
 func (g *gathering) run(ctx context.Context) (*zkclient.Tree, error) {
+	// The token that identifies the offer is random, so no decision of an earlier run is accepted.
 	chosen, err := g.agree(ctx, &finalCopy{Server: g.own.Server, Zxid: g.own.Zxid}, rand.Text())
 	if errors.Is(err, errNotIncluded) {
 		return nil, fmt.Errorf("%w: %s", err, g.remedy)

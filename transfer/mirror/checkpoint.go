@@ -121,6 +121,8 @@ func describeCheckpoint(c *statepb.MirrorCheckpoint) *mirrorapi.Checkpoint {
 	return &mirrorapi.Checkpoint{Time: time.UnixMilli(c.TimeMs).UTC(), Exact: c.Exact}
 }
 
+// setCheckpoint returns the command that stores c as the mirror's Checkpoint, or removes that for nil. With
+// failover it sets the mirror's Failover instead, which freezes c's topics and rolls them back.
 func setCheckpoint(mirror string, c *statepb.MirrorCheckpoint, failover bool) *statepb.Command {
 	return &statepb.Command{Body: &statepb.Command_SetMirrorCheckpoint{
 		SetMirrorCheckpoint: &statepb.SetMirrorCheckpoint{Mirror: mirror, Checkpoint: c, Failover: failover}}}
@@ -131,6 +133,7 @@ func (w *worker) advance(ctx context.Context, copied *copyState) error {
 	w.history.choosing.Lock()
 	defer w.history.choosing.Unlock()
 	m, ok := w.View().Mirror(w.name)
+	// c is the newest candidate that the copy contains, or nil.
 	c, _ := w.history.latest(copied)
 	// A failover in progress keeps the checkpoint that it chose. storeAfter enforces
 	// checkpointBytesPerSecond.

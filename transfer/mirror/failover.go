@@ -23,6 +23,10 @@ import (
 // so the copy may hold half of a transaction, or offsets whose output is missing. It is therefore rolled back to a
 // checkpoint: the partition ends and group offsets of the source at one time. The partition leaders set aside the
 // records that they truncate, which means that they keep them in a file.
+//
+// Storing the plan as state.Mirror.Failover freezes its topics, so that nothing more is copied to them, and starts
+// the rollback on the leaders. Each reports RolledBack when its partition is ready. The controller then restores
+// the group offsets, and makes the topics writable.
 
 const (
 	// failoverProbe is how long a failover waits for a source that is presumed gone.
@@ -86,6 +90,7 @@ func (s *Service) failover(ctx context.Context, m *state.Mirror, req mirrorapi.R
 	}
 	lifted := s.limitsToLift(ctx, m, topics, func(t *state.Topic) bool { return hadLimitsCopied(f.mirror, t) })
 	resp.Warnings = append(f.warnings.lines(), lifted.warnings()...)
+	// The source's next producer ID is unknown, which 0 stands for.
 	return resp, s.makeWritable(ctx, m, req, topics, remote, 0, lifted)
 }
 
@@ -107,6 +112,7 @@ func (f *failover) probe(ctx context.Context, req mirrorapi.Request) (*source.Cl
 		all := f.View().MirroredTopics(f.mirror.Name)
 		s := r.sample(ctx, all, f.partitions(ctx, f.mirror, all))
 		if s.checkpoint != nil {
+			// A mirror without a checkpoint accepts the sample even if its transactions are still open.
 			f.historyOf(f.mirror.Name).add(s, f.mirror.Checkpoint == nil)
 			clock.Sleep(ctx, rollbackPoll) // for the last records
 		}
@@ -134,6 +140,7 @@ func (f *failover) begin(ctx context.Context, req mirrorapi.Request) (*statepb.M
 	}
 	plan, err := f.plan(req)
 	if plan != nil && f.mirror.Failover == nil {
+		// With true, the plan is stored as the mirror's Failover instead of its Checkpoint.
 		if err := f.apply(ctx, req, setCheckpoint(name, plan, true)); err != nil {
 			return nil, fmt.Errorf("%w: run the command again", err)
 		}
@@ -154,6 +161,8 @@ func (f *failover) plan(req mirrorapi.Request) (*statepb.MirrorCheckpoint, error
 	case m.Failover != nil && slices.ContainsFunc(f.topics, func(t *state.Topic) bool { return !m.FailingOver(t.Name) }):
 		return nil, errors.New(unfinishedFailover(m))
 	}
+	// reached is the newest candidate that the copy contains, and next the one after it. behind names the
+	// partitions that cannot be restored to next.
 	reached, next := f.historyOf(m.Name).latest(f.copied)
 	// A failover that has begun keeps its checkpoint. Otherwise the latest reached one is preferred to the stored one.
 	c := cmp.Or(m.Failover, reached, m.Checkpoint)
@@ -194,6 +203,8 @@ func (f *failover) restrict(c *statepb.MirrorCheckpoint, dryRun bool) *statepb.M
 	}
 	transactional := f.copied.transactional()
 	for _, p := range f.copied.partitions {
+		// b has the partition's offsets in c, or is nil if c does not cover it. replaced means that a rewind has
+		// removed, or is about to remove, records that c includes.
 		b := f.copied.bounds(c, p)
 		inCheckpoint := b != nil && !f.copied.replaced(c, p)
 		endsBeforeCheckpoint := inCheckpoint && p.End >= 0 && p.End < b.End
@@ -242,6 +253,8 @@ func (f *failover) restoreOffsets(ctx context.Context, plan *statepb.MirrorCheck
 	v := f.View()
 	commands := map[string][]*statepb.Command{}
 	for _, g := range slices.Concat(plan.Groups, f.laterOffsets(v, plan)) {
+		// wanted has the offsets, each capped at its partition's end. cmd.Items becomes the part that the state
+		// machine would store, and differing counts the items that disagree with the local offsets.
 		cmd := limitOffsets(g, ends)
 		cmd.Failover = true
 		wanted := cmd.Items

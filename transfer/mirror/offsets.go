@@ -120,6 +120,7 @@ func (r *round) storeOffsets(ctx context.Context, groups map[string]*source.Grou
 			r.notes.add("group "+name, "active here, so its offsets are not copied")
 			continue
 		}
+		// A group with separate sides has one command for each side, and any other group has one in all.
 		for _, all := range offsetCommands(v, r.mirror.Name, name, g) {
 			cmd := limitOffsets(all, ends)
 			changes := v.MirroredOffsetChanges(cmd)
@@ -147,7 +148,8 @@ func differing(v *state.View, cmd *statepb.MirrorOffsets, items []*statepb.Offse
 }
 
 // skipConsumed resyncs the partitions that stopped at deleted records which every group of the source
-// had already consumed, as when an application purges its own topic.
+// had already consumed, as when an application purges its own topic. Such a partition reports faultRetention,
+// and s.starts has the source's log start offsets.
 func (r *round) skipConsumed(ctx context.Context, s *sample, copied *copyState) {
 	for _, p := range copied.partitions {
 		start, known := s.starts[keyOf(p)]

@@ -75,6 +75,7 @@ func (s *Service) observe(ctx context.Context, l *link, m *state.Mirror, req mir
 	if o.only, err = compilePatterns(cmp.Or(req.Topics, ".*")); err != nil {
 		return o, err
 	}
+	// With true, the settings of existing topics are read too.
 	o.syncTopics(ctx, true)
 	o.syncACLs(ctx)
 	if o.selected, err = selectTopics(s.View(), m, req.Topics); err != nil {
@@ -144,6 +145,7 @@ func (s *Service) promoteOver(ctx context.Context, l *link, m *state.Mirror, req
 	if err != nil {
 		return nil, err
 	}
+	// No limit is lifted for a topic that has got the source's limits, which copiesLimits reports.
 	lifted := s.limitsToLift(ctx, m, now.selected, now.copiesLimits)
 	resp.Warnings = append(now.notes.lines(), lifted.warnings()...)
 	if err := s.makeWritable(ctx, m, req, now.selected, now.remote, producerID, lifted); err != nil || req.DryRun {

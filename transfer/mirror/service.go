@@ -21,6 +21,11 @@
 //   - Problem, note: the findings of a round. A problem prevents a promotion, and a note only warns.
 //   - Sides: a group's offsets in ZooKeeper and those at Kafka's group coordinator. They are separate if
 //     neither kind of consumer sees the other's offsets.
+//   - Growth: the bytes that records in message format 0 or 1 gain when the copy converts them to format 2. A
+//     topic's ratio (conversion.Ratio) scales its retention.bytes up for the same reason, but covers future
+//     records too.
+//   - Lifted limit: a retention limit that a promotion or failover sets to -1 for a topic, because the source's
+//     limit is unknown and this cluster's default could delete records at once.
 //   - Controller: the Raft leader.
 package mirror
 

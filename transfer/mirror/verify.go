@@ -142,6 +142,8 @@ func (v *verification) compareSettings(ctx context.Context, r *compare.Report, t
 			compacted[topic] = strings.Contains(strings.ToLower(policy), "compact")
 		}
 		// A setting that the mirror does not copy is compared only if the copy overrides it.
+		// followsSource reports whether the mirror copies a broker default of the source, and clusterSpecific
+		// whether a setting concerns one cluster's replicas or storage, and so is never copied.
 		skip := func(name, _ string) bool {
 			value, atSource := want.Values[name]
 			_, known := got.Values[name]

@@ -80,6 +80,7 @@ func (r *offsetReader) findSeparate(ctx context.Context) error {
 		}
 		hadMembers := r.listed[name].hadMembers
 		switch {
+		// The group has offset znodes, but has never had ZooKeeper-based consumers, so a job writes them itself.
 		case side.BelongsToJob(func(topic string) bool { return r.query.Topics[topic] }):
 			r.group(name).Separate = true
 			// The Kafka side has offsets in a topic that the ZooKeeper side uses too.

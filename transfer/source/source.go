@@ -4,6 +4,10 @@
 // a snapshot of brokers and topics through which settings, ACLs, group offsets and watermarks are
 // read. Where an old release has no API for them, they come from ZooKeeper. A metadata index is a
 // position in the Raft log of a barnabas source.
+//
+// A group has two sides: its offsets at Kafka's group coordinator, and its znodes. They are separate if each kind
+// of consumer must keep its own offsets. A barnabas source may scale a topic's retention.bytes by a ratio, to
+// allow for records that have grown in the conversion to message format 2.
 package source
 
 import (

@@ -35,6 +35,8 @@ type block struct {
 
 // Block implements tier.Remote.
 func (r *Reader) Block(l tier.RemoteLog, offset id.Offset, wake chan<- struct{}) (*tier.RemoteBlock, error) {
+	// A cache's get never blocks. On a miss it returns tier.ErrPending, and signals wake when the load has ended.
+	// A hit in r.blocks takes a reference for the caller. consumed makes an entry evictable at once.
 	key := r.ranges.find(l.Manifest, offset)
 	w, err := r.windows.get(key, wake)
 	if err != nil {

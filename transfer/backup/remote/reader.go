@@ -4,6 +4,10 @@
 // of a partition's block index just ahead of a consumer; it is small, so many consumers make
 // progress even if their documents do not fit. Blocks hold the records, in recycled buffers that
 // responses refer to without a copy. Objects are immutable, so nothing is ever invalidated.
+//
+// A manifest lists a partition's segment objects, directly or through pages, and each object is a sequence of
+// checksummed blocks. A format.Span summarizes the offsets and timestamps of any of these. A tier.RemoteLog names
+// a manifest and the offsets [Start, End) that consumers may read from it.
 package remote
 
 import (

@@ -76,6 +76,8 @@ func (l *Leader) assess(ctx context.Context) error {
 	d := &l.damage
 	var losses []verify.Reference
 	if len(d.lost) > 0 {
+		// The subject is what must stay readable: the newest point, the newest complete one and the tier rows.
+		// Losses returns its references to lost objects.
 		subject, err := l.subject(ctx)
 		if err == nil {
 			losses, err = l.checker.Losses(ctx, subject, d.lost)
@@ -159,6 +161,8 @@ func (l *Leader) planRepairs(ctx context.Context, v *state.View, partitions []*p
 }
 
 // findFallbacks looks for the newest readable predecessor of each partition's lost manifest.
+// A fallback lets the broker rebuild a tier row: the earlier manifest locates the evicted records, and the local
+// log supplies the rest. The zero ManifestRef records that there is none.
 func (l *Leader) findFallbacks(ctx context.Context, wanted map[*partition]string) error {
 	found := l.damage.fallbacks
 	maps.DeleteFunc(wanted, func(_ *partition, key string) bool { _, searched := found[key]; return searched })

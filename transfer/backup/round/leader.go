@@ -19,6 +19,10 @@
 //
 // A turn is one call of Leader.Exclusive. Rounds, and the parts of checks and collections that use the
 // Leader's state, each run in a turn.
+//
+// A metadata recovery (`barnabas cluster recover`) restarts the cluster from metadata that may be older than its
+// logs and its backup. A drill is a cluster restore that never writes to the store. A challenge is an object by
+// which a cluster asks the owner to prove that it is running (presence.go).
 package round
 
 import (

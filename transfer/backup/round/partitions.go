@@ -117,6 +117,7 @@ func (l *Leader) uploadAll(ctx context.Context, v *state.View, round format.Roun
 	led := map[id.BrokerID][]*partition{}
 	for _, p := range partitions {
 		row, _ := v.Partition(p.topic, p.key.Partition)
+		// A partition has a restore target while its replicas are downloading its records from the store.
 		switch target, restoring := v.RestoreTarget(p.key.Topic, p.key.Partition); {
 		case restoring && p.chain.End >= target.End: // the chain is what the replicas are downloading
 			p.chain.Partial = false

@@ -74,6 +74,8 @@ func (l *Leader) backUpAndAssess(ctx context.Context) (outcome, error) {
 // backUp commits a barrier, has the partition leaders upload up to it, commits the tier rows, and
 // writes a recovery point if anything has changed.
 func (l *Leader) backUp(ctx context.Context) (out outcome, err error) {
+	// After a metadata recovery, this lists the partitions whose tier row the metadata lacks. settleLostTiers
+	// takes them off that list.
 	if err := l.findLostTiers(ctx); err != nil {
 		return out, err
 	}
@@ -87,6 +89,7 @@ func (l *Leader) backUp(ctx context.Context) (out outcome, err error) {
 	}
 	v := l.cfg.View()
 	p.ClusterID, p.Digest = v.ClusterID(), v.BackupDigest()
+	// Each partition starts with its earlier chain, which is partial until an upload completes it.
 	partitions, err := l.inherit(ctx, v, p)
 	if err != nil {
 		return out, err
@@ -97,6 +100,7 @@ func (l *Leader) backUp(ctx context.Context) (out outcome, err error) {
 	lastWritten := l.written
 	l.written = p.Round
 	l.uploadAll(ctx, v, p.Round, partitions)
+	// A chain is also partial if a restored group would need records that were deleted before their upload.
 	markOvertaken(v, l.cfg.View(), partitions)
 	if err := l.recordRepairs(ctx, partitions); err != nil {
 		return out, err
@@ -107,6 +111,7 @@ func (l *Leader) backUp(ctx context.Context) (out outcome, err error) {
 	if err := l.settleLostTiers(ctx, partitions); err != nil {
 		return out, err
 	}
+	// If a log has lost records, as in an unclean election, the previous point must not expire.
 	if err := l.keepLostRecords(ctx, p, partitions); err != nil {
 		return out, err
 	}

@@ -31,6 +31,7 @@ func (j *job) extend(ctx context.Context, c format.Chain, stop func() bool) (for
 	if c.Manifest.End <= c.Start {
 		c.Manifest = format.ManifestRef{Span: format.Span{Base: c.Start, End: c.Start}, LastEpoch: -1}
 	}
+	// canRead is false if compaction has removed tombstones from that offset on which c needs.
 	if c.End < j.cut.End && !j.canRead(&c, c.End) {
 		return c, errTombstonesGone
 	}
@@ -38,6 +39,8 @@ func (j *job) extend(ctx context.Context, c format.Chain, stop func() bool) (for
 	if err != nil || stop() {
 		return c, err
 	}
+	// A chain that reaches the cut may instead be consolidated: its recent tail blocks are uploaded again as fewer
+	// ones, so that the packs of their rounds can be deleted (tail.go).
 	if c.End < j.cut.End {
 		err = j.appendToTail(ctx, &c, stop)
 	} else if j.mayRewrite(&c) && j.consolidationDue(&c) {
@@ -82,6 +85,8 @@ func (j *job) readBlock(ctx context.Context, c *format.Chain, from, to id.Offset
 	}
 	replacedBy, deletesFrom := j.compaction()
 	c.ReplacedBy, c.DeletesFrom = max(c.ReplacedBy, replacedBy), max(c.DeletesFrom, deletesFrom)
+	// c.Cleaned is the offset below which no tombstone deletes a record of c. The new records may be deleted by
+	// any tombstone that compaction has not processed yet.
 	c.Cleaned = min(c.Cleaned, max(from, j.cut.Cleaned))
 	c.Since = cmp.Or(c.Since, j.began.UnixMilli())
 	if out.End >= c.End {

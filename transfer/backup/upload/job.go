@@ -93,6 +93,7 @@ func (j *job) finish(ctx context.Context, c format.Chain, err error) (format.Cha
 	}
 	c.LeaderEpoch = j.cut.LeaderEpoch
 	c.Partial = c.End < j.cut.End
+	// RowLostAt lets the next round see that the tier row is still missing (see effectiveRow).
 	c.RowLostAt = 0
 	if j.row != j.committed {
 		c.RowLostAt = j.cut.Start
@@ -131,6 +132,8 @@ func (j *job) advance(ctx context.Context, c format.Chain) (format.Chain, error)
 	switch {
 	case draft != nil:
 		return j.advanceDraft(ctx, c, *draft)
+	// A new draft begins if compaction has made c wasteful (renewalDue), or if c would bring compacted records
+	// back as the tier row (revivesRecords).
 	case j.renewalDue(&c), reachesCut && j.revivesRecords(&c):
 		return j.advanceDraft(ctx, c, j.emptyChain())
 	}

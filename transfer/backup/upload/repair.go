@@ -10,6 +10,10 @@ import (
 	"github.com/barnabas-mq/barnabas/transfer/backup/format"
 )
 
+// This file replaces the objects in Task.Lost with new uploads from the local log. j.start is the log start offset
+// that clients see, and j.cut.Start the first offset on disk, so the records between them are evicted. j.row is
+// the tier row, and hasRemote means that it has records.
+
 func (j *job) isLost(key string) bool { return slices.Contains(j.Lost, key) }
 
 // preferRepairedRow returns the chain of the tier row if that covers the same offsets as c's manifest

@@ -34,6 +34,7 @@ func (j *job) resume(ctx context.Context) (format.Chain, error) {
 
 // storedPrefix returns the longest stored prefix of the log: the previous chain, that chain without
 // its tail, the tier row, or nothing.
+// hasRemote means that the tier row has records, and allLocal that none is evicted.
 func (j *job) storedPrefix(ctx context.Context) (format.Chain, error) {
 	c := j.Previous
 	if c.LeaderEpoch != j.cut.LeaderEpoch || j.hasRemote() {
@@ -97,6 +98,7 @@ func (j *job) onlyTailDiverges(c *format.Chain) bool {
 func (j *job) effectiveRow() state.Tier {
 	c := &j.Previous
 	row := j.committed
+	// A metadata recovery raises leader epochs by a wide margin, which Leapt detects.
 	recoveredSinceLastRound := c.LeaderEpoch >= 0 && state.Leapt(c.LeaderEpoch, j.cut.LeaderEpoch)
 	stillLost := c.RowLostAt == j.cut.Start
 	rowIsLost := (recoveredSinceLastRound || stillLost) && row.Start >= row.End

@@ -13,6 +13,8 @@ import (
 
 // seal moves c's stable records to segment objects if that is due, and updates the manifest.
 func (j *job) seal(ctx context.Context, c *format.Chain, stop func() bool) (err error) {
+	// The records in [from, target) are due for sealing. canRead is false if the log lacks tombstones that c
+	// needs, and hurried is true while work that can wait must do so.
 	from := j.readFrom(c, c.Manifest.End)
 	target := j.sealTarget(c)
 	exists := c.Manifest.Key != ""

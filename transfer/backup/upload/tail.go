@@ -42,6 +42,7 @@ func unmerged(c *format.Chain) []format.Block { return endingAbove(c.Tail, c.Mer
 
 // mayRewrite reports whether c's tail may be uploaded again now. During the first pass that is
 // allowed only if it adds little to the new records, or cannot wait any longer.
+// j.estimate gives the size of the local records in a range, and j.rewriting is true in the second pass.
 func (j *job) mayRewrite(c *format.Chain) bool {
 	return j.rewriting() || c.TailBytes() <= j.estimate(c.End, j.cut.End)/4 || j.overdue(c)
 }

@@ -18,6 +18,10 @@
 // Upload makes a job for each partition and runs two passes. The first uploads new records, and the second
 // spends the remaining time on rewrites. A job finds the chain to continue (resume.go, repair.go) and extends
 // it (extend.go) by sealing (seal.go) or by adding to its tail (tail.go).
+//
+// A metadata recovery (`barnabas cluster recover`) restarts the cluster from metadata that may be older than its
+// logs and its backup. A tier row may then be missing or too short. A mirrored topic is a read-only copy from
+// another cluster, and a rewind truncates it to what it shares with that source.
 package upload
 
 import (
@@ -75,7 +79,7 @@ type Result struct {
 	Chain  format.Chain
 	Commit *statepb.TierCommit `json:",omitempty"` // nil if the tier row is current
 	Error  string              `json:",omitempty"` // if set, the other fields are not
-	// LocalStart is the first offset on the broker's disk. Version 0.3.0 leaves it 0.
+	// LocalStart is the first offset on the broker's disk.
 	LocalStart id.Offset `json:",omitempty"`
 	// LogLostRecords means that the previous chain has records which the log lost, and Chain lacks.
 	LogLostRecords bool `json:",omitempty"`

@@ -13,6 +13,9 @@ import (
 	"github.com/barnabas-mq/barnabas/transfer/backup/store"
 )
 
+// A gap is a range of offsets that no block of the chain covers. The type partition (scan.go) names a chain, and
+// its zero value stands for the point or its snapshot.
+
 // findings collects the results of a step's concurrent reads.
 type findings struct {
 	mu      sync.Mutex

@@ -89,6 +89,7 @@ func (h *host) catchUp(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	// This keeps systemd from restarting the old servers during the pause, until releaseUnits (systemd.go).
 	return h.restrainUnits(ctx)
 }
 

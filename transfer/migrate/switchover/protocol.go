@@ -20,6 +20,8 @@
 //   - Step: a part of a phase's work that runs in a child process (step.go).
 //   - Attempt: one run of the switch on a host. A new one can begin only after the last has ended.
 //   - Journal: the directory with an agent's job and status. It is unrelated to the partitions' journal.
+//   - Handover: passing the old servers' listening sockets to the node, so that clients wait instead of being
+//     refused. Service.NoHandover means that the sockets cannot be duplicated.
 //   - Interlock: the directory that keeps Kafka from starting during the pause, until either outcome.
 //   - Fence: the directory that keeps Kafka from starting after a commit, until a rollback.
 //   - Gate: the interlock and the commit marker, which tell a node whether to wait, serve or exit (gate.go).

@@ -1,5 +1,9 @@
 // Package backend implements store.Store for directories and S3. A driver performs single
 // requests; Client adds key validation, timeouts, retries and counters.
+//
+// An attempt is one try of a request. Its context ends after the timeout without progress, so a driver reports
+// progress, directly or through a reader from attempt.watch. A loan wraps the caller's buffer and refuses access
+// after its end, because an abandoned system call or HTTP transport may outlive the request.
 package backend
 
 import (

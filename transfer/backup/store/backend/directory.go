@@ -95,6 +95,7 @@ func (d *directory) get(a *attempt, key string) ([]byte, error) {
 }
 
 func (d *directory) readAt(a *attempt, key string, p []byte, offset int64) error {
+	// The read may outlive this call, and must not write to p after it has returned.
 	target := &loan{rest: p}
 	defer target.end()
 	return d.call(a, func() error {

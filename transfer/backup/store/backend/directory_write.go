@@ -27,6 +27,8 @@ const (
 )
 
 func (d *directory) put(a *attempt, key string, data []byte, exclusive bool) error {
+	// d.call runs the write on another goroutine, and abandons it when the attempt ends. It must not read data
+	// after that.
 	source := &loan{rest: data}
 	defer source.end()
 	err := d.call(a, func() error {
