@@ -56,7 +56,7 @@ type Reason struct {
 // stops reports whether the problem keeps the node from serving clients.
 func (r Reason) stops() bool { return !r.Serves }
 
-// Node is the broker as the admin port uses it. Package node implements it.
+// Node is the broker as the admin port uses it. Package adminops implements it.
 type Node interface {
 	// Unready lists why this node cannot serve some or all clients.
 	Unready() []Reason
@@ -86,7 +86,7 @@ type Node interface {
 	usage.Cleaner
 }
 
-// Config is what a Console needs.
+// Config is what a Server needs.
 type Config struct {
 	Listen string // host:port; port 0 lets the system choose
 	// Network opens the port. Default machine.TCP.
@@ -143,7 +143,7 @@ type Server struct {
 	logLimit loglimit.Limit[refusal] // for failed handshakes and rejected requests
 }
 
-// New returns a Console that is not listening yet.
+// New returns a Server that is not listening yet.
 func New(cfg Config) *Server {
 	cfg.MaxConnections = cmp.Or(cfg.MaxConnections, 128)
 	if cfg.View == nil {
@@ -252,7 +252,7 @@ func (c *Server) logFailedHandshake(client net.Addr, err error) {
 		"address", client, "error", err)
 }
 
-// rejectCrossOrigin protects against CSRF. It lets GET requests pass, which Console.authorized covers.
+// rejectCrossOrigin protects against CSRF. It lets GET requests pass, which Server.authorized covers.
 func (c *Server) rejectCrossOrigin(serve http.Handler) http.Handler {
 	protection := http.NewCrossOriginProtection()
 	protection.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

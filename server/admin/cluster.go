@@ -13,7 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 )
 
-// These are the handlers of /v1/status and /v1/cluster. Console.register authorizes their requests.
+// These are the handlers of /v1/status and /v1/cluster. Server.register authorizes their requests.
 
 func (c *Server) status(w http.ResponseWriter, _ *http.Request) {
 	reply(w, http.StatusOK, c.cfg.Node.Status())

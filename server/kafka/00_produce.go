@@ -135,6 +135,7 @@ func (h *partitionHandlers) awaitOpen(ctx context.Context, items []partition.App
 		if h.opensIn(item) == 0 {
 			continue
 		}
+		// awaitReadable waits for the local view to show the partition, and for the log of a new one to open.
 		if item.Topic != "" { // nameTopics has waited for an unknown ID
 			w.awaitReadable(ctx, item.Topic, item.Partition)
 		}

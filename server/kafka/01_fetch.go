@@ -95,6 +95,8 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 		if !hasIdle { // an idle partition is an established one
 			h.awaitFetchable(ctx, &fr)
 		}
+		// A client without a session lists all its partitions each time. Its connection's listing still lets the
+		// idle ones be watched instead of read.
 		if turn == nil {
 			fr.Session = h.sessions.listing(c.fetchListing, len(fr.Items))
 		}

@@ -163,6 +163,7 @@ func knowsTimestamp(version int16, ts int64) bool {
 	case partition.TimestampEarliestPending:
 		return version >= 11
 	}
+	// Another cluster's mirror has sentinels of its own, which every version accepts.
 	_, ofMirror := kafkaext.ParseEndAt(ts)
 	return ofMirror
 }

@@ -239,6 +239,8 @@ func topicMetadata(v *state.View, c *call, req *kmsg.MetadataRequest, t *state.T
 	out.Partitions = make([]kmsg.MetadataResponseTopicPartition, 0, t.Partitions)
 	v.Partitions(t.Name, func(n int32, p *state.Partition) bool {
 		out.Partitions = append(out.Partitions, partitionMetadata(v, req.Version, t, n, p))
+		// Growth is the bytes that the partition's records gained in their conversion to message format 2, which
+		// retention.bytes does not count.
 		if len(p.Growth) > 0 && strings.HasPrefix(c.clientID, kafkaext.ClientPrefix) {
 			kafkaext.SetGrowth(&out.Partitions[n].UnknownTags, p.Growth)
 		}

@@ -105,6 +105,7 @@ func (h *groupHandlers) offsetCommit(ctx context.Context, c *call, req *kmsg.Off
 		resp.Topics = append(resp.Topics, t)
 	}
 	if len(cmd.Items) > 0 {
+		// The requester is the client that is charged for what the commit adds to the metadata.
 		h.commit(withRequester(ctx, c, req.Group), cmd, taken)
 	}
 	for _, code := range taken {

@@ -166,6 +166,8 @@ func (h *groupHandlers) fetchGroup(
 				p = offsetOf(o)
 				p.Metadata = new(string) // a znode holds no metadata
 			case ok:
+				// ForKafkaAPI keeps another application's v0 commit from moving the running Kafka-protocol
+				// members.
 				p = offsetOf(o.ForKafkaAPI())
 			case version == 0:
 				p.ErrorCode = kerr.UnknownTopicOrPartition.Code

@@ -86,6 +86,7 @@ func (h *transactionHandlers) initTransactionalID(
 	r, err := h.transactAsCoordinator(ctx, name, &statepb.Command{
 		Body: &statepb.Command_InitTransactionalId{InitTransactionalId: cmd},
 	})
+	// Before v4, a fenced producer gets INVALID_PRODUCER_EPOCH instead of PRODUCER_FENCED (KIP-588).
 	if f := transactionFault(r, err, req.Version >= 4); f != nil {
 		resp.ErrorCode = f.code
 		return

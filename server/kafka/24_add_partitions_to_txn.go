@@ -56,6 +56,7 @@ func (h *transactionHandlers) addPartitionsToTxn(ctx context.Context, _ *call, r
 		r, err := h.transactAsCoordinator(ctx, add.Id, &statepb.Command{
 			Body: &statepb.Command_AddToTransaction{AddToTransaction: add},
 		})
+		// Before v2, a fenced producer gets INVALID_PRODUCER_EPOCH instead of PRODUCER_FENCED (KIP-588).
 		if f := transactionFault(r, err, req.Version >= 2); f != nil {
 			code = f.code
 		}

@@ -131,6 +131,7 @@ func (h *transactionHandlers) abortHanging(
 // read_committed consumers.
 func (h *transactionHandlers) abort(ctx context.Context, t *state.Transaction) *fault {
 	r, err := h.transact(ctx, t.ID, t.Abort())
+	// false selects INVALID_PRODUCER_EPOCH instead of PRODUCER_FENCED.
 	if f := transactionFault(r, err, false); f != nil {
 		return f
 	}

@@ -145,6 +145,8 @@ func withRatio(
 	own := entry.Source == kmsg.ConfigSourceDynamicTopicConfig
 	scaled := strconv.FormatInt(ratio.Scale(limit, own), 10)
 	switch {
+	// A reader is another cluster's mirror. It gets the scaled limit, and in a tag the unscaled one with the
+	// ratio. Published means that an earlier migration may have scaled the topic's own limit already.
 	case kafkaext.IsReader(clientID):
 		ratio.Published = ratio.Published && own // an inherited limit may become the copy's own
 		entry.Value = &scaled

@@ -51,6 +51,7 @@ func (h *partitionHandlers) describeLogDirs(_ context.Context, c *call, req *kms
 	}
 	for l := range h.deps.Partitions.Logs(wanted) {
 		current := size{Partition: l.Partition, Size: l.Size, OffsetLag: l.Lag}
+		// Growth is the bytes by which a new replica would be larger, because it converts old message formats.
 		if l.Growth != 0 && c.clientID == display.CLIClient {
 			current.UnknownTags.Set(display.GrowthTag, binary.AppendVarint(nil, l.Growth))
 		}

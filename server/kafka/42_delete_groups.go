@@ -34,6 +34,7 @@ func (h *groupHandlers) deleteGroups(ctx context.Context, c *call, req *kmsg.Del
 		if out.Group == "" { // Kafka allows this ID, and here no such group can exist
 			out.ErrorCode = kerr.GroupIDNotFound.Code
 		} else {
+			// With version 1, this also requires that this broker is the coordinator.
 			out.ErrorCode = h.refuseGroup(v, out.Group, 1)
 		}
 		if out.ErrorCode == 0 {

@@ -84,6 +84,8 @@ func (h *topicHandlers) electLeaders(ctx context.Context, _ *call, req *kmsg.Ele
 
 // withoutServing responds with ELECTION_NOT_NEEDED for the partitions whose leaders serve, and returns
 // the others. The metadata does not show that, so it asks the leaders.
+// A partition is Unsure if it is not known which replica has the longest log, so its leader does not count as
+// serving. LogEnds returns -1 for a leader that does not serve.
 func (h *topicHandlers) withoutServing(ctx context.Context, v *state.View, open []openElection) (rest []openElection) {
 	var led []openElection
 	var asked []id.TopicPartition

@@ -76,6 +76,7 @@ const alterTries = 5
 
 // alterResource updates a resource's configuration by compare-and-set. decide derives the command
 // from the current configuration.
+// Its configKind maps the resource to a row, and validates the values (accept).
 func (h *configHandlers) alterResource(ctx context.Context, typ kmsg.ConfigResourceType, name string, validateOnly bool,
 	decide func(*state.Config, *configKind) (*statepb.SetConfig, *fault)) *fault {
 	k, ok := configKinds[typ]

@@ -53,6 +53,7 @@ func (h *groupHandlers) offsetDelete(ctx context.Context, _ *call, req *kmsg.Off
 	resp := req.ResponseKind().(*kmsg.OffsetDeleteResponse)
 	for try := 1; ; try++ {
 		v := h.deps.Views.View()
+		// With version 1, this also requires that this broker is the coordinator.
 		resp.ErrorCode = h.refuseGroup(v, req.Group, 1)
 		if resp.ErrorCode != 0 {
 			return resp

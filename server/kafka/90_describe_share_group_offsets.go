@@ -42,6 +42,7 @@ func (h *groupHandlers) describeShareGroupOffsets(
 	for i := range req.Groups {
 		g := kmsg.NewDescribeShareGroupOffsetsResponseGroup()
 		g.GroupID = req.Groups[i].GroupID
+		// With version 1, this also requires that this broker is the coordinator.
 		g.ErrorCode = h.refuseGroup(v, g.GroupID, 1)
 		if g.ErrorCode == 0 {
 			g.ErrorCode = proof

@@ -192,6 +192,7 @@ func (c *conn) read(ctx context.Context) error {
 		if err == nil {
 			limited, canReserve := c.sock.Wire.(netconn.ReservingConn)
 			if canReserve && !c.awaitsLogin() { // unauthenticated clients cannot reserve a connection slot
+				// The connection limit evicts silent and idle connections first, and this counts as activity.
 				limited.Asked()
 			}
 			sl, err = c.accept(ctx, &f)

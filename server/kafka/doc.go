@@ -12,7 +12,19 @@
 // unauthorized parts of a request before the handler runs, and adds their errors to the response.
 // topLevel and wholeRequest authorize a request as a unit, and eachOf and eachName item by item.
 // both chains two rules, unlessRefused omits item errors after a top-level error, and
-// filterResponse hides what the client may not see.
+// filterResponse hides what the client may not see. frames sets an API's largest request, and
+// deduplicated adds a function that removes repeated items before authorization.
+//
+// Handlers share these helpers:
+//   - propose commits a command, waiting for the client's timeout in milliseconds, or a default for 0.
+//     resultFault turns its outcome into a fault.
+//   - each and changeEach process the items of a request concurrently. changeEach waits for the other
+//     brokers to apply the changes only once, after the last item.
+//   - forward passes a group request to the coordinator. It returns false if the client must find the
+//     coordinator again.
+//   - chargeMutations charges partitions to the client's mutation quota. Its last argument says whether the
+//     client may be rejected with THROTTLING_QUOTA_EXCEEDED, instead of only throttled.
+//   - waiting marks time that the request time quota does not count, until its result is called.
 //
 // A row is a record in the metadata, which is full once it reaches max.metadata.bytes. The
 // Raft leader is the coordinator of all groups. An "old" or "legacy" consumer is

@@ -45,6 +45,7 @@ func (c *call) reserveResponse(ctx context.Context) bool {
 }
 
 // respond queues the response to a request, nil for none.
+// The call's loan is adjusted to cover the encoded response, and the outbox holds it until that is written.
 func (c *conn) respond(cl *call, resp kmsg.Response) {
 	if resp != nil {
 		c.last = cl

@@ -24,6 +24,7 @@ type effectiveConfig func(def *setting.Definition) string
 
 func (b *broker) effectiveConfig(v *state.View, overrides *state.Config) effectiveConfig {
 	return func(def *setting.Definition) string {
+		// The first synonym is the value in force. The replica count, 1, affects only min.insync.replicas.
 		return def.Canonical(b.topicSynonyms(v, def, overrides, 1)[0].value)
 	}
 }

@@ -54,9 +54,12 @@ func assemble(m machine.Machine, cfg config.Config, log *slog.Logger, trace *Tra
 			n.dir.Close()
 		}
 	}()
+	// A node that has lost its data and was started with --replace has an ID derived from the configured one. It
+	// joins through the other initial voters instead of being one.
 	if datadir.Replaces(n.dir.Directory, cfg.DirectoryID) {
 		cfg = membership.AsReplacement(cfg)
 	}
+	// A node that has joined a migrated cluster uses the defaults that the cluster kept from Kafka.
 	n.defaults, cfg, err = drift.LoadDefaults(n.dir, cfg)
 	if err != nil {
 		return nil, err
@@ -67,6 +70,7 @@ func assemble(m machine.Machine, cfg config.Config, log *slog.Logger, trace *Tra
 	if err != nil {
 		return nil, err
 	}
+	// The mark stays after a crash, and shows the next run that acknowledged writes may be missing.
 	if !cfg.Log.FlushOnAck {
 		if err := n.dir.SetUnsynced(true); err != nil {
 			return nil, err

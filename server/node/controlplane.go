@@ -159,6 +159,7 @@ func groupsConfig(g config.Groups, maxMetadata int) core.Config {
 		"downgrade": core.MigrateDown,
 		"disabled":  core.MigrateNone,
 	}[g.Migration]
+	// In core.Config, 0 selects the default, and a negative value means no delay.
 	c.InitialDelay = cmp.Or(c.InitialDelay, -1)
 	return c
 }
@@ -173,6 +174,7 @@ func (n *node) suspect(b id.BrokerID) {
 
 // provenDead reports a broker whose process is known to have ended to the local partition leaders,
 // the controller and Raft, which starts an election if that broker was its leader.
+// asked is the boot time at which the probe began. Only the broker epoch e is known to be dead.
 func (n *node) provenDead(b id.BrokerID, e id.BrokerEpoch, asked time.Duration) {
 	if !n.cfg.Failover.WaitForLease { // a proxy can imitate an exit; an early Raft election is safe either way
 		n.parts.ProvenDead(b, e, asked)

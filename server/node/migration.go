@@ -59,6 +59,7 @@ func (n *node) firstStart(ctx context.Context, manager *lifecycle.Systemd) error
 // leader to wait for.
 func (n *node) electAtOnce(ctx context.Context) {
 	if n.life.Await(ctx, n.life.Started) == nil {
+		// This starts an election unless a leader is known. The argument is a placeholder that names no node.
 		n.raft.LeaderIsDead("ZooKeeper")
 	}
 }

@@ -52,6 +52,7 @@ func (l offsetsLog) Append(ctx context.Context, batches []export.Batch) []error 
 		errs[i] = err
 		items[i] = partition.AppendItem{Topic: state.OffsetsTopic, Partition: b.Partition, Records: raw, Version: exportFormat}
 	}
+	// -1 is acks=all.
 	for i, res := range l.parts.Append(ctx, items, -1, exportWait) {
 		if errs[i] == nil {
 			errs[i] = res.Err

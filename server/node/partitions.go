@@ -22,6 +22,7 @@ func (n *node) assemblePartitions(disks []partition.Dir) (err error) {
 	for _, d := range disks[1:] { // the node cannot run without the first, which holds the metadata log
 		guarded = append(guarded, d.Path)
 	}
+	// The guard lets the disk watchdog fail the operations in a hung directory, which then goes offline alone.
 	n.diskGuard = diskguard.New(n.machine.FS, guarded)
 	n.holdHungDisks()
 	n.isolation = peers.NewIsolation(n.peers, n.clock, n.reporter.Lease)

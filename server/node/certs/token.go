@@ -17,6 +17,9 @@ import (
 )
 
 // Obtain obtains a certificate with the join token, unless this node has a valid one.
+// It tries the nodes of barnabas.join and the known Raft members until one signs, the cluster rejects the token,
+// or the node registers with the certificate that it has. The token is never sent: the request has a proof of its
+// possession, and the response is authenticated by it.
 func (cm *Manager) Obtain(ctx context.Context) error {
 	text, err := cm.token()
 	if text == "" {
@@ -96,6 +99,8 @@ func (cm *Manager) newToken(a *trust.Authority, of id.DirectoryID) string {
 
 // certified reports whether this node has a valid certificate. On an existing member it blocks
 // until the node registers or a peer reports that it was unregistered.
+// fingerprint identifies the CA that issued the join token. A certificate from the cluster counts only if this
+// node trusts that CA.
 func (cm *Manager) certified(ctx context.Context, fingerprint string) bool {
 	switch k := cm.Cluster.Keys(); {
 	case k == nil || !k.Foreign && !k.Trusts(fingerprint):

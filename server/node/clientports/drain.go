@@ -59,6 +59,8 @@ func liveBrokers(v *state.View) (n int) {
 }
 
 // lastGroupChange returns a number that changes with each registration, claim or release in the groups.
+// A claim is the znode with which a consumer owns a partition. The sides of a group are separate if its
+// ZooKeeper-based and its Kafka-protocol consumers share neither partitions nor offsets.
 func lastGroupChange(v *state.View, groups []string) (version uint64) {
 	addChildChanges := func(_ string, dir *state.Znode) bool {
 		version += uint64(dir.Stat.Cversion())

@@ -42,6 +42,8 @@ func OpenFilesFor(partitions int) int { return (6*partitions/1024 + 1) * 1024 }
 func AdminConnections() int { return OpenFiles() / 32 }
 
 // kafkaConnections bounds the connections of all Kafka listeners together.
+// An excess connection waits for a slot (Wait), and only complete requests count as activity when idle ones are
+// evicted (Asks). LimitConnections supplies the numbers.
 func (sv *Servers) kafkaConnections(ctx context.Context) (*connlimit.Limit, error) {
 	c := sv.Config.Network
 	ips := map[netip.Addr]int{}
@@ -100,6 +102,7 @@ func (sv *Servers) LimitConnections(v *state.View) {
 
 // zkConnections creates the ZooKeeper port's connection limit.
 func (sv *Servers) zkConnections() *connlimit.Limit {
+	// Without Wait, an excess connection is closed at once, so that its client tries another node.
 	l := connlimit.New(connlimit.Config{Clients: "zookeeper", Asks: true, Network: sv.Network, Log: sv.Log.With("component", "node")})
 	sv.zkLimit.Store(l)
 	sv.LimitConnections(sv.Raft.View())

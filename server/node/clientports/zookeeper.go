@@ -61,6 +61,7 @@ func (sv *Servers) listenZooKeeper() (net.Listener, error) {
 	if err != nil {
 		return nil, fmt.Errorf("ZooKeeper port: %w", err)
 	}
+	// With a TLS configuration, the one port accepts both TLS and plaintext.
 	return tlsfiles.Either(sv.zkConnections().Listener(l), withTLS, nil), nil
 }
 

@@ -91,6 +91,8 @@ type death struct {
 
 // service runs the controller for one term. It is used only in the callbacks of its term.Term, which
 // never run concurrently.
+// The controller does no I/O: Due asks it for decisions, proposes their commands in this term, and settled returns
+// each result to it.
 type service struct {
 	cfg        *ControllerConfig
 	term       *term.Term[*service]
@@ -162,6 +164,8 @@ func (d *Controller) Silence(session id.SessionID) (silent time.Duration) {
 
 // Run runs the controller for term n until ctx ends. The term's barrier entry must already be
 // applied.
+// The barrier is the first entry of the term. The time since a quorum last confirmed an earlier term bounds the
+// age of the leases that earlier leaders have granted, so the controller starts only once it knows that.
 func (d *Controller) Run(ctx context.Context, n id.Term) {
 	sinceOlderTerm, ok := d.prove(ctx, n)
 	if !ok {
@@ -175,6 +179,7 @@ func (d *Controller) Run(ctx context.Context, n id.Term) {
 		c.Spread = d.cfg.Spread
 		c.MaxMetadataBytes = d.cfg.MaxMetadataBytes
 		c.SetTimeouts(d.cfg.SessionTimeout, d.cfg.ApplyTimeout)
+		// The previous controller is fenced as soon as its lease has expired, without a whole session timeout.
 		c.SetPredecessor(d.succession.Load().predecessorIn(n))
 		if dead := d.lastDead.Load(); dead != nil && now-dead.at < deathProofTTL {
 			c.Dead(dead.broker, dead.epoch)

@@ -51,6 +51,7 @@ func (q *Quorum) Join(ctx context.Context, c *statepb.RegisterBroker) error {
 			// The offline broker must stay a member in order to return at another address, but Raft
 			// requires unique addresses.
 			q.cfg.Log.Warn("a new node has the address of an offline broker", "broker", b.ID, "address", s.Addr, "new", s.ID)
+			// For an existing member, AddNonvoter only changes the address.
 			if err := q.cfg.Raft.AddNonvoter(ctx, raftmeta.Server{ID: m.ID, Addr: placeholderAddress(m.ID)}); err != nil {
 				return err
 			}

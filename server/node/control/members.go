@@ -28,6 +28,7 @@ func (q *Quorum) readdress(ctx context.Context, v *state.View) {
 			continue
 		}
 		if now := address(b.Cluster.Host, b.Cluster.Port); now != m.Addr {
+			// For an existing member, AddNonvoter only changes the address. A voter keeps its vote.
 			if err := q.cfg.Raft.AddNonvoter(ctx, raftmeta.Server{ID: m.ID, Addr: now}); err != nil {
 				q.cfg.Log.Warn("a member's new address is not in the Raft configuration yet", "broker", b.ID, "address", now, "error", err)
 			}
@@ -68,6 +69,7 @@ func (q *Quorum) dismiss(ctx context.Context, v *state.View) (done bool) {
 
 // readmit adds back dismissed brokers that are running again, since they need the log to register.
 // It reports whether all were added.
+// QuorumConfig.Heard lists the nodes that gossip considers alive.
 func (q *Quorum) readmit(ctx context.Context, v *state.View) (done bool) {
 	done = true
 	for _, s := range q.cfg.Heard() {
@@ -122,6 +124,8 @@ type absence struct {
 // replace demotes a voter that has been unavailable for ReplaceAfter if there is a candidate, and
 // reports whether it did. Demotion comes first, because four voters with one down could not survive
 // another failure.
+// A candidate is a live, serving non-voter without a failed dial to or from a voter. A voter that still responds
+// is kept if the others would lack a majority without it (needed).
 func (q *Quorum) replace(ctx context.Context, surveyed []*memberStatus) bool {
 	if q.cfg.ReplaceAfter <= 0 {
 		return false

@@ -329,6 +329,8 @@ func Replaces(actual, configured id.DirectoryID) bool {
 }
 
 // Retire stores a new ID, derived from the current one. It takes effect at the next Open.
+// It serves a node with a configured ID that has lost its data. Raft must not see the old ID again, because it
+// would count on the lost log and votes.
 func (d *Dir) Retire() (id.DirectoryID, error) {
 	// A certificate that was made from the cluster secret names the old ID.
 	if err := d.FS.Remove(d.KeysFile()); err != nil && !errors.Is(err, vfs.ErrNotExist) {

@@ -18,6 +18,8 @@ type Member struct {
 
 // Objections describes each setting in which a new node is laxer than every member. Matching one
 // member suffices, so that a node can join during a rolling change.
+// Each entry of rules names a setting, and its laxer function is nil if a difference is only reported. Values are
+// compared by their meaning, which is the same for all spellings with the same effect.
 func Objections(own Values, members []Member) (out []string) {
 	members = references(members)
 	for _, r := range rules {

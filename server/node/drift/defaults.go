@@ -91,6 +91,7 @@ func (d *Defaults) inherit(kept map[string]string) error {
 
 // keptBy merges the defaults that are in force on the running members. Where they differ, the first
 // member decides. The result is not nil.
+// Only the brokers count, unless all are down (references).
 func (s *Service) keptBy(ctx context.Context, members []Member) (map[string]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, peers.QueryTimeout)
 	defer cancel()

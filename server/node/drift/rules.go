@@ -1,6 +1,6 @@
-// Package drift compares the settings that all nodes of a cluster should share. Each node applies
-// its own file, so one with other values can admit clients, or delete data on all replicas, that the
-// others would not. See docs/dev/design/membership.md.
+// Package drift compares the settings that all nodes of a cluster should share; drift is a difference
+// between them. Each node applies its own file, so one with other values can admit clients, or delete
+// data on all replicas, that the others would not. See docs/dev/design/membership.md.
 //
 // Values holds one node's settings, without secrets. Objections and Differences compare them.
 // Service exchanges them with the other nodes. Defaults gives a new node those of an adopted cluster.

@@ -94,6 +94,7 @@ func (d *description) restrictsClients() bool {
 }
 
 // values returns the settings that apply to the node.
+// rules (rules.go) lists the compared keys, each with the condition under which it has an effect.
 func (d *description) values() Values {
 	out := Values{}
 	for _, r := range rules {

@@ -25,6 +25,7 @@ const (
 )
 
 // outages lists the partitions that this node leads and clients cannot use. The result is shared.
+// If the scan blocks on a disk, it is the previous result.
 func (hm *Monitor) outages() []partition.Outage { return hm.outagesQuery.get(hm.scanOutages) }
 
 // WatchOutages keeps the scanner's timers running between health checks.

@@ -104,6 +104,7 @@ func (hm *Monitor) isOutsider(d id.DirectoryID) bool {
 
 // misdialed describes a recent connection from another cluster, or returns "". Only a sole voter can
 // be an accidental founder; elsewhere an unauthenticated dialer must not even affect /healthz.
+// A misdial is an incoming connection that was meant for another node or cluster.
 func (hm *Monitor) misdialed() string {
 	m, ok := hm.Cluster.LastMisdial()
 	if !ok || time.Since(m.At) > misdialLifetime || !hm.isOutsider(m.Directory) ||

@@ -95,6 +95,8 @@ func (hm *Monitor) handleGroupLogs(ctx context.Context, _ peer.Peer, payload []b
 }
 
 // groupLogs reports the group's partitions that are led here.
+// Begin is where a side without a commit started to read, and Skipped counts the records that it has missed
+// because retention overtook it. Inspections go to the largest lags first, for at most inspectionTime.
 func (hm *Monitor) groupLogs(ctx context.Context, req logsRequest) (logs []groupLog) {
 	kafka, v := hm.Ports.Kafka(), hm.Raft.View()
 	if kafka == nil {

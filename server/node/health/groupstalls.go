@@ -67,6 +67,8 @@ func (hm *Monitor) ledLog(v *state.View, tp id.TopicPartition) (stall.Log, bool)
 
 // movesElsewhere asks the other brokers about owners. A broker that fails or lacks the method adds no
 // moves, so it cannot hide a stall.
+// An owner is the group member that holds a partition, and a move is its fetch or commit of a new offset. An owner
+// that moves at another broker may only be working through a backlog there.
 func (hm *Monitor) movesElsewhere(ctx context.Context, owners []stall.Owner) (moves []stall.Move) {
 	payload, _ := json.Marshal(owners) // strings always encode
 	for _, response := range peers.Query[[]stall.Move](ctx, hm.Peers, peers.Request{Method: methodMoves, Payload: payload, Bulk: true}) {

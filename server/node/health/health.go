@@ -8,6 +8,10 @@
 // An admin.Reason describes one problem; with Serves set, it leaves the node ready. A withdrawn node
 // has stopped serving, so that the other nodes take over its partitions.
 //
+// A disk is stalled while an operation on it hangs (stall.go). A group stall is unrelated: records wait in a
+// partition that a live group has stopped reading (package stall). The sides of a group are its ZooKeeper-based
+// and its Kafka-protocol consumers, which count as one side unless the group keeps them separate.
+//
 // A gate is a rule that delays or rejects a request of a ZooKeeper-based consumer to make its
 // group's rebalance safe (docs/dev/design/zookeeper-groups.md).
 package health
@@ -145,6 +149,8 @@ func (hm *Monitor) Unready() []admin.Reason {
 }
 
 // recoveryReasons lists the partitions that are unavailable after a loss of metadata.
+// Awaited partitions wait for offline brokers whose logs may be longer. Astray ones have their records on none of
+// their assigned replicas.
 func (hm *Monitor) recoveryReasons() (why []admin.Reason) {
 	if waiting, brokers := hm.Parts.Awaited(); len(waiting) > 0 {
 		why = append(why, admin.Reason{
@@ -180,6 +186,7 @@ func (hm *Monitor) notServingReasons() (why []admin.Reason) {
 	if outside := hm.Life.JoinProblem.Text(); outside != "" {
 		say("membership", "%s", outside)
 	}
+	// A hole is Raft state that this node has lost and has yet to recover from its peers.
 	if hole := hm.Raft.Hole(); hole != "" {
 		say("memory", "%s", hole)
 	}

@@ -156,6 +156,8 @@ func (hm *Monitor) isolate(stalled map[string]vfs.Stall, brokers stepaside.Tally
 	for i, dir := range hm.Config.DataDirs {
 		guard := hm.guardOf(dir)
 		_, suspect := suspects[dir]
+		// While a directory waits for a disk, its leaders shrink no ISR, and its followers replace no failed
+		// leader.
 		hm.Parts.SetStalled(i, suspect || firstHangs || guard.Failed())
 		s, isStalled := stalled[dir]
 		situation := stepaside.Situation{

@@ -50,6 +50,7 @@ func (w Withheld) addUnpublished(v *state.View) {
 		if !v.HasConsumers(g.Group) {
 			return true
 		}
+		// A placeholder stands in for the group's Kafka-protocol members, and has no registration.
 		departed := slices.ContainsFunc(g.Members, func(m *state.Shown) bool {
 			_, registered := v.Znode(state.GroupDir(g.Group) + "/ids/" + m.ID)
 			return !registered && !m.Placeholder

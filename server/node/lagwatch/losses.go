@@ -21,6 +21,9 @@ import (
 // Compaction does not move the log start, and an operator's offset reset causes neither event.
 
 // loss is a position that the log start has overtaken.
+// It is compared with a watchedLog, whose start and previousStart are the log start at the last two samples.
+// seenAt is the number of the last sample that visited it; the tracker drops a loss that a visit of all groups
+// misses.
 type loss struct {
 	topicID id.TopicID
 	seenAt  int
@@ -90,7 +93,8 @@ func (t *tracker) undecidedGroups() map[string]bool {
 func (t *tracker) observeLoss(m *moment, side *groupcoord.LagSide, p *groupcoord.LagPartition, log *watchedLog) {
 	key := side.Key(p.TopicPartition)
 	l := t.lossOf(key)
-	// A group that has read everything can be one offset behind: see leftOnPurpose.
+	// A group that has read everything can be one offset behind, because the last offset is a transaction
+	// marker, or the application commits the offset of the record that it has processed.
 	isOvertaken := p.Committed >= 0 && p.Committed+1 < log.start
 	if l == nil {
 		if !isOvertaken || log.start == log.previousStart {

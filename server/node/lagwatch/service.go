@@ -181,6 +181,8 @@ func (s *Service) lookup(ctx context.Context, v *state.View, groups []string, ev
 }
 
 // requestsFor returns the request for each leader of a topic that counts for one of the groups.
+// Unless everything is set, it asks for a group's details only if the group lacks a commit in some partition,
+// whose lag then counts from its begin.
 func requestsFor(v *state.View, groups []string, everything bool) map[id.BrokerID]request {
 	topics, walker := groupcoord.TopicSet{}, groupcoord.LagWalker{View: v}
 	var detailed [][]byte

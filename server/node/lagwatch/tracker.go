@@ -79,6 +79,8 @@ func (m *moment) commitAge(p *groupcoord.LagPartition) time.Duration {
 }
 
 // watchedLog is a replica on this broker. Followers are watched too, so that ages survive a leader change.
+// arrivals maps each offset to the time at which the high watermark passed it. Below its unseenBelow, the replica
+// was not watched or not in sync, so those ages are lower bounds.
 type watchedLog struct {
 	topicID              id.TopicID
 	leads, inSync        bool

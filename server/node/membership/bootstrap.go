@@ -25,6 +25,7 @@ import (
 const contactPollInterval = 200 * time.Millisecond
 
 // contact describes the cluster that has looked for a member here in this run, or returns "".
+// SoughtBy is the last member that dialed this address and expected another data directory.
 func (mm *Manager) contact() string {
 	if p, ok := mm.Cluster.SoughtBy(); ok {
 		return fmt.Sprintf("cluster %.22q at %.260q", p.ClusterID, p.Addr) // unauthenticated input

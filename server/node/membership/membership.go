@@ -155,6 +155,9 @@ func (mm *Manager) joinThrough(ctx context.Context, seed string, me []byte) erro
 			seed, remote.Addr, err)
 	}
 	mm.Cluster.SetClusterID(remote.ClusterID) // to accept the leader's Raft streams
+	// This rejects a node whose settings would admit clients or delete data that every member's would not. It
+	// returns drift.ErrNewDefaults if the node must first restart with the defaults that a migrated cluster kept
+	// from Kafka.
 	if err := mm.Drift.CheckJoin(ctx, seed); err != nil {
 		return err
 	}

@@ -155,6 +155,8 @@ func (mm *Manager) registerOnce(ctx context.Context, first bool) (*lifecycle.Reg
 	if err := mm.Raft.WaitIndex(ctx, id.Index(res.Index)); err != nil {
 		return nil, err
 	}
+	// A data directory is rolled back if it was emptied or replaced by an older copy. The registration has
+	// reported that through KeepsLog, so the mark can go.
 	if err := mm.Raft.RollbackSettled(); err != nil { // its replicas have left their ISRs
 		return nil, err
 	}

@@ -45,6 +45,7 @@ func (src *Sources) starting() bool {
 }
 
 // followCounters copies the counters that the admin port also exports, and drops deleted topics.
+// To follow a counter is to give the activity recorder its present total.
 func (src *Sources) followCounters() {
 	if src.starting() {
 		return

@@ -3,7 +3,8 @@
 // metadata log. Both are safe for concurrent use.
 //
 // A mirror copies topics, with their settings, ACLs and consumer offsets, from another cluster, its source.
-// The partition leaders copy the records, and the control plane copies the rest.
+// The partition leaders copy the records, and the control plane copies the rest. Promotion ends the copying of
+// a topic and opens it to producers. Its preview shows where retention would then delete records.
 package mirroring
 
 import (

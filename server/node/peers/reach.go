@@ -55,6 +55,7 @@ func (nw *Network) Dial(ctx context.Context, d id.DirectoryID, addr string) erro
 }
 
 // reach probes nodes concurrently, and returns the failures along with this node's status.
+// Whole means that this node has lost no Raft state, so that it may vote.
 func (nw *Network) reach(ctx context.Context, others []raftmeta.Server) control.Reached {
 	r := control.Reached{
 		Serves: nw.Life.Serving.Load(),

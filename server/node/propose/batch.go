@@ -56,6 +56,8 @@ func (p *Proposer) committed(ctx context.Context, index id.Index, makesTopic boo
 	}
 }
 
+// awaitChange waits for the other live brokers to apply c: for up to othersLimit after the creation of a topic,
+// and otherwise for only administrativeLimit.
 func (p *Proposer) awaitChange(ctx context.Context, c change) {
 	ctx, cancel := context.WithDeadline(ctx, c.deadline)
 	defer cancel()

@@ -94,6 +94,7 @@ type outlierDetector struct {
 func (d *outlierDetector) Observe(r outlierRound, now time.Duration) {
 	faster := r.muchFasterPeers()
 	d.slowerThanAny.add(faster > 0)
+	// stepaside.Decide allows a demotion if a majority of all peers, including the silent ones, is much faster.
 	others := stepaside.Tally{Working: faster, Impaired: len(r.Peers) - faster, Unknown: r.Silent}
 	situation := stepaside.Situation{Fault: stepaside.SlowDisk, Action: stepaside.Demote, Others: others}
 	d.slowerThanMost.add(stepaside.Decide(situation) == stepaside.Go)

@@ -27,6 +27,7 @@ type Side struct {
 }
 
 // SidesOf returns the sides of a group that are in use, without their logs. now is the date.
+// A side's readers map each partition to its owner, and to the senders whose fetches can be that owner's.
 func SidesOf(v *state.View, group string, now time.Time) (sides []Side) {
 	g, exists := v.Group(group)
 	if !exists || g.Share {

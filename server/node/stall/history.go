@@ -83,6 +83,7 @@ type endHistory struct {
 }
 
 // recorder holds the history that belongs to no position.
+// The Detector embeds it, and Detector.mu guards it.
 type recorder struct {
 	partitions map[id.TopicPartition]*endHistory
 	activeAt   map[string]time.Duration // when a group last had members or committed

@@ -43,6 +43,8 @@ func (r readers) of(tp id.TopicPartition) *reader {
 // A claim is the ephemeral znode with which a ZooKeeper-based consumer owns a partition. A partition without
 // a known owner may be fetched by any member, and is unowned only if every member's assignment is complete.
 func readersOf(v *state.View, g *state.Group, fetches *fetchIndex) readers {
+	// A fetch can be a member's if it has that member's client ID and address (kafkaMember), or the group's name
+	// as its client ID, which is the default of a JVM consumer (namedAfterGroup).
 	named := newSender(namedAfterGroup, g.Name, "")
 	r := readers{
 		owned: map[id.TopicPartition]*reader{},

@@ -94,6 +94,8 @@ func (p *position) isAbandoned() bool {
 
 func (p *position) hasActiveOwner() bool { return p.reader.Member != "" && !p.reader.stopped }
 
+// isStalled applies the rule: records have waited without a move for stalledAfter, or for the shorter
+// abandonedAfter while the partition had no owner, or one that had stopped for a rebalance.
 func (p *position) isStalled(now time.Duration) bool {
 	return now-p.idleSince >= stalledAfter || now-max(p.idleSince, p.abandonedSince) >= abandonedAfter
 }
