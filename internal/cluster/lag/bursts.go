@@ -52,6 +52,8 @@ func (l timeline) cycleLoads(rate float64, now time.Duration) (loads []float64) 
 }
 
 // reliefHasLasted reports whether the member's load was below its rate before the measurement too, as far as that is known.
+// m.read must be set. m.cycles holds the result of cycleLoads, and endsSince is the earliest time for which the
+// load is known.
 func (m *member) reliefHasLasted() bool {
 	before := interval{-minOverload, 0}
 	return len(m.cycles) > 1 || m.timeline.endsSince() > before.from || m.timeline.load(before) < *m.read

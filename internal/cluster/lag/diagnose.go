@@ -46,6 +46,8 @@ func groupOf(m Measurement) *group {
 	for id := range end.Hosts {
 		memberOf(id)
 	}
+	// A member is partial if one of its partitions was not measured, or is hidden from the caller. Its rates then
+	// prove nothing.
 	for _, id := range slices.Concat(unmeasured, end.hiddenOwners) {
 		memberOf(id).partial = true
 	}

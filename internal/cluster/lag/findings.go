@@ -54,6 +54,8 @@ func (g *group) skipped() (text string, ago time.Duration) {
 }
 
 // causes tries those that stop a reader before those that compare rates, because a stopped reader is slow too.
+// In order, they are: members that keep leaving without progress, a scheduled job, a group without consumers,
+// repeated rebalances, and then for each member an obstacle, a stall, or else its rates.
 func (g *group) causes() []Finding {
 	if g.NoController {
 		return []Finding{{Unproven, "This node knows no controller. Without one, groups can neither commit nor rebalance, " +
@@ -146,6 +148,8 @@ func (g *group) atEnd() Finding {
 	var trailing []*track
 	for _, t := range g.tracks {
 		wait = max(wait, t.commitWait())
+		// The group has fetched everything, and has committed the last record's own offset. lagOfOne includes the
+		// transaction marker that may follow that record.
 		if t.trailsByOne() && t.lag() == t.lagOfOne() {
 			trailing = append(trailing, t)
 		}
@@ -182,6 +186,7 @@ func (g *group) neverCommitted() Finding {
 func (g *group) obstacles(m *member) (found []Finding) {
 	var quota *Quota
 	var throttled, waiting []*track
+	// A quota is a cause only if the commits follow the fetches. Otherwise it slows only the prefetching.
 	waitsForRecords := m.drainsBuffer()
 	for _, t := range m.behind {
 		f, repeats := t.repeatedFetch()

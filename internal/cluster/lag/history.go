@@ -179,6 +179,8 @@ type timeline struct {
 type interval struct{ from, to time.Duration }
 
 // timelineOf requires a track. rebalancedAt is the time of the last rebalance that interrupted the members.
+// Commits count from knownSince, before which the history of some track may lack them. A track is selfAssigned if
+// its group commits without members, so that its owner says nothing.
 func timelineOf(tracks []*track, rebalancedAt time.Duration) timeline {
 	// sameCommit allows for the time that one commit takes to reach all partitions.
 	const sameCommit = time.Second

@@ -80,6 +80,8 @@ func (m *member) catchesUp() bool {
 }
 
 // loads returns estimates of the records per second that the member gets in the long run. One cycle may be chance.
+// They are the measured rate (written), that rate corrected for a producer that stays with one partition (usual),
+// and the averages from one burst of writes to the next (cycles).
 func (m *member) loads() []float64 {
 	if len(m.cycles) > 1 {
 		return m.cycles
@@ -260,6 +262,7 @@ func (m *member) busyIntervals() []interval {
 	if len(busy) > 0 && m.id == "" && !l.hasAdvanced() { // it is not known where it began
 		return nil
 	}
+	// silence is how long records have waited without a commit, and expectedWait what the earlier commits allow.
 	if len(busy) == 0 || busy[len(busy)-1].to-busy[0].from < minInterval || m.silence() > m.expectedWait() {
 		return nil
 	}

@@ -19,6 +19,9 @@ const (
 	minLoop = 30 * time.Second
 )
 
+// g.size is the number of members at the end, g.length the duration of the measurement, and g.stableFor the time
+// since the last rebalance. longest stands for an infinite time.
+
 // departures returns the rebalances that removed a member within a time, oldest first.
 func (g *group) departures(within time.Duration) []Rebalance {
 	return slices.DeleteFunc(slices.Clone(g.Rebalances), func(r Rebalance) bool { return len(r.Left) == 0 || r.Ago > within })
@@ -121,6 +124,7 @@ func (g *group) commitsWithoutMembers() bool {
 }
 
 // isStopped reports whether the group has neither members nor another consumer that is connected or keeps committing.
+// Without members, all tracks belong to one stand-in with the ID "", which is g.members[0].
 func (g *group) isStopped() bool {
 	if g.size > 0 || g.commitsAdvanced() {
 		return false

@@ -52,6 +52,8 @@ func pointOf(at time.Duration, p Partition) point {
 }
 
 // track is a partition during the measurement. It has a point for the first and for the last sample.
+// The embedded past has its ends and commits as series over time. They begin before the measurement if the leader
+// has a history (hasHistory), and the leader has watched the partition since watchedSince.
 type track struct {
 	points []point
 	past

@@ -13,6 +13,8 @@ import (
 // can sustain.
 
 // compareRates explains the members that are behind although nothing keeps them from reading.
+// g.size is the number of members. If g.stableFor, the time since the last rebalance, is within g.length, the
+// group rebalanced during the measurement.
 func (g *group) compareRates(members []*member) (found []Finding) {
 	var slow, catchingUp []*member
 	peer, peerRate, mostHealthyLoad := g.healthyMembers()

@@ -34,6 +34,8 @@ func (m *member) expectedWait() time.Duration {
 }
 
 // batchTime estimates how long the member needs for the records that it may have taken on at its last commit.
+// recent holds the last few intervals between its commits, and the backlog at a time is the ends minus the
+// commits. Without an interval, it assumes the longest poll.
 func (m *member) batchTime() time.Duration {
 	l, recent := m.timeline, m.timeline.recent()
 	if len(recent) == 0 {

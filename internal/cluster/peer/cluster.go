@@ -342,6 +342,7 @@ func (c *Cluster) greet(raw net.Conn) {
 	case kindProbe, kindJoin:
 		nc.Close()
 	default:
+		// A copy of a running member is always refused. A Raft stream must also come from a confirmed incarnation.
 		if c.checkIncarnation(c.ctx, peer, kind == kindRaft) != nil { // the check logs it
 			nc.Close()
 			return

@@ -108,7 +108,7 @@ type conn struct {
 	ctx           context.Context // ended by fail
 	cancel        context.CancelCauseFunc
 	wake          chan struct{}
-	sending       transfer // owned by runWriter
+	sending       transfer // reports the progress of slow writes; owned by runWriter
 	receivedFrame bool     // owned by the reader
 
 	mu      sync.Mutex

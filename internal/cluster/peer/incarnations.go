@@ -61,6 +61,8 @@ type incarnationCheck struct {
 // incarnations records which process each member is. An incarnation is accepted if it is its directory's
 // confirmed or witnessed one. Any other that calls gets an entry in checks, with at most one probe running.
 // mu guards the maps and the checks in them.
+// A witness is another member that is asked which process responds at the address, when this node finds none
+// there.
 type incarnations struct {
 	mu        sync.Mutex
 	confirmed map[id.DirectoryID]uint64 // the last one that this node has found at the member's address

@@ -51,6 +51,8 @@ func inBackground(call func() ([]byte, error)) <-chan callResult {
 // CallOrRelay is CallBulk for a member that may be down or cut off, and a method of HandleRelayed. It tries the direct
 // link and the relays, and returns the first reply. It does not wait for a target that has exited (ErrExited), or
 // whose frames reach no member (ErrUnreachable).
+// A member is active (peerActive) if a frame from it has arrived within lease.Duration, and has exited if its host
+// has just closed a connection in an orderly way.
 func (c *Cluster) CallOrRelay(ctx context.Context, t Target, method string, payload []byte) ([]byte, error) {
 	_, target, err := c.resolve(t)
 	if err != nil {

@@ -191,6 +191,8 @@ func (c *Cluster) recheckConn(s *secured, kind byte, peer Peer) (expired bool, e
 
 // readCertificate verifies a peer's chain. A member's certificate expires only by a confirmed date.
 // That grants nothing, because a member keeps its access to Raft and renewal in any case.
+// A date is confirmed if a majority of the voters has reached it. card.Since is the metadata index at which the
+// holder was known to be a member.
 func (c *Cluster) readCertificate(keys *trust.Keys, shown []*x509.Certificate) (trust.Card, error) {
 	card, err := keys.Read(shown, c.cfg.Date.Now())
 	if err == nil && card.Expired && card.Since > 0 && c.cfg.Standing(card.Directory, card.Since) == Member {
@@ -218,6 +220,8 @@ func isDisconnect(err error) bool {
 var errPlain = errors.New("the remote node has no certificate: its cluster does not use TLS, or it belongs to no cluster yet")
 
 // secure performs the client TLS handshake, and verifies the server's certificate.
+// mayBeFreed means that DNS no longer lists the address, so an unrelated node may have it. On errPlain from a
+// blank certificate, the connection is returned too.
 func (c *Cluster) secure(ctx context.Context, nc net.Conn, keys *trust.Keys, mayBeFreed bool) (net.Conn, *trust.Card, error) {
 	conf := keys.Client(c.cfg.Directory)
 	if mayBeFreed { // another cluster that sees this node's certificate reports a conflict (LastMisdial)

@@ -211,6 +211,8 @@ func (s *serverConn) run(ctx context.Context, cancel context.CancelFunc, h handl
 	}
 	var b net.Buffers
 	var err error
+	// This refuses a copy of a member: another process with the same data directory responds at its address. Some
+	// methods also refuse a caller at whose address nothing responds.
 	if !h.open {
 		err = s.c.checkIncarnation(ctx, peer, s.c.requires(h.confirmation, peer.Directory))
 	}
