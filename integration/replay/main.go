@@ -11,7 +11,6 @@ import (
 	"io"
 	"os"
 
-	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -49,7 +48,7 @@ func replay(from, entries, to string) error {
 		} else if err != nil {
 			return err
 		}
-		st.Apply(id.Index(e.Index), id.Term(e.Term), e.Data)
+		applyEntry(st.Apply, e)
 		fmt.Fprintf(out, "%d %016x\n", e.Index, st.Hash())
 	}
 	if err := out.Flush(); err != nil || to == "" {
@@ -61,6 +60,12 @@ func replay(from, entries, to string) error {
 	}
 	_, err = st.Snapshot().WriteTo(snapshot)
 	return errors.Join(err, snapshot.Close())
+}
+
+// applyEntry infers the types of index and term. This file is also built in the trees of earlier releases,
+// where their package has another path.
+func applyEntry[Index, Term ~uint64](apply func(Index, Term, []byte) state.Applied, e entry) {
+	apply(Index(e.Index), Term(e.Term), e.Data)
 }
 
 func begin(snapshot string) (*state.State, error) {
