@@ -252,9 +252,6 @@ func TestCheckup(t *testing.T) {
 			}
 		}},
 		{"care Broker 2: The open file limit is 1,024", nil, func(n *fakeNode) { n.reports[1].Files = 1024 }},
-		{"care Broker 2: Offsets, groups, transactional ids and settings use", []*pb.Command{{Body: &pb.Command_SetConfig{SetConfig: &pb.SetConfig{Type: "clients", Name: "c", ZnodeVersion: -1}}}},
-			func(n *fakeNode) { n.reports[0].MaxMetadata, n.reports[1].MaxMetadata = 1<<20, 100 }},
-		{"care Broker 1: Znodes use", nil, func(n *fakeNode) { n.reports[0].MaxZnodes, n.reports[1].MaxZnodes = 10, 1<<20 }},
 		{"care Versions: Brokers run different versions: v1 on 1; v2 on 2.", []*pb.Command{upgraded}, nil},
 		{"care Topics: 1 topic with replication factor 1, where a disk failure loses records: one.", []*pb.Command{both, topic("one", 2)}, nil},
 		{"care Topics: 1 topic with min.insync.replicas equal to the replication factor", []*pb.Command{both, strict}, nil},

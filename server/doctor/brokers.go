@@ -8,7 +8,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
-	"github.com/barnabas-mq/barnabas/internal/cluster/usage"
 )
 
 const (
@@ -51,18 +50,6 @@ func (a *advice) brokers(reports []Report) {
 			a.add(adminapi.SeverityWarning, where, "The open file limit is %s, and each connection uses one file descriptor. "+
 				"Raise it (ulimit -n, or LimitNOFILE= in the systemd unit).", display.Thousands(int64(r.Files)))
 		}
-		if r.Limits == nil { // an older build
-			a.checkUsage(where, "Offsets, groups, transactional ids and settings", a.view.ClientBytes(), usage.MetadataKey, r.MaxMetadata)
-			a.checkUsage(where, "Znodes", a.view.ZnodeBytes(), usage.ZnodesKey, r.MaxZnodes)
-		}
-	}
-}
-
-// checkUsage warns when usage exceeds 90% of a limit.
-func (a *advice) checkUsage(where, what string, taken int, setting string, most int) {
-	if most > 0 && taken > most/10*9 {
-		a.add(adminapi.SeverityWarning, where, "%s use %s; new ones are rejected above %s. Delete some, or raise %s.",
-			what, display.Bytes(int64(taken)), display.Bytes(int64(most)), setting)
 	}
 }
 

@@ -51,9 +51,7 @@ type Facts struct {
 	Uncleanable    []string // the logs whose compaction keeps failing, each with its remedy
 	UncoveredHosts []string // the listeners whose certificate does not cover their advertised host
 
-	MaxMetadata, MaxZnodes int // limits on client-created bytes; 0 if unlimited or unknown
-
-	Limits []usage.Limit // supersedes MaxMetadata and MaxZnodes; nil from older builds
+	Limits []usage.Limit // the resources that all clients share
 }
 
 // Disk is one of log.dirs.

@@ -51,11 +51,9 @@ func (pg *Pages) report() console.Report {
 		History: pg.history.Samples(console.Subject{}),
 		Removed: pg.Health.Removed(),
 		Facts: doctor.Facts{
-			Clock:       pg.Clock.Now().UnixMilli(),
-			Files:       clientports.OpenFiles(),
-			OldFiles:    pg.OldFiles.Text(),
-			MaxMetadata: pg.Config.Topics.MaxMetadataBytes,
-			MaxZnodes:   pg.Config.ZooKeeperMaxBytes,
+			Clock:    pg.Clock.Now().UnixMilli(),
+			Files:    clientports.OpenFiles(),
+			OldFiles: pg.OldFiles.Text(),
 			Warnings: slices.Concat(
 				filecache.Failures(),
 				pg.Certs.Warnings(),
