@@ -178,7 +178,8 @@ func resumesOtherGroup(v *state.View, host, except string, p Position) (resumes 
 	return resumes
 }
 
-// publications counts the generations and view changes of the group that a client ID names.
+// publications counts how often the coordinator has changed what the consumers of a group see: by a new generation
+// (Number), or by new partitions for single members within one (Revision).
 func publications(g *state.ZooKeeperGroup) int32 {
 	if g == nil {
 		return 0
@@ -190,7 +191,7 @@ func publications(g *state.ZooKeeperGroup) int32 {
 // member list has changed since the previous fetch. Not every change of topics causes a rebalance.
 func (c *Conn) pause(v *state.View, g *state.ZooKeeperGroup, f Fetch, now time.Duration) *Delay {
 	// c.generation is 0 if the previous fetch saw no generation to compare with. IDs.Pzxid equals Zxid if
-	// consumers see the generation as a change of the member list.
+	// consumers see the generation as a change of the member list, and not only of the topics.
 	if g == nil || c.generation == 0 || publications(g) == c.generation || g.IDs.Pzxid != g.Zxid {
 		return nil
 	}

@@ -31,13 +31,13 @@ type ZooKeeperGroup struct {
 	SharedBecause string // why it is not Coordinated although its settings allow that
 	Nonconforming string // a member that did not follow its view; no views are used while it is registered
 
-	// KafkaSide summarizes the Kafka-protocol members that the views' targets leave a share for, in the
-	// coordinator's encoding.
+	// KafkaSide summarizes the Kafka-protocol members for which the views leave a share of the partitions. Like
+	// Strategy, it is stored for the coordinator, which alone interprets it.
 	KafkaSide string
 	// Omitted are the partitions that a shared generation's partition maps lack, because Kafka-protocol
-	// members held them. Such a generation bridges the wait for a busy member.
+	// members held them. Such a generation lets the consumers continue while a member is slow to release them.
 	Omitted PartitionSet
-	deleted []deletionMark // ascending by topic
+	deleted []deletionMark // the topics of earlier generations that were deleted, ascending
 }
 
 // Shown is a registration as members see it.
