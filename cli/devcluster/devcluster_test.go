@@ -348,8 +348,15 @@ func TestNodeFails(t *testing.T) {
 	t.Setenv("FAKE_MODE", "slow")
 	c = testConfig(t, 1)
 	c.ReadyTimeout = 15 * time.Second
-	if _, err := run(t, c); err == nil || !strings.Contains(err.Error(), "not ready within 15s: no leader") {
+	log := &testtool.Log{}
+	c.Log = slog.New(slog.NewTextHandler(log, nil))
+	err := Run(t.Context(), c, func(Cluster) { t.Error("the cluster is ready") })
+	if err == nil || !strings.Contains(err.Error(), "not ready within 15s: no leader") {
 		t.Errorf("%v", err)
+	}
+	// A remedy may need the running node, so the reason must appear before the timeout stops it.
+	if want := fmt.Sprintf("node 1, with admin port %d, is not ready yet: no leader", c.AdminPort); strings.Count(log.String(), want) != 1 {
+		t.Errorf("want %q once in:\n%s", want, log)
 	}
 }
 

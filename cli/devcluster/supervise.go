@@ -87,6 +87,9 @@ func (s *supervisor) cluster() Cluster {
 	return c
 }
 
+// explainAfter is how long nodes may take to become ready before the reason is shown.
+const explainAfter = 5 * time.Second
+
 // waitReady polls /readyz until all nodes are ready, one exits, or ReadyTimeout passes.
 func (s *supervisor) waitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, s.cfg.ReadyTimeout, fmt.Errorf("not ready within %s", s.cfg.ReadyTimeout))
@@ -95,8 +98,9 @@ func (s *supervisor) waitReady(ctx context.Context) error {
 	defer client.CloseIdleConnections()
 	poll := time.NewTicker(50 * time.Millisecond)
 	defer poll.Stop()
+	began := time.Now()
 	for _, ch := range s.children {
-		for reason := ""; ; {
+		for reason, shown := "", ""; ; {
 			if err := s.anyDead(); err != nil {
 				return err
 			}
@@ -106,6 +110,10 @@ func (s *supervisor) waitReady(ctx context.Context) error {
 			}
 			if ctx.Err() == nil { // keep the real reason rather than the timeout error
 				reason = why
+			}
+			if reason != shown && time.Since(began) >= explainAfter {
+				shown = reason
+				s.cfg.Log.Warn(fmt.Sprintf("node %d, with admin port %d, is not ready yet: %s", ch.ID, ch.Admin, reason))
 			}
 			select {
 			case <-poll.C:
