@@ -146,6 +146,47 @@ func TestUpgradedNodeWaitsWhileTheOthersServe(t *testing.T) {
 	})
 }
 
+// Only a voter can lead, so the one that waits must give its vote away.
+func TestOnlyVoterWaitsWhileTheOtherNodeServes(t *testing.T) {
+	virtual.Run(t, func(t *testing.T) {
+		c := prepareAtLowLevel(t, harness.Options{Nodes: 2, Joined: true}, state.MinServedLevel)
+		upgraded, other := c.Node(1), c.Node(2)
+		upgraded.Start()
+		upgraded.Init()
+		other.Start()
+		c.AwaitServing()
+		harness.CreateTopic(t, c.Brokers(), "t", 1, 2, nil)
+		upgraded.Stop()
+		startUpgraded(t, upgraded)
+		commitOffsetAt(t, []string{other.Kafka}, 1)
+		fixture.AwaitStatus(t, other, "/readyz", 200)
+
+		upgraded.Stop() // two voters would now lack a quorum
+		commitOffsetAt(t, []string{other.Kafka}, 2)
+		startUpgraded(t, upgraded)
+		wantOutput(t, true, fmt.Sprint("is at feature level ", state.MinServedLevel), "cluster", "level", "-a", upgraded.Admin)
+		fixture.AwaitStatus(t, upgraded, "/readyz?insync", 200)
+	})
+}
+
+// A controller fences nobody while half of the voters vote but send no heartbeats.
+func TestWaitingVotersGiveUpTheirPartitionsAfterAPowerCut(t *testing.T) {
+	virtual.Run(t, func(t *testing.T) {
+		c := prepareAtLowLevel(t, harness.Options{Nodes: 3}, state.MinServedLevel)
+		startNodes(c.Nodes...)
+		c.AwaitServing()
+		one := "1"
+		harness.CreateTopic(t, c.Brokers(), "t", fixture.Partitions, 3, map[string]*string{"min.insync.replicas": &one})
+		for _, n := range c.Nodes {
+			n.Kill()
+		}
+		c.Node(3).Start()
+		startUpgraded(t, c.Node(1), c.Node(2))
+		fixture.AwaitStatus(t, c.Node(3), "/readyz", 200)
+		fixture.Fill(t, c.Brokers()[2:], "t", 0, 1)
+	})
+}
+
 // A running node that does not support the level must neither be fenced nor be left behind.
 func TestLevelIsRefusedBesideNodesThatLackIt(t *testing.T) {
 	virtual.Run(t, func(t *testing.T) {

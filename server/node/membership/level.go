@@ -30,14 +30,43 @@ func (mm *Manager) awaitLevel(ctx context.Context) error {
 	for v := mm.Raft.View(); v.Level() < mm.Life.Levels.Min; v = mm.Raft.View() {
 		mm.waiting.Store(true)
 		mm.Life.JoinProblem.Set(fmt.Sprintf("the cluster is at feature level %d, and this version serves clients only from level %d on: "+
-			"once every running node has version 0.9.0 or later, run `barnabas cluster level` on any of them, which cannot be undone",
+			"once every running node has version 0.9.0 or later, run `barnabas cluster level` on this one, which cannot be undone",
 			v.Level(), mm.Life.Levels.Min))
-		if err := mm.Raft.WaitIndex(ctx, v.Index()+1); err != nil {
+		mm.fenceFormerProcess(ctx, v)
+		attempt, cancel := context.WithTimeout(ctx, reachPause)
+		err := mm.Raft.WaitIndex(attempt, v.Index()+1)
+		retryIsDue := attempt.Err() != nil && ctx.Err() == nil
+		cancel()
+		if err != nil && !retryIsDue {
 			return err
 		}
 	}
 	mm.Life.JoinProblem.Set("")
 	return nil
+}
+
+// fenceFormerProcess fences the row of this waiting node if a crash has left it live and the Raft leader serves. That
+// leader's controller fences nobody while half of the voters vote but send no heartbeats, as waiting nodes do.
+func (mm *Manager) fenceFormerProcess(ctx context.Context, v *state.View) {
+	b, known := v.BrokerByDirectory(mm.Dir.Directory)
+	if !known || b.Liveness != state.Live {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, peers.ProbeTimeout)
+	defer cancel()
+	leader, err := mm.Cluster.Probe(ctx, peer.ToDirectory(mm.Raft.Leader().ID))
+	if err != nil || leader.MinLevel > v.Level() {
+		return
+	}
+	if _, err := mm.Raft.ProposeRaw(ctx, fence(b, "its node waits for a higher feature level")); err != nil {
+		mm.Log.Debug("failed to fence this broker's former process; retrying", "error", err)
+	}
+}
+
+func fence(b *state.Broker, reason string) *statepb.Command {
+	return &statepb.Command{Body: &statepb.Command_FenceBroker{FenceBroker: &statepb.FenceBroker{
+		Broker: int32(b.ID), Epoch: uint64(b.Epoch), Reason: reason,
+	}}}
 }
 
 // ErrLevelFell makes node.Run start the node again, so that it waits with its replicas and ports closed. A node
@@ -121,9 +150,7 @@ func (s LevelSurvey) target(brokers []*state.Broker, requested, highest uint32) 
 func (s LevelSurvey) corrections(brokers []*state.Broker, level uint32) (commands []*statepb.Command) {
 	for _, b := range brokers { // first, so that no leadership moves to a node that is down
 		if b.Liveness == state.Live && !s.IsLive(b) {
-			commands = append(commands, &statepb.Command{Body: &statepb.Command_FenceBroker{FenceBroker: &statepb.FenceBroker{
-				Broker: int32(b.ID), Epoch: uint64(b.Epoch), Reason: "it was down when the feature level was raised",
-			}}})
+			commands = append(commands, fence(b, "it was down when the feature level was raised"))
 		}
 	}
 	for _, b := range brokers {
