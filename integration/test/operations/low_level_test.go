@@ -146,8 +146,8 @@ func TestUpgradedNodeWaitsWhileTheOthersServe(t *testing.T) {
 	})
 }
 
-// Only a voter can lead, so the one that waits must give its vote away.
-func TestOnlyVoterWaitsWhileTheOtherNodeServes(t *testing.T) {
+// The other node has no controller or coordinator until the remedy is applied.
+func TestLevelIsRaisedAtTheOnlyVoter(t *testing.T) {
 	virtual.Run(t, func(t *testing.T) {
 		c := prepareAtLowLevel(t, harness.Options{Nodes: 2, Joined: true}, state.MinServedLevel)
 		upgraded, other := c.Node(1), c.Node(2)
@@ -158,14 +158,10 @@ func TestOnlyVoterWaitsWhileTheOtherNodeServes(t *testing.T) {
 		harness.CreateTopic(t, c.Brokers(), "t", 1, 2, nil)
 		upgraded.Stop()
 		startUpgraded(t, upgraded)
-		commitOffsetAt(t, []string{other.Kafka}, 1)
-		fixture.AwaitStatus(t, other, "/readyz", 200)
-
-		upgraded.Stop() // two voters would now lack a quorum
-		commitOffsetAt(t, []string{other.Kafka}, 2)
-		startUpgraded(t, upgraded)
 		wantOutput(t, true, fmt.Sprint("is at feature level ", state.MinServedLevel), "cluster", "level", "-a", upgraded.Admin)
 		fixture.AwaitStatus(t, upgraded, "/readyz?insync", 200)
+		fixture.AwaitStatus(t, other, "/readyz", 200)
+		commitOffsetAt(t, []string{other.Kafka}, 1)
 	})
 }
 

@@ -45,19 +45,6 @@ func nextPromotion(surveyed []*memberStatus, target int) *memberStatus {
 	return eligible[0]
 }
 
-// heirOfOnlyVoter returns a broker that can lead in place of the only voter, or nil.
-func heirOfOnlyVoter(surveyed []*memberStatus) *memberStatus {
-	if len(voters(surveyed)) != 1 {
-		return nil
-	}
-	for _, s := range candidates(surveyed) {
-		if s.coordinates() && s.Whole {
-			return s
-		}
-	}
-	return nil
-}
-
 // nextDemotion returns the voter to demote if there are more than target. It prefers unresponsive
 // nodes, then the one that leaves the best placement, then controller-only ones, and never picks self.
 func nextDemotion(self id.DirectoryID, surveyed []*memberStatus, target int) (spare *memberStatus) {

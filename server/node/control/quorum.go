@@ -54,8 +54,7 @@ type QuorumConfig struct {
 	YieldPartitions func(context.Context, *state.View)
 	// ReplaceAfter is how long a voter may be unavailable before it is replaced. 0 means never.
 	ReplaceAfter time.Duration
-	// MinLevel is the lowest feature level at which this node serves clients. Below it, the node waits: it runs no
-	// controller or coordinator, and so must let a node lead that serves the cluster's level.
+	// MinLevel is the lowest feature level at which this node serves clients.
 	MinLevel uint32
 	Log      *slog.Logger
 }
@@ -182,10 +181,6 @@ func (q *Quorum) Run(ctx context.Context) {
 		if toPromote == nil && toDemote == nil {
 			toPromote = nextRackPromotion(q.cfg.Self, surveyed, target)
 		}
-		waitsForLevel := v.Level() < q.cfg.MinLevel
-		if toPromote == nil && waitsForLevel {
-			toPromote = heirOfOnlyVoter(surveyed)
-		}
 		betterConnected, stays := betterConnectedLeader(q.cfg.Self, whyUnreachable == "", surveyed)
 		q.stays.Store(stays && ctx.Err() == nil)
 		successor := readySuccessor(q.cfg.Self, surveyed)
@@ -209,11 +204,7 @@ func (q *Quorum) Run(ctx context.Context) {
 				"correct cluster.advertised.listener or check the network",
 				"next", betterConnected.ID, "why", whyUnreachable, "unreachable_from", unreachableFrom(surveyed, q.cfg.Self))
 			err = q.cfg.Raft.TransferTo(ctx, betterConnected.Server)
-		case successor != nil && waitsForLevel && len(voters(surveyed)) == 2:
-			// After a transfer both would remain voters, and the failure of either would cost the quorum.
-			q.cfg.Log.Info("leaving the only vote to a node that serves the cluster's feature level", "next", successor.ID)
-			err = q.changeVoters(ctx, func() error { return q.cfg.Raft.DemoteVoter(ctx, q.cfg.Self) })
-		case successor != nil && waitsForLevel:
+		case successor != nil && v.Level() < q.cfg.MinLevel:
 			q.cfg.Log.Info("transferring Raft leadership to a voter that serves the cluster's feature level", "next", successor.ID)
 			err = q.cfg.Raft.TransferTo(ctx, successor.Server)
 		case successor != nil && isControllerOnly(q.cfg.Self, surveyed):
