@@ -30,6 +30,7 @@ release-clients: test-brokers optional-tools
 	@$(RELEASE_TEST) $(call tagged,release,$(call except,$(OPERATIONS) $(WITH_OWN_TARGET)))
 
 release-operations: test-brokers optional-tools
+	@tools/fetch.sh kafka-3.9.1
 	@$(RELEASE_TEST) $(call tagged,release,$(OPERATIONS))
 
 release-compat: test-brokers optional-tools

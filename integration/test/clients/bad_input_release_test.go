@@ -75,8 +75,12 @@ func residentMemory(t *testing.T, to fixture.Target) map[int]int64 {
 // compressing the full size takes minutes.
 func gzipOfZeros(t *testing.T, mebibytes int) []byte {
 	var packed bytes.Buffer
-	w, zeros := gzip.NewWriter(&packed), make([]byte, 1<<20)
-	_, err := w.Write(zeros)
+	w, err := gzip.NewWriterLevel(&packed, gzip.BestCompression) // the default level gives only half the ratio
+	if err != nil {
+		t.Fatal(err)
+	}
+	zeros := make([]byte, 1<<20)
+	_, err = w.Write(zeros)
 	err = errors.Join(err, w.Flush())
 	blocksEnd := packed.Len()
 	if err := errors.Join(err, w.Close()); err != nil {

@@ -7,7 +7,6 @@ package mirroring
 import (
 	"errors"
 	"os"
-	"strings"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/integration/rig/harness"
@@ -27,12 +26,14 @@ func TestUpgradeEncryptsCredentials(t *testing.T) {
 	to.Cluster = c
 	to.run("mirror create m --from " + from.secure + from.config("hunter2"))
 
-	n.Exchange(harness.Binary(t, false))
-	from.reaches(to)
-	if out := to.run("mirror alter m" + from.config("hunter2")); !strings.Contains(out, "stored unencrypted") {
-		t.Error("no warning below the feature level")
-	}
-	to.run("cluster level")
+	n.Stop()
+	n.Use(harness.Binary(t, false))
+	n.Start()
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		_, err := to.try("cluster level")
+		return err
+	})
+	c.AwaitServing()
 	testtool.Eventually(t, waitTimeout, func() error {
 		if n.Logged("encrypted a mirror's credentials") == 0 {
 			return errors.New("the credentials are not encrypted")

@@ -17,7 +17,10 @@ import (
 func TestSettingsAreComparedWithVersion090(t *testing.T) {
 	t.Parallel()
 	old, _ := harness.OfCommit(t, releases.Named("0.9.0").Commit)
-	c := harness.Start(t, harness.Options{Nodes: 3, Binary: old, Properties: map[string]string{"log.retention.hours": "-1", "min.insync.replicas": "2"}})
+	c := harness.Start(t, harness.Options{Nodes: 3, Binary: old, Properties: map[string]string{
+		"log.retention.hours": "-1", "min.insync.replicas": "2",
+		"broker.session.timeout.ms": "6000", // the default of 0.9.0 really differs
+	}})
 	n := c.Node(3)
 	n.Kill()
 	n.Replace()

@@ -38,7 +38,7 @@ func TestKeyFilesArePrivate(t *testing.T) {
 // node that was offline during the rotation rejoins with a token.
 func TestPlainClusterGetsCertificates(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Nodes: 3})
+	c := harness.Start(t, harness.Options{Nodes: 3, Properties: map[string]string{"barnabas.cluster.secret": ""}})
 	harness.CreateTopic(t, c.Brokers(), "t", 6, 3, nil)
 	var h check.History
 	p := harness.Produce(t, c.Brokers(), "t", &h, harness.ProducerOptions{})
