@@ -42,7 +42,9 @@ func TestAdminTools(t *testing.T) {
 	tool("Completed Updating config", config, zk("--alter", "--entity-type", "clients", "--entity-name", "c1", "--add-config", "producer_byte_rate=1024")...)
 	tool("producer_byte_rate=1024", config, zk("--describe", "--entity-type", "clients")...)
 	tool("Completed Updating config", config, zk("--alter", "--entity-type", "users", "--entity-name", "alice", "--add-config", "consumer_byte_rate=5")...)
-	tool("NoAuth", config, zk("--alter", "--entity-type", "users", "--entity-name", "alice", "--entity-type", "clients", "--entity-name", "c", "--add-config", "consumer_byte_rate=5")...)
+	aliceOnC := []string{"--entity-type", "users", "--entity-name", "alice", "--entity-type", "clients", "--entity-name", "c"}
+	tool("Completed Updating config", config, zk(append(aliceOnC, "--alter", "--add-config", "consumer_byte_rate=6")...)...)
+	tool("alice.*client-id 'c'.*consumer_byte_rate=6", config, zk(append(aliceOnC, "--describe")...)...)
 	tool("(?s)alice.*consumer_byte_rate=5", config, zk("--describe", "--entity-type", "users")...)
 	tool("Created preferred replica election path", "kafka.admin.PreferredReplicaLeaderElectionCommand", zk()...)
 	tool("Successfully started reassignment", "kafka.admin.ReassignPartitionsCommand", zk("--execute", "--reassignment-json-file", plan)...)
