@@ -56,6 +56,13 @@ func (m *Manager) reconcile(ctx context.Context) {
 	}
 }
 
+// directoryOnline asks for a scan, because scans and deletions skip a log directory while it is offline.
+// It may still hold the logs of replicas that were reassigned meanwhile.
+func (m *Manager) directoryOnline() {
+	m.work.everything()
+	m.work.wake()
+}
+
 // scan looks for unknown directories. The first scan completes the startup.
 func (m *Manager) scan(v *state.View) {
 	m.deleter.ScanUnknown(v)
