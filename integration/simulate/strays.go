@@ -1,6 +1,8 @@
 package main
 
 import (
+	"errors"
+	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -13,7 +15,10 @@ import (
 
 // removeStrays deletes the records that brokers have kept after an unclean election. Health
 // checks fail until an operator has dealt with them (docs/guide/disks.md).
-func (r *run) removeStrays() {
+//
+// It returns an error if a node has neither deleted nor reported the log of a former replica. A node finds
+// such a log only after its log directory has returned, so it can pass a health check in between.
+func (r *run) removeStrays() (unreported error) {
 	var lossy []partitionID
 	r.mu.Lock()
 	for _, p := range r.probes {
@@ -25,26 +30,28 @@ func (r *run) removeStrays() {
 	for _, n := range r.memberNodes() {
 		for _, dir := range r.dirs[n.ID] {
 			for _, path := range list(n, filepath.Join(dir, "partitions"), "") {
-				if slices.ContainsFunc(lossy, func(p partitionID) bool { return r.isStray(n, path, p) }) {
-					r.must(vfs.RemoveAll(n.FS(), path))
-					r.must(n.FS().SyncDir(filepath.Dir(path)))
+				for _, p := range lossy {
+					unreported = errors.Join(unreported, r.removeStray(n, path, p))
 				}
 			}
 		}
 	}
+	return unreported
 }
 
-// isStray reports whether path has records of p that were set aside, or is the log of a former
-// replica that the node has kept and reported.
-func (r *run) isStray(n *harness.Node, path string, p partitionID) bool {
+// removeStray deletes path if it has records of p that were set aside, or is the log of a former replica that the
+// node has reported. It returns an error for such a log that the node has not reported.
+func (r *run) removeStray(n *harness.Node, path string, p partitionID) error {
 	name := filepath.Base(path)
-	switch {
-	case name != p.String():
-		return isSetAside(name, p)
-	case !leftAfterUncleanElection(r.monitor.row(p), n.ID):
-		return false
+	formerReplica := name == p.String() && leftAfterUncleanElection(r.monitor.row(p), n.ID)
+	if formerReplica && n.Logged(path+" ", "the partition is not assigned to this broker") == 0 {
+		return fmt.Errorf("node %d has neither deleted nor reported %s", n.ID, path)
 	}
-	return n.Logged(path+" ", "the partition is not assigned to this broker") > 0
+	if formerReplica || isSetAside(name, p) {
+		r.must(vfs.RemoveAll(n.FS(), path))
+		r.must(n.FS().SyncDir(filepath.Dir(path)))
+	}
+	return nil
 }
 
 func isSetAside(directory string, p partitionID) bool {
