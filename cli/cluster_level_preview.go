@@ -8,6 +8,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/connect"
 	"github.com/barnabas-mq/barnabas/cli/output"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // previewLevel implements `cluster level --dry-run`. It only reads the status: an older node would
@@ -26,9 +27,13 @@ func previewLevel(ctx context.Context, out *output.Printer, admin *connect.Admin
 		return err
 	}
 	var supported uint32 // by all live and waiting nodes
+	tooLowToServe := requested != 0 && requested < state.MinServedLevel
 	for _, b := range status.Brokers {
 		switch {
 		case !b.Live && !b.Waiting:
+		case b.Waiting && tooLowToServe:
+			return fmt.Errorf("cluster level: broker %d serves clients only from feature level %d on: choose that or a higher one",
+				b.ID, state.MinServedLevel)
 		case b.MaxLevel < requested:
 			return fmt.Errorf("cluster level: broker %d supports levels up to %d, not %d: upgrade it first", b.ID, b.MaxLevel, requested)
 		case supported == 0 || b.MaxLevel < supported:

@@ -17,6 +17,8 @@ func TestLevelDryRunOnlyReads(t *testing.T) {
 		{upgraded + `,{"id":2,"live":true,"maxLevel":7}`, "8", "broker 2 supports levels up to 7, not 8"},
 		{upgraded + `,{"id":2,"maxLevel":7}`, "0", "offline broker 2"},
 		{`{"id":1,"waiting":true,"maxLevel":8}`, "0", "from 6 to 8"},
+		{`{"id":1,"waiting":true,"maxLevel":12}`, "10", "serves clients only from feature level 11 on"},
+		{`{"id":1,"waiting":true,"maxLevel":12}`, "11", "from 6 to 11"},
 	} {
 		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.Method != http.MethodGet {
