@@ -202,7 +202,8 @@ func TestStartDoesNotWaitForAFailingMember(t *testing.T) {
 	w.join(2, "t:1", predict.Range).throws[beforeRelease] = true
 	m := w.jvm("t:1", predict.Range)
 	m.start()
-	if w.pass(5 * time.Second); len(m.owned) != 2 {
+	w.pass(5 * time.Second)
+	if len(m.owned) != 2 {
 		t.Error(w.assignments())
 	}
 }

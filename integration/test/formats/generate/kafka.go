@@ -47,7 +47,8 @@ func connect(ctx context.Context, contents *formats.Contents) (_ *writer, err er
 		}
 	}
 	apis, err := w.admin.ApiVersions(ctx)
-	if w.apis = apis[1]; err != nil || w.apis.Err != nil {
+	w.apis = apis[1]
+	if err != nil || w.apis.Err != nil {
 		return nil, errors.Join(err, w.apis.Err)
 	}
 	w.zooKeeper, _, err = zk.Connect([]string{zooKeeperAddress}, 30*time.Second, zk.WithLogger(log.New(io.Discard, "", 0)))

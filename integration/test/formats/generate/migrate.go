@@ -60,7 +60,9 @@ func (n *node) migrate(ctx context.Context, jars string, contents *formats.Conte
 	w.close()
 	const terminated = 128 + int(syscall.SIGTERM) // the JVM's exit code after a clean shutdown
 	err = kafka.Stop(time.Minute)
-	if exit, ok := errors.AsType[*exec.ExitError](err); err != nil && (!ok || exit.ExitCode() != terminated) {
+	exit, exited := errors.AsType[*exec.ExitError](err)
+	shutDownCleanly := exited && exit.ExitCode() == terminated
+	if err != nil && !shutDownCleanly {
 		return fmt.Errorf("stopping Kafka: %w", err)
 	}
 	zooKeeper.Kill()
