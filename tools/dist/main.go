@@ -45,8 +45,7 @@ func selectTarget(name string) error {
 }
 
 func main() {
-	r := release{}
-	flag.StringVar(&r.root, "root", "../..", "the repository")
+	r := release{root: "../.."}
 	flag.StringVar(&r.out, "out", "../../dist", "output directory; its contents are deleted")
 	flag.StringVar(&r.pgo, "pgo", "off", "CPU profile for profile-guided optimization, relative to the repository")
 	flag.StringVar(&r.prebuilt, "binary", "",

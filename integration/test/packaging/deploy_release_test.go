@@ -43,9 +43,10 @@ func previousRelease(t *testing.T) string {
 	return out
 }
 
+// packageBinary runs the packaging tool of the checkout source, because each release packages its own set of files.
 func packageBinary(t *testing.T, source, binary, out string) {
-	execute(t, "go", "-C", filepath.Join(testtool.Root(t), "tools", "dist"), "run", ".", "-only", "linux/amd64",
-		"-root", source, "-binary", binary, "-out", out, "-helm", filepath.Join(testtool.Dir(t), "bin", "helm"))
+	execute(t, "go", "-C", filepath.Join(source, "tools", "dist"), "run", ".", "-only", "linux/amd64",
+		"-binary", binary, "-out", out, "-helm", filepath.Join(testtool.Dir(t), "bin", "helm"))
 }
 
 func execute(t *testing.T, args ...string) {
