@@ -23,6 +23,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -224,6 +225,15 @@ func TestClusterAtALowLevelOpensWhole(t *testing.T) {
 						fixture.AwaitStatus(t, n, "/readyz", 200)
 					}
 				}
+				var logOperations atomic.Int32
+				for _, n := range c.Nodes {
+					n.Machine().Observe = func(op vfs.Op) func() {
+						if strings.Contains(op.Name, filepath.Join("partitions", "t-")) {
+							logOperations.Add(1)
+						}
+						return nil
+					}
+				}
 				startNodes(c.Nodes...)
 				awaitReady(c.Nodes)
 				harness.CreateTopic(t, brokers, "t", fixture.Partitions, int16(len(brokers)), nil)
@@ -233,7 +243,6 @@ func TestClusterAtALowLevelOpensWhole(t *testing.T) {
 				if _, err := session.Create("/lock", nil, zk.FlagEphemeral, zk.WorldACL(zk.PermAll)); err != nil {
 					t.Fatal(err)
 				}
-				var logOperations atomic.Int32
 				for _, n := range c.Nodes {
 					if test.killed {
 						n.Kill()
@@ -241,14 +250,8 @@ func TestClusterAtALowLevelOpensWhole(t *testing.T) {
 						n.Stop()
 					}
 				}
-				for _, n := range c.Nodes {
-					n.Machine().Observe = func(op vfs.Op) func() {
-						if strings.Contains(op.Name, filepath.Join("partitions", "t-")) {
-							logOperations.Add(1)
-						}
-						return nil
-					}
-				}
+				synctest.Wait() // for disk operations that a killed node had begun
+				logOperations.Store(0)
 				running, down := c.Nodes[:test.nodes-test.down], c.Nodes[test.nodes-test.down:]
 				startUpgraded(t, running...)
 
