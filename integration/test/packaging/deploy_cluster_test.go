@@ -63,7 +63,7 @@ func newControlPlane(t *testing.T) host {
 // addNode boots a guest with a kubelet, ten volumes and the images of both releases.
 func addNode(t *testing.T, h host) *guest {
 	g := newGuest(t, h, `cp "$OLD"/*_image_amd64.tar "$NEW"/*_image_amd64.tar .
-		cp ../kubeconfig "$TOOLS/kubernetes/bin/kubelet" "$REPO/integration/deploy/testdata/node.sh" .
+		cp ../kubeconfig "$TOOLS/kubernetes/bin/kubelet" "$REPO/integration/test/packaging/testdata/node.sh" .
 		tar -xzf "$NEW"/*_linux_amd64.tar.gz --strip-components=1`)
 	// SSH carries the API to the kubelet and to its Service address, and the kubelet's port back.
 	g.run(t, "ip address add 10.96.0.1/32 dev lo")

@@ -9,7 +9,7 @@ func TestDocker(t *testing.T) {
 	h := newHost(t)
 	h.write(t, "kafka-compose.yaml", guideExample(t, "docs/guide/test-environments.md", "Existing Compose files"))
 	g := newGuest(t, h, `cp "$NEW"/*_image_amd64.tar image.tar
-		cp ../kafka-compose.yaml "$TOOLS/bin/testcontainers" "$REPO/integration/deploy/testdata/base-images.sh" .
+		cp ../kafka-compose.yaml "$TOOLS/bin/testcontainers" "$REPO/integration/test/packaging/testdata/base-images.sh" .
 		cp -r "$REPO/tools/dist/testcontainers" testcontainers-image
 		mkdir src; cp "$REPO"/{Dockerfile,compose.yaml,go.mod,go.sum} src
 		tar -xzf "$NEW"/*_linux_amd64.tar.gz --strip-components=1 -C src`)

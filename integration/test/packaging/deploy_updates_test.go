@@ -24,7 +24,7 @@ func TestChartUpdates(t *testing.T) {
 	stage("OlderChart", helmInstallPrevious, testOnDeleteAfterAnOlderChart)
 	stage("BrokenUpdate", helmInstallPrevious, testBrokenUpdateCanBeCorrected)
 	stage("AdmissionPolicy", helmInstall+"--set updates.admissionPolicy=true", testAdmissionPolicy)
-	stage("LargerVolumes", helmInstall+`--values "$REPO/integration/install/testdata/pod-values.yaml"`, testLargerVolumes)
+	stage("LargerVolumes", helmInstall+`--values "$REPO/integration/test/packaging/testdata/pod-values.yaml"`, testLargerVolumes)
 	stage("AdmissionPolicyReinstalled", helmInstall+"--set updates.admissionPolicy=true", testAdmissionPolicy)
 }
 
