@@ -1,14 +1,11 @@
 package partition
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
@@ -139,55 +136,6 @@ func TestLogReassignedWhileOfflineIsDeleted(t *testing.T) {
 			c.wantRecords(1)
 		})
 	}
-}
-
-// reassignFromOfflineDirectory moves a partition from broker 1 to broker 2 while the log directory of its first
-// replica is offline, and then repairs that directory. It calls meanwhile before the reassignment completes.
-func reassignFromOfflineDirectory(t *testing.T, meanwhile func(*cluster), replicas ...int32) (b *broker, dir string) {
-	c := newCluster(t, 2, Config{Dirs: threeDirs, MinISR: 1})
-	c.createTopic("first", 2, []int32{1})
-	mustProduce(t, c.leader("first", 0), "first", 0, "v")
-	c.createTopic("t", 1, replicas)
-	mustProduce(t, c.leader("t", 0), "t", 0, "v")
-	b = c.brokers[1]
-	dir = b.dirOf("t", 0) + "/t-0"
-	fault := func(op vfs.Op) error {
-		if strings.HasPrefix(op.Name, "b/") {
-			return unix.EIO
-		}
-		return nil
-	}
-	b.fault.Store(&fault)
-	eventually(t, "the directory to be offline", func() bool { return b.m.Disks()[1].Lost != nil })
-	c.reassign("t", 2)
-	meanwhile(c)
-	c.completeReassignment("t")
-	time.Sleep(time.Minute)
-	b.fault.Store(nil)
-	eventually(t, "the directory to be online", func() bool { return b.m.Disks()[1].Lost == nil })
-	time.Sleep(time.Second)
-	return b, dir
-}
-
-func TestLogReassignedFromAnOfflineDirectoryIsDeletedWhenThatReturns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b, dir := reassignFromOfflineDirectory(t, func(*cluster) {}, 1, 2)
-		_, err := b.disk.Stat(dir)
-		if !errors.Is(err, vfs.ErrNotExist) || len(b.m.Unknown()) != 0 {
-			t.Errorf("%s: %v; the broker reports %v", dir, err, b.m.Unknown())
-		}
-	})
-}
-
-func TestOnlyCopyInAnOfflineDirectoryIsReportedWhenThatReturns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b, dir := reassignFromOfflineDirectory(t, func(c *cluster) { c.electUnclean(2) }, 1)
-		_, err := b.disk.Stat(dir)
-		must(t, err)
-		if u := b.m.Unknown(); len(u) != 1 || u[0].Path != dir {
-			t.Errorf("the broker reports %v, not %s", u, dir)
-		}
-	})
 }
 
 // Replaying an old reassignment deletes nothing, since a later entry may assign the replica again.

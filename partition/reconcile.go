@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
 	"github.com/barnabas-mq/barnabas/partition/internal/maintenance"
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -16,6 +17,7 @@ import (
 // workqueue.go describes the tasks.
 func (m *Manager) reconcile(ctx context.Context) {
 	tasks := task.NewSchedule[maintenance.DeletedTopic]()
+	var nextScan scanScope
 	for m.work.kick.Wait(ctx) {
 		b := m.work.take()
 		v := m.env.View()
@@ -23,10 +25,12 @@ func (m *Manager) reconcile(ctx context.Context) {
 			for _, t := range v.DeletedTopics() {
 				b.deleted = append(b.deleted, maintenance.DeletedTopic{Name: t.Topic.Name, ID: t.Topic.ID})
 			}
-			// Without this broker's ID or any metadata, every directory would look unknown.
-			if self, _ := m.env.Self(); self != id.NoBroker && v.Index() > 0 {
-				tasks.RequestScan()
-			}
+		}
+		wantsScan := b.all || len(b.returned) > 0
+		// Without this broker's ID or any metadata, every directory would look unknown.
+		if self, _ := m.env.Self(); wantsScan && self != id.NoBroker && v.Index() > 0 {
+			tasks.RequestScan()
+			nextScan.add(&b)
 		}
 		b.reportTo(tasks)
 		if deleted := tasks.StartDeletions(); len(deleted) > 0 {
@@ -44,8 +48,10 @@ func (m *Manager) reconcile(ctx context.Context) {
 			})
 		}
 		if ctx.Err() == nil && tasks.StartScan() { // after a cancellation, updates end without opening their logs
+			scope := nextScan
+			nextScan = scanScope{}
 			m.env.Go(func(context.Context) {
-				m.scan(v)
+				m.scan(v, scope)
 				m.work.ended(func(e *endedTasks) { e.scan = true })
 			})
 		}
@@ -56,15 +62,23 @@ func (m *Manager) reconcile(ctx context.Context) {
 	}
 }
 
-// directoryOnline asks for a scan, because scans and deletions skip a log directory while it is offline.
-// It may still hold the logs of replicas that were reassigned meanwhile.
-func (m *Manager) directoryOnline() {
-	m.work.everything()
-	m.work.wake()
+// scanScope is the log directories that a scan covers.
+type scanScope struct {
+	all      bool
+	returned []*logdir.Dir // back online; scans and deletions have skipped them while they were offline
 }
 
-// scan looks for unknown directories. The first scan completes the startup.
-func (m *Manager) scan(v *state.View) {
+func (s *scanScope) add(b *batch) {
+	s.all = s.all || b.all
+	s.returned = append(s.returned, b.returned...)
+}
+
+// scan looks for unknown directories. The first scan of all log directories completes the startup.
+func (m *Manager) scan(v *state.View, scope scanScope) {
+	if !scope.all {
+		m.deleter.ScanReturned(v, scope.returned)
+		return
+	}
 	m.deleter.ScanUnknown(v)
 	if task.Closed(m.ready) {
 		return

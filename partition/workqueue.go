@@ -8,6 +8,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/fetcher"
+	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
 	"github.com/barnabas-mq/barnabas/partition/internal/maintenance"
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
 )
@@ -25,8 +26,8 @@ import (
 // workQueue collects what the reconciler must revisit. It holds only names, because the reconciler
 // reads the newest view.
 //
-// It is safe for concurrent use. Only wake, reconcile and ended wake the reconciler. The other methods just
-// queue work, so that a caller can add several items and then call wake once.
+// It is safe for concurrent use. Only wake, reconcile, directoryReturned and ended wake the reconciler. The
+// other methods just queue work, so that a caller can add several items and then call wake once.
 type workQueue struct {
 	mu            sync.Mutex
 	b             batch // guarded by mu
@@ -38,6 +39,7 @@ type workQueue struct {
 type batch struct {
 	all        bool                       // revisit every partition, and scan
 	deleted    []maintenance.DeletedTopic // in order
+	returned   []*logdir.Dir              // log directories that are back online, to be scanned
 	topics     map[string]struct{}
 	configs    map[string]struct{} // topics whose configuration has changed
 	partitions map[id.TopicPartition]struct{}
@@ -82,7 +84,7 @@ func newBatch() batch {
 	}
 }
 
-// empty ignores the ended tasks, because workQueue.ended wakes the reconciler by itself.
+// empty ignores the ended tasks and the returned directories, which wake the reconciler by themselves.
 func (b *batch) empty() bool {
 	return !b.all && len(b.deleted)+len(b.topics)+len(b.configs)+len(b.partitions)+len(b.brokers) == 0
 }
@@ -109,6 +111,12 @@ func (q *workQueue) delete(t maintenance.DeletedTopic) {
 // ended records the end of tasks, and wakes the reconciler.
 func (q *workQueue) ended(record func(*endedTasks)) {
 	q.do(func(b *batch) { record(&b.ended) })
+	q.kick.Notify()
+}
+
+// directoryReturned records that a log directory is back online, and wakes the reconciler.
+func (q *workQueue) directoryReturned(d *logdir.Dir) {
+	q.do(func(b *batch) { b.returned = append(b.returned, d) })
 	q.kick.Notify()
 }
 

@@ -190,7 +190,7 @@ func (d *Dir) checkHealth(now time.Duration) {
 		}
 		d.env.Log.Info("log directory is back online", slog.String("directory", d.Path))
 		d.lost.Store(nil)
-		d.events.Online()
+		d.events.Online(d)
 	case d.check.Swap(false) || d.usable() != nil: // a replica had an I/O error, or the directory is missing
 		if err := d.probeWrite(); err != nil && !IsFull(err) {
 			d.takeOffline(err, false)

@@ -45,9 +45,9 @@ import (
 // Events are called when the state of a directory changes.
 type Events struct {
 	Offline      func(*Dir, error)
-	Online       func() // it has recovered after being offline
-	SpaceChanged func() // it became full, or accepts records again
-	Unwritable   func() // it became full, or rejected a write
+	Online       func(*Dir) // it has recovered after being offline
+	SpaceChanged func()     // it became full, or accepts records again
+	Unwritable   func()     // it became full, or rejected a write
 }
 
 // Set is all log directories of a broker.

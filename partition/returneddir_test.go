@@ -1,0 +1,126 @@
+package partition
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
+)
+
+// These tests reassign t-0 from broker 1 to broker 2, while the log directory that has it is offline.
+
+// formerLog is that of t-0 on broker 1.
+const formerLog = "b/data/t-0"
+
+// failSecondDirectory returns when the broker has taken its second log directory offline.
+func (b *broker) failSecondDirectory(t *testing.T) {
+	fault := func(op vfs.Op) error {
+		if strings.HasPrefix(op.Name, "b/") {
+			return unix.EIO
+		}
+		return nil
+	}
+	b.fault.Store(&fault)
+	eventually(t, "the directory to be offline", func() bool { return b.m.Disks()[1].Lost != nil })
+}
+
+// repairSecondDirectory returns when the broker has had time to scan the directory.
+func (b *broker) repairSecondDirectory(t *testing.T) {
+	time.Sleep(time.Minute)
+	b.fault.Store(nil)
+	eventually(t, "the directory to be online", func() bool { return b.m.Disks()[1].Lost == nil })
+	time.Sleep(time.Second)
+}
+
+// beginReassignmentFromOfflineDirectory puts t-0 into the second log directory of each of its replicas.
+func beginReassignmentFromOfflineDirectory(t *testing.T, replicas ...int32) *cluster {
+	c := newCluster(t, 2, Config{Dirs: threeDirs, MinISR: 1})
+	c.createTopic("first", 2, replicas)
+	mustProduce(t, c.leader("first", 0), "first", 0, "v")
+	c.createTopic("t", 1, replicas)
+	mustProduce(t, c.leader("t", 0), "t", 0, "v")
+	_, err := c.brokers[1].disk.Stat(formerLog)
+	must(t, err)
+	c.brokers[1].failSecondDirectory(t)
+	c.reassign("t", 2)
+	return c
+}
+
+func (b *broker) wantReported(t *testing.T, want ...string) {
+	t.Helper()
+	var got []string
+	for _, u := range b.m.Unknown() {
+		got = append(got, u.Path)
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("the broker reports %v, want %v", got, want)
+	}
+}
+
+func TestReassignedLogInAReturnedDirectoryIsDeleted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := beginReassignmentFromOfflineDirectory(t, 1, 2)
+		c.completeReassignment("t")
+		b := c.brokers[1]
+		b.repairSecondDirectory(t)
+		_, err := b.disk.Stat(formerLog)
+		if !errors.Is(err, vfs.ErrNotExist) {
+			t.Errorf("the log is still there: %v", err)
+		}
+		b.wantReported(t)
+	})
+}
+
+func TestReturnedDirectoryKeepsWhatMayBeTheOnlyCopy(t *testing.T) {
+	for name, test := range map[string]struct {
+		replicas []int32
+		complete func(*testing.T, *cluster)
+	}{
+		"unclean election": {[]int32{1}, func(t *testing.T, c *cluster) {
+			c.electUnclean(2)
+			c.completeReassignment("t")
+		}},
+		"the other broker is down": {[]int32{1, 2}, func(t *testing.T, c *cluster) {
+			c.completeReassignment("t")
+			c.stopAndFence(2)
+		}},
+		"the other disk is offline": {[]int32{1, 2}, func(t *testing.T, c *cluster) {
+			c.completeReassignment("t")
+			c.brokers[2].failSecondDirectory(t)
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := beginReassignmentFromOfflineDirectory(t, test.replicas...)
+				test.complete(t, c)
+				b := c.brokers[1]
+				b.repairSecondDirectory(t)
+				b.wantReported(t, formerLog) // only while it exists
+			})
+		})
+	}
+}
+
+func TestReturnedDirectoryLeavesTheOthersAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := beginReassignmentFromOfflineDirectory(t, 1, 2)
+		c.completeReassignment("t")
+		b := c.brokers[1]
+		addFile := func(dir string) {
+			must(t, b.disk.MkdirAll(dir))
+			must(t, vfs.WriteFileAtomic(b.disk, dir+"/00000000000000000000.log", []byte("copied by an operator")))
+		}
+		addFile("c/data/earlier-0")
+		b.m.SelfChanged() // scans all log directories
+		time.Sleep(time.Second)
+		addFile("c/data/later-0")
+		b.repairSecondDirectory(t)
+		b.wantReported(t, "c/data/earlier-0")
+	})
+}
