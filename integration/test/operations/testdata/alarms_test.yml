@@ -1,5 +1,5 @@
 # `make test-alerts` runs this with promtool.
-rule_files: [../../../docs/monitoring/alarms.yml]
+rule_files: [../../../../docs/monitoring/alarms.yml]
 tests:
 - interval: 1m
   input_series:
