@@ -63,48 +63,36 @@ func (b *broker) wantReported(t *testing.T, want ...string) {
 	}
 }
 
-func TestReassignedLogInAReturnedDirectoryIsDeleted(t *testing.T) {
+// The new replica may have failed too, in which case an operator can still copy the log.
+func TestReassignedLogInAReturnedDirectoryStaysUntilARestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := beginReassignmentFromOfflineDirectory(t, 1, 2)
 		c.completeReassignment("t")
 		b := c.brokers[1]
 		b.repairSecondDirectory(t)
 		_, err := b.disk.Stat(formerLog)
+		must(t, err)
+		b.wantReported(t)
+
+		b.stop()
+		b.start()
+		time.Sleep(time.Minute)
+		_, err = b.disk.Stat(formerLog)
 		if !errors.Is(err, vfs.ErrNotExist) {
 			t.Errorf("the log is still there: %v", err)
 		}
-		b.wantReported(t)
 	})
 }
 
-func TestReturnedDirectoryKeepsWhatMayBeTheOnlyCopy(t *testing.T) {
-	for name, test := range map[string]struct {
-		replicas []int32
-		complete func(*testing.T, *cluster)
-	}{
-		"unclean election": {[]int32{1}, func(t *testing.T, c *cluster) {
-			c.electUnclean(2)
-			c.completeReassignment("t")
-		}},
-		"the other broker is down": {[]int32{1, 2}, func(t *testing.T, c *cluster) {
-			c.completeReassignment("t")
-			c.stopAndFence(2)
-		}},
-		"the other disk is offline": {[]int32{1, 2}, func(t *testing.T, c *cluster) {
-			c.completeReassignment("t")
-			c.brokers[2].failSecondDirectory(t)
-		}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := beginReassignmentFromOfflineDirectory(t, test.replicas...)
-				test.complete(t, c)
-				b := c.brokers[1]
-				b.repairSecondDirectory(t)
-				b.wantReported(t, formerLog) // only while it exists
-			})
-		})
-	}
+func TestReturnedDirectoryReportsWhatMayBeTheOnlyCopy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := beginReassignmentFromOfflineDirectory(t, 1)
+		c.electUnclean(2)
+		c.completeReassignment("t")
+		b := c.brokers[1]
+		b.repairSecondDirectory(t)
+		b.wantReported(t, formerLog) // only while it exists
+	})
 }
 
 func TestReturnedDirectoryLeavesTheOthersAlone(t *testing.T) {

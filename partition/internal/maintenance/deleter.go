@@ -212,19 +212,26 @@ func (x *Deleter) DeleteTopics(deleted []DeletedTopic) {
 // ScanUnknown records the directories that the metadata does not know. It deletes empty ones, and
 // those deleted or reassigned while this broker was down.
 func (x *Deleter) ScanUnknown(v *state.View) {
-	x.scan(v, x.dirs.All, x.mayDeleteUnassigned)
+	x.scan(v, x.dirs.All, deleteReassigned)
 }
 
-// ScanReturned is ScanUnknown for the log directories that have come back online. Disks often fail together,
-// so it also keeps the log of a reassigned replica if none of the partition's in-sync replicas is online.
+// ScanReturned is ScanUnknown for the log directories that have come back online. It neither deletes nor reports
+// the logs of reassigned replicas that the next ScanUnknown will delete. Disks often fail together,
+// and the metadata does not always show that the new replica has lost its records.
 func (x *Deleter) ScanReturned(v *state.View, returned []*logdir.Dir) {
-	x.scan(v, returned, func(v *state.View, r reassignedLog) bool {
-		return x.mayDeleteUnassigned(v, r) && hasOnlineCopy(v, r)
-	})
+	x.scan(v, returned, leaveReassigned)
 }
+
+// reassignedPolicy says what a scan does with the logs whose committed records other brokers have.
+type reassignedPolicy int
+
+const (
+	deleteReassigned reassignedPolicy = iota
+	leaveReassigned
+)
 
 // scan replaces what is known of some log directories, and leaves the others alone.
-func (x *Deleter) scan(v *state.View, dirs []*logdir.Dir, mayDelete func(*state.View, reassignedLog) bool) {
+func (x *Deleter) scan(v *state.View, dirs []*logdir.Dir, policy reassignedPolicy) {
 	x.mu.Lock()
 	known := slices.Clone(x.unknown)
 	x.mu.Unlock()
@@ -263,9 +270,13 @@ func (x *Deleter) scan(v *state.View, dirs []*logdir.Dir, mayDelete func(*state.
 				d.AddReplicas(-1)
 				continue
 			}
-			found = append(found, u)
 			r := reassignedLog{id.TopicPartition{Topic: topic, Partition: partition}, t, d}
-			if err == nil && name == logdir.Name(r.ID) && mayDelete(v, r) {
+			deletable := err == nil && name == logdir.Name(r.ID) && x.mayDeleteUnassigned(v, r)
+			if deletable && policy == leaveReassigned {
+				continue
+			}
+			found = append(found, u)
+			if deletable {
 				reassigned = append(reassigned, r)
 			} else if !slices.Contains(known, u) {
 				x.env.Log.Warn("ignoring unknown partition directory",
@@ -293,14 +304,6 @@ func hasFullHistory(v *state.View, tp id.TopicPartition, topic id.TopicID) bool 
 	t, ok := v.Topic(tp.Topic)
 	row, ok2 := v.Partition(tp.Topic, tp.Partition)
 	return ok && ok2 && t.ID == topic && !state.Leapt(0, row.LeaderEpoch)
-}
-
-// hasOnlineCopy reports whether an existing partition has an in-sync replica whose broker and disk are online.
-func hasOnlineCopy(v *state.View, r reassignedLog) bool {
-	row, _ := v.Partition(r.ID.Topic, r.ID.Partition)
-	return slices.ContainsFunc(v.LiveBrokers(), func(b *state.Broker) bool {
-		return slices.Contains(row.ISR, b.ID) && !v.InLostDir(b, r.TopicID, r.ID.Partition)
-	})
 }
 
 // mayBeOnlyCopy reports whether the unassigned log of an existing partition may hold committed
