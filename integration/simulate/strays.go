@@ -1,8 +1,6 @@
 package main
 
 import (
-	"errors"
-	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,42 +14,38 @@ import (
 // removeStrays deletes the records that brokers have kept after an unclean election. Health
 // checks fail until an operator has dealt with them (docs/guide/disks.md).
 //
-// It returns an error if a node has neither deleted nor reported the log of a former replica. A node finds
-// such a log only after its log directory has returned, so it can pass a health check in between.
-func (r *run) removeStrays() (unreported error) {
-	var lossy []partitionID
+// A node finds a former replica's log only in a scan of its log directory, which can be in a later episode.
+func (r *run) removeStrays() {
+	var lossy, everLossy []partitionID
 	r.mu.Lock()
 	for _, p := range r.probes {
 		if r.mayHaveLostLocked(p) {
 			lossy = append(lossy, p.partitionID)
+		}
+		if r.mayHaveLostLocked(p) || len(p.lossy) > 0 {
+			everLossy = append(everLossy, p.partitionID)
 		}
 	}
 	r.mu.Unlock()
 	for _, n := range r.memberNodes() {
 		for _, dir := range r.dirs[n.ID] {
 			for _, path := range list(n, filepath.Join(dir, "partitions"), "") {
-				for _, p := range lossy {
-					unreported = errors.Join(unreported, r.removeStray(n, path, p))
+				setAside := slices.ContainsFunc(lossy, func(p partitionID) bool { return isSetAside(filepath.Base(path), p) })
+				if setAside || slices.ContainsFunc(everLossy, func(p partitionID) bool { return r.isKeptLog(n, path, p) }) {
+					r.must(vfs.RemoveAll(n.FS(), path))
+					r.must(n.FS().SyncDir(filepath.Dir(path)))
 				}
 			}
 		}
 	}
-	return unreported
 }
 
-// removeStray deletes path if it has records of p that were set aside, or is the log of a former replica that the
-// node has reported. It returns an error for such a log that the node has not reported.
-func (r *run) removeStray(n *harness.Node, path string, p partitionID) error {
-	name := filepath.Base(path)
-	formerReplica := name == p.String() && leftAfterUncleanElection(r.monitor.row(p), n.ID)
-	if formerReplica && n.Logged(path+" ", "the partition is not assigned to this broker") == 0 {
-		return fmt.Errorf("node %d has neither deleted nor reported %s", n.ID, path)
+// isKeptLog reports whether path is the log of a former replica of p that the node has kept and reported.
+func (r *run) isKeptLog(n *harness.Node, path string, p partitionID) bool {
+	if filepath.Base(path) != p.String() || !leftAfterUncleanElection(r.monitor.row(p), n.ID) {
+		return false
 	}
-	if formerReplica || isSetAside(name, p) {
-		r.must(vfs.RemoveAll(n.FS(), path))
-		r.must(n.FS().SyncDir(filepath.Dir(path)))
-	}
-	return nil
+	return n.Logged(path+" ", "the partition is not assigned to this broker") > 0
 }
 
 func isSetAside(directory string, p partitionID) bool {
