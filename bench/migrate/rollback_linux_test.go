@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/barnabas-mq/barnabas/integration/rig/harness"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/testtool/reference"
 )
 
@@ -46,6 +47,7 @@ func measureRollback(b *testing.B, partitionCount, records int) {
 	b.Cleanup(r.killDetached)
 	r.StartZooKeeper()
 	r.StartKafka(r.Brokers...)
+	r.awaitController()
 	client := r.client()
 	_, err := kadm.NewClient(client).CreateTopic(b.Context(), int32(partitionCount), 1, nil, topic)
 	client.Close()
@@ -143,4 +145,17 @@ func (r *run) ownPause() float64 {
 	seconds, err := strconv.ParseFloat(string(match[1]), 64)
 	r.must(err)
 	return seconds
+}
+
+// awaitController waits until Kafka names its controller, which it does a moment after it begins to serve.
+func (r *run) awaitController() {
+	testtool.Eventually(r.b, timeout, func() error {
+		admin := kadm.NewClient(r.client())
+		defer admin.Close()
+		m, err := admin.BrokerMetadata(r.b.Context())
+		if err == nil && m.Controller < 0 {
+			return errors.New("there is no controller")
+		}
+		return err
+	})
 }
