@@ -8,10 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	"github.com/barnabas-mq/barnabas/partition/internal/maintenance"
 )
@@ -86,14 +83,7 @@ func TestMetadataKnowsDirectories(t *testing.T) {
 		eventually(t, "the replica to move", func() bool { now := b.dirOf("t", 0); return now != "" && now != was })
 		b.awaitDirsReported()
 
-		fault := func(op vfs.Op) error {
-			if strings.HasPrefix(op.Name, "b/") {
-				return unix.EIO
-			}
-			return nil
-		}
-		b.fault.Store(&fault)
-		eventually(t, "the loss", func() bool { return b.m.Disks()[1].Lost != nil })
+		b.failSecondDirectory(t)
 		if b.awaitDirsReported() == 0 {
 			t.Error("no replica is lost with its directory")
 		}
