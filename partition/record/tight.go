@@ -118,7 +118,7 @@ func snappyUnframed(_ *Codecs, _ int8, src []byte) ([]byte, error) {
 
 // lz4InLargeBlocks uses the largest block size, because Kafka requires each block to be independent.
 func lz4InLargeBlocks(_ *Codecs, magic int8, src []byte) ([]byte, error) {
-	w, err := newLZ4Writer(lz4.Block4Mb, lz4.Level9)
+	w, err := newLZ4Writer(lz4.Block4Mb, lz4.CCompatLevel12)
 	if err != nil {
 		return nil, err
 	}
