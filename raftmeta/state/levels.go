@@ -63,7 +63,10 @@ const (
 	// release011Level enables every change of the metadata and of stored formats that version 0.10.0
 	// cannot read. Code compares with a constant that names the feature and has this value.
 	release011Level = 12
-	newestLevel     = release011Level
+	// release012Level enables every change of the metadata and of stored formats that version 0.11.0
+	// cannot read. Code compares with a constant that names the feature and has this value.
+	release012Level = 13
+	newestLevel     = release012Level
 )
 
 // The rules that changed at levels 6 to 9.
