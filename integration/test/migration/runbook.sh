@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Runs the commands of docs/guide/migration.md as written, on three hosts made of Linux namespaces, with Kafka 1.1.1 on its
-# default ports. Each host runs systemd, and only scp is a stand-in. Needs root, systemd and cgroup v2, and changes nothing
-# outside a temporary directory and a cgroup of its own.
+# Runs the commands of docs/guide/migration.md and docs/guide/rollback.md as written, on three hosts made of Linux namespaces,
+# with Kafka 1.1.1 on its default ports. Each host runs systemd, and only scp is a stand-in. Needs root, systemd and cgroup v2,
+# and changes nothing outside a temporary directory and a cgroup of its own.
 # Usage: integration/test/migration/runbook.sh bin/barnabas
 set -euo pipefail
 [ $$ = 1 ] || exec unshare --net --pid --fork --kill-child --mount-proc "$0" "$@"
@@ -49,11 +49,12 @@ boot() {
 	until pids[$1]=$(pgrep -P $! -x systemd) && on "$1" 'systemctl -q is-active multi-user.target' 2>/dev/null; do kill -0 $!; sleep 0.2; done
 }
 
-# follow HEADING...: runs the commands in these sections of the guide.
+# follow GUIDE HEADING...: runs the commands in these sections of a guide.
 follow() {
-	local heading where command lines
+	local guide=$1 heading where command lines
+	shift
 	for heading; do
-		lines=$(cd "$root" && sed -n "/^## $heading/,/^## /p" docs/guide/migration.md | grep -E '^    \w+\$ ')
+		lines=$(cd "$root" && sed -n "/^## $heading/,/^## /p" "docs/guide/${guide}.md" | grep -E '^    \w+\$ ')
 		while read -r where command; do
 			echo "$where $command"
 			command=${command/migrate switch/$switch}
@@ -115,7 +116,7 @@ await_agents() { each 'while find /etc/systemd/system -name "*barnabas-switch-*"
 each 'systemctl enable --now zookeeper; systemctl enable --now kafka'
 await_brokers
 account
-follow 1 2 4
+follow migration 1 2 4
 
 echo "== a host reboots during the pause"
 kafka_pid() { on kafka1 'systemctl show -p MainPID kafka'; }
@@ -130,7 +131,7 @@ each 'grep -q "returned to Kafka" /var/lib/barnabas-switch/*/progress.log'
 await_brokers
 account
 
-follow 5
+follow migration 5
 await_agents
 boot kafka3
 each 'until systemctl -q is-active barnabas; do sleep 1; done; systemctl start kafka; ! systemctl -q is-active kafka zookeeper'
@@ -146,16 +147,17 @@ each 'grep -q "staying on barnabas" /var/lib/barnabas-switch/*-rollback/progress
 await_brokers
 account
 
-follow 'Roll back'
+follow rollback 1 2
 await_agents
 boot kafka3
 await_brokers
 each 'systemctl -q is-active kafka; ! systemctl -q is-active barnabas'
 account
-follow 2 4 'Switch manually' 'Roll back manually'
+follow migration 2 4 'Switch manually'
+follow rollback 'Roll back manually'
 await_brokers
 account
-follow 2 4 'Switch manually' 6
+follow migration 2 4 'Switch manually' 6
 account
 each 'systemctl disable --now barnabas'
 rm -rf "$work"
