@@ -610,6 +610,15 @@ func TestEachWarningNamesItsKey(t *testing.T) {
 	}
 }
 
+func TestSkippedAndInsecureTLSEntriesAreNamed(t *testing.T) {
+	c := parse(t, "listeners=SSL://:1", "ssl.keystore.location=/k", "ssl.enabled.protocols=SSLv3,TLSv1,TLSv1.2",
+		"ssl.cipher.suites=TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384")
+	const want = "skipping unsupported entries: SSLv3; enabling insecure entries, which you should remove unless clients need them: TLSv1"
+	if len(c.Notes) != 1 || c.Notes[0].Why != want {
+		t.Errorf("got %v", c.Notes)
+	}
+}
+
 func TestSetACLDefault(t *testing.T) {
 	for given, want := range map[string]bool{
 		"listeners=SASL_PLAINTEXT://:1":                                  true,

@@ -134,9 +134,10 @@ var fileOnlySpecs = []spec{
 		help: "Rules that map a certificate's distinguished name to a user name: " +
 			"RULE:pattern/replacement/ with an optional L or U to change case, or DEFAULT for the whole name."},
 	{name: "ssl.enabled.protocols", kind: kList, help: "TLS versions to accept. Defaults to TLSv1.2 and TLSv1.3.",
-		kafka: "Versions before TLS 1.2 are not offered."},
-	{name: "ssl.cipher.suites", kind: kList, help: "Cipher suites to accept for TLS 1.2. Defaults to those that Go considers secure.",
-		kafka: "Suites that Go lacks or considers insecure are skipped. TLS 1.3 suites are not configurable."},
+		kafka: "The insecure TLSv1 and TLSv1.1 are offered only if they are listed. SSLv3 is skipped."},
+	{name: "ssl.cipher.suites", kind: kList, help: "Cipher suites to accept up to TLS 1.2. Defaults to those that Go considers secure.",
+		kafka: "Suites with RSA key exchange, 3DES, RC4 or CBC_SHA256 are offered only if they are listed. " +
+			"Those that Go lacks, such as DHE, are skipped. TLS 1.3 suites are not configurable."},
 	{name: "sasl.enabled.mechanisms", kind: kList,
 		help: "Authentication mechanisms of SASL listeners: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or GSSAPI. " +
 			"Defaults to GSSAPI if a Kerberos login module is configured."},
@@ -372,7 +373,8 @@ var fileOnlySpecs = []spec{
 	{name: "barnabas.offsets.topic", kind: kBool, def: "true",
 		help: "Export committed offsets to the topic __consumer_offsets, for tools that read it."},
 	{name: "barnabas.offsets.topic.format", kind: kInt, def: "3", min: 1, max: 3,
-		help: "Value schema version in __consumer_offsets: 3 as in Kafka 2.1 and later, or 1 for tools written for older versions."},
+		help: "Value schema version in __consumer_offsets: 3 as in Kafka 2.1 and later, or 1 for the tools of Kafka 0.9 to 2.0. " +
+			"Those of 0.8.2 can read neither, and those before 0.10.1 read offsets but not group metadata."},
 	{name: "offsets.topic.num.partitions", kind: kInt, def: "50", min: 1, max: 10000, clamp: true,
 		help: "Number of partitions of __consumer_offsets."},
 	{name: "offsets.topic.replication.factor", kind: kInt, def: "3", min: 1, max: 32767,

@@ -114,13 +114,23 @@ func (p *parser) tls(listener string) *tlsfiles.Config {
 	if c.KeyStore.Location == "" && c.KeyStore.PEM == "" {
 		p.fault("ssl.keystore.location", "is missing: listener %s uses TLS and needs a certificate", listener)
 	}
-	versions, ciphers := c.Unsupported()
-	for key, skipped := range map[string][]string{"ssl.enabled.protocols": versions, "ssl.cipher.suites": ciphers} {
-		if len(skipped) > 0 {
-			p.note(p.mostSpecificKey(listener, "", key), "skipping unsupported or insecure entries: "+strings.Join(skipped, ", "))
-		}
-	}
+	p.noteOffer(p.mostSpecificKey(listener, "", "ssl.enabled.protocols"), c.ProtocolOffer())
+	p.noteOffer(p.mostSpecificKey(listener, "", "ssl.cipher.suites"), c.CipherOffer())
 	return c
+}
+
+// noteOffer reports the protocol versions or cipher suites of a key that are skipped or insecure.
+func (p *parser) noteOffer(key string, o tlsfiles.Offer) {
+	var remarks []string
+	if len(o.Unsupported) > 0 {
+		remarks = append(remarks, "skipping unsupported entries: "+strings.Join(o.Unsupported, ", "))
+	}
+	if len(o.Insecure) > 0 {
+		remarks = append(remarks, "enabling insecure entries, which you should remove unless clients need them: "+strings.Join(o.Insecure, ", "))
+	}
+	if remarks != nil {
+		p.note(key, strings.Join(remarks, "; "))
+	}
 }
 
 // authorizers are Kafka's built-in classes: up to 2.3, up to 3.9, and for KRaft. All select the
@@ -154,6 +164,9 @@ func (p *parser) authorizer(c *Config) {
 }
 
 func listenerKeyPrefix(name string) string { return listenerPrefix + strings.ToLower(name) + "." }
+
+// ListenerKey returns the form of a key that applies to one listener.
+func ListenerKey(listener, key string) string { return listenerKeyPrefix(listener) + key }
 
 // parseListeners reads NAME://host:port items; those of controllers are left out.
 func (p *parser) parseListeners(key string, items []string, byName map[string]string, controllers map[string]bool) []Listener {

@@ -4,7 +4,8 @@
 //
 // The package also has the rest of TLS that the ports share: Roots verifies a peer's chain with bounded work,
 // NameRules maps a certificate to a user, Accept limits the size of a handshake, and Either serves TLS and
-// plaintext on one port. Certificates lists the contents of the stores, for reports on expiry and host names.
+// plaintext on one port. Certificates lists the contents of the stores, for reports on expiry and host names,
+// and Defects finds those that only Java accepts.
 package tlsfiles
 
 import (
@@ -12,7 +13,6 @@ import (
 	"crypto/x509"
 	"fmt"
 	"log/slog"
-	"slices"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/base/filecache"
@@ -25,7 +25,7 @@ type Config struct {
 	Names                NameRules // principal.mapping.rules
 	ClientAuth           string    // client.auth: none, requested or required
 	Protocols            []string  // enabled.protocols
-	Ciphers              []string  // cipher.suites, for TLS 1.2; empty: Go's choice
+	Ciphers              []string  // cipher.suites, up to TLS 1.2; empty: Go's choice
 
 	// ProviderFiles are the files from which config providers supplied parts of the stores, such as
 	// tls.key and tls.crt of a Kubernetes Secret. Refresh reads them again and updates the stores
@@ -33,8 +33,6 @@ type Config struct {
 	ProviderFiles []string
 	Refresh       func(*Config) error
 }
-
-var versions = map[string]uint16{"TLSv1.2": tls.VersionTLS12, "TLSv1.3": tls.VersionTLS13}
 
 // server builds a TLS configuration from the files' current contents.
 func (c Config) server() (*tls.Config, error) {
@@ -44,6 +42,9 @@ func (c Config) server() (*tls.Config, error) {
 		}
 	}
 	certs, err := c.KeyStore.identities(c.KeyPassword)
+	if err != nil && len(c.KeyStore.dsaCertificates()) > 0 {
+		return nil, fmt.Errorf("ssl.keystore: %w. The store has a DSA certificate, which is not supported: issue one with an RSA or EC key", err)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("ssl.keystore: %w", err)
 	}
@@ -51,8 +52,8 @@ func (c Config) server() (*tls.Config, error) {
 	if out.MinVersion, out.MaxVersion, err = c.protocols(); err != nil {
 		return nil, err
 	}
-	if out.CipherSuites, _ = c.ciphers(); out.CipherSuites == nil && len(c.Ciphers) > 0 {
-		return nil, fmt.Errorf("ssl.cipher.suites: none of %q is supported: add a suite such as TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384", c.Ciphers)
+	if out.CipherSuites, err = c.ciphers(); err != nil {
+		return nil, err
 	}
 	switch c.ClientAuth {
 	case "", "none":
@@ -111,40 +112,6 @@ func leafExpired(leaf *x509.Certificate, now time.Time) error {
 	return nil
 }
 
-func (c Config) protocols() (lowest, highest uint16, err error) {
-	if len(c.Protocols) == 0 {
-		return tls.VersionTLS12, tls.VersionTLS13, nil
-	}
-	var served []uint16
-	for _, name := range c.Protocols {
-		if v, ok := versions[name]; ok {
-			served = append(served, v)
-		}
-	}
-	if served == nil {
-		return 0, 0, fmt.Errorf("ssl.enabled.protocols: %q must include TLSv1.2 or TLSv1.3; older versions are not supported", c.Protocols)
-	}
-	return slices.Min(served), slices.Max(served), nil
-}
-
-// Unsupported lists the configured protocol versions and cipher suites that are not offered.
-func (c Config) Unsupported() (protocols, ciphers []string) {
-	_, ciphers = c.ciphers()
-	return slices.DeleteFunc(slices.Clone(c.Protocols), func(name string) bool { return versions[name] != 0 }), ciphers
-}
-
-func (c Config) ciphers() (out []uint16, unsupported []string) {
-	for _, name := range c.Ciphers {
-		i := slices.IndexFunc(tls.CipherSuites(), func(s *tls.CipherSuite) bool { return s.Name == name })
-		if i < 0 {
-			unsupported = append(unsupported, name)
-			continue
-		}
-		out = append(out, tls.CipherSuites()[i].ID)
-	}
-	return out, unsupported
-}
-
 // Server returns a configuration that reloads its files when they change. A failed reload is
 // logged, and the previous files stay in use.
 func Server(c Config, log *slog.Logger) (*tls.Config, error) {
@@ -156,10 +123,10 @@ func Server(c Config, log *slog.Logger) (*tls.Config, error) {
 		log.Error("clients will refuse to connect with TLS", slog.Any("error", err))
 	}
 	files := c.files(now, log)
-	return &tls.Config{
-		MinVersion:         tls.VersionTLS12,
-		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return files.At(time.Now()), nil },
-	}, nil
+	enabled := c.enabledVersions()
+	return &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		return skipVersionGaps(files.At(time.Now()), enabled, hello), nil
+	}}, nil
 }
 
 func (c Config) fileNames() []string {

@@ -219,7 +219,7 @@ func TestConfigurationErrors(t *testing.T) {
 		"is ssl.key.password":   wrong("PEM", func(c *Config) { c.KeyPassword = "secret2" }),
 		"looks like PEM":        wrong("PEM", func(c *Config) { c.KeyStore.Type = "JKS" }),
 		"ssl.client.auth":       wrong("PEM", func(c *Config) { c.ClientAuth = "maybe" }),
-		"ssl.enabled.protocols": wrong("PEM", func(c *Config) { c.Protocols = []string{"TLSv1"} }),
+		"ssl.enabled.protocols": wrong("PEM", func(c *Config) { c.Protocols = []string{"SSLv3"} }),
 		"ssl.cipher.suites":     wrong("PEM", func(c *Config) { c.Ciphers = []string{"NULL"} }),
 		"ssl.truststore":        wrong("PEM", func(c *Config) { c.ClientAuth, c.TrustStore = "required", Store{} }),
 		"needs a private key":   wrong("PEM", func(c *Config) { c.KeyStore = c.TrustStore }),
