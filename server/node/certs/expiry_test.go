@@ -176,6 +176,7 @@ func TestUrgencyFollowsLifetimeAndUse(t *testing.T) {
 		{"own", 70 * time.Hour, 2 * time.Hour, critical}, {"own", year, 6 * day, critical}, {"own", 2 * year, -year, critical},
 		{"issuer", year, day, critical}, {"only CA", year, day, critical},
 		{"other CA", year, day, due}, {"other CA", year, -day, due}, {"other CA", 2 * year, -year, healthy},
+		{"CA of clients", year, year, healthy}, {"CA of clients", 2 * year, -year, due},
 	} {
 		subject, lasting := issue(t, "subject", c.age, c.left, nil), issue(t, "lasting", 0, year, nil)
 		var s source
@@ -186,8 +187,9 @@ func TestUrgencyFollowsLifetimeAndUse(t *testing.T) {
 			s.Own, s.Trusted = []*x509.Certificate{issue(t, "node", 0, year, subject).Leaf}, []*x509.Certificate{subject.Leaf, lasting.Leaf}
 		case "only CA":
 			s.Trusted = []*x509.Certificate{subject.Leaf}
-		case "other CA":
+		case "other CA", "CA of clients":
 			s.Trusted = []*x509.Certificate{subject.Leaf, lasting.Leaf}
+			s.forClients = c.use == "CA of clients"
 		}
 		m := newMonitor(t, nil, nil)
 		m.fixed = []source{s}

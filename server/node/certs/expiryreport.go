@@ -58,7 +58,9 @@ func (s source) urgencyOf(c *x509.Certificate, now time.Time) urgency {
 		return healthy
 	case left <= min(urgentNotice, lifetime/urgentDivisor) && s.dependsOn(c):
 		return critical
-	case left < -notice: // nobody has been able to use this CA for a month, so it is retired
+	case left < -notice && !s.forClients:
+		// The node has done without this CA for a month. That proves nothing on a port: Java ignores the dates of
+		// a trust anchor, so its clients may have worked until a migration.
 		return healthy
 	}
 	return due
@@ -67,9 +69,7 @@ func (s source) urgencyOf(c *x509.Certificate, now time.Time) urgency {
 // dependsOn reports whether c is certainly in use, and no trusted certificate will take its place.
 func (s source) dependsOn(c *x509.Certificate) bool {
 	later := slices.DeleteFunc(slices.Clone(s.Trusted), func(other *x509.Certificate) bool { return !other.NotAfter.After(c.NotAfter) })
-	renews := func(other *x509.Certificate) bool {
-		return bytes.Equal(other.RawSubject, c.RawSubject) && bytes.Equal(other.RawSubjectPublicKeyInfo, c.RawSubjectPublicKeyInfo)
-	}
+	renews := func(other *x509.Certificate) bool { return tlsfiles.SameAuthority(other, c) }
 	switch {
 	case slices.ContainsFunc(s.Own, c.Equal):
 		return true // the node presents it
