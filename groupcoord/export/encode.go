@@ -8,7 +8,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// The key versions that Apache Kafka has written since 0.9.
+// The key versions that Apache Kafka has written since 0.9. The tools of 0.8.2 know only version 0, so they cannot
+// read the topic in any Format.
 const (
 	offsetKeyVersion = 1
 	groupKeyVersion  = 2
@@ -17,7 +18,8 @@ const (
 // Format is the schema version of both offset and group metadata values.
 type Format int16
 
-// Readers of Kafka 1.1 and older (its formatter, old Burrows) do not know Format3, which Kafka writes since 2.1.
+// Readers before Kafka 2.1 (its formatter, old Burrows) do not know Format3. They know the offsets of Format1
+// since 0.9, and its group metadata since 0.10.1.
 const (
 	Format1 Format = 1 // no leader epochs, no instance ids
 	Format3 Format = 3

@@ -80,6 +80,7 @@ func (ch *checker) check(ctx context.Context, in *inspection, inspectionTime tim
 		ch.readSettings(r)
 		r.keepSessionTimeout(ch.Properties, p)
 		r.Findings.warnOfMislabelledRequests(p.Release)
+		r.Findings.warnOfOffsetsTopicReaders(p.Release)
 		ch.readCoordinators(ctx, in, r)
 	}
 	r.OtherApplications = ch.checkApplications(ctx, in, &r.Findings)
@@ -144,6 +145,20 @@ func (f *Findings) warnOfMislabelledRequests(source kafkameta.Release) {
 		f.warn("if you use it, rebuild it to label its Metadata and Fetch requests v0, and try it against `barnabas dev`",
 			"Microsoft's C# client (Kafka.Client) mislabels the version of its requests, which Kafka %s ignores; "+
 				"it cannot read the responses of barnabas, or of Kafka 0.10 and later", source)
+	}
+}
+
+// warnOfOffsetsTopicReaders names the tools that do not know the oldest schemas that package export writes.
+func (f *Findings) warnOfOffsetsTopicReaders(source kafkameta.Release) {
+	switch {
+	case source.Before("0.9"):
+		f.warn("consumers are not affected; give such tools the jars of Kafka 0.9 or later, or use `barnabas group describe`",
+			"the tools of Kafka 0.8.2 cannot read %s after the switch, and neither can lag monitors that use its classes",
+			kafkameta.OffsetsTopic)
+	case source.Before("0.10.1"):
+		f.warn("consumers are not affected; give such tools the jars of Kafka 0.10.1 or later, or use `barnabas group describe`",
+			"the tools of Kafka before 0.10.1 can read the offsets in %s after the switch, but not its group metadata",
+			kafkameta.OffsetsTopic)
 	}
 }
 
