@@ -42,7 +42,7 @@ func migrateSwitch() *cobra.Command {
 	s.unitFlag()
 	var o migrate.SwitchOptions
 	f := s.Flags()
-	f.DurationVar(&o.MaxPause, "max-pause", 8*time.Second,
+	f.DurationVar(&o.MaxPause, "max-pause", migrate.DefaultMaxPause,
 		"return to Kafka after this pause; beyond replica.lag.time.max.ms, Kafka then shrinks its ISRs")
 	f.DurationVar(&o.Wait, "wait", 30*time.Minute, "how long to wait for the other hosts before the pause")
 	s.agentFlags(&o)

@@ -89,6 +89,7 @@ func (ch *checker) check(ctx context.Context, in *inspection, inspectionTime tim
 	r.Takeover = ch.takeoverReport(p)
 	ch.warnOfPredictablePasswords(p, &r.Findings)
 	ch.checkMonitoring(in, &r.Findings)
+	r.Pause = ch.forecastPause(in, &r.Findings)
 
 	downtime := startupTime + inspectionTime + time.Duration(len(in.assigned()))*timePerReplica
 	r.DowntimeSeconds = int(downtime.Seconds())

@@ -46,10 +46,11 @@ type CheckReport struct {
 	// Expired is what the first retention pass deletes, by topic.
 	Expired map[string]kafkalog.Expired `json:"expired"`
 	// DowntimeSeconds applies right after a prepare, and DowntimeNowSeconds without a further one.
-	DowntimeSeconds    int      `json:"downtimeSeconds"`
-	DowntimeNowSeconds int      `json:"downtimeNowSeconds"`
-	Findings           Findings `json:"findings"`
-	Steps              []Step   `json:"steps,omitempty"`
+	DowntimeSeconds    int           `json:"downtimeSeconds"`
+	DowntimeNowSeconds int           `json:"downtimeNowSeconds"`
+	Pause              PauseForecast `json:"pause"`
+	Findings           Findings      `json:"findings"`
+	Steps              []Step        `json:"steps,omitempty"`
 
 	Takeover TakeoverReport `json:"takeover,omitempty"`
 
@@ -104,9 +105,11 @@ func (r *CheckReport) String() string {
 		display.Count(r.ZooKeeperGroups, "consumer group"), display.Count(r.OtherZnodes, "other znode"))
 	fmt.Fprintf(w, "security\t%s, %s, %s\n",
 		display.Count(r.ACLs, "ACL"), display.Count(r.Users, "SCRAM user"), display.Count(r.Quotas, "quota"))
+	r.Pause.print(w)
 	if !r.zooKeeperOnly {
 		r.printBroker(w)
 	}
+	r.Pause.printIdleGroups(w)
 	r.OtherApplications.print(w)
 	w.Flush()
 	fmt.Fprint(&b, r.Takeover)

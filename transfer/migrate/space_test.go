@@ -81,7 +81,7 @@ func TestCheckGivesTheSpaceOfARebuiltBroker(t *testing.T) {
 
 func TestPredictedPauseIncludesTheLinks(t *testing.T) {
 	r := ImportReport{source: &inspection{tree: &zkclient.Tree{}}}
-	without := r.predictedPause()
+	without := r.pauseCauses().total()
 	r.Links = 10_000
-	expectEqual(t, r.predictedPause()-without, time.Second)
+	expectEqual(t, r.pauseCauses().total()-without, time.Second)
 }

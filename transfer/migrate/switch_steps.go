@@ -23,21 +23,6 @@ import (
 //   - StepAdopt completes the import in the pause, beside the frozen Kafka.
 //   - StepRelease runs only after an aborted pause, and deletes what the attempt has left.
 
-// A pause is predicted as the duration of the last incremental import plus these.
-const (
-	pauseBase       = time.Second
-	pausePerReplica = 400 * time.Microsecond
-	pausePerLink    = 100 * time.Microsecond // only the last import links and syncs the sealed segments
-	pausePerZnode   = 30 * time.Microsecond
-)
-
-func (r *ImportReport) predictedPause() time.Duration {
-	return pauseBase + r.took +
-		time.Duration(r.Replicas)*pausePerReplica +
-		time.Duration(r.Links)*pausePerLink +
-		time.Duration(len(r.source.tree.Nodes))*pausePerZnode
-}
-
 // maxCatchUps is how many imports may pass before the predicted pause must fit.
 const maxCatchUps = 4
 
@@ -185,10 +170,9 @@ func (imp *importer) catchUp(ctx context.Context, bytesPerSecond int64, maxPause
 			findings.block("repeat `barnabas migrate prepare` and this command on every host",
 				"the brokers that use this ensemble have changed")
 		}
-		pause := r.predictedPause()
+		pause := r.pauseCauses().total()
 		if pause > maxPause && pass == maxCatchUps {
-			findings.block("raise it or --rate, or wait for less traffic",
-				"the predicted pause of %.1f s exceeds --max-pause (%v)", pause.Seconds(), maxPause)
+			findings.blockLongPause(r.pauseCauses(), maxPause, imp.invocation)
 		}
 		if err := findings.Err(); err != nil {
 			return err
