@@ -66,6 +66,8 @@ type Options struct {
 	ExcludedTopics, CorruptSegments []string
 	// LinkOldSegments links sealed segments in message formats 0 and 1 even if copies would fit.
 	LinkOldSegments bool
+	// AcceptTLSLockout turns the blockers about client certificates into warnings.
+	AcceptTLSLockout bool
 
 	ZooKeeperFiles []string
 	Without        []id.BrokerID // permanently lost brokers, sorted
