@@ -19,6 +19,9 @@ var versions = map[string]uint16{
 
 var defaultProtocols = []string{"TLSv1.2", "TLSv1.3"}
 
+// renegotiationSignal appears in Java's lists of suites, but is none. crypto/tls always understands it.
+const renegotiationSignal = "TLS_EMPTY_RENEGOTIATION_INFO_SCSV"
+
 // Offer lists protocol versions or cipher suites by name.
 type Offer struct {
 	Enabled     []string
@@ -50,6 +53,9 @@ func (c Config) CipherOffer() (o Offer) {
 		return Offer{Enabled: configurableSuites(tls.CipherSuites())}
 	}
 	for _, name := range c.Ciphers {
+		if name == renegotiationSignal {
+			continue
+		}
 		suite := suiteNamed(name)
 		if suite == nil {
 			o.Unsupported = append(o.Unsupported, name)

@@ -92,7 +92,7 @@ func TestInsecureSuitesAreOfferedOnlyIfListed(t *testing.T) {
 
 func TestOffersClassifyTheirEntries(t *testing.T) {
 	const secure, insecure, missing = "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", "SSL_RSA_WITH_RC4_128_SHA", "TLS_DHE_RSA_WITH_AES_128_CBC_SHA"
-	c := Config{Protocols: []string{"SSLv3", "TLSv1.1", "TLSv1.2"}, Ciphers: []string{secure, insecure, missing}}
+	c := Config{Protocols: []string{"SSLv3", "TLSv1.1", "TLSv1.2"}, Ciphers: []string{secure, insecure, missing, renegotiationSignal}}
 	got := []Offer{c.ProtocolOffer(), c.CipherOffer()}
 	want := []Offer{
 		{Enabled: []string{"TLSv1.1", "TLSv1.2"}, Insecure: []string{"TLSv1.1"}, Unsupported: []string{"SSLv3"}},
