@@ -102,6 +102,8 @@ func (s *migrateStep) importFlags() {
 		"top-level znodes of other applications, for which ZooKeeper keeps running; the same on all hosts; an empty value clears the list")
 	f.BoolVar(&s.options.LinkOldSegments, "link-old-segments", false,
 		"link sealed segments in message formats 0 and 1 and convert them on every read (default: only if copies do not fit)")
+	f.BoolVar(&s.options.AcceptTLSLockout, "accept-tls-lockout", false,
+		"continue although a TLS listener may refuse client certificates that Kafka accepts")
 	f.StringVar(&s.options.ZooConfig, "zoo-cfg", "",
 		"zoo.cfg of the ZooKeeper server on this broker's host (default: that of the running server)")
 	f.StringVar(&s.options.Chroot, "chroot", "", "with a zoo.cfg, the chroot of the Kafka cluster if there are several")

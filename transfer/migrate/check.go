@@ -81,6 +81,7 @@ func (ch *checker) check(ctx context.Context, in *inspection, inspectionTime tim
 		r.keepSessionTimeout(ch.Properties, p)
 		r.Findings.warnOfMislabelledRequests(p.Release)
 		r.Findings.warnOfOffsetsTopicReaders(p.Release)
+		r.Findings.warnOfTLSChanges(ch.Config, p.Release)
 		ch.readCoordinators(ctx, in, r)
 	}
 	r.OtherApplications = ch.checkApplications(ctx, in, &r.Findings)

@@ -63,6 +63,9 @@ func (ch *checker) remainingSteps(ctx context.Context, p plan, canSwitch bool) (
 		if ch.LinkOldSegments {
 			flags = append(flags, "--link-old-segments")
 		}
+		if p.AcceptsTLSLockout {
+			flags = append(flags, acceptLockoutFlag)
+		}
 		if len(p.LeftZnodes) > 0 {
 			flags = append(flags, leaveFlag, strings.Join(p.LeftZnodes, ","))
 			for _, key := range []string{"zookeeper.port", zooKeeperListenerKey} {

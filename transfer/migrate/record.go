@@ -95,6 +95,8 @@ type plan struct {
 	CorruptSegments []string `json:"corruptSegments,omitempty"`
 	// LinksOldSegments is kafkalog.Dir.LinkOld.
 	LinksOldSegments bool `json:"linksOldSegments,omitempty"`
+	// AcceptsTLSLockout is Options.AcceptTLSLockout, of this or an earlier step.
+	AcceptsTLSLockout bool `json:"acceptsTlsLockout,omitempty"`
 
 	Secret    string            `json:"secret,omitempty"`
 	Overrides map[string]string `json:"overrides,omitempty"` // the operator's --override, of this and earlier steps
