@@ -120,6 +120,7 @@ func (pl *planner) inspect(ctx context.Context, readTree treeSource) (*inspectio
 		return nil, err
 	}
 	pl.blockExposure(in)
+	pl.blockTLSLockouts(in)
 	return in, nil
 }
 
