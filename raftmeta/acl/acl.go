@@ -9,9 +9,12 @@ package acl
 import (
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // Operation is a Kafka ACL operation.
@@ -153,13 +156,22 @@ func (e *Entry) covers(op kmsg.ACLOperation) bool {
 	return false
 }
 
+// ResourceName returns the name by which ACLs match a resource. For a group with an alias that is its ID, as in
+// Kafka, so that the alias neither gains nor escapes an ACL.
+func ResourceName(typ kmsg.ACLResourceType, name string) string {
+	if typ == Group {
+		return state.GroupID(name)
+	}
+	return name
+}
+
 // Allowed reports whether c may perform op on a resource. A deny overrides any allow.
 func (p *Policy) Allowed(r *Rules, c Client, op kmsg.ACLOperation, typ kmsg.ACLResourceType, name string) bool {
 	if p.Super(c) {
 		return true
 	}
 	var hasACL, allowed, denied bool
-	r.eachMatching(typ, name, func(entries []Entry) bool {
+	r.eachMatching(typ, ResourceName(typ, name), func(entries []Entry) bool {
 		hasACL = true
 		for i := range entries {
 			switch e := &entries[i]; {
@@ -239,7 +251,11 @@ func (n Need) String() string {
 	if n == (Need{}) {
 		return "membership in super.users"
 	}
-	return strings.TrimRight(operationNames[n.Operation]+" on "+typeNames[n.Type]+" "+n.Name, " ")
+	name := ResourceName(n.Type, n.Name)
+	if name != n.Name { // it is empty, or has a NUL
+		name = strconv.Quote(name)
+	}
+	return strings.TrimRight(operationNames[n.Operation]+" on "+typeNames[n.Type]+" "+name, " ")
 }
 
 // Super reports whether c is a super user.

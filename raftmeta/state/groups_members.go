@@ -271,7 +271,7 @@ func appendBounded(ids []string, id string) []string {
 // use an int16 length.
 const MaxText = 1<<15 - 1
 
-// ValidGroupID reports why a group id cannot be stored, or "". Kafka takes any text.
+// ValidGroupID reports why a group cannot be stored under the name g, or "". Kafka takes any text: see GroupName.
 func ValidGroupID(g string) string {
 	switch {
 	case g == "":
