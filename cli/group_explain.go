@@ -11,6 +11,8 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/connect"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
+	"github.com/barnabas-mq/barnabas/internal/interop/javatext"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 func (a *app) groupExplain() *cobra.Command {
@@ -26,8 +28,9 @@ func (a *app) groupExplain() *cobra.Command {
 		Example: "  barnabas group explain readers -b kafka1:9092",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var got adminapi.GroupExplanation
+			name := state.GroupName(javatext.Decode(args[0]))
 			// Dots are escaped too, or the server would resolve the names "." and ".." as path segments.
-			path := "/v1/groups/" + strings.ReplaceAll(url.PathEscape(args[0]), ".", "%2E") + "/rebalances"
+			path := "/v1/groups/" + strings.ReplaceAll(url.PathEscape(name), ".", "%2E") + "/rebalances"
 			if err := admin.Get(cmd.Context(), "group explain", path, &got); err != nil {
 				return err
 			}

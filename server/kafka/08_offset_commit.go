@@ -7,13 +7,13 @@ import (
 	"slices"
 	"time"
 	"unicode/utf16"
-	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/groupcoord"
 	"github.com/barnabas-mq/barnabas/internal/cluster/usage/topicuse"
+	"github.com/barnabas-mq/barnabas/internal/interop/javatext"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -66,9 +66,6 @@ func (h *groupHandlers) offsetCommit(ctx context.Context, c *call, req *kmsg.Off
 		cmd.From, cmd.Generation, cmd.NotSince = statepb.OffsetOrigin_ORIGIN_ZNODE, -1, int64(v.ZXID())
 	}
 	whole := h.refuseGroup(v, req.Group, req.Version)
-	if req.Group == "" && cmd.Generation >= 0 { // a member's commit, and no member can join this group
-		whole = h.unknownGroupCode(kerr.IllegalGeneration.Code, req.Group, req.Version >= 9)
-	}
 	var taken []*int16 // codes of the items of cmd
 	for i := range req.Topics {
 		t := kmsg.NewOffsetCommitResponseTopic()
@@ -131,12 +128,7 @@ func (c *call) committer() string { return state.ClientKey(text(c.clientID)) + "
 
 // text replaces invalid UTF-8 with U+FFFD, as Java brokers do. The metadata accepts only valid
 // UTF-8.
-func text(s string) string {
-	if utf8.ValidString(s) {
-		return s
-	}
-	return string([]rune(s))
-}
+func text(s string) string { return javatext.Decode(s) }
 
 // utf16Len returns Java's String.length of s, or an upper bound if s is within maxOffsetMetadata
 // bytes.
@@ -144,7 +136,7 @@ func utf16Len(s string) (n int) {
 	if len(s) <= maxOffsetMetadata { // the UTF-16 length never exceeds the byte length
 		return len(s)
 	}
-	for _, r := range s {
+	for _, r := range text(s) {
 		n += utf16.RuneLen(r)
 	}
 	return n

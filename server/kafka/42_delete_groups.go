@@ -31,12 +31,8 @@ func (h *groupHandlers) deleteGroups(ctx context.Context, c *call, req *kmsg.Del
 	each(len(req.Groups), func(i int) {
 		out := kmsg.NewDeleteGroupsResponseGroup()
 		out.Group = req.Groups[i]
-		if out.Group == "" { // Kafka allows this ID, and here no such group can exist
-			out.ErrorCode = kerr.GroupIDNotFound.Code
-		} else {
-			// With version 1, this also requires that this broker is the coordinator.
-			out.ErrorCode = h.refuseGroup(v, out.Group, 1)
-		}
+		// With version 1, this also requires that this broker is the coordinator.
+		out.ErrorCode = h.refuseGroup(v, out.Group, 1)
 		if out.ErrorCode == 0 {
 			out.ErrorCode = h.deleteGroup(ctx, &statepb.DeleteGroup{Group: out.Group, KeepZookeeper: !ownTool})
 		}

@@ -71,7 +71,7 @@ func (a *aclChecker) logRefusal(n permission) {
 		"api", a.c.api.name,
 		"operation", n.op,
 		"type", n.typ,
-		"name", clip(n.name))
+		"name", clip(acl.ResourceName(n.typ, n.name)))
 }
 
 // operations reduces the operation bitmask some to the authorized operations.

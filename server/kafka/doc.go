@@ -46,6 +46,7 @@
 //     for changes, so that later fetches need not read it (fetchsession.go, fetchlisting.go).
 //   - barnabas's own tools are recognized by their client IDs. Their responses have extra data, mostly in
 //     tagged fields (packages display, lag and kafkaext).
+//   - Handlers know a group by its name in the metadata, which can differ from the ID that was sent (groupids.go).
 //   - A mirror copies topics from another cluster, and its target topics are read-only. A tiered topic keeps
 //     records in object storage.
 //   - A group's ZooKeeper side is its znodes and OffsetCommit v0, and its Kafka side is its Kafka-protocol

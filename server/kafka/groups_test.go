@@ -249,7 +249,7 @@ func TestDeletingGroupsAndOffsets(t *testing.T) {
 		if got := deleteGroup(c, v, "g"); got != kerr.GroupIDNotFound.Code {
 			t.Errorf("second deletion v%d: %d", v, got)
 		}
-		if got := deleteGroup(c, v, "a\x00b"); got != kerr.InvalidGroupID.Code {
+		if got := deleteGroup(c, v, strings.Repeat("\xff", state.MaxText)); got != kerr.InvalidGroupID.Code {
 			t.Errorf("deletion of an invalid group ID, v%d: %d", v, got)
 		}
 	}

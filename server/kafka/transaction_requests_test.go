@@ -207,8 +207,9 @@ func TestTransactionalOffsetsAreValidated(t *testing.T) {
 		const longest = 4096 // offset.metadata.max.bytes
 		p := newTransactor(t, f, "x")
 		wantTxnCode(t, "v4 outside a transaction", p.stage(4, "g", offset{}), kerr.InvalidTxnState)
-		wantTxnCode(t, "an empty group ID", p.stage(5, "", offset{}), kerr.InvalidGroupID)
-		wantTxnCode(t, "AddOffsetsToTxn with it", p.addGroup(3, ""), kerr.InvalidGroupID)
+		tooLong := strings.Repeat("\xff", state.MaxText) // once it is decoded
+		wantTxnCode(t, "a long group ID", p.stage(5, tooLong, offset{}), kerr.InvalidGroupID)
+		wantTxnCode(t, "AddOffsetsToTxn with it", p.addGroup(3, tooLong), kerr.InvalidGroupID)
 		wantTxnCode(t, "partition -1", p.stage(5, "g", offset{Partition: -1}), kerr.UnknownTopicOrPartition)
 		wantTxnCode(t, "partition 1", p.stage(5, "g", offset{Partition: 1}), kerr.UnknownTopicOrPartition)
 		wantTxnCode(t, "long metadata", p.stage(5, "g", offset{Metadata: new(strings.Repeat("m", longest+1))}), kerr.OffsetMetadataTooLarge)
