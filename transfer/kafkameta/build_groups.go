@@ -27,7 +27,7 @@ func (b *builder) mergeInternalTopics() {
 		for _, g := range s.Groups {
 			if state.ValidGroupID(g.Name) != "" {
 				b.warn("barnabas does not accept these group ids, so their offsets are left out",
-					"give their consumers a group.id", strconv.Quote(state.Clip(g.Name)))
+					"give their consumers a shorter group.id", strconv.Quote(state.Clip(g.Name)))
 			} else if groupOwners[g.Partition] == s {
 				b.groups = append(b.groups, g)
 			}
@@ -39,7 +39,7 @@ func (b *builder) mergeInternalTopics() {
 		}
 	}
 	b.groups = onePerName(b.groups, len(groupOwners), func(g Group) (string, int32) {
-		return g.Name, g.Partition
+		return state.GroupID(g.Name), g.Partition
 	})
 	b.transactions = onePerName(b.transactions, len(transactionOwners), func(t Transaction) (string, int32) {
 		return t.ID, t.Partition

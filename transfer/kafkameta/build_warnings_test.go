@@ -2,10 +2,12 @@ package kafkameta
 
 import (
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/transfer/kafkalog"
 )
 
@@ -28,7 +30,7 @@ func TestBuildWarnsOnlyOfWhatApplies(t *testing.T) {
 		"hanging transactions":            {openBy(2002), openBy(2001)},
 		"has reached max.partitions":      {limitAbovePartitions(0), limitAbovePartitions(1)},
 		"end below their high watermark":  {leaderHasCommitted(41), leaderHasCommitted(40)},
-		"does not accept these group ids": {groupNamed(""), groupNamed("g")},
+		"does not accept these group ids": {groupNamed(state.GroupName(strings.Repeat("\x00", state.MaxText))), groupNamed("g")},
 	} {
 		warns := func(change func(*Input)) bool {
 			in := sourceInput(t, sourceTree(nil))

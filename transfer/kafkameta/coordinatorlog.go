@@ -162,7 +162,8 @@ func decodeRecord(k schema, key []byte, v schema, value []byte, newest int) erro
 	return v.ReadFrom(append([]byte(nil), value...)) // the result refers to it
 }
 
-func (d *decoder) group(name string) *Group {
+func (d *decoder) group(groupID string) *Group {
+	name := state.GroupName(groupID)
 	if d.groups[name] == nil {
 		d.groups[name] = &Group{Name: name, Partition: d.partition, Pending: map[int64][]Offset{}}
 	}

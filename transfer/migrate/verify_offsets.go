@@ -121,11 +121,12 @@ func (v *verification) compareOffsets(ctx context.Context) {
 		want, exists, imported := v.atSwitch(k, p)
 		got, ok := served[p]
 		hasAdvanced := ok && got != want && got.Offset >= want.Offset
+		wasLeftOut := state.GroupID(p.Group) != p.Group && v.initial.Level() < state.AliasImportLevel
 		// exists means that Kafka had a commit, imported that barnabas started with the right one or rightly
 		// with none, and ok that barnabas serves one now.
 		switch {
-		case p.Group == "":
-			v.report.Note("offsets of the empty group ID are not adopted")
+		case wasLeftOut:
+			v.report.Note("the release that adopted this cluster left out the offsets of group ID %q", state.GroupID(p.Group))
 		case !exists && !ok:
 		case !exists && imported:
 			v.report.Change(compare.KindOffset, p.String(), "was first committed, at %d", got.Offset)

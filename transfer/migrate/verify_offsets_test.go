@@ -13,9 +13,9 @@ import (
 	"github.com/barnabas-mq/barnabas/transfer/migrate/original"
 )
 
-// commitBatch encodes group g's commit for a-0 as a batch of __consumer_offsets.
-func commitBatch(at int64, c *original.Commit, transactional bool) []byte {
-	key := kmsg.OffsetCommitKey{Version: 1, Group: "g", Topic: "a"}
+// commitBatch encodes a group's commit for a-0 as a batch of __consumer_offsets.
+func commitBatch(at int64, groupID string, c *original.Commit, transactional bool) []byte {
+	key := kmsg.OffsetCommitKey{Version: 1, Group: groupID, Topic: "a"}
 	value := kmsg.OffsetCommitValue{Version: 1, Offset: c.Offset, Metadata: c.Metadata, CommitTimestamp: c.Time}
 	record := kmsg.Record{Key: key.AppendTo(nil), Value: value.AppendTo(nil)}
 	record.Length = int32(len(record.AppendTo(nil)) - 1) // without the length's own byte
@@ -78,10 +78,10 @@ func TestVerifyTellsAWrongOffsetFromALaterCommit(t *testing.T) {
 			v.kafka.Topics[state.OffsetsTopic] = map[int32]original.Partition{0: {Replicas: both, ISR: c.isr, Leader: id.NoBroker}}
 			var log []byte
 			if c.logged != nil {
-				log = commitBatch(0, c.logged, false)
+				log = commitBatch(0, "g", c.logged, false)
 			}
 			if c.pending != nil {
-				log = append(log, commitBatch(1, c.pending, true)...)
+				log = append(log, commitBatch(1, "g", c.pending, true)...)
 			}
 			putFile(t, string(log), v.disks[0].source, state.OffsetsTopic+"-0", segment)
 			position := compare.Position{Group: "g", Topic: "a"}
@@ -102,6 +102,45 @@ func TestVerifyTellsAWrongOffsetFromALaterCommit(t *testing.T) {
 			expectFindings(t, v.report.Changes, c.change)
 		})
 	}
+}
+
+func TestVerifyComparesTheEmptyGroupIDUnlessAnEarlierReleaseLeftItOut(t *testing.T) {
+	position, commit := compare.Position{Group: state.GroupName(""), Topic: "a"}, compare.Commit{Offset: 5}
+	for name, c := range map[string]struct {
+		groupID                  string
+		earlierRelease, imported bool
+		difference               string
+	}{
+		"imported":                {imported: true},
+		"lost":                    {difference: "missing from the copy"},
+		"left out":                {earlierRelease: true},
+		"another group's is lost": {groupID: "g", earlierRelease: true, difference: "missing from the copy"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			v := newVerification(t)
+			cluster := serveTopics(t, v, "a")
+			v.kafka.Topics[state.OffsetsTopic] = map[int32]original.Partition{0: {Replicas: []id.BrokerID{1001}, ISR: []id.BrokerID{1001}, Leader: 1001}}
+			log := commitBatch(0, c.groupID, &original.Commit{Commit: commit}, false)
+			putFile(t, string(log), v.disks[0].source, state.OffsetsTopic+"-0", segment)
+			startFrom(v, func(im *state.Importer) {
+				if c.imported {
+					im.AddOffset(state.GroupOffset{Group: position.Group, Topic: "a", Offset: state.Offset{Offset: 5}})
+				}
+			})
+			if c.earlierRelease {
+				v.initial = state.New().View()
+			}
+			if c.imported {
+				topics := []kmsg.OffsetFetchResponseGroupTopic{{Topic: "a", TopicID: v.served.Metadata().Topics["a"].ID,
+					Partitions: []kmsg.OffsetFetchResponseGroupTopicPartition{{Offset: commit.Offset}}}}
+				respondWith(cluster, &kmsg.ListGroupsResponse{Groups: []kmsg.ListGroupsResponseGroup{{Group: ""}}})
+				respondWith(cluster, &kmsg.OffsetFetchResponse{Groups: []kmsg.OffsetFetchResponseGroup{{Group: "", Topics: topics}}})
+			}
+			v.compareOffsets(t.Context())
+			expectFindings(t, v.report.Differences, c.difference)
+		})
+	}
+	expectEqual(t, original.OffsetsPartition(position.Group, 50), 0)
 }
 
 func TestVerifyIgnoresOffsetsOfPartitionsThatKafkaLacked(t *testing.T) {

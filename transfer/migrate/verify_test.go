@@ -130,7 +130,7 @@ func TestVerifyExcusesOnlyTheMissingLogOfAPartitionThatNeverHadALeader(t *testin
 				putFile(t, "", v.disks[0].source, "a-0", segment)
 			}
 			if c.records {
-				putFile(t, string(commitBatch(0, &original.Commit{}, false)), v.disks[0].source, "a-0", segment)
+				putFile(t, string(commitBatch(0, "g", &original.Commit{}, false)), v.disks[0].source, "a-0", segment)
 			}
 			v.compareLogs(t.Context(), compare.Options{})
 			expectFindings(t, v.report.Differences, c.difference)

@@ -42,15 +42,22 @@ func literalNames(list string) (names []string) {
 	return names
 }
 
-// compilePatterns returns an expression that matches the names that one of the patterns matches entirely.
+// compilePatterns returns an expression that matches the names that one of the patterns matches entirely. A group's
+// alias stands for its ID.
 func compilePatterns(list string) (*regexp.Regexp, error) {
 	patterns := splitPatterns(list)
-	for _, p := range patterns {
-		if _, err := regexp.Compile(p); err != nil {
+	if len(patterns) == 0 {
+		return regexp.Compile(`[^\s\S]`) // matches nothing, not even the empty group ID
+	}
+	for i, p := range patterns {
+		if groupID := state.GroupID(p); groupID != p {
+			patterns[i] = regexp.QuoteMeta(groupID)
+		} else if _, err := regexp.Compile(p); err != nil {
 			return nil, fmt.Errorf("%q is not a regular expression (write .* for any text): %w", p, err)
 		}
 	}
-	return regexp.Compile("^(?:(?:" + strings.Join(patterns, ")|(?:") + "))$")
+	// With the flag s, a dot also matches a line break, which a group ID may contain.
+	return regexp.Compile("(?s)^(?:(?:" + strings.Join(patterns, ")|(?:") + "))$")
 }
 
 // filter selects topics or groups.
@@ -63,7 +70,9 @@ func newFilter(include, exclude string) (f filter, err error) {
 	return f, err
 }
 
+// matches selects a group with an alias by its ID. No topic's name is an alias.
 func (f filter) matches(name string) bool {
+	name = state.GroupID(name)
 	return f.include.MatchString(name) && !f.exclude.MatchString(name)
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"sync"
 
@@ -21,9 +22,14 @@ import (
 
 // This file reads the committed offsets of the source cluster. A group ID has two sides there: the Kafka side is its
 // offsets at the group coordinator, and the ZooKeeper side is its znodes under /consumers.
+//
+// Groups go by the names that they have in the metadata (state.GroupName). Only requests and responses have their IDs.
 
 // ErrGroupDenied means that the mirror may not read a group's offsets.
 var ErrGroupDenied = errors.New("grant the mirror the Describe permission on the group, or add it to --exclude-groups")
+
+// defaultGroup has the empty ID, with which Java consumers before 2.2 commit unless they set group.id.
+var defaultGroup = state.GroupName("")
 
 // OffsetQuery selects committed offsets.
 type OffsetQuery struct {
@@ -125,6 +131,7 @@ func (c *Cluster) readOffsets(ctx context.Context, q OffsetQuery) *offsetReader 
 	for _, name := range q.Names {
 		r.guess(name)
 	}
+	r.guess(defaultGroup)
 	if c.client.mirror.ZooKeeper != "" {
 		r.check("ZooKeeper", r.readZnodes(ctx))
 	}
@@ -186,7 +193,7 @@ func (r *offsetReader) listAll(ctx context.Context) bool {
 func (r *offsetReader) fetchTogether(ctx context.Context, names []string) error {
 	req := kmsg.NewPtrOffsetFetchRequest()
 	for _, name := range names {
-		req.Groups = append(req.Groups, kmsg.OffsetFetchRequestGroup{Group: name, MemberEpoch: -1})
+		req.Groups = append(req.Groups, kmsg.OffsetFetchRequestGroup{Group: state.GroupID(name), MemberEpoch: -1})
 	}
 	resp, err := req.RequestWith(ctx, r.client.Broker(r.listed[names[0]].coordinator))
 	if err != nil {
@@ -194,7 +201,7 @@ func (r *offsetReader) fetchTogether(ctx context.Context, names []string) error 
 	}
 	r.index = cmp.Or(kafkaext.Index(&resp.UnknownTags), r.index) // absent if every group was denied
 	for _, g := range resp.Groups {
-		r.check("group "+g.Group, r.addGroup(g))
+		r.check("group "+state.GroupName(g.Group), r.addGroup(g))
 	}
 	return nil
 }
@@ -267,7 +274,7 @@ func (r *offsetReader) readZnodes(ctx context.Context) error {
 		switch {
 		case p[0] != "consumers":
 			return false
-		case len(p) > 1 && !r.query.Wants(state.ParsePath(path).Group):
+		case len(p) > 1 && !r.wantsZnodes(path):
 			return false
 		case len(p) < 3:
 			return true
@@ -283,7 +290,11 @@ func (r *offsetReader) readZnodes(ctx context.Context) error {
 		parsed.Znodes[path.(string)] = zkclient.Node{}
 	}
 	for path := range parsed.Znodes {
-		if p := state.ParsePath(path); p.Kind != state.PathOffset {
+		p := state.ParsePath(path)
+		if p.Group == "" { // /consumers itself
+			continue
+		}
+		if p.Kind != state.PathOffset {
 			r.guess(p.Group)
 			r.inZooKeeper[p.Group] = true
 		} else if o, ok := parsed.ZnodeOffset(p.Group, p.Topic, p.Partition); ok {
@@ -297,6 +308,12 @@ func (r *offsetReader) readZnodes(ctx context.Context) error {
 	return nil
 }
 
+// wantsZnodes reports whether path belongs to a group that the query selects.
+func (r *offsetReader) wantsZnodes(path string) bool {
+	group := state.ParsePath(path).Group
+	return group != "" && r.query.Wants(group)
+}
+
 func (r *offsetReader) list(ctx context.Context, broker int32) error {
 	resp, err := kmsg.NewPtrListGroupsRequest().RequestWith(ctx, r.client.Broker(broker))
 	if err != nil {
@@ -304,23 +321,37 @@ func (r *offsetReader) list(ctx context.Context, broker int32) error {
 	}
 	r.index = max(r.index, kafkaext.Index(&resp.UnknownTags))
 	for _, g := range resp.Groups {
-		if r.query.Wants(g.Group) {
-			r.listed[g.Group] = listedGroup{coordinator: broker, share: g.ProtocolType == "share",
+		if name := state.GroupName(g.Group); r.query.Wants(name) {
+			r.listed[name] = listedGroup{coordinator: broker, share: g.ProtocolType == "share",
 				hadMembers: g.ProtocolType == "consumer", separate: kafkaext.IsSeparate(&g.UnknownTags)}
 		}
 	}
 	return kerr.ErrorForCode(resp.ErrorCode)
 }
 
+// fetch reads one group's offsets. An old broker denies the default group whether or not it exists, so that is a
+// failure only if the query names the group or a broker lists it.
 func (r *offsetReader) fetch(ctx context.Context, name string) error {
+	err := r.fetchAtCoordinator(ctx, name)
+	onlyGuessed := name == defaultGroup && r.listed[name].coordinator < 0 && !slices.Contains(r.query.Names, name)
+	if onlyGuessed && errors.Is(err, ErrGroupDenied) {
+		return nil
+	}
+	return err
+}
+
+func (r *offsetReader) fetchAtCoordinator(ctx context.Context, name string) error {
 	g, listed := r.listed[name]
 	if !listed {
 		return r.checkUnlisted(ctx, name)
 	}
 	if g.coordinator < 0 {
-		resp, err := (&kmsg.FindCoordinatorRequest{CoordinatorKey: name}).RequestWith(ctx, r.client.kafka)
+		resp, err := (&kmsg.FindCoordinatorRequest{CoordinatorKey: state.GroupID(name)}).RequestWith(ctx, r.client.kafka)
 		if err != nil {
 			return err
+		}
+		if resp.ErrorCode == kerr.GroupAuthorizationFailed.Code {
+			return ErrGroupDenied
 		}
 		if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
 			return err
@@ -334,7 +365,8 @@ func (r *offsetReader) fetch(ctx context.Context, name string) error {
 }
 
 func (r *offsetReader) fetchCommitted(ctx context.Context, name string, coordinator kmsg.Requestor) error {
-	req := &kmsg.OffsetFetchRequest{Group: name, Groups: []kmsg.OffsetFetchRequestGroup{{Group: name, MemberEpoch: -1}}}
+	groupID := state.GroupID(name)
+	req := &kmsg.OffsetFetchRequest{Group: groupID, Groups: []kmsg.OffsetFetchRequestGroup{{Group: groupID, MemberEpoch: -1}}}
 	if r.client.MaxVersion(kmsg.OffsetFetch) < 2 { // cannot ask for all topics
 		req.Topics = r.allPartitions()
 	}
@@ -371,14 +403,14 @@ func (r *offsetReader) addGroup(g kmsg.OffsetFetchResponseGroup) error {
 	for _, t := range g.Topics {
 		for _, p := range t.Partitions {
 			err = cmp.Or(err, offsetError(p.ErrorCode))
-			r.add(g.Group, cmp.Or(t.Topic, r.names[t.TopicID]), p.Partition, p.Offset, p.Metadata)
+			r.add(state.GroupName(g.Group), cmp.Or(t.Topic, r.names[t.TopicID]), p.Partition, p.Offset, p.Metadata)
 		}
 	}
 	return err
 }
 
 func (r *offsetReader) fetchShare(ctx context.Context, name string, coordinator kmsg.Requestor) error {
-	req := &kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: name}}}
+	req := &kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: state.GroupID(name)}}}
 	resp, err := req.RequestWith(ctx, coordinator)
 	if err != nil {
 		return err

@@ -35,20 +35,21 @@ func (r *offsetReader) fetchSeparateSides(ctx context.Context) error {
 	}
 	partitions := r.allPartitions()
 	return zkclient.Each(ctx, names, func(ctx context.Context, name string) error {
-		r.check("group "+name, r.fetchZooKeeperSide(ctx, &kmsg.OffsetFetchRequest{Group: name, Topics: partitions}))
+		r.check("group "+name, r.fetchZooKeeperSide(ctx, name, partitions))
 		return nil
 	})
 }
 
-func (r *offsetReader) fetchZooKeeperSide(ctx context.Context, req *kmsg.OffsetFetchRequest) error {
-	resp, err := r.client.Broker(r.listed[req.Group].coordinator).Request(ctx, fetchFromZooKeeper{req})
+func (r *offsetReader) fetchZooKeeperSide(ctx context.Context, name string, partitions []kmsg.OffsetFetchRequestTopic) error {
+	req := &kmsg.OffsetFetchRequest{Group: state.GroupID(name), Topics: partitions}
+	resp, err := r.client.Broker(r.listed[name].coordinator).Request(ctx, fetchFromZooKeeper{req})
 	if err != nil {
 		return err
 	}
 	for _, t := range resp.(*kmsg.OffsetFetchResponse).Topics {
 		for _, p := range t.Partitions {
 			err = cmp.Or(err, offsetError(p.ErrorCode))
-			r.addZnode(req.Group, t.Topic, p.Partition, p.Offset)
+			r.addZnode(name, t.Topic, p.Partition, p.Offset)
 		}
 	}
 	return err
@@ -126,7 +127,7 @@ func (r *offsetReader) readLiveConsumers(ctx context.Context) error {
 
 // compareMembers marks a group as separate if a Kafka-protocol member reads a topic of its ZooKeeper side.
 func (r *offsetReader) compareMembers(ctx context.Context, name string) error {
-	req := &kmsg.DescribeGroupsRequest{Groups: []string{name}}
+	req := &kmsg.DescribeGroupsRequest{Groups: []string{state.GroupID(name)}}
 	resp, err := req.RequestWith(ctx, r.client.Broker(r.listed[name].coordinator))
 	if err != nil {
 		return err

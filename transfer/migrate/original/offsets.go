@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/transfer/compare"
 )
 
@@ -20,7 +21,7 @@ type Commit struct {
 // OffsetsPartition returns the partition of __consumer_offsets that holds a group.
 func OffsetsPartition(group string, partitions int) int32 {
 	var hash int32 // Java's String.hashCode
-	for _, unit := range utf16.Encode([]rune(group)) {
+	for _, unit := range utf16.Encode([]rune(state.GroupID(group))) {
 		hash = 31*hash + int32(unit)
 	}
 	if hash == math.MinInt32 {
@@ -50,7 +51,7 @@ func (l *Log) Commits(ctx context.Context) (committed, pending map[compare.Posit
 		if !isCommit {
 			continue
 		}
-		p := compare.Position{Group: key.Group, Topic: key.Topic, Partition: key.Partition}
+		p := compare.Position{Group: state.GroupName(key.Group), Topic: key.Topic, Partition: key.Partition}
 		delete(pending, p)
 		if r.Value == nil { // a tombstone
 			delete(committed, p)
