@@ -46,18 +46,22 @@ func PartitionOf(group string, n int32) int32 {
 	return h % n
 }
 
-// key identifies a committed offset or, if topic is "", a group's metadata.
+// key identifies a committed offset or, if topic is "", a group's metadata. It has the group's name, and its
+// encoding has the group's ID.
 type key struct {
 	group, topic string
 	partition    int32
 }
 
+// partitionOfGroup is PartitionOf for a group's name in the metadata.
+func partitionOfGroup(name string, n int32) int32 { return PartitionOf(state.GroupID(name), n) }
+
 func (k key) encode() []byte {
 	if k.topic == "" {
-		m := kmsg.GroupMetadataKey{Version: groupKeyVersion, Group: k.group}
+		m := kmsg.GroupMetadataKey{Version: groupKeyVersion, Group: state.GroupID(k.group)}
 		return m.AppendTo(nil)
 	}
-	m := kmsg.OffsetCommitKey{Version: offsetKeyVersion, Group: k.group, Topic: k.topic, Partition: k.partition}
+	m := kmsg.OffsetCommitKey{Version: offsetKeyVersion, Group: state.GroupID(k.group), Topic: k.topic, Partition: k.partition}
 	return m.AppendTo(nil)
 }
 
@@ -72,13 +76,13 @@ func decodeKey(b []byte) (key, bool) {
 		if m.ReadFrom(b) != nil || m.Topic == "" {
 			return key{}, false
 		}
-		return key{m.Group, m.Topic, m.Partition}, true
+		return key{state.GroupName(m.Group), m.Topic, m.Partition}, true
 	case groupKeyVersion:
 		var m kmsg.GroupMetadataKey
 		if m.ReadFrom(b) != nil {
 			return key{}, false
 		}
-		return key{group: m.Group}, true
+		return key{group: state.GroupName(m.Group)}, true
 	}
 	return key{}, false
 }

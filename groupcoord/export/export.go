@@ -184,7 +184,7 @@ func (e *Exporter) changed(k keyRun) {
 		return
 	}
 	if t, ok := e.view.Topic(state.OffsetsTopic); ok {
-		if p := e.parts[PartitionOf(k.group, t.Partitions)]; p != nil && p.loaded {
+		if p := e.parts[partitionOfGroup(k.group, t.Partitions)]; p != nil && p.loaded {
 			e.dirty[k] = struct{}{}
 		}
 	}
@@ -273,7 +273,7 @@ func (e *Exporter) round(ctx context.Context) (failures []error) {
 	w := &writer{e: e, v: v, byPartition: map[int32][]Record{}}
 	for k := range dirty {
 		// The comparison below covers all keys of a fresh partition.
-		if number := PartitionOf(k.group, partitions); fresh[number] == nil {
+		if number := partitionOfGroup(k.group, partitions); fresh[number] == nil {
 			for i := range k.following + 1 {
 				w.write(number, key{k.group, k.topic, k.partition + i})
 			}
@@ -321,7 +321,7 @@ func (e *Exporter) compare(ctx context.Context, w *writer, number, partitions in
 		return errBehind
 	}
 	w.v.Groups(func(row *state.Group) bool {
-		if PartitionOf(row.Name, partitions) == number {
+		if partitionOfGroup(row.Name, partitions) == number {
 			keysOf(w.v, row, func(k key) {
 				b, known := value(w.v, k, e.cfg.Format)
 				old, isExported := exported[k]

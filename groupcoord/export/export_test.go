@@ -206,7 +206,7 @@ func (w *fakeCluster) exported() map[string]string {
 	for p, records := range w.log {
 		for _, r := range records {
 			k, ok := decodeKey(r.Key)
-			if !ok || PartitionOf(k.group, parts) != p {
+			if !ok || PartitionOf(state.GroupID(k.group), parts) != p {
 				w.t.Fatalf("partition %d has key %q", p, r.Key)
 			}
 			if r.Value == nil {
@@ -470,7 +470,7 @@ func TestTooLargeIsLeftOut(t *testing.T) {
 }
 
 func TestKeys(t *testing.T) {
-	for _, k := range []key{{"g", "t", 3}, {group: "g"}, {"", "t", 0}, {group: ""}} {
+	for _, k := range []key{{"g", "t", 3}, {group: "g"}, {state.GroupName(""), "t", 0}, {group: state.GroupName("a\x00")}} {
 		if got, ok := decodeKey(k.encode()); !ok || got != k {
 			t.Errorf("%+v came back as %+v, %v", k, got, ok)
 		}
@@ -480,6 +480,29 @@ func TestKeys(t *testing.T) {
 			t.Errorf("%v was decoded as a key", b)
 		}
 	}
+}
+
+func TestGroupWithAnAliasIsExportedUnderItsID(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newFakeCluster(t)
+		defer w.stop()
+		groupIDs := []string{"", "a\x00", "\x00\x00b"}
+		for _, groupID := range groupIDs {
+			w.commit(state.GroupName(groupID), "t", 0, 1)
+		}
+		w.createTopic()
+		w.start(1)
+		w.start(2)
+		w.settle() // each partition is written from the metadata
+		w.commit(state.GroupName(""), "t", 0, 2)
+		w.settle()
+		for _, groupID := range groupIDs {
+			k := kmsg.OffsetCommitKey{Version: offsetKeyVersion, Group: groupID, Topic: "t"}
+			if w.exported()[string(k.AppendTo(nil))] == "" {
+				t.Errorf("%q has no record", groupID)
+			}
+		}
+	})
 }
 
 // Kafka writes GroupMetadata records only for classic groups.
