@@ -10,6 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/lag"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/server/node/stall"
 )
 
 // A group skips records when the log start overtakes it. There are two kinds of evidence:
@@ -22,11 +23,9 @@ import (
 
 // loss is a position that the log start has overtaken.
 // It is compared with a watchedLog, whose start and previousStart are the log start at the last two samples.
-// seenAt is the number of the last sample that visited it; the tracker drops a loss that a visit of all groups
-// misses.
+// The tracker drops a loss that a visit of all groups misses.
 type loss struct {
 	topicID id.TopicID
-	seenAt  int
 
 	records   int64
 	resets    int
@@ -51,21 +50,12 @@ func (l *loss) report(now time.Duration) *lag.Skipped {
 
 // lossOf returns nil unless a position has been overtaken in the present incarnation of its topic.
 func (t *tracker) lossOf(key groupcoord.LagKey) *loss {
-	l := t.losses[key]
-	if l == nil {
+	l, known := t.losses.get(key)
+	if !known {
 		return nil
 	}
 	if log := t.log(key.TopicPartition); log == nil || log.topicID != l.topicID {
 		return nil
-	}
-	return l
-}
-
-// newLoss stores the loss if there is room. Otherwise only what is certain at once is counted.
-func (t *tracker) newLoss(key groupcoord.LagKey, log *watchedLog) *loss {
-	l := &loss{topicID: log.topicID, seenAt: t.samples}
-	if len(t.losses) < maxPositions {
-		t.losses[key] = l
 	}
 	return l
 }
@@ -80,8 +70,8 @@ func (t *tracker) count(key groupcoord.LagKey, l *loss, from, to id.Offset, now 
 
 func (t *tracker) undecidedGroups() map[string]bool {
 	groups := map[string]bool{}
-	for key, l := range t.losses {
-		if l.undecided {
+	for key, e := range t.losses.all {
+		if e.value.undecided {
 			groups[key.Group] = true
 		}
 	}
@@ -90,7 +80,7 @@ func (t *tracker) undecidedGroups() map[string]bool {
 
 // observeLoss compares a committed offset with the log start. It counts only what is deleted while this broker
 // watches, so that neither a restart nor a leader change counts a record again.
-func (t *tracker) observeLoss(m *moment, side *groupcoord.LagSide, p *groupcoord.LagPartition, log *watchedLog) {
+func (t *tracker) observeLoss(m *moment, side *groupcoord.LagSide, p *groupcoord.LagPartition, log *watchedLog, lastUse recency) {
 	key := side.Key(p.TopicPartition)
 	l := t.lossOf(key)
 	// A group that has read everything can be one offset behind, because the last offset is a transaction
@@ -100,13 +90,21 @@ func (t *tracker) observeLoss(m *moment, side *groupcoord.LagSide, p *groupcoord
 		if !isOvertaken || log.start == log.previousStart {
 			return
 		}
-		l = t.newLoss(key, log)
+		l = &loss{topicID: log.topicID}
 	}
-	l.seenAt = t.samples
-	if !isOvertaken {
+	if isOvertaken {
+		t.decide(m, side, p, log, l)
+	} else {
 		l.undecided = false
-		return
 	}
+	if l.undecided {
+		lastUse = inUse
+	}
+	t.losses.put(key, l, lastUse, t.samples)
+}
+
+// decide counts the deleted records of an overtaken position, unless they may have been read.
+func (t *tracker) decide(m *moment, side *groupcoord.LagSide, p *groupcoord.LagPartition, log *watchedLog, l *loss) {
 	if !l.undecided {
 		l.undecidedFrom, l.committed, l.committedSince = log.previousStart, p.Committed, m.now
 	}
@@ -116,34 +114,37 @@ func (t *tracker) observeLoss(m *moment, side *groupcoord.LagSide, p *groupcoord
 	from := max(p.Committed, l.undecidedFrom, l.counted)
 	l.undecided = from < log.start && mayHaveRead(m, side, p, log, m.now-l.committedSince)
 	if !l.undecided {
-		t.count(key, l, from, log.start, m.now)
+		t.count(side.Key(p.TopicPartition), l, from, log.start, m.now)
 	}
 }
 
 // mayHaveRead reports whether a consumer of a side may have received the deleted records, and not committed them
 // yet. unchangedFor is how long the committed offset has stayed below the log start without moving.
 func mayHaveRead(m *moment, side *groupcoord.LagSide, p *groupcoord.LagPartition, log *watchedLog, unchangedFor time.Duration) bool {
-	if len(m.fetches()[p.TopicPartition]) == 0 {
+	if len(m.progressIn(p.TopicPartition)) == 0 {
 		return false
 	}
-	own := m.ownFetches(side, p)
 	if side.Live {
-		hasPassed := len(own) > 0 && !slices.ContainsFunc(own, func(f lag.Fetch) bool { return f.Reached < log.start })
+		own := m.ownProgress(side, p)
+		hasPassed := own.fetched && own.slowest >= log.start
 		return hasPassed || unchangedFor < commitInterval
 	}
 	if p.Commit == nil || m.commitAge(p) >= commitInterval || unchangedFor >= commitInterval {
 		return false
 	}
 	committerIsKnown := strings.Contains(p.Commit.By, "@") // a znode write names no client
-	return len(own) > 0 || !committerIsKnown
+	return !committerIsKnown || m.ownProgress(side, p).fetched
 }
 
 // suspect is a position whose consumer may have caused a reset.
 type suspect struct {
 	key       groupcoord.LagKey
-	live      bool
+	recency   recency
 	committed id.Offset // before the reset; -1: none
 }
+
+// suspects holds positions by their partition, and by each sender that can be their reader.
+type suspects map[id.TopicPartition]map[stall.Sender][]suspect
 
 // countResets attributes each reset to one group. Clients of several groups may have the same ID and address.
 func (t *tracker) countResets(s *sample) {
@@ -154,24 +155,29 @@ func (t *tracker) countResets(s *sample) {
 	if len(resets) == 0 {
 		return
 	}
-	suspects := t.suspectsOf(s, resets)
-	for i, r := range resets {
-		if len(suspects[i]) == 0 {
-			continue
+	all := t.suspectsOf(s, resets)
+	for _, r := range resets {
+		if likeliest := t.likeliestSuspect(s, r, all); likeliest != nil {
+			t.countReset(likeliest.key, r, s.now)
 		}
-		key := slices.MinFunc(suspects[i], func(a, b suspect) int { return t.compareSuspects(r, a, b) }).key
-		log, l := t.log(r.TopicPartition), t.lossOf(key)
-		// Otherwise the offset was out of range before the consumer was told to start there.
-		wasOvertaken := r.WasReading || r.From >= log.previousStart || l.isOpen(log)
-		if !wasOvertaken {
-			continue
-		}
-		if l == nil {
-			l = t.newLoss(key, log)
-		}
-		l.resets, l.resumedAt = l.resets+1, r.To
-		t.count(key, l, r.From, r.To, s.now)
 	}
+}
+
+func (t *tracker) countReset(key groupcoord.LagKey, r lag.Reset, now time.Duration) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	log, l := t.log(r.TopicPartition), t.lossOf(key)
+	// Otherwise the offset was out of range before the consumer was told to start there.
+	wasOvertaken := r.WasReading || r.From >= log.previousStart || l.isOpen(log)
+	if !wasOvertaken {
+		return
+	}
+	if l == nil {
+		l = &loss{topicID: log.topicID}
+	}
+	l.resets, l.resumedAt = l.resets+1, r.To
+	t.count(key, l, r.From, r.To, now)
+	t.losses.put(key, l, inUse, t.samples)
 }
 
 // isOpen reports whether the position was below the log start at the previous sample. It accepts nil.
@@ -182,29 +188,59 @@ func (l *loss) isOpen(log *watchedLog) bool {
 	return l.undecided || l.counted >= log.previousStart
 }
 
-// suspectsOf returns, for each reset, the positions that its client can own and whose commit had not passed it.
-func (t *tracker) suspectsOf(s *sample, resets []lag.Reset) [][]suspect {
-	suspects, byPartition := make([][]suspect, len(resets)), map[id.TopicPartition][]int{}
-	for i, r := range resets {
-		byPartition[r.TopicPartition] = append(byPartition[r.TopicPartition], i)
+// suspectsOf returns the positions that the clients of the resets can own.
+func (t *tracker) suspectsOf(s *sample, resets []lag.Reset) suspects {
+	all := suspects{}
+	for _, r := range resets {
+		if all[r.TopicPartition] == nil {
+			all[r.TopicPartition] = map[stall.Sender][]suspect{}
+		}
+		for _, sender := range s.owners.SendersOf(r.ClientID, r.Host) {
+			all[r.TopicPartition][sender] = nil
+		}
 	}
 	walker := groupcoord.LagWalker{View: s.view}
 	for g := range s.view.Groups {
 		for _, side := range walker.Sides(g) {
-			for n := range side.Partitions {
-				p := &side.Partitions[n]
-				for _, i := range byPartition[p.TopicPartition] {
-					r, key := resets[i], side.Key(p.TopicPartition)
-					committed := t.earlierCommit(key, p.Committed)
-					wasThere := committed >= 0 || r.WasReading
-					if wasThere && committed <= r.From && s.canOwn(&side, p, r.ClientID, r.Host) {
-						suspects[i] = append(suspects[i], suspect{key, side.Live, committed})
-					}
-				}
+			t.addSuspects(all, s, &side)
+		}
+	}
+	return all
+}
+
+// addSuspects adds a side's positions under the partitions and senders that all has already.
+func (t *tracker) addSuspects(all suspects, s *sample, side *groupcoord.LagSide) {
+	lastUse := recencyOf(side)
+	for n := range side.Partitions {
+		p := &side.Partitions[n]
+		bySender, key := all[p.TopicPartition], side.Key(p.TopicPartition)
+		if bySender == nil {
+			continue
+		}
+		for sender := range s.owners.OwnSenders(side, p) {
+			if others, wasReset := bySender[sender]; wasReset {
+				bySender[sender] = append(others, suspect{key, lastUse, t.earlierCommit(key, p.Committed)})
 			}
 		}
 	}
-	return suspects
+}
+
+// likeliestSuspect chooses among the positions that a reset's client can own, and whose commit had not passed it. It
+// returns nil if there is none.
+func (t *tracker) likeliestSuspect(s *sample, r lag.Reset, all suspects) (likeliest *suspect) {
+	for _, sender := range s.owners.SendersOf(r.ClientID, r.Host) {
+		candidates := all[r.TopicPartition][sender]
+		for i, c := range candidates {
+			wasThere := c.committed >= 0 || r.WasReading
+			if !wasThere || c.committed > r.From {
+				continue
+			}
+			if likeliest == nil || t.compareSuspects(r, c, *likeliest) < 0 {
+				likeliest = &candidates[i]
+			}
+		}
+	}
+	return likeliest
 }
 
 // earlierCommit returns the lowest of a position's present offset and those of the last samples, because the consumer
@@ -233,13 +269,13 @@ func (t *tracker) earlierCommit(key groupcoord.LagKey, lowest id.Offset) id.Offs
 }
 
 // compareSuspects puts the likelier first: one that has not jumped past the offset already, that has members, that
-// has a commit, and that is further behind.
+// has a commit, that has committed later, and that is further behind.
 func (t *tracker) compareSuspects(r lag.Reset, a, b suspect) int {
 	doubts := func(s suspect) (n int) {
 		if l := t.lossOf(s.key); l != nil && l.resumedAt > r.From {
 			n += 4
 		}
-		if !s.live {
+		if s.recency != inUse {
 			n += 2
 		}
 		if s.committed < 0 {
@@ -247,5 +283,5 @@ func (t *tracker) compareSuspects(r lag.Reset, a, b suspect) int {
 		}
 		return n
 	}
-	return cmp.Or(cmp.Compare(doubts(a), doubts(b)), cmp.Compare(a.committed, b.committed))
+	return cmp.Or(cmp.Compare(doubts(a), doubts(b)), cmp.Compare(b.recency, a.recency), cmp.Compare(a.committed, b.committed))
 }

@@ -28,6 +28,9 @@ const methodLogs = "lag.logs"
 // maxResets limits the resets that wait for the next sample.
 const maxResets = 10_000
 
+// positionsPerRequest is the number of positions with details at which a request takes no further group.
+const positionsPerRequest = 50_000
+
 // Deps holds the dependencies of Service.
 type Deps struct {
 	Clock   clock.Clock
@@ -151,69 +154,114 @@ func (s *Service) OwnLogs(v *state.View) *groupcoord.LagLogs {
 	for g := range v.Groups {
 		groups = append(groups, g.Name)
 	}
-	logs, req := &groupcoord.LagLogs{}, requestsFor(v, groups, false)[s.Life.BrokerID()]
-	addResponse(logs, req, s.respond(req))
+	logs := &groupcoord.LagLogs{}
+	for _, req := range requestsFor(v, groups, false)[s.Life.BrokerID()] {
+		addResponse(logs, req, s.respond(req))
+	}
 	return logs
 }
 
 func (s *Service) lookup(ctx context.Context, v *state.View, groups []string, everything bool) *groupcoord.LagLogs {
-	ctx, cancel := idle.WithTimeout(ctx, peers.QueryTimeout)
-	defer cancel()
-	type result struct {
-		request
-		response
-	}
-	requests := requestsFor(v, groups, everything)
-	results := make(chan result, len(requests))
-	for leader, req := range requests {
-		go func() { results <- result{req, s.ask(ctx, leader, req)} }()
-	}
+	return askLeaders(ctx, requestsFor(v, groups, everything), s.ask)
+}
+
+// askFunc is Service.ask.
+type askFunc func(context.Context, id.BrokerID, request) response
+
+// askLeaders sends each leader its requests in turn. The timeout applies to each request, so the number of groups
+// does not make a leader look unreachable. If one fails, all partitions of that leader stay unmeasured, because a lag
+// that lacks its details would be wrong.
+func askLeaders(ctx context.Context, requests map[id.BrokerID][]request, ask askFunc) *groupcoord.LagLogs {
+	var mu sync.Mutex
+	var wg sync.WaitGroup
 	logs := &groupcoord.LagLogs{}
-	for range requests {
-		select {
-		case r := <-results:
-			addResponse(logs, r.request, r.response)
-		case <-ctx.Done():
-			return logs
-		}
+	for leader, own := range requests {
+		wg.Go(func() {
+			responses := make([]response, len(own))
+			for i, req := range own {
+				responses[i] = askBriefly(ctx, leader, req, ask)
+				if responses[i].Ranges == nil {
+					return
+				}
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			for i, req := range own {
+				addResponse(logs, req, responses[i])
+			}
+		})
 	}
+	wg.Wait()
 	return logs
 }
 
-// requestsFor returns the request for each leader of a topic that counts for one of the groups.
+// askBriefly returns an empty response after peers.QueryTimeout, even if ask blocks on a hung replica of this node.
+func askBriefly(ctx context.Context, leader id.BrokerID, req request, ask askFunc) response {
+	ctx, cancel := idle.WithTimeout(ctx, peers.QueryTimeout)
+	defer cancel()
+	result := make(chan response, 1)
+	go func() { result <- ask(ctx, leader, req) }()
+	select {
+	case resp := <-result:
+		return resp
+	case <-ctx.Done():
+		return response{}
+	}
+}
+
+// requestsFor returns the requests for each leader of a topic that counts for one of the groups.
 // Unless everything is set, it asks for a group's details only if the group lacks a commit in some partition,
 // whose lag then counts from its begin.
-func requestsFor(v *state.View, groups []string, everything bool) map[id.BrokerID]request {
+func requestsFor(v *state.View, groups []string, everything bool) map[id.BrokerID][]request {
 	topics, walker := groupcoord.TopicSet{}, groupcoord.LagWalker{View: v}
+	var batches [][][]byte // the full lists for request.Groups
 	var detailed [][]byte
+	detailedPositions := 0
 	for _, name := range groups {
 		g, exists := v.Group(name)
 		if !exists {
 			continue
 		}
-		needsDetails := everything
+		needsDetails, positions := everything, 0
 		for _, side := range walker.Sides(g) {
+			positions += len(side.Partitions)
 			for topic, partitions := range side.EachTopic {
 				topics[topic] = true
 				needsDetails = needsDetails || slices.ContainsFunc(partitions, func(p groupcoord.LagPartition) bool { return p.Committed < 0 })
 			}
 		}
-		if needsDetails {
-			detailed = append(detailed, []byte(name))
+		if !needsDetails || positions == 0 {
+			continue
+		}
+		if detailedPositions >= positionsPerRequest {
+			batches, detailed, detailedPositions = append(batches, detailed), nil, 0
+		}
+		detailed, detailedPositions = append(detailed, []byte(name)), detailedPositions+positions
+	}
+	batches = append(batches, detailed)
+	requests := map[id.BrokerID][]request{}
+	for leader, partitions := range partitionsByLeader(v, topics) {
+		for _, batch := range batches {
+			requests[leader] = append(requests[leader], request{partitions, batch})
 		}
 	}
-	requests := map[id.BrokerID]request{}
+	return requests
+}
+
+// partitionsByLeader returns request.Partitions for each leader of the topics.
+func partitionsByLeader(v *state.View, topics groupcoord.TopicSet) map[id.BrokerID]map[string][]int32 {
+	all := map[id.BrokerID]map[string][]int32{}
 	for topic := range topics {
 		v.Partitions(topic, func(n int32, p *state.Partition) bool {
-			if _, known := requests[p.Leader]; !known {
-				requests[p.Leader] = request{map[string][]int32{}, detailed}
+			if all[p.Leader] == nil {
+				all[p.Leader] = map[string][]int32{}
 			}
-			requests[p.Leader].Partitions[topic] = append(requests[p.Leader].Partitions[topic], n)
+			all[p.Leader][topic] = append(all[p.Leader][topic], n)
 			return true
 		})
 	}
-	delete(requests, id.NoBroker)
-	return requests
+	delete(all, id.NoBroker)
+	return all
 }
 
 func addResponse(logs *groupcoord.LagLogs, req request, resp response) {

@@ -33,8 +33,8 @@ import (
 
 const (
 	sampleInterval = 5 * time.Second
-	// maxPositions limits each of tracker.readers and tracker.losses.
-	maxPositions = 50_000
+	// maxIdlePositions limits the positions that are not inUse, in each of tracker.readers and tracker.losses.
+	maxIdlePositions = 50_000
 	// commitInterval exceeds the 60 s between a ZooKeeper-based JVM consumer's automatic commits.
 	commitInterval = 70 * time.Second
 	// pruneEvery is the number of samples after which all groups are visited, to forget deleted ones.
@@ -48,6 +48,8 @@ type moment struct {
 	view    *state.View
 	fetches func() map[id.TopicPartition][]lag.Fetch // expensive at its first call
 	owners  *stall.Attribution
+
+	progress map[id.TopicPartition]map[stall.Sender]progress // caches progressIn
 }
 
 // sample is what one broker knows at one time.
@@ -56,21 +58,6 @@ type sample struct {
 	self     id.BrokerID
 	replicas []partition.ReplicaMarks
 	resets   []lag.Reset // since the previous sample
-}
-
-// canOwn reports whether a client can be the one that reads a partition for a side.
-func (m *moment) canOwn(s *groupcoord.LagSide, p *groupcoord.LagPartition, clientID, host string) bool {
-	isCommitter := p.Commit != nil && p.Commit.By == state.ClientKey(clientID)+"@"+host
-	return isCommitter || m.owners.CanOwn(s.Group, s.Kind == groupcoord.ZooKeeperSide, p.TopicPartition, clientID, host)
-}
-
-func (m *moment) ownFetches(s *groupcoord.LagSide, p *groupcoord.LagPartition) (own []lag.Fetch) {
-	for _, f := range m.fetches()[p.TopicPartition] {
-		if m.canOwn(s, p, f.ClientID, f.Host) {
-			own = append(own, f)
-		}
-	}
-	return own
 }
 
 // commitAge must be called only for a partition with a Commit.
@@ -93,17 +80,19 @@ type watchedLog struct {
 type reader struct {
 	begin, reached id.Offset
 	topicID        id.TopicID
-	seenAt         int
 }
 
-// tracker is safe for concurrent use. The zero value is ready.
+// tracker is safe for concurrent use, but observe must not be called concurrently with itself. The zero value is ready.
+//
+// Only observe changes the fields, so it may read them without mu. The lock is held for one side at a time, because a
+// visit of all groups can take longer than another node waits for a response.
 type tracker struct {
 	mu      sync.Mutex
 	samples int
 	views   [2]*state.View           // of the last two samples, oldest first
 	logs    map[string][]*watchedLog // by topic and partition; nil: no replica is here
-	readers map[groupcoord.LagKey]reader
-	losses  map[groupcoord.LagKey]*loss
+	readers positions[reader]
+	losses  positions[*loss]
 	skipped map[topicKey]int64 // only grows while the side has the topic
 }
 
@@ -141,52 +130,57 @@ func (t *tracker) eachLed(topic string, partitions []groupcoord.LagPartition) it
 
 // observe applies a sample. It visits the groups without members only if they may have lost records.
 func (t *tracker) observe(s sample) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.logs == nil {
-		t.logs, t.readers = map[string][]*watchedLog{}, map[groupcoord.LagKey]reader{}
-		t.losses, t.skipped = map[groupcoord.LagKey]*loss{}, map[topicKey]int64{}
-	}
-	t.samples++
 	deleted := t.observeLogs(&s)
 	t.countResets(&s)
 	visitsAll := deleted || t.samples%pruneEvery == 0
 	undecided := t.undecidedGroups()
-	inUse := map[topicKey]bool{}
+	counted := map[topicKey]bool{}
 	walker := groupcoord.LagWalker{View: s.view}
 	for g := range s.view.Groups {
 		if !visitsAll && !undecided[g.Name] && !s.view.GroupActive(g.Name) {
 			continue
 		}
 		for _, side := range walker.Sides(g) {
-			t.observeSide(&s.moment, &side, inUse)
+			t.observeSide(&s.moment, &side, counted)
 		}
 	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	if visitsAll {
-		maps.DeleteFunc(t.readers, func(_ groupcoord.LagKey, r reader) bool { return r.seenAt != t.samples })
-		maps.DeleteFunc(t.losses, func(_ groupcoord.LagKey, l *loss) bool { return l.seenAt != t.samples })
-		maps.DeleteFunc(t.skipped, func(k topicKey, _ int64) bool { return !inUse[k] })
+		t.readers.prune(t.samples)
+		t.losses.prune(t.samples)
+		maps.DeleteFunc(t.skipped, func(k topicKey, _ int64) bool { return !counted[k] })
 	}
 	t.views = [2]*state.View{t.views[1], s.view}
 }
 
-// observeSide also adds the side's keys in t.skipped to inUse.
-func (t *tracker) observeSide(m *moment, side *groupcoord.LagSide, inUse map[topicKey]bool) {
+// observeSide also adds the side's keys in t.skipped to counted.
+func (t *tracker) observeSide(m *moment, side *groupcoord.LagSide, counted map[topicKey]bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	lastUse := recencyOf(side)
 	for topic, partitions := range side.EachTopic {
 		for p, l := range t.eachLed(topic, partitions) {
 			if p.Committed < 0 {
-				t.observeReader(m, side, p, l)
+				t.observeReader(m, side, p, l, lastUse)
 			}
-			t.observeLoss(m, side, p, l)
+			t.observeLoss(m, side, p, l, lastUse)
 		}
 		if k := topicOf(side.Key(partitions[0].TopicPartition)); t.skipped[k] > 0 {
-			inUse[k] = true
+			counted[k] = true
 		}
 	}
 }
 
-// observeLogs updates t.logs, and reports whether the log start of a partition led here has advanced.
+// observeLogs begins a sample. It updates t.logs, and reports whether the log start of a partition led here has advanced.
 func (t *tracker) observeLogs(s *sample) (deleted bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.logs == nil {
+		t.logs, t.skipped = map[string][]*watchedLog{}, map[topicKey]int64{}
+		t.readers, t.losses = newPositions[reader](), newPositions[*loss]()
+	}
+	t.samples++
 	for _, r := range s.replicas {
 		l := t.log(r.TopicPartition)
 		if l == nil || l.topicID != r.TopicID {
@@ -236,23 +230,18 @@ func (t *tracker) watch(r partition.ReplicaMarks) *watchedLog {
 }
 
 // observeReader notes how far a running member has read a partition in which its group has no commit.
-func (t *tracker) observeReader(m *moment, side *groupcoord.LagSide, p *groupcoord.LagPartition, l *watchedLog) {
+func (t *tracker) observeReader(m *moment, side *groupcoord.LagSide, p *groupcoord.LagPartition, l *watchedLog, lastUse recency) {
 	key := side.Key(p.TopicPartition)
-	r, known := t.readers[key]
-	var own []lag.Fetch
+	r, known := t.readerOf(key)
+	var own progress
 	if side.Live {
-		own = m.ownFetches(side, p)
+		own = m.ownProgress(side, p)
 	}
-	if len(own) > 0 {
-		r = reader{begin: lag.BeginOf(own), topicID: l.topicID}
-		for _, f := range own {
-			r.reached = max(r.reached, f.Reached, r.begin)
-		}
+	if own.fetched {
+		r = reader{begin: own.begin, reached: max(own.furthest, own.begin), topicID: l.topicID}
 	}
-	hasRoom := known || len(t.readers) < maxPositions
-	if hasRoom && r.topicID == l.topicID {
-		r.seenAt = t.samples
-		t.readers[key] = r
+	if known || own.fetched {
+		t.readers.put(key, r, lastUse, t.samples)
 	}
 }
 
@@ -260,8 +249,6 @@ func (t *tracker) observeReader(m *moment, side *groupcoord.LagSide, p *groupcoo
 // the present fetches only for the readers that no sample has found yet.
 func (t *tracker) details(m *moment, groups []string) map[groupcoord.LagKey]groupcoord.LagDetail {
 	details := map[groupcoord.LagKey]groupcoord.LagDetail{}
-	t.mu.Lock()
-	defer t.mu.Unlock()
 	walker := groupcoord.LagWalker{View: m.view}
 	for _, name := range groups {
 		g, exists := m.view.Group(name)
@@ -269,30 +256,40 @@ func (t *tracker) details(m *moment, groups []string) map[groupcoord.LagKey]grou
 			continue
 		}
 		for _, side := range walker.Sides(g) {
-			lastCommit := m.lastCommit(&side)
-			for i := range side.Partitions {
-				p := &side.Partitions[i]
-				key := side.Key(p.TopicPartition)
-				d := groupcoord.LagDetail{Begin: t.beginOf(m, &side, p), Skipped: t.lossOf(key).report(m.now)}
-				d.HasBegin = p.Stopped && t.hasBegin(key, lastCommit)
-				if d != (groupcoord.LagDetail{}) {
-					details[key] = d
-				}
-			}
+			t.addDetails(details, m, &side)
 		}
 	}
 	return details
 }
 
+func (t *tracker) addDetails(details map[groupcoord.LagKey]groupcoord.LagDetail, m *moment, side *groupcoord.LagSide) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	lastCommit := m.lastCommit(side)
+	for i := range side.Partitions {
+		p := &side.Partitions[i]
+		key := side.Key(p.TopicPartition)
+		d := groupcoord.LagDetail{Begin: t.beginOf(m, side, p), Skipped: t.lossOf(key).report(m.now)}
+		d.HasBegin = p.Stopped && t.hasBegin(key, lastCommit)
+		if d != (groupcoord.LagDetail{}) {
+			details[key] = d
+		}
+	}
+}
+
 // lastCommit returns the time of a side's latest commit on the scale of m.now.
 func (m *moment) lastCommit(side *groupcoord.LagSide) time.Duration {
-	var latest int64
+	return m.now - m.date.Sub(time.UnixMilli(latestCommitMs(side)))
+}
+
+// latestCommitMs returns the date of a side's latest commit, or 0.
+func latestCommitMs(side *groupcoord.LagSide) (latest int64) {
 	for i := range side.Partitions {
 		if c := side.Partitions[i].Commit; c != nil {
 			latest = max(latest, c.Mtime)
 		}
 	}
-	return m.now - m.date.Sub(time.UnixMilli(latest))
+	return latest
 }
 
 // hasBegin reports whether it is known where a stopped group began in a partition without a commit: a sample saw its
@@ -319,14 +316,11 @@ func (t *tracker) beginOf(m *moment, side *groupcoord.LagSide, p *groupcoord.Lag
 	if r, known := t.readerOf(side.Key(p.TopicPartition)); known || !side.Live {
 		return r.begin
 	}
-	if own := m.ownFetches(side, p); len(own) > 0 {
-		return lag.BeginOf(own)
-	}
-	return 0
+	return m.ownProgress(side, p).begin
 }
 
 func (t *tracker) readerOf(key groupcoord.LagKey) (reader, bool) {
-	r, known := t.readers[key]
+	r, known := t.readers.get(key)
 	if l := t.log(key.TopicPartition); known && l != nil && l.topicID == r.topicID {
 		return r, true
 	}
@@ -335,8 +329,6 @@ func (t *tracker) readerOf(key groupcoord.LagKey) (reader, bool) {
 
 // timings describes each side with a partition that is led here, or with skipped records.
 func (t *tracker) timings(m *moment) (all []groupcoord.LagTiming) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
 	walker := groupcoord.LagWalker{View: m.view}
 	for g := range m.view.Groups {
 		for _, side := range walker.Sides(g) {
@@ -349,6 +341,8 @@ func (t *tracker) timings(m *moment) (all []groupcoord.LagTiming) {
 // appendTimings gives a topic an age of its own only if a running side lags in it, so that the number of series does
 // not follow the number of stored offsets.
 func (t *tracker) appendTimings(all []groupcoord.LagTiming, m *moment, side *groupcoord.LagSide) []groupcoord.LagTiming {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	isRunning, lastCommit := side.IsRunning(m.view), m.lastCommit(side)
 	none := groupcoord.LagTiming{Group: side.Group.Name, Kind: side.Kind, Seconds: -1}
 	rest := none

@@ -25,6 +25,8 @@ type world struct {
 	fetches []lag.Fetch
 	resets  []lag.Reset
 	live    bool
+
+	fetchesRead int // the fetches that moment.fetches has returned
 }
 
 var start = time.Unix(1_800_000_000, 0)
@@ -80,9 +82,10 @@ func (w *world) reset(from, to id.Offset, wasReading bool) {
 
 func (w *world) moment() moment {
 	fetches := func() map[id.TopicPartition][]lag.Fetch {
+		w.fetchesRead += len(w.fetches)
 		return map[id.TopicPartition][]lag.Fetch{w.replica.TopicPartition: w.fetches}
 	}
-	return moment{w.now, start.Add(w.now), w.state.View(), fetches, stall.NewAttribution(w.state.View())}
+	return moment{now: w.now, date: start.Add(w.now), view: w.state.View(), fetches: fetches, owners: stall.NewAttribution(w.state.View())}
 }
 
 func (w *world) pass(d time.Duration) {
@@ -232,7 +235,7 @@ func TestDeletedGroupsAndReplicasAreForgotten(t *testing.T) {
 	w.apply(&pb.Command{Body: &pb.Command_DeleteGroup{DeleteGroup: &pb.DeleteGroup{Group: "g"}}})
 	w.pass(pruneEvery * sampleInterval)
 	w.tracker.observe(sample{moment: w.moment()})
-	if n := len(w.tracker.losses) + len(w.tracker.skipped) + len(w.tracker.logs); n > 0 {
+	if n := len(w.tracker.losses.all) + len(w.tracker.skipped) + len(w.tracker.logs); n > 0 {
 		t.Errorf("%d entries remain", n)
 	}
 }

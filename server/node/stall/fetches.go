@@ -31,6 +31,7 @@ const (
 	memberOfSeveral                   // the same, for members of several groups
 	namedAfterGroup                   // has a group's name as its client ID, the default of a JVM consumer
 	unidentified                      // belongs to no group in those ways; only its address is known
+	committer                         // has the client ID and address of a commit (state.Offset.By); only an Attribution uses it
 )
 
 // activity summarizes the fetches of one partition by some senders.
