@@ -22,23 +22,26 @@ type GroupStream struct {
 	// ?partitions=true.
 	MaxOffsets int
 
-	scraping  sync.Mutex // held from the start of a collection until its inputs are taken
-	sums      atomic.Pointer[groupSums]
-	positions atomic.Pointer[groupPositions]
+	scraping sync.Mutex // held from the start of a collection until its inputs are taken
+	// measureSums runs after the collection, whose timeout is for collectors that block. Its duration grows with the
+	// number of groups.
+	measureSums atomic.Pointer[func() *groupSums]
+	positions   atomic.Pointer[groupPositions]
 }
 
 // writeAfter calls collect, which runs the collectors, and then writes the series that they left.
 func (s *GroupStream) writeAfter(collect func() error, w io.Writer, unlimited bool) error {
 	s.scraping.Lock()
 	defer s.scraping.Unlock()
-	s.sums.Store(nil) // left by a collector that returned after its scrape gave up
+	s.measureSums.Store(nil) // left by a collector that returned after its scrape gave up
 	s.positions.Store(nil)
 	if err := collect(); err != nil {
 		return err
 	}
 	text := groupText{w: bufio.NewWriterSize(w, 32<<10)}
-	if sums := s.sums.Swap(nil); sums != nil {
-		sums.emit(text.write)
+	measure := s.measureSums.Swap(nil)
+	if measure != nil {
+		(*measure)().emit(text.write)
 	}
 	if positions := s.positions.Swap(nil); positions != nil {
 		maxOffsets := s.MaxOffsets

@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"fmt"
+	"io"
 	"net/http/httptest"
 	"slices"
 	"strings"
@@ -82,6 +83,25 @@ func TestStreamedSeriesMatchTheRegistry(t *testing.T) {
 	}
 	if got, registry := allocations(streamed), allocations(gathered); got > registry/4 {
 		t.Errorf("%v allocations, and %v through the registry", got, registry)
+	}
+}
+
+// The node's registry limits the duration of a collection, which must therefore not grow with the number of groups.
+func TestGroupsAreMeasuredAfterTheCollection(t *testing.T) {
+	stream, registry, measured := &GroupStream{}, prometheus.NewRegistry(), 0
+	registry.MustRegister(StateMetrics{View: state.New().View, Stream: stream, Timings: func() []groupcoord.LagTiming {
+		measured++
+		return nil
+	}})
+	err := stream.writeAfter(func() error {
+		_, err := registry.Gather()
+		if measured > 0 {
+			t.Error("the collector has measured the groups")
+		}
+		return err
+	}, io.Discard, false)
+	if err != nil || measured != 1 {
+		t.Errorf("measured %d times: %v", measured, err)
 	}
 }
 

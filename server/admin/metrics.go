@@ -127,10 +127,11 @@ func (m StateMetrics) Collect(ch chan<- prometheus.Metric) {
 		m.wholeCluster(v, gauge)
 		transactions(v, time.Now(), gauge)
 	}
-	if sums := m.groupSums(v, controls); m.Stream != nil {
-		m.Stream.sums.Store(sums)
+	measure := func() *groupSums { return m.groupSums(v, controls) }
+	if m.Stream != nil {
+		m.Stream.measureSums.Store(&measure)
 	} else {
-		sums.emit(seriesTo(ch))
+		measure().emit(seriesTo(ch))
 	}
 	if m.Counts == nil {
 		return

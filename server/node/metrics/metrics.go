@@ -1,5 +1,5 @@
 // Package metrics exports a node's Prometheus metrics. Recorder counts events as they happen,
-// Sources are read at scrape time, and Registry omits collectors that block. All are safe for
+// Sources are read at scrape time, and Registry limits the wait for them. All are safe for
 // concurrent use.
 //
 // A gate is a rule that delays or rejects a request of a ZooKeeper-based consumer to make its

@@ -3,15 +3,40 @@ package metrics
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 
-func TestScrapeOmitsABlockedCollector(t *testing.T) {
+// stalledFor returns the argument of NewRegistry for a node whose second disk has a stall of some age.
+func stalledFor(age time.Duration) func() map[string]time.Duration {
+	return func() map[string]time.Duration { return map[string]time.Duration{"/first": 0, "/second": age} }
+}
+
+func TestBlockedCollectorFailsTheScrape(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		reg, disk, calls := NewRegistry(), make(chan int), make(chan struct{}, 10)
+		reg, value := NewRegistry(stalledFor(0)), make(chan int)
+		reg.MustRegister(newComputedGauge("blocked", "", func() int { return <-value }))
+		for range 2 { // the second does not wait
+			_, err := reg.Gather()
+			if err == nil || !strings.Contains(err.Error(), "no progress") {
+				t.Errorf("while blocked: %v", err)
+			}
+		}
+		close(value)
+		synctest.Wait()
+		got, err := reg.Gather()
+		if err != nil || len(got) != 1 {
+			t.Errorf("after recovery: %v, %v", got, err)
+		}
+	})
+}
+
+func TestScrapeOmitsACollectorThatAStalledDiskBlocks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		reg, disk, calls := NewRegistry(stalledFor(time.Second)), make(chan int), make(chan struct{}, 10)
 		reg.MustRegister(prometheus.NewGauge(prometheus.GaugeOpts{Name: "healthy"}),
 			newComputedGauge("blocked", "", func() int { calls <- struct{}{}; return <-disk }))
 		for range 3 {
@@ -28,7 +53,7 @@ func TestScrapeOmitsABlockedCollector(t *testing.T) {
 }
 
 func TestCollectorPanicFailsOnlyTheScrape(t *testing.T) {
-	reg := NewRegistry()
+	reg := NewRegistry(stalledFor(0))
 	reg.MustRegister(newComputedGauge("broken", "", func() int { panic("bad label") }))
 	if _, err := reg.Gather(); err == nil || !strings.Contains(err.Error(), "bad label") {
 		t.Errorf("got %v", err)

@@ -13,15 +13,23 @@ import (
 // collectTimeout is how long a scrape waits for a collector's next series.
 const collectTimeout = peers.QueryTimeout + 2*time.Second
 
-// Registry omits collectors that block, so that /metrics still responds while a disk hangs.
-type Registry struct{ *prometheus.Registry }
+// Registry fails a scrape if a collector blocks, because a failed scrape raises an alert, whereas a missing series
+// silences one. Only while a disk is stalled does it omit the collector instead: barnabas_disk_stalled_seconds must then
+// reach Prometheus, and reports the fault.
+type Registry struct {
+	*prometheus.Registry
+	diskStalls func() map[string]time.Duration
+}
 
-func NewRegistry() Registry { return Registry{prometheus.NewRegistry()} }
+// NewRegistry takes health.Monitor.DiskStalls, which must not block.
+func NewRegistry(diskStalls func() map[string]time.Duration) Registry {
+	return Registry{prometheus.NewRegistry(), diskStalls}
+}
 
 // MustRegister registers collectors with a timeout.
 func (r Registry) MustRegister(collectors ...prometheus.Collector) {
 	for _, c := range collectors {
-		r.Registry.MustRegister(&timedCollector{Collector: c})
+		r.Registry.MustRegister(&timedCollector{Collector: c, diskStalls: r.diskStalls})
 	}
 }
 
@@ -29,12 +37,30 @@ func (r Registry) MustRegister(collectors ...prometheus.Collector) {
 // has returned.
 type timedCollector struct {
 	prometheus.Collector
-	abandoned atomic.Int32
+	diskStalls func() map[string]time.Duration
+	abandoned  atomic.Int32
+}
+
+// failure returns a series that fails the scrape.
+func failure(err error) prometheus.Metric {
+	return prometheus.NewInvalidMetric(prometheus.NewInvalidDesc(err), err)
+}
+
+// reportBlocked fails the scrape, unless a disk is stalled.
+func (c *timedCollector) reportBlocked(out chan<- prometheus.Metric) {
+	for _, age := range c.diskStalls() {
+		if age > 0 {
+			return
+		}
+	}
+	out <- failure(fmt.Errorf("collector %T has made no progress for %v: check this node's CPU load, its log and /healthz",
+		c.Collector, collectTimeout))
 }
 
 // Collect implements prometheus.Collector.
 func (c *timedCollector) Collect(out chan<- prometheus.Metric) {
 	if c.abandoned.Load() > 0 {
+		c.reportBlocked(out)
 		return
 	}
 	series := make(chan prometheus.Metric, 64)
@@ -42,8 +68,7 @@ func (c *timedCollector) Collect(out chan<- prometheus.Metric) {
 		defer close(series)
 		defer func() { // as the registry does for collectors that run in its goroutines
 			if r := recover(); r != nil {
-				err := fmt.Errorf("collector %T panicked: %v", c.Collector, r)
-				series <- prometheus.NewInvalidMetric(prometheus.NewInvalidDesc(err), err)
+				series <- failure(fmt.Errorf("collector %T panicked: %v", c.Collector, r))
 			}
 		}()
 		c.Collector.Collect(series)
@@ -65,6 +90,7 @@ func (c *timedCollector) Collect(out chan<- prometheus.Metric) {
 				for range series {
 				}
 			}()
+			c.reportBlocked(out)
 			return
 		}
 	}
