@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/cli/balance"
+	"github.com/barnabas-mq/barnabas/internal/base/batch"
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
@@ -134,21 +135,20 @@ func checkAllTopicsVisible(ctx context.Context, cl *kgo.Client) error {
 // checkDescribeAllowed fails if the user may not describe one of the topics, which need not exist.
 // names maps each topic to its description in the error message.
 func checkDescribeAllowed(ctx context.Context, cl *kgo.Client, names map[string]string) error {
-	if len(names) == 0 {
-		return nil
-	}
-	req := kmsg.NewPtrMetadataRequest()
-	for _, name := range slices.Sorted(maps.Keys(names)) {
-		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
-	}
-	resp, err := req.RequestWith(ctx, cl)
-	if err != nil {
-		return err
-	}
-	for _, t := range resp.Topics {
-		if t.ErrorCode == kerr.TopicAuthorizationFailed.Code {
-			return fmt.Errorf("not authorized to describe %s: planning requires the Describe permission on all topics",
-				names[deref(t.Topic)])
+	for some := range batch.Names(slices.Sorted(maps.Keys(names))) {
+		req := kmsg.NewPtrMetadataRequest()
+		for _, name := range some {
+			req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+		}
+		resp, err := req.RequestWith(ctx, cl)
+		if err != nil {
+			return err
+		}
+		for _, t := range resp.Topics {
+			if t.ErrorCode == kerr.TopicAuthorizationFailed.Code {
+				return fmt.Errorf("not authorized to describe %s: planning requires the Describe permission on all topics",
+					names[deref(t.Topic)])
+			}
 		}
 	}
 	return nil

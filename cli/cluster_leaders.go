@@ -30,7 +30,9 @@ func electPreferredLeaders(ctx context.Context, out *output.Printer, adm *kadm.C
 	elected := 0
 	var failed []kadm.ElectLeadersResult
 	for len(pending) > 0 {
-		results, err := adm.ElectLeaders(ctx, kadm.ElectPreferredReplica, pending)
+		results, err := requestByTopic(pending, func(some kadm.TopicsSet) (kadm.ElectLeadersResults, error) {
+			return adm.ElectLeaders(ctx, kadm.ElectPreferredReplica, some)
+		})
 		if err != nil {
 			return fmt.Errorf("elect preferred leaders: %w", err)
 		}
@@ -70,12 +72,17 @@ func electPreferredLeaders(ctx context.Context, out *output.Printer, adm *kadm.C
 
 // offlinePreferredLeaders returns the partitions for which waiting is futile. After an error it returns none.
 func offlinePreferredLeaders(ctx context.Context, adm *kadm.Client, partitions kadm.TopicsSet) (offline kadm.TopicsSet) {
-	m, _ := adm.Metadata(ctx, partitions.Topics()...)
-	live := m.Brokers.NodeIDs()
-	m.Topics.EachPartition(func(p kadm.PartitionDetail) {
-		if len(p.Replicas) > 0 && !slices.Contains(live, p.Replicas[0]) {
-			offline.Add(p.Topic, p.Partition)
+	for some := range topicBatches(partitions) {
+		m, err := adm.Metadata(ctx, some.Topics()...)
+		if err != nil {
+			return nil
 		}
-	})
+		live := m.Brokers.NodeIDs()
+		m.Topics.EachPartition(func(p kadm.PartitionDetail) {
+			if len(p.Replicas) > 0 && !slices.Contains(live, p.Replicas[0]) {
+				offline.Add(p.Topic, p.Partition)
+			}
+		})
+	}
 	return offline
 }

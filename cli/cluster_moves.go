@@ -153,7 +153,8 @@ func awaitMoves(ctx context.Context, out *output.Printer, cl *kgo.Client, moves 
 				status.Set(progress.describe(bytes))
 			}
 		}
-		if left, err := adm.ListPartitionReassignments(ctx, moving); err == nil {
+		left, err := reassignmentsOf(ctx, adm, moving)
+		if err == nil {
 			moving = nil
 			left.Each(func(r kadm.ListPartitionReassignmentsResponse) { moving.Add(r.Topic, r.Partition) })
 		}
@@ -201,7 +202,7 @@ func (r reassignment) confirmMoves(ctx context.Context, cl *kgo.Client, moves []
 // returns "".
 func blockedReassignment(ctx context.Context, adm *kadm.Client, moving kadm.TopicsSet) string {
 	m, _ := adm.Metadata(ctx, moving.Topics()...) // best effort: empty after an error
-	moves, _ := adm.ListPartitionReassignments(ctx, moving)
+	moves, _ := reassignmentsOf(ctx, adm, moving)
 	live := m.Brokers.NodeIDs()
 	for _, move := range moves.Sorted() {
 		p, known := m.Topics[move.Topic].Partitions[move.Partition]

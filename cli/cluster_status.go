@@ -17,6 +17,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/connect"
 	"github.com/barnabas-mq/barnabas/cli/output"
+	"github.com/barnabas-mq/barnabas/internal/base/batch"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
@@ -180,9 +181,22 @@ func unavailablePartitions(ctx context.Context, cl *kgo.Client, m kadm.Metadata)
 		}
 	}
 	for leader, req := range asked {
-		resp, err := req.RequestWith(ctx, cl.Broker(int(leader)))
+		out = append(out, unavailableAt(ctx, cl, leader, *req)...)
+	}
+	slices.Sort(out)
+	return out
+}
+
+// unavailableAt sends a request to one leader, in as many parts as its size needs.
+func unavailableAt(ctx context.Context, cl *kgo.Client, leader int32, req kmsg.ListOffsetsRequest) (out []string) {
+	const partitionBytes = 17
+	size := func(t kmsg.ListOffsetsRequestTopic) int { return len(t.Topic) + partitionBytes*len(t.Partitions) }
+	for some := range batch.Split(req.Topics, size) {
+		part := req
+		part.Topics = some
+		resp, err := part.RequestWith(ctx, cl.Broker(int(leader)))
 		if err != nil {
-			continue // the broker table reports unreachable brokers
+			break // the broker table reports unreachable brokers
 		}
 		for _, t := range resp.Topics {
 			for _, p := range t.Partitions {
@@ -192,7 +206,6 @@ func unavailablePartitions(ctx context.Context, cl *kgo.Client, m kadm.Metadata)
 			}
 		}
 	}
-	slices.Sort(out)
 	return out
 }
 

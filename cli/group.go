@@ -2,11 +2,10 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -16,6 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/connect"
 	"github.com/barnabas-mq/barnabas/cli/output"
 	"github.com/barnabas-mq/barnabas/cli/prompt"
+	"github.com/barnabas-mq/barnabas/internal/base/batch"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
@@ -70,33 +70,6 @@ func groupTable(views []groupView) [][]string {
 		}
 	}
 	return rows
-}
-
-// allGroups describes all groups, which needs a response from every broker. A frozen broker stays in
-// Metadata for two more seconds and may be the coordinator, so a timeout is retried with a new
-// client and broker list.
-func allGroups(ctx context.Context, b *connect.Brokers) (views []groupView, err error) {
-	for range 4 {
-		if views, err = allGroupsOnce(ctx, b); !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
-			break
-		}
-	}
-	return views, err
-}
-
-func allGroupsOnce(ctx context.Context, b *connect.Brokers) ([]groupView, error) {
-	cl, err := b.Client(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer cl.Close()
-	ctx, cancel := context.WithTimeout(ctx, 2*connect.ResponseTimeout-time.Second)
-	defer cancel()
-	views, err := describeGroups(ctx, cl)
-	if err != nil && ctx.Err() != nil {
-		err = fmt.Errorf("%w (%w)", err, ctx.Err())
-	}
-	return views, err
 }
 
 func (a *app) groupDescribe() *cobra.Command {
@@ -204,17 +177,9 @@ func (a *app) groupDelete() *cobra.Command {
 			if cmdline.IsDryRun(cmd) {
 				return previewGroupDeletion(cmd.Context(), a.out, cl, names)
 			}
-			got, err := kadm.NewClient(cl).DeleteGroups(cmd.Context(), names...)
-			if err != nil && len(got) == 0 {
+			out, err := deleteGroups(cmd.Context(), kadm.NewClient(cl), names)
+			if err != nil {
 				return fmt.Errorf("delete groups: %w", err)
-			}
-			var out []outcome
-			for _, g := range got.Sorted() {
-				o := outcome{Name: g.Group}
-				if g.Err != nil {
-					o.Error = g.Err.Error()
-				}
-				out = append(out, o)
 			}
 			return reportOutcomes(a.out, "deleted", out)
 		}),
@@ -222,6 +187,36 @@ func (a *app) groupDelete() *cobra.Command {
 	prompt.SafeguardFlags(cmd)
 	b.AddFlags(cmd)
 	return cmd
+}
+
+// deleteGroups returns an outcome for each group, unless the first request fails as a whole. If a later one does, it and
+// the remaining groups get its error.
+func deleteGroups(ctx context.Context, adm *kadm.Client, names []string) (out []outcome, _ error) {
+	names = slices.Compact(slices.Sorted(slices.Values(names)))
+	for some := range batch.Names(names) {
+		got, err := adm.DeleteGroups(ctx, some...)
+		if err != nil && len(got) == 0 {
+			if len(out) == 0 {
+				return nil, err
+			}
+			for _, name := range names[len(out):] {
+				out = append(out, outcome{Name: name, Error: err.Error()})
+			}
+			break
+		}
+		for _, name := range some {
+			g, responded := got[name]
+			if !responded { // its coordinator has failed
+				g.Err = err
+			}
+			o := outcome{Name: name}
+			if g.Err != nil {
+				o.Error = g.Err.Error()
+			}
+			out = append(out, o)
+		}
+	}
+	return out, nil
 }
 
 // orDash formats an optional number for a table.

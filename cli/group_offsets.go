@@ -5,14 +5,17 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"iter"
 	"maps"
 	"slices"
 	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/internal/base/batch"
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/internal/cluster/lag"
@@ -21,7 +24,20 @@ import (
 // The coordinator reports the positions from which the console and the metrics compute the lag too (lag.Tag). For
 // Kafka and for older releases, they are put together from Kafka's APIs.
 
-// addLags sets the offsets and the lag of groups and of their ZooKeeper sides.
+// newLagClient returns a client with the settings of another, whose client ID makes the coordinator add lag.Tag.
+func newLagClient(like *kgo.Client) (*kgo.Client, error) {
+	return kgo.NewClient(append(slices.Clone(like.Opts()), kgo.ClientID(lag.Client))...)
+}
+
+// groupsPerRequest limits the size of a response with lag.Tag, and the memory that the coordinator needs for it.
+const groupsPerRequest = 100
+
+// lagBatches yields parts of views for addLags.
+func lagBatches(views []groupView) iter.Seq[[]groupView] {
+	return batch.Split(views, func(v groupView) int { return max(len(v.Name), batch.MaxBytes/groupsPerRequest) })
+}
+
+// addLags sets the offsets and the lag of groups and of their ZooKeeper sides. cl must be from newLagClient.
 func addLags(ctx context.Context, cl *kgo.Client, views []groupView) error {
 	var names []string
 	for _, v := range views {
@@ -46,28 +62,8 @@ func addLags(ctx context.Context, cl *kgo.Client, views []groupView) error {
 	return nil
 }
 
-// groupsPerRequest limits the size of a response with lag.Tag, and the memory that the coordinator needs for it.
-const groupsPerRequest = 100
-
 // reportedPositions has a list that is not nil for each group whose coordinator supports lag.Tag.
-func reportedPositions(ctx context.Context, like *kgo.Client, names []string) (map[string][]lag.Row, error) {
-	cl, err := kgo.NewClient(append(slices.Clone(like.Opts()), kgo.ClientID(lag.Client))...)
-	if err != nil {
-		return nil, err
-	}
-	defer cl.Close()
-	all := map[string][]lag.Row{}
-	for some := range slices.Chunk(names, groupsPerRequest) {
-		rows, err := requestPositions(ctx, cl, some)
-		if err != nil {
-			return nil, err
-		}
-		maps.Copy(all, rows)
-	}
-	return all, nil
-}
-
-func requestPositions(ctx context.Context, cl *kgo.Client, names []string) (map[string][]lag.Row, error) {
+func reportedPositions(ctx context.Context, cl *kgo.Client, names []string) (map[string][]lag.Row, error) {
 	req := kmsg.NewPtrDescribeGroupsRequest()
 	req.Groups = names
 	resp, err := req.RequestWith(ctx, cl)
@@ -103,6 +99,8 @@ func addStandardPositions(ctx context.Context, adm *kadm.Client, views []groupVi
 	}
 	if len(consumers) > 0 {
 		groups, err := adm.Lag(ctx, consumers...)
+		// A group may have been deleted since it was described.
+		maps.DeleteFunc(groups, func(_ string, g kadm.DescribedGroupLag) bool { return errors.Is(g.Error(), kerr.GroupIDNotFound) })
 		err = cmp.Or(err, groups.Error())
 		if err != nil {
 			return err

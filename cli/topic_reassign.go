@@ -142,7 +142,7 @@ func cancelSelected(ctx context.Context, out *output.Printer, cl *kgo.Client, m 
 }
 
 func cancelReassignments(ctx context.Context, printer *output.Printer, adm *kadm.Client, wanted kadm.TopicsSet, yes bool) error {
-	moving, err := adm.ListPartitionReassignments(ctx, wanted)
+	moving, err := reassignmentsOf(ctx, adm, wanted)
 	if err != nil {
 		return fmt.Errorf("list reassignments: %w", err)
 	}

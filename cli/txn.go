@@ -18,6 +18,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/cmdline"
 	"github.com/barnabas-mq/barnabas/cli/connect"
 	"github.com/barnabas-mq/barnabas/cli/prompt"
+	"github.com/barnabas-mq/barnabas/internal/base/batch"
 	"github.com/barnabas-mq/barnabas/internal/cluster/request"
 )
 
@@ -50,10 +51,6 @@ func (v *txnView) age() string {
 // openStates are the transaction states that block read_committed consumers.
 var openStates = []string{"Ongoing", "PrepareCommit", "PrepareAbort"}
 
-// maxDescribeBytes limits the IDs in one DescribeTransactions request, to stay below the broker's
-// request size limit of 1 or 4 MiB.
-const maxDescribeBytes = 512 << 10
-
 // listTransactions describes the transactional IDs in the given states, or all if states is empty.
 func listTransactions(ctx context.Context, adm *kadm.Client, states []string) ([]txnView, error) {
 	all, err := adm.ListTransactions(ctx, nil, states)
@@ -61,24 +58,14 @@ func listTransactions(ctx context.Context, adm *kadm.Client, states []string) ([
 		return nil, fmt.Errorf("list transactions: %w", err)
 	}
 	views := []txnView{}
-	names, bytes := []string{}, 0
-	describe := func() error {
+	for names := range batch.Names(all.TransactionalIDs()) {
 		some, err := transactions(ctx, adm, true, names...)
-		views, names, bytes = append(views, some...), names[:0], 0
-		return err
-	}
-	for _, name := range all.TransactionalIDs() {
-		if len(names) > 0 && bytes+len(name) > maxDescribeBytes {
-			if err := describe(); err != nil {
-				return nil, err
-			}
+		if err != nil {
+			return nil, err
 		}
-		names, bytes = append(names, name), bytes+len(name)+5
+		views = append(views, some...)
 	}
-	if len(names) > 0 {
-		err = describe()
-	}
-	return views, err
+	return views, nil
 }
 
 // transactions describes the named transactional IDs. An unknown ID is skipped if leaveOut is set,

@@ -10,6 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/internal/base/batch"
 )
 
 // `txn list` shows all transactional IDs, even if describing them takes several requests.
@@ -22,7 +24,7 @@ func TestTxnListOfManyIds(t *testing.T) {
 	defer cl.Close()
 	const ids = 50
 	for i := range ids {
-		id := fmt.Sprint(i, "-", strings.Repeat("x", maxDescribeBytes/20))
+		id := fmt.Sprint(i, "-", strings.Repeat("x", batch.MaxBytes/20))
 		req := kmsg.NewPtrInitProducerIDRequest()
 		req.TransactionalID, req.TransactionTimeoutMillis = &id, 1000
 		resp, err := req.RequestWith(context.Background(), cl)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/connect"
 	"github.com/barnabas-mq/barnabas/cli/output"
+	"github.com/barnabas-mq/barnabas/internal/base/batch"
 	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 )
 
@@ -70,16 +71,19 @@ func liveBrokers(ctx context.Context, cl *kgo.Client) (ids []string, err error) 
 
 // read adds the throttle settings of the resources to s. A deleted topic has none.
 func (s Settings) read(ctx context.Context, cl *kgo.Client, kind string, resources []string) error {
-	if len(resources) == 0 {
-		return nil
-	}
 	var failure error
-	for _, shard := range cl.RequestSharded(ctx, describeRequest(kind, resources)) {
-		if shard.Err != nil {
-			failure = shard.Err
-			continue
+	for some := range batch.Names(resources) {
+		var unsent error
+		for _, shard := range cl.RequestSharded(ctx, describeRequest(kind, some)) {
+			if shard.Err != nil {
+				unsent = shard.Err
+				continue
+			}
+			failure = cmp.Or(failure, s.add(kind, shard.Resp.(*kmsg.DescribeConfigsResponse)))
 		}
-		failure = cmp.Or(failure, s.add(kind, shard.Resp.(*kmsg.DescribeConfigsResponse)))
+		if unsent != nil { // each further request would wait for its timeout too
+			return unsent
+		}
 	}
 	return failure
 }
@@ -128,9 +132,16 @@ type change struct {
 // alter applies the changes, or only checks them. Any broker can change the settings of another, so
 // the settings of a broker that has died are changed too.
 func alter(ctx context.Context, cl *kgo.Client, changes []change, validateOnly bool) error {
-	if len(changes) == 0 {
-		return nil
+	size := func(c change) int { return len(c.Resource) + len(c.Name) + len(c.value) }
+	var failure error
+	for some := range batch.Split(changes, size) {
+		failure = cmp.Or(failure, alterBatch(ctx, cl, some, validateOnly))
 	}
+	return failure
+}
+
+// alterBatch is alter for changes that fit in one request.
+func alterBatch(ctx context.Context, cl *kgo.Client, changes []change, validateOnly bool) error {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.ValidateOnly = validateOnly
 	index := map[Key]int{} // of each resource in the request
@@ -185,11 +196,15 @@ func Find(ctx context.Context, cl *kgo.Client, topics []string) (Settings, error
 // FindLists returns the topics' lists, as one broker knows them. After an error it returns those that it could read.
 func FindLists(ctx context.Context, broker *kgo.Broker, topics []string) (Settings, error) {
 	found := Settings{}
-	resp, err := describeRequest(topicKind, topics).RequestWith(ctx, broker)
-	if err != nil {
-		return found, err
+	var failure error
+	for some := range batch.Names(topics) {
+		resp, err := describeRequest(topicKind, some).RequestWith(ctx, broker)
+		if err != nil {
+			return found, err
+		}
+		failure = cmp.Or(failure, found.add(topicKind, resp))
 	}
-	return found, found.add(topicKind, resp)
+	return found, failure
 }
 
 // Remove deletes the settings.
