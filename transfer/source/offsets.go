@@ -74,6 +74,8 @@ type offsetReader struct {
 	znodes map[string]kafkameta.ZooKeeperSide // by group
 	// inZooKeeper has the groups with a directory in /consumers.
 	inZooKeeper map[string]bool
+	// spansIndexes means that the groups were read in several requests, so index does not hold for all.
+	spansIndexes bool
 
 	mu       sync.Mutex
 	groups   map[string]*Group
@@ -93,7 +95,7 @@ func (c *Cluster) OffsetsAt(ctx context.Context, q OffsetQuery) (map[string]*Gro
 	for attempt := 1; ; attempt++ {
 		r := c.readOffsets(ctx, q)
 		index := r.index // listAll may raise it
-		if index == 0 {
+		if index == 0 || r.spansIndexes {
 			return r.groups, 0, r.failures
 		}
 		// A group that first committed between the list and the fetch would be missing.
@@ -156,7 +158,7 @@ func (c *Cluster) readOffsets(ctx context.Context, q OffsetQuery) *offsetReader 
 		return nil
 	})
 	if err == nil && len(together) > 0 {
-		err = r.fetchTogether(ctx, together)
+		err = r.fetchInRequests(ctx, together)
 	}
 	if err == nil {
 		err = r.findSeparate(ctx)
