@@ -163,7 +163,7 @@ func (n *Node) runTerm(ctx context.Context, term uint64) {
 	wg.Wait()
 }
 
-// await waits for an entry's future or for shutdown. At shutdown, raft 1.7.3 never completes
+// await waits for an entry's future or for shutdown. At shutdown, raft 1.8.0 never completes
 // futures that are queued for the FSM.
 func (n *Node) await(i *instance, f raft.Future) error {
 	done := make(chan error, 1)
