@@ -238,7 +238,7 @@ func TestOnlyCompressedBatchesWaitForTheSameConversion(t *testing.T) {
 	}
 }
 
-func TestConversionYieldsNoNewerFormatThanTheTopics(t *testing.T) {
+func TestOnlyFetchV2FollowsTheMessageFormat(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, Config{})
 		c.createTopic("t", 1, []int32{1})
@@ -246,9 +246,9 @@ func TestConversionYieldsNoNewerFormatThanTheTopics(t *testing.T) {
 		h := record.PlainHeader()
 		h.Codec = record.LZ4
 		must(t, b.produce("t", 0, -1, time.Minute, batchWith(t, h, "a", "b")).Err)
-		for format, magics := range map[string][]int8{ // by Fetch version, as from Kafka 1.1.1 up to v3
-			"0.8.2":   {0, 0, 0, 0, 2},
-			"0.9.0.1": {0, 0, 0, 0, 2},
+		for format, magics := range map[string][]int8{ // by Fetch version, as from Kafka 1.1.1 up to v2
+			"0.8.2":   {0, 0, 0, 1, 2},
+			"0.9.0.1": {0, 0, 0, 1, 2},
 			"0.10.0":  {0, 0, 1, 1, 2},
 			"1.1-IV0": {0, 0, 1, 1, 2},
 		} {
