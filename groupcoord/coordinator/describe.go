@@ -106,18 +106,32 @@ func (c *Coordinator) addZooKeeperMembers(out *kmsg.DescribeGroupsResponseGroup)
 		if s, ok := c.View.Session(id.SessionID(z.Stat.EphemeralOwner)); ok && s.Host != "" {
 			o.ClientHost += "/" + s.Host
 		}
-		o.ProtocolMetadata = []byte{}
-		a := kmsg.NewConsumerMemberAssignment()
+		subscribed := c.namedTopics(out.Group, member, z)
+		var assigned []kmsg.ConsumerMemberAssignmentTopic
 		for topic, partitions := range owned[member] {
-			t := kmsg.NewConsumerMemberAssignmentTopic()
-			t.Topic, t.Partitions = topic, partitions
-			a.Topics = append(a.Topics, t)
+			subscribed = append(subscribed, topic) // a filter has matched it
+			assigned = append(assigned, kmsg.ConsumerMemberAssignmentTopic{Topic: topic, Partitions: partitions})
 		}
-		slices.SortFunc(a.Topics, func(x, y kmsg.ConsumerMemberAssignmentTopic) int { return strings.Compare(x.Topic, y.Topic) })
-		o.MemberAssignment = a.AppendTo(nil)
+		slices.Sort(subscribed)
+		o.ProtocolMetadata = encodeSubscription(slices.Compact(subscribed))
+		o.MemberAssignment = encodeAssignment(0, assigned, emptyUserData)
 		out.Members = append(out.Members, o)
 		return true
 	})
+}
+
+// namedTopics returns the existing topics that a ZooKeeper-based consumer's registration lists by name.
+func (c *Coordinator) namedTopics(group, member string, z *state.Znode) (topics []string) {
+	reg, _ := c.zookeeper.Registration(group, member, z) // an invalid one has no topics
+	if reg.Pattern != "static" {
+		return nil
+	}
+	for _, t := range reg.Topics {
+		if _, exists := c.View.Topic(t.Topic); exists {
+			topics = append(topics, t.Topic)
+		}
+	}
+	return topics
 }
 
 // describeAsClassic presents a consumer group in DescribeGroups, for tools that predate KIP-848.
@@ -133,9 +147,8 @@ func (c *Coordinator) describeAsClassic(out *kmsg.DescribeGroupsResponseGroup) {
 		if m.Instance != "" {
 			o.InstanceID = &m.Instance
 		}
-		meta := kmsg.NewConsumerMemberMetadata()
-		meta.Topics = m.Consumer.Topics
-		o.ProtocolMetadata, o.MemberAssignment = meta.AppendTo(nil), c.migration.assignment(m, m.Consumer.Assigned)
+		o.ProtocolMetadata = encodeSubscription(m.Consumer.Topics)
+		o.MemberAssignment = c.migration.assignment(m, m.Consumer.Assigned, emptyUserData)
 		out.Members = append(out.Members, o)
 	}
 	c.addZooKeeperMembers(out) // of a mixed group

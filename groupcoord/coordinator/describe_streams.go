@@ -152,11 +152,11 @@ func (c *Coordinator) describeTasks(out *kmsg.DescribeGroupsResponseGroup) {
 			o.InstanceID = &m.Instance
 		}
 		var reads state.PartitionSetBuilder
-		meta := kmsg.NewConsumerMemberMetadata()
+		var topics []string
 		for i := range row.Streams.Topology.Subtopologies {
 			s := &row.Streams.Topology.Subtopologies[i]
 			for _, topic := range s.Reads() {
-				meta.Topics = append(meta.Topics, topic)
+				topics = append(topics, topic)
 				t, ok := c.View.Topic(topic)
 				for _, task := range m.Streams.Assigned.Active {
 					if ok && task.Subtopology == s.ID && task.Partition < t.Partitions {
@@ -165,7 +165,7 @@ func (c *Coordinator) describeTasks(out *kmsg.DescribeGroupsResponseGroup) {
 				}
 			}
 		}
-		o.ProtocolMetadata, o.MemberAssignment = meta.AppendTo(nil), c.migration.assignment(m, reads.Set())
+		o.ProtocolMetadata, o.MemberAssignment = encodeSubscription(topics), c.migration.assignment(m, reads.Set(), emptyUserData)
 		out.Members = append(out.Members, o)
 	}
 }

@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -66,4 +67,30 @@ func assignsUserData(row *state.Group) bool {
 // assignments, which consist only of partitions.
 func needsOwnAssignor(g *group.Group) bool {
 	return g.AssignedUserData || assignsUserData(g.Current()) || slices.ContainsFunc(g.Everyone(), isStreamsThread)
+}
+
+// The user data of a subscription or an assignment cannot be null for the Java client 0.9.0, so what any
+// client may read has empty user data.
+var emptyUserData = []byte{}
+
+// encodeSubscription returns the subscription that DescribeGroups shows for a member that has sent none.
+func encodeSubscription(topics []string) []byte {
+	return (&kmsg.ConsumerMemberMetadata{Topics: topics, UserData: emptyUserData}).AppendTo(nil)
+}
+
+// encodeAssignment sorts topics.
+func encodeAssignment(version int16, topics []kmsg.ConsumerMemberAssignmentTopic, userData []byte) []byte {
+	slices.SortFunc(topics, func(x, y kmsg.ConsumerMemberAssignmentTopic) int { return strings.Compare(x.Topic, y.Topic) })
+	return (&kmsg.ConsumerMemberAssignment{Version: version, Topics: topics, UserData: userData}).AppendTo(nil)
+}
+
+// assignedUserData returns the user data of an assignment that is sent to a classic member. It is empty only if
+// that of the member's subscription is. sarama copies any that is not null into its next subscription, in place of
+// the application's, and its sticky assignor fails on empty data.
+func assignedUserData(m *state.Member) []byte {
+	meta, err := classicSubscription(m, "")
+	if err != nil || len(meta.UserData) > 0 {
+		return nil
+	}
+	return meta.UserData
 }

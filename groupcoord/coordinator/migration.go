@@ -3,7 +3,6 @@ package coordinator
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -257,7 +256,7 @@ func (c *migration) convertToClassic(g *group.Group, text string) {
 		n := *m
 		// This records what the member may still be consuming. If it is revoking partitions, a
 		// rebalance follows and the assignment is never sent.
-		n.Assignment = c.assignment(m, slices.Concat(m.Consumer.Assigned, m.Consumer.Revoking))
+		n.Assignment = c.assignment(m, slices.Concat(m.Consumer.Assigned, m.Consumer.Revoking), assignedUserData(m))
 		n.Consumer = nil
 		row.Members[i] = &n
 		if s := g.Sessions[m.ID]; s != nil {
@@ -282,18 +281,18 @@ func (c *migration) convertToClassic(g *group.Group, text string) {
 }
 
 // assignment encodes partitions for a classic member, in its subscription's version.
-func (c *migration) assignment(m *state.Member, partitions state.PartitionSet) []byte {
-	a := kmsg.NewConsumerMemberAssignment()
+func (c *migration) assignment(m *state.Member, partitions state.PartitionSet, userData []byte) []byte {
+	var version int16
 	if meta, err := classicSubscription(m, ""); err == nil {
-		a.Version = min(meta.Version, 3)
+		version = min(meta.Version, newestSubscriptionVersion)
 	}
+	var topics []kmsg.ConsumerMemberAssignmentTopic
 	for _, tp := range partitions.Sorted() {
 		if t, ok := c.View.TopicByID(tp.TopicID); ok {
-			a.Topics = append(a.Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: t.Name, Partitions: tp.Partitions})
+			topics = append(topics, kmsg.ConsumerMemberAssignmentTopic{Topic: t.Name, Partitions: tp.Partitions})
 		}
 	}
-	slices.SortFunc(a.Topics, func(x, y kmsg.ConsumerMemberAssignmentTopic) int { return strings.Compare(x.Topic, y.Topic) })
-	return a.AppendTo(nil)
+	return encodeAssignment(version, topics, userData)
 }
 
 // join is GroupMetadataManager.classicGroupJoinToConsumerGroup.
@@ -496,7 +495,7 @@ func (c *migration) sync(g *group.Group, r core.Request, req *kmsg.SyncGroupRequ
 	c.Alive(g, m.ID)
 	resp := req.ResponseKind().(*kmsg.SyncGroupResponse)
 	resp.ProtocolType, resp.Protocol = req.ProtocolType, req.Protocol
-	resp.MemberAssignment = c.assignment(m, m.Consumer.Assigned)
+	resp.MemberAssignment = c.assignment(m, m.Consumer.Assigned, assignedUserData(m))
 	c.RespondAfterDraft(g, r, resp)
 }
 
