@@ -306,6 +306,8 @@ func (b *broker) Call(ctx context.Context, to id.BrokerID, method string, payloa
 		return at.m.HandleFinalFetch(payload)
 	case method == MethodCanLead:
 		return at.m.HandleCanLead(payload)
+	case method == MethodHolds:
+		return at.m.HandleHolds(payload)
 	case method == MethodStopping:
 		return at.m.HandleStopping(b.id, id.BrokerEpoch(b.epoch.Load()), payload)
 	}

@@ -112,3 +112,88 @@ func TestReturnedDirectoryLeavesTheOthersAlone(t *testing.T) {
 		b.wantReported(t, "c/data/earlier-0")
 	})
 }
+
+func TestReturnedLogIsReportedOnlyIfTheLeaderLacksItsRecords(t *testing.T) {
+	for name, c := range map[string]struct {
+		missed, later int // records written while the next leader is away, and after its election
+		trimmed       bool
+		reported      bool
+	}{
+		"the election lost nothing":          {},
+		"the leader has more":                {later: 2},
+		"the election lost a record":         {missed: 1, reported: true},
+		"other records have the same offset": {missed: 1, later: 2, reported: true},
+		"the leader can no longer tell":      {missed: 1, later: 2, trimmed: true, reported: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				cl := reassignAfterUncleanElection(t, c.missed, c.later)
+				if c.trimmed {
+					must(t, cl.deleteBelow(3))
+				}
+				var want []string
+				if c.reported {
+					want = []string{formerLog}
+				}
+				b := cl.brokers[1]
+				b.repairSecondDirectory(t)
+				b.wantReported(t, want...)
+
+				b.stop()
+				b.start()
+				time.Sleep(time.Minute)
+				b.wantReported(t, want...)
+				_, err := b.disk.Stat(formerLog)
+				must(t, err)
+			})
+		})
+	}
+}
+
+func TestReturnedLogIsReportedWhileItsRecordsAreInDoubt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := reassignAfterUncleanElection(t, 0, 0)
+		b := c.brokers[1]
+		c.stopAndFence(2)
+		b.repairSecondDirectory(t)
+		b.wantReported(t, formerLog)
+
+		c.brokers[2].start()
+		time.Sleep(time.Minute)
+		b.wantReported(t)
+
+		c.stopAndFence(2)
+		c.reassign("t", 3)
+		c.electUnclean(3)
+		time.Sleep(time.Minute)
+		b.wantReported(t, formerLog)
+	})
+}
+
+// reassignAfterUncleanElection leaves t-0 on broker 2, and its former log in an offline directory of broker 1.
+func reassignAfterUncleanElection(t *testing.T, missed, later int) *cluster {
+	c := newCluster(t, 3, Config{Dirs: threeDirs, MinISR: 1})
+	c.createTopic("first", 2, []int32{1, 2})
+	mustProduce(t, c.leader("first", 0), "first", 0, "v")
+	c.createTopic("t", 1, []int32{1, 2})
+	mustProduce(t, c.leader("t", 0), "t", 0, "v")
+	c.stopAndFence(2)
+	for range missed {
+		mustProduce(t, c.leader("t", 0), "t", 0, "missed")
+	}
+	c.brokers[1].failSecondDirectory(t)
+	c.brokers[2].start()
+	time.Sleep(time.Second)
+	c.electUnclean(2)
+	for range later {
+		mustProduce(t, c.leader("t", 0), "t", 0, "later")
+	}
+	c.reassign("t", 2)
+	if row := c.partitionState("t", 0); len(row.Replicas) > 1 {
+		c.completeReassignment("t")
+	}
+	if c.partitionState("t", 0).UncleanEpoch == 0 {
+		t.Fatal("the election was clean")
+	}
+	return c
+}

@@ -31,6 +31,7 @@ type Deleter struct {
 	replicas *replica.Set
 	dirs     *logdir.Set
 	failed   task.Pending[DeletedTopic]
+	former   *formerLogs
 
 	mu      sync.Mutex // guards the fields below
 	unknown []UnknownDirectory
@@ -54,6 +55,7 @@ func NewDeleter(e *env.Env, replicas *replica.Set, dirs *logdir.Set) *Deleter {
 		env:       e,
 		replicas:  replicas,
 		dirs:      dirs,
+		former:    newFormerLogs(e),
 		delayed:   map[id.TopicID]DeletedTopic{},
 		undeleted: map[id.TopicPartition]reassignedLog{},
 	}
@@ -108,16 +110,23 @@ func (x *Deleter) TakeFailed() []DeletedTopic {
 	return x.failed.Take()
 }
 
-// Unknown lists the directories that the metadata does not know.
+// Unknown lists the directories that the metadata does not know, except the logs of former replicas whose
+// records the leader has.
 func (x *Deleter) Unknown() []UnknownDirectory {
 	x.mu.Lock()
 	found := slices.Clone(x.unknown)
 	x.mu.Unlock()
-	return slices.DeleteFunc(found, func(u UnknownDirectory) bool { // an operator has removed it since, or its partition has come back
-		_, err := x.env.FS.Stat(u.Path)
-		return errors.Is(err, vfs.ErrNotExist) || x.whyUnknown(x.env.View(), filepath.Base(u.Path)) == ""
-	})
+	return slices.DeleteFunc(found, func(u UnknownDirectory) bool { return x.isResolved(u.Path) || x.former.isSilent(u.Path) })
 }
+
+// isResolved reports whether an operator has removed an unknown directory, or its partition has come back.
+func (x *Deleter) isResolved(path string) bool {
+	_, err := x.env.FS.Stat(path)
+	return errors.Is(err, vfs.ErrNotExist) || x.whyUnknown(x.env.View(), filepath.Base(path)) == ""
+}
+
+// CompareFormerLogs runs the comparisons of formerLogs until ctx ends.
+func (x *Deleter) CompareFormerLogs(ctx context.Context) { x.former.run(ctx, x.isResolved) }
 
 // reassignedLog is the closed log of a replica that was reassigned to other brokers.
 type reassignedLog struct {
@@ -130,7 +139,11 @@ func (r reassignedLog) path() string { return filepath.Join(r.Dir.Path, logdir.N
 
 // mayDeleteUnassigned reports whether the metadata shows that other brokers have all committed records of a log.
 func (x *Deleter) mayDeleteUnassigned(v *state.View, r reassignedLog) bool {
-	return hasFullHistory(v, r.ID, r.TopicID) && !x.mayBeOnlyCopy(v, r.ID, r.path())
+	if !hasFullHistory(v, r.ID, r.TopicID) {
+		return false
+	}
+	_, needed := x.mayBeOnlyCopy(v, r)
+	return !needed
 }
 
 // deleteReassigned deletes the logs of reassigned replicas. It skips them if the view predates this
@@ -271,7 +284,15 @@ func (x *Deleter) scan(v *state.View, dirs []*logdir.Dir, policy reassignedPolic
 				continue
 			}
 			r := reassignedLog{id.TopicPartition{Topic: topic, Partition: partition}, t, d}
-			deletable := err == nil && name == logdir.Name(r.ID) && x.mayDeleteUnassigned(v, r)
+			wasReassigned := err == nil && name == logdir.Name(r.ID) && hasFullHistory(v, r.ID, r.TopicID)
+			var end log.EpochEnd
+			deletable := false
+			if wasReassigned {
+				var needed bool
+				end, needed = x.mayBeOnlyCopy(v, r)
+				deletable = !needed
+			}
+			x.former.found(r, u.Path, end)
 			if deletable && policy == leaveReassigned {
 				continue
 			}
@@ -307,19 +328,23 @@ func hasFullHistory(v *state.View, tp id.TopicPartition, topic id.TopicID) bool 
 }
 
 // mayBeOnlyCopy reports whether the unassigned log of an existing partition may hold committed
-// records that its leader lacks.
-// It may open the log to find out, and returns true if that fails.
-func (x *Deleter) mayBeOnlyCopy(v *state.View, tp id.TopicPartition, dir string) bool {
-	row, _ := v.Partition(tp.Topic, tp.Partition)
-	if !replica.MayHaveLost(v, tp.Topic, row, 0) {
-		return false
+// records that its leader lacks. It may open the log to find out, and returns true if that fails.
+// end is zero unless the log was opened and may be the only copy.
+func (x *Deleter) mayBeOnlyCopy(v *state.View, r reassignedLog) (end log.EpochEnd, may bool) {
+	row, _ := v.Partition(r.ID.Topic, r.ID.Partition)
+	if !replica.MayHaveLost(v, r.ID.Topic, row, 0) {
+		return log.EpochEnd{}, false
 	}
-	l, _, err := log.Open(x.env.FS, dir, log.Config{}, x.env.LogNow())
+	l, _, err := log.Open(x.env.FS, r.path(), log.Config{}, x.env.LogNow())
 	if err != nil {
-		return true
+		return log.EpochEnd{}, true
 	}
 	defer func() { _ = l.Close() }() // it was only read
-	return l.LogStart() < l.LogEnd() && replica.MayHaveLost(v, tp.Topic, row, l.EpochAt(l.LogEnd()-1))
+	end = log.EpochEnd{Epoch: l.EpochAt(l.LogEnd() - 1), End: l.LogEnd()}
+	if l.LogStart() == l.LogEnd() || !replica.MayHaveLost(v, r.ID.Topic, row, end.Epoch) {
+		return log.EpochEnd{}, false
+	}
+	return end, true
 }
 
 const whyAside = "set aside from a divergent or duplicate replica, or an earlier topic of the same name; it may be the only copy of its records: " +

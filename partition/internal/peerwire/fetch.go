@@ -25,8 +25,17 @@ const (
 	MethodFinalFetch = "replica.final-fetch"
 	MethodCanLead    = "replica.can-lead"
 	MethodCheck      = "replica.check"
+	MethodHolds      = "replica.holds"
 	MaxBatchBytes    = setting.MaxBatchBytes
 )
+
+// HoldsRequest is the payload of MethodHolds. It describes the end of a former replica's log.
+type HoldsRequest struct {
+	Key         state.TopicIDPartition
+	LeaderEpoch id.LeaderEpoch // in which the recipient leads
+	LastEpoch   id.LeaderEpoch // of the log's last record
+	End         id.Offset
+}
 
 // Request is a follower's fetch.
 type Request struct {
