@@ -52,6 +52,8 @@ type Options struct {
 	// TopicIDs lets Prepare write the files that complete a log, so that Finish writes nothing for a
 	// replica without new records.
 	TopicIDs map[string]id.TopicID
+	// LogStarts has log start offsets that may be newer than Kafka's checkpoints. Only Finish needs them.
+	LogStarts map[id.TopicPartition]id.Offset
 	// FS, unless nil, wraps the operating system's file system for the files of the imported logs.
 	FS vfs.FS
 }
@@ -176,6 +178,7 @@ func (run *importRun) plan(t *target, closing *log.Closing, replicas map[id.Topi
 	if err != nil {
 		return err
 	}
+	checkpoints.logStart = checkpoints.logStart.raisedTo(run.opts.LogStarts)
 	// A replica's directory in ProgressDir is created before its log and deleted after it, so it marks the
 	// logs that an import may change.
 	imported, importedErr := ListReplicas(filepath.Join(t.Target, ProgressDir))

@@ -2,6 +2,7 @@ package kafkalog
 
 import (
 	"context"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -31,4 +32,20 @@ func AwaitLogStarts(ctx context.Context, logDirs []string) (left []string) {
 		left = slices.DeleteFunc(left, func(dir string) bool { return !modified(dir).Equal(before[dir]) })
 	}
 	return left
+}
+
+// raisedTo returns the higher of the two offsets of each partition.
+func (o offsets) raisedTo(newer offsets) offsets {
+	higher := offsets{}
+	maps.Copy(higher, o)
+	for tp, offset := range newer {
+		higher[tp] = max(higher[tp], offset)
+	}
+	return higher
+}
+
+// SavesLogStarts reports whether a log directory belongs to a release that has DeleteRecords.
+func SavesLogStarts(logDir string) bool {
+	_, err := os.Stat(filepath.Join(logDir, logStartFile))
+	return err == nil
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 
@@ -36,4 +37,21 @@ func TestAwaitLogStarts(t *testing.T) {
 			t.Errorf("%v are left, want the directory without a new checkpoint", left)
 		}
 	})
+}
+
+func TestImportStartsAtTheHigherLogStart(t *testing.T) {
+	for _, c := range []struct{ saved, reported, want id.Offset }{{0, 3, 3}, {2, 3, 3}, {3, 2, 3}} {
+		k := newBroker(t, 2)
+		k.produce(5)
+		if c.saved > 0 {
+			k.checkpoint(logStartFile, c.saved)
+		}
+		k.prepare()
+		options := Options{LogStarts: map[id.TopicPartition]id.Offset{events: c.reported}}
+		_, _, err := Finish(t.Context(), []Dir{k.Dir}, map[string]id.TopicID{events.Topic: eventsID}, options)
+		check(t, err)
+		if got := openLog(t, k.imported()).LogStart(); got != c.want {
+			t.Errorf("%+v: the log starts at %d", c, got)
+		}
+	}
 }

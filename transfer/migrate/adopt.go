@@ -163,7 +163,14 @@ func (imp *importer) adopt(ctx context.Context) (*ImportReport, error) {
 // finishImport imports a broker's last records, and stores its offer for the first start and its copy of the znodes.
 func (imp *importer) finishImport(ctx context.Context, in *inspection) (stats kafkalog.Stats, err error) {
 	offer := adoptionOffer{Cluster: in.cluster, Properties: imp.Properties, File: imp.Origin.FileValues}
-	offer.Logs, stats, err = kafkalog.Finish(ctx, imp.dirs(), in.cluster.TopicIDs(), imp.importOptions(in))
+	options := imp.importOptions(in)
+	if imp.frozen {
+		options.LogStarts, err = imp.gate().LogStarts()
+		if err != nil {
+			return stats, err
+		}
+	}
+	offer.Logs, stats, err = kafkalog.Finish(ctx, imp.dirs(), in.cluster.TopicIDs(), options)
 	if err != nil {
 		return stats, err
 	}

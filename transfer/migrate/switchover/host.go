@@ -39,6 +39,7 @@ type host struct {
 	heldPorts   process.Sockets // the old servers' listening sockets, at which clients wait during the pause
 	resumedAt   time.Time       // when the pause ended; zero until then
 	stepRunning sync.Mutex      // held until the process of a step has exited
+	openPort    string          // at which Kafka can be asked for its log starts; empty if there is none (logstarts.go)
 
 	exporter *exporter // of a rollback, until the decision
 	pausedAt time.Time // of a rollback; zero after a restart of the agent
@@ -89,6 +90,7 @@ func (h *host) catchUp(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	h.openPort = h.findOpenPort(ctx)
 	// This keeps systemd from restarting the old servers during the pause, until releaseUnits (systemd.go).
 	return h.restrainUnits(ctx)
 }
@@ -131,15 +133,20 @@ func (h *host) startNode(ctx context.Context) error {
 	return until(ctx, pauseInterval, func() (bool, error) { return h.Gate.nodeReady(), nil })
 }
 
-// freezeKafka suspends Kafka, and resets its connections if its sockets can be duplicated.
+// freezeKafka suspends Kafka, resets its connections if its sockets can be duplicated, and stores the log
+// start offsets that it had.
 func (h *host) freezeKafka(ctx context.Context) error {
 	k := h.Kafka
+	starts := h.latestLogStarts(ctx) // nothing may come between this and the freeze
 	err := k.Process.Freeze(ctx)
-	if err != nil || k.NoHandover {
+	if err == nil && !k.NoHandover {
+		// After an orderly close, a producer with acks=0 would write one more batch into the void.
+		err = k.Process.ResetConnections(k.ports())
+	}
+	if err != nil {
 		return err
 	}
-	// After an orderly close, a producer with acks=0 would write one more batch into the void.
-	return k.Process.ResetConnections(k.ports())
+	return h.Gate.storeLogStarts(starts)
 }
 
 // stopZooKeeper kills ZooKeeper. A frozen one would expire the sessions after an abort, whereas a restarted
