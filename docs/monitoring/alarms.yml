@@ -1,5 +1,6 @@
 # Prometheus alert rules. They assume one scrape job per cluster.
-# The first two rules recognize a job with another name than barnabas for a day after its last successful scrape.
+# The first two rules know the job barnabas, and those of the chart's PodMonitor. They recognize a job with another
+# name for a day after its last successful scrape.
 groups:
   - name: barnabas
     rules:
@@ -7,10 +8,14 @@ groups:
         # This also fires if service discovery has removed every target, unless they have moved to another job.
         expr: |
           count by (job) (
-            up{job="barnabas"}
+            up{job=~"barnabas|.+/(.+-)?barnabas-metrics"}
             or (max_over_time(barnabas_raft_term[1d]) and on (job) up)
-            or (max_over_time(barnabas_raft_term[1d]) unless on (instance) barnabas_raft_term)
-          ) unless count by (job) (barnabas_raft_term or up{job="barnabas"} == 1)
+            or (
+              max_over_time(barnabas_raft_term[1d])
+              unless on (instance) barnabas_raft_term
+              unless on (namespace, pod) barnabas_raft_term{pod!=""}
+            )
+          ) unless count by (job) (barnabas_raft_term or up{job=~"barnabas|.+/(.+-)?barnabas-metrics"} == 1)
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -18,7 +23,7 @@ groups:
           description: "Start the nodes, or restore Prometheus's access to them. Until then, the alerts on partitions and disks cannot fire."
 
       - alert: BarnabasNodeDown
-        expr: up{job="barnabas"} == 0 or (up == 0 and on (job, instance) max_over_time(barnabas_raft_term[1d]))
+        expr: up{job=~"barnabas|.+/(.+-)?barnabas-metrics"} == 0 or (up == 0 and on (job, instance) max_over_time(barnabas_raft_term[1d]))
         for: 2m
         labels: {severity: warning}
         annotations:

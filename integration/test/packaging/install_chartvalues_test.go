@@ -132,6 +132,9 @@ func TestChartGivesPrometheusCredentials(t *testing.T) {
 			t.Errorf("the manifests lack %q", want)
 		}
 	}
+	if strings.Contains(text, "jobLabel:") {
+		t.Error("releases of the same name in two namespaces share a job, so that one hides the other's outage")
+	}
 	if strings.Contains(text, "have no effect") {
 		t.Error("the chart reports podMonitor as unknown")
 	}

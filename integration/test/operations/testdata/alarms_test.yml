@@ -30,6 +30,22 @@ tests:
   - {series: 'barnabas_raft_term{job="barnabas",instance="a"}', values: _ _ 1x20}
   promql_expr_test:
   - {expr: 'count by (job)(ALERTS{alertname="BarnabasClusterDown",alertstate="firing"})', eval_time: 9m, exp_samples: []}
+- name: one release name in several namespaces
+  interval: 1m
+  input_series:
+  - {series: 'barnabas_raft_term{job="staging/barnabas-metrics",namespace="staging",pod="barnabas-0",instance="a"}', values: 1x20}
+  - {series: 'barnabas_raft_term{job="prod/barnabas-metrics",namespace="prod",pod="barnabas-0",instance="b"}', values: 1 1 stale}
+  - {series: 'up{job="new/logs-barnabas-metrics",namespace="new",pod="logs-barnabas-0",instance="c"}', values: 0x20}
+  promql_expr_test:
+  - {expr: 'count by (job)(ALERTS{alertname="BarnabasClusterDown",alertstate="firing"})', eval_time: 9m, exp_samples: [{labels: '{job="prod/barnabas-metrics"}', value: 1},{labels: '{job="new/logs-barnabas-metrics"}', value: 1}]}
+  - {expr: 'count by (job)(ALERTS{alertname="BarnabasNodeDown",alertstate="firing"})', eval_time: 9m, exp_samples: [{labels: '{job="new/logs-barnabas-metrics"}', value: 1}]}
+- name: a pod moves to another job and address
+  interval: 1m
+  input_series:
+  - {series: 'barnabas_raft_term{job="barnabas",namespace="prod",pod="barnabas-0",instance="a"}', values: 1 1 stale}
+  - {series: 'barnabas_raft_term{job="prod/barnabas-metrics",namespace="prod",pod="barnabas-0",instance="b"}', values: _ _ 1x20}
+  promql_expr_test:
+  - {expr: 'count by (job)(ALERTS{alertname="BarnabasClusterDown",alertstate="firing"})', eval_time: 9m, exp_samples: []}
 - name: same names
   interval: 1m
   input_series:

@@ -6,8 +6,7 @@ metadata:
   name: {{ include "barnabas.name" . }}-metrics
   labels: {{- toYaml (merge (include "barnabas.labels" . | fromYaml) ($monitor.labels | default dict)) | nindent 4 }}
 spec:
-  # The alert rules need one job per cluster.
-  jobLabel: app.kubernetes.io/instance
+  # The alert rules need one job per cluster. The default, NAMESPACE/NAME, is unique, unlike the name of a release.
   selector:
     matchLabels: {{- include "barnabas.selector" . | nindent 6 }}
   podMetricsEndpoints:
