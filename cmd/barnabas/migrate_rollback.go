@@ -165,6 +165,7 @@ func (s *rollbackStep) apply(h *migrate.Host) (migrate.SwitchOptions, error) {
 	o.Managed = slices.ContainsFunc(managedFlags, f.Changed)
 	o.UnitChosen = f.Changed("unit")
 	o.Manual = s.manual
+	o.Confirmed = s.yes
 	if o.Managed && (s.discard || s.manual) {
 		return o, errors.New("--discard and --manual stop and start no server: leave out the flags for them")
 	}

@@ -53,9 +53,17 @@ type rollback struct {
 	Waiting         func(reason string)
 
 	files swapper
-	// nodeIsStopped tells forecast that no log will appear. It is unknown, and so false, once an agent has begun:
-	// testing the node's lock could make the agent take this process for the node.
+	// nodeIsStopped means that no log will appear, and that reads disturb no client. It is unknown, and so false, once
+	// an agent has begun: testing the node's lock could make the agent take this process for the node.
 	nodeIsStopped bool
+}
+
+// readRate is the limit for reading logs in bytes per second, or 0 for none. It protects only a serving node.
+func (rb *rollback) readRate() int64 {
+	if rb.nodeIsStopped {
+		return 0
+	}
+	return rb.BytesPerSecond
 }
 
 func (h *Host) newRollback() *rollback {
@@ -249,6 +257,7 @@ func (rb *rollback) runManually(ctx context.Context) (*RollbackReport, error) {
 			return nil, err
 		}
 	}
+	rb.nodeIsStopped = true // this process has its lock, or has retired its data
 	run := &rollbackRun{rollback: rb, report: report}
 	defer run.close()
 	agreed, err := run.agree(ctx)

@@ -211,7 +211,7 @@ func (r *rollbackRun) exportDisk(ctx context.Context, i int, layout *exportLayou
 	options := kafkalog.ExportOptions{
 		DryRun:         dryRun,
 		Staying:        layout.staying[i],
-		BytesPerSecond: r.BytesPerSecond,
+		BytesPerSecond: r.readRate(),
 		Progress:       func(done, total int64) { r.Progress(step, done, total) },
 	}
 	return kafkalog.Export(ctx, r.disks[i].work(exportDir), layout.replicas[i], generated, options)

@@ -1,9 +1,11 @@
 package migrate
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 	"github.com/barnabas-mq/barnabas/partition/log"
@@ -24,10 +26,12 @@ func brokerOfOldKafka(t *testing.T) *Host {
 	return h
 }
 
-func produceWithHeader(t *testing.T, h *Host) {
+func produceWithHeader(t *testing.T, h *Host) { produceTraced(t, h, []byte("traced")) }
+
+func produceTraced(t *testing.T, h *Host, value []byte) {
 	l, _, err := log.Open(vfs.OS(), h.disks[0].data(partitionsDir, "a-0"), log.Config{}, 0)
 	noError(t, err)
-	records := []batch.Record{{Value: []byte("traced")}}
+	records := []batch.Record{{Value: value}}
 	records[0].SetHeaders([]batch.Header{{Key: "traceparent", Value: []byte("1")}})
 	b, err := batch.NewCodecs(0).Build(nil, batch.PlainHeader(), records)
 	noError(t, err)
@@ -83,4 +87,68 @@ func TestHeadersOfARecreatedTopicAreSoughtFromItsStart(t *testing.T) {
 	expectFindings(t, rb.lostHeaders(t.Context(), d)) // Kafka wrote the offsets up to 100
 	d.Input.Source.Topics[0].ID[0]++
 	expectFindings(t, rb.lostHeaders(t.Context(), d), lostHeader)
+}
+
+func TestConfirmedRollbackLeavesTheCountOfHeadersToTheExport(t *testing.T) {
+	h := brokerOfOldKafka(t)
+	produceWithHeader(t, h)
+	var shown strings.Builder
+	o := SwitchOptions{StateDir: t.TempDir(), Manual: true, Confirmed: true, Out: &shown, Confirm: confirmed}
+	report, err := h.ReturnToKafka(t.Context(), o)
+	noError(t, err)
+	expectEqual(t, strings.Contains(shown.String(), "headers"), false)
+	expectMentions(t, report, lostHeader)
+
+	h = brokerOfOldKafka(t)
+	h.ZooKeeper.Addrs, h.ZooKeeper.Dial = nil, nil
+	produceWithHeader(t, h)
+	for _, isConfirmed := range []bool{false, true} {
+		var outline strings.Builder
+		noError(t, runStep(t, h, planStep(SwitchOptions{Confirmed: isConfirmed}), &outline))
+		expectEqual(t, strings.Contains(outline.String(), lostHeader), !isConfirmed)
+	}
+}
+
+// At one byte per second, each of these would take days.
+func TestRateDoesNotLimitTheLogsOfAStoppedNode(t *testing.T) {
+	for name, run := range map[string]func(context.Context, *Host, *strings.Builder) error{
+		"plan": func(ctx context.Context, h *Host, out *strings.Builder) error {
+			h.ZooKeeper.Addrs, h.ZooKeeper.Dial = nil, nil
+			return h.newRollback().printOutline(ctx, out, true)
+		},
+		"dry run": func(ctx context.Context, h *Host, out *strings.Builder) error {
+			report, err := h.PreviewRollback(ctx)
+			if err == nil {
+				out.WriteString(report.String())
+			}
+			return err
+		},
+		"manual": func(ctx context.Context, h *Host, out *strings.Builder) error {
+			_, err := h.ReturnToKafka(ctx, SwitchOptions{StateDir: t.TempDir(), Manual: true, Out: out, Confirm: confirmed})
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := brokerOfOldKafka(t)
+			produceTraced(t, h, make([]byte, 500_000))
+			h.BytesPerSecond = 1
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			var out strings.Builder
+			noError(t, run(ctx, h, &out))
+			expectMentions(t, &out, lostHeader)
+		})
+	}
+}
+
+func TestRateLimitsTheScanOfARunningNode(t *testing.T) {
+	h := brokerOfOldKafka(t)
+	h.ZooKeeper.Addrs, h.ZooKeeper.Dial = nil, nil
+	h.BytesPerSecond = 1 << 30
+	var node locks
+	defer node.release()
+	noError(t, h.lockNode(&node))
+	rb := h.newRollback()
+	noError(t, rb.printOutline(t.Context(), new(strings.Builder), true))
+	expectEqual(t, rb.readRate(), h.BytesPerSecond)
 }

@@ -289,7 +289,7 @@ func (m *managedRollback) beginRollback(ctx context.Context, o SwitchOptions, jo
 		return fmt.Errorf("%w. Nothing was changed; %s", err, manualRollback)
 	}
 	var output bytes.Buffer
-	err = job.Migrate(ctx, &output, o.Out, "rollback", "--step", switchover.StepPlan)
+	err = job.Migrate(ctx, &output, o.Out, "rollback", "--step", planStep(o))
 	if err != nil {
 		return cmp.Or(ctx.Err(), errors.New("this host is not ready to roll back, and nothing was changed"))
 	}

@@ -30,6 +30,17 @@ import (
 //	StepRebalance  waits for Kafka's brokers, and prompts the ZooKeeper-based consumers to rebalance.
 //	StepUnlink     invalidates the export of an aborted rollback, and StepRelease deletes it.
 
+// stepConfirmedPlan is switchover.StepPlan without the scan for headers.
+const stepConfirmedPlan = "confirmed-plan"
+
+// planStep returns the step that reports the obstacles and the participants.
+func planStep(o SwitchOptions) string {
+	if o.Confirmed {
+		return stepConfirmedPlan
+	}
+	return switchover.StepPlan
+}
+
 // RollbackStep runs one of the steps that a managed rollback delegates to a process of its own. It ends when
 // in does, which means that the agent has died.
 func (h *Host) RollbackStep(ctx context.Context, step string, maxPause time.Duration, in io.Reader, out io.Writer) error {
@@ -65,8 +76,8 @@ func (rb *rollback) runStep(ctx context.Context, step string, maxPause time.Dura
 		return err
 	}
 	switch step {
-	case switchover.StepPlan:
-		return rb.printOutline(ctx, out)
+	case switchover.StepPlan, stepConfirmedPlan:
+		return rb.printOutline(ctx, out, step == switchover.StepPlan)
 	case switchover.StepExport:
 		return rb.runExporter(ctx, &held, maxPause, pauses, out)
 	case switchover.StepSwap:
@@ -80,7 +91,7 @@ func (rb *rollback) runStep(ctx context.Context, step string, maxPause time.Dura
 }
 
 // printOutline is switchover.StepPlan.
-func (rb *rollback) printOutline(ctx context.Context, out io.Writer) error {
+func (rb *rollback) printOutline(ctx context.Context, out io.Writer, seeksHeaders bool) error {
 	report := rb.rollbackReport()
 	report.DryRun = true
 	rb.nodeIsStopped = !rb.nodeRuns()
@@ -91,7 +102,7 @@ func (rb *rollback) printOutline(ctx context.Context, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	if d != nil {
+	if d != nil && seeksHeaders {
 		report.Findings = append(report.Findings, rb.lostHeaders(ctx, d)...)
 	}
 	if len(report.brokers) == 0 {

@@ -37,6 +37,8 @@ type SwitchOptions struct {
 	// These apply to a rollback. Managed means that the operator has passed a flag which a manual one would
 	// ignore, Manual the opposite, and UnitChosen that Options.Unit is more than the default.
 	Managed, Manual, UnitChosen bool
+	// Confirmed means that Confirm asks nothing, so a rollback reads no logs to prepare its question.
+	Confirmed bool
 
 	Flags   []string // with which other migrate commands reach the same configuration and ensemble
 	Confirm func(question string) error
