@@ -21,6 +21,8 @@ type RollbackInput struct {
 	Release    Release
 	Properties map[string]string
 	Now        time.Time // the same on all hosts
+	// Files has the ReviewedProperties of single brokers. The others are assumed to have Properties.
+	Files map[id.BrokerID]map[string]string `json:",omitempty"`
 	// Present lists the brokers that take part, each of which completes its replicas from the leaders.
 	// It is nil in a rollback that version 0.2.0 began, where all keep the logs that they have.
 	Present []id.BrokerID `json:",omitempty"`
@@ -73,14 +75,15 @@ type planner struct {
 	RollbackInput
 	findings
 	view            *state.View
-	protocol        Release             // inter.broker.protocol.version, which selects the schemas
-	controllerEpoch int32               // above barnabas's, and not below Kafka's last
-	topicIDs        bool                // Kafka uses topic IDs
-	nodeSettings    map[string]string   // Properties, with the defaults that the adoption has kept
-	verdicts        map[string]verdict  // on the dynamic settings, by settingPath
-	cleanOnly       map[string]bool     // topics that get unclean.leader.election.enable=false
-	losses          map[loss][]string   // the topics or znodes that would suffer each
-	unheld          []id.TopicPartition // partitions without Holders.Candidates
+	protocol        Release                      // inter.broker.protocol.version, which selects the schemas
+	controllerEpoch int32                        // above barnabas's, and not below Kafka's last
+	topicIDs        bool                         // Kafka uses topic IDs
+	nodeSettings    map[string]string            // Properties, with the defaults that the adoption has kept
+	verdicts        map[string]verdict           // on the dynamic settings, by settingPath
+	cleanOnly       map[string]bool              // topics that get unclean.leader.election.enable=false
+	losses          map[loss][]string            // the topics or znodes that would suffer each
+	configs         map[entity]map[string]string // what Kafka gets for the entities other than topics
+	unheld          []id.TopicPartition          // partitions without Holders.Candidates
 }
 
 // PlanRollback converts the newest state of a cluster. A plan whose Findings include blockers
@@ -97,6 +100,7 @@ func PlanRollback(view *state.View, in RollbackInput) (*Rollback, error) {
 		nodeSettings:    withKeptDefaults(in.Release, in.Properties),
 		verdicts:        map[string]verdict{},
 		cleanOnly:       map[string]bool{},
+		configs:         map[entity]map[string]string{},
 		view:            view,
 		protocol:        in.Release,
 		controllerEpoch: max(epoch+1, in.Source.ControllerEpoch),
@@ -269,6 +273,7 @@ func (p *planner) putTopic(t Topic) error {
 	}
 	p.Formats[t.Name] = f
 	p.planSizeLimit(t.Name, f, values)
+	p.reconcileLocalLimits(t.Name, values)
 	p.warnOfMinISR(t, values)
 	p.putJSON(configPath("topics", t.Name), configDoc{1, values})
 	return nil

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"net/netip"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -26,12 +28,43 @@ func (p *planner) planConfigs() {
 			return true
 		})
 	}
+	slices.SortFunc(entities, func(a, b entity) int { return strings.Compare(a.name, b.name) })
 	for _, e := range entities {
 		values := p.supported(e)
+		name, isReadable := p.nameInKafka(e)
+		target := entity{e.typ, name}
+		switch {
+		case !isReadable:
+			for key := range values {
+				p.report(e, key, leaveOut("Kafka would not start with the name that they are stored under"), p.isOverridden(e, key))
+			}
+		case len(p.configs[target]) == 0: // an address can have two spellings
+			p.configs[target] = values
+		}
+	}
+	p.reconcileBrokers()
+	for e, values := range p.configs {
 		if len(values) > 0 || p.Source.Config(e.typ, e.name) != nil {
 			p.putJSON(configPath(e.typ, e.name), configDoc{1, values})
 		}
 	}
+}
+
+// nameInKafka returns the name of an entity's znode, unless Kafka could not parse it. Unlike barnabas, Kafka does not
+// URL-decode an IP address.
+func (p *planner) nameInKafka(e entity) (name string, isReadable bool) {
+	if e.name == state.AllBrokers || p.Source.Config(e.typ, e.name) != nil {
+		return e.name, true
+	}
+	decoded, err := url.QueryUnescape(e.name)
+	switch e.typ {
+	case "brokers":
+		return e.name, isBrokerName(e.name)
+	case state.IPConfigs:
+		ip, err := netip.ParseAddr(decoded)
+		return ip.WithZone("").String(), err == nil
+	}
+	return e.name, err == nil
 }
 
 // topicConfig expresses a topic's settings so that the release deletes no record earlier than

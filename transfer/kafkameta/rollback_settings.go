@@ -112,10 +112,10 @@ func (p *planner) decide(e entity, key string) verdict {
 	return v
 }
 
-// review applies the rules to a value that Kafka has not run with, and that makes a difference.
+// review applies the rules to a value that makes a difference.
 func (p *planner) review(e entity, key, value string) verdict {
 	if old, had := p.Source.Config(e.typ, e.name)[key]; had && old == value {
-		return write(value)
+		return p.checkUnchanged(e, key, value)
 	}
 	if p.implied(key, value) {
 		return verdict{}

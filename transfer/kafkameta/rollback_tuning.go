@@ -1,7 +1,6 @@
 package kafkameta
 
 import (
-	"cmp"
 	"strconv"
 
 	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
@@ -17,8 +16,6 @@ const (
 	safeThreads = 512
 	// safeCleanerBytes is half of the heap that Kafka's start script gives it.
 	safeCleanerBytes = 512 << 20
-	// cleanerBytesPerThread is what Kafka requires a cleaner thread's share of the deduplication buffer to exceed.
-	cleanerBytesPerThread = 1 << 20
 	// controlConnections is an upper estimate of a broker's connections to another, besides those of its fetchers.
 	controlConnections = 4
 	// smallestIndexBytes need not cover a segment: Kafka rolls a segment whose index is full, and recovers only
@@ -31,8 +28,6 @@ func (p *planner) tuningHazard(e entity, d *setting.Definition, n int64) string 
 	switch {
 	case d == setting.SegmentIndexBytes && n < smallestIndexBytes:
 		return "Kafka would fail with so small an index, or roll a segment every few batches"
-	case p.starvesCleaner(e, d, n):
-		return "Kafka requires more than 1 MiB of deduplication buffer for each cleaner thread"
 	case p.isOverridden(e, e.keyOf(d)):
 		return ""
 	}
@@ -66,30 +61,9 @@ func (p *planner) estimatedHazard(e entity, d *setting.Definition, n int64) stri
 	return ""
 }
 
-// starvesCleaner decides on the buffer first, for the most threads that Kafka may get, and then on the threads.
-func (p *planner) starvesCleaner(e entity, d *setting.Definition, n int64) bool {
-	switch threads := setting.LogCleanerThreads; d {
-	case setting.LogCleanerDedupeBufferSize:
-		return n/max(p.wantedNumber(e, threads), numberOr(p.defaultInKafka(e, threads), threads), 1) <= cleanerBytesPerThread
-	case threads:
-		return p.numberInKafka(e, setting.LogCleanerDedupeBufferSize)/n <= cleanerBytesPerThread
-	}
-	return false
-}
-
 // numberInKafka is inKafka for an integer setting whose default is the same in Kafka and barnabas.
 func (p *planner) numberInKafka(e entity, d *setting.Definition) int64 {
 	return numberOr(p.inKafka(e, d), d)
-}
-
-// wantedNumber is numberInKafka before the decision on the entity's own value. Settings whose rules depend on each
-// other use it.
-func (p *planner) wantedNumber(e entity, d *setting.Definition) int64 {
-	own := p.wantedValues(e)[e.keyOf(d)]
-	if !d.Usable(own) {
-		own = ""
-	}
-	return numberOr(cmp.Or(own, p.defaultInKafka(e, d)), d)
 }
 
 // numberOr parses a value of an integer setting, or returns its default.

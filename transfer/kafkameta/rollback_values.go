@@ -16,7 +16,7 @@ import (
 // This file has the rules for the values that a release accepts and honours. Kafka reads its dynamic settings
 // only after a rollback has committed. A bad value of a topic or a quota then keeps it from starting, and one of
 // a broker makes it discard all dynamic settings of that entity. TestKafkaWorksWithEveryExportedValue in
-// integration/test/migration checks the rules against real releases.
+// integration/test/migration checks the rules against real releases. Those for pairs are in rollback_pairs.go.
 
 // never is the minimum release of features that no ZooKeeper-based Kafka supports.
 const never Release = "4.0"
@@ -80,6 +80,17 @@ func later(a, b Release) Release {
 
 const invalidValue = "their values are invalid, and have no effect in barnabas either"
 
+// checkUnchanged decides on a value that Kafka had at the switch. Kafka has started with it, but two settings may have
+// made it discard all values of the broker, which barnabas has honoured since.
+func (p *planner) checkUnchanged(e entity, key, value string) verdict {
+	d, _ := e.definition(key)
+	mayVoidOthers := d == setting.MaxConnectionsPerIPOverrides || d == setting.RetentionMs && d.Canonical(value) == "0"
+	if mayVoidOthers && !p.Release.Before(firstRelease(e, key)) {
+		return p.checkSetting(e, d, d.Canonical(value))
+	}
+	return write(value)
+}
+
 // checkValue decides on a value that was set in barnabas. It may never have been validated, because writes to
 // znodes also store settings.
 func (p *planner) checkValue(e entity, key, value string) verdict {
@@ -104,7 +115,7 @@ func (p *planner) checkValue(e entity, key, value string) verdict {
 // smallestBatchBytes is the size of a batch with one empty record in message format 2.
 const smallestBatchBytes = 68
 
-// checkSetting decides on a usable, canonical value of a setting that the release knows. Kafka accepts barnabas's
+// checkSetting decides on a canonical value of a setting that the release knows. Kafka accepts barnabas's
 // whole range of the settings that are not named here.
 func (p *planner) checkSetting(e entity, d *setting.Definition, value string) verdict {
 	n, _ := strconv.ParseInt(value, 10, 64) // 0 for a setting of another type
@@ -125,6 +136,16 @@ func (p *planner) checkSetting(e entity, d *setting.Definition, value string) ve
 			return leaveOut("their values are invalid")
 		}
 		return write(strings.NewReplacer("+", "", "-", "").Replace(value)) // Kafka accepts no signs
+	case setting.MaxConnectionsPerIPOverrides:
+		list, err := setting.FormatConnectionOverrides(value)
+		if err != nil {
+			return leaveOut(invalidValue)
+		}
+		return write(list)
+	case setting.RemoteStorageEnable: // barnabas also stores it for topics that it does not tier, such as compacted ones
+		if value == "true" {
+			return leaveOut("no topic returns with tiered storage")
+		}
 	case setting.FileDeleteDelayMs:
 		if n == 0 && e.typ == "brokers" { // the task that deletes logs would block, and Kafka 1.1 could not shut down
 			return write("1")

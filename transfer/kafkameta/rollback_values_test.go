@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
 // These tests record the decisions. TestKafkaWorksWithEveryExportedValue in integration/test/migration shows that real
@@ -18,6 +20,7 @@ type settingsCase struct {
 	file      string // server.properties, as KEY=VALUE
 	had, set  string // in Kafka before the switch, and in barnabas
 	overrides Overrides
+	files     map[id.BrokerID]map[string]string
 }
 
 const (
@@ -25,6 +28,7 @@ const (
 	ofSingle = "topics/single/" // it has one replica
 	ofAll    = "brokers/<default>/"
 	ofBroker = "brokers/1/"
+	perHost  = "max.connections.per.ip.overrides"
 )
 
 func (c settingsCase) plan(t *testing.T) *Rollback {
@@ -33,7 +37,11 @@ func (c settingsCase) plan(t *testing.T) *Rollback {
 	for item := range strings.FieldsSeq(c.had) {
 		path, value, _ := strings.Cut(item, "=")
 		e, key := splitSettingPath(path)
-		had["/kafka"+configPath(e.typ, e.name)] = map[string]string{key: value}
+		at := "/kafka" + configPath(e.typ, e.name)
+		if had[at] == nil {
+			had[at] = map[string]string{}
+		}
+		had[at][key] = value
 	}
 	tree := znodes{}
 	for at, values := range had {
@@ -41,11 +49,7 @@ func (c settingsCase) plan(t *testing.T) *Rollback {
 		check(t, err)
 		tree[at] = string(data)
 	}
-	properties := map[string]string{}
-	for item := range strings.FieldsSeq(c.file) {
-		key, value, _ := strings.Cut(item, "=")
-		properties[key] = value
-	}
+	properties := propertiesOf(c.file)
 	in := sourceInput(t, sourceTree(tree))
 	in.Release, in.Properties = c.release, properties
 	s := adopt(t, in)
@@ -55,9 +59,19 @@ func (c settingsCase) plan(t *testing.T) *Rollback {
 		e, key := splitSettingPath(path)
 		s.apply(fmt.Sprintf(`set_config{type:%q name:%q entries{name:%q value:%q}}`, e.typ, e.name, key, value))
 	}
-	r, err := PlanRollback(s.View(), RollbackInput{Source: in.Cluster, Release: c.release, Properties: properties, Overrides: c.overrides})
+	r, err := PlanRollback(s.View(), RollbackInput{Source: in.Cluster, Release: c.release, Properties: properties, Overrides: c.overrides, Files: c.files})
 	check(t, err)
 	return r
+}
+
+// propertiesOf parses KEY=VALUE items that are separated by spaces.
+func propertiesOf(text string) map[string]string {
+	properties := map[string]string{}
+	for item := range strings.FieldsSeq(text) {
+		key, value, _ := strings.Cut(item, "=")
+		properties[key] = value
+	}
+	return properties
 }
 
 const noValue = "none"
@@ -201,6 +215,48 @@ var decisions = []struct {
 	{release: "3.9", set: ofAll + "max.connections.per.ip=5", gets: noValue, report: "warning"},
 	{release: "3.9", set: ofAll + "max.connections.per.ip=6"},
 
+	// Lists.
+	{release: "3.9", set: ofAll + perHost + "=[2001:db8::7]:100", gets: "2001:db8::7:100"},
+	{release: "3.9", set: ofBroker + perHost + "=,192.0.2.2:+07,,192.0.2.1:0,", gets: "192.0.2.2:7,192.0.2.1:0"},
+	{release: "3.9", set: ofAll + perHost + "=192.0.2.1:5,[::ffff:192.0.2.1]:6", gets: "192.0.2.1:6"},
+	{release: "2.1", set: ofAll + perHost + "=[fe80::1%eth9]:5", gets: "fe80::1:5"},
+	{release: "3.9", set: ofAll + perHost + "=example.org:5", gets: noValue, report: "warning"},
+	{release: "3.9", set: ofAll + perHost + "=example.org:5", had: ofAll + perHost + "=example.org:5"},
+	{release: "1.1", set: ofEvents + "cleanup.policy=delete,compact,delete", gets: "delete,compact"},
+	{release: "1.1", set: ofAll + "log.cleanup.policy=compact,,", gets: "compact"},
+
+	// Values for which Kafka has discarded the others of their entity.
+	{release: "3.9", set: ofAll + perHost + "=[::1]:5", had: ofAll + perHost + "=[::1]:5", gets: "::1:5"},
+	{release: "3.9", set: ofAll + perHost + "=none", had: ofAll + perHost + "=none", gets: noValue, report: "warning"},
+	{release: "2.0", set: ofAll + perHost + "=[::1]:5", had: ofAll + perHost + "=[::1]:5"},
+	{release: "1.1", set: ofAll + "log.retention.ms=0", had: ofAll + "log.retention.ms=0", gets: noValue, report: "blocker"},
+
+	// Tiered storage.
+	{release: "3.9", set: ofEvents + "remote.storage.enable=true " + ofEvents + "cleanup.policy=compact", gets: noValue, report: "warning"},
+	{release: "3.9", set: ofEvents + "remote.storage.enable=false"},
+	{release: "3.5", set: ofEvents + "local.retention.bytes=9", gets: noValue, report: "warning"},
+	{release: "3.6", set: ofEvents + "local.retention.bytes=9"},
+	{release: "3.0", set: ofEvents + "local.retention.bytes=9 " + ofEvents + "retention.bytes=9"},
+	{release: "3.0", set: ofEvents + "local.retention.bytes=9 " + ofEvents + "retention.bytes=8", gets: noValue, report: "warning"},
+	{release: "3.5", set: ofEvents + "local.retention.bytes=9", file: "log.retention.bytes=9"},
+	{release: "3.5", set: ofEvents + "local.retention.bytes=-1"},
+	{release: "3.5", set: ofEvents + "local.retention.ms=-1", gets: noValue, report: "warning"},
+	{release: "3.5", set: ofEvents + "local.retention.ms=-1", file: "log.retention.hours=-1"},
+	{release: "3.5", set: ofEvents + "local.retention.ms=-2"},
+	{release: "3.5", set: ofEvents + "local.retention.ms=3600000", file: "log.retention.hours=1"},
+	{release: "3.5", set: ofEvents + "local.retention.ms=3600000", file: "log.retention.hours=1 log.retention.minutes=59", gets: noValue, report: "warning"},
+	{release: "3.5", set: ofEvents + "local.retention.ms=9 " + ofAll + "log.retention.ms=8", had: ofEvents + "local.retention.ms=9", gets: noValue, report: "warning"},
+	{release: "3.5", set: ofEvents + "local.retention.ms=9 " + ofBroker + "log.retention.ms=8", gets: noValue, report: "warning"},
+	{release: "3.5", set: ofEvents + "local.retention.ms=9 " + ofEvents + "cleanup.policy=", gets: noValue, report: "warning"},
+	{release: "3.6", set: ofAll + "log.local.retention.bytes=9"},
+
+	// Names.
+	{release: "1.1", set: "brokers/first/log.retention.ms=9", gets: noValue, report: "warning"},
+	{release: "1.1", set: "clients/100%/producer_byte_rate=9", gets: noValue, report: "warning"},
+	{release: "3.9", set: "ips/nowhere/connection_creation_rate=9", gets: noValue, report: "warning"},
+	{release: "3.9", set: "ips/<default>/connection_creation_rate=9"},
+	{release: "3.9", set: "ips/example.org/connection_creation_rate=9", had: "ips/example.org/connection_creation_rate=8"},
+
 	// Quotas, and what only a write to a znode can store.
 	{release: "1.1", set: "clients/c/producer_byte_rate=9223372036854776000", gets: unlimited},
 	{release: "1.1", set: "user-clients/u/c/consumer_byte_rate=1e6", gets: "1000000"},
@@ -285,4 +341,14 @@ func TestOverrideWinsOverAnEstimatedLimit(t *testing.T) {
 	r := settingsCase{release: "1.1", overrides: Overrides{path: {Value: value}}}.plan(t)
 	equal(t, "buffer", exportedValue(t, r, path), value)
 	check(t, blockers(r.Findings))
+}
+
+func TestQuotaOfAnIPv6AddressIsStoredUnderTheAddress(t *testing.T) {
+	const key = "/connection_creation_rate"
+	r := settingsCase{release: "3.9", set: "ips/2001%3Adb8%3A%3A7" + key + "=9 ips/fe80%3A%3A1%25eth9" + key + "=7"}.plan(t)
+	for name, want := range map[string]string{"2001:db8::7": "9", "2001%3Adb8%3A%3A7": noValue, "fe80::1": "7"} {
+		equal(t, name, exportedValue(t, r, "ips/"+name+key), want)
+	}
+	r = settingsCase{release: "3.9", had: "ips/::1" + key + "=5", set: "ips/%3A%3A1" + key + "=9"}.plan(t)
+	equal(t, "the quota that was set last", exportedValue(t, r, "ips/::1"+key), "9")
 }

@@ -45,6 +45,8 @@ type rollbackOffer struct {
 	PlacesReplicas bool `json:",omitempty"`
 	// TopicIDs has the topic of each of the Logs, by topic name. Release 0.10.0 omits it.
 	TopicIDs map[string]id.TopicID `json:",omitempty"`
+	// File is kafkameta.ReviewedProperties of the host's configuration. Release 0.11.0 omits it.
+	File map[string]string `json:",omitzero"`
 }
 
 // rollbackDecision is the state that Kafka continues with.
@@ -154,6 +156,7 @@ func (r *rollbackRun) agreeOnProposal(ctx context.Context) (*rollbackDecision, s
 	offer.AppliesOverrides = true
 	offer.PlacesReplicas = true
 	offer.TopicIDs = r.topicIDs
+	offer.File = kafkameta.ReviewedProperties(r.Properties)
 	// The proposal of an earlier run may be outdated. A broker that still uses it supplies it again.
 	err = errors.Join(err, removeAll([]string{r.file(proposalFile)}))
 	if err != nil {

@@ -235,3 +235,11 @@ func TestNodeWithoutMetadataIsLeftOut(t *testing.T) {
 	h.ZooKeeperOnly = true
 	expectError(t, runStep(t, h, switchover.StepPlan, io.Discard), "or roll back manually")
 }
+
+func TestProposalHasTheFileOfEachBrokerThatOffersIt(t *testing.T) {
+	files := map[id.BrokerID]map[string]string{1: {"log.cleaner.threads": "4"}, 2: {}}
+	row := state.Partition{Replicas: []id.BrokerID{1}, ISR: []id.BrokerID{1}, Leader: 1}
+	_, d, err := proposeFor(t, row, map[id.BrokerID]id.Offset{1: 5}, func(b id.BrokerID, offer *rollbackOffer) { offer.File = files[b] })
+	noError(t, err)
+	expectEqual(t, fmt.Sprint(d.Input.Files), fmt.Sprint(files))
+}

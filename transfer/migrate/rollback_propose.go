@@ -51,6 +51,17 @@ func (l brokerLogs) newest(brokers []id.BrokerID, t kafkameta.Topic, partition i
 	return source
 }
 
+// files returns RollbackInput.Files for the brokers.
+func (l brokerLogs) files(brokers []id.BrokerID) map[id.BrokerID]map[string]string {
+	files := map[id.BrokerID]map[string]string{}
+	for _, b := range brokers {
+		if l[b].File != nil {
+			files[b] = l[b].File
+		}
+	}
+	return files
+}
+
 // proposeRollback chooses the newest metadata, as a Raft election would, and the authoritative log
 // of each partition.
 func (rb *rollback) proposeRollback(
@@ -94,6 +105,7 @@ func (rb *rollback) proposeRollback(
 	d.Input.InChroot = inChroot
 	d.Input.AcceptedLosses = slices.Compact(slices.Sorted(slices.Values(acceptedLosses)))
 	d.Input.RaisesReplicas = allRaiseReplicas
+	d.Input.Files = logs.files(d.Input.Present)
 	d.Input.Overrides, err = mergeOverrides(logs)
 	if err != nil {
 		return nil, err

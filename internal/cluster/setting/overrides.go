@@ -2,6 +2,7 @@ package setting
 
 import (
 	"fmt"
+	"iter"
 	"net/netip"
 	"strconv"
 	"strings"
@@ -22,7 +23,7 @@ func ParseConnectionOverride(item string) (host string, most int, err error) {
 // needs no DNS lookup.
 func ParseConnectionOverrides(list string) (map[netip.Addr]int, error) {
 	ips := map[netip.Addr]int{}
-	for item := range strings.FieldsFuncSeq(list, func(r rune) bool { return r == ',' }) {
+	for item := range overrideItems(list) {
 		host, most, err := ParseConnectionOverride(item)
 		if err != nil {
 			return nil, err
@@ -34,4 +35,33 @@ func ParseConnectionOverrides(list string) (map[netip.Addr]int, error) {
 		ips[ip.Unmap()] = most
 	}
 	return ips, nil
+}
+
+// FormatConnectionOverrides rewrites a list of overrides in the only form that Kafka accepts, without brackets, empty
+// items or repeated hosts. It removes zones, which Kafka resolves but does not compare, and keeps host names.
+func FormatConnectionOverrides(list string) (string, error) {
+	var hosts []string
+	limits := map[string]int{}
+	for item := range overrideItems(list) {
+		host, most, err := ParseConnectionOverride(item)
+		if err != nil {
+			return "", err
+		}
+		if ip, err := netip.ParseAddr(host); err == nil {
+			host = ip.Unmap().WithZone("").String()
+		}
+		if _, repeated := limits[host]; !repeated {
+			hosts = append(hosts, host)
+		}
+		limits[host] = most
+	}
+	items := make([]string, len(hosts))
+	for i, host := range hosts {
+		items[i] = host + ":" + strconv.Itoa(limits[host])
+	}
+	return strings.Join(items, ","), nil
+}
+
+func overrideItems(list string) iter.Seq[string] {
+	return strings.FieldsFuncSeq(list, func(r rune) bool { return r == ',' })
 }
