@@ -83,6 +83,7 @@ type planner struct {
 	cleanOnly       map[string]bool              // topics that get unclean.leader.election.enable=false
 	losses          map[loss][]string            // the topics or znodes that would suffer each
 	configs         map[entity]map[string]string // what Kafka gets for the entities other than topics
+	droppedACLs     map[string]bool              // the ACL znodes that lose entries
 	unheld          []id.TopicPartition          // partitions without Holders.Candidates
 }
 
@@ -101,6 +102,7 @@ func PlanRollback(view *state.View, in RollbackInput) (*Rollback, error) {
 		verdicts:        map[string]verdict{},
 		cleanOnly:       map[string]bool{},
 		configs:         map[entity]map[string]string{},
+		droppedACLs:     map[string]bool{},
 		view:            view,
 		protocol:        in.Release,
 		controllerEpoch: max(epoch+1, in.Source.ControllerEpoch),
@@ -134,6 +136,7 @@ func PlanRollback(view *state.View, in RollbackInput) (*Rollback, error) {
 		return nil, err
 	}
 	p.copyZnodes()
+	p.requireSameAccess()
 	p.putCounters()
 	p.listRestarts()
 	p.reportLosses()

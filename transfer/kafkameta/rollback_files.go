@@ -13,7 +13,7 @@ import (
 
 // ReviewedProperties returns the part of a broker's configuration that RollbackInput.Files needs. It has no secret.
 func ReviewedProperties(properties map[string]string) map[string]string {
-	var keys []string
+	keys := []string{authorizerKey, allowEveryoneKey, superUsersKey}
 	for _, c := range comparisons {
 		for _, d := range []*setting.Definition{c.subject, c.bound} {
 			keys = append(keys, allBrokers.keyOf(d))

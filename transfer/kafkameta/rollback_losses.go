@@ -52,6 +52,16 @@ var (
 		online:  "correct or delete them",
 		outcome: "they are left out, so Kafka treats their resources as having no ACL of their own",
 	}
+	openedResources = loss{
+		problem: "this release of Kafka cannot hold ACLs that keep clients out",
+		online:  "replace them with ACLs that it can hold, such as one for each topic's literal name, or delete them",
+		outcome: "they are left out, so Kafka admits clients that barnabas refuses",
+	}
+	rootACL = loss{
+		problem: "a manual rollback does not give ZooKeeper the ACL that has been set on the root since the switch",
+		online:  "roll back without --manual, or open that ACL",
+		outcome: "the root keeps its earlier ACL, which you can change with setAcl in zkCli.sh",
+	}
 )
 
 // risk notes that a topic or znode would suffer a loss, for reportLosses.

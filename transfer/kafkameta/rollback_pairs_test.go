@@ -172,6 +172,6 @@ func TestConflictsChangeAsLittleAsPossible(t *testing.T) {
 }
 
 func TestReviewedPropertiesHaveNoSecret(t *testing.T) {
-	equal(t, "reviewed", ReviewedProperties(propertiesOf("ssl.key.password=secret log.retention.hours=1")),
-		propertiesOf("log.retention.hours=1"))
+	equal(t, "reviewed", ReviewedProperties(propertiesOf("ssl.key.password=secret log.retention.hours=1 super.users=User:a")),
+		propertiesOf("log.retention.hours=1 super.users=User:a"))
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/internal/interop/zkclient"
-	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
@@ -22,25 +21,6 @@ const (
 	maxZnodeBytes         = 1_000_000 // fits into a request with ZooKeeper's default jute.maxbuffer
 	maxSnapshotZnodeBytes = 0xfffff   // that default itself
 	maxCounterGap         = 1_000_000 // ZooKeeper raises a sequence counter only by creating that many children
-)
-
-// aclDirs and aclOperations have the first release that knows each. An unknown operation stops
-// Kafka's authorizer.
-var (
-	aclDirs = map[string]Release{
-		"/kafka-acl":                 "0.9",
-		"/kafka-acl/TransactionalId": "0.11",
-		"/kafka-acl/DelegationToken": "1.1",
-		"/kafka-acl/User":            "3.3",
-		"/kafka-acl-extended":        "2.0",
-	}
-	aclOperations = map[acl.Operation]Release{
-		acl.DescribeConfigs: "0.11",
-		acl.AlterConfigs:    "0.11",
-		acl.IdempotentWrite: "0.11",
-		acl.CreateTokens:    "3.3",
-		acl.DescribeTokens:  "3.3",
-	}
 )
 
 // put adds a znode to the plan, and reports if ZooKeeper may not accept its size.
@@ -84,8 +64,12 @@ func (p *planner) copyZnodes() {
 		return true
 	})
 	root, exists := p.view.Znode("/")
-	if exists && p.ReplacesFiles { // Write leaves the root alone
+	switch {
+	case !exists:
+	case p.ReplacesFiles:
 		p.warnOfLockout("/", root)
+	case p.wasRestricted("/", root): // Write leaves the root alone
+		p.risk(rootACL, "/")
 	}
 	for name := range p.InChroot {
 		_, exists := p.view.Znode("/" + name)
@@ -157,11 +141,12 @@ func (p *planner) copyZnode(prefix, at string, z *state.Znode) {
 		p.warnOfLockout(at, z)
 	}
 	old, had := p.Source.Znodes[at]
+	guardsGroup := below(at, "/consumers") && !hasOpenACL(z)
 	switch {
 	case !p.ReplacesFiles && !ztree.Kafkas(at) && n.Creates-old.Creates > maxCounterGap:
 		p.warn("sequence counters are too far ahead to restore, so sequential names will repeat", "let their applications drain these znodes first", at)
 	case had && bytes.Equal(old.Data, n.Data): // Kafka has run with it
-	case !had && len(n.Data) == 0 && implicitDirectory(at):
+	case !had && len(n.Data) == 0 && implicitDirectory(at) && !guardsGroup:
 		return
 	case state.HoldsACLs(at):
 		n.Data = p.supportedACLs(at, n.Data)
@@ -178,12 +163,19 @@ func (p *planner) copyZnode(prefix, at string, z *state.Znode) {
 // warnOfLockout reports a znode below which Kafka writes, if its ACL has been restricted since the adoption.
 // Whether the ACL admits Kafka depends on credentials that only ZooKeeper can check.
 func (p *planner) warnOfLockout(at string, z *state.Znode) {
-	wasSet := z.Stat.Aversion > p.Source.Znodes[at].Aversion
-	isOpen := len(z.ACL) == 0 || slices.Contains(z.ACL, state.ACL(jute.OpenACL[0]))
-	if wasSet && !isOpen {
+	if p.wasRestricted(at, z) {
 		p.warn("Kafka cannot start or elect a controller unless it may write below these znodes, whose ACLs have been restricted since the switch",
 			"unless they admit Kafka's ZooKeeper user, run `setAcl PATH world:anyone:cdrwa` in zkCli.sh as a super user", at)
 	}
+}
+
+// wasRestricted reports whether a znode's ACL has been set since the adoption, and does not admit everyone.
+func (p *planner) wasRestricted(at string, z *state.Znode) bool {
+	return z.Stat.Aversion > p.Source.Znodes[at].Aversion && !hasOpenACL(z)
+}
+
+func hasOpenACL(z *state.Znode) bool {
+	return len(z.ACL) == 0 || slices.Contains(z.ACL, state.ACL(jute.OpenACL[0]))
 }
 
 // readsToken reports whether the release can load the znode of a delegation token.
@@ -204,35 +196,4 @@ func implicitDirectory(at string) bool {
 		return p.Kind == state.PathGroupDir && (at == state.GroupDir(p.Group) || within(at, state.GroupDir(p.Group)+"/offsets"))
 	}
 	return state.IsRoot(at) || strings.HasPrefix(at, "/kafka-acl") || within(at, "/delegation_token")
-}
-
-// supportedACLs returns the data of an ACL znode without the entries that the release does not
-// know, or nil if none is left.
-func (p *planner) supportedACLs(at string, data []byte) []byte {
-	entries, err := acl.Decode(data)
-	if err != nil {
-		p.risk(malformedACLs, at)
-		return nil
-	}
-	known := !within(at, acl.EscapedRoot)
-	for dir, since := range aclDirs {
-		if within(at, dir) && p.Release.Before(since) {
-			known = false
-		}
-	}
-	entries = slices.DeleteFunc(entries, func(e acl.Entry) bool {
-		if known && !p.Release.Before(aclOperations[e.Operation]) {
-			return false
-		}
-		what := "ACLs that deny access"
-		if e.Allow {
-			what = "ACLs that allow access"
-		}
-		p.cannotHold(what, e.Principal+" in "+at)
-		return true
-	})
-	if len(entries) == 0 {
-		return nil
-	}
-	return acl.Encode(entries)
 }
