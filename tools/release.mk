@@ -34,7 +34,7 @@ release-operations: test-brokers optional-tools
 	@$(RELEASE_TEST) $(call tagged,release,$(OPERATIONS))
 
 release-compat: test-brokers optional-tools
-	@tools/fetch.sh kafka-2.8.2 kafka-3.9.1 kafka-streams-3.9.1 java-8 helm
+	@tools/fetch.sh kafka-2.8.2 kafka-3.5.2 kafka-3.9.1 kafka-streams-3.9.1 java-8 helm
 	@$(RELEASE_COMPAT_TEST) $(call tagged,compat,$(call except,$(LIVENESS) integration/test/thirdparty))
 
 release-liveness: test-brokers optional-tools

@@ -16,20 +16,41 @@ import (
 
 // moreValues has ordinary values that cannot be derived from a default, and then values near Kafka's limits.
 var moreValues = map[*setting.Definition][]string{
-	setting.CleanupPolicy:                 {"compact,delete", ""},
-	setting.CompressionType:               {"gzip"},
-	setting.LogCleanerIOMaxBytesPerSecond: {"1048576"},
-	setting.MaxConnections:                {"1000"},
-	setting.MaxConnectionsPerIP:           {"500"},
-	setting.MaxMessageBytes:               {"4194304", "1048588"},
-	setting.MessageFormatVersion:          {"1.1", "0.9", "0.10.0-IV0", "0.10.2", "0.11.0.2", "2.8", "4.0", "latest"},
-	setting.MinCleanableDirtyRatio:        {"0.1", "0x1p-2"},
-	setting.MinInSyncReplicas:             {"2"},
-	setting.RetentionBytes:                {"1073741824"},
-	setting.RetentionMs:                   {"86400000", "0"},
-	setting.SegmentBytes:                  {"16777216", "4096"},
-	setting.SegmentIndexBytes:             {"20971520", "24"},
+	setting.CleanupPolicy:                        {"compact,delete", "", " delete , compact,delete"},
+	setting.CompressionType:                      {"gzip"},
+	setting.FollowerReplicationThrottledReplicas: {"0:0, +0:1,0:0", "*,*"},
+	setting.LeaderReplicationThrottledReplicas:   {"0:0, +0:1,0:0", "*,*"},
+	setting.LogCleanerIOMaxBytesPerSecond:        {"1048576"},
+	setting.MaxConnections:                       {"1000"},
+	setting.MaxConnectionsPerIP:                  {"500"},
+	setting.MaxConnectionsPerIPOverrides:         {",[2001:db8::7]:100, 192.0.2.1 : +5,,[::ffff:192.0.2.1]:6,fe80::1%absent0:7"},
+	setting.MaxMessageBytes:                      {"4194304", "1048588"},
+	setting.MessageFormatVersion:                 {"1.1", "0.9", "0.10.0-IV0", "0.10.2", "0.11.0.2", "2.8", "4.0", "latest"},
+	setting.MinCleanableDirtyRatio:               {"0.1", "0x1p-2"},
+	setting.MinInSyncReplicas:                    {"2"},
+	setting.RetentionBytes:                       {"1073741824"},
+	setting.RetentionMs:                          {"86400000", "0"},
+	setting.SegmentBytes:                         {"16777216", "4096"},
+	setting.SegmentIndexBytes:                    {"20971520", "24"},
 }
+
+type sample struct {
+	d     *setting.Definition
+	value string
+}
+
+// comparedPairs has conflicting values of the settings that some release of Kafka compares. The first of each also
+// conflicts with inheritedLimits or with Kafka's default. barnabas accepts no max.connections.per.ip=0, which Kafka
+// compares with the overrides.
+var comparedPairs = [][2]sample{
+	{{setting.LogCleanerThreads, "8"}, {setting.LogCleanerDedupeBufferSize, "2097152"}},
+	{{setting.MaxCompactionLagMs, "60000"}, {setting.MinCompactionLagMs, "120000"}},
+	{{setting.LocalRetentionMs, "6048000000"}, {setting.RetentionMs, "86400000"}},
+	{{setting.LocalRetentionBytes, "2147483648"}, {setting.RetentionBytes, "1073741824"}},
+}
+
+// inheritedLimits are lines of server.properties.
+var inheritedLimits = []string{"log.cleaner.dedupe.buffer.size=8388608", "log.cleaner.min.compaction.lag.ms=3600000"}
 
 // extremes returns the lowest value first, and the highest last.
 func extremes(d *setting.Definition) []string {

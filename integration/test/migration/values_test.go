@@ -37,13 +37,17 @@ import (
 // settings, replicate, and serve the consumer of 0.8.2.
 //
 // Every value of a topic, a group or a quota has its own entity, so one rollback covers them all. The brokers have
-// one value of each setting at a time, which takes three more.
+// one value of each setting at a time, which takes three more. Three further ones put the pairs that Kafka compares
+// in conflict.
 func TestKafkaWorksWithEveryExportedValue(t *testing.T) {
 	for release, properties := range map[reference.Release][]string{
 		"0.8.2.2":  nil,
+		"0.9.0.1":  nil,
 		"0.10.2.2": {"inter.broker.protocol.version=0.10.0", "log.message.format.version=0.10.0"},
-		"1.1.1":    {"log.message.format.version=0.9.0"},
-		"3.9.1":    nil,
+		"1.1.1":    append([]string{"log.message.format.version=0.9.0"}, inheritedLimits...),
+		"2.8.2":    inheritedLimits,
+		"3.5.2":    inheritedLimits,
+		"3.9.1":    inheritedLimits,
 	} {
 		t.Run(string(release), func(t *testing.T) {
 			t.Parallel()
@@ -59,10 +63,13 @@ func TestKafkaWorksWithEveryExportedValue(t *testing.T) {
 			v.awaitInSync()
 			v.must(os.WriteFile(filepath.Join(v.Dir, "secret"), []byte(rand.Text()), 0o600))
 
-			v.round("displayed", v.displayedForBrokers, v.setTopicValues, v.setGroupValues, v.setQuotas)
-			v.round("lowest", func(d *setting.Definition) string { return extremes(d)[0] })
-			v.round("highest", func(d *setting.Definition) string { return extremes(d)[len(extremes(d))-1] })
-			v.round("ordinary", ordinary)
+			v.round("displayed", v.setTopicValues, v.setGroupValues, v.setQuotas, v.brokerValues("displayed", v.displayedForBrokers))
+			v.round("lowest", v.brokerValues("lowest", func(d *setting.Definition) string { return extremes(d)[0] }))
+			v.round("highest", v.brokerValues("highest", func(d *setting.Definition) string { return extremes(d)[len(extremes(d))-1] }))
+			v.round("ordinary", v.brokerValues("ordinary", ordinary))
+			v.round("inherited", v.setTopicPairs, v.brokerPairs([]string{"", "0"}, []string{"0"}))
+			v.round("split", v.setTopicPairs, v.brokerPairs([]string{""}, []string{"0"}))
+			v.round("reversed", v.setTopicPairs, v.brokerPairs([]string{"0"}, []string{""}))
 		})
 	}
 }
@@ -82,8 +89,8 @@ const (
 	groupResource  = kmsg.ConfigResourceType(32)
 )
 
-// round gives the brokers their values after the further steps have run, and tries Kafka with the result.
-func (v *valueTrial) round(name string, valueOf func(*setting.Definition) string, steps ...func()) {
+// round runs the steps in barnabas, and tries Kafka with the result.
+func (v *valueTrial) round(name string, steps ...func()) {
 	v.say("Adopting, for the %s values", name)
 	v.run(v.Hosts, "prepare")
 	v.StopKafka(syscall.SIGTERM, v.Brokers...)
@@ -96,7 +103,6 @@ func (v *valueTrial) round(name string, valueOf func(*setting.Definition) string
 	for _, step := range steps {
 		step()
 	}
-	v.setBrokerValues(name, valueOf)
 	v.admin.Close()
 	v.stopBarnabas()
 
@@ -230,10 +236,6 @@ func (v *valueTrial) fillTopics(topics ...string) {
 
 func (v *valueTrial) setTopicValues() {
 	displayed := v.describe(topicResource, "displayed")
-	type sample struct {
-		d     *setting.Definition
-		value string
-	}
 	samples := map[string]sample{}
 	for _, d := range setting.Topics() {
 		for n, value := range allValues(d, displayed[d.Name]) {
@@ -266,17 +268,49 @@ func (v *valueTrial) setGroupValues() {
 	}
 }
 
-// setBrokerValues sets each value for the cluster and for one broker. The round's topic is exempt from the values
-// that would hide the effect of all others.
-func (v *valueTrial) setBrokerValues(topic string, valueOf func(*setting.Definition) string) {
-	all := brokerSettings()
-	for _, key := range slices.Sorted(maps.Keys(all)) {
-		d, value := all[key], valueOf(all[key])
-		if deniesProbe(d, value) {
-			v.must(v.alter(topicResource, topic, d.Name, &d.Default))
+// brokerValues returns a step that sets each value for the cluster and for one broker. The round's topic is exempt
+// from the values that would hide the effect of all others.
+func (v *valueTrial) brokerValues(topic string, valueOf func(*setting.Definition) string) func() {
+	return func() {
+		all := brokerSettings()
+		for _, key := range slices.Sorted(maps.Keys(all)) {
+			d, value := all[key], valueOf(all[key])
+			if deniesProbe(d, value) {
+				v.must(v.alter(topicResource, topic, d.Name, &d.Default))
+			}
+			if v.try(brokerResource, "", d, value) && !d.ClusterWide {
+				v.must(v.alter(brokerResource, "0", key, &value))
+			}
 		}
-		if v.try(brokerResource, "", d, value) && !d.ClusterWide {
-			v.must(v.alter(brokerResource, "0", key, &value))
+	}
+}
+
+// brokerPairs returns a step that sets the first and the second value of each pair for some brokers, of which "" is
+// the cluster.
+func (v *valueTrial) brokerPairs(withFirst, withSecond []string) func() {
+	return func() {
+		for _, pair := range comparedPairs {
+			for i, brokers := range [][]string{withFirst, withSecond} {
+				for _, name := range brokers {
+					v.must(v.alter(brokerResource, name, cmp.Or(pair[i].d.Broker, pair[i].d.Name), &pair[i].value))
+				}
+			}
+		}
+	}
+}
+
+// setTopicPairs creates three topics for each pair of topic settings: two inherit one of its values, and one has both.
+func (v *valueTrial) setTopicPairs() {
+	for _, pair := range comparedPairs {
+		if pair[0].d.Broker == "" {
+			continue
+		}
+		for n, own := range [][]sample{pair[:1], pair[1:], pair[:]} {
+			topic := nameFor(pair[0].d, n)
+			v.createTopics(topic)
+			for _, s := range own {
+				v.try(topicResource, topic, s.d, s.value)
+			}
 		}
 	}
 }
@@ -286,12 +320,13 @@ func (v *valueTrial) setQuotas() {
 	for _, kind := range quota.Kinds() {
 		before := len(entries)
 		for n, rate := range quotaRates {
-			name, ip := fmt.Sprint(kind, "-", n), fmt.Sprint("192.0.2.", n+1)
+			name, ip, ipv6 := fmt.Sprint(kind, "-", n), fmt.Sprint("192.0.2.", n+1), fmt.Sprint("2001:db8::", n+1)
 			for e, parts := range map[quota.Entity]kadm.ClientQuotaEntity{
 				{Client: name}:             {{Type: "client-id", Name: &name}},
 				{User: name}:               {{Type: "user", Name: &name}},
 				{User: name, Client: name}: {{Type: "user", Name: &name}, {Type: "client-id", Name: &name}},
 				{IP: ip}:                   {{Type: "ip", Name: &ip}},
+				{IP: ipv6}:                 {{Type: "ip", Name: &ipv6}},
 			} {
 				if quota.Check(e, kind, rate, false) != "" {
 					continue

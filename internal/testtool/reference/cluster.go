@@ -19,7 +19,7 @@ import (
 // Release is a version of Apache Kafka that runs with ZooKeeper.
 type Release string
 
-var releases = []Release{"0.8.2.2", "0.9.0.1", "0.10.2.2", "1.1.1", "2.8.2", "3.9.1"}
+var releases = []Release{"0.8.2.2", "0.9.0.1", "0.10.2.2", "1.1.1", "2.8.2", "3.5.2", "3.9.1"}
 
 // AtLeast reports whether r is the given release or a later one.
 func (r Release) AtLeast(other Release) bool {
