@@ -142,6 +142,11 @@ func (p *parser) readInside(path string, n zkclient.Node) {
 	parent, name := state.SplitPath(path)
 	typ, entity, isConfig := configAt(path)
 	isConverted := isConfig || parent == topicsPath
+	if err := cmp.Or(state.CheckZnodeName(path), state.CheckZnodeData(path, n.Data, func() []byte { return nil })); err != nil {
+		p.block("znodes have names or values that are too long",
+			"shorten or delete them with zookeeper-shell.sh; a list of throttled replicas can be replaced by *",
+			fmt.Sprintf("%s (%v)", state.Clip(p.Chroot+path), err))
+	}
 	if isConverted && !grantsEveryone(n.ACL, jute.PermAll) {
 		p.droppedACLs = append(p.droppedACLs, droppedACL{path, n.ACL})
 	}
