@@ -133,6 +133,11 @@ func (a *app) topicDescribe() *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("describe configurations: %w", err)
 			}
+			for _, c := range configs {
+				if c.ErrMessage != "" {
+					fmt.Fprintf(a.out.Stderr, "the configuration of %s is incomplete: %s\n", c.Name, c.ErrMessage)
+				}
+			}
 			// Sizes are best effort: an unreachable broker does not fail the command.
 			dirs, _ := adm.DescribeAllLogDirs(cmd.Context(), topics.TopicsSet())
 			var views []topicView

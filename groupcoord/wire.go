@@ -12,6 +12,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/interop/kafkawire"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -56,7 +57,7 @@ func encodeRequest(r *core.Request) ([]byte, error) {
 		}
 		b = append(binary.BigEndian.AppendUint16(b, uint16(len(s))), s...)
 	}
-	return k.Body.AppendTo(b), nil
+	return kafkawire.AppendRequest(b, k.Body)
 }
 
 func decodeRequest(b []byte) (r core.Request, err error) {
@@ -107,7 +108,8 @@ func decodeKafka(b []byte, principal bool) (*core.KafkaRequest, error) {
 
 func (re *reply) encode() ([]byte, error) {
 	if re.answer != nil {
-		return re.answer.AppendTo(binary.BigEndian.AppendUint64(nil, uint64(re.index))), nil
+		b, _ := kafkawire.AppendResponse(binary.BigEndian.AppendUint64(nil, uint64(re.index)), re.answer)
+		return b, nil
 	}
 	return proto.Marshal(re.res)
 }

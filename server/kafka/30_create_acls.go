@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 var createACLsAPI = register(30, 3, (*handlers).createACLs, createACLsRule)
@@ -86,6 +87,8 @@ func (h *securityHandlers) refuseCreation(c *kmsg.CreateACLsRequestCreation) *fa
 		why = "the name of the cluster resource must be " + acl.ClusterName
 	case c.ResourceName == "":
 		why = "the resource name must not be empty"
+	case max(len(text(c.ResourceName)), len(text(c.Principal)), len(text(c.Host))) > state.MaxText:
+		why = fmt.Sprintf("the resource name, principal and host must each have at most %d bytes in UTF-8", state.MaxText)
 	}
 	if why != "" {
 		return faultOf(kerr.InvalidRequest, why)

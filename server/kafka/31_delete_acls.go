@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/internal/interop/kafkawire"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 )
 
@@ -52,9 +53,10 @@ func (h *securityHandlers) deleteACLs(ctx context.Context, c *call, req *kmsg.De
 			for _, e := range l.Entries {
 				out := kmsg.NewDeleteACLsResponseResultMatchingACL()
 				out.ErrorCode, out.ErrorMessage = outcome[l.Pattern].codeAndMessage()
-				out.ResourceType, out.ResourceName, out.ResourcePatternType = l.Type, l.Name, l.Kind()
-				out.Principal = e.Principal
-				out.Host = e.Host
+				// A long string would get the entry an error, although it has been deleted.
+				out.ResourceType, out.ResourceName, out.ResourcePatternType = l.Type, kafkawire.Shorten(l.Name), l.Kind()
+				out.Principal = kafkawire.Shorten(e.Principal)
+				out.Host = kafkawire.Shorten(e.Host)
 				out.Operation = e.Operation
 				out.PermissionType = e.Permission()
 				resp.Results[i].MatchingACLs = append(resp.Results[i].MatchingACLs, out)

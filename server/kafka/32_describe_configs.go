@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -107,6 +108,9 @@ func (h *configHandlers) describeTopic(
 		}
 	}
 	out = withRatio(out, t.Ratio, c.clientID, req)
+	if c.clientID == display.CLIClient || kafkaext.IsReader(c.clientID) {
+		summarizeLongThrottles(out)
+	}
 	if t.Mirror != "" && wants(r, state.MirrorSetting) {
 		in := []synonym{{state.MirrorSetting, t.Mirror, kmsg.ConfigSourceDefaultConfig}} // tools do not write a default back
 		out = append(out,
@@ -125,6 +129,20 @@ func (h *configHandlers) describeTopic(
 		}
 	}
 	return out, nil
+}
+
+// summarizeLongThrottles replaces each list of throttled replicas that is too long for a response by its first item
+// and its size. Other clients get an error for such a topic, but mirrors do not copy the lists, and the command line
+// must find them to remove them. A summary is no valid list, so it cannot be written back.
+func summarizeLongThrottles(entries []kmsg.DescribeConfigsResponseResourceConfig) {
+	for i := range entries {
+		e := &entries[i]
+		isList := e.Name == setting.LeaderReplicationThrottledReplicas.Name || e.Name == setting.FollowerReplicationThrottledReplicas.Name
+		if isList && len(*e.Value) > state.MaxText {
+			first, _, _ := strings.Cut(*e.Value, ",")
+			e.Value, e.ConfigSynonyms = new(fmt.Sprintf("%s,... (%d bytes)", clip(first), len(*e.Value))), nil
+		}
+	}
 }
 
 // scaledLimitSetting is the read-only entry with which the command line shows a scaled retention.bytes.

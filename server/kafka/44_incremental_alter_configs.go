@@ -200,7 +200,14 @@ func increment(row *state.Config, k *configKind, op *kmsg.IncrementalAlterConfig
 			items = slices.Delete(items, at, at+1)
 		}
 	}
-	return strings.Join(items, ","), nil
+	value := strings.Join(items, ",")
+	// A list that an earlier release has stored may be above the limit, and must be able to shrink.
+	if len(value) > state.MaxText && len(value) > len(now) {
+		return "", faultOf(kerr.InvalidConfig, fmt.Sprintf(
+			"configuration %s would have %d bytes, but at most %d are allowed; use fewer items, or * for all throttled replicas",
+			op.Name, len(value), state.MaxText))
+	}
+	return value, nil
 }
 
 func nullValueFault(key string) *fault {

@@ -453,27 +453,3 @@ func TestStalledClientsCannotHoldRequestMemory(t *testing.T) {
 		})
 	}
 }
-
-// The throttled replicas of a topic with thousands of partitions exceed the 16-bit length of older versions. kmsg
-// from 1.15.2 encodes no such message in any version, and returns nil instead.
-func TestFlexibleVersionsCarryLongSettings(t *testing.T) {
-	const key = "leader.replication.throttled.replicas"
-	value := "0:1"
-	for partition := 1; len(value) < 40_000; partition++ {
-		value += fmt.Sprintf(",%d:1", partition)
-	}
-	response := kmsg.DescribeConfigsResponse{Version: 4, Resources: []kmsg.DescribeConfigsResponseResource{
-		{Configs: []kmsg.DescribeConfigsResponseResourceConfig{{Name: key, Value: &value}}}}}
-	if response.AppendTo(nil) == nil {
-		t.Fatal("kmsg does not encode the response, on which appendResponse would panic")
-	}
-	c := start(t, nil).dial(t)
-	if got := createTopic(c, 5, "t", 1, 1, map[string]string{key: value}); got.ErrorCode != 0 {
-		t.Fatalf("error %d", got.ErrorCode)
-	}
-	got := roundTrip[*kmsg.DescribeConfigsResponse](c, &kmsg.DescribeConfigsRequest{Version: 4, Resources: []kmsg.DescribeConfigsRequestResource{
-		{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "t", ConfigNames: []string{key}}}})
-	if described := *got.Resources[0].Configs[0].Value; described != value {
-		t.Errorf("got %d bytes, want %d", len(described), len(value))
-	}
-}

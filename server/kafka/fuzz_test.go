@@ -127,7 +127,7 @@ func FuzzHandlers(f *testing.F) {
 			}
 			return
 		}
-		head, pieces := appendResponse(nil, nil, cl, resp)
+		head, pieces, _ := appendResponse(nil, nil, cl, resp)
 		out := bytes.Join(partition.Buffers(head, pieces), nil)[8:]
 		if resp.IsFlexible() && key != apiVersionsKey {
 			out = out[1:]

@@ -3,6 +3,7 @@ package kafka
 import (
 	"crypto/pbkdf2"
 	"crypto/rand"
+	"fmt"
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -42,6 +43,9 @@ func IsUser(v *state.View, listeners []*SASL, user string) bool {
 
 // NewUser returns the command that sets a user's credentials for all SCRAM mechanisms.
 func NewUser(user, password string) (*statepb.Command, error) {
+	if len(user) > state.MaxText {
+		return nil, fmt.Errorf("the user name has %d bytes, but at most %d are allowed", len(user), state.MaxText)
+	}
 	set := &statepb.SetConfig{Type: "users", Name: state.ConfigName(user), ZnodeVersion: -1}
 	for _, m := range auth.SCRAMs {
 		salt := []byte(rand.Text())

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/server/kafka/transport"
 )
@@ -139,7 +140,11 @@ func TestShareSessionIDsAreBounded(t *testing.T) {
 	for _, names := range [][2]*string{{&short, &long}, {&long, &short}} {
 		req := kmsg.NewPtrShareFetchRequest()
 		req.Version, req.GroupID, req.MemberID = 1, names[0], names[1]
-		if got := roundTrip[*kmsg.ShareFetchResponse](f.dial(t), req); got.ErrorCode != kerr.InvalidRequest.Code {
+		resp, err := f.Ask(t.Context(), acl.Client{}, "cli", req) // such a request cannot be encoded
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := resp.(*shareFetchResponse); got.ErrorCode != kerr.InvalidRequest.Code {
 			t.Errorf("a group of %d bytes, a member of %d: error %d", len(*names[0]), len(*names[1]), got.ErrorCode)
 		}
 	}
@@ -175,7 +180,7 @@ func TestLongNamesAreNotMultiplied(t *testing.T) {
 // The client software name and version are truncated, because the connection retains them.
 func TestClientSoftwareIsTruncated(t *testing.T) {
 	f := start(t, nil)
-	long := strings.Repeat("n", 100_000)
+	long := strings.Repeat("n", state.MaxText)
 	roundTrip[*kmsg.ApiVersionsResponse](f.dial(t), &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: long, ClientSoftwareVersion: long})
 	if got := f.Clients(); len(got) != 1 || len(got[0].Software) > 1000 {
 		t.Errorf("%.100v", got)

@@ -4,10 +4,12 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"log/slog"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/internal/interop/kafkawire"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/server/kafka/transport"
 )
@@ -49,7 +51,14 @@ func (c *call) reserveResponse(ctx context.Context) bool {
 func (c *conn) respond(cl *call, resp kmsg.Response) {
 	if resp != nil {
 		c.last = cl
-		n := c.out.Append(func(b []byte, p []partition.Piece) ([]byte, []partition.Piece) { return appendResponse(b, p, cl, resp) })
+		lost := ""
+		n := c.out.Append(func(b []byte, p []partition.Piece) ([]byte, []partition.Piece) {
+			b, p, lost = appendResponse(b, p, cl, resp)
+			return b, p
+		})
+		if lost != "" {
+			c.logIncomplete(cl, lost)
+		}
 		if cl.large {
 			// The reservation was an estimate. It shrinks to the encoded size, which also predicts the next
 			// one.
@@ -59,6 +68,14 @@ func (c *conn) respond(cl *call, resp kmsg.Response) {
 		cl.lent.Cover(n)
 	}
 	c.out.Hold(&cl.lent)
+}
+
+// logIncomplete reports a response that has an error or a gap because of a long string. Some responses have no field
+// in which the client could be told.
+func (c *conn) logIncomplete(cl *call, why string) {
+	kind := lineKind{why: "long string", key: cl.api.key}
+	c.srv.lines.Log(c.srv.log, slog.LevelWarn, kind, time.Now(), "broker: a response is incomplete: "+why,
+		"client", cl.clientID, "address", c.addr, "api", cl.api.name)
 }
 
 // flush writes the queued responses and reports whether the connection is still usable.
@@ -77,11 +94,12 @@ func (c *conn) flush() bool {
 // version, so that a client can read the answer to a version that the server does not know
 // (KIP-511).
 //
-// The records of a Fetch are not copied: they are returned, to be sent in between.
-func appendResponse(out []byte, pieces []partition.Piece, c *call, resp kmsg.Response) ([]byte, []partition.Piece) {
+// The records of a Fetch are not copied: they are returned, to be sent in between. lost describes a string that
+// was too long for the response, if there is one (see kafkawire.AppendResponse).
+func appendResponse(out []byte, pieces []partition.Piece, c *call, resp kmsg.Response) (_ []byte, _ []partition.Piece, lost string) {
 	if bare, ok := resp.(bareToken); ok {
 		out = binary.BigEndian.AppendUint32(out, uint32(len(bare.SASLAuthBytes)))
-		return append(out, bare.SASLAuthBytes...), pieces
+		return append(out, bare.SASLAuthBytes...), pieces, ""
 	}
 	at := len(out)
 	out = append(out, 0, 0, 0, 0) // the frame's size, set below
@@ -96,8 +114,8 @@ func appendResponse(out []byte, pieces []partition.Piece, c *call, resp kmsg.Res
 			records += pieces[known+i].Size()
 		}
 	} else {
-		out = resp.AppendTo(out)
+		out, lost = kafkawire.AppendResponse(out, resp)
 	}
 	binary.BigEndian.PutUint32(out[at:], uint32(len(out)-at-4+records))
-	return out, pieces
+	return out, pieces, lost
 }

@@ -171,7 +171,7 @@ func ClassicClients() []Client {
 	return []Client{
 		Script("kafkajs 2.2.4", testtool.Node, false, kafkajsMember), Script("kafka-python 2.0.3", testtool.Python, false, KafkaPythonMember),
 		Script("confluent-kafka 2.16.2", testtool.Python, false, confluentMember), saramaMember, kafkaGoMember,
-		GoClient("franz-go 1.22.3", "franz", false, nil), Java44("classic"),
+		GoClient("franz-go 1.22.6", "franz", false, nil), Java44("classic"),
 	}
 }
 
@@ -192,7 +192,7 @@ while True:
 
 // franzConsumer is franz-go with the KIP-848 protocol.
 func franzConsumer() Client {
-	return GoClient("franz-go 1.22.3 consumer", "franz", false, func(o *member.Options) { o.Balancer = "consumer" })
+	return GoClient("franz-go 1.22.6 consumer", "franz", false, func(o *member.Options) { o.Balancer = "consumer" })
 }
 
 // KIP848Clients are the clients that join groups by ConsumerGroupHeartbeat.

@@ -2,10 +2,13 @@ package transport
 
 import (
 	"errors"
+	"fmt"
 	"reflect"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // A decoded request may take 25 times the memory of its frame, and may wait for minutes.
@@ -59,10 +62,12 @@ type tally struct {
 	items    int64 // in its lists, at any depth
 	long     int64 // of a string: bytes beyond usualName
 	repeated int64 // such bytes, once for each item below them
+	longest  int   // bytes of its longest string
 }
 
 func (t *tally) add(part tally) {
 	t.bytes, t.items, t.repeated = t.bytes+part.bytes, t.items+part.items, t.repeated+part.repeated
+	t.longest = max(t.longest, part.longest)
 }
 
 // shed removes the unknown tagged fields from a value and measures the rest. Tags alias the frame
@@ -75,7 +80,7 @@ func (s *Shape) shed(v reflect.Value) (t tally) {
 	case reflect.Map:
 		v.SetZero()
 	case reflect.String:
-		t.bytes, t.long = int64(v.Len()), int64(max(v.Len()-usualName, 0))
+		t.bytes, t.long, t.longest = int64(v.Len()), int64(max(v.Len()-usualName, 0)), v.Len()
 	case reflect.Pointer:
 		if !v.IsNil() {
 			t = s.of.shed(v.Elem())
@@ -99,9 +104,13 @@ func (s *Shape) shed(v reflect.Value) (t tally) {
 	return t
 }
 
-// Weigh removes the unknown tags of a decoded request and estimates its memory.
+// Weigh removes the unknown tags of a decoded request and estimates its memory. Like Kafka, it rejects a
+// request with a string above state.MaxText, which flexible versions can encode but no response can repeat.
 func (s *Shape) Weigh(req kmsg.Request) (int64, error) {
 	t := s.shed(reflect.ValueOf(req))
+	if t.longest > state.MaxText {
+		return 0, fmt.Errorf("a name or value has %d bytes, but at most %d are allowed", t.longest, state.MaxText)
+	}
 	if t.repeated > maxRepeatedBytes {
 		return 0, errors.New("a name is too long for the number of items listed under it")
 	}

@@ -6,11 +6,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/peer"
+	"github.com/barnabas-mq/barnabas/internal/interop/kafkawire"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 )
 
@@ -29,19 +31,23 @@ type forwardedRequest struct {
 
 // Ask has the broker at, which may be this one, authorize and serve a request of the client who.
 func (pg *Pages) Ask(ctx context.Context, at id.BrokerID, who acl.Client, req kmsg.Request) (kmsg.Response, error) {
+	body, err := kafkawire.AppendRequest(nil, req) // also for this broker, whose handlers rely on the limits of the encoding
+	if err != nil {
+		return nil, err
+	}
 	if at == pg.Life.BrokerID() {
 		return pg.serveLocally(ctx, who, req)
 	}
-	return forward(ctx, pg.Cluster, peer.ToBroker(at), who, req)
+	return forward(ctx, pg.Cluster, peer.ToBroker(at), who, req, body)
 }
 
-// forward has another node authorize and serve a client's Kafka request.
-func forward(ctx context.Context, port *peer.Cluster, to peer.Target, who acl.Client, req kmsg.Request) (kmsg.Response, error) {
+// forward has another node authorize and serve a client's Kafka request, whose encoding is body.
+func forward(ctx context.Context, port *peer.Cluster, to peer.Target, who acl.Client, req kmsg.Request, body []byte) (kmsg.Response, error) {
 	head, err := json.Marshal(forwardedRequest{who, req.Key(), req.GetVersion()})
 	if err != nil {
 		return nil, err
 	}
-	b, err := port.CallBulk(ctx, to, methodAsk, req.AppendTo(append(head, '\n')))
+	b, err := port.CallBulk(ctx, to, methodAsk, slices.Concat(head, []byte("\n"), body))
 	if err != nil {
 		return nil, err
 	}
@@ -75,5 +81,6 @@ func (pg *Pages) handleAsk(ctx context.Context, _ peer.Peer, payload []byte) ([]
 	if err != nil {
 		return nil, err
 	}
-	return resp.AppendTo(nil), nil
+	encoded, _ := kafkawire.AppendResponse(nil, resp)
+	return encoded, nil
 }
