@@ -7,12 +7,52 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
-// An implied directory is /consumers/<group>/ids or owners of a group that commits to Kafka. The tree shows it,
-// because old monitors expect it, although it is not stored (ztree/implied.go). It must be stored before a client
-// can write to it.
+// An implied directory is /consumers/<group>/ids or owners of a group that commits to Kafka. It is absent, except
+// that it can be listed (ztree/implied.go). A client that creates a directory only after a listing has failed is
+// misled by that, so the server creates it for such a client.
 
-// storeImpliedDirs creates the implied directories that the writes of a request need (ztree.View.DirToStore).
-// A client that has seen such a directory does not create it. It returns false if the connection closed.
+// maxListedDirs bounds conn.listedDirs, because a monitor lists the directories of every group.
+const maxListedDirs = 64
+
+// listable returns the znode whose children a client lists or watches at path. It may be an implied directory.
+func listable(t Tree, path string, o ztree.Observer) (ztree.Node, bool) {
+	if n, ok := t.Node(path, o); ok {
+		return n, true
+	}
+	stat, implied := t.ImpliedDir(path)
+	return ztree.Node{Stat: stat}, implied
+}
+
+// listImplied returns the Stat of the implied directory at path, and records that the client has listed it.
+// Only drain may call it.
+func (c *conn) listImplied(t Tree, path string) (stat ztree.Stat, implied bool) {
+	stat, implied = t.ImpliedDir(path)
+	if implied && !slices.Contains(c.listedDirs, path) {
+		c.listedDirs = append(c.listedDirs[max(0, len(c.listedDirs)+1-maxListedDirs):], path)
+	}
+	return stat, implied
+}
+
+// dirToStore returns the implied directory that the client has listed, and that w needs.
+//
+// The directory will be open. A child with another ACL therefore gets NONODE instead, upon which the client's
+// library creates the parent with the ACL of its choice.
+func (c *conn) dirToStore(t Tree, w *Write) (dir string, needed bool) {
+	switch {
+	case w.Op == jute.OpCreate && slices.Equal(w.ACL, jute.OpenACL):
+		dir = ztree.Parent(w.Path)
+	case w.Op == jute.OpSetData, w.Op == jute.OpSetACL:
+		dir = w.Path
+	}
+	if !slices.Contains(c.listedDirs, dir) {
+		return "", false
+	}
+	_, needed = t.ImpliedDir(dir)
+	return dir, needed
+}
+
+// storeImpliedDirs creates the implied directories that the writes of a request need (dirToStore). It returns
+// false if the connection closed.
 //
 // If a creation is refused, either another client was faster, or the request is about to fail by itself.
 func (c *conn) storeImpliedDirs(r request, ws ...Write) bool {
@@ -21,11 +61,11 @@ func (c *conn) storeImpliedDirs(r request, ws ...Write) bool {
 		if w.Op == jute.OpCreate {
 			created[w.Path] = true
 		}
-		path, needed := ztree.New(c.s.published().State()).DirToStore(planned(w))
+		path, needed := c.dirToStore(c.s.published(), &w)
 		if !needed || created[path] {
 			continue
 		}
-		dir := Write{Op: jute.OpCreate, Path: path, ACL: directoryACL(w)}
+		dir := Write{Op: jute.OpCreate, Path: path, ACL: jute.OpenACL}
 		if c.validate(&dir) != jute.OK {
 			continue
 		}
@@ -37,12 +77,10 @@ func (c *conn) storeImpliedDirs(r request, ws ...Write) bool {
 	return true
 }
 
-// directoryACL returns the ACL for the implied directory that a write needs. Client libraries give the missing
-// parents of a znode its own ACL, so a directory gets that of its first child, unless nobody could use it then.
-func directoryACL(w Write) []jute.ACL {
-	grantsAll := func(entry jute.ACL) bool { return entry.Perms == jute.PermAll }
-	if w.Op == jute.OpCreate && slices.ContainsFunc(w.ACL, grantsAll) {
-		return slices.Clone(w.ACL)
+// endImpliedWatches fires the child watches on the directories that a deleted znode has implied. The caller
+// holds Server.gate for writing.
+func (s *Server) endImpliedWatches(deleted string) {
+	for _, dir := range ztree.ImpliedPaths(deleted) {
+		s.fireMissed(childTable, dir, nil)
 	}
-	return jute.OpenACL
 }

@@ -1,12 +1,14 @@
 package zkcompat_test
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
 func commitFrom(origin pb.OffsetOrigin) *pb.Command {
@@ -52,29 +54,110 @@ func (c *rawClient) deleteTree(root string) jute.Code {
 	return jute.OK
 }
 
-func TestKafkaGroupHasEmptyIDsAndOwners(t *testing.T) {
-	f, c := newKafkaGroup(t)
-	c.wantChildrenOf("/consumers/g", "ids", "offsets", "owners")
-	c.wantChildrenOf("/consumers/g/ids")
-	c.wantChildrenOf("/consumers/g/owners")
-	c.wantMulti(nil, checks("/consumers/g/ids", 0))
-	c.wantMulti([]jute.Code{jute.BadVersion}, checks("/consumers/g/ids", 1))
-
-	f.apply(&pb.Command{Body: &pb.Command_DeleteOffsets{DeleteOffsets: &pb.DeleteOffsets{Group: "g"}}})
-	c.wantChildrenOf("/consumers/g/offsets")
-	c.wantChildrenOf("/consumers/g", "ids", "offsets", "owners")
+func (c *rawClient) wantImplied(want bool, group string) {
+	c.t.Helper()
+	c.must(jute.OpSync, &jute.Path{Path: group})
+	for _, dir := range []string{group + "/ids", group + "/owners"} {
+		if want {
+			c.wantChildrenOf(dir)
+		} else {
+			c.want(jute.NoNode, jute.OpGetChildren, &jute.PathWatch{Path: dir})
+		}
+	}
 }
 
-// With ZooKeeper, the client would have created the directory with the same ACL.
-func TestImpliedDirectoryGetsTheACLOfItsFirstChild(t *testing.T) {
-	for perms, want := range map[int32]jute.Code{jute.PermAll: jute.NoAuth, 1: jute.OK} { // the latter would lock its creator out
-		f, owner := newKafkaGroup(t)
-		owner.addDigest("app:secret")
-		first := createReq("/consumers/g/ids/a", nil, 0)
-		first.ACL = []jute.ACL{{Perms: perms, Scheme: "auth"}}
-		owner.must(jute.OpCreate, first)
-		_, addr := serve(t, f.backend(t), nil)
-		session(t, addr).want(want, jute.OpCreate, createReq("/consumers/g/ids/b", nil, 0))
+func TestKafkaGroupHasEmptyIDsAndOwners(t *testing.T) {
+	f, c := newKafkaGroup(t)
+	c.wantImplied(true, "/consumers/g")
+	f.apply(&pb.Command{Body: &pb.Command_DeleteOffsets{DeleteOffsets: &pb.DeleteOffsets{Group: "g"}}})
+	c.wantChildrenOf("/consumers/g/offsets")
+	c.wantImplied(true, "/consumers/g")
+}
+
+func TestImpliedDirectoriesAreAbsentExceptForListings(t *testing.T) {
+	_, c := newKafkaGroup(t)
+	for _, dir := range []string{"/consumers/g/ids", "/consumers/g/owners"} {
+		c.want(jute.NoNode, jute.OpCreate, createReq(dir+"/a", nil, 0))
+		c.want(jute.NoNode, jute.OpSetData, &jute.SetDataRequest{Path: dir, Version: -1})
+		c.want(jute.NoNode, jute.OpSetACL, &jute.SetACLRequest{Path: dir, ACL: jute.OpenACL, Version: -1})
+		c.wantMulti([]jute.Code{jute.NoNode}, creates(dir+"/a", "", 0))
+
+		c.wantChildrenOf(dir)
+		c.want(jute.NoNode, jute.OpExists, &jute.PathWatch{Path: dir})
+		c.want(jute.NoNode, jute.OpGetData, &jute.PathWatch{Path: dir})
+		c.want(jute.NoNode, jute.OpGetACL, &jute.Path{Path: dir})
+		c.want(jute.NoNode, jute.OpDelete, &jute.PathVersion{Path: dir, Version: -1})
+		c.wantMulti([]jute.Code{jute.NoNode}, checks(dir, -1))
+	}
+	c.wantChildrenOf("/consumers/g", "offsets")
+}
+
+func createWith(path string, acl []jute.ACL) *jute.CreateRequest {
+	req := createReq(path, nil, 0)
+	req.ACL = acl
+	return req
+}
+
+// ensurePath creates the znodes that exists does not find, as kazoo and Curator do.
+func (c *rawClient) ensurePath(path string, acl []jute.ACL) {
+	if !c.exists(path) {
+		c.ensurePath(ztree.Parent(path), acl)
+		c.must(jute.OpCreate, createWith(path, acl))
+	}
+}
+
+// createWithParents gives missing parents the znode's own ACL, as ZkClient does.
+func (c *rawClient) createWithParents(path string, acl []jute.ACL) {
+	if m, _ := c.call(jute.OpCreate, createWith(path, acl)); m.Err != jute.OK {
+		c.createWithParents(ztree.Parent(path), acl)
+		c.must(jute.OpCreate, createWith(path, acl))
+	}
+}
+
+// The expected codes are those of ZooKeeper, in which the directories are absent.
+func TestImpliedDirectoryGetsTheACLThatItsCreatorChooses(t *testing.T) {
+	private := []jute.ACL{{Perms: jute.PermAll, Scheme: "auth"}}
+	creators := map[string]struct {
+		create func(c *rawClient, dir string)
+		others jute.Code
+	}{
+		"open with a private child": {func(c *rawClient, dir string) {
+			c.ensurePath(dir, jute.OpenACL)
+			c.must(jute.OpCreate, createWith(dir+"/a", private))
+		}, jute.OK},
+		"private with an open child": {func(c *rawClient, dir string) {
+			c.ensurePath(dir, private)
+			c.must(jute.OpCreate, createWith(dir+"/a", jute.OpenACL))
+		}, jute.NoAuth},
+		"as the parent of a private child": {func(c *rawClient, dir string) { c.createWithParents(dir+"/a", private) }, jute.NoAuth},
+		"as the parent of an open child":   {func(c *rawClient, dir string) { c.createWithParents(dir+"/a", jute.OpenACL) }, jute.OK},
+		"by setACL": {func(c *rawClient, dir string) {
+			c.ensurePath(dir, jute.OpenACL)
+			c.must(jute.OpSetACL, &jute.SetACLRequest{Path: dir, ACL: private})
+		}, jute.NoAuth},
+		"in a multi": {func(c *rawClient, dir string) {
+			c.wantMulti(nil, jute.Part{Op: jute.OpCreate, Record: createWith(dir, private)}, creates(dir+"/a", "", 0))
+		}, jute.NoAuth},
+	}
+	for name, creator := range creators {
+		for _, listsFirst := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%s, lists first: %t", name, listsFirst), func(t *testing.T) {
+				f, c := newKafkaGroup(t)
+				c.addDigest("app:secret")
+				if listsFirst {
+					c.wantImplied(true, "/consumers/g")
+				}
+				dirs := []string{"/consumers/g/ids", "/consumers/g/owners", "/consumers/g/owners/t"}
+				for _, dir := range dirs {
+					creator.create(c, dir)
+				}
+				_, addr := serve(t, f.backend(t), nil)
+				other := session(t, addr)
+				for _, dir := range dirs {
+					other.want(creator.others, jute.OpCreate, createReq(dir+"/b", nil, 0))
+				}
+			})
+		}
 	}
 }
 
@@ -83,21 +166,21 @@ func TestGroupsThatZooKeeperWouldHaveGetNoExtraZnodes(t *testing.T) {
 	_, addr := serve(t, f.backend(t), nil)
 	c := session(t, addr)
 	c.create("/consumers/job", "", 0)
-	c.wantChildrenOf("/consumers/job")
+	c.wantImplied(false, "/consumers/job")
 	c.create("/consumers/job/offsets", "", 0)
-	c.wantChildrenOf("/consumers/job", "offsets")
+	c.wantImplied(false, "/consumers/job")
 
 	f.apply(commitFrom(pb.OffsetOrigin_ORIGIN_ZNODE))
-	c.wantChildrenOf("/consumers/g", "offsets")
+	c.wantImplied(false, "/consumers/g")
 	f.apply(commitFrom(pb.OffsetOrigin_ORIGIN_KAFKA))
-	c.wantChildrenOf("/consumers/g", "ids", "offsets", "owners")
+	c.wantImplied(true, "/consumers/g")
 	f.apply(&pb.Command{Body: &pb.Command_SetConfig{SetConfig: &pb.SetConfig{Type: state.GroupConfigs, Name: "g", ZnodeVersion: -1,
 		Entries: []*pb.ConfigEntry{{Name: "legacy.sides", Value: "separate"}}}}})
-	c.wantChildrenOf("/consumers/g", "offsets")
+	c.wantImplied(false, "/consumers/g")
 }
 
-// Some libraries create only the parents that exists does not find, and others create all.
-func TestWritesTreatImpliedDirectoriesAsExisting(t *testing.T) {
+// Such a client would have created the directory if the listing had failed.
+func TestClientThatListedAnImpliedDirectoryCanUseIt(t *testing.T) {
 	const ids, owners = "/consumers/g/ids", "/consumers/g/owners"
 	for name, join := range map[string]func(*rawClient){
 		"without the parent": func(c *rawClient) { c.create(ids+"/a", "", jute.FlagEphemeral) },
@@ -109,6 +192,10 @@ func TestWritesTreatImpliedDirectoriesAsExisting(t *testing.T) {
 			c.must(jute.OpSetData, &jute.SetDataRequest{Path: ids, Data: []byte("x")})
 			c.create(ids+"/a", "", jute.FlagEphemeral)
 		},
+		"after a setACL": func(c *rawClient) {
+			c.must(jute.OpSetACL, &jute.SetACLRequest{Path: ids, ACL: jute.OpenACL})
+			c.create(ids+"/a", "", jute.FlagEphemeral)
+		},
 		"in a multi": func(c *rawClient) {
 			c.wantMulti(nil, creates(owners+"/t", "", 0), creates(ids+"/a", "", jute.FlagEphemeral))
 		},
@@ -118,9 +205,9 @@ func TestWritesTreatImpliedDirectoriesAsExisting(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, c := newKafkaGroup(t)
+			c.wantImplied(true, "/consumers/g")
 			join(c)
 			c.wantChildrenOf(ids, "a")
-			c.wantChildrenOf("/consumers/g", "ids", "offsets", "owners")
 		})
 	}
 }
@@ -131,7 +218,8 @@ func TestPipelinedWritesStoreImpliedDirectories(t *testing.T) {
 		t.Fatal(err)
 	}
 	create := func(path string) rawRequest { return rawRequest{jute.OpCreate, createReq(path, nil, 0)} }
-	for _, m := range s.burst(t, create("/consumers/g/owners/t"), create("/consumers/g/owners/u")) {
+	list := rawRequest{jute.OpGetChildren, &jute.PathWatch{Path: "/consumers/g/owners"}}
+	for _, m := range s.burst(t, list, create("/consumers/g/owners/t"), create("/consumers/g/owners/u")) {
 		if m.Err != jute.OK {
 			t.Error(m)
 		}
@@ -162,24 +250,42 @@ func TestWatchesOnImpliedDirectoriesFire(t *testing.T) {
 	f := newFakeLog(t, 1).raise(t, state.MaxLevel)
 	_, addr := serve(t, f.backend(t), nil)
 	c := session(t, addr)
-	wantEvent := func(want jute.EventType) {
+	wantEvents := func(types ...jute.EventType) {
 		t.Helper()
-		_, events := c.call(jute.OpSync, &jute.Path{Path: "/"})
-		if !slices.Equal(events, []jute.Event{{Type: want, Path: ids}}) {
+		var want []jute.Event
+		for _, typ := range types {
+			want = append(want, jute.Event{Type: typ, Path: ids})
+		}
+		if _, events := c.call(jute.OpSync, &jute.Path{Path: "/"}); !slices.Equal(events, want) {
 			t.Errorf("got the events %v, want %v", events, want)
 		}
 	}
 	c.call(jute.OpExists, &jute.PathWatch{Path: ids, Watch: true})
 	f.apply(commitFrom(pb.OffsetOrigin_ORIGIN_KAFKA))
-	wantEvent(jute.NodeCreated)
+	wantEvents()
 
 	c.must(jute.OpGetChildren, &jute.PathWatch{Path: ids, Watch: true})
 	f.apply(&pb.Command{Body: &pb.Command_DeleteGroup{DeleteGroup: &pb.DeleteGroup{Group: "g"}}})
-	wantEvent(jute.NodeDeleted)
+	wantEvents(jute.NodeDeleted)
 
 	f.apply(commitFrom(pb.OffsetOrigin_ORIGIN_KAFKA))
 	c.wantChildrenOf(ids)
 	c.must(jute.OpGetChildren, &jute.PathWatch{Path: ids, Watch: true})
-	session(t, addr).create(ids+"/a", "", jute.FlagEphemeral)
-	wantEvent(jute.NodeChildrenChanged)
+	session(t, addr).createWithParents(ids+"/a", jute.OpenACL)
+	wantEvents(jute.NodeCreated, jute.NodeChildrenChanged)
+}
+
+func TestRestoredWatchOnAnImpliedDirectoryFiresOnlyAfterAChange(t *testing.T) {
+	const ids = "/consumers/g/ids"
+	_, c := newKafkaGroup(t)
+	c.createWithParents(ids+"/a", jute.OpenACL)
+	withMember := c.must(jute.OpExists, &jute.PathWatch{Path: ids}).Zxid
+	c.deleteTree(ids)
+	implied := c.must(jute.OpGetChildren, &jute.PathWatch{Path: ids}).Zxid
+	for zxid, want := range map[int64][]jute.Event{withMember: {{Type: jute.NodeChildrenChanged, Path: ids}}, implied: nil} {
+		_, events := c.call(jute.OpSetWatches, &jute.SetWatches{RelativeZxid: zxid, Child: []string{ids}})
+		if !slices.Equal(events, want) {
+			t.Errorf("from zxid %d: got the events %v, want %v", zxid, events, want)
+		}
+	}
 }

@@ -97,6 +97,8 @@ func (t *memTree) Gated(path string, o ztree.Observer) (id.ZXID, bool) {
 	return t.gate.since, true
 }
 
+func (t *memTree) ImpliedDir(string) (ztree.Stat, bool) { return ztree.Stat{}, false }
+
 func (t *memTree) State() *state.View { return nil }
 
 func (t *memTree) Ephemerals(s id.SessionID) (paths []string) {

@@ -169,7 +169,7 @@ func (p *pipeline) plan(w *Write) (ztree.Plan, bool) {
 	if makesQuota(*w) || state.HoldsACLs(w.Path) {
 		return ztree.Plan{}, false
 	}
-	if _, needed := now.DirToStore(planned(*w)); needed {
+	if _, needed := p.validator.c.dirToStore(now, w); needed {
 		return ztree.Plan{}, false
 	}
 	if !p.validator.may(now, w.access(), w.aclPath()) {

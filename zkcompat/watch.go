@@ -239,7 +239,11 @@ func (w *watches) armedPaths(t table, c *conn) []string {
 // missed returns the event that a watch set at zxid has missed, or 0 if none. It follows
 // ZooKeeper's DataTree.setWatches.
 func missed(tr Tree, t table, path string, o ztree.Observer, zxid int64, absent bool) jute.EventType {
-	n, ok := tr.Node(path, o)
+	lookup := Tree.Node
+	if t == childTable {
+		lookup = listable
+	}
+	n, ok := lookup(tr, path, o)
 	switch {
 	case absent && ok:
 		return jute.NodeCreated
@@ -266,6 +270,7 @@ func (s *Server) fire(e ztree.Event, before Tree) {
 		s.send(dataTable, node, jute.NodeCreated, nil)
 		s.send(childTable, parent, jute.NodeChildrenChanged, nil)
 	case ztree.Deleted:
+		s.endImpliedWatches(e.Path)
 		node.tree = before
 		notified := map[recipient]bool{}
 		s.send(dataTable, node, jute.NodeDeleted, notified)

@@ -145,8 +145,8 @@ func (c *conn) prepareWrites(r request, ws ...Write) bool {
 	if !open {
 		return false
 	}
-	// The tree shows an empty ids and owners directory in a group that commits to Kafka, without storing them.
-	// Such an implied directory must be created before a write to it or below it can apply.
+	// The missing ids and owners directories of a group that commits to Kafka can be listed. A client that
+	// has done so may write to such an implied directory without creating it.
 	return c.storeImpliedDirs(r, ws...)
 }
 

@@ -35,12 +35,10 @@ type member struct {
 	origin *pb.Origin
 }
 
-// ensure creates a znode and its ancestors, unless they exist. Like the server, it stores implied directories.
+// ensure creates a znode and its ancestors, unless they exist.
 func (m *machine) ensure(path string) {
 	m.t.Helper()
-	_, exists := m.view().Node(path, ztree.Observer{})
-	_, isImplied := m.view().DirToStore(ztree.Write{Op: ztree.OpSetData, Path: path})
-	if !exists || isImplied {
+	if _, exists := m.view().Node(path, ztree.Observer{}); !exists {
 		m.ensure(ztree.Parent(path))
 		m.create(path, "")
 	}

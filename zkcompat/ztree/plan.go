@@ -101,10 +101,6 @@ func command(body *statepb.Command) Plan { return Plan{Command: body} }
 // Plan turns a write into a command. topicID is 16 random bytes, for a topic that the write may create. The origin
 // and sequence of the command are the caller's to set.
 func (v View) Plan(w Write, topicID []byte) Plan {
-	needsNoZnode := w.Op == OpDelete || w.Op == OpCheck
-	if needsNoZnode && v.isImplied(w.Path) {
-		return v.planImplied(w)
-	}
 	switch w.Op {
 	case OpCheck:
 		return v.planCheck(w)

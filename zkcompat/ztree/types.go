@@ -18,7 +18,7 @@
 // A group's two sides are its ZooKeeper-based and its Kafka-protocol members. They share partitions and offsets
 // unless they are separate (state.View.SidesSeparate), in which case the group's znodes are ordinary ones. A gate
 // (state.Gate) is a safeguard for ZooKeeper-based consumers that can be disabled per group. The coordinator holds
-// a write by deferring its response. An implied directory is shown although it is not stored (implied.go).
+// a write by deferring its response. An implied directory can be listed although it is absent (implied.go).
 //
 // The package does no I/O, and a View is immutable and safe for concurrent use. It follows Kafka
 // 0.8 to 1.1 and org.apache.zookeeper.server.DataTree 3.9.5.

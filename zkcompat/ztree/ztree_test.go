@@ -284,10 +284,8 @@ func TestViewIsATreeAndEventsAreComplete(t *testing.T) {
 			for range rapid.IntRange(1, 3).Draw(r, "commands") {
 				cs = append(cs, draw(r, m, names))
 			}
-			previous := m.s.View()
 			m.apply(cs...)
 			events, _ := ztree.Events(m.s.View(), m.last.Changes, nil, nil)
-			events = ztree.AddImpliedEvents(previous, m.s.View(), m.last.Changes, events)
 			after := collect(m.view())
 			notified := map[string]bool{}
 			for _, e := range events {
