@@ -186,8 +186,10 @@ func (m *MemberView) size() (n int) {
 	if m == nil {
 		return 0
 	}
-	for _, t := range slices.Concat(m.Assigned, m.Revoking, m.Target) {
-		n += 64 + 4*len(t.Partitions)
+	for _, set := range [...]PartitionSet{m.Assigned, m.Revoking, m.Target} {
+		for _, t := range set {
+			n += 64 + 4*len(t.Partitions)
+		}
 	}
 	return rowSize + n
 }

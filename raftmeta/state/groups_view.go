@@ -137,11 +137,23 @@ func (v *View) GroupsOf(s id.SessionID, fn func(group string) bool) {
 		return
 	}
 	prefix := ephemeralKey(int64(s), groupsDir)
-	walkKeys(v.ephemerals.rows, prefix, func(k string, _ *marker) bool {
-		name, rest, _ := strings.Cut(k[len(prefix):], "/")
-		g, ok := GroupNamed(name)
-		return !ok || !strings.HasPrefix(rest, "ids/") || fn(g)
-	})
+	for next := prefix; next != ""; {
+		first := next
+		next = ""
+		ascend(v.ephemerals.rows, first, func(k string, _ *marker) bool {
+			path, isInGroup := strings.CutPrefix(k, prefix)
+			if !isInGroup {
+				return false
+			}
+			name, rest, _ := strings.Cut(path, "/")
+			if strings.HasPrefix(rest, "owners/") { // a member may own thousands of partitions
+				next = prefix + name + "/owners0" // '0' follows '/'
+				return false
+			}
+			g, ok := GroupNamed(name)
+			return !ok || !strings.HasPrefix(rest, "ids/") || fn(g)
+		})
+	}
 }
 
 // Generation returns the generation that a session sees in a group, or nil if it sees the live

@@ -22,17 +22,19 @@ func (s *znodesOwner) classifyZnode(p Path, z *Znode, session int64) {
 }
 
 // sessionDialect returns the dialect of a session's registration in a group.
-func (s *znodesOwner) sessionDialect(group string, session int64) Dialect {
-	if session == 0 {
-		return DialectUnknown
-	}
-	_, members := s.znodes.collect(keyName(GroupDir(group) + "/ids"))
-	for _, m := range members {
-		if m.Stat.EphemeralOwner == session {
-			return m.Dialect
+func (s *znodesOwner) sessionDialect(group string, session int64) (dialect Dialect) {
+	ids := GroupDir(group) + "/ids/"
+	prefix := ephemeralKey(session, ids)
+	walkKeys(s.ephemerals.rows, prefix, func(key string, _ *marker) bool {
+		name := key[len(prefix):]
+		if strings.Contains(name, "/") {
+			return true // it is below a registration
 		}
-	}
-	return DialectUnknown
+		z, _ := s.znodes.get(znodeKey(ids + name))
+		dialect = z.Dialect
+		return false
+	})
+	return dialect
 }
 
 // claimKey returns an owner znode's key in the index by host and partition, across groups. It
