@@ -21,6 +21,8 @@ type Tree interface {
 	Node(path string, o ztree.Observer) (ztree.Node, bool)
 	// Children appends the names below path to names, in any order, and returns the node's stat too.
 	Children(path string, o ztree.Observer, names []string) ([]string, ztree.Stat, bool)
+	// Pzxid returns the zxid of the last change of the children of a node or implied directory, as o sees it.
+	Pzxid(path string, o ztree.Observer) (zxid int64, ok bool)
 	// ImpliedDir returns the Stat of a directory that can be listed although it is absent (implied.go).
 	ImpliedDir(path string) (stat ztree.Stat, implied bool)
 	// Gated reports whether o sees path through its group's published generation, and that

@@ -23,3 +23,10 @@ func (s *Server) Pending() int64 { return s.pending.Load() }
 func (r TouchReport) All() []id.SessionID {
 	return slices.AppendSeq(slices.Clip(r.Sessions), maps.Keys(r.Earlier))
 }
+
+// Waiters returns the number of requests that wait for a later tree.
+func (s *Server) Waiters() int {
+	s.gate.RLock()
+	defer s.gate.RUnlock()
+	return len(s.waiters)
+}

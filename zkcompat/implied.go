@@ -14,15 +14,6 @@ import (
 // maxListedDirs bounds conn.listedDirs, because a monitor lists the directories of every group.
 const maxListedDirs = 64
 
-// listable returns the znode whose children a client lists or watches at path. It may be an implied directory.
-func listable(t Tree, path string, o ztree.Observer) (ztree.Node, bool) {
-	if n, ok := t.Node(path, o); ok {
-		return n, true
-	}
-	stat, implied := t.ImpliedDir(path)
-	return ztree.Node{Stat: stat}, implied
-}
-
 // listImplied returns the Stat of the implied directory at path, and records that the client has listed it.
 // Only drain may call it.
 func (c *conn) listImplied(t Tree, path string) (stat ztree.Stat, implied bool) {

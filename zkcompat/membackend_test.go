@@ -97,6 +97,11 @@ func (t *memTree) Gated(path string, o ztree.Observer) (id.ZXID, bool) {
 	return t.gate.since, true
 }
 
+func (t *memTree) Pzxid(path string, o ztree.Observer) (int64, bool) {
+	n, ok := t.Node(path, o)
+	return n.Stat.Pzxid, ok
+}
+
 func (t *memTree) ImpliedDir(string) (ztree.Stat, bool) { return ztree.Stat{}, false }
 
 func (t *memTree) State() *state.View { return nil }

@@ -56,7 +56,7 @@ func (s *Server) notifyTopicVisibility(before, now *acl.Rules) {
 
 // notifyRevealedTopics fires the watches of consumers that wait for a topic that was hidden from them.
 func (s *Server) notifyRevealedTopics() {
-	for _, path := range s.watches.armedPaths(dataTable, nil) {
+	for _, path := range s.watches.armedPaths(dataTable) {
 		if jvmconsumer.IsTopic(path) {
 			s.gate.Lock()
 			s.fireMissed(dataTable, path, func(w *watch) bool { return !w.absent })

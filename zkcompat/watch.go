@@ -1,6 +1,8 @@
 package zkcompat
 
 import (
+	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -40,19 +42,23 @@ type watch struct {
 	chroot string // chroot under which the client sees the path, or ""
 	zxid   int64  // of the tree or generation that the client saw when it set the watch
 	absent bool   // the node was missing then
+
+	// Guarded by watches.mu.
+	slot    int    // its index among the watches of its path
+	gatedIn uint64 // the latest of Server.updates in which its path was found gated
 }
 
 // size estimates a watch's memory in bytes, including the client-controlled path.
 func (w *watch) size(path string) int { return len(w.chroot) + len(path) + 200 }
 
-// watches has every armed watch of a server: those that are set and have not fired. A path has few
-// watchers, a connection few paths.
+// watches has every armed watch of a server: those that are set and have not fired. Each member of a large
+// group may watch hundreds of topics, so work for one connection must not visit the other watchers of a path.
 //
 // Each watch is indexed twice, under mu: in paths by its real path, and in conn.armed by the path that
 // the client used, which includes any chroot. count, bytes and holders are sums over the same watches.
 type watches struct {
 	mu      sync.Mutex
-	paths   [tables]map[string][]watch
+	paths   [tables]map[string][]*watch
 	count   int
 	bytes   int // estimated memory, at most limit
 	limit   int
@@ -62,7 +68,7 @@ type watches struct {
 func newWatches(most int) *watches {
 	w := &watches{limit: most, holders: make(map[*conn]int)}
 	for t := range w.paths {
-		w.paths[t] = make(map[string][]watch)
+		w.paths[t] = make(map[string][]*watch)
 	}
 	return w
 }
@@ -79,7 +85,7 @@ func (w *watches) addBytes(c *conn, bytes int) {
 // arm adds a watch unless it exists, and returns the connection's watch count. Over the memory
 // limit, it drops all watches of the largest user and returns that connection for the caller to
 // close.
-func (w *watches) arm(t table, path string, n watch) (armed int, evicted *conn) {
+func (w *watches) arm(t table, path string, n *watch) (armed int, evicted *conn) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	c := n.c
@@ -89,9 +95,10 @@ func (w *watches) arm(t table, path string, n watch) (armed int, evicted *conn) 
 	clientPath := underChroot(n.chroot, path)
 	if _, armed := c.armed[t][clientPath]; !armed {
 		if c.armed[t] == nil {
-			c.armed[t] = make(map[string]struct{})
+			c.armed[t] = make(map[string]*watch)
 		}
-		c.armed[t][clientPath] = struct{}{}
+		n.slot = len(w.paths[t][path])
+		c.armed[t][clientPath] = n
 		w.paths[t][path] = append(w.paths[t][path], n)
 		w.count++
 		w.addBytes(c, n.size(path))
@@ -110,44 +117,59 @@ func (w *watches) arm(t table, path string, n watch) (armed int, evicted *conn) 
 	return armed, evicted
 }
 
-// take removes and returns the watches on a path for which keep is false. A nil keep takes them all. keep
-// runs with mu held, and may modify the watch.
-func (w *watches) take(t table, path string, keep func(*watch) bool) []watch {
+// take removes and returns the watches on a path for which keep is false. keep runs with mu held, and
+// may modify the watch.
+func (w *watches) take(t table, path string, keep func(*watch) bool) (taken []*watch) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	all := w.paths[t][path]
-	if len(all) == 0 {
-		return nil
-	}
-	var kept []watch
-	taken := all[:0:len(all)]
-	for i := range all {
-		if keep != nil && keep(&all[i]) {
-			kept = append(kept, all[i])
-			continue
+	for _, n := range w.paths[t][path] {
+		if !keep(n) {
+			taken = append(taken, n)
 		}
-		delete(all[i].c.armed[t], underChroot(all[i].chroot, path))
-		w.count--
-		w.addBytes(all[i].c, -all[i].size(path))
-		taken = append(taken, all[i])
 	}
-	if len(kept) == 0 {
-		delete(w.paths[t], path)
-	} else {
-		w.paths[t][path] = kept
+	for _, n := range taken {
+		w.removeLocked(t, path, n)
 	}
 	return taken
 }
 
+// takeOwn is take for all of a connection's watches in a table.
+func (w *watches) takeOwn(t table, c *conn, keep func(path string, n *watch) bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for clientPath, n := range c.armed[t] {
+		if _, path := c.s.cutChroot(clientPath); !keep(path, n) {
+			w.removeLocked(t, path, n)
+		}
+	}
+}
+
+// removeLocked removes an armed watch in constant time. The path's last watch takes its slot.
+func (w *watches) removeLocked(t table, path string, n *watch) {
+	all := w.paths[t][path]
+	last := len(all) - 1
+	all[last].slot = n.slot
+	all[n.slot] = all[last]
+	all[last] = nil
+	if last == 0 {
+		delete(w.paths[t], path)
+	} else {
+		w.paths[t][path] = all[:last]
+	}
+	delete(n.c.armed[t], underChroot(n.chroot, path))
+	w.count--
+	w.addBytes(n.c, -n.size(path))
+}
+
 // persistent returns the persistent and recursive watches that match an event of kind t on path and
 // that match accepts.
-func (w *watches) persistent(t table, path string, match func(w *watch, recursive bool) bool) (all []watch) {
+func (w *watches) persistent(t table, path string, match func(w *watch, recursive bool) bool) (all []*watch) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	add := func(t table, path string) {
-		for i := range w.paths[t][path] {
-			if match(&w.paths[t][path][i], t == recursiveTable) {
-				all = append(all, w.paths[t][path][i])
+		for _, n := range w.paths[t][path] {
+			if match(n, t == recursiveTable) {
+				all = append(all, n)
 			}
 		}
 	}
@@ -176,11 +198,11 @@ func (w *watches) persisting() (all []*conn) {
 // removeWatches: with drop, it also removes the watch.
 func (w *watches) find(t table, c *conn, clientPath string, drop bool) bool {
 	w.mu.Lock()
-	_, armed := c.armed[t][clientPath]
-	w.mu.Unlock()
+	defer w.mu.Unlock()
+	n, armed := c.armed[t][clientPath]
 	if armed && drop {
-		chroot, path := c.s.cutChroot(clientPath)
-		w.take(t, path, func(o *watch) bool { return o.c != c || o.chroot != chroot })
+		_, path := c.s.cutChroot(clientPath)
+		w.removeLocked(t, path, n)
 	}
 	return armed
 }
@@ -195,55 +217,25 @@ func (w *watches) drop(c *conn) {
 func (w *watches) dropLocked(c *conn) {
 	c.watchesDropped = true
 	for t := range c.armed {
-		for clientPath := range c.armed[t] {
-			chroot, path := c.s.cutChroot(clientPath)
-			all := w.paths[t][path]
-			for i := range all {
-				if all[i].c == c && all[i].chroot == chroot {
-					w.addBytes(c, -all[i].size(path))
-					all[i] = all[len(all)-1]
-					all[len(all)-1] = watch{}
-					all = all[:len(all)-1]
-					w.count--
-					break
-				}
-			}
-			if len(all) == 0 {
-				delete(w.paths[t], path)
-			} else {
-				w.paths[t][path] = all
-			}
+		for clientPath, n := range c.armed[t] {
+			_, path := c.s.cutChroot(clientPath)
+			w.removeLocked(table(t), path, n)
 		}
 		c.armed[t] = nil
 	}
 }
 
-// armedPaths lists the paths that have watches: all of a table, or one connection's when c is not nil.
-func (w *watches) armedPaths(t table, c *conn) []string {
+// armedPaths lists the paths that have watches in a table.
+func (w *watches) armedPaths(t table) []string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	var out []string
-	if c != nil {
-		for clientPath := range c.armed[t] {
-			_, p := c.s.cutChroot(clientPath)
-			out = append(out, p)
-		}
-		return out
-	}
-	for p := range w.paths[t] {
-		out = append(out, p)
-	}
-	return out
+	return slices.Collect(maps.Keys(w.paths[t]))
 }
 
 // missed returns the event that a watch set at zxid has missed, or 0 if none. It follows
 // ZooKeeper's DataTree.setWatches.
 func missed(tr Tree, t table, path string, o ztree.Observer, zxid int64, absent bool) jute.EventType {
-	lookup := Tree.Node
-	if t == childTable {
-		lookup = listable
-	}
-	n, ok := lookup(tr, path, o)
+	last, ok := lastChange(tr, t, path, o)
 	switch {
 	case absent && ok:
 		return jute.NodeCreated
@@ -251,12 +243,19 @@ func missed(tr Tree, t table, path string, o ztree.Observer, zxid int64, absent 
 		return 0
 	case !ok:
 		return jute.NodeDeleted
-	case t == dataTable && n.Stat.Mzxid > zxid:
-		return jute.NodeDataChanged
-	case t == childTable && n.Stat.Pzxid > zxid:
-		return jute.NodeChildrenChanged
+	case last > zxid:
+		return changed[t]
 	}
 	return 0
+}
+
+// lastChange returns the zxid of the last change that fires a data or child watch on path.
+func lastChange(tr Tree, t table, path string, o ztree.Observer) (zxid int64, exists bool) {
+	if t == childTable {
+		return tr.Pzxid(path, o)
+	}
+	n, exists := tr.Node(path, o)
+	return n.Stat.Mzxid, exists
 }
 
 // fire sends the events of one change, in ZooKeeper's order: the node's data watches, for a deletion its child watches
@@ -336,7 +335,7 @@ func (s *Server) send(t table, n notification, typ jute.EventType, notified map[
 		return ok
 	}
 	taken := s.watches.take(t, path, func(w *watch) bool {
-		if _, gated := s.tree.Gated(path, w.c.observer()); gated {
+		if s.isGated(path, w) {
 			return true // it fires in generationPublished instead
 		}
 		if w.c.mayNotify(n.tree, path, n.changed) {
@@ -374,6 +373,19 @@ func (s *Server) send(t table, n notification, typ jute.EventType, notified map[
 	}
 }
 
+// isGated reports whether a watch's client sees path through a generation. It asks the tree once per log entry,
+// because one entry can change the member list for every member that watches it.
+func (s *Server) isGated(path string, w *watch) bool {
+	if w.gatedIn == s.updates {
+		return true
+	}
+	_, gated := s.tree.Gated(path, w.c.observer())
+	if gated {
+		w.gatedIn = s.updates
+	}
+	return gated
+}
+
 // cutChroot splits a client's path into a configured chroot, or "", and the real path. A chroot is
 // an alias of the root, which clients configured with host:port/chroot prepend to every path.
 func (s *Server) cutChroot(clientPath string) (chroot, path string) {
@@ -406,16 +418,22 @@ func (s *Server) generationPublished(path string) {
 }
 
 // memberLeft fires the watches that a session missed while it saw a generation instead of the live
-// tree.
+// tree. A session that has ended needs no events.
 func (s *Server) memberLeft(session id.SessionID) {
 	c := s.bySession[session]
-	if c == nil {
+	if _, lives := s.tree.Session(session); c == nil || !lives {
 		return
 	}
 	for _, t := range []table{childTable, dataTable} {
-		for _, p := range s.watches.armedPaths(t, c) {
-			s.fireMissed(t, p, func(w *watch) bool { return w.c != c })
-		}
+		var due []firing
+		s.watches.takeOwn(t, c, func(path string, w *watch) bool {
+			typ := s.missedEvent(t, path, w)
+			if typ != 0 {
+				due = append(due, firing{w, path, typ})
+			}
+			return typ == 0
+		})
+		sendAll(due)
 	}
 }
 
@@ -427,7 +445,7 @@ func (s *Server) reset(before Tree) {
 		c.kill("this node installed a snapshot, so the client's persistent watches may have missed events")
 	}
 	for _, t := range []table{childTable, dataTable} {
-		for _, p := range s.watches.armedPaths(t, nil) {
+		for _, p := range s.watches.armedPaths(t) {
 			s.compare(t, p, before)
 			s.fireMissed(t, p, nil)
 		}
@@ -457,32 +475,45 @@ func (s *Server) compare(t table, path string, before Tree) {
 // fireMissed fires the watches on path that have missed a change, and leaves the others armed, as well as
 // those for which skip is true. skip may be nil. The caller holds Server.gate for writing.
 func (s *Server) fireMissed(t table, path string, skip func(*watch) bool) {
-	type firing struct {
-		watch
-		typ jute.EventType
-	}
-	var out []firing
+	var due []firing
 	s.watches.take(t, path, func(w *watch) bool {
-		switch {
-		case skip != nil && skip(w):
-			return true
-		case !w.c.mayWatch(s.tree, path):
-			return true
-		case w.absent && w.c.hidesTopic(s.tree, path):
-			return true // to this client the topic still does not exist
-		}
-		typ := missed(s.tree, t, path, w.c.observer(), w.zxid, w.absent)
-		// For a consumer with a member view, the state of its rebalance decides whether this watch fires.
-		if t == childTable && jvmconsumer.IsMemberList(path) {
-			typ = w.memberListEvent(s.tree, path, typ)
-		}
-		if typ == 0 {
+		if skip != nil && skip(w) {
 			return true
 		}
-		out = append(out, firing{*w, typ})
-		return false
+		typ := s.missedEvent(t, path, w)
+		if typ != 0 {
+			due = append(due, firing{w, path, typ})
+		}
+		return typ == 0
 	})
-	for _, o := range out {
-		o.c.event(jute.Event{Type: o.typ, Path: underChroot(o.chroot, path)}.AppendFrame(nil))
+	sendAll(due)
+}
+
+// missedEvent returns the event that an armed watch is due, or 0. The caller must send it.
+func (s *Server) missedEvent(t table, path string, w *watch) jute.EventType {
+	switch {
+	case !w.c.mayWatch(s.tree, path):
+		return 0
+	case w.absent && w.c.hidesTopic(s.tree, path):
+		return 0 // to this client the topic still does not exist
+	}
+	typ := missed(s.tree, t, path, w.c.observer(), w.zxid, w.absent)
+	// For a consumer with a member view, the state of its rebalance decides whether this watch fires.
+	if t == childTable && jvmconsumer.IsMemberList(path) {
+		return w.memberListEvent(s.tree, path, typ)
+	}
+	return typ
+}
+
+// firing is the event of a watch that has been taken.
+type firing struct {
+	*watch
+	path string
+	typ  jute.EventType
+}
+
+func sendAll(due []firing) {
+	for _, f := range due {
+		f.c.event(jute.Event{Type: f.typ, Path: underChroot(f.chroot, f.path)}.AppendFrame(nil))
 	}
 }

@@ -1,6 +1,7 @@
 package ztree
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
@@ -45,6 +46,29 @@ func (v View) AwaitsGeneration(o Observer) (awaits bool) {
 		return !awaits
 	})
 	return awaits
+}
+
+// Republished returns a function that reports whether a later view has another generation or member view for o,
+// or none. It takes a few lookups for each of o's groups.
+func (v View) Republished(o Observer) func(later View) bool {
+	type publication struct {
+		group, member string
+		number        int32
+		view          *state.MemberView
+	}
+	publicationIn := func(s *state.View, group, member string) publication {
+		g, _ := s.ZooKeeperGroup(group)
+		return publication{group, member, g.Generation(), g.ViewOf(member)}
+	}
+	var seen []publication
+	v.s.GroupsOf(o.Session, func(group string) bool {
+		member, _ := v.s.MemberOf(o.Session, group)
+		seen = append(seen, publicationIn(v.s, group, member))
+		return true
+	})
+	return func(later View) bool {
+		return slices.ContainsFunc(seen, func(p publication) bool { return p != publicationIn(later.s, p.group, p.member) })
+	}
 }
 
 // Unlimited reports whether the load gate does not apply to o: it is not a member of a group, the
@@ -117,25 +141,50 @@ func coversTopicPath(g *state.ZooKeeperGroup, rest string) bool {
 	return listed && (kind == topicRoot || kind == partitionsNode)
 }
 
+// isShownList reports whether a gated path is the list of members or of topics.
+func isShownList(path string) bool {
+	if rest, ok := strings.CutPrefix(path, groupsDir); ok {
+		_, rest, _ = strings.Cut(rest, "/")
+		return rest == "ids"
+	}
+	return path == "/brokers/topics"
+}
+
+// shownPzxid returns the Pzxid of the list of members or of topics for a member of g.
+func (v View) shownPzxid(path string, g *state.ZooKeeperGroup, o Observer) int64 {
+	if path == "/brokers/topics" {
+		return int64(g.AllZxid)
+	}
+	if viewer := v.viewer(g, o); viewer != nil {
+		return int64(viewer.View.Notified)
+	}
+	return int64(g.IDs.Pzxid)
+}
+
+// shownList is Node for the list of members or of topics, and a member of g.
+func (v View) shownList(path string, g *state.ZooKeeperGroup, o Observer) (Node, bool) {
+	z, ok := v.s.Znode(path)
+	if !ok {
+		return Node{}, false
+	}
+	n := v.stored(path, z)
+	if path == "/brokers/topics" {
+		n.Stat.NumChildren = int32(len(v.shownTopics(g, nil)))
+	} else {
+		n.Stat = stat(&g.IDs, len(n.Data))
+		n.Stat.NumChildren = int32(len(v.shownIDs(g, o, nil)))
+	}
+	n.Stat.Pzxid = v.shownPzxid(path, g, o)
+	return n, true
+}
+
 // shownNode is Node for a member of g.
 func (v View) shownNode(path string, g *state.ZooKeeperGroup, o Observer) (Node, bool) {
-	viewer := v.viewer(g, o)
 	switch {
+	case isShownList(path):
+		return v.shownList(path, g, o)
 	case strings.HasPrefix(path, groupsDir):
-		parent, name := state.SplitPath(path)
-		if name == "ids" && !strings.HasSuffix(parent, "/ids") {
-			z, ok := v.s.Znode(path)
-			if !ok {
-				return Node{}, false
-			}
-			n := v.stored(path, z)
-			n.Stat = stat(&g.IDs, len(n.Data))
-			n.Stat.NumChildren = int32(len(v.shownIDs(g, o, nil)))
-			if viewer != nil {
-				n.Stat.Pzxid = int64(viewer.View.Notified)
-			}
-			return n, true
-		}
+		_, name := state.SplitPath(path)
 		m := g.Shows(name)
 		if m == nil && o.Listed != nil && o.Listed.Group == g.Group {
 			m = o.Listed.Shows(name)
@@ -144,15 +193,8 @@ func (v View) shownNode(path string, g *state.ZooKeeperGroup, o Observer) (Node,
 			return v.stored(path, &m.Node), true
 		}
 		return Node{}, false
-	case path == "/brokers/topics":
-		z, ok := v.s.Znode(path)
-		if !ok {
-			return Node{}, false
-		}
-		n := v.stored(path, z)
-		n.Stat.Pzxid, n.Stat.NumChildren = int64(g.AllZxid), int32(len(v.shownTopics(g, nil)))
-		return n, true
 	}
+	viewer := v.viewer(g, o)
 	name, _, kind := topicPath(path[len(topicsDir):])
 	st, _ := g.Topic(name)
 	t, ok := v.s.Topic(name)

@@ -1,0 +1,216 @@
+package zkcompat_test
+
+import (
+	"fmt"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+	"github.com/barnabas-mq/barnabas/zkcompat"
+	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
+)
+
+// applyCost is the work that a server does for one log entry, while the state machine waits.
+type applyCost struct {
+	gatedCalls, nodeCalls int64
+	bytes                 uint64 // allocated by the whole process
+}
+
+// meteredGroup is group g on a server whose work for log entries can be measured.
+type meteredGroup struct {
+	zkcompat.Backend
+	t      *testing.T
+	log    *fakeLog
+	server *zkcompat.Server
+	addr   string
+	tool   *rawClient
+
+	gatedCalls, nodeCalls atomic.Int64
+
+	mu    sync.Mutex
+	costs map[id.Index]applyCost // nil until the first measurement
+}
+
+type meteredTree struct {
+	zkcompat.Tree
+	g *meteredGroup
+}
+
+func (t meteredTree) Gated(path string, o ztree.Observer) (id.ZXID, bool) {
+	t.g.gatedCalls.Add(1)
+	return t.Tree.Gated(path, o)
+}
+
+func (t meteredTree) Node(path string, o ztree.Observer) (ztree.Node, bool) {
+	t.g.nodeCalls.Add(1)
+	return t.Tree.Node(path, o)
+}
+
+func (g *meteredGroup) total() applyCost {
+	var mem runtime.MemStats
+	runtime.ReadMemStats(&mem)
+	return applyCost{g.gatedCalls.Load(), g.nodeCalls.Load(), mem.TotalAlloc}
+}
+
+func (g *meteredGroup) Subscribe(apply func(zkcompat.Update)) (cancel func()) {
+	return g.Backend.Subscribe(func(u zkcompat.Update) {
+		u.Tree = meteredTree{u.Tree, g}
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		if g.costs == nil {
+			apply(u)
+			return
+		}
+		before := g.total()
+		apply(u)
+		after := g.total()
+		g.costs[u.Tree.Index()] = applyCost{after.gatedCalls - before.gatedCalls, after.nodeCalls - before.nodeCalls, after.bytes - before.bytes}
+	})
+}
+
+func newMeteredGroup(t *testing.T) *meteredGroup {
+	g := &meteredGroup{t: t, log: newFakeLog(t, 1).raise(t, state.MaxLevel)}
+	g.Backend = g.log.backend(t)
+	g.server, g.addr = serve(t, g, nil)
+	g.tool = session(t, g.addr)
+	g.log.group(t, g.tool)
+	return g
+}
+
+// measure applies a command, and returns the server's work for it.
+func (g *meteredGroup) measure(c *pb.Command) applyCost {
+	g.t.Helper()
+	g.mu.Lock()
+	g.costs = map[id.Index]applyCost{}
+	g.mu.Unlock()
+	r := g.log.apply(c)
+	if r.Code != pb.Code_OK {
+		g.t.Fatal(r)
+	}
+	g.tool.must(jute.OpSync, &jute.Path{Path: "/"})
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.costs[id.Index(r.Index)]
+}
+
+// join publishes a generation of n members, each of which watches the member list and the given paths.
+func (g *meteredGroup) join(n int, watched []string) (members []*rawClient) {
+	var names []string
+	for i := range n {
+		names, members = append(names, fmt.Sprint("m", i)), append(members, session(g.t, g.addr))
+		members[i].create(memberList+"/"+names[i], string(jvmRegistration("t")), jute.FlagEphemeral)
+	}
+	g.measure(&pb.Command{Body: &pb.Command_PublishGeneration{PublishGeneration: &pb.PublishGeneration{
+		Group: "g", Generation: 1, Members: names, Topics: []string{"t"}}}})
+	for _, c := range members {
+		c.must(jute.OpGetChildren, &jute.PathWatch{Path: memberList, Watch: true})
+		c.must(jute.OpSetWatches, &jute.SetWatches{Exist: watched})
+	}
+	return members
+}
+
+func absentTopics(n int) (paths []string) {
+	for i := range n {
+		paths = append(paths, fmt.Sprint("/brokers/topics/absent-", i))
+	}
+	return paths
+}
+
+func TestExpiryOfAGroupCostsLinearWork(t *testing.T) {
+	const members = 40
+	g := newMeteredGroup(t)
+	g.join(members, absentTopics(10))
+	expiry := &pb.ExpireSessions{}
+	for i := range members / 2 {
+		z, _ := g.log.view().Znode(fmt.Sprint(memberList, "/m", i))
+		expiry.Sessions = append(expiry.Sessions, &pb.CloseSession{Session: z.Stat.EphemeralOwner, AttachEpoch: 1})
+	}
+	cost := g.measure(&pb.Command{Body: &pb.Command_ExpireSessions{ExpireSessions: expiry}})
+	if cost.gatedCalls != members || cost.nodeCalls != 0 {
+		t.Errorf("got %+v, want one check of each watch on the member list, and none of the ended sessions' other watches", cost)
+	}
+}
+
+func TestLeavingMemberDoesNotVisitOtherMembersWatches(t *testing.T) {
+	costOfLeaving := func(members int) uint64 {
+		g := newMeteredGroup(t)
+		g.join(members, absentTopics(200))
+		var costs []uint64
+		for i := range 3 {
+			registration := &pb.DeleteZnode{Path: fmt.Sprint(memberList, "/m", i), Version: -1}
+			costs = append(costs, g.measure(&pb.Command{Body: &pb.Command_DeleteZnode{DeleteZnode: registration}}).bytes)
+		}
+		return slices.Min(costs)
+	}
+	if small, large := costOfLeaving(3), costOfLeaving(50); large > small+50<<10 {
+		t.Errorf("a leave allocates %d bytes in a group of 3, and %d in one of 50", small, large)
+	}
+}
+
+func TestLeavingMemberGetsOnlyItsOwnMissedEvents(t *testing.T) {
+	const topic = "/brokers/topics/t"
+	g := newMeteredGroup(t)
+	members := g.join(3, absentTopics(1))
+	for _, c := range members {
+		c.must(jute.OpGetData, &jute.PathWatch{Path: topic, Watch: true})
+	}
+	g.tool.must(jute.OpSetData, &jute.SetDataRequest{Path: topic, Version: -1,
+		Data: []byte(`{"version":1,"partitions":{"0":[1],"1":[1],"2":[1]}}`)})
+	for i, c := range members {
+		_, early := c.call(jute.OpSync, &jute.Path{Path: "/"})
+		_, events := c.call(jute.OpDelete, &jute.PathVersion{Path: fmt.Sprint(memberList, "/m", i), Version: -1})
+		want := []jute.Event{{Type: jute.NodeChildrenChanged, Path: memberList}, {Type: jute.NodeDataChanged, Path: topic}}
+		if len(early) > 0 || !slices.Equal(events, want) {
+			t.Errorf("member %d got %v before it left and %v after, want none and %v", i, early, events, want)
+		}
+	}
+	if got := g.server.Stats().Watches; got != len(members) {
+		t.Errorf("%d watches are left, want each member's on the absent topic", got)
+	}
+}
+
+// A rebalance has an entry for each partition, so visiting the awaited partitions for each would be quadratic.
+func TestHeldReadAddsNoWorkPerPartitionToAnEntry(t *testing.T) {
+	const partitions = 500
+	g := newMeteredGroup(t)
+	var assignment []string
+	for p := range partitions {
+		assignment = append(assignment, fmt.Sprintf(`"%d":[1]`, p))
+	}
+	g.tool.create("/brokers/topics/wide", `{"version":1,"partitions":{`+strings.Join(assignment, ",")+`}}`, 0)
+	topic, _ := g.log.view().Topic("wide")
+	all := []*pb.TopicPartitions{{TopicId: topic.ID[:], Partitions: state.AllPartitions(partitions)}}
+	c := session(t, g.addr)
+	c.create(memberList+"/g_1", string(jvmRegistration("wide")), jute.FlagEphemeral)
+	g.measure(&pb.Command{Body: &pb.Command_PublishViews{PublishViews: &pb.PublishViews{Group: "g",
+		Next: &pb.PublishGeneration{Members: []string{"g_1"}, Topics: []string{"wide"}}, Views: []*pb.MemberView{{Id: "g_1", Target: all}}}}})
+	read := c.send(jute.OpGetData, pathWatch("/brokers/topics/wide"))
+	testtool.Eventually(t, time.Minute, func() error {
+		if g.server.Waiters() == 0 {
+			return fmt.Errorf("the read %d is not held", read)
+		}
+		return nil
+	})
+	var costs []uint64
+	for range 5 {
+		costs = append(costs, g.measure(&pb.Command{Body: &pb.Command_Tick{Tick: &pb.Tick{}}}).bytes)
+	}
+	if median := slices.Sorted(slices.Values(costs))[2]; median > 8*partitions {
+		t.Errorf("unrelated entries allocate %v bytes", costs)
+	}
+
+	// The deletion changes no view, and ends the wait.
+	g.tool.create("/admin/delete_topics/wide", "", 0)
+	if m := c.next(); m.Xid != read || m.Err != jute.NoNode {
+		t.Error(m)
+	}
+}
