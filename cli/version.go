@@ -13,7 +13,7 @@ import (
 )
 
 // Version is the version of this source tree. Only the commit of a release lacks the suffix -dev.
-const Version = "0.11.0-dev"
+const Version = "0.12.0-dev"
 
 var (
 	// untagged matches what `git describe --always --dirty` prints for a commit without a tag.

@@ -14,7 +14,7 @@ import (
 
 // withSkips names the migrated archives of the releases that write .skipped files, and migrated names all of them.
 var (
-	withSkips = []string{"0.8.0-migrated", "0.10.0-migrated"}
+	withSkips = []string{"0.8.0-migrated", "0.10.0-migrated", "0.11.0-migrated"}
 	migrated  = append([]string{"0.7.0-migrated"}, withSkips...)
 )
 
