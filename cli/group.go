@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -189,32 +190,34 @@ func (a *app) groupDelete() *cobra.Command {
 	return cmd
 }
 
-// deleteGroups returns an outcome for each group, unless the first request fails as a whole. If a later one does, it and
-// the remaining groups get its error.
-func deleteGroups(ctx context.Context, adm *kadm.Client, names []string) (out []outcome, _ error) {
+// deleteGroups stops at the first request that fails, and gives its error to each group without a response. It returns
+// the error instead if no group has a response.
+func deleteGroups(ctx context.Context, adm *kadm.Client, names []string) (out []outcome, err error) {
 	names = slices.Compact(slices.Sorted(slices.Values(names)))
+	results := kadm.DeleteGroupResponses{}
 	for some := range batch.Names(names) {
-		got, err := adm.DeleteGroups(ctx, some...)
-		if err != nil && len(got) == 0 {
-			if len(out) == 0 {
-				return nil, err
-			}
-			for _, name := range names[len(out):] {
-				out = append(out, outcome{Name: name, Error: err.Error()})
-			}
+		var got kadm.DeleteGroupResponses
+		got, err = adm.DeleteGroups(ctx, some...)
+		maps.Copy(results, got)
+		if err != nil {
 			break
 		}
-		for _, name := range some {
-			g, responded := got[name]
-			if !responded { // its coordinator has failed
-				g.Err = err
-			}
-			o := outcome{Name: name}
-			if g.Err != nil {
-				o.Error = g.Err.Error()
-			}
-			out = append(out, o)
+	}
+	if len(results) == 0 {
+		return nil, err
+	}
+	for _, name := range names {
+		_, responded := results[name]
+		if err != nil && !responded {
+			results[name] = kadm.DeleteGroupResponse{Group: name, Err: err}
 		}
+	}
+	for _, g := range results.Sorted() {
+		o := outcome{Name: g.Group}
+		if g.Err != nil {
+			o.Error = g.Err.Error()
+		}
+		out = append(out, o)
 	}
 	return out, nil
 }
