@@ -109,12 +109,14 @@ func TestPasswordInAnotherEncodingIsRefused(t *testing.T) {
 	}
 }
 
-func TestOnlyClientPropertiesMayBeLatin1(t *testing.T) {
-	if got, err := connect.ReadProperties(fileWith(t, "sasl.password=gr\xfcn"), nil); got["sasl.password"] != "grün" || err != nil {
+func TestClientPropertiesMayBeLatin1OnlyInComments(t *testing.T) {
+	if got, err := connect.ReadProperties(fileWith(t, "# J\xfcrgen\nsasl.password=grün"), nil); got["sasl.password"] != "grün" || err != nil {
 		t.Errorf("properties: %q, %v", got, err)
 	}
-	if got, err := connect.ReadProperties(fileWith(t, "{\n\"sasl.password\":\"gr\xfcn\"}"), nil); !strings.Contains(fmt.Sprint(err), "line 2 is not valid UTF-8") {
-		t.Errorf("JSON: %q, %v", got, err)
+	for _, content := range []string{"\nsasl.password=gr\xfcn", "{\n\"sasl.password\":\"gr\xfcn\"}"} {
+		if got, err := connect.ReadProperties(fileWith(t, content), nil); !strings.Contains(fmt.Sprint(err), "line 2 is not valid UTF-8") {
+			t.Errorf("%q: %q, %v", content, got, err)
+		}
 	}
 }
 

@@ -59,14 +59,13 @@ var SecurityKeys = []string{
 func ReadProperties(file string, environ []string) (map[string]string, error) {
 	settings := map[string]string{}
 	if file != "" {
-		text, err := textfile.ReadProperties(file)
+		text, err := textfile.ReadUnchecked(file)
 		if err != nil {
 			return nil, err
 		}
 		if strings.HasPrefix(strings.TrimSpace(text), "{") {
-			text, err = textfile.Read(file) // unlike properties, JSON cannot be in ISO-8859-1
-			if err != nil {
-				return nil, err
+			if err := textfile.Check(text); err != nil {
+				return nil, fmt.Errorf("%s: %w", file, err)
 			}
 			if err := json.Unmarshal([]byte(text), &settings); err != nil {
 				return nil, fmt.Errorf("%s: expected a JSON object with string values, as printed by `profile show -o json`: %w", file, err)

@@ -198,7 +198,7 @@ func (d *directory) writeConfigs(h hosts) error {
 	moved, rehosted := d.manifest.Dir != d.path, d.manifest.Hosts != h
 	for _, n := range d.manifest.Nodes {
 		file := d.node(n.ID, configName)
-		edited, err := textfile.ReadProperties(file)
+		edited, err := textfile.ReadUnchecked(file)
 		text := []byte(edited)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):

@@ -98,6 +98,9 @@ func (s Sources) Load() (config.Config, error) {
 // has the key.
 func (s Sources) gather() (*gathered, error) {
 	g, err := s.merge()
+	if err == nil {
+		err = g.checkGarbledDirs()
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -80,14 +80,14 @@ func TestPropertiesKeepDotsAndPrefixes(t *testing.T) {
 	expectEqual(t, "values", got, want)
 }
 
-func TestPasswordInPropertiesMayBeUTF8OrLatin1(t *testing.T) {
-	for _, saved := range []string{"grün", "gr\xfcn", `gr\u00fcn`} {
+func TestPasswordInPropertiesIsUTF8OrEscaped(t *testing.T) {
+	for _, saved := range []string{"grün", "grün\r\n# J\xfcrgen", `gr\u00fcn`} {
 		expectEqual(t, saved, gatherValues(t, "server.properties", "ssl.key.password="+saved+"\r\n", nil)["ssl.key.password"], "grün")
 	}
 }
 
 func TestYAML(t *testing.T) {
-	got := gatherValues(t, "b.yaml", "node.id: 3\nlog:\n  dirs: [/a, /b]\n  retention: {ms: 500ms, bytes: 1073741824}\nlisteners: \"PLAINTEXT://:9092\"\n"+
+	got := gatherValues(t, "b.yaml", "node.id: 3 # J\xfcrgen\nlog:\n  dirs: [/a, /b]\n  retention: {ms: 500ms, bytes: 1073741824}\nlisteners: \"PLAINTEXT://:9092\"\n"+
 		"auto.create.topics.enable: false\nssl.key.password: 012345\nnum.partitions: 1_000\nlistener.name.a: &a {x: 1, y: 1}\nlistener.name.b: {<<: *a, y: 2}\n", nil)
 	want := map[string]string{"node.id": "3", "log.dirs": "/a,/b", "log.retention.ms": "500ms", "log.retention.bytes": "1073741824",
 		"listeners": "PLAINTEXT://:9092", "auto.create.topics.enable": "false", "ssl.key.password": "012345", "num.partitions": "1000",
@@ -128,6 +128,7 @@ func TestEmptyValues(t *testing.T) {
 func TestBadFiles(t *testing.T) {
 	for name, c := range map[string]struct{ text, wantError string }{
 		"a.properties":      {"log.dirs=${HOME}/x\n", "log.dirs: ${...} is not expanded"},
+		"latin1.properties": {"# J\xfcrgen\nssl.key.password=gr\xfcn\n", "latin1.properties: line 2 is not valid UTF-8"},
 		"latin1.yaml":       {"port: 1\nssl.key.password: gr\xfcn\n", "latin1.yaml: line 2 is not valid UTF-8"},
 		"wide.properties":   {"a\x00=\x001\x00", "wide.properties: line 1 contains a NUL byte, as UTF-16 without a byte order mark"},
 		"b.yaml":            {"a: [", "is not valid YAML"},

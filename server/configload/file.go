@@ -49,7 +49,7 @@ func (g *gathered) readProperties(data []byte) error {
 }
 
 func readYAML(into map[string]string, data []byte) error {
-	text, err := textfile.Decode(data)
+	text, err := textfile.DecodeYAML(data)
 	if err != nil {
 		return err
 	}

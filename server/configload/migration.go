@@ -59,6 +59,9 @@ func (s Sources) MigrationHost(options migrate.Options, asNode bool, _ io.Writer
 	} else {
 		g, h.Origin.Sighting, err = s.mergeRunning(file, plain, options.Overrides)
 	}
+	if err == nil {
+		err = g.checkGarbledDirs()
+	}
 	if err != nil {
 		return nil, nil, err
 	}

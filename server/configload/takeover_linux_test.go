@@ -136,13 +136,11 @@ func TestRemovedJAASFileOfKafkaHasARemedy(t *testing.T) {
 
 	const latin1 = "Server {\na.DigestLoginModule required user_a=\"gr\xfcn\"; };"
 	must(t, os.WriteFile(s.File, nil, 0o600), os.WriteFile(h.Origin.Takeover.JAAS, []byte(latin1), 0o600))
-	expectLoadError(t, s, h.Origin.Takeover.JAAS+": line 2 has characters beyond ASCII, and the file is not valid UTF-8")
-	must(t, os.WriteFile(h.Origin.Takeover.JAAS, []byte("// J\xfcrgen\nServer { a.DigestLoginModule required user_a=\"grün\"; };"), 0o600))
-	expectLoadError(t, s, "line 2 has characters beyond ASCII")
+	expectLoadError(t, s, h.Origin.Takeover.JAAS+": line 2 is not valid UTF-8")
 	must(t, os.WriteFile(h.Origin.Takeover.JAAS, []byte("S\x00e\x00"), 0o600))
 	expectLoadError(t, s, "contains a NUL byte")
 	for _, unused := range []string{
-		"// J\xfcrgen\nServer { a.DigestLoginModule required user_a=b; };",
+		"// J\xfcrgen\nServer { a.DigestLoginModule required user_a=\"grün\"; };",
 		"KafkaClient { a.PlainLoginModule required password=\"gr\xfcn\"; };",
 		"Server { a.DigestLoginModule required user_a=b note=\"gr\xfcn\"; };",
 		"Server { a.DigestLoginModule required user_a=\"\ufffd\"; };",

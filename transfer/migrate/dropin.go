@@ -132,7 +132,7 @@ var propertyOption = lazyregexp.New(`(?:^|\s)["']?-D([^=\s]+)(?:"[^"]*"|\S)*`)
 // unitOptions returns the system properties in this command's KAFKA_OPTS that the node would otherwise
 // lack. Every user can read a unit, so a password is included only if the JAAS file refers to it.
 func (ns *nodeStartup) unitOptions() string {
-	jaas, _ := textfile.Read(ns.Properties[javaconf.JAASProperty]) // an error is reported with the configuration
+	jaas, _ := textfile.ReadUnchecked(ns.Properties[javaconf.JAASProperty]) // an error is reported with the configuration
 	var options []string
 	for _, m := range propertyOption.FindAllStringSubmatch(os.Getenv("KAFKA_OPTS"), -1) {
 		option, name := strings.TrimSpace(m[0]), m[1]
@@ -176,7 +176,7 @@ func (ns *nodeStartup) servicePaths() pathAccess {
 		text += "\n" + ns.Origin.Takeover.JVM.AbsoluteLogin(strings.Join(modules, " "))
 	}
 	for _, file := range []string{ns.File, ns.Properties[javaconf.JAASProperty]} {
-		content, _ := textfile.ReadProperties(file) // an error is reported with the configuration
+		content, _ := textfile.ReadUnchecked(file) // an error is reported with the configuration
 		text += "\n" + commentLine.ReplaceAllString(content, "")
 	}
 	paths := pathAccess{absolute(ns.File): false}

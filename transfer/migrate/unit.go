@@ -46,7 +46,7 @@ func readUnit(dirs []string, name string) (unit, error) {
 	}
 	u := unit{}
 	for _, key := range slices.Sorted(maps.Keys(files)) {
-		text, err := textfile.Read(files[key])
+		text, err := textfile.ReadCommented(files[key], unitComment)
 		if err != nil {
 			return nil, err
 		}
@@ -74,6 +74,8 @@ func (u unit) last(key string) string {
 func (u unit) enabled(key string) bool {
 	return !slices.Contains([]string{"", "no", "false", "off", "0"}, u.last(key))
 }
+
+var unitComment = lazyregexp.New(`(?m)^[ \t]*([#;].*)`)
 
 var unitWord = lazyregexp.New(`"(?:\\.|[^"\\])*"|\S+`)
 

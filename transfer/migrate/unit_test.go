@@ -102,3 +102,11 @@ func TestOnlyAPrivilegedPortGetsACapability(t *testing.T) {
 		expectEqual(t, strings.Contains(dropIn.Text, "CAP_NET_BIND_SERVICE"), want)
 	}
 }
+
+func TestUnitMayHaveInvalidBytesInComments(t *testing.T) {
+	dir := t.TempDir()
+	putFile(t, "# \xbc\xe0\n ; J\xfcrgen\nUser=kafka", dir, "a.service")
+	u, err := readUnit([]string{dir}, "a.service")
+	noError(t, err)
+	expectEqual(t, u.last("User"), "kafka")
+}

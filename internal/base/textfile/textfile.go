@@ -1,5 +1,6 @@
 // Package textfile reads the text that operators supply. Text is UTF-8, or UTF-16 with a byte order mark.
-// Only Java properties may also be ISO-8859-1. Other input is an error, so that no password is misread.
+// No other encoding is guessed, so that no password or path is misread. Invalid bytes are an error, except
+// in the parts that a format ignores, such as comments.
 package textfile
 
 import (
@@ -12,7 +13,6 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"golang.org/x/text/encoding/charmap"
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 )
@@ -23,24 +23,17 @@ const ByteOrderMark = "\ufeff"
 // ErrEncoding is part of each error about text that is not valid. Its message is the remedy.
 var ErrEncoding = errors.New("save the file as UTF-8 text")
 
-// ErrNotUTF8 is the ErrEncoding for bytes that are not valid UTF-8. The text is returned with it, for a format that
-// ignores some of its parts.
-var ErrNotUTF8 = fmt.Errorf("is not valid UTF-8, but perhaps ISO-8859-1 or Windows-1252: %w", ErrEncoding)
-
-// ReadPEM is Read for PEM, which ignores all text between its blocks. OpenSSL writes names there in ISO-8859-1.
-func ReadPEM(name string) (string, error) {
-	text, err := Read(name)
-	if errors.Is(err, ErrNotUTF8) {
-		return text, nil
-	}
-	return text, err
-}
+// ErrNotUTF8 is the ErrEncoding for bytes that are not valid UTF-8.
+var ErrNotUTF8 = fmt.Errorf("is not valid UTF-8, but perhaps ISO-8859-1 or GBK: %w", ErrEncoding)
 
 // Read returns the text of a file, as Decode does.
 func Read(name string) (string, error) { return read(name, Decode) }
 
-// ReadProperties returns the text of a Java properties file, as DecodeProperties does.
-func ReadProperties(name string) (string, error) { return read(name, DecodeProperties) }
+// ReadUnchecked returns the text of a file, as DecodeUnchecked does.
+func ReadUnchecked(name string) (string, error) { return read(name, DecodeUnchecked) }
+
+// ReadPEM reads PEM, which ignores all text between its blocks. OpenSSL writes names there in ISO-8859-1.
+func ReadPEM(name string) (string, error) { return ReadUnchecked(name) }
 
 // ReadSecret is Read for a file that may hold random bytes instead of text. Those are returned unchanged.
 func ReadSecret(name string) (string, error) {
@@ -52,8 +45,9 @@ func ReadSecret(name string) (string, error) {
 	})
 }
 
-// ReadLimited is Read for a file of at most maxMiB mebibytes. It reads no more than that.
-func ReadLimited(name string, maxMiB int) (string, error) {
+// ReadLimited reads a file of at most maxMiB mebibytes, and no more than that. decode is one of this package's
+// Decode functions.
+func ReadLimited(name string, maxMiB int, decode func([]byte) (string, error)) (string, error) {
 	f, err := os.Open(name)
 	if err != nil {
 		return "", err
@@ -66,7 +60,7 @@ func ReadLimited(name string, maxMiB int) (string, error) {
 	if len(data) > maxMiB<<20 {
 		return "", fmt.Errorf("%s exceeds the limit of %d MiB: check that it is the right file, or shorten it", name, maxMiB)
 	}
-	text, err := Decode(data)
+	text, err := decode(data)
 	if err != nil {
 		return text, fmt.Errorf("%s: %w", name, err)
 	}
@@ -87,39 +81,55 @@ func read(name string, toText func([]byte) (string, error)) (string, error) {
 
 // Decode returns UTF-8 whose lines end in LF. No line begins with a byte order mark, even where files
 // were concatenated. An error names the line but does not quote it, because it may hold a password.
-func Decode(data []byte) (string, error) { return decode(data, transform.Nop) }
-
-// DecodeProperties is Decode for Java properties. Like Java's PropertyResourceBundle, it reads a file
-// that is not valid UTF-8 as ISO-8859-1, the format's original encoding, unless it has a byte order mark.
-func DecodeProperties(data []byte) (string, error) {
-	if utf8.Valid(data) {
-		return Decode(data)
+func Decode(data []byte) (string, error) {
+	text, err := DecodeUnchecked(data)
+	if err != nil {
+		return "", err
 	}
-	return decode(data, charmap.ISO8859_1.NewDecoder())
+	return text, Check(text)
 }
 
 var normalizeLineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace
 
-func decode(data []byte, withoutMark transform.Transformer) (string, error) {
-	decoded, _, err := transform.Bytes(unicode.BOMOverride(withoutMark), data)
+// DecodeUnchecked is Decode for a parser that ignores some parts of the text, and checks the others itself.
+// Bytes that are not valid UTF-8 stay as they are.
+func DecodeUnchecked(data []byte) (string, error) {
+	decoded, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), data)
 	if err != nil {
 		return "", err
 	}
 	text := normalizeLineEnds(string(decoded))
-	lineAt := func(offset int) int { return strings.Count(text[:offset], "\n") + 1 }
 	if nul := strings.IndexByte(text, 0); nul >= 0 {
-		return "", fmt.Errorf("line %d contains a NUL byte, as UTF-16 without a byte order mark and UTF-32 do: %w", lineAt(nul), ErrEncoding)
+		return "", fmt.Errorf("line %d contains a NUL byte, as UTF-16 without a byte order mark and UTF-32 do: %w", lineAt(text, nul), ErrEncoding)
 	}
-	// This finds both invalid UTF-8 and U+FFFD, which replaces invalid UTF-16. In valid UTF-8, U+FFFD is text.
-	invalid := strings.IndexRune(text, utf8.RuneError)
-	unmarked := strings.ReplaceAll(strings.TrimLeft(text, ByteOrderMark), "\n"+ByteOrderMark, "\n")
-	switch {
-	case invalid < 0 || utf8.Valid(data):
-		return unmarked, nil
-	case hasUTF16Mark(data):
-		return "", fmt.Errorf("line %d is not valid UTF-16, perhaps because the file was cut off or appended to: %w", lineAt(invalid), ErrEncoding)
+	// The decoder replaces invalid UTF-16 with U+FFFD.
+	if invalid := strings.IndexRune(text, utf8.RuneError); invalid >= 0 && hasUTF16Mark(data) {
+		return "", fmt.Errorf("line %d is not valid UTF-16, perhaps because the file was cut off or appended to: %w", lineAt(text, invalid), ErrEncoding)
 	}
-	return unmarked, fmt.Errorf("line %d %w", lineAt(invalid), ErrNotUTF8)
+	return strings.ReplaceAll(strings.TrimLeft(text, ByteOrderMark), "\n"+ByteOrderMark, "\n"), nil
+}
+
+func lineAt(text string, offset int) int { return strings.Count(text[:offset], "\n") + 1 }
+
+// Check returns an ErrNotUTF8 for the first line of text that is not valid UTF-8.
+func Check(text string) error {
+	if invalid := firstInvalid(text); invalid >= 0 {
+		return NotUTF8(lineAt(text, invalid))
+	}
+	return nil
+}
+
+// NotUTF8 returns the ErrNotUTF8 for a line, counted from 1.
+func NotUTF8(line int) error { return fmt.Errorf("line %d %w", line, ErrNotUTF8) }
+
+// firstInvalid returns the offset of the first byte that is not valid UTF-8, or -1.
+func firstInvalid(text string) int {
+	for i, r := range text {
+		if r == utf8.RuneError && !strings.HasPrefix(text[i:], string(utf8.RuneError)) {
+			return i
+		}
+	}
+	return -1
 }
 
 // NewReader converts a stream that starts with a UTF-16 byte order mark, as the output of Windows

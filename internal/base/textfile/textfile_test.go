@@ -32,7 +32,7 @@ func encoded(t *testing.T, to encoding.Encoding, text string) string {
 
 type reader func(name string) (string, error)
 
-func readLimited(name string) (string, error) { return ReadLimited(name, 1) }
+func readLimited(name string) (string, error) { return ReadLimited(name, 1, Decode) }
 
 func TestEveryEncodingAndLineEndGivesTheSameText(t *testing.T) {
 	const text = "password=grün\n\nlast\n"
@@ -41,22 +41,11 @@ func TestEveryEncodingAndLineEndGivesTheSameText(t *testing.T) {
 	} {
 		for _, lineEnd := range []string{"\n", "\r\n", "\r"} {
 			content := encoded(t, to, strings.ReplaceAll(text, "\n", lineEnd))
-			for i, read := range []reader{Read, ReadProperties, ReadSecret, readLimited} {
+			for i, read := range []reader{Read, ReadUnchecked, ReadSecret, readLimited, readYAML} {
 				if got, err := read(saved(t, content+content)); got != text+text || err != nil {
 					t.Errorf("reader %d, %v with %q: %q, %v", i, to, lineEnd, got, err)
 				}
 			}
-		}
-	}
-}
-
-func TestPropertiesAreUTF8OrElseLatin1(t *testing.T) {
-	for content, want := range map[string]string{
-		"p=grün": "p=grün", "p=gr\xfcn": "p=grün", "p=\ufffd": "p=\ufffd",
-		"#\xfc\np=grün": "#ü\np=grÃ¼n", // a file has one encoding
-	} {
-		if got, err := ReadProperties(saved(t, content)); got != want || err != nil {
-			t.Errorf("%q: %q, %v", content, got, err)
 		}
 	}
 }
@@ -72,12 +61,12 @@ func TestBinarySecretsAreUnchanged(t *testing.T) {
 func TestInvalidTextIsReportedWithFileLineAndCause(t *testing.T) {
 	const text = "a=1\r\nsecret=grün\r\n"
 	const noMark = "line 1 contains a NUL byte, as UTF-16 without a byte order mark and UTF-32 do"
-	all := []reader{Read, readLimited, ReadProperties, ReadSecret}
+	all := []reader{Read, readLimited, readYAML, ReadSecret, ReadUnchecked}
 	for _, c := range []struct {
 		content, want string
 		readers       []reader
 	}{
-		{encoded(t, charmap.ISO8859_1, text), "line 2 is not valid UTF-8", all[:2]},
+		{encoded(t, charmap.ISO8859_1, text), "line 2 is not valid UTF-8", all[:3]},
 		{ByteOrderMark + encoded(t, charmap.ISO8859_1, text), "line 2 is not valid UTF-8", all[:3]},
 		{encoded(t, unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM), text), noMark, all},
 		{encoded(t, unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM), text), noMark, all},

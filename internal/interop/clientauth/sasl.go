@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"github.com/barnabas-mq/barnabas/internal/base/lazyregexp"
 	"github.com/barnabas-mq/barnabas/internal/base/textfile"
 	"github.com/barnabas-mq/barnabas/internal/interop/javaconf"
 )
@@ -40,6 +41,8 @@ func (l loader) mechanism() (sasl.Mechanism, error) {
 	return nil, fmt.Errorf("sasl.mechanism=%s is not supported: use PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or GSSAPI", mechanism)
 }
 
+var krb5Comment = lazyregexp.New(`([#;].*)`)
+
 // kerberos authenticates as Java's Krb5LoginModule does: with a keytab, or with the ticket cache of kinit.
 func (l loader) kerberos() (sasl.Mechanism, error) {
 	options := l.jaasOptions()
@@ -48,8 +51,8 @@ func (l loader) kerberos() (sasl.Mechanism, error) {
 		return nil, errors.New("sasl.kerberos.service.name is missing: set it to kafka for brokers named kafka/host@REALM, or set sasl.mechanism, which defaults to GSSAPI")
 	}
 	if l.local {
-		text, err := textfile.Read(cmp.Or(os.Getenv("KRB5_CONFIG"),
-			javaconf.SystemProperties(os.Getenv("KAFKA_OPTS"))["java.security.krb5.conf"], "/etc/krb5.conf"))
+		text, err := textfile.ReadCommented(cmp.Or(os.Getenv("KRB5_CONFIG"),
+			javaconf.SystemProperties(os.Getenv("KAFKA_OPTS"))["java.security.krb5.conf"], "/etc/krb5.conf"), krb5Comment)
 		if err != nil {
 			return nil, fmt.Errorf("krb5.conf: %w", err)
 		}

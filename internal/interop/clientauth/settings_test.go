@@ -63,7 +63,7 @@ const (
 )
 
 func TestInvalidSettingsAreNamed(t *testing.T) {
-	t.Setenv("KRB5_CONFIG", tempFile(t, ""))
+	t.Setenv("KRB5_CONFIG", tempFile(t, "# J\xfcrgen\n; J\xfcrgen\n")) // comments may have any bytes
 	missing := filepath.Join(t.TempDir(), "missing")
 	for _, c := range []struct {
 		want     string

@@ -1,7 +1,6 @@
 package javaconf
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -105,12 +104,11 @@ const maxJAASMiB = 8
 // The result lacks the parts that have faults.
 func ReadJAAS(location string, system map[string]string) (JAAS, []JAASFault) {
 	path := strings.TrimPrefix(strings.TrimPrefix(location, "="), "file:")
-	text, err := textfile.ReadLimited(path, maxJAASMiB)
-	notUTF8 := errors.Is(err, textfile.ErrNotUTF8) // as in Java, that does not matter in a comment
-	if err != nil && !notUTF8 {
+	text, err := textfile.ReadLimited(path, maxJAASMiB, textfile.DecodeUnchecked)
+	if err != nil {
 		return nil, []JAASFault{{Err: fmt.Errorf("cannot read the JAAS file: %w", err)}}
 	}
-	j, faults := parseJAAS(text, notUTF8, system)
+	j, faults := parseJAAS(text, system)
 	for i := range faults {
 		faults[i].Err = fmt.Errorf("JAAS file %s: %w", path, faults[i].Err)
 	}
@@ -139,8 +137,14 @@ func (w jaasWord) isPunctuation() bool { return len(w.text) == 1 && strings.Cont
 
 func (w jaasWord) isValue() bool { return !w.unclosed && !w.isPunctuation() }
 
+// isClass reports whether w can name a login module.
+func (w jaasWord) isClass() bool { return w.isValue() && utf8.ValidString(w.text) }
+
 // unexpected never quotes a value, which may be a password.
 func (w jaasWord) unexpected() error {
+	if !utf8.ValidString(w.text) {
+		return textfile.NotUTF8(w.line)
+	}
 	what := "text"
 	if !w.isValue() {
 		what = w.text[:1]
@@ -166,14 +170,13 @@ func jaasWords(text string) (words []jaasWord) {
 
 // jaasParser collects the sections of a file.
 type jaasParser struct {
-	system  map[string]string
-	notUTF8 bool // the file has invalid bytes, so only its ASCII characters have a certain meaning
-	jaas    JAAS
-	faults  []JAASFault
+	system map[string]string
+	jaas   JAAS
+	faults []JAASFault
 }
 
-func parseJAAS(text string, notUTF8 bool, system map[string]string) (JAAS, []JAASFault) {
-	p := &jaasParser{system: system, notUTF8: notUTF8, jaas: JAAS{}}
+func parseJAAS(text string, system map[string]string) (JAAS, []JAASFault) {
+	p := &jaasParser{system: system, jaas: JAAS{}}
 	for words := jaasWords(text); len(words) > 0; {
 		if words[0].text == ";" {
 			words = words[1:]
@@ -183,8 +186,8 @@ func parseJAAS(text string, notUTF8 bool, system map[string]string) (JAAS, []JAA
 		if err != nil {
 			return p.jaas, append(p.faults, JAASFault{Err: err})
 		}
-		name := strings.Trim(words[0].text, `"`)
-		err = p.addSection(name, words[0].line, body)
+		name := strings.ToValidUTF8(strings.Trim(words[0].text, `"`), "")
+		err = p.addSection(name, words[0], body)
 		if err != nil {
 			delete(p.jaas, name)
 			p.faults = append(p.faults, JAASFault{Section: name, Err: err})
@@ -221,9 +224,12 @@ func sectionBody(words []jaasWord) ([]jaasWord, error) {
 	return nil, fmt.Errorf("line %d: the file ends inside a section", words[len(words)-1].line)
 }
 
-func (p *jaasParser) addSection(name string, line int, body []jaasWord) error {
+func (p *jaasParser) addSection(name string, header jaasWord, body []jaasWord) error {
+	if !utf8.ValidString(header.text) {
+		return textfile.NotUTF8(header.line)
+	}
 	if p.jaas[name] != nil {
-		return fmt.Errorf("line %d: section %s is defined twice", line, name)
+		return fmt.Errorf("line %d: section %s is defined twice", header.line, name)
 	}
 	for len(body) > 1 {
 		var err error
@@ -242,7 +248,7 @@ func (p *jaasParser) addSection(name string, line int, body []jaasWord) error {
 // Each word is checked before the next is read, so the closing brace ends the reading.
 func (p *jaasParser) addModule(section string, body []jaasWord) ([]jaasWord, error) {
 	switch {
-	case !body[0].isValue():
+	case !body[0].isClass():
 		return nil, body[0].unexpected()
 	case !jaasFlag.MatchString(body[1].text):
 		return nil, body[1].unexpected()
@@ -262,8 +268,8 @@ func (p *jaasParser) addModule(section string, body []jaasWord) ([]jaasWord, err
 		value, valueOK := p.expand(body[2].text)
 		var err error
 		switch {
-		case p.notUTF8 && !isASCII(body[0].text+body[2].text):
-			err = fmt.Errorf("line %d has characters beyond ASCII, and the file %w", body[2].line, textfile.ErrNotUTF8)
+		case !utf8.ValidString(body[0].text + "=" + body[2].text):
+			err = textfile.NotUTF8(body[2].line)
 		case !nameOK || !valueOK:
 			err = fmt.Errorf("line %d: ${...} names a system property that KAFKA_OPTS does not set", body[2].line)
 		default:
@@ -274,10 +280,6 @@ func (p *jaasParser) addModule(section string, body []jaasWord) ([]jaasWord, err
 	}
 	p.jaas[section] = append(p.jaas[section], strings.Join(module, " ")+" ;")
 	return body, nil
-}
-
-func isASCII(text string) bool {
-	return !strings.ContainsFunc(text, func(r rune) bool { return r >= utf8.RuneSelf })
 }
 
 var jaasQuoter = strings.NewReplacer(`\`, `\\`, `"`, `\"`)

@@ -30,7 +30,7 @@ func TestPropertiesMatchJava(t *testing.T) {
 	}
 	for i, want := range testtool.AskJava(t, testtool.Kafka44, "testdata/Load.java", questions) {
 		got := "refused"
-		if all, err := Properties([]byte(files[i])); err == nil {
+		if all, err := PropertiesAsJava([]byte(files[i])); err == nil {
 			entries := map[string]string{}
 			for _, p := range all {
 				entries[p.Key] = fmt.Sprintf("%x=%x", p.Key, p.Value)
@@ -44,14 +44,28 @@ func TestPropertiesMatchJava(t *testing.T) {
 }
 
 func TestEncodings(t *testing.T) {
-	for _, file := range []string{"k=ü", "\ufeffk=ü", "k=\xfc", "\xff\xfek\x00=\x00\xfc\x00", "\xfe\xff\x00k\x00=\x00\xfc"} {
+	for _, file := range []string{"k=ü", "\ufeffk=ü", "k=ü\n#\xfc", "k=ü\r\n ! \xbc\\\r\n", `k=\u00fc`, "\xff\xfek\x00=\x00\xfc\x00", "\xfe\xff\x00k\x00=\x00\xfc"} {
 		if got, err := Properties([]byte(file)); err != nil || !slices.Equal(got, []Property{{"k", "ü", 1}}) {
 			t.Errorf("%q: %v, %v", file, got, err)
 		}
 	}
-	for _, file := range []string{"\xff\xfek\x00=\x001", "k\x00=\x00\xfc\x00"} {
+	for _, file := range []string{"k=\xfc", "\xfc=v", "k=a\\\n#\xfc", "\xff\xfek\x00=\x001", "k\x00=\x00\xfc\x00"} {
 		if got, err := Properties([]byte(file)); err == nil {
 			t.Errorf("%q: %v", file, got)
+		}
+	}
+}
+
+func TestInvalidBytesInJAASMatterOnlyOutsideComments(t *testing.T) {
+	const comments = "/* \xbc\xe0 */ // J\xfcrgen\n"
+	j, faults := parseJAAS(comments+`S { M required user_a="grün"; };`, nil)
+	if options, _ := Options(j["S"][0]); options["user_a"] != "grün" || faults != nil {
+		t.Errorf("got %q, %v", j, faults)
+	}
+	for _, section := range []string{`S { M required a="@"; };`, `S { M required @=b; };`, `S { @M required; };`, `S { M @required; };`, `@S { M required; };`} {
+		_, faults := parseJAAS(comments+strings.ReplaceAll(section, "@", "\xa1\xa1"), nil)
+		if len(faults) != 1 || faults[0].Section != "S" || !strings.Contains(faults[0].Err.Error(), "line 2 is not valid UTF-8") {
+			t.Errorf("%s: %v", section, faults)
 		}
 	}
 }
@@ -62,7 +76,7 @@ func TestJAAS(t *testing.T) {
 			user_ann = "p;}//\"\\\101" "user_b@c"=word;
 		a.PlainLoginModule optional user_ann="second";
 		a.Krb5LoginModule required keyTab="${dir}/k";
-	};`, false, SystemProperties(`-Xmx1g "-Ddir=/etc"`))
+	};`, SystemProperties(`-Xmx1g "-Ddir=/etc"`))
 	if faults != nil {
 		t.Fatal(faults)
 	}
@@ -74,7 +88,7 @@ func TestJAAS(t *testing.T) {
 	for _, bad := range []string{`A { M required a="secret" };`, `A { M a="secret"; };`, `A { M required a="secret; };`, `A { M required a= b="secret"; };`,
 		`A { M required;`, `M required a="secret";`, `A { M required; }; A { M required; };`, `A { M required a="${secret}"; };`,
 		`A { M required "${secret}"=a; };`, `A { = required; };`, `A { M };`, `A { M required a };`, `A { M required a='secret; };`, `{ };`, `A`} {
-		_, faults := parseJAAS("\n"+bad, false, nil)
+		_, faults := parseJAAS("\n"+bad, nil)
 		if len(faults) != 1 || !strings.HasPrefix(faults[0].Err.Error(), "line 2: ") || strings.Contains(faults[0].Err.Error(), "secret") {
 			t.Errorf("%s: %v", bad, faults)
 		}
@@ -105,7 +119,7 @@ func TestJAASParsingIsLinear(t *testing.T) {
 			text := "A { PlainLoginModule required " + strings.Repeat(user, users) + "; };"
 			var before, after runtime.MemStats
 			runtime.ReadMemStats(&before)
-			j, faults := parseJAAS(text, false, nil)
+			j, faults := parseJAAS(text, nil)
 			read := strings.Count(j.Module("A", "PLAIN"), "user_a")
 			runtime.ReadMemStats(&after)
 			if read != users {

@@ -10,6 +10,9 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf16"
+	"unicode/utf8"
+
+	"golang.org/x/text/encoding/charmap"
 
 	"github.com/barnabas-mq/barnabas/internal/base/textfile"
 )
@@ -24,8 +27,9 @@ const blanks = " \t\f"
 
 // Properties parses a file by the grammar of java.util.Properties. Entries are in file order; of
 // two with one key, Java uses the later. Errors never quote the file, which may hold passwords.
+// Keys and values must be valid text, but comments may hold any bytes.
 func Properties(data []byte) (out []Property, err error) {
-	text, err := textfile.DecodeProperties(data)
+	text, err := textfile.DecodeUnchecked(data)
 	if err != nil {
 		return nil, err
 	}
@@ -42,6 +46,10 @@ func Properties(data []byte) (out []Property, err error) {
 			}
 			first = i + 1
 		}
+		if !utf8.ValidString(line) {
+			return nil, fmt.Errorf(`%w, or write each character beyond ASCII as an escape such as \u00fc, `+
+				"the only form that Kafka reads alike", textfile.NotUTF8(i+1))
+		}
 		logical = append(logical, line...)
 		if backslashes := len(line) - len(strings.TrimRight(line, `\`)); backslashes%2 == 1 {
 			logical = logical[:len(logical)-1]
@@ -56,6 +64,16 @@ func Properties(data []byte) (out []Property, err error) {
 		out, logical = append(out, Property{key, value, first}), logical[:0]
 	}
 	return out, nil
+}
+
+// PropertiesAsJava returns the entries that Kafka and ZooKeeper find in a file. They read every file as
+// ISO-8859-1, so a byte order mark becomes part of a key. It serves only for comparison with Properties.
+func PropertiesAsJava(data []byte) ([]Property, error) {
+	text, err := charmap.ISO8859_1.NewDecoder().Bytes(data)
+	if err != nil {
+		return nil, err
+	}
+	return Properties(text)
 }
 
 // splitProperty and unescape rely on the line not ending in an unpaired backslash.
@@ -96,6 +114,26 @@ func unescape(text string) (string, bool) {
 	}
 	return string(utf16.Decode(out)), true
 }
+
+// Escape writes text for a properties file: a backslash precedes each character of special, and whatever is
+// not printable ASCII becomes a Unicode escape.
+func Escape(text, special string) string {
+	var b strings.Builder
+	for _, unit := range utf16.Encode([]rune(text)) {
+		switch {
+		case unit < ' ' || unit > '~':
+			fmt.Fprintf(&b, `\u%04x`, unit)
+		case strings.ContainsRune(special, rune(unit)):
+			fmt.Fprintf(&b, `\%c`, unit)
+		default:
+			b.WriteByte(byte(unit))
+		}
+	}
+	return b.String()
+}
+
+// Trim is Java's String.trim, which removes only ASCII spaces and control characters.
+func Trim(text string) string { return strings.TrimFunc(text, func(r rune) bool { return r <= ' ' }) }
 
 // SystemProperties returns the -Dname=value options of a JVM command line such as KAFKA_OPTS.
 func SystemProperties(options string) map[string]string {

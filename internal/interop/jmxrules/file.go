@@ -76,7 +76,7 @@ func Read(path string) (string, error) {
 	if path == "" {
 		return "", nil
 	}
-	text, err := textfile.ReadLimited(path, maxFileMiB)
+	text, err := textfile.ReadLimited(path, maxFileMiB, textfile.DecodeYAML)
 	if err != nil {
 		return "", fmt.Errorf("%w: make the file readable, or correct barnabas.jmx.exporter.rules", err)
 	}

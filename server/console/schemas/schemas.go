@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/base/clock"
+	"github.com/barnabas-mq/barnabas/internal/base/lazyregexp"
 	"github.com/barnabas-mq/barnabas/internal/base/textfile"
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
@@ -149,6 +150,9 @@ func (s *Schemas) fromFile(ctx context.Context, subject string) (decoder, error)
 	return func(p []byte) ([]byte, error) { return decodeProtobuf(messages.Get(0), p) }, nil
 }
 
+// schemaComment matches a string, or a comment as its first group.
+var schemaComment = lazyregexp.New(`"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'|(//.*|(?s:/\*.*?\*/))`)
+
 func (s *Schemas) read(name string) (string, error) {
 	if !filepath.IsLocal(name) {
 		return "", fmt.Errorf("%s is outside the schema directory", name)
@@ -157,7 +161,7 @@ func (s *Schemas) read(name string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	text, err := textfile.Decode(data)
+	text, err := textfile.DecodeCommented(data, schemaComment)
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", name, err)
 	}

@@ -170,3 +170,9 @@ func TestHostileSchemas(t *testing.T) {
 		}
 	}
 }
+
+func TestSchemaMayHaveInvalidBytesOnlyInComments(t *testing.T) {
+	const schema = "syntax = \"proto3\"; // \xbc\xe0\n/* J\xfcrgen\n*/ message M { int32 n = 1; }"
+	assertDecodes(t, withFile(t, "s.proto", schema), "s", "\x08\x07", `{"n":7}`)
+	assertDecodes(t, withFile(t, "s.proto", schema+"option go_package = \"//\xfc\";"), "s", "\x08\x07", "line 3 is not valid UTF-8")
+}

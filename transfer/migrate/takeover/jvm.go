@@ -95,7 +95,7 @@ func ParseJVM(args, environ []string, dir string) (j JVM, ok bool) {
 var (
 	word        = lazyregexp.New(`(?:"[^"]*"|'[^']*'|[^\s"'])+`)
 	quotedText  = lazyregexp.New(`"([^"]*)"|'([^']*)'`)
-	commentLine = lazyregexp.New(`(?m)(^|\s)#.*`)
+	commentLine = lazyregexp.New(`(?m)(?:^|\s)(#.*)`)
 )
 
 // splitWords splits options at white space outside quotes, and removes the quotes.
@@ -114,7 +114,7 @@ func (j JVM) expandFiles(args []string) (expanded []string, _ error) {
 			expanded = append(expanded, arg)
 			continue
 		}
-		text, err := textfile.Read(j.Path(name))
+		text, err := textfile.ReadCommented(j.Path(name), commentLine)
 		if err != nil {
 			return expanded, err // without the main class, so that the arguments count as unknown
 		}

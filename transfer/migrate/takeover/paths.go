@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/base/lazyregexp"
+	"github.com/barnabas-mq/barnabas/internal/interop/javaconf"
 )
 
 // DirectoryKeys name the directories that hold a migration's state, in falling precedence.
@@ -39,7 +40,7 @@ func (j JVM) MakeAbsolute(values map[string]string) {
 		case slices.Contains(DirectoryKeys, key), strings.HasSuffix(key, ".param.allowed.paths"):
 			paths := strings.Split(value, ",")
 			for i, path := range paths {
-				paths[i] = j.Path(strings.TrimSpace(path))
+				paths[i] = j.Path(javaconf.Trim(path))
 			}
 			value = strings.Join(paths, ",")
 		case key == "datalogdir", strings.HasSuffix(key, "store.location"):

@@ -51,7 +51,7 @@ func (p Pointer) Store(configFile string, node id.BrokerID) error {
 		return err
 	}
 	defer os.Remove(f.Name())
-	_, err = fmt.Fprintf(f, "%s%s=%s\n", pointerHeader, p.Key, escape(p.Dirs, `\`))
+	_, err = fmt.Fprintf(f, "%s%s=%s\n", pointerHeader, p.Key, javaconf.Escape(p.Dirs, `\`))
 	err = errors.Join(err, f.Chmod(0o644), f.Sync(), f.Close())
 	if err != nil {
 		return err

@@ -14,7 +14,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"unicode/utf16"
 
 	"github.com/barnabas-mq/barnabas/internal/base/lazyregexp"
 	"github.com/barnabas-mq/barnabas/internal/interop/javaconf"
@@ -108,24 +107,7 @@ const overridesHeader = `# The --override arguments that Kafka ran with. They ta
 func (s State) FormatOverrides() []byte {
 	text := []byte(overridesHeader)
 	for _, key := range slices.Sorted(maps.Keys(s.Overrides)) {
-		text = fmt.Appendf(text, "%s=%s\n", escape(key, `\ =:#!`), escape(s.Overrides[key], `\`))
+		text = fmt.Appendf(text, "%s=%s\n", javaconf.Escape(key, `\ =:#!`), javaconf.Escape(s.Overrides[key], `\`))
 	}
 	return text
-}
-
-// escape writes text for a properties file: a backslash precedes each character of special, and whatever is
-// not printable ASCII becomes a Unicode escape.
-func escape(text, special string) string {
-	var b strings.Builder
-	for _, unit := range utf16.Encode([]rune(text)) {
-		switch {
-		case unit < ' ' || unit > '~':
-			fmt.Fprintf(&b, `\u%04x`, unit)
-		case strings.ContainsRune(special, rune(unit)):
-			fmt.Fprintf(&b, `\%c`, unit)
-		default:
-			b.WriteByte(byte(unit))
-		}
-	}
-	return b.String()
 }

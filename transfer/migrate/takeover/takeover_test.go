@@ -20,7 +20,7 @@ func expectEqual[T any](t *testing.T, got, want T) {
 
 func TestCommandLine(t *testing.T) {
 	dir := t.TempDir()
-	expectEqual(t, os.WriteFile(filepath.Join(dir, "options"), []byte("# -Dcomment=1\n-Dfile=\"a b\"\n"), 0o600), nil)
+	expectEqual(t, os.WriteFile(filepath.Join(dir, "options"), []byte("# -Dcomment=J\xfcrgen\n-Dfile=\"a b\"\n"), 0o600), nil)
 	args := strings.Fields("/usr/bin/java -Xmx1G -Da=line -Db=line @options -javaagent:x.jar=k=v -cp libs/* kafka.Kafka config/s.properties " +
 		"--override a=1 --override A=2 --override=b=x=y -over c=")
 	j, _ := ParseJVM(args, []string{"JAVA_TOOL_OPTIONS=-Da=tool -Dc=tool", "_JAVA_OPTIONS=-Db=last", "KAFKA_OPTS=-Dunused=1"}, dir)
