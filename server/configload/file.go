@@ -39,7 +39,7 @@ func (g *gathered) readFile(file string) error {
 func (g *gathered) readProperties(data []byte) error {
 	properties, err := javaconf.Properties(data)
 	for _, p := range properties {
-		key := strings.ToLower(strings.TrimSpace(p.Key))
+		key := config.NormalizeKey(p.Key)
 		if earlier, twice := g.values[key]; twice && earlier != p.Value {
 			g.note(key, fmt.Sprintf("line %d overrides an earlier value", p.Line))
 		}

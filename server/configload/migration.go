@@ -44,6 +44,16 @@ func (s Sources) loadAdoptedWith(t takeover.State) (config.Config, error) {
 	return g.parseAdopted()
 }
 
+// loadHypothetical is migrate.Origin.NodeConfig.
+func (s Sources) loadHypothetical(file map[string]string, t takeover.State, prepare func(*migrate.Site)) (config.Config, error) {
+	g, err := s.mergeWith(&gathered{values: file}, t)
+	if err != nil {
+		return config.Config{}, err
+	}
+	prepare(g.site)
+	return g.parseAdopted()
+}
+
 // MigrationHost describes the Kafka broker to migrate, and returns the client properties with which
 // the caller fills in Host.ZooKeeper. asNode applies the settings saved by the migration instead of
 // inspecting the running server. Warnings are among the Host's findings, so the writer is unused.
@@ -69,6 +79,7 @@ func (s Sources) MigrationHost(options migrate.Options, asNode bool, _ io.Writer
 	h.Origin.FileValues = file.values
 	h.Origin.Takeover = g.takeover
 	h.Origin.TranslateZooCfg = translateZooEntries
+	h.Origin.NodeConfig = s.loadHypothetical
 	h.AdoptedConfig = func() (config.Config, error) { return s.loadAdoptedWith(g.takeover) }
 	for key := range g.values {
 		h.Properties[key] = g.get(key)

@@ -104,6 +104,15 @@ func (s *Site) dirsOf(p plan) (dirs []kafkalog.Dir) {
 
 // readProperties treats a missing file as empty.
 func readProperties(file string) (map[string]string, error) {
+	return readPropertiesBy(file, func(key string) string { return key })
+}
+
+// readSettings is readProperties with the keys as a node reads them.
+func readSettings(file string) (map[string]string, error) {
+	return readPropertiesBy(file, config.NormalizeKey)
+}
+
+func readPropertiesBy(file string, keyOf func(string) string) (map[string]string, error) {
 	data, err := os.ReadFile(file)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
@@ -114,7 +123,7 @@ func readProperties(file string) (map[string]string, error) {
 	}
 	values := map[string]string{}
 	for _, p := range list {
-		values[p.Key] = strings.TrimSpace(p.Value)
+		values[keyOf(p.Key)] = strings.TrimSpace(p.Value)
 	}
 	return values, nil
 }

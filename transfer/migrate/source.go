@@ -54,7 +54,12 @@ func (h *Host) inspect(ctx context.Context) (*inspection, error) {
 // treeSource is znodeReader.readTree or znodeReader.readFinalTree.
 type treeSource func(context.Context) (*zkclient.Tree, error)
 
-func (pl *planner) inspect(ctx context.Context, readTree treeSource) (*inspection, error) {
+func (pl *planner) inspect(ctx context.Context, readTree treeSource) (_ *inspection, err error) {
+	defer func() {
+		if err != nil {
+			err = pl.withIgnoredLocation(err)
+		}
+	}()
 	if err := pl.requireDirs(); err != nil {
 		return nil, err
 	}
@@ -121,6 +126,7 @@ func (pl *planner) inspect(ctx context.Context, readTree treeSource) (*inspectio
 	}
 	pl.blockExposure(in)
 	pl.blockTLSLockouts(in)
+	pl.blockIgnoredLines(ctx, in)
 	return in, nil
 }
 

@@ -23,6 +23,9 @@ type Origin struct {
 	Takeover   takeover.State    // from Sighting, or else from an earlier step
 	// TranslateZooCfg returns the node's settings for entries of a zoo.cfg, and notes on the rest.
 	TranslateZooCfg func(entries map[string]string) (map[string]string, []config.Note, error)
+	// NodeConfig returns the configuration that the adopted node would have with other FileValues and another
+	// Takeover. It lets prepare change the Site that these lead to, which is a copy.
+	NodeConfig func(file map[string]string, t takeover.State, prepare func(*Site)) (config.Config, error)
 }
 
 // Begun reports whether the directories hold the state of a migration.

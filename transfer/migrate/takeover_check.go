@@ -10,6 +10,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/lazyregexp"
 	"github.com/barnabas-mq/barnabas/internal/base/shell"
+	"github.com/barnabas-mq/barnabas/internal/base/textfile"
 	"github.com/barnabas-mq/barnabas/internal/interop/javaconf"
 	"github.com/barnabas-mq/barnabas/transfer/migrate/process"
 	"github.com/barnabas-mq/barnabas/transfer/migrate/takeover"
@@ -46,7 +47,7 @@ func (pl *planner) planTakeover(in *inspection) {
 			"has an unknown main class or names an unreadable file. "+
 			"They may decide retention or access", t.JVM.PID)
 	case !stopped:
-		pl.compareFiles(f)
+		pl.compareFiles(f, in.plan)
 		pl.compareArguments(f)
 		f.warnIfEdited(t.JVM)
 	}
@@ -59,21 +60,26 @@ var protectiveKey = lazyregexp.New(`^(log|offsets)\.(.*retention\.(ms|minutes|ho
 
 // compareFiles accepts an edited copy of the server's file, unless it changes retention or access
 // without an --override that confirms this.
-func (pl *planner) compareFiles(f *Findings) {
+func (pl *planner) compareFiles(f *Findings, p plan) {
 	t := pl.Origin.Takeover
 	if sameFile(t.JVM.File, pl.File) {
 		return
 	}
-	running, err := readProperties(t.JVM.File)
+	running, err := readSettings(t.JVM.File)
+	if errors.Is(err, textfile.ErrEncoding) {
+		f.block("", "%s's own file cannot be compared with %s: %v", pl.oldSystem(), pl.File, err)
+		return
+	}
 	if err != nil || len(running) == 0 {
 		f.warn("make sure that "+pl.File+" has the same settings",
 			"%s runs with %s, which cannot be read", pl.oldSystem(), t.JVM.File)
 		return
 	}
+	pl.undoIgnoredLines(running, p)
 	var protective, others []string
-	for _, key := range differingKeys(lowerKeys(running), pl.Origin.FileValues) {
+	for _, key := range differingKeys(running, pl.Origin.FileValues) {
 		switch {
-		case hasKey(t.Overrides, key), hasKey(pl.Overrides, key), hasKey(pl.record.Overrides, key):
+		case hasKey(t.Overrides, key), pl.isChosen(key):
 		case protectiveKey.MatchString(key):
 			protective = append(protective, key)
 		default:

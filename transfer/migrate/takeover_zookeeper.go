@@ -3,6 +3,7 @@ package migrate
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"net"
 	"slices"
@@ -11,7 +12,9 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/lazyregexp"
 	"github.com/barnabas-mq/barnabas/internal/base/shell"
+	"github.com/barnabas-mq/barnabas/internal/base/textfile"
 	"github.com/barnabas-mq/barnabas/internal/interop/javaconf"
+	"github.com/barnabas-mq/barnabas/transfer/migrate/ignored"
 	"github.com/barnabas-mq/barnabas/transfer/migrate/process"
 	"github.com/barnabas-mq/barnabas/transfer/migrate/takeover"
 )
@@ -37,6 +40,9 @@ type zooKeeperPort struct {
 
 	RequiresCertificates bool `json:"requiresCertificates,omitempty"` // the server did, but the node does not
 }
+
+// file returns the server's zoo.cfg, or "" if it is unknown.
+func (z zooKeeperPort) file() string { return cmp.Or(z.Chosen, z.JVM.File) }
 
 func (z zooKeeperPort) keytab() string {
 	options, _ := javaconf.Options(z.Settings[zooKeeperLoginKey])
@@ -79,25 +85,36 @@ func (pl *planner) planZooKeeperSettings(in *inspection, running takeover.JVM) {
 
 // readZooKeeperPort returns earlier with its settings read again.
 func (pl *planner) readZooKeeperPort(in *inspection, earlier zooKeeperPort) zooKeeperPort {
-	z := zooKeeperPort{JVM: earlier.JVM, Chosen: earlier.Chosen, LeftOut: map[string]string{}}
-	file := cmp.Or(z.Chosen, z.JVM.File)
-	entries := map[string]string{} // the node reads its own zoo.cfg at every start
-	if !pl.ZooKeeperOnly {
-		values, err := readProperties(file)
-		if err != nil || len(values) == 0 {
-			in.findings.warn("run this as root, or pass --zoo-cfg",
-				"%s cannot be read, so changes to ZooKeeper's settings are not taken over", file)
-			return earlier
-		}
-		entries = lowerKeys(values)
+	if pl.ZooKeeperOnly { // the node reads its own zoo.cfg at every start
+		return pl.translateZooKeeperPort(in, earlier, map[string]string{})
 	}
+	entries, err := readSettings(earlier.file())
+	switch {
+	case errors.Is(err, textfile.ErrEncoding):
+		in.findings.block("", "ZooKeeper's settings cannot be taken over: %v", err)
+	case err != nil || len(entries) == 0:
+		in.findings.warn("run this as root, or pass --zoo-cfg",
+			"%s cannot be read, so changes to ZooKeeper's settings are not taken over", earlier.file())
+	default:
+		return pl.translateZooKeeperPort(in, earlier, entries)
+	}
+	return earlier
+}
+
+// translateZooKeeperPort returns earlier with the settings for the entries of a zoo.cfg, which it changes.
+func (pl *planner) translateZooKeeperPort(in *inspection, earlier zooKeeperPort, entries map[string]string) zooKeeperPort {
+	z := zooKeeperPort{JVM: earlier.JVM, Chosen: earlier.Chosen, LeftOut: map[string]string{}}
 	planned := in.plan.Derived[zooKeeperListenerKey]
 	listener := clientAddress(entries, in.plan.Server, planned)
-	pl.removeUnsupported(in, file, entries)
+	pl.removeUnsupported(in, z.file(), entries)
 	addSystemProperties(entries, z.JVM.System)
 	z.RequiresCertificates = requiresCertificates(entries, planned)
-	setDefault(entries, "ticktime", cmp.Or(pl.Properties["ticktime"], defaultTickTime))
-	section := cmp.Or(entries["sasl.serverconfig"], pl.Properties["sasl.serverconfig"], "Server")
+	var ownZooCfg map[string]string // ZooKeeper does not read a broker's file
+	if pl.ZooKeeperOnly {
+		ownZooCfg = pl.Properties
+	}
+	setDefault(entries, "ticktime", cmp.Or(ownZooCfg["ticktime"], defaultTickTime))
+	section := cmp.Or(entries["sasl.serverconfig"], ownZooCfg["sasl.serverconfig"], "Server")
 	for key, value := range entries {
 		switch {
 		case handledElsewhere.MatchString(key), key == "skipacl" && value != "yes": // ZooKeeper accepts no other value
@@ -182,7 +199,7 @@ var (
 // zooCfgKey returns the key of zoo.cfg that is equivalent to one of ZooKeeper's system properties.
 func zooCfgKey(property string) (key string, ok bool) {
 	key, prefixed := strings.CutPrefix(strings.ToLower(property), "zookeeper.")
-	mirrorsKey := prefixed && !fileOnlyKey.MatchString(key)
+	mirrorsKey := prefixed && !fileOnlyKey.MatchString(key) && !ignored.IsMisspelledProperty(property)
 	return key, mirrorsKey || property == "readonlymode.enabled"
 }
 

@@ -51,18 +51,8 @@ func (pl *planner) ensembleChecksExists(ctx context.Context, tree *zkclient.Tree
 	if hasQuota && !hasConfig && !slices.Contains(tree.Unreadable, "/zookeeper/config") {
 		return false, true // that znode came with 3.5
 	}
-	if !tree.Live {
-		return false, false
-	}
-	for _, addr := range pl.ZooKeeper.Addrs {
-		// The ensemble's own dialer is needed for TLS. It comes second, because with SASL it begins a session.
-		for _, dial := range []dialer{zkclient.Dial, pl.ZooKeeper.Dial} {
-			if version := zooKeeperVersion(ctx, dial, addr); version != nil {
-				return checksExists(version), true
-			}
-		}
-	}
-	return false, false
+	version := pl.ensembleVersion(ctx, tree)
+	return checksExists(version), version != nil
 }
 
 func checksExists(version []int) bool {

@@ -45,3 +45,6 @@ func cutName(key string, names ...string) (prefix, rest string) {
 	}
 	return "", key
 }
+
+// NormalizeKey returns the key that a node reads, whatever its case and the spaces around it.
+func NormalizeKey(key string) string { return strings.ToLower(strings.TrimSpace(key)) }

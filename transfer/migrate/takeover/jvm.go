@@ -9,6 +9,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/lazyregexp"
 	"github.com/barnabas-mq/barnabas/internal/base/textfile"
 	"github.com/barnabas-mq/barnabas/internal/interop/javaconf"
+	"github.com/barnabas-mq/barnabas/transfer/migrate/ignored"
 )
 
 // JVM describes how a Kafka or ZooKeeper server was started. It may hold secrets.
@@ -142,8 +143,8 @@ func (j *JVM) readServerArguments(args []string) {
 			pair = args[i]
 		}
 		key, value, _ := strings.Cut(pair, "=")
-		if key != "" {
-			j.Overrides[strings.ToLower(strings.TrimSpace(key))] = strings.TrimSpace(value)
+		if key != "" && ignored.IsSpelledForKafka(key) { // Kafka ignores the others, so the node must not get them
+			j.Overrides[strings.ToLower(key)] = strings.TrimSpace(value)
 		}
 	}
 }

@@ -22,7 +22,7 @@ func TestCommandLine(t *testing.T) {
 	dir := t.TempDir()
 	expectEqual(t, os.WriteFile(filepath.Join(dir, "options"), []byte("# -Dcomment=J\xfcrgen\n-Dfile=\"a b\"\n"), 0o600), nil)
 	args := strings.Fields("/usr/bin/java -Xmx1G -Da=line -Db=line @options -javaagent:x.jar=k=v -cp libs/* kafka.Kafka config/s.properties " +
-		"--override a=1 --override A=2 --override=b=x=y -over c=")
+		"--override a=1 --override a=2 --override A=3 --override=b=x=y -over c=")
 	j, _ := ParseJVM(args, []string{"JAVA_TOOL_OPTIONS=-Da=tool -Dc=tool", "_JAVA_OPTIONS=-Db=last", "KAFKA_OPTS=-Dunused=1"}, dir)
 	expectEqual(t, j.File, filepath.Join(dir, "config/s.properties"))
 	expectEqual(t, j.Overrides, map[string]string{"a": "2", "b": "x=y", "c": ""})
