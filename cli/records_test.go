@@ -70,7 +70,7 @@ func TestJSONRoundTrip(t *testing.T) {
 	b := fakeCluster(t, kfake.SeedTopics(1, "from", "to"))
 	do := runnerFor(t, b)
 	do(`{"timestamp":1700000000000,"keyBase64":"/wo=","value":null,"headers":[{"key":"h","valueBase64":"gA=="},{"key":"","value":null}]}
-		{"timestamp":1700000000001,"key":"","value":"a\r\n"}`, "produce -t from -f json")
+		{"timestamp":1700000000001,"key":"","value":"a\r\n"}`, "produce -t from -f json --timeout 1h") // the timeout ignores old timestamps
 	printed := do("", "consume -t from --from-beginning -e -f json")
 	do(printed, "produce -t to -f json")
 	if got := do("", "consume -t to --from-beginning -e -f json"); got != strings.ReplaceAll(printed, `"from"`, `"to"`) {

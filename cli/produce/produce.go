@@ -121,9 +121,6 @@ func (o produceOptions) options() ([]kgo.Opt, error) {
 	if o.timeout > 0 {
 		opts = append(opts, kgo.RecordDeliveryTimeout(o.timeout))
 	}
-	if o.timeout > 0 && o.line.isJSON() {
-		return nil, cmdline.Usagef("--timeout counts from a record's timestamp, and conflicts with --format json")
-	}
 	return opts, nil
 }
 
@@ -151,14 +148,16 @@ func produce(ctx context.Context, stdin io.Reader, out *output.Printer, o produc
 	if err != nil {
 		return err
 	}
-	cl, err := o.Client(ctx, opts...)
+	if err := o.ping(ctx); err != nil { // fail early, because records are retried indefinitely by default
+		return err
+	}
+	// franz-go takes connections that are closed at once for wrong security settings, and fails the records. After a
+	// successful ping they mean an outage, such as behind a proxy.
+	cl, err := o.Client(ctx, append(opts, kgo.AlwaysRetryEOF())...)
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
-	if err := cl.Ping(ctx); err != nil { // fail early, because records are retried indefinitely by default
-		return fmt.Errorf("no broker is reachable: %w", err)
-	}
 	run := &produceRun{o: o, client: cl, acks: acks, begin: time.Now(), fatal: make(chan struct{})}
 	stop := connect.ReportStalls(out.Stderr, cl, o.topic, true, run.ackWait)
 	hideProgress := output.ShowProgress(out.Stderr, func(d time.Duration) string { return run.line(d, total) })
@@ -206,6 +205,19 @@ func produce(ctx context.Context, stdin io.Reader, out *output.Printer, o produc
 		}
 	}
 	return err
+}
+
+// ping checks the addresses and security settings.
+func (o produceOptions) ping(ctx context.Context) error {
+	cl, err := o.Client(ctx)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	if err := cl.Ping(ctx); err != nil {
+		return fmt.Errorf("no broker is reachable: %w", err)
+	}
+	return nil
 }
 
 // openInputs opens all files before the first line is sent; without files it is standard input.
