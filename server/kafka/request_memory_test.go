@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"bytes"
+	"fmt"
 	"reflect"
 	"strings"
 	"testing"
@@ -115,11 +116,14 @@ func TestBlockedFramesReserveNoMemory(t *testing.T) {
 	f := start(t, func(c *Config) { c.RequestMaxBytes, c.QueuedMaxBytes = listFrames, listFrames })
 	f.meta.mustApply(t, createT())
 	long := fetchOne(12, "t", 0, 3_600_000, 1)
-	long.Rack = strings.Repeat("r", listFrames-1000)
+	for name := range (listFrames - 1000) / (state.MaxText + 10) {
+		long.ForgottenTopics = append(long.ForgottenTopics, kmsg.FetchRequestForgottenTopic{Topic: fmt.Sprintf("%0*d", state.MaxText, name)})
+	}
+	size := len(long.ForgottenTopics) * state.MaxText
 	c := f.dial(t)
 	c.send(long)
 	c.send(long)
-	waitFor(t, func() bool { return f.unanswered.Used() > int64(2*len(long.Rack)) })
+	waitFor(t, func() bool { return f.unanswered.Used() > int64(2*size) })
 	third := frameOf(long, 3)
 	go func() { _, _ = c.c.Write(third) }() // ends with the connection
 	other, large := f.dial(t), batch(t, strings.Repeat("x", 2*transport.SmallFrame))
@@ -128,7 +132,7 @@ func TestBlockedFramesReserveNoMemory(t *testing.T) {
 			t.Fatalf("%+v", got)
 		}
 	}
-	if f.unanswered.Used() > int64(3*len(long.Rack)) {
+	if f.unanswered.Used() > int64(3*size) {
 		t.Error("the third frame was decoded")
 	}
 }

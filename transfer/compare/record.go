@@ -78,7 +78,7 @@ func decodeAsClient(entry []byte) (records []Record, next int64, err error) {
 	if decoded.Err != nil {
 		return nil, 0, decoded.Err
 	}
-	// The library stops at a malformed record without an error.
+	// The library skips a record without an error if its offset is not above that of the previous one.
 	hasCount := entry[MagicAt] == 2 && len(entry) >= recordCountAt+4
 	if hasCount && int64(binary.BigEndian.Uint32(entry[recordCountAt:])) != int64(len(decoded.Records)) {
 		return nil, 0, errors.New("the batch has a malformed record")
