@@ -144,8 +144,13 @@ func resolveMember(req kmsg.Request) {
 	}
 }
 
-// resolve replaces a group ID with the group's name.
-func resolve(group *string) { *group = state.GroupName(textIfShort(*group)) }
+// resolve replaces a group ID with the group's name. An ID whose name would be too long for a request stays as it
+// is, which is no valid name.
+func resolve(group *string) {
+	if name := state.GroupName(textIfShort(*group)); len(name) <= state.MaxText {
+		*group = name
+	}
+}
 
 // resolveNonEmpty is resolve, but leaves a null or empty ID as it is.
 func resolveNonEmpty(group *string) {
