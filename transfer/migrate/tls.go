@@ -115,6 +115,6 @@ func (f *Findings) warnOfEndingSuites(l config.Listener) {
 		return
 	}
 	f.warn("they are insecure; to keep some, append them to the default list in "+listenerOverride(l, "ssl.cipher.suites", offer.Enabled...),
-		ends+", and so every JVM without elliptic curves", l.Name, strings.Join(tlsfiles.InsecureCiphers(), ", "))
+		ends+", as a JVM without elliptic curves does", l.Name, strings.Join(tlsfiles.InsecureCiphers(), ", "))
 	f.warn(upgradeClients, ends, l.Name, unimplementedSuites)
 }
