@@ -12,6 +12,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/connect"
 	"github.com/barnabas-mq/barnabas/internal/base/batch"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
 // allGroups describes all groups with their lag, in steps whose size does not depend on the number of groups.
@@ -46,16 +47,24 @@ type groupLister struct {
 	views             []groupView
 }
 
-// list returns the names of all groups in order.
-func (l *groupLister) list(ctx context.Context) (names []string, err error) {
-	err = l.step(ctx, func(ctx context.Context) (err error) {
-		names, err = listGroupNames(ctx, kadm.NewClient(l.client))
+// list returns the names of all groups in order, including those that have only a separate ZooKeeper side. Each listing
+// is a step of its own, because it visits all groups.
+func (l *groupLister) list(ctx context.Context) (names []string, _ error) {
+	for _, types := range [][]string{nil, {display.ZooKeeperSideType}} {
+		err := l.step(ctx, func(ctx context.Context) error {
+			listed, err := kadm.NewClient(l.client).ListGroupsByType(ctx, types)
+			if err != nil {
+				return fmt.Errorf("list groups: %w", err)
+			}
+			names = append(names, listed.Groups()...)
+			return nil
+		})
 		if err != nil {
-			return fmt.Errorf("list groups: %w", err)
+			return nil, err
 		}
-		return nil
-	})
-	return names, err
+	}
+	slices.Sort(names)
+	return slices.Compact(names), nil
 }
 
 // describe adds groups to l.views, and returns the names of those that were not found.
