@@ -16,7 +16,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/output"
 	"github.com/barnabas-mq/barnabas/cli/throttle"
-	"github.com/barnabas-mq/barnabas/internal/base/batch"
 )
 
 // requestLimit is a barnabas broker's size limit for administrative requests.
@@ -108,9 +107,8 @@ func TestGroupDeletedBeforeItsLagIsReadIsNoError(t *testing.T) {
 
 func TestGroupDeletionReportsItsProgressAfterAFailure(t *testing.T) {
 	c, cl, addr := limitedCluster(t)
-	const nameBytes = 30_000
-	const perRequest = batch.MaxBytes / nameBytes
-	names := createGroups(t, cl, 2*perRequest+1, nameBytes)
+	const perRequest = groupsPerRequest
+	names := createGroups(t, cl, 2*perRequest+1, 8)
 	c.ControlKey(kmsg.FindCoordinator.Int16(), func(request kmsg.Request) (kmsg.Response, error, bool) {
 		c.KeepControl()
 		req := request.(*kmsg.FindCoordinatorRequest)

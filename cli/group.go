@@ -195,7 +195,7 @@ func (a *app) groupDelete() *cobra.Command {
 func deleteGroups(ctx context.Context, adm *kadm.Client, names []string) (out []outcome, err error) {
 	names = slices.Compact(slices.Sorted(slices.Values(names)))
 	results := kadm.DeleteGroupResponses{}
-	for some := range batch.Names(names) {
+	for some := range batch.Split(names, groupWeight) {
 		var got kadm.DeleteGroupResponses
 		got, err = adm.DeleteGroups(ctx, some...)
 		maps.Copy(results, got)

@@ -29,12 +29,16 @@ func newLagClient(like *kgo.Client) (*kgo.Client, error) {
 	return kgo.NewClient(append(slices.Clone(like.Opts()), kgo.ClientID(lag.Client))...)
 }
 
-// groupsPerRequest limits the size of a response with lag.Tag, and the memory that the coordinator needs for it.
+// groupsPerRequest limits the requests that take much work for each group: a response with lag.Tag is large, and each
+// deletion is a metadata command, which a request that timed out would repeat.
 const groupsPerRequest = 100
+
+// groupWeight is the size for batch.Split with which a part has at most groupsPerRequest.
+func groupWeight(name string) int { return max(len(name), batch.MaxBytes/groupsPerRequest) }
 
 // lagBatches yields parts of views for addLags.
 func lagBatches(views []groupView) iter.Seq[[]groupView] {
-	return batch.Split(views, func(v groupView) int { return max(len(v.Name), batch.MaxBytes/groupsPerRequest) })
+	return batch.Split(views, func(v groupView) int { return groupWeight(v.Name) })
 }
 
 // addLags sets the offsets and the lag of groups and of their ZooKeeper sides. cl must be from newLagClient.
