@@ -5,7 +5,7 @@
 // A Run starts and stops the workloads and produces a Verdict. Each workload runs its own
 // goroutines and checks its own history; shared state is in load. Writers stop first, then the
 // topics are read in full, and readers stop once they have caught up. A fault is a detected
-// violation. Labels such as C1 name the checks in docs/guide/chaos-reference.md.
+// violation. Labels such as C1 name the checks in docs/reference/chaos.md.
 //
 // The final read is that full read of a topic, and is the reference for the checks. The ledger collects
 // counts and faults while the clients run. A client's progress is its count of successes; one that stops

@@ -15,7 +15,13 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-var documents = []string{"README.md", "CHANGELOG.md", "SECURITY.md", "CONTRIBUTING.md", "docs/guide/*.md", "docs/*.md", "docs/dev/*.md", "docs/dev/design/*.md"}
+// documents matches the hand-written pages.
+var documents = []string{
+	"README.md", "CHANGELOG.md", "SECURITY.md", "CONTRIBUTING.md", "docs/guide/*.md", "docs/*.md", "docs/dev/*.md", "docs/dev/design/*.md",
+	"docs/reference/backups.md", "docs/reference/chaos.md", "docs/reference/jmx-exporter.md", "docs/reference/lag.md",
+	"docs/reference/legacy-groups.md", "docs/reference/limits.md", "docs/reference/migration.md", "docs/reference/mirrors.md",
+	"docs/reference/permissions.md", "docs/reference/rollback.md",
+}
 
 // forEachSnippet calls fn for each indented code line and each inline code span in the docs.
 func forEachSnippet(t *testing.T, fn func(where, code string, line bool)) {

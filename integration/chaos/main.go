@@ -5,7 +5,7 @@
 // play.go resolves each event to steps, which the injector begins and ends. A watcher records the
 // timeline, an inspection compares the nodes afterwards, and checks.go sorts all findings into the rows
 // of the report. comparison.go runs one plan on several backends.
-// Labels such as C13 and S01 refer to docs/guide/chaos-reference.md.
+// Labels such as C13 and S01 refer to docs/reference/chaos.md.
 //
 // Each step has a goroutine, and claims the process, disk or clock that it changes. A seed reproduces
 // the plan, but not the timing of the cluster.

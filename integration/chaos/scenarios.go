@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// builtIn holds the scenarios that docs/guide/chaos-reference.md names.
+// builtIn holds the scenarios that docs/reference/chaos.md names.
 //
 //go:embed scenarios/*.yaml
 var builtIn embed.FS

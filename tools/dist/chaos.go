@@ -13,7 +13,7 @@ const chaosPackage = "./integration/chaos"
 // chaosFiles matches the files of the chaos download. They keep their paths, so that the guide's commands
 // and the runner's lookups are those of a clone.
 var chaosFiles = []string{
-	"LICENSE", "docs/guide/chaos-testing.md", "docs/guide/chaos-reference.md",
+	"LICENSE", "docs/guide/chaos-testing.md", "docs/reference/chaos.md",
 	"integration/chaos/examples/*.*", "integration/chaos/comparisons/*", "internal/testtool/logging/*/*",
 	"tools/fetch.sh", "tools/requirements.txt", "tools/maven/kafka-0.8.2.2.xml", "tools/maven/kafka-1.1.1.xml", "tools/maven/kafka-4.4.xml",
 }

@@ -3,7 +3,7 @@
 //
 // Checkers are pure functions of Records that return a Fault per violation, and each is tested with
 // an injected violation. History and Received are safe for concurrent use. Labels such as C1 name
-// the checks in docs/guide/chaos-reference.md.
+// the checks in docs/reference/chaos.md.
 package check
 
 import (

@@ -1,5 +1,5 @@
 // Package audit has the checks and the disk faults that `make chaos` and `make simulate` share.
-// Labels such as C17 name the checks in docs/guide/chaos-reference.md.
+// Labels such as C17 name the checks in docs/reference/chaos.md.
 package audit
 
 import (

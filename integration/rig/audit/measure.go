@@ -15,7 +15,7 @@ type Quantity struct {
 // LongWait is the wait from which a partition counts for DelayedPartitions.
 const LongWait = 20 * time.Second
 
-// The quantities. docs/guide/chaos-reference.md lists their limits.
+// The quantities. docs/reference/chaos.md lists their limits.
 var (
 	FailedSends       = Quantity{"failed sends", 2, 20}
 	LostRecords       = Quantity{"lost records", 2, 10}

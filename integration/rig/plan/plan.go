@@ -1,6 +1,6 @@
 // Package plan defines the file format and the fault table that `make chaos` and `make simulate` share.
 // A plan describes a cluster, its topics and applications, and timed events. The package runs nothing.
-// docs/guide/chaos-reference.md documents the format.
+// docs/reference/chaos.md documents the format.
 //
 // An event is a fault or an operation, of a kind that Faults defines. An episode is a group of events, after
 // which the cluster must recover. A trigger is a step of a protocol for which an event of the simulator can

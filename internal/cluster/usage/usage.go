@@ -1,6 +1,6 @@
 // Package usage describes resources that all clients share, and attributes them to applications.
 // An application is recognized by the Pattern of the names that it chooses. A Cleanup deletes the unused metadata
-// that one has left behind. The package is pure. See docs/guide/limits.md.
+// that one has left behind. The package is pure. See docs/reference/limits.md.
 package usage
 
 import (
