@@ -24,15 +24,13 @@ func (c *conn) listImplied(t Tree, path string) (stat ztree.Stat, implied bool) 
 	return stat, implied
 }
 
-// dirToStore returns the implied directory that the client has listed, and that w needs.
-//
-// The directory will be open. A child with another ACL therefore gets NONODE instead, upon which the client's
-// library creates the parent with the ACL of its choice.
+// dirToStore returns the implied directory that the client has listed, and that w needs. The directory will be
+// open whatever the ACL of its first child, so that it locks nobody out.
 func (c *conn) dirToStore(t Tree, w *Write) (dir string, needed bool) {
-	switch {
-	case w.Op == jute.OpCreate && slices.Equal(w.ACL, jute.OpenACL):
+	switch w.Op {
+	case jute.OpCreate:
 		dir = ztree.Parent(w.Path)
-	case w.Op == jute.OpSetData, w.Op == jute.OpSetACL:
+	case jute.OpSetData, jute.OpSetACL:
 		dir = w.Path
 	}
 	if !slices.Contains(c.listedDirs, dir) {

@@ -141,6 +141,9 @@ func TestImpliedDirectoryGetsTheACLThatItsCreatorChooses(t *testing.T) {
 	}
 	for name, creator := range creators {
 		for _, listsFirst := range []bool{false, true} {
+			if listsFirst && name == "as the parent of a private child" {
+				continue // it sends the requests of TestPrivateMemberThatListedFirstLocksNobodyOut
+			}
 			t.Run(fmt.Sprintf("%s, lists first: %t", name, listsFirst), func(t *testing.T) {
 				f, c := newKafkaGroup(t)
 				c.addDigest("app:secret")
@@ -159,6 +162,16 @@ func TestImpliedDirectoryGetsTheACLThatItsCreatorChooses(t *testing.T) {
 			})
 		}
 	}
+}
+
+// In ZooKeeper the listing fails, and the member then creates an open directory.
+func TestPrivateMemberThatListedFirstLocksNobodyOut(t *testing.T) {
+	f, c := newKafkaGroup(t)
+	c.addDigest("app:secret")
+	c.wantImplied(true, "/consumers/g")
+	c.must(jute.OpCreate, createWith("/consumers/g/ids/a", []jute.ACL{{Perms: jute.PermAll, Scheme: "auth"}}))
+	_, addr := serve(t, f.backend(t), nil)
+	session(t, addr).must(jute.OpCreate, createReq("/consumers/g/ids/b", nil, 0))
 }
 
 func TestGroupsThatZooKeeperWouldHaveGetNoExtraZnodes(t *testing.T) {
