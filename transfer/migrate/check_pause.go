@@ -51,8 +51,8 @@ func (ch *checker) forecastPause(in *inspection, findings *Findings) PauseForeca
 	if len(forecast.IdleGroups) > 0 {
 		list := shell.Barnabas("migrate check").With("--config", ch.File).With("--idle-groups", "AGE")
 		remedy = fmt.Sprintf("to shorten it, delete the longest idle groups first, which loses their offsets. "+
-			"Choose an AGE from the table, run `%s > idle.txt`, review the file, "+
-			"and run `zookeeper-shell.sh HOST:PORT < idle.txt` without a chroot", list)
+			"Choose an AGE from the table, save the output of %s as idle.txt, review the file, "+
+			"and run `zookeeper-shell.sh HOST:PORT < idle.txt` without a chroot", list.Code())
 	}
 	if causes.total() > DefaultMaxPause {
 		remedy += ". Otherwise `migrate switch` refuses unless it gets a limit such as " + causes.sufficientLimit()
