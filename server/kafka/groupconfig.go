@@ -128,7 +128,11 @@ func (h *configHandlers) describeGroup(
 	req *kmsg.DescribeConfigsRequest,
 	r *kmsg.DescribeConfigsRequestResource,
 ) ([]kmsg.DescribeConfigsResponseResourceConfig, *fault) {
-	if f := configKinds[kmsg.ConfigResourceTypeGroupConfig].exists(v, r.ResourceName); f != nil {
+	name := r.ResourceName
+	if _, isListed := v.Group(name); !isListed && state.GroupID(name) == "" {
+		name = "" // no tool has found it in a listing, so it gets Kafka's error
+	}
+	if f := configKinds[kmsg.ConfigResourceTypeGroupConfig].exists(v, name); f != nil {
 		return nil, f
 	}
 	sources := v.GroupSources(r.ResourceName, h.cfg.ID, h.cfg.Static)

@@ -75,15 +75,17 @@ func (c *call) resolveGroups(req kmsg.Request) {
 		resolveNonEmpty(&req.GroupID)
 	case *kmsg.DeleteShareGroupOffsetsRequest:
 		resolveNonEmpty(&req.GroupID)
-	case *kmsg.ConsumerGroupDescribeRequest:
-		c.resolveEchoed(resolveNonEmpty, req.Groups)
+	case *kmsg.ConsumerGroupDescribeRequest: // Kafka 4.4 refuses the empty ID, which fails a tool that describes all groups
+		c.resolveEchoed(resolve, req.Groups)
 	case *kmsg.ShareGroupDescribeRequest:
 		c.resolveEchoed(resolveNonEmpty, req.GroupIDs)
 	case *kmsg.StreamsGroupDescribeRequest:
 		c.resolveEchoed(resolveNonEmpty, req.Groups)
 	case *kmsg.DescribeConfigsRequest:
 		for i := range req.Resources {
-			c.resolveResource(req.Resources[i].ResourceType, &req.Resources[i].ResourceName)
+			if r := &req.Resources[i]; r.ResourceType == kmsg.ConfigResourceTypeGroupConfig {
+				c.resolveOneEchoed(resolve, &r.ResourceName) // such a tool also asks for the settings of all groups
+			}
 		}
 	case *kmsg.AlterConfigsRequest:
 		for i := range req.Resources {

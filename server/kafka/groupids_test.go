@@ -79,19 +79,34 @@ func TestEmptyGroupIDIsRefusedWhereKafkaRefusesIt(t *testing.T) {
 	join := joinRequest(2, "", nil)
 	join.Group = ""
 	deletionCode, _ := deleteOffset(c, "", "t")
-	describe := &kmsg.ConsumerGroupDescribeRequest{Groups: []string{""}}
 	for api, code := range map[string]int16{
-		"OffsetCommit v0":       commitTo(c, 0, "", 6),
-		"OffsetDelete":          deletionCode,
-		"JoinGroup":             roundTrip[*kmsg.JoinGroupResponse](c, join).ErrorCode,
-		"SyncGroup":             roundTrip[*kmsg.SyncGroupResponse](c, &kmsg.SyncGroupRequest{}).ErrorCode,
-		"Heartbeat":             roundTrip[*kmsg.HeartbeatResponse](c, &kmsg.HeartbeatRequest{}).ErrorCode,
-		"LeaveGroup":            roundTrip[*kmsg.LeaveGroupResponse](c, &kmsg.LeaveGroupRequest{}).ErrorCode,
-		"ConsumerGroupDescribe": roundTrip[*kmsg.ConsumerGroupDescribeResponse](c, describe).Groups[0].ErrorCode,
+		"OffsetCommit v0": commitTo(c, 0, "", 6),
+		"OffsetDelete":    deletionCode,
+		"JoinGroup":       roundTrip[*kmsg.JoinGroupResponse](c, join).ErrorCode,
+		"SyncGroup":       roundTrip[*kmsg.SyncGroupResponse](c, &kmsg.SyncGroupRequest{}).ErrorCode,
+		"Heartbeat":       roundTrip[*kmsg.HeartbeatResponse](c, &kmsg.HeartbeatRequest{}).ErrorCode,
+		"LeaveGroup":      roundTrip[*kmsg.LeaveGroupResponse](c, &kmsg.LeaveGroupRequest{}).ErrorCode,
 	} {
 		if code != kerr.InvalidGroupID.Code {
 			t.Errorf("%s: error %d", api, code)
 		}
+	}
+}
+
+// A tool that describes every listed group fails for all of them at any other error.
+func TestToolsCanDescribeTheEmptyGroupID(t *testing.T) {
+	_, c := startWithTopicT(t, nil)
+	settings := &kmsg.DescribeConfigsRequest{Version: 4, Resources: []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeGroupConfig}}}
+	if r := roundTrip[*kmsg.DescribeConfigsResponse](c, settings).Resources[0]; r.ErrorCode != kerr.InvalidRequest.Code {
+		t.Errorf("DescribeConfigs before the first commit: %+v", r)
+	}
+	commitTo(c, 2, "", 5)
+	g := roundTrip[*kmsg.ConsumerGroupDescribeResponse](c, &kmsg.ConsumerGroupDescribeRequest{Groups: []string{""}}).Groups[0]
+	if g.Group != "" || g.ErrorCode != kerr.GroupIDNotFound.Code { // the tool then sends DescribeGroups
+		t.Errorf("ConsumerGroupDescribe: %+v", g)
+	}
+	if r := roundTrip[*kmsg.DescribeConfigsResponse](c, settings).Resources[0]; r.ResourceName != "" || r.ErrorCode != 0 {
+		t.Errorf("DescribeConfigs: %+v", r)
 	}
 }
 
