@@ -46,10 +46,10 @@ func (c *Codecs) unlz4(magic int8, src []byte) ([]byte, error) {
 	return c.readAll(r)
 }
 
-// lz4Levels are the fast compressor and the nine levels of the high-compression one.
+// lz4Levels are the fast compressor and the four highest levels of the C library, from its default for high
+// compression on. The Go library's own numbered levels compress some data far worse.
 var lz4Levels = [...]lz4.CompressionLevel{
-	lz4.Fast, lz4.Level1, lz4.Level2, lz4.Level3, lz4.Level4,
-	lz4.Level5, lz4.Level6, lz4.Level7, lz4.Level8, lz4.Level9,
+	lz4.Fast, lz4.CCompatLevel9, lz4.CCompatLevel10, lz4.CCompatLevel11, lz4.CCompatLevel12,
 }
 
 // lz4LevelIndex maps Kafka's levels, 1 to 17, to lz4Levels. Kafka uses the fast compressor at its default level, 9.
@@ -57,7 +57,7 @@ func lz4LevelIndex(level int) int {
 	if level <= defaultLevel || level == 9 {
 		return 0
 	}
-	return min((level+1)/2, len(lz4Levels)-1)
+	return min(max(level, 9), 12) - 8
 }
 
 // lz4 packs as Kafka's KafkaLZ4BlockOutputStream does: independent blocks of 64 KiB, no checksums but the header's.

@@ -103,3 +103,23 @@ func TestOldMessageFormatsGetTheTopicCodec(t *testing.T) {
 		}
 	}
 }
+
+// The numbered levels of the library find few of the long matches in such text.
+func TestHigherLZ4LevelsCompressTextOfFewSymbols(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 1))
+	var text []byte
+	for len(text) < 64<<10 {
+		text = append(text, []string{"true, ", "false, "}[r.IntN(2)]...)
+	}
+	c := NewCodecs(0)
+	size := func(level int) int {
+		packed, err := c.lz4(nil, level, 2, text)
+		must(t, err)
+		return len(packed)
+	}
+	for _, level := range []int{1, 8, 10, 12, 17} {
+		if got, fast := size(level), size(9); got > fast/3 {
+			t.Errorf("level %d gives %d bytes, and the fast compressor %d", level, got, fast)
+		}
+	}
+}

@@ -40,7 +40,7 @@ var (
 	CompressionLZ4Level = topic(Definition{
 		Name: "compression.lz4.level", Broker: "compression.lz4.level", Since: "3.8",
 		Type: Int, Default: "9", Valid: Within(1, 17),
-		Help:  "Compression level used when compression.type is lz4. 9 selects the fast compressor.",
+		Help:  "Compression level used when compression.type is lz4. 9 selects the fast compressor. Levels 1 to 8 are equal, and so are 12 to 17.",
 		Kafka: "Levels other than 9 map to nine encoder levels.",
 		File: File{
 			Help: "Compression level when compression.type is lz4.",

@@ -66,7 +66,7 @@ func Strongest(magic, codec int8, values ...[]byte) []byte {
 		out.Write(s2.EncodeSnappyBetter(nil, inner))
 	case 3:
 		w := lz4.NewWriter(&out)
-		_ = w.Apply(lz4.BlockSizeOption(lz4.Block64Kb), lz4.ChecksumOption(false), lz4.CompressionLevelOption(lz4.Level9))
+		_ = w.Apply(lz4.BlockSizeOption(lz4.Block64Kb), lz4.ChecksumOption(false), lz4.CompressionLevelOption(lz4.CCompatLevel12))
 		_, _ = w.Write(inner)
 		_ = w.Close()
 	}
