@@ -164,11 +164,9 @@ func (imp *importer) adopt(ctx context.Context) (*ImportReport, error) {
 func (imp *importer) finishImport(ctx context.Context, in *inspection) (stats kafkalog.Stats, err error) {
 	offer := adoptionOffer{Cluster: in.cluster, Properties: imp.Properties, File: imp.Origin.FileValues}
 	options := imp.importOptions(in)
-	if imp.frozen {
-		options.LogStarts, err = imp.gate().LogStarts()
-		if err != nil {
-			return stats, err
-		}
+	options.LogStarts, err = imp.gate().LogStarts()
+	if err != nil {
+		return stats, err
 	}
 	offer.Logs, stats, err = kafkalog.Finish(ctx, imp.dirs(), in.cluster.TopicIDs(), options)
 	if err != nil {
@@ -280,6 +278,9 @@ func (imp *importer) storePlan(p plan) error {
 	}
 	stale = append(stale, imp.onAllDisks(kafkalog.ProgressDir, rehearsalDir, proposalFile)...)
 	stale = append(stale, imp.gate().Marker())
+	if !imp.frozen { // otherwise the agent has just written it
+		stale = append(stale, imp.gate().LogStartsFile())
+	}
 	stale = append(stale, imp.provisionalData()...)
 	if err := removeAll(stale); err != nil {
 		return err

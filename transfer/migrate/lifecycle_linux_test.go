@@ -100,6 +100,32 @@ func TestSwitchAdoptsBesideAFrozenKafkaWithoutFencingIt(t *testing.T) {
 	expectFences(t, h, false)
 }
 
+// The log starts that an aborted switch has left may belong to a topic that has been created again.
+func TestOnlyTheSwitchAndItsVerificationUseReportedLogStarts(t *testing.T) {
+	for _, frozen := range []bool{true, false} {
+		h, _ := loneBroker(t)
+		_, err := h.Prepare(t.Context(), 0)
+		noError(t, err)
+		putFile(t, `[{"Partition":{"Topic":"a","Partition":0},"Offset":1}]`, h.gate().LogStartsFile())
+		want := int64(0)
+		if frozen {
+			want = 1
+			noError(t, os.Mkdir(filepath.Join(h.disks[0].source, "barnabas_switch_in_progress"), 0o755))
+			err = h.SwitchStep(t.Context(), switchover.StepAdopt, 0, 0, io.Discard)
+		} else {
+			_, err = h.Adopt(t.Context())
+		}
+		noError(t, err)
+		dirs, err := h.openKafkaLogs()
+		noError(t, err)
+		source, err := dirs.Log("a-0", nil)
+		noError(t, err)
+		bounds, err := source.Bounds(t.Context())
+		noError(t, err)
+		expectEqual(t, bounds.Start, want)
+	}
+}
+
 func TestSwitchImportsTwiceAndRequiresItsOwnEnsemble(t *testing.T) {
 	h, z := loneBroker(t)
 	registerRunningBroker(t, z)

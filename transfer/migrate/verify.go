@@ -123,9 +123,22 @@ func (v *verification) readKafka(ctx context.Context) (err error) {
 	excluded := func(topic string) bool { return slices.Contains(v.record.ExcludedTopics, topic) }
 	v.kafka, err = original.ParseZnodes(tree, strings.TrimSuffix(v.record.Chroot, "/"), excluded)
 	if err == nil {
-		v.files, err = original.OpenDirs(v.logDirs())
+		v.files, err = v.openKafkaLogs()
 	}
 	return err
+}
+
+// openKafkaLogs opens Kafka's files with the log start offsets that the adoption has used.
+func (s *Site) openKafkaLogs() (original.Dirs, error) {
+	dirs, err := original.OpenDirs(s.logDirs())
+	if err != nil {
+		return nil, err
+	}
+	starts, err := s.gate().LogStarts()
+	for tp, start := range starts {
+		dirs.RaiseStart(fmt.Sprint(tp.Topic, "-", tp.Partition), int64(start))
+	}
+	return dirs, err
 }
 
 func (v *verification) readInitial() error {

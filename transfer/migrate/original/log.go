@@ -51,6 +51,14 @@ func OpenDirs(paths []string) (dirs Dirs, err error) {
 	return dirs, nil
 }
 
+// RaiseStart records a log start offset that Kafka had reached for the replica with a name such as orders-0, but
+// may not have saved.
+func (dirs Dirs) RaiseStart(name string, start int64) {
+	for _, d := range dirs {
+		d.starts[name] = max(d.starts[name], start)
+	}
+}
+
 func readCheckpoint(file string) (map[string]int64, error) {
 	data, err := os.ReadFile(file)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

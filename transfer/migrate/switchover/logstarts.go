@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 	"github.com/barnabas-mq/barnabas/transfer/kafkalog"
 )
 
@@ -110,31 +111,32 @@ func earliestOffsetsRequest(metadata *kmsg.MetadataResponse, broker id.BrokerID)
 	return request
 }
 
-func (g Gate) logStartsFile() string { return filepath.Join(g.Work, "switch.log-starts") }
+// LogStartsFile returns the path of the file that LogStarts reads.
+func (g Gate) LogStartsFile() string { return filepath.Join(g.Work, "switch.log-starts") }
 
-// storeLogStarts replaces those of an earlier attempt. They need not be durable, because a crash aborts the pause.
+// storeLogStarts replaces those of an earlier attempt. They are durable, because `migrate verify` needs them later.
 func (g Gate) storeLogStarts(starts []logStart) error {
-	err := ignore(os.Remove(g.logStartsFile()), fs.ErrNotExist)
+	err := ignore(os.Remove(g.LogStartsFile()), fs.ErrNotExist)
 	if err != nil || len(starts) == 0 {
 		return err
 	}
 	// Kafka's user owns the directory and reads the file. O_EXCL follows no symbolic link.
-	f, err := os.OpenFile(g.logStartsFile(), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
+	f, err := os.OpenFile(g.LogStartsFile(), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
 	if err != nil {
 		return err
 	}
-	return errors.Join(f.Chmod(0o644), json.NewEncoder(f).Encode(starts), f.Close())
+	return errors.Join(f.Chmod(0o644), json.NewEncoder(f).Encode(starts), f.Sync(), f.Close(), vfs.OS().SyncDir(g.Work))
 }
 
-// LogStarts returns the log start offsets that the frozen Kafka has reported in this pause.
+// LogStarts returns the log start offsets that Kafka has reported before its freeze, if it has.
 func (g Gate) LogStarts() (map[id.TopicPartition]id.Offset, error) {
-	data, err := os.ReadFile(g.logStartsFile())
+	data, err := os.ReadFile(g.LogStartsFile())
 	if err != nil {
 		return nil, ignore(err, fs.ErrNotExist)
 	}
 	var starts []logStart
 	if err := json.Unmarshal(data, &starts); err != nil {
-		return nil, fmt.Errorf("%s: %w", g.logStartsFile(), err)
+		return nil, fmt.Errorf("%s: %w", g.LogStartsFile(), err)
 	}
 	offsets := make(map[id.TopicPartition]id.Offset, len(starts))
 	for _, s := range starts {
