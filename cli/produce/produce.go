@@ -217,7 +217,7 @@ func (o produceOptions) ping(ctx context.Context) error {
 	if err := cl.Ping(ctx); err != nil {
 		return fmt.Errorf("no broker is reachable: %w", err)
 	}
-	return nil
+	return checkAdvertised(ctx, cl)
 }
 
 // openInputs opens all files before the first line is sent; without files it is standard input.
