@@ -11,21 +11,28 @@ import (
 // that it can be listed (ztree/implied.go). A client that creates a directory only after a listing has failed is
 // misled by that, so the server creates it for such a client.
 
-// maxListedDirs bounds conn.listedDirs, because a monitor lists the directories of every group.
+// maxListedDirs bounds conn.listedDirs and conn.refusedDirs, because a monitor lists the directories of every group.
 const maxListedDirs = 64
+
+// withDir adds a directory to one of those lists, and drops the oldest if it is full.
+func withDir(dirs []string, path string) []string {
+	if slices.Contains(dirs, path) {
+		return dirs
+	}
+	return append(dirs[max(0, len(dirs)+1-maxListedDirs):], path)
+}
 
 // listImplied returns the Stat of the implied directory at path, and records that the client has listed it.
 // Only drain may call it.
 func (c *conn) listImplied(t Tree, path string) (stat ztree.Stat, implied bool) {
 	stat, implied = t.ImpliedDir(path)
-	if implied && !slices.Contains(c.listedDirs, path) {
-		c.listedDirs = append(c.listedDirs[max(0, len(c.listedDirs)+1-maxListedDirs):], path)
+	if implied {
+		c.listedDirs = withDir(c.listedDirs, path)
 	}
 	return stat, implied
 }
 
-// dirToStore returns the implied directory that the client has listed, and that w needs. The directory will be
-// open whatever the ACL of its first child, so that it locks nobody out.
+// dirToStore returns the implied directory that the client has listed, and that w needs.
 func (c *conn) dirToStore(t Tree, w *Write) (dir string, needed bool) {
 	switch w.Op {
 	case jute.OpCreate:
@@ -43,15 +50,24 @@ func (c *conn) dirToStore(t Tree, w *Write) (dir string, needed bool) {
 // storeImpliedDirs creates the implied directories that the writes of a request need (dirToStore). It returns
 // false if the connection closed.
 //
+// The directory is open, so that it locks nobody out. A child with another ACL first gets NONODE, upon which most
+// libraries create the parent with the ACL of their choice. Only a client that tries again without it gets an open one.
+//
 // If a creation is refused, either another client was faster, or the request is about to fail by itself.
 func (c *conn) storeImpliedDirs(r request, ws ...Write) bool {
 	created := map[string]bool{} // by the request itself, which must not find them stored
+	refusedBefore := c.refusedDirs
 	for _, w := range ws {
 		if w.Op == jute.OpCreate {
 			created[w.Path] = true
 		}
 		path, needed := c.dirToStore(c.s.published(), &w)
 		if !needed || created[path] {
+			continue
+		}
+		isPrivateChild := w.Op == jute.OpCreate && !slices.Equal(w.ACL, jute.OpenACL)
+		if isPrivateChild && !slices.Contains(refusedBefore, path) {
+			c.refusedDirs = withDir(c.refusedDirs, path)
 			continue
 		}
 		dir := Write{Op: jute.OpCreate, Path: path, ACL: jute.OpenACL}

@@ -141,9 +141,6 @@ func TestImpliedDirectoryGetsTheACLThatItsCreatorChooses(t *testing.T) {
 	}
 	for name, creator := range creators {
 		for _, listsFirst := range []bool{false, true} {
-			if listsFirst && name == "as the parent of a private child" {
-				continue // it sends the requests of TestPrivateMemberThatListedFirstLocksNobodyOut
-			}
 			t.Run(fmt.Sprintf("%s, lists first: %t", name, listsFirst), func(t *testing.T) {
 				f, c := newKafkaGroup(t)
 				c.addDigest("app:secret")
@@ -169,7 +166,9 @@ func TestPrivateMemberThatListedFirstLocksNobodyOut(t *testing.T) {
 	f, c := newKafkaGroup(t)
 	c.addDigest("app:secret")
 	c.wantImplied(true, "/consumers/g")
-	c.must(jute.OpCreate, createWith("/consumers/g/ids/a", []jute.ACL{{Perms: jute.PermAll, Scheme: "auth"}}))
+	register := createWith("/consumers/g/ids/a", []jute.ACL{{Perms: jute.PermAll, Scheme: "auth"}})
+	c.want(jute.NoNode, jute.OpCreate, register) // a library may now create a private parent
+	c.must(jute.OpCreate, register)
 	_, addr := serve(t, f.backend(t), nil)
 	session(t, addr).must(jute.OpCreate, createReq("/consumers/g/ids/b", nil, 0))
 }
