@@ -295,17 +295,18 @@ var errBehind = errors.New("local metadata is older than the exported offsets")
 
 // compare reads one of the topic's partitions, and adds to w the records that make it match the view.
 func (e *Exporter) compare(ctx context.Context, w *writer, number, partitions int32) error {
-	exported := map[key]string{}
+	// By encoded key, because a node of 0.11.0 writes the alias of a group, which decodes like its ID.
+	exported := map[string]string{}
 	covered := id.Index(0)
 	err := e.cfg.Log.Read(ctx, number, func(r Record) {
 		covered = max(covered, r.Index)
-		k, ok := decodeKey(r.Key)
+		_, ok := decodeKey(r.Key)
 		switch {
 		case !ok:
 		case r.Value == nil:
-			delete(exported, k)
+			delete(exported, string(r.Key))
 		default:
-			exported[k] = string(r.Value)
+			exported[string(r.Key)] = string(r.Value)
 		}
 	})
 	if err != nil {
@@ -324,8 +325,9 @@ func (e *Exporter) compare(ctx context.Context, w *writer, number, partitions in
 		if partitionOfGroup(row.Name, partitions) == number {
 			keysOf(w.v, row, func(k key) {
 				b, known := value(w.v, k, e.cfg.Format)
-				old, isExported := exported[k]
-				delete(exported, k)
+				encoded := string(k.encode())
+				old, isExported := exported[encoded]
+				delete(exported, encoded)
 				needsTombstone := b == nil && isExported
 				needsValue := b != nil && (!isExported || string(b) != old)
 				if known && (needsTombstone || needsValue) {
@@ -335,8 +337,8 @@ func (e *Exporter) compare(ctx context.Context, w *writer, number, partitions in
 		}
 		return true
 	})
-	for k := range exported { // the view no longer has these
-		w.add(number, k, nil)
+	for encoded := range exported { // the view no longer has these
+		w.byPartition[number] = append(w.byPartition[number], Record{Key: []byte(encoded), Index: w.v.Index()})
 	}
 	return nil
 }

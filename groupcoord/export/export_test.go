@@ -505,6 +505,28 @@ func TestGroupWithAnAliasIsExportedUnderItsID(t *testing.T) {
 	})
 }
 
+func TestAliasThatAnOlderNodeHasExportedGetsATombstone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newFakeCluster(t)
+		defer w.stop()
+		alias := state.GroupName("")
+		w.commit(alias, "t", 0, 1)
+		w.createTopic()
+		stale := (&kmsg.OffsetCommitKey{Version: offsetKeyVersion, Group: alias, Topic: "t"}).AppendTo(nil)
+		p := PartitionOf(alias, parts)
+		w.log[p] = append(w.log[p], Record{Key: stale, Value: []byte("old")})
+		w.start(1)
+		w.start(2)
+		synctest.Wait()
+		time.Sleep(time.Minute)
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if !slices.ContainsFunc(w.log[p], func(r Record) bool { return string(r.Key) == string(stale) && r.Value == nil }) {
+			t.Errorf("partition %d has %v", p, w.log[p])
+		}
+	})
+}
+
 // Kafka writes GroupMetadata records only for classic groups.
 func TestShareGroupsAreNotExported(t *testing.T) {
 	w := &fakeCluster{t: t, s: state.New()}
