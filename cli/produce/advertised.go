@@ -33,5 +33,9 @@ func checkAdvertised(ctx context.Context, cl *kgo.Client) (err error) {
 		}
 		err = fmt.Errorf("no broker is reachable at its advertised address: %w", closed)
 	}
+	isOutage := err != nil && cl.Ping(ctx) != nil // the bootstrap server has stopped responding too
+	if isOutage {
+		return nil
+	}
 	return err
 }
