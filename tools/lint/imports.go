@@ -26,7 +26,12 @@ const (
 	testSupport = "internal/testtool"
 	// productLayer is the index of the highest layer whose code is released.
 	productLayer = 2
+	// verifier reads Kafka's files for `migrate verify`. A fault that it shared with the importer would go unnoticed.
+	verifier = "transfer/migrate/original"
 )
+
+// importer has the packages that convert Kafka's files in a migration.
+var importer = []string{"transfer/kafkalog", "transfer/kafkameta"}
 
 // Imports reports the imports against the order of Layers, and the packages outside every layer.
 func Imports(t *Tree) []Fault {
@@ -65,6 +70,8 @@ func forbidden(f File, path string) string {
 		if !f.Test && from >= productLayer {
 			return "the product must not import " + dir + ", which is for tests"
 		}
+	case f.Dir == verifier && !f.Test && slices.Contains(importer, dir):
+		return verifier + " must not import " + dir + ", whose results it verifies"
 	case to < from:
 		return fromFolder + " must not import " + dir + ", which is in a higher layer: declare an interface, or move what both need down"
 	case to == from && toFolder != fromFolder && !f.Test:

@@ -90,6 +90,7 @@ func TestForbiddenImportsAreReported(t *testing.T) {
 		{"cmd/barnabas/a.go", Module + "/internal/testtool", "is for tests"},
 		{"internal/testtool/a.go", Module + "/internal/interop/jute", "the tests of every layer use it"},
 		{"server/a_test.go", "testing/synctest", "use internal/testtool/synctest"},
+		{"transfer/migrate/original/a.go", Module + "/transfer/kafkalog", "whose results it verifies"},
 		{"cellar/a.go", "fmt", "belongs to no layer"},
 		{"internal/cellar/a.go", "fmt", "belongs to no layer"},
 	} {
@@ -107,6 +108,9 @@ func TestAllowedImportsPass(t *testing.T) {
 		{"server/kafka/a.go", "github.com/twmb/franz-go/pkg/kmsg"},
 		{"server/node/a.go", Module + "/server/kafka"},
 		{"zkcompat/a_test.go", Module + "/groupcoord"},
+		{"transfer/migrate/a.go", Module + "/transfer/kafkalog"},
+		{"transfer/migrate/original/a.go", Module + "/transfer/compare"},
+		{"transfer/migrate/original/a_test.go", Module + "/transfer/kafkalog"},
 		{"internal/base/clock/a_test.go", Module + "/internal/testtool/synctest"},
 		{"integration/chaos/a.go", Module + "/internal/testtool"},
 		{"internal/testtool/memnet/a.go", Module + "/internal/base/netconn"},
