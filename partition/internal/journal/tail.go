@@ -28,11 +28,8 @@ type tail struct {
 	modified struct{ shown, actual int64 }
 }
 
-// add appends data at the segment's end. It returns false if the cache is full.
-func (t *tail) add(data []byte, position int64) bool {
-	if pool := MemoryUsage(); pool.Used+int64(len(data)) > pool.Size {
-		return false
-	}
+// add appends data at the segment's end.
+func (t *tail) add(data []byte, position int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.start == t.end {
@@ -48,7 +45,6 @@ func (t *tail) add(data []byte, position int64) bool {
 		t.end += int64(n)
 	}
 	t.appendedAt = time.Now()
-	return true
 }
 
 // locate returns the index in pages, and the offset in that page, of a position of the segment. The caller holds mu.

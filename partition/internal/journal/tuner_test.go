@@ -11,7 +11,7 @@ import (
 // arbitraryAdvisor ignores the question. Journal.mu guards it.
 type arbitraryAdvisor struct{ *rand.Rand }
 
-func (a arbitraryAdvisor) cachesLocked(int, int) bool          { return a.IntN(2) == 0 }
+func (a arbitraryAdvisor) cachesLocked(int, int64, int) bool   { return a.IntN(2) == 0 }
 func (a arbitraryAdvisor) journalsLocked(int) bool             { return a.IntN(5) > 0 }
 func (a arbitraryAdvisor) awaitsRationLocked(int64, bool) bool { return a.IntN(4) == 0 }
 func (a arbitraryAdvisor) awaitsNextFrameLocked(int) bool      { return a.IntN(4) == 0 }
