@@ -18,7 +18,8 @@ type kafkaOffsets struct {
 	partitions         int            // of __consumer_offsets
 	read               map[int32]bool // those read here; true if this broker was the last leader
 	committed, pending map[compare.Position]original.Commit
-	separate           map[compare.Position]compare.Commit // the znodes of the groups with separate sides
+	acknowledged       map[compare.Position]original.Commit // on a follower, the last commits below its high watermark
+	separate           map[compare.Position]compare.Commit  // the znodes of the groups with separate sides
 }
 
 // covers reports whether this host verifies a group, and whether it has all of its commits.
@@ -32,11 +33,12 @@ func (k *kafkaOffsets) covers(group string) (covered, complete bool) {
 
 func (v *verification) readOffsets(ctx context.Context) *kafkaOffsets {
 	k := &kafkaOffsets{
-		partitions: len(v.kafka.Topics[state.OffsetsTopic]),
-		read:       map[int32]bool{},
-		committed:  map[compare.Position]original.Commit{},
-		pending:    map[compare.Position]original.Commit{},
-		separate:   map[compare.Position]compare.Commit{},
+		partitions:   len(v.kafka.Topics[state.OffsetsTopic]),
+		read:         map[int32]bool{},
+		committed:    map[compare.Position]original.Commit{},
+		pending:      map[compare.Position]original.Commit{},
+		acknowledged: map[compare.Position]original.Commit{},
+		separate:     map[compare.Position]compare.Commit{},
 	}
 	for n := range int32(k.partitions) {
 		tp := id.TopicPartition{Topic: state.OffsetsTopic, Partition: n}
@@ -45,7 +47,13 @@ func (v *verification) readOffsets(ctx context.Context) *kafkaOffsets {
 		if l == nil {
 			continue
 		}
+		below := *l // copied before a read fixes its bounds
+		below.CommittedOnly = true
+		var acknowledged map[compare.Position]original.Commit
 		committed, pending, err := l.Commits(ctx)
+		if err == nil && !whole {
+			acknowledged, _, err = below.Commits(ctx)
+		}
 		if err != nil {
 			v.report.Unreadable(partitionName(tp), err)
 			continue
@@ -60,6 +68,7 @@ func (v *verification) readOffsets(ctx context.Context) *kafkaOffsets {
 		k.read[n] = whole
 		add(k.committed, committed)
 		add(k.pending, pending)
+		add(k.acknowledged, acknowledged)
 	}
 	// Offsets in ZooKeeper fill the gaps in those of the topic, or are kept apart if the group's sides are.
 	for p, znode := range v.kafka.Offsets {
@@ -82,17 +91,27 @@ func (v *verification) readOffsets(ctx context.Context) *kafkaOffsets {
 func (v *verification) atSwitch(k *kafkaOffsets, p compare.Position) (want compare.Commit, exists, imported bool) {
 	source, exists := k.committed[p]
 	row, ok := v.initial.Offset(p.Group, p.Topic, p.Partition)
+	// A follower may have commits that Kafka never acknowledged, and that the adopted replica lacks.
+	_, complete := k.covers(p.Group)
+	acknowledged, wasAcknowledged := k.acknowledged[p]
+	if !wasAcknowledged {
+		acknowledged.Offset = -1
+	}
+	mayBeUnreplicated := !complete && source != acknowledged
 	exists = exists && source.Offset >= 0
 	if !ok || row.Offset < 0 {
+		if mayBeUnreplicated && acknowledged.Offset < 0 {
+			return source.Commit, false, true
+		}
 		return source.Commit, exists, !exists
 	}
 	initial := compare.Commit{Offset: int64(row.Offset), Metadata: row.Metadata}
 	pending, isPending := k.pending[p]
 	// A transaction may have been decided without its marker, and a follower may lack later commits.
-	_, complete := k.covers(p.Group)
 	fromTransaction := isPending && initial == pending.Commit
 	fromLeaderOnly := !complete && row.Mtime > source.Time
-	if fromTransaction || fromLeaderOnly {
+	fromShorterLog := mayBeUnreplicated && initial.Within([]compare.Commit{acknowledged.Commit, source.Commit})
+	if fromTransaction || fromLeaderOnly || fromShorterLog {
 		return initial, true, true
 	}
 	return source.Commit, exists, exists && initial.Within([]compare.Commit{source.Commit})

@@ -2,6 +2,7 @@ package migrate
 
 import (
 	"encoding/binary"
+	"fmt"
 	"hash/crc32"
 	"testing"
 
@@ -41,6 +42,7 @@ func TestVerifyTellsAWrongOffsetFromALaterCommit(t *testing.T) {
 	for name, c := range map[string]struct {
 		isr                    []id.BrokerID // of __consumer_offsets, which has no leader; by default only this broker
 		logged, pending, znode *original.Commit
+		unacknowledged         *original.Commit // above the high watermark
 		initial, served        *original.Commit
 		difference, change     string
 	}{
@@ -68,6 +70,14 @@ func TestVerifyTellsAWrongOffsetFromALaterCommit(t *testing.T) {
 		"other coordinator": {isr: []id.BrokerID{2}, znode: at(5, 1), initial: at(5, 1), served: at(5, 1)},
 		"follower behind":   {isr: both, logged: at(5, 1), initial: at(7, 2), served: at(7, 2)},
 		"follower ahead":    {isr: both, logged: at(7, 2), initial: at(5, 1), served: at(5, 1), difference: "7 at the source and 5"},
+
+		"unacknowledged on a follower":     {isr: both, logged: at(5, 1), unacknowledged: at(9, 3), initial: at(5, 1), served: at(12, 4), change: "advanced from 5 to 12"},
+		"partly replicated":                {isr: both, logged: at(5, 1), unacknowledged: at(9, 3), initial: at(7, 2), served: at(7, 2)},
+		"below the acknowledged commit":    {isr: both, logged: at(5, 2), unacknowledged: at(9, 3), initial: at(3, 1), served: at(3, 1), difference: "9 at the source and 3"},
+		"acknowledged commit not imported": {isr: both, logged: at(5, 1), unacknowledged: at(9, 3), difference: "missing from the copy"},
+		"none acknowledged, none imported": {isr: both, unacknowledged: at(9, 3)},
+		"none acknowledged":                {isr: both, unacknowledged: at(9, 3), initial: at(7, 2), served: at(7, 2)},
+		"unacknowledged on the leader":     {logged: at(5, 1), unacknowledged: at(9, 3), initial: at(5, 1), served: at(5, 1), difference: "9 at the source and 5"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			v := newVerification(t)
@@ -77,13 +87,21 @@ func TestVerifyTellsAWrongOffsetFromALaterCommit(t *testing.T) {
 			}
 			v.kafka.Topics[state.OffsetsTopic] = map[int32]original.Partition{0: {Replicas: both, ISR: c.isr, Leader: id.NoBroker}}
 			var log []byte
+			watermark := 0
 			if c.logged != nil {
-				log = commitBatch(0, "g", c.logged, false)
+				log, watermark = commitBatch(0, "g", c.logged, false), 1
+			}
+			if c.unacknowledged != nil {
+				log = append(log, commitBatch(1, "g", c.unacknowledged, false)...)
 			}
 			if c.pending != nil {
 				log = append(log, commitBatch(1, "g", c.pending, true)...)
 			}
 			putFile(t, string(log), v.disks[0].source, state.OffsetsTopic+"-0", segment)
+			putFile(t, fmt.Sprintf("0\n1\n%s 0 %d\n", state.OffsetsTopic, watermark), v.disks[0].source, "replication-offset-checkpoint")
+			files, err := original.OpenDirs(v.logDirs())
+			noError(t, err)
+			v.files = files
 			position := compare.Position{Group: "g", Topic: "a"}
 			if c.znode != nil {
 				v.kafka.Offsets[position] = *c.znode
