@@ -1,8 +1,8 @@
 // Package lease implements the lease rules that keep a deposed leader from serving
 // (docs/dev/design/leases.md). Lease is a broker's lease, renewed by heartbeats (reports). Book is the
 // Raft leader's record of those leases, and Proofs and Voting keep it valid across terms and
-// membership changes. Leading and Following cover partition leaders, and Session covers ZooKeeper
-// sessions.
+// membership changes. Leading and Following cover partition leaders, Session covers ZooKeeper
+// sessions, and Read covers the Raft leader's reads of the metadata.
 //
 // Every time is a reading of the local CLOCK_BOOTTIME (clock.Clock.Boot), which includes suspend.
 // Times from different machines are never compared. Clock rates may differ by one percent, so a

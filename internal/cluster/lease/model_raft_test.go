@@ -26,7 +26,9 @@ type raftProcess struct {
 	timeout   time.Duration
 	st        *machine
 	proofs    Proofs
-	voting    Voting // of the leader
+	voting    Voting        // of the leader
+	read      Read          // of the leader
+	elected   time.Duration // by the lease clock
 	waitApply map[int]func()
 }
 
@@ -164,7 +166,8 @@ func (n *node) voteFor(candidate, term, last, lastTerm, dead int, pre bool) bool
 }
 
 func (n *node) lead() {
-	n.role, n.leader = "leader", n.id
+	n.role, n.leader, n.elected = "leader", n.id, n.clock()
+	n.after(ReadWait+ReadWait/100, n.replicate) // the margin is for a slow clock
 	n.match, n.contact = map[int]int{}, map[int]time.Duration{}
 	for i := range brokers {
 		n.contact[i] = n.w.now()
@@ -193,7 +196,7 @@ func (n *node) heartbeat(term int) {
 }
 
 func (n *node) replicate() {
-	if n.role != "leader" {
+	if n.role != "leader" || n.awaitsReadLeases() {
 		return
 	}
 	n.advance()
@@ -272,7 +275,7 @@ func (n *node) apply() {
 		e := n.log[n.applied]
 		n.applied++
 		if n.applied > n.w.committed {
-			n.w.committed = n.applied
+			n.w.committed, n.w.committedTerm = n.applied, e.term
 			n.w.checkCommitted(e.cmd, n.st)
 		}
 		before := n.st.parts

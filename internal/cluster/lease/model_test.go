@@ -374,6 +374,7 @@ var scripts = []struct {
 			w.cutFor(8*time.Second, both(l.id, 0, 1, 2, 3, 4)...)
 		}
 	}},
+	{"the Raft leader is replaced while it serves offset fetches", (*world).replaceDuringFetches},
 }
 
 // leads reports whether b leads a partition with a non-voter in its ISR. If not, it starts moving one to b.
@@ -516,6 +517,9 @@ func TestModelCatchesPlantedFaults(t *testing.T) {
 		"voters change twice at once":          {plants{votersInARow: true, oldControllers: true}, 9},
 		"acks=1 on the followers' fetches":     {plants{acksOnFetches: true}, 10},
 		"new Raft leader fences hastily":       {plants{hastyTerm: true}, 11},
+		"read lease counted from receipt":      {plants{readFromReceipt: true}, 13},
+		"new Raft leader sends at once":        {plants{termSendsAtOnce: true}, 13},
+		"read lease on a clock that stops":     {plants{clockStops: true}, 13},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var script func(*world)

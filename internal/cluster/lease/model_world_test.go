@@ -3,7 +3,8 @@ package lease
 // The lease model is a discrete-event simulation of five brokers, three to five of them voters,
 // with independent clocks. They run this package's code on a minimal Raft, under pauses (SIGSTOP),
 // crashes, one-way network partitions, delays and leadership transfers. After every event it checks
-// that at most one leader may serve each partition. model_fence_test.go checks each fence for silence.
+// that at most one leader may serve each partition. model_fence_test.go checks each fence for silence,
+// and model_read_test.go the read lease.
 //
 // Everything random comes from one seed, and no two events share an instant, so a seed replays exactly.
 
@@ -36,6 +37,8 @@ type plants struct {
 	votersInARow       bool // voter changes follow each other without a wait
 	acksOnFetches      bool // a leader acknowledges acks=1 alone because its followers have fetched recently
 	hastyTerm          bool // a new Raft leader fences every silent broker as early as its predecessor
+	readFromReceipt    bool // a read lease counts from the end of the leadership check
+	termSendsAtOnce    bool // a new Raft leader does not wait for its predecessor's read lease
 
 	// oldControllers is no violation. Controllers fence as hastily as those of 0.9.0, which a rolling
 	// upgrade includes. That must be safe, and so is then any mistake about the predecessor.
@@ -71,8 +74,9 @@ type world struct {
 	trace    []string
 	serves   int
 
-	committed  int                    // the highest index that any node has applied
-	ackedAlone [brokers]time.Duration // when each broker last could acknowledge acks=1 alone; 0: never
+	committed     int                    // the highest index that any node has applied
+	committedTerm int                    // of that entry
+	ackedAlone    [brokers]time.Duration // when each broker last could acknowledge acks=1 alone; 0: never
 }
 
 const (
@@ -163,6 +167,7 @@ func (w *world) check() {
 			w.idle[p] = max(w.idle[p], now-w.lastSeen[p])
 		}
 	}
+	w.checkReads()
 	if w.failed != "" && !w.over {
 		w.over = true
 		w.logf("VIOLATION %s", w.failed)
