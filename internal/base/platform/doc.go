@@ -1,5 +1,5 @@
 // Package platform wraps the system calls that differ between operating systems. Brokers run on
-// Linux and macOS, and the client subcommands also on Windows. The package keeps no state.
+// Linux and macOS, and the client subcommands also on Windows.
 package platform
 
 import (
@@ -28,13 +28,16 @@ func Allocate(f *os.File, size int64) error {
 }
 
 // Datasync makes a file's content and size durable, flushing the device's cache too.
-func Datasync(f *os.File) error {
+func Datasync(f *os.File) error { return syncWith(f, datasync) }
+
+// syncWith calls sync with the descriptor of f.
+func syncWith(f *os.File, sync func(fd uintptr) error) error {
 	conn, err := f.SyscallConn()
 	if err != nil {
 		return err
 	}
 	var syncErr error
-	if err = conn.Control(func(fd uintptr) { syncErr = datasync(fd) }); err == nil {
+	if err = conn.Control(func(fd uintptr) { syncErr = sync(fd) }); err == nil {
 		err = syncErr
 	}
 	if err != nil {

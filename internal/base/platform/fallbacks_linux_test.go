@@ -19,17 +19,17 @@ import (
 // inTheUnit lists the functions of packages unix and syscall that we use. Check a new one against
 // `systemd-analyze syscall-filter` for each of mayBeDenied, and against the default seccomp profiles of
 // container runtimes.
-var inTheUnit = []string{"Close", "Fadvise", "Fallocate", "FcntlFlock", "FcntlInt", "Fdatasync", "Flock", "Fsync", "Getrlimit", "IoctlGetWinsize", "Kill", "Poll",
+var inTheUnit = []string{"Close", "Fadvise", "Fallocate", "FcntlFlock", "FcntlInt", "Flock", "Fsync", "Getrlimit", "IoctlGetWinsize", "Kill", "Poll",
 	"PrctlRetInt", "Rmdir", "SYS_CLOCK_GETTIME", "SYS_PRCTL", "Sendfile", "Setgid", "Setgroups", "Setuid", "Stat", "Statfs", "Statx", "Syncfs", "Uname", "Write",
 	"Getpeername", "Getsockname", "GetsockoptInt", "Listen", "PidfdOpen", "Recvmsg", "SYS_CONNECT", "Sendmsg", "Socket", "Mmap", "Munmap", "SyncFileRange",
-	"SYS_MINCORE", "Cachestat", "Access", "CloseOnExec", "Exec", "Setrlimit", "Umask"}
+	"SYS_MINCORE", "Cachestat", "Access", "CloseOnExec", "Exec", "Setrlimit", "Umask", "SYS_FDATASYNC", "SYS_FSYNC", "SYS_SYNCFS"}
 
 // mayBeDenied lists entries of SystemCallFilter that cover none of those calls.
 var mayBeDenied = strings.Fields(`@clock @cpu-emulation @debug @module @mount @obsolete @raw-io @reboot @swap
 	acct bpf fanotify_init fanotify_mark open_by_handle_at perf_event_open ptrace quotactl setdomainname sethostname syslog vhangup`)
 
 // noCallOfTheirOwn are conversions, and functions that take a SYS_ constant.
-var noCallOfTheirOwn = []string{"AllThreadsSyscall", "ByteSliceToString", "Mkdev", "ParseSocketControlMessage", "ParseUnixRights", "RawSyscall", "Syscall", "UnixRights"}
+var noCallOfTheirOwn = []string{"AllThreadsSyscall", "ByteSliceToString", "Mkdev", "ParseSocketControlMessage", "ParseUnixRights", "RawSyscall", "RawSyscall6", "Syscall", "UnixRights"}
 
 // outsideTheUnit are used only by `migrate switch`, `migrate rollback` and their agent, which has a unit without a filter.
 var outsideTheUnit = []string{"PidfdGetfd", "Waitid"}

@@ -36,7 +36,7 @@ func SyncVolume(dir *os.File) error {
 		return err
 	}
 	var failed error
-	err = conn.Control(func(fd uintptr) { failed = ignoringEINTR(func() error { return unix.Syncfs(int(fd)) }) })
+	err = conn.Control(func(fd uintptr) { failed = syncCall(unix.SYS_SYNCFS, fd) })
 	return errors.Join(err, failed)
 }
 
