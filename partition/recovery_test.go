@@ -17,6 +17,7 @@ import (
 // stores reports whether a segment in any of the broker's directories contains a value.
 func (b *broker) stores(value string) bool {
 	synctest.Wait()
+	b.writeCachedRecords()
 	for _, dir := range b.dirs() {
 		names, err := b.disk.ReadDir(filepath.Join("data", dir))
 		must(b.c.t, err)

@@ -25,6 +25,7 @@ type storedBatch struct {
 }
 
 func storedBatches(t *testing.T, b *broker) (all []storedBatch) {
+	b.writeCachedRecords()
 	names, err := b.disk.ReadDir("data/t-0")
 	must(t, err)
 	for _, name := range names {

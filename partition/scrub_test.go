@@ -23,6 +23,7 @@ func segmentBytes(t *testing.T, b *broker) []byte { return bytesOfFiles(t, b, ".
 
 func bytesOfFiles(t *testing.T, b *broker, suffix string) (all []byte) {
 	t.Helper()
+	b.writeCachedRecords()
 	names, err := b.disk.ReadDir("data/t-0")
 	must(t, err)
 	for _, name := range names {

@@ -68,7 +68,7 @@ var pools = [NumPools]struct {
 		"ZooKeeper watches. " +
 			"When full, the connection with the most is closed."},
 	WriteCache: {"write_cache", 4, 512 * mib,
-		"Journaled records that await their segment file, on slow disks with many active partitions. " +
+		"Journaled records that await their segment file. Only slow disks with many active partitions use more than 8 MiB. " +
 			"When full, they go to the page cache, whose writeback delays commits."},
 }
 

@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"path/filepath"
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
@@ -13,8 +14,18 @@ import (
 //   - Whatever reads a segment first completes it, if a crash or a failed sync may have lost entries. It also sees
 //     the appends that are still in the write cache.
 
-// Create implements vfs.FS.
-func (j *Journal) Create(path string) (vfs.File, error) { return j.openWritable(path, j.FS.Create) }
+// Create implements vfs.FS. A log's new file, such as its next segment or a checkpoint, may imply where the segments
+// end. Their tails are therefore written first, so that another process that reads the running log, as a rollback
+// does, finds it merely shorter, and without a gap.
+func (j *Journal) Create(path string) (vfs.File, error) {
+	for _, s := range j.cachedSegmentsIn(filepath.Dir(path)) {
+		err := s.writeTail()
+		if err != nil && !isDiskFull(err) { // retention may need the new file to free space
+			return nil, err
+		}
+	}
+	return j.openWritable(path, j.FS.Create)
+}
 
 // OpenRW implements vfs.FS.
 func (j *Journal) OpenRW(path string) (vfs.File, error) { return j.openWritable(path, j.FS.OpenRW) }

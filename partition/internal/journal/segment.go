@@ -51,7 +51,8 @@ type segment struct {
 	err      error       // of a failed flush; the file must be reopened
 	id       *vfs.FileID // nil until identify has succeeded
 
-	unflushed int // bytes journaled since the last flush began; enough of them trigger an early flush
+	writesThrough bool // Journal.WriteThrough has needed the file since the last flush began
+	unflushed     int  // bytes journaled since the last flush began; enough of them trigger an early flush
 }
 
 // isInPartitionDir reports whether a path names a file in one of the log directory's subdirectories.
@@ -304,6 +305,7 @@ func (s *segment) flush() error {
 	dirty := s.dirtyLocked()
 	s.flushing = true
 	s.unflushed = 0
+	s.writesThrough = false
 	j.mu.Unlock()
 
 	// writeTail decides whether its error fails the segment. A full disk does not.

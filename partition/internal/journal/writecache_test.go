@@ -15,7 +15,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 
-// useCache sends appends to the write cache until the next commit, which shows that the disk is fast.
+// useCache sends appends to the write cache. They may fill all of it until the next commit, which shows that the disk
+// is fast.
 func (d *disk) useCache() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -24,6 +25,9 @@ func (d *disk) useCache() {
 		d.runs[fmt.Sprint(time.Now(), len(d.runs))] = nil
 	}
 }
+
+// nextSegment follows that of cachedFile.
+const nextSegment = root + "/t-0/6.log"
 
 // cachedFile returns a segment with "old" in its file, and a committed "new" in the write cache.
 func cachedFile(t *testing.T) (*disk, vfs.File) {
@@ -60,6 +64,7 @@ func TestCachedAppendsReachTheFileWhenItIsNeeded(t *testing.T) {
 		"reopen":        func(d *disk, _ vfs.File) error { _, err := d.OpenRW(pathOf(0)); return err },
 		"set the time":  func(d *disk, _ vfs.File) error { return d.SetModTime(pathOf(0), time.Now()) },
 		"write through": func(d *disk, _ vfs.File) error { return d.WriteThrough(filepath.Dir(pathOf(0))) },
+		"roll":          func(d *disk, _ vfs.File) error { _, err := d.Create(nextSegment); return err },
 		"syncfs":        func(d *disk, _ vfs.File) error { d.SyncVolume(); return nil },
 		"checkpoint":    func(d *disk, _ vfs.File) error { return d.Checkpoint() },
 		"stop":          func(d *disk, _ vfs.File) error { return d.Stop() },
@@ -251,6 +256,29 @@ func TestFailureToWriteTheCacheIsReturned(t *testing.T) {
 	}
 }
 
+func TestOnlyAFullDiskLetsAFileBeCreatedBeforeTheTailIsWritten(t *testing.T) {
+	for fault, want := range map[error]error{syscall.ENOSPC: nil, syscall.EIO: syscall.EIO} {
+		d, f := cachedFile(t)
+		d.fail(pathOf(0), fault, vfs.OpWriteAt)
+		_, err := d.Create(nextSegment)
+		if !errors.Is(err, want) {
+			t.Errorf("after %v: got %v, want %v", fault, err, want)
+		}
+		_ = f.Close()
+	}
+}
+
+func TestAppendsBypassTheCacheFromAWriteThroughToTheNextFlush(t *testing.T) {
+	d, f := cachedFile(t)
+	defer f.Close()
+	must(t, d.WriteThrough(filepath.Dir(pathOf(0))))
+	d.commit(f, "1")
+	wantContent(t, d.mem, 0, "oldnew1")
+	must(t, d.Checkpoint())
+	d.commit(f, "2")
+	wantContent(t, d.mem, 0, "oldnew1")
+}
+
 func TestEveryRangeOfACachedSegmentIsReadable(t *testing.T) {
 	const content = "oldnew"
 	_, f := cachedFile(t)
@@ -298,7 +326,7 @@ func TestAppendDuringAWriteOfTheTailStaysCached(t *testing.T) {
 	d.useCache()
 	must(t, appendTo(f, pages))
 	d.once(vfs.OpWriteAt, pathOf(0), func() { must(t, appendTo(f, "later")) })
-	must(t, d.WriteThrough(filepath.Dir(pathOf(0))))
+	must(t, d.writeTailAt(pathOf(0)))
 	wantContent(t, d.mem, 0, "oldnew"+pages)
 	wantReadable(t, d, f, "oldnew"+pages+"later")
 }
