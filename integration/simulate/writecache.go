@@ -14,7 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
-// A log directory uses the write cache only on a slow disk with many active partitions. A history on a
+// A log directory uses the whole write cache only on a slow disk with many active partitions. A history on a
 // modelled device therefore keeps that many active, so that the records of all workloads pass through it.
 
 const (

@@ -20,6 +20,7 @@ import (
 // Kafka wrote in an old format. bytesPerSecond limits the reads, unless it is 0.
 func CountLostHeaders(ctx context.Context, replicas []ExportReplica, bytesPerSecond int64) (map[string]int64, error) {
 	limit := &meter{bytesPerSecond: bytesPerSecond}
+	files := log.WithJournals(vfs.OS()) // the segment files lack what is in the node's write cache
 	counts := make([]int64, len(replicas))
 	err := parallel.For(ctx, len(replicas), workers, func(ctx context.Context, i int) (err error) {
 		r := replicas[i]
@@ -27,7 +28,7 @@ func CountLostHeaders(ctx context.Context, replicas []ExportReplica, bytesPerSec
 			return nil
 		}
 		for range maxAttempts { // the node may delete or compact a segment meanwhile
-			counts[i], err = r.countHeaders(ctx, limit)
+			counts[i], err = r.countHeaders(ctx, files, limit)
 			if !errors.Is(err, fs.ErrNotExist) {
 				break
 			}
@@ -49,7 +50,7 @@ func CountLostHeaders(ctx context.Context, replicas []ExportReplica, bytesPerSec
 	return byTopic, nil
 }
 
-func (r ExportReplica) countHeaders(ctx context.Context, limit *meter) (count int64, err error) {
+func (r ExportReplica) countHeaders(ctx context.Context, files vfs.FS, limit *meter) (count int64, err error) {
 	outline, err := log.ReadOutline(vfs.OS(), r.Path)
 	if err != nil {
 		return 0, err
@@ -62,7 +63,7 @@ func (r ExportReplica) countHeaders(ctx context.Context, limit *meter) (count in
 		return nil
 	}
 	from := log.Cursor{Next: max(outline.Start, endOfOldFormats(r.Adopted))}
-	found, err := from.Inspect(vfs.OS(), r.Path, func(_ id.Offset, _ int64, b record.Batch) error {
+	found, err := from.Inspect(files, r.Path, func(_ id.Offset, _ int64, b record.Batch) error {
 		if err := errors.Join(ctx.Err(), limit.read(ctx, int64(len(b)))); err != nil {
 			return err
 		}
