@@ -129,3 +129,6 @@ const (
 	// sign of a recreated topic. A tool's write looks the same.
 	InferredRecreationLevel = Release05Level
 )
+
+// ReadLeaseLevel lets the Raft leader serve reads on a lease, because every successor waits for its end.
+const ReadLeaseLevel = release012Level

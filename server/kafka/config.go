@@ -222,8 +222,8 @@ type Deps struct {
 	Date *date.Clock
 	// Loggers reads and changes log levels. If nil, the broker has no loggers.
 	Loggers Loggers
-	// ProveLeading returns nil once a quorum has confirmed this node's Raft leadership in a round
-	// that began after the call. Tests may leave it nil to skip the check.
+	// ProveLeading returns nil if this node leads the Raft quorum, and its view has every change that was
+	// acknowledged before the call. Tests may leave it nil to skip the check.
 	ProveLeading func(ctx context.Context) error
 	// AwaitReceived briefly waits for the commands that affects selects, if this node has received but not
 	// applied them. It precedes an OffsetFetch v0, sends no message, and may be nil.

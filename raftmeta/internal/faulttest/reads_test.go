@@ -106,7 +106,7 @@ func TestReadsDoNotWaitForImpairedFollowers(t *testing.T) {
 		withVoters(t, 3, 3, func(c *cluster, leader *host) {
 			impair(c)
 			c.startWrite(leader, 1, 20*time.Millisecond)
-			err := leader.process.Load().proveCurrent(c.within(20 * time.Millisecond))
+			err := leader.process.Load().ConfirmView(c.within(20 * time.Millisecond))
 			if err != nil || leader.hasPending() {
 				c.t.Errorf("%s: %v; the write is applied: %t", name, err, leader.hasPending())
 			}
