@@ -38,15 +38,16 @@ func TestProtocolHistoriesFindLeaseFaults(t *testing.T) {
 		t.Skip("it builds the simulator and runs histories")
 	}
 	const attempts = 20
-	simulator, found := build(t, "build", "./integration/simulate"), regexp.MustCompile("BROKEN: (fencing|one leader|acks=1 loss)")
+	simulator, found := build(t, "build", "./integration/simulate"), regexp.MustCompile("BROKEN: (fencing|one leader|acks=1 loss|stale offset)")
 	for name, history := range map[string]string{
-		"early-fence": "leases", "no-grace": "leases", "fetch-receipt": "leases", "lease-receipt": "leases",
-		"former-leases": "predecessor", "fenced-unfetched": "cut-link", "refusal-is-death": "firewall",
+		"early-fence": "protocol-leases", "no-grace": "protocol-leases", "fetch-receipt": "protocol-leases", "lease-receipt": "protocol-leases",
+		"former-leases": "protocol-predecessor", "fenced-unfetched": "protocol-cut-link", "refusal-is-death": "protocol-firewall",
+		"endless-read-lease": "frozen-coordinator",
 	} {
 		t.Run(name, func(t *testing.T) {
 			var out []byte
 			for range attempts {
-				cmd := exec.Command(simulator, "-replay", "../simulate/testdata/protocol-"+history+".json")
+				cmd := exec.Command(simulator, "-replay", "../simulate/testdata/"+history+".json")
 				cmd.Env = append(os.Environ(), "PLANT="+name, "BARNABAS_LOGS="+t.TempDir())
 				out, _ = cmd.CombinedOutput()
 				if found.Match(out) {
