@@ -70,20 +70,32 @@ type Batch []byte
 // complete, but not its CRC: see Check.
 // rest is what follows. Errors: ErrCorrupt (cut off, impossible length), ErrUnsupportedFormat (another magic).
 func Next(run []byte) (b Batch, rest []byte, err error) {
+	b = First(run)
+	if b != nil {
+		return b, run[len(b):], nil
+	}
 	size, magic, err := Peek(run)
-	if err != nil {
+	switch {
+	case err != nil:
 		return nil, nil, err
-	}
-	if magic != 2 {
+	case magic != 2:
 		return nil, nil, fmt.Errorf("%w: magic %d where a magic 2 batch was expected", ErrUnsupportedFormat, magic)
-	}
-	if size < HeaderSize {
+	case size < HeaderSize:
 		return nil, nil, corruptf("batch of %d bytes is shorter than its header", size)
 	}
-	if size > int64(len(run)) {
-		return nil, nil, corruptf("batch of %d bytes is truncated after %d", size, len(run))
+	return nil, nil, corruptf("batch of %d bytes is truncated after %d", size, len(run))
+}
+
+// First returns the batch that Next would, or nil in place of its error. It is small enough to be inlined.
+func First(run []byte) Batch {
+	if len(run) < HeaderSize || run[atMagic] != 2 {
+		return nil
 	}
-	return Batch(run[:size:size]), run[size:], nil
+	size := PrefixSize + int64(Batch(run).int32(atLength))
+	if size < HeaderSize || size > int64(len(run)) {
+		return nil
+	}
+	return run[:size:size]
 }
 
 // Peek returns the total size in bytes and the magic of the batch or message at the start of p. It

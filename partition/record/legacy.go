@@ -155,27 +155,39 @@ func appendMessage(dst []byte, m *message) []byte {
 	start, size := len(dst), m.size()
 	dst = slices.Grow(dst, size)[:start+size]
 	msg := dst[start:]
-	*(*[atMsgMagic]byte)(msg) = [atMsgMagic]byte{}
-	msg[atMsgMagic], msg[atMsgAttrs] = byte(m.magic), byte(m.codec)
-	body := msg[atMsgTimestamp:]
-	if m.magic == 1 {
-		if m.tsType == LogAppendTime {
-			msg[atMsgAttrs] |= msgAttrLogAppendTime
-		}
-		binary.BigEndian.PutUint64(body, uint64(m.timestamp))
-		body = body[8:]
+	attributes := byte(m.codec)
+	if m.magic == 1 && m.tsType == LogAppendTime {
+		attributes |= msgAttrLogAppendTime
 	}
+	body := putMessageHead(msg, m.magic, attributes, m.timestamp)
 	putBytes32(body, m.key)
 	putBytes32(body[4+len(m.key):], m.value)
+	sealMessage(msg, m.offset)
+	return dst
+}
 
+// putMessageHead begins the message that fills msg, and returns the room for its key and value.
+func putMessageHead(msg []byte, magic int8, attributes byte, timestamp int64) (body []byte) {
+	head := (*[msgOverheadV0]byte)(msg)
+	clear(head[:atMsgMagic])
+	head[atMsgMagic], head[atMsgAttrs] = byte(magic), attributes
+	if magic == 0 {
+		return msg[atMsgTimestamp:]
+	}
+	binary.BigEndian.PutUint64(head[atMsgTimestamp:], uint64(timestamp))
+	return msg[atMsgTimestamp+8:]
+}
+
+// sealMessage writes the offset, the length and the CRC of a message that is otherwise complete.
+func sealMessage(msg []byte, offset int64) {
 	// hash/crc32 takes as long for a remainder of a few bytes as for hundreds in 16-byte blocks. The
 	// fields before the magic are still zero, and serve as padding to a whole number of blocks.
 	pad := -len(msg) & 15
 	crc := crc32.Update(paddedCRCSeeds[pad], crc32.IEEETable, msg[atMsgMagic-pad:])
-	binary.BigEndian.PutUint64(msg, uint64(m.offset))
-	binary.BigEndian.PutUint32(msg[atLength:], uint32(len(msg)-PrefixSize))
-	binary.BigEndian.PutUint32(msg[atMsgCRC:], crc)
-	return dst
+	prefix := (*[atMsgMagic]byte)(msg)
+	binary.BigEndian.PutUint64(prefix[:], uint64(offset))
+	binary.BigEndian.PutUint32(prefix[atLength:], uint32(len(msg)-PrefixSize))
+	binary.BigEndian.PutUint32(prefix[atMsgCRC:], crc)
 }
 
 // paddedCRCSeeds[n] is the IEEE CRC that n zero bytes turn into 0, the CRC of no input. It is found
