@@ -72,8 +72,13 @@ func (l *Log) EndOffsetForEpoch(asked id.LeaderEpoch) EpochEnd {
 // EpochAt is the leader epoch of the record at offset (below the log end), or -1 if unknown.
 func (l *Log) EpochAt(offset id.Offset) id.LeaderEpoch { return epochAt(l.view.Load().epochs, offset) }
 
+// epochsUpTo returns the number of epochs that start at or below an offset.
+func epochsUpTo(epochs []EpochStart, offset id.Offset) int {
+	return sort.Search(len(epochs), func(i int) bool { return epochs[i].Start > offset })
+}
+
 func epochAt(epochs []EpochStart, offset id.Offset) id.LeaderEpoch {
-	i := sort.Search(len(epochs), func(i int) bool { return epochs[i].Start > offset })
+	i := epochsUpTo(epochs, offset)
 	if i == 0 {
 		return -1
 	}

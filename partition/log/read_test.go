@@ -185,3 +185,22 @@ func TestFirstOfEqualLargestTimestampsIsFoundBehindTheLogStart(t *testing.T) {
 	must(t, err)
 	wantEqual(t, "offset", first.Offset, 1)
 }
+
+// Each batch of one read gets the epoch of its own offset, whatever the previous batch has.
+func TestEveryEpochOfAReadIsCorrected(t *testing.T) {
+	want := []id.LeaderEpoch{1, 1, 2, 2}
+	for _, stored := range [][]id.LeaderEpoch{{1, 7, 2, 2}, {1, 1, 1, 1}, {7, 7, 2, 1}} {
+		f := newFixture(t)
+		var file []byte
+		for i := range want {
+			f.follow(numbered(t, id.Offset(i), want[i]))
+			file = append(file, numbered(t, id.Offset(i), stored[i])...)
+		}
+		f.overwrite(pathOf(0, logSuffix), file)
+		var got []id.LeaderEpoch
+		for _, b := range readAll(t, f.Log) {
+			got = append(got, b.LeaderEpoch())
+		}
+		wantEqual(t, fmt.Sprint("epochs served for ", stored), fmt.Sprint(got), fmt.Sprint(want))
+	}
+}
