@@ -33,7 +33,7 @@ func readLine(br *bufio.Reader, limit int64) (line inputLine, err error) {
 	for size := int64(0); size <= limit+maxSkippedBytes; {
 		piece, err := br.ReadSlice('\n')
 		if size == 0 {
-			line.innerCR = bytes.IndexByte(bytes.TrimRight(piece, "\r\n"), '\r') >= 0
+			line.innerCR = hasInnerCR(piece)
 		}
 		if size += int64(len(piece)); size > limit {
 			line.text, line.tooLong = nil, true
@@ -46,6 +46,12 @@ func readLine(br *bufio.Reader, limit int64) (line inputLine, err error) {
 		}
 	}
 	return line, errors.New("no line ending within 1 GiB: the input must have one record per line")
+}
+
+// hasInnerCR reports whether text has a CR before its line ending.
+func hasInnerCR(text []byte) bool {
+	first := bytes.IndexByte(text, '\r')
+	return first >= 0 && first < len(bytes.TrimRight(text, "\r\n"))
 }
 
 // stripsEncoding reports whether UTF-16 is converted and a byte order mark is dropped.
@@ -114,7 +120,7 @@ func (o produceOptions) readLines(ctx context.Context, r io.Reader, out chan<- [
 		if due := full || mayBlock || atEnd; due && len(batch) > 0 {
 			select {
 			case out <- batch:
-				batch, size = nil, 0
+				batch, size = make([]inputLine, 0, len(batch)), 0
 			case <-ctx.Done():
 				return ctx.Err()
 			}

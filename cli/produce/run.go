@@ -24,7 +24,7 @@ import (
 //
 // The plain counters belong to the goroutine of sendAll. mu guards the fields below it. stall is the longest
 // wait for an ack, measured from the later of the line's arrival and the previous ack, so that idle input
-// does not count.
+// does not count. Times are measured from begin, which needs only the monotonic clock.
 type produceRun struct {
 	o      produceOptions
 	client *kgo.Client
@@ -41,8 +41,8 @@ type produceRun struct {
 	pending                    sync.WaitGroup // records whose callback has not returned
 
 	mu       sync.Mutex
-	due      time.Time // when the first line after lastAck was read
-	lastAck  time.Time
+	due      time.Duration // when the first line after lastAck was read
+	lastAck  time.Duration
 	stall    time.Duration
 	firstErr error
 	fatal    chan struct{} // closed after an error that would fail all remaining lines
@@ -111,11 +111,7 @@ func (p *produceRun) sendAll(ctx context.Context, in []io.Reader) error {
 		if !ok {
 			break
 		}
-		for _, line := range batch {
-			if !p.hasFatalError() {
-				p.send(send, line)
-			}
-		}
+		p.sendLines(send, batch)
 	}
 	if err := p.client.Flush(send); err != nil {
 		return errors.New("interrupted before all lines were acknowledged")
@@ -133,8 +129,22 @@ func (p *produceRun) sendAll(ctx context.Context, in []io.Reader) error {
 	return nil
 }
 
+// sendLines produces lines that have arrived together. They share one reading of the clock and one callback.
+func (p *produceRun) sendLines(ctx context.Context, lines []inputLine) {
+	arrival := time.Since(p.begin)
+	callback := func(r *kgo.Record, err error) {
+		p.done(r, arrival, err)
+		p.pending.Done()
+	}
+	for _, line := range lines {
+		if !p.hasFatalError() {
+			p.send(ctx, line, arrival, callback)
+		}
+	}
+}
+
 // send produces one line asynchronously. It blocks while the client's buffer is full.
-func (p *produceRun) send(ctx context.Context, line inputLine) {
+func (p *produceRun) send(ctx context.Context, line inputLine, arrival time.Duration, callback func(*kgo.Record, error)) {
 	r, valueMissing, err := p.o.line.record(line, p.read.Load()+1)
 	// A log dump also lists transaction markers, which are not records to produce.
 	if m, ok := errors.AsType[records.MarkerLine](err); ok {
@@ -154,15 +164,14 @@ func (p *produceRun) send(ctx context.Context, line inputLine) {
 		p.firstGarbled = cmp.Or(p.firstGarbled, line.number)
 	}
 	p.read.Add(1)
-	now := time.Now()
 	p.mu.Lock()
-	if !p.due.After(p.lastAck) {
-		p.due = now
+	if p.due <= p.lastAck {
+		p.due = arrival
 	}
 	p.mu.Unlock()
 	p.bytes.Add(int64(len(line.text)) + 1)
 	if err != nil {
-		p.done(nil, now, err)
+		p.done(nil, arrival, err)
 		return
 	}
 	if p.o.line.key == "split" && r.Key == nil {
@@ -172,15 +181,12 @@ func (p *produceRun) send(ctx context.Context, line inputLine) {
 		r.Partition = int32(p.o.partition)
 	}
 	p.pending.Add(1)
-	p.client.Produce(ctx, r, func(r *kgo.Record, err error) {
-		p.done(r, now, err)
-		p.pending.Done()
-	})
+	p.client.Produce(ctx, r, callback)
 }
 
 // done records the outcome of a line that was read at due. r is nil if the line could not be parsed.
-func (p *produceRun) done(r *kgo.Record, due time.Time, err error) {
-	now := time.Now()
+func (p *produceRun) done(r *kgo.Record, due time.Duration, err error) {
+	now := time.Since(p.begin)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err != nil {
@@ -194,10 +200,7 @@ func (p *produceRun) done(r *kgo.Record, due time.Time, err error) {
 		return
 	}
 	p.acked.Add(1)
-	if due.Before(p.lastAck) {
-		due = p.lastAck
-	}
-	p.stall = max(p.stall, now.Sub(due))
+	p.stall = max(p.stall, now-max(due, p.lastAck))
 	p.lastAck = now
 	p.acks.add(r)
 }
@@ -209,10 +212,7 @@ func (p *produceRun) ackWait() time.Duration {
 	if p.acked.Load()+p.failed.Load() == p.read.Load() {
 		return 0
 	}
-	if p.lastAck.After(p.due) {
-		return time.Since(p.lastAck)
-	}
-	return time.Since(p.due)
+	return time.Since(p.begin) - max(p.due, p.lastAck)
 }
 
 func (p *produceRun) summary() Summary {
