@@ -60,12 +60,13 @@ type app struct {
 	noCompletion bool // see completeFlag
 }
 
-// New returns the root command. If version is empty, it is taken from the build information.
-func New(s Streams, version string) *cobra.Command {
-	return (&app{in: s.In, out: output.New(s.Out, s.Err), version: version}).root()
+// New returns the root command. If version is empty, it is taken from the build information. With args, the
+// tree serves only that command line, and may lack the other subcommands (see RunsAlone).
+func New(s Streams, version string, args ...string) *cobra.Command {
+	return (&app{in: s.In, out: output.New(s.Out, s.Err), version: version}).root(args...)
 }
 
-func (a *app) root() *cobra.Command {
+func (a *app) root(args ...string) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "barnabas",
 		Short: "A Kafka-compatible message broker that needs no ZooKeeper",
@@ -104,28 +105,7 @@ func (a *app) root() *cobra.Command {
 	a.completeFlag(root, "output", cobra.FixedCompletions([]string{"text", "json"}, cobra.ShellCompDirectiveNoFileComp))
 	root.PersistentFlags().StringVar(&a.profile, "profile", "", "use the addresses and credentials of this profile")
 	a.completeFlag(root, "profile", completeProfile)
-	root.AddCommand(
-		a.devCommand(),
-		a.topicCommand(),
-		a.produceCommand(),
-		a.consumeCommand(),
-		a.groupCommand(),
-		a.txnCommand(),
-		a.userCommand(),
-		a.aclCommand(),
-		a.quotaCommand(),
-		a.clusterCommand(),
-		a.backupCommand(),
-		a.mirrorCommand(),
-		a.zkCommand(),
-		a.logCommand(),
-		a.dataCommand(),
-		a.verifyCommand(),
-		a.configCommand(),
-		a.profileCommand(),
-		a.manualCommand(),
-		a.versionCommand(),
-	)
+	root.AddCommand(a.subcommandsFor(args)...)
 	MarkArgErrors(root)
 	connect.AddAdvice(root)
 	wrapFlags(root)

@@ -16,7 +16,7 @@ import (
 // variables are those of the process. Calls may run concurrently.
 func Run(ctx context.Context, m machine.Machine, args []string, stdin io.Reader, stdout, stderr io.Writer) error {
 	a := &app{in: stdin, out: output.New(stdout, stderr), noCompletion: true}
-	root := a.root()
+	root := a.root(args...)
 	root.SetArgs(append([]string{}, args...)) // cobra reads os.Args in place of nil
 	return root.ExecuteContext(connect.WithNetwork(ctx, m.Network))
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli"
 	"github.com/barnabas-mq/barnabas/cli/devcluster"
+	"github.com/barnabas-mq/barnabas/cmd/barnabas/internal/firstgc"
 	"github.com/barnabas-mq/barnabas/internal/base/platform"
 	"github.com/barnabas-mq/barnabas/internal/cluster/config"
 	"github.com/barnabas-mq/barnabas/server/configload"
@@ -152,6 +153,7 @@ func runServer(cmd *cobra.Command, o serverOptions) error {
 		log.Warn("failed to update the description of the development cluster", "error", err)
 	}
 	if os.Getenv("GOGC") == "" {
+		firstgc.Restore()
 		debug.SetGCPercent(gcPercent)
 	}
 	if err := platform.RaiseTimerSlack(); err != nil {

@@ -5,13 +5,13 @@ import (
 	"io"
 	"maps"
 	"math"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 	"unicode"
 
+	"github.com/barnabas-mq/barnabas/internal/base/lazyregexp"
 	"github.com/barnabas-mq/barnabas/internal/cluster/config"
 	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 	"github.com/barnabas-mq/barnabas/internal/interop/jmxrules"
@@ -112,14 +112,14 @@ func joinListeners(listeners []config.Listener) string {
 
 // embeddedSecrets match a secret in the value of a key that is not secret itself. Their two groups are the
 // text before and after it.
-var embeddedSecrets = []*regexp.Regexp{
+var embeddedSecrets = []*lazyregexp.Regexp{
 	// Another setting, which a stray backslash or a missing line break has joined to this value.
-	regexp.MustCompile(`(?is)([a-z]\.[a-z]+\s*=|(?:password|secret|token)\s*(?:=|:\s)).*()`),
+	lazyregexp.New(`(?is)([a-z]\.[a-z]+\s*=|(?:password|secret|token)\s*(?:=|:\s)).*()`),
 	// A login module or a key, in place of the name of its file.
-	regexp.MustCompile(`(?s)(LoginModule\s|-----BEGIN ).*()`),
+	lazyregexp.New(`(?s)(LoginModule\s|-----BEGIN ).*()`),
 	// The user, password, query and fragment of a URL.
-	regexp.MustCompile(`(://)\S*(@)`),
-	regexp.MustCompile(`(https?://[^?#\s]*[?#])\S*()`),
+	lazyregexp.New(`(://)\S*(@)`),
+	lazyregexp.New(`(https?://[^?#\s]*[?#])\S*()`),
 }
 
 func hideEmbeddedSecrets(value string) string {
