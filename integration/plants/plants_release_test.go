@@ -42,7 +42,7 @@ func TestProtocolHistoriesFindLeaseFaults(t *testing.T) {
 	for name, history := range map[string]string{
 		"early-fence": "protocol-leases", "no-grace": "protocol-leases", "fetch-receipt": "protocol-leases", "lease-receipt": "protocol-leases",
 		"former-leases": "protocol-predecessor", "fenced-unfetched": "protocol-cut-link", "refusal-is-death": "protocol-firewall",
-		"endless-read-lease": "frozen-coordinator",
+		"endless-read-lease": "replaced-coordinator",
 	} {
 		t.Run(name, func(t *testing.T) {
 			var out []byte
