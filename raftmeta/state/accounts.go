@@ -22,6 +22,10 @@ import (
 type accountsTables struct {
 	accounts table[*account] // by the account's key; none has zero bytes
 	ranking  table[*marker]  // by rankKey: the large accounts, largest first
+
+	// charged is the account of the children of the last parent that chargeZnode saw. It saves the search for the
+	// path's pattern, because consecutive writes usually have one parent.
+	charged struct{ parent, account string }
 }
 
 // accountsOwner owns the accounts. It has no commands: the weighed tables call it on each change of
@@ -77,7 +81,7 @@ func configAccount(key string) string {
 // The root and /consumers belong to no application, so their children are charged to themselves.
 func znodeAccount(key string) string {
 	path, _, _ := strings.Cut(key, "\x00")
-	if path == "" || path == "/" || path+"/" == groupsDir {
+	if !sharesAccount(path) {
 		path, _ = znodePath(key)
 	}
 	top, below, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
@@ -91,9 +95,18 @@ func znodeAccount(key string) string {
 	return znodeAccounts + sharing.PathPattern(path)
 }
 
+// sharesAccount reports whether all children of a znode have one account.
+func sharesAccount(parent string) bool {
+	return parent != "" && parent != "/" && parent != groupsDir[:len(groupsDir)-1]
+}
+
 // chargeZnode, chargeGroup, chargeTransaction and chargeConfig are the charge functions of tables.
 func (s *accountsOwner) chargeZnode(key string, bytes int) {
-	owner := znodeAccount(key)
+	parent, _, _ := strings.Cut(key, "\x00")
+	if parent != s.charged.parent || !sharesAccount(parent) {
+		s.charged.parent, s.charged.account = parent, znodeAccount(key)
+	}
+	owner := s.charged.account
 	s.charge(owner, bytes)
 	if strings.HasPrefix(owner, znodeAccounts+groupsDir) {
 		s.charge(groupZnodes, bytes)

@@ -111,3 +111,15 @@ func TestGroupsLeaveSpaceForOtherZnodes(t *testing.T) {
 		t.Errorf("%d of %d bytes are free", free, limit)
 	}
 }
+
+func TestConsecutiveZnodesAreChargedToTheirOwnAccounts(t *testing.T) {
+	f := newFixture(t)
+	for _, path := range []string{"/a", "/b", "/a/x", "/a/y", "/b/x", "/consumers/g", "/consumers/h"} {
+		owner := znodeAccount(znodeKey(path))
+		before := f.s.View().balance(owner)
+		f.ok(create(path, strings.Repeat("x", 1000)))
+		if grown := f.s.View().balance(owner) - before; grown < 1000 {
+			t.Errorf("%s adds %d bytes to %s", path, grown, owner[1:])
+		}
+	}
+}

@@ -44,3 +44,17 @@ func TestChangesOfACommitAreAllocatedAtOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestOffsetPathIsParsedWithoutAllocating(t *testing.T) {
+	var p Path
+	if n := testing.AllocsPerRun(10, func() { p = ParsePath("/consumers/g/offsets/t/7") }); n > 0 || p.Kind != PathOffset {
+		t.Errorf("%+v after %v allocations", p, n)
+	}
+}
+
+func TestSavepointCopiesNoUnchangedTable(t *testing.T) {
+	s := newFixture(t).s
+	if n := testing.AllocsPerRun(10, func() { s.savepoint() }); n >= float64(len(s.written)) {
+		t.Errorf("%v allocations for %d tables", n, len(s.written))
+	}
+}

@@ -96,3 +96,46 @@ func BenchmarkRehearsal(b *testing.B) {
 		}
 	}
 }
+
+// BenchmarkZnodeWrites applies entries of one write, as a single ZooKeeper client causes them.
+func BenchmarkZnodeWrites(b *testing.B) {
+	const parent, offsets = "/bench-1767225600000000000", "/consumers/bench-0/offsets/bench"
+	setData := func(path string, data []byte) *pb.Command {
+		return &pb.Command{Body: &pb.Command_SetZnode{SetZnode: &pb.SetZnode{Path: path, Data: data, Version: -1}}}
+	}
+	for name, write := range map[string]func(n int) *pb.Command{
+		"commit":   func(n int) *pb.Command { return setData(offsets+"/0", fmt.Append(nil, n)) },
+		"set-100k": func(int) *pb.Command { return setData(parent, make([]byte, 100_000)) },
+		"multi": func(n int) *pb.Command {
+			var parts []*pb.Command
+			for i := range 10 {
+				parts = append(parts, create(fmt.Sprint(parent, "/", n%3, "-", 10*n+i), string(make([]byte, 100))))
+			}
+			return &pb.Command{Body: &pb.Command_Multi{Multi: &pb.Multi{Parts: parts}}}
+		},
+	} {
+		b.Run(name, func(b *testing.B) {
+			s := New()
+			s.Apply(1, 1, encode(b,
+				&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: MaxLevel}}},
+				create(parent, ""), create("/consumers/bench-0", ""), create("/consumers/bench-0/offsets", ""),
+				create(offsets, ""), create(offsets+"/0", "0")))
+			entries := make([][]byte, b.N)
+			for n := range entries {
+				if n > 0 && len(entries[0]) > 10_000 { // they are all alike
+					entries[n] = entries[0]
+					continue
+				}
+				entries[n] = encode(b, write(n))
+			}
+			b.ReportAllocs()
+			b.ResetTimer()
+			for n, entry := range entries {
+				r := s.Apply(id.Index(n+2), 1, entry).Settled[0].Result
+				if r.Code != pb.Code_OK {
+					b.Fatal(r)
+				}
+			}
+		})
+	}
+}

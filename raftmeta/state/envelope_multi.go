@@ -1,6 +1,8 @@
 package state
 
 import (
+	"slices"
+
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -18,7 +20,8 @@ func (s *State) multi(session int64, c *statepb.Multi) *statepb.Result {
 	}
 	undo := s.savepoint()
 	s.sharedZXID = s.zxid()
-	res := &statepb.Result{Zxid: int64(s.sharedZXID)}
+	s.changes = slices.Grow(s.changes, len(c.Parts))
+	res := &statepb.Result{Zxid: int64(s.sharedZXID), Parts: slices.Grow([]*statepb.Result(nil), len(c.Parts))}
 	for i, part := range c.Parts {
 		r := s.multiOp(session, part)
 		if r.Code != statepb.Code_OK {
@@ -52,17 +55,27 @@ func (s *State) multiOp(session int64, c *statepb.Command) *statepb.Result {
 
 // savepoint returns a function that rolls the state back to this point, except for sequences. The
 // owners point into s, so they stay valid when it is overwritten.
+//
+// Most tables are unchanged since the last View, which then has the copy to return to. A Rehearsal publishes no Views.
 func (s *State) savepoint() (undo func()) {
 	before := *s
 	var sum uint64
 	if s.sum != nil {
 		sum = *s.sum
 	}
+	hasCopy := func(t anyTable) bool { return s.shown != nil && t.isShown() }
 	for _, t := range s.written {
-		t.fork()
+		if !hasCopy(t.anyTable) {
+			t.fork()
+		}
 	}
 	return func() {
 		*s = before
+		for i, t := range s.written {
+			if hasCopy(t.anyTable) {
+				t.revert(s.shown[i].anyTable)
+			}
+		}
 		if s.sum != nil {
 			*s.sum = sum
 		}

@@ -158,3 +158,28 @@ func TestCheckZnode(t *testing.T) {
 		f.want(pb.Code_BAD_VERSION, check(version+1))
 	}
 }
+
+// The znodes have changed in the multi's own entry. The offsets and their index are as in the last View.
+func TestFailedMultiRestoresChangedAndUnchangedTables(t *testing.T) {
+	const offset = "/consumers/g/offsets/t/0"
+	failing := multi(create("/lost", ""), create(offset, "1"), create("/missing/child", ""))
+	check := func(name string, v *View) {
+		_, hasKept := v.Znode("/kept")
+		_, hasLost := v.Znode("/lost")
+		if !hasKept || hasLost || v.isOffset(offset) || len(v.offsets.index.suffixes("")) > 0 {
+			t.Errorf("%s: /kept exists: %t, /lost: %t, the offset: %t", name, hasKept, hasLost, v.isOffset(offset))
+		}
+	}
+	f := newFixture(t)
+	f.do(create("/consumers/g", ""), create("/consumers/g/offsets", ""), create("/consumers/g/offsets/t", ""))
+	if r := f.do(create("/kept", ""), failing)[1]; r.Value != 2 {
+		t.Fatalf("the multi's result is %v", r)
+	}
+	check("the state", f.s.current())
+	before := f.s.View()
+	r := before.Rehearse()
+	r.Do(0, failing)
+	check("a dry run", r.View())
+	f.ok(create(offset, "1"))
+	check("an earlier view", before)
+}

@@ -136,10 +136,12 @@ type Path struct {
 // ParsePath classifies a valid path.
 func ParsePath(path string) Path {
 	p := Path{Partition: -1, Name: path[strings.LastIndexByte(path, '/')+1:]}
-	var parts []string // only below the roots whose paths have a structure
+	parts := make([]string, 0, 6) // on the stack; filled only below the roots whose paths have a structure
 	relative := strings.TrimPrefix(path, "/")
 	if root, _, _ := strings.Cut(relative, "/"); root == "consumers" || root == "brokers" || root == "config" {
-		parts = strings.Split(relative, "/")
+		for name := range strings.SplitSeq(relative, "/") {
+			parts = append(parts, name)
+		}
 	}
 	switch {
 	case len(parts) >= 2 && parts[0] == "consumers":
@@ -147,7 +149,7 @@ func ParsePath(path string) Path {
 	case len(parts) == 3 && parts[0] == "brokers" && parts[1] == "ids":
 		p.Kind = PathBroker
 	case len(parts) >= 3 && parts[0] == "brokers" && parts[1] == "topics":
-		p.Kind, p.Topic, p.Rest = PathTopic, parts[2], parts[3:]
+		p.Kind, p.Topic, p.Rest = PathTopic, parts[2], append([]string{}, parts[3:]...)
 		if len(p.Rest) >= 2 && p.Rest[0] == "partitions" {
 			p.Partition, p.PartitionIsValid = ParsePartition(p.Rest[1])
 		}

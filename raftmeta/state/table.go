@@ -41,6 +41,8 @@ type anyTable interface {
 	open(id byte)
 	hashInto(sum *uint64)
 	show(in anyTable)
+	isShown() bool
+	revert(to anyTable)
 	fork()
 	size() int
 	writeRows(w *snapWriter)
@@ -76,6 +78,16 @@ func (t *storedTable[T, R]) show(in anyTable) {
 		shown.index.keys = t.index.keys.clone()
 		t.index.changed = false
 	}
+}
+
+// isShown reports whether the last View has the table's present rows and index.
+func (t *storedTable[T, R]) isShown() bool { return !t.changed && !t.index.changed }
+
+// revert switches t to a private copy of a View's rows and index.
+func (t *storedTable[T, R]) revert(to anyTable) {
+	shown := to.(*storedTable[T, R])
+	t.rows, t.index.keys = shown.rows, shown.index.keys
+	t.fork()
 }
 
 // fork switches t to a private copy of its tree. The original is not written, so it may be read or
@@ -230,9 +242,10 @@ func znodeKey(path string) string {
 	if path == "/" {
 		return "\x00"
 	}
-	parent, name := SplitPath(path)
-	return parent + "\x00" + name
+	return childKey(SplitPath(path))
 }
+
+func childKey(parent, name string) string { return parent + "\x00" + name }
 
 // znodePath is the inverse of znodeKey. It returns false for a malformed key.
 func znodePath(key string) (path string, ok bool) {

@@ -37,10 +37,10 @@ func parseUsage(data []byte) (u usage, ok bool) {
 func (s *znodesOwner) quotaOf(path string) (limited string) {
 	at := ""
 	for name := range strings.SplitSeq(path[1:], "/") { // from the top, and no deeper than there are quotas
-		at += "/" + name
-		if _, there := s.znodes.get(znodeKey(quotasDir + at)); !there {
+		if _, there := s.znodes.get(childKey(quotasDir+at, name)); !there {
 			break
 		}
+		at += "/" + name
 		if _, ok := s.znodes.get(znodeKey(quotasDir + at + limitNode)); ok {
 			limited = at
 		}

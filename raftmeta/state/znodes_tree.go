@@ -68,7 +68,8 @@ func (s *znodesOwner) unlinkNode(path string, zx id.ZXID) {
 // bumpParent updates a stored znode's Stat for created (by > 0) or deleted children, which may be
 // stored or rendered.
 func (s *znodesOwner) bumpParent(path string, by int32, zx id.ZXID) {
-	old, ok := s.znodes.get(znodeKey(path))
+	key := znodeKey(path)
+	old, ok := s.znodes.get(key)
 	if !ok {
 		panic(fmt.Sprintf("state: the parent %s is not stored", path))
 	}
@@ -78,7 +79,7 @@ func (s *znodesOwner) bumpParent(path string, by int32, zx id.ZXID) {
 	if by > 0 {
 		z.Stat.Creates += by
 	}
-	s.znodes.put(znodeKey(path), &z)
+	s.znodes.put(key, &z)
 }
 
 // touch puts a node whose data has changed.

@@ -1,6 +1,8 @@
 package state
 
 import (
+	"strings"
+
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -50,7 +52,11 @@ func (v *View) Judged(path string) *statepb.Judged {
 // ZnodeChildren calls fn for each stored child of a path in ascending name until it returns false.
 func (v *View) ZnodeChildren(path string, fn func(name string, z *Znode) bool) {
 	prefix := keyName(path)
-	walkKeys(v.znodes.rows, prefix, func(k string, z *Znode) bool { return fn(k[len(prefix):], z) })
+	// This is walkKeys with two calls fewer for each of what may be thousands of children.
+	v.znodes.rows.untyped.ascend(prefix, func(key string, z any) bool {
+		name, isChild := strings.CutPrefix(key, prefix)
+		return isChild && fn(name, z.(*Znode))
+	})
 }
 
 // ACLs returns the index of the last change to Kafka's ACL znodes, for use as a cache key.
