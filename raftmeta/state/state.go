@@ -92,7 +92,7 @@ func (s *State) Hash() uint64 {
 func (s *State) View() *View { return s.view }
 
 // Apply applies one Raft entry. data is a statepb.Entry, and index must exceed all earlier ones. It
-// panics on an entry that it cannot decode or does not understand.
+// panics on an entry that it cannot decode or does not understand. Rows may keep data, so it must not be modified.
 func (s *State) Apply(index id.Index, term id.Term, data []byte) Applied {
 	if index <= s.index {
 		panic(fmt.Sprintf("state: entry %d after %d", index, s.index))
