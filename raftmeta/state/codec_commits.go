@@ -11,8 +11,8 @@ import (
 )
 
 // Offset commits dominate a busy log, and decoding them by reflection took a quarter of Apply's
-// time. This file is a fast path for them. Other commands and malformed input use the protobuf
-// library.
+// time. This file is a fast path for them. Znode writes have another (codec_znodes.go). Other commands and
+// malformed input use the protobuf library.
 //
 // The field numbers are those of Entry, Command, CommitOffsets and OffsetItem in statepb/state.proto. Unlike in
 // rows, signed values are plain varints. The bytes must mean what they mean to the library, so any field that
@@ -89,7 +89,7 @@ func encodeCommit(e *enc, o *statepb.CommitOffsets) {
 	e.u64(9, uint64(o.NotSince))
 }
 
-// unmarshalEntry is proto.Unmarshal into an empty Entry. Topic IDs in commits alias b.
+// unmarshalEntry is proto.Unmarshal into an empty Entry. Topic IDs in commits and large znode data alias b.
 func unmarshalEntry(b []byte, entry *statepb.Entry) error {
 	d := dec{b: b}
 	for d.next() {
@@ -99,7 +99,7 @@ func unmarshalEntry(b []byte, entry *statepb.Entry) error {
 		case 2:
 			entry.WallMs = int64(d.u64())
 		case 3:
-			c, err := unmarshalCommand(d.raw())
+			c, err := unmarshalCommand(d.raw(), cap(b))
 			if err != nil {
 				return err
 			}
@@ -114,9 +114,12 @@ func unmarshalEntry(b []byte, entry *statepb.Entry) error {
 	return nil
 }
 
-// unmarshalCommand is proto.Unmarshal into an empty Command.
-func unmarshalCommand(b []byte) (*statepb.Command, error) {
+// unmarshalCommand is proto.Unmarshal into an empty Command. b is part of a buffer of the given capacity.
+func unmarshalCommand(b []byte, buffer int) (*statepb.Command, error) {
 	if c := decodeCommit(b); c != nil {
+		return c, nil
+	}
+	if c := (znodeDecoder{buffer: buffer}).command(b); c != nil {
 		return c, nil
 	}
 	c := new(statepb.Command)

@@ -44,7 +44,7 @@ func (s *State) applyPart(p *statepb.Part) *statepb.Result {
 	var whole []byte
 	s.parts.rows.Scan(func(_ string, p *part) bool { whole = append(whole, p.data...); return true })
 	s.forgetParts()
-	c, err := unmarshalCommand(whole)
+	c, err := unmarshalCommand(whole, cap(whole))
 	if err != nil {
 		return s.refuse(statepb.Code_INVALID, "the parts are no command: %v", err)
 	}
