@@ -68,21 +68,14 @@ func newFSM(track bool) *fsm {
 	return f
 }
 
-// outcome is Apply's response, which the leader's combiner receives.
-type outcome struct {
-	index   uint64
-	term    uint64
-	settled []state.Settled
-	changes []state.Change
-}
-
 // Apply implements raft.FSM. It notifies subscribers, then publishes the view, then releases
-// waiters. zkcompat relies on this order to send watch events before replies.
+// waiters. zkcompat relies on this order to send watch events before replies. The leader's combiner
+// receives the results.
 func (f *fsm) Apply(l *raft.Log) any {
 	f.position = id.Index(l.Index)
 	isReplay := f.position <= f.view.Load().Index()
 	if f.newer || isReplay {
-		return outcome{index: l.Index, term: l.Term}
+		return nil
 	}
 	defer func() {
 		switch r := recover().(type) {
@@ -100,7 +93,7 @@ func (f *fsm) Apply(l *raft.Log) any {
 	f.entries.Add(1)
 	f.publish(Update{View: a.View, Changes: a.Changes})
 	f.onSettled(f.st, a.Settled)
-	return outcome{l.Index, l.Term, a.Settled, a.Changes}
+	return a.Settled
 }
 
 // publish passes an update to the subscribers, makes its view current, and releases the waiters for its index.

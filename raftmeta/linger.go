@@ -18,11 +18,10 @@ const (
 	maxGatherPause = 256
 )
 
-// linger delays the next entry after one of count commands. There are three reasons to wait:
+// linger delays the next entry after one of count commands. There are two reasons to wait:
 //   - After a large entry, until most of its proposers have queued another command. 64 closed-loop proposers then
 //     share one entry instead of two or three, which lowers latency when CPU is scarce.
 //   - After a slow entry, for a few proposers too (see gathering).
-//   - After an entry whose commit followers do not know yet, for a single command, whose entry carries the commit index.
 func (c *combiner) linger(stop <-chan struct{}, count int, took time.Duration) {
 	c.mu.Lock()
 	proposers := count + c.count
@@ -35,8 +34,6 @@ func (c *combiner) linger(stop <-chan struct{}, count int, took time.Duration) {
 	case mayShareSlowEntry && c.gathering.takeTurn():
 		returned := c.awaitCommands(stop, proposers-proposers/8, limit)
 		c.gathering.observe(returned)
-	case c.unannounced.index > 0:
-		c.awaitCommands(stop, 1, limit)
 	}
 }
 

@@ -34,11 +34,11 @@ func meanLatencies(t *testing.T, entry time.Duration, gathers bool, all []writer
 		if !gathers {
 			c.gathering.skip = math.MaxInt
 		}
-		c.apply = func(data []byte) (outcome, error) {
+		c.apply = func(data []byte) ([]state.Settled, error) {
 			time.Sleep(entry)
-			return outcome{index: 1, settled: make([]state.Settled, bytes.Count(data, tickChunk))}, nil
+			return make([]state.Settled, bytes.Count(data, tickChunk)), nil
 		}
-		c.notifyCommit = func(outcome) {}
+		c.notifyCommit = func() {}
 		c.clock = func() (time.Duration, time.Time) { return 0, time.Time{} }
 		c.term = func() uint64 { return 1 }
 		stop := make(chan struct{})

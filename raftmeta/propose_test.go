@@ -32,7 +32,7 @@ func TestMalformedResponseDoesNotAcceptABatch(t *testing.T) {
 		b := c.node("b")
 		for _, response := range [][]byte{nil, {statusAccepted, 0}} {
 			c.respond(MethodForward, response, nil)
-			err := b.forward(b.Leader(), nil, batch{})
+			err := b.forward(b.Leader(), nil, nil, batch{}, false)
 			if !errors.Is(err, ErrNotLeader) {
 				c.t.Errorf("%v: %v", response, err)
 			}

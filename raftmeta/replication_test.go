@@ -8,7 +8,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
-	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -88,8 +87,6 @@ func aheadThenStop(t *testing.T) bool {
 	c.converge()
 	l := c.leader()
 	term, last := l.leaderTerm(), l.inst.Load().r.LastIndex()
-	var prev raft.Log
-	rafttest.Must(t, l.stores.Log.GetLog(last, &prev))
 	raw, err := encodeCommand(createZnode("/ahead", false), entryMax)
 	rafttest.Must(t, err)
 	entry := []*raft.Log{{Index: last + 1, Term: term, Type: raft.LogCommand, Data: appendCommand(nil, raw, 0)}}
@@ -98,7 +95,7 @@ func aheadThenStop(t *testing.T) bool {
 		if !undisturbed() {
 			return true
 		}
-		l.inst.Load().transport.BeforeAppend(recovery.EntryID{Index: last, Term: prev.Term}, entry)
+		l.inst.Load().transport.BeforeAppend(entry)
 		n := 0
 		for _, f := range c.up() {
 			if f.id != l.id && f.inst.Load().r.LastIndex() == last+1 {

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -21,7 +22,9 @@ const (
 	sequenceWindow   = 4096
 	envelopeOverhead = 64       // bytes for the appended envelope fields
 	requestOverhead  = 32 << 10 // beyond entryMax, for the session and expanded ACL of a maximal znode write
-	gapPause         = 10 * time.Millisecond
+	// streamWindow is the most bytes without a result at which a sequence uses the leader's stream.
+	streamWindow = 64 << 10
+	gapPause     = 10 * time.Millisecond
 )
 
 const (
@@ -66,6 +69,8 @@ type sequence struct {
 	mu       sync.Mutex
 	end      error       // ErrFenced once finish has run
 	pending  []*proposal // pending[0].seq is the lowest number without a known result
+	bytes    int         // of pending
+	streamed uint64      // the last number sent on a stream; 0 after a rewind
 	next     uint64      // number of the next command
 	sent     uint64      // numbers below were handed to a leader
 	seen     uint64      // results up to here were received; Apply may drop them
@@ -135,6 +140,7 @@ func (l *sequence) enqueue(raw []byte, p *proposal) error {
 	p.seq = l.next
 	p.raw = appendUint(appendUint(raw, fieldBrokerEpoch, l.id), fieldSeq, p.seq)
 	l.next++
+	l.bytes += len(p.raw)
 	l.pending = append(l.pending, p)
 	return nil
 }
@@ -188,10 +194,14 @@ func (l *sequence) result(seq uint64, r *statepb.Result) {
 		return
 	}
 	p := l.pending[0]
+	l.bytes -= len(p.raw)
 	l.pending[0] = nil
 	l.pending = l.pending[1:]
 	l.seen = seq
 	l.sent = max(l.sent, seq+1)
+	if seq <= l.streamed && l.sent < l.next {
+		l.kick() // batch may have held commands back
+	}
 	l.mu.Unlock()
 	p.res = r
 	close(p.done)
@@ -253,6 +263,7 @@ func (l *sequence) rewind() {
 	if len(l.pending) > 0 {
 		l.sent = l.pending[0].seq
 	}
+	l.streamed = 0
 	l.seenSent = 0 // resend seen too: Apply rejects commands while it retains too many results
 	l.mu.Unlock()
 	l.kick()
@@ -278,13 +289,19 @@ type batch struct {
 	chunk       []byte
 }
 
+func (b batch) from(origin id.DirectoryID) chunk {
+	return chunk{data: b.chunk, count: int(b.last - b.first + 1), origin: origin}
+}
+
 // batch encodes the next unsent commands, up to about entryTarget bytes. Its chunk is empty if there are none.
-// It advances seenSent, but the commands count as sent only after accepted.
-func (l *sequence) batch() (b batch) {
+// They count as sent until the next rewind. Beyond streamWindow they need a call, which must not overtake the
+// stream, so they wait for the results of the streamed ones.
+func (l *sequence) batch() (b batch, mayStream bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.pending) == 0 {
-		return b
+	mayStream = l.bytes <= streamWindow
+	if len(l.pending) == 0 || !mayStream && l.seen < l.streamed {
+		return b, false
 	}
 	base := l.pending[0].seq
 	l.sent = max(l.sent, base)
@@ -299,17 +316,17 @@ func (l *sequence) batch() (b batch) {
 			l.seenSent = l.seen
 		}
 		b.chunk = appendCommand(b.chunk, p.raw, seen)
-		b.last = p.seq
+		b.last, l.sent = p.seq, p.seq+1
 	}
-	return b
+	return b, mayStream
 }
 
-// accepted notes that a leader took the batch, unless a rewind came in between.
-func (l *sequence) accepted(b batch) {
+// noteStreamed records a batch that was sent on a stream, unless a rewind came in between.
+func (l *sequence) noteStreamed(b batch) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.sent == b.first {
-		l.sent = b.last + 1
+	if l.sent > b.last {
+		l.streamed = b.last
 	}
 }
 

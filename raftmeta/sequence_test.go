@@ -60,8 +60,7 @@ func applyBatch(st *state.State, index id.Index, b batch) state.Applied {
 func TestSequenceResultsFromRestoredState(t *testing.T) {
 	st, l := sequenceState(t)
 	a, b := l.start(t, "/x-"), l.start(t, "/x-")
-	batch := l.batch()
-	l.accepted(batch)
+	batch, _ := l.batch()
 	want := applyBatch(st, 2, batch) // this node does not see the entry...
 	c := l.start(t, "/x-")
 	l.restored(st) // ...only a state that holds it
@@ -70,7 +69,7 @@ func TestSequenceResultsFromRestoredState(t *testing.T) {
 			t.Errorf("command %d: %v %v, want %v", i, got.r, got.err, want.Settled[i].Result)
 		}
 	}
-	next := l.batch() // resends the third command, and acknowledges the results seen
+	next, _ := l.batch() // resends the third command, and acknowledges the results seen
 	if next.first != 3 || next.last != 3 {
 		t.Fatalf("next batch %d..%d", next.first, next.last)
 	}
@@ -103,7 +102,7 @@ func TestSequenceEndKnownAndUnknown(t *testing.T) {
 	}
 	st, l = sequenceState(t)
 	ch = l.start(t, "/x-")
-	b := l.batch()
+	b, _ := l.batch()
 	fence(st, l)
 	l.settle(applyBatch(st, 6, b).Settled)
 	if got := <-ch; errors.Is(got.err, ErrUnknown) || !errors.Is(got.err, ErrFenced) {
@@ -118,16 +117,14 @@ func TestSequenceEndKnownAndUnknown(t *testing.T) {
 func TestSequenceGapAndRepeat(t *testing.T) {
 	st, l := sequenceState(t)
 	a := l.start(t, "/x-")
-	lost := l.batch()
-	l.accepted(lost)
+	l.batch() // it is lost
 	b := l.start(t, "/x-")
-	second := l.batch()
-	l.accepted(second)
+	second, _ := l.batch()
 	if !l.settle(applyBatch(st, 2, second).Settled) {
 		t.Fatal("the gap was not reported")
 	}
 	l.gap()
-	again := l.batch()
+	again, _ := l.batch()
 	if again.first != 1 || again.last != 2 {
 		t.Fatalf("sent again %d..%d", again.first, again.last)
 	}
@@ -139,7 +136,7 @@ func TestSequenceGapAndRepeat(t *testing.T) {
 	if l.settle(applyBatch(st, 4, again).Settled) { // a duplicate batch
 		l.gap()
 	}
-	if b := l.batch(); len(b.chunk) != 0 {
+	if b, _ := l.batch(); len(b.chunk) != 0 {
 		t.Errorf("commands %d..%d were resent after their results arrived", b.first, b.last)
 	}
 }

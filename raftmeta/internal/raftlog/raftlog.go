@@ -105,8 +105,8 @@ func (a *adapter) Log(l hclog.Level, msg string, args ...any) {
 	a.log.Log(ctx, level, msg, args...)
 }
 
-// harmless reports whether a warning occurs in normal operation: a commit notification overtook its
-// entry, an address is not yet known, the node is not yet a member or is recovering, or it closed
+// harmless reports whether a warning occurs in normal operation: the leader searches for the end of a
+// log, an address is not yet known, the node is not yet a member or is recovering, or it closed
 // the connection itself.
 func harmless(msg string, args []any) bool {
 	switch msg {

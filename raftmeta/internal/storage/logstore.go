@@ -207,7 +207,7 @@ func (l *LogStore) append(entries []*raft.Log, configs []Configuration) error {
 	l.configs = append(l.configs, configs...)
 	l.mu.Unlock()
 	if l.opts.BeforeAppend != nil {
-		l.opts.BeforeAppend(prev, entries)
+		l.opts.BeforeAppend(entries)
 	}
 	start := time.Now()
 	err := l.cache.StoreLogs(entries)

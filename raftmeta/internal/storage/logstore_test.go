@@ -251,10 +251,10 @@ func TestEndIncludesAnAppendInProgress(t *testing.T) {
 	s := d.open()
 	rafttest.Must(t, d.receive(s, 9, 1))
 	var got []EntryID
-	s.Log.opts.BeforeAppend = func(prev EntryID, _ []*raft.Log) { got = append(got, prev, s.Log.End()) }
+	s.Log.opts.BeforeAppend = func([]*raft.Log) { got = append(got, s.Log.End()) }
 	rafttest.Must(t, s.Log.StoreLog(&raft.Log{Index: 10, Term: 2}))
-	if want := []EntryID{{Index: 9, Term: 1}, {Index: 10, Term: 2}}; !slices.Equal(got, want) {
-		t.Errorf("previous entry and end: %v, want %v", got, want)
+	if want := []EntryID{{Index: 10, Term: 2}}; !slices.Equal(got, want) {
+		t.Errorf("end: %v, want %v", got, want)
 	}
 }
 

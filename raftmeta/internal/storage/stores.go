@@ -61,7 +61,7 @@ type Options struct {
 	Installing func() uint64 // the index of the snapshot being received, or 0
 	LeaderTerm func() uint64 // 0 unless this node leads
 
-	BeforeAppend      func(prev EntryID, entries []*raft.Log)
+	BeforeAppend      func(entries []*raft.Log)
 	OnStale           func()      // Raft must handle no more requests, and be reopened after Reload
 	OnWriteError      func(error) // Raft itself only logs a failed log write
 	OnCorruptSnapshot func()      // a snapshot was set aside, so a new one is needed

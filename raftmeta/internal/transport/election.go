@@ -160,8 +160,11 @@ func (e *electionTimer) voteRejected(term uint64, by raft.ServerID) {
 
 // StateChanged must be called when Raft changes its state. It restores the short timeout after an
 // election; Raft also limits leadership transfers by it. A new leader with a long heartbeat
-// timeout sends heartbeats at once.
+// timeout sends heartbeats at once. The stream of a former leader is closed.
 func (t *Transport) StateChanged() {
+	if u := t.upstream.Load(); u != nil && u.term < t.raft.CurrentTerm() {
+		u.close()
+	}
 	e := t.election
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -10,24 +10,17 @@ import (
 )
 
 func TestHeartbeatKeepsItsConnectionDuringOtherRequests(t *testing.T) {
-	for name, send := range map[string]func(pair){
-		"entries":             func(p pair) { p.append(message(1, 7, 1)) },
-		"commit notification": func(p pair) { p.notify(7) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			withSlowDials(t, func(t *testing.T, p pair) {
-				rafttest.Must(t, <-p.append(message(1, 0, 0)))
-				next(p.b) // the heartbeat, to which the transport has already responded
+	withSlowDials(t, func(t *testing.T, p pair) {
+		rafttest.Must(t, <-p.append(message(1, 0, 0)))
+		next(p.b) // the heartbeat, to which the transport has already responded
 
-				send(p)
-				pending := next(p.b)
-				began := time.Now()
-				rafttest.Must(t, <-p.append(message(1, 0, 0)))
-				if took := time.Since(began); took >= slowDial {
-					t.Errorf("the heartbeat took %v, so it waited for a new connection", took)
-				}
-				pending.Respond(&raft.AppendEntriesResponse{Term: 1, Success: true}, nil)
-			})
-		})
-	}
+		p.append(message(1, 7, 1))
+		pending := next(p.b)
+		began := time.Now()
+		rafttest.Must(t, <-p.append(message(1, 0, 0)))
+		if took := time.Since(began); took >= slowDial {
+			t.Errorf("the heartbeat took %v, so it waited for a new connection", took)
+		}
+		pending.Respond(&raft.AppendEntriesResponse{Term: 1, Success: true}, nil)
+	})
 }

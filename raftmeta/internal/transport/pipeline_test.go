@@ -1,394 +1,360 @@
 package transport
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"net"
+	"net/netip"
 	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/raft"
-	"pgregory.net/rapid"
 
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/testtool/memnet"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 )
 
-// fakePipeline is a fake of the library's pipeline. It records requests, and the test supplies responses.
-type fakePipeline struct {
-	mu        sync.Mutex
-	sent      []*raft.AppendEntriesRequest
-	sendErr   error
-	hold      chan struct{} // if not nil, sends block until it is closed
-	responses chan raft.AppendFuture
+// roundTrip is the time from a request to its acknowledgement by a follower that needs none to store it.
+const roundTrip = 2 * memnet.Latency
+
+type memLayer struct {
+	net.Listener
+	sockets *memnet.Process
 }
 
-// completedFuture is the completed future of request q.
-type completedFuture struct {
-	raft.AppendFuture
-	q *raft.AppendEntriesRequest
+func (l memLayer) Dial(a raft.ServerAddress, _ time.Duration) (net.Conn, error) {
+	return l.sockets.Dial(context.Background(), string(a))
 }
 
-func (a completedFuture) Request() *raft.AppendEntriesRequest { return a.q }
+// follower accepts each request unless it is told otherwise.
+type follower struct {
+	*Transport // nil for a release without streams
+	state      *fakeRaft
+	host       *memnet.Host
+	pipeline   *pipeline // the leader's
+	sync       atomic.Int64
+	rejectsIn  atomic.Uint64 // the term of its rejections, or 0
 
-func (w *fakePipeline) AppendEntries(q *raft.AppendEntriesRequest, _ *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	w.mu.Lock()
-	hold := w.hold
-	w.mu.Unlock()
-	if hold != nil {
-		<-hold
-	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.sendErr != nil {
-		return nil, w.sendErr
-	}
-	w.sent = append(w.sent, q)
-	return completedFuture{q: q}, nil
+	mu  sync.Mutex
+	got []string
 }
 
-func (w *fakePipeline) Consumer() <-chan raft.AppendFuture { return w.responses }
-func (w *fakePipeline) Close() error                       { return nil }
-
-// spans lists the requests sent so far. "7+2" is a request with two entries after index 7.
-func (w *fakePipeline) spans() (s []string) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for _, q := range w.sent {
-		s = append(s, fmt.Sprintf("%d+%d", q.PrevLogEntry, len(q.Entries)))
-	}
-	return s
-}
-
-func message(term, prev uint64, entries int) *raft.AppendEntriesRequest {
-	q := &raft.AppendEntriesRequest{Term: term, PrevLogEntry: prev, LeaderCommitIndex: prev}
-	for i := range entries {
-		q.Entries = append(q.Entries, &raft.Log{Index: prev + 1 + uint64(i), Term: term})
-	}
-	return q
-}
-
-// An entry that is sent ahead is sent once, and Raft gets the response only after its own request.
-func TestAhead(t *testing.T) { synctest.Test(t, aheadTest) }
-
-func aheadTest(t *testing.T) {
-	w := &fakePipeline{responses: make(chan raft.AppendFuture)}
-	b := newPipeline(w, anyTerm)
-	defer func() { rafttest.Must(t, b.Close()) }()
-	next := 0 // index in w.sent of the oldest request without a response
-	respond := func() {
-		w.responses <- completedFuture{q: w.sent[next]}
-		next++
-		synctest.Wait()
-	}
-	// raftSends issues a request as Raft does, once the leader has stored the entries.
-	raftSends := func(q *raft.AppendEntriesRequest) {
-		t.Helper()
-		_, err := b.AppendEntries(q, new(raft.AppendEntriesResponse))
-		rafttest.Must(t, err)
-		synctest.Wait()
-	}
-	// sent checks which requests are in flight.
-	sent := func(what string, want ...string) {
-		t.Helper()
-		if got := w.spans(); !slices.Equal(got[len(got)-len(want):], want) || len(got)-next > len(want) {
-			t.Fatalf("%s: sent %v with %d responses, want %v in flight", what, got, next, want)
-		}
-	}
-	// delivered checks which responses have reached Raft since its last call.
-	delivered := func(what string, want ...string) {
-		t.Helper()
-		var got []string
-		for {
-			select {
-			case f := <-b.Consumer():
-				got = append(got, fmt.Sprintf("%d+%d", f.Request().PrevLogEntry, len(f.Request().Entries)))
-				continue
-			default:
-			}
-			break
-		}
-		if !slices.Equal(got, want) {
-			t.Fatalf("%s: Raft received %v, want %v", what, got, want)
-		}
-	}
-	// An entry is sent ahead only on an idle pipeline, as the next entry of the same term.
-	b.ahead(message(1, 7, 1))
-	sent("nothing is sent ahead before Raft's first request")
-	raftSends(message(1, 7, 1))
-	b.ahead(message(1, 8, 1))
-	sent("nothing is sent ahead while a request is in flight", "7+1")
-	respond()
-	delivered("response to an ordinary request", "7+1")
-	for _, q := range []*raft.AppendEntriesRequest{message(2, 8, 1), message(1, 7, 1), message(1, 9, 1)} {
-		b.ahead(q)
-	}
-	sent("wrong term or index is not sent ahead")
-	b.ahead(message(1, 8, 1))
-	sent("the next entry is sent ahead", "8+1")
-	b.ahead(message(1, 9, 1))
-	sent("only one entry is sent ahead at a time", "8+1")
-	// A response that arrives before Raft requests the entry is withheld until then.
-	respond()
-	delivered("early response is withheld")
-	b.ahead(message(1, 9, 1))
-	sent("nothing is sent ahead while a response is withheld")
-	raftSends(message(1, 8, 0))
-	respond()
-	delivered("an empty request does not release the withheld response", "8+0")
-	raftSends(message(1, 8, 1))
-	sent("Raft's request for the entry is not sent again")
-	delivered("withheld response is released", "8+1")
-	// A response that arrives after Raft's request is delivered immediately.
-	b.ahead(message(1, 9, 1))
-	raftSends(message(1, 9, 1))
-	sent("the entry is sent once", "9+1")
-	delivered("no response yet")
-	respond()
-	delivered("late response is delivered", "9+1")
-	b.ahead(message(1, 10, 1))
-	raftSends(message(1, 10, 2)) // the leader has stored a second entry meanwhile
-	sent("a request that extends the entry sent ahead is sent in full", "10+1", "10+2")
-	respond()
-	respond()
-	delivered("responses to overlapping requests", "10+1", "10+2")
-	b.ahead(message(1, 12, 1))
-	raftSends(message(1, 9, 1)) // Raft is not known to resend old entries here, but it must be safe
-	raftSends(message(1, 10, 3))
-	respond()
-	respond()
-	respond()
-	delivered("responses arrive in sending order", "12+1", "9+1", "10+3")
-	w.sendErr = errSuspended
-	b.ahead(message(1, 13, 1))
-	w.sendErr = nil
-	if _, err := b.AppendEntries(message(1, 13, 1), nil); !errors.Is(err, errSuspended) {
-		t.Errorf("request after a failure to send ahead: %v", err)
-	}
-}
-
-// Sending ahead does not wait for a blocked send.
-func TestAheadNeverWaits(t *testing.T) { synctest.Test(t, aheadNeverWaits) }
-
-func aheadNeverWaits(t *testing.T) {
-	w := &fakePipeline{responses: make(chan raft.AppendFuture), hold: make(chan struct{})}
-	b := newPipeline(w, anyTerm)
-	go func() { _, _ = b.AppendEntries(message(1, 7, 1), nil) }()
-	synctest.Wait()
-	b.ahead(message(1, 8, 1))
-	close(w.hold)
-	synctest.Wait()
-	if got := w.spans(); len(got) != 1 {
-		t.Errorf("sent %v", got)
-	}
-	rafttest.Must(t, b.Close())
-}
-
-// In any order of writes, sends and reads, the follower gets every entry, and Raft gets each
-// response once and not before its own request.
-func TestAheadKeepsThePipeline(t *testing.T) {
-	leader, follower := tcpPair(t)
-	term := uint64(0) // per run, so that requests left over from the previous one are ignored
-	rapid.Check(t, func(r *rapid.T) {
-		term++
-		leader.raft.(*fakeRaft).term.Store(term)
-		p := leader
-		raw, err := p.AppendEntriesPipeline("b", follower.network.net.LocalAddr())
-		rafttest.Must(t, err)
-		defer func() { rafttest.Must(t, raw.Close()) }()
-		have := uint64(1) // the follower's last entry
-		done := make(chan struct{})
-		var wg sync.WaitGroup
-		end := sync.OnceFunc(func() {
-			close(done)
-			wg.Wait()
-		})
-		defer end()
-		wg.Go(func() {
-			for {
-				select {
-				case m := <-follower.network.net.Consumer():
-					q := m.Command.(*raft.AppendEntriesRequest)
-					a := &raft.AppendEntriesResponse{Term: q.Term, Success: q.PrevLogEntry <= have && q.Term == term}
-					if a.Success {
-						have = max(have, endOf(q))
+func (f *follower) serve(ctx context.Context, requests <-chan raft.RPC) {
+	for {
+		select {
+		case r := <-requests:
+			if q := r.Command.(*raft.AppendEntriesRequest); !isHeartbeat(q) {
+				f.mu.Lock()
+				f.got = append(f.got, fmt.Sprintf("%d+%d@%d", q.PrevLogEntry, len(q.Entries), q.LeaderCommitIndex))
+				f.mu.Unlock()
+				if len(q.Entries) > 0 {
+					select {
+					case <-time.After(time.Duration(f.sync.Load())):
+					case <-ctx.Done():
 					}
-					m.Respond(a, nil)
-				case <-done:
-					return
 				}
 			}
-		})
-		sent, written, writing := uint64(1), uint64(1), false
-		delivered, seen := uint64(1), map[string]bool{}
-		ask := func(upTo uint64) {
-			_, err := raw.AppendEntries(message(term, sent, int(upTo-sent)), new(raft.AppendEntriesResponse))
+			term := f.rejectsIn.Load()
+			r.Respond(&raft.AppendEntriesResponse{Term: max(term, 1), Success: term == 0}, nil)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// group is a leader a of term 1 with pipelines to its followers. The test plays the part of its Raft.
+type group struct {
+	t         *testing.T
+	net       *memnet.Network
+	host      *memnet.Host
+	leader    *Transport
+	state     *fakeRaft
+	followers map[rune]*follower
+	last      uint64
+}
+
+// withGroup starts with a committed entry 7. Followers named o have a release without streams, and n is a non-voter.
+func withGroup(t *testing.T, names string, test func(*group)) {
+	synctest.Test(t, func(t *testing.T) {
+		g := &group{t: t, net: memnet.New(), state: newFakeRaft(), followers: map[rune]*follower{}, last: 7}
+		listen := func(name rune) (*memnet.Host, memLayer) {
+			ip := netip.AddrFrom4([4]byte{127, 0, 0, byte(name)})
+			host := g.net.AddHost(ip)
+			sockets := host.Start()
+			l, err := sockets.Listen(ip.String() + ":1")
 			rafttest.Must(t, err)
-			sent = upTo
+			return host, memLayer{l, sockets}
 		}
-		take := func(f raft.AppendFuture) {
-			q := f.Request()
-			name := fmt.Sprintf("%d+%d", q.PrevLogEntry, len(q.Entries))
-			switch {
-			case f.Error() != nil || !f.Response().Success:
-				r.Fatalf("%s: %v, %+v", name, f.Error(), f.Response())
-			case endOf(q) > sent:
-				r.Fatalf("response to %s delivered, but Raft has requested only up to %d", name, sent)
-			case len(q.Entries) > 0 && seen[name]:
-				r.Fatalf("response to %s delivered twice", name)
+		host, layer := listen('a')
+		g.host, g.leader, g.state.members = host, g.state.transport(t, "a", layer), []raft.Server{{ID: "a"}}
+		g.state.applied.Store(7)
+		for _, name := range names {
+			host, layer := listen(name)
+			f := &follower{host: host, state: newFakeRaft()}
+			s := raft.Server{ID: raft.ServerID(name), Address: raft.ServerAddress(layer.Addr().String())}
+			if name == 'n' {
+				s.Suffrage = raft.Nonvoter
 			}
-			seen[name], delivered = true, max(delivered, endOf(q))
-		}
-		ask(1)
-		for range rapid.IntRange(1, 60).Draw(r, "steps") {
-			switch rapid.SampledFrom([]string{"write", "written", "ask", "tick", "take"}).Draw(r, "step") {
-			case "write": // the leader starts storing an entry
-				if !writing {
-					p.sendAhead(message(term, written, 1))
-					writing = true
-				}
-			case "written": // it finishes
-				if writing {
-					written, writing = written+1, false
-				}
-			case "ask": // Raft replicates the stored entries
-				ask(written)
-			case "tick": // Raft sends an empty request
-				ask(sent)
-			case "take": // Raft reads a response
-				select {
-				case f := <-raw.Consumer():
-					take(f)
-				default:
-				}
+			if name == 'o' {
+				old := newNetworkTransport(*g.leader.opts, layer, 1)
+				t.Cleanup(func() { layer.sockets.Kill(); rafttest.Must(t, old.Close()) })
+				go f.serve(t.Context(), old.Consumer())
+			} else {
+				f.state.following.Store(true)
+				f.Transport = f.state.transport(t, s.ID, layer)
+				f.Serve()
+				go f.serve(t.Context(), f.Consumer())
 			}
+			g.followers[name], g.state.members = f, append(g.state.members, s)
 		}
-		ask(written)
-		for delivered < written {
-			take(<-raw.Consumer())
+		for _, s := range g.state.members[1:] {
+			rafttest.Must(t, g.leader.AppendEntries(s.ID, s.Address, message(1, 6, 1), new(raft.AppendEntriesResponse)))
+			p, err := g.leader.AppendEntriesPipeline(s.ID, s.Address)
+			rafttest.Must(t, err)
+			defer func() { _ = p.Close(); time.Sleep(time.Minute) }()
+			g.followers[rune(s.ID[0])].pipeline = p.(*pipeline)
 		}
-		end()
-		if have < written {
-			r.Fatalf("the follower has %d entries, raft has written %d", have, written)
+		time.Sleep(100 * time.Millisecond)
+		for name := range g.followers {
+			g.expect("a new pipeline announces the commit index", name, "6+1@6 7+0@7")
+		}
+		test(g)
+	})
+}
+
+// store begins to store the next entry.
+func (g *group) store(data []byte) {
+	g.last++
+	g.leader.BeforeAppend([]*raft.Log{{Index: g.last, Term: 1, Data: data}})
+}
+
+func (g *group) commit() {
+	g.state.applied.Store(g.last)
+	g.leader.NotifyCommit()
+}
+
+// commitOffset commits a deferrable entry, and returns when its commit notifications have arrived.
+func (g *group) commitOffset(waiting ...id.DirectoryID) {
+	data := []byte{1}
+	g.leader.MayDefer(data, waiting)
+	g.store(data)
+	time.Sleep(roundTrip)
+	g.commit()
+	time.Sleep(roundTrip)
+}
+
+// warmUp lets the leader measure its followers, and forgets the requests.
+func (g *group) warmUp() {
+	for range 30 {
+		g.commitOffset()
+		time.Sleep(10 * maxDeferral)
+	}
+	for name := range g.followers {
+		g.received(name)
+	}
+}
+
+// received returns a follower's requests since the last call. "7+2@6" has two entries after 7, and commits 6.
+func (g *group) received(name rune) string {
+	synctest.Wait()
+	f := g.followers[name]
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	got := strings.Join(f.got, " ")
+	f.got = nil
+	return got
+}
+
+func (g *group) expect(what string, name rune, want string) {
+	g.t.Helper()
+	if got := g.received(name); got != want {
+		g.t.Errorf("%s: %c received %q, want %q", what, name, got, want)
+	}
+}
+
+// request is Raft's request for entries that it has stored.
+func (g *group) request(name rune, prev uint64, entries int) error {
+	_, err := g.followers[name].pipeline.AppendEntries(message(1, prev, entries), nil)
+	return err
+}
+
+// expectResponses checks what Raft can read from a pipeline.
+func (g *group) expectResponses(what string, name rune, want ...string) {
+	g.t.Helper()
+	synctest.Wait()
+	var got []string
+	for out := g.followers[name].pipeline.Consumer(); len(out) > 0; {
+		if f := <-out; f.Response().Success {
+			got = append(got, fmt.Sprint(f.Request().Entries[0].Index))
+		} else {
+			got = append(got, fmt.Sprint("failed in term ", f.Response().Term))
+		}
+	}
+	if !slices.Equal(got, want) {
+		g.t.Errorf("%s: Raft read %q for %c, want %q", what, got, name, want)
+	}
+}
+
+// withEitherRelease runs a test with a follower that accepts streams, and with one that does not.
+func withEitherRelease(t *testing.T, test func(*group, rune)) {
+	for _, name := range "bo" {
+		withGroup(t, string(name), func(g *group) { test(g, name) })
+	}
+}
+
+func TestEntryIsSentOnceAndAcknowledgedOnlyAfterRaftsRequest(t *testing.T) {
+	withEitherRelease(t, func(g *group, f rune) {
+		g.store(nil)
+		time.Sleep(time.Second)
+		g.expect("while the leader stores it", f, "7+1@7")
+		rafttest.Must(t, g.request(f, 7, 0))
+		g.expectResponses("before Raft's request", f)
+		rafttest.Must(t, g.request(f, 7, 1))
+		g.expectResponses("after Raft's request", f, "8")
+		g.commit()
+		g.store(nil)
+		rafttest.Must(t, g.request(f, 8, 2)) // the leader has stored a second entry meanwhile
+		g.expectResponses("before the acknowledgement", f)
+		time.Sleep(time.Minute) // an idle pipeline does not time out
+		g.expect("each entry once", f, "8+0@8 8+1@8 9+1@8")
+		g.expectResponses("after the acknowledgements", f, "9", "10")
+		if streaming := g.followers[f].pipeline.streaming; streaming != (f == 'b') {
+			t.Errorf("%c uses a stream: %t", f, streaming)
 		}
 	})
 }
 
-// Entries are sent ahead on the newest pipeline to a follower, also when an older one ends after it
-// was opened.
-func TestNewestPipelineIsSentAhead(t *testing.T) {
-	leader, follower := tcpPair(t)
-	p := leader
-	open := func() *pipeline {
-		b, err := p.AppendEntriesPipeline("b", follower.network.net.LocalAddr())
-		rafttest.Must(t, err)
-		return b.(*pipeline)
-	}
-	newest := func(what string, want *pipeline) {
-		t.Helper()
-		if p.pipelines["b"] != want {
-			t.Errorf("%s: the wrong pipeline is registered", what)
+func TestOnlyTheLeadersNextCommandPrecedesRaftsRequest(t *testing.T) {
+	withGroup(t, "b", func(g *group) {
+		for name, entries := range map[string][]*raft.Log{
+			"a batch":              {{Index: 8, Term: 1}, {Index: 9, Term: 1}},
+			"a configuration":      {{Index: 8, Term: 1, Type: raft.LogConfiguration}},
+			"another term's entry": {{Index: 8, Term: 2}},
+			"a later entry":        {{Index: 9, Term: 1}},
+		} {
+			g.state.term.Store(entries[0].Term)
+			g.leader.BeforeAppend(entries)
+			time.Sleep(time.Second)
+			g.expect(name, 'b', "")
+			g.expectResponses(name, 'b')
 		}
-	}
-	newest("no pipeline", nil)
-	first := open()
-	newest("first opened", first)
-	second := open()
-	newest("second opened", second)
-	rafttest.Must(t, first.Close())
-	newest("first closed", second)
-	rafttest.Must(t, second.Close())
-	newest("both closed", nil)
+		g.state.term.Store(1)
+		if err := g.request('b', 8, 1); !errors.Is(err, errOutOfOrder) {
+			t.Errorf("a request after a gap: %v", err)
+		}
+		g.store(nil)
+		g.state.following.Store(true)
+		g.commit()
+		time.Sleep(time.Second)
+		g.expect("a former leader announces no commit", 'b', "7+1@7")
+	})
 }
 
-// Raft stops reading responses after a rejection, which blocks the library's own pipeline. The
-// wrapper buffers responses to avoid that. The test also fails once the library no longer blocks,
-// because the buffer can then be removed.
-func TestRefusedPipelineDoesNotBlock(t *testing.T) {
-	t.Parallel()
-	leader, follower := tcpPair(t)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		for {
-			select {
-			case r := <-follower.network.net.Consumer():
-				r.Respond(&raft.AppendEntriesResponse{Term: 2}, nil)
-			case <-t.Context().Done():
-				return
-			}
-		}
-	}()
-	t.Cleanup(func() { <-done })
-	q := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: 3, ID: []byte("a")}, Term: 1, PrevLogEntry: 1, PrevLogTerm: 1}
-	sends := func(p raft.AppendPipeline, within time.Duration) bool {
-		defer func() { _ = p.Close() }()
-		if _, err := p.AppendEntries(q, new(raft.AppendEntriesResponse)); err != nil {
-			t.Fatal(err)
-		}
-		<-p.Consumer() // Raft stops reading after this rejection
-		ok := make(chan bool, 1)
-		go func() {
-			for range 20 {
-				if _, err := p.AppendEntries(q, new(raft.AppendEntriesResponse)); err != nil {
-					ok <- false
-					return
-				}
-			}
-			ok <- true
-		}()
-		select {
-		case v := <-ok:
-			return v
-		case <-time.After(within):
-			_ = p.Close()
-			return <-ok && false
-		}
-	}
-	raw, err := leader.network.net.AppendEntriesPipeline("b", follower.network.net.LocalAddr())
-	rafttest.Must(t, err)
-	if sends(raw, time.Second) {
-		t.Error("the library's pipeline no longer blocks: the buffer is obsolete")
-	}
-	o := leader
-	ours, err := o.AppendEntriesPipeline("b", follower.network.net.LocalAddr())
-	rafttest.Must(t, err)
-	if !sends(ours, time.Minute) {
-		t.Error("the buffered pipeline blocks")
-	}
-}
-
-// An entry that finds the pipeline busy is sent ahead once nothing is in flight, but only on a leader with a slow disk.
-func TestSlowLeaderRetriesSendingAhead(t *testing.T) {
-	for slowDisk, want := range map[bool][]string{
-		false: {"6+1", "7+1"},
-		true:  {"6+1", "7+1", "8+1"},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			w := &fakePipeline{responses: make(chan raft.AppendFuture)}
-			p := newPipeline(w, anyTerm)
-			defer func() { rafttest.Must(t, p.Close()) }()
-			leader := &Transport{
-				opts:      &Options{SlowDisk: func() bool { return slowDisk }},
-				pipelines: map[raft.ServerID]*pipeline{"b": p},
-			}
-			inFlight := []*raft.AppendEntriesRequest{message(1, 6, 1), message(1, 7, 1)}
-			for _, q := range inFlight {
-				_, err := p.AppendEntries(q, new(raft.AppendEntriesResponse))
-				rafttest.Must(t, err)
-			}
-			leader.sendAhead(message(1, 8, 1))
-			for _, q := range inFlight {
-				if got := w.spans(); len(got) != len(inFlight) {
-					t.Errorf("slow disk %t: sent %v while a request was in flight", slowDisk, got)
-				}
-				w.responses <- completedFuture{q: q}
+// A hung follower blocks neither the leader's main loop nor its combiner, and gets a bounded queue.
+func TestHungFollower(t *testing.T) {
+	for _, size := range []int{1, 2 << 20} {
+		withEitherRelease(t, func(g *group, f rune) {
+			g.followers[f].sync.Store(int64(time.Hour))
+			began := time.Now()
+			for range 2 * MaxAppendEntries {
+				g.store(make([]byte, min(size, 2<<20>>(g.last-7))))
+				g.commit()
 				synctest.Wait()
 			}
-			if got := w.spans(); !slices.Equal(got, want) {
-				t.Errorf("slow disk %t: sent %v, want %v", slowDisk, got, want)
+			p := g.followers[f].pipeline
+			p.mu.Lock()
+			queued := len(p.queue)
+			p.mu.Unlock()
+			if time.Since(began) > 0 || queued > MaxAppendEntries || size > 1 && queued > 1 {
+				t.Errorf("%c, %d bytes: blocked for %v with %d entries queued", f, size, time.Since(began), queued)
 			}
+			time.Sleep(time.Minute)
+			g.expectResponses("after the timeout", f, "failed in term 0")
 		})
+	}
+}
+
+func TestEntriesBehindASlowSyncShareARequest(t *testing.T) {
+	withEitherRelease(t, func(g *group, f rune) {
+		g.followers[f].sync.Store(int64(100 * time.Millisecond))
+		for range 5 {
+			g.store(nil)
+		}
+		g.commit()
+		time.Sleep(time.Second)
+		g.expect("no commit precedes its entry", f, "7+1@7 8+1@7 9+0@9 9+3@12")
+	})
+}
+
+func TestPipelineAfterALostRequestSendsOnePacketAtATime(t *testing.T) {
+	withGroup(t, "b", func(g *group) {
+		g.followers['b'].pipeline.smallUntil = time.Now().Add(smallRequestsFor)
+		for range 4 {
+			g.store(make([]byte, smallRequestBytes/3))
+		}
+		time.Sleep(time.Second)
+		g.expect("small requests", 'b', "7+1@7 8+2@7 10+1@7")
+	})
+}
+
+// Raft stops reading responses after a rejection, so its next request must fail instead of blocking.
+func TestRejectionEndsThePipeline(t *testing.T) {
+	withEitherRelease(t, func(g *group, f rune) {
+		g.followers[f].rejectsIn.Store(5)
+		rafttest.Must(t, g.request(f, 7, 1))
+		time.Sleep(time.Second)
+		g.expectResponses("rejection", f, "failed in term 5")
+		if err := g.request(f, 8, 1); !errors.Is(err, errRejected) {
+			t.Errorf("the next request: %v", err)
+		}
+	})
+}
+
+// A leadership transfer would otherwise spin until then.
+func TestEmptyRequestWaitsForTheLastAcknowledgement(t *testing.T) {
+	withGroup(t, "b", func(g *group) {
+		rafttest.Must(t, g.request('b', 7, 1))
+		rafttest.Must(t, g.request('b', 8, 0))
+		g.expectResponses("after the empty request", 'b', "8")
+	})
+}
+
+func TestStreamCarriesForwardedCommandsWithinItsTerm(t *testing.T) {
+	withGroup(t, "b", func(g *group) {
+		b, forwarded := g.followers['b'], make(chan string, 2)
+		g.leader.opts.OnForward = func(from id.DirectoryID, batch []byte) { forwarded <- string(from) + string(batch) }
+		if b.Forward(2, []byte("x")) == nil {
+			t.Error("a batch for another term's leader was sent")
+		}
+		rafttest.Must(t, b.Forward(1, []byte("y")))
+		if got := <-forwarded; got != "by" {
+			t.Errorf("the leader received %q", got)
+		}
+		b.StateChanged()
+		g.expectResponses("within the term", 'b')
+		b.state.term.Store(2)
+		b.StateChanged()
+		time.Sleep(time.Second)
+		g.expectResponses("after the term", 'b', "failed in term 0")
+		if ended := b.state.streamsEnded.Load(); ended != 1 || b.Forward(1, nil) == nil {
+			t.Errorf("the end was reported %d times, or the stream is still used", ended)
+		}
+	})
+}
+
+func TestTruncatedAppendFrameIsRejected(t *testing.T) {
+	whole := append(make([]byte, appendHeader+entryHeader-1), 1, 'x')
+	for size := range len(whole) + 1 {
+		err := decodeAppend(new(raft.AppendEntriesRequest), whole[:size])
+		if isWhole := size == appendHeader || size == len(whole); (err == nil) != isWhole {
+			t.Errorf("%d bytes: %v", size, err)
+		}
 	}
 }

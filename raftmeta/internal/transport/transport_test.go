@@ -3,7 +3,6 @@ package transport
 import (
 	"errors"
 	"net"
-	"reflect"
 	"slices"
 	"testing"
 	"time"
@@ -199,58 +198,6 @@ func TestSkipSnapshotPrefix(t *testing.T) {
 			t.Errorf("%+v: %d entries after %d", c, len(q.Entries), q.PrevLogEntry)
 		}
 	}
-}
-
-func TestCommitNotification(t *testing.T) {
-	withPair(t, func(t *testing.T, p pair) {
-		p.leader.term.Store(6)
-		p.a.NotifyCommit(recovery.EntryID{Index: 70, Term: 6})
-		r := next(p.b)
-		want := &raft.AppendEntriesRequest{RPCHeader: p.a.network.header(), Term: 6, PrevLogEntry: 70, PrevLogTerm: 6, LeaderCommitIndex: 70}
-		if !reflect.DeepEqual(r.Command, want) {
-			t.Errorf("sent %+v", r.Command)
-		}
-		p.leader.following.Store(true)
-		r.Respond(&raft.AppendEntriesResponse{Term: 6}, nil)
-		if next(p.b).Command != nil {
-			t.Error("a former leader repeats its notification")
-		}
-	})
-}
-
-func TestAheadIsWhatRaftWouldSend(t *testing.T) {
-	withPair(t, func(t *testing.T, p pair) {
-		sent := func(entries ...*raft.Log) []*raft.AppendEntriesRequest {
-			w := new(fakePipeline)
-			b := newPipeline(w, anyTerm)
-			b.sentTerm, b.sentIndex, p.a.pipelines["b"] = entries[0].Term, 7, b
-			p.a.BeforeAppend(recovery.EntryID{Index: 7, Term: 1}, entries)
-			rafttest.Must(t, b.Close())
-			return w.sent
-		}
-		e := &raft.Log{Index: 8, Term: 1, Data: make([]byte, maxAheadBytes)}
-		for commit, want := range map[uint64]uint64{5: 5, 8: 7} {
-			p.leader.applied.Store(commit)
-			q := &raft.AppendEntriesRequest{RPCHeader: p.a.network.header(), Term: 1, PrevLogEntry: 7, PrevLogTerm: 1, Entries: []*raft.Log{e}, LeaderCommitIndex: want}
-			if got := sent(e); len(got) != 1 || !reflect.DeepEqual(got[0], q) {
-				t.Errorf("commit index %d: sent %+v", commit, got)
-			}
-		}
-		for name, entries := range map[string][]*raft.Log{
-			"a large entry":        {{Index: 8, Term: 1, Data: make([]byte, maxAheadBytes+1)}},
-			"a batch":              {e, {Index: 9, Term: 1}},
-			"a configuration":      {{Index: 8, Term: 1, Type: raft.LogConfiguration}},
-			"another term's entry": {{Index: 8, Term: 2}},
-		} {
-			if sent(entries...) != nil {
-				t.Errorf("%s was sent ahead", name)
-			}
-		}
-		p.leader.following.Store(true)
-		if sent(e) != nil {
-			t.Error("a follower sent an entry ahead")
-		}
-	})
 }
 
 func TestNoAppendAfterTheTermHasEnded(t *testing.T) {
