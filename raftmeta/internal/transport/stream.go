@@ -2,6 +2,7 @@ package transport
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"io"
@@ -104,6 +105,11 @@ func decodeAppend(q *raft.AppendEntriesRequest, b []byte) error {
 			Type: raft.LogType(b[16]), Data: b[entryHeader:end:end],
 		})
 		b = b[end:]
+	}
+	if len(q.Entries) > 1 { // a znode may keep its entry's memory, which must not include the other entries
+		for _, e := range q.Entries {
+			e.Data = bytes.Clone(e.Data)
+		}
 	}
 	return nil
 }
