@@ -8,7 +8,8 @@ import (
 
 // The entries of a thinned index are far apart. A reader that lags would walk the headers between
 // them again in every fetch, even for partitions that no longer fit into the response. A log therefore
-// keeps a few additional entries for the places where its readers have stopped.
+// keeps a few additional entries for the places where its readers have stopped. In a sealed segment they
+// also save the search of the index file, which takes about twenty system calls.
 
 const (
 	maxReadHints = 16
@@ -33,7 +34,19 @@ type readHint struct {
 
 // nearestEntry is floor, but also considers the hints.
 func (r *segmentReader) nearestEntry(rel int64) indexEntry {
-	near := r.floor(rel)
+	hint := r.nearestHint(rel)
+	isAdjacent := hint.position > 0 && int64(hint.offset) >= rel-1 // the batch with rel is this one or the next
+	if isAdjacent {
+		return hint
+	}
+	if indexed := r.floor(rel); indexed.position >= hint.position {
+		return indexed
+	}
+	return hint
+}
+
+// nearestHint is floor for the hints alone.
+func (r *segmentReader) nearestHint(rel int64) (near indexEntry) {
 	h := r.hints.Load()
 	if h == nil {
 		return near
@@ -48,6 +61,12 @@ func (r *segmentReader) nearestEntry(rel int64) indexEntry {
 		}
 	}
 	return near
+}
+
+func (r *segmentReader) enableHints() {
+	if r.hints.Load() == nil {
+		r.hints.CompareAndSwap(nil, &readHints{})
+	}
 }
 
 // entryOf returns the index entry for a batch, given its position and last offset.
@@ -78,15 +97,17 @@ func (r *segmentReader) advanceHint(e indexEntry) {
 
 // noteWalk records a successful walk from one entry past another.
 //
-// A walk beyond longWalk gets a new hint at past, and the first such walk enables the log's hints.
+// A walk beyond longWalk gets a new hint at past, and the first such walk enables the log's hints. So does any
+// walk in a sealed segment.
 func (r *segmentReader) noteWalk(from, past indexEntry) {
 	r.passed = from
+	if r.isSealed {
+		r.enableHints()
+	}
 	if int64(past.position)-int64(from.position) <= longWalk {
 		return
 	}
-	if r.hints.Load() == nil {
-		r.hints.CompareAndSwap(nil, &readHints{})
-	}
+	r.enableHints()
 	r.passed = indexEntry{} // from may be the hint of another reader
 	r.advanceHint(past)
 }

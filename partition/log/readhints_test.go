@@ -1,6 +1,7 @@
 package log
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
@@ -77,4 +78,28 @@ func TestHintsApplyOnlyToTheirOwnSegment(t *testing.T) {
 	wantEqual(t, "its segment", f.reader.segment(v, 0).nearestEntry(1), hint)
 	wantEqual(t, "an earlier offset", f.reader.segment(v, 0).nearestEntry(0), indexEntry{})
 	wantEqual(t, "another segment", f.reader.segment(v, 1).nearestEntry(1), indexEntry{})
+}
+
+func TestReaderOfASealedSegmentSearchesItsIndexOnce(t *testing.T) {
+	const batches, step = 30, 3
+	f := timedSegment(t, batches)
+	searches := 0
+	f.disk.before = func(op vfs.Op) error {
+		if op.Kind == vfs.OpOpen && strings.HasSuffix(op.Name, indexSuffix) {
+			searches++
+		}
+		return nil
+	}
+	size := len(batchAt(t, 1, 10, "v", 0, nil))
+	read := func(offset id.Offset) {
+		data, err := f.Read(Fetch{Offset: offset, MaxBytes: step * size, UpTo: All})
+		must(t, err)
+		wantEqual(t, "first offset", record.Batch(data).BaseOffset(), offset)
+	}
+	for offset := id.Offset(1); offset < batches/2; offset += step {
+		read(offset)
+	}
+	wantEqual(t, "searches of a reader that continues", searches, 1)
+	read(batches - step)
+	wantEqual(t, "searches after a jump", searches, 2)
 }

@@ -16,7 +16,7 @@ import (
 type viewReader struct {
 	files      logFiles
 	compaction *compactionState // only read, for the holes that the log may have
-	// hints is nil until a read finds an index sparse.
+	// hints is nil until a read finds an index sparse, or reads a sealed segment.
 	hints       atomic.Pointer[readHints]
 	wrongEpochs wrongEpochs
 }
@@ -34,6 +34,7 @@ func (vr *viewReader) segment(v *view, i int) *segmentReader {
 		r.log = s.log
 		r.size = s.size
 		r.verified = s.verified
+		r.isSealed = true
 		r.lastEntry = func(bound indexBound) indexEntry { return lastEntryInFile(vr.files.fs, vr.files.dir, s, bound) }
 		return r
 	}
