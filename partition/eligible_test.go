@@ -41,6 +41,7 @@ func brokenLog(op vfs.Op) error {
 
 // failLogWrites fails writes to the log of t-0.
 func (b *broker) failLogWrites() {
+	b.stopCaching()
 	fault := func(op vfs.Op) error {
 		if op.Kind == vfs.OpWriteAt {
 			return brokenLog(op)

@@ -20,6 +20,7 @@ func TestFileUsageCountsActivePartitions(t *testing.T) {
 			for p := range n {
 				mustProduce(t, c.leader("t", p), "t", p, "record")
 			}
+			b.writeCachedRecords()
 		}
 		expect := func(when string, used int) {
 			t.Helper()

@@ -20,6 +20,9 @@ import (
 
 // setDiskFull sets whether writes fail with ENOSPC.
 func (b *broker) setDiskFull(full bool) {
+	if full {
+		b.stopCaching()
+	}
 	fault := func(op vfs.Op) error {
 		if full && (op.Kind == vfs.OpWriteAt || op.Kind == vfs.OpCreate) {
 			return unix.ENOSPC

@@ -112,8 +112,8 @@ func TestCatchUpDoesNotYieldToItself(t *testing.T) {
 		follower.start()
 		began := time.Now()
 		eventually(t, "the backlog", func() bool {
-			info, _ := follower.disk.Stat("data/t-0/00000000000000000000.log")
-			return info.Size > batches*120<<10
+			logs := follower.m.DescribeLogs()
+			return len(logs) == 1 && logs[0].Size > batches*120<<10
 		})
 		if took := time.Since(began); took > batches*syncTime*5/4 {
 			t.Errorf("%d syncs of %v took %v", batches, syncTime, took)

@@ -150,9 +150,10 @@ func TestLogStartOutlastsACrashOnAFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, Config{SegmentBytes: 200})
 		c.createTopic("t", 1, []int32{1})
+		b := c.leader("t", 0)
+		b.stopCaching()
 		c.write(10)
 		time.Sleep(2 * time.Second) // wait for the log end checkpoint
-		b := c.leader("t", 0)
 		b.setDiskFull(true)
 		for _, start := range []id.Offset{5, 9} {
 			if err := c.deleteBelow(start); err != nil {

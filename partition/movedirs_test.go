@@ -67,7 +67,7 @@ func TestReplicasMoveBetweenDirectories(t *testing.T) {
 				eventually(t, "the old directory to be gone", func() bool {
 					names, err := b.disk.ReadDir(filepath.Join(from, "data"))
 					for _, n := range names {
-						if _, _, ok := logdir.ParseName(n); ok || filepath.Ext(n) != "" && n != "barnabas.closed" && n != "barnabas.recovery" && !strings.HasPrefix(n, "barnabas.journal.") {
+						if _, _, ok := logdir.ParseName(n); ok || filepath.Ext(n) != "" && n != "barnabas.closed" && n != "barnabas.recovery" && n != "barnabas.writecache" && !strings.HasPrefix(n, "barnabas.journal.") {
 							return false
 						}
 					}

@@ -34,6 +34,9 @@ func onEachKindOfSegment(t *testing.T, replicas int, cfg Config, test func(*test
 				c := newBlockCluster(t, replicas, cfg)
 				c.write(segmentRecords - blockRecords)
 				time.Sleep(5 * time.Second)
+				for _, b := range c.brokers {
+					b.writeCachedRecords()
+				}
 				if linked {
 					c.linkSegments(t)
 				}
@@ -398,6 +401,7 @@ func TestOnlyAnElectableFollowersFailedReadCountsAtOnce(t *testing.T) {
 				must(t, leader.produce("t", 0, 1, time.Second, batchOf(t, "v")).Err)
 			}
 			time.Sleep(6 * time.Second) // until the leader has no records in memory
+			leader.writeCachedRecords()
 			if !electable {
 				time.Sleep(time.Minute)
 				c.waitISR("t", 0, 2)

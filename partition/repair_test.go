@@ -94,6 +94,7 @@ func testRepairs(t *testing.T, kind string, rng *rand.Rand) {
 			continue // a shift into a gap is undetectable
 		}
 		t.Logf("broker %d: byte %d of offset %d in %s", b.id, within, s.BaseOffset(), s.file)
+		b.writeCachedRecords()
 		flip(t, b.disk, s.file, int64(s.at+within))
 		f, err := b.disk.OpenRW(s.file)
 		must(t, err)

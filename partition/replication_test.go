@@ -906,6 +906,7 @@ func testDiskErrors(t *testing.T) {
 	c := newCluster(t, 3, shortTimeouts)
 	c.createTopic("t", 1, []int32{1, 2, 3})
 	b := c.leader("t", 0)
+	b.stopCaching()
 	mustProduce(t, b, "t", 0, "a")
 	refuses := func(op vfs.Op) error {
 		if op.Kind == vfs.OpWriteAt {

@@ -145,6 +145,7 @@ func TestLeaderAcknowledgesNothingAfterAFreeze(t *testing.T) {
 				}
 				return nil
 			}
+			leader.writeCachedRecords() // the next append writes to the file too
 			leader.fault.Store(&freeze)
 			if !duringAppend {
 				c.clock.jump.Store(int64(time.Minute))

@@ -14,3 +14,20 @@ func (b *broker) writeCachedRecords() {
 		}
 	}
 }
+
+// stopCaching empties the write cache and keeps it unused until the disk's free space is set again, for a test in which
+// each append must reach its file. A disk passes through this state on its way to being full.
+func (b *broker) stopCaching() {
+	const tooLittleForTheCache = 520 << 20
+	usable := b.usable.Load()
+	if usable == tooLittleForTheCache {
+		return // the cache is unused already, so the journal may stay
+	}
+	if usable == 0 || usable > tooLittleForTheCache {
+		b.usable.Store(tooLittleForTheCache)
+	}
+	if !b.up.Load() {
+		return
+	}
+	b.m.dirs.StopJournals() // the next append starts one that knows the free space
+}

@@ -38,6 +38,7 @@ func TestHandOverWaitsForNoDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := tenRecords(t, Config{MinISR: 2, Dirs: []Dir{{Path: "data"}, {Path: "hangs"}}})
 		b := c.leader("t", 0)
+		b.stopCaching()
 		unblock := make(chan struct{})
 		defer close(unblock)
 		fault := func(op vfs.Op) error {
