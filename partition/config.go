@@ -184,6 +184,8 @@ type Proposer interface {
 // Peers carries calls to another broker's Handle methods over the cluster port. A call may be parked there.
 type Peers interface {
 	Call(ctx context.Context, to id.BrokerID, method string, payload []byte) ([]byte, error)
+	// CallOnLane is Call over a connection of its own for each lane, on which one goroutine makes one call at a time.
+	CallOnLane(ctx context.Context, to id.BrokerID, lane int, method string, payload []byte) ([]byte, error)
 	// CallBacklog is Call over a second connection, for the fetches of replicas that catch up.
 	CallBacklog(ctx context.Context, to id.BrokerID, method string, payload []byte) ([]byte, error)
 	// CallOrRelay is Call for a broker that may be fenced or cut off. It goes through another broker if necessary, and

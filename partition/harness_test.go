@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"net"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -20,6 +21,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/clock/date"
 	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/base/memory"
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 	"github.com/barnabas-mq/barnabas/internal/cluster/lease"
 	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
@@ -77,9 +79,10 @@ type broker struct {
 	finalFetch     atomic.Pointer[finalFetchFunc] // replaces CallOrRelay
 	calls          atomic.Int64
 	leaseChecks    atomic.Int64
-	isolated       atomic.Bool // see Deps.Isolated
-	sessionless    atomic.Bool // its replica fetches, and those from it, have no session
-	refusesChecks  atomic.Bool // it fails calls of MethodCheck
+	isolated       atomic.Bool                      // see Deps.Isolated
+	replicaFetch   atomic.Pointer[replicaFetchFunc] // replaces its handler
+	sessionless    atomic.Bool                      // its replica fetches, and those from it, have no session
+	refusesChecks  atomic.Bool                      // it fails calls of MethodCheck
 	refusedChecks  atomic.Int64
 	lagging        bool // applied entries are held back, guarded by c.mu
 	held           []state.Applied
@@ -269,6 +272,8 @@ func (b *broker) isLagging() bool {
 
 var errUnreachable = errors.New("cut")
 
+type replicaFetchFunc func(ctx context.Context, from id.BrokerID, payload []byte) ([]byte, error)
+
 type finalFetchFunc func(ctx context.Context, to id.BrokerID, payload []byte) ([]byte, error)
 
 // CallOrRelay has no relays. Unless cutsAreSilent is set, it takes a broker that it cannot reach for one that has exited.
@@ -319,7 +324,10 @@ func (b *broker) Call(ctx context.Context, to id.BrokerID, method string, payloa
 	if b.sessionless.Load() || peer.sessionless.Load() {
 		payload = withoutSession(payload)
 	}
-	res, err := at.m.HandleReplicaFetch(ctx, b.id, epoch, payload)
+	if call := peer.replicaFetch.Load(); call != nil {
+		return (*call)(ctx, b.id, payload)
+	}
+	res, err := at.m.awaitReplicaFetch(ctx, b.id, epoch, payload)
 	if _, cut := b.unreachable.Load(to); cut || !peer.up.Load() || !b.up.Load() || peer.process.Load() != at {
 		return nil, errUnreachable
 	}
@@ -334,10 +342,32 @@ func (b *broker) CallBacklog(ctx context.Context, to id.BrokerID, method string,
 	return b.Call(ctx, to, method, payload)
 }
 
+func (b *broker) CallOnLane(ctx context.Context, to id.BrokerID, _ int, method string, payload []byte) ([]byte, error) {
+	return b.Call(ctx, to, method, payload)
+}
+
+// awaitReplicaFetch is StartReplicaFetch with a wait for the reply.
+func (m *Manager) awaitReplicaFetch(
+	ctx context.Context, from id.BrokerID, fromEpoch id.BrokerEpoch, payload []byte,
+) (reply net.Buffers, err error) {
+	replied := make(chan struct{})
+	m.StartReplicaFetch(ctx, from, fromEpoch, payload, func(b net.Buffers, _ *memory.Arena, failure error) {
+		reply, err = b, failure
+		close(replied)
+	})
+	<-replied
+	return reply, err
+}
+
+// decodeFetch returns a fetch of either form in Kafka's.
 func decodeFetch(payload []byte) *kmsg.FetchRequest {
+	fetch, err := peerwire.DecodeRequest(payload)
+	if err != nil {
+		panic(err)
+	}
 	req := kmsg.NewPtrFetchRequest()
 	req.Version = peerwire.Version
-	if err := req.ReadFrom(payload[2:]); err != nil {
+	if err := req.ReadFrom(fetch.AppendTo(nil)); err != nil {
 		panic(err)
 	}
 	return req

@@ -23,12 +23,11 @@ import (
 
 func decodeReply(t testing.TB, reply []byte) *kmsg.FetchResponse {
 	t.Helper()
-	res := kmsg.NewPtrFetchResponse()
-	res.Version = peerwire.Version
-	if err := res.ReadFrom(reply[2:]); err != nil {
+	res, err := peerwire.DecodeResponse(reply)
+	if err != nil {
 		t.Fatal(err)
 	}
-	return res
+	return res.Message()
 }
 
 // fetchCounts counts how often each partition appears in replica fetches and their responses.
@@ -179,7 +178,7 @@ func testLostResponsesAreResent(t *testing.T) {
 		}
 		sent++
 		req.UnknownTags.Set(10002, binary.BigEndian.AppendUint64(nil, uint64(sent)))
-		out, err := b.m.HandleReplicaFetch(context.Background(), 2, 1<<40, encodeFetch(req))
+		out, err := b.m.awaitReplicaFetch(context.Background(), 2, 1<<40, encodeFetch(req))
 		if err != nil {
 			return nil, err
 		}

@@ -160,15 +160,15 @@ func testReplicaFetchRefused(t *testing.T) {
 	req := kmsg.NewPtrFetchRequest()
 	req.Version = peerwire.Version
 	payload := req.AppendTo(binary.BigEndian.AppendUint16(nil, peerwire.Version))
-	if _, err := b.m.HandleReplicaFetch(context.Background(), 2, old, payload); !errors.Is(err, ErrStaleBrokerEpoch) {
+	if _, err := b.m.awaitReplicaFetch(context.Background(), 2, old, payload); !errors.Is(err, ErrStaleBrokerEpoch) {
 		t.Errorf("stale broker epoch: %v", err)
 	}
 	now := id.BrokerEpoch(c.brokers[2].epoch.Load())
-	if _, err := b.m.HandleReplicaFetch(context.Background(), 2, now, payload); err != nil {
+	if _, err := b.m.awaitReplicaFetch(context.Background(), 2, now, payload); err != nil {
 		t.Errorf("no partitions: %v", err)
 	}
 	for _, bad := range [][]byte{nil, {0}, {0, 12}, {0, 13}, payload[:5], append(payload[:2:2], 0xff, 0xff, 0xff, 0xff, 0xff)} {
-		if _, err := b.m.HandleReplicaFetch(context.Background(), 2, now, bad); !errors.Is(err, ErrInvalidRequest) {
+		if _, err := b.m.awaitReplicaFetch(context.Background(), 2, now, bad); !errors.Is(err, ErrInvalidRequest) {
 			t.Errorf("%x: %v", bad, err)
 		}
 	}
@@ -179,7 +179,7 @@ func testReplicaFetchRefused(t *testing.T) {
 		rt.TopicID, rp.Partition, rp.CurrentLeaderEpoch = topic, partition, int32(epoch)
 		rt.Partitions = append(rt.Partitions, rp)
 		req.Topics = append(req.Topics, rt)
-		out, err := b.m.HandleReplicaFetch(context.Background(), from, 1<<40, req.AppendTo(binary.BigEndian.AppendUint16(nil, peerwire.Version)))
+		out, err := b.m.awaitReplicaFetch(context.Background(), from, 1<<40, req.AppendTo(binary.BigEndian.AppendUint16(nil, peerwire.Version)))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -414,7 +414,7 @@ func FuzzReplicaFetch(f *testing.F) {
 	f.Fuzz(func(t *testing.T, payload []byte) {
 		ctx, cancel := context.WithCancel(context.Background())
 		cancel() // never parked
-		_, _ = m.HandleReplicaFetch(ctx, 2, 1<<40, payload)
+		_, _ = m.awaitReplicaFetch(ctx, 2, 1<<40, payload)
 	})
 }
 

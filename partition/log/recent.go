@@ -1,6 +1,7 @@
 package log
 
 import (
+	"errors"
 	"runtime"
 	"sync/atomic"
 
@@ -82,6 +83,22 @@ func newRecent(first int) []byte {
 
 // Cached reports whether a Read at offset would now be served from memory, without waiting for the disk.
 func (l *Log) Cached(offset id.Offset) bool { return l.view.Load().caches(offset) }
+
+// ErrNotCached is the only error of ReadCached.
+var ErrNotCached = errors.New("the batches are not in memory")
+
+// ReadCached is Read for a caller that must not wait for the disk.
+func (l *Log) ReadCached(f Fetch) ([]byte, error) {
+	v := l.view.Load()
+	if !v.caches(f.Offset) {
+		return nil, ErrNotCached
+	}
+	data, err := l.reader.read(v, f)
+	if err != nil { // the caller repeats it with Read, whose errors it handles
+		return nil, ErrNotCached
+	}
+	return data, nil
+}
 
 func (v *view) caches(offset id.Offset) bool {
 	return !v.closed && v.active.caches(offset)

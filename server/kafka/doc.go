@@ -63,6 +63,7 @@
 //     undecodable or unsupported request closes the connection, with one log line naming the
 //     client, address, API and version.
 //
-// Each connection has a reader and a writer goroutine, and Stop waits for all of them. State shared
+// Each connection has a reader and a writer goroutine, and Stop waits for all of them. The response to
+// acks=all is usually sent by the goroutine that acknowledges the write (responder.go). State shared
 // between requests is declared in handlers.go and guarded by locks.
 package kafka

@@ -7,7 +7,7 @@ import (
 )
 
 // phaseTimer completes the timing of a connection's requests when their responses are written.
-// Only the connection's writer uses it. It stays empty without Config.Activity.
+// Only the connection's responder uses it. It stays empty without Config.Activity.
 type phaseTimer struct {
 	recorder *activity.Recorder
 	unsent   []unsentResponse

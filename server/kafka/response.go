@@ -90,6 +90,16 @@ func (c *conn) flush() bool {
 	return err == nil
 }
 
+// tryFlush writes what the socket takes without waiting, and reports whether that was all queued responses.
+func (c *conn) tryFlush() bool {
+	began := time.Now()
+	flushed := c.out.TryFlush()
+	if flushed {
+		c.phases.sent(began)
+	}
+	return flushed
+}
+
 // appendResponse appends a framed response. ApiVersions keeps the old response header in every
 // version, so that a client can read the answer to a version that the server does not know
 // (KIP-511).

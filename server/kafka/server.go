@@ -14,6 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/clock"
 	"github.com/barnabas-mq/barnabas/internal/base/memory"
 	"github.com/barnabas-mq/barnabas/internal/base/netconn"
+	"github.com/barnabas-mq/barnabas/internal/base/watchdog"
 	"github.com/barnabas-mq/barnabas/raftmeta/authorizer"
 )
 
@@ -26,7 +27,8 @@ type Server struct {
 	budget   *memory.Semaphore // memory pool for request frames
 	unsent   *memory.Semaphore // memory pool for responses
 
-	decoding chan struct{} // semaphore for decoding large frames
+	decoding chan struct{}      // semaphore for decoding large frames
+	watchdog *watchdog.Watchdog // of deferred requests and of readers that sync
 
 	ctx    context.Context // of all connections; ends with Stop
 	cancel context.CancelCauseFunc
@@ -53,6 +55,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 			unanswered: memory.NewQuota(cfg.UnansweredMaxBytes)},
 		apis: map[int16]*api{}, budget: memory.NewSemaphore(cfg.QueuedMaxBytes), unsent: memory.NewSemaphore(cfg.UnsentMaxBytes),
 		decoding:  make(chan struct{}, decoders),
+		watchdog:  watchdog.New(handOverAfter),
 		listeners: map[net.Listener]struct{}{}, conns: map[*conn]struct{}{},
 	}
 	apis := served()

@@ -39,6 +39,10 @@ func (p noPeers) CallBacklog(ctx context.Context, to id.BrokerID, method string,
 	return p.Call(ctx, to, method, payload)
 }
 
+func (p noPeers) CallOnLane(ctx context.Context, to id.BrokerID, _ int, method string, payload []byte) ([]byte, error) {
+	return p.Call(ctx, to, method, payload)
+}
+
 // startReal starts a broker with a real partition.Manager on an in-memory file system. The metadata
 // log is still a fake.
 func startReal(t testing.TB, change func(*Config)) *fixture {

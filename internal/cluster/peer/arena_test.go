@@ -3,7 +3,6 @@ package peer
 import (
 	"bytes"
 	"context"
-	"errors"
 	"net"
 	"sync"
 	"testing"
@@ -15,12 +14,9 @@ import (
 func TestRecycledRepliesStayIntact(t *testing.T) {
 	const size = 200 << 10
 	a, b := pair(t)
-	b.HandleVec("fill", func(ctx context.Context, _ Peer, with []byte) (net.Buffers, error) {
-		arena := memory.ArenaFrom(ctx)
-		if arena == nil {
-			return nil, errors.New("the handler has no arena")
-		}
-		return net.Buffers{append(arena.Buffer(size)[:0], bytes.Repeat(with, size)...)}, nil
+	b.HandleAsync("fill", func(_ context.Context, _ Peer, with []byte, reply Reply) {
+		arena := new(memory.Arena)
+		reply(net.Buffers{append(arena.Buffer(size)[:0], bytes.Repeat(with, size)...)}, arena, nil)
 	})
 	var callers sync.WaitGroup
 	for caller := range byte(8) {

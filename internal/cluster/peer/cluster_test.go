@@ -103,8 +103,8 @@ func TestCallEchoesAllSizes(t *testing.T) {
 func TestVecReplyIsOnePayload(t *testing.T) {
 	a, b := pair(t)
 	big := bytes.Repeat([]byte("x"), copyBelow*2)
-	b.HandleVec("vec", func(context.Context, Peer, []byte) (net.Buffers, error) {
-		return net.Buffers{[]byte("head"), big, []byte("tail")}, nil
+	b.HandleAsync("vec", func(_ context.Context, _ Peer, _ []byte, reply Reply) {
+		reply(net.Buffers{[]byte("head"), big, []byte("tail")}, nil, nil)
 	})
 	out, err := a.Call(testCtx(t), ToDirectory("b"), "vec", nil)
 	if err != nil || string(out) != "head"+string(big)+"tail" {
@@ -575,7 +575,7 @@ func BenchmarkCall(b *testing.B) {
 		})
 	})
 	big := make([]byte, 8<<20)
-	y.HandleVec("big", func(context.Context, Peer, []byte) (net.Buffers, error) { return net.Buffers{big}, nil })
+	y.Handle("big", func(context.Context, Peer, []byte) ([]byte, error) { return big, nil })
 	b.Run("bulk8MiB", func(b *testing.B) {
 		b.SetBytes(int64(len(big)))
 		for b.Loop() {

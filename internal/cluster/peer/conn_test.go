@@ -69,7 +69,7 @@ func sendNumbered(ctx context.Context, c *conn, sender, n uint32, size int) erro
 	for i := range p {
 		p[i] = byte(sender + n)
 	}
-	return c.enqueue(ctx, frameReply, uint64(sender)<<32|uint64(n), nil, p)
+	return c.enqueue(ctx, outgoing{typ: frameReply, call: uint64(sender)<<32 | uint64(n), payload: [][]byte{p}})
 }
 
 // On an idle connection the caller writes directly, so no writer goroutine is needed.
@@ -248,7 +248,7 @@ func slowLineCarriesLargePayloads(t *testing.T) {
 	c := newConn(t.Context(), near, &cfg)
 	done := make(chan struct{})
 	go func() { c.runWriter(); close(done) }()
-	if err := c.enqueue(t.Context(), frameReply, 1, nil, make([]byte, 16<<20)); err != nil {
+	if err := c.enqueue(t.Context(), outgoing{typ: frameReply, call: 1, payload: [][]byte{make([]byte, 16<<20)}}); err != nil {
 		t.Fatal(err)
 	}
 	begun := time.Now()

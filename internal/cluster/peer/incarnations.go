@@ -70,6 +70,13 @@ type incarnations struct {
 	checks    map[incarnation]*incarnationCheck
 }
 
+// accepts reports whether a caller needs no check.
+func (in *incarnations) accepts(peer Identity) bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.acceptsLocked(incarnation{peer.Directory, peer.Incarnation})
+}
+
 func (in *incarnations) acceptsLocked(i incarnation) bool {
 	witnessed, ok := in.witnessed[i.directory]
 	return in.confirmed[i.directory] == i.number || ok && witnessed == i.number

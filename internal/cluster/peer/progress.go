@@ -2,6 +2,7 @@ package peer
 
 import (
 	"bufio"
+	"encoding/binary"
 	"io"
 	"time"
 
@@ -34,6 +35,8 @@ type replyReader struct {
 	transfer
 	from     io.Reader
 	buffered *bufio.Reader
+	received int64 // bytes read from from
+	frameEnd int64 // position of the end of the latest frame in those bytes
 }
 
 func newReplyReader(from io.Reader, report func()) *replyReader {
@@ -45,20 +48,30 @@ func newReplyReader(from io.Reader, report func()) *replyReader {
 func (r *replyReader) Read(b []byte) (int, error) {
 	n, err := r.from.Read(b)
 	if n > 0 {
+		r.received += int64(n)
 		r.moved()
 	}
 	return n, err
 }
 
 // next reads one frame. Its transit time starts with its first byte, so the wait for a reply does not count.
+// If a read deadline has interrupted the previous call inside a frame, that frame is skipped.
 func (r *replyReader) next(recycle bool) (frame, error) {
+	if _, err := r.buffered.Discard(int(r.frameEnd - r.position())); err != nil {
+		return frame{}, err
+	}
 	r.since = time.Time{}
-	if _, err := r.buffered.Peek(1); err != nil {
+	length, err := r.buffered.Peek(4)
+	if err != nil {
 		return frame{}, err
 	}
 	r.since = time.Now()
+	r.frameEnd = r.position() + 4 + int64(binary.BigEndian.Uint32(length))
 	return readFrame(r.buffered, maxFrame, recycle)
 }
+
+// position is the number of bytes that have been consumed.
+func (r *replyReader) position() int64 { return r.received - int64(r.buffered.Buffered()) }
 
 // progress restarts the idle timeouts of the pending calls.
 func (p *peerConn) progress() {

@@ -1,6 +1,7 @@
 package fetchsession
 
 import (
+	"errors"
 	"slices"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
+	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/replication"
 )
 
@@ -50,7 +52,12 @@ type overdueRead struct {
 
 // fromDisk returns a finished read for an item's position, or nil if the item must wait. The end of
 // an overdue read wakes the session.
-func (s *session) fromDisk(it *item, tail bool, access func(*diskRead)) *diskRead {
+func (f *fetch) fromDisk(it *item, tail bool, access func(*diskRead)) *diskRead {
+	s := f.s
+	if f.by == borrowed {
+		s.Wake()
+		return nil
+	}
 	if d := it.reading; d != nil {
 		if !task.Closed(d.done) {
 			return nil
@@ -105,16 +112,21 @@ func (s *session) overdueIn(dir *logdir.Dir) (n int) {
 }
 
 // compareTail clears the Tail of a position if the log has the same batch there.
-func (s *session) compareTail(it *item) {
+func (f *fetch) compareTail(it *item) {
 	if it.pos.Tail.End == 0 {
 		it.tailCompared = true
 		return
 	}
-	d := s.fromDisk(it, true, func(d *diskRead) { d.tailMatches, d.err = replica.MatchesTail(it.r, &d.pos) })
+	d := f.fromDisk(it, true, func(d *diskRead) { d.tailMatches, d.err = replica.MatchesTail(it.r, &d.pos) })
 	it.tailCompared = d != nil && d.err == nil
 	if it.tailCompared && d.tailMatches {
 		it.pos.Tail = replication.Tail{}
 	}
+}
+
+// needsDisk reports whether reading an item may have to wait.
+func (it *item) needsDisk() bool {
+	return it.err == nil && (it.reading != nil || replica.NeedsDisk(it.r, &it.pos, true))
 }
 
 // readItem returns up to left bytes of a partition, or one larger batch if it is the first. It returns
@@ -129,9 +141,12 @@ func (f *fetch) readItem(it *item, left int, first bool) (_ readResult, ok bool)
 	case !it.tailCompared:
 		return readResult{}, false
 	case it.reading == nil && !replica.NeedsDisk(it.r, &it.pos, left > 0 || first):
-		return f.readAt(it, &it.pos, f.Arena, left, first), true
+		// The records may leave the cache before they are read.
+		if res := f.readAt(it, &it.pos, nil, left, first); !errors.Is(res.err, log.ErrNotCached) {
+			return res, true
+		}
 	}
-	d := f.s.fromDisk(it, false, func(d *diskRead) { d.readResult = f.readAt(it, &d.pos, &d.arena, left, first) })
+	d := f.fromDisk(it, false, func(d *diskRead) { d.readResult = f.readAt(it, &d.pos, &d.arena, left, first) })
 	if d == nil {
 		return readResult{}, false
 	}
@@ -143,11 +158,12 @@ func (f *fetch) readItem(it *item, left int, first bool) (_ readResult, ok bool)
 	return d.readResult, true
 }
 
-// readAt uses only constant fields of the fetch and the item, because it may outlast both.
+// readAt reads from the disk into arena, or only from the cache if that is nil. It uses only constant fields of the
+// fetch and the item, because it may outlast both.
 func (f *fetch) readAt(it *item, pos *replication.Position, arena *memory.Arena, left int, first bool) readResult {
 	f.env.Activity.CountTopic(it.r.ID.Topic, activity.Fetches, 1)
 	from := f.FollowerFetch
-	from.Arena = arena
+	from.Arena, from.CachedOnly = arena, arena == nil
 	res := readResult{part: replication.NewResponse(it.key)}
 	res.settled, res.err = it.r.ReadForFollower(&from, pos, &res.part, left, first, &res.delay)
 	return res

@@ -1,5 +1,6 @@
 // Package peerwire encodes the replication calls between brokers. Request and Response are Kafka
-// Fetch messages with additional tagged fields (tags.go). The package has no state.
+// Fetch messages with additional tagged fields (tags.go), or have a compact form (compact.go). The package has no
+// state.
 //
 // Boot time is a broker's monotonic time since its machine started. A session is an incremental fetch session
 // (KIP-227): a request lists only the partitions whose position has changed, and those to forget.
@@ -49,6 +50,7 @@ type Request struct {
 	Positions               []replication.Position
 	Forgotten               []state.TopicIDPartition // the partitions to remove from the session
 	AcknowledgedOnly        bool                     // in a final fetch: the source is fenced, and gives only what it has acknowledged
+	Compact                 bool                     // it has the compact form, and so has its response
 }
 
 // Response is the leader's response.
@@ -60,6 +62,7 @@ type Response struct {
 	Settled    []state.TopicIDPartition // in a final fetch: the partitions for which no other source is needed
 	// AcknowledgedOnly confirms that field of a final fetch, which releases up to 0.10.0 ignore.
 	AcknowledgedOnly bool
+	AcceptsCompact   bool // the next request of the session may have the compact form
 }
 
 // Header returns the bytes that precede the bodies of MethodFetch.
@@ -71,6 +74,38 @@ func Body(payload []byte) ([]byte, error) {
 		return nil, fmt.Errorf("malformed message of %d bytes, expected version %d", len(payload), Version)
 	}
 	return payload[2:], nil
+}
+
+// Encode returns the payload of MethodFetch.
+func (r *Request) Encode() []byte {
+	if r.Compact {
+		return r.encodeCompact()
+	}
+	return r.AppendTo(Header())
+}
+
+// DecodeRequest decodes the payload of MethodFetch, in either form.
+func DecodeRequest(payload []byte) (*Request, error) {
+	if isCompact(payload) {
+		return decodeCompactRequest(payload)
+	}
+	body, err := Body(payload)
+	if err != nil {
+		return nil, err
+	}
+	return ReadRequest(body)
+}
+
+// DecodeResponse decodes the reply to MethodFetch, in either form. The records keep pointing to it.
+func DecodeResponse(payload []byte) (*Response, error) {
+	if isCompact(payload) {
+		return decodeCompactResponse(payload)
+	}
+	body, err := Body(payload)
+	if err != nil {
+		return nil, err
+	}
+	return ReadResponse(body)
 }
 
 // AppendTo appends the request's body.
@@ -162,6 +197,9 @@ func (r *Response) Message() *kmsg.FetchResponse {
 	if r.AcknowledgedOnly {
 		res.UnknownTags.Set(tagAcknowledgedOnly, nil)
 	}
+	if r.AcceptsCompact {
+		res.UnknownTags.Set(tagCompact, nil)
+	}
 	return res
 }
 
@@ -172,6 +210,7 @@ func ReadResponse(body []byte) (*Response, error) {
 		return nil, err
 	}
 	r := &Response{SessionID: res.SessionID, Code: res.ErrorCode, Stamp: readStamp(&res.UnknownTags)}
+	r.AcceptsCompact = hasTag(&res.UnknownTags, tagCompact)
 	r.Settled = readKeys(&res.UnknownTags, tagSettled)
 	r.AcknowledgedOnly = hasTag(&res.UnknownTags, tagAcknowledgedOnly)
 	for _, t := range res.Topics {

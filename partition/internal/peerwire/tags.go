@@ -75,6 +75,10 @@ const tagAcknowledgedOnly = 10012
 // which it has no more records. Each takes keySize bytes. Releases up to 0.10.0 neither send nor read it.
 const tagSettled = 10013
 
+// tagCompact (response) means that the leader accepts the compact form for the rest of the session (compact.go).
+// Releases up to 0.11.0 neither send nor read it.
+const tagCompact = 10014
+
 // keySize is the size of a topic ID followed by a partition number.
 const keySize = len(id.TopicID{}) + 4
 

@@ -30,7 +30,7 @@ func TestAckQueueReleasesOnlyWhatIsSafe(t *testing.T) {
 				acks = 1
 				q.appendedOne(end)
 			}
-			all = append(all, NewAcks(nil, 1, acks).add(0, nil, end))
+			all = append(all, NewAcks(nil, 1, acks).add(0, new(Replica), end))
 			q.insert(all[len(all)-1])
 		}
 		c.steps(&q)

@@ -98,8 +98,8 @@ func TestCanceledWaitDoesNotAcknowledge(t *testing.T) {
 
 func TestWriteIsSettledOnlyOnce(t *testing.T) {
 	a := NewAcks(nil, 2, -1)
-	first := a.add(0, nil, 1)
-	a.add(1, nil, 2)
+	first := a.add(0, new(Replica), 1)
+	a.add(1, new(Replica), 2)
 	a.Seal()
 	first.settle(errDisk)
 	first.settle(nil)

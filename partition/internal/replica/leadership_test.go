@@ -235,7 +235,7 @@ func TestLeavingTheRoleEndsTheTerm(t *testing.T) {
 		x := newLeadershipTest(t)
 		x.dropBroker3()
 		x.retention.raise(5, "test")
-		write := NewAcks(x.env, 1, -1).add(0, nil, 1)
+		write := NewAcks(x.env, 1, -1).add(0, new(Replica), 1)
 		x.await(1, write)
 		if write.settled || x.stoppedAt(1) {
 			t.Fatal("the write is settled, or the epoch over, before the role ends")
