@@ -49,7 +49,8 @@ func (sl *slot) isDeferred() bool {
 
 // enqueue queues a request for its response, and waits until another one may be read.
 func (c *conn) enqueue(ctx context.Context, sl slot) error {
-	if sl.turn.whenReady != nil && sl.turn.whenReady(c) {
+	isDeferred := sl.turn.whenReady != nil && sl.turn.whenReady(c)
+	if isDeferred {
 		sl.deferral = c.srv.watchdog.Watch(c.Wake)
 	}
 	c.responder.unanswered.Add(1)
@@ -91,7 +92,8 @@ func (c *conn) Wake() {
 
 // Resume implements partition.Resumer. It responds to the deferred requests that are ready.
 func (c *conn) Resume() {
-	if !c.responder.mu.TryLock() {
+	locked := c.responder.mu.TryLock()
+	if !locked {
 		c.Wake()
 		return
 	}

@@ -84,7 +84,8 @@ func (f *fetch) start(by runner) {
 // firstStep makes f the session's current fetch, and records its positions.
 func (f *fetch) firstStep(by runner) {
 	s := f.s
-	if !s.lock(by) {
+	locked := s.lock(by)
+	if !locked {
 		go f.firstStep(own)
 		return
 	}
@@ -101,7 +102,8 @@ func (f *fetch) firstStep(by runner) {
 		return
 	}
 	now := f.env.Clock.Boot()
-	if !f.sweep(now) {
+	swept := f.sweep(now)
+	if !swept {
 		for _, it := range f.named {
 			f.arrive(it, now)
 		}
@@ -118,7 +120,8 @@ func (f *fetch) firstStep(by runner) {
 
 // Resume implements task.Resumer.
 func (s *session) Resume() {
-	if !s.lock(borrowed) {
+	locked := s.lock(borrowed)
+	if !locked {
 		s.Wake()
 		return
 	}
@@ -128,7 +131,8 @@ func (s *session) Resume() {
 
 // Wake implements task.Resumer. The wakeups that arrive before the step has begun share it.
 func (s *session) Wake() {
-	if s.woken.Swap(true) {
+	wasWoken := s.woken.Swap(true)
+	if wasWoken {
 		return
 	}
 	go func() {
