@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/barnabas-mq/barnabas/integration/rig/harness"
+	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
 // tiered are the settings of a topic whose segments are evicted as soon as they are uploaded.
@@ -30,7 +31,7 @@ func (c *cluster) replica(topic string, partition int32) directory {
 	path := filepath.Join(c.Node(1).Property("log.dirs"), "partitions", fmt.Sprintf("%s-%d", topic, partition))
 	_, err := c.Node(1).FS().Stat(path)
 	must(c.t, err)
-	return directory{c.t, c.Node(1).FS(), path}
+	return directory{c.t, log.WithJournals(c.Node(1).FS()), path} // with the records in the write cache
 }
 
 // awaitCollection deletes a new topic, and waits until garbage collection has removed its records.

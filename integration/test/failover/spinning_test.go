@@ -14,7 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
-// cachedPartitions is enough active partitions for the journal to use its write cache on a spinning disk.
+// cachedPartitions is enough active partitions for the journal to use all of its write cache on a spinning disk.
 const cachedPartitions = 60
 
 func startOnDevice(t *testing.T, o harness.Options, device disktime.Device) *harness.Cluster {

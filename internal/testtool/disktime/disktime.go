@@ -29,7 +29,7 @@ var Devices = map[string]Device{
 }
 
 // CachedPartitions returns a number of active partitions from which a log directory on the device uses
-// the broker's write cache (docs/dev/design/journal.md).
+// all of the broker's write cache (docs/dev/design/journal.md).
 func (d Device) CachedPartitions() int {
 	if d.Seek > 0 {
 		return 60
