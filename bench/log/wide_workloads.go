@@ -86,6 +86,7 @@ var commandWorkloads = []workload{
 var znodeWorkloads = []workload{
 	{name: "znodes-32", about: "`create` of 100 bytes, from 32 sessions", run: createZnodes, size: 100, producers: 32, headStart: 20 * time.Second},
 	{name: "commits-3", about: "`setData` of an offset under `/consumers`, from 3 groups", run: commitOffsets, groups: 3},
+	{name: "commit-bursts", about: "`setData` of an offset, from 3 groups that commit 12 in a row and pause for 50 ms", run: commitInBursts, groups: 3},
 	{name: "zk-get", about: "`getData` of 100 bytes, from 3 sessions", run: readZnode, size: 100, producers: 3},
 	{name: "zk-get-500k", about: "`getData` of 500 KB", run: readZnode, size: 500_000, producers: 1},
 	{name: "zk-children-5000", about: "`getChildren` with 5,000 names", run: listChildren, shared: &fixture{createChildren}, producers: 1},

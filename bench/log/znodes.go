@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net"
 	"time"
 
@@ -42,6 +43,30 @@ func commitOffsets(ctx context.Context, b *bench, s *side) (result, error) {
 	}
 	defer l.Close()
 	return s.timed(func() ([]time.Duration, error) { return measure.ClosedLoop(s.groups, b.length, l.Do) })
+}
+
+// commitPause is the mean pause, which stands for auto.commit.interval.ms. It is long enough for the servers to fall idle.
+const commitPause = 50 * time.Millisecond
+
+// commitInBursts has each group commit all its offsets in a row and then pause, as the high-level consumer's
+// automatic commits do. It counts single commits.
+func commitInBursts(ctx context.Context, b *bench, s *side) (result, error) {
+	l, err := znodeload.OpenCommits(ctx, s.ZooKeeper, s.groups, commitPartitions)
+	if err != nil {
+		return result{}, err
+	}
+	defer l.Close()
+	return b.repeat(s, s.groups, func(group int) (int, error) {
+		for done := range commitPartitions {
+			err := l.Do(group)
+			if err != nil {
+				return done, err
+			}
+		}
+		// The random part keeps the groups from committing in step.
+		time.Sleep(commitPause/2 + rand.N(commitPause))
+		return commitPartitions, nil
+	})
 }
 
 // withZnodes makes a step of a function that needs the workload's sessions and their parent znode.
