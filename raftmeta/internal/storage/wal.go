@@ -148,7 +148,7 @@ func (l *walLog) report(err error) error {
 }
 
 func (l *walLog) checkpointEnd(r EntryID, sync bool) error {
-	return l.end.write(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, r.Index), r.Term), sync)
+	return l.end.write(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(make([]byte, 0, 16), r.Index), r.Term), sync)
 }
 
 // DeleteRange implements raft.LogStore. It lowers the checkpoint before it deletes a suffix.

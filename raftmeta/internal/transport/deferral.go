@@ -89,7 +89,7 @@ func (t *Transport) BeforeAppend(entries []*raft.Log) {
 	}
 	slices.SortFunc(recipients, func(a, b recipient) int { return cmp.Compare(a.expected, b.expected) })
 	if deferrable {
-		completeQuorum(recipients, servers(t.raft), t.opts.ID)
+		completeQuorum(recipients, servers(t.raft))
 	}
 	for _, r := range recipients {
 		r.enqueue(e, deferrable)
@@ -97,24 +97,21 @@ func (t *Transport) BeforeAppend(entries []*raft.Log) {
 }
 
 // completeQuorum adds to the recipients that get an entry at once, until they commit it nearly as soon as all
-// would. recipients are in the order of their expected acknowledgements.
-func completeQuorum(recipients []recipient, members []raft.Server, leader raft.ServerID) {
-	voters := make([]*recipient, 0, 8)
-	total, stored := 0, 0
+// would. recipients are in the order of their expected acknowledgements. The leader counts as a voter; during its
+// demotion, the timer completes the quorum.
+func completeQuorum(recipients []recipient, members []raft.Server) {
+	voters, total := make([]*recipient, 0, 8), 0
 	for _, s := range members {
 		if s.Suffrage == raft.Voter {
 			total++
 		}
-	}
-	if isVoter(members, leader) {
-		stored++
 	}
 	for i := range recipients {
 		if isVoter(members, recipients[i].to.ID) {
 			voters = append(voters, &recipients[i])
 		}
 	}
-	missing := min(total/2+1-stored, len(voters))
+	missing := min(total/2, len(voters))
 	if missing == 0 {
 		return
 	}
@@ -145,10 +142,11 @@ func (r recipient) enqueue(e *raft.Log, deferrable bool) {
 		return
 	}
 	r.queue, r.deferrable = append(r.queue, e), deferrable
-	if r.waits || r.hasReaders() { // a read or a request may have intervened since BeforeAppend looked
+	hasReaders := r.hasReaders() // since BeforeAppend looked, a read may have ended the deferral
+	if r.waits || hasReaders {
 		r.awaited = e.Index
 	}
-	if r.atOnce || r.hasReaders() || !r.deferring {
+	if r.atOnce || hasReaders || !r.deferring {
 		r.due = e.Index
 	}
 	r.writeDueLocked(false)

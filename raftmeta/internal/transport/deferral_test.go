@@ -81,10 +81,11 @@ func TestAnotherEntryEndsTheDeferral(t *testing.T) {
 
 func TestHungFollowerDelaysOnlyOneOffsetCommit(t *testing.T) {
 	withGroup(t, "bc", func(g *group) {
+		g.followers['c'].sync.Store(int64(time.Millisecond))
 		g.warmUp()
 		g.followers['b'].sync.Store(int64(time.Hour))
 		g.commitOffset()
-		time.Sleep(maxDeferral)
+		time.Sleep(maxDeferral + time.Millisecond)
 		g.expect("after the deferral", 'c', "37+1@38")
 		g.commitOffset()
 		g.expect("at once", 'c', "38+1@38")
