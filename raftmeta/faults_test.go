@@ -124,6 +124,12 @@ func (h *faultHistory) drive(c *testCluster, n *testNode, stop chan struct{}, wg
 		if n.StartSequence(brokerEpoch(r)) != nil {
 			return
 		}
+		if n.id != c.ids[0] { // the faults affect only calls, which a sequence makes when it has many bytes pending
+			l, _ := n.currentSequence(ctx) // it has just been started
+			l.mu.Lock()
+			l.bytes += streamWindow
+			l.mu.Unlock()
+		}
 		for range 4 {
 			wg.Go(func() { h.propose(c.t, ctx, n, stop) })
 		}
