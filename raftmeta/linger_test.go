@@ -38,7 +38,6 @@ func meanLatencies(t *testing.T, entry time.Duration, gathers bool, all []writer
 			time.Sleep(entry)
 			return make([]state.Settled, bytes.Count(data, tickChunk)), nil
 		}
-		c.notifyCommit = func() {}
 		c.clock = func() (time.Duration, time.Time) { return 0, time.Time{} }
 		c.term = func() uint64 { return 1 }
 		stop := make(chan struct{})

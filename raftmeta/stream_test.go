@@ -146,3 +146,25 @@ func TestOnlyOffsetCommitsMayBeDeferred(t *testing.T) {
 		}
 	}
 }
+
+// A result may name its entry to a client, which may then ask a follower.
+func TestCommitNotificationFollowsTheViewAndPrecedesTheResults(t *testing.T) {
+	withLeader(t, "ab", func(c *virtualCluster) {
+		a, applied := c.node("a"), func() bool { _, ok := c.node("b").View().Znode("/x"); return ok }
+		_, cancel := a.Subscribe(func(Update) {
+			if time.Sleep(settleTime); applied() {
+				c.t.Error("the follower applied the entry before the leader's View showed it")
+			}
+		})
+		defer cancel()
+		commands := []*statepb.Command{createZnode("/x", false)}
+		done := make(chan bool)
+		a.ProposeAllInTerm(a.Leader().Term, commands, func(int, int, []state.Settled, error) {
+			time.Sleep(settleTime)
+			done <- applied()
+		})
+		if !<-done {
+			c.t.Error("the follower was not notified before the results")
+		}
+	})
+}
