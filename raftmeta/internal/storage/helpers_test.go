@@ -222,7 +222,7 @@ func openFollower(t testing.TB, o followerOptions) (*follower, error) {
 	}
 	l.addr = raft.ServerAddress(o.layer.Addr().String())
 	no := func() bool { return false }
-	network = transport.New(transport.Options{ID: raft.ServerID(o.id), Stream: o.layer, Logger: rafttest.DiscardLogger(), HeartbeatTimeout: o.timeout,
+	network = transport.New(transport.Options{ID: raft.ServerID(o.id), OnStreamEnd: func() {}, Stream: o.layer, Logger: rafttest.DiscardLogger(), HeartbeatTimeout: o.timeout,
 		Permissions: func() recovery.Permissions { return recovery.Permissions{Phase: recovery.Active} },
 		Admit:       func(any) error { return nil }, Withdrawn: no, SlowDisk: no, Applied: applied, Snapshot: snapshot})
 	l.transport = network.Open()
