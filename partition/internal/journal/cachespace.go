@@ -36,12 +36,6 @@ func (c *cacheSpace) add(bytes int64) (taken, size int64) {
 	return c.taken, c.size
 }
 
-// has reports whether take would succeed without growing the file.
-func (c *cacheSpace) has(bytes int64) bool {
-	taken, size := c.add(0)
-	return taken+bytes <= size
-}
-
 // take holds space for further bytes, or returns false.
 func (c *cacheSpace) take(bytes int64) bool {
 	taken, size := c.add(bytes)

@@ -37,7 +37,7 @@ type segment struct {
 	vfs.File
 	j                   *Journal
 	path, dir, relative string       // relative is the path within the log directory
-	size                int64        // -1 if unknown; only the writer changes it, under Journal.mu
+	size                int64        // -1 if unknown; only the writer uses it
 	appended            bool         // through this handle; only the writer uses it
 	mount               uint64       // Journal.mount at the open; it counts detachments, not OS mounts
 	tail                tail         // see writecache.go

@@ -20,48 +20,12 @@ func fastCachedFile(t *testing.T) (*disk, vfs.File) {
 
 func TestFastDiskCachesWithoutACallOnAFile(t *testing.T) {
 	d, f := fastCachedFile(t)
-	if !Caches(f, 1) {
-		t.Fatal("the next append would not be cached")
-	}
 	d.setHook(func(op vfs.Op) error { t.Errorf("the append called %+v", op); return nil })
 	_, err := f.WriteAt([]byte("b"), 1)
 	d.setHook(nil)
 	must(t, err)
 	wantContent(t, d.mem, 0, "")
 	wantReadable(t, d, f, "ab")
-}
-
-func TestCachesForeseesEachCallAndWait(t *testing.T) {
-	for name, change := range map[string]func(*disk, *segment){
-		"no run":            func(d *disk, _ *segment) { must(t, d.Checkpoint()) },
-		"another's run":     func(d *disk, s *segment) { d.runOf(0).segment = &segment{j: s.j} },
-		"a closing run":     func(d *disk, _ *segment) { d.runOf(0).closing = true },
-		"an unknown size":   func(d *disk, s *segment) { s.bypass(); must(t, s.flush()) },
-		"a stopping one":    func(d *disk, _ *segment) { d.accepting = false },
-		"little free space": func(d *disk, _ *segment) { d.tuner.sizes.Ample = false },
-		"no reserved space": func(d *disk, _ *segment) { d.space.shrink(0) },
-		"a full frame":      func(d *disk, _ *segment) { d.open.bytes = make([]byte, fastFrame) },
-		"a full file":       func(d *disk, _ *segment) { d.tuner.sizes.Limit = 0 },
-		"a used-up ration": func(d *disk, _ *segment) {
-			d.tuner.sizes.Limit, d.tuner.ration = d.active.end, ration{bytes: 1, appended: 2}
-		},
-	} {
-		d, f := fastCachedFile(t)
-		change(d, f.(*segment))
-		if Caches(f, 1) {
-			t.Errorf("%s: the append counts as cached", name)
-		}
-		d.Detach()
-	}
-	d, f := fastCachedFile(t)
-	if Caches(f, fastAppend+1) {
-		t.Error("a large append counts as cached")
-	}
-	other, err := d.Create(root + "/other")
-	must(t, err)
-	if Caches(other, 1) {
-		t.Error("an append to a file that is no segment counts as cached")
-	}
 }
 
 func TestOnlyADiskThatSuffersFromWritebackUsesMoreThanTheSmallCache(t *testing.T) {
