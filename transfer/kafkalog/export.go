@@ -128,7 +128,10 @@ type Exported struct {
 func Export(ctx context.Context, logDir string, replicas []ExportReplica, generated []GeneratedLog, opts ExportOptions) (results []Exported, err error) {
 	// A nil file system makes the writers count bytes without writing them.
 	var fsys *vfs.Deferred
-	if !opts.DryRun {
+	source := vfs.OS()
+	if opts.DryRun { // the node may be running, with its latest records only in its write cache and its journal
+		source = log.WithJournals(source)
+	} else {
 		if fsys, err = openStaging(logDir); err != nil {
 			return nil, err
 		}
@@ -141,6 +144,7 @@ func Export(ctx context.Context, logDir string, replicas []ExportReplica, genera
 	results, err = export(ctx, fsys, logDir, replicas, generated, opts, func(ctx context.Context, r ExportReplica) (e *logExport, err error) {
 		for range maxAttempts { // during a dry run the node may be running, and deleting or compacting segments
 			e = r.newExport(fsys, logDir)
+			e.source = source
 			before, _ := readNames(r.Path)
 			err = e.replica(ctx, r, progress)
 			after, _ := readNames(r.Path)

@@ -27,6 +27,7 @@ import (
 
 // logExport converts the batches of one log to a Format.
 type logExport struct {
+	source  vfs.FS // has the replica's log
 	format  Format
 	topicID id.TopicID
 	writer  *kafkaWriter
@@ -46,7 +47,7 @@ func newLogExport(fsys *vfs.Deferred, logDir string, tp id.TopicPartition, topic
 	if !format.TopicIDs {
 		topicID = id.TopicID{}
 	}
-	return &logExport{format: format, topicID: topicID, codecs: record.NewCodecs(0), result: Exported{Topic: tp.Topic, Partition: tp.Partition},
+	return &logExport{source: vfs.OS(), format: format, topicID: topicID, codecs: record.NewCodecs(0), result: Exported{Topic: tp.Topic, Partition: tp.Partition},
 		writer: &kafkaWriter{
 			fs:        fsys,
 			dir:       filepath.Join(logDir, replicaName(tp)),
@@ -61,7 +62,7 @@ func newLogExport(fsys *vfs.Deferred, logDir string, tp id.TopicPartition, topic
 func (e *logExport) replica(ctx context.Context, r ExportReplica, progress *meter) (err error) {
 	own := &StoppedLog{}
 	if r.Path != "" {
-		if own, err = ReadStoppedLog(r.Path); err != nil {
+		if own, err = new(tail).readStoppedOn(e.source, r.Path); err != nil {
 			return err
 		}
 	}
@@ -157,7 +158,7 @@ func (e *logExport) eachBatch(ctx context.Context, r ExportReplica, fn func(segm
 	if e.result.Start == e.ownEnd {
 		return nil
 	}
-	found, err := log.Inspect(vfs.OS(), r.Path, func(segment id.Offset, _ int64, b record.Batch) error {
+	found, err := log.Inspect(e.source, r.Path, func(segment id.Offset, _ int64, b record.Batch) error {
 		switch err := ctx.Err(); {
 		case err != nil:
 			return err

@@ -86,12 +86,14 @@ func (t *tail) resumption() (log.Cursor, error) {
 }
 
 // readStopped is ReadStoppedLog without the part of the newest segment that the tail has read.
-func (t *tail) readStopped(dir string) (*StoppedLog, error) {
+func (t *tail) readStopped(dir string) (*StoppedLog, error) { return t.readStoppedOn(vfs.OS(), dir) }
+
+func (t *tail) readStoppedOn(fsys vfs.FS, dir string) (*StoppedLog, error) {
 	from, err := t.resumption()
 	if err != nil {
 		return nil, err
 	}
-	files := &readWatchingFS{FS: vfs.OS()}
+	files := &readWatchingFS{FS: fsys}
 	e, err := from.ReadExtent(files, dir)
 	err = cmp.Or(err, files.failure) // the extent ends before an unreadable batch, as before a torn one
 	marks := append(slices.Clone(t.marks), t.mark)

@@ -46,6 +46,11 @@ func TestRollbackReadsALogWithCachedRecords(t *testing.T) {
 	if err != nil || counts["t"] != produced {
 		t.Errorf("%d of %d records would lose their headers, %v", counts["t"], produced, err)
 	}
+	dry, err := kafkalog.Export(t.Context(), t.TempDir(), replicas, nil, kafkalog.ExportOptions{DryRun: true})
+	check(err)
+	if int64(dry[0].End) != produced {
+		t.Errorf("the dry run has %d of %d records", dry[0].End, produced)
+	}
 	following, err := kafkalog.Follow(filepath.Join(t.TempDir(), "export"))
 	check(err)
 	defer following.Close()
