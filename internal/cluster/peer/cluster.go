@@ -289,8 +289,9 @@ func (c *Cluster) accept(ln net.Listener) {
 	}
 }
 
-// maxHandshakes limits the connections with an unfinished handshake.
-const maxHandshakes = 64
+// maxHandshakes limits the connections with an unfinished handshake. When a node starts, each other one dials a lane
+// for each of its log directories.
+const maxHandshakes = 256
 
 // dropSlowestLocked closes the oldest unfinished handshake from the address that has the most. Real
 // nodes finish in milliseconds, and unauthenticated clients must not lock them out.

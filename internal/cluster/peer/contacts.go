@@ -69,6 +69,18 @@ func (cs *contacts) noteFrame(from Peer, cn *conn) {
 	}
 }
 
+// noteAnswered records that a lane has delivered the reply to a request. That shows the process only at the time of
+// the request: its host may still be sending a large reply long after the exit, and no reader sees the FIN behind it.
+func (cs *contacts) noteAnswered(from Peer, asked int64) {
+	c := cs.of(from)
+	if c == nil {
+		return
+	}
+	for last := c.received.Load(); last < asked; last = c.received.Load() {
+		c.received.CompareAndSwap(last, asked)
+	}
+}
+
 // noteEnd records the error that has ended a connection's reader. The socket must not have been closed for it yet.
 //
 // Both sides send a frame right after the handshake. An end before that frame shows no exit: a running node closes

@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io"
 	"net"
 	"testing"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/testtool/memnet"
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 
 func echoAsync(_ context.Context, _ Peer, payload []byte, reply Reply) {
@@ -114,6 +116,26 @@ func TestExitIsNoticedWhileALaneIsUnused(t *testing.T) {
 				t.Errorf("state %d after the restart, want %d", got, peerActive)
 			}
 		})
+	})
+}
+
+func TestReplyThatArrivesAfterAnExitDoesNotHideIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cs, b := contacts{created: time.Now()}, Peer{Member: true, Identity: Identity{Directory: "b"}}
+		asked, bulk := cs.now(), new(conn)
+		cs.noteFrame(b, bulk)
+		time.Sleep(time.Millisecond)
+		cs.noteEnd(b, bulk, io.EOF)
+		time.Sleep(2 * closeSlack)
+		cs.noteAnswered(b, asked)
+		if got := cs.state("b"); got != peerExited {
+			t.Errorf("state %d after a late reply, want %d", got, peerExited)
+		}
+		cs.noteAnswered(b, cs.now())
+		cs.noteAnswered(b, asked)
+		if got := cs.state("b"); got != peerActive {
+			t.Errorf("state %d after the reply to a later request, want %d", got, peerActive)
+		}
 	})
 }
 
