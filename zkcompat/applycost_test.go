@@ -180,7 +180,7 @@ func TestLeavingMemberGetsOnlyItsOwnMissedEvents(t *testing.T) {
 
 // A rebalance has an entry for each partition, so visiting the awaited partitions for each would be quadratic.
 func TestHeldReadAddsNoWorkPerPartitionToAnEntry(t *testing.T) {
-	const partitions = 500
+	const partitions = 5000 // so that the limit is far above the 6 KB that the test's own request may allocate meanwhile
 	g := newMeteredGroup(t)
 	var assignment []string
 	for p := range partitions {
