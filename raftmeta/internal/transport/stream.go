@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"os"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -131,6 +132,9 @@ func (p *pipeline) upgrade() {
 	p.mu.Unlock()
 	for err == nil {
 		err = p.receiveFrame(s)
+	}
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		s.closeOlder()
 	}
 	p.fail(err)
 }

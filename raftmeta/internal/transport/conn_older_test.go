@@ -1,0 +1,30 @@
+package transport
+
+import (
+	"net"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+func TestTimeoutClosesOnlyThePeersOlderConnections(t *testing.T) {
+	layer := newStreamLayer(Options{})
+	open := func(peer raft.ServerAddress, used int64) *conn {
+		raw, _ := net.Pipe()
+		tracked, err := layer.track(raw, peer, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c := tracked.(*conn)
+		c.progress = time.Unix(used, 0)
+		return c
+	}
+	older, timedOut, newer, otherPeers := open("a", 1), open("a", 2), open("a", 3), open("b", 1)
+	timedOut.closeOlder()
+	for c, wantClosed := range map[*conn]bool{older: true, newer: false, otherPeers: false} {
+		if closed := c.Conn.SetDeadline(time.Time{}) != nil; closed != wantClosed {
+			t.Errorf("the connection to %s that was used at %d is closed: %t", c.peer, c.progress.Unix(), closed)
+		}
+	}
+}
