@@ -127,6 +127,26 @@ func TestRequestThatHangsInItsSecondAppendDelaysNoOther(t *testing.T) {
 	})
 }
 
+func TestRequestThatHangsOnAnotherDiskCommitsItsEarlierRecords(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2, Config{MinISR: 2, Dirs: []Dir{{Path: "a"}, {Path: "b"}}})
+		for i, topic := range []string{"other", "slow"} {
+			c.createTopic(topic, byte(i+1), []int32{1, 2})
+			c.promptly("at first", topic)
+		}
+		leader := c.brokers[1]
+		defer leader.hang(vfs.OpWriteAt, "slow-0/")()
+		go leader.m.BeginAppend([]AppendItem{
+			{Topic: "other", Version: 9, Records: batchOf(t, "a")},
+			{Topic: "slow", Version: 9, Records: batchOf(t, strings.Repeat("x", 300<<10))},
+		}, 0)
+		synctest.Wait()
+		if got := leader.fetch("other", 0, 0).HighWatermark; got != 2 {
+			t.Errorf("the high watermark on the healthy disk is %d, want 2", got)
+		}
+	})
+}
+
 func TestAppenderNeverReadsTheDiskForAFollower(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, Config{MinISR: 2})

@@ -722,6 +722,9 @@ func TestLeadersWithFullDisksHandOver(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newCluster(t, 3, shortTimeouts)
+				for _, b := range c.brokers {
+					b.stopCaching()
+				}
 				if before {
 					c.brokers[1].fault.Store(&full)
 				}

@@ -173,6 +173,7 @@ func (d *Dir) Check() {
 	d.checkHealth(now)
 	if d.Offline() == nil {
 		d.checkJournal()
+		d.checkWriteCache()
 		d.checkSpace(now)
 	}
 }
