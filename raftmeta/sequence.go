@@ -24,7 +24,10 @@ const (
 	requestOverhead  = 32 << 10 // beyond entryMax, for the session and expanded ACL of a maximal znode write
 	// streamWindow is the most bytes without a result at which a sequence uses the leader's stream.
 	streamWindow = 64 << 10
-	gapPause     = 10 * time.Millisecond
+	// callsAfterWindow is how many further commands use calls once that was exceeded. Each change from the stream to
+	// a call waits for a commit, so a node with frequent large writes must stay with calls.
+	callsAfterWindow = 1024
+	gapPause         = 10 * time.Millisecond
 )
 
 const (
@@ -71,6 +74,7 @@ type sequence struct {
 	pending  []*proposal // pending[0].seq is the lowest number without a known result
 	bytes    int         // of pending
 	streamed uint64      // the last number sent on a stream; 0 after a rewind
+	callsTo  uint64      // commands below this number use calls
 	next     uint64      // number of the next command
 	sent     uint64      // numbers below were handed to a leader
 	seen     uint64      // results up to here were received; Apply may drop them
@@ -299,7 +303,10 @@ func (b batch) from(origin id.DirectoryID) chunk {
 func (l *sequence) batch() (b batch, mayStream bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	mayStream = l.bytes <= streamWindow
+	if l.bytes > streamWindow {
+		l.callsTo = l.next + callsAfterWindow
+	}
+	mayStream = l.next > l.callsTo
 	if len(l.pending) == 0 || !mayStream && l.seen < l.streamed {
 		return b, false
 	}

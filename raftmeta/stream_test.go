@@ -56,8 +56,14 @@ func TestLargeCommandDoesNotOvertakeTheStream(t *testing.T) {
 		}
 		wg.Wait()
 		c.write(setZnode("/x", 1))
-		if entries := c.node("a").View().Index() - before; entries != 3 || calls.Load() != 1 || time.Since(began) > 3*delay {
+		if entries := c.node("a").View().Index() - before; entries != 3 || calls.Load() != 2 || time.Since(began) > 3*delay {
 			c.t.Errorf("three commands took %d entries, %d calls and %v", entries, calls.Load(), time.Since(began))
+		}
+		for range callsAfterWindow + 10 {
+			c.write(setZnode("/x", 1))
+		}
+		if got := calls.Load(); got != 1+callsAfterWindow {
+			c.t.Errorf("%d calls before the return to the stream, want %d", got, 1+callsAfterWindow)
 		}
 	})
 }
