@@ -2,6 +2,7 @@ package transport
 
 import (
 	"net"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -36,7 +37,11 @@ func (t *Transport) sendHeartbeat(
 	to raft.ServerID, a raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse,
 ) error {
 	t.pacer.wait(to, q.Term, t.suspended)
+	began := time.Now()
 	if err := t.network.heartbeatNet.AppendEntries(to, a, q, r); err != nil {
+		if timedOut := time.Since(began) >= rpcTimeout; timedOut {
+			t.network.layer.expireIdleStreams(t.dialedAddress(to, a))
+		}
 		return err
 	}
 	t.network.layer.markAlive(t.dialedAddress(to, a))

@@ -1,7 +1,9 @@
 package transport
 
 import (
+	"errors"
 	"net"
+	"os"
 	"testing"
 	"time"
 
@@ -26,5 +28,27 @@ func TestTimeoutClosesOnlyThePeersOlderConnections(t *testing.T) {
 		if closed := c.Conn.SetDeadline(time.Time{}) != nil; closed != wantClosed {
 			t.Errorf("the connection to %s that was used at %d is closed: %t", c.peer, c.progress.Unix(), closed)
 		}
+	}
+}
+
+func TestOnlyThePeersIdleStreamsExpire(t *testing.T) {
+	layer := newStreamLayer(Options{})
+	for _, c := range []struct {
+		peer          raft.ServerAddress
+		idle, expires bool
+	}{{"a", true, true}, {"a", false, false}, {"b", true, false}} {
+		raw, other := net.Pipe()
+		tracked, err := layer.track(raw, c.peer, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		tracked.(*conn).idle = c.idle
+		layer.expireIdleStreams("a")
+		go other.Write([]byte{1}) // the read returns this unless its deadline has passed
+		_, err = tracked.Read(make([]byte, 1))
+		if errors.Is(err, os.ErrDeadlineExceeded) != c.expires {
+			t.Errorf("%+v: %v", c, err)
+		}
+		_ = other.Close()
 	}
 }
