@@ -22,7 +22,8 @@ restart. Name the node with --admin, because --bootstrap-server needs an open Ka
 const levelsHelp = `Level 11 is the lowest at which this version serves clients. It is the level of versions 0.9.0 and 0.10.0.
 Level 12 enables a ratio that scales a migrated topic's retention.bytes by the growth of its records, also in mirrors and
   restored topics. A topic whose limit a migration with 0.9.0 or 0.10.0 has raised gets Kafka's value back.
-Level 13 lets one leadership check serve OffsetFetch for 20 ms. A migration that begins at it also imports the empty group ID.`
+Level 13 enables a read lease, in which one leadership check serves OffsetFetch for 20 ms.
+  A migration that begins at it also imports the empty group ID.`
 
 func (a *app) clusterLevel() *cobra.Command {
 	var admin connect.AdminPort
