@@ -41,7 +41,8 @@ func remainingGrowth(v *state.View, partitions []mirrorapi.Partition, warnings f
 				From: int64(p.Growth.From), To: int64(p.Growth.To), Bytes: p.Growth.Bytes})
 		}
 		hasGrown := row.Growth.With(p.Growth).From(id.Offset(p.Start)) > 0
-		if hasGrown && p.SizeLimit > 0 && !t.Ratio.IsValid() { // a ratio covers new records too
+		coversNewRecords := v.Level() >= state.NewGrowthLevel || t.Ratio.IsValid()
+		if hasGrown && p.SizeLimit > 0 && !coversNewRecords {
 			warnings.add(p.Topic, "larger in message format 2: the copied records stay as long as at the source, but if producers send "+
 				"few messages per request, raise retention.bytes to keep as many new ones")
 		}

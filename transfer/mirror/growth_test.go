@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/mirrorapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/conversion"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -29,6 +31,14 @@ func TestPromotionAndFailoverRecordGrowth(t *testing.T) {
 
 func TestOnlyGrownTopicsWithASizeLimitAreWarnedOf(t *testing.T) {
 	withMirror(t, "warnings", func(f *fixture) {
+		atNewestLevel := findings{}
+		remainingGrowth(f.View(), []mirrorapi.Partition{{Topic: "t", Growth: conversion.Span{To: 10, Bytes: 440}, SizeLimit: 1000}}, atNewestLevel)
+		if len(atNewestLevel) > 0 {
+			f.t.Errorf("the growth of new records is recorded, but: %v", atNewestLevel)
+		}
+	})
+	withMirror(t, "warnings below the level", func(f *fixture) {
+		f.atLevel(state.NewGrowthLevel - 1)
 		var none conversion.Ratio
 		for _, c := range []struct {
 			growth, limit int64
@@ -40,6 +50,24 @@ func TestOnlyGrownTopicsWithASizeLimitAreWarnedOf(t *testing.T) {
 			remainingGrowth(f.View(), []mirrorapi.Partition{{Topic: "t", Growth: conversion.Span{To: 10, Bytes: c.growth}, SizeLimit: c.limit}, {Topic: "deleted"}}, warnings)
 			if len(warnings) != c.warnings {
 				f.t.Errorf("%+v: %v", c, warnings)
+			}
+		}
+	})
+}
+
+func TestCopyHasTheOldMessageFormatOfItsSource(t *testing.T) {
+	const key = "message.format.version"
+	withMirror(t, "format", func(f *fixture) {
+		source := f.startSource()
+		for _, c := range []struct{ format, want string }{{"0.8.2", "0.8.2"}, {"0.10.2-IV0", "0.10.2-IV0"}, {"1.1-IV0", ""}} {
+			describeWith(source, 0, kmsg.DescribeConfigsResponseResourceConfig{Name: key, Value: &c.format, Source: kmsg.ConfigSourceStaticBrokerConfig})
+			f.sync()
+			var got string
+			if config, ok := f.View().Config("topics", "t"); ok {
+				got, _ = config.Get(key)
+			}
+			if got != c.want {
+				f.t.Errorf("with the source's default %s, the copy has %q, want %q", c.format, got, c.want)
 			}
 		}
 	})

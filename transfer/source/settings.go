@@ -2,6 +2,7 @@ package source
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"strconv"
 
@@ -47,11 +48,27 @@ func (c *Cluster) TopicSettings(ctx context.Context, topics []string, failed fun
 			if err != nil {
 				failed(name, err)
 			} else {
-				all[name] = &Settings{Values: parsed.Config("topics", name)}
+				all[name] = withDefaultFormat(parsed.Config("topics", name), c.client.MaxVersion(kmsg.Fetch))
 			}
 		}
 	}
 	return all
+}
+
+// withDefaultFormat returns the settings of a topic in a Kafka before 0.11, which does not describe its defaults.
+// Its newest Fetch version shows the release, and so the default message format.
+func withDefaultFormat(own map[string]string, fetchVersion int16) *Settings {
+	key := setting.MessageFormatVersion.Name
+	format := "0.10.1"
+	switch {
+	case fetchVersion < 2:
+		format = "0.8.2"
+	case fetchVersion == 2:
+		format = "0.10.0"
+	}
+	s := &Settings{Values: map[string]string{key: format}, Inherited: map[string]bool{key: own[key] == ""}}
+	maps.Copy(s.Values, own)
+	return s
 }
 
 func (c *Cluster) describeConfigs(ctx context.Context, topics []string, into map[string]*Settings, failed func(string, error)) {

@@ -187,6 +187,7 @@ var (
 		Type: String, Default: "3.0-IV1", Valid: Anything,
 		Help: "With a version before 0.10.1, retention and the compaction lag also count from the last write to a segment. " +
 			"With one before 0.10.0, Fetch v2 returns message format 0, which has no timestamps. " +
+			"With one before 0.11, retention.bytes counts records at their size in that format. " +
 			"Batches are always stored in message format 2.",
 		Kafka: removedInKafka4,
 		File:  File{NoDefault: true},
