@@ -482,17 +482,21 @@ func (g *MixedGroup) Duplicates() string {
 	for _, found := range gone.FindAllStringSubmatch(g.Explain(), -1) {
 		excuse(found[1]+found[2], found[0])
 	}
-	again := map[int32]int{}
+	again := map[string][]int64{} // offsets, by partition and receivers
 	for r, by := range received {
 		if len(by) > 1 && !slices.ContainsFunc(by, func(name string) bool { return excused[name] }) {
-			again[r.Partition]++
+			slices.Sort(by)
+			at := fmt.Sprintf("partition %d by %v", r.Partition, by)
+			again[at] = append(again[at], r.Offset)
 		}
 	}
 	if excuses != "" {
 		g.T.Logf("members exempt from the duplicate check: %s", excuses)
 	}
-	if len(again) == 0 {
-		return ""
+	var lines []string
+	for at, offsets := range again {
+		lines = append(lines, fmt.Sprintf("%s: %d between offsets %d and %d", at, len(offsets), slices.Min(offsets), slices.Max(offsets)))
 	}
-	return fmt.Sprint(again)
+	slices.Sort(lines)
+	return strings.Join(lines, "; ")
 }

@@ -100,7 +100,7 @@ public final class Members {
             event("joined", name);
             for (List<KafkaStream<byte[], byte[]>> streams : all.values()) {
                 for (KafkaStream<byte[], byte[]> stream : streams) {
-                    new Thread(() -> read(name, stream), "reader-" + name).start();
+                    new Thread(() -> read(name, connector, stream), "reader-" + name).start();
                 }
             }
         } catch (ConsumerRebalanceFailedException e) { // the member stays in the group; an application of the time would end here
@@ -111,11 +111,20 @@ public final class Members {
         }
     }
 
-    private void read(String name, KafkaStream<byte[], byte[]> stream) {
+    /**
+     * Reads until the member leaves. shutdown() commits without stopping the iterator, so a reader that finished its chunk
+     * would process records that the commit does not cover, and the next owner would repeat them.
+     */
+    private void read(String name, ConsumerConnector connector, KafkaStream<byte[], byte[]> stream) {
         ConsumerIterator<byte[], byte[]> it = stream.iterator();
         while (it.hasNext()) {
-            MessageAndMetadata<byte[], byte[]> m = it.next();
-            out.received(name, m.partition(), m.offset());
+            synchronized (connectors) {
+                if (connectors.get(name) != connector) {
+                    return;
+                }
+                MessageAndMetadata<byte[], byte[]> m = it.next();
+                out.received(name, m.partition(), m.offset());
+            }
         }
     }
 
