@@ -14,6 +14,8 @@ x-environment: &environment
   # For `docker compose exec barnabas-1 barnabas ...`: the HOST addresses do not work inside a container.
   BARNABAS_BOOTSTRAP_SERVER: 127.0.0.1:19092
   BARNABAS_ADMIN: 127.0.0.1:8080
+  # A browser on the host is another host to the container. The ports below are published only on loopback.
+  BARNABAS_CONSOLE_ANONYMOUS: "true"
   BARNABAS_CLUSTER_ID: barnabas-compose-00001
   BARNABAS_VOTERS: node-1@barnabas-1:7946,node-2@barnabas-2:7946,node-3@barnabas-3:7946
   # Set it before the first start (openssl rand -hex 16) to make the brokers authenticate each other.

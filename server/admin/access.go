@@ -168,6 +168,10 @@ func (c *Server) authorized(need func(*http.Request) acl.Need, serve http.Handle
 		switch {
 		case !ok:
 		case c.may(r, who, needs):
+			if c.hidesNamesFrom(r, who) {
+				c.refuseHiddenNames(w, r, who)
+				return
+			}
 			c.serve(w, r, who, serve)
 		case who.Principal == authorizer.Anonymous:
 			c.refuse(w, r, http.StatusUnauthorized, "authentication required, with the permission "+needs.String())

@@ -12,7 +12,8 @@ const (
 	AnyHost Audience = iota
 	// ThisHost is every connection from the node's machine, including those of a proxy there.
 	ThisHost
-	// LocalPrograms is ThisHost without the requests that a proxy relays.
+	// LocalPrograms is ThisHost without the requests that a proxy relays. It is the audience where
+	// Kafka clients must authenticate.
 	LocalPrograms
 )
 
@@ -33,7 +34,7 @@ func (c *Server) refuseOutsider(w http.ResponseWriter, r *http.Request) {
 	const (
 		rule     = "without authentication, the console opens only on the node's host: "
 		remedies = "open it at localhost through an SSH tunnel, or set barnabas.console.anonymous=true " +
-			"and restart the node to show records to everyone who reaches this port"
+			"(in a container, BARNABAS_CONSOLE_ANONYMOUS=true) and restart the node to show records to everyone who reaches this port"
 	)
 	if c.cfg.Access == nil {
 		c.refuse(w, r, http.StatusForbidden, rule+remedies)

@@ -15,7 +15,7 @@ func (c *Server) readyz(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Query().Has("insync") {
 		reasons = append(reasons, c.cfg.Node.Behind()...)
 	}
-	verdict(w, "ready", !slices.ContainsFunc(reasons, Reason.stops), reasons)
+	verdict(w, "ready", !slices.ContainsFunc(reasons, Reason.stops), c.withoutHiddenNames(r, reasons))
 }
 
 // healthz fails for any problem, even one that leaves the node ready. ?verbose lists the problems.
@@ -29,7 +29,7 @@ func (c *Server) healthz(w http.ResponseWriter, r *http.Request) {
 		reply(w, code, map[string]bool{"healthy": len(reasons) == 0})
 		return
 	}
-	verdict(w, "healthy", len(reasons) == 0, reasons)
+	verdict(w, "healthy", len(reasons) == 0, c.withoutHiddenNames(r, reasons))
 }
 
 // verdict responds to a health check with {word: good, "reasons": [...]}, and status 503 unless good.

@@ -32,6 +32,9 @@ type Visitor struct {
 	OnHost bool
 	// Forwarded is true if the request has the headers of a proxy.
 	Forwarded bool
+	// NamesHidden is true if the response must not name topics, groups or their clients. Only the
+	// handler of CheckupPath gets such a visitor.
+	NamesHidden bool
 	// Refused logs why a page denied access.
 	Refused func(why string)
 }
@@ -76,6 +79,11 @@ func (c *Server) readPage(page http.HandlerFunc) http.HandlerFunc {
 		}
 		if v.IsAnonymous() && !isAPI && !c.inAudience(r) {
 			c.refuseOutsider(w, r)
+			return
+		}
+		v.NamesHidden = c.hidesNamesFrom(r, v.Client)
+		if v.NamesHidden && r.URL.Path != CheckupPath {
+			c.refuseHiddenNames(w, r, v.Client)
 			return
 		}
 		v.Refused = func(why string) { c.logRefusal(r, http.StatusForbidden, why, "principal", v.Principal) }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
+	"github.com/barnabas-mq/barnabas/server/admin"
 	"github.com/barnabas-mq/barnabas/server/doctor"
 )
 
@@ -20,6 +21,9 @@ const probeTimeout = 8 * time.Second
 // affect clients yet.
 func (p *Pages) checkup(w http.ResponseWriter, r *http.Request) {
 	d, err := p.diagnose(r)
+	if v := admin.VisitorOf(r); err == nil && v.NamesHidden {
+		removeNames(d, v.Host)
+	}
 	code, answer := http.StatusOK, any(d)
 	if f := (*pageError)(nil); errors.As(err, &f) {
 		code, answer = f.code, adminapi.Failure{Error: f.text}
@@ -28,6 +32,23 @@ func (p *Pages) checkup(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(code)
 	_ = json.NewEncoder(w).Encode(answer) // the client may be gone
+}
+
+// removeNames edits a diagnosis for the anonymous client at an address. Every finding keeps its severity.
+func removeNames(d *adminapi.Checkup, address string) {
+	d.Backup = nil // its last error can name a topic
+	isShortened := false
+	for i, f := range d.Found {
+		isShortened = isShortened || f.WithoutNames != f.What
+		d.Found[i].What = f.WithoutNames
+		if f.WithoutNames == "" {
+			d.Found[i] = adminapi.Finding{Severity: f.Severity, Where: "Hidden", What: "This finding can name topics, groups or clients."}
+		}
+	}
+	if isShortened {
+		d.Found = append(d.Found, adminapi.NodeFinding(adminapi.SeverityNote, "Access",
+			"Details are omitted, because ACLs hide names from anonymous clients. To see them, "+admin.HiddenNamesRemedy(address)+"."))
+	}
 }
 
 func (p *Pages) diagnose(r *http.Request) (*adminapi.Checkup, error) {
@@ -91,5 +112,5 @@ func (p *Pages) probe(ctx context.Context) *adminapi.Checkup {
 			"Offset commits, rebalances and leader elections depend on such writes. "+
 			"Check the disks and network of this node and of the voters.", probeTimeout)
 	}
-	return &adminapi.Checkup{MetadataWrite: "failed", Found: []adminapi.Finding{{Severity: severityError, Where: "Metadata", What: what}}}
+	return &adminapi.Checkup{MetadataWrite: "failed", Found: []adminapi.Finding{adminapi.NodeFinding(severityError, "Metadata", what)}}
 }

@@ -145,7 +145,7 @@ func examine(v *visit) (*clusterBody, []Report, error) {
 	if i := slices.IndexFunc(reports, func(r Report) bool { return r.Removed != "" && r.Broker == v.node.Self() }); i >= 0 {
 		// Peers ignore a removed node and its metadata is stale, so its other findings are invalid.
 		b.removed = true
-		b.Troubles = []adminapi.Finding{{Severity: severityError, Where: "This node", What: "membership: " + reports[i].Removed + "."}}
+		b.Troubles = []adminapi.Finding{adminapi.NodeFinding(severityError, "This node", "membership: "+reports[i].Removed+".")}
 		b.Severity, b.Verdict = severityError, "This node is no longer a member of the cluster"
 	}
 	b.Size = len(state.WithBrokerRole(v.view.RegisteredBrokers()))

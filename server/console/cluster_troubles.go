@@ -28,8 +28,14 @@ func (b *clusterBody) findTroubles(v *state.View, quorum *kmsg.DescribeQuorumRes
 	b.setVerdict()
 }
 
-func (b *clusterBody) addTrouble(severity, where, format string, args ...any) {
-	b.Troubles = append(b.Troubles, adminapi.Finding{Severity: severity, Where: where, What: fmt.Sprintf(format, args...)})
+// addNodeTrouble adds a finding that names no topic, group, user or client.
+func (b *clusterBody) addNodeTrouble(severity, where, format string, args ...any) {
+	b.Troubles = append(b.Troubles, adminapi.NodeFinding(severity, where, fmt.Sprintf(format, args...)))
+}
+
+// addTrouble adds a finding whose text is summary and details. Only the details may name topics.
+func (b *clusterBody) addTrouble(severity, where, summary, details string) {
+	b.Troubles = append(b.Troubles, adminapi.Finding{Severity: severity, Where: where, What: summary + details, WithoutNames: summary + "."})
 }
 
 func (b *clusterBody) findQuorumTroubles(quorum *kmsg.DescribeQuorumResponseTopicPartition, reports []Report) {
@@ -39,13 +45,13 @@ func (b *clusterBody) findQuorumTroubles(quorum *kmsg.DescribeQuorumResponseTopi
 		// MayFail is the number of further voters that the quorum can lose. It is negative without a
 		// majority.
 		if q.MayFail < 0 {
-			b.addTrouble(severityError, "Metadata", "%s. Topics, groups and leaders cannot change until the quorum is restored. %s.",
+			b.addNodeTrouble(severityError, "Metadata", "%s. Topics, groups and leaders cannot change until the quorum is restored. %s.",
 				b.Quorum, display.QuorumRemedy)
 		} else if q.MayFail == 0 && q.Voters > 1 {
-			b.addTrouble(severityWarning, "Metadata", "%s.", b.Quorum)
+			b.addNodeTrouble(severityWarning, "Metadata", "%s.", b.Quorum)
 		}
 	} else if slices.ContainsFunc(reports, startedWithoutQuorum) {
-		b.addTrouble(severityError, "Metadata", "A node that starts without a quorum serves no clients. %s.", display.QuorumRemedy)
+		b.addNodeTrouble(severityError, "Metadata", "A node that starts without a quorum serves no clients. %s.", display.QuorumRemedy)
 	}
 }
 
@@ -54,19 +60,20 @@ func startedWithoutQuorum(r Report) bool {
 }
 
 func (b *clusterBody) findPartitionTroubles(v *state.View, offline []string, reports []Report) {
+	const where = "Partitions"
 	if n := len(offline); n > 0 {
-		b.addTrouble(severityError, "Partitions", "%s without a leader, offline until a replica with all committed records returns: %s. %s.",
-			display.Count(n, "partition"), display.Abbreviate(offline), b.offlineAdvice)
+		b.addTrouble(severityError, where, display.Count(n, "partition")+" without a leader, offline until a replica with all committed records returns",
+			fmt.Sprintf(": %s. %s.", display.Abbreviate(offline), b.offlineAdvice))
 	}
 	for _, loss := range b.losses {
-		b.addTrouble(severityError, "Partitions", "%s.", loss)
+		b.Troubles = append(b.Troubles, adminapi.Finding{Severity: severityError, Where: where, What: loss + ".", WithoutNames: "Records are missing."})
 	}
 	if n := len(b.underMinISR); n > 0 {
-		b.addTrouble(severityError, "Partitions", "%s with fewer in-sync replicas than min.insync.replicas, where acks=all writes fail: %s. %s",
-			display.Count(n, "partition"), display.Abbreviate(b.underMinISR), b.required.explain(v, reports)+b.alone.advise(v, reports))
+		b.addTrouble(severityError, where, display.Count(n, "partition")+" with fewer in-sync replicas than min.insync.replicas, where acks=all writes fail",
+			fmt.Sprintf(": %s. %s", display.Abbreviate(b.underMinISR), b.required.explain(v, reports)+b.alone.advise(v, reports)))
 	}
 	if n := b.Partitions.UnderReplicated - len(b.underMinISR); n > 0 {
-		b.addTrouble(severityWarning, "Partitions", "%s under-replicated. %s", display.Count(n, "partition"), b.spare.explain(v, reports))
+		b.addTrouble(severityWarning, where, display.Count(n, "partition")+" under-replicated", ". "+b.spare.explain(v, reports))
 	}
 }
 
@@ -74,19 +81,19 @@ func (b *clusterBody) findBrokersOutOfService() {
 	for _, r := range b.brokers {
 		if r.ControllerOnly {
 			if r.State == stopped || r.State == fenced || r.State == silent {
-				b.addTrouble(severityWarning, fmt.Sprintf("Node %d", r.ID), "The controller-only node at %s is out of service. "+
+				b.addNodeTrouble(severityWarning, fmt.Sprintf("Node %d", r.ID), "The controller-only node at %s is out of service. "+
 					"It holds no partitions, but ZooKeeper clients may depend on its address.", r.Address)
 			}
 			continue
 		}
 		switch r.State {
 		case stopped:
-			b.addTrouble(r.Severity, fmt.Sprintf("Broker %d", r.ID), "The broker was shut down and is still registered%s.", r.atAddress())
+			b.addNodeTrouble(r.Severity, fmt.Sprintf("Broker %d", r.ID), "The broker was shut down and is still registered%s.", r.atAddress())
 		case fenced:
-			b.addTrouble(r.Severity, fmt.Sprintf("Broker %d", r.ID),
+			b.addNodeTrouble(r.Severity, fmt.Sprintf("Broker %d", r.ID),
 				"The broker is running%s, but the controller has fenced it, so it leads no partitions.", r.atAddress())
 		case silent:
-			b.addTrouble(r.Severity, fmt.Sprintf("Broker %d", r.ID),
+			b.addNodeTrouble(r.Severity, fmt.Sprintf("Broker %d", r.ID),
 				"The broker does not respond%s. "+
 					"Check its process, its disks and the network between the nodes.", r.atAddress())
 		}
@@ -112,7 +119,12 @@ func (b *clusterBody) addReportedTroubles(reports []Report) {
 				why.Name == display.ReasonExpired:
 				severity = severityError
 			}
-			b.addTrouble(severity, where, "%s: %s.", why.Name, strings.TrimSuffix(why.Detail, "."))
+			details := ": " + strings.TrimSuffix(why.Detail, ".") + "."
+			if why.ConcernsOnlyNodes() {
+				b.addNodeTrouble(severity, where, "%s%s", why.Name, details)
+			} else {
+				b.addTrouble(severity, where, why.Name, details)
+			}
 		}
 	}
 }

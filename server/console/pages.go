@@ -118,7 +118,7 @@ func (p *Pages) Pages() map[string]http.HandlerFunc {
 	for _, pg := range all {
 		out[pg.pattern] = func(w http.ResponseWriter, r *http.Request) { p.serve(pg, w, r) }
 	}
-	out["GET /v1/checkup"] = p.checkup
+	out["GET "+admin.CheckupPath] = p.checkup
 	out["GET /v1/clients"] = serveJSON(p, listClients)
 	out["GET /v1/topics/clients"] = serveJSON(p, listTopicClients)
 	out["GET /v1/topics/unused"] = serveJSON(p, listUnusedTopics)

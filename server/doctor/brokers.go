@@ -15,6 +15,11 @@ const (
 	enoughFiles    = 4096
 )
 
+// addAboutNodes is add for a finding that names no topic, group, user or client.
+func (a *advice) addAboutNodes(severity, where, format string, args ...any) {
+	a.all = append(a.all, adminapi.NodeFinding(severity, where, fmt.Sprintf(format, args...)))
+}
+
 // brokers looks at configuration, disks, clocks and limits.
 func (a *advice) brokers(reports []Report) {
 	for _, r := range reports {
@@ -30,24 +35,24 @@ func (a *advice) brokers(reports []Report) {
 		}
 		for _, d := range r.Disks {
 			if d.Total > 0 && d.Free > 0 && d.Free < d.Total/10 {
-				a.add(adminapi.SeverityWarning, where, "%s has %s free of %s. Reduce retention (retention.bytes, retention.ms) or add a disk.",
+				a.addAboutNodes(adminapi.SeverityWarning, where, "%s has %s free of %s. Reduce retention (retention.bytes, retention.ms) or add a disk.",
 					d.Dir, display.Bytes(d.Free), display.Bytes(d.Total))
 			}
 		}
 		if r.Clock > 0 {
 			brokerTime := time.UnixMilli(r.Clock)
 			if ahead := brokerTime.Sub(a.ended); ahead > clockMayDiffer {
-				a.add(adminapi.SeverityWarning, where, "Its clock is %s ahead of that of broker %d. "+
+				a.addAboutNodes(adminapi.SeverityWarning, where, "Its clock is %s ahead of that of broker %d. "+
 					"Synchronize both with NTP: record timestamps depend on it.",
 					ahead.Round(time.Second), a.self)
 			} else if behind := a.begun.Sub(brokerTime); behind > clockMayDiffer {
-				a.add(adminapi.SeverityWarning, where, "Its clock is %s behind that of broker %d. "+
+				a.addAboutNodes(adminapi.SeverityWarning, where, "Its clock is %s behind that of broker %d. "+
 					"Synchronize both with NTP: record timestamps depend on it.",
 					behind.Round(time.Second), a.self)
 			}
 		}
 		if r.Files > 0 && r.Files < enoughFiles {
-			a.add(adminapi.SeverityWarning, where, "The open file limit is %s, and each connection uses one file descriptor. "+
+			a.addAboutNodes(adminapi.SeverityWarning, where, "The open file limit is %s, and each connection uses one file descriptor. "+
 				"Raise it (ulimit -n, or LimitNOFILE= in the systemd unit).", display.Thousands(int64(r.Files)))
 		}
 	}
@@ -71,10 +76,10 @@ func (a *advice) versions() {
 			each = append(each, fmt.Sprintf("%s on %s", build, strings.Join(of, ", ")))
 		}
 		slices.Sort(each)
-		a.add(adminapi.SeverityWarning, "Versions", "Brokers run different versions: %s. Complete the upgrade.", strings.Join(each, "; "))
+		a.addAboutNodes(adminapi.SeverityWarning, "Versions", "Brokers run different versions: %s. Complete the upgrade.", strings.Join(each, "; "))
 	}
 	if level > a.view.Level() {
-		a.add(adminapi.SeverityNote, "Versions", "All brokers support feature level %d, and the cluster is at %d. "+
+		a.addAboutNodes(adminapi.SeverityNote, "Versions", "All brokers support feature level %d, and the cluster is at %d. "+
 			"Run `barnabas cluster level` to enable the new features. This rules out a downgrade.",
 			level, a.view.Level())
 	}

@@ -20,7 +20,7 @@ func (a *advice) uncoveredHosts(reports []Report) {
 		}
 	}
 	if len(listeners) > 0 {
-		a.add(adminapi.SeverityWarning, WhereCertificates, "The certificate does not cover the advertised host of %s. "+
+		a.addAboutNodes(adminapi.SeverityWarning, WhereCertificates, "The certificate does not cover the advertised host of %s. "+
 			"Only clients that verify host names are affected: they cannot connect. "+
 			"If you have any, replace the certificate or correct advertised.listeners.", display.Abbreviate(listeners))
 	}

@@ -65,7 +65,7 @@ func (a *advice) legacyEndpoints() {
 	if len(hidden) < len(state.WithBrokerRole(live)) || hasLegacyConsumers(a.view) {
 		severity = adminapi.SeverityWarning
 	}
-	a.add(severity, "Listeners", "ZooKeeper-based consumers (Kafka 0.8 to 1.1) cannot reach %s without a PLAINTEXT endpoint in /brokers/ids: %s. %s",
+	a.addAboutNodes(severity, "Listeners", "ZooKeeper-based consumers (Kafka 0.8 to 1.1) cannot reach %s without a PLAINTEXT endpoint in /brokers/ids: %s. %s",
 		display.Count(len(hidden), "broker"), display.Abbreviate(hidden), remedy)
 }
 

@@ -13,7 +13,7 @@ import (
 // recovery reports what a metadata recovery or an unclean election has left to the operator.
 func (a *advice) recovery() {
 	if a.view.RetentionPaused() {
-		a.add(adminapi.SeverityWarning, "Retention", "Retention and compaction are paused, as after every recovery, so disks are filling. "+
+		a.addAboutNodes(adminapi.SeverityWarning, "Retention", "Retention and compaction are paused, as after every recovery, so disks are filling. "+
 			"Run `barnabas cluster retention` to see what they would delete, then add --resume.")
 	}
 	backup := a.view.Backup()

@@ -30,7 +30,7 @@ func (a *advice) voterRacks(nodes []Node) {
 	}
 	for rack := range racks {
 		if held := votersIn[rack]; len(held) > voters/2 {
-			a.add(adminapi.SeverityWarning, "Racks", "Rack %s holds a majority of the voters (%d of %d: %s), so the cluster stops if it fails. %s",
+			a.addAboutNodes(adminapi.SeverityWarning, "Racks", "Rack %s holds a majority of the voters (%d of %d: %s), so the cluster stops if it fails. %s",
 				rack, len(held), voters, display.Abbreviate(held), remedy)
 		}
 	}

@@ -44,8 +44,10 @@ func runHealthy(t *testing.T, g *guest, name, arguments string) {
 }
 
 func testImage(t *testing.T, g *guest) {
-	const options = "--volume barnabas:/var/lib/barnabas --publish 9092:9092 --publish 2181:2181 --publish 8080:8080 barnabas"
+	const options = "--volume barnabas:/var/lib/barnabas --publish 9092:9092 --publish 2181:2181 --publish 127.0.0.1:8080:8080 " +
+		"--env BARNABAS_CONSOLE_ANONYMOUS=true barnabas"
 	runHealthy(t, g, "first", options)
+	g.run(t, "curl -sSf localhost:8080/topics")
 	g.run(t, "echo one | "+produceOrders)
 	g.mentions(t, "docker exec first barnabas topic list", "orders")
 	g.prints(t, "docker stop first >/dev/null; docker wait first", "0")

@@ -118,8 +118,8 @@ type Config struct {
 	BrokersAdmitAnonymous bool
 	// ConsoleChanges is barnabas.console.changes, or nil if unset.
 	ConsoleChanges *bool
-	// ConsoleAnonymous is barnabas.console.anonymous, or nil if unset.
-	ConsoleAnonymous *bool
+	// ConsoleAnonymous is barnabas.console.anonymous.
+	ConsoleAnonymous bool
 	// Schemas (a directory) and SchemaRegistry (a URL) are the console's optional schema sources.
 	Schemas, SchemaRegistry string
 	// Authorizer is nil if authorization is disabled.

@@ -249,9 +249,9 @@ var fileOnlySpecs = []spec{
 		help: "Address (host:port) to bind for the web console, health checks, metrics and the admin API. " +
 			"Overrides admin.port."},
 	{name: "barnabas.console", kind: kBool, def: "true", help: "Serve the web console on the admin port."},
-	{name: "barnabas.console.anonymous", kind: kBool,
+	{name: "barnabas.console.anonymous", kind: kBool, def: "false",
 		help: "Show the web console, with its records, to other hosts without authentication, as far as User:ANONYMOUS has permission. " +
-			"If unset, it is off in a migrated cluster, and where Kafka clients must authenticate at the admin port's address."},
+			"Describe on the cluster then reveals all names of topics and groups to them, also in the metrics and the admin API."},
 	{name: "barnabas.console.changes", kind: kBool,
 		help: "Allow changes through the web console. " +
 			"If unset, they are allowed when users authenticate or the admin port is bound to loopback."},

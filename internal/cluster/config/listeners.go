@@ -311,9 +311,7 @@ func (p *parser) otherListeners(c *Config) {
 			p.fault("barnabas.console.hosts", "%q is not a host name: omit the scheme, the port and wildcards", name)
 		}
 	}
-	if p.has("barnabas.console.anonymous") {
-		c.ConsoleAnonymous = new(p.ints["barnabas.console.anonymous"] == 1)
-	}
+	c.ConsoleAnonymous = p.ints["barnabas.console.anonymous"] == 1
 	if p.has("barnabas.console.changes") {
 		c.ConsoleChanges = new(p.ints["barnabas.console.changes"] == 1)
 	}

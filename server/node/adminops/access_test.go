@@ -70,20 +70,17 @@ func TestConsoleAudience(t *testing.T) {
 	securedBrokers.Apply(1, 1, entry)
 	for _, c := range []struct {
 		settings string
-		migrated bool
 		want     admin.Audience
 	}{
-		{"", false, admin.AnyHost},
-		{"", true, admin.ThisHost},
-		{"admin.listener=:8081 barnabas.console.hosts=kafka.example", true, admin.ThisHost},
-		{"barnabas.console.anonymous=true", true, admin.AnyHost},
-		{"barnabas.console.anonymous=false", false, admin.ThisHost},
-		{scram, false, admin.LocalPrograms},
-		{scram, true, admin.LocalPrograms},
-		{scram + " barnabas.console.anonymous=true", false, admin.AnyHost},
-		{scram + ",PLAINTEXT://127.0.0.1:9093", false, admin.LocalPrograms},
-		{scram + ",PLAINTEXT://:9093", false, admin.AnyHost},
-		{controller, false, admin.LocalPrograms},
+		{"", admin.ThisHost},
+		{"admin.listener=:8081 barnabas.console.hosts=kafka.example", admin.ThisHost},
+		{"barnabas.console.anonymous=true", admin.AnyHost},
+		{"barnabas.console.anonymous=false", admin.ThisHost},
+		{scram, admin.LocalPrograms},
+		{scram + " barnabas.console.anonymous=true", admin.AnyHost},
+		{scram + ",PLAINTEXT://127.0.0.1:9093", admin.LocalPrograms},
+		{scram + ",PLAINTEXT://:9093", admin.ThisHost},
+		{controller, admin.LocalPrograms},
 	} {
 		values := map[string]string{}
 		for setting := range strings.FieldsSeq(c.settings) {
@@ -94,8 +91,8 @@ func TestConsoleAudience(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := consoleAudience(&cfg, c.migrated, securedBrokers.View()); got != c.want {
-			t.Errorf("%s, migrated %t: audience %d, want %d", c.settings, c.migrated, got, c.want)
+		if got := consoleAudience(&cfg, securedBrokers.View()); got != c.want {
+			t.Errorf("%s: audience %d, want %d", c.settings, got, c.want)
 		}
 	}
 }

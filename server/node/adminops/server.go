@@ -24,7 +24,7 @@ func (ap *API) NewServer(c admin.Config, pg *Pages) (_ *admin.Server, err error)
 	c.Listen = ap.Config.AdminListen
 	c.Hosts = ap.Config.ConsoleHosts
 	c.Audience = func() admin.Audience {
-		return consoleAudience(ap.Brokers.Config(), pg.Drift.Defaults.FromKafka(), ap.Raft.View())
+		return consoleAudience(ap.Brokers.Config(), ap.Raft.View())
 	}
 	c.MaxConnections = clientports.AdminConnections()
 	c.Node = ap
@@ -87,19 +87,16 @@ func consoleAllowsChanges(cfg config.Config, access *admin.Access) bool {
 }
 
 // consoleAudience returns who may open the web console without authenticating. By default the console
-// shows records to no host that could not get them from a Kafka listener.
-func consoleAudience(cfg *config.Config, migrated bool, v *state.View) admin.Audience {
-	configured := cfg.ConsoleAnonymous
+// shows records to no other host.
+func consoleAudience(cfg *config.Config, v *state.View) admin.Audience {
 	switch {
-	case configured != nil && *configured:
+	case cfg.ConsoleAnonymous:
 		return admin.AnyHost
 	case cfg.AuthenticatesAt(cfg.AdminListen), clientports.KafkaAuthenticates(cfg, v):
 		// Permissions that cover User:ANONYMOUS are meant for those who have passed a Kafka listener.
 		return admin.LocalPrograms
-	case configured != nil, migrated: // the firewall that guarded Kafka's ports does not know this one
-		return admin.ThisHost
 	}
-	return admin.AnyHost
+	return admin.ThisHost // a firewall that guards Kafka's ports may not know this one
 }
 
 // zkCommands implements admin.ZooKeeper.

@@ -59,9 +59,6 @@ func LoadDefaults(dir *datadir.Dir, c config.Config) (*Defaults, config.Config, 
 	return d, c, nil
 }
 
-// FromKafka reports whether the node was adopted, or has joined a migrated cluster.
-func (d *Defaults) FromKafka() bool { return d.adopted || len(d.inForce) > 0 }
-
 func (d *Defaults) read() (stored map[string]string, err error) {
 	text, err := vfs.ReadFile(d.dir.FS, d.dir.DefaultsFile())
 	switch {

@@ -126,6 +126,11 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "-" | 
 {{- end }}
 {{- include "barnabas.flatten" (dict "into" $keys "prefix" "" "from" $top.Values.config) }}
 {{- include "barnabas.flatten" (dict "into" $keys "prefix" "" "from" (get ($top.Values.perBroker | default dict) (toString .number) | default dict)) }}
+{{- /* One Service has the Kafka port and the console, so the console is open to the pods to which Kafka is. */}}
+{{- $securesService := regexMatch "(?i)sasl_|ssl" (print (get $keys "listeners") (get $keys "listener.security.protocol.map")) }}
+{{- if not (or $securesService (hasKey $keys "barnabas.console.anonymous")) }}
+  {{- $_ := set $keys "barnabas.console.anonymous" true }}
+{{- end }}
 {{- $service := printf "%s.%s" $name $top.Release.Namespace }}
 {{- $additions := dict "barnabas.console.hosts" (printf "%s,%s,%s.svc,%s.svc.cluster.local" $name $service $service $service) }}
 {{- $external := $top.Values.external | default dict }}
