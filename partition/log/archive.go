@@ -162,7 +162,7 @@ func (l *Log) SeedProducers(start id.Offset, state []byte, now int64) error {
 	for _, p := range s.producers {
 		p.lastSeen = now // the source may have had another cluster's clock
 	}
-	s.transactional = s.transactional || l.producers.transactional
+	s.transactional = s.transactional || l.producers.transactional.Load()
 	err = vfs.WriteFileAtomic(l.files.fs, segmentPath(l.files.dir, start, producersSuffix), s.encode())
 	if err != nil {
 		return err

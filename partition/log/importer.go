@@ -224,7 +224,7 @@ func (im *Importer) Close() (ImportedSegment, error) {
 	s.FirstTimestamp = a.firstTS
 	s.MaxTimestamp = a.maxTS
 	s.MaxTimestampOffset = a.maxTSOffset
-	s.Transactional = im.producers.transactional
+	s.Transactional = im.producers.transactional.Load()
 	s.Aborted = len(a.aborted)
 	s.OpenAfter = im.openProducers()
 	if s.Transactional {
@@ -333,7 +333,7 @@ func (c *Closing) CompleteImport(dir string, il ImportedLog) ([]OpenTransaction,
 	for i := range il.Segments {
 		s := &il.Segments[i]
 		// Once a log has had a transaction, each segment needs a transaction index, even an empty one.
-		if l.producers.transactional && !s.Transactional {
+		if l.producers.transactional.Load() && !s.Transactional {
 			if err := writeAborted(c.fs, dir, s.Base, nil); err != nil {
 				return nil, err
 			}

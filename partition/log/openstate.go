@@ -131,7 +131,7 @@ func (o *opener) scanProducersFrom(base id.Offset) error {
 	if err != nil {
 		return err
 	}
-	s.transactional = s.transactional || o.producers.transactional
+	s.transactional = s.transactional || o.producers.transactional.Load()
 	u := restoreUnstable(s.producers, s.ended)
 	o.producerScan = &producerScan{snapshot: s, from: from, hadOpen: len(u.open) > 0, unstable: u,
 		atRolls: map[id.Offset][]byte{}, next: base}
@@ -227,7 +227,7 @@ func (o *opener) missingSnapshot(base id.Offset) ([]byte, error) {
 	u := restoreUnstable(s.producers, s.ended)
 	seenNow := func(int64) int64 { return o.now }
 	_, err = o.replayer.replay(&o.v, from, base, s.producers, u, seenNow, o.files.recordSkips(&o.v, u))
-	return snapshot{s.producers, o.producers.transactional, u.unsettled()}.encode(), err
+	return snapshot{s.producers, o.producers.transactional.Load(), u.unsettled()}.encode(), err
 }
 
 // awaitUnreadableState fails if the only copy of a log has producer state, and that was derived without unreadable

@@ -150,7 +150,7 @@ func (rp *replayer) scanProducers(v *view, s snapshot, from, to id.Offset) (_ sn
 // from and found for the rest. It rebuilds the files that are missing or corrupt, and records corruption
 // in v, which no reader may have yet.
 func (rp *replayer) loadAborted(v *view, from id.Offset, found []aborted) error {
-	if !rp.producers.transactional {
+	if !rp.producers.transactional.Load() {
 		return nil
 	}
 	files, good, err := rp.readTxnIndexes(v, from)

@@ -139,7 +139,7 @@ func (l *Log) stageRoll(v *view) (r stagedRoll, err error) {
 		r.replaces = append(r.replaces, stagedFile{temp, path})
 		err = errors.Join(err, writeUnsynced(l.files.fs, temp, data))
 	}
-	if l.producers.transactional {
+	if l.producers.transactional.Load() {
 		err = l.producers.backfillTxnIndexes(v)
 		index(txnIndexSuffix, encodeAborted(a.aborted))
 	}
