@@ -307,7 +307,8 @@ func (l *sequence) batch() (b batch, mayStream bool) {
 		l.callsTo = l.next + callsAfterWindow
 	}
 	mayStream = l.next > l.callsTo
-	if len(l.pending) == 0 || !mayStream && l.seen < l.streamed {
+	awaitsStreamed := !mayStream && l.seen < l.streamed
+	if len(l.pending) == 0 || awaitsStreamed {
 		return b, false
 	}
 	base := l.pending[0].seq

@@ -158,7 +158,8 @@ func TestCommitNotificationFollowsTheViewAndPrecedesTheResults(t *testing.T) {
 	withLeader(t, "ab", func(c *virtualCluster) {
 		a, applied := c.node("a"), func() bool { _, ok := c.node("b").View().Znode("/x"); return ok }
 		_, cancel := a.Subscribe(func(Update) {
-			if time.Sleep(settleTime); applied() {
+			time.Sleep(settleTime)
+			if applied() {
 				c.t.Error("the follower applied the entry before the leader's View showed it")
 			}
 		})

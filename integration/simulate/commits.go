@@ -42,7 +42,8 @@ func (l *commitLedger) lastAcknowledged() int {
 func (l *commitLedger) isStale(fetched, floor int) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return fetched < floor && (fetched == 0 || l.acked[fetched])
+	isOrdered := fetched == 0 || l.acked[fetched]
+	return fetched < floor && isOrdered
 }
 
 // startCommits checks that no OffsetFetch misses an acknowledged commit. It keeps committing, and asks every node,

@@ -84,7 +84,8 @@ const invalidValue = "their values are invalid, and have no effect in barnabas e
 // made it discard all values of the broker, which barnabas has honoured since.
 func (p *planner) checkUnchanged(e entity, key, value string) verdict {
 	d, _ := e.definition(key)
-	mayVoidOthers := d == setting.MaxConnectionsPerIPOverrides || d == setting.RetentionMs && d.Canonical(value) == "0"
+	isZeroRetention := d == setting.RetentionMs && d.Canonical(value) == "0"
+	mayVoidOthers := d == setting.MaxConnectionsPerIPOverrides || isZeroRetention
 	if mayVoidOthers && !p.Release.Before(firstRelease(e, key)) {
 		return p.checkSetting(e, d, d.Canonical(value))
 	}

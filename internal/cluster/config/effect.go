@@ -26,7 +26,8 @@ func (c Config) effect() effect {
 	for _, s := range c.Settings {
 		// A setting with synonyms has a field, which holds the value of the one that wins.
 		def := setting.InFile()[s.Name]
-		if def != nil && def.File.Coarser == nil || s.Name == shareSessionsKey {
+		hasNoSynonym := def != nil && def.File.Coarser == nil
+		if hasNoSynonym || s.Name == shareSessionsKey {
 			byKey[s.Name] = s.Value
 		}
 	}

@@ -44,7 +44,9 @@ func (f *fitter) value(v reflect.Value, field, owner string) (found excess) {
 			return f.value(copied.Elem(), field, owner)
 		}
 	case reflect.Slice:
-		if kind := v.Type().Elem().Kind(); v.Len() > 0 && (kind == reflect.Struct || kind == reflect.String) {
+		kind := v.Type().Elem().Kind()
+		canHoldStrings := kind == reflect.Struct || kind == reflect.String
+		if v.Len() > 0 && canHoldStrings {
 			return f.list(v, field, owner)
 		}
 	case reflect.Struct:

@@ -126,7 +126,10 @@ func (f *fetch) compareTail(it *item) {
 
 // needsDisk reports whether reading an item may have to wait.
 func (it *item) needsDisk() bool {
-	return it.err == nil && (it.reading != nil || replica.NeedsDisk(it.r, &it.pos, true))
+	if it.err != nil {
+		return false
+	}
+	return it.reading != nil || replica.NeedsDisk(it.r, &it.pos, true)
 }
 
 // readItem returns up to left bytes of a partition, or one larger batch if it is the first. It returns

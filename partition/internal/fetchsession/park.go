@@ -90,7 +90,8 @@ func (f *fetch) firstStep(by runner) {
 		return
 	}
 	defer s.unlock()
-	if f.err = f.checkCurrent(); f.err != nil {
+	f.err = f.checkCurrent()
+	if f.err != nil {
 		s.finished = append(s.finished, f)
 		return
 	}

@@ -63,7 +63,10 @@ func (f *formerLogs) isSilent(path string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	l, ok := f.byPath[path]
-	return ok && (f.env.Clock.Boot() < l.silentUntil || l.isHeld(f.env.View()))
+	if !ok {
+		return false
+	}
+	return f.env.Clock.Boot() < l.silentUntil || l.isHeld(f.env.View())
 }
 
 // isHeld reports whether the partition's replicas still have all the records.

@@ -176,7 +176,10 @@ func (p *pipeline) receiveFrame(s *stream) error {
 		p.t.opts.OnForward(id.DirectoryID(p.to.ID), b)
 	case kind == frameReaders:
 		p.noteReaders()
-	case (kind == frameAccepted || kind == frameRejected) && len(b) == 8:
+	case kind == frameAccepted, kind == frameRejected:
+		if len(b) != 8 {
+			return errFrame
+		}
 		s.awaitResponses(-1)
 		p.acknowledge(bigEndian.Uint64(b), kind == frameAccepted)
 	default:

@@ -66,7 +66,8 @@ func (t *Transport) serveFrame(u *upstream, responses chan raft.RPCResponse) err
 		return err
 	}
 	q := &raft.AppendEntriesRequest{RPCHeader: u.leader, Term: u.term}
-	if kind != frameAppend && kind != frameDeferring || decodeAppend(q, b) != nil {
+	isAppend := kind == frameAppend || kind == frameDeferring
+	if !isAppend || decodeAppend(q, b) != nil {
 		return errFrame
 	}
 	rpc, needsResponse := raft.RPC{Command: q, RespChan: responses}, len(q.Entries) > 0

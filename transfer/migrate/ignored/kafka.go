@@ -87,7 +87,7 @@ func (k Kafka) reason(e entry) Reason {
 		return e.misspelling(e.key)
 	case isValueGarbled && principalKey.MatchString(e.key):
 		return Reason{Why: `it reads the value as ISO-8859-1, in which the names differ unless they have escapes such as \u00fc`}
-	case isValueGarbled && (e.key == "log.dirs" || e.key == "log.dir") && !allExist(e.java.Value):
+	case isValueGarbled && slices.Contains([]string{"log.dirs", "log.dir"}, e.key) && !allExist(e.java.Value):
 		return Reason{Why: `it reads the value as ISO-8859-1, and after a rollback would start on other directories, ` +
 			`unless their names have escapes such as \u00fc`}
 	}
@@ -139,7 +139,8 @@ func (k Kafka) firstRelease(key string) (first kafkameta.Release) {
 		}
 	}
 	covers := func(name string) bool {
-		return name == key || strings.HasSuffix(name, ".") && strings.HasPrefix(key, name)
+		isPrefix := strings.HasSuffix(name, ".") && strings.HasPrefix(key, name)
+		return name == key || isPrefix
 	}
 	for release, names := range addedKeys {
 		if slices.ContainsFunc(names, covers) {

@@ -59,7 +59,8 @@ func zooKeyOf(key string) (_ zooKey, found bool) {
 func isProperty(key string) bool {
 	name, hasPrefix := strings.CutPrefix(key, "zookeeper.")
 	k, _ := zooKeyOf(name)
-	return hasPrefix && k.isProperty || key == readOnlyProperty
+	isKnown := hasPrefix && k.isProperty
+	return isKnown || key == readOnlyProperty
 }
 
 func isOfZooKeeper(key string) bool {
