@@ -31,7 +31,8 @@ It skips ephemeral znodes, which clients recreate, /zookeeper, and Kafka's own p
 with barnabas mirror. A Kafka tree under a chroot is copied like any other data.
 
 --kafka-settings also imports topic configurations, quotas, SCRAM credentials and Kafka ACLs, replacing entries with the same
-names. Create the topics first.
+names. Create the topics first. The cluster keeps no znode ACLs for them, so the command skips and lists those that clients without
+credentials could then change or read, although the source forbids it.
 
 ZooKeeper records container and TTL types only in its data files. To keep them, import the files first, then follow the live ensemble.
 
@@ -43,7 +44,7 @@ type zkImportFlags struct {
 	from, files, fromConfig, auth string
 	path                          string
 	follow, remove, dryRun        bool
-	kafkaSettings                 bool
+	kafkaSettings, ignoreACLs     bool
 }
 
 func (a *app) zkImport() *cobra.Command {
@@ -70,6 +71,8 @@ func (a *app) zkImport() *cobra.Command {
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "print the changes without applying them")
 	cmd.Flags().BoolVar(&f.kafkaSettings, "kafka-settings", false,
 		"also import Kafka's topic configurations, quotas, SCRAM credentials and ACLs")
+	cmd.Flags().BoolVar(&f.ignoreACLs, "ignore-acls", false,
+		"with --kafka-settings, also import the settings that would lose the protection of their znode ACL")
 	cmd.MarkFlagsMutuallyExclusive("kafka-settings", "delete") // would delete the cluster's own users
 	cmd.MarkFlagsMutuallyExclusive("from", "from-files")
 	cmd.MarkFlagsOneRequired("from", "from-files")
@@ -123,7 +126,10 @@ func importZnodes(ctx context.Context, out *output.Printer, f *zkImportFlags) er
 	if !strings.HasPrefix(f.path, "/") {
 		return usagef("--path %q must start with /", f.path)
 	}
-	c := zkimport.Config{Path: path.Clean(f.path), Delete: f.remove, DryRun: f.dryRun, KafkaSettings: f.kafkaSettings}
+	if f.ignoreACLs && !f.kafkaSettings {
+		return usagef("--ignore-acls needs --kafka-settings: other znodes keep their ACLs")
+	}
+	c := zkimport.Config{Path: path.Clean(f.path), Delete: f.remove, DryRun: f.dryRun, KafkaSettings: f.kafkaSettings, IgnoreACLs: f.ignoreACLs}
 	var err error
 	if c.To, err = f.ensemble(ctx, "--zookeeper", f.to.List, f.to.Config); err != nil {
 		return err

@@ -32,12 +32,12 @@ func (im *Import) copy(ctx context.Context, e entry) (shape, error) {
 		return gone, err
 	}
 	if im.isKafkaPath(e.path) {
-		exposes, err := im.wouldExpose(ctx, e.path, n.ACL)
+		why, err := im.lostProtection(ctx, e.path, n)
 		if err != nil {
 			return leaf, err
 		}
-		if exposes {
-			return skip(exposed)
+		if why != 0 {
+			return skip(why)
 		}
 		// The source's ACL of a Kafka path is not copied.
 		n.ACL = nil

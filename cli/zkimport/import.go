@@ -22,10 +22,12 @@ type Config struct {
 	DryRun bool
 	// KafkaSettings also copies topic configurations, quotas, SCRAM credentials and Kafka ACLs.
 	KafkaSettings bool
+	// IgnoreACLs copies those settings even if the target protects them less. Passwords still stay hidden.
+	IgnoreACLs bool
 	// Planned is called for each change that DryRun skips. Calls are serialized.
 	Planned func(what, path string)
 	// DialAnonymous connects to the target without SASL or a client certificate, to check what
-	// unauthenticated clients may read. The default is plain TCP.
+	// unauthenticated clients may do. The default is plain TCP.
 	DialAnonymous func(ctx context.Context, addr string) (net.Conn, error)
 }
 

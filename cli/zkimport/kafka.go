@@ -3,11 +3,13 @@ package zkimport
 import (
 	"context"
 	"encoding/json"
+	"math"
 	"reflect"
 	"slices"
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/interop/jute"
+	"github.com/barnabas-mq/barnabas/internal/interop/zkclient"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
@@ -31,16 +33,52 @@ func (im *Import) isKafkaPath(path string) bool {
 	return at != "" && at != "/" && ztree.Kafkas(at)
 }
 
-// wouldExpose reports whether a znode may hold SCRAM credentials that its ACL protects at the source
-// but that anonymous clients could read at the target.
-func (im *Import) wouldExpose(ctx context.Context, path string, list []jute.ACL) (bool, error) {
-	const read = 1
-	open := len(list) == 0 || slices.ContainsFunc(list, func(a jute.ACL) bool { return a.Scheme == "world" && a.Perms&read != 0 })
-	if _, at := im.cutRoot(path); open || !strings.HasPrefix(at, "/config/users/") {
-		return false, nil
+// Permission bits of a znode ACL.
+const (
+	permRead int32 = 1 << iota
+	permWrite
+)
+
+// lostProtection returns the reason to skip a Kafka path whose ACL at the source keeps out clients without
+// credentials that the target would admit, or 0. The target stores no ACL for such a path.
+func (im *Import) lostProtection(ctx context.Context, path string, n Node) (reason, error) {
+	_, at := im.cutRoot(path)
+	holdsCredentials := strings.HasPrefix(at, "/config/users/")
+	mustStayProtected := len(n.Data) > 0 && !im.IgnoreACLs // a znode without data is a directory
+	mustStayHidden := holdsCredentials || mustStayProtected
+	if mustStayHidden && !grantsEveryone(n.ACL, permRead) {
+		isOpen, err := im.admitsAnonymous(ctx, jute.OpGetData, &jute.PathWatch{Path: im.To.at(path)})
+		switch {
+		case err != nil:
+			return 0, err
+		case isOpen && holdsCredentials:
+			return exposed, nil
+		case isOpen:
+			return unprotected, nil
+		}
 	}
-	_, code, err := im.anonymous.node(ctx, path)
-	return code != jute.NoAuth, err
+	if mustStayProtected && !grantsEveryone(n.ACL, permWrite) {
+		// The target authorizes a write before it compares versions, and no znode has this one.
+		probe := &jute.SetDataRequest{Path: im.To.at(path), Data: n.Data, Version: math.MaxInt32}
+		isOpen, err := im.admitsAnonymous(ctx, jute.OpSetData, probe)
+		if err != nil {
+			return 0, err
+		}
+		if isOpen {
+			return unprotected, nil
+		}
+	}
+	return 0, nil
+}
+
+func grantsEveryone(list []jute.ACL, permission int32) bool {
+	return slices.ContainsFunc(orOpen(list), func(a jute.ACL) bool { return a.Scheme == "world" && a.Perms&permission != 0 })
+}
+
+// admitsAnonymous reports whether the target authorizes a request from a client without credentials.
+func (im *Import) admitsAnonymous(ctx context.Context, op jute.Op, r zkclient.Request) (bool, error) {
+	reply, err := im.anonymous.client.Call(ctx, op, r)
+	return reply.Code != jute.NoAuth && reply.Code != jute.SASLRequired, err
 }
 
 // survivesDelete reports whether a Kafka path must be kept although the source lacks it. That holds

@@ -16,7 +16,7 @@ func TestExposureCheckUsesTheAnonymousDialer(t *testing.T) {
 	im := New(Config{To: Servers{Addrs: []string{fmt.Sprint("127.0.0.1:", testtool.FreePort(t))}},
 		DialAnonymous: func(context.Context, string) (net.Conn, error) { return nil, want }})
 	defer im.Close()
-	if _, err := im.wouldExpose(t.Context(), "/config/users/alice", []jute.ACL{{Scheme: "sasl"}}); !errors.Is(err, want) {
+	if _, err := im.lostProtection(t.Context(), "/config/users/alice", Node{ACL: []jute.ACL{{Scheme: "sasl"}}}); !errors.Is(err, want) {
 		t.Errorf("got %v, want %v", err, want)
 	}
 }

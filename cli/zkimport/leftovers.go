@@ -22,6 +22,7 @@ const (
 	unreadable
 	hidden
 	exposed
+	unprotected
 	forbidden
 	oversized
 	occupied
@@ -41,6 +42,9 @@ var reasons = map[reason]string{
 	hidden:     "the source masks the digests in their ACL: use --auth with credentials that have ADMIN permission, or those of a super user",
 	exposed: "they contain password hashes that the source protects and the target would expose: " +
 		"configure an authorizer and import as a super user (--command-config)",
+	unprotected: "their ACL keeps out clients without credentials, which the target would admit: " +
+		"set zookeeper.set.acl=true on its nodes and import as an administrator (--command-config). " +
+		"If the ACL also restricts reading, use zookeeper.sasl.required=true or an authorizer. --ignore-acls imports them unprotected",
 	forbidden:       "denied by an ACL at the target: import as a super user (--auth for the superDigest, or --command-config)",
 	oversized:       "larger than the target's limit of 1 MiB, including path and ACL",
 	occupied:        "the target has an ephemeral znode at that path",

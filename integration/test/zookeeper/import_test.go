@@ -443,7 +443,7 @@ func TestImportOfKafkasSettings(t *testing.T) {
 	} {
 		write("/kafka"+p, []byte(data))
 	}
-	args := []string{"--from", old.Addr + "/kafka", "-z", c.ZooKeeper(), "--kafka-settings"}
+	args := []string{"--from", old.Addr + "/kafka", "-z", c.ZooKeeper(), "--kafka-settings", "--ignore-acls"}
 	fixture.WantContains(t, runImport(t, 0, args...), "/brokers /config/brokers")
 	fixture.WantContains(t, runImport(t, 0, args...), " 0 created, 0 changed, 0 deleted, 0 counters")
 
