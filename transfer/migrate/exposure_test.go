@@ -81,6 +81,36 @@ func TestCheckBlocksIfTheNodeWouldAdmitMoreThanZooKeeper(t *testing.T) {
 	}
 }
 
+func TestCheckBlocksAZooKeeperHostThatLacksTheAuthorizer(t *testing.T) {
+	for name, c := range map[string]struct {
+		isBroker, hasNoACLs bool
+		file, override      string
+		blocker             string
+	}{
+		"no authorizer":         {blocker: "this node has no authorizer"},
+		"the brokers' settings": {file: "authorizer.class.name=kafka.security.auth.SimpleAclAuthorizer"},
+		"leftover ACLs":         {override: "authorizer.class.name="},
+		"no ACLs":               {hasNoACLs: true},
+		"a broker's own choice": {isBroker: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			_, in := hostRunning(t, "kafka.Kafka server.properties")
+			h := hostWith(t, c.file+" "+c.override)
+			h.ZooKeeperOnly = !c.isBroker
+			in.plan.Overrides = settingsOf(c.override)
+			tree := &zkclient.Tree{Nodes: map[string]zkclient.Node{"/": {}, "/brokers/topics": {}}}
+			if !c.hasNoACLs {
+				tree.Nodes["/kafka-acl"] = zkclient.Node{}
+			}
+			var err error
+			in.cluster, err = kafkameta.Parse(tree, "")
+			noError(t, err)
+			h.newPlanner().blockExposure(in)
+			expectFindings(t, blockersOf(in.findings), c.blocker)
+		})
+	}
+}
+
 func TestZooKeeperHostKeepsTheClientAddressOfItsServerEntry(t *testing.T) {
 	for settings, want := range map[string]string{"": "127.0.0.21", "zookeeper.listener=:2181": ""} {
 		h := hostWith(t, "zookeeper.port=2181 "+settings)
