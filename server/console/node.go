@@ -47,8 +47,8 @@ type Node interface {
 	LacksQuorum() bool
 	// ProbeMetadata returns once an entry that changes nothing is committed and applied on this node.
 	ProbeMetadata(ctx context.Context) error
-	// SettingDifferences maps each key on which the running nodes disagree to a description of the values.
-	SettingDifferences(ctx context.Context) map[string]string
+	// SettingDifferences compares the settings of the running nodes.
+	SettingDifferences(ctx context.Context) SettingDifferences
 	// GroupStalls returns the stalled partitions of a group, or of all groups for "", and the brokers that
 	// did not report theirs.
 	GroupStalls(ctx context.Context, group string) (all []display.Stall, silent []id.BrokerID)

@@ -55,9 +55,9 @@ func (n *fakeNode) ProbeMetadata(context.Context) error {
 	return n.probe()
 }
 
-func (*fakeNode) LacksQuorum() bool                                    { return false }
-func (*fakeNode) SettingDifferences(context.Context) map[string]string { return nil }
-func (*fakeNode) BackupStatus() backupapi.Status                       { return backupapi.Status{State: backupapi.Off} }
+func (*fakeNode) LacksQuorum() bool                                     { return false }
+func (*fakeNode) SettingDifferences(context.Context) SettingDifferences { return SettingDifferences{} }
+func (*fakeNode) BackupStatus() backupapi.Status                        { return backupapi.Status{State: backupapi.Off} }
 
 func (*fakeNode) GroupStalls(context.Context, string) ([]display.Stall, []id.BrokerID) {
 	return nil, nil

@@ -130,9 +130,10 @@ func (pg *Pages) ProbeMetadata(ctx context.Context) error {
 	return err
 }
 
-// SettingDifferences describes the settings on which the running nodes disagree, by key.
-func (pg *Pages) SettingDifferences(ctx context.Context) map[string]string {
-	return drift.Differences(pg.Drift.Members(ctx))
+// SettingDifferences implements console.Node.
+func (pg *Pages) SettingDifferences(ctx context.Context) console.SettingDifferences {
+	members := pg.Drift.Members(ctx)
+	return console.SettingDifferences{ByKey: drift.Differences(members), Unguarded: drift.Unguarded(members)}
 }
 
 // DescribeMirrors implements console.Node.

@@ -56,6 +56,22 @@ func Differences(members []Member) map[string]string {
 	return out
 }
 
+// Unguarded returns the controller-only nodes that serve ZooKeeper clients without an authorizer, although a broker
+// has one. A migrated ZooKeeper host is such a node unless it was given the brokers' settings.
+func Unguarded(members []Member) (nodes []id.BrokerID) {
+	hasAuthorizer := func(m Member) bool { return m.Values[keyAuthorizer] == isSet }
+	if !slices.ContainsFunc(members, func(m Member) bool { return !m.ControllerOnly && hasAuthorizer(m) }) {
+		return nil
+	}
+	for _, m := range members {
+		_, servesZooKeeper := m.Values[keySetACL] // that rule applies only then
+		if m.ControllerOnly && servesZooKeeper && !hasAuthorizer(m) {
+			nodes = append(nodes, m.ID)
+		}
+	}
+	return nodes
+}
+
 func distinctValues(members []Member, key string) (values []string) {
 	for _, m := range members {
 		value, ok := m.Values[key]
