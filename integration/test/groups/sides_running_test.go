@@ -24,6 +24,7 @@ func (c sidesCluster) separateAt(zooKeeper string, kafka int64) {
 	c.t.Helper()
 	c.run(true, "config set group g legacy.sides=separate")
 	c.saveProgress(zooKeeper)
+	time.Sleep(time.Millisecond) // the Kafka side has the later commit
 	commitAt(c.t, admin(c.t, c.Brokers()), "g", "t", map[int32]int64{0: kafka}, "")
 }
 
@@ -109,6 +110,7 @@ func TestJoinDoesNotRewindAZooKeeperBasedMemberThatCommitsToKafka(t *testing.T) 
 	harness.Run(t, func(t *testing.T) {
 		c := startSidesCluster(t)
 		c.separateAt("10", 90)
+		c.join("t")() // a trial with a new consumer does not show who commits now
 		c.register("static", "t")
 		for _, command := range []string{"join-sides g --yes", "move g --to new --join-sides --wait 1s"} {
 			c.run(false, "group "+command, "Kafka side of group g is ahead in 1 partition", "add --offsets kafka if")
@@ -130,7 +132,7 @@ func TestJoinNeedsNoOffsetsUnlessTheRunningSideIsAhead(t *testing.T) {
 			kafka     int64
 		}{
 			{"neither", "10", 90}, {"zookeeper", "10", 10}, {"kafka", "90", 10}, {"kafka", "10", 10}, {"neither", "90", 10},
-			{"zookeeper", "10", 90}, // the Kafka side has had members by now
+			{"zookeeper", "10", 90}, // the znode is written after the Kafka commit
 		} {
 			t.Logf("%+v", test)
 			c.separateAt(test.zooKeeper, test.kafka)
@@ -138,6 +140,7 @@ func TestJoinNeedsNoOffsetsUnlessTheRunningSideIsAhead(t *testing.T) {
 			switch test.running {
 			case "zookeeper":
 				leave = c.register("static", "t")
+				c.saveProgress(test.zooKeeper)
 			case "kafka":
 				leave = c.join("t")
 			}
