@@ -5,9 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/barnabas-mq/barnabas/cli/connect"
 	"github.com/barnabas-mq/barnabas/cli/output"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
+	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -56,5 +59,33 @@ func previewLevel(ctx context.Context, out *output.Printer, admin *connect.Admin
 				b.ID, b.MaxLevel)
 		}
 	}
-	return out.Result(map[string]any{"level": status.Level, "target": target, "needUpgrade": needUpgrade}, "%s", text)
+	sides := adminapi.LevelPreview{SeparatedGroups: []string{}, MixedGroups: []string{}}
+	if status.Level < state.SecuredSidesLevel && target >= state.SecuredSidesLevel {
+		if err := admin.Get(ctx, "cluster level", "/v1/cluster/level", &sides); err != nil {
+			return err
+		}
+	}
+	result := map[string]any{"level": status.Level, "target": target, "needUpgrade": needUpgrade,
+		"separatesSides": sides.SeparatesSides, "separatedGroups": sides.SeparatedGroups, "mixedGroups": sides.MixedGroups}
+	return out.Result(result, "%s", text+describeSidesPreview(sides))
+}
+
+func describeSidesPreview(sides adminapi.LevelPreview) string {
+	if !sides.SeparatesSides {
+		return ""
+	}
+	var text strings.Builder
+	text.WriteString("would make separate sides the default, because Kafka clients must authenticate: " +
+		"as on Kafka, ZooKeeper clients would not see the offsets that are committed to Kafka\n")
+	for _, group := range sides.SeparatedGroups {
+		fmt.Fprintf(&text, "would separate the sides of group %s\n", output.Escape(group))
+	}
+	for _, group := range sides.MixedGroups {
+		fmt.Fprintf(&text, "would keep the shared sides of group %s, which has running members of both kinds\n", output.Escape(group))
+	}
+	if len(sides.SeparatedGroups) > 0 {
+		fmt.Fprintf(&text, "to keep the shared sides of another group, first run `barnabas config set group GROUP %s=%s`\n",
+			setting.LegacySides.Name, setting.SidesShared)
+	}
+	return text.String()
 }

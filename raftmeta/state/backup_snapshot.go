@@ -41,6 +41,7 @@ func (v *View) TopicSnapshot(t *Topic) []byte {
 func (v *View) TopicSnapshotFor(t *Topic, include func(group string) bool) []byte {
 	s := New()
 	s.meta = v.meta
+	s.meta.Secured = false // each group with separate sides gets its own setting below
 	s.topics.put(t.Name, t)
 	copyPrefix(&s.partitions, &v.partitions, keyName(t.Name))
 	copyPrefix(&s.configs, &v.configs, keyNames("topics", t.Name))

@@ -31,4 +31,7 @@ type brokersOwner struct {
 	znodesOwner interface {
 		bumpParent(path string, by int32, zx id.ZXID)
 	}
+	clusterOwner interface {
+		markSecured()
+	}
 }

@@ -44,6 +44,9 @@ func (s *brokersOwner) registerBroker(c *statepb.RegisterBroker) *statepb.Result
 	s.changed(Change{Kind: BrokerRegistered, ZXID: zx, Broker: bid})
 	s.showRegistered(old, b, zx)
 	s.topicsOwner.electReturned(bid, zx, c.Alone)
+	if c.Secured {
+		s.clusterOwner.markSecured()
+	}
 	return &statepb.Result{Zxid: int64(zx), Value: int64(bid), Epoch: uint64(b.Epoch)}
 }
 

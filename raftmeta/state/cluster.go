@@ -25,7 +25,11 @@ type clusterOwner struct {
 		touchRendered(path string, zx id.ZXID)
 	}
 	groupsOwner interface {
+		convertSides(group string, chosen []*statepb.OffsetItem)
 		discountPersistentRegistrations()
+	}
+	configsOwner interface {
+		setOwnSides(group, sides string)
 	}
 }
 
@@ -73,6 +77,9 @@ func (s *clusterOwner) raiseLevel(c *statepb.RaiseLevel) *statepb.Result {
 		zx := s.zxid()
 		s.znodesOwner.bumpParent("/brokers/topics", 1, zx)
 		s.changed(Change{Kind: ZnodeCreated, ZXID: zx, Path: "/brokers/topics/" + OffsetsTopic})
+	}
+	if c.Secured {
+		s.markSecured()
 	}
 	return &statepb.Result{}
 }

@@ -55,7 +55,9 @@ func AppendCommand(b []byte, c *statepb.Command) ([]byte, error) {
 
 func newerFields(m proto.Message) bool { return len(m.ProtoReflect().GetUnknown()) > 0 }
 
-func newerItem(it *statepb.OffsetItem) bool { return it == nil || newerFields(it) }
+func newerItem(it *statepb.OffsetItem) bool {
+	return it == nil || it.NonMemberWrite != nil || newerFields(it)
+}
 
 // validUTF8 reports whether all strings are valid UTF-8, as protobuf requires.
 func validUTF8(o *statepb.CommitOffsets) bool {

@@ -109,7 +109,7 @@ func TestCommitCodecCoversAllFields(t *testing.T) {
 		message proto.Message
 		below   protowire.Number // only fields with lower numbers are counted
 		want    int
-	}{{&pb.CommitOffsets{}, 1000, 9}, {&pb.OffsetItem{}, 1000, 7}, {&pb.Command{}, 16, fieldTerm + 2}, {&pb.Entry{}, 1000, 3}} {
+	}{{&pb.CommitOffsets{}, 1000, 9}, {&pb.OffsetItem{}, 1000, 8}, {&pb.Command{}, 16, fieldTerm + 2}, {&pb.Entry{}, 1000, 3}} {
 		n := 0
 		for i, fields := 0, m.message.ProtoReflect().Descriptor().Fields(); i < fields.Len(); i++ {
 			if fields.Get(i).Number() < m.below {
@@ -209,4 +209,15 @@ func TestPartlyRefusedCommits(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestCommitCodecKeepsTheFieldOfMirrors(t *testing.T) {
+	want := commit("g", "t", 0, 9)
+	want.GetCommitOffsets().Items[0].NonMemberWrite = new(int64(0))
+	data, err := AppendCommand(nil, want)
+	requireNoError(t, err)
+	got, err := unmarshalCommand(data, cap(data))
+	if err != nil || !proto.Equal(got, want) {
+		t.Errorf("got %v (%v), want %v", got, err, want)
+	}
 }

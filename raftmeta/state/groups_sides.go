@@ -12,10 +12,15 @@ func (v *View) SeparateMembers(group string, fn func(memberID string, z *Znode) 
 	}
 }
 
+// runsOnBothSides reports whether a group has both ZooKeeper-based and Kafka-protocol members.
+func (t *tables) runsOnBothSides(g *Group) bool {
+	return len(g.Members) > 0 && t.hasLiveRegistration(g.Name)
+}
+
 // obstacleToJoining returns why a group's separate sides cannot be joined, with the remedy, or "".
 func (s *groupsOwner) obstacleToJoining(group string, chosen []*statepb.OffsetItem) string {
 	// Both sides may be reading the same partition, which a shared group never allows.
-	if g, _ := s.groups.get(group); len(g.Members) > 0 && s.read.hasLiveRegistration(group) {
+	if g, _ := s.groups.get(group); s.read.runsOnBothSides(g) {
 		return "it has both ZooKeeper-based and Kafka-protocol members: stop those of one side first"
 	}
 	return s.offsetsOwner.obstacleToJoiningOffsets(group, chosen)

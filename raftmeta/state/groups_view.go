@@ -68,9 +68,9 @@ func (t *tables) groupsOf(topic string, topicID id.TopicID) (groups []*Group) {
 }
 
 // positionedGroups is groupsOf, with the groups whose separate ZooKeeper side has offsets in the topic.
-func (t *tables) positionedGroups(topic string, topicID id.TopicID, level uint32) []*Group {
+func (t *tables) positionedGroups(topic string, topicID id.TopicID, at meta) []*Group {
 	groups := t.groupsOf(topic, topicID)
-	for _, g := range t.separateGroups(level) {
+	for _, g := range t.separateZooKeeperSides(at) {
 		if dir, ok := t.znodes.get(znodeKey(offsetsDir(g.Name, topic))); ok && dir.Stat.Children > 0 {
 			groups = append(groups, g)
 		}
@@ -82,7 +82,7 @@ func (t *tables) positionedGroups(topic string, topicID id.TopicID, level uint32
 // TopicGroups calls fn for each group that has offsets or share state in a topic, in ascending name,
 // until it returns false.
 func (v *View) TopicGroups(topic string, topicID id.TopicID, fn func(*Group) bool) {
-	slices.Values(v.positionedGroups(topic, topicID, v.Level()))(fn)
+	slices.Values(v.positionedGroups(topic, topicID, v.meta))(fn)
 }
 
 // GroupsFrom is Groups for the names from first on. It lets a periodic scan proceed in steps.

@@ -21,4 +21,5 @@ type meta struct {
 	Recoveries      Recoveries           `owner:"clusterOwner"`
 	Backup          *statepb.BackupState `owner:"backupOwner"`  // immutable; nil until it is set
 	MemberViews     bool                 `owner:"clusterOwner"` // see View.DefaultLegacyAssignment
+	Secured         bool                 `owner:"clusterOwner"` // sides are separate by default (cluster_secured.go)
 }

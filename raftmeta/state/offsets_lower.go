@@ -20,10 +20,10 @@ func (s *offsetsOwner) lowerOffsets(c *statepb.LowerOffsets) *statepb.Result {
 			t.Name, c.Partition, p.LeaderEpoch, c.LeaderEpoch)
 	}
 	end, zx := id.Offset(c.LogEnd), s.zxid()
-	for _, row := range s.read.positionedGroups(t.Name, t.ID, s.meta.Level) {
+	for _, row := range s.read.positionedGroups(t.Name, t.ID, s.meta) {
 		g := row.Name
 		if old, ok := s.read.offset(g, t.Name, c.Partition); ok && old.Offset > end {
-			s.putOffset(g, t.Name, new(old.loweredTo(end)), zx)
+			s.putOffset(g, t.Name, new(old.loweredTo(end, s.meta.Level)), zx)
 		}
 		s.lowerZooKeeperSide(g, t.Name, c.Partition, end, "", zx)
 		key := sharePartitionKey(g, t.ID, c.Partition)

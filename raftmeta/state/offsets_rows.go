@@ -42,15 +42,13 @@ type Offset struct {
 }
 
 // loweredTo returns the offset after the records from end on were lost.
-func (o *Offset) loweredTo(end id.Offset) Offset {
+func (o *Offset) loweredTo(end id.Offset, level uint32) Offset {
 	next := *o
 	next.Offset, next.LoweredFrom, next.LeaderEpoch, next.spelling = end, o.Offset, -1, ""
 	if o.kafkaCommit != nil && o.kafkaCommit.Offset > end {
 		next.kafkaCommit = nil
 	}
-	if o.outside != nil && max(o.outside.offset, o.outside.membersOffset) > end {
-		next.outside = nil
-	}
+	next.outside = o.outside.loweredTo(end, level)
 	return next
 }
 

@@ -91,7 +91,7 @@ func (t *tables) storedOffset(group, topic string, partition int32, at meta) (*O
 
 // replacedBy returns the offset that a commit of the given origin would replace.
 func (t *tables) replacedBy(from statepb.OffsetOrigin, group string, it *statepb.OffsetItem, at meta) (*Offset, bool) {
-	if from == statepb.OffsetOrigin_ORIGIN_ZNODE && t.sidesSeparate(group, at.Level) {
+	if from == statepb.OffsetOrigin_ORIGIN_ZNODE && t.sidesSeparate(group, at) {
 		return t.storedOffset(group, it.Topic, it.Partition, at)
 	}
 	return t.offset(group, it.Topic, it.Partition)
@@ -158,7 +158,7 @@ func (s *offsetsOwner) importZooKeeperSide(src *View, group string, topics map[s
 		}
 		o, isNumber := z.asOffset(partition, src.meta)
 		if isNumber {
-			*o = o.limitedTo(t)
+			*o = o.limitedTo(t, s.meta.Level)
 		}
 		if isNumber && o.LoweredFrom > 0 {
 			z = o.asZnode()

@@ -207,6 +207,9 @@ func (s *offsetsOwner) joinOffset(group, topic string, partition int32, chosen c
 		}
 		joined.stores = inZooKeeper | inKafka
 	}
+	if _, hadConsumers := s.read.znodes.get(znodeKey(GroupDir(group) + "/ids")); !hadConsumers && !s.oldLevelReplacesOutsideWrites() {
+		joined.outside = &outsideWrite{offset: joined.Offset} // only a non-member can have written the znode
+	}
 	s.putJoined(group, topic, joined, zx)
 }
 

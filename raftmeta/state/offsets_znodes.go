@@ -176,16 +176,16 @@ func (s *offsetsOwner) holdsApplicationData(group, topic string, o *Offset) bool
 	return hasOtherData && o.Origin == FromKafka || !z.fitsOffsetRow() // a restore can bring those from separate sides
 }
 
-// takeNonNumeric removes the stored znode that a first commit replaces, and returns its Stat. To
+// takeNonNumeric removes the stored znode that a first commit replaces, and returns it. To
 // clients the znode stays, so there is no event.
-func (s *offsetsOwner) takeNonNumeric(group, topic string, partition int32) (Stat, bool) {
+func (s *offsetsOwner) takeNonNumeric(group, topic string, partition int32) (*Znode, bool) {
 	path := offsetZnodePath(group, topic, partition)
 	z, ok := s.read.znodes.get(znodeKey(path))
 	if !ok || !s.znodesOwner.isNonNumeric(path) {
-		return Stat{}, false
+		return nil, false
 	}
 	s.znodesOwner.yieldToOffset(path, z)
-	return z.Stat, true
+	return z, true
 }
 
 func (s *offsetsOwner) deleteOffsetZnode(p Path, version int32) *statepb.Result {

@@ -20,8 +20,8 @@ type owners struct {
 // connectOwners points the owners at the tables of s and at each other.
 func (s *State) connectOwners() {
 	s.read = &s.tables
-	s.clusterOwner = clusterOwner{&s.applying, s, &s.znodesOwner, &s.groupsOwner}
-	s.brokersOwner = brokersOwner{&s.applying, &s.brokersTables, s, &s.topicsOwner, &s.znodesOwner}
+	s.clusterOwner = clusterOwner{&s.applying, s, &s.znodesOwner, &s.groupsOwner, &s.configsOwner}
+	s.brokersOwner = brokersOwner{&s.applying, &s.brokersTables, s, &s.topicsOwner, &s.znodesOwner, &s.clusterOwner}
 	s.topicsOwner = topicsOwner{&s.applying, &s.topicsTables, &s.brokersOwner, &s.configsOwner,
 		&s.znodesOwner, &s.offsetsOwner, &s.transactionsOwner, &s.backupOwner, &s.accountsOwner}
 	s.configsOwner = configsOwner{&s.applying, &s.configsTables, &s.znodesOwner, &s.groupsOwner, &s.backupOwner,

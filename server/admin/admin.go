@@ -77,6 +77,8 @@ type Node interface {
 	// RaiseLevel raises the cluster's feature level; level 0 means the highest that all running
 	// nodes support. It returns the level after that.
 	RaiseLevel(ctx context.Context, level uint32) (uint32, error)
+	// PreviewSides returns what raising the level would do to the sides of groups.
+	PreviewSides(ctx context.Context) state.SecuredSides
 	// Backup writes a snapshot of the current metadata.
 	Backup(ctx context.Context, w io.Writer) error
 
@@ -181,6 +183,7 @@ func (c *Server) register(mux router) {
 	mux.HandleFunc("GET /v1/groups/{group}/rebalances", c.authorized(describeGroup, c.rebalances))
 	mux.HandleFunc("POST /v1/cluster/token", c.authorized(alterCluster, c.token))
 	mux.HandleFunc("POST /v1/cluster/certify", c.authorized(alterCluster, c.certify))
+	mux.HandleFunc("GET /v1/cluster/level", c.authorized(describeCluster, c.previewLevel)) // which also lists groups in Kafka
 	mux.HandleFunc("POST /v1/cluster/level", c.authorized(alterCluster, c.level))
 	mux.HandleFunc("GET /v1/cluster/backup", c.authorized(alterCluster, c.backup)) // contains password verifiers
 	mux.HandleFunc("GET /debug/pprof/", c.authorized(alterCluster, pprof.Index))   // profiling is expensive

@@ -82,6 +82,12 @@ func (c *Server) backup(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
+func (c *Server) previewLevel(w http.ResponseWriter, r *http.Request) {
+	sides := c.cfg.Node.PreviewSides(r.Context())
+	reply(w, http.StatusOK, adminapi.LevelPreview{SeparatesSides: sides.ChangesDefault,
+		SeparatedGroups: append([]string{}, sides.Separated...), MixedGroups: append([]string{}, sides.Mixed...)})
+}
+
 // level raises the feature level to ?level=n, by default the highest that all running nodes support.
 func (c *Server) level(w http.ResponseWriter, r *http.Request) {
 	level := uint64(0)

@@ -40,6 +40,10 @@ func (f *fakeNode) InitCluster(_ context.Context, user, password string) (string
 	return "abc" + user + password, f.initErr
 }
 
+func (*fakeNode) PreviewSides(context.Context) state.SecuredSides {
+	return state.SecuredSides{ChangesDefault: true, Separated: []string{"g"}}
+}
+
 func (f *fakeNode) RaiseLevel(_ context.Context, level uint32) (uint32, error) {
 	if level == 9 {
 		return 0, errors.New("broker 3 serves levels 1 to 1")
@@ -119,6 +123,7 @@ func TestConsole(t *testing.T) {
 	n.initErr = errors.New("already initialized")
 	ask("POST", "/v1/cluster/init", 409, "already initialized")
 	ask("GET", "/v1/cluster/init", 405, "")
+	ask("GET", "/v1/cluster/level", 200, `{"separatesSides":true,"separatedGroups":["g"],"mixedGroups":[]}`)
 	ask("POST", "/v1/cluster/level", 200, `"level":1`)
 	ask("POST", "/v1/cluster/level?level=2", 200, `"level":2`)
 	ask("POST", "/v1/cluster/level?level=9", 409, "broker 3")

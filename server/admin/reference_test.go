@@ -70,6 +70,8 @@ var endpoints = []struct{ pattern, access, description string }{
 		"Returns ~clusterId~, ~join~, ~token~ and, if the node is not ready yet, ~unready~. 400 for an invalid body, 409 on failure."},
 	{"POST /v1/cluster/token", "alter", "Creates a join token that is valid for an hour. ~?for=~ takes the broker or directory ID of a rejoining node. Returns ~join~ (the address), ~token~ and ~config~ (this node's configuration file). 409 on failure."},
 	{"POST /v1/cluster/certify", "alter", "Rotates the certificate authority and all node certificates. Returns the offline nodes in ~away~. 409 on failure."},
+	{"GET /v1/cluster/level", "describe", "Returns what raising the feature level would do to groups: whether it ~separatesSides~ by default, " +
+		"the ~separatedGroups~, and the ~mixedGroups~ that keep their shared sides."},
 	{"POST /v1/cluster/level", "alter", "Irreversibly raises the feature level to ~?level=~, by default the highest that all running nodes support. Returns ~level~. 400 for an invalid number, 409 on failure."},
 	{"GET /v1/cluster/backup", "alter", "Downloads a binary metadata backup, which contains password hashes. 503 on failure."},
 	{"GET /v1/cluster/retention", "describe", "Returns ~paused~, the ~topics~ from which retention or compaction would remove records now, and the ~deleted~ topics. 503 without a quorum."},

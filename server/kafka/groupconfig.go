@@ -93,6 +93,9 @@ func defaultOf(v *state.View, def *setting.Definition) string {
 	if def.Name == state.LegacyAssignment || def.Name == state.ClusterLegacyAssignment {
 		return v.DefaultLegacyAssignment()
 	}
+	if def.Name == setting.LegacySides.Name || def.Name == setting.ClusterLegacySides.Name {
+		return v.BuiltInSides()
+	}
 	return def.Default
 }
 

@@ -33,7 +33,8 @@ func tagForMirror(c *call, v *state.View, tags *kmsg.Tags) {
 	}
 }
 
-// tagGroupsForMirror also shows a mirror which groups have a ZooKeeper side that it must read separately.
+// tagGroupsForMirror also shows a mirror which groups have a ZooKeeper side that it must read separately, and
+// which have none.
 func tagGroupsForMirror(c *call, v *state.View, resp *kmsg.ListGroupsResponse) {
 	if !kafkaext.IsReader(c.clientID) {
 		return
@@ -44,13 +45,34 @@ func tagGroupsForMirror(c *call, v *state.View, resp *kmsg.ListGroupsResponse) {
 		listed[g.Group] = true
 	}
 	for g := range v.Groups {
-		if !listed[g.Name] && v.SidesSeparate(g.Name) { // it has no Kafka side
+		if !listed[g.Name] && v.SidesSeparateInUse(g.Name) { // it has no Kafka side
 			resp.Groups = append(resp.Groups, kmsg.ListGroupsResponseGroup{Group: g.Name})
 		}
 	}
 	for i, g := range resp.Groups {
-		if v.SidesSeparate(g.Group) {
+		switch {
+		case v.SidesSeparateInUse(g.Group):
 			kafkaext.SetSeparate(&resp.Groups[i].UnknownTags)
+		case !v.UsesZooKeeper(g.Group):
+			kafkaext.SetKafkaOnly(&resp.Groups[i].UnknownTags)
+		}
+	}
+}
+
+// tagNonMemberWrites shows a mirror or a reset which offsets of a group limit what non-members read.
+func tagNonMemberWrites(c *call, v *state.View, g *kmsg.OffsetFetchResponseGroup) {
+	if !kafkaext.IsReader(c.clientID) {
+		return
+	}
+	for _, t := range g.Topics {
+		for i, p := range t.Partitions {
+			o, committed := v.Offset(g.Group, t.Topic, p.Partition)
+			if !committed {
+				continue
+			}
+			if written, exists := o.NonMemberWrite(); exists {
+				kafkaext.SetNonMemberWrite(&t.Partitions[i].UnknownTags, written)
+			}
 		}
 	}
 }

@@ -97,3 +97,35 @@ func TestEndedTransactionReturnsWithTheProducerOfItsMarkers(t *testing.T) {
 	equal(t, "producer", value.ProducerID, 7)
 	equal(t, "state", value.State, kmsg.TransactionStatePrepareCommit)
 }
+
+func TestRollbackKeepsTheProgressOfAJob(t *testing.T) {
+	const at = "/consumers/old/offsets/events/0"
+	for name, c := range map[string]struct {
+		hasConsumer, hadMembers bool
+		want                    string
+	}{
+		"a job":                              {hadMembers: true, want: "23"},
+		"a job beside a high-level consumer": {hasConsumer: true, want: "23"},
+		"a mixed group":                      {hasConsumer: true, hadMembers: true, want: "40"},
+	} {
+		in := sourceInput(t, sourceTree(nil))
+		in.Shares[0].Transactions = nil
+		in.Shares[0].Groups = nil
+		if c.hadMembers {
+			in.Shares[0].Groups = []Group{{Name: "old", Generation: 1, ProtocolType: "consumer"}}
+		}
+		s := adopt(t, in)
+		s.apply(`commit_offsets{group:"old" generation:-1 items{topic:"events" offset:40}}`)
+		if c.hasConsumer {
+			s.apply(`create_session{timeout_ms:6000 password:"0123456789abcdef"}`)
+			if _, exists := s.View().Znode("/consumers/old/ids"); !exists {
+				s.apply(`create_znode{path:"/consumers/old/ids"}`)
+			}
+			s.View().Sessions(func(session *state.Session) bool {
+				s.apply(fmt.Sprintf(`origin{session:%d attach_epoch:1} create_znode{path:"/consumers/old/ids/a" ephemeral:true}`, session.ID))
+				return false
+			})
+		}
+		equal(t, name, string(s.plan(in.Cluster, "1.1.1").Znodes["/kafka"+at].Data), c.want)
+	}
+}

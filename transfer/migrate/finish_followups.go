@@ -43,7 +43,7 @@ func (f *finisher) listFollowUps(r *FinishReport) {
 	}
 	r.ScaledLimits = listScaledLimits(view, f.record.KafkaLimits)
 	for g := range view.Groups {
-		if view.SidesSeparate(g.Name) {
+		if view.SidesSeparateInUse(g.Name) {
 			r.SeparateGroups = append(r.SeparateGroups, g.Name)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/mirrorapi"
@@ -51,14 +52,23 @@ type fixture struct {
 	sourceEnd, groupOffset, groupError atomic.Int64
 }
 
-// withMirror runs a subtest in virtual time. The source is unreachable until startSource.
-func withMirror(t *testing.T, name string, test func(*fixture)) {
+// withMirror runs a subtest in virtual time. The source is unreachable until startSource. The cluster's first
+// entry has the given commands, which may be ones that a rehearsal cannot apply.
+func withMirror(t *testing.T, name string, test func(*fixture), first ...*pb.Command) {
 	t.Run(name, func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			t.Cleanup(func() { time.Sleep(time.Minute) }) // the goroutines of closed clients must end within the bubble
 			im := state.NewImporter(state.ImportHeader{ClusterID: "copy", WallMs: time.Now().UnixMilli()})
 			im.AddBroker(state.Broker{ID: 1})
-			f := &fixture{t: t, metadata: im.Finish().View().Rehearse(), progress: mirrorapi.Partition{Topic: "t", State: mirrorapi.Mirroring, End: 10, SourceEnd: 10}}
+			s := im.Finish()
+			if len(first) > 0 {
+				entry, err := proto.Marshal(&pb.Entry{Commands: first})
+				if err != nil {
+					t.Fatal(err)
+				}
+				s.Apply(s.View().Index()+1, s.View().Term(), entry)
+			}
+			f := &fixture{t: t, metadata: s.View().Rehearse(), progress: mirrorapi.Partition{Topic: "t", State: mirrorapi.Mirroring, End: 10, SourceEnd: 10}}
 			f.Config = Config{
 				View: f.metadata.View, Local: defaultSettings{}, Network: &f.network, Log: slog.New(slog.DiscardHandler),
 				Propose:  func(_ context.Context, c *pb.Command) (*pb.Result, error) { return f.metadata.Do(0, c), nil },

@@ -17,7 +17,7 @@ import (
 // A group whose ZooKeeper and Kafka sides are separate at the source gets the same setting here, and each side
 // is copied by its own command. An operator can still join them in the copy.
 
-const separateAdvice = "keeps its offsets in ZooKeeper and Kafka separate, as at the source: " +
+const separateAdvice = "keeps its offsets in ZooKeeper and Kafka separate: " +
 	"before its application moves from old to new consumers, run `barnabas group join-sides GROUP`"
 
 // separateSides sets legacy.sides for the groups that need it, and have no value of their own.
@@ -25,8 +25,10 @@ func (r *round) separateSides(ctx context.Context, groups map[string]*source.Gro
 	v := r.View()
 	commands := map[string][]*statepb.Command{}
 	for name, g := range groups {
+		hasZnodes := len(g.ZooKeeperSide) > 0 && !g.KafkaOnly
+		hasZooKeeperSide := g.Separate || hasZnodes
 		switch {
-		case g.Separate && v.SidesSeparate(name):
+		case hasZooKeeperSide && v.SidesSeparate(name):
 			r.notes.add("group "+name, separateAdvice)
 		case !g.Separate || hasOwnSides(v, name):
 		case v.GroupActive(name): // storeOffsets reports it
@@ -52,16 +54,29 @@ func offsetCommands(v *state.View, mirror, name string, g *source.Group) []*stat
 		return &statepb.MirrorOffsets{Mirror: mirror, Group: name, Share: g.Share, From: from, Items: offsetItems(offsets)}
 	}
 	if v.SidesSeparate(name) && !g.Share {
-		return []*statepb.MirrorOffsets{command(statepb.OffsetOrigin_ORIGIN_KAFKA, g.KafkaSide), command(statepb.OffsetOrigin_ORIGIN_ZNODE, g.ZooKeeperSide)}
+		kafkaSide := command(statepb.OffsetOrigin_ORIGIN_KAFKA, g.KafkaSide)
+		if g.KafkaOnly && !v.SidesSeparateInUse(name) { // a secured cluster keeps such a group out of ZooKeeper
+			return []*statepb.MirrorOffsets{kafkaSide}
+		}
+		return []*statepb.MirrorOffsets{kafkaSide, command(statepb.OffsetOrigin_ORIGIN_ZNODE, g.ZooKeeperSide)}
 	}
 	from := statepb.OffsetOrigin_ORIGIN_KAFKA
 	if g.InZooKeeper {
 		from = statepb.OffsetOrigin_ORIGIN_ZNODE
 	}
+	offsets := g.Offsets
 	if g.Separate && hasOwnSides(v, name) { // an operator has joined them here
-		return []*statepb.MirrorOffsets{command(from, lowerOffsets(g))}
+		offsets = lowerOffsets(g)
 	}
-	return []*statepb.MirrorOffsets{command(from, g.Offsets)}
+	shared := command(from, offsets)
+	if v.Level() >= state.KeptOutsideWritesLevel {
+		for _, item := range shared.Items {
+			if written, exists := g.NonMemberWrites[id.TopicPartition{Topic: item.Topic, Partition: item.Partition}]; exists {
+				item.NonMemberWrite = &written
+			}
+		}
+	}
+	return []*statepb.MirrorOffsets{shared}
 }
 
 func offsetItems(offsets map[id.TopicPartition]source.Offset) (items []*statepb.OffsetItem) {

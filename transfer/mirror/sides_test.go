@@ -6,6 +6,8 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/mirrorapi"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/transfer/source"
 )
 
@@ -90,4 +92,41 @@ func TestPromotionNoticesEitherSideMove(t *testing.T) {
 			t.Errorf("%+v: want the same offsets: %t", now, want)
 		}
 	}
+}
+
+func TestSecuredCopyHasZnodesOnlyForGroupsThatUseThem(t *testing.T) {
+	secured := &statepb.Command{Version: state.CommandVersion, Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{
+		DirectoryId: "secured", Nonce: "a", WantedId: 9, MinLevel: 1, MaxLevel: state.MaxLevel, Secured: true}}}
+	for name, c := range map[string]struct{ kafkaOnly, chosen, wantZnode bool }{
+		"only Kafka": {kafkaOnly: true}, "ZooKeeper too": {wantZnode: true}, "the operator's choice": {true, true, true},
+	} {
+		withMirror(t, name, func(f *fixture) {
+			if c.chosen {
+				f.do(&statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{Type: state.GroupConfigs, Name: "g",
+					ZnodeVersion: -1, Entries: []*statepb.ConfigEntry{{Name: "legacy.sides", Value: "separate"}}}}})
+			}
+			g := separateGroup(6, 6)
+			g.Separate, g.KafkaOnly = false, c.kafkaOnly
+			f.copyGroup(g)
+			_, hasZnode := f.View().ZooKeeperOffset("g", "t", 0)
+			_, hasOffset := f.View().Offset("g", "t", 0)
+			r := &round{Config: &f.Config, problems: findings{}, notes: findings{}}
+			r.separateSides(f.t.Context(), map[string]*source.Group{"g": g})
+			if isNamed := len(r.notes) > 0; hasZnode != c.wantZnode || !hasOffset || isNamed == c.kafkaOnly {
+				f.t.Errorf("znode: %t, offset: %t, notes: %q", hasZnode, hasOffset, r.notes.lines())
+			}
+		}, secured)
+	}
+}
+
+func TestNonMemberWriteIsLimitedToTheCopy(t *testing.T) {
+	withMirror(t, "limited", func(f *fixture) {
+		g := separateGroup(900, 900)
+		g.Separate, g.NonMemberWrites = false, map[id.TopicPartition]int64{{Topic: "t"}: 900}
+		f.copyGroup(g)
+		o, _ := f.View().Offset("g", "t", 0)
+		if written, exists := o.NonMemberWrite(); !exists || int64(written) != f.progress.End {
+			f.t.Errorf("non-members are limited to %d (%t), want %d", written, exists, f.progress.End)
+		}
+	})
 }

@@ -48,6 +48,11 @@ type Group struct {
 	KafkaSide, ZooKeeperSide map[id.TopicPartition]Offset
 	// Separate means that the two sides are independent, and use a common topic or may do so later.
 	Separate bool
+	// KafkaOnly means that a barnabas source knows that the group has never used ZooKeeper.
+	KafkaOnly bool
+	// NonMemberWrites has the offsets that a job may have written to the znodes. Except in the shared groups of
+	// a barnabas source, the writers are unknown, so it has the whole ZooKeeper side.
+	NonMemberWrites map[id.TopicPartition]int64
 }
 
 // Offset is a committed offset, or a share group's start offset.
@@ -62,6 +67,7 @@ type listedGroup struct {
 	share       bool
 	hadMembers  bool // of the Kafka protocol
 	separate    bool // known only of a barnabas source
+	kafkaOnly   bool // likewise: it has never used ZooKeeper
 }
 
 // offsetReader has the state of one pass over the source. Groups are fetched concurrently, so those requests
@@ -237,6 +243,16 @@ func (r *offsetReader) add(group, topic string, partition int32, offset int64, m
 func (r *offsetReader) addZnode(group, topic string, partition int32, offset int64) {
 	zooKeeperSide := func(g *Group) map[id.TopicPartition]Offset { return g.ZooKeeperSide }
 	r.addTo(zooKeeperSide, group, id.TopicPartition{Topic: topic, Partition: partition}, Offset{Offset: offset})
+	r.addNonMemberWrite(group, id.TopicPartition{Topic: topic, Partition: partition}, offset)
+}
+
+func (r *offsetReader) addNonMemberWrite(group string, tp id.TopicPartition, offset int64) {
+	if offset < 0 || !r.query.Topics[tp.Topic] {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.group(group).NonMemberWrites[tp] = offset
 }
 
 func (r *offsetReader) addTo(side func(*Group) map[id.TopicPartition]Offset, group string, tp id.TopicPartition, o Offset) {
@@ -256,7 +272,8 @@ func (r *offsetReader) addTo(side func(*Group) map[id.TopicPartition]Offset, gro
 func (r *offsetReader) group(name string) *Group {
 	if r.groups[name] == nil {
 		r.groups[name] = &Group{Offsets: map[id.TopicPartition]Offset{}, Share: r.listed[name].share,
-			KafkaSide: map[id.TopicPartition]Offset{}, ZooKeeperSide: map[id.TopicPartition]Offset{}}
+			KafkaSide: map[id.TopicPartition]Offset{}, ZooKeeperSide: map[id.TopicPartition]Offset{},
+			NonMemberWrites: map[id.TopicPartition]int64{}}
 	}
 	return r.groups[name]
 }
@@ -325,7 +342,8 @@ func (r *offsetReader) list(ctx context.Context, broker int32) error {
 	for _, g := range resp.Groups {
 		if name := state.GroupName(g.Group); r.query.Wants(name) {
 			r.listed[name] = listedGroup{coordinator: broker, share: g.ProtocolType == "share",
-				hadMembers: g.ProtocolType == "consumer", separate: kafkaext.IsSeparate(&g.UnknownTags)}
+				hadMembers: g.ProtocolType == "consumer", separate: kafkaext.IsSeparate(&g.UnknownTags),
+				kafkaOnly: kafkaext.IsKafkaOnly(&g.UnknownTags)}
 		}
 	}
 	return kerr.ErrorForCode(resp.ErrorCode)
@@ -405,7 +423,11 @@ func (r *offsetReader) addGroup(g kmsg.OffsetFetchResponseGroup) error {
 	for _, t := range g.Topics {
 		for _, p := range t.Partitions {
 			err = cmp.Or(err, offsetError(p.ErrorCode))
-			r.add(state.GroupName(g.Group), cmp.Or(t.Topic, r.names[t.TopicID]), p.Partition, p.Offset, p.Metadata)
+			name, topic := state.GroupName(g.Group), cmp.Or(t.Topic, r.names[t.TopicID])
+			r.add(name, topic, p.Partition, p.Offset, p.Metadata)
+			if written, exists := kafkaext.NonMemberWrite(&p.UnknownTags); exists {
+				r.addNonMemberWrite(name, id.TopicPartition{Topic: topic, Partition: p.Partition}, written)
+			}
 		}
 	}
 	return err

@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/interop/zkclient"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/transfer/kafkameta"
@@ -61,8 +62,9 @@ func (r *offsetReader) findSeparate(ctx context.Context) error {
 	if r.index > 0 {
 		for name, g := range r.groups {
 			g.Separate = r.listed[name].separate
+			g.KafkaOnly = r.listed[name].kafkaOnly
 			if !g.Separate {
-				g.ZooKeeperSide = g.KafkaSide // barnabas shows both kinds of consumer the same offsets
+				g.ZooKeeperSide = g.sharedZnodes()
 			}
 		}
 		return nil
@@ -96,6 +98,17 @@ func (r *offsetReader) findSeparate(ctx context.Context) error {
 		r.check("group "+name, r.compareMembers(ctx, name))
 		return nil
 	})
+}
+
+// sharedZnodes returns what non-members read in the znodes of a barnabas source's group with shared sides.
+func (g *Group) sharedZnodes() map[id.TopicPartition]Offset {
+	znodes := maps.Clone(g.KafkaSide)
+	for tp, written := range g.NonMemberWrites {
+		if written < znodes[tp].Offset {
+			znodes[tp] = Offset{Offset: written}
+		}
+	}
+	return znodes
 }
 
 // readLiveConsumers adds the topics that ZooKeeper-based consumers read to their groups' sides. That takes a

@@ -68,3 +68,33 @@ func TestMirrorKeepsBothSidesOfASeparateGroup(t *testing.T) {
 		})
 	}
 }
+
+// The jobs have shared sides. One has been overtaken by its KafkaConsumer's commits, and the other will be in the copy.
+func TestMirrorKeepsTheProgressOfAJob(t *testing.T) {
+	for _, end := range []string{"mirror promote m --quiet-period 10ms", "mirror failover m"} {
+		t.Run(strings.Fields(end)[1], func(t *testing.T) {
+			harness.Run(t, func(t *testing.T) {
+				east, west := start(t, harness.Options{}), start(t, harness.Options{})
+				east.run("topic create orders --partitions 1")
+				east.produce("orders", "a", 10)
+				for _, group := range []string{"overtaken", "level", "parted"} {
+					createZnode(t, east.Nodes[0].ZooKeeper, offsetZnode(group), "3")
+				}
+				for _, group := range []string{"overtaken", "parted", "modern"} {
+					east.commit(group, "orders", 7)
+				}
+				west.run("config set group parted legacy.sides=separate")
+
+				west.run("mirror create m --from " + east.addr)
+				west.awaitOffset("overtaken", "orders", 7)
+				west.awaitZnodeOffset("overtaken", 3)
+				west.run("mirror verify m")
+				west.run(end)
+				for group, want := range map[string]int{"overtaken": 3, "level": 3, "parted": 3, "modern": 9} {
+					west.commit(group, "orders", 9)
+					west.awaitZnodeOffset(group, want)
+				}
+			})
+		})
+	}
+}

@@ -25,9 +25,17 @@ func TestOtherPortsDoNotBypassAuthentication(t *testing.T) {
 		offsets := kadm.Offsets{}
 		offsets.AddOffset("a-topic", 0, 0, -1)
 		testtool.Eventually(t, harness.StartLimit, func() error { return admin.CommitAllOffsets(t.Context(), "a-group", offsets) })
-		_, err := fixture.DialZK(t, n.ZooKeeper).Set("/consumers/a-group/offsets/a-topic/0", []byte("60"), -1)
+		anonymous := fixture.DialZK(t, n.ZooKeeper)
+		if groups, _, err := anonymous.Children("/consumers"); err != nil || len(groups) > 0 {
+			t.Errorf("an anonymous client lists the groups %v: %v", groups, err)
+		}
+		shared := []kadm.AlterConfig{{Name: "barnabas.legacy.sides", Value: new("shared")}}
+		if _, err := admin.AlterBrokerConfigs(t.Context(), shared); err != nil {
+			t.Fatal(err)
+		}
+		_, err := anonymous.Set("/consumers/a-group/offsets/a-topic/0", []byte("60"), -1)
 		if !errors.Is(err, zk.ErrNoAuth) {
-			t.Errorf("an anonymous write of the offset: %v", err)
+			t.Errorf("an anonymous write of a shared offset: %v", err)
 		}
 
 		fixture.AwaitStatus(t, n, "/metrics", http.StatusUnauthorized)

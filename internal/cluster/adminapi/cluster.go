@@ -25,3 +25,12 @@ type JoinInfo struct {
 type Certified struct {
 	Away []string `json:"away"` // the nodes that were offline
 }
+
+// LevelPreview is what raising the feature level would do to the sides of groups.
+type LevelPreview struct {
+	// SeparatesSides means that separate sides become the default, because the cluster is secured.
+	SeparatesSides  bool     `json:"separatesSides"`
+	SeparatedGroups []string `json:"separatedGroups"`
+	// MixedGroups have running members of both kinds, and keep their shared sides.
+	MixedGroups []string `json:"mixedGroups"`
+}

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"net"
 	"slices"
 	"strings"
@@ -26,6 +27,15 @@ func (c Config) AuthenticatesAt(addr string) bool {
 	host, _, _ := net.SplitHostPort(addr) // Parse has validated it
 	isOpen := func(l Listener) bool { return !l.Authenticates() && reachableFrom(host, l.Host) }
 	return slices.ContainsFunc(c.Listeners, Listener.Authenticates) && !slices.ContainsFunc(c.Listeners, isOpen)
+}
+
+// IsSecuredBroker reports whether this node has Kafka listeners, and their clients must authenticate at the ZooKeeper
+// port's address. If that port is closed, its default address counts, because other nodes may serve it.
+func (c Config) IsSecuredBroker() bool {
+	if c.ControllerOnly || len(c.Listeners) == 0 {
+		return false
+	}
+	return c.AuthenticatesAt(cmp.Or(c.ZooKeeperListen, c.Listeners[0].Address()))
 }
 
 // reachableFrom reports whether every client of a port bound to host also reaches one bound to other.

@@ -30,7 +30,7 @@ var (
 		Name: clusterLegacySidesKey,
 		Type: String, Default: SidesShared, Valid: legacySides,
 		ClusterWide: true,
-		Help:        "Default of the group setting legacy.sides, also for existing groups. Can only be set cluster-wide.",
+		Help:        "Default of the group setting legacy.sides, also for existing groups. Can only be set cluster-wide. " + securedSidesHelp,
 		File:        File{Absent: true},
 	})
 

@@ -19,6 +19,8 @@ const (
 
 const clusterLegacySidesKey = "barnabas.legacy.sides"
 
+const securedSidesHelp = "The default is separate where Kafka clients must authenticate and no broker advertises plaintext to other hosts."
+
 var legacySides = oneOf(SidesShared, SidesSeparate)
 
 var legacyAssignments = oneOf("auto", "coordinator", "client")
@@ -87,7 +89,7 @@ var (
 		Name: "legacy.sides", Broker: clusterLegacySidesKey,
 		Type: String, Default: SidesShared, Valid: legacySides,
 		Help: "Whether the group's znodes and OffsetCommit v0 share partitions and offsets with its Kafka-protocol members, " +
-			"or are plain ZooKeeper data as on Kafka.",
+			"or are plain ZooKeeper data as on Kafka. " + securedSidesHelp,
 		Kafka: "Not in Kafka, where the sides are always separate. The cluster-wide default is `barnabas.legacy.sides`.",
 		File:  File{Absent: true},
 	})

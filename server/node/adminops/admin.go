@@ -178,6 +178,11 @@ func (ap *API) Status() any {
 	return s
 }
 
+// PreviewSides implements admin.Node.
+func (ap *API) PreviewSides(ctx context.Context) state.SecuredSides {
+	return ap.Members.PreviewSides(ctx)
+}
+
 // RaiseLevel implements admin.Node.
 func (ap *API) RaiseLevel(ctx context.Context, level uint32) (uint32, error) {
 	return ap.Members.RaiseLevel(ctx, level)

@@ -31,6 +31,9 @@ const (
 	methodSurvey = "settings.survey"
 )
 
+// keySecured is in the Values of a node for which config.Config.IsSecuredBroker holds. No rule compares it.
+const keySecured = "barnabas.secured"
+
 // survey is what a new node compares itself with.
 type survey struct {
 	Members []Member          `json:"members"`
@@ -75,6 +78,9 @@ func (s *Service) own() Values {
 	for _, key := range []string{keyMaxPartitions, setting.MaxMetadataBytes.Name} { // for BrokerSettings; no rule compares them
 		values[key] = d.text[key]
 	}
+	if s.Config.IsSecuredBroker() {
+		values[keySecured] = isSet
+	}
 	maps.DeleteFunc(values, func(key, _ string) bool {
 		return slices.Contains(followedKeys, key) && s.Config.FollowsBrokers(key)
 	})
@@ -96,6 +102,11 @@ func (s *Service) Members(ctx context.Context) []Member {
 	}
 	wg.Wait()
 	return members
+}
+
+// HasSecuredBroker reports whether config.Config.IsSecuredBroker holds for a node that responds.
+func (s *Service) HasSecuredBroker(ctx context.Context) bool {
+	return s.Config.IsSecuredBroker() || slices.ContainsFunc(s.Members(ctx), func(m Member) bool { return m.Values[keySecured] == isSet })
 }
 
 // SizeLimits returns the log.retention.bytes in the configuration file of each broker that responds.

@@ -219,7 +219,11 @@ func (mm *Manager) RaiseLevel(ctx context.Context, requested uint32) (uint32, er
 			return 0, err
 		}
 	}
-	res, err := mm.Raft.ProposeRaw(ctx, &statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: level}}})
+	raise := &statepb.RaiseLevel{Level: level}
+	if v.Level() < state.SecuredSidesLevel && level >= state.SecuredSidesLevel {
+		raise.Secured = mm.Drift.HasSecuredBroker(ctx)
+	}
+	res, err := mm.Raft.ProposeRaw(ctx, &statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: raise}})
 	if err != nil {
 		return 0, err
 	}
@@ -227,4 +231,12 @@ func (mm *Manager) RaiseLevel(ctx context.Context, requested uint32) (uint32, er
 		return 0, errors.New(res.Text)
 	}
 	return mm.Raft.View().Level(), nil
+}
+
+// PreviewSides returns what raising the level to state.SecuredSidesLevel would do to the sides of groups.
+func (mm *Manager) PreviewSides(ctx context.Context) state.SecuredSides {
+	if mm.Raft.View().Level() >= state.SecuredSidesLevel || !mm.Drift.HasSecuredBroker(ctx) {
+		return state.SecuredSides{}
+	}
+	return mm.Raft.View().PreviewSecuredSides()
 }

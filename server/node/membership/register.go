@@ -212,6 +212,7 @@ func (mm *Manager) registerCommand() (*statepb.RegisterBroker, error) {
 		KeepsLog:    mm.Dir.KeepsLog && !mm.Raft.RolledBack(),
 		Replace:     mm.Config.Replace,
 		MinIsr:      int32(mm.Config.Topics.MinISR),
+		Secured:     mm.Config.IsSecuredBroker(),
 	}
 	for _, l := range mm.Config.Advertised {
 		r.Endpoints = append(r.Endpoints, &statepb.Endpoint{Listener: l.Name, Host: l.Host, Port: int32(l.Port), Protocol: l.Protocol})
