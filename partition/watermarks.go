@@ -13,6 +13,8 @@ type ReplicaMarks struct {
 	TopicID id.TopicID
 	Leads   bool
 	Marks
+	// LastEpoch is the leader epoch of the record below the high watermark.
+	LastEpoch id.LeaderEpoch
 }
 
 // AllMarks iterates over the replicas whose logs are open. It does not access the disk.
@@ -24,7 +26,7 @@ func (m *Manager) AllMarks() iter.Seq[ReplicaMarks] {
 				continue
 			}
 			marks := Marks{LogStart: r.Meta.ClientStart(st.Log.LogStart()), HighWatermark: st.HighWatermark, LogEnd: st.Log.LogEnd()}
-			if !yield(ReplicaMarks{r.ID, r.TopicID, st.Role == replica.Leading, marks}) {
+			if !yield(ReplicaMarks{r.ID, r.TopicID, st.Role == replica.Leading, marks, st.Log.EpochAt(st.HighWatermark - 1)}) {
 				return
 			}
 		}

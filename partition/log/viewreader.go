@@ -19,6 +19,7 @@ type viewReader struct {
 	// hints is nil until a read finds an index sparse, or reads a sealed segment.
 	hints       atomic.Pointer[readHints]
 	wrongEpochs wrongEpochs
+	timed       atomic.Pointer[timedRange] // nil until a search for records without timestamps (untimed.go)
 }
 
 // segment returns a reader for v.sealed[i], or for the active segment if i is len(v.sealed).

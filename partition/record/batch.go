@@ -149,6 +149,9 @@ func (b Batch) BaseTimestamp() int64 { return b.int64(atBaseTimestamp) }
 // MaxTimestamp is the largest timestamp in milliseconds, or NoTimestamp.
 func (b Batch) MaxTimestamp() int64 { return b.int64(atMaxTimestamp) }
 
+// HasUntimedRecords reports whether the batch has records, and no timestamp for them. It needs only the header.
+func (b Batch) HasUntimedRecords() bool { return b.Count() > 0 && b.MaxTimestamp() == NoTimestamp }
+
 // ProducerID is NoProducer for a producer that is not idempotent.
 func (b Batch) ProducerID() int64 { return b.int64(atProducerID) }
 

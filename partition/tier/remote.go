@@ -26,6 +26,9 @@ type Remote interface {
 	OffsetForTime(ctx context.Context, l RemoteLog, ts int64) (_ RemoteRecord, found bool, _ error)
 	// OffsetOfMaxTimestamp returns the first record of l with the largest timestamp.
 	OffsetOfMaxTimestamp(ctx context.Context, l RemoteLog) (_ RemoteRecord, found bool, _ error)
+	// FirstUntimed returns the first offset of l whose record has no timestamp, and was read from a segment file that
+	// was modified at or after ms.
+	FirstUntimed(ctx context.Context, l RemoteLog, ms int64) (_ id.Offset, found bool, _ error)
 	// Epochs returns the leader epochs of l in order. The first may start below l.Start.
 	Epochs(ctx context.Context, l RemoteLog) ([]RemoteEpoch, error)
 }

@@ -15,8 +15,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/base/memory"
 	"github.com/barnabas-mq/barnabas/internal/cluster/activity"
+	"github.com/barnabas-mq/barnabas/internal/cluster/arrival"
 	"github.com/barnabas-mq/barnabas/internal/cluster/lag"
 	"github.com/barnabas-mq/barnabas/internal/cluster/usage/topicuse"
+	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/authorizer"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -248,6 +250,8 @@ type Deps struct {
 	GroupLogs groupcoord.LagLookup
 	// OffsetReset, if set, receives each consumer's jump after a fetch that was out of range. It must not wait.
 	OffsetReset func(lag.Reset)
+	// OffsetByArrival serves the lookup of package arrival. If it is nil, the request's tagged field is ignored.
+	OffsetByArrival func(context.Context, partition.ArrivalLookup) (partition.TimedOffset, arrival.Precision, error)
 }
 
 func (d Deps) validate() error {

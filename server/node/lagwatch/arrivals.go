@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/partition"
 )
 
 // resolution bounds the length of a merged span to this fraction of its age, and so the error of an age. Any two
@@ -26,12 +27,13 @@ type arrivals struct {
 type span struct {
 	end         id.Offset
 	first, last uint32
+	epoch       id.LeaderEpoch // of the record below end
 }
 
 func secondsOf(d time.Duration) uint32 { return uint32(d / time.Second) }
 
-// add applies a sample of the high watermark, and forgets the offsets below the log start.
-func (a *arrivals) add(now time.Duration, logStart, end id.Offset) {
+// add applies a sample of the high watermark and of the leader epoch below it, and forgets the offsets below the log start.
+func (a *arrivals) add(now time.Duration, logStart, end id.Offset, epoch id.LeaderEpoch) {
 	for len(a.spans) > 0 && a.spans[len(a.spans)-1].end > end { // the log was truncated
 		a.spans = a.spans[:len(a.spans)-1]
 		a.unseenBelow = end
@@ -50,7 +52,7 @@ func (a *arrivals) add(now time.Duration, logStart, end id.Offset) {
 	if len(a.spans) == cap(a.spans) {
 		a.merge(secondsOf(now))
 	}
-	a.spans = append(a.spans, span{end, secondsOf(now), secondsOf(now)})
+	a.spans = append(a.spans, span{end, secondsOf(now), secondsOf(now), epoch})
 }
 
 func (a *arrivals) merge(now uint32) {
@@ -58,7 +60,7 @@ func (a *arrivals) merge(now uint32) {
 	for _, s := range a.spans[len(kept):] {
 		previous := &kept[len(kept)-1]
 		if s.last-previous.first <= (now-s.last)/resolution {
-			previous.end, previous.last = s.end, s.last
+			previous.end, previous.last, previous.epoch = s.end, s.last, s.epoch
 		} else {
 			kept = append(kept, s)
 		}
@@ -106,4 +108,26 @@ func (a *arrivals) allSince(at time.Duration, logStart id.Offset) bool {
 func (a *arrivals) endsSpan(offset id.Offset) bool {
 	i := a.find(offset)
 	return i < len(a.spans) && a.spans[i].end == offset+1
+}
+
+// around returns what the samples show about the time at. Unlike age, it assumes no rate within a span.
+func (a *arrivals) around(now, at time.Duration) partition.Arrivals {
+	// earliest is the time of the sample before span i, after which its records arrived.
+	earliest := func(i int) time.Duration {
+		if i == len(a.spans) {
+			return now - sampleInterval
+		}
+		return time.Duration(a.spans[i].first)*time.Second - sampleInterval
+	}
+	older := sort.Search(len(a.spans), func(i int) bool { return time.Duration(a.spans[i].last+1)*time.Second > at })
+	out := partition.NoArrivals
+	out.SampledFrom, out.Early = a.unseenBelow, max(at-earliest(older), 0)
+	if older > 0 {
+		out.OlderBelow, out.Epoch = a.spans[older-1].end, a.spans[older-1].epoch
+	}
+	newer := sort.Search(len(a.spans)+1, func(i int) bool { return earliest(i) >= at })
+	if newer <= len(a.spans) {
+		out.NewerFrom = max(a.begin(newer), a.unseenBelow)
+	}
+	return out
 }

@@ -27,7 +27,7 @@ func TestAgesStayWithinAFifthInBoundedMemory(t *testing.T) {
 		}
 		writes = append(writes, write{now, end})
 		end += id.Offset(1 + random.IntN(1000))
-		a.add(now, 0, end)
+		a.add(now, 0, end, 0)
 		if cap(a.spans) > 256 {
 			t.Fatalf("room for %d spans after %v", cap(a.spans), now)
 		}
@@ -38,7 +38,7 @@ func TestAgesStayWithinAFifthInBoundedMemory(t *testing.T) {
 			t.Fatalf("offset %d is %v old, not %v; lower bound: %v", w.first, want, got, isLowerBound)
 		}
 	}
-	a.add(now, end, end)
+	a.add(now, end, end, 0)
 	if len(a.spans) > 0 {
 		t.Errorf("%d spans remain of an empty log", len(a.spans))
 	}
@@ -46,9 +46,9 @@ func TestAgesStayWithinAFifthInBoundedMemory(t *testing.T) {
 
 func TestTruncationForgetsArrivals(t *testing.T) {
 	var a arrivals
-	a.add(0, 0, 100)
-	a.add(time.Minute, 0, 50)
-	a.add(2*time.Minute, 0, 100)
+	a.add(0, 0, 100, 0)
+	a.add(time.Minute, 0, 50, 0)
+	a.add(2*time.Minute, 0, 100, 0)
 	if age, isLowerBound := a.age(3*time.Minute, 70); age != time.Minute || isLowerBound {
 		t.Errorf("a rewritten offset is %v old; lower bound: %v", age, isLowerBound)
 	}

@@ -1,6 +1,7 @@
 // Package lagwatch supplies what only partition leaders know about groups' lag (docs/dev/design/groups.md): the offsets of
 // their logs, where a group without a commit began, when each record arrived (arrivals.go), and which records were
-// deleted before a group read them (losses.go). It only observes, and keeps everything in memory.
+// deleted before a group read them (losses.go). It only observes, and keeps everything in memory. The arrivals also
+// date the records without timestamps in a lookup by time.
 //
 // A tracker compares samples, does no I/O and reads no clock. The Service takes the samples, and serves the
 // results to the other nodes.
@@ -112,6 +113,16 @@ func (t *tracker) log(tp id.TopicPartition) *watchedLog {
 	return nil
 }
 
+// arrivalsAround returns what the samples of a replica show about the time at.
+func (t *tracker) arrivalsAround(tp id.TopicPartition, topic id.TopicID, now, at time.Duration) partition.Arrivals {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if l := t.log(tp); l != nil && l.topicID == topic {
+		return l.arrivals.around(now, at)
+	}
+	return partition.NoArrivals
+}
+
 // eachLed yields those of a topic's partitions that this broker led at the last sample.
 func (t *tracker) eachLed(topic string, partitions []groupcoord.LagPartition) iter.Seq2[*groupcoord.LagPartition, *watchedLog] {
 	return func(yield func(*groupcoord.LagPartition, *watchedLog) bool) {
@@ -196,7 +207,7 @@ func (t *tracker) observeLogs(s *sample) (deleted bool) {
 			l.arrivals.unseenBelow = r.LogEnd
 		}
 		l.previousStart, l.start, l.seenAt = min(l.start, r.LogStart), r.LogStart, t.samples
-		l.arrivals.add(s.now, r.LogStart, r.HighWatermark)
+		l.arrivals.add(s.now, r.LogStart, r.HighWatermark, r.LastEpoch)
 		if l.leads && l.start > l.previousStart {
 			deleted = true
 		}

@@ -3,6 +3,7 @@ package remote
 import (
 	"context"
 
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/record"
 	"github.com/barnabas-mq/barnabas/partition/tier"
@@ -85,4 +86,38 @@ func (r *Reader) scan(ctx context.Context, l tier.RemoteLog, ref format.Block, t
 		}
 		return nil
 	})
+}
+
+// FirstUntimed implements tier.Remote.
+func (r *Reader) FirstUntimed(ctx context.Context, l tier.RemoteLog, ms int64) (first id.Offset, found bool, _ error) {
+	for ref, err := range r.blockRefs(ctx, l, func(s format.Span) bool { return s.Untimed && s.ModTime >= ms }) {
+		if err == nil {
+			first, found, err = r.firstUntimedIn(ctx, l, ref)
+		}
+		if found || err != nil {
+			return first, found, err
+		}
+	}
+	return 0, false, nil
+}
+
+// firstUntimedIn searches one block. Its summary is not enough, because that also counts batches without records.
+func (r *Reader) firstUntimedIn(ctx context.Context, l tier.RemoteLog, ref format.Block) (_ id.Offset, found bool, _ error) {
+	b, err := r.blocks.wait(ctx, ref)
+	if err != nil {
+		return 0, false, err
+	}
+	defer b.Release()
+	for rest := b.Batches; len(rest) > 0; {
+		batch, after, err := record.Next(rest)
+		if err != nil {
+			return 0, false, err
+		}
+		rest = after
+		if batch.HasUntimedRecords() && batch.LastOffset() >= l.Start {
+			first := max(batch.BaseOffset(), l.Start)
+			return first, first < l.End, nil
+		}
+	}
+	return 0, false, nil
 }

@@ -1,0 +1,79 @@
+package log
+
+import (
+	"context"
+
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+// No index has the records without timestamps, so a search for them reads batch headers. It does so in steps, because
+// a step delays retention and truncation.
+const (
+	firstUntimedStep = 64   // offsets
+	untimedStepLimit = 4096 // the number of batches from which a step stops growing
+)
+
+// timedRange is a range of offsets [from, to) in which every record had a timestamp in the view generation gen.
+type timedRange struct {
+	gen      uint64
+	from, to id.Offset
+}
+
+// untimedStep is the result of one step of FirstUntimed.
+type untimedStep struct {
+	next    id.Offset // the offset that was found, or at which the search continues
+	found   bool
+	batches int
+}
+
+// FirstUntimed returns the first offset in [from, to) of a batch whose records have no timestamps. It remembers how far
+// it has read in vain, so a search that is repeated after a timeout continues there.
+//
+// Errors: as for Read, and those of ctx.
+func (l *Log) FirstUntimed(ctx context.Context, from, to id.Offset) (_ id.Offset, found bool, _ error) {
+	for at, size := from, id.Offset(firstUntimedStep); at < min(to, l.LogEnd()); {
+		if err := ctx.Err(); err != nil {
+			return 0, false, err
+		}
+		step, err := consistently(l, func(v *view) (untimedStep, error) {
+			return l.reader.searchUntimed(v, at, at+min(size, to-at))
+		})
+		if step.found || err != nil {
+			return max(step.next, from), step.found, err
+		}
+		at = step.next
+		if step.batches < untimedStepLimit {
+			size += min(size, to-at)
+		}
+	}
+	return 0, false, nil
+}
+
+// searchUntimed searches the batches that end in [from, to).
+func (vr *viewReader) searchUntimed(v *view, from, to id.Offset) (untimedStep, error) {
+	timed := timedRange{v.gen, from, from}
+	if known := vr.timed.Load(); known != nil && known.gen == v.gen && known.from <= from && from <= known.to {
+		timed = *known
+	}
+	from, to = max(timed.to, v.start), min(to, v.end)
+	step := untimedStep{next: max(from, to)}
+	if from >= to {
+		return step, nil
+	}
+	visit := func(b record.Batch) {
+		step.batches++
+		if !step.found && b.HasUntimedRecords() {
+			step.next, step.found = max(b.BaseOffset(), v.start), true
+		}
+	}
+	err := vr.headers(v, from, to, visit, failOnCorruption)
+	if step.found { // corruption behind it does not matter
+		return step, nil
+	}
+	if err == nil {
+		timed.to = to
+		vr.timed.Store(&timed)
+	}
+	return step, err
+}
