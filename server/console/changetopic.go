@@ -211,7 +211,7 @@ func countRecords(v *visit, t *state.Topic, until int64) (count total) {
 	starts, ends := offsetsAt(v, of, request.Earliest), offsetsAt(v, of, request.Latest)
 	limits := ends
 	if until != request.Latest {
-		limits = offsetsAt(v, of, until)
+		limits = listByArrival(v, of, until).offsets()
 	}
 	for _, tp := range of {
 		start, hasStart := starts[tp]

@@ -24,16 +24,18 @@ func byLeader(v *visit, of []id.TopicPartition, ask func(leader id.BrokerID, led
 	wg.Wait()
 }
 
-// offsetsAt returns each partition's first offset at or after timestamp ms, or -1 if there is none.
-// Partitions whose lookup fails are omitted.
-func offsetsAt(v *visit, of []id.TopicPartition, ms int64) map[id.TopicPartition]id.Offset {
+// listedPartitions holds the partitions of ListOffsets responses. Those whose lookup has failed are omitted.
+type listedPartitions map[id.TopicPartition]*kmsg.ListOffsetsResponseTopicPartition
+
+// listOffsets sends each leader a request with the entries that lookup returns for its partitions.
+func listOffsets(v *visit, of []id.TopicPartition, version int16, lookup func(partition int32) kmsg.ListOffsetsRequestTopicPartition) listedPartitions {
 	// The count lengthens the page's refresh interval (visit.pause).
 	v.partitions += len(of)
-	out := make(map[id.TopicPartition]id.Offset, len(of))
+	out := make(listedPartitions, len(of))
 	var mu sync.Mutex
 	byLeader(v, of, func(leader id.BrokerID, led []id.TopicPartition) {
 		req, at := kmsg.NewPtrListOffsetsRequest(), map[string]int{}
-		req.SetVersion(7)
+		req.SetVersion(version)
 		req.ReplicaID = -1
 		for _, tp := range led {
 			i, ok := at[tp.Topic]
@@ -42,9 +44,7 @@ func offsetsAt(v *visit, of []id.TopicPartition, ms int64) map[id.TopicPartition
 				at[tp.Topic] = i
 				req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: tp.Topic})
 			}
-			p := kmsg.NewListOffsetsRequestTopicPartition()
-			p.Partition, p.Timestamp = tp.Partition, ms
-			req.Topics[i].Partitions = append(req.Topics[i].Partitions, p)
+			req.Topics[i].Partitions = append(req.Topics[i].Partitions, lookup(tp.Partition))
 		}
 		resp, err := ask[*kmsg.ListOffsetsResponse](v, leader, req)
 		if err != nil {
@@ -53,12 +53,35 @@ func offsetsAt(v *visit, of []id.TopicPartition, ms int64) map[id.TopicPartition
 		mu.Lock()
 		defer mu.Unlock()
 		for _, t := range resp.Topics {
-			for _, p := range t.Partitions {
+			for i, p := range t.Partitions {
 				if p.ErrorCode == 0 {
-					out[id.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = id.Offset(p.Offset)
+					out[id.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = &t.Partitions[i]
 				}
 			}
 		}
 	})
 	return out
+}
+
+// lookupOf returns the lookup function of listOffsets for a timestamp.
+func lookupOf(timestamp int64) func(int32) kmsg.ListOffsetsRequestTopicPartition {
+	return func(partition int32) kmsg.ListOffsetsRequestTopicPartition {
+		p := kmsg.NewListOffsetsRequestTopicPartition()
+		p.Partition, p.Timestamp = partition, timestamp
+		return p
+	}
+}
+
+func (l listedPartitions) offsets() map[id.TopicPartition]id.Offset {
+	out := make(map[id.TopicPartition]id.Offset, len(l))
+	for tp, p := range l {
+		out[tp] = id.Offset(p.Offset)
+	}
+	return out
+}
+
+// offsetsAt returns each partition's offset for request.Earliest or request.Latest. Partitions whose lookup fails are
+// omitted.
+func offsetsAt(v *visit, of []id.TopicPartition, timestamp int64) map[id.TopicPartition]id.Offset {
+	return listOffsets(v, of, 7, lookupOf(timestamp)).offsets()
 }

@@ -48,6 +48,7 @@ type recordsBody struct {
 	Starts     []choice // for From
 	Forms      []choice // for As
 	Records    []recordRow
+	Notes      []note // on the precision of a position by time
 	Wrong      string // validation error
 	Still      bool   // disables automatic refresh
 	Older      string // URL; empty at the log start or if several partitions are shown
@@ -221,7 +222,7 @@ func (b *recordsBody) startOffsets(
 		if !ok {
 			return nil, "Enter a time such as 2026-01-31 12:00 (UTC), or a duration such as 2h for that long ago."
 		}
-		times = offsetsAt(v, of, at.UnixMilli())
+		times, b.Notes = offsetsByTime(v, of, max(at.UnixMilli(), 0))
 	}
 	for _, tp := range of {
 		start, known := starts[tp]

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/arrival"
 	"github.com/barnabas-mq/barnabas/internal/cluster/request"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
@@ -42,6 +43,7 @@ func (n *fakeNode) serveLog(t *testing.T, batches ...[]record.Record) {
 				p.Offset = int64(end)
 			case asked > 0:
 				p.Offset = 1
+				arrival.SetPrecision(&p, arrival.Precision{})
 			default:
 				p.Offset = 0
 			}
