@@ -70,7 +70,7 @@ func TestDryRunsChangeNothing(t *testing.T) {
 }
 
 func TestClampedPositionsAreReported(t *testing.T) {
-	b := fakeCluster(t, kfake.SeedTopics(1, "t"))
+	b := clusterWithLookups(t, allAreOlder)
 	do := runnerFor(t, b)
 	do(strings.Repeat(`{"timestamp":1000,"value":"x"}`+"\n", 10), "produce -t t -f json")
 	do("", "topic trim t --to 2")

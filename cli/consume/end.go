@@ -7,6 +7,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/barnabas-mq/barnabas/cli/connect"
 )
 
 // unreadSpans is what a simple consumer has yet to read. A log can end in batches without records,
@@ -31,7 +33,7 @@ func (u *unreadSpans) skipEmpty(ctx context.Context, cl *kgo.Client, topics []st
 		return false // the consumer reports stalls
 	}
 	for tp, s := range pending {
-		reader := tailReader{cl, details[tp.topic], false}
+		reader := tailReader{connect.Fetcher{Client: cl, Topic: details[tp.topic]}}
 		if !reader.provesEmpty(ctx, tp.partition, s) {
 			return false
 		}
@@ -45,7 +47,7 @@ func (u *unreadSpans) skipEmpty(ctx context.Context, cl *kgo.Client, topics []st
 // provesEmpty reports whether batches without records cover a span. An empty response proves nothing.
 func (r tailReader) provesEmpty(ctx context.Context, partition int32, s span) bool {
 	for s.from < s.end {
-		records, next, err := r.fetch(ctx, partition, s.from)
+		records, next, err := r.Fetch(ctx, partition, s.from)
 		if err != nil || len(records) > 0 || next <= s.from {
 			return false
 		}

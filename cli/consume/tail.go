@@ -5,22 +5,16 @@ import (
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/cli/connect"
 )
 
 // The number of offsets that a backward search reads at a time starts small and doubles.
 const MinTailWindow, maxTailWindow = 16, 1 << 20
 
 // tailReader finds the last records of a topic's partitions. Subtracting from the end offset is not enough:
-// transaction markers, aborted records and compaction leave offsets without a visible record. committed
-// selects read_committed.
-type tailReader struct {
-	client    *kgo.Client
-	topic     kadm.TopicDetail
-	committed bool
-}
+// transaction markers, aborted records and compaction leave offsets without a visible record.
+type tailReader struct{ connect.Fetcher }
 
 // narrowToTail applies --last to the spans, whose lower bounds are in begin. For --exit-at-end with
 // read_committed, it also moves each end behind the last visible record, because the consumer would
@@ -39,7 +33,7 @@ func (o consumeOptions) narrowToTail(ctx context.Context, topic string, spans ma
 	if err != nil {
 		return err
 	}
-	reader := tailReader{cl, metadata.Topics[topic], committed}
+	reader := tailReader{connect.Fetcher{Client: cl, Topic: metadata.Topics[topic], Committed: committed}}
 	for p, s := range spans {
 		if o.last > 0 {
 			s.from = begin[p].Offset
@@ -82,7 +76,7 @@ func (r tailReader) last(ctx context.Context, partition int32, s span, n int64) 
 // visible returns the offsets in s at which a consumer receives a record.
 func (r tailReader) visible(ctx context.Context, partition int32, s span) (offsets []int64, err error) {
 	for s.from < s.end {
-		records, next, err := r.fetch(ctx, partition, s.from)
+		records, next, err := r.Fetch(ctx, partition, s.from)
 		if err != nil {
 			return nil, err
 		}
@@ -97,36 +91,4 @@ func (r tailReader) visible(ctx context.Context, partition int32, s span) (offse
 		s.from = next
 	}
 	return offsets, nil
-}
-
-// fetch sends one Fetch to the partition's leader. It returns the visible records, and the offset at which to
-// continue, which also advances over batches without visible records.
-func (r tailReader) fetch(ctx context.Context, partition int32, offset int64) (records []*kgo.Record, next int64, err error) {
-	wanted := kmsg.NewFetchRequestTopicPartition()
-	wanted.Partition, wanted.FetchOffset, wanted.PartitionMaxBytes = partition, offset, 1<<20
-	req := kmsg.NewPtrFetchRequest()
-	req.Topics = []kmsg.FetchRequestTopic{{
-		Topic:      r.topic.Topic,
-		TopicID:    r.topic.ID,
-		Partitions: []kmsg.FetchRequestTopicPartition{wanted},
-	}}
-	opts := kgo.ProcessFetchPartitionOpts{Offset: offset, Topic: r.topic.Topic, Partition: partition}
-	if r.committed {
-		req.IsolationLevel, opts.IsolationLevel = 1, kgo.ReadCommitted()
-	}
-	resp, err := req.RequestWith(ctx, r.client.Broker(int(r.topic.Partitions[partition].Leader)))
-	if err == nil {
-		err = kerr.ErrorForCode(resp.ErrorCode)
-	}
-	if err != nil {
-		return nil, 0, err
-	}
-	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-		if resp.ThrottleMillis > 0 { // the client delays the next request
-			return r.fetch(ctx, partition, offset)
-		}
-		return nil, 0, kerr.UnknownTopicOrPartition
-	}
-	fetched, next := kgo.ProcessFetchPartition(opts, &resp.Topics[0].Partitions[0], kgo.DefaultDecompressor(), nil)
-	return fetched.Records, next, fetched.Err
 }
