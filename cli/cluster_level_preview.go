@@ -9,6 +9,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/connect"
 	"github.com/barnabas-mq/barnabas/cli/output"
+	"github.com/barnabas-mq/barnabas/internal/base/shell"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -84,8 +85,8 @@ func describeSidesPreview(sides adminapi.LevelPreview) string {
 		fmt.Fprintf(&text, "would keep the shared sides of group %s, which has running members of both kinds\n", output.Escape(group))
 	}
 	if len(sides.SeparatedGroups) > 0 {
-		fmt.Fprintf(&text, "to keep the shared sides of another group, first run `barnabas config set group GROUP %s=%s`\n",
-			setting.LegacySides.Name, setting.SidesShared)
+		fmt.Fprintf(&text, "to keep the shared sides of another group, first run %s\n",
+			shell.Barnabas("config set group", "GROUP", setting.LegacySides.Name+"="+setting.SidesShared).Code())
 	}
 	return text.String()
 }

@@ -109,7 +109,7 @@ func (a *app) groupDescribe() *cobra.Command {
 }
 
 func printGroup(out *output.Printer, v groupView) error {
-	if v.ZooKeeperSide == nil {
+	if v.ZooKeeperSide == nil || v.ZooKeeperSide.isImplied {
 		return printSide(out, v.Name, v)
 	}
 	if v.State == deadState {

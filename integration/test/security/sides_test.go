@@ -144,8 +144,11 @@ func TestRaisingTheLevelSeparatesTheSidesOfASecuredCluster(t *testing.T) {
 		}
 		shown := fixture.AwaitCLI(t, "legacy.sides", "config", "get", "group", "quiet", "--all", "-b", c.Bootstrap(), "--command-config", login)
 		fixture.WantContains(t, strings.Join(strings.Fields(shown), " "), "legacy.sides separate")
-		if explained := fixture.AwaitCLI(t, "", "group", "explain", "quiet", "-a", c.Node(1).Admin, "--command-config", login); strings.Contains(explained, "join-sides") {
-			t.Errorf("a group without znodes gets advice about its sides:\n%s", explained)
+		for _, command := range [][]string{{"explain", "-a", c.Node(1).Admin}, {"describe", "-b", c.Bootstrap()}} {
+			out := fixture.AwaitCLI(t, "", "group", command[0], "quiet", command[1], command[2], "--command-config", login)
+			if strings.Contains(out, "side") {
+				t.Errorf("group %s mentions the sides of a group without znodes:\n%s", command[0], out)
+			}
 		}
 	})
 }
