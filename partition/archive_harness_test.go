@@ -37,10 +37,14 @@ type archived struct {
 
 // withArchive runs a test in a bubble. A local segment holds two of the batches that fill writes.
 func withArchive(t *testing.T, test func(*testing.T, *archived)) {
+	withArchiveAt(t, state.MaxLevel, test)
+}
+
+func withArchiveAt(t *testing.T, level uint32, test func(*testing.T, *archived)) {
 	synctest.Test(t, func(t *testing.T) {
 		a, cfg := &archived{}, fastRetention
 		cfg.SegmentBytes, cfg.MinISR, cfg.Cleaner.Every, cfg.TimestampAfterMax = 1000, 1, time.Second, 1e4*time.Hour
-		a.cluster = newClusterAt(t, state.MaxLevel, 3, cfg, func(c *cluster) { c.remote, c.restorer = a, a })
+		a.cluster = newClusterAt(t, level, 3, cfg, func(c *cluster) { c.remote, c.restorer = a, a })
 		a.topic = a.createTopic("t", 1, []int32{1, 2, 3})
 		a.setBackup(statepb.BackupMode_BACKUP_ACTIVE, 0)
 		a.leader("t", 0)

@@ -71,7 +71,7 @@ func TestRatioAndGrowthAreAllowedForOnce(t *testing.T) {
 		laterFrom id.Offset // the log start once there are 24 records
 	}{{false, 4, 12}, {true, 4, 12}, {false, 3, 14}} {
 		t.Run(fmt.Sprint(c), func(t *testing.T) {
-			withArchive(t, func(t *testing.T, a *archived) {
+			withArchiveAt(t, state.NewGrowthLevel-1, func(t *testing.T, a *archived) {
 				size := int64(len(batchAt(t, time.Now(), 400)))
 				a.fill(12, time.Now())
 				a.grow(12, size/2)

@@ -25,6 +25,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 	"github.com/barnabas-mq/barnabas/internal/cluster/lease"
 	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
+	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/record"
 	"github.com/barnabas-mq/barnabas/partition/tier"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -41,7 +42,8 @@ type cluster struct {
 	remote      tier.Remote
 	restorer    tier.Restorer
 
-	noQuorum atomic.Bool // proposals fail and no broker holds a lease
+	refusesGrowth atomic.Bool // proposals of growth fail
+	noQuorum      atomic.Bool // proposals fail and no broker holds a lease
 
 	mu      sync.Mutex
 	st      *state.State
@@ -74,6 +76,7 @@ type broker struct {
 	leaseGrantedAt atomic.Int64            // Boot time of the last grant while metadata is held; 0 means now
 	fault          atomic.Pointer[func(vfs.Op) error]
 	usable         atomic.Int64                   // free bytes of a 10 GiB disk; 0 means unknown
+	stored         atomic.Pointer[log.Log]        // if set, its size is deducted from usable
 	unreachable    sync.Map                       // set of broker IDs to which calls fail
 	cutsAreSilent  atomic.Bool                    // see CallOrRelay
 	finalFetch     atomic.Pointer[finalFetchFunc] // replaces CallOrRelay
@@ -250,6 +253,9 @@ func (b *broker) Propose(ctx context.Context, cmd *statepb.Command) (*statepb.Re
 	if !b.up.Load() || b.isLagging() || b.c.noQuorum.Load() {
 		return nil, errors.New("no quorum")
 	}
+	if b.c.refusesGrowth.Load() && cmd.GetRecordGrowth() != nil {
+		return nil, errors.New("refused")
+	}
 	flaky := b.c.flaky.Load()
 	if flaky && rand.IntN(10) == 0 {
 		return nil, errors.New("not proposed, and the proposer cannot know")
@@ -313,6 +319,8 @@ func (b *broker) Call(ctx context.Context, to id.BrokerID, method string, payloa
 		return at.m.HandleCanLead(payload)
 	case method == MethodHolds:
 		return at.m.HandleHolds(payload)
+	case method == MethodSpace:
+		return at.m.HandleSpace()
 	case method == MethodStopping:
 		return at.m.HandleStopping(b.id, id.BrokerEpoch(b.epoch.Load()), payload)
 	}
@@ -408,6 +416,9 @@ func (b *broker) start() {
 		RolledBack: func() bool { return rolledBack },
 		Disk: func(string) (int64, int64) {
 			if usable := b.usable.Load(); usable > 0 {
+				if l := b.stored.Load(); l != nil {
+					usable -= l.Size()
+				}
 				return 10 << 30, usable
 			}
 			return -1, -1

@@ -72,6 +72,12 @@ type Uncleanable = maintenance.Uncleanable
 // Uncleanable lists this broker's logs whose compaction keeps failing. It does not access the disk.
 func (m *Manager) Uncleanable() []Uncleanable { return m.jobs.Uncleanable() }
 
+// Shortage is a partition in which retention.bytes keeps fewer records than it would in Kafka.
+type Shortage = maintenance.Shortage
+
+// Shortages lists those of the partitions that this broker leads. It does not access the disk.
+func (m *Manager) Shortages() []Shortage { return m.jobs.Shortages() }
+
 // DiskInfo describes a directory of replicas.
 type DiskInfo struct {
 	Dir           string // as in log.dirs

@@ -49,6 +49,9 @@ func (c *Codecs) prepareLegacy(payload []byte, r ProduceRules) (Prepared, error)
 		return Prepared{}, err
 	}
 	prepared := Prepared{Batches: out, Records: w.count, Converted: true}
+	if codec != None && h.Codec == codec {
+		prepared.compressedBytes = len(payload)
+	}
 	switch {
 	case len(out) > r.MaxBatchBytes:
 		prepared.Batches, err = c.rebuildWithin(out, &w, legacyLimit{

@@ -98,3 +98,15 @@ func TestKnownGrowthCountsOnce(t *testing.T) {
 	f.ok(known(1, 10, twoSteps[1:]))
 	f.wantGrowth("after a deletion", "t", twoSteps[1:])
 }
+
+func TestKnownGrowthThatCoversTheStoredOneReplacesIt(t *testing.T) {
+	extended := append(slices.Clone(twoSteps), conversion.Step{End: 30})
+	for level, want := range map[uint32]conversion.Growth{NewGrowthLevel - 1: twoSteps, NewGrowthLevel: extended} {
+		f := foundedAt(t, level)
+		f.begin()
+		f.ok(mkTopic("t", 1, []int32{1}))
+		f.ok(known(1, 0, twoSteps))
+		f.ok(known(1, 0, extended))
+		f.wantGrowth("after a step without growth", "t", want)
+	}
+}

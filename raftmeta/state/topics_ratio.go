@@ -6,9 +6,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// A migrated topic's records are larger than in Kafka, and so are the new ones of the same producers. The
-// topic's ratio scales its retention.bytes accordingly. It is no setting, so that the topic's configuration
-// stays as its owner wrote it, and replacing that configuration does not remove it.
+// Migrations up to version 0.11.0 gave a topic the ratio by which its records had grown. Below NewGrowthLevel it
+// scales retention.bytes. From that level on, it only describes the records whose growth no leader has measured.
+// It is no setting, so replacing the topic's configuration does not remove it.
 
 // RatioLevel enables Topic.Ratio and the command SetRetentionRatio.
 const RatioLevel = release011Level
@@ -17,7 +17,7 @@ const RatioLevel = release011Level
 type SizeLimit struct {
 	Bytes  int64 // the value of the setting; -1 means unlimited
 	Own    bool  // it is not inherited from the broker
-	Scaled int64 // the bytes that a partition may store
+	Scaled int64 // Bytes times the ratio, which a partition may store below NewGrowthLevel
 }
 
 // SizeLimit returns a topic's limit according to its settings s.

@@ -19,7 +19,7 @@ type Topic struct {
 	SourceID   id.TopicID // of a mirrored topic, its id at the source; zero if the source has none
 	MirroredAt id.ZXID    // when it became mirrored
 
-	// Ratio scales whichever retention.bytes is in force (topics_ratio.go).
+	// Ratio scales retention.bytes below NewGrowthLevel (topics_ratio.go).
 	Ratio conversion.Ratio
 	// ScaledLimit is the retention.bytes that a migration up to version 0.10.0 set in place of Kafka's, or 0.
 	// A rollback undoes that unless the setting has been changed since.

@@ -107,7 +107,10 @@ func (h *configHandlers) describeTopic(
 					h.topicSynonyms(v, def, entries, len(first.Replicas))))
 		}
 	}
-	out = withRatio(out, t.Ratio, c.clientID, req)
+	// A mirror's copy may be at a lower feature level, or have records whose growth is not recorded yet.
+	if v.Level() < state.NewGrowthLevel || kafkaext.IsReader(c.clientID) {
+		out = withRatio(out, t.Ratio, c.clientID, req)
+	}
 	if c.clientID == display.CLIClient || kafkaext.IsReader(c.clientID) {
 		summarizeLongThrottles(out)
 	}

@@ -1,7 +1,6 @@
-// Package conversion accounts for the bytes that records gain when a migration or a mirror converts
-// them from message format 0 or 1 to format 2. Retention allows for those bytes, so that
-// retention.bytes keeps the records that Kafka would keep: by a topic's Ratio or by a partition's
-// Growth, whichever allows more. The package is pure.
+// Package conversion accounts for the bytes that records gain because they are stored in message format 2, where
+// Kafka would store format 0 or 1. Retention does not count a partition's Growth, so that retention.bytes keeps
+// the records that Kafka would keep. The package is pure.
 package conversion
 
 import (
@@ -108,6 +107,16 @@ func (g Growth) Max(other Growth) (combined Growth) {
 		combined = combined.With(Span{combined.End(), end, from(combined.End()) - from(end)})
 	}
 	return combined
+}
+
+// Capped returns g with a total of at most bytes. The oldest steps lose their growth first.
+func (g Growth) Capped(bytes int64) Growth {
+	capped := slices.Clone(g)
+	for i, s := range slices.Backward(g) {
+		capped[i].Bytes = min(s.Bytes, bytes)
+		bytes -= capped[i].Bytes
+	}
+	return capped
 }
 
 // Retained returns the growth of a log whose records below start have been deleted.

@@ -48,6 +48,7 @@ func TestChangesOfGrowth(t *testing.T) {
 		"deleted step":            {g.Retained(10), g[1:]},
 		"all deleted":             {g.Retained(20), nil},
 		"truncated beyond":        {g.Truncated(21), g},
+		"capped":                  {g.Capped(250), Growth{{10, 50}, {20, 200}}},
 		"truncated within a step": {g.Truncated(15), Growth{{10, 100}, {15, 200}}},
 		"truncated after a step":  {g.Truncated(10), g[:1]},
 		"emptied":                 {g.Truncated(0), nil},

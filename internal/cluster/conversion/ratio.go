@@ -6,7 +6,8 @@ import "math"
 const maxRatio = 3
 
 // Ratio says that records which take Kafka bytes in their old format take Converted bytes in format 2.
-// Unlike a Growth, it also describes future records. The zero value scales nothing.
+// Migrations up to version 0.11.0 stored it, and it scales retention.bytes up to feature level 12. The zero
+// value scales nothing.
 type Ratio struct {
 	Kafka, Converted int64
 	// Published means that a migration up to version 0.10.0 made Converted the topic's own retention.bytes,

@@ -27,6 +27,7 @@ const (
 	MethodCanLead    = "replica.can-lead"
 	MethodCheck      = "replica.check"
 	MethodHolds      = "replica.holds"
+	MethodSpace      = "replica.space"
 	MaxBatchBytes    = setting.MaxBatchBytes
 )
 
@@ -36,6 +37,14 @@ type HoldsRequest struct {
 	LeaderEpoch id.LeaderEpoch // in which the recipient leads
 	LastEpoch   id.LeaderEpoch // of the log's last record
 	End         id.Offset
+}
+
+// ReplicaSpace describes one replica in the response to MethodSpace.
+type ReplicaSpace struct {
+	Key    state.TopicIDPartition
+	Growth int64  // the bytes of its growth that Spare allows for
+	Device uint64 // identifies its file system within the response
+	Spare  int64  // the bytes that the file system has for more growth of all its replicas; may be negative
 }
 
 // Request is a follower's fetch.

@@ -23,7 +23,7 @@ var errHeld = errors.New("the write is held")
 // produce appends a batch as a request with one item, which does not wait.
 func (x *fixture) produce(acks int16, batch []byte) (*Acks, error) {
 	a := NewAcks(x.env, 1, acks)
-	_, err := x.Append(batch, "", false, func(record.Batch) bool { return false }, a, 0)
+	_, err := x.Append(&record.Prepared{Batches: batch}, "", false, func(record.Batch) bool { return false }, a, 0)
 	a.Seal()
 	return a, err
 }
@@ -325,7 +325,7 @@ func TestAbandonedWritesLeaveTheQueue(t *testing.T) {
 	x.env.UnsyncedAcks = true
 	x.configure(func(conf *TopicConfig) { conf.FlushMessages = 1 })
 	a := NewAcks(x.env, 2, -1) // the second item has not been appended
-	_, err := x.Append(x.batches(0, 0, 1), "", false, nil, a, 0)
+	_, err := x.Append(&record.Prepared{Batches: x.batches(0, 0, 1)}, "", false, nil, a, 0)
 	x.must(err)
 	a.Seal()
 	a.Wait(t.Context(), 0)
@@ -513,7 +513,7 @@ func TestOnlyABatchThatOvertakesItsProducersFirstIsRejected(t *testing.T) {
 	}
 	observe := func(x *fixture) error {
 		a := NewAcks(x.env, 1, 1)
-		_, err := x.Append(batch, "", false, func(record.Batch) bool { return overtakes }, a, 0)
+		_, err := x.Append(&record.Prepared{Batches: batch}, "", false, func(record.Batch) bool { return overtakes }, a, 0)
 		a.Seal()
 		a.Wait(x.t.Context(), 0)
 		return sentinel(a.Result(0, err))
@@ -561,7 +561,7 @@ func TestBatchOutsideATransactionIsNotAppended(t *testing.T) {
 		x := newLeader(t)
 		a := NewAcks(x.env, 1, -1)
 		batch := x.transactionalBatch(state.ProducerEpoch{ID: 7}, 0)
-		_, err := x.Append(batch, c.transactionalID, c.staleMetadata, nil, a, 0)
+		_, err := x.Append(&record.Prepared{Batches: batch}, c.transactionalID, c.staleMetadata, nil, a, 0)
 		a.Seal()
 		a.Wait(t.Context(), 0)
 		if got, end := sentinel(a.Result(0, err)), x.store.log.LogEnd(); got != c.want || end != 0 {

@@ -58,6 +58,7 @@ func (pg *Pages) report() console.Report {
 				filecache.Failures(),
 				pg.Certs.Warnings(),
 				pg.Health.Risks(),
+				pg.Health.Shortages(),
 				pg.Health.Clocks.Warnings(),
 				pg.Cluster.Warnings(),
 				pg.JMXExporter.Problems(),

@@ -150,7 +150,7 @@ func (hm *Monitor) inspect(ctx context.Context, v *state.View, l groupLog) *lag.
 	policy := settings.Text(setting.CleanupPolicy)
 	in := &lag.Inspection{Age: lag.Unknown, Compacted: strings.Contains(policy, "compact"), Transaction: hm.openTransaction(v, l)}
 	if strings.Contains(policy, "delete") {
-		in.RetentionBytes = max(v.SizeLimit(l.Topic, settings).Scaled, 0)
+		in.RetentionBytes = storableBytes(v, l.TopicPartition, v.SizeLimit(l.Topic, settings))
 		const century = 100 * 365 * 24 * time.Hour // longer times mean "for ever", and may overflow
 		if ms := settings.Int(setting.RetentionMs); ms > 0 && ms < century.Milliseconds() {
 			in.Retention = time.Duration(ms) * time.Millisecond
