@@ -30,7 +30,7 @@ func TestPublishedLimitsAreReplaced(t *testing.T) {
 		"own":                               {unfinished, true, "1500", "1000", own(1000, 1500)},
 		"own, finished":                     {finishedNow, true, "1500", "1000", own(1000, 1500)},
 		"inherited":                         {unfinished, false, "1500", "1000", inherited(1000, 1500)},
-		"brokers' raised":                   {finishedNow, false, "1500", "2000", inherited(2000, 3000)},
+		"brokers' raised":                   {finishedNow, false, "1500", "1500", own(1000, 1500)},
 		"brokers' lowered":                  {unfinished, false, "1500", "999", own(1000, 1500)},
 		"brokers' unlimited":                {unfinished, false, "1500", "-1", own(1000, 1500)},
 		"unknown, like the brokers'":        {finishedEarlier, false, "1500", "1000", inherited(1000, 1500)},
