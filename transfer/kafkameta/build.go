@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/conversion"
 	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/internal/interop/zkclient"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -24,8 +23,6 @@ type Input struct {
 	Logs       map[id.BrokerID][]kafkalog.Summary
 	Properties map[string]string // of one broker
 	Now        time.Time
-	// Ratios has the topics whose retention.bytes is scaled for the growth of their records.
-	Ratios map[string]conversion.Ratio
 	// Rehearsal means that Logs and Shares are those of one running broker.
 	Rehearsal bool
 }

@@ -45,7 +45,6 @@ func (b *builder) addTopics() error {
 		if err := b.importer.AddTopic(t.Name, t.ID, rows); err != nil {
 			return err
 		}
-		b.importer.SetRatio(t.Name, b.Ratios[t.Name])
 		if stat, ok := b.Cluster.TopicStats[t.Name]; ok {
 			b.importer.SetTopicStat(t.Name, importedStat(stat))
 		}

@@ -23,8 +23,7 @@
 //   - Present and absent: a broker that takes part in a rollback, and one that returns to Kafka without logs.
 //   - Kept defaults: the defaults of the source's release that an adopted node applies in place of its own
 //     (KeptDefaults).
-//   - Growth and ratio: the bytes that a partition's old records gain in message format 2, and the factor by
-//     which barnabas therefore scales a topic's retention.bytes (conversion.Growth and conversion.Ratio).
+//   - Growth: the bytes that a partition's old records gain in message format 2 (conversion.Growth).
 //   - Verdict: a rollback's decision on one dynamic setting. Kafka gets the value, or it is left out with a
 //     warning, or it is refused, which is a blocker (rollback_settings.go).
 //   - Manual and managed rollback: the first writes the plan to a running ZooKeeper (Rollback.Write). The

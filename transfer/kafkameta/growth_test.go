@@ -4,9 +4,12 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/encoding/prototext"
+
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/conversion"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/transfer/kafkalog"
 )
 
@@ -19,16 +22,29 @@ func grownInput(t *testing.T) Input {
 	return in
 }
 
-var grownRatio = map[string]conversion.Ratio{"events": {Kafka: 1000, Converted: 1440}}
-
-func TestRatioLeavesTheSettingsAlone(t *testing.T) {
-	in := grownInput(t)
-	in.Ratios = grownRatio
-	v := adopt(t, in).View()
+func TestAdoptionRecordsGrowthAndNoRatio(t *testing.T) {
+	v := adopt(t, grownInput(t)).View()
 	row, _ := v.Partition("events", 0)
 	equal(t, "growth", row.Growth.From(0), 440)
 	limit := v.SizeLimit("events", v.TopicSources("events", 1, map[string]string{"log.retention.bytes": "10000"}))
-	equal(t, "limit", limit, state.SizeLimit{Bytes: 10000, Scaled: 14400})
+	equal(t, "limit", limit, state.SizeLimit{Bytes: 10000, Scaled: 10000})
+}
+
+// Kafka 0.10.1 and 0.10.2 have a kept message format. Tools write the value that barnabas describes into topics.
+func TestKeptFormatDoesNotBlockARollback(t *testing.T) {
+	for _, release := range []Release{"0.10.1", "0.10.2.2"} {
+		for _, described := range []string{"", "0.10.1", "3.0-IV1"} {
+			in := sourceInput(t, sourceTree(nil))
+			in.Release = release
+			s := adopt(t, in)
+			_, isClusterWide := s.View().Config("brokers", state.AllBrokers)
+			equal(t, "a cluster-wide default", isClusterWide, false)
+			if described != "" {
+				s.apply(`set_config{type:"topics" name:"events" entries{name:"message.format.version" value:"` + described + `"}}`)
+			}
+			equal(t, "findings with "+described, mentions(s.plan(in.Cluster, release).Findings, "message.format.version"), false)
+		}
+	}
 }
 
 func TestRollbackRestoresKafkasSizeLimit(t *testing.T) {
@@ -40,6 +56,7 @@ func TestRollbackRestoresKafkasSizeLimit(t *testing.T) {
 	for name, c := range map[string]struct {
 		release   Release
 		own, want string
+		hasRatio  bool // of version 0.11.0
 		commands  []string
 	}{
 		"the topic's own":       {release: "0.8.2.2", own: "1000", want: "1000"},
@@ -48,14 +65,19 @@ func TestRollbackRestoresKafkasSizeLimit(t *testing.T) {
 		"a new default":         {release: "0.8.2.2", commands: []string{unlimits}, want: unlimited},
 		"an old format":         {release: "1.1.1", own: "1000", commands: []string{oldFormat}, want: "1000"},
 		"records in format v2":  {release: "1.1.1", own: "1000", want: "1440"},
-		"changed, in format v2": {release: "1.1.1", own: "1000", commands: []string{changed}, want: "2880"},
+		"changed, in format v2": {release: "1.1.1", own: "1000", commands: []string{changed}, want: "2440"},
+		"a ratio, in format v2": {release: "1.1.1", own: "2000", hasRatio: true, want: "2880"},
+		"huge, in format v2":    {release: "1.1.1", own: unlimited, want: unlimited},
 	} {
 		in := grownInput(t)
 		if c.own != "" {
 			in.Cluster.Config("topics", "events")["retention.bytes"] = c.own
 		}
-		in.Ratios = grownRatio
 		s := adopt(t, in)
+		if c.hasRatio {
+			topic, _ := s.View().Topic("events")
+			s.apply(prototext.Format(&statepb.Command{Body: state.RatioCommand(topic, conversion.Ratio{Kafka: 1000, Converted: 1440}, nil).Body}))
+		}
 		s.apply(c.commands...)
 		_, rest, _ := strings.Cut(string(s.plan(in.Cluster, c.release).Znodes["/kafka/config/topics/events"].Data), `"retention.bytes":"`)
 		got, _, _ := strings.Cut(rest, `"`)
@@ -97,6 +119,6 @@ func TestRollbackWarnsOfGrowthThatKafkaWillCount(t *testing.T) {
 		c.Source = in.Cluster
 		r, err := PlanRollback(adopt(t, in).View(), c.RollbackInput)
 		check(t, err)
-		equal(t, name, mentions(r.Findings, "events (by 440 bytes)"), c.warns)
+		equal(t, name, mentions(r.Findings, "events (to 1440)"), c.warns)
 	}
 }

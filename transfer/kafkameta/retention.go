@@ -18,10 +18,11 @@ var formatKey = setting.MessageFormatVersion.Broker
 
 const timeIndexRelease Release = "0.10.1"
 
-// impliedFormat returns the value of formatKey that an adoption adds, or "".
+// impliedFormat returns the value of formatKey that an adoption adds as a cluster-wide default, or "". A later
+// format than those that age by file time is only a kept default of each node, which a rollback never sees.
 func impliedFormat(r Release, properties map[string]string) string {
 	for _, d := range KeptDefaults(r, properties) {
-		if d.Key == formatKey {
+		if d.Key == formatKey && Release(d.Value).Before(timeIndexRelease) {
 			return d.Value
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"net/netip"
 	"net/url"
 	"slices"
@@ -97,7 +98,7 @@ func (p *planner) replaceNegativeLimits(values map[string]string) {
 }
 
 // planSizeLimit gives Kafka a retention.bytes that holds the same records. In an old format that is the
-// unscaled limit, and in format v2, where they keep their growth, the scaled one. values are the settings of
+// setting itself, and in format v2, where they keep their growth, a higher one. values are the settings of
 // the topic in Kafka.
 func (p *planner) planSizeLimit(topic string, f kafkalog.Format, values map[string]string) {
 	t, exists := p.view.Topic(topic)
@@ -123,26 +124,25 @@ func (p *planner) planSizeLimit(topic string, f kafkalog.Format, values map[stri
 	}
 }
 
-// allowForGrowth writes a topic's ratio into its limit, because Kafka counts all bytes of converted records.
-// It reports the growth that the ratio does not cover.
+// allowForGrowth adds a topic's growth to its limit, because Kafka counts all bytes of converted records. A ratio
+// may allow for more, since the growth of some records is not recorded.
 func (p *planner) allowForGrowth(t *state.Topic, values map[string]string) {
 	key := setting.RetentionBytes
 	own, hasOwn := values[key.Name]
 	limit := numberOr(cmp.Or(own, p.defaultInKafka(topicEntity(t.Name), key)), key)
-	scaled := t.Ratio.Scale(limit, hasOwn)
-	if scaled > limit {
-		values[key.Name] = strconv.FormatInt(scaled, 10)
-		p.warn("retention.bytes is raised, because the records stay in message format 2, where they take more space",
-			"the new value is the topic's own setting: adopt it in your configuration management", fmt.Sprintf("%s (to %d)", t.Name, scaled))
+	if limit <= 0 {
+		return
 	}
 	var growth int64
 	p.view.Partitions(t.Name, func(n int32, row *state.Partition) bool {
 		growth = max(growth, row.Growth.From(p.Leaders[partitionName(t.Name, n)].Start))
 		return true
 	})
-	if uncovered := growth - (scaled - limit); uncovered > 0 && limit > 0 {
-		p.warn("Kafka counts converted records at their size in message format 2, so it may delete them early",
-			"raise retention.bytes by that much before you start Kafka", fmt.Sprintf("%s (by %d bytes)", t.Name, uncovered))
+	raised := max(limit+min(growth, math.MaxInt64-limit), t.Ratio.Scale(limit, hasOwn))
+	if raised > limit {
+		values[key.Name] = strconv.FormatInt(raised, 10)
+		p.warn("retention.bytes is raised, because the records stay in message format 2, where they take more space",
+			"the new value is the topic's own setting: adopt it in your configuration management", fmt.Sprintf("%s (to %d)", t.Name, raised))
 	}
 }
 

@@ -154,6 +154,10 @@ func withKeptDefaults(r Release, properties map[string]string) map[string]string
 	for _, kept := range KeptDefaults(r, properties) {
 		values[kept.Key] = kept.Value
 	}
+	// Version 0.11.0 kept no later format, so tools may have written barnabas's own default into topics.
+	if impliedFormat(r, properties) == "" {
+		delete(values, formatKey)
+	}
 	maps.Copy(values, properties)
 	return values
 }

@@ -172,10 +172,6 @@ func (imp *importer) finishImport(ctx context.Context, in *inspection) (stats ka
 	if err != nil {
 		return stats, err
 	}
-	offer.Disks, err = imp.importedDiskSizes(in, offer.Logs)
-	if err != nil {
-		return stats, err
-	}
 	offer.Share, err = imp.shareCache().Read(ctx, in.cluster, in.plan.Node, imp.logDirs(), in.plan.CorruptSegments...)
 	if err != nil {
 		return stats, err

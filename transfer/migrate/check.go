@@ -119,12 +119,6 @@ func (ch *checker) checkLogs(ctx context.Context, in *inspection, r *CheckReport
 	r.forecastSpace(growthByDevice(surveys, measureWrites(ctx, r.Dirs), ch.cleanups(in)))
 	r.forecastRebuild(surveys, emptyDiskSpace)
 
-	sizes := diskSizes(surveyedSizes(surveys), ch.retentionLimits(in), r.LinksOldSegments, emptyDiskSpace)
-	// These are the retention.bytes that would hold fewer records in format v2. Each is scaled if the disks allow
-	// it.
-	limits := outgrownLimits(sizes)
-	r.Findings.warnOfScaledLimits(limits)
-	r.Findings.warnOfKeptLimits(limits)
 	r.warnOfCompaction(surveys, budget, ch.compactedTopics(in))
 	if len(surveys) == len(ch.disks) { // otherwise the cause has been reported
 		r.Expired = ch.previewRetention(ctx, dirs, in, &r.Findings)

@@ -42,10 +42,8 @@
 //     offsets. Kafka keeps them separate, and barnabas does so for some groups.
 //   - Survey: an estimate of the space and work that the import of one log directory needs (kafkalog.Survey).
 //   - Linked segment: one of Kafka's segments that the import hard-links instead of converting it into a copy.
-//   - Ratio: how much larger a topic's records are in message format v2 than in Kafka's format
-//     (conversion.Ratio).
-//   - Scaled limit: the size that a topic's ratio makes of its retention.bytes, because conversion enlarges
-//     small messages (size_limits.go). Versions up to 0.10.0 wrote it into the setting (published_limits.go).
+//   - Scaled limit: the higher retention.bytes that versions up to 0.10.0 gave a topic, because conversion enlarges
+//     small messages. It is replaced by Kafka's value and the ratio of the two (published_limits.go).
 //   - Exchange: how brokers agree while Raft is not running. Each submits its state (an offer) over the
 //     cluster port, and the coordinator, which has the lowest broker ID, makes the decision (exchange.go).
 //   - Formed: the brokers have agreed on the first metadata, so barnabas may have accepted writes.

@@ -30,8 +30,7 @@ type adoptionOffer struct {
 	Logs       []kafkalog.Summary
 	Properties map[string]string
 	File       map[string]string // Origin.FileValues; nil up to release 0.9.0
-	Disks      []diskSize
-	Node       state.Broker // set at the first start
+	Node       state.Broker      // set at the first start
 }
 
 // adoption is the initial state of the new cluster.
@@ -222,7 +221,6 @@ func (n *Node) decide(_ context.Context, offerOf func(id.BrokerID) (*adoptionOff
 	a := &adoption{}
 	brokers := n.exchange.participants()
 	fingerprints := map[id.BrokerID]string{}
-	var disks []diskSize
 	for i, b := range brokers {
 		offer, err := offerOf(b)
 		if err != nil {
@@ -235,7 +233,6 @@ func (n *Node) decide(_ context.Context, offerOf func(id.BrokerID) (*adoptionOff
 		if i == 0 {
 			in.Properties = offer.Properties
 		}
-		disks = append(disks, offer.Disks...)
 		fingerprints[b] = offer.Cluster.Fingerprint()
 		in.Logs[b] = offer.Logs
 		in.Shares = append(in.Shares, offer.Share)
@@ -247,10 +244,6 @@ func (n *Node) decide(_ context.Context, offerOf func(id.BrokerID) (*adoptionOff
 		a.Members = append(a.Members, raftmeta.Member{Server: server, Voter: i == 0 || amongThreeVoters})
 	}
 	a.Zxid = in.Cluster.Zxid
-	// These are the retention.bytes that would hold fewer records in format v2. Their topics get a ratio if the
-	// disks have the space for it.
-	limits := outgrownLimits(disks)
-	in.Ratios = ratios(limits)
 	// Each broker has selected its logs by its own copy, so all copies must agree on topics and leaders.
 	newest := in.Cluster.Fingerprint()
 	outdated := slices.DeleteFunc(brokers, func(b id.BrokerID) bool { return fingerprints[b] == newest })
@@ -262,7 +255,6 @@ func (n *Node) decide(_ context.Context, offerOf func(id.BrokerID) (*adoptionOff
 	result, err := kafkameta.Build(in)
 	if err == nil {
 		a.Findings = result.Findings
-		a.Findings.warnOfKeptLimits(limits)
 		err = a.Findings.Err()
 	}
 	if err != nil {

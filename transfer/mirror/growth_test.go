@@ -55,9 +55,15 @@ func TestOnlyGrownTopicsWithASizeLimitAreWarnedOf(t *testing.T) {
 	})
 }
 
+// otherDefaults takes no topic setting for the local default.
+type otherDefaults struct{ Local }
+
+func (otherDefaults) TopicSetting(_, value string) (string, bool, error) { return value, false, nil }
+
 func TestCopyHasTheOldMessageFormatOfItsSource(t *testing.T) {
 	const key = "message.format.version"
 	withMirror(t, "format", func(f *fixture) {
+		f.Local = otherDefaults{}
 		source := f.startSource()
 		for _, c := range []struct{ format, want string }{{"0.8.2", "0.8.2"}, {"0.10.2-IV0", "0.10.2-IV0"}, {"1.1-IV0", ""}} {
 			describeWith(source, 0, kmsg.DescribeConfigsResponseResourceConfig{Name: key, Value: &c.format, Source: kmsg.ConfigSourceStaticBrokerConfig})
