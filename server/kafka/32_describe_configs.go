@@ -107,8 +107,7 @@ func (h *configHandlers) describeTopic(
 					h.topicSynonyms(v, def, entries, len(first.Replicas))))
 		}
 	}
-	// A mirror's copy may be at a lower feature level, or have records whose growth is not recorded yet.
-	if v.Level() < state.NewGrowthLevel || kafkaext.IsReader(c.clientID) {
+	if seesRatio(c.clientID, v.Level()) {
 		out = withRatio(out, t.Ratio, c.clientID, req)
 	}
 	if c.clientID == display.CLIClient || kafkaext.IsReader(c.clientID) {
@@ -150,6 +149,12 @@ func summarizeLongThrottles(entries []kmsg.DescribeConfigsResponseResourceConfig
 
 // scaledLimitSetting is the read-only entry with which the command line shows a scaled retention.bytes.
 const scaledLimitSetting = "barnabas.retention.bytes.scaled"
+
+// seesRatio reports whether a topic's ratio matters to a client at a feature level. It always does to a mirror,
+// whose copy may be at a lower level, or have records whose growth is not recorded yet.
+func seesRatio(clientID string, level uint32) bool {
+	return level < state.NewGrowthLevel || kafkaext.IsReader(clientID)
+}
 
 // withRatio adds a topic's ratio to its entries, for barnabas's own clients. Others get Kafka's entries only,
 // because they may write all of them back. The ratio says how much the topic's records grew in their conversion to

@@ -8,6 +8,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/conversion"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 func TestOnlyOwnClientsSeeAScaledLimit(t *testing.T) {
@@ -44,6 +45,22 @@ func TestOnlyOwnClientsSeeAScaledLimit(t *testing.T) {
 		}
 		if len(withRatio(nil, c.ratio, c.client, req)) > 0 {
 			t.Errorf("%+v: a request for other settings gets the limit", c)
+		}
+	}
+}
+
+func TestOnlyMirrorsSeeARatioThatScalesNothing(t *testing.T) {
+	for _, c := range []struct {
+		client string
+		level  uint32
+		want   bool
+	}{
+		{display.CLIClient, state.NewGrowthLevel - 1, true},
+		{display.CLIClient, state.NewGrowthLevel, false},
+		{kafkaext.ClientPrefix + "dr", state.NewGrowthLevel, true},
+	} {
+		if got := seesRatio(c.client, c.level); got != c.want {
+			t.Errorf("%+v: got %v", c, got)
 		}
 	}
 }
