@@ -23,6 +23,9 @@ const levelsHelp = `Level 11 is the lowest at which this version serves clients.
 Level 12 enables a ratio that scales a migrated topic's retention.bytes by the growth of its records, also in mirrors and
   restored topics. A topic whose limit a migration with 0.9.0 or 0.10.0 has raised gets Kafka's value back.
 Level 13 enables a read lease, in which one leadership check serves OffsetFetch for 20 ms.
+  retention.bytes counts new records at their size in an old message.format.version, in place of the ratio.
+  Kafka commits no longer move what non-members read in offset znodes. If Kafka clients must authenticate and no broker
+  advertises plaintext to other hosts, groups get separate sides: --dry-run lists them.
   A migration that begins at it also imports the empty group ID.`
 
 func (a *app) clusterLevel() *cobra.Command {

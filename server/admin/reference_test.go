@@ -35,6 +35,8 @@ A local request comes from a program on the node's host, without a proxy.
 | alter | local requests | authenticated local requests | Alter on the cluster; anonymous requests must be local |
 | local | local requests | local requests | local requests |
 
+Where Kafka clients must authenticate, an anonymous request from another host also [learns no name that an ACL hides](../guide/security.md#the-admin-port).
+
 ## Endpoints
 
 | Route | Access | Description |
@@ -46,7 +48,7 @@ const apiPages = `
 
 These routes serve HTML and downloads with the permissions of the user. ~barnabas.console=false~ disables them, ~/v1/checkup~ and the three routes that list clients and unused topics.
 The forms under ~/change/~ also accept POST, subject to ~barnabas.console.changes~.
-On a secured or migrated cluster, [anonymous requests must come from the node's host](../guide/security.md#the-web-console).
+By default, [anonymous requests must come from the node's host](../guide/security.md#the-web-console).
 
 `
 
