@@ -179,6 +179,8 @@ func (s *State) applyBody(c *statepb.Command, session int64) *statepb.Result {
 		return s.mirrorsOwner.setMirrorCheckpoint(b.SetMirrorCheckpoint)
 	case *statepb.Command_TrackMirrorAcls:
 		return s.mirrorsOwner.trackMirrorACLs(b.TrackMirrorAcls)
+	case *statepb.Command_UpdateWatchedTopics:
+		return s.mirrorsOwner.updateWatchedTopics(b.UpdateWatchedTopics)
 
 	case *statepb.Command_SetBackupState:
 		return s.backupOwner.setBackupState(b.SetBackupState)

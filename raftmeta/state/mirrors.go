@@ -45,3 +45,6 @@ type mirrorsOwner struct {
 
 // PromotedSettingsLevel lets PromoteTopics change the settings of its topics.
 const PromotedSettingsLevel = release011Level
+
+// CutoverLevel lets a mirror forward writes and watch the originals of promoted topics, and records lifted limits.
+const CutoverLevel = release012Level

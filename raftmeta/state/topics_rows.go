@@ -18,6 +18,10 @@ type Topic struct {
 	Mirror     string     // the mirror that fills the topic; "": the topic is writable
 	SourceID   id.TopicID // of a mirrored topic, its id at the source; zero if the source has none
 	MirroredAt id.ZXID    // when it became mirrored
+	// LiftedLimits names the retention settings that its promotion set to -1.
+	LiftedLimits []string
+	// OwnProducers has the IDs of this cluster's producers whose writes were forwarded before its promotion.
+	OwnProducers ProducerRange
 
 	// Ratio scales retention.bytes below NewGrowthLevel (topics_ratio.go).
 	Ratio conversion.Ratio
