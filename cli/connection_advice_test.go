@@ -76,6 +76,7 @@ func TestCommandsWithoutACluster(t *testing.T) {
 		"mirror verify":       {"m"},
 		"mirror pause":        {"m"},
 		"mirror resume":       {"m"},
+		"mirror move-group":   {"m", "--group", "g"},
 		"mirror promote":      {"m"},
 		"mirror failover":     {"m"},
 		"mirror delete":       {"m"},

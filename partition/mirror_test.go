@@ -3,7 +3,6 @@ package partition
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -217,29 +216,6 @@ func TestRetentionOfAMirrorIsSuspendedUntilItsPromotion(t *testing.T) {
 		all := f.leader("t", 0).m.PreviewRetention()
 		return len(all) == 1 && all[0].To == 1
 	})
-}
-
-func TestPreviewOfAPromotionNamesTheLimitThatWouldDelete(t *testing.T) {
-	f := newMirrorFixture(t, 0)
-	f.put(0, 1, batchAt(t, time.Now().Add(-time.Hour), 1))
-	f.begin()
-	m := f.leader("t", 0).m
-	eventually(t, "the mirrored record", func() bool { return len(f.leader("t", 0).fetch("t", 0, 0).Records) > 0 })
-	for _, c := range []struct {
-		ms, bytes      string
-		byTime, bySize bool
-	}{{"86400000", "1000000", false, false}, {"1000", "1000000", true, false}, {"86400000", "0", false, true}} {
-		f.setConfig("t", "retention.ms", c.ms)
-		f.setConfig("t", "retention.bytes", c.bytes)
-		want := PromotionPreview{Topic: "t", ByTime: c.byTime, BySize: c.bySize}
-		eventually(t, fmt.Sprintf("the preview %+v", want), func() bool {
-			all := m.PreviewPromotion(t.Context(), "m")
-			return len(all) == 1 && all[0] == want
-		})
-	}
-	if all := m.PreviewPromotion(t.Context(), "other"); len(all) > 0 {
-		t.Errorf("another mirror has the partitions %+v", all)
-	}
 }
 
 func TestMirrorStopsWhenRetentionOvertakesIt(t *testing.T) {

@@ -249,6 +249,13 @@ groups:
           summary: "Mirror {{ $labels.mirror }} is not copying everything."
           description: "barnabas mirror describe shows the reason and the remedy."
 
+      - alert: BarnabasMirrorLateWrites
+        expr: sum by (job, mirror, topic) (barnabas_mirror_late_records) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Topic {{ $labels.topic }} was written at the source of mirror {{ $labels.mirror }} after its promotion."
+          description: "Those records are missing here. barnabas mirror describe shows their offsets and the remedy."
+
       - alert: BarnabasBackupOverdue
         expr: min by (job) (barnabas_backup_age_seconds) > 3 * max by (job) (barnabas_backup_interval_seconds)
         labels: {severity: warning}

@@ -90,12 +90,13 @@ A request lasts at most 3 minutes, and can be repeated after status 503. An inva
 | Action | Does | Takes |
 |---|---|---|
 | ~create~ | Starts a mirror | ~settings~ with at least ~from~; ~credentials~ |
-| ~alter~ | Changes the given settings, and keeps the others | ~settings~, ~credentials~. If credentials are stored, ~from~ needs them again |
+| ~alter~ | Changes the given settings, and keeps the others | ~settings~, ~credentials~, ~forgetLateWrites~. If credentials are stored, ~from~ needs them again |
 | ~pause~ | Stops copying | Nothing |
 | ~resume~ | Continues copying | ~resync~, and with it ~topics~ |
+| ~move-group~ | Makes one attempt to move the offsets of a stopped group. It has succeeded unless ~waiting~ lists obstacles | ~group~ (required) |
 | ~promote~ | Makes one attempt to make the copies writable in a planned switch. It has succeeded unless ~waiting~ lists obstacles | ~quietMs~ (required), ~topics~ |
 | ~failover~ | Makes the copies writable without the source | ~topics~, ~asIs~ |
-| ~delete~ | Deletes the mirror and its credentials, but no topic | Nothing |
+| ~delete~ | Deletes the mirror and its credentials, but no topic | ~forgetLateWrites~ |
 
 *Patterns* are regular expressions that match whole names, separated by commas in one string.
 `},
@@ -107,6 +108,8 @@ A request lasts at most 3 minutes, and can be repeated after status 503. An inva
 | ~resync~ | boolean | Realign stopped partitions with the source |
 | ~quietMs~ | integer | How long the source must be unchanged, from 1 to 60000. Choose more than the consumers' commit interval |
 | ~asIs~ | boolean | Keep everything that was copied, instead of returning to the checkpoint |
+| ~group~ | string | The group to move |
+| ~forgetLateWrites~ | boolean | Dismiss the records that have reached the source since a promotion |
 | ~dryRun~ | boolean | Report what would happen, and change nothing |
 `},
 	{object: mirrorapi.Settings{}, text: `
@@ -137,10 +140,11 @@ The responses of all mirror routes consist of these objects. A field that is emp
 		"~waiting~ and ~warnings~ are lists of texts. A failover returns the ~checkpoint~ to which it went back, and the ranges that it has ~setAside~ |\n"},
 	{object: mirrorapi.Mirror{}, text: `| Mirror | ~name~, ~settings~, and the ID of the ~sourceCluster~. ~state~ is ~"mirroring"~, ~"paused"~, ~"degraded"~ or ~"promoted"~. ` +
 		"~topics~ and ~groups~ are counts, and ~promoted~ names the topics that have become writable. ~lagRecords~ and ~lagSeconds~ give the lag, and ~syncSeconds~ the time since offsets were copied. " +
-		"~checkpoint~ is where a failover would return to. ~problems~ and ~notes~ are lists of texts. ~partitions~ and ~setAside~ list the objects below |\n"},
+		"~checkpoint~ is where a failover would return to. ~problems~ and ~notes~ are lists of texts. ~partitions~, ~setAside~ and ~lateWrites~ list the objects below |\n"},
 	{object: mirrorapi.Partition{}, omitted: []string{"start", "compactedTo", "transactional", "unverified", "retaining", "rolledBack", "growth", "sizeLimit"},
 		text: "| Partition | ~topic~, ~partition~, its [~state~](../guide/mirroring.md#faults) and, if it has stopped, the ~reason~. ~end~ and ~sourceEnd~ are the end offsets of the copy and the source, and ~lagRecords~ their difference. " +
 			"~lagSeconds~ is the time since the copy last had everything, and ~contactSeconds~ the time since the source last responded. ~openTransactions~ is a count. Other fields are internal |\n"},
+	{object: mirrorapi.LateWrites{}, text: "| Late writes | ~topic~ and ~partition~. The source's offsets from ~from~ to before ~to~ were written after the promotion |\n"},
 	{object: mirrorapi.Checkpoint{}, text: "| Checkpoint | Its ~time~. ~exact~ is true if offsets and partitions include the same transactions; otherwise offsets may be earlier |\n"},
 	{object: mirrorapi.SetAside{}, text: "| Range that was set aside | ~topic~, ~partition~ and the number of ~records~, whose offsets begin at ~from~ and end before ~to~. " +
 		"~broker~, ~file~ and ~time~ say where and when they were saved |\n"},

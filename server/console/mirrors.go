@@ -92,7 +92,7 @@ func showMirror(v *visit) (string, any, error) {
 			})}, nil
 }
 
-// mirrorTroubles lists the mirrors that would lose data in a failover.
+// mirrorTroubles lists the mirrors that would lose data in a failover, or have found late writes.
 func mirrorTroubles(v *visit) (found []adminapi.Finding) {
 	mirrors, err := describeMirrors(v, "")
 	if err != nil {
@@ -101,7 +101,7 @@ func mirrorTroubles(v *visit) (found []adminapi.Finding) {
 	for _, m := range mirrors {
 		problems := m.Problems
 		if m.State == mirrorapi.Paused {
-			problems = []string{"Paused, so the copy is falling behind. Run " + shell.Barnabas("mirror resume", m.Name).Code()}
+			problems = append([]string{"Paused, so the copy is falling behind. Run " + shell.Barnabas("mirror resume", m.Name).Code()}, problems...)
 		} else if len(problems) == 0 && m.LagSeconds > mirrorLagWarning {
 			problems = []string{"The copy is " + mirrorapi.Seconds(m.LagSeconds) + " behind. Check the rate limit and the network"}
 		}

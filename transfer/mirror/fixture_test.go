@@ -45,7 +45,6 @@ type fixture struct {
 	metadata *state.Rehearsal
 	network  memoryNetwork
 	progress mirrorapi.Partition // what the local leader reports
-	expiry   *mirrorapi.Expiry   // and its preview of a promotion; nil if it does not respond
 	warnings []string            // of the last request
 
 	// The source's log end, and its response about group g.
@@ -73,13 +72,6 @@ func withMirror(t *testing.T, name string, test func(*fixture), first ...*pb.Com
 				View: f.metadata.View, Local: defaultSettings{}, Network: &f.network, Log: slog.New(slog.DiscardHandler),
 				Propose:  func(_ context.Context, c *pb.Command) (*pb.Result, error) { return f.metadata.Do(0, c), nil },
 				Progress: func(context.Context, string) []mirrorapi.Partition { return []mirrorapi.Partition{f.progress} },
-			}
-			f.expiry = &mirrorapi.Expiry{}
-			f.PreviewPromotion = func(context.Context, string) map[id.TopicPartition]mirrorapi.Expiry {
-				if f.expiry == nil {
-					return nil
-				}
-				return map[id.TopicPartition]mirrorapi.Expiry{{Topic: "t"}: *f.expiry}
 			}
 			m := state.Mirror{Name: "m", MirrorSettings: state.MirrorSettings{Servers: []string{"127.0.0.1:9092"}, Topics: ".*", Groups: ".*"}}
 			f.do(m.Put())

@@ -74,22 +74,18 @@ func (f *fixture) sync() {
 
 func TestUnknownRetentionDeletesNothingAtAPromotion(t *testing.T) {
 	const both = "retention.ms retention.bytes"
-	byTime, bySize := &mirrorapi.Expiry{ByTime: true}, &mirrorapi.Expiry{BySize: true}
 	for name, c := range map[string]struct {
-		expiry                      *mirrorapi.Expiry
 		limits, own                 string
 		describes, dryRun, oldLevel bool
 		lifted                      string
 	}{
-		"too old":             {expiry: byTime, limits: both, lifted: "retention.ms"},
-		"too large":           {expiry: bySize, limits: both, lifted: "retention.bytes"},
-		"below the level":     {expiry: byTime, limits: both, oldLevel: true, lifted: "retention.ms"},
-		"dry run":             {expiry: byTime, limits: both, dryRun: true, lifted: "retention.ms"},
-		"no preview of time":  {limits: "retention.ms", lifted: "retention.ms"},
-		"no preview of size":  {limits: "retention.bytes", lifted: "retention.bytes"},
-		"nothing expires":     {expiry: &mirrorapi.Expiry{}, limits: both},
-		"a limit of its own":  {expiry: byTime, limits: both, own: "retention.ms"},
-		"the source's limits": {expiry: byTime, limits: both, describes: true},
+		"time":                {limits: "retention.ms", lifted: "retention.ms"},
+		"size":                {limits: "retention.bytes", lifted: "retention.bytes"},
+		"below the level":     {limits: "retention.ms", oldLevel: true, lifted: "retention.ms"},
+		"dry run":             {limits: "retention.ms", dryRun: true, lifted: "retention.ms"},
+		"no default limit":    {},
+		"a limit of its own":  {limits: "retention.ms", own: "retention.ms"},
+		"the source's limits": {limits: both, describes: true},
 	} {
 		for _, action := range []mirrorapi.Action{mirrorapi.Promote, mirrorapi.Failover} {
 			withMirror(t, fmt.Sprint(name, " ", action), func(f *fixture) {
@@ -97,7 +93,6 @@ func TestUnknownRetentionDeletesNothingAtAPromotion(t *testing.T) {
 					f.atLevel(state.PromotedSettingsLevel - 1)
 				}
 				f.Local = limitedDefaults{names: c.limits}
-				f.expiry = c.expiry
 				options := []kfake.Opt{withoutDescribeConfigs()}
 				if c.describes {
 					options = nil

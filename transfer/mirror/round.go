@@ -64,8 +64,8 @@ func (l *link) begin(ctx context.Context, cfg *Config, m *state.Mirror) (r *roun
 	r.describesDefaults = l.client.MaxVersion(kmsg.DescribeConfigs) >= 0
 	if !r.describesDefaults {
 		r.notes.add("retention",
-			"Kafka before 0.11 does not expose its broker defaults; after a promotion this cluster's log.retention and log.cleanup.policy apply, "+
-				"except for a limit that would delete records at once")
+			"Kafka before 0.11 does not expose its broker defaults; after a promotion this cluster's log.cleanup.policy applies, "+
+				"and topics without a retention limit of their own get none")
 		if m.ZooKeeper == "" {
 			r.notes.add("ZooKeeper", "topic settings and the offsets of ZooKeeper-based consumers are not copied without --from-zookeeper")
 		}

@@ -26,6 +26,21 @@ func (c *Cluster) ReadZooKeeper(ctx context.Context, wants func(path string) boo
 func (c *Client) readZooKeeper(ctx context.Context, wants func(path string) bool) (*kafkameta.Cluster, error) {
 	c.zooKeeperMu.Lock()
 	defer c.zooKeeperMu.Unlock()
+	tree, err := c.readTreeLocked(ctx, wants)
+	if err != nil {
+		return nil, err
+	}
+	if len(tree.Unreadable) > 0 {
+		return nil, fmt.Errorf("the znode %s is not readable without authentication", tree.Unreadable[0])
+	}
+	if _, ok := tree.Nodes["/brokers/topics"]; !ok {
+		return nil, errors.New("no Kafka cluster is there: use the value of the source's zookeeper.connect, with its chroot")
+	}
+	return kafkameta.Parse(tree, "")
+}
+
+// readTreeLocked connects if necessary. zooKeeperMu is held.
+func (c *Client) readTreeLocked(ctx context.Context, wants func(path string) bool) (*zkclient.Tree, error) {
 	if c.zooKeeper == nil {
 		list, chroot, _ := strings.Cut(c.mirror.ZooKeeper, "/")
 		addrs, err := ParseAddresses(list)
@@ -37,19 +52,9 @@ func (c *Client) readZooKeeper(ctx context.Context, wants func(path string) bool
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second) // leaves time for the offsets in Kafka
 	defer cancel()
 	// The additional znodes show that a Kafka cluster is there, and which one.
-	tree, err := c.zooKeeper.PartialTree(ctx, func(path string) bool {
+	return c.zooKeeper.PartialTree(ctx, func(path string) bool {
 		return path == "/brokers" || path == "/brokers/topics" || related(path, "/cluster/id") || wants(path)
 	})
-	if err != nil {
-		return nil, err
-	}
-	if len(tree.Unreadable) > 0 {
-		return nil, fmt.Errorf("the znode %s is not readable without authentication", tree.Unreadable[0])
-	}
-	if _, ok := tree.Nodes["/brokers/topics"]; !ok {
-		return nil, errors.New("no Kafka cluster is there: use the value of the source's zookeeper.connect, with its chroot")
-	}
-	return kafkameta.Parse(tree, "")
 }
 
 // related reports whether path is root, one of its ancestors or one of its descendants.

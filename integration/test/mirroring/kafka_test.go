@@ -53,7 +53,7 @@ func fromKafkaWithZooKeeper(t *testing.T, release reference.Release, opts ...kgo
 	kafka.StartKafka(kafka.Brokers...)
 	from := connect(t, kafka.Bootstrap()[0], opts...)
 	if release.AtLeast("1.1.1") {
-		joinBothSides(from, kafka.ZooKeeperAddrs()[0])
+		from.leaveGroups = joinBothSides(from, kafka.ZooKeeperAddrs()[0])
 	}
 	to := moveFrom(from, release, fmt.Sprintf("--acls=%t --from-zookeeper %s", acls, kafka.Connect()))
 	if out, err := barnabas(t, "zk", "get", "/consumers/legacy/offsets/orders/0", "-z", to.ZooKeeper()); strings.TrimSpace(out) != "3" {
@@ -75,12 +75,13 @@ func fromKafkaWithZooKeeper(t *testing.T, release reference.Release, opts ...kgo
 }
 
 // joinBothSides gives the group "members" a consumer of each kind, neither of which commits.
-func joinBothSides(from *site, zooKeeper string) {
+func joinBothSides(from *site, zooKeeper string) (leave []func()) {
 	registration := []byte(`{"version":1,"subscription":{"orders":1},"pattern":"static"}`)
-	_, err := fixture.DialZK(from.t, zooKeeper).Create("/kafka/consumers/members/ids/members_a", registration, zk.FlagEphemeral, zk.WorldACL(zk.PermAll))
+	session := fixture.DialZK(from.t, zooKeeper)
+	_, err := session.Create("/kafka/consumers/members/ids/members_a", registration, zk.FlagEphemeral, zk.WorldACL(zk.PermAll))
 	must(from.t, err)
 	assigned := make(chan struct{}, 1)
-	from.newClient(kgo.ConsumerGroup("members"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit(),
+	consumer := from.newClient(kgo.ConsumerGroup("members"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit(),
 		kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) {
 			select {
 			case assigned <- struct{}{}:
@@ -92,6 +93,7 @@ func joinBothSides(from *site, zooKeeper string) {
 	case <-from.ctx().Done():
 		from.t.Fatal("the consumer got no assignment")
 	}
+	return []func(){consumer.Close, session.Close}
 }
 
 // moveFrom mirrors the topic orders into a new cluster and promotes it. The source has at least the features of release.
@@ -132,6 +134,10 @@ func moveFrom(from *site, release reference.Release, flags string) *site {
 	from.commit("billing", "orders", 55)
 	to.run("mirror verify m")
 	to.await("mirror describe m", `Checkpoint: .*at least once`)
+	for _, leave := range from.leaveGroups {
+		to.fails("mirror promote m --quiet-period 100ms --timeout 1ms", "group members: still has members")
+		leave()
+	}
 	to.run("mirror promote m --quiet-period 100ms --timeout 1m")
 	to.awaitOffset("billing", "orders", 55)
 	sameRecords(from, to, "orders", 60)

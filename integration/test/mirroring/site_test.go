@@ -33,6 +33,8 @@ type site struct {
 	opts   []kgo.Opt
 	client *kgo.Client
 	admin  *kadm.Client
+
+	leaveGroups []func() // each stops a consumer that prevents a promotion
 }
 
 func connect(t *testing.T, addr string, opts ...kgo.Opt) *site {

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/barnabas-mq/barnabas/transfer/mirror"
 )
 
 var (
@@ -22,11 +24,14 @@ var (
 	mirrorProblems = prometheus.NewDesc("barnabas_mirror_sync_problems",
 		"Problems in the controller's latest attempt to copy topics, settings, ACLs and offsets.",
 		[]string{"mirror"}, nil)
+	mirrorLateRecords = prometheus.NewDesc("barnabas_mirror_late_records",
+		"Offsets written at the source after the topic's promotion, and not yet dismissed. Only the controller reports it.",
+		[]string{"mirror", "topic"}, nil)
 )
 
 // Describe implements prometheus.Collector.
 func (*Router) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{mirrorLagRecords, mirrorLagSeconds, mirrorStopped, mirrorSyncAge, mirrorProblems} {
+	for _, d := range []*prometheus.Desc{mirrorLagRecords, mirrorLagSeconds, mirrorStopped, mirrorSyncAge, mirrorProblems, mirrorLateRecords} {
 		ch <- d
 	}
 }
@@ -55,8 +60,14 @@ func (mr *Router) Collect(ch chan<- prometheus.Metric) {
 		}
 	}
 	s := mr.service.Load()
+	if s == nil {
+		return
+	}
 	for _, m := range mr.Raft.View().Mirrors() {
-		if s != nil && !m.Finished {
+		for topic, records := range mirror.LateRecords(m) {
+			ch <- prometheus.MustNewConstMetric(mirrorLateRecords, prometheus.GaugeValue, float64(records), m.Name, topic)
+		}
+		if !m.Finished {
 			status := s.SyncStatus(m.Name)
 			ch <- prometheus.MustNewConstMetric(mirrorSyncAge, prometheus.GaugeValue,
 				time.Since(cmp.Or(status.Synced, status.Started)).Seconds(), m.Name)
