@@ -10,6 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/clock"
 	"github.com/barnabas-mq/barnabas/internal/base/clock/date"
 	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/base/memory"
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 	"github.com/barnabas-mq/barnabas/internal/cluster/activity"
 	"github.com/barnabas-mq/barnabas/internal/cluster/lease"
@@ -98,6 +99,8 @@ type Config struct {
 	ProducerExpiry time.Duration
 	// MaxProducerBytes is max.producer.state.bytes, the limit for the producer state of all replicas. 0: none.
 	MaxProducerBytes int
+	// ForwardBytes is the memory for the writes that mirrors forward. Default: the largest size of that pool.
+	ForwardBytes int
 	// RetryFailed is the delay before a failed replica is reopened, and how long a full disk must
 	// have free space before it accepts writes again. Default 10 s.
 	RetryFailed time.Duration
@@ -126,6 +129,7 @@ func (c Config) withDefaults() Config {
 	def(&c.ReplicaFetchBytes, 1<<20)
 	def(&c.ReplicaReplyBytes, 10<<20)
 	def(&c.FetchBytes, 55<<20)
+	def(&c.ForwardBytes, int(memory.Limit(0).Size(memory.ForwardedWrites)))
 	def(&c.Workers, 16)
 	def(&c.OpenFiles, 1000)
 	dur(&c.ReplicaLagMax, 10*time.Second)

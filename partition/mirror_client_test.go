@@ -36,4 +36,10 @@ func (s plainSource) Metadata(ctx context.Context, _ []string) (*kmsg.MetadataRe
 
 func (s plainSource) Broker(node int32) kmsg.Requestor { return s.client.Broker(int(node)) }
 
+func (plainSource) MaxVersion(key kmsg.Key) int16 { return key.Request().MaxVersion() }
+
+func (s plainSource) Clone(ctx context.Context) (MirrorSource, error) {
+	return plainSources{}.Dial(ctx, &state.Mirror{MirrorSettings: state.MirrorSettings{Servers: s.servers}})
+}
+
 func (s plainSource) Close() { s.client.Close() }

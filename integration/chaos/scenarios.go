@@ -44,6 +44,8 @@ var scenarioTests = map[string][]string{
 
 	"backup": {"integration/test/backup/TestAllDisksLost", "integration/test/backup/TestPointsAreConsistentUnderKills"},
 	"mirror": {"integration/test/mirroring/TestDisasterRecovery"},
+
+	"cutover": {"integration/test/mirroring/TestCutoverUnderFaults"},
 }
 
 func scenarioNames() []string {

@@ -202,7 +202,7 @@ func TestForgettingEarlierEpochsKeepsWhatIsStillNeeded(t *testing.T) {
 	f.endTransaction(4, true)
 	_, err := f.AppendAsLeader(idempotentBatch(t, 2, 0, 1, 1), 1, now)
 	must(t, err)
-	f.ForgetProducersBefore(1)
+	f.ForgetProducersBefore(1, func(int64) bool { return false })
 	// Producer 2 has a later batch, 3 has an open transaction, and 4 never had a batch.
 	wantPrinted(t, "producers", producerIDs(f.Log), "[2 3 4]")
 }
@@ -210,7 +210,7 @@ func TestForgettingEarlierEpochsKeepsWhatIsStillNeeded(t *testing.T) {
 func TestForgottenProducersStayForgottenAfterClose(t *testing.T) {
 	const others = 100
 	for name, forget := range map[string]func(*Log){
-		"of an earlier epoch": func(l *Log) { l.ForgetProducersBefore(1) },
+		"of an earlier epoch": func(l *Log) { l.ForgetProducersBefore(1, func(int64) bool { return false }) },
 		"trimmed":             func(l *Log) { l.TrimProducers(others, now) },
 	} {
 		f := newFixture(t)

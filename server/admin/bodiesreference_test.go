@@ -93,7 +93,7 @@ A request lasts at most 3 minutes, and can be repeated after status 503. An inva
 | ~alter~ | Changes the given settings, and keeps the others | ~settings~, ~credentials~, ~forgetLateWrites~. If credentials are stored, ~from~ needs them again |
 | ~pause~ | Stops copying | Nothing |
 | ~resume~ | Continues copying | ~resync~, and with it ~topics~ |
-| ~move-group~ | Makes one attempt to move the offsets of a stopped group. It has succeeded unless ~waiting~ lists obstacles | ~group~ (required) |
+| ~move-group~ | Makes one attempt to move the offsets of a stopped group. It has succeeded unless ~waiting~ lists obstacles | ~group~ (required), ~back~ |
 | ~promote~ | Makes one attempt to make the copies writable in a planned switch. It has succeeded unless ~waiting~ lists obstacles | ~quietMs~ (required), ~topics~ |
 | ~failover~ | Makes the copies writable without the source | ~topics~, ~asIs~ |
 | ~delete~ | Deletes the mirror and its credentials, but no topic | ~forgetLateWrites~ |
@@ -109,6 +109,7 @@ A request lasts at most 3 minutes, and can be repeated after status 503. An inva
 | ~quietMs~ | integer | How long the source must be unchanged, from 1 to 60000. Choose more than the consumers' commit interval |
 | ~asIs~ | boolean | Keep everything that was copied, instead of returning to the checkpoint |
 | ~group~ | string | The group to move |
+| ~back~ | boolean | Move it to the source instead. The mirror must forward |
 | ~forgetLateWrites~ | boolean | Dismiss the records that have reached the source since a promotion |
 | ~dryRun~ | boolean | Report what would happen, and change nothing |
 `},
@@ -123,6 +124,7 @@ A request lasts at most 3 minutes, and can be repeated after status 503. An inva
 | ~bytesPerSecond~ | integer | The rate limit of the whole mirror, or 0 for none |
 | ~replicationFactor~ | integer | The replication factor of new topics, or 0 for this cluster's default |
 | ~failback~ | boolean | Make local topics that were failed over to the source read-only, and copy only the difference |
+| ~forward~ | boolean | Accept producers before the promotion, and write their records to the source |
 `},
 	{object: clientauth.Bundle{}, text: `
 | Field of the credentials | Type | Meaning |
@@ -140,11 +142,13 @@ The responses of all mirror routes consist of these objects. A field that is emp
 		"~waiting~ and ~warnings~ are lists of texts. A failover returns the ~checkpoint~ to which it went back, and the ranges that it has ~setAside~ |\n"},
 	{object: mirrorapi.Mirror{}, text: `| Mirror | ~name~, ~settings~, and the ID of the ~sourceCluster~. ~state~ is ~"mirroring"~, ~"paused"~, ~"degraded"~ or ~"promoted"~. ` +
 		"~topics~ and ~groups~ are counts, and ~promoted~ names the topics that have become writable. ~lagRecords~ and ~lagSeconds~ give the lag, and ~syncSeconds~ the time since offsets were copied. " +
-		"~checkpoint~ is where a failover would return to. ~problems~ and ~notes~ are lists of texts. ~partitions~, ~setAside~ and ~lateWrites~ list the objects below |\n"},
-	{object: mirrorapi.Partition{}, omitted: []string{"start", "compactedTo", "transactional", "unverified", "retaining", "rolledBack", "growth", "sizeLimit"},
+		"~checkpoint~ is where a failover would return to. ~problems~ and ~notes~ are lists of texts. ~partitions~, ~setAside~, ~lateWrites~ and ~moves~ list the objects below |\n"},
+	{object: mirrorapi.Partition{}, omitted: []string{"start", "compactedTo", "transactional", "unverified", "retaining", "rolledBack", "growth", "sizeLimit", "forwarding"},
 		text: "| Partition | ~topic~, ~partition~, its [~state~](../guide/mirroring.md#faults) and, if it has stopped, the ~reason~. ~end~ and ~sourceEnd~ are the end offsets of the copy and the source, and ~lagRecords~ their difference. " +
 			"~lagSeconds~ is the time since the copy last had everything, and ~contactSeconds~ the time since the source last responded. ~openTransactions~ is a count. Other fields are internal |\n"},
 	{object: mirrorapi.LateWrites{}, text: "| Late writes | ~topic~ and ~partition~. The source's offsets from ~from~ to before ~to~ were written after the promotion |\n"},
+	{object: mirrorapi.Move{}, text: "| Move | A ~topic~ of a mirror that forwards. ~directSeconds~ and ~forwardedSeconds~ are the times since a producer wrote to the source itself, and through this cluster. " +
+		"~groupsAtSource~ and ~groupsHere~ name the groups with members on each side |\n"},
 	{object: mirrorapi.Checkpoint{}, text: "| Checkpoint | Its ~time~. ~exact~ is true if offsets and partitions include the same transactions; otherwise offsets may be earlier |\n"},
 	{object: mirrorapi.SetAside{}, text: "| Range that was set aside | ~topic~, ~partition~ and the number of ~records~, whose offsets begin at ~from~ and end before ~to~. " +
 		"~broker~, ~file~ and ~time~ say where and when they were saved |\n"},

@@ -1,12 +1,14 @@
 package console
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 
 	"github.com/barnabas-mq/barnabas/internal/base/shell"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/mirrorapi"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 )
 
@@ -57,6 +59,21 @@ type mirrorBody struct {
 	Status cell
 	Synced string
 	Table  *list[mirrorapi.Partition]
+	Moved  *list[mirrorapi.Move]
+}
+
+// listMovedClients shows, for a mirror that forwards, which clients have moved and which are left.
+func listMovedClients(v *visit, moves []mirrorapi.Move) *list[mirrorapi.Move] {
+	groups := func(names []string) cell { return text(cmp.Or(display.Abbreviate(names), "–")) }
+	return newList(v, "moves-", "Clients", moves, func(m *mirrorapi.Move) string { return m.Topic }, []column[mirrorapi.Move]{
+		{name: "Topic", render: func(m *mirrorapi.Move) cell { return linked(m.Topic, link("topics", m.Topic)) }},
+		{name: "Direct write", help: "When a producer last wrote to the source itself",
+			render: func(m *mirrorapi.Move) cell { return text(mirrorapi.Ago(m.DirectSeconds)) }},
+		{name: "Forwarded write", help: "When a producer last wrote through this cluster", class: "wide",
+			render: func(m *mirrorapi.Move) cell { return text(mirrorapi.Ago(m.ForwardedSeconds)) }},
+		{name: "Groups at the source", render: func(m *mirrorapi.Move) cell { return groups(m.GroupsAtSource) }},
+		{name: "Groups here", class: "wide", render: func(m *mirrorapi.Move) cell { return groups(m.GroupsHere) }},
+	})
 }
 
 func showMirror(v *visit) (string, any, error) {
@@ -89,7 +106,7 @@ func showMirror(v *visit) (string, any, error) {
 					class:  "n",
 					render: func(p *mirrorapi.Partition) cell { return text(mirrorapi.Seconds(p.LagSeconds)) },
 				},
-			})}, nil
+			}), listMovedClients(v, m.Moves)}, nil
 }
 
 // mirrorTroubles lists the mirrors that would lose data in a failover, or have found late writes.

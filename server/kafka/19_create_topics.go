@@ -114,7 +114,7 @@ func (h *topicHandlers) createTopic(
 			return f
 		}
 	}
-	plan, f := h.planTopic(h.deps.Views.View(), &w)
+	plan, f := h.planLocalTopic(h.deps.Views.View(), &w)
 	if f != nil {
 		return f
 	}

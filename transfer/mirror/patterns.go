@@ -10,29 +10,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// splitPatterns splits a list of regular expressions at the commas outside brackets.
-func splitPatterns(list string) (patterns []string) {
-	depth, start := 0, 0
-	for i := 0; i < len(list); i++ {
-		switch list[i] {
-		case '\\':
-			i++
-		case '(', '[', '{':
-			depth++
-		case ')', ']', '}':
-			depth--
-		case ',':
-			if depth == 0 {
-				patterns, start = append(patterns, strings.TrimSpace(list[start:i])), i+1
-			}
-		}
-	}
-	return slices.DeleteFunc(append(patterns, strings.TrimSpace(list[start:])), func(p string) bool { return p == "" })
-}
-
 // literalNames returns the names that patterns spell out, such as billing, app.v1 or both of a|b.
 func literalNames(list string) (names []string) {
-	for _, p := range splitPatterns(list) {
+	for _, p := range state.SplitPatterns(list) {
 		for name := range strings.SplitSeq(strings.Trim(p, "^$()"), "|") {
 			if name = strings.ReplaceAll(name, `\.`, "."); name != "" && !strings.ContainsAny(name, `\*+?()[]{}`) {
 				names = append(names, name)
@@ -42,30 +22,12 @@ func literalNames(list string) (names []string) {
 	return names
 }
 
-// compilePatterns returns an expression that matches the names that one of the patterns matches entirely. A group's
-// alias stands for its ID.
-func compilePatterns(list string) (*regexp.Regexp, error) {
-	patterns := splitPatterns(list)
-	if len(patterns) == 0 {
-		return regexp.Compile(`[^\s\S]`) // matches nothing, not even the empty group ID
-	}
-	for i, p := range patterns {
-		if groupID := state.GroupID(p); groupID != p {
-			patterns[i] = regexp.QuoteMeta(groupID)
-		} else if _, err := regexp.Compile(p); err != nil {
-			return nil, fmt.Errorf("%q is not a regular expression (write .* for any text): %w", p, err)
-		}
-	}
-	// With the flag s, a dot also matches a line break, which a group ID may contain.
-	return regexp.Compile("(?s)^(?:(?:" + strings.Join(patterns, ")|(?:") + "))$")
-}
-
 // filter selects topics or groups.
 type filter struct{ include, exclude *regexp.Regexp }
 
 func newFilter(include, exclude string) (f filter, err error) {
-	if f.include, err = compilePatterns(include); err == nil {
-		f.exclude, err = compilePatterns(exclude)
+	if f.include, err = state.CompilePatterns(include); err == nil {
+		f.exclude, err = state.CompilePatterns(exclude)
 	}
 	return f, err
 }
@@ -82,13 +44,13 @@ func selectTopics(v *state.View, m *state.Mirror, list string) ([]*state.Topic, 
 	if list == "" {
 		return topics, nil
 	}
-	all, err := compilePatterns(list)
+	all, err := state.CompilePatterns(list)
 	if err != nil {
 		return nil, err
 	}
 	names := append(topicNames(topics), m.Promoted...)
-	for _, p := range splitPatterns(list) {
-		if one, err := compilePatterns(p); err != nil || !slices.ContainsFunc(names, one.MatchString) {
+	for _, p := range state.SplitPatterns(list) {
+		if one, err := state.CompilePatterns(p); err != nil || !slices.ContainsFunc(names, one.MatchString) {
 			return nil, fmt.Errorf("%q matches no topic of mirror %s: see %s", p, m.Name, shell.Barnabas("mirror describe", m.Name).Code())
 		}
 	}

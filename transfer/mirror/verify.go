@@ -83,12 +83,12 @@ func (v *verification) selectTopics(m mirrorapi.Mirror, patterns string) (err er
 	if v.topics = slices.Sorted(maps.Keys(all)); len(all) == 0 {
 		return fmt.Errorf("mirror %s has no topics to compare: see %s", m.Name, shell.Barnabas("mirror describe", m.Name).Code())
 	}
-	only, err := compilePatterns(patterns)
+	only, err := state.CompilePatterns(patterns)
 	if err != nil || patterns == "" {
 		return err
 	}
-	for _, p := range splitPatterns(patterns) {
-		if one, err := compilePatterns(p); err != nil || !slices.ContainsFunc(v.topics, one.MatchString) {
+	for _, p := range state.SplitPatterns(patterns) {
+		if one, err := state.CompilePatterns(p); err != nil || !slices.ContainsFunc(v.topics, one.MatchString) {
 			return fmt.Errorf("%q matches no read-only topic of mirror %s: see %s", p, m.Name, shell.Barnabas("mirror describe", m.Name).Code())
 		}
 	}
@@ -161,7 +161,7 @@ func (v *verification) compareSettings(ctx context.Context, r *compare.Report, t
 // compareOffsets accepts any offset that the source has had since the verification began.
 func (v *verification) compareOffsets(ctx context.Context, r *compare.Report, topics []string) {
 	names := literalNames(v.scope.mirror.Groups)
-	if len(splitPatterns(v.scope.mirror.Groups)) == 0 {
+	if len(state.SplitPatterns(v.scope.mirror.Groups)) == 0 {
 		r.Note("group offsets are not compared, because the mirror copies none")
 		return
 	}

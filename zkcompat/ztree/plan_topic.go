@@ -70,6 +70,9 @@ func (v View) planTopic(w Write, p state.Path, topicID []byte) Plan {
 			w.Path, reassignPath)
 	}
 	if w.Op == OpCreate {
+		if why := v.s.WouldSplit(p.Topic); why != "" {
+			return refuse(statepb.Code_NO_AUTH, "%s: %s", w.Path, why)
+		}
 		// Old tools write /config/topics/<topic> before they create the topic. KeepConfig preserves that.
 		plan := command(&statepb.Command{Body: &statepb.Command_CreateTopic{CreateTopic: &statepb.CreateTopic{
 			Name: p.Topic, TopicId: topicID, Assignments: assignments, KeepConfig: true}}})

@@ -17,6 +17,9 @@ type Error struct {
 
 func (e *Error) Error() string { return e.msg }
 
+// FromSource returns the error of a forwarded write. Its code may be any of the source's.
+func FromSource(code int16, text string) error { return &Error{code, text} }
+
 // Package partition exports and documents these.
 var (
 	ErrOffsetOutOfRange             = &Error{1, "offset out of range"}

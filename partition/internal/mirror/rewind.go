@@ -112,9 +112,10 @@ func (s *sink) rewind(ctx context.Context, source *kafkaSource) error {
 	if keep == 0 {
 		s.gaps = gaps{}
 	}
+	s.pending = 0
 	s.mu.Unlock()
 	// This clears the fault. The zero point verifies nothing, so the next fetch compares the logs again.
-	s.succeed(point{}, 0, true)
+	s.succeed(point{}, true)
 	return s.reportRewind(ctx, snap)
 }
 

@@ -29,7 +29,7 @@ func (m memoryMetrics) Collect(ch chan<- prometheus.Metric) {
 	if limit := memory.Resolve(m.Config.MemoryLimit); limit > 0 {
 		ch <- prometheus.MustNewConstMetric(descMemoryLimit, prometheus.GaugeValue, float64(limit))
 	}
-	pools := append(m.Ports.ActiveZooKeeper().MemoryUsage(), log.MemoryUsage(), log.WriteCacheUsage())
+	pools := append(m.Ports.ActiveZooKeeper().MemoryUsage(), log.MemoryUsage(), log.WriteCacheUsage(), m.Parts.ForwardMemoryUsage())
 	if kafka := m.Ports.Kafka(); kafka != nil {
 		pools = append(pools, kafka.MemoryUsage()...)
 	}

@@ -1,0 +1,38 @@
+package kafka
+
+import (
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/barnabas-mq/barnabas/internal/base/shell"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// routeProduce reports whether the writes to a topic go to the source of its mirror, or returns why it takes none.
+func routeProduce(v *state.View, topic string, transactional bool) (forward bool, refusal *fault) {
+	if refusal = readOnly(v, topic); refusal == nil {
+		return false, nil
+	}
+	t, exists := v.Topic(topic)
+	switch {
+	case !exists || !v.Forwards(t):
+		return false, refusal
+	case transactional:
+		return false, faultOf(kerr.InvalidTopicException, fmt.Sprintf("mirror %s cannot forward transactions on topic %s: use the source cluster, or run %s",
+			t.Mirror, topic, shell.Barnabas("mirror promote", t.Mirror).Code()))
+	}
+	return true, nil
+}
+
+// planLocalTopic is planTopic for a client's topic, as opposed to a mirror's copy.
+func (b *broker) planLocalTopic(v *state.View, w *topicSpec) (*topicPlan, *fault) {
+	plan, f := b.planTopic(v, w)
+	if f != nil {
+		return nil, f
+	}
+	if why := v.WouldSplit(w.name); why != "" {
+		return nil, faultOf(kerr.PolicyViolation, why)
+	}
+	return plan, nil
+}
