@@ -12,7 +12,6 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
-	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -22,13 +21,15 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/connect"
 	"github.com/barnabas-mq/barnabas/cli/output"
 	"github.com/barnabas-mq/barnabas/cli/records"
-	"github.com/barnabas-mq/barnabas/internal/cluster/request"
 )
 
 const consumeHelp = `Consume records and print one per line.
 
 Without a group it runs as a simple consumer: it reads one partition (--partition) or all partitions from the given offset,
 follows leader changes, and commits no offsets.
+
+--until ends each partition before an offset, or where --offset would start for a time, so adjacent ranges have no record in
+common and omit none. The start then defaults to earliest. The command waits for an end that lies ahead, unless you add --exit-at-end.
 
 With --group it joins a consumer group and resumes from the group's committed offsets.
 
@@ -44,14 +45,14 @@ const defaultGroup = "default"
 // consumeOptions are the flags of `consume`.
 type consumeOptions struct {
 	connect.Brokers
-	topics                                          cmdline.TopicList
-	isolation, offset, zookeeper, group, id, format string
-	partition                                       int32
-	count, last                                     int64
-	exitAtEnd, fromBeginning, noCommit              bool
-	streams                                         int
-	fetchMax                                        int32
-	commitEvery, sessionTimeout                     time.Duration
+	topics                                                 cmdline.TopicList
+	isolation, offset, until, zookeeper, group, id, format string
+	partition                                              int32
+	count, last                                            int64
+	exitAtEnd, fromBeginning, noCommit                     bool
+	streams                                                int
+	fetchMax                                               int32
+	commitEvery, sessionTimeout                            time.Duration
 }
 
 // Command returns the `consume` command.
@@ -65,6 +66,7 @@ func Command(out *output.Printer) *cobra.Command {
 		Example: "  barnabas consume --topic greetings --offset earliest\n" +
 			"  barnabas consume --topic logs --partition 3 --offset 1200 --count 10\n" +
 			"  barnabas consume --topic logs --offset @2026-01-31T08:00:00Z --exit-at-end\n" +
+			"  barnabas consume --topic logs --offset 2026-01-31T08:00 --until 2026-01-31T09:00\n" +
 			"  barnabas consume --topic logs --group readers --from-beginning\n" +
 			"  barnabas consume --topic logs --group readers --zookeeper localhost:2181",
 		RunE: func(cmd *cobra.Command, _ []string) error { return consume(cmd, out, o) },
@@ -81,6 +83,7 @@ func Command(out *output.Printer) *cobra.Command {
 	f.Int32VarP(&o.partition, "partition", "p", -1, "without a group: partition to read; -1: all")
 	f.StringVar(&o.offset, "offset", "latest",
 		"without a group: start at an offset, earliest, latest, a date or time, @milliseconds, or a duration ago")
+	f.StringVar(&o.until, "until", "", "without a group: exit before an offset, a date or time, @milliseconds, or a duration ago")
 	f.Int64Var(&o.last, "last", 0, "without a group: start with the last N records of each partition")
 	f.BoolVarP(&o.exitAtEnd, "exit-at-end", "e", false, "without a group: exit at the end offsets found at startup")
 
@@ -94,7 +97,7 @@ func Command(out *output.Printer) *cobra.Command {
 	f.StringVar(&o.id, "consumer-id", "", "with --zookeeper: consumer ID (default: host, time and a random suffix)")
 	cmd.MarkFlagsMutuallyExclusive("from-beginning", "offset", "last")
 	for _, group := range []string{"group", "zookeeper"} {
-		for _, simple := range []string{"partition", "offset", "last", "exit-at-end"} {
+		for _, simple := range []string{"partition", "offset", "until", "last", "exit-at-end"} {
 			cmd.MarkFlagsMutuallyExclusive(group, simple)
 		}
 	}
@@ -110,7 +113,7 @@ func (o consumeOptions) isolationLevel() kgo.Opt {
 	return kgo.FetchIsolationLevel(kgo.ReadUncommitted())
 }
 
-// errConsumeDone stops a consumer that has satisfied --count or --exit-at-end.
+// errConsumeDone stops a consumer that has satisfied --count, --until or --exit-at-end.
 var errConsumeDone = records.ErrLimitReached
 
 // heapBallast is the size of an allocation that is never touched, and so occupies no memory. It allows as much
@@ -123,6 +126,9 @@ func consume(cmd *cobra.Command, out *output.Printer, o consumeOptions) error {
 	}
 	if o.last < 0 {
 		return cmdline.Usagef("--last %d: use 0 or more", o.last)
+	}
+	if o.until == "" && cmd.Flags().Changed("until") { // an unset variable must not make a script read for ever
+		return cmdline.Usagef("--until is empty: use an offset or a time")
 	}
 	if o.partition < -1 {
 		return cmdline.Usagef("--partition %d: use a partition number, or -1 for all", o.partition)
@@ -158,8 +164,9 @@ func consume(cmd *cobra.Command, out *output.Printer, o consumeOptions) error {
 					return cmdline.Usagef("--%s requires --group", flag)
 				}
 			}
-			if o.fromBeginning {
-				o.offset = "earliest" // as in Kafka's console consumer
+			hasOnlyEnd := o.until != "" && !cmd.Flags().Changed("offset")
+			if o.fromBeginning || hasOnlyEnd { // the former as in Kafka's console consumer
+				o.offset = "earliest"
 			}
 		}
 	}
@@ -193,26 +200,4 @@ func consume(cmd *cobra.Command, out *output.Printer, o consumeOptions) error {
 		return nil // Ctrl-C is the normal way to stop a consumer
 	}
 	return err
-}
-
-// startAt is a parsed --offset.
-type startAt struct {
-	kind  byte  // 'n' number, 'e' earliest, 'l' latest, 't' time
-	value int64 // the offset, or milliseconds since 1970
-}
-
-func parseOffset(v string) (startAt, error) {
-	if n, err := strconv.ParseUint(v, 10, 63); err == nil {
-		return startAt{'n', int64(n)}, nil
-	}
-	place, err := request.ParsePlace(v, time.Now())
-	switch {
-	case err != nil:
-		return startAt{}, cmdline.Usagef("--offset %w", err)
-	case place.Time == request.Earliest:
-		return startAt{kind: 'e'}, nil
-	case place.Time == request.Latest:
-		return startAt{kind: 'l'}, nil
-	}
-	return startAt{'t', place.Time}, nil
 }

@@ -16,12 +16,12 @@ const MinTailWindow, maxTailWindow = 16, 1 << 20
 // transaction markers, aborted records and compaction leave offsets without a visible record.
 type tailReader struct{ connect.Fetcher }
 
-// narrowToTail applies --last to the spans, whose lower bounds are in begin. For --exit-at-end with
+// narrowToTail applies --last to the spans, whose lower bounds are in begin. For an end with
 // read_committed, it also moves each end behind the last visible record, because the consumer would
 // wait forever for an aborted one.
 func (o consumeOptions) narrowToTail(ctx context.Context, topic string, spans map[int32]span, begin map[int32]kadm.ListedOffset) error {
 	committed := o.isolation == readCommitted
-	if o.last == 0 && !(committed && o.exitAtEnd) {
+	if o.last == 0 && !(committed && o.hasEnd()) {
 		return nil
 	}
 	cl, err := o.Client(ctx)

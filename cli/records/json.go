@@ -145,8 +145,8 @@ func ParseJSON(line []byte) (*kgo.Record, error) {
 		r.Partition = *v.Partition
 	}
 	r.Key, r.Value = v.bytes()
-	if v.Timestamp != nil && *v.Timestamp >= 0 { // the oldest message format has none
-		r.Timestamp = time.UnixMilli(*v.Timestamp)
+	if v.Timestamp != nil {
+		r.Timestamp = time.UnixMilli(max(*v.Timestamp, -1)) // -1 means none, as in the oldest message format
 	}
 	for _, h := range v.Headers {
 		key, value := h.bytes()
