@@ -1,6 +1,7 @@
 package stall
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -23,7 +24,7 @@ type Side struct {
 	readers readers
 	index   *fetchIndex
 
-	heldElsewhere map[sender]map[id.TopicPartition]bool // the partitions of a client ID's members; filled on demand
+	heldElsewhere map[sender]map[id.TopicPartition][]string // caches otherHolders
 }
 
 // SidesOf returns the sides of a group that are in use, without their logs. now is the date.
@@ -100,7 +101,7 @@ func (s *Side) OwnFetches(tp id.TopicPartition, fetches []lag.Fetch) (own []lag.
 			own = append(own, f)
 		}
 	}
-	return own
+	return s.withoutContested(tp, own)
 }
 
 // isCommitters reports whether a fetch has the client ID and address of a partition's last commit. That is all that
@@ -111,24 +112,52 @@ func (s *Side) isCommitters(tp id.TopicPartition, f lag.Fetch) bool {
 	if !committed || o.By != state.ClientKey(f.ClientID)+"@"+f.Host {
 		return false
 	}
-	client := newSender(kafkaMember, f.ClientID, f.Host)
+	return len(s.otherHolders(tp, f)) == 0
+}
+
+// otherHolders returns the other groups in which a member with a fetch's client ID and address holds a partition.
+func (s *Side) otherHolders(tp id.TopicPartition, f lag.Fetch) []string {
+	v, client := s.index.sample.View, newSender(kafkaMember, f.ClientID, f.Host)
 	if s.heldElsewhere[client] == nil {
-		held := map[id.TopicPartition]bool{}
+		held := map[id.TopicPartition][]string{}
 		for g := range v.Groups {
 			for _, m := range g.Members {
-				if m.Client != f.ClientID || m.Host != f.Host {
+				isOwn := g.Name == s.group && !s.ZooKeeper
+				if isOwn || m.Client != f.ClientID || m.Host != f.Host {
 					continue
 				}
 				partitions, _ := heldBy(v, g, m)
 				for _, tp := range partitions {
-					held[tp] = true
+					held[tp] = append(held[tp], g.Name)
 				}
 			}
 		}
 		if s.heldElsewhere == nil {
-			s.heldElsewhere = map[sender]map[id.TopicPartition]bool{}
+			s.heldElsewhere = map[sender]map[id.TopicPartition][]string{}
 		}
 		s.heldElsewhere[client] = held
 	}
-	return !s.heldElsewhere[client][tp]
+	return s.heldElsewhere[client][tp]
+}
+
+// withoutContested removes the fetches of each client ID whose connections could all be those of other groups'
+// members. One of the members is then dead or does not fetch, and nothing shows which.
+func (s *Side) withoutContested(tp id.TopicPartition, fetches []lag.Fetch) []lag.Fetch {
+	byClient := map[client][]lag.Fetch{}
+	for _, f := range fetches {
+		byClient[client{f.ClientID, f.Host}] = append(byClient[client{f.ClientID, f.Host}], f)
+	}
+	contested := map[client]bool{}
+	for who, connections := range byClient {
+		furthest := slices.MaxFunc(connections, func(a, b lag.Fetch) int { return cmp.Compare(a.Reached, b.Reached) })
+		rivals := 0
+		for _, group := range s.otherHolders(tp, furthest) {
+			// A member does not fetch below its group's commit.
+			if o, committed := committedOffset(s.index.sample.View, group, tp.Topic, tp.Partition); !committed || o.Offset <= furthest.Reached {
+				rivals++
+			}
+		}
+		contested[who] = rivals >= len(connections)
+	}
+	return slices.DeleteFunc(fetches, func(f lag.Fetch) bool { return contested[client{f.ClientID, f.Host}] })
 }
