@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"path"
@@ -82,7 +83,7 @@ func (a *app) zkImport() *cobra.Command {
 }
 
 // ensemble returns the connection settings for the source or target, as named by flag.
-func (f *zkImportFlags) ensemble(ctx context.Context, flag, list, config string) (s zkimport.Servers, err error) {
+func (f *zkImportFlags) ensemble(ctx context.Context, stderr io.Writer, flag, list, config string) (s zkimport.Servers, err error) {
 	if s.Addrs, s.Chroot = connect.SplitServers(list); len(s.Addrs) == 0 {
 		return s, usagef("%s specifies no server", flag)
 	}
@@ -93,6 +94,9 @@ func (f *zkImportFlags) ensemble(ctx context.Context, flag, list, config string)
 	who, err := connect.ReadAccountWith(config, environ)
 	if err != nil {
 		return s, err
+	}
+	if flag == "--zookeeper" {
+		who = who.WarnIfAnonymous(stderr)
 	}
 	dial := who.DialZooKeeper(context.WithoutCancel(ctx), func(error) {}) // the last comparison comes after Ctrl-C
 	s.Dial = func(ctx context.Context, addr string) (net.Conn, error) { return dial("tcp", addr, 10*time.Second) }
@@ -131,7 +135,7 @@ func importZnodes(ctx context.Context, out *output.Printer, f *zkImportFlags) er
 	}
 	c := zkimport.Config{Path: path.Clean(f.path), Delete: f.remove, DryRun: f.dryRun, KafkaSettings: f.kafkaSettings, IgnoreACLs: f.ignoreACLs}
 	var err error
-	if c.To, err = f.ensemble(ctx, "--zookeeper", f.to.List, f.to.Config); err != nil {
+	if c.To, err = f.ensemble(ctx, out.Stderr, "--zookeeper", f.to.List, f.to.Config); err != nil {
 		return err
 	}
 	who, err := connect.ReadAccount(f.to.Config)
@@ -158,7 +162,7 @@ func importZnodes(ctx context.Context, out *output.Printer, f *zkImportFlags) er
 		}
 		im.From = from
 	} else {
-		servers, err := f.ensemble(ctx, "--from", f.from, f.fromConfig)
+		servers, err := f.ensemble(ctx, out.Stderr, "--from", f.from, f.fromConfig)
 		if err != nil {
 			return err
 		}

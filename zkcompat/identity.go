@@ -1,6 +1,7 @@
 package zkcompat
 
 import (
+	"bytes"
 	"crypto/rand"
 	"crypto/sha1"
 	"crypto/subtle"
@@ -114,12 +115,17 @@ func (c *conn) authenticate(r request) {
 	c.reply(r.Xid, jute.OK)
 }
 
-// saslStep handles one SASL token. A non-empty first token starts Kerberos. In DIGEST-MD5 an empty
-// token requests a challenge, and the next one responds to it.
+// saslStep handles one SASL token. The name of a SCRAM mechanism starts that, and any other non-empty first
+// token Kerberos. In DIGEST-MD5 an empty token requests a challenge, and the next one responds to it.
 func (c *conn) saslStep(r request) {
 	var token jute.Token
 	if err := token.Decode(r.body); err != nil {
 		c.malformed(r, err)
+		return
+	}
+	if c.scram.step != nil || bytes.HasPrefix(token.Bytes, []byte("SCRAM-")) {
+		token.Bytes = c.scramStep(token.Bytes)
+		c.replyWith(func(Tree) (int32, jute.Code) { return r.Xid, jute.OK }, token.Append)
 		return
 	}
 	if c.ticket != nil || c.s.cfg.Kerberos != nil && c.nonce == "" && len(token.Bytes) > 0 {

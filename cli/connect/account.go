@@ -22,6 +22,9 @@ type Account struct {
 	user, password string         // empty without password authentication
 	TLS            *tls.Config
 	Settings       map[string]string // every key of the file
+
+	// notAuthenticated, if it is set, is called when a ZooKeeper server leaves the account's session anonymous.
+	notAuthenticated func()
 }
 
 // ReadAccount reads a file of client settings, as Kafka's tools take it: security.protocol, ssl.* and sasl.*.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"strings"
 	"time"
@@ -16,10 +17,15 @@ import (
 )
 
 // ZooKeeper is the flag that names ZooKeeper servers, with an optional chroot.
-type ZooKeeper struct{ List, Config string }
+type ZooKeeper struct {
+	List, Config string
+
+	stderr func() io.Writer // set by AddFlags
+}
 
 // AddFlags adds --zookeeper and --command-config to cmd.
 func (z *ZooKeeper) AddFlags(cmd *cobra.Command) {
+	z.stderr = cmd.ErrOrStderr
 	cmd.Flags().StringVarP(&z.List, "zookeeper", "z", "localhost:2181", "ZooKeeper servers, host:port,...[/chroot]")
 	cmd.Flags().StringVar(&z.Config, "command-config", "",
 		"Kafka client properties file: security.protocol, ssl.* and the user name and password in sasl.jaas.config")
@@ -35,6 +41,9 @@ func (z *ZooKeeper) WithSession(ctx context.Context, fn func(conn *zk.Conn, chro
 	who, err := ReadAccount(z.Config)
 	if err != nil {
 		return err
+	}
+	if z.stderr != nil {
+		who = who.WarnIfAnonymous(z.stderr())
 	}
 	// go-zookeeper retries forever, so the dialer reports its errors here. A rejected credential ends the
 	// wait at once. Connection errors accumulate in refused, and end it when that is full.

@@ -12,6 +12,7 @@ import (
 	"net"
 	"regexp"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cli/zkimport"
@@ -103,10 +104,17 @@ func (c *saslConn) exchange(token string) (string, error) {
 }
 
 // authenticate runs the client side of DIGEST-MD5 (RFC 2831), ZooKeeper's only SASL mechanism for
-// passwords.
+// passwords. If the server has no users for that, it tries SCRAM.
 func (c *saslConn) authenticate() error {
 	challenge, err := c.exchange("")
-	if err != nil || challenge == "" { // a server without users treats all clients as anonymous
+	if err != nil {
+		return err
+	}
+	if challenge == "" {
+		accepted, err := c.trySCRAM()
+		if err == nil && !accepted {
+			c.who.reportNotAuthenticated()
+		}
 		return err
 	}
 	response, proof := digestResponse(challenge, c.who.user, c.who.password, rand.Text())
@@ -115,6 +123,45 @@ func (c *saslConn) authenticate() error {
 		err = fmt.Errorf("%w: the server could not prove that it knows the password", zkimport.ErrLogin)
 	}
 	return err
+}
+
+// trySCRAM uses an extension with which barnabas admits its super users. An empty token declines, and leaves the
+// session anonymous.
+func (c *saslConn) trySCRAM() (accepted bool, _ error) {
+	if !strings.HasPrefix(c.who.mechanism, "SCRAM-") || c.who.login == nil {
+		return false, nil
+	}
+	offered, err := c.exchange(c.who.mechanism)
+	if err != nil || offered != c.who.mechanism {
+		return false, err
+	}
+	session, token, err := c.who.login.Authenticate(context.Background(), c.RemoteAddr().String()) // it does no I/O
+	for err == nil && !accepted {
+		reply, exchangeErr := c.exchange(string(token))
+		if exchangeErr != nil || reply == "" {
+			return false, exchangeErr
+		}
+		accepted, token, err = session.Challenge([]byte(reply))
+	}
+	if err != nil {
+		return false, fmt.Errorf("%w for %s: %v", zkimport.ErrLogin, c.who.user, err)
+	}
+	return true, nil
+}
+
+// WarnIfAnonymous returns the account with a warning, given once, that a ZooKeeper server has not authenticated it.
+func (who Account) WarnIfAnonymous(stderr io.Writer) Account {
+	who.notAuthenticated = sync.OnceFunc(func() {
+		fmt.Fprintf(stderr, "warning: the ZooKeeper port has not authenticated %s, so it may hide znodes and deny changes: "+
+			"use the SCRAM password of a super user, or define the user in zookeeper.sasl.jaas.config\n", who.user)
+	})
+	return who
+}
+
+func (who Account) reportNotAuthenticated() {
+	if who.notAuthenticated != nil {
+		who.notAuthenticated()
+	}
 }
 
 var digestValue = regexp.MustCompile(`(\w+)="([^"]*)"`)

@@ -31,6 +31,9 @@ const (
 	refused
 )
 
+const asSuperUser = "import as a super user, with --auth for the superDigest, or with --command-config for a SCRAM user in super.users " +
+	"or a user in zookeeper.sasl.jaas.config"
+
 var reasons = map[reason]string{
 	ephemeral:         "ephemeral: clients recreate them in their new sessions",
 	zooKeeperInternal: "ZooKeeper's internal znodes, including quotas",
@@ -45,11 +48,11 @@ var reasons = map[reason]string{
 	unprotected: "their ACL keeps out clients without credentials, which the target would admit: " +
 		"set zookeeper.set.acl=true on its nodes and import as an administrator (--command-config). " +
 		"If the ACL also restricts reading, use zookeeper.sasl.required=true or an authorizer. --ignore-acls imports them unprotected",
-	forbidden:       "denied by an ACL at the target: import as a super user (--auth for the superDigest, or --command-config)",
+	forbidden:       "denied by an ACL at the target: " + asSuperUser,
 	oversized:       "larger than the target's limit of 1 MiB, including path and ACL",
 	occupied:        "the target has an ephemeral znode at that path",
 	aliasConflict:   "the source has the same name outside the chroot, and both map to one znode at the target (zookeeper.chroots): rename one",
-	counterRejected: "the sequence counter could not be raised: import as a super user (--auth for the superDigest, or --command-config)",
+	counterRejected: "the sequence counter could not be raised: " + asSuperUser,
 	refused:         "rejected by the target, which may be full (zookeeper.max.bytes): see its log",
 }
 

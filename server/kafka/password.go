@@ -3,6 +3,7 @@ package kafka
 import (
 	"crypto/pbkdf2"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -59,4 +60,18 @@ func NewUser(user, password string) (*statepb.Command, error) {
 		})
 	}
 	return &statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: set}}, nil
+}
+
+// SCRAMLogin begins a SCRAM exchange for another port. Its function processes one token, and returns the user once the
+// exchange has succeeded. Delegation tokens are rejected, because that port does not end sessions when they expire.
+func (s *Server) SCRAMLogin(mechanism string) func(token []byte) (reply []byte, user string, err error) {
+	login := &auth.Session{Config: &auth.Config{Mechanisms: []string{mechanism}}, TokenKey: s.cfg.Delegation.Key, Secret: s.cfg.Secret, Date: s.deps.Date}
+	login.Begin(mechanism, 1)
+	return func(token []byte) ([]byte, string, error) {
+		reply, err := login.Step(s.ctx, s.deps.Views.View(), token)
+		if login.ByToken {
+			return nil, "", errors.New("delegation tokens are valid only on the Kafka port")
+		}
+		return reply, login.User, err
+	}
 }
