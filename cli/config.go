@@ -132,7 +132,7 @@ func alterConfig(cmd *cobra.Command, printer *output.Printer, b connect.Brokers,
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	r := kmsg.NewIncrementalAlterConfigsRequestResource()
 	r.ResourceType, r.ResourceName, r.Configs = kind, name, changes
-	warnings := lossWarnings(cmd.Context(), cl, &r)
+	warnings := changeWarnings(cmd.Context(), cl, &r)
 	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{r}
 	resp, err := req.RequestWith(cmd.Context(), cl)
 	if err != nil {

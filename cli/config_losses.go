@@ -11,6 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/cluster/request"
+	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
+	"github.com/barnabas-mq/barnabas/server/caution"
 )
 
 const lossHelp = `
@@ -19,6 +21,25 @@ A change that deletes records sooner, such as a lower retention.ms, prints a war
 
 // describeTimeout keeps a hung broker from delaying a change that may have to free a disk.
 const describeTimeout = 2 * time.Second
+
+// changeWarnings describes the risks of a configuration change.
+func changeWarnings(ctx context.Context, cl *kgo.Client, r *kmsg.IncrementalAlterConfigsRequestResource) []string {
+	warnings := lossWarnings(ctx, cl, r)
+	for _, c := range r.Configs {
+		setsMinISR := c.Name == setting.MinInSyncReplicas.Name && c.Value != nil
+		if r.ResourceType != kmsg.ConfigResourceTypeTopic || !setsMinISR {
+			continue
+		}
+		ctx, cancel := context.WithTimeout(ctx, describeTimeout)
+		topics, _ := kadm.NewClient(cl).ListTopics(ctx, r.ResourceName) // the change itself reports a failure
+		cancel()
+		replicas := viewOf(topics[r.ResourceName]).replication()
+		if warning := caution.MinISR(c.Name, *c.Value, replicas); warning != "" && replicas > 0 {
+			warnings = append(warnings, warning)
+		}
+	}
+	return warnings
+}
 
 // lossWarnings describes the records that a configuration change will delete, if any.
 func lossWarnings(ctx context.Context, cl *kgo.Client, r *kmsg.IncrementalAlterConfigsRequestResource) []string {

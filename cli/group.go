@@ -50,11 +50,11 @@ func (a *app) groupList() *cobra.Command {
 
 // groupTable has a column for notes only if a lag needs one.
 func groupTable(views []groupView) [][]string {
-	rows := [][]string{{"GROUP", "TYPE", "STATE", "MEMBERS", "LAG"}}
+	rows := [][]string{{"GROUP", "TYPE", "STATE", "MEMBERS", "LAG", "LAG SECONDS"}}
 	hasNotes := false
 	for _, g := range views {
 		for _, v := range g.listed() {
-			row := []string{v.Name, v.Type, v.State, strconv.Itoa(len(v.Members)), v.lagText()}
+			row := []string{v.Name, v.Type, v.State, strconv.Itoa(len(v.Members)), v.lagText(), v.lagTimeText()}
 			if notes := v.total.BriefNotes(); len(notes) > 0 {
 				row, hasNotes = append(row, strings.Join(notes, "; ")), true
 			}

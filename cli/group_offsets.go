@@ -19,6 +19,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/internal/cluster/lag"
+	"github.com/barnabas-mq/barnabas/server/lagtime"
 )
 
 // The coordinator reports the positions from which the console and the metrics compute the lag too (lag.Tag). For
@@ -47,7 +48,7 @@ func addLags(ctx context.Context, cl *kgo.Client, views []groupView) error {
 	for _, v := range views {
 		names = append(names, v.Name)
 	}
-	rows, err := reportedPositions(ctx, cl, names)
+	rows, times, err := reportedPositions(ctx, cl, names)
 	if err != nil {
 		return err
 	}
@@ -59,25 +60,33 @@ func addLags(ctx context.Context, cl *kgo.Client, views []groupView) error {
 	for i := range views {
 		v := &views[i]
 		v.setLag(rows[v.Name], false)
+		v.setLagTime(times, v.Name, false)
 		if v.ZooKeeperSide != nil {
 			v.ZooKeeperSide.setLag(rows[v.Name], true)
+			v.ZooKeeperSide.setLagTime(times, v.Name, true)
 		}
 	}
 	return nil
 }
 
-// reportedPositions has a list that is not nil for each group whose coordinator supports lag.Tag.
-func reportedPositions(ctx context.Context, cl *kgo.Client, names []string) (map[string][]lag.Row, error) {
+// reportedPositions has a list that is not nil for each group whose coordinator supports lag.Tag, and an
+// entry in times for each whose coordinator supports lagtime.Tag.
+func reportedPositions(ctx context.Context, cl *kgo.Client, names []string) (rows map[string][]lag.Row, times map[string][]lagtime.Row, _ error) {
 	req := kmsg.NewPtrDescribeGroupsRequest()
 	req.Groups = names
 	resp, err := req.RequestWith(ctx, cl)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	rows := map[string][]lag.Row{}
+	rows, times = map[string][]lag.Row{}, map[string][]lagtime.Row{}
 	for _, g := range resp.Groups {
 		g.UnknownTags.Each(func(tag uint32, value []byte) {
-			if tag == lag.Tag {
+			switch tag {
+			case lagtime.Tag:
+				var reported []lagtime.Row
+				err = errors.Join(err, json.Unmarshal(value, &reported))
+				times[g.Group] = reported
+			case lag.Tag:
 				var reported []lag.Row
 				err = errors.Join(err, json.Unmarshal(value, &reported))
 				rows[g.Group] = reported
@@ -85,7 +94,7 @@ func reportedPositions(ctx context.Context, cl *kgo.Client, names []string) (map
 		})
 	}
 	lag.Expand(rows)
-	return rows, err
+	return rows, times, err
 }
 
 // addStandardPositions adds the positions of groups to rows, using only Kafka's APIs.
@@ -195,7 +204,25 @@ func (v *groupView) setLag(rows []lag.Row, zooKeeper bool) {
 	}
 }
 
-// lagView is a lag.Total in JSON.
+// setLagTime must follow setLag.
+func (v *lagView) setLagTime(times map[string][]lagtime.Row, group string, zooKeeper bool) {
+	if rows, reported := times[group]; reported {
+		age := lagtime.OfSide(rows, zooKeeper)
+		if age != lagtime.Unknown {
+			v.Seconds, v.SecondsAtLeast = &age.Seconds, age.IsLowerBound
+		}
+	}
+}
+
+func (v lagView) lagTimeText() string {
+	age := lagtime.Unknown
+	if v.Seconds != nil {
+		age = lagtime.Age{Seconds: *v.Seconds, IsLowerBound: v.SecondsAtLeast}
+	}
+	return age.Format(func(n int64) string { return strconv.FormatInt(n, 10) })
+}
+
+// lagView is a lag.Total in JSON, with the lag in seconds.
 type lagView struct {
 	Lag        *int64   `json:"lag"` // null: unknown
 	Included   int64    `json:"lagWithoutCommit,omitempty"`
@@ -205,6 +232,9 @@ type lagView struct {
 	Unmeasured int      `json:"unmeasuredPartitions,omitempty"`
 	PastEnd    int      `json:"partitionsPastEnd,omitempty"`
 	Notes      []string `json:"notes,omitempty"`
+
+	Seconds        *int64 `json:"lagSeconds"` // null: unknown
+	SecondsAtLeast bool   `json:"lagSecondsIsLowerBound,omitempty"`
 }
 
 func (v groupView) lagText() string {

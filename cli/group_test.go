@@ -56,7 +56,7 @@ func TestGroups(t *testing.T) {
 	addr := fakeCluster(t)
 	mustRun(t, "", "topic", "create", "t", "-p", "2", "-r", "1", "-b", addr)
 	mustRun(t, "a\nb\nc\nd\n", "produce", "-t", "t", "-p", "1", "-b", addr)
-	if got := mustRun(t, "", "group", "list", "-b", addr); got != "GROUP  TYPE  STATE  MEMBERS  LAG\n" {
+	if got := mustRun(t, "", "group", "list", "-b", addr); got != "GROUP  TYPE  STATE  MEMBERS  LAG  LAG SECONDS\n" {
 		t.Errorf("%q", got)
 	}
 	reset := func(args ...string) string {

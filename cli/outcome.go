@@ -13,6 +13,8 @@ type outcome struct {
 	// Begins is the log start offset after a trim.
 	Begins *int64 `json:"begins,omitempty"`
 	note   string
+	// instead replaces the line of a success that changed nothing.
+	instead string
 }
 
 // reportOutcomes prints the outcomes and returns an error if any failed.
@@ -32,6 +34,8 @@ func reportOutcomes(out *output.Printer, did string, all []outcome) error {
 			switch {
 			case o.Error != "":
 				fmt.Fprintf(out.Stderr, "%s: %s\n", output.Escape(o.Name), output.Escape(o.Error))
+			case o.instead != "":
+				fmt.Fprintln(out.Stdout, output.Escape(o.instead))
 			default:
 				fmt.Fprintf(out.Stdout, "%s %s%s\n", did, output.Escape(o.Name), o.note)
 			}

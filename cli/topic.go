@@ -1,8 +1,11 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -64,7 +67,12 @@ func (a *app) topicCreate() *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("create topics: %w", err)
 			}
-			return reportCreated(a.out, resp.Sorted(), ifNotExists)
+			var existing map[string]topicView
+			if ifNotExists {
+				existing = existingTopics(cmd.Context(), adm, resp)
+				warnOfOtherShapes(a.out, existing, int(partitions), int(replicas))
+			}
+			return reportCreated(a.out, resp.Sorted(), existing)
 		},
 	}
 	b.AddFlags(cmd)
@@ -89,18 +97,61 @@ func configMap(pairs []string) (map[string]*string, error) {
 	return out, nil
 }
 
-func reportCreated(printer *output.Printer, all []kadm.CreateTopicResponse, ifNotExists bool) error {
+// existingTopics returns the topics that were not created because they exist. One that cannot be described has no partitions.
+func existingTopics(ctx context.Context, adm *kadm.Client, created kadm.CreateTopicResponses) map[string]topicView {
+	existing := map[string]topicView{}
+	for name, r := range created {
+		if errors.Is(r.Err, kerr.TopicAlreadyExists) {
+			existing[name] = topicView{}
+		}
+	}
+	if len(existing) == 0 {
+		return nil
+	}
+	described, _ := adm.ListTopicsWithInternal(ctx, slices.Collect(maps.Keys(existing))...) // the command has succeeded anyway
+	for name := range existing {
+		existing[name] = viewOf(described[name])
+	}
+	return existing
+}
+
+// warnOfOtherShapes compares existing topics with the requested numbers, which are -1 if they were not given.
+func warnOfOtherShapes(out *output.Printer, existing map[string]topicView, partitions, replicas int) {
+	for _, name := range slices.Sorted(maps.Keys(existing)) {
+		v := existing[name]
+		if len(v.Partitions) == 0 {
+			continue
+		}
+		if partitions > 0 && partitions != len(v.Partitions) {
+			fmt.Fprintf(out.Stderr, "warning: %s keeps its %s instead of %d; `barnabas topic alter` can add partitions, but not remove them\n",
+				name, display.Count(len(v.Partitions), "partition"), partitions)
+		}
+		if replicas > 0 && replicas != v.replication() {
+			fmt.Fprintf(out.Stderr, "warning: %s keeps its replication factor of %d instead of %d; `barnabas topic reassign` can change it\n",
+				name, v.replication(), replicas)
+		}
+	}
+}
+
+func topicShape(partitions, replicas int) string {
+	if partitions <= 0 { // the broker has not revealed them
+		return ""
+	}
+	return fmt.Sprintf(" with %s and replication factor %d", display.Count(partitions, "partition"), replicas)
+}
+
+// reportCreated counts the topics in existing as successes.
+func reportCreated(printer *output.Printer, all []kadm.CreateTopicResponse, existing map[string]topicView) error {
 	var out []outcome
 	for _, r := range all {
 		o := outcome{Name: r.Topic}
-		switch {
-		case r.Err != nil && ifNotExists && errors.Is(r.Err, kerr.TopicAlreadyExists):
-			o.note = " (already exists)"
+		switch v, exists := existing[r.Topic]; {
+		case exists:
+			o.instead = r.Topic + " already exists" + topicShape(len(v.Partitions), v.replication())
 		case r.Err != nil:
 			o.Error = output.ErrorText(r.Err, r.ErrMessage)
-		case r.NumPartitions > 0:
-			o.note = fmt.Sprintf(" with %s and replication factor %d",
-				display.Count(int(r.NumPartitions), "partition"), r.ReplicationFactor)
+		default:
+			o.note = topicShape(int(r.NumPartitions), int(r.ReplicationFactor))
 		}
 		out = append(out, o)
 	}

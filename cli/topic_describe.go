@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"fmt"
@@ -24,6 +25,8 @@ type topicView struct {
 	Name       string            `json:"name"`
 	ID         string            `json:"id,omitempty"`
 	Partitions []partitionView   `json:"partitions"`
+	Bytes      int64             `json:"bytes"`                        // of all replicas that were reported; -1: none was
+	Unmeasured int               `json:"unmeasuredReplicas,omitempty"` // replicas that Bytes omits
 	Configs    map[string]string `json:"configs,omitempty"`
 }
 
@@ -79,37 +82,49 @@ func (v topicView) underReplicated() (n int) {
 
 func (a *app) topicList() *cobra.Command {
 	var b connect.Brokers
+	var order string
 	cmd := &cobra.Command{
 		Use:     "list",
 		Aliases: []string{"ls"},
 		Short:   "List topics",
+		Long:    "List topics. SIZE is the total of all replicas, and needs Describe on the cluster.",
 		Args:    cobra.NoArgs,
-		Example: "  barnabas topic list -b kafka1:9092",
+		Example: "  barnabas topic list -b kafka1:9092\n  barnabas topic list --sort size",
 		RunE: b.WithAdmin(func(cmd *cobra.Command, _ []string, adm *kadm.Client) error {
+			if order != "name" && order != "size" {
+				return usagef("--sort %q: use name or size", order)
+			}
 			topics, err := adm.ListTopics(cmd.Context())
 			if err != nil {
 				return fmt.Errorf("list topics: %w", err)
 			}
-			views := []topicView{}
+			views, dirs := []topicView{}, describeSizes(cmd.Context(), adm, topics)
 			for _, t := range topics.Sorted() {
-				views = append(views, viewOf(t))
+				v := viewOf(t)
+				v.addSizes(dirs)
+				views = append(views, v)
+			}
+			if order == "size" {
+				slices.SortStableFunc(views, func(a, b topicView) int { return cmp.Compare(b.Bytes, a.Bytes) })
 			}
 			if a.out.IsJSON() {
 				return a.out.JSON(views)
 			}
-			rows := [][]string{{"TOPIC", "PARTITIONS", "REPLICAS", "UNDER-REPLICATED"}}
+			rows := [][]string{{"TOPIC", "PARTITIONS", "REPLICAS", "UNDER-REPLICATED", "SIZE"}}
 			for _, v := range views {
 				rows = append(rows, []string{
 					v.Name,
 					strconv.Itoa(len(v.Partitions)),
 					strconv.Itoa(v.replication()),
 					strconv.Itoa(v.underReplicated()),
+					v.sizeText(),
 				})
 			}
 			return a.out.Table(rows)
 		}),
 	}
 	b.AddFlags(cmd)
+	cmd.Flags().StringVar(&order, "sort", "name", "name, or size for the largest first")
 	return cmd
 }
 
@@ -159,14 +174,45 @@ func (a *app) topicDescribe() *cobra.Command {
 	return cmd
 }
 
-func (v topicView) addSizes(dirs kadm.DescribedAllLogDirs) {
-	dirs.Each(func(d kadm.DescribedLogDir) {
-		for i := range v.Partitions {
-			if p, ok := d.Topics.Lookup(v.Name, v.Partitions[i].Partition); ok {
-				v.Partitions[i].Bytes = max(v.Partitions[i].Bytes, p.Size)
+// describeSizes returns the log directories of the brokers that respond in time, and admit the request.
+func describeSizes(ctx context.Context, adm *kadm.Client, topics kadm.TopicDetails) kadm.DescribedAllLogDirs {
+	if len(topics) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, connect.ResponseTimeout/2)
+	defer cancel()
+	dirs, _ := adm.DescribeAllLogDirs(ctx, topics.TopicsSet()) // partial after an error
+	return dirs
+}
+
+func (v *topicView) addSizes(dirs kadm.DescribedAllLogDirs) {
+	v.Bytes = -1
+	for i := range v.Partitions {
+		p := &v.Partitions[i]
+		for _, broker := range p.Replicas {
+			bytes := int64(-1)
+			for _, d := range dirs[broker] {
+				if log, ok := d.Topics.Lookup(v.Name, p.Partition); ok && !log.IsFuture {
+					bytes = log.Size
+				}
 			}
+			if bytes < 0 {
+				v.Unmeasured++
+				continue
+			}
+			p.Bytes, v.Bytes = max(p.Bytes, bytes), max(v.Bytes, 0)+bytes
 		}
-	})
+	}
+}
+
+func (v topicView) sizeText() string {
+	switch {
+	case v.Bytes < 0:
+		return "unknown"
+	case v.Unmeasured > 0:
+		return "at least " + display.Bytes(v.Bytes)
+	}
+	return display.Bytes(v.Bytes)
 }
 
 // addOffsets fills in the offsets of the partitions whose leaders respond in time.

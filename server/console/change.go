@@ -40,7 +40,7 @@ type change struct {
 }
 
 var changes = []change{
-	createTopic, setTopic, deleteTopic, undeleteTopic, writeRecord, resetOffsets,
+	createTopic, setTopic, addPartitions, deleteTopic, undeleteTopic, writeRecord, resetOffsets,
 	deleteGroup, setBroker, setUser, deleteUser, addACL,
 	deleteACL, setQuota, abortTransaction,
 }
@@ -68,7 +68,7 @@ type input struct {
 	Name, Label, Help string
 	Value             string
 	Choices           []choice // nil for free text
-	Hints             []choice // help for each of the Choices; the form shows that of the chosen one
+	Hints             []hint   // one for each of the Choices; the form shows that of the chosen one
 	Given             bool     // fixed by the link; identifies the target
 	Optional          bool
 	Password          bool // entered in the last step, so it is never rendered
@@ -76,6 +76,12 @@ type input struct {
 	Exact             bool // surrounding spaces are significant
 	Rows              int  // height of a multi-line input; 0 for a single line
 	Checkbox          bool
+}
+
+// hint describes a setting that can be chosen.
+type hint struct {
+	choice
+	Current string // its value
 }
 
 // plan is a prepared change: its preview and the function that applies it.

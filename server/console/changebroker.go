@@ -57,7 +57,10 @@ func planBrokerSetting(v *visit, s formValues) (*plan, error) {
 	} else if scope != "all" {
 		return nil, fmt.Errorf("unknown scope %q: use all or one", scope)
 	}
-	c := parseSettingChange(s, source, configs)
+	c, err := parseSettingChange(s, source, configs)
+	if err != nil {
+		return nil, err
+	}
 	p := &plan{
 		Does:    fmt.Sprintf("%s will be set to %s for %s.", key, shownValue(key, c.value), target),
 		Done:    fmt.Sprintf("%s was set to %s for %s.", key, shownValue(key, c.value), target),

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -41,7 +42,7 @@ func settingInputs(s formValues, configs []describedConfig) (key, value input) {
 		}
 		chosen := c.Name == key.Value
 		key.Choices = append(key.Choices, choice{c.Name, c.Name, chosen})
-		key.Hints = append(key.Hints, choice{c.Name, settingHint(&c), chosen})
+		key.Hints = append(key.Hints, hint{choice{c.Name, settingHint(&c), chosen}, orEmpty(c.Value)})
 		if chosen && !entered {
 			value.Value = orEmpty(c.Value)
 		}
@@ -50,14 +51,24 @@ func settingInputs(s formValues, configs []describedConfig) (key, value input) {
 }
 
 func settingHint(c *describedConfig) string {
-	hint := fmt.Sprintf("Current value: %s. %s", shownValue(c.Name, orEmpty(c.Value)), orEmpty(c.Documentation))
-	switch keys.UnitOf(c.Name) {
-	case keys.Milliseconds:
-		hint += " Enter milliseconds, or add a unit as in 30s, 12h or 7d."
-	case keys.Bytes:
-		hint += " Enter bytes, or add a unit as in 500MB or 10GiB."
+	return fmt.Sprintf("Current value: %s. %s%s", shownValue(c.Name, orEmpty(c.Value)), orEmpty(c.Documentation), unitHelp[keys.UnitOf(c.Name)])
+}
+
+// unitHelp follows another sentence.
+var unitHelp = map[keys.Unit]string{
+	keys.Milliseconds: " Enter milliseconds, or add the unit s, m, h or d without a space, as in 12h or 7d.",
+	keys.Bytes:        " Enter bytes, or add a unit as in 500MB or 10GiB.",
+}
+
+// parseValue converts a value with a unit to the number that its key expects. The broker validates all else.
+func parseValue(key, text string) (string, error) {
+	value, unit := request.ParseConfigValue(key, text), keys.UnitOf(key)
+	_, notNumber := strconv.ParseFloat(value, 64)
+	needsNumber := unit != "" && value != ""
+	if needsNumber && notNumber != nil {
+		return "", fmt.Errorf("%s is in %s, and cannot be %q.%s", key, unit, text, unitHelp[unit])
 	}
-	return hint
+	return value, nil
 }
 
 func shownValue(key, value string) string { return cmp.Or(request.WithUnit(key, value), "not set") }
@@ -68,13 +79,14 @@ type settingChange struct {
 	key, value string
 }
 
-func parseSettingChange(s formValues, source kmsg.ConfigSource, current []describedConfig) settingChange {
-	c := settingChange{key: s.get("setting"), value: request.ParseConfigValue(s.get("setting"), s.get("value"))}
+func parseSettingChange(s formValues, source kmsg.ConfigSource, current []describedConfig) (settingChange, error) {
+	value, err := parseValue(s.get("setting"), s.get("value"))
+	c := settingChange{key: s.get("setting"), value: value}
 	c.ConfigChange = request.ConfigChange{Source: source, Current: current, Values: map[string]*string{c.key: nil}}
 	if c.value != "" {
 		c.Values[c.key] = new(c.value)
 	}
-	return c
+	return c, err
 }
 
 // addTo gives a plan the old and the new value, and the warnings.

@@ -11,6 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/shell"
 	"github.com/barnabas-mq/barnabas/internal/cluster/request"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/server/caution"
 )
 
 var createTopic = change{
@@ -91,7 +92,10 @@ func planTopic(v *visit, s formValues) (*plan, error) {
 		if !ok || key == "" {
 			return nil, fmt.Errorf("settings: %q is not key=value", kv)
 		}
-		value = request.ParseConfigValue(key, value)
+		value, err := parseValue(key, value)
+		if err != nil {
+			return nil, err
+		}
 		t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: &value})
 		line = line.With("--config", key+"="+value)
 		overrides = append(overrides, detail{What: key, Then: shownValue(key, value)})
@@ -119,6 +123,9 @@ func planTopic(v *visit, s formValues) (*plan, error) {
 			}
 			if p.Does = "This creates the topic " + name; t.NumPartitions > 0 { // omitted if the user lacks permission to see it
 				p.Does += " with " + shape(int(t.NumPartitions), int(t.ReplicationFactor))
+				for _, c := range req.Topics[0].Configs {
+					addMinISRWarning(p, c.Name, *c.Value, int(t.ReplicationFactor))
+				}
 			}
 			p.Does += "."
 		}
@@ -162,7 +169,10 @@ func planTopicSetting(v *visit, s formValues) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := parseSettingChange(s, kmsg.ConfigSourceDynamicTopicConfig, configs)
+	c, err := parseSettingChange(s, kmsg.ConfigSourceDynamicTopicConfig, configs)
+	if err != nil {
+		return nil, err
+	}
 	p := &plan{
 		Does:    fmt.Sprintf("%s of the topic %s will be %s.", c.key, t.Name, shownValue(c.key, c.value)),
 		Command: command{line: shell.Barnabas("config set topic", t.Name, c.key+"="+c.value)},
@@ -177,10 +187,19 @@ func planTopicSetting(v *visit, s formValues) (*plan, error) {
 		p.Done = fmt.Sprintf("%s of the topic %s was reset to the broker default.", c.key, t.Name)
 	}
 	c.addTo(p)
+	if first, exists := v.view.Partition(t.Name, 0); exists {
+		addMinISRWarning(p, c.key, c.After(c.key), len(first.Target()))
+	}
 	if p.Destroys {
 		addRecordsAtRisk(v, t, c, p)
 	}
 	return p.withDryRun(alterConfig(v, v.node.Self(), kmsg.ConfigResourceTypeTopic, t.Name, c.key, c.value)), nil
+}
+
+func addMinISRWarning(p *plan, key, value string, replicationFactor int) {
+	if warning := caution.MinISR(key, value, replicationFactor); warning != "" {
+		p.Warnings = append(p.Warnings, asSentence(warning))
+	}
 }
 
 // addRecordsAtRisk adds how many records a topic has, and how many of them are older than a shorter retention allows.

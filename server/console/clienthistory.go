@@ -74,13 +74,22 @@ func (c Client) shortened() Client {
 
 // Note records the clients as seen now. It does no I/O.
 func (b *ClientHistory) Note(clients ...Client) {
-	now := b.clock.Now().UnixMilli()
+	seen := make([]SeenClient, len(clients))
+	for i, c := range clients {
+		seen[i] = SeenClient{c, useTime()}
+	}
+	b.NoteSeen(seen...)
+}
+
+// NoteSeen records clients with their last requests, which are dated by useTime. It does no I/O.
+func (b *ClientHistory) NoteSeen(clients ...SeenClient) {
+	ahead := b.clock.Now().UnixMilli() - useTime()
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for _, c := range clients {
-		c = c.shortened()
+	for _, g := range clients {
+		c := g.shortened()
 		b.dirty = b.dirty || b.seen[c] == 0
-		b.seen[c] = now
+		b.seen[c] = max(b.seen[c], g.Seen+ahead)
 	}
 	if len(b.seen) > maxHistoryClients {
 		b.evictLocked()
@@ -113,13 +122,18 @@ func (b *ClientHistory) NoteConsumer(v *state.View, session id.SessionID) {
 	})
 }
 
-// SampleView records the subscriptions of all ZooKeeper-based consumers, and forgets deleted topics.
+// SampleView records the subscriptions of all ZooKeeper-based consumers, and forgets the topics that can no
+// longer be undeleted.
 func (b *ClientHistory) SampleView(view func() *state.View) {
 	b.NoteUses(zooKeeperUses(view(), useTime()))
 	b.topicsMu.Lock()
 	defer b.topicsMu.Unlock()
 	v := view() // under the lock, so that it is not older than any entry
-	b.topics.Prune(func(topic id.TopicID) bool { _, exists := v.TopicByID(topic); return exists })
+	inDelay := map[id.TopicID]bool{}
+	for _, d := range v.DeletedTopics() {
+		inDelay[d.Topic.ID] = true
+	}
+	b.topics.Prune(func(topic id.TopicID) bool { _, exists := v.TopicByID(topic); return exists || inDelay[topic] })
 }
 
 // TopicUse returns the recorded uses of some topics, or of all if none is named.
@@ -163,7 +177,7 @@ func (b *ClientHistory) seenClientsLocked() (all []SeenClient) {
 
 // Run periodically records the connected clients and saves the history, with a final save when ctx
 // ends.
-func (b *ClientHistory) Run(ctx context.Context, connected func() []Client) {
+func (b *ClientHistory) Run(ctx context.Context, connected func() []SeenClient) {
 	beat := clock.NewBeat(b.clock, clientPollInterval)
 	defer beat.Stop()
 	for saved, last := b.clock.Boot(), false; !last; {
@@ -173,7 +187,7 @@ func (b *ClientHistory) Run(ctx context.Context, connected func() []Client) {
 		case <-beat.C:
 			beat.Next()
 		}
-		b.Note(connected()...)
+		b.NoteSeen(connected()...)
 		if now := b.clock.Boot(); b.takeDirty() || last || now-saved >= saveEvery {
 			saved = now
 			b.save()

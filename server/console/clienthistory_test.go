@@ -31,7 +31,7 @@ func TestClientHistoryPersistsAndExpires(t *testing.T) {
 		}
 		b := openClientHistory(fs)
 		ctx, stop := context.WithCancel(t.Context())
-		go b.Run(ctx, func() []Client { return []Client{{ID: "stays"}} })
+		go b.Run(ctx, func() []SeenClient { return []SeenClient{{Client{ID: "stays"}, useTime()}} })
 		after(2*clientPollInterval+time.Second, 1)
 		b.Note(Client{ID: "just before the end"})
 		stop()

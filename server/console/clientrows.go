@@ -40,8 +40,7 @@ func collectClients(v *visit) (_ *topicuse.Clients, silent []id.BrokerID, err er
 	if need := acl.OnCluster(acl.Describe); !v.May(v.view, need) {
 		return nil, nil, forbidden(v, need)
 	}
-	var connected []Client
-	var seen []SeenClient
+	var connected, seen []SeenClient
 	var wg sync.WaitGroup // so that a silent broker costs only one timeout
 	wg.Go(func() { connected, silent = v.node.Clients(v.Context()) })
 	wg.Go(func() { seen = v.node.SeenClients(v.Context()) })
@@ -57,7 +56,10 @@ func collectClients(v *visit) (_ *topicuse.Clients, silent []id.BrokerID, err er
 		}
 	}
 	var sessions []SeenClient
-	for _, c := range append(ZooKeeperClients(v.view), connected...) {
+	for _, c := range connected {
+		seen = append(seen, SeenClient{c.shortened(), cmp.Or(c.Seen, v.now.UnixMilli())}) // older nodes report no time
+	}
+	for _, c := range ZooKeeperClients(v.view) {
 		if g := (SeenClient{c.shortened(), v.now.UnixMilli()}); c.isBareSession() {
 			sessions = append(sessions, g)
 		} else {

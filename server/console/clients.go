@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/csv"
 	"fmt"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -68,7 +69,7 @@ func showClients(v *visit) (string, any, error) {
 		b.Severity = severityWarning
 		b.Verdict = fmt.Sprintf("%s of %s %s legacy protocols", number(old), display.Count(len(rows), "client"), verb)
 	}
-	b.Clients = newList(v, "", "Clients", rows, searchedText, clientColumns(v))
+	b.Clients = newList(v, "", "Clients", rows, searchedText, clientColumns(v, report.Complete))
 	return "Clients", b, nil
 }
 
@@ -80,7 +81,8 @@ func searchedText(c *topicuse.Client) string {
 	return strings.Join(words, " ")
 }
 
-func clientColumns(v *visit) []column[topicuse.Client] {
+// clientColumns takes whether all brokers have reported. A client's only legacy requests may have gone to one that has not.
+func clientColumns(v *visit, isComplete bool) []column[topicuse.Client] {
 	type client = topicuse.Client
 	rank := func(first bool) int64 {
 		if first {
@@ -95,12 +97,15 @@ func clientColumns(v *visit) []column[topicuse.Client] {
 		{name: "Legacy protocols used", help: "Shows the oldest version used of each request", sort: "old",
 			by: func(c *client) int64 { return rank(c.Needs != "") },
 			render: func(c *client) cell {
-				if c.Needs == "" {
+				switch {
+				case c.Needs != "":
+					return inState(severityWarning, c.Needs)
+				case isComplete:
 					return textOr("", "nothing")
 				}
-				return inState(severityWarning, c.Needs)
+				return textOr("", "unknown")
 			}},
-		{name: "Writes", class: "wide", render: func(c *client) cell { return topicLinks(c.Writes) }},
+		{name: "Writes", class: "topics", render: func(c *client) cell { return someNames(v, c, "topics", c.Writes) }},
 		{name: "Acks", help: "Sorts clients with acks=0 or 1 first", sort: "acks",
 			by: func(c *client) int64 { return rank(hasWeakAcks(c)) },
 			render: func(c *client) cell {
@@ -109,25 +114,31 @@ func clientColumns(v *visit) []column[topicuse.Client] {
 				}
 				return text(strings.Join(c.Acks, ", "))
 			}},
-		{name: "Reads", class: "wide", render: func(c *client) cell {
+		{name: "Reads", class: "topics", render: func(c *client) cell {
+			reads := someNames(v, c, "topics", c.Reads)
 			if len(c.Groups) == 0 {
-				return topicLinks(c.Reads)
+				return reads
 			}
-			return topicLinks(c.Reads).and("in " + display.Abbreviate(c.Groups))
+			return append(reads.and("in"), someNames(v, c, "groups", c.Groups)...)
 		}},
 		{name: "Last seen", class: "n", sort: "seen", by: func(c *client) int64 { return c.LastSeen.UnixMilli() },
 			render: func(c *client) cell { return lastSeen(v, c.LastSeen.UnixMilli()) }},
 	}
 }
 
-// topicLinks links the first few topics, and counts the rest.
-func topicLinks(topics []string) (c cell) {
-	const most = 3
-	for _, name := range topics[:min(len(topics), most)] {
-		c = append(c, linked(name, link("topics", name))...)
+// someNames links the first few of a client's topics or groups, and then the view of that client with all of them.
+func someNames(v *visit, of *topicuse.Client, section string, names []string) (c cell) {
+	const few = 3
+	shown, q := min(len(names), few), v.URL.Query()
+	if q.Has("all") && q.Get("all") == of.Client {
+		shown = len(names)
 	}
-	if len(topics) > most {
-		c = c.and("and " + number(len(topics)-most) + " more")
+	for _, name := range names[:shown] {
+		c = append(c, linked(name, link(section, name))...)
+	}
+	if shown < len(names) {
+		all := url.Values{"q": {of.Client + " " + of.Host}, "all": {of.Client}}
+		c = append(c, linked("and "+number(len(names)-shown)+" more", "/clients?"+all.Encode())...)
 	}
 	return c
 }

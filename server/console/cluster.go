@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -15,6 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/request"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/server/admin"
 	"github.com/barnabas-mq/barnabas/server/doctor"
 )
 
@@ -70,6 +72,7 @@ type brokerRow struct {
 	Address, Rack         string
 	Build                 string
 	Severity, State       string
+	Reasons               string // why it is degraded
 	Controller, Votes     bool
 	ControllerOnly        bool
 	Leads, InSync         int
@@ -92,7 +95,7 @@ func showCluster(v *visit) (string, any, error) {
 		func(r *brokerRow) string { return fmt.Sprint(r.ID, " ", r.Address, " ", r.Rack, " ", r.State) },
 		[]column[brokerRow]{
 			{name: "Broker", render: (*brokerRow).who},
-			{name: "State", render: func(r *brokerRow) cell { return inState(r.Severity, r.State).and(r.role()) }},
+			{name: "State", render: func(r *brokerRow) cell { return inState(r.Severity, r.State).and(r.Reasons).and(r.role()) }},
 			{
 				name:   "Leaders",
 				help:   "Partitions that this broker leads",
@@ -228,6 +231,7 @@ func (b *clusterBody) listBrokers(v *state.View, reports []Report) {
 			r.Severity, r.State = severityError, "Not ready"
 		case len(reports[i].Reasons) > 0:
 			r.Severity, r.State = severityWarning, "Degraded"
+			r.Reasons = reasonNames(reports[i].Reasons)
 		default:
 			r.Severity, r.State = severityOK, "Healthy"
 		}
@@ -237,6 +241,17 @@ func (b *clusterBody) listBrokers(v *state.View, reports []Report) {
 		b.brokers = append(b.brokers, r)
 		return true
 	})
+}
+
+// reasonNames explains a broker's state. Its problems with partitions are findings of the whole cluster, which need not name it.
+func reasonNames(reasons []admin.Reason) string {
+	var names []string
+	for _, why := range reasons {
+		if !slices.Contains(names, why.Name) {
+			names = append(names, why.Name)
+		}
+	}
+	return "(" + strings.Join(names, ", ") + ")"
 }
 
 func eachSecond(bytes int64) cell {

@@ -1,12 +1,17 @@
 package console
 
 import (
+	"slices"
+	"sync"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/groupcoord"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/server/admin"
+	"github.com/barnabas-mq/barnabas/server/lagtime"
 )
 
 var groupsPage = page{"GET /groups", "groups", limitConcurrency(showGroups)}
@@ -16,7 +21,8 @@ type groupRow struct {
 	Severity, State string
 	Members         int
 	Lag             groupLag
-	Rebalanced      string // how long ago; "": never
+	LagTimes        []lagtime.Age // of the sides in Lag
+	Rebalanced      string        // how long ago; "": never
 	Cause           string
 
 	rebalancedAt int64
@@ -27,6 +33,14 @@ func (r *groupRow) rebalance() cell {
 		return textOr("", "never")
 	}
 	return text(r.Rebalanced + " ago").and(r.Cause)
+}
+
+func (r *groupRow) lagTime() cell {
+	c := text(r.LagTimes[0].Format(display.Thousands))
+	for _, age := range r.LagTimes[1:] {
+		c = c.and(separateSide + ": " + age.Format(display.Thousands))
+	}
+	return c
 }
 
 // showGroups lists groups of all kinds, as `barnabas group list` does.
@@ -59,7 +73,8 @@ func showGroups(v *visit) (string, any, error) {
 		rows = append(rows, r)
 		return true
 	})
-	byLag := v.URL.Query().Get("sort") == "lag"
+	order := v.URL.Query().Get("sort")
+	byLag := order == "lag" || order == "seconds"
 	if byLag {
 		findLags(v, rows)
 	}
@@ -81,6 +96,14 @@ func showGroups(v *visit) (string, any, error) {
 			sort:   "lag",
 			by:     func(r *groupRow) int64 { return r.Lag.sum() },
 		},
+		{
+			name:   "Lag in seconds",
+			help:   "Time since the oldest record of the lag arrived",
+			class:  "n",
+			render: (*groupRow).lagTime,
+			sort:   "seconds",
+			by:     func(r *groupRow) int64 { return max(r.LagTimes[0].Seconds, r.LagTimes[len(r.LagTimes)-1].Seconds) },
+		},
 		{name: "About the lag", class: "wide remarks", render: func(r *groupRow) cell { return r.Lag.briefNotes() }},
 		{
 			name:   "Last rebalance",
@@ -101,9 +124,19 @@ func findLags(v *visit, rows []groupRow) {
 	for i := range rows {
 		names = append(names, rows[i].Name)
 	}
+	var times map[string][]lagtime.Row
+	var wg sync.WaitGroup // so that a silent broker costs only one timeout
+	wg.Go(func() { times = v.node.GroupLagTimes(v.Context(), v.view, names) })
 	logs := v.node.GroupLogs(v.Context(), v.view, names)
+	wg.Wait()
+	isHidden := func(r lagtime.Row) bool { return !v.may(acl.Describe, acl.Topic, r.Topic) }
 	for i := range rows {
-		rows[i].Lag = lagOf(visibleSides(v, rows[i].Name, logs))
+		r := &rows[i]
+		sides, visible := visibleSides(v, r.Name, logs), slices.DeleteFunc(slices.Clone(times[r.Name]), isHidden)
+		r.Lag = lagOf(sides)
+		for _, s := range sides {
+			r.LagTimes = append(r.LagTimes, lagtime.OfSide(visible, s.Kind == groupcoord.ZooKeeperSide))
+		}
 	}
 }
 

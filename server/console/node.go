@@ -16,6 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/server/admin"
 	"github.com/barnabas-mq/barnabas/server/doctor"
+	"github.com/barnabas-mq/barnabas/server/lagtime"
 )
 
 // Node is the console's interface to the local node and the cluster.
@@ -30,8 +31,10 @@ type Node interface {
 	Histories(ctx context.Context, of Subject) [][]Sample
 	// GroupLogs implements groupcoord.LagLookup.
 	GroupLogs(ctx context.Context, v *state.View, groups []string) *groupcoord.LagLogs
-	// Clients returns the connected clients, and the brokers that did not report theirs.
-	Clients(ctx context.Context) (all []Client, silent []id.BrokerID)
+	// GroupLagTimes implements lagtime.Lookup.
+	GroupLagTimes(ctx context.Context, v *state.View, groups []string) map[string][]lagtime.Row
+	// Clients returns the connected clients with the times of their last requests, and the brokers that did not report theirs.
+	Clients(ctx context.Context) (all []SeenClient, silent []id.BrokerID)
 	// SeenClients returns the client histories of the live brokers.
 	SeenClients(ctx context.Context) []SeenClient
 	// TopicUse returns one report for each registered broker that serves clients, sorted by ID.

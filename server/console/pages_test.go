@@ -31,6 +31,7 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/server/admin"
 	"github.com/barnabas-mq/barnabas/server/doctor"
+	"github.com/barnabas-mq/barnabas/server/lagtime"
 )
 
 // fakeNode is one of two brokers, the first unless self says otherwise.
@@ -46,6 +47,9 @@ type fakeNode struct {
 	silent  []id.BrokerID                    // unreachable brokers
 	probe   func() error                     // nil: metadata writes commit
 	znodes  ZnodeAccess
+
+	lastRequest int64 // of the clients
+	lagTimes    map[string][]lagtime.Row
 }
 
 func (n *fakeNode) ProbeMetadata(context.Context) error {
@@ -85,8 +89,15 @@ func (n *fakeNode) ZnodeAccess() ZnodeAccess                    { return n.znode
 func (n *fakeNode) Reports(context.Context) []Report            { return n.reports }
 func (n *fakeNode) SeenClients(context.Context) []SeenClient    { return n.seen }
 func (n *fakeNode) Watching(context.Context, string) []Watching { return nil }
-func (n *fakeNode) Clients(context.Context) ([]Client, []id.BrokerID) {
-	return n.clients, n.silent
+func (n *fakeNode) Clients(context.Context) (all []SeenClient, _ []id.BrokerID) {
+	for _, c := range n.clients {
+		all = append(all, SeenClient{c, n.lastRequest})
+	}
+	return all, n.silent
+}
+
+func (n *fakeNode) GroupLagTimes(context.Context, *state.View, []string) map[string][]lagtime.Row {
+	return n.lagTimes
 }
 
 func (n *fakeNode) TopicUse(context.Context, topicuse.Query) []topicuse.NodeReport { return n.uses }
@@ -254,7 +265,7 @@ func TestCheckup(t *testing.T) {
 		{"care Broker 2: The open file limit is 1,024", nil, func(n *fakeNode) { n.reports[1].Files = 1024 }},
 		{"care Versions: Brokers run different versions: v1 on 1; v2 on 2.", []*pb.Command{upgraded}, nil},
 		{"care Topics: 1 topic with replication factor 1, where a disk failure loses records: one.", []*pb.Command{both, topic("one", 2)}, nil},
-		{"care Topics: 1 topic with min.insync.replicas equal to the replication factor", []*pb.Command{both, strict}, nil},
+		{"care Topics: 1 topic with min.insync.replicas at or above the replication factor", []*pb.Command{both, strict}, nil},
 		{"note Clients: 1 client that Apache Kafka 4 does not support: old at 10.0.0.7.", nil, func(n *fakeNode) {
 			n.clients = []Client{{ID: "new", Host: "10.0.0.8"}, {ID: "old", Host: "10.0.0.7", Old: "Fetch 0"}, {ID: "old", Host: "10.0.0.7", Old: "Produce 0"}}
 		}},

@@ -16,8 +16,10 @@ import (
 var topicsPage = page{"GET /topics", "topics", limitConcurrency(showTopics)}
 
 type topicsBody struct {
-	Live    *list[topicRow]
-	Deleted *list[*state.DeletedTopic]
+	Live      *list[topicRow]
+	Deleted   *list[*state.DeletedTopic]
+	MaySeeUse bool
+	Unused    *unusedBody // replaces the other lists
 }
 
 type topicRow struct {
@@ -32,6 +34,9 @@ type topicRow struct {
 
 // showTopics lists topics, as `barnabas topic list` does.
 func showTopics(v *visit) (string, any, error) {
+	if v.URL.Query().Has("unused") {
+		return showUnusedTopics(v)
+	}
 	var rows []topicRow
 	v.view.Topics(func(t *state.Topic) bool {
 		if v.may(acl.Describe, acl.Topic, t.Name) {
@@ -48,6 +53,10 @@ func showTopics(v *visit) (string, any, error) {
 		}
 		return true
 	})
+	bySize := v.URL.Query().Get("sort") == "size"
+	if bySize {
+		findStored(v, rows)
+	}
 	l := newList(v, "", "Topics", rows, func(r *topicRow) string { return r.Name }, []column[topicRow]{
 		{name: "Topic", render: func(r *topicRow) cell { return linked(r.Name, link("topics", r.Name)) }},
 		{name: "State", render: func(r *topicRow) cell { return inState(r.Severity, r.State) }},
@@ -59,15 +68,24 @@ func showTopics(v *visit) (string, any, error) {
 			by:     func(r *topicRow) int64 { return int64(r.Partitions) },
 		},
 		{name: "Replication factor", class: "n wide", render: func(r *topicRow) cell { return text(number(r.Copies)) }},
-		{name: "Size", help: "Total of all replicas", class: "n", render: func(r *topicRow) cell {
+		{name: "Size", help: "Total of all replicas", class: "n", sort: "size", by: (*topicRow).bytes, render: func(r *topicRow) cell {
 			if r.Stored == nil {
 				return text("–")
 			}
 			return text(r.Stored.Bytes())
 		}},
 	})
-	findStored(v, l.Rows)
-	return "Topics", &topicsBody{l, listDeletedTopics(v)}, nil
+	if !bySize {
+		findStored(v, l.Rows)
+	}
+	return "Topics", &topicsBody{Live: l, Deleted: listDeletedTopics(v), MaySeeUse: v.mayDescribeCluster()}, nil
+}
+
+func (r *topicRow) bytes() int64 {
+	if r.Stored == nil {
+		return 0
+	}
+	return r.Stored.sum
 }
 
 func partitionsState(p *display.Partitions) (severity, text string) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
+	keys "github.com/barnabas-mq/barnabas/internal/cluster/setting"
 	"github.com/barnabas-mq/barnabas/internal/cluster/usage/topicuse"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -108,9 +109,9 @@ func periodStart(v *visit) (time.Time, error) {
 	if text == "" {
 		return v.now.Add(-historyRetention), nil
 	}
-	period, err := time.ParseDuration(text)
+	period, err := keys.ParseDuration(text)
 	if err != nil || period <= 0 {
-		return time.Time{}, &pageError{http.StatusBadRequest, "Invalid period", "since must be a positive duration, such as 30m or 168h"}
+		return time.Time{}, &pageError{http.StatusBadRequest, "Invalid period", "since must be a positive duration, such as 30m or 7d"}
 	}
 	return v.now.Add(-period), nil
 }

@@ -1,10 +1,13 @@
 package console
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/base/shell"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/internal/cluster/usage/topicuse"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -43,6 +46,51 @@ func listUnusedTopics(v *visit) (*topicuse.UnusedTopics, error) {
 		return true
 	})
 	return out, nil
+}
+
+// unusedBody is the part of the Topics page that lists the unused ones.
+type unusedBody struct {
+	Since, Watched, Command string
+	Gaps                    []string
+	Topics                  *list[idleRow]
+}
+
+type idleRow struct{ topic, state, notes string }
+
+// showUnusedTopics shows the result of listUnusedTopics as a page or as CSV.
+func showUnusedTopics(v *visit) (string, any, error) {
+	report, err := listUnusedTopics(v)
+	if err != nil {
+		return "", nil, err
+	}
+	var rows []idleRow
+	add := func(state string, topics []topicuse.IdleTopic) {
+		for _, t := range topics {
+			rows = append(rows, idleRow{t.Topic, state, strings.Join(t.Notes, "; ")})
+		}
+	}
+	add("unused", report.Unused)
+	add("unknown", report.Unknown)
+	if v.URL.Query().Has("download") {
+		lines := [][]string{{"topic", "state", "notes"}}
+		for _, r := range rows {
+			lines = append(lines, []string{r.topic, r.state, r.notes})
+		}
+		return "", csvFile("unused-topics", missingBrokers(&report.Coverage), &report.Coverage, lines), nil
+	}
+	v.minPause = 10 // each broker sends its whole history, and looks at its logs
+	since := cmp.Or(v.URL.Query().Get("since"), "90d")
+	return "Unused topics", &topicsBody{Unused: &unusedBody{
+		Since:   since,
+		Watched: watched(v, &report.Coverage),
+		Command: shell.Barnabas("topic unused").With("--since", since).String(),
+		Gaps:    report.Gaps(),
+		Topics: newList(v, "", "Unused topics", rows, func(r *idleRow) string { return r.topic + " " + r.state }, []column[idleRow]{
+			{name: "Topic", render: func(r *idleRow) cell { return linked(r.topic, link("topics", r.topic)) }},
+			{name: "State", render: func(r *idleRow) cell { return text(r.state) }},
+			{name: "Notes", render: func(r *idleRow) cell { return text(r.notes) }},
+		}),
+	}}, nil
 }
 
 func isApplicationSince(r *topicuse.Row, start time.Time) bool {

@@ -47,7 +47,7 @@ func (a *advice) topics() {
 	}
 	if len(strict) > 0 {
 		a.add(adminapi.SeverityWarning, "Topics",
-			"%s with min.insync.replicas equal to the replication factor, "+
+			"%s with min.insync.replicas at or above the replication factor, "+
 				"where acks=all writes fail during any broker restart: %s. "+
 				"Lower min.insync.replicas or add replicas with `barnabas topic reassign`.",
 			display.Count(len(strict), "topic"), display.Abbreviate(strict))

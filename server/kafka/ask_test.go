@@ -3,6 +3,7 @@ package kafka
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -57,6 +58,9 @@ func TestClients(t *testing.T) {
 		roundTrip[*kmsg.ApiVersionsResponse](c, v)
 	}
 	got := f.Clients()
+	if idle := time.Since(time.UnixMilli(got[0].LastRequest)); idle > time.Hour {
+		t.Errorf("the last request was %v ago", idle)
+	}
 	if len(got) != 1 || got[0].Host != "127.0.0.1" || got[0].Software != "a-library 1.2" || got[0].ID == "" || got[0].Old != "" {
 		t.Errorf("%+v", got)
 	}

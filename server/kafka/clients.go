@@ -29,20 +29,25 @@ type Client struct {
 	ID, Host string
 	Software string // library name and version; empty if not reported
 	Old      string // APIs used in versions that Kafka 4 removed, each with the oldest version seen
+
+	LastRequest int64 // in Unix milliseconds
 }
 
-// Clients returns the connected clients. Connections with identical descriptions are merged.
+// Clients returns the connected clients. Connections that differ only in LastRequest are merged.
 func (s *Server) Clients() []Client {
-	known := map[Client]bool{}
+	known := map[Client]int64{}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for c := range s.conns {
 		if client, ok := c.who(); ok {
-			known[client] = true
+			last := client.LastRequest
+			client.LastRequest = 0
+			known[client] = max(known[client], last)
 		}
 	}
 	out := make([]Client, 0, len(known))
-	for c := range known {
+	for c, last := range known {
+		c.LastRequest = last
 		out = append(out, c)
 	}
 	return out
@@ -54,7 +59,7 @@ func (c *conn) who() (client Client, ok bool) {
 	if name == nil {
 		return client, false
 	}
-	client = Client{ID: *name, Host: c.host, Old: c.oldRequests()}
+	client = Client{ID: *name, Host: c.host, Old: c.oldRequests(), LastRequest: c.lastRequest.Load()}
 	if software := c.software.Load(); software != nil {
 		client.Software = software.String()
 	}

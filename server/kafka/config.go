@@ -25,6 +25,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/server/kafka/quota"
 	"github.com/barnabas-mq/barnabas/server/kafka/transport"
+	"github.com/barnabas-mq/barnabas/server/lagtime"
 )
 
 // Config configures a Server. Zero values select the defaults.
@@ -248,6 +249,8 @@ type Deps struct {
 	LogEnds func(ctx context.Context, of []id.TopicPartition) []id.Offset
 	// GroupLogs supplies the lag that the command line shows. If it is nil, the command line uses Kafka's APIs.
 	GroupLogs groupcoord.LagLookup
+	// LagTimes adds the lag in seconds to that. It may be nil.
+	LagTimes lagtime.Lookup
 	// OffsetReset, if set, receives each consumer's jump after a fetch that was out of range. It must not wait.
 	OffsetReset func(lag.Reset)
 	// OffsetByArrival serves the lookup of package arrival. If it is nil, the request's tagged field is ignored.

@@ -214,7 +214,7 @@ func (t *topicCounters) report(keep time.Duration) {
 			key.Library = topicuse.Name(software.String())
 		}
 		for k, counter := range changes.topics {
-			if topic, ok := v.Topic(k.topic); ok {
+			if topic, ok := usedTopic(v, k.topic); ok {
 				key.Topic, key.TopicID, key.Role, key.Acks, key.Format = topic.Name, topic.ID, k.role, k.acks, k.format
 				uses = append(uses, topicuse.Use{Key: key, Activity: counter.Activity})
 			}
@@ -223,6 +223,24 @@ func (t *topicCounters) report(keep time.Duration) {
 	if len(uses) > 0 && srv.cfg.Used != nil {
 		srv.cfg.Used(uses)
 	}
+}
+
+// usedTopic returns the topic with a name or, because it may be undeleted, the one that had the name last.
+func usedTopic(v *state.View, name string) (*state.Topic, bool) {
+	if topic, exists := v.Topic(name); exists {
+		return topic, true
+	}
+	var last *state.DeletedTopic
+	for _, d := range v.DeletedTopics() {
+		isLater := last == nil || d.DeletedMs > last.DeletedMs
+		if d.Topic.Name == name && isLater {
+			last = d
+		}
+	}
+	if last == nil {
+		return nil, false
+	}
+	return &last.Topic, true
 }
 
 // takeChanges returns copies of the counters that have changed since its last call.

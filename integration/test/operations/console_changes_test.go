@@ -86,6 +86,10 @@ func TestConsoleChanges(t *testing.T) {
 			run("topic", "create", "gone", "--config", "file.delete.delay.ms=3600000")
 			run("topic", "delete", "gone")
 		}},
+		{name: "add-partitions", form: "topic=grows&partitions=5", inspect: []string{"topic", "describe", "grows"}, want: "5 partitions", undo: func() {
+			run("topic", "delete", "grows")
+			run("topic", "create", "grows")
+		}},
 		{name: "delete-topic", form: "topic=orders", inspect: []string{"topic", "describe", "orders"}, want: "UNKNOWN_TOPIC_OR_PARTITION", undo: func() { run("topic", "create", "orders") }},
 	} {
 		change.check(t, one, run)

@@ -120,7 +120,12 @@ if (main.dataset.address) {
 function showHint() {
   for (const hint of main.querySelectorAll("[data-hint]")) hint.hidden = hint.dataset.hint !== changeForm.elements.setting.value;
 }
-changeForm?.addEventListener("change", showHint);
+changeForm?.addEventListener("change", event => {
+  showHint();
+  if (event.target.name !== "setting") return;
+  // The value of the previous setting may be in another unit.
+  changeForm.elements.value.value = main.querySelector("[data-hint]:not([hidden])")?.dataset.current ?? "";
+});
 addEventListener("pageshow", showHint); // the browser may have restored an earlier choice
 
 document.addEventListener("keydown", event => {

@@ -20,8 +20,8 @@ import (
 // methodSeenClients returns the callee's client history as a JSON []console.SeenClient. It has no payload.
 const methodSeenClients = "console.guests"
 
-func pagesClient(c kafka.Client) console.Client {
-	return console.Client{ID: c.ID, Host: c.Host, Library: c.Software, Old: c.Old}
+func pagesClient(c kafka.Client) console.SeenClient {
+	return console.SeenClient{Client: console.Client{ID: c.ID, Host: c.Host, Library: c.Software, Old: c.Old}, Seen: c.LastRequest}
 }
 
 // RecordClients maintains the history of clients seen. It waits until the node serves, because an
@@ -44,9 +44,10 @@ func (pg *Pages) RecordClients(ctx context.Context) error {
 			}
 		}
 	})
-	pg.clientHistory.Run(ctx, func() []console.Client {
+	pg.clientHistory.Run(ctx, func() []console.SeenClient {
 		pg.collectTopicUse()
-		return append(pg.clients(), console.ZooKeeperClients(pg.Raft.View())...)
+		pg.clientHistory.Note(console.ZooKeeperClients(pg.Raft.View())...)
+		return pg.clients()
 	})
 	return nil
 }
@@ -87,7 +88,7 @@ func (pg *Pages) hasServed() bool {
 }
 
 // ClientLeft, like SessionOpened, records clients too short-lived for periodic sampling.
-func (pg *Pages) ClientLeft(c kafka.Client) { pg.clientHistory.Note(pagesClient(c)) }
+func (pg *Pages) ClientLeft(c kafka.Client) { pg.clientHistory.NoteSeen(pagesClient(c)) }
 
 // SessionOpened adds the client of a new ZooKeeper session to the history.
 func (pg *Pages) SessionOpened(v *state.View, session id.SessionID) {

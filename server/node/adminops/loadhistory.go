@@ -9,6 +9,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/peer"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/server/console"
+	"github.com/barnabas-mq/barnabas/server/lagtime"
 	"github.com/barnabas-mq/barnabas/server/node/peers"
 )
 
@@ -62,4 +63,9 @@ func (pg *Pages) measureLags() map[console.Subject]console.Reading {
 // GroupLogs implements console.Node.
 func (pg *Pages) GroupLogs(ctx context.Context, v *state.View, groups []string) *groupcoord.LagLogs {
 	return pg.Lags.Lookup(ctx, v, groups)
+}
+
+// GroupLagTimes implements console.Node.
+func (pg *Pages) GroupLagTimes(ctx context.Context, v *state.View, groups []string) map[string][]lagtime.Row {
+	return pg.Lags.LagTimes(ctx, v, groups)
 }

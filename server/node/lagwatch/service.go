@@ -124,11 +124,15 @@ func (s *Service) Begin(group string, zooKeeper bool, tp id.TopicPartition) id.O
 type request struct {
 	Partitions map[string][]int32 // by topic
 	Groups     [][]byte           // whose details are wanted; a name need not be valid UTF-8
+	OnlyAges   bool               `json:",omitempty"` // the groups' lag in seconds is wanted instead
 }
 
 type response struct {
 	Ranges  map[string][]id.Offset // the log start and the high watermark of each requested partition; -1: unknown
 	Details []detail
+
+	Ages    []groupAge `json:",omitempty"`
+	HasAges bool       `json:",omitempty"` // nodes up to version 0.11.0 ignore OnlyAges
 }
 
 type detail struct {
@@ -242,7 +246,7 @@ func requestsFor(v *state.View, groups []string, everything bool) map[id.BrokerI
 	requests := map[id.BrokerID][]request{}
 	for leader, partitions := range partitionsByLeader(v, topics) {
 		for _, batch := range batches {
-			requests[leader] = append(requests[leader], request{partitions, batch})
+			requests[leader] = append(requests[leader], request{Partitions: partitions, Groups: batch})
 		}
 	}
 	return requests
@@ -313,6 +317,9 @@ func (s *Service) askOldLeader(ctx context.Context, req request) response {
 }
 
 func (s *Service) respond(req request) response {
+	if req.OnlyAges {
+		return response{Ages: s.tracker.ages(new(s.moment()), req.Groups), HasAges: true}
+	}
 	resp := response{Ranges: map[string][]id.Offset{}}
 	hasRecords := map[id.TopicPartition]bool{}
 	for topic, partitions := range req.Partitions {

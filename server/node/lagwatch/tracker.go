@@ -360,11 +360,7 @@ func (t *tracker) appendTimings(all []groupcoord.LagTiming, m *moment, side *gro
 	for topic, partitions := range side.EachTopic {
 		own := none
 		own.Topic, own.Skipped = topic, t.skipped[topicOf(side.Key(partitions[0].TopicPartition))]
-		for p, l := range t.eachLed(topic, partitions) {
-			if p.Stopped && !t.hasBegin(side.Key(p.TopicPartition), lastCommit) {
-				continue
-			}
-			age, isLowerBound := t.ageOf(m, side, p, l)
+		for age, isLowerBound := range t.eachAge(m, side, partitions, lastCommit) {
 			into := &rest
 			if isRunning && age > 0 {
 				into = &own
@@ -379,6 +375,20 @@ func (t *tracker) appendTimings(all []groupcoord.LagTiming, m *moment, side *gro
 		all = append(all, rest)
 	}
 	return all
+}
+
+// eachAge yields ageOf for those of a topic's partitions that are led here and count for a side's lag.
+func (t *tracker) eachAge(m *moment, side *groupcoord.LagSide, partitions []groupcoord.LagPartition, lastCommit time.Duration) iter.Seq2[time.Duration, bool] {
+	return func(yield func(time.Duration, bool) bool) {
+		for p, l := range t.eachLed(partitions[0].Topic, partitions) {
+			if p.Stopped && !t.hasBegin(side.Key(p.TopicPartition), lastCommit) {
+				continue
+			}
+			if !yield(t.ageOf(m, side, p, l)) {
+				return
+			}
+		}
+	}
 }
 
 // ageOf returns how long the first record that a side has yet to process has been in a partition.
