@@ -71,7 +71,7 @@ var pools = [NumPools]struct {
 	WriteCache: {"write_cache", 4, 512 * mib,
 		"Journaled records that await their segment file. Only slow disks with many active partitions use more than 8 MiB. " +
 			"When full, they go to the page cache, whose writeback delays commits."},
-	ForwardedWrites: {"forwarded_writes", 4, 256 * mib,
+	ForwardedWrites: {"forwarded_writes", 2, 256 * mib,
 		"Writes that a mirror forwards, until it has copied them back. " +
 			"When full, further ones wait, or fail if the source is down."},
 }
