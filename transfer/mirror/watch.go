@@ -128,9 +128,12 @@ func lateWrites(watched []*statepb.WatchedTopic) (all []mirrorapi.LateWrites) {
 	return all
 }
 
-// LateRecords counts the offsets of a mirror's late writes, for every watched topic.
-func LateRecords(m *state.Mirror) map[string]int64 {
+// LateRecords counts the offsets of a mirror's late writes, for every topic that it copies or watches.
+func LateRecords(v *state.View, m *state.Mirror) map[string]int64 {
 	counts := map[string]int64{}
+	for _, t := range v.MirroredTopics(m.Name) {
+		counts[t.Name] = 0
+	}
 	for _, w := range m.Watched.GetTopics() {
 		counts[w.Name] = 0
 	}

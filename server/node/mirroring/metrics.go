@@ -64,7 +64,7 @@ func (mr *Router) Collect(ch chan<- prometheus.Metric) {
 		return
 	}
 	for _, m := range mr.Raft.View().Mirrors() {
-		for topic, records := range mirror.LateRecords(m) {
+		for topic, records := range mirror.LateRecords(mr.Raft.View(), m) {
 			ch <- prometheus.MustNewConstMetric(mirrorLateRecords, prometheus.GaugeValue, float64(records), m.Name, topic)
 		}
 		if !m.Finished {
