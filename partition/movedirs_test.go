@@ -173,6 +173,37 @@ func TestMoveThatFails(t *testing.T) {
 	runSeeded(t, 60, testMoveThatFails)
 }
 
+// The roll that begins a move is the first to write the cached records. If that fails, the log is reopened at
+// once, and not only when a producer's write has failed too.
+func TestMoveReportsTheFailureOfItsSourceLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, Config{Dirs: threeDirs})
+		c.createTopic("t", 1, []int32{1})
+		b := c.leader("t", 0)
+		for range 20 {
+			mustProduce(t, b, "t", 0, "before")
+		}
+		var failed atomic.Bool
+		fault := func(op vfs.Op) error {
+			isSegment := strings.HasSuffix(op.Name, ".log")
+			if op.Kind != vfs.OpWriteAt || !isSegment || failed.Load() {
+				return nil
+			}
+			failed.Store(true)
+			return errors.New("disk error")
+		}
+		b.fault.Store(&fault)
+		must(t, b.m.MoveReplica("t", 0, b.otherLogDir()))
+		time.Sleep(time.Minute)
+		if !failed.Load() {
+			t.Fatal("the move wrote no segment")
+		}
+		if at := mustProduce(t, c.leader("t", 0), "t", 0, "after"); at != 20 {
+			t.Errorf("the next record has offset %d", at)
+		}
+	})
+}
+
 func testMoveThatFails(t *testing.T, rng *rand.Rand) {
 	c := newCluster(t, 1, Config{Dirs: threeDirs, SegmentBytes: 300})
 	c.createTopic("t", 1, []int32{1})

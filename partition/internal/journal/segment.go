@@ -115,6 +115,17 @@ func (s *segment) failureLocked() error {
 // than the log directory.
 func (s *segment) onVolumeLocked() bool { return s.id != nil && s.id.Device == s.j.dirID.Device }
 
+// Failure returns the error after which f accepts no more writes, such as a failure to write its cached bytes, or nil.
+func Failure(f vfs.File) error {
+	s, ok := f.(*segment)
+	if !ok {
+		return nil
+	}
+	s.j.mu.Lock()
+	defer s.j.mu.Unlock()
+	return s.err
+}
+
 // OnVolume reports whether a sync of the log directory's file system covers f, and f has not failed.
 func OnVolume(f vfs.File) bool {
 	s, ok := f.(*segment)
