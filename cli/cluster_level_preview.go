@@ -88,5 +88,6 @@ func describeSidesPreview(sides adminapi.LevelPreview) string {
 		fmt.Fprintf(&text, "to keep the shared sides of another group, first run %s\n",
 			shell.Barnabas("config set group", "GROUP", setting.LegacySides.Name+"="+setting.SidesShared).Code())
 	}
+	text.WriteString("where every Kafka listener authenticates, anonymous ZooKeeper clients could no longer write in groups with shared sides\n")
 	return text.String()
 }

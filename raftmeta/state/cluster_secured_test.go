@@ -122,3 +122,38 @@ func TestTopicBackupOfASecuredClusterKeepsEachGroupsSides(t *testing.T) {
 		t.Errorf("separate: %v; the job is at %+v", got, o)
 	}
 }
+
+// Nobody has chosen this separation, so a stopped Kafka-protocol consumer must continue where it would have.
+func TestSecuredDefaultKeepsTheOffsetsOfKafkaProtocolConsumers(t *testing.T) {
+	inOtherTopic := func(f *fixture) { f.ok(commit("g", "other", 0, 1)) }
+	for name, c := range map[string]struct {
+		before func(*fixture)
+		want   string
+	}{
+		"a job":                      {func(*fixture) {}, "50 -"},
+		"a commit in another topic":  {inOtherTopic, "50 50"},
+		"a reset through the znode":  {func(f *fixture) { f.ok(commit("g", "t", 0, 10)); f.ok(commitV0(60)) }, "60 60"},
+		"a znode without an offset":  {func(f *fixture) { f.ok(commit("g", "t", 0, 10)); f.ok(commitV0(-1)) }, "-1 10"},
+		"members that never commit":  {func(f *fixture) { f.ok(put("g", f.version("g"), 1, pb.GroupState_GROUP_EMPTY)) }, "50 50"},
+		"running old consumers":      {inOtherTopic, "50 -"},
+		"separation by the operator": {func(f *fixture) { inOtherTopic(f); f.ok(setSides("separate")) }, "50 -"},
+		"separation of all by choice": {func(f *fixture) {
+			inOtherTopic(f)
+			f.ok(setKey("brokers", AllBrokers, "barnabas.legacy.sides", "separate"))
+		}, "50 -"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := foundedAt(t, SecuredSidesLevel-1)
+			f.ok(securedBroker(1, "a"))
+			f.ok(mkTopic("t", 1, []int32{1}))
+			f.ok(mkTopic("other", 2, []int32{1}))
+			if name == "running old consumers" {
+				f.consumers("g", "a")
+			}
+			f.ok(commitV0(50))
+			c.before(f)
+			f.ok(raiseTo(SecuredSidesLevel, true))
+			f.wantSides(c.want)
+		})
+	}
+}

@@ -57,14 +57,18 @@ func (s *offsetsOwner) separateOffsets(group string) {
 			users[topic] |= storesOf(s.read.znodes.rows, group, o)
 		}
 	}
+	keepsKafkaView := s.keepsKafkaView(group, users)
 	zx := s.zxid()
 	for i, key := range keys {
 		topic := topicOf(key)
+		if keepsKafkaView {
+			users[topic] |= inKafka
+		}
 		kept := &offsets{}
 		for _, o := range chunks[i].rows {
 			s.separateZnode(group, topic, o, users[topic], zx)
 			if users[topic]&inKafka != 0 {
-				kept.rows = append(kept.rows, s.separateRow(o))
+				kept.rows = append(kept.rows, s.separateRow(o, keepsKafkaView))
 			}
 			kind := OffsetChanged
 			if users[topic]&inKafka == 0 {
@@ -85,10 +89,31 @@ func (s *offsetsOwner) separateOffsets(group string) {
 	}
 }
 
+// keepsKafkaView reports whether the Kafka side gets all that OffsetFetch has returned. That holds where nobody has
+// chosen the separation, and the group may be one application that has moved from ZooKeeper to Kafka. Its consumer
+// may be stopped, and need not have committed in a quiet topic.
+func (s *offsetsOwner) keepsKafkaView(group string, users map[string]offsetStores) bool {
+	isChosen := s.read.ownSides(group) != "" || s.read.clusterSides() != ""
+	if isChosen || s.read.hasLiveRegistration(group) {
+		return false
+	}
+	for _, sides := range users {
+		if sides&inKafka != 0 {
+			return true
+		}
+	}
+	g, _ := s.read.groups.get(group)
+	return g.ByKafka()
+}
+
 // separateRow returns the Kafka side of a shared row. Its retention starts again if only its copy in ZooKeeper
 // has kept it from expiring.
-func (s *offsetsOwner) separateRow(o *Offset) *Offset {
-	side := o.kafkaSide()
+func (s *offsetsOwner) separateRow(o *Offset, keepsKafkaView bool) *Offset {
+	shared := *o
+	if keepsKafkaView && o.Offset >= 0 && o.ForKafkaAPI() == o {
+		shared.kafkaCommit = nil
+	}
+	side := shared.kafkaSide()
 	if o.stores != inKafka {
 		side.CommittedMs = s.meta.ClockMs
 	}
