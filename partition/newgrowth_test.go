@@ -188,6 +188,19 @@ func TestRaisingTheLevelKeepsWhatARatioKept(t *testing.T) {
 	}
 }
 
+func TestRatioKeepsItsSpaceOnANearlyFullDisk(t *testing.T) {
+	withSizeLimit(t, state.NewGrowthLevel-1, "0.8.2", func(a *archived) {
+		a.setRatio(smallRatio)
+		a.fillSmall(200) // this leader measures them, and estimates nothing
+		a.wantKept("below the level", keptInFormat0)
+		a.brokers[3].setSpace(0)
+		a.raiseLevel()
+		a.wantKept("at the level", keptInFormat0)
+		a.fillSmall(120)
+		a.wantKept("with new records", keptInFormat0)
+	})
+}
+
 func TestLimitThatAMigrationRaisedGetsNoMoreGrowth(t *testing.T) {
 	published := smallRatio
 	published.Published = true
