@@ -65,7 +65,7 @@ func TestCopyHasTheOldMessageFormatOfItsSource(t *testing.T) {
 	withMirror(t, "format", func(f *fixture) {
 		f.Local = otherDefaults{}
 		source := f.startSource()
-		for _, c := range []struct{ format, want string }{{"0.8.2", "0.8.2"}, {"0.10.2-IV0", "0.10.2-IV0"}, {"1.1-IV0", ""}} {
+		for _, c := range []struct{ format, want string }{{"1.1-IV0", ""}, {"0.8.2", "0.8.2"}, {"0.10.2-IV0", "0.8.2"}, {"1.1-IV0", "0.8.2"}} {
 			describeWith(source, 0, kmsg.DescribeConfigsResponseResourceConfig{Name: key, Value: &c.format, Source: kmsg.ConfigSourceStaticBrokerConfig})
 			f.sync()
 			var got string
