@@ -126,6 +126,9 @@ func TestRollbackKeepsTheProgressOfAJob(t *testing.T) {
 				return false
 			})
 		}
-		equal(t, name, string(s.plan(in.Cluster, "1.1.1").Znodes["/kafka"+at].Data), c.want)
+		plan := s.plan(in.Cluster, "1.1.1")
+		equal(t, name, string(plan.Znodes["/kafka"+at].Data), c.want)
+		_, hadConsumers := s.View().Znode("/consumers/old/ids")
+		equal(t, name+": the warning", mentions(plan.Findings, "behind their Kafka commits"), hadConsumers && c.want == "23")
 	}
 }
