@@ -109,6 +109,29 @@ func TestWritesWaitForTheSourceAndThenFail(t *testing.T) {
 	})
 }
 
+// A producer that wrote to the source directly would lose and repeat nothing either.
+func TestForwardedWritesSurviveASourceThatHangs(t *testing.T) {
+	harness.Run(t, func(t *testing.T) {
+		from, to := forwarding(t, 1, 1)
+		silent := to.newClient(kgo.RequiredAcks(kgo.NoAck()), kgo.DisableIdempotentWrite(), kgo.ProduceRequestTimeout(30*time.Second))
+		to.expectOffset("before", -1, 0, 0)
+		from.Nodes[0].Pause()
+		underWay := make(chan error, 1)
+		go func() {
+			_, err := to.send("orders", -1, 1)
+			underWay <- err
+		}()
+		const seconds = 17
+		for range seconds {
+			time.Sleep(time.Second)
+			must(t, silent.ProduceSync(to.ctx(), &kgo.Record{Topic: "orders", Value: []byte("silent")}).FirstErr())
+		}
+		from.Nodes[0].Resume()
+		must(t, <-underWay)
+		from.read("orders", 2+seconds)
+	})
+}
+
 // A write is not acknowledged while only the source has it, and a failover appends it here.
 func TestFailoverKeepsAWriteThatWasNotCopiedBack(t *testing.T) {
 	harness.Run(t, func(t *testing.T) {

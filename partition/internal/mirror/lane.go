@@ -300,7 +300,7 @@ func (l *lane) settle() (next *Write, copied int) {
 		switch {
 		case w.stored() && w.end <= progress.Committed:
 			l.finish(w, w.Outcome)
-		case isOutage:
+		case isOutage && w.failsInOutage():
 			l.giveUp(w, l.obstacle)
 		case now.Before(w.deadline):
 		case w.stored():
