@@ -99,16 +99,18 @@ func TestLateWritesAreKeptUntilTheyAreDismissed(t *testing.T) {
 			f.t.Errorf("the warnings are %q", f.warnings)
 		}
 	})
-	withMirror(t, "failback", func(f *fixture) {
-		source := f.startSource()
-		f.request(mirrorapi.Promote, promotion, "")
-		f.sourceEnd.Store(12)
-		describeWith(source, 0, kmsg.DescribeConfigsResponseResourceConfig{Name: state.MirrorSetting})
-		f.watch()
-		if f.mirror().Watched != nil {
-			f.t.Errorf("a copy is watched: %v", f.mirror().Watched)
-		}
-	})
+	for name, written := range map[string]int64{"failback": 2, "failback of an idle topic": 0} {
+		withMirror(t, name, func(f *fixture) {
+			source := f.startSource()
+			f.request(mirrorapi.Promote, promotion, "")
+			f.sourceEnd.Add(written)
+			describeWith(source, 0, kmsg.DescribeConfigsResponseResourceConfig{Name: state.MirrorSetting})
+			f.watch()
+			if f.mirror().Watched != nil {
+				f.t.Errorf("a copy is watched: %v", f.mirror().Watched)
+			}
+		})
+	}
 	withMirror(t, "below the level", func(f *fixture) {
 		f.atLevel(state.CutoverLevel - 1)
 		f.startSource()

@@ -89,6 +89,12 @@ func TestForwardingRefusals(t *testing.T) {
 		f.Authorizer = true
 		f.request(mirrorapi.Alter, mirrorapi.Request{Settings: on, Credentials: []byte("{}")}, "cannot reach the source")
 	})
+	withMirror(t, "credentials where everyone is allowed", func(f *fixture) {
+		f.Authorizer, f.AllowsEveryone = true, true
+		f.request(mirrorapi.Alter, mirrorapi.Request{Settings: on, Credentials: []byte("{}")}, "add --acls")
+		withACLs := mirrorapi.Settings{Forward: new(true), ACLs: new(true)}
+		f.request(mirrorapi.Alter, mirrorapi.Request{Settings: withACLs, Credentials: []byte("{}")}, "cannot reach the source")
+	})
 	withMirror(t, "below the level", func(f *fixture) {
 		f.atLevel(state.CutoverLevel - 1)
 		f.request(mirrorapi.Alter, mirrorapi.Request{Settings: on}, "needs feature level")

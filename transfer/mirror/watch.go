@@ -84,7 +84,7 @@ func (r *round) watch(ctx context.Context) error {
 	watched := r.mirror.Watched.GetTopics()
 	grown, err := r.readLateWrites(ctx, watched)
 	// A topic whose settings cannot be read counts as no copy, so that its late writes are reported.
-	settings := r.remote.TopicSettings(ctx, watchedNames(grown), func(string, error) {})
+	settings := r.remote.TopicSettings(ctx, watchedNames(watched), func(string, error) {})
 	isCopy := func(w *statepb.WatchedTopic) bool {
 		local, exists := r.View().Topic(w.Name)
 		if exists && local.Mirror != "" {
