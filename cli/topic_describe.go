@@ -9,6 +9,7 @@ import (
 	"sort"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -98,7 +99,11 @@ func (a *app) topicList() *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("list topics: %w", err)
 			}
-			views, dirs := []topicView{}, describeSizes(cmd.Context(), adm, topics)
+			wait := incidentalSizesTimeout
+			if order == "size" {
+				wait = connect.ResponseTimeout / 2
+			}
+			views, dirs := []topicView{}, describeSizes(cmd.Context(), adm, topics, wait)
 			for _, t := range topics.Sorted() {
 				v := viewOf(t)
 				v.addSizes(dirs)
@@ -174,12 +179,15 @@ func (a *app) topicDescribe() *cobra.Command {
 	return cmd
 }
 
+// incidentalSizesTimeout keeps a hung broker from delaying a list whose sizes nobody has asked for.
+const incidentalSizesTimeout = 750 * time.Millisecond
+
 // describeSizes returns the log directories of the brokers that respond in time, and admit the request.
-func describeSizes(ctx context.Context, adm *kadm.Client, topics kadm.TopicDetails) kadm.DescribedAllLogDirs {
+func describeSizes(ctx context.Context, adm *kadm.Client, topics kadm.TopicDetails, wait time.Duration) kadm.DescribedAllLogDirs {
 	if len(topics) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, connect.ResponseTimeout/2)
+	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	dirs, _ := adm.DescribeAllLogDirs(ctx, topics.TopicsSet()) // partial after an error
 	return dirs
