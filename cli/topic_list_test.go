@@ -13,7 +13,7 @@ func TestTopicListSortsBySize(t *testing.T) {
 	b := fakeCluster(t, kfake.SeedTopics(1, "a", "b"))
 	do := runnerFor(t, b)
 	do("x\n", "produce -t b")
-	for flags, want := range map[string]string{"": `SIZE\na .*\nb .*[1-9]\d* B\n`, " --sort size": `SIZE\nb .*\na `} {
+	for flags, want := range map[string]string{"": `SIZE\na .*\nb `, " --sort size": `SIZE\nb .*[1-9]\d* B\na `} {
 		if got := do("", "topic list"+flags); !regexp.MustCompile(want).MatchString(got) {
 			t.Errorf("%q:\n%s", flags, got)
 		}
