@@ -162,6 +162,9 @@ func (g *Group) size() int {
 	for _, r := range g.Rebalances {
 		n += rowSize + len(r.Text) + len(r.WaitedFor) + sizeOfTexts(r.Joined) + sizeOfTexts(r.Left) + sizeOfTexts(r.Moved)
 	}
+	for _, mark := range g.resetMarks {
+		n += 64 + len(mark.topic)
+	}
 	if s := g.Streams; s != nil {
 		n += len(s.Description) + s.Topology.size()
 	}

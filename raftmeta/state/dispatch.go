@@ -110,6 +110,8 @@ func (s *State) applyBody(c *statepb.Command, session int64) *statepb.Result {
 		return s.groupsOwner.claimOwner(session, b.ClaimOwner)
 	case *statepb.Command_PutGroup:
 		return s.groupsOwner.putGroup(b.PutGroup)
+	case *statepb.Command_ResetOffsets:
+		return s.groupsOwner.resetOffsets(b.ResetOffsets)
 	case *statepb.Command_DeleteGroup:
 		return s.groupsOwner.deleteGroup(b.DeleteGroup)
 	case *statepb.Command_PublishGeneration:

@@ -30,6 +30,7 @@ type groupsOwner struct {
 		joinOffsets(group string, chosen []*statepb.OffsetItem)
 		obstacleToJoiningOffsets(group string, chosen []*statepb.OffsetItem) string
 		separateOffsets(group string)
+		writeReset(c *statepb.ResetOffsets) id.ZXID
 	}
 	transactionsOwner interface {
 		forgetStaged(group, topic string, partition int32)

@@ -56,6 +56,7 @@ func (s *groupsOwner) putGroup(c *statepb.PutGroup) *statepb.Result {
 	if ok {
 		g.Rebalances, g.EmptySinceMs = old.Rebalances, old.EmptySinceMs
 		g.departures = old.departures
+		g.resetMarks, g.eviction = old.resetMarks, old.eviction
 	}
 	if r := c.Rebalance; r != nil {
 		if i := lastRecord(g.Rebalances, r.Generation); g.Coordinated() && i >= 0 { // the new record supersedes it
@@ -292,6 +293,9 @@ func (s *groupsOwner) noteGroup(path string) {
 	case PathMember, PathOwner:
 		if !s.separate(p.Group) {
 			s.bumpGroupVersion(p.Group)
+		}
+		if p.Kind == PathOwner {
+			s.noteClaimAfterReset(path, p)
 		}
 	case PathGroupDir:
 		if path != GroupDir(p.Group) {

@@ -37,6 +37,8 @@ type Group struct {
 	EmptySinceMs int64
 
 	departures []departure // of ZooKeeper-based consumers, oldest first
+	resetMarks []resetMark // ascending (groups_reset.go)
+	eviction   *eviction   // nil if no live reset has removed members
 }
 
 // Coordinated reports whether the coordinator assigns the group.

@@ -35,6 +35,10 @@ func (s *offsetsOwner) checkClassicCommit(g *Group, c *statepb.CommitOffsets, ki
 	switch {
 	case c.Instance != "" && static == nil:
 		return s.refuse(statepb.Code_UNKNOWN_MEMBER, "group %s has no instance %s", c.Group, c.Instance)
+	case static != nil && static.ID != c.Member && g.evictedRecently(s.meta.ClockMs):
+		// The commit may have waited behind its own member's JoinGroup. FENCED_INSTANCE_ID would stop librdkafka
+		// for good. A second process with the instance ID is still fenced at its next heartbeat.
+		return s.refuse(statepb.Code_ILLEGAL_GENERATION, "instance %s of group %s has joined again", c.Instance, c.Group)
 	case static != nil && static.ID != c.Member:
 		return s.refuse(statepb.Code_FENCED_INSTANCE, "instance %s of group %s is member %s now",
 			c.Instance, c.Group, static.ID)

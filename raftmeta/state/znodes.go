@@ -28,6 +28,7 @@ type znodesOwner struct {
 	groupsOwner interface {
 		guardDelete(session int64, p Path, z *Znode) *statepb.Result
 		hasClassicMembers(p Path) bool
+		ignoreWriteAfterReset(session int64, p Path) *statepb.Result
 		noteDeparture(path string, z *Znode)
 		noteGroup(path string)
 		oldLevelReservations(ses *Session) []owned

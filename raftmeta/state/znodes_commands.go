@@ -144,6 +144,9 @@ func (s *znodesOwner) setZnode(session int64, c *statepb.SetZnode) *statepb.Resu
 		return s.refuse(statepb.Code_INVALID, "%q: %s", c.Path, why)
 	}
 	p := ParsePath(c.Path)
+	if r := s.groupsOwner.ignoreWriteAfterReset(session, p); r != nil {
+		return r
+	}
 	if p.Kind == PathOffset && !s.separate(p.Group) {
 		return s.offsetsOwner.setOffsetZnode(session, p, c)
 	}

@@ -95,6 +95,8 @@ func (v View) anyWritten(c *statepb.Command, match func(written) bool) bool {
 			path := fmt.Sprintf("%s/offsets/%s/%d", state.GroupDir(body.CommitOffsets.Group), item.Topic, item.Partition)
 			return match(written{path, linked})
 		})
+	case *statepb.Command_ResetOffsets:
+		return match(written{state.GroupDir(body.ResetOffsets.Group) + "/offsets", linked})
 	case *statepb.Command_CloseSession:
 		return slices.ContainsFunc(v.s.Ephemerals(id.SessionID(body.CloseSession.Session)), func(path string) bool {
 			return match(written{path, linked})

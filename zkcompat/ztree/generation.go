@@ -6,6 +6,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/zkcompat/jvmconsumer"
 )
 
 // A ZooKeeper-based consumer sees its group's members and topics as of the published generation
@@ -27,6 +28,9 @@ func (v View) Gated(path string, o Observer) (since id.ZXID, gated bool) {
 	}
 	if m := v.viewer(g, o); m != nil {
 		return v.lastEvent(path, g, m), true
+	}
+	if jvmconsumer.IsMemberList(path) {
+		return max(g.Zxid, g.IDs.Pzxid), true // a live reset changes the list within a generation
 	}
 	return g.Zxid, true
 }
