@@ -1,6 +1,7 @@
 package config
 
 import (
+	"slices"
 	"strings"
 	"testing"
 )
@@ -35,6 +36,28 @@ func TestSetACLFollowsBrokersOnlyByDefault(t *testing.T) {
 	} {
 		if c := parse(t, strings.Fields(given)...); c.SetACLFollowsBrokers() != want {
 			t.Errorf("%s: want %v", given, want)
+		}
+	}
+}
+
+func TestSuperUsersWithSCRAMCanAdministerTheZooKeeperPort(t *testing.T) {
+	const (
+		authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer "
+		admin      = authorizer + "super.users=User:admin "
+		sasl       = "listeners=PLAINTEXT://:2,SASL_PLAINTEXT://:1 sasl.enabled.mechanisms="
+		oauth      = "OAUTHBEARER sasl.oauthbearer.jwks.endpoint.url=file:///keys sasl.oauthbearer.expected.audience=a sasl.oauthbearer.expected.issuer=i"
+	)
+	for given, wantWarning := range map[string]bool{
+		admin + sasl + "SCRAM-SHA-512":      false,
+		admin + sasl + "SCRAM-SHA-256":      false,
+		admin + "listeners=PLAINTEXT://:2":  true,
+		authorizer + sasl + "SCRAM-SHA-512": true,
+		sasl + "SCRAM-SHA-512":              true,
+		admin + sasl + oauth:                true,
+	} {
+		c := parse(t, strings.Fields("zookeeper.set.acl=true "+given)...)
+		if slices.Contains(notes(c), "zookeeper.set.acl") != wantWarning {
+			t.Errorf("%s: %v", given, c.Notes)
 		}
 	}
 }

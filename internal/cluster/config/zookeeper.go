@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/sha1"
 	"encoding/base64"
+	"slices"
 	"strings"
 	"time"
 )
@@ -81,10 +82,19 @@ func (p *parser) zooKeeperAccess(c *Config) {
 	case c.ZooKeeperRequireSASL:
 		p.fault(required, "no ZooKeeper client could authenticate: "+
 			"add users in %s, or in the Server section of the JAAS file", zooKeeperJAAS)
-	case c.ZooKeeperSetACL && p.has(setACL) && !certificates && !p.has(superDigestKey):
+	case c.ZooKeeperSetACL && p.has(setACL) && !certificates && !p.has(superDigestKey) && !c.superUsersHaveSCRAM():
 		p.note(setACL, "is enforced, but no ZooKeeper client can authenticate: "+
 			"to administer the cluster through that port, add users in "+zooKeeperJAAS)
 	}
+}
+
+// superUsersHaveSCRAM reports whether super users can authenticate on the ZooKeeper port with their SCRAM passwords.
+func (c *Config) superUsersHaveSCRAM() bool {
+	if c.Authorizer == nil || len(c.Authorizer.SuperUsers) == 0 {
+		return false
+	}
+	isSCRAM := func(mechanism string) bool { return strings.HasPrefix(mechanism, "SCRAM-") }
+	return slices.ContainsFunc(c.Listeners, func(l Listener) bool { return l.SASL != nil && slices.ContainsFunc(l.SASL.Mechanisms, isSCRAM) })
 }
 
 // protectsZnodes returns the effective zookeeper.set.acl, and reports if turning it off would let
