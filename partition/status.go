@@ -270,3 +270,23 @@ func (m *Manager) StoredBytes() map[string]int64 {
 	}
 	return out
 }
+
+// DeletedBytes returns the size of the logs that this broker keeps of each of some deleted topics. It reads the log
+// directories, and fails if one is offline.
+func (m *Manager) DeletedBytes(topics []id.TopicID) ([]int64, error) {
+	sums := make([]int64, len(topics))
+	for _, d := range m.dirs.All {
+		err := d.Offline()
+		if err != nil {
+			return nil, err
+		}
+		sizes, err := d.KeptBytes(topics)
+		if err != nil {
+			return nil, err
+		}
+		for i, bytes := range sizes {
+			sums[i] += bytes
+		}
+	}
+	return sums, nil
+}

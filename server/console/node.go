@@ -62,6 +62,9 @@ type Node interface {
 	RecoveryPoints(ctx context.Context) (*backupapi.Response, error)
 	// DescribeMirrors describes one mirror, or all for "".
 	DescribeMirrors(ctx context.Context, name string) (*mirrorapi.Response, error)
+	// DeletedBytes returns the size of all replicas of each of some deleted topics. complete is false if a broker
+	// did not report.
+	DeletedBytes(ctx context.Context, topics []id.TopicID) (sums []int64, complete bool)
 	// UndeleteTopic is `barnabas topic undelete`. It checks no permissions, and returns the number of
 	// restored group offsets.
 	UndeleteTopic(ctx context.Context, name, id string, replace, dryRun bool) (offsets int64, err error)

@@ -67,6 +67,10 @@ func (*fakeNode) GroupStalls(context.Context, string) ([]display.Stall, []id.Bro
 	return nil, nil
 }
 
+func (*fakeNode) DeletedBytes(_ context.Context, topics []id.TopicID) ([]int64, bool) {
+	return make([]int64, len(topics)), true
+}
+
 func (*fakeNode) RecoveryPoints(context.Context) (*backupapi.Response, error) {
 	return &backupapi.Response{}, nil
 }

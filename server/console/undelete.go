@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/base/shell"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/backupapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
@@ -76,12 +77,26 @@ func unknownTopic(v *visit, name string) error {
 // listDeletedTopics is the equivalent of `barnabas topic undelete` without a topic.
 func listDeletedTopics(v *visit) *list[*state.DeletedTopic] {
 	type row = *state.DeletedTopic
-	return newList(v, "deleted-", "Deleted topics", deletedTopics(v), func(d *row) string { return (*d).Topic.Name }, append([]column[row]{
+	sizes := map[id.TopicID]total{}
+	l := newList(v, "deleted-", "Deleted topics", deletedTopics(v), func(d *row) string { return (*d).Topic.Name }, append([]column[row]{
 		{name: "Topic", render: func(d *row) cell { return text((*d).Topic.Name) }},
 		{name: "Partitions", class: "n wide", render: func(d *row) cell { return text(number((*d).Topic.Partitions)) }},
+		{name: "Size", help: "Total of all replicas", class: "n", render: func(d *row) cell { return text(sizes[(*d).Topic.ID].Bytes()) }},
 		{name: "Deleted", class: "n wide", render: func(d *row) cell { return text(v.since((*d).DeletedMs) + " ago") }},
 		{name: "Expires", render: func(d *row) cell { return text(expiryOf(v.view, *d)) }},
 	}, actionColumn(v, func(d *row) cell { return cell{undeleteLink(*d)} })...))
+	if len(l.Rows) == 0 {
+		return l
+	}
+	var shown []id.TopicID
+	for _, d := range l.Rows {
+		shown = append(shown, d.Topic.ID)
+	}
+	sums, complete := v.node.DeletedBytes(v.Context(), shown)
+	for i, topic := range shown {
+		sizes[topic] = total{sum: sums[i], missing: !complete}
+	}
+	return l
 }
 
 // undeleteName is a constant, because links to undeleteTopic from unknownTopic would be an initialization cycle.

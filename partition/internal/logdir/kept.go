@@ -39,6 +39,43 @@ func (d *Dir) Kept() (map[id.TopicID]map[int32]string, error) {
 	return all, err
 }
 
+// KeptBytes returns the size of the segments that the directory keeps of each of some deleted topics.
+func (d *Dir) KeptBytes(topics []id.TopicID) ([]int64, error) {
+	kept, err := d.Kept()
+	if err != nil {
+		return nil, err
+	}
+	sizes := make([]int64, len(topics))
+	for i, topic := range topics {
+		for _, path := range kept[topic] {
+			bytes, err := segmentBytes(d.env.FS, path)
+			if err != nil && !errors.Is(err, vfs.ErrNotExist) { // the log may have been undeleted or discarded meanwhile
+				return nil, err
+			}
+			sizes[i] += bytes
+		}
+	}
+	return sizes, nil
+}
+
+func segmentBytes(fsys vfs.FS, dir string) (bytes int64, err error) {
+	names, err := fsys.ReadDir(dir)
+	if err != nil {
+		return 0, err
+	}
+	for _, name := range names {
+		if filepath.Ext(name) != ".log" {
+			continue
+		}
+		info, err := fsys.Stat(filepath.Join(dir, name))
+		if err != nil {
+			return 0, err
+		}
+		bytes += info.Size
+	}
+	return bytes, nil
+}
+
 // hasKept also returns true if that cannot be determined.
 func (d *Dir) hasKept(tp id.TopicPartition, topic id.TopicID) bool {
 	_, err := d.env.FS.Stat(log.KeptPath(filepath.Join(d.Path, Name(tp)), EncodeID(topic)))

@@ -99,6 +99,7 @@ func NewPages(d PagesDeps) *Pages {
 	pg.Cluster.Handle(methodClients, pg.handleClients)
 	pg.Cluster.Handle(methodSeenClients, pg.handleSeenClients)
 	pg.Cluster.Handle(methodTopicUse, pg.handleTopicUse)
+	pg.Cluster.Handle(methodDeletedBytes, pg.handleDeletedBytes)
 	pg.Cluster.Handle(methodWatching, pg.handleWatching)
 	pg.Cluster.Handle(methodStalls, pg.handleStalls)
 	return pg
