@@ -28,7 +28,7 @@ type connGate struct {
 	origin    time.Time            // of the first fetch; fetchgate takes times as durations since then
 	positions []fetchgate.Position // reused
 
-	fetched fetchPositions // has its own lock, for Server.FetchPositions
+	fetched fetchPositions // has its own lock, for Server.LatestFetches
 }
 
 // fetchDelays tracks the delayed responses of all connections.

@@ -141,14 +141,9 @@ func (f *fetchPositions) current(v *state.View) (map[id.TopicPartition]fetchPosi
 	return maps.Clone(f.offsets), maps.Clone(f.repeats), f.isolation
 }
 
-// FetchPositions calls fn with the offset of each open connection's last successful fetch of each
-// partition. The offset is -1 if the client was sent to a replica in its rack. A fetch that had no record
-// to return counts as one at the last stable offset of that time.
-func (s *Server) FetchPositions(v *state.View, fn func(clientID, host string, tp id.TopicPartition, offset id.Offset)) {
-	s.LatestFetches(v, func(tp id.TopicPartition, f lag.Fetch) { fn(f.ClientID, f.Host, tp, f.Reached) })
-}
-
-// LatestFetches is FetchPositions with the details that explain a group's lag. It is for the node's own use.
+// LatestFetches calls fn with each open connection's last successful fetch of each partition. Its offsets are -1 if
+// the client was sent to a replica in its rack. A fetch that had no record to return has reached the last stable
+// offset of that time.
 func (s *Server) LatestFetches(v *state.View, fn func(id.TopicPartition, lag.Fetch)) {
 	s.mu.Lock()
 	conns := slices.Collect(maps.Keys(s.conns))

@@ -38,7 +38,7 @@ var mayReadLocalClock = []string{
 	// Nothing is deleted or refused by these dates.
 	"partition/log/sendfile.go:wrote",
 	"internal/cluster/peer/trust/keys.go:Blank", "transfer/mirror/offsets.go:skipConsumed", "server/node/metrics/elections.go:countElections",
-	"partition/append.go:systemNow", "server/node/adminops/lag.go:rebalancesOf", "server/node/health/grouplogs.go:inspect",
+	"partition/append.go:systemNow", "server/node/adminops/lag.go:rebalancesOf", "server/node/lagwatch/measure.go:inspect",
 	// These date the use of topics, which is only displayed.
 	"server/kafka/topicuse.go:takeChanges", "server/console/clienthistory.go:useTime",
 }

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Stall is a partition in which records wait for a live group, and whose owner is missing or does not move.
+// Stall is a partition in which records wait for a live group, and whose owner is missing or has stopped.
 type Stall struct {
 	Group     string `json:"group"`
 	Topic     string `json:"topic"`
@@ -16,6 +16,8 @@ type Stall struct {
 	Seconds   int64  `json:"seconds"`           // without progress, as far as its leader has seen
 	Owner     string `json:"owner,omitempty"`   // the member that holds it, if that is known
 	Unowned   bool   `json:"unowned,omitempty"` // no member does
+	// StillFetches means that the owner's client library fetches, and only its commits have stopped.
+	StillFetches bool `json:"stillFetches,omitempty"`
 }
 
 // DescribeStalls returns the finding and the remedy for one or more stalls of one group.
@@ -41,5 +43,9 @@ func DescribeStalls(stalls []Stall) string {
 	if slices.ContainsFunc(stalls, func(s Stall) bool { return s.Unowned }) {
 		remedy += " If partitions were added under pykafka, restart all members."
 	}
-	return fmt.Sprintf("%s stalled, neither fetched nor committed: %s. %s", Count(len(stalls), "partition"), strings.Join(names, ", "), remedy)
+	symptom := "neither fetched nor committed"
+	if slices.ContainsFunc(stalls, func(s Stall) bool { return s.StillFetches }) {
+		symptom = "not committed"
+	}
+	return fmt.Sprintf("%s stalled, %s: %s. %s", Count(len(stalls), "partition"), symptom, strings.Join(names, ", "), remedy)
 }

@@ -10,15 +10,15 @@ import (
 )
 
 const (
-	// HistoryInterval is the time between two samples of the stall check, and so the resolution of a History.
+	// HistoryInterval is the time between two samples of a leader, and so the resolution of a History.
 	HistoryInterval = 5 * time.Second
 	// MaxEnds bounds History.Ends. It covers two polls of a Java consumer that takes all of max.poll.interval.ms.
 	MaxEnds = 128
 	// MaxCommits bounds History.Commits.
 	MaxCommits = 8
-	// maxTrailing is the number of offsets that a consumer at the end may leave uncommitted: a transaction's
+	// MaxTrailing is the number of offsets that a consumer at the end may leave uncommitted: a transaction's
 	// marker, and the last record if it commits that record's own offset.
-	maxTrailing = 2
+	MaxTrailing = 2
 )
 
 // History is what a partition's leader saw before the measurement, since it became the leader.
@@ -150,7 +150,7 @@ func (t *track) waitingSince(at time.Duration) time.Duration {
 		return at
 	}
 	committed, end := t.committed(at), t.ends.reached(at)
-	if end-committed > maxTrailing {
+	if end-committed > MaxTrailing {
 		return at
 	}
 	if i := slices.IndexFunc(t.ends, func(m mark) bool { return m.offset > max(end, committed) }); i >= 0 {
@@ -164,7 +164,7 @@ func (t *track) waitingSince(at time.Duration) time.Duration {
 
 // wasAtEnd reports whether the records that existed shortly before a time had been committed by then.
 func (t *track) wasAtEnd(at time.Duration) bool {
-	return t.committed(at)+maxTrailing >= t.ends.reached(at-commitDelay)
+	return t.committed(at)+MaxTrailing >= t.ends.reached(at-commitDelay)
 }
 
 // timeline joins the pasts of a member's tracks. Its offsets are sums.

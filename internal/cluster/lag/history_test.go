@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
 // watched is a partition whose leader has watched it for 400 s. Times are in seconds from the start of the measurement.
@@ -45,6 +46,17 @@ func (w watched) flow() flow {
 			w.edit(second, p)
 		}
 	})
+}
+
+func (w watched) withVerdict(stall display.Stall) watched {
+	edit := w.edit
+	w.edit = func(second int, p *Partition) {
+		p.Stall = &stall
+		if edit != nil {
+			edit(second, p)
+		}
+	}
+	return w
 }
 
 // every returns commits at an interval, up to a time.
@@ -98,6 +110,9 @@ func TestDiagnoseWithHistory(t *testing.T) {
 	}
 	with := func(w watched, edit func(int, *Partition)) watched { w.edit = edit; return w }
 	ownedBy := func(owner string, w watched) watched { w.owner = owner; return w }
+	// stalled and hung add the leader's verdict.
+	stalled := func(w watched) watched { return w.withVerdict(display.Stall{Seconds: 107}) }
+	hung := func(w watched) watched { return w.withVerdict(display.Stall{Seconds: 107, StillFetches: true}) }
 	healthy := until(5, 12, stillFetches)
 	polling := func(interval, last, perSecond int) watched {
 		return watched{"a", steady, every(interval, last, linear(5000, perSecond)), -100, nil}
@@ -116,7 +131,7 @@ func TestDiagnoseWithHistory(t *testing.T) {
 	oneMore := func(second int) id.Offset { return id.Offset(10_000 + min(max(second+100, 0), 1)) }
 	evicted := Rebalance{Cause: "leave", Why: "a left: poll timeout", Emptied: true, PollTimedOut: true}
 	left := Rebalance{Cause: "leave", Why: "a left", Emptied: true}
-	scaledIn := of(until(5, -100, -100))
+	scaledIn := of(stalled(until(5, -100, -100)))
 	for _, ago := range []time.Duration{50 * time.Second, 30 * time.Second} {
 		scaledIn.Rebalances = append(scaledIn.Rebalances, Rebalance{Ago: ago, Left: []string{ago.String()}})
 	}
@@ -124,20 +139,24 @@ func TestDiagnoseWithHistory(t *testing.T) {
 	withoutController.NoController = true
 
 	expectDiagnoses(t, diagnoses{
-		"frozen":                        {of(until(5, -100, -100)), "stalled", "Member a at host-a has stalled in t-0 at offset 9000"},
+		"frozen":                        {of(stalled(until(5, -100, -100))), "stalled", "Member a at host-a has stalled in t-0 at offset 9000. It has committed nothing for 107 s"},
+		"frozen, no verdict":            {of(until(5, -100, -100)), "unproven", ""},
+		"frozen before a marker":        {of(stalled(trailing(1, func(_ int, p *Partition) { p.Log.Inspection.NoRecords = true }))), "stalled", ""},
+		"has caught up since":           {of(stalled(trailing(0, nil))), "keeps-up", ""},
 		"frozen briefly":                {of(until(5, -40, -40)), "unproven", "committed nothing for 47 s"},
-		"frozen, commits every minute":  {of(until(60, -100, -100)), "stalled", "has stopped fetching"},
+		"frozen, commits every minute":  {of(stalled(until(60, -100, -100))), "stalled", "has stopped fetching"},
 		"late, commits every minute":    {of(until(60, -70, -70)), "unproven", ""},
-		"frozen beside a healthy one":   {of(ownedBy("b", healthy), until(5, -100, -100)), "stalled", "Member a"},
-		"frozen without a commit":       {of(watched{"a", steady, nil, -300, nil}), "stalled", ""},
+		"frozen beside a healthy one":   {of(ownedBy("b", healthy), stalled(until(5, -100, -100))), "stalled", "Member a"},
+		"frozen beside an idle one":     {of(stalled(until(5, -100, -100)), trailing(0, nil)), "stalled", "has stopped fetching"},
+		"frozen without a commit":       {of(stalled(watched{"a", steady, nil, -300, nil})), "stalled", ""},
 		"fetches slowly, never commits": {of(watched{"a", steady, nil, -100, nil}), "unproven", ""},
-		"frozen, partly measured":       {of(until(5, -100, -100), with(healthy, func(_ int, p *Partition) { p.Log = nil })), "unproven", ""},
+		"frozen, partly measured":       {of(stalled(until(5, -100, -100)), with(healthy, func(_ int, p *Partition) { p.Log = nil })), "stalled", ""},
 		"frozen under a new leader":     {of(with(until(5, -100, -100), func(_ int, p *Partition) { p.Log.History = nil })), "unproven", "no history"},
-		"short rebalance":               {rebalanced(of(until(5, -100, -100)), Rebalance{}, 20*time.Second), "stalled", ""},
+		"short rebalance":               {rebalanced(of(stalled(until(5, -100, -100))), Rebalance{}, 20*time.Second), "stalled", ""},
 		"long rebalance":                {rebalanced(of(until(5, -100, -100)), Rebalance{Waited: time.Minute}, 20*time.Second), "unproven", ""},
-		"unowned":                       {of(healthy, gone), "stalled", "No member is known to own t-1"},
+		"unowned":                       {of(healthy, stalled(gone)), "stalled", "No member is known to own t-1"},
 		"no controller":                 {withoutController, "unproven", "no controller"},
-		"hung, prefetches":              {of(until(5, -100, stillFetches)), "stalled", "still fetches"},
+		"hung, prefetches":              {of(hung(until(5, -100, stillFetches))), "stalled", "still fetches"},
 		"late checkpoint":               {of(until(60, -100, stillFetches)), "unproven", ""},
 		"has committed once":            {of(watched{"a", steady, map[int]id.Offset{-390: steady(-390)}, stillFetches, nil}), "unproven", ""},
 		"commits every five minutes":    {of(watched{"a", steady, map[int]id.Offset{-380: steady(-380), -150: steady(-150)}, stillFetches, nil}), "rare-commits", ""},
@@ -145,27 +164,29 @@ func TestDiagnoseWithHistory(t *testing.T) {
 		"long poll after a burst":       {of(watched{"a", jump(-100, 5000), every(5, -105, jump(0, 0)), -100, nil}), "unproven", ""},
 		"its last fetch got a burst":    {of(watched{"a", jump(-100, 5000), every(5, -105, jump(0, 0)), -105, nil}), "unproven", ""},
 		"commits a burst first":         {of(watched{"a", jump(-100, 500), every(5, -100, jump(-100, 500)), -100, nil}), "unproven", ""},
-		"frozen after a burst":          {of(watched{"a", jump(-300, 5000), every(5, -305, jump(0, 0)), -300, nil}), "stalled", ""},
+		"frozen after a burst":          {of(stalled(watched{"a", jump(-100, 5000), every(5, -105, jump(0, 0)), -100, nil})), "stalled", "lower max.poll.records"},
 		"hung between timed commits":    {of(watched{"a", steady, map[int]id.Offset{-140: 8600, -80: 9200, -20: 9400}, -55, nil}), "unproven", ""},
 		"the same, prefetches":          {of(watched{"a", steady, map[int]id.Offset{-140: 8600, -80: 9200, -20: 9400}, stillFetches, nil}), "unproven", ""},
 		"slow between timed commits":    {of(watched{"a", steady, map[int]id.Offset{-140: 8600, -80: 9200, -20: 9400}, -25, nil}), "too-slow", ""},
-		"next timed commit is missing":  {of(watched{"a", steady, map[int]id.Offset{-210: 7900, -150: 8500, -90: 8700}, -125, nil}), "stalled", ""},
+		"next timed commit is missing":  {of(stalled(watched{"a", steady, map[int]id.Offset{-210: 7900, -150: 8500, -90: 8700}, -125, nil})), "stalled", ""},
 		"commits were held up":          {of(watched{"a", steady, map[int]id.Offset{-70: 9300, -65: 9350, -5: 9380}, -10, nil}), "unproven", ""},
-		"slow, then hung":               {of(polling(5, -100, 4)), "stalled", ""},
+		"slow, then hung":               {of(stalled(polling(5, -100, 4))), "stalled", ""},
 		"slow, then silent":             {of(polling(5, -30, 4)), "unproven", ""},
 		"held by a transaction": {of(with(until(5, -100, -100), func(_ int, p *Partition) {
 			p.Log.LastStable, p.Log.Fetches = 9000, append(p.Log.Fetches, Fetch{Reached: 9000, ReadCommitted: true})
 		})), "unproven", ""},
 
-		"paused":             {of(until(5, -30, -30), healthy, healthy), "stalled", "Member a at host-a has stalled in t-0 at offset 9700"},
-		"just paused":        {of(until(5, -6, -6), healthy, healthy), "unproven", "have not advanced in t-0"},
-		"dead thread":        {of(until(5, -100, stillFetches), healthy), "stalled", "keeps up in other partitions"},
-		"busy thread":        {of(until(5, -30, stillFetches), healthy), "unproven", ""},
-		"one at a time":      {of(until(5, -100, -100), polling(5, 12, 8)), "too-slow", ""},
-		"beside an idle one": {of(polling(50, -30, 4), trailing(0, nil)), "too-slow", ""},
+		"paused":                {of(stalled(until(5, -100, -100)), healthy, healthy), "stalled", "Member a at host-a has stalled in t-0 at offset 9000 for 107 s"},
+		"paused, never commits": {of(stalled(watched{"a", steady, nil, -100, nil}), watched{"a", steady, nil, stillFetches, nil}), "stalled", "progress in other partitions"},
+		"paused briefly":        {of(until(5, -30, -30), healthy, healthy), "unproven", "have not advanced in t-0 at offset 9700"},
+		"just paused":           {of(until(5, -6, -6), healthy, healthy), "unproven", "have not advanced in t-0"},
+		"dead thread":           {of(hung(until(5, -100, stillFetches)), healthy), "stalled", "progress in other partitions"},
+		"busy thread":           {of(until(5, -30, stillFetches), healthy), "unproven", ""},
+		"one at a time":         {of(until(5, -100, -100), polling(5, 12, 8)), "too-slow", ""},
+		"beside an idle one":    {of(polling(50, -30, 4), trailing(0, nil)), "too-slow", ""},
 
 		"long polls":             {of(polling(50, -30, 4)), "too-slow", "reading 4.0 records/s while 10"},
-		"polls like a stall":     {of(polling(125, -100, 4)), "too-slow", "listed as stalled between its commits"},
+		"polls like a stall":     {of(polling(125, -100, 4)), "too-slow", "reading 4.0"},
 		"a little too slow":      {of(polling(60, -30, 9)), "too-slow", "reading 9.0"},
 		"hardly too slow":        {of(polling(20, -10, 9)), "unproven", ""},
 		"growing polls":          {of(watched{"a", steady, map[int]id.Offset{-160: 8400, -150: 8410, -100: 8460}, -100, nil}), "too-slow", "reading 1.0"},

@@ -138,7 +138,7 @@ func (m *member) findBehind(groupCommits bool) {
 	usualWait := m.usualCommitWait()
 	for _, t := range m.tracks {
 		isOverdue := groupCommits && t.commitWait() > usualWait
-		t.isBehind = isOverdue || !t.readsAtEnd(usualWait)
+		t.isBehind = t.isStalled() || isOverdue || !t.readsAtEnd(usualWait)
 		if t.isBehind {
 			m.behind = append(m.behind, t)
 		}

@@ -63,7 +63,6 @@ type track struct {
 
 	selfAssigned bool // the group commits without members
 	isBehind     bool // it is among its owner's behind
-	isStalled    bool // it is among its owner's stalled
 }
 
 func (t *track) first() point { return t.points[0] }
@@ -113,18 +112,21 @@ func tracksOf(samples []Sample) (tracks []*track, unmeasured []string) {
 // counted returns the lag as it is reported, which counts offsets.
 func (t *track) counted() int64 { return t.last().Position().Lag().Records }
 
-// lag returns counted, or 0 if none of those offsets holds a record.
+// lag returns counted, or 0 if none of those offsets holds a record. The lag of a stalled partition always counts.
 func (t *track) lag() int64 {
-	if t.inspection != nil && t.inspection.NoRecords {
+	if t.inspection != nil && t.inspection.NoRecords && !t.isStalled() {
 		return 0
 	}
 	return t.counted()
 }
 
+// isStalled returns the leader's verdict, unless the group has committed everything since.
+func (t *track) isStalled() bool { return t.last().Stall != nil && t.counted() > 0 }
+
 // lagOfOne returns the lag that one uncommitted record causes. A transaction's last record has a marker after it.
 func (t *track) lagOfOne() int64 {
 	if t.inspection != nil && t.inspection.Transactional {
-		return maxTrailing
+		return MaxTrailing
 	}
 	return 1
 }
@@ -228,7 +230,7 @@ func (t *track) lastCommitWasAtEnd(within time.Duration) bool {
 // mayWaitForTransaction reports whether the group has reached an open transaction, and may read only committed records.
 func (t *track) mayWaitForTransaction() bool {
 	is := t.last()
-	hasReachedIt := is.Log.LastStable < is.Log.End && is.Next()+maxTrailing >= is.Log.LastStable
+	hasReachedIt := is.Log.LastStable < is.Log.End && is.Next()+MaxTrailing >= is.Log.LastStable
 	isReadCommitted := func(f Fetch) bool { return f.ReadCommitted }
 	return hasReachedIt && slices.ContainsFunc(is.Log.Fetches, isReadCommitted)
 }

@@ -58,7 +58,7 @@ func (g *group) compareRates(members []*member) (found []Finding) {
 	if slow != nil {
 		written, read := ratesOf(slow)
 		found = append(found, Finding{TooSlow, fmt.Sprintf("%s too slow, reading %s records/s while %s are written.%s",
-			g.subject(slow), Rate(&read), Rate(&written), slow[0].averaging()+slow[0].rareProgress()+slow[0].unconfirmedSkew()), remedyForLoad(slow)})
+			g.subject(slow), Rate(&read), Rate(&written), slow[0].averaging()+slow[0].unconfirmedSkew()), remedyForLoad(slow)})
 	}
 	if catchingUp != nil {
 		written, read := ratesOf(catchingUp)
@@ -80,14 +80,6 @@ func (m *member) averaging() string {
 		return ""
 	}
 	return " That is the average over the producers' last bursts."
-}
-
-// rareProgress explains why the stall check may report a member that is only slow, or returns "".
-func (m *member) rareProgress() string {
-	if max(m.timeline.longestWait(), m.silence()) < StalledAfter {
-		return ""
-	}
-	return " It takes so long for each batch that it is listed as stalled between its commits."
 }
 
 func ratesOf(members []*member) (written, read float64) {

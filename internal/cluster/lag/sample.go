@@ -8,15 +8,15 @@
 // in records per second.
 //
 // Diagnose builds these (diagnose.go), looks for causes in the membership (membership.go) and for those that stop a
-// reader (findings.go, stalls.go), and then compares rates (rates.go, bursts.go). The stall check is the node's periodic
-// search for consumers that have stopped. It supplies the history from before the measurement (history.go).
+// reader (findings.go, stalls.go), and then compares rates (rates.go, bursts.go). The partitions' leaders decide which
+// of a member's partitions are stalled (Partition.Stall), and supply the history from before the measurement (history.go).
 //
 // Other terms:
 //   - End: a partition's high watermark.
 //   - Timeline: the ends and commits of a member's tracks over time, including the history. Its intervals are the
 //     times between commits. Times count from the start of the measurement, so earlier ones are negative.
 //   - Rate of reading (member.read): how fast a member commits records, or failing that, fetches them.
-//   - Stalled: behind, and proven to have stopped instead of being slow.
+//   - Stalled: stopped instead of slow. A stalled partition is behind.
 //   - Inspection: the leader's reading of the first batch after the committed offset.
 //   - Finding: a cause with its evidence and remedy.
 //   - Side: the ZooKeeper-based or the Kafka-protocol consumers of a group, with their offsets. If a group keeps
@@ -28,6 +28,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
 const (
@@ -72,9 +73,10 @@ type Partition struct {
 	Owner     string    // "": none
 	Committed id.Offset // -1: none
 	CommitAge time.Duration
-	Optional  bool // see Position.Optional
-	Stopped   bool // see Position.OfStopped
-	Log       *Log // nil if the leader did not report
+	Optional  bool           // see Position.Optional
+	Stopped   bool           // see Position.OfStopped
+	Log       *Log           // nil if the leader did not report
+	Stall     *display.Stall // the leader's verdict; nil: it is not stalled
 }
 
 // Next returns the first offset that the group has yet to commit. Without a commit, that is where its owner began to

@@ -8,15 +8,22 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/base/clock"
+	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/internal/cluster/lag"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
-	"github.com/barnabas-mq/barnabas/server/node/stall"
+	"github.com/barnabas-mq/barnabas/server/node/lagwatch"
 )
 
 // maxMeasurements limits the groups that one node measures at a time, because each keeps all its samples.
 const maxMeasurements = 16
 
 var _ lag.Explainer = (*Pages)(nil)
+
+// GroupStalls implements console.Node.
+func (pg *Pages) GroupStalls(ctx context.Context, group string) (all []display.Stall, silent []id.BrokerID) {
+	return pg.Lags.Stalls(ctx, group)
+}
 
 // ExplainLag samples a group until its lag can be explained.
 // It takes a sample every lag.SampleInterval, for at most lag.LongestWindow. A group whose ZooKeeper-based members
@@ -32,12 +39,12 @@ func (pg *Pages) ExplainLag(ctx context.Context, group string, may lag.Access) (
 	hides := false
 	for {
 		var at time.Duration
-		var sample []stall.Side
+		var sample []lagwatch.Side
 		if len(sides) == 0 {
 			sample, begun = pg.firstSample(ctx, group)
 		} else {
 			at = pg.Clock.Boot() - begun
-			sample = pg.Health.SampleGroup(ctx, group, lag.Detail{Inspect: inspects(at)})
+			sample = pg.Lags.SampleGroup(ctx, group, lag.Detail{Inspect: inspects(at)})
 		}
 		sampled, complete := map[bool]lag.Measurement{}, true
 		for _, s := range sample {
@@ -79,12 +86,12 @@ func (pg *Pages) ExplainLag(ctx context.Context, group string, may lag.Access) (
 
 // firstSample returns a sample with the history, and its time. A partition that it lacks is not measured at all, so
 // a leader that is busy gets a second chance.
-func (pg *Pages) firstSample(ctx context.Context, group string) (sides []stall.Side, at time.Duration) {
+func (pg *Pages) firstSample(ctx context.Context, group string) (sides []lagwatch.Side, at time.Duration) {
 	const attempts = 2
 	for range attempts {
 		at = pg.Clock.Boot()
-		sides = pg.Health.SampleGroup(ctx, group, lag.Detail{Inspect: true, History: true})
-		if !slices.ContainsFunc(sides, func(s stall.Side) bool { return s.Sample.Missing() > 0 }) {
+		sides = pg.Lags.SampleGroup(ctx, group, lag.Detail{Inspect: true, History: true})
+		if !slices.ContainsFunc(sides, func(s lagwatch.Side) bool { return s.Sample.Missing() > 0 }) {
 			break
 		}
 	}

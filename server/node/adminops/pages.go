@@ -101,7 +101,6 @@ func NewPages(d PagesDeps) *Pages {
 	pg.Cluster.Handle(methodTopicUse, pg.handleTopicUse)
 	pg.Cluster.Handle(methodDeletedBytes, pg.handleDeletedBytes)
 	pg.Cluster.Handle(methodWatching, pg.handleWatching)
-	pg.Cluster.Handle(methodStalls, pg.handleStalls)
 	return pg
 }
 

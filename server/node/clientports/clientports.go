@@ -26,7 +26,6 @@ import (
 	"github.com/barnabas-mq/barnabas/server/kafka"
 	"github.com/barnabas-mq/barnabas/server/kafka/delegation"
 	"github.com/barnabas-mq/barnabas/server/node/lifecycle"
-	"github.com/barnabas-mq/barnabas/server/node/stall"
 	"github.com/barnabas-mq/barnabas/zkcompat"
 )
 
@@ -51,7 +50,6 @@ type Servers struct {
 	Deps
 	ZooKeeper *zkcompat.Server
 	zkConfig  zkcompat.Config
-	Stalls    stall.Detector // follows the fetches on the Kafka port
 	// Gate, if it is set before Serve, delays the ports until it returns. Its listeners take the place of
 	// new ones on the same port numbers.
 	Gate func(context.Context) ([]net.Listener, error)

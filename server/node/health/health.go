@@ -8,9 +8,7 @@
 // An admin.Reason describes one problem; with Serves set, it leaves the node ready. A withdrawn node
 // has stopped serving, so that the other nodes take over its partitions.
 //
-// A disk is stalled while an operation on it hangs (stall.go). A group stall is unrelated: records wait in a
-// partition that a live group has stopped reading (package stall). The sides of a group are its ZooKeeper-based
-// and its Kafka-protocol consumers, which count as one side unless the group keeps them separate.
+// A disk is stalled while an operation on it hangs (stall.go).
 //
 // A gate is a rule that delays or rejects a request of a ZooKeeper-based consumer to make its
 // group's rebalance safe (docs/dev/design/zookeeper-groups.md).
@@ -38,7 +36,6 @@ import (
 	"github.com/barnabas-mq/barnabas/server/node/clientports"
 	"github.com/barnabas-mq/barnabas/server/node/datadir"
 	"github.com/barnabas-mq/barnabas/server/node/diskguard"
-	"github.com/barnabas-mq/barnabas/server/node/lagwatch"
 	"github.com/barnabas-mq/barnabas/server/node/lifecycle"
 	"github.com/barnabas-mq/barnabas/server/node/membership"
 	"github.com/barnabas-mq/barnabas/server/node/peers"
@@ -74,9 +71,6 @@ type Deps struct {
 	SlowDisk  *slowdisk.Watcher
 	DiskGuard *diskguard.FS
 	Expiry    *certs.ExpiryMonitor
-	Lags      *lagwatch.Service
-
-	TopicDefaults map[string]string // the topic settings of the configuration file
 }
 
 // Monitor reports this node's problems.
@@ -103,8 +97,6 @@ func New(d Deps) *Monitor {
 	hm := &Monitor{Deps: d, scanOutages: d.Parts.OutageScanner(), volatile: volatileLocations(d.Dir.FS, responding)}
 	hm.Cluster.Handle(methodDisks, hm.handleDisks)
 	hm.Cluster.Handle(methodOffline, hm.handleOffline)
-	hm.Cluster.Handle(methodMoves, hm.handleMoves)
-	hm.Cluster.Handle(methodGroupLogs, hm.handleGroupLogs)
 	return hm
 }
 

@@ -3,13 +3,11 @@ package health
 import (
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/partition"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // Shortages returns a finding for `cluster doctor` about each broker whose disk makes partitions that this
@@ -29,19 +27,4 @@ func describeShortages(shortages []partition.Shortage) (findings []string) {
 			display.Count(len(partitions[b]), "partition"), display.Abbreviate(partitions[b]), b))
 	}
 	return findings
-}
-
-// storableBytes returns the size at which retention.bytes deletes records of a partition, or 0 if it never does.
-func storableBytes(v *state.View, tp id.TopicPartition, limit state.SizeLimit) int64 {
-	if limit.Bytes < 0 {
-		return 0
-	}
-	if v.Level() < state.NewGrowthLevel {
-		return limit.Scaled
-	}
-	var growth int64
-	if row, exists := v.Partition(tp.Topic, tp.Partition); exists {
-		growth = row.Growth.From(0)
-	}
-	return limit.Bytes + min(growth, math.MaxInt64-limit.Bytes)
 }

@@ -1,13 +1,15 @@
-package stall
+package lagwatch
 
 import (
+	"iter"
 	"strings"
 	"unique"
 
-	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/groupcoord"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// A fetch names no group. Each one is therefore filed under at most three senders, and a group looks up the
+// A fetch names no group. Each one is therefore filed under at most four senders, and a group looks up the
 // senders that can be its own. No group visits the fetches of a partition, which keeps the cost linear even
 // if all groups use one client ID. In doubt, a fetch counts as the group's.
 
@@ -31,126 +33,102 @@ const (
 	memberOfSeveral                   // the same, for members of several groups
 	namedAfterGroup                   // has a group's name as its client ID, the default of a JVM consumer
 	unidentified                      // belongs to no group in those ways; only its address is known
-	committer                         // has the client ID and address of a commit (state.Offset.By); only an Attribution uses it
+	committer                         // has the client ID and address of a commit (state.Offset.By)
 )
 
-// activity summarizes the fetches of one partition by some senders.
-type activity struct {
-	fetched bool      // at least once, on a connection that is still open
-	moved   bool      // to an offset that the client did not have in the previous sample
-	movedTo id.Offset // the highest such offset
-	atEnd   bool      // nothing is left to fetch from this broker
+// client is the client ID and address of some connections.
+type client struct{ id, host string }
+
+// attribution decides which groups a fetch can belong to. It is not safe for concurrent use.
+type attribution struct {
+	view        *state.View
+	memberships map[sender]sender   // from kafkaMember to memberOfGroup or memberOfSeveral; nil until it is needed
+	senders     map[client][]sender // caches sendersOf
+
+	// Callers visit one side after another, so only the last side's readers are kept.
+	side    groupSide
+	readers readers
 }
 
-func (a activity) or(b activity) activity {
-	return activity{
-		fetched: a.fetched || b.fetched,
-		moved:   a.moved || b.moved,
-		movedTo: max(a.movedTo, b.movedTo),
-		atEnd:   a.atEnd || b.atEnd,
+type groupSide struct {
+	group     *state.Group
+	zooKeeper bool
+}
+
+func newAttribution(v *state.View) *attribution {
+	return &attribution{view: v, senders: map[client][]sender{}}
+}
+
+// membershipOf returns the memberOfGroup or memberOfSeveral that includes a kafkaMember.
+func (a *attribution) membershipOf(member sender) (membership sender, isMember bool) {
+	if a.memberships == nil {
+		a.memberships = membershipsIn(a.view)
 	}
+	membership, isMember = a.memberships[member]
+	return membership, isMember
 }
 
-// ledPartition is a partition that this broker leads, in one sample.
-type ledPartition struct {
-	log      Log
-	bySender map[sender]activity // nil until it is needed
-}
-
-// activityOf sums up the senders' fetches of a partition that this broker leads.
-func (x *fetchIndex) activityOf(tp id.TopicPartition, senders []sender) (sum activity) {
-	p := x.partition(tp)
-	if p.bySender == nil {
-		p.bySender = x.summarize(tp, p.log)
-	}
-	for _, s := range senders {
-		sum = sum.or(p.bySender[s])
-	}
-	return sum
-}
-
-// fetchIndex files the fetches of one sample by partition and sender, on first use.
-type fetchIndex struct {
-	sample     Sample
-	previous   map[id.TopicPartition][]Fetch
-	membership map[sender]sender                   // from kafkaMember to memberOfGroup or memberOfSeveral
-	senders    map[senderName][]sender             // caches sendersOf
-	partitions map[id.TopicPartition]*ledPartition // nil values: not led here
-}
-
-func newFetchIndex(s Sample, previous map[id.TopicPartition][]Fetch) *fetchIndex {
-	x := &fetchIndex{sample: s, previous: previous, membership: map[sender]sender{}, senders: map[senderName][]sender{},
-		partitions: map[id.TopicPartition]*ledPartition{}}
-	for g := range s.View.Groups {
+func membershipsIn(v *state.View) map[sender]sender {
+	memberships := map[sender]sender{}
+	for g := range v.Groups {
 		for _, m := range g.Members {
-			client := newSender(kafkaMember, m.Client, m.Host)
+			member := newSender(kafkaMember, m.Client, m.Host)
 			membership := newSender(memberOfGroup, g.Name, "")
-			if other, known := x.membership[client]; known && other != membership {
+			if other, known := memberships[member]; known && other != membership {
 				membership = newSender(memberOfSeveral, "", "")
 			}
-			x.membership[client] = membership
+			memberships[member] = membership
 		}
 	}
-	return x
+	return memberships
 }
 
-// sendersOf returns the senders under which a fetch is filed.
-func (x *fetchIndex) sendersOf(f Fetch) []sender {
-	name := senderName{kafkaMember, f.ClientID, f.Host}
-	senders, known := x.senders[name]
+// sendersOf returns the senders that include a client. The result is shared.
+func (a *attribution) sendersOf(c client) []sender {
+	senders, known := a.senders[c]
 	if known {
 		return senders
 	}
-	client := unique.Make(name)
-	membership, isMember := x.membership[client]
+	member := newSender(kafkaMember, c.id, c.host)
+	membership, isMember := a.membershipOf(member)
 	if isMember {
-		senders = append(senders, client, membership)
+		senders = append(senders, member, membership)
 	}
 	// Before 0.8.2, the thread's name follows a JVM consumer's client ID.
-	group, _, _ := strings.Cut(f.ClientID, "-ConsumerFetcherThread")
-	if _, exists := x.sample.View.Group(group); exists {
+	group, _, _ := strings.Cut(c.id, "-ConsumerFetcherThread")
+	if _, exists := a.view.Group(group); exists {
 		senders = append(senders, newSender(namedAfterGroup, group, ""))
 	}
-	if !isMember && !hasConsumers(x.sample.View, group) {
-		senders = append(senders, newSender(unidentified, "", f.Host))
+	if !isMember && !hasConsumers(a.view, group) {
+		senders = append(senders, newSender(unidentified, "", c.host))
 	}
-	x.senders[name] = senders
+	senders = append(senders, newSender(committer, state.ClientKey(c.id)+"@"+c.host, ""))
+	a.senders[c] = senders
 	return senders
 }
 
-// partition returns nil for a partition that this broker does not lead.
-func (x *fetchIndex) partition(tp id.TopicPartition) *ledPartition {
-	p, known := x.partitions[tp]
-	if known {
-		return p
-	}
-	log, leads := x.sample.Log(tp)
-	if leads {
-		p = &ledPartition{log: log}
-	}
-	x.partitions[tp] = p
-	return p
-}
-
-func (x *fetchIndex) summarize(tp id.TopicPartition, log Log) map[sender]activity {
-	repeated := make(map[Fetch]bool, len(x.previous[tp]))
-	for _, f := range x.previous[tp] {
-		repeated[f] = true
-	}
-	bySender := make(map[sender]activity, 2*len(x.sample.Fetches[tp])) // a member's fetch has two senders
-	for _, f := range x.sample.Fetches[tp] {
-		a := activity{fetched: true, moved: !repeated[f], atEnd: log.needsNoFetch(f.Offset)}
-		if a.moved {
-			a.movedTo = f.Offset
+// ownSenders yields the senders of a partition's reader for a side, and the client of its last commit.
+func (a *attribution) ownSenders(s *groupcoord.LagSide, p *groupcoord.LagPartition) iter.Seq[sender] {
+	return func(yield func(sender) bool) {
+		side := groupSide{s.Group, s.Kind == groupcoord.ZooKeeperSide}
+		if side != a.side {
+			a.side, a.readers = side, a.readersOfSide(side)
 		}
-		for _, s := range x.sendersOf(f) {
-			bySender[s] = bySender[s].or(a)
+		for _, own := range a.readers.of(p.TopicPartition).senders {
+			if !yield(own) {
+				return
+			}
+		}
+		if p.Commit != nil {
+			yield(newSender(committer, p.Commit.By, ""))
 		}
 	}
-	return bySender
 }
 
-// needsNoFetch reports whether a client at an offset has read everything, or reads from another replica.
-func (l Log) needsNoFetch(offset id.Offset) bool {
-	return offset < 0 || l.LastStable <= offset && offset <= l.HighWatermark
+// readersOfSide is readersOf for one side of a group.
+func (a *attribution) readersOfSide(side groupSide) readers {
+	if side.zooKeeper {
+		return a.readersOf(&state.Group{Name: side.group.Name})
+	}
+	return a.readersOf(side.group)
 }

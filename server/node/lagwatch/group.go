@@ -1,4 +1,4 @@
-package stall
+package lagwatch
 
 import (
 	"cmp"
@@ -7,12 +7,13 @@ import (
 
 	"github.com/barnabas-mq/barnabas/groupcoord"
 	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/internal/cluster/lag"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // This file supplies package lag, which explains why a group lags, with a group's sides and their fetches.
-// The Detector follows only one side of each group (sides.go), so only that side has a history.
+// The detector follows only one side of each group (sides.go), so only that side has a history.
 
 // Side is a group whose sides are shared, or one of its separate sides, as package lag measures it.
 type Side struct {
@@ -20,24 +21,24 @@ type Side struct {
 	Sample    lag.Sample
 
 	group   string
-	checked bool // by the Detector
+	checked bool // by the detector
 	readers readers
-	index   *fetchIndex
+	owners  *attribution
 
 	heldElsewhere map[sender]map[id.TopicPartition][]string // caches otherHolders
 }
 
-// SidesOf returns the sides of a group that are in use, without their logs. now is the date.
+// sidesOf returns the sides of a group that are in use, without their logs. now is the date.
 // A side's readers map each partition to its owner, and to the senders whose fetches can be that owner's.
-func SidesOf(v *state.View, group string, now time.Time) (sides []Side) {
+func sidesOf(v *state.View, group string, now time.Time) (sides []Side) {
 	g, exists := v.Group(group)
 	if !exists || g.Share {
 		return nil
 	}
-	index := newFetchIndex(Sample{View: v}, nil)
+	owners := newAttribution(v)
 	for _, measured := range groupcoord.MeasureLag(v, group, nil) {
-		s := Side{ZooKeeper: measured.Kind == groupcoord.ZooKeeperSide, group: group, index: index}
-		s.readers = readersOfSide(v, g, s.ZooKeeper, index)
+		s := Side{ZooKeeper: measured.Kind == groupcoord.ZooKeeperSide, group: group, owners: owners}
+		s.readers = owners.readersOfSide(groupSide{g, s.ZooKeeper})
 		s.Sample.Hosts = map[string]string{}
 		if s.ZooKeeper {
 			v.SeparateMembers(group, s.addConsumer(v))
@@ -58,7 +59,7 @@ func SidesOf(v *state.View, group string, now time.Time) (sides []Side) {
 	return sides
 }
 
-// hasLaterKafkaCommit reports whether the Detector follows another offset than a ZooKeeper side's own in some partition.
+// hasLaterKafkaCommit reports whether the detector follows another offset than a ZooKeeper side's own in some partition.
 func hasLaterKafkaCommit(v *state.View, group string, partitions []groupcoord.LagPartition) bool {
 	return slices.ContainsFunc(partitions, func(p groupcoord.LagPartition) bool {
 		later, exists := groupcoord.LaterCommit(v, group, p.Topic, p.Partition)
@@ -91,13 +92,26 @@ func (s *Side) addPartitions(partitions []groupcoord.LagPartition, now time.Time
 	}
 }
 
-// OwnFetches returns those fetches of a partition that can be the side's.
-func (s *Side) OwnFetches(tp id.TopicPartition, fetches []lag.Fetch) (own []lag.Fetch) {
+// addStalls gives the side's partitions their verdict. That can be one sample old, so the members may have left.
+func (s *Side) addStalls(stalls []display.Stall) {
+	byPartition := map[id.TopicPartition]*display.Stall{}
+	for i, stall := range stalls {
+		if stall.Group == s.group && len(s.Sample.Hosts) > 0 {
+			byPartition[id.TopicPartition{Topic: stall.Topic, Partition: stall.Partition}] = &stalls[i]
+		}
+	}
+	for i, p := range s.Sample.Partitions {
+		s.Sample.Partitions[i].Stall = byPartition[p.TopicPartition]
+	}
+}
+
+// ownFetches returns those fetches of a partition that can be the side's.
+func (s *Side) ownFetches(tp id.TopicPartition, fetches []lag.Fetch) (own []lag.Fetch) {
 	senders := s.readers.of(tp).senders
 	isOwn := func(from sender) bool { return slices.Contains(senders, from) }
 	for _, f := range fetches {
 		isSelfAssigned := len(s.Sample.Hosts) == 0 && s.isCommitters(tp, f)
-		if isSelfAssigned || slices.ContainsFunc(s.index.sendersOf(Fetch{ClientID: f.ClientID, Host: f.Host}), isOwn) {
+		if isSelfAssigned || slices.ContainsFunc(s.owners.sendersOf(client{f.ClientID, f.Host}), isOwn) {
 			own = append(own, f)
 		}
 	}
@@ -107,7 +121,7 @@ func (s *Side) OwnFetches(tp id.TopicPartition, fetches []lag.Fetch) (own []lag.
 // isCommitters reports whether a fetch has the client ID and address of a partition's last commit. That is all that
 // links a consumer without membership to its group. A member of another group that owns the partition takes precedence.
 func (s *Side) isCommitters(tp id.TopicPartition, f lag.Fetch) bool {
-	v := s.index.sample.View
+	v := s.owners.view
 	o, committed := committedOffset(v, s.group, tp.Topic, tp.Partition)
 	if !committed || o.By != state.ClientKey(f.ClientID)+"@"+f.Host {
 		return false
@@ -117,7 +131,7 @@ func (s *Side) isCommitters(tp id.TopicPartition, f lag.Fetch) bool {
 
 // otherHolders returns the other groups in which a member with a fetch's client ID and address holds a partition.
 func (s *Side) otherHolders(tp id.TopicPartition, f lag.Fetch) []string {
-	v, client := s.index.sample.View, newSender(kafkaMember, f.ClientID, f.Host)
+	v, client := s.owners.view, newSender(kafkaMember, f.ClientID, f.Host)
 	if s.heldElsewhere[client] == nil {
 		held := map[id.TopicPartition][]string{}
 		for g := range v.Groups {
@@ -153,7 +167,7 @@ func (s *Side) withoutContested(tp id.TopicPartition, fetches []lag.Fetch) []lag
 		rivals := 0
 		for _, group := range s.otherHolders(tp, furthest) {
 			// A member does not fetch below its group's commit.
-			if o, committed := committedOffset(s.index.sample.View, group, tp.Topic, tp.Partition); !committed || o.Offset <= furthest.Reached {
+			if o, committed := committedOffset(s.owners.view, group, tp.Topic, tp.Partition); !committed || o.Offset <= furthest.Reached {
 				rivals++
 			}
 		}

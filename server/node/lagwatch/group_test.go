@@ -1,4 +1,4 @@
-package stall
+package lagwatch
 
 import (
 	"slices"
@@ -45,7 +45,7 @@ func TestMemberIsNotCreditedWithAnotherGroupsFetches(t *testing.T) {
 			fetches = append(fetches, lag.Fetch{ClientID: "app", Host: "h", Requested: offset, Reached: offset})
 		}
 		var got []id.Offset
-		for _, f := range SidesOf(s.View(), "billing", time.Now())[0].OwnFetches(id.TopicPartition{Topic: "t"}, fetches) {
+		for _, f := range sidesOf(s.View(), "billing", time.Now())[0].ownFetches(id.TopicPartition{Topic: "t"}, fetches) {
 			got = append(got, f.Reached)
 		}
 		if !slices.Equal(got, c.want) {

@@ -1,4 +1,4 @@
-package stall
+package lagwatch
 
 import (
 	"maps"
@@ -12,8 +12,7 @@ import (
 
 // This file records the recent high watermarks and commits of the partitions that are led here (lag.History), from
 // which package lag explains a group's lag. A mark is an offset with the time at which it was reached. The history is in
-// memory only: up to lag.MaxEnds marks for each partition that is read, and lag.MaxCommits for each position. No stall
-// depends on it.
+// memory only: up to lag.MaxEnds marks for each partition that is read, and lag.MaxCommits for each position.
 
 const (
 	// forgetAfter is how long a group without members, and a partition without readers, are still recorded.
@@ -43,6 +42,24 @@ func (m marks) with(next mark, limit int) marks {
 	return append(m, next)
 }
 
+// keptUpAt returns when the last records below a committed offset had arrived, or 0 unless the commit is at the end.
+// It allows one sample for a commit to be made, and one for it to be seen.
+func (m marks) keptUpAt(committed id.Offset, now time.Duration) (at time.Duration) {
+	for i, end := range m {
+		isLate := end.offset > committed+lag.MaxTrailing && now-end.at > 2*sampleInterval
+		if isLate {
+			return 0
+		}
+		if i > 0 && end.offset <= committed { // the records of the first mark can have any age
+			at = end.at
+		}
+	}
+	return at
+}
+
+// grewSince reports whether there is a mark after a time.
+func (m marks) grewSince(at time.Duration) bool { return len(m) > 0 && m[len(m)-1].at > at }
+
 func (m marks) export(now time.Duration) []lag.Mark {
 	out := make([]lag.Mark, len(m))
 	for i := range m {
@@ -60,18 +77,18 @@ type commitHistory struct {
 }
 
 // record applies a sample. o is the committed offset, or nil.
-func (h *commitHistory) record(s Sample, o *state.Offset, owner string) {
-	commit := mark{s.Now, -1}
+func (h *commitHistory) record(s *sample, o *state.Offset, owner string) {
+	commit := mark{s.now, -1}
 	if o != nil {
-		age := max(s.Date.Sub(time.UnixMilli(o.Mtime)), 0)
+		age := max(s.date.Sub(time.UnixMilli(o.Mtime)), 0)
 		if len(h.commits) > 0 { // another node's clock has dated the commit
-			age = min(age, SampleInterval)
+			age = min(age, sampleInterval)
 		}
-		commit = mark{s.Now - age, o.Offset}
+		commit = mark{s.now - age, o.Offset}
 	}
 	isNew := len(h.commits) == 0 || commit.offset < h.commits[len(h.commits)-1].offset
 	if isNew || owner != h.owner {
-		h.owner, h.ownedAt, h.fetchedAt = owner, s.Now, s.Now
+		h.owner, h.ownedAt, h.fetchedAt = owner, s.now, s.now
 	}
 	h.commits = h.commits.with(commit, lag.MaxCommits)
 }
@@ -83,7 +100,7 @@ type endHistory struct {
 }
 
 // recorder holds the history that belongs to no position.
-// The Detector embeds it, and Detector.mu guards it.
+// The detector embeds it, and detector.mu guards it.
 type recorder struct {
 	partitions map[id.TopicPartition]*endHistory
 	activeAt   map[string]time.Duration // when a group last had members or committed
@@ -100,57 +117,58 @@ func (r *recorder) noteRead(tp id.TopicPartition, now time.Duration) {
 }
 
 // finishSample records the high watermarks, and forgets what is no longer in use.
-func (r *recorder) finishSample(s Sample, fetches *fetchIndex) {
-	for tp := range s.Fetches {
-		r.noteRead(tp, s.Now)
+func (r *recorder) finishSample(s *sample, led *ledPartitions) {
+	for tp := range led.fetches {
+		r.noteRead(tp, s.now)
 	}
 	for tp, h := range r.partitions {
-		led := fetches.partition(tp)
-		if led == nil || s.Now-h.readAt > forgetAfter {
+		p := led.get(tp)
+		if p == nil || s.now-h.readAt > forgetAfter {
 			delete(r.partitions, tp)
 			continue
 		}
-		h.ends = h.ends.with(mark{s.Now, led.log.HighWatermark}, lag.MaxEnds)
+		h.ends = h.ends.with(mark{s.now, p.log.highWatermark}, lag.MaxEnds)
 	}
-	maps.DeleteFunc(r.activeAt, func(_ string, at time.Duration) bool { return s.Now-at > forgetAfter })
-	maps.DeleteFunc(r.hadMembers, func(group string, _ bool) bool { return r.activeAt[group] != s.Now })
-	if s.Now >= r.searchAt {
-		r.searchAt = s.Now + searchInterval
+	maps.DeleteFunc(r.activeAt, func(_ string, at time.Duration) bool { return s.now-at > forgetAfter })
+	maps.DeleteFunc(r.hadMembers, func(group string, _ bool) bool { return r.activeAt[group] != s.now })
+	if s.now >= r.searchAt {
+		r.searchAt = s.now + searchInterval
 	}
 }
 
 // recordWithoutMembers continues the history of a group that has lost its members, or commits without any. It
 // records only what may have changed. The positions then stay for forgetAfter without further visits.
-func (d *Detector) recordWithoutMembers(s Sample, g *state.Group, fetches *fetchIndex) {
+func (d *detector) recordWithoutMembers(s *sample, g *state.Group, led *ledPartitions) {
 	activeAt, isActive := d.activeAt[g.Name]
-	isSearch := s.Now >= d.searchAt
-	if g.Share || !isActive && !isSearch {
+	isSearch := s.now >= d.searchAt
+	isVisited := isActive || isSearch
+	if g.Share || !isVisited {
 		return
 	}
 	hadMembers := d.hadMembers[g.Name]
 	delete(d.hadMembers, g.Name)
-	changedWithin := 2 * SampleInterval
+	changedWithin := 2 * sampleInterval
 	if !isActive {
 		changedWithin += searchInterval
 	}
-	dateMs := s.Date.UnixMilli()
-	s.View.Offsets(g.Name, func(topic string, o *state.Offset) bool {
+	dateMs := s.date.UnixMilli()
+	s.view.Offsets(g.Name, func(topic string, o *state.Offset) bool {
 		age := time.Duration(max(dateMs-o.Mtime, 0)) * time.Millisecond
 		tp := id.TopicPartition{Topic: topic, Partition: o.Partition}
-		isRead := isSearch && age <= forgetAfter && len(s.Fetches[tp]) > 0 // its leader may be new
+		isRead := isSearch && age <= forgetAfter && len(led.fetches[tp]) > 0 // its leader may be new
 		if !hadMembers && !isRead && age > changedWithin {
 			return true
 		}
-		if !isActive || activeAt < s.Now-age {
-			activeAt, isActive = s.Now-age, true
+		if !isActive || activeAt < s.now-age {
+			activeAt, isActive = s.now-age, true
 			d.activeAt[g.Name] = activeAt
 		}
-		if fetches.partition(tp) == nil {
+		if led.get(tp) == nil {
 			return true
 		}
-		p := d.positionOf(groupPartition{g.Name, tp}, s.Now)
-		*p = position{groupPartition: p.groupPartition, fetchedTo: -1, sampledAt: s.Now, history: p.history, isMemberless: true}
-		o, _ = committedOffset(s.View, g.Name, topic, o.Partition)
+		p := d.positionOf(groupPartition{g.Name, tp}, s.now)
+		*p = position{groupPartition: p.groupPartition, fetchedTo: -1, sampledAt: s.now, history: p.history, isMemberless: true}
+		o, _ = committedOffset(s.view, g.Name, topic, o.Partition)
 		p.history.record(s, o, "")
 		return true
 	})
@@ -164,8 +182,8 @@ func (r *recorder) isKept(p *position, now time.Duration) bool {
 	return p.isMemberless && now-p.sampledAt <= forgetAfter && r.partitions[p.TopicPartition] != nil
 }
 
-// History returns what was recorded of a side in a partition that is led here, or nil.
-func (d *Detector) History(s *Side, p lag.Partition, now time.Duration) *lag.History {
+// history returns what was recorded of a side in a partition that is led here, or nil.
+func (d *detector) history(s *Side, p lag.Partition, now time.Duration) *lag.History {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	partition := d.partitions[p.TopicPartition]

@@ -1,4 +1,4 @@
-package stall
+package lagwatch
 
 import (
 	"testing"
@@ -18,21 +18,21 @@ func commitOf(group string, offset int64) *pb.Command {
 // once a minute.
 func TestHistoryHasAdvancesAndIsBounded(t *testing.T) {
 	s, apply := twoGroups(t)
-	var d Detector
+	var d detector
 	var now time.Duration
 	check := func(date time.Time, leads bool) {
-		now += SampleInterval
-		log := Log{LastStable: id.Offset(now / time.Second), HighWatermark: id.Offset(now / time.Second)}
-		d.Check(Sample{Now: now, Date: date, View: s.View(), Log: func(id.TopicPartition) (Log, bool) { return log, leads }, MovesElsewhere: noMoves})
+		now += sampleInterval
+		log := logRange{lastStable: id.Offset(now / time.Second), highWatermark: id.Offset(now / time.Second)}
+		d.check(scene{Now: now, Date: date, View: s.View(), Log: func(id.TopicPartition) (logRange, bool) { return log, leads }, MovesElsewhere: noMoves}.sample())
 	}
 	historyOf := func(group string) *lag.History {
-		side := SidesOf(s.View(), group, time.Now())[0]
-		return d.History(&side, side.Sample.Partitions[0], now)
+		side := sidesOf(s.View(), group, time.Now())[0]
+		return d.history(&side, side.Sample.Partitions[0], now)
 	}
 	var committed time.Time
 	for now < 20*time.Minute+10*time.Second {
 		for _, group := range []string{"g", "job"} {
-			apply(commitOf(group, int64((now + SampleInterval).Truncate(time.Minute).Seconds())))
+			apply(commitOf(group, int64((now + sampleInterval).Truncate(time.Minute).Seconds())))
 		}
 		o, _ := s.View().Offset("g", "t", 0)
 		committed = time.UnixMilli(o.Mtime)
@@ -60,7 +60,7 @@ func TestHistoryHasAdvancesAndIsBounded(t *testing.T) {
 	if p := d.positions[groupPartition{"job", id.TopicPartition{Topic: "t"}}]; p != nil {
 		t.Errorf("a job that has stopped is still recorded: %+v", p)
 	}
-	for _, stall := range d.Found() {
+	for _, stall := range d.found() {
 		if stall.Group == "job" {
 			t.Errorf("a group without members is reported: %+v", stall)
 		}
@@ -77,14 +77,14 @@ func TestUnchangedOffsetsAreNotRecordedAgain(t *testing.T) {
 	apply(commitOf("job", 1))
 	o, _ := s.View().Offset("job", "t", 0)
 	run := func(from time.Duration) *position {
-		var d Detector
-		for now := from; now <= 5*time.Minute; now += SampleInterval {
-			d.Check(Sample{Now: now, Date: time.UnixMilli(o.Mtime).Add(now), View: s.View(), MovesElsewhere: noMoves,
-				Log: func(id.TopicPartition) (Log, bool) { return Log{}, true }})
+		var d detector
+		for now := from; now <= 5*time.Minute; now += sampleInterval {
+			d.check(scene{Now: now, Date: time.UnixMilli(o.Mtime).Add(now), View: s.View(), MovesElsewhere: noMoves,
+				Log: func(id.TopicPartition) (logRange, bool) { return logRange{}, true }}.sample())
 		}
 		return d.positions[groupPartition{"job", id.TopicPartition{Topic: "t"}}]
 	}
-	if p := run(SampleInterval); p == nil || p.sampledAt > searchInterval {
+	if p := run(sampleInterval); p == nil || p.sampledAt > searchInterval {
 		t.Errorf("a commit during the samples: %+v", p)
 	}
 	if p := run(time.Minute); p != nil {
@@ -96,7 +96,7 @@ func TestFetchesOfAGroupWithoutMembersAreThoseOfItsCommitter(t *testing.T) {
 	s, apply := twoGroups(t)
 	apply(commitOf("job", 1))
 	fetches := []lag.Fetch{{ClientID: "app", Host: "h"}, {ClientID: "app", Host: "elsewhere"}, {ClientID: "tool", Host: "h"}}
-	own := SidesOf(s.View(), "job", time.Now())[0].OwnFetches(id.TopicPartition{Topic: "t"}, fetches)
+	own := sidesOf(s.View(), "job", time.Now())[0].ownFetches(id.TopicPartition{Topic: "t"}, fetches)
 	if len(own) != 1 || own[0] != fetches[0] {
 		t.Error(own)
 	}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/groupcoord"
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/lag"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/server/node/peers"
@@ -49,7 +48,7 @@ func TestEachFetchIsReadOnceForAllGroups(t *testing.T) {
 		for n := range groups {
 			w.subscribe(fmt.Sprint("cache-", n), tc.client(n), "t")
 			w.abandon(fmt.Sprint("job-", n), tc.client(n), 10)
-			w.fetches = append(w.fetches, lag.Fetch{ClientID: tc.client(n), Host: "h", Lowest: id.Offset(20 + n), Reached: 100})
+			w.fetches = append(w.fetches, fetch{client{tc.client(n), "h"}, id.Offset(20 + n), 100})
 		}
 		last := groupcoord.LagKey{Group: fmt.Sprint("cache-", groups-1), TopicPartition: w.replica.TopicPartition}
 		for _, step := range []struct {

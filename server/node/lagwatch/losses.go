@@ -10,7 +10,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/lag"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
-	"github.com/barnabas-mq/barnabas/server/node/stall"
 )
 
 // A group skips records when the log start overtakes it. There are two kinds of evidence:
@@ -121,11 +120,11 @@ func (t *tracker) decide(m *moment, side *groupcoord.LagSide, p *groupcoord.LagP
 // mayHaveRead reports whether a consumer of a side may have received the deleted records, and not committed them
 // yet. unchangedFor is how long the committed offset has stayed below the log start without moving.
 func mayHaveRead(m *moment, side *groupcoord.LagSide, p *groupcoord.LagPartition, log *watchedLog, unchangedFor time.Duration) bool {
-	if len(m.progressIn(p.TopicPartition)) == 0 {
+	if len(m.rangesIn(p.TopicPartition)) == 0 {
 		return false
 	}
 	if side.Live {
-		own := m.ownProgress(side, p)
+		own := m.ownRange(side, p)
 		hasPassed := own.fetched && own.slowest >= log.start
 		return hasPassed || unchangedFor < commitInterval
 	}
@@ -133,7 +132,7 @@ func mayHaveRead(m *moment, side *groupcoord.LagSide, p *groupcoord.LagPartition
 		return false
 	}
 	committerIsKnown := strings.Contains(p.Commit.By, "@") // a znode write names no client
-	return !committerIsKnown || m.ownProgress(side, p).fetched
+	return !committerIsKnown || m.ownRange(side, p).fetched
 }
 
 // suspect is a position whose consumer may have caused a reset.
@@ -144,7 +143,7 @@ type suspect struct {
 }
 
 // suspects holds positions by their partition, and by each sender that can be their reader.
-type suspects map[id.TopicPartition]map[stall.Sender][]suspect
+type suspects map[id.TopicPartition]map[sender][]suspect
 
 // countResets attributes each reset to one group. Clients of several groups may have the same ID and address.
 func (t *tracker) countResets(s *sample) {
@@ -193,10 +192,10 @@ func (t *tracker) suspectsOf(s *sample, resets []lag.Reset) suspects {
 	all := suspects{}
 	for _, r := range resets {
 		if all[r.TopicPartition] == nil {
-			all[r.TopicPartition] = map[stall.Sender][]suspect{}
+			all[r.TopicPartition] = map[sender][]suspect{}
 		}
-		for _, sender := range s.owners.SendersOf(r.ClientID, r.Host) {
-			all[r.TopicPartition][sender] = nil
+		for _, from := range s.owners.sendersOf(client{r.ClientID, r.Host}) {
+			all[r.TopicPartition][from] = nil
 		}
 	}
 	walker := groupcoord.LagWalker{View: s.view}
@@ -217,9 +216,9 @@ func (t *tracker) addSuspects(all suspects, s *sample, side *groupcoord.LagSide)
 		if bySender == nil {
 			continue
 		}
-		for sender := range s.owners.OwnSenders(side, p) {
-			if others, wasReset := bySender[sender]; wasReset {
-				bySender[sender] = append(others, suspect{key, lastUse, t.earlierCommit(key, p.Committed)})
+		for from := range s.owners.ownSenders(side, p) {
+			if others, wasReset := bySender[from]; wasReset {
+				bySender[from] = append(others, suspect{key, lastUse, t.earlierCommit(key, p.Committed)})
 			}
 		}
 	}
@@ -228,8 +227,8 @@ func (t *tracker) addSuspects(all suspects, s *sample, side *groupcoord.LagSide)
 // likeliestSuspect chooses among the positions that a reset's client can own, and whose commit had not passed it. It
 // returns nil if there is none.
 func (t *tracker) likeliestSuspect(s *sample, r lag.Reset, all suspects) (likeliest *suspect) {
-	for _, sender := range s.owners.SendersOf(r.ClientID, r.Host) {
-		candidates := all[r.TopicPartition][sender]
+	for _, from := range s.owners.sendersOf(client{r.ClientID, r.Host}) {
+		candidates := all[r.TopicPartition][from]
 		for i, c := range candidates {
 			wasThere := c.committed >= 0 || r.WasReading
 			if !wasThere || c.committed > r.From {

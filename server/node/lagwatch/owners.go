@@ -1,4 +1,4 @@
-package stall
+package lagwatch
 
 import (
 	"slices"
@@ -24,6 +24,7 @@ type reader struct {
 	senders []sender // of the fetches that can be its own
 	unowned bool     // it is known that no member holds the partition
 	stopped bool     // the owner has not finished its rebalance
+	polls   bool     // the owner is a Kafka-protocol member, which may fetch and commit only between two batches
 }
 
 // readers holds the readers of one group's partitions.
@@ -42,7 +43,8 @@ func (r readers) of(tp id.TopicPartition) *reader {
 // readersOf visits each assignment and each claim of a group once.
 // A claim is the ephemeral znode with which a ZooKeeper-based consumer owns a partition. A partition without
 // a known owner may be fetched by any member, and is unowned only if every member's assignment is complete.
-func readersOf(v *state.View, g *state.Group, fetches *fetchIndex) readers {
+func (a *attribution) readersOf(g *state.Group) readers {
+	v := a.view
 	// A fetch can be a member's if it has that member's client ID and address (kafkaMember), or the group's name
 	// as its client ID, which is the default of a JVM consumer (namedAfterGroup).
 	named := newSender(namedAfterGroup, g.Name, "")
@@ -54,14 +56,15 @@ func readersOf(v *state.View, g *state.Group, fetches *fetchIndex) readers {
 		r.addClaims(v, g.Name)
 	}
 	for _, m := range g.Members {
-		client := newSender(kafkaMember, m.Client, m.Host)
-		owner := &reader{Owner: Owner{Group: g.Name, Member: m.ID}, senders: []sender{named, client}}
+		member := newSender(kafkaMember, m.Client, m.Host)
+		owner := &reader{Owner: Owner{Group: g.Name, Member: m.ID}, senders: []sender{named, member}, polls: true}
 		held, complete := heldBy(v, g, m)
 		for _, tp := range held {
 			r.owned[tp] = owner
 		}
 		r.rest.unowned = r.rest.unowned && complete
-		if membership := fetches.membership[client]; !slices.Contains(r.rest.senders, membership) {
+		membership, _ := a.membershipOf(member)
+		if !slices.Contains(r.rest.senders, membership) {
 			r.rest.senders = append(r.rest.senders, membership)
 		}
 	}

@@ -1,4 +1,4 @@
-package stall
+package lagwatch
 
 import (
 	"fmt"
@@ -23,13 +23,13 @@ func noMoves([]Owner) []Move { return nil }
 type backlog struct {
 	state   *state.State
 	apply   func(*pb.Command) *pb.Result
-	fetches map[int32]Fetch
-	brokers [2]Detector
+	fetches map[int32]fetch
+	brokers [2]detector
 	now     time.Duration
 }
 
 func newBacklog(t *testing.T) *backlog {
-	b := &backlog{fetches: map[int32]Fetch{}}
+	b := &backlog{fetches: map[int32]fetch{}}
 	b.state, b.apply = twoGroups(t)
 	b.apply(&pb.Command{Body: &pb.Command_CreateTopic{CreateTopic: &pb.CreateTopic{Name: "backlog", TopicId: []byte(backlogID),
 		Assignments: slices.Repeat([]*pb.Assignment{{Replicas: []int32{1}}}, 4)}}})
@@ -92,12 +92,12 @@ func (b *backlog) claim(owners, streams string) {
 func (b *backlog) connect(clients string) {
 	for n, name := range clients {
 		if name != '-' {
-			b.fetches[int32(n)] = Fetch{string(name), "h", 0}
+			b.fetches[int32(n)] = fetchBy(string(name), "h", 0)
 		}
 	}
 }
 
-func (b *backlog) fetchFirst() { b.fetches[0] = Fetch{"a", "h", b.fetches[0].Offset + 1} }
+func (b *backlog) fetchFirst() { b.fetches[0] = fetchBy("a", "h", b.fetches[0].reached+1) }
 
 func (b *backlog) commitFirst() {
 	b.apply(&pb.Command{Body: &pb.Command_CommitOffsets{CommitOffsets: &pb.CommitOffsets{Group: "app", Generation: -1, By: "app@h",
@@ -108,19 +108,19 @@ func (b *backlog) commitFirst() {
 // it was last reported, '-' for a report without an owner, and '.' if it was never reported.
 func (b *backlog) run(d time.Duration, step func()) string {
 	reported := []byte("....")
-	for end := b.now + d; b.now <= end; b.now += SampleInterval {
+	for end := b.now + d; b.now <= end; b.now += sampleInterval {
 		step()
-		fetches := map[id.TopicPartition][]Fetch{}
+		fetches := map[id.TopicPartition][]fetch{}
 		for n, f := range b.fetches {
-			fetches[id.TopicPartition{Topic: "backlog", Partition: n}] = []Fetch{f}
+			fetches[id.TopicPartition{Topic: "backlog", Partition: n}] = []fetch{f}
 		}
 		for i := range b.brokers {
-			b.brokers[i].Check(Sample{Now: b.now, View: b.state.View(), Fetches: fetches,
-				Log: func(tp id.TopicPartition) (Log, bool) {
-					return Log{LastStable: 1000, HighWatermark: 1000}, tp.Topic == "backlog" && int(tp.Partition)%2 == i
+			b.brokers[i].check(scene{Now: b.now, View: b.state.View(), Fetches: fetches,
+				Log: func(tp id.TopicPartition) (logRange, bool) {
+					return logRange{lastStable: 1000, highWatermark: 1000}, tp.Topic == "backlog" && int(tp.Partition)%2 == i
 				},
-				MovesElsewhere: func(owners []Owner) []Move { return b.brokers[1-i].Moves(b.now, owners) }})
-			for _, s := range b.brokers[i].Found() {
+				MovesElsewhere: func(owners []Owner) []Move { return b.brokers[1-i].moves(b.now, owners) }}.sample())
+			for _, s := range b.brokers[i].found() {
 				reported[s.Partition] = (s.Owner + "?")[0]
 				if s.Unowned {
 					reported[s.Partition] = '-'
@@ -175,7 +175,7 @@ func TestDeadStreamIsReported(t *testing.T) {
 func TestNewOwnerAtTheSameOffsetIsNoProgress(t *testing.T) {
 	b := newBacklog(t)
 	got := b.run(stalledAfter, func() {
-		owners := []string{"aaaa", "bbbb"}[b.now/SampleInterval%2]
+		owners := []string{"aaaa", "bbbb"}[b.now/sampleInterval%2]
 		b.assign(owners, classicMember)
 		b.connect(owners)
 	})
@@ -189,7 +189,7 @@ func TestBriefLackOfAnOwnerIsNoStall(t *testing.T) {
 	b.assign("aaaa", classicMember)
 	b.run(abandonedAfter, func() {})
 	b.assign("aa--", classicMember)
-	if got := b.run(abandonedAfter-SampleInterval, func() {}); got != "...." {
+	if got := b.run(abandonedAfter-sampleInterval, func() {}); got != "...." {
 		t.Errorf("before the limit: reported %s", got)
 	}
 	if got := b.run(0, func() {}); got != "..--" {
@@ -213,21 +213,21 @@ func TestStallCheckCostIsLinear(t *testing.T) {
 	cost := func(groups int) uint64 {
 		b := newBacklog(t)
 		logReads := 0
-		s := Sample{Fetches: map[id.TopicPartition][]Fetch{}, MovesElsewhere: noMoves, Log: func(tp id.TopicPartition) (Log, bool) {
+		s := scene{Fetches: map[id.TopicPartition][]fetch{}, MovesElsewhere: noMoves, Log: func(tp id.TopicPartition) (logRange, bool) {
 			logReads++
-			return Log{LastStable: 5000, HighWatermark: 5000}, true
+			return logRange{lastStable: 5000, highWatermark: 5000}, true
 		}}
 		for i := range groups {
 			b.putGroup(fmt.Sprint("cache-", i), classicMember("rdkafka", 0, 1, 2, 3))
 			for _, tp := range appendPartitions(nil, "backlog", 0, 1, 2, 3) {
-				s.Fetches[tp] = append(s.Fetches[tp], Fetch{"rdkafka", "h", id.Offset(i)})
+				s.Fetches[tp] = append(s.Fetches[tp], fetchBy("rdkafka", "h", id.Offset(i)))
 			}
 		}
 		s.View = b.state.View()
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
-		b.brokers[0].Check(s)
-		b.brokers[0].Check(s)
+		b.brokers[0].check(s.sample())
+		b.brokers[0].check(s.sample())
 		runtime.ReadMemStats(&after)
 		if logReads != 2*5 {
 			t.Errorf("%d groups: two samples read 5 logs %d times", groups, logReads)

@@ -19,7 +19,6 @@ import (
 	"github.com/barnabas-mq/barnabas/server/node/clientports"
 	"github.com/barnabas-mq/barnabas/server/node/lifecycle"
 	"github.com/barnabas-mq/barnabas/server/node/peers"
-	"github.com/barnabas-mq/barnabas/server/node/stall"
 )
 
 // methodLogs takes a JSON request, and returns a JSON response.
@@ -39,13 +38,17 @@ type Deps struct {
 	Parts   *partition.Manager
 	Life    *lifecycle.State
 	Ports   *clientports.Servers
+	Peers   *peers.Network
 	Ends    *peers.LogEnds // for the leaders that lack methodLogs
+
+	TopicDefaults map[string]string // the topic settings of the configuration file
 }
 
 // Service watches this broker's partitions, and asks the other brokers about theirs. It is safe for concurrent use.
 type Service struct {
 	Deps
-	tracker tracker
+	tracker  tracker
+	detector detector
 
 	mu     sync.Mutex
 	resets []lag.Reset
@@ -55,6 +58,9 @@ type Service struct {
 func New(d Deps) *Service {
 	s := &Service{Deps: d}
 	s.Cluster.Handle(methodLogs, s.handleLogs)
+	s.Cluster.Handle(methodGroupLogs, s.handleGroupLogs)
+	s.Cluster.Handle(methodMoves, s.handleMoves)
+	s.Cluster.Handle(methodStalls, s.handleStalls)
 	return s
 }
 
@@ -68,13 +74,7 @@ func (s *Service) Run(ctx context.Context) error {
 	beat := clock.NewBeat(s.Clock, sampleInterval)
 	defer beat.Stop()
 	for {
-		s.mu.Lock()
-		resets := s.resets
-		s.resets = nil
-		s.mu.Unlock()
-		// The logs are read outside the tracker's lock, so that a hung replica blocks no query.
-		replicas := slices.Collect(s.Parts.AllMarks())
-		s.tracker.observe(sample{moment: s.moment(), self: s.Life.BrokerID(), replicas: replicas, resets: resets})
+		s.takeSample(ctx)
 		select {
 		case <-ctx.Done():
 			return nil
@@ -84,16 +84,44 @@ func (s *Service) Run(ctx context.Context) error {
 	}
 }
 
+func (s *Service) takeSample(ctx context.Context) {
+	s.mu.Lock()
+	resets := s.resets
+	s.resets = nil
+	s.mu.Unlock()
+	// The logs are read outside the tracker's lock, so that a hung replica blocks no query.
+	replicas := slices.Collect(s.Parts.AllMarks())
+	next := &sample{moment: s.moment(), self: s.Life.BrokerID(), replicas: replicas, resets: resets, begin: s.tracker.sampledBegin}
+	next.ledLog = func(tp id.TopicPartition) (logRange, bool) { return s.ledLog(next.view, tp) }
+	next.movesElsewhere = func(owners []Owner) []Move { return s.movesElsewhere(ctx, owners) }
+	s.tracker.observe(next)
+	if s.Ports.Kafka() != nil { // otherwise the node leads no partition
+		s.detector.check(next)
+	}
+}
+
 func (s *Service) moment() moment {
 	v := s.View()
-	fetches := sync.OnceValue(func() map[id.TopicPartition][]lag.Fetch {
-		all := map[id.TopicPartition][]lag.Fetch{}
+	fetches := sync.OnceValue(func() map[id.TopicPartition][]fetch {
+		all := map[id.TopicPartition][]fetch{}
 		if kafka := s.Ports.Kafka(); kafka != nil {
-			kafka.LatestFetches(v, func(tp id.TopicPartition, f lag.Fetch) { all[tp] = append(all[tp], f) })
+			kafka.LatestFetches(v, func(tp id.TopicPartition, f lag.Fetch) {
+				all[tp] = append(all[tp], fetch{client{f.ClientID, f.Host}, f.Lowest, f.Reached})
+			})
 		}
 		return all
 	})
-	return moment{now: s.Clock.Boot(), date: time.Now(), view: v, fetches: fetches, owners: stall.NewAttribution(v)}
+	return moment{now: s.Clock.Boot(), date: time.Now(), view: v, fetches: fetches, owners: newAttribution(v)}
+}
+
+// ledLog returns false for a partition that this broker does not serve as the leader.
+func (s *Service) ledLog(v *state.View, tp id.TopicPartition) (logRange, bool) {
+	if row, ok := v.Partition(tp.Topic, tp.Partition); !ok || row.Leader != s.Life.BrokerID() {
+		return logRange{}, false
+	}
+	stable, stableErr := s.Parts.ListOffset(tp.Topic, tp.Partition, partition.TimestampLatest, -1, partition.ReadCommitted)
+	offsets, err := s.Parts.Marks(tp.Topic, tp.Partition)
+	return logRange{offsets.LogStart, stable.Offset, offsets.HighWatermark}, err == nil && stableErr == nil
 }
 
 // NoteReset implements kafka.Deps.OffsetReset.
@@ -107,19 +135,6 @@ func (s *Service) NoteReset(r lag.Reset) {
 
 // Timings describes all groups in the partitions that this broker leads.
 func (s *Service) Timings() []groupcoord.LagTiming { return s.tracker.timings(new(s.moment())) }
-
-// Details returns a group's positions here that have a Detail.
-func (s *Service) Details(group string) map[groupcoord.LagKey]groupcoord.LagDetail {
-	return s.tracker.details(new(s.moment()), []string{group})
-}
-
-// Begin returns lag.Position.Begin as of the last sample.
-func (s *Service) Begin(group string, zooKeeper bool, tp id.TopicPartition) id.Offset {
-	s.tracker.mu.Lock()
-	defer s.tracker.mu.Unlock()
-	r, _ := s.tracker.readerOf(groupcoord.LagKey{Group: group, ZooKeeper: zooKeeper, TopicPartition: tp})
-	return r.begin
-}
 
 type request struct {
 	Partitions map[string][]int32 // by topic

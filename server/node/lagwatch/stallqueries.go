@@ -1,87 +1,65 @@
-package health
+package lagwatch
 
 import (
 	"context"
 	"encoding/json"
-	"time"
+	"slices"
 
-	"github.com/barnabas-mq/barnabas/internal/base/clock"
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/internal/cluster/peer"
-	"github.com/barnabas-mq/barnabas/partition"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/server/node/peers"
-	"github.com/barnabas-mq/barnabas/server/node/stall"
 )
 
-// methodMoves takes a JSON []stall.Owner, and returns a JSON []stall.Move.
-const methodMoves = "group.moves"
+const (
+	// methodStalls takes a group, or nothing for all groups, and returns a JSON []display.Stall.
+	methodStalls = "console.stalls"
+	// methodMoves takes a JSON []Owner, and returns a JSON []Move.
+	methodMoves = "group.moves"
+)
 
-// GroupStalls returns the partitions led here that a live group has stopped reading. The result is shared.
-func (hm *Monitor) GroupStalls() []display.Stall {
-	return hm.Ports.Stalls.Found()
-}
+// OwnStalls returns the stalled partitions that this broker leads. The result is shared.
+func (s *Service) OwnStalls() []display.Stall { return s.detector.found() }
 
-// WatchGroups looks for partitions that a group has stopped reading, until ctx ends.
-func (hm *Monitor) WatchGroups(ctx context.Context) error {
-	beat := clock.NewBeat(hm.Clock, stall.SampleInterval)
-	defer beat.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-beat.C:
-			beat.Next()
-			hm.scanGroups(ctx)
+// Stalls collects a group's stalled partitions from all live brokers, or those of all groups for "".
+// silent lists the brokers that did not report theirs.
+func (s *Service) Stalls(ctx context.Context, group string) (all []display.Stall, silent []id.BrokerID) {
+	all = s.ownStallsOf(group)
+	query := peers.Request{Method: methodStalls, Payload: []byte(group), Bulk: true}
+	for broker, answer := range peers.Query[[]display.Stall](ctx, s.Peers, query) {
+		all = append(all, answer.Value...)
+		if answer.Err != nil {
+			silent = append(silent, broker)
 		}
 	}
+	slices.Sort(silent)
+	return all, silent
 }
 
-// scanGroups takes a sample.
-func (hm *Monitor) scanGroups(ctx context.Context) {
-	kafka, now := hm.Ports.Kafka(), hm.Clock.Boot()
-	if kafka == nil {
-		return
-	}
-	v := hm.Raft.View()
-	sample := stall.Sample{Now: now, Date: time.Now(), View: v, Fetches: map[id.TopicPartition][]stall.Fetch{}}
-	kafka.FetchPositions(v, func(clientID, host string, tp id.TopicPartition, offset id.Offset) {
-		sample.Fetches[tp] = append(sample.Fetches[tp], stall.Fetch{ClientID: clientID, Host: host, Offset: offset})
-	})
-	sample.Log = func(tp id.TopicPartition) (stall.Log, bool) { return hm.ledLog(v, tp) }
-	sample.Begin = hm.Lags.Begin
-	sample.MovesElsewhere = func(owners []stall.Owner) []stall.Move { return hm.movesElsewhere(ctx, owners) }
-	hm.Ports.Stalls.Check(sample)
+func (s *Service) ownStallsOf(group string) []display.Stall {
+	ofOtherGroup := func(stall display.Stall) bool { return group != "" && stall.Group != group }
+	return slices.DeleteFunc(slices.Clone(s.OwnStalls()), ofOtherGroup)
 }
 
-// ledLog returns false for a partition that this broker does not serve as the leader.
-func (hm *Monitor) ledLog(v *state.View, tp id.TopicPartition) (stall.Log, bool) {
-	if row, ok := v.Partition(tp.Topic, tp.Partition); !ok || row.Leader != hm.Life.BrokerID() {
-		return stall.Log{}, false
-	}
-	stable, stableErr := hm.Parts.ListOffset(tp.Topic, tp.Partition, partition.TimestampLatest, -1, partition.ReadCommitted)
-	marks, err := hm.Parts.Marks(tp.Topic, tp.Partition)
-	return stall.Log{Start: marks.LogStart, LastStable: stable.Offset, HighWatermark: marks.HighWatermark}, err == nil && stableErr == nil
+func (s *Service) handleStalls(_ context.Context, _ peer.Peer, group []byte) ([]byte, error) {
+	return json.Marshal(s.ownStallsOf(string(group)))
 }
 
 // movesElsewhere asks the other brokers about owners. A broker that fails or lacks the method adds no
 // moves, so it cannot hide a stall.
-// An owner is the group member that holds a partition, and a move is its fetch or commit of a new offset. An owner
-// that moves at another broker may only be working through a backlog there.
-func (hm *Monitor) movesElsewhere(ctx context.Context, owners []stall.Owner) (moves []stall.Move) {
+func (s *Service) movesElsewhere(ctx context.Context, owners []Owner) (moves []Move) {
 	payload, _ := json.Marshal(owners) // strings always encode
-	for _, response := range peers.Query[[]stall.Move](ctx, hm.Peers, peers.Request{Method: methodMoves, Payload: payload, Bulk: true}) {
+	for _, response := range peers.Query[[]Move](ctx, s.Peers, peers.Request{Method: methodMoves, Payload: payload, Bulk: true}) {
 		moves = append(moves, response.Value...)
 	}
 	return moves
 }
 
-func (hm *Monitor) handleMoves(_ context.Context, _ peer.Peer, payload []byte) ([]byte, error) {
-	var owners []stall.Owner
+func (s *Service) handleMoves(_ context.Context, _ peer.Peer, payload []byte) ([]byte, error) {
+	var owners []Owner
 	err := json.Unmarshal(payload, &owners)
 	if err != nil {
 		return nil, err
 	}
-	return json.Marshal(hm.Ports.Stalls.Moves(hm.Clock.Boot(), owners))
+	return json.Marshal(s.detector.moves(s.Clock.Boot(), owners))
 }

@@ -1,16 +1,4 @@
-// Package stall finds the partitions in which records wait for a live group, and that have no owner, or an
-// owner that moves in none of its partitions. It checks owners because a client with a backlog drains one
-// partition at a time. It only reports. The package does no I/O and reads no clock.
-//
-// A partition's owner is the group member to which it is assigned, or which has claimed it in ZooKeeper. An
-// owner moves when it fetches from a new offset or commits one. A position is one group's progress in one
-// partition (position.go), and a sample is what a broker knows at one time. A fetch names no group, so it
-// is attributed through its sender: its client ID and address (fetches.go). The sides of a group are its
-// ZooKeeper-based members and its Kafka-protocol members; separate sides share neither partitions nor offsets.
-//
-// Each broker checks the partitions that it leads. The cost of a sample is linear in the subscriptions,
-// assignments and fetch positions.
-package stall
+package lagwatch
 
 import (
 	"maps"
@@ -21,122 +9,96 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
-	"github.com/barnabas-mq/barnabas/internal/cluster/lag"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// The rule is position.isStalled. A position is idle while records wait in it and its owner does not move,
-// and idleSince is when that began. It is stalled after stalledAfter of idleness, or once it has been both
-// idle and abandoned for abandonedAfter. It is abandoned if it is known to have no owner, or its owner has
-// stopped its fetchers for a rebalance. Any other known owner is active. Check advances idleSince for moves
-// in the owner's other partitions before it applies the rule.
-//
-// An Owner is one stream (thread) of a member. Moves at this broker count for the whole member, but other
-// brokers are asked about the Owner. Times are values of Sample.Now, and a movedAt of 0 means never.
+// Each broker gives the verdict on the partitions that it leads (verdict.go). This file collects an owner's progress
+// for that. An Owner is one stream (thread) of a member. Progress at this broker counts for the whole member, but
+// other brokers are asked about the Owner.
 
-const (
-	// SampleInterval is the time between calls of Detector.Check.
-	SampleInterval = lag.HistoryInterval
-	// stalledAfter exceeds the 60 s between a JVM consumer's automatic commits. A slow consumer with a full
-	// buffer shows no other sign of life.
-	stalledAfter = lag.StalledAfter
-	// abandonedAfter applies if the partition has no owner, or its owner has stopped its fetchers.
-	abandonedAfter = 30 * time.Second
-	// askAfter is when the other brokers are first asked about an owner. It leaves time for failed requests.
-	askAfter = stalledAfter / 2
-)
+// askAfter is when the other brokers are first asked about an idle owner. It leaves time for failed requests.
+const askAfter = stalledAfter / 2
 
-// Fetch is a connection's position in a partition.
-type Fetch struct {
-	ClientID, Host string
-	Offset         id.Offset // -1: it reads from another replica
-}
-
-// Log is the readable range of a partition.
-type Log struct{ Start, LastStable, HighWatermark id.Offset }
-
-// Move says how long ago an owner last fetched or committed a new offset in one broker's partitions.
+// Move is an owner's progress in one broker's partitions, as it is sent to another.
 type Move struct {
 	Owner
-	Ago time.Duration `json:"agoNs"`
+	Ago     time.Duration `json:"agoNs"`             // progress.movedAt
+	Commits *commitTimes  `json:"commits,omitempty"` // nodes up to version 0.11.0 omit it
 }
 
-// Sample is what one broker knows at one time.
-type Sample struct {
-	Now     time.Duration // monotonic, and not negative
-	Date    time.Time     // only dates the commits in the history
-	View    *state.View
-	Fetches map[id.TopicPartition][]Fetch // the detector keeps it until the next sample
-	// Log returns false for a partition that this broker does not serve as the leader.
-	Log func(id.TopicPartition) (Log, bool)
-	// Begin returns lag.Position.Begin for a side of a group. It may be nil.
-	Begin func(group string, zooKeeper bool, tp id.TopicPartition) id.Offset
-	// MovesElsewhere returns Detector.Moves of the other brokers that respond. It is called at most once.
-	MovesElsewhere func([]Owner) []Move
+// commitTimes has the other times of a progress. Each is counted back from now.
+type commitTimes struct{ CommittedAgo, KeptUpAgo, DueAgo time.Duration }
+
+func moveOf(o Owner, p progress, now time.Duration) Move {
+	ago := func(at time.Duration) time.Duration {
+		const never = 100 * 365 * 24 * time.Hour // the receiver's clock may have started earlier
+		if at == 0 {
+			return never
+		}
+		return now - at
+	}
+	return Move{o, ago(p.movedAt), &commitTimes{ago(p.committedAt), ago(p.keptUpAt), ago(p.dueAt)}}
 }
 
-// Detector compares consecutive samples. The zero value is ready for use. Check must not be called
+func (m Move) progress(now time.Duration) progress {
+	if m.Commits == nil { // the move may have been a commit
+		return progress{movedAt: now - m.Ago, committedAt: now - m.Ago}
+	}
+	return progress{now - m.Ago, now - m.Commits.CommittedAgo, now - m.Commits.KeptUpAgo, now - m.Commits.DueAgo}
+}
+
+// detector compares consecutive samples. The zero value is ready for use. check must not be called
 // concurrently with itself.
-type Detector struct {
-	mu        sync.Mutex                    // guards the map of positions, their history and the recorder, for History
+type detector struct {
+	mu        sync.Mutex                    // guards the map of positions, their history and the recorder, for history
 	positions map[groupPartition]*position  // of the previous sample
-	fetches   map[id.TopicPartition][]Fetch // of the previous sample
+	fetches   map[id.TopicPartition][]fetch // of the previous sample
 	last      atomic.Pointer[outcome]
 	recorder
 }
 
 // outcome is the immutable result of a sample.
 type outcome struct {
-	stalls  []display.Stall
-	movedAt map[Owner]time.Duration // the owner's last move in the partitions led here; absent if none was seen
+	stalls   []display.Stall
+	progress map[Owner]progress // in the partitions led here; absent if no move was seen
 }
 
-// Found returns the stalls as of the last sample, ordered by group, topic and partition. The result is shared.
-func (d *Detector) Found() []display.Stall {
+// found returns the stalls as of the last sample, ordered by group, topic and partition. The result is shared.
+func (d *detector) found() []display.Stall {
 	if last := d.last.Load(); last != nil {
 		return last.stalls
 	}
 	return nil
 }
 
-// Moves returns the last move of those owners that have moved in the partitions led here.
-func (d *Detector) Moves(now time.Duration, owners []Owner) (moves []Move) {
+// moves describes those owners that have moved in the partitions led here.
+func (d *detector) moves(now time.Duration, owners []Owner) (moves []Move) {
 	last := d.last.Load()
 	if last == nil {
 		return nil
 	}
 	for _, o := range owners {
-		if at := last.movedAt[o]; at > 0 {
-			moves = append(moves, Move{o, now - at})
+		if p, hasMoved := last.progress[o]; hasMoved {
+			moves = append(moves, moveOf(o, p, now))
 		}
 	}
 	return moves
 }
 
-// Check compares a sample with the previous one.
-func (d *Detector) Check(s Sample) {
+// check compares a sample with the previous one.
+func (d *detector) check(s *sample) {
 	d.mu.Lock()
 	positions := d.advance(s)
 	d.mu.Unlock()
-	result := &outcome{movedAt: map[Owner]time.Duration{}}
+	suspects := creditLocalProgress(s.now, positions)
+	creditProgressElsewhere(s, suspects)
+	result := &outcome{progress: map[Owner]progress{}}
 	for _, p := range positions {
-		if p.movedAt > result.movedAt[p.reader.Owner] {
-			result.movedAt[p.reader.Owner] = p.movedAt
+		p.paused = p.paused || p.idleSince() < s.now
+		if p.own.movedAt > 0 {
+			result.progress[p.reader.Owner] = result.progress[p.reader.Owner].with(p.own)
 		}
-	}
-	suspects := creditLocalMoves(s.Now, positions)
-	creditMovesElsewhere(s, suspects)
-	for _, p := range positions {
-		if p.isStalled(s.Now) {
-			result.stalls = append(result.stalls, display.Stall{
-				Group:     p.group,
-				Topic:     p.Topic,
-				Partition: p.Partition,
-				Lag:       p.lag,
-				Seconds:   int64((s.Now - p.idleSince).Seconds()),
-				Owner:     state.Clip(p.reader.Member),
-				Unowned:   p.reader.unowned,
-			})
+		if stall, isStalled := p.verdict(s.now); isStalled {
+			result.stalls = append(result.stalls, stall)
 		}
 	}
 	d.last.Store(result)
@@ -145,50 +107,50 @@ func (d *Detector) Check(s Sample) {
 // advance returns each live group's position in each subscribed partition that is led here, in order. It
 // omits the groups whose positions are all at rest, because finding their readers is most of the cost.
 // A position is at rest if everything readable is committed and it has not moved within stalledAfter.
-func (d *Detector) advance(s Sample) []*position {
-	fetches := newFetchIndex(s, d.fetches)
+func (d *detector) advance(s *sample) []*position {
+	led := &ledPartitions{sample: s, fetches: s.fetches(), previous: d.fetches, known: map[id.TopicPartition]*ledPartition{}}
 	ordered := make([]*position, 0, len(d.positions))
 	if d.positions == nil {
 		d.positions = map[groupPartition]*position{}
 		d.recorder = recorder{partitions: map[id.TopicPartition]*endHistory{}, activeAt: map[string]time.Duration{},
 			hadMembers: map[string]bool{}}
 	}
-	for g := range s.View.Groups {
-		subscribed := subscribedPartitions(s.View, g)
+	for g := range s.view.Groups {
+		subscribed := subscribedPartitions(s.view, g)
 		if len(subscribed) == 0 {
-			d.recordWithoutMembers(s, g, fetches)
+			d.recordWithoutMembers(s, g, led)
 			continue
 		}
-		d.activeAt[g.Name], d.hadMembers[g.Name] = s.Now, true
+		d.activeAt[g.Name], d.hadMembers[g.Name] = s.now, true
 		first := len(ordered) // where this group's positions begin
 		atRest := true
 		for _, tp := range subscribed {
-			led := fetches.partition(tp)
-			if led == nil {
+			partition := led.get(tp)
+			if partition == nil {
 				continue
 			}
-			p := d.positionOf(groupPartition{g.Name, tp}, s.Now)
-			atRest = atRest && p.isAtRest(s, led.log)
+			p := d.positionOf(groupPartition{g.Name, tp}, s.now)
+			atRest = atRest && p.isAtRest(s, partition.log)
 			ordered = append(ordered, p)
 		}
 		if atRest {
 			ordered = ordered[:first]
 			continue
 		}
-		readers := readersOf(s.View, g, fetches)
+		readers := s.owners.readersOf(g)
 		for _, p := range ordered[first:] {
 			r := readers.of(p.TopicPartition)
-			p.advance(s, fetches.partition(p.TopicPartition).log, fetches.activityOf(p.TopicPartition, r.senders), r)
+			p.advance(s, led.get(p.TopicPartition).log, d.partitions[p.TopicPartition].ends, led.activityOf(p.TopicPartition, r.senders), r)
 		}
 	}
-	d.fetches = s.Fetches
-	d.finishSample(s, fetches)
-	maps.DeleteFunc(d.positions, func(_ groupPartition, p *position) bool { return !d.isKept(p, s.Now) })
+	d.fetches = led.fetches
+	d.finishSample(s, led)
+	maps.DeleteFunc(d.positions, func(_ groupPartition, p *position) bool { return !d.isKept(p, s.now) })
 	return ordered
 }
 
 // positionOf returns a position, which may be new, and keeps it beyond this sample.
-func (d *Detector) positionOf(key groupPartition, now time.Duration) *position {
+func (d *detector) positionOf(key groupPartition, now time.Duration) *position {
 	p := d.positions[key]
 	if p == nil {
 		p = &position{groupPartition: key, fetchedTo: -1}
@@ -199,48 +161,49 @@ func (d *Detector) positionOf(key groupPartition, now time.Duration) *position {
 	return p
 }
 
-// creditLocalMoves counts a member's move for all of its partitions at this broker. That includes those of
+// creditLocalProgress counts a member's progress for all of its partitions at this broker. That includes those of
 // its other streams, because they wait for the same fetcher.
 //
-// It returns the positions that remain idle, and that a move at another broker would explain. Nothing
+// It returns the positions whose verdict may depend on progress at another broker. Nothing there
 // explains a member that fetches no partition from this broker: it may be unable to connect.
-func creditLocalMoves(now time.Duration, positions []*position) (suspects []*position) {
+func creditLocalProgress(now time.Duration, positions []*position) (suspects []*position) {
 	type member struct{ group, id string }
-	type progress struct {
-		movedAt time.Duration
+	type summary struct {
+		progress
 		fetched bool
 	}
-	members := map[member]progress{}
+	members := map[member]summary{}
 	for _, p := range positions {
 		if p.hasActiveOwner() {
 			key := member{p.group, p.reader.Member}
 			m := members[key]
-			members[key] = progress{max(m.movedAt, p.movedAt), m.fetched || p.fetched}
+			members[key] = summary{m.with(p.own), m.fetched || p.fetched}
 		}
 	}
 	for _, p := range positions {
 		m := members[member{p.group, p.reader.Member}]
-		p.idleSince = max(p.idleSince, m.movedAt)
-		if m.fetched && now-p.idleSince >= askAfter {
+		p.owner = p.owner.with(m.progress)
+		isInDoubt := now-p.idleSince() >= askAfter || now-p.stillSince >= stalledAfter || p.stoppedCommitting
+		if m.fetched && isInDoubt {
 			suspects = append(suspects, p)
 		}
 	}
 	return suspects
 }
 
-// creditMovesElsewhere counts an owner's move at another broker for its partitions at this one.
-func creditMovesElsewhere(s Sample, suspects []*position) {
+// creditProgressElsewhere counts an owner's progress at another broker for its partitions at this one.
+func creditProgressElsewhere(s *sample, suspects []*position) {
 	if len(suspects) == 0 {
 		return
 	}
-	movedAt := map[Owner]time.Duration{}
+	elsewhere := map[Owner]progress{}
 	for _, p := range suspects {
-		movedAt[p.reader.Owner] = 0
+		elsewhere[p.reader.Owner] = progress{}
 	}
-	for _, m := range s.MovesElsewhere(slices.Collect(maps.Keys(movedAt))) {
-		movedAt[m.Owner] = max(movedAt[m.Owner], s.Now-m.Ago)
+	for _, m := range s.movesElsewhere(slices.Collect(maps.Keys(elsewhere))) {
+		elsewhere[m.Owner] = elsewhere[m.Owner].with(m.progress(s.now))
 	}
 	for _, p := range suspects {
-		p.idleSince = max(p.idleSince, movedAt[p.reader.Owner])
+		p.owner = p.owner.with(elsewhere[p.reader.Owner])
 	}
 }

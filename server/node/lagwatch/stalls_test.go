@@ -1,4 +1,4 @@
-package stall
+package lagwatch
 
 import (
 	"testing"
@@ -6,10 +6,32 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/barnabas-mq/barnabas/groupcoord"
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
+
+// scene is the part of a sample that the detector reads.
+type scene struct {
+	Now            time.Duration
+	Date           time.Time
+	View           *state.View
+	Fetches        map[id.TopicPartition][]fetch
+	Log            func(id.TopicPartition) (logRange, bool)
+	MovesElsewhere func([]Owner) []Move
+	Begin          id.Offset
+}
+
+func (s scene) sample() *sample {
+	fetches := func() map[id.TopicPartition][]fetch { return s.Fetches }
+	return &sample{moment: moment{now: s.Now, date: s.Date, view: s.View, fetches: fetches, owners: newAttribution(s.View)},
+		ledLog: s.Log, begin: func(groupcoord.LagKey) id.Offset { return s.Begin }, movesElsewhere: s.MovesElsewhere}
+}
+
+func fetchBy(clientID, host string, reached id.Offset) fetch {
+	return fetch{client: client{clientID, host}, reached: reached}
+}
 
 // twoGroups returns metadata in which the JVM consumers of the groups g and other, both at host h, own t-0.
 func twoGroups(t *testing.T) (*state.State, func(*pb.Command) *pb.Result) {
@@ -40,40 +62,40 @@ func twoGroups(t *testing.T) (*state.State, func(*pb.Command) *pb.Result) {
 }
 
 func TestWhatCountsAsProgress(t *testing.T) {
-	log := Log{LastStable: 100, HighWatermark: 110}
+	log := logRange{lastStable: 100, highWatermark: 110}
 	for name, tc := range map[string]struct {
-		fetch                            Fetch
+		fetch                            fetch
 		committed                        int64
 		fetchMoves, commitMoves, stalled bool
 	}{
 		"repeats one commit":             {stalled: true},
 		"commits every minute":           {commitMoves: true},
 		"has no lag":                     {committed: 100},
-		"fetches":                        {fetch: Fetch{"g", "elsewhere", 0}, fetchMoves: true},
-		"fetches with 0.8.1":             {fetch: Fetch{"g-ConsumerFetcherThread-m-0-1", "elsewhere", 0}, fetchMoves: true},
-		"fetches with its own client ID": {fetch: Fetch{"app", "h", 0}, fetchMoves: true},
-		"repeats one fetch":              {fetch: Fetch{"g", "h", 5}, stalled: true},
-		"waits for a transaction":        {fetch: Fetch{"g", "h", 100}},
-		"fetches from a follower":        {fetch: Fetch{"g", "h", -1}},
-		"last fetched a deleted topic":   {fetch: Fetch{"g", "h", 500}, stalled: true},
-		"another group fetches":          {fetch: Fetch{"other", "h", 0}, fetchMoves: true, stalled: true},
-		"another host fetches":           {fetch: Fetch{"app", "elsewhere", 0}, fetchMoves: true, stalled: true},
+		"fetches":                        {fetch: fetchBy("g", "elsewhere", 0), fetchMoves: true},
+		"fetches with 0.8.1":             {fetch: fetchBy("g-ConsumerFetcherThread-m-0-1", "elsewhere", 0), fetchMoves: true},
+		"fetches with its own client ID": {fetch: fetchBy("app", "h", 0), fetchMoves: true},
+		"repeats one fetch":              {fetch: fetchBy("g", "h", 5), stalled: true},
+		"waits for a transaction":        {fetch: fetchBy("g", "h", 100)},
+		"fetches from a follower":        {fetch: fetchBy("g", "h", -1)},
+		"last fetched a deleted topic":   {fetch: fetchBy("g", "h", 500), stalled: true},
+		"another group fetches":          {fetch: fetchBy("other", "h", 0), fetchMoves: true, stalled: true},
+		"another host fetches":           {fetch: fetchBy("app", "elsewhere", 0), fetchMoves: true, stalled: true},
 	} {
 		s, apply := twoGroups(t)
-		var d Detector
-		for now := time.Duration(0); now < 3*time.Minute; now += SampleInterval {
+		var d detector
+		for now := time.Duration(0); now < 3*time.Minute; now += sampleInterval {
 			if tc.fetchMoves {
-				tc.fetch.Offset++
+				tc.fetch.reached++
 			}
 			if tc.commitMoves {
 				tc.committed = int64(now / time.Minute)
 			}
 			apply(&pb.Command{Body: &pb.Command_CommitOffsets{CommitOffsets: &pb.CommitOffsets{Group: "g", Generation: -1, By: "g@h",
 				Items: []*pb.OffsetItem{{Topic: "t", Offset: tc.committed}}}}})
-			d.Check(Sample{Now: now, View: s.View(), Fetches: map[id.TopicPartition][]Fetch{{Topic: "t"}: {tc.fetch}},
-				Log: func(id.TopicPartition) (Log, bool) { return log, true }, MovesElsewhere: noMoves})
-			if got := len(d.Found()) > 0 && d.Found()[0].Group == "g"; got != (tc.stalled && now >= stalledAfter) {
-				t.Errorf("%s, after %v: %v", name, now, d.Found())
+			d.check(scene{Now: now, View: s.View(), Fetches: map[id.TopicPartition][]fetch{{Topic: "t"}: {tc.fetch}},
+				Log: func(id.TopicPartition) (logRange, bool) { return log, true }, MovesElsewhere: noMoves}.sample())
+			if got := len(d.found()) > 0 && d.found()[0].Group == "g"; got != (tc.stalled && now >= stalledAfter) {
+				t.Errorf("%s, after %v: %v", name, now, d.found())
 				break
 			}
 		}

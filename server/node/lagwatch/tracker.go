@@ -1,20 +1,3 @@
-// Package lagwatch supplies what only partition leaders know about groups' lag (docs/dev/design/groups.md): the offsets of
-// their logs, where a group without a commit began, when each record arrived (arrivals.go), and which records were
-// deleted before a group read them (losses.go). It only observes, and keeps everything in memory. The arrivals also
-// date the records without timestamps in a lookup by time.
-//
-// A tracker compares samples, does no I/O and reads no clock. The Service takes the samples, and serves the
-// results to the other nodes.
-//
-// Terms:
-//   - Side: the ZooKeeper-based or the Kafka-protocol consumers of a group, with their offsets. The two count as
-//     one side unless the group keeps them separate. A side is live if it has members.
-//   - Position: a side's progress in one partition. A groupcoord.LagKey identifies it.
-//   - Begin: the offset at which a side started to read a partition in which it has no commit.
-//   - Reset: a consumer's jump to a later offset after OFFSET_OUT_OF_RANGE.
-//   - Skipped records: those that were deleted before the side read them, and those that a reset jumped over.
-//   - Detail: a position's begin and skipped records (groupcoord.LagDetail).
-//   - Timing: the age of the oldest record that a side has yet to process, and its count of skipped records.
 package lagwatch
 
 import (
@@ -29,42 +12,16 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/lag"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
-	"github.com/barnabas-mq/barnabas/server/node/stall"
 )
 
 const (
-	sampleInterval = 5 * time.Second
 	// maxIdlePositions limits the positions that are not inUse, in each of tracker.readers and tracker.losses.
 	maxIdlePositions = 50_000
 	// commitInterval exceeds the 60 s between a ZooKeeper-based JVM consumer's automatic commits.
-	commitInterval = 70 * time.Second
+	commitInterval = lag.StalledAfter
 	// pruneEvery is the number of samples after which all groups are visited, to forget deleted ones.
 	pruneEvery = 60
 )
-
-// moment is the metadata and the consumers' fetches at one time.
-type moment struct {
-	now     time.Duration // monotonic
-	date    time.Time
-	view    *state.View
-	fetches func() map[id.TopicPartition][]lag.Fetch // expensive at its first call
-	owners  *stall.Attribution
-
-	progress map[id.TopicPartition]map[stall.Sender]progress // caches progressIn
-}
-
-// sample is what one broker knows at one time.
-type sample struct {
-	moment
-	self     id.BrokerID
-	replicas []partition.ReplicaMarks
-	resets   []lag.Reset // since the previous sample
-}
-
-// commitAge must be called only for a partition with a Commit.
-func (m *moment) commitAge(p *groupcoord.LagPartition) time.Duration {
-	return m.date.Sub(time.UnixMilli(p.Commit.Mtime))
-}
 
 // watchedLog is a replica on this broker. Followers are watched too, so that ages survive a leader change.
 // arrivals maps each offset to the time at which the high watermark passed it. Below its unseenBelow, the replica
@@ -77,8 +34,8 @@ type watchedLog struct {
 	seenAt               int // the number of the last sample that had it
 }
 
-// reader is a consumer of a partition in which its group has no commit. It is kept after the consumer stops.
-type reader struct {
+// readOffsets describes a consumer of a partition in which its group has no commit. It is kept after the consumer stops.
+type readOffsets struct {
 	begin, reached id.Offset
 	topicID        id.TopicID
 }
@@ -92,7 +49,7 @@ type tracker struct {
 	samples int
 	views   [2]*state.View           // of the last two samples, oldest first
 	logs    map[string][]*watchedLog // by topic and partition; nil: no replica is here
-	readers positions[reader]
+	readers positions[readOffsets]
 	losses  positions[*loss]
 	skipped map[topicKey]int64 // only grows while the side has the topic
 }
@@ -140,9 +97,9 @@ func (t *tracker) eachLed(topic string, partitions []groupcoord.LagPartition) it
 }
 
 // observe applies a sample. It visits the groups without members only if they may have lost records.
-func (t *tracker) observe(s sample) {
-	deleted := t.observeLogs(&s)
-	t.countResets(&s)
+func (t *tracker) observe(s *sample) {
+	deleted := t.observeLogs(s)
+	t.countResets(s)
 	visitsAll := deleted || t.samples%pruneEvery == 0
 	undecided := t.undecidedGroups()
 	counted := map[topicKey]bool{}
@@ -189,7 +146,7 @@ func (t *tracker) observeLogs(s *sample) (deleted bool) {
 	defer t.mu.Unlock()
 	if t.logs == nil {
 		t.logs, t.skipped = map[string][]*watchedLog{}, map[topicKey]int64{}
-		t.readers, t.losses = newPositions[reader](), newPositions[*loss]()
+		t.readers, t.losses = newPositions[readOffsets](), newPositions[*loss]()
 	}
 	t.samples++
 	for _, r := range s.replicas {
@@ -244,12 +201,12 @@ func (t *tracker) watch(r partition.ReplicaMarks) *watchedLog {
 func (t *tracker) observeReader(m *moment, side *groupcoord.LagSide, p *groupcoord.LagPartition, l *watchedLog, lastUse recency) {
 	key := side.Key(p.TopicPartition)
 	r, known := t.readerOf(key)
-	var own progress
+	var own fetchRange
 	if side.Live {
-		own = m.ownProgress(side, p)
+		own = m.ownRange(side, p)
 	}
 	if own.fetched {
-		r = reader{begin: own.begin, reached: max(own.furthest, own.begin), topicID: l.topicID}
+		r = readOffsets{begin: own.begin, reached: max(own.furthest, own.begin), topicID: l.topicID}
 	}
 	if known || own.fetched {
 		t.readers.put(key, r, lastUse, t.samples)
@@ -327,15 +284,23 @@ func (t *tracker) beginOf(m *moment, side *groupcoord.LagSide, p *groupcoord.Lag
 	if r, known := t.readerOf(side.Key(p.TopicPartition)); known || !side.Live {
 		return r.begin
 	}
-	return m.ownProgress(side, p).begin
+	return m.ownRange(side, p).begin
 }
 
-func (t *tracker) readerOf(key groupcoord.LagKey) (reader, bool) {
+// sampledBegin returns lag.Position.Begin as of the last sample.
+func (t *tracker) sampledBegin(key groupcoord.LagKey) id.Offset {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	r, _ := t.readerOf(key)
+	return r.begin
+}
+
+func (t *tracker) readerOf(key groupcoord.LagKey) (readOffsets, bool) {
 	r, known := t.readers.get(key)
 	if l := t.log(key.TopicPartition); known && l != nil && l.topicID == r.topicID {
 		return r, true
 	}
-	return reader{}, false
+	return readOffsets{}, false
 }
 
 // timings describes each side with a partition that is led here, or with skipped records.

@@ -12,7 +12,6 @@ import (
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
-	"github.com/barnabas-mq/barnabas/server/node/stall"
 )
 
 // world is broker 1 with partition t-0, in which group g has committed 10 of 100 records from the client c at host h.
@@ -22,7 +21,7 @@ type world struct {
 	tracker tracker
 	now     time.Duration
 	replica partition.ReplicaMarks
-	fetches []lag.Fetch
+	fetches []fetch
 	resets  []lag.Reset
 	live    bool
 
@@ -73,7 +72,7 @@ func (w *world) join() {
 func (w *world) version() uint64 { g, _ := w.state.View().Group("g"); return g.Version }
 
 func (w *world) fetch(client string, reached id.Offset) {
-	w.fetches = []lag.Fetch{{ClientID: client, Host: "h", Reached: reached}}
+	w.fetches = []fetch{fetchBy(client, "h", reached)}
 }
 
 func (w *world) reset(from, to id.Offset, wasReading bool) {
@@ -81,17 +80,17 @@ func (w *world) reset(from, to id.Offset, wasReading bool) {
 }
 
 func (w *world) moment() moment {
-	fetches := func() map[id.TopicPartition][]lag.Fetch {
+	fetches := func() map[id.TopicPartition][]fetch {
 		w.fetchesRead += len(w.fetches)
-		return map[id.TopicPartition][]lag.Fetch{w.replica.TopicPartition: w.fetches}
+		return map[id.TopicPartition][]fetch{w.replica.TopicPartition: w.fetches}
 	}
-	return moment{now: w.now, date: start.Add(w.now), view: w.state.View(), fetches: fetches, owners: stall.NewAttribution(w.state.View())}
+	return moment{now: w.now, date: start.Add(w.now), view: w.state.View(), fetches: fetches, owners: newAttribution(w.state.View())}
 }
 
 func (w *world) pass(d time.Duration) {
 	for range d / sampleInterval {
 		w.now += sampleInterval
-		w.tracker.observe(sample{w.moment(), 1, []partition.ReplicaMarks{w.replica}, w.resets})
+		w.tracker.observe(&sample{moment: w.moment(), self: 1, replicas: []partition.ReplicaMarks{w.replica}, resets: w.resets})
 		w.resets = nil
 	}
 }
@@ -234,7 +233,7 @@ func TestDeletedGroupsAndReplicasAreForgotten(t *testing.T) {
 	w.trim(40)
 	w.apply(&pb.Command{Body: &pb.Command_DeleteGroup{DeleteGroup: &pb.DeleteGroup{Group: "g"}}})
 	w.pass(pruneEvery * sampleInterval)
-	w.tracker.observe(sample{moment: w.moment()})
+	w.tracker.observe(&sample{moment: w.moment()})
 	if n := len(w.tracker.losses.all) + len(w.tracker.skipped) + len(w.tracker.logs); n > 0 {
 		t.Errorf("%d entries remain", n)
 	}

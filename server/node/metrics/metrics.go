@@ -131,9 +131,9 @@ func (src *Sources) registerGauges(reg Registry) {
 			"Partitions that a rebalance gate on this node is withholding from ZooKeeper-based consumers.",
 			func() int { return src.Health.Withheld().Count() }),
 		newComputedGauge("barnabas_group_partitions_stalled",
-			"Partitions led by this node in which records wait for a live group, and that have no owner, or one that neither fetches nor commits. "+
+			"Partitions led by this node in which records wait for a live group, and that have no owner, or one that has stopped reading or committing them. "+
 				"A partition counts once for each such group.",
-			func() int { return len(src.Health.GroupStalls()) }),
+			func() int { return len(src.Lags.OwnStalls()) }),
 		newComputedGauge("barnabas_failed_reloads",
 			"Key stores, certificates and keytabs whose last reload failed. The previous contents stay in use.",
 			func() int { return len(filecache.Failures()) }),
