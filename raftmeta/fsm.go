@@ -18,9 +18,10 @@ import (
 // Update notifies a subscriber of one applied entry. If Reset is set, a snapshot replaced the state
 // instead, and Changes is nil.
 type Update struct {
-	View    *state.View
-	Changes []state.Change
-	Reset   bool
+	View     *state.View
+	Changes  []state.Change
+	Recorded []state.Recorded
+	Reset    bool
 }
 
 // fsm drives the pure state. Apply, Snapshot and Restore are called by raft's FSM goroutine alone,
@@ -91,7 +92,7 @@ func (f *fsm) Apply(l *raft.Log) any {
 	// The constant allows for an entry's overhead in the log.
 	f.bytes.Add(int64(len(l.Data)) + 64)
 	f.entries.Add(1)
-	f.publish(Update{View: a.View, Changes: a.Changes})
+	f.publish(Update{View: a.View, Changes: a.Changes, Recorded: a.Recorded})
 	f.onSettled(f.st, a.Settled)
 	return a.Settled
 }

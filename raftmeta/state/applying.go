@@ -24,6 +24,9 @@ type applying struct {
 
 	changes    []Change
 	sharedZXID id.ZXID // shared by all changes of the current multi or import, or 0
+
+	origin   *statepb.Origin // of the command that is being applied
+	recorded []Recorded
 }
 
 // zxid allocates the zxid of a change that ZooKeeper clients can see. Each call advances the counter, except

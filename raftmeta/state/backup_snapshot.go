@@ -21,6 +21,7 @@ func (v *View) BackupSnapshot() []byte {
 		asAny(&saved.deleted),
 		asAny(&saved.restorable),
 		asAny(&saved.mirrors),
+		asAny(&saved.audit),
 	}
 	// open gives the copy a new, empty tree, and leaves that of v alone.
 	for _, t := range emptied {

@@ -198,6 +198,9 @@ func (s *State) applyBody(c *statepb.Command, session int64) *statepb.Result {
 		return s.backupOwner.recordRestoreGap(b.RecordRestoreGap)
 	case *statepb.Command_ReplicasRestored:
 		return s.backupOwner.replicasRestored(b.ReplicasRestored)
+
+	case *statepb.Command_RecordChanges:
+		return s.auditOwner.recordChanges(b.RecordChanges)
 	}
 	// Only the build for upgrade tests knows a further command (level_next.go).
 	if r := s.clusterOwner.nextLevel(c); r != nil {

@@ -14,7 +14,7 @@ import (
 func Divide(c *statepb.Command) []*statepb.Command {
 	var pieces []*statepb.Command
 	add := func() *statepb.Command {
-		p := &statepb.Command{Version: c.Version, Level: c.Level}
+		p := &statepb.Command{Version: c.Version, Level: c.Level, Origin: c.Origin}
 		pieces = append(pieces, p)
 		return p
 	}

@@ -28,6 +28,7 @@
 //	mirrors       mirrors and their checkpoints
 //	backup        the backup's state, tiers, restores
 //	accounts      memory use by application
+//	audit         the history of administrative changes
 //
 // State checks a command's envelope (envelope.go): its version, sequence number, term, feature level and
 // session. It passes the body to one owner (dispatch.go). That owner may read any table, through s.read.

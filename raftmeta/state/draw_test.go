@@ -183,6 +183,7 @@ var kinds = map[protoreflect.Name]func(d drawer) *pb.Command{
 	"bootstrap": func(drawer) *pb.Command { // a repeat
 		return &pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "anotheranotheranothera", Level: 1}}}
 	},
+	"record_changes": func(d drawer) *pb.Command { return byAdmin(reported(d.name("t", 2))) },
 	"undelete_topic": func(d drawer) *pb.Command {
 		return &pb.Command{Body: &pb.Command_UndeleteTopic{UndeleteTopic: &pb.UndeleteTopic{TopicId: d.deletedTopic(), Replace: d.yes("replace")}}}
 	},

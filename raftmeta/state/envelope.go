@@ -73,7 +73,8 @@ func (s *State) settle(c *statepb.Command) *statepb.Result {
 	if r := s.checkACLVersion(c.Judged); r != nil {
 		return r
 	}
-	r := s.applyBody(c, c.GetOrigin().GetSession())
+	s.origin = c.Origin
+	r := s.applyAudited(c, c.GetOrigin().GetSession())
 	r.Index = uint64(s.index)
 	return r
 }

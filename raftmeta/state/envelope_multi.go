@@ -48,7 +48,7 @@ func (s *State) multiOp(session int64, c *statepb.Command) *statepb.Result {
 		*statepb.Command_CheckZnode, *statepb.Command_ClaimOwner,
 		*statepb.Command_CreateTopic, *statepb.Command_DeleteTopic, *statepb.Command_CreatePartitions, *statepb.Command_SetConfig,
 		*statepb.Command_ReassignPartitions, *statepb.Command_ElectLeaders:
-		return s.applyBody(c, session)
+		return s.applyAudited(c, session)
 	}
 	return s.refuse(statepb.Code_INVALID, "a transaction of ZooKeeper's has no such part")
 }

@@ -33,7 +33,7 @@ func (s *State) pipeline(session int64, steps []*statepb.PipelineStep) *statepb.
 
 func (s *State) pipelineStep(session int64, c *statepb.Command) *statepb.Result {
 	if m := c.GetMulti(); Pipelinable(c) || m != nil && len(m.Pipeline) == 0 {
-		return s.applyBody(c, session)
+		return s.applyAudited(c, session)
 	}
 	return s.refuse(statepb.Code_INVALID, "this kind of command cannot be pipelined")
 }

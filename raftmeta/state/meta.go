@@ -22,4 +22,6 @@ type meta struct {
 	Backup          *statepb.BackupState `owner:"backupOwner"`  // immutable; nil until it is set
 	MemberViews     bool                 `owner:"clusterOwner"` // see View.DefaultLegacyAssignment
 	Secured         bool                 `owner:"clusterOwner"` // sides are separate by default (cluster_secured.go)
+	AuditDropped    uint64               `owner:"auditOwner"`   // see View.AuditDropped
+	AuditDroppedMs  int64                `owner:"auditOwner"`
 }

@@ -15,6 +15,7 @@ type owners struct {
 	mirrorsOwner      mirrorsOwner
 	backupOwner       backupOwner
 	accountsOwner     accountsOwner
+	auditOwner        auditOwner
 }
 
 // connectOwners points the owners at the tables of s and at each other.
@@ -39,6 +40,7 @@ func (s *State) connectOwners() {
 	s.backupOwner = backupOwner{&s.applying, &s.backupTables, s, &s.clusterOwner, &s.topicsOwner,
 		&s.configsOwner, &s.znodesOwner, &s.groupsOwner, &s.offsetsOwner, &s.transactionsOwner, &s.mirrorsOwner}
 	s.accountsOwner = accountsOwner{&s.accountsTables}
+	s.auditOwner = auditOwner{&s.applying, &s.auditTables}
 
 	s.topicsOwner.defineTables()
 	s.configsOwner.defineTables()
@@ -46,4 +48,5 @@ func (s *State) connectOwners() {
 	s.groupsOwner.defineTables()
 	s.offsetsOwner.defineTables()
 	s.transactionsOwner.defineTables()
+	s.auditOwner.defineTables()
 }

@@ -31,9 +31,10 @@ type Settled struct {
 
 // Applied is the outcome of one entry.
 type Applied struct {
-	View    *View
-	Changes []Change
-	Settled []Settled // aligned with the entry's commands
+	View     *View
+	Changes  []Change
+	Recorded []Recorded // the administrative changes, at any feature level
+	Settled  []Settled  // aligned with the entry's commands
 }
 
 // State is the mutable state machine. It checks the envelope of each command, dispatches the body
@@ -102,6 +103,7 @@ func (s *State) Apply(index id.Index, term id.Term, data []byte) Applied {
 		panic(fmt.Sprintf("state: entry %d (term %d) is not an Entry: %v", index, term, err))
 	}
 	s.index, s.term, s.changes = index, term, make([]Change, 0, len(entry.Commands)) // usually one change per command
+	s.recorded = nil
 	s.meta.ClockMs += int64(min(entry.ClockStepMs, maxClockStepMs))
 	s.wallMs, s.meta.WallMs = entry.WallMs, entry.WallMs
 	s.topicsOwner.expireDeletedTopics()
@@ -110,7 +112,7 @@ func (s *State) Apply(index id.Index, term id.Term, data []byte) Applied {
 		settled[i] = Settled{BrokerEpoch: c.BrokerEpoch, Seq: c.Seq, Result: s.command(c)}
 	}
 	s.view = s.freeze()
-	return Applied{View: s.view, Changes: s.changes, Settled: settled}
+	return Applied{View: s.view, Changes: s.changes, Recorded: s.recorded, Settled: settled}
 }
 
 // freeze returns a View of the current rows. It clones only the tables that have changed since the last call,

@@ -23,6 +23,7 @@ type tables struct {
 	mirrorsTables
 	backupTables
 	accountsTables
+	auditTables
 }
 
 // registered is a table with its number in snapshots and in the state hash.
@@ -75,6 +76,9 @@ func (t *tables) all() []registered {
 		{35, ifAny, asAny(&t.purges)},
 		{40, private, asAny(&t.accounts)},
 		{41, private, asAny(&t.ranking)},
+		{50, ifAny, asAny(&t.audit)},
+		{51, private, asAny(&t.auditShares)},
+		{52, private, asAny(&t.auditOrder)},
 	}
 }
 
