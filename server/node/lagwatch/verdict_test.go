@@ -87,7 +87,7 @@ func (b *backlog) play(partitions []reading, isPeerOld bool) (stalledAt int, sti
 			commit := &pb.CommitOffsets{Group: "app", Generation: -1, By: "a@h",
 				Items: []*pb.OffsetItem{{Topic: "backlog", Partition: int32(n), Offset: int64(r.committed(second))}}}
 			if g, _ := b.state.View().Group("app"); g != nil && len(g.Members) > 0 {
-				commit.Member, commit.Generation = "a", 1
+				commit.Member, commit.Generation = g.Members[0].ID, 1
 			}
 			b.apply(&pb.Command{Body: &pb.Command_CommitOffsets{CommitOffsets: commit}})
 		}
@@ -162,6 +162,29 @@ func TestVerdict(t *testing.T) {
 		if at, stillFetches := b.play(tc.partitions, tc.old); at != tc.at || stillFetches != tc.stillFetches {
 			t.Errorf("%s: stalled at %d s, still fetches: %v; want %d s, %v", name, at, stillFetches, tc.at, tc.stillFetches)
 		}
+	}
+}
+
+func TestVerdictNeedsTheHabitOfThePresentOwner(t *testing.T) {
+	w, polls := perSecond(10), perSecond(4).at(60, 180)
+	b := newBacklog(t)
+	b.assign("aaaa", classicMember)
+	replacedOnce := func(second int) id.Offset {
+		if second == 200 {
+			b.assign("bbbb", classicMember)
+		}
+		return polls(second)
+	}
+	if at, _ := b.play([]reading{{w, replacedOnce, polls}}, false); at != 250 {
+		t.Errorf("the successor of a slow member is stalled at %d s, want 250 s", at)
+	}
+
+	b = newBacklog(t)
+	member := classicMember("a")
+	member.Assignment = []byte("unknown format")
+	b.putGroup("app", member)
+	if at, _ := b.play([]reading{{w, w, w.until(100)}}, false); at != 0 {
+		t.Errorf("an unknown owner, which may commit in other partitions, is stalled at %d s", at)
 	}
 }
 
