@@ -69,7 +69,12 @@ func TestPromotionRefusals(t *testing.T) {
 
 func TestFailoverRefusals(t *testing.T) {
 	for refusal, prepare := range map[string]func(*fixture){
-		"no consistent state":         func(f *fixture) { f.progress.Transactional = true },
+		"no consistent state": func(f *fixture) { f.progress.Transactional = true },
+		"that this cluster has acknowledged": func(f *fixture) {
+			f.forward()
+			f.do(setCheckpoint("m", checkpointOf("t"), false))
+			f.progress.Transactional = true
+		},
 		"rollback has not finished":   func(f *fixture) { f.do(setCheckpoint("m", checkpointOf("t"), false)) },
 		"failover of other has begun": func(f *fixture) { f.do(setCheckpoint("m", checkpointOf("other"), true)) },
 	} {
