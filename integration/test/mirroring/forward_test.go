@@ -122,13 +122,22 @@ func TestForwardedWritesSurviveASourceThatHangs(t *testing.T) {
 			underWay <- err
 		}()
 		const seconds = 17
+		queued := make(chan error, 1)
+		other := *to // with a connection of its own
+		other.client = to.newClient()
+		go func() {
+			time.Sleep(5 * time.Second)
+			_, err := other.send("orders", -1, 2)
+			queued <- err
+		}()
 		for range seconds {
 			time.Sleep(time.Second)
 			must(t, silent.ProduceSync(to.ctx(), &kgo.Record{Topic: "orders", Value: []byte("silent")}).FirstErr())
 		}
 		from.Nodes[0].Resume()
 		must(t, <-underWay)
-		from.read("orders", 2+seconds)
+		must(t, <-queued)
+		from.read("orders", 3+seconds)
 	})
 }
 

@@ -295,7 +295,7 @@ func (l *lane) settle() (next *Write, copied int) {
 	}
 	l.dispatch()
 	now := time.Now()
-	isOutage := l.obstacle != nil && now.Sub(l.blockedSince) >= outageLimit
+	isOutage := l.obstacle != nil && now.Sub(l.blockedSince) >= outageLimit && !l.awaitsSource()
 	for _, w := range l.writes {
 		switch {
 		case w.stored() && w.end <= progress.Committed:
@@ -310,6 +310,13 @@ func (l *lane) settle() (next *Write, copied int) {
 		}
 	}
 	return nil, 0
+}
+
+// awaitsSource reports whether a request to the mirror's source is under way. The errors of later writes may then
+// be stuck behind its response, and their retries would be overtaken if the source only hangs.
+func (l *lane) awaitsSource() bool {
+	s := l.f.sinkOf(l.replica)
+	return s != nil && s.link.forwarding > 0
 }
 
 // settlePromoted is settle once the copy has ended.

@@ -101,9 +101,11 @@ func (o *outlet) run(ctx context.Context, slot int) {
 		if len(o.lanes) > 0 {
 			o.start()
 		}
+		o.session.link.forwarding++
 		f.mu.Unlock()
 		o.send(ctx, slot, req)
 		f.mu.Lock()
+		o.session.link.forwarding--
 		wasStarting := o.starting
 		o.starting = true // this goroutine collects next
 		for _, e := range req.entries {
