@@ -186,6 +186,9 @@ func (c *Coordinator) settled(g *group.Group, res *statepb.Result) {
 	p := g.Put
 	g = c.Get(g.Name)
 	g.Put = nil
+	if p.Reset != nil { // if the put was stale, the node sends it again
+		c.Do(core.Action{Request: p.Reset.ID, Reply: res})
+	}
 	tooLarge := res.Code == statepb.Code_TOO_LARGE // a retry would fail too
 	// A put with a history entry was not applied in a group with server-side assignment.
 	if r := p.Record; r != nil && p.Row.Coordinated() && res.Code != statepb.Code_OK {

@@ -19,6 +19,7 @@ type Draft struct {
 	Record    *statepb.Rebalance // entry for the group's history, or nil
 	Answers   []core.Action      // sent once the update is applied
 	Requests  []core.Request     // handled again if the update is rejected
+	Reset     *core.Request      // the ResetOffsets command that carries the update, or nil
 
 	// Server-side assignment only.
 	NewEpoch    *Reason         // non-nil if a new target assignment is needed
@@ -170,7 +171,12 @@ func (c *Groups) PutRow(g *Group, d *Draft, cmd *statepb.PutGroup) {
 		cmd.Members = append(cmd.Members, out)
 	}
 	g.Put = &Put{Draft: *d, ID: c.NewPut(g)}
-	c.Do(core.Action{Request: g.Put.ID, Propose: &statepb.Command{Body: &statepb.Command_PutGroup{PutGroup: cmd}}})
+	proposal := &statepb.Command{Body: &statepb.Command_PutGroup{PutGroup: cmd}}
+	if d.Reset != nil {
+		proposal = d.Reset.Command
+		proposal.GetResetOffsets().Members = cmd
+	}
+	c.Do(core.Action{Request: g.Put.ID, Propose: proposal})
 }
 
 // leaveOutTopics omits an unchanged subscription, which is most of a member's size.

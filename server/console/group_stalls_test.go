@@ -60,10 +60,10 @@ func TestStalledGroupIsNotShownAsStable(t *testing.T) {
 	assertPage(t, "without a coordinator", send("GET", "/groups?q=frozen", "", ""), 200, "Unknown", "!"+stalled)
 }
 
-func TestGroupWithMembersExplainsHowToResetOffsets(t *testing.T) {
+func TestGroupWithMembersOffersAReset(t *testing.T) {
 	n := newNode(t, topic("t", 1), committed("g", "t", 5))
 	n.serveStableGroups("g")
-	const hint = "stop all of its consumers first"
-	assertPage(t, "with changes", start(t, n, nil, false)("GET", "/groups/g", "", ""), 200, hint, "!/change/reset-offsets")
-	assertPage(t, "read-only", start(t, n, nil, true)("GET", "/groups/g", "", ""), 200, "!"+hint)
+	const link = "/change/reset-offsets"
+	assertPage(t, "with changes", start(t, n, nil, false)("GET", "/groups/g", "", ""), 200, link)
+	assertPage(t, "read-only", start(t, n, nil, true)("GET", "/groups/g", "", ""), 200, "!"+link)
 }

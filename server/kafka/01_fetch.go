@@ -90,6 +90,7 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 	var refused int
 	fr.Items, refused = h.authorizedItems(c, req, names, partitionLimit)
 	var results []partition.FetchResult
+	var watched bool // by a live reset
 	switch {
 	case len(fr.Items) > 0 || hasIdle:
 		if !hasIdle { // an idle partition is an established one
@@ -104,12 +105,14 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 		results = h.deps.Partitions.Fetch(ctx, &fr)
 		names = appendJoined(req, names, fr.Items[listed:])
 		c.spent.disk, c.spent.parked = time.Since(begun)-fr.Waited, fr.Waited
+		watched = h.resets.record(c, h.deps.Views, fr.Items, results)
 		c.spent.parked += h.delayFetch(ctx, c, &fr, results)
 	case refused > 0: // nothing is read, but the response must carry the denials
 	default: // the client is only closing its session
 		return resp
 	}
-	resp.revisit = throttled || c.fetchGate != nil && c.fetchGate.NeedsAllPositions()
+	gated := c.fetchGate != nil && c.fetchGate.NeedsAllPositions()
+	resp.revisit = throttled || gated || watched
 	throttled = throttled || h.throttle.fetchThrottled(c) // other connections may have used up the quota
 
 	// A wait for object storage can outlast MaxWait, and with it the SASL session. fetchWait(1) is 0 only
@@ -282,7 +285,7 @@ type fetchResponse struct {
 	*kmsg.FetchResponse
 	files []*partition.Stretch // nil for a partition whose records are not a file range
 	idle  []bool               // the partition is now idle in its session
-	// revisit makes the session's next fetch list all partitions: the quota has altered their limits, or a gate follows them.
+	// revisit makes the session's next fetch list all partitions: the quota has altered their limits, or a gate or a reset follows them.
 	revisit bool
 }
 

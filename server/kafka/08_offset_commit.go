@@ -52,6 +52,10 @@ const commitTimeout = 5 * time.Second
 // member ID. From v9, consumer group members send their epoch (KIP-848).
 func (h *groupHandlers) offsetCommit(ctx context.Context, c *call, req *kmsg.OffsetCommitRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
+	if c.resetStep != nil {
+		h.liveReset(ctx, c, req.Group).AddTo(resp)
+		return resp
+	}
 	v := h.deps.Views.View()
 	cmd := &statepb.CommitOffsets{
 		Group: req.Group, Member: text(req.MemberID), Generation: req.Generation, By: c.committer(),

@@ -35,6 +35,7 @@ func (s *Server) Ask(ctx context.Context, who acl.Client, clientID string, req k
 	}
 	defer c.lent.Drop()
 	c.readArrivalTag(req)
+	c.readResetTag(req)
 	if !c.reserveResponse(ctx) {
 		return nil, context.Cause(ctx)
 	}

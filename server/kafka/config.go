@@ -251,6 +251,9 @@ type Deps struct {
 	GroupLogs groupcoord.LagLookup
 	// LagTimes adds the lag in seconds to that. It may be nil.
 	LagTimes lagtime.Lookup
+	// AskBroker has a broker, which may be this one, serve a client's request. A live reset needs it and GroupLogs,
+	// and is refused if either is nil.
+	AskBroker func(ctx context.Context, at id.BrokerID, who acl.Client, req kmsg.Request) (kmsg.Response, error)
 	// OffsetReset, if set, receives each consumer's jump after a fetch that was out of range. It must not wait.
 	OffsetReset func(lag.Reset)
 	// OffsetByArrival serves the lookup of package arrival. If it is nil, the request's tagged field is ignored.

@@ -4,8 +4,10 @@ import (
 	"log/slog"
 	"sync"
 
+	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/base/loglimit"
 	"github.com/barnabas-mq/barnabas/internal/base/memory"
+	"github.com/barnabas-mq/barnabas/internal/cluster/lag"
 	"github.com/barnabas-mq/barnabas/partition/share"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/server/kafka/telemetry"
@@ -20,6 +22,9 @@ type broker struct {
 	throttle *throttle
 	growth   growthLedger // which clients have added to the metadata; see metadatalimit.go
 	barrier  readBarrier
+	resets   resetWatches
+
+	latestFetches func(*state.View, func(id.TopicPartition, lag.Fetch)) // Server.LatestFetches
 
 	unanswered *memory.Quota // memory pool for decoded requests
 }

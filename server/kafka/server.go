@@ -65,6 +65,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	for i := range apis {
 		s.apis[apis[i].key] = &apis[i]
 	}
+	s.latestFetches = s.LatestFetches
 	s.handlers = newHandlers(s.broker, apis)
 	limit := memory.Limit(cfg.MemoryLimit)
 	s.handlers.partitionHandlers.sessions.limit, s.handlers.shareHandlers.sessions.limit = limit, limit

@@ -39,6 +39,9 @@ func franz(ctx context.Context, o Options, out *lineWriter) error {
 	default:
 		opts = append(opts, kgo.Balancers(kgo.RangeBalancer()))
 	}
+	if o.Static {
+		opts = append(opts, kgo.InstanceID(o.Name))
+	}
 	if o.Careful {
 		opts = append(opts, kgo.BlockRebalanceOnPoll())
 	}

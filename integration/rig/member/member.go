@@ -37,6 +37,7 @@ type Options struct {
 	Session   time.Duration // timeout
 	Balancer  string        // franz: "range", "sticky" or "cooperative"; "consumer" is KIP-848
 	Careful   bool          // franz: commit everything consumed before a partition is revoked
+	Static    bool          // franz: Name is also the group.instance.id
 	Rack      string        // franz: client.rack
 	Busy      time.Duration // franz: pause in polling after the first records
 	Zombie    bool          // franz: after SIGCONT, commit offset 0 with the stale generation

@@ -71,7 +71,7 @@ func TestStalledPartitionsAreReported(t *testing.T) {
 		}
 		admin := c.Node(1).Admin
 		fixture.WantContains(t, fixture.AdminText(t, admin, "/"), "Group stuck</strong> 1 partition stalled")
-		fixture.WantContains(t, fixture.AdminText(t, admin, "/groups/stuck"), `"state care">Stalled`, "stop all of its consumers first")
+		fixture.WantContains(t, fixture.AdminText(t, admin, "/groups/stuck"), `"state care">Stalled`, "/change/reset-offsets")
 		fixture.WantContains(t, fixture.AdminText(t, admin, "/groups?q=old"), `"state care">Stalled`)
 		fixture.WantContains(t, fixture.AdminText(t, admin, "/groups/healthy"), `"state good">Stable`)
 		stuck.ResumeFetchPartitions(map[string][]int32{"t": {1}})

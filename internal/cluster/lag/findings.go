@@ -242,7 +242,7 @@ func repeatedFetch(m *member, t *track, f *Fetch) Finding {
 		evidence += fmt.Sprintf(" The batch has %s bytes, and the fetch size is %s.", display.Thousands(int64(size)), display.Thousands(int64(f.MaxBytes)))
 	}
 	return Finding{RepeatedFetch, evidence, "Read the member's log: it may fail to decode or process that record. " +
-		"To skip the record, stop the group and run `barnabas group reset-offsets`."}
+		"To skip the record, run `barnabas group reset-offsets` with --live and the offset after it."}
 }
 
 func openTransaction(m *member, waiting []*track) Finding {
