@@ -22,6 +22,7 @@ func (a *app) clusterCommand() *cobra.Command {
 		a.clusterStatus(),
 		a.clusterDoctor(),
 		a.clusterClients(),
+		a.clusterChanges(),
 		a.clusterHealth(),
 		a.clusterLevel(),
 		a.clusterBalance(),

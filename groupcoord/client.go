@@ -35,14 +35,16 @@ type Applied interface {
 	WaitIndex(ctx context.Context, i id.Index) error
 }
 
-// ClientConfig is what a Client needs; all fields but Self, Local and Log are required.
+// ClientConfig is what a Client needs; all fields but Self, Local, Sign and Log are required.
 type ClientConfig struct {
 	Caller  Caller
 	Leaders Leaders
 	Views   Applied
 	Self    id.DirectoryID // this node
 	Local   *Driver        // this node's driver, called without an RPC; may be nil
-	Log     *slog.Logger
+	// Sign adds the author of a context to an administrative command; see raftmeta.Node.Sign.
+	Sign func(context.Context, *statepb.Command) *statepb.Command
+	Log  *slog.Logger
 }
 
 // Client forwards the group requests of this node's clients to the coordinator.
@@ -53,6 +55,9 @@ func NewClient(cfg ClientConfig) *Client {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
+	if cfg.Sign == nil {
+		cfg.Sign = func(_ context.Context, c *statepb.Command) *statepb.Command { return c }
+	}
 	return &Client{cfg: cfg}
 }
 
@@ -62,7 +67,7 @@ const retryPause = 50 * time.Millisecond
 // Do sends a command to the coordinator, retrying across failovers until ctx ends. It returns once
 // the local view reflects the result. After an error the outcome is unknown.
 func (c *Client) Do(ctx context.Context, cmd *statepb.Command) (*statepb.Result, error) {
-	re, err := c.do(ctx, core.Request{Command: cmd})
+	re, err := c.do(ctx, core.Request{Command: c.cfg.Sign(ctx, cmd)})
 	if err != nil {
 		return nil, err
 	}

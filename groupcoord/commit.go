@@ -25,12 +25,12 @@ func (c *Client) Commit(ctx context.Context, limit time.Duration, cmd *statepb.C
 	if c.cfg.Local == nil {
 		return nil, ErrNotCoordinator
 	}
-	return c.cfg.Local.Commit(ctx, limit, cmd)
+	return c.cfg.Local.commit(ctx, limit, c.cfg.Sign(ctx, &statepb.Command{Body: &statepb.Command_CommitOffsets{CommitOffsets: cmd}}))
 }
 
-// Commit proposes an offset commit in the current term, and only notifies the coordinator of the
+// commit proposes an offset commit in the current term, and only notifies the coordinator of the
 // result. On success the local view reflects the commit.
-func (d *Driver) Commit(ctx context.Context, limit time.Duration, cmd *statepb.CommitOffsets) (*statepb.Result, error) {
+func (d *Driver) commit(ctx context.Context, limit time.Duration, c *statepb.Command) (*statepb.Result, error) {
 	t := d.terms.Term()
 	if t == nil {
 		return nil, ErrNotCoordinator
@@ -39,9 +39,10 @@ func (d *Driver) Commit(ctx context.Context, limit time.Duration, cmd *statepb.C
 		res *statepb.Result
 		err error
 	}
+	cmd := c.GetCommitOffsets()
 	done := make(chan outcome, 1)          // buffered: the caller may have returned
 	group, member := cmd.Group, cmd.Member // the caller may reuse cmd after the return
-	d.cfg.Proposer.ProposeAllInTerm(t.Number, []*statepb.Command{{Body: &statepb.Command_CommitOffsets{CommitOffsets: cmd}}},
+	d.cfg.Proposer.ProposeAllInTerm(t.Number, []*statepb.Command{c},
 		func(_, _ int, rs []state.Settled, err error) {
 			if err != nil {
 				d.cfg.Log.Debug("offset commit failed or its outcome is unknown", "term", t.Number, "group", group, "error", err)

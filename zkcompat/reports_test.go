@@ -155,8 +155,7 @@ func TestOnlyAbnormalEndsOfConnectionsAreLogged(t *testing.T) {
 	})
 }
 
-func TestAuditLogHasOnlyAppliedChanges(t *testing.T) {
-	const changed = "cluster metadata changed by a client"
+func TestLogHasRejectedWritesAndZnodeACLs(t *testing.T) {
 	valid := creates("/config/topics/t", `{"version":1,"config":{}}`, 0)
 	for name, c := range map[string]struct {
 		request rawRequest
@@ -165,7 +164,7 @@ func TestAuditLogHasOnlyAppliedChanges(t *testing.T) {
 		"failed write":    {setRequest("/config/topics/none", "", -1), ""},
 		"failed multi":    {multiRequest(valid, removes("/none")), ""},
 		"plain znode":     {createRequest("/a", "", 0), ""},
-		"multi":           {multiRequest(valid), changed},
+		"multi":           {multiRequest(valid), ""},
 		"znode ACL":       {rawRequest{jute.OpSetACL, &jute.SetACLRequest{Path: "/", ACL: jute.OpenACL, Version: -1}}, "znode ACL changed"},
 		"read-only znode": {setRequest("/controller", "", -1), "is managed by barnabas"},
 		"invalid multi":   {multiRequest(creates("/config/topics/t", "{}", 0)), "version must be 1"},

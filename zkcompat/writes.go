@@ -162,14 +162,14 @@ func (c *conn) syncIfDenied(r request, ws ...Write) bool {
 	return c.awaitApplied(r, Result{Index: index}, err)
 }
 
-// logWrite logs notable rejections and audited changes. After an ephemeral create it also schedules
+// logWrite logs notable rejections and changes of znode ACLs. After an ephemeral create it also schedules
 // a check by revokeSessions.
 func (c *conn) logWrite(o *writeOp, res *Result) {
 	if res.Reason != "" {
 		c.warn("write not applied", "op", o.op, "path", o.Path, "code", res.Code, "reason", res.Reason)
 	}
 	if res.Code == jute.OK && o.Op != jute.OpCheck {
-		c.logChange(&o.Write)
+		c.logZnodeACL(&o.Write)
 		if o.Ephemeral {
 			c.checkedACLs.Store(0) // the permission may have been revoked while the write was held
 		}

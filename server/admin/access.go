@@ -13,6 +13,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/netconn"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
+	"github.com/barnabas-mq/barnabas/raftmeta/author"
 	"github.com/barnabas-mq/barnabas/raftmeta/authorizer"
 )
 
@@ -204,7 +205,7 @@ func (c *Server) identify(w http.ResponseWriter, r *http.Request) (acl.Client, b
 	return who, err == nil
 }
 
-// serve runs a handler, and logs the principal of each successful POST.
+// serve runs a handler. It names the client of a POST as the author of its changes, and logs the request if it succeeds.
 func (c *Server) serve(w http.ResponseWriter, r *http.Request, who acl.Client, serve http.HandlerFunc) {
 	if r.Method != http.MethodPost {
 		serve(w, r)
@@ -212,11 +213,17 @@ func (c *Server) serve(w http.ResponseWriter, r *http.Request, who acl.Client, s
 	}
 	answer := &statusRecorder{ResponseWriter: w, code: http.StatusOK}
 	ch := &change{who: who}
-	serve(answer, r.WithContext(context.WithValue(r.Context(), changeKey{}, ch)))
+	ctx := author.WithKnown(r.Context(), author.New(author.Admin, who.Principal, remoteHost(r), ""))
+	serve(answer, r.WithContext(context.WithValue(ctx, changeKey{}, ch)))
 	if answer.code == http.StatusOK && !ch.dryRun {
 		request := []any{"principal", who.Principal, "address", r.RemoteAddr, "path", r.URL.Path, "query", clip(r.URL.RawQuery)}
 		c.cfg.Log.Info("console: a client changed the cluster", append(request, ch.details...)...)
 	}
+}
+
+func remoteHost(r *http.Request) string {
+	host, _, _ := net.SplitHostPort(r.RemoteAddr)
+	return host
 }
 
 // statusRecorder records the status code of a response.

@@ -3,7 +3,7 @@ package admin
 import "net/http"
 
 // Audience is the set of clients that may open the web console without authenticating. ACLs restrict
-// it further. It does not apply to the admin API, which shows neither records nor the data of znodes.
+// it further. Of the admin API, which shows neither records nor the data of znodes, it covers only the history of changes.
 type Audience uint8
 
 // The audiences, from the widest to the narrowest.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 )
 
@@ -47,6 +48,8 @@ func TestAnonymousVisitorsMustBeInTheAudience(t *testing.T) {
 		{"a form on another host", ThisHost, nil, other, "/change/form", "", nil, 403},
 		{"another host that claims to be local", ThisHost, nil, other, "/page", "", []string{"X-Forwarded-For", "127.0.0.1"}, 403},
 		{"the CLI on another host", ThisHost, nil, other, "/v1/page", "", nil, 200},
+		{"the history on another host", ThisHost, nil, other, adminapi.ChangesPath, "", nil, 403},
+		{"the history on this host", ThisHost, nil, own, adminapi.ChangesPath, "", nil, 200},
 		{"the status on another host", ThisHost, nil, other, "/v1/status", "", nil, 200},
 		{"loopback", ThisHost, nil, "127.0.0.1", "/page", "", nil, 200},
 		{"the node's own address", ThisHost, nil, own, "/page", "", nil, 200},

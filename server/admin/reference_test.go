@@ -46,7 +46,7 @@ Where Kafka clients must authenticate, an anonymous request from another host al
 const apiPages = `
 ## Web console
 
-These routes serve HTML and downloads with the permissions of the user. ~barnabas.console=false~ disables them, ~/v1/checkup~ and the three routes that list clients and unused topics.
+These routes serve HTML and downloads with the permissions of the user. ~barnabas.console=false~ disables them, ~/v1/checkup~ and the four routes that list changes, clients and unused topics.
 The forms under ~/change/~ also accept POST, subject to ~barnabas.console.changes~.
 By default, [anonymous requests must come from the node's host](../guide/security.md#the-web-console).
 
@@ -68,6 +68,8 @@ var endpoints = []struct{ pattern, access, description string }{
 	{"GET /v1/topics/clients", "describe", "Returns the producers and consumers of each ~?topic=~, or of all topics, in ~clients~. " +
 		"~?weakAcks=true~ selects producers with ~acks=0~ or ~1~. 404 for an unknown topic."},
 	{"GET /v1/topics/unused", "describe", "Returns the ~unused~ topics, and those whose use is ~unknown~, each with ~topic~ and ~notes~."},
+	{"GET /v1/cluster/changes", "as the web console", "Returns the [history of changes](../guide/changes.md#json) in ~changes~, newest first. " +
+		"The filters are ~?since=~, ~?until=~, ~?principal=~, ~?resource=~ and ~?limit=~. 400 for an invalid one."},
 	{"POST /v1/cluster/init", "local", "Initializes a cluster on an empty node. An optional JSON body with ~user~ and ~password~ creates the first SCRAM user, also in an existing cluster to which no client can authenticate. " +
 		"Returns ~clusterId~, ~join~, ~token~ and, if the node is not ready yet, ~unready~. 400 for an invalid body, 409 on failure."},
 	{"POST /v1/cluster/token", "alter", "Creates a join token that is valid for an hour. ~?for=~ takes the broker or directory ID of a rejoining node. Returns ~join~ (the address), ~token~ and ~config~ (this node's configuration file). 409 on failure."},

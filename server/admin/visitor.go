@@ -7,7 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
+	"github.com/barnabas-mq/barnabas/raftmeta/author"
 	"github.com/barnabas-mq/barnabas/raftmeta/authorizer"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -23,6 +25,9 @@ type Pages interface {
 	// Refuse renders an error page for a rejected request.
 	Refuse(w http.ResponseWriter, r *http.Request, code int, why string)
 }
+
+// ConsoleClientID is the client ID of the web console.
+const ConsoleClientID = "barnabas-console"
 
 // Visitor is the client that requested a page.
 type Visitor struct {
@@ -77,7 +82,8 @@ func (c *Server) readPage(page http.HandlerFunc) http.HandlerFunc {
 			}
 			v.Client, v.Authorizer = who, c.cfg.Access.Authorizer
 		}
-		if v.IsAnonymous() && !isAPI && !c.inAudience(r) {
+		needsAudience := !isAPI || r.URL.Path == adminapi.ChangesPath // the history has settings, ACLs and users
+		if v.IsAnonymous() && needsAudience && !c.inAudience(r) {
 			c.refuseOutsider(w, r)
 			return
 		}
@@ -131,7 +137,8 @@ func (c *Server) changePage(page http.HandlerFunc) http.HandlerFunc {
 				return
 			}
 		}
-		page(w, r)
+		v := VisitorOf(r)
+		page(w, r.WithContext(author.WithKnown(r.Context(), author.New(author.Admin, v.Principal, v.Host, ConsoleClientID))))
 	})
 	return func(w http.ResponseWriter, r *http.Request) {
 		switch {

@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/authorizer"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -32,7 +33,7 @@ func (p visitorPages) show(w http.ResponseWriter, r *http.Request) {
 }
 
 func (p visitorPages) Pages() map[string]http.HandlerFunc {
-	return map[string]http.HandlerFunc{"GET /page": p.show, "GET /v1/page": p.show}
+	return map[string]http.HandlerFunc{"GET /page": p.show, "GET /v1/page": p.show, "GET " + adminapi.ChangesPath: p.show}
 }
 
 func (p visitorPages) Changes() map[string]http.HandlerFunc {

@@ -21,6 +21,7 @@ type describedConfig = kmsg.DescribeConfigsResponseResourceConfig
 type brokerBody struct {
 	ID       id.BrokerID
 	Settings *list[describedConfig]
+	Audit    *auditBody
 }
 
 var configSources = map[kmsg.ConfigSource]string{
@@ -53,7 +54,11 @@ func showBroker(v *visit) (string, any, error) {
 		return cell{actionLink("Change", setBroker, c.Name, "broker", fmt.Sprint(broker), "setting", c.Name)}
 	})...)
 	searched := func(c *describedConfig) string { return c.Name + " " + configSources[c.Source] }
-	return fmt.Sprint("Broker ", broker), &brokerBody{broker, newList(v, "", "Settings", configs, searched, columns)}, nil
+	return fmt.Sprint("Broker ", broker), &brokerBody{
+		ID:       broker,
+		Settings: newList(v, "", "Settings", configs, searched, columns),
+		Audit:    recentChangesOf(v, state.AuditBroker, fmt.Sprint(broker)),
+	}, nil
 }
 
 // editable excludes secrets, because a change is previewed and logged with its value.

@@ -17,7 +17,7 @@ type section struct {
 var sections = []section{
 	{"Cluster", []entry{
 		{Path: "/", Title: "Overview"}, {Path: "/backup", Title: "Backup"},
-		{Path: "/mirrors", Title: "Mirrors"}, {Path: "/limits", Title: "Limits"},
+		{Path: "/mirrors", Title: "Mirrors"}, {Path: "/limits", Title: "Limits"}, {Path: "/changes", Title: "Changes"},
 	}},
 	{"Groups", []entry{{Path: "/groups"}}},
 	{"Topics", []entry{{Path: "/topics"}}},

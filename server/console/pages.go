@@ -1,8 +1,8 @@
 // Package console implements the web console, the browser equivalent of the CLI. Each page has a Go
 // file and a template. Pages are rendered on the server, one script refreshes them, and nothing is
 // loaded from another host. Package admin serves them on the admin port, and authenticates the requests. This
-// package also has the routes of the admin API that share the pages' code: /v1/checkup and the lists of clients
-// and unused topics.
+// package also has the routes of the admin API that share the pages' code: /v1/checkup and the lists of changes,
+// clients and unused topics.
 //
 // Pages holds the HTTP handlers, which reach the cluster through Node. A visit is one request, with
 // its user (the visitor) and one immutable metadata view. A change is a form that modifies the
@@ -49,6 +49,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/server/admin"
@@ -65,7 +66,7 @@ var all = []page{
 	clusterPage, brokerPage, groupsPage, groupPage, topicsPage,
 	topicPage, recordsPage, valuePage, transactionsPage, mirrorsPage,
 	mirrorPage, backupPage, clientsPage, usersPage, aclsPage,
-	quotasPage, limitsPage, zookeeperPage,
+	quotasPage, limitsPage, zookeeperPage, auditPage,
 }
 
 //go:embed *.html assets
@@ -119,6 +120,7 @@ func (p *Pages) Pages() map[string]http.HandlerFunc {
 		out[pg.pattern] = func(w http.ResponseWriter, r *http.Request) { p.serve(pg, w, r) }
 	}
 	out["GET "+admin.CheckupPath] = p.checkup
+	out["GET "+adminapi.ChangesPath] = serveJSON(p, listChanges)
 	out["GET /v1/clients"] = serveJSON(p, listClients)
 	out["GET /v1/topics/clients"] = serveJSON(p, listTopicClients)
 	out["GET /v1/topics/unused"] = serveJSON(p, listUnusedTopics)

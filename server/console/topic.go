@@ -25,7 +25,8 @@ type topicBody struct {
 	Shape           string // partition count and replication factor
 	Figures         []figure
 	Partitions      *list[partitionRow]
-	Settings        []setting         // topic overrides first
+	Settings        []setting // topic overrides first
+	Audit           *auditBody
 	Own             int               // number of overrides
 	Groups          []string          // groups with committed offsets
 	Clients         *topicClientsBody // nil if the user may not describe the cluster
@@ -91,7 +92,7 @@ func showTopic(v *visit) (string, any, error) {
 	if err != nil {
 		return "", nil, err
 	}
-	b := &topicBody{Name: t.Name, Count: t.Partitions}
+	b := &topicBody{Name: t.Name, Count: t.Partitions, Audit: recentChangesOf(v, state.AuditTopic, t.Name)}
 	copies := 0
 	var all display.Partitions
 	var rows []partitionRow

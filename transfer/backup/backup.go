@@ -37,6 +37,7 @@ const maxDefaultCache = 256 << 20
 // Raft is the metadata log; see raftmeta.Node.
 type Raft interface {
 	View() *state.View
+	Sign(ctx context.Context, c *statepb.Command) *statepb.Command
 	ProposeAllInTerm(term id.Term, cs []*statepb.Command, done func(from, to int, rs []state.Settled, err error))
 }
 

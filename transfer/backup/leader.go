@@ -50,7 +50,7 @@ func (l *leader) propose(ctx context.Context, c *statepb.Command) (*statepb.Resu
 	}
 	var settled []state.Settled
 	done := make(chan error, 1)
-	l.raft.ProposeAllInTerm(l.term, []*statepb.Command{c}, func(_, _ int, rs []state.Settled, err error) {
+	l.raft.ProposeAllInTerm(l.term, []*statepb.Command{l.raft.Sign(ctx, c)}, func(_, _ int, rs []state.Settled, err error) {
 		settled = rs
 		done <- err
 	})

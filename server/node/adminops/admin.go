@@ -7,6 +7,7 @@
 package adminops
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -19,7 +20,9 @@ import (
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/server/admin"
+	"github.com/barnabas-mq/barnabas/server/audit"
 	"github.com/barnabas-mq/barnabas/server/node/archiving"
 	"github.com/barnabas-mq/barnabas/server/node/certs"
 	"github.com/barnabas-mq/barnabas/server/node/clientports"
@@ -66,15 +69,31 @@ func New(d Deps) *API {
 var _ admin.Node = (*API)(nil)
 
 // Unready and the following methods delegate their part of admin.Node.
-func (ap *API) Unready() []admin.Reason                         { return ap.Health.Unready() }
-func (ap *API) Unhealthy() []admin.Reason                       { return ap.Health.Unhealthy() }
-func (ap *API) Behind() []admin.Reason                          { return ap.Health.Behind() }
-func (ap *API) Recertify(ctx context.Context) ([]string, error) { return ap.Certs.Recertify(ctx) }
+func (ap *API) Unready() []admin.Reason   { return ap.Health.Unready() }
+func (ap *API) Unhealthy() []admin.Reason { return ap.Health.Unhealthy() }
+func (ap *API) Behind() []admin.Reason    { return ap.Health.Behind() }
 func (ap *API) JoinToken(ctx context.Context, member string) (token, join string, err error) {
-	return ap.Certs.JoinToken(ctx, member)
+	token, join, err = ap.Certs.JoinToken(ctx, member)
+	if token != "" {
+		ap.record(ctx, "create join token", state.AuditCluster, "", &statepb.AuditValue{Name: "for", New: new(cmp.Or(member, "new nodes"))})
+	}
+	return token, join, err
+}
+func (ap *API) Recertify(ctx context.Context) (away []string, err error) {
+	away, err = ap.Certs.Recertify(ctx)
+	if err == nil {
+		ap.record(ctx, "rotate certificates", state.AuditCluster, "")
+	}
+	return away, err
 }
 func (ap *API) InitCluster(ctx context.Context, user, password string) (string, error) {
 	return ap.Members.InitCluster(ctx, user, password)
+}
+
+// record adds a change that is no command to the history.
+func (ap *API) record(ctx context.Context, action, resourceType, resource string, values ...*statepb.AuditValue) {
+	change := &statepb.AuditChange{Action: action, ResourceType: resourceType, Resource: resource, Values: values}
+	audit.NewRecorder(ap.Raft, ap.Log).Record(ctx, change)
 }
 
 // status is what /v1/status shows.

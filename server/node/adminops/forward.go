@@ -14,14 +14,12 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/peer"
 	"github.com/barnabas-mq/barnabas/internal/interop/kafkawire"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
+	"github.com/barnabas-mq/barnabas/server/admin"
 )
 
 // methodAsk forwards a Kafka request. The payload is a JSON forwardedRequest, a newline and the
 // request body. It returns the response body.
 const methodAsk = "console.ask"
-
-// consoleClientID is the client ID of the Kafka requests that Ask sends.
-const consoleClientID = "barnabas-console"
 
 // forwardedRequest is the header of a methodAsk call.
 type forwardedRequest struct {
@@ -60,7 +58,7 @@ func (pg *Pages) serveLocally(ctx context.Context, who acl.Client, req kmsg.Requ
 	if kafka == nil {
 		return nil, errors.New("this node is not registered as a broker yet")
 	}
-	return kafka.Ask(ctx, who, consoleClientID, req)
+	return kafka.Ask(ctx, who, admin.ConsoleClientID, req)
 }
 
 func (pg *Pages) handleAsk(ctx context.Context, _ peer.Peer, payload []byte) ([]byte, error) {

@@ -10,6 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/peer"
 	"github.com/barnabas-mq/barnabas/partition"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -61,7 +62,12 @@ func (ap *API) Repair(ctx context.Context, req adminapi.RepairRequest) (done adm
 	case row.Leader == id.NoBroker:
 		return done, fmt.Errorf("%s-%d has no leader: run `barnabas cluster doctor`", req.Topic, req.Partition)
 	}
-	if done, err = ap.repairAt(ctx, row.Leader, req); err != nil || row.Loss == nil {
+	done, err = ap.repairAt(ctx, row.Leader, req)
+	if err == nil && !req.DryRun && len(done.Drop) > 0 {
+		ap.record(ctx, "drop corrupt records", state.AuditTopic, req.Topic,
+			&statepb.AuditValue{Name: state.PartitionName(req.Partition), Old: new(fmt.Sprint("corrupt offsets ", done.Drop))})
+	}
+	if err != nil || row.Loss == nil {
 		return done, err
 	}
 	if req.DryRun {

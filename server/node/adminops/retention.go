@@ -114,7 +114,6 @@ func (ap *API) ResumeRetention(ctx context.Context, force bool) (adminapi.Retent
 	if _, err := ap.proposeForAdmin(ctx, &statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: resume}}); err != nil {
 		return report, err
 	}
-	ap.Log.Info("retention and compaction resumed")
 	report.Paused = false
 	return report, nil
 }

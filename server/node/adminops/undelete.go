@@ -98,8 +98,8 @@ func (ap *API) Undelete(ctx context.Context, req adminapi.UndeleteRequest) (done
 		if res = v.Rehearse().Do(0, cmd); res.Code != statepb.Code_OK {
 			err = errors.New(res.Text)
 		}
-	} else if res, err = ap.proposeForAdmin(ctx, cmd); err == nil {
-		ap.Log.Info("topic undeleted", "topic", req.Name, "id", done.ID, "offsets", res.Value)
+	} else {
+		res, err = ap.proposeForAdmin(ctx, cmd)
 	}
 	done.Offsets = res.GetValue()
 	return done, err

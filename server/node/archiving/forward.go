@@ -10,6 +10,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/clock"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/backupapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/peer"
+	"github.com/barnabas-mq/barnabas/raftmeta/author"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 const (
@@ -21,6 +23,7 @@ const (
 type actionCall struct {
 	Action  backupapi.Action
 	Request backupapi.Request
+	Author  *statepb.Author
 }
 
 type actionReply struct {
@@ -37,7 +40,7 @@ func (s *Service) Do(ctx context.Context, action backupapi.Action, req backupapi
 	ctx, cancel := context.WithTimeout(ctx, backupapi.Timeout+replyGrace)
 	defer cancel()
 	for began := time.Now(); ; {
-		resp, err := s.callLeader(ctx, actionCall{action, req})
+		resp, err := s.callLeader(ctx, actionCall{action, req, author.Describe(ctx)})
 		if !errors.Is(err, backupapi.ErrUnavailable) || time.Since(began) > electionWait || !clock.Sleep(ctx, retryPause) {
 			return resp, err
 		}
@@ -89,7 +92,7 @@ func (s *Service) handleAction(ctx context.Context, _ peer.Peer, payload []byte)
 	}
 	ctx, cancel := context.WithTimeout(ctx, backupapi.Timeout)
 	defer cancel()
-	resp, err := s.archive.Handle(ctx, call.Action, call.Request)
+	resp, err := s.archive.Handle(author.WithKnown(ctx, call.Author), call.Action, call.Request)
 	if err != nil {
 		return json.Marshal(actionReply{Error: err.Error(), Unavailable: errors.Is(err, backupapi.ErrUnavailable)})
 	}
