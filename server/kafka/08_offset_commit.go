@@ -15,6 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/usage/topicuse"
 	"github.com/barnabas-mq/barnabas/internal/interop/javatext"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
+	"github.com/barnabas-mq/barnabas/raftmeta/author"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -53,7 +54,7 @@ const commitTimeout = 5 * time.Second
 func (h *groupHandlers) offsetCommit(ctx context.Context, c *call, req *kmsg.OffsetCommitRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
 	if c.resetStep != nil {
-		h.liveReset(ctx, c, req.Group).AddTo(resp)
+		h.liveReset(author.With(ctx, c), c, req.Group).AddTo(resp)
 		return resp
 	}
 	v := h.deps.Views.View()
@@ -106,6 +107,9 @@ func (h *groupHandlers) offsetCommit(ctx context.Context, c *call, req *kmsg.Off
 		resp.Topics = append(resp.Topics, t)
 	}
 	if len(cmd.Items) > 0 {
+		if c.isReset(v, cmd) {
+			ctx = author.With(ctx, c)
+		}
 		// The requester is the client that is charged for what the commit adds to the metadata.
 		h.commit(withRequester(ctx, c, req.Group), cmd, taken)
 	}

@@ -2,6 +2,8 @@ package kafka
 
 import (
 	"context"
+	"fmt"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -40,7 +42,7 @@ var deleteRecordsRule = eachOf(func(r *kmsg.DeleteRecordsRequest) *[]kmsg.Delete
 	})
 
 // deleteRecords responds once every in-sync replica has deleted the records (KIP-107).
-func (h *partitionHandlers) deleteRecords(ctx context.Context, _ *call, req *kmsg.DeleteRecordsRequest) kmsg.Response {
+func (h *partitionHandlers) deleteRecords(ctx context.Context, c *call, req *kmsg.DeleteRecordsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DeleteRecordsResponse)
 	var items []partition.DeleteItem
 	for _, t := range req.Topics {
@@ -48,7 +50,7 @@ func (h *partitionHandlers) deleteRecords(ctx context.Context, _ *call, req *kms
 			items = append(items, partition.DeleteItem{Topic: t.Topic, Partition: p.Partition, Offset: id.Offset(p.Offset)})
 		}
 	}
-	results := h.deps.Partitions.DeleteRecords(ctx, items, time.Duration(req.TimeoutMillis)*time.Millisecond)
+	results := h.trim(ctx, c, items, time.Duration(req.TimeoutMillis)*time.Millisecond)
 	for _, t := range req.Topics {
 		out := kmsg.DeleteRecordsResponseTopic{Topic: t.Topic}
 		for _, p := range t.Partitions {
@@ -60,4 +62,33 @@ func (h *partitionHandlers) deleteRecords(ctx context.Context, _ *call, req *kms
 		resp.Topics = append(resp.Topics, out)
 	}
 	return resp
+}
+
+// trim deletes records, and adds that to the history. It compares the leader's log start offsets, because a request
+// that times out waiting for a follower has still deleted them.
+func (h *partitionHandlers) trim(ctx context.Context, c *call, items []partition.DeleteItem, timeout time.Duration) []partition.DeleteResult {
+	logStart := func(it partition.DeleteItem) id.Offset {
+		isStreamsPurge := strings.HasSuffix(it.Topic, "-repartition") && strings.HasSuffix(c.clientID, "-admin")
+		if isStreamsPurge { // Kafka Streams does this after its commits
+			return -1
+		}
+		start, err := h.deps.Partitions.ListOffset(it.Topic, it.Partition, partition.TimestampEarliest, -1, partition.ReadUncommitted)
+		if err != nil {
+			return -1 // the deletion fails too, and reports why
+		}
+		return start.Offset
+	}
+	before := make([]id.Offset, len(items))
+	for i, it := range items {
+		before[i] = logStart(it)
+	}
+	results := h.deps.Partitions.DeleteRecords(ctx, items, timeout)
+	trimmed := partitionChanges{}
+	for i, it := range items {
+		if after := max(logStart(it), results[i].LogStart); before[i] >= 0 && after > before[i] {
+			trimmed.add(it.Topic, it.Partition, fmt.Sprint(before[i]), fmt.Sprint(after))
+		}
+	}
+	h.record(ctx, trimmed.as("trim")...)
+	return results
 }

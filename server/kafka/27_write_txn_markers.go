@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -120,11 +121,31 @@ func (h *transactionHandlers) abortHanging(
 		}
 	}
 	if len(in) > 0 {
+		wasOpen := make([]int, len(in))
+		for i, tp := range in {
+			wasOpen[i] = h.openTransactionsIn(tp)
+		}
+		aborted := partitionChanges{}
 		for i, err := range h.deps.Partitions.AbortHanging(ctx, in) {
 			codes[in[i]] = codeOf(err)
+			if open := h.openTransactionsIn(in[i]); err == nil && open < wasOpen[i] {
+				aborted.add(in[i].Topic, in[i].Partition, fmt.Sprint(wasOpen[i], " open"), fmt.Sprint(open, " open"))
+			}
 		}
+		h.record(ctx, aborted.as("abort hanging transactions")...)
 	}
 	return codes
+}
+
+// openTransactionsIn returns 0 for a partition that this broker does not lead.
+func (h *transactionHandlers) openTransactionsIn(tp id.TopicPartition) (open int) {
+	producers, _ := h.deps.Partitions.Producers(tp.Topic, tp.Partition) // AbortHanging reports the same error
+	for _, p := range producers {
+		if p.TransactionStart >= 0 {
+			open++
+		}
+	}
+	return open
 }
 
 // abort aborts an open transaction, fences its producer and waits for the markers, which unblock

@@ -23,7 +23,7 @@ var createACLsRule = wholeRequest(func(a *aclChecker, _ *kmsg.CreateACLsRequest)
 	})
 
 // createACLs adds ACL entries, ignoring those that already exist.
-func (h *securityHandlers) createACLs(ctx context.Context, c *call, req *kmsg.CreateACLsRequest) kmsg.Response {
+func (h *securityHandlers) createACLs(ctx context.Context, _ *call, req *kmsg.CreateACLsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.CreateACLsResponse)
 	resp.Results = make([]kmsg.CreateACLsResponseResult, len(req.Creations))
 	added := map[acl.Pattern][]acl.Entry{}
@@ -35,7 +35,7 @@ func (h *securityHandlers) createACLs(ctx context.Context, c *call, req *kmsg.Cr
 			added[p] = append(added[p], e)
 		}
 	}
-	outcome := h.changeLists(ctx, c, added, func(now, more []acl.Entry) []acl.Entry {
+	outcome := h.changeLists(ctx, added, func(now, more []acl.Entry) []acl.Entry {
 		for _, e := range more {
 			if !slices.Contains(now, e) {
 				now = append(now, e)

@@ -20,7 +20,7 @@ var deleteACLsRule = wholeRequest(func(a *aclChecker, _ *kmsg.DeleteACLsRequest)
 	})
 
 // deleteACLs removes ACL entries. An entry is reported under every filter that matches it.
-func (h *securityHandlers) deleteACLs(ctx context.Context, c *call, req *kmsg.DeleteACLsRequest) kmsg.Response {
+func (h *securityHandlers) deleteACLs(ctx context.Context, _ *call, req *kmsg.DeleteACLsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DeleteACLsResponse)
 	resp.Results = make([]kmsg.DeleteACLsResponseResult, len(req.Filters))
 	chosen := make([][]acl.List, len(req.Filters))
@@ -45,7 +45,7 @@ func (h *securityHandlers) deleteACLs(ctx context.Context, c *call, req *kmsg.De
 			gone[l.Pattern] = append(gone[l.Pattern], l.Entries...)
 		}
 	}
-	outcome := h.changeLists(ctx, c, gone, func(now, entries []acl.Entry) []acl.Entry {
+	outcome := h.changeLists(ctx, gone, func(now, entries []acl.Entry) []acl.Entry {
 		return slices.DeleteFunc(now, func(e acl.Entry) bool { return slices.Contains(entries, e) })
 	})
 	for i := range chosen {

@@ -2,12 +2,16 @@ package kafka
 
 import (
 	"context"
+	"path/filepath"
 	"slices"
+	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 var alterReplicaLogDirsAPI = deduplicated(
@@ -39,10 +43,36 @@ var alterReplicaLogDirsRule = wholeRequest(
 
 // alterReplicaLogDirs starts moving replicas between this broker's log directories (KIP-113),
 // without waiting for completion.
-func (h *partitionHandlers) alterReplicaLogDirs(_ context.Context, _ *call, req *kmsg.AlterReplicaLogDirsRequest) kmsg.Response {
-	return answerLogDirs(req, func(topic string, n int32, dir string) int16 {
-		return codeOf(h.deps.Partitions.MoveReplica(topic, n, dir))
+func (h *partitionHandlers) alterReplicaLogDirs(ctx context.Context, _ *call, req *kmsg.AlterReplicaLogDirsRequest) kmsg.Response {
+	v, moved := h.deps.Views.View(), partitionChanges{}
+	resp := answerLogDirs(req, func(topic string, n int32, dir string) int16 {
+		code := codeOf(h.deps.Partitions.MoveReplica(topic, n, dir))
+		if code != 0 {
+			return code
+		}
+		if from := h.logDirOf(v, topic, n); from != "" && filepath.Clean(from) != filepath.Clean(dir) {
+			moved.add(topic, n, from, dir)
+		}
+		return 0
 	})
+	// The change is the broker's, because only those who may describe the cluster see directories.
+	var changes []*statepb.AuditChange
+	for _, c := range moved.as("move replicas") {
+		c.ResourceType, c.Resource, c.Topic = state.AuditBroker, strconv.Itoa(int(h.cfg.ID)), c.Resource
+		changes = append(changes, c)
+	}
+	h.record(ctx, changes...)
+	return resp
+}
+
+// logDirOf returns the directory of this broker's replica, or "" if the broker has only one.
+func (h *partitionHandlers) logDirOf(v *state.View, topic string, n int32) string {
+	b, registered := v.Broker(h.cfg.ID)
+	t, exists := v.Topic(topic)
+	if !registered || !exists || len(b.Dirs) == 0 {
+		return ""
+	}
+	return b.Dirs[v.DirOf(b.ID, t.ID, n)].Path
 }
 
 // answerLogDirs builds the response by calling code for each replica in the request.

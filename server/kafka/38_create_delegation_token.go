@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"encoding/base64"
 	"strings"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -86,13 +85,6 @@ func (h *securityHandlers) createDelegationToken(ctx context.Context, c *call, r
 		resp.ErrorCode = f.code
 		return resp
 	}
-	h.log.Info("delegation token created",
-		"principal", c.principal,
-		"address", c.addr,
-		"client", c.clientID,
-		"token", t.ID,
-		"owner", t.Owner,
-		"expires", time.UnixMilli(t.Expires))
 	resp.IssueTimestamp, resp.ExpiryTimestamp, resp.MaxTimestamp = t.Issued, t.Expires, t.Ends
 	resp.TokenID, resp.HMAC = t.ID, delegation.Proof(h.cfg.Delegation.Key, t.ID)
 	return resp

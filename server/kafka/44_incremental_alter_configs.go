@@ -61,7 +61,7 @@ func (h *configHandlers) incrementalAlterConfigs(
 		if twice[resourceKey{r.ResourceType, r.ResourceName}] {
 			f = faultOf(kerr.InvalidRequest, "duplicate resource in the request")
 		} else if r.ResourceType == kmsg.ConfigResourceTypeBrokerLogger {
-			f = h.alterLoggers(r, req.ValidateOnly)
+			f = h.alterLoggers(ctx, r, req.ValidateOnly)
 		} else {
 			f = h.alterResource(ctx, r.ResourceType, r.ResourceName, req.ValidateOnly, decide)
 		}

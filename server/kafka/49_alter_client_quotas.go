@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/netip"
 	"strconv"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -15,7 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/server/kafka/quota"
 )
 
-var alterClientQuotasAPI = register(49, 1, (*handlers).alterClientQuotas, alterClientQuotasRule).withPrincipal()
+var alterClientQuotasAPI = register(49, 1, (*handlers).alterClientQuotas, alterClientQuotasRule)
 
 var alterClientQuotasRule = wholeRequest(func(a *aclChecker, _ *kmsg.AlterClientQuotasRequest) int16 {
 	return a.refuses(onCluster(acl.AlterConfigs))
@@ -32,7 +31,7 @@ var alterClientQuotasRule = wholeRequest(func(a *aclChecker, _ *kmsg.AlterClient
 	})
 
 // alterClientQuotas sets and removes quotas (KIP-546).
-func (h *configHandlers) alterClientQuotas(ctx context.Context, c *call, req *kmsg.AlterClientQuotasRequest) kmsg.Response {
+func (h *configHandlers) alterClientQuotas(ctx context.Context, _ *call, req *kmsg.AlterClientQuotasRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.AlterClientQuotasResponse)
 	resp.Entries = make([]kmsg.AlterClientQuotasResponseEntry, len(req.Entries))
 	twice := appearsTwice(req.Entries, func(a *kmsg.AlterClientQuotasRequestEntry) quota.Entity {
@@ -52,7 +51,7 @@ func (h *configHandlers) alterClientQuotas(ctx context.Context, c *call, req *km
 		for _, p := range req.Entries[i].Entity {
 			out.Entity = append(out.Entity, kmsg.AlterClientQuotasResponseEntryEntity{Type: p.Type, Name: p.Name})
 		}
-		out.ErrorCode, out.ErrorMessage = h.alterQuotas(ctx, c, &req.Entries[i], twice, req.ValidateOnly).codeAndMessage()
+		out.ErrorCode, out.ErrorMessage = h.alterQuotas(ctx, &req.Entries[i], twice, req.ValidateOnly).codeAndMessage()
 		resp.Entries[i] = out
 	})
 	return resp
@@ -60,7 +59,6 @@ func (h *configHandlers) alterClientQuotas(ctx context.Context, c *call, req *km
 
 func (h *configHandlers) alterQuotas(
 	ctx context.Context,
-	c *call,
 	asked *kmsg.AlterClientQuotasRequestEntry,
 	twice map[quota.Entity]bool,
 	validateOnly bool,
@@ -74,7 +72,6 @@ func (h *configHandlers) alterQuotas(
 	}
 	cmd := &statepb.SetConfig{ZnodeVersion: -1}
 	cmd.Type, cmd.Name = e.Row()
-	var changes []string // for the audit log; an empty value means removal
 	for _, op := range asked.Ops {
 		entry := &statepb.ConfigEntry{Name: op.Key, Remove: op.Remove}
 		if !op.Remove {
@@ -83,22 +80,12 @@ func (h *configHandlers) alterQuotas(
 		if why := quota.Check(e, quota.Kind(op.Key), op.Value, op.Remove); why != "" {
 			return faultOf(kerr.InvalidRequest, why)
 		}
-		cmd.Entries, changes = append(cmd.Entries, entry), append(changes, entry.Name+"="+entry.Value)
+		cmd.Entries = append(cmd.Entries, entry)
 	}
 	if validateOnly {
 		return nil
 	}
-	r, err := h.propose(ctx, 0, &statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: cmd}})
-	if f := resultFault(r, err); f != nil {
-		return f
-	}
-	h.log.Info("client quota changed",
-		"principal", c.principal,
-		"address", c.addr,
-		"client", c.clientID,
-		"entity", clip(cmd.Type+"/"+cmd.Name),
-		"quotas", clip(strings.Join(changes, " ")))
-	return nil
+	return resultFault(h.propose(ctx, 0, &statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: cmd}}))
 }
 
 // quotaEntity parses and validates the entity of a request entry.

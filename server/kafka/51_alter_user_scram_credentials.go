@@ -37,7 +37,7 @@ var alterUserScramCredentialsRule = wholeRequest(func(a *aclChecker, _ *kmsg.Alt
 // passwords.
 func (h *securityHandlers) alterUserScramCredentials(
 	ctx context.Context,
-	c *call,
+	_ *call,
 	req *kmsg.AlterUserSCRAMCredentialsRequest,
 ) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.AlterUserSCRAMCredentialsResponse)
@@ -100,15 +100,6 @@ func (h *securityHandlers) alterUserScramCredentials(
 				Type: "users", Name: state.ConfigName(user), Entries: []*statepb.ConfigEntry{changes[user].entry}, ZnodeVersion: -1,
 			}}})
 			f = resultFault(r, err)
-			if f == nil {
-				h.log.Info("SCRAM credentials changed",
-					"principal", c.principal,
-					"address", c.addr,
-					"client", c.clientID,
-					"user", clip(user),
-					"mechanism", changes[user].entry.Name,
-					"deleted", changes[user].entry.Remove)
-			}
 		}
 		out := kmsg.NewAlterUserSCRAMCredentialsResponseResult()
 		out.User = user

@@ -253,9 +253,6 @@ func TestACLRequests(t *testing.T) {
 	}; !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
 	}
-	if log := strings.Join(f.logs.take(), "\n"); !strings.Contains(log, "ACL changed") || !strings.Contains(log, "principal="+anonymous) {
-		t.Errorf("the log does not say who changed what: %s", log)
-	}
 }
 
 // A corrupt ACL znode may have held a Deny entry, so it denies all access to its resource.
@@ -289,7 +286,7 @@ func TestACLsApplyToSASLPrincipal(t *testing.T) {
 	for _, allow := range []bool{true, false} {
 		p := acl.Pattern{Type: acl.Topic, Name: "t"}
 		e := acl.Entry{Principal: "User:ann", Host: "*", Operation: acl.Describe, Allow: allow}
-		if fault := f.handlers.changeList(context.Background(), &call{}, p, func(now []acl.Entry) []acl.Entry { return append(now, e) }); fault != nil {
+		if fault := f.handlers.changeList(context.Background(), p, func(now []acl.Entry) []acl.Entry { return append(now, e) }); fault != nil {
 			t.Fatal(fault)
 		}
 		see(map[bool]int16{true: 0, false: kerr.TopicAuthorizationFailed.Code}[allow])

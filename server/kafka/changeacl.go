@@ -19,13 +19,12 @@ const znodeUpdateTries = 100
 // the outcomes.
 func (h *securityHandlers) changeLists(
 	ctx context.Context,
-	c *call,
 	given map[acl.Pattern][]acl.Entry,
 	change func(now, given []acl.Entry) []acl.Entry,
 ) map[acl.Pattern]*fault {
 	patterns, faults := slices.Collect(maps.Keys(given)), make([]*fault, len(given))
 	h.changeEach(ctx, len(patterns), smallLimit, func(ctx context.Context, i int) {
-		faults[i] = h.changeList(ctx, c, patterns[i], func(now []acl.Entry) []acl.Entry { return change(now, given[patterns[i]]) })
+		faults[i] = h.changeList(ctx, patterns[i], func(now []acl.Entry) []acl.Entry { return change(now, given[patterns[i]]) })
 	})
 	outcome := map[acl.Pattern]*fault{}
 	for i, p := range patterns {
@@ -36,7 +35,7 @@ func (h *securityHandlers) changeLists(
 
 // changeList applies change to the ACL znode of a resource pattern by compare-and-set, retrying on
 // conflict.
-func (h *securityHandlers) changeList(ctx context.Context, c *call, p acl.Pattern, change func([]acl.Entry) []acl.Entry) *fault {
+func (h *securityHandlers) changeList(ctx context.Context, p acl.Pattern, change func([]acl.Entry) []acl.Entry) *fault {
 	path := p.Path()
 	for range znodeUpdateTries {
 		z, there := h.deps.Views.View().Znode(path)
@@ -78,12 +77,7 @@ func (h *securityHandlers) changeList(ctx context.Context, c *call, p acl.Patter
 			r.Code != statepb.Code_NO_NODE &&
 			r.Code != statepb.Code_NODE_EXISTS &&
 			r.Code != statepb.Code_NOT_EMPTY:
-			f := resultFault(r, nil)
-			if f == nil {
-				h.log.Info("ACL changed", "principal", c.principal, "address", c.addr, "client", c.clientID, "list", path,
-					"from", string(acl.Encode(now)), "to", string(acl.Encode(next)))
-			}
-			return f
+			return resultFault(r, nil)
 		}
 	}
 	return faultOf(kerr.UnknownServerError, "concurrent modification of "+path+"; retry the request")

@@ -240,6 +240,8 @@ type Deps struct {
 	// Batch returns a context under which Proposer leaves its waits for other brokers to one call of
 	// finish. It may be nil if Proposer does not wait for them.
 	Batch func(ctx context.Context) (_ context.Context, finish func())
+	// Record adds changes that are no commands to the history, with the author of ctx. It may be nil.
+	Record func(ctx context.Context, changes ...*statepb.AuditChange)
 	// CheckTiering returns why topics cannot be tiered at present, or nil. Leave it nil if the node
 	// has no object storage.
 	CheckTiering func() error

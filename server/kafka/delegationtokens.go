@@ -87,13 +87,6 @@ func (h *securityHandlers) changeToken(ctx context.Context, c *call, proof []byt
 		if f := resultFault(r, err); f != nil {
 			return -1, f.code
 		}
-		h.log.Info("delegation token expiry changed",
-			"principal", c.principal,
-			"address", c.addr,
-			"client", c.clientID,
-			"token", t.ID,
-			"owner", t.Owner,
-			"expires", time.UnixMilli(t.Expires))
 		return t.Expires, 0
 	}
 	return -1, kerr.UnknownServerError.Code

@@ -51,7 +51,7 @@ func (f tokenFixture) user(name string) *kgo.Client {
 // allow adds an Allow ACL for a principal.
 func (f tokenFixture) allow(who string, n permission) {
 	f.t.Helper()
-	if fault := f.handlers.changeList(context.Background(), &call{}, acl.Pattern{Type: n.typ, Name: n.name}, func(now []acl.Entry) []acl.Entry {
+	if fault := f.handlers.changeList(context.Background(), acl.Pattern{Type: n.typ, Name: n.name}, func(now []acl.Entry) []acl.Entry {
 		return append(now, acl.Entry{Principal: who, Host: "*", Operation: n.op, Allow: true})
 	}); fault != nil {
 		f.t.Fatal(fault)
@@ -150,8 +150,8 @@ func TestDelegationTokenAuthentication(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 	refused("an expired token", token)
-	if log := strings.Join(f.logs.take(), "\n"); strings.Contains(log, hmac) || strings.Contains(log, "the key of") || !strings.Contains(log, "delegation token created") {
-		t.Errorf("the log leaks a secret or lacks the token creation: %s", log)
+	if log := strings.Join(f.logs.take(), "\n"); strings.Contains(log, hmac) || strings.Contains(log, "the key of") {
+		t.Errorf("the log leaks a secret: %s", log)
 	}
 }
 

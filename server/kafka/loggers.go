@@ -1,12 +1,16 @@
 package kafka
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // Loggers are the log levels of this broker's process (KIP-412). Changes are not persisted. Any
@@ -46,7 +50,7 @@ func (h *configHandlers) describeLoggers(
 	return out, nil
 }
 
-func (h *configHandlers) alterLoggers(r *kmsg.IncrementalAlterConfigsRequestResource, validateOnly bool) *fault {
+func (h *configHandlers) alterLoggers(ctx context.Context, r *kmsg.IncrementalAlterConfigsRequestResource, validateOnly bool) *fault {
 	if f := h.requireLoggers(r.ResourceName); f != nil {
 		return f
 	}
@@ -66,11 +70,22 @@ func (h *configHandlers) alterLoggers(r *kmsg.IncrementalAlterConfigsRequestReso
 			reset = append(reset, c.Name)
 		}
 	}
+	before := h.deps.Loggers.Levels()
 	if err := h.deps.Loggers.Alter(set, reset, validateOnly); err != nil {
 		return faultOf(kerr.InvalidConfig, err.Error())
 	}
 	if !validateOnly {
-		h.log.Warn("log levels changed", "set", set, "reset", reset)
+		h.log.Warn("log levels changed", "set", set, "reset", reset) // the new level may hide the history's line
+	}
+	change := &statepb.AuditChange{Action: "alter log levels", ResourceType: state.AuditBroker, Resource: fmt.Sprint(h.cfg.ID)}
+	after := h.deps.Loggers.Levels()
+	for _, c := range r.Configs {
+		if old, now := before[c.Name], after[c.Name]; old != now {
+			change.Values = append(change.Values, &statepb.AuditValue{Name: c.Name, Old: &old, New: &now, Setting: true})
+		}
+	}
+	if len(change.Values) > 0 {
+		h.record(ctx, change)
 	}
 	return nil
 }

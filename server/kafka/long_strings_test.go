@@ -248,7 +248,7 @@ func TestLongACLs(t *testing.T) {
 
 	stored := []acl.Entry{{Principal: tooLongText, Host: tooLongText, Operation: acl.Read}}
 	pattern := acl.Pattern{Type: acl.Topic, Name: tooLongText}
-	if fault := f.handlers.changeList(t.Context(), &call{}, pattern, func([]acl.Entry) []acl.Entry { return stored }); fault != nil {
+	if fault := f.handlers.changeList(t.Context(), pattern, func([]acl.Entry) []acl.Entry { return stored }); fault != nil {
 		t.Fatal(fault)
 	}
 	listed := roundTrip[*kmsg.DescribeACLsResponse](c, &kmsg.DescribeACLsRequest{Version: 1, ResourceType: kmsg.ACLResourceTypeAny,

@@ -10,6 +10,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
+	"github.com/barnabas-mq/barnabas/raftmeta/author"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -105,10 +106,11 @@ func (s *Server) TopicSetting(name, value string) (canonical string, isDefault b
 	return value, isDefault, checkConfig(name, value, topicSetting, "topic")
 }
 
-// ChangeACL adds and removes entries of one resource pattern without authorization. The audit log
-// names by as the principal.
+// ChangeACL adds and removes entries of one resource pattern without authorization. The history of
+// changes names by as the principal.
 func (s *Server) ChangeACL(ctx context.Context, by string, p acl.Pattern, add, remove []acl.Entry) error {
-	f := s.handlers.changeList(ctx, &call{principal: by}, p, func(now []acl.Entry) []acl.Entry {
+	ctx = author.WithKnown(ctx, author.New(author.Mirror, by, "", ""))
+	f := s.handlers.changeList(ctx, p, func(now []acl.Entry) []acl.Entry {
 		return append(slices.DeleteFunc(now, func(e acl.Entry) bool {
 			return slices.Contains(remove, e) || slices.Contains(add, e)
 		}), add...)

@@ -47,7 +47,7 @@ func (f *fixture) grant(t testing.TB, needs ...permission) {
 		lists[p] = append(lists[p], acl.Entry{Principal: anonymous, Host: "127.0.0.1", Operation: n.op, Allow: true})
 	}
 	for p, entries := range lists {
-		if fault := f.handlers.changeList(context.Background(), &call{}, p, func([]acl.Entry) []acl.Entry { return entries }); fault != nil {
+		if fault := f.handlers.changeList(context.Background(), p, func([]acl.Entry) []acl.Entry { return entries }); fault != nil {
 			t.Fatal(fault)
 		}
 	}
@@ -379,7 +379,7 @@ func TestDeleteTopicsPermissions(t *testing.T) {
 	} {
 		f.grant(t, c.granted)
 		if c.denyDescribe {
-			f.handlers.changeList(t.Context(), &call{}, acl.Pattern{Type: acl.Topic, Name: "*"}, func([]acl.Entry) []acl.Entry {
+			f.handlers.changeList(t.Context(), acl.Pattern{Type: acl.Topic, Name: "*"}, func([]acl.Entry) []acl.Entry {
 				return []acl.Entry{{Principal: anonymous, Host: "*", Operation: acl.Describe}}
 			})
 		}

@@ -27,17 +27,6 @@ func setQuota(c *client, typ, name string, kind quota.Kind, rate float64) {
 	}
 }
 
-func TestQuotaChangesAreLogged(t *testing.T) {
-	f := start(t, nil)
-	setQuota(f.dial(t), quotaClient, "greedy", quota.Produced, 1000)
-	log := strings.Join(f.logs.take(), "\n")
-	for _, want := range []string{"client quota changed", "address=127.0.0.1:", "clients/greedy", "producer_byte_rate=1000"} {
-		if !strings.Contains(log, want) {
-			t.Errorf("the log does not say %q: %s", want, log)
-		}
-	}
-}
-
 // A client over its quota gets an immediate response with a throttle time, and its connection is
 // muted for that long. Other clients are unaffected.
 func TestClientsOverQuotaAreThrottled(t *testing.T) {
