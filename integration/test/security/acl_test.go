@@ -84,7 +84,7 @@ func TestAccessControlLists(t *testing.T) {
 		t.Errorf("the ZooKeeper port still lists the removed ACL: %s", got)
 	}
 	check("alice reads after the ACL is removed", read("alice"), forbidden)
-	for _, line := range [][]string{{"not authorized", "User:alice", "orders"}, {"ACL changed", "User:ANONYMOUS"}, {"zookeeper: Kafka ACL changed", "/kafka-acl/Group/readers"}} {
+	for _, line := range [][]string{{"not authorized", "User:alice", "orders"}, {"alter ACLs", "User:ANONYMOUS", "port=kafka"}, {"alter ACLs", "port=zookeeper", "Group:readers"}} {
 		if one.Logged(line...) == 0 {
 			t.Errorf("the log does not say %q: %s", line, one.Log(20))
 		}

@@ -154,7 +154,7 @@ func TestZooKeeperPortAuthorization(t *testing.T) {
 	if out := acls("-Da=b", "--list"); !strings.Contains(out, "NoAuth") || strings.Contains(out, "User:bob") {
 		t.Errorf("kafka-acls of 1.1.1 without a login: %s", out)
 	}
-	logged("zookeeper: Kafka ACL changed", "principal=User:admin", "/kafka-acl/Topic/orders")
+	logged("alter ACLs", "port=zookeeper", "principal=User:admin", "Topic:orders")
 	if one.Logged("secret") > 0 {
 		t.Errorf("a password is in the log")
 	}
