@@ -5,8 +5,8 @@
 // order after it is healed, if the connection is still open. All peers share the loopback address,
 // so a listener identifies the source from the first bytes (Identify).
 //
-// There is one goroutine per listener, one per connection, and two more per direction. Close stops
-// and waits for all of them.
+// There is one goroutine per listener, one per connection, two more per direction, and one for a Relay.
+// Close stops and waits for all of them.
 package proxy
 
 import (
@@ -47,6 +47,7 @@ type rule struct {
 type port struct {
 	name, addr, target string
 	identify           Identify
+	relay              Relay               // nil passes the bytes unchanged
 	listener           net.Listener        // nil while down
 	conns              map[net.Conn]string // both sides of every connection, with the end that opened it
 	forwardsRefusals   bool
@@ -235,6 +236,8 @@ func (n *Network) serve(p *port, in net.Conn) {
 	if !n.track(p, opener, in, out) {
 		return
 	}
+	out, awaitRelay := n.relayed(p, out)
+	defer awaitRelay()
 	l := &link{stop: make(chan struct{}), in: in, out: out}
 	var both sync.WaitGroup
 	both.Add(2)
@@ -310,13 +313,13 @@ func (n *Network) forward(p pair, l *link, to net.Conn, from io.Reader) {
 }
 
 func (n *Network) read(p pair, from io.Reader, chunks chan<- chunk, stop <-chan struct{}) error {
+	buffer := make([]byte, 64<<10)
 	for {
-		buffer := make([]byte, 64<<10)
 		got, err := from.Read(buffer)
 		if got > 0 {
 			r, _ := n.rule(p)
 			select {
-			case chunks <- chunk{buffer[:got], time.Now().Add(r.delay)}:
+			case chunks <- chunk{bytes.Clone(buffer[:got]), time.Now().Add(r.delay)}:
 			case <-stop:
 				return net.ErrClosed
 			}
