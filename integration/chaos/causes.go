@@ -13,13 +13,16 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
-// The report relates findings to faults by their times. This affects no verdict.
+// The report relates a finding to a fault only if that fault reached the application, and met the instance or moved
+// the partition in question. This affects no verdict.
 
 const (
 	// inFlightTime is how long before a fault a program may have taken on the records that the fault loses.
 	inFlightTime = 10 * time.Second
 	// aftermath is how long after its end a fault is still taken for the cause of a loss.
 	aftermath = 5 * time.Second
+	// rejoinTime is how long after the end of a fault a group may still rebalance because of it.
+	rejoinTime = 10 * time.Second
 )
 
 // noCause takes the place of an event's index when no event explains a loss.
@@ -29,7 +32,7 @@ func isLoss(c audit.Check) bool { return c.ID == "C1" || strings.HasSuffix(c.ID,
 
 // affects reports whether an event is a fault of a node or of the application.
 func (e event) affects(app string) bool {
-	return kinds[e.Kind].Scope != plan.Application || strings.HasPrefix(e.Lanes[0], app+"/")
+	return isBrokerFault(e.Kind) || slices.ContainsFunc(e.Lanes, func(lane string) bool { return strings.HasPrefix(lane, app+"/") })
 }
 
 // losesData reports whether a broker may lose acknowledged records through the event.
@@ -39,12 +42,57 @@ func (e event) losesData() bool {
 	return endsNode || k.Destructive || k.realDisk
 }
 
+// disrupted reports whether an application's connections show that it noticed a fault of a broker.
+func (r report) disrupted(app string, e event) bool {
+	return slices.ContainsFunc(r.disruptions[app], func(at time.Time) bool {
+		return at.Sub(r.Start) >= e.From && at.Sub(r.Start) <= e.Until+aftermath
+	})
+}
+
+// reached reports whether a fault demonstrably affected an application.
+func (r report) reached(app string, e event) bool {
+	if isBrokerFault(e.Kind) {
+		return r.disrupted(app, e)
+	}
+	return e.Missed == "" && e.affects(app)
+}
+
+// explains reports whether the evidence for an application's loss points to a fault that reached it.
+func (r report) explains(e event, f audit.Finding) bool {
+	evidence := f.Evidence
+	from, until := f.At.Sub(r.Start), cmp.Or(f.Until, f.At).Sub(r.Start)
+	hadRecord := func(lane string) bool { return slices.Contains(evidence.Instances, lane) }
+	hitHolder := len(evidence.Instances) == 0 || slices.ContainsFunc(e.Lanes, hadRecord)
+	if evidence.Reported {
+		isNear := e.From <= until+inFlightTime && e.Until >= from-aftermath
+		concernsIt := isBrokerFault(e.Kind) || hitHolder
+		return isNear && concernsIt
+	}
+	if isBrokerFault(e.Kind) { // the cluster has kept the record, and the application reported no trouble with it
+		return false
+	}
+	if kinds[e.Kind].Input { // a consumer may reach its records much later
+		return evidence.BesideExtra && e.From <= until
+	}
+	if !evidence.Handover.IsZero() {
+		until = evidence.Handover.Sub(r.Start)
+		movedPartition := kinds[e.Kind].movesApp && e.From <= until && until <= e.Until+rejoinTime
+		if movedPartition {
+			return true
+		}
+	}
+	return hitHolder && e.From <= until && e.Until >= evidence.Since.Sub(r.Start)
+}
+
 // causeOfLoss returns the index of the fault that explains a loss of an application, or of the cluster if app
 // is "". A fault in the period of the loss comes first, and among those one that ends the application.
 func (r report) causeOfLoss(app string, f audit.Finding) int {
 	from, until := f.At.Sub(r.Start), cmp.Or(f.Until, f.At).Sub(r.Start)
 	if app == "" { // the finding has the time of the acknowledgement
 		return slices.IndexFunc(r.Events, func(e event) bool { return e.losesData() && e.Until >= from })
+	}
+	if f.Evidence == nil {
+		return noCause
 	}
 	rank := func(e event) int {
 		switch k := kinds[e.Kind]; {
@@ -61,7 +109,7 @@ func (r report) causeOfLoss(app string, f audit.Finding) int {
 	}
 	best := noCause
 	for i, e := range r.Events {
-		if !e.affects(app) || e.From > until+inFlightTime || e.Until < from-aftermath {
+		if !r.explains(e, f) || !r.reached(app, e) {
 			continue
 		}
 		if best == noCause || isLikelier(e, r.Events[best]) {
@@ -108,8 +156,9 @@ type cause struct {
 	first audit.Finding
 }
 
-// afterCause continues the outcome of a check with the fault that most of its losses followed. For a stall or
-// an exit, that is the last fault before it.
+// afterCause continues the outcome of a check with the fault that most of its losses followed, or else with
+// the rebalance. For a stall, an exit or a zombie, it names the last fault that had reached the application shortly
+// before.
 func (r report) afterCause(c audit.Check) string {
 	if causes := r.causes[c.ID]; causes != nil && causes[0].event != noCause {
 		after := " after " + r.Events[causes[0].event].clause()
@@ -118,16 +167,23 @@ func (r report) afterCause(c audit.Check) string {
 		}
 		return after
 	}
-	isStall := strings.HasSuffix(c.ID, "/behind")
-	if c.Count == 0 || !(isStall || strings.HasSuffix(c.ID, "/crashes")) {
+	if causes := r.causes[c.ID]; causes != nil {
+		evidence := causes[0].first.Evidence
+		if evidence == nil || evidence.Handover.IsZero() {
+			return ""
+		}
+		return fmt.Sprintf(" in a rebalance at %.0f s", r.Since(evidence.Handover).Seconds())
+	}
+	_, name, _ := strings.Cut(c.ID, "/")
+	if c.Count == 0 || !slices.Contains([]string{"behind", "crashes", "zombies"}, name) {
 		return ""
 	}
 	at := c.Findings[0].At.Sub(r.Start)
-	if isStall { // its time is that of the last sign of progress
+	if name == "behind" { // its time is that of the last sign of progress
 		at += time.Second
 	}
 	for _, e := range slices.Backward(r.Events) {
-		if e.affects(appOf(c)) && e.From <= at {
+		if e.From <= at && at <= e.Until+rejoinTime && r.reached(appOf(c), e) {
 			return " after " + e.clause()
 		}
 	}

@@ -67,10 +67,41 @@ func (c *chaos) run(ctx context.Context) report {
 		c.ran(runCheck)
 	}
 	if slices.ContainsFunc(c.checks(), func(row audit.Check) bool { return worst(row.Verdict) != audit.Passed }) {
-		c.t.fail("") // keeps the nodes' logs
+		c.t.fail("") // keeps the nodes' logs and data
 	}
 	c.t.end()
+	if c.t.Failed() {
+		c.saveBrokerLogs()
+	}
 	return c.report()
+}
+
+// brokerLogPattern matches the names of the brokers' logs among the results.
+const brokerLogPattern = "node-*.log"
+
+// saveBrokerLogs copies the log of each start of each process to the results, as in node-2-run-1.log.
+func (c *chaos) saveBrokerLogs() {
+	if c.cluster.Cluster == nil {
+		return
+	}
+	for _, n := range c.cluster.Nodes {
+		for _, process := range processesOf(n) {
+			prefix := "node-" + n.Name + "-"
+			if process != n {
+				prefix += "zookeeper-"
+			}
+			logs, _ := filepath.Glob(filepath.Join(filepath.Dir(process.LogFile()), "*.log")) // the pattern is valid
+			for _, log := range logs {
+				text, err := os.ReadFile(log)
+				if err == nil {
+					err = os.WriteFile(filepath.Join(c.results, prefix+filepath.Base(log)), text, 0o644)
+				}
+				if err != nil {
+					c.t.Errorf("cannot keep the log of node %d: %v", n.ID, err)
+				}
+			}
+		}
+	}
 }
 
 // execute starts the cluster and the clients, plays the events, and runs the final checks. The clients have a
@@ -128,7 +159,7 @@ func (c *chaos) execute(ctx context.Context) {
 // removeResults deletes what an earlier run or comparison wrote to a directory, so that no stale verdict remains.
 func removeResults(dir string) {
 	for _, pattern := range []string{
-		apps.LogPattern, "report.json", "junit.xml", "plan.yaml", "history.jsonl", "comparison.json",
+		apps.LogPattern, brokerLogPattern, "report.json", "junit.xml", "plan.yaml", "history.jsonl", "comparison.json",
 		"run-*.html", "run-*-results",
 	} {
 		stale, _ := filepath.Glob(filepath.Join(dir, pattern))
@@ -178,6 +209,9 @@ func (c *chaos) hasHandovers() bool {
 func (c *chaos) startClients(life context.Context) (whole []string) {
 	o := apps.Options{Brokers: c.cluster.addresses(), ZooKeeper: c.cluster.zooKeeperConnect(), Separate: c.cluster.zooKeeper,
 		Dir: c.results, Say: c.screen.Say, Trace: c.history.add}
+	for _, n := range c.cluster.Nodes[c.Config.Nodes:] {
+		o.Joining = append(o.Joining, n.Kafka)
+	}
 	if c.hasWorkload() {
 		load := verify.Options{Brokers: o.Brokers, ZooKeeper: o.ZooKeeper, Seed: c.Seed, Rate: c.Workload.Rate, Topics: c.Workload.Topics,
 			NoMoves: c.Workload.NoMoves, Replicas: c.replicas(), Patience: harness.StartLimit, Keep: true, Handovers: c.hasHandovers(), Trace: o.Trace}

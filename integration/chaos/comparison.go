@@ -159,7 +159,7 @@ func playComparison(ctx context.Context, j *job, again, file string) audit.Verdi
 		runs++
 		name := fmt.Sprint("run-", runs, ".html")
 		fmt.Printf("\n-- %s\n", b.name())
-		r := playOn(ctx, b, j, again, filepath.Join(results, name))
+		r := playOn(ctx, b, j, again, filepath.Join(results, name), os.Stdout)
 		run := systemRun{System: r.Build, Verdict: r.Verdict, Summary: r.Summary, Report: filepath.Join(filepath.Base(results), name)}
 		if r.Verdict == audit.Inconclusive {
 			run.reason = r.Checks[0].ID + " is inconclusive: " + audit.Printable(r.Checks[0].Note)

@@ -17,7 +17,8 @@ const (
 )
 
 // randomEvents draws faults that fit into total. They are deterministic for a given r. No name repeats until all
-// have been drawn. If killApp is among them, it is drawn first, so that it fits into a short run.
+// have been drawn. If killApp is among them, it is drawn first, so that it fits into a short run. The
+// disturbances of an application are drawn last, so that they never take the place of a kill or a restart.
 func randomEvents(r *rand.Rand, names []string, nodes int, total time.Duration) (events []plan.Event) {
 	between := func(least, most time.Duration) plan.Duration {
 		return plan.Duration((least + time.Duration(r.Int64N(int64(most-least)+1))).Round(time.Millisecond))
@@ -27,11 +28,18 @@ func randomEvents(r *rand.Rand, names []string, nodes int, total time.Duration) 
 		if len(undrawn) == 0 {
 			undrawn = slices.Clone(names)
 		}
-		i := r.IntN(len(undrawn))
-		if len(events) == 0 && slices.Contains(undrawn, killApp) {
-			i = slices.Index(undrawn, killApp)
+		candidates := slices.DeleteFunc(slices.Clone(undrawn), func(name string) bool { return kinds[name].disturb != nil })
+		if len(candidates) == 0 {
+			candidates = undrawn
 		}
-		name := undrawn[i]
+		i := r.IntN(len(candidates))
+		if len(events) == 0 && slices.Contains(undrawn, killApp) {
+			i = slices.Index(candidates, killApp)
+		}
+		name := candidates[i]
+		if len(candidates) < len(undrawn) {
+			i = slices.Index(undrawn, name)
+		}
 		undrawn = slices.Delete(undrawn, i, i+1)
 		k := kinds[name]
 		node := r.IntN(2 * nodes)
@@ -52,16 +60,18 @@ func randomEvents(r *rand.Rand, names []string, nodes int, total time.Duration) 
 	}
 }
 
-// turnOf orders the faults of a random plan, so that those of the brokers meet a working application. After a fault
-// of its own, a consumer may have to rejoin its group. After a kill, it first waits for its old session to expire.
+// turnOf orders the faults of a random plan, so that each meets a working application. After a fault that moves
+// its partitions, a consumer must rejoin its group. After a kill, it first waits for its old session to expire.
 func turnOf(kind string) int {
 	switch {
 	case isBrokerFault(kind):
 		return 0
-	case kind != killApp:
+	case !kinds[kind].movesApp:
 		return 1
+	case kind != killApp:
+		return 2
 	}
-	return 2
+	return 3
 }
 
 // untried returns the names for which a run has no fault that counts.

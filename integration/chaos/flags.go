@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,7 +15,8 @@ import (
 
 var (
 	seed     = flag.Uint64("seed", rand.Uint64()>>32, "seed for the fault plan and the workload; the same seed injects the same faults")
-	total    = flag.Duration("time", 2*time.Minute, "how long to inject faults, such as 90s or 10m")
+	total    = flag.Duration("time", 2*time.Minute, "how long to inject faults, such as 90s or 10m; with -shrink, the time limit (15m by default)")
+	toShrink = flag.String("shrink", "", "the file of a failed plan, such as chaos-results/plan.yaml, to rerun with fewer faults")
 	faults   = flag.String("faults", "", "comma-separated fault types (default: all)")
 	scenario = flag.String("scenario", "",
 		"run fixed scenarios instead of random faults: a YAML or JSON file, all, or any of "+strings.Join(scenarioNames(), ","))
@@ -69,6 +71,8 @@ func parseArguments() {
 		usageError("TOPIC, INPUT, PRODUCES, RESULTS, RESET, LINES, FAILURES, FILTER, ID and ALLOW need APP or WAIT")
 	case *against != "" && (selected.kafka || *disk != ""):
 		usageError("AGAINST runs each system on ordinary disks: leave out KAFKA and DISK")
+	case *toShrink != "" && slices.ContainsFunc([]string{"scenario", "faults", "app", "wait", "against"}, isSet):
+		usageError("SHRINK reruns one saved plan on one system: leave out SCENARIO, FAULTS, APP, WAIT and AGAINST")
 	case *app != "" && *wait:
 		usageError("leave out APP or WAIT")
 	case selected.kafka && *disk != "":
@@ -99,11 +103,7 @@ func settings() map[string]string {
 
 // reproduction returns the command that repeats a run. how holds the variables that select its plan.
 func reproduction(j *job, how string) string {
-	command := "make chaos"
-	if testtool.Download() != "" {
-		command = os.Args[0]
-	}
-	command += fmt.Sprint(" SEED=", j.Seed, how)
+	command := fmt.Sprint(runner(), " SEED=", j.Seed, how)
 	for _, name := range []string{"rate", "disk", "set", "adopted", "against", "app", "wait", "topic", "input",
 		"produces", "results", "reset", "lines", "failures", "filter", "id", "allow"} {
 		if isSet(name) {
@@ -111,6 +111,19 @@ func reproduction(j *job, how string) string {
 		}
 	}
 	return command + variable("KAFKA", selected.kafkaVersion()) + variable("PLANT", os.Getenv("PLANT"))
+}
+
+// onSavedPlan returns the command that passes a saved plan to SCENARIO or SHRINK. The plan holds all but the system.
+func onSavedPlan(name, file string) string {
+	return runner() + variable(name, file) + variable("DISK", *disk) + variable("KAFKA", selected.kafkaVersion()) + variable("PLANT", os.Getenv("PLANT"))
+}
+
+// runner returns the command that starts this program.
+func runner() string {
+	if testtool.Download() != "" {
+		return os.Args[0]
+	}
+	return "make chaos"
 }
 
 var shellWord = regexp.MustCompile(`^[\w,./=-]+$`)

@@ -12,7 +12,7 @@ import (
 )
 
 // A broker fault that begins while an application is idle does not test that application, so the report does not
-// count it. This affects no verdict.
+// count it. Nor does it count a fault of an application that found nothing to affect. This affects no verdict.
 
 // idlePeriod is a time in which an application had work to do, and did none.
 type idlePeriod struct {
@@ -37,9 +37,12 @@ func (r *report) noteIdle(app string, periods []apps.Idle) {
 	}
 }
 
+// Counts reports whether the fault tested the applications.
+func (e event) Counts() bool { return e.IdleApps == nil && e.Missed == "" }
+
 // counted returns the faults that count.
 func (r report) counted() []event {
-	return slices.DeleteFunc(slices.Clone(r.Events), func(e event) bool { return e.IdleApps != nil })
+	return slices.DeleteFunc(slices.Clone(r.Events), func(e event) bool { return !e.Counts() })
 }
 
 // NotCounted returns a sentence for each of the other faults.
@@ -48,8 +51,26 @@ func (r report) NotCounted() (sentences []string) {
 		if e.IdleApps != nil {
 			sentences = append(sentences, fmt.Sprintf("Not counted: %s, while %s.", e.clause(), wereIdle(e.IdleApps)))
 		}
+		if e.Missed != "" {
+			sentences = append(sentences, fmt.Sprintf("Not counted: %s on %s at %.0f s, because %s.",
+				e.Kind, strings.Join(e.Lanes, " and "), e.From.Seconds(), e.Missed))
+		}
 	}
 	return sentences
+}
+
+// missedAppFaults returns the sentence that follows the headline if faults of the applications affected nothing.
+func (r report) missedAppFaults() string {
+	var missed []string
+	for _, e := range r.Events {
+		if e.Missed != "" {
+			missed = append(missed, e.Kind)
+		}
+	}
+	if missed == nil {
+		return ""
+	}
+	return fmt.Sprintf(" %s had no effect (%s).", display.Count(len(missed), "fault"), strings.Join(slices.Compact(slices.Sorted(slices.Values(missed))), ", "))
 }
 
 func wereIdle(names []string) string {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/integration/chaos/apps"
+	"github.com/barnabas-mq/barnabas/integration/chaos/gateway"
 	"github.com/barnabas-mq/barnabas/integration/rig/plan"
 )
 
@@ -23,9 +24,11 @@ type kind struct {
 	everywhere  bool                  // needs a replica of the workload on every node
 	stopsOthers bool                  // stops more nodes than its target
 	restartsApp bool                  // it would end a hang of the application
+	movesApp    bool                  // it can move the partitions of an application
 	orderly     bool                  // a strict plan of only such faults must not lose records produced with acks=1
 	expect      expectation           // nil: only the checks of the clients
 	begin, end  func(*injector, step) // by default, impose and heal
+	disturb     disturbance           // replaces begin and end
 }
 
 // waitKind is the one kind of event that injects nothing.
@@ -152,6 +155,7 @@ func init() { // avoids an initialization cycle: the actions read kinds
 			least:       time.Second,
 			most:        8 * time.Second,
 			restartsApp: true,
+			movesApp:    true,
 			begin:       onInstance((*apps.Instance).Kill),
 			end:         onInstance((*apps.Instance).Start),
 		},
@@ -159,11 +163,38 @@ func init() { // avoids an initialization cycle: the actions read kinds
 			least:       time.Second,
 			most:        5 * time.Second,
 			restartsApp: true,
+			movesApp:    true,
 			begin:       onInstance((*apps.Instance).Stop),
 			end:         onInstance((*apps.Instance).Start),
 		},
-		"start-app":  {begin: onInstance((*apps.Instance).Start)},
-		"freeze-app": {least: time.Second, most: 20 * time.Second, begin: signalling(syscall.SIGSTOP), end: signalling(syscall.SIGCONT)},
+		"start-app": {movesApp: true, begin: onInstance((*apps.Instance).Start)},
+		"freeze-app": {
+			least:    time.Second,
+			most:     20 * time.Second,
+			movesApp: true,
+			begin:    signalling(syscall.SIGSTOP),
+			end:      signalling(syscall.SIGCONT),
+		},
+
+		// A cut from ZooKeeper outlasts a session of 6 s and the check `zombies`, and a fault of commits the usual
+		// commit interval of 5 s.
+		"cut-app":               {least: 5 * time.Second, most: 15 * time.Second, movesApp: true, disturb: atGateway(gateway.CutAll)},
+		"cut-app-brokers":       {least: 5 * time.Second, most: 15 * time.Second, movesApp: true, disturb: atGateway(gateway.CutBrokers)},
+		"cut-app-zookeeper":     {least: 20 * time.Second, most: 25 * time.Second, movesApp: true, disturb: atGateway(gateway.CutZooKeeper)},
+		"delay-app":             {least: 4 * time.Second, most: 8 * time.Second, disturb: atGateway(gateway.Delay)},
+		"lose-produce-response": {least: 2 * time.Second, most: 4 * time.Second, disturb: atGateway(gateway.LoseProduceResponse)},
+		"fail-commit":           {least: 6 * time.Second, most: 8 * time.Second, disturb: atGateway(gateway.FailCommit)},
+		"lose-commit-response":  {least: 6 * time.Second, most: 8 * time.Second, disturb: atGateway(gateway.LoseCommitResponse)},
+		"rebalance":             {least: 4 * time.Second, most: 6 * time.Second, movesApp: true, disturb: rebalance},
+		"expire-session":        {most: time.Second, movesApp: true, disturb: expireSession},
+
+		"duplicate":        {most: time.Second, disturb: duplicate},
+		"poison":           {most: time.Second, disturb: poison(apps.Empty, apps.Null, apps.InvalidUTF8, apps.Truncated, apps.Large)},
+		"poison-empty":     {most: time.Second, disturb: poison(apps.Empty)},
+		"poison-null":      {most: time.Second, disturb: poison(apps.Null)},
+		"poison-utf8":      {most: time.Second, disturb: poison(apps.InvalidUTF8)},
+		"poison-truncated": {most: time.Second, disturb: poison(apps.Truncated)},
+		"poison-large":     {most: time.Second, disturb: poison(apps.Large)},
 	}
 	for name, k := range kinds {
 		k.Fault = plan.Faults[name]
@@ -185,8 +216,9 @@ func needs(p plan.Plan, property func(kind) bool) bool {
 // step is an event whose target has been resolved to one node or instance.
 type step struct {
 	plan.Event
-	node     int // 0 for an instance
-	instance *apps.Instance
+	node     int            // 0 for an application
+	app      string         // empty for a node
+	instance *apps.Instance // nil for a node, and for a fault of the input
 	lasts    time.Duration
 	held     bool // it also lasts until the clients have made progress
 }
@@ -202,7 +234,10 @@ func (s step) String() string {
 	case plan.OtherNodes:
 		who = "all but " + who
 	case plan.Application:
-		who = s.instance.Name
+		who = s.app
+		if s.instance != nil {
+			who = s.instance.Name
+		}
 	}
 	text := who + " " + k.What
 	if s.Latency() > 0 {
@@ -226,7 +261,9 @@ const (
 	signals = "kill,kill-all,late,restart,freeze"
 	// The default faults of a run with an application. They are the same for Apache Kafka.
 	externalAppDefaults = "kill,restart,freeze"
-	appDefaults         = externalAppDefaults + ",kill-app,restart-app,freeze-app"
+	processDefaults     = externalAppDefaults + ",kill-app,restart-app,freeze-app"
+	producerDefaults    = processDefaults + ",cut-app,delay-app,lose-produce-response"
+	consumerDefaults    = processDefaults + ",cut-app,delay-app,fail-commit,lose-commit-response,rebalance,expire-session"
 )
 
 // choose parses a list of faults for a random plan. An empty list selects all that need neither the

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/integration/chaos/apps"
+	"github.com/barnabas-mq/barnabas/integration/chaos/gateway"
 	"github.com/barnabas-mq/barnabas/integration/rig/plan"
 	"github.com/barnabas-mq/barnabas/internal/base/textfile"
 	"github.com/barnabas-mq/barnabas/internal/cluster/config"
@@ -37,7 +38,9 @@ func (b backend) draw(list string) (*job, error) {
 	names, err := choose(list)
 	for _, name := range names {
 		err = cmp.Or(err, b.supports(name))
-		if kinds[name].Scope == plan.Application && *app == "" {
+		k := kinds[name]
+		feedsExternalApp := k.Input && *wait
+		if k.Scope == plan.Application && *app == "" && !feedsExternalApp {
 			err = fmt.Errorf("%s needs APP", name)
 		}
 	}
@@ -77,7 +80,7 @@ func (b backend) load(name string) (*job, error) {
 	default:
 		return nil, nil
 	}
-	p, err := plan.Parse(text, func(p *plan.Plan, m *plan.Mistakes) { b.prepare(p, m, dir) })
+	p, err := b.parse(text, dir)
 	if err != nil {
 		return nil, fmt.Errorf("%s:\n%w", name, err)
 	}
@@ -88,6 +91,11 @@ func (b backend) load(name string) (*job, error) {
 	return j, err
 }
 
+// parse reads a plan whose paths are relative to dir.
+func (b backend) parse(text, dir string) (plan.Plan, error) {
+	return plan.Parse(text, func(p *plan.Plan, m *plan.Mistakes) { b.prepare(p, m, dir) })
+}
+
 // prepare applies the flags to a plan and validates it. Its paths are relative to dir.
 func (b backend) prepare(p *plan.Plan, m *plan.Mistakes, dir string) {
 	applyFlags(p)
@@ -96,12 +104,17 @@ func (b backend) prepare(p *plan.Plan, m *plan.Mistakes, dir string) {
 		p.Apps[i].Dir = absolute(dir, p.Apps[i].Dir)
 		_, err := os.ReadDir(p.Apps[i].Dir)
 		m.Require(err == nil, fmt.Sprint("/apps/", i, "/dir"), "%v", err)
+		if l := &p.Apps[i].Listener; l.Keystore != "" {
+			l.Keystore = absolute(dir, l.Keystore)
+			_, err = gateway.LoadKeystore(l.Keystore)
+			m.Require(err == nil, fmt.Sprint("/apps/", i, "/listener/keystore"), "%v", err)
+		}
 	}
 	for i := range p.Topics {
 		t, at := &p.Topics[i], fmt.Sprint("/topics/", i)
 		if t.Input != "" && t.Input != plan.None {
 			t.Input = absolute(dir, t.Input)
-			_, err := apps.ReadInput(*t)
+			_, _, err := apps.ReadInput(*t)
 			m.Require(err == nil, at+"/input", "%v", err)
 		}
 		for key, value := range t.Settings {

@@ -4,7 +4,7 @@
 // A plan (package plan) is drawn from a seed or read from a file, and fitted to the backend (load.go).
 // play.go resolves each event to steps, which the injector begins and ends. A watcher records the
 // timeline, an inspection compares the nodes afterwards, and checks.go sorts all findings into the rows
-// of the report. comparison.go runs one plan on several backends.
+// of the report. comparison.go runs one plan on several backends, and shrink.go reruns one with fewer events.
 // Labels such as C13 and S01 refer to docs/reference/chaos.md.
 //
 // Each step has a goroutine, and claims the process, disk or clock that it changes. A seed reproduces
@@ -16,7 +16,7 @@
 //     timed (Event.At), and only timed ones overlap. A step is an event on one resolved target. The type event
 //     (watch.go) is the record of a step that has run.
 //   - The workload is the clients of `barnabas verify`. An application is a user's program, and an instance is
-//     one of its processes.
+//     one of its processes. A disturbance is a fault of an instance's connections or input (disturbances.go).
 //   - A strict plan also checks the expected effects of each fault (expect.go), and holds a long fault: it
 //     prolongs the fault until the clients have made progress.
 //   - A backend is the system under test: this build, another barnabas or Apache Kafka. The earlier build is
@@ -31,6 +31,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"os"
 	"os/exec"
@@ -70,6 +71,9 @@ func main() {
 	play := playRandom
 	if *scenario != "" {
 		play = playScenarios
+	}
+	if *toShrink != "" {
+		play = playShrink
 	}
 	verdict := play(ctx)
 	if ctx.Err() != nil {
@@ -122,8 +126,10 @@ func playRandom(ctx context.Context) audit.Verdict {
 	case *faults != "":
 	case *disk != "":
 		*faults = realDiskDefaults
+	case *app != "" && *produces != "":
+		*faults = producerDefaults
 	case *app != "":
-		*faults = appDefaults
+		*faults = consumerDefaults
 	case *wait:
 		*faults = externalAppDefaults
 	case selected.kafka || selected.compared:
@@ -233,17 +239,21 @@ func playPlan(ctx context.Context, j *job, how, file string) audit.Verdict {
 	if rivals != nil {
 		return playComparison(ctx, j, again, file)
 	}
-	return playOn(ctx, selected, j, again, file).Verdict
+	r := playOn(ctx, selected, j, again, file, os.Stdout)
+	if r.Failed && len(r.Events) > 1 {
+		fmt.Println("To find the faults that matter:", onSavedPlan("SHRINK", filepath.Join(r.Results, "plan.yaml")))
+	}
+	return r.Verdict
 }
 
-// playOn runs a plan on a new cluster, and prints and saves the report.
-func playOn(ctx context.Context, b backend, j *job, again, file string) report {
-	c := &chaos{job: *j, cluster: cluster{backend: b}, ownProcessGroups: true, screen: verify.NewScreen(os.Stdout), results: resultsOf(file)}
+// playOn runs a plan on a new cluster, prints its progress and its verdict to out, and saves the report.
+func playOn(ctx context.Context, b backend, j *job, again, file string, out io.Writer) report {
+	c := &chaos{job: *j, cluster: cluster{backend: b}, ownProcessGroups: true, screen: verify.NewScreen(out), results: resultsOf(file)}
 	activeRun.Store(c)
 	defer activeRun.Store(nil)
 	r := c.run(ctx)
 	r.Again = again
-	fmt.Println(r.text(file))
+	fmt.Fprintln(out, r.text(file))
 	err := r.write(file)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "chaos: cannot save the report:", err)

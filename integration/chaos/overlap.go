@@ -67,10 +67,10 @@ func (x *injector) awaitProcess(node int) (release func()) {
 func (x *injector) claimsOf(s step) (wanted []claim) {
 	k, nodes := kinds[s.Kind], x.targets(s)
 	switch {
-	case s.instance != nil:
-		return []claim{{instance: s.instance}}
 	case k.Uses == plan.Nothing:
 		return nil
+	case s.instance != nil:
+		return []claim{{instance: s.instance}}
 	case k.stopsOthers:
 		nodes = x.members()
 	case x.real != nil: // the end of a disk fault may reboot the node

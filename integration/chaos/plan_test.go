@@ -53,7 +53,7 @@ func TestTheSameSeedDrawsTheSameFaults(t *testing.T) {
 }
 
 func TestApplicationIsKilledLastAndNoFaultRepeatsEarly(t *testing.T) {
-	names := strings.Split(appDefaults, ",")
+	names := strings.Split(processDefaults, ",")
 	for seed := range uint64(200) {
 		for _, total := range []time.Duration{16 * time.Second, time.Minute, 10 * time.Minute} {
 			var drawn []string
@@ -72,6 +72,62 @@ func TestApplicationIsKilledLastAndNoFaultRepeatsEarly(t *testing.T) {
 					t.Fatalf("seed %d: %v", seed, counts)
 				}
 			}
+		}
+	}
+}
+
+// The plan is that of release 0.11.0 for the same seed.
+func TestSeedDrawsWhatItDrewBefore(t *testing.T) {
+	events := randomEvents(rand.New(rand.NewPCG(7, 0)), strings.Split(processDefaults, ","), 3, 100*time.Second)
+	var got string
+	for _, e := range events {
+		got += fmt.Sprint(e.After, " ", e.Kind, " ", e.Target, " ", e.Lasts, ";")
+	}
+	const want = "5.96s kill 3 3.205s;2.578s restart controller 4.095s;3.18s freeze controller 15.727s;7.414s restart 3 3.998s;" +
+		"7.486s freeze-app  11.163s;7.21s restart-app  1.863s;4.869s freeze-app  3.895s;3.079s kill-app  2.173s;"
+	if got != want {
+		t.Errorf("got %s", got)
+	}
+}
+
+func TestDefaultRunKeepsTheFaultsOfProcessesAndAddsNoInput(t *testing.T) {
+	for _, list := range []string{consumerDefaults, producerDefaults} {
+		names, err := choose(list)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for seed := range uint64(100) {
+			p := plan.New(randomEvents(rand.New(rand.NewPCG(seed, 0)), names, 3, 2*time.Minute)...)
+			for name := range strings.SplitSeq(processDefaults, ",") {
+				if p.Count(name) == 0 {
+					t.Fatalf("seed %d lacks %s", seed, name)
+				}
+			}
+			if needs(p, func(k kind) bool { return k.Input }) || p.Events[len(p.Events)-1].Kind != killApp {
+				t.Fatalf("seed %d: %v", seed, p.Events)
+			}
+		}
+	}
+}
+
+func TestMistakesInTheKeysOfRealApplications(t *testing.T) {
+	for text, want := range map[string]string{
+		"apps: [{command: x, listener: {protocol: TLS}}]":                           "choose from PLAINTEXT, SSL",
+		"apps: [{command: x, listener: {protocol: SSL, user: ann}}]":                "need the protocol SASL_PLAINTEXT",
+		"apps: [{command: x, listener: {protocol: PLAINTEXT, keystore: a}}]":        "keystore needs the protocol SSL",
+		"apps: [{command: x, listener: {protocol: SSL, keystore: main.go}}]":        "in PEM format",
+		"apps: [{external: true, listener: {protocol: SSL}}]":                       "cannot have a listener",
+		"topics: [{name: t, encoding: hex}]":                                        "encoding needs an input file",
+		"topics: [{name: t, input: none, encoding: hex}]":                           "encoding needs an input file",
+		"topics: [{name: t, input: main.go, encoding: avro}]":                       "choose from base64, hex",
+		"{apps: [{external: true}], events: [{kind: cut-app, lasts: 1s}]}":          "no application with a command",
+		"{apps: [{command: x}], events: [{kind: rebalance, delay: 1s}]}":            "takes no delay",
+		"{apps: [{external: true}], events: [{kind: poison}]}":                      "<nil>",
+		"{apps: [{command: x}], events: [{kind: delay-app, lasts: 1s, delay: 1s}]}": "<nil>",
+	} {
+		_, err := backend{}.parse(text, ".")
+		if !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: got %v, want %q", text, err, want)
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/integration/chaos/apps"
 	"github.com/barnabas-mq/barnabas/integration/rig/audit"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
@@ -47,6 +48,7 @@ type report struct {
 	Events     []event         `json:"faults"`
 	Idle       []idlePeriod    `json:"idle,omitempty"`
 	Checks     []audit.Check   `json:"checks"`
+	Losses     []apps.Loss     `json:"losses,omitempty"`
 	Measures   []audit.Measure `json:"measures,omitempty"`
 	Kept       string          `json:"kept,omitempty"` // the folder with all logs and data, after a failure
 
@@ -57,13 +59,14 @@ type report struct {
 	System  string   `json:"-"` // the name of the system under test
 	Caveats string   `json:"-"` // the end of Summary, which says what a passed run did not test
 
-	causes map[string][]cause // by the ID of a check of losses, the largest first
+	causes      map[string][]cause     // by the ID of a check of losses, the largest first
+	disruptions map[string][]time.Time // see apps.Result
 }
 
 // report describes a finished run.
 func (c *chaos) report() report {
 	r := report{Checks: c.checks(), Skipped: c.skipped, Results: c.results, Logs: c.t.epilogue, Start: time.Now(), Build: c.cluster.title()}
-	r.System = c.cluster.name()
+	r.System, r.Losses, r.disruptions = c.cluster.name(), c.appResult.Losses, c.appResult.Disruptions
 	r.Failed = slices.ContainsFunc(r.Checks, hasFailed)
 	for _, check := range r.Checks {
 		r.Verdict = worst(r.Verdict, check.Verdict)
@@ -83,7 +86,7 @@ func (c *chaos) report() report {
 	r.Programs = append(r.Programs, c.clusterResult(r))
 	r.Summary = headline(r.Verdict, r.Programs, c.history.acks > 0)
 	if r.Verdict == audit.Passed {
-		r.Caveats = r.missedBrokerFaults(c.Apps) + r.neverKilled(c.Apps)
+		r.Caveats = r.missedBrokerFaults(c.Apps) + r.missedAppFaults() + r.neverKilled(c.Apps)
 		r.Summary += r.Caveats
 	}
 	slices.SortStableFunc(r.Programs, func(a, b program) int { return byUrgency(a.Verdict, b.Verdict) })
@@ -143,6 +146,20 @@ func (r report) Example(c audit.Check) string {
 	return fmt.Sprintf("at %.1f s: %s", r.Since(c.Findings[0].At).Seconds(), audit.Printable(c.Findings[0].What))
 }
 
+// maxLossesInText bounds the ranges of lost records that the terminal shows.
+const maxLossesInText = 5
+
+// LossSentences describes the first ranges of lost records, each with the commit that covered it.
+func (r report) LossSentences(limit int) (sentences []string) {
+	for _, loss := range r.Losses[:min(limit, len(r.Losses))] {
+		sentences = append(sentences, loss.Describe(r.Start))
+	}
+	if more := len(r.Losses) - limit; more > 0 {
+		sentences = append(sentences, "report.json lists "+display.Count(more, "more range")+" of lost records.")
+	}
+	return sentences
+}
+
 // Applicable returns the checks that ran, or had to.
 func (r report) Applicable() []audit.Check {
 	return slices.DeleteFunc(slices.Clone(r.Checks), func(c audit.Check) bool { return c.Verdict == audit.NotRun })
@@ -193,6 +210,9 @@ func (r report) text(file string) string {
 	}
 	if n := len(r.NotRun()); n > 0 {
 		fmt.Fprintf(&b, "%-8s %d other checks; the report says what each needs\n", audit.NotRun, n)
+	}
+	if sentences := r.LossSentences(maxLossesInText); sentences != nil {
+		fmt.Fprintf(&b, "\n%s\n", audit.Printable(strings.Join(sentences, "\n")))
 	}
 	fmt.Fprintf(&b, "\n%s\n", strings.Join(r.Statistics, "\n"))
 	for _, what := range r.Skipped {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -20,7 +21,84 @@ func fault(kind, lane string, from, until int) event {
 }
 
 func lostBetween(from, until int) audit.Finding {
-	return audit.Finding{At: timeZero.Add(seconds(from)), Until: timeZero.Add(seconds(until))}
+	since := timeZero.Add(seconds(from))
+	return audit.Finding{At: since, Until: timeZero.Add(seconds(until)), Evidence: &audit.Evidence{Since: since}}
+}
+
+// reportedAt returns the loss of a record that the application reported as sent.
+func reportedAt(second int) audit.Finding {
+	return audit.Finding{At: timeZero.Add(seconds(second)), Evidence: &audit.Evidence{Reported: true}}
+}
+
+func TestFaultIsBlamedOnlyWithEvidence(t *testing.T) {
+	// billing/1 lost records from 10 s to 14 s. The partition may have changed its owner.
+	skipped := func(handover int) audit.Finding {
+		f := lostBetween(10, 14)
+		f.Evidence.Instances = []string{"billing/1"}
+		if handover > 0 {
+			f.Evidence.Handover = timeZero.Add(seconds(handover))
+		}
+		return f
+	}
+	missed := fault("fail-commit", "billing/1", 9, 12)
+	missed.Missed = "it sent no commit"
+	frozen := fault("freeze", "node 2", 9, 12)
+	besidePoison := skipped(0)
+	besidePoison.Evidence.BesideExtra = true
+	for _, c := range []struct {
+		fault       event
+		finding     audit.Finding
+		disruptedAt int
+		want        string
+	}{
+		{frozen, skipped(11), 10, " in a rebalance at 11 s"},
+		{frozen, skipped(0), 10, ""},
+		{frozen, reportedAt(10), 10, " after node 2 was frozen at 9 s"},
+		{frozen, reportedAt(10), 8, ""},
+		{frozen, reportedAt(10), 30, ""},
+		{frozen, reportedAt(30), 10, ""},
+		{fault("kill-app", "billing/1", 11, 12), skipped(13), 0, " after billing/1 was killed at 11 s"},
+		{fault("kill-app", "billing/1", 12, 13), skipped(11), 0, " in a rebalance at 11 s"},
+		{fault("kill-app", "billing/2", 11, 12), skipped(0), 0, ""},
+		{fault("restart-app", "billing/2", 5, 6), skipped(11), 0, " after billing/2 was shut down at 5 s"},
+		{fault("restart-app", "billing/2", 0, 0), skipped(11), 0, " in a rebalance at 11 s"},
+		{fault("delay-app", "billing/2", 9, 12), skipped(11), 0, " in a rebalance at 11 s"},
+		{fault("fail-commit", "billing/1", 9, 12), skipped(0), 0, " after billing/1 had its commits failing at 9 s"},
+		{fault("fail-commit", "billing/1", 5, 9), skipped(0), 0, ""},
+		{missed, skipped(0), 0, ""},
+		{fault("poison", "billing/1", 2, 2), besidePoison, 0, " after billing/1 was sent poison records at 2 s"},
+		{fault("poison", "billing/1", 20, 20), besidePoison, 0, ""},
+		{fault("poison", "billing/1", 11, 11), skipped(0), 0, ""},
+	} {
+		r := report{Start: timeZero, Events: []event{c.fault}, disruptions: map[string][]time.Time{"billing": {timeZero.Add(seconds(c.disruptedAt))}},
+			Checks: []audit.Check{{ID: "billing/lost", Count: 1, Findings: []audit.Finding{c.finding}}}}
+		r.placeLosses()
+		if got := r.afterCause(r.Checks[0]); got != c.want {
+			t.Errorf("%+v and %+v: got %q, want %q", c.fault, c.finding.Evidence, got, c.want)
+		}
+	}
+	exit := audit.Check{ID: "billing/crashes", Count: 1, Findings: []audit.Finding{lostBetween(11, 11)}}
+	for _, unrelated := range []event{frozen, missed, fault("kill-app", "billing/1", 0, 0)} {
+		if got := (report{Start: timeZero, Events: []event{unrelated}}).afterCause(exit); got != "" {
+			t.Errorf("an exit%s", got)
+		}
+	}
+}
+
+func TestReportShowsTheCommitsAndTheFaultsWithoutEffect(t *testing.T) {
+	c := &chaos{completed: []string{"C1"}}
+	missed := fault("fail-commit", "billing/1", 3, 4)
+	missed.Missed = "it sent no commit"
+	c.watcher = &watcher{begun: timeZero, events: []event{missed}}
+	c.appResult.Losses = slices.Repeat([]apps.Loss{{App: "billing", Topic: "t", Count: 1, Commit: &apps.Covering{Instance: "billing/1", Member: "<m>"}}}, 7)
+	r := c.report()
+	expectInPage(t, r, "billing/1 (member &lt;m&gt;) committed", "withstood 0 faults", "(not counted)")
+	for _, want := range []string{"(member <m>)", "report.json lists 2 more ranges", "1 fault had no effect (fail-commit).",
+		"Not counted: fail-commit on billing/1 at 3 s, because it sent no commit."} {
+		if text := r.text("-"); !strings.Contains(text, want) {
+			t.Errorf("%s\nlacks %q", text, want)
+		}
+	}
 }
 
 func TestLossIsPlacedAtTheFaultThatExplainsIt(t *testing.T) {
@@ -36,8 +114,8 @@ func TestLossIsPlacedAtTheFaultThatExplainsIt(t *testing.T) {
 	}{
 		"written in a freeze, lost in a restart": {"billing/lost", lostBetween(11, 26), 23},
 		"dropped in the freeze":                  {"billing/lost", lostBetween(12, 14), 12},
-		"in flight before the restart":           {"billing/lost", lostBetween(22, 22), 23},
-		"acknowledged just before a kill":        {"billing/lost", audit.Finding{At: timeZero.Add(seconds(49))}, 50},
+		"in flight before the restart":           {"billing/lost", lostBetween(22, 26), 23},
+		"acknowledged just before a kill":        {"billing/lost", reportedAt(49), 50},
 		"long before any fault":                  {"billing/lost", lostBetween(35, 36), 35},
 		"long after any fault":                   {"billing/lost", lostBetween(70, 71), 70},
 		"lost by the cluster":                    {"C1", audit.Finding{At: timeZero.Add(seconds(11))}, 50},
@@ -46,6 +124,7 @@ func TestLossIsPlacedAtTheFaultThatExplainsIt(t *testing.T) {
 		r := report{Start: timeZero, Events: events,
 			Checks: []audit.Check{{ID: c.id, Count: 1, Findings: []audit.Finding{c.finding}}}}
 		r.Samples = []sample{{At: seconds(100)}}
+		r.disruptions = map[string][]time.Time{"billing": {timeZero.Add(seconds(50))}}
 		r.placeLosses()
 		if got := r.Since(r.Checks[0].Findings[0].At); got != seconds(c.want) || r.Marks()[0].X != r.x(got) {
 			t.Errorf("%s: at %v, and drawn at %v", name, got, r.Marks()[0].X)

@@ -22,6 +22,10 @@ func (c *chaos) resolve(ctx context.Context, e plan.Event) (steps []step, err er
 	}
 	k, s := kinds[e.Kind], step{Event: e, lasts: time.Duration(e.Lasts)}
 	if target.Role == plan.Instance {
+		s.app = target.Name
+		if k.Input {
+			return []step{s}, nil
+		}
 		for _, s.instance = range c.apps.Instances(target) {
 			steps = append(steps, s)
 		}

@@ -37,7 +37,7 @@ func TestGuideShowsTheExamples(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range []string{"producer", "filter", "database", "shipping"} {
+	for _, name := range []string{"producer", "filter", "database", "shipping", "lost-acks"} {
 		file := "examples/" + name + ".yaml"
 		mustLoad(t, file)
 		if text, _ := os.ReadFile(file); !strings.Contains(string(guide), string(text)) {

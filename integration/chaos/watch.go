@@ -42,6 +42,7 @@ type event struct {
 	Until time.Duration `json:"untilNanos"` // 0 while it lasts
 
 	IdleApps []string `json:"idleApps,omitempty"` // the applications that were idle when a broker fault began
+	Missed   string   `json:"missed,omitempty"`   // why a fault of an application affected nothing
 
 	others []string // the nodes that lost power beside the targets
 }
@@ -72,17 +73,11 @@ func (w *watcher) raftLeader() int {
 }
 
 // begin records the start of a fault. Calling over records its end and its real duration. reason, if
-// not empty, says why it outlasted its plan.
-func (w *watcher) begin(s step, others []*harness.Node) (over func(reason string)) {
-	e := event{Kind: s.Kind, What: s.String(), From: time.Since(w.begun)}
-	for _, n := range w.cluster.targets(s) {
-		e.Lanes = append(e.Lanes, "node "+n.Name)
-	}
+// not empty, says why it outlasted its plan, and missed why it affected nothing.
+func (w *watcher) begin(s step, lanes []string, others []*harness.Node) (over func(reason string, missed error)) {
+	e := event{Lanes: lanes, Kind: s.Kind, What: s.String(), From: time.Since(w.begun)}
 	for _, n := range others {
 		e.others = append(e.others, "node "+n.Name)
-	}
-	if s.instance != nil {
-		e.Lanes = []string{s.instance.Name}
 	}
 	switch {
 	case kinds[s.Kind].Operation:
@@ -96,8 +91,11 @@ func (w *watcher) begin(s step, others []*harness.Node) (over func(reason string
 	defer w.mu.Unlock()
 	i := len(w.events)
 	w.events = append(w.events, e)
-	return func(reason string) {
+	return func(reason string, missed error) {
 		e.Until = time.Since(w.begun)
+		if missed != nil {
+			e.Missed = missed.Error()
+		}
 		took := (e.Until - e.From).Round(100 * time.Millisecond)
 		e.What += fmt.Sprint(" for ", took)
 		if took > s.lasts+time.Second && !kinds[s.Kind].Operation {

@@ -2,8 +2,9 @@
 //
 // A feed produces the input of a topic and reads the topic back. An Instance supervises one process, and
 // a ledger collects an application's output. The observer samples consumer groups through the Kafka and
-// ZooKeeper protocols. Each records under its own lock; the functions of account.go, review.go and
-// offsets.go then evaluate those records without any I/O.
+// ZooKeeper protocols, and the gateway of each instance records its commits and assignments. Each records under
+// its own lock; the functions of account.go, review.go, evidence.go and offsets.go then evaluate those records
+// without any I/O.
 //
 // The files share these terms:
 //   - An application is a consumer, which reads a feed's topic, or a producer, which writes to one.
@@ -31,6 +32,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cli/verify"
+	"github.com/barnabas-mq/barnabas/integration/chaos/gateway"
 	"github.com/barnabas-mq/barnabas/integration/rig/audit"
 	"github.com/barnabas-mq/barnabas/integration/rig/harness"
 	"github.com/barnabas-mq/barnabas/integration/rig/plan"
@@ -49,9 +51,10 @@ const (
 // Options connects the applications to a run.
 type Options struct {
 	Brokers   []string
-	ZooKeeper string // empty if the cluster has none
-	Separate  bool   // the Kafka protocol does not show ZooKeeper-based groups, as in Apache Kafka
-	Dir       string // receives the programs' output
+	Joining   []string // the addresses of the brokers that join later
+	ZooKeeper string   // empty if the cluster has none
+	Separate  bool     // the Kafka protocol does not show ZooKeeper-based groups, as in Apache Kafka
+	Dir       string   // receives the programs' output
 	Say       func(format string, args ...any)
 	Trace     func(event string, detail any) // appends to the history
 }
@@ -71,6 +74,7 @@ type Run struct {
 	feeds    []*feed
 	apps     []*app
 	observer *observer
+	journal  gateway.Journal
 	runDir   string // an empty directory for the applications' files
 
 	startedAt   time.Time
@@ -87,6 +91,7 @@ type app struct {
 	target    *feed   // nil unless it is a producer
 	ledger    *ledger // nil without feed and target
 	filter    *regexp.Regexp
+	security  *gateway.Security // nil without a listener
 	env       []string
 	instances []*Instance
 	initial   int // the number of instances that run before the faults
@@ -96,10 +101,11 @@ type app struct {
 	unchecked string    // why its output cannot be accounted for, and the remedy
 	shares    []int     // of its members, after the faults
 	stoppedAt time.Time // when Finish stopped it
+	ownCheck  error     // the result of its `check` command
 
 	mu        sync.Mutex
 	stalls    []audit.Finding // found before a fault restarted it
-	signalled []time.Time     // when a process was killed, stopped or frozen
+	signalled []time.Time     // when a process was killed, stopped or frozen, or a fault could take its partitions
 	shortfall *shortfall      // nil while it has all its workers
 }
 
@@ -191,6 +197,13 @@ func (r *Run) launch(a *app, p plan.Plan) {
 			a.unclean = cmp.Or(a.unclean, staleResults)
 		}
 	}
+	if a.Listener != (plan.Listener{}) {
+		var err error
+		a.security, err = gateway.Secure(a.Listener, testtool.Folder(r.t))
+		if err != nil {
+			r.t.Fatalf("cannot prepare the listener of %s: %v", a.Name, err)
+		}
+	}
 	for i := 1; i <= a.Instances && !a.External; i++ {
 		in := r.newInstance(a, i)
 		a.instances = append(a.instances, in)
@@ -256,7 +269,7 @@ func (r *Run) account(a *app) account {
 	}
 	expected := a.feed.records()
 	if a.Filter != "" {
-		expected = slices.DeleteFunc(slices.Clone(expected), func(in input) bool { return !a.filter.Match(in.value) })
+		expected = slices.DeleteFunc(slices.Clone(expected), func(in input) bool { return !a.filter.MatchString(a.ledger.matcher.textOf(string(in.value))) })
 	}
 	return reconcile(expected, a.ledger.outputs(), r.groupOf(a).committed, cmp.Or(r.readyAt, time.Now()))
 }
@@ -335,10 +348,17 @@ func (r *Run) Finish() (result Result) {
 	}
 	var sheets []*sheet
 	for _, a := range r.apps {
+		if a.Check != "" {
+			r.Say("running the check of %s", a.Name)
+			a.ownCheck = r.runCheck(a)
+		}
 		sheets = append(sheets, r.evaluate(a))
 	}
-	result.Idle = map[string][]Idle{}
+	result.Idle, result.Disruptions = map[string][]Idle{}, map[string][]time.Time{}
 	for _, s := range sheets {
+		for _, in := range s.instances {
+			result.Disruptions[s.Name] = append(result.Disruptions[s.Name], r.journal.Disruptions(in.Name)...)
+		}
 		result.Idle[s.Name] = r.workHistoryOf(s.app, s.sum).idlePeriods()
 	}
 	for _, s := range sheets { // only now, because this adds records to the topics

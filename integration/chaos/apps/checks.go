@@ -1,6 +1,7 @@
 package apps
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -21,6 +22,9 @@ type Result struct {
 	Unbuffered []string          // the applications whose output buffering the run turned off
 	Idle       map[string][]Idle // by name
 	Measures   []audit.Measure
+
+	Losses      []Loss
+	Disruptions map[string][]time.Time // by name; see gateway.Journal.Disruptions
 }
 
 // checkNames has an entry for each of plan.AppChecks.
@@ -34,6 +38,8 @@ var checkNames = map[string]string{
 	"rebalances": "Keeps its assignment",
 	"rewinds":    "Committed offsets never go back",
 	"jumps":      "Committed offsets never jump",
+	"zombies":    "Stops reading a partition that it has lost",
+	"check":      "Passes its own check",
 }
 
 // forbidden lists the checks that fail a run by default. At-least-once processing permits the others.
@@ -50,7 +56,9 @@ func NotRun(a plan.App, why string) (checks []audit.Check) {
 // requires reports whether a check must pass for the run to pass.
 func (a *app) requires(id string) bool {
 	inapplicable := (id == "crashes" && a.External) || (id == "behind" && a.feed == nil && a.unchecked != "")
-	byDefault := slices.Contains(forbidden, id) && !inapplicable && !slices.Contains(a.Allow, id)
+	isOwn := id == "check" && a.Check != ""
+	isRequired := isOwn || slices.Contains(forbidden, id)
+	byDefault := isRequired && !inapplicable && !slices.Contains(a.Allow, id)
 	return byDefault || slices.Contains(a.Forbid, id)
 }
 
@@ -107,6 +115,7 @@ func (r *Run) evaluate(a *app) *sheet {
 	} else {
 		s.set("crashes", a.crashes())
 	}
+	s.evaluateOwnCheck()
 	if a.ledger != nil {
 		s.sum = r.account(a)
 	}
@@ -150,7 +159,23 @@ func (r *Run) review(a *app, sum account) review {
 	if a.Results != "" { // a listing has no times
 		processedAt = r.groupOf(a).committedAt
 	}
-	return v.ofConsumer(lossWindows(sum, processedAt, a.stoppedAt))
+	found := v.ofConsumer(lossWindows(sum, processedAt, a.stoppedAt))
+	r.groupHistory(a).explain(&found, sum.inputs)
+	return found
+}
+
+func (s *sheet) evaluateOwnCheck() {
+	failure, hasRun := errors.AsType[checkFailure](s.ownCheck)
+	switch {
+	case s.Check == "":
+		s.skip("it has no `check` command", "check")
+	case s.ownCheck == nil:
+		s.set("check", nil)
+	case hasRun:
+		s.set("check", []audit.Finding{finding(s.stoppedAt, "%v", failure)})
+	default:
+		s.skip(s.ownCheck.Error(), "check")
+	}
 }
 
 func (s *sheet) evaluateProgress() {
@@ -173,12 +198,20 @@ func (s *sheet) evaluateProgress() {
 }
 
 func (r *Run) evaluateGroup(s *sheet) {
-	g := r.groupOf(s.app)
+	g, history := r.groupOf(s.app), r.groupHistory(s.app)
+	switch {
+	case !s.Prints():
+		s.skip("only printed lines show which instance has processed a record", "zombies")
+	case !history.hasClaims():
+		s.skip("no instance was assigned a partition", "zombies")
+	default:
+		s.set("zombies", history.zombies(s.sum))
+	}
 	if len(g.commits) == 0 {
 		s.skip("no offset commit was seen", "pauses", "rewinds", "jumps")
 	} else {
 		rewinds, jumps := irregularCommits(g.commits, s.feed.ends)
-		s.set("rewinds", rewinds)
+		s.set("rewinds", append(rewinds, history.unsampledRewinds()...))
 		s.set("jumps", jumps)
 		s.set("pauses", pauses(g.commits, s.feed.records(), s.stoppedAt))
 	}
@@ -201,6 +234,9 @@ func (r *Result) add(s *sheet) {
 	if len(r.Lost) > 0 && lost.Verdict == audit.Failed {
 		lost.Verdict = audit.Inconclusive
 		lost.Note = "the cluster lost acknowledged records too, which may explain these"
+	}
+	if s.count("lost") > 0 {
+		r.Losses = append(r.Losses, s.review.ranges...)
 	}
 	if r.Summaries == nil {
 		r.Summaries = map[string]string{}

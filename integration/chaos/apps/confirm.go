@@ -102,8 +102,7 @@ func (r *Run) resend(a *app, records []input, known input) (shown map[string]int
 	for _, in := range append(append([]input{known}, records...), known) {
 		batch = append(batch, &kgo.Record{Topic: known.Topic, Partition: known.Partition, Key: in.key, Value: in.value})
 	}
-	client := r.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()))
-	err := client.ProduceSync(ctx, batch...).FirstErr()
+	err := r.manualProducer().ProduceSync(ctx, batch...).FirstErr()
 	if err != nil {
 		return nil, false
 	}

@@ -5,7 +5,7 @@ import (
 	"context"
 	"fmt"
 	"regexp"
-	"strings"
+	"slices"
 	"sync"
 	"time"
 
@@ -17,7 +17,6 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/rig/harness"
 	"github.com/barnabas-mq/barnabas/integration/rig/plan"
 	"github.com/barnabas-mq/barnabas/internal/base/clock"
-	"github.com/barnabas-mq/barnabas/internal/base/textfile"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
@@ -44,60 +43,37 @@ type feed struct {
 	failure error   // of the first rejected record
 	stored  []input // in the order of offsets within each partition
 	readAt  map[check.Record]time.Time
-}
-
-// ReadInput returns the records of a topic's input file. It ignores blank lines.
-func ReadInput(t plan.Topic) (records []*kgo.Record, err error) {
-	text, err := textfile.Read(t.Input)
-	if err != nil {
-		return nil, err
-	}
-	id, err := regexp.Compile(t.ID)
-	if err != nil {
-		return nil, err
-	}
-	for i, line := range strings.Split(text, "\n") {
-		key, value, separated := strings.Cut(line, t.Separator)
-		switch {
-		case strings.TrimSpace(line) == "":
-		case !separated:
-			return nil, fmt.Errorf("line %d of %s lacks the separator %q", i+1, t.Input, t.Separator)
-		case !id.MatchString(value):
-			return nil, fmt.Errorf("line %d of %s does not match the id %s", i+1, t.Input, t.ID)
-		case t.Separator == "":
-			records = append(records, kgo.StringRecord(value))
-		default:
-			records = append(records, kgo.KeyStringRecord(key, value))
-		}
-	}
-	if records == nil {
-		return nil, fmt.Errorf("%s has no records", t.Input)
-	}
-	return records, nil
+	extra   map[check.Place]bool // the duplicate and poison records that faults have added
 }
 
 func (r *Run) newFeed(t plan.Topic) *feed {
-	f := &feed{Topic: t, run: r, produced: make(chan struct{}), pending: map[*kgo.Record]time.Time{}, readAt: map[check.Record]time.Time{}}
+	f := &feed{Topic: t, run: r, produced: make(chan struct{}), pending: map[*kgo.Record]time.Time{}, readAt: map[check.Record]time.Time{},
+		extra: map[check.Place]bool{}}
+	var labels map[string]string
 	switch t.Input {
 	case plan.None:
 	case "":
 		f.matcher = matchNumbered(t.Name)
 	default:
 		var err error
-		if f.lines, err = ReadInput(t); err != nil {
+		f.lines, labels, err = ReadInput(t)
+		if err != nil {
 			r.t.Fatal(err)
 		}
 		var values []string
 		for _, line := range f.lines {
-			values = append(values, string(line.Value))
+			values = append(values, cmp.Or(labels[string(line.Value)], string(line.Value)))
 		}
 		f.matcher = matchValues(values)
 	}
 	if t.ID != "" {
 		f.matcher = &matcher{pattern: regexp.MustCompile(t.ID)}
 	}
+	if labels != nil {
+		f.matcher.labels = labels
+	}
 	for _, line := range f.lines {
-		f.matcher.noteAlarming(string(line.Key), string(line.Value))
+		f.matcher.noteAlarming(string(line.Key), f.matcher.textOf(string(line.Value)))
 	}
 	configs := map[string]*string{}
 	if t.Replicas == 1 { // Kafka would reject every write under the cluster's minimum
@@ -222,10 +198,14 @@ func (f *feed) readLocked(rec *kgo.Record) (_ input, fresh bool) {
 	return in, fresh
 }
 
+// records returns those that an application must process. It may skip a duplicate or a poison record.
 func (f *feed) records() []input {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.stored
+	if len(f.extra) == 0 {
+		return f.stored
+	}
+	return slices.DeleteFunc(slices.Clone(f.stored), func(in input) bool { return f.extra[in.Place] })
 }
 
 // progress returns the number of acknowledged records, and the age of the oldest other one.

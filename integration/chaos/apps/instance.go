@@ -7,10 +7,12 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/integration/chaos/gateway"
 	"github.com/barnabas-mq/barnabas/integration/rig/audit"
 	"github.com/barnabas-mq/barnabas/integration/rig/plan"
 	"github.com/barnabas-mq/barnabas/internal/base/platform"
@@ -21,6 +23,7 @@ const (
 	stopLimit    = 30 * time.Second // from SIGTERM to SIGKILL
 	restartDelay = time.Second      // after an exit that no fault caused
 	maxLine      = 4 << 20          // bytes; a longer line is split
+	logTime      = "2006-01-02T15:04:05.000Z07:00"
 )
 
 // Instance is one copy of an application, across restarts. Like a service manager, it restarts a
@@ -28,10 +31,13 @@ const (
 type Instance struct {
 	Name string // such as billing/2
 
-	run *Run
-	app *app
-	env []string
-	log *os.File // standard output and error of all its processes
+	run     *Run
+	app     *app
+	gateway *gateway.Gateway // carries all its connections to the cluster
+	env     []string
+	log     *os.File // standard output and error of all its processes, with the time at which each line was read
+
+	logFailed sync.Once
 
 	mu      sync.Mutex
 	starts  int
@@ -51,13 +57,24 @@ func (r *Run) newInstance(a *app, number int) *Instance {
 	}
 	in := &Instance{Name: fmt.Sprint(a.Name, "/", number), run: r, app: a, log: log, exited: make(chan struct{})}
 	close(in.exited)
-	in.env = append(slices.Clone(a.env), fmt.Sprint("INSTANCE=", number))
+	zooKeeper := strings.FieldsFunc(r.ZooKeeper, func(c rune) bool { return c == ',' })
+	in.gateway, err = gateway.Open(gateway.Config{Instance: in.Name, Brokers: slices.Concat(r.Brokers, r.Joining), ZooKeeper: zooKeeper,
+		Security: a.security, Journal: &r.journal, Say: r.Say})
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	own := Options{Brokers: in.gateway.Fronts(r.Brokers), ZooKeeper: strings.Join(in.gateway.Fronts(zooKeeper), ",")}
+	in.env = slices.Concat(a.env, own.Environment(), []string{fmt.Sprint("INSTANCE=", number)}) // the last value of a name counts
+	if a.security != nil {
+		in.env = append(in.env, a.security.Environment...)
+	}
 	if a.unbuffered() {
 		in.env = append(in.env, "PYTHONUNBUFFERED=1")
 	}
 	r.t.Cleanup(func() {
 		r.cancel() // prevents further starts
 		in.Kill()
+		in.gateway.Close()
 		log.Close()
 	})
 	return in
@@ -174,7 +191,8 @@ func (a *app) noteSignal() {
 	a.signalled = append(a.signalled, time.Now())
 }
 
-// interruptions returns when a process of the application ended or was frozen, before Finish stopped it.
+// interruptions returns when a process of the application ended, was frozen or could lose its partitions, before
+// Finish stopped it.
 func (a *app) interruptions() []time.Time {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -205,12 +223,19 @@ func (w *lineWriter) Write(p []byte) (int, error) {
 			w.flush()
 		}
 	}
-	return w.in.log.Write(p)
+	return len(p), nil
 }
 
 func (w *lineWriter) flush() {
+	if len(w.line) == 0 {
+		return
+	}
 	line, a := string(bytes.TrimRight(w.line, "\r\n")), w.in.app
 	w.line = w.line[:0]
+	_, err := fmt.Fprintln(w.in.log, time.Now().Format(logTime), line)
+	if err != nil {
+		w.in.logFailed.Do(func() { w.in.run.t.Errorf("cannot keep the output of %s: %v", w.in.Name, err) })
+	}
 	if line != "" && a.ledger != nil && a.Prints() {
 		w.in.run.Trace("print", map[string]string{"source": w.source, "stream": w.stream, "line": line})
 		a.ledger.add(origin{stream: w.stream, source: w.source, instance: w.in.Name}, line)

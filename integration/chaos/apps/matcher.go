@@ -1,6 +1,7 @@
 package apps
 
 import (
+	"cmp"
 	"encoding/json"
 	"regexp"
 	"slices"
@@ -12,6 +13,9 @@ type matcher struct {
 	pattern  *regexp.Regexp // its first group, or else its match, is an identity
 	foldCase bool
 	orWhole  bool // a text without a match is itself an identity
+
+	// labels holds the texts that stand for the binary values of an input file, by value.
+	labels map[string]string
 
 	// alarming holds the lines of an input file that have a failure word, by identity.
 	alarming map[string]string
@@ -86,13 +90,16 @@ func (m *matcher) noteAlarming(key, value string) {
 	m.alarming[m.identity(value)] = text
 }
 
+// textOf returns the label of a value, or else the value.
+func (m *matcher) textOf(value string) string { return cmp.Or(m.labels[value], value) }
+
 // identity returns the identity of a stored value.
 func (m *matcher) identity(value string) string { return append(m.find(value), value)[0] }
 
 // find returns the identities in a text. A pattern yields each once, because a line may show both a
 // record's key and its value.
 func (m *matcher) find(text string) (ids []string) {
-	text = strings.TrimSpace(text)
+	text = strings.TrimSpace(m.textOf(text))
 	if m.pattern == nil {
 		return m.findValues(text)
 	}

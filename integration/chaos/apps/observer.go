@@ -98,7 +98,12 @@ func (o *observer) sample(ctx context.Context, name string) {
 	}
 	members := o.members(ctx, name)
 	size := len(members)
+	hasZnodes := false
 	if o.zk != nil {
+		hasZnodes, _, err = o.zk.Exists("/consumers/" + name)
+		if err != nil {
+			return
+		}
 		registered, _, _ := o.zk.Children("/consumers/" + name + "/ids") // only a ZooKeeper-based group has them
 		size += len(registered)
 	}
@@ -114,7 +119,7 @@ func (o *observer) sample(ctx context.Context, name string) {
 				}
 			}
 		}
-		if o.zk == nil || o.readZnodes(name, f, offsets, owners) == nil {
+		if !hasZnodes || o.readZnodes(name, f, offsets, owners) == nil {
 			o.record(name, f, offsets, owners, size)
 		}
 	}

@@ -26,6 +26,7 @@ type review struct {
 	lost    []audit.Finding
 	skipped []input // a consumer's lost records
 	window  lossWindow
+	ranges  []Loss // of skipped
 
 	doubts  []string // for each doubtful record, its lines and the key that decides
 	unusual []input  // the doubtful records of a consumer whose only lines lack the usual form
@@ -135,6 +136,7 @@ func (v *reviewer) ofConsumer(window lossWindow) review {
 		}
 		f := finding(in.at, "%.80q (%s) was skipped%s", in.id, in.Place, v.ledger.whyMissing(in.id))
 		f.At, f.Until = window(in)
+		f.Evidence = &audit.Evidence{Reported: m.failures != nil}
 		if m.failures != nil {
 			f.At = in.sent
 			f.Until = m.lastFailure().at
@@ -184,8 +186,12 @@ func (v *reviewer) ofProducer() review {
 			v.doubtUnusual(out)
 			continue
 		}
-		v.lost = append(v.lost, finding(out.at, "%.80q is not in the topic, although %s. %s",
-			out.id, out.quote(), notSent))
+		f := finding(out.at, "%.80q is not in the topic, although %s. %s", out.id, out.quote(), notSent)
+		f.Evidence = &audit.Evidence{Reported: true}
+		if out.instance != "" {
+			f.Evidence.Instances = []string{out.instance}
+		}
+		v.lost = append(v.lost, f)
 	}
 	return v.review
 }

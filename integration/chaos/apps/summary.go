@@ -35,6 +35,10 @@ func (s *sheet) outcome(id string) string {
 		return "rebalanced" + times(n)
 	case "rewinds":
 		return "moved its offset back" + times(n)
+	case "zombies":
+		return "processed " + display.Count(n, "record") + " of partitions that it had lost"
+	case "check":
+		return "failed its own check"
 	}
 	return "moved its offset far ahead" + times(n)
 }
@@ -43,6 +47,7 @@ func (s *sheet) outcome(id string) string {
 var subjects = map[string]string{
 	"lost": "losses", "repeated": "repeated records", "reordered": "reordered records", "behind": "stalls",
 	"crashes": "exits", "pauses": "pauses", "rebalances": "rebalances", "rewinds": "rewinds", "jumps": "jumps",
+	"zombies": "zombies", "check": "its own conditions",
 }
 
 func times(n int) string {
@@ -96,7 +101,7 @@ func (s *sheet) summary() (text string) {
 	if s.ran("lost") && s.sum.early > 0 {
 		text += fmt.Sprintf(" (it began after %s earlier records)", display.Thousands(s.sum.early))
 	}
-	for _, id := range []string{"crashes", "behind"} {
+	for _, id := range []string{"check", "crashes", "behind"} {
 		if s.count(id) > 0 {
 			text = s.outcome(id) + "; it " + text
 		}

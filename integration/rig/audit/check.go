@@ -35,6 +35,22 @@ type Finding struct {
 	At    time.Time `json:"time"`
 	What  string    `json:"what"`
 	Until time.Time `json:"-"` // if set, it happened at some time from At until then
+
+	Evidence *Evidence `json:"-"` // only for a record that an application lost
+}
+
+// Evidence is what connects the loss of a record with a fault.
+type Evidence struct {
+	// Reported means that the application's own line dates the loss: a failure, or the send of a missing record.
+	Reported bool
+	// Instances had the record, or committed its offset. It is empty if the run does not know them.
+	Instances []string
+	// Since is when a consumer last processed a record of the partition before it.
+	Since time.Time
+	// Handover is when the partition first lost or changed its owner from then on, if it did during the loss.
+	Handover time.Time
+	// BesideExtra means that only other lost records lie between it and a duplicate or poison record.
+	BesideExtra bool
 }
 
 // Printable replaces the control characters in a program's output, which a terminal would obey.

@@ -28,13 +28,40 @@ type App struct {
 	Timeout   Duration `json:"timeout,omitempty"`  // without progress, while it starts or catches up
 	Allow     []string `json:"allow,omitempty"`    // AppChecks that do not fail the run
 	Forbid    []string `json:"forbid,omitempty"`   // AppChecks that do
+	Check     string   `json:"check,omitempty"`    // a command that must succeed after the application has stopped
+	Listener  Listener `json:"listener,omitzero"`
+}
+
+// Listener is how an application connects to the brokers. The zero value is PLAINTEXT.
+type Listener struct {
+	Protocol string `json:"protocol,omitempty"`
+	User     string `json:"user,omitempty"`
+	Password string `json:"password,omitempty"`
+	Keystore string `json:"keystore,omitempty"` // a PEM file with the brokers' key and certificates; empty generates them
+}
+
+// HasTLS reports whether the listener requires TLS.
+func (l Listener) HasTLS() bool { return strings.HasSuffix(l.Protocol, "SSL") }
+
+// HasSASL reports whether the listener requires SASL.
+func (l Listener) HasSASL() bool { return strings.HasPrefix(l.Protocol, "SASL_") }
+
+// validate fills in the default credentials.
+func (l *Listener) validate(m *Mistakes, at string) {
+	protocols := []string{"PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"}
+	m.Require(slices.Contains(protocols, l.Protocol), at+"/protocol", "%v", unknown("protocol", l.Protocol, protocols))
+	m.Require(l.HasTLS() || l.Keystore == "", at+"/keystore", "keystore needs the protocol SSL or SASL_SSL")
+	m.Require(l.HasSASL() || l.User+l.Password == "", at, "user and password need the protocol SASL_PLAINTEXT or SASL_SSL")
+	if l.HasSASL() {
+		l.User, l.Password = cmp.Or(l.User, "chaos"), cmp.Or(l.Password, "chaos-secret")
+	}
 }
 
 // The values of App.Output that name a stream.
 const Stdout, Stderr = "stdout", "stderr"
 
 // AppChecks names the checks of an application.
-var AppChecks = []string{"lost", "repeated", "reordered", "behind", "crashes", "pauses", "rebalances", "rewinds", "jumps"}
+var AppChecks = []string{"lost", "repeated", "reordered", "behind", "crashes", "pauses", "rebalances", "rewinds", "jumps", "zombies", "check"}
 
 // OutputTopic returns the topic to which the application copies records, or "".
 func (a App) OutputTopic() string {
@@ -55,7 +82,7 @@ func (p Plan) StartsLate(app string, instance int) bool {
 		if e.Kind != "start-app" {
 			return false
 		}
-		target, _ := p.instance(e.Target)
+		target, _ := p.instance(e)
 		selectsInstance := target.Number == 0 || target.Number == instance
 		return target.Name == app && selectsInstance
 	})
@@ -88,6 +115,10 @@ func (p *Plan) validateApp(m *Mistakes, i int, declared []string) {
 	}
 	m.Require(!p.StartsLate(a.Name, 1), at, "the first instance of %s must run before the faults: give start-app a target such as %[1]s/2", a.Name)
 	a.validateOutput(m, at)
+	if a.Listener != (Listener{}) {
+		m.Require(!a.External, at+"/listener", "an external application connects to the brokers directly, so it cannot have a listener")
+		a.Listener.validate(m, at+"/listener")
+	}
 	for key, names := range map[string][]string{"/allow": a.Allow, "/forbid": a.Forbid} {
 		for _, name := range names {
 			m.Require(slices.Contains(AppChecks, name), at+key, "%v", unknown("check", name, AppChecks))

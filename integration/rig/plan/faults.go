@@ -18,9 +18,10 @@ type Fault struct {
 	Effect Effect        // on those links
 	Delay  time.Duration // the default of Event.Delay
 
-	Operation   bool // an operator's procedure, which lasts until it is complete
+	Operation   bool // an operator's procedure or a single act, which lasts until it is complete
 	Destructive bool // it destroys data, so it begins while all replicas are in sync
 	MayExit     bool // the node may exit if the fault affects its first log directory
+	Input       bool // it adds records to the topic of an application, and so affects all that consume it
 	Alone       bool // it needs an otherwise healthy cluster, and so Event.After
 }
 
@@ -92,6 +93,24 @@ var Faults = map[string]Fault{
 	"restart-app": {What: "shut down (SIGTERM)", Scope: Application, Uses: Process},
 	"start-app":   {What: "started", Scope: Application, Uses: Process, Operation: true},
 	"freeze-app":  {What: "frozen (SIGSTOP)", Scope: Application, Uses: Process},
+
+	"cut-app":               {What: "cut off from the brokers and ZooKeeper", Scope: Application},
+	"cut-app-brokers":       {What: "cut off from the brokers", Scope: Application},
+	"cut-app-zookeeper":     {What: "cut off from ZooKeeper", Scope: Application},
+	"delay-app":             {What: "with latency on its connections", Scope: Application, Effect: Lag, Delay: 500 * time.Millisecond},
+	"lose-produce-response": {What: "with its Produce responses lost", Scope: Application},
+	"fail-commit":           {What: "with its commits failing", Scope: Application},
+	"lose-commit-response":  {What: "with its commit responses lost", Scope: Application},
+	"rebalance":             {What: "forced to rebalance", Scope: Application},
+	"expire-session":        {What: "with its session expired", Scope: Application, Operation: true},
+
+	"duplicate":        {What: "sent duplicate records", Scope: Application, Operation: true, Input: true},
+	"poison":           {What: "sent poison records", Scope: Application, Operation: true, Input: true},
+	"poison-empty":     {What: "sent empty records", Scope: Application, Operation: true, Input: true},
+	"poison-null":      {What: "sent null records", Scope: Application, Operation: true, Input: true},
+	"poison-utf8":      {What: "sent invalid UTF-8", Scope: Application, Operation: true, Input: true},
+	"poison-truncated": {What: "sent truncated records", Scope: Application, Operation: true, Input: true},
+	"poison-large":     {What: "sent very large records", Scope: Application, Operation: true, Input: true},
 
 	"cut":     {What: "partitioned from the other nodes, but not from clients", Links: Both},
 	"deaf":    {What: "with inbound cluster traffic dropped", Links: Inbound},

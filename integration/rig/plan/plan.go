@@ -94,6 +94,9 @@ type Workload struct {
 // None is the value of Topic.Input, App.Topic or App.Output that disables it.
 const None = "none"
 
+// The values of Topic.Encoding.
+const Base64, Hex = "base64", "hex"
+
 // Topic is a topic that the run creates and feeds.
 type Topic struct {
 	Name       string            `json:"name"`
@@ -102,6 +105,7 @@ type Topic struct {
 	Settings   map[string]string `json:"settings,omitempty"`
 	Count      int               `json:"count,omitempty"`     // makes it this many topics, which share the input; see Names
 	Input      string            `json:"input,omitempty"`     // a file with one record per line, or None; empty generates records
+	Encoding   string            `json:"encoding,omitempty"`  // of the keys and values in Input: Base64 or Hex; empty is text
 	Separator  string            `json:"separator,omitempty"` // ends the key in a line of Input
 	ID         string            `json:"id,omitempty"`        // a regular expression that finds a record's identity in Input and in output
 	Rate       int               `json:"rate,omitempty"`      // records per second
@@ -150,6 +154,9 @@ func (e Event) String() string {
 	switch e.Node {
 	case 0:
 		who = cmp.Or(e.Target, "the Raft leader")
+		if k.Scope == Application {
+			who = cmp.Or(e.Target, "the application")
+		}
 	case FirstNode:
 		who = "the first node"
 	case SecondNode:

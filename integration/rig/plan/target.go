@@ -35,7 +35,7 @@ func (p Plan) Target(e Event) (Target, error) { return p.target(e, p.Machines())
 // target is Target for a caller that has counted the machines, which takes a pass over all events.
 func (p Plan) target(e Event, machines int) (Target, error) {
 	if Faults[e.Kind].Scope == Application {
-		return p.instance(e.Target)
+		return p.instance(e)
 	}
 	if id, err := strconv.Atoi(e.Target); err == nil && id >= 1 && id <= machines {
 		return Target{Role: Node, Number: id}, nil
@@ -52,7 +52,7 @@ func (p Plan) target(e Event, machines int) (Target, error) {
 		return p.partition(role, name)
 	}
 	return Target{}, fmt.Errorf("there is no target %q; choose from 1 to %d, all, controller, leader:TOPIC-0, follower:TOPIC-0, coordinator:GROUP, previous. "+
-		"The faults of applications are kill-app, freeze-app, restart-app and start-app", e.Target, machines)
+		"Only a fault of applications, such as kill-app, targets an application", e.Target, machines)
 }
 
 func (p Plan) partition(role Role, name string) (Target, error) {
@@ -70,11 +70,19 @@ func (p Plan) partition(role Role, name string) (Target, error) {
 	return Target{}, unknown("partition", name, choices)
 }
 
-// instance parses NAME or NAME/NUMBER. An empty target is the first application with a command.
-func (p Plan) instance(target string) (Target, error) {
+// instance parses NAME or NAME/NUMBER. An empty target is the first application that the event can affect.
+func (p Plan) instance(e Event) (Target, error) {
+	target, what, ofInput := e.Target, "application with a command", Faults[e.Kind].Input
+	if ofInput {
+		what = "consumer of the run's input"
+	}
 	var choices []string
 	for _, a := range p.Apps {
-		for i := 0; i <= a.Instances && !a.External; i++ {
+		canBeTarget := !a.External
+		if ofInput {
+			canBeTarget = slices.ContainsFunc(p.Topics, func(t Topic) bool { return t.Name == a.Topic && t.Input != None })
+		}
+		for i := 0; i <= a.Instances && canBeTarget; i++ {
 			name := strings.TrimSuffix(fmt.Sprint(a.Name, "/", i), "/0")
 			if target == name || target == "" {
 				return Target{Role: Instance, Name: a.Name, Number: i}, nil
@@ -82,7 +90,7 @@ func (p Plan) instance(target string) (Target, error) {
 			choices = append(choices, name)
 		}
 	}
-	return Target{}, unknown("application with a command", target, choices)
+	return Target{}, unknown(what, target, choices)
 }
 
 func unknown(what, name string, choices []string) error {

@@ -86,6 +86,11 @@ func (p *Plan) validateTopic(m *Mistakes, i int) {
 		m.Require(t.Input == None, at+"/input", "an output topic takes no input")
 	}
 	m.Require(t.Input != "" || t.ID+t.Separator == "", at, "id and separator need an input file")
+	if t.Encoding != "" {
+		encodings := []string{Base64, Hex}
+		m.Require(slices.Contains(encodings, t.Encoding), at+"/encoding", "%v", unknown("encoding", t.Encoding, encodings))
+		m.Require(t.Input != "" && t.Input != None, at+"/encoding", "encoding needs an input file")
+	}
 	m.Require(t.Input != None || t.Rate == 0, at+"/rate", "a topic without input has no rate")
 	_, err := regexp.Compile(t.ID)
 	m.Require(err == nil, at+"/id", "%v", err)
