@@ -158,7 +158,7 @@ type cause struct {
 
 // afterCause continues the outcome of a check with the fault that most of its losses followed, or else with
 // the rebalance. For a stall, an exit or a zombie, it names the last fault that had reached the application shortly
-// before.
+// before, unless the stall began at a poison record.
 func (r report) afterCause(c audit.Check) string {
 	if causes := r.causes[c.ID]; causes != nil && causes[0].event != noCause {
 		after := " after " + r.Events[causes[0].event].clause()
@@ -181,6 +181,12 @@ func (r report) afterCause(c audit.Check) string {
 	at := c.Findings[0].At.Sub(r.Start)
 	if name == "behind" { // its time is that of the last sign of progress
 		at += time.Second
+	}
+	stuckAtExtra := slices.ContainsFunc(c.Findings, func(f audit.Finding) bool { return f.Evidence != nil && f.Evidence.BesideExtra })
+	for _, e := range slices.Backward(r.Events) {
+		if stuckAtExtra && kinds[e.Kind].Input && e.From <= at && e.affects(appOf(c)) {
+			return " after " + e.clause()
+		}
 	}
 	for _, e := range slices.Backward(r.Events) {
 		if e.From <= at && at <= e.Until+rejoinTime && r.reached(appOf(c), e) {

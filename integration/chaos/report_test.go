@@ -77,6 +77,13 @@ func TestFaultIsBlamedOnlyWithEvidence(t *testing.T) {
 			t.Errorf("%+v and %+v: got %q, want %q", c.fault, c.finding.Evidence, got, c.want)
 		}
 	}
+	for want, f := range map[string]audit.Finding{"poison records at 9 s": besidePoison, "commits failing at 10 s": skipped(0)} {
+		r := report{Start: timeZero, Events: []event{fault("poison", "billing/1", 9, 9), fault("fail-commit", "billing/1", 10, 12),
+			fault("poison", "other/1", 10, 10), fault("poison", "billing/1", 30, 30)}}
+		if got := r.afterCause(audit.Check{ID: "billing/behind", Count: 1, Findings: []audit.Finding{f}}); !strings.HasSuffix(got, want) {
+			t.Errorf("a stall%s, want %s", got, want)
+		}
+	}
 	exit := audit.Check{ID: "billing/crashes", Count: 1, Findings: []audit.Finding{lostBetween(11, 11)}}
 	for _, unrelated := range []event{frozen, missed, fault("kill-app", "billing/1", 0, 0)} {
 		if got := (report{Start: timeZero, Events: []event{unrelated}}).afterCause(exit); got != "" {

@@ -180,9 +180,14 @@ func (s *sheet) evaluateOwnCheck() {
 
 func (s *sheet) evaluateProgress() {
 	found := slices.Clone(s.stalls)
+	var adjacent map[check.Place]bool
+	if s.feed != nil {
+		adjacent = besideExtra(s.sum.behind, s.feed.extraPlaces())
+	}
 	for _, in := range s.sum.behind {
-		found = append(found, finding(in.at, "%.80q (%s) was neither processed nor committed%s",
-			in.id, in.Place, s.ledger.whyMissing(in.id)))
+		f := finding(in.at, "%.80q (%s) was neither processed nor committed%s", in.id, in.Place, s.ledger.whyMissing(in.id))
+		f.Evidence = &audit.Evidence{BesideExtra: adjacent[in.Place]}
+		found = append(found, f)
 	}
 	short := s.lacksWorkers()
 	switch {

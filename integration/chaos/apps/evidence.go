@@ -3,7 +3,6 @@ package apps
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"sort"
 	"time"
@@ -26,9 +25,7 @@ type groupHistory struct {
 func (r *Run) groupHistory(a *app) groupHistory {
 	g := r.groupOf(a)
 	h := groupHistory{app: a.Name, sampled: g.commits, commits: map[partition][]gateway.Commit{}, changes: map[partition][]gateway.Change{}}
-	a.feed.mu.Lock()
-	h.extra = maps.Clone(a.feed.extra)
-	a.feed.mu.Unlock()
+	h.extra = a.feed.extraPlaces()
 	for _, p := range a.feed.partitions {
 		key := gateway.Partition{Group: g.name, Topic: p.topic, Number: p.number}
 		h.commits[p], h.changes[p] = r.journal.Commits(key), r.journal.Changes(key)
@@ -111,10 +108,10 @@ func (h groupHistory) explain(v *review, inputs []input) {
 		previous[in.Place], last[in.partition()] = last[in.partition()], in.Offset
 	}
 	open := map[partition]int{} // the index of each partition's latest range
-	besideExtra := h.besideExtra(v.skipped)
+	adjacent := besideExtra(v.skipped, h.extra)
 	for i, in := range v.skipped {
 		c := h.covering(in)
-		v.lost[i].Evidence.BesideExtra = besideExtra[in.Place]
+		v.lost[i].Evidence.BesideExtra = adjacent[in.Place]
 		h.addEvidence(v.lost[i].Evidence, in, c, v.window)
 		j, exists := open[in.partition()]
 		if !exists || v.ranges[j].Last != previous[in.Place] || !sameCommit(v.ranges[j].Commit, c) {
@@ -127,13 +124,13 @@ func (h groupHistory) explain(v *review, inputs []input) {
 	}
 }
 
-// besideExtra returns the lost records that only other lost ones separate from a duplicate or a poison record.
-func (h groupHistory) besideExtra(skipped []input) map[check.Place]bool {
+// besideExtra returns the missing records that only other missing ones separate from a duplicate or a poison record.
+func besideExtra(missing []input, extras map[check.Place]bool) map[check.Place]bool {
 	unvisited, found := map[check.Place]bool{}, map[check.Place]bool{}
-	for _, in := range skipped {
+	for _, in := range missing {
 		unvisited[in.Place] = true
 	}
-	for extra := range h.extra {
+	for extra := range extras {
 		for _, step := range []int64{-1, 1} {
 			place := extra
 			for place.Offset += step; unvisited[place]; place.Offset += step {

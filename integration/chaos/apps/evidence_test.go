@@ -79,8 +79,7 @@ func TestEachRangeOfLossesHasItsCommit(t *testing.T) {
 
 func TestOnlyAdjacentLossesAreLinkedToPoison(t *testing.T) {
 	inputs := everySecond(8)
-	h := groupHistory{extra: map[check.Place]bool{inputs[3].Place: true}}
-	got := h.besideExtra([]input{inputs[0], inputs[2], inputs[4], inputs[5], inputs[7]})
+	got := besideExtra([]input{inputs[0], inputs[2], inputs[4], inputs[5], inputs[7]}, map[check.Place]bool{inputs[3].Place: true})
 	if want := map[check.Place]bool{inputs[2].Place: true, inputs[4].Place: true, inputs[5].Place: true}; !maps.Equal(got, want) {
 		t.Error(got)
 	}

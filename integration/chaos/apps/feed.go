@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"sync"
@@ -206,6 +207,12 @@ func (f *feed) records() []input {
 		return f.stored
 	}
 	return slices.DeleteFunc(slices.Clone(f.stored), func(in input) bool { return f.extra[in.Place] })
+}
+
+func (f *feed) extraPlaces() map[check.Place]bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return maps.Clone(f.extra)
 }
 
 // progress returns the number of acknowledged records, and the age of the oldest other one.

@@ -36,7 +36,7 @@ type Finding struct {
 	What  string    `json:"what"`
 	Until time.Time `json:"-"` // if set, it happened at some time from At until then
 
-	Evidence *Evidence `json:"-"` // only for a record that an application lost
+	Evidence *Evidence `json:"-"` // only for a record that an application lost or never reached
 }
 
 // Evidence is what connects the loss of a record with a fault.
@@ -49,7 +49,7 @@ type Evidence struct {
 	Since time.Time
 	// Handover is when the partition first lost or changed its owner from then on, if it did during the loss.
 	Handover time.Time
-	// BesideExtra means that only other lost records lie between it and a duplicate or poison record.
+	// BesideExtra means that only other missing records lie between it and a duplicate or poison record.
 	BesideExtra bool
 }
 
