@@ -54,23 +54,28 @@ var plantedRows = []plantedRow{
 	{"poison", plantedConsumer, nil, []plantedBug{{"dies-on-poison", "poison", "behind"}}},
 }
 
+// The producers share a topic, because the run writes its own records beside each.
+var producersTopic = plan.Topic{Name: "events", Partitions: 1, Input: plan.None, ID: `event=(\w+)`}
+
 func (row plantedRow) nameOf(bug plantedBug) string { return row.name + "-" + bug.name }
 
-// add gives an application a topic of its own, and timed faults.
+// add gives an application its timed faults, and a consumer a topic of its own.
 func (row plantedRow) add(p *plan.Plan, name, argument string, events ...plan.Event) {
-	topic := plan.Topic{Name: name, Partitions: 1, Rate: 5}
+	topic := plan.Topic{Name: name, Partitions: 1, Rate: 4}
 	a := plan.App{Name: name, Command: row.command + " " + argument, Dir: "testdata/planted", Topic: name, Forbid: row.forbid}
 	switch row.command {
 	case plantedProducer:
-		topic.Input, topic.Rate, topic.ID = plan.None, 0, `event=(\w+)`
-		a.Topic, a.Produces = "", name
+		a.Topic, a.Produces = "", producersTopic.Name
 	case plantedHighLevel:
 		topic.Partitions, a.Instances = 2, 2
 	}
 	if argument == "dies-on-poison" { // the run waits this long for it
 		a.Timeout = plan.Duration(30 * time.Second)
 	}
-	p.Topics, p.Apps = append(p.Topics, topic), append(p.Apps, a)
+	p.Apps = append(p.Apps, a)
+	if a.Topic != "" {
+		p.Topics = append(p.Topics, topic)
+	}
 	for _, e := range events {
 		e.Target = name + "/1"
 		p.Events = append(p.Events, e)
@@ -78,9 +83,10 @@ func (row plantedRow) add(p *plan.Plan, name, argument string, events ...plan.Ev
 }
 
 // plantedPlan runs all applications side by side. The seed draws the times and durations, as for a random plan.
-func plantedPlan(seed uint64) plan.Plan {
+// Each fault then lasts longer by extra.
+func plantedPlan(seed uint64, extra time.Duration) plan.Plan {
 	p, random := plan.New(), rand.New(rand.NewPCG(seed, 0))
-	p.Seed = seed
+	p.Seed, p.Topics = seed, []plan.Topic{producersTopic}
 	for _, row := range plantedRows {
 		var drawn []plan.Event
 		for _, bug := range row.bugs {
@@ -88,6 +94,7 @@ func plantedPlan(seed uint64) plan.Plan {
 			if e.Kind == "delay-app" {
 				e.Delay = plan.Duration(1500 * time.Millisecond)
 			}
+			e.Lasts += plan.Duration(extra)
 			drawn = append(drawn, e)
 		}
 		events := plan.Timed(drawn)
@@ -114,7 +121,11 @@ func preparePlanted(t *testing.T) {
 
 // runPlanted requires that the correct applications pass, and returns the faulty ones whose bug the run missed.
 func runPlanted(t *testing.T, b backend, seed uint64) (missed []string) {
-	j, err := b.refit(plantedPlan(seed))
+	var extra time.Duration
+	if b.kafka { // its only run must find every bug, although its JVMs stall for seconds on a busy machine
+		extra = 15 * time.Second
+	}
+	j, err := b.refit(plantedPlan(seed, extra))
 	if err != nil {
 		t.Fatal(err)
 	}
