@@ -79,7 +79,7 @@ func (g *group) restartLoop() (f Finding, ok bool) {
 	departures := g.departures(within)
 	last := departures[len(departures)-1]
 	remedy := "Read the log of the member that keeps leaving. It may crash on the record at that offset, exceed max.poll.interval.ms, " +
-		"or be restarted before its first commit."
+		"or be restarted before its first commit. To skip the record, run `barnabas group reset-offsets` with --live."
 	if last.PollTimedOut {
 		remedy = "The records of one poll take longer than max.poll.interval.ms, so their commit fails and they are read again. " +
 			"Raise that setting, or lower max.poll.records."
