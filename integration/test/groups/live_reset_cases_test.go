@@ -251,7 +251,7 @@ func TestLiveResetOutlastsItsCoordinator(t *testing.T) {
 	}
 }
 
-func TestLiveResetInTheConsole(t *testing.T) {
+func TestLiveResetInTheConsoleAndTheHistory(t *testing.T) {
 	harness.Run(t, func(t *testing.T) {
 		c := startSidesCluster(t)
 		var got recordLog
@@ -278,6 +278,15 @@ func TestLiveResetInTheConsole(t *testing.T) {
 		fixture.WantContains(t, post("step=plan&live=on"), "will lose all their partitions", "--to 10 --live")
 		fixture.WantContains(t, post("step=do&live=on"), "were reset, and it has fetched at them")
 		got.await(t, "t-0@99", 2)
+
+		c.run(true, "group reset-offsets g -t t --to 20 --live")
+		for _, port := range []string{"admin", "kafka"} {
+			fixture.AwaitCLI(t, `"`+port+`"`, "cluster", "changes", "--resource", "group:g", "-o", "json", "-a", c.Node(1).Admin)
+		}
+		history := fixture.AwaitCLI(t, "reset running group", "cluster", "changes", "--resource", "group:g", "-o", "json", "-a", c.Node(1).Admin)
+		if n := strings.Count(history, "reset running group"); n != 2 {
+			t.Errorf("the history has %d resets, want 2:\n%s", n, history)
+		}
 	})
 }
 
