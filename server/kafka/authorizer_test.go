@@ -12,6 +12,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
+	"github.com/barnabas-mq/barnabas/raftmeta/authorizer"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -257,7 +258,8 @@ func TestACLRequests(t *testing.T) {
 
 // A corrupt ACL znode may have held a Deny entry, so it denies all access to its resource.
 func TestCorruptACLDenies(t *testing.T) {
-	f := startWithACLs(t)
+	f := start(t, func(c *Config) { c.Authorizer = authorizer.New(acl.Policy{}, c.Logger) })
+	f.meta.mustApply(t, createT())
 	f.grant(t, permission{acl.All, acl.Topic, "*"}, onT(acl.All, acl.Topic))
 	f.meta.mustApply(t, &statepb.Command{Body: &statepb.Command_SetZnode{SetZnode: &statepb.SetZnode{Path: "/kafka-acl/Topic/t", Data: []byte("{"), Version: -1}}})
 	if got := roundTrip[*kmsg.MetadataResponse](f.dial(t), metadataRequest(4, "t")).Topics[0].ErrorCode; got != kerr.TopicAuthorizationFailed.Code {

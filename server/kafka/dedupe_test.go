@@ -124,7 +124,11 @@ func TestDuplicateItemsCauseNoExtraWork(t *testing.T) {
 		f.meta.mu.Unlock()
 		looks = f.parts.lookups.Load() - looks
 		refused := a.key == 19 || a.key == 33 || a.key == 37 || a.key == 44 || a.key == 49 // these APIs return an error for each duplicate
-		if asked > 1 || looks > 1 || len(body) > 10_000 && !refused || refused && asked > 0 {
+		looksPerItem := int64(1)
+		if kmsg.Key(a.key) == kmsg.DeleteRecords { // the history needs the log start offset before and after
+			looksPerItem = 3
+		}
+		if asked > 1 || looks > looksPerItem || len(body) > 10_000 && !refused || refused && asked > 0 {
 			t.Errorf("%s with %d duplicates: %d proposals, %d lookups, a response of %d bytes", a.name, duplicateCount, asked, looks, len(body))
 		}
 	}
