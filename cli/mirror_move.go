@@ -31,7 +31,7 @@ func (a *app) mirrorMoveGroup() *cobra.Command {
 			}
 			return printMirrorResult(a.out, resp, "moved group "+output.Escape(c.req.Group)+" to "+destination)
 		})
-	c.Flags().StringVar(&c.req.Group, "group", "", "the group to move")
+	c.Flags().StringVarP(&c.req.Group, "group", "g", "", "the group to move")
 	c.Flags().BoolVar(&c.req.Back, "back", false, "move it from this cluster to the source")
 	c.Flags().DurationVar(&timeout, "timeout", 5*time.Minute, "start no further attempt after this time")
 	c.dryRunFlag()
