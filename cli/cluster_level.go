@@ -27,6 +27,7 @@ Level 13 enables a read lease, in which one leadership check serves OffsetFetch 
   Kafka commits no longer move what non-members read in offset znodes. If Kafka clients must authenticate and no broker
   advertises plaintext to other hosts, groups get separate sides: --dry-run lists them.
   Mirrors can forward writes, and report those that reach their source after a promotion.
+  The history of changes is stored, and the offsets of running groups can be reset.
   A migration that begins at it also imports the empty group ID.`
 
 func (a *app) clusterLevel() *cobra.Command {
