@@ -37,7 +37,7 @@ func randomEvents(r *rand.Rand, names []string, nodes int, total time.Duration) 
 			i = slices.Index(candidates, killApp)
 		}
 		name := candidates[i]
-		if len(candidates) < len(undrawn) {
+		if len(candidates) < len(undrawn) { // a name may be listed twice, so an unchanged list keeps its index
 			i = slices.Index(undrawn, name)
 		}
 		undrawn = slices.Delete(undrawn, i, i+1)

@@ -9,7 +9,8 @@ import (
 
 // prepareCommit fails or records an OffsetCommit or TxnOffsetCommit request.
 func (g *Gateway) prepareCommit(e *exchange) {
-	if g.injects(FailCommit) {
+	fails := g.injects(FailCommit)
+	if fails {
 		e.substitute = g.rejection(e.message)
 		return
 	}

@@ -210,21 +210,25 @@ func (g *Gateway) prepare(e *exchange) (hasResponse bool) {
 		*kmsg.FetchRequest, *kmsg.ShareFetchRequest, *kmsg.ShareAcknowledgeRequest:
 		e.inspect = g.redirectBrokers
 	case *kmsg.ProduceRequest:
-		if e.decode() && req.Acks == 0 {
+		valid := e.decode()
+		if valid && req.Acks == 0 {
 			return false
 		}
 		e.inspect = g.inspectProduce
 		e.lose = g.injects(LoseProduceResponse)
 	case *kmsg.EndTxnRequest:
-		if e.decode() && req.Commit {
+		valid := e.decode()
+		if valid && req.Commit {
 			e.lose = g.injects(LoseCommitResponse)
 		}
 	case *kmsg.OffsetCommitRequest, *kmsg.TxnOffsetCommitRequest:
-		if e.decode() {
+		valid := e.decode()
+		if valid {
 			g.prepareCommit(e)
 		}
 	case *kmsg.JoinGroupRequest, *kmsg.SyncGroupRequest, *kmsg.LeaveGroupRequest, *kmsg.ConsumerGroupHeartbeatRequest:
-		if e.decode() {
+		valid := e.decode()
+		if valid {
 			g.followMember(e)
 		}
 	}
@@ -243,7 +247,10 @@ func (g *Gateway) inspectProduce(resp kmsg.Response) (changed bool) {
 
 // redirectBrokers replaces the addresses in a response. Those to Produce and Fetch name a new leader (KIP-951).
 func (g *Gateway) redirectBrokers(response kmsg.Response) (changed bool) {
-	redirect := func(host *string, port *int32) { changed = g.redirect(host, port) || changed }
+	redirect := func(host *string, port *int32) {
+		known := g.redirect(host, port)
+		changed = changed || known
+	}
 	switch resp := response.(type) {
 	case *kmsg.MetadataResponse:
 		g.learnTopics(resp)

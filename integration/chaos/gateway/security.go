@@ -178,7 +178,8 @@ func (s *Security) step(login *auth.Session, client, broker net.Conn) (reply []b
 		}
 		return readFrame(broker)
 	}
-	if !req.decode() {
+	valid := req.decode()
+	if !valid {
 		return nil, fmt.Errorf("an invalid %s request", req.key.Name())
 	}
 	response := req.message.ResponseKind()

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -78,8 +79,9 @@ func (c *zooKeeperConn) connect(requests, replies io.Reader) error {
 	}
 	var hello jute.ConnectRequest
 	var welcome jute.ConnectResponse
+	invalid := errors.Join(hello.Decode(request), welcome.Decode(reply))
 	switch {
-	case hello.Decode(request) != nil, welcome.Decode(reply) != nil:
+	case invalid != nil: // the client or the server deals with it
 	case welcome.TimeoutMs <= 0:
 		c.endSession(hello.SessionID)
 	default:
@@ -132,13 +134,18 @@ func (c *zooKeeperConn) relayRequests(in io.Reader) error {
 func partsOf(op jute.Op, body []byte) []jute.Part {
 	if op == jute.OpMulti {
 		var multi jute.Multi
-		if multi.Decode(body) != nil {
+		err := multi.Decode(body)
+		if err != nil {
 			return nil
 		}
 		return multi.Parts
 	}
 	record := op.Record()
-	if record == nil || record.Decode(body) != nil {
+	if record == nil {
+		return nil
+	}
+	err := record.Decode(body)
+	if err != nil {
 		return nil
 	}
 	return []jute.Part{{Op: op, Record: record}}
@@ -181,7 +188,8 @@ func (c *zooKeeperConn) prepare(frame []byte) error {
 		if !isCommit {
 			continue
 		}
-		if c.injects(FailCommit) {
+		fails := c.injects(FailCommit)
+		if fails {
 			return errInjected
 		}
 		pending.lose = c.injects(LoseCommitResponse)
@@ -263,7 +271,8 @@ func (c *zooKeeperConn) relayReplies(in io.Reader) error {
 // redirectRegistration replaces the addresses in the znode of a broker.
 func (g *Gateway) redirectRegistration(data []byte) []byte {
 	var fields map[string]any
-	if json.Unmarshal(data, &fields) != nil {
+	err := json.Unmarshal(data, &fields)
+	if err != nil {
 		return data
 	}
 	host, _ := fields["host"].(string)
