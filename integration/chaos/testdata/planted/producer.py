@@ -12,7 +12,7 @@ def report(error, message):
     print("failed" if error else "sent", message.value().decode())
 
 
-limit = 60  # the first send also connects
+limit = -1  # none; the bug spares the first send, which also connects
 while not stopping.wait(0.2):
     producer.produce(os.environ["KAFKA_TOPIC"], f"event={uuid.uuid4().hex}", on_delivery=report)
     if producer.flush(limit):
