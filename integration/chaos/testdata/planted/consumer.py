@@ -12,7 +12,7 @@ consumer = Consumer({
     "group.id": os.environ["KAFKA_GROUP"],
     "auto.offset.reset": "earliest",
     "enable.auto.commit": False,
-    "session.timeout.ms": 10000,
+    "session.timeout.ms": 25000,  # outlasts the stalls of a busy machine
     "heartbeat.interval.ms": 1000,
 })
 waiting, done, received, processed = [], {}, {}, set()
