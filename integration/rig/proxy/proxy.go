@@ -217,6 +217,10 @@ func (n *Network) accept(p *port, l net.Listener) {
 	}
 }
 
+// dialLimit is generous, because a closed port refuses at once. Only a starved process takes long to connect, and
+// a timeout would look like a dead target.
+const dialLimit = 20 * time.Second
+
 // serve proxies one connection until both directions have ended.
 func (n *Network) serve(p *port, in net.Conn) {
 	defer n.wg.Done()
@@ -226,7 +230,7 @@ func (n *Network) serve(p *port, in net.Conn) {
 	if err != nil {
 		return // unidentified source
 	}
-	out, err := net.DialTimeout("tcp", p.target, time.Second)
+	out, err := net.DialTimeout("tcp", p.target, dialLimit)
 	if err != nil {
 		in.(*net.TCPConn).SetLinger(0) // nobody listens: a reset is the nearest to a refusal
 		n.refuseLikeTarget(p)
