@@ -35,6 +35,8 @@ func compareResetMarks(a, b resetMark) int {
 type eviction struct {
 	zxid id.ZXID // the Mzxid of the offsets that it set
 	atMs int64   // cluster clock
+	// committers has the evicted members in the form of Offset.By, sorted.
+	committers []string
 }
 
 // evictionMs is how long after an eviction a commit may come from an evicted member. It is twice the default of
@@ -51,6 +53,7 @@ func (s *groupsOwner) resetOffsets(c *statepb.ResetOffsets) *statepb.Result {
 			KafkaSide: true, ZookeeperSide: true}
 	}
 	marks := s.resetMarksOf(c) // before the eviction, which changes who holds the partitions
+	before, _ := s.groups.get(c.Group)
 	if c.Members != nil {
 		r := s.putGroup(c.Members)
 		if r.Code != statepb.Code_OK {
@@ -61,7 +64,7 @@ func (s *groupsOwner) resetOffsets(c *statepb.ResetOffsets) *statepb.Result {
 	old, _ := s.groups.get(c.Group)
 	g := *old
 	if c.Members != nil {
-		g.eviction = &eviction{zxid: zx, atMs: s.meta.ClockMs}
+		g.eviction = &eviction{zxid: zx, atMs: s.meta.ClockMs, committers: evictedCommitters(before, old)}
 	}
 	for i := range marks {
 		marks[i].zxid = zx
@@ -72,6 +75,20 @@ func (s *groupsOwner) resetOffsets(c *statepb.ResetOffsets) *statepb.Result {
 	s.putGroupRow(&g)
 	s.askToRebalance(c.Group, marks)
 	return &statepb.Result{Zxid: int64(zx)}
+}
+
+func evictedCommitters(before, after *Group) (committers []string) {
+	stays := map[string]bool{}
+	for _, m := range after.Members {
+		stays[m.ID] = true
+	}
+	for _, m := range before.Members {
+		if !stays[m.ID] {
+			committers = append(committers, ClientKey(m.Client)+"@"+m.Host)
+		}
+	}
+	slices.Sort(committers)
+	return slices.Compact(committers)
 }
 
 // checkReset returns the refusal of a live reset, or nil.
@@ -258,14 +275,21 @@ func (s *groupsOwner) ignoreWriteAfterReset(session int64, p Path) *statepb.Resu
 }
 
 // undoesReset reports whether a client's commit without a member ID has a position from before a live reset.
-func (s *groupsOwner) undoesReset(g *Group, it *statepb.OffsetItem, kind commitKind) (undoes bool) {
-	// Before KIP-447, a transactional commit does not name its member, and so escapes the eviction.
-	if kind == transactionalCommit {
-		if g.State == GroupStable || !g.evictedRecently(s.meta.ClockMs) {
-			return false
-		}
+func (s *groupsOwner) undoesReset(g *Group, it *statepb.OffsetItem, kind commitKind, by string) (undoes bool) {
+	// Two kinds of commit do not name their member, and so escape the eviction: a transactional one before KIP-447,
+	// and the last one of an evicted aiokafka consumer.
+	if g.State != GroupStable && g.evictedRecently(s.meta.ClockMs) {
+		_, wasEvicted := slices.BinarySearch(g.eviction.committers, by)
+		isStillEmpty := g.State == GroupEmpty && g.EmptySinceMs <= g.eviction.atMs
+		isLastCommit := wasEvicted && isStillEmpty
+		mayBeLate := kind == transactionalCommit || isLastCommit
 		o, committed := s.read.offset(g.Name, it.Topic, it.Partition)
-		return committed && o.Mzxid == g.eviction.zxid
+		if mayBeLate && committed && o.Mzxid == g.eviction.zxid {
+			return true
+		}
+	}
+	if kind == transactionalCommit {
+		return false
 	}
 	i, marked := g.findResetMark(it.Topic, it.Partition)
 	if !marked || !g.resetMarks[i].kafkaSide {

@@ -247,3 +247,16 @@ func TestTransactionWithoutAMemberCannotUndoALiveReset(t *testing.T) {
 		t.Errorf("long after the eviction, the offset is %d, want 9", got)
 	}
 }
+
+func TestEvictedMemberCannotUndoALiveResetWithoutItsID(t *testing.T) {
+	f := evictedFixture(t)
+	g, _ := roundTrip(t, f.s).View().Group("g")
+	f.ok(commitOf("", -1, pb.OffsetOrigin_ORIGIN_KAFKA, g.eviction.committers[0], 9, 0))
+	if got := f.offset(0); got != 3 {
+		t.Errorf("after the evicted member's commit, the offset is %d, want 3", got)
+	}
+	f.ok(commitOf("", -1, pb.OffsetOrigin_ORIGIN_KAFKA, "tool@10.9.9.9", 7, 0))
+	if got := f.offset(0); got != 7 {
+		t.Errorf("after a tool's commit, the offset is %d, want 7", got)
+	}
+}

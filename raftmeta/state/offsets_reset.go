@@ -54,7 +54,7 @@ func (s *offsetsOwner) rejectUndoneReset(g *Group, c *statepb.CommitOffsets, kin
 		return nil
 	}
 	return rejectItems(c, func(it *statepb.OffsetItem) *statepb.Result {
-		if !s.groupsOwner.undoesReset(g, it, kind) {
+		if !s.groupsOwner.undoesReset(g, it, kind, c.By) {
 			return nil
 		}
 		return s.refuse(statepb.Code_OFFSET_STALE, "%s-%d was reset", it.Topic, it.Partition)
