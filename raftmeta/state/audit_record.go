@@ -40,6 +40,19 @@ func (f fact) shown() *string {
 type Recorded struct {
 	Run   uint64 // Origin.Run
 	Entry *AuditEntry
+	// Omitted has the values that did not fit into the entry.
+	Omitted []*statepb.AuditValue
+}
+
+// Parts returns the entry, followed by as many more as its omitted values need.
+func (r Recorded) Parts() []*AuditEntry {
+	parts, c := []*AuditEntry{r.Entry}, r.Entry.Change
+	for rest := r.Omitted; len(rest) > 0; {
+		next := BoundedChange(&statepb.AuditChange{Action: c.Action, ResourceType: c.ResourceType, Resource: c.Resource, Topic: c.Topic, Values: rest})
+		parts = append(parts, &AuditEntry{WallMs: r.Entry.WallMs, Author: r.Entry.Author, Change: next})
+		rest = rest[max(len(next.Values), 1):]
+	}
+	return parts
 }
 
 // Administrative reports whether c is a kind of change that the history records. Only such a command needs an author.
@@ -78,7 +91,7 @@ func (s *State) applyAudited(c *statepb.Command, session int64) *statepb.Result 
 		change := BoundedChange(&statepb.AuditChange{
 			Action: sub.action, ResourceType: sub.resourceType, Resource: sub.resource, Topic: sub.topic, Values: values,
 		})
-		s.recorded = append(s.recorded, Recorded{origin.Run, s.auditOwner.record(origin.Author, change)})
+		s.recorded = append(s.recorded, Recorded{origin.Run, s.auditOwner.record(origin.Author, change), values[len(change.Values):]})
 	}
 	return r
 }

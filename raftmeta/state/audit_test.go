@@ -356,3 +356,19 @@ func (f *fixture) countEntries(prefix string) (n int) {
 	})
 	return n
 }
+
+func TestPartsOfARecordedChangeHaveAllItsValues(t *testing.T) {
+	whole := &pb.AuditChange{Resource: "t"}
+	for i := range 2000 {
+		whole.Values = append(whole.Values, &pb.AuditValue{Name: fmt.Sprint(i), New: new("granted")})
+	}
+	first := BoundedChange(whole)
+	parts := Recorded{Entry: &AuditEntry{Change: first}, Omitted: whole.Values[len(first.Values):]}.Parts()
+	values := 0
+	for _, part := range parts {
+		values += len(part.Change.Values)
+	}
+	if len(parts) < 2 || values != len(whole.Values) {
+		t.Errorf("%d parts have %d values, want %d in several", len(parts), values, len(whole.Values))
+	}
+}

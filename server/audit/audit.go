@@ -31,7 +31,9 @@ func NewRecorder(raft *raftmeta.Node, log *slog.Logger) Recorder {
 func (r Recorder) Applied(u raftmeta.Update) {
 	for _, recorded := range u.Recorded {
 		if r.raft.Signed(recorded) {
-			r.logEntry(recorded.Entry)
+			for _, part := range recorded.Parts() {
+				r.logEntry(part)
+			}
 		}
 	}
 }
