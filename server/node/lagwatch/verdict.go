@@ -61,12 +61,14 @@ func (h habit) recent() habit { return h[max(len(h)-recentCommits, 0):] }
 func (h habit) batchTime(backlog int64) time.Duration {
 	var waited, longest time.Duration
 	var records int64
-	pauses := false
+	pauses := 0
 	for _, s := range h.recent() {
 		waited, longest, records = waited+s.waited, max(longest, s.waited), records+s.records
-		pauses = pauses || s.followsPause
+		if s.followsPause {
+			pauses++
+		}
 	}
-	if !pauses {
+	if 2*pauses < max(len(h.recent()), 1) { // one pause among steady commits is no habit
 		return 0
 	}
 	needed := max(float64(longest), float64(waited)*float64(backlog)/float64(max(records, 1)))

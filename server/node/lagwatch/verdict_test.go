@@ -135,6 +135,7 @@ func TestVerdict(t *testing.T) {
 		"a short poll in between":  {partitions: []reading{polling(slow.at(60, 65, 160, 390, 620, 850))}},
 		"long polls, then frozen":  {partitions: []reading{polling(slow.at(60, 180))}, at: 470},
 		"short polls, then frozen": {partitions: []reading{polling(w.every(15).until(105))}, at: 180},
+		"one pause, then frozen":   {partitions: []reading{polling(slow.at(5, 10, 15, 20, 25, 45, 50))}, at: 120},
 		"long polls elsewhere":     {partitions: []reading{polling(perSecond(0)), polling(slow.at(60, 150, 370, 600, 830))}},
 		"commits by a timer":       {partitions: []reading{polling(slow.at(60, 180))}, zooKeeper: true, at: 130},
 
