@@ -16,6 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/groupcoord/group"
 	"github.com/barnabas-mq/barnabas/internal/base/clock"
 	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/internal/cluster/livereset"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -98,8 +99,8 @@ func (h *groupHandlers) planReset(ctx context.Context, c *call, req *livereset.R
 	}
 	resp := describeReset(v, req)
 	// This also starts the watches, before the first member can fetch at its new offset.
-	resp.Starts, resp.Retry = h.findStarts(ctx, c, v, req)
-	if resp.Retry != "" || req.Step == livereset.StepCheck {
+	h.findStarts(ctx, c, v, req, resp)
+	if resp.Retry != "" || resp.Refusal != "" || req.Step == livereset.StepCheck {
 		return resp
 	}
 	cmd.Starts = resetItems(v, resp.Starts)
@@ -145,40 +146,49 @@ func (h *groupHandlers) proposeReset(ctx context.Context, reset *statepb.ResetOf
 	}
 }
 
-// findStarts returns livereset.Response.Starts, or why they are not known. A partition that no member is known to
-// have fetched has no position to lose, and is left to auto.offset.reset.
-func (h *groupHandlers) findStarts(ctx context.Context, c *call, v *state.View, req *livereset.Request) (starts []livereset.Target, why string) {
+// findStarts sets resp.Starts, or says why they are not known. A partition that no member is known to have fetched
+// has no position to lose, and is left to auto.offset.reset.
+func (h *groupHandlers) findStarts(ctx context.Context, c *call, v *state.View, req *livereset.Request, resp *livereset.Response) {
 	local := livereset.Request{Reset: req.Reset}
 	for _, p := range uncommitted(v, req, nil) {
 		local.Uncommitted = append(local.Uncommitted, p.TopicPartition)
 	}
-	lowest := map[id.TopicPartition]id.Offset{}
+	seen := map[id.TopicPartition][]id.Offset{}
 	for _, report := range h.survey(ctx, c, local) {
 		for _, t := range report.Starts {
-			keepLowest(lowest, t.TopicPartition, t.Offset)
+			seen[t.TopicPartition] = append(seen[t.TopicPartition], t.Offset)
 		}
 	}
 	if len(local.Uncommitted) == 0 {
-		return nil, ""
+		return
 	}
+	var doubts []string
+	acls, done := h.aclChecker(c), map[id.TopicPartition]bool{}
 	for _, p := range uncommitted(v, req, h.deps.GroupLogs(ctx, v, []string{req.Group})) {
 		if p.End < 0 {
-			return nil, "the leader of a partition that the group reads without a committed offset does not respond"
+			resp.Retry = "the leader of a partition that the group reads without a committed offset does not respond"
+			return
 		}
+		firsts := seen[p.TopicPartition]
 		if p.Begin > 0 { // the leader remembers connections that have closed
-			keepLowest(lowest, p.TopicPartition, p.Begin)
+			firsts = append(firsts, p.Begin)
 		}
-		if begin, known := lowest[p.TopicPartition]; known {
-			starts = append(starts, livereset.Target{TopicPartition: p.TopicPartition, Offset: max(begin, p.Start)})
-			delete(lowest, p.TopicPartition) // both sides may list it
+		switch {
+		case done[p.TopicPartition]: // both sides may list it
+		case !acls.can(permission{acl.Describe, acl.Topic, p.Topic}):
+			doubts = append(doubts, "a partition that you may not describe")
+		case len(firsts) == 0:
+		case slices.Max(firsts) <= p.Start: // any later offset may be another reader's, or the end of a prefetch
+			resp.Starts = append(resp.Starts, livereset.Target{TopicPartition: p.TopicPartition, Offset: p.Start})
+		default:
+			doubts = append(doubts, fmt.Sprintf("%s-%d (fetched from %v)", p.Topic, p.Partition, slices.Compact(slices.Sorted(slices.Values(firsts)))))
 		}
+		done[p.TopicPartition] = true
 	}
-	return starts, ""
-}
-
-func keepLowest(lowest map[id.TopicPartition]id.Offset, tp id.TopicPartition, offset id.Offset) {
-	if old, known := lowest[tp]; !known || offset < old {
-		lowest[tp] = offset
+	if len(doubts) > 0 {
+		resp.Refusal = "the group has no committed offset in " + display.Abbreviate(slices.Compact(doubts)) + ", and where it began there is uncertain, " +
+			"so a rebalance could skip records: give these partitions an offset in the same reset, for example with --from-file, or stop the group. " +
+			"A fetched offset may be the end of a prefetch; the log start skips nothing"
 	}
 }
 

@@ -172,21 +172,52 @@ func TestLiveResetSkipsNoRecordOfAnotherPartition(t *testing.T) {
 		c := startSidesCluster(t)
 		harness.CreateTopic(t, c.Brokers(), "idle", fixture.Partitions, 1, nil)
 		fixture.Fill(t, c.Brokers(), "idle", 0, 5)
+		harness.CreateTopic(t, c.Brokers(), "empty", 1, 1, nil)
 		var got recordLog
 		lost := make(chan struct{}, 1)
-		got.poll(t, c.Brokers(), kgo.ConsumeTopics("t", "idle"), kgo.ConsumeStartOffset(kgo.NewOffset().AtEnd()),
+		got.poll(t, c.Brokers(), kgo.ConsumeTopics("t", "idle", "empty"), kgo.ConsumeStartOffset(kgo.NewOffset().AtEnd()),
 			kgo.OnPartitionsLost(func(context.Context, *kgo.Client, map[string][]int32) { lost <- struct{}{} }),
 			kgo.Balancers(kgo.RangeBalancer()))
 		time.Sleep(10 * time.Second)
-		reset := harness.StartCLI(t, "", "group", "reset-offsets", "g", "-t", "t", "--to", "10", "--live", "-b", c.Bootstrap())
-		<-lost
+		c.run(false, "group reset-offsets g -t t --to 10 --live", `idle-0 \(fetched from \[5\]\)`)
+		reset := harness.StartCLI(t, "", "group", "reset-offsets", "g", "-t", "t", "-t", "idle", "--to", "5", "--live", "-b", c.Bootstrap())
+		select {
+		case <-lost:
+		case <-time.After(time.Minute):
+			t.Fatalf("the member has kept its partitions: %s", reset.Output())
+		}
 		time.Sleep(time.Second)
 		fixture.Fill(t, c.Brokers(), "idle", 5, 6)
+		err := harness.Client(t, c.Brokers()).ProduceSync(t.Context(), &kgo.Record{Topic: "empty"}).FirstErr()
+		if err != nil {
+			t.Fatal(err)
+		}
 		if reset.Wait() != nil {
 			t.Fatal(reset.Output())
 		}
-		fixture.WantContains(t, reset.Output(), "6 other partitions without a committed offset", "idle-0 at 5")
+		fixture.WantContains(t, reset.Output(), "1 other partition without a committed offset", "empty-0 at 0")
 		got.await(t, "idle-0@5", 1)
+		got.await(t, "empty-0@0", 1)
+	})
+}
+
+// After the restart, the member's new connection shows only how far it has prefetched.
+func TestLiveResetCommitsNoGuessInAnotherPartition(t *testing.T) {
+	harness.Run(t, func(t *testing.T) {
+		c := startSidesCluster(t)
+		harness.CreateTopic(t, c.Brokers(), "unread", fixture.Partitions, 1, nil)
+		fixture.Fill(t, c.Brokers(), "unread", 0, 5)
+		var got recordLog
+		got.poll(t, c.Brokers(), kgo.ConsumeTopics("t", "unread"), kgo.DisableAutoCommit())
+		got.await(t, "unread-0@4", 1)
+		time.Sleep(30 * time.Second)
+		for _, n := range c.Nodes {
+			n.Stop()
+			n.Start()
+		}
+		c.AwaitServing()
+		time.Sleep(30 * time.Second)
+		c.run(false, "group reset-offsets g -t t --to 10 --live", `unread-0 \(fetched from \[5\]\)`, "--from-file")
 	})
 }
 

@@ -27,6 +27,10 @@ const (
 // keeping its own position. Until its next heartbeat, an evicted member with the same client ID still fetches.
 const ownPositionAfter = 10 * time.Second
 
+// idleProofTime is how long a connection that was at the new offset already must stay the only kind of evidence. It
+// may be another group's with the same client ID, while the member has yet to fetch from a position of its own.
+const idleProofTime = 2 * time.Second
+
 // Result is the outcome in one partition.
 type Result struct {
 	Target
@@ -35,7 +39,8 @@ type Result struct {
 
 	since     id.Index  // the first Partition.Since after the reset
 	elsewhere time.Time // when a fetch at another offset was first seen since then
-	position  id.Offset // of the last such fetch
+	position  id.Offset // of that fetch
+	idleAt    time.Time // when a connection was first seen to stay at the new offset
 }
 
 // Outcome is what became of a reset that was applied.
@@ -87,34 +92,32 @@ func (r *Result) observe(p *Partition, reset id.Index, now time.Time) {
 	if r.since == 0 {
 		return
 	}
+	stayed, isContradicted := false, false
 	for _, reader := range p.Readers {
-		if reader.resumed(reset, r.since) {
+		wasBelow := reader.Below >= r.since // it can only have passed the target, coming from an earlier position
+		isContradicted = isContradicted || wasBelow
+		switch {
+		case !wasBelow && reader.Arrived >= reset: // the new holder's first fetch can precede r.since
 			r.State = Fetched
 			return
-		}
-		if reader.Last >= r.since {
-			r.position = reader.Offset
+		case reader.Last < r.since: // an evicted member stops fetching
+		case !wasBelow && reader.At >= reset: // it was at the target already, for example at the end of the log
+			stayed = true
+		default:
 			if r.elsewhere.IsZero() {
-				r.elsewhere = now
+				r.elsewhere, r.position = now, reader.Offset
 			}
 		}
 	}
-	if !r.elsewhere.IsZero() && now.Sub(r.elsewhere) >= ownPositionAfter {
+	if stayed && r.idleAt.IsZero() {
+		r.idleAt = now
+	}
+	switch {
+	case stayed && !isContradicted && now.Sub(r.idleAt) >= idleProofTime:
+		r.State = Fetched
+	case !r.elsewhere.IsZero() && now.Sub(r.elsewhere) >= ownPositionAfter:
 		r.State = OwnPosition
 	}
-}
-
-// resumed reports whether a connection has continued at the target. The partition was reset at one index, and had
-// a new holder by the other. That holder's first fetch can precede the second index.
-func (r Reader) resumed(reset, taken id.Index) bool {
-	if r.Below >= taken {
-		return false // it only passed the target, coming from an earlier position
-	}
-	if r.Arrived >= reset {
-		return true
-	}
-	// It was at the target already, for example at the end of the log. An evicted member stops fetching there.
-	return r.At >= reset && r.Last >= taken
 }
 
 // maxProblems limits the partitions that an error describes.
@@ -153,9 +156,13 @@ func (r *Result) problem() string {
 	case r.State == Fetched, r.State == Unsubscribed:
 		return ""
 	case !r.elsewhere.IsZero():
-		return fmt.Sprintf("%s%s keeps its own position, and fetches at offset %d instead of %d. "+
+		where := fmt.Sprintf("fetches at offset %d instead of %d", r.position, r.Offset)
+		if r.position == r.Offset { // it had caught up when its fetch was seen
+			where = fmt.Sprintf("has fetched below offset %d", r.Offset)
+		}
+		return fmt.Sprintf("%s%s keeps its own position, and %s. "+
 			"Restart it, and repeat the reset if it has committed meanwhile. "+
-			"If the application stores offsets itself, change them there.", name, r.Member, r.position, r.Offset)
+			"If the application stores offsets itself, change them there.", name, r.Member, where)
 	case r.State == NotFetched:
 		return name + r.Member + " has the partition, but has not fetched from it. Restart that member if it is stuck."
 	case r.Member != "":

@@ -41,11 +41,13 @@ func TestSuccessNeedsTheNewHoldersFetchAtTheOffset(t *testing.T) {
 		state     State
 		problem   string
 	}{
-		"moved there":         {[]*Response{applied, nil, taken(Reader{Below: 15, Arrived: 19, At: 19, Last: 19})}, Fetched, ""},
-		"was there":           {[]*Response{nil, {Retry: "busy"}, applied, taken(Reader{Arrived: 5, At: 21, Last: 21})}, Fetched, ""},
-		"evicted one there":   {[]*Response{applied, taken(Reader{Arrived: 5, At: 15, Last: 15})}, NotFetched, "new has the partition"},
-		"there before":        {[]*Response{applied, taken(Reader{Arrived: 5, At: 5, Last: 25, Offset: 9})}, OwnPosition, "new keeps its own position, and fetches at offset 9"},
-		"passed it":           {[]*Response{applied, taken(Reader{Below: 20, Arrived: 20, At: 20, Last: 20})}, OwnPosition, "new keeps"},
+		"moved there":       {[]*Response{applied, nil, taken(Reader{Below: 15, Arrived: 19, At: 19, Last: 19})}, Fetched, ""},
+		"was there":         {[]*Response{nil, {Retry: "busy"}, applied, taken(Reader{Arrived: 5, At: 21, Last: 21})}, Fetched, ""},
+		"evicted one there": {[]*Response{applied, taken(Reader{Arrived: 5, At: 15, Last: 15})}, NotFetched, "new has the partition"},
+		"there before":      {[]*Response{applied, taken(Reader{Arrived: 5, At: 5, Last: 25, Offset: 9})}, OwnPosition, "new keeps its own position, and fetches at offset 9"},
+		"passed it":         {[]*Response{applied, taken(Reader{Below: 20, Arrived: 20, At: 20, Last: 20, Offset: 7})}, OwnPosition, "has fetched below offset 7"},
+		"another group there": {[]*Response{applied, taken(Reader{Arrived: 5, At: 21, Last: 21}),
+			taken(Reader{Arrived: 5, At: 21, Last: 21}, Reader{Below: 22, Last: 22, Offset: 3})}, OwnPosition, "fetches at offset 3"},
 		"no holder":           {[]*Response{applied, at(30, Partition{Holder: "old", Readers: []Reader{{Arrived: 15}}})}, NotTaken, "held by old"},
 		"outdated broker":     {[]*Response{applied, at(9, Partition{Holder: "old", Since: 5, Readers: []Reader{{Arrived: 15}}})}, NotTaken, "held by old"},
 		"no members":          {[]*Response{at(10, Partition{}), nil}, NotTaken, "connection lost"},

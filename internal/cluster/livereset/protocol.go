@@ -63,7 +63,7 @@ type Response struct {
 	Index      id.Index
 	Partitions []Partition // one for each target
 	// Starts has the group's other partitions that it reads without a committed offset. The reset commits the
-	// offset at which the group began there, because auto.offset.reset could otherwise skip records.
+	// log start, at which the group began there, because auto.offset.reset could otherwise skip records.
 	Starts []Target `json:",omitempty"`
 	// Separate means that only one of the group's separate sides is reset, while ZooKeeper-based consumers run.
 	Separate bool `json:",omitempty"`
