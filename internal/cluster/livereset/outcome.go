@@ -20,7 +20,7 @@ const (
 	OwnPosition  State = "own-position" // the new holder fetches elsewhere
 	Unsubscribed State = "unsubscribed" // no member reads the topic
 	NotFetched   State = "not-fetched"  // the new holder has not fetched
-	NotTaken     State = "not-taken"    // no member has got the partition anew
+	NotTaken     State = "not-taken"    // no member has been given the partition since
 )
 
 // ownPositionAfter is how long the fetches of a partition must miss the new offset before its holder counts as
@@ -166,7 +166,7 @@ func (r *Result) problem() string {
 	case r.State == NotFetched:
 		return name + r.Member + " has the partition, but has not fetched from it. Restart that member if it is stuck."
 	case r.Member != "":
-		return name + "no member has taken it anew. It was held by " + r.Member + ". Restart that member if it is stuck."
+		return name + "no member has taken it since the reset. It was held by " + r.Member + ". Restart that member if it is stuck."
 	}
 	return name + "no member has taken it. The group continues at the new offset when one does."
 }

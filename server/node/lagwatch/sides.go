@@ -46,7 +46,8 @@ func committedOffset(v *state.View, group, topic string, partition int32) (*stat
 // group has no committed offsets, and is not checked.
 func subscribedPartitions(v *state.View, g *state.Group) (partitions []id.TopicPartition) {
 	registered := hasConsumers(v, g.Name)
-	if g.Share || len(g.Members) == 0 && !registered {
+	isEmpty := len(g.Members) == 0 && !registered
+	if g.Share || isEmpty {
 		return nil
 	}
 	topics := groupcoord.TopicSet{}
