@@ -53,7 +53,7 @@ const (
 // DriverConfig is what a Driver needs; all fields but Sees and Log are required.
 type DriverConfig struct {
 	Proposer       term.Proposer
-	Views          term.Views
+	Views          state.Source
 	Clock          clock.Clock
 	NewCoordinator func() core.Coordinator // one per term
 	Sees           core.Sight              // must match the coordinator's Config.Sees

@@ -174,11 +174,6 @@ func (c Config) validate() error {
 	return errors.Join(errs...)
 }
 
-// Views gives the newest applied metadata.
-type Views interface {
-	View() *state.View
-}
-
 // Proposer commits metadata commands. Propose returns after the local apply. After an error the
 // outcome is unknown.
 type Proposer interface {
@@ -213,7 +208,7 @@ type Deps struct {
 	Clock    clock.Clock  // default: the machine's
 	Date     *date.Clock  // for timestamps and retention; default: Clock, as on a sole voter
 	Logger   *slog.Logger // default: none
-	Views    Views
+	Views    state.Source
 	Proposer Proposer
 	Peers    Peers
 	// MirrorSources is used only while the broker leads a partition of a mirror, and is required then.

@@ -7,6 +7,9 @@
 // advance in each entry. A group can have Kafka-protocol members (Group) and ZooKeeper-based ones
 // (ZooKeeperGroup), which claim partitions by creating owner znodes.
 //
+// The node that proposes a command decides on its own View, which may be outdated, so Apply checks the command
+// against the current state. The controller and the group coordinator propose from the Raft leader.
+//
 // Apply depends on no clock, randomness or map order, so equal indexes mean equal states on every
 // node, whether replayed or restored. Any change of behavior therefore needs a feature level. An
 // invalid command yields a Result with an error code. An entry that this build does not understand,
@@ -47,75 +50,7 @@
 // a function does nothing and returns zero values, so a reader of today's rules can skip it. Elsewhere the
 // code compares the level with a constant that names the change (levels.go).
 //
-// # Terms
-//
-// Commands and brokers:
-//   - A proposer is the node that submits a command. It decides on its own View, which may be outdated.
-//   - A broker epoch identifies one registration of a broker, and ends when the broker is fenced.
-//   - The controller and the group coordinator run on the Raft leader.
-//   - A lease is a broker's time-limited permission to act as partition leader.
-//   - A multi-part command is too large for one entry, and is applied with its last part. Result.Parts is
-//     unrelated: it has the results of a command's items.
-//
-// Znodes:
-//   - A stored znode is a row of the znodes table. A rendered one, such as a topic's or an offset's, is
-//     computed from another owner's row.
-//   - A zxid orders the changes that ZooKeeper clients can see. It is not the Raft index. Czxid and Mzxid
-//     are the zxids of a row's creation and last change.
-//   - Transient znodes are container and TTL znodes.
-//   - A session's attach epoch rises with each reconnection, and fences the previous connection.
-//   - Judged is the version of the znode ACL that authorized a command. A Rehearsal is a dry run.
-//
-// Groups and offsets:
-//   - Kafka-protocol members belong to a classic, consumer (KIP-848), share (KIP-932) or streams
-//     (KIP-1071) group. A mixed group is a consumer group that also has ZooKeeper-based consumers.
-//   - A group's ZooKeeper side is its znodes and OffsetCommit v0. Its Kafka side is its Kafka-protocol
-//     members and their offsets. The sides share partitions and offsets unless they are separate
-//     (configs_sides.go). To join the sides is to make them shared again.
-//   - A partition's holder is the member of either kind that may be reading it (Holding).
-//   - An offset's stores are the places where Kafka would keep it: ZooKeeper, __consumer_offsets or both.
-//   - An outside write or commit comes from a client that is not one of the group's consumers. A late one
-//     comes from a consumer that has lost the partition.
-//   - Staged offsets are the pending offset commits of an open transaction.
-//   - A group's positions are its committed offsets or, in a share group, its SharePartitions.
-//   - A SharePartition's state epoch (Began) changes with each reset, and so fences writes based on the old row.
-//   - A group's history is the list of its recent rebalances (Rebalance).
-//   - A chunk is one row that holds the offsets, or the states, of several consecutive partitions.
-//
-// ZooKeeper-based consumers:
-//   - A registration is a consumer's znode in /consumers/<group>/ids.
-//   - A claim is an owner znode, in /consumers/<group>/owners. "Owner" then means the consumer, and not
-//     the writer of a table. Below PlainClaimsLevel, a reservation briefly keeps an expired session's
-//     partition for it.
-//   - A generation is a frozen copy of registrations and topics that members are "shown" instead of
-//     the live tree, so that all compute the same assignment. A placeholder is a synthetic
-//     registration in it that stands in for Kafka-protocol members.
-//   - A MemberView shows one consumer only itself and the partitions that the coordinator has assigned
-//     to it. It is unrelated to View.
-//   - A Gate is a safeguard that deviates from plain ZooKeeper, and can be disabled per group.
-//   - A stored Fence is a leftover of earlier versions. No node creates or enforces one.
-//   - A Dialect is the client library that wrote a znode. The JVM consumer is Kafka's own
-//     ZookeeperConsumerConnector.
-//
-// Partitions:
-//   - An eligible replica has left the ISR, but still has every committed record (KIP-966).
-//   - Grace is a new partition leader's wait for its predecessor's lease to expire. An Unclean or
-//     Unsure leader compares logs with other replicas, to find the longest, before it serves.
-//   - A deleted topic is restorable, by an undelete, until its delay ends. A purge removes its offsets
-//     over several entries.
-//   - A partition's growth is the bytes that conversion from old message formats has added to its log. A
-//     migrated topic's ratio scales its retention.bytes for the same reason.
-//
-// Copies and recovery:
-//   - A mirror copies topics from another cluster until they are promoted (made writable). Its
-//     checkpoint is a state of the source to which a failover can roll the copy back. A rewind
-//     moves records out of the copy's log to realign it with the source.
-//   - A point is a recovery point of a backup, from which a restore imports rows.
-//   - A tier is the part of a partition that is in object storage (Tier).
-//   - An Importer builds the first state of a cluster that is migrated from Kafka. Methods whose names
-//     begin with "adopt" write its rows.
-//   - Resume continues from an old state after metadata loss. Epochs and IDs then jump ("leap")
-//     past any that the lost entries may have issued.
+// # Concurrency
 //
 // One goroutine, raftmeta's FSM, owns a State. A View is immutable and safe for concurrent use.
 package state

@@ -79,7 +79,7 @@ func (s *State) settle(c *statepb.Command) *statepb.Result {
 	return r
 }
 
-// checkACLVersion rejects a command if the znode ACL that authorized it has changed.
+// checkACLVersion rejects a command if the znode ACL that authorized it has changed. j identifies that ACL's version.
 func (s *State) checkACLVersion(j *statepb.Judged) *statepb.Result {
 	if j == nil {
 		return nil

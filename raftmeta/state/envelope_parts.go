@@ -2,6 +2,8 @@ package state
 
 import "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 
+// A multi-part command is too large for one entry. Its parts are buffered, and it is applied with the last one.
+
 // The Raft leader splits its own oversized commands across entries. Apply buffers the parts and
 // executes the command atomically with the last one.
 

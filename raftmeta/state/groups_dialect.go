@@ -9,6 +9,7 @@ import (
 
 // Dialect identifies the ZooKeeper-based client library that wrote a registration or claim.
 // Libraries differ in data format and assignment (docs/dev/design/old-consumers.md "At a glance").
+// The JVM consumer is Kafka's own ZookeeperConsumerConnector.
 type Dialect uint8
 
 // Dialects of group members in znodes. Unknown is also a kafka-node member before its setData.

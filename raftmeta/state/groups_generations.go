@@ -11,6 +11,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// A generation is a frozen copy of a group's registrations and topics, from which all members compute the same
+// assignment. A placeholder is a synthetic registration in it that stands in for Kafka-protocol members.
+//
 // The coordinator publishes a generation as the group's ZooKeeperGroup row, and completes it when the rebalance has
 // ended. Members then read the row's Members and Topics in place of the live znodes, unless it is Withdrawn.
 // ZooKeeper-based consumers rebalance only when a watch fires, so this file also decides which paths change for

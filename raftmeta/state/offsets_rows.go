@@ -55,7 +55,8 @@ func (o *Offset) loweredTo(end id.Offset, level uint32) Offset {
 // offsetChunk is the number of consecutive partitions whose offsets share a row of the table.
 const offsetChunk = 16
 
-// offsets is one chunk of a (group, topic): set slots in ascending partition order.
+// offsets is a chunk: one row with the offsets of a group in several consecutive partitions of a topic, in
+// ascending order. Partitions without an offset are left out.
 type offsets struct{ rows []*Offset }
 
 func (c *offsets) find(p int32) (int, bool) {

@@ -7,7 +7,7 @@ import "github.com/barnabas-mq/barnabas/internal/base/id"
 type SharePartition struct {
 	Topic       id.TopicID
 	Partition   int32
-	Began       uint64         // state epoch; rises with each offset reset
+	Began       uint64         // state epoch; rises with each offset reset, which fences writes based on the old row
 	LeaderEpoch id.LeaderEpoch // of the last writer; -1 after a reset
 	Start       id.Offset      // share-partition start offset
 	Records     []byte         // delivery states from Start, encoded by partition/share/inflight

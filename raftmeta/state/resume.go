@@ -12,7 +12,7 @@ import (
 )
 
 // When the log's tail is permanently lost, clients and replica logs still hold the epochs and IDs
-// that it issued, so a recovered state skips ahead.
+// that it issued, so a recovered state skips ahead of them, by at least leap.
 //
 // The same backup may be restored repeatedly, on nodes that know nothing of earlier recoveries. The
 // wall clock separates them: each counter restarts at no less than the seconds since 2026 (scaled

@@ -12,6 +12,9 @@ type View struct {
 	tables
 }
 
+// Source supplies the newest View that a node has applied. Any goroutine may call it.
+type Source interface{ View() *View }
+
 // Index returns the index of the last applied entry.
 func (v *View) Index() id.Index { return v.index }
 

@@ -8,6 +8,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// A stored znode is a row of the znodes table. A rendered one, such as a topic's or an offset's, is computed from
+// another owner's row.
+
 // znodesTables are written only by znodesOwner.
 type znodesTables struct {
 	sessions   table[*Session] // by keyU64(id)

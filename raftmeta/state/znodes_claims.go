@@ -2,6 +2,9 @@ package state
 
 import "strings"
 
+// A ZooKeeper-based consumer registers with a znode in /consumers/<group>/ids, and claims a partition with an owner
+// znode in /consumers/<group>/owners. "Owner" in those paths means the consumer.
+
 // The claims table indexes owner znodes by their session's host, then by topic and partition. A fetch names no
 // group, so this is how a broker finds the consumers that may have sent it (ClaimsFrom).
 

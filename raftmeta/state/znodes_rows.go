@@ -56,7 +56,7 @@ type Session struct {
 	ID          id.SessionID
 	Password    []byte // 16 bytes; from feature level 4 on a verifier of it
 	TimeoutMs   int32
-	AttachEpoch uint64      // raised by every attach; writes carry it
+	AttachEpoch uint64      // raised by every reconnection; writes carry it, which fences the previous connection
 	Broker      id.BrokerID // where its connection is
 	Host        string      // the client's address at its newest connection; "": unknown
 }

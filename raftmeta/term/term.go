@@ -43,14 +43,11 @@ type Proposer interface {
 	ProposeAllInTerm(term id.Term, cs []*statepb.Command, done func(from, to int, rs []state.Settled, err error))
 }
 
-// Views reads the local state.
-type Views interface{ View() *state.View }
-
 // Config is what a Driver needs.
 type Config struct {
 	Clock    clock.Clock
 	Proposer Proposer
-	Views    Views
+	Views    state.Source
 	Log      *slog.Logger
 }
 

@@ -217,7 +217,7 @@ func (c Config) validate() error {
 // Deps are the components that a Server calls. Views, Proposer, Partitions, Groups, Quorum and LogEnds are
 // required, and the others are optional.
 type Deps struct {
-	Views      Views
+	Views      state.Source
 	Proposer   Proposer
 	Partitions Partitions
 	Groups     Groups
@@ -268,9 +268,6 @@ func (d Deps) validate() error {
 	}
 	return nil
 }
-
-// Views gives the newest state that this node has applied. Any goroutine may call it.
-type Views interface{ View() *state.View }
 
 // Proposer puts a command into the metadata log through this node's sequence. It returns once the
 // command has been applied here; a refusal is in the Result. An error means that the outcome is

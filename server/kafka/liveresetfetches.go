@@ -96,7 +96,7 @@ func (w *resetWatches) pruneLocked() {
 // record notes a fetch, before the connection's positions are updated. It reports whether the connection reads a
 // watched partition. Its next fetch must then list its idle partitions too, because a member that resumes at the
 // same offset does not tell its fetch session.
-func (w *resetWatches) record(c *call, views Views, items []partition.FetchItem, results []partition.FetchResult) (watched bool) {
+func (w *resetWatches) record(c *call, views state.Source, items []partition.FetchItem, results []partition.FetchResult) (watched bool) {
 	if !w.active.Load() || c.fetchGate == nil {
 		return false
 	}

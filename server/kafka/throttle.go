@@ -23,7 +23,7 @@ import (
 // throttle counts what clients use of their quotas at this broker. It keeps one token bucket (quota.Use) for
 // each quota.Share, which names the clients that draw on it. mu guards uses, the buckets and forgetAt.
 type throttle struct {
-	views    Views
+	views    state.Source
 	cfg      Quotas
 	known    atomic.Pointer[knownQuotas]
 	mu       sync.Mutex
@@ -40,7 +40,7 @@ type knownQuotas struct {
 // fewUses is the number of buckets below which none is evicted.
 const fewUses = 1024
 
-func newThrottle(views Views, cfg Quotas) *throttle {
+func newThrottle(views state.Source, cfg Quotas) *throttle {
 	return &throttle{views: views, cfg: cfg, uses: map[quota.Share]*quota.Use{}, forgetAt: fewUses}
 }
 

@@ -17,7 +17,8 @@ import (
 type Clock interface {
 	// Now returns wall time, for display and timestamps. Do not use it for expiry.
 	Now() time.Time
-	// Boot is time since boot, suspend included: leases and ages are measured by it.
+	// Boot returns the boot time: the monotonic time since the machine started, including suspension
+	// (CLOCK_BOOTTIME on Linux). Leases and ages are measured by it. Readings of two machines are not comparable.
 	Boot() time.Duration
 }
 

@@ -31,7 +31,8 @@ type (
 	Term  uint64
 )
 
-// ZXID orders changes for ZooKeeper's clients.
+// ZXID orders the changes that ZooKeeper clients can see, and advances independently of Index. Czxid and Mzxid
+// are the zxids of a znode's creation and last change.
 type ZXID int64
 
 // SessionID names a ZooKeeper session; never 0 or -1.

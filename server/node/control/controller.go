@@ -46,7 +46,7 @@ var ErrNotLeader = errors.New("this node does not run the controller")
 type ControllerConfig struct {
 	Clock    clock.Clock
 	Proposer term.Proposer
-	Views    term.Views
+	Views    state.Source
 	// Prove returns the term that a quorum of voters confirmed in a round that began after the call,
 	// and the shortest time since one of them confirmed an earlier term.
 	Prove     func(ctx context.Context) (term id.Term, sinceOlder time.Duration, err error)

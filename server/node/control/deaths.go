@@ -23,12 +23,9 @@ const (
 // briefly.
 var probePauses = []time.Duration{0, 5 * time.Millisecond, 20 * time.Millisecond, 80 * time.Millisecond, 200 * time.Millisecond}
 
-// Views reads the local state.
-type Views interface{ View() *state.View }
-
 // DeathsConfig is what a Deaths needs; Waits and Log may be nil.
 type DeathsConfig struct {
-	Views Views
+	Views state.Source
 	Clock clock.Clock
 	// Probe is Cluster.ProbeExit: peer.ErrRefused is proof of death.
 	Probe func(ctx context.Context, d id.DirectoryID) error

@@ -37,7 +37,7 @@ type Membership interface {
 // QuorumConfig is what a Quorum needs; all fields but Log and YieldPartitions are required.
 type QuorumConfig struct {
 	Self  id.DirectoryID
-	Views Views
+	Views state.Source
 	Raft  Membership
 	// Dial checks that the node at the server's address has the expected directory ID.
 	Dial func(context.Context, raftmeta.Server) error
