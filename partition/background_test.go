@@ -26,7 +26,7 @@ func longestProduce(t *testing.T, b *broker, topic string, length time.Duration)
 }
 
 // A follower deletes between two fetches, so its deletions delay every partition of that leader.
-func TestRetentionDoesNotStallReplication(t *testing.T) {
+func TestRetentionDoesNotDelayReplication(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const partitions, unlinkTime = 20, 200 * time.Millisecond
 		c := newCluster(t, 2, Config{RetentionCheck: 2 * time.Second})

@@ -2,7 +2,7 @@
 //
 // A Manager keeps one replica per assigned partition and follows the applied Raft entries
 // (ApplyChanges, Reset). Replication is Kafka's: followers fetch, divergence is reported in the
-// fetch response (KIP-595), ISR changes are AlterPartition commands fenced by the partition epoch
+// fetch response (KIP-595), ISR changes are AlterPartition commands conditional on the partition epoch
 // (KIP-497), and truncation uses leader epochs, never the high watermark (KIP-101, KIP-279).
 //
 // Invariants:

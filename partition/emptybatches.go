@@ -9,7 +9,7 @@ import (
 )
 
 // Compaction, repairs and restores leave batches without records, often at the end of a segment, where a read ends too.
-// Some clients move only past records that they have received. Given nothing but empty batches, KafkaJS and sarama stall,
+// Some clients move only past records that they have received. Given nothing but empty batches, KafkaJS and sarama hang,
 // and kafka-go returns to offset 1. A consumer's result therefore starts with an empty batch only if no other batch can
 // be returned. To the consumer, the skipped offsets are a gap like any other in a compacted log.
 //

@@ -27,13 +27,13 @@ type obstacleStart struct {
 
 // OutageScanner returns a function that lists the current outages, ordered by partition. The function
 // tells an outage from a leader change by its duration, so call it about once a second, and never
-// concurrently. It visits idle replicas only while a disk is full or stalled.
+// concurrently. It visits idle replicas only while a disk is full or hung.
 func (m *Manager) OutageScanner() func() []Outage {
 	var previous map[*replica.Replica]obstacleStart
 	return func() (outages []Outage) {
 		now, current := m.env.Clock.Boot(), map[*replica.Replica]obstacleStart{}
 		suspects := m.replicas.Active()
-		if slices.ContainsFunc(m.dirs.All, func(d *logdir.Dir) bool { return d.Full() != nil || d.Stalled() }) {
+		if slices.ContainsFunc(m.dirs.All, func(d *logdir.Dir) bool { return d.Full() != nil || d.Hung() }) {
 			suspects = m.replicas.All()
 		}
 		for _, r := range slices.AppendSeq(slices.Clone(suspects), maps.Keys(previous)) {

@@ -101,11 +101,11 @@ func (m *Manager) Disks() []DiskInfo {
 	return out
 }
 
-// SetStalled says whether the i-th of Config.Dirs waits for a disk that is not responding. Meanwhile its
+// SetDiskHung says whether the i-th of Config.Dirs waits for a disk that is not responding. Meanwhile its
 // leaders remove nobody from their ISRs, and its followers are not chosen to replace a failed leader.
-func (m *Manager) SetStalled(i int, stalled bool) { m.dirs.All[i].SetStalled(stalled) }
+func (m *Manager) SetDiskHung(i int, hung bool) { m.dirs.All[i].SetHung(hung) }
 
-var errStalled = fmt.Errorf("%w: a disk of this broker is not responding", ErrStorage)
+var errDiskHung = fmt.Errorf("%w: a disk of this broker is not responding", ErrStorage)
 
 // Standing is what a replica could do if another broker stopped now.
 type Standing struct {
@@ -124,8 +124,8 @@ func (m *Manager) Standing(tp id.TopicPartition) Standing {
 	switch {
 	case st.Role == replica.Failed || r.CannotWrite():
 		standing.Fault = cmp.Or(r.Dir.Full(), st.Problem)
-	case r.Dir.Stalled():
-		standing.Fault = errStalled
+	case r.Dir.Hung():
+		standing.Fault = errDiskHung
 	}
 	return standing
 }

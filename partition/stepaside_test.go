@@ -33,7 +33,7 @@ func TestSharedFailureLeavesEveryReplicaElectable(t *testing.T) {
 						c.createTopic("t", 1, replicas)
 						mustProduce(t, c.leader("t", 0), "t", 0, "a")
 						for _, b := range c.brokers {
-							b.m.SetStalled(0, true)
+							b.m.SetDiskHung(0, true)
 						}
 						for i := range replicas {
 							c.brokers[id.BrokerID(replicas[(first+i)%len(replicas)])].failLog()
@@ -46,7 +46,7 @@ func TestSharedFailureLeavesEveryReplicaElectable(t *testing.T) {
 						for _, b := range c.brokers {
 							if b.id != id.BrokerID(dead) {
 								b.fault.Store(nil)
-								b.m.SetStalled(0, false)
+								b.m.SetDiskHung(0, false)
 							}
 						}
 						c.produceAnywhere("t", 0)
@@ -121,7 +121,7 @@ func TestPartitionThatCannotAcceptWritesIsAnOutage(t *testing.T) {
 			full(c.brokers[1])
 		},
 		"free or repair that":  func(c *cluster) { full(c.brokers[2]); full(c.brokers[3]) },
-		"until a stalled disk": func(c *cluster) { c.brokers[1].m.SetStalled(0, true) },
+		"until a stalled disk": func(c *cluster) { c.brokers[1].m.SetDiskHung(0, true) },
 	} {
 		t.Run(cause, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -158,13 +158,13 @@ func TestLeaderAcknowledgesNothingAfterAFreeze(t *testing.T) {
 	}
 }
 
-// A stalled directory may go offline, and the followers' disks may be stalled too.
-func TestLeaderWithAStalledDiskHoldsAcksOneUntilItsFollowersHaveIt(t *testing.T) {
+// A hung directory may go offline, and the followers' disks may be hung too.
+func TestLeaderWithAHungDiskHoldsAcksOneUntilItsFollowersHaveIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := tenRecords(t, Config{})
 		leader := c.leader("t", 0)
 		defer leader.hang(vfs.OpSync, "data/")()
-		leader.m.SetStalled(0, true)
+		leader.m.SetDiskHung(0, true)
 		releaseFollower := c.brokers[3].hang(vfs.OpSync, "data/")
 		result := make(chan error, 1)
 		go func() { result <- leader.produce("t", 0, 1, time.Minute, batchOf(t, "v")).Err }()

@@ -63,7 +63,7 @@ const (
 	LogAppendTime TimestampType = 1
 )
 
-// Batch is exactly one magic 2 batch: a view, not a copy. Next makes one; accessors panic on anything shorter than a header.
+// Batch is exactly one magic 2 batch: a slice, not a copy. Next makes one; accessors panic on anything shorter than a header.
 type Batch []byte
 
 // Next splits the first batch off a run of batches. It checks the magic and that the batch is

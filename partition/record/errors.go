@@ -1,7 +1,7 @@
 // Package record validates, reads, builds and converts Kafka's record formats.
 //
 // The stored format is magic 2 (KIP-98). PrepareProduce up-converts older payloads, and DownConvert
-// serves old fetchers. A Batch is a view of bytes that the caller owns. "Unpack" means decompress.
+// serves old fetchers. A Batch refers to bytes that the caller owns. "Unpack" means decompress.
 //
 // Magic 0 and 1 have no batches, but a set of messages with one record each. A wrapper is a compressed message,
 // whose value is another set; other messages are plain. An entry of a segment is a message or a batch. Tight

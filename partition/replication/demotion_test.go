@@ -31,7 +31,7 @@ func TestDemotedBrokerIsInTheISROnlyWhileNeeded(t *testing.T) {
 		{"its own log is unknown", func(l *Leader) { delete(l.Followers, 3); l.Track() }, in, out},
 		{"the leader is stopping", func(l *Leader) { l.Stopping = true }, in, in},
 		{"the leader cannot write", func(l *Leader) { l.CannotWrite = true }, in, in},
-		{"the leader is stalled", func(l *Leader) { l.Stalled = true }, in, in},
+		{"the leader is hung", func(l *Leader) { l.DiskHung = true }, in, in},
 		{"the other follower lacks a committed record", func(l *Leader) { l.Followers[2].End = 9 }, in, out},
 		{"the other follower lacks an inherited record", func(l *Leader) {
 			l.End = 11

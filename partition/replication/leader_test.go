@@ -149,7 +149,7 @@ func TestNextISR(t *testing.T) {
 		{"broker 2's log has failed, and the leader's disk is full", func(l *Leader) { fail(l, 2); l.CannotWrite = true }, true, []id.BrokerID{1, 3}},
 		{"the leader's disk stalls with the others", func(l *Leader) {
 			fail(l, 2)
-			l.Followers[3].caughtUp, l.Followers[3].fetched, l.Stalled = 0, 1, true
+			l.Followers[3].caughtUp, l.Followers[3].fetched, l.DiskHung = 0, 1, true
 		}, true, []id.BrokerID{1, 2, 3}},
 		{"both ask to leave, broker 3 lacks inherited records", func(l *Leader) {
 			l.Followers[2].Leaving, l.Followers[3].Leaving, l.Took, l.Followers[3].End = true, true, 10, 9
@@ -282,7 +282,7 @@ func TestGoesAlone(t *testing.T) {
 		{"has a failed log, and has deleted the old records", func(l *Leader, f *Follower) { f.Start = 5; fail(l, 2) }, 5, false},
 		{"has a failed log, which cannot delete", func(l *Leader, _ *Follower) { fail(l, 2) }, 5, true},
 		{"has a failed log, and lacks many acks=1 records", func(l *Leader, _ *Follower) { fail(l, 2); l.AcksOneEnd = 200 }, 0, true},
-		{"lacks inherited records, which a stalled leader cannot expose", func(l *Leader, _ *Follower) { l.Took, l.Stalled = 9, true }, 0, false},
+		{"lacks inherited records, which a hung leader cannot expose", func(l *Leader, _ *Follower) { l.Took, l.DiskHung = 9, true }, 0, false},
 		{"lacks inherited records", func(l *Leader, _ *Follower) { l.Took = 9 }, 0, true},
 		{"is below the new log start offset, still fetching", func(*Leader, *Follower) {}, 5, false},
 		{"is below the new log start offset, not fetching", func(_ *Leader, f *Follower) { f.fetched = 1 }, 5, true},

@@ -18,11 +18,11 @@ import (
 
 // remaining returns the ISR without the members that leave it.
 //
-// A leader whose own disk is stalled removes nobody: it could not commit without them either, and
+// A leader whose own disk is hung removes nobody: it could not commit without them either, and
 // one of them may have to replace it.
 func (l *Leader) remaining(hw id.Offset) []id.BrokerID {
 	isr := slices.Clone(l.ISR)
-	if l.Stalled {
+	if l.DiskHung {
 		return isr
 	}
 	// The three passes go from the strongest reason to the weakest. Each decision sees the ISR that the
@@ -91,7 +91,7 @@ func (l *Leader) othersThan(b id.BrokerID, fault stepaside.Fault, isr []id.Broke
 	takesWrites := !l.Stopping && !l.CannotWrite
 	// The reads and deletions that a failed replica would block need no free space.
 	readsSuffice := fault == stepaside.FailedDisk
-	leaderWorks := !l.Stalled && (readsSuffice || takesWrites)
+	leaderWorks := !l.DiskHung && (readsSuffice || takesWrites)
 	var others stepaside.Tally
 	for _, member := range isr {
 		switch f := l.Followers[member]; {

@@ -14,7 +14,7 @@ import (
 // A follower was caught up at a time if it now has all records that the leader had then. It lags if that time is
 // more than Leader.LagMax ago. Times are readings of the LagClock, except for Follower.sent.
 
-// Follower is the leader's view of a follower (kafka.cluster.Replica).
+// Follower is the leader's record of a follower (kafka.cluster.Replica).
 type Follower struct {
 	Epoch        id.BrokerEpoch // of its last fetch; 0 before the first
 	End          id.Offset      // synced log end offset, or -1 if unknown

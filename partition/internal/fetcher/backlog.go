@@ -7,7 +7,7 @@ import (
 
 // A replica below its leader's high watermark is not in sync, so no producer waits for it. It catches up
 // in a second fetcher, the backlog fetcher, whose large responses use a connection of their own. The
-// first is the live fetcher, and goes first on a full link (turns.go).
+// first is the live fetcher, and goes first on a full link (priority.go).
 //
 // Invariants:
 //   - A partition moves only between two fetches of its fetcher, and after its last response was applied.

@@ -22,7 +22,7 @@ func (now progress) canAffordPause(before progress) bool {
 	return fetched >= 2*produced && now.highWatermark-now.offset > 2*fetched
 }
 
-// pauses schedules the pauses of one fetcher. They add up, so that its partitions take turns.
+// pauses schedules the pauses of one fetcher. They add up, so that its partitions resume one after another.
 type pauses[S Sink] struct {
 	began time.Time       // of the last fetch
 	due   []*partition[S] // of its response

@@ -21,7 +21,7 @@ import (
 const (
 	// readOverdue is how long a fetch waits for one read.
 	readOverdue = 50 * time.Millisecond
-	// maxOverdueReads bounds the memory of a session's reads in one directory. Further ones take turns.
+	// maxOverdueReads bounds the memory of a session's reads in one directory. Further ones wait.
 	maxOverdueReads = 4
 )
 

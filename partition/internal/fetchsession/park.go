@@ -15,11 +15,11 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/replication"
 )
 
-// A fetch has no goroutine. It advances in steps, each of which holds session.turn and ends with the fetch either
+// A fetch has no goroutine. It advances in steps, each of which holds session.stepMu and ends with the fetch either
 // parked or finished. The connection's reader takes the first step, and whoever appends the next records usually
 // takes the last and sends the response.
 //
-// Such a goroutine is borrowed: it has other work, and may not wait. If turn is taken or a read needs the disk, it
+// Such a goroutine is borrowed: it has other work, and may not wait. If stepMu is taken or a read needs the disk, it
 // leaves the step to a new goroutine, which may.
 
 // Reply receives the outcome of a fetch, and the arena of its records. It must not wait.
@@ -51,21 +51,21 @@ const (
 	own      runner = true  // it exists for this step
 )
 
-// lock takes turn, and reports whether it has.
+// lock takes stepMu, and reports whether it has.
 func (s *session) lock(by runner) bool {
 	if by == borrowed {
-		return s.turn.TryLock()
+		return s.stepMu.TryLock()
 	}
-	s.turn.Lock()
+	s.stepMu.Lock()
 	return true
 }
 
-// unlock releases turn, and then replies to the fetches that have finished. The follower's next fetch thus finds
-// turn free.
+// unlock releases stepMu, and then replies to the fetches that have finished. The follower's next fetch thus finds
+// stepMu free.
 func (s *session) unlock() {
 	finished := s.finished
 	s.finished = nil
-	s.turn.Unlock()
+	s.stepMu.Unlock()
 	for _, f := range finished {
 		f.deliver()
 	}
@@ -144,7 +144,7 @@ func (s *session) Wake() {
 	}()
 }
 
-// step continues the parked fetch, if there is one. turn is held.
+// step continues the parked fetch, if there is one. stepMu is held.
 func (s *session) step(by runner) {
 	f := s.serving
 	if f == nil {
@@ -166,7 +166,7 @@ func (s *session) step(by runner) {
 	f.respondOrPark()
 }
 
-// respondOrPark ends a step. turn is held.
+// respondOrPark ends a step. stepMu is held.
 func (f *fetch) respondOrPark() {
 	s := f.s
 	// Responding without the partitions that need the disk would starve them beside a busy one.
@@ -194,7 +194,7 @@ func (f *fetch) respondOrPark() {
 func (f *fetch) hasWaited() bool { return f.stopWatching != nil }
 
 // stepWithin schedules a step after d or earlier. Changing a timer may wake a thread, so a busy session keeps the
-// timer of an earlier fetch until that has fired. turn is held.
+// timer of an earlier fetch until that has fired. stepMu is held.
 func (s *session) stepWithin(d time.Duration) {
 	at := time.Now().Add(d)
 	if isSoonEnough := !s.timerAt.IsZero() && !s.timerAt.After(at); isSoonEnough {
@@ -213,14 +213,14 @@ func (s *session) stepWithin(d time.Duration) {
 	})
 }
 
-// supersede fails the parked fetch, if there is one. turn is held.
+// supersede fails the parked fetch, if there is one. stepMu is held.
 func (s *session) supersede() {
 	if s.serving != nil {
 		s.serving.finish(nil, supersededError(s.from.Broker))
 	}
 }
 
-// finish gives the session's current fetch its outcome, which unlock delivers. turn is held.
+// finish gives the session's current fetch its outcome, which unlock delivers. stepMu is held.
 func (f *fetch) finish(res *peerwire.Response, err error) {
 	s := f.s
 	f.res, f.err = res, err

@@ -23,7 +23,7 @@ import (
 // Dir is one log directory.
 //
 // It is online while lost is nil. Check takes any but the first offline when a write test fails, and brings it
-// back once a test and a replay of the journal succeed. Being full or stalled is independent of that. Between
+// back once a test and a replay of the journal succeed. Being full or hung is independent of that. Between
 // open and Started, logs may be opened without a scan.
 type Dir struct {
 	env      *env.Env
@@ -57,8 +57,8 @@ type Dir struct {
 	lost  atomic.Pointer[lostDisk]
 	check atomic.Bool // a write test is due, because a replica failed
 
-	stalled atomic.Bool // see Stalled
-	waits   waits       // see Overloaded
+	hung  atomic.Bool // see Hung
+	waits waits       // see Overloaded
 
 	full  atomic.Pointer[fullDisk] // nil: records are taken
 	left  atomic.Int64             // bytes to admit before free space is checked again
@@ -128,7 +128,7 @@ func (d *Dir) countReplicas() error {
 
 // syncAtStartup syncs the file system once, to persist what a killed process left in the page
 // cache. If it returns false, each log must be synced when opened. With flush.on.ack=false that may be
-// gigabytes, and a single sync of them would count as a stall.
+// gigabytes, and a single sync of them would count as a hang.
 func (d *Dir) syncAtStartup() bool {
 	d.startupSync.Do(func() {
 		d.synced.Store(!d.env.UnsyncedAcks && d.SyncVolume())
@@ -200,7 +200,7 @@ func (d *Dir) checkHealth(now time.Duration) {
 }
 
 // reopen replays the journal of an offline directory. After a failure it keeps no file open, because a
-// stall may have made the file unusable.
+// hang may have made the file unusable.
 func (d *Dir) reopen() bool {
 	err := d.journal.Replay()
 	if err == nil {
@@ -276,11 +276,11 @@ func (d *Dir) Offline() error {
 	return nil
 }
 
-// Stalled reports whether the replicas wait for a disk that is not responding: their own, or that of the metadata.
-func (d *Dir) Stalled() bool { return d.stalled.Load() }
+// Hung reports whether the replicas wait for a disk that is not responding: their own, or that of the metadata.
+func (d *Dir) Hung() bool { return d.hung.Load() }
 
-// SetStalled sets what Stalled returns.
-func (d *Dir) SetStalled(stalled bool) { d.stalled.Store(stalled) }
+// SetHung sets what Hung returns.
+func (d *Dir) SetHung(hung bool) { d.hung.Store(hung) }
 
 // Suspect schedules a write test, because one of the directory's replicas had an I/O error.
 func (d *Dir) Suspect() { d.check.Store(true) }
@@ -300,7 +300,7 @@ func (d *Dir) LogClosed() { d.synced.Store(false) }
 // AddReplicas adjusts and returns the number of replica directories, which placement balances.
 func (d *Dir) AddReplicas(n int64) int64 { return d.replicas.Add(n) }
 
-// TakeWorker waits for a turn to open or close a log.
+// TakeWorker waits for a free worker to open or close a log.
 func (d *Dir) TakeWorker() (release func()) {
 	d.workers <- struct{}{}
 	return func() { <-d.workers }

@@ -15,8 +15,8 @@
 //
 // Terms:
 //   - Reconciler: the part of package partition that opens and closes replicas.
-//   - Offline, full, stalled: an offline directory has failed, and serves nothing. A full one rejects records
-//     (space.go). A stalled one waits for a disk that is not responding.
+//   - Offline, full, hung: an offline directory has failed, and serves nothing. A full one rejects records
+//     (space.go). A hung one waits for a disk that is not responding.
 //   - Commit journal: a directory's write-ahead file, which makes appends to many logs durable with one sync
 //     (package journal). It is replayed before any log is opened.
 //   - Volume: the file system of a directory. One syncfs call syncs all its logs.
@@ -164,20 +164,20 @@ func (s *Set) Place(tp id.TopicPartition, topic id.TopicID, conf log.Config, req
 	return fewest
 }
 
-// load ranks directories for a new replica: by replica count, with full and stalled ones last.
-func (d *Dir) load() dirLoad { return dirLoad{d.full.Load() != nil, d.Stalled(), d.replicas.Load()} }
+// load ranks directories for a new replica: by replica count, with full and hung ones last.
+func (d *Dir) load() dirLoad { return dirLoad{d.full.Load() != nil, d.Hung(), d.replicas.Load()} }
 
 type dirLoad struct {
-	full, stalled bool
-	replicas      int64
+	full, hung bool
+	replicas   int64
 }
 
 func (a dirLoad) less(b dirLoad) bool {
 	if a.full != b.full {
 		return b.full
 	}
-	if a.stalled != b.stalled {
-		return b.stalled
+	if a.hung != b.hung {
+		return b.hung
 	}
 	return a.replicas < b.replicas
 }

@@ -89,7 +89,7 @@ const unknownDevice = math.MaxUint64
 
 // measureDisk returns the file system of a directory, or unknownDevice and nil.
 func (j *Jobs) measureDisk(d *logdir.Dir) (device uint64, _ *diskUse) {
-	if d.Stalled() {
+	if d.Hung() {
 		return unknownDevice, nil
 	}
 	total, usable := d.Space()

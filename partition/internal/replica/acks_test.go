@@ -29,7 +29,7 @@ func TestWaitEndsWithTheErrorThatExplainsIt(t *testing.T) {
 		{"acks=all below it", -1, shrinkTo(1), errcode.ErrNotEnoughReplicasAfterAppend, time.Millisecond},
 		{"acks=1 outlasts its timeout", 1, func(x *fixture) { x.leased = true }, nil, leasePoll},
 		{"acks=1 needs no followers", 1, func(x *fixture) {
-			x.fenceWith(func(p *state.Partition) { p.Eligible = []id.BrokerID{2} })
+			x.changeRow(func(p *state.Partition) { p.Eligible = []id.BrokerID{2} })
 			shrinkTo(1)(x)
 		}, errcode.ErrRequestTimedOut, 3 * time.Second},
 	} {
@@ -62,7 +62,7 @@ func TestTimeoutDoesNotLimitTheSyncOfALeaderWithoutFollowers(t *testing.T) {
 			x.must(err)
 		}, nil, 0},
 		{"the disk stalls", func(x *fixture) {
-			time.AfterFunc(slow-1, func() { x.Dir.SetStalled(true) })
+			time.AfterFunc(slow-1, func() { x.Dir.SetHung(true) })
 		}, errcode.ErrRequestTimedOut, slow},
 		{"a follower joins", func(x *fixture) { x.update(ledBy(1, 1, 1, 2)) }, errcode.ErrRequestTimedOut, 0},
 		{"min.insync.replicas is raised", func(x *fixture) {
@@ -120,7 +120,7 @@ func TestWriteFailsWithItsFlush(t *testing.T) {
 	}
 	runScenariosFrom(t, setup, func(*fixture) error { return outcome(a, nil) }, []scenario[error]{
 		{"the sync that it has queued runs", (*fixture).runQueuedSyncs, nil},
-		{"the term ends first", func(x *fixture) { x.followIn(2) }, errcode.ErrNotLeader},
+		{"the tenure ends first", func(x *fixture) { x.followIn(2) }, errcode.ErrNotLeader},
 		{"the lease is lost before the sync", func(x *fixture) {
 			x.leased = false
 			x.runQueuedSyncs()
@@ -214,7 +214,7 @@ func TestSmallerISRReleasesWaitingWrites(t *testing.T) {
 func TestAcksOneWaitsForAStoppingFollowerUntilItIsNotElectable(t *testing.T) {
 	x := newFollower(t)
 	x.set.PeerStopping(2, x.env.BrokerEpoch(2))
-	x.fenceWith(func(p *state.Partition) { p.Eligible = []id.BrokerID{2} })
+	x.changeRow(func(p *state.Partition) { p.Eligible = []id.BrokerID{2} })
 	x.store.raiseHighWatermark(4)
 	x.update(ledBy(1, 6, 1))
 	x.leased = false // so that the follower does not rejoin the ISR

@@ -28,7 +28,7 @@ func (ld *leadership) admitOne() error {
 
 // rejectsOnes reports whether a leader without a lease has stopped waiting for it to return.
 func (ld *leadership) rejectsOnes(now time.Duration) bool {
-	return now-ld.term.leaseLostAt >= max(ld.replacedAfter(), MinAckWait)
+	return now-ld.tenure.leaseLostAt >= max(ld.replacedAfter(), MinAckWait)
 }
 
 // acknowledgeOne reports whether an appended acks=1 write is acknowledged at once. Otherwise it must wait.
@@ -36,10 +36,10 @@ func (ld *leadership) acknowledgeOne(end id.Offset) bool {
 	switch {
 	case ld.role != Leading:
 		return false // the replica has failed during the append
-	case ld.term.superseded:
+	case ld.tenure.superseded:
 		return false // the next leader's final fetch may have missed the write
 	}
-	acks := &ld.term.acks
+	acks := &ld.tenure.acks
 	leader := ld.input(0)
 	acks.appendedOne(end)
 	// The lease is checked after the append, which may have taken any time.
@@ -69,8 +69,8 @@ func (ld *leadership) safeBelow(leader *replication.Leader) id.Offset {
 
 // mayBeReplaced reports whether a follower may be elected before it can fetch a record that is appended now.
 func (ld *leadership) mayBeReplaced() bool {
-	//plant:acks-on-fetches return !ld.holdsLease(ld.env.Clock.Boot()) || ld.store.dir.Stalled() || ld.term.resigning
-	return !ld.holdsBrokerLease() || ld.store.dir.Stalled() || ld.term.resigning
+	//plant:acks-on-fetches return !ld.holdsLease(ld.env.Clock.Boot()) || ld.store.dir.Hung() || ld.tenure.resigning
+	return !ld.holdsBrokerLease() || ld.store.dir.Hung() || ld.tenure.resigning
 }
 
 // holdsBrokerLease reports whether the controller has promised not to fence this broker yet. Recent

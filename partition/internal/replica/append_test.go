@@ -69,7 +69,7 @@ func TestAcksOneIsAcknowledgedOnlyWithoutAPossibleSuccessor(t *testing.T) {
 				p.Eligible = eligible
 			})
 			x.lead.settleISR(x.lead.isr.pending, false) // the controller rejects the followers' return
-			x.Dir.SetStalled(true)
+			x.Dir.SetHung(true)
 		}
 	}
 	runScenariosFrom(t, newLeader, func(x *fixture) error { return x.produceOne(1) }, []scenario[error]{
@@ -87,7 +87,7 @@ func TestAcksOneIsAcknowledgedOnlyWithoutAPossibleSuccessor(t *testing.T) {
 		{"its disk is stalled, and another replica is eligible", stallWith(2), errHeld},
 		{"its disk is stalled, and its followers are proposed for the ISR", func(x *fixture) {
 			x.update(func(p *state.Partition) { p.ISR = []id.BrokerID{1} })
-			x.Dir.SetStalled(true)
+			x.Dir.SetHung(true)
 		}, errHeld},
 		{"it has lost its lease, although its followers fetch", (*fixture).leaseByFetchesOnly, errHeld},
 		{"it has proposed its successor", func(x *fixture) { x.lead.successorChosen(1, 2) }, errHeld},
@@ -180,7 +180,7 @@ func TestAcksAllWaitsForEverySyncOfTheISR(t *testing.T) {
 		}, errcode.ErrNotLeader},
 		{"another leader was elected first", func(x *fixture) {
 			syncedBy(2, 3)(x)
-			x.fenceWith(ledBy(2, 2, 2, 3))
+			x.changeRow(ledBy(2, 2, 2, 3))
 			syncedBy(1)(x)
 		}, errHeld},
 		{"the ISR has shrunk below the minimum", func(x *fixture) {
@@ -329,7 +329,7 @@ func TestAbandonedWritesLeaveTheQueue(t *testing.T) {
 	x.must(err)
 	a.Seal()
 	a.Wait(t.Context(), 0)
-	queue := &x.lead.term.acks
+	queue := &x.lead.tenure.acks
 	if err := a.Result(0, nil); !errors.Is(err, errcode.ErrRequestTimedOut) || len(queue.waits)+len(queue.flushes) > 0 {
 		t.Errorf("got %v with the queue %+v, want a timeout and an empty queue", err, queue)
 	}
@@ -472,7 +472,7 @@ func TestFatalProducerErrorIsReturnedOnlyByAConfirmedLeader(t *testing.T) {
 	runScenariosFrom(t, setup, observe, []scenario[error]{
 		{"it still leads", nothing, errcode.ErrOutOfOrderSequence},
 		{"the metadata is unreachable", func(x *fixture) { x.answerProposals(nil, errPeer) }, errcode.ErrNotLeader},
-		{"it is deposed", func(x *fixture) { x.fenceWith(ledBy(2, 2, 1, 2, 3)) }, errcode.ErrNotLeader},
+		{"it is deposed", func(x *fixture) { x.changeRow(ledBy(2, 2, 1, 2, 3)) }, errcode.ErrNotLeader},
 		{"it leads in a later epoch", func(x *fixture) { x.leadIn(3) }, errcode.ErrNotLeader},
 	})
 }
@@ -585,7 +585,7 @@ func TestMirroredBatchIsNoDuplicateOfALocalProducers(t *testing.T) {
 	x := newFixture(t)
 	_, err := x.store.log.AppendAsLeader(x.idempotentBatch(0), 3, 0)
 	x.must(err)
-	x.fenceWith(func(p *state.Partition) { p.WritableEpoch = 4 })
+	x.changeRow(func(p *state.Partition) { p.WritableEpoch = 4 })
 	x.leadIn(4)
 	x.must(outcome(x.produce(1, x.idempotentBatch(0))))
 	if end := x.store.log.LogEnd(); end != 2 {
@@ -637,7 +637,7 @@ func TestMarkerIsAcknowledgedLikeAnAcksAllWrite(t *testing.T) {
 	}
 	runScenariosFrom(t, newLeader, observe, []scenario[result]{
 		{"a healthy leader", nothing, result{1, errHeld, nil}},
-		{"a deposed one", func(x *fixture) { x.fenceWith(ledBy(2, 2, 1, 2, 3)) }, result{first: errcode.ErrNotLeader}},
+		{"a deposed one", func(x *fixture) { x.changeRow(ledBy(2, 2, 1, 2, 3)) }, result{first: errcode.ErrNotLeader}},
 		{"the write fails", func(x *fixture) { x.failOn(vfs.OpWriteAt, ".log") }, result{first: errcode.ErrStorage}},
 		{"the log may not know every open transaction", func(x *fixture) {
 			skipMarker(x, 1, 2, 3)
@@ -656,7 +656,7 @@ func TestOnlyCommitMarkersAreLocated(t *testing.T) {
 	_, err := x.appendMarkers(log.Marker{ProducerID: p.ID + 1}, commit)
 	x.must(err)
 	want := []commitMarker{{decided: x.state.View().Index(), offset: 6, first: 4, written: x.clock.boot}}
-	if got := x.lead.term.commits.markers; !slices.Equal(got, want) {
+	if got := x.lead.tenure.commits.markers; !slices.Equal(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }

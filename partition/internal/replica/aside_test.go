@@ -52,7 +52,7 @@ func newFollowerAt(t *testing.T, level uint32) *fixture {
 func newFollower(t *testing.T) *fixture { return newFollowerAt(t, state.MaxLevel) }
 
 func (x *fixture) afterUncleanElection() {
-	x.fenceWith(func(p *state.Partition) { p.UncleanEpoch = 4 })
+	x.changeRow(func(p *state.Partition) { p.UncleanEpoch = 4 })
 }
 
 func (x *fixture) leaveISR() { x.update(func(p *state.Partition) { p.ISR = []id.BrokerID{2, 3} }) }

@@ -32,7 +32,7 @@ func (r *Replica) Cut(barrier id.Index) (*tier.Cut, error) {
 	}
 	l := r.store.log
 	end := r.store.hw
-	if err == nil && !r.lead.term.mirrored { // a mirror's transactions are decided in another cluster
+	if err == nil && !r.lead.tenure.mirrored { // a mirror's transactions are decided in another cluster
 		// The cut ends at the high watermark, or before the first commit marker that was decided after the barrier.
 		end, err = r.lead.endAt(v, barrier)
 	}
@@ -47,7 +47,7 @@ func (r *Replica) Cut(barrier id.Index) (*tier.Cut, error) {
 		return nil, fmt.Errorf("%w: %s has since deleted its records up to offset %d", tier.ErrNewBarrier, r, start)
 	}
 	// A transaction that was committed after the barrier counts as open.
-	stable := max(start, min(end, l.FirstUnstable(r.store.hw), r.lead.term.commits.firstDecidedAfter(barrier)))
+	stable := max(start, min(end, l.FirstUnstable(r.store.hw), r.lead.tenure.commits.firstDecidedAfter(barrier)))
 	return &tier.Cut{
 		LeaderEpoch: r.lead.epoch,
 		Start:       start,
@@ -61,12 +61,12 @@ func (r *Replica) Cut(barrier id.Index) (*tier.Cut, error) {
 	}, nil
 }
 
-// producerScan returns the scan that the cuts of this term share.
+// producerScan returns the scan that the cuts of this tenure share.
 func (ld *leadership) producerScan() *log.ProducerScan {
-	if ld.term.producerScan == nil {
-		ld.term.producerScan = new(log.ProducerScan)
+	if ld.tenure.producerScan == nil {
+		ld.tenure.producerScan = new(log.ProducerScan)
 	}
-	return ld.term.producerScan
+	return ld.tenure.producerScan
 }
 
 // cutLog is a tier.Log. It reads without the replica's locks, so Read and Producers confirm afterwards that the

@@ -37,12 +37,12 @@ func TestCutEndsAtTheCommitsOfItsBarrier(t *testing.T) {
 		x.beginTransaction(p)
 		x.commitTransaction(p)
 	}
-	marked := func(x *fixture, markers ...commitMarker) { x.lead.term.commits.record(markers, x.clock.boot) }
+	marked := func(x *fixture, markers ...commitMarker) { x.lead.tenure.commits.record(markers, x.clock.boot) }
 	notReady, newBarrier := result{err: tier.ErrNotReady}, result{err: tier.ErrNewBarrier}
 	runScenariosFrom(t, setup, observe, []scenario[result]{
 		{"no transactions", nothing, result{end: 4}},
 		{"the barrier is not applied here", func(*fixture) { barrier++ }, notReady},
-		{"the barrier precedes the term", func(*fixture) { barrier-- }, newBarrier},
+		{"the barrier precedes the tenure", func(*fixture) { barrier-- }, newBarrier},
 		{"a later commit lacks its marker", commit, result{end: 4}},
 		{"an earlier commit lacks its marker", func(x *fixture) {
 			commit(x)

@@ -20,7 +20,7 @@ import (
 const commitsKept = 30 * time.Second
 
 // commitHistory locates the commit markers that a leader wrote recently.
-// It belongs to one term, and Replica.mu guards it. markers is in the order of their appends.
+// It belongs to one tenure, and Replica.mu guards it. markers is in the order of their appends.
 type commitHistory struct {
 	since   id.Index // markers includes every commit that was decided after this entry
 	markers []commitMarker
@@ -100,16 +100,16 @@ func (ld *leadership) endAt(v *state.View, index id.Index) (id.Offset, error) {
 		return ready
 	})
 	switch {
-	case ld.term.mirrored:
+	case ld.tenure.mirrored:
 		return 0, fmt.Errorf("%w: another cluster decides the transactions of %s", errcode.ErrPolicyViolation, ld.meta)
-	case index < ld.term.commits.since:
+	case index < ld.tenure.commits.since:
 		return 0, fmt.Errorf("%w: the leader of %s knows no commits before index %d",
-			errcode.ErrOffsetOutOfRange, ld.meta, ld.term.commits.since)
+			errcode.ErrOffsetOutOfRange, ld.meta, ld.tenure.commits.since)
 	case !ready:
 		return 0, fmt.Errorf("%w: %s lacks markers up to index %d", errcode.ErrOffsetNotAvailable, ld.meta, index)
 	}
 	end := ld.store.hw
-	for _, m := range ld.term.commits.markers {
+	for _, m := range ld.tenure.commits.markers {
 		if m.decided > index {
 			end = min(end, m.offset)
 		} else if m.offset >= end { // an append failed and was repeated

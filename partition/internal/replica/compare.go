@@ -14,7 +14,7 @@ import (
 
 // An ISR member should have every committed record, but its directory may have been lost or restored
 // from an older copy while the broker was down. A reopened log is therefore untrusted until it has
-// caught up with a leader. If it is elected earlier, or uncleanly, its term begins with a comparison:
+// caught up with a leader. If it is elected earlier, or uncleanly, its tenure begins with a comparison:
 //
 //  1. The leader collects reports, which are the log ends in its followers' fetches.
 //  2. comparedLogs.decide gives a verdict on them (verdict.go): wait, begin to serve, or yield the
@@ -62,7 +62,7 @@ func (p *prerequisite) finish(succeeded bool) (done bool) {
 // loss, an offline one may have the longest log.
 func (ld *leadership) awaited(v *state.View) (brokers []id.BrokerID) {
 	row := ld.meta.Row()
-	c := ld.term.compare
+	c := ld.tenure.compare
 	comparing := c != nil
 	var reports map[id.BrokerID]logReport
 	if comparing {
@@ -82,19 +82,19 @@ func (ld *leadership) awaited(v *state.View) (brokers []id.BrokerID) {
 
 // recordLogEnd adds a follower's log end to a running comparison.
 func (ld *leadership) recordLogEnd(from id.BrokerID, theirs logReport) {
-	if ld.term.compare != nil {
-		ld.term.compare.logEnds[from] = theirs
+	if ld.tenure.compare != nil {
+		ld.tenure.compare.logEnds[from] = theirs
 		ld.compare()
 	}
 }
 
 // compare carries out the verdict on the log ends reported so far (verdict.go).
 func (ld *leadership) compare() {
-	c := ld.term.compare
+	c := ld.tenure.compare
 	switch {
 	case ld.role != Leading || c == nil:
 		return // no comparison is running
-	case ld.term.resigning:
+	case ld.tenure.resigning:
 		return // it has yielded; compareWithout resumes it if the heir dies
 	}
 	awaited := ld.awaited(ld.env.View())
@@ -102,7 +102,7 @@ func (ld *leadership) compare() {
 		c.since = ld.env.Clock.Boot() // the timeout starts when they return
 	}
 	v := ld.comparedLogs(awaited).decide()
-	if v.loss && !ld.term.mirrored { // a mirror fetches the records again
+	if v.loss && !ld.tenure.mirrored { // a mirror fetches the records again
 		recorded := ld.lossRecorded(v.end)
 		if !recorded {
 			return
@@ -129,7 +129,7 @@ func (ld *leadership) compare() {
 // comparedLogs returns the input of the verdict.
 func (ld *leadership) comparedLogs(awaited []id.BrokerID) comparedLogs {
 	self, _ := ld.env.Self()
-	c := ld.term.compare
+	c := ld.tenure.compare
 	v := ld.env.View()
 	logs := comparedLogs{
 		own:            replication.EndOf(ld.store.log),
@@ -160,7 +160,7 @@ func (ld *leadership) comparedLogs(awaited []id.BrokerID) comparedLogs {
 
 // logWait explains, once, a wait that may need an operator.
 func (ld *leadership) logWait(awaited []id.BrokerID) {
-	c := ld.term.compare
+	c := ld.tenure.compare
 	waitsAfterRecovery := len(awaited) > 0
 	waitsAfterLoss := ld.repair.lostBelow > 0 && !waitsAfterRecovery
 	switch {
@@ -183,7 +183,7 @@ func (ld *leadership) logWait(awaited []id.BrokerID) {
 func (ld *leadership) yield(to id.BrokerID, longest id.Offset) {
 	ld.meta.logger().Warn("transferring leadership to a replica with a longer log", slog.Int("broker", int(to)),
 		slog.Int64("end", int64(ld.store.log.LogEnd())), slog.Int64("longest", int64(longest)))
-	ld.term.resigning = true
+	ld.tenure.resigning = true
 	ld.tasks.resign(ld.epoch, to)
 }
 
@@ -198,7 +198,7 @@ func (ld *leadership) endComparison() {
 		ld.meta.logger().Warn("becoming leader with an incomplete log",
 			slog.Int64("end", int64(ld.store.log.LogEnd())), slog.String("lostBelow", lostText(ld.repair.lostBelow)))
 	}
-	ld.term.compare = nil
+	ld.tenure.compare = nil
 	ld.repair.markComplete()
 	ld.advance()
 	ld.watch.hw.wake()
@@ -209,9 +209,9 @@ func (ld *leadership) endComparison() {
 
 // compareWithout resumes the comparison after the heir has died.
 func (ld *leadership) compareWithout(epoch id.LeaderEpoch, dead id.BrokerID) {
-	if ld.leadsIn(epoch) && ld.term.compare != nil {
-		delete(ld.term.compare.logEnds, dead)
-		ld.term.resigning = false
+	if ld.leadsIn(epoch) && ld.tenure.compare != nil {
+		delete(ld.tenure.compare.logEnds, dead)
+		ld.tenure.resigning = false
 		ld.compare()
 	}
 }

@@ -28,7 +28,7 @@ func (x *fixture) reportDamaged(b id.BrokerID, end id.Offset) {
 }
 
 func (x *fixture) electUncleanly() {
-	x.fenceWith(func(p *state.Partition) { p.Unclean = true })
+	x.changeRow(func(p *state.Partition) { p.Unclean = true })
 	x.update(ledBy(1, 1, 1))
 }
 
@@ -59,16 +59,16 @@ func TestComparisonEndsOnlyAfterItsPrerequisites(t *testing.T) {
 		{"a loss is recorded first", allDamaged, result{false, "record loss to 8"}},
 		{"a failed attempt is repeated", func(x *fixture) {
 			allDamaged(x)
-			finish(x, &x.lead.term.compare.recordLoss, false)
+			finish(x, &x.lead.tenure.compare.recordLoss, false)
 		}, result{false, "record loss to 8, record loss to 8"}},
 		{"offsets are lowered next", func(x *fixture) {
 			allDamaged(x)
-			finish(x, &x.lead.term.compare.recordLoss, true)
+			finish(x, &x.lead.tenure.compare.recordLoss, true)
 		}, result{false, "record loss to 8, lower offsets to 0"}},
 		{"then the leader serves", func(x *fixture) {
 			allDamaged(x)
-			finish(x, &x.lead.term.compare.recordLoss, true)
-			finish(x, &x.lead.term.compare.lowerOffsets, true)
+			finish(x, &x.lead.tenure.compare.recordLoss, true)
+			finish(x, &x.lead.tenure.compare.lowerOffsets, true)
 		}, result{true, "record loss to 8, lower offsets to 0"}},
 		{"a mirror fetches lost records again", func(x *fixture) {
 			x.mirror()
@@ -100,7 +100,7 @@ func TestDeathOfAnHeirResumesOnlyItsOwnComparison(t *testing.T) {
 	}
 	observe := func(x *fixture) (resigning bool) {
 		x.lead.compareWithout(1, 2)
-		return x.lead.term.resigning
+		return x.lead.tenure.resigning
 	}
 	runScenarios(t, observe, []scenario[bool]{
 		{"the same comparison", func(x *fixture) { yieldIn(x, 1) }, false},
@@ -194,7 +194,7 @@ func TestComparisonAfterARecoveryWaitsForBrokersThatAreDown(t *testing.T) {
 		epoch := x.recoverMetadata()
 		x.register(1, "second")
 		x.register(2, "second")
-		x.fenceWith(func(p *state.Partition) {
+		x.changeRow(func(p *state.Partition) {
 			p.MetadataLost = true
 			p.Unsure = true
 		})
@@ -234,7 +234,7 @@ func TestLeaderComparesLogsUnlessItsOwnIsKnownToBeComplete(t *testing.T) {
 	}
 	observe := func(x *fixture) bool {
 		x.update(ledBy(1, 6, 1, 2, 3))
-		return x.lead.term.compare != nil
+		return x.lead.tenure.compare != nil
 	}
 	runScenariosFrom(t, newFollower, observe, []scenario[bool]{
 		{"it is complete", nothing, false},
@@ -243,10 +243,10 @@ func TestLeaderComparesLogsUnlessItsOwnIsKnownToBeComplete(t *testing.T) {
 		{"it has not", respond(5), true},
 		{"its leader withheld the high watermark", respond(-1), true},
 		{"the election is unclean", func(x *fixture) {
-			x.fenceWith(func(p *state.Partition) { p.Unclean = true })
+			x.changeRow(func(p *state.Partition) { p.Unclean = true })
 		}, true},
 		{"the longest log is unknown", func(x *fixture) {
-			x.fenceWith(func(p *state.Partition) { p.Unsure = true })
+			x.changeRow(func(p *state.Partition) { p.Unsure = true })
 		}, true},
 	})
 }
@@ -295,7 +295,7 @@ func TestBrokersAreAwaitedIndefinitelyOnlyAfterARecovery(t *testing.T) {
 			x.register(1, "second")
 			x.register(2, "second")
 			x.repair.distrust()
-			x.fenceWith(func(p *state.Partition) {
+			x.changeRow(func(p *state.Partition) {
 				ledBy(1, epoch, 1, 2, 3)(p)
 				change(p)
 			})
@@ -369,7 +369,7 @@ func TestComparisonEndsWithTheEventThatAllowsIt(t *testing.T) {
 			x.lead.compareWithout(6, 2)
 		}, ended},
 		{"the last expected brokers are fenced", func(x *fixture) {
-			x.fenceWith(func(p *state.Partition) { p.Unsure = true })
+			x.changeRow(func(p *state.Partition) { p.Unsure = true })
 			x.update(ledBy(1, 7, 1, 2, 3))
 			x.fenceBroker(2, false)
 			x.fenceBroker(3, false)

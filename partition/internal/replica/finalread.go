@@ -22,7 +22,7 @@ func (r *Replica) ReadFinal(pos replication.Position, maxBytes int, acknowledged
 	limit := log.All
 	stillLeads := r.lead.supersede(pos.Epoch)
 	if stillLeads && acknowledgedOnly {
-		limit = r.lead.term.acks.abandonHeldOnes()
+		limit = r.lead.tenure.acks.abandonHeldOnes()
 	}
 	ledOrRefused := r.lead.leadsIn(pos.Epoch) || r.lead.finishedEpoch == pos.Epoch
 	offline := r.lead.role == Failed || r.lead.role == Closed
@@ -72,7 +72,7 @@ func endOfEpoch(l *log.Log, epoch id.LeaderEpoch) id.Offset {
 func (ld *leadership) supersede(epoch id.LeaderEpoch) (leads bool) {
 	leads = ld.role == Leading && ld.epoch <= epoch
 	if leads {
-		ld.term.superseded = true
+		ld.tenure.superseded = true
 	}
 	return leads
 }

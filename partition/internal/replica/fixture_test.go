@@ -285,7 +285,7 @@ func (x *fixture) setTopicConfig(key, value string) {
 	}})
 }
 
-// mirror lets a mirror take topic t over. The next term is mirrored.
+// mirror lets a mirror take topic t over. The next tenure is mirrored.
 func (x *fixture) mirror() {
 	m := state.Mirror{Name: "m", MirrorSettings: state.MirrorSettings{Servers: []string{"source.invalid:1"}}}
 	m.Failback = true
@@ -303,18 +303,18 @@ func (x *fixture) recoverMetadata() id.LeaderEpoch {
 
 // The replica's rows and roles.
 
-// fenceWith gives the replica its next row, but leaves its role as it is.
-func (x *fixture) fenceWith(change func(*state.Partition)) *state.Partition {
+// changeRow gives the replica its next row, but leaves its role as it is.
+func (x *fixture) changeRow(change func(*state.Partition)) *state.Partition {
 	row := *x.Row()
 	row.Epoch++
 	change(&row)
-	x.Meta.fence(&row)
+	x.Meta.updateRow(&row)
 	return &row
 }
 
-// update is fenceWith, followed by the role that the row assigns.
+// update is changeRow, followed by the role that the row assigns.
 func (x *fixture) update(change func(*state.Partition)) {
-	x.Update(x.state.View(), x.fenceWith(change), x.Config(), false)
+	x.Update(x.state.View(), x.changeRow(change), x.Config(), false)
 }
 
 // ledBy is the change of a row by an election.

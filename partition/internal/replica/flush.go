@@ -76,6 +76,6 @@ func (r *Replica) awaitFlush(epoch id.LeaderEpoch, a *Acks, i int) {
 		w.settle(fmt.Errorf("%w: %s lost its leadership after the append", errcode.ErrNotLeader, r))
 		return
 	}
-	r.lead.term.acks.insertFlush(w)
+	r.lead.tenure.acks.insertFlush(w)
 	r.queueSync()
 }

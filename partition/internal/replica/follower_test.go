@@ -43,7 +43,7 @@ func TestFollowerAcknowledgesOnlySyncedRecords(t *testing.T) {
 		{"it has no log", (*fixture).loseLog, result{true, false, -1}},
 		{"it has no log, and another leader", func(x *fixture) {
 			x.loseLog()
-			x.fenceWith(ledBy(3, 6, 1, 2, 3))
+			x.changeRow(ledBy(3, 6, 1, 2, 3))
 		}, result{}},
 	})
 }
@@ -225,11 +225,11 @@ func TestOnlyAnUnneededFollowerPausesItsCatchUp(t *testing.T) {
 func TestAddedReplicaMayBeTheOnlyCopy(t *testing.T) {
 	setup := func(t *testing.T) *fixture {
 		x := newFollower(t)
-		x.fenceWith(ledBy(2, x.recoverMetadata(), 2, 3))
-		x.fenceWith(func(p *state.Partition) { p.Adding = []id.BrokerID{1} })
+		x.changeRow(ledBy(2, x.recoverMetadata(), 2, 3))
+		x.changeRow(func(p *state.Partition) { p.Adding = []id.BrokerID{1} })
 		return x
 	}
-	change := func(f func(*state.Partition)) func(*fixture) { return func(x *fixture) { x.fenceWith(f) } }
+	change := func(f func(*state.Partition)) func(*fixture) { return func(x *fixture) { x.changeRow(f) } }
 	runScenariosFrom(t, setup, func(x *fixture) bool { return x.Meta.mayBeOnlyCopy(x.store.log) }, []scenario[bool]{
 		{"its records predate a recovery", nothing, true},
 		{"it is not being added", change(func(p *state.Partition) { p.Adding = nil }), false},
@@ -285,7 +285,7 @@ func TestDivergentCompactedLogIsDiscardedOnlyByAMirror(t *testing.T) {
 		{"a mirrored topic", (*fixture).mirror, false},
 		{"a mirrored topic's only copy", func(x *fixture) {
 			x.mirror()
-			x.fenceWith(func(p *state.Partition) {
+			x.changeRow(func(p *state.Partition) {
 				p.Adding = []id.BrokerID{1}
 				p.LeaderEpoch = x.recoverMetadata()
 			})

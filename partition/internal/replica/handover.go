@@ -84,12 +84,12 @@ func (s *Set) TransferLeadership(
 // until its fetches ask the next leader to remove it.
 func (ld *leadership) writableSuccessors() (row *state.Partition, successors []id.BrokerID) {
 	row = ld.meta.Row()
-	if ld.leads(-1) != nil || ld.term.resigning {
+	if ld.leads(-1) != nil || ld.tenure.resigning {
 		return row, nil
 	}
 	var need id.Offset // after a disk fault, any successor is better than none
 	if ld.shuttingDown.Load() {
-		need = ld.term.acks.acked
+		need = ld.tenure.acks.acked
 	}
 	return row, new(ld.input(0)).Successors(need)
 }
@@ -132,7 +132,7 @@ func (s *Set) AwaitDemoted(stopping id.BrokerID) (wait bool) {
 
 // lacksAcked reports whether this replica leads, and a follower that can be elected may lack acknowledged records.
 func (ld *leadership) lacksAcked(b id.BrokerID) bool {
-	return ld.leads(-1) == nil && new(ld.input(0)).Behind(b, ld.term.acks.acked, ld.store.hw)
+	return ld.leads(-1) == nil && new(ld.input(0)).Behind(b, ld.tenure.acks.acked, ld.store.hw)
 }
 
 // isStopping reports whether another broker, at this broker epoch, has announced its shutdown.

@@ -48,13 +48,13 @@ func (ld *leadership) noteFetch(fetch *FollowerFetch, offset id.Offset, now time
 // considerISR proposes an AlterPartition if the ISR or the row's flags must change and no
 // proposal is pending.
 func (ld *leadership) considerISR(now time.Duration) {
-	comparing := ld.term.compare != nil
+	comparing := ld.tenure.compare != nil
 	switch {
 	case ld.role != Leading || ld.isr.busy(now):
 		return
 	case comparing && ld.repair.lostBelow > 0:
 		return // a member that this leader removed might have the lost records
-	case comparing && ld.term.compare.unsure:
+	case comparing && ld.tenure.compare.unsure:
 		return // or the longest log
 	}
 	row := ld.meta.Row()
@@ -91,11 +91,11 @@ func (ld *leadership) isNewlyEstablished(row *state.Partition) bool {
 	switch {
 	case !row.Unclean && !row.Unsure:
 		return false
-	case ld.term.compare != nil:
+	case ld.tenure.compare != nil:
 		return false // another replica may yet report a longer log
 	}
 	// Otherwise a successor from the ISR could lack records, and skip the comparison.
-	return ld.store.hw >= ld.term.epochStart
+	return ld.store.hw >= ld.tenure.epochStart
 }
 
 // propose retries an ISR change in the background until it has a result or is superseded.

@@ -31,7 +31,7 @@ func (x *fixture) pendingProposal() proposal {
 func TestLeaderProposesOnlyWhatIsSafe(t *testing.T) {
 	// Each leader is elected with the offsets up to 4, and a high watermark of 0.
 	elect := func(x *fixture, change func(*state.Partition)) {
-		x.fenceWith(change)
+		x.changeRow(change)
 		x.update(ledBy(1, 6, 1, 2, 3))
 	}
 	fetch := func(x *fixture, offset id.Offset, from ...id.BrokerID) {
@@ -82,7 +82,7 @@ func TestLeaderProposesOnlyWhatIsSafe(t *testing.T) {
 		}, proposal{isr: "[1 2]", clearEligible: true}},
 		{"the row has changed meanwhile", func(x *fixture) {
 			elect(x, unchanged)
-			x.fenceWith(unchanged)
+			x.changeRow(unchanged)
 			lagBroker3(x)
 		}, proposal{}},
 		{"below min.insync.replicas, a member with all committed records stays eligible", func(x *fixture) {
@@ -91,12 +91,12 @@ func TestLeaderProposesOnlyWhatIsSafe(t *testing.T) {
 			lagBroker3(x)
 		}, proposal{isr: "[1 2]"}},
 		{"an eligible replica lacks the inherited records", func(x *fixture) {
-			x.fenceWith(func(p *state.Partition) { p.Eligible = []id.BrokerID{2} })
+			x.changeRow(func(p *state.Partition) { p.Eligible = []id.BrokerID{2} })
 			x.update(ledBy(1, 6, 1))
 		}, proposal{isr: "[1]", clearEligible: true}},
 		{"a leader that compares logs takes nobody's eligibility", func(x *fixture) {
 			x.repair.distrust()
-			x.fenceWith(func(p *state.Partition) { p.Eligible = []id.BrokerID{3} })
+			x.changeRow(func(p *state.Partition) { p.Eligible = []id.BrokerID{3} })
 			x.configure(func(conf *TopicConfig) { conf.MinISR = 3 })
 			x.update(ledBy(1, 6, 1, 2))
 		}, proposal{}},
@@ -105,7 +105,7 @@ func TestLeaderProposesOnlyWhatIsSafe(t *testing.T) {
 
 func TestOlderRowDoesNotBringAnISRBack(t *testing.T) {
 	x := newLeader(t)
-	older := x.fenceWith(ledBy(1, 1, 1))
+	older := x.changeRow(ledBy(1, 1, 1))
 	x.update(ledBy(1, 1, 1, 2, 3))
 	x.Update(x.state.View(), older, x.Config(), false)
 	if got := x.lead.isr.members; len(got) != 3 {
@@ -166,7 +166,7 @@ func TestFetchCausesTheISRChangeThatItAllows(t *testing.T) {
 		}, proposal{isr: "[1 2]", clearEligible: true}},
 		{"the last earlier leader follows", func(x *fixture) {
 			x.leased = false
-			x.fenceWith(func(p *state.Partition) { p.GraceNeeded = true })
+			x.changeRow(func(p *state.Partition) { p.GraceNeeded = true })
 			x.leadIn(6)
 			x.leased = true
 			x.fetchedBy(2, x.positionAt(4))
@@ -177,11 +177,11 @@ func TestFetchCausesTheISRChangeThatItAllows(t *testing.T) {
 			x.set.Tick(x.clock.boot, nil)
 		}, proposal{isr: "[1]"}},
 		{"a comparison that has not ended leaves the row unclean", func(x *fixture) {
-			x.fenceWith(func(p *state.Partition) { p.Unclean = true })
+			x.changeRow(func(p *state.Partition) { p.Unclean = true })
 			x.update(ledBy(1, 6, 1))
 		}, proposal{}},
 		{"a follower proposes nothing", func(x *fixture) {
-			x.fenceWith(func(p *state.Partition) { p.Unsure = true })
+			x.changeRow(func(p *state.Partition) { p.Unsure = true })
 			x.followIn(6)
 			x.set.Tick(x.clock.boot, nil)
 		}, proposal{}},
@@ -207,7 +207,7 @@ func TestISRChangeIsRetriedOnlyWhileItsOutcomeIsUnknown(t *testing.T) {
 		return result{len(x.proposed), again, x.lead.isr.pending != nil, fmt.Sprint(x.lead.isr.members)}
 	}
 	runScenariosFrom(t, setup, observe, []scenario[result]{
-		{"it is accepted", func(x *fixture) { x.fenceWith(ledBy(1, 5, 1, 2)) }, result{1, false, false, "[1 2]"}},
+		{"it is accepted", func(x *fixture) { x.changeRow(ledBy(1, 5, 1, 2)) }, result{1, false, false, "[1 2]"}},
 		{"it is rejected", func(x *fixture) {
 			x.answerProposals(&statepb.Result{Code: statepb.Code_STALE}, nil)
 		}, result{1, false, false, "[1 2 3]"}},
@@ -218,7 +218,7 @@ func TestISRChangeIsRetriedOnlyWhileItsOutcomeIsUnknown(t *testing.T) {
 			x.update(ledBy(1, 5, 1, 2))
 		}, result{0, false, false, "[1 2]"}},
 		{"the row of the next leader epoch is not adopted", func(x *fixture) {
-			x.fenceWith(ledBy(2, 6, 2))
+			x.changeRow(ledBy(2, 6, 2))
 		}, result{1, false, false, "[1 2 3]"}},
 	})
 }

@@ -13,7 +13,7 @@ import (
 // Invariants:
 //   - Within a role, rowEpoch only increases.
 //   - At most one change is pending, and it is based on rowEpoch. It stays pending until it has a
-//     result, a newer row makes it void, or the term ends.
+//     result, a newer row makes it void, or the tenure ends.
 type isrState struct {
 	rowEpoch id.PartitionEpoch // partition epoch of the three lists
 	replicas []id.BrokerID
@@ -49,7 +49,7 @@ func (s *isrState) assign(row *state.Partition) {
 
 func (s *isrState) forgetRow() { s.rowEpoch = -1 }
 
-func (s *isrState) endTerm() {
+func (s *isrState) endTenure() {
 	s.pending = nil
 	s.proposeAfter = 0
 }

@@ -107,7 +107,7 @@ func TestResponseToAFollower(t *testing.T) {
 		{"the leader is deposed during the read", func(x *fixture) {
 			x.dropCache()
 			x.fault = func(vfs.Op) error {
-				x.fenceWith(ledBy(2, 6, 1, 2, 3))
+				x.changeRow(ledBy(2, 6, 1, 2, 3))
 				return nil
 			}
 		}, result{false, -1, errcode.ErrFencedLeaderEpoch}},
@@ -161,7 +161,7 @@ func TestOnlyACaughtUpFollowerBecomesIdle(t *testing.T) {
 	runScenariosFrom(t, setup, observe, []scenario[bool]{
 		{"it has the whole log", nothing, true},
 		{"it is no replica", func(*fixture) { from = 4 }, false},
-		{"the leader is deposed", func(x *fixture) { x.fenceWith(ledBy(2, 6, 1, 2, 3)) }, false},
+		{"the leader is deposed", func(x *fixture) { x.changeRow(ledBy(2, 6, 1, 2, 3)) }, false},
 		{"it has restarted", func(x *fixture) { x.register(2, "second") }, false},
 		{"it now reports less", func(*fixture) { offset = 3 }, false},
 		{"the log has grown", func(x *fixture) { x.writeUnsynced(5, 5) }, false},
@@ -214,7 +214,7 @@ func TestLeaderWithPendingWorkIsStillChecked(t *testing.T) {
 		x.idle(3)
 		return x
 	}
-	change := func(f func(*state.Partition)) func(*fixture) { return func(x *fixture) { x.fenceWith(f) } }
+	change := func(f func(*state.Partition)) func(*fixture) { return func(x *fixture) { x.changeRow(f) } }
 	runScenariosFrom(t, setup, func(x *fixture) bool { return x.quiescentLocked(x.clock.boot) }, []scenario[bool]{
 		{"nothing is pending", nothing, true},
 		{"the row is unclean", change(func(p *state.Partition) { p.Unclean = true }), false},
@@ -527,14 +527,14 @@ func TestIdleFollowerIsWokenByWhatItMustFetch(t *testing.T) {
 			x.must(err)
 		}, true},
 		{"a mirrored batch", func(x *fixture) {
-			x.lead.term.mirrored = true
+			x.lead.tenure.mirrored = true
 			x.must(x.AppendMirrored(5, x.batches(3, 4, 5)))
 		}, true},
 		{"a deletion", func(x *fixture) { x.must(x.RaiseLogStart(2, "test")) }, true},
 		{"a reassignment", func(x *fixture) {
 			x.update(func(p *state.Partition) { p.Replicas = []id.BrokerID{1, 2, 3, 4} })
 		}, true},
-		{"the end of the term", func(x *fixture) { x.followIn(6) }, true},
+		{"the end of the tenure", func(x *fixture) { x.followIn(6) }, true},
 	})
 }
 
@@ -579,7 +579,7 @@ func TestTickSkipsOnlyAReplicaThatWaitsForNothing(t *testing.T) {
 		{"a write was rejected", following(func(x *fixture) { x.recordWriteError(errDisk) }), true},
 		{"it has lost records", following(func(x *fixture) { x.repair.opened(9) }), true},
 		{"the metadata was lost", following(func(x *fixture) {
-			x.fenceWith(func(p *state.Partition) { p.MetadataLost = true })
+			x.changeRow(func(p *state.Partition) { p.MetadataLost = true })
 		}), true},
 		{"a closed replica", func(x *fixture) {
 			x.repair.found(1)
@@ -614,7 +614,7 @@ func TestOnlyTheLeaderOfTheEpochReportsADivergence(t *testing.T) {
 	x := newLeaderWithRecords(t)
 	pos := x.positionAt(4)
 	pos.Offset = 9
-	x.fenceWith(ledBy(2, 6, 1, 2, 3))
+	x.changeRow(ledBy(2, 6, 1, 2, 3))
 	out := replication.NewResponse(x.Key())
 	_, err := x.ReadForFollower(x.fetchFrom(2), pos, &out, 1<<20, true, new(time.Duration))
 	if sentinel(err) != errcode.ErrFencedLeaderEpoch || out.Diverging.Epoch >= 0 {

@@ -18,7 +18,7 @@ import (
 //
 // Invariants:
 //   - A leader epoch is led at most once: finishedEpoch covers every epoch that was led or refused.
-//   - term, the followers' progress and the pending ISR change exist only while role is Leading.
+//   - tenure, the followers' progress and the pending ISR change exist only while role is Leading.
 //     Leaving the role fails every waiting write.
 //   - The high watermark advances only in the row's leader epoch, and after the log comparison.
 //   - Nothing is served while resigning, comparing logs or without the lease.
@@ -37,7 +37,7 @@ type leadership struct {
 
 	isr       isrState
 	followers followers
-	term      term
+	tenure    tenure
 }
 
 // leadershipDeps is all that leadership can reach of its replica.
@@ -60,8 +60,8 @@ type leaderTasks interface {
 	lowerOffsets(step *prerequisite, epoch id.LeaderEpoch, end id.Offset)
 }
 
-// term is what a leader knows in one leader epoch.
-type term struct {
+// tenure is what a leader knows while it leads in one leader epoch.
+type tenure struct {
 	newest      id.BrokerEpoch // highest broker epoch of the other replicas at election
 	epochStart  id.Offset      // log end at election; a lower high watermark is not exposed
 	leaseLostAt time.Duration  // Boot time at which the lease was lost, or 0
@@ -113,7 +113,7 @@ func (ld *leadership) input(now time.Duration) replication.Leader {
 		DeletesFrom: ld.store.log.DeletesFrom(),
 		End:         ld.store.log.LogEnd(),
 		Synced:      ld.syncedEnd(ld.store.log),
-		Took:        ld.term.epochStart,
+		Took:        ld.tenure.epochStart,
 		Named:       ld.retention.target,
 		Unagreed:    ld.retention.unagreed(),
 
@@ -122,9 +122,9 @@ func (ld *leadership) input(now time.Duration) replication.Leader {
 		LagMax: ld.store.syncer.lagLimit(),
 		View:   ld.env.View(),
 
-		AcksOneEnd:      ld.term.acks.acksOneEnd,
+		AcksOneEnd:      ld.tenure.acks.acksOneEnd,
 		Stopping:        ld.shuttingDown.Load(),
-		Stalled:         ld.store.dir.Stalled(),
+		DiskHung:        ld.store.dir.Hung(),
 		ReadBelowMinISR: ld.env.ReadBelowMinISR,
 	}
 	if row := ld.meta.Row(); row.Reassigned() {
@@ -138,7 +138,7 @@ func (ld *leadership) leads(epoch id.LeaderEpoch) error {
 	if err := ld.elected(epoch); err != nil {
 		return err
 	}
-	if ld.term.compare != nil {
+	if ld.tenure.compare != nil {
 		return fmt.Errorf("%w: %s is comparing its log with the other replicas", errcode.ErrNotLeader, ld.meta)
 	}
 	return nil
@@ -190,7 +190,7 @@ func (ld *leadership) advance() {
 	switch {
 	case ld.role != Leading:
 		return
-	case ld.term.compare != nil:
+	case ld.tenure.compare != nil:
 		return // this log may not be the one that will lead
 	case ld.meta.Row().LeaderEpoch != ld.epoch:
 		return // the next leader may have another ISR
@@ -210,11 +210,11 @@ func (ld *leadership) advance() {
 		ld.watch.hw.wake()
 		ld.followers.wake()
 	}
-	ld.term.acks.noteSynced(leader.Synced)
-	if ld.term.acks.needsLease() {
+	ld.tenure.acks.noteSynced(leader.Synced)
+	if ld.tenure.acks.needsLease() {
 		safe := ld.safeBelow(&leader)
-		ld.term.acks.releaseFlushes(min(ld.store.log.SyncedEnd(), safe))
-		ld.term.acks.releaseOnes(min(leader.AckLimit(ld.store.hw), safe))
+		ld.tenure.acks.releaseFlushes(min(ld.store.log.SyncedEnd(), safe))
+		ld.tenure.acks.releaseOnes(min(leader.AckLimit(ld.store.hw), safe))
 	}
-	ld.term.acks.release(&leader, ld.store.hw)
+	ld.tenure.acks.release(&leader, ld.store.hw)
 }

@@ -102,7 +102,7 @@ func newLeadershipTest(t *testing.T) *leadershipTest {
 // commit fences the replica with the next row.
 func (x *leadershipTest) commit(leader id.BrokerID, epoch id.LeaderEpoch, isr ...id.BrokerID) *state.Partition {
 	row := &state.Partition{Replicas: []id.BrokerID{1, 2, 3}, ISR: isr, Leader: leader, LeaderEpoch: epoch, Epoch: x.meta.Row().Epoch + 1}
-	x.meta.fence(row)
+	x.meta.updateRow(row)
 	return row
 }
 
@@ -157,7 +157,7 @@ func TestLeadership(t *testing.T) {
 		}, Leading, errcode.ErrNotLeader, nil},
 		{"a deleted partition is unknown", func(x *leadershipTest) {
 			x.elect(1)
-			x.meta.fence(deletedRow)
+			x.meta.updateRow(deletedRow)
 			x.commit(1, 1, 1)
 		}, Leading, errcode.ErrUnknownTopicOrPartition, nil},
 		{"nothing is served without a lease", func(x *leadershipTest) { x.elect(1); x.leased = false }, Leading, errcode.ErrNotLeader, nil},
@@ -230,7 +230,7 @@ func TestLeadership(t *testing.T) {
 	}
 }
 
-func TestLeavingTheRoleEndsTheTerm(t *testing.T) {
+func TestLeavingTheRoleEndsTheTenure(t *testing.T) {
 	for _, next := range []Role{Idle, Following, Failed, Closed} {
 		x := newLeadershipTest(t)
 		x.dropBroker3()

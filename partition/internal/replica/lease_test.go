@@ -65,7 +65,7 @@ func TestErrorOfAWaitingWriteShowsWhetherItMayBeResent(t *testing.T) {
 		then func(*fixture)
 		want error
 	}{
-		{"acks=1, and the term ends with the lease held", 1, 0, follow, errcode.ErrNotLeader},
+		{"acks=1, and the tenure ends with the lease held", 1, 0, follow, errcode.ErrNotLeader},
 		{"acks=all, and the leader is replaced", -1, MinAckWait, replace, errcode.ErrNotLeader},
 		{"acks=1, and the leader is replaced", 1, MinAckWait, replace, errcode.ErrRequestTimedOut},
 		{"acks=1 still waits while its retry would be appended", 1, MinAckWait, func(x *fixture) {
@@ -82,7 +82,7 @@ func TestErrorOfAWaitingWriteShowsWhetherItMayBeResent(t *testing.T) {
 		}, errHeld},
 		{"acks=all, and the topic is deleted while the leader is isolated", -1, 0, func(x *fixture) {
 			x.isolate()
-			x.Meta.fence(deletedRow)
+			x.Meta.updateRow(deletedRow)
 			x.set.Close(x.Replica, (*log.Log).Close)
 		}, errcode.ErrUnknownTopicOrPartition},
 	} {
@@ -157,7 +157,7 @@ func TestNewLeaderWaitsExactlyForItsPredecessorsLease(t *testing.T) {
 		x := newFollower(t)
 		x.clock.boot += time.Minute
 		x.fenceBroker(3, false)
-		x.fenceWith(func(p *state.Partition) { p.GraceNeeded = true })
+		x.changeRow(func(p *state.Partition) { p.GraceNeeded = true })
 		return x
 	}
 	fencedAfterFetch := func(ago time.Duration) func(*fixture) {
@@ -217,7 +217,7 @@ func TestTickWakesAnIdleFollowerWhoseHeartbeatIsOverdue(t *testing.T) {
 func TestNewLeaderDoesNotWaitForBrokersThatHaveShutDown(t *testing.T) {
 	x := newFollower(t)
 	x.fenceBroker(2, true)
-	x.fenceWith(func(p *state.Partition) { p.GraceNeeded = true })
+	x.changeRow(func(p *state.Partition) { p.GraceNeeded = true })
 	x.update(ledBy(1, 6, 1, 3))
 	if got := x.set.WaitsFor(); !slices.Equal(got, []id.BrokerID{3}) {
 		t.Errorf("it waits for %v, want only broker 3", got)

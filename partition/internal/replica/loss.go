@@ -18,7 +18,7 @@ import (
 // lossRecorded reports whether the loss of the records from an offset on is recorded, and
 // otherwise starts to record it.
 func (ld *leadership) lossRecorded(from id.Offset) bool {
-	step := &ld.term.compare.recordLoss
+	step := &ld.tenure.compare.recordLoss
 	started := step.start()
 	if started {
 		ld.tasks.recordLoss(step, ld.epoch, adminapi.OffsetRange{First: from, Last: ld.repair.lostBelow - 1})

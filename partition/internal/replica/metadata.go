@@ -20,7 +20,7 @@ type Metadata struct {
 	tp      id.TopicPartition
 	topicID id.TopicID
 
-	// row is the latest applied metadata. It fences requests immediately; the role follows later.
+	// row is the latest applied metadata. Requests in older epochs fail at once; the role follows later.
 	row  atomic.Pointer[state.Partition]
 	conf atomic.Pointer[TopicConfig]
 }
@@ -74,8 +74,8 @@ func (m *Metadata) goneError() error {
 	return errcode.ErrNotLeader
 }
 
-// fence stores row unless it is stale, as the reconciler's may be.
-func (m *Metadata) fence(row *state.Partition) {
+// updateRow stores row unless it is stale, as the reconciler's may be.
+func (m *Metadata) updateRow(row *state.Partition) {
 	for {
 		old := m.row.Load()
 		if old.Epoch >= row.Epoch {
@@ -88,9 +88,9 @@ func (m *Metadata) fence(row *state.Partition) {
 	}
 }
 
-// deletedRow stands in for the metadata of a deleted partition. Its epochs fence every request.
+// deletedRow stands in for the metadata of a deleted partition. Its epochs are above those of every request.
 var deletedRow = &state.Partition{Leader: id.NoBroker, LeaderEpoch: 1<<31 - 1, Epoch: 1<<31 - 1}
 
-// Deleted reports whether the replica was fenced by the deletion of its topic. That is final: if
+// Deleted reports whether the deletion of the topic has been applied. That is final: if
 // the topic is undeleted, the log is opened as a new Replica.
 func (m *Metadata) Deleted() bool { return m.Row() == deletedRow }

@@ -19,13 +19,13 @@ import (
 // offsetsLowered reports whether the leader may begin, and otherwise starts to lower the
 // offsets. Tick repeats a failed attempt.
 func (ld *leadership) offsetsLowered() bool {
-	c := ld.term.compare
+	c := ld.tenure.compare
 	end := ld.store.log.LogEnd()
 	mayBeShort := c.unclean || c.recordLoss.done || ld.meta.Row().MetadataLost
 	switch {
 	case !mayBeShort:
 		return true
-	case ld.term.mirrored:
+	case ld.tenure.mirrored:
 		return true // the same records will be fetched again, at the same offsets
 	}
 	started := c.lowerOffsets.start()

@@ -43,7 +43,7 @@ func (s *Set) Open(
 	s.replicas[tp] = r
 	s.mu.Unlock()
 	// Pick up metadata that was applied before the replica was added to the map.
-	s.Fence(s.env.View(), tp, topic)
+	s.UpdateRow(s.env.View(), tp, topic)
 	return r
 }
 

@@ -96,7 +96,7 @@ func TestLogStaysClosedUntilItsLossIsCheckpointed(t *testing.T) {
 func TestUpdateNeverRevivesOrRewindsAReplica(t *testing.T) {
 	runScenariosFrom(t, newFollower, func(x *fixture) Role { return x.lead.role }, []scenario[Role]{
 		{"a row of an earlier leader epoch", func(x *fixture) {
-			stale := x.fenceWith(ledBy(id.NoBroker, 6, 1))
+			stale := x.changeRow(ledBy(id.NoBroker, 6, 1))
 			x.followIn(7)
 			x.Update(x.state.View(), stale, x.Config(), false)
 		}, Following},
@@ -157,7 +157,7 @@ func TestMovedReplicaAsksForANewEpochOnlyIfItLedThePresentOne(t *testing.T) {
 		{"another broker leads", 2, 5, false},
 	} {
 		x := newFixture(t)
-		x.lead.inherit(&leadership{finishedEpoch: c.finished}, x.fenceWith(ledBy(c.leader, 5, 1, 2, 3)))
+		x.lead.inherit(&leadership{finishedEpoch: c.finished}, x.changeRow(ledBy(c.leader, 5, 1, 2, 3)))
 		if got := len(x.asked) > 0; got != c.want {
 			t.Errorf("%s: asked for %q", c.name, x.asked)
 		}
@@ -214,7 +214,7 @@ func TestLogWithUnknownLossesIsNotTrusted(t *testing.T) {
 		}, lostAll},
 		{"the directory is missing after a metadata recovery", func(x *fixture) {
 			x.must(vfs.RemoveAll(x.disk, x.Path))
-			x.fenceWith(func(p *state.Partition) { p.MetadataLost = true })
+			x.changeRow(func(p *state.Partition) { p.MetadataLost = true })
 			reopen(x, false)
 		}, lostAll},
 		{"the replica is new", func(x *fixture) {
@@ -237,16 +237,16 @@ func TestReplicaIsFencedOnlyByItsOwnTopic(t *testing.T) {
 	other := id.TopicID{2}
 	runScenarios(t, func(x *fixture) bool { return x.Meta.Deleted() }, []scenario[bool]{
 		{"it is deleted", func(x *fixture) {
-			x.set.FenceTopic(&state.Change{Topic: "t", TopicID: testTopic, Partition: 2})
+			x.set.MarkTopicDeleted(&state.Change{Topic: "t", TopicID: testTopic, Partition: 2})
 		}, true},
 		{"an earlier topic of its name is", func(x *fixture) {
-			x.set.FenceTopic(&state.Change{Topic: "t", TopicID: other, Partition: 2})
-			x.set.Fence(x.state.View(), x.ID, other)
+			x.set.MarkTopicDeleted(&state.Change{Topic: "t", TopicID: other, Partition: 2})
+			x.set.UpdateRow(x.state.View(), x.ID, other)
 		}, false},
 		{"a later topic has its name", func(x *fixture) {
 			x.deleteTopic()
 			x.createTopic("t", other, 1)
-			x.set.Fence(x.state.View(), x.ID, testTopic)
+			x.set.UpdateRow(x.state.View(), x.ID, testTopic)
 		}, true},
 	})
 }
@@ -376,8 +376,8 @@ func TestLookupFindsOnlyTheNamedReplica(t *testing.T) {
 func TestRowIsReplacedOnlyByANewerOne(t *testing.T) {
 	x := newLeader(t)
 	row := x.Row()
-	x.Meta.fence(&state.Partition{Epoch: row.Epoch - 1})
-	x.Meta.fence(&state.Partition{Epoch: row.Epoch})
+	x.Meta.updateRow(&state.Partition{Epoch: row.Epoch - 1})
+	x.Meta.updateRow(&state.Partition{Epoch: row.Epoch})
 	if x.Row() != row {
 		t.Errorf("got %+v, want %+v", x.Row(), row)
 	}

@@ -70,7 +70,7 @@ func (r *Replica) Obstacle() (Obstacle, bool) {
 		}
 		o.Cause = "writes fail: its disk is full, and no other in-sync replica can write. " +
 			"Free space, or lower the retention"
-	case r.Dir.Stalled():
+	case r.Dir.Hung():
 		o.Grace = electionGrace
 		o.Cause = "writes wait until a stalled disk of this node responds, or another replica can take over"
 	case r.faults.writeFailed(r.env.Clock):

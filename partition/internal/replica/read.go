@@ -79,7 +79,7 @@ func (ld *leadership) followerMayServe(row *state.Partition, leased bool) bool {
 	case row.LeaderEpoch != ld.epoch:
 		return false // it may have records that the new leader lacks
 	case !slices.Contains(row.ISR, self):
-		return false // it could stall its consumers
+		return false // it could hold its consumers back
 	case !leased:
 		return false // it might not notice that it has left the ISR
 	case !ld.caughtUp:

@@ -26,7 +26,7 @@ func TestFollowerServesConsumersOnlyWhileItIsInSync(t *testing.T) {
 	}
 	runScenariosFrom(t, newNearbyFollower, observe, []scenario[error]{
 		{"it is in sync", nothing, nil},
-		{"the leader has changed", func(x *fixture) { x.fenceWith(ledBy(3, 6, 1, 2, 3)) }, errcode.ErrNotLeader},
+		{"the leader has changed", func(x *fixture) { x.changeRow(ledBy(3, 6, 1, 2, 3)) }, errcode.ErrNotLeader},
 		{"it has not fetched from the new leader", func(x *fixture) { x.followIn(6) }, errcode.ErrNotLeader},
 		{"it has left the ISR", (*fixture).leaveISR, errcode.ErrNotLeader},
 		{"its broker has no lease", func(x *fixture) { x.leased = false }, errcode.ErrNotLeader},
@@ -37,7 +37,7 @@ func TestFollowerServesConsumersOnlyWhileItIsInSync(t *testing.T) {
 	})
 }
 
-func TestReadIsConfirmedOnlyInItsOwnTerm(t *testing.T) {
+func TestReadIsConfirmedOnlyInItsOwnTenure(t *testing.T) {
 	var s Snapshot
 	setup := func(t *testing.T) *fixture {
 		x := newLeaderWithRecords(t)
@@ -53,7 +53,7 @@ func TestReadIsConfirmedOnlyInItsOwnTerm(t *testing.T) {
 	runScenariosFrom(t, setup, observe, []scenario[error]{
 		{"nothing has changed", nothing, nil},
 		{"the lease has expired", func(x *fixture) { x.leased = false }, errcode.ErrNotLeader},
-		{"the leader is deposed", func(x *fixture) { x.fenceWith(ledBy(2, 6, 1, 2, 3)) }, errcode.ErrNotLeader},
+		{"the leader is deposed", func(x *fixture) { x.changeRow(ledBy(2, 6, 1, 2, 3)) }, errcode.ErrNotLeader},
 		{"it has followed, and leads again", func(x *fixture) {
 			x.followIn(6)
 			x.leadIn(7)
@@ -96,7 +96,7 @@ func TestObstacle(t *testing.T) {
 		{"a follower", func(x *fixture) { x.followIn(6) }, result{}},
 		{"a closed replica", func(x *fixture) { x.set.StopServing() }, result{}},
 		{"a metadata recovery is reported elsewhere", func(x *fixture) {
-			x.fenceWith(func(p *state.Partition) {
+			x.changeRow(func(p *state.Partition) {
 				p.LeaderEpoch++
 				p.MetadataLost = true
 			})
@@ -141,7 +141,7 @@ func TestNewLeaderServesNothingOlderThanItsPredecessorDid(t *testing.T) {
 		{"a live predecessor's broker lease may last", func(x *fixture) {
 			x.store.raiseHighWatermark(4)
 			x.clock.boot += time.Minute
-			x.fenceWith(func(p *state.Partition) { p.GraceNeeded = true })
+			x.changeRow(func(p *state.Partition) { p.GraceNeeded = true })
 			x.update(ledBy(1, 6, 1, 2, 3))
 		}, errcode.ErrOffsetNotAvailable},
 	})

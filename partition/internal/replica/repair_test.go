@@ -63,7 +63,7 @@ func verifyAll(context.Context, id.BrokerID, string, []byte) ([]byte, error) {
 func newCorruptFollower(t *testing.T) *fixture {
 	x := newFollower(t)
 	x.repair.found(2)
-	x.fenceWith(ledBy(2, 5, 2, 3))
+	x.changeRow(ledBy(2, 5, 2, 3))
 	x.env.Call = verifyAll
 	return x
 }
@@ -86,14 +86,14 @@ func TestCorruptFollowerTruncatesOnlyWhatNothingReliesOn(t *testing.T) {
 			x.startBackground()
 		}
 	}
-	becomeEligible := func(x *fixture) { x.fenceWith(func(p *state.Partition) { p.Eligible = []id.BrokerID{1} }) }
+	becomeEligible := func(x *fixture) { x.changeRow(func(p *state.Partition) { p.Eligible = []id.BrokerID{1} }) }
 	unchanged := result{extent{end: 4}, logdir.Span{End: 4}}
 	loss := logdir.Span{End: 4, Lost: true}
 	runScenariosFrom(t, newCorruptFollower, observe, []scenario[result]{
 		{"the leader has verified the range", after(nothing), result{extent{end: 2}, loss}},
 		{"after an unclean election", after((*fixture).afterUncleanElection), result{extent{0, 2, true}, loss}},
 		{"the follower is electable", after(becomeEligible), unchanged},
-		{"the leader has changed", after(func(x *fixture) { x.fenceWith(ledBy(3, 6, 2, 3)) }), unchanged},
+		{"the leader has changed", after(func(x *fixture) { x.changeRow(ledBy(3, 6, 2, 3)) }), unchanged},
 		{"it becomes electable during the check", after(func(x *fixture) {
 			x.env.Call = func(ctx context.Context, to id.BrokerID, method string, req []byte) ([]byte, error) {
 				becomeEligible(x)

@@ -22,7 +22,7 @@ import (
 // of leadership under Replica.mu.
 //
 // Invariants:
-//   - The replica does not serve while its proposal to elect another may be in flight (term.resigning).
+//   - The replica does not serve while its proposal to elect another may be in flight (tenure.resigning).
 //   - It stays electable only if it still has every record that it acknowledged.
 //   - A replica that is not electable succeeds it only as the heir, or if unclean elections are allowed.
 
@@ -180,7 +180,7 @@ func (ld *leadership) reviewResignation(row *state.Partition, epoch id.LeaderEpo
 	case heir == id.NoBroker && servesWithSoundLog:
 		// The corruption disappeared before a successor took over. If an earlier proposal still
 		// commits, the next leader waits for this one's lease to expire.
-		ld.term.resigning = false
+		ld.tenure.resigning = false
 		return false
 	case heir != id.NoBroker && !ld.env.IsLive(heir):
 		ld.compareWithout(epoch, heir)
@@ -193,6 +193,6 @@ func (ld *leadership) reviewResignation(row *state.Partition, epoch id.LeaderEpo
 // resumes: an earlier successor's death changed the row, which voids the proposals that named it.
 func (ld *leadership) successorChosen(epoch id.LeaderEpoch, to id.BrokerID) {
 	if ld.leadsIn(epoch) {
-		ld.term.resigning = to != id.NoBroker
+		ld.tenure.resigning = to != id.NoBroker
 	}
 }

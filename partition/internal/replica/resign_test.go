@@ -138,8 +138,8 @@ func TestResignationIsRepeatedUntilItIsAccepted(t *testing.T) {
 		x.repair.found(1)
 		x.answerProposals(&statepb.Result{Parts: []*statepb.Result{{Code: code}}}, nil)
 		again := x.proposer.resignOnce(t.Context(), 5, id.NoBroker)
-		if again != want || !x.lead.term.resigning {
-			t.Errorf("%v: again = %v, resigning = %v; want %v and true", code, again, x.lead.term.resigning, want)
+		if again != want || !x.lead.tenure.resigning {
+			t.Errorf("%v: again = %v, resigning = %v; want %v and true", code, again, x.lead.tenure.resigning, want)
 		}
 	}
 }
@@ -185,7 +185,7 @@ func TestStoppingLeaderHandsOverOnlyToAMemberWithAllAcknowledgedRecords(t *testi
 		{"after a disk fault", nothing, "[3 2]"},
 		{"in a shutdown", func(x *fixture) { x.set.BeginShutdown() }, "[3]"},
 		{"it has chosen a successor already", func(x *fixture) { x.lead.successorChosen(1, 2) }, "[]"},
-		{"it is deposed", func(x *fixture) { x.fenceWith(ledBy(2, 2, 1, 2, 3)) }, "[]"},
+		{"it is deposed", func(x *fixture) { x.changeRow(ledBy(2, 2, 1, 2, 3)) }, "[]"},
 	})
 }
 
@@ -263,7 +263,7 @@ func TestResignationEndsWithItsReason(t *testing.T) {
 			repaired(x)
 			x.fail("write", errDisk)
 		}, true},
-		{"a later epoch has begun", func(x *fixture) { x.fenceWith(ledBy(1, 2, 1, 2, 3)) }, false},
+		{"a later epoch has begun", func(x *fixture) { x.changeRow(ledBy(1, 2, 1, 2, 3)) }, false},
 		{"the replica is closed", func(x *fixture) { x.set.StopServing() }, false},
 		{"an heir has a longer log", func(x *fixture) {
 			repaired(x)
@@ -310,8 +310,8 @@ func TestResignationProposesOnlyASafeElection(t *testing.T) {
 	failAlone := func(change func(*state.Partition)) func(*fixture) {
 		return func(x *fixture) {
 			x.fail("write", errDisk)
-			x.fenceWith(ledBy(1, 5, 1))
-			x.fenceWith(change)
+			x.changeRow(ledBy(1, 5, 1))
+			x.changeRow(change)
 		}
 	}
 	runScenariosFrom(t, setup, observe, []scenario[result]{
@@ -336,7 +336,7 @@ func TestShutdownWaitsForASuccessorThatHasNotTakenOver(t *testing.T) {
 	observe := func(x *fixture) bool { return x.set.PeerStopping(2, x.env.BrokerEpoch(2)) }
 	runScenariosFrom(t, newFollower, observe, []scenario[bool]{
 		{"this replica only follows", nothing, false},
-		{"it is elected", func(x *fixture) { x.fenceWith(ledBy(1, 6, 1, 2, 3)) }, true},
+		{"it is elected", func(x *fixture) { x.changeRow(ledBy(1, 6, 1, 2, 3)) }, true},
 		{"it leads", func(x *fixture) { x.leadIn(6) }, false},
 	})
 }

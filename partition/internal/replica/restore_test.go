@@ -72,7 +72,7 @@ func TestReplicaIsRestoredOnlyWithItsWholeSyncedLog(t *testing.T) {
 func TestOnlyAnOpenReplicaHasARestoreTarget(t *testing.T) {
 	runScenariosFrom(t, newRestoring, func(x *fixture) bool { return x.RestoreTarget() != nil }, []scenario[bool]{
 		{"open", nothing, true},
-		{"deleted", func(x *fixture) { x.Meta.fence(deletedRow) }, false},
+		{"deleted", func(x *fixture) { x.Meta.updateRow(deletedRow) }, false},
 		{"closed", func(x *fixture) { x.set.StopServing() }, false},
 	})
 }

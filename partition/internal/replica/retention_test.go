@@ -38,7 +38,7 @@ func TestLeaderDeletesOnlyWhatItsElectableFollowersHaveDeleted(t *testing.T) {
 		{"both have", deletedBy(2, 3), 3},
 		{"the leader is deposed", func(x *fixture) {
 			deletedBy(2, 3)(x)
-			x.fenceWith(ledBy(2, 6, 1, 2, 3))
+			x.changeRow(ledBy(2, 6, 1, 2, 3))
 		}, 0},
 	})
 }
@@ -218,7 +218,7 @@ func TestOnlyAServingLeaderAcceptsDeleteRecords(t *testing.T) {
 		}, result{target: 2}},
 		{"it has no lease", func(x *fixture) { x.leased = false }, result{err: errcode.ErrNotLeader}},
 		{"it is deposed before retention runs", func(x *fixture) {
-			x.fenceWith(ledBy(2, 6, 1, 2, 3))
+			x.changeRow(ledBy(2, 6, 1, 2, 3))
 			x.must(x.RaiseLogStart(3, "test"))
 		}, result{errcode.ErrNotLeader, errcode.ErrNotLeader, 0}},
 	})

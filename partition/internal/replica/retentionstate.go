@@ -9,7 +9,7 @@ import (
 //
 // Invariants:
 //   - On a leader, every electable replica has reached agreed. A follower copies it from its leader.
-//   - target and inherited belong to one term, and are 0 outside it. Only a mirror's rewind lowers target.
+//   - target and inherited belong to one tenure, and are 0 outside it. Only a mirror's rewind lowers target.
 //   - A new leader finishes its predecessor's deletion: while inherited is not agreed, it is a target.
 type retention struct {
 	agreed       id.Offset
@@ -20,12 +20,12 @@ type retention struct {
 	hold         compactionHold
 }
 
-func (t *retention) beginTerm(logStart id.Offset) {
+func (t *retention) beginTenure(logStart id.Offset) {
 	t.inherited = logStart
 	t.target = t.unagreed()
 }
 
-func (t *retention) endTerm() {
+func (t *retention) endTenure() {
 	t.inherited = 0
 	t.target = 0
 	t.why = ""

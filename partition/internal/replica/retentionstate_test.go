@@ -18,12 +18,12 @@ func TestRetentionAgreement(t *testing.T) {
 		steps func(*retention)
 		want  result
 	}{
-		{"a new leader with an agreed start", func(s *retention) { s.beginTerm(10) }, result{agreed: 10, announced: 10}},
-		{"a new leader finishes its predecessor's deletion", func(s *retention) { s.beginTerm(20) }, result{agreed: 10, pending: 20, announced: 20, deleting: true}},
-		{"its reads resume with the agreement", func(s *retention) { s.beginTerm(20); s.agree(20) }, result{agreed: 20, announced: 20}},
-		{"its own deletion does not block reads", func(s *retention) { s.beginTerm(10); s.raise(30, "") }, result{agreed: 10, announced: 30, deleting: true}},
+		{"a new leader with an agreed start", func(s *retention) { s.beginTenure(10) }, result{agreed: 10, announced: 10}},
+		{"a new leader finishes its predecessor's deletion", func(s *retention) { s.beginTenure(20) }, result{agreed: 10, pending: 20, announced: 20, deleting: true}},
+		{"its reads resume with the agreement", func(s *retention) { s.beginTenure(20); s.agree(20) }, result{agreed: 20, announced: 20}},
+		{"its own deletion does not block reads", func(s *retention) { s.beginTenure(10); s.raise(30, "") }, result{agreed: 10, announced: 30, deleting: true}},
 		{"a lower target is ignored", func(s *retention) { s.raise(30, ""); s.raise(20, "") }, result{agreed: 10, announced: 30, deleting: true}},
-		{"the target ends with the term", func(s *retention) { s.beginTerm(20); s.raise(30, ""); s.endTerm() }, result{agreed: 10, announced: 10}},
+		{"the target ends with the tenure", func(s *retention) { s.beginTenure(20); s.raise(30, ""); s.endTenure() }, result{agreed: 10, announced: 10}},
 		{"a mirror's rewind lowers both", func(s *retention) { s.raise(30, ""); s.rewind(5) }, result{agreed: 5, announced: 10}},
 		{"a follower copies an agreed start", func(s *retention) { s.follow(20, false, 10) }, result{agreed: 20, announced: 10}},
 		{"but not a pending one", func(s *retention) { s.follow(20, true, 10) }, result{agreed: 10, announced: 10}},

@@ -135,9 +135,9 @@ func (s *Set) LookupID(topic string, tid id.TopicID, partition int32) (*Replica,
 	return r, err
 }
 
-// Fence gives a replica its latest metadata, which immediately stops requests in older epochs. The
+// UpdateRow gives a replica its latest metadata, which immediately stops requests in older epochs. The
 // role changes later.
-func (s *Set) Fence(v *state.View, tp id.TopicPartition, topic id.TopicID) {
+func (s *Set) UpdateRow(v *state.View, tp id.TopicPartition, topic id.TopicID) {
 	r := s.Find(tp)
 	if r == nil || r.TopicID != topic {
 		return
@@ -145,18 +145,18 @@ func (s *Set) Fence(v *state.View, tp id.TopicPartition, topic id.TopicID) {
 	defer r.watch.hw.wake()
 	if row, ok := v.Partition(tp.Topic, tp.Partition); ok {
 		if t, ok := v.Topic(tp.Topic); ok && t.ID == topic {
-			r.Meta.fence(row)
+			r.Meta.updateRow(row)
 			return
 		}
 	}
-	r.Meta.fence(deletedRow)
+	r.Meta.updateRow(deletedRow)
 }
 
-// FenceTopic stops the replicas of a deleted topic from serving.
-func (s *Set) FenceTopic(c *state.Change) {
+// MarkTopicDeleted stops the replicas of a deleted topic from serving.
+func (s *Set) MarkTopicDeleted(c *state.Change) {
 	for p := range c.Partition { // for a topic deletion, Partition is the partition count
 		if r := s.Find(id.TopicPartition{Topic: c.Topic, Partition: p}); r != nil && r.TopicID == c.TopicID {
-			r.Meta.fence(deletedRow)
+			r.Meta.updateRow(deletedRow)
 			r.watch.hw.wake()
 		}
 	}

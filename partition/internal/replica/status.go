@@ -47,7 +47,7 @@ func (r *Replica) Status() Status {
 		Awaited:       r.lead.awaited(r.env.View()),
 		Waiters:       r.watch.hw.count(),
 		UnderMinISR:   r.lead.role == Leading && len(r.lead.isr.members) < r.Meta.minISR(),
-		NoRecords:     r.lead.term.compare != nil && r.lead.term.compare.recordsMissing,
+		NoRecords:     r.lead.tenure.compare != nil && r.lead.tenure.compare.recordsMissing,
 	}
 	if r.faults.failure == nil && r.repair.corrupt() {
 		st.Problem = errors.New(r.describeCorruption())

@@ -18,7 +18,7 @@ import (
 
 func TestSourcesOfTheFinalFetch(t *testing.T) {
 	elect := func(epoch id.LeaderEpoch, isr ...id.BrokerID) func(*fixture) {
-		return func(x *fixture) { x.fenceWith(ledBy(1, epoch, isr...)) }
+		return func(x *fixture) { x.changeRow(ledBy(1, epoch, isr...)) }
 	}
 	declineAndWin := func(epoch id.LeaderEpoch) func(*fixture) {
 		return func(x *fixture) {
@@ -31,7 +31,7 @@ func TestSourcesOfTheFinalFetch(t *testing.T) {
 	observe := func(x *fixture) string { return fmt.Sprint(x.set.Sources(x.Replica, x.Row())) }
 	runScenariosFrom(t, newFollower, observe, []scenario[string]{
 		{"it succeeds its leader", elect(6, 3, 2, 1), "{[2 3] true}"},
-		{"another broker does", func(x *fixture) { x.fenceWith(ledBy(3, 6, 1, 2, 3)) }, none},
+		{"another broker does", func(x *fixture) { x.changeRow(ledBy(3, 6, 1, 2, 3)) }, none},
 		{"it has missed an epoch", elect(7, 1, 2, 3), "{[2 3] true}"},
 		{"the predecessor has left the ISR", elect(6, 1, 3), "{[2 3] false}"},
 		{"it is fenced", func(x *fixture) {
@@ -74,7 +74,7 @@ func TestWhomASuccessorWaitsFor(t *testing.T) {
 		"it is silent until its fence":       {planned: true, predecessor: silentUntil(2, fence), want: "2 2 2f 3"},
 		"it is silent and never fenced":      {planned: true, predecessor: silent, want: "2 2 2 3"},
 		"it is silent until another election": {planned: true, want: "2", predecessor: silentUntil(1, func(x *fixture) {
-			x.fenceWith(ledBy(3, 7, 1, 2, 3))
+			x.changeRow(ledBy(3, 7, 1, 2, 3))
 		})},
 		"it is silent for a while": {planned: true, settles: true, want: "2 2", predecessor: func(x *fixture, call int) error {
 			if call == 1 {
@@ -85,7 +85,7 @@ func TestWhomASuccessorWaitsFor(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			x := newFollower(t)
-			x.fenceWith(ledBy(1, 6, 1, 2, 3))
+			x.changeRow(ledBy(1, 6, 1, 2, 3))
 			if c.fenced {
 				fence(x)
 			}

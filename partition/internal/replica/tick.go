@@ -116,17 +116,17 @@ func (r *Replica) quiescentLocked(now time.Duration) bool {
 func (ld *leadership) quiescent(now time.Duration) bool {
 	row := ld.meta.Row()
 	switch {
-	case ld.term.compare != nil:
+	case ld.tenure.compare != nil:
 		return false // a comparison has a timeout, and repeats failed proposals
 	case ld.isr.busy(now):
 		return false // a rejected ISR change is repeated
 	case row.GraceNeeded || row.Unclean || row.Unsure:
 		return false // considerISR has yet to clear the flag
-	case ld.term.leaseLostAt != 0:
+	case ld.tenure.leaseLostAt != 0:
 		return false // the lease returns, or held writes fail, without an event
 	case now < ld.followers.lease.ServesFrom():
 		return false // an earlier leader's lease has yet to expire
-	case len(ld.term.acks.waits) > 0 || ld.store.hw < ld.store.log.LogEnd():
+	case len(ld.tenure.acks.waits) > 0 || ld.store.hw < ld.store.log.LogEnd():
 		return false // writes wait for followers that may have to leave the ISR
 	case ld.retention.deleting():
 		return false // and so does a deletion

@@ -29,7 +29,7 @@ func TestElectedLogNeverReusesTieredOffsets(t *testing.T) {
 	unclean := func(start, end id.Offset, epoch id.LeaderEpoch) func(*fixture) {
 		return func(x *fixture) {
 			x.upload(start, end, epoch)
-			x.fenceWith(func(p *state.Partition) { p.Unclean = true })
+			x.changeRow(func(p *state.Partition) { p.Unclean = true })
 		}
 	}
 	observe := func(x *fixture) extent {
@@ -166,7 +166,7 @@ func TestReplicaLeadsOnlyAfterItsLogContinuesTheTier(t *testing.T) {
 	observe := func(x *fixture) result {
 		x.update(ledBy(1, 6, 1, 2, 3))
 		l := x.store.log
-		return result{x.lead.role, x.store.hw, l.EpochAt(l.LogEnd() - 1), x.lead.term.compare != nil}
+		return result{x.lead.role, x.store.hw, l.EpochAt(l.LogEnd() - 1), x.lead.tenure.compare != nil}
 	}
 	runScenariosFrom(t, newFollower, observe, []scenario[result]{
 		{"the log is restarted", func(x *fixture) { x.upload(0, 6, 4) }, result{Leading, 6, 4, true}},
@@ -202,7 +202,7 @@ func TestFirstLeaderEpochIsComparedWithTheTierLikeAnyOther(t *testing.T) {
 		x := newFixture(t)
 		x.write(own, 4)
 		x.upload(0, 3, tiered)
-		x.fenceWith(func(p *state.Partition) { p.Unclean = true })
+		x.changeRow(func(p *state.Partition) { p.Unclean = true })
 		x.must(x.continueTier(x.state.View(), x.store.log))
 		if got, want := x.extent(), (extent{3, 3, true}); got != want {
 			t.Errorf("epoch %d in the log and %d in the tier: got %+v, want %+v", own, tiered, got, want)

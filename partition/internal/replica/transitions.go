@@ -61,18 +61,18 @@ func (ld *leadership) leave(next Role, why error) {
 	if ld.role == Leading {
 		ld.finishedEpoch = max(ld.finishedEpoch, ld.epoch)
 	}
-	ld.term.acks.failAll(func(w *ackWait) error {
+	ld.tenure.acks.failAll(func(w *ackWait) error {
 		if heldForLease := w.of.one && !ld.holdsBrokerLease(); heldForLease {
 			return ld.errAfterAppend(w) // the next leader may have the record
 		}
 		return why
 	})
 	ld.role = next
-	ld.term = term{}
+	ld.tenure = tenure{}
 	ld.caughtUp = false
-	ld.isr.endTerm()
-	ld.followers.endTerm()
-	ld.retention.endTerm()
+	ld.isr.endTenure()
+	ld.followers.endTenure()
+	ld.retention.endTenure()
 	ld.watch.hw.wake()
 	ld.followers.wake()
 	ld.watch.start.wake()
@@ -93,7 +93,7 @@ func (ld *leadership) beginFollowing(row *state.Partition) {
 	ld.repair.leaderChanged()
 }
 
-// beginLeading starts a term. The log has registered the epoch. unsure means that the replica with
+// beginLeading starts a tenure. The log has registered the epoch. unsure means that the replica with
 // the longest log is unknown.
 func (ld *leadership) beginLeading(v *state.View, row *state.Partition, unsure bool, now time.Duration) {
 	ld.leave(Leading, fmt.Errorf("%w: %s is starting leader epoch %d", errcode.ErrNotLeader, ld.meta, row.LeaderEpoch))
@@ -103,18 +103,18 @@ func (ld *leadership) beginLeading(v *state.View, row *state.Partition, unsure b
 	ld.isr.assign(row)
 	from, newest := predecessors(v, row)
 	end := ld.store.log.LogEnd()
-	ld.term = term{
+	ld.tenure = tenure{
 		epochStart: end,
 		newest:     newest,
 		acks:       ackQueue{acked: end}, // an earlier leader may have acknowledged any inherited record
 		commits:    commitHistory{since: ld.env.View().Index()},
 	}
 	if t, ok := v.Topic(ld.meta.tp.Topic); ok {
-		ld.term.mirrored = t.Mirror != ""
+		ld.tenure.mirrored = t.Mirror != ""
 	}
-	ld.followers.beginTerm(lease.NewLeading(&ld.followed, from, now))
+	ld.followers.beginTenure(lease.NewLeading(&ld.followed, from, now))
 	ld.forgetExited(ld.env.View())
-	ld.retention.beginTerm(ld.store.log.LogStart())
+	ld.retention.beginTenure(ld.store.log.LogStart())
 	ld.track()
 	switch {
 	case row.LeaderEpoch == 0: // nothing was acknowledged before
@@ -125,7 +125,7 @@ func (ld *leadership) beginLeading(v *state.View, row *state.Partition, unsure b
 	if ld.repair.complete {
 		ld.host.AbortHanging(ld.meta.tp)
 	} else {
-		ld.term.compare = &comparison{
+		ld.tenure.compare = &comparison{
 			logEnds: map[id.BrokerID]logReport{}, since: now, unclean: row.Unclean, unsure: unsure,
 		}
 		ld.compare()

@@ -158,7 +158,7 @@ func (hm *Monitor) isolate(stalled map[string]vfs.Stall, brokers stepaside.Tally
 		_, suspect := suspects[dir]
 		// While a directory waits for a disk, its leaders shrink no ISR, and its followers replace no failed
 		// leader.
-		hm.Parts.SetStalled(i, suspect || firstHangs || guard.Failed())
+		hm.Parts.SetDiskHung(i, suspect || firstHangs || guard.Failed())
 		s, isStalled := stalled[dir]
 		situation := stepaside.Situation{
 			Fault:   stepaside.HungDisk,
