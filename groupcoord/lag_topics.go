@@ -40,12 +40,12 @@ func (s TopicSet) AddOfKafkaMembers(v *state.View, g *state.Group) {
 // AddOfConsumers adds the topics of ZooKeeper-based consumers. If ACLs or Java-only syntax leave open what a
 // filter matches, it counts for the topics that the group has claimed at some time.
 func (s TopicSet) AddOfConsumers(v *state.View, group string) {
-	// row is the generation that the coordinator has published to these consumers, or nil. If it has views,
+	// row is the generation that the coordinator has published to these consumers, or nil. If it has member views,
 	// the coordinator assigns their partitions, and its targets name the topics.
 	row, published := v.ZooKeeperGroup(group)
-	if row.HasViews() {
+	if row.HasMemberViews() {
 		for _, m := range row.Members {
-			s.addAssigned(v, m.View.Target)
+			s.addAssigned(v, m.MemberView.Target)
 		}
 		return
 	}

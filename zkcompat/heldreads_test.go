@@ -196,7 +196,7 @@ func TestFailureToStoreProgressDoesNotDisturbTheConsumer(t *testing.T) {
 			Group: "g", Generation: row.Number, Revision: row.Revision,
 		}}})
 		row, _ = n.f.view().ZooKeeperGroup("g")
-		if got := row.ViewOf(c.id).Progress; got != state.RebalanceFinished {
+		if got := row.MemberViewOf(c.id).Progress; got != state.RebalanceFinished {
 			t.Errorf("the stored progress is %v", got)
 		}
 	})

@@ -57,8 +57,8 @@ func (g *viewGroup) join() *jvmConsumer {
 func (g *viewGroup) awaitProgress(c *jvmConsumer, want state.RebalanceProgress) {
 	g.t.Helper()
 	testtool.Eventually(g.t, time.Minute, func() error {
-		if row, _ := g.node.View().ZooKeeperGroup("g"); row.ViewOf(c.id).Progress != want {
-			return fmt.Errorf("the stored progress of %s is %d, want %d", c.id, row.ViewOf(c.id).Progress, want)
+		if row, _ := g.node.View().ZooKeeperGroup("g"); row.MemberViewOf(c.id).Progress != want {
+			return fmt.Errorf("the stored progress of %s is %d, want %d", c.id, row.MemberViewOf(c.id).Progress, want)
 		}
 		return nil
 	})

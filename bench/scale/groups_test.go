@@ -156,7 +156,7 @@ func (g *group) isAssigned() bool {
 	}
 	row, _ := g.state.View().ZooKeeperGroup(groupName)
 	needsViews := g.kind.assignment == state.AssignAuto && g.state.View().HasConsumers(groupName)
-	return read >= g.size.topics*g.size.partitions && row.HasViews() == needsViews
+	return read >= g.size.topics*g.size.partitions && row.HasMemberViews() == needsViews
 }
 
 // add starts n members.

@@ -255,8 +255,8 @@ func (m *zooKeeperMember) act() {
 		return
 	}
 	changed := row.IDs.Pzxid
-	if shown.View != nil {
-		changed = cmp.Or(shown.View.Changed, m.notified)
+	if shown.MemberView != nil {
+		changed = cmp.Or(shown.MemberView.Changed, m.notified)
 	}
 	switch {
 	case changed != m.notified:
@@ -286,8 +286,8 @@ func (m *zooKeeperMember) register() {
 }
 
 func (m *zooKeeperMember) assignment(row *state.ZooKeeperGroup, shown *state.Shown) (partitions []id.TopicPartition) {
-	if shown.View != nil {
-		shown.View.Assigned.Each(func(p state.TopicIDPartition, _ int32) {
+	if shown.MemberView != nil {
+		shown.MemberView.Assigned.Each(func(p state.TopicIDPartition, _ int32) {
 			t, _ := m.state.View().TopicByID(p.Topic)
 			partitions = append(partitions, id.TopicPartition{Topic: t.Name, Partition: p.Partition})
 		})

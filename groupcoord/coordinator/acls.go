@@ -44,7 +44,7 @@ func (c *Coordinator) applyACLChanges() {
 	c.acls.at, c.acls.notBefore = core.Never, c.Now+aclBatchDelay
 	c.zookeeper.Reconsider()
 	for _, name := range slices.Sorted(maps.Keys(c.mixed.counted)) {
-		c.mixed.turn(name)
+		c.mixed.evaluate(name)
 	}
 	for _, name := range c.possibleReaders(anyACL) {
 		g := c.Get(name)

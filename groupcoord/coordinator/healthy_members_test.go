@@ -13,7 +13,7 @@ func TestConsumersKeepReadingWhileANewcomerWaits(t *testing.T) {
 	for _, kind := range []string{classicKind, consumerKind} {
 		for _, batch := range []time.Duration{4 * time.Second, 30 * time.Second} {
 			a := newFleet(t, state.AssignAuto, 12)
-			a.launchInTurn(zooKeeperKind, zooKeeperKind, kind)
+			a.launchSequentially(zooKeeperKind, zooKeeperKind, kind)
 			a.setHung("M0", true)
 			a.launch(zooKeeperKind)
 			a.wantUnreadAtMost(0, batch)
@@ -31,7 +31,7 @@ func TestConsumersKeepReadingWhileANewcomerWaits(t *testing.T) {
 func TestJoinAloneCausesNoInterimGeneration(t *testing.T) {
 	for _, kind := range []string{classicKind, consumerKind} {
 		a := newFleet(t, state.AssignByClient, 12)
-		a.launchInTurn(zooKeeperKind, kind)
+		a.launchSequentially(zooKeeperKind, kind)
 		a.members[0].needsAll = true
 		a.setHung("M0", true)
 		a.launch(zooKeeperKind)

@@ -33,10 +33,10 @@ import (
 // A plan (mixed_plan.go) holds the placeholders and two layouts, which say what the published and the
 // next member list leave to the members. With member views, each consumer instead reads a list that has
 // only itself, and the coordinator assigns both sides (package zookeeper). The sides are unrelated if they
-// share no topic. A turn is one re-evaluation of a group.
+// share no topic. An evaluation is one re-evaluation of a group.
 
 // mixedGroups connects the two sides by implementing group.Others and zookeeper.Others. Every method that
-// consults the plan may recompute it, and may schedule a turn.
+// consults the plan may recompute it, and may schedule an evaluation.
 type mixedGroups struct {
 	*Coordinator
 	groups  map[string]*plan  // latest plan, by group
@@ -47,7 +47,7 @@ type mixedGroups struct {
 	// member views. A new coordinator rebuilds it from the stored targets.
 	divisions map[string]sticky.Shared
 
-	due map[string]time.Duration // when a group needs a turn although nothing has changed
+	due map[string]time.Duration // when a group needs an evaluation although nothing has changed
 
 	arriving core.KafkaRequest // being dispatched, so its subscription is not in the group yet; or zero
 }
@@ -260,8 +260,8 @@ func (c *mixedGroups) Refuse(group, memberID string, reg state.Registration) str
 	case len(g.Members())+len(g.Joins) == 0: // consumer protocol members are joining
 		return ""
 	case g.IsConsumer():
-		if !c.View.GateOn(group, state.GateGenerations) {
-			return fmt.Sprintf("the group has Kafka-protocol members, and its gate %q is off", state.GateGenerations)
+		if !c.View.GateOn(group, state.GateBarrier) {
+			return fmt.Sprintf("the group has Kafka-protocol members, and its gate %q is off", state.GateBarrier)
 		}
 		return ""
 	case g.ProtocolType() != "consumer":
@@ -278,7 +278,7 @@ func (c *mixedGroups) load() {
 	c.zookeeper.ReadersDigest = func(group string) string { return c.readers(group).Digest }
 	c.zookeeper.Covering = func(group string) []*statepb.Placeholder { return placeholderMessages(c.plan(group).covering) }
 	c.View.Groups(func(row *state.Group) bool {
-		c.turn(row.Name)
+		c.evaluate(row.Name)
 		return true
 	})
 }
@@ -325,7 +325,7 @@ func (c *mixedGroups) changed(changes []state.Change) {
 		}
 	}
 	for _, group := range slices.Sorted(maps.Keys(touched)) {
-		c.turn(group)
+		c.evaluate(group)
 	}
 }
 
@@ -338,28 +338,28 @@ func (c *mixedGroups) expire() {
 			continue
 		}
 		delete(c.due, group)
-		c.turn(group)
+		c.evaluate(group)
 	}
 	for _, group := range slices.Sorted(maps.Keys(c.counted)) {
 		if c.zookeeper.Claiming(group) {
-			c.turn(group)
+			c.evaluate(group)
 		}
 	}
 }
 
-// turnAt schedules a group's turn no later than at.
-func (c *mixedGroups) turnAt(group string, at time.Duration) {
+// evaluateAt schedules a group's evaluation no later than at.
+func (c *mixedGroups) evaluateAt(group string, at time.Duration) {
 	if earlier, ok := c.due[group]; !ok || at < earlier {
 		c.due[group] = c.At(at)
 	}
 }
 
-// turn re-evaluates a group, and notifies both sides if its plan changed.
+// evaluate reconsiders a group, and notifies both sides if its plan changed.
 //
 // For the consumers, zookeeper.Recount recomputes which partitions are still unclaimed, LookAgain rechecks their
 // parked requests, and Rebalance requests a new member list. For the members, Replan starts a new epoch if their
 // assignable partitions have changed.
-func (c *mixedGroups) turn(group string) {
+func (c *mixedGroups) evaluate(group string) {
 	row, ok := c.View.Group(group)
 	if !ok || len(row.Members) == 0 || !c.zookeeper.Coordinates(group) {
 		delete(c.divisions, group)
@@ -409,7 +409,7 @@ func (c *mixedGroups) turn(group string) {
 			c.zookeeper.Rebalance(group, "members", textOf(p, len(row.Members)))
 		}
 	}
-	followsOwners := p.key.views && !p.key.zooKeeperGroup.HasViews() // see leftByViews
+	followsOwners := p.key.views && !p.key.zooKeeperGroup.HasMemberViews() // see leftByViews
 	if row.Consumer && len(row.Members) > 0 && !c.handBack(group) && (changed || followsOwners) {
 		c.Replan(group, "legacy", "the assignment of the ZooKeeper-based consumers changed")
 	}
@@ -446,7 +446,7 @@ func (c *mixedGroups) handBack(group string) bool {
 // takeOver converts a classic group to server-side assignment because a consumer has registered.
 func (c *mixedGroups) takeOver(group string) {
 	g := c.Get(group)
-	retry := func() { c.turnAt(group, c.Now+core.RetryAfter) } // a generation that is published meanwhile makes the put stale
+	retry := func() { c.evaluateAt(group, c.Now+core.RetryAfter) } // a generation that is published meanwhile makes the put stale
 	if c.Busy(g) {
 		retry()
 		return

@@ -54,7 +54,7 @@ type planKey struct {
 	acls           id.Index
 	registered     int     // live registrations
 	written        id.ZXID // the latest change of one
-	generationsOff bool    // the group's gate state.GateGenerations is off
+	generationsOff bool    // the group's gate state.GateBarrier is off
 	views          bool    // the group uses member views, so nothing is predicted; see leftByViews
 }
 
@@ -121,7 +121,7 @@ func (c *mixedGroups) obstacle(group string) string {
 }
 
 // fitsConsumers reports whether a plan may still be used as far as the consumers are concerned. If only the
-// claims have changed, a recent plan stays in use, and a turn is scheduled for when claimsInterval has
+// claims have changed, a recent plan stays in use, and an evaluation is scheduled for when claimsInterval has
 // passed.
 func (c *mixedGroups) fitsConsumers(p *plan, group string) bool {
 	switch {
@@ -132,7 +132,7 @@ func (c *mixedGroups) fitsConsumers(p *plan, group string) bool {
 	case c.Now >= p.computedAt+claimsInterval:
 		return false
 	}
-	c.turnAt(group, p.computedAt+claimsInterval)
+	c.evaluateAt(group, p.computedAt+claimsInterval)
 	return true
 }
 
@@ -150,7 +150,7 @@ func (c *mixedGroups) keyOf(group string) planKey {
 	k := planKey{
 		topics:         c.View.TopicsVersion(),
 		acls:           c.View.ACLs(),
-		generationsOff: !c.View.GateOn(group, state.GateGenerations),
+		generationsOff: !c.View.GateOn(group, state.GateBarrier),
 		views:          c.zookeeper.Coordinates(group),
 	}
 	k.zooKeeperGroup, _ = c.View.ZooKeeperGroup(group)
@@ -222,7 +222,7 @@ func (p *plan) compute(c *mixedGroups, group string) {
 		p.why, _, _ = strings.Cut(err.Error(), "\n")
 	case p.key.generationsOff && len(registered) > 0:
 		p.why = fmt.Sprintf("the group's gate %q is off, and mixed groups require it: remove it from legacy.gates.off",
-			state.GateGenerations)
+			state.GateBarrier)
 	}
 	p.followsOwners = p.why != "" || len(registered) < p.key.registered
 }

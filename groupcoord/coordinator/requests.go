@@ -18,7 +18,7 @@ import (
 
 // This file is the entry point for Kafka requests. Classic heartbeats and read-only requests are answered at
 // once. Any other request goes through change: dispatch lets its protocol edit the group's draft, and step
-// (turns.go) then proposes that draft.
+// (lifecycle.go) then proposes that draft.
 //
 // A request that is not answered yet waits in one of these fields of its group.Group:
 //

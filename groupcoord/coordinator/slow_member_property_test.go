@@ -57,7 +57,7 @@ func (a *fleet) launch(kind string) {
 	a.running = append(a.running, m.start().name)
 }
 
-func (a *fleet) launchInTurn(kinds ...string) {
+func (a *fleet) launchSequentially(kinds ...string) {
 	for _, kind := range kinds {
 		a.launch(kind)
 		a.pass(12 * time.Second)
@@ -115,7 +115,7 @@ func (a *fleet) isShareOf(name string, tp id.TopicPartition) bool {
 		return stored.Target.Has(p) || stored.Revoking.Has(p)
 	}
 	row, _ := a.s.View().ZooKeeperGroup("g")
-	return row.ViewOf(name).Target.Has(p)
+	return row.MemberViewOf(name).Target.Has(p)
 }
 
 // spread returns the difference between the largest and the smallest share of the running members.
@@ -179,36 +179,36 @@ func TestSlowMemberDelaysOnlyItsOwnPartitions(t *testing.T) {
 		a.oldAssignor = rapid.SampledFrom([]predict.Assignor{predict.Range, predict.RoundRobin10}).Draw(rt, "old assignor")
 		a.classicAssignor = rapid.SampledFrom([]string{"range", "roundrobin", "cooperative-sticky"}).Draw(rt, "classic assignor")
 		members := kinds.Draw(rt, "members")
-		a.launchInTurn(members...)
+		a.launchSequentially(members...)
 		fail := func(format string, args ...any) {
 			by, why := a.s.View().AssignedBy("g")
 			rt.Fatalf("%s\n%s\nassigned by %s: %s", fmt.Sprintf(format, args...), a.assignments(), by, why)
 		}
-		hasViews := func() bool { row, _ := a.s.View().ZooKeeperGroup("g"); return row.HasViews() }
+		hasMemberViews := func() bool { row, _ := a.s.View().ZooKeeperGroup("g"); return row.HasMemberViews() }
 
 		hung := rapid.SampledFrom(a.running).Draw(rt, "hung member")
 		a.setHung(hung, true)
-		hadViews, start := hasViews(), a.assignments()
+		hadMemberViews, start := hasMemberViews(), a.assignments()
 		a.disturb(rt, hung)
 		before := a.readers()
 		wasIdle := !slices.Contains(slices.Collect(maps.Values(before)), hung) // so it counts as a newcomer
 		unread := a.unreadDuring(20 * time.Second)
 		// As on Kafka, consumers that assign for themselves cannot claim what a hung one has not released.
-		everybodyWaits := a.member(hung) != nil && !(hadViews && hasViews())
+		everybodyWaits := a.member(hung) != nil && !(hadMemberViews && hasMemberViews())
 		// Their assignor can also shift a partition to a Kafka-protocol member. It comes back only from a
 		// classic one, because the heartbeats of a hung KIP-848 member still accept it.
 		k := a.kafkaMember(hung)
-		keepsShifted := k != nil && !hadViews && !k.classic
+		keepsShifted := k != nil && !hadMemberViews && !k.classic
 		for _, tp := range a.allPartitions() {
 			isNewShare := before[tp] == "" || wasIdle || keepsShifted && a.member(before[tp]) != nil
-			mayEvenOut := hasViews() || a.kafkaMember(before[tp]) != nil // the coordinator assigns to both members
+			mayEvenOut := hasMemberViews() || a.kafkaMember(before[tp]) != nil // the coordinator assigns to both members
 			if everybodyWaits || unread[tp] <= maxUnread || (isNewShare || mayEvenOut) && a.isShareOf(hung, tp) {
 				continue
 			}
 			fail("%v was unread for %v while %s hung\n%s", tp, unread[tp], hung, start)
 		}
 		// With the shared view, a newcomer may wait as long as every partition has a reader.
-		mayWait := !hasViews() && len(a.readers()) == len(a.allPartitions())
+		mayWait := !hasMemberViews() && len(a.readers()) == len(a.allPartitions())
 		if !mayWait && slices.ContainsFunc(a.members, func(m *zkMember) bool { return m.act == actJoining }) {
 			fail("a registration waits for %s", hung)
 		}
@@ -231,11 +231,11 @@ func TestSlowMemberDelaysOnlyItsOwnPartitions(t *testing.T) {
 		switch {
 		case len(a.readers()) != len(a.allPartitions()):
 			fail("partitions are unread at the end")
-		case mode == state.AssignByClient && hasViews():
+		case mode == state.AssignByClient && hasMemberViews():
 			fail("the group's setting was overridden")
 		case isOutvoted:
-		case !hasViews() && !row.Placeholders(): // no claims could show the consumers' assignor, so they keep everything
-		case !hasViews() && isRange != oldRange: // the consumers run their own assignor
+		case !hasMemberViews() && !row.Placeholders(): // no claims could show the consumers' assignor, so they keep everything
+		case !hasMemberViews() && isRange != oldRange: // the consumers run their own assignor
 		case isRange && a.splitsNumbers():
 			fail("equal partition numbers are split")
 		case !isRange && a.spread() > 2:

@@ -23,9 +23,9 @@ func TestJoinBesideAHungMember(t *testing.T) {
 		for _, newcomer := range []string{zooKeeperKind, classicKind, consumerKind} {
 			for _, hung := range []string{"M0", "M1"} {
 				a := newFleet(t, mode, 12)
-				a.launchInTurn(classicKind, classicKind)
+				a.launchSequentially(classicKind, classicKind)
 				if newcomer == classicKind {
-					a.launchInTurn(zooKeeperKind)
+					a.launchSequentially(zooKeeperKind)
 				}
 				a.setHung(hung, true)
 				a.launch(newcomer)
@@ -44,7 +44,7 @@ func TestJoinBesideAHungMember(t *testing.T) {
 // rejoins, which then gets them in the same poll.
 func TestBusyMemberDoesNotIdleShiftedPartitions(t *testing.T) {
 	a := newFleet(t, state.AssignByClient, 12)
-	a.launchInTurn(zooKeeperKind, zooKeeperKind, classicKind)
+	a.launchSequentially(zooKeeperKind, zooKeeperKind, classicKind)
 	a.setHung("M0", true)
 	a.stop(a.running[0])
 	a.wantUnreadAtMost(7*time.Second, 30*time.Second)
@@ -65,7 +65,7 @@ func TestReturningMemberDoesNotWaitForABusyOne(t *testing.T) {
 	for _, fallback := range []string{"", "always"} {
 		a := newFleet(t, state.AssignByClient, 12)
 		a.configure(state.GroupConfigs, "g", "legacy.fallback", fallback)
-		a.launchInTurn(zooKeeperKind, zooKeeperKind, classicKind)
+		a.launchSequentially(zooKeeperKind, zooKeeperKind, classicKind)
 		m := a.members[0]
 		m.paused = true
 		m.quit(true)
@@ -90,7 +90,7 @@ func TestReturningMemberDoesNotWaitForABusyOne(t *testing.T) {
 func TestInterimGenerationOfAJoinEndsForAListener(t *testing.T) {
 	a := newFleet(t, state.AssignByClient, 12)
 	a.oldAssignor = predict.RoundRobin10
-	a.launchInTurn(zooKeeperKind, classicKind)
+	a.launchSequentially(zooKeeperKind, classicKind)
 	a.setHung("M0", true)
 	a.launch(zooKeeperKind)
 	for _, m := range a.members {
@@ -112,7 +112,7 @@ func TestInterimGenerationOfAJoinEndsForAListener(t *testing.T) {
 func TestLateClaimsShowTheAssignor(t *testing.T) {
 	a := newFleet(t, state.AssignAuto, slices.Repeat([]int{1}, 24)...)
 	a.oldAssignor = predict.RoundRobin10
-	a.launchInTurn(zooKeeperKind)
+	a.launchSequentially(zooKeeperKind)
 	a.launch(zooKeeperKind)
 	for _, m := range a.members {
 		m.delay[beforeRelease] = 20 * time.Second
@@ -142,7 +142,7 @@ func TestNewcomerDoesNotChangeTheAssignor(t *testing.T) {
 	} {
 		a := newFleet(t, state.AssignAuto, slices.Repeat([]int{2}, 6)...)
 		a.oldAssignor, a.classicAssignor = tc.old, tc.classic
-		a.launchInTurn(tc.founders, tc.founders, tc.founders)
+		a.launchSequentially(tc.founders, tc.founders, tc.founders)
 		for step, change := range []func(){func() { a.launch(tc.newcomer) }, a.failover, func() { a.stop(a.running[3]) }} {
 			change()
 			a.pass(12 * time.Second)
@@ -156,7 +156,7 @@ func TestNewcomerDoesNotChangeTheAssignor(t *testing.T) {
 // When the Kafka-protocol members have left, the consumers that followed their assignor get their own.
 func TestConsumersOutlastTheAssignorOfOthers(t *testing.T) {
 	a := newFleet(t, state.AssignAuto, 5, 5, 5)
-	a.launchInTurn(consumerKind, consumerKind, zooKeeperKind, zooKeeperKind)
+	a.launchSequentially(consumerKind, consumerKind, zooKeeperKind, zooKeeperKind)
 	a.stop("M0")
 	a.stop("M1")
 	a.pass(12 * time.Second)
@@ -181,7 +181,7 @@ func TestAssignorOutlastsARestartOfAllConsumers(t *testing.T) {
 		for _, pause := range []time.Duration{0, time.Minute} {
 			a := newFleet(t, state.AssignAuto, slices.Repeat([]int{2}, 6)...)
 			a.oldAssignor = tc.old
-			a.launchInTurn(tc.founders, tc.founders, tc.newcomers, tc.newcomers)
+			a.launchSequentially(tc.founders, tc.founders, tc.newcomers, tc.newcomers)
 			for _, m := range a.members {
 				a.stop(m.name)
 			}
@@ -189,7 +189,7 @@ func TestAssignorOutlastsARestartOfAllConsumers(t *testing.T) {
 				a.pass(pause)
 				a.failover()
 			}
-			a.launchInTurn(zooKeeperKind, zooKeeperKind)
+			a.launchSequentially(zooKeeperKind, zooKeeperKind)
 			if len(a.readers()) != 12 || tc.isRange && a.splitsNumbers() || !tc.isRange && a.spread() > 0 {
 				t.Errorf("%+v, pause of %v: %s", tc, pause, a.assignments())
 			}
@@ -201,11 +201,11 @@ func TestAssignorOutlastsARestartOfAllConsumers(t *testing.T) {
 func TestRestartedFollowersDoNotImposeTheirAssignor(t *testing.T) {
 	const topics = "t0:2,t1:2,t2:2"
 	a := newFleet(t, state.AssignAuto, 9, 9, 9)
-	a.launchInTurn(classicKind, classicKind)
+	a.launchSequentially(classicKind, classicKind)
 	for range 2 {
 		m := a.join(1, topics, predict.RoundRobin10)
 		a.pass(12 * time.Second)
-		a.launchInTurn(classicKind)
+		a.launchSequentially(classicKind)
 		a.join(1, topics, predict.RoundRobin10)
 		a.pass(12 * time.Second)
 		if len(a.readers()) != 27 || a.splitsNumbers() {
@@ -222,7 +222,7 @@ func TestRestartedFollowersDoNotImposeTheirAssignor(t *testing.T) {
 func TestEmptyGroupForgetsItsAssignor(t *testing.T) {
 	for _, consumersLeaveFirst := range []bool{true, false} {
 		a := newFleet(t, state.AssignAuto, slices.Repeat([]int{1}, 12)...)
-		a.launchInTurn(zooKeeperKind, zooKeeperKind, consumerKind)
+		a.launchSequentially(zooKeeperKind, zooKeeperKind, consumerKind)
 		leavers := slices.Clone(a.running)
 		if !consumersLeaveFirst {
 			slices.Reverse(leavers)
@@ -231,7 +231,7 @@ func TestEmptyGroupForgetsItsAssignor(t *testing.T) {
 			a.stop(name)
 			a.pass(12 * time.Second)
 		}
-		a.launchInTurn(consumerKind, consumerKind, zooKeeperKind)
+		a.launchSequentially(consumerKind, consumerKind, zooKeeperKind)
 		if len(a.readers()) != 12 || a.spread() > 0 {
 			t.Errorf("consumers leave first: %v: %s", consumersLeaveFirst, a.assignments())
 		}

@@ -14,9 +14,9 @@ import (
 func TestRoundRobinDeployKeepsEachTopicEven(t *testing.T) {
 	a := newFleet(t, state.AssignAuto, 6, 3, 3, 3, 3, 3, 3, 1, 1, 1, 1, 1)
 	a.oldAssignor = predict.RoundRobin10
-	a.launchInTurn(zooKeeperKind, zooKeeperKind, zooKeeperKind)
+	a.launchSequentially(zooKeeperKind, zooKeeperKind, zooKeeperKind)
 	for range 6 {
-		a.launchInTurn(zooKeeperKind)
+		a.launchSequentially(zooKeeperKind)
 		a.stop(a.running[0])
 		a.pass(12 * time.Second)
 		shares := map[[2]string]int{}

@@ -159,7 +159,7 @@ func TestJoinEndsTheAssumptionOfRange(t *testing.T) {
 func TestUnrelatedMemberDoesNotKeepTheAssignor(t *testing.T) {
 	a := newFleet(t, state.AssignAuto, slices.Repeat([]int{1}, 12)...)
 	a.topic("audit", 1)
-	a.launchInTurn(zooKeeperKind, zooKeeperKind)
+	a.launchSequentially(zooKeeperKind, zooKeeperKind)
 	a.consumer("auditor", "audit").start()
 	a.pass(12 * time.Second)
 	for _, m := range a.members {
@@ -167,7 +167,7 @@ func TestUnrelatedMemberDoesNotKeepTheAssignor(t *testing.T) {
 	}
 	a.pass(5 * time.Second)
 	a.oldAssignor = predict.RoundRobin10
-	a.launchInTurn(zooKeeperKind, zooKeeperKind, zooKeeperKind)
+	a.launchSequentially(zooKeeperKind, zooKeeperKind, zooKeeperKind)
 	a.wantShares(0, 0, 4, 4, 4)
 }
 
@@ -175,13 +175,13 @@ func TestRangeConsumersDoNotInheritRoundRobin(t *testing.T) {
 	for _, others := range []string{classicKind, consumerKind} {
 		a := newFleet(t, state.AssignAuto, 5, 5, 5)
 		a.oldAssignor = predict.RoundRobin10
-		a.launchInTurn(zooKeeperKind, zooKeeperKind, others)
+		a.launchSequentially(zooKeeperKind, zooKeeperKind, others)
 		for _, m := range a.members {
 			a.stop(m.name)
 		}
 		a.pass(12 * time.Second)
 		a.oldAssignor = predict.Range
-		a.launchInTurn(zooKeeperKind, zooKeeperKind)
+		a.launchSequentially(zooKeeperKind, zooKeeperKind)
 		if len(a.readers()) != 15 || a.splitsNumbers() {
 			t.Errorf("%s: %s", others, a.assignments())
 		}

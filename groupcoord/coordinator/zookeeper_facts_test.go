@@ -409,7 +409,7 @@ func TestRecreatedPartitionReturnsToItsOwnerAtOnce(t *testing.T) {
 
 	row, _ := w.s.View().ZooKeeperGroup("g")
 	topic, _ := w.s.View().Topic("t")
-	if !row.ViewOf(m.name).Assigned.Has(state.TopicIDPartition{Topic: topic.ID}) {
+	if !row.MemberViewOf(m.name).Assigned.Has(state.TopicIDPartition{Topic: topic.ID}) {
 		t.Error("the partition is not in the view before its release")
 	}
 	commit(47)

@@ -124,15 +124,15 @@ func TestRegistrationIsNotHeldWithoutPings(t *testing.T) {
 	p.wantResponses("an incompatible library", "x: NODE_EXISTS")
 }
 
-// Version 0.2.0 stored fetch fences, each barring a connection from a partition. A new coordinator
+// Version 0.2.0 stored fetch blocks, each barring a connection from a partition. A new coordinator
 // deletes them.
-func TestStoredFencesAreRemoved(t *testing.T) {
+func TestStoredFetchBlocksAreRemoved(t *testing.T) {
 	p := twoMembersAt(t, state.Release02Level)
 	p.coordinator = nil
 	p.must(&pb.Command{Body: &pb.Command_FenceFetches{FenceFetches: &pb.FenceFetches{Group: "g", Member: "a",
 		Fetches: []*pb.FencedFetch{{Broker: 1, Epoch: 1, Conn: 7, Topic: "t"}}}}})
-	if p.failover(); p.s.View().AnyFence() {
-		t.Error("a fence of version 0.2.0 outlasts its coordinator")
+	if p.failover(); p.s.View().AnyFetchBlock() {
+		t.Error("a fetch block of version 0.2.0 outlasts its coordinator")
 	}
 }
 

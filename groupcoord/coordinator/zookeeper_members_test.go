@@ -51,7 +51,7 @@ func TestUnregisteredOwnersAreExpired(t *testing.T) {
 		if p.lives("g_a") != c.lives || !c.lives && (took < 4*time.Second || took > 4100*time.Millisecond) {
 			t.Errorf("%q: after %v a's session is alive: %v", c.steps, took, p.lives("g_a"))
 		}
-		if n := p.gates[state.GateGaveUp].n; n != 1 && !c.lives {
+		if n := p.gates[state.GateGhost].n; n != 1 && !c.lives {
 			t.Errorf("%d expiries were counted, want 1", n)
 		}
 	}

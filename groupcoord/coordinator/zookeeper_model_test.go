@@ -283,7 +283,7 @@ func (p *zkGroup) applied(v *state.View, changes []state.Change) {
 				if gated != (e.Type == ztree.Shown) {
 					continue
 				}
-				if row, _ := v.ZooKeeperGroup("g"); gated && row.ViewOf(m.name) != nil && !m.viewChanged(ztree.New(v), path, since) {
+				if row, _ := v.ZooKeeperGroup("g"); gated && row.MemberViewOf(m.name) != nil && !m.viewChanged(ztree.New(v), path, since) {
 					continue
 				}
 				p.events++

@@ -153,9 +153,9 @@ func TestReservationsOfTwoGroups(t *testing.T) {
 	}
 }
 
-// Version 0.2.0 stored fetch fences, each barring a connection from a partition. A claim removes
-// only the fence of the same group, member and partition.
-func TestWhichFenceIsLifted(t *testing.T) {
+// Version 0.2.0 stored fetch blocks, each barring a connection from a partition. A claim removes
+// only the block of the same group, member and partition.
+func TestWhichFetchBlockIsLifted(t *testing.T) {
 	p := twoMembers(t)
 	p.topic("u", 1)
 	p.coordinator = nil
@@ -166,14 +166,14 @@ func TestWhichFenceIsLifted(t *testing.T) {
 		p.must(&pb.Command{Body: &pb.Command_FenceFetches{FenceFetches: &pb.FenceFetches{Group: f.group, Member: f.member, Fetches: []*pb.FencedFetch{
 			{Broker: 1, Epoch: 1, Conn: uint64(i + 1), Topic: f.topic, Partition: f.partition}}}}})
 	}
-	fenced := func() (conns []uint64) {
-		p.s.View().Fences(func(f *state.Fence) bool { conns = append(conns, f.Conn); return true })
+	blocked := func() (conns []uint64) {
+		p.s.View().FetchBlocks(func(f *state.FetchBlock) bool { conns = append(conns, f.Conn); return true })
 		slices.Sort(conns)
 		return conns
 	}
 	p.owner("a", "t/0", "a-0")
-	if got := fenced(); !slices.Equal(got, []uint64{2, 3, 4, 5}) {
-		t.Errorf("after a claimed t/0, the fenced connections are %v", got)
+	if got := blocked(); !slices.Equal(got, []uint64{2, 3, 4, 5}) {
+		t.Errorf("after a claimed t/0, the blocked connections are %v", got)
 	}
 }
 

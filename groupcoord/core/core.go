@@ -7,7 +7,7 @@
 // term.
 //
 // Apply is the replicated state machine's (package state), and a view is an immutable snapshot of
-// its metadata. A parked or held request is one whose response is deferred. A Turn is one call of
+// its metadata. A parked or held request is one whose response is deferred. A Call is one call of
 // the Coordinator. A gate is a safeguard that delays or rejects requests of ZooKeeper-based
 // consumers. A group's history is the stored list of its recent rebalances and rejected joins.
 //
@@ -28,7 +28,7 @@ import (
 )
 
 // RequestID identifies a request or a proposal within one term. The driver assigns the IDs of client
-// requests, below ownIDs. Turn.NewID assigns those above it.
+// requests, below ownIDs. Call.NewID assigns those above it.
 type RequestID uint64
 
 // ownIDs starts the ID range of the coordinator's own proposals.

@@ -16,7 +16,7 @@
 // All state belongs to one Conn, which is not safe for concurrent use.
 //
 // The broker calls Observe when a fetch has its response ready, and sends records only once Delayed returns
-// nil. In the code, the pause gate is state.GateWithhold, and a state.ZooKeeperGroup is a group's published
+// nil. In the code, the pause gate is state.GatePause, and a state.ZooKeeperGroup is a group's published
 // generation. A "plant:" comment defines a deliberate bug for the tests, and has no effect on a normal
 // build (docs/dev/TESTING.md).
 package fetchgate
@@ -112,7 +112,7 @@ func (c *Conn) Delayed(v *state.View, now time.Duration) *Delay {
 		return nil
 	}
 	// A pause ends early once the owner has released all the partitions that caused it.
-	if d.Gate == state.GateWithhold && !slices.ContainsFunc(d.Partitions, func(p id.TopicPartition) bool {
+	if d.Gate == state.GatePause && !slices.ContainsFunc(d.Partitions, func(p id.TopicPartition) bool {
 		return v.GivesUp(d.Group, d.host, p.Topic, p.Partition)
 	}) {
 		return nil
@@ -195,7 +195,7 @@ func (c *Conn) pause(v *state.View, g *state.ZooKeeperGroup, f Fetch, now time.D
 	if g == nil || c.generation == 0 || publications(g) == c.generation || g.IDs.Pzxid != g.Zxid {
 		return nil
 	}
-	d := &Delay{Gate: state.GateWithhold, Group: g.Group, host: f.Host, until: now + maxPause}
+	d := &Delay{Gate: state.GatePause, Group: g.Group, host: f.Host, until: now + maxPause}
 	for _, p := range f.Positions {
 		if v.GivesUp(g.Group, f.Host, p.Topic, p.Partition) {
 			d.Partitions = append(d.Partitions, p.TopicPartition)

@@ -32,13 +32,13 @@ type Others interface {
 }
 
 // NewGroups returns empty Groups for a new term. The caller must set Others.
-func NewGroups(t *core.Turn, cfg *core.Config) *Groups {
-	return &Groups{Turn: t, Config: cfg, All: map[string]*Group{}, Puts: map[core.RequestID]*Group{}}
+func NewGroups(t *core.Call, cfg *core.Config) *Groups {
+	return &Groups{Call: t, Config: cfg, All: map[string]*Group{}, Puts: map[core.RequestID]*Group{}}
 }
 
 // Groups tracks the groups with Kafka-protocol members for one Raft term.
 type Groups struct {
-	*core.Turn
+	*core.Call
 	Config *core.Config
 	Others Others
 	All    map[string]*Group         // groups with members, joins or a pending deletion

@@ -77,7 +77,7 @@ func (c *Groups) AwaitSyncs(g *Group, joined map[string]bool) {
 // Alive renews a member's session, unless a parked request has suspended it.
 func (c *Groups) Alive(g *Group, member string) {
 	if s := g.Sessions[member]; s != nil && s.Ends != core.Never {
-		s.renew(c.Now) // Ends only grows, so Turn.Next remains a lower bound
+		s.renew(c.Now) // Ends only grows, so Call.Next remains a lower bound
 	}
 }
 

@@ -24,7 +24,7 @@ func TestGroupSettingsAreInForceAsDescribed(t *testing.T) {
 			}
 			v := im.Finish().View()
 			described := v.GroupSources("g", id.NoBroker, nil).Text(def)
-			inForce := NewGroups(&core.Turn{View: v}, nil).Setting("g", def.Name, -1)
+			inForce := NewGroups(&core.Call{View: v}, nil).Setting("g", def.Name, -1)
 			if described != value || strconv.FormatInt(inForce, 10) != value {
 				t.Errorf("%s=%s is described as %s, and %d is in force", def.Name, value, described, inForce)
 			}

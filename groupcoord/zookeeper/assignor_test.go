@@ -155,7 +155,7 @@ func TestOpenChoiceIsSettledByClaimsInViews(t *testing.T) {
 		a.follow(assignor)
 		f.addPartition("u") // the choice begins to matter
 		expect(t, assignor.String(), predict.AssignorsOf(f.row()), want)
-		expect(t, "has views", f.row().HasViews(), true)
+		expect(t, "has views", f.row().HasMemberViews(), true)
 	}
 }
 
@@ -166,7 +166,7 @@ func TestGroupReturnsToTheSharedViewOnlyIfRangeIsUneven(t *testing.T) {
 		f.createTopic("u", partitions-1)
 		f.startPair(twoTopics)
 		f.addPartition("u")
-		expect(t, "has views", f.row().HasViews(), keepsViews)
+		expect(t, "has views", f.row().HasMemberViews(), keepsViews)
 	}
 }
 
@@ -202,7 +202,7 @@ func TestSharedViewShowsTheAssignorOnlyByFinalClaims(t *testing.T) {
 	f.rebalance()
 	f.others.assignors = onlyRoundRobin
 	a.own("u", 0, 1)
-	expect(t, "has views", f.row().HasViews(), true)
+	expect(t, "has views", f.row().HasMemberViews(), true)
 	expect(t, "assignor", predict.AssignorsOf(f.row()), onlyRoundRobin)
 }
 
@@ -212,12 +212,12 @@ func TestLateClaimsShowTheAssignorOnceTheyAreCompleteAndHavePaused(t *testing.T)
 	f.others.assignors = onlyRoundRobin
 	a.own("t", 0, 1)
 	f.pass(2 * claimsQuiet)
-	expect(t, "has views with unclaimed partitions", f.row().HasViews(), false)
+	expect(t, "has views with unclaimed partitions", f.row().HasMemberViews(), false)
 	a.own("u", 0, 1)
 	f.pass(claimsQuiet - time.Millisecond)
-	expect(t, "has views before the pause", f.row().HasViews(), false)
+	expect(t, "has views before the pause", f.row().HasMemberViews(), false)
 	f.pass(time.Millisecond)
-	expect(t, "has views after it", f.row().HasViews(), true)
+	expect(t, "has views after it", f.row().HasMemberViews(), true)
 }
 
 func TestClaimsFromBeforeAViewAreNoEvidenceOfTheAssignor(t *testing.T) {
@@ -258,7 +258,7 @@ func TestSuccessorsOfAllMembersInheritNoAssignor(t *testing.T) {
 			f.deleteZnode("/consumers/g/ids/g_b")
 			f.register("c", twoTopics)
 		})
-		expect(t, "has views", f.row().HasViews(), false)
+		expect(t, "has views", f.row().HasMemberViews(), false)
 	})
 }
 
@@ -271,7 +271,7 @@ func TestBorrowedAssignorIsNotKeptForTheNextConsumers(t *testing.T) {
 	a := f.register("a", jvmReader)
 	stored := &pb.PublishViews{
 		KafkaSide: []byte("digest follows=true"), Next: &pb.PublishGeneration{Strategy: int32(onlyRange)}}
-	f.publishViews(stored, &pb.MemberView{Id: a.id})
+	f.publishMemberViews(stored, &pb.MemberView{Id: a.id})
 	f.failover()
 	a.leave()
 	f.pass(time.Minute)

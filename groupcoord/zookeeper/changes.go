@@ -32,7 +32,7 @@ type batch struct {
 
 	publishAt      time.Duration         // last publication in this term, or core.Never
 	interrupted    *state.ZooKeeperGroup // the generation before the interim ones, or nil if it is not known
-	rejoinDueSince time.Duration         // see turnBusyReceiver, or core.Never
+	rejoinDueSince time.Duration         // see awaitBusyReceiver, or core.Never
 	loneJoins      int                   // consecutive generations whose batching window caught only one join
 }
 
@@ -69,8 +69,8 @@ func (bt *batch) mustNotWait() bool {
 	switch {
 	case bt.mode.coordinated:
 		return true // with member views, a change interrupts only the members whose partitions move
-	case bt.gen.row.HasViews() && len(bt.live.want.members) > 0:
-		return true // the group returns to the shared view, and nobody reconciles its views meanwhile
+	case bt.gen.row.HasMemberViews() && len(bt.live.want.members) > 0:
+		return true // the group returns to the shared view, and nobody reconciles its member views meanwhile
 	}
 	return bt.delaySkipsRecords()
 }

@@ -18,7 +18,7 @@ import (
 // claimTries bounds how often a claim that looked free and was refused is proposed again.
 const claimTries = 5
 
-// claim proposes a claim, or parks it for turnClaims.
+// claim proposes a claim, or parks it for recheckClaims.
 func (rq *requests) claim(h *parked) (isParked bool) {
 	member, _ := rq.View.MemberOf(h.session, rq.name)
 	h.reg = rq.live.regs[member]
@@ -45,7 +45,7 @@ func (rq *requests) mayParkClaim(h *parked) bool {
 }
 
 // claimSettled parks a claim again, or passes its outcome to observe and answers it. observe is
-// views.checkConformance. A retry that finds its own znode counts as granted.
+// reconciler.checkConformance. A retry that finds its own znode counts as granted.
 func (rq *requests) claimSettled(h *parked, res *statepb.Result, observe func(h *parked, refused bool)) {
 	rq.markPartitionDue(state.OwnersTopic(h.topic), h.partition)
 	if res.Code == statepb.Code_NODE_EXISTS && h.req.Repeat { // an earlier coordinator may have granted it
@@ -92,7 +92,7 @@ func (rq *requests) blocked(h *parked) (by id.SessionID, waits bool) {
 		return 0, false
 	}
 	topic := state.OwnersTopic(h.topic)
-	if rq.gen.row.HasViews() { // a partition in the member's view is free, and any other will not become so
+	if rq.gen.row.HasMemberViews() { // a partition in the member's view is free, and any other will not become so
 		_, staged := rq.View.OffsetStaged(rq.name, topic, h.partition)
 		return 0, staged
 	}
@@ -120,9 +120,9 @@ func (rq *requests) followsSameGeneration(owner *state.Znode) bool {
 	return owner.Stat.Czxid > rq.gen.row.Zxid
 }
 
-// turnClaims proposes the claims of free partitions, the oldest first, and refuses those that have waited
+// recheckClaims proposes the claims of free partitions, the oldest first, and refuses those that have waited
 // too long.
-func (rq *requests) turnClaims() {
+func (rq *requests) recheckClaims() {
 	for _, h := range slices.Clone(rq.claims) {
 		if h.until <= rq.Now {
 			h.due = true
@@ -187,7 +187,7 @@ func (rq *requests) abortFor(h *parked, of ...*statepb.OwnedPartition) bool {
 	return true
 }
 
-// wakeForClaim schedules a turn for the claim's deadline, and for when it becomes evidence of its
+// wakeForClaim schedules an evaluation for the claim's deadline, and for when it becomes evidence of its
 // member's assignor (see Groups.Claims).
 func (rq *requests) wakeForClaim(h *parked) {
 	rq.sched.wake(h.until)

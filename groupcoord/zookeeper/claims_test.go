@@ -169,7 +169,7 @@ func TestRefusalIsExplainedIfAFilterMatchesAnUnsharedTopic(t *testing.T) {
 }
 
 func TestHandoverWindowReopensOnlyWithoutGenerations(t *testing.T) {
-	for gatesOff, later := range map[state.Gate]string{state.GateGenerations: "held", state.GateGaveUp: "NODE_EXISTS"} {
+	for gatesOff, later := range map[state.Gate]string{state.GateBarrier: "held", state.GateGhost: "NODE_EXISTS"} {
 		f := newFixture(t)
 		f.disable(gatesOff)
 		_, b := newHandover(f, jvmReader)

@@ -22,7 +22,7 @@ import (
 // previous generation, looks like any other. Two conclusions therefore need care: that the claims are final,
 // and that the members' assignors disagree (a dispute).
 //
-// If the members have their own views, views.go decides on completion instead.
+// If the members have their own member views, reconciler.go decides on completion instead.
 
 // isInForce reports whether consumers read a generation instead of the live tree. row may be nil, or have no
 // number if it only stores reservations.
@@ -251,9 +251,9 @@ func (gn *generation) trackClaim(p state.Path, tp id.TopicPartition, kind state.
 	}
 }
 
-// turnCompletion completes a shared generation once no more claims are expected. takeGateUse returns the
+// completeIfDue completes a shared generation once no more claims are expected. takeGateUse returns the
 // statistics for its history entry.
-func (gn *generation) turnCompletion(takeGateUse func() []string) {
+func (gn *generation) completeIfDue(takeGateUse func() []string) {
 	if !isBeingClaimed(gn.row) || gn.row.Coordinated {
 		return
 	}
@@ -296,7 +296,7 @@ func (gn *generation) firstMissing() string {
 }
 
 // claimsAreFinal reports whether the owner znodes are the result of the published, shared generation.
-// If that is only a matter of time, the group gets a turn then.
+// If that is only a matter of time, the group gets an evaluation then.
 func (gn *generation) claimsAreFinal() bool {
 	switch {
 	case gn.row == nil || gn.row.Coordinated:
@@ -349,8 +349,8 @@ func (gn *generation) isNewcomer(memberID string) bool {
 	return gn.publishedKey(memberID) != gn.live.regs[memberID].key
 }
 
-// keepsViewMembers reports whether the next generation has the published members, which must have views.
-func (gn *generation) keepsViewMembers() bool {
+// keepsPublishedMembers reports whether the next generation has the published members, which must have member views.
+func (gn *generation) keepsPublishedMembers() bool {
 	wanted := gn.live.want.members
 	return len(wanted) == len(gn.row.Members) && !slices.ContainsFunc(wanted, gn.isNewcomer)
 }

@@ -163,7 +163,7 @@ func TestOnlyRivalClaimsOfOneGenerationAreADispute(t *testing.T) {
 			tc.after(f, a)
 			expect(t, "claim", claimant.claim("t", 0).outcome(), "NODE_EXISTS")
 			f.pass(time.Second)
-			expect(t, "has views", f.row().HasViews(), tc.disputed)
+			expect(t, "has views", f.row().HasMemberViews(), tc.disputed)
 		})
 	}
 }
@@ -282,7 +282,7 @@ func TestViewsDoNotCompleteBecauseTheyAreAboutToEnd(t *testing.T) {
 	f.register("a", jvmReader)
 	f.others.busy = true
 	f.configure(state.LegacyAssignment, state.AssignByClient)
-	expect(t, "has views", f.row().HasViews(), true)
+	expect(t, "has views", f.row().HasMemberViews(), true)
 	expect(t, "complete", f.row().Complete, false)
 }
 
@@ -337,7 +337,7 @@ func TestConflictAfterAnInterruptedRebalanceIsADisputeOnlyIfItRecurs(t *testing.
 	f.target([]int32{0}, []int32{1})
 	b.claim("t", 0)
 	f.pass(time.Second)
-	expect(t, "has views after one refusal", f.row().HasViews(), false)
+	expect(t, "has views after one refusal", f.row().HasMemberViews(), false)
 	asked := f.askedToRebalance(func() {
 		b.claim("t", 0)
 		f.pass(time.Second)

@@ -162,7 +162,7 @@ func (c *consumer) readOffsets(partitions ...int32) *call {
 
 func (c *consumer) memberView() *state.MemberView {
 	c.f.t.Helper()
-	view := c.f.row().ViewOf(c.id)
+	view := c.f.row().MemberViewOf(c.id)
 	if view == nil {
 		c.f.t.Fatalf("%s has no view: %+v", c.id, c.f.row())
 	}

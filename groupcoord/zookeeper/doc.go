@@ -32,7 +32,7 @@
 // In the shared view, all consumers read the same generation and run their own assignor. A group of JVM
 // consumers can instead be coordinated (mode.go). Each member then reads a member view, which has only
 // itself and its partitions, and so claims exactly those. Its target is the set of partitions that the
-// coordinator wants it to have (targets.go), and its view converges on that (views.go). The field View is
+// coordinator wants it to have (targets.go), and its member view converges on that (reconciler.go). The field View is
 // unrelated: it is the current snapshot of the metadata. A fallback returns a group to the shared view,
 // because a member's rebalance listener fails in its member view (fallback.go).
 //
@@ -57,11 +57,11 @@
 // # Structure
 //
 // Groups is the entry point, and is not safe for concurrent use. It routes each event to a group, and then
-// gives that group a turn: one pass that decides whatever can be decided now. A put is a proposal to the
+// gives that group an evaluation: one pass that decides whatever can be decided now. A put is a proposal to the
 // metadata log that the coordinator makes by itself, as opposed to a client's command that it passes on.
 // A proposal has settled when its result is known. All state here lasts for one Raft term, and nodes repeat
 // their requests at a new coordinator. Times are durations on the coordinator's clock, whose reading is the
-// field Now, and core.Never marks one that is not set. Methods named turn... are the steps of a turn.
+// field Now, and core.Never marks one that is not set. Methods named turn... are the steps of an evaluation.
 //
 // A znode's Czxid orders its creation relative to a generation's Zxid, so a claim with a greater Czxid was
 // made after that publication. "head" is the group's row for its Kafka-protocol members (state.Group). An
@@ -72,13 +72,13 @@
 // A group's state is divided among components. Only a component's methods write its fields, each points
 // only to those above it in this list, and none refers back to Groups (owners_test.go):
 //
-//	schedule       the next turn, and the put in flight            schedule.go
+//	schedule       the next evaluation, and the put in flight            schedule.go
 //	membership     the live registrations and their topics         membership.go
 //	generation     the published generation and its claims         complete.go
 //	mode           who assigns, and with which assignor            mode.go
 //	failures       the members that may have given up              failed.go
 //	requests       the parked requests                             parked.go
 //	batch          the changes that await publication              changes.go
-//	views          the members' progress toward their targets      views.go
+//	member views          the members' progress toward their targets      reconciler.go
 //	newPartitions  the partitions that need a start offset         newpartitions.go
 package zookeeper

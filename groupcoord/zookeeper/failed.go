@@ -72,7 +72,7 @@ const GaveUpAfter = 4 * time.Second
 // claimFailed tracks only JVM consumers. Other libraries report the failure to the application, and may
 // share their session with other consumers.
 func (fl *failures) claimFailed(h *parked) {
-	if fl.gen.row.HasViews() { // the next attempt reads a view whose partitions are free
+	if fl.gen.row.HasMemberViews() { // the next attempt reads a member view whose partitions are free
 		return
 	}
 	if fl.mode.streams != nil { // member views could settle a dispute
@@ -93,9 +93,9 @@ func (fl *failures) claimFailed(h *parked) {
 	}
 }
 
-// turnFailed expires the sessions of members that have given up. A JVM consumer then registers again and
+// expireSessions expires the sessions of members that have given up. A JVM consumer then registers again and
 // gets new attempts.
-func (fl *failures) turnFailed() {
+func (fl *failures) expireSessions() {
 	switch {
 	case len(fl.failed) == 0:
 		return
@@ -109,7 +109,7 @@ func (fl *failures) turnFailed() {
 		f := fl.failed[s]
 		session, alive := fl.View.Session(s)
 		switch {
-		case !alive || !fl.View.GateOn(fl.name, state.GateGaveUp):
+		case !alive || !fl.View.GateOn(fl.name, state.GateGhost):
 			delete(fl.failed, s)
 		case f.unregistered:
 			fl.checkUnregistered(s, f, session)
@@ -154,7 +154,7 @@ func (fl *failures) expireFailed(s id.SessionID, f *failedMember, ses *state.Ses
 	delete(fl.failed, s)
 	fl.Do(core.Action{Note: core.NewNote("group: "+why+": expiring its session so that it rejoins",
 		"group", fl.name, "member", f.memberID, "session", fmt.Sprintf("0x%x", uint64(s)))})
-	fl.Do(core.Action{Count: &core.Count{Gate: string(state.GateGaveUp)}})
+	fl.Do(core.Action{Count: &core.Count{Gate: string(state.GateGhost)}})
 	fl.Propose(&statepb.Command{Body: &statepb.Command_ExpireSessions{ExpireSessions: &statepb.ExpireSessions{
 		Sessions: []*statepb.CloseSession{{Session: int64(s), AttachEpoch: ses.AttachEpoch}}}}})
 }

@@ -17,7 +17,7 @@ func TestRefusedMemberIsExpiredOnlyIfItHasGivenUp(t *testing.T) {
 		"silent":              {func(*fixture, *consumer, *consumer) {}, true},
 		"owns a partition":    {func(_ *fixture, _, b *consumer) { b.own("t", 1) }, false},
 		"nothing is unread":   {func(_ *fixture, a, _ *consumer) { a.own("t", 1, 2) }, false},
-		"the gate is off":     {func(f *fixture, _, _ *consumer) { f.disable(state.GateGaveUp) }, false},
+		"the gate is off":     {func(f *fixture, _, _ *consumer) { f.disable(state.GateGhost) }, false},
 		"the next generation": {func(f *fixture, _, _ *consumer) { f.addPartition("t") }, false},
 		"has a held request": {func(f *fixture, _, b *consumer) {
 			f.stageOffsets(1)
@@ -49,7 +49,7 @@ func TestRefusedMemberIsExpiredOnlyIfItHasGivenUp(t *testing.T) {
 
 func TestRefusedMemberIsNotExpiredWithoutGenerations(t *testing.T) {
 	f := newFixture(t)
-	f.disable(state.GateGenerations)
+	f.disable(state.GateBarrier)
 	_, b := newHandover(f, jvmReader)
 	for range 2 {
 		b.claim("t", 0)

@@ -49,14 +49,14 @@ func (rq *requests) checkFilterSpace(h *parked) string {
 func (rq *requests) admit(h *parked) {
 	if h.reg.ok && hasFilter(h.reg.reg) {
 		rq.filterPendingUntil = rq.Now + pendingJoinTimeout
-		rq.turnFilterSpace()
+		rq.releaseFilterSpace()
 	}
 	rq.proposeRequest(h)
 }
 
-// turnFilterSpace keeps the reservation until the generation is published or the registration has
+// releaseFilterSpace keeps the reservation until the generation is published or the registration has
 // failed to appear.
-func (rq *requests) turnFilterSpace() {
+func (rq *requests) releaseFilterSpace() {
 	if rq.gen.listsAllTopics() {
 		rq.filterPendingUntil = 0
 	}

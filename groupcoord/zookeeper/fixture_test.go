@@ -122,7 +122,7 @@ func expect[T comparable](t *testing.T, what string, got, want T) {
 // failover starts a new term.
 func (f *fixture) failover() {
 	f.held = nil
-	f.groups = New(core.NewTurn(&f.cfg), &f.cfg, f.others)
+	f.groups = New(core.NewCall(&f.cfg), &f.cfg, f.others)
 	f.run(f.groups.Load)
 }
 

@@ -8,21 +8,21 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// This file orders the work on one group. advance is the group's turn: it refreshes the published and the
+// This file orders the work on one group. advance is the group's evaluation: it refreshes the published and the
 // wanted generation, and then runs each component's steps. The package comment lists the components.
 
 // group connects the components of one group's state, and calls them in order. Its fields never change.
 type group struct {
 	scope
-	sched    *schedule
-	live     *membership
-	gen      *generation
-	batch    *batch
-	mode     *mode
-	views    *views
-	requests *requests
-	failures *failures
-	starts   *newPartitions
+	sched      *schedule
+	live       *membership
+	gen        *generation
+	batch      *batch
+	mode       *mode
+	reconciler *reconciler
+	requests   *requests
+	failures   *failures
+	starts     *newPartitions
 }
 
 func newGroup(t *term, name string) *group {
@@ -37,7 +37,7 @@ func newGroup(t *term, name string) *group {
 		failures: g.failures, used: map[state.Gate]gateUse{}}
 	g.batch = &batch{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, mode: g.mode, requests: g.requests,
 		since: core.Never, publishAt: core.Never, rejoinDueSince: core.Never}
-	g.views = &views{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, batch: g.batch, mode: g.mode,
+	g.reconciler = &reconciler{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, batch: g.batch, mode: g.mode,
 		requests: g.requests, progress: map[string]*progress{}}
 	g.starts = &newPartitions{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen}
 	return g
@@ -73,7 +73,7 @@ func (g *group) refresh() {
 	}
 	before := g.live.want
 	g.live.computeWanted(g.batch.memberRegistered)
-	g.views.invalidateTargets()
+	g.reconciler.invalidateTargets()
 	g.mode.chooseMode(len(g.batch.why) > 0)
 	g.live.completeWanted(g.mode.coordinated)
 	if before.hides != nil || g.live.want.hides != nil {
@@ -82,36 +82,36 @@ func (g *group) refresh() {
 	g.batch.compare(before.digest)
 }
 
-// advance gives each component its turn. Only one of them can propose, so the order is their priority.
+// advance gives each component its evaluation. Only one of them can propose, so the order is their priority.
 func (g *group) advance() {
-	g.sched.beginTurn()
+	g.sched.beginEvaluation()
 	g.refresh()
-	g.gen.turnLeftovers()
-	g.starts.turnNewPartitions()
+	g.gen.removeLeftovers()
+	g.starts.commitStartOffsets()
 	if !g.mode.coordinated {
-		g.gen.turnCompletion(g.requests.takeGateUse)
-		g.turnPublish()
+		g.gen.completeIfDue(g.requests.takeGateUse)
+		g.publishIfDue()
 		if g.batch.since == core.Never {
-			g.mode.turnSharedReason()
+			g.mode.storeSharedReason()
 		}
 	}
-	if g.mode.coordinated { // turnPublish may have chosen the mode again
-		g.views.turnViews()
+	if g.mode.coordinated { // publishIfDue may have chosen the mode again
+		g.reconciler.reconcile()
 	}
-	if g.waitsForOthers() { // not for turnViews, which would reconcile all members at each claim
+	if g.waitsForOthers() { // not for reconcile, which would reconcile all members at each claim
 		g.sched.recheckAll()
 	}
-	g.requests.turnJoins()
-	g.requests.turnClaims()
-	g.requests.turnReads()
-	g.requests.turnPendingJoins()
-	g.requests.turnIncompatible()
-	g.failures.turnFailed()
-	g.requests.turnFilterSpace()
+	g.requests.recheckJoins()
+	g.requests.recheckClaims()
+	g.requests.recheckReads()
+	g.requests.expirePendingJoins()
+	g.requests.recheckIncompatible()
+	g.failures.expireSessions()
+	g.requests.releaseFilterSpace()
 	if g.live.stale { // a refused claim may change the mode
 		g.sched.wake(g.Now)
 	}
-	g.sched.endTurn()
+	g.sched.endEvaluation()
 }
 
 // isIdle reports whether the group has nothing to answer, propose or publish.
@@ -127,7 +127,7 @@ func (g *group) isIdle() bool {
 	return g.batch.since == core.Never
 }
 
-// isVacant reports whether nothing is left of the group that a later turn would have to act on.
+// isVacant reports whether nothing is left of the group that a later evaluation would have to act on.
 func (g *group) isVacant() bool {
 	switch {
 	case len(g.live.want.members) > 0:
@@ -135,19 +135,19 @@ func (g *group) isVacant() bool {
 	case g.inFlight.isProposing(g.name):
 		return false // a registration or claim has yet to settle
 	case g.filters.reserved[g.name]:
-		return false // only a turn releases that metadata space
+		return false // only an evaluation releases that metadata space
 	case g.gen.row == nil:
 		return true
 	case len(g.gen.row.Members) > 0:
 		return false // an empty generation must follow
 	case len(g.gen.row.Reserved) > 0:
-		return false // see turnLeftovers
+		return false // see removeLeftovers
 	}
 	return !g.gen.storesOnlyAssignor() // it must be forgotten when the last Kafka-protocol member leaves
 }
 
-// turnPublish publishes the next shared generation once it is due.
-func (g *group) turnPublish() {
+// publishIfDue publishes the next shared generation once it is due.
+func (g *group) publishIfDue() {
 	enabled := g.usesGenerations()
 	inForce := isInForce(g.gen.row)
 	hasChanges := g.batch.since != core.Never
@@ -164,7 +164,7 @@ func (g *group) turnPublish() {
 		g.batch.addReason("members", "the group has no members left, and forgets its assignor")
 		g.batch.publish(false)
 	default:
-		g.batch.turnBusyReceiver()
+		g.batch.awaitBusyReceiver()
 	}
 }
 
@@ -183,7 +183,7 @@ func (g *group) publishChanges(enabled, inForce bool) {
 		if until > g.Now {
 			g.sched.wake(until)
 		}
-		g.batch.turnInterim(g.batch.since)
+		g.batch.updateInterim(g.batch.since)
 		return
 	}
 	// The event that ended the wait may have removed Kafka-protocol members. That can cancel the pending
@@ -205,8 +205,8 @@ func (g *group) ownerChanged(p state.Path, kind state.ChangeKind) {
 	}
 	tp := id.TopicPartition{Topic: state.OwnersTopic(p.Topic), Partition: n}
 	g.requests.markPartitionDue(tp.Topic, n)
-	if g.gen.row.HasViews() {
-		g.views.viewOwnerChanged(tp, kind)
+	if g.gen.row.HasMemberViews() {
+		g.reconciler.ownerChanged(tp, kind)
 	}
 	g.gen.trackClaim(p, tp, kind)
 }

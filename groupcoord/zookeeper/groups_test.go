@@ -73,7 +73,7 @@ func TestClusterSettingReachesEveryGroup(t *testing.T) {
 	assignBy := func(who string) { f.setConfig("brokers", state.AllBrokers, state.ClusterLegacyAssignment, who) }
 	withViews := func() (n int) {
 		for i := range groups {
-			if row, _ := f.view().ZooKeeperGroup(fmt.Sprint("g", i)); row.HasViews() {
+			if row, _ := f.view().ZooKeeperGroup(fmt.Sprint("g", i)); row.HasMemberViews() {
 				n++
 			}
 		}
@@ -111,7 +111,7 @@ func TestSessionWithTwoRegistrationsGetsNoView(t *testing.T) {
 			a := f.register("a", jvmReader)
 			f.together(func() { a.registerIn("other", jvmReader) })
 			f.pass(time.Second)
-			expect(t, "has views", f.row().HasViews(), false)
+			expect(t, "has views", f.row().HasMemberViews(), false)
 			expect(t, "reason", strings.Contains(f.row().SharedBecause, "no ZooKeeper session of its own"), true)
 		})
 	}

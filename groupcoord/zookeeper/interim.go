@@ -32,22 +32,22 @@ import (
 // A consumer whose claims are refused has only a few attempts (rebalance.max.retries) before it gives up.
 //
 // No regular generation equals an interim one, so while that is published, a change always awaits publication. The
-// wait for it is in group.go, which calls turnInterim in each turn. Once the Kafka-protocol members have released and
-// rejoined, it publishes the regular generation. That is how every interim one normally ends.
+// wait for it is in group.go, which calls updateInterim in each evaluation. Once the Kafka-protocol members have
+// released and rejoined, it publishes the regular generation. That is how every interim one normally ends.
 //
 // Invariant: an interim generation omits every partition that a Kafka-protocol member holds when it is published.
 // The full maps after a fallback do not guarantee that (canRepeatInterrupted). Even then no partition gets two
 // readers, because the metadata state machine (Apply) refuses the claim of one that such a member holds.
 //
 // The methods belong to batch, which collects the changes that await publication, with their reasons (why) for the
-// group's history. Those named turn... run in the group's turn, one pass that decides whatever can be decided now.
+// group's history. Those named turn... run in the group's evaluation, one pass that decides whatever can be decided now.
 // They use these fields:
 //
 //	gen.row    the published generation (state.ZooKeeperGroup), or nil, which its methods accept; state.Shown is a member
 //	live.want  the next regular generation, as the current registrations call for
 //	View       the current metadata
 //	mode       what is known about the consumers, such as the group's setting that records a fallback
-//	sched      the group's next turn, and its proposals to the metadata log
+//	sched      the group's next evaluation, and its proposals to the metadata log
 //	others     answers questions about the Kafka-protocol members, as does assignor
 
 // busyAfter is how long the group waits before an interim generation. It exceeds the default heartbeat
@@ -61,21 +61,21 @@ const releasedReason = "the Kafka-protocol members have released their partition
 // by the time it was applied, it omits nothing, and counts as a regular one without placeholders.
 func (gn *generation) isInterim() bool { return gn.row != nil && len(gn.row.Omitted) > 0 }
 
-// turnBusyReceiver covers the wait after a regular generation: the consumers have left partitions to a member,
+// awaitBusyReceiver covers the wait after a regular generation: the consumers have left partitions to a member,
 // the receiver, which does not rejoin to take them. That member uses the classic protocol (JoinGroup), but within a
 // consumer group (KIP-848), which the coordinator assigns. The caller has no change to publish.
-func (bt *batch) turnBusyReceiver() {
+func (bt *batch) awaitBusyReceiver() {
 	if !bt.gen.row.Placeholders() || !bt.assignor.AwaitsRejoin(bt.name) {
 		bt.rejoinDueSince = core.Never // the latest possible time, so the min below starts a new wait
 		return
 	}
 	bt.rejoinDueSince = min(bt.rejoinDueSince, bt.Now)
-	bt.turnInterim(bt.rejoinDueSince)
+	bt.updateInterim(bt.rejoinDueSince)
 }
 
-// turnInterim begins or replaces an interim generation, or ends it after a fallback. since is when the group began
+// updateInterim begins or replaces an interim generation, or ends it after a fallback. since is when the group began
 // to wait for its Kafka-protocol members.
-func (bt *batch) turnInterim(since time.Duration) {
+func (bt *batch) updateInterim(since time.Duration) {
 	if bt.gen.isInterim() && bt.mode.fallbackFor() != "" { // it names the member whose listener failed
 		bt.restoreFullMaps()
 		return
@@ -83,7 +83,7 @@ func (bt *batch) turnInterim(since time.Duration) {
 	if !bt.allowsInterim() {
 		return // a published interim generation stays until the regular one, and newcomers wait for that
 	}
-	waitedLongEnough := bt.sched.reached(since + busyAfter) // if not, the group gets a turn then
+	waitedLongEnough := bt.sched.reached(since + busyAfter) // if not, the group gets an evaluation then
 	if waitedLongEnough && bt.needsInterim() {
 		bt.publishInterim()
 	}
@@ -98,7 +98,7 @@ func (bt *batch) allowsInterim() bool {
 	case bt.mode.fallbackFor() != "":
 		return false // a listener needs all partitions
 	case bt.mode.nonconforming != "":
-		return false // a member has ignored partial maps before, when the coordinator assigned it (views.go)
+		return false // a member has ignored partial maps before, when the coordinator assigned it (reconciler.go)
 	}
 	return !slices.ContainsFunc(bt.live.want.members, bt.mayIgnoreMaps)
 }

@@ -90,7 +90,7 @@ func (g busyGroup) shareMoves() { g.others.placeholdersGet = []int32{0, 1} }
 func TestInterimGenerationNeedsConsumersThatAcceptPartialMaps(t *testing.T) {
 	for name, obstacle := range map[string]func(busyGroup){
 		"fallback":      func(g busyGroup) { g.configure(setting.LegacyFallbackKey, g.a.id) },
-		"nonconforming": func(g busyGroup) { g.group().mode.blame(g.a.id, strayedFromView) },
+		"nonconforming": func(g busyGroup) { g.group().mode.blame(g.a.id, strayedFromMemberView) },
 		"kafka-node":    func(g busyGroup) { g.register("c", kafkaNodeReader) },
 		"other format":  func(g busyGroup) { g.register("c", jvmReader+" ") },
 		"classic group": busyGroup.classicMemberJoins,
@@ -134,7 +134,7 @@ func TestFallbackEndsAnInterimGeneration(t *testing.T) {
 		g.shareMoves()
 		g.newcomerJoins()
 	}
-	hadViews := func(g busyGroup) {
+	hadMemberViews := func(g busyGroup) {
 		interrupted := g.group().batch.interrupted
 		interrupted.Coordinated = true
 	}
@@ -148,7 +148,7 @@ func TestFallbackEndsAnInterimGeneration(t *testing.T) {
 		"grown, and nothing covers":   {busyGroup.topicGrows, busyGroup.newcomerJoins, 0, "g_a g_b g_~0"},
 		"after a leave":               {busyGroup.memberLeaves, nothing, 2, "g_a g_~0 g_~1"},
 		"after a failover":            {shareIsFreed, busyGroup.failover, 2, "g_a g_b g_c g_~0 g_~1"},
-		"after member views":          {shareIsFreed, hadViews, 2, "g_a g_b g_c g_~0 g_~1"},
+		"after member views":          {shareIsFreed, hadMemberViews, 2, "g_a g_b g_c g_~0 g_~1"},
 		"nothing covers it":           {busyGroup.memberLeaves, nothing, 0, "g_a omits t/1"},
 	} {
 		t.Run(name, func(t *testing.T) {

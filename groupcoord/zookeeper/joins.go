@@ -26,7 +26,7 @@ func (rq *requests) join(h *parked) (isParked bool) {
 	return false
 }
 
-// joinSettled answers a failed registration, and parks a stored one for turnJoins.
+// joinSettled answers a failed registration, and parks a stored one for recheckJoins.
 func (rq *requests) joinSettled(h *parked, res *statepb.Result) {
 	if res.Code == statepb.Code_NODE_EXISTS {
 		// The client has had no response to its own znode if its node repeats the request, or if the first
@@ -46,7 +46,7 @@ func (rq *requests) joinSettled(h *parked, res *statepb.Result) {
 		rq.pendingJoins = append(rq.pendingJoins, pending)
 	}
 	h.result = res
-	h.gate = state.GateGenerations
+	h.gate = state.GateBarrier
 	rq.park(&rq.joins, h)
 }
 
@@ -61,8 +61,8 @@ type pendingJoin struct {
 // that it blocks are rejected.
 const pendingJoinTimeout = ClaimBound + time.Second
 
-// turnPendingJoins drops the pending joins that have timed out. The list is in the order of their deadlines.
-func (rq *requests) turnPendingJoins() {
+// expirePendingJoins drops the pending joins that have timed out. The list is in the order of their deadlines.
+func (rq *requests) expirePendingJoins() {
 	rq.pendingJoins = slices.DeleteFunc(rq.pendingJoins, func(x pendingJoin) bool { return x.until <= rq.Now })
 	if len(rq.pendingJoins) > 0 {
 		rq.sched.wake(rq.pendingJoins[0].until)
@@ -109,12 +109,12 @@ func (rq *requests) expectReturn(memberID string) {
 	rq.expired = append(rq.expired[max(0, len(rq.expired)+1-maxExpired):], memberID)
 }
 
-// turnJoins answers the stored registrations that need not or cannot wait any longer.
-func (rq *requests) turnJoins() {
+// recheckJoins answers the stored registrations that need not or cannot wait any longer.
+func (rq *requests) recheckJoins() {
 	rq.joins = slices.DeleteFunc(rq.joins, func(h *parked) bool {
 		keepsWaiting := rq.recheckJoin(h)
 		if keepsWaiting {
-			h.waited = !rq.mode.coordinated // a first view takes only one more log entry
+			h.waited = !rq.mode.coordinated // a first member view takes only one more log entry
 			return false
 		}
 		rq.expired = slices.DeleteFunc(rq.expired, func(memberID string) bool { return memberID == h.memberID })
@@ -184,10 +184,10 @@ func (rq *requests) meetsOtherFamily(h *parked) bool {
 	return false
 }
 
-// turnIncompatible admits parked registrations once the conflict is gone, and rejects them when the
+// recheckIncompatible admits parked registrations once the conflict is gone, and rejects them when the
 // wait ends. Old clients retry a rejection immediately and forever, so the wait keeps them from
 // spinning.
-func (rq *requests) turnIncompatible() {
+func (rq *requests) recheckIncompatible() {
 	for _, h := range slices.Clone(rq.incompatible) {
 		why := rq.rejectionReason(h)
 		wouldWait := why != "" && rq.Now < h.since+CompleteWithin

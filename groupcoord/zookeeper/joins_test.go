@@ -115,7 +115,7 @@ func TestHeldJoinEndsWithItsRegistration(t *testing.T) {
 func TestJoinAwaitsTheFirstGenerationAfterAWithdrawal(t *testing.T) {
 	f := newFixture(t)
 	f.startPair(jvmReader)
-	f.disable(state.GateGenerations)
+	f.disable(state.GateBarrier)
 	expect(t, "withdrawn", f.row().Withdrawn, true)
 	f.others.busy = true
 	f.disable("")
@@ -218,7 +218,7 @@ func TestSecondRegistrationOfAHeldJoinWaitsWithIt(t *testing.T) {
 
 func TestJoinIsNotHeldWithoutGenerations(t *testing.T) {
 	f := newFixture(t)
-	f.disable(state.GateGenerations)
+	f.disable(state.GateBarrier)
 	expect(t, "join", f.connect("a").join(jvmReader).outcome(), "OK")
 }
 

@@ -76,11 +76,11 @@ func (c *Groups) Claiming(group string) bool {
 func (c *Groups) Recount(group string) {
 	if g := c.groups[group]; g != nil {
 		g.gen.countMissing()
-		c.turn(g)
+		c.evaluate(g)
 	}
 }
 
-// LookAgain makes the group's next turn recheck all parked requests.
+// LookAgain makes the group's next evaluation recheck all parked requests.
 func (c *Groups) LookAgain(group string) {
 	if g := c.groups[group]; g != nil {
 		g.sched.recheckAll()

@@ -18,7 +18,7 @@ import (
 // and its partitions, so the coordinator assigns. The group uses member views only if its settings allow
 // them and obstacle finds no reason against them.
 //
-// In the code, gen.row is the published generation (member list, topics and any views), and live.want is the
+// In the code, gen.row is the published generation (member list, topics and any member views), and live.want is the
 // next one, as the registrations call for it. A generation's claims are final once no member will change them.
 
 // mode is the choice between member views and the shared view for a group's next generation, and what is
@@ -32,9 +32,9 @@ type mode struct {
 	gen   *generation
 
 	// chooseMode recomputes these.
-	coordinated     bool                      // the members get views
+	coordinated     bool                      // the members get member views
 	sharedBecause   string                    // why not, unless the settings are the reason
-	streams         map[string]map[string]int // by member and topic; nil unless all members could have views
+	streams         map[string]map[string]int // by member and topic; nil unless all members could have member views
 	claimsWereFinal bool                      // generation.claimsAreFinal when this was chosen
 	granted         int                       // generation.granted at that time
 	kafkaCounted    int                       // the number of Kafka-protocol members at that time
@@ -45,7 +45,7 @@ type mode struct {
 	// These are stored with each generation.
 	assignors     predict.Assignors // that the members may be configured with
 	followsKafka  bool              // the Kafka-protocol members' assignor is the group's
-	nonconforming string            // a member that did not follow its view, or ""
+	nonconforming string            // a member that did not follow its member view, or ""
 	nonconformity string            // what that member did, as the predicate of a sentence
 }
 
@@ -80,9 +80,9 @@ func (md *mode) isOutdated() bool {
 	if md.coordinated && !decided(md.assignors) && md.kafkaMembers() != md.kafkaCounted {
 		return true // range may no longer be even
 	}
-	// Claims matter only to members that could have views, and still share one.
-	awaitsViews := md.streams != nil && !md.gen.row.HasViews()
-	if !awaitsViews {
+	// Claims matter only to members that could have member views, and still share one.
+	awaitsMemberViews := md.streams != nil && !md.gen.row.HasMemberViews()
+	if !awaitsMemberViews {
 		return false
 	}
 	if !md.coordinated && md.isBlocked() {
@@ -163,7 +163,7 @@ func (md *mode) obstacle(setting string, changed bool) string {
 // reads all partitions before the switch, and a member list with only itself after it, claims everything.
 func (md *mode) switchWouldInterrupt() bool {
 	switch {
-	case md.gen.row.HasViews():
+	case md.gen.row.HasMemberViews():
 		return false // there is no switch
 	case md.gen.disputed || md.isBlocked():
 		return false // the members' claims conflict, so their rebalance would never end
@@ -189,7 +189,7 @@ func (md *mode) memberWithoutTopics() string {
 	return members[without]
 }
 
-// unidentified returns why a member may not get a view, as a predicate of a sentence, or "".
+// unidentified returns why a member may not get a member view, as a predicate of a sentence, or "".
 func (md *mode) unidentified(memberID, setting string) string {
 	p := md.live.regs[memberID]
 	registrations := 0 // of its session, counted up to 2
@@ -201,9 +201,9 @@ func (md *mode) unidentified(memberID, setting string) string {
 	switch {
 	case p.reg.Dialect != state.DialectJVM:
 		return "uses " + p.reg.Dialect.String()
-	case !p.isJVMConsumer(md.name, memberID): // a view hides partitions, which is safe for no other library
+	case !p.isJVMConsumer(md.name, memberID): // a member view hides partitions, which is safe for no other library
 		return "does not register as the JVM consumer does"
-	case registrations != 1: // a view applies to a whole session
+	case registrations != 1: // a member view applies to a whole session
 		return "has no ZooKeeper session of its own"
 	case memberID == md.nonconforming:
 		return md.nonconformity
@@ -263,22 +263,22 @@ func (md *mode) streamsOf(memberID string, writer state.Writer) (map[string]int,
 
 // The values of mode.nonconformity.
 const (
-	strayedFromView = "did not claim its assigned partitions as the JVM consumer does"
-	failedInView    = "failed to rebalance in a view of its own; " +
+	strayedFromMemberView = "did not claim its assigned partitions as the JVM consumer does"
+	failedInMemberView    = "failed to rebalance in a view of its own; " +
 		"its rebalance listener may need the whole group's assignment"
 )
 
 // nonconformityOf returns what the nonconforming member of a generation did.
 func nonconformityOf(row *state.ZooKeeperGroup) string {
-	if strings.HasSuffix(row.SharedBecause, failedInView) {
-		return failedInView
+	if strings.HasSuffix(row.SharedBecause, failedInMemberView) {
+		return failedInMemberView
 	}
-	return strayedFromView
+	return strayedFromMemberView
 }
 
 // explainMode adds a change of mode to a generation's history entry.
 func (md *mode) explainMode(r *statepb.Rebalance, isOnlyChange bool) {
-	if md.coordinated == md.gen.row.HasViews() || !md.gen.hasPublishedMember() {
+	if md.coordinated == md.gen.row.HasMemberViews() || !md.gen.hasPublishedMember() {
 		return
 	}
 	_, source := md.View.LegacyAssignment(md.name)
@@ -296,8 +296,8 @@ func (md *mode) explainMode(r *statepb.Rebalance, isOnlyChange bool) {
 	}
 }
 
-// turnSharedReason stores the reason for the shared view, for operators and for the next coordinator.
-func (md *mode) turnSharedReason() {
+// storeSharedReason stores the reason for the shared view, for operators and for the next coordinator.
+func (md *mode) storeSharedReason() {
 	if md.sharedBecause == "" || md.gen.row == nil {
 		return
 	}

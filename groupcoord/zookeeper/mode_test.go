@@ -33,7 +33,7 @@ func TestViewsNeedMembersThatCanWorkWithThem(t *testing.T) {
 				f.register("a", tc.a)
 				f.register("b", tc.b)
 			})
-			expect(t, "has views", f.row().HasViews(), tc.reason == "")
+			expect(t, "has views", f.row().HasMemberViews(), tc.reason == "")
 			expect(t, f.row().SharedBecause, strings.Contains(f.row().SharedBecause, tc.reason), true)
 		})
 	}
@@ -71,7 +71,7 @@ func TestMembersThatReadTheLiveTreeGetASharedGenerationFirst(t *testing.T) {
 			if tc.hadGeneration {
 				f.pass(SettleAfter)
 			}
-			f.disable(state.GateGenerations)
+			f.disable(state.GateBarrier)
 			if tc.claims {
 				a.own("t", 0)
 			}
@@ -79,7 +79,7 @@ func TestMembersThatReadTheLiveTreeGetASharedGenerationFirst(t *testing.T) {
 			f.disable("")
 			f.pass(maxDelay)
 			expect(t, "members", len(f.row().Members), 1)
-			expect(t, "has views", f.row().HasViews(), tc.views)
+			expect(t, "has views", f.row().HasMemberViews(), tc.views)
 		})
 	}
 }
@@ -90,16 +90,16 @@ func TestFallbackInAGenerationLastsUntilItsMemberWithdrawsIt(t *testing.T) {
 	f.configure(state.LegacyAssignment, state.AssignByCoordinator)
 	f.createTopic("t", 1)
 	a, b := f.startPair(jvmReader)
-	f.group().mode.blame(a.id, failedInView)
-	f.report(&pb.ExplainSharedView{WithdrawnBy: b.id}) // gives the group a turn
+	f.group().mode.blame(a.id, failedInMemberView)
+	f.report(&pb.ExplainSharedView{WithdrawnBy: b.id}) // gives the group an evaluation
 	expect(t, "blamed", f.row().Nonconforming, a.id)
 	a.own("t", 0)
 	f.failover()
 	f.report(&pb.ExplainSharedView{WithdrawnBy: b.id})
 	f.pass(GaveUpAfter)
-	expect(t, "has views after another's withdrawal", f.row().HasViews(), false)
+	expect(t, "has views after another's withdrawal", f.row().HasMemberViews(), false)
 	f.report(&pb.ExplainSharedView{WithdrawnBy: a.id})
-	expect(t, "has views after its own", f.row().HasViews(), true)
+	expect(t, "has views after its own", f.row().HasMemberViews(), true)
 }
 
 // newStrayGroup returns a group that has lost its views because b wrote an unknown owner znode.
@@ -118,7 +118,7 @@ func TestMemberCannotWithdrawTheBlameForStrayClaims(t *testing.T) {
 	f, b := newStrayGroup(t)
 	f.report(&pb.ExplainSharedView{WithdrawnBy: b.id})
 	f.pass(time.Minute)
-	expect(t, "has views", f.row().HasViews(), false)
+	expect(t, "has views", f.row().HasMemberViews(), false)
 }
 
 func TestStoredBlameEndsWithItsMemberUnderAnotherReason(t *testing.T) {
@@ -150,9 +150,9 @@ func TestSwitchToViewsWaitsForTheRebalanceToEnd(t *testing.T) {
 	a.own("t", 0)
 	f.configure(state.LegacyAssignment, state.AssignByCoordinator)
 	f.pass(time.Second)
-	expect(t, "has views during the rebalance", f.row().HasViews(), false)
+	expect(t, "has views during the rebalance", f.row().HasMemberViews(), false)
 	b.own("t", 1)
-	expect(t, "has views afterward", f.row().HasViews(), true)
+	expect(t, "has views afterward", f.row().HasMemberViews(), true)
 	expect(t, "cause", f.history().Cause, "mode")
 	expect(t, "text", f.history().Text,
 		"the coordinator assigns the partitions: the group has legacy.assignment=coordinator")
@@ -174,14 +174,14 @@ func TestViewsNeedAMemberIDOfTheJVMConsumer(t *testing.T) {
 		a := f.connect("a")
 		a.id = tc.memberID
 		a.registerIn("g", jvmReader)
-		expect(t, tc.setting+" "+tc.memberID, f.row().HasViews(), tc.views)
+		expect(t, tc.setting+" "+tc.memberID, f.row().HasMemberViews(), tc.views)
 	}
 }
 
 func TestFallbackSettingEndsTheViews(t *testing.T) {
 	f, _, _ := newSteadyPair(t)
 	f.configure(setting.LegacyFallbackKey, "always")
-	expect(t, "has views", f.row().HasViews(), false)
+	expect(t, "has views", f.row().HasMemberViews(), false)
 	expect(t, "history", f.history().Text, "the members assign the partitions: "+f.row().SharedBecause)
 }
 

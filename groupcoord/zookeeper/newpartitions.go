@@ -19,14 +19,14 @@ import (
 
 // newPartitions gives a start offset to the partitions that appear while a group is subscribed to them.
 //
-// Invariant: its turn precedes publication, so the offset is proposed before a member can read it.
+// Invariant: it runs before publication, so the offset is proposed before a member can read it.
 type newPartitions struct {
 	scope
 	sched *schedule
 	live  *membership
 	gen   *generation
 
-	grown      []string        // topics that changed since the last turn
+	grown      []string        // topics that changed since the last evaluation
 	committers map[string]bool // by member ID; see rememberCommitters
 }
 
@@ -46,8 +46,8 @@ func (np *newPartitions) findUnpublished() {
 	}
 }
 
-// turnNewPartitions commits the start offsets that are due.
-func (np *newPartitions) turnNewPartitions() {
+// commitStartOffsets commits the start offsets that are due.
+func (np *newPartitions) commitStartOffsets() {
 	if len(np.grown) == 0 {
 		return
 	}

@@ -39,9 +39,9 @@ func (rq *requests) readBlockers(h *parked) []id.SessionID {
 	return by
 }
 
-// turnReads answers the offset reads that need not or cannot wait any longer. Either way, the client then
+// recheckReads answers the offset reads that need not or cannot wait any longer. Either way, the client then
 // reads the current offset.
-func (rq *requests) turnReads() {
+func (rq *requests) recheckReads() {
 	for _, h := range slices.Clone(rq.reads) {
 		keepsWaiting := rq.recheckRead(h)
 		if keepsWaiting {

@@ -15,7 +15,7 @@ import (
 )
 
 // owners maps the name of each field that holds an owner to the owner's type.
-var owners = map[string]string{"sched": "schedule", "live": "membership", "gen": "generation", "batch": "batch", "mode": "mode", "views": "views",
+var owners = map[string]string{"sched": "schedule", "live": "membership", "gen": "generation", "batch": "batch", "mode": "mode", "reconciler": "reconciler",
 	"requests": "requests", "failures": "failures", "starts": "newPartitions", "inFlight": "inFlight", "filters": "filters", "parser": "parser"}
 
 func TestOnlyOwnersWrite(t *testing.T) {
@@ -30,7 +30,7 @@ func TestOnlyOwnersWrite(t *testing.T) {
 	}
 	for _, violation := range []string{
 		`func (g *group) f() { g.live.want.hasFilter = true }`,
-		`func (vs *views) f() { vs.gen.granted++ }`,
+		`func (rc *reconciler) f() { rc.gen.granted++ }`,
 		`func (rq *requests) f() { delete(rq.failures.failed, 1) }`,
 		`func (rq *requests) f() { rq.inFlight.waiting[1] = nil }`,
 		`func (md *mode) f(c *Groups) {}`,

@@ -13,12 +13,12 @@ import (
 
 // This file has what all parked requests share: their lists, their response and their statistics. The rules
 // for each kind are in joins.go, claims.go and offsets.go. A request is due if something that it waits for has
-// changed. A turn normally rechecks only those, and the ones whose deadline has passed.
+// changed. An evaluation normally rechecks only those, and the ones whose deadline has passed.
 
 // requests keeps a group's parked requests.
 //
 // Invariants: each list is in arrival order, a request is in at most one list or else being proposed
-// (inFlight), and every parked request has a turn scheduled.
+// (inFlight), and every parked request has an evaluation scheduled.
 type requests struct {
 	scope
 	sched    *schedule
@@ -55,7 +55,7 @@ type parked struct {
 	topic      string           // of a claim, as in its path
 	partition  int32
 	tries      int  // see claimTries
-	due        bool // may be unblocked: recheck in the next turn
+	due        bool // may be unblocked: recheck in the next evaluation
 	waited     bool // it was not answered at once
 	hasAborted bool // abortFor has already aborted the blocking transactions
 }
@@ -96,7 +96,7 @@ func (rq *requests) answer(h *parked, res *statepb.Result) {
 	rq.Do(core.Action{Request: h.req.ID, Reply: res})
 }
 
-// takeDue reports whether this turn must recheck a parked request, and clears its due flag.
+// takeDue reports whether this evaluation must recheck a parked request, and clears its due flag.
 func (rq *requests) takeDue(h *parked) bool {
 	if !h.due && !rq.sched.rechecksAll {
 		return false

@@ -10,56 +10,56 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// With member views (views.go), a member acknowledges its view by claiming all of Assigned and releasing all
-// of Revoking. A reconciliation compares every view with the owner znodes. Between two of them, this file
+// With member views (reconciler.go), a member acknowledges its member view by claiming all of Assigned and releasing all
+// of Revoking. A reconciliation compares every member view with the owner znodes. Between two of them, this file
 // counts claims and releases to find when the next is worthwhile. It also detects members that stall, or that
-// do not follow their view.
+// do not follow their member view.
 //
-// Assigned are the partitions that a view shows, and Revoking those that it no longer shows but that the member
+// Assigned are the partitions that a member view shows, and Revoking those that it no longer shows but that the member
 // has yet to release. A surplus partition is in Assigned, unclaimed, and no longer in the member's target. It
-// stays in the view for claimGrace, in case the member is about to claim it.
+// stays in the member view for claimGrace, in case the member is about to claim it.
 
-// progress tracks how a member follows its view.
+// progress tracks how a member follows its member view.
 type progress struct {
 	// Lower bounds of the claims and releases that it has yet to make, exact after observeMembers. They
 	// spare a reconciliation for each owner znode.
 	unclaimed, unreleased int
 
 	surplusSince time.Duration // start of its claimGrace, or core.Never
-	stalledAt    time.Duration // when it counts as stalled unless it acknowledges its view, or core.Never
-	stray        strayClaim    // its first under the current view
+	stalledAt    time.Duration // when it counts as stalled unless it acknowledges its member view, or core.Never
+	stray        strayClaim    // its first under the current member view
 }
 
 func newProgress() *progress { return &progress{surplusSince: core.Never, stalledAt: core.Never} }
 
-// acknowledged reports whether the member owns exactly what its view shows.
+// acknowledged reports whether the member owns exactly what its member view shows.
 func (p *progress) acknowledged() bool { return p.unclaimed == 0 && p.unreleased == 0 }
 
-// viewOwnerChanged schedules a reconciliation if a claim or release may allow a further step.
-func (vs *views) viewOwnerChanged(tp id.TopicPartition, kind state.ChangeKind) {
-	topic, _ := vs.gen.row.Topic(tp.Topic)
+// ownerChanged schedules a reconciliation if a claim or release may allow a further step.
+func (rc *reconciler) ownerChanged(tp id.TopicPartition, kind state.ChangeKind) {
+	topic, _ := rc.gen.row.Topic(tp.Topic)
 	partition := state.TopicIDPartition{Topic: topic.ID, Partition: tp.Partition}
-	holder := vs.gen.row.Holder(partition)
-	if holder == nil || vs.progress[holder.ID] == nil { // no counter covers it
-		vs.recheckAt(vs.Now)
+	holder := rc.gen.row.Holder(partition)
+	if holder == nil || rc.progress[holder.ID] == nil { // no counter covers it
+		rc.recheckAt(rc.Now)
 		return
 	}
-	p := vs.progress[holder.ID]
+	p := rc.progress[holder.ID]
 	if p.surplusSince != core.Never { // it is still at work
-		p.surplusSince = vs.Now
+		p.surplusSince = rc.Now
 	}
 	outstanding := p.unclaimed
 	switch {
-	case holder.View.Revoking.Has(partition):
+	case holder.MemberView.Revoking.Has(partition):
 		p.unreleased--
 		outstanding = p.unreleased
 	case kind == state.ZnodeCreated:
-		vs.gen.noteClaimant(holder.ID)
+		rc.gen.noteClaimant(holder.ID)
 		p.unclaimed--
 		outstanding = p.unclaimed
 	}
 	if outstanding <= 0 {
-		vs.recheckAt(vs.Now)
+		rc.recheckAt(rc.Now)
 	}
 }
 
@@ -68,18 +68,18 @@ const stalledAfter = 15 * time.Second
 
 // updateStall marks a member that has not finished its rebalance. It keeps its target assignment, and
 // gets shortClaimGrace for partitions that leave it.
-func (vs *views) updateStall(m *viewMember) {
+func (rc *reconciler) updateStall(m *reconcilingMember) {
 	if m.acknowledged() {
 		m.Stalled = false
 		m.stalledAt = core.Never
 		return
 	}
-	m.stalledAt = min(m.stalledAt, vs.Now+stalledAfter)
-	if m.stalledAt <= vs.Now {
+	m.stalledAt = min(m.stalledAt, rc.Now+stalledAfter)
+	if m.stalledAt <= rc.Now {
 		m.Stalled = true
 	}
 	if !m.Stalled {
-		vs.recheckAt(m.stalledAt)
+		rc.recheckAt(m.stalledAt)
 	}
 }
 
@@ -93,18 +93,19 @@ type strayClaim struct {
 
 // checkConformance returns the group to the shared view if a claim shows that its member is not a JVM
 // consumer.
-func (vs *views) checkConformance(h *parked, refused bool) {
-	memberID, _ := vs.View.MemberOf(h.session, vs.name)
-	row, _ := vs.View.ZooKeeperGroup(vs.name)
-	view := row.ViewOf(memberID)
-	p := vs.progress[memberID]
-	session, alive := vs.View.Session(h.session)
+func (rc *reconciler) checkConformance(h *parked, refused bool) {
+	memberID, _ := rc.View.MemberOf(h.session, rc.name)
+	row, _ := rc.View.ZooKeeperGroup(rc.name)
+	view := row.MemberViewOf(memberID)
+	p := rc.progress[memberID]
+	session, alive := rc.View.Session(h.session)
 	isTracked := view != nil && p != nil
 	if !isTracked || !alive {
 		return
 	}
-	// A stray claim is one of a partition outside the view. One proves nothing, since the view may have changed
-	// after the member read it. Its next attempt reads the view again, and so cannot make the same claim.
+	// A stray claim is one of a partition outside the member view. One proves nothing, since the member view may have
+	// changed after the member read it. Its next attempt reads the member view again, and so cannot make the same
+	// claim.
 	ignoresView := false
 	topic, _ := row.Topic(h.topic)
 	if refused && !view.Holds(state.TopicIDPartition{Topic: topic.ID, Partition: h.partition}) {
@@ -115,11 +116,11 @@ func (vs *views) checkConformance(h *parked, refused bool) {
 		}
 	}
 	if ignoresView || !hasJVMForm(h.req.Command.GetClaimOwner(), memberID) {
-		vs.mode.blame(memberID, strayedFromView)
+		rc.mode.blame(memberID, strayedFromMemberView)
 	}
 }
 
-// hasOriginOf reports whether two claims were made under one view, and on one connection.
+// hasOriginOf reports whether two claims were made under one member view, and on one connection.
 func (s strayClaim) hasOriginOf(other strayClaim) bool {
 	sameConnection := s.session == other.session && s.connection == other.connection
 	return sameConnection && s.view == other.view

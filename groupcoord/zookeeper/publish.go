@@ -25,9 +25,9 @@ func (bt *batch) dueAt(enabled, inForce bool) time.Duration {
 	switch {
 	case bt.urgent || !enabled:
 		at = bt.Now
-	case bt.joinsInTurn() && bt.gen.row.Complete:
+	case bt.joinsSequentially() && bt.gen.row.Complete:
 		at = bt.Now
-	case bt.joinsInTurn(): // wait only for the previous member's claims
+	case bt.joinsSequentially(): // wait only for the previous member's claims
 		at = bt.gen.claimedAt + SettleAfter
 	case inForce && !bt.gen.row.Complete: // let the members finish, unless their claims have paused
 		at = max(bt.since+maxDelay, bt.gen.claimedAt+SettleAfter)
@@ -53,9 +53,9 @@ func (bt *batch) followsGeneration() bool {
 	return bt.publishAt != core.Never && bt.since-bt.publishAt < CompleteWithin
 }
 
-// joinsInTurn reports whether each member seems to start only after the previous one's join returned.
+// joinsSequentially reports whether each member seems to start only after the previous one's join returned.
 // Delaying such joins merges nothing, and the delays add up.
-func (bt *batch) joinsInTurn() bool {
+func (bt *batch) joinsSequentially() bool {
 	batchingWasUseless := bt.gen.row != nil && bt.loneJoins >= loneJoinLimit
 	return batchingWasUseless && bt.isLoneJoin() && bt.followsGeneration()
 }

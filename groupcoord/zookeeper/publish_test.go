@@ -78,7 +78,7 @@ func TestUrgentChangeStaysUrgentWhenAMemberReturns(t *testing.T) {
 // Without generations no publication would ever clear the list.
 func TestReconnectsAreNotTrackedWithoutGenerations(t *testing.T) {
 	f := newFixture(t)
-	f.disable(state.GateGenerations)
+	f.disable(state.GateBarrier)
 	a, _ := f.startPair(kafkaNodeReader)
 	f.deleteZnode(a.path())
 	expect(t, "remembered sessions", len(f.group().batch.reconnecting), 0)
@@ -126,7 +126,7 @@ func TestPublicationUsesTheLatestKafkaMembers(t *testing.T) {
 		f.register("a", twoTopics)
 		f.others.readAllTopics = true
 		f.pass(SettleAfter)
-		expect(t, "has views", f.row().HasViews(), true)
+		expect(t, "has views", f.row().HasMemberViews(), true)
 		expect(t, "shared generations", countProposals[*pb.Command_PublishGeneration](f), 0)
 	})
 }
@@ -197,7 +197,7 @@ func TestDepartureIsPublishedLateOnlyIfAnotherChangeMayFollow(t *testing.T) {
 	unregister := func(c *consumer) { c.f.deleteZnode(c.path()) }
 	gateOff := func(c *consumer) {
 		c.leave()
-		c.f.disable(state.GateGenerations)
+		c.f.disable(state.GateBarrier)
 	}
 	for name, tc := range map[string]struct {
 		departure func(*consumer)

@@ -25,7 +25,7 @@ func (f *fixture) askedToRebalance(step func()) string {
 	step()
 	var asked []string
 	for _, m := range f.row().Members {
-		if m.View.Changed > before {
+		if m.MemberView.Changed > before {
 			asked = append(asked, m.ID)
 		}
 	}
@@ -278,10 +278,10 @@ func TestFirstViewWaitsOnlyForAClassicGroupsTakeover(t *testing.T) {
 		}
 		f.others.busy = true
 		f.register("a", jvmReader)
-		expect(t, name, f.row().HasViews(), !classic)
+		expect(t, name, f.row().HasMemberViews(), !classic)
 		f.others.busy = false
 		f.pass(maxDelay)
-		expect(t, name+" afterward", f.row().HasViews(), true)
+		expect(t, name+" afterward", f.row().HasMemberViews(), true)
 	}
 }
 
@@ -407,7 +407,7 @@ func TestTargetsAreRecomputedWhenKafkaMembersChangeTheirTopics(t *testing.T) {
 	f.kafkaMemberHolds()
 	f.target([]int32{0}, []int32{1, 2})
 	f.groups.ReadersDigest = func(string) string { return "other topics" }
-	f.run(func() { f.groups.Recount("g") }) // gives the group a turn
+	f.run(func() { f.groups.Recount("g") }) // gives the group an evaluation
 	expect(t, "target", f.format(b.memberView().Target), "t/1 t/2")
 }
 

@@ -7,24 +7,24 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// schedule decides when a group has its next turn, and when it may propose.
+// schedule decides when a group has its next evaluation, and when it may propose.
 //
 // Invariant: at most one put is in flight, so each is decided on the outcome of the previous one.
 type schedule struct {
 	scope
 
-	next        time.Duration  // when the next turn is due, or core.Never
-	rechecksAll bool           // the next turn rechecks all parked requests and views, due or not
-	atRest      bool           // the last turn left no timer, parked request or rebalance
+	next        time.Duration  // when the next evaluation is due, or core.Never
+	rechecksAll bool           // the next evaluation rechecks all parked requests and member views, due or not
+	atRest      bool           // the last evaluation left no timer, parked request or rebalance
 	putting     core.RequestID // proposal in flight; 0: none
 	retryAt     time.Duration  // end of the back-off after a failed proposal
 }
 
-// beginTurn forgets the timer. Each component that still needs one calls wake during the turn.
-func (sc *schedule) beginTurn() { sc.next = core.Never }
+// beginEvaluation forgets the timer. Each component that still needs one calls wake during the evaluation.
+func (sc *schedule) beginEvaluation() { sc.next = core.Never }
 
-// endTurn sets the timer for the next turn.
-func (sc *schedule) endTurn() {
+// endEvaluation sets the timer for the next evaluation.
+func (sc *schedule) endEvaluation() {
 	sc.rechecksAll = false
 	if sc.next <= sc.Now { // blocked on a proposal or on Kafka-protocol members
 		sc.next = sc.Now + core.RetryAfter
@@ -38,10 +38,10 @@ func (sc *schedule) recheckAll() { sc.rechecksAll = true }
 
 func (sc *schedule) setAtRest(atRest bool) { sc.atRest = atRest }
 
-// wake schedules the group's next turn no later than at.
+// wake schedules the group's next evaluation no later than at.
 func (sc *schedule) wake(at time.Duration) { sc.next = min(sc.next, at) }
 
-// reached reports whether a time has come. If not, the group gets a turn then.
+// reached reports whether a time has come. If not, the group gets an evaluation then.
 func (sc *schedule) reached(at time.Duration) bool {
 	if at > sc.Now {
 		sc.wake(at)
@@ -50,7 +50,7 @@ func (sc *schedule) reached(at time.Duration) bool {
 }
 
 // mayPut reports whether the group has no proposal in flight and is not backing off after a failed one.
-// During a back-off, the group gets a turn at its end.
+// During a back-off, the group gets an evaluation at its end.
 func (sc *schedule) mayPut() bool { return sc.reached(sc.retryAt) && sc.putting == 0 }
 
 // put proposes a command that changes a group: one at a time.
@@ -62,11 +62,11 @@ func (sc *schedule) put(cmd *statepb.Command) {
 // tooLargePause is the back-off after a command that was too large for the log.
 const tooLargePause = 10 * time.Second
 
-// staleViewPause is the back-off after Apply has rejected views because a member claimed or released.
-const staleViewPause = 10 * time.Millisecond
+// staleMemberViewPause is the back-off after Apply has rejected member views because a member claimed or released.
+const staleMemberViewPause = 10 * time.Millisecond
 
 // putSettled ends a put, and backs off if it failed.
-func (sc *schedule) putSettled(r core.RequestID, res *statepb.Result, hasViews bool) {
+func (sc *schedule) putSettled(r core.RequestID, res *statepb.Result, hasMemberViews bool) {
 	if sc.putting == r {
 		sc.putting = 0
 	}
@@ -74,8 +74,8 @@ func (sc *schedule) putSettled(r core.RequestID, res *statepb.Result, hasViews b
 	case statepb.Code_STALE_TERM: // outcome unknown: decide again from the metadata
 		sc.retryAt = sc.Now + core.RetryAfter
 	case statepb.Code_STALE:
-		if hasViews {
-			sc.retryAt = sc.Now + staleViewPause
+		if hasMemberViews {
+			sc.retryAt = sc.Now + staleMemberViewPause
 		}
 	case statepb.Code_TOO_LARGE:
 		sc.retryAt = sc.Now + tooLargePause

@@ -14,52 +14,53 @@ import (
 )
 
 // In a group with member views, a member's target is the set of partitions that the coordinator wants it to
-// read. This file computes the targets, and views.go moves the partitions.
+// read. This file computes the targets, and reconciler.go moves the partitions.
 //
-// A viewMember is a member during one such computation: Target is its next target, and was its published view.
-// mode.streams has each member's number of streams per topic, and views.planned had it at the last computation.
+// A reconcilingMember is a member during one such computation: Target is its next target, and was its published
+// member view. mode.streams has each member's number of streams per topic, and reconciler.planned had it at the last
+// computation.
 
 // kafkaDigest summarizes what the targets depend on in the group's Kafka-protocol members. The digest is
-// stored with the views (ZooKeeperGroup.KafkaSide), and is "" without such members. epoch is their generation.
-func (vs *views) kafkaDigest() (digest string, epoch int32) {
-	head, ok := vs.View.Group(vs.name)
+// stored with the member views (ZooKeeperGroup.KafkaSide), and is "" without such members. epoch is their generation.
+func (rc *reconciler) kafkaDigest() (digest string, epoch int32) {
+	head, ok := rc.View.Group(rc.name)
 	switch {
 	case !ok || len(head.Members) == 0:
 		return "", 0
 	case !head.Consumer:
-		return fmt.Sprint("classic generation ", head.Generation, " follows=", vs.mode.followsKafka), head.Generation
+		return fmt.Sprint("classic generation ", head.Generation, " follows=", rc.mode.followsKafka), head.Generation
 	}
-	return fmt.Sprint(vs.readersDigest(vs.name), " follows=", vs.mode.followsKafka), head.Generation
+	return fmt.Sprint(rc.readersDigest(rc.name), " follows=", rc.mode.followsKafka), head.Generation
 }
 
 // followedKafka returns mode.followsKafka as kafkaDigest has stored it. row may be nil.
 func followedKafka(row *state.ZooKeeperGroup) bool {
-	return row.HasViews() && strings.HasSuffix(row.KafkaSide, " follows=true") // 0.6.0 ends it with another flag
+	return row.HasMemberViews() && strings.HasSuffix(row.KafkaSide, " follows=true") // 0.6.0 ends it with another flag
 }
 
 // retarget sets the members' targets. It first drops the topics that a member no longer reads, and runs the
 // assignor only if that is not enough. kafkaSide is the result of kafkaDigest.
-func (vs *views) retarget(members []*viewMember, kafkaSide string) {
+func (rc *reconciler) retarget(members []*reconcilingMember, kafkaSide string) {
 	for _, m := range members {
-		streams := vs.mode.streams[m.id]
-		m.Target = subset(m.Target, func(p state.TopicIDPartition) bool { return streams[vs.topicName(p.Topic)] > 0 })
+		streams := rc.mode.streams[m.id]
+		m.Target = subset(m.Target, func(p state.TopicIDPartition) bool { return streams[rc.topicName(p.Topic)] > 0 })
 	}
-	untargeted, sameDemand := vs.surveyTargets(members)
+	untargeted, sameDemand := rc.surveyTargets(members)
 	targetsStillFit := sameDemand && untargeted == 0
 	hasKafkaMembers := kafkaSide != "" // they get their targets from the same run of the assignor
 	if targetsStillFit && !hasKafkaMembers {
 		return
 	}
 	input := sticky.Consumers{
-		Members:     vs.mode.subscribers(),
-		Partitions:  vs.live.partitions(),
-		MayUseRange: vs.mode.assignors&onlyRange != 0,
+		Members:     rc.mode.subscribers(),
+		Partitions:  rc.live.partitions(),
+		MayUseRange: rc.mode.assignors&onlyRange != 0,
 	}
 	for i, m := range members {
 		input.Members[i].Target = m.Target
 		input.Members[i].Holds = m.owned
 	}
-	for i, target := range vs.assignor.Assign(vs.name, input) {
+	for i, target := range rc.assignor.Assign(rc.name, input) {
 		members[i].Target = target
 	}
 }
@@ -67,8 +68,8 @@ func (vs *views) retarget(members []*viewMember, kafkaSide string) {
 // surveyTargets reports whether no consumer newly wants a share and, if so, counts the partitions without a
 // target. The targets may be uneven, after the deletion of a topic or as the members' own assignor left them.
 // Evening them out would interrupt members at a time when Kafka does not.
-func (vs *views) surveyTargets(members []*viewMember) (untargeted int, sameDemand bool) {
-	if vs.assignorChanges() {
+func (rc *reconciler) surveyTargets(members []*reconcilingMember) (untargeted int, sameDemand bool) {
+	if rc.assignorChanges() {
 		return 0, false
 	}
 	// Members with equal subscriptions share their maps, so each pair of maps is compared once.
@@ -85,8 +86,8 @@ func (vs *views) surveyTargets(members []*viewMember) (untargeted int, sameDeman
 		for _, t := range m.Target {
 			untargeted -= len(t.Partitions)
 		}
-		now := vs.mode.streams[m.id]
-		before, known := vs.planned[m.id]
+		now := rc.mode.streams[m.id]
+		before, known := rc.planned[m.id]
 		key := change{identity(before), identity(now), known}
 		if compared[key] {
 			continue
@@ -100,7 +101,7 @@ func (vs *views) surveyTargets(members []*viewMember) (untargeted int, sameDeman
 		}
 	}
 	for name := range subscribed {
-		if t, exists := vs.View.Topic(name); exists {
+		if t, exists := rc.View.Topic(name); exists {
 			untargeted += int(t.Partitions)
 		}
 	}
@@ -108,28 +109,28 @@ func (vs *views) surveyTargets(members []*viewMember) (untargeted int, sameDeman
 }
 
 // assignorChanges reports whether the current targets may not be those of the group's assignor.
-func (vs *views) assignorChanges() bool {
-	stopsFollowingKafka := followedKafka(vs.gen.row) && !vs.mode.followsKafka
+func (rc *reconciler) assignorChanges() bool {
+	stopsFollowingKafka := followedKafka(rc.gen.row) && !rc.mode.followsKafka
 	switch {
-	case vs.gen.disputed:
+	case rc.gen.disputed:
 		return true // the members' claims stem from different assignors
-	case vs.mode.isBlocked():
+	case rc.mode.isBlocked():
 		return true // a slow member still owns what it had in an earlier generation
-	case stopsFollowingKafka && decided(vs.mode.assignors):
+	case stopsFollowingKafka && decided(rc.mode.assignors):
 		return true // the consumers' own assignor takes over
 	}
-	return vs.gen.row.HasViews() && vs.mode.assignors != predict.AssignorsOf(vs.gen.row)
+	return rc.gen.row.HasMemberViews() && rc.mode.assignors != predict.AssignorsOf(rc.gen.row)
 }
 
 // identity is equal for members with equal subscriptions, which share one map.
 func identity(streams map[string]int) uintptr { return reflect.ValueOf(streams).Pointer() }
 
 // previousTargets maps partitions to the consumer that was to read them, which may have left.
-func previousTargets(row *state.ZooKeeperGroup, members []*viewMember) map[state.TopicIDPartition]string {
+func previousTargets(row *state.ZooKeeperGroup, members []*reconcilingMember) map[state.TopicIDPartition]string {
 	targets := map[state.TopicIDPartition]string{}
-	if row.HasViews() {
+	if row.HasMemberViews() {
 		for _, m := range row.Members {
-			m.View.Target.Each(func(p state.TopicIDPartition, _ int32) { targets[p] = m.ID })
+			m.MemberView.Target.Each(func(p state.TopicIDPartition, _ int32) { targets[p] = m.ID })
 		}
 	}
 	for _, m := range members {
@@ -139,16 +140,16 @@ func previousTargets(row *state.ZooKeeperGroup, members []*viewMember) map[state
 }
 
 // moves describes the changes of targets for the group's history, with one entry per pair of members.
-func (vs *views) moves(members []*viewMember) (lines []string) {
+func (rc *reconciler) moves(members []*reconcilingMember) (lines []string) {
 	const maxLines, maxNamed = 10, 8
-	before := previousTargets(vs.gen.row, members)
+	before := previousTargets(rc.gen.row, members)
 	after := map[state.TopicIDPartition]string{}
 	for _, m := range members {
 		m.Target.Each(func(p state.TopicIDPartition, _ int32) { after[p] = m.id })
 	}
 	routes := map[string][]string{}
-	for _, name := range vs.live.want.topics {
-		t, exists := vs.View.Topic(name)
+	for _, name := range rc.live.want.topics {
+		t, exists := rc.View.Topic(name)
 		for n := int32(0); exists && n < t.Partitions; n++ {
 			p := state.TopicIDPartition{Topic: t.ID, Partition: n}
 			if before[p] == after[p] {
@@ -168,7 +169,7 @@ func (vs *views) moves(members []*viewMember) (lines []string) {
 		moved := routes[route]
 		what := strings.Join(moved, ", ")
 		// Whoever may describe the group must not learn which topics a filter matches.
-		hidesTopics := vs.cfg.Sees != nil && vs.live.want.hasFilter
+		hidesTopics := rc.cfg.Sees != nil && rc.live.want.hasFilter
 		tooManyToName := len(moved) > maxNamed
 		if hidesTopics || tooManyToName {
 			what = fmt.Sprintf("%d of the partitions", len(moved))

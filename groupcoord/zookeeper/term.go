@@ -12,7 +12,7 @@ import (
 
 // term is what all groups share during one Raft term.
 type term struct {
-	*core.Turn
+	*core.Call
 	cfg           *core.Config
 	others        Others
 	assignor      sticky.GroupAssignor
@@ -35,7 +35,7 @@ type scope struct {
 // usesGenerations reports whether a group's consumers read generations instead of the live tree.
 // Mixed groups always do, because placeholders exist only in generations.
 func (sp *scope) usesGenerations() bool {
-	return sp.View.GateOn(sp.name, state.GateGenerations) || sp.others.Share(sp.name)
+	return sp.View.GateOn(sp.name, state.GateBarrier) || sp.others.Share(sp.name)
 }
 
 // waitsForOthers reports whether requests may wait for Kafka-protocol members, whose progress

@@ -15,18 +15,18 @@ import (
 //
 // The shared view would show the assignor, but it moves partitions to where that assignor wants them. If their
 // owner is hung, a healthy member is refused, releases all that it has, and gives up. The group therefore leaves
-// its views only if range would break round-robin's promise, and returns to them if a member blocks the others.
+// its member views only if range would break round-robin's promise, and returns to them if a member blocks the others.
 //
 // Round-robin promises even totals per member, and range equal partition numbers of similar topics on one member
 // (assignor.go). The demand is the group's members and their topics' partition counts. A blockade is the state
 // that isBlocked reports, and mode.wasBlocked remembers it until the demand changes.
 
-// mayAssumeRange reports whether the group gets views before its assignor is known.
+// mayAssumeRange reports whether the group gets member views before its assignor is known.
 func (md *mode) mayAssumeRange() bool {
 	switch {
 	case md.wasBlocked:
 		return true
-	case !md.gen.row.HasViews():
+	case !md.gen.row.HasMemberViews():
 		return false // the claims are about to show the assignor
 	case followedKafka(md.gen.row):
 		return false // the targets are those of another assignor

@@ -5,10 +5,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// turnLeftovers removes reservations, which Apply created below state.PlainClaimsLevel, and the fences
+// removeLeftovers removes reservations, which Apply created below state.PlainClaimsLevel, and the fetch blocks
 // that a coordinator of version 0.2.0 stored. A reservation keeps other consumers from claiming an
-// expired member's partition. A fence barred one connection from fetching a partition.
-func (gn *generation) turnLeftovers() {
+// expired member's partition. A fetch block barred one connection from fetching a partition.
+func (gn *generation) removeLeftovers() {
 	mayPut := gn.sched.mayPut()
 	if !mayPut {
 		return
@@ -23,10 +23,10 @@ func (gn *generation) turnLeftovers() {
 		gn.sched.put(&statepb.Command{Body: &statepb.Command_ReleaseOwners{ReleaseOwners: release}})
 		return
 	}
-	var fenced []*statepb.FencedFetch
-	gn.View.Fences(func(f *state.Fence) bool {
+	var blocked []*statepb.FencedFetch
+	gn.View.FetchBlocks(func(f *state.FetchBlock) bool {
 		if f.Group == gn.name {
-			fenced = append(fenced, &statepb.FencedFetch{
+			blocked = append(blocked, &statepb.FencedFetch{
 				Broker:    int32(f.Broker),
 				Epoch:     uint64(f.Epoch),
 				Conn:      f.Conn,
@@ -36,8 +36,8 @@ func (gn *generation) turnLeftovers() {
 		}
 		return true
 	})
-	if len(fenced) > 0 {
-		lift := &statepb.FenceFetches{Group: gn.name, Lift: true, Fetches: fenced}
+	if len(blocked) > 0 {
+		lift := &statepb.FenceFetches{Group: gn.name, Lift: true, Fetches: blocked}
 		gn.sched.put(&statepb.Command{Body: &statepb.Command_FenceFetches{FenceFetches: lift}})
 	}
 }

@@ -61,7 +61,7 @@ func (v *View) FilterSize() (n int) {
 func (g *ZooKeeperGroup) size() int {
 	n := rowSize + 2*len(g.Group) + sizeOfTexts(g.All)
 	for _, m := range g.Members {
-		n += len(m.ID) + m.Node.Size() + m.View.size()
+		n += len(m.ID) + m.Node.Size() + m.MemberView.size()
 	}
 	for _, t := range g.Topics {
 		n += shownTopicSize + len(t.Name)

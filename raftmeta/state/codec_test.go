@@ -49,7 +49,7 @@ func TestEveryFieldOfARowIsEncoded(t *testing.T) {
 	for _, r := range []interface {
 		encode(*enc)
 		decode(*dec)
-	}{new(Znode), new(Broker), new(Topic), new(Partition), new(Config), new(Session), new(Offset), new(Group), new(ZooKeeperGroup), new(Fence), new(meta),
+	}{new(Znode), new(Broker), new(Topic), new(Partition), new(Config), new(Session), new(Offset), new(Group), new(ZooKeeperGroup), new(FetchBlock), new(meta),
 		new(Tier), new(TopicRestore), new(RestoreTarget), new(RestoreGap), new(KeptMarker)} {
 		n := 0
 		fill(t, reflect.ValueOf(r).Elem(), &n)

@@ -117,7 +117,7 @@ func (s *State) applyBody(c *statepb.Command, session int64) *statepb.Result {
 	case *statepb.Command_PublishGeneration:
 		return s.groupsOwner.publishGeneration(b.PublishGeneration)
 	case *statepb.Command_PublishViews:
-		return s.groupsOwner.publishViews(b.PublishViews)
+		return s.groupsOwner.publishMemberViews(b.PublishViews)
 	case *statepb.Command_ReportRebalance:
 		return s.groupsOwner.reportRebalance(b.ReportRebalance)
 	case *statepb.Command_ExplainSharedView:
@@ -129,7 +129,7 @@ func (s *State) applyBody(c *statepb.Command, session int64) *statepb.Result {
 	case *statepb.Command_ExplainRefusal:
 		return s.groupsOwner.explainRefusal(b.ExplainRefusal)
 	case *statepb.Command_FenceFetches:
-		return s.groupsOwner.fenceFetches(b.FenceFetches)
+		return s.groupsOwner.changeFetchBlocks(b.FenceFetches)
 
 	case *statepb.Command_LowerOffsets:
 		return s.offsetsOwner.lowerOffsets(b.LowerOffsets)

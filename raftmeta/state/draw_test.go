@@ -394,7 +394,7 @@ var kinds = map[protoreflect.Name]func(d drawer) *pb.Command{
 		if ok {
 			c.Generation, c.Revision = old.Number, old.Revision
 		}
-		if !old.HasViews() || d.yes("next generation") {
+		if !old.HasMemberViews() || d.yes("next generation") {
 			c.Next = next
 		}
 		return &pb.Command{Body: &pb.Command_PublishViews{PublishViews: c}}

@@ -9,7 +9,7 @@ import (
 type groupsTables struct {
 	groups          table[*Group]          // by name; every group directory in /consumers has a row
 	zooKeeperGroups table[*ZooKeeperGroup] // by group
-	fences          table[*Fence]          // by fenceKey: only rows from earlier versions
+	fetchBlocks     table[*FetchBlock]     // by fetchBlockKey: only rows from earlier versions
 }
 
 // groupsOwner owns the members and assignments of groups, and decides who may hold a partition. The

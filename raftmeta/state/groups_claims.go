@@ -24,7 +24,7 @@ func (s *groupsOwner) claimOwner(session int64, c *statepb.ClaimOwner) *statepb.
 		}
 	}
 	// If the coordinator assigns the group, the partition must be in the consumer's MemberView.
-	if r := s.checkViewClaim(session, c); r != nil {
+	if r := s.checkMemberViewClaim(session, c); r != nil {
 		return r
 	}
 	if r := s.oldLevelCheckClaim(session, c); r != nil {
@@ -56,7 +56,7 @@ func (s *groupsOwner) checkHolder(c *statepb.ClaimOwner) *statepb.Result {
 	return nil
 }
 
-// claimed drops the partition's deletion mark, its reservation and the new owner's fetch fences after a claim.
+// claimed drops the partition's deletion mark, its reservation and the new owner's fetch blocks after a claim.
 //
 // A deletion mark keeps consumers' positions in a deleted topic from being committed in a new topic of the same
 // name, until the partition is claimed there (groups_recreated.go).
@@ -65,7 +65,7 @@ func (s *groupsOwner) claimed(session int64, c *statepb.ClaimOwner) {
 	s.unmark(c.Group, c.Topic, partition)
 	s.unreserve(c.Group, func(r *Reservation) bool { return r.Topic == c.Topic && r.Partition == partition })
 	member, _ := s.read.memberOf(session, c.Group)
-	s.liftFences(func(f *Fence) bool {
+	s.liftFetchBlocks(func(f *FetchBlock) bool {
 		return f.Group == c.Group && f.Member == member && f.Topic == OwnersTopic(c.Topic) && f.Partition == partition
 	})
 }

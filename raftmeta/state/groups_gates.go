@@ -11,23 +11,23 @@ type Gate string
 
 // The gates. Each can be switched off for a group by GatesOff.
 const (
-	GateGenerations Gate = "barrier"     // generations: held joins, merged events, one view for all
+	GateBarrier     Gate = "barrier"     // generations: held joins, merged events, one view for all
 	GateClaim       Gate = "claim"       // a claim waits until the previous owner releases the partition
 	GateOffset      Gate = "offset"      // members' reads of offsets wait for the release
 	GateReservation Gate = "reservation" // below PlainClaimsLevel, an expired session's partitions take one more entry to become free
 	GateDelete      Gate = "delete"      // owners are deleted by their own sessions and by tools only
-	GateGaveUp      Gate = "ghost"       // sessions of members that gave up are expired
+	GateGhost       Gate = "ghost"       // sessions of members that gave up are expired
 	GateDialect     Gate = "dialect"     // members with incompatible client libraries are rejected
 	GateCommit      Gate = "commit"      // late commits of members that lost a partition are not applied
 	GateFence       Gate = "fence"       // the first fetches of a member that wakes after its session expired are delayed
-	GateWithhold    Gate = "pause"       // fetches with the group's client ID are delayed while the owner releases its partitions
+	GatePause       Gate = "pause"       // fetches with the group's client ID are delayed while the owner releases its partitions
 	GateLoad        Gate = "load"        // sessions that spin are slowed down
 )
 
 // Gates lists all gates.
 var Gates = []Gate{
-	GateGenerations, GateClaim, GateOffset, GateReservation, GateDelete, GateGaveUp,
-	GateDialect, GateCommit, GateFence, GateWithhold, GateLoad,
+	GateBarrier, GateClaim, GateOffset, GateReservation, GateDelete, GateGhost,
+	GateDialect, GateCommit, GateFence, GatePause, GateLoad,
 }
 
 // GatesOff is the group configuration key that lists disabled gates, comma-separated, or "all".

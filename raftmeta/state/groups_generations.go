@@ -296,8 +296,8 @@ func (s *groupsOwner) completeGeneration(c *statepb.CompleteGeneration) *statepb
 	return &statepb.Result{Zxid: int64(s.meta.ZXID)}
 }
 
-// dropZooKeeperGroup removes a deleted group's generation and fetch fences.
+// dropZooKeeperGroup removes a deleted group's generation and fetch blocks.
 func (s *groupsOwner) dropZooKeeperGroup(group string) {
 	s.zooKeeperGroups.del(group)
-	s.liftFences(func(f *Fence) bool { return f.Group == group })
+	s.liftFetchBlocks(func(f *FetchBlock) bool { return f.Group == group })
 }

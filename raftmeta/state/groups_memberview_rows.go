@@ -16,7 +16,7 @@ type MemberView struct {
 	// either kind, and only its holder can claim it.
 	Assigned, Revoking, Target PartitionSet
 
-	Stalled  bool    // it has not followed its view for some time
+	Stalled  bool    // it has not followed its member view for some time
 	Changed  id.ZXID // when it was last asked to rebalance, or 0: later claims acknowledge Assigned
 	Notified id.ZXID // when its watch on the member list last fired
 
@@ -28,23 +28,23 @@ func (m *MemberView) Holds(p TopicIDPartition) bool {
 	return m != nil && (m.Assigned.Has(p) || m.Revoking.Has(p))
 }
 
-// ViewOf returns a member's view, or nil if it has none.
-func (g *ZooKeeperGroup) ViewOf(memberID string) *MemberView {
+// MemberViewOf returns a member's view, or nil if it has none.
+func (g *ZooKeeperGroup) MemberViewOf(memberID string) *MemberView {
 	if m := g.Shows(memberID); m != nil {
-		return m.View
+		return m.MemberView
 	}
 	return nil
 }
 
-// HasViews reports whether the coordinator assigns the partitions of the published members.
-func (g *ZooKeeperGroup) HasViews() bool { return g != nil && g.Coordinated }
+// HasMemberViews reports whether the coordinator assigns the partitions of the published members.
+func (g *ZooKeeperGroup) HasMemberViews() bool { return g != nil && g.Coordinated }
 
-// Holder returns the member whose view holds a partition, or nil.
+// Holder returns the member whose member view holds a partition, or nil.
 func (g *ZooKeeperGroup) Holder(p TopicIDPartition) *Shown {
-	if !g.HasViews() {
+	if !g.HasMemberViews() {
 		return nil
 	}
-	if i := slices.IndexFunc(g.Members, func(m *Shown) bool { return m.View.Holds(p) }); i >= 0 {
+	if i := slices.IndexFunc(g.Members, func(m *Shown) bool { return m.MemberView.Holds(p) }); i >= 0 {
 		return g.Members[i]
 	}
 	return nil
@@ -52,7 +52,7 @@ func (g *ZooKeeperGroup) Holder(p TopicIDPartition) *Shown {
 
 // rebalancesSince returns when a member was last asked to rebalance. It will release older claims.
 func (g *ZooKeeperGroup) rebalancesSince(memberID string) id.ZXID {
-	if view := g.ViewOf(memberID); view != nil {
+	if view := g.MemberViewOf(memberID); view != nil {
 		return view.Changed
 	}
 	return g.Zxid
@@ -113,7 +113,7 @@ func (v *View) LegacyAssignment(group string) (value, source string) {
 	if v.Level() < MemberViewsLevel {
 		return AssignByClient, "assignment by the coordinator needs feature level 8"
 	}
-	if !v.GateOn(group, GateGenerations) {
+	if !v.GateOn(group, GateBarrier) {
 		return AssignByClient, "the group's barrier gate is off"
 	}
 	valid := []string{AssignByClient, AssignAuto, AssignByCoordinator} // a znode write can store any value
@@ -143,8 +143,8 @@ func (v *View) AssignedBy(group string) (mode, reason string) {
 	row, _ := v.ZooKeeperGroup(group)
 	setting, source := v.LegacyAssignment(group)
 	switch {
-	case row.HasViews():
-		if i := slices.IndexFunc(row.Members, func(m *Shown) bool { return m.View.Stalled || m.View.Unfinished() }); i >= 0 {
+	case row.HasMemberViews():
+		if i := slices.IndexFunc(row.Members, func(m *Shown) bool { return m.MemberView.Stalled || m.MemberView.Unfinished() }); i >= 0 {
 			source += "; member " + Clip(row.Members[i].ID) + " has not finished its rebalance, and may have left partitions unread"
 		}
 		return AssignByCoordinator, source

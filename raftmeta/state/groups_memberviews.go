@@ -11,16 +11,16 @@ import (
 // The coordinator can assign the partitions of ZooKeeper-based consumers by giving each a MemberView. It
 // plans on a state that may be outdated, so the checks here keep every partition to one holder.
 //
-// A member holds the Assigned and Revoking partitions of its view, and owns those whose owner znode its session
+// A member holds the Assigned and Revoking partitions of its member view, and owns those whose owner znode its session
 // has created. A command applies only at the ZooKeeperGroup.Number and Revision that it was planned on. With Next it
-// starts a generation, and without it changes views within the current one.
+// starts a generation, and without it changes member views within the current one.
 
-// publishViews changes some members' views, and optionally starts a generation with them.
+// publishMemberViews changes some members' views, and optionally starts a generation with them.
 //
-// In c, Rebalances asks a member to rebalance, which it must do to follow a changed view. A view's Changed and
-// Notified are the zxids of that request and of the last event on the member's watch. Progress is how far its node
-// has seen that rebalance get.
-func (s *groupsOwner) publishViews(c *statepb.PublishViews) *statepb.Result {
+// In c, Rebalances asks a member to rebalance, which it must do to follow a changed member view. A member view's
+// Changed and Notified are the zxids of that request and of the last event on the member's watch. Progress is how far
+// its node has seen that rebalance get.
+func (s *groupsOwner) publishMemberViews(c *statepb.PublishViews) *statepb.Result {
 	old, ok := s.zooKeeperGroups.get(c.Group)
 	if !ok {
 		old = &ZooKeeperGroup{Group: c.Group}
@@ -33,8 +33,8 @@ func (s *groupsOwner) publishViews(c *statepb.PublishViews) *statepb.Result {
 	case c.Generation != old.Number, c.Revision != old.Revision, c.Next == nil && !old.Coordinated:
 		return s.refuse(statepb.Code_STALE, "group %s has changed", c.Group)
 	}
-	views := viewsAfter(old, c)
-	if why := s.checkViews(old, c, views); why != "" {
+	views := memberViewsAfter(old, c)
+	if why := s.checkMemberViews(old, c, views); why != "" {
 		return s.refuse(statepb.Code_STALE, "group %s: %s", c.Group, why)
 	}
 	zx := s.zxid()
@@ -60,8 +60,8 @@ func (s *groupsOwner) publishViews(c *statepb.PublishViews) *statepb.Result {
 	g.Revision = old.Revision + 1
 	g.Members = slices.Clone(g.Members)
 	for i, m := range g.Members {
-		if m.View != views[m.ID] {
-			g.Members[i] = &Shown{ID: m.ID, Node: m.Node, View: views[m.ID]}
+		if m.MemberView != views[m.ID] {
+			g.Members[i] = &Shown{ID: m.ID, Node: m.Node, MemberView: views[m.ID]}
 		}
 	}
 	s.zooKeeperGroups.put(c.Group, &g)
@@ -74,7 +74,7 @@ func (s *groupsOwner) publishViews(c *statepb.PublishViews) *statepb.Result {
 	return &statepb.Result{Zxid: int64(zx), Value: int64(g.Number)}
 }
 
-// coordinatedGeneration returns the generation after old, still without views.
+// coordinatedGeneration returns the generation after old, still without member views.
 func (s *groupsOwner) coordinatedGeneration(old *ZooKeeperGroup, c *statepb.PublishGeneration, zx id.ZXID) ZooKeeperGroup {
 	g := ZooKeeperGroup{Group: old.Group, Number: old.Number + 1, Index: uint64(s.index), Zxid: zx, Coordinated: true,
 		AllTopics: c.AllTopics, AllZxid: old.AllZxid, Reserved: old.Reserved, Strategy: c.Strategy}
@@ -84,17 +84,17 @@ func (s *groupsOwner) coordinatedGeneration(old *ZooKeeperGroup, c *statepb.Publ
 	return g
 }
 
-// viewsAfter returns the view of each member that the group has after c. Those that c names are new
+// memberViewsAfter returns the member view of each member that the group has after c. Those that c names are new
 // objects, which the caller may modify.
-func viewsAfter(old *ZooKeeperGroup, c *statepb.PublishViews) map[string]*MemberView {
+func memberViewsAfter(old *ZooKeeperGroup, c *statepb.PublishViews) map[string]*MemberView {
 	views := map[string]*MemberView{}
 	if c.Next == nil {
 		for _, m := range old.Members {
-			views[m.ID] = m.View
+			views[m.ID] = m.MemberView
 		}
 	}
 	for _, memberID := range c.Next.GetMembers() {
-		views[memberID] = old.ViewOf(memberID)
+		views[memberID] = old.MemberViewOf(memberID)
 		if views[memberID] == nil {
 			// Leaving the shared view fires no watch, and the member's claims remain current.
 			views[memberID] = &MemberView{Notified: old.IDs.Pzxid}
@@ -116,14 +116,14 @@ func viewsAfter(old *ZooKeeperGroup, c *statepb.PublishViews) map[string]*Member
 	return views
 }
 
-// checkViews returns why the views in c no longer fit the group's owner znodes and members, or "".
-func (s *groupsOwner) checkViews(old *ZooKeeperGroup, c *statepb.PublishViews, views map[string]*MemberView) (why string) {
+// checkMemberViews returns why the member views in c no longer fit the group's owner znodes and members, or "".
+func (s *groupsOwner) checkMemberViews(old *ZooKeeperGroup, c *statepb.PublishViews, views map[string]*MemberView) (why string) {
 	holders := map[TopicIDPartition]int{}
 	for _, view := range views {
 		slices.Concat(view.Assigned, view.Revoking).Each(func(p TopicIDPartition, _ int32) { holders[p]++ })
 	}
 	for _, m := range c.Views {
-		was, is := old.ViewOf(m.Id), views[m.Id]
+		was, is := old.MemberViewOf(m.Id), views[m.Id]
 		if is == nil {
 			return Clip(m.Id) + " is not a member"
 		}
@@ -156,23 +156,23 @@ func (s *groupsOwner) checkViews(old *ZooKeeperGroup, c *statepb.PublishViews, v
 	return why
 }
 
-// checkViewClaim rejects a claim of a partition that the coordinator assigns, unless the session's
+// checkMemberViewClaim rejects a claim of a partition that the coordinator assigns, unless the session's
 // member holds it.
-func (s *groupsOwner) checkViewClaim(session int64, c *statepb.ClaimOwner) *statepb.Result {
+func (s *groupsOwner) checkMemberViewClaim(session int64, c *statepb.ClaimOwner) *statepb.Result {
 	g, _ := s.zooKeeperGroups.get(c.Group)
 	topic, covered := g.Topic(OwnersTopic(c.Topic))
 	partition, _ := claimPartition(c.Name)
-	if !g.HasViews() || !covered || partition < 0 {
+	if !g.HasMemberViews() || !covered || partition < 0 {
 		return nil
 	}
-	if member, _ := s.read.memberOf(session, c.Group); g.ViewOf(member).Holds(TopicIDPartition{topic.ID, partition}) {
+	if member, _ := s.read.memberOf(session, c.Group); g.MemberViewOf(member).Holds(TopicIDPartition{topic.ID, partition}) {
 		return nil
 	}
 	return s.refuse(statepb.Code_NODE_EXISTS, "the coordinator has not assigned partition %d of %s to this consumer",
 		partition, topic.Name)
 }
 
-// explainSharedView records why a group's members have no views.
+// explainSharedView records why a group's members have no member views.
 func (s *groupsOwner) explainSharedView(c *statepb.ExplainSharedView) *statepb.Result {
 	old, ok := s.zooKeeperGroups.get(c.Group)
 	switch {

@@ -10,7 +10,7 @@ import (
 // of the shared view, in which consumers run their own assignor. It also enables ZooKeeperGroup.Omitted.
 const GroupFactsLevel = release06Level
 
-// RebalanceProgress is how far a member with a view has come in its latest rebalance, as its node saw it.
+// RebalanceProgress is how far a member with a member view has come in its latest rebalance, as its node saw it.
 type RebalanceProgress uint8
 
 const (
@@ -37,12 +37,12 @@ func (s *groupsOwner) reportRebalance(c *statepb.ReportRebalance) *statepb.Resul
 		return s.refuse(statepb.Code_LEVEL, "storing a member's progress needs feature level %d", GroupFactsLevel)
 	case c.Progress > uint32(RebalanceFinished):
 		return s.refuse(statepb.Code_INVALID, "unknown rebalance progress %d", c.Progress)
-	case old.ViewOf(c.Member) == nil:
+	case old.MemberViewOf(c.Member) == nil:
 		return s.refuse(statepb.Code_STALE, "member %s of group %s has no view", Clip(c.Member), c.Group)
 	}
 	was := old.Shows(c.Member)
-	g, member, view := *old, *was, *was.View
-	g.Members, member.View, view.Progress = slices.Clone(old.Members), &view, RebalanceProgress(c.Progress)
+	g, member, view := *old, *was, *was.MemberView
+	g.Members, member.MemberView, view.Progress = slices.Clone(old.Members), &view, RebalanceProgress(c.Progress)
 	g.Members[slices.Index(g.Members, was)] = &member
 	s.zooKeeperGroups.put(c.Group, &g)
 	return &statepb.Result{Zxid: int64(s.meta.ZXID)}

@@ -165,8 +165,8 @@ func (v *View) LiveRegistrations(group string, fn func(memberID string, z *Znode
 	v.liveRegistrations(group, fn)
 }
 
-// askToRebalance fires the watch on the member list: of the members whose views hold the marked partitions or,
-// without views, of all.
+// askToRebalance fires the watch on the member list: of the members whose member views hold the marked partitions or,
+// without member views, of all.
 func (s *groupsOwner) askToRebalance(group string, marks []resetMark) {
 	if len(marks) == 0 {
 		return
@@ -191,12 +191,12 @@ func (s *groupsOwner) withHoldersNotified(g *ZooKeeperGroup, marks []resetMark) 
 	for i, m := range members {
 		holds := func(mark resetMark) bool {
 			t, exists := s.read.topics.get(mark.topic)
-			return exists && m.View.Holds(TopicIDPartition{t.ID, mark.partition})
+			return exists && m.MemberView.Holds(TopicIDPartition{t.ID, mark.partition})
 		}
 		if slices.ContainsFunc(marks, holds) {
-			view := *m.View
+			view := *m.MemberView
 			view.Changed, view.Notified = s.meta.ZXID, s.meta.ZXID
-			members[i] = &Shown{ID: m.ID, Node: m.Node, View: &view}
+			members[i] = &Shown{ID: m.ID, Node: m.Node, MemberView: &view}
 		}
 	}
 	return members

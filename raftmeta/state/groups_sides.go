@@ -40,7 +40,7 @@ func (s *groupsOwner) convertSides(group string, chosen []*statepb.OffsetItem) {
 }
 
 // endGenerations returns a group's ZooKeeper-based consumers to the live tree. They all rebalance, because
-// their views or the placeholders may have kept partitions from them.
+// their member views or the placeholders may have kept partitions from them.
 func (s *groupsOwner) endGenerations(group string) {
 	old, published := s.zooKeeperGroups.get(group)
 	if !published {

@@ -26,12 +26,12 @@ type ZooKeeperGroup struct {
 	Reserved  []*Reservation
 	Strategy  int32 // possible assignment strategies, in the coordinator's encoding
 
-	Coordinated   bool   // every member has a View; otherwise none has, and all share this generation
-	Revision      int32  // counts the changes of views, for compare-and-set
+	Coordinated   bool   // every member has a MemberView; otherwise none has, and all share this generation
+	Revision      int32  // counts the changes of member views, for compare-and-set
 	SharedBecause string // why it is not Coordinated although its settings allow that
-	Nonconforming string // a member that did not follow its view; no views are used while it is registered
+	Nonconforming string // a member that did not follow its member view; no member views are used while it is registered
 
-	// KafkaSide summarizes the Kafka-protocol members for which the views leave a share of the partitions. Like
+	// KafkaSide summarizes the Kafka-protocol members for which the member views leave a share of the partitions. Like
 	// Strategy, it is stored for the coordinator, which alone interprets it.
 	KafkaSide string
 	// Omitted are the partitions that a shared generation's partition maps lack, because Kafka-protocol
@@ -45,7 +45,7 @@ type Shown struct {
 	ID          string
 	Placeholder bool  // stands in for Kafka-protocol members
 	Node        Znode // raw registration and Stat, as they were
-	View        *MemberView
+	MemberView  *MemberView
 }
 
 // ShownTopic is a topic as of a generation. A zero ID means that it did not exist and is hidden.

@@ -107,7 +107,7 @@ func TestReservations(t *testing.T) {
 	fence := &pb.FenceFetches{Group: "g", Member: "a", Fetches: []*pb.FencedFetch{{Broker: 1, Epoch: 5, Conn: 9, Topic: "t", Partition: 0}}}
 	f.ok(&pb.Command{Body: &pb.Command_FenceFetches{FenceFetches: fence}})
 	f.s = roundTrip(t, f.s)
-	if v := f.s.View(); v.Fence(1, 5, 9, "t", 0) == nil || v.Fence(1, 6, 9, "t", 0) != nil || v.Fence(1, 5, 9, "t", 1) != nil {
+	if v := f.s.View(); v.FetchBlock(1, 5, 9, "t", 0) == nil || v.FetchBlock(1, 6, 9, "t", 0) != nil || v.FetchBlock(1, 5, 9, "t", 1) != nil {
 		t.Fatal("a fetch fence must match only its broker epoch and partition")
 	}
 	// The same consumer can reclaim it at once from a new session, and may fetch again.
@@ -115,7 +115,7 @@ func TestReservations(t *testing.T) {
 	again := &pb.Origin{Session: r.Value, AttachEpoch: r.Epoch}
 	f.ok(&pb.Command{Origin: again, Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/g/ids/a", Data: jvm("t"), Ephemeral: true}}})
 	f.ok(claimAs(again, "0", "a-0"))
-	if v := f.s.View(); v.AnyFence() {
+	if v := f.s.View(); v.AnyFetchBlock() {
 		t.Fatal("the returning member's fetches are still fenced")
 	}
 	f.ok(&pb.Command{Body: &pb.Command_CloseSession{CloseSession: &pb.CloseSession{Session: who["b"].Session, AttachEpoch: who["b"].AttachEpoch}}})

@@ -57,7 +57,7 @@ func (t *tables) all() []registered {
 		{11, stored, asAny(&t.offsets)},
 		{12, derived, asAny(&t.names)},
 		{13, stored, asAny(&t.zooKeeperGroups)},
-		{14, stored, asAny(&t.fences)},
+		{14, stored, asAny(&t.fetchBlocks)},
 		{15, ifAny, asAny(&t.transactions)},
 		{16, ifAny, asAny(&t.staged)},
 		{17, derived, asAny(&t.markers)},

@@ -53,7 +53,7 @@ func TestTableNumbersAreStable(t *testing.T) {
 	s.groups.put("g", &Group{Name: "g"})
 	s.offsets.put(offsetsKey("g", "t", 0), &offsets{rows: []*Offset{{Offset: 3}}})
 	s.zooKeeperGroups.put("g", &ZooKeeperGroup{Group: "g"})
-	s.fences.put(fenceKey(1, 9, "t", 0), &Fence{Broker: 1, Topic: "t"})
+	s.fetchBlocks.put(fetchBlockKey(1, 9, "t", 0), &FetchBlock{Broker: 1, Topic: "t"})
 	s.claims.put(claimsOf("h", "t", 0), &marker{}) // affects neither snapshot nor hash
 	s.view = s.freeze()
 	snapshot := fmt.Sprintf("%x", sha256.Sum256(snapshotBytes(t, s).Bytes()))

@@ -70,12 +70,12 @@ func (c *Server) client(r *http.Request) (acl.Client, error) {
 	return who, nil
 }
 
-// checkPassword waits for its turn and verifies a password. Only one check runs at a time, and each
+// checkPassword waits for a slot and verifies a password. Only one check runs at a time, and each
 // remote host has at most one more in the queue, so that no host starves the others.
 func (c *Server) checkPassword(r *http.Request, host, user, password string) error {
 	ctx := r.Context()
 	if !c.isLocalRequest(r) {
-		release, err := c.awaitHostTurn(ctx, host)
+		release, err := c.awaitHostSlot(ctx, host)
 		if err != nil {
 			return err
 		}
@@ -95,9 +95,9 @@ func (c *Server) checkPassword(r *http.Request, host, user, password string) err
 	return nil
 }
 
-// awaitHostTurn waits until no other password check from host is queued or running. The caller
-// holds the turn until it calls release.
-func (c *Server) awaitHostTurn(ctx context.Context, host string) (release func(), err error) {
+// awaitHostSlot waits until no other password check from host is queued or running. The caller
+// holds the slot until it calls release.
+func (c *Server) awaitHostSlot(ctx context.Context, host string) (release func(), err error) {
 	released := make(chan struct{})
 	for {
 		other, taken := c.waiting.LoadOrStore(host, released)

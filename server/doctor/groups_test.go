@@ -13,7 +13,7 @@ import (
 
 func TestCheckupNamesStalledMembers(t *testing.T) {
 	member := func(name string, stalled bool) *state.Shown {
-		m := &state.Shown{View: &state.MemberView{Stalled: stalled}}
+		m := &state.Shown{MemberView: &state.MemberView{Stalled: stalled}}
 		m.ID = name
 		return m
 	}

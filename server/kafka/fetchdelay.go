@@ -17,7 +17,7 @@ import (
 
 // This file applies the fetch gates, which package fetchgate decides. They spare a ZooKeeper-based group
 // duplicates, by delaying records for a member that seems to have lost its partitions or to be about to
-// release them. A gate never changes a response. The pause gate is state.GateWithhold.
+// release them. A gate never changes a response. The pause gate is state.GatePause.
 
 // delayPoll is how often a delayed response is checked against the metadata.
 const delayPoll = 10 * time.Millisecond
@@ -67,7 +67,7 @@ func (s *Server) FetchDelays() ([]fetchgate.Delay, map[state.Gate]groupcoord.Gat
 // Paused counts the fetch responses that the pause gate has delayed.
 func (s *Server) Paused() int64 {
 	_, counts := s.FetchDelays()
-	return counts[state.GateWithhold].Times
+	return counts[state.GatePause].Times
 }
 
 // delayFetch blocks while a gate delays the response, and returns how long that was. A client that may not

@@ -62,7 +62,7 @@ func (v View) Republished(o Observer) func(later View) bool {
 	}
 	publicationIn := func(s *state.View, group, member string) publication {
 		g, _ := s.ZooKeeperGroup(group)
-		return publication{group, member, g.Generation(), g.ViewOf(member)}
+		return publication{group, member, g.Generation(), g.MemberViewOf(member)}
 	}
 	var seen []publication
 	v.s.GroupsOf(o.Session, func(group string) bool {
@@ -160,7 +160,7 @@ func (v View) shownPzxid(path string, g *state.ZooKeeperGroup, o Observer) int64
 		return int64(g.AllZxid)
 	}
 	if viewer := v.viewer(g, o); viewer != nil {
-		return int64(viewer.View.Notified)
+		return int64(viewer.MemberView.Notified)
 	}
 	return int64(g.IDs.Pzxid)
 }
@@ -207,7 +207,7 @@ func (v View) shownNode(path string, g *state.ZooKeeperGroup, o Observer) (Node,
 		// The topic is gone, did not exist for the generation, or has been created again since.
 		return Node{}, false
 	case viewer != nil && kind == topicRoot:
-		return v.assignedTopic(t, viewer.View.Assigned), true
+		return v.assignedTopic(t, viewer.MemberView.Assigned), true
 	case len(g.Omitted) > 0 && kind == topicRoot:
 		return v.assignedTopic(t, state.PartitionSet{{TopicID: t.ID, Partitions: g.PartitionsOf(st)}}), true
 	case t.Partitions == st.Partitions:

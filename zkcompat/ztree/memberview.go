@@ -32,14 +32,14 @@ func (v View) viewer(g *state.ZooKeeperGroup, o Observer) *state.Shown {
 func (v View) MemberView(o Observer) (view jvmconsumer.View, ok bool) {
 	v.s.GroupsOf(o.Session, func(group string) bool {
 		g, _ := v.s.ZooKeeperGroup(group)
-		if !g.HasViews() {
+		if !g.HasMemberViews() {
 			return true
 		}
 		if m := v.viewer(g, o); m != nil {
-			view, ok = jvmconsumer.View{Group: group, Member: m.ID, Generation: g.Zxid, Empty: len(m.View.Assigned)+len(m.View.Revoking) == 0,
-				Incoming:          func() jvmconsumer.Holders { return v.incoming(g, o, m.View) },
-				LacksOffset:       func() bool { return v.incomingLacksOffset(group, m.View) },
-				Progress:          jvmconsumer.Progress(m.View.Progress),
+			view, ok = jvmconsumer.View{Group: group, Member: m.ID, Generation: g.Zxid, Empty: len(m.MemberView.Assigned)+len(m.MemberView.Revoking) == 0,
+				Incoming:          func() jvmconsumer.Holders { return v.incoming(g, o, m.MemberView) },
+				LacksOffset:       func() bool { return v.incomingLacksOffset(group, m.MemberView) },
+				Progress:          jvmconsumer.Progress(m.MemberView.Progress),
 				GroupChangedSince: func(since id.ZXID) bool { return v.groupChangedSince(g, since) }}, true
 		}
 		return !ok
@@ -69,7 +69,7 @@ func (v View) incoming(g *state.ZooKeeperGroup, o Observer, view *state.MemberVi
 			return
 		}
 		holding := v.s.Holding(g.Group, t.Name, p.Partition)
-		switch owner := g.ViewOf(holding.Consumer); {
+		switch owner := g.MemberViewOf(holding.Consumer); {
 		case holding.ByMember():
 			from |= jvmconsumer.KafkaMember
 		case holding.Owner == nil: // the coordinator is about to pass it on
@@ -133,7 +133,7 @@ func (v View) lastEvent(path string, g *state.ZooKeeperGroup, m *state.Shown) id
 	}
 	rest, isTopic := strings.CutPrefix(path, topicsDir)
 	if !isTopic {
-		return m.View.Notified
+		return m.MemberView.Notified
 	}
 	name, _, kind := topicPath(rest)
 	if t, ok := v.s.Topic(name); ok && kind == topicRoot {

@@ -55,7 +55,7 @@ func (w Withheld) addUnpublished(v *state.View) {
 			_, registered := v.Znode(state.GroupDir(g.Group) + "/ids/" + m.ID)
 			return !registered && !m.Placeholder
 		})
-		key := groupGate{g.Group, state.GateGenerations}
+		key := groupGate{g.Group, state.GateBarrier}
 		for _, shown := range g.Topics {
 			first := shown.Partitions
 			if departed {

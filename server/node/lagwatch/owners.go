@@ -79,7 +79,7 @@ func (r readers) addClaims(v *state.View, group string) {
 		registration, _ := v.Znode(state.GroupDir(group) + "/ids/" + member)
 		for topic, partitions := range topics {
 			for _, n := range partitions {
-				owner := &reader{Owner: Owner{Group: group, Member: member}, stopped: row.ViewOf(member).Unfinished()}
+				owner := &reader{Owner: Owner{Group: group, Member: member}, stopped: row.MemberViewOf(member).Unfinished()}
 				claim, ok := v.Znode(state.GroupDir(group) + "/owners/" + topic + "/" + strconv.Itoa(int(n)))
 				if ok {
 					owner.Stream = state.Clip(strings.TrimPrefix(string(claim.Data), member))

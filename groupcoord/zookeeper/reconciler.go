@@ -30,27 +30,29 @@ import (
 //     its new target, so that their rebalance listeners run at the same time, as on Kafka.
 //  2. Leaves Revoking when the holder has deleted its owner znode.
 //  3. Enters Assigned in the receiver's view. Until then, the broker that serves the receiver delays its read of
-//     the view (package jvmconsumer), so that one rebalance suffices.
+//     the member view (package jvmconsumer), so that one rebalance suffices.
 //
 // Invariants:
-//   - A partition enters a view only if no other member of either kind holds it. A classic group's leader can
-//     still assign one that is in a view without an owner znode. Claims then fail, and revoke drops it.
+//   - A partition enters a member view only if no other member of either kind holds it. A classic group's leader can
+//     still assign one that is in a member view without an owner znode. Claims then fail, and revoke drops it.
 //   - A member stops holding a partition only while it has no owner znode for it, and only a holder's claim succeeds.
 //     A consumer fetches only what it owns. Together these give a partition one reader, even if a consumer claims from
-//     an outdated view, as 0.8.1 can: either the claim is refused, or the partition stays until the next release.
+//     an outdated member view, as 0.8.1 can: either the claim is refused, or the partition stays until the next release.
 //   - A partition enters Revoking only while its holder has the owner znode, whose deletion is the acknowledgement.
 //     A member without one may be in a rebalance and about to claim. It gets claimGrace instead.
 //   - A slow member keeps its target however long it takes, and gets an event whenever it would on Kafka.
 //
-// A deleted topic's partitions are outside these rules: they count as not owned, and leave the views without an event.
-// Their owner znodes stay until the next rebalance, and count for a new topic of the same name (returnsToOwner).
+// A deleted topic's partitions are outside these rules: they count as not owned, and leave the member views without
+// an event. Their owner znodes stay until the next rebalance, and count for a new topic of the same name
+// (returnsToOwner).
 //
-// The views are stored with the published generation, a numbered snapshot of the group's members and topics. That is
-// gen.row, of type state.ZooKeeperGroup. They change by proposals to the metadata log, whose state machine (Apply) rejects
-// one if a claim or release has overtaken it. New members, topics, targets or assignors start a new generation, and
-// all other steps only revise the current one. A turn is one pass that decides whatever can be decided now.
+// The member views are stored with the published generation, a numbered snapshot of the group's members and topics.
+// That is gen.row, of type state.ZooKeeperGroup. They change by proposals to the metadata log, whose state machine
+// (Apply) rejects one if a claim or release has overtaken it. New members, topics, targets or assignors start a new
+// generation, and all other steps only revise the current one. An evaluation is one pass that decides whatever can be
+// decided now.
 //
-// "View" in these comments is a member view. The type views is their reconciler, and its field View is unrelated:
+// "View" in these comments is a member view. The type member views is their reconciler, and its field View is unrelated:
 // it is the current snapshot of the cluster's metadata.
 //
 // A classic group is one whose Kafka-protocol members use JoinGroup, and whose leader assigns. The takeover converts
@@ -60,24 +62,24 @@ import (
 //
 //	maxDelay        1.5 s  the longest wait for a takeover
 //	CompleteWithin  10 s   the time that members have to claim a generation's partitions
-//	stalledAfter    15 s   a member is stalled if its owner znodes have not matched its view for this long
+//	stalledAfter    15 s   a member is stalled if its owner znodes have not matched its member view for this long
 
 const (
-	// claimGrace is how long an unclaimed partition stays in a view whose target has lost it. The member
-	// may have read the view already, and a refused claim would cost it one of its few attempts.
+	// claimGrace is how long an unclaimed partition stays in a member view whose target has lost it. The member
+	// may have read the member view already, and a refused claim would cost it one of its few attempts.
 	claimGrace = CompleteWithin // the time that a generation has to complete
 	// shortClaimGrace applies to a member that is stalled or has yet to release, and is thus unlikely to claim soon.
 	// If that guess is wrong, the member loses one attempt.
 	shortClaimGrace = time.Second
 )
 
-// views reconciles a group's member views.
+// reconciler reconciles a group's member views.
 //
 // Invariant: the fields from progress on only save work, time a step or word the history. A new coordinator can start
 // without them.
-type views struct {
+type reconciler struct {
 	scope                // the group's name, the metadata (View), the time (Now) and the Kafka-protocol side (others)
-	sched    *schedule   // the group's next turn, and its proposal in flight
+	sched    *schedule   // the group's next evaluation, and its proposal in flight
 	live     *membership // the current registrations; live.want is the generation that they call for
 	gen      *generation // the published generation
 	batch    *batch      // the changes that await publication, which began at batch.since
@@ -90,65 +92,65 @@ type views struct {
 	replan     bool                      // the targets must be recomputed
 	kafkaSide  string                    // what the stored targets assumed of the Kafka-protocol members, as a digest
 	planned    map[string]map[string]int // mode.streams at that time, or nil; retarget finds changes by it
-	kafkaEpoch int32                     // their generation in the last turn, which can change without the digest
+	kafkaEpoch int32                     // their generation in the last evaluation, which can change without the digest
 	checked    *state.ZooKeeperGroup     // the row that the last reconciliation saw
 	checkAt    time.Duration             // when to reconcile again even if that row is still current
 }
 
-func (vs *views) invalidateTargets() { vs.replan = true }
+func (rc *reconciler) invalidateTargets() { rc.replan = true }
 
 // recheckAt schedules a reconciliation no later than at.
-func (vs *views) recheckAt(at time.Duration) { vs.checkAt = min(vs.checkAt, at) }
+func (rc *reconciler) recheckAt(at time.Duration) { rc.checkAt = min(rc.checkAt, at) }
 
-// viewMember is a member during one reconciliation.
-type viewMember struct {
-	// The next view. Besides the three sets it has Stalled, and Changed: the zxid of the member's last event.
+// reconcilingMember is a member during one reconciliation.
+type reconcilingMember struct {
+	// The next member view. Besides the three sets it has Stalled, and Changed: the zxid of the member's last event.
 	state.MemberView
 	// What outlasts a reconciliation: surplusSince, the start of claimGrace, and two counts. unclaimed is the
 	// part of Assigned that it has not claimed since its last event, and unreleased the part of Revoking that it still
-	// owns. It has acknowledged its view when both are 0.
+	// owns. It has acknowledged its member view when both are 0.
 	*progress
 
 	id      string
-	was     state.MemberView   // the published view or, without one, the member's claims
+	was     state.MemberView   // the published member view or, without one, the member's claims
 	owned   state.PartitionSet // the held partitions that it has owner znodes for
-	joining bool               // no view is published for its current subscription
-	nudge   bool               // it must rebalance even if its view stays the same
+	joining bool               // no member view is published for its current subscription
+	nudge   bool               // it must rebalance even if its member view stays the same
 
 	outdated   int  // its claims of Assigned that predate the last event, and that it will thus release
 	awaitsMore bool // its target has just gained a partition that another consumer has yet to release
 }
 
-// turnViews advances a group that the coordinator assigns, and proposes at most one command.
-func (vs *views) turnViews() {
-	mayPut := vs.sched.mayPut() // no proposal is in flight, and none has just failed
+// reconcile advances a group that the coordinator assigns, and proposes at most one command.
+func (rc *reconciler) reconcile() {
+	mayPut := rc.sched.mayPut() // no proposal is in flight, and none has just failed
 	if !mayPut {
 		return
 	}
-	if vs.awaitsTakeover() {
-		vs.sched.wake(vs.batch.since + maxDelay) // the limit of that wait
+	if rc.awaitsTakeover() {
+		rc.sched.wake(rc.batch.since + maxDelay) // the limit of that wait
 		return
 	}
-	kafkaSide, epoch := vs.kafkaDigest()
-	if kafkaSide != vs.kafkaSide || epoch != vs.kafkaEpoch {
-		vs.replan = true // one run of the assignor covers the members of both kinds
+	kafkaSide, epoch := rc.kafkaDigest()
+	if kafkaSide != rc.kafkaSide || epoch != rc.kafkaEpoch {
+		rc.replan = true // one run of the assignor covers the members of both kinds
 	}
-	vs.kafkaEpoch = epoch
-	if !vs.isReconciliationDue() {
-		vs.sched.wake(vs.checkAt)
+	rc.kafkaEpoch = epoch
+	if !rc.isReconciliationDue() {
+		rc.sched.wake(rc.checkAt)
 		return
 	}
-	vs.checked = vs.gen.row
-	vs.checkAt = core.Never
+	rc.checked = rc.gen.row
+	rc.checkAt = core.Never
 
-	members := vs.observeMembers()
-	if vs.replan {
-		vs.retarget(members, kafkaSide) // sets each Target, which has only partitions that exist
+	members := rc.observeMembers()
+	if rc.replan {
+		rc.retarget(members, kafkaSide) // sets each Target, which has only partitions that exist
 	}
-	newGeneration := vs.needsGeneration(members)
-	groupChanged := newGeneration && vs.groupChanged()
+	newGeneration := rc.needsGeneration(members)
+	groupChanged := newGeneration && rc.groupChanged()
 	for _, m := range members {
-		vs.updateStall(m)
+		rc.updateStall(m)
 		// An unfinished member has stopped its fetchers for a rebalance, and not restarted them. Like a stalled one,
 		// it may have used up its attempts. On Kafka, a change of the group gives either another chance.
 		// The member's broker does that too, but only if the member is connected now. The two cause one rebalance:
@@ -158,103 +160,103 @@ func (vs *views) turnViews() {
 			m.nudge = true
 		}
 	}
-	vs.reconcileMembers(members)
+	rc.reconcileMembers(members)
 
-	proposed := vs.proposeChanges(members, newGeneration, kafkaSide)
+	proposed := rc.proposeChanges(members, newGeneration, kafkaSide)
 	if !proposed {
-		vs.completeViews(members)
-		vs.sched.wake(vs.checkAt)
+		rc.completeGeneration(members)
+		rc.sched.wake(rc.checkAt)
 	}
 }
 
 // awaitsTakeover reports whether pending changes must wait for the takeover of a classic group. Until then its
-// members may hold any partition, so a consumer that got its view earlier would start without a share.
-func (vs *views) awaitsTakeover() bool {
-	kafkaGroup, ok := vs.View.Group(vs.name)
+// members may hold any partition, so a consumer that got its member view earlier would start without a share.
+func (rc *reconciler) awaitsTakeover() bool {
+	kafkaGroup, ok := rc.View.Group(rc.name)
 	switch {
 	case !ok || kafkaGroup.Consumer:
 		return false // there is no classic group
-	case vs.batch.since == core.Never:
-		return false // no change awaits publication, and the existing views must go on reconciling
+	case rc.batch.since == core.Never:
+		return false // no change awaits publication, and the existing member views must go on reconciling
 	}
 	// The wait ends after maxDelay, or sooner if the two kinds of member have no topic in common.
-	waitHasEnded := vs.others.GaveUp(vs.name, vs.batch.since+maxDelay)
+	waitHasEnded := rc.others.GaveUp(rc.name, rc.batch.since+maxDelay)
 	return !waitHasEnded
 }
 
 // isReconciliationDue reports whether a reconciliation may find a step to take. Each one visits all
 // partitions, which is too costly for every claim.
-func (vs *views) isReconciliationDue() bool {
-	inputsChanged := vs.replan || vs.sched.rechecksAll // an event has asked for a full recheck
-	return inputsChanged || vs.checked != vs.gen.row || vs.checkAt <= vs.Now
+func (rc *reconciler) isReconciliationDue() bool {
+	inputsChanged := rc.replan || rc.sched.rechecksAll // an event has asked for a full recheck
+	return inputsChanged || rc.checked != rc.gen.row || rc.checkAt <= rc.Now
 }
 
 // needsGeneration reports whether a revision of the published generation cannot carry the changes.
-func (vs *views) needsGeneration(members []*viewMember) bool {
+func (rc *reconciler) needsGeneration(members []*reconcilingMember) bool {
 	switch {
-	case vs.batch.since != core.Never:
+	case rc.batch.since != core.Never:
 		return true // members, topics or the mode have changed
-	case vs.mode.assignors != predict.AssignorsOf(vs.gen.row):
+	case rc.mode.assignors != predict.AssignorsOf(rc.gen.row):
 		return true // only a generation stores the assignor
 	}
-	return slices.ContainsFunc(members, func(m *viewMember) bool { return !m.Target.Equal(m.was.Target) })
+	return slices.ContainsFunc(members, func(m *reconcilingMember) bool { return !m.Target.Equal(m.was.Target) })
 }
 
-// groupChanged reports whether the next generation has other members than the published views, or a
+// groupChanged reports whether the next generation has other members than the published member views, or a
 // topic that has grown. On ZooKeeper, every member would get an event.
-func (vs *views) groupChanged() bool {
-	if !vs.gen.row.HasViews() {
-		return false // without a view, no member counts as stalled or unfinished
+func (rc *reconciler) groupChanged() bool {
+	if !rc.gen.row.HasMemberViews() {
+		return false // without a member view, no member counts as stalled or unfinished
 	}
 	grown := func(published state.ShownTopic) bool {
-		t, exists := vs.View.Topic(published.Name)
+		t, exists := rc.View.Topic(published.Name)
 		return exists && t.ID == published.ID && t.Partitions > published.Partitions
 	}
-	return !vs.gen.keepsViewMembers() || slices.ContainsFunc(vs.gen.row.Topics, grown)
+	return !rc.gen.keepsPublishedMembers() || slices.ContainsFunc(rc.gen.row.Topics, grown)
 }
 
-// observeMembers returns the registered members with their views and owner znodes.
-func (vs *views) observeMembers() []*viewMember {
-	maps.DeleteFunc(vs.progress, func(memberID string, _ *progress) bool { return !vs.live.regs[memberID].ok })
+// observeMembers returns the registered members with their member views and owner znodes.
+func (rc *reconciler) observeMembers() []*reconcilingMember {
+	maps.DeleteFunc(rc.progress, func(memberID string, _ *progress) bool { return !rc.live.regs[memberID].ok })
 	var inherited map[string]map[string][]int32
-	if !vs.gen.row.HasViews() {
-		inherited = vs.View.Claimed(vs.name) // the first views keep the partitions where they are
+	if !rc.gen.row.HasMemberViews() {
+		inherited = rc.View.Claimed(rc.name) // the first member views keep the partitions where they are
 	}
-	var members []*viewMember
-	for _, memberID := range vs.live.want.members {
-		members = append(members, vs.observeMember(memberID, inherited[memberID]))
+	var members []*reconcilingMember
+	for _, memberID := range rc.live.want.members {
+		members = append(members, rc.observeMember(memberID, inherited[memberID]))
 	}
 	return members
 }
 
 // observeMember compares a member's view with its owner znodes. inherited has the partitions that it
 // claimed before the group had member views.
-func (vs *views) observeMember(memberID string, inherited map[string][]int32) *viewMember {
-	if vs.progress[memberID] == nil {
-		vs.progress[memberID] = newProgress()
+func (rc *reconciler) observeMember(memberID string, inherited map[string][]int32) *reconcilingMember {
+	if rc.progress[memberID] == nil {
+		rc.progress[memberID] = newProgress()
 	}
-	m := &viewMember{id: memberID, progress: vs.progress[memberID], joining: vs.gen.isNewcomer(memberID)}
-	owns := func(p state.TopicIDPartition) bool { return vs.View.ClaimOf(vs.name, memberID, p) != nil }
-	if view := vs.gen.row.ViewOf(memberID); view != nil {
+	m := &reconcilingMember{id: memberID, progress: rc.progress[memberID], joining: rc.gen.isNewcomer(memberID)}
+	owns := func(p state.TopicIDPartition) bool { return rc.View.ClaimOf(rc.name, memberID, p) != nil }
+	if view := rc.gen.row.MemberViewOf(memberID); view != nil {
 		m.was = *view
 	} else {
-		m.was.Assigned = subset(vs.partitionSet(inherited), owns)
+		m.was.Assigned = subset(rc.partitionSet(inherited), owns)
 		m.was.Target = m.was.Assigned
 		// A generation is disputed if two members computed the same partition from it. The loser may have given up.
-		m.nudge = m.joining || vs.gen.disputed
+		m.nudge = m.joining || rc.gen.disputed
 	}
 	m.MemberView = m.was
 	m.owned = subset(union(m.was.Assigned, m.was.Revoking), owns)
 	m.unreleased = count(m.Revoking, m.owned.Has)
 	// This pass counts m.outdated too.
 	m.unclaimed = count(m.Assigned, func(p state.TopicIDPartition) bool {
-		z := vs.View.ClaimOf(vs.name, memberID, p)
+		z := rc.View.ClaimOf(rc.name, memberID, p)
 		if z == nil {
-			return vs.exists(p)
+			return rc.exists(p)
 		}
 		if z.Stat.Czxid <= m.Changed { // the member will release it, and claim it again
 			m.outdated++
-			return vs.exists(p)
+			return rc.exists(p)
 		}
 		return false
 	})
@@ -262,18 +264,18 @@ func (vs *views) observeMember(memberID string, inherited map[string][]int32) *v
 }
 
 // exists reports whether a partition's topic has not been deleted.
-func (vs *views) exists(p state.TopicIDPartition) bool { return vs.topicName(p.Topic) != "" }
+func (rc *reconciler) exists(p state.TopicIDPartition) bool { return rc.topicName(p.Topic) != "" }
 
 // heldByKafkaMember reports whether a Kafka-protocol member holds a partition, or may do so because the
 // group's leader assigns.
-func (vs *views) heldByKafkaMember(p state.TopicIDPartition) bool {
-	return vs.View.Holding(vs.name, vs.topicName(p.Topic), p.Partition).ByMember()
+func (rc *reconciler) heldByKafkaMember(p state.TopicIDPartition) bool {
+	return rc.View.Holding(rc.name, rc.topicName(p.Topic), p.Partition).ByMember()
 }
 
-func (vs *views) partitionSet(byName map[string][]int32) state.PartitionSet {
+func (rc *reconciler) partitionSet(byName map[string][]int32) state.PartitionSet {
 	var set state.PartitionSetBuilder
 	for name, partitions := range byName {
-		if t, ok := vs.View.Topic(name); ok {
+		if t, ok := rc.View.Topic(name); ok {
 			set.Add(t.ID, partitions...)
 		}
 	}
@@ -281,12 +283,12 @@ func (vs *views) partitionSet(byName map[string][]int32) state.PartitionSet {
 }
 
 // reconcileMembers moves each member's view as far toward its target as the owner znodes allow.
-func (vs *views) reconcileMembers(members []*viewMember) {
+func (rc *reconciler) reconcileMembers(members []*reconcilingMember) {
 	// Revocations come first, so that a released partition moves in one proposal.
 	held := map[state.TopicIDPartition]bool{}
-	notYetNeeded := vs.notYetNeeded(members)
+	notYetNeeded := rc.notYetNeeded(members)
 	for _, m := range members {
-		vs.revoke(m, notYetNeeded)
+		rc.revoke(m, notYetNeeded)
 		union(m.Assigned, m.Revoking).Each(func(p state.TopicIDPartition, _ int32) { held[p] = true })
 	}
 	for _, m := range members {
@@ -294,7 +296,7 @@ func (vs *views) reconcileMembers(members []*viewMember) {
 			if held[p] {
 				return false
 			}
-			return vs.unowned(p) || vs.returnsToOwner(m, p)
+			return rc.unowned(p) || rc.returnsToOwner(m, p)
 		}
 		m.Assigned = union(m.Assigned, subset(m.Target, available))
 		newlyAwaited := func(p state.TopicIDPartition) bool {
@@ -308,8 +310,8 @@ func (vs *views) reconcileMembers(members []*viewMember) {
 // notYetNeeded returns the targets of the members that own nothing and wait for a Kafka-protocol member. Such a
 // member does not start until that wait ends, so revoke lets the present holders keep reading its partitions. Unlike
 // heldByKafkaMember, this counts only known holders, and not what a classic group's leader may have assigned.
-func (vs *views) notYetNeeded(members []*viewMember) (targets state.PartitionSet) {
-	kafkaGroup, ok := vs.View.Group(vs.name)
+func (rc *reconciler) notYetNeeded(members []*reconcilingMember) (targets state.PartitionSet) {
+	kafkaGroup, ok := rc.View.Group(rc.name)
 	hasKafkaHolder := func(p state.TopicIDPartition) bool { return ok && kafkaGroup.Holder(p.Topic, p.Partition) != nil }
 	for _, m := range members {
 		if len(m.owned) == 0 && count(m.Target, hasKafkaHolder) > 0 {
@@ -321,7 +323,7 @@ func (vs *views) notYetNeeded(members []*viewMember) (targets state.PartitionSet
 
 // revoke takes the partitions out of a member's view that its target lacks, and ends the revocations
 // that it has acknowledged by a release.
-func (vs *views) revoke(m *viewMember, notYetNeeded state.PartitionSet) {
+func (rc *reconciler) revoke(m *reconcilingMember, notYetNeeded state.PartitionSet) {
 	stays := func(p state.TopicIDPartition) bool {
 		// The holder keeps a partition that its receiver does not need yet, but only one that it still sees. Taking it
 		// back from Revoking would cost two more rebalances, for a partition that leaves anyway.
@@ -330,19 +332,19 @@ func (vs *views) revoke(m *viewMember, notYetNeeded state.PartitionSet) {
 	}
 	// Such a partition must leave, but cannot be revoked without an owner znode. It stays for a while, in
 	// case the member is about to claim it, and is then dropped. A joining member is not about to: its registration
-	// is answered only after this view is published.
-	isUnclaimedSurplus := func(p state.TopicIDPartition) bool { return !stays(p) && !m.owned.Has(p) && vs.exists(p) }
+	// is answered only after this member view is published.
+	isUnclaimedSurplus := func(p state.TopicIDPartition) bool { return !stays(p) && !m.owned.Has(p) && rc.exists(p) }
 	mayClaimSurplus := !m.joining && count(m.Assigned, isUnclaimedSurplus) > 0
-	inGrace := vs.updateClaimGrace(m, mayClaimSurplus)
+	inGrace := rc.updateClaimGrace(m, mayClaimSurplus)
 
 	holds := union(m.Assigned, subset(m.Revoking, m.owned.Has))
 	m.Revoking = subset(holds, func(p state.TopicIDPartition) bool { return !stays(p) && m.owned.Has(p) })
 	m.Assigned = subset(holds, func(p state.TopicIDPartition) bool {
 		switch {
-		case !m.owned.Has(p) && vs.heldByKafkaMember(p):
+		case !m.owned.Has(p) && rc.heldByKafkaMember(p):
 			// A classic group can take a partition while the consumer is unregistered. If that returns with its
-			// view, it can never claim the partition, and the view would block the takeover for good. This runs once
-			// awaitsTakeover has stopped waiting.
+			// member view, it can never claim the partition, and the member view would block the takeover for good.
+			// This runs once awaitsTakeover has stopped waiting.
 			return false
 		case stays(p):
 			return true
@@ -353,98 +355,98 @@ func (vs *views) revoke(m *viewMember, notYetNeeded state.PartitionSet) {
 
 // updateClaimGrace starts, continues or ends the time for which a member keeps unclaimed partitions that
 // its target lacks. It reports whether that time is running.
-func (vs *views) updateClaimGrace(m *viewMember, mayClaimSurplus bool) bool {
+func (rc *reconciler) updateClaimGrace(m *reconcilingMember, mayClaimSurplus bool) bool {
 	if !mayClaimSurplus {
 		m.surplusSince = core.Never
 		return false
 	}
-	m.surplusSince = min(m.surplusSince, vs.Now)
+	m.surplusSince = min(m.surplusSince, rc.Now)
 	dropAt := m.surplusSince + claimGrace
 	hasYetToRelease := m.unreleased > 0 || m.outdated > 0
 	if m.Stalled || hasYetToRelease {
 		dropAt = m.surplusSince + shortClaimGrace
 	}
-	if vs.Now >= dropAt {
+	if rc.Now >= dropAt {
 		m.surplusSince = core.Never
 		return false
 	}
-	vs.recheckAt(dropAt)
+	rc.recheckAt(dropAt)
 	return true
 }
 
 // unowned reports whether a partition exists, and has neither an owner znode nor a Kafka-protocol holder.
-func (vs *views) unowned(p state.TopicIDPartition) bool {
-	topic := vs.topicName(p.Topic)
+func (rc *reconciler) unowned(p state.TopicIDPartition) bool {
+	topic := rc.topicName(p.Topic)
 	if topic == "" {
 		return false
 	}
-	has := vs.View.Holding(vs.name, topic, p.Partition)
+	has := rc.View.Holding(rc.name, topic, p.Partition)
 	return has.Owner == nil && !has.ByMember()
 }
 
 // returnsToOwner reports whether a member may get a partition of a recreated topic although it still has
 // the owner znode from the deleted one. Waiting for that release would cost a 0.8.1 consumer a second
-// rebalance, because it releases only after it has read its view. Apply ignores the position in the deleted
+// rebalance, because it releases only after it has read its member view. Apply ignores the position in the deleted
 // topic that the owner still commits.
-func (vs *views) returnsToOwner(m *viewMember, p state.TopicIDPartition) bool {
+func (rc *reconciler) returnsToOwner(m *reconcilingMember, p state.TopicIDPartition) bool {
 	// Only the generation that reveals a topic makes this exception. Until then the published one has no partitions
 	// for it, because the topic was deleted or has never been published.
-	published, _ := vs.gen.row.Topic(vs.topicName(p.Topic))
+	published, _ := rc.gen.row.Topic(rc.topicName(p.Topic))
 	switch {
 	case published.Partitions != 0:
 		return false // the members already see a topic of this name
-	case vs.View.ClaimOf(vs.name, m.id, p) == nil:
+	case rc.View.ClaimOf(rc.name, m.id, p) == nil:
 		return false // the owner znode, which goes by the topic's name, is not this member's
 	}
-	return !vs.heldByKafkaMember(p) // the old znode does not keep a classic member from reading it
+	return !rc.heldByKafkaMember(p) // the old znode does not keep a classic member from reading it
 }
 
 // proposeChanges proposes whatever the reconciliation has changed, and reports whether there was anything.
-func (vs *views) proposeChanges(members []*viewMember, newGeneration bool, kafkaSide string) bool {
-	cmd := &statepb.PublishViews{Group: vs.name, Views: vs.changedViews(members)}
-	if vs.gen.row != nil { // Apply rejects the command unless these are still current
-		cmd.Generation = vs.gen.row.Number
-		cmd.Revision = vs.gen.row.Revision
+func (rc *reconciler) proposeChanges(members []*reconcilingMember, newGeneration bool, kafkaSide string) bool {
+	cmd := &statepb.PublishViews{Group: rc.name, Views: rc.changedMemberViews(members)}
+	if rc.gen.row != nil { // Apply rejects the command unless these are still current
+		cmd.Generation = rc.gen.row.Number
+		cmd.Revision = rc.gen.row.Revision
 	}
 	cmd.KafkaSide = []byte(kafkaSide)
-	kafkaSideChanged := vs.gen.row.HasViews() && vs.gen.row.KafkaSide != kafkaSide
+	kafkaSideChanged := rc.gen.row.HasMemberViews() && rc.gen.row.KafkaSide != kafkaSide
 	switch {
 	case newGeneration:
-		cmd.Next = vs.nextGeneration(members, kafkaSide)
-	case vs.replan && !kafkaSideChanged:
+		cmd.Next = rc.nextGeneration(members, kafkaSide)
+	case rc.replan && !kafkaSideChanged:
 		// The recomputed targets equal the stored ones. Only this clears replan: proposing new targets does not,
 		// because a proposal may be rejected or lost.
-		vs.replan = false
-		vs.kafkaSide = kafkaSide
-		vs.planned = vs.mode.streams
-		vs.assignor.TargetsStored(vs.name)
+		rc.replan = false
+		rc.kafkaSide = kafkaSide
+		rc.planned = rc.mode.streams
+		rc.assignor.TargetsStored(rc.name)
 	}
 	hasChanges := newGeneration || kafkaSideChanged || len(cmd.Views) > 0
 	if !hasChanges {
 		return false
 	}
-	vs.converged = false
-	vs.checkAt = vs.Now // a rejection changes no row, and so would cause no reconciliation; sched adds a back-off
-	vs.sched.put(&statepb.Command{Body: &statepb.Command_PublishViews{PublishViews: cmd}})
+	rc.converged = false
+	rc.checkAt = rc.Now // a rejection changes no row, and so would cause no reconciliation; sched adds a back-off
+	rc.sched.put(&statepb.Command{Body: &statepb.Command_PublishViews{PublishViews: cmd}})
 	return true
 }
 
-// changedViews returns the views that differ from the published ones.
-func (vs *views) changedViews(members []*viewMember) (changed []*statepb.MemberView) {
-	newTopics := vs.newTopics()
+// changedMemberViews returns the member views that differ from the published ones.
+func (rc *reconciler) changedMemberViews(members []*reconcilingMember) (changed []*statepb.MemberView) {
+	newTopics := rc.newTopics()
 	for _, m := range members {
 		// As on Kafka, the deletion of a topic is no reason to rebalance. m.Assigned has lost its partitions already.
-		seesOtherPartitions := !m.Assigned.Equal(subset(m.was.Assigned, vs.exists))
+		seesOtherPartitions := !m.Assigned.Equal(subset(m.was.Assigned, rc.exists))
 		rebalances := m.nudge || m.awaitsMore || seesOtherPartitions
-		upToDate := vs.gen.row.ViewOf(m.id) != nil && m.isUnchanged()
+		upToDate := rc.gen.row.MemberViewOf(m.id) != nil && m.isUnchanged()
 		if upToDate && !rebalances {
 			continue
 		}
 		// Rebalances normally fires the member's watch on the member list. A new topic fires its watch on that topic,
 		// so SeesNewTopic suppresses the former event, which would make it rebalance twice. That one rebalance also
-		// serves awaitsMore and a changed view. A nudge keeps its event, because its cause is not the topic: the
+		// serves awaitsMore and a changed member view. A nudge keeps its event, because its cause is not the topic: the
 		// member is joining, or may have given up.
-		streams := vs.mode.streams[m.id]
+		streams := rc.mode.streams[m.id]
 		seesNewTopic := slices.ContainsFunc(newTopics, func(topic string) bool { return streams[topic] > 0 })
 		changed = append(changed, &statepb.MemberView{
 			Id:           m.id,
@@ -459,8 +461,8 @@ func (vs *views) changedViews(members []*viewMember) (changed []*statepb.MemberV
 	return changed
 }
 
-// isUnchanged reports whether the next view equals the previous one.
-func (m *viewMember) isUnchanged() bool {
+// isUnchanged reports whether the next member view equals the previous one.
+func (m *reconcilingMember) isUnchanged() bool {
 	holdsSame := m.Assigned.Equal(m.was.Assigned) && m.Revoking.Equal(m.was.Revoking)
 	return holdsSame && m.Target.Equal(m.was.Target) && m.Stalled == m.was.Stalled
 }
@@ -473,61 +475,61 @@ func messageOf(set state.PartitionSet) (message []*statepb.TopicPartitions) {
 }
 
 // newTopics returns the topics that the next generation reveals.
-func (vs *views) newTopics() []string {
-	return slices.DeleteFunc(slices.Clone(vs.live.want.topics), func(name string) bool {
-		published, _ := vs.gen.row.Topic(name)
+func (rc *reconciler) newTopics() []string {
+	return slices.DeleteFunc(slices.Clone(rc.live.want.topics), func(name string) bool {
+		published, _ := rc.gen.row.Topic(name)
 		if published.Partitions > 0 {
 			return true
 		}
-		_, exists := vs.View.Topic(name)
+		_, exists := rc.View.Topic(name)
 		return !exists
 	})
 }
 
 // nextGeneration builds the generation that carries new targets, with its entry in the group's history.
-func (vs *views) nextGeneration(members []*viewMember, kafkaSide string) *statepb.PublishGeneration {
+func (rc *reconciler) nextGeneration(members []*reconcilingMember, kafkaSide string) *statepb.PublishGeneration {
 	switch {
-	case len(vs.batch.why) > 0: // the batch has a reason already, such as a join
-	case kafkaSide != vs.kafkaSide:
-		vs.batch.addReason("members", "the group's Kafka-protocol members changed")
-	case vs.batch.since == core.Never: // the topics have not changed either
-		vs.batch.addReason("members", "the members, their assignor or their ACLs changed")
+	case len(rc.batch.why) > 0: // the batch has a reason already, such as a join
+	case kafkaSide != rc.kafkaSide:
+		rc.batch.addReason("members", "the group's Kafka-protocol members changed")
+	case rc.batch.since == core.Never: // the topics have not changed either
+		rc.batch.addReason("members", "the members, their assignor or their ACLs changed")
 	}
-	record := vs.batch.explanation(false)
-	if vs.KeepsHistory() {
-		record.Moved = vs.moves(members)
+	record := rc.batch.explanation(false)
+	if rc.KeepsHistory() {
+		record.Moved = rc.moves(members)
 	}
-	vs.batch.markReported()
+	rc.batch.markReported()
 	return &statepb.PublishGeneration{
-		Members:   vs.live.want.members,
-		Topics:    vs.live.want.topics,
-		AllTopics: vs.live.want.hasFilter,
-		Strategy:  int32(vs.mode.assignors),
+		Members:   rc.live.want.members,
+		Topics:    rc.live.want.topics,
+		AllTopics: rc.live.want.hasFilter,
+		Strategy:  int32(rc.mode.assignors),
 		Rebalance: record,
 	}
 }
 
-// completeViews closes the generation's history entry once every member has claimed its target, or
+// completeGeneration closes the generation's history entry once every member has claimed its target, or
 // after CompleteWithin. Reconciliation continues either way. It runs only if there was nothing to propose, so a
 // generation is published.
-func (vs *views) completeViews(members []*viewMember) {
-	// Name a member whose owner znodes do not match its view, rather than one that waits for that member.
-	late := slices.IndexFunc(members, func(m *viewMember) bool { return !m.acknowledged() })
+func (rc *reconciler) completeGeneration(members []*reconcilingMember) {
+	// Name a member whose owner znodes do not match its member view, rather than one that waits for that member.
+	late := slices.IndexFunc(members, func(m *reconcilingMember) bool { return !m.acknowledged() })
 	if late < 0 {
-		late = slices.IndexFunc(members, func(m *viewMember) bool { return !m.Assigned.Equal(m.Target) })
+		late = slices.IndexFunc(members, func(m *reconcilingMember) bool { return !m.Assigned.Equal(m.Target) })
 	}
-	vs.converged = late < 0
-	waitedFor := vs.gen.claimedBy // the member that claimed last
+	rc.converged = late < 0
+	waitedFor := rc.gen.claimedBy // the member that claimed last
 	switch {
-	case vs.gen.row.Complete:
+	case rc.gen.row.Complete:
 		return
-	case !vs.converged && vs.Now < vs.gen.began+CompleteWithin:
-		vs.recheckAt(vs.gen.began + CompleteWithin)
+	case !rc.converged && rc.Now < rc.gen.began+CompleteWithin:
+		rc.recheckAt(rc.gen.began + CompleteWithin)
 		return
-	case !vs.converged:
+	case !rc.converged:
 		waitedFor = state.Clip(members[late].id) + ", which has not reached its assignment"
 	}
-	vs.recheckAt(vs.Now)                   // in case Apply rejects it
-	deferrals := vs.requests.takeGateUse() // the entry also says how long requests were deferred
-	vs.gen.complete(waitedFor, deferrals)
+	rc.recheckAt(rc.Now)                   // in case Apply rejects it
+	deferrals := rc.requests.takeGateUse() // the entry also says how long requests were deferred
+	rc.gen.complete(waitedFor, deferrals)
 }

@@ -15,10 +15,10 @@ const Never = time.Duration(math.MaxInt64)
 // again, from a newer view.
 const RetryAfter = 100 * time.Millisecond
 
-// Turn holds the inputs of the current Coordinator call and collects its actions. All protocol
-// implementations share one Turn for a whole Raft term. Begin replaces the inputs and the actions;
+// Call holds the inputs of the current Coordinator call and collects its actions. All protocol
+// implementations share one Call for a whole Raft term. Begin replaces the inputs and the actions;
 // everything else lasts for the term.
-type Turn struct {
+type Call struct {
 	View *state.View
 	Now  time.Duration
 	// Next is when Expire is due. It is never later than a pending deadline. It may be earlier,
@@ -32,9 +32,9 @@ type Turn struct {
 	refusalReports map[string]time.Duration // time of the last report, by group and member
 }
 
-// NewTurn returns the Turn for a new term.
-func NewTurn(cfg *Config) *Turn {
-	return &Turn{
+// NewCall returns the Call for a new term.
+func NewCall(cfg *Config) *Call {
+	return &Call{
 		Next:           Never,
 		maxMetadata:    cfg.MaxMetadata,
 		lastProposalID: ownIDs,
@@ -43,78 +43,78 @@ func NewTurn(cfg *Config) *Turn {
 }
 
 // Begin starts the next call.
-func (t *Turn) Begin(v *state.View, now time.Duration) {
-	t.View = v
-	t.Now = now
-	t.actions = nil // the driver owns the previous call's slice
+func (c *Call) Begin(v *state.View, now time.Duration) {
+	c.View = v
+	c.Now = now
+	c.actions = nil // the driver owns the previous call's slice
 }
 
 // Do adds an action. The driver executes it after the call returns.
-func (t *Turn) Do(a Action) { t.actions = append(t.actions, a) }
+func (c *Call) Do(a Action) { c.actions = append(c.actions, a) }
 
 // Actions returns the actions added since Begin.
-func (t *Turn) Actions() []Action { return t.actions }
+func (c *Call) Actions() []Action { return c.actions }
 
 // At schedules an Expire call no later than at. It returns at, for the caller to store as its
 // deadline.
-func (t *Turn) At(at time.Duration) time.Duration {
-	t.Next = min(t.Next, at)
+func (c *Call) At(at time.Duration) time.Duration {
+	c.Next = min(c.Next, at)
 	return at
 }
 
 // NewID allocates the ID of a proposal that the coordinator originates. It differs from the ID of
 // every Request.
-func (t *Turn) NewID() RequestID {
-	t.lastProposalID++
-	return t.lastProposalID
+func (c *Call) NewID() RequestID {
+	c.lastProposalID++
+	return c.lastProposalID
 }
 
 // Propose adds an action that proposes cmd on behalf of the coordinator itself. It returns the ID
 // under which Settled receives the result.
-func (t *Turn) Propose(cmd *statepb.Command) RequestID {
-	id := t.NewID()
-	t.Do(Action{Request: id, Propose: cmd})
+func (c *Call) Propose(cmd *statepb.Command) RequestID {
+	id := c.NewID()
+	c.Do(Action{Request: id, Propose: cmd})
 	return id
 }
 
 // KeepsHistory reports whether the metadata has space for rebalance history. Rebalances are logged
 // either way.
-func (t *Turn) KeepsHistory() bool { return !t.View.FullForHistory(t.maxMetadata) }
+func (c *Call) KeepsHistory() bool { return !c.View.FullForHistory(c.maxMetadata) }
 
 const (
 	// refusalReportInterval is the minimum time between reports of one member's rejection. Rejected
 	// members retry indefinitely, and each report may cost a Raft entry.
 	refusalReportInterval = time.Minute
-	// maxRefusalReports is the size above which Turn.refusalReports is emptied. Clients choose its keys.
+	// maxRefusalReports is the size above which Call.refusalReports is emptied. Clients choose its keys.
 	maxRefusalReports = 1000
 )
 
 // ExplainRefusal records a member's rejection in the log and in the group's history, unless it did
 // so within refusalReportInterval. It does not respond to the member.
-func (t *Turn) ExplainRefusal(group, member, text string) {
+func (c *Call) ExplainRefusal(group, member, text string) {
 	key := group + "\x00" + member
-	reportedAt, wasReported := t.refusalReports[key]
-	if wasReported && t.Now < reportedAt+refusalReportInterval {
+	reportedAt, wasReported := c.refusalReports[key]
+	if wasReported && c.Now < reportedAt+refusalReportInterval {
 		return
 	}
-	if len(t.refusalReports) > maxRefusalReports {
-		clear(t.refusalReports) // at worst, some members are reported early
+	if len(c.refusalReports) > maxRefusalReports {
+		clear(c.refusalReports) // at worst, some members are reported early
 	}
-	t.refusalReports[key] = t.Now
+	c.refusalReports[key] = c.Now
 
-	t.Do(Action{Note: NewNote("a member was refused: "+text, "group", group, "member", member)})
-	if t.KeepsHistory() {
-		t.proposeRefusal(group, member, text)
+	c.Do(Action{Note: NewNote("a member was refused: "+text, "group", group, "member", member)})
+	if c.KeepsHistory() {
+		c.proposeRefusal(group, member, text)
 	}
 }
 
 // proposeRefusal proposes a history entry for a rejection, at the group's current generation.
-func (t *Turn) proposeRefusal(group, member, text string) {
+func (c *Call) proposeRefusal(group, member, text string) {
 	entry := &statepb.Rebalance{Cause: "refused", Text: state.Clip(member) + " was refused: " + text}
-	row, exists := t.View.Group(group)
+	row, exists := c.View.Group(group)
 	if exists {
 		entry.Generation = row.Generation
 	}
 	refusal := &statepb.ExplainRefusal{Group: group, Rebalance: entry}
-	t.Propose(&statepb.Command{Body: &statepb.Command_ExplainRefusal{ExplainRefusal: refusal}})
+	c.Propose(&statepb.Command{Body: &statepb.Command_ExplainRefusal{ExplainRefusal: refusal}})
 }

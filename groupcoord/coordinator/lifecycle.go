@@ -268,7 +268,7 @@ func (c *Coordinator) putApplied(g *group.Group, p *group.Put) {
 	}
 }
 
-// scheduleDeadlines registers all of a group's timers with the Turn.
+// scheduleDeadlines registers all of a group's timers with the Call.
 func (c *Coordinator) scheduleDeadlines(g *group.Group) { c.At(c.deadlineOf(g)) }
 
 // deadlineOf returns a group's earliest timer, or core.Never.

@@ -113,18 +113,18 @@ func TestPartitionEntersAViewOnlyIfNobodyHoldsIt(t *testing.T) {
 	f.connect("former").own("t", 1)
 	f.groups = nil
 	a := f.register("a", jvmReader)
-	f.publishViews(&pb.PublishViews{}, &pb.MemberView{Id: a.id})
+	f.publishMemberViews(&pb.PublishViews{}, &pb.MemberView{Id: a.id})
 	f.failover()
 	expect(t, "target", f.format(a.memberView().Target), "t/0 t/1 t/2")
 	expect(t, "assigned", a.assigned(), "t/2")
 
 	free := state.TopicIDPartition{Topic: f.topic("t").ID, Partition: 2}
 	f.deleteTopic("t")
-	expect(t, "a deleted partition is available", f.group().views.unowned(free), false)
+	expect(t, "a deleted partition is available", f.group().reconciler.unowned(free), false)
 }
 
-// publishViews applies a first generation with views as if an earlier coordinator had proposed it.
-func (f *fixture) publishViews(c *pb.PublishViews, views ...*pb.MemberView) {
+// publishMemberViews applies a first generation with views as if an earlier coordinator had proposed it.
+func (f *fixture) publishMemberViews(c *pb.PublishViews, views ...*pb.MemberView) {
 	c.Group = "g"
 	c.Views = views
 	c.Next = &pb.PublishGeneration{Topics: []string{"t"}, Strategy: c.Next.GetStrategy()}
@@ -201,7 +201,7 @@ func TestUnevenTargetsStayUnlessTheGroupRegainsItsOwnAssignor(t *testing.T) {
 			all := f.partitionsMessage(0, 1)
 			stored := &pb.PublishViews{
 				KafkaSide: []byte(tc.kafkaSide), Next: &pb.PublishGeneration{Strategy: int32(tc.stored)}}
-			f.publishViews(stored, &pb.MemberView{Id: a.id, Assigned: all, Target: all}, &pb.MemberView{Id: b.id})
+			f.publishMemberViews(stored, &pb.MemberView{Id: a.id, Assigned: all, Target: all}, &pb.MemberView{Id: b.id})
 			f.failover()
 			expect(t, "evened out", len(b.memberView().Target) > 0, tc.evened)
 		})

@@ -99,8 +99,8 @@ func (c *mixedGroups) assignorMembers(head *state.Group, previous sticky.Shared,
 // TargetsStored implements sticky.GroupAssignor.
 func (c *mixedGroups) TargetsStored(group string) {
 	if _, isDivided := c.divisions[group]; isDivided {
-		c.counted[group] = nil // so that the turn passes the targets on
-		c.turnAt(group, c.Now)
+		c.counted[group] = nil // so that the evaluation passes the targets on
+		c.evaluateAt(group, c.Now)
 	}
 }
 
@@ -145,11 +145,11 @@ func (c *mixedGroups) Shared(group string) sticky.Shared {
 func (c *mixedGroups) leftByViews(group string, t *state.Topic) []int32 {
 	all := state.AllPartitions(t.Partitions)
 	row, _ := c.View.ZooKeeperGroup(group)
-	if !row.HasViews() { // the first views start from the current owners
+	if !row.HasMemberViews() { // the first member views start from the current owners
 		return slices.DeleteFunc(all, func(n int32) bool { return c.View.BindsMembers(c.View.Holding(group, t.Name, n).Owner) })
 	}
 	return slices.DeleteFunc(all, func(n int32) bool {
 		p := state.TopicIDPartition{Topic: t.ID, Partition: n}
-		return slices.ContainsFunc(row.Members, func(m *state.Shown) bool { return m.View.Target.Has(p) })
+		return slices.ContainsFunc(row.Members, func(m *state.Shown) bool { return m.MemberView.Target.Has(p) })
 	})
 }

@@ -35,31 +35,31 @@ func viewWithGroup(t *testing.T) *state.View {
 	return s.View()
 }
 
-func TestTurnKeepsTheEarliestDeadlineAcrossCalls(t *testing.T) {
-	turn := core.NewTurn(&core.Config{})
-	if turn.Next != core.Never {
-		t.Fatalf("a new term has the deadline %v", turn.Next)
+func TestEarliestDeadlineLastsAcrossCalls(t *testing.T) {
+	call := core.NewCall(&core.Config{})
+	if call.Next != core.Never {
+		t.Fatalf("a new term has the deadline %v", call.Next)
 	}
 	for _, c := range []struct{ at, next time.Duration }{{5, 5}, {9, 5}, {3, 3}} {
-		turn.Begin(nil, 1)
-		returned := turn.At(c.at)
-		if returned != c.at || turn.Next != c.next {
-			t.Errorf("At(%d) returns %d, and the next deadline is %d, want %d", c.at, returned, turn.Next, c.next)
+		call.Begin(nil, 1)
+		returned := call.At(c.at)
+		if returned != c.at || call.Next != c.next {
+			t.Errorf("At(%d) returns %d, and the next deadline is %d, want %d", c.at, returned, call.Next, c.next)
 		}
 	}
 }
 
 func TestProposalIDsNeverRepeatOrMeetThoseOfRequests(t *testing.T) {
-	turn := core.NewTurn(&core.Config{})
+	call := core.NewCall(&core.Config{})
 	last := core.RequestID(1 << 63)
 	for range 2 {
-		turn.Begin(nil, 0)
+		call.Begin(nil, 0)
 		command := &statepb.Command{}
-		id := turn.Propose(command)
+		id := call.Propose(command)
 		if id <= last {
 			t.Errorf("ID %d follows %d", id, last)
 		}
-		actions := turn.Actions()
+		actions := call.Actions()
 		if len(actions) != 1 || actions[0] != (core.Action{Request: id, Propose: command}) {
 			t.Errorf("actions: %+v", actions)
 		}
@@ -70,10 +70,10 @@ func TestProposalIDsNeverRepeatOrMeetThoseOfRequests(t *testing.T) {
 func TestRefusalIsLoggedAndAddedToTheHistory(t *testing.T) {
 	v := viewWithGroup(t)
 	for group, generation := range map[string]int32{"g": 7, "unknown": 0} {
-		turn := core.NewTurn(&core.Config{})
-		turn.Begin(v, 0)
-		turn.ExplainRefusal(group, "m", "the group is full")
-		actions := turn.Actions()
+		call := core.NewCall(&core.Config{})
+		call.Begin(v, 0)
+		call.ExplainRefusal(group, "m", "the group is full")
+		actions := call.Actions()
 		if len(actions) != 2 {
 			t.Fatalf("%s: %+v", group, actions)
 		}
@@ -92,10 +92,10 @@ func TestRefusalIsLoggedAndAddedToTheHistory(t *testing.T) {
 }
 
 func TestRefusalIsOnlyLoggedWhenTheMetadataIsFull(t *testing.T) {
-	turn := core.NewTurn(&core.Config{MaxMetadata: 1})
-	turn.Begin(viewWithGroup(t), 0)
-	turn.ExplainRefusal("g", "m", "the group is full")
-	actions := turn.Actions()
+	call := core.NewCall(&core.Config{MaxMetadata: 1})
+	call.Begin(viewWithGroup(t), 0)
+	call.ExplainRefusal("g", "m", "the group is full")
+	actions := call.Actions()
 	if len(actions) != 1 || actions[0].Note == nil {
 		t.Errorf("%+v", actions)
 	}
@@ -103,7 +103,7 @@ func TestRefusalIsOnlyLoggedWhenTheMetadataIsFull(t *testing.T) {
 
 func TestRefusalsOfAMemberAreReportedOnceAMinute(t *testing.T) {
 	v := viewWithGroup(t)
-	turn := core.NewTurn(&core.Config{})
+	call := core.NewCall(&core.Config{})
 	for _, c := range []struct {
 		now           time.Duration
 		group, member string
@@ -117,9 +117,9 @@ func TestRefusalsOfAMemberAreReportedOnceAMinute(t *testing.T) {
 		{time.Minute, "g", "m", true},
 		{time.Minute + 1, "g", "m", false},
 	} {
-		turn.Begin(v, c.now)
-		turn.ExplainRefusal(c.group, c.member, "why")
-		if got := len(turn.Actions()) > 0; got != c.reported {
+		call.Begin(v, c.now)
+		call.ExplainRefusal(c.group, c.member, "why")
+		if got := len(call.Actions()) > 0; got != c.reported {
 			t.Errorf("%+v: reported %t", c, got)
 		}
 	}
@@ -129,15 +129,15 @@ func TestRefusalsOfAMemberAreReportedOnceAMinute(t *testing.T) {
 func TestRememberedRefusalsAreBounded(t *testing.T) {
 	v := viewWithGroup(t)
 	for others, forgotten := range map[int]bool{1000: false, 1001: true} {
-		turn := core.NewTurn(&core.Config{})
-		turn.Begin(v, 0)
-		turn.ExplainRefusal("g", "first", "why")
+		call := core.NewCall(&core.Config{})
+		call.Begin(v, 0)
+		call.ExplainRefusal("g", "first", "why")
 		for i := range others {
-			turn.ExplainRefusal("g", fmt.Sprint(i), "why")
+			call.ExplainRefusal("g", fmt.Sprint(i), "why")
 		}
-		turn.Begin(v, 0)
-		turn.ExplainRefusal("g", "first", "why")
-		if got := len(turn.Actions()) > 0; got != forgotten {
+		call.Begin(v, 0)
+		call.ExplainRefusal("g", "first", "why")
+		if got := len(call.Actions()) > 0; got != forgotten {
 			t.Errorf("after %d other members, the first is reported again: %t", others, got)
 		}
 	}
