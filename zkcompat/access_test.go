@@ -54,7 +54,7 @@ func createFor(path, scheme, id string) *jute.CreateRequest {
 
 // The rules are those of isValid in ZooKeeper's authentication providers.
 func TestACLEntriesAreValidated(t *testing.T) {
-	_, addr := serve(t, newFakeLog(t, 1).backend(t), nil)
+	_, addr := serve(t, newBackend(t), nil)
 	c := session(t, addr)
 	const longestName = 16<<10 - (12 + len("sasl")) - (12 + len("worldanyone")) // with the encoding of two entries
 	for code, entries := range map[jute.Code][]string{
@@ -79,7 +79,7 @@ func TestACLEntriesAreValidated(t *testing.T) {
 }
 
 func TestIPSchemeMatchesTheClientsAddress(t *testing.T) {
-	_, addr := serve(t, newFakeLog(t, 1).backend(t), nil)
+	_, addr := serve(t, newBackend(t), nil)
 	c := session(t, addr)
 	for i, entry := range []struct {
 		id   string
@@ -92,7 +92,7 @@ func TestIPSchemeMatchesTheClientsAddress(t *testing.T) {
 }
 
 func TestSuperDigestBypassesZnodeACLs(t *testing.T) {
-	_, addr := serve(t, newFakeLog(t, 1).backend(t), func(c *zkcompat.Config) { c.SuperDigest = digestOf("super:s") })
+	_, addr := serve(t, newBackend(t), func(c *zkcompat.Config) { c.SuperDigest = digestOf("super:s") })
 	c := session(t, addr)
 	c.must(jute.OpCreate, createFor("/n", "sasl", "ann"))
 	c.addDigest("super:wrong")
@@ -116,7 +116,7 @@ func TestSetACLAdmitsOnlyAdministrators(t *testing.T) {
 		{[]string{"User:alice"}, "bob", "", jute.NoAuth},
 	} {
 		var log testtool.Log
-		_, addr := serve(t, newFakeLog(t, 1).backend(t), func(cfg *zkcompat.Config) {
+		_, addr := serve(t, newBackend(t), func(cfg *zkcompat.Config) {
 			withUsers(cfg)
 			cfg.SetACL = true
 			cfg.Admins = c.admins
@@ -144,7 +144,7 @@ func TestSetACLAdmitsOnlyAdministrators(t *testing.T) {
 }
 
 func TestOnlyDigestsAreHiddenInAnACL(t *testing.T) {
-	_, addr := serve(t, newFakeLog(t, 1).backend(t), nil)
+	_, addr := serve(t, newBackend(t), nil)
 	c := session(t, addr)
 	c.must(jute.OpCreate, &jute.CreateRequest{Path: "/n", ACL: []jute.ACL{
 		{Perms: 1, Scheme: "world", ID: "anyone"}, {Perms: 1, Scheme: "ip", ID: "::1"}, {Perms: 1, Scheme: "digest", ID: "ann:hash"},
@@ -156,7 +156,7 @@ func TestOnlyDigestsAreHiddenInAnACL(t *testing.T) {
 }
 
 func TestDigestIdentitiesOfAConnectionAreLimited(t *testing.T) {
-	_, addr := serve(t, newFakeLog(t, 1).backend(t), nil)
+	_, addr := serve(t, newBackend(t), nil)
 	c := session(t, addr)
 	const limit = 100
 	for i := 1; i <= limit+1; i++ {
@@ -175,7 +175,7 @@ func TestDigestIdentitiesOfAConnectionAreLimited(t *testing.T) {
 
 // As with ZooKeeper's sessionRequireClientSASLAuth.
 func TestRequireSASLAllowsOnlyAuthenticationAndClosing(t *testing.T) {
-	_, addr := serve(t, newFakeLog(t, 1).backend(t), func(c *zkcompat.Config) {
+	_, addr := serve(t, newBackend(t), func(c *zkcompat.Config) {
 		withUsers(c)
 		c.RequireSASL = true
 	})
@@ -193,7 +193,7 @@ func TestRequireSASLAllowsOnlyAuthenticationAndClosing(t *testing.T) {
 
 func TestKerberosClientIsKnownByItsFullPrincipal(t *testing.T) {
 	service := kerberostest.NewService(t)
-	_, addr := serve(t, newFakeLog(t, 1).backend(t), func(c *zkcompat.Config) {
+	_, addr := serve(t, newBackend(t), func(c *zkcompat.Config) {
 		withUsers(c)
 		c.Kerberos = service.Acceptor
 	})
@@ -235,7 +235,7 @@ func TestCertificateThatNoRuleMatchesGetsNoSession(t *testing.T) {
 	}
 	for _, matches := range []bool{true, false} {
 		rule := func(c *zkcompat.Config) { c.Names = func(string) (string, bool) { return "ops", matches } }
-		_, addr := serveThrough(t, newFakeLog(t, 1).backend(t), rule, withTLS)
+		_, addr := serveThrough(t, newBackend(t), rule, withTLS)
 		c := dialRaw(t, addr)
 		c.nc = tls.Client(c.nc, &tls.Config{InsecureSkipVerify: true, Certificates: own})
 		err := c.handshake(jute.ConnectRequest{TimeoutMs: 10_000, Password: make([]byte, 16)})

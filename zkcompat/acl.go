@@ -7,10 +7,9 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/interop/jute"
-	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
-// This file validates znode ACLs and paths. ztree.View.May enforces the ACLs.
+// This file validates znode ACLs and paths. ztree.Tree.May enforces the ACLs.
 
 // maxACLBytes limits the size of an ACL, which is scanned for every request and watch event.
 const maxACLBytes = 16 << 10
@@ -84,15 +83,12 @@ func validIP(s string) bool {
 	return err == nil && n >= 0 && n <= ip.BitLen()
 }
 
-func wireACL(acl []ztree.ACL) []jute.ACL {
+// wireACL returns the ACL that clients see. A znode without one is open.
+func wireACL(acl []jute.ACL) []jute.ACL {
 	if len(acl) == 0 {
 		return jute.OpenACL
 	}
-	out := make([]jute.ACL, len(acl))
-	for i, a := range acl {
-		out[i] = jute.ACL(a)
-	}
-	return out
+	return acl
 }
 
 // hasParent is the preliminary path check: the path must contain a slash and no NUL.

@@ -29,7 +29,8 @@ type laggingNode struct {
 	next chan *statepb.Command // the proposal that ended the hold
 }
 
-func (n *laggingNode) Propose(_ context.Context, c *statepb.Command) (*statepb.Result, error) {
+// endHold commits a command, and then lets the node catch up.
+func (n *laggingNode) endHold(_ context.Context, c *statepb.Command) (*statepb.Result, error) {
 	r := n.f.apply(c)
 	select {
 	case n.next <- c:
@@ -48,9 +49,9 @@ func (n *laggingNode) hold() {
 
 func (f *fakeLog) laggingNode(t *testing.T) *laggingNode {
 	t.Helper()
-	n := &laggingNode{fakeNode: &fakeNode{f: f}}
-	n.cond.L = &n.mu
-	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n, Broker: func() id.BrokerID { return 1 }, Log: slog.New(slog.NewTextHandler(testLog{t}, nil))})
+	n := &laggingNode{fakeNode: f.newNode()}
+	n.Intercept(n.endHold)
+	b, err := zkcompat.NewBackend(zkcompat.BackendConfig{Proposer: n, Views: n, Broker: func() id.BrokerID { return 1 }, Log: slog.New(slog.NewTextHandler(testLog{t}, nil))})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -171,7 +172,7 @@ func TestRevocationCancelsHeldClaim(t *testing.T) {
 	f := newFakeLog(t, 1)
 	n := f.node(t, 0)
 	h := &holdingCoordinator{n: n, hold: "0", arrived: make(chan string, 1), letGo: make(chan struct{})}
-	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n, Coordinator: h})
+	b, err := zkcompat.NewBackend(zkcompat.BackendConfig{Proposer: n, Views: n, Coordinator: h})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -194,7 +195,7 @@ func TestRevocationCancelsHeldClaim(t *testing.T) {
 // Reconnecting renews a session. An unauthorized client must not keep its claim by reconnecting
 // faster than its permissions are checked.
 func TestClaimsAreNotKeptByConnectingAgain(t *testing.T) {
-	b := newFakeLog(t, 1).backend(t)
+	b := newBackend(t)
 	g := newACLFixture(t, b, b, func(c *zkcompat.Config) { withUsers(c); c.HandshakeTimeout = time.Hour })
 	g.make("/consumers/g/owners/t", "")
 	root := session(t, g.closed)
@@ -237,7 +238,7 @@ func TestClaimsAreNotKeptByConnectingAgain(t *testing.T) {
 // A persistent registration or claim cannot be revoked and would block a partition forever, so it
 // requires Alter on the cluster.
 func TestRegistrationsAndClaimsEndWithTheirSession(t *testing.T) {
-	b := newFakeLog(t, 1).backend(t)
+	b := newBackend(t)
 	g := newACLFixture(t, b, b, nil)
 	g.make("/consumers/g/ids", "")
 	g.make("/consumers/g/owners/t", "")
@@ -260,7 +261,7 @@ func TestRegistrationsAndClaimsEndWithTheirSession(t *testing.T) {
 // Wildcard consumers list topics only after a watch event, and a topic usually exists before its
 // ACL does. An ACL change must therefore fire the watch.
 func TestACLChangeFiresTopicListWatch(t *testing.T) {
-	b := newFakeLog(t, 1).backend(t)
+	b := newBackend(t)
 	g := newACLFixture(t, b, b, withUsers)
 	g.make("/brokers/topics/t", `{"version":1,"partitions":{"0":[1]}}`)
 	c, root := session(t, g.closed), session(t, g.closed)
@@ -283,7 +284,7 @@ func TestACLChangeFiresTopicListWatch(t *testing.T) {
 // The group coordinator reserves metadata space for topic filters. Registrations that would bypass
 // it are rejected: sequential ephemeral ones, and several in one multi.
 func TestFiltersCannotBypassTheCoordinator(t *testing.T) {
-	b := newFakeLog(t, 1).backend(t)
+	b := newBackend(t)
 	g := newACLFixture(t, b, b, nil)
 	g.make("/consumers/g/ids", "")
 	filter := []byte(`{"version":1,"subscription":{".*":1},"pattern":"white_list"}`)

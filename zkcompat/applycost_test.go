@@ -16,74 +16,67 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/zkcompat"
-	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
 // applyCost is the work that a server does for one log entry, while the state machine waits.
 type applyCost struct {
-	gatedCalls, nodeCalls int64
-	bytes                 uint64 // allocated by the whole process
+	generationLookups int    // of whether a watch's client sees its path through a generation
+	authorizations    int64  // one precedes each comparison of a watch with its znode
+	bytes             uint64 // allocated by the whole process
 }
 
 // meteredGroup is group g on a server whose work for log entries can be measured.
 type meteredGroup struct {
-	zkcompat.Backend
 	t      *testing.T
 	log    *fakeLog
 	server *zkcompat.Server
 	addr   string
 	tool   *rawClient
 
-	gatedCalls, nodeCalls atomic.Int64
+	authorizations atomic.Int64
 
 	mu    sync.Mutex
 	costs map[id.Index]applyCost // nil until the first measurement
 }
 
-type meteredTree struct {
-	zkcompat.Tree
-	g *meteredGroup
-}
-
-func (t meteredTree) Gated(path string, o ztree.Observer) (id.ZXID, bool) {
-	t.g.gatedCalls.Add(1)
-	return t.Tree.Gated(path, o)
-}
-
-func (t meteredTree) Node(path string, o ztree.Observer) (ztree.Node, bool) {
-	t.g.nodeCalls.Add(1)
-	return t.Tree.Node(path, o)
-}
-
-func (g *meteredGroup) total() applyCost {
+func allocatedBytes() uint64 {
 	var mem runtime.MemStats
 	runtime.ReadMemStats(&mem)
-	return applyCost{g.gatedCalls.Load(), g.nodeCalls.Load(), mem.TotalAlloc}
-}
-
-func (g *meteredGroup) Subscribe(apply func(zkcompat.Update)) (cancel func()) {
-	return g.Backend.Subscribe(func(u zkcompat.Update) {
-		u.Tree = meteredTree{u.Tree, g}
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		if g.costs == nil {
-			apply(u)
-			return
-		}
-		before := g.total()
-		apply(u)
-		after := g.total()
-		g.costs[u.Tree.Index()] = applyCost{after.gatedCalls - before.gatedCalls, after.nodeCalls - before.nodeCalls, after.bytes - before.bytes}
-	})
+	return mem.TotalAlloc
 }
 
 func newMeteredGroup(t *testing.T) *meteredGroup {
 	g := &meteredGroup{t: t, log: newFakeLog(t, 1).raise(t, state.MaxLevel)}
-	g.Backend = g.log.backend(t)
-	g.server, g.addr = serve(t, g, nil)
+	n := g.log.newNode()
+	n.b = must(zkcompat.NewBackend(zkcompat.BackendConfig{Proposer: n, Views: n}))
+	n.applied = func(v *state.View, changes []state.Change) {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		if g.costs == nil {
+			n.b.Applied(v, changes)
+			return
+		}
+		authorizations, bytes := g.authorizations.Load(), allocatedBytes()
+		n.b.Applied(v, changes)
+		g.costs[v.Index()] = applyCost{g.server.GenerationLookups(), g.authorizations.Load() - authorizations, allocatedBytes() - bytes}
+	}
+	g.log.join(t, n, 0)
+	g.server, g.addr = serve(t, n.b, func(c *zkcompat.Config) {
+		c.KafkaAuthenticates = func(*state.View) bool { // runs for each authorization of an anonymous client
+			g.authorizations.Add(1)
+			return false
+		}
+	})
 	g.tool = session(t, g.addr)
 	g.log.group(t, g.tool)
 	return g
+}
+
+// publish publishes a generation whose members consume topic t.
+func (g *meteredGroup) publish(generation int32, members ...string) {
+	g.t.Helper()
+	g.measure(&pb.Command{Body: &pb.Command_PublishGeneration{PublishGeneration: &pb.PublishGeneration{
+		Group: "g", Generation: generation, Members: members, Topics: []string{"t"}}}})
 }
 
 // measure applies a command, and returns the server's work for it.
@@ -109,8 +102,7 @@ func (g *meteredGroup) join(n int, watched []string) (members []*rawClient) {
 		names, members = append(names, fmt.Sprint("m", i)), append(members, session(g.t, g.addr))
 		members[i].create(memberList+"/"+names[i], string(jvmRegistration("t")), jute.FlagEphemeral)
 	}
-	g.measure(&pb.Command{Body: &pb.Command_PublishGeneration{PublishGeneration: &pb.PublishGeneration{
-		Group: "g", Generation: 1, Members: names, Topics: []string{"t"}}}})
+	g.publish(1, names...)
 	for _, c := range members {
 		c.must(jute.OpGetChildren, &jute.PathWatch{Path: memberList, Watch: true})
 		c.must(jute.OpSetWatches, &jute.SetWatches{Exist: watched})
@@ -135,7 +127,7 @@ func TestExpiryOfAGroupCostsLinearWork(t *testing.T) {
 		expiry.Sessions = append(expiry.Sessions, &pb.CloseSession{Session: z.Stat.EphemeralOwner, AttachEpoch: 1})
 	}
 	cost := g.measure(&pb.Command{Body: &pb.Command_ExpireSessions{ExpireSessions: expiry}})
-	if cost.gatedCalls != members || cost.nodeCalls != 0 {
+	if cost.generationLookups != members || cost.authorizations != 0 {
 		t.Errorf("got %+v, want one check of each watch on the member list, and none of the ended sessions' other watches", cost)
 	}
 }

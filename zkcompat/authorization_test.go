@@ -6,12 +6,15 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/interop/jute"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/authorizer"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/zkcompat"
 )
 
@@ -25,7 +28,7 @@ type aclFixture struct {
 	lists        map[acl.Pattern][]acl.Entry
 }
 
-func newACLFixture(t *testing.T, b, closedBackend zkcompat.Backend, edit func(*zkcompat.Config)) *aclFixture {
+func newACLFixture(t *testing.T, b, closedBackend *zkcompat.Backend, edit func(*zkcompat.Config)) *aclFixture {
 	t.Helper()
 	_, open := serve(t, b, func(c *zkcompat.Config) { c.SkipACL = true })
 	server, closed := serve(t, closedBackend, func(c *zkcompat.Config) {
@@ -73,13 +76,45 @@ func (g *aclFixture) grant(needs ...acl.Need) {
 	g.lists = lists
 }
 
-// dryRunBackend applies no writes. It returns reachedBackend for those that passed authorization.
-type dryRunBackend struct{ *zkcompat.StateBackend }
+// dryRunFixture is an aclFixture whose closed server applies no writes.
+type dryRunFixture struct {
+	*aclFixture
+	planned atomic.Bool // the backend has planned a write, which has therefore passed authorization
+}
 
+func newDryRunFixture(t *testing.T) *dryRunFixture {
+	g, f := &dryRunFixture{}, newFakeLog(t, 1)
+	n := f.newNode()
+	refusing := &testtool.Proposer[*statepb.Command, *statepb.Result]{Commit: func(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
+		if isWrite := c.Origin != nil; isWrite {
+			return &statepb.Result{Code: statepb.Code_INVALID}, nil
+		}
+		return n.Commit(ctx, c)
+	}}
+	n.b = must(zkcompat.NewBackend(zkcompat.BackendConfig{Proposer: n, Views: n}))
+	closed := must(zkcompat.NewBackend(zkcompat.BackendConfig{Proposer: refusing, Views: n, MaxMetadataBytes: func() int {
+		g.planned.Store(true)
+		return 0
+	}}))
+	n.applied = func(v *state.View, changes []state.Change) {
+		closed.Applied(v, changes)
+		n.b.Applied(v, changes)
+	}
+	f.join(t, n, 0)
+	g.aclFixture = newACLFixture(t, n.b, closed, nil)
+	return g
+}
+
+// reachedBackend is a code that the server never returns.
 const reachedBackend = jute.OperationTimeout
 
-func (dryRunBackend) Write(context.Context, zkcompat.Caller, zkcompat.Write) (zkcompat.Result, error) {
-	return zkcompat.Result{Code: reachedBackend}, nil
+// try sends a request to the closed server. It returns reachedBackend for a write that passed authorization.
+func (g *dryRunFixture) try(c *rawClient, op jute.Op, path string) jute.Code {
+	m, _ := c.call(op, operations[op].body(path))
+	if g.planned.Swap(false) {
+		return reachedBackend
+	}
+	return m.Err
 }
 
 // anyOf requires one of its permissions. all requires each of its elements.
@@ -218,8 +253,7 @@ func without(needed anyOf) []acl.Need {
 // Tries every operation on every kind of znode with no permissions, with all but the required one,
 // and with only that one. An operation or znode missing from the tables fails the test.
 func TestKafkaPathPermissions(t *testing.T) {
-	b := newFakeLog(t, 1).backend(t)
-	g := newACLFixture(t, b, dryRunBackend{b}, nil)
+	g := newDryRunFixture(t)
 	g.make("/brokers/topics/t", `{"version":1,"partitions":{"0":[1]}}`)
 	for _, path := range []string{"/consumers/g/ids/m", "/consumers/g/owners/t/0", "/config/changes/config_change_0000000000", "/kafka-acl/Topic/secret"} {
 		g.make(path, "")
@@ -250,10 +284,10 @@ func TestKafkaPathPermissions(t *testing.T) {
 	for what, all := range try.byGrant {
 		g.grant(try.grants[what]...)
 		for _, c := range all {
-			m, _ := client.call(c.op, operations[c.op].body(c.path))
-			authorized := m.Err == jute.OK || m.Err == jute.NoNode || m.Err == reachedBackend
-			if refused := m.Err == jute.NoAuth || creating(c.op) && m.Err == jute.NodeExists; authorized != c.allowed || refused == c.allowed {
-				t.Errorf("%v %s with %s: %v", c.op, c.path, what, m.Err)
+			code := g.try(client, c.op, c.path)
+			authorized := code == jute.OK || code == jute.NoNode || code == reachedBackend
+			if refused := code == jute.NoAuth || creating(c.op) && code == jute.NodeExists; authorized != c.allowed || refused == c.allowed {
+				t.Errorf("%v %s with %s: %v", c.op, c.path, what, code)
 			}
 		}
 	}
@@ -337,15 +371,14 @@ func (g *aclFixture) names(c *rawClient, path string) []string {
 // A quota limits other clients' znodes, including Kafka's, so it requires AlterConfigs on the
 // cluster even though /zookeeper/quota has an open ACL.
 func TestQuotaPermissions(t *testing.T) {
-	b := newFakeLog(t, 1).backend(t)
-	g := newACLFixture(t, b, dryRunBackend{b}, nil)
+	g := newDryRunFixture(t)
 	c, need := session(t, g.closed), onCluster(acl.AlterConfigs)
 	for want, grants := range map[jute.Code][]acl.Need{jute.NoAuth: without(anyOf{need}), reachedBackend: {need}} {
 		g.grant(grants...)
 		for _, op := range []jute.Op{jute.OpCreate, jute.OpContainer, jute.OpCreateTTL, jute.OpSetData, jute.OpSetACL, jute.OpDelete} {
 			for _, path := range []string{"/zookeeper/more", "/zookeeper/quota/consumers/zookeeper_limits"} {
-				if m, _ := c.call(op, operations[op].body(path)); m.Err != want {
-					t.Errorf("%v %s: %v, want %v", op, path, m.Err, want)
+				if code := g.try(c, op, path); code != want {
+					t.Errorf("%v %s: %v, want %v", op, path, code, want)
 				}
 			}
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/lease"
 	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/zkcompat"
 )
 
@@ -20,11 +21,12 @@ import (
 // MaxBorrowed. With UngatedPings false, responses wait for the leader's acknowledgement, as in
 // production.
 
+// heldPath is among Kafka's ACLs, so each write to it is a command of its own instead of part of a pipeline.
+const heldPath = "/kafka-acl/held"
+
 // holdingBackend blocks every write.
-func holdingBackend() *memBackend {
-	b := newMemBackend()
-	b.park = func(zkcompat.Write) <-chan struct{} { return make(chan struct{}) }
-	return b
+func holdingBackend(t testing.TB) *zkcompat.Backend {
+	return newBlockingBackend(t, func(*statepb.Command) <-chan struct{} { return make(chan struct{}) })
 }
 
 func awaitReceived(t *testing.T, s *zkcompat.Server, frames int64) {
@@ -46,10 +48,10 @@ func reportAll(s *zkcompat.Server, clk *bootClock) {
 // Pings overtake queued requests, and queued requests do not keep a silent session alive.
 func TestPingsBehindManyRequests(t *testing.T) {
 	clk := &bootClock{at: time.Hour}
-	s, addr := serve(t, holdingBackend(), func(c *zkcompat.Config) { c.Clock = clk })
+	s, addr := serve(t, holdingBackend(t), func(c *zkcompat.Config) { c.Clock = clk })
 	c := session(t, addr)
 	for range 5000 {
-		c.send(jute.OpDelete, &jute.PathVersion{Path: "/held"})
+		c.send(jute.OpDelete, &jute.PathVersion{Path: heldPath})
 	}
 	c.must(jute.OpPing, nil)
 	reportAll(s, clk)
@@ -62,13 +64,13 @@ func TestPingsBehindManyRequests(t *testing.T) {
 // does not renew its session.
 func TestClientFreezesWithManyRequests(t *testing.T) {
 	const requests, size = 60, 100_000
-	clk, b, turn := &bootClock{at: time.Hour}, newMemBackend(), make(chan struct{})
-	b.park = func(zkcompat.Write) <-chan struct{} { return turn }
+	clk, permit := &bootClock{at: time.Hour}, make(chan struct{})
+	b := newBlockingBackend(t, func(*statepb.Command) <-chan struct{} { return permit })
 	s, addr := serve(t, b, func(c *zkcompat.Config) { c.Clock, c.MaxBorrowed = clk, requests*size*2/3 })
 	for round := range int64(5) { // the shared buffer fits only two clients
 		c := session(t, addr)
 		for range requests {
-			c.send(jute.OpSetData, &jute.SetDataRequest{Path: "/held", Data: make([]byte, size)})
+			c.send(jute.OpSetData, &jute.SetDataRequest{Path: heldPath, Data: make([]byte, size)})
 		}
 		awaitReceived(t, s, (round+1)*requests)
 		if round < 2 { // frees the buffer by disconnecting instead of by responses
@@ -83,7 +85,7 @@ func TestClientFreezesWithManyRequests(t *testing.T) {
 		}
 		reportAll(s, clk)
 		for range requests {
-			turn <- struct{}{}
+			permit <- struct{}{}
 			c.next()
 		}
 		if got := s.Touches().All(); len(got) != 0 {
@@ -95,10 +97,10 @@ func TestClientFreezesWithManyRequests(t *testing.T) {
 // One client cannot exhaust the shared buffer and so block another's pings.
 func TestOneClientDoesNotBorrowAll(t *testing.T) {
 	const requests, size = 20, 1000
-	s, addr := serve(t, holdingBackend(), func(c *zkcompat.Config) {
+	s, addr := serve(t, holdingBackend(t), func(c *zkcompat.Config) {
 		c.Clock, c.MaxQueuedBytes, c.MaxBorrowed = &bootClock{at: time.Hour}, 1, requests*size
 	})
-	request := &jute.SetDataRequest{Path: "/held", Data: make([]byte, size)}
+	request := &jute.SetDataRequest{Path: heldPath, Data: make([]byte, size)}
 	greedy, other := session(t, addr), session(t, addr)
 	for range requests {
 		greedy.send(jute.OpSetData, request)
@@ -115,9 +117,9 @@ func TestOneClientDoesNotBorrowAll(t *testing.T) {
 func TestPendingRequestsAreBounded(t *testing.T) {
 	const size, limit, flooders = 10_000, 100_000, 12
 	clk := &bootClock{at: time.Hour}
-	s, addr := serve(t, holdingBackend(), func(c *zkcompat.Config) { c.Clock, c.MaxPending = clk, limit })
+	s, addr := serve(t, holdingBackend(t), func(c *zkcompat.Config) { c.Clock, c.MaxPending = clk, limit })
 	hold := func(c *rawClient, bytes int) {
-		c.send(jute.OpSetData, &jute.SetDataRequest{Path: "/held", Data: make([]byte, bytes)})
+		c.send(jute.OpSetData, &jute.SetDataRequest{Path: heldPath, Data: make([]byte, bytes)})
 		c.must(jute.OpPing, nil) // once this returns, the request is queued
 		clk.add(10 * time.Millisecond)
 	}
@@ -153,10 +155,10 @@ func TestPendingRequestsAreBounded(t *testing.T) {
 func TestFullQueueRenewsNoSession(t *testing.T) {
 	const timeout = 300 * time.Millisecond
 	clk := &bootClock{at: time.Hour}
-	s, addr := serve(t, holdingBackend(), func(c *zkcompat.Config) { c.Clock, c.MaxQueuedBytes, c.MaxBorrowed, c.MinTimeout = clk, 1, 1, timeout })
+	s, addr := serve(t, holdingBackend(t), func(c *zkcompat.Config) { c.Clock, c.MaxQueuedBytes, c.MaxBorrowed, c.MinTimeout = clk, 1, 1, timeout })
 	c := connect(t, addr, jute.ConnectRequest{TimeoutMs: int32(timeout.Milliseconds())})
 	for range 2 {
-		c.send(jute.OpDelete, &jute.PathVersion{Path: "/held"})
+		c.send(jute.OpDelete, &jute.PathVersion{Path: heldPath})
 	}
 	awaitReceived(t, s, 2)
 	reportAll(s, clk)
@@ -172,25 +174,25 @@ func TestFullQueueRenewsNoSession(t *testing.T) {
 	}
 }
 
-// trickle is a listener whose connections write one byte of a large response per value on turns.
+// trickle is a listener whose connections write one byte of a large response per value on permits.
 type trickle struct {
 	net.Listener
-	turns chan struct{}
+	permits chan struct{}
 }
 
 type trickleConn struct {
 	net.Conn
-	turns chan struct{}
+	permits chan struct{}
 }
 
 func (l trickle) Accept() (net.Conn, error) {
 	nc, err := l.Listener.Accept()
-	return trickleConn{nc, l.turns}, err
+	return trickleConn{nc, l.permits}, err
 }
 
 func (c trickleConn) Write(b []byte) (int, error) {
 	if len(b) > 1000 {
-		if _, slow := <-c.turns; slow {
+		if _, slow := <-c.permits; slow {
 			b = b[:1]
 		}
 	}
@@ -199,19 +201,19 @@ func (c trickleConn) Write(b []byte) (int, error) {
 
 // A slow client's pings are not read while its responses back up, so write progress renews its session.
 func TestSlowClientKeepsItsSession(t *testing.T) {
-	clk, turns := &bootClock{at: time.Hour}, make(chan struct{})
-	defer close(turns)
-	s, addr := serveThrough(t, newMemBackend(), func(c *zkcompat.Config) { c.Clock, c.MaxOutput, c.TakeTimeout = clk, 1000, time.Hour },
-		func(l net.Listener) net.Listener { return trickle{l, turns} })
+	clk, permits := &bootClock{at: time.Hour}, make(chan struct{})
+	defer close(permits)
+	s, addr := serveThrough(t, newBackend(t), func(c *zkcompat.Config) { c.Clock, c.MaxOutput, c.TakeTimeout = clk, 1000, time.Hour },
+		func(l net.Listener) net.Listener { return trickle{l, permits} })
 	c := session(t, addr)
 	c.create("/large", strings.Repeat("x", 900_000), 0)
 	c.send(jute.OpGetData, &jute.PathWatch{Path: "/large"})
-	turns <- struct{}{}
+	permits <- struct{}{}
 	c.sendXid(jute.XidPing, jute.OpPing, nil)
 	awaitReceived(t, s, 3)
 	reportAll(s, clk)
 	testtool.Eventually(t, time.Minute, func() error {
-		turns <- struct{}{}
+		permits <- struct{}{}
 		if len(s.Touches().All()) == 0 {
 			return errors.New("the session is missing from the touch report")
 		}
@@ -232,7 +234,7 @@ func TestLastRequestOfAConnectionRenewsItsSession(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			clk := &bootClock{at: time.Hour}
-			s, addr := serve(t, newMemBackend(), func(c *zkcompat.Config) { c.Clock = clk })
+			s, addr := serve(t, newBackend(t), func(c *zkcompat.Config) { c.Clock = clk })
 			client := session(t, addr)
 			reportAll(s, clk)
 			client.must(jute.OpExists, &jute.PathWatch{Path: "/"})
@@ -263,18 +265,18 @@ func TestLastRequestOfAConnectionRenewsItsSession(t *testing.T) {
 // A large request may wait for queue space behind small ones. Progress on those renews the session.
 func TestQueueThatMovesRenewsItsSession(t *testing.T) {
 	const small, queueBytes = 5000, 900_000
-	clk, b, turn := &bootClock{at: time.Hour}, newMemBackend(), make(chan struct{}, 1)
-	b.park = func(zkcompat.Write) <-chan struct{} { return turn }
+	clk, permit := &bootClock{at: time.Hour}, make(chan struct{}, 1)
+	b := newBlockingBackend(t, func(*statepb.Command) <-chan struct{} { return permit })
 	s, addr := serve(t, b, func(c *zkcompat.Config) { c.Clock, c.MaxQueuedBytes, c.MaxBorrowed = clk, queueBytes, 1 })
 	c := session(t, addr)
 	for range small {
-		c.send(jute.OpDelete, &jute.PathVersion{Path: "/held"})
+		c.send(jute.OpDelete, &jute.PathVersion{Path: heldPath})
 	}
 	c.send(jute.OpSetData, &jute.SetDataRequest{Path: "/large", Data: make([]byte, queueBytes)})
 	awaitReceived(t, s, small+1)
 	reportAll(s, clk)
 	answerOne := func() {
-		turn <- struct{}{}
+		permit <- struct{}{}
 		c.next()
 	}
 	testtool.Eventually(t, time.Minute, func() error {
@@ -304,7 +306,7 @@ func awaitResponses(t *testing.T, s *zkcompat.Server, responses int64) {
 // waits for a report that was sent after it was built.
 func TestSlowTouchAcknowledgements(t *testing.T) {
 	clk := &bootClock{at: time.Hour}
-	s, addr := serve(t, newMemBackend(), func(c *zkcompat.Config) { c.UngatedPings, c.Clock = false, clk })
+	s, addr := serve(t, newBackend(t), func(c *zkcompat.Config) { c.UngatedPings, c.Clock = false, clk })
 	short, long := connect(t, addr, jute.ConnectRequest{TimeoutMs: 6000}), connect(t, addr, jute.ConnectRequest{TimeoutMs: 30_000})
 	before := s.Touches()
 	clk.add(lease.AnswersFor + time.Millisecond)
@@ -338,7 +340,7 @@ func TestSlowTouchAcknowledgements(t *testing.T) {
 // Responses withheld for the Raft leader's acknowledgement do not mark their client as slow.
 func TestWithheldResponsesDoNotEvictTheirClient(t *testing.T) {
 	clk := &bootClock{at: time.Hour}
-	s, addr := serve(t, newMemBackend(), func(c *zkcompat.Config) { c.UngatedPings, c.Clock, c.MaxUnsent = false, clk, 10_000 })
+	s, addr := serve(t, newBackend(t), func(c *zkcompat.Config) { c.UngatedPings, c.Clock, c.MaxUnsent = false, clk, 10_000 })
 	modest, greedy := connect(t, addr, jute.ConnectRequest{TimeoutMs: 30_000}), connect(t, addr, jute.ConnectRequest{TimeoutMs: 30_000})
 	greedy.create("/large", strings.Repeat("x", 100_000), 0)
 	clk.add(time.Second)
@@ -360,7 +362,7 @@ func TestWithheldResponsesDoNotEvictTheirClient(t *testing.T) {
 func TestReportAfterAPauseHasAges(t *testing.T) {
 	const timeout, pause = 21 * time.Second, 5 * time.Second
 	clk := &bootClock{at: time.Hour}
-	s, addr := serve(t, newMemBackend(), func(c *zkcompat.Config) { c.UngatedPings, c.Clock = false, clk })
+	s, addr := serve(t, newBackend(t), func(c *zkcompat.Config) { c.UngatedPings, c.Clock = false, clk })
 	c := connect(t, addr, jute.ConnectRequest{TimeoutMs: int32(timeout.Milliseconds())})
 	clk.add(pause)
 	r := s.Touches()

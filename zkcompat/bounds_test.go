@@ -14,8 +14,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/internal/interop/tlsfiles"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat"
-	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
 // These tests check that one client cannot take an unbounded share of a server's memory or time.
@@ -32,7 +32,7 @@ func TestACLSizeIsBounded(t *testing.T) {
 		excessCreates     = 1000    // with one "auth" entry each
 		excessNameBytes   = 100_000 // above both maxACLBytes and maxDigestName
 	)
-	_, addr := serve(t, newFakeLog(t, 1).backend(t), nil)
+	_, addr := serve(t, newBackend(t), nil)
 	c := session(t, addr)
 	for i := range identities {
 		c.must(jute.OpAuth, &jute.AuthRequest{Scheme: "digest", Auth: fmt.Appendf(nil, "%d:x", i)})
@@ -80,7 +80,7 @@ func TestPersistentWatchesDoNotStallTheNode(t *testing.T) {
 		"unauthorized": func(c *rawClient) { c.must(jute.OpExists, &jute.PathWatch{Path: "/forbidden", Watch: true}) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newFakeLog(t, 1).backend(t)
+			b := newBackend(t)
 			// The fixture runs two servers on one tree. g.make and g.root write through the one that checks
 			// nothing, and the watchers connect to the one that enforces ACLs.
 			g := newACLFixture(t, b, b, func(c *zkcompat.Config) { c.Clock = &fastClock{} })
@@ -109,26 +109,24 @@ func TestPersistentWatchesDoNotStallTheNode(t *testing.T) {
 	}
 }
 
-// Node blocks on /slow until the test receives from begun.
-func (t slowTree) Node(path string, o ztree.Observer) (ztree.Node, bool) {
-	if path == "/slow" {
-		select {
-		case t.b.begun <- struct{}{}:
-		case <-t.b.end:
-		}
-	}
-	return t.Tree.Node(path, o)
-}
-
 // Other clients' writes are applied between the paths of a large setWatches request.
 func TestSetWatchesDoesNotBlockWrites(t *testing.T) {
-	b := slowBackend{newMemBackend(), make(chan struct{}), make(chan struct{})}
-	_, addr := serve(t, b, nil)
-	t.Cleanup(func() { close(b.end) })
-	reconnected, other := session(t, addr), session(t, addr)
+	b, begun, end := newBackend(t), make(chan struct{}), make(chan struct{})
+	_, slowAddr := serve(t, b, func(c *zkcompat.Config) {
+		c.KafkaAuthenticates = func(*state.View) bool { // blocks the authorization of each path
+			select {
+			case begun <- struct{}{}:
+			case <-end:
+			}
+			return false
+		}
+	})
+	_, addr := serve(t, b, nil) // its writes return once both servers have applied them
+	t.Cleanup(func() { close(end) })
+	reconnected, other := session(t, slowAddr), session(t, addr)
 	const many = 300 // paths; at one per 100 ms, the write has 30 s to get through
 	reconnected.send(jute.OpSetWatches, &jute.SetWatches{Exist: slices.Repeat([]string{"/slow"}, many)})
-	<-b.begun
+	<-begun
 	other.send(jute.OpCreate, &jute.CreateRequest{Path: "/x", ACL: jute.OpenACL})
 	answered := make(chan error, 1)
 	go func() { _, err := other.tryNext(time.Minute); answered <- err }()
@@ -140,7 +138,7 @@ func TestSetWatchesDoesNotBlockWrites(t *testing.T) {
 			}
 			return
 		case <-time.After(100 * time.Millisecond):
-			<-b.begun
+			<-begun
 		}
 	}
 	t.Error("a write waited for the entire setWatches request")
@@ -152,7 +150,7 @@ func TestIncompleteHandshakesAreEvicted(t *testing.T) {
 	for _, secure := range []*tls.Config{nil, {}} {
 		// There are two slots. A connection may be evicted once it has gone without a handshake for Mute.
 		limiter := connlimit.New(connlimit.Config{Max: 2, PerIP: 2, Asks: true, Mute: time.Nanosecond, Log: slog.New(slog.DiscardHandler)})
-		_, addr := serveThrough(t, newMemBackend(), nil, func(l net.Listener) net.Listener { return tlsfiles.Either(limiter.Listener(l), secure, nil) })
+		_, addr := serveThrough(t, newBackend(t), nil, func(l net.Listener) net.Listener { return tlsfiles.Either(limiter.Listener(l), secure, nil) })
 		first := session(t, addr)
 		if _, err := dialRaw(t, addr).nc.Write([]byte{0}); err != nil {
 			t.Fatal(err)
@@ -167,7 +165,7 @@ func TestIncompleteHandshakesAreEvicted(t *testing.T) {
 // Large getChildren responses are built one at a time, even if there are few children. Otherwise 30
 // concurrent requests for 30 MB of names take 2.5 GB.
 func TestLargeChildListsAreSerialized(t *testing.T) {
-	s, addr := serve(t, newFakeLog(t, 1).backend(t), nil)
+	s, addr := serve(t, newBackend(t), nil)
 	c, other := session(t, addr), session(t, addr)
 	c.create("/long", "", 0)
 	for _, letter := range []string{"a", "b"} { // 0.8 MiB of names make the response large
@@ -191,7 +189,7 @@ func TestLargeChildListsAreSerialized(t *testing.T) {
 func TestLargeResponsesDoNotAccumulate(t *testing.T) {
 	const limit = 2 << 20
 	const hardLimit = 4 * limit // above it, the server disconnects clients without waiting for them to stall
-	s, addr := serve(t, newFakeLog(t, 1).backend(t), func(c *zkcompat.Config) { c.MaxUnsent, c.TakeTimeout, c.Clock = limit, time.Hour, &bootClock{} })
+	s, addr := serve(t, newBackend(t), func(c *zkcompat.Config) { c.MaxUnsent, c.TakeTimeout, c.Clock = limit, time.Hour, &bootClock{} })
 	c := session(t, addr)
 	c.create("/long", "", 0)
 	for letter := range 6 { // a response of 5.4 MiB, which exceeds the socket buffers

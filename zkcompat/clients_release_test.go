@@ -75,7 +75,7 @@ func TestZooKeeperShell(t *testing.T) {
 	for _, version := range []testtool.Tool{testtool.Kafka082, testtool.ZooKeeper395} {
 		t.Run(string(version), func(t *testing.T) {
 			testtool.Need(t, version)
-			_, addr := serve(t, newFakeLog(t, 1).backend(t), nil)
+			_, addr := serve(t, newBackend(t), nil)
 			cmd := testtool.JavaCommand(toolContext(t), t, version, "org.apache.zookeeper.ZooKeeperMain", "-server", addr)
 			cmd.Stdin = strings.NewReader("create /a one\ncreate -e /a/e two\ncreate -s /a/s three\nls /a\nset /a four\nget /a\nls /brokers/ids\nget /brokers/ids/1\ndelete /a/e\nls /a\nquit\n")
 			out := run(t, cmd)
@@ -222,7 +222,7 @@ const P = (o, f, ...a) => new Promise((ok, no) => o[f](...a, (e, ...r) => e ? no
 // kafka-node uses node-zookeeper-client.
 func TestNodeClient(t *testing.T) {
 	dir := testtool.Need(t, testtool.Node)
-	_, addr := serve(t, newFakeLog(t, 1).backend(t), nil)
+	_, addr := serve(t, newBackend(t), nil)
 	file := filepath.Join(t.TempDir(), "client.js")
 	if err := os.WriteFile(file, []byte(nodeScript), 0o600); err != nil {
 		t.Fatal(err)

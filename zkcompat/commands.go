@@ -90,7 +90,7 @@ func (s *Server) command(name string) map[string]any {
 	if !ok {
 		return map[string]any{"command": name, "error": "Unknown command: " + name}
 	}
-	if s.published() == nil {
+	if s.published().State() == nil {
 		return map[string]any{"command": name, "error": "This ZooKeeper instance is not currently serving requests"}
 	}
 	out := run(s)

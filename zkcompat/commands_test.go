@@ -49,7 +49,7 @@ func TestAdminCommands(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, addr := serve(t, newFakeLog(t, 1).backend(t), nil)
+	s, addr := serve(t, newBackend(t), nil)
 	c := session(t, addr)
 	c.must(jute.OpCreate, createReq("/word", []byte("x"), jute.FlagEphemeral))
 	c.must(jute.OpGetData, &jute.PathWatch{Path: "/word", Watch: true})
@@ -88,7 +88,7 @@ func TestAdminCommands(t *testing.T) {
 
 // At most two large dumps run at once across the client and admin ports. Small commands do not wait.
 func TestConcurrentDumpsAreLimited(t *testing.T) {
-	s, addr := serve(t, newFakeLog(t, 1).backend(t), func(c *zkcompat.Config) { c.Words = []string{"*"} })
+	s, addr := serve(t, newBackend(t), func(c *zkcompat.Config) { c.Words = []string{"*"} })
 	session(t, addr)
 	gone, cancel := context.WithCancel(t.Context())
 	cancel()

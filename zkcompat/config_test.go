@@ -14,7 +14,7 @@ func TestInvalidConfigurationIsRefused(t *testing.T) {
 			&c.MaxUnfinished, &c.MaxWatches, &c.MaxWatchBytes, &c.ReadRate, &c.ReadBurst,
 		}
 	}
-	smallest := zkcompat.Config{Backend: newMemBackend(), MinTimeout: time.Second, MaxTimeout: time.Second, Chroots: []string{"/kafka"}}
+	smallest := zkcompat.Config{Backend: newBackend(t), MinTimeout: time.Second, MaxTimeout: time.Second, Chroots: []string{"/kafka"}}
 	for _, limit := range limits(&smallest) {
 		*limit = 1
 	}
@@ -39,8 +39,8 @@ func TestInvalidConfigurationIsRefused(t *testing.T) {
 		}
 	}
 	node := newFakeLog(t, 1).node(t, 0)
-	for _, cfg := range []zkcompat.StateConfig{{Proposer: node}, {Views: node}} {
-		if _, err := zkcompat.NewStateBackend(cfg); err == nil {
+	for _, cfg := range []zkcompat.BackendConfig{{Proposer: node}, {Views: node}} {
+		if _, err := zkcompat.NewBackend(cfg); err == nil {
 			t.Error("a backend lacks a dependency")
 		}
 	}

@@ -94,8 +94,7 @@ func (c *testCoordinator) advanceToGeneration(t testing.TB, n int32) {
 
 func (c *testCoordinator) start(t testing.TB, clk clock.Clock, newCoordinator func() core.Coordinator) {
 	c.change = make(chan struct{})
-	c.feed = &fakeNode{f: c.f}
-	c.feed.cond.L = &c.feed.mu
+	c.feed = c.f.newNode()
 	c.driver = groupcoord.NewDriver(groupcoord.DriverConfig{Proposer: c.feed, Views: c.feed, Clock: clk,
 		NewCoordinator: newCoordinator, Log: slog.New(slog.NewTextHandler(testLog{t}, nil))})
 	c.feed.applied = c.driver.Applied
@@ -141,10 +140,9 @@ func (c *testCoordinator) Leader() (id.DirectoryID, <-chan struct{}) {
 
 // coordinated adds a node whose clients' requests go to a coordinator.
 func (f *fakeLog) coordinated(t testing.TB, c *testCoordinator, lag time.Duration) *fakeNode {
-	n := &fakeNode{f: f}
-	n.cond.L = &n.mu
+	n := f.newNode()
 	client := groupcoord.NewClient(groupcoord.ClientConfig{Caller: c, Leaders: c, Views: n})
-	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n, Coordinator: client, Broker: func() id.BrokerID { return 1 },
+	b, err := zkcompat.NewBackend(zkcompat.BackendConfig{Proposer: n, Views: n, Coordinator: client, Broker: func() id.BrokerID { return 1 },
 		Log: slog.New(slog.NewTextHandler(testLog{t}, nil))})
 	if err != nil {
 		t.Fatal(err)

@@ -1,6 +1,6 @@
 // Package zkcompat serves the ZooKeeper client protocol from the cluster metadata. Server handles
 // connections, sessions, watches and response ordering. It reads from an immutable Tree, which
-// package ztree renders, and writes through a Backend. StateBackend turns writes into commands for
+// package ztree renders, and writes through a Backend. Backend turns writes into commands for
 // the Raft log.
 //
 // ZooKeeper-based Kafka consumers get special treatment. The group coordinator may hold (delay) a
@@ -12,7 +12,7 @@
 // compute the same assignment. The published tree is unrelated: it is the Tree that this server
 // currently reads from. A transaction is a multi request, and its parts are its operations.
 //
-// A member view (jvmconsumer.View) replaces the generation's shared view for a JVM consumer whose partitions
+// A member view (jvmconsumer.MemberView) replaces the generation's shared view for a JVM consumer whose partitions
 // the coordinator assigns: the consumer sees only itself and those partitions. A dialect is the client
 // library that wrote a registration. A chroot (Config.Chroots) is an alias of the root, and is cut from a
 // client's path to find the znode.
@@ -51,7 +51,7 @@
 //
 // # Concurrency
 //
-// Server and StateBackend are safe for concurrent use. See conn for the goroutines of a connection.
+// Server and Backend are safe for concurrent use. See conn for the goroutines of a connection.
 // Its request queue and unsent output are bounded, and reading pauses when either is full. "Boot
 // time" means a reading of the monotonic clock.Clock.Boot.
 package zkcompat

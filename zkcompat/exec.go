@@ -5,6 +5,7 @@ import (
 	"log/slog"
 
 	"github.com/barnabas-mq/barnabas/internal/interop/jute"
+	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
 // execute handles one request. It returns once the reply is queued or the connection has closed.
@@ -118,7 +119,7 @@ func (c *conn) sync(r request) {
 	if !c.awaitApplied(r, Result{Index: index}, err) {
 		return
 	}
-	c.replyWith(func(Tree) (int32, jute.Code) { return r.Xid, jute.OK }, req.Append)
+	c.replyWith(func(ztree.Tree) (int32, jute.Code) { return r.Xid, jute.OK }, req.Append)
 }
 
 // closeSession ends the session: its ephemerals are gone before the reply, then the connection is closed.

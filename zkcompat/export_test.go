@@ -30,3 +30,10 @@ func (s *Server) Waiters() int {
 	defer s.gate.RUnlock()
 	return len(s.waiters)
 }
+
+// GenerationLookups returns how many watches the latest update has looked up in a generation.
+func (s *Server) GenerationLookups() int {
+	s.gate.RLock()
+	defer s.gate.RUnlock()
+	return s.watchBudget.generationLookups
+}

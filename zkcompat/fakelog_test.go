@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/zkcompat"
@@ -27,10 +29,11 @@ type fakeLog struct {
 	nodes []*fakeNode
 }
 
-// fakeNode follows a fakeLog. It is a StateBackend's Proposer and Views.
+// fakeNode follows a fakeLog. It is a Backend's Proposer and Views.
 type fakeNode struct {
+	testtool.Proposer[*statepb.Command, *statepb.Result]
 	f *fakeLog
-	b *zkcompat.StateBackend
+	b *zkcompat.Backend
 	// applied is called for each entry before View returns it.
 	applied func(*state.View, []state.Change)
 	// faulty is the fraction of proposals that fail with an unknown outcome. Half of those are applied.
@@ -98,12 +101,19 @@ func (f *fakeLog) apply(c *statepb.Command) *statepb.Result {
 	return a.Settled[0].Result
 }
 
+// newNode returns a node that has no backend, and receives no entries before join.
+func (f *fakeLog) newNode() *fakeNode {
+	n := &fakeNode{f: f}
+	n.cond.L = &n.mu
+	n.Commit = n.commit
+	return n
+}
+
 // node adds a node that lags behind by up to lag per batch of entries.
 func (f *fakeLog) node(t testing.TB, lag time.Duration) *fakeNode {
 	t.Helper()
-	n := &fakeNode{f: f}
-	n.cond.L = &n.mu
-	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n, EnforceQuotas: true, Broker: func() id.BrokerID { return 1 },
+	n := f.newNode()
+	b, err := zkcompat.NewBackend(zkcompat.BackendConfig{Proposer: n, Views: n, EnforceQuotas: true, Broker: func() id.BrokerID { return 1 },
 		Log: slog.New(slog.NewTextHandler(testLog{t}, nil))})
 	if err != nil {
 		t.Fatal(err)
@@ -133,8 +143,44 @@ func (f *fakeLog) join(t testing.TB, n *fakeNode, lag time.Duration) {
 	})
 }
 
+// installSnapshot withholds from n, which must be idle, the entries that change appends. It then gives n's backend
+// the resulting state as a snapshot.
+func (f *fakeLog) installSnapshot(n *fakeNode, change func()) {
+	f.mu.Lock()
+	f.nodes = slices.DeleteFunc(f.nodes, func(other *fakeNode) bool { return other == n })
+	f.mu.Unlock()
+	change()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.nodes = append(f.nodes, n)
+	n.b.Reset(f.s.View())
+}
+
 // backend adds a node without artificial lag and returns its backend.
-func (f *fakeLog) backend(t testing.TB) *zkcompat.StateBackend { return f.node(t, 0).b }
+func (f *fakeLog) backend(t testing.TB) *zkcompat.Backend { return f.node(t, 0).b }
+
+// newBackend returns the backend of a cluster with one broker.
+func newBackend(t testing.TB) *zkcompat.Backend { return newFakeLog(t, 1).backend(t) }
+
+// newBlockingBackend is newBackend with a log in which each write of a client first receives from the channel
+// that wait returns for it, unless that is nil.
+func newBlockingBackend(t testing.TB, wait func(*statepb.Command) <-chan struct{}) *zkcompat.Backend {
+	n := newFakeLog(t, 1).node(t, 0)
+	n.Intercept(func(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
+		if c.Origin == nil {
+			return n.Commit(ctx, c)
+		}
+		if release := wait(c); release != nil {
+			select {
+			case <-release:
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			}
+		}
+		return n.Commit(ctx, c)
+	})
+	return n.b
+}
 
 func (n *fakeNode) run(lag time.Duration) {
 	for {
@@ -172,7 +218,8 @@ func (n *fakeNode) View() *state.View {
 
 var errUnknown = errors.New("leadership lost while applying")
 
-func (n *fakeNode) Propose(_ context.Context, c *statepb.Command) (*statepb.Result, error) {
+// commit appends a command to the log, and waits until n has applied it.
+func (n *fakeNode) commit(_ context.Context, c *statepb.Command) (*statepb.Result, error) {
 	fault := n.faulty > 0 && rand.Float64() < n.faulty
 	if fault && rand.IntN(2) == 0 {
 		return nil, errUnknown

@@ -17,6 +17,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/zkcompat"
+	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
 const (
@@ -141,7 +142,7 @@ func TestDefiniteFailuresAreReturnedAndLogged(t *testing.T) {
 }
 
 func TestSyncFailsUnlessTheNodeHasCaughtUp(t *testing.T) {
-	failingCatchUp := func(c *zkcompat.StateConfig) { c.CatchUp = func(context.Context) error { return errUnknown } }
+	failingCatchUp := func(c *zkcompat.BackendConfig) { c.CatchUp = func(context.Context) error { return errUnknown } }
 	for name, o := range map[string]nodeOptions{"no-op rejected": {}, "catch-up failed": {backend: failingCatchUp}} {
 		inVirtualTime(t, name, o, func(t *testing.T, n *virtualNode) {
 			c := n.session()
@@ -205,7 +206,7 @@ func TestCoordinatorsRejectionFailsTheWholeMulti(t *testing.T) {
 		c.wantMulti([]jute.Code{jute.OK, jute.NodeExists}, creates("/a", "", 0), creates(ownerPath, "m-0", jute.FlagEphemeral))
 		n.wantZnode("/a", false)
 
-		plain := zkcompat.Write{Op: jute.OpCreate, Path: "/none/a"}
+		plain := ztree.Write{Op: jute.OpCreate, Path: "/none/a"}
 		res, err := n.b.AwaitPart(t.Context(), zkcompat.Caller{}, plain)
 		if err != nil || res.Code != jute.OK {
 			t.Errorf("the coordinator was asked about a plain znode: %+v, %v", res, err)
@@ -238,9 +239,9 @@ func TestQuotaCreationThatIsCancelledWhileItWaitsProposesNothing(t *testing.T) {
 		n.session().create(quotaUsage, "", 0)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()
-		w := zkcompat.Write{Op: jute.OpCreate, Path: quotaUsage}
+		w := ztree.Write{Op: jute.OpCreate, Path: quotaUsage}
 		_, writeErr := n.b.Write(ctx, zkcompat.Caller{}, w)
-		_, multiErr := n.b.Multi(ctx, zkcompat.Caller{}, []zkcompat.Write{w}, func(zkcompat.Tree, *zkcompat.Write) jute.Code { return jute.OK })
+		_, multiErr := n.b.Multi(ctx, zkcompat.Caller{}, []ztree.Write{w}, func(ztree.Tree, *ztree.Write) jute.Code { return jute.OK })
 		if !errors.Is(writeErr, context.DeadlineExceeded) || !errors.Is(multiErr, context.DeadlineExceeded) {
 			t.Errorf("%v and %v", writeErr, multiErr)
 		}

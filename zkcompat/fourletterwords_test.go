@@ -101,7 +101,7 @@ func TestFourLetterWordWhitelist(t *testing.T) {
 
 // crst resets the counters of cons, and srst those of srvr.
 func TestStatisticsReset(t *testing.T) {
-	_, addr := serve(t, newFakeLog(t, 1).backend(t), nil)
+	_, addr := serve(t, newBackend(t), nil)
 	c := session(t, addr)
 	for range 5 {
 		c.must(jute.OpExists, &jute.PathWatch{Path: "/"})
@@ -125,7 +125,7 @@ func TestStatisticsReset(t *testing.T) {
 // Four-letter words expose other clients' groups, sessions and addresses, so they require the same
 // permissions as on the admin port.
 func TestFourLetterWordPermissions(t *testing.T) {
-	b := newFakeLog(t, 1).backend(t)
+	b := newBackend(t)
 	g := newACLFixture(t, b, b, func(c *zkcompat.Config) { c.Words = []string{"*"} })
 	steps := []struct {
 		permission acl.Need

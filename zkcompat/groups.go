@@ -11,13 +11,15 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
-// This file holds the calls of StateBackend that concern consumer groups. The group coordinator holds a
+// This file holds the calls of Backend that concern consumer groups. The group coordinator holds a
 // command by returning from Coordinator.Do only once the client may continue.
 
-// AwaitRead implements Backend. A member's offset read waits until the partition's owner from an
-// earlier generation has committed and released it, because ZooKeeper-based consumers read offsets
-// before they claim. Non-members never wait.
-func (b *StateBackend) AwaitRead(ctx context.Context, c Caller, path string) (id.Index, error) {
+// AwaitRead precedes a getData below /consumers, which must then be served from a tree at or after the
+// returned index. After an error, the read proceeds without waiting.
+//
+// A member's offset read waits until the partition's owner from an earlier generation has committed and
+// released it, because ZooKeeper-based consumers read offsets before they claim. Non-members never wait.
+func (b *Backend) AwaitRead(ctx context.Context, c Caller, path string) (id.Index, error) {
 	p := state.ParsePath(path)
 	if p.Kind != state.PathOffset || b.cfg.Coordinator == nil {
 		return 0, nil
@@ -37,10 +39,10 @@ func (b *StateBackend) AwaitRead(ctx context.Context, c Caller, path string) (id
 }
 
 // reportRebalance stores a member's progress, and returns the log index of that.
-func (b *StateBackend) reportRebalance(
+func (b *Backend) reportRebalance(
 	ctx context.Context,
 	c Caller,
-	v jvmconsumer.View,
+	v jvmconsumer.MemberView,
 	progress jvmconsumer.Progress,
 ) (id.Index, error) {
 	r, err := b.propose(ctx, &statepb.Command{
@@ -54,7 +56,7 @@ func (b *StateBackend) reportRebalance(
 
 // explainSharedView tells the coordinator whether a member needs the shared view, and reports whether that
 // succeeded.
-func (b *StateBackend) explainSharedView(ctx context.Context, c Caller, report *statepb.ExplainSharedView) bool {
+func (b *Backend) explainSharedView(ctx context.Context, c Caller, report *statepb.ExplainSharedView) bool {
 	if b.cfg.Coordinator == nil {
 		return false
 	}
@@ -63,10 +65,11 @@ func (b *StateBackend) explainSharedView(ctx context.Context, c Caller, report *
 	return err == nil && r.Code == statepb.Code_OK
 }
 
-// AwaitPart implements Backend. It sends the write to the coordinator as a transaction of one part, which the
-// coordinator holds like the write itself, but does not apply.
-func (b *StateBackend) AwaitPart(ctx context.Context, c Caller, w Write) (Result, error) {
-	plan := ztree.New(b.view.Load()).Plan(planned(w), nil)
+// AwaitPart waits as long as the group coordinator would hold w, without writing. A code other than OK fails
+// the transaction that contains w. The coordinator gets w as a transaction of one part, which it holds like
+// the write itself, but does not apply.
+func (b *Backend) AwaitPart(ctx context.Context, c Caller, w ztree.Write) (Result, error) {
+	plan := ztree.New(b.view.Load()).Plan(w, nil)
 	if !plan.Coordinator || b.cfg.Coordinator == nil {
 		return Result{}, nil
 	}
@@ -79,7 +82,7 @@ func (b *StateBackend) AwaitPart(ctx context.Context, c Caller, w Write) (Result
 }
 
 // count updates GateCounts if a gate changed the outcome of a write.
-func (b *StateBackend) count(plan ztree.Plan, r *statepb.Result) {
+func (b *Backend) count(plan ztree.Plan, r *statepb.Result) {
 	switch {
 	case r.Code == statepb.Code_OK && r.Text != "":
 		// A success carries a text only if a gate dropped the write.
@@ -94,6 +97,6 @@ func (b *StateBackend) count(plan ztree.Plan, r *statepb.Result) {
 // GateCounts returns how often two gates intervened. GateCommit counts offset commits by former
 // partition owners that were acknowledged but dropped. GateDelete counts deletes of another
 // member's owner znode that got NONODE.
-func (b *StateBackend) GateCounts() map[state.Gate]int64 {
+func (b *Backend) GateCounts() map[state.Gate]int64 {
 	return map[state.Gate]int64{state.GateCommit: b.late.Load(), state.GateDelete: b.guarded.Load()}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/lease"
 	"github.com/barnabas-mq/barnabas/internal/interop/jute"
+	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
 // handshake handles the connect request. ok means that a session is attached; an error or !ok ends
@@ -87,7 +88,7 @@ func (s *Server) commitContext(ctx context.Context) (context.Context, context.Ca
 func (c *conn) catchUp(zxid int64) error {
 	ctx, cancel := context.WithTimeout(c.ctx, c.s.cfg.AheadWait)
 	defer cancel()
-	if err := c.s.await(ctx, func(t Tree) bool { return int64(t.Zxid()) >= zxid }); err != nil {
+	if err := c.s.await(ctx, func(t ztree.Tree) bool { return int64(t.Zxid()) >= zxid }); err != nil {
 		return fmt.Errorf("client has seen zxid 0x%x, which is ahead of this node; it must try another server", zxid)
 	}
 	current := c.s.published().Zxid()

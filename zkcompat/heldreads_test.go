@@ -120,7 +120,7 @@ func TestOffsetReadProceedsWithoutTheCoordinator(t *testing.T) {
 		c.must(jute.OpGetData, pathWatch(offsetPath))
 		n.wantLog("served without waiting", true)
 	})
-	withoutCoordinator := func(c *zkcompat.StateConfig) { c.Coordinator = nil }
+	withoutCoordinator := func(c *zkcompat.BackendConfig) { c.Coordinator = nil }
 	onVirtualNode(t, nodeOptions{backend: withoutCoordinator}, func(_ *testing.T, n *virtualNode) {
 		n.successor().must(jute.OpGetData, pathWatch(offsetPath))
 	})

@@ -65,7 +65,7 @@ func (c *conn) addAuthID(principal string, known jute.ACL) {
 }
 
 // matches reports whether a znode ACL entry applies to the client.
-func (i *identity) matches(e ztree.ACL) bool {
+func (i *identity) matches(e jute.ACL) bool {
 	switch e.Scheme {
 	case "world":
 		return true
@@ -125,7 +125,7 @@ func (c *conn) saslStep(r request) {
 	}
 	if c.scram.step != nil || bytes.HasPrefix(token.Bytes, []byte("SCRAM-")) {
 		token.Bytes = c.scramStep(token.Bytes)
-		c.replyWith(func(Tree) (int32, jute.Code) { return r.Xid, jute.OK }, token.Append)
+		c.replyWith(func(ztree.Tree) (int32, jute.Code) { return r.Xid, jute.OK }, token.Append)
 		return
 	}
 	if c.ticket != nil || c.s.cfg.Kerberos != nil && c.nonce == "" && len(token.Bytes) > 0 {
@@ -135,13 +135,13 @@ func (c *conn) saslStep(r request) {
 	if len(c.s.cfg.Users) == 0 {
 		c.warn("client attempted SASL authentication, but no users are configured: set zookeeper.sasl.jaas.config")
 		token.Bytes = nil // as in ZooKeeper; otherwise Java clients retry forever
-		c.replyWith(func(Tree) (int32, jute.Code) { return r.Xid, jute.OK }, token.Append)
+		c.replyWith(func(ztree.Tree) (int32, jute.Code) { return r.Xid, jute.OK }, token.Append)
 		return
 	}
 	if c.nonce == "" {
 		c.nonce = rand.Text()
 		token.Bytes = digestmd5.Challenge(c.nonce)
-		c.replyWith(func(Tree) (int32, jute.Code) { return r.Xid, jute.OK }, token.Append)
+		c.replyWith(func(ztree.Tree) (int32, jute.Code) { return r.Xid, jute.OK }, token.Append)
 		return
 	}
 	user, proof, err := digestmd5.Verify(token.Bytes, c.nonce, func(user string) (string, bool) {
@@ -155,7 +155,7 @@ func (c *conn) saslStep(r request) {
 	}
 	c.addAuthID("User:"+user, jute.ACL{Scheme: "sasl", ID: user})
 	token.Bytes = proof
-	c.replyWith(func(Tree) (int32, jute.Code) { return r.Xid, jute.OK }, token.Append)
+	c.replyWith(func(ztree.Tree) (int32, jute.Code) { return r.Xid, jute.OK }, token.Append)
 }
 
 // kerberosStep handles one GSSAPI token. Znode ACLs match the full principal, as in ZooKeeper.
@@ -173,7 +173,7 @@ func (c *conn) kerberosStep(r request, token jute.Token) {
 		c.addAuthID("User:"+client.User, jute.ACL{Scheme: "sasl", ID: client.Principal})
 	}
 	token.Bytes = answer
-	c.replyWith(func(Tree) (int32, jute.Code) { return r.Xid, jute.OK }, token.Append)
+	c.replyWith(func(ztree.Tree) (int32, jute.Code) { return r.Xid, jute.OK }, token.Append)
 }
 
 func (c *conn) loginFailed(r request, user string, err error) {
@@ -192,7 +192,7 @@ func (c *conn) rejectAuth(r request) {
 	if r.Op == jute.OpSASL { // without ZooKeeper's null token the Java client reconnects instead of failing
 		body = new(jute.Token).Append
 	}
-	c.replyWith(func(Tree) (int32, jute.Code) { return r.Xid, jute.AuthFailed }, body)
+	c.replyWith(func(ztree.Tree) (int32, jute.Code) { return r.Xid, jute.AuthFailed }, body)
 	c.mu.Lock()
 	c.finishLocked()
 	c.mu.Unlock()

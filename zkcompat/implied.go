@@ -24,7 +24,7 @@ func withDir(dirs []string, path string) []string {
 
 // listImplied returns the Stat of the implied directory at path, and records that the client has listed it.
 // Only drain may call it.
-func (c *conn) listImplied(t Tree, path string) (stat ztree.Stat, implied bool) {
+func (c *conn) listImplied(t ztree.Tree, path string) (stat ztree.Stat, implied bool) {
 	stat, implied = t.ImpliedDir(path)
 	if implied {
 		c.listedDirs = withDir(c.listedDirs, path)
@@ -33,7 +33,7 @@ func (c *conn) listImplied(t Tree, path string) (stat ztree.Stat, implied bool) 
 }
 
 // dirToStore returns the implied directory that the client has listed, and that w needs.
-func (c *conn) dirToStore(t Tree, w *Write) (dir string, needed bool) {
+func (c *conn) dirToStore(t ztree.Tree, w *ztree.Write) (dir string, needed bool) {
 	switch w.Op {
 	case jute.OpCreate:
 		dir = ztree.Parent(w.Path)
@@ -54,7 +54,7 @@ func (c *conn) dirToStore(t Tree, w *Write) (dir string, needed bool) {
 // libraries create the parent with the ACL of their choice. Only a client that tries again without it gets an open one.
 //
 // If a creation is refused, either another client was faster, or the request is about to fail by itself.
-func (c *conn) storeImpliedDirs(r request, ws ...Write) bool {
+func (c *conn) storeImpliedDirs(r request, ws ...ztree.Write) bool {
 	created := map[string]bool{} // by the request itself, which must not find them stored
 	refusedBefore := c.refusedDirs
 	for _, w := range ws {
@@ -70,7 +70,7 @@ func (c *conn) storeImpliedDirs(r request, ws ...Write) bool {
 			c.refusedDirs = withDir(c.refusedDirs, path)
 			continue
 		}
-		dir := Write{Op: jute.OpCreate, Path: path, ACL: jute.OpenACL}
+		dir := ztree.Write{Op: jute.OpCreate, Path: path, ACL: jute.OpenACL}
 		if c.validate(&dir) != jute.OK {
 			continue
 		}

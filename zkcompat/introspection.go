@@ -19,7 +19,7 @@ func (c *conn) countDescendants(r request) {
 		return
 	}
 	_, path := c.s.cutChroot(req.Path)
-	if !c.awaitReceived(r, func(v ztree.View, cmd *statepb.Command) bool { return v.MayChangeSubtree(cmd, path) }) {
+	if !c.awaitReceived(r, func(v ztree.Tree, cmd *statepb.Command) bool { return v.MayChangeSubtree(cmd, path) }) {
 		return
 	}
 	t := c.s.published()
@@ -32,14 +32,14 @@ func (c *conn) countDescendants(r request) {
 		c.awaitLarge()
 		count = c.descendants(t, path)
 	}
-	c.replyWith(func(Tree) (int32, jute.Code) { return r.Xid, code }, func(b []byte) []byte { return jute.AppendInt(b, count) })
+	c.replyWith(func(ztree.Tree) (int32, jute.Code) { return r.Xid, code }, func(b []byte) []byte { return jute.AppendInt(b, count) })
 	if code == jute.NoAuth {
 		c.logDenied(r.Op, path)
 	}
 }
 
 // descendants counts the znodes below path that are visible to the client.
-func (c *conn) descendants(t Tree, path string) (n int32) {
+func (c *conn) descendants(t ztree.Tree, path string) (n int32) {
 	names, _, _ := t.Children(path, c.observer(), nil)
 	for _, name := range c.visible(t, path, names) {
 		n += 1 + c.descendants(t, strings.TrimSuffix(path, "/")+"/"+name)
@@ -59,7 +59,7 @@ func (c *conn) listEphemerals(r request) {
 	if prefix == "/" {
 		prefix = ""
 	}
-	c.answer(func(Tree) (int32, jute.Code) { return r.Xid, jute.OK }, func(t Tree, b []byte) []byte {
+	c.answer(func(ztree.Tree) (int32, jute.Code) { return r.Xid, jute.OK }, func(t ztree.Tree, b []byte) []byte {
 		mine := []string{}
 		for _, p := range t.Ephemerals(c.caller.Session) {
 			if strings.HasPrefix(p, prefix) {
@@ -74,7 +74,7 @@ func (c *conn) listEphemerals(r request) {
 // whoAmI responds with the client's IP address and its authenticated identities.
 func (c *conn) whoAmI(r request) {
 	who := c.who.Load()
-	c.replyWith(func(Tree) (int32, jute.Code) { return r.Xid, jute.OK }, func(b []byte) []byte {
+	c.replyWith(func(ztree.Tree) (int32, jute.Code) { return r.Xid, jute.OK }, func(b []byte) []byte {
 		b = jute.AppendInt(b, int32(1+len(who.authIDs)))
 		b = jute.AppendString(jute.AppendString(b, "ip"), who.Host)
 		for _, p := range who.authIDs {

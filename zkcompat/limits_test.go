@@ -91,7 +91,7 @@ func TestSizeLimitsOfAMulti(t *testing.T) {
 
 func TestLastByteOfTheZnodeLimitCanBeUsed(t *testing.T) {
 	const limit = 100_000
-	bounded := func(c *zkcompat.StateConfig) { c.MaxZnodeBytes = limit }
+	bounded := func(c *zkcompat.BackendConfig) { c.MaxZnodeBytes = limit }
 	onVirtualNode(t, nodeOptions{backend: bounded}, func(_ *testing.T, n *virtualNode) {
 		c := n.session()
 		set := func(size int) *jute.SetDataRequest {
@@ -184,7 +184,7 @@ func TestClientThatIgnoresItsEventsIsDisconnected(t *testing.T) {
 
 func TestKafkasZnodesGetTwiceTheLimit(t *testing.T) {
 	const limit = 100_000
-	bounded := func(c *zkcompat.StateConfig) { c.MaxZnodeBytes = limit }
+	bounded := func(c *zkcompat.BackendConfig) { c.MaxZnodeBytes = limit }
 	onVirtualNode(t, nodeOptions{backend: bounded}, func(t *testing.T, n *virtualNode) {
 		c := n.session()
 		n.f.group(t, c)
@@ -202,7 +202,7 @@ func TestKafkasZnodesGetTwiceTheLimit(t *testing.T) {
 
 func TestHardQuotasApplyOnlyIfEnforced(t *testing.T) {
 	for enforce, want := range map[bool]jute.Code{true: jute.QuotaExceeded, false: jute.OK} {
-		o := nodeOptions{backend: func(c *zkcompat.StateConfig) { c.EnforceQuotas = enforce }}
+		o := nodeOptions{backend: func(c *zkcompat.BackendConfig) { c.EnforceQuotas = enforce }}
 		onVirtualNode(t, o, func(_ *testing.T, n *virtualNode) {
 			c := n.session()
 			n.put("/a", "")

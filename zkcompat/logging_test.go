@@ -19,7 +19,7 @@ import (
 // Warnings about malformed input are rate-limited, separately for clients with and without a session.
 func TestBadConnectionsDoNotFillTheLog(t *testing.T) {
 	var log testtool.Log
-	_, addr := serve(t, newMemBackend(), func(c *zkcompat.Config) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })
+	_, addr := serve(t, newBackend(t), func(c *zkcompat.Config) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })
 	const many = 20 * loglimit.Burst
 	begin := time.Now()
 	for i := range many {
@@ -57,7 +57,7 @@ func TestBadConnectionsDoNotFillTheLog(t *testing.T) {
 // A multi's check operation is not logged as a change.
 func TestChecksAreNotLoggedAsChanges(t *testing.T) {
 	var log testtool.Log
-	_, addr := serve(t, newFakeLog(t, 1).backend(t), func(c *zkcompat.Config) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })
+	_, addr := serve(t, newBackend(t), func(c *zkcompat.Config) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })
 	session(t, addr).wantMulti(nil, checks("/brokers", -1))
 	if strings.Contains(log.String(), "changed") {
 		t.Errorf("after a check: %s", log.String())
@@ -67,7 +67,7 @@ func TestChecksAreNotLoggedAsChanges(t *testing.T) {
 // Every denied operation logs the principal, address, path and missing permission.
 func TestDenialsAreLogged(t *testing.T) {
 	var log testtool.Log
-	b := newFakeLog(t, 1).backend(t)
+	b := newBackend(t)
 	g := newACLFixture(t, b, b, func(c *zkcompat.Config) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })
 	c := session(t, g.closed)
 	for op, body := range map[jute.Op]func(path string) appender{
@@ -93,7 +93,7 @@ func TestDenialsAreLogged(t *testing.T) {
 // Reconnecting is cheap, so warnings are rate-limited per address instead of per connection.
 func TestWarningsAreLimitedByAddress(t *testing.T) {
 	var log testtool.Log
-	_, addr := serve(t, newMemBackend(), func(c *zkcompat.Config) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })
+	_, addr := serve(t, newBackend(t), func(c *zkcompat.Config) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })
 	begin := time.Now()
 	for range 20 * loglimit.Burst {
 		c := session(t, addr)
@@ -111,7 +111,7 @@ func TestWarningsAreLimitedByAddress(t *testing.T) {
 
 // An ephemeral, container or TTL znode would remove a Kafka ACL without an audit log line.
 func TestKafkaACLZnodesMustBePersistent(t *testing.T) {
-	b := newFakeLog(t, 1).backend(t)
+	b := newBackend(t)
 	g := newACLFixture(t, b, b, nil)
 	for _, dir := range []string{"/kafka-acl/Topic", "/kafka-acl-extended/prefixed/Topic"} {
 		g.make(dir, "")

@@ -13,7 +13,7 @@ import (
 
 func TestStringsThatKafkaCannotListAreRefused(t *testing.T) {
 	n := newFakeLog(t, 1).node(t, 0)
-	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n})
+	b, err := zkcompat.NewBackend(zkcompat.BackendConfig{Proposer: n, Views: n})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,8 +16,9 @@ import (
 // proposal, which keeps a sync pending.
 func TestMntrOfTheLeader(t *testing.T) {
 	s := &burstServer{fakeNode: newFakeLog(t, 3).node(t, 0), hold: make(chan chan struct{}, 1)}
+	s.Intercept(s.holdAndCount)
 	var err error
-	if s.b, err = zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: s, Views: s}); err != nil {
+	if s.b, err = zkcompat.NewBackend(zkcompat.BackendConfig{Proposer: s, Views: s}); err != nil {
 		t.Fatal(err)
 	}
 	_, addr := serve(t, s.b, func(c *zkcompat.Config) { c.Self = func() id.BrokerID { return 1 } })

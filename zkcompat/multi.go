@@ -52,7 +52,7 @@ func (m multi) write() {
 		c.malformed(m.r, err)
 		return
 	}
-	ws := make([]Write, len(ops))
+	ws := make([]ztree.Write, len(ops))
 	for i := range ops {
 		ws[i] = ops[i].Write
 	}
@@ -87,7 +87,7 @@ func (m multi) respond(ops []writeOp, results []Result) {
 			c.logWrite(&ops[i], &results[i])
 		}
 	}
-	c.replyAt(last.zxid, func(t Tree) (int32, jute.Code) {
+	c.replyAt(last.zxid, func(t ztree.Tree) (int32, jute.Code) {
 		for i := range results {
 			ops[i].finish(t, c.observer(), &results[i])
 		}
@@ -113,7 +113,7 @@ func outcome(results []Result) Result {
 
 // execute waits for each operation that the group coordinator would hold, then commits the
 // transaction. ok is false if the connection closed.
-func (m multi) execute(ws []Write) (results []Result, ok bool) {
+func (m multi) execute(ws []ztree.Write) (results []Result, ok bool) {
 	c := m.c
 	registrations, claims := heldParts(c.s.published(), ws)
 	held := slices.Concat(registrations, claims)
@@ -138,7 +138,7 @@ func (m multi) execute(ws []Write) (results []Result, ok bool) {
 	// A part that was refused above fails in the Backend's dry run. The reply thus has a result for each
 	// earlier part, and reports an earlier failure if there is one.
 	e := c.validator(c.s.published())
-	results, err := c.s.cfg.Backend.Multi(c.ctx, c.caller, ws, func(t Tree, w *Write) jute.Code {
+	results, err := c.s.cfg.Backend.Multi(c.ctx, c.caller, ws, func(t ztree.Tree, w *ztree.Write) jute.Code {
 		if why != jute.OK && w.Op == refused.Op && w.Path == refused.Path {
 			return why
 		}
@@ -155,13 +155,13 @@ func (m multi) execute(ws []Write) (results []Result, ok bool) {
 
 // heldParts returns the writes that need the group coordinator's approval. It omits claims whose
 // owner znode the transaction deletes first.
-func heldParts(t Tree, ws []Write) (registrations, claims []Write) {
+func heldParts(t ztree.Tree, ws []ztree.Write) (registrations, claims []ztree.Write) {
 	deleted := map[string]bool{}
 	for _, w := range ws {
 		if !strings.HasPrefix(w.Path, "/consumers/") {
 			continue
 		}
-		switch plan := ztree.New(t.State()).Plan(planned(w), nil); {
+		switch plan := t.Plan(w, nil); {
 		case w.Op == jute.OpDelete:
 			deleted[w.Path] = true
 		case !plan.Coordinator:
@@ -175,7 +175,7 @@ func heldParts(t Tree, ws []Write) (registrations, claims []Write) {
 }
 
 // hasFilter reports whether a registration subscribes by a whitelist or blacklist instead of naming topics.
-func hasFilter(registration Write) bool {
+func hasFilter(registration ztree.Write) bool {
 	reg, ok := state.ParseRegistration(registration.Data)
 	return ok && reg.Pattern != "static"
 }
@@ -183,7 +183,7 @@ func hasFilter(registration Write) bool {
 // dialectConflict rejects a registration whose client library differs from that of an earlier one
 // for the same group. The coordinator cannot detect this: it sees them one at a time and would
 // consider the earlier one abandoned.
-func dialectConflict(v *state.View, registrations []Write) (refused Write, why jute.Code) {
+func dialectConflict(v *state.View, registrations []ztree.Write) (refused ztree.Write, why jute.Code) {
 	families := map[string]string{}
 	for _, w := range registrations {
 		group := state.ParsePath(w.Path).Group
@@ -196,11 +196,11 @@ func dialectConflict(v *state.View, registrations []Write) (refused Write, why j
 		}
 		families[group] = reg.Dialect.Family()
 	}
-	return Write{}, jute.OK
+	return ztree.Write{}, jute.OK
 }
 
 // await validates each write and waits for the coordinator to admit it, up to the first rejection.
-func (m multi) await(parts []Write) (refused Write, why jute.Code, ok bool) {
+func (m multi) await(parts []ztree.Write) (refused ztree.Write, why jute.Code, ok bool) {
 	for _, w := range parts {
 		if code := m.c.validate(&w); code != jute.OK {
 			return w, code, true
@@ -210,7 +210,7 @@ func (m multi) await(parts []Write) (refused Write, why jute.Code, ok bool) {
 			return w, res.Code, ok
 		}
 	}
-	return Write{}, jute.OK, true
+	return ztree.Write{}, jute.OK, true
 }
 
 // asPart normalizes a create within a transaction. There, unlike in a standalone request, the flags
@@ -266,7 +266,7 @@ func (m multi) read() {
 			return
 		}
 	}
-	affectsRead := func(v ztree.View, cmd *statepb.Command) bool {
+	affectsRead := func(v ztree.Tree, cmd *statepb.Command) bool {
 		mayChange := func(path string) bool { return v.MayChange(cmd, path) }
 		return len(paths) > maxComparedPaths || slices.ContainsFunc(paths, mayChange)
 	}
@@ -274,7 +274,7 @@ func (m multi) read() {
 		return
 	}
 	var denied []int
-	c.answer(func(Tree) (int32, jute.Code) { return m.r.Xid, jute.OK }, func(t Tree, b []byte) []byte {
+	c.answer(func(ztree.Tree) (int32, jute.Code) { return m.r.Xid, jute.OK }, func(t ztree.Tree, b []byte) []byte {
 		c.awaitLarge()
 		names := 0
 		for i, p := range parts {

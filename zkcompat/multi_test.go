@@ -111,7 +111,7 @@ func TestMultiOnKafkasPaths(t *testing.T) {
 
 // A multiRead response is bounded, however often the request names a large znode.
 func TestMultiReadResponseIsBounded(t *testing.T) {
-	_, addr := serve(t, newFakeLog(t, 1).backend(t), nil)
+	_, addr := serve(t, newBackend(t), nil)
 	c := session(t, addr)
 	c.create("/large", strings.Repeat("x", 1_000_000), 0)
 	parts := make([]jute.Part, 1000)
@@ -215,7 +215,7 @@ func TestMultiLimitsQuotaCreation(t *testing.T) {
 
 // Each operation is authorized against the ACLs that the earlier ones leave.
 func TestMultiAuthorization(t *testing.T) {
-	b := newFakeLog(t, 1).backend(t)
+	b := newBackend(t)
 	g := newACLFixture(t, b, b, nil)
 	g.make("/brokers/topics/t", `{"version":1,"partitions":{"0":[1]}}`)
 	g.make("/free", "")

@@ -10,7 +10,7 @@ import (
 
 func TestConnectionOutlastsAnOutageOfTwoThirdsOfItsTimeout(t *testing.T) {
 	clk := &bootClock{at: time.Hour}
-	s, addr := serve(t, newMemBackend(), func(c *zkcompat.Config) {
+	s, addr := serve(t, newBackend(t), func(c *zkcompat.Config) {
 		c.UngatedPings = false
 		c.Clock = clk
 		c.BrokerSessionTimeout = 18 * time.Second

@@ -14,7 +14,7 @@ import (
 
 func TestLargeRepliesReuseTheirBuffers(t *testing.T) {
 	const size = 500_000
-	_, addr := serve(t, newMemBackend(), nil)
+	_, addr := serve(t, newBackend(t), nil)
 	c := session(t, addr)
 	c.create("/large", strings.Repeat("x", size), 0)
 	request := &jute.PathWatch{Path: "/large"}
@@ -37,7 +37,7 @@ func TestLargeRepliesReuseTheirBuffers(t *testing.T) {
 
 // The first client reads last, so its output waits while the buffers of the others are recycled.
 func TestUnsentRepliesAreNotOverwritten(t *testing.T) {
-	_, addr := serve(t, newMemBackend(), nil)
+	_, addr := serve(t, newBackend(t), nil)
 	sizes := []int{100, 20_000, 300_000, 17_000, 900_000, 300_000}
 	data := func(client, i int) string { return strings.Repeat(string(rune('a'+client*len(sizes)+i)), sizes[i]) }
 	const rounds = 4

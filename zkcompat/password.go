@@ -35,6 +35,6 @@ func credential(v *state.View, session id.SessionID, password []byte) []byte {
 	return verifier(password)
 }
 
-func (b *StateBackend) derivesPassword() bool {
+func (b *Backend) derivesPassword() bool {
 	return b.cfg.DerivesPasswords != nil && b.cfg.DerivesPasswords()
 }

@@ -34,7 +34,7 @@ func (c *rawClient) events() []jute.Event {
 }
 
 func TestPersistentWatchesUnderAChroot(t *testing.T) {
-	_, addr := serve(t, newFakeLog(t, 1).backend(t), func(c *zkcompat.Config) { c.Chroots = []string{"/kafka"} })
+	_, addr := serve(t, newBackend(t), func(c *zkcompat.Config) { c.Chroots = []string{"/kafka"} })
 	a, w := session(t, addr), session(t, addr)
 	a.create("/a", "", 0)
 	w.addWatch("/kafka", recursive)
@@ -54,7 +54,7 @@ func TestPersistentWatchesUnderAChroot(t *testing.T) {
 
 // A recursive watch fires only for znodes that the client may read at the time of the change.
 func TestRecursiveWatchesRespectACLs(t *testing.T) {
-	b := newFakeLog(t, 1).backend(t)
+	b := newBackend(t)
 	g := newACLFixture(t, b, b, nil)
 	c := session(t, g.closed)
 	c.addWatch("/", recursive)
@@ -80,7 +80,7 @@ func TestRecursiveWatchesRespectACLs(t *testing.T) {
 
 // Persistent watches produce output without requests, so a client that reads nothing is disconnected.
 func TestStalledWatchersAreDisconnected(t *testing.T) {
-	_, addr := serve(t, newFakeLog(t, 1).backend(t), func(c *zkcompat.Config) { c.MaxOutput = 1 << 10 })
+	_, addr := serve(t, newBackend(t), func(c *zkcompat.Config) { c.MaxOutput = 1 << 10 })
 	a, w := session(t, addr), session(t, addr)
 	path := "/" + strings.Repeat("a", 1000)
 	a.create(path, "", 0)
@@ -101,7 +101,7 @@ func TestStalledWatchersAreDisconnected(t *testing.T) {
 // MaxUnsent bounds output across connections. Clients that do not read are evicted, and others are
 // unaffected.
 func TestUnreadResponsesAreBounded(t *testing.T) {
-	s, addr := serve(t, newFakeLog(t, 1).backend(t), func(c *zkcompat.Config) { c.MaxUnsent, c.TakeTimeout = 10<<20, time.Hour })
+	s, addr := serve(t, newBackend(t), func(c *zkcompat.Config) { c.MaxUnsent, c.TakeTimeout = 10<<20, time.Hour })
 	a := session(t, addr)
 	a.create("/large", strings.Repeat("x", 1000_000), 0)
 	const many = 20
@@ -123,15 +123,11 @@ func TestUnreadResponsesAreBounded(t *testing.T) {
 // Events cannot be reconstructed from a snapshot, so clients with persistent watches must reconnect.
 func TestResetEndsPersistentWatches(t *testing.T) {
 	for mode := range int32(2) {
-		b := newMemBackend()
-		_, addr := serve(t, b, nil)
+		n := newFakeLog(t, 1).node(t, 0)
+		_, addr := serve(t, n.b, nil)
 		plain, watching := session(t, addr), session(t, addr)
 		watching.addWatch("/", mode)
-		b.mu.Lock()
-		for _, f := range b.subs {
-			f(zkcompat.Update{Tree: b.tree, Reset: true})
-		}
-		b.mu.Unlock()
+		n.f.installSnapshot(n, func() {})
 		if closed, got := watching.closed(time.Minute); !closed || len(got) > 0 {
 			t.Errorf("mode %d: closed %v, %v", mode, closed, got)
 		}
@@ -146,7 +142,7 @@ func TestResetEndsPersistentWatches(t *testing.T) {
 // A znode created and deleted in one entry has no stored ACL. Its ancestor's ACL decides who gets
 // the events.
 func TestShortLivedZnodeEventsRespectACLs(t *testing.T) {
-	b := newFakeLog(t, 1).backend(t)
+	b := newBackend(t)
 	g := newACLFixture(t, b, b, nil)
 	restricted := func(path string) jute.Part {
 		return jute.Part{Op: jute.OpCreate, Record: &jute.CreateRequest{Path: path, ACL: []jute.ACL{{Perms: jute.PermAll, Scheme: "sasl", ID: "owner"}}}}

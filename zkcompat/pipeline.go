@@ -27,7 +27,7 @@ const (
 // its outcome in the dry run; after any other outcome, the state machine applies no later step. Their
 // requests stay queued and are planned again. Only drain uses a pipeline.
 type pipeline struct {
-	backend   *StateBackend
+	backend   *Backend
 	caller    Caller
 	validator *writeValidator
 	before    *state.View
@@ -66,10 +66,10 @@ func (c *conn) executePipelined() int {
 	return len(results)
 }
 
-// planPipeline returns nil unless the queue starts with two writes and the cluster supports pipelines.
+// planPipeline returns nil unless the queue starts with two writes.
 func (c *conn) planPipeline() *pipeline {
-	b, ok := c.s.cfg.Backend.(*StateBackend)
-	if !ok || c.readOnly || c.lacksSASL() {
+	b := c.s.cfg.Backend
+	if c.readOnly || c.lacksSASL() {
 		return nil
 	}
 	for i := range 2 {
@@ -164,7 +164,7 @@ func (p *pipeline) add(r request, orders []writeOp) bool {
 // (state.HoldsACLs), which must apply to the next request. It also holds for a write that creates a quota,
 // that needs an implied directory stored, that the coordinator may hold, or whose plan needs an up-to-date view
 // (ztree.Plan.Current).
-func (p *pipeline) plan(w *Write) (ztree.Plan, bool) {
+func (p *pipeline) plan(w *ztree.Write) (ztree.Plan, bool) {
 	now := ztree.New(p.stage.View())
 	if makesQuota(*w) || state.HoldsACLs(w.Path) {
 		return ztree.Plan{}, false
@@ -172,7 +172,7 @@ func (p *pipeline) plan(w *Write) (ztree.Plan, bool) {
 	if _, needed := p.validator.c.dirToStore(now, w); needed {
 		return ztree.Plan{}, false
 	}
-	if !p.validator.may(now, w.access(), w.aclPath()) {
+	if !p.validator.may(now, accessOf(w), w.ACLPath()) {
 		return ztree.Plan{}, false
 	}
 	code := p.validator.validate(now, w)

@@ -37,16 +37,15 @@ type burstServer struct {
 
 func newBurstServer(t *testing.T, level uint32, edit func(*zkcompat.Config)) *burstServer {
 	s := &burstServer{fakeNode: newFakeLog(t, 1).raise(t, level).node(t, 0), hold: make(chan chan struct{}, 1), rivals: make(chan *statepb.Command, 1)}
-	var err error
-	if s.b, err = zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: s, Views: s}); err != nil {
-		t.Fatal(err)
-	}
+	s.Intercept(s.holdAndCount)
+	s.b = must(zkcompat.NewBackend(zkcompat.BackendConfig{Proposer: s, Views: s}))
 	server, addr := serve(t, s.b, edit)
 	s.server, s.client = server, session(t, addr)
 	return s
 }
 
-func (s *burstServer) Propose(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
+// holdAndCount intercepts the proposals.
+func (s *burstServer) holdAndCount(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
 	select {
 	case release := <-s.hold:
 		<-release
@@ -60,7 +59,7 @@ func (s *burstServer) Propose(ctx context.Context, c *statepb.Command) (*statepb
 			s.f.apply(<-s.rivals)
 		}
 	}
-	return s.fakeNode.Propose(ctx, c)
+	return s.Commit(ctx, c)
 }
 
 // burst returns the responses to requests that were all queued at once.

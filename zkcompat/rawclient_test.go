@@ -15,18 +15,17 @@ import (
 )
 
 // serve runs a server on a free port until the test ends.
-func serve(t testing.TB, b zkcompat.Backend, edit func(*zkcompat.Config)) (*zkcompat.Server, string) {
+func serve(t testing.TB, b *zkcompat.Backend, edit func(*zkcompat.Config)) (*zkcompat.Server, string) {
 	t.Helper()
 	return serveThrough(t, b, edit, func(l net.Listener) net.Listener { return l })
 }
 
 // serveThrough is serve with the listener wrapped by through.
-func serveThrough(t testing.TB, b zkcompat.Backend, edit func(*zkcompat.Config), through func(net.Listener) net.Listener) (*zkcompat.Server, string) {
+func serveThrough(t testing.TB, b *zkcompat.Backend, edit func(*zkcompat.Config), through func(net.Listener) net.Listener) (*zkcompat.Server, string) {
 	t.Helper()
 	// Long timeouts tolerate a busy machine.
 	cfg := zkcompat.Config{Backend: b, UngatedPings: true, HandshakeTimeout: time.Minute, ConnectTimeout: time.Minute,
 		Log: slog.New(slog.NewTextHandler(testLog{t}, nil))}
-	b.Subscribe(func(u zkcompat.Update) { cfg.SkipACL = u.Tree.State() == nil })() // a memTree cannot check ACLs
 	if edit != nil {
 		edit(&cfg)
 	}

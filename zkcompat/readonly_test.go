@@ -13,7 +13,7 @@ import (
 func TestReadOnlyWithoutAQuorum(t *testing.T) {
 	t.Parallel()
 	clk := &bootClock{at: time.Hour}
-	b := newFakeLog(t, 1).backend(t)
+	b := newBackend(t)
 	s, addr := serve(t, b, func(c *zkcompat.Config) { c.ReadOnly, c.Clock = true, clk })
 	_, strict := serve(t, b, func(c *zkcompat.Config) { c.Clock = clk })
 	allowReadOnly := jute.ConnectRequest{TimeoutMs: 10_000, Password: make([]byte, 16), HasReadOnly: true, ReadOnly: true}

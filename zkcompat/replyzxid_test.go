@@ -8,26 +8,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
-	"github.com/barnabas-mq/barnabas/zkcompat"
 )
-
-// overtakenNode applies another client's write after each proposal, before it returns the result.
-type overtakenNode struct {
-	*fakeNode
-	pause chan chan struct{} // the next proposal sends on this twice before it returns
-}
-
-func (n overtakenNode) Propose(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
-	result := n.f.apply(c)
-	_, err := n.fakeNode.Propose(ctx, &statepb.Command{Body: &statepb.Command_SetZnode{SetZnode: &statepb.SetZnode{Path: "/other", Version: -1}}})
-	select {
-	case paused := <-n.pause:
-		paused <- struct{}{}
-		paused <- struct{}{}
-	default:
-	}
-	return result, err
-}
 
 func inMulti(r rawRequest) rawRequest {
 	return rawRequest{jute.OpMulti, &jute.Multi{Parts: []jute.Part{{Op: r.op, Record: r.rec.(jute.Record)}}}}
@@ -46,11 +27,20 @@ func checkOwnZxid(t *testing.T, op jute.Op, reply message) {
 }
 
 func TestWriteRepliesCarryTheirOwnZxid(t *testing.T) {
-	n := overtakenNode{newFakeLog(t, 1).node(t, 0), make(chan chan struct{}, 1)}
-	var err error
-	if n.b, err = zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n}); err != nil {
-		t.Fatal(err)
-	}
+	n := newFakeLog(t, 1).node(t, 0)
+	pause := make(chan chan struct{}, 1) // the next proposal sends on this twice before it returns
+	// Another client's write is applied after each proposal, before that returns its result.
+	n.Intercept(func(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
+		result := n.f.apply(c)
+		_, err := n.Commit(ctx, &statepb.Command{Body: &statepb.Command_SetZnode{SetZnode: &statepb.SetZnode{Path: "/other", Version: -1}}})
+		select {
+		case paused := <-pause:
+			paused <- struct{}{}
+			paused <- struct{}{}
+		default:
+		}
+		return result, err
+	})
 	_, addr := serve(t, n.b, nil)
 	c := session(t, addr)
 	c.create("/other", "", 0)
@@ -58,7 +48,7 @@ func TestWriteRepliesCarryTheirOwnZxid(t *testing.T) {
 	set := setRequest("/x", "", -1)
 	for _, r := range []rawRequest{set, inMulti(set)} {
 		paused := make(chan struct{})
-		n.pause <- paused
+		pause <- paused
 		c.send(r.op, r.rec)
 		<-paused
 		c.sendXid(jute.XidPing, jute.OpPing, nil)

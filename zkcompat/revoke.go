@@ -55,8 +55,8 @@ func (c *conn) authSettled() bool {
 
 // unauthorizedPath returns a Kafka path that the client owns as an ephemeral znode, or is waiting
 // to write, without being authorized for it in t. It returns "" if there is none.
-func (c *conn) unauthorizedPath(t Tree) string {
-	if w := c.activeWrite.Load(); w != nil && ztree.Kafkas(w.Path) && !c.may(t, w.access(), w.aclPath()) {
+func (c *conn) unauthorizedPath(t ztree.Tree) string {
+	if w := c.activeWrite.Load(); w != nil && ztree.Kafkas(w.Path) && !c.may(t, accessOf(w), w.ACLPath()) {
 		return w.Path
 	}
 	for _, path := range t.State().Ephemerals(c.caller.Session) {
@@ -122,7 +122,7 @@ func (e *unauthorizedConns) tooMany(session id.SessionID) bool {
 }
 
 // forgetEnded drops the counts of sessions that are not in t.
-func (e *unauthorizedConns) forgetEnded(t Tree) {
+func (e *unauthorizedConns) forgetEnded(t ztree.Tree) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	maps.DeleteFunc(e.of, func(session id.SessionID, _ int) bool {

@@ -15,8 +15,8 @@ import (
 
 // These tests cover what the ZooKeeper port keeps for a rollback to ZooKeeper.
 
-func backendOf(t *testing.T, n *staleNode, derives func() bool) *zkcompat.StateBackend {
-	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n, Broker: func() id.BrokerID { return 1 },
+func backendOf(t *testing.T, n *staleNode, derives func() bool) *zkcompat.Backend {
+	b, err := zkcompat.NewBackend(zkcompat.BackendConfig{Proposer: n, Views: n, Broker: func() id.BrokerID { return 1 },
 		DerivesPasswords: derives, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
@@ -46,7 +46,7 @@ func TestPasswordsAreDerivedOnlyOnRequest(t *testing.T) {
 	} {
 		n := newNode(t)
 		before := n.View()
-		s, err := backendOf(t, &staleNode{fakeNode: n}, c.derives).OpenSession(t.Context(), time.Minute, "h")
+		s, err := backendOf(t, newStaleNode(n, nil), c.derives).OpenSession(t.Context(), time.Minute, "h")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -56,7 +56,7 @@ func TestPasswordsAreDerivedOnlyOnRequest(t *testing.T) {
 		}
 		for _, view := range []*state.View{nil, before} { // on a node that is current, and on one that is behind
 			for password, valid := range map[string]bool{string(s.Password): true, jute.DerivedPasswordMarker: false, "0123456789abcdef": false} {
-				_, err := backendOf(t, &staleNode{n, view}, nil).AttachSession(t.Context(), s.Session, []byte(password), time.Minute, "h")
+				_, err := backendOf(t, newStaleNode(n, view), nil).AttachSession(t.Context(), s.Session, []byte(password), time.Minute, "h")
 				if errors.Is(err, zkcompat.ErrSessionGone) == valid {
 					t.Errorf("%s: resuming with %q gives %v", name, password, err)
 				}

@@ -51,17 +51,21 @@ type staleNode struct {
 
 func (n *staleNode) View() *state.View { return cmp.Or(n.old, n.fakeNode.View()) }
 
-func (n *staleNode) Propose(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
-	n.old = nil
-	return n.fakeNode.Propose(ctx, c)
+func newStaleNode(n *fakeNode, old *state.View) *staleNode {
+	stale := &staleNode{n, old}
+	n.Intercept(func(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
+		stale.old = nil
+		return n.Commit(ctx, c)
+	})
+	return stale
 }
 
 // A node that has not yet applied a session cannot know whether its password or a verifier is stored.
 func TestSessionsMoveToNodesThatAreBehind(t *testing.T) {
 	f := newFakeLog(t, 1)
 	n := f.node(t, 0)
-	late := &staleNode{n, n.View()}
-	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: late, Views: late, Broker: func() id.BrokerID { return 1 }, Log: slog.New(slog.DiscardHandler)})
+	late := newStaleNode(f.node(t, 0), n.View())
+	b, err := zkcompat.NewBackend(zkcompat.BackendConfig{Proposer: late, Views: late, Broker: func() id.BrokerID { return 1 }, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -78,7 +82,7 @@ func TestSessionsMoveToNodesThatAreBehind(t *testing.T) {
 // metadata log.
 func TestNoPasswordsInConfigurationsOfBrokers(t *testing.T) {
 	var log testtool.Log
-	_, addr := serve(t, newFakeLog(t, 1).backend(t), func(c *zkcompat.Config) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })
+	_, addr := serve(t, newBackend(t), func(c *zkcompat.Config) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })
 	c := session(t, addr)
 	with := func(key string) string { return `{"version":1,"config":{"` + key + `":"Marked"}}` }
 	for _, key := range []string{"ssl.key.password", "listener.name.a.ssl.keystore.key", "listener.name.a.plain.sasl.jaas.config", "password.encoder.secret"} {

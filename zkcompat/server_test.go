@@ -2,12 +2,14 @@ package zkcompat_test
 
 import (
 	"encoding/binary"
+	"log/slog"
 	"os"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -16,15 +18,17 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/lease"
 	"github.com/barnabas-mq/barnabas/internal/interop/jute"
+	"github.com/barnabas-mq/barnabas/raftmeta/acl"
+	"github.com/barnabas-mq/barnabas/raftmeta/authorizer"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/zkcompat"
-	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func TestConnect(t *testing.T) {
-	b := newMemBackend()
+	b := newBackend(t)
 	_, addr := serve(t, b, nil)
 	for _, c := range []struct {
 		ask, want int32
@@ -39,7 +43,8 @@ func TestConnect(t *testing.T) {
 
 // A reconnect resumes a session or reports its expiry. A wrong password does not affect the session.
 func TestReconnect(t *testing.T) {
-	b := newMemBackend()
+	f := newFakeLog(t, 1)
+	b := f.backend(t)
 	_, addr := serve(t, b, nil)
 	_, other := serve(t, b, nil) // another node
 	a := session(t, addr)
@@ -72,7 +77,9 @@ func TestReconnect(t *testing.T) {
 		n.must(jute.OpSetData, &jute.SetDataRequest{Path: "/e", Version: -1})
 		a = n
 	}
-	b.expire(id.SessionID(old.SessionID))
+	row, _ := f.view().Session(id.SessionID(old.SessionID))
+	f.apply(&statepb.Command{Body: &statepb.Command_ExpireSessions{ExpireSessions: &statepb.ExpireSessions{
+		Sessions: []*statepb.CloseSession{{Session: old.SessionID, AttachEpoch: row.AttachEpoch}}}}})
 	if closed, _ := a.closed(time.Minute); !closed {
 		t.Fatal("an expired session's connection stays open")
 	}
@@ -84,7 +91,7 @@ func TestReconnect(t *testing.T) {
 
 // A client that has seen a newer zxid waits up to AheadWait for the node to catch up.
 func TestClientAhead(t *testing.T) {
-	b := newMemBackend()
+	b := newBackend(t)
 	_, shortWait := serve(t, b, func(c *zkcompat.Config) { c.AheadWait = 300 * time.Millisecond })
 	_, addr := serve(t, b, func(c *zkcompat.Config) { c.AheadWait = time.Minute })
 	a := session(t, addr)
@@ -106,16 +113,15 @@ func TestClientAhead(t *testing.T) {
 
 // A blocked request delays later requests, but not pings and events. Disconnecting cancels it.
 func TestParkedHead(t *testing.T) {
-	b := newMemBackend()
 	hold := make(chan struct{})
 	parked := make(chan struct{}, 8)
-	b.park = func(w zkcompat.Write) <-chan struct{} {
-		if w.Path == "/held" {
+	b := newBlockingBackend(t, func(c *statepb.Command) <-chan struct{} {
+		if c.GetCreateZnode().GetPath() == "/held" {
 			parked <- struct{}{}
 			return hold
 		}
 		return nil
-	}
+	})
 	s, addr := serve(t, b, nil)
 	a, other := session(t, addr), session(t, addr)
 	other.create("/n", "", 0)
@@ -152,9 +158,8 @@ func TestParkedHead(t *testing.T) {
 
 // The server stops reading from a client whose queue is full.
 func TestBackPressure(t *testing.T) {
-	b := newMemBackend()
 	hold := make(chan struct{})
-	b.park = func(w zkcompat.Write) <-chan struct{} { return hold }
+	b := newBlockingBackend(t, func(*statepb.Command) <-chan struct{} { return hold })
 	s, addr := serve(t, b, func(c *zkcompat.Config) {
 		c.MaxQueuedBytes, c.MaxBorrowed, c.Clock = 800, 800, &bootClock{at: time.Hour}
 	})
@@ -182,7 +187,7 @@ func TestBackPressure(t *testing.T) {
 
 // A client that reads no responses is disconnected after TakeTimeout.
 func TestClientThatNeverReads(t *testing.T) {
-	s, addr := serve(t, newMemBackend(), func(c *zkcompat.Config) { c.TakeTimeout = 300 * time.Millisecond })
+	s, addr := serve(t, newBackend(t), func(c *zkcompat.Config) { c.TakeTimeout = 300 * time.Millisecond })
 	c := session(t, addr)
 	c.create("/large", strings.Repeat("x", 900_000), 0)
 	for range 50 {
@@ -196,7 +201,7 @@ func TestClientThatNeverReads(t *testing.T) {
 }
 
 func TestWatchRules(t *testing.T) {
-	b := newMemBackend()
+	b := newBackend(t)
 	_, addr := serve(t, b, nil)
 	a, w := session(t, addr), session(t, addr)
 	expect := func(what string, c *rawClient, want ...jute.Event) {
@@ -251,7 +256,7 @@ func TestWatchRules(t *testing.T) {
 
 // MaxWatchBytes bounds watched paths across connections. Only the client that uses the most is evicted.
 func TestWatchesShareABoundOfMemory(t *testing.T) {
-	s, addr := serve(t, newMemBackend(), func(c *zkcompat.Config) { c.MaxWatchBytes = 8 << 20 })
+	s, addr := serve(t, newBackend(t), func(c *zkcompat.Config) { c.MaxWatchBytes = 8 << 20 })
 	normal := session(t, addr)
 	for i := range 100 {
 		normal.call(jute.OpExists, &jute.PathWatch{Path: "/controller" + strconv.Itoa(i), Watch: true})
@@ -284,43 +289,39 @@ func TestWatchesShareABoundOfMemory(t *testing.T) {
 	}
 }
 
-// slowBackend blocks reads of certain paths: it sends on begun and then waits for end.
-type slowBackend struct {
-	*memBackend
+// authorizationPause blocks a request in the middle of its work: at a chosen check of a permission, it sends on
+// begun and then waits for end. The server consults Config.KafkaAuthenticates for each check of an anonymous client.
+type authorizationPause struct {
+	checksLeft atomic.Int32 // the check that takes this to 0 blocks
 	begun, end chan struct{}
 }
 
-type slowTree struct {
-	zkcompat.Tree
-	b slowBackend
+func newAuthorizationPause() *authorizationPause {
+	return &authorizationPause{begun: make(chan struct{}), end: make(chan struct{})}
 }
 
-func (b slowBackend) Subscribe(f func(zkcompat.Update)) func() {
-	return b.memBackend.Subscribe(func(u zkcompat.Update) {
-		u.Tree = slowTree{u.Tree, b}
-		f(u)
-	})
-}
-
-func (t slowTree) Children(path string, o ztree.Observer, names []string) ([]string, ztree.Stat, bool) {
-	if path == "/large" {
-		t.b.begun <- struct{}{}
-		<-t.b.end
+func (p *authorizationPause) configure(c *zkcompat.Config) {
+	c.Authorizer = authorizer.New(acl.Policy{SuperUsers: []string{authorizer.Anonymous}}, slog.New(slog.DiscardHandler))
+	c.KafkaAuthenticates = func(*state.View) bool {
+		if p.checksLeft.Add(-1) == 0 {
+			p.begun <- struct{}{}
+			<-p.end
+		}
+		return false
 	}
-	return t.Tree.Children(path, o, names)
 }
 
 // Counting a large subtree must not block metadata updates.
 func TestCountingDoesNotBlockWrites(t *testing.T) {
-	b := slowBackend{newMemBackend(), make(chan struct{}), make(chan struct{})}
-	_, addr := serve(t, b, nil)
-	t.Cleanup(func() { close(b.end) })
+	pause := newAuthorizationPause()
+	_, addr := serve(t, newBackend(t), pause.configure)
+	t.Cleanup(func() { close(pause.end) })
 	a, other := session(t, addr), session(t, addr)
-	other.create("/large", "", 0)
-	asked := a.send(jute.OpDescendants, &jute.Path{Path: "/large"})
-	<-b.begun
+	pause.checksLeft.Store(2) // the first is for /brokers, and the second for a child
+	asked := a.send(jute.OpDescendants, &jute.Path{Path: "/brokers"})
+	<-pause.begun
 	other.create("/x", "", 0)
-	b.end <- struct{}{}
+	pause.end <- struct{}{}
 	if m := a.next(); m.Xid != asked || m.Err != jute.OK {
 		t.Error(m)
 	}
@@ -329,17 +330,19 @@ func TestCountingDoesNotBlockWrites(t *testing.T) {
 // Listing children must not block updates either. A concurrent change's event must follow the
 // response, because client libraries register the watch only then.
 func TestListingDoesNotBlockWrites(t *testing.T) {
-	b := slowBackend{newMemBackend(), make(chan struct{}), make(chan struct{})}
-	_, addr := serve(t, b, nil)
+	pause := newAuthorizationPause()
+	_, addr := serve(t, newBackend(t), pause.configure)
+	t.Cleanup(func() { close(pause.end) })
 	slow, other := session(t, addr), session(t, addr)
 	other.create("/large", "", 0)
 	other.create("/large/a", "", 0)
 	for _, op := range []jute.Op{jute.OpGetChildren, jute.OpGetChildren2} {
+		pause.checksLeft.Store(2) // the first precedes the watch, and the second the listing
 		asked := slow.send(op, &jute.PathWatch{Path: "/large", Watch: true})
-		<-b.begun
+		<-pause.begun
 		other.create("/large/b", "", 0)
 		other.must(jute.OpDelete, &jute.PathVersion{Path: "/large/b", Version: -1})
-		b.end <- struct{}{}
+		pause.end <- struct{}{}
 		m := slow.next()
 		d := jute.NewDecoder(m.body)
 		if names := d.Strings(); m.Xid != asked || m.Err != jute.OK || !slices.Equal(names, []string{"a"}) {
@@ -353,7 +356,7 @@ func TestListingDoesNotBlockWrites(t *testing.T) {
 
 // setWatches fires each event that the client missed while disconnected exactly once.
 func TestSetWatches(t *testing.T) {
-	b := newMemBackend()
+	b := newBackend(t)
 	_, addr := serve(t, b, nil)
 	a, w := session(t, addr), session(t, addr)
 	for _, p := range []string{"/ids", "/t", "/same"} {
@@ -365,11 +368,11 @@ func TestSetWatches(t *testing.T) {
 		if change == 0 {
 			a.create("/ids/c", "", 0)
 			a.must(jute.OpSetData, &jute.SetDataRequest{Path: "/t", Version: -1})
-			a.create("/controller", "", 0)
+			a.create("/new", "", 0)
 		}
 		w = connect(t, addr, jute.ConnectRequest{SessionID: w.resp.SessionID, Password: w.resp.Password, LastZxidSeen: seen})
 		w.sendXid(-8, jute.OpSetWatches, &jute.SetWatches{RelativeZxid: seen, Data: []string{"/t", "/same", "/nothing"},
-			Exist: []string{"/controller", "/none"}, Child: []string{"/ids", "/same"}})
+			Exist: []string{"/new", "/none"}, Child: []string{"/ids", "/same"}})
 		var got []jute.Event
 		for {
 			m := w.next()
@@ -383,9 +386,9 @@ func TestSetWatches(t *testing.T) {
 			got = append(got, e)
 		}
 		want := []jute.Event{{Type: jute.NodeDataChanged, Path: "/t"}, {Type: jute.NodeDeleted, Path: "/nothing"},
-			{Type: jute.NodeCreated, Path: "/controller"}, {Type: jute.NodeChildrenChanged, Path: "/ids"}}
+			{Type: jute.NodeCreated, Path: "/new"}, {Type: jute.NodeChildrenChanged, Path: "/ids"}}
 		if change == 1 {
-			want = []jute.Event{{Type: jute.NodeDeleted, Path: "/nothing"}, {Type: jute.NodeCreated, Path: "/controller"}}
+			want = []jute.Event{{Type: jute.NodeDeleted, Path: "/nothing"}, {Type: jute.NodeCreated, Path: "/new"}}
 		}
 		if len(got) != len(want) {
 			t.Fatalf("got %v, want %v", got, want)
@@ -407,36 +410,26 @@ func TestSetWatches(t *testing.T) {
 }
 
 // Changes to a znode that a session reads from a generation fire one event, when the next is published.
-func TestGatedEventsMerge(t *testing.T) {
-	b := newMemBackend()
-	_, addr := serve(t, b, nil)
-	a, w := session(t, addr), session(t, addr)
-	a.create("/ids", "", 0)
-	me := id.SessionID(w.resp.SessionID)
-	b.change(func(t *memTree) ([]ztree.Event, []id.SessionID) {
-		t.gate = &memGate{session: me, path: "/ids", since: t.zxid}
-		return nil, nil
-	})
-	w.must(jute.OpGetChildren, &jute.PathWatch{Path: "/ids", Watch: true})
-	for _, n := range []string{"/ids/a", "/ids/b", "/ids/c"} {
-		a.create(n, "", 0)
+func TestEventsWithinAGenerationMerge(t *testing.T) {
+	g := newMeteredGroup(t)
+	w := g.join(1, nil)[0]
+	register := func(name string) {
+		session(t, g.addr).create(memberList+"/"+name, string(jvmRegistration("t")), jute.FlagEphemeral)
+	}
+	for _, name := range []string{"a", "b", "c"} {
+		register(name)
 	}
 	if _, ev := w.call(jute.OpSync, &jute.Path{}); len(ev) != 0 {
-		t.Fatal("a gated event was sent:", ev)
+		t.Fatal("an event was sent before the next generation:", ev)
 	}
-	b.change(func(*memTree) ([]ztree.Event, []id.SessionID) {
-		return []ztree.Event{{Path: "/ids", Type: ztree.Shown}}, nil
-	})
+	g.publish(2, "a", "b", "c", "m0")
 	if _, ev := w.call(jute.OpSync, &jute.Path{}); len(ev) != 1 || ev[0].Type != jute.NodeChildrenChanged {
 		t.Fatal("three changes became", ev)
 	}
 	// Leaving the group fires the events that were withheld.
-	w.must(jute.OpGetChildren, &jute.PathWatch{Path: "/ids", Watch: true})
-	a.create("/ids/d", "", 0)
-	b.change(func(t *memTree) ([]ztree.Event, []id.SessionID) {
-		t.gate = nil
-		return []ztree.Event{{Type: ztree.Left, Session: me}}, nil
-	})
+	w.must(jute.OpGetChildren, &jute.PathWatch{Path: memberList, Watch: true})
+	register("d")
+	g.tool.must(jute.OpDelete, &jute.PathVersion{Path: memberList + "/m0", Version: -1})
 	if _, ev := w.call(jute.OpSync, &jute.Path{}); len(ev) != 1 || ev[0].Type != jute.NodeChildrenChanged {
 		t.Fatal("events after leaving the group:", ev)
 	}
@@ -444,19 +437,15 @@ func TestGatedEventsMerge(t *testing.T) {
 
 // setWatches fires for a generation published during the disconnection, even if the znode changed earlier.
 func TestMissedGenerationFiresWatches(t *testing.T) {
-	b := newMemBackend()
-	_, addr := serve(t, b, nil)
-	a, w := session(t, addr), session(t, addr)
-	a.create("/topic", "", 0)
-	a.create("/published", "", 0)
-	var since int64
-	b.change(func(t *memTree) ([]ztree.Event, []id.SessionID) {
-		since = int64(t.zxid)
-		t.gate = &memGate{session: id.SessionID(w.resp.SessionID), path: "/topic", since: t.zxid}
-		return nil, nil
-	})
+	const topic = "/brokers/topics/t"
+	g := newMeteredGroup(t)
+	w := session(t, g.addr)
+	w.create(memberList+"/m", string(jvmRegistration("t")), jute.FlagEphemeral)
+	g.tool.create("/later", "", 0)
+	g.publish(1, "m")
+	since := int64(g.log.view().ZXID())
 	watched := func(zxid int64) *jute.SetWatches {
-		return &jute.SetWatches{RelativeZxid: zxid, Data: []string{"/topic"}, Child: []string{"/topic"}}
+		return &jute.SetWatches{RelativeZxid: zxid, Data: []string{topic}, Child: []string{topic}}
 	}
 	if _, ev := w.call(jute.OpSetWatches, watched(since-1)); len(ev) != 2 || ev[0].Type != jute.NodeDataChanged || ev[1].Type != jute.NodeChildrenChanged {
 		t.Errorf("got events %v, want data and children changed", ev)
@@ -468,8 +457,9 @@ func TestMissedGenerationFiresWatches(t *testing.T) {
 
 // After a snapshot, every watch is compared with the new tree.
 func TestReset(t *testing.T) {
-	b := newMemBackend()
-	_, addr := serve(t, b, nil)
+	f := newFakeLog(t, 1)
+	n := f.node(t, 0)
+	_, addr := serve(t, n.b, nil)
 	a := session(t, addr)
 	a.create("/a", "", 0)
 	a.create("/b", "", 0)
@@ -478,23 +468,17 @@ func TestReset(t *testing.T) {
 		a.must(jute.OpGetData, &jute.PathWatch{Path: p, Watch: true})
 	}
 	_, _ = a.call(jute.OpExists, &jute.PathWatch{Path: "/new", Watch: true})
-	b.mu.Lock()
-	saved := b.subs
-	b.subs = map[int]func(zkcompat.Update){}
-	b.mu.Unlock()
-	c := zkcompat.Caller{Session: id.SessionID(a.resp.SessionID), AttachEpoch: 1}
-	for _, w := range []zkcompat.Write{{Op: jute.OpSetData, Path: "/b", Version: -1}, {Op: jute.OpDelete, Path: "/gone", Version: -1},
-		{Op: jute.OpCreate, Path: "/new"}} {
-		if r, err := b.Write(t.Context(), c, w); err != nil || r.Code != jute.OK {
-			t.Fatal(r, err)
+	f.installSnapshot(n, func() {
+		for _, c := range []*statepb.Command{
+			{Body: &statepb.Command_SetZnode{SetZnode: &statepb.SetZnode{Path: "/b", Version: -1}}},
+			{Body: &statepb.Command_DeleteZnode{DeleteZnode: &statepb.DeleteZnode{Path: "/gone", Version: -1}}},
+			{Body: &statepb.Command_CreateZnode{CreateZnode: &statepb.CreateZnode{Path: "/new"}}},
+		} {
+			if r := f.apply(c); r.Code != statepb.Code_OK {
+				t.Fatal(r)
+			}
 		}
-	}
-	b.mu.Lock()
-	b.subs = saved
-	for _, f := range saved {
-		f(zkcompat.Update{Tree: b.tree, Reset: true})
-	}
-	b.mu.Unlock()
+	})
 	_, ev := a.call(jute.OpSync, &jute.Path{})
 	got := map[jute.Event]bool{}
 	for _, e := range ev {
@@ -527,7 +511,7 @@ func (c *bootClock) add(d time.Duration) {
 // Clients are answered only while the leader acknowledges touch reports. Without, answers wait, and after a third of the timeout the connection is closed.
 func TestPingGate(t *testing.T) {
 	clk := &bootClock{at: time.Hour}
-	s, addr := serve(t, newMemBackend(), func(c *zkcompat.Config) { c.UngatedPings, c.Clock = false, clk })
+	s, addr := serve(t, newBackend(t), func(c *zkcompat.Config) { c.UngatedPings, c.Clock = false, clk })
 	short := connect(t, addr, jute.ConnectRequest{TimeoutMs: 6000})
 	long := connect(t, addr, jute.ConnectRequest{TimeoutMs: 30_000})
 	ping := func(c *rawClient) {
@@ -571,7 +555,7 @@ func TestPingGate(t *testing.T) {
 // A ping just before expiry gets no response, because its report may reach the Raft leader too late.
 func TestLatePing(t *testing.T) {
 	clk := &bootClock{at: time.Hour}
-	s, addr := serve(t, newMemBackend(), func(c *zkcompat.Config) { c.UngatedPings, c.Clock = false, clk })
+	s, addr := serve(t, newBackend(t), func(c *zkcompat.Config) { c.UngatedPings, c.Clock = false, clk })
 	steady, late, overdue := connect(t, addr, jute.ConnectRequest{TimeoutMs: 6000}), connect(t, addr, jute.ConnectRequest{TimeoutMs: 6000}), connect(t, addr, jute.ConnectRequest{TimeoutMs: 6000})
 	pass := func(seconds int) {
 		t.Helper()
@@ -602,7 +586,7 @@ func TestLatePing(t *testing.T) {
 // Malformed frames close only their own connection.
 func TestBadInput(t *testing.T) {
 	t.Parallel()
-	s, addr := serve(t, newMemBackend(), func(c *zkcompat.Config) { c.HandshakeTimeout = 5 * time.Second })
+	s, addr := serve(t, newBackend(t), func(c *zkcompat.Config) { c.HandshakeTimeout = 5 * time.Second })
 	good := session(t, addr)
 	for name, b := range map[string][]byte{
 		"garbage":          []byte("GET / HTTP/1.1\r\n\r\n"),
@@ -655,7 +639,7 @@ func (r rawBody) Append(b []byte) []byte { return append(b, r...) }
 
 // A chroot is an alias of the root in requests, responses and events.
 func TestChroot(t *testing.T) {
-	_, addr := serve(t, newFakeLog(t, 1).backend(t), func(c *zkcompat.Config) { c.Chroots = []string{"/kafka"} })
+	_, addr := serve(t, newBackend(t), func(c *zkcompat.Config) { c.Chroots = []string{"/kafka"} })
 	a, w := session(t, addr), session(t, addr)
 	w.must(jute.OpExists, &jute.PathWatch{Path: "/kafka"})
 	w.must(jute.OpGetData, &jute.PathWatch{Path: "/kafka/brokers/ids/1"})
@@ -745,7 +729,7 @@ func TestCompatibilityTable(t *testing.T) {
 		}
 		listed[jute.Op(n)] = true
 	}
-	_, addr := serve(t, newMemBackend(), withUsers)
+	_, addr := serve(t, newBackend(t), withUsers)
 	for op := jute.Op(-20); op < 130; op++ {
 		c := session(t, addr)
 		c.sendXid(7, op, nil)

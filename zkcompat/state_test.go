@@ -47,7 +47,7 @@ func TestHeldClaims(t *testing.T) {
 	f := newFakeLog(t, 1)
 	n := f.node(t, 0)
 	h := &holdingCoordinator{n: n, hold: "0", arrived: make(chan string, 8), letGo: make(chan struct{})}
-	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n, Coordinator: h})
+	b, err := zkcompat.NewBackend(zkcompat.BackendConfig{Proposer: n, Views: n, Coordinator: h})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -126,7 +126,7 @@ func TestZnodesHaveABound(t *testing.T) {
 		t.Run(what, func(t *testing.T) {
 			n := newFakeLog(t, 1).node(t, 0)
 			limit := n.View().ZnodeBytes() + 5*len(large)
-			b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n, MaxZnodeBytes: limit})
+			b, err := zkcompat.NewBackend(zkcompat.BackendConfig{Proposer: n, Views: n, MaxZnodeBytes: limit})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -164,7 +164,7 @@ func TestZnodesHaveABound(t *testing.T) {
 func TestKeepTopics(t *testing.T) {
 	f := newFakeLog(t, 1)
 	n := f.node(t, 0)
-	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n, CheckDeletion: func() error { return errors.New("disabled") }})
+	b, err := zkcompat.NewBackend(zkcompat.BackendConfig{Proposer: n, Views: n, CheckDeletion: func() error { return errors.New("disabled") }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -182,7 +182,7 @@ func TestKeepTopics(t *testing.T) {
 func TestWrongSettingsAreRefused(t *testing.T) {
 	f := newFakeLog(t, 1)
 	n := f.node(t, 0)
-	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n, CheckSetting: func(name, value string) error {
+	b, err := zkcompat.NewBackend(zkcompat.BackendConfig{Proposer: n, Views: n, CheckSetting: func(name, value string) error {
 		if name == "retention.ms" && value != "1000" {
 			return fmt.Errorf("%s is not a duration", value)
 		}
@@ -219,24 +219,12 @@ func TestWrongSettingsAreRefused(t *testing.T) {
 	a.must(jute.OpSetData, &jute.SetDataRequest{Path: "/config/topics/t", Data: doc("adopted"), Version: -1})
 }
 
-// leaderless is a metadata log without a leader.
-type leaderless struct{ *fakeNode }
-
-func (m leaderless) Propose(ctx context.Context, _ *statepb.Command) (*statepb.Result, error) {
-	<-ctx.Done()
-	return nil, ctx.Err()
-}
-
 // Without a Raft leader, a connect request neither creates a session nor reports expiry. The
 // connection is closed.
 func TestNoLeader(t *testing.T) {
 	n := newFakeLog(t, 1).node(t, 0)
-	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: leaderless{n}, Views: n})
-	if err != nil {
-		t.Fatal(err)
-	}
-	n.b = b
-	_, addr := serve(t, b, func(c *zkcompat.Config) { c.ConnectTimeout = 200 * time.Millisecond })
+	n.Intercept(until(nil))
+	_, addr := serve(t, n.b, func(c *zkcompat.Config) { c.ConnectTimeout = 200 * time.Millisecond })
 	for _, session := range []int64{0, 0x1234} {
 		c := dialRaw(t, addr)
 		if err := c.handshake(jute.ConnectRequest{TimeoutMs: 6000, SessionID: session, Password: make([]byte, 16)}); err == nil {
@@ -248,7 +236,7 @@ func TestNoLeader(t *testing.T) {
 // max.metadata.bytes limits new offset znodes. Existing ones stay writable.
 func TestOffsetsHaveABound(t *testing.T) {
 	n := newFakeLog(t, 1).node(t, 0)
-	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n, MaxMetadataBytes: func() int { return 5000 }})
+	b, err := zkcompat.NewBackend(zkcompat.BackendConfig{Proposer: n, Views: n, MaxMetadataBytes: func() int { return 5000 }})
 	if err != nil {
 		t.Fatal(err)
 	}

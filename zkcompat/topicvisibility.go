@@ -7,6 +7,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat/jvmconsumer"
+	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
 // A client sees only the topics that Kafka's ACLs let it describe. A change of the ACLs can thus add or remove a
@@ -14,7 +15,7 @@ import (
 
 // watchTopicACLs notifies watchers when an ACL change reveals or hides a topic. from provides the
 // initial ACLs.
-func (s *Server) watchTopicACLs(ctx context.Context, from Tree) {
+func (s *Server) watchTopicACLs(ctx context.Context, from ztree.Tree) {
 	if s.cfg.Authorizer == nil {
 		return
 	}

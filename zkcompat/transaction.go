@@ -11,7 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
-// How StateBackend turns a transaction (a multi request, see multi.go) into one metadata command. It plans
+// How Backend turns a transaction (a multi request, see multi.go) into one metadata command. It plans
 // each write in a dry run on the local view (rehearse), proposes the resulting subcommands together, and
 // maps their results back to the writes (settle). If the metadata changed in between, it plans again.
 
@@ -19,9 +19,12 @@ import (
 // limits and stats znodes.
 const maxQuotaMultiOps = 10
 
-// Multi implements Backend by proposing one command. It proposes even if an operation fails in the
-// dry run, because concurrent writes may change that outcome.
-func (b *StateBackend) Multi(ctx context.Context, c Caller, ws []Write, examine func(Tree, *Write) jute.Code) ([]Result, error) {
+// Multi applies all writes or none. It calls examine for each write with the tree that the preceding ones
+// produce; a code other than OK fails the transaction. It returns one result per write, up to the first
+// failure. The group coordinator never holds it.
+//
+// It proposes even if an operation fails in the dry run, because concurrent writes may change that outcome.
+func (b *Backend) Multi(ctx context.Context, c Caller, ws []ztree.Write, examine func(ztree.Tree, *ztree.Write) jute.Code) ([]Result, error) {
 	if len(ws) > maxQuotaMultiOps && slices.ContainsFunc(ws, makesQuota) {
 		reason := fmt.Sprintf("a transaction that creates a quota is limited to %d operations: split it", maxQuotaMultiOps)
 		return []Result{{Code: jute.BadArguments, Index: b.view.Load().Index(), Reason: reason}}, nil
@@ -87,7 +90,7 @@ const maxMultiACLBytes = 4 << 20
 // A write's ztree.Plan usually has one Command. Without one, its Code is the result, and Unchanged the Stat of a
 // write that changes nothing. Then is a second command that must follow the first, and Known an error code that
 // counts as success. Judged names the version of the znode ACL that authorized the write.
-func (b *StateBackend) rehearse(c Caller, ws []Write, examine func(Tree, *Write) jute.Code) *transaction {
+func (b *Backend) rehearse(c Caller, ws []ztree.Write, examine func(ztree.Tree, *ztree.Write) jute.Code) *transaction {
 	before := b.view.Load() // never older than what the session has seen
 	dryRun := before.Rehearse()
 	aclChecked := map[string]bool{} // znodes whose ACL an earlier part already has the state machine recheck
@@ -161,7 +164,7 @@ func (b *StateBackend) rehearse(c Caller, ws []Write, examine func(Tree, *Write)
 }
 
 // fillRepeatStats gives each repeated write the Stat of the previous write to the same znode.
-func (t *transaction) fillRepeatStats(ws []Write) {
+func (t *transaction) fillRepeatStats(ws []ztree.Write) {
 	last, left := map[string]*ztree.Stat{}, t.repeats
 	for i := 0; len(left) > 0; i++ {
 		if res := &t.results[i]; i == left[0] {
@@ -174,7 +177,7 @@ func (t *transaction) fillRepeatStats(ws []Write) {
 
 // settle fills t.results from the command's result. It returns false if the transaction must be
 // replanned.
-func (t *transaction) settle(ws []Write, r *statepb.Result) bool {
+func (t *transaction) settle(ws []ztree.Write, r *statepb.Result) bool {
 	switch r.Code {
 	case statepb.Code_STALE:
 		return false

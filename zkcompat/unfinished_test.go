@@ -15,7 +15,7 @@ import (
 // here sends only a frame length, and those beyond the limit are disconnected.
 func TestUnfinishedFramesShareABoundOfMemory(t *testing.T) {
 	const frame, fit = 50_000, 4
-	s, addr := serve(t, newMemBackend(), func(c *zkcompat.Config) { c.MaxUnfinished = fit * frame })
+	s, addr := serve(t, newBackend(t), func(c *zkcompat.Config) { c.MaxUnfinished = fit * frame })
 	good := session(t, addr)
 	for range 5 * fit {
 		if _, err := session(t, addr).nc.Write(binary.BigEndian.AppendUint32(nil, frame)); err != nil {

@@ -8,7 +8,6 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -33,9 +32,7 @@ type virtualNode struct {
 	process *memnet.Process
 	addr    string
 
-	hookMu        sync.Mutex
-	onPropose     interceptor
-	onCoordinator interceptor
+	coordinator testtool.Proposer[*statepb.Command, *statepb.Result]
 }
 
 // interceptor returns the outcome of a command, or nil and nil to have it applied.
@@ -44,7 +41,7 @@ type interceptor func(context.Context, *statepb.Command) (*statepb.Result, error
 // nodeOptions configures a virtualNode. All fields are optional.
 type nodeOptions struct {
 	server   func(*zkcompat.Config)
-	backend  func(*zkcompat.StateConfig)
+	backend  func(*zkcompat.BackendConfig)
 	listener func(net.Listener) net.Listener
 }
 
@@ -59,13 +56,13 @@ func onVirtualNode(t *testing.T, o nodeOptions, f func(*testing.T, *virtualNode)
 
 func newVirtualNode(t *testing.T, o nodeOptions) *virtualNode {
 	f := newFakeLog(t, 1).raise(t, state.MaxLevel)
-	n := &virtualNode{fakeNode: &fakeNode{f: f}, t: t}
-	n.cond.L = &n.mu
-	backend := zkcompat.StateConfig{Proposer: n, Views: n, Coordinator: n}
+	n := &virtualNode{fakeNode: f.newNode(), t: t}
+	n.coordinator.Commit = n.admit
+	backend := zkcompat.BackendConfig{Proposer: n, Views: n, Coordinator: n}
 	if o.backend != nil {
 		o.backend(&backend)
 	}
-	n.b = must(zkcompat.NewStateBackend(backend))
+	n.b = must(zkcompat.NewBackend(backend))
 	f.join(t, n.fakeNode, 0)
 
 	cfg := zkcompat.Config{Backend: n.b, UngatedPings: true, Clock: synctest.NewClock(), Log: slog.New(slog.NewTextHandler(&n.log, nil))}
@@ -99,43 +96,36 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-func (n *virtualNode) interceptProposals(f interceptor) {
-	n.hookMu.Lock()
-	defer n.hookMu.Unlock()
-	n.onPropose = f
-}
+func (n *virtualNode) interceptProposals(f interceptor) { n.Intercept(f.before(n.Commit)) }
 
 func (n *virtualNode) interceptCoordinator(f interceptor) {
-	n.hookMu.Lock()
-	defer n.hookMu.Unlock()
-	n.onCoordinator = f
+	n.coordinator.Intercept(f.before(n.coordinator.Commit))
 }
 
-// Propose implements zkcompat.Proposer.
-func (n *virtualNode) Propose(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
-	return n.submit(ctx, c, &n.onPropose)
-}
-
-// Do implements a zkcompat.Coordinator that admits everything.
-func (n *virtualNode) Do(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
-	return n.submit(ctx, c, &n.onCoordinator)
-}
-
-func (n *virtualNode) submit(ctx context.Context, c *statepb.Command, hook *interceptor) (*statepb.Result, error) {
-	n.hookMu.Lock()
-	intercept := *hook
-	n.hookMu.Unlock()
-	if intercept != nil {
-		r, err := intercept(ctx, c)
-		if r != nil || err != nil {
+// before returns a function that passes to commit the commands for which f has no outcome. f may be nil.
+func (f interceptor) before(commit interceptor) interceptor {
+	if f == nil {
+		return nil
+	}
+	return func(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
+		if r, err := f(ctx, c); r != nil || err != nil {
 			return r, err
 		}
+		return commit(ctx, c)
 	}
-	onlyWaits := hook == &n.onCoordinator && (c.GetMulti() != nil || c.GetAwaitOffsets() != nil)
-	if onlyWaits {
+}
+
+// Do implements zkcompat.Coordinator.
+func (n *virtualNode) Do(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
+	return n.coordinator.Propose(ctx, c)
+}
+
+// admit acts as a coordinator that holds nothing.
+func (n *virtualNode) admit(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
+	if onlyWaits := c.GetMulti() != nil || c.GetAwaitOffsets() != nil; onlyWaits {
 		return &statepb.Result{}, nil
 	}
-	return n.fakeNode.Propose(ctx, c)
+	return n.Commit(ctx, c)
 }
 
 // always gives every command the same outcome.

@@ -234,7 +234,7 @@ func (w *watches) armedPaths(t table) []string {
 
 // missed returns the event that a watch set at zxid has missed, or 0 if none. It follows
 // ZooKeeper's DataTree.setWatches.
-func missed(tr Tree, t table, path string, o ztree.Observer, zxid int64, absent bool) jute.EventType {
+func missed(tr ztree.Tree, t table, path string, o ztree.Observer, zxid int64, absent bool) jute.EventType {
 	last, ok := lastChange(tr, t, path, o)
 	switch {
 	case absent && ok:
@@ -250,7 +250,7 @@ func missed(tr Tree, t table, path string, o ztree.Observer, zxid int64, absent 
 }
 
 // lastChange returns the zxid of the last change that fires a data or child watch on path.
-func lastChange(tr Tree, t table, path string, o ztree.Observer) (zxid int64, exists bool) {
+func lastChange(tr ztree.Tree, t table, path string, o ztree.Observer) (zxid int64, exists bool) {
 	if t == childTable {
 		return tr.Pzxid(path, o)
 	}
@@ -261,7 +261,7 @@ func lastChange(tr Tree, t table, path string, o ztree.Observer) (zxid int64, ex
 // fire sends the events of one change, in ZooKeeper's order: the node's data watches, for a deletion its child watches
 // (one event for a connection with both), then the parent's child watches. before is the tree that still had what
 // was deleted. The caller holds Server.gate for writing.
-func (s *Server) fire(e ztree.Event, before Tree) {
+func (s *Server) fire(e ztree.Event, before ztree.Tree) {
 	node := notification{tree: s.tree, watched: e.Path, changed: e.Path}
 	parent := notification{tree: s.tree, watched: ztree.Parent(e.Path), changed: e.Path}
 	switch e.Type {
@@ -286,7 +286,7 @@ func (s *Server) fire(e ztree.Event, before Tree) {
 
 // notification describes a change for the watchers of a znode or of its parent.
 type notification struct {
-	tree             Tree // used to authorize the watchers
+	tree             ztree.Tree // used to authorize the watchers
 	watched, changed string
 }
 
@@ -302,6 +302,8 @@ type watchBudget struct {
 	checks int
 	since  time.Duration // boot time of the first check
 	over   bool
+
+	generationLookups int // not limited, because there is at most one per watch; tests check that
 }
 
 const (
@@ -379,6 +381,7 @@ func (s *Server) isGated(path string, w *watch) bool {
 	if w.gatedIn == s.updates {
 		return true
 	}
+	s.watchBudget.generationLookups++
 	_, gated := s.tree.Gated(path, w.c.observer())
 	if gated {
 		w.gatedIn = s.updates
@@ -440,7 +443,7 @@ func (s *Server) memberLeft(session id.SessionID) {
 // reset rechecks all watches after a snapshot, which has no list of changes. Clients with
 // persistent watches are disconnected, the only signal that makes them reread everything. So are
 // clients that await a znode that may have been created and deleted meanwhile.
-func (s *Server) reset(before Tree) {
+func (s *Server) reset(before ztree.Tree) {
 	for _, c := range s.watches.persisting() {
 		c.kill("this node installed a snapshot, so the client's persistent watches may have missed events")
 	}
@@ -455,7 +458,7 @@ func (s *Server) reset(before Tree) {
 // compare fires the events that can only be derived from the tree before a snapshot. The clients stayed
 // connected, so they must see a deletion even if the znode was recreated. If neither tree has the znode, it
 // may have existed in between, so compare disconnects the clients that await its creation.
-func (s *Server) compare(t table, path string, before Tree) {
+func (s *Server) compare(t table, path string, before ztree.Tree) {
 	was, had := before.Node(path, ztree.Observer{})
 	is, has := s.tree.Node(path, ztree.Observer{})
 	switch {

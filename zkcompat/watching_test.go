@@ -10,7 +10,7 @@ import (
 
 // Watching lists each session once, however many of its watches cover the path.
 func TestWatching(t *testing.T) {
-	s, addr := serve(t, newFakeLog(t, 1).backend(t), nil)
+	s, addr := serve(t, newBackend(t), nil)
 	who := map[id.SessionID]string{}
 	watcher := func(name string) *rawClient {
 		c := session(t, addr)

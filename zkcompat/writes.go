@@ -14,9 +14,9 @@ import (
 // (writeValidator), and passed to the Backend. Its reply is sent once the published tree includes it.
 // Transactions (multi.go) and pipelines (pipeline.go) use the same steps.
 
-// writeOp is a Write with the details needed to encode its response.
+// writeOp is a ztree.Write with the details needed to encode its response.
 type writeOp struct {
-	Write
+	ztree.Write
 	op     jute.Op // selects the response format, such as create or create2
 	chroot string  // stripped from the client's path
 }
@@ -56,7 +56,7 @@ func (s *Server) newWriteOp(op jute.Op, r jute.Record) (o writeOp, code jute.Cod
 	}
 	o.chroot, o.Path = s.cutChroot(o.Path)
 	if len(s.cfg.Chroots) > 0 {
-		o.root = cmp.Or(o.chroot, "/")
+		o.Root = cmp.Or(o.chroot, "/")
 	}
 	return o, code
 }
@@ -69,7 +69,7 @@ func (o *writeOp) create(q *jute.CreateRequest) {
 }
 
 // finish reads the Stat from t if the response needs one and res lacks it.
-func (o *writeOp) finish(t Tree, by ztree.Observer, res *Result) {
+func (o *writeOp) finish(t ztree.Tree, by ztree.Observer, res *Result) {
 	if res.Code != jute.OK {
 		return
 	}
@@ -133,14 +133,14 @@ func (c *conn) respondToWrite(r request, o *writeOp, res Result) {
 	c.logWrite(o, &res)
 	// The writes of a JVM consumer show how far its rebalance has got (memberviews.go).
 	c.trackWrite(&o.Write, res.Code)
-	c.replyAt(res.zxid, func(t Tree) (int32, jute.Code) {
+	c.replyAt(res.zxid, func(t ztree.Tree) (int32, jute.Code) {
 		o.finish(t, c.observer(), &res)
 		return r.Xid, res.Code
 	}, func(b []byte) []byte { return o.append(b, &res) })
 }
 
 // prepareWrites must precede the validation of a request's writes. It returns false if the connection closed.
-func (c *conn) prepareWrites(r request, ws ...Write) bool {
+func (c *conn) prepareWrites(r request, ws ...ztree.Write) bool {
 	open := c.syncIfDenied(r, ws...)
 	if !open {
 		return false
@@ -152,10 +152,10 @@ func (c *conn) prepareWrites(r request, ws ...Write) bool {
 
 // syncIfDenied catches up with the Raft leader if any of ws would be denied, since the permission
 // may just have been granted through another node. It returns false if the connection closed.
-func (c *conn) syncIfDenied(r request, ws ...Write) bool {
+func (c *conn) syncIfDenied(r request, ws ...ztree.Write) bool {
 	t := c.s.published()
 	e := c.validator(t)
-	if !slices.ContainsFunc(ws, func(w Write) bool { return !e.may(t, w.access(), w.aclPath()) }) {
+	if !slices.ContainsFunc(ws, func(w ztree.Write) bool { return !e.may(t, accessOf(&w), w.ACLPath()) }) {
 		return true
 	}
 	index, err := c.s.cfg.Backend.Sync(c.ctx)
@@ -177,7 +177,7 @@ func (c *conn) logWrite(o *writeOp, res *Result) {
 }
 
 // executeWrite submits an authorized write, and authorizes it again if its znode ACL changes first.
-func (c *conn) executeWrite(w *Write) (Result, error) {
+func (c *conn) executeWrite(w *ztree.Write) (Result, error) {
 	c.activeWrite.Store(w)
 	defer c.activeWrite.Store(nil)
 	c.checkedACLs.Store(0) // revokeSessions may have just missed this write
@@ -196,7 +196,7 @@ func (c *conn) executeWrite(w *Write) (Result, error) {
 }
 
 // validate checks and authorizes a write against the published tree.
-func (c *conn) validate(w *Write) jute.Code {
+func (c *conn) validate(w *ztree.Write) jute.Code {
 	t := c.s.published()
 	return c.validator(t).validate(t, w)
 }
@@ -210,21 +210,21 @@ type writeValidator struct {
 }
 
 // validator returns a writeValidator that uses the Kafka ACLs of t.
-func (c *conn) validator(t Tree) *writeValidator { return &writeValidator{c, c.asker(t)} }
+func (c *conn) validator(t ztree.Tree) *writeValidator { return &writeValidator{c, c.asker(t)} }
 
-func (e *writeValidator) validate(now Tree, w *Write) jute.Code {
+func (e *writeValidator) validate(now ztree.Tree, w *ztree.Write) jute.Code {
 	if code := e.check(now, w); code != jute.OK {
 		return code
 	}
 	return e.authorize(now, w)
 }
 
-func (e *writeValidator) may(now Tree, want ztree.Access, path string) bool {
-	return ztree.New(now.State()).May(&e.by, want, path)
+func (e *writeValidator) may(now ztree.Tree, want ztree.Access, path string) bool {
+	return now.May(&e.by, want, path)
 }
 
 // check validates the path, TTL and ACL of w. It replaces w.ACL with its normalized form (see fixACL).
-func (e *writeValidator) check(now Tree, w *Write) jute.Code {
+func (e *writeValidator) check(now ztree.Tree, w *ztree.Write) jute.Code {
 	switch w.Op {
 	case jute.OpDelete:
 		switch {
@@ -258,7 +258,7 @@ func (e *writeValidator) check(now Tree, w *Write) jute.Code {
 
 // checkNewPath rejects invalid paths in a create. As in ZooKeeper, a missing parent takes
 // precedence over a bad name.
-func (e *writeValidator) checkNewPath(now Tree, w *Write) jute.Code {
+func (e *writeValidator) checkNewPath(now ztree.Tree, w *ztree.Write) jute.Code {
 	path := w.Path
 	if w.Sequential {
 		path += "0"
@@ -280,12 +280,12 @@ func (e *writeValidator) checkNewPath(now Tree, w *Write) jute.Code {
 
 // authorize checks permission for w. On success it records the principal and the authorizing ACL in
 // w.
-func (e *writeValidator) authorize(now Tree, w *Write) jute.Code {
-	path := w.aclPath()
-	if e.may(now, w.access(), path) {
+func (e *writeValidator) authorize(now ztree.Tree, w *ztree.Write) jute.Code {
+	path := w.ACLPath()
+	if e.may(now, accessOf(w), path) {
 		w.Principal = e.by.Principal
 		if !e.by.Exempt {
-			w.Judged = ztree.New(now.State()).Judged(w.access(), path)
+			w.Judged = now.Judged(accessOf(w), path)
 		}
 		return jute.OK
 	}
@@ -295,22 +295,14 @@ func (e *writeValidator) authorize(now Tree, w *Write) jute.Code {
 			return jute.NodeExists
 		}
 	}
-	e.c.logDeniedAccess(w.Op, w.access(), path)
+	e.c.logDeniedAccess(w.Op, accessOf(w), path)
 	return jute.NoAuth
 }
 
-// aclPath returns the path to authorize, with a placeholder suffix for a sequential znode.
-func (w *Write) aclPath() string {
-	if w.Sequential {
-		return w.Path + "0000000000"
-	}
-	return w.Path
-}
-
-// access returns the access that the write needs on aclPath.
-func (w *Write) access() ztree.Access {
+// accessOf returns the access that w needs on its ACLPath.
+func accessOf(w *ztree.Write) ztree.Access {
 	if w.Op == jute.OpCreate && !w.Ephemeral {
-		if kind := state.ParsePath(w.aclPath()).Kind; kind == state.PathMember || kind == state.PathOwner {
+		if kind := state.ParsePath(w.ACLPath()).Kind; kind == state.PathMember || kind == state.PathOwner {
 			return ztree.CreateLasting
 		}
 	}

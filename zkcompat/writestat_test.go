@@ -21,14 +21,20 @@ type racingNode struct {
 	after, before chan *statepb.Command
 }
 
-func (n racingNode) Propose(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
+func newRacingNode(n *fakeNode, after, before chan *statepb.Command) racingNode {
+	racing := racingNode{n, after, before}
+	n.Intercept(racing.race)
+	return racing
+}
+
+func (n racingNode) race(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
 	for len(n.before) > 0 {
 		n.f.apply(<-n.before)
 	}
-	r, err := n.fakeNode.Propose(ctx, c)
+	r, err := n.Commit(ctx, c)
 	select {
 	case next := <-n.after:
-		_, err = n.fakeNode.Propose(ctx, next)
+		_, err = n.Commit(ctx, next)
 	default:
 	}
 	return r, err
@@ -37,8 +43,8 @@ func (n racingNode) Propose(ctx context.Context, c *statepb.Command) (*statepb.R
 // A configuration write must not return a later write's version, or its client would overwrite data
 // that it never read.
 func TestWriteReturnsItsOwnVersion(t *testing.T) {
-	n := racingNode{newFakeLog(t, 1).node(t, 0), make(chan *statepb.Command, 1), nil}
-	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n})
+	n := newRacingNode(newFakeLog(t, 1).node(t, 0), make(chan *statepb.Command, 1), nil)
+	b, err := zkcompat.NewBackend(zkcompat.BackendConfig{Proposer: n, Views: n})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,8 +68,8 @@ func TestWriteReturnsItsOwnVersion(t *testing.T) {
 
 // An unconditional write must not return an earlier write's version either.
 func TestUnconditionalWriteReturnsItsOwnVersion(t *testing.T) {
-	n := racingNode{newFakeLog(t, 1).node(t, 0), make(chan *statepb.Command, 1), make(chan *statepb.Command, 2)}
-	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n})
+	n := newRacingNode(newFakeLog(t, 1).node(t, 0), make(chan *statepb.Command, 1), make(chan *statepb.Command, 2))
+	b, err := zkcompat.NewBackend(zkcompat.BackendConfig{Proposer: n, Views: n})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -107,7 +113,7 @@ func versionsOf(response []byte) (versions []int32) {
 
 // An operation of a multi does not return a later operation's version.
 func TestMultiOperationReturnsItsOwnVersion(t *testing.T) {
-	_, addr := serve(t, newFakeLog(t, 1).backend(t), nil)
+	_, addr := serve(t, newBackend(t), nil)
 	c := session(t, addr)
 	const config, topic = "/config/clients/c", "/brokers/topics/t"
 	c.create(config, noSettings, 0)
@@ -132,10 +138,10 @@ func newContendedNode(t *testing.T, bySnapshot bool, path string) (*contendedNod
 	f := newFakeLog(t, 3)
 	f.apply(&statepb.Command{Body: &statepb.Command_CreateTopic{CreateTopic: &statepb.CreateTopic{Name: "t", TopicId: make([]byte, 16),
 		Assignments: []*statepb.Assignment{{Replicas: []int32{1, 2}}}}}})
-	n := &contendedNode{&fakeNode{f: f}, bySnapshot, path, make(chan [2]*statepb.Command, 1), make(chan ztree.Stat, 1)}
-	n.cond.L = &n.mu
+	n := &contendedNode{f.newNode(), bySnapshot, path, make(chan [2]*statepb.Command, 1), make(chan ztree.Stat, 1)}
+	n.Intercept(n.contend)
 	var err error
-	if n.b, err = zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n}); err != nil {
+	if n.b, err = zkcompat.NewBackend(zkcompat.BackendConfig{Proposer: n, Views: n}); err != nil {
 		t.Fatal(err)
 	}
 	if bySnapshot {
@@ -146,21 +152,21 @@ func newContendedNode(t *testing.T, bySnapshot bool, path string) (*contendedNod
 	return n, addr
 }
 
-func (n *contendedNode) Propose(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
+func (n *contendedNode) contend(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
 	if len(n.others) == 0 {
-		return n.fakeNode.Propose(ctx, c)
+		return n.Commit(ctx, c)
 	}
 	others := <-n.others
 	n.f.apply(others[0])
 	broker, _ := n.View().Broker(1)
 	c.BrokerEpoch, c.Seq = uint64(broker.Epoch), 1
-	r, _ := n.fakeNode.Propose(ctx, c)
+	r, _ := n.Commit(ctx, c)
 	node, _ := ztree.New(n.View()).Node(n.path, ztree.Observer{})
 	n.written <- node.Stat
 	if n.bySnapshot {
 		r, _, _ = n.f.s.SequenceResult(c.BrokerEpoch, c.Seq)
 	}
-	_, err := n.fakeNode.Propose(ctx, others[1])
+	_, err := n.Commit(ctx, others[1])
 	return r, err
 }
 

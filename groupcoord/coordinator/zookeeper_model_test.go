@@ -156,7 +156,7 @@ func (p *zkGroup) member(name string) *zkMember {
 	return nil
 }
 
-func (m *zkMember) view() ztree.View { return ztree.New(m.p.s.View()) }
+func (m *zkMember) view() ztree.Tree { return ztree.New(m.p.s.View()) }
 
 func (m *zkMember) observer() ztree.Observer {
 	return ztree.Observer{Session: id.SessionID(m.session)}
@@ -354,7 +354,7 @@ func (m *zkMember) arm() {
 
 // viewChanged reports whether a publication makes a member with its own view rebalance. The deletion of
 // a topic does not.
-func (m *zkMember) viewChanged(v ztree.View, path string, since id.ZXID) bool {
+func (m *zkMember) viewChanged(v ztree.Tree, path string, since id.ZXID) bool {
 	if view, ok := v.MemberView(m.observer()); ok && path == memberList {
 		due := since > m.listSeen
 		m.listSeen = max(m.listSeen, since)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
@@ -156,11 +157,11 @@ func showZooKeeper(v *visit) (string, any, error) {
 
 // mayZnode authorizes as the ZooKeeper port does. A browser has no ZooKeeper identity, so among
 // znode ACL entries only the world scheme matches.
-func (v *visit) mayZnode(tree ztree.View, want ztree.Access, path string) bool {
+func (v *visit) mayZnode(tree ztree.Tree, want ztree.Access, path string) bool {
 	port := v.node.ZnodeAccess()
 	by := ztree.Asker{
 		Client:     v.Client,
-		Means:      func(e ztree.ACL) bool { return e.Scheme == "world" },
+		Means:      func(e jute.ACL) bool { return e.Scheme == "world" },
 		Exempt:     port.SkipACL,
 		Restricted: port.SetACL && v.IsAnonymous(),
 	}
@@ -187,7 +188,7 @@ func (b *zookeeperBody) buildBreadcrumbs() {
 	}
 }
 
-func (b *zookeeperBody) describeZnode(v *visit, tree ztree.View, n *ztree.Node) {
+func (b *zookeeperBody) describeZnode(v *visit, tree ztree.Tree, n *ztree.Node) {
 	b.Hidden = !v.mayZnode(tree, ztree.Read, b.Path)
 	var names []string
 	path := func(name string) string { return strings.TrimSuffix(b.Path, "/") + "/" + name }

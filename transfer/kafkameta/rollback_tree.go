@@ -21,7 +21,7 @@ import (
 // treeBuilder uses a writer's rules for the znodes that the plan does not cover.
 type treeBuilder struct {
 	*writer
-	view  ztree.View
+	view  ztree.Tree
 	tree  *zkclient.Tree
 	nowMs int64
 	// changed has the znodes whose child watches must fire.

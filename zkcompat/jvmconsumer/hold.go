@@ -37,7 +37,7 @@ func (t *Tracker) Hold(path string) (h Hold, held bool) {
 }
 
 // Limit returns one of the limits, or 0 if the read need not wait. A limit counts from when it first applies.
-func (h Hold) Limit(v View) time.Duration {
+func (h Hold) Limit(v MemberView) time.Duration {
 	from := v.Incoming()
 	switch {
 	case from == 0:

@@ -23,7 +23,7 @@ func TestHoldLimitDependsOnWhatTheMemberHasAndAwaits(t *testing.T) {
 		"running, no offset":             {lacksOffset: true, from: ActiveConsumer | KafkaMember, want: BusyHold},
 		"running, nothing to come":       {},
 	} {
-		view := View{
+		view := MemberView{
 			Empty:       tc.empty,
 			Incoming:    func() Holders { return tc.from },
 			LacksOffset: func() bool { return tc.lacksOffset },

@@ -34,8 +34,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
-// View describes a consumer's member view in one version of the metadata.
-type View struct {
+// MemberView describes a consumer's member view in one version of the metadata.
+type MemberView struct {
 	Group, Member string
 	Generation    id.ZXID  // when the group's generation was published
 	Empty         bool     // it has no partition to read or to release
@@ -289,7 +289,7 @@ func (t *Tracker) Watching(generation id.ZXID) { t.generation = generation }
 //
 // It also records the generation. If it returns true, the Tracker expects the consumer to read its view
 // again, so the caller must send the event.
-func (t *Tracker) Notify(v View, due bool) bool {
+func (t *Tracker) Notify(v MemberView, due bool) bool {
 	since := t.generation
 	t.generation = v.Generation
 	isNewGeneration := v.Generation > since
@@ -323,7 +323,7 @@ func (t *Tracker) Notify(v View, due bool) bool {
 }
 
 // mayHaveGivenUp reports whether the consumer may have used up its attempts, and be waiting for an event.
-func (t *Tracker) mayHaveGivenUp(v View) bool {
+func (t *Tracker) mayHaveGivenUp(v MemberView) bool {
 	progress, observed := t.Progress()
 	if !observed {
 		progress = v.Progress

@@ -26,7 +26,7 @@ func play(t *Tracker, requests string) (asked string) {
 		case 'm':
 			t.Read("/brokers/topics/t", nil, true)
 		case 'N':
-			t.Notify(View{}, true)
+			t.Notify(MemberView{}, true)
 		case 'B':
 			t.Listed("/brokers/ids")
 		case 'L':
@@ -87,7 +87,7 @@ func TestTrackerFollowsEachVersion(t *testing.T) {
 		for version, attempt := range attempts {
 			var tracker Tracker
 			asked := play(&tracker, strings.NewReplacer("A", attempt, "a", strings.Replace(attempt, "T", "t", 1), "H", strings.Replace(attempt, "T", "S", 1)).Replace(tc.requests))
-			chance := tracker.Notify(View{Generation: 1, GroupChangedSince: func(id.ZXID) bool { return true }}, false)
+			chance := tracker.Notify(MemberView{Generation: 1, GroupChangedSince: func(id.ZXID) bool { return true }}, false)
 			if chance != tc.chance || asked != tc.asked {
 				t.Errorf("%s, %s: event %v, asked %q", version, name, chance, asked)
 			}
@@ -121,7 +121,7 @@ func TestPathsAreClassified(t *testing.T) {
 func TestEventKeepsTheTriggerOfAPendingRebalance(t *testing.T) {
 	var tracker Tracker
 	play(&tracker, "JEL BRLRTCB EL BRLRTC BRLRTCB NEL")
-	tracker.Notify(View{Generation: 1, GroupChangedSince: func(id.ZXID) bool { return true }}, true)
+	tracker.Notify(MemberView{Generation: 1, GroupChangedSince: func(id.ZXID) bool { return true }}, true)
 	play(&tracker, "EL BRLRTCB BRLRTCB")
 	if progress, _ := tracker.Progress(); progress != Finished {
 		t.Errorf("progress %d after both rebalances", progress)
@@ -197,7 +197,7 @@ func TestEventFiresOnlyIfTheConsumerNeedsIt(t *testing.T) {
 	} {
 		var tracker Tracker
 		play(&tracker, tc.requests)
-		view := View{Empty: tc.empty, GroupChangedSince: func(id.ZXID) bool { return tc.groupChanged }}
+		view := MemberView{Empty: tc.empty, GroupChangedSince: func(id.ZXID) bool { return tc.groupChanged }}
 		if tc.newGeneration {
 			view.Generation = 1
 		}

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -27,10 +28,10 @@ const (
 // In a Plan, Path is the created path for the reply, Known an error code that counts as success, and Then a second
 // command that applies atomically with the first. Current makes the server catch up with the Raft leader and plan
 // again. A Plan without a command or a code is a successful no-op.
-func (v View) planAdmin(w Write) (p Plan, ok bool) {
+func (v Tree) planAdmin(w Write) (p Plan, ok bool) {
 	topic, deletes := strings.CutPrefix(w.Path, deleteDir)
 	deletes = deletes && !strings.Contains(topic, "/")
-	switch creates := w.Op == OpCreate; {
+	switch creates := w.Op == jute.OpCreate; {
 	case creates && deletes && w.Sequential:
 		return refuse(statepb.Code_INVALID, "%s: a request to delete a topic cannot be sequential", w.Path), true
 	case creates && deletes:
@@ -48,7 +49,7 @@ func (v View) planAdmin(w Write) (p Plan, ok bool) {
 		p = v.planPreferred(w)
 	case creates && w.Path == reassignPath:
 		p = v.planReassignment(w)
-	case w.Op == OpSetData && w.Path == reassignPath:
+	case w.Op == jute.OpSetData && w.Path == reassignPath:
 		p = v.planMoreReassignments(w)
 	default:
 		return Plan{}, false
@@ -68,7 +69,7 @@ type requested struct {
 
 // requestedPartitions returns the partitions of a request, ordered by topic. As in Kafka, it ignores
 // those that do not exist, and the last entry for a partition counts.
-func (v View) requestedPartitions(data []byte) ([]requested, error) {
+func (v Tree) requestedPartitions(data []byte) ([]requested, error) {
 	var doc struct {
 		Partitions []struct {
 			Topic     *string `json:"topic"`
@@ -96,7 +97,7 @@ func (v View) requestedPartitions(data []byte) ([]requested, error) {
 
 // planReassignment plans the creation of reassignPath. The znode exists until all partitions have
 // moved, so only one request runs at a time, as in Kafka.
-func (v View) planReassignment(w Write) Plan {
+func (v Tree) planReassignment(w Write) Plan {
 	if _, ok := v.s.Znode(reassignPath); ok {
 		return refuse(statepb.Code_NODE_EXISTS, "%s exists: a partition reassignment is in progress", w.Path)
 	}
@@ -107,7 +108,7 @@ func (v View) planReassignment(w Write) Plan {
 
 // planMoreReassignments plans a setData on reassignPath, with which Cruise Control adds moves to those
 // in progress. As in Kafka up to 1.0, they are carried out, and those that the data omits continue.
-func (v View) planMoreReassignments(w Write) Plan {
+func (v Tree) planMoreReassignments(w Write) Plan {
 	if _, ok := v.s.Znode(reassignPath); !ok {
 		return refuse(statepb.Code_NO_NODE, "%s does not exist", w.Path)
 	}
@@ -121,7 +122,7 @@ func (v View) planMoreReassignments(w Write) Plan {
 }
 
 // planMoves reassigns the requested partitions whose target differs. The plan is a no-op if there is none.
-func (v View) planMoves(w Write) Plan {
+func (v Tree) planMoves(w Write) Plan {
 	partitions, err := v.requestedPartitions(w.Data)
 	if err != nil {
 		return refuse(statepb.Code_INVALID, "%s: %v", w.Path, err)
@@ -148,7 +149,7 @@ func (v View) planMoves(w Write) Plan {
 
 // checkReplicas rejects a target that the state machine would. That refuses partitions one by one,
 // which the reply to a znode write cannot express.
-func (v View) checkReplicas(replicas []int32) error {
+func (v Tree) checkReplicas(replicas []int32) error {
 	if len(replicas) == 0 {
 		return errors.New("the replica list must not be empty")
 	}
@@ -166,7 +167,7 @@ func (v View) checkReplicas(replicas []int32) error {
 }
 
 // planPreferred makes the first replica of each partition the leader where it is live and in sync.
-func (v View) planPreferred(w Write) Plan {
+func (v Tree) planPreferred(w Write) Plan {
 	partitions, err := v.requestedPartitions(w.Data)
 	if err != nil {
 		return refuse(statepb.Code_INVALID, "%s: %v", w.Path, err)

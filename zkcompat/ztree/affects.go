@@ -16,12 +16,12 @@ import (
 // MayChange reports whether applying c may change the data, Stat, ACL or child list of the znode at
 // path. It covers the commands behind znode writes, closeSession, and the Kafka requests that change
 // topics, configurations and offsets. It is false for others, such as those of the controller.
-func (v View) MayChange(c *statepb.Command, path string) bool {
+func (v Tree) MayChange(c *statepb.Command, path string) bool {
 	return v.anyWritten(c, func(w written) bool { return w.changes(path) })
 }
 
 // MayChangeSubtree is MayChange for path and all its descendants.
-func (v View) MayChangeSubtree(c *statepb.Command, path string) bool {
+func (v Tree) MayChangeSubtree(c *statepb.Command, path string) bool {
 	return v.anyWritten(c, func(w written) bool { return within(w.path, path) || w.changes(path) })
 }
 
@@ -62,7 +62,7 @@ func within(path, root string) bool {
 }
 
 // anyWritten reports whether match is true for a part of the tree that c writes.
-func (v View) anyWritten(c *statepb.Command, match func(written) bool) bool {
+func (v Tree) anyWritten(c *statepb.Command, match func(written) bool) bool {
 	topic := func(name string) bool {
 		return match(written{topicsDir + name, linked}) || match(written{configZnode("topics", name), linked})
 	}

@@ -6,13 +6,14 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
 // A read waits for a command only if MayChange selects it, so it must select every znode that changes.
 func TestMayChangeCoversEveryChangedZnode(t *testing.T) {
-	nodes := func(v ztree.View) map[string]ztree.Node {
+	nodes := func(v ztree.Tree) map[string]ztree.Node {
 		all := map[string]ztree.Node{}
 		walk(v, "/", func(path string, n ztree.Node) { all[path] = n })
 		return all
@@ -43,9 +44,9 @@ func TestMayChangeSparesOtherZnodes(t *testing.T) {
 		write  ztree.Write
 		spared []string
 	}{
-		{ztree.Write{Op: ztree.OpCreate, Path: "/a/b"}, []string{"/", "/a/bc", "/a/c"}},
-		{ztree.Write{Op: ztree.OpSetData, Path: "/consumers/g/offsets/t/0"}, []string{"/consumers/g/offsets/t", "/consumers/g/offsets/t/1", "/consumers/g/ids"}},
-		{ztree.Write{Op: ztree.OpCreate, Path: "/config/topics/t"}, []string{"/config/topics/u", "/brokers/topics"}},
+		{ztree.Write{Op: jute.OpCreate, Path: "/a/b"}, []string{"/", "/a/bc", "/a/c"}},
+		{ztree.Write{Op: jute.OpSetData, Path: "/consumers/g/offsets/t/0"}, []string{"/consumers/g/offsets/t", "/consumers/g/offsets/t/1", "/consumers/g/ids"}},
+		{ztree.Write{Op: jute.OpCreate, Path: "/config/topics/t"}, []string{"/config/topics/u", "/brokers/topics"}},
 	} {
 		command := v.Plan(c.write, nil).Command
 		for _, path := range c.spared {

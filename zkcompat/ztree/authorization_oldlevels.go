@@ -6,7 +6,7 @@ import "github.com/barnabas-mq/barnabas/raftmeta/state"
 // false from state.SecuredSidesLevel on. Below that, a secured cluster shares the sides of every group by default,
 // so refusing all writes would stop the jobs that keep their progress in znodes, and admitting all would open the
 // offsets of Kafka-protocol groups. An upgrade therefore changes nothing until the level is raised.
-func (v View) oldLevelAdmits(a *Asker, want Access, p state.Path) bool {
+func (v Tree) oldLevelAdmits(a *Asker, want Access, p state.Path) bool {
 	if v.s.Level() >= state.SecuredSidesLevel {
 		return false
 	}

@@ -21,7 +21,7 @@ import (
 
 // Gated reports whether o sees path through a generation, and that generation's zxid. If so,
 // changes to the live znode do not fire o's watches.
-func (v View) Gated(path string, o Observer) (since id.ZXID, gated bool) {
+func (v Tree) Gated(path string, o Observer) (since id.ZXID, gated bool) {
 	g := v.generation(path, o)
 	if g == nil {
 		return 0, false
@@ -37,7 +37,7 @@ func (v View) Gated(path string, o Observer) (since id.ZXID, gated bool) {
 
 // AwaitsGeneration reports whether o is a registered JVM or kafka-node consumer that the published generation of
 // a group with Kafka-protocol members lacks.
-func (v View) AwaitsGeneration(o Observer) (awaits bool) {
+func (v Tree) AwaitsGeneration(o Observer) (awaits bool) {
 	v.s.GroupsOf(o.Session, func(group string) bool {
 		own, _ := v.s.MemberOf(o.Session, group)
 		head, ok := v.s.Group(group)
@@ -54,7 +54,7 @@ func (v View) AwaitsGeneration(o Observer) (awaits bool) {
 
 // Republished returns a function that reports whether a later view has another generation or member view for o,
 // or none. It takes a few lookups for each of o's groups.
-func (v View) Republished(o Observer) func(later View) bool {
+func (v Tree) Republished(o Observer) func(later Tree) bool {
 	type publication struct {
 		group, member string
 		number        int32
@@ -70,14 +70,14 @@ func (v View) Republished(o Observer) func(later View) bool {
 		seen = append(seen, publicationIn(v.s, group, member))
 		return true
 	})
-	return func(later View) bool {
+	return func(later Tree) bool {
 		return slices.ContainsFunc(seen, func(p publication) bool { return p != publicationIn(later.s, p.group, p.member) })
 	}
 }
 
 // Unlimited reports whether the load gate does not apply to o: it is not a member of a group, the
 // gate is off, or its client library is unknown.
-func (v View) Unlimited(o Observer) bool {
+func (v Tree) Unlimited(o Observer) bool {
 	unlimited := true
 	v.s.GroupsOf(o.Session, func(group string) bool {
 		unlimited = !v.s.GateOn(group, state.GateLoad) ||
@@ -88,7 +88,7 @@ func (v View) Unlimited(o Observer) bool {
 }
 
 // Listing returns the generation that o sees if path is a group's ids directory, or else nil.
-func (v View) Listing(path string, o Observer) *state.ZooKeeperGroup {
+func (v Tree) Listing(path string, o Observer) *state.ZooKeeperGroup {
 	if !strings.HasPrefix(path, groupsDir) || !strings.HasSuffix(path, "/ids") {
 		return nil
 	}
@@ -96,7 +96,7 @@ func (v View) Listing(path string, o Observer) *state.ZooKeeperGroup {
 }
 
 // generation returns the generation through which o sees path, or nil for the live tree.
-func (v View) generation(path string, o Observer) *state.ZooKeeperGroup {
+func (v Tree) generation(path string, o Observer) *state.ZooKeeperGroup {
 	if o.Session == 0 {
 		return nil
 	}
@@ -155,7 +155,7 @@ func isShownList(path string) bool {
 }
 
 // shownPzxid returns the Pzxid of the list of members or of topics for a member of g.
-func (v View) shownPzxid(path string, g *state.ZooKeeperGroup, o Observer) int64 {
+func (v Tree) shownPzxid(path string, g *state.ZooKeeperGroup, o Observer) int64 {
 	if path == "/brokers/topics" {
 		return int64(g.AllZxid)
 	}
@@ -166,7 +166,7 @@ func (v View) shownPzxid(path string, g *state.ZooKeeperGroup, o Observer) int64
 }
 
 // shownList is Node for the list of members or of topics, and a member of g.
-func (v View) shownList(path string, g *state.ZooKeeperGroup, o Observer) (Node, bool) {
+func (v Tree) shownList(path string, g *state.ZooKeeperGroup, o Observer) (Node, bool) {
 	z, ok := v.s.Znode(path)
 	if !ok {
 		return Node{}, false
@@ -183,7 +183,7 @@ func (v View) shownList(path string, g *state.ZooKeeperGroup, o Observer) (Node,
 }
 
 // shownNode is Node for a member of g.
-func (v View) shownNode(path string, g *state.ZooKeeperGroup, o Observer) (Node, bool) {
+func (v Tree) shownNode(path string, g *state.ZooKeeperGroup, o Observer) (Node, bool) {
 	switch {
 	case isShownList(path):
 		return v.shownList(path, g, o)
@@ -224,7 +224,7 @@ func (v View) shownNode(path string, g *state.ZooKeeperGroup, o Observer) (Node,
 	return Node{Data: data, Stat: s}, true
 }
 
-func (v View) shownIDs(g *state.ZooKeeperGroup, o Observer, names []string) []string {
+func (v Tree) shownIDs(g *state.ZooKeeperGroup, o Observer, names []string) []string {
 	if m := v.viewer(g, o); m != nil {
 		return append(names, m.ID)
 	}
@@ -237,7 +237,7 @@ func (v View) shownIDs(g *state.ZooKeeperGroup, o Observer, names []string) []st
 	return names
 }
 
-func (v View) shownTopics(g *state.ZooKeeperGroup, names []string) []string {
+func (v Tree) shownTopics(g *state.ZooKeeperGroup, names []string) []string {
 	for _, t := range g.All {
 		if _, ok := v.s.Topic(t); ok {
 			names = append(names, t)
@@ -247,7 +247,7 @@ func (v View) shownTopics(g *state.ZooKeeperGroup, names []string) []string {
 }
 
 // shownChildren is Children for a member of g.
-func (v View) shownChildren(path string, g *state.ZooKeeperGroup, o Observer, names []string) ([]string, Stat, bool) {
+func (v Tree) shownChildren(path string, g *state.ZooKeeperGroup, o Observer, names []string) ([]string, Stat, bool) {
 	n, ok := v.shownNode(path, g, o)
 	if !ok {
 		return names, Stat{}, false

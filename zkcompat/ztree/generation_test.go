@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -69,7 +70,7 @@ func (c member) createEphemeral(path, data string) {
 
 func (m *machine) remove(path string) {
 	m.t.Helper()
-	m.want(pb.Code_OK, ztree.Write{Op: ztree.OpDelete, Path: path, Version: -1})
+	m.want(pb.Code_OK, ztree.Write{Op: jute.OpDelete, Path: path, Version: -1})
 }
 
 // publish publishes the next generation of a group, by default g, and returns its zxid.

@@ -22,7 +22,7 @@ func (m *machine) publishViews(next *pb.PublishGeneration, views ...*pb.MemberVi
 	return id.ZXID(m.must(&pb.Command{Body: &pb.Command_PublishViews{PublishViews: c}}).Zxid)
 }
 
-func (c member) memberView() jvmconsumer.View {
+func (c member) memberView() jvmconsumer.MemberView {
 	c.m.t.Helper()
 	view, ok := c.m.view().MemberView(c.Observer)
 	if !ok {

@@ -16,7 +16,7 @@ import (
 var impliedNames = []string{"ids", "owners"}
 
 // impliesDirs returns the stored directory of a group, and whether it implies the missing impliedNames.
-func (v View) impliesDirs(group string) (dir *state.Znode, implies bool) {
+func (v Tree) impliesDirs(group string) (dir *state.Znode, implies bool) {
 	path := state.GroupDir(group)
 	dir, ok := v.s.Znode(path)
 	if !ok || v.s.SidesSeparate(group) {
@@ -45,7 +45,7 @@ func groupAt(path string) (group string, ok bool) {
 
 // ImpliedDir returns the Stat of the implied directory at path. Its Pzxid is that of the group's directory,
 // so a child watch that is restored after the deletion of a stored directory fires.
-func (v View) ImpliedDir(path string) (stat Stat, implied bool) {
+func (v Tree) ImpliedDir(path string) (stat Stat, implied bool) {
 	parent, name := state.SplitPath(path)
 	if !slices.Contains(impliedNames, name) {
 		return Stat{}, false

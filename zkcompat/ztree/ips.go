@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -34,7 +35,7 @@ func ipName(config string) string {
 
 // ipConfig returns the configuration that is shown under a znode name. One that was migrated from
 // Kafka is not escaped.
-func (v View) ipConfig(name string) (*state.Config, bool) {
+func (v Tree) ipConfig(name string) (*state.Config, bool) {
 	for _, config := range []string{state.ConfigName(name), name} {
 		if c, ok := v.s.Config(state.IPConfigs, config); ok && ipName(config) == name {
 			return c, true
@@ -44,13 +45,13 @@ func (v View) ipConfig(name string) (*state.Config, bool) {
 }
 
 // storesIPsDir reports whether the stored /config already counts ipsPath as a child.
-func (v View) storesIPsDir() bool {
+func (v Tree) storesIPsDir() bool {
 	_, ok := v.s.Znode(ipsPath)
 	return ok
 }
 
 // ipNode returns ipsPath or a znode below it.
-func (v View) ipNode(path string) (Node, bool) {
+func (v Tree) ipNode(path string) (Node, bool) {
 	if name, below := strings.CutPrefix(path, ipsPath+"/"); below {
 		c, ok := v.ipConfig(name)
 		if !ok {
@@ -76,7 +77,7 @@ func (v View) ipNode(path string) (Node, bool) {
 }
 
 // appendIPs appends the children of ipsPath.
-func (v View) appendIPs(names []string) []string {
+func (v Tree) appendIPs(names []string) []string {
 	var ips []string
 	v.s.Configs(state.IPConfigs, func(c *state.Config) bool {
 		ips = append(ips, ipName(c.Name))
@@ -87,13 +88,13 @@ func (v View) appendIPs(names []string) []string {
 }
 
 // planIPConfig plans a write to /config/ips/<name>.
-func (v View) planIPConfig(w Write, name string) Plan {
+func (v Tree) planIPConfig(w Write, name string) Plan {
 	p := state.Path{Kind: state.PathConfig, Type: state.IPConfigs}
 	c, exists := v.ipConfig(name)
 	switch addr, err := netip.ParseAddr(name); {
 	case exists:
 		p.Name = c.Name
-	case w.Op != OpCreate:
+	case w.Op != jute.OpCreate:
 		return v.planReadOnly(w)
 	case name == state.AllBrokers: // the default of every entity type has this name
 		p.Name = name

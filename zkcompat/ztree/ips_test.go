@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
@@ -22,7 +23,7 @@ func TestIPQuotaNames(t *testing.T) {
 		}
 	}
 	for _, name := range []string{"0:0:0:0:0:0:0:1", "%3A%3A1", "::ffff:192.0.2.1", "::1/child"} {
-		if code, _ := m.write(ztree.Write{Op: ztree.OpCreate, Path: "/config/ips/" + name, Data: []byte(connectionQuota)}); code != statepb.Code_INVALID {
+		if code, _ := m.write(ztree.Write{Op: jute.OpCreate, Path: "/config/ips/" + name, Data: []byte(connectionQuota)}); code != statepb.Code_INVALID {
 			t.Errorf("%s: %v", name, code)
 		}
 	}

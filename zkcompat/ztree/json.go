@@ -82,7 +82,7 @@ func brokerJSON(b *state.Broker) []byte {
 }
 
 // topicJSON renders /brokers/topics/<topic>, limited to the given number of partitions.
-func (v View) topicJSON(t *state.Topic, partitions int32) []byte {
+func (v Tree) topicJSON(t *state.Topic, partitions int32) []byte {
 	b := append(make([]byte, 0, 40+12*int(t.Partitions)), topicHead...)
 	moving := false
 	v.s.Partitions(t.Name, func(n int32, p *state.Partition) bool {
@@ -100,7 +100,7 @@ func (v View) topicJSON(t *state.Topic, partitions int32) []byte {
 }
 
 // appendMoves appends the fields in which Kafka 2.4 and later list a topic's reassignments, if it has any.
-func (v View) appendMoves(b []byte, t *state.Topic) []byte {
+func (v Tree) appendMoves(b []byte, t *state.Topic) []byte {
 	lists := func(of func(*state.Partition) []id.BrokerID) (fields []byte) {
 		v.s.Partitions(t.Name, func(n int32, p *state.Partition) bool {
 			if p.Reassigned() && len(of(p)) > 0 {
@@ -139,7 +139,7 @@ func appendPartition[ID ~int32](b []byte, n int32, replicas []ID) []byte {
 }
 
 // reassignmentJSON names the partitions that are being reassigned, with their targets.
-func (v View) reassignmentJSON() []byte {
+func (v Tree) reassignmentJSON() []byte {
 	b := []byte(`{"version":1,"partitions":[`)
 	first := len(b)
 	v.s.Topics(func(t *state.Topic) bool {

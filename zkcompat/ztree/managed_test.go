@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
@@ -22,8 +23,8 @@ func (m *machine) setConfig(typ, name string) *pb.Command {
 
 func TestWritesAreAvailableAtTheLowestServedLevel(t *testing.T) {
 	isAccepted := func(p ztree.Plan) bool { return p.Command != nil }
-	registration := ztree.Write{Op: ztree.OpCreate, Path: memberList + "/a", Data: []byte(jvmConsumer), Ephemeral: true, Principal: "User:ann"}
-	growth := ztree.Write{Op: ztree.OpSetData, Path: topicT, Data: []byte(twoPartitions)}
+	registration := ztree.Write{Op: jute.OpCreate, Path: memberList + "/a", Data: []byte(jvmConsumer), Ephemeral: true, Principal: "User:ann"}
+	growth := ztree.Write{Op: jute.OpSetData, Path: topicT, Data: []byte(twoPartitions)}
 	for _, c := range []struct {
 		write   ztree.Write
 		enabled func(ztree.Plan) bool
@@ -66,8 +67,8 @@ func TestOffsetsTopicIsReadOnly(t *testing.T) {
 }
 
 func TestWritesNearManagedZnodes(t *testing.T) {
-	sequential := func(path string) ztree.Write { return ztree.Write{Op: ztree.OpCreate, Path: path, Sequential: true} }
-	setACL := ztree.Write{Op: ztree.OpSetACL, Path: "/config/ips", Version: -1, ACL: []ztree.ACL{{Perms: 1, Scheme: "sasl", ID: "ann"}}}
+	sequential := func(path string) ztree.Write { return ztree.Write{Op: jute.OpCreate, Path: path, Sequential: true} }
+	setACL := ztree.Write{Op: jute.OpSetACL, Path: "/config/ips", Version: -1, ACL: []jute.ACL{{Perms: 1, Scheme: "sasl", ID: "ann"}}}
 	m := withTopic(t)
 	m.ensure("/config/other/a")
 	m.create("/config/ips/192.0.2.1", connectionQuota)
@@ -77,15 +78,15 @@ func TestWritesNearManagedZnodes(t *testing.T) {
 	}{
 		{creation("/admin/delete_topics/t/child", ""), pb.Code_NO_NODE},
 		{update("/admin/delete_topics/t", ""), pb.Code_NO_NODE},
-		{ztree.Write{Op: ztree.OpDelete, Path: "/admin/delete_topics/t", Version: -1}, pb.Code_NO_NODE},
+		{ztree.Write{Op: jute.OpDelete, Path: "/admin/delete_topics/t", Version: -1}, pb.Code_NO_NODE},
 		{update("/admin/preferred_replica_election", "{}"), pb.Code_NO_NODE},
 		{sequential("/admin/preferred_replica_election"), pb.Code_OK},
 		{sequential("/admin/delete_topics/t"), pb.Code_INVALID},
 		{creation("/brokers/topics/u", `{"partitions":{}}`), pb.Code_INVALID},
-		{ztree.Write{Op: ztree.OpSetACL, Path: "/config/topics/t", Version: -1}, pb.Code_NO_AUTH},
+		{ztree.Write{Op: jute.OpSetACL, Path: "/config/topics/t", Version: -1}, pb.Code_NO_AUTH},
 		{creation("/config/clients/c", `{"version":1,"config":{"ssl.key.password":"x"}}`), pb.Code_OK},
 		{update("/config/clients/c", ""), pb.Code_INVALID},
-		{ztree.Write{Op: ztree.OpCheck, Path: "/config/ips", Version: 9}, pb.Code_BAD_VERSION},
+		{ztree.Write{Op: jute.OpCheck, Path: "/config/ips", Version: 9}, pb.Code_BAD_VERSION},
 		{update("/config/ips/192.0.2.2", noSettings), pb.Code_NO_NODE},
 		{update("/config/ips/host", noSettings), pb.Code_NO_NODE},
 		{creation("/config/ips/invalid IP", noSettings), pb.Code_INVALID},
@@ -95,13 +96,13 @@ func TestWritesNearManagedZnodes(t *testing.T) {
 		{creation("/config/users/ann/other/clients", ""), pb.Code_NO_AUTH},
 		{creation("/config/ips/fe80::1%a/b", connectionQuota), pb.Code_INVALID},
 		{update("/config/ips/192.0.2.1", noSettings), pb.Code_OK},
-		{ztree.Write{Op: ztree.OpDelete, Path: "/config/ips/192.0.2.1", Version: -1}, pb.Code_OK},
+		{ztree.Write{Op: jute.OpDelete, Path: "/config/ips/192.0.2.1", Version: -1}, pb.Code_OK},
 		{creation("/config/ips", ""), pb.Code_NODE_EXISTS},
 		{setACL, pb.Code_NO_AUTH},
 		{sequential("/config/ips"), pb.Code_OK},
 		{update(state.ServersPath, ""), pb.Code_NO_AUTH},
-		{ztree.Write{Op: ztree.OpDelete, Path: "/controller", Version: 9}, pb.Code_BAD_VERSION},
-		{ztree.Write{Op: ztree.OpDelete, Path: "/cluster/id", Version: 0}, pb.Code_NO_AUTH},
+		{ztree.Write{Op: jute.OpDelete, Path: "/controller", Version: 9}, pb.Code_BAD_VERSION},
+		{ztree.Write{Op: jute.OpDelete, Path: "/cluster/id", Version: 0}, pb.Code_NO_AUTH},
 	} {
 		m.want(c.want, c.write)
 	}
@@ -118,9 +119,9 @@ func TestWritesNearManagedZnodes(t *testing.T) {
 func TestSequentialZnodesAreNeitherClaimsNorJoins(t *testing.T) {
 	v := newMachine(t).view()
 	for _, w := range []ztree.Write{
-		{Op: ztree.OpCreate, Path: "/consumers/g/owners/t/0", Ephemeral: true, Sequential: true},
-		{Op: ztree.OpCreate, Path: memberList + "/a", Ephemeral: true, Sequential: true, Data: []byte(jvmConsumer)},
-		{Op: ztree.OpCreate, Path: memberList + "/a", Ephemeral: true}, // kafka-node joins with a later setData
+		{Op: jute.OpCreate, Path: "/consumers/g/owners/t/0", Ephemeral: true, Sequential: true},
+		{Op: jute.OpCreate, Path: memberList + "/a", Ephemeral: true, Sequential: true, Data: []byte(jvmConsumer)},
+		{Op: jute.OpCreate, Path: memberList + "/a", Ephemeral: true}, // kafka-node joins with a later setData
 	} {
 		plan := v.Plan(w, nil)
 		if plan.Coordinator || plan.Command.GetCreateZnode() == nil {
@@ -136,7 +137,7 @@ func TestPersistentOwnerOfASeparateGroupIsAPlainZnode(t *testing.T) {
 		Type: state.GroupConfigs, Name: "g", Entries: []*pb.ConfigEntry{{Name: "legacy.sides", Value: "separate"}},
 	}}})
 	for _, ephemeral := range []bool{true, false} {
-		plan := m.view().Plan(ztree.Write{Op: ztree.OpCreate, Path: "/consumers/g/owners/t/0", Ephemeral: ephemeral}, nil)
+		plan := m.view().Plan(ztree.Write{Op: jute.OpCreate, Path: "/consumers/g/owners/t/0", Ephemeral: ephemeral}, nil)
 		if isClaim := plan.Command.GetClaimOwner() != nil; isClaim != ephemeral {
 			t.Errorf("ephemeral %t: %v", ephemeral, plan.Command)
 		}
@@ -172,7 +173,7 @@ func TestReassignmentZnodeListsEveryMove(t *testing.T) {
 	m.wantData(tool, reassignPath, moves)
 
 	// Only setData adds moves.
-	plan := m.view().Plan(ztree.Write{Op: ztree.OpSetACL, Path: reassignPath, Version: -1}, nil)
+	plan := m.view().Plan(ztree.Write{Op: jute.OpSetACL, Path: reassignPath, Version: -1}, nil)
 	if plan.Command.GetSetAcl() == nil {
 		t.Errorf("%+v", plan)
 	}
@@ -257,7 +258,7 @@ func TestClientsDirectoryComesAndGoesWithItsUser(t *testing.T) {
 	}{
 		{creation(user, noSettings), []ztree.Event{{Path: user, Type: ztree.Created}, {Path: clients, Type: ztree.Created}}},
 		{update(user, connectionQuota), []ztree.Event{{Path: user, Type: ztree.Changed}}},
-		{ztree.Write{Op: ztree.OpDelete, Path: user, Version: -1}, []ztree.Event{{Path: clients, Type: ztree.Deleted}, {Path: user, Type: ztree.Deleted}}},
+		{ztree.Write{Op: jute.OpDelete, Path: user, Version: -1}, []ztree.Event{{Path: clients, Type: ztree.Deleted}, {Path: user, Type: ztree.Deleted}}},
 	} {
 		m.want(pb.Code_OK, c.write)
 		if !slices.Equal(m.events(), c.want) {

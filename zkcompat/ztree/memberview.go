@@ -20,7 +20,7 @@ import (
 // partition maps omit what Kafka-protocol members held (state.ZooKeeperGroup.Omitted).
 
 // viewer returns o's member if that has its own view in g, or else nil.
-func (v View) viewer(g *state.ZooKeeperGroup, o Observer) *state.Shown {
+func (v Tree) viewer(g *state.ZooKeeperGroup, o Observer) *state.Shown {
 	if !g.Coordinated {
 		return nil
 	}
@@ -29,14 +29,14 @@ func (v View) viewer(g *state.ZooKeeperGroup, o Observer) *state.Shown {
 }
 
 // MemberView describes o's member view, if it has one. Such a session belongs to only one group.
-func (v View) MemberView(o Observer) (view jvmconsumer.View, ok bool) {
+func (v Tree) MemberView(o Observer) (view jvmconsumer.MemberView, ok bool) {
 	v.s.GroupsOf(o.Session, func(group string) bool {
 		g, _ := v.s.ZooKeeperGroup(group)
 		if !g.HasMemberViews() {
 			return true
 		}
 		if m := v.viewer(g, o); m != nil {
-			view, ok = jvmconsumer.View{Group: group, Member: m.ID, Generation: g.Zxid, Empty: len(m.MemberView.Assigned)+len(m.MemberView.Revoking) == 0,
+			view, ok = jvmconsumer.MemberView{Group: group, Member: m.ID, Generation: g.Zxid, Empty: len(m.MemberView.Assigned)+len(m.MemberView.Revoking) == 0,
 				Incoming:          func() jvmconsumer.Holders { return v.incoming(g, o, m.MemberView) },
 				LacksOffset:       func() bool { return v.incomingLacksOffset(group, m.MemberView) },
 				Progress:          jvmconsumer.Progress(m.MemberView.Progress),
@@ -48,7 +48,7 @@ func (v View) MemberView(o Observer) (view jvmconsumer.View, ok bool) {
 }
 
 // OmitsPartitions reports whether o's partition maps are those of a member view or an interim generation.
-func (v View) OmitsPartitions(o Observer) (omits bool) {
+func (v Tree) OmitsPartitions(o Observer) (omits bool) {
 	v.s.GroupsOf(o.Session, func(group string) bool {
 		g, ok := v.s.ZooKeeperGroup(group)
 		omits = ok && (len(g.Omitted) > 0 || v.viewer(g, o) != nil)
@@ -59,7 +59,7 @@ func (v View) OmitsPartitions(o Observer) (omits bool) {
 
 // incoming returns who holds the partitions of a member's target that its view lacks. It omits those who
 // will not release them.
-func (v View) incoming(g *state.ZooKeeperGroup, o Observer, view *state.MemberView) (from jvmconsumer.Holders) {
+func (v Tree) incoming(g *state.ZooKeeperGroup, o Observer, view *state.MemberView) (from jvmconsumer.Holders) {
 	view.Target.Each(func(p state.TopicIDPartition, _ int32) {
 		if view.Assigned.Has(p) {
 			return
@@ -91,7 +91,7 @@ func (v View) incoming(g *state.ZooKeeperGroup, o Observer, view *state.MemberVi
 
 // incomingLacksOffset reports whether a partition of a member's target is not in its view yet, and has no
 // committed offset.
-func (v View) incomingLacksOffset(group string, view *state.MemberView) (lacks bool) {
+func (v Tree) incomingLacksOffset(group string, view *state.MemberView) (lacks bool) {
 	view.Target.Each(func(p state.TopicIDPartition, _ int32) {
 		t, exists := v.s.TopicByID(p.Topic)
 		if !exists || view.Assigned.Has(p) {
@@ -105,7 +105,7 @@ func (v View) incomingLacksOffset(group string, view *state.MemberView) (lacks b
 
 // mustRelease reports whether a member has owner znodes outside its view. Others wait for those, so it
 // must not wait for them in turn. Only a consumer of 0.8.1 reads its view before it releases.
-func (v View) mustRelease(o Observer, view *state.MemberView) bool {
+func (v Tree) mustRelease(o Observer, view *state.MemberView) bool {
 	return slices.ContainsFunc(v.s.Ephemerals(o.Session), func(path string) bool {
 		owner := state.ParsePath(path)
 		t, exists := v.s.Topic(owner.Topic)
@@ -116,7 +116,7 @@ func (v View) mustRelease(o Observer, view *state.MemberView) bool {
 }
 
 // groupChangedSince reports whether ZooKeeper would have fired a member's watch that its view mutes.
-func (v View) groupChangedSince(g *state.ZooKeeperGroup, since id.ZXID) bool {
+func (v Tree) groupChangedSince(g *state.ZooKeeperGroup, since id.ZXID) bool {
 	if ids, ok := v.s.Znode(state.GroupDir(g.Group) + "/ids"); ok && ids.Stat.Pzxid > since {
 		return true
 	}
@@ -127,7 +127,7 @@ func (v View) groupChangedSince(g *state.ZooKeeperGroup, since id.ZXID) bool {
 }
 
 // lastEvent returns the zxid of the last change of path that fires the watches of m.
-func (v View) lastEvent(path string, g *state.ZooKeeperGroup, m *state.Shown) id.ZXID {
+func (v Tree) lastEvent(path string, g *state.ZooKeeperGroup, m *state.Shown) id.ZXID {
 	if path == "/brokers/topics" {
 		return g.AllZxid
 	}
@@ -143,7 +143,7 @@ func (v View) lastEvent(path string, g *state.ZooKeeperGroup, m *state.Shown) id
 }
 
 // assignedTopic renders a topic's znode with only the given partitions.
-func (v View) assignedTopic(t *state.Topic, partitions state.PartitionSet) Node {
+func (v Tree) assignedTopic(t *state.Topic, partitions state.PartitionSet) Node {
 	data := []byte(topicHead)
 	for _, assigned := range partitions {
 		if assigned.TopicID != t.ID {

@@ -8,35 +8,38 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Op is a kind of write.
-type Op uint8
-
-// The writes of ZooKeeper's clients.
-const (
-	OpCreate Op = iota + 1
-	OpDelete
-	OpSetData
-	OpSetACL
-	OpCheck        // version check within a transaction
-	OpRaiseCounter // raises the path's sequence counter to Version
-)
-
-// Write is a client's write, with a validated path.
+// Write is a client's create, delete, setData, setACL or raiseCounter, or a check within a multi. Plan
+// assumes that its path, ACL and flags are well-formed.
 type Write struct {
-	Op                    Op
+	Op                    jute.Op // OpCreate for every kind of create, and OpDelete for every kind of delete
 	Path                  string
 	Data                  []byte // nil is null
-	ACL                   []ACL
-	Version               int32 // -1: any
+	ACL                   []jute.ACL
+	Version               int32 // -1: any; for OpRaiseCounter, the new value of the path's sequence counter
 	Ephemeral, Sequential bool
-	Container             bool
-	TTL                   int64  // milliseconds; 0: no expiry
-	NoEphemeral           bool   // for a delete: fail if the znode is ephemeral
-	Principal             string // of the client
+	Container             bool  // deleted after its last child
+	Timed                 bool  // requested as createTTL, so TTL must be valid
+	TTL                   int64 // milliseconds without a change until it is deleted; 0: no expiry
+	NoEphemeral           bool  // for a delete: fail if the znode is ephemeral
+	// Root is the chroot of the client's path, or "/". It is empty if the server has no chroots.
+	Root string
+
+	// Set by the authorization of the write.
+	Principal string          // of the client
+	Judged    *statepb.Judged // the znode ACL that allowed it, if any
+}
+
+// ACLPath returns the path to authorize, with a placeholder suffix for a sequential znode.
+func (w *Write) ACLPath() string {
+	if w.Sequential {
+		return w.Path + "0000000000"
+	}
+	return w.Path
 }
 
 // hasCreateFlags reports whether w creates anything but a plain persistent znode, the only kind
@@ -100,11 +103,11 @@ func command(body *statepb.Command) Plan { return Plan{Command: body} }
 
 // Plan turns a write into a command. topicID is 16 random bytes, for a topic that the write may create. The origin
 // and sequence of the command are the caller's to set.
-func (v View) Plan(w Write, topicID []byte) Plan {
+func (v Tree) Plan(w Write, topicID []byte) Plan {
 	switch w.Op {
-	case OpCheck:
+	case jute.OpCheck:
 		return v.planCheck(w)
-	case OpRaiseCounter: // only stored znodes have sequential children
+	case jute.OpRaiseCounter: // only stored znodes have sequential children
 		return command(&statepb.Command{
 			Body: &statepb.Command_RaiseCounter{RaiseCounter: &statepb.RaiseCounter{Path: w.Path, Creates: w.Version}},
 		})
@@ -135,19 +138,19 @@ func (v View) Plan(w Write, topicID []byte) Plan {
 			}
 			return v.planReadOnly(w)
 		}
-		if entity, below := belowConfig(w.Path); below && w.Op == OpCreate {
+		if entity, below := belowConfig(w.Path); below && w.Op == jute.OpCreate {
 			if _, ok := v.Node(entity, Observer{}); ok {
 				return refuse(statepb.Code_NO_AUTH, "%s: this znode cannot be created under %s", w.Path, entity)
 			}
 		}
 	case state.PathOffset:
-		if w.Op == OpSetACL && !v.s.SidesSeparate(p.Group) {
+		if w.Op == jute.OpSetACL && !v.s.SidesSeparate(p.Group) {
 			return v.planReadOnly(w)
 		}
 	case state.PathMember:
 		return v.planMember(w, p)
 	case state.PathOwner:
-		if w.Op == OpCreate && !w.Sequential {
+		if w.Op == jute.OpCreate && !w.Sequential {
 			return v.planOwner(w, p)
 		}
 	}
@@ -155,7 +158,7 @@ func (v View) Plan(w Write, topicID []byte) Plan {
 }
 
 // targetsManagedDir reports whether w writes the parent znode of the servers or of the quotas per address.
-func (v View) targetsManagedDir(w Write) bool {
+func (v Tree) targetsManagedDir(w Write) bool {
 	switch {
 	case w.Path == state.ServersPath:
 		return true
@@ -164,14 +167,14 @@ func (v View) targetsManagedDir(w Write) bool {
 	case w.Sequential:
 		return false // it creates a sibling
 	}
-	setsStoredACL := w.Op == OpSetACL && v.storesIPsDir()
+	setsStoredACL := w.Op == jute.OpSetACL && v.storesIPsDir()
 	return !setsStoredACL
 }
 
 // planOwner plans the creation of an owner znode, by which a consumer claims a partition. A group's sides
 // are its ZooKeeper-based and its Kafka-protocol members. While they are separate (state.View.SidesSeparate),
 // the group coordinator is not involved.
-func (v View) planOwner(w Write, p state.Path) Plan {
+func (v Tree) planOwner(w Write, p state.Path) Plan {
 	separate := v.s.SidesSeparate(p.Group)
 	if separate && !w.Ephemeral {
 		return planStored(w)
@@ -183,20 +186,20 @@ func (v View) planOwner(w Write, p state.Path) Plan {
 
 // isPlainRegistration reports whether a write to a registration does not concern the coordinator, because the
 // group's sides are separate or the znode has no session.
-func (v View) isPlainRegistration(w Write, p state.Path) bool {
+func (v Tree) isPlainRegistration(w Write, p state.Path) bool {
 	z, exists := v.s.Znode(w.Path)
-	createsPersistent := w.Op == OpCreate && !w.Ephemeral
-	updatesPersistent := w.Op == OpSetData && exists && z.Stat.Session() == 0
+	createsPersistent := w.Op == jute.OpCreate && !w.Ephemeral
+	updatesPersistent := w.Op == jute.OpSetData && exists && z.Stat.Session() == 0
 	return createsPersistent || updatesPersistent || v.s.SidesSeparate(p.Group)
 }
 
 // planMember plans a write to a consumer registration.
-func (v View) planMember(w Write, p state.Path) Plan {
+func (v Tree) planMember(w Write, p state.Path) Plan {
 	plan := planStored(w)
 	concernsGroup := !v.isPlainRegistration(w, p)
 	// With data it is a join. kafka-node creates without and sets the data only after the reply.
-	createsWithData := w.Op == OpCreate && w.Ephemeral && w.Data != nil
-	joins := !w.Sequential && (createsWithData || w.Op == OpSetData)
+	createsWithData := w.Op == jute.OpCreate && w.Ephemeral && w.Data != nil
+	joins := !w.Sequential && (createsWithData || w.Op == jute.OpSetData)
 	plan.Coordinator = concernsGroup && joins
 
 	// The writer's ACLs decide what a filter matches, and which topics a member view has.
@@ -206,21 +209,21 @@ func (v View) planMember(w Write, p state.Path) Plan {
 	if !needsWriter {
 		return plan
 	}
-	bypassesCoordinator := w.Op == OpCreate && concernsGroup && !joins
+	bypassesCoordinator := w.Op == jute.OpCreate && concernsGroup && !joins
 	if hasFilter && bypassesCoordinator { // the coordinator must reserve capacity for the filter
 		return refuse(statepb.Code_INVALID, "%s: a registration with a topic filter must be ephemeral, and not sequential", w.Path)
 	}
 	switch c := plan.Command; w.Op {
-	case OpCreate:
+	case jute.OpCreate:
 		c.GetCreateZnode().Principal = w.Principal
-	case OpSetData:
+	case jute.OpSetData:
 		c.GetSetZnode().Principal = w.Principal
 	}
 	return plan
 }
 
 // planCheck plans a version check of a stored or rendered znode.
-func (v View) planCheck(w Write) Plan {
+func (v Tree) planCheck(w Write) Plan {
 	if within(w.Path, ipsPath) { // the state machine does not know these paths
 		return v.planReadOnly(w)
 	}
@@ -239,15 +242,15 @@ func (v View) planCheck(w Write) Plan {
 func planStored(w Write) Plan {
 	null := w.Data == nil
 	switch w.Op {
-	case OpCreate:
+	case jute.OpCreate:
 		return command(&statepb.Command{
 			Body: &statepb.Command_CreateZnode{CreateZnode: &statepb.CreateZnode{Path: w.Path, Data: w.Data, Null: null,
 				Acl: toACL(w.ACL), Ephemeral: w.Ephemeral, Sequential: w.Sequential, Container: w.Container, TtlMs: w.TTL}},
 		})
-	case OpDelete:
+	case jute.OpDelete:
 		return command(&statepb.Command{Body: &statepb.Command_DeleteZnode{DeleteZnode: &statepb.DeleteZnode{
 			Path: w.Path, Version: w.Version, NoEphemeral: w.NoEphemeral}}})
-	case OpSetData:
+	case jute.OpSetData:
 		return command(&statepb.Command{Body: &statepb.Command_SetZnode{SetZnode: &statepb.SetZnode{
 			Path: w.Path, Data: w.Data, Null: null, Version: w.Version}}})
 	default:
@@ -256,7 +259,7 @@ func planStored(w Write) Plan {
 	}
 }
 
-func toACL(in []ACL) []*statepb.Acl {
+func toACL(in []jute.ACL) []*statepb.Acl {
 	out := make([]*statepb.Acl, len(in))
 	for i, a := range in {
 		out[i] = &statepb.Acl{Perms: a.Perms, Scheme: a.Scheme, Id: a.ID}
@@ -278,13 +281,13 @@ func planClaim(w Write, p state.Path) Plan {
 
 // planReadOnly rejects a write to a znode that barnabas manages. It returns the error that
 // ZooKeeper would, if any, and otherwise NO_AUTH.
-func (v View) planReadOnly(w Write) Plan {
+func (v Tree) planReadOnly(w Write) Plan {
 	n, ok := v.Node(w.Path, Observer{})
-	checksVersion := w.Version != -1 && (w.Op == OpDelete || w.Op == OpSetData || w.Op == OpCheck)
+	checksVersion := w.Version != -1 && (w.Op == jute.OpDelete || w.Op == jute.OpSetData || w.Op == jute.OpCheck)
 	switch {
-	case w.Op == OpCreate && ok:
+	case w.Op == jute.OpCreate && ok:
 		return refuse(statepb.Code_NODE_EXISTS, "%s exists", w.Path)
-	case w.Op != OpCreate && !ok:
+	case w.Op != jute.OpCreate && !ok:
 		return refuse(statepb.Code_NO_NODE, "%s does not exist", w.Path)
 	case checksVersion && w.Version != n.Stat.Version:
 		return refuse(statepb.Code_BAD_VERSION, "%s is at version %d", w.Path, n.Stat.Version)

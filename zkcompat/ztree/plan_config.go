@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -32,14 +33,14 @@ type configDoc struct {
 
 // planConfig plans a write to the configuration that p names. The state machine checks the version, and
 // repeats the check for existence (CreateOnly, ExistsOnly).
-func (v View) planConfig(w Write, p state.Path) Plan {
-	if w.Op == OpSetACL || w.hasCreateFlags() {
+func (v Tree) planConfig(w Write, p state.Path) Plan {
+	if w.Op == jute.OpSetACL || w.hasCreateFlags() {
 		return v.planReadOnly(w)
 	}
 	set := &statepb.SetConfig{Type: p.Type, Name: p.Name, Replace: true, ZnodeVersion: w.Version}
 	plan := command(&statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: set}})
 	plan.Path = w.Path
-	if w.Op == OpDelete {
+	if w.Op == jute.OpDelete {
 		set.RemoveRow = true
 		return plan
 	}
@@ -47,9 +48,9 @@ func (v View) planConfig(w Write, p state.Path) Plan {
 	var written state.Config
 	plan.length = len(configJSON(&written))
 	plan.user = p.Type == "users"
-	set.CreateOnly = w.Op == OpCreate
-	set.ExistsOnly = w.Op == OpSetData
-	if w.Op == OpCreate {
+	set.CreateOnly = w.Op == jute.OpCreate
+	set.ExistsOnly = w.Op == jute.OpSetData
+	if w.Op == jute.OpCreate {
 		set.ZnodeVersion = -1
 	}
 	_, exists := v.s.Config(p.Type, p.Name)
@@ -58,11 +59,11 @@ func (v View) planConfig(w Write, p state.Path) Plan {
 		return refuse(statepb.Code_NO_NODE, "%s: user %s does not exist", w.Path, user)
 	}
 	switch {
-	case w.Op == OpCreate && exists:
+	case w.Op == jute.OpCreate && exists:
 		return refuse(statepb.Code_NODE_EXISTS, "%s exists", w.Path)
-	case w.Op == OpSetData && !exists:
+	case w.Op == jute.OpSetData && !exists:
 		return refuse(statepb.Code_NO_NODE, "%s does not exist", w.Path)
-	case w.Op == OpCreate && len(w.Data) == 0:
+	case w.Op == jute.OpCreate && len(w.Data) == 0:
 		return plan // created as a parent directory: the configuration is empty
 	}
 	var doc configDoc

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -38,22 +39,22 @@ func (doc *topicDoc) assignments() ([]*statepb.Assignment, error) {
 }
 
 // planTopic plans a write to a topic's znode or to one below it, whose remaining path is p.Rest.
-func (v View) planTopic(w Write, p state.Path, topicID []byte) Plan {
-	writesAssignments := len(p.Rest) == 0 && (w.Op == OpCreate || w.Op == OpSetData)
+func (v Tree) planTopic(w Write, p state.Path, topicID []byte) Plan {
+	writesAssignments := len(p.Rest) == 0 && (w.Op == jute.OpCreate || w.Op == jute.OpSetData)
 	if !writesAssignments || w.hasCreateFlags() {
 		return v.planReadOnly(w)
 	}
 	t, exists := v.s.Topic(p.Topic)
 	// An internal topic cannot be written. But a create fails with NODE_EXISTS as for any other topic.
-	createsExisting := w.Op == OpCreate && exists
+	createsExisting := w.Op == jute.OpCreate && exists
 	switch {
 	case state.InternalTopic(p.Topic) && !createsExisting:
 		return refuse(statepb.Code_NO_AUTH, "topic %s is internal and cannot be changed", p.Topic)
-	case w.Op == OpCreate && exists:
+	case w.Op == jute.OpCreate && exists:
 		return refuse(statepb.Code_NODE_EXISTS, "topic %s exists", p.Topic)
-	case w.Op == OpSetData && !exists:
+	case w.Op == jute.OpSetData && !exists:
 		return refuse(statepb.Code_NO_NODE, "topic %s does not exist", p.Topic)
-	case w.Op == OpSetData && w.Version != -1 && w.Version != t.Stat.Version:
+	case w.Op == jute.OpSetData && w.Version != -1 && w.Version != t.Stat.Version:
 		return refuse(statepb.Code_BAD_VERSION, "%s is at version %d", w.Path, t.Stat.Version)
 	}
 	var doc topicDoc
@@ -69,7 +70,7 @@ func (v View) planTopic(w Write, p state.Path, topicID []byte) Plan {
 			"%s: adding_replicas and removing_replicas cannot be changed here; use %s to move replicas",
 			w.Path, reassignPath)
 	}
-	if w.Op == OpCreate {
+	if w.Op == jute.OpCreate {
 		if why := v.s.WouldSplit(p.Topic); why != "" {
 			return refuse(statepb.Code_NO_AUTH, "%s: %s", w.Path, why)
 		}
@@ -85,7 +86,7 @@ func (v View) planTopic(w Write, p state.Path, topicID []byte) Plan {
 
 // inProgress reports whether each list of a written adding_replicas or removing_replicas is empty, or
 // repeats what the topic's znode has. Tools that add partitions write these fields back.
-func (v View) inProgress(topic string, written map[string][]int32, current func(*state.Partition) []id.BrokerID) bool {
+func (v Tree) inProgress(topic string, written map[string][]int32, current func(*state.Partition) []id.BrokerID) bool {
 	for name, replicas := range written {
 		if len(replicas) == 0 {
 			continue
@@ -103,7 +104,7 @@ func (v View) inProgress(topic string, written map[string][]int32, current func(
 
 // planGrowth plans an update of a topic's partition map. It may add partitions but not change
 // existing ones.
-func (v View) planGrowth(w Write, t *state.Topic, assignments []*statepb.Assignment) Plan {
+func (v Tree) planGrowth(w Write, t *state.Topic, assignments []*statepb.Assignment) Plan {
 	same := len(assignments) >= int(t.Partitions)
 	v.s.Partitions(t.Name, func(n int32, p *state.Partition) bool {
 		same = same && sameReplicas(p.Replicas, assignments[n].Replicas)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
@@ -25,11 +26,11 @@ func withTopic(t *testing.T) *machine {
 }
 
 func creation(path, data string) ztree.Write {
-	return ztree.Write{Op: ztree.OpCreate, Path: path, Data: []byte(data)}
+	return ztree.Write{Op: jute.OpCreate, Path: path, Data: []byte(data)}
 }
 
 func update(path, data string) ztree.Write {
-	return ztree.Write{Op: ztree.OpSetData, Path: path, Data: []byte(data), Version: -1}
+	return ztree.Write{Op: jute.OpSetData, Path: path, Data: []byte(data), Version: -1}
 }
 
 func move(replicas string) string {
@@ -124,7 +125,7 @@ func TestVersionChecksOfRenderedZnodes(t *testing.T) {
 		{"/config/users/bob/clients", 0, statepb.Code_NO_NODE},
 		{"/config/ips/192.0.2.1", 0, statepb.Code_NO_NODE},
 	} {
-		m.want(c.want, ztree.Write{Op: ztree.OpCheck, Path: c.path, Version: c.version})
+		m.want(c.want, ztree.Write{Op: jute.OpCheck, Path: c.path, Version: c.version})
 	}
 }
 

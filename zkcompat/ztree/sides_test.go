@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
@@ -17,13 +18,13 @@ func TestWritesThatBypassTheCoordinator(t *testing.T) {
 		write            ztree.Write
 		shared, separate string
 	}{
-		{ztree.Write{Op: ztree.OpCreate, Path: "/consumers/g/ids/a", Data: filter, Ephemeral: true}, coordinator, stored},
-		{ztree.Write{Op: ztree.OpCreate, Path: "/consumers/g/ids/a", Data: filter}, stored, stored},
-		{ztree.Write{Op: ztree.OpSetData, Path: "/consumers/g/ids/persistent", Data: filter}, stored, stored},
-		{ztree.Write{Op: ztree.OpSetData, Path: "/consumers/g/ids/ephemeral", Data: filter}, coordinator, stored},
-		{ztree.Write{Op: ztree.OpCreate, Path: "/consumers/g/owners/t/0", Ephemeral: true}, coordinator, stored},
-		{ztree.Write{Op: ztree.OpCreate, Path: "/consumers/g/owners/t/0"}, coordinator, stored},
-		{ztree.Write{Op: ztree.OpSetACL, Path: "/consumers/g/offsets/t/0"}, refused, stored},
+		{ztree.Write{Op: jute.OpCreate, Path: "/consumers/g/ids/a", Data: filter, Ephemeral: true}, coordinator, stored},
+		{ztree.Write{Op: jute.OpCreate, Path: "/consumers/g/ids/a", Data: filter}, stored, stored},
+		{ztree.Write{Op: jute.OpSetData, Path: "/consumers/g/ids/persistent", Data: filter}, stored, stored},
+		{ztree.Write{Op: jute.OpSetData, Path: "/consumers/g/ids/ephemeral", Data: filter}, coordinator, stored},
+		{ztree.Write{Op: jute.OpCreate, Path: "/consumers/g/owners/t/0", Ephemeral: true}, coordinator, stored},
+		{ztree.Write{Op: jute.OpCreate, Path: "/consumers/g/owners/t/0"}, coordinator, stored},
+		{ztree.Write{Op: jute.OpSetACL, Path: "/consumers/g/offsets/t/0"}, refused, stored},
 	}
 	s := state.New()
 	apply := func(c *pb.Command) *pb.Result {

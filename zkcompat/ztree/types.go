@@ -1,5 +1,5 @@
-// Package ztree maps the cluster metadata to a ZooKeeper tree. View reads znodes, View.May
-// authorizes access, View.Plan turns writes into metadata commands, and Events turns metadata
+// Package ztree maps the cluster metadata to a ZooKeeper tree. Tree reads znodes, Tree.May
+// authorizes access, Tree.Plan turns writes into metadata commands, and Events turns metadata
 // changes into watch events.
 //
 // Ordinary znodes are stored in the metadata. Those of brokers, topics, configurations and offsets
@@ -20,12 +20,13 @@
 // (state.Gate) is a safeguard for ZooKeeper-based consumers that can be disabled per group. The coordinator holds
 // a write by deferring its response. An implied directory can be listed although it is absent (implied.go).
 //
-// The package does no I/O, and a View is immutable and safe for concurrent use. It follows Kafka
+// The package does no I/O, and a Tree is immutable and safe for concurrent use. It follows Kafka
 // 0.8 to 1.1 and org.apache.zookeeper.server.DataTree 3.9.5.
 package ztree
 
 import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -42,25 +43,18 @@ type Stat struct {
 	Pzxid          int64
 }
 
-// ACL is one entry of a node's access list.
-type ACL struct {
-	Perms  int32
-	Scheme string
-	ID     string
-}
-
 // Node is one znode.
 type Node struct {
 	Data []byte // nil is null, which is not empty
 	Stat Stat
-	ACL  []ACL // empty: world:anyone may do all
+	ACL  []jute.ACL // empty: world:anyone may do all
 }
 
 // Observer identifies the reader. A group member may see an older state of its group than other
 // clients. The zero Observer sees the live tree.
 type Observer struct {
 	Session id.SessionID
-	// Listed is the generation from which the session last listed the members (View.Listing), or
+	// Listed is the generation from which the session last listed the members (Tree.Listing), or
 	// nil. Their registrations stay readable, because old consumers fetch them one by one and fail
 	// if one has vanished.
 	Listed *state.ZooKeeperGroup

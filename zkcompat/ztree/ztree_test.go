@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
@@ -67,7 +68,7 @@ func (m *machine) must(c *statepb.Command) *statepb.Result {
 	return r
 }
 
-func (m *machine) view() ztree.View { return ztree.New(m.s.View()) }
+func (m *machine) view() ztree.Tree { return ztree.New(m.s.View()) }
 
 // write plans and applies a write.
 func (m *machine) write(w ztree.Write) (statepb.Code, string) {
@@ -84,7 +85,7 @@ func (m *machine) write(w ztree.Write) (statepb.Code, string) {
 
 func (m *machine) create(path, data string) {
 	m.t.Helper()
-	if code, text := m.write(ztree.Write{Op: ztree.OpCreate, Path: path, Data: []byte(data)}); code != statepb.Code_OK {
+	if code, text := m.write(ztree.Write{Op: jute.OpCreate, Path: path, Data: []byte(data)}); code != statepb.Code_OK {
 		m.t.Fatalf("create %s: %v %s", path, code, text)
 	}
 }
@@ -172,7 +173,7 @@ func TestNumbersAreSmall(t *testing.T) {
 	})
 }
 
-func walk(v ztree.View, path string, f func(string, ztree.Node)) {
+func walk(v ztree.Tree, path string, f func(string, ztree.Node)) {
 	n, ok := v.Node(path, ztree.Observer{})
 	if !ok {
 		panic(path + " is listed but not there")
@@ -193,60 +194,60 @@ func TestPlans(t *testing.T) {
 		w    W
 		code statepb.Code
 	}{
-		{W{Op: ztree.OpCreate, Path: "/brokers/topics/t", Data: []byte(`{}`)}, statepb.Code_NODE_EXISTS},
-		{W{Op: ztree.OpCreate, Path: "/brokers/topics/u", Data: nil}, statepb.Code_INVALID},
-		{W{Op: ztree.OpCreate, Path: "/brokers/topics/u", Data: []byte(`{"partitions":{"0":[1],"2":[1]}}`)}, statepb.Code_INVALID},
-		{W{Op: ztree.OpCreate, Path: "/brokers/topics/u", Data: []byte(`{"partitions":{"0":[1]}} x`)}, statepb.Code_INVALID},
-		{W{Op: ztree.OpCreate, Path: "/brokers/topics/u", Data: []byte(`{"partitions":{"0":[9]}}`)}, statepb.Code_UNKNOWN_BROKER},
-		{W{Op: ztree.OpCreate, Path: "/brokers/topics/ü", Data: []byte(`{"partitions":{"0":[1]}}`)}, statepb.Code_INVALID},
-		{W{Op: ztree.OpCreate, Path: "/brokers/topics/u", Ephemeral: true, Data: []byte(`{"partitions":{"0":[1]}}`)}, statepb.Code_NO_AUTH},
-		{W{Op: ztree.OpSetData, Path: "/brokers/topics/x", Version: -1, Data: []byte(`{}`)}, statepb.Code_NO_NODE},
-		{W{Op: ztree.OpSetData, Path: "/brokers/topics/t", Version: 7, Data: []byte(`{}`)}, statepb.Code_BAD_VERSION},
-		{W{Op: ztree.OpSetData, Path: "/brokers/topics/t", Version: -1, Data: []byte(`{"partitions":{"0":[1,2]}}`)}, statepb.Code_NO_AUTH},
-		{W{Op: ztree.OpSetData, Path: "/brokers/topics/t", Version: -1, Data: []byte(`{"partitions":{"0":[2,1],"1":[2,1]}}`)}, statepb.Code_NO_AUTH},
-		{W{Op: ztree.OpSetData, Path: "/brokers/topics/t", Version: -1, Data: []byte(`{"partitions":{"0":[1,2],"1":[2,1]}}`)}, statepb.Code_OK},
-		{W{Op: ztree.OpSetData, Path: "/brokers/topics/t", Version: 0, Data: []byte(`{"partitions":{"0":[1,2],"1":[2,1],"2":[3]}}`)}, statepb.Code_OK},
-		{W{Op: ztree.OpDelete, Path: "/brokers/topics/t", Version: -1}, statepb.Code_NO_AUTH},
-		{W{Op: ztree.OpSetData, Path: "/brokers/topics/t/partitions/0/state", Version: -1}, statepb.Code_NO_AUTH},
-		{W{Op: ztree.OpCreate, Path: "/brokers/ids/7", Ephemeral: true, Data: []byte(`{}`)}, statepb.Code_NO_AUTH},
-		{W{Op: ztree.OpCreate, Path: "/controller", Ephemeral: true}, statepb.Code_NODE_EXISTS},
-		{W{Op: ztree.OpDelete, Path: "/controller", Version: -1}, statepb.Code_NO_AUTH},
-		{W{Op: ztree.OpSetData, Path: "/cluster/id", Version: 9}, statepb.Code_BAD_VERSION},
-		{W{Op: ztree.OpSetData, Path: "/config/topics/t", Version: -1, Data: []byte(`{"version":1,"config":{"a":"b"}}`)}, statepb.Code_OK},
-		{W{Op: ztree.OpSetData, Path: "/config/topics/new", Version: -1, Data: []byte(`{"version":1,"config":{}}`)}, statepb.Code_NO_NODE},
-		{W{Op: ztree.OpCreate, Path: "/config/topics/t", Data: []byte(`{"version":1,"config":{}}`)}, statepb.Code_NODE_EXISTS},
-		{W{Op: ztree.OpCreate, Path: "/config/topics/new", Data: []byte(`{"version":2,"config":{}}`)}, statepb.Code_INVALID},
-		{W{Op: ztree.OpCreate, Path: "/config/topics/new", Data: []byte(`{"version":1,"config":{"a":1}}`)}, statepb.Code_INVALID},
-		{W{Op: ztree.OpCreate, Path: "/config/users/u", Data: nil}, statepb.Code_OK},
-		{W{Op: ztree.OpCreate, Path: "/config/users/u", Data: nil}, statepb.Code_NODE_EXISTS},
-		{W{Op: ztree.OpCreate, Path: "/config/users/u/clients", Data: nil}, statepb.Code_NODE_EXISTS},
-		{W{Op: ztree.OpCreate, Path: "/config/users/u/clients/c", Data: []byte(`{"version":1,"config":{"a":"b"}}`)}, statepb.Code_OK},
-		{W{Op: ztree.OpCreate, Path: "/config/users/u/clients/c", Data: []byte(`{"version":1,"config":{"a":"b"}}`)}, statepb.Code_NODE_EXISTS},
-		{W{Op: ztree.OpSetData, Path: "/config/users/u/clients/d", Version: -1, Data: []byte(`{"version":1,"config":{"a":"b"}}`)}, statepb.Code_NO_NODE},
-		{W{Op: ztree.OpCreate, Path: "/config/users/u/others", Data: nil}, statepb.Code_NO_AUTH},
-		{W{Op: ztree.OpDelete, Path: "/config/users/u", Version: -1}, statepb.Code_NOT_EMPTY},
-		{W{Op: ztree.OpDelete, Path: "/config/users/u/clients/c", Version: -1}, statepb.Code_OK},
-		{W{Op: ztree.OpDelete, Path: "/config/users/u/clients", Version: -1}, statepb.Code_NO_AUTH},
-		{W{Op: ztree.OpCreate, Path: "/config/users/none/clients/c", Data: nil}, statepb.Code_NO_NODE},
-		{W{Op: ztree.OpCreate, Path: "/config/users/none/clients", Data: nil}, statepb.Code_NO_NODE},
-		{W{Op: ztree.OpSetData, Path: "/config/topics/t", Version: 9, Data: []byte(`{"version":1,"config":{}}`)}, statepb.Code_BAD_VERSION},
-		{W{Op: ztree.OpDelete, Path: "/config/topics/t", Version: 1}, statepb.Code_OK},
-		{W{Op: ztree.OpDelete, Path: "/config/topics/t", Version: -1}, statepb.Code_NO_NODE},
-		{W{Op: ztree.OpCreate, Path: "/admin/preferred_replica_election", Data: []byte(`{"version":1,"partitions":[{"topic":"t","partition":0}]}`)}, statepb.Code_OK},
-		{W{Op: ztree.OpCreate, Path: "/admin/reassign_partitions", Data: []byte(`{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[1,2]}]}`)}, statepb.Code_OK},
-		{W{Op: ztree.OpCreate, Path: "/admin/reassign_partitions", Data: []byte(`{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[3,2]}]}`)}, statepb.Code_OK},
-		{W{Op: ztree.OpCreate, Path: "/admin/delete_topics/nothing"}, statepb.Code_OK},
-		{W{Op: ztree.OpCreate, Path: "/admin/delete_topics/t", Data: []byte{}}, statepb.Code_OK},
-		{W{Op: ztree.OpCreate, Path: "/config/changes/config_change_", Sequential: true}, statepb.Code_OK},
-		{W{Op: ztree.OpCreate, Path: "/consumers/g", Data: nil}, statepb.Code_OK},
-		{W{Op: ztree.OpCreate, Path: "/consumers/g/offsets"}, statepb.Code_OK},
-		{W{Op: ztree.OpCreate, Path: "/consumers/g/offsets/t"}, statepb.Code_OK},
-		{W{Op: ztree.OpCreate, Path: "/consumers/g/offsets/t/0", Data: []byte("abc")}, statepb.Code_OK},
-		{W{Op: ztree.OpDelete, Path: "/consumers/g/offsets/t/0", Version: 0}, statepb.Code_OK},
-		{W{Op: ztree.OpCreate, Path: "/consumers/g/offsets/t/0", Data: []byte("5")}, statepb.Code_OK},
-		{W{Op: ztree.OpSetACL, Path: "/consumers/g/offsets/t/0", Version: -1}, statepb.Code_NO_AUTH},
-		{W{Op: ztree.OpDelete, Path: "/consumers/g/offsets/t/0", Version: 0}, statepb.Code_OK},
-		{W{Op: ztree.OpDelete, Path: "/consumers", Version: -1}, statepb.Code_NOT_EMPTY},
+		{W{Op: jute.OpCreate, Path: "/brokers/topics/t", Data: []byte(`{}`)}, statepb.Code_NODE_EXISTS},
+		{W{Op: jute.OpCreate, Path: "/brokers/topics/u", Data: nil}, statepb.Code_INVALID},
+		{W{Op: jute.OpCreate, Path: "/brokers/topics/u", Data: []byte(`{"partitions":{"0":[1],"2":[1]}}`)}, statepb.Code_INVALID},
+		{W{Op: jute.OpCreate, Path: "/brokers/topics/u", Data: []byte(`{"partitions":{"0":[1]}} x`)}, statepb.Code_INVALID},
+		{W{Op: jute.OpCreate, Path: "/brokers/topics/u", Data: []byte(`{"partitions":{"0":[9]}}`)}, statepb.Code_UNKNOWN_BROKER},
+		{W{Op: jute.OpCreate, Path: "/brokers/topics/ü", Data: []byte(`{"partitions":{"0":[1]}}`)}, statepb.Code_INVALID},
+		{W{Op: jute.OpCreate, Path: "/brokers/topics/u", Ephemeral: true, Data: []byte(`{"partitions":{"0":[1]}}`)}, statepb.Code_NO_AUTH},
+		{W{Op: jute.OpSetData, Path: "/brokers/topics/x", Version: -1, Data: []byte(`{}`)}, statepb.Code_NO_NODE},
+		{W{Op: jute.OpSetData, Path: "/brokers/topics/t", Version: 7, Data: []byte(`{}`)}, statepb.Code_BAD_VERSION},
+		{W{Op: jute.OpSetData, Path: "/brokers/topics/t", Version: -1, Data: []byte(`{"partitions":{"0":[1,2]}}`)}, statepb.Code_NO_AUTH},
+		{W{Op: jute.OpSetData, Path: "/brokers/topics/t", Version: -1, Data: []byte(`{"partitions":{"0":[2,1],"1":[2,1]}}`)}, statepb.Code_NO_AUTH},
+		{W{Op: jute.OpSetData, Path: "/brokers/topics/t", Version: -1, Data: []byte(`{"partitions":{"0":[1,2],"1":[2,1]}}`)}, statepb.Code_OK},
+		{W{Op: jute.OpSetData, Path: "/brokers/topics/t", Version: 0, Data: []byte(`{"partitions":{"0":[1,2],"1":[2,1],"2":[3]}}`)}, statepb.Code_OK},
+		{W{Op: jute.OpDelete, Path: "/brokers/topics/t", Version: -1}, statepb.Code_NO_AUTH},
+		{W{Op: jute.OpSetData, Path: "/brokers/topics/t/partitions/0/state", Version: -1}, statepb.Code_NO_AUTH},
+		{W{Op: jute.OpCreate, Path: "/brokers/ids/7", Ephemeral: true, Data: []byte(`{}`)}, statepb.Code_NO_AUTH},
+		{W{Op: jute.OpCreate, Path: "/controller", Ephemeral: true}, statepb.Code_NODE_EXISTS},
+		{W{Op: jute.OpDelete, Path: "/controller", Version: -1}, statepb.Code_NO_AUTH},
+		{W{Op: jute.OpSetData, Path: "/cluster/id", Version: 9}, statepb.Code_BAD_VERSION},
+		{W{Op: jute.OpSetData, Path: "/config/topics/t", Version: -1, Data: []byte(`{"version":1,"config":{"a":"b"}}`)}, statepb.Code_OK},
+		{W{Op: jute.OpSetData, Path: "/config/topics/new", Version: -1, Data: []byte(`{"version":1,"config":{}}`)}, statepb.Code_NO_NODE},
+		{W{Op: jute.OpCreate, Path: "/config/topics/t", Data: []byte(`{"version":1,"config":{}}`)}, statepb.Code_NODE_EXISTS},
+		{W{Op: jute.OpCreate, Path: "/config/topics/new", Data: []byte(`{"version":2,"config":{}}`)}, statepb.Code_INVALID},
+		{W{Op: jute.OpCreate, Path: "/config/topics/new", Data: []byte(`{"version":1,"config":{"a":1}}`)}, statepb.Code_INVALID},
+		{W{Op: jute.OpCreate, Path: "/config/users/u", Data: nil}, statepb.Code_OK},
+		{W{Op: jute.OpCreate, Path: "/config/users/u", Data: nil}, statepb.Code_NODE_EXISTS},
+		{W{Op: jute.OpCreate, Path: "/config/users/u/clients", Data: nil}, statepb.Code_NODE_EXISTS},
+		{W{Op: jute.OpCreate, Path: "/config/users/u/clients/c", Data: []byte(`{"version":1,"config":{"a":"b"}}`)}, statepb.Code_OK},
+		{W{Op: jute.OpCreate, Path: "/config/users/u/clients/c", Data: []byte(`{"version":1,"config":{"a":"b"}}`)}, statepb.Code_NODE_EXISTS},
+		{W{Op: jute.OpSetData, Path: "/config/users/u/clients/d", Version: -1, Data: []byte(`{"version":1,"config":{"a":"b"}}`)}, statepb.Code_NO_NODE},
+		{W{Op: jute.OpCreate, Path: "/config/users/u/others", Data: nil}, statepb.Code_NO_AUTH},
+		{W{Op: jute.OpDelete, Path: "/config/users/u", Version: -1}, statepb.Code_NOT_EMPTY},
+		{W{Op: jute.OpDelete, Path: "/config/users/u/clients/c", Version: -1}, statepb.Code_OK},
+		{W{Op: jute.OpDelete, Path: "/config/users/u/clients", Version: -1}, statepb.Code_NO_AUTH},
+		{W{Op: jute.OpCreate, Path: "/config/users/none/clients/c", Data: nil}, statepb.Code_NO_NODE},
+		{W{Op: jute.OpCreate, Path: "/config/users/none/clients", Data: nil}, statepb.Code_NO_NODE},
+		{W{Op: jute.OpSetData, Path: "/config/topics/t", Version: 9, Data: []byte(`{"version":1,"config":{}}`)}, statepb.Code_BAD_VERSION},
+		{W{Op: jute.OpDelete, Path: "/config/topics/t", Version: 1}, statepb.Code_OK},
+		{W{Op: jute.OpDelete, Path: "/config/topics/t", Version: -1}, statepb.Code_NO_NODE},
+		{W{Op: jute.OpCreate, Path: "/admin/preferred_replica_election", Data: []byte(`{"version":1,"partitions":[{"topic":"t","partition":0}]}`)}, statepb.Code_OK},
+		{W{Op: jute.OpCreate, Path: "/admin/reassign_partitions", Data: []byte(`{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[1,2]}]}`)}, statepb.Code_OK},
+		{W{Op: jute.OpCreate, Path: "/admin/reassign_partitions", Data: []byte(`{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[3,2]}]}`)}, statepb.Code_OK},
+		{W{Op: jute.OpCreate, Path: "/admin/delete_topics/nothing"}, statepb.Code_OK},
+		{W{Op: jute.OpCreate, Path: "/admin/delete_topics/t", Data: []byte{}}, statepb.Code_OK},
+		{W{Op: jute.OpCreate, Path: "/config/changes/config_change_", Sequential: true}, statepb.Code_OK},
+		{W{Op: jute.OpCreate, Path: "/consumers/g", Data: nil}, statepb.Code_OK},
+		{W{Op: jute.OpCreate, Path: "/consumers/g/offsets"}, statepb.Code_OK},
+		{W{Op: jute.OpCreate, Path: "/consumers/g/offsets/t"}, statepb.Code_OK},
+		{W{Op: jute.OpCreate, Path: "/consumers/g/offsets/t/0", Data: []byte("abc")}, statepb.Code_OK},
+		{W{Op: jute.OpDelete, Path: "/consumers/g/offsets/t/0", Version: 0}, statepb.Code_OK},
+		{W{Op: jute.OpCreate, Path: "/consumers/g/offsets/t/0", Data: []byte("5")}, statepb.Code_OK},
+		{W{Op: jute.OpSetACL, Path: "/consumers/g/offsets/t/0", Version: -1}, statepb.Code_NO_AUTH},
+		{W{Op: jute.OpDelete, Path: "/consumers/g/offsets/t/0", Version: 0}, statepb.Code_OK},
+		{W{Op: jute.OpDelete, Path: "/consumers", Version: -1}, statepb.Code_NOT_EMPTY},
 	} {
 		if code, text := m.write(c.w); code != c.code {
 			t.Errorf("%d %s %s: %v %s, want %v", c.w.Op, c.w.Path, c.w.Data, code, text, c.code)
@@ -265,7 +266,7 @@ func TestPlans(t *testing.T) {
 func TestClaimsGoToTheCoordinator(t *testing.T) {
 	m := newMachine(t)
 	for name, want := range map[string]int32{"3": 3, "1-4": 4, "x": -1, "1-": -1} {
-		p := m.view().Plan(ztree.Write{Op: ztree.OpCreate, Path: "/consumers/g/owners/t/" + name, Data: []byte("me"), Ephemeral: true}, nil)
+		p := m.view().Plan(ztree.Write{Op: jute.OpCreate, Path: "/consumers/g/owners/t/" + name, Data: []byte("me"), Ephemeral: true}, nil)
 		c := p.Command.GetClaimOwner()
 		if !p.Coordinator || c.GetPartition() != want || c.GetName() != name || c.GetGroup() != "g" || c.GetTopic() != "t" || !c.Ephemeral {
 			t.Errorf("%s: %+v", name, p)
@@ -308,7 +309,7 @@ func TestViewIsATreeAndEventsAreComplete(t *testing.T) {
 }
 
 // collect returns all znodes of a view, and panics if they are inconsistent.
-func collect(v ztree.View) map[string]ztree.Node {
+func collect(v ztree.Tree) map[string]ztree.Node {
 	all := map[string]ztree.Node{}
 	walk(v, "/", func(path string, n ztree.Node) {
 		if _, twice := all[path]; twice {
@@ -356,12 +357,12 @@ func draw(r *rapid.T, m *machine, names *rapid.Generator[string]) *statepb.Comma
 		return &statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{
 			DirectoryId: fmt.Sprint("d", num+1), Nonce: fmt.Sprint(m.index), WantedId: int32(num + 1), MinLevel: 1, MaxLevel: state.MinServedLevel}}}
 	}
-	w := ztree.Write{Op: rapid.SampledFrom([]ztree.Op{ztree.OpCreate, ztree.OpCreate, ztree.OpCreate, ztree.OpDelete, ztree.OpSetData}).Draw(r, "op"),
+	w := ztree.Write{Op: rapid.SampledFrom([]jute.Op{jute.OpCreate, jute.OpCreate, jute.OpCreate, jute.OpDelete, jute.OpSetData}).Draw(r, "op"),
 		Path: rapid.SampledFrom(paths).Draw(r, "path"), Data: data, Version: -1}
 	if len(data) == 0 && rapid.Bool().Draw(r, "null") {
 		w.Data = nil
 	}
-	w.Sequential = w.Op == ztree.OpCreate && strings.HasPrefix(w.Path, "/config/changes")
+	w.Sequential = w.Op == jute.OpCreate && strings.HasPrefix(w.Path, "/config/changes")
 	plan := m.view().Plan(w, fmt.Appendf(nil, "t%015d", int(m.index)*8+rapid.IntRange(0, 7).Draw(r, "id")))
 	if plan.Command == nil {
 		return &statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}}
@@ -383,7 +384,7 @@ func FuzzPlan(f *testing.F) {
 		if state.ValidPath(path) != "" {
 			return
 		}
-		m.write(ztree.Write{Op: ztree.Op(op%4) + 1, Path: path, Data: data, Version: -1, Sequential: op&16 != 0})
+		m.write(ztree.Write{Op: jute.Op(op%4) + 1, Path: path, Data: data, Version: -1, Sequential: op&16 != 0})
 	})
 }
 

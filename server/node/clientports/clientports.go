@@ -39,7 +39,7 @@ type Deps struct {
 	Network       machine.Network
 	Raft          *raftmeta.Node
 	Authorizer    *authorizer.Authorizer // nil if authorization is disabled
-	Znodes        *zkcompat.StateBackend
+	Znodes        *zkcompat.Backend
 	NewKafka      func() (*kafka.Server, error) // called once, after the first registration
 	NewAuthorizer func() *authorizer.Authorizer
 	Life          *lifecycle.State

@@ -36,7 +36,7 @@ type Sources struct {
 	Raft    *raftmeta.Node
 	Parts   *partition.Manager
 	Groups  *groupcoord.Driver
-	Znodes  *zkcompat.StateBackend
+	Znodes  *zkcompat.Backend
 	Peers   *peers.Network
 	Lags    *lagwatch.Service
 	Ports   *clientports.Servers
