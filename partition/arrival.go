@@ -159,7 +159,7 @@ func (s *untimedSearch) firstLocal(ctx context.Context, end id.Offset) (id.Offse
 		if i+1 < len(segments) {
 			to = min(to, segments[i+1].Base)
 		}
-		first, found, err := s.Log.FirstUntimed(ctx, max(from, segment.Base), to)
+		first, found, err := s.Log.TimeIndex().FirstUntimed(ctx, max(from, segment.Base), to)
 		if found || err != nil {
 			return first, err
 		}

@@ -120,7 +120,7 @@ func TestOffsetByArrivalInCompactedSegments(t *testing.T) {
 		d.age(2, 3*time.Hour)
 		byFile := arrival.Precision{Basis: arrival.FileTime, Doubtful: 2}
 		d.want("an uncompacted file that is newer than the next", lookupOfAge(2*time.Hour), NoArrivals, 1, byFile)
-		_, err := d.log.Compact(t.Context(), log.CompactRules{UpTo: 2, Now: time.Now().UnixMilli(), MemoryBytes: 1 << 20, Work: func(int) error { return nil }})
+		_, err := d.log.Cleaner().Compact(t.Context(), log.CompactRules{UpTo: 2, Now: time.Now().UnixMilli(), MemoryBytes: 1 << 20, Work: func(int) error { return nil }})
 		must(t, err)
 		d.want("before the next file's time", lookupOfAge(4*time.Hour), NoArrivals, 1, byFile)
 		d.want("after it", lookupOfAge(2*time.Hour), NoArrivals, -1, arrival.Precision{})

@@ -353,7 +353,7 @@ func TestMissedMarkerOfDeletedRecords(t *testing.T) {
 			eventually(t, "the marker to be removed", func() bool { c.overwrite(); return l.DeletesFrom() > 0 })
 			away.start()
 			c.waitISR("t", 0, 3)
-			if open := away.m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log.OpenTransactions(); len(open) > 0 {
+			if open := away.m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log.Producers().OpenTransactions(); len(open) > 0 {
 				t.Errorf("with %d later records: open transactions %v", behind, open)
 			}
 		})

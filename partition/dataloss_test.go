@@ -567,7 +567,7 @@ func TestTailIsReadOnceWithoutBlocking(t *testing.T) {
 			return nil
 		}
 		b.fault.Store(&count)
-		l.Contradicts(log.Tail{End: 1})
+		l.Contradicts(log.LastBatch{End: 1})
 		once := reads.Swap(0)
 		c.brokers[2].start()
 		c.waitISR("t", 0, 2)
@@ -869,7 +869,7 @@ func TestMismatchedTailIsReadOutsideReplicaLock(t *testing.T) {
 		r := b.m.replicas.Find(id.TopicPartition{Topic: "t"})
 		l, err := r.LeaderLog(-1)
 		must(t, err)
-		pos := replication.Position{Epoch: r.Row().LeaderEpoch, Offset: 1, LastEpoch: l.EpochAt(0), Tail: replication.Tail{End: 1, Sum: l.Tail().Sum + 1}}
+		pos := replication.Position{Epoch: r.Row().LeaderEpoch, Offset: 1, LastEpoch: l.EpochAt(0), Tail: replication.Tail{End: 1, Sum: l.LastBatch().Sum + 1}}
 		must(t, l.Roll(0))
 		mustProduce(t, b, "t", 0, "b")
 		synctest.Wait()

@@ -36,5 +36,5 @@ func (m *Manager) HandleSalvage(payload []byte) ([]byte, error) {
 	if l == nil {
 		return nil, fmt.Errorf("%w: %s is not open", ErrStorage, r)
 	}
-	return l.Salvage(req.From, req.To)
+	return l.Repairer().Salvage(req.From, req.To)
 }

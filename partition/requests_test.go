@@ -245,7 +245,7 @@ func testFollowerRepairs(t *testing.T) {
 	f.stop()
 	c.fence(2, true)
 	mustProduce(t, b, "t", 0, "more")
-	if err := b.m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log.SetLogStart(121, 0); err != nil {
+	if err := b.m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log.Retention().SetLogStart(121, 0); err != nil {
 		t.Fatal(err)
 	}
 	mustProduce(t, b, "t", 0, "and more")

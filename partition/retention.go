@@ -43,7 +43,7 @@ func (m *Manager) PreviewRetention() (all []RetentionPreview) {
 			Reason:    e.Reason,
 		}
 		if conf.Compacts {
-			clean, _, _ := snapshot.Log.Dirty(snapshot.HighWatermark, 0)
+			clean, _, _ := snapshot.Log.Cleaner().Dirty(snapshot.HighWatermark, 0)
 			p.CompactableBytes = max(snapshot.Log.Size()-clean, 0)
 		}
 		all = append(all, p)

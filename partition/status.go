@@ -211,7 +211,7 @@ func (m *Manager) Producers(topic string, partition int32) ([]ProducerInfo, erro
 	if l == nil {
 		return nil, fmt.Errorf("%w: %s is not open", ErrNotLeader, r)
 	}
-	return l.Producers(), nil
+	return l.Producers().List(), nil
 }
 
 // Traffic counts what clients have produced and fetched.

@@ -239,7 +239,7 @@ func testLateMarkerEndsNothing(t *testing.T) {
 		}
 	}
 	r := b.m.replicas.Find(id.TopicPartition{Topic: "t"})
-	if lacks, written := replication.MarkersDue(c.view(), r.Key(), []string{"w"}, r.Status().Log.OpenTransaction); len(lacks)+len(written) > 0 {
+	if lacks, written := replication.MarkersDue(c.view(), r.Key(), []string{"w"}, r.Status().Log.Producers().OpenTransaction); len(lacks)+len(written) > 0 {
 		t.Errorf("the next transaction would end with %+v", lacks)
 	}
 }
@@ -453,7 +453,7 @@ func TestDuplicateMarkerReportIsIgnored(t *testing.T) {
 			if w.completed() {
 				t.Fatal("the transaction is over, and has no marker")
 			}
-			_, written := replication.MarkersDue(c.view(), r.Key(), []string{w.id}, r.Status().Log.OpenTransaction)
+			_, written := replication.MarkersDue(c.view(), r.Key(), []string{w.id}, r.Status().Log.Producers().OpenTransaction)
 			late = append(late, written...)
 			b.holdMetadata(false)
 			eventually(t, "the end of the transaction", w.completed)
@@ -483,7 +483,7 @@ func TestAbortedRecordsAreDeletedDuringAFetch(t *testing.T) {
 		meanwhile := func(op vfs.Op) error {
 			if op.Kind == vfs.OpOpen && strings.HasSuffix(op.Name, ".txnindex") {
 				b.fault.Store(nil)
-				return l.SetLogStart(l.LogEnd(), 0)
+				return l.Retention().SetLogStart(l.LogEnd(), 0)
 			}
 			return nil
 		}
@@ -607,7 +607,7 @@ func TestRecoveryCommitsNoOpenTransaction(t *testing.T) {
 				b.start()
 				eventually(t, "its end", w.completed)
 				l := c.leader("t", 0).m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log
-				eventually(t, "all transactions in the log to end", func() bool { return len(l.OpenTransactions()) == 0 })
+				eventually(t, "all transactions in the log to end", func() bool { return len(l.Producers().OpenTransactions()) == 0 })
 				if got, err := l.Aborted(0, l.LogEnd()); err != nil || !slices.Equal(got, aborted) {
 					t.Errorf("aborted transactions %v, want %v: %v", got, aborted, err)
 				}

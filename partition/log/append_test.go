@@ -82,7 +82,7 @@ func TestRollRemovesAStartMark(t *testing.T) {
 	f.lead(numbered(t, 0, 0))
 	must(t, f.rolls.finish())
 	f.disk.fail(vfs.OpCreate, "", syscall.ENOSPC)
-	must(t, f.SetLogStart(1, now))
+	must(t, f.Retention().SetLogStart(1, now))
 	wantEqual(t, "mark on the full disk", f.has(pathOf(1, startSuffix)), true)
 	f.disk.before = nil
 	f.lead(numbered(t, 0, 0))
@@ -185,11 +185,11 @@ func TestSegmentTakesNoPositionOrOffsetBeyondAnInt32(t *testing.T) {
 	} {
 		f := newFixture(t)
 		f.disk.before = func(vfs.Op) error { return accepted }
-		v := *f.view.Load()
+		v := *f.segments.current.Load()
 		v.active.size = c.position
-		f.writer.Lock()
+		f.segments.writer.Lock()
 		err := f.write(&v, numbered(t, c.offset, 0), now, false)
-		f.writer.Unlock()
+		f.segments.writer.Unlock()
 		wantEqual(t, name, errors.Is(err, c.want), true)
 	}
 }

@@ -31,7 +31,7 @@ func TestSeededProducersMatchTheOriginal(t *testing.T) {
 	var sizes []int64
 	var sequences [3]int32
 	for range 60 {
-		states, sizes = append(states, original.Producers()), append(sizes, original.Size())
+		states, sizes = append(states, original.Producers().List()), append(sizes, original.Size())
 		h := record.PlainHeader()
 		h.ProducerID, h.ProducerEpoch, h.Transactional = rng.Int64N(3), 0, true
 		b, err := record.AppendMarker(nil, Marker{ProducerID: h.ProducerID, Commit: rng.IntN(2) == 0})
@@ -46,14 +46,14 @@ func TestSeededProducersMatchTheOriginal(t *testing.T) {
 	}
 	var scan ProducerScan
 	for i, at := 0, id.Offset(0); i < 80; i, at = i+1, (at+id.Offset(58+rng.IntN(8)))%60 { // mostly forwards
-		state, err := original.ProducersAt(at, &scan)
+		state, err := original.Producers().EncodeAt(at, &scan)
 		check(err)
 		disk := vfs.NewMem(nil)
 		seeded := open(disk)
 		check(seeded.TruncateFullyAndStartAt(at, 0))
-		check(seeded.SeedProducers(at, state, 0))
+		check(seeded.Producers().Seed(at, state, 0))
 		for _, l := range []*Log{seeded, open(disk.CrashClone(rng, vfs.Crash{}))} {
-			if got := l.Producers(); !slices.Equal(got, states[at]) {
+			if got := l.Producers().List(); !slices.Equal(got, states[at]) {
 				t.Fatalf("at offset %d: %+v, want %+v", at, got, states[at])
 			}
 		}
@@ -73,16 +73,16 @@ func TestExcerptAtTheLogEndIsEmpty(t *testing.T) {
 func TestProducersAtKeepsTheOpenTransactionOfAnExpiredProducer(t *testing.T) {
 	f := newFixture(t, 2)
 	f.abortedTransaction(7)
-	must(t, f.SetLogStart(1, now))
-	wantEqual(t, "expired", f.ExpireProducers(now+1), 1)
+	must(t, f.Retention().SetLogStart(1, now))
+	wantEqual(t, "expired", f.Producers().Expire(now+1), 1)
 	for at, want := range map[id.Offset]int{3: 1, 4: 0} {
-		state, err := f.ProducersAt(at, &ProducerScan{})
+		state, err := f.Producers().EncodeAt(at, &ProducerScan{})
 		must(t, err)
 		s, _ := decodeSnapshot(state)
 		wantEqual(t, fmt.Sprint("producers at ", at), len(s.producers), want)
 	}
 	for _, at := range []id.Offset{0, 5} {
-		_, err := f.ProducersAt(at, &ProducerScan{})
+		_, err := f.Producers().EncodeAt(at, &ProducerScan{})
 		wantError(t, err, ErrOffsetOutOfRange)
 	}
 }
@@ -91,21 +91,23 @@ func TestProducersAtReportsCorruptionAndDistrustsCompactedMarkers(t *testing.T) 
 	f := newFixture(t)
 	f.lead(txnBatch(t, 7, 0, 0, 1))
 	f.roll()
-	must(t, f.SetLogStart(1, now))
+	must(t, f.Retention().SetLogStart(1, now))
 	f.follow(numbered(t, 2, 0)) // the leader has compacted the marker at offset 1 away
 	must(t, f.FilledFrom(2, 0))
-	state, err := f.ProducersAt(3, &ProducerScan{})
+	state, err := f.Producers().EncodeAt(3, &ProducerScan{})
 	must(t, err)
 	s, _ := decodeSnapshot(state)
 	wantEqual(t, "producers", len(s.producers), 0)
 
 	f.overwrite(pathOf(1, logSuffix), make([]byte, f.position(1)))
-	_, err = f.ProducersAt(3, &ProducerScan{})
+	_, err = f.Producers().EncodeAt(3, &ProducerScan{})
 	_, located := errors.AsType[*CorruptError](err)
 	wantEqual(t, "a CorruptError", located, true)
 }
 
-func seedOf(pid int64) []byte { return snapshot{producers: producers{pid: {coordinator: -1}}}.encode() }
+func seedOf(pid int64) []byte {
+	return producerSnapshot{producers: producers{pid: {coordinator: -1}}}.encode()
+}
 
 func TestOnlyAnEmptyLogIsSeeded(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -122,10 +124,10 @@ func TestOnlyAnEmptyLogIsSeeded(t *testing.T) {
 	} {
 		f := newFixture(t, c.segments...)
 		if c.seeded {
-			must(t, f.SeedProducers(c.start, seedOf(8), now))
+			must(t, f.Producers().Seed(c.start, seedOf(8), now))
 		}
-		must(t, f.SeedProducers(c.start, seedOf(7), now))
-		epoch, _, _ := f.OpenTransaction(7)
+		must(t, f.Producers().Seed(c.start, seedOf(7), now))
+		epoch, _, _ := f.Producers().OpenTransaction(7)
 		wantEqual(t, name, int(epoch)+1, c.want)
 	}
 }
@@ -134,10 +136,10 @@ func TestSeedingKeepsALogTransactional(t *testing.T) {
 	f := newFixture(t)
 	f.abortedTransaction(7)
 	f.truncateTo(0)
-	wantError(t, f.SeedProducers(0, nil, now), nil)
-	wantError(t, f.SeedProducers(0, []byte("not a snapshot"), now), record.ErrCorrupt)
-	must(t, f.SeedProducers(0, seedOf(8), now))
-	wantEqual(t, "transactional", f.Transactional(), true)
+	wantError(t, f.Producers().Seed(0, nil, now), nil)
+	wantError(t, f.Producers().Seed(0, []byte("not a snapshot"), now), record.ErrCorrupt)
+	must(t, f.Producers().Seed(0, seedOf(8), now))
+	wantEqual(t, "transactional", f.Producers().Transactional(), true)
 }
 
 func TestSizeFromCountsTheBatchOfAnOffsetAndLaterOnes(t *testing.T) {
@@ -162,7 +164,7 @@ func TestResumedProducerScanAppliesEachBatchOnce(t *testing.T) {
 		var scan ProducerScan
 		for sequence := range int32(3) {
 			f.lead(idempotentBatch(t, 7, 0, sequence, 1))
-			state, err := f.ProducersAt(f.LogEnd(), &scan)
+			state, err := f.Producers().EncodeAt(f.LogEnd(), &scan)
 			must(t, err)
 			s, ok := decodeSnapshot(state)
 			if !ok {

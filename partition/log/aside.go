@@ -24,9 +24,9 @@ type Aside struct {
 // After a crash each record is in the log, in the directory or in both, provided that renames are
 // atomic, as they are on journaling and copy-on-write file systems.
 func (l *Log) TruncateAside(offset id.Offset, unique string, admit func(bytes int64) error) (Aside, error) {
-	l.writer.Lock()
-	defer l.writer.Unlock()
-	v, err := l.writable()
+	l.segments.writer.Lock()
+	defer l.segments.writer.Unlock()
+	v, err := l.segments.writable()
 	if err != nil {
 		return Aside{}, err
 	}
@@ -38,27 +38,27 @@ func (l *Log) TruncateAside(offset id.Offset, unique string, admit func(bytes in
 	from := max(offset, v.start)
 	if from >= v.end {
 		// There are no records to keep.
-		_, err := l.truncate(v, offset)
+		_, err := l.truncator().truncate(v, offset)
 		return Aside{}, err
 	}
-	if _, err := l.durability.syncLocked(l.view.Load()); err != nil {
+	if _, err := l.durability.syncLocked(l.segments.current.Load()); err != nil {
 		return Aside{}, err
 	}
 	dir, err := l.files.asideDir(unique, v.end)
 	if err == nil {
-		err = l.copyAside(v, from, dir, admit)
+		err = l.truncator().copyAside(v, from, dir, admit)
 	}
 	if err != nil {
 		return Aside{}, fmt.Errorf("set aside offsets %d to %d of %s: %w", from, v.end-1, l.files.dir, err)
 	}
 	// cut is the truncation of TruncateTo. It passes each whole segment that it removes to the callback.
-	end, err := l.cut(v, from, func(base id.Offset, f vfs.File) error { return l.files.moveSegment(base, f, dir) })
+	end, err := l.truncator().cut(v, from, func(base id.Offset, f vfs.File) error { return l.files.moveSegment(base, f, dir) })
 	if err != nil {
 		return Aside{}, l.durability.fail(fmt.Sprintf("truncate to %d", offset), err)
 	}
 	if offset < end {
 		// The requested offset is below the log start offset, so the emptied log must be reset to it.
-		_, err = l.truncate(l.view.Load(), offset)
+		_, err = l.truncator().truncate(l.segments.current.Load(), offset)
 	}
 	return Aside{Dir: dir, From: end, To: v.end}, err
 }
@@ -79,41 +79,41 @@ func (d logFiles) asideDir(unique string, end id.Offset) (string, error) {
 
 // copyAside durably copies into dir what cut removes from the segment that holds offset. It also copies the
 // topic ID and the compaction state, without which Inspect would take holes for corruption.
-func (l *Log) copyAside(v *view, offset id.Offset, dir string, admit func(int64) error) error {
+func (t *truncator) copyAside(v *view, offset id.Offset, dir string, admit func(int64) error) error {
 	i := v.find(offset)
 	leaveToCut := func(*CorruptError) error { return nil } // it reads the same batches, and records the skips
 	// kept is the part of the segment that stays. Its end offset becomes the base of the copy.
 	// reopenAt changes no segment, and true lets it begin at an index entry.
-	kept, base, _, err := l.reopenAt(v, i, offset, true, leaveToCut)
-	size := l.reader.segment(v, i).size
+	kept, base, _, err := t.reopenAt(v, i, offset, true, leaveToCut)
+	size := t.reader.segment(v, i).size
 	if err == nil && admit != nil {
 		err = admit(size - kept.size)
 	}
 	if err == nil {
-		err = vfs.EnsureDir(l.files.fs, dir)
+		err = vfs.EnsureDir(t.files.fs, dir)
 	}
 	if err != nil {
 		return err
 	}
 	for _, name := range []string{metadataFile, compactedFile} {
-		data, err := vfs.ReadFile(l.files.fs, filepath.Join(l.files.dir, name))
+		data, err := vfs.ReadFile(t.files.fs, filepath.Join(t.files.dir, name))
 		if err == nil {
-			err = vfs.ReplaceFile(l.files.fs, filepath.Join(dir, name), data)
+			err = vfs.ReplaceFile(t.files.fs, filepath.Join(dir, name), data)
 		}
 		if err != nil && !errors.Is(err, vfs.ErrNotExist) {
 			return err
 		}
 	}
 	path := segmentPath(dir, base, logSuffix)
-	err = copyTail(l.files.fs, path+".tmp", kept.log, kept.size, size)
+	err = copyTail(t.files.fs, path+".tmp", kept.log, kept.size, size)
 	if err == nil {
-		err = l.files.fs.Rename(path+".tmp", path)
+		err = t.files.fs.Rename(path+".tmp", path)
 	}
 	if err != nil {
-		_ = l.files.fs.Remove(path + ".tmp") // the next attempt overwrites it otherwise
+		_ = t.files.fs.Remove(path + ".tmp") // the next attempt overwrites it otherwise
 		return err
 	}
-	return errors.Join(l.files.keepCorruptOriginal(kept.log, dir), l.files.fs.SyncDir(dir))
+	return errors.Join(t.files.keepCorruptOriginal(kept.log, dir), t.files.fs.SyncDir(dir))
 }
 
 // moveSegment is removeSegment, but moves the records into dir.

@@ -73,7 +73,7 @@ func TestTruncateAsideSurvivesCrashes(t *testing.T) {
 func TestTruncateAsideNeverOverwrites(t *testing.T) {
 	fsys := vfs.NewMem(nil)
 	l := twelveBatches(t, fsys)
-	must(t, l.SetLogStart(2, now))
+	must(t, l.Retention().SetLogStart(2, now))
 	dirs := map[string]bool{}
 	truncate := func(offset id.Offset) {
 		aside, err := l.TruncateAside(offset, "x", nil)

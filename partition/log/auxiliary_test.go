@@ -16,11 +16,11 @@ func derivedState(t *testing.T, l *Log) string {
 	if err != nil {
 		return err.Error()
 	}
-	out := fmt.Sprint("from ", l.LogStart(), " to ", l.LogEnd(), ", epochs ", l.Epochs(), ", open ", l.OpenTransactions(), ", aborted ", aborted, ", stable")
+	out := fmt.Sprint("from ", l.LogStart(), " to ", l.LogEnd(), ", epochs ", l.Epochs(), ", open ", l.Producers().OpenTransactions(), ", aborted ", aborted, ", stable")
 	for hw := l.LogStart(); hw <= l.LogEnd(); hw++ {
 		out += fmt.Sprint(" ", l.FirstUnstable(hw))
 	}
-	for _, p := range l.Producers() {
+	for _, p := range l.Producers().List() {
 		out += fmt.Sprintf(", producer %d epoch %d up to %d", p.ID, p.Epoch, p.LastSequence)
 	}
 	segments, err := l.Segments()

@@ -120,12 +120,12 @@ func (v *view) matchesLastBatch() bool {
 	}
 	epoch := epochAt(v.epochs, v.end-1)
 	// a.tail is the end offset and checksum of the last described batch. It is unrelated to a torn write.
-	knowsChecksum := a.tail.End == v.end // false if compaction has rewritten that batch
-	matches := a.size == 0               // an empty segment has no batch to compare
+	knowsChecksum := a.lastBatch.End == v.end // false if compaction has rewritten that batch
+	matches := a.size == 0                    // an empty segment has no batch to compare
 	// seek walks the headers from the last index entry. Each overwrites the result, so that of the last one remains.
 	_, _, _, err := seek(a.log, lastIndexed, a.size, func(b record.Batch) bool {
 		sameEnd := b.LastOffset()+1 == v.end
-		sameChecksum := !knowsChecksum || a.tail.Sum == b.CRC()
+		sameChecksum := !knowsChecksum || a.lastBatch.Sum == b.CRC()
 		epochUnknown := epoch < 0 || b.LeaderEpoch() < 0 // as in batches from before Kafka 0.11
 		sameEpoch := epochUnknown || b.LeaderEpoch() == epoch
 		matches = sameEnd && sameChecksum && sameEpoch

@@ -107,7 +107,7 @@ func TestStartFromADescriptionRefusesWhatItCannotVouchFor(t *testing.T) {
 			}
 			return nil
 		})
-		closed, checkpoints := ReadClosed(fsys, "data"), NewCheckpointer(fsys, "data")
+		closed, checkpoints := ReadClosed(fsys, "data"), NewDescriptionStore(fsys, "data")
 		checkpoints.Load()
 		resumed := checkpoints.Open(closed, l.Dir(), Config{DurableTo: c.durable}, now)
 		closed.Close()

@@ -18,7 +18,7 @@ func TestShortTopicIDIsNoTopicID(t *testing.T) {
 
 func TestOnlyALogThatNeverHadARecordIsNew(t *testing.T) {
 	emptied := newFixture(t, 1)
-	must(t, emptied.SetLogStart(1, now))
+	must(t, emptied.Retention().SetLogStart(1, now))
 	for name, c := range map[string]struct {
 		disk vfs.FS
 		want bool

@@ -29,7 +29,7 @@ import (
 //     later change cannot get the same stamp.
 //
 // Checkpointer.Open may be called concurrently. The other methods belong to one goroutine.
-type Checkpointer struct {
+type DescriptionStore struct {
 	file        descriptionFile
 	pending     map[*Log]namedDescription // captured, but their records may not be synced yet
 	flushErrors int                       // each of them may have cost any entry of the file
@@ -73,8 +73,8 @@ func newCheckpointerState(d *description, encodedSize, flushErrors int) checkpoi
 const sealedBacklog = 64 << 10
 
 // NewCheckpointer returns the Checkpointer of the logs below root. It does not access the disk.
-func NewCheckpointer(fsys vfs.FS, root string) *Checkpointer {
-	return &Checkpointer{
+func NewDescriptionStore(fsys vfs.FS, root string) *DescriptionStore {
+	return &DescriptionStore{
 		file: descriptionFile{fs: fsys, path: filepath.Join(root, recoveryFile),
 			entries: map[string][]closedEntry{}},
 		pending: map[*Log]namedDescription{},
@@ -82,10 +82,10 @@ func NewCheckpointer(fsys vfs.FS, root string) *Checkpointer {
 }
 
 // Load finds the checkpoints of earlier processes.
-func (c *Checkpointer) Load() { c.file.load() }
+func (c *DescriptionStore) Load() { c.file.load() }
 
 // Remove deletes all checkpoints at once, for a caller that knows the segments may lack described records.
-func (c *Checkpointer) Remove() error {
+func (c *DescriptionStore) Remove() error {
 	return c.file.remove()
 }
 
@@ -96,7 +96,7 @@ func (c *Checkpointer) Remove() error {
 // open accepts it only by its own stamp. It does not repeat the other checks of matchFiles, so it resumes an active
 // segment that someone has hard-linked since the shutdown. If the directory matches the checkpoint but its records do
 // not, something is wrong with the log, and only a full Open may decide what.
-func (c *Checkpointer) Open(closed *Closed, dir string, cfg Config, now int64) *Log {
+func (c *DescriptionStore) Open(closed *Closed, dir string, cfg Config, now int64) *Log {
 	fsys := c.file.fs
 	atShutdown := decodeDescription(closed.lookup(dir))
 	whileRunning := decodeDescription(c.file.lookup(filepath.Base(dir)))
@@ -170,7 +170,7 @@ func (d logFiles) dirStamp() stamp {
 
 // onlyAppendedTo reports whether nothing is known to have invalidated the last description of a log, whose
 // current view is v. It does not access the disk.
-func (c *Checkpointer) onlyAppendedTo(l *Log, v *view) bool {
+func (c *DescriptionStore) onlyAppendedTo(l *Log, v *view) bool {
 	last := &l.checkpointer.last
 	switch {
 	case last.dirStampWhenDescribed == stamp{}:
@@ -190,8 +190,8 @@ func (c *Checkpointer) onlyAppendedTo(l *Log, v *view) bool {
 // Backlog estimates the bytes that a new checkpoint would save a start from reading, and the bytes that it would
 // cost to write. The cost is the size of the last captured one, or 0 if none is still valid.
 // Backlog does not access the disk, so some changes of the log's files count only after a Capture.
-func (c *Checkpointer) Backlog(l *Log) (saved, cost int64) {
-	v := l.view.Load()
+func (c *DescriptionStore) Backlog(l *Log) (saved, cost int64) {
+	v := l.segments.current.Load()
 	if c.onlyAppendedTo(l, v) {
 		last := &l.checkpointer.last
 		return v.active.size - last.activeSize, last.encodedSize
@@ -209,7 +209,7 @@ func (c *Checkpointer) Backlog(l *Log) (saved, cost int64) {
 //
 // The caller must keep calls for one log further apart than the resolution of modification times. A directory's
 // time counts only when it is seen for the second time, because a further change could otherwise get the same.
-func (c *Checkpointer) Capture(l *Log, minBacklog int64) (bytes int64, again bool) {
+func (c *DescriptionStore) Capture(l *Log, minBacklog int64) (bytes int64, again bool) {
 	if !c.isBeingSynced(l) {
 		return 0, false
 	}
@@ -242,8 +242,8 @@ func (c *Checkpointer) Capture(l *Log, minBacklog int64) (bytes int64, again boo
 }
 
 // isBeingSynced is false for a log that nobody syncs, whose description would wait in memory for ever.
-func (c *Checkpointer) isBeingSynced(l *Log) bool {
-	v := l.view.Load()
+func (c *DescriptionStore) isBeingSynced(l *Log) bool {
+	v := l.segments.current.Load()
 	synced := l.SyncedEnd()
 	// A fully synced log needs no further sync. Any other must show that something syncs it. A roll syncs in any
 	// case, so only a sync within the active segment, and beyond the last valid description, shows that.
@@ -258,9 +258,9 @@ func (c *Checkpointer) isBeingSynced(l *Log) bool {
 // describeRunning describes an open log, and may make its Close write more. It returns nil if the log would now
 // need a full Open.
 func describeRunning(l *Log) *description {
-	l.writer.Lock()
-	defer l.writer.Unlock()
-	v, err := l.appendable()
+	l.segments.writer.Lock()
+	defer l.segments.writer.Unlock()
+	v, err := l.segments.appendable()
 	if err != nil || !l.rolls.idle() { // the files of an unfinished roll are not durable
 		return nil
 	}
@@ -278,7 +278,7 @@ func describeRunning(l *Log) *description {
 		// A log is settled if its files already have all its state, and Close then writes nothing. This description
 		// would stay valid, and a log that resumed from it after a clean Close would lack the epoch. Making Close
 		// rewrite the files changes the stamp, which invalidates the description.
-		l.writer.settled = false
+		l.segments.writer.settled = false
 	}
 	// Thinning divides the segment's bytes into cells, and keeps the first index entry of each (thinning.go). Cells
 	// as wide as in a segment of at least 1 GiB keep the indexes below 0.01% of the size of the records. The newest
@@ -292,14 +292,14 @@ func describeRunning(l *Log) *description {
 
 // Flush writes the captured descriptions whose records have been synced. After an error, every log has
 // its whole backlog again.
-func (c *Checkpointer) Flush() error {
+func (c *DescriptionStore) Flush() error {
 	var durable []namedDescription
 	for l, d := range c.pending {
 		// The synced end is read before the view. If it belongs to records that have replaced the described
 		// ones, the view then reveals the truncation.
 		synced := l.SyncedEnd()
 		switch {
-		case !c.onlyAppendedTo(l, l.view.Load()):
+		case !c.onlyAppendedTo(l, l.segments.current.Load()):
 			delete(c.pending, l) // it is outdated
 		case l.Failed() != nil:
 			delete(c.pending, l) // the files may differ from it

@@ -17,8 +17,8 @@ import (
 const recoveryPath = "data/" + recoveryFile
 
 // capture returns a Checkpointer that has captured l, if that is ready.
-func capture(l *Log) *Checkpointer {
-	c := NewCheckpointer(l.files.fs, "data")
+func capture(l *Log) *DescriptionStore {
+	c := NewDescriptionStore(l.files.fs, "data")
 	c.Load()
 	c.Capture(l, 0)
 	c.Capture(l, 0)
@@ -58,7 +58,7 @@ func TestRecoveryReadsOnlyAppendsSinceTheCheckpoint(t *testing.T) {
 			cfg.DurableTo = l.LogEnd()
 			scanned, _ := open(t, disk.CrashClone(newRand(1), vfs.Crash{}), cfg)
 			want := derivedState(t, scanned) + contents(t, l)
-			if a := &l.view.Load().active; torn {
+			if a := &l.segments.current.Load().active; torn {
 				writeAt(t, disk, a.log.Name(), a.size, batch(t, 1, 100, "torn", nil)[:90])
 			}
 			disk = disk.CrashClone(newRand(1), vfs.Crash{})
@@ -79,7 +79,7 @@ func TestCheckpointWaitsUntilTheLogIsDurable(t *testing.T) {
 	disk := vfs.NewMem(nil)
 	l, _ := open(t, disk, Config{SegmentBytes: 1000, BackgroundRolls: true})
 	l.rolls.manual = true
-	wantWritten := func(c *Checkpointer, when string, want bool) {
+	wantWritten := func(c *DescriptionStore, when string, want bool) {
 		t.Helper()
 		must(t, c.Flush())
 		if got := c.file.lookup("t-0") != nil; got != want {
@@ -89,7 +89,7 @@ func TestCheckpointWaitsUntilTheLogIsDurable(t *testing.T) {
 	commitBatches(t, l, 15, "v")
 	wantWritten(capture(l), "during a roll", false)
 	must(t, l.rolls.finish())
-	c := NewCheckpointer(disk, "data")
+	c := NewDescriptionStore(disk, "data")
 	c.Capture(l, 0)
 	wantWritten(c, "just after a change of the directory", false)
 	appendN(t, l, 1, 0)
@@ -115,9 +115,9 @@ func TestOutdatedCheckpointIsNotUsed(t *testing.T) {
 			commitBatches(t, l, 1, "b")
 			commitBatches(t, l, 1, "a")
 		},
-		"records deleted": func(l *Log) { must(t, l.SetLogStart(1, now)) },
+		"records deleted": func(l *Log) { must(t, l.Retention().SetLogStart(1, now)) },
 		"rolled":          func(l *Log) { must(t, l.Roll(now)) },
-		"shortened":       func(l *Log) { must(t, l.view.Load().active.log.Truncate(l.Size()/3)) },
+		"shortened":       func(l *Log) { must(t, l.segments.current.Load().active.log.Truncate(l.Size()/3)) },
 		"overwritten in place": func(l *Log) {
 			other := record.Batch(batch(t, 1, 10, "b", nil))
 			other.Assign(2, 0)
@@ -156,7 +156,7 @@ func TestCorruptionBelowACheckpointIsNotServed(t *testing.T) {
 		must(t, err)
 		fetch := Fetch{UpTo: All, MaxBytes: 1 << 20}
 		_, err = l.Read(fetch)
-		if !r.Clean || !errors.Is(err, record.ErrCorrupt) || l.view.Load().active.verified.holds(0, 1) {
+		if !r.Clean || !errors.Is(err, record.ErrCorrupt) || l.segments.current.Load().active.verified.holds(0, 1) {
 			t.Errorf("byte %d: resumed is %t, and a read returns %v", at, r.Clean, err)
 		}
 	}
@@ -210,7 +210,7 @@ func TestStartFromACheckpointRemovesOnlyLeftovers(t *testing.T) {
 func TestRecoveryFileKeepsTheNewestEntries(t *testing.T) {
 	disk := vfs.NewMem(nil)
 	must(t, errors.Join(vfs.EnsureDir(disk, "data/idle-0"), vfs.EnsureDir(disk, "data/busy-0")))
-	f := &NewCheckpointer(disk, "data").file
+	f := &NewDescriptionStore(disk, "data").file
 	must(t, f.add([]namedDescription{{"idle-0", []byte("idle")}, {"deleted-0", []byte("deleted")}}))
 	for i := range 30 {
 		busy := fmt.Append(make([]byte, 200_000), i)
@@ -232,7 +232,7 @@ func TestUnsyncedLogIsNotPolledOnDisk(t *testing.T) {
 	operations := 0
 	disk := vfs.WithFaults(vfs.NewMem(nil), func(vfs.Op) error { operations++; return nil })
 	l, _ := open(t, disk, Config{})
-	c := NewCheckpointer(disk, "data")
+	c := NewDescriptionStore(disk, "data")
 	for _, when := range []string{"without a checkpoint", "after a checkpoint"} {
 		appendN(t, l, 1, 0)
 		operations = 0
@@ -325,7 +325,7 @@ func TestCaptureNeedsABacklogAndAStableDirectory(t *testing.T) {
 		}},
 	} {
 		f := newFixture(t, 2)
-		checkpoints := NewCheckpointer(f.disk, "data")
+		checkpoints := NewDescriptionStore(f.disk, "data")
 		checkpoints.Capture(f.Log, 0)
 		if c.prepare != nil {
 			c.prepare(f)
@@ -355,7 +355,7 @@ func TestFailedLogGetsNoCheckpoint(t *testing.T) {
 
 func TestRecoveryFileIgnoresEntriesThatCannotBeRead(t *testing.T) {
 	f := newFixture(t)
-	file := &NewCheckpointer(f.disk, "data").file
+	file := &NewDescriptionStore(f.disk, "data").file
 	must(t, file.add([]namedDescription{{"t-0", []byte("first")}}))
 	firstEnd := file.size
 	must(t, file.add([]namedDescription{{"t-0", []byte("later")}}))
@@ -386,18 +386,18 @@ func TestRecoveryFileIgnoresEntriesThatCannotBeRead(t *testing.T) {
 
 func TestBacklogIsWhatTheLastCheckpointDoesNotCover(t *testing.T) {
 	for name, c := range map[string]struct {
-		change  func(*fixture, *Checkpointer)
+		change  func(*fixture, *DescriptionStore)
 		batches int
 	}{
-		"an append": {func(f *fixture, _ *Checkpointer) { f.lead(numbered(t, 0, 0)) }, 1},
-		"a roll":    {func(f *fixture, _ *Checkpointer) { f.roll() }, 3},
-		"a new file": {func(f *fixture, c *Checkpointer) {
+		"an append": {func(f *fixture, _ *DescriptionStore) { f.lead(numbered(t, 0, 0)) }, 1},
+		"a roll":    {func(f *fixture, _ *DescriptionStore) { f.roll() }, 3},
+		"a new file": {func(f *fixture, c *DescriptionStore) {
 			f.overwrite(logDir+"/other", nil)
 			c.Capture(f.Log, 0)
 		}, 3},
 	} {
 		f := newFixture(t, 3)
-		checkpoints := NewCheckpointer(f.disk, "data")
+		checkpoints := NewDescriptionStore(f.disk, "data")
 		saved, _ := checkpoints.Backlog(f.Log)
 		wantEqual(t, "without a checkpoint", saved, f.position(3))
 		checkpoints = capture(f.Log)
@@ -478,7 +478,7 @@ func TestCloseKeepsAnEmptyEpochThatACheckpointOmits(t *testing.T) {
 
 func TestEntryWithACorruptNameIsOverwritten(t *testing.T) {
 	f := newFixture(t)
-	file := &NewCheckpointer(f.disk, "data").file
+	file := &NewDescriptionStore(f.disk, "data").file
 	must(t, file.add([]namedDescription{{"t-0", []byte("a long description")}}))
 	f.overwrite(recoveryPath, bytes.Replace(f.content(recoveryPath), []byte("t-0"), []byte("t-1"), 1))
 	file.load()

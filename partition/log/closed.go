@@ -64,7 +64,7 @@ func CloseAll(fsys vfs.FS, root string) *Closing {
 // Close syncs and closes l and records its description, which End makes durable.
 func (c *Closing) Close(l *Log) error {
 	return l.close(func(v *view) error {
-		if _, err := l.durability.syncLocked(l.view.Load()); err != nil {
+		if _, err := l.durability.syncLocked(l.segments.current.Load()); err != nil {
 			return err
 		}
 		description, err := l.describe(v)

@@ -89,15 +89,15 @@ func TestOpenDetectsLostSealedData(t *testing.T) {
 			k.write(15)
 			must(t, k.l.Roll(now))
 			if compacted {
-				_, err := k.l.Compact(t.Context(), k.rules())
+				_, err := k.l.Cleaner().Compact(t.Context(), k.rules())
 				must(t, err)
 			}
 		}
 		k.write(5)
 		if k.rng.IntN(2) == 0 {
-			must(t, k.l.SetLogStart(id.Offset(k.rng.Int64N(int64(k.l.view.Load().active.base))), now))
+			must(t, k.l.Retention().SetLogStart(id.Offset(k.rng.Int64N(int64(k.l.segments.current.Load().active.base))), now))
 		}
-		start, sealed := k.l.LogStart(), k.l.view.Load().sealed
+		start, sealed := k.l.LogStart(), k.l.segments.current.Load().sealed
 		lost := sealed[k.rng.IntN(len(sealed))]
 		_, err := k.l.Sync()
 		must(t, err)
@@ -210,7 +210,7 @@ func testCrashWhileClosing(t *testing.T, rng *rand.Rand) {
 func openAgain(fsys vfs.FS, dir string, cfg Config) (*Log, Recovery, error) {
 	c := ReadClosed(fsys, filepath.Dir(dir))
 	defer c.Close()
-	checkpoints := NewCheckpointer(fsys, filepath.Dir(dir))
+	checkpoints := NewDescriptionStore(fsys, filepath.Dir(dir))
 	checkpoints.Load()
 	l := checkpoints.Open(c, dir, cfg, now)
 	if l != nil {
@@ -224,11 +224,11 @@ func contents(t *testing.T, l *Log) string {
 	t.Helper()
 	aborted, err := l.Aborted(l.LogStart(), All)
 	must(t, err)
-	newest, found, err := l.OffsetOfMaxTimestamp()
+	newest, found, err := l.TimeIndex().OffsetOfMaxTimestamp()
 	must(t, err)
-	since, _, err := l.OffsetForTime(now)
+	since, _, err := l.TimeIndex().OffsetForTime(now)
 	must(t, err)
-	out := fmt.Sprint("open ", l.OpenTransactions(), ", aborted ", aborted, ", newest ", newest, found, ", first by time ", since)
+	out := fmt.Sprint("open ", l.Producers().OpenTransactions(), ", aborted ", aborted, ", newest ", newest, found, ", first by time ", since)
 	for _, b := range readAll(t, l) {
 		out += fmt.Sprintf(", %d of epoch %d: %x", b.BaseOffset(), l.EpochAt(b.BaseOffset()), crc32.ChecksumIEEE(b))
 	}
@@ -460,7 +460,7 @@ func TestDescriptionIsRefusedAfterEachErrorInTheLogsDirectory(t *testing.T) {
 		commitBatches(t, f.Log, 1, "v")
 		must(t, checkpointNow(f.Log))
 		f.lead(numbered(t, 0, 0), numbered(t, 0, 0), numbered(t, 0, 0))
-		must(t, truncateFile(f.disk.mem, pathOf(2, logSuffix), f.view.Load().active.size-1))
+		must(t, truncateFile(f.disk.mem, pathOf(2, logSuffix), f.segments.current.Load().active.size-1))
 		seen, failed := 0, ""
 		f.disk.before = func(op vfs.Op) error {
 			if op.Kind == vfs.OpClose || !strings.HasPrefix(op.Name, logDir) {

@@ -58,8 +58,8 @@ func (c *coder) description(d *description) {
 	c.string(&d.producers)
 	optional(c, &d.deletesFrom)
 	optional(c, &d.replacedBy)
-	optional(c, &a.tail.End)
-	optional(c, &a.tail.Sum)
+	optional(c, &a.lastBatch.End)
+	optional(c, &a.lastBatch.Sum)
 	optional(c, &a.thinned)
 }
 

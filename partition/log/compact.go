@@ -87,15 +87,33 @@ func (c *compactionState) isNewerThan(s *segment, ms int64) bool {
 	return err != nil || info.ModTime.UnixMilli() > ms
 }
 
+// Cleaner compacts one log. It takes the writer lock only to look up a producer, to swap a segment in, and to record
+// its progress. Each compaction has its own state in a compactor.
+type Cleaner struct {
+	segments   *segmentSet
+	compaction *compactionState
+	producers  *producerState
+	swapper    *swapper
+	lastStable func(highWatermark id.Offset) id.Offset // Log.FirstUnstable
+}
+
+// Cleaner returns the means to compact the log.
+func (l *Log) Cleaner() *Cleaner {
+	return &Cleaner{
+		segments: &l.segments, compaction: &l.compaction, producers: &l.producers, swapper: &l.swapper,
+		lastStable: l.FirstUnstable,
+	}
+}
+
 // Dirty returns the clean and dirty bytes of the compactable segments, and the timestamp of the
 // first dirty batch.
-func (l *Log) Dirty(upTo id.Offset, before int64) (clean, dirty, since int64) {
-	upTo = l.FirstUnstable(upTo)
-	v := l.view.Load()
+func (cl *Cleaner) Dirty(upTo id.Offset, before int64) (clean, dirty, since int64) {
+	upTo = cl.lastStable(upTo)
+	v := cl.segments.current.Load()
 	since = record.NoTimestamp
-	for _, s := range l.compaction.compactable(v, upTo, before) {
+	for _, s := range cl.compaction.compactable(v, upTo, before) {
 		switch {
-		case s.next <= l.compaction.cleaned():
+		case s.next <= cl.compaction.cleaned():
 			clean += s.storedSize()
 		default:
 			if dirty == 0 {
@@ -113,11 +131,11 @@ func (l *Log) Dirty(upTo id.Offset, before int64) (clean, dirty, since int64) {
 //
 // Errors: ErrClosed, ErrFailed, r.Work's, I/O errors, and *CorruptError, which leaves the segment
 // for repair.
-func (l *Log) Compact(ctx context.Context, r CompactRules) (done Compacted, err error) {
-	//plant:compacted-above r.UpTo = min(r.UpTo, l.LogEnd()) + 1
-	r.UpTo = l.FirstUnstable(r.UpTo)
-	v := l.view.Load()
-	c := newCompactor(l, &l.compaction, v, r)
+func (cl *Cleaner) Compact(ctx context.Context, r CompactRules) (done Compacted, err error) {
+	//plant:compacted-above r.UpTo = min(r.UpTo, cl.segments.current.Load().end) + 1
+	r.UpTo = cl.lastStable(r.UpTo)
+	v := cl.segments.current.Load()
+	c := newCompactor(cl, v, r)
 	if v.closed || !c.hasDirtySegment() {
 		return c.done, nil
 	}
@@ -126,9 +144,9 @@ func (l *Log) Compact(ctx context.Context, r CompactRules) (done Compacted, err 
 	if err != nil && !truncated {
 		return c.done, err
 	}
-	l.writer.Lock()
-	defer l.writer.Unlock()
-	current, err := l.writable()
+	cl.segments.writer.Lock()
+	defer cl.segments.writer.Unlock()
+	current, err := cl.segments.writable()
 	if err != nil {
 		return c.done, err
 	}
@@ -137,17 +155,17 @@ func (l *Log) Compact(ctx context.Context, r CompactRules) (done Compacted, err 
 		c.done.To = c.done.From
 		return c.done, nil
 	}
-	return c.done, l.compaction.noteCompacted(c.done.To, l.DeletesFrom())
+	return c.done, cl.compaction.noteCompacted(c.done.To, cl.compaction.deletesCompleteFrom())
 }
 
 // newestOfProducer reports whether b is needed to rebuild its producer's sequence or epoch.
-func (l *Log) newestOfProducer(b record.Batch) bool {
+func (cl *Cleaner) newestOfProducer(b record.Batch) bool {
 	if b.ProducerID() < 0 {
 		return false
 	}
-	l.writer.Lock()
-	defer l.writer.Unlock()
-	p := l.producers.byID[b.ProducerID()]
+	cl.segments.writer.Lock()
+	defer cl.segments.writer.Unlock()
+	p := cl.producers.byID[b.ProducerID()]
 	switch {
 	case p == nil:
 		return false
@@ -155,38 +173,4 @@ func (l *Log) newestOfProducer(b record.Batch) bool {
 		return b.IsControl() && b.ProducerEpoch() == p.epoch
 	}
 	return p.batches[len(p.batches)-1].last == b.LastOffset()
-}
-
-func (l *Log) segmentBytes() int64 {
-	l.writer.Lock()
-	defer l.writer.Unlock()
-	return l.writer.cfg.SegmentBytes
-}
-
-func (l *Log) indexInterval() int64 {
-	l.writer.Lock()
-	defer l.writer.Unlock()
-	return l.writer.cfg.IndexIntervalBytes
-}
-
-// DeletesFrom returns the offset from which the log has every tombstone and marker, and the exact
-// start of each leader epoch, which followers need for truncation. Below it, compaction may have
-// removed them, here or on the leader that the log was copied from.
-func (l *Log) DeletesFrom() id.Offset { return l.compaction.deletesCompleteFrom() }
-
-// ReplacedBy returns an offset above every record that superseded another in a compaction, here or
-// on the leader. Truncating below it may lose both versions of a key.
-func (l *Log) ReplacedBy() id.Offset { return l.compaction.replaced() }
-
-// FilledFrom durably raises DeletesFrom and ReplacedBy to those of the log being replicated.
-func (l *Log) FilledFrom(deletesFrom, replacedBy id.Offset) error {
-	if deletesFrom <= l.DeletesFrom() && replacedBy <= l.ReplacedBy() {
-		return nil
-	}
-	l.writer.Lock()
-	defer l.writer.Unlock()
-	if _, err := l.writable(); err != nil {
-		return err
-	}
-	return l.compaction.raiseBounds(deletesFrom, replacedBy)
 }

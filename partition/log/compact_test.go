@@ -273,16 +273,16 @@ func TestCompaction(t *testing.T) {
 			if k.rng.IntN(3) == 0 {
 				r.MemoryBytes = 1 // a few keys at a time
 			}
-			done, err := k.l.Compact(context.Background(), r)
+			done, err := k.l.Cleaner().Compact(context.Background(), r)
 			must(t, err)
 			k.check(k.l, done.To, slow)
 			if round == 0 && r.UpTo == All && r.MemoryBytes > 1 {
-				if got := len(k.read(k.l, 0)); got > k.keys && len(k.l.OpenTransactions()) == 0 {
+				if got := len(k.read(k.l, 0)); got > k.keys && len(k.l.Producers().OpenTransactions()) == 0 {
 					t.Fatalf("%d records of %d keys are left", got, k.keys)
 				}
 			}
 		}
-		before := k.l.Producers()
+		before := k.l.Producers().List()
 		must(t, k.l.Close())
 		for range 2 { // clean, and after a kill
 			l, r := open(t, k.fs, k.cfg)
@@ -290,7 +290,7 @@ func TestCompaction(t *testing.T) {
 				t.Fatalf("%+v", r)
 			}
 			k.check(l, All, slow)
-			after := l.Producers()
+			after := l.Producers().List()
 			same := func(a, b ProducerInfo) bool {
 				return a.ID == b.ID && a.Epoch == b.Epoch && a.LastSequence == b.LastSequence && a.TransactionStart == b.TransactionStart
 			}
@@ -314,7 +314,7 @@ func TestCompaction(t *testing.T) {
 		if got, want := k.read(follower, 0), k.read(k.l, 0); len(got) != len(want) {
 			t.Fatalf("the follower has %d records, the leader %d", len(got), len(want))
 		}
-		if got, want := follower.OpenTransactions(), k.l.OpenTransactions(); !slices.EqualFunc(got, want, func(a, b OpenTransaction) bool { return a.First == b.First }) {
+		if got, want := follower.Producers().OpenTransactions(), k.l.Producers().OpenTransactions(); !slices.EqualFunc(got, want, func(a, b OpenTransaction) bool { return a.First == b.First }) {
 			t.Fatalf("open transactions: follower %v, leader %v", got, want)
 		}
 	}
@@ -327,7 +327,7 @@ func TestCompactionReportsItsIO(t *testing.T) {
 	must(t, k.l.Roll(now))
 	r, reported := k.rules(), int64(0)
 	r.Work = func(n int) error { reported += int64(n); return nil }
-	done, err := k.l.Compact(context.Background(), r)
+	done, err := k.l.Cleaner().Compact(context.Background(), r)
 	must(t, err)
 	if want := 2*done.Before + done.After; done.After == 0 || reported != want {
 		t.Errorf("%d bytes reported, want %d: %+v", reported, want, done)
@@ -352,7 +352,7 @@ func TestTombstonesExpire(t *testing.T) {
 		must(t, k.l.Roll(now))
 		r := k.rules()
 		r.Now = at
-		_, err := k.l.Compact(context.Background(), r)
+		_, err := k.l.Cleaner().Compact(context.Background(), r)
 		must(t, err)
 	}
 	compact(now)
@@ -380,7 +380,7 @@ func TestDeletesFrom(t *testing.T) {
 		must(t, k.l.Roll(now))
 		r := k.rules()
 		r.Now, r.DeletesTo = at, to
-		_, err := k.l.Compact(context.Background(), r)
+		_, err := k.l.Cleaner().Compact(context.Background(), r)
 		must(t, err)
 	}
 	expect := func(when string, ok func(id.Offset) bool) {
@@ -401,7 +401,7 @@ func TestDeletesFrom(t *testing.T) {
 	must(t, follower.Roll(now))
 	r := k.rules()
 	r.Now = now + 1_000_000
-	_, err = follower.Compact(context.Background(), r)
+	_, err = follower.Cleaner().Compact(context.Background(), r)
 	must(t, err)
 	if from := follower.DeletesFrom(); from != 0 {
 		t.Errorf("the first compaction of a follower's log drops deletes below %d", from)
@@ -451,7 +451,7 @@ func TestReadsDuringCompaction(t *testing.T) {
 				if size, err := k.l.SizeAt(at); err != nil || size == 0 {
 					t.Errorf("SizeAt %d: %d, %v", at, size, err)
 				}
-				if _, found, err := k.l.OffsetForTime(now); err != nil || !found {
+				if _, found, err := k.l.TimeIndex().OffsetForTime(now); err != nil || !found {
 					t.Errorf("OffsetForTime: %t, %v", found, err)
 				}
 			}
@@ -460,7 +460,7 @@ func TestReadsDuringCompaction(t *testing.T) {
 	for range 12 {
 		k.write(30)
 		must(t, k.l.Roll(now))
-		_, err := k.l.Compact(context.Background(), k.rules())
+		_, err := k.l.Cleaner().Compact(context.Background(), k.rules())
 		must(t, err)
 	}
 	done.Store(true)
@@ -489,10 +489,10 @@ func TestCompactionDuringRetention(t *testing.T) {
 		start, end := k.l.LogStart(), k.l.LogEnd()
 		deleting.Go(func() {
 			for i := range id.Offset(4) {
-				must(t, k.l.SetLogStart(start+(end-start)*(i+1)/5, now))
+				must(t, k.l.Retention().SetLogStart(start+(end-start)*(i+1)/5, now))
 			}
 		})
-		_, err := k.l.Compact(context.Background(), k.rules())
+		_, err := k.l.Cleaner().Compact(context.Background(), k.rules())
 		deleting.Wait()
 		must(t, err)
 	}
@@ -516,11 +516,11 @@ func TestDeletedKeysStayDeleted(t *testing.T) {
 			r.Work = func(n int) error {
 				bytes += n
 				if bytes-n < moment && bytes >= moment && round == 0 {
-					return k.l.SetLogStart(to, now)
+					return k.l.Retention().SetLogStart(to, now)
 				}
 				return nil
 			}
-			_, err := k.l.Compact(context.Background(), r)
+			_, err := k.l.Cleaner().Compact(context.Background(), r)
 			must(t, err)
 		}
 		got, newest, outcomes := k.read(k.l, k.l.LogStart()), map[string]id.Offset{}, k.outcomes(k.l.LogEnd())
@@ -554,7 +554,7 @@ func TestTruncationDuringCompaction(t *testing.T) {
 			}
 			return err
 		}
-		done, err := k.l.Compact(context.Background(), r)
+		done, err := k.l.Cleaner().Compact(context.Background(), r)
 		must(t, err)
 		if end := k.l.LogEnd(); cut && done.To > done.From || k.l.compaction.cleaned() > end {
 			t.Fatalf("%+v, and compacted up to %d of %d", done, k.l.compaction.cleaned(), end)
@@ -596,7 +596,7 @@ func TestCompactionReportsCorruption(t *testing.T) {
 			k.endAll()
 			must(t, k.l.Roll(now))
 			if holes {
-				_, err := k.l.Compact(context.Background(), k.rules())
+				_, err := k.l.Cleaner().Compact(context.Background(), k.rules())
 				must(t, err)
 				k.write(25)
 				k.endAll()
@@ -616,7 +616,7 @@ func TestCompactionReportsCorruption(t *testing.T) {
 				continue
 			}
 			flip(t, k.fs, name, at)
-			done, err := k.l.Compact(context.Background(), k.rules())
+			done, err := k.l.Cleaner().Compact(context.Background(), k.rules())
 			var corrupt *CorruptError
 			if errors.As(err, &corrupt) {
 				if corrupt.Offset >= k.l.LogEnd() {
@@ -647,7 +647,7 @@ func TestCompactionKeepsToItsMemory(t *testing.T) {
 	}
 	must(t, l.Roll(now))
 	for at := id.Offset(0); at < keys; {
-		done, err := l.Compact(t.Context(), CompactRules{UpTo: All, Now: now, MemoryBytes: capacity * keyEntrySize})
+		done, err := l.Cleaner().Compact(t.Context(), CompactRules{UpTo: All, Now: now, MemoryBytes: capacity * keyEntrySize})
 		if err != nil || done.To <= at || done.To > at+capacity {
 			t.Fatalf("from %d on: %+v, %v", at, done, err)
 		}
@@ -674,7 +674,7 @@ func compactOften(t *testing.T, l *Log, deletesKept int64) {
 	for day := range int64(4) {
 		putKey(t, l, record.PlainHeader(), "another", "v")
 		must(t, l.Roll(now))
-		_, err := l.Compact(t.Context(), CompactRules{UpTo: All, Now: now + day*24*3600_000, DeletesKept: deletesKept, MemoryBytes: 1 << 20, DeletesTo: All})
+		_, err := l.Cleaner().Compact(t.Context(), CompactRules{UpTo: All, Now: now + day*24*3600_000, DeletesKept: deletesKept, MemoryBytes: 1 << 20, DeletesTo: All})
 		must(t, err)
 	}
 }
@@ -762,7 +762,7 @@ func TestDroppedMarkerLeavesNothingOpen(t *testing.T) {
 	}
 	end, err := l.TruncateTo(4) // as a repair does
 	must(t, err)
-	if open := l.OpenTransactions(); len(open) > 0 || l.FirstUnstable(end) != end {
+	if open := l.Producers().OpenTransactions(); len(open) > 0 || l.FirstUnstable(end) != end {
 		t.Errorf("open transactions %v, last stable offset %d, log end %d", open, l.FirstUnstable(end), end)
 	}
 }
@@ -782,7 +782,7 @@ func TestInspectionOfAnInterruptedCompaction(t *testing.T) {
 		}
 		return nil
 	}), k.cfg)
-	_, err := k.l.Compact(t.Context(), k.rules())
+	_, err := k.l.Cleaner().Compact(t.Context(), k.rules())
 	must(t, err)
 	for i, fsys := range kills {
 		got, err := Inspect(fsys, k.l.files.dir, nil)

@@ -37,7 +37,7 @@ func TestCompactionLagGoesByTimestampOrFileTime(t *testing.T) {
 			must(t, f.compaction.noteCompacted(1, 0))
 		}
 		must(t, f.disk.SetModTime(pathOf(0, logSuffix), time.UnixMilli(c.fileTime)))
-		clean, dirty, since := f.Dirty(All, limit)
+		clean, dirty, since := f.Cleaner().Dirty(All, limit)
 		got := "too young"
 		switch {
 		case clean > 0:
@@ -68,7 +68,7 @@ func TestCompactionEndsWithItsLog(t *testing.T) {
 
 func TestRetentionAfterASwapDoesNotUndoTheProgress(t *testing.T) {
 	f := newFixture(t, 2, 1)
-	f.disk.once(vfs.OpClose, logSuffix, func() { must(t, f.SetLogStart(2, now)) })
+	f.disk.once(vfs.OpClose, logSuffix, func() { must(t, f.Retention().SetLogStart(2, now)) })
 	must(t, f.compactAll(nil))
 	wantEqual(t, "log start", f.LogStart(), 2)
 	wantEqual(t, "cleaned", f.CleanedTo(), 2)
@@ -104,7 +104,7 @@ func TestCompactionKeepsEpochsBelowTheLogStart(t *testing.T) {
 		must(t, err)
 	}
 	f.roll()
-	must(t, f.SetLogStart(2, now))
+	must(t, f.Retention().SetLogStart(2, now))
 	must(t, f.compactAll(nil))
 	wantEqual(t, "epoch of the first batch", record.Batch(f.content(pathOf(0, logSuffix))).LeaderEpoch(), 1)
 }
@@ -176,7 +176,7 @@ func TestDeletesAreRemovedOnlyPastBothLimits(t *testing.T) {
 			must(t, err)
 			f := newFixture(t)
 			cleaner := compactor{
-				log: f.Log, v: f.view.Load(), codecs: codecs, keys: newKeyMap(1, 1<<10),
+				cleaner: f.Log.Cleaner(), v: f.segments.current.Load(), codecs: codecs, keys: newKeyMap(1, 1<<10),
 				rules: CompactRules{Now: c.now}, deletesTo: c.deletesTo, done: Compacted{To: 6},
 			}
 			var kept []byte
@@ -198,7 +198,7 @@ func TestTombstoneGetsItsHorizonOnlyInsideTheKeyMap(t *testing.T) {
 	for keyMapEnd, want := range map[id.Offset]bool{5: false, 6: true} {
 		f := newFixture(t)
 		cleaner := compactor{
-			log: f.Log, v: f.view.Load(), codecs: record.NewCodecs(0), keys: newKeyMap(1, 1<<10),
+			cleaner: f.Log.Cleaner(), v: f.segments.current.Load(), codecs: record.NewCodecs(0), keys: newKeyMap(1, 1<<10),
 			rules: CompactRules{Now: now}, done: Compacted{To: keyMapEnd},
 		}
 		kept, err := cleaner.keep(nil, keyed(t, 5, nil))
@@ -221,7 +221,7 @@ func TestFirstDirtyRecordSupersedesACleanOne(t *testing.T) {
 
 func TestCompactionContinuesBehindASegmentThatRetentionDeletes(t *testing.T) {
 	f := newFixture(t, 1, 1, 0)
-	f.disk.once(vfs.OpReadAt, logSuffix, func() { must(t, f.SetLogStart(1, now)) })
+	f.disk.once(vfs.OpReadAt, logSuffix, func() { must(t, f.Retention().SetLogStart(1, now)) })
 	must(t, f.compactAll(nil))
 	wantEqual(t, "cleaned", f.CleanedTo(), 2)
 }
@@ -230,7 +230,7 @@ func TestBatchLargerThanTheKeyMapIsCompacted(t *testing.T) {
 	f := newFixture(t)
 	f.lead(batch(t, 500, 1, "v", nil))
 	f.roll()
-	done, err := f.Compact(t.Context(), CompactRules{UpTo: All, MemoryBytes: 1})
+	done, err := f.Cleaner().Compact(t.Context(), CompactRules{UpTo: All, MemoryBytes: 1})
 	must(t, err)
 	wantEqual(t, "cleaned", done.To, 500)
 }
@@ -239,7 +239,7 @@ func TestRecordAboveTheHighWatermarkSupersedesNothing(t *testing.T) {
 	f := newFixture(t)
 	f.lead(keyed(t, 0, []byte("committed")), keyed(t, 0, []byte("uncommitted")))
 	f.roll()
-	_, err := f.Compact(t.Context(), CompactRules{UpTo: 1, MemoryBytes: 1 << 16})
+	_, err := f.Cleaner().Compact(t.Context(), CompactRules{UpTo: 1, MemoryBytes: 1 << 16})
 	must(t, err)
 	wantPrinted(t, "values", valuesOf(t, f.Log, "k"), "[committed uncommitted]")
 }
@@ -292,7 +292,7 @@ func TestOnlyANewTombstoneGetsAHorizon(t *testing.T) {
 	} {
 		f := newFixture(t)
 		cleaner := compactor{
-			log: f.Log, v: f.view.Load(), codecs: codecs, keys: newKeyMap(1, 1<<10),
+			cleaner: f.Log.Cleaner(), v: f.segments.current.Load(), codecs: codecs, keys: newKeyMap(1, 1<<10),
 			rules: CompactRules{Now: now, DeletesKept: 9}, done: Compacted{To: 2},
 		}
 		kept, err := cleaner.keep(nil, c.batch)
@@ -335,7 +335,7 @@ func TestBoundsOfCompactionAreDurableBeforeItsSwap(t *testing.T) {
 
 func TestSwapKeepsTheMapsOfOtherSegments(t *testing.T) {
 	m := newMappedLog(t, 0, record.None)
-	_, err := m.open(m.fs, mappedDir).Compact(t.Context(), CompactRules{UpTo: 10, MemoryBytes: 1 << 16})
+	_, err := m.open(m.fs, mappedDir).Cleaner().Compact(t.Context(), CompactRules{UpTo: 10, MemoryBytes: 1 << 16})
 	must(t, err)
 	m.expectMaps(10, 20)
 }
@@ -403,7 +403,7 @@ func TestCompactionOfOneBatch(t *testing.T) {
 		f.lead(idempotentBatch(t, 0, 0, 0, 1))
 		f.endTransaction(7, true)
 		cleaner := compactor{
-			log: f.Log, v: f.view.Load(), codecs: record.NewCodecs(0), keys: newKeyMap(1, 1<<10),
+			cleaner: f.Log.Cleaner(), v: f.segments.current.Load(), codecs: record.NewCodecs(0), keys: newKeyMap(1, 1<<10),
 			rules: CompactRules{Now: now}, done: Compacted{To: 6},
 		}
 		var kept []byte
@@ -428,7 +428,7 @@ func TestDeleteHorizonDoesNotOverflow(t *testing.T) {
 func TestRetentionBeforeASwapDoesNotEndTheCompaction(t *testing.T) {
 	for _, start := range []id.Offset{1, 2} {
 		f := newFixture(t, 1, 1, 0)
-		f.disk.once(vfs.OpSync, ".log.tmp", func() { must(t, f.SetLogStart(start, now)) })
+		f.disk.once(vfs.OpSync, ".log.tmp", func() { must(t, f.Retention().SetLogStart(start, now)) })
 		must(t, f.compactAll(nil))
 		wantEqual(t, "first segment", f.FirstBase(), start)
 		wantEqual(t, "cleaned", f.CleanedTo(), 2)
@@ -469,9 +469,9 @@ func TestUnreadableSegmentCountsAsYoungAndUntimed(t *testing.T) {
 	f.lead(batchAt(t, 1, 10, "v", record.NoTimestamp, nil))
 	f.roll()
 	f.disk.before = func(vfs.Op) error { return syscall.EIO }
-	_, dirty, _ := f.Dirty(All, math.MaxInt64)
+	_, dirty, _ := f.Cleaner().Dirty(All, math.MaxInt64)
 	wantEqual(t, "compactable bytes", dirty, 0)
-	wantEqual(t, "untimed", f.HasUntimed(0), true)
+	wantEqual(t, "untimed", f.TimeIndex().HasUntimed(0), true)
 }
 
 func TestCompactionStopsWhenItsCallerDoes(t *testing.T) {
@@ -485,7 +485,7 @@ func TestCompactionStopsWhenItsCallerDoes(t *testing.T) {
 	wantEqual(t, "calls of Work", calls, 1)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	wantError(t, errorOf(f.Compact(ctx, CompactRules{UpTo: All, MemoryBytes: 1 << 16})), context.Canceled)
+	wantError(t, errorOf(f.Cleaner().Compact(ctx, CompactRules{UpTo: All, MemoryBytes: 1 << 16})), context.Canceled)
 }
 
 func TestCompactionDoesNotDropABatchThatItCannotDecode(t *testing.T) {

@@ -170,3 +170,28 @@ func (c *compactionState) clampCleaned(end id.Offset) error {
 	c.cleanedTo.Store(int64(end))
 	return ignoreDiskFull(c.noteCompacted(end, c.deletesCompleteFrom()))
 }
+
+// CleanedTo returns the offset up to which this log has completed a compaction.
+func (l *Log) CleanedTo() id.Offset { return l.compaction.cleaned() }
+
+// DeletesFrom returns the offset from which the log has every tombstone and marker, and the exact
+// start of each leader epoch, which followers need for truncation. Below it, compaction may have
+// removed them, here or on the leader that the log was copied from.
+func (l *Log) DeletesFrom() id.Offset { return l.compaction.deletesCompleteFrom() }
+
+// ReplacedBy returns an offset above every record that superseded another in a compaction, here or
+// on the leader. Truncating below it may lose both versions of a key.
+func (l *Log) ReplacedBy() id.Offset { return l.compaction.replaced() }
+
+// FilledFrom durably raises DeletesFrom and ReplacedBy to those of the log being replicated.
+func (l *Log) FilledFrom(deletesFrom, replacedBy id.Offset) error {
+	if deletesFrom <= l.DeletesFrom() && replacedBy <= l.ReplacedBy() {
+		return nil
+	}
+	l.segments.writer.Lock()
+	defer l.segments.writer.Unlock()
+	if _, err := l.segments.writable(); err != nil {
+		return err
+	}
+	return l.compaction.raiseBounds(deletesFrom, replacedBy)
+}

@@ -14,18 +14,6 @@ import (
 // errTruncated means that input segments disappeared although the log start has not passed them.
 var errTruncated = errors.New("log was truncated during compaction")
 
-// compactedLog is what a compactor needs of a Log. Each method takes the locks that it needs, and only
-// swap changes the log.
-type compactedLog interface {
-	LogStart() id.Offset
-	viewAfterRenames() *view
-	abortedBetween(from, upTo id.Offset) ([]aborted, error)
-	newestOfProducer(b record.Batch) bool
-	segmentBytes() int64
-	indexInterval() int64
-	swap(s *segmentSwap) (*segment, error)
-}
-
 // compactor runs one compaction (compact.go), as Kafka's Cleaner does. It only reads the log's state.
 //
 // The first pass, buildKeyMap, records the newest offset of each key in the dirty range [done.From, done.To).
@@ -33,16 +21,16 @@ type compactedLog interface {
 // records. Retention or a truncation may remove those segments at any time; classifyError tells that from a
 // real error.
 type compactor struct {
-	log      compactedLog
-	files    logFiles
-	state    *compactionState
-	v        *view // at the beginning
-	rules    CompactRules
-	codecs   *record.Codecs
-	keys     *keyMap
-	segments []*segment          // still to be rewritten
-	aborted  map[int64][]aborted // transactions, by producer and marker
-	begun    map[int64]bool      // producers with a transactional batch whose marker is still ahead
+	cleaner   *Cleaner
+	files     logFiles
+	state     *compactionState
+	v         *view // at the beginning
+	rules     CompactRules
+	codecs    *record.Codecs
+	keys      *keyMap
+	remaining []*segment          // still to be rewritten
+	aborted   map[int64][]aborted // transactions, by producer and marker
+	begun     map[int64]bool      // producers with a transactional batch whose marker is still ahead
 	// emptiedLast is the latest batch without its records, if it was left out. It ends the new segment.
 	emptiedLast []byte
 	lastSwapped *segment // the latest new segment, or nil
@@ -55,11 +43,12 @@ type compactor struct {
 	done             Compacted // its To is also where the key map ends
 }
 
-func newCompactor(log compactedLog, state *compactionState, v *view, r CompactRules) *compactor {
+func newCompactor(cleaner *Cleaner, v *view, r CompactRules) *compactor {
+	state := cleaner.compaction
 	from := max(state.cleaned(), v.start)
 	return &compactor{
-		log: log, files: state.logFiles, state: state, v: v, rules: r,
-		segments:  state.compactable(v, r.UpTo, r.WrittenBefore),
+		cleaner: cleaner, files: state.logFiles, state: state, v: v, rules: r,
+		remaining: state.compactable(v, r.UpTo, r.WrittenBefore),
 		aborted:   map[int64][]aborted{},
 		begun:     map[int64]bool{},
 		deletesTo: min(r.DeletesTo, from),
@@ -68,15 +57,15 @@ func newCompactor(log compactedLog, state *compactionState, v *view, r CompactRu
 }
 
 func (c *compactor) hasDirtySegment() bool {
-	n := len(c.segments)
-	return n > 0 && c.segments[n-1].next > c.done.From
+	n := len(c.remaining)
+	return n > 0 && c.remaining[n-1].next > c.done.From
 }
 
 // run makes both passes. There must be a dirty segment.
 func (c *compactor) run(ctx context.Context) error {
 	c.codecs = compactionCodecs.Get().(*record.Codecs)
 	defer compactionCodecs.Put(c.codecs)
-	entries, err := c.log.abortedBetween(c.segments[0].base, c.segments[len(c.segments)-1].next)
+	entries, err := c.cleaner.segments.abortedBetween(c.remaining[0].base, c.remaining[len(c.remaining)-1].next)
 	if err != nil {
 		return err
 	}
@@ -84,7 +73,7 @@ func (c *compactor) run(ctx context.Context) error {
 		c.aborted[a.ProducerID] = append(c.aborted[a.ProducerID], a)
 	}
 	err = c.buildKeyMap(ctx)
-	for err == nil && len(c.segments) > 0 {
+	for err == nil && len(c.remaining) > 0 {
 		err = c.compactGroup(ctx)
 	}
 	return err
@@ -104,7 +93,7 @@ func (c *compactor) truncatedSinceLastSwap(v *view) bool {
 // classifyError interprets an error on segments that may have been removed concurrently: nil if the
 // log start has passed the first, errTruncated if any is otherwise gone, and else err.
 func (c *compactor) classifyError(of []*segment, err error) error {
-	v := c.log.viewAfterRenames()
+	v := c.cleaner.segments.snapshotAfterRenames()
 	isGone := func(s *segment) bool { return !slices.Contains(v.sealed, s) }
 	switch {
 	case err == nil:
@@ -120,22 +109,22 @@ func (c *compactor) classifyError(of []*segment, err error) error {
 // buildKeyMap records the newest offset of each key in the dirty range, until the map is full.
 func (c *compactor) buildKeyMap(ctx context.Context) error {
 	records := 0
-	for _, s := range c.segments {
+	for _, s := range c.remaining {
 		if s.next > c.done.From {
 			records += int(min(s.next-s.base, math.MaxInt32)) // at most
 		}
 	}
 	c.keys = newKeyMap(records, c.rules.MemoryBytes)
-	for i, s := range c.segments {
+	for i, s := range c.remaining {
 		if s.next <= c.done.From {
 			continue
 		}
 		err := c.batches(ctx, s, c.addKeys)
 		if errors.Is(err, errStop) { // the map is full, so later segments wait for the next compaction
-			c.segments = c.segments[:i+1]
+			c.remaining = c.remaining[:i+1]
 			return nil
 		}
-		err = c.classifyError(c.segments[i:i+1], err)
+		err = c.classifyError(c.remaining[i:i+1], err)
 		if err != nil {
 			return err
 		}
@@ -233,13 +222,13 @@ func (c *compactor) abortedWith(b record.Batch) (a aborted, ok bool) {
 
 // compactGroup rewrites the next segments into one, merging while it is small, and swaps it in.
 func (c *compactor) compactGroup(ctx context.Context) error {
-	if c.segments[0].next <= c.log.LogStart() { // deleted meanwhile, with all before it
-		c.segments = c.segments[1:]
+	if c.remaining[0].next <= c.cleaner.segments.current.Load().start { // deleted meanwhile, with all before it
+		c.remaining = c.remaining[1:]
 		clear(c.begun)
 		return nil
 	}
-	first := c.segments[0]
-	segmentBytes := c.log.segmentBytes()
+	first := c.remaining[0]
+	segmentBytes := c.cleaner.segments.config().SegmentBytes
 	name := segmentPath(c.files.dir, first.base, logSuffix) + ".tmp"
 	f, err := c.files.fs.Create(name)
 	if err != nil {
@@ -249,8 +238,8 @@ func (c *compactor) compactGroup(ctx context.Context) error {
 	c.emptiedLast = c.emptiedLast[:0]
 	n := 0 // the segments in a
 	var since int64
-	for err == nil && n < len(c.segments) {
-		s := c.segments[n]
+	for err == nil && n < len(c.remaining) {
+		s := c.remaining[n]
 		if n > 0 && !mayMerge(&a, s, segmentBytes) {
 			break
 		}
@@ -260,7 +249,7 @@ func (c *compactor) compactGroup(ctx context.Context) error {
 	if err == nil && len(c.emptiedLast) > 0 {
 		_, err = c.write(&a, c.emptiedLast, since)
 	}
-	old := c.segments[:n]
+	old := c.remaining[:n]
 	if err == nil {
 		err = f.Sync()
 	}
@@ -268,7 +257,7 @@ func (c *compactor) compactGroup(ctx context.Context) error {
 	if err != nil {
 		return c.classifyError(old, errors.Join(err, c.files.fs.Remove(name)))
 	}
-	c.lastSwapped, err = c.log.swap(&segmentSwap{
+	c.lastSwapped, err = c.cleaner.swapper.swap(&segmentSwap{
 		files: c.files, temp: name, replacement: &a, old: old,
 		deletesFrom: c.deletesRemovedTo, replacedBy: c.done.To,
 	})
@@ -282,7 +271,7 @@ func (c *compactor) compactGroup(ctx context.Context) error {
 		c.done.Before += s.storedSize()
 	}
 	c.done.After += a.size
-	c.segments = c.segments[n:]
+	c.remaining = c.remaining[n:]
 	return nil
 }
 
@@ -302,7 +291,7 @@ func mayMerge(a *active, s *segment, segmentBytes int64) bool {
 // write appends a batch to a, and returns the distance from the last index entry.
 func (c *compactor) write(a *active, b record.Batch, since int64) (int64, error) {
 	at := a.size
-	since = a.add(b, since, c.log.indexInterval())
+	since = a.add(b, since, c.cleaner.segments.config().IndexIntervalBytes)
 	if err := writeBulk(a.log, b, at); err != nil {
 		return since, err
 	}
@@ -372,7 +361,7 @@ func (c *compactor) keep(out []byte, b record.Batch) ([]byte, error) {
 		return append(out[:start], b...), nil // it is deleted, so it need not be readable
 	case err != nil:
 		return out[:start], err
-	case kept == 0 && !c.log.newestOfProducer(b):
+	case kept == 0 && !c.cleaner.newestOfProducer(b):
 		return out[:start], nil
 	case keptTombstone && !hasHorizon: // start the tombstones' retention period
 		out, err = c.codecs.Filter(out[:start], b, c.rules.horizon(), wanted)
@@ -406,7 +395,7 @@ func (c *compactor) keepMarker(out []byte, b record.Batch, a *active) ([]byte, e
 	default:
 		c.deletesRemovedTo = max(c.deletesRemovedTo, b.LastOffset()+1)
 	}
-	if c.log.newestOfProducer(b) {
+	if c.cleaner.newestOfProducer(b) {
 		return record.Emptied(out, b), nil
 	}
 	return out, nil

@@ -29,7 +29,7 @@ func TestOneCorruptFile(t *testing.T) {
 // The epoch file has no checksum of its own, so every checkpoint must carry it.
 func TestCorruptEpochFileIsDetectedAfterOtherCheckpoints(t *testing.T) {
 	for name, change := range map[string]func(*Log) error{
-		"retention":  func(l *Log) error { return l.SetLogStart(1, now) },
+		"retention":  func(l *Log) error { return l.Retention().SetLogStart(1, now) },
 		"truncation": func(l *Log) error { _, err := l.TruncateTo(6); return err },
 	} {
 		fsys := vfs.NewMem(nil)
@@ -58,7 +58,7 @@ func testOneCorruptFile(t *testing.T, seed uint64) {
 		k.write(2 + k.rng.IntN(15))
 		if compacted && k.rng.IntN(2) == 0 {
 			must(t, k.l.Roll(now))
-			_, err := k.l.Compact(t.Context(), k.rules())
+			_, err := k.l.Cleaner().Compact(t.Context(), k.rules())
 			must(t, err)
 		}
 		if k.rng.IntN(2) == 0 {
@@ -72,7 +72,7 @@ func testOneCorruptFile(t *testing.T, seed uint64) {
 		}
 	}
 	if k.rng.IntN(3) == 0 {
-		must(t, k.l.SetLogStart(id.Offset(k.rng.Int64N(int64(k.l.LogEnd()))), now))
+		must(t, k.l.Retention().SetLogStart(id.Offset(k.rng.Int64N(int64(k.l.LogEnd()))), now))
 	}
 	end, err := k.l.Sync()
 	must(t, err)
@@ -218,8 +218,8 @@ func visibleState(l *Log, producers bool) (string, error) {
 	}
 	out := fmt.Sprint("from ", l.LogStart(), " to ", l.LogEnd())
 	if producers {
-		out += fmt.Sprint(", open ", l.OpenTransactions(), ", aborted ", aborted, ", stable ", l.FirstUnstable(All))
-		for _, p := range l.Producers() {
+		out += fmt.Sprint(", open ", l.Producers().OpenTransactions(), ", aborted ", aborted, ", stable ", l.FirstUnstable(All))
+		for _, p := range l.Producers().List() {
 			out += fmt.Sprint(", producer ", p.ID, " ", p.Epoch, " ", p.LastSequence, " ", p.TransactionStart)
 		}
 	}

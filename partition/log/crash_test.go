@@ -75,7 +75,7 @@ func (l *workload) compact() error {
 	r := l.rules()
 	l.compactions++
 	r.UpTo, r.Now = l.hw, now+l.compactions*r.DeletesKept // tombstones and markers expire by the next compaction
-	_, err := l.l.Compact(context.Background(), r)
+	_, err := l.l.Cleaner().Compact(context.Background(), r)
 	if err == nil {
 		must(l.t, l.checkRecords(l.l))
 	}
@@ -88,7 +88,7 @@ func (l *workload) retain() error {
 	} else {
 		l.start += id.Offset(l.rng.Int64N(int64(l.hw-l.start)/2 + 1))
 	}
-	err := l.l.SetLogStart(l.start, now)
+	err := l.l.Retention().SetLogStart(l.start, now)
 	l.from = l.l.LogStart()
 	if err == nil && l.from != l.start { // readers have seen it, whatever the error
 		l.t.Fatalf("the log starts at %d, not at %d", l.from, l.start)
@@ -125,7 +125,7 @@ func (l *workload) truncate() error {
 // resume reloads the producers' sequences and epochs from the log.
 func (l *workload) resume() {
 	clear(l.seq)
-	for _, p := range l.l.Producers() {
+	for _, p := range l.l.Producers().List() {
 		l.seq[p.ID], l.epoch[p.ID] = p.LastSequence+1, p.Epoch
 	}
 }
@@ -135,7 +135,7 @@ func (l *workload) canContinue(err error) bool {
 	if err == nil {
 		return true
 	}
-	if _, dead := l.l.writable(); dead != nil || !errors.Is(err, unix.EIO) && !errors.Is(err, unix.ENOSPC) {
+	if _, dead := l.l.segments.writable(); dead != nil || !errors.Is(err, unix.EIO) && !errors.Is(err, unix.ENOSPC) {
 		return false
 	}
 	l.resume()
@@ -344,14 +344,14 @@ func crashOnFullDisk(t *testing.T, codecs *record.Codecs, seed uint64, keep floa
 		return noWrites(op)
 	}), "data/t-0", k.cfg, now)
 	must(t, err)
-	for len(l.l.view.Load().sealed) < 5 {
+	for len(l.l.segments.current.Load().sealed) < 5 {
 		must(t, l.append())
 	}
 	must(t, l.sync())
 	l.hw, full = l.durable, true
-	sealed := l.l.view.Load().sealed
+	sealed := l.l.segments.current.Load().sealed
 	for _, l.start = range []id.Offset{sealed[0].next, sealed[3].next + 1} {
-		err := l.l.SetLogStart(l.start, now)
+		err := l.l.Retention().SetLogStart(l.start, now)
 		l.from = l.l.LogStart()
 		if left != nil {
 			break

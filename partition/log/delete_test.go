@@ -49,8 +49,8 @@ func TestKeptLogIsDeletedOnlyOnceDiscarded(t *testing.T) {
 func TestDeletedSegmentsAreKeptUntilTheirRemoval(t *testing.T) {
 	f := newFixture(t, 1, 1, 1)
 	f.reopen(Config{KeepsDeleted: true})
-	must(t, f.SetLogStart(2, now))
-	must(t, f.RemoveDeleted(1))
+	must(t, f.Retention().SetLogStart(2, now))
+	must(t, f.Retention().RemoveDeleted(1))
 	kept, err := offsetsOf(f.disk, logDir, deletedSuffix)
 	must(t, err)
 	wantPrinted(t, "kept", kept, "[1]")
@@ -58,7 +58,7 @@ func TestDeletedSegmentsAreKeptUntilTheirRemoval(t *testing.T) {
 
 func TestOffsetsOutsideTheLogDeleteNothing(t *testing.T) {
 	f := newFixture(t, 1, 1)
-	wantError(t, f.SetLogStart(3, now), ErrOffsetOutOfRange)
+	wantError(t, f.Retention().SetLogStart(3, now), ErrOffsetOutOfRange)
 	wantError(t, f.TruncateFullyAndStartAt(-1, now), ErrOffsetOutOfRange)
 	_, err := f.TruncateAside(-1, "id", nil)
 	wantError(t, err, ErrOffsetOutOfRange)
@@ -80,7 +80,7 @@ func TestUnsyncedStartMarkFailsTheLog(t *testing.T) {
 		}
 		return nil
 	}
-	wantError(t, f.SetLogStart(2, now), ErrFailed)
+	wantError(t, f.Retention().SetLogStart(2, now), ErrFailed)
 	wantEqual(t, "the second segment stays", f.has(pathOf(1, logSuffix)), true)
 }
 
@@ -92,20 +92,20 @@ func TestLogStartStaysIfItsRollFailsTheLog(t *testing.T) {
 		}
 		return nil
 	}
-	wantError(t, f.SetLogStart(2, now), ErrFailed)
+	wantError(t, f.Retention().SetLogStart(2, now), ErrFailed)
 	wantEqual(t, "log start", f.LogStart(), 0)
 }
 
 func TestLogStartInsideTheFirstSegmentFailsOnAFullDisk(t *testing.T) {
 	f := newFixture(t, 2, 1)
 	f.disk.fail(vfs.OpCreate, "", syscall.ENOSPC)
-	wantError(t, f.SetLogStart(1, now), syscall.ENOSPC)
+	wantError(t, f.Retention().SetLogStart(1, now), syscall.ENOSPC)
 	wantEqual(t, "batches", len(readAll(t, f.Log)), 3)
 }
 
 func TestLogStartFallsOnlyByTruncation(t *testing.T) {
 	f := newFixture(t, 2, 2)
-	must(t, errors.Join(f.SetLogStart(3, now), f.SetLogStart(2, now)))
+	must(t, errors.Join(f.Retention().SetLogStart(3, now), f.Retention().SetLogStart(2, now)))
 	wantEqual(t, "log start", f.LogStart(), 3)
 	wantEqual(t, "segments", len(f.SegmentRanges()), 1)
 	f.truncateTo(1)
@@ -117,7 +117,7 @@ func TestLogStartFallsOnlyByTruncation(t *testing.T) {
 func TestOnlyTheLatestStartMarkStays(t *testing.T) {
 	f := newFixture(t, 1, 1, 1)
 	f.disk.fail(vfs.OpCreate, "", syscall.ENOSPC)
-	must(t, errors.Join(f.SetLogStart(1, now), f.SetLogStart(2, now)))
+	must(t, errors.Join(f.Retention().SetLogStart(1, now), f.Retention().SetLogStart(2, now)))
 	marks, err := offsetsOf(f.disk, logDir, startSuffix)
 	must(t, err)
 	wantPrinted(t, "marks", marks, "[2]")
@@ -126,7 +126,7 @@ func TestOnlyTheLatestStartMarkStays(t *testing.T) {
 func TestDeletedSegmentsOfADeletedLogNeedNoRemoval(t *testing.T) {
 	f := newFixture(t)
 	must(t, errors.Join(f.Abandon(), Discard(f.disk, logDir, "id")))
-	wantError(t, f.RemoveDeleted(All), nil)
+	wantError(t, f.Retention().RemoveDeleted(All), nil)
 }
 
 func TestFinishingDeletesSparesOtherLogs(t *testing.T) {

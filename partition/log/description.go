@@ -90,9 +90,9 @@ func newDescription(l *Log, v *view) (*description, error) {
 		return nil, nil // only Open handles start marks (earlier builds remove them)
 	}
 	d := description{
-		topic:                l.writer.cfg.TopicID,
+		topic:                l.segments.writer.cfg.TopicID,
 		view:                 *v,
-		bytesSinceIndexEntry: l.writer.bytesSince,
+		bytesSinceIndexEntry: l.segments.writer.bytesSince,
 		gaps:                 l.compaction.gaps(),
 		cleaned:              l.compaction.cleaned(),
 		deletesFrom:          l.DeletesFrom(),

@@ -64,7 +64,7 @@ func onMappedRecovery(lost string) func(*testing.T) (*testDisk, func() error) {
 		m := newMappedLog(t, 0, record.None)
 		l := m.open(m.fs, mappedDir)
 		must(t, l.FilledFrom(0, 30)) // Open does not read the Tail of a compacted log
-		must(t, errors.Join(l.SetLogStart(20, 0), m.fs.Remove(lost)))
+		must(t, errors.Join(l.Retention().SetLogStart(20, 0), m.fs.Remove(lost)))
 		disk := intercept(m.fs)
 		return disk, func() error {
 			_, _, err := Open(disk, mappedDir, Config{}, 0)
@@ -129,7 +129,7 @@ var durableChanges = map[string]durableChange{
 		func(t *testing.T) (*testDisk, func() error) {
 			f := newFixture(t, 1, 0)
 			f.follow(numbered(t, 1, 0), numbered(t, 2, 0))
-			return f.disk, func() error { return f.SetLogStart(2, now) }
+			return f.disk, func() error { return f.Retention().SetLogStart(2, now) }
 		},
 		"sync 1.log, rename barnabas.checkpoint.tmp, syncdir t-0, remove 0.log",
 	},
@@ -148,7 +148,7 @@ var durableChanges = map[string]durableChange{
 		func(t *testing.T) (*testDisk, func() error) {
 			f := newFixture(t, 2, 0)
 			f.corruptRecord(0, 1)
-			return f.disk, func() error { return errorOf(f.Patch(1, numbered(t, 1, 0))) }
+			return f.disk, func() error { return errorOf(f.Repairer().Patch(1, numbered(t, 1, 0))) }
 		},
 		"sync 0.log",
 	},
@@ -156,7 +156,7 @@ var durableChanges = map[string]durableChange{
 		func(t *testing.T) (*testDisk, func() error) {
 			f := newFixture(t, 3, 0)
 			f.corruptRecord(0, 1)
-			plan, err := f.PlanRewrite(1, func(id.Offset, id.Offset) [][]byte { return nil })
+			plan, err := f.Repairer().PlanRewrite(1, func(id.Offset, id.Offset) [][]byte { return nil })
 			must(t, err)
 			return f.disk, func() error { return errorOf(plan.Apply("id", func(int64) error { return nil })) }
 		},
@@ -207,7 +207,7 @@ var durableChanges = map[string]durableChange{
 	"seeding producers": {
 		func(t *testing.T) (*testDisk, func() error) {
 			f := newFixture(t)
-			return f.disk, func() error { return f.SeedProducers(0, seedOf(7), now) }
+			return f.disk, func() error { return f.Producers().Seed(0, seedOf(7), now) }
 		},
 		"rename 0.producers.tmp, syncdir t-0",
 	},
@@ -232,7 +232,7 @@ var durableChanges = map[string]durableChange{
 		func(t *testing.T) (*testDisk, func() error) {
 			f := newFixture(t, 3, 0)
 			f.corruptOffset(0, f.position(1), 9)
-			return f.disk, func() error { return f.IndexBehindCorruption(1) }
+			return f.disk, func() error { return f.Repairer().IndexBehindCorruption(1) }
 		},
 		"rename 0.index.tmp, syncdir t-0",
 	},
@@ -242,7 +242,7 @@ var durableChanges = map[string]durableChange{
 			f.abortedTransaction(7)
 			f.roll()
 			f.overwrite(pathOf(0, txnIndexSuffix), nil)
-			return f.disk, func() error { return errorOf(f.MendAborted(func() error { return nil })) }
+			return f.disk, func() error { return errorOf(f.Repairer().RebuildTxnIndexes(func() error { return nil })) }
 		},
 		"rename 0.txnindex.tmp, syncdir t-0",
 	},
@@ -338,7 +338,7 @@ var durableChanges = map[string]durableChange{
 			f.corruptRecord(0, 1)
 			f.overwrite(f.files.skippedPath(skippedBatches{1, 1}), nil)
 			f.reopen(Config{})
-			plan, err := f.PlanRewrite(1, func(id.Offset, id.Offset) [][]byte { return nil })
+			plan, err := f.Repairer().PlanRewrite(1, func(id.Offset, id.Offset) [][]byte { return nil })
 			must(t, err)
 			return f.disk, func() error { return errorOf(plan.Apply("id", func(int64) error { return nil })) }
 		},
@@ -431,7 +431,7 @@ var durableChanges = map[string]durableChange{
 		func(t *testing.T) (*testDisk, func() error) {
 			f := newFixture(t, 1, 2)
 			f.disk.fail(vfs.OpCreate, "", syscall.ENOSPC)
-			must(t, f.SetLogStart(2, now))
+			must(t, f.Retention().SetLogStart(2, now))
 			f.disk.before = nil
 			return f.disk, f.Checkpoint
 		},
@@ -676,17 +676,17 @@ func TestClosedLogRefusesEveryChange(t *testing.T) {
 		"AppendAsFollower":        errorOf(f.AppendAsFollower(numbered(t, 3, 0), now)),
 		"BeginEpoch":              f.BeginEpoch(1),
 		"SetEpochBefore":          f.SetEpochBefore(1, 1),
-		"SeedProducers":           f.SeedProducers(0, seedOf(7), now),
+		"SeedProducers":           f.Producers().Seed(0, seedOf(7), now),
 		"Roll":                    f.Roll(now),
 		"RollOlder":               f.RollOlder(now+1, now),
 		"Sync":                    errorOf(f.Sync()),
 		"Checkpoint":              f.Checkpoint(),
-		"SetLogStart":             f.SetLogStart(1, now),
+		"SetLogStart":             f.Retention().SetLogStart(1, now),
 		"TruncateTo":              errorOf(f.TruncateTo(1)),
 		"TruncateAside":           errorOf(f.TruncateAside(1, "id", nil)),
 		"TruncateFullyAndStartAt": f.TruncateFullyAndStartAt(9, now),
 		"FilledFrom":              f.FilledFrom(1, 1),
-		"Patch":                   errorOf(f.Patch(1, numbered(t, 1, 0))),
+		"Patch":                   errorOf(f.Repairer().Patch(1, numbered(t, 1, 0))),
 	} {
 		wantEqual(t, name+" is refused", errors.Is(err, ErrClosed), true)
 	}

@@ -43,18 +43,18 @@ type EpochEnd struct {
 }
 
 // LatestEpoch is the newest leader epoch known to the log, or -1.
-func (l *Log) LatestEpoch() id.LeaderEpoch { return l.view.Load().latestEpoch() }
+func (l *Log) LatestEpoch() id.LeaderEpoch { return l.segments.current.Load().latestEpoch() }
 
 // Epochs lists the leader epochs known, oldest first; the first may begin below the log start. The slice must not
 // be changed.
-func (l *Log) Epochs() []EpochStart { return l.view.Load().epochs }
+func (l *Log) Epochs() []EpochStart { return l.segments.current.Load().epochs }
 
 // EndOffsetForEpoch returns where an epoch ends in this log (KIP-101, KIP-279,
 // LeaderEpochFileCache.endOffsetFor). The latest epoch ends at the log end, and later ones are
 // unknown. A missing epoch resolves to the largest below it; if there is none, it ends where the
 // oldest begins.
 func (l *Log) EndOffsetForEpoch(asked id.LeaderEpoch) EpochEnd {
-	v := l.view.Load()
+	v := l.segments.current.Load()
 	latest := v.latestEpoch()
 	switch {
 	case asked < 0 || asked > latest:
@@ -70,7 +70,9 @@ func (l *Log) EndOffsetForEpoch(asked id.LeaderEpoch) EpochEnd {
 }
 
 // EpochAt is the leader epoch of the record at offset (below the log end), or -1 if unknown.
-func (l *Log) EpochAt(offset id.Offset) id.LeaderEpoch { return epochAt(l.view.Load().epochs, offset) }
+func (l *Log) EpochAt(offset id.Offset) id.LeaderEpoch {
+	return epochAt(l.segments.current.Load().epochs, offset)
+}
 
 // epochsUpTo returns the number of epochs that start at or below an offset.
 func epochsUpTo(epochs []EpochStart, offset id.Offset) int {
@@ -122,9 +124,9 @@ func (w *wrongEpochs) report(segment id.Offset, position int64, b record.Batch, 
 // the first append. It needs no disk: an epoch without records may be forgotten by a crash. Errors: ErrStaleEpoch,
 // ErrClosed, ErrFailed.
 func (l *Log) BeginEpoch(epoch id.LeaderEpoch) error {
-	l.writer.Lock()
-	defer l.writer.Unlock()
-	v, err := l.appendable()
+	l.segments.writer.Lock()
+	defer l.segments.writer.Unlock()
+	v, err := l.segments.appendable()
 	if err != nil {
 		return err
 	}
@@ -136,7 +138,7 @@ func (l *Log) BeginEpoch(epoch id.LeaderEpoch) error {
 	if err != nil {
 		return err
 	}
-	l.publish(&next)
+	l.segments.publish(&next)
 	// A follower adopts its leader's compaction bounds, which may lie beyond its own log end.
 	l.compaction.completeFrom(v.end)
 	return nil
@@ -146,9 +148,9 @@ func (l *Log) BeginEpoch(epoch id.LeaderEpoch) error {
 // start and is still empty. Divergence checks then work as if retention had emptied it. Other logs
 // are unchanged. Errors: ErrClosed, ErrFailed, I/O errors.
 func (l *Log) SetEpochBefore(start id.Offset, epoch id.LeaderEpoch) error {
-	l.writer.Lock()
-	defer l.writer.Unlock()
-	v, err := l.writable()
+	l.segments.writer.Lock()
+	defer l.segments.writer.Unlock()
+	v, err := l.segments.writable()
 	switch {
 	case err != nil:
 		return err
@@ -164,7 +166,7 @@ func (l *Log) SetEpochBefore(start id.Offset, epoch id.LeaderEpoch) error {
 	if err := l.files.writeEpochs(next.epochs); err != nil {
 		return err
 	}
-	l.publish(&next)
+	l.segments.publish(&next)
 	return nil
 }
 

@@ -35,7 +35,7 @@ func TestRecoveryDefersEpochsOfTheActiveSegment(t *testing.T) {
 			t.Errorf("recovery changed the epoch file from %v to %v", before, after)
 		}
 	}
-	if len(l.view.Load().sealed) == 0 {
+	if len(l.segments.current.Load().sealed) == 0 {
 		t.Fatal("the log never rolled")
 	}
 	must(t, l.Close())
@@ -171,7 +171,7 @@ const epochsPath = logDir + "/" + epochsFile
 func TestDeletionKeepsTheEpochOfTheLastDeletedRecord(t *testing.T) {
 	f := newFixture(t)
 	f.follow(numbered(t, 0, 1), numbered(t, 1, 2), numbered(t, 2, 3))
-	must(t, f.SetLogStart(2, now))
+	must(t, f.Retention().SetLogStart(2, now))
 	wantPrinted(t, "epochs", f.Epochs(), "[{2 1} {3 2}]")
 	wantEqual(t, "end of a forgotten epoch", f.EndOffsetForEpoch(1), EpochEnd{1, 2})
 }
@@ -186,7 +186,7 @@ func TestEpochBeforeAnEmptyLogSurvivesACrash(t *testing.T) {
 			f.follow(numbered(t, 0, 2))
 			f.roll()
 			f.follow(numbered(t, 1, 3))
-			must(t, errors.Join(f.Checkpoint(), f.SetLogStart(1, now)))
+			must(t, errors.Join(f.Checkpoint(), f.Retention().SetLogStart(1, now)))
 			f.disk.fail(vfs.OpCreate, epochsFile+".tmp", syscall.EIO)
 			wantError(t, errorOf(f.TruncateTo(1)), ErrFailed)
 		},

@@ -94,11 +94,11 @@ func TestFailedPatchDoesNotHideCorruption(t *testing.T) {
 	intact := bytes.Join(asBytes(readAll(t, l)), nil)
 	flip(t, mem, segmentPath(l.files.dir, 0, logSuffix), record.HeaderSize+5)
 	broken = true
-	if _, err := l.Patch(0, intact); !errors.Is(err, ErrFailed) {
+	if _, err := l.Repairer().Patch(0, intact); !errors.Is(err, ErrFailed) {
 		t.Fatal(err)
 	}
 	l, _ = open(t, mem, Config{})
-	if n, err := l.Patch(0, intact); n == 0 || err != nil {
+	if n, err := l.Repairer().Patch(0, intact); n == 0 || err != nil {
 		t.Errorf("the second repair wrote %d bytes, %v", n, err)
 	}
 }

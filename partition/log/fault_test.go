@@ -431,7 +431,7 @@ func TestConcurrentReadsSyncsAndWrites(t *testing.T) {
 						return
 					}
 				}
-				if _, _, err := l.OffsetForTime(now + 1); err != nil {
+				if _, _, err := l.TimeIndex().OffsetForTime(now + 1); err != nil {
 					t.Error(err)
 					return
 				}
@@ -459,7 +459,7 @@ func TestConcurrentReadsSyncsAndWrites(t *testing.T) {
 			must(t, err)
 		}
 		if i == 300 {
-			must(t, l.SetLogStart(l.LogEnd()/2, now))
+			must(t, l.Retention().SetLogStart(l.LogEnd()/2, now))
 		}
 	}
 	close(stop)
@@ -554,7 +554,7 @@ func TestOpenOnAFullDisk(t *testing.T) {
 		must(t, err)
 	}
 	want, epochs := l.LogEnd(), l.Epochs()
-	must(t, l.closeFiles(l.view.Load()))
+	must(t, l.closeFiles(l.segments.current.Load()))
 	must(t, mem.Remove(l.files.dir+"/"+checkpointFile))
 	for _, fsys := range []vfs.FS{full, mem, mem} {
 		l, _ := open(t, fsys, Config{SegmentBytes: 1000})
@@ -562,13 +562,13 @@ func TestOpenOnAFullDisk(t *testing.T) {
 			t.Errorf("the log ends at %d with epochs %v, want %d with %v", l.LogEnd(), l.Epochs(), want, epochs)
 		}
 		for i := range 20 {
-			if at, found, err := l.OffsetForTime(now + int64(i)); err != nil || !found || at.Offset != id.Offset(i) {
+			if at, found, err := l.TimeIndex().OffsetForTime(now + int64(i)); err != nil || !found || at.Offset != id.Offset(i) {
 				t.Errorf("record %d by its time: %v, %t, %v", i, at, found, err)
 			}
 		}
 		l.recovery.fs = mem // space is available again
 		must(t, l.recovery.writeCheckpoint(checkpoint{recovery: want}))
-		must(t, l.closeFiles(l.view.Load()))
+		must(t, l.closeFiles(l.segments.current.Load()))
 	}
 }
 
@@ -655,9 +655,9 @@ func TestLogStartMarkerFile(t *testing.T) {
 		for range 12 {
 			appendN(t, l, 2, 0)
 		}
-		start, full = l.view.Load().sealed[0].next+1, true
+		start, full = l.segments.current.Load().sealed[0].next+1, true
 		size := l.Size()
-		must(t, l.SetLogStart(start, now))
+		must(t, l.Retention().SetLogStart(start, now))
 		full = false
 		if sizeOf(mem, l.files.dir) >= size {
 			t.Fatal("no space was freed")
@@ -717,7 +717,7 @@ func TestTimestampLookupSurvivesCorruptIndex(t *testing.T) {
 	for at := range info.Size {
 		flipBits(t, fsys, name, at, 1<<(at%8))
 		for i := range int64(records) {
-			if got, found, err := l.OffsetForTime(now + 10*i - 5); err != nil || !found || got.Offset != id.Offset(i) {
+			if got, found, err := l.TimeIndex().OffsetForTime(now + 10*i - 5); err != nil || !found || got.Offset != id.Offset(i) {
 				t.Fatalf("byte %d: offset %d is found as %+v, %t, %v", at, i, got, found, err)
 			}
 		}

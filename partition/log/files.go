@@ -1,6 +1,8 @@
 package log
 
 import (
+	"errors"
+
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
@@ -41,4 +43,13 @@ func offsetsOf(fsys vfs.FS, dir, suffix string) ([]id.Offset, error) {
 		}
 	}
 	return out, nil
+}
+
+func removeFiles(fsys vfs.FS, dir string, base id.Offset, suffixes ...string) error {
+	for _, suffix := range suffixes {
+		if err := fsys.Remove(segmentPath(dir, base, suffix)); err != nil && !errors.Is(err, vfs.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
 }

@@ -148,7 +148,7 @@ func (f *fixture) shutDown() {
 
 // resumes reports whether a start would open the log from a description.
 func (f *fixture) resumes(cfg Config) bool {
-	closed, checkpoints := ReadClosed(f.disk, "data"), NewCheckpointer(f.disk, "data")
+	closed, checkpoints := ReadClosed(f.disk, "data"), NewDescriptionStore(f.disk, "data")
 	defer closed.Close()
 	checkpoints.Load()
 	return checkpoints.Open(closed, logDir, cfg, now) != nil
@@ -211,7 +211,7 @@ func (f *fixture) truncateTo(offset id.Offset) {
 
 // compactAll compacts the sealed segments. work may be nil.
 func (f *fixture) compactAll(work func(int) error) error {
-	_, err := f.Compact(f.t.Context(), CompactRules{UpTo: All, Now: now, MemoryBytes: 1 << 16, Work: work})
+	_, err := f.Cleaner().Compact(f.t.Context(), CompactRules{UpTo: All, Now: now, MemoryBytes: 1 << 16, Work: work})
 	return err
 }
 

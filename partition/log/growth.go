@@ -51,7 +51,7 @@ func ForgetConversion(fsys vfs.FS, dir string) error {
 // end above an offset.
 func StoredGrowth(l *Log, g conversion.Growth, from id.Offset) int64 {
 	bytes := g.From(from)
-	for _, s := range l.view.Load().sealed {
+	for _, s := range l.segments.current.Load().sealed {
 		if bytes <= 0 {
 			break
 		}
@@ -116,7 +116,7 @@ func ImportedGrowth(l *Log, start id.Offset) (g conversion.Growth, err error) {
 	if err != nil {
 		return nil, err
 	}
-	v := l.view.Load()
+	v := l.segments.current.Load()
 	firstLocal := v.active.base
 	grown := map[id.Offset]int64{v.active.base: imported[v.active.base].growthAt(v.active.size)} // by base offset
 	for _, s := range v.sealed {

@@ -74,19 +74,19 @@ func (ls *linkedSegments) replaceByCopy(base id.Offset, f vfs.File) (private vfs
 }
 
 // unshareSealed makes segment i safe to modify and returns the current view. The writer lock is held.
-func (l *Log) unshareSealed(v *view, i int) (*view, error) {
+func (ss *segmentSet) unshareSealed(v *view, i int) (*view, error) {
 	if i == len(v.sealed) {
 		return v, nil
 	}
 	shared := v.sealed[i]
-	copied, err := l.linked.copyIfShared(shared.base, shared.log, vfs.ZeroUnreadable)
+	copied, err := ss.linked.copyIfShared(shared.base, shared.log, vfs.ZeroUnreadable)
 	if !copied {
 		return v, err
 	}
 	// Readers open files by name, and must not apply a position map to the copy.
-	l.replacing.Lock()
-	defer l.replacing.Unlock()
-	f, err := l.linked.replaceByCopy(shared.base, shared.log)
+	ss.replacing.Lock()
+	defer ss.replacing.Unlock()
+	f, err := ss.linked.replaceByCopy(shared.base, shared.log)
 	if err != nil {
 		return v, err
 	}
@@ -97,6 +97,6 @@ func (l *Log) unshareSealed(v *view, i int) (*view, error) {
 	next.gen++
 	next.sealed = slices.Clone(v.sealed)
 	next.sealed[i] = &private
-	l.publish(&next)
+	ss.publish(&next)
 	return &next, shared.log.Close()
 }

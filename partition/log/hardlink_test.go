@@ -31,9 +31,9 @@ func TestHardLinkedSegmentsAreNeverModified(t *testing.T) {
 	}{
 		{"append", true, first, intact, func(l *Log) error { _, err := l.AppendAsFollower(second, 0); return err }},
 		{"truncate", false, intact, first, func(l *Log) error { _, err := l.TruncateTo(1); return err }},
-		{"repair", false, corrupt, intact, func(l *Log) error { _, err := l.Patch(1, second); return err }},
+		{"repair", false, corrupt, intact, func(l *Log) error { _, err := l.Repairer().Patch(1, second); return err }},
 		{"trailing zeros", false, slices.Concat(intact, make([]byte, 99)), intact, func(*Log) error { return nil }},
-		{"retention on a full disk", false, intact, nil, func(l *Log) error { _, err := l.freeSpace(l.view.Load(), 1, 2); return err }},
+		{"retention on a full disk", false, intact, nil, func(l *Log) error { _, err := l.Retention().freeSpace(l.segments.current.Load(), 1, 2); return err }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			dir, other := t.TempDir(), filepath.Join(t.TempDir(), "kafka.log")

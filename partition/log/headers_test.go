@@ -60,7 +60,7 @@ func TestHeaderWalkVisitsOrSkipsEachBatch(t *testing.T) {
 		c.change(&f)
 		writeAt(t, disk, logPath, 0, f.log)
 		must(t, vfs.WriteFileAtomic(disk, indexPath, f.index))
-		v := l.view.Load()
+		v := l.segments.current.Load()
 		v.sealed[0].size = int64(len(f.log))
 
 		var got []string
@@ -82,7 +82,7 @@ func TestHeaderWalkSkipsABatchAtTheBaseOfTheNextSegment(t *testing.T) {
 	f.corruptOffset(0, f.position(2), 3)
 	var visited, skipped []id.Offset
 	visit := func(b record.Batch) { visited = append(visited, b.BaseOffset()) }
-	must(t, f.reader.headers(f.view.Load(), 0, All, visit, func(c *CorruptError) error {
+	must(t, f.reader.headers(f.segments.current.Load(), 0, All, visit, func(c *CorruptError) error {
 		skipped = append(skipped, c.Offset)
 		return nil
 	}))

@@ -30,7 +30,7 @@ type ImportedSegment struct {
 	Epochs    []EpochStart
 	// CompactedTo is the end of the last batch that shows signs of compaction, or 0.
 	CompactedTo id.Offset
-	Tail        Tail // identifies the last batch
+	Tail        LastBatch // the name is stored in the manifest of an import
 
 	FirstTimestamp, MaxTimestamp int64
 	MaxTimestampOffset           id.Offset
@@ -65,7 +65,7 @@ func (s *ImportedSegment) Files() []string {
 
 func (s *ImportedSegment) active() active {
 	newest := maxTimestamp{s.MaxTimestamp, s.MaxTimestampOffset}
-	return active{base: s.Base, size: s.Size, firstTS: s.FirstTimestamp, maxTimestamp: newest, tail: s.Tail}
+	return active{base: s.Base, size: s.Size, firstTS: s.FirstTimestamp, maxTimestamp: newest, lastBatch: s.Tail}
 }
 
 // Importer writes the indexes and the producer state of one segment whose .log file the caller writes or links.
@@ -110,18 +110,18 @@ func ResumeImport(fsys vfs.FS, dir string, s ImportedSegment) (*Importer, error)
 }
 
 // importedProducers returns the producer state at the end of a segment. It is empty if s is nil.
-func importedProducers(fsys vfs.FS, dir string, s *ImportedSegment) (snapshot, error) {
+func importedProducers(fsys vfs.FS, dir string, s *ImportedSegment) (producerSnapshot, error) {
 	if s == nil {
-		return snapshot{producers: producers{}}, nil
+		return producerSnapshot{producers: producers{}}, nil
 	}
 	path := segmentPath(dir, s.End, producersSuffix)
 	data, err := vfs.ReadFile(fsys, path)
 	if err != nil && !errors.Is(err, vfs.ErrNotExist) {
-		return snapshot{}, err
+		return producerSnapshot{}, err
 	}
 	state, ok := decodeSnapshot(data)
 	if !ok {
-		return snapshot{}, fmt.Errorf("%w: %s", ErrImportState, path)
+		return producerSnapshot{}, fmt.Errorf("%w: %s", ErrImportState, path)
 	}
 	return state, nil
 }
@@ -156,7 +156,7 @@ func (im *Importer) Add(b record.Batch) {
 	s := &im.segment
 	// Compaction leaves a hole before a batch, or a batch that lacks records or has a delete horizon. tailOf is
 	// zero for the last two.
-	if b.BaseOffset() > s.End || tailOf(b) == (Tail{}) {
+	if b.BaseOffset() > s.End || lastBatchOf(b) == (LastBatch{}) {
 		s.CompactedTo = b.LastOffset() + 1
 	}
 	if n := len(s.Epochs); n == 0 || s.Epochs[n-1].Epoch < b.LeaderEpoch() {
@@ -220,7 +220,7 @@ func (im *Importer) Close() (ImportedSegment, error) {
 	s.TimeEntries += int64(len(a.times) - 1)
 	s.IndexedTimestamp = a.times[len(a.times)-1].timestamp
 	s.Size = a.size
-	s.Tail = a.tail
+	s.Tail = a.lastBatch
 	s.FirstTimestamp = a.firstTS
 	s.MaxTimestamp = a.maxTS
 	s.MaxTimestampOffset = a.maxTSOffset
@@ -232,7 +232,7 @@ func (im *Importer) Close() (ImportedSegment, error) {
 			return s, err
 		}
 	}
-	state := snapshot{im.producers.byID, s.Transactional, im.producers.unstable.unsettled()}
+	state := producerSnapshot{im.producers.byID, s.Transactional, im.producers.unstable.unsettled()}
 	return s, vfs.ReplaceFile(im.files.fs, segmentPath(im.files.dir, s.End, producersSuffix), state.encode())
 }
 
@@ -329,7 +329,7 @@ func (c *Closing) CompleteImport(dir string, il ImportedLog) ([]OpenTransaction,
 		return nil, err
 	}
 	l.producers.setImported(slices.ContainsFunc(il.Segments, func(s ImportedSegment) bool { return s.Transactional }))
-	l.writer.bytesSince = last.UnindexedBytes
+	l.segments.writer.bytesSince = last.UnindexedBytes
 	for i := range il.Segments {
 		s := &il.Segments[i]
 		// Once a log has had a transaction, each segment needs a transaction index, even an empty one.
@@ -377,5 +377,5 @@ func (c *Closing) CompleteImport(dir string, il ImportedLog) ([]OpenTransaction,
 		return nil, err
 	}
 	c.add(filepath.Base(dir), description)
-	return l.OpenTransactions(), nil
+	return l.Producers().OpenTransactions(), nil
 }

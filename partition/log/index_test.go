@@ -74,7 +74,7 @@ func TestSearchByTimeReadsLittleOfTheIndexes(t *testing.T) {
 		}
 		return nil
 	}
-	got, _, err := f.OffsetForTime(batches / 3)
+	got, _, err := f.TimeIndex().OffsetForTime(batches / 3)
 	must(t, err)
 	wantEqual(t, "offset", got.Offset, batches/3)
 	// Each index gets one search, of a few single entries and a window.
@@ -95,7 +95,7 @@ func TestSearchByTimeNeedsNoTimeIndex(t *testing.T) {
 	} {
 		f := timedSegment(t, batches)
 		damage(f)
-		got, _, err := f.OffsetForTime(batches - 2)
+		got, _, err := f.TimeIndex().OffsetForTime(batches - 2)
 		must(t, err)
 		wantEqual(t, name, got.Offset, batches-2)
 	}
@@ -109,7 +109,7 @@ func TestSearchByTimeIgnoresTimeEntriesOutOfOrder(t *testing.T) {
 	}
 	f.roll()
 	f.overwrite(pathOf(0, timeIndexSuffix), encodeTimes([]timeEntry{{30, 0}, {10, 1}}))
-	first, _, err := f.OffsetForTime(20)
+	first, _, err := f.TimeIndex().OffsetForTime(20)
 	must(t, err)
 	wantEqual(t, "offset", first.Offset, 0)
 }
@@ -119,7 +119,7 @@ func TestSearchByTimeReportsErrorsOtherThanCorruption(t *testing.T) {
 		for _, kind := range []vfs.OpKind{vfs.OpOpen, vfs.OpSize, vfs.OpReadAt} {
 			f := timedSegment(t, batches)
 			f.disk.fail(kind, timeIndexSuffix, syscall.ENOMEM)
-			_, _, err := f.OffsetForTime(1)
+			_, _, err := f.TimeIndex().OffsetForTime(1)
 			wantError(t, err, syscall.ENOMEM)
 		}
 	}
@@ -134,7 +134,7 @@ func TestLargeBatchesAreNotReadInVain(t *testing.T) {
 		must(t, err)
 	}
 	read = 0
-	wantEqual(t, "has a batch without a timestamp", l.HasUntimed(0), false)
+	wantEqual(t, "has a batch without a timestamp", l.TimeIndex().HasUntimed(0), false)
 	wantEqual(t, "bytes read for the headers", read, batches*headerWindow)
 
 	read = 0
@@ -153,7 +153,7 @@ func TestLargeBatchesAreNotReadInVain(t *testing.T) {
 func TestSearchByTimePassesAMisplacedIndexEntry(t *testing.T) {
 	f := newFixture(t, 3, 0)
 	f.overwrite(pathOf(0, indexSuffix), encodeIndex([]indexEntry{{0, 7}}))
-	got, _, err := f.OffsetForTime(now)
+	got, _, err := f.TimeIndex().OffsetForTime(now)
 	must(t, err)
 	wantEqual(t, "record", got, TimedOffset{Timestamp: now})
 }
@@ -161,8 +161,8 @@ func TestSearchByTimePassesAMisplacedIndexEntry(t *testing.T) {
 func TestLargestTimestampIsFoundFromALogStartInAHole(t *testing.T) {
 	f := newLooseFixture(t)
 	f.lead(numbered(t, 0, 0))
-	must(t, f.SetLogStart(5, now))
-	got, _, err := f.OffsetOfMaxTimestamp()
+	must(t, f.Retention().SetLogStart(5, now))
+	got, _, err := f.TimeIndex().OffsetOfMaxTimestamp()
 	must(t, err)
 	wantEqual(t, "offset", got.Offset, farOffset+1)
 }
@@ -178,10 +178,10 @@ func TestIndexEntriesAreAddedOnlyToTheIntactIndexOfTheSameSegment(t *testing.T) 
 		},
 	} {
 		f := newFixture(t, 3, 0)
-		s := f.view.Load().sealed[0]
+		s := f.segments.current.Load().sealed[0]
 		change(f)
 		f.disk.fail(vfs.OpCreate, "", errors.New(name+", but a file was written"))
-		must(t, f.addIndexEntries(s, []indexEntry{{2, uint32(f.position(2))}}))
+		must(t, f.Repairer().addIndexEntries(s, []indexEntry{{2, uint32(f.position(2))}}))
 	}
 }
 
@@ -194,7 +194,7 @@ func TestTimeEntriesBehindTheOffsetIndexAreThinned(t *testing.T) {
 
 func TestRangeOfBatchesEndsExactlyAtItsLimits(t *testing.T) {
 	f := newFixture(t, 5)
-	r := f.reader.segment(f.view.Load(), 0)
+	r := f.reader.segment(f.segments.current.Load(), 0)
 	first := batchLocation{size: f.position(1)}
 	byOffset, _ := r.rangeFrom(first, 1<<20, 3)
 	bySize, _ := r.rangeFrom(first, f.position(3), All)
@@ -248,7 +248,7 @@ func TestSearchByTimePassesAWrongTimeEntry(t *testing.T) {
 		}
 		f.roll()
 		f.overwrite(pathOf(0, timeIndexSuffix), encodeTimes([]timeEntry{entry}))
-		first, _, err := f.OffsetForTime(20)
+		first, _, err := f.TimeIndex().OffsetForTime(20)
 		must(t, err)
 		wantEqual(t, name, first.Offset, 1)
 	}
@@ -265,7 +265,7 @@ func TestHeaderWalkRefusesAnImpossibleBatch(t *testing.T) {
 	} {
 		f := newFixture(t)
 		f.overwrite(pathOf(0, logSuffix), data)
-		_, _, _, err := seek(f.view.Load().active.log, 0, int64(len(data)), func(record.Batch) bool { return true })
+		_, _, _, err := seek(f.segments.current.Load().active.log, 0, int64(len(data)), func(record.Batch) bool { return true })
 		wantEqual(t, name+" is corrupt", errors.Is(err, record.ErrCorrupt), true)
 	}
 }

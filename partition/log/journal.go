@@ -31,5 +31,5 @@ func ReplayJournal(fsys vfs.FS, root string, logger *slog.Logger) error {
 
 // Journaled reports whether Sync would only commit the journal, which serves many logs at once.
 func (l *Log) Journaled() bool {
-	return !l.durability.dirUnsynced.Load() && journal.Covers(l.view.Load().active.log)
+	return !l.durability.dirUnsynced.Load() && journal.Covers(l.segments.current.Load().active.log)
 }

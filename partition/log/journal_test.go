@@ -171,7 +171,7 @@ func TestBackgroundRollDoesNotSyncInAppend(t *testing.T) {
 	commitBatches(t, l, 1, "a")
 	syncs = 0
 	commitBatches(t, l, 1, "b")
-	if sealed := len(l.view.Load().sealed); sealed != 1 || syncs != 2 {
+	if sealed := len(l.segments.current.Load().sealed); sealed != 1 || syncs != 2 {
 		t.Errorf("%d rolls took %d syncs, want one each for the new segment and its directory", sealed, syncs)
 	}
 }
@@ -219,17 +219,17 @@ func TestProducersSurviveAnUnfinishedRoll(t *testing.T) {
 	k := newKeyedLog(t, 1)
 	k.cfg.BackgroundRolls, k.l.rolls.manual = true, true
 	must(t, k.l.SetConfig(k.cfg))
-	for len(k.l.view.Load().sealed) == 0 {
+	for len(k.l.segments.current.Load().sealed) == 0 {
 		k.write(1)
 	}
 	_, err := k.l.Sync()
 	must(t, err)
-	want := len(k.l.Producers())
+	want := len(k.l.Producers().List())
 	left := k.fs.CrashClone(newRand(1), vfs.Crash{})
 	l, _ := open(t, left, k.cfg)
-	must(t, l.SetLogStart(l.view.Load().active.base, now))
+	must(t, l.Retention().SetLogStart(l.segments.current.Load().active.base, now))
 	l, _ = open(t, left.CrashClone(newRand(1), vfs.Crash{}), k.cfg)
-	if got := len(l.Producers()); got != want || want < 2 {
+	if got := len(l.Producers().List()); got != want || want < 2 {
 		t.Errorf("%d producers, want %d", got, want)
 	}
 }
@@ -279,13 +279,13 @@ func TestBackgroundRollPrunesProducerSnapshots(t *testing.T) {
 	k.cfg.BackgroundRolls, k.l.rolls.manual = true, true
 	must(t, k.l.SetConfig(k.cfg))
 	rollTwice := func() {
-		for want := len(k.l.view.Load().sealed) + 2; len(k.l.view.Load().sealed) < want; {
+		for want := len(k.l.segments.current.Load().sealed) + 2; len(k.l.segments.current.Load().sealed) < want; {
 			k.write(1)
 		}
 	}
 	for range 6 {
 		rollTwice()
-		_, err := k.l.Compact(t.Context(), k.rules())
+		_, err := k.l.Cleaner().Compact(t.Context(), k.rules())
 		must(t, err)
 	}
 	rollTwice()

@@ -106,7 +106,7 @@ func TestCompactsAsKafkaDoes(t *testing.T) {
 			})
 			rules := k.rules()
 			rules.Now, rules.DeletesKept = time.Now().UnixMilli(), kept
-			_, err := k.l.Compact(context.Background(), rules)
+			_, err := k.l.Cleaner().Compact(context.Background(), rules)
 			must(t, err)
 			theirs, ours := storedRecords(t, vfs.OS(), filepath.Join(kafka.Dir, "data", topic+"-0"), roll), storedRecords(t, k.fs, k.l.files.dir, roll)
 			if len(theirs) == 0 || len(theirs) > 100 {

@@ -45,7 +45,7 @@ func TestKafkaReadsOurLogs(t *testing.T) {
 	l, _, err = Open(vfs.OS(), dir, Config{SegmentBytes: 60_000, TopicID: id.TopicID{1, 2, 3}}, now)
 	must(t, err)
 	must(t, l.Roll(now))
-	_, err = l.Compact(t.Context(), CompactRules{UpTo: All, Now: now, DeletesKept: 1000, MemoryBytes: 1 << 20, DeletesTo: All})
+	_, err = l.Cleaner().Compact(t.Context(), CompactRules{UpTo: All, Now: now, DeletesKept: 1000, MemoryBytes: 1 << 20, DeletesTo: All})
 	must(t, err)
 	must(t, l.Close())
 	batches := 0

@@ -199,7 +199,7 @@ func TestCompactsTransactionsAsKafkaDoes(t *testing.T) {
 			cleans(never)
 			rules := k.rules()
 			rules.Now, rules.DeletesKept = time.Now().UnixMilli(), kept
-			_, err = k.l.Compact(context.Background(), rules)
+			_, err = k.l.Cleaner().Compact(context.Background(), rules)
 			must(t, err)
 			if theirs, ours := describeSegments(t, vfs.OS(), k.dir(), upTo), describeSegments(t, k.fs, k.l.files.dir, upTo); !slices.Equal(theirs, ours) {
 				t.Fatalf("%s, compaction %d up to %d:\nKafka keeps\n%s\nwe keep\n%s", k.topic, round, upTo, strings.Join(theirs, "\n"), strings.Join(ours, "\n"))

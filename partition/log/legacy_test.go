@@ -92,7 +92,7 @@ func TestOnlyACompleteMessageOfAnOldFormatIsLegacy(t *testing.T) {
 		data = binary.BigEndian.AppendUint32(data, crc32.ChecksumIEEE(body[:c.summed]))
 		f := newFixture(t)
 		f.overwrite(pathOf(0, logSuffix), append(data, body...))
-		err := rejectLegacyAt(f.view.Load().active.log, 0, legacyMinSize)
+		err := rejectLegacyAt(f.segments.current.Load().active.log, 0, legacyMinSize)
 		wantEqual(t, name, errors.Is(err, c.want), true)
 	}
 }

@@ -83,10 +83,7 @@ package log
 import (
 	"errors"
 	"fmt"
-	"log/slog"
 	"math"
-	"slices"
-	"sync"
 	"sync/atomic"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
@@ -94,114 +91,34 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/internal/journal"
 )
 
-// Config of one log. The zero value of each field means its default.
-type Config struct {
-	// SegmentBytes is segment.bytes: a segment that would pass it is sealed. 14 to 2^31-1; default 1 GiB.
-	SegmentBytes int64
-	// SegmentMs is segment.ms, measured from a segment's first batch to a new one. Default 7 days.
-	SegmentMs int64
-	// JitterMs is segment.jitter.ms, the most that is subtracted from SegmentMs. Default 0.
-	JitterMs int64
-	// IndexIntervalBytes is index.interval.bytes, the distance of index entries. Default 4096.
-	IndexIntervalBytes int64
-	// IndexBytes is segment.index.bytes: a segment whose offset index has no space for another entry is sealed.
-	// Default: no bound.
-	IndexBytes int64
-	// Small bounds the small segments of this log and of others. Default: no bound.
-	Small *SmallSegments
-	// KeepsDeleted: SetLogStart leaves the records of each segment in a .deleted file, until RemoveDeleted or Open.
-	KeepsDeleted bool
-	// BackgroundRolls lets an append that rolls the segment return before the indexes are durable.
-	BackgroundRolls bool
-	// RollSlots is a semaphore that the logs of a disk share. Its capacity, at least 1, bounds the
-	// rolls that sync in the background at once. Default: no bound.
-	RollSlots chan struct{}
-	// TopicID, unless zero, is kept in partition.metadata; Open refuses a directory of another topic.
-	TopicID id.TopicID
-	// EpochsBelow exceeds every leader epoch assigned so far. Open treats epochs that reach it as
-	// corruption. Default: no bound.
-	EpochsBelow id.LeaderEpoch
-	// Synced means that the file system was synced after the last write to the log. Open uses it.
-	Synced bool
-	// StartsAt is a lower bound on the log start offset, in case Open finds a stale checkpoint or
-	// none.
-	StartsAt id.Offset
-	// DurableTo is an offset known to have been synced. Open expects no torn write below it.
-	DurableTo id.Offset
-	// Replicated means that another replica has every committed record, so that Open may discard unreadable blocks.
-	Replicated bool
-	// Logger gets what recovery found. Default: none.
-	Logger *slog.Logger
-}
-
-func (c Config) withDefaults() Config {
-	if c.SegmentBytes == 0 {
-		c.SegmentBytes = 1 << 30
-	}
-	if c.SegmentMs == 0 {
-		c.SegmentMs = 7 * 24 * 3600 * 1000
-	}
-	if c.IndexIntervalBytes == 0 {
-		c.IndexIntervalBytes = defaultIndexInterval
-	}
-	if c.EpochsBelow == 0 {
-		c.EpochsBelow = math.MaxInt32
-	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
-	return c
-}
-
-func (c Config) validate() error {
-	var errs []error
-	if c.SegmentBytes < 14 || c.SegmentBytes > math.MaxInt32 {
-		errs = append(errs, fmt.Errorf("segment.bytes is %d, must be between 14 and %d", c.SegmentBytes, math.MaxInt32))
-	}
-	if c.SegmentMs < 1 {
-		errs = append(errs, fmt.Errorf("segment.ms is %d, must be at least 1", c.SegmentMs))
-	}
-	if c.IndexIntervalBytes < 0 || c.IndexIntervalBytes > math.MaxInt32 {
-		errs = append(errs, fmt.Errorf("index.interval.bytes is %d, must be between 1 and %d",
-			c.IndexIntervalBytes, math.MaxInt32))
-	}
-	return errors.Join(errs...)
-}
-
 // Log is an open partition log. It is safe for concurrent use.
 //
-// A Log holds the segments, and orders the steps of each change. The other state belongs to parts
-// that alone change their fields, and that do not know the Log. An opener or a resumer fills them, and a
-// compactor rewrites segments through an interface.
+// Its own methods append, read, sync, truncate and close. Every other job has a type of its own, which a method of
+// that name returns: Retention, Cleaner, Repairer, Restorer, TimeIndex, Producers and Wrappers.
 type Log struct {
-	files logFiles
-	// view is the current state of the segments. Only the holder of the writer lock replaces it.
-	view atomic.Pointer[view]
+	files    logFiles
+	segments segmentSet
 
+	// These own the state that the jobs share. Each alone changes its fields, and none knows the Log.
 	durability durability
 	recovery   recoveryState
 	rolls      unfinishedRolls
 	producers  producerState
 	compaction compactionState
-	reader     viewReader
-	replayer   replayer
-	linked     linkedSegments
-	// checkpointer belongs to the Checkpointer of the log's directory, once the log is open.
+
+	reader        viewReader
+	replayer      replayer
+	roller        roller
+	swapper       swapper
+	timeIndex     TimeIndex
+	producerTable ProducerTable
+	wrappers      Wrappers
+
+	// checkpointer belongs to the DescriptionStore of the log's directory, once the log is open.
 	checkpointer checkpointerState
 
 	forgetAt  atomic.Int64 // the log end when Forget was called last
 	evictedTo atomic.Int64 // position in the active segment; see TrimPageCache
-	// replacing is read-locked by readers, and write-locked to rename or replace segment files.
-	replacing sync.RWMutex
-
-	// writer is the writer lock, and the fields that only its holder uses.
-	writer struct {
-		sync.Mutex
-		cfg        Config
-		bytesSince int64 // bytes appended since the last index entry
-		small      int   // small sealed segments counted in cfg.Small
-		settled    bool  // Close has nothing to write
-	}
 }
 
 // unopened returns a Log without a view. cfg has its defaults.
@@ -215,12 +132,22 @@ func unopened(fsys vfs.FS, dir string, cfg Config) *Log {
 		compaction: compactionState{logFiles: files},
 	}
 	l.rolls = unfinishedRolls{logFiles: files, durability: &l.durability}
-	l.linked = linkedSegments{files: files, durability: &l.durability}
+	l.segments = segmentSet{
+		files: files, durability: &l.durability, rolls: &l.rolls,
+		linked: linkedSegments{files: files, durability: &l.durability},
+	}
 	l.reader = viewReader{files: files, compaction: &l.compaction, wrongEpochs: wrongEpochs{logger: cfg.Logger, dir: dir}}
 	l.replayer = replayer{
 		files: files, reader: &l.reader, compaction: &l.compaction, producers: &l.producers, logger: cfg.Logger,
 	}
-	l.writer.cfg = cfg
+	l.roller = roller{
+		files: files, segments: &l.segments, durability: &l.durability, recovery: &l.recovery, rolls: &l.rolls,
+		producers: &l.producers,
+	}
+	l.swapper = swapper{segments: &l.segments, durability: &l.durability, compaction: &l.compaction, producers: &l.producers}
+	l.timeIndex = TimeIndex{files: files, segments: &l.segments, compaction: &l.compaction, reader: &l.reader}
+	l.producerTable = ProducerTable{files: files, segments: &l.segments, producers: &l.producers, replayer: &l.replayer}
+	l.segments.writer.cfg = cfg
 	return l
 }
 
@@ -234,36 +161,19 @@ type loadedLog struct {
 
 // adopt makes a log from unopened ready for use. Nobody else has the log yet.
 func (l *Log) adopt(found loadedLog) {
-	l.writer.bytesSince = found.bytesSince
-	l.writer.settled = found.settled
+	l.segments.writer.bytesSince = found.bytesSince
+	l.segments.writer.settled = found.settled
 	l.durability.setEnd(found.syncedEnd)
 	l.recovery.setPoint(found.syncedEnd)
-	l.view.Store(new(found.view))
-	l.countSmall(found.view.sealed)
-}
-
-// view is what readers see: one immutable state of the log. The backing arrays of its slices are append-only while
-// gen stays.
-//
-// Invariants: start <= end, and sealed is ordered by base offset. start may lie inside a segment, and even
-// inside a batch.
-type view struct {
-	gen    uint64 // incremented when existing data is removed or replaced, or the log is closed
-	closed bool
-	start  id.Offset // log start
-	end    id.Offset // log end: the next offset
-	sealed []*segment
-	active active
-	epochs []EpochStart
-	// skipped is the corruption that the derived state does not account for (skipped.go).
-	skipped []skippedBatches
+	l.segments.current.Store(new(found.view))
+	l.segments.countSmall(found.view.sealed)
 }
 
 // LogStart is the first offset that may be read. It falls only by truncation below it.
-func (l *Log) LogStart() id.Offset { return l.view.Load().start }
+func (l *Log) LogStart() id.Offset { return l.segments.current.Load().start }
 
 // LogEnd is the offset that the next record gets.
-func (l *Log) LogEnd() id.Offset { return l.view.Load().end }
+func (l *Log) LogEnd() id.Offset { return l.segments.current.Load().end }
 
 // SyncedEnd is the offset below which everything is durable. It may be read without a Sync, and falls only by
 // truncation.
@@ -271,7 +181,7 @@ func (l *Log) SyncedEnd() id.Offset { return l.durability.end() }
 
 // Size is how many bytes the .log files hold.
 func (l *Log) Size() int64 {
-	v := l.view.Load()
+	v := l.segments.current.Load()
 	total := v.active.size
 	for _, s := range v.sealed {
 		total += s.storedSize()
@@ -291,12 +201,12 @@ func (l *Log) SetConfig(cfg Config) error {
 	if err := cfg.validate(); err != nil {
 		return err
 	}
-	l.writer.Lock()
-	defer l.writer.Unlock()
-	cfg.TopicID = l.writer.cfg.TopicID
-	cfg.Logger = l.writer.cfg.Logger
-	cfg.Small = l.writer.cfg.Small
-	l.writer.cfg = cfg
+	l.segments.writer.Lock()
+	defer l.segments.writer.Unlock()
+	cfg.TopicID = l.segments.writer.cfg.TopicID
+	cfg.Logger = l.segments.writer.cfg.Logger
+	cfg.Small = l.segments.writer.cfg.Small
+	l.segments.writer.cfg = cfg
 	return nil
 }
 
@@ -305,7 +215,7 @@ func (l *Log) SetConfig(cfg Config) error {
 func (l *Log) Sync() (id.Offset, error) {
 	l.durability.mu.Lock()
 	defer l.durability.mu.Unlock()
-	return l.durability.syncLocked(l.view.Load())
+	return l.durability.syncLocked(l.segments.current.Load())
 }
 
 // Mark is a log's write position before a sync of the whole file system, or a journal commit.
@@ -316,7 +226,7 @@ type Mark struct {
 
 // Mark returns the position to pass to SyncedTo after syncing the file system.
 func (l *Log) Mark() Mark {
-	v := l.view.Load()
+	v := l.segments.current.Load()
 	return Mark{v.gen, v.end}
 }
 
@@ -329,7 +239,7 @@ func (l *Log) SyncedTo(m Mark) bool {
 		return false
 	}
 	defer l.durability.mu.Unlock()
-	v := l.view.Load()
+	v := l.segments.current.Load()
 	switch {
 	case v.gen != m.gen:
 		return false // other records may now have the marked offsets
@@ -342,32 +252,13 @@ func (l *Log) SyncedTo(m Mark) bool {
 	return true
 }
 
-// writable is appendable for changes other than appends. It first waits until the files of all background rolls
-// are durable, or syncs them itself, so that none of those later replaces a file that the caller writes.
-func (l *Log) writable() (*view, error) {
-	_ = l.rolls.finish() // appendable reports a failure
-	return l.appendable()
-}
-
-// appendable returns the current view unless the log is closed or failed. The writer lock is held.
-func (l *Log) appendable() (*view, error) {
-	v := l.view.Load()
-	if v.closed {
-		return nil, fmt.Errorf("%s: %w", l.files.dir, ErrClosed)
-	}
-	if err := l.Failed(); err != nil {
-		return nil, err
-	}
-	return v, nil
-}
-
 // Checkpoint makes the log durable and writes what shortens the next recovery: recovery point, epochs, producer
 // state. Rolls and Close do it by themselves.
 func (l *Log) Checkpoint() error {
-	l.writer.Lock()
-	defer l.writer.Unlock()
-	v, err := l.writable()
-	if err != nil || l.writer.settled {
+	l.segments.writer.Lock()
+	defer l.segments.writer.Unlock()
+	v, err := l.segments.writable()
+	if err != nil || l.segments.writer.settled {
 		return err
 	}
 	if _, err := l.Sync(); err != nil {
@@ -384,7 +275,7 @@ func (l *Log) Checkpoint() error {
 // is only closed. Concurrent and later calls get ErrClosed. Use Closing for many logs.
 func (l *Log) Close() error {
 	return l.close(func(v *view) error {
-		if l.writer.settled {
+		if l.segments.writer.settled {
 			return nil
 		}
 		return l.writeCleanState(v)
@@ -402,11 +293,11 @@ func (l *Log) Abandon() error {
 
 // close calls last, unless the log has failed, and closes the files.
 func (l *Log) close(last func(*view) error) error {
-	l.writer.Lock()
-	defer l.writer.Unlock()
+	l.segments.writer.Lock()
+	defer l.segments.writer.Unlock()
 	l.durability.mu.Lock()
 	defer l.durability.mu.Unlock()
-	v := l.view.Load()
+	v := l.segments.current.Load()
 	if v.closed {
 		return nil
 	}
@@ -423,7 +314,7 @@ func (l *Log) close(last func(*view) error) error {
 
 // writeCleanState writes everything that Open needs to skip recovery.
 func (l *Log) writeCleanState(v *view) error {
-	if _, err := l.durability.syncLocked(l.view.Load()); err != nil {
+	if _, err := l.durability.syncLocked(l.segments.current.Load()); err != nil {
 		return err
 	}
 	if err := v.active.writeIndexes(l.files.fs, l.files.dir); err != nil {
@@ -444,21 +335,9 @@ func (l *Log) closeFiles(v *view) error {
 	next := *v
 	next.closed = true
 	next.gen++
-	l.view.Store(&next)
-	l.countSmall(nil)
+	l.segments.current.Store(&next)
+	l.segments.countSmall(nil)
 	return v.closeSegments()
-}
-
-// closeSegments closes the file of every segment, also after an error.
-func (v *view) closeSegments() error {
-	var err error
-	if v.active.log != nil { // nil after a failed reset
-		err = v.active.log.Close()
-	}
-	for _, s := range v.sealed {
-		err = errors.Join(err, s.log.Close())
-	}
-	return err
 }
 
 // SegmentInfo describes a segment, for ListOffsets v0 and for retention.
@@ -475,7 +354,7 @@ func (l *Log) Segments() ([]SegmentInfo, error) { return l.SegmentsBackTo(math.M
 // SegmentsBackTo is like Segments, but saves system calls. It reads the modification times from the newest
 // segment back to the first that is at most ms, and leaves the others zero. For math.MaxInt64 it reads none.
 func (l *Log) SegmentsBackTo(ms int64) ([]SegmentInfo, error) {
-	v := l.view.Load()
+	v := l.segments.current.Load()
 	if v.closed {
 		return nil, fmt.Errorf("%s: %w", l.files.dir, ErrClosed)
 	}
@@ -487,7 +366,7 @@ func (l *Log) SegmentsBackTo(ms int64) ([]SegmentInfo, error) {
 	modified := int64(math.MaxInt64)
 	for i := len(out) - 1; i >= 0 && modified > ms; i-- {
 		info, err := l.files.fs.Stat(segmentPath(l.files.dir, out[i].Base, logSuffix))
-		if err != nil && l.viewAfterRenames().gen != v.gen {
+		if err != nil && l.segments.snapshotAfterRenames().gen != v.gen {
 			return l.SegmentsBackTo(ms) // removed meanwhile
 		}
 		if err != nil {
@@ -497,42 +376,4 @@ func (l *Log) SegmentsBackTo(ms int64) ([]SegmentInfo, error) {
 		out[i].ModTime = modified
 	}
 	return out, nil
-}
-
-// viewAfterRenames waits for any file replacement to be published and returns the view. It is for
-// callers that found a file missing while not holding l.replacing.
-func (l *Log) viewAfterRenames() *view {
-	l.replacing.RLock()
-	defer l.replacing.RUnlock()
-	return l.view.Load()
-}
-
-// publish lets readers see v; the writer lock is held.
-func (l *Log) publish(v *view) {
-	l.writer.settled = false
-	old := l.view.Swap(v)
-	if old.gen != v.gen || len(old.sealed) != len(v.sealed) {
-		l.countSmall(v.sealed)
-	}
-}
-
-// find returns the index in v.sealed of the segment that holds offset, or len(v.sealed) for the active one. An
-// offset outside the log gives the first or the last segment.
-func (v *view) find(offset id.Offset) int {
-	if offset >= v.active.base {
-		return len(v.sealed)
-	}
-	i, found := slices.BinarySearchFunc(v.sealed, offset, compareBase)
-	if !found && i > 0 {
-		i--
-	}
-	return i
-}
-
-// latestEpoch is the epoch of the newest entry, or -1.
-func (v *view) latestEpoch() id.LeaderEpoch {
-	if len(v.epochs) == 0 {
-		return -1
-	}
-	return v.epochs[len(v.epochs)-1].Epoch
 }

@@ -178,7 +178,7 @@ func TestEndOffsetForEpoch(t *testing.T) {
 	if l.EpochAt(9) != 0 || l.EpochAt(10) != 2 || l.LatestEpoch() != 5 {
 		t.Fatal(l.EpochAt(9), l.EpochAt(10), l.LatestEpoch())
 	}
-	must(t, l.SetLogStart(12, now))
+	must(t, l.Retention().SetLogStart(12, now))
 	for asked, want := range map[id.LeaderEpoch]EpochEnd{0: {0, 12}, 1: {1, 12}, 2: {2, 25}} {
 		if got := l.EndOffsetForEpoch(asked); got != want {
 			t.Errorf("after SetLogStart, %d: %+v, want %+v", asked, got, want)
@@ -192,7 +192,7 @@ func TestReadLimits(t *testing.T) {
 	for range 10 {
 		appendN(t, l, 2, 0)
 	}
-	must(t, l.SetLogStart(3, now))
+	must(t, l.Retention().SetLogStart(3, now))
 	for _, c := range []struct {
 		name  string
 		f     Fetch
@@ -344,7 +344,7 @@ func TestRollWithJitter(t *testing.T) {
 func TestTruncateInsideTheBatchOfTheLogStart(t *testing.T) {
 	l, _ := open(t, vfs.NewMem(nil), Config{})
 	appendN(t, l, 10, 0)
-	must(t, l.SetLogStart(5, now))
+	must(t, l.Retention().SetLogStart(5, now))
 	end, err := l.TruncateTo(7)
 	if err != nil || end != 0 || l.LogStart() != 0 || l.LogEnd() != 0 {
 		t.Fatal(end, err, l.LogStart(), l.LogEnd())
@@ -353,14 +353,14 @@ func TestTruncateInsideTheBatchOfTheLogStart(t *testing.T) {
 
 func TestOffsetOfMaxTimestamp(t *testing.T) {
 	l, _ := open(t, vfs.NewMem(nil), Config{SegmentBytes: 400, IndexIntervalBytes: 1})
-	if _, found, err := l.OffsetOfMaxTimestamp(); found || err != nil {
+	if _, found, err := l.TimeIndex().OffsetOfMaxTimestamp(); found || err != nil {
 		t.Fatal(found, err)
 	}
 	for i, ts := range []int64{5, 90, 20, 90, 7} {
 		_, err := l.AppendAsLeader(batchAt(t, 2, 100, fmt.Sprint(i), now+ts, nil), 0, now)
 		must(t, err)
 	}
-	if got, found, err := l.OffsetOfMaxTimestamp(); err != nil || !found || got != (TimedOffset{3, now + 91, 0}) {
+	if got, found, err := l.TimeIndex().OffsetOfMaxTimestamp(); err != nil || !found || got != (TimedOffset{3, now + 91, 0}) {
 		t.Fatal(got, found, err)
 	}
 }
@@ -459,15 +459,15 @@ func TestOffsetOfMaxTimestampSkipsDeletedRecords(t *testing.T) {
 			must(t, err)
 		}
 		for start := range times {
-			must(t, l.SetLogStart(id.Offset(start), now))
+			must(t, l.Retention().SetLogStart(id.Offset(start), now))
 			largest := slices.Max(times[start:])
 			want := TimedOffset{Offset: id.Offset(start + slices.Index(times[start:], largest)), Timestamp: now + largest}
-			if got, found, err := l.OffsetOfMaxTimestamp(); err != nil || !found || got != want {
+			if got, found, err := l.TimeIndex().OffsetOfMaxTimestamp(); err != nil || !found || got != want {
 				t.Errorf("%d batches per segment, log start %d: got %v, %t, %v; want %v", batchesPerSegment, start, got, found, err, want)
 			}
 		}
-		must(t, l.SetLogStart(l.LogEnd(), now))
-		if got, found, err := l.OffsetOfMaxTimestamp(); found || err != nil {
+		must(t, l.Retention().SetLogStart(l.LogEnd(), now))
+		if got, found, err := l.TimeIndex().OffsetOfMaxTimestamp(); found || err != nil {
 			t.Errorf("empty log: got %v, %t, %v", got, found, err)
 		}
 	}
@@ -491,8 +491,8 @@ func TestClosedLogRefusesEveryQuery(t *testing.T) {
 	_, errSegments := f.Segments()
 	_, errSize := f.SizeAt(0)
 	_, errAborted := f.Aborted(0, All)
-	_, errSalvage := f.Salvage(0, All)
-	_, _, errTime := f.OffsetForTime(0)
+	_, errSalvage := f.Repairer().Salvage(0, All)
+	_, _, errTime := f.TimeIndex().OffsetForTime(0)
 	for _, err := range []error{errSync, errSegments, errSize, errAborted, errSalvage, errTime} {
 		wantError(t, err, ErrClosed)
 	}

@@ -19,7 +19,7 @@ func TestSearchByTimeReadsOneTimeIndex(t *testing.T) {
 		_, err := l.AppendAsLeader(batchAt(t, 1, 10, "v", now+i, nil), 0, now)
 		must(t, err)
 	}
-	found, _, err := l.OffsetForTime(now + 15)
+	found, _, err := l.TimeIndex().OffsetForTime(now + 15)
 	if err != nil || found.Offset != 15 || reads != 1 {
 		t.Errorf("found offset %d with %d reads of time indexes: %v", found.Offset, reads, err)
 	}

@@ -38,7 +38,7 @@ func (s *segment) storedSize() int64 {
 // GrowthOf returns by how many bytes a new replica of l is larger than l.Size, because it stores the
 // mapped segments in format v2. The result is negative if they are smaller in that format.
 func GrowthOf(l *Log) (bytes int64) {
-	for _, s := range l.view.Load().sealed {
+	for _, s := range l.segments.current.Load().sealed {
 		bytes += s.size - s.storedSize()
 	}
 	return bytes
@@ -48,16 +48,16 @@ func GrowthOf(l *Log) (bytes int64) {
 // stored messages. It converts nothing. It returns the offset at which to continue, and the bytes read.
 // next is from if the segment is not mapped, or something in it looks wrong. Read must then decide.
 func CheckMapped(l *Log, from id.Offset, maxBytes int) (next id.Offset, read int, err error) {
-	l.replacing.RLock()
-	defer l.replacing.RUnlock()
-	v := l.view.Load()
+	l.segments.replacing.RLock()
+	defer l.segments.replacing.RUnlock()
+	v := l.segments.current.Load()
 	r := l.reader.segment(v, v.find(from))
 	f, mapped := r.log.(*upconvert.File)
 	if !mapped {
 		return from, 0, nil
 	}
 	next, read, err = f.Check(from, int64(r.floor(int64(from-r.base)).position), maxBytes, r.holes)
-	if l.view.Load().gen != v.gen || v.closed { // the file may have been closed
+	if l.segments.current.Load().gen != v.gen || v.closed { // the file may have been closed
 		return from, 0, nil
 	}
 	return next, read, err
@@ -67,13 +67,13 @@ func CheckMapped(l *Log, from id.Offset, maxBytes int) (next id.Offset, read int
 // record.Codecs.DownConvertStored, which also takes base. It returns no entries if from is not in such
 // a segment, if offsets may be missing, or if anything looks wrong. Read must then decide.
 func ReadMapped(l *Log, from id.Offset, maxBytes int) (entries []byte, base id.Offset, err error) {
-	_, _, mapped := l.reader.mappedAt(l.view.Load(), from)
+	_, _, mapped := l.reader.mappedAt(l.segments.current.Load(), from)
 	if !mapped { // most reads need not wait while files are replaced
 		return nil, 0, nil
 	}
-	l.replacing.RLock()
-	defer l.replacing.RUnlock()
-	v := l.view.Load()
+	l.segments.replacing.RLock()
+	defer l.segments.replacing.RUnlock()
+	v := l.segments.current.Load()
 	f, i, mapped := l.reader.mappedAt(v, from)
 	if !mapped {
 		return nil, 0, nil
@@ -81,7 +81,7 @@ func ReadMapped(l *Log, from id.Offset, maxBytes int) (entries []byte, base id.O
 	r := l.reader.segment(v, i)
 	// ReadStored needs the position of a batch that ends before from, hence the index entry for from-1.
 	entries, base, err = f.ReadStored(from, int64(r.floor(int64(from-r.base)-1).position), maxBytes)
-	if l.view.Load().gen != v.gen || v.closed { // the file may have been closed
+	if l.segments.current.Load().gen != v.gen || v.closed { // the file may have been closed
 		return nil, 0, nil
 	}
 	return entries, base, err

@@ -113,12 +113,12 @@ func (m *mappedLog) expectOriginalIn(dir string, want []byte) {
 }
 
 func (m *mappedLog) compact(l *Log) error {
-	_, err := l.Compact(m.Context(), CompactRules{UpTo: 30, MemoryBytes: 1 << 16})
+	_, err := l.Cleaner().Compact(m.Context(), CompactRules{UpTo: 30, MemoryBytes: 1 << 16})
 	return err
 }
 
 func (m *mappedLog) patchOffset13(l *Log) error {
-	_, err := l.Patch(13, slices.Concat(m.batches[13:]...))
+	_, err := l.Repairer().Patch(13, slices.Concat(m.batches[13:]...))
 	return err
 }
 
@@ -132,13 +132,13 @@ var mappedScenarios = map[string]func(m *mappedLog){
 			must(m.T, err)
 		}
 		m.expect(follower, 0, 30)
-		if leader.Tail() != follower.Tail() {
+		if leader.LastBatch() != follower.LastBatch() {
 			m.Error("the replicas appear to have diverged")
 		}
 	},
 	"retention": func(m *mappedLog) {
 		l := m.open(m.fs, mappedDir)
-		must(m.T, l.SetLogStart(20, 0))
+		must(m.T, l.Retention().SetLogStart(20, 0))
 		segments, err := l.Segments()
 		if want := int64(len(slices.Concat(m.entries[20:]...))); err != nil || segments[0].Size != want || l.Size() != want {
 			m.Errorf("sizes %+v and %d, want %d as in Kafka: %v", segments, l.Size(), want, err)
@@ -178,7 +178,7 @@ var mappedScenarios = map[string]func(m *mappedLog){
 		}
 		expectNone("a later entry is corrupt", 11)
 		expectNone("active segment", 30)
-		must(m.T, l.SetLogStart(5, 0))
+		must(m.T, l.Retention().SetLogStart(5, 0))
 		expectNone("below the log start", 4)
 		l.compaction.holes.Store(true)
 		expectNone("offsets may be missing", 20)
@@ -221,7 +221,7 @@ var mappedScenarios = map[string]func(m *mappedLog){
 	},
 	"rewrite": func(m *mappedLog) {
 		l, stored := m.openCorrupt()
-		plan, err := l.PlanRewrite(13, func(_, _ id.Offset) [][]byte { return nil })
+		plan, err := l.Repairer().PlanRewrite(13, func(_, _ id.Offset) [][]byte { return nil })
 		must(m.T, err)
 		aside, err := plan.Apply("id", func(int64) error { return nil })
 		if err != nil || !slices.Equal(plan.Drop, []adminapi.OffsetRange{{First: 13, Last: 13}}) {
@@ -274,7 +274,7 @@ func TestMappedSegmentsSurvivePowerLoss(t *testing.T) {
 		case "compact":
 			must(t, m.compact(l))
 		case "expire":
-			must(t, l.SetLogStart(from, 0))
+			must(t, l.Retention().SetLogStart(from, 0))
 		}
 		must(t, l.Close())
 		for _, clone := range clones {
@@ -287,7 +287,7 @@ func TestMappedSegmentsSurvivePowerLoss(t *testing.T) {
 func TestMappedSearchRepeatsFromAConfirmedEntry(t *testing.T) {
 	m := newMappedLog(t, 0, record.None)
 	l := m.open(m.fs, mappedDir)
-	r := l.reader.segment(l.view.Load(), 1)
+	r := l.reader.segment(l.segments.current.Load(), 1)
 	last := r.floor(9)
 	previous := r.floor(int64(last.offset) - 1)
 	wrong := indexEntry{last.offset - 1, last.position}
@@ -321,7 +321,7 @@ func TestStoredEntriesOfAChangedLogAreLeftToRead(t *testing.T) {
 	for name, change := range map[string]func(*testDisk, *Log){
 		"closed": func(_ *testDisk, l *Log) { must(t, l.Close()) },
 		"deleted meanwhile": func(disk *testDisk, l *Log) {
-			disk.once(vfs.OpReadAt, logSuffix, func() { must(t, l.SetLogStart(1, 0)) })
+			disk.once(vfs.OpReadAt, logSuffix, func() { must(t, l.Retention().SetLogStart(1, 0)) })
 		},
 	} {
 		changed := func() *Log {
@@ -342,7 +342,7 @@ func TestMappedSearchWithoutAConfirmedEntryRepeatsFromTheStart(t *testing.T) {
 	m := newMappedLog(t, 0, record.None)
 	flip(t, m.fs, segmentPath(mappedDir, 10, logSuffix), 40)
 	l := m.open(m.fs, mappedDir)
-	r := l.reader.segment(l.view.Load(), 1)
+	r := l.reader.segment(l.segments.current.Load(), 1)
 	wantEqual(t, "entry", r.retryFrom(indexEntry{0, 100}), indexEntry{})
 }
 
@@ -417,7 +417,7 @@ func TestCorruptOriginalMayBeKeptTwice(t *testing.T) {
 	m := newMappedLog(t, 0, record.None)
 	l, stored := m.openCorrupt()
 	for range 2 {
-		must(t, l.files.keepCorruptOriginal(l.view.Load().sealed[1].log, "disk"))
+		must(t, l.files.keepCorruptOriginal(l.segments.current.Load().sealed[1].log, "disk"))
 	}
 	m.expectOriginalIn("disk", stored)
 }

@@ -224,7 +224,7 @@ func (x *machine) actions() map[string]func(*rapid.T) {
 				t.Skip()
 			}
 			start := min(x.offset(t), x.m.end())
-			x.must(x.l.SetLogStart(start, now))
+			x.must(x.l.Retention().SetLogStart(start, now))
 			x.m.start = max(x.m.start, start)
 		},
 		"startAnew": func(t *rapid.T) {
@@ -329,14 +329,14 @@ func (x *machine) compare() {
 }
 
 func (x *machine) compareTail(batches []record.Batch) {
-	var want Tail
+	var want LastBatch
 	for _, b := range batches {
-		want = tailOf(b)
-		if x.l.Contradicts(want) || !x.l.Contradicts(Tail{want.End, want.Sum + 1}) {
+		want = lastBatchOf(b)
+		if x.l.Contradicts(want) || !x.l.Contradicts(LastBatch{want.End, want.Sum + 1}) {
 			x.t.Fatalf("the log is wrong about %+v", want)
 		}
 	}
-	if got := x.l.Tail(); got != want && x.m.start < x.m.end() {
+	if got := x.l.LastBatch(); got != want && x.m.start < x.m.end() {
 		x.t.Fatalf("the tail is %+v, want %+v", got, want)
 	}
 }
@@ -360,7 +360,7 @@ func (x *machine) compareTimes(batches []record.Batch) {
 				}
 			}
 		}
-		got, ok, err := x.l.OffsetForTime(ts)
+		got, ok, err := x.l.TimeIndex().OffsetForTime(ts)
 		if err != nil || ok != found || got != want {
 			x.t.Fatalf("time %d: %+v %t %v, want %+v %t", ts, got, ok, err, want, found)
 		}
@@ -444,8 +444,8 @@ func (x *machine) examine(fsys *vfs.Mem, before *model, synced id.Offset) {
 		}
 	}
 	end := l.LogEnd()
-	if reset && l.LogStart() == end && end == x.m.base && end > before.end() && (len(l.Producers()) > 0 || len(l.Epochs()) > 0) {
-		x.t.Fatalf("power loss: reset to %d, but kept producers %v and epochs %v", end, l.Producers(), l.Epochs())
+	if reset && l.LogStart() == end && end == x.m.base && end > before.end() && (len(l.Producers().List()) > 0 || len(l.Epochs()) > 0) {
+		x.t.Fatalf("power loss: reset to %d, but kept producers %v and epochs %v", end, l.Producers().List(), l.Epochs())
 	}
 	for _, e := range l.Epochs() {
 		if e.Start > end {

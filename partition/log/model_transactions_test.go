@@ -102,7 +102,7 @@ func (x *machine) sameOpen(l *Log, all []modelTransaction) {
 			want = append(want, t)
 		}
 	}
-	for _, o := range l.OpenTransactions() {
+	for _, o := range l.Producers().OpenTransactions() {
 		got = append(got, modelTransaction{o.ProducerID, o.First, All, false})
 	}
 	if !slices.Equal(got, want) {

@@ -25,7 +25,7 @@ func TestMoveDuringCompaction(t *testing.T) {
 		must(t, m.Ahead(k.l, func(int) (err error) {
 			pieces++
 			if pieces == moment+1 {
-				_, err = k.l.Compact(t.Context(), k.rules())
+				_, err = k.l.Cleaner().Compact(t.Context(), k.rules())
 			}
 			return err
 		}))

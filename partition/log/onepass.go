@@ -51,7 +51,7 @@ func (f *rewritingFile) ReadAt(p []byte, at int64) (int, error) {
 //
 // opener.scanGivesProducers decides whether the result may be used. Otherwise Open replays the headers.
 type producerScan struct {
-	snapshot
+	producerSnapshot
 	from     id.Offset // of the snapshot
 	hadOpen  bool      // the snapshot has an open transaction
 	unstable *unstable

@@ -152,16 +152,16 @@ type opener struct {
 func newOpener(l *Log, now int64) *opener {
 	return &opener{
 		files:       l.files,
-		cfg:         l.writer.cfg,
+		cfg:         l.segments.writer.cfg,
 		now:         now,
 		compaction:  &l.compaction,
 		producers:   &l.producers,
 		recovery:    &l.recovery,
 		reader:      &l.reader,
 		replayer:    &l.replayer,
-		linked:      &l.linked,
+		linked:      &l.segments.linked,
 		placeholder: noPlaceholder,
-		trustedEnd:  l.writer.cfg.DurableTo,
+		trustedEnd:  l.segments.writer.cfg.DurableTo,
 	}
 }
 
@@ -278,7 +278,7 @@ func (o *opener) completeView() error {
 	}
 	o.v.active.boundIndexes()
 	o.v.active.verified = verifiedFrom(o.v.active.size)
-	o.reader.learnTail(&o.v)
+	o.reader.learnLastBatch(&o.v)
 	return nil
 }
 

@@ -33,11 +33,11 @@ func TestRecoveryDistrustsATransactionWhoseMarkerMayBeCompacted(t *testing.T) {
 	f := newFixture(t)
 	f.lead(txnBatch(t, 7, 0, 0, 1))
 	f.roll()
-	must(t, f.SetLogStart(1, now))
+	must(t, f.Retention().SetLogStart(1, now))
 	f.follow(numbered(t, 2, 0)) // the marker was at offset 1
 	must(t, f.FilledFrom(2, 0))
 	f.reopen(Config{})
-	wantPrinted(t, "open transactions", f.OpenTransactions(), "[]")
+	wantPrinted(t, "open transactions", f.Producers().OpenTransactions(), "[]")
 }
 
 // A log of this broker that begins above 0 has a checkpoint.
@@ -55,7 +55,7 @@ func TestKafkaSegmentAboveZeroIsRefusedBeforeAnyWrite(t *testing.T) {
 
 func TestSeededLogDoesNotCountAsUnused(t *testing.T) {
 	f := newFixture(t)
-	must(t, f.SeedProducers(0, seedOf(7), now))
+	must(t, f.Producers().Seed(0, seedOf(7), now))
 	f.reopen(Config{})
 	must(t, f.Close())
 	wantEqual(t, "Close wrote a checkpoint", f.has(checkpointPath), true)
@@ -63,7 +63,7 @@ func TestSeededLogDoesNotCountAsUnused(t *testing.T) {
 
 func TestRecoveryStoresALogStartThatItHasDerived(t *testing.T) {
 	f := newFixture(t, 1, 1)
-	must(t, f.SetLogStart(1, now))
+	must(t, f.Retention().SetLogStart(1, now))
 	f.remove(checkpointPath)
 	f.reopen(Config{})
 	stored, _, err := readCheckpoint(f.disk, logDir)
@@ -85,7 +85,7 @@ func TestRecoveryReplacesAnEpochFileThatTheBatchesContradict(t *testing.T) {
 func TestLeftoverMayDisappearDuringRecovery(t *testing.T) {
 	f := newFixture(t, 1)
 	f.overwrite(pathOf(0, deletedSuffix), nil)
-	f.disk.once(vfs.OpRemove, deletedSuffix, func() { must(t, f.RemoveDeleted(All)) })
+	f.disk.once(vfs.OpRemove, deletedSuffix, func() { must(t, f.Retention().RemoveDeleted(All)) })
 	f.reopen(Config{})
 	wantEqual(t, "log end", f.LogEnd(), 1)
 }
@@ -183,7 +183,7 @@ func TestRecoveryWritesAMissingSnapshotOnlyAboveTheCompactedRange(t *testing.T) 
 
 func TestSkipsOfDeletedRecordsAreForgotten(t *testing.T) {
 	f := newFixture(t, 3)
-	must(t, f.SetLogStart(2, now))
+	must(t, f.Retention().SetLogStart(2, now))
 	skip := skippedBatches{1, 1}
 	f.overwrite(f.files.skippedPath(skip), nil)
 	f.reopen(Config{})
@@ -330,7 +330,7 @@ func TestSnapshotBeyondTheRecoveredEndIsDiscarded(t *testing.T) {
 	must(t, f.Close())
 	must(t, truncateFile(f.disk.mem, pathOf(0, logSuffix), f.position(1)))
 	f.reopen(Config{})
-	wantEqual(t, "producers", f.ProducerCount(), 0)
+	wantEqual(t, "producers", f.Producers().Count(), 0)
 	wantEqual(t, "the snapshot stays", f.has(pathOf(2, producersSuffix)), false)
 }
 
@@ -478,7 +478,7 @@ func TestProducersOfDeletedRecordsAreKeptUnlessAMarkerMayBeCompacted(t *testing.
 		} {
 			f := newFixture(t)
 			f.lead(c.first)
-			must(t, f.SetLogStart(1, now))
+			must(t, f.Retention().SetLogStart(1, now))
 			f.follow(numbered(t, 1, 0), numbered(t, 2, 0))
 			must(t, f.FilledFrom(c.deletesFrom, 0))
 			rebuild(f)
@@ -521,7 +521,7 @@ func TestRecoveryAppliesEachBatchOnce(t *testing.T) {
 func TestRecoveryAppliesOnlyBatchesBehindTheSnapshot(t *testing.T) {
 	f := newFixture(t)
 	f.lead(idempotentBatch(t, 7, 0, 0, 1))
-	f.ExpireProducers(now + 1)
+	f.Producers().Expire(now + 1)
 	must(t, f.Close())
 	f.reopen(Config{})
 	f.lead(idempotentBatch(t, 8, 0, 0, 1))

@@ -123,7 +123,7 @@ func (o *opener) scanProducersFrom(base id.Offset) error {
 	p := o.producerScan
 	if p != nil {
 		if base > p.from && len(p.atRolls) < maxUnfinishedRolls {
-			p.atRolls[base] = snapshot{p.producers, p.transactional, p.unstable.unsettled()}.encode()
+			p.atRolls[base] = producerSnapshot{p.producers, p.transactional, p.unstable.unsettled()}.encode()
 		}
 		return nil
 	}
@@ -133,7 +133,7 @@ func (o *opener) scanProducersFrom(base id.Offset) error {
 	}
 	s.transactional = s.transactional || o.producers.transactional.Load()
 	u := restoreUnstable(s.producers, s.ended)
-	o.producerScan = &producerScan{snapshot: s, from: from, hadOpen: len(u.open) > 0, unstable: u,
+	o.producerScan = &producerScan{producerSnapshot: s, from: from, hadOpen: len(u.open) > 0, unstable: u,
 		atRolls: map[id.Offset][]byte{}, next: base}
 	return nil
 }
@@ -227,7 +227,7 @@ func (o *opener) missingSnapshot(base id.Offset) ([]byte, error) {
 	u := restoreUnstable(s.producers, s.ended)
 	seenNow := func(int64) int64 { return o.now }
 	_, err = o.replayer.replay(&o.v, from, base, s.producers, u, seenNow, o.files.recordSkips(&o.v, u))
-	return snapshot{s.producers, o.producers.transactional.Load(), u.unsettled()}.encode(), err
+	return producerSnapshot{s.producers, o.producers.transactional.Load(), u.unsettled()}.encode(), err
 }
 
 // awaitUnreadableState fails if the only copy of a log has producer state, and that was derived without unreadable

@@ -13,7 +13,7 @@ const (
 // TrimPageCache advises the kernel to evict all but the tail of the active segment. It is for synced logs that
 // have no readers: appends then reuse the same few pages and do not displace those of other logs.
 func (l *Log) TrimPageCache() {
-	a := &l.view.Load().active
+	a := &l.segments.current.Load().active
 	to := (a.size - cachedTail) / evictionStep * evictionStep
 	if to <= 0 || l.evictedTo.Swap(to) == to {
 		return

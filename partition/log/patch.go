@@ -15,29 +15,29 @@ import (
 //
 // Indexes and producer state derived from the corrupt bytes are not rebuilt. Errors: ErrClosed,
 // ErrFailed, I/O errors.
-func (l *Log) Patch(offset id.Offset, theirs []byte) (int, error) {
-	l.writer.Lock()
-	defer l.writer.Unlock()
-	v, err := l.writable()
+func (re *Repairer) Patch(offset id.Offset, theirs []byte) (int, error) {
+	re.segments.writer.Lock()
+	defer re.segments.writer.Unlock()
+	v, err := re.segments.writable()
 	if err != nil {
 		return 0, err
 	}
-	_, err = l.reader.read(v, Fetch{Offset: offset, UpTo: All, MinOneBatch: true})
+	_, err = re.reader.read(v, Fetch{Offset: offset, UpTo: All, MinOneBatch: true})
 	damage, ok := errors.AsType[*CorruptError](err)
 	if !ok {
 		return 0, err
 	}
 	i := v.find(damage.Segment)
-	n := l.reader.segment(v, i).fitting(damage.Position, theirs)
+	n := re.reader.segment(v, i).fitting(damage.Position, theirs)
 	if n == 0 {
 		return 0, nil
 	}
 	// A segment that is a hard link to Kafka's file, or is mapped, is first replaced by a private copy.
-	v, err = l.unshareSealed(v, i)
+	v, err = re.segments.unshareSealed(v, i)
 	if err != nil {
 		return 0, err
 	}
-	r := l.reader.segment(v, i)
+	r := re.reader.segment(v, i)
 	corrupt := make([]byte, n)
 	_, err = vfs.ZeroUnreadable(r.log).ReadAt(corrupt, damage.Position)
 	if err != nil && !errors.Is(err, io.EOF) {
@@ -47,15 +47,15 @@ func (l *Log) Patch(offset id.Offset, theirs []byte) (int, error) {
 		return 0, err
 	}
 	if err := r.log.Sync(); err != nil {
-		return 0, l.durability.fail("sync repaired batches", errors.Join(err, l.undoPatch(damage, corrupt)))
+		return 0, re.durability.fail("sync repaired batches", errors.Join(err, re.undoPatch(damage, corrupt)))
 	}
 	return n, nil
 }
 
 // undoPatch puts corrupt bytes back after a failed sync. The page cache would otherwise show a repair
 // that is not on disk, and recovery does not rewrite records that were durable once.
-func (l *Log) undoPatch(damage *CorruptError, corrupt []byte) error {
-	f, err := l.files.fs.OpenRW(segmentPath(l.files.dir, damage.Segment, logSuffix)) // the failed handle rejects writes
+func (re *Repairer) undoPatch(damage *CorruptError, corrupt []byte) error {
+	f, err := re.files.fs.OpenRW(segmentPath(re.files.dir, damage.Segment, logSuffix)) // the failed handle rejects writes
 	if err != nil {
 		return err
 	}

@@ -28,12 +28,12 @@ func TestPatchRestoresTheRecordsOrWritesNone(t *testing.T) {
 			must(t, k.l.Roll(now))
 			logs[i] = k
 			if compacted[i] {
-				_, err := k.l.Compact(t.Context(), CompactRules{UpTo: k.l.LogEnd(), Now: now, MemoryBytes: 1 << 20})
+				_, err := k.l.Cleaner().Compact(t.Context(), CompactRules{UpTo: k.l.LogEnd(), Now: now, MemoryBytes: 1 << 20})
 				must(t, err)
 			}
 		}
 		ours, theirs := logs[0], readAll(t, logs[1].l)
-		sealed := ours.l.view.Load().sealed
+		sealed := ours.l.segments.current.Load().sealed
 		s := sealed[ours.rng.IntN(len(sealed))]
 		file := func() []byte {
 			data, err := vfs.ReadFile(ours.fs, segmentPath(ours.l.files.dir, s.base, logSuffix))
@@ -51,7 +51,7 @@ func TestPatchRestoresTheRecordsOrWritesNone(t *testing.T) {
 			for _, b := range theirs {
 				b.Assign(b.BaseOffset(), epoch)
 			}
-			_, err := ours.l.Patch(end.next, bytes.Join(asBytes(theirs), nil))
+			_, err := ours.l.Repairer().Patch(end.next, bytes.Join(asBytes(theirs), nil))
 			must(t, err)
 			return file()
 		}
@@ -101,7 +101,7 @@ func TestPatchRefusesBatchesThatDoNotBelongThere(t *testing.T) {
 	} {
 		f := newFixture(t, 3, 3, 0)
 		f.corruptRecord(3, c.corrupt)
-		n, err := f.Patch(3+id.Offset(c.corrupt), c.theirs)
+		n, err := f.Repairer().Patch(3+id.Offset(c.corrupt), c.theirs)
 		must(t, err)
 		wantEqual(t, name, int64(n), f.position(c.patched))
 	}
@@ -112,7 +112,7 @@ func TestPatchRefillsAnEmptiedFileOnce(t *testing.T) {
 	intact := f.content(pathOf(0, logSuffix))
 	f.overwrite(pathOf(0, logSuffix), nil)
 	for _, want := range []int{len(intact), 0} {
-		n, err := f.Patch(0, intact)
+		n, err := f.Repairer().Patch(0, intact)
 		must(t, err)
 		wantEqual(t, "bytes written", n, want)
 	}
@@ -123,7 +123,7 @@ func TestPatchRefusesAPartOfABatch(t *testing.T) {
 	f := newFixture(t, 2, 0)
 	f.corruptRecord(0, 0)
 	f.disk.fail(vfs.OpSync, logSuffix, errors.New("the segment was patched"))
-	n, err := f.Patch(0, numbered(t, 0, 0)[:record.HeaderSize])
+	n, err := f.Repairer().Patch(0, numbered(t, 0, 0)[:record.HeaderSize])
 	must(t, err)
 	wantEqual(t, "bytes written", n, 0)
 }

@@ -171,49 +171,35 @@ func (ps producers) forgetIdlest() {
 	}
 }
 
-// ProducerInfo describes a producer known to the log (DescribeProducers).
-type ProducerInfo struct {
-	ID           int64
-	Epoch        int16
-	LastSequence int32 // -1 if none is known
-	LastSeen     int64 // as given to the append, milliseconds
-	// LastTimestamp is the largest of its last batch; -1 if none is known.
-	LastTimestamp int64
-	// TransactionStart is the first offset of its open transaction, CoordinatorEpoch that of its last marker; -1
-	// if there is none.
-	TransactionStart id.Offset
-	CoordinatorEpoch int32
-}
-
-// Producers lists the idempotent producers known, by id.
-func (l *Log) Producers() []ProducerInfo {
-	l.writer.Lock()
-	defer l.writer.Unlock()
-	out := make([]ProducerInfo, 0, len(l.producers.byID))
-	for _, pid := range slices.Sorted(maps.Keys(l.producers.byID)) {
-		p := l.producers.byID[pid]
-		info := ProducerInfo{ID: pid, Epoch: p.epoch, LastSequence: -1, LastSeen: p.lastSeen, LastTimestamp: -1,
-			TransactionStart: -1, CoordinatorEpoch: p.coordinator}
+// trim modifies ps, and returns the map that replaces it.
+func (ps producers) trim(keep int, activeSince int64) producers {
+	type candidate struct {
+		pid, lastSeen int64
+		last          id.Offset // orders producers within one step of the clock
+	}
+	var idle []candidate
+	for pid, p := range ps {
+		running := len(p.batches) > 1 && p.lastSeen >= activeSince
+		if running || p.open != nil {
+			continue
+		}
+		c := candidate{pid: pid, lastSeen: p.lastSeen}
 		if n := len(p.batches); n > 0 {
-			info.LastSequence = p.batches[n-1].lastSeq
-			info.LastTimestamp = p.batches[n-1].timestamp
+			c.last = p.batches[n-1].last
 		}
-		if p.open != nil {
-			info.TransactionStart = p.open.first
-		}
-		out = append(out, info)
+		idle = append(idle, c)
 	}
-	return out
-}
-
-// ExpireProducers removes the producers last seen before the given time that have no open
-// transaction, and returns their number. Deleting a producer's records does not expire it.
-func (l *Log) ExpireProducers(before int64) int {
-	l.writer.Lock()
-	defer l.writer.Unlock()
-	removed := l.producers.expire(before)
-	if removed > 0 {
-		l.writer.settled = false
+	excess := min(len(ps)-keep, len(idle))
+	if excess <= 0 {
+		return ps
 	}
-	return removed
+	slices.SortFunc(idle, func(a, b candidate) int {
+		return cmp.Or(cmp.Compare(a.lastSeen, b.lastSeen), cmp.Compare(a.last, b.last))
+	})
+	for _, c := range idle[:excess] {
+		delete(ps, c.pid)
+	}
+	kept := make(producers, len(ps)) // a map does not release memory when it shrinks
+	maps.Copy(kept, ps)
+	return kept
 }

@@ -52,7 +52,7 @@ func TestRetriesReturnTheOriginalOffset(t *testing.T) {
 	must(t, l.Close())
 	l, _ = open(t, fsys, Config{})
 	check("after a close")
-	must(t, l.SetLogStart(5, now))
+	must(t, l.Retention().SetLogStart(5, now))
 	check("after its records were deleted")
 	must(t, l.Close())
 	l, _ = open(t, fsys, Config{})
@@ -85,20 +85,20 @@ func TestUnknownProducerBeginsAnywhere(t *testing.T) {
 		_, err := l.AppendAsLeader(idempotentBatch(t, 7, 0, seq, 1), 0, now+int64(seq))
 		must(t, err)
 	}
-	must(t, l.SetLogStart(7, now))
+	must(t, l.Retention().SetLogStart(7, now))
 	if _, err := l.AppendAsLeader(idempotentBatch(t, 7, 0, 7, 1), 0, now+7); err != nil {
 		t.Fatalf("its records are gone, not its state: %v", err)
 	}
-	if n := l.ExpireProducers(now + 7); n != 0 {
+	if n := l.Producers().Expire(now + 7); n != 0 {
 		t.Fatalf("%d expired that were just seen", n)
 	}
-	if n := l.ExpireProducers(now + 8); n != 1 || len(l.Producers()) != 0 {
+	if n := l.Producers().Expire(now + 8); n != 1 || len(l.Producers().List()) != 0 {
 		t.Fatalf("%d expired", n)
 	}
 	if _, err := l.AppendAsLeader(idempotentBatch(t, 7, 0, 14, 1), 0, now+9); err != nil {
 		t.Fatal(err)
 	}
-	if got := l.Producers(); len(got) != 1 || got[0] != (ProducerInfo{ID: 7, Epoch: 0, LastSequence: 14, LastSeen: now + 9, LastTimestamp: now, TransactionStart: -1, CoordinatorEpoch: -1}) {
+	if got := l.Producers().List(); len(got) != 1 || got[0] != (ProducerInfo{ID: 7, Epoch: 0, LastSequence: 14, LastSeen: now + 9, LastTimestamp: now, TransactionStart: -1, CoordinatorEpoch: -1}) {
 		t.Fatal(got)
 	}
 }
@@ -141,9 +141,9 @@ func TestFollowerKnowsTheProducers(t *testing.T) {
 func FuzzDecodeProducers(f *testing.F) {
 	ps := producers{}
 	ps.update(record.Batch(idempotentBatch(f, 7, 0, 3, 2)), now)
-	f.Add(snapshot{producers: ps}.encode())
+	f.Add(producerSnapshot{producers: ps}.encode())
 	ps.update(record.Batch(txnBatch(f, 8, 0, 3, 2)), now)
-	f.Add(snapshot{ps, true, []endedTransaction{{3, 5}}}.encode())
+	f.Add(producerSnapshot{ps, true, []endedTransaction{{3, 5}}}.encode())
 	f.Add([]byte(producersMagic))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if s, ok := decodeSnapshot(data); ok && string(s.encode()) != string(data) {
@@ -174,7 +174,7 @@ func TestTooManyProducers(t *testing.T) {
 }
 
 func producerIDs(l *Log) (ids []int64) {
-	for _, p := range l.Producers() {
+	for _, p := range l.Producers().List() {
 		ids = append(ids, p.ID)
 	}
 	return ids
@@ -183,7 +183,7 @@ func producerIDs(l *Log) (ids []int64) {
 func TestMalformedSnapshotWithAValidChecksumIsRefused(t *testing.T) {
 	encode := func(batches int) []byte {
 		p := &producer{batches: make([]producerBatch, batches)}
-		return snapshot{producers{7: p}, true, []endedTransaction{{1, 2}}}.encode()
+		return producerSnapshot{producers{7: p}, true, []endedTransaction{{1, 2}}}.encode()
 	}
 	intact := encode(rememberedBatches)
 	for size := producersHeader; size <= len(intact); size++ {
@@ -202,7 +202,7 @@ func TestForgettingEarlierEpochsKeepsWhatIsStillNeeded(t *testing.T) {
 	f.endTransaction(4, true)
 	_, err := f.AppendAsLeader(idempotentBatch(t, 2, 0, 1, 1), 1, now)
 	must(t, err)
-	f.ForgetProducersBefore(1, func(int64) bool { return false })
+	f.Producers().ForgetBefore(1, func(int64) bool { return false })
 	// Producer 2 has a later batch, 3 has an open transaction, and 4 never had a batch.
 	wantPrinted(t, "producers", producerIDs(f.Log), "[2 3 4]")
 }
@@ -210,8 +210,8 @@ func TestForgettingEarlierEpochsKeepsWhatIsStillNeeded(t *testing.T) {
 func TestForgottenProducersStayForgottenAfterClose(t *testing.T) {
 	const others = 100
 	for name, forget := range map[string]func(*Log){
-		"of an earlier epoch": func(l *Log) { l.ForgetProducersBefore(1, func(int64) bool { return false }) },
-		"trimmed":             func(l *Log) { l.TrimProducers(others, now) },
+		"of an earlier epoch": func(l *Log) { l.Producers().ForgetBefore(1, func(int64) bool { return false }) },
+		"trimmed":             func(l *Log) { l.Producers().Trim(others, now) },
 	} {
 		f := newFixture(t)
 		for pid := range int64(others + 1) {
@@ -223,13 +223,13 @@ func TestForgottenProducersStayForgottenAfterClose(t *testing.T) {
 		forget(f.Log)
 		must(t, f.Close())
 		f.reopen(Config{})
-		wantEqual(t, name, f.ProducerCount(), others)
+		wantEqual(t, name, f.Producers().Count(), others)
 	}
 }
 
 func TestRemovalOfSnapshotsIsDurableWithoutAnEpochFile(t *testing.T) {
 	f := newFixture(t)
-	must(t, f.SeedProducers(0, seedOf(7), now))
+	must(t, f.Producers().Seed(0, seedOf(7), now))
 	must(t, f.producers.clearHistory())
 	left, err := offsetsOf(f.disk.afterPowerLoss(), logDir, producersSuffix)
 	must(t, err)
@@ -247,7 +247,7 @@ func TestOnlyAnExactRetryIsADuplicate(t *testing.T) {
 func TestBatchWithoutASequenceKeepsTheProducersSequence(t *testing.T) {
 	f := newFixture(t, 1)
 	f.lead(txnBatch(t, 7, 0, 0, 2), txnBatch(t, 7, 0, -1, 1))
-	p := f.Producers()[0]
+	p := f.Producers().List()[0]
 	wantEqual(t, "last sequence", p.LastSequence, 1)
 	wantEqual(t, "start of the transaction", p.TransactionStart, 1)
 }
@@ -257,10 +257,10 @@ func TestExpiredProducersStayForgottenAfterClose(t *testing.T) {
 	f.lead(idempotentBatch(t, 7, 0, 0, 1))
 	must(t, f.Close())
 	f.reopen(Config{})
-	f.ExpireProducers(now + 1)
+	f.Producers().Expire(now + 1)
 	must(t, f.Close())
 	f.reopen(Config{})
-	wantEqual(t, "producers", f.ProducerCount(), 0)
+	wantEqual(t, "producers", f.Producers().Count(), 0)
 }
 
 func TestSnapshotWithAnyChangedByteIsRefused(t *testing.T) {
@@ -274,7 +274,7 @@ func TestSnapshotWithAnyChangedByteIsRefused(t *testing.T) {
 }
 
 func TestSnapshotKeepsATransactionAtOffsetZero(t *testing.T) {
-	s, _ := decodeSnapshot(snapshot{producers: producers{7: {open: &openTransaction{}}}, transactional: true}.encode())
+	s, _ := decodeSnapshot(producerSnapshot{producers: producers{7: {open: &openTransaction{}}}, transactional: true}.encode())
 	wantEqual(t, "open", s.producers[7].open != nil, true)
 }
 

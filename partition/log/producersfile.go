@@ -33,13 +33,13 @@ const (
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // snapshot is what a producers file says.
-type snapshot struct {
+type producerSnapshot struct {
 	producers     producers
 	transactional bool // the log has had a transaction
 	ended         []endedTransaction
 }
 
-func (s snapshot) encode() []byte {
+func (s producerSnapshot) encode() []byte {
 	magic := producersMagic
 	if s.transactional {
 		magic = producersMagicWithTxns
@@ -80,7 +80,7 @@ func (s snapshot) encode() []byte {
 }
 
 // decodeSnapshot is false for anything encode did not write.
-func decodeSnapshot(p []byte) (s snapshot, ok bool) {
+func decodeSnapshot(p []byte) (s producerSnapshot, ok bool) {
 	if len(p) < producersHeader ||
 		binary.BigEndian.Uint32(p[producersCRCOffset:]) != crc32.Checksum(p[producersCRCOffset+4:], castagnoli) {
 		return s, false

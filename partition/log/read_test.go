@@ -21,7 +21,7 @@ func TestQueriesReportEachKindOfCorruption(t *testing.T) {
 		f.roll()
 		corrupt(f)
 		_, errRead := f.Read(Fetch{Offset: 1, UpTo: All, MinOneBatch: true})
-		_, _, errSearch := f.OffsetForTime(now + 1)
+		_, _, errSearch := f.TimeIndex().OffsetForTime(now + 1)
 		for _, err := range []error{errRead, errSearch} {
 			_, isCorrupt := errors.AsType[*CorruptError](err)
 			wantEqual(t, fmt.Sprint(name, " gives ", err), isCorrupt, true)
@@ -53,7 +53,7 @@ func TestSoundFromFindsTheEndOfCorruption(t *testing.T) {
 		for n := range corrupt {
 			f.corruptRecord(0, 1+n)
 		}
-		wantEqual(t, "first readable offset", f.SoundFrom(1), id.Offset(1+corrupt))
+		wantEqual(t, "first readable offset", f.Repairer().NextReadable(1), id.Offset(1+corrupt))
 	}
 }
 
@@ -63,7 +63,7 @@ func TestCompactedSegmentDoesNotAgeByItsFile(t *testing.T) {
 		f.lead(batchAt(t, 1, 10, "v", record.NoTimestamp, nil))
 		f.roll()
 		must(t, f.compaction.noteCompacted(cleaned, 0))
-		wantEqual(t, fmt.Sprint("cleaned up to ", cleaned), f.HasUntimed(0), want)
+		wantEqual(t, fmt.Sprint("cleaned up to ", cleaned), f.TimeIndex().HasUntimed(0), want)
 	}
 }
 
@@ -115,7 +115,7 @@ func TestQueriesGiveTheTruthOrAnErrorAfterEachFailedRead(t *testing.T) {
 	f.lead(batchAt(t, 1, 10, "v", now+9, nil))
 	f.roll()
 	f.lead(idempotentBatch(t, 8, 0, 0, 1))
-	must(t, errors.Join(f.SetLogStart(1, now), f.Close()))
+	must(t, errors.Join(f.Retention().SetLogStart(1, now), f.Close()))
 	f.reopen(Config{})
 	all := Fetch{Offset: 1, UpTo: All, MaxBytes: 1 << 20}
 	found := func(first TimedOffset, _ bool, err error) (any, error) { return first, err }
@@ -123,16 +123,16 @@ func TestQueriesGiveTheTruthOrAnErrorAfterEachFailedRead(t *testing.T) {
 	for name, query := range map[string]func() (any, error){
 		"Read":                 func() (any, error) { return f.Read(all) },
 		"ReadExcerpt":          func() (any, error) { return f.ReadExcerpt(all) },
-		"Salvage":              func() (any, error) { return f.Salvage(0, 5) },
+		"Salvage":              func() (any, error) { return f.Repairer().Salvage(0, 5) },
 		"SizeAt":               func() (any, error) { return f.SizeAt(1) },
 		"SizeFrom":             func() (any, error) { return f.SizeFrom(1) },
 		"Segments":             func() (any, error) { return f.Segments() },
 		"Aborted":              func() (any, error) { return f.Aborted(1, All) },
-		"ProducersAt":          func() (any, error) { return f.ProducersAt(4, &ProducerScan{}) },
-		"OffsetForTime":        func() (any, error) { return found(f.OffsetForTime(now + 1)) },
-		"OffsetOfMaxTimestamp": func() (any, error) { return found(f.OffsetOfMaxTimestamp()) },
+		"ProducersAt":          func() (any, error) { return f.Producers().EncodeAt(4, &ProducerScan{}) },
+		"OffsetForTime":        func() (any, error) { return found(f.TimeIndex().OffsetForTime(now + 1)) },
+		"OffsetOfMaxTimestamp": func() (any, error) { return found(f.TimeIndex().OffsetOfMaxTimestamp()) },
 		"PlanRewrite": func() (any, error) {
-			plan, err := f.PlanRewrite(1, func(_, _ id.Offset) [][]byte { return nil })
+			plan, err := f.Repairer().PlanRewrite(1, func(_, _ id.Offset) [][]byte { return nil })
 			if err != nil {
 				return nil, err
 			}
@@ -163,7 +163,7 @@ func TestSearchByTimeRepeatsIfTheIndexLeadsPastTheRecord(t *testing.T) {
 	f.lead(batchAt(t, 1, 10, "v", 30, nil), batchAt(t, 1, 10, "v", 10, nil))
 	f.roll()
 	f.overwrite(pathOf(0, indexSuffix), encodeIndex([]indexEntry{{0, uint32(f.position(1))}}))
-	first, found, err := f.OffsetForTime(20)
+	first, found, err := f.TimeIndex().OffsetForTime(20)
 	must(t, err)
 	wantPrinted(t, "offset and found", fmt.Sprint(first.Offset, found), "0 true")
 }
@@ -171,7 +171,7 @@ func TestSearchByTimeRepeatsIfTheIndexLeadsPastTheRecord(t *testing.T) {
 func TestReadEndsBeforeAPartOfABatch(t *testing.T) {
 	f := newFixture(t, 2, 0)
 	for _, part := range []int{1, record.HeaderSize - 1, record.HeaderSize} {
-		r := f.reader.segment(f.view.Load(), 0)
+		r := f.reader.segment(f.segments.current.Load(), 0)
 		n, err := r.check(f.content(pathOf(0, logSuffix))[:int(f.position(1))+part], 0, 0, All)
 		wantError(t, err, nil)
 		wantEqual(t, "valid bytes", int64(n), f.position(1))
@@ -180,8 +180,8 @@ func TestReadEndsBeforeAPartOfABatch(t *testing.T) {
 
 func TestFirstOfEqualLargestTimestampsIsFoundBehindTheLogStart(t *testing.T) {
 	f := newFixture(t, 3)
-	must(t, f.SetLogStart(1, now))
-	first, _, err := f.OffsetOfMaxTimestamp()
+	must(t, f.Retention().SetLogStart(1, now))
+	first, _, err := f.TimeIndex().OffsetOfMaxTimestamp()
 	must(t, err)
 	wantEqual(t, "offset", first.Offset, 1)
 }

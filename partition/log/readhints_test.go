@@ -72,7 +72,7 @@ func TestTruncationInvalidatesReadHints(t *testing.T) {
 func TestHintsApplyOnlyToTheirOwnSegment(t *testing.T) {
 	f := newFixture(t, 2, 2)
 	f.reader.hints.Store(&readHints{})
-	v := f.view.Load()
+	v := f.segments.current.Load()
 	hint := indexEntry{1, uint32(f.position(1))}
 	f.reader.segment(v, 0).advanceHint(hint)
 	wantEqual(t, "its segment", f.reader.segment(v, 0).nearestEntry(1), hint)

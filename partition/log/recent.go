@@ -82,14 +82,14 @@ func newRecent(first int) []byte {
 }
 
 // Cached reports whether a Read at offset would now be served from memory, without waiting for the disk.
-func (l *Log) Cached(offset id.Offset) bool { return l.view.Load().caches(offset) }
+func (l *Log) Cached(offset id.Offset) bool { return l.segments.current.Load().caches(offset) }
 
 // ErrNotCached is the only error of ReadCached.
 var ErrNotCached = errors.New("the batches are not in memory")
 
 // ReadCached is Read for a caller that must not wait for the disk.
 func (l *Log) ReadCached(f Fetch) ([]byte, error) {
-	v := l.view.Load()
+	v := l.segments.current.Load()
 	if !v.caches(f.Offset) {
 		return nil, ErrNotCached
 	}
@@ -160,14 +160,14 @@ func (r *recent) read(f Fetch, limit id.Offset, near int64) (data []byte, all bo
 // Forget drops the cached batches if nothing was appended since the last call. It never waits: while
 // a writer holds the log, perhaps for a hung disk, the batches stay until a later call.
 func (l *Log) Forget() {
-	if v := l.view.Load(); v.active.recent[1].bytes == nil || l.forgetAt.Swap(int64(v.end)) != int64(v.end) {
+	if v := l.segments.current.Load(); v.active.recent[1].bytes == nil || l.forgetAt.Swap(int64(v.end)) != int64(v.end) {
 		return
 	}
-	if !l.writer.TryLock() {
+	if !l.segments.writer.TryLock() {
 		return
 	}
-	defer l.writer.Unlock()
-	next := *l.view.Load()
+	defer l.segments.writer.Unlock()
+	next := *l.segments.current.Load()
 	next.active.recent = [2]recent{}
-	l.view.Store(&next)
+	l.segments.current.Store(&next)
 }

@@ -15,13 +15,13 @@ import (
 // those, so it adds one for the first valid batch. It does nothing in the active segment.
 //
 // Errors: ErrClosed, ErrFailed, I/O errors.
-func (l *Log) IndexBehindCorruption(offset id.Offset) error {
-	v := l.view.Load()
+func (re *Repairer) IndexBehindCorruption(offset id.Offset) error {
+	v := re.segments.current.Load()
 	i := v.find(offset)
 	if i == len(v.sealed) {
 		return nil
 	}
-	r := l.reader.segment(v, i)
+	r := re.reader.segment(v, i)
 	var added []indexEntry
 	behindCorruption := false
 	visit := func(b record.Batch, position int64) {
@@ -40,18 +40,18 @@ func (l *Log) IndexBehindCorruption(offset id.Offset) error {
 	if err != nil || len(added) == 0 {
 		return err
 	}
-	return l.addIndexEntries(v.sealed[i], added)
+	return re.addIndexEntries(v.sealed[i], added)
 }
 
 // addIndexEntries durably adds entries to the offset index of a sealed segment, unless that has left the log.
-func (l *Log) addIndexEntries(s *segment, added []indexEntry) error {
-	l.writer.Lock()
-	defer l.writer.Unlock()
-	v, err := l.writable()
+func (re *Repairer) addIndexEntries(s *segment, added []indexEntry) error {
+	re.segments.writer.Lock()
+	defer re.segments.writer.Unlock()
+	v, err := re.segments.writable()
 	if err != nil || !slices.Contains(v.sealed, s) {
 		return err
 	}
-	old, _, err := loadIndexes(l.files.fs, l.files.dir, s.base, s.size)
+	old, _, err := loadIndexes(re.files.fs, re.files.dir, s.base, s.size)
 	if errors.Is(err, errBadIndex) || errors.Is(err, vfs.ErrNotExist) {
 		return nil // the next Open rebuilds it, with such entries
 	}
@@ -64,5 +64,5 @@ func (l *Log) addIndexEntries(s *segment, added []indexEntry) error {
 	if len(index) == len(old) {
 		return nil
 	}
-	return vfs.WriteFileAtomic(l.files.fs, segmentPath(l.files.dir, s.base, indexSuffix), encodeIndex(index))
+	return vfs.WriteFileAtomic(re.files.fs, segmentPath(re.files.dir, s.base, indexSuffix), encodeIndex(index))
 }

@@ -31,7 +31,7 @@ type replayer struct {
 // loadProducers reads the newest valid snapshot at or below offset, and returns it with its own offset. Without one,
 // the state is empty and from is 0. It logs the corrupt files that it passes, because no batch can restore a
 // producer whose records are deleted.
-func (rp *replayer) loadProducers(offset id.Offset) (s snapshot, from id.Offset, err error) {
+func (rp *replayer) loadProducers(offset id.Offset) (s producerSnapshot, from id.Offset, err error) {
 	fsys := rp.files.fs
 	dir := rp.files.dir
 	offsets, err := offsetsOf(fsys, dir, producersSuffix)
@@ -52,7 +52,7 @@ func (rp *replayer) loadProducers(offset id.Offset) (s snapshot, from id.Offset,
 		rp.logger.Warn("a producer snapshot is corrupt; rebuilding the state from the retained records",
 			"file", segmentPath(dir, o, producersSuffix))
 	}
-	return snapshot{producers: producers{}}, 0, nil
+	return producerSnapshot{producers: producers{}}, 0, nil
 }
 
 // rebuildProducers loads the newest usable snapshot and replays later batches. It durably removes
@@ -109,7 +109,7 @@ func neverSeen(int64) int64 { return 0 }
 
 // scanProducers returns the producer state after the batches that end below to. It advances s, the state at offset
 // from, which it may modify. If s is unusable or from an earlier segment, it starts from a stored snapshot.
-func (rp *replayer) scanProducers(v *view, s snapshot, from, to id.Offset) (_ snapshot, err error) {
+func (rp *replayer) scanProducers(v *view, s producerSnapshot, from, to id.Offset) (_ producerSnapshot, err error) {
 	if to < v.start || to > v.end {
 		return s, fmt.Errorf("%w: %d is not in [%d, %d]", ErrOffsetOutOfRange, to, v.start, v.end)
 	}
@@ -124,7 +124,7 @@ func (rp *replayer) scanProducers(v *view, s snapshot, from, to id.Offset) (_ sn
 		s.ended = nil
 	}
 	if from < min(to, rp.compaction.deletesCompleteFrom()) { // markers of its open transactions may be compacted away
-		s = snapshot{producers: producers{}}
+		s = producerSnapshot{producers: producers{}}
 		from = 0
 	}
 	for i := v.find(from); i <= last && from < to; i++ {

@@ -96,7 +96,7 @@ func (r *resumer) resume() *loadedLog {
 	}
 	v.active.verified = verifiedFrom(v.active.size) // of what was appended since, only the headers were read
 	v.active.boundIndexes()
-	r.reader.learnTail(v)
+	r.reader.learnLastBatch(v)
 	return &loadedLog{view: *v, syncedEnd: describedEnd, bytesSince: r.bytesSince}
 }
 

@@ -45,7 +45,7 @@ type Rewrite struct {
 	// Undecided has the offsets of the transactions whose marker may be among the dropped batches.
 	Undecided []adminapi.OffsetRange
 
-	l        *Log
+	repairer *Repairer
 	old      *segment
 	reader   *segmentReader
 	copies   func(from, to id.Offset) [][]byte
@@ -55,15 +55,15 @@ type Rewrite struct {
 
 // PlanRewrite examines the sealed segment that holds an offset, and changes nothing. copies returns
 // what Salvage returns on each of the other replicas.
-func (l *Log) PlanRewrite(offset id.Offset, copies func(from, to id.Offset) [][]byte) (*Rewrite, error) {
-	v := l.view.Load()
+func (re *Repairer) PlanRewrite(offset id.Offset, copies func(from, to id.Offset) [][]byte) (*Rewrite, error) {
+	v := re.segments.current.Load()
 	i := v.find(offset)
 	if i == len(v.sealed) {
-		return nil, fmt.Errorf("%s: offset %d is in the active segment", l.files.dir, offset)
+		return nil, fmt.Errorf("%s: offset %d is in the active segment", re.files.dir, offset)
 	}
-	w := &Rewrite{l: l, old: v.sealed[i], reader: l.reader.segment(v, i), copies: copies}
+	w := &Rewrite{repairer: re, old: v.sealed[i], reader: re.reader.segment(v, i), copies: copies}
 	var err error
-	w.standIns, err = l.newStandIns(v, w.old)
+	w.standIns, err = re.newStandIns(v, w.old)
 	if err != nil {
 		return nil, err
 	}
@@ -81,7 +81,7 @@ func (l *Log) PlanRewrite(offset id.Offset, copies func(from, to id.Offset) [][]
 	// A marker that is lost in a later segment gets a stand-in here, or in the repair of that segment.
 	leaveToNextRepair := func(*CorruptError) error { return nil }
 	for i++; err == nil && i <= len(v.sealed) && w.standIns.needsLaterBatches(); i++ {
-		err = l.reader.headersOf(v, i, 0, All, w.standIns.observe, leaveToNextRepair)
+		err = re.reader.headersOf(v, i, 0, All, w.standIns.observe, leaveToNextRepair)
 	}
 	if err != nil {
 		return nil, err
@@ -144,12 +144,12 @@ func (w *Rewrite) usable(data []byte, from, to id.Offset) (run []record.Batch) {
 // the corrupt bytes, or "" if there were none. admit may refuse the space that this needs. Only one
 // Apply may run on a log at a time.
 func (w *Rewrite) Apply(unique string, admit func(bytes int64) error) (aside string, err error) {
-	l := w.l
+	re := w.repairer
 	if err := admit(w.old.size); err != nil {
 		return "", err
 	}
-	name := segmentPath(l.files.dir, w.old.base, logSuffix) + ".repair.tmp"
-	f, err := l.files.fs.Create(name)
+	name := segmentPath(re.files.dir, w.old.base, logSuffix) + ".repair.tmp"
+	f, err := re.files.fs.Create(name)
 	if err != nil {
 		return "", err
 	}
@@ -159,12 +159,12 @@ func (w *Rewrite) Apply(unique string, admit func(bytes int64) error) (aside str
 		aside, err = w.setAside(unique)
 	}
 	if err != nil {
-		return "", errors.Join(err, l.files.fs.Remove(name))
+		return "", errors.Join(err, re.files.fs.Remove(name))
 	}
 	// The swap is compaction's (swap.go). notCompacted keeps it from recording that the log has holes, and
 	// errTruncated means that the old segment has left the log.
-	_, err = l.swap(&segmentSwap{
-		files: l.files, temp: name, replacement: &a, old: []*segment{w.old}, replacedBy: notCompacted,
+	_, err = re.swapper.swap(&segmentSwap{
+		files: re.files, temp: name, replacement: &a, old: []*segment{w.old}, replacedBy: notCompacted,
 	})
 	if errors.Is(err, errTruncated) {
 		return aside, errLogChanged
@@ -172,18 +172,18 @@ func (w *Rewrite) Apply(unique string, admit func(bytes int64) error) (aside str
 	if err != nil {
 		return aside, err
 	}
-	return aside, l.deriveAfterRepair(w.old.base, w.old.next)
+	return aside, re.deriveAfterRepair(w.old.base, w.old.next)
 }
 
 // write durably writes the new segment. It fails rather than drop anything that was not planned.
 func (w *Rewrite) write(a *active) (err error) {
-	a.aborted, err = w.l.files.abortedOf(w.old)
+	a.aborted, err = w.repairer.files.abortedOf(w.old)
 	if err != nil {
 		return err
 	}
 	out := bufio.NewWriterSize(io.NewOffsetWriter(bulkFile{a.log}, 0), scanChunk)
 	since := int64(0)
-	interval := w.l.indexInterval()
+	interval := w.repairer.segments.config().IndexIntervalBytes
 	keep := func(b record.Batch) error {
 		since = a.add(b, since, interval)
 		_, err := out.Write(b)
@@ -211,8 +211,8 @@ func (w *Rewrite) write(a *active) (err error) {
 // setAside durably copies each corrupt byte range into a file named after its first offset.
 // The files are not segments, which `barnabas log verify` would report forever.
 func (w *Rewrite) setAside(unique string) (string, error) {
-	fsys := w.l.files.fs
-	dir := suffixedPath(w.l.files.dir, unique, straySuffix)
+	fsys := w.repairer.files.fs
+	dir := suffixedPath(w.repairer.files.dir, unique, straySuffix)
 	ranges := slices.DeleteFunc(slices.Clone(w.damage), func(d damage) bool { return d.position == d.end })
 	if len(ranges) == 0 {
 		return "", nil
@@ -223,18 +223,18 @@ func (w *Rewrite) setAside(unique string) (string, error) {
 	for _, d := range ranges {
 		err := copyTail(fsys, segmentPath(dir, d.from, logSuffix+".damaged"), vfs.ZeroUnreadable(w.old.log), d.position, d.end)
 		if err == nil && d.unreadable { // the error may pass
-			err = w.l.files.keepOriginal(w.old.log, dir)
+			err = w.repairer.files.keepOriginal(w.old.log, dir)
 		}
 		if err != nil {
 			return "", err
 		}
 	}
-	metadata, err := vfs.ReadFile(fsys, filepath.Join(w.l.files.dir, metadataFile))
+	metadata, err := vfs.ReadFile(fsys, filepath.Join(w.repairer.files.dir, metadataFile))
 	if err == nil { // it lets the deletion of the topic find the directory
 		err = vfs.ReplaceFile(fsys, filepath.Join(dir, metadataFile), metadata)
 	}
 	if err != nil && !errors.Is(err, vfs.ErrNotExist) {
 		return "", err
 	}
-	return dir, errors.Join(w.l.files.keepCorruptOriginal(w.old.log, dir), fsys.SyncDir(dir))
+	return dir, errors.Join(w.repairer.files.keepCorruptOriginal(w.old.log, dir), fsys.SyncDir(dir))
 }

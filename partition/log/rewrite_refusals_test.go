@@ -60,7 +60,7 @@ func (c *corruptLog) corrupt(batch int) {
 }
 
 func (c *corruptLog) plan() *Rewrite {
-	plan, err := c.log.PlanRewrite(0, func(id.Offset, id.Offset) [][]byte { return c.peerCopies })
+	plan, err := c.log.Repairer().PlanRewrite(0, func(id.Offset, id.Offset) [][]byte { return c.peerCopies })
 	c.ok(err)
 	return plan
 }
@@ -118,9 +118,9 @@ func TestRewriteTakesEachCopyThatFits(t *testing.T) {
 		f := newFixture(t)
 		f.follow(copyOf(0), copyOf(1), copyOf(2), copyOf(3), copyOf(4))
 		f.roll()
-		must(t, f.SetLogStart(c.start, now))
+		must(t, f.Retention().SetLogStart(c.start, now))
 		writeAt(t, f.disk, pathOf(0, logSuffix), f.position(1), make([]byte, f.position(2)))
-		plan, err := f.PlanRewrite(0, func(id.Offset, id.Offset) [][]byte { return c.copies })
+		plan, err := f.Repairer().PlanRewrite(0, func(id.Offset, id.Offset) [][]byte { return c.copies })
 		must(t, err)
 		var dropped []id.Offset
 		for _, r := range plan.Drop {
@@ -134,9 +134,9 @@ func TestRewriteNeedsASegmentThatIsStillSealed(t *testing.T) {
 	noCopies := func(id.Offset, id.Offset) [][]byte { return nil }
 	f := newFixture(t, 3, 1)
 	f.corruptRecord(0, 1)
-	_, err := f.PlanRewrite(3, noCopies)
+	_, err := f.Repairer().PlanRewrite(3, noCopies)
 	wantEqual(t, "the active segment is refused", err != nil, true)
-	plan, err := f.PlanRewrite(1, noCopies)
+	plan, err := f.Repairer().PlanRewrite(1, noCopies)
 	must(t, err)
 	f.disk.once(vfs.OpSync, ".damaged", func() { f.truncateTo(1) })
 	_, err = plan.Apply("id", func(int64) error { return nil })

@@ -38,7 +38,7 @@ func (c rewriteCase) fill(l *Log) {
 	for i := range 36 {
 		pid, epoch := c.rng.Int64N(3), id.LeaderEpoch(i/5)
 		b, err := record.AppendMarker(nil, Marker{ProducerID: pid, Commit: c.rng.IntN(2) == 0})
-		if _, _, open := l.OpenTransaction(pid); !open || c.rng.IntN(3) == 0 {
+		if _, _, open := l.Producers().OpenTransaction(pid); !open || c.rng.IntN(3) == 0 {
 			h := record.BatchHeader{ProducerID: pid, BaseSequence: sequences[pid], Transactional: true}
 			b, err = new(record.Codecs).Build(nil, h, []record.Record{{Value: []byte("a")}, {Offset: 1, Value: []byte("b")}})
 			sequences[pid] += 2
@@ -97,7 +97,7 @@ func TestRewriteKeepsOtherBatchesAndOutcomes(t *testing.T) {
 		c.ok(err)
 		c.ok(f.Close())
 
-		plan, err := l.PlanRewrite(dropped.First, func(id.Offset, id.Offset) [][]byte { return nil })
+		plan, err := l.Repairer().PlanRewrite(dropped.First, func(id.Offset, id.Offset) [][]byte { return nil })
 		c.ok(err)
 		if !slices.Equal(plan.Drop, []adminapi.OffsetRange{dropped}) {
 			t.Fatalf("seed %d: would drop %v, want %v", seed, plan.Drop, dropped)
@@ -111,7 +111,7 @@ func TestRewriteKeepsOtherBatchesAndOutcomes(t *testing.T) {
 		}
 		_, err = follower.AppendAsFollower(slices.Concat(batches...), 0)
 		c.ok(err)
-		if !slices.Equal(follower.view.Load().epochs, l.view.Load().epochs) {
+		if !slices.Equal(follower.segments.current.Load().epochs, l.segments.current.Load().epochs) {
 			t.Fatalf("seed %d: the follower has other leader epochs", seed)
 		}
 		for _, each := range []*Log{l, restarted, follower} {

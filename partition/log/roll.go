@@ -3,10 +3,13 @@ package log
 import (
 	"errors"
 	"fmt"
+	"hash/fnv"
+	"math"
 	"path/filepath"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
+	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
 // A roll makes a segment's indexes, the epochs, the producer state and the checkpoint durable, which
@@ -25,36 +28,98 @@ type stagedRoll struct {
 
 type stagedFile struct{ temp, path string }
 
-// roll persists the active segment, its indexes and the producer state, then starts a new segment.
-// Recovery relies on older segments being durable before the newest exists. It may return an error
-// after the roll has taken effect.
-func (l *Log) roll(v *view, now int64) (*view, error) {
-	if err := l.rolls.finish(); err != nil {
-		return nil, err
-	}
-	l.durability.mu.Lock()
-	defer l.durability.mu.Unlock()
-	if _, err := l.durability.syncLocked(l.view.Load()); err != nil {
-		return nil, err
-	}
-	if err := v.active.writeIndexes(l.files.fs, l.files.dir); err != nil {
-		return nil, err
-	}
-	if err := l.files.writeEpochs(v.epochs); err != nil {
-		return nil, err
-	}
-	if err := l.producers.write(v); err != nil {
-		return nil, err
-	}
-	a, err := l.beginSegment(createSegment, v.end, now)
+// roller decides when the active segment is sealed, and begins the next one. Its caller holds the writer lock, and
+// it takes durability.mu itself.
+//
+// Invariant: the records of a segment are durable before the next segment exists.
+type roller struct {
+	files      logFiles
+	segments   *segmentSet
+	durability *durability
+	recovery   *recoveryState
+	rolls      *unfinishedRolls
+	producers  *producerState
+}
+
+// rollIfNeeded seals the active segment if the batches, of size bytes and up to offset last, should not go into it.
+func (ro *roller) rollIfNeeded(v *view, batches []byte, size int64, last id.Offset, now int64) (*view, error) {
+	b, _, err := record.Next(batches)
 	if err != nil {
 		return nil, err
 	}
-	next := l.publishRoll(v, a)
-	if err := l.recovery.writeCheckpoint(checkpointAt(v)); err != nil {
+	if !ro.mustRoll(v, b, size, last, now) {
+		return v, nil
+	}
+	return ro.rollForAppend(v, now)
+}
+
+// mustRoll is Kafka's LogSegment.shouldRoll. The age is measured between the first batch's timestamp and the new
+// one's; by the clock if there are none. An empty segment is rolled only if its base is too far away for the index.
+//
+// size and last are the bytes and the last offset of what is to be appended, which begins with b. If now is
+// math.MinInt64, the clock is ignored. maySeal postpones the roll if there are too many small segments.
+func (ro *roller) mustRoll(v *view, b record.Batch, size int64, last id.Offset, now int64) bool {
+	a := &v.active
+	if last-a.base > math.MaxInt32 {
+		return v.end > a.base
+	}
+	if !ro.segments.maySeal(a) {
+		return false
+	}
+	age := now - a.created
+	if ts := b.MaxTimestamp(); a.firstTS >= 0 && ts >= 0 {
+		age = ts - a.firstTS
+	} else if now == math.MinInt64 {
+		age = 0
+	}
+	remaining := ro.segments.writer.cfg.SegmentMs - max(age, 0)
+	expired := remaining < max(ro.segments.writer.cfg.JitterMs, 0) && remaining < ro.jitter(a.base) // most appends need no hash
+	indexFull := ro.segments.writer.cfg.IndexBytes > 0 && int64(a.indexEntries()+1)*indexEntrySize > ro.segments.writer.cfg.IndexBytes
+	segmentFull := a.size+size > ro.segments.writer.cfg.SegmentBytes
+	return expired || indexFull || segmentFull
+}
+
+// jitter returns a segment's roll jitter in milliseconds, a stable hash of directory and base.
+func (ro *roller) jitter(base id.Offset) int64 {
+	most := min(ro.segments.writer.cfg.JitterMs, ro.segments.writer.cfg.SegmentMs)
+	if most <= 0 {
+		return 0
+	}
+	h := fnv.New64a()
+	fmt.Fprint(h, ro.files.dir, base)
+	return int64(h.Sum64() % uint64(most))
+}
+
+// roll persists the active segment, its indexes and the producer state, then starts a new segment.
+// Recovery relies on older segments being durable before the newest exists. It may return an error
+// after the roll has taken effect.
+func (ro *roller) roll(v *view, now int64) (*view, error) {
+	if err := ro.rolls.finish(); err != nil {
 		return nil, err
 	}
-	return next, l.files.pruneProducers(next)
+	ro.durability.mu.Lock()
+	defer ro.durability.mu.Unlock()
+	if _, err := ro.durability.syncLocked(ro.segments.current.Load()); err != nil {
+		return nil, err
+	}
+	if err := v.active.writeIndexes(ro.files.fs, ro.files.dir); err != nil {
+		return nil, err
+	}
+	if err := ro.files.writeEpochs(v.epochs); err != nil {
+		return nil, err
+	}
+	if err := ro.producers.write(v); err != nil {
+		return nil, err
+	}
+	a, err := ro.beginSegment(createSegment, v.end, now)
+	if err != nil {
+		return nil, err
+	}
+	next := ro.publishRoll(v, a)
+	if err := ro.recovery.writeCheckpoint(checkpointAt(v)); err != nil {
+		return nil, err
+	}
+	return next, ro.files.pruneProducers(next)
 }
 
 // checkpointAt is the checkpoint of a log whose records and epochs are all durable.
@@ -73,82 +138,101 @@ func cleanCheckpointAt(v *view) checkpoint {
 
 // publishRoll seals the active segment of v, and publishes a view in which a follows it. It also raises the
 // recovery point in memory, which counts on disk only once the roll's checkpoint file is durable.
-func (l *Log) publishRoll(v *view, a active) *view {
+func (ro *roller) publishRoll(v *view, a active) *view {
 	next := *v
 	next.sealed = append(v.sealed[:len(v.sealed):len(v.sealed)], v.active.seal(v.end))
 	next.active = a
-	next.active.tail = v.active.tail
-	l.writer.bytesSince = 0
-	l.recovery.setPoint(v.end)
-	l.publish(&next)
+	next.active.lastBatch = v.active.lastBatch
+	ro.segments.writer.bytesSince = 0
+	ro.recovery.setPoint(v.end)
+	ro.segments.publish(&next)
 	return &next
 }
 
 // rollForAppend is roll, but syncs only the segment's unsynced records if it can.
-func (l *Log) rollForAppend(v *view, now int64) (*view, error) {
-	if !l.mayRollInBackground(v) {
-		return l.roll(v, now)
+func (ro *roller) rollForAppend(v *view, now int64) (*view, error) {
+	if !ro.mayRollInBackground(v) {
+		return ro.roll(v, now)
 	}
-	l.durability.mu.Lock()
-	defer l.durability.mu.Unlock()
-	if _, err := l.durability.syncLocked(l.view.Load()); err != nil {
+	ro.durability.mu.Lock()
+	defer ro.durability.mu.Unlock()
+	if _, err := ro.durability.syncLocked(ro.segments.current.Load()); err != nil {
 		return nil, err
 	}
 	var a active
-	staged, err := l.stageRoll(v)
+	staged, err := ro.stageRoll(v)
 	if err == nil {
-		a, err = l.beginSegment(createSegmentFiles, v.end, now)
+		a, err = ro.beginSegment(createSegmentFiles, v.end, now)
 	}
 	if err != nil {
 		for _, f := range staged.replaces {
-			_ = l.files.fs.Remove(f.temp) // Open removes it otherwise
+			_ = ro.files.fs.Remove(f.temp) // Open removes it otherwise
 		}
 		return nil, err
 	}
 	//plant:directory-unsynced skip
-	l.durability.rolled()
-	staged.after = l.publishRoll(v, a)
-	l.rolls.add(staged, l.writer.cfg.RollSlots)
+	ro.durability.rolled()
+	staged.after = ro.publishRoll(v, a)
+	ro.rolls.add(staged, ro.segments.writer.cfg.RollSlots)
 	return staged.after, nil
 }
 
-func (l *Log) mayRollInBackground(v *view) bool {
+func (ro *roller) mayRollInBackground(v *view) bool {
 	switch {
-	case !l.writer.cfg.BackgroundRolls:
+	case !ro.segments.writer.cfg.BackgroundRolls:
 		return false
-	case v.end <= l.recovery.point:
+	case v.end <= ro.recovery.point:
 		return false // recovery would trust the segment's files before they are durable
-	case len(l.recovery.marks) > 0:
+	case len(ro.recovery.marks) > 0:
 		return false // only a checkpoint that is written at once removes start marks
-	case l.rolls.full():
+	case ro.rolls.full():
 		return false // this bounds what a recovery must scan
 	}
 	return true
 }
 
 // stageRoll writes a roll's files without syncing them. A full disk thus fails the append, not the log.
-func (l *Log) stageRoll(v *view) (r stagedRoll, err error) {
+func (ro *roller) stageRoll(v *view) (r stagedRoll, err error) {
 	a := &v.active
 	index := func(suffix string, data []byte) {
-		path := segmentPath(l.files.dir, a.base, suffix)
+		path := segmentPath(ro.files.dir, a.base, suffix)
 		r.indexes = append(r.indexes, path)
-		err = errors.Join(err, writeUnsynced(l.files.fs, path, data))
+		err = errors.Join(err, writeUnsynced(ro.files.fs, path, data))
 	}
 	replace := func(path string, data []byte) {
 		temp := fmt.Sprintf("%s.%d.tmp", path, v.end)
 		r.replaces = append(r.replaces, stagedFile{temp, path})
-		err = errors.Join(err, writeUnsynced(l.files.fs, temp, data))
+		err = errors.Join(err, writeUnsynced(ro.files.fs, temp, data))
 	}
-	if l.producers.transactional.Load() {
-		err = l.producers.backfillTxnIndexes(v)
+	if ro.producers.transactional.Load() {
+		err = ro.producers.backfillTxnIndexes(v)
 		index(txnIndexSuffix, encodeAborted(a.aborted))
 	}
 	index(indexSuffix, encodeIndex(a.index))
 	index(timeIndexSuffix, a.encodeTimeIndex())
-	replace(filepath.Join(l.files.dir, epochsFile), encodeEpochs(v.epochs))
-	replace(segmentPath(l.files.dir, v.end, producersSuffix), l.producers.encode())
-	replace(filepath.Join(l.files.dir, checkpointFile), checkpointAt(v).encode())
+	replace(filepath.Join(ro.files.dir, epochsFile), encodeEpochs(v.epochs))
+	replace(segmentPath(ro.files.dir, v.end, producersSuffix), ro.producers.encode())
+	replace(filepath.Join(ro.files.dir, checkpointFile), checkpointAt(v).encode())
 	return r, err
+}
+
+// beginSegment creates the next segment. On failure it removes the partial one: appends may
+// continue in the current segment, which Open would truncate at the newer one's base.
+func (ro *roller) beginSegment(
+	create func(vfs.FS, string, id.Offset, int64) (active, error), base id.Offset, now int64,
+) (active, error) {
+	a, err := create(ro.files.fs, ro.files.dir, base, now)
+	if err == nil {
+		return a, nil
+	}
+	left := removeFiles(ro.files.fs, ro.files.dir, base, logSuffix)
+	if left == nil {
+		left = ro.files.fs.SyncDir(ro.files.dir)
+	}
+	if left != nil {
+		return a, ro.durability.fail("remove a partially created segment", errors.Join(err, left))
+	}
+	return a, err
 }
 
 // finishRoll makes the files of a staged roll durable. The checkpoint file vouches for the others, and is the

@@ -119,15 +119,15 @@ func (r *segmentReader) offsetConfirmed(position int64, header record.Batch) boo
 
 // Salvage returns the first valid batches that lie within [from, to), even if corruption precedes
 // or separates them. It stops after about a megabyte, and returns nothing only if there are none.
-func (l *Log) Salvage(from, to id.Offset) (batches []byte, err error) {
-	data, err := l.Read(Fetch{Offset: from, UpTo: to, MaxBytes: scanChunk, MinOneBatch: true})
+func (re *Repairer) Salvage(from, to id.Offset) (batches []byte, err error) {
+	data, err := re.read(Fetch{Offset: from, UpTo: to, MaxBytes: scanChunk, MinOneBatch: true})
 	withinRange := len(data) == 0 || record.Batch(data).BaseOffset() >= from // Read may begin below from
 	if err == nil && withinRange {
 		return data, nil
 	}
-	l.replacing.RLock()
-	defer l.replacing.RUnlock()
-	v := l.view.Load()
+	re.segments.replacing.RLock()
+	defer re.segments.replacing.RUnlock()
+	v := re.segments.current.Load()
 	if v.closed {
 		return nil, ErrClosed
 	}
@@ -141,13 +141,13 @@ func (l *Log) Salvage(from, to id.Offset) (batches []byte, err error) {
 		return nil
 	}
 	for i := v.find(from); i <= len(v.sealed); i++ {
-		if err := l.reader.segment(v, i).salvage(collect, func(damage) error { return nil }); errors.Is(err, errStop) {
+		if err := re.reader.segment(v, i).salvage(collect, func(damage) error { return nil }); errors.Is(err, errStop) {
 			break
 		} else if err != nil {
 			return nil, err
 		}
 	}
-	if l.view.Load().gen != v.gen {
+	if re.segments.current.Load().gen != v.gen {
 		return nil, errLogChanged
 	}
 	return batches, nil

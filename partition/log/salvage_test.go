@@ -22,7 +22,7 @@ func TestSalvageReturnsTheValidBatchesOfARange(t *testing.T) {
 		"at the log end":      {func(*fixture) {}, 6, All, "[]"},
 		"before corruption":   {func(f *fixture) { f.corruptRecord(0, 2) }, 0, All, "[0 1]"},
 		"behind corruption":   {func(f *fixture) { f.corruptRecord(0, 2) }, 2, 4, "[3]"},
-		"below the log start": {func(f *fixture) { must(t, f.SetLogStart(2, now)) }, 1, 3, "[1 2]"},
+		"below the log start": {func(f *fixture) { must(t, f.Retention().SetLogStart(2, now)) }, 1, 3, "[1 2]"},
 		"a shortened file":    {func(f *fixture) { f.overwrite(pathOf(0, logSuffix), nil) }, 0, All, "[5]"},
 		"a batch has moved into the next segment": {func(f *fixture) {
 			must(t, f.compaction.noteCompacted(0, 0))
@@ -31,7 +31,7 @@ func TestSalvageReturnsTheValidBatchesOfARange(t *testing.T) {
 	} {
 		f := newFixture(t, 5, 1)
 		c.change(f)
-		batches, err := f.Salvage(c.from, c.to)
+		batches, err := f.Repairer().Salvage(c.from, c.to)
 		must(t, err)
 		wantPrinted(t, name, baseOffsets(t, batches), c.want)
 	}
@@ -41,7 +41,7 @@ func TestSalvageStopsAfterAMegabyte(t *testing.T) {
 	f := newFixture(t, 1)
 	f.follow(assigned(batch(t, 1, scanChunk, "v", nil), 1, 0), numbered(t, 2, 0))
 	f.corruptRecord(0, 0)
-	batches, err := f.Salvage(0, All)
+	batches, err := f.Repairer().Salvage(0, All)
 	must(t, err)
 	wantPrinted(t, "batches", baseOffsets(t, batches), "[1]")
 }
@@ -50,7 +50,7 @@ func TestBatchBehindCorruptionMustEndBeforeTheNextOne(t *testing.T) {
 	for offset, want := range map[id.Offset]bool{1: true, 4: true, 5: false} {
 		f := newFixture(t)
 		f.follow(numbered(t, 0, 0), numbered(t, 5, 0))
-		r := f.reader.segment(f.view.Load(), 0)
+		r := f.reader.segment(f.segments.current.Load(), 0)
 		wantEqual(t, fmt.Sprint("offset ", offset, " is confirmed"), r.offsetConfirmed(0, numbered(t, offset, 0)), want)
 	}
 }
@@ -110,7 +110,7 @@ func TestSalvageResumesAtTheFirstBatchThatFitsItsNeighbors(t *testing.T) {
 func (f *fixture) salvageFirstSegment() string {
 	var parts []string
 	var size int64
-	r := f.reader.segment(f.view.Load(), 0)
+	r := f.reader.segment(f.segments.current.Load(), 0)
 	err := r.salvage(func(b record.Batch) error {
 		wantEqual(f.t, "epoch", b.LeaderEpoch(), 0)
 		parts = append(parts, fmt.Sprint(b.BaseOffset()))
@@ -143,14 +143,14 @@ func TestSalvageDoesNotTakeBatchesFromTheValueOfARecord(t *testing.T) {
 func TestSalvageOmitsABatchThatBeginsBeforeItsRange(t *testing.T) {
 	f := newFixture(t)
 	f.lead(batch(t, 2, 10, "v", nil), numbered(t, 0, 0))
-	batches, err := f.Salvage(1, All)
+	batches, err := f.Repairer().Salvage(1, All)
 	must(t, err)
 	wantPrinted(t, "batches", baseOffsets(t, batches), "[2]")
 }
 
 func TestSalvageRefusesALogThatWasTruncatedMeanwhile(t *testing.T) {
 	f := newFixture(t, 3)
-	must(t, f.SetLogStart(1, now)) // so that the first attempt, a Read, needs no disk
+	must(t, f.Retention().SetLogStart(1, now)) // so that the first attempt, a Read, needs no disk
 	f.disk.once(vfs.OpReadAt, logSuffix, func() { f.truncateTo(2) })
-	wantError(t, errorOf(f.Salvage(0, All)), errLogChanged)
+	wantError(t, errorOf(f.Repairer().Salvage(0, All)), errLogChanged)
 }

@@ -73,7 +73,7 @@ type active struct {
 	// recent is what was appended last, the older chunk first; only a leader's.
 	recent [2]recent
 	// tail is the last batch that was added, or that learnTail has read. It is the log's if it ends where the log does.
-	tail Tail
+	lastBatch LastBatch
 	maxTimestamp
 	firstTS  int64 // largest timestamp of the first batch, for the roll by age; NoTimestamp before the first
 	created  int64 // milliseconds, for the roll by age without timestamps
@@ -152,7 +152,7 @@ func (a *active) add(b record.Batch, bytesSince, interval int64) int64 {
 	if b.IsEmptiedMarker() {
 		a.verified.exclude(a.size)
 	}
-	a.tail = tailOf(b)
+	a.lastBatch = lastBatchOf(b)
 	return bytesSince + size
 }
 

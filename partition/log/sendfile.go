@@ -157,9 +157,9 @@ func (p *verifiedRanges) holds(from, to int64) bool {
 // Stretch is the zero-copy form of Read. It returns nil if there is no large verified range or no OS
 // file. The caller then uses Read, which also reports any error.
 func (l *Log) Stretch(f Fetch) *Stretch {
-	l.replacing.RLock()
-	defer l.replacing.RUnlock()
-	v := l.view.Load()
+	l.segments.replacing.RLock()
+	defer l.segments.replacing.RUnlock()
+	v := l.segments.current.Load()
 	limit := min(f.UpTo, v.end)
 	inRange := v.start <= f.Offset && f.Offset < limit
 	if v.closed || !inRange || f.MaxBytes < minStretch {
@@ -209,7 +209,7 @@ func (l *Log) Stretch(f Fetch) *Stretch {
 		return nil
 	}
 	cached := r.verified.inMemory(s.FD, at.pos, min(to+readAhead, inFile), r.size)
-	if !cached || l.view.Load().gen != v.gen { // evicted or rewritten meanwhile
+	if !cached || l.segments.current.Load().gen != v.gen { // evicted or rewritten meanwhile
 		s.Close()
 		return nil
 	}

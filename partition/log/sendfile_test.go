@@ -234,7 +234,7 @@ func TestStretchCoversOnlyVerifiedBatchesOfTheFetch(t *testing.T) {
 			return l
 		}, from(4), 2},
 		"below the log start": {func(l *Log) *Log {
-			must(t, l.SetLogStart(1, now))
+			must(t, l.Retention().SetLogStart(1, now))
 			return l
 		}, all, 0},
 		"in a hole at the segment's end": {func(l *Log) *Log {
@@ -247,7 +247,7 @@ func TestStretchCoversOnlyVerifiedBatchesOfTheFetch(t *testing.T) {
 			return l
 		}, Fetch{UpTo: 2, MaxBytes: 1 << 20}, 0},
 		"a compacted segment": {func(l *Log) *Log {
-			_, err := l.Compact(t.Context(), CompactRules{UpTo: All, MemoryBytes: 1 << 16})
+			_, err := l.Cleaner().Compact(t.Context(), CompactRules{UpTo: All, MemoryBytes: 1 << 16})
 			must(t, err)
 			return l
 		}, all, 0},
@@ -291,7 +291,7 @@ func TestOnlyBytesThatWereWrittenOrCheckedAreVerified(t *testing.T) {
 
 func TestReadDoesNotHideAChangeOfTheFileSinceItWasVerified(t *testing.T) {
 	f := newFixture(t, 2, 0)
-	verified := f.view.Load().sealed[0].verified
+	verified := f.segments.current.Load().sealed[0].verified
 	verified.modified.Store(1)
 	f.corruptRecord(0, 0)
 	wantError(t, errorOf(f.Read(Fetch{UpTo: All, MinOneBatch: true})), record.ErrCorrupt)

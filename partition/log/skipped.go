@@ -57,7 +57,7 @@ func (d logFiles) skippedError(v *view, s skippedBatches) *CorruptError {
 // Skipped returns the first corruption that a recovery or truncation had to skip while it rebuilt the log's
 // state, or nil. Such a log must be repaired like one that has failed a read. It does not access the disk.
 func (l *Log) Skipped() *CorruptError {
-	v := l.view.Load()
+	v := l.segments.current.Load()
 	if len(v.skipped) == 0 {
 		return nil
 	}
@@ -138,10 +138,10 @@ func (d logFiles) forgetRepaired(repaired []skippedBatches) error {
 }
 
 // deriveAfterRepair derives producers and transactions again if they lack batches in [from, to), which was rewritten.
-func (l *Log) deriveAfterRepair(from, to id.Offset) error {
-	l.writer.Lock()
-	defer l.writer.Unlock()
-	v, err := l.writable()
+func (re *Repairer) deriveAfterRepair(from, to id.Offset) error {
+	re.segments.writer.Lock()
+	defer re.segments.writer.Unlock()
+	v, err := re.segments.writable()
 	if err != nil {
 		return err
 	}
@@ -150,20 +150,20 @@ func (l *Log) deriveAfterRepair(from, to id.Offset) error {
 	if len(repaired) == 0 {
 		return nil
 	}
-	err = l.deriveAgain(&next, repaired)
+	err = re.deriveAgain(&next, repaired)
 	if err != nil {
-		return l.durability.fail("rebuild the producer state after a repair", err)
+		return re.durability.fail("rebuild the producer state after a repair", err)
 	}
 	return nil
 }
 
 // deriveAgain completes and publishes next. The writer lock is held.
-func (l *Log) deriveAgain(next *view, repaired []skippedBatches) error {
-	err := l.files.forgetRepaired(repaired)
+func (re *Repairer) deriveAgain(next *view, repaired []skippedBatches) error {
+	err := re.files.forgetRepaired(repaired)
 	if err != nil {
 		return err
 	}
-	asOf, found, err := l.replayer.rebuildProducers(next, l.producers.byID.lastSeen)
+	asOf, found, err := re.replayer.rebuildProducers(next, re.producers.byID.lastSeen)
 	if err != nil {
 		return err
 	}
@@ -172,12 +172,12 @@ func (l *Log) deriveAgain(next *view, repaired []skippedBatches) error {
 	for i, s := range next.sealed {
 		next.sealed[i] = new(*s) // loadAborted changes it
 	}
-	l.replacing.Lock() // readers open the transaction indexes by name
-	defer l.replacing.Unlock()
-	err = l.replayer.loadAborted(next, asOf, found)
+	re.segments.replacing.Lock() // readers open the transaction indexes by name
+	defer re.segments.replacing.Unlock()
+	err = re.replayer.loadAborted(next, asOf, found)
 	if err != nil {
 		return err
 	}
-	l.publish(next)
+	re.segments.publish(next)
 	return nil
 }

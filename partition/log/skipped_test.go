@@ -97,7 +97,7 @@ func (k *keyedLog) disturb() (step string) {
 	case 3:
 		step = "compact"
 		must(t, k.l.Roll(now))
-		if _, err := k.l.Compact(t.Context(), k.rules()); !errors.Is(err, record.ErrCorrupt) {
+		if _, err := k.l.Cleaner().Compact(t.Context(), k.rules()); !errors.Is(err, record.ErrCorrupt) {
 			must(t, err)
 		}
 	default:
@@ -106,7 +106,7 @@ func (k *keyedLog) disturb() (step string) {
 	for pid := range int64(lastProducer + 1) {
 		k.seq[pid] = 0
 	}
-	for _, p := range k.l.Producers() {
+	for _, p := range k.l.Producers().List() {
 		if p.Epoch >= k.epoch[p.ID] {
 			k.epoch[p.ID], k.seq[p.ID] = p.Epoch, p.LastSequence+1
 		}
@@ -247,7 +247,7 @@ func (m *lostMarker) want(want string) {
 	if s := m.Skipped(); s != nil {
 		got = fmt.Sprint("skipped ", s.Offset)
 	}
-	for _, open := range m.OpenTransactions() {
+	for _, open := range m.Producers().OpenTransactions() {
 		got += fmt.Sprint(", open ", open.First)
 	}
 	for _, at := range []id.Offset{0, 1, 3} {
@@ -269,7 +269,7 @@ func (m *lostMarker) want(want string) {
 func TestSkippedCorruptionIsReportedUntilItIsGone(t *testing.T) {
 	const incomplete = "skipped 2, open 5, unknown 1"
 	rewrite := func(m *lostMarker, copies ...[]byte) *Rewrite {
-		plan, err := m.PlanRewrite(2, func(id.Offset, id.Offset) [][]byte { return copies })
+		plan, err := m.Repairer().PlanRewrite(2, func(id.Offset, id.Offset) [][]byte { return copies })
 		must(t, err)
 		_, err = plan.Apply("repair", func(int64) error { return nil })
 		must(t, err)
@@ -285,8 +285,8 @@ func TestSkippedCorruptionIsReportedUntilItIsGone(t *testing.T) {
 		"nothing":              {func(*lostMarker) {}, incomplete},
 		"truncation behind it": {func(m *lostMarker) { m.truncate(5) }, "skipped 2, unknown 1"},
 		"truncation at it":     {func(m *lostMarker) { m.truncate(2) }, "complete, open 1"},
-		"deletion up to it":    {func(m *lostMarker) { must(t, m.SetLogStart(2, now)) }, incomplete},
-		"deletion past it":     {func(m *lostMarker) { must(t, m.SetLogStart(3, now)); m.truncate(5) }, "complete, aborted 1"},
+		"deletion up to it":    {func(m *lostMarker) { must(t, m.Retention().SetLogStart(2, now)) }, incomplete},
+		"deletion past it":     {func(m *lostMarker) { must(t, m.Retention().SetLogStart(3, now)); m.truncate(5) }, "complete, aborted 1"},
 		"repair from a copy":   {func(m *lostMarker) { rewrite(m, m.intact[m.markerAt:]) }, "complete, open 5, aborted 1"},
 		"repair without one":   {func(m *lostMarker) { rewrite(m) }, "complete, open 5, aborted 1"},
 		"repair from a copy, without the index": {func(m *lostMarker) {
@@ -357,7 +357,7 @@ func TestPartlyZeroedHeaderOpensNoTransaction(t *testing.T) {
 			writeAt(t, f.disk, pathOf(0, logSuffix), f.position(1)+producerIDAt, make([]byte, len(zeroed)-producerIDAt))
 
 			c.derive(f)
-			wantPrinted(t, "open transactions", f.OpenTransactions(), "[]")
+			wantPrinted(t, "open transactions", f.Producers().OpenTransactions(), "[]")
 			wantPrinted(t, "producers", producerIDs(f.Log), "[7]")
 			wantEqual(t, "keeps the later records", f.LogEnd() >= 4, true)
 			skipped := f.Skipped()
@@ -419,11 +419,11 @@ func TestRebuiltFilesCoverBatchesBehindCorruption(t *testing.T) {
 func TestQueriesOfHeadersReportCorruption(t *testing.T) {
 	m := newLostMarker(t)
 	must(t, m.Roll(now))
-	if _, err := m.MendAborted(func() error { return nil }); !errors.Is(err, record.ErrCorrupt) {
+	if _, err := m.Repairer().RebuildTxnIndexes(func() error { return nil }); !errors.Is(err, record.ErrCorrupt) {
 		t.Errorf("verification of the transaction indexes: %v", err)
 	}
-	must(t, m.SetLogStart(1, now))
-	if found, _, err := m.OffsetOfMaxTimestamp(); !errors.Is(err, record.ErrCorrupt) {
+	must(t, m.Retention().SetLogStart(1, now))
+	if found, _, err := m.TimeIndex().OffsetOfMaxTimestamp(); !errors.Is(err, record.ErrCorrupt) {
 		t.Errorf("largest timestamp: %+v, %v", found, err)
 	}
 }
@@ -450,16 +450,16 @@ func TestBatchesBehindCorruptionBecomeReadable(t *testing.T) {
 		writeAt(t, disk, segmentPath(l.Dir(), 0, logSuffix), l.Size()-behind, make([]byte, 600))
 		l, _, err = openAgain(disk, l.Dir(), Config{})
 		must(t, err)
-		must(t, l.IndexBehindCorruption(failedRead)) // nothing happens in the active segment
+		must(t, l.Repairer().IndexBehindCorruption(failedRead)) // nothing happens in the active segment
 		must(t, l.Roll(now))
-		if hidden := l.SoundFrom(100); hidden < 150 {
+		if hidden := l.Repairer().NextReadable(100); hidden < 150 {
 			t.Fatalf("offset %d is readable without a new entry", hidden)
 		}
 		for range 2 {
-			must(t, l.IndexBehindCorruption(failedRead))
+			must(t, l.Repairer().IndexBehindCorruption(failedRead))
 		}
 		_, _, err = loadIndexes(disk, l.Dir(), 0, l.Size())
-		if readable := l.SoundFrom(100); readable != 103 || err != nil {
+		if readable := l.Repairer().NextReadable(100); readable != 103 || err != nil {
 			t.Errorf("after a read of %d, the log is readable from %d, want 103; index: %v", failedRead, readable, err)
 		}
 	}

@@ -17,23 +17,23 @@ type SmallSegments struct {
 }
 
 // maySeal says whether the newest segment may be sealed for its size or its age. The writer lock is held.
-func (l *Log) maySeal(a *active) bool {
+func (ss *segmentSet) maySeal(a *active) bool {
 	if a.size == 0 {
 		return false
 	}
-	limits := l.writer.cfg.Small
+	limits := ss.writer.cfg.Small
 	switch {
 	case limits == nil || a.size >= smallSegment:
 		return true // no limit applies
-	case l.writer.small < limits.Own:
+	case ss.writer.small < limits.Own:
 		return true // whatever the other logs have
 	}
-	return l.writer.small < limits.Each && limits.count.Load() < int64(limits.All)
+	return ss.writer.small < limits.Each && limits.count.Load() < int64(limits.All)
 }
 
 // countSmall notes which sealed segments the log has now. The writer lock is held.
-func (l *Log) countSmall(sealed []*segment) {
-	all := l.writer.cfg.Small
+func (ss *segmentSet) countSmall(sealed []*segment) {
+	all := ss.writer.cfg.Small
 	if all == nil {
 		return
 	}
@@ -43,6 +43,6 @@ func (l *Log) countSmall(sealed []*segment) {
 			n++
 		}
 	}
-	all.count.Add(int64(n - l.writer.small))
-	l.writer.small = n
+	all.count.Add(int64(n - ss.writer.small))
+	ss.writer.small = n
 }

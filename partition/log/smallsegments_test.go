@@ -31,7 +31,7 @@ func TestSmallSegmentsAreBounded(t *testing.T) {
 					must(t, l.RollOlder(ts+1, now))
 				}
 			}
-			if got := len(l.view.Load().sealed); got != want {
+			if got := len(l.segments.current.Load().sealed); got != want {
 				t.Errorf("%s: %d segments, want %d", name, got, want)
 			}
 		}
@@ -39,7 +39,7 @@ func TestSmallSegmentsAreBounded(t *testing.T) {
 		_, err := l.AppendAsLeader(batchAt(t, 1, smallSegment, "x", ts, nil), 0, now)
 		must(t, err)
 		write(20, 10, 6)
-		must(t, l.SetLogStart(2, now))
+		must(t, l.Retention().SetLogStart(2, now))
 		write(20, 10, 6)
 	}
 }
@@ -53,7 +53,7 @@ func TestSmallSegmentsOfAllLogsAreBounded(t *testing.T) {
 		for range 10 {
 			appendN(t, l, 1, 0)
 		}
-		if got := len(l.view.Load().sealed); got != want {
+		if got := len(l.segments.current.Load().sealed); got != want {
 			t.Errorf("%d segments, want %d", got, want)
 		}
 		return l
@@ -76,7 +76,7 @@ func TestDenseIndexesAreBounded(t *testing.T) {
 		_, err := l.AppendAsLeader(one, 0, now)
 		must(t, err)
 	}
-	if got := len(l.view.Load().active.index); got < denseEntries || got > denseEntries+int(l.Size()/defaultIndexInterval) {
+	if got := len(l.segments.current.Load().active.index); got < denseEntries || got > denseEntries+int(l.Size()/defaultIndexInterval) {
 		t.Errorf("%d entries for %d bytes", got, l.Size())
 	}
 }

@@ -26,7 +26,7 @@ func TestRecoveryKeepsSyncedBatchesAfterCorruptHeader(t *testing.T) {
 			_, err = l.AppendAsLeader(b, id.LeaderEpoch(i/2), 0)
 			c.ok(err)
 		}
-		epochs, segment := l.view.Load().epochs, l.view.Load().active.log
+		epochs, segment := l.segments.current.Load().epochs, l.segments.current.Load().active.log
 		_, err := segment.WriteAt([]byte{0xff}, l.Size()/8*3+9)
 		c.ok(err)
 		_, err = l.Sync()
@@ -44,13 +44,13 @@ func TestRecoveryKeepsSyncedBatchesAfterCorruptHeader(t *testing.T) {
 		for step, disk := range crashed {
 			l, found, err := Open(disk, "data/t-0", cfg, 0)
 			c.ok(err)
-			if l.LogEnd() != 8 || len(found.Damaged) != 1 || !slices.Equal(l.view.Load().epochs, epochs) {
-				t.Fatalf("step %d: end %d, epochs %v, %+v", step, l.LogEnd(), l.view.Load().epochs, found)
+			if l.LogEnd() != 8 || len(found.Damaged) != 1 || !slices.Equal(l.segments.current.Load().epochs, epochs) {
+				t.Fatalf("step %d: end %d, epochs %v, %+v", step, l.LogEnd(), l.segments.current.Load().epochs, found)
 			}
 			if _, err := l.Aborted(0, 3); errors.Is(err, record.ErrCorrupt) != transactional {
 				t.Fatalf("step %d, transactional %t: the outcome of the first records: %v", step, transactional, err)
 			}
-			plan, err := l.PlanRewrite(3, func(id.Offset, id.Offset) [][]byte { return nil })
+			plan, err := l.Repairer().PlanRewrite(3, func(id.Offset, id.Offset) [][]byte { return nil })
 			c.ok(err)
 			if !slices.Equal(plan.Drop, []adminapi.OffsetRange{{First: 3, Last: 3}}) {
 				t.Fatalf("step %d: a repair would drop %v", step, plan.Drop)

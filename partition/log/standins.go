@@ -54,15 +54,15 @@ type missingCommit struct {
 	after, before id.Offset
 }
 
-func (l *Log) newStandIns(v *view, seg *segment) (*standIns, error) {
+func (re *Repairer) newStandIns(v *view, seg *segment) (*standIns, error) {
 	s := &standIns{
 		segment: seg, uncommitted: map[int64][]adminapi.OffsetRange{}, latest: map[int64]producer{},
 		abortEpochs: map[id.Offset]int16{}, unmarked: map[int64]missingCommit{}, placed: map[id.Offset]record.Batch{},
 		undecided: newUndecidedTransactions(new(*v).takeSkipped(seg.base, seg.next)),
 	}
 	// Open transactions are read first, so that one which aborts meanwhile is not taken for committed.
-	l.writer.Lock()
-	for pid, p := range l.producers.byID {
+	re.segments.writer.Lock()
+	for pid, p := range re.producers.byID {
 		if p.open != nil {
 			s.uncommitted[pid] = []adminapi.OffsetRange{{First: p.open.first, Last: All}}
 		}
@@ -70,10 +70,10 @@ func (l *Log) newStandIns(v *view, seg *segment) (*standIns, error) {
 			s.latest[pid] = producer{epoch: p.epoch, batches: slices.Clone(p.batches[n-1:])}
 		}
 	}
-	l.writer.Unlock()
+	re.segments.writer.Unlock()
 	var err error
-	s.aborted, err = consistently(l, func(v *view) ([]aborted, error) {
-		return l.files.indexedAborts(v, seg.base, All)
+	s.aborted, err = re.segments.consistently(func(v *view) ([]aborted, error) {
+		return re.files.indexedAborts(v, seg.base, All)
 	})
 	if err != nil {
 		return nil, err
@@ -82,10 +82,10 @@ func (l *Log) newStandIns(v *view, seg *segment) (*standIns, error) {
 		s.uncommitted[a.ProducerID] = append(s.uncommitted[a.ProducerID],
 			adminapi.OffsetRange{First: a.First, Last: a.marker})
 	}
-	before, from, err := l.replayer.loadProducers(seg.base)
+	before, from, err := re.replayer.loadProducers(seg.base)
 	if err == nil && from < seg.base {
 		u := restoreUnstable(before.producers, nil)
-		_, err = l.replayer.replay(v, from, seg.base, before.producers, u, neverSeen, failOnCorruption)
+		_, err = re.replayer.replay(v, from, seg.base, before.producers, u, neverSeen, failOnCorruption)
 	}
 	for pid, p := range before.producers {
 		if p.open != nil {

@@ -62,12 +62,12 @@ func TestStandInKeepsTheOutcomeOfEachTransaction(t *testing.T) {
 			if unicode.IsLower(letter) {
 				corrupt = f.LogEnd() - 1
 				base = f.BaseOf(corrupt)
-				end = f.view.Load().active.size
+				end = f.segments.current.Load().active.size
 			}
 		}
 		f.roll()
 		flip(t, f.disk, pathOf(base, logSuffix), end-1)
-		plan, err := f.PlanRewrite(corrupt, func(_, _ id.Offset) [][]byte { return nil })
+		plan, err := f.Repairer().PlanRewrite(corrupt, func(_, _ id.Offset) [][]byte { return nil })
 		must(t, err)
 		must(t, errorOf(plan.Apply("id", func(int64) error { return nil })))
 		standIn := readAll(t, f.Log)[corrupt]

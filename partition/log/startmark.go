@@ -17,42 +17,42 @@ const startSuffix = ".start.tmp"
 
 // freeSpace durably removes the oldest n segments and advances the log start without writing data.
 // It returns the current view.
-func (l *Log) freeSpace(v *view, n int, start id.Offset) (*view, error) {
+func (r *Retention) freeSpace(v *view, n int, start id.Offset) (*view, error) {
 	gone := v.sealed[:n]
-	next, err := l.markStart(v, n, start)
-	if errors.Is(err, syscall.ENOSPC) && l.Failed() == nil { // even the rename needs space; indexes can be rebuilt
+	next, err := r.markStart(v, n, start)
+	if errors.Is(err, syscall.ENOSPC) && r.durability.failure() == nil { // even the rename needs space; indexes can be rebuilt
 		for _, s := range gone {
-			if err := removeFiles(l.files.fs, l.files.dir, s.base, indexSuffix, timeIndexSuffix); err != nil {
+			if err := removeFiles(r.files.fs, r.files.dir, s.base, indexSuffix, timeIndexSuffix); err != nil {
 				return v, err
 			}
 		}
-		next, err = l.markStart(v, n, start)
+		next, err = r.markStart(v, n, start)
 	}
 	if err != nil {
 		return v, err
 	}
 	for _, s := range gone {
-		err = errors.Join(err, l.files.removeExpired(s))
+		err = errors.Join(err, r.files.removeExpired(s))
 	}
-	return next, errors.Join(err, l.recovery.tidyMarks(start))
+	return next, errors.Join(err, r.recovery.tidyMarks(start))
 }
 
 // markStart is the commit point of freeSpace.
-func (l *Log) markStart(v *view, n int, start id.Offset) (*view, error) {
-	l.replacing.Lock() // readers hold files by name
-	defer l.replacing.Unlock()
-	oldest := segmentPath(l.files.dir, v.sealed[0].base, logSuffix)
-	err := l.files.fs.Rename(oldest, segmentPath(l.files.dir, start, startSuffix))
+func (r *Retention) markStart(v *view, n int, start id.Offset) (*view, error) {
+	r.segments.replacing.Lock() // readers hold files by name
+	defer r.segments.replacing.Unlock()
+	oldest := segmentPath(r.files.dir, v.sealed[0].base, logSuffix)
+	err := r.files.fs.Rename(oldest, segmentPath(r.files.dir, start, startSuffix))
 	if err != nil {
 		return nil, err
 	}
-	l.recovery.addMarks(start)
+	r.recovery.addMarks(start)
 	//plant:start-unsynced skip
-	if err := l.files.fs.SyncDir(l.files.dir); err != nil {
-		return nil, l.durability.fail("persist the log start offset", err)
+	if err := r.files.fs.SyncDir(r.files.dir); err != nil {
+		return nil, r.durability.fail("persist the log start offset", err)
 	}
 	next := v.from(n, start)
-	l.publish(next)
+	r.segments.publish(next)
 	return next, nil
 }
 

@@ -26,7 +26,7 @@ const swapSuffix = ".swap"
 // notCompacted, as replacedBy, says that a new segment has no holes that the old one lacked.
 const notCompacted id.Offset = -1
 
-// segmentSwap is one swap. It owns the new segment's file, and takes the steps on disk. Log.swap takes the locks,
+// segmentSwap is one swap. It owns the new segment's file, and takes the steps on disk. A swapper takes the locks,
 // orders the steps and publishes the result.
 //
 // Invariant: the log's segments are unchanged until commit. After an error in install, the files may differ from
@@ -106,9 +106,17 @@ func (s *segmentSwap) install(txnIndexed bool) (*segment, error) {
 	return a.seal(s.next()), nil
 }
 
+// swapper carries out the swaps of one log. It takes the writer lock, and blocks readers while files are renamed.
+type swapper struct {
+	segments   *segmentSet
+	durability *durability
+	compaction *compactionState
+	producers  *producerState
+}
+
 // swap carries out s and returns the new segment. It returns errTruncated if the old ones are no longer in the log.
-func (l *Log) swap(s *segmentSwap) (*segment, error) {
-	installed, err := l.publishSwap(s)
+func (sw *swapper) swap(s *segmentSwap) (*segment, error) {
+	installed, err := sw.publishSwap(s)
 	if err != nil {
 		return nil, err
 	}
@@ -119,10 +127,10 @@ func (l *Log) swap(s *segmentSwap) (*segment, error) {
 }
 
 // publishSwap is swap, but leaves the files of the old segments open.
-func (l *Log) publishSwap(s *segmentSwap) (*segment, error) {
-	l.writer.Lock()
-	defer l.writer.Unlock()
-	v, err := l.writable()
+func (sw *swapper) publishSwap(s *segmentSwap) (*segment, error) {
+	sw.segments.writer.Lock()
+	defer sw.segments.writer.Unlock()
+	v, err := sw.segments.writable()
 	if err != nil {
 		return nil, s.abandon(err)
 	}
@@ -130,21 +138,21 @@ func (l *Log) publishSwap(s *segmentSwap) (*segment, error) {
 	if !allInLog { // the new segment would bring back records that were truncated or deleted meanwhile
 		return nil, s.abandon(errTruncated)
 	}
-	err = s.commit(&l.compaction)
+	err = s.commit(sw.compaction)
 	if err != nil {
 		return nil, err
 	}
 	// Readers open files by name and must not see the new content through the old view.
-	l.replacing.Lock()
-	defer l.replacing.Unlock()
-	installed, err := s.install(l.producers.txnIndexed)
+	sw.segments.replacing.Lock()
+	defer sw.segments.replacing.Unlock()
+	installed, err := s.install(sw.producers.txnIndexed)
 	if err != nil {
-		return nil, l.durability.fail("swap in a compacted segment", err)
+		return nil, sw.durability.fail("swap in a compacted segment", err)
 	}
 	changed := *v
 	changed.gen++
 	changed.sealed = slices.Concat(v.sealed[:first], []*segment{installed}, v.sealed[first+len(s.old):])
-	l.publish(&changed)
+	sw.segments.publish(&changed)
 	return installed, nil
 }
 

@@ -1,11 +1,6 @@
 package log
 
-import (
-	"math/bits"
-
-	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/partition/record"
-)
+import "math/bits"
 
 // The indexes of the active segment are in memory, so that an append writes only one file. To bound
 // that memory, a full index is thinned: the segment is divided into cells of equal size, and only the
@@ -81,16 +76,3 @@ func (a *active) thinTimes(limit indexLimit, size int64) {
 
 // indexEntries is the length that the offset index would have without thinning.
 func (a *active) indexEntries() int { return len(a.index) + a.thinned }
-
-// recoverMaxTimestamp completes the time index of a, which is segment i truncated to the batch of the index
-// entry last. Thinning may have removed the entry with the largest timestamp up to there.
-func (l *Log) recoverMaxTimestamp(v *view, i int, a *active, last indexEntry, skip skipFunc) error {
-	observe := func(b record.Batch) {
-		if b.MaxTimestamp() > a.maxTS {
-			a.maxTimestamp = maxTimestamp{b.MaxTimestamp(), b.LastOffset()}
-		}
-	}
-	err := l.reader.headersOf(v, i, a.maxTSOffset, a.base+id.Offset(last.offset)+1, observe, skip)
-	a.times = appendTime(a.times, a.base, a.maxTimestamp)
-	return err
-}

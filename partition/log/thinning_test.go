@@ -69,13 +69,13 @@ func TestThinnedIndexesFindEveryRecord(t *testing.T) {
 		if round%3 == 0 {
 			l, _ = open(t, disk, cfg)
 		}
-		if a := &l.view.Load().active; len(a.index) > offsetIndexLimit.capacity || len(a.times) > timeIndexLimit.capacity {
+		if a := &l.segments.current.Load().active; len(a.index) > offsetIndexLimit.capacity || len(a.times) > timeIndexLimit.capacity {
 			t.Fatalf("round %d: the indexes have %d and %d entries", round, len(a.index), len(a.times))
 		}
 		timestamps = timestamps[:len(timestamps)-rng.IntN(60)]
 		_, err := l.TruncateTo(id.Offset(len(timestamps)))
 		must(t, err)
-		newest, _, err := l.OffsetOfMaxTimestamp()
+		newest, _, err := l.TimeIndex().OffsetOfMaxTimestamp()
 		if err != nil || newest.Timestamp != slices.Max(timestamps) {
 			t.Fatalf("round %d: the largest timestamp is %d, want %d: %v", round, newest.Timestamp, slices.Max(timestamps), err)
 		}
@@ -83,7 +83,7 @@ func TestThinnedIndexesFindEveryRecord(t *testing.T) {
 	for offset, ts := range timestamps {
 		data, err := l.Read(Fetch{Offset: id.Offset(offset), UpTo: All, MinOneBatch: true})
 		must(t, err)
-		found, _, err := l.OffsetForTime(ts)
+		found, _, err := l.TimeIndex().OffsetForTime(ts)
 		must(t, err)
 		want := slices.IndexFunc(timestamps, func(other int64) bool { return other >= ts })
 		if got := record.Batch(data).BaseOffset(); got != id.Offset(offset) || found.Offset != id.Offset(want) {

@@ -32,28 +32,6 @@ type OpenTransaction struct {
 	LastSeen   int64     // as given to the append, milliseconds
 }
 
-// OpenTransaction says whether a producer has an open transaction, and where it begins. epoch is the producer's,
-// or -1 if the log does not know it.
-func (l *Log) OpenTransaction(producerID int64) (epoch int16, first id.Offset, open bool) {
-	l.writer.Lock()
-	defer l.writer.Unlock()
-	p := l.producers.byID[producerID]
-	switch {
-	case p == nil:
-		return -1, -1, false
-	case p.open == nil:
-		return p.epoch, -1, false
-	}
-	return p.epoch, p.open.first, true
-}
-
-// OpenTransactions lists the open transactions, ordered by first offset.
-func (l *Log) OpenTransactions() []OpenTransaction {
-	l.writer.Lock()
-	defer l.writer.Unlock()
-	return l.producers.openTransactions()
-}
-
 // openTransactions is Log.OpenTransactions.
 func (ps *producerState) openTransactions() []OpenTransaction {
 	var out []OpenTransaction

@@ -54,16 +54,16 @@ func TestTransactionsOfALog(t *testing.T) {
 				t.Errorf("%s: with high watermark %d the last stable offset is %d, want %d", when, hw, got, want)
 			}
 		}
-		if epoch, first, open := l.OpenTransaction(2); epoch != 0 || first != 9 || !open {
+		if epoch, first, open := l.Producers().OpenTransaction(2); epoch != 0 || first != 9 || !open {
 			t.Errorf("%s: producer 2 has %d %d %t", when, epoch, first, open)
 		}
-		if epoch, _, open := l.OpenTransaction(1); epoch != 0 || open {
+		if epoch, _, open := l.Producers().OpenTransaction(1); epoch != 0 || open {
 			t.Errorf("%s: producer 1 has %d %t", when, epoch, open)
 		}
-		if epoch, _, open := l.OpenTransaction(7); epoch != -1 || open {
+		if epoch, _, open := l.Producers().OpenTransaction(7); epoch != -1 || open {
 			t.Errorf("%s: producer 7 has %d %t", when, epoch, open)
 		}
-		if got := l.OpenTransactions(); !slices.Equal(got, []OpenTransaction{{2, 0, 9, now}}) {
+		if got := l.Producers().OpenTransactions(); !slices.Equal(got, []OpenTransaction{{2, 0, 9, now}}) {
 			t.Errorf("%s: open transactions %v", when, got)
 		}
 		for _, c := range []struct {
@@ -78,7 +78,7 @@ func TestTransactionsOfALog(t *testing.T) {
 		if _, err := l.AppendAsLeader(idempotentBatch(t, 2, 0, 2, 1), 0, now); !errors.Is(err, ErrTransactionState) {
 			t.Errorf("%s: records outside of the open transaction: %v", when, err)
 		}
-		if n := l.ExpireProducers(now); n != 0 {
+		if n := l.Producers().Expire(now); n != 0 {
 			t.Errorf("%s: %d producers expired", when, n)
 		}
 	}
@@ -86,9 +86,9 @@ func TestTransactionsOfALog(t *testing.T) {
 	check("after a kill")
 	must(t, l.Close())
 	l, _ = open(t, fsys, Config{})
-	l.ExpireProducers(now + 1)
-	if len(l.Producers()) != 1 {
-		t.Errorf("producers %v, want only the one with an open transaction", l.Producers())
+	l.Producers().Expire(now + 1)
+	if len(l.Producers().List()) != 1 {
+		t.Errorf("producers %v, want only the one with an open transaction", l.Producers().List())
 	}
 	if got := l.FirstUnstable(11); got != 9 {
 		t.Errorf("last stable offset %d", got)
@@ -136,7 +136,7 @@ func TestStaleTransactionIndexIsRebuilt(t *testing.T) {
 	abort(3)
 	want, err := l.Aborted(0, All)
 	must(t, err)
-	if n, err := l.MendAborted(func() error { return nil }); n != 0 || err != nil || len(want) != 3 {
+	if n, err := l.Repairer().RebuildTxnIndexes(func() error { return nil }); n != 0 || err != nil || len(want) != 3 {
 		t.Errorf("rebuilt %d indexes of an intact log, %v; aborted %v", n, err, want)
 	}
 	must(t, l.Close())
@@ -145,7 +145,7 @@ func TestStaleTransactionIndexIsRebuilt(t *testing.T) {
 	if got, err := l.Aborted(0, All); err != nil || len(got) != 2 {
 		t.Fatalf("with the stale index: %v, %v", got, err)
 	}
-	if n, err := l.MendAborted(func() error { return nil }); n != 1 || err != nil {
+	if n, err := l.Repairer().RebuildTxnIndexes(func() error { return nil }); n != 1 || err != nil {
 		t.Errorf("rebuilt %d indexes, want 1: %v", n, err)
 	}
 	for range 2 {
@@ -173,7 +173,7 @@ func TestTruncationOfTransactions(t *testing.T) {
 		}{{4, []OpenTransaction{{2, 0, 1, now}}}, {3, []OpenTransaction{{1, 0, 0, now}, {2, 0, 1, now}}}, {1, []OpenTransaction{{1, 0, 0, now}}}, {0, nil}} {
 			_, err := l.TruncateTo(c.to)
 			must(t, err)
-			if got := l.OpenTransactions(); !slices.Equal(got, c.want) {
+			if got := l.Producers().OpenTransactions(); !slices.Equal(got, c.want) {
 				t.Errorf("segments of %d bytes, truncated to %d: open %v, want %v", segment, c.to, got, c.want)
 			}
 			got, err := l.Aborted(0, All)
@@ -193,7 +193,7 @@ func TestTransactionAcrossTheLogStart(t *testing.T) {
 		_, err := l.AppendAsLeader(txnBatch(t, 1, 0, seq, 1), 0, now)
 		must(t, err)
 	}
-	must(t, l.SetLogStart(4, now))
+	must(t, l.Retention().SetLogStart(4, now))
 	for _, when := range []string{"before", "after a restart", "after a kill"} {
 		if got := l.FirstUnstable(6); got != 4 {
 			t.Errorf("%s: the last stable offset is %d, want the log start", when, got)
@@ -256,7 +256,7 @@ func TestMarkersExpire(t *testing.T) {
 		seq++
 		must(t, l.Roll(now))
 		at += c.after
-		_, err := l.Compact(t.Context(), CompactRules{UpTo: l.LogEnd(), Now: now + at, DeletesKept: 100, MemoryBytes: 1 << 20, DeletesTo: All})
+		_, err := l.Cleaner().Compact(t.Context(), CompactRules{UpTo: l.LogEnd(), Now: now + at, DeletesKept: 100, MemoryBytes: 1 << 20, DeletesTo: All})
 		must(t, err)
 		var got []id.Offset
 		for _, b := range readAll(t, l) {

@@ -30,39 +30,74 @@ var errStop = errors.New("stop")
 // Below the log start it acts as TruncateFullyAndStartAt. An I/O error fails the log. Corruption among the
 // remaining batches is no error, so the caller must ask Skipped afterwards.
 func (l *Log) TruncateTo(offset id.Offset) (id.Offset, error) {
-	l.writer.Lock()
-	defer l.writer.Unlock()
-	v, err := l.writable()
+	l.segments.writer.Lock()
+	defer l.segments.writer.Unlock()
+	v, err := l.segments.writable()
 	if err != nil {
 		return 0, err
 	}
 	l.durability.mu.Lock()
 	defer l.durability.mu.Unlock()
-	return l.truncate(v, offset)
+	return l.truncator().truncate(v, offset)
+}
+
+// TruncateFullyAndStartAt empties the log and lets it begin and end at offset. It is for a follower whose leader
+// has nothing older. now is as for appends. After an error the log has failed.
+func (l *Log) TruncateFullyAndStartAt(offset id.Offset, now int64) error {
+	l.segments.writer.Lock()
+	defer l.segments.writer.Unlock()
+	v, err := l.segments.writable()
+	if err != nil {
+		return err
+	}
+	l.durability.mu.Lock()
+	defer l.durability.mu.Unlock()
+	return l.truncator().resetTo(v, offset, now)
+}
+
+// truncator takes the steps of a truncation or a reset, and keeps the invariants at the top of this file. Its caller
+// holds the writer lock and durability.mu.
+type truncator struct {
+	files      logFiles
+	segments   *segmentSet
+	durability *durability
+	recovery   *recoveryState
+	producers  *producerState
+	compaction *compactionState
+	reader     *viewReader
+	replayer   *replayer
+	retention  *Retention // frees space for a reset on a full disk
+}
+
+func (l *Log) truncator() *truncator {
+	return &truncator{
+		files: l.files, segments: &l.segments, durability: &l.durability, recovery: &l.recovery, producers: &l.producers,
+		compaction: &l.compaction, reader: &l.reader, replayer: &l.replayer, retention: l.Retention(),
+	}
 }
 
 // truncate is TruncateTo with the writer lock and durability.mu held.
-func (l *Log) truncate(v *view, offset id.Offset) (id.Offset, error) {
+func (t *truncator) truncate(v *view, offset id.Offset) (id.Offset, error) {
 	switch {
 	case offset >= v.end: // no record goes, but an epoch without records may
 		next := *v
 		next.epochs = cutEpochs(v.epochs, offset)
-		l.publish(&next)
+		t.segments.publish(&next)
 		return v.end, nil
 	case offset < v.start:
-		return offset, l.resetTo(v, offset, 0)
+		return offset, t.resetTo(v, offset, 0)
 	}
-	end, err := l.cut(v, offset, l.files.removeSegment)
+	end, err := t.cut(v, offset, t.files.removeSegment)
 	if err != nil {
-		return 0, l.durability.fail(fmt.Sprintf("truncate to %d", offset), err)
+		return 0, t.durability.fail(fmt.Sprintf("truncate to %d", offset), err)
 	}
 	return end, nil
 }
 
 // cut does the work of TruncateTo for an offset in the log. dispose removes entire segments.
-func (l *Log) cut(v *view, offset id.Offset, dispose func(id.Offset, vfs.File) error) (id.Offset, error) {
+func (t *truncator) cut(v *view, offset id.Offset, dispose func(id.Offset, vfs.File) error) (id.Offset, error) {
 	i := v.find(offset)
-	v, err := l.unshareSealed(v, i)
+	v, err := t.segments.unshareSealed(v, i)
 	if err != nil {
 		return 0, err
 	}
@@ -72,12 +107,12 @@ func (l *Log) cut(v *view, offset id.Offset, dispose func(id.Offset, vfs.File) e
 	next.gen++
 	next.sealed = v.sealed[:i:i]
 	var sinceIndexEntry int64
-	next.active, next.end, sinceIndexEntry, err = l.reopenAt(v, i, offset, true, l.files.recordSkips(&next, nil))
+	next.active, next.end, sinceIndexEntry, err = t.reopenAt(v, i, offset, true, t.files.recordSkips(&next, nil))
 	if err != nil {
 		return 0, err
 	}
-	if l.compaction.cleaned() > next.end { // the records that will get these offsets have yet to be compacted
-		if err := l.compaction.noteCompacted(next.end, l.DeletesFrom()); err != nil {
+	if t.compaction.cleaned() > next.end { // the records that will get these offsets have yet to be compacted
+		if err := t.compaction.noteCompacted(next.end, t.compaction.deletesCompleteFrom()); err != nil {
 			return 0, err
 		}
 	}
@@ -86,21 +121,21 @@ func (l *Log) cut(v *view, offset id.Offset, dispose func(id.Offset, vfs.File) e
 	next.active.boundIndexes()
 	next.epochs = cutEpochs(v.epochs, next.end)
 	next.start = min(v.start, next.end) // lower only if the log start lay within a batch that goes
-	l.reader.learnTail(&next)
+	t.reader.learnLastBatch(&next)
 
 	// The index files of segment i are about to become outdated, so Open must not trust them.
-	recovery := min(l.recovery.point, next.active.base)
+	recovery := min(t.recovery.point, next.active.base)
 	lowered := checkpoint{start: next.start, recovery: recovery, epochs: next.rebuildableEpochsSum()}
-	err = l.recovery.writeCheckpoint(lowered)
+	err = t.recovery.writeCheckpoint(lowered)
 	if err != nil {
 		return 0, err
 	}
 
 	// Publish first, so that readers stop using the data before it is removed.
-	l.publish(&next)
-	l.recovery.setPoint(recovery)
-	l.writer.bytesSince = sinceIndexEntry
-	l.durability.setEnd(min(l.SyncedEnd(), next.end))
+	t.segments.publish(&next)
+	t.recovery.setPoint(recovery)
+	t.segments.writer.bytesSince = sinceIndexEntry
+	t.durability.setEnd(min(t.durability.end(), next.end))
 	if i < len(v.sealed) {
 		if err := v.removeFrom(i+1, dispose); err != nil {
 			return 0, err
@@ -112,31 +147,31 @@ func (l *Log) cut(v *view, offset id.Offset, dispose func(id.Offset, vfs.File) e
 	if err := next.active.log.Sync(); err != nil {
 		return 0, err
 	}
-	l.durability.setEnd(next.end)
+	t.durability.setEnd(next.end)
 
 	// Remove what was derived from the truncated records.
-	if err := l.files.writeEpochs(next.epochs); err != nil {
+	if err := t.files.writeEpochs(next.epochs); err != nil {
 		return 0, err
 	}
-	if err := l.compaction.lowerDeletesFrom(next.end); err != nil {
+	if err := t.compaction.lowerDeletesFrom(next.end); err != nil {
 		return 0, err
 	}
 	rebuilt := next // readers have next
-	_, _, err = l.replayer.rebuildProducers(&rebuilt, l.producers.byID.lastSeen)
+	_, _, err = t.replayer.rebuildProducers(&rebuilt, t.producers.byID.lastSeen)
 	if err != nil {
 		return 0, err
 	}
-	l.publish(&rebuilt)
-	return next.end, l.files.removeSkipped(truncatedSkips)
+	t.segments.publish(&rebuilt)
+	return next.end, t.files.removeSkipped(truncatedSkips)
 }
 
 // reopenAt returns the state of segment i as the active one, truncated before the batch that holds offset, and the
 // resulting log end. It changes no segment. With useIndex it reads from the last index entry before that batch
 // on, and otherwise all of the segment.
-func (l *Log) reopenAt(
+func (t *truncator) reopenAt(
 	v *view, i int, offset id.Offset, useIndex bool, skip skipFunc,
 ) (a active, end id.Offset, sinceIndexEntry int64, err error) {
-	a, err = l.asActive(v, i)
+	a, err = t.asActive(v, i)
 	if err != nil {
 		return a, 0, 0, err
 	}
@@ -146,7 +181,7 @@ func (l *Log) reopenAt(
 		relative := int64(offset - a.base)
 		keptEntries = sort.Search(len(a.index), func(i int) bool { return int64(a.index[i].offset) >= relative })
 	}
-	entry, err := l.rewindToEntry(v, i, &a, keptEntries, skip)
+	entry, err := t.rewindToEntry(v, i, &a, keptEntries, skip)
 	if err != nil {
 		return a, 0, 0, err
 	}
@@ -154,14 +189,14 @@ func (l *Log) reopenAt(
 	// Add the batches from there up to offset again.
 	fromEntry := keptEntries > 0
 	// The batch of an index entry begins at an offset that is not known here, so it must pass as a hole.
-	allowHoles := fromEntry || l.compaction.holes.Load()
+	allowHoles := fromEntry || t.compaction.holes.Load()
 	stop, err := scan(a.log, a.size, size, a.base, allowHoles, func(b record.Batch, position int64) error {
 		isIndexedBatch := fromEntry && position == int64(entry.position)
 		contradictsEntry := isIndexedBatch && b.LastOffset() != a.base+id.Offset(entry.offset)
 		if b.LastOffset() >= offset || contradictsEntry {
 			return errStop
 		}
-		sinceIndexEntry = a.add(b, sinceIndexEntry, l.writer.cfg.IndexIntervalBytes)
+		sinceIndexEntry = a.add(b, sinceIndexEntry, t.segments.writer.cfg.IndexIntervalBytes)
 		return nil
 	})
 	if err != nil && !errors.Is(err, errStop) {
@@ -169,7 +204,7 @@ func (l *Log) reopenAt(
 	}
 	if fromEntry && stop.position == int64(entry.position) {
 		// The entry or its batch is corrupt, so earlier batches determine the log end.
-		return l.reopenAt(v, i, offset, false, skip)
+		return t.reopenAt(v, i, offset, false, skip)
 	}
 	end = min(stop.next, offset)
 	keptAborts := sort.Search(len(a.aborted), func(i int) bool { return a.aborted[i].marker >= end })
@@ -178,24 +213,24 @@ func (l *Log) reopenAt(
 }
 
 // asActive returns segment i with its indexes in memory.
-func (l *Log) asActive(v *view, i int) (a active, err error) {
+func (t *truncator) asActive(v *view, i int) (a active, err error) {
 	if i == len(v.sealed) {
 		return v.active, nil
 	}
 	s := v.sealed[i]
 	a = active{base: s.base, log: s.log, size: s.size, firstTS: s.firstTS}
-	index, times, err := loadIndexes(l.files.fs, l.files.dir, s.base, s.size)
+	index, times, err := loadIndexes(t.files.fs, t.files.dir, s.base, s.size)
 	if err == nil { // otherwise the caller reads the whole segment, which rebuilds them
 		a.index = index
 		a.times = times
 	}
-	a.aborted, err = l.files.abortedOf(s)
+	a.aborted, err = t.files.abortedOf(s)
 	return a, err
 }
 
 // rewindToEntry keeps the first n entries of the offset index of a, which is segment i, and makes a end just
 // before the batch of the last of them. It returns that entry, which is zero if n is.
-func (l *Log) rewindToEntry(v *view, i int, a *active, n int, skip skipFunc) (last indexEntry, err error) {
+func (t *truncator) rewindToEntry(v *view, i int, a *active, n int, skip skipFunc) (last indexEntry, err error) {
 	keptTimes := 0
 	if n > 0 {
 		last = a.index[n-1]
@@ -207,20 +242,33 @@ func (l *Log) rewindToEntry(v *view, i int, a *active, n int, skip skipFunc) (la
 	a.index = slices.Clone(a.index[:n])
 	a.times = slices.Clone(a.times[:keptTimes])
 	a.thinned = int(int64(a.thinned) * int64(last.position) / max(a.size, 1)) // an estimate
-	a.tail = Tail{}
+	a.lastBatch = LastBatch{}
 	a.maxTimestamp = maxTimestamp{record.NoTimestamp, a.base}
 	if keptTimes > 0 {
 		newest := a.times[keptTimes-1]
 		a.maxTimestamp = maxTimestamp{newest.timestamp, a.base + id.Offset(newest.offset)}
 	}
 	if mayLackMax {
-		err = l.recoverMaxTimestamp(v, i, a, last, skip)
+		err = t.recoverMaxTimestamp(v, i, a, last, skip)
 		if err != nil {
 			return last, err
 		}
 	}
 	a.size = int64(last.position)
 	return last, nil
+}
+
+// recoverMaxTimestamp completes the time index of a, which is segment i truncated to the batch of the index
+// entry last. Thinning may have removed the entry with the largest timestamp up to there.
+func (t *truncator) recoverMaxTimestamp(v *view, i int, a *active, last indexEntry, skip skipFunc) error {
+	observe := func(b record.Batch) {
+		if b.MaxTimestamp() > a.maxTS {
+			a.maxTimestamp = maxTimestamp{b.MaxTimestamp(), b.LastOffset()}
+		}
+	}
+	err := t.reader.headersOf(v, i, a.maxTSOffset, a.base+id.Offset(last.offset)+1, observe, skip)
+	a.times = appendTime(a.times, a.base, a.maxTimestamp)
+	return err
 }
 
 // removeFrom removes segment i of a former view, and all later ones. Each removal is durable before that of the
@@ -242,55 +290,32 @@ func (v *view) removeFrom(i int, dispose func(id.Offset, vfs.File) error) error 
 	return err
 }
 
-func removeFiles(fsys vfs.FS, dir string, base id.Offset, suffixes ...string) error {
-	for _, suffix := range suffixes {
-		if err := fsys.Remove(segmentPath(dir, base, suffix)); err != nil && !errors.Is(err, vfs.ErrNotExist) {
-			return err
-		}
-	}
-	return nil
-}
-
-// TruncateFullyAndStartAt empties the log and lets it begin and end at offset. It is for a follower whose leader
-// has nothing older. now is as for appends. After an error the log has failed.
-func (l *Log) TruncateFullyAndStartAt(offset id.Offset, now int64) error {
-	l.writer.Lock()
-	defer l.writer.Unlock()
-	v, err := l.writable()
-	if err != nil {
-		return err
-	}
-	l.durability.mu.Lock()
-	defer l.durability.mu.Unlock()
-	return l.resetTo(v, offset, now)
-}
-
 // resetTo is TruncateFullyAndStartAt with the writer lock and durability.mu held.
-func (l *Log) resetTo(v *view, offset id.Offset, now int64) error {
+func (t *truncator) resetTo(v *view, offset id.Offset, now int64) error {
 	if offset < 0 {
 		return fmt.Errorf("%w: a log cannot start at %d", ErrOffsetOutOfRange, offset)
 	}
-	err := l.reset(v, offset, now)
+	err := t.reset(v, offset, now)
 	if err != nil {
-		return l.durability.fail(fmt.Sprintf("reset the log to offset %d", offset), err)
+		return t.durability.fail(fmt.Sprintf("reset the log to offset %d", offset), err)
 	}
 	return nil
 }
 
 // reset does the work of resetTo.
-func (l *Log) reset(v *view, offset id.Offset, now int64) error {
-	if l.compaction.cleaned() > offset { // the records that will get these offsets have yet to be compacted
-		if err := l.compaction.noteCompacted(offset, l.DeletesFrom()); err != nil {
+func (t *truncator) reset(v *view, offset id.Offset, now int64) error {
+	if t.compaction.cleaned() > offset { // the records that will get these offsets have yet to be compacted
+		if err := t.compaction.noteCompacted(offset, t.compaction.deletesCompleteFrom()); err != nil {
 			return err
 		}
 	}
 	// If the new log start offset is above the old log end, this write commits the reset: Open completes it.
-	c := checkpoint{start: offset, recovery: min(l.recovery.point, v.start, offset)}
-	err := l.recovery.writeCheckpoint(c)
+	c := checkpoint{start: offset, recovery: min(t.recovery.point, v.start, offset)}
+	err := t.recovery.writeCheckpoint(c)
 	if errors.Is(err, syscall.ENOSPC) && len(v.sealed) > 0 { // free space by deleting segments first
-		v, err = l.freeSpace(v, len(v.sealed), max(v.start, v.active.base))
+		v, err = t.retention.freeSpace(v, len(v.sealed), max(v.start, v.active.base))
 		if err == nil {
-			err = l.recovery.writeCheckpoint(c)
+			err = t.recovery.writeCheckpoint(c)
 		}
 	}
 	if err != nil {
@@ -298,30 +323,30 @@ func (l *Log) reset(v *view, offset id.Offset, now int64) error {
 	}
 	// The new segment may have the name of an old one, so readers get an empty view without a file meanwhile.
 	next := view{gen: v.gen + 1, start: offset, end: offset, active: newActive(offset, nil, now)}
-	l.durability.setEnd(offset)
-	l.publish(&next)
-	if err := v.removeFrom(0, l.files.removeSegment); err != nil {
+	t.durability.setEnd(offset)
+	t.segments.publish(&next)
+	if err := v.removeFrom(0, t.files.removeSegment); err != nil {
 		return err
 	}
-	if err := l.producers.clearHistory(); err != nil {
+	if err := t.producers.clearHistory(); err != nil {
 		return err
 	}
-	a, err := createSegment(l.files.fs, l.files.dir, offset, now)
+	a, err := createSegment(t.files.fs, t.files.dir, offset, now)
 	if err != nil {
 		return err
 	}
 	ready := next
 	ready.active = a
-	l.producers.restore(snapshot{producers: producers{}})
-	l.producers.setIndexed(false)
-	l.recovery.setPoint(offset)
-	l.writer.bytesSince = 0
-	l.publish(&ready)
-	if l.DeletesFrom() > offset || l.ReplacedBy() > offset { // these bounds refer to the removed records
-		err := l.compaction.noteReplaced(l.compaction.cleaned(), min(l.DeletesFrom(), offset), offset)
+	t.producers.restore(producerSnapshot{producers: producers{}})
+	t.producers.setIndexed(false)
+	t.recovery.setPoint(offset)
+	t.segments.writer.bytesSince = 0
+	t.segments.publish(&ready)
+	if t.compaction.deletesCompleteFrom() > offset || t.compaction.replaced() > offset { // these bounds refer to the removed records
+		err := t.compaction.noteReplaced(t.compaction.cleaned(), min(t.compaction.deletesCompleteFrom(), offset), offset)
 		if err != nil {
 			return err
 		}
 	}
-	return l.recovery.writeCheckpoint(checkpoint{start: offset, recovery: offset})
+	return t.recovery.writeCheckpoint(checkpoint{start: offset, recovery: offset})
 }

@@ -18,7 +18,7 @@ func TestTruncationAtEachPositionInTheLog(t *testing.T) {
 		5: "2 4 [{0 0} {7 4}]",
 	} {
 		f := newFixture(t, 2, 2)
-		must(t, errors.Join(f.SetLogStart(2, now), f.BeginEpoch(7)))
+		must(t, errors.Join(f.Retention().SetLogStart(2, now), f.BeginEpoch(7)))
 		changed := false
 		f.disk.once(vfs.OpCreate, "", func() { changed = true })
 		f.truncateTo(offset)
@@ -78,7 +78,7 @@ func TestOnlyCompactionAllowsHoles(t *testing.T) {
 		},
 		"a repair": func(f *fixture) {
 			f.corruptRecord(0, 1)
-			plan, err := f.PlanRewrite(1, func(_, _ id.Offset) [][]byte { return nil })
+			plan, err := f.Repairer().PlanRewrite(1, func(_, _ id.Offset) [][]byte { return nil })
 			must(t, err)
 			must(t, errorOf(plan.Apply("id", func(int64) error { return nil })))
 		},

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"slices"
 	"sort"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
@@ -100,15 +99,15 @@ func writeAborted(fsys vfs.FS, dir string, base id.Offset, entries []aborted) er
 // Aborted lists, for read_committed fetches, the aborted transactions with records in [from, upTo).
 // It may include some that only end there. Errors: ErrClosed, *CorruptError, I/O errors.
 func (l *Log) Aborted(from, upTo id.Offset) (out []AbortedTransaction, err error) {
-	entries, err := l.abortedBetween(from, upTo)
+	entries, err := l.segments.abortedBetween(from, upTo)
 	for _, a := range entries {
 		out = append(out, a.AbortedTransaction)
 	}
 	return out, err
 }
 
-func (l *Log) abortedBetween(from, upTo id.Offset) ([]aborted, error) {
-	return consistently(l, func(v *view) ([]aborted, error) { return l.files.abortedIn(v, from, upTo) })
+func (ss *segmentSet) abortedBetween(from, upTo id.Offset) ([]aborted, error) {
+	return ss.consistently(func(v *view) ([]aborted, error) { return ss.files.abortedIn(v, from, upTo) })
 }
 
 // abortedIn returns the aborted transactions that overlap [from, upTo). It fails if corruption may hide the
@@ -201,83 +200,4 @@ func (d logFiles) abortedOf(s *segment) ([]aborted, error) {
 		return s.kept, nil
 	}
 	return readAborted(d.fs, d.dir, s.base)
-}
-
-// MendAborted rebuilds the sealed segments' transaction indexes that lack an entry, and returns
-// their number. A stale file restored from a backup would pass its checksum. It reads only headers
-// and may run concurrently with other calls. rest is called after each segment; its error stops the
-// scan. So does a *CorruptError, because an index must not be rebuilt from part of the log.
-func (l *Log) MendAborted(rest func() error) (rebuilt int, err error) {
-	l.writer.Lock()
-	v := l.view.Load()
-	indexed := l.producers.txnIndexed
-	l.writer.Unlock()
-	if !indexed {
-		return 0, nil
-	}
-	ps := producers{}
-	u := &unstable{}
-	for i, s := range v.sealed {
-		var found []aborted
-		err := l.reader.headersOf(v, i, 0, All, func(b record.Batch) {
-			began, ended := ps.update(b, 0)
-			if a := u.note(b, began, ended); a != nil {
-				found = append(found, *a)
-			}
-		}, failOnCorruption)
-		if err != nil && !slices.Contains(l.viewAfterRenames().sealed, s) {
-			return rebuilt, nil // the segment was truncated, compacted or deleted during the walk
-		}
-		wrote := false
-		if err == nil {
-			wrote, err = l.repairTxnIndex(s, found)
-		}
-		if wrote {
-			rebuilt++
-		}
-		err = errors.Join(err, rest())
-		if err != nil {
-			return rebuilt, err
-		}
-	}
-	return rebuilt, nil
-}
-
-// repairTxnIndex rewrites a sealed segment's transaction index if it lacks an entry of found.
-func (l *Log) repairTxnIndex(s *segment, found []aborted) (wrote bool, err error) {
-	l.writer.Lock()
-	defer l.writer.Unlock()
-	v, err := l.writable()
-	if err != nil {
-		return false, err
-	}
-	i := slices.Index(v.sealed, s)
-	if i < 0 { // deleted, cut or compacted meanwhile
-		return false, nil
-	}
-	listed, err := l.files.abortedOf(s)
-	if errors.Is(err, errBadIndex) || errors.Is(err, vfs.ErrNotExist) {
-		listed = nil
-		err = nil
-	}
-	isUnlisted := func(a aborted) bool {
-		return !slices.ContainsFunc(listed, func(b aborted) bool { return a.marker == b.marker })
-	}
-	if err != nil || !slices.ContainsFunc(found, isUnlisted) {
-		return false, err
-	}
-	l.replacing.Lock()
-	defer l.replacing.Unlock()
-	if err := writeAborted(l.files.fs, l.files.dir, s.base, found); err != nil {
-		return false, err
-	}
-	rebuilt := *s
-	changed := *v
-	rebuilt.aborted = len(found)
-	rebuilt.kept = nil
-	changed.gen++
-	changed.sealed = slices.Clone(v.sealed)
-	changed.sealed[i] = &rebuilt
-	l.publish(&changed)
-	return true, nil
 }

@@ -52,7 +52,7 @@ func TestUnreadableTransactionIndexIsReportedAndRebuilt(t *testing.T) {
 		_, err := f.Aborted(0, All)
 		wantError(t, err, c.want)
 		wantEqual(t, name+" is corruption", errors.Is(err, record.ErrCorrupt), name != "lost")
-		_, err = f.MendAborted(func() error { return nil })
+		_, err = f.Repairer().RebuildTxnIndexes(func() error { return nil })
 		must(t, err)
 		found, err := f.Aborted(0, All)
 		must(t, err)
@@ -100,12 +100,12 @@ func TestLogWithoutTransactionsGetsNoTransactionIndex(t *testing.T) {
 	for name, change := range map[string]func(*fixture){
 		"recovery":   func(f *fixture) { f.reopen(Config{}) },
 		"compaction": func(f *fixture) { must(t, f.compactAll(nil)) },
-		"a check":    func(f *fixture) { must(t, errorOf(f.MendAborted(func() error { return nil }))) },
+		"a check":    func(f *fixture) { must(t, errorOf(f.Repairer().RebuildTxnIndexes(func() error { return nil }))) },
 	} {
 		f := newFixture(t, 1, 1)
 		change(f)
 		wantEqual(t, name+": has an index", f.has(pathOf(0, txnIndexSuffix)), false)
-		wantEqual(t, name+": transactional", f.Transactional(), false)
+		wantEqual(t, name+": transactional", f.Producers().Transactional(), false)
 	}
 }
 
@@ -135,12 +135,12 @@ func TestTransactionIndexIsNotRepairedOnceItsSegmentIsDeleted(t *testing.T) {
 	f := newFixture(t)
 	f.abortedTransaction(7)
 	f.roll()
-	f.disk.once(vfs.OpReadAt, logSuffix, func() { must(t, f.SetLogStart(2, now)) })
-	deleted := f.view.Load().sealed[0]
-	rebuilt, err := f.MendAborted(func() error { return nil })
+	f.disk.once(vfs.OpReadAt, logSuffix, func() { must(t, f.Retention().SetLogStart(2, now)) })
+	deleted := f.segments.current.Load().sealed[0]
+	rebuilt, err := f.Repairer().RebuildTxnIndexes(func() error { return nil })
 	must(t, err)
 	wantEqual(t, "rebuilt if deleted during the walk", rebuilt, 0)
-	wrote, err := f.repairTxnIndex(deleted, []aborted{{AbortedTransaction{7, 0}, 1, 2}})
+	wrote, err := f.Repairer().repairTxnIndex(deleted, []aborted{{AbortedTransaction{7, 0}, 1, 2}})
 	must(t, err)
 	wantEqual(t, "rebuilt if deleted after the walk", wrote, false)
 }

@@ -51,7 +51,7 @@ func UnreadableBlock(l *Log, corrupt *CorruptError) *vfs.UnreadableError {
 	if block := vfs.AsUnreadable(corrupt); block != nil {
 		return block
 	}
-	for _, s := range l.view.Load().sealed {
+	for _, s := range l.segments.current.Load().sealed {
 		if f, mapped := s.log.(*upconvert.File); mapped && s.base == corrupt.Segment {
 			return f.LastUnreadable()
 		}

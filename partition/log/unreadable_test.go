@@ -56,7 +56,7 @@ func TestEveryReadReportsAnUnreadableBlockAsCorruption(t *testing.T) {
 	f.setUnreadable(pathOf(0, logSuffix), 2*vfs.BlockSize, true)
 	lost := f.inBlocks(2)
 	at := lost[len(lost)/2]
-	_, _, errByTime := f.OffsetForTime(now + int64(at))
+	_, _, errByTime := f.TimeIndex().OffsetForTime(now + int64(at))
 	inspection, err := Inspect(f.disk, logDir, nil)
 	must(t, err)
 	for name, err := range map[string]error{
@@ -71,7 +71,7 @@ func TestEveryReadReportsAnUnreadableBlockAsCorruption(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	must(t, f.IndexBehindCorruption(lost[0]))
+	must(t, f.Repairer().IndexBehindCorruption(lost[0]))
 	wantPrinted(t, "offsets that are not served", f.unserved(severalBlocks), fmt.Sprint(lost))
 }
 
@@ -228,14 +228,14 @@ func TestUnreadableBatchesKeepTheirAge(t *testing.T) {
 	must(t, f.Close())
 	f.setUnreadable(pathOf(0, logSuffix), vfs.BlockSize, true)
 	f.reopen(Config{})
-	wantEqual(t, "the largest timestamp", f.view.Load().sealed[0].maxTS, now+99)
+	wantEqual(t, "the largest timestamp", f.segments.current.Load().sealed[0].maxTS, now+99)
 }
 
 func TestRewriteKeepsASegmentWithAnUnreadableBlock(t *testing.T) {
 	f := newFixture(t, severalBlocks, 1)
 	intact := f.content(pathOf(0, logSuffix))
 	f.setUnreadable(pathOf(0, logSuffix), vfs.BlockSize, true)
-	plan, err := f.PlanRewrite(0, func(_, _ id.Offset) [][]byte { return nil })
+	plan, err := f.Repairer().PlanRewrite(0, func(_, _ id.Offset) [][]byte { return nil })
 	must(t, err)
 	lost := f.inBlocks(1)
 	wantPrinted(t, "dropped", []id.Offset{plan.Drop[0].First, plan.Drop[0].Last}, fmt.Sprint([]id.Offset{lost[0], lost[len(lost)-1]}))
@@ -254,7 +254,7 @@ func TestPatchOverwritesAnUnreadableBlock(t *testing.T) {
 		theirs, err := f.Read(Fetch{Offset: first, UpTo: All, MaxBytes: 1 << 20})
 		must(t, err)
 		f.setUnreadable(pathOf(0, logSuffix), vfs.BlockSize, true)
-		must(t, errorOf(f.Patch(first, theirs)))
+		must(t, errorOf(f.Repairer().Patch(first, theirs)))
 		wantPrinted(t, "offsets that are not served", f.unserved(severalBlocks), "[]")
 	}
 }
@@ -270,7 +270,7 @@ func TestUnreadableBlockOfAMappedSegmentIsCorruption(t *testing.T) {
 	must(t, err)
 	wantPrinted(t, "both leave it to Read", []int{len(entries), int(next)}, "[0 15]")
 	wantError(t, errorOf(l.Read(Fetch{Offset: 15, UpTo: All, MinOneBatch: true})), record.ErrCorrupt)
-	must(t, l.IndexBehindCorruption(14))
+	must(t, l.Repairer().IndexBehindCorruption(14))
 	m.expect(l, 0, 14)
 	m.expect(l, 17, 30)
 	end, err := l.TruncateTo(14)

@@ -31,13 +31,13 @@ type untimedStep struct {
 // it has read in vain, so a search that is repeated after a timeout continues there.
 //
 // Errors: as for Read, and those of ctx.
-func (l *Log) FirstUntimed(ctx context.Context, from, to id.Offset) (_ id.Offset, found bool, _ error) {
-	for at, size := from, id.Offset(firstUntimedStep); at < min(to, l.LogEnd()); {
+func (ti *TimeIndex) FirstUntimed(ctx context.Context, from, to id.Offset) (_ id.Offset, found bool, _ error) {
+	for at, size := from, id.Offset(firstUntimedStep); at < min(to, ti.segments.current.Load().end); {
 		if err := ctx.Err(); err != nil {
 			return 0, false, err
 		}
-		step, err := consistently(l, func(v *view) (untimedStep, error) {
-			return l.reader.searchUntimed(v, at, at+min(size, to-at))
+		step, err := ti.segments.consistently(func(v *view) (untimedStep, error) {
+			return ti.searchUntimed(v, at, at+min(size, to-at))
 		})
 		if step.found || err != nil {
 			return max(step.next, from), step.found, err
@@ -51,9 +51,9 @@ func (l *Log) FirstUntimed(ctx context.Context, from, to id.Offset) (_ id.Offset
 }
 
 // searchUntimed searches the batches that end in [from, to).
-func (vr *viewReader) searchUntimed(v *view, from, to id.Offset) (untimedStep, error) {
+func (ti *TimeIndex) searchUntimed(v *view, from, to id.Offset) (untimedStep, error) {
 	timed := timedRange{v.gen, from, from}
-	if known := vr.timed.Load(); known != nil && known.gen == v.gen && known.from <= from && from <= known.to {
+	if known := ti.timed.Load(); known != nil && known.gen == v.gen && known.from <= from && from <= known.to {
 		timed = *known
 	}
 	from, to = max(timed.to, v.start), min(to, v.end)
@@ -67,13 +67,26 @@ func (vr *viewReader) searchUntimed(v *view, from, to id.Offset) (untimedStep, e
 			step.next, step.found = max(b.BaseOffset(), v.start), true
 		}
 	}
-	err := vr.headers(v, from, to, visit, failOnCorruption)
+	err := ti.reader.headers(v, from, to, visit, failOnCorruption)
 	if step.found { // corruption behind it does not matter
 		return step, nil
 	}
 	if err == nil {
 		timed.to = to
-		vr.timed.Store(&timed)
+		ti.timed.Store(&timed)
 	}
 	return step, err
+}
+
+// HasUntimed reports whether a segment has a batch without a timestamp, or is unreadable. It is
+// false for a compacted segment, whose modification time does not reflect its records' age.
+func (ti *TimeIndex) HasUntimed(base id.Offset) bool {
+	v := ti.segments.current.Load()
+	r := ti.reader.segment(v, v.find(base))
+	if r.next <= ti.compaction.cleaned() {
+		return false
+	}
+	isUntimed := func(b record.Batch) bool { return b.MaxTimestamp() == record.NoTimestamp }
+	_, _, found, err := seek(r.log, 0, r.size, isUntimed)
+	return found || err != nil
 }

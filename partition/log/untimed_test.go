@@ -24,7 +24,7 @@ func appendUntimed(t *testing.T, l *Log, n int) {
 
 func wantUntimed(t *testing.T, l *Log, from, to, want id.Offset) {
 	t.Helper()
-	got, found, err := l.FirstUntimed(t.Context(), from, to)
+	got, found, err := l.TimeIndex().FirstUntimed(t.Context(), from, to)
 	if !found {
 		got = -1
 	}
@@ -39,7 +39,7 @@ func TestFirstUntimed(t *testing.T) {
 	for range 100 { // several steps, which end inside of batches
 		appendN(t, l, 3, 0)
 	}
-	must(t, l.AppendGap(301, 310, nil, record.NoTimestamp, now)) // a batch with neither records nor a timestamp
+	must(t, l.Restorer().AppendGap(301, 310, nil, record.NoTimestamp, now)) // a batch with neither records nor a timestamp
 	must(t, l.Roll(now))
 	appendUntimed(t, l, 200)
 	appendN(t, l, 1, 0)
@@ -60,7 +60,7 @@ func TestFirstUntimed(t *testing.T) {
 
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, _, err := l.FirstUntimed(ctx, 0, All); !errors.Is(err, context.Canceled) {
+	if _, _, err := l.TimeIndex().FirstUntimed(ctx, 0, All); !errors.Is(err, context.Canceled) {
 		t.Errorf("after a cancellation: %v", err)
 	}
 }
@@ -73,10 +73,10 @@ func TestFirstUntimedDoesNotPassCorruption(t *testing.T) {
 	appendUntimed(t, l, 1)
 	appendN(t, l, 1, 0)
 	must(t, l.Roll(now))
-	f := l.view.Load().sealed[0].log
+	f := l.segments.current.Load().sealed[0].log
 	_, err := f.WriteAt(make([]byte, record.HeaderSize), second)
 	must(t, err)
-	if _, _, err := l.FirstUntimed(t.Context(), 0, All); !errors.Is(err, record.ErrCorrupt) {
+	if _, _, err := l.TimeIndex().FirstUntimed(t.Context(), 0, All); !errors.Is(err, record.ErrCorrupt) {
 		t.Errorf("a batch that may lack timestamps was passed: %v", err)
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"sync/atomic"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
 // viewReader reads the segments of whichever view it is given, so it also serves a recovery or a truncation whose
@@ -19,7 +18,6 @@ type viewReader struct {
 	// hints is nil until a read finds an index sparse, or reads a sealed segment.
 	hints       atomic.Pointer[readHints]
 	wrongEpochs wrongEpochs
-	timed       atomic.Pointer[timedRange] // nil until a search for records without timestamps (untimed.go)
 }
 
 // segment returns a reader for v.sealed[i], or for the active segment if i is len(v.sealed).
@@ -87,52 +85,4 @@ func (vr *viewReader) sizeAt(v *view, offset id.Offset) (int, error) {
 		offset = max(offset, r.next)
 	}
 	return 0, nil
-}
-
-// retainedMax returns the largest timestamp at or above the log start offset in segment i, which
-// contains that offset. all is the segment's largest timestamp including deleted records.
-func (vr *viewReader) retainedMax(v *view, i int, all maxTimestamp) (maxTimestamp, error) {
-	m := maxTimestamp{maxTS: record.NoTimestamp}
-	r := vr.segment(v, i)
-	data, err := r.read(Fetch{Offset: v.start, MinOneBatch: true}, v.end)
-	if err != nil || len(data) == 0 {
-		return m, err
-	}
-	first := record.Batch(data) // may be partly deleted, so its header cannot be used
-	if all.maxTSOffset > first.LastOffset() {
-		return all, nil
-	}
-	observe := func(ts int64, offset id.Offset) {
-		if offset >= v.start && ts > m.maxTS {
-			m = maxTimestamp{ts, offset}
-		}
-	}
-	err = ToRead.WithCodecs(func(codecs *record.Codecs) error {
-		records, err := codecs.Records(first)
-		var rec record.Record
-		for more := err == nil; more; {
-			more, err = records.Next(&rec)
-			if more {
-				observe(rec.Timestamp, rec.Offset)
-			}
-		}
-		return err
-	})
-	if err == nil {
-		observeBatch := func(b record.Batch) { observe(b.MaxTimestamp(), b.LastOffset()) }
-		err = vr.headersOf(v, i, first.LastOffset()+1, All, observeBatch, failOnCorruption)
-	}
-	return m, err
-}
-
-// timeEntryBefore is floorTime for segment i. found is false if all of the segment's records are older than ts.
-func (vr *viewReader) timeEntryBefore(v *view, i int, ts int64) (e timeEntry, found bool, err error) {
-	if i == len(v.sealed) {
-		return floorTime(v.active.times, ts), v.active.maxTS >= ts, nil
-	}
-	if v.sealed[i].maxTS < ts {
-		return timeEntry{}, false, nil
-	}
-	e, err = floorTimeInFile(vr.files.fs, vr.files.dir, v.sealed[i], ts)
-	return e, true, err
 }

@@ -96,7 +96,7 @@ func (l *liveLog) roll() { check(l.t, l.Roll(l.now)) }
 
 func (l *liveLog) compact(deletesKept int64) {
 	l.now++
-	_, err := l.Compact(l.t.Context(), log.CompactRules{UpTo: l.LogEnd(), Now: l.now, DeletesKept: deletesKept, DeletesTo: l.LogEnd(), MemoryBytes: 1 << 16})
+	_, err := l.Cleaner().Compact(l.t.Context(), log.CompactRules{UpTo: l.LogEnd(), Now: l.now, DeletesKept: deletesKept, DeletesTo: l.LogEnd(), MemoryBytes: 1 << 16})
 	check(l.t, err)
 }
 
@@ -275,12 +275,12 @@ func TestFollowedExportDropsDeletedRecords(t *testing.T) {
 		}
 		l.produce(1)
 		l.round()
-		check(t, l.SetLogStart(6, l.now))
+		check(t, l.Retention().SetLogStart(6, l.now))
 		l.round()
 		if _, err := os.Stat(filepath.Join(l.exported(), segmentName(0, ".log"))); err == nil {
 			t.Errorf("format %d: a deleted segment keeps its space", magic)
 		}
-		check(t, l.SetLogStart(15, l.now)) // within a batch
+		check(t, l.Retention().SetLogStart(15, l.now)) // within a batch
 		l.expectSameFiles()
 	}
 }

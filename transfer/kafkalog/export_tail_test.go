@@ -23,7 +23,7 @@ func TestExportBeginsAgainAfterRetentionHasDeletedAllOfIt(t *testing.T) {
 			l.roll()
 			start := l.LogEnd()
 			l.produce(1)
-			check(t, l.SetLogStart(start, l.now))
+			check(t, l.Retention().SetLogStart(start, l.now))
 			result := l.finish()
 			dir, _ := l.exportAtOnce()
 			sameRecords(t, readKafka(t, l.exported()), readKafka(t, dir))
@@ -41,7 +41,7 @@ func TestRoundDoesNotSkipRecordsThatWereDeletedUnread(t *testing.T) {
 	l.produce(1)
 	l.roll()
 	l.produce(1)
-	check(t, l.SetLogStart(4, l.now))
+	check(t, l.Retention().SetLogStart(4, l.now))
 	l.round()
 	l.expectSameFiles()
 }
@@ -135,7 +135,7 @@ func TestOldFormatExportDropsDeletedRecordsOfItsOnlySegment(t *testing.T) {
 	l := newLiveLog(t, 0)
 	l.produce(3)
 	l.round()
-	check(t, l.SetLogStart(2, l.now))
+	check(t, l.Retention().SetLogStart(2, l.now))
 	l.round()
 	l.expectSameFiles()
 }

@@ -116,7 +116,7 @@ func TestDryRunDuringRetention(t *testing.T) {
 	k.finish()
 	l := openLog(t, k.imported())
 	options := ExportOptions{DryRun: true, Progress: func(_, _ int64) {
-		if err := l.SetLogStart(4, 0); err != nil {
+		if err := l.Retention().SetLogStart(4, 0); err != nil {
 			t.Error(err)
 		}
 	}}
@@ -251,7 +251,7 @@ func TestExportFailsIfCorruptionHidesAllRecords(t *testing.T) {
 	} {
 		l := newLiveLog(t, 2)
 		l.produce(c.batches + 1) // the extra batch keeps the segment from being deleted
-		check(t, l.SetLogStart(c.start, l.now))
+		check(t, l.Retention().SetLogStart(c.start, l.now))
 		l.truncate(id.Offset(2 * c.batches))
 		if c.crashed {
 			check(t, l.Abandon())

@@ -221,7 +221,7 @@ func TestFollowedExportOutlastsEachFailure(t *testing.T) {
 				l.endTransaction(1, false)
 				l.produce(1)
 				l.roll()
-				check(t, l.SetLogStart(6, l.now))
+				check(t, l.Retention().SetLogStart(6, l.now))
 				replicas := []ExportReplica{l.replica}
 				err := fault.During(func() error {
 					err := l.following.Round(t.Context(), replicas, RoundOptions{})

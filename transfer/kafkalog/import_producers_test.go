@@ -37,7 +37,7 @@ func TestImportLeavesOutExpiredProducers(t *testing.T) {
 		k.prepare()
 		k.finish()
 		var got []int64
-		for _, p := range openLog(t, k.imported()).Producers() {
+		for _, p := range openLog(t, k.imported()).Producers().List() {
 			got = append(got, p.ID)
 		}
 		if !slices.Equal(got, c.want) {

@@ -133,7 +133,7 @@ func TestFinishReadsOnlyNewBytes(t *testing.T) {
 		if segments, err := l.Segments(); err != nil || segments[0].ModTime != old.UnixMilli() {
 			t.Errorf("magic %d: the file time was not preserved: %+v, %v", magic, segments, err)
 		}
-		if at, _, err := l.OffsetForTime(1211); magic > 0 && at.Offset != 211 {
+		if at, _, err := l.TimeIndex().OffsetForTime(1211); magic > 0 && at.Offset != 211 {
 			t.Errorf("magic %d: timestamp 1211 is at %+v, %v", magic, at, err)
 		}
 	}

@@ -113,7 +113,7 @@ func TestUnreadableProducerSnapshotExpiresNoProducer(t *testing.T) {
 		k.roll()
 		check(t, os.WriteFile(filepath.Join(k.dir(), segmentName(k.end, ".snapshot")), c.snapshot, 0o640))
 		k.finish()
-		if got := openLog(t, k.imported()).Producers(); len(got) != c.producers {
+		if got := openLog(t, k.imported()).Producers().List(); len(got) != c.producers {
 			t.Errorf("%s: imported %+v, want %d producers", name, got, c.producers)
 		}
 	}

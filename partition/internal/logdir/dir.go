@@ -41,7 +41,7 @@ type Dir struct {
 
 	// Checkpointer has the recovery checkpoints. They are used only until started is set: a log that is
 	// reopened after a disk error is scanned.
-	Checkpointer *log.Checkpointer
+	Checkpointer *log.DescriptionStore
 	started      atomic.Bool
 
 	journal *journal.Journal

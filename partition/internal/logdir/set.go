@@ -73,7 +73,7 @@ func NewSet(e *env.Env, paths []string) *Set {
 		s.All, e.FS = append(s.All, d), d.journal
 	}
 	for _, d := range s.All {
-		d.Checkpointer = log.NewCheckpointer(e.FS, d.Path)
+		d.Checkpointer = log.NewDescriptionStore(e.FS, d.Path)
 	}
 	return s
 }

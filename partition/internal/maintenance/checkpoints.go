@@ -47,7 +47,7 @@ const (
 // checkpointSchedule holds the replicas of a directory that have changed since their last checkpoint.
 // Only the directory's Checkpoint goroutine uses it.
 type checkpointSchedule struct {
-	checkpointer *log.Checkpointer
+	checkpointer *log.DescriptionStore
 	waited       map[*replica.Replica]int // the rounds for which each has waited
 	budget       int64                    // negative after a large description
 	paused       time.Duration            // in the latest round

@@ -150,7 +150,7 @@ func (j *Jobs) measureCleanable(l *log.Log, conf *replica.TopicConfig, upTo id.O
 	if conf.AgesByFile && conf.MinLagMs > 0 {
 		upTo = j.modifiedBefore(l, upTo, compactsBefore(conf, now))
 	}
-	clean, dirty, since := l.Dirty(upTo, compactsBefore(conf, now))
+	clean, dirty, since := l.Cleaner().Dirty(upTo, compactsBefore(conf, now))
 	ratio := float64(dirty) / float64(max(clean+dirty, 1))
 	overdue := since >= 0 && now-since > conf.MaxLagMs
 	return cleanable{upTo, clean, dirty, ratio, dirty > 0 && (overdue || ratio > conf.DirtyRatio)}
@@ -162,7 +162,7 @@ func (j *Jobs) modifiedBefore(l *log.Log, upTo id.Offset, before int64) id.Offse
 	if err != nil {
 		return 0 // the next round tries again
 	}
-	clean, _, _ := l.Dirty(upTo, 0)
+	clean, _, _ := l.Cleaner().Dirty(upTo, 0)
 	for _, s := range segments {
 		// clean falls below 0 at the first segment that is not entirely compacted.
 		clean -= s.Size
@@ -200,7 +200,7 @@ func (j *Jobs) compact(ctx context.Context, r *replica.Replica, upTo id.Offset, 
 	if configured := p.perSecond > 0; !configured && !r.Dir.Short() {
 		throttle = newYielder(&j.env.Pressure).wait
 	}
-	done, err := l.Compact(ctx, log.CompactRules{
+	done, err := l.Cleaner().Compact(ctx, log.CompactRules{
 		UpTo:          upTo,
 		WrittenBefore: compactsBefore(conf, now),
 		Now:           now,

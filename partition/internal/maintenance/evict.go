@@ -39,7 +39,7 @@ func (j *Jobs) evict(snapshot replica.Snapshot, row *state.Tier, now int64) (nex
 		}
 		s.MaxTimestamp = min(s.MaxTimestamp, s.ModTime) // a future timestamp must not fill the disk
 		exceedsSize := limits.RetentionBytes >= 0 && left >= limits.RetentionBytes
-		if !exceedsSize && tooOld(&limits, l.HasUntimed, s, now) == "" {
+		if !exceedsSize && tooOld(&limits, l.TimeIndex().HasUntimed, s, now) == "" {
 			next = expiry(&limits, s, now)
 			break
 		}

@@ -82,7 +82,7 @@ func (b *ProducerBudget) limit() int {
 func (b *ProducerBudget) count(r *replica.Replica) {
 	n := 0
 	if st := r.Status(); st.Log != nil && st.Role != replica.Closed {
-		n = st.Log.ProducerCount()
+		n = st.Log.Producers().Count()
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -108,7 +108,7 @@ func (b *ProducerBudget) trim(target int) {
 			continue
 		}
 		if st := r.Status(); st.Log != nil && st.Role != replica.Closed {
-			evicted := st.Log.TrimProducers(keep, activeSince)
+			evicted := st.Log.Producers().Trim(keep, activeSince)
 			b.mu.Lock()
 			b.evicted += evicted
 			b.mu.Unlock()

@@ -160,7 +160,7 @@ func (s *scrubber) verifyAborted(ctx context.Context, r *replica.Replica) {
 	if l == nil {
 		return
 	}
-	n, err := l.MendAborted(func() error { return s.pace.wait(ctx, scrubChunk) })
+	n, err := l.Repairer().RebuildTxnIndexes(func() error { return s.pace.wait(ctx, scrubChunk) })
 	if n > 0 {
 		r.Logger().Error("rebuilt outdated transaction indexes; consumers may have read aborted records as committed",
 			slog.Int("files", n))

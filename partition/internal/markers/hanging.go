@@ -26,7 +26,7 @@ func hasOpen(r *replica.Replica) bool {
 	if len(r.Row().Replicas) == 1 {
 		l = r.Status().Log // consumers get an error for the records whose outcome is unknown, and can read on behind them
 	}
-	return l != nil && r.Meta.Mirror() == "" && len(l.OpenTransactions()) > 0
+	return l != nil && r.Meta.Mirror() == "" && len(l.Producers().OpenTransactions()) > 0
 }
 
 // endHanging inspects the queued partitions without waiting for any, because a log may be busy.
@@ -63,7 +63,7 @@ func (w *Writer) endHangingIn(ctx context.Context, tp id.TopicPartition, catchUp
 // AbortHanging aborts a leader's hanging transactions. The metadata must be up to date.
 func AbortHanging(r *replica.Replica) error {
 	_, err := r.AppendMarkers(func(v *state.View, l *log.Log) (due []log.Marker) {
-		open := l.OpenTransactions()
+		open := l.Producers().OpenTransactions()
 		if len(open) == 0 {
 			return nil
 		}

@@ -145,8 +145,8 @@ func (w *Writer) writeMarkersOf(ctx context.Context, tp id.TopicPartition, trans
 		a, err := r.AppendMarkers(func(v *state.View, l *log.Log) (lacks []log.Marker) {
 			// Only the queued transactions are reported, but all due markers are appended. Several calls may
 			// run for one partition, and the decision order must hold whichever comes first.
-			_, written = replication.MarkersDue(v, r.Key(), transactionalIDs, l.OpenTransaction)
-			lacks, _ = replication.MarkersDue(v, r.Key(), inDecisionOrder(v, r), l.OpenTransaction)
+			_, written = replication.MarkersDue(v, r.Key(), transactionalIDs, l.Producers().OpenTransaction)
+			lacks, _ = replication.MarkersDue(v, r.Key(), inDecisionOrder(v, r), l.Producers().OpenTransaction)
 			return lacks
 		})
 		if err == nil {

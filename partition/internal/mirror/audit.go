@@ -117,7 +117,7 @@ func (a *auditor) outcome(b record.Batch) (open, aborted bool, err error) {
 	if !b.IsTransactional() {
 		return false, false, nil
 	}
-	if _, first, open := a.log.OpenTransaction(b.ProducerID()); open && first <= b.BaseOffset() {
+	if _, first, open := a.log.Producers().OpenTransaction(b.ProducerID()); open && first <= b.BaseOffset() {
 		return true, false, nil
 	}
 	all, err := a.log.Aborted(b.BaseOffset(), b.LastOffset()+1)

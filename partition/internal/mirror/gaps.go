@@ -61,7 +61,7 @@ func (s *sink) noteGaps(l *log.Log, batches []byte, next, sourceEnd id.Offset) e
 	if !found && l.LogEnd() > 0 {
 		return nil
 	}
-	open, now := l.OpenTransactions(), s.env.Clock.Boot()
+	open, now := l.Producers().OpenTransactions(), s.env.Clock.Boot()
 	s.mu.Lock()
 	// An empty copy starts a first pass. The source keeps a new tombstone for delete.retention.ms, so gaps are
 	// harmless for half of that time, unless the pass is interrupted or catches up earlier.

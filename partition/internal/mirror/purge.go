@@ -55,7 +55,7 @@ func (s *sink) skipPurged(snap replica.Snapshot, start id.Offset, batches []byte
 // log end and next. Their real markers may have been purged, which would leave them open forever.
 // Aborting hides only records that the source has already deleted.
 func (s *sink) closeTransactions(snap replica.Snapshot, next id.Offset) error {
-	open, end := snap.Log.OpenTransactions(), snap.Log.LogEnd()
+	open, end := snap.Log.Producers().OpenTransactions(), snap.Log.LogEnd()
 	if next <= end {
 		return nil
 	}

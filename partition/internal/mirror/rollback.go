@@ -63,7 +63,7 @@ func (s *sink) rollBack(ctx context.Context) error {
 	if !ok || s.rolledBack == wanted {
 		return nil
 	}
-	if l := snap.Log; l.Transactional() || s.replica.Row().Rewind != nil {
+	if l := snap.Log; l.Producers().Transactional() || s.replica.Row().Rewind != nil {
 		if _, err := s.replica.BeginMirror(); err != nil {
 			return localFault(err)
 		}

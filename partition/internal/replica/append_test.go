@@ -574,7 +574,7 @@ func TestRetryOfADeletedBatchIsAcknowledged(t *testing.T) {
 	x := newLeader(t)
 	x.must(outcome(x.produce(1, x.idempotentBatch(0))))
 	x.write(1, 2)
-	x.must(x.store.log.SetLogStart(1, 0))
+	x.must(x.store.log.Retention().SetLogStart(1, 0))
 	err := outcome(x.produce(1, x.idempotentBatch(0)))
 	if end := x.store.log.LogEnd(); err != nil || end != 2 {
 		t.Errorf("got %v and the log end %d, want nil and 2", err, end)

@@ -67,7 +67,7 @@ func TestLogMayHoldLostRecords(t *testing.T) {
 		}, false},
 		{"the log is empty", func(x *fixture) {
 			x.afterUncleanElection()
-			x.must(x.store.log.SetLogStart(4, 0))
+			x.must(x.store.log.Retention().SetLogStart(4, 0))
 		}, false},
 		{"a mirror's source has them", func(x *fixture) {
 			x.afterUncleanElection()

@@ -102,7 +102,7 @@ func (c *cutLog) Read(from, upTo id.Offset, maxBytes int, buf []byte) (tier.Batc
 }
 
 func (c *cutLog) Producers(at id.Offset) ([]byte, error) {
-	state, err := c.log.ProducersAt(at, c.producers)
+	state, err := c.log.Producers().EncodeAt(at, c.producers)
 	return state, c.confirm(at, err)
 }
 

@@ -23,7 +23,7 @@ import (
 // restoring an older copy of the log does not bring deleted records back.
 func (st *storage) advanceStart(l *log.Log, at id.Offset) error {
 	if at > l.LogEnd() {
-		return l.SetLogStart(at, st.env.LogNow()) // returns the out-of-range error
+		return l.Retention().SetLogStart(at, st.env.LogNow()) // returns the out-of-range error
 	}
 	if at > l.SyncedEnd() {
 		_, err := l.Sync()
@@ -38,7 +38,7 @@ func (st *storage) advanceStart(l *log.Log, at id.Offset) error {
 		_ = st.checkpointSpan(span)             // Manager.checkpointEnds retries and logs
 	}
 	first := l.FirstBase()
-	err := l.SetLogStart(at, st.env.LogNow())
+	err := l.Retention().SetLogStart(at, st.env.LogNow())
 	if l.FirstBase() > first {
 		st.removeDeleted(l, l.FirstBase())
 	}

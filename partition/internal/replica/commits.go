@@ -68,7 +68,7 @@ func locateCommits(v *state.View, key state.TopicIDPartition, markers []log.Mark
 	at := l.LogEnd()
 	for i, m := range markers {
 		if m.Commit {
-			_, first, _ := l.OpenTransaction(m.ProducerID)
+			_, first, _ := l.Producers().OpenTransaction(m.ProducerID)
 			offset := at + id.Offset(i)
 			commits = append(commits, commitMarker{decided: decided[m.ProducerID], offset: offset, first: first})
 		}

@@ -103,15 +103,15 @@ func (r *Replica) DropCorrupt(ctx context.Context, req adminapi.RepairRequest) (
 // planRewrite is l.PlanRewrite, but first rebuilds a transaction index that is in its way.
 func planRewrite(ctx context.Context, l *log.Log, at id.Offset, peers *salvage) (*log.Rewrite, error) {
 	copies := func(from, to id.Offset) [][]byte { return peers.copies(ctx, from, to) }
-	plan, err := l.PlanRewrite(at, copies)
+	plan, err := l.Repairer().PlanRewrite(at, copies)
 	if !errors.Is(err, record.ErrCorrupt) {
 		return plan, err
 	}
-	rebuilt, mendErr := l.MendAborted(ctx.Err)
+	rebuilt, mendErr := l.Repairer().RebuildTxnIndexes(ctx.Err)
 	if rebuilt == 0 {
 		return nil, errors.Join(err, mendErr)
 	}
-	return l.PlanRewrite(at, copies) // which reports whatever has stopped MendAborted, if that matters
+	return l.Repairer().PlanRewrite(at, copies) // which reports whatever has stopped MendAborted, if that matters
 }
 
 // checkDrop decides whether a request covers a plan. Records are dropped only if the operator has

@@ -172,11 +172,11 @@ func (r *Replica) recordCorruption(what string, l *log.Log, corrupt *log.Corrupt
 		r.rollPastCorruption(l)
 	}
 	if newToLeader { // scan before resigning, because a follower truncates the corrupt range
-		err := l.IndexBehindCorruption(corrupt.Offset)
+		err := l.Repairer().IndexBehindCorruption(corrupt.Offset)
 		if err != nil {
 			r.Logger().Warn("failed to index the valid batches behind corruption", slog.Any("error", err))
 		}
-		from := l.SoundFrom(corrupt.Offset)
+		from := l.Repairer().NextReadable(corrupt.Offset)
 		r.mu.Lock()
 		r.repair.readableFrom(from)
 		r.mu.Unlock()

@@ -63,7 +63,7 @@ func (ld *leadership) position(offset id.Offset, withTail bool) replication.Posi
 		LogStart: l.LogStart(), Generation: ld.store.generation,
 	}
 	if withTail {
-		if tail := l.Tail(); tail.End == offset {
+		if tail := l.LastBatch(); tail.End == offset {
 			pos.Tail = replication.Tail(tail)
 		}
 	}
@@ -120,7 +120,7 @@ func (r *Replica) ApplyFetch(pos replication.Position, part *replication.Respons
 		Electable: electable, OnlyCopy: r.Meta.mayBeOnlyCopy(l),
 	}
 	// The remaining fields are costly, and matter only for such responses.
-	own.OpenTransactions = own.End < part.DeletesFrom && len(l.OpenTransactions()) > 0
+	own.OpenTransactions = own.End < part.DeletesFrom && len(l.Producers().OpenTransactions()) > 0
 	if part.Diverging.Epoch >= 0 {
 		own.EpochEnd = replication.EpochEnd(l.EndOffsetForEpoch(part.Diverging.Epoch))
 		own.ReplacedBy = l.ReplacedBy()
@@ -174,7 +174,7 @@ func (r *Replica) appendFetched(
 		err = r.reset(l, d.Offset)
 	}
 	if err == nil {
-		err = l.SeedProducers(part.LogStart, part.Producers, r.env.LogNow())
+		err = l.Producers().Seed(part.LogStart, part.Producers, r.env.LogNow())
 	}
 	if err == nil { // before the records, so that a crash cannot hide that they were compacted
 		err = l.FilledFrom(part.DeletesFrom, part.ReplacedBy)
@@ -234,7 +234,7 @@ func isRejectedWrite(l *log.Log, err error) bool {
 // them. Without the epoch, log comparisons could use only its end offset. The leader repeats both
 // until the epoch is stored. appendMu is held.
 func (r *Replica) learnHistory(l *log.Log, part *replication.Response) error {
-	err := l.SeedProducers(part.LogStart, part.Producers, r.env.LogNow())
+	err := l.Producers().Seed(part.LogStart, part.Producers, r.env.LogNow())
 	if err != nil {
 		return r.CheckError("store the producer state", l, err)
 	}

@@ -92,7 +92,7 @@ func TestFailedAppendIsBlamedOnItsCause(t *testing.T) {
 			records = append(x.batches(4, 4, 5), x.batches(3, 5, 6)...)
 		}, result{leader: true}},
 		{"a lower epoch, and no local batch", func(x *fixture) {
-			x.must(x.store.log.SetLogStart(4, 0))
+			x.must(x.store.log.Retention().SetLogStart(4, 0))
 			records = x.batches(2, 4, 5)
 		}, result{leader: true}},
 		{"a wrong checksum", func(x *fixture) {
@@ -234,7 +234,7 @@ func TestAddedReplicaMayBeTheOnlyCopy(t *testing.T) {
 		{"its records predate a recovery", nothing, true},
 		{"it is not being added", change(func(p *state.Partition) { p.Adding = nil }), false},
 		{"it is electable", change(func(p *state.Partition) { p.Eligible = []id.BrokerID{1} }), false},
-		{"it is empty", func(x *fixture) { x.must(x.store.log.SetLogStart(4, 0)) }, false},
+		{"it is empty", func(x *fixture) { x.must(x.store.log.Retention().SetLogStart(4, 0)) }, false},
 		{"it has followed the present leader", func(x *fixture) { x.write(x.Row().LeaderEpoch, 5) }, false},
 	})
 }
@@ -425,7 +425,7 @@ func TestResponseChangesOnlyWhatItShould(t *testing.T) {
 		{"a reset cannot set records aside", and(outOfRange, (*fixture).afterUncleanElection, noCheckpoint), rejected},
 		{"a truncation cannot lower the checkpoint", and(diverges, noCheckpoint), rejected},
 		{"a batch overlaps the start of an empty log", func(x *fixture) {
-			x.must(x.store.log.SetLogStart(4, 0))
+			x.must(x.store.log.Retention().SetLogStart(4, 0))
 			h := record.PlainHeader()
 			h.LeaderEpoch = 4
 			res.Records = x.batch(h, 3, 5)
@@ -467,7 +467,7 @@ func TestFollowerForgetsTransactionsWhoseMarkersWereCompacted(t *testing.T) {
 			res.DeletesFrom = deletesFrom
 			res.Records = x.batches(3, 5, 7)
 		}))
-		if got := x.store.log.OpenTransactions(); len(got) != want {
+		if got := x.store.log.Producers().OpenTransactions(); len(got) != want {
 			t.Errorf("with markers removed below %d, the open transactions are %+v", deletesFrom, got)
 		}
 	}

@@ -56,7 +56,7 @@ func TestOnlyAMatchingPositionCountsAsProgress(t *testing.T) {
 			x.fetchedBy(2, x.emptyLogAt(6))
 		}, 4},
 		{"its empty log starts where the leader's does", func(x *fixture) {
-			x.must(x.store.log.SetLogStart(6, 0))
+			x.must(x.store.log.Retention().SetLogStart(6, 0))
 			x.update(ledBy(1, 5, 1, 3))
 			x.fetchedBy(2, x.emptyLogAt(6))
 		}, 6},
@@ -367,7 +367,7 @@ func TestLeaderReportsWhereAFollowerDiverges(t *testing.T) {
 		pos := x.positionAt(c.own.End)
 		pos.LastEpoch = c.own.Epoch
 		if c.wrongTail {
-			pos.Tail = replication.Tail{End: c.own.End, Sum: x.store.log.Tail().Sum + 1}
+			pos.Tail = replication.Tail{End: c.own.End, Sum: x.store.log.LastBatch().Sum + 1}
 		}
 		out := replication.NewResponse(x.Key())
 		_, err := x.ReadForFollower(x.fetchFrom(2), pos, &out, 1<<20, true, new(time.Duration))
@@ -435,7 +435,7 @@ func TestFollowerIsResetUnlessItContinuesTheLog(t *testing.T) {
 	setup := func(t *testing.T) *fixture { // the leader has the offsets from 2 to 6, and broker 2 is not electable
 		x := newFixture(t)
 		x.write(3, 6)
-		x.must(x.store.log.SetLogStart(2, 0))
+		x.must(x.store.log.Retention().SetLogStart(2, 0))
 		x.update(ledBy(1, 5, 1, 3))
 		return x
 	}

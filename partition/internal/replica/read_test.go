@@ -123,7 +123,7 @@ func TestNewLeaderServesNothingOlderThanItsPredecessorDid(t *testing.T) {
 		return sentinel(err)
 	}
 	startAt2 := func(x *fixture, deletedBy ...id.BrokerID) {
-		x.must(x.store.log.SetLogStart(2, 0))
+		x.must(x.store.log.Retention().SetLogStart(2, 0))
 		x.update(ledBy(1, 6, 1, 2, 3))
 		for _, b := range []id.BrokerID{2, 3} {
 			pos := x.positionAt(4)

@@ -45,7 +45,7 @@ func (r *Replica) Verify(epoch id.LeaderEpoch, at id.Offset, patch []byte) (id.O
 		return log.All, nil
 	}
 	if len(patch) > 0 {
-		n, err := l.Patch(at, patch)
+		n, err := l.Repairer().Patch(at, patch)
 		if err != nil {
 			return at, r.CheckError("repair corrupt batches", l, err)
 		}

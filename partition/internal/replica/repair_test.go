@@ -140,7 +140,7 @@ func TestFollowerLooksForEarlierCorruptionBeforeItTruncates(t *testing.T) {
 
 func TestLeaderVerifiesOnlyWhatItCanRead(t *testing.T) {
 	x := newLeaderWithRecords(t)
-	x.must(x.store.log.SetLogStart(1, 0))
+	x.must(x.store.log.Retention().SetLogStart(1, 0))
 	x.flipBit(2)
 	for at, want := range []id.Offset{1, 2, 2, 4, log.All, log.All} {
 		got, err := x.Verify(5, id.Offset(at), nil)

@@ -55,7 +55,7 @@ func (r *Replica) Restore(download func(tier.RestoreSink) error) error {
 	}
 	return sink.write(func(l *log.Log, target *state.RestoreTarget) error {
 		if l.LogEnd() < target.End && l.ReplacedBy() > 0 { // compaction removed the last records
-			err := l.PadTo(target.End, r.env.LogNow())
+			err := l.Restorer().PadTo(target.End, r.env.LogNow())
 			if err != nil {
 				return err
 			}
@@ -66,7 +66,7 @@ func (r *Replica) Restore(download func(tier.RestoreSink) error) error {
 		}
 		// Later writes change the active segment's file time, by which records without timestamps age. File
 		// times follow this machine's clock, whereas the log's other times are cluster time.
-		err := l.RollRestored(r.env.Clock.Now().UnixMilli(), r.env.LogNow())
+		err := l.Restorer().RollBefore(r.env.Clock.Now().UnixMilli(), r.env.LogNow())
 		if err != nil {
 			return err
 		}
@@ -120,7 +120,7 @@ func (s restoreSink) Begin(base tier.RestoreBase) (from id.Offset, err error) {
 			err = s.r.reset(l, base.Start)
 		}
 		if err == nil {
-			err = l.SeedProducers(base.Start, base.Producers, s.r.env.LogNow())
+			err = l.Producers().Seed(base.Start, base.Producers, s.r.env.LogNow())
 		}
 		if err == nil {
 			err = l.SetEpochBefore(base.Start, base.EpochBefore)
@@ -193,7 +193,7 @@ func (s restoreSink) Append(batches []byte, modTime int64) error {
 				return err
 			}
 		}
-		return l.AppendRestored(wanted, modTime, s.r.env.LogNow())
+		return l.Restorer().Append(wanted, modTime, s.r.env.LogNow())
 	})
 }
 
@@ -236,7 +236,7 @@ func (m *Metadata) restoredAborts(l *log.Log) (markers []log.Marker) {
 	if below <= 0 {
 		return nil
 	}
-	for _, t := range l.OpenTransactions() {
+	for _, t := range l.Producers().OpenTransactions() {
 		if t.First < below {
 			markers = append(markers, log.Marker{ProducerID: t.ProducerID, ProducerEpoch: t.Epoch})
 		}

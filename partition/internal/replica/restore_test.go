@@ -152,7 +152,7 @@ func TestDownloadResumesAfterItsLastUsableRecord(t *testing.T) {
 		return x.extent()
 	}
 	skip := func(x *fixture, from, to id.Offset, markers ...log.Marker) {
-		x.must(x.store.log.AppendGap(from, to, markers, 1000, 0))
+		x.must(x.store.log.Restorer().AppendGap(from, to, markers, 1000, 0))
 	}
 	runScenariosFrom(t, setup, observe, []scenario[extent]{
 		{"all are usable", nothing, extent{end: 4}},

@@ -24,7 +24,7 @@ import (
 
 // Skip commits the gap before it writes anything, so that no skipped offset goes unreported.
 func (s restoreSink) Skip(ctx context.Context, gap tier.RestoreGap) error {
-	markers, unknown := gapMarkers(s.log.OpenTransactions(), gap)
+	markers, unknown := gapMarkers(s.log.Producers().OpenTransactions(), gap)
 	if size := int(gap.To - gap.From); len(markers) > size {
 		if !gap.Last {
 			return tier.ErrGapTooSmall
@@ -50,7 +50,7 @@ func (s restoreSink) Skip(ctx context.Context, gap tier.RestoreGap) error {
 		slog.Int64("first", int64(gap.From)), slog.Int64("last", int64(gap.To-1)),
 		slog.Int("abortedTransactions", unknown))
 	return s.write(func(l *log.Log, _ *state.RestoreTarget) error {
-		return l.AppendGap(gap.From, gap.To, markers, gap.ModTime, r.env.LogNow())
+		return l.Restorer().AppendGap(gap.From, gap.To, markers, gap.ModTime, r.env.LogNow())
 	})
 }
 

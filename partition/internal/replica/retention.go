@@ -112,7 +112,7 @@ func (st *storage) removeDeleted(l *log.Log, below id.Offset) {
 			case <-time.After(st.env.RetryFailed):
 			}
 		}
-		err := l.RemoveDeleted(below)
+		err := l.Retention().RemoveDeleted(below)
 		if err != nil {
 			st.meta.logger().Error("failed to remove the files of deleted segments; will retry", slog.Any("error", err))
 		}

@@ -226,7 +226,7 @@ func TestOnlyAServingLeaderAcceptsDeleteRecords(t *testing.T) {
 
 func TestNewLeaderWithholdsItsLogStartFromProducersUntilItIsAgreed(t *testing.T) {
 	x := newFollower(t)
-	x.must(x.store.log.SetLogStart(1, 0))
+	x.must(x.store.log.Retention().SetLogStart(1, 0))
 	x.update(ledBy(1, 6, 1, 2, 3))
 	before := x.LogStartForProducer(false)
 	x.deletedBelow(1, 2, 3)

@@ -158,7 +158,7 @@ func (r *Replica) attachProducers(l *log.Log, pos *replication.Position, out *re
 			errcode.ErrOffsetNotAvailable, r)
 	}
 	var err error
-	out.Producers, err = l.ProducersAt(out.LogStart, new(log.ProducerScan))
+	out.Producers, err = l.Producers().EncodeAt(out.LogStart, new(log.ProducerScan))
 	err = r.CheckError("read the producer state", l, err)
 	switch {
 	case err == nil:

@@ -47,7 +47,7 @@ func TestElectedLogNeverReusesTieredOffsets(t *testing.T) {
 		{"the tiered records are deleted", unclean(3, 3, 4), unchanged},
 		{"their epoch is unknown", unclean(0, 3, -1), unchanged},
 		{"it has evicted the record", func(x *fixture) {
-			x.must(x.store.log.SetLogStart(3, 0))
+			x.must(x.store.log.Retention().SetLogStart(3, 0))
 			unclean(0, 3, 4)(x)
 		}, extent{start: 3, end: 4}},
 		{"it begins with a compaction gap that includes the record", func(x *fixture) {
@@ -118,7 +118,7 @@ func TestClientsSeeTheLowestOffsetOfBothTiers(t *testing.T) {
 	setup := func(t *testing.T) *fixture { // the local log starts at 2
 		x := newLeaderWithRecords(t)
 		x.env.Remote = struct{ tier.Remote }{}
-		x.must(x.store.log.SetLogStart(2, 0))
+		x.must(x.store.log.Retention().SetLogStart(2, 0))
 		return x
 	}
 	observe := func(x *fixture) id.Offset { return x.LogStartForProducer(false) }
@@ -188,7 +188,7 @@ func TestEmptyFollowerGetsRecordsOnlyWithTheProducerState(t *testing.T) {
 		x.write(3, 4)
 		x.leadIn(5)
 		x.upload(0, 3, 3)
-		x.must(x.store.log.SetLogStart(2, 0))
+		x.must(x.store.log.Retention().SetLogStart(2, 0))
 		out := replication.NewResponse(x.Key())
 		_, err := x.ReadForFollower(x.fetchFrom(2), x.emptyLogAt(2), &out, left, true, new(time.Duration))
 		if got := (result{len(out.Producers) > 0, len(out.Records) > 0, sentinel(err)}); got != want {

@@ -21,7 +21,7 @@ func (m *Metadata) keptMarkers(v *state.View, l *log.Log) (due []log.Marker) {
 	if len(kept) == 0 {
 		return nil
 	}
-	for _, t := range l.OpenTransactions() {
+	for _, t := range l.Producers().OpenTransactions() {
 		beganIn := l.EpochAt(max(t.First, l.LogStart()))
 		i := slices.IndexFunc(kept, func(k *state.KeptMarker) bool { return endsTransaction(k, t, beganIn) })
 		if i >= 0 {

@@ -57,11 +57,11 @@ func TestKeptMarkerDoesNotEndATransactionOfUnknownAge(t *testing.T) {
 	x := newFixture(t)
 	p, epoch := x.keepMarker()
 	x.openTransaction(p, epoch+1)
-	producers, err := x.store.log.ProducersAt(1, new(log.ProducerScan))
+	producers, err := x.store.log.Producers().EncodeAt(1, new(log.ProducerScan))
 	x.must(err)
 	x.must(x.reset(x.store.log, 1)) // like a new replica of a tiered partition
-	x.must(x.store.log.SeedProducers(1, producers, 0))
-	open := x.store.log.OpenTransactions()
+	x.must(x.store.log.Producers().Seed(1, producers, 0))
+	open := x.store.log.Producers().OpenTransactions()
 	if got := x.Meta.keptMarkers(x.state.View(), x.store.log); len(open) != 1 || got != nil {
 		t.Errorf("got %+v for the transactions %+v, want no marker for one", got, open)
 	}

@@ -96,7 +96,7 @@ func (p *testPartition) randomEvent(rng *rand.Rand) {
 			p.append(entry{producer: producer, key: fmt.Sprint(rng.IntN(40)), value: pick(rng, "", "x", "y")})
 		}
 	case n < 21:
-		for _, open := range p.replicas[0].OpenTransactions() {
+		for _, open := range p.replicas[0].Producers().OpenTransactions() {
 			if rng.IntN(4) > 0 {
 				p.append(entry{producer: open.ProducerID, marker: true, commit: rng.IntN(3) > 0})
 			}

@@ -92,7 +92,7 @@ func (p *testPartition) produce(records int) {
 // compact runs the cleaner on one replica. The next run that finds new records removes tombstones.
 func (p *testPartition) compact(b id.BrokerID) {
 	check(p.replicas[b].Roll(0))
-	must(p.replicas[b].Compact(p.c.t.Context(), log.CompactRules{UpTo: p.end(), Now: 1, DeletesTo: log.All, MemoryBytes: 1 << 16}))
+	must(p.replicas[b].Cleaner().Compact(p.c.t.Context(), log.CompactRules{UpTo: p.end(), Now: 1, DeletesTo: log.All, MemoryBytes: 1 << 16}))
 }
 
 func (p *testPartition) elect(b id.BrokerID) {
@@ -111,7 +111,7 @@ func (p *testPartition) electUncleanly(end id.Offset) {
 
 func (p *testPartition) evictBelow(offset id.Offset) {
 	for _, l := range p.replicas {
-		check(l.SetLogStart(offset, 0))
+		check(l.Retention().SetLogStart(offset, 0))
 	}
 }
 

@@ -2,6 +2,7 @@ package log
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 	"weak"
 
@@ -23,25 +24,46 @@ var (
 	wrapperIdleTimer = time.AfterFunc(1<<62, wrappers.clear)
 )
 
-// Wrappers returns the cache of l's down-converted batches.
-func (l *Log) Wrappers() record.WrapperCache { return logWrappers{weak.Make(l)} }
-
-// logWrappers is one log's view of the process-wide cache. It does not keep the log alive.
-type logWrappers struct{ log weak.Pointer[Log] }
-
-func (w logWrappers) Append(dst []byte, b record.Batch, magic int8) []byte {
-	return wrappers.append(dst, wrapperKey{w.log, [record.HeaderSize]byte(b), magic})
+// Wrappers is one log's part of the process-wide cache, and a record.WrapperCache. The cache does not keep the log
+// alive. It is safe for concurrent use.
+//
+// A wrapper that an old producer has sent can be served to an old consumer without being compressed again. It is worth
+// a place in the cache only if a consumer is about to fetch it. Each fetch that could have used one, and that reaches
+// the end of the log, therefore renews an allowance from which the following wrappers are paid. A log whose consumer
+// leaves or falls behind caches only that much in vain.
+type Wrappers struct {
+	allowance atomic.Int64 // in bytes
 }
 
-func (w logWrappers) Put(b record.Batch, magic int8, wrapper []byte) {
-	wrappers.put(wrapperKey{w.log, [record.HeaderSize]byte(b), magic}, wrapper)
+// sentWrapperAllowance is the renewed allowance, in bytes.
+const sentWrapperAllowance = 2 * recentChunk
+
+// Wrappers returns the cache of l's down-converted batches.
+func (l *Log) Wrappers() *Wrappers { return &l.wrappers }
+
+// ExpectSent records that a consumer has reached the end of the log, and can use its producers' wrappers.
+func (w *Wrappers) ExpectSent() { w.allowance.Store(sentWrapperAllowance) }
+
+// AdmitSent reports whether a producer's wrapper of size bytes should be cached, and charges the allowance.
+func (w *Wrappers) AdmitSent(size int) bool {
+	return w.allowance.Load() > 0 && w.allowance.Add(-int64(size)) >= 0
+}
+
+// Append implements record.WrapperCache.
+func (w *Wrappers) Append(dst []byte, b record.Batch, magic int8) []byte {
+	return wrappers.append(dst, wrapperKey{weak.Make(w), [record.HeaderSize]byte(b), magic})
+}
+
+// Put implements record.WrapperCache.
+func (w *Wrappers) Put(b record.Batch, magic int8, wrapper []byte) {
+	wrappers.put(wrapperKey{weak.Make(w), [record.HeaderSize]byte(b), magic}, wrapper)
 	wrapperIdleTimer.Reset(wrapperIdleTime)
 }
 
 // wrapperKey identifies a conversion. The header includes the offsets, leader epoch, record count
 // and CRC, so entries need no invalidation when truncation or compaction replaces a batch.
 type wrapperKey struct {
-	log    weak.Pointer[Log]
+	log    weak.Pointer[Wrappers]
 	header [record.HeaderSize]byte
 	magic  int8
 }

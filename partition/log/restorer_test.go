@@ -21,11 +21,11 @@ func TestRestoredRecordsKeepTheirAge(t *testing.T) {
 		for i, modTime := range []int64{1000, 1100, 5000} {
 			b, err := new(record.Codecs).Build(nil, record.PlainHeader(), []record.Record{{Timestamp: timestamp}})
 			record.Batch(b).Assign(id.Offset(i), 0)
-			if err := errors.Join(err, l.AppendRestored(b, modTime, now)); err != nil {
+			if err := errors.Join(err, l.Restorer().Append(b, modTime, now)); err != nil {
 				t.Fatal(err)
 			}
 		}
-		rollErr := l.RollRestored(now, now)
+		rollErr := l.Restorer().RollBefore(now, now)
 		segments, err := l.Segments()
 		var got []int64
 		for _, s := range segments {
@@ -39,7 +39,7 @@ func TestRestoredRecordsKeepTheirAge(t *testing.T) {
 
 func TestUnknownFileTimeDoesNotAgeRestoredRecords(t *testing.T) {
 	f := newFixture(t)
-	must(t, f.AppendRestored(numbered(t, 0, 0), 0, now))
+	must(t, f.Restorer().Append(numbered(t, 0, 0), 0, now))
 	segments, err := f.Segments()
 	must(t, err)
 	if segments[0].ModTime <= 0 {
@@ -49,6 +49,6 @@ func TestUnknownFileTimeDoesNotAgeRestoredRecords(t *testing.T) {
 
 func TestGapIsFilledToItsEnd(t *testing.T) {
 	f := newFixture(t, 1)
-	must(t, f.AppendGap(1, 5, []Marker{marker(7, 0, false)}, now, now))
+	must(t, f.Restorer().AppendGap(1, 5, []Marker{marker(7, 0, false)}, now, now))
 	wantEqual(t, "log end", f.LogEnd(), 5)
 }

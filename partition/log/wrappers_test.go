@@ -100,3 +100,15 @@ func TestWrapperIsCachedOnce(t *testing.T) {
 	wrappers.put(wrapperKey{}, []byte("again"))
 	wantEqual(t, "wrapper", string(wrappers.append(nil, wrapperKey{})), "first")
 }
+
+func TestSentWrappersAreAdmittedOnlyShortlyAfterAFetch(t *testing.T) {
+	fetched, other := new(Log), new(Log)
+	wantEqual(t, "before a fetch", fetched.Wrappers().AdmitSent(1), false)
+	for range 2 {
+		fetched.Wrappers().ExpectSent()
+		wantEqual(t, "another log", other.Wrappers().AdmitSent(1), false)
+		wantEqual(t, "most of the allowance", fetched.Wrappers().AdmitSent(sentWrapperAllowance-1), true)
+		wantEqual(t, "its last byte", fetched.Wrappers().AdmitSent(1), true)
+		wantEqual(t, "beyond it", fetched.Wrappers().AdmitSent(1), false)
+	}
+}

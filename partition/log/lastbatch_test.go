@@ -22,7 +22,7 @@ func TestTailNeedsNoDisk(t *testing.T) {
 		cutBack bool
 	}{
 		"stopped":                     {end: stop, unread: true},
-		"stopped by an earlier build": {end: func(l *Log) { l.view.Load().active.tail = Tail{}; stop(l) }},
+		"stopped by an earlier build": {end: func(l *Log) { l.segments.current.Load().active.lastBatch = LastBatch{}; stop(l) }},
 		"closed alone":                {end: func(l *Log) { must(t, l.Close()) }},
 		"killed":                      {end: func(*Log) {}},
 		"cut":                         {cutBack: true},
@@ -35,7 +35,7 @@ func TestTailNeedsNoDisk(t *testing.T) {
 			})
 			l, _ := open(t, disk, Config{})
 			appendN(t, l, 3, 0)
-			want := tailOf(readAll(t, l)[0])
+			want := lastBatchOf(readAll(t, l)[0])
 			if rolled {
 				must(t, l.Roll(now))
 			}
@@ -50,7 +50,7 @@ func TestTailNeedsNoDisk(t *testing.T) {
 			}
 			must(t, err)
 			read = read && how.unread
-			if got := l.Tail(); got != want || l.Contradicts(want) || read {
+			if got := l.LastBatch(); got != want || l.Contradicts(want) || read {
 				t.Errorf("%s, rolled %v: the tail is %+v, want %+v; a segment is read: %v", name, rolled, got, want, read)
 			}
 		}
@@ -78,7 +78,7 @@ func TestCompactionCausesNoFalseDivergence(t *testing.T) {
 				if !forgets {
 					r.MemoryBytes = 1
 				}
-				_, err := k.l.Compact(t.Context(), r)
+				_, err := k.l.Cleaner().Compact(t.Context(), r)
 				must(t, err)
 				if forgets {
 					must(t, k.l.Close())
@@ -86,16 +86,16 @@ func TestCompactionCausesNoFalseDivergence(t *testing.T) {
 					k.l, _ = open(t, k.fs, k.cfg)
 				}
 				for _, b := range written {
-					if k.l.Contradicts(tailOf(b)) {
-						t.Fatalf("forgets %v, seed %d: the compacted log contradicts %+v; it is replaced by %d", forgets, seed, tailOf(b), k.l.ReplacedBy())
+					if k.l.Contradicts(lastBatchOf(b)) {
+						t.Fatalf("forgets %v, seed %d: the compacted log contradicts %+v; it is replaced by %d", forgets, seed, lastBatchOf(b), k.l.ReplacedBy())
 					}
 				}
 				filled, _ := open(t, vfs.NewMem(nil), Config{})
 				for _, b := range readAll(t, k.l) {
 					_, err := filled.AppendAsFollower(b, now)
 					must(t, err)
-					if plain.Contradicts(filled.Tail()) {
-						t.Fatalf("forgets %v, seed %d: %+v of a log that is filled from the compacted one is contradicted", forgets, seed, filled.Tail())
+					if plain.Contradicts(filled.LastBatch()) {
+						t.Fatalf("forgets %v, seed %d: %+v of a log that is filled from the compacted one is contradicted", forgets, seed, filled.LastBatch())
 					}
 				}
 			}
@@ -112,14 +112,14 @@ func TestCorruptTailCausesNoFalseDivergence(t *testing.T) {
 	appendN(t, l, 1, 0)
 	end, err := l.Sync()
 	must(t, err)
-	good := l.Tail()
+	good := l.LastBatch()
 	f, err := disk.OpenRW(segmentPath("data/t-0", 0, logSuffix))
 	must(t, err)
 	_, err = f.WriteAt([]byte{^byte(good.Sum)}, 20)
 	must(t, err)
 	l, _, err = Open(disk, "data/t-0", Config{DurableTo: end}, now)
 	must(t, err)
-	if own := l.Tail(); own.End != good.End || own == good || l.Contradicts(good) {
+	if own := l.LastBatch(); own.End != good.End || own == good || l.Contradicts(good) {
 		t.Errorf("its tail is %+v, the good one %+v; it contradicts: %v", own, good, l.Contradicts(good))
 	}
 }
@@ -127,30 +127,30 @@ func TestCorruptTailCausesNoFalseDivergence(t *testing.T) {
 func TestTailIsUnknownInAHoleOrAfterAConcurrentCompaction(t *testing.T) {
 	loose := newLooseFixture(t)
 	loose.truncateTo(farOffset)
-	wantEqual(t, "a hole contradicts a tail", loose.Contradicts(Tail{End: 5}), false)
+	wantEqual(t, "a hole contradicts a tail", loose.Contradicts(LastBatch{End: 5}), false)
 
 	f := newFixture(t, 2, 1)
 	f.disk.once(vfs.OpReadAt, logSuffix, func() { must(t, f.FilledFrom(0, 2)) })
-	wantEqual(t, "a compacted batch contradicts a tail", f.Contradicts(Tail{End: 2}), false)
+	wantEqual(t, "a compacted batch contradicts a tail", f.Contradicts(LastBatch{End: 2}), false)
 }
 
 func TestTailIsUnknownOnceTheLastBatchIsDeletedOrMayBeCompacted(t *testing.T) {
 	deleted, compacted := newFixture(t, 2), newFixture(t, 2)
-	wantEqual(t, "end of the tail", deleted.Tail().End, 2)
-	must(t, errors.Join(deleted.SetLogStart(2, now), compacted.FilledFrom(0, 2)))
-	wantEqual(t, "deleted", deleted.Tail(), Tail{})
-	wantEqual(t, "compacted", compacted.Tail(), Tail{})
+	wantEqual(t, "end of the tail", deleted.LastBatch().End, 2)
+	must(t, errors.Join(deleted.Retention().SetLogStart(2, now), compacted.FilledFrom(0, 2)))
+	wantEqual(t, "deleted", deleted.LastBatch(), LastBatch{})
+	wantEqual(t, "compacted", compacted.LastBatch(), LastBatch{})
 }
 
 // Replicas compact at different times, so they would appear to have diverged.
 func TestBatchWithADeleteHorizonIsNoTail(t *testing.T) {
 	b, err := record.NewCodecs(0).Filter(nil, keyed(t, 0, nil), now, func(*record.Record) bool { return true })
 	must(t, err)
-	wantEqual(t, "tail", tailOf(b), Tail{})
+	wantEqual(t, "tail", lastBatchOf(b), LastBatch{})
 }
 
 func TestBatchBehindAHoleDoesNotContradictATailInIt(t *testing.T) {
 	f := newFixture(t)
 	f.follow(numbered(t, 0, 0), numbered(t, 2, 0))
-	wantEqual(t, "contradicts", f.Contradicts(Tail{End: 2, Sum: 1}), false)
+	wantEqual(t, "contradicts", f.Contradicts(LastBatch{End: 2, Sum: 1}), false)
 }
