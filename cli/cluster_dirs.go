@@ -18,7 +18,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/balance"
 	"github.com/barnabas-mq/barnabas/cli/output"
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
 )
 
 // This file implements the last step of `cluster balance`: moving replicas between the log
@@ -58,7 +58,7 @@ func replicasIn(dir kmsg.DescribeLogDirsResponseDir) iter.Seq2[id.TopicPartition
 // growthOf returns by how many bytes a new replica is larger than the described one.
 func growthOf(p kmsg.DescribeLogDirsResponseDirTopicPartition) (bytes int64) {
 	p.UnknownTags.Each(func(tag uint32, value []byte) {
-		if tag == display.GrowthTag {
+		if tag == kafkaext.ReplicaGrowthTag {
 			bytes, _ = binary.Varint(value) // 0 if it is malformed
 		}
 	})

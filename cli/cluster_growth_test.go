@@ -9,12 +9,12 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/balance"
 	"github.com/barnabas-mq/barnabas/cli/output"
-	"github.com/barnabas-mq/barnabas/internal/cluster/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
 )
 
 func TestPlanShowsGrowthOnlyForNewReplicas(t *testing.T) {
 	linked := kmsg.DescribeLogDirsResponseDirTopicPartition{Size: 500}
-	linked.UnknownTags.Set(display.GrowthTag, binary.AppendVarint(nil, 180))
+	linked.UnknownTags.Set(kafkaext.ReplicaGrowthTag, binary.AppendVarint(nil, 180))
 	disk := []kmsg.DescribeLogDirsResponseDir{{Topics: []kmsg.DescribeLogDirsResponseDirTopic{{Topic: "t", Partitions: []kmsg.DescribeLogDirsResponseDirTopicPartition{linked}}}}}
 	p := balance.Partition{Topic: "t", Replicas: []int32{1, 2}, Bytes: linked.Size + growthOf(linked)}
 	var out strings.Builder

@@ -178,7 +178,7 @@ func (a *app) groupDelete() *cobra.Command {
 			if cmdline.IsDryRun(cmd) {
 				return previewGroupDeletion(cmd.Context(), a.out, cl, names)
 			}
-			out, err := deleteGroups(cmd.Context(), kadm.NewClient(cl), names)
+			out, err := deleteGroups(cmd.Context(), cl, names)
 			if err != nil {
 				return fmt.Errorf("delete groups: %w", err)
 			}
@@ -192,12 +192,12 @@ func (a *app) groupDelete() *cobra.Command {
 
 // deleteGroups stops at the first request that fails, and gives its error to each group without a response. It returns
 // the error instead if no group has a response.
-func deleteGroups(ctx context.Context, adm *kadm.Client, names []string) (out []outcome, err error) {
+func deleteGroups(ctx context.Context, cl *kgo.Client, names []string) (out []outcome, err error) {
 	names = slices.Compact(slices.Sorted(slices.Values(names)))
 	results := kadm.DeleteGroupResponses{}
 	for some := range batch.Split(names, groupWeight) {
 		var got kadm.DeleteGroupResponses
-		got, err = adm.DeleteGroups(ctx, some...)
+		got, err = connect.DeleteWholeGroups(ctx, cl, some)
 		maps.Copy(results, got)
 		if err != nil {
 			break

@@ -11,6 +11,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/output"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
 	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 )
 
@@ -24,7 +25,7 @@ func (v *groupView) addAssignment(ctx context.Context, cl *kgo.Client) error {
 	resp, err := req.RequestWith(ctx, cl)
 	if err == nil && len(resp.Groups) == 1 {
 		resp.Groups[0].UnknownTags.Each(func(tag uint32, value []byte) {
-			if tag == display.AssignmentTag {
+			if tag == kafkaext.AssignmentTag {
 				err = json.Unmarshal(value, &v.Assignment)
 			}
 		})

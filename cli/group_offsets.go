@@ -18,19 +18,20 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/batch"
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
 	"github.com/barnabas-mq/barnabas/internal/cluster/lag"
 	"github.com/barnabas-mq/barnabas/server/lagtime"
 )
 
-// The coordinator reports the positions from which the console and the metrics compute the lag too (lag.Tag). For
+// The coordinator reports the positions from which the console and the metrics compute the lag too (kafkaext.LagTag). For
 // Kafka and for older releases, they are put together from Kafka's APIs.
 
-// newLagClient returns a client with the settings of another, whose client ID makes the coordinator add lag.Tag.
+// newLagClient returns a client with the settings of another, whose client ID makes the coordinator add kafkaext.LagTag.
 func newLagClient(like *kgo.Client) (*kgo.Client, error) {
-	return kgo.NewClient(append(slices.Clone(like.Opts()), kgo.ClientID(lag.Client))...)
+	return kgo.NewClient(append(slices.Clone(like.Opts()), kgo.ClientID(kafkaext.LagID))...)
 }
 
-// groupsPerRequest limits the requests that take much work for each group: a response with lag.Tag is large, and each
+// groupsPerRequest limits the requests that take much work for each group: a response with kafkaext.LagTag is large, and each
 // deletion is a metadata command, which a request that timed out would repeat.
 const groupsPerRequest = 100
 
@@ -69,8 +70,8 @@ func addLags(ctx context.Context, cl *kgo.Client, views []groupView) error {
 	return nil
 }
 
-// reportedPositions has a list that is not nil for each group whose coordinator supports lag.Tag, and an
-// entry in times for each whose coordinator supports lagtime.Tag.
+// reportedPositions has a list that is not nil for each group whose coordinator supports kafkaext.LagTag, and an
+// entry in times for each whose coordinator supports kafkaext.LagTimeTag.
 func reportedPositions(ctx context.Context, cl *kgo.Client, names []string) (rows map[string][]lag.Row, times map[string][]lagtime.Row, _ error) {
 	req := kmsg.NewPtrDescribeGroupsRequest()
 	req.Groups = names
@@ -82,11 +83,11 @@ func reportedPositions(ctx context.Context, cl *kgo.Client, names []string) (row
 	for _, g := range resp.Groups {
 		g.UnknownTags.Each(func(tag uint32, value []byte) {
 			switch tag {
-			case lagtime.Tag:
+			case kafkaext.LagTimeTag:
 				var reported []lagtime.Row
 				err = errors.Join(err, json.Unmarshal(value, &reported))
 				times[g.Group] = reported
-			case lag.Tag:
+			case kafkaext.LagTag:
 				var reported []lag.Row
 				err = errors.Join(err, json.Unmarshal(value, &reported))
 				rows[g.Group] = reported

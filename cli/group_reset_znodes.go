@@ -43,5 +43,5 @@ func (o resetOptions) resetNonMembers(ctx context.Context, group string, offsets
 		return nil
 	}
 	o.side = zooKeeperSide
-	return o.commit(ctx, kadm.NewClient(cl), group, written)
+	return o.commit(ctx, cl, group, written)
 }

@@ -42,7 +42,7 @@ func shareGroups(ctx context.Context, adm *kadm.Client, names []string) (map[str
 	return out, nil
 }
 
-// addSharePositions adds the positions of share groups to rows, for a coordinator without lag.Tag.
+// addSharePositions adds the positions of share groups to rows, for a coordinator without kafkaext.LagTag.
 func addSharePositions(ctx context.Context, adm *kadm.Client, groups []string, rows map[string][]lag.Row) error {
 	if len(groups) == 0 {
 		return nil

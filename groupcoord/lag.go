@@ -156,7 +156,7 @@ func (w *LagWalker) Sides(g *state.Group) []LagSide {
 	return w.sides
 }
 
-// Rows returns a group's positions for lag.Tag. The Optional partitions of a topic share one row, which has the ranges
+// Rows returns a group's positions for kafkaext.LagTag. The Optional partitions of a topic share one row, which has the ranges
 // of the logs unless the topic is in sentRanges. Rows adds those topics. w.Logs must be set.
 func (w *LagWalker) Rows(g *state.Group, sentRanges TopicSet) []lag.Row {
 	rows := []lag.Row{}

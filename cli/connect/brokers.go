@@ -21,7 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/barnabas-mq/barnabas/cli/cmdline"
-	"github.com/barnabas-mq/barnabas/internal/cluster/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
 )
 
 // DefaultBroker is the default of --bootstrap-server.
@@ -53,7 +53,7 @@ func (b *Brokers) Client(ctx context.Context, opts ...kgo.Opt) (*kgo.Client, err
 	opts = append(opts, secure...)
 	cl, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(ResponsiveSeeds(NetworkOf(ctx), seeds, ResponseTimeout)...),
-		kgo.ClientID(display.CLIClient),
+		kgo.ClientID(kafkaext.CLIID),
 		kgo.MetadataMinAge(250 * time.Millisecond),
 		// A frozen broker accepts connections but never responds, so fail over early.
 		kgo.RequestTimeoutOverhead(ResponseTimeout),

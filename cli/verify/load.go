@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/barnabas-mq/barnabas/internal/base/clock"
+	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
 )
 
 // load is the state that all workloads share.
@@ -22,6 +23,7 @@ type load struct {
 	recordsTopic      string
 	transactionsTopic string
 	admin             *kadm.Client
+	adminClient       *kgo.Client // the one that admin wraps
 	writers           clientGroup // end before the readers
 	readers           clientGroup
 	answers           clientGroup // bounds how long stopped writers wait for outstanding responses
@@ -43,14 +45,14 @@ func newLoad(life context.Context, o Options) *load {
 func (l *load) connect() error {
 	client, err := l.newClient()
 	if err == nil {
-		l.admin = kadm.NewClient(client)
+		l.admin, l.adminClient = kadm.NewClient(client), client
 	}
 	return err
 }
 
 // newClient returns a client with fast metadata refreshes and retries.
 func (l *load) newClient(opts ...kgo.Opt) (*kgo.Client, error) {
-	base := []kgo.Opt{kgo.SeedBrokers(l.o.Brokers...), kgo.ClientID("barnabas-verify"), kgo.MetadataMinAge(100 * time.Millisecond),
+	base := []kgo.Opt{kgo.SeedBrokers(l.o.Brokers...), kgo.ClientID(kafkaext.VerifierID), kgo.MetadataMinAge(100 * time.Millisecond),
 		kgo.AlwaysRetryEOF(), // brokers may be killed during the run
 		kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond })}
 	return kgo.NewClient(append(append(base, l.o.Client...), opts...)...)

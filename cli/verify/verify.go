@@ -27,6 +27,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/barnabas-mq/barnabas/cli/connect"
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 )
 
@@ -241,7 +242,7 @@ func (r *Run) cleanUp(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	_, err := r.admin.DeleteTopics(ctx, topics...)
-	_, err2 := r.admin.DeleteGroups(ctx, groups...)
+	_, err2 := connect.DeleteWholeGroups(ctx, r.adminClient, groups)
 	return errors.Join(err, err2, r.removeZnodes(znodes))
 }
 

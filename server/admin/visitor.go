@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
+	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/author"
 	"github.com/barnabas-mq/barnabas/raftmeta/authorizer"
@@ -25,9 +26,6 @@ type Pages interface {
 	// Refuse renders an error page for a rejected request.
 	Refuse(w http.ResponseWriter, r *http.Request, code int, why string)
 }
-
-// ConsoleClientID is the client ID of the web console.
-const ConsoleClientID = "barnabas-console"
 
 // Visitor is the client that requested a page.
 type Visitor struct {
@@ -138,7 +136,7 @@ func (c *Server) changePage(page http.HandlerFunc) http.HandlerFunc {
 			}
 		}
 		v := VisitorOf(r)
-		page(w, r.WithContext(author.WithKnown(r.Context(), author.New(author.Admin, v.Principal, v.Host, ConsoleClientID))))
+		page(w, r.WithContext(author.WithKnown(r.Context(), author.New(author.Admin, v.Principal, v.Host, kafkaext.ConsoleID))))
 	})
 	return func(w http.ResponseWriter, r *http.Request) {
 		switch {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/shell"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
 )
 
 var deleteGroup = change{name: "delete-group", title: "Delete a group", up: toGroup,
@@ -38,6 +39,7 @@ var deleteGroup = change{name: "delete-group", title: "Delete a group", up: toGr
 			req := kmsg.NewPtrDeleteGroupsRequest()
 			req.SetVersion(2)
 			req.Groups = []string{g.Name}
+			req.UnknownTags.Set(kafkaext.WholeGroupTag, nil)
 			resp, err := ask[*kmsg.DeleteGroupsResponse](v, coordinator, req)
 			if err != nil {
 				return err

@@ -4,7 +4,6 @@ import (
 	"context"
 	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -145,7 +144,7 @@ func (h *partitionHandlers) fetchOptions(c *call, req *kmsg.FetchRequest, turn *
 		fr.Session, fr.Incremental = turn.watch, true
 	}
 	fr.AnyReplica = req.ReplicaID == debuggingReplica || req.ReplicaState.ID == debuggingReplica // moved in v15
-	fr.EveryBatch = strings.HasPrefix(c.clientID, kafkaext.ClientPrefix)
+	fr.EveryBatch = kafkaext.IsMirror(c.clientID)
 	if c.limited {
 		fr.MaxBytes = h.throttle.maxFetchBytes(c, fr.MaxBytes)
 	}

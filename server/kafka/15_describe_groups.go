@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
-	"github.com/barnabas-mq/barnabas/internal/cluster/lag"
+	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -39,13 +39,13 @@ var describeGroupsRule = both(eachName(acl.Describe, acl.Group, func(r *kmsg.Des
 func (h *groupHandlers) describeGroups(ctx context.Context, c *call, req *kmsg.DescribeGroupsRequest) kmsg.Response {
 	if resp, ok := h.forward(ctx, c, req, groupWait); ok {
 		described, ok := resp.(*kmsg.DescribeGroupsResponse)
-		if ok && c.clientID == display.CLIClient {
+		if ok && c.clientID == kafkaext.CLIID {
 			for i := range described.Groups {
 				tagAssignment(h.deps.Views.View(), &described.Groups[i])
 				tagZooKeeperSide(h.deps.Views.View(), &described.Groups[i])
 			}
 		}
-		if ok && c.clientID == lag.Client {
+		if ok && c.clientID == kafkaext.LagID {
 			h.tagLags(ctx, req, described)
 		}
 		return resp
@@ -59,7 +59,7 @@ func (h *groupHandlers) describeGroups(ctx context.Context, c *call, req *kmsg.D
 	return resp
 }
 
-// tagAssignment adds display.AssignmentTag to a group with ZooKeeper-based members.
+// tagAssignment adds kafkaext.AssignmentTag to a group with ZooKeeper-based members.
 func tagAssignment(v *state.View, g *kmsg.DescribeGroupsResponseGroup) {
 	var a display.Assignment
 	row, exists := v.Group(g.Group)
@@ -73,5 +73,5 @@ func tagAssignment(v *state.View, g *kmsg.DescribeGroupsResponseGroup) {
 		}
 	}
 	data, _ := json.Marshal(a) // strings always marshal
-	g.UnknownTags.Set(display.AssignmentTag, data)
+	g.UnknownTags.Set(kafkaext.AssignmentTag, data)
 }

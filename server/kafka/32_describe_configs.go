@@ -11,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/cluster/conversion"
-	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
 	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
@@ -110,7 +109,7 @@ func (h *configHandlers) describeTopic(
 	if seesRatio(c.clientID, v.Level()) {
 		out = withRatio(out, t.Ratio, c.clientID, req)
 	}
-	if c.clientID == display.CLIClient || kafkaext.IsReader(c.clientID) {
+	if c.clientID == kafkaext.CLIID || kafkaext.IsReader(c.clientID) {
 		summarizeLongThrottles(out)
 	}
 	if t.Mirror != "" && wants(r, state.MirrorSetting) {
@@ -177,7 +176,7 @@ func withRatio(
 		ratio.Published = ratio.Published && own // an inherited limit may become the copy's own
 		entry.Value = &scaled
 		kafkaext.SetUnscaled(&entry.UnknownTags, kafkaext.Unscaled{Limit: limit, Ratio: ratio})
-	case clientID == display.CLIClient:
+	case clientID == kafkaext.CLIID:
 		in := []synonym{{scaledLimitSetting, scaled, kmsg.ConfigSourceDefaultConfig}}
 		entries = append(entries, described(req, scaledLimitSetting, kmsg.ConfigTypeLong,
 			"The size that a partition may have, because its records are larger in message format 2 than they were in Kafka.", true, in))

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 )
 
@@ -52,8 +52,8 @@ func (h *partitionHandlers) describeLogDirs(_ context.Context, c *call, req *kms
 	for l := range h.deps.Partitions.Logs(wanted) {
 		current := size{Partition: l.Partition, Size: l.Size, OffsetLag: l.Lag}
 		// Growth is the bytes by which a new replica would be larger, because it converts old message formats.
-		if l.Growth != 0 && c.clientID == display.CLIClient {
-			current.UnknownTags.Set(display.GrowthTag, binary.AppendVarint(nil, l.Growth))
+		if l.Growth != 0 && c.clientID == kafkaext.CLIID {
+			current.UnknownTags.Set(kafkaext.ReplicaGrowthTag, binary.AppendVarint(nil, l.Growth))
 		}
 		add(l.Dir, l.Topic, current)
 		if l.Future != "" && l.Future != l.Dir { // it is being copied there

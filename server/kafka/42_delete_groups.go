@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -22,23 +23,29 @@ var deleteGroupsRule = eachName(acl.Delete, acl.Group, func(r *kmsg.DeleteGroups
 	})
 
 // deleteGroups removes groups without live members of any kind, with their offsets. As on Kafka,
-// offsets in ZooKeeper stay, except that barnabas's own tools delete the whole group.
+// offsets in ZooKeeper stay, unless the request has kafkaext.WholeGroupTag.
 func (h *groupHandlers) deleteGroups(ctx context.Context, c *call, req *kmsg.DeleteGroupsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DeleteGroupsResponse)
 	resp.Groups = make([]kmsg.DeleteGroupsResponseGroup, len(req.Groups))
 	v := h.deps.Views.View()
-	ownTool := c.clientID == "barnabas-cli" || c.clientID == "barnabas-console" || c.clientID == "barnabas-verify"
+	wholeGroup := c.wholeGroup || v.Level() < state.WholeGroupTagLevel && deletesWholeGroupsUntagged(c.clientID)
 	each(len(req.Groups), func(i int) {
 		out := kmsg.NewDeleteGroupsResponseGroup()
 		out.Group = req.Groups[i]
 		// With version 1, this also requires that this broker is the coordinator.
 		out.ErrorCode = h.refuseGroup(v, out.Group, 1)
 		if out.ErrorCode == 0 {
-			out.ErrorCode = h.deleteGroup(ctx, &statepb.DeleteGroup{Group: out.Group, KeepZookeeper: !ownTool})
+			out.ErrorCode = h.deleteGroup(ctx, &statepb.DeleteGroup{Group: out.Group, KeepZookeeper: !wholeGroup})
 		}
 		resp.Groups[i] = out
 	})
 	return resp
+}
+
+// deletesWholeGroupsUntagged recognizes the tools of 0.11.0, which send no tag. During a rolling upgrade they must
+// get the same result from every coordinator.
+func deletesWholeGroupsUntagged(clientID string) bool {
+	return clientID == kafkaext.CLIID || clientID == kafkaext.ConsoleID || clientID == kafkaext.VerifierID
 }
 
 func (h *groupHandlers) deleteGroup(ctx context.Context, cmd *statepb.DeleteGroup) int16 {

@@ -34,8 +34,7 @@ func (s *Server) Ask(ctx context.Context, who acl.Client, clientID string, req k
 		lent:      transport.Loan{Pool: s.unsent, Host: who.Host},
 	}
 	defer c.lent.Drop()
-	c.readArrivalTag(req)
-	c.readResetTag(req)
+	c.readTags(req)
 	if !c.reserveResponse(ctx) {
 		return nil, context.Cause(ctx)
 	}

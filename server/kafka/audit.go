@@ -9,7 +9,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
 	"github.com/barnabas-mq/barnabas/raftmeta/author"
 	"github.com/barnabas-mq/barnabas/raftmeta/authorizer"
@@ -63,7 +62,7 @@ func (c *call) isReset(v *state.View, cmd *statepb.CommitOffsets) bool {
 	if cmd.Member != "" || cmd.Generation >= 0 {
 		return false
 	}
-	if c.conn == 0 || isAdminClient(c.clientID) {
+	if c.conn == 0 || c.declaresReset() {
 		return true
 	}
 	if *c.commitRole == savesProgress {
@@ -81,9 +80,11 @@ func (c *call) isReset(v *state.View, cmd *statepb.CommitOffsets) bool {
 	return reset
 }
 
-// isAdminClient recognizes the command line, and the default ID of Java's admin client.
-func isAdminClient(clientID string) bool {
-	return clientID == display.CLIClient || clientID == kafkaext.ResetID || strings.HasPrefix(clientID, "adminclient-")
+// declaresReset reports whether an OffsetCommit has kafkaext.ResetTag, or comes from a tool that cannot send it: Java's
+// admin client under its default ID, or the command line in a version without tags, such as v0 for ZooKeeper.
+func (c *call) declaresReset() bool {
+	const firstTagged = 8
+	return c.taggedReset || strings.HasPrefix(c.clientID, "adminclient-") || c.version < firstTagged && c.clientID == kafkaext.CLIID
 }
 
 // record adds changes that are no commands to the history.

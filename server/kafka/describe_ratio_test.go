@@ -6,7 +6,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/cluster/conversion"
-	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -23,11 +22,11 @@ func TestOnlyOwnClientsSeeAScaledLimit(t *testing.T) {
 		tagged conversion.Ratio
 	}{
 		{"app", own, published, " 1200", conversion.Ratio{}},
-		{display.CLIClient, own, published, " 1200 1500", conversion.Ratio{}},
-		{display.CLIClient, own, conversion.Ratio{}, " 1200", conversion.Ratio{}},
+		{kafkaext.CLIID, own, published, " 1200 1500", conversion.Ratio{}},
+		{kafkaext.CLIID, own, conversion.Ratio{}, " 1200", conversion.Ratio{}},
 		{kafkaext.VerifierID, own, published, " 1500", published},
-		{kafkaext.ClientPrefix + "dr", inherited, published, " 1800", plain},
-		{kafkaext.ClientPrefix + "dr", own, plain, " 1800", plain},
+		{kafkaext.MirrorPrefix + "dr", inherited, published, " 1800", plain},
+		{kafkaext.MirrorPrefix + "dr", own, plain, " 1800", plain},
 	} {
 		req := kmsg.NewPtrDescribeConfigsRequest()
 		entry := described(req, "retention.bytes", kmsg.ConfigTypeLong, "", false, []synonym{{"retention.bytes", "1200", c.source}})
@@ -55,9 +54,9 @@ func TestOnlyMirrorsSeeARatioThatScalesNothing(t *testing.T) {
 		level  uint32
 		want   bool
 	}{
-		{display.CLIClient, state.NewGrowthLevel - 1, true},
-		{display.CLIClient, state.NewGrowthLevel, false},
-		{kafkaext.ClientPrefix + "dr", state.NewGrowthLevel, true},
+		{kafkaext.CLIID, state.NewGrowthLevel - 1, true},
+		{kafkaext.CLIID, state.NewGrowthLevel, false},
+		{kafkaext.MirrorPrefix + "dr", state.NewGrowthLevel, true},
 	} {
 		if got := seesRatio(c.client, c.level); got != c.want {
 			t.Errorf("%+v: got %v", c, got)

@@ -44,9 +44,7 @@
 //     (transport.Loan) is the memory that its response holds.
 //   - A partition is idle for a consumer that has fetched up to its high watermark. Package partition watches it
 //     for changes, so that later fetches need not read it (fetchsession.go, fetchlisting.go).
-//   - barnabas's own tools are recognized by their client IDs. Their responses have extra data, mostly in
-//     tagged fields (packages display, lag and kafkaext). A lookup by time is selected by a tagged field
-//     of the request instead (package arrival).
+//   - Package kafkaext defines the private tagged fields, and the client IDs whose responses have extra data.
 //   - Handlers know a group by its name in the metadata, which can differ from the ID that was sent (groupids.go).
 //   - A mirror copies topics from another cluster, and its target topics are read-only. A tiered topic keeps
 //     records in object storage.

@@ -9,7 +9,7 @@ import (
 )
 
 func TestOnlyMirrorsFetchEveryBatch(t *testing.T) {
-	for client, want := range map[string]bool{kafkaext.ClientPrefix + "dr": true, "app": false} {
+	for client, want := range map[string]bool{kafkaext.MirrorPrefix + "dr": true, "app": false} {
 		c := &call{}
 		c.clientID = client
 		h := &partitionHandlers{broker: &broker{}}

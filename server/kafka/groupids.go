@@ -5,7 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/barnabas-mq/barnabas/internal/cluster/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
 	"github.com/barnabas-mq/barnabas/internal/interop/javatext"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -252,7 +252,7 @@ func (c *call) restoreGroupIDs(resp kmsg.Response) {
 // restoreListed restores the ID of a group that the request did not name. The command line gets the name, because
 // an empty ID would be invisible in its tables, and no argument can contain a NUL.
 func (c *call) restoreListed(name *string) {
-	if c.clientID != display.CLIClient {
+	if c.clientID != kafkaext.CLIID {
 		*name = state.GroupID(*name)
 	}
 }

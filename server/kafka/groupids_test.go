@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/barnabas-mq/barnabas/internal/cluster/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/server/kafka/transport"
 )
@@ -245,7 +245,7 @@ func TestOnlyGroupsAmongConfigResourcesHaveAliases(t *testing.T) {
 func TestCommandLineListsAndUsesAliases(t *testing.T) {
 	alias := state.GroupName("")
 	listed := &kmsg.ListGroupsResponse{Groups: []kmsg.ListGroupsResponseGroup{{Group: alias}}}
-	(&call{clientID: display.CLIClient}).restoreGroupIDs(listed)
+	(&call{clientID: kafkaext.CLIID}).restoreGroupIDs(listed)
 	if got := listed.Groups[0].Group; got != alias {
 		t.Errorf("listed %q", got)
 	}

@@ -9,12 +9,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/groupcoord"
+	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
 	"github.com/barnabas-mq/barnabas/internal/cluster/lag"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/server/lagtime"
 )
 
-// tagLags adds lag.Tag and lagtime.Tag to the existing groups of a response.
+// tagLags adds kafkaext.LagTag and kafkaext.LagTimeTag to the existing groups of a response.
 func (h *groupHandlers) tagLags(ctx context.Context, req *kmsg.DescribeGroupsRequest, resp *kmsg.DescribeGroupsResponse) {
 	if h.deps.GroupLogs == nil {
 		return
@@ -42,17 +43,17 @@ func (h *groupHandlers) tagLags(ctx context.Context, req *kmsg.DescribeGroupsReq
 
 func setLag(g *kmsg.DescribeGroupsResponseGroup, rows []lag.Row) {
 	data, _ := json.Marshal(rows) // strings and numbers always marshal
-	g.UnknownTags.Set(lag.Tag, data)
+	g.UnknownTags.Set(kafkaext.LagTag, data)
 }
 
 func setLagTime(g *kmsg.DescribeGroupsResponseGroup, rows []lagtime.Row) {
 	data, _ := json.Marshal(rows) // strings and numbers always marshal
-	g.UnknownTags.Set(lagtime.Tag, data)
+	g.UnknownTags.Set(kafkaext.LagTimeTag, data)
 }
 
 // hideLags removes the partitions of topics that the client may not describe, as OffsetFetch does.
 func hideLags(a *aclChecker, g *kmsg.DescribeGroupsResponseGroup) {
-	data, tagged := taggedField(&g.UnknownTags, lag.Tag)
+	data, tagged := kafkaext.Value(&g.UnknownTags, kafkaext.LagTag)
 	if !tagged || a == nil {
 		return
 	}
@@ -65,7 +66,7 @@ func hideLags(a *aclChecker, g *kmsg.DescribeGroupsResponseGroup) {
 	}
 	isRepeated := func(a, b lag.Row) bool { return a.Hidden && b.Hidden && a.ZooKeeper == b.ZooKeeper }
 	setLag(g, slices.CompactFunc(rows, isRepeated))
-	if data, tagged := taggedField(&g.UnknownTags, lagtime.Tag); tagged {
+	if data, tagged := kafkaext.Value(&g.UnknownTags, kafkaext.LagTimeTag); tagged {
 		var times []lagtime.Row
 		_ = json.Unmarshal(data, &times) // setLagTime wrote it
 		setLagTime(g, slices.DeleteFunc(times, func(r lagtime.Row) bool { return !a.can(permission{acl.Describe, acl.Topic, r.Topic}) }))

@@ -10,7 +10,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/groupcoord"
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
 	"github.com/barnabas-mq/barnabas/internal/cluster/lag"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -44,7 +44,7 @@ func TestLagsAreSentOnRequestAndFollowWhatGroupsRead(t *testing.T) {
 		}
 		rows = map[string][]lag.Row{}
 		for _, g := range resp.Groups {
-			if data, tagged := taggedField(&g.UnknownTags, lag.Tag); tagged {
+			if data, tagged := kafkaext.Value(&g.UnknownTags, kafkaext.LagTag); tagged {
 				var reported []lag.Row
 				if err := json.Unmarshal(data, &reported); err != nil {
 					t.Fatal(err)
@@ -54,10 +54,10 @@ func TestLagsAreSentOnRequestAndFollowWhatGroupsRead(t *testing.T) {
 		}
 		return rows, size
 	}
-	if _, size := describe(display.CLIClient); size > 0 {
+	if _, size := describe(kafkaext.CLIID); size > 0 {
 		t.Errorf("a client that did not ask got %d bytes", size)
 	}
-	rows, size := describe(lag.Client)
+	rows, size := describe(kafkaext.LagID)
 	if size > 12*partitions {
 		t.Errorf("two offsets take %d bytes", size)
 	}

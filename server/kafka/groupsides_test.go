@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
+	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -49,7 +50,7 @@ func TestZooKeeperSideHidesUnauthorizedTopics(t *testing.T) {
 	f.grant(t, permission{acl.Describe, acl.Group, "job"}, onT(acl.Describe, acl.Topic))
 	req := kmsg.NewPtrDescribeGroupsRequest()
 	req.Groups = []string{"job"}
-	cl, err := kgo.NewClient(kgo.SeedBrokers(f.addr), kgo.ClientID(display.CLIClient))
+	cl, err := kgo.NewClient(kgo.SeedBrokers(f.addr), kgo.ClientID(kafkaext.CLIID))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,7 +59,7 @@ func TestZooKeeperSideHidesUnauthorizedTopics(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	data, _ := taggedField(&resp.Groups[0].UnknownTags, display.ZooKeeperSideTag)
+	data, _ := kafkaext.Value(&resp.Groups[0].UnknownTags, kafkaext.ZooKeeperSideTag)
 	var side display.ZooKeeperSide
 	if err := json.Unmarshal(data, &side); err != nil || len(side.Offsets) != 1 || side.Offsets[0].Topic != "t" {
 		t.Errorf("%s: %v", data, err)

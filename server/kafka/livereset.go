@@ -1,7 +1,6 @@
 package kafka
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -31,14 +30,6 @@ const (
 	// busyGroupPause is the wait before a reset is proposed again, because its group was changing.
 	busyGroupPause = 10 * time.Millisecond
 )
-
-// readResetTag keeps the step of a live reset that a request carries.
-func (c *call) readResetTag(req kmsg.Request) {
-	if commit, ok := req.(*kmsg.OffsetCommitRequest); ok {
-		c.resetStep = bytes.Clone(livereset.Field(&commit.UnknownTags))
-		c.weight += int64(len(c.resetStep))
-	}
-}
 
 // liveReset serves a step. It needs the permissions of a commit.
 func (h *groupHandlers) liveReset(ctx context.Context, c *call, name string) *livereset.Response {

@@ -15,7 +15,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
 	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 	"github.com/barnabas-mq/barnabas/internal/testtool/kafkafields"
@@ -190,7 +189,7 @@ func TestStoredLongSettingFailsOnlyItsResource(t *testing.T) {
 	for _, lists := range [][2]string{{leaders, followers}, {followers, leaders}} {
 		f.storeSetting(t, "topics", "t", lists[0], throttledReplicas(40_000))
 		f.storeSetting(t, "topics", "t", lists[1], "0:1,1:1")
-		for _, clientID := range []string{display.CLIClient, kafkaext.VerifierID} {
+		for _, clientID := range []string{kafkaext.CLIID, kafkaext.VerifierID} {
 			got, encodable := describeAs(clientID)
 			if !encodable || got[lists[0]] != "0:1,... (40000 bytes)" || got[lists[1]] != "0:1,1:1" {
 				t.Errorf("%s gets %.50q and %.50q", clientID, got[lists[0]], got[lists[1]])
@@ -201,7 +200,7 @@ func TestStoredLongSettingFailsOnlyItsResource(t *testing.T) {
 		}
 	}
 	f.storeSetting(t, "topics", "t", setting.CleanupPolicy.Name, tooLongText)
-	if got, _ := describeAs(display.CLIClient); got[setting.CleanupPolicy.Name] != tooLongText {
+	if got, _ := describeAs(kafkaext.CLIID); got[setting.CleanupPolicy.Name] != tooLongText {
 		t.Error("another setting was summarized")
 	}
 }

@@ -22,7 +22,7 @@ func TestOnlyMirrorsReceiveGrowth(t *testing.T) {
 	}
 	v := im.Finish().View()
 	topic, _ := v.Topic("t")
-	for client, want := range map[string]conversion.Growth{kafkaext.ClientPrefix + "dr": growth, "app": nil} {
+	for client, want := range map[string]conversion.Growth{kafkaext.MirrorPrefix + "dr": growth, "app": nil} {
 		c := &call{}
 		c.clientID = client
 		partitions := topicMetadata(v, c, &kmsg.MetadataRequest{Version: 12}, topic).Partitions

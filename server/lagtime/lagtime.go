@@ -8,9 +8,6 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Tag is the tagged field of a group in a DescribeGroups response that holds a JSON list of Row. It accompanies lag.Tag.
-const Tag = 10113
-
 // Lookup returns the rows of some groups, by group. A topic without lag has none.
 type Lookup func(ctx context.Context, v *state.View, groups []string) map[string][]Row
 

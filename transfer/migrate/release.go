@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
 	"github.com/barnabas-mq/barnabas/transfer/kafkameta"
 )
 
@@ -67,7 +68,7 @@ func apiVersions(ctx context.Context, addr string) map[int16]int16 {
 	}
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(5 * probeTimeout))
-	formatter := kmsg.NewRequestFormatter(kmsg.FormatterClientID("barnabas-migrate"))
+	formatter := kmsg.NewRequestFormatter(kmsg.FormatterClientID(kafkaext.MigrateID))
 	if _, err := conn.Write(formatter.AppendRequest(nil, kmsg.NewPtrApiVersionsRequest(), 1)); err != nil {
 		return nil
 	}

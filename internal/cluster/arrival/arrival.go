@@ -13,17 +13,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
 )
 
-// tag is the number of the field, in each partition of the request and of the response. A client that splits a
-// request by leader keeps only the fields of its partitions.
-const tag = 10120
-
-// Lookup returns the entry of a ListOffsets request for the time ms. now is the client's clock.
+// Lookup returns the entry of a ListOffsets request for the time ms. now is the client's clock. The tag is in the
+// entry, because a client that splits a request by leader keeps only the tags of its partitions.
 func Lookup(partition int32, ms int64, now time.Time) kmsg.ListOffsetsRequestTopicPartition {
 	p := kmsg.NewListOffsetsRequestTopicPartition()
 	p.Partition, p.Timestamp = partition, ms
-	p.UnknownTags.Set(tag, binary.BigEndian.AppendUint64(nil, uint64(now.UnixMilli())))
+	p.UnknownTags.Set(kafkaext.ArrivalTag, binary.BigEndian.AppendUint64(nil, uint64(now.UnixMilli())))
 	return p
 }
 
@@ -31,21 +29,12 @@ func Lookup(partition int32, ms int64, now time.Time) kmsg.ListOffsetsRequestTop
 func ClientTime(req *kmsg.ListOffsetsRequest) int64 {
 	for _, t := range req.Topics {
 		for i := range t.Partitions {
-			if value := valueOf(&t.Partitions[i].UnknownTags); len(value) >= 8 {
+			if value, _ := kafkaext.Value(&t.Partitions[i].UnknownTags, kafkaext.ArrivalTag); len(value) >= 8 {
 				return int64(binary.BigEndian.Uint64(value))
 			}
 		}
 	}
 	return 0
-}
-
-func valueOf(tags *kmsg.Tags) (value []byte) {
-	tags.Each(func(number uint32, v []byte) {
-		if number == tag {
-			value = v
-		}
-	})
-	return value
 }
 
 // Basis is what decided the result of a lookup.
@@ -74,12 +63,12 @@ type Precision struct {
 // SetPrecision tags a partition of a response.
 func SetPrecision(out *kmsg.ListOffsetsResponseTopicPartition, p Precision) {
 	value := binary.BigEndian.AppendUint64([]byte{byte(p.Basis)}, uint64(p.Doubtful))
-	out.UnknownTags.Set(tag, binary.BigEndian.AppendUint64(value, uint64(p.Early)))
+	out.UnknownTags.Set(kafkaext.ArrivalTag, binary.BigEndian.AppendUint64(value, uint64(p.Early)))
 }
 
 // PrecisionOf returns what SetPrecision stored. ok is false if the leader does not know this lookup.
 func PrecisionOf(out *kmsg.ListOffsetsResponseTopicPartition) (_ Precision, ok bool) {
-	value := valueOf(&out.UnknownTags)
+	value, _ := kafkaext.Value(&out.UnknownTags, kafkaext.ArrivalTag)
 	if len(value) < 17 {
 		return Precision{}, false
 	}

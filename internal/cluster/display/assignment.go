@@ -7,13 +7,6 @@ type Assignment struct {
 	Moved  []string `json:"moved,omitempty"` // by the last rebalance
 }
 
-// AssignmentTag is the tagged field of a group in a DescribeGroups response that holds its Assignment as
-// JSON. Only clients with the ID CLIClient receive it.
-const (
-	AssignmentTag = 10101
-	CLIClient     = "barnabas-cli"
-)
-
 // String returns the mode and its reason as a sentence.
 func (a Assignment) String() string {
 	return "ZooKeeper-based members are assigned by the " + a.Mode + ": " + a.Reason

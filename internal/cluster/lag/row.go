@@ -6,13 +6,6 @@ import "github.com/barnabas-mq/barnabas/internal/base/id"
 // shows the same lag as the console and the metrics. A Position is Optional if the group has no commit in the
 // partition and is not known to read it.
 
-// Client is the client ID with which the command line asks for Tag. A request cannot ask with a tag, because
-// brokers discard unknown ones.
-const Client = "barnabas-cli-lag"
-
-// Tag is the tagged field of a group in a DescribeGroups response that holds a JSON list of Row. Only Client receives it.
-const Tag = 10112
-
 // Row is a group's position in one partition.
 type Row struct {
 	id.TopicPartition

@@ -11,10 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
 )
-
-// tag is the number of the field, in the request and the response. Its value is JSON.
-const tag = 10130
 
 // taggedVersion is the first version of OffsetCommit with tagged fields.
 const taggedVersion = 8
@@ -95,22 +93,18 @@ func (r *Request) Commit() *kmsg.OffsetCommitRequest {
 	req.SetVersion(taggedVersion)
 	req.Group, req.Generation = r.Group, -1
 	data, _ := json.Marshal(r) // strings and numbers always marshal
-	req.UnknownTags.Set(tag, data)
+	req.UnknownTags.Set(kafkaext.LiveResetTag, data)
 	return req
 }
 
 // Field returns the encoded Request or Response among the tagged fields of an OffsetCommit, or nil.
-func Field(tags *kmsg.Tags) (data []byte) {
-	tags.Each(func(number uint32, value []byte) {
-		if number == tag {
-			data = value
-		}
-	})
+func Field(tags *kmsg.Tags) []byte {
+	data, _ := kafkaext.Value(tags, kafkaext.LiveResetTag)
 	return data
 }
 
 // AddTo puts r into a Kafka response.
 func (r *Response) AddTo(resp *kmsg.OffsetCommitResponse) {
 	data, _ := json.Marshal(r) // strings and numbers always marshal
-	resp.UnknownTags.Set(tag, data)
+	resp.UnknownTags.Set(kafkaext.LiveResetTag, data)
 }

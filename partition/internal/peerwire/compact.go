@@ -15,7 +15,7 @@ import (
 // fraction of Kafka's messages and their maps of tags.
 //
 // A response has the form of its request. A session begins in Kafka's form, and the follower may continue it in the
-// compact one if the leader's first response has tagCompact. The form has no optional fields, so a new field needs
+// compact one if the leader's first response has kafkaext.PeerCompactTag. The form has no optional fields, so a new field needs
 // a new version and a new tag.
 const compactVersion = 1000
 

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
 	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 	"github.com/barnabas-mq/barnabas/partition/replication"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -125,12 +126,12 @@ func (r *Request) AppendTo(dst []byte) []byte {
 	if r.Stamp != nil {
 		r.Stamp.put(&req.UnknownTags)
 	}
-	setNumber(&req.UnknownTags, tagSent, int64(r.Sent))
+	setNumber(&req.UnknownTags, kafkaext.PeerSentTag, int64(r.Sent))
 	if r.Directory > 0 {
-		setNumber(&req.UnknownTags, tagDirectory, int64(r.Directory))
+		setNumber(&req.UnknownTags, kafkaext.PeerDirectoryTag, int64(r.Directory))
 	}
 	if r.AcknowledgedOnly {
-		req.UnknownTags.Set(tagAcknowledgedOnly, nil)
+		req.UnknownTags.Set(kafkaext.PeerAcknowledgedOnlyTag, nil)
 	}
 	for _, key := range r.Forgotten {
 		req.ForgottenTopics = append(req.ForgottenTopics, kmsg.FetchRequestForgottenTopic{TopicID: key.Topic, Partitions: []int32{key.Partition}})
@@ -154,11 +155,11 @@ func ReadRequest(body []byte) (*Request, error) {
 		SessionEpoch: req.SessionEpoch,
 		MaxBytes:     int(req.MaxBytes),
 		MaxWait:      time.Duration(req.MaxWaitMillis) * time.Millisecond,
-		Sent:         time.Duration(max(readNumber(&req.UnknownTags, tagSent), 0)),
+		Sent:         time.Duration(max(readNumber(&req.UnknownTags, kafkaext.PeerSentTag), 0)),
 		Stamp:        readStamp(&req.UnknownTags),
 	}
-	r.Directory = int(max(readNumber(&req.UnknownTags, tagDirectory), 0))
-	r.AcknowledgedOnly = hasTag(&req.UnknownTags, tagAcknowledgedOnly)
+	r.Directory = int(max(readNumber(&req.UnknownTags, kafkaext.PeerDirectoryTag), 0))
+	r.AcknowledgedOnly = hasTag(&req.UnknownTags, kafkaext.PeerAcknowledgedOnlyTag)
 	for _, t := range req.ForgottenTopics {
 		for _, p := range t.Partitions {
 			r.Forgotten = append(r.Forgotten, state.TopicIDPartition{Topic: t.TopicID, Partition: p})
@@ -188,13 +189,13 @@ func (r *Response) Message() *kmsg.FetchResponse {
 		part.LogStartOffset = int64(p.LogStart)
 		part.DivergingEpoch.Epoch, part.DivergingEpoch.EndOffset = int32(p.Diverging.Epoch), int64(p.Diverging.End)
 		if p.StartPending {
-			part.UnknownTags.Set(tagStartPending, nil)
+			part.UnknownTags.Set(kafkaext.PeerStartPendingTag, nil)
 		}
-		setNumber(&part.UnknownTags, tagDeletesFrom, int64(p.DeletesFrom))
-		setNumber(&part.UnknownTags, tagEpochBefore, int64(p.EpochBefore))
-		setNumber(&part.UnknownTags, tagReplacedBy, int64(p.ReplacedBy))
+		setNumber(&part.UnknownTags, kafkaext.PeerDeletesFromTag, int64(p.DeletesFrom))
+		setNumber(&part.UnknownTags, kafkaext.PeerEpochBeforeTag, int64(p.EpochBefore))
+		setNumber(&part.UnknownTags, kafkaext.PeerReplacedByTag, int64(p.ReplacedBy))
 		if len(p.Producers) > 0 {
-			part.UnknownTags.Set(tagProducers, p.Producers)
+			part.UnknownTags.Set(kafkaext.PeerProducersTag, p.Producers)
 		}
 		topic := &res.Topics[len(res.Topics)-1]
 		topic.Partitions = append(topic.Partitions, part)
@@ -202,12 +203,12 @@ func (r *Response) Message() *kmsg.FetchResponse {
 	if r.Stamp != nil {
 		r.Stamp.put(&res.UnknownTags)
 	}
-	setKeys(&res.UnknownTags, tagSettled, r.Settled)
+	setKeys(&res.UnknownTags, kafkaext.PeerSettledTag, r.Settled)
 	if r.AcknowledgedOnly {
-		res.UnknownTags.Set(tagAcknowledgedOnly, nil)
+		res.UnknownTags.Set(kafkaext.PeerAcknowledgedOnlyTag, nil)
 	}
 	if r.AcceptsCompact {
-		res.UnknownTags.Set(tagCompact, nil)
+		res.UnknownTags.Set(kafkaext.PeerCompactTag, nil)
 	}
 	return res
 }
@@ -219,9 +220,9 @@ func ReadResponse(body []byte) (*Response, error) {
 		return nil, err
 	}
 	r := &Response{SessionID: res.SessionID, Code: res.ErrorCode, Stamp: readStamp(&res.UnknownTags)}
-	r.AcceptsCompact = hasTag(&res.UnknownTags, tagCompact)
-	r.Settled = readKeys(&res.UnknownTags, tagSettled)
-	r.AcknowledgedOnly = hasTag(&res.UnknownTags, tagAcknowledgedOnly)
+	r.AcceptsCompact = hasTag(&res.UnknownTags, kafkaext.PeerCompactTag)
+	r.Settled = readKeys(&res.UnknownTags, kafkaext.PeerSettledTag)
+	r.AcknowledgedOnly = hasTag(&res.UnknownTags, kafkaext.PeerAcknowledgedOnlyTag)
 	for _, t := range res.Topics {
 		r.Partitions = slices.Grow(r.Partitions, len(t.Partitions))
 		for _, p := range t.Partitions {
@@ -232,15 +233,15 @@ func ReadResponse(body []byte) (*Response, error) {
 				Records:       p.RecordBatches,
 				HighWatermark: id.Offset(p.HighWatermark),
 				LogStart:      id.Offset(p.LogStartOffset),
-				StartPending:  hasTag(tags, tagStartPending),
+				StartPending:  hasTag(tags, kafkaext.PeerStartPendingTag),
 				Diverging: replication.EpochEnd{
 					Epoch: id.LeaderEpoch(p.DivergingEpoch.Epoch),
 					End:   id.Offset(p.DivergingEpoch.EndOffset),
 				},
-				DeletesFrom: id.Offset(readNumber(tags, tagDeletesFrom)),
-				ReplacedBy:  id.Offset(readNumber(tags, tagReplacedBy)),
-				EpochBefore: id.LeaderEpoch(readNumber(tags, tagEpochBefore)),
-				Producers:   readBytes(tags, tagProducers),
+				DeletesFrom: id.Offset(readNumber(tags, kafkaext.PeerDeletesFromTag)),
+				ReplacedBy:  id.Offset(readNumber(tags, kafkaext.PeerReplacedByTag)),
+				EpochBefore: id.LeaderEpoch(readNumber(tags, kafkaext.PeerEpochBeforeTag)),
+				Producers:   readBytes(tags, kafkaext.PeerProducersTag),
 			})
 		}
 	}
@@ -254,16 +255,16 @@ func addPosition(req *kmsg.FetchRequest, topics map[id.TopicID]int, a *replicati
 	part.Partition, part.CurrentLeaderEpoch, part.FetchOffset = key.Partition, int32(a.Epoch), int64(a.Offset)
 	part.LastFetchedEpoch, part.LogStartOffset, part.PartitionMaxBytes = int32(a.LastEpoch), int64(a.LogStart), a.MaxBytes
 	if a.Leave {
-		part.UnknownTags.Set(tagLeave, nil)
+		part.UnknownTags.Set(kafkaext.PeerLeaveTag, nil)
 	}
 	if a.Fit {
-		part.UnknownTags.Set(tagFit, nil)
+		part.UnknownTags.Set(kafkaext.PeerFitTag, nil)
 	}
 	if a.Received > 0 {
-		setNumber(&part.UnknownTags, tagReceived, int64(a.Received))
+		setNumber(&part.UnknownTags, kafkaext.PeerReceivedTag, int64(a.Received))
 	}
 	if a.Tail.End > 0 {
-		setNumber(&part.UnknownTags, tagTail, int64(a.Tail.Sum))
+		setNumber(&part.UnknownTags, kafkaext.PeerTailTag, int64(a.Tail.Sum))
 	}
 	t, ok := topics[key.Topic]
 	if !ok {
@@ -284,12 +285,12 @@ func readPosition(topic id.TopicID, part *kmsg.FetchRequestTopicPartition) repli
 		LastEpoch: id.LeaderEpoch(part.LastFetchedEpoch),
 		LogStart:  id.Offset(part.LogStartOffset),
 		MaxBytes:  part.PartitionMaxBytes,
-		Received:  id.Offset(max(readNumber(&part.UnknownTags, tagReceived), 0)),
-		Leave:     hasTag(&part.UnknownTags, tagLeave),
-		Fit:       hasTag(&part.UnknownTags, tagFit),
+		Received:  id.Offset(max(readNumber(&part.UnknownTags, kafkaext.PeerReceivedTag), 0)),
+		Leave:     hasTag(&part.UnknownTags, kafkaext.PeerLeaveTag),
+		Fit:       hasTag(&part.UnknownTags, kafkaext.PeerFitTag),
 	}
 	// Only the checksum is sent. It is that of the batch that ends at the fetch offset.
-	if sum := readNumber(&part.UnknownTags, tagTail); sum >= 0 {
+	if sum := readNumber(&part.UnknownTags, kafkaext.PeerTailTag); sum >= 0 {
 		pos.Tail = replication.Tail{End: pos.Offset, Sum: uint32(sum)}
 	}
 	return pos

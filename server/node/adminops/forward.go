@@ -11,10 +11,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
 	"github.com/barnabas-mq/barnabas/internal/cluster/peer"
 	"github.com/barnabas-mq/barnabas/internal/interop/kafkawire"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
-	"github.com/barnabas-mq/barnabas/server/admin"
 )
 
 // methodAsk forwards a Kafka request. The payload is a JSON forwardedRequest, a newline and the
@@ -58,7 +58,7 @@ func (pg *Pages) serveLocally(ctx context.Context, who acl.Client, req kmsg.Requ
 	if kafka == nil {
 		return nil, errors.New("this node is not registered as a broker yet")
 	}
-	return kafka.Ask(ctx, who, admin.ConsoleClientID, req)
+	return kafka.Ask(ctx, who, kafkaext.ConsoleID, req)
 }
 
 func (pg *Pages) handleAsk(ctx context.Context, _ peer.Peer, payload []byte) ([]byte, error) {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
+	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
 	"github.com/barnabas-mq/barnabas/transfer/kafkalog"
 )
 
@@ -67,7 +68,7 @@ func (h *host) latestLogStarts(ctx context.Context) []logStart {
 
 // askLogStarts leaves out the partitions for which the broker returns an error, such as an authorizer's.
 func askLogStarts(ctx context.Context, addr string, self id.BrokerID) (starts []logStart, err error) {
-	client, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.ClientID("barnabas-migrate"), kgo.DisableClientMetrics())
+	client, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.ClientID(kafkaext.MigrateID), kgo.DisableClientMetrics())
 	if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
 )
 
 // probeTimeout is how long a server may take to respond to one request.
@@ -72,7 +74,7 @@ func probeZooKeeper(ctx context.Context, addr string) readiness {
 // its size, the correlation ID and the number of brokers.
 func probeKafka(ctx context.Context, addr string) readiness {
 	const correlationID, prefixBytes = 1, 12
-	formatter := kmsg.NewRequestFormatter(kmsg.FormatterClientID("barnabas-migrate"))
+	formatter := kmsg.NewRequestFormatter(kmsg.FormatterClientID(kafkaext.MigrateID))
 	request := formatter.AppendRequest(nil, kmsg.NewPtrMetadataRequest(), correlationID)
 	response, responded := roundTrip(ctx, addr, request, prefixBytes)
 	switch {

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
 )
 
 // Role is what a client does with a topic.
@@ -134,7 +135,9 @@ func ClientName(clientID string) string {
 }
 
 // tools has the client IDs of barnabas's own programs. One that ends in a hyphen is a prefix.
-var tools = []string{"barnabas-cli", "barnabas-cli-lag", "barnabas-console", "barnabas-migrate", "barnabas-verify", "barnabas-mirror-"}
+var tools = []string{
+	kafkaext.CLIID, kafkaext.LagID, kafkaext.ConsoleID, kafkaext.MigrateID, kafkaext.VerifierID, kafkaext.MirrorPrefix,
+}
 
 // toolID returns the entry of tools that matches a client ID, or "".
 func toolID(clientID string) string {

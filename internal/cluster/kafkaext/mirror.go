@@ -1,16 +1,8 @@
-// Package kafkaext defines the additions to the Kafka protocol with which a mirror reads a barnabas
-// source: its offsets and log ends as of one metadata index, the growth of its converted records, and the
-// groups with separate sides (docs/dev/design/mirroring.md).
-//
-// A mirror copies topics and offsets from another cluster, its source. An index is a position in the source's
-// metadata log. Package conversion defines growth and the ratio that scales retention.bytes. A group with separate
-// sides keeps the offsets of its ZooKeeper-based consumers apart from those of its Kafka-protocol ones.
 package kafkaext
 
 import (
 	"encoding/binary"
 	"math"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -18,30 +10,12 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/conversion"
 )
 
-const (
-	// ClientPrefix begins the client ID of every mirror.
-	ClientPrefix = "barnabas-mirror-"
-	// VerifierID is the client ID with which a copy is compared with its source.
-	VerifierID = "barnabas-verify"
-	// ResetID is the client ID with which a reset finds the offsets that it must also write to ZooKeeper.
-	ResetID = "barnabas-reset"
-)
-
-// IsReader reports whether a client gets the tags of groups, their offsets and topic settings.
-func IsReader(clientID string) bool {
-	return strings.HasPrefix(clientID, ClientPrefix) || clientID == VerifierID || clientID == ResetID
-}
-
-const (
-	// These are the numbers of tagged fields (KIP-482), which other implementations ignore.
-	indexTag    = 10100
-	growthTag   = 10101
-	separateTag = 10102
-	unscaledTag = 10103
-
-	kafkaOnlyTag = 10120
-	nonMemberTag = 10121
-)
+// These are the additions with which a mirror reads a barnabas source: its offsets and log ends as of one metadata
+// index, the growth of its converted records, and the groups with separate sides (docs/dev/design/mirroring.md).
+//
+// A mirror copies topics and offsets from another cluster, its source. An index is a position in the source's
+// metadata log. Package conversion defines growth and the ratio that scales retention.bytes. A group with separate
+// sides keeps the offsets of its ZooKeeper-based consumers apart from those of its Kafka-protocol ones.
 
 // SetIndex tags a ListGroups or OffsetFetch response with the index at which it was read.
 func SetIndex(tags *kmsg.Tags, index id.Index) {
@@ -115,19 +89,13 @@ func UnscaledOf(tags *kmsg.Tags) (u *Unscaled) {
 func SetSeparate(tags *kmsg.Tags) { tags.Set(separateTag, nil) }
 
 // IsSeparate reports whether SetSeparate was called.
-func IsSeparate(tags *kmsg.Tags) (separate bool) {
-	tags.Each(func(tag uint32, _ []byte) { separate = separate || tag == separateTag })
-	return separate
-}
+func IsSeparate(tags *kmsg.Tags) bool { return Has(tags, separateTag) }
 
 // SetKafkaOnly tags a group in a ListGroups response as never having used ZooKeeper.
 func SetKafkaOnly(tags *kmsg.Tags) { tags.Set(kafkaOnlyTag, nil) }
 
 // IsKafkaOnly reports whether SetKafkaOnly was called.
-func IsKafkaOnly(tags *kmsg.Tags) (only bool) {
-	tags.Each(func(tag uint32, _ []byte) { only = only || tag == kafkaOnlyTag })
-	return only
-}
+func IsKafkaOnly(tags *kmsg.Tags) bool { return Has(tags, kafkaOnlyTag) }
 
 // SetNonMemberWrite tags a partition of an OffsetFetch response with the last offset that a client outside the group
 // has written to its znode. Such clients read nothing beyond it.
