@@ -32,7 +32,7 @@ func (s archiveSource) Cut(topicID id.TopicID, partition int32, barrier id.Index
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", tier.ErrNotReady, err)
 	}
-	return r.Cut(barrier)
+	return r.Backup.Cut(barrier)
 }
 
 func (s archiveSource) Restores() []tier.RestoreProgress { return s.m.restores.Progress() }

@@ -108,7 +108,7 @@ func (s *untimedSearch) first(ctx context.Context, end id.Offset) (id.Offset, er
 		return 0, ctx.Err()
 	}
 	if err != nil {
-		return 0, s.Replica.CheckError("search for records without timestamps", s.Log, err)
+		return 0, s.Replica.Faults.Check("search for records without timestamps", s.Log, err)
 	}
 	return s.firstRemote(local) // afterwards, so that records evicted meanwhile are not missed
 }

@@ -229,7 +229,7 @@ func TestLeaderThatSkippedCorruptionLeavesMarkersToItsSuccessor(t *testing.T) {
 		must(t, victim.produce("t", 0, 0, 0, batchOf(t, "unreplicated")).Err)
 		_, err := replica.Status().Log.TruncateTo(4) // it forgets the transaction, and has yet to resign
 		must(t, err)
-		if _, err := replica.AppendMarkers(func(*state.View, *log.Log) []log.Marker { return nil }); !errors.Is(err, ErrNotLeader) {
+		if _, err := replica.Transactions.AppendMarkers(func(*state.View, *log.Log) []log.Marker { return nil }); !errors.Is(err, ErrNotLeader) {
 			t.Errorf("it confirms that no marker is missing: %v", err)
 		}
 	})

@@ -33,7 +33,7 @@ func (m *Manager) DeleteRecords(ctx context.Context, items []DeleteItem, timeout
 	for i, it := range items {
 		r, err := m.replicas.Lookup(it.Topic, it.Partition)
 		if err == nil {
-			items[i].Offset, err = r.DeleteBelow(ctx, it.Offset)
+			items[i].Offset, err = r.Retention.DeleteBelow(ctx, it.Offset)
 		}
 		if err != nil {
 			out[i] = DeleteResult{-1, err}
@@ -48,7 +48,7 @@ func (m *Manager) DeleteRecords(ctx context.Context, items []DeleteItem, timeout
 			if r == nil {
 				continue
 			}
-			start, err := r.LowWatermark()
+			start, err := r.Retention.LowWatermark()
 			switch {
 			case err != nil:
 				out[i], waits[i] = DeleteResult{-1, err}, nil

@@ -284,7 +284,7 @@ func TestFollowerThatCannotWriteStaysEligible(t *testing.T) {
 		}, -1},
 		"its log is damaged": {littleFree, func(t *testing.T, c *cluster) {
 			r := c.brokers[2].m.replicas.Find(id.TopicPartition{Topic: "t"})
-			_ = r.CheckError("read", r.Status().Log, &log.CorruptError{Offset: 3, Cause: record.ErrCorrupt})
+			_ = r.Faults.Check("read", r.Status().Log, &log.CorruptError{Offset: 3, Cause: record.ErrCorrupt})
 		}, -1},
 	} {
 		t.Run(name, func(t *testing.T) {

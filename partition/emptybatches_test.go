@@ -98,7 +98,7 @@ func TestFetchSkipsLeadingEmptyBatches(t *testing.T) {
 				c.evict(1<<20, 2)
 				check("partly tiered")
 				r := c.leader("t", 0).m.replicas.Find(id.TopicPartition{Topic: "t"})
-				must(t, r.RaiseLogStart(c.end-1, "evicted"))
+				must(t, r.Retention.RaiseLogStart(c.end-1, "evicted"))
 				eventually(t, "the eviction", func() bool { return r.Status().Log.LogStart() == c.end-1 })
 				check("tiered")
 				if held := c.held.Load(); held != 0 {

@@ -101,6 +101,7 @@ func (m *Manager) watchDisk(ctx context.Context, d *logdir.Dir, reporter *mainte
 // shedLeadership transfers leadership away from replicas that cannot write. It does no disk I/O,
 // which could hang.
 func (m *Manager) shedLeadership(ctx context.Context) {
+	cannotWrite := func(r *replica.Replica) bool { return r.Faults.CannotWrite() }
 	var again <-chan time.Time
 	for {
 		select {
@@ -112,7 +113,7 @@ func (m *Manager) shedLeadership(ctx context.Context) {
 		again = nil
 		if slices.ContainsFunc(m.dirs.All, (*logdir.Dir).RejectsWrites) {
 			pause := m.env.CheckEvery()
-			if _, more := m.replicas.TransferLeadership(ctx, stepaside.FullDisk, (*replica.Replica).CannotWrite); more {
+			if _, more := m.replicas.TransferLeadership(ctx, stepaside.FullDisk, cannotWrite); more {
 				pause = min(pause, env.RetryBackoff) // some elections were refused: their partitions had just changed
 			}
 			again = time.After(pause)

@@ -71,7 +71,7 @@ func (c *coldLog) evict(blockBytes int, localStart id.Offset) {
 	row := &statepb.Tier{End: int64(end), Bytes: l.Size(), LastEpoch: int32(l.EpochAt(end - 1)), Manifest: "m", MaxTimestamp: c.maxTimestamp(tier.RemoteLog{End: end})}
 	c.do(&statepb.Command{Body: &statepb.Command_CommitTiers{CommitTiers: &statepb.CommitTiers{Partitions: []*statepb.TierCommit{
 		{TopicId: r.TopicID[:], LeaderEpoch: int32(c.partitionState("t", 0).LeaderEpoch), Tier: row}}}}})
-	must(c.t, r.RaiseLogStart(localStart, "evicted"))
+	must(c.t, r.Retention.RaiseLogStart(localStart, "evicted"))
 	eventually(c.t, "the eviction", func() bool { return l.LogStart() == localStart })
 }
 

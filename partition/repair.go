@@ -16,7 +16,7 @@ func (m *Manager) DropCorrupt(ctx context.Context, req adminapi.RepairRequest) (
 	if err != nil {
 		return adminapi.Repair{}, err
 	}
-	return r.DropCorrupt(ctx, req)
+	return r.Repair.DropCorrupt(ctx, req)
 }
 
 // MethodSalvage lets a corrupt leader ask another replica for batches before it drops them.

@@ -868,7 +868,7 @@ func TestAbandonedHandOver(t *testing.T) {
 				b.holdMetadata(true) // its proposals fail
 				if damaged {
 					r := b.m.replicas.Find(id.TopicPartition{Topic: "t"})
-					_ = r.CheckError("read", r.Status().Log, &log.CorruptError{Offset: r.Status().Log.LogEnd(), Cause: record.ErrCorrupt})
+					_ = r.Faults.Check("read", r.Status().Log, &log.CorruptError{Offset: r.Status().Log.LogEnd(), Cause: record.ErrCorrupt})
 				} else {
 					b.fault.Store(&full)
 					b.produce("t", 0, 1, time.Second, batchOf(t, "full"))

@@ -122,7 +122,7 @@ func (m *Manager) Standing(tp id.TopicPartition) Standing {
 	st := r.Status()
 	standing := Standing{CaughtUp: st.CaughtUp}
 	switch {
-	case st.Role == replica.Failed || r.CannotWrite():
+	case st.Role == replica.Failed || r.Faults.CannotWrite():
 		standing.Fault = cmp.Or(r.Dir.Full(), st.Problem)
 	case r.Dir.Hung():
 		standing.Fault = errDiskHung

@@ -278,7 +278,7 @@ func (w *writer) abortWithoutMarker(leader *broker, topic id.TopicID) {
 	w.c.do(&statepb.Command{Body: &statepb.Command_MarkersWritten{MarkersWritten: &statepb.MarkersWritten{Transactions: []*statepb.WrittenMarkers{{
 		Id: w.id, Producer: row.Marker.ID, Epoch: int32(row.Marker.Epoch), Partitions: []*statepb.TopicPartitions{{TopicId: topic[:], Partitions: []int32{0}}}}}}}})
 	r := leader.m.replicas.Find(id.TopicPartition{Topic: "t"})
-	_, err := r.AppendMarkers(func(*state.View, *log.Log) []log.Marker { // blocks the marker writer until both entries are applied
+	_, err := r.Transactions.AppendMarkers(func(*state.View, *log.Log) []log.Marker { // blocks the marker writer until both entries are applied
 		leader.holdMetadata(false)
 		return nil
 	})

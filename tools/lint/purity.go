@@ -22,7 +22,7 @@ var Pure = []string{
 
 // PureFiles lists the files that follow the same rules inside a package that does not.
 var PureFiles = []string{"transfer/migrate/switchover/protocol.go", "partition/internal/replica/verdict.go", "partition/internal/replica/repairstep.go",
-	"partition/internal/replica/isrstate.go", "partition/internal/replica/retentionstate.go", "partition/internal/replica/repairstate.go",
+	"partition/internal/replica/isrstate.go", "partition/internal/replica/logstart.go", "partition/internal/replica/integrity.go",
 	"server/node/slowdisk/outlier.go"}
 
 // PureExempt lists the exceptions below Pure: generated code and its generator.

@@ -19,7 +19,7 @@ import (
 // Jobs.toClean, which are those that have changed and those that time alone can make due.
 //
 // A backup that missed a tombstone would have to upload the partition again, so compaction is held below the
-// offset that Replica.BackedUp returns. If that keeps a due log waiting, the cleaner requests a recovery point,
+// offset that Replica.CompactionLimit returns. If that keeps a due log waiting, the cleaner requests a recovery point,
 // and runs another pass as soon as it exists.
 
 // CleanerConfig holds the current log.cleaner.* settings.
@@ -108,12 +108,12 @@ func (j *Jobs) takeDirtiest(pass *cleanerPass) (best *replica.Replica, upTo id.O
 		if conf.MaxLagMs != math.MaxInt64 {
 			if err := l.RollOlder(now-conf.MaxLagMs, j.env.LogNow()); err != nil {
 				r.Logger().Error("failed to roll the active segment for compaction",
-					slog.Any("error", r.CheckError("roll a segment", l, err)))
+					slog.Any("error", r.Faults.Check("roll a segment", l, err)))
 				j.toClean.Add(r)
 				continue
 			}
 		}
-		backedUp, held := r.BackedUp(l, hw)
+		backedUp, held := r.Backup.CompactionLimit(l, hw)
 		allowed := j.measureCleanable(l, conf, backedUp, now)
 		if held {
 			j.toClean.Add(r)
@@ -213,7 +213,7 @@ func (j *Jobs) compact(ctx context.Context, r *replica.Replica, upTo id.Offset, 
 	switch {
 	case ctx.Err() != nil, errors.Is(err, log.ErrClosed): // the replica was deleted, or has moved
 	case err != nil:
-		err = r.CheckError("compact", l, err)
+		err = r.Faults.Check("compact", l, err)
 		j.failed.add(r, err)
 		r.Logger().Error("log compaction failed", slog.Any("error", err))
 	case done.To > done.From:

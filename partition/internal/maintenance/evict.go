@@ -13,7 +13,7 @@ import (
 func (j *Jobs) evict(snapshot replica.Snapshot, row *state.Tier, now int64) (next int64, err error) {
 	r, l := snapshot.Replica, snapshot.Log
 	if start := min(row.Start, snapshot.HighWatermark); start > l.LogStart() { // an interrupted deletion
-		if err := r.RaiseLogStart(start, "they were deleted from the tiered partition"); err != nil {
+		if err := r.Retention.RaiseLogStart(start, "they were deleted from the tiered partition"); err != nil {
 			return now, err
 		}
 	}
@@ -25,7 +25,7 @@ func (j *Jobs) evict(snapshot replica.Snapshot, row *state.Tier, now int64) (nex
 	}
 	segments, err := j.segments(l)
 	if err != nil {
-		return now, r.CheckError("list segments", l, err)
+		return now, r.Faults.Check("list segments", l, err)
 	}
 	limits := *r.Config()
 	limits.RetentionMs, limits.RetentionBytes = limits.LocalRetentionMs, limits.LocalRetentionBytes
@@ -45,7 +45,7 @@ func (j *Jobs) evict(snapshot replica.Snapshot, row *state.Tier, now int64) (nex
 		}
 		if i == len(segments)-1 { // as in Kafka, the active segment is sealed so that it gets uploaded
 			next = now
-			err = r.CheckError("roll a segment", l, l.Roll(j.env.LogNow()))
+			err = r.Faults.Check("roll a segment", l, l.Roll(j.env.LogNow()))
 			break
 		}
 		end := segments[i+1].Base
@@ -58,7 +58,7 @@ func (j *Jobs) evict(snapshot replica.Snapshot, row *state.Tier, now int64) (nex
 	if to <= l.LogStart() {
 		return next, err
 	}
-	return now, r.RaiseLogStart(to, "they are in object storage and past the local retention limit")
+	return now, r.Retention.RaiseLogStart(to, "they are in object storage and past the local retention limit")
 }
 
 // mayEvict reports whether the objects of a tier row can be relied on. Another cluster that owns the

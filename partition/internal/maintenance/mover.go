@@ -209,7 +209,7 @@ func (ms *Mover) copyAhead(ctx context.Context, r *replica.Replica, w *move) (er
 	// and clients wait for the final copy, so throttled moves have no round limit.
 	for round := 0; round < 10 || ms.moveRate() < math.MaxInt64; round++ {
 		before := copied.Bytes()
-		if err := r.CheckError("roll a segment", l, l.Roll(ms.env.LogNow())); err != nil {
+		if err := r.Faults.Check("roll a segment", l, l.Roll(ms.env.LogNow())); err != nil {
 			return err
 		}
 		r.Touch()

@@ -59,7 +59,7 @@ func NewDownloads(e *env.Env) *Downloads {
 
 // Update starts a replica's download if it has a restore target.
 func (d *Downloads) Update(r *replica.Replica) {
-	if r.RestoreTarget() == nil {
+	if r.Restore.Target() == nil {
 		return
 	}
 	d.mu.Lock()
@@ -79,10 +79,10 @@ func (d *Downloads) Update(r *replica.Replica) {
 // run downloads and reports a replica until its target is gone.
 func (d *Downloads) run(ctx context.Context, r *replica.Replica) {
 	downloaded, pause := false, env.RetryBackoff
-	for r.RestoreTarget() != nil {
-		if !downloaded || !r.Restored() { // the disk may have failed since
+	for r.Restore.Target() != nil {
+		if !downloaded || !r.Restore.Done() { // the disk may have failed since
 			err := d.download(ctx, r)
-			if ctx.Err() != nil || r.RestoreTarget() == nil {
+			if ctx.Err() != nil || r.Restore.Target() == nil {
 				return
 			}
 			downloaded = err == nil
@@ -110,7 +110,7 @@ func (d *Downloads) download(ctx context.Context, r *replica.Replica) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	return r.Restore(func(to tier.RestoreSink) error { return d.env.Restorer.Download(ctx, r.TopicID, r.ID.Partition, to) })
+	return r.Restore.Run(func(to tier.RestoreSink) error { return d.env.Restorer.Download(ctx, r.TopicID, r.ID.Partition, to) })
 }
 
 // recordOutcome keeps an attempt's error for Progress, and logs the first of a series.
@@ -154,7 +154,7 @@ func (d *Downloads) Progress() (all []tier.RestoreProgress) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for r, failure := range d.running {
-		target := r.RestoreTarget()
+		target := r.Restore.Target()
 		if target == nil {
 			continue
 		}

@@ -22,7 +22,7 @@ import (
 
 // Corruption in unread data could go unnoticed until every replica is affected. Each replica
 // therefore slowly rereads its log every few days, and repairs corruption from another replica
-// (CheckError). Progress is stored next to the log end checkpoint and survives restarts.
+// (Faults.Check). Progress is stored next to the log end checkpoint and survives restarts.
 
 const (
 	scrubChunk        = 1 << 20
@@ -166,7 +166,7 @@ func (s *scrubber) verifyAborted(ctx context.Context, r *replica.Replica) {
 			slog.Int("files", n))
 	}
 	if err != nil && ctx.Err() == nil {
-		_ = r.CheckError("verify transaction indexes", l, err)
+		_ = r.Faults.Check("verify transaction indexes", l, err)
 	}
 }
 
@@ -186,7 +186,7 @@ func (s *scrubber) read(ctx context.Context, r *replica.Replica) {
 			continue // deleted meanwhile
 		}
 		if err != nil {
-			err = r.CheckError("scrub the log", l, err) // which logs corruption
+			err = r.Faults.Check("scrub the log", l, err) // which logs corruption
 			if !errors.Is(err, vfs.ErrUnreadable) || waitedAt == s.offset {
 				return
 			}

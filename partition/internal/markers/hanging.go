@@ -62,7 +62,7 @@ func (w *Writer) endHangingIn(ctx context.Context, tp id.TopicPartition, catchUp
 
 // AbortHanging aborts a leader's hanging transactions. The metadata must be up to date.
 func AbortHanging(r *replica.Replica) error {
-	_, err := r.AppendMarkers(func(v *state.View, l *log.Log) (due []log.Marker) {
+	_, err := r.Transactions.AppendMarkers(func(v *state.View, l *log.Log) (due []log.Marker) {
 		open := l.Producers().OpenTransactions()
 		if len(open) == 0 {
 			return nil

@@ -142,7 +142,7 @@ func (w *Writer) writeMarkersOf(ctx context.Context, tp id.TopicPartition, trans
 			return // the next leader finds them in the metadata
 		}
 		var written []*statepb.WrittenMarkers
-		a, err := r.AppendMarkers(func(v *state.View, l *log.Log) (lacks []log.Marker) {
+		a, err := r.Transactions.AppendMarkers(func(v *state.View, l *log.Log) (lacks []log.Marker) {
 			// Only the queued transactions are reported, but all due markers are appended. Several calls may
 			// run for one partition, and the decision order must hold whichever comes first.
 			_, written = replication.MarkersDue(v, r.Key(), transactionalIDs, l.Producers().OpenTransaction)

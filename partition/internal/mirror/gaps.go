@@ -81,7 +81,7 @@ func (s *sink) noteGaps(l *log.Log, batches []byte, next, sourceEnd id.Offset) e
 	// Any record of the source may have replaced the missing ones, so no earlier state can be restored.
 	// This raises ReplacedBy to sourceEnd. The 0 leaves the log's other compaction bound as it is.
 	if err := l.FilledFrom(0, sourceEnd); err != nil {
-		return localFault(s.replica.CheckError("record a compaction gap", l, err))
+		return localFault(s.replica.Faults.Check("record a compaction gap", l, err))
 	}
 	return nil
 }

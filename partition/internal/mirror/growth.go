@@ -69,7 +69,7 @@ func (s *sink) measureGrowth(snap replica.Snapshot, response []byte, decodedByte
 	if hasOld {
 		copied, err := s.sizeFrom(snap, span.From)
 		if err != nil {
-			return localFault(s.replica.CheckError("measure the log", snap.Log, err))
+			return localFault(s.replica.Faults.Check("measure the log", snap.Log, err))
 		}
 		// The whole span is taken to have grown in the same proportion as this response.
 		span.Bytes = int64(float64(copied) * float64(int64(decodedBytes)-stored) / float64(decodedBytes))

@@ -289,7 +289,7 @@ func (l *lane) settle() (next *Write, copied int) {
 		return nil, 0
 	}
 	defer l.sweep()
-	progress, _ := l.replica.CopyProgress() // with an error, nothing is committed or writable
+	progress, _ := l.replica.Mirror.Progress() // with an error, nothing is committed or writable
 	if progress.Writable {
 		return l.settlePromoted(progress)
 	}
@@ -377,7 +377,7 @@ func (l *lane) tend() bool {
 		l.noteOrigins()
 		return true
 	}
-	progress, _ := l.replica.CopyProgress()
+	progress, _ := l.replica.Mirror.Progress()
 	return l.running || !progress.Writable || len(l.producers) > 0
 }
 

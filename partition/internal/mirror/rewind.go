@@ -69,7 +69,7 @@ func commonEnd(ours, theirs reader, start, end id.Offset) (common id.Offset, err
 func (s *sink) rewind(ctx context.Context, source *kafkaSource) error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
-	snap, err := s.replica.BeginMirror()
+	snap, err := s.replica.Mirror.Begin()
 	if err != nil {
 		return localFault(err)
 	}
@@ -103,7 +103,7 @@ func (s *sink) rewind(ctx context.Context, source *kafkaSource) error {
 		keep = 0
 	}
 	if keep < l.LogEnd() {
-		if err := s.replica.RewindMirrored(snap.Epoch, keep); err != nil {
+		if err := s.replica.Mirror.Rewind(snap.Epoch, keep); err != nil {
 			return localFault(err)
 		}
 	}
@@ -139,7 +139,7 @@ func (s *sink) reader(l *log.Log, maxBytes int) reader {
 	return func(at id.Offset) ([]byte, error) {
 		b, err := l.Read(log.Fetch{Offset: at, MaxBytes: maxBytes, UpTo: log.All, MinOneBatch: true})
 		if err != nil {
-			return nil, localFault(s.replica.CheckError("read the mirrored log", l, err))
+			return nil, localFault(s.replica.Faults.Check("read the mirrored log", l, err))
 		}
 		return b, nil
 	}

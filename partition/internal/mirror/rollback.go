@@ -64,7 +64,7 @@ func (s *sink) rollBack(ctx context.Context) error {
 		return nil
 	}
 	if l := snap.Log; l.Producers().Transactional() || s.replica.Row().Rewind != nil {
-		if _, err := s.replica.BeginMirror(); err != nil {
+		if _, err := s.replica.Mirror.Begin(); err != nil {
 			return localFault(err)
 		}
 		if err := s.dropCommits(ctx, snap, max(wanted.checkpointEnd, l.LogStart())); err != nil {
@@ -94,7 +94,7 @@ func (s *sink) dropCommits(ctx context.Context, snap replica.Snapshot, from id.O
 		if err := s.setAside(ctx, snap, b.BaseOffset(), "a failover returns to the last consistent state"); err != nil {
 			return err
 		}
-		if err := s.replica.RewindMirrored(snap.Epoch, b.BaseOffset()); err != nil {
+		if err := s.replica.Mirror.Rewind(snap.Epoch, b.BaseOffset()); err != nil {
 			return localFault(err)
 		}
 		break

@@ -150,7 +150,7 @@ func TestEveryAppendQueuesItsSync(t *testing.T) {
 		{"a mirrored batch", func(x *fixture) {
 			x.mirror()
 			x.leadIn(5)
-			x.must(x.AppendMirrored(5, x.batches(3, 0, 1)))
+			x.must(x.Mirror.Append(5, x.batches(3, 0, 1)))
 		}, 1},
 	})
 }
@@ -190,7 +190,7 @@ func TestLowerMinISRReleasesWaitingWrites(t *testing.T) {
 	x.fenceBroker(2, false)
 	x.fenceBroker(3, false)
 	x.update(ledBy(1, 1, 1))
-	x.must(x.sync())
+	x.must(x.flush.sync())
 	before := outcome(a, nil)
 	x.configure(func(conf *TopicConfig) { conf.MinISR = 1 })
 	if after := outcome(a, nil); before != errHeld || after != nil {
@@ -202,7 +202,7 @@ func TestSmallerISRReleasesWaitingWrites(t *testing.T) {
 	x := newLeader(t)
 	a, err := x.produce(-1, x.batches(0, 0, 1))
 	x.must(err)
-	x.must(x.sync())
+	x.must(x.flush.sync())
 	x.fetchedBy(2, x.positionAt(1))
 	x.fenceBroker(3, false)
 	x.update(ledBy(1, 1, 1, 2))

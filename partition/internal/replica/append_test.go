@@ -75,7 +75,7 @@ func TestAcksOneIsAcknowledgedOnlyWithoutAPossibleSuccessor(t *testing.T) {
 	runScenariosFrom(t, newLeader, func(x *fixture) error { return x.produceOne(1) }, []scenario[error]{
 		{"a healthy leader", nothing, nil},
 		{"it fails during the append", func(x *fixture) {
-			x.duringAppend(func() { x.fail("sync", errDisk) })
+			x.duringAppend(func() { x.Faults.fail("sync", errDisk) })
 		}, errcode.ErrNotLeader},
 		{"its successor's final fetch arrives during the append", func(x *fixture) {
 			x.duringAppend(func() { x.lead.supersede(1) })
@@ -94,7 +94,7 @@ func TestAcksOneIsAcknowledgedOnlyWithoutAPossibleSuccessor(t *testing.T) {
 		{"its broker is stopping", func(x *fixture) { x.set.BeginShutdown() }, errHeld},
 		{"its disk is full", func(x *fixture) { x.freeBytes = 1 }, errcode.ErrStorage},
 		{"it is comparing logs", func(x *fixture) {
-			x.repair.distrust()
+			x.integrity.distrust()
 			x.update(ledBy(1, 2, 1, 2, 3))
 		}, errcode.ErrNotLeader},
 		{"a mirror writes the partition", func(x *fixture) {
@@ -161,7 +161,7 @@ func TestAcksAllWaitsForEverySyncOfTheISR(t *testing.T) {
 		return func(x *fixture) {
 			for _, b := range brokers {
 				if b == 1 {
-					x.must(x.sync())
+					x.must(x.flush.sync())
 				} else {
 					x.fetchedBy(b, x.positionAt(1))
 				}
@@ -234,7 +234,7 @@ func TestFlushMessagesHoldsAWriteUntilItsSync(t *testing.T) {
 			x.update(ledBy(1, 1, 1))
 			a, err := x.produce(c.acks, x.batches(0, 0, 1))
 			before := outcome(a, err)
-			x.must(x.sync())
+			x.must(x.flush.sync())
 			if after := outcome(a, err); before != c.want || after != nil {
 				t.Errorf("got %v before the sync and %v after it, want %v and nil", before, after, c.want)
 			}
@@ -245,7 +245,7 @@ func TestFlushMessagesHoldsAWriteUntilItsSync(t *testing.T) {
 func TestFlushIsNotAwaitedAfterTheTermHasEnded(t *testing.T) {
 	x := newLeader(t)
 	x.configure(func(conf *TopicConfig) { conf.FlushMessages = 1 })
-	x.duringAppend(func() { x.fail("sync", errDisk) })
+	x.duringAppend(func() { x.Faults.fail("sync", errDisk) })
 	err := x.produceOne(1)
 	if err != errcode.ErrNotLeader {
 		t.Errorf("got %v, want %v", err, errcode.ErrNotLeader)
@@ -257,13 +257,13 @@ func TestOnlyANewFlushIntervalRestartsTheFlushTimer(t *testing.T) {
 	x.env.UnsyncedAcks = true
 	x.configure(func(conf *TopicConfig) { conf.FlushAfter = time.Hour })
 	x.must(x.produceOne(1))
-	running := x.flush.timer
+	running := x.flush.timer.running
 	x.configure(func(conf *TopicConfig) { conf.RetentionMs = 1 })
-	if running == nil || x.flush.timer != running {
+	if running == nil || x.flush.timer.running != running {
 		t.Error("another setting has postponed the sync")
 	}
 	x.configure(func(conf *TopicConfig) { conf.FlushAfter = 2 * time.Hour })
-	if x.flush.timer == nil || x.flush.timer == running {
+	if x.flush.timer.running == nil || x.flush.timer.running == running {
 		t.Error("the new interval is not in force")
 	}
 }
@@ -274,7 +274,7 @@ func TestAppendErrorFailsTheReplicaOnlyWithItsLog(t *testing.T) {
 		role        Role
 		cannotWrite bool
 	}
-	observe := func(x *fixture) result { return result{x.produceOne(1), x.lead.role, x.CannotWrite()} }
+	observe := func(x *fixture) result { return result{x.produceOne(1), x.lead.role, x.Faults.CannotWrite()} }
 	runScenariosFrom(t, newLeader, observe, []scenario[result]{
 		{"the write is rejected", func(x *fixture) {
 			x.failOn(vfs.OpWriteAt, ".log")
@@ -364,7 +364,7 @@ func (x *fixture) commitTransaction(p state.ProducerEpoch) {
 }
 
 func (x *fixture) checkBatchOf(p state.ProducerEpoch) error {
-	return sentinel(x.checkTransaction(x.store.log, x.transactionalBatch(p, 1), "w"))
+	return sentinel(x.Transactions.checkBatch(x.store.log, x.transactionalBatch(p, 1), "w"))
 }
 
 func TestTransactionalBatchNeedsItsOwnOpenTransaction(t *testing.T) {
@@ -416,7 +416,7 @@ func TestClientsCannotWriteMarkers(t *testing.T) {
 	x.beginTransaction(p)
 	marker, err := record.AppendMarker(nil, log.Marker{ProducerID: p.ID, ProducerEpoch: p.Epoch, Commit: true})
 	x.must(err)
-	if err := x.checkTransaction(x.store.log, marker, "w"); !errors.Is(err, record.ErrInvalidRecord) {
+	if err := x.Transactions.checkBatch(x.store.log, marker, "w"); !errors.Is(err, record.ErrInvalidRecord) {
 		t.Errorf("got %v, want %v", err, record.ErrInvalidRecord)
 	}
 }
@@ -433,7 +433,7 @@ func TestRetryIsAcknowledgedOnlyLikeItsOriginal(t *testing.T) {
 		return x
 	}
 	commit := func(x *fixture) {
-		x.must(x.sync())
+		x.must(x.flush.sync())
 		x.fetchedBy(2, x.positionAt(1))
 		x.fetchedBy(3, x.positionAt(1))
 	}
@@ -594,7 +594,7 @@ func TestMirroredBatchIsNoDuplicateOfALocalProducers(t *testing.T) {
 }
 
 func (x *fixture) appendMarkers(markers ...log.Marker) (*Acks, error) {
-	return x.AppendMarkers(func(*state.View, *log.Log) []log.Marker { return markers })
+	return x.Transactions.AppendMarkers(func(*state.View, *log.Log) []log.Marker { return markers })
 }
 
 // corruptMarker fills an empty log with four batches of leader epoch 3. The marker at offset 1 is
@@ -606,7 +606,7 @@ func (x *fixture) corruptMarker() {
 	x.must(err)
 	x.writeUnsynced(3, 3)
 	x.openTransaction(state.ProducerEpoch{ID: 9}, 3)
-	x.must(x.sync())
+	x.must(x.flush.sync())
 	x.eraseHeader(1)
 }
 
@@ -622,7 +622,7 @@ func TestMarkerIsAcknowledgedLikeAnAcksAllWrite(t *testing.T) {
 		if err != nil {
 			return result{appended: end - before, first: sentinel(err)}
 		}
-		x.must(x.sync())
+		x.must(x.flush.sync())
 		x.fetchedBy(2, x.positionAt(end))
 		x.fetchedBy(3, x.positionAt(end-1))
 		first := outcome(a, nil)

@@ -72,7 +72,7 @@ func (r *Replica) MayHoldLostRecords() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	row := r.Row()
-	epoch := r.repair.matchedIn // that epoch's leader had the whole log, whatever happened before
+	epoch := r.integrity.matchedIn // that epoch's leader had the whole log, whatever happened before
 	if l := r.store.log; l != nil {
 		if l.LogStart() == l.LogEnd() {
 			return false

@@ -63,7 +63,7 @@ func TestLogMayHoldLostRecords(t *testing.T) {
 		{"an unclean election", (*fixture).afterUncleanElection, true},
 		{"the log has matched a leader's since", func(x *fixture) {
 			x.afterUncleanElection()
-			x.repair.matched(5)
+			x.integrity.matched(5)
 		}, false},
 		{"the log is empty", func(x *fixture) {
 			x.afterUncleanElection()

@@ -10,17 +10,25 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/tier"
 )
 
-// A backup takes a cut of every partition at one barrier, which is an index of the metadata log. A cut includes
-// the markers of all transactions that were decided up to the barrier, and no later commit (commits.go), so a
-// restore sees each transaction committed in all its partitions or in none.
+// Backup is a replica's part in backups: it lends its records to the uploader, and keeps compaction from
+// getting ahead of the uploads (compactionhold.go).
+//
+// A recovery point has a cut, which is a range of the log, of every partition at one barrier, which is an index of
+// the metadata log. A cut includes the markers of all transactions that were decided up to the barrier, and no later
+// commit (commits.go), so a restore sees each transaction committed in all its partitions or in none.
 //
 // tier.ErrNotReady makes the caller try again with the same barrier, and tier.ErrNewBarrier with a later one.
+type Backup struct {
+	r    *Replica
+	hold compactionHold // guarded by Replica.mu
+}
 
 // Cut implements tier.Source.Cut for one replica. The barrier must have been applied.
-func (r *Replica) Cut(barrier id.Index) (*tier.Cut, error) {
+func (b *Backup) Cut(barrier id.Index) (*tier.Cut, error) {
+	r := b.r
 	v := r.env.View()
 	tiered := r.Meta.Offloads()
-	if err := r.checkKeptMarkers(v); err != nil {
+	if err := r.Transactions.checkKeptMarkers(v); err != nil {
 		return nil, fmt.Errorf("%w: %w", tier.ErrNotReady, err)
 	}
 	r.mu.Lock()
@@ -42,7 +50,7 @@ func (r *Replica) Cut(barrier id.Index) (*tier.Cut, error) {
 	} else if err != nil {
 		return nil, fmt.Errorf("%w: %w", tier.ErrNotReady, err)
 	}
-	start := r.retention.announced(l.LogStart()) // followers may have deleted that much already
+	start := r.logStart.announced(l.LogStart()) // followers may have deleted that much already
 	if start > end {
 		return nil, fmt.Errorf("%w: %s has since deleted its records up to offset %d", tier.ErrNewBarrier, r, start)
 	}
@@ -116,7 +124,7 @@ func (c *cutLog) confirm(upTo id.Offset, readErr error) error {
 	case errors.Is(readErr, log.ErrOffsetOutOfRange):
 		return fmt.Errorf("%w: %s: %w", tier.ErrDeleted, c.r, readErr)
 	}
-	return c.r.CheckError("read for a backup", c.log, readErr)
+	return c.r.Faults.Check("read for a backup", c.log, readErr)
 }
 
 func (c *cutLog) Segments() (all []tier.LocalSegment) {

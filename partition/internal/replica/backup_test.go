@@ -23,7 +23,7 @@ func TestCutEndsAtTheCommitsOfItsBarrier(t *testing.T) {
 		return x
 	}
 	observe := func(x *fixture) result {
-		cut, err := x.Cut(barrier)
+		cut, err := x.Backup.Cut(barrier)
 		for _, known := range []error{tier.ErrNotReady, tier.ErrNewBarrier} {
 			if errors.Is(err, known) {
 				return result{err: known}
@@ -56,7 +56,7 @@ func TestCutEndsAtTheCommitsOfItsBarrier(t *testing.T) {
 		}, newBarrier},
 		{"that marker is being deleted", func(x *fixture) {
 			marked(x, commitMarker{decided: barrier + 1, offset: 2})
-			x.retention.raise(3, "test")
+			x.logStart.raise(3, "test")
 		}, newBarrier},
 		{"a mirror has no commits of this cluster", func(x *fixture) {
 			x.mirror()
@@ -76,9 +76,9 @@ func newMirrorLeader(t *testing.T) *fixture {
 
 func TestCutOfARewoundMirrorIsVoid(t *testing.T) {
 	x := newMirrorLeader(t)
-	cut, err := x.Cut(x.state.View().Index())
+	cut, err := x.Backup.Cut(x.state.View().Index())
 	x.must(err)
-	x.must(x.RewindMirrored(5, 2))
+	x.must(x.Mirror.Rewind(5, 2))
 	_, err = cut.Log.Read(0, cut.End, 1<<20, nil)
 	if !errors.Is(err, tier.ErrNewBarrier) {
 		t.Errorf("got %v, want %v", err, tier.ErrNewBarrier)
@@ -87,7 +87,7 @@ func TestCutOfARewoundMirrorIsVoid(t *testing.T) {
 
 func TestMirroredPartitionHasNoEndByThisClustersCommits(t *testing.T) {
 	x := newMirrorLeader(t)
-	if _, err := x.EndAt(5, x.state.View().Index()); !errors.Is(err, errcode.ErrPolicyViolation) {
+	if _, err := x.Transactions.EndAt(5, x.state.View().Index()); !errors.Is(err, errcode.ErrPolicyViolation) {
 		t.Errorf("got %v, want %v", err, errcode.ErrPolicyViolation)
 	}
 }
@@ -105,8 +105,8 @@ func TestMirrorChangesOnlyALogThatIsMirroredInItsEpoch(t *testing.T) {
 		{"not mirrored", newLeaderWithRecords, 5, errcode.ErrNotLeader, 4},
 	} {
 		x := c.setup(t)
-		appendErr := sentinel(x.AppendMirrored(c.epoch, x.batches(3, 4, 5)))
-		rewindErr := sentinel(x.RewindMirrored(c.epoch, 3))
+		appendErr := sentinel(x.Mirror.Append(c.epoch, x.batches(3, 4, 5)))
+		rewindErr := sentinel(x.Mirror.Rewind(c.epoch, 3))
 		if end := x.store.log.LogEnd(); appendErr != c.want || rewindErr != c.want || end != c.end {
 			t.Errorf("%s: got %v, %v and the log end %d; want %v and %d",
 				c.name, appendErr, rewindErr, end, c.want, c.end)
@@ -138,7 +138,7 @@ func TestCommitHistoryCoversOnlyWhatItRemembers(t *testing.T) {
 
 func TestMirrorBeginsOnceItsFollowersHaveMatchedTheLog(t *testing.T) {
 	observe := func(x *fixture) error {
-		_, err := x.BeginMirror()
+		_, err := x.Mirror.Begin()
 		return sentinel(err)
 	}
 	runScenariosFrom(t, newMirrorLeader, observe, []scenario[error]{

@@ -67,7 +67,7 @@ func (st *storage) suspendCheckpoint() (done func()) {
 func (st *storage) lowerCheckpointAnd(to id.Offset, truncate func() error) error {
 	defer st.suspendCheckpoint()()
 	st.mu.Lock()
-	lost := st.repair.lostBelow > 0
+	lost := st.integrity.lostBelow > 0
 	st.mu.Unlock()
 	if span := st.dirs.Ends.Get(st.meta.key()); !lost && span.End > to {
 		span.Start = min(span.Start, to)
@@ -104,7 +104,7 @@ func (s *Set) Checkpoint(replicas []*Replica) error {
 		for _, r := range replicas {
 			r.mu.Lock()
 			l := r.store.log
-			end := r.repair.lostBelow
+			end := r.integrity.lostBelow
 			suspended := r.store.checkpointSuspended
 			r.mu.Unlock()
 			switch {

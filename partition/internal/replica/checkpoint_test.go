@@ -32,7 +32,7 @@ func TestCheckpointIsLoweredBeforeATruncation(t *testing.T) {
 		{"a known loss stays recorded", func(x *fixture) {
 			to = 3
 			x.must(x.store.checkpointLoss(0, 9))
-			x.repair.opened(9)
+			x.integrity.opened(9)
 		}, result{true, logdir.Span{End: 9, Lost: true}}},
 		{"the checkpoint cannot be synced", func(x *fixture) {
 			to = 3
@@ -48,7 +48,7 @@ func TestCheckpointNeverOverstatesTheLog(t *testing.T) {
 	}
 	runScenariosFrom(t, newFollower, observe, []scenario[logdir.Span]{
 		{"unsynced records", func(x *fixture) { x.writeUnsynced(3, 6) }, logdir.Span{End: 4}},
-		{"lost records", func(x *fixture) { x.repair.opened(9) }, logdir.Span{End: 9, Lost: true}},
+		{"lost records", func(x *fixture) { x.integrity.opened(9) }, logdir.Span{End: 9, Lost: true}},
 		{"a closed replica", func(x *fixture) {
 			x.writeUnsynced(3, 6)
 			x.set.Close(x.Replica, (*log.Log).Close)

@@ -78,9 +78,10 @@ func locateCommits(v *state.View, key state.TopicIDPartition, markers []log.Mark
 
 // EndAt returns the highest committed offset below which lie exactly the commit markers that were
 // decided up to a metadata index. Until they are replicated it returns ErrOffsetNotAvailable.
-func (r *Replica) EndAt(epoch id.LeaderEpoch, index id.Index) (id.Offset, error) {
+func (tx *Transactions) EndAt(epoch id.LeaderEpoch, index id.Index) (id.Offset, error) {
+	r := tx.r
 	v := r.env.View()
-	if err := r.checkKeptMarkers(v); err != nil {
+	if err := tx.checkKeptMarkers(v); err != nil {
 		return 0, err
 	}
 	r.mu.Lock()

@@ -133,7 +133,7 @@ func (ld *leadership) comparedLogs(awaited []id.BrokerID) comparedLogs {
 	v := ld.env.View()
 	logs := comparedLogs{
 		own:            replication.EndOf(ld.store.log),
-		lostBelow:      ld.repair.lostBelow,
+		lostBelow:      ld.integrity.lostBelow,
 		soleISR:        len(ld.isr.members) == 1,
 		unclean:        c.unclean,
 		unsure:         c.unsure,
@@ -162,14 +162,14 @@ func (ld *leadership) comparedLogs(awaited []id.BrokerID) comparedLogs {
 func (ld *leadership) logWait(awaited []id.BrokerID) {
 	c := ld.tenure.compare
 	waitsAfterRecovery := len(awaited) > 0
-	waitsAfterLoss := ld.repair.lostBelow > 0 && !waitsAfterRecovery
+	waitsAfterLoss := ld.integrity.lostBelow > 0 && !waitsAfterRecovery
 	switch {
 	case waitsAfterLoss && !c.lossLogged:
 		c.lossLogged = true
 		ld.meta.logger().Error("partition is offline: the last in-sync replica has lost records and is waiting "+
 			"for all other replicas to report their log ends. Restore its directory, start the other brokers, "+
 			"or accept the data loss with `barnabas topic elect TOPIC:PARTITION --unclean`",
-			slog.Int64("end", int64(ld.store.log.LogEnd())), slog.String("lostBelow", lostText(ld.repair.lostBelow)),
+			slog.Int64("end", int64(ld.store.log.LogEnd())), slog.String("lostBelow", lostText(ld.integrity.lostBelow)),
 			slog.Any("replicas", ld.isr.replicas))
 	case waitsAfterRecovery && !c.waitLogged:
 		c.waitLogged = true
@@ -193,13 +193,13 @@ func (ld *leadership) endComparison() {
 	if !lowered {
 		return
 	}
-	ld.repair.matched(ld.epoch)
-	if ld.repair.lostBelow > 0 {
+	ld.integrity.matched(ld.epoch)
+	if ld.integrity.lostBelow > 0 {
 		ld.meta.logger().Warn("becoming leader with an incomplete log",
-			slog.Int64("end", int64(ld.store.log.LogEnd())), slog.String("lostBelow", lostText(ld.repair.lostBelow)))
+			slog.Int64("end", int64(ld.store.log.LogEnd())), slog.String("lostBelow", lostText(ld.integrity.lostBelow)))
 	}
 	ld.tenure.compare = nil
-	ld.repair.markComplete()
+	ld.integrity.markComplete()
 	ld.advance()
 	ld.watch.hw.wake()
 	ld.followers.wake()

@@ -16,7 +16,7 @@ import (
 
 // compareIn elects the replica with a log that may lack the records below lostBelow.
 func (x *fixture) compareIn(epoch id.LeaderEpoch, lostBelow id.Offset) {
-	x.repair.opened(lostBelow)
+	x.integrity.opened(lostBelow)
 	x.update(ledBy(1, epoch, 1, 2, 3))
 }
 
@@ -228,7 +228,7 @@ func TestComparisonAfterARecoveryWaitsForBrokersThatAreDown(t *testing.T) {
 func TestLeaderComparesLogsUnlessItsOwnIsKnownToBeComplete(t *testing.T) {
 	respond := func(hw id.Offset) func(*fixture) {
 		return func(x *fixture) {
-			x.repair.distrust()
+			x.integrity.distrust()
 			x.must(x.receive(func(res *replication.Response) { res.HighWatermark = hw }))
 		}
 	}
@@ -294,7 +294,7 @@ func TestBrokersAreAwaitedIndefinitelyOnlyAfterARecovery(t *testing.T) {
 			epoch := x.recoverMetadata()
 			x.register(1, "second")
 			x.register(2, "second")
-			x.repair.distrust()
+			x.integrity.distrust()
 			x.changeRow(func(p *state.Partition) {
 				ledBy(1, epoch, 1, 2, 3)(p)
 				change(p)
@@ -356,7 +356,7 @@ func TestComparisonEndsWithTheEventThatAllowsIt(t *testing.T) {
 		return x
 	}
 	observe := func(x *fixture) result {
-		return result{x.lead.leads(-1) == nil, x.repair.complete, x.repair.matchedIn}
+		return result{x.lead.leads(-1) == nil, x.integrity.complete, x.integrity.matchedIn}
 	}
 	ended := result{true, true, 6}
 	runScenariosFrom(t, setup, observe, []scenario[result]{

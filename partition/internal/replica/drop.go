@@ -28,9 +28,10 @@ import (
 const verifyWait = 10 * time.Second
 
 // DropCorrupt rewrites the leader's first corrupt segment without the batches that no replica can read.
-func (r *Replica) DropCorrupt(ctx context.Context, req adminapi.RepairRequest) (res adminapi.Repair, err error) {
+func (rp *Repairer) DropCorrupt(ctx context.Context, req adminapi.RepairRequest) (res adminapi.Repair, err error) {
+	r := rp.r
 	r.mu.Lock()
-	started := r.repair.startDrop()
+	started := rp.startDrop()
 	r.mu.Unlock()
 	if !started {
 		return res, fmt.Errorf("another repair of %s is running; try again when it has finished", r)
@@ -38,14 +39,14 @@ func (r *Replica) DropCorrupt(ctx context.Context, req adminapi.RepairRequest) (
 	defer func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.repair.endDrop()
+		rp.endDrop()
 	}()
 	res.Broker, _ = r.env.Self()
 	l, err := r.LeaderLog(-1)
 	if err != nil {
 		return res, fmt.Errorf("%w; if this persists, see `barnabas cluster doctor`", err)
 	}
-	res.Scanning, err = r.findCorruption(l, l.LogStart())
+	res.Scanning, err = rp.findCorruption(l, l.LogStart())
 	if err != nil {
 		return res, err
 	}
@@ -62,14 +63,14 @@ func (r *Replica) DropCorrupt(ctx context.Context, req adminapi.RepairRequest) (
 	if l.BaseOf(at) == l.BaseOf(l.LogEnd()) { // only a sealed segment can be rewritten
 		err = l.Roll(r.env.LogNow())
 		if err != nil {
-			return res, r.CheckError("roll a corrupt segment", l, err)
+			return res, r.Faults.Check("roll a corrupt segment", l, err)
 		}
 	}
 	peers := salvage{meta: &r.Meta}
 	plan, err := planRewrite(ctx, l, at, &peers)
 	res.Unasked = peers.unasked
-	err = r.checkErrorAtOnce("examine a corrupt segment", l, err) // the next attempt begins with any earlier corruption
-	err = errors.Join(err, ctx.Err())                             // a cancelled call must not count as a replica that is down
+	err = r.Faults.checkAtOnce("examine a corrupt segment", l, err) // the next attempt begins with any earlier corruption
+	err = errors.Join(err, ctx.Err())                               // a cancelled call must not count as a replica that is down
 	if err != nil {
 		return res, err
 	}
@@ -81,21 +82,21 @@ func (r *Replica) DropCorrupt(ctx context.Context, req adminapi.RepairRequest) (
 	}
 	res.SetAside, err = plan.Apply(fmt.Sprint(corruptLabel, at, "-", r.env.LogNow()), r.Dir.Fits)
 	if err != nil {
-		return res, r.checkErrorAtOnce("rewrite a corrupt segment", l, err)
+		return res, r.Faults.checkAtOnce("rewrite a corrupt segment", l, err)
 	}
 	r.Logger().Warn("rewrote a corrupt segment at an operator's request",
 		slog.Any("dropped", res.Drop), slog.Any("undecided", res.Undecided),
 		slog.Int("copiedBatches", res.Copied), slog.String("setAside", res.SetAside))
 	r.mu.Lock()
 	if r.store.log == l {
-		r.repair.rewritten(l.BaseOf(at))
+		r.integrity.rewritten(l.BaseOf(at))
 	}
 	r.lead.followers.wake()
 	r.mu.Unlock()
-	r.failedReads.forget()
-	r.checkSkipped(l)
-	r.host.AbortHanging(r.ID)                             // a dropped batch may have been a marker
-	res.Scanning, err = r.findCorruption(l, l.BaseOf(at)) // only the first corrupt offset was remembered
+	r.FailedReads.forget()
+	r.Faults.checkSkipped(l)
+	r.host.AbortHanging(r.ID)                              // a dropped batch may have been a marker
+	res.Scanning, err = rp.findCorruption(l, l.BaseOf(at)) // only the first corrupt offset was remembered
 	res.More = r.Status().CorruptFrom >= 0
 	return res, err
 }
@@ -168,7 +169,8 @@ func (s *salvage) ask(ctx context.Context, b id.BrokerID, payload []byte) (batch
 
 // findCorruption reads the log from an offset until corruption is known. It reports whether it is
 // still reading after verifyWait.
-func (r *Replica) findCorruption(l *log.Log, at id.Offset) (scanning bool, err error) {
+func (rp *Repairer) findCorruption(l *log.Log, at id.Offset) (scanning bool, err error) {
+	r := rp.r
 	failure := make(chan error, 1)
 	end := l.LogEnd()
 	r.env.Go(func(ctx context.Context) {
@@ -178,7 +180,7 @@ func (r *Replica) findCorruption(l *log.Log, at id.Offset) (scanning bool, err e
 				return // corruption is known by now, or the log has failed
 			}
 			data, err := readToCheck(l, max(at, l.LogStart()))
-			checkErr := r.checkErrorAtOnce("verify the log", l, err) // this records corruption
+			checkErr := r.Faults.checkAtOnce("verify the log", l, err) // this records corruption
 			if checkErr != nil && !errors.Is(err, record.ErrCorrupt) {
 				failure <- fmt.Errorf("verify %s from offset %d: %w", r, at, err)
 			}
@@ -195,3 +197,14 @@ func (r *Replica) findCorruption(l *log.Log, at id.Offset) (scanning bool, err e
 		return true, nil
 	}
 }
+
+// startDrop reports whether an operator's repair may start, because no other is running.
+func (rp *Repairer) startDrop() bool {
+	if rp.dropping {
+		return false
+	}
+	rp.dropping = true
+	return true
+}
+
+func (rp *Repairer) endDrop() { rp.dropping = false }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/env"
 )
 
 // A disk can spend seconds on each read of a bad sector, and some clients repeat a failed request at once. So a
@@ -38,15 +39,22 @@ type failedRead struct {
 	err   error
 }
 
-// failedReads holds the reads of a replica that have failed within FailedReadPause, and perhaps some older ones.
-type failedReads struct {
+// FailedReads holds the reads of a replica that have failed within FailedReadPause, and perhaps some older ones.
+type FailedReads struct {
+	env    *env.Env
 	hasAny atomic.Bool // every fetch looks here, and should need no lock on a sound disk
 
 	mu     sync.Mutex
 	byRead map[ClientRead]failedRead
 }
 
-func (s *failedReads) add(read ClientRead, err error, now time.Duration) {
+// Note remembers the error of a client's read, as Faults.Check has returned it, if an unreadable block
+// has caused it.
+func (s *FailedReads) Note(read ClientRead, err error) {
+	if !errors.Is(err, vfs.ErrUnreadable) {
+		return
+	}
+	now := s.env.Clock.Boot()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.byRead == nil {
@@ -57,7 +65,12 @@ func (s *failedReads) add(read ClientRead, err error, now time.Duration) {
 	s.hasAny.Store(true)
 }
 
-func (s *failedReads) errorOf(read ClientRead, now time.Duration) error {
+// Recent returns the error to repeat in place of a client's read, or nil.
+func (s *FailedReads) Recent(read ClientRead) error {
+	if !s.hasAny.Load() {
+		return nil
+	}
+	now := s.env.Clock.Boot()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if f := s.byRead[read]; now < f.until {
@@ -66,25 +79,9 @@ func (s *failedReads) errorOf(read ClientRead, now time.Duration) error {
 	return nil
 }
 
-func (s *failedReads) forget() {
+func (s *FailedReads) forget() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.byRead = nil
 	s.hasAny.Store(false)
-}
-
-// RecentReadError returns the error to repeat in place of a client's read, or nil.
-func (r *Replica) RecentReadError(read ClientRead) error {
-	if !r.failedReads.hasAny.Load() {
-		return nil
-	}
-	return r.failedReads.errorOf(read, r.env.Clock.Boot())
-}
-
-// NoteReadError remembers the error of a client's read, as CheckError has returned it, if an unreadable block
-// has caused it.
-func (r *Replica) NoteReadError(read ClientRead, err error) {
-	if errors.Is(err, vfs.ErrUnreadable) {
-		r.failedReads.add(read, err, r.env.Clock.Boot())
-	}
 }

@@ -26,7 +26,7 @@ func (r *Replica) ReadFinal(pos replication.Position, maxBytes int, acknowledged
 	}
 	ledOrRefused := r.lead.leadsIn(pos.Epoch) || r.lead.finishedEpoch == pos.Epoch
 	offline := r.lead.role == Failed || r.lead.role == Closed
-	complete := r.repair.complete
+	complete := r.integrity.complete
 	hw := r.store.hw
 	l := r.store.log
 	r.mu.Unlock()
@@ -51,7 +51,7 @@ func (r *Replica) ReadFinal(pos replication.Position, maxBytes int, acknowledged
 		return nil, false // the response is full
 	}
 	batches, err := l.Read(log.Fetch{Offset: pos.Offset, MaxBytes: maxBytes, UpTo: limit, MinOneBatch: true})
-	err = r.CheckError("replica fetch", l, err)
+	err = r.Faults.Check("replica fetch", l, err)
 	truncatedMeanwhile := endOfEpoch(l, pos.Epoch) < limit // the batches may be a later leader's
 	if err != nil || truncatedMeanwhile {
 		return nil, false

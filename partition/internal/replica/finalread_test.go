@@ -43,8 +43,8 @@ func TestFinalFetchReturnsOnlyRecordsThatContinueTheSuccessorsLog(t *testing.T) 
 			x.followIn(6)
 			pos.Epoch = 6
 		}, records},
-		{"it has failed", func(x *fixture) { x.fail("write", errDisk) }, none},
-		{"its log may be incomplete", func(x *fixture) { x.repair.distrust() }, none},
+		{"it has failed", func(x *fixture) { x.Faults.fail("write", errDisk) }, none},
+		{"its log may be incomplete", func(x *fixture) { x.integrity.distrust() }, none},
 		{"the successor lacks committed records", func(x *fixture) { pos = x.positionAt(3) }, none},
 		{"the successor's log diverges", func(*fixture) {
 			pos.Offset = 5
@@ -108,7 +108,7 @@ func TestFinalFetchRecordsCorruption(t *testing.T) {
 	x.write(5, 6)
 	x.flipBit(4)
 	got := x.readFinal(x.positionAt(4), false)
-	if got != (finalRead{}) || x.repair.corruptFrom != 4 {
-		t.Errorf("got %v and corruption from %d, want nothing and 4", got, x.repair.corruptFrom)
+	if got != (finalRead{}) || x.integrity.corruptFrom != 4 {
+		t.Errorf("got %v and corruption from %d, want nothing and 4", got, x.integrity.corruptFrom)
 	}
 }

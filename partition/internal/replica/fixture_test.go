@@ -74,7 +74,7 @@ func newFixtureAt(t *testing.T, level uint32) *fixture {
 	}
 	x.createTopic("t", testTopic, 2)
 	x.start()
-	x.repair.markComplete()
+	x.integrity.markComplete()
 	t.Cleanup(x.closeFiles)
 	return x
 }
@@ -396,7 +396,7 @@ func (x *fixture) writeUnsynced(epoch id.LeaderEpoch, end id.Offset) {
 // write is writeUnsynced, followed by a sync and a log end checkpoint.
 func (x *fixture) write(epoch id.LeaderEpoch, end id.Offset) {
 	x.writeUnsynced(epoch, end)
-	x.must(x.sync())
+	x.must(x.flush.sync())
 	x.must(x.set.Checkpoint([]*Replica{x.Replica}))
 }
 
@@ -446,7 +446,7 @@ func (x *fixture) failOn(kind vfs.OpKind, name string) {
 
 // loseLog fails the replica, and then its attempt to reopen the log, so that it has none.
 func (x *fixture) loseLog() {
-	x.fail("write", errDisk)
+	x.Faults.fail("write", errDisk)
 	x.clock.boot += x.env.RetryFailed
 	x.failOn(vfs.OpStat, "data")
 	x.reopenIfDue(x.Config(), false)

@@ -7,9 +7,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/log"
-	"github.com/barnabas-mq/barnabas/partition/record"
 	"github.com/barnabas-mq/barnabas/partition/replication"
 )
 
@@ -39,7 +37,7 @@ func (r *Replica) Position(leader id.BrokerID, maxBytes int32) (replication.Posi
 	if r.lead.role != Following || r.lead.leader != leader {
 		return replication.Position{}, false
 	}
-	pos := r.lead.position(r.lead.syncedEnd(r.store.log), !r.repair.tailVerified)
+	pos := r.lead.position(r.lead.syncedEnd(r.store.log), !r.integrity.tailVerified)
 	if end := r.store.log.LogEnd(); end > pos.Offset {
 		pos.Received = end // it need not fetch its unsynced records again
 	}
@@ -47,9 +45,9 @@ func (r *Replica) Position(leader id.BrokerID, maxBytes int32) (replication.Posi
 	// asks for no records.
 	pos.Limit(maxBytes, replication.Health{
 		DiskFull:     r.Dir.Full() != nil,
-		WriteFailed:  r.faults.writeFailed(r.env.Clock),
-		DeleteFailed: r.retention.deleteFailed,
-		Incomplete:   r.repair.corruptOrLost(),
+		WriteFailed:  r.Faults.writeFailed(),
+		DeleteFailed: r.logStart.deleteFailed,
+		Incomplete:   r.integrity.corruptOrLost(),
 	})
 	return pos, true
 }
@@ -132,7 +130,7 @@ func (r *Replica) ApplyFetch(pos replication.Position, part *replication.Respons
 		// Only a mirror may discard the log, because its source has the records.
 		// The reconciler replaces the directory (rebuild.go).
 		keep := d.Action == replication.SetAside || r.Meta.Mirror() == ""
-		return false, r.requestRebuild(&rebuild{keep: keep, why: d.Reason, from: d.Offset, to: own.End})
+		return false, r.Repair.requestRebuild(&rebuild{keep: keep, why: d.Reason, from: d.Offset, to: own.End})
 	case replication.Reset:
 		return false, r.resetToLeader(l, own, d, part)
 	case replication.Truncate:
@@ -154,7 +152,7 @@ func (r *Replica) resetToLeader(
 	if r.MayHoldLostRecords() { // what the leader has deleted may have been other records
 		err := r.truncateLog(l, own.Start, committed)
 		if err != nil {
-			return r.CheckError("set records aside", l, err)
+			return r.Faults.Check("set records aside", l, err)
 		}
 	}
 	err := r.reset(l, d.Offset)
@@ -190,44 +188,12 @@ func (r *Replica) appendFetched(
 	_, err = l.AppendAsFollower(part.Records, r.env.LogNow())
 	wrote = l.LogEnd() > before
 	if err != nil {
-		return wrote, r.checkFetchedAppendError(l, err, wrote)
+		return wrote, r.Faults.checkFetchedAppend(l, err, wrote)
 	}
 	r.mu.Lock()
-	r.faults.wrote()
+	r.Faults.wrote()
 	r.mu.Unlock()
-	return wrote, r.flushFetched(l)
-}
-
-// checkFetchedAppendError attributes an error to this log, the leader's batches or the disk. wrote means
-// that some batches of the response were appended before it. appendMu is held.
-func (r *Replica) checkFetchedAppendError(l *log.Log, err error, wrote bool) error {
-	const what = "append fetched records"
-	last := l.LogEnd() - 1
-	epochDecreases := errors.Is(err, log.ErrStaleEpoch)
-	followsOwnBatch := !wrote && last >= l.LogStart()
-	switch {
-	case l.Failed() != nil:
-		return r.CheckError(what, l, err)
-	case epochDecreases && followsOwnBatch:
-		// Leader epochs never decrease, so the epoch of the last local batch is corrupt. The CRC
-		// does not cover that field.
-		r.recordCorruption(what, l, &log.CorruptError{Dir: r.Path, Segment: l.BaseOf(last), Offset: last, Cause: err})
-		return err
-	case epochDecreases || errors.Is(err, record.ErrCorrupt) || errors.Is(err, log.ErrNotContiguous):
-		// Nothing is wrong with this replica, which fetches the batch again.
-		r.Logger().Error("rejected an invalid batch from the leader", slog.Any("error", err))
-		return err
-	}
-	err = r.CheckError(what, l, err)
-	if isRejectedWrite(l, err) {
-		r.recordWriteError(err)
-	}
-	return err
-}
-
-// isRejectedWrite reports whether err, a result of CheckError, is a disk error that has left l intact.
-func isRejectedWrite(l *log.Log, err error) bool {
-	return l.Failed() == nil && errcode.Code(err) == errcode.ErrStorage.Code
+	return wrote, r.flush.afterFetch(l)
 }
 
 // learnHistory gives an empty log its producer state and last leader epoch, if the response has
@@ -236,18 +202,18 @@ func isRejectedWrite(l *log.Log, err error) bool {
 func (r *Replica) learnHistory(l *log.Log, part *replication.Response) error {
 	err := l.Producers().Seed(part.LogStart, part.Producers, r.env.LogNow())
 	if err != nil {
-		return r.CheckError("store the producer state", l, err)
+		return r.Faults.Check("store the producer state", l, err)
 	}
 	if part.EpochBefore < 0 {
 		return nil
 	}
-	return r.CheckError("record a leader epoch", l, l.SetEpochBefore(part.LogStart, part.EpochBefore))
+	return r.Faults.Check("record a leader epoch", l, l.SetEpochBefore(part.LogStart, part.EpochBefore))
 }
 
 // reset empties a log, and lets it begin at an offset. appendMu is held.
 func (r *Replica) reset(l *log.Log, at id.Offset) error {
 	err := r.store.lowerCheckpointAnd(at, func() error { return l.TruncateFullyAndStartAt(at, r.env.LogNow()) })
-	return r.CheckError("reset the log", l, err)
+	return r.Faults.Check("reset the log", l, err)
 }
 
 // followWatermarks adopts the leader's high watermark and log start offset, up to the local log end.
@@ -256,10 +222,10 @@ func (r *Replica) followWatermarks(l *log.Log, part *replication.Response, store
 	start := part.LogStart
 	r.mu.Lock()
 	r.watch.touch()
-	r.repair.verifiedBy(r.lead.epoch)
-	agreedBefore := r.retention.agreed
-	r.retention.follow(start, part.StartPending, l.LogStart())
-	if r.retention.agreed != agreedBefore {
+	r.integrity.verifiedBy(r.lead.epoch)
+	agreedBefore := r.logStart.agreed
+	r.logStart.follow(start, part.StartPending, l.LogStart())
+	if r.logStart.agreed != agreedBefore {
 		r.watch.hw.wake()
 	}
 	hw, caughtUp := part.Committed(r.store.hw, l.LogEnd())
@@ -274,16 +240,16 @@ func (r *Replica) followWatermarks(l *log.Log, part *replication.Response, store
 	case start > l.LogEnd():
 		return nil // the leader repeats the offset until this log has reached it
 	}
-	err := r.setLogStart(l, start, "the leader advanced its log start offset")
-	err = r.CheckError("advance the log start offset", l, err)
+	err := r.Retention.setLogStart(l, start, "the leader advanced its log start offset")
+	err = r.Faults.Check("advance the log start offset", l, err)
 	r.mu.Lock()
-	deleteFailed := r.retention.triedToDelete(start, l.LogStart())
+	deleteFailed := r.logStart.triedToDelete(start, l.LogStart())
 	if err == nil && stored { // a deletion does not end the write error of the append before it
-		r.faults.wrote()
+		r.Faults.wrote()
 	}
 	r.mu.Unlock()
 	if deleteFailed && isRejectedWrite(l, err) {
-		r.recordWriteError(err) // leave the ISR, so that the leader's deletion can finish
+		r.Faults.recordWriteError(err) // leave the ISR, so that the leader's deletion can finish
 	}
 	return err
 }
@@ -299,7 +265,7 @@ func (r *Replica) truncate(l *log.Log, d replication.Decision) error {
 	}
 	err := r.truncateLog(l, to, suffix)
 	if err != nil {
-		return r.CheckError("truncate", l, err)
+		return r.Faults.Check("truncate", l, err)
 	}
 	if diverged {
 		r.reportTruncation(l.LogEnd(), oldEnd)
@@ -312,11 +278,11 @@ func (r *Replica) truncate(l *log.Log, d replication.Decision) error {
 	// Corruption or a compaction gap can extend a truncation, and the high watermark may lag behind either.
 	removedMoreThanAsked := end < min(to, oldEnd)
 	if removedCommitted || removedMoreThanAsked {
-		r.repair.distrust() // the log is no longer complete
+		r.integrity.distrust() // the log is no longer complete
 	}
 	r.store.truncatedTo(end)
 	r.mu.Unlock()
-	r.checkSkipped(l)
+	r.Faults.checkSkipped(l)
 	return nil
 }
 

@@ -67,7 +67,7 @@ func TestResponseToAnEarlierPositionIsIgnored(t *testing.T) {
 		{"the leader epoch has", func(x *fixture) { x.followIn(6) }, 4},
 		{"the role has", func(x *fixture) { x.set.StopServing() }, 4},
 		{"the log was reopened", func(x *fixture) {
-			x.fail("write", errDisk)
+			x.Faults.fail("write", errDisk)
 			x.clock.boot += x.env.RetryFailed
 			x.followIn(5)
 		}, 4},
@@ -82,7 +82,7 @@ func TestFailedAppendIsBlamedOnItsCause(t *testing.T) {
 		if err == nil {
 			x.t.Error("the append has succeeded")
 		}
-		return result{x.repair.corrupt(), x.hasLogged("rejected an invalid batch"), x.faults.writeErr != nil}
+		return result{x.integrity.corrupt(), x.hasLogged("rejected an invalid batch"), x.Faults.writeErr != nil}
 	}
 	runScenariosFrom(t, newFollower, observe, []scenario[result]{
 		{"an epoch below that of the last local batch", func(x *fixture) {
@@ -128,16 +128,16 @@ func TestFollowerAdoptsTheLeadersLogStart(t *testing.T) {
 			res.LogStart = start
 			res.Records = records
 		})
-		return result{x.store.log.LogStart(), err != nil, x.CannotWrite()}
+		return result{x.store.log.LogStart(), err != nil, x.Faults.CannotWrite()}
 	}
 	runScenariosFrom(t, setup, observe, []scenario[result]{
 		{"within its log", nothing, result{start: 2}},
 		{"at its log end", func(*fixture) { start = 4 }, result{start: 4}},
 		{"not before it has fetched that far", func(*fixture) { start = 5 }, result{}},
-		{"a deletion ends an earlier write error", func(x *fixture) { x.recordWriteError(errDisk) }, result{start: 2}},
+		{"a deletion ends an earlier write error", func(x *fixture) { x.Faults.recordWriteError(errDisk) }, result{start: 2}},
 		{"a response that deletes nothing does not", func(x *fixture) {
 			start = 0
-			x.recordWriteError(errDisk)
+			x.Faults.recordWriteError(errDisk)
 		}, result{cannotWrite: true}},
 		{"nor does one whose records cannot be written", func(x *fixture) {
 			records = x.batches(3, 4, 5)
@@ -168,7 +168,7 @@ func TestTruncationKeepsWhatMayBeCommitted(t *testing.T) {
 			x.t.Errorf("the log ends at %d, with high watermark %d and checkpoint %v",
 				end, x.store.hw, x.checkpointed())
 		}
-		return result{x.extent(), x.repair.complete, x.set.TruncatedRecords()}
+		return result{x.extent(), x.integrity.complete, x.set.TruncatedRecords()}
 	}
 	runScenariosFrom(t, setup, observe, []scenario[result]{
 		{"at the high watermark", func(x *fixture) { x.store.raiseHighWatermark(2) }, result{extent{end: 2}, true, 2}},
@@ -178,7 +178,7 @@ func TestTruncationKeepsWhatMayBeCommitted(t *testing.T) {
 		{"it removes more than the leader asked for", func(x *fixture) {
 			_, err := x.store.log.AppendAsLeader(x.batch(record.PlainHeader(), 0, 2), 3, 0)
 			x.must(err)
-			x.must(x.sync())
+			x.must(x.flush.sync())
 			to = 5
 		}, result{extent{end: 4}, false, 3}},
 	})
@@ -243,7 +243,7 @@ func TestRebuildDeletesOnlyAnExpendableLog(t *testing.T) {
 	for _, keep := range []bool{false, true} {
 		x := newFollower(t)
 		x.leaveISR()
-		_ = x.requestRebuild(&rebuild{keep: keep}) // it always returns errRebuild
+		_ = x.Repair.requestRebuild(&rebuild{keep: keep}) // it always returns errRebuild
 		closed := x.set.RebuildIfRequested(x.Replica, x.Row(), func(id.TopicPartition) {})
 		_, err := x.disk.Stat(x.Path)
 		if !closed || err == nil || (len(x.setAside) > 0) != keep || x.checkpointed() != (logdir.Span{}) {
@@ -278,7 +278,7 @@ func TestDivergentCompactedLogIsDiscardedOnlyByAMirror(t *testing.T) {
 		if err != errRebuild {
 			x.t.Fatalf("got %v, want %v", err, errRebuild)
 		}
-		return x.repair.rebuild.keep
+		return x.Repair.rebuild.keep
 	}
 	runScenariosFrom(t, newFollower, observe, []scenario[bool]{
 		{"an ordinary topic", nothing, true},
@@ -305,7 +305,7 @@ func TestPositionReportsTheFollowersHealth(t *testing.T) {
 	}
 	rejectWrite := func(ago time.Duration) func(*fixture) {
 		return func(x *fixture) {
-			x.recordWriteError(errDisk)
+			x.Faults.recordWriteError(errDisk)
 			x.clock.boot += ago
 		}
 	}
@@ -314,19 +314,19 @@ func TestPositionReportsTheFollowersHealth(t *testing.T) {
 	runScenariosFrom(t, newFollower, observe, []scenario[result]{
 		{"it is healthy", nothing, healthy},
 		{"it has unsynced records", func(x *fixture) { x.writeUnsynced(3, 5) }, result{maxBytes: 100, received: 5}},
-		{"its disk is full", func(x *fixture) { x.recordWriteError(syscall.ENOSPC) }, result{leave: true, fit: true}},
+		{"its disk is full", func(x *fixture) { x.Faults.recordWriteError(syscall.ENOSPC) }, result{leave: true, fit: true}},
 		{"a write failed recently", rejectWrite(10*time.Second - 1), result{true, true, 100, 0}},
 		{"that error has expired", rejectWrite(10 * time.Second), healthy},
 		{"it cannot delete", func(x *fixture) {
-			x.recordWriteError(errDisk)
-			x.retention.triedToDelete(2, 0)
+			x.Faults.recordWriteError(errDisk)
+			x.logStart.triedToDelete(2, 0)
 		}, unfit},
-		{"its log is corrupt", func(x *fixture) { x.repair.found(0) }, unfit},
-		{"it has lost records", func(x *fixture) { x.repair.opened(1) }, unfit},
-		{"its log has failed", func(x *fixture) { x.fail("write", errDisk) }, result{leave: true, fit: true}},
+		{"its log is corrupt", func(x *fixture) { x.integrity.found(0) }, unfit},
+		{"it has lost records", func(x *fixture) { x.integrity.opened(1) }, unfit},
+		{"its log has failed", func(x *fixture) { x.Faults.fail("write", errDisk) }, result{leave: true, fit: true}},
 		{"after it lost records", func(x *fixture) {
-			x.repair.opened(9)
-			x.fail("write", errDisk)
+			x.integrity.opened(9)
+			x.Faults.fail("write", errDisk)
 		}, result{leave: true}},
 	})
 }
@@ -340,7 +340,7 @@ func TestFailedFollowerFetchesUntilNobodyWaitsForIt(t *testing.T) {
 		fetchers = new(fetchedLeader)
 		x.host.Fetchers = fetchers
 		code = replication.CodeOffsetOutOfRange
-		x.fail("write", errDisk)
+		x.Faults.fail("write", errDisk)
 		return x
 	}
 	observe := func(x *fixture) result {
@@ -461,7 +461,7 @@ func TestFollowerForgetsTransactionsWhoseMarkersWereCompacted(t *testing.T) {
 	for deletesFrom, want := range map[id.Offset]int{5: 1, 6: 0} {
 		x := newFollower(t)
 		x.openTransaction(state.ProducerEpoch{ID: 7}, 3)
-		x.must(x.sync())
+		x.must(x.flush.sync())
 		x.must(x.receive(func(res *replication.Response) {
 			res.LogStart = 5
 			res.DeletesFrom = deletesFrom
@@ -475,14 +475,14 @@ func TestFollowerForgetsTransactionsWhoseMarkersWereCompacted(t *testing.T) {
 
 func TestFollowerIsCompleteOnlyIfItHasStoredTheResponse(t *testing.T) {
 	x := newFollower(t)
-	x.repair.opened(9)
+	x.integrity.opened(9)
 	x.failOn(vfs.OpWriteAt, ".log")
 	err := x.receive(func(res *replication.Response) {
 		res.Records = x.batches(3, 4, 9)
 		res.HighWatermark = 4
 	})
-	if err == nil || x.repair.complete || x.repair.lostBelow != 9 {
-		t.Errorf("got %v, complete = %v and a loss below %d", err, x.repair.complete, x.repair.lostBelow)
+	if err == nil || x.integrity.complete || x.integrity.lostBelow != 9 {
+		t.Errorf("got %v, complete = %v and a loss below %d", err, x.integrity.complete, x.integrity.lostBelow)
 	}
 }
 
@@ -514,14 +514,14 @@ func TestTruncationReportsTheCorruptionThatItSkips(t *testing.T) {
 		"mirror": func(x *fixture) error {
 			x.mirror()
 			x.leadIn(5)
-			return x.RewindMirrored(5, 3)
+			return x.Mirror.Rewind(5, 3)
 		},
 	} {
 		x := newFixture(t)
 		x.corruptMarker()
 		x.must(truncate(x))
-		if x.repair.corruptFrom != 1 {
-			t.Errorf("%s: got corruption from %d, want 1", name, x.repair.corruptFrom)
+		if x.integrity.corruptFrom != 1 {
+			t.Errorf("%s: got corruption from %d, want 1", name, x.integrity.corruptFrom)
 		}
 	}
 }

@@ -9,16 +9,16 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
-// growthMeter has the growth of the records that a leader has appended in an old message format, until retention
-// takes it. Retention deletes whole segments, so there is one span for each.
-type growthMeter struct {
+// GrowthMeter counts the bytes that conversion from an old message format has added to a leader's appends, their
+// growth, until retention takes the count. Retention deletes whole segments, so there is one span for each.
+type GrowthMeter struct {
 	mu    sync.Mutex
 	epoch id.LeaderEpoch
 	spans []conversion.Span // in ascending order
 }
 
 // add follows an append to l. Replica.appendMu is held.
-func (m *growthMeter) add(l *log.Log, epoch id.LeaderEpoch, appended conversion.Span) {
+func (m *GrowthMeter) add(l *log.Log, epoch id.LeaderEpoch, appended conversion.Span) {
 	segment := l.BaseOf(appended.From)
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -35,9 +35,8 @@ func (m *growthMeter) add(l *log.Log, epoch id.LeaderEpoch, appended conversion.
 	m.spans = append(slices.DeleteFunc(m.spans, isDeleted), appended)
 }
 
-// TakeGrowth returns the growth of the records that this leader has appended in an epoch since the last call.
-func (r *Replica) TakeGrowth(epoch id.LeaderEpoch) []conversion.Span {
-	m := &r.growth
+// Take returns the growth of the records that this leader has appended in an epoch since the last call.
+func (m *GrowthMeter) Take(epoch id.LeaderEpoch) []conversion.Span {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.epoch != epoch {

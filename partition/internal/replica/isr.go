@@ -52,7 +52,7 @@ func (ld *leadership) considerISR(now time.Duration) {
 	switch {
 	case ld.role != Leading || ld.isr.busy(now):
 		return
-	case comparing && ld.repair.lostBelow > 0:
+	case comparing && ld.integrity.lostBelow > 0:
 		return // a member that this leader removed might have the lost records
 	case comparing && ld.tenure.compare.unsure:
 		return // or the longest log
@@ -71,7 +71,7 @@ func (ld *leadership) considerISR(now time.Duration) {
 	leasesExpired := row.GraceNeeded && mayServe()
 	// GoesAlone is true if a replica outside isr must lose its eligibility, for example because it blocks reads or
 	// a deletion, or because records will be committed without it.
-	clearEligible := !comparing && leader.GoesAlone(isr, ld.store.hw, ld.retention.target)
+	clearEligible := !comparing && leader.GoesAlone(isr, ld.store.hw, ld.logStart.target)
 	leaderEstablished := ld.isNewlyEstablished(row)
 	changesRow := !slices.Equal(isr, ld.isr.members) || leasesExpired || leaderEstablished || clearEligible
 	if !changesRow {

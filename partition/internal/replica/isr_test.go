@@ -95,7 +95,7 @@ func TestLeaderProposesOnlyWhatIsSafe(t *testing.T) {
 			x.update(ledBy(1, 6, 1))
 		}, proposal{isr: "[1]", clearEligible: true}},
 		{"a leader that compares logs takes nobody's eligibility", func(x *fixture) {
-			x.repair.distrust()
+			x.integrity.distrust()
 			x.changeRow(func(p *state.Partition) { p.Eligible = []id.BrokerID{3} })
 			x.configure(func(conf *TopicConfig) { conf.MinISR = 3 })
 			x.update(ledBy(1, 6, 1, 2))
@@ -116,7 +116,7 @@ func TestOlderRowDoesNotBringAnISRBack(t *testing.T) {
 func TestHighWatermarkWaitsForTheComparison(t *testing.T) {
 	x := newFollower(t)
 	x.configure(func(conf *TopicConfig) { conf.MinISR = 1 })
-	x.repair.opened(9)
+	x.integrity.opened(9)
 	x.update(ledBy(1, 6, 1))
 	if x.store.hw != 0 {
 		t.Errorf("got the high watermark %d, want 0", x.store.hw)

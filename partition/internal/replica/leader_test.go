@@ -233,7 +233,7 @@ func TestLeaderWithPendingWorkIsStillChecked(t *testing.T) {
 			x.leased = false
 			x.update(ledBy(1, 5, 1, 2))
 		}, false},
-		{"a deletion is not agreed", func(x *fixture) { x.retention.raise(2, "test") }, false},
+		{"a deletion is not agreed", func(x *fixture) { x.logStart.raise(2, "test") }, false},
 		{"records are not committed", func(x *fixture) { x.writeUnsynced(5, 5) }, false},
 	})
 }
@@ -268,9 +268,9 @@ func TestSyncSkipsAReplicaWithoutALog(t *testing.T) {
 	x := newLeader(t)
 	x.loseLog()
 	x.env.UnsyncedAcks = true
-	x.requestSync()
+	x.flush.request()
 	Sync([]*Replica{x.Replica})
-	err := x.sync()
+	err := x.flush.sync()
 	if err != errcode.ErrNotLeader {
 		t.Errorf("got %v, want %v", err, errcode.ErrNotLeader)
 	}
@@ -471,7 +471,7 @@ func TestFollowerIsResetUnlessItContinuesTheLog(t *testing.T) {
 		{"but has records without an epoch", empty(3, func(*fixture) { pos.LogStart = 2 }), result{nil, 2, 3, 3}},
 		{"but is electable", empty(3, func(x *fixture) { x.update(ledBy(1, 5, 1, 2, 3)) }), result{nil, 2, 3, 3}},
 		{"but the leader is deleting up to there", empty(3, func(x *fixture) {
-			x.must(x.RaiseLogStart(3, "test"))
+			x.must(x.Retention.RaiseLogStart(3, "test"))
 		}), result{nil, 3, 3, 3}},
 		{"it has unsynced records", func(x *fixture) {
 			pos = x.positionAt(3)
@@ -528,9 +528,9 @@ func TestIdleFollowerIsWokenByWhatItMustFetch(t *testing.T) {
 		}, true},
 		{"a mirrored batch", func(x *fixture) {
 			x.lead.tenure.mirrored = true
-			x.must(x.AppendMirrored(5, x.batches(3, 4, 5)))
+			x.must(x.Mirror.Append(5, x.batches(3, 4, 5)))
 		}, true},
-		{"a deletion", func(x *fixture) { x.must(x.RaiseLogStart(2, "test")) }, true},
+		{"a deletion", func(x *fixture) { x.must(x.Retention.RaiseLogStart(2, "test")) }, true},
 		{"a reassignment", func(x *fixture) {
 			x.update(func(p *state.Partition) { p.Replicas = []id.BrokerID{1, 2, 3, 4} })
 		}, true},
@@ -574,15 +574,15 @@ func TestTickSkipsOnlyAReplicaThatWaitsForNothing(t *testing.T) {
 		}, true},
 		{"the lease is lost", func(x *fixture) { x.leased = false }, true},
 		{"a follower", following(nothing), false},
-		{"its log has failed", following(func(x *fixture) { x.fail("write", errDisk) }), true},
+		{"its log has failed", following(func(x *fixture) { x.Faults.fail("write", errDisk) }), true},
 		{"its log cannot be reopened", following((*fixture).loseLog), true},
-		{"a write was rejected", following(func(x *fixture) { x.recordWriteError(errDisk) }), true},
-		{"it has lost records", following(func(x *fixture) { x.repair.opened(9) }), true},
+		{"a write was rejected", following(func(x *fixture) { x.Faults.recordWriteError(errDisk) }), true},
+		{"it has lost records", following(func(x *fixture) { x.integrity.opened(9) }), true},
 		{"the metadata was lost", following(func(x *fixture) {
 			x.changeRow(func(p *state.Partition) { p.MetadataLost = true })
 		}), true},
 		{"a closed replica", func(x *fixture) {
-			x.repair.found(1)
+			x.integrity.found(1)
 			x.set.StopServing()
 		}, false},
 	})

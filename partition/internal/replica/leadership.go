@@ -44,8 +44,8 @@ type leadership struct {
 type leadershipDeps struct {
 	meta      *Metadata
 	store     *storage
-	retention *retention
-	repair    *repair
+	logStart  *logStart
+	integrity *integrity
 	watch     *wakeups
 	tasks     leaderTasks
 	// startDeletion deletes, in the background, the records that the followers have deleted.
@@ -114,8 +114,8 @@ func (ld *leadership) input(now time.Duration) replication.Leader {
 		End:         ld.store.log.LogEnd(),
 		Synced:      ld.syncedEnd(ld.store.log),
 		Took:        ld.tenure.epochStart,
-		Named:       ld.retention.target,
-		Unagreed:    ld.retention.unagreed(),
+		Named:       ld.logStart.target,
+		Unagreed:    ld.logStart.unagreed(),
 
 		MinISR: ld.meta.minISR(),
 		Lag:    ld.lag.at(now),
@@ -204,9 +204,9 @@ func (ld *leadership) advance() {
 	if raised && ld.env.ReadNearby {
 		ld.followers.wake() // followers have readers who wait for this
 	}
-	if ld.retention.agreed < leader.Start && leader.CommonStart(leader.Start) == leader.Start {
+	if ld.logStart.agreed < leader.Start && leader.CommonStart(leader.Start) == leader.Start {
 		// Every electable follower has reached the leader's log start offset, so clients may see it.
-		ld.retention.agree(leader.Start)
+		ld.logStart.agree(leader.Start)
 		ld.watch.hw.wake()
 		ld.followers.wake()
 	}

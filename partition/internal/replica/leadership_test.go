@@ -90,11 +90,11 @@ func newLeadershipTest(t *testing.T) *leadershipTest {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = l.Close() })
-	deps := leadershipDeps{meta: new(Metadata), retention: new(retention), repair: new(newRepair()), watch: &wakeups{activate: func() {}}, tasks: &x.asked}
+	deps := leadershipDeps{meta: new(Metadata), logStart: new(logStart), integrity: new(newIntegrity()), watch: &wakeups{activate: func() {}}, tasks: &x.asked}
 	deps.meta.init(e, id.TopicPartition{Topic: "t"}, id.TopicID{1}, &state.Partition{Leader: id.NoBroker, Epoch: -1}, &TopicConfig{MinISR: 2})
 	deps.store = &storage{watch: deps.watch, syncer: newSyncer(e, nil), dir: logdir.NewSet(e, []string{"data"}).All[0]}
 	deps.store.opened(l)
-	deps.repair.markComplete()
+	deps.integrity.markComplete()
 	x.leadership = newLeadership(&shared{env: e, lag: newLagClock(x.clock.boot, time.Hour), host: Host{AbortHanging: func(id.TopicPartition) {}}}, deps)
 	return x
 }
@@ -136,11 +136,11 @@ func (x *leadershipTest) dropBroker3() {
 func TestLeadership(t *testing.T) {
 	electCorrupt := func(x *leadershipTest) {
 		x.elect(1)
-		x.repair.found(0)
+		x.integrity.found(0)
 		x.successorChosen(1, 2)
 	}
 	electReopened := func(x *leadershipTest, lostBelow id.Offset) {
-		x.repair.opened(lostBelow)
+		x.integrity.opened(lostBelow)
 		x.elect(1)
 	}
 	for _, c := range []struct {
@@ -207,7 +207,7 @@ func TestLeadership(t *testing.T) {
 		{"it resumes if it has none", func(x *leadershipTest) { electCorrupt(x); x.successorChosen(1, id.NoBroker) }, Leading, nil, nil},
 		{"it resumes if the corruption is gone", func(x *leadershipTest) {
 			electCorrupt(x)
-			x.repair.clearCorruption()
+			x.integrity.clearCorruption()
 			x.reviewResignation(x.meta.Row(), 1, id.NoBroker)
 		}, Leading, nil, nil},
 		{"a resignation does not reach into the next epoch", func(x *leadershipTest) {
@@ -234,16 +234,16 @@ func TestLeavingTheRoleEndsTheTenure(t *testing.T) {
 	for _, next := range []Role{Idle, Following, Failed, Closed} {
 		x := newLeadershipTest(t)
 		x.dropBroker3()
-		x.retention.raise(5, "test")
+		x.logStart.raise(5, "test")
 		write := NewAcks(x.env, 1, -1).add(0, new(Replica), 1)
 		x.await(1, write)
 		if write.settled || x.stoppedAt(1) {
 			t.Fatal("the write is settled, or the epoch over, before the role ends")
 		}
 		x.leave(next, errcode.ErrStopped)
-		if write.err != errcode.ErrStopped || !x.stoppedAt(1) || x.isr.pending != nil || x.followers.progress != nil || x.retention.target != 0 {
+		if write.err != errcode.ErrStopped || !x.stoppedAt(1) || x.isr.pending != nil || x.followers.progress != nil || x.logStart.target != 0 {
 			t.Errorf("%v: write error %v, stopped %v, pending change %v, followers %v, deletion up to %d",
-				next, write.err, x.stoppedAt(1), x.isr.pending, x.followers.progress, x.retention.target)
+				next, write.err, x.stoppedAt(1), x.isr.pending, x.followers.progress, x.logStart.target)
 		}
 	}
 }

@@ -21,7 +21,7 @@ func (ld *leadership) lossRecorded(from id.Offset) bool {
 	step := &ld.tenure.compare.recordLoss
 	started := step.start()
 	if started {
-		ld.tasks.recordLoss(step, ld.epoch, adminapi.OffsetRange{First: from, Last: ld.repair.lostBelow - 1})
+		ld.tasks.recordLoss(step, ld.epoch, adminapi.OffsetRange{First: from, Last: ld.integrity.lostBelow - 1})
 	}
 	return step.done
 }

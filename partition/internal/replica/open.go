@@ -54,18 +54,18 @@ func (r *Replica) open(conf *TopicConfig, rolledBack bool) {
 	defer r.mu.Unlock()
 	if err != nil {
 		// An offline directory is logged once for all its replicas.
-		if !errors.Is(err, logdir.ErrOffline) && !r.hasFailedWith(err) {
+		if !errors.Is(err, logdir.ErrOffline) && !r.Faults.hasFailedWith(err) {
 			r.Logger().Error("failed to open log", slog.Any("error", err), slog.Duration("retry", r.env.RetryFailed))
 		}
-		r.failLocked(err)
+		r.Faults.failLocked(err)
 		return
 	}
 	r.store.opened(found.log)
 	r.lead.logOpened()
-	r.faults.reopened()
-	r.repair.opened(found.lostBelow)
+	r.Faults.reopened()
+	r.integrity.opened(found.lostBelow)
 	for _, c := range found.corruption {
-		r.repair.found(c.Offset)
+		r.integrity.found(c.Offset)
 	}
 	if found.missing {
 		r.Logger().Warn("the log of an assigned replica is missing after metadata recovery; " +
@@ -73,15 +73,8 @@ func (r *Replica) open(conf *TopicConfig, rolledBack bool) {
 	} else if found.lostBelow > 0 {
 		r.Logger().Error("acknowledged records are missing from this replica's disk; "+
 			"fetching them from the other replicas",
-			slog.Int64("end", int64(found.log.LogEnd())), slog.String("below", lostText(r.repair.lostBelow)))
+			slog.Int64("end", int64(found.log.LogEnd())), slog.String("below", lostText(r.integrity.lostBelow)))
 	}
-}
-
-// hasFailedWith reports whether the replica is offline with the same error, which is then logged
-// already. r.mu is held.
-func (r *Replica) hasFailedWith(err error) bool {
-	hasFailed := r.lead.role == Failed && r.faults.failure != nil
-	return hasFailed && r.faults.failure.Error() == err.Error()
 }
 
 // openedLog is a log with what its opening has found.
@@ -233,7 +226,7 @@ func (r *Replica) reopenIfDue(conf *TopicConfig, rolledBack bool) {
 	r.appendMu.Lock()
 	defer r.appendMu.Unlock()
 	r.mu.Lock()
-	due := r.lead.role == Failed && r.env.Clock.Boot() >= r.faults.retryAt
+	due := r.lead.role == Failed && r.env.Clock.Boot() >= r.Faults.retryAt
 	l := r.store.log
 	if due {
 		r.store.closed()
@@ -276,7 +269,7 @@ func (s *Set) Close(r *Replica, closing func(*log.Log) error) {
 	r.lead.leave(Closed, fmt.Errorf("%w: %s", r.Meta.goneError(), r)) // a replica that only moves is not unknown
 	l := r.store.log
 	r.mu.Unlock()
-	r.flush.stop()
+	r.flush.timer.stop()
 	if l != nil {
 		err := closing(l)
 		if err != nil && !errors.Is(err, log.ErrClosed) {
@@ -326,7 +319,7 @@ func (s *Set) CloseLogs() (synced bool) {
 			return
 		}
 		closeLog := r.store.log.Close
-		if c := closing[r.Dir]; c != nil && !r.repair.corrupt() { // the next start must scan a corrupt log
+		if c := closing[r.Dir]; c != nil && !r.integrity.corrupt() { // the next start must scan a corrupt log
 			closeLog = func() error { return c.Close(r.store.log) }
 		}
 		err := errors.Join(closeLog(), r.store.log.Failed())

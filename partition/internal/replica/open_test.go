@@ -22,7 +22,7 @@ func TestReopenedLogKnowsWhatItHasLost(t *testing.T) {
 		lostBelow    id.Offset
 		checkpointed logdir.Span
 	}
-	observe := func(x *fixture) result { return result{x.extent(), x.repair.lostBelow, x.checkpointed()} }
+	observe := func(x *fixture) result { return result{x.extent(), x.integrity.lostBelow, x.checkpointed()} }
 	offline := func(change func(*fixture) error) func(*fixture) {
 		return func(x *fixture) { x.restart(func() { x.must(change(x)) }) }
 	}
@@ -105,12 +105,12 @@ func TestUpdateNeverRevivesOrRewindsAReplica(t *testing.T) {
 			x.followIn(6)
 		}, Closed},
 		{"a failed replica before its backoff has passed", func(x *fixture) {
-			x.fail("write", errDisk)
+			x.Faults.fail("write", errDisk)
 			x.clock.boot += x.env.RetryFailed - 1
 			x.followIn(6)
 		}, Failed},
 		{"a failed replica after it", func(x *fixture) {
-			x.fail("write", errDisk)
+			x.Faults.fail("write", errDisk)
 			x.clock.boot += x.env.RetryFailed
 			x.followIn(6)
 		}, Following},
@@ -205,7 +205,7 @@ func TestLogWithUnknownLossesIsNotTrusted(t *testing.T) {
 		x.loseLog()
 		return x
 	}
-	runScenariosFrom(t, setup, func(x *fixture) id.Offset { return x.repair.lostBelow }, []scenario[id.Offset]{
+	runScenariosFrom(t, setup, func(x *fixture) id.Offset { return x.integrity.lostBelow }, []scenario[id.Offset]{
 		{"an ordinary start", func(x *fixture) { reopen(x, false) }, 0},
 		{"the disk was restored from a backup", func(x *fixture) { reopen(x, true) }, lostAll},
 		{"a directory of unknown origin was set aside", func(x *fixture) {
@@ -272,8 +272,8 @@ func TestUnsyncedRecordsAfterALossAreNotTakenForDurable(t *testing.T) {
 	x.writeUnsynced(3, 4)
 	x.flipBit(2) // a torn write
 	x.losePower()
-	if end := x.store.log.LogEnd(); end != 2 || x.repair.lostBelow != 4 {
-		t.Errorf("the log ends at %d with a loss below %d, want 2 and 4", end, x.repair.lostBelow)
+	if end := x.store.log.LogEnd(); end != 2 || x.integrity.lostBelow != 4 {
+		t.Errorf("the log ends at %d with a loss below %d, want 2 and 4", end, x.integrity.lostBelow)
 	}
 }
 
@@ -325,8 +325,8 @@ func TestNewDirectoryWithoutATopicIDIsNoLoss(t *testing.T) {
 		x.must(x.disk.MkdirAll(x.Path))
 		x.must(vfs.WriteFileAtomic(x.disk, x.metadataFile(), nil))
 	})
-	if x.lead.role != Idle || x.repair.lostBelow != 0 || len(x.setAside) > 0 {
-		t.Errorf("the replica is %v, lost records below %d, set aside %v", x.lead.role, x.repair.lostBelow, x.setAside)
+	if x.lead.role != Idle || x.integrity.lostBelow != 0 || len(x.setAside) > 0 {
+		t.Errorf("the replica is %v, lost records below %d, set aside %v", x.lead.role, x.integrity.lostBelow, x.setAside)
 	}
 }
 
@@ -334,12 +334,12 @@ func TestCorruptLogIsScannedAfterACleanShutdown(t *testing.T) {
 	x := newFollower(t)
 	x.Dir.Started()
 	x.eraseHeader(2)
-	x.repair.found(2)
+	x.integrity.found(2)
 	x.set.StopServing()
 	x.set.CloseLogs()
 	x.restart(func() {})
-	if x.repair.corruptFrom != 2 {
-		t.Errorf("got corruption from %d, want 2", x.repair.corruptFrom)
+	if x.integrity.corruptFrom != 2 {
+		t.Errorf("got corruption from %d, want 2", x.integrity.corruptFrom)
 	}
 }
 
@@ -385,7 +385,7 @@ func TestRowIsReplacedOnlyByANewerOne(t *testing.T) {
 
 func TestFirstLeaderOfAPartitionComparesNoLogs(t *testing.T) {
 	x := newFixture(t)
-	x.repair.opened(0)
+	x.integrity.opened(0)
 	x.update(ledBy(1, 0, 1, 2, 3))
 	if err := x.lead.leads(0); err != nil {
 		t.Error(err)
@@ -415,7 +415,7 @@ func TestUpdateAppliesTheRowAndTheConfiguration(t *testing.T) {
 
 func TestRefusedEpochIsNeverLed(t *testing.T) {
 	x := newFollower(t)
-	x.fail("write", errDisk)
+	x.Faults.fail("write", errDisk)
 	x.update(ledBy(1, 6, 1, 2, 3)) // it resigns, and its successor does not wait for its lease
 	x.clock.boot += x.env.RetryFailed
 	x.update(ledBy(1, 6, 1, 2, 3))
@@ -447,7 +447,7 @@ func TestFailedRebuildKeepsTheLogAndItsCheckpoint(t *testing.T) {
 	for _, keep := range []bool{false, true} {
 		x := newFollower(t)
 		x.leaveISR()
-		_ = x.requestRebuild(&rebuild{keep: keep}) // it always returns errRebuild
+		_ = x.Repair.requestRebuild(&rebuild{keep: keep}) // it always returns errRebuild
 		x.failOn(vfs.OpRename, "t-0")
 		reopen := x.set.RebuildIfRequested(x.Replica, x.Row(), func(id.TopicPartition) {})
 		if !reopen || x.lead.role != Closed || len(x.setAside) > 0 || x.checkpointed().End != 4 {

@@ -30,7 +30,7 @@ type Obstacle struct {
 // Obstacle returns the current one, if there is any. It does not access the disk.
 func (r *Replica) Obstacle() (Obstacle, bool) {
 	self, _ := r.env.Self()
-	restoring := r.RestoreTarget() != nil
+	restoring := r.Restore.Target() != nil
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	row := r.Row()
@@ -40,7 +40,7 @@ func (r *Replica) Obstacle() (Obstacle, bool) {
 	case row.MetadataLost:
 		return Obstacle{}, false // a recovery is reported through Status
 	}
-	o := Obstacle{HighWatermark: r.store.hw, LogLost: r.lead.role == Failed || r.repair.lostBelow > 0}
+	o := Obstacle{HighWatermark: r.store.hw, LogLost: r.lead.role == Failed || r.integrity.lostBelow > 0}
 	err := r.lead.leads(-1)
 	if err == nil {
 		_, err = r.lead.visible(r.store.hw, r.env.Clock.Boot())
@@ -49,12 +49,12 @@ func (r *Replica) Obstacle() (Obstacle, bool) {
 	case r.lead.role == Failed:
 		o.Offline = true
 		o.Cause = fmt.Sprintf("its log cannot be used, and no other replica with all committed records can take "+
-			"over yet; it resumes when one of their disks works: %v", r.faults.failure)
+			"over yet; it resumes when one of their disks works: %v", r.Faults.failure)
 	case restoring:
 		o.Offline = true
 		o.Grace = electionGrace
 		o.Cause = "it is being restored from object storage; repeat the restore command to see its progress"
-	case err != nil && r.repair.lostBelow > 0:
+	case err != nil && r.integrity.lostBelow > 0:
 		o.Offline = true
 		o.Cause = "acknowledged records are missing from its log. If a disk of log.dirs is not mounted, mount it and " +
 			"restart this node. Otherwise restore the partition's directory or start its other brokers. " +
@@ -73,11 +73,11 @@ func (r *Replica) Obstacle() (Obstacle, bool) {
 	case r.Dir.Hung():
 		o.Grace = electionGrace
 		o.Cause = "writes wait until a stalled disk of this node responds, or another replica can take over"
-	case r.faults.writeFailed(r.env.Clock):
+	case r.Faults.writeFailed():
 		o.Grace = electionGrace
-		o.Cause = fmt.Sprintf("writes fail: %v", r.faults.writeErr)
-	case r.repair.corrupt():
-		o.Cause = r.repair.describe(r.ID, r.store.log, r.lead.leadsAlone())
+		o.Cause = fmt.Sprintf("writes fail: %v", r.Faults.writeErr)
+	case r.integrity.corrupt():
+		o.Cause = r.integrity.describe(r.ID, r.store.log, r.lead.leadsAlone())
 	case unwritable != id.NoBroker:
 		if len(r.lead.isr.members) > r.Meta.minISR() { // otherwise the ISR cannot do without it
 			o.Grace = electionGrace

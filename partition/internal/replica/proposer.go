@@ -11,10 +11,9 @@ import (
 // no state, and reports the results to leadership under mu.
 type proposer struct {
 	*shared
-	mu     *sync.Mutex // Replica.mu
-	meta   *Metadata
-	lead   *leadership
-	repair *repair
+	mu   *sync.Mutex // Replica.mu
+	meta *Metadata
+	lead *leadership
 }
 
 // maxProposals bounds the ISR changes in flight. A returning broker causes one per partition, and they

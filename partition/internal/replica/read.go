@@ -48,7 +48,7 @@ func (s *Snapshot) Confirm(now time.Duration) (retry time.Duration, err error) {
 	if r.lead.readable(s.Follower, -1, now) != nil || r.lead.epoch != s.Epoch {
 		return 0, fmt.Errorf("%w: the leader of %s changed", errcode.ErrNotLeader, r)
 	}
-	s.AgreedStart = r.retention.agreed
+	s.AgreedStart = r.logStart.agreed
 	if r.lead.role != Leading {
 		return 0, nil
 	}
@@ -85,7 +85,7 @@ func (ld *leadership) followerMayServe(row *state.Partition, leased bool) bool {
 	case !ld.caughtUp:
 		return false // it could expose a lower high watermark than the current leader has
 	}
-	return !ld.repair.corrupt()
+	return !ld.integrity.corrupt()
 }
 
 // PreferredReplica returns the preferred read replica (KIP-392), or nil.

@@ -33,7 +33,7 @@ func TestFollowerServesConsumersOnlyWhileItIsInSync(t *testing.T) {
 		{"it is below the high watermark", func(x *fixture) {
 			x.must(x.receive(func(res *replication.Response) { res.HighWatermark = 5 }))
 		}, errcode.ErrNotLeader},
-		{"its log is corrupt", func(x *fixture) { x.repair.found(1) }, errcode.ErrNotLeader},
+		{"its log is corrupt", func(x *fixture) { x.integrity.found(1) }, errcode.ErrNotLeader},
 	})
 }
 
@@ -101,10 +101,10 @@ func TestObstacle(t *testing.T) {
 				p.MetadataLost = true
 			})
 		}, result{}},
-		{"a failed log", func(x *fixture) { x.fail("write", errDisk) }, result{"its log cannot", true, true}},
+		{"a failed log", func(x *fixture) { x.Faults.fail("write", errDisk) }, result{"its log cannot", true, true}},
 		{"lost records", func(x *fixture) { x.compareIn(6, 9) }, result{"acknowledged records are", true, true}},
-		{"a write error", func(x *fixture) { x.recordWriteError(errDisk) }, result{cause: "writes fail: injected"}},
-		{"corruption", func(x *fixture) { x.repair.found(1) }, result{cause: "corrupt from offset"}},
+		{"a write error", func(x *fixture) { x.Faults.recordWriteError(errDisk) }, result{cause: "writes fail: injected"}},
+		{"corruption", func(x *fixture) { x.integrity.found(1) }, result{cause: "corrupt from offset"}},
 		{"a member that cannot write", asksToLeave(true), result{cause: "writes cannot be"}},
 		{"a member that is about to be removed", asksToLeave(false), result{}},
 		{"uncommitted records", func(x *fixture) { x.write(5, 5) }, result{cause: "writes are not"}},

@@ -44,10 +44,11 @@ func (m *Metadata) mayBeOnlyCopy(l *log.Log) bool {
 
 // requestRebuild hands the rebuild to the reconciler, which alone opens and closes logs. appendMu
 // is held.
-func (r *Replica) requestRebuild(w *rebuild) error {
+func (rp *Repairer) requestRebuild(w *rebuild) error {
+	r := rp.r
 	r.mu.Lock()
 	w.epoch = r.lead.epoch
-	r.repair.requestRebuild(w)
+	rp.rebuild = w
 	r.mu.Unlock()
 	r.host.Reconcile(r.ID)
 	return errRebuild
@@ -57,7 +58,7 @@ func (r *Replica) requestRebuild(w *rebuild) error {
 // reports whether the caller must reopen the replica.
 func (s *Set) RebuildIfRequested(r *Replica, row *state.Partition, cancelMove func(id.TopicPartition)) bool {
 	r.mu.Lock()
-	w := r.repair.takeRebuild()
+	w := r.Repair.takeRebuild()
 	r.mu.Unlock()
 	self, _ := s.env.Self()
 	switch {
@@ -103,4 +104,10 @@ func (st *storage) removeDir(w *rebuild) error {
 		slog.String("to", to), slog.String("reason", w.why))
 	st.host.SetAside(to)
 	return nil
+}
+
+func (rp *Repairer) takeRebuild() (w *rebuild) {
+	w = rp.rebuild
+	rp.rebuild = nil
+	return w
 }

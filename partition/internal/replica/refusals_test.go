@@ -20,10 +20,10 @@ func TestOutdatedRebuildRequestKeepsTheLog(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := &Replica{shared: s.shared}
-			r.repair.requestRebuild(&rebuild{epoch: epoch})
+			r.Repair.rebuild = &rebuild{epoch: epoch}
 			closed := s.RebuildIfRequested(r, row, func(id.TopicPartition) { t.Fatal("the rebuild has begun") })
-			if closed || r.repair.rebuild != nil {
-				t.Errorf("closed = %t with the request %v, want an open replica and no request", closed, r.repair.rebuild)
+			if closed || r.Repair.rebuild != nil {
+				t.Errorf("closed = %t with the request %v, want an open replica and no request", closed, r.Repair.rebuild)
 			}
 		})
 	}
@@ -31,9 +31,9 @@ func TestOutdatedRebuildRequestKeepsTheLog(t *testing.T) {
 
 func TestRepairsOfAReplicaDoNotOverlap(t *testing.T) {
 	r := &Replica{}
-	r.repair.startDrop()
+	r.Repair.startDrop()
 	for range 2 { // a refusal must not end the running repair
-		_, err := r.DropCorrupt(t.Context(), adminapi.RepairRequest{Force: true})
+		_, err := r.Repair.DropCorrupt(t.Context(), adminapi.RepairRequest{Force: true})
 		if err == nil || !strings.Contains(err.Error(), "another repair") {
 			t.Fatalf("got %v, want a refusal", err)
 		}

@@ -18,6 +18,16 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
+// Repairer repairs a replica's log: a corrupt follower's from its leader (this file), a corrupt leader's at an
+// operator's request (drop.go), and a divergent follower's by replacing its directory (rebuild.go).
+type Repairer struct {
+	r *Replica
+
+	running  truncation // guarded by Replica.appendMu
+	rebuild  *rebuild   // requested, but not yet processed; guarded by Replica.mu
+	dropping bool       // DropCorrupt is running; guarded by Replica.mu
+}
+
 // A corrupt follower repairs its log by truncating it at the corruption and fetching the rest again. The
 // leader may be corrupt too, though, and the truncated range may hold the only valid copy. So a repair has
 // three steps:
@@ -34,7 +44,8 @@ const checkBytes = 4 << 20
 
 // Verify applies patch, if any, and reads the leader's log from at. It returns the end of the
 // verified range: at itself if that is corrupt, or log.All at the log end.
-func (r *Replica) Verify(epoch id.LeaderEpoch, at id.Offset, patch []byte) (id.Offset, error) {
+func (rp *Repairer) Verify(epoch id.LeaderEpoch, at id.Offset, patch []byte) (id.Offset, error) {
+	r := rp.r
 	l, err := r.LeaderLog(epoch)
 	switch {
 	case err != nil:
@@ -47,7 +58,7 @@ func (r *Replica) Verify(epoch id.LeaderEpoch, at id.Offset, patch []byte) (id.O
 	if len(patch) > 0 {
 		n, err := l.Repairer().Patch(at, patch)
 		if err != nil {
-			return at, r.CheckError("repair corrupt batches", l, err)
+			return at, r.Faults.Check("repair corrupt batches", l, err)
 		}
 		if n > 0 {
 			r.Logger().Warn("repaired corrupt batches with data from a follower",
@@ -55,7 +66,7 @@ func (r *Replica) Verify(epoch id.LeaderEpoch, at id.Offset, patch []byte) (id.O
 		}
 	}
 	data, err := readToCheck(l, at)
-	checkErr := r.CheckError("verify records for a corrupt follower", l, err)
+	checkErr := r.Faults.Check("verify records for a corrupt follower", l, err)
 	switch {
 	case errors.Is(err, record.ErrCorrupt):
 		return at, nil
@@ -79,58 +90,61 @@ type truncation struct {
 	epoch  id.LeaderEpoch
 }
 
-// dueRepair returns the repair of a corrupt follower once it is neither in the ISR nor eligible, so
+// due returns the repair of a corrupt follower once it is neither in the ISR nor eligible, so
 // that nothing relies on its log.
-func (r *Replica) dueRepair() truncation {
+func (rp *Repairer) due() truncation {
+	r := rp.r
 	self, _ := r.env.Self()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	row := r.Row()
 	switch {
-	case !r.repair.corrupt():
+	case !r.integrity.corrupt():
 		return truncation{}
 	case r.lead.role != Following || row.LeaderEpoch != r.lead.epoch:
 		return truncation{} // it has no current leader to fetch from
 	case row.HasCommitted(self):
 		return truncation{} // it could still be elected
 	}
-	return truncation{r.store.log, r.repair.corruptFrom, r.lead.leader, r.lead.epoch}
+	return truncation{r.store.log, r.integrity.corruptFrom, r.lead.leader, r.lead.epoch}
 }
 
-// describeCorruption names the corruption and its remedy. The caller holds mu.
-func (r *Replica) describeCorruption() string {
+// describe names the corruption and its remedy. Replica.mu is held.
+func (rp *Repairer) describe() string {
+	r := rp.r
 	self, _ := r.env.Self()
 	isr := r.Row().ISR
 	// Its leader keeps it in the ISR, so no repair becomes due.
 	isNeededFollower := r.lead.role == Following && slices.Contains(isr, self) && len(isr) <= r.Meta.minISR()
 	if !isNeededFollower {
-		return r.repair.describe(r.ID, r.store.log, r.lead.leadsAlone())
+		return r.integrity.describe(r.ID, r.store.log, r.lead.leadsAlone())
 	}
 	return fmt.Sprintf("corrupt from offset %d; this follower is repaired only outside the ISR, which cannot spare it. "+
 		"Start the other replicas, or run %s until this report ends",
-		r.repair.corruptFrom, shell.Barnabas("config set topic", r.ID.Topic, fmt.Sprint("min.insync.replicas=", len(isr)-1)))
+		r.integrity.corruptFrom, shell.Barnabas("config set topic", r.ID.Topic, fmt.Sprint("min.insync.replicas=", len(isr)-1)))
 }
 
-// beginRepair starts the repair that is due, unless it runs. appendMu is held.
-func (r *Replica) beginRepair() {
-	due := r.dueRepair()
-	started := r.repair.startTruncation(due)
+// begin starts the repair that is due, unless it runs. appendMu is held.
+func (rp *Repairer) begin() {
+	r := rp.r
+	due := rp.due()
+	started := rp.startTruncation(due)
 	if !started {
 		return
 	}
 	r.env.Go(func(ctx context.Context) {
-		checked := r.awaitCheck(ctx, due)
+		checked := rp.awaitCheck(ctx, due)
 		r.appendMu.Lock()
 		defer r.appendMu.Unlock()
-		if checked && r.dueRepair() == due {
-			r.truncateCorruption(due)
+		if checked && rp.due() == due {
+			rp.truncateCorruption(due)
 		}
 		if ctx.Err() != nil {
 			return
 		}
-		wasLatest := r.repair.endTruncation(due)
+		wasLatest := rp.endTruncation(due)
 		if wasLatest { // another may be due by now, for example at a lower offset
-			r.beginRepair()
+			rp.begin()
 		}
 	})
 }
@@ -140,13 +154,14 @@ func (r *Replica) beginRepair() {
 //
 // It starts at the segment's base: undetected corruption there would extend the truncation, and a
 // corrupt header on the leader hides the batches after it.
-func (r *Replica) awaitCheck(ctx context.Context, due truncation) bool {
+func (rp *Repairer) awaitCheck(ctx context.Context, due truncation) bool {
+	r := rp.r
 	first := max(due.log.BaseOf(due.from), due.log.LogStart())
-	r.scanBefore(ctx, due, first)
+	rp.scanBefore(ctx, due, first)
 	pause := env.RetryBackoff
 	loggedAt := id.Offset(-1)
 	for check := (rangeCheck{at: first, corruptFrom: due.from, end: due.log.LogEnd()}); !check.done(); {
-		if r.dueRepair() != due {
+		if rp.due() != due {
 			return false
 		}
 		var own []byte
@@ -181,10 +196,10 @@ func (r *Replica) awaitCheck(ctx context.Context, due truncation) bool {
 
 // scanBefore reads the follower's own log from an offset up to the known corruption. If it finds more,
 // another repair becomes due.
-func (r *Replica) scanBefore(ctx context.Context, due truncation, at id.Offset) {
+func (rp *Repairer) scanBefore(ctx context.Context, due truncation, at id.Offset) {
 	for at < due.from && ctx.Err() == nil {
 		own, err := readToCheck(due.log, at)
-		err = r.checkErrorAtOnce("verify records before the corruption", due.log, err)
+		err = rp.r.Faults.checkAtOnce("verify records before the corruption", due.log, err)
 		if err != nil || len(own) == 0 {
 			return
 		}
@@ -208,7 +223,8 @@ func (due truncation) askLeader(
 }
 
 // truncateCorruption truncates the log at its first corrupt offset. appendMu is held.
-func (r *Replica) truncateCorruption(due truncation) {
+func (rp *Repairer) truncateCorruption(due truncation) {
+	r := rp.r
 	lost := due.log.LogEnd()
 	suffix := expendable
 	if r.MayHoldLostRecords() { // the leader may have verified other records at these offsets
@@ -219,15 +235,33 @@ func (r *Replica) truncateCorruption(due truncation) {
 		err = r.store.truncateAside(due.log, due.from, suffix, r.Status().Epoch)
 	}
 	if err != nil {
-		r.fail("truncate corrupt batches", err)
+		r.Faults.fail("truncate corrupt batches", err)
 		return
 	}
 	end := due.log.LogEnd()
 	r.mu.Lock()
-	r.repair.truncatedCorruption(lost)
+	r.integrity.truncatedCorruption(lost)
 	r.store.truncatedTo(end)
 	r.mu.Unlock()
 	r.Logger().Warn("truncated corrupt batches; fetching them from the leader", slog.Int64("from", int64(end)))
-	r.checkSkipped(due.log)
+	r.Faults.checkSkipped(due.log)
 	r.host.Fetchers.RefreshAll()
+}
+
+// startTruncation reports whether the caller must carry out due, because it is not running already.
+func (rp *Repairer) startTruncation(due truncation) bool {
+	if due == (truncation{}) || due == rp.running {
+		return false
+	}
+	rp.running = due
+	return true
+}
+
+// endTruncation reports whether t was still the latest one.
+func (rp *Repairer) endTruncation(t truncation) (latest bool) {
+	latest = rp.running == t
+	if latest {
+		rp.running = truncation{}
+	}
+	return latest
 }

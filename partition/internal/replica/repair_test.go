@@ -16,7 +16,7 @@ import (
 )
 
 func (x *fixture) findCorruptionAt(at id.Offset) {
-	x.recordCorruption("test", x.store.log, &log.CorruptError{Offset: at, Cause: errDisk})
+	x.Faults.recordCorruption("test", x.store.log, &log.CorruptError{Offset: at, Cause: errDisk})
 }
 
 func TestSegmentWithCorruptionIsSealed(t *testing.T) {
@@ -62,7 +62,7 @@ func verifyAll(context.Context, id.BrokerID, string, []byte) ([]byte, error) {
 
 func newCorruptFollower(t *testing.T) *fixture {
 	x := newFollower(t)
-	x.repair.found(2)
+	x.integrity.found(2)
 	x.changeRow(ledBy(2, 5, 2, 3))
 	x.env.Call = verifyAll
 	return x
@@ -75,7 +75,7 @@ func TestCorruptFollowerTruncatesOnlyWhatNothingReliesOn(t *testing.T) {
 	}
 	observe := func(x *fixture) result {
 		x.appendMu.Lock()
-		x.beginRepair()
+		x.Repair.begin()
 		x.appendMu.Unlock()
 		x.env.Wait()
 		return result{x.extent(), x.checkpointed()}
@@ -122,8 +122,8 @@ func TestFollowerLooksForEarlierCorruptionBeforeItTruncates(t *testing.T) {
 		if stopping {
 			cancel()
 		}
-		x.awaitCheck(ctx, x.dueRepair())
-		return x.repair.corruptFrom
+		x.Repair.awaitCheck(ctx, x.Repair.due())
+		return x.integrity.corruptFrom
 	}
 	runScenariosFrom(t, setup, observe, []scenario[id.Offset]{
 		{"there is some", func(x *fixture) { x.flipBit(1) }, 1},
@@ -143,7 +143,7 @@ func TestLeaderVerifiesOnlyWhatItCanRead(t *testing.T) {
 	x.must(x.store.log.Retention().SetLogStart(1, 0))
 	x.flipBit(2)
 	for at, want := range []id.Offset{1, 2, 2, 4, log.All, log.All} {
-		got, err := x.Verify(5, id.Offset(at), nil)
+		got, err := x.Repair.Verify(5, id.Offset(at), nil)
 		if got != want || err != nil {
 			t.Errorf("from offset %d: got %d, %v; want %d", at, got, err, want)
 		}
@@ -153,10 +153,10 @@ func TestLeaderVerifiesOnlyWhatItCanRead(t *testing.T) {
 func TestScanForCorruptionEndsWithTheBroker(t *testing.T) {
 	observe := func(x *fixture) id.Offset {
 		x.flipBit(2)
-		_, err := x.findCorruption(x.store.log, 0)
+		_, err := x.Repair.findCorruption(x.store.log, 0)
 		x.must(err)
 		x.env.Wait()
-		return x.repair.corruptFrom
+		return x.integrity.corruptFrom
 	}
 	runScenariosFrom(t, newFollower, observe, []scenario[id.Offset]{
 		{"it runs", (*fixture).startBackground, 2},
@@ -169,7 +169,7 @@ func TestOperatorsRepairLeavesAloneWhatOthersCanRepair(t *testing.T) {
 	observe := func(x *fixture) result {
 		x.startBackground()
 		req := adminapi.RepairRequest{Force: true, Drop: []adminapi.OffsetRange{{First: 2, Last: 2}}}
-		res, err := x.DropCorrupt(x.t.Context(), req)
+		res, err := x.Repair.DropCorrupt(x.t.Context(), req)
 		x.env.Wait()
 		if res.SetAside != "" {
 			x.t.Error("the segment was rewritten")
@@ -208,10 +208,10 @@ func TestDryRunOfARepairChangesNoRecord(t *testing.T) {
 	x.flipBit(2)
 	x.findCorruptionAt(2)
 	x.startBackground()
-	res, err := x.DropCorrupt(t.Context(), adminapi.RepairRequest{DryRun: true, Force: true})
+	res, err := x.Repair.DropCorrupt(t.Context(), adminapi.RepairRequest{DryRun: true, Force: true})
 	x.env.Wait()
-	if err != nil || !slices.Equal(res.Drop, []adminapi.OffsetRange{{First: 2, Last: 2}}) || !x.repair.corrupt() {
-		t.Errorf("got %+v, %v with corrupt = %v; want a plan for offset 2", res, err, x.repair.corrupt())
+	if err != nil || !slices.Equal(res.Drop, []adminapi.OffsetRange{{First: 2, Last: 2}}) || !x.integrity.corrupt() {
+		t.Errorf("got %+v, %v with corrupt = %v; want a plan for offset 2", res, err, x.integrity.corrupt())
 	}
 }
 
@@ -230,18 +230,18 @@ func TestCorruptFollowerThatTheISRNeedsNamesItsRemedy(t *testing.T) {
 }
 
 func TestRepairIsDueOnlyForACorruptFollower(t *testing.T) {
-	observe := func(x *fixture) bool { return x.dueRepair() != truncation{} }
+	observe := func(x *fixture) bool { return x.Repair.due() != truncation{} }
 	runScenariosFrom(t, newCorruptFollower, observe, []scenario[bool]{
 		{"it is corrupt", nothing, true},
-		{"it is not", func(x *fixture) { x.repair.clearCorruption() }, false},
-		{"it has failed", func(x *fixture) { x.fail("write", errDisk) }, false},
+		{"it is not", func(x *fixture) { x.integrity.clearCorruption() }, false},
+		{"it has failed", func(x *fixture) { x.Faults.fail("write", errDisk) }, false},
 	})
 }
 
 func TestRepairBeginsWithTheRowThatAllowsIt(t *testing.T) {
 	for _, epoch := range []id.LeaderEpoch{5, 6} {
 		x := newFollower(t)
-		x.repair.found(2)
+		x.integrity.found(2)
 		x.env.Call = verifyAll
 		x.startBackground()
 		x.update(ledBy(2, epoch, 2, 3))

@@ -160,7 +160,7 @@ func (p *proposer) chooseSuccessor(ctx context.Context, row *state.Partition, se
 // keepsAcknowledged reports whether the log, even if it is closed, has every record that this replica
 // acknowledged, as far as is known. A failure can lose those that were acknowledged without a sync.
 func (ld *leadership) keepsAcknowledged() bool {
-	return !ld.env.UnsyncedAcks && !ld.repair.corruptOrLost()
+	return !ld.env.UnsyncedAcks && !ld.integrity.corruptOrLost()
 }
 
 // stoppedAt reports whether this replica has permanently stopped serving in epoch.
@@ -171,7 +171,7 @@ func (ld *leadership) stoppedAt(epoch id.LeaderEpoch) bool {
 // reviewResignation reports whether a resignation from epoch is still needed, and otherwise undoes it.
 func (ld *leadership) reviewResignation(row *state.Partition, epoch id.LeaderEpoch, heir id.BrokerID) (needed bool) {
 	self, _ := ld.env.Self()
-	servesWithSoundLog := ld.leadsIn(epoch) && !ld.repair.corrupt()
+	servesWithSoundLog := ld.leadsIn(epoch) && !ld.integrity.corrupt()
 	switch {
 	case row.Leader != self || row.LeaderEpoch != epoch:
 		return false // the epoch is over

@@ -35,7 +35,7 @@ func TestSuccessorOfAResigningLeader(t *testing.T) {
 		to, isr := x.proposer.successor(x.t.Context(), x.Row(), 1, heir)
 		return fmt.Sprint(to, " ", isr)
 	}
-	fail := func(x *fixture) { x.fail("write", errDisk) }
+	fail := func(x *fixture) { x.Faults.fail("write", errDisk) }
 	reopen := func(x *fixture) {
 		fail(x)
 		x.clock.boot += x.env.RetryFailed
@@ -59,7 +59,7 @@ func TestSuccessorOfAResigningLeader(t *testing.T) {
 			x.env.UnsyncedAcks = true
 			fail(x)
 		}, "2 [2 3]"},
-		{"a corrupt log leaves the ISR", func(x *fixture) { x.repair.found(1) }, "2 [2 3]"},
+		{"a corrupt log leaves the ISR", func(x *fixture) { x.integrity.found(1) }, "2 [2 3]"},
 		{"so does one that yields to a longer log", func(*fixture) { heir = 3 }, "3 [2 3]"},
 		{"an heir from outside replaces the ISR", func(x *fixture) {
 			alone(x)
@@ -67,7 +67,7 @@ func TestSuccessorOfAResigningLeader(t *testing.T) {
 		}, "3 [3]"},
 		{"a corrupt leader does not yield to an eligible replica", func(x *fixture) {
 			alone(x, 3)
-			x.repair.found(1)
+			x.integrity.found(1)
 		}, "-1 []"},
 		{"a failed one does", func(x *fixture) {
 			alone(x, 3)
@@ -98,12 +98,12 @@ func TestSuccessorOfAResigningLeader(t *testing.T) {
 		{"a reopened log leads again", reopen, "1 []"},
 		{"not if it is corrupt", func(x *fixture) {
 			reopen(x)
-			x.repair.found(1)
+			x.integrity.found(1)
 		}, "2 [2 3]"},
 		{"except when no member can lead", func(x *fixture) {
 			alone(x, 3)
 			reopen(x)
-			x.repair.found(1)
+			x.integrity.found(1)
 		}, "1 []"},
 		{"not if it has a later epoch than the metadata", func(x *fixture) {
 			reopen(x)
@@ -126,7 +126,7 @@ func TestLeaderHasStoppedOnlyInAnEpochThatItCannotLead(t *testing.T) {
 		{"it leads", func(x *fixture) { x.leadIn(1) }, false},
 		{"it has failed since", func(x *fixture) {
 			x.leadIn(1)
-			x.fail("write", errDisk)
+			x.Faults.fail("write", errDisk)
 		}, true},
 	})
 }
@@ -135,7 +135,7 @@ func TestResignationIsRepeatedUntilItIsAccepted(t *testing.T) {
 	for code, want := range map[statepb.Code]bool{statepb.Code_OK: false, statepb.Code_STALE: true} {
 		x := newLeaderWithRecords(t)
 		x.canLead(2)
-		x.repair.found(1)
+		x.integrity.found(1)
 		x.answerProposals(&statepb.Result{Parts: []*statepb.Result{{Code: code}}}, nil)
 		again := x.proposer.resignOnce(t.Context(), 5, id.NoBroker)
 		if again != want || !x.lead.tenure.resigning {
@@ -231,7 +231,7 @@ func TestLeaderResignsWhenItsLogBecomesUnfit(t *testing.T) {
 		{"its log fails", func(x *fixture) {
 			x.leadIn(6)
 			x.startBackground()
-			x.fail("write", errDisk)
+			x.Faults.fail("write", errDisk)
 		}, 1},
 		{"it finds corruption", func(x *fixture) {
 			x.leadIn(6)
@@ -239,7 +239,7 @@ func TestLeaderResignsWhenItsLogBecomesUnfit(t *testing.T) {
 			x.findCorruptionAt(1)
 		}, 1},
 		{"it was elected with corruption", func(x *fixture) {
-			x.repair.found(1)
+			x.integrity.found(1)
 			x.startBackground()
 			x.update(ledBy(1, 6, 1, 2, 3))
 		}, 1},
@@ -251,17 +251,17 @@ func TestResignationEndsWithItsReason(t *testing.T) {
 	setup := func(t *testing.T) *fixture {
 		heir = id.NoBroker
 		x := newLeader(t)
-		x.repair.found(0)
+		x.integrity.found(0)
 		return x
 	}
-	repaired := func(x *fixture) { x.repair.clearCorruption() }
+	repaired := func(x *fixture) { x.integrity.clearCorruption() }
 	needed := func(x *fixture) bool { return x.lead.reviewResignation(x.Row(), 1, heir) }
 	runScenariosFrom(t, setup, needed, []scenario[bool]{
 		{"the log is corrupt", nothing, true},
 		{"it is repaired", repaired, false},
 		{"it has failed", func(x *fixture) {
 			repaired(x)
-			x.fail("write", errDisk)
+			x.Faults.fail("write", errDisk)
 		}, true},
 		{"a later epoch has begun", func(x *fixture) { x.changeRow(ledBy(1, 2, 1, 2, 3)) }, false},
 		{"the replica is closed", func(x *fixture) { x.set.StopServing() }, false},
@@ -309,15 +309,15 @@ func TestResignationProposesOnlyASafeElection(t *testing.T) {
 	}
 	failAlone := func(change func(*state.Partition)) func(*fixture) {
 		return func(x *fixture) {
-			x.fail("write", errDisk)
+			x.Faults.fail("write", errDisk)
 			x.changeRow(ledBy(1, 5, 1))
 			x.changeRow(change)
 		}
 	}
 	runScenariosFrom(t, setup, observe, []scenario[result]{
 		{"the log is sound", nothing, result{}},
-		{"a corrupt leader may resume", func(x *fixture) { x.repair.found(1) }, result{leader: 2}},
-		{"a failed one has stopped", func(x *fixture) { x.fail("write", errDisk) }, result{leader: 2, resigned: true}},
+		{"a corrupt leader may resume", func(x *fixture) { x.integrity.found(1) }, result{leader: 2}},
+		{"a failed one has stopped", func(x *fixture) { x.Faults.fail("write", errDisk) }, result{leader: 2, resigned: true}},
 		{"nobody else is electable", failAlone(func(*state.Partition) {}), result{again: true}},
 		{"its own election was unclean", failAlone(func(p *state.Partition) {
 			p.Unclean = true

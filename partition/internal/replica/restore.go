@@ -10,22 +10,25 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// While the metadata has a restore target for its partition, a replica takes no role. It downloads the target's
-// offsets [LocalStart, End) from object storage, through a restoreSink. A download may be interrupted at any
-// point, and the next one continues at the log end.
+// Restorer fills a replica's log from a backup. While the metadata has a restore target for its partition, a replica
+// takes no role. It downloads the target's offsets [LocalStart, End) from object storage, through a restoreSink,
+// which writes under Replica.appendMu. A download may be interrupted at any point, and the next one continues at
+// the log end.
 //
 // Each download begins with a RestoreBase. Its Start is the target's LocalStart, and the rest describes what
 // precedes that offset: the producer state, the leader epoch and the compaction bounds. The offset may lie
-// inside a batch. The log then starts with the whole batch, and Restore raises its start offset at the end.
+// inside a batch. The log then starts with the whole batch, and Run raises its start offset at the end.
 //
 // A gap is a range of offsets that some replica could not read from the backup. It is committed to the
 // metadata, and all replicas then skip it (restoregap.go).
 //
 // Invariant: a replica counts as restored only if its log is synced up to the target's end, has no known
 // corruption, and has no record in a gap.
+type Restorer struct{ r *Replica }
 
-// RestoreTarget returns what an open replica must download before it takes a role, or nil.
-func (r *Replica) RestoreTarget() *state.RestoreTarget {
+// Target returns what an open replica must download before it takes a role, or nil.
+func (rs *Restorer) Target() *state.RestoreTarget {
+	r := rs.r
 	target, ok := r.env.View().RestoreTarget(r.TopicID, r.ID.Partition)
 	switch {
 	case !ok:
@@ -36,18 +39,19 @@ func (r *Replica) RestoreTarget() *state.RestoreTarget {
 	return target
 }
 
-// Restored reports whether the log is healthy and synced up to its restore target.
-func (r *Replica) Restored() bool {
-	l := r.HealthyLog()
-	target := r.RestoreTarget()
+// Done reports whether the log is healthy and synced up to its restore target.
+func (rs *Restorer) Done() bool {
+	l := rs.r.HealthyLog()
+	target := rs.Target()
 	if l == nil || target == nil {
 		return false
 	}
-	return l.SyncedEnd() == target.End && r.Meta.firstGapConflict(l) < 0
+	return l.SyncedEnd() == target.End && rs.r.Meta.firstGapConflict(l) < 0
 }
 
-// Restore lets download fill the log, then checks that it is complete and syncs it.
-func (r *Replica) Restore(download func(tier.RestoreSink) error) error {
+// Run lets download fill the log, then checks that it is complete and syncs it.
+func (rs *Restorer) Run(download func(tier.RestoreSink) error) error {
+	r := rs.r
 	sink := restoreSink{r, r.store.currentLog()}
 	err := download(sink)
 	if err != nil {
@@ -76,7 +80,7 @@ func (r *Replica) Restore(download func(tier.RestoreSink) error) error {
 		}
 		if err == nil {
 			r.mu.Lock()
-			r.repair.markComplete()
+			r.integrity.markComplete()
 			r.mu.Unlock()
 		}
 		return err
@@ -95,7 +99,7 @@ func (s restoreSink) write(change func(*log.Log, *state.RestoreTarget) error) er
 	r.appendMu.Lock()
 	defer r.appendMu.Unlock()
 	st := r.Status()
-	target := r.RestoreTarget()
+	target := r.Restore.Target()
 	restoreIsOver := target == nil || st.Role != Idle
 	logWasReopened := st.Log != s.log
 	switch {
@@ -107,7 +111,7 @@ func (s restoreSink) write(change func(*log.Log, *state.RestoreTarget) error) er
 	defer r.Touch()
 	err := change(s.log, target)
 	if s.log.Failed() != nil {
-		r.fail("restore", s.log.Failed())
+		r.Faults.fail("restore", s.log.Failed())
 	}
 	return err
 }
@@ -157,12 +161,12 @@ func (s restoreSink) trim(end id.Offset) error {
 		return err
 	}
 	r.mu.Lock()
-	r.repair.clearCorruption()
+	r.integrity.clearCorruption()
 	r.store.truncatedTo(l.LogEnd())
 	r.mu.Unlock()
 	// The truncation has rebuilt the producer state from the remaining batches, and may have found some
 	// corrupt.
-	r.checkSkipped(l)
+	r.Faults.checkSkipped(l)
 	if r.Status().CorruptFrom >= 0 {
 		return s.trim(end) // this ends, because that corruption lies in the remaining log, which each call shortens
 	}

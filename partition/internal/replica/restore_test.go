@@ -60,17 +60,17 @@ func TestReplicaIsRestoredOnlyWithItsWholeSyncedLog(t *testing.T) {
 			then(x)
 		}
 	}
-	runScenariosFrom(t, newRestoring, func(x *fixture) bool { return x.Restored() }, []scenario[bool]{
+	runScenariosFrom(t, newRestoring, func(x *fixture) bool { return x.Restore.Done() }, []scenario[bool]{
 		{"it is synced", downloaded(nothing), true},
 		{"it is not", func(x *fixture) { x.writeUnsynced(0, 6) }, false},
-		{"it is corrupt", downloaded(func(x *fixture) { x.repair.found(1) }), false},
+		{"it is corrupt", downloaded(func(x *fixture) { x.integrity.found(1) }), false},
 		{"it has records that another replica skipped", downloaded(func(x *fixture) { x.commitGap(2, 3) }), false},
 		{"the restore is over", downloaded((*fixture).endRestore), false},
 	})
 }
 
 func TestOnlyAnOpenReplicaHasARestoreTarget(t *testing.T) {
-	runScenariosFrom(t, newRestoring, func(x *fixture) bool { return x.RestoreTarget() != nil }, []scenario[bool]{
+	runScenariosFrom(t, newRestoring, func(x *fixture) bool { return x.Restore.Target() != nil }, []scenario[bool]{
 		{"open", nothing, true},
 		{"deleted", func(x *fixture) { x.Meta.updateRow(deletedRow) }, false},
 		{"closed", func(x *fixture) { x.set.StopServing() }, false},
@@ -86,11 +86,11 @@ func TestRestoreSucceedsOnlyWithADurableLog(t *testing.T) {
 		return newRestoring(t)
 	}
 	observe := func(x *fixture) bool {
-		err := x.Restore(func(sink tier.RestoreSink) error {
+		err := x.Restore.Run(func(sink tier.RestoreSink) error {
 			return errors.Join(sink.Append(x.batches(0, 0, end), 0), downloadErr)
 		})
-		if x.repair.complete != (err == nil) || (x.store.log.Failed() != nil) != (x.lead.role == Failed) {
-			x.t.Errorf("after %v, the replica is %v with complete = %v", err, x.lead.role, x.repair.complete)
+		if x.integrity.complete != (err == nil) || (x.store.log.Failed() != nil) != (x.lead.role == Failed) {
+			x.t.Errorf("after %v, the replica is %v with complete = %v", err, x.lead.role, x.integrity.complete)
 		}
 		x.losePower()
 		if got := x.store.log.LogEnd(); err == nil && got != 6 {
@@ -125,10 +125,10 @@ func TestDownloadWritesOnlyToTheLogThatItBeganWith(t *testing.T) {
 		{"the restore is over", (*fixture).endRestore, interrupted},
 		{"the replica has a role", func(x *fixture) { x.becomeFollower(x.Row()) }, interrupted},
 		{"it has failed", func(x *fixture) {
-			x.fail("write", errDisk)
+			x.Faults.fail("write", errDisk)
 		}, "the log of copy-0 is offline: " + errDisk.Error()},
 		{"its log was reopened", func(x *fixture) {
-			x.fail("write", errDisk)
+			x.Faults.fail("write", errDisk)
 			x.clock.boot += x.env.RetryFailed
 			x.reopenIfDue(x.Config(), false)
 		}, interrupted},
@@ -156,15 +156,15 @@ func TestDownloadResumesAfterItsLastUsableRecord(t *testing.T) {
 	}
 	runScenariosFrom(t, setup, observe, []scenario[extent]{
 		{"all are usable", nothing, extent{end: 4}},
-		{"corruption", func(x *fixture) { x.repair.found(2) }, extent{end: 2}},
+		{"corruption", func(x *fixture) { x.integrity.found(2) }, extent{end: 2}},
 		{"records in a gap", func(x *fixture) { x.commitGap(2, 3) }, extent{0, 2, true}},
 		{"a gap before corruption", func(x *fixture) {
 			x.commitGap(1, 2)
-			x.repair.found(3)
+			x.integrity.found(3)
 		}, extent{0, 1, true}},
 		{"corruption before a gap", func(x *fixture) {
 			x.commitGap(3, 4)
-			x.repair.found(1)
+			x.integrity.found(1)
 		}, extent{end: 1}},
 		{"a gap that is yet to come", func(x *fixture) { x.commitGap(5, 6) }, extent{end: 4}},
 		{"a gap that it has skipped", func(x *fixture) {

@@ -11,50 +11,57 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
-// Only the leader applies retention limits. Followers adopt the new log start offset from their
+// Retention deletes the start of a replica's log, for retention limits, eviction and DeleteRecords. It changes the
+// log under Replica.appendMu.
+//
+// Only the leader decides on a deletion. Followers adopt the new log start offset from their
 // next fetch and delete first. The leader deletes last, and then announces the offset as agreed. A
 // new leader serves no consumer until its log start offset is agreed.
 //
-// The offset that the leader is working towards is its target (retentionstate.go). RaiseLogStart sets it, and
+// The offset that the leader is working towards is its target (logstart.go). RaiseLogStart sets it, and
 // deleteAgreed runs again whenever the followers' log start offsets or the ISR change.
+type Retention struct{ r *Replica }
 
 // RaiseLogStart deletes the records below an offset. Followers delete first, so that clients never
 // see the log start offset decrease after a leader change.
-func (r *Replica) RaiseLogStart(to id.Offset, why string) error {
+func (rt *Retention) RaiseLogStart(to id.Offset, why string) error {
+	r := rt.r
 	r.mu.Lock()
 	if r.lead.leads(-1) == nil {
-		r.retention.raise(to, why)
+		r.logStart.raise(to, why)
 	}
 	r.lead.followers.wake()
 	r.mu.Unlock()
-	return r.deleteAgreed()
+	return rt.deleteAgreed()
 }
 
-// LogStartTarget returns the highest offset that RaiseLogStart was given in this leader epoch.
-func (r *Replica) LogStartTarget() id.Offset {
+// Target returns the highest offset that RaiseLogStart was given in this leader epoch.
+func (rt *Retention) Target() id.Offset {
+	r := rt.r
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.retention.target
+	return r.logStart.target
 }
 
 // deleteAgreed deletes what the other members of the ISR have deleted.
-func (r *Replica) deleteAgreed() error {
+func (rt *Retention) deleteAgreed() error {
+	r := rt.r
 	r.appendMu.Lock()
 	r.mu.Lock()
 	l := r.store.log
 	to := r.lead.agreedStart()
-	why := r.retention.why
+	why := r.logStart.why
 	r.mu.Unlock()
 	var err error
 	if to >= 0 {
-		err = r.setLogStart(l, to, why)
+		err = rt.setLogStart(l, to, why)
 	}
 	r.appendMu.Unlock()
 	r.mu.Lock()
 	r.lead.advance()
 	r.watch.start.wake()
 	r.mu.Unlock()
-	return r.CheckError("delete old segments", l, err)
+	return r.Faults.Check("delete old segments", l, err)
 }
 
 // agreedStart returns how far towards the target all electable followers have advanced their
@@ -64,7 +71,7 @@ func (ld *leadership) agreedStart() id.Offset {
 		return -1
 	}
 	leader := ld.input(0)
-	to := leader.CommonStart(ld.retention.target)
+	to := leader.CommonStart(ld.logStart.target)
 	if to <= ld.store.log.LogStart() {
 		return -1
 	}
@@ -80,7 +87,8 @@ func (ld *leadership) startsChanged() {
 }
 
 // setLogStart raises the log start offset in the log and the checkpoint. appendMu is held.
-func (r *Replica) setLogStart(l *log.Log, to id.Offset, why string) error {
+func (rt *Retention) setLogStart(l *log.Log, to id.Offset, why string) error {
+	r := rt.r
 	from := l.LogStart()
 	size := l.Size()
 	err := r.store.advanceStart(l, to)
@@ -90,7 +98,7 @@ func (r *Replica) setLogStart(l *log.Log, to id.Offset, why string) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.repair.deletedBelow(min(l.LogStart(), l.FirstBase()))
+	r.integrity.deletedBelow(min(l.LogStart(), l.FirstBase()))
 	r.watch.hw.wake()
 	return err
 }
@@ -124,7 +132,8 @@ func (st *storage) removeDeleted(l *log.Log, below id.Offset) {
 
 // DeleteBelow starts a DeleteRecords and returns the target offset. An offset of -1 requests the
 // high watermark.
-func (r *Replica) DeleteBelow(ctx context.Context, offset id.Offset) (id.Offset, error) {
+func (rt *Retention) DeleteBelow(ctx context.Context, offset id.Offset) (id.Offset, error) {
+	r := rt.r
 	r.mu.Lock()
 	err := r.lead.leads(-1)
 	epoch := r.lead.epoch
@@ -146,11 +155,12 @@ func (r *Replica) DeleteBelow(ctx context.Context, offset id.Offset) (id.Offset,
 		return 0, fmt.Errorf("%w: the high watermark of %s is %d, cannot delete up to offset %d",
 			errcode.ErrOffsetOutOfRange, r, hw, offset)
 	}
-	return offset, r.Delete(ctx, epoch, Deletion{To: offset, Reason: "DeleteRecords request"})
+	return offset, rt.Delete(ctx, epoch, Deletion{To: offset, Reason: "DeleteRecords request"})
 }
 
 // LowWatermark returns the lowest log start offset of the live and in-sync replicas.
-func (r *Replica) LowWatermark() (id.Offset, error) {
+func (rt *Retention) LowWatermark() (id.Offset, error) {
+	r := rt.r
 	r.appendMu.Lock() // wait for a running change to be checkpointed
 	defer r.appendMu.Unlock()
 	r.mu.Lock()
@@ -162,30 +172,22 @@ func (r *Replica) LowWatermark() (id.Offset, error) {
 	return min(leader.LowWatermark(r.TopicID, r.ID.Partition), r.Meta.ClientStart(leader.Start)), nil
 }
 
-// Compactable returns the log and the offset below which it may be compacted, or nil if it must be left alone.
-func (r *Replica) Compactable() (*log.Log, id.Offset) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	switch {
-	case r.repair.corrupt():
-		return nil, 0 // it must be repaired first
-	case r.lead.role != Following && r.lead.leads(-1) != nil:
-		return nil, 0 // it is offline, has no leader, or is still comparing logs
-	}
-	if p := r.Meta.MirrorCheckpoint(); p != nil { // a failover may remove the later records
-		// p.Stable is the last stable offset of the state to which a mirror's failover would return.
-		return r.store.log, min(r.store.hw, id.Offset(p.Stable))
-	}
-	return r.store.log, r.store.hw
+// Deletion is a new log start offset for both tiers.
+type Deletion struct {
+	To     id.Offset
+	Reason string
+	// RemoteBytes, if known, is how much the tier row shrinks if it still starts at From.
+	From        id.Offset
+	RemoteBytes int64
 }
 
-// BeginCompaction returns the log, if it is open, and the offset below which tombstones and markers may be
-// removed. A leader keeps them until its live followers have them.
-func (r *Replica) BeginCompaction() (*log.Log, id.Offset) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.lead.role == Leading {
-		return r.store.log, new(r.lead.input(0)).DeletesTo()
+// Delete carries out a deletion that was decided in a leader epoch.
+func (rt *Retention) Delete(ctx context.Context, epoch id.LeaderEpoch, d Deletion) error {
+	if err := rt.r.tiering.delete(ctx, epoch, d); err != nil {
+		return err
 	}
-	return r.store.log, log.All
+	if l := rt.r.store.currentLog(); l == nil || d.To <= l.LogStart() {
+		return nil
+	}
+	return rt.RaiseLogStart(d.To, d.Reason)
 }

@@ -21,7 +21,7 @@ import (
 func TestLeaderDeletesOnlyWhatItsElectableFollowersHaveDeleted(t *testing.T) {
 	deletedBy := func(brokers ...id.BrokerID) func(*fixture) {
 		return func(x *fixture) {
-			x.must(x.RaiseLogStart(3, "test"))
+			x.must(x.Retention.RaiseLogStart(3, "test"))
 			for _, b := range brokers {
 				pos := x.positionAt(4)
 				pos.LogStart = 3
@@ -30,7 +30,7 @@ func TestLeaderDeletesOnlyWhatItsElectableFollowersHaveDeleted(t *testing.T) {
 		}
 	}
 	observe := func(x *fixture) id.Offset {
-		x.must(x.deleteAgreed())
+		x.must(x.Retention.deleteAgreed())
 		return x.store.log.LogStart()
 	}
 	runScenariosFrom(t, newLeaderWithRecords, observe, []scenario[id.Offset]{
@@ -47,8 +47,8 @@ func TestDeleteRecordsStopsAtTheHighWatermark(t *testing.T) {
 	for offset, want := range map[id.Offset]id.Offset{-2: 0, -1: 4, 4: 4, 5: 0} {
 		x := newLeaderWithRecords(t)
 		x.write(5, 6)
-		_, err := x.DeleteBelow(t.Context(), offset)
-		if got := x.LogStartTarget(); got != want || (err == nil) != (want > 0) {
+		_, err := x.Retention.DeleteBelow(t.Context(), offset)
+		if got := x.Retention.Target(); got != want || (err == nil) != (want > 0) {
 			t.Errorf("offset %d: got the target %d and %v, want %d", offset, got, err, want)
 		}
 	}
@@ -86,7 +86,7 @@ func TestOnlyASoundLogIsCompacted(t *testing.T) {
 	runScenariosFrom(t, newFollower, observe, []scenario[bool]{
 		{"a follower", nothing, true},
 		{"a leader", func(x *fixture) { x.leadIn(6) }, true},
-		{"a corrupt log", func(x *fixture) { x.repair.found(1) }, false},
+		{"a corrupt log", func(x *fixture) { x.integrity.found(1) }, false},
 		{"a leader that compares logs", func(x *fixture) { x.compareIn(6, 0) }, false},
 	})
 }
@@ -104,7 +104,7 @@ func TestCompactionWaitsOnlyForABackupOfItsTopic(t *testing.T) {
 		return x
 	}
 	observe := func(x *fixture) id.Offset {
-		upTo, _ := x.BackedUp(x.store.log, 4)
+		upTo, _ := x.Backup.CompactionLimit(x.store.log, 4)
 		return upTo
 	}
 	runScenariosFrom(t, setup, observe, []scenario[id.Offset]{
@@ -130,7 +130,7 @@ func TestDeleteRecordsRespectsTheTopicsPolicy(t *testing.T) {
 		}
 	}
 	observe := func(x *fixture) error {
-		_, err := x.DeleteBelow(x.t.Context(), 2)
+		_, err := x.Retention.DeleteBelow(x.t.Context(), 2)
 		return sentinel(err)
 	}
 	runScenariosFrom(t, newLeaderWithRecords, observe, []scenario[error]{
@@ -167,20 +167,20 @@ func TestDeletionFinishesOnceItsLastObstacleIsGone(t *testing.T) {
 		x := newLeaderWithRecords(t)
 		started = false
 		x.lead.startDeletion = func() { started = true }
-		x.must(x.RaiseLogStart(3, "test"))
+		x.must(x.Retention.RaiseLogStart(3, "test"))
 		x.deletedBelow(3, 2)
 		return x
 	}
 	observe := func(x *fixture) result {
 		if started {
-			x.must(x.deleteAgreed())
+			x.must(x.Retention.deleteAgreed())
 		}
-		low, err := x.LowWatermark()
+		low, err := x.Retention.LowWatermark()
 		x.must(err)
 		out := replication.NewResponse(x.Key())
 		_, err = x.ReadForFollower(x.fetchFrom(2), x.positionAt(4), &out, 1<<20, true, new(time.Duration))
 		x.must(err)
-		return result{x.store.log.LogStart(), x.retention.agreed, low, out.StartPending}
+		return result{x.store.log.LogStart(), x.logStart.agreed, low, out.StartPending}
 	}
 	runScenariosFrom(t, setup, observe, []scenario[result]{
 		{"a member has not deleted", nothing, result{pending: true}},
@@ -195,9 +195,9 @@ func TestFailedDeletionIsReturnedAndNotAgreed(t *testing.T) {
 	x := newLeaderWithRecords(t)
 	x.deletedBelow(3, 2, 3)
 	x.failOn(vfs.OpCreate, "barnabas.checkpoint")
-	err := x.RaiseLogStart(3, "test")
-	if sentinel(err) != errcode.ErrStorage || x.retention.agreed != 0 {
-		t.Errorf("got %v and the agreed log start offset %d", err, x.retention.agreed)
+	err := x.Retention.RaiseLogStart(3, "test")
+	if sentinel(err) != errcode.ErrStorage || x.logStart.agreed != 0 {
+		t.Errorf("got %v and the agreed log start offset %d", err, x.logStart.agreed)
 	}
 }
 
@@ -207,9 +207,9 @@ func TestOnlyAServingLeaderAcceptsDeleteRecords(t *testing.T) {
 		target               id.Offset
 	}
 	observe := func(x *fixture) result {
-		_, err := x.DeleteBelow(x.t.Context(), 2)
-		_, lowWatermarkErr := x.LowWatermark()
-		return result{sentinel(err), sentinel(lowWatermarkErr), x.LogStartTarget()}
+		_, err := x.Retention.DeleteBelow(x.t.Context(), 2)
+		_, lowWatermarkErr := x.Retention.LowWatermark()
+		return result{sentinel(err), sentinel(lowWatermarkErr), x.Retention.Target()}
 	}
 	runScenariosFrom(t, newLeaderWithRecords, observe, []scenario[result]{
 		{"it serves", nothing, result{target: 2}},
@@ -219,7 +219,7 @@ func TestOnlyAServingLeaderAcceptsDeleteRecords(t *testing.T) {
 		{"it has no lease", func(x *fixture) { x.leased = false }, result{err: errcode.ErrNotLeader}},
 		{"it is deposed before retention runs", func(x *fixture) {
 			x.changeRow(ledBy(2, 6, 1, 2, 3))
-			x.must(x.RaiseLogStart(3, "test"))
+			x.must(x.Retention.RaiseLogStart(3, "test"))
 		}, result{errcode.ErrNotLeader, errcode.ErrNotLeader, 0}},
 	})
 }
@@ -270,9 +270,9 @@ func TestMirrorRewindLowersEverythingThatDependsOnTheLog(t *testing.T) {
 	} {
 		x := newMirrorLeader(t)
 		x.deletedBelow(2, 2, 3)
-		x.must(x.RaiseLogStart(2, "test"))
-		x.must(x.RewindMirrored(5, to))
-		if got := (result{x.extent(), x.store.hw, x.retention.agreed, x.checkpointed()}); got != want {
+		x.must(x.Retention.RaiseLogStart(2, "test"))
+		x.must(x.Mirror.Rewind(5, to))
+		if got := (result{x.extent(), x.store.hw, x.logStart.agreed, x.checkpointed()}); got != want {
 			t.Errorf("to offset %d: got %+v, want %+v", to, got, want)
 		}
 	}
@@ -280,7 +280,7 @@ func TestMirrorRewindLowersEverythingThatDependsOnTheLog(t *testing.T) {
 
 func TestMirrorReturnsItsDiskErrors(t *testing.T) {
 	observe := func(x *fixture) [2]error {
-		return [2]error{sentinel(x.AppendMirrored(5, x.batches(3, 4, 5))), sentinel(x.RewindMirrored(5, 2))}
+		return [2]error{sentinel(x.Mirror.Append(5, x.batches(3, 4, 5))), sentinel(x.Mirror.Rewind(5, 2))}
 	}
 	runScenariosFrom(t, newMirrorLeader, observe, []scenario[[2]error]{
 		{"the disk is full", func(x *fixture) { x.freeBytes = 1 }, [2]error{errcode.ErrStorage, nil}},
@@ -313,7 +313,7 @@ func TestCorruptionIsForgottenOnlyWithItsSegment(t *testing.T) {
 		x := newFollower(t)
 		x.findCorruptionAt(1)
 		x.must(x.receive(func(res *replication.Response) { res.LogStart = start }))
-		if got := x.repair.corrupt(); got != want {
+		if got := x.integrity.corrupt(); got != want {
 			t.Errorf("with the log start offset %d, corrupt = %v", start, got)
 		}
 	}
@@ -321,7 +321,7 @@ func TestCorruptionIsForgottenOnlyWithItsSegment(t *testing.T) {
 
 func TestDeleteRecordsAtOffsetZeroDeletesNothing(t *testing.T) {
 	x := newLeaderWithRecords(t)
-	to, err := x.DeleteBelow(t.Context(), 0)
+	to, err := x.Retention.DeleteBelow(t.Context(), 0)
 	if to != 0 || err != nil {
 		t.Errorf("got %d and %v", to, err)
 	}

@@ -40,17 +40,17 @@ func (r *Replica) Status() Status {
 		Epoch:         r.lead.epoch,
 		Log:           r.store.log,
 		HighWatermark: r.store.hw,
-		CorruptFrom:   r.repair.corruptFrom,
+		CorruptFrom:   r.integrity.corruptFrom,
 		CaughtUp:      r.lead.caughtUp,
-		LostRecords:   r.repair.lostBelow > 0,
-		Problem:       cmp.Or(r.faults.failure, r.faults.writeErr),
+		LostRecords:   r.integrity.lostBelow > 0,
+		Problem:       cmp.Or(r.Faults.failure, r.Faults.writeErr),
 		Awaited:       r.lead.awaited(r.env.View()),
 		Waiters:       r.watch.hw.count(),
 		UnderMinISR:   r.lead.role == Leading && len(r.lead.isr.members) < r.Meta.minISR(),
 		NoRecords:     r.lead.tenure.compare != nil && r.lead.tenure.compare.recordsMissing,
 	}
-	if r.faults.failure == nil && r.repair.corrupt() {
-		st.Problem = errors.New(r.describeCorruption())
+	if r.Faults.failure == nil && r.integrity.corrupt() {
+		st.Problem = errors.New(r.Repair.describe())
 	}
 	st.ProposedISR = r.lead.isr.proposed()
 	for b, f := range r.lead.followers.progress {

@@ -18,13 +18,13 @@ import (
 //     can make it exceed the log (checkpoint.go).
 type storage struct {
 	*shared
-	mu     *sync.Mutex // Replica.mu
-	meta   *Metadata
-	repair *repair
-	watch  *wakeups
-	dir    *logdir.Dir
-	syncer *syncer // of dir
-	path   string
+	mu        *sync.Mutex // Replica.mu
+	meta      *Metadata
+	integrity *integrity
+	watch     *wakeups
+	dir       *logdir.Dir
+	syncer    *syncer // of dir
+	path      string
 
 	log                 *log.Log // nil: not open. Replacing it also requires appendMu.
 	generation          uint32   // counts how often log was opened

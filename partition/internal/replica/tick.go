@@ -75,16 +75,16 @@ func (r *Replica) tick(now time.Duration) (active bool) {
 		// This counts ticksLeft down. Each touch resets that to ticksAfterChange.
 		r.watch.quietTick()
 	}
-	unhealthy := r.faults.writeErr != nil || r.repair.corruptOrLost()
+	unhealthy := r.Faults.writeErr != nil || r.integrity.corruptOrLost()
 	l := r.store.log
 	role := r.lead.role
-	reopenDue := now >= r.faults.retryAt
+	reopenDue := now >= r.Faults.retryAt
 	active = r.watch.ticksLeft > 0
 	r.mu.Unlock()
 	var size int64
 	if l != nil && role != Closed {
 		if err := l.Failed(); err != nil && role != Failed { // in the background
-			r.fail("write", err)
+			r.Faults.fail("write", err)
 		}
 		l.Forget()
 		size = l.Size()
@@ -104,9 +104,9 @@ func (r *Replica) quiescentLocked(now time.Duration) bool {
 	switch {
 	case r.lead.role == Closed:
 		return true
-	case r.lead.role == Failed || r.faults.writeFailed(r.env.Clock):
+	case r.lead.role == Failed || r.Faults.writeFailed():
 		return false // a timeout ends the fault
-	case r.repair.corruptOrLost() || r.Row().MetadataLost:
+	case r.integrity.corruptOrLost() || r.Row().MetadataLost:
 		return false // health reports look only at active replicas
 	}
 	return r.lead.role != Leading || r.lead.quiescent(now)
@@ -128,7 +128,7 @@ func (ld *leadership) quiescent(now time.Duration) bool {
 		return false // an earlier leader's lease has yet to expire
 	case len(ld.tenure.acks.waits) > 0 || ld.store.hw < ld.store.log.LogEnd():
 		return false // writes wait for followers that may have to leave the ISR
-	case ld.retention.deleting():
+	case ld.logStart.deleting():
 		return false // and so does a deletion
 	}
 	leader := ld.input(now)

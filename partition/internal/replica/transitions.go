@@ -11,7 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// This file has every change of leadership.role. Replica drives them in role.go, open.go and failure.go.
+// This file has every change of leadership.role. Replica drives them in role.go, open.go and faults.go.
 
 // mayLead reports whether this process may lead in row's epoch. The epoch must have begun under the
 // current broker epoch, and be neither in the log nor led before, because followers could have
@@ -72,7 +72,7 @@ func (ld *leadership) leave(next Role, why error) {
 	ld.caughtUp = false
 	ld.isr.endTenure()
 	ld.followers.endTenure()
-	ld.retention.endTenure()
+	ld.logStart.endTenure()
 	ld.watch.hw.wake()
 	ld.followers.wake()
 	ld.watch.start.wake()
@@ -90,7 +90,7 @@ func (ld *leadership) beginFollowing(row *state.Partition) {
 	ld.epoch = row.LeaderEpoch
 	ld.leader = row.Leader
 	ld.isr.assign(row)
-	ld.repair.leaderChanged()
+	ld.integrity.leaderChanged()
 }
 
 // beginLeading starts a tenure. The log has registered the epoch. unsure means that the replica with
@@ -114,15 +114,15 @@ func (ld *leadership) beginLeading(v *state.View, row *state.Partition, unsure b
 	}
 	ld.followers.beginTenure(lease.NewLeading(&ld.followed, from, now))
 	ld.forgetExited(ld.env.View())
-	ld.retention.beginTenure(ld.store.log.LogStart())
+	ld.logStart.beginTenure(ld.store.log.LogStart())
 	ld.track()
 	switch {
 	case row.LeaderEpoch == 0: // nothing was acknowledged before
-		ld.repair.markComplete()
+		ld.integrity.markComplete()
 	case row.Unclean, unsure: // it may have fallen behind since it was complete
-		ld.repair.distrust()
+		ld.integrity.distrust()
 	}
-	if ld.repair.complete {
+	if ld.integrity.complete {
 		ld.host.AbortHanging(ld.meta.tp)
 	} else {
 		ld.tenure.compare = &comparison{
@@ -165,8 +165,8 @@ func (ld *leadership) fetched(caughtUp bool) {
 		ld.watch.hw.wake()
 	}
 	ld.caughtUp = caughtUp
-	if caughtUp && !ld.repair.complete {
-		ld.repair.markComplete()
+	if caughtUp && !ld.integrity.complete {
+		ld.integrity.markComplete()
 	}
 }
 

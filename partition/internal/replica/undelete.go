@@ -45,7 +45,8 @@ func endsTransaction(k *state.KeptMarker, t log.OpenTransaction, beganIn id.Lead
 
 // checkKeptMarkers returns a retriable error while a copy of the log would lack a kept marker. The
 // leader of a mirrored partition writes none.
-func (r *Replica) checkKeptMarkers(v *state.View) error {
+func (tx *Transactions) checkKeptMarkers(v *state.View) error {
+	r := tx.r
 	l, err := r.LeaderLog(-1)
 	if err != nil {
 		return nil // the caller checks the leadership

@@ -80,12 +80,12 @@ func TestKeptMarkerPrecedesNewRecordsAndCopies(t *testing.T) {
 		return x
 	}
 	observe := func(x *fixture) result {
-		return result{x.checkBatchOf(p), sentinel(x.checkKeptMarkers(x.state.View()))}
+		return result{x.checkBatchOf(p), sentinel(x.Transactions.checkKeptMarkers(x.state.View()))}
 	}
 	runScenariosFrom(t, setup, observe, []scenario[result]{
 		{"it is missing", nothing, result{errcode.ErrNotLeader, errcode.ErrOffsetNotAvailable}},
 		{"it is written", func(x *fixture) {
-			_, err := x.AppendMarkers(func(*state.View, *log.Log) []log.Marker { return nil })
+			_, err := x.Transactions.AppendMarkers(func(*state.View, *log.Log) []log.Marker { return nil })
 			x.must(err)
 		}, result{}},
 		{"a mirror's leader writes none", (*fixture).mirror, result{errcode.ErrInvalidProducerEpoch, nil}},

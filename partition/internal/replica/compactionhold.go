@@ -32,10 +32,11 @@ type stableSample struct {
 	index  id.Index
 }
 
-// BackedUp returns the offset below which compaction does not get ahead of the backup, and whether
+// CompactionLimit returns the offset below which compaction does not get ahead of the backup, and whether
 // that excludes stable records below upTo. It must then be called again periodically.
 // Each call takes a new sample, and releases the earlier ones that need not wait any longer.
-func (r *Replica) BackedUp(l *log.Log, upTo id.Offset) (_ id.Offset, held bool) {
+func (b *Backup) CompactionLimit(l *log.Log, upTo id.Offset) (_ id.Offset, held bool) {
+	r := b.r
 	if r.env.Remote == nil || state.InternalTopic(r.ID.Topic) {
 		return upTo, false
 	}
@@ -48,13 +49,13 @@ func (r *Replica) BackedUp(l *log.Log, upTo id.Offset) (_ id.Offset, held bool) 
 	short := r.Dir.Short()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.retention.hold.advance(holdInput{
+	return b.hold.advance(holdInput{
 		stable: stableSample{stable, v.Index()}, backedUp: v.BackupIndex(), now: now,
 		limit: r.env.BackupInterval + maxCompactionHold, diskShort: short,
 	})
 }
 
-// holdInput is what one call of BackedUp observes.
+// holdInput is what one call of CompactionLimit observes.
 type holdInput struct {
 	stable     stableSample
 	backedUp   id.Index      // metadata index of the latest recovery point

@@ -14,9 +14,12 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// The tier row of a partition is the range of offsets that it has in object storage. Clients see
+// tiering keeps a leader's log consistent with the partition's records in object storage.
+//
+// The tier row (state.Tier) is the range of offsets that the partition has there. Clients see
 // the row's start as the log start offset. Replication knows only the local one, which eviction
 // raises up to the row's end. Deletions advance the row first, so they never need the store.
+type tiering struct{ r *Replica }
 
 // Tier returns the partition's tier row, which is empty before the first upload. It returns nil if
 // the partition is not tiered.
@@ -51,34 +54,13 @@ func (m *Metadata) ClientStart(local id.Offset) id.Offset {
 	return max(row.Start, local)
 }
 
-// Deletion is a new log start offset for both tiers.
-type Deletion struct {
-	To     id.Offset
-	Reason string
-	// RemoteBytes, if known, is how much the tier row shrinks if it still starts at From.
-	From        id.Offset
-	RemoteBytes int64
-}
-
-// Delete carries out a deletion that was decided in a leader epoch.
-func (r *Replica) Delete(ctx context.Context, epoch id.LeaderEpoch, d Deletion) error {
-	if row := r.Meta.Tier(); row != nil && row.Start < d.To {
-		err := r.Meta.advanceTierStart(ctx, epoch, d)
-		if err != nil {
-			return err
-		}
-		if row.Start < row.End {
-			r.Logger().Info("old tiered records deleted",
-				slog.Int64("from", int64(row.Start)), slog.Int64("to", int64(d.To)), slog.String("reason", d.Reason))
-		}
-	}
-	if l := r.store.currentLog(); l == nil || d.To <= l.LogStart() {
+// delete raises the start of the tier row to d.To, if the partition has one that starts lower.
+func (t *tiering) delete(ctx context.Context, epoch id.LeaderEpoch, d Deletion) error {
+	m := &t.r.Meta
+	row := m.Tier()
+	if row == nil || row.Start >= d.To {
 		return nil
 	}
-	return r.RaiseLogStart(d.To, d.Reason)
-}
-
-func (m *Metadata) advanceTierStart(ctx context.Context, epoch id.LeaderEpoch, d Deletion) error {
 	ctx, cancel := context.WithTimeout(ctx, env.ProposeTimeout)
 	defer cancel()
 	starts := &statepb.AdvanceTierStarts{Partitions: []*statepb.TierStart{{
@@ -98,13 +80,18 @@ func (m *Metadata) advanceTierStart(ctx context.Context, epoch id.LeaderEpoch, d
 	if res.Code != statepb.Code_OK {
 		return fmt.Errorf("%w: the log start offset of %s was rejected: %s", errcode.ErrNotLeader, m, res.Text)
 	}
+	if row.Start < row.End {
+		m.logger().Info("old tiered records deleted",
+			slog.Int64("from", int64(row.Start)), slog.Int64("to", int64(d.To)), slog.String("reason", d.Reason))
+	}
 	return nil
 }
 
-// continueTier restarts an elected replica's log at the end of the tier row, unless it has the
+// continueLog restarts an elected replica's log at the end of the tier row, unless it has the
 // row's last record. It would otherwise reuse offsets that clients read from object storage. Only
 // an unclean election or a disk failure causes this. appendMu is held.
-func (r *Replica) continueTier(v *state.View, l *log.Log) error {
+func (t *tiering) continueLog(v *state.View, l *log.Log) error {
+	r := t.r
 	row, ok := v.Tier(r.TopicID, r.ID.Partition)
 	if !ok || r.Meta.Mirror() != "" { // a mirror fetches what is missing from its source
 		return nil
@@ -138,8 +125,8 @@ func (r *Replica) continueTier(v *state.View, l *log.Log) error {
 	}
 	r.mu.Lock()
 	r.store.restartedAt(end)
-	r.repair.clearCorruption()
-	r.repair.distrust()
+	r.integrity.clearCorruption()
+	r.integrity.distrust()
 	r.mu.Unlock()
 	r.Logger().Warn("the elected replica lacks records that are in object storage; continuing after them",
 		slog.Int64("end", int64(oldEnd)), slog.Int64("tieredEnd", int64(end)))
@@ -149,7 +136,8 @@ func (r *Replica) continueTier(v *state.View, l *log.Log) error {
 // attachProducers adds the producer state to the response for a follower that starts at the local
 // log start offset. It will never see the evicted batches, but must detect their duplicates as a
 // leader. fits says that the response has space left.
-func (r *Replica) attachProducers(l *log.Log, pos *replication.Position, out *replication.Response, fits bool) error {
+func (t *tiering) attachProducers(l *log.Log, pos *replication.Position, out *replication.Response, fits bool) error {
+	r := t.r
 	if _, tiered := r.env.View().Tier(r.TopicID, r.ID.Partition); !tiered || pos.Offset < 0 { // below 0, it has no log
 		return nil
 	}
@@ -159,7 +147,7 @@ func (r *Replica) attachProducers(l *log.Log, pos *replication.Position, out *re
 	}
 	var err error
 	out.Producers, err = l.Producers().EncodeAt(out.LogStart, new(log.ProducerScan))
-	err = r.CheckError("read the producer state", l, err)
+	err = r.Faults.Check("read the producer state", l, err)
 	switch {
 	case err == nil:
 		return nil

@@ -30,7 +30,7 @@ func TestReplicaFetchesOnlyFromAnotherLeader(t *testing.T) {
 	}
 	failed := func(leader id.BrokerID) func(*fixture) {
 		return func(x *fixture) {
-			x.fail("write", errDisk)
+			x.Faults.fail("write", errDisk)
 			x.update(ledBy(leader, 6, 1, 2, 3))
 		}
 	}
@@ -52,14 +52,14 @@ func TestReplicaFetchesOnlyFromAnotherLeader(t *testing.T) {
 		{"or it is elected itself", failed(1), result{Failed, "[]"}},
 		{"an error does not revive a closed replica", func(x *fixture) {
 			x.set.Close(x.Replica, (*log.Log).Close)
-			x.fail("write", errDisk)
+			x.Faults.fail("write", errDisk)
 		}, result{Closed, "[]"}},
 	})
 }
 
 func TestFailedReplicaResignsWhenItIsElected(t *testing.T) {
 	x := newFollower(t)
-	x.fail("write", errDisk)
+	x.Faults.fail("write", errDisk)
 	x.update(ledBy(1, 6, 1, 2, 3))
 	if want := (recordedTasks{"resign from 6 to -1"}); !slices.Equal(x.asked, want) {
 		t.Errorf("got %q, want %q", x.asked, want)
@@ -80,9 +80,9 @@ func TestFailedReplicaIsReopenedAfterTheBackoffOfItsFirstError(t *testing.T) {
 	reopens := 0
 	x.host.Reconcile = func(id.TopicPartition) { reopens++ }
 	x.set.Tick(x.clock.boot, nil)
-	x.fail("write", errDisk)
+	x.Faults.fail("write", errDisk)
 	x.clock.boot += x.env.RetryFailed - 1
-	x.fail("sync", errDisk)
+	x.Faults.fail("sync", errDisk)
 	x.set.Tick(x.clock.boot, nil)
 	early := reopens
 	x.set.Tick(x.clock.boot+1, nil)
@@ -93,11 +93,11 @@ func TestFailedReplicaIsReopenedAfterTheBackoffOfItsFirstError(t *testing.T) {
 
 func TestDiskErrorsMakeALogUnusableOrUnwritable(t *testing.T) {
 	type result struct{ healthy, cannotWrite bool }
-	observe := func(x *fixture) result { return result{x.HealthyLog() != nil, x.CannotWrite()} }
+	observe := func(x *fixture) result { return result{x.HealthyLog() != nil, x.Faults.CannotWrite()} }
 	runScenariosFrom(t, newFollower, observe, []scenario[result]{
 		{"none", nothing, result{healthy: true}},
-		{"a full disk rejects a write", func(x *fixture) { x.recordWriteError(syscall.ENOSPC) }, result{true, true}},
-		{"a full disk fails the log", func(x *fixture) { x.fail("sync", syscall.ENOSPC) }, result{false, true}},
+		{"a full disk rejects a write", func(x *fixture) { x.Faults.recordWriteError(syscall.ENOSPC) }, result{true, true}},
+		{"a full disk fails the log", func(x *fixture) { x.Faults.fail("sync", syscall.ENOSPC) }, result{false, true}},
 		{"its directory is offline", func(x *fixture) { x.set.FailDir(x.Dir, logdir.ErrOffline) }, result{}},
 		{"another directory is", func(x *fixture) {
 			x.set.FailDir(new(logdir.Dir), logdir.ErrOffline)
@@ -118,14 +118,14 @@ func TestOnlyASuccessfulWriteEndsAWriteError(t *testing.T) {
 		"mirror": func(x *fixture) error {
 			x.mirror()
 			x.leadIn(6)
-			return x.AppendMirrored(6, x.batches(3, 4, 5))
+			return x.Mirror.Append(6, x.batches(3, 4, 5))
 		},
 	}
 	for name, write := range writes {
 		x := newFollower(t)
-		x.recordWriteError(errDisk)
+		x.Faults.recordWriteError(errDisk)
 		x.must(write(x))
-		if x.CannotWrite() {
+		if x.Faults.CannotWrite() {
 			t.Errorf("%s: the error has outlasted the write", name)
 		}
 	}

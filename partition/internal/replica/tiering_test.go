@@ -33,7 +33,7 @@ func TestElectedLogNeverReusesTieredOffsets(t *testing.T) {
 		}
 	}
 	observe := func(x *fixture) extent {
-		x.must(x.continueTier(x.state.View(), x.store.log))
+		x.must(x.tiering.continueLog(x.state.View(), x.store.log))
 		return x.extent()
 	}
 	unchanged := extent{end: 4}
@@ -85,8 +85,8 @@ func TestLocalDeletionFollowsThatOfTheTierRow(t *testing.T) {
 		return newLeaderWithRecords(t)
 	}
 	observe := func(x *fixture) result {
-		err := x.Delete(x.t.Context(), epoch, Deletion{To: 2})
-		return result{len(x.proposed), x.LogStartTarget(), sentinel(err)}
+		err := x.Retention.Delete(x.t.Context(), epoch, Deletion{To: 2})
+		return result{len(x.proposed), x.Retention.Target(), sentinel(err)}
 	}
 	runScenariosFrom(t, setup, observe, []scenario[result]{
 		{"the row is advanced", func(x *fixture) { x.upload(0, 3, 3) }, result{1, 2, nil}},
@@ -107,7 +107,7 @@ func TestEmptyFollowerOfATieredPartitionWaitsForTheProducerState(t *testing.T) {
 	x := newLeaderWithRecords(t)
 	x.upload(0, 3, 3)
 	for offset, want := range map[id.Offset]error{0: errcode.ErrOffsetNotAvailable, -1: nil} { // -1: it has no log
-		err := x.attachProducers(x.store.log, x.emptyLogAt(offset), new(replication.Response), false)
+		err := x.tiering.attachProducers(x.store.log, x.emptyLogAt(offset), new(replication.Response), false)
 		if sentinel(err) != want {
 			t.Errorf("a full response at offset %d: got %v, want %v", offset, err, want)
 		}
@@ -203,7 +203,7 @@ func TestFirstLeaderEpochIsComparedWithTheTierLikeAnyOther(t *testing.T) {
 		x.write(own, 4)
 		x.upload(0, 3, tiered)
 		x.changeRow(func(p *state.Partition) { p.Unclean = true })
-		x.must(x.continueTier(x.state.View(), x.store.log))
+		x.must(x.tiering.continueLog(x.state.View(), x.store.log))
 		if got, want := x.extent(), (extent{3, 3, true}); got != want {
 			t.Errorf("epoch %d in the log and %d in the tier: got %+v, want %+v", own, tiered, got, want)
 		}
