@@ -115,7 +115,7 @@ func (c *Protocol) TopicsMoved(g *group.Group) {
 	// In a mixed group with member views, the targets are planned together with those of the ZooKeeper-based
 	// consumers, and can change although the partitions do not (lagsBehindPlan).
 	if partitions, members := c.assignorInput(g); digest(partitions) != g.Current().Subscribed || c.lagsBehindPlan(g, members, partitions) {
-		g.NewEpoch(p.Cause, p.Text)
+		g.NewEpochFor(*p)
 	}
 }
 

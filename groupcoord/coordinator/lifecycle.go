@@ -193,7 +193,7 @@ func (c *Coordinator) settled(g *group.Group, res *statepb.Result) {
 	// A put with a history entry was not applied in a group with server-side assignment.
 	if r := p.Record; r != nil && p.Row.Coordinated() && res.Code != statepb.Code_OK {
 		if !tooLarge { // no queued request may trigger this epoch again
-			g.TopicsMoved = &group.Reason{Cause: r.Cause, Text: r.Text}
+			g.TopicsMoved = &group.Reason{Cause: r.Cause, Text: r.Text, Routine: r.Routine}
 		}
 		if g.Converging == r {
 			g.Converging = nil
@@ -297,9 +297,9 @@ func (c *Coordinator) deadlineOf(g *group.Group) time.Duration {
 }
 
 // Replan starts a new epoch if the group's assignable partitions have changed.
-func (c *Coordinator) Replan(name, cause, text string) {
+func (c *Coordinator) Replan(name string, why group.Reason) {
 	g := c.Get(name)
-	g.TopicsMoved = &group.Reason{Cause: cause, Text: text}
+	g.TopicsMoved = &why
 	c.step(g)
 	c.scheduleDeadlines(g)
 }
@@ -331,7 +331,7 @@ func (c *Coordinator) topicsChanged(changes []state.Change) {
 		row, ok := c.View.Group(name)
 		subscribes := ok && subscribesToAny(row, topics)
 		if subscribes || c.All[name].Put != nil { // the put may add such a subscription
-			c.Replan(name, "topics", text)
+			c.Replan(name, group.Reason{Cause: "topics", Text: text})
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
+	"github.com/barnabas-mq/barnabas/groupcoord/group"
 	"github.com/barnabas-mq/barnabas/groupcoord/internal/sticky"
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
 	"github.com/barnabas-mq/barnabas/internal/base/id"
@@ -375,7 +376,7 @@ func (c *mixedGroups) evaluate(group string) {
 		delete(c.counted, group)
 		c.zookeeper.LookAgain(group) // the use of generations may depend on being mixed
 		if ok && row.Consumer && len(row.Members) > 0 {
-			c.Replan(group, "legacy", "the last ZooKeeper-based consumer left")
+			c.Replan(group, lastConsumerLeft)
 		}
 		return
 	}
@@ -411,9 +412,15 @@ func (c *mixedGroups) evaluate(group string) {
 	}
 	followsOwners := p.key.views && !p.key.zooKeeperGroup.HasMemberViews() // see leftByViews
 	if row.Consumer && len(row.Members) > 0 && !c.handBack(group) && (changed || followsOwners) {
-		c.Replan(group, "legacy", "the assignment of the ZooKeeper-based consumers changed")
+		c.Replan(group, consumersReassigned)
 	}
 }
+
+// The reasons for which the Kafka-protocol members get a new epoch on account of the consumers.
+var (
+	lastConsumerLeft    = group.Reason{Cause: "legacy", Text: "the last ZooKeeper-based consumer left"}
+	consumersReassigned = group.Reason{Cause: "legacy", Text: "the assignment of the ZooKeeper-based consumers changed", Routine: true}
+)
 
 // textOf describes a plan as the reason for a rebalance, in the group's history.
 func textOf(p *plan, members int) string {

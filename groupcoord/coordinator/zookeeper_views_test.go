@@ -91,7 +91,7 @@ func TestViewsRollingDeploy(t *testing.T) {
 		if w.events != 20 || w.failures != 0 || len(w.gates) != 0 {
 			t.Errorf("%d members: %d events, %d failures, holds %v", size, w.events, w.failures, w.gates)
 		}
-		if history := w.row().Rebalances; len(history[len(history)-1].Moved) != 2 {
+		if history := w.row().Rebalances; len(history[len(history)-1].Moved()) != 2 {
 			t.Errorf("last entry: %+v", history[len(history)-1])
 		}
 	}

@@ -110,7 +110,7 @@ func (c *Call) ExplainRefusal(group, member, text string) {
 
 // proposeRefusal proposes a history entry for a rejection, at the group's current generation.
 func (c *Call) proposeRefusal(group, member, text string) {
-	entry := &statepb.Rebalance{Cause: "refused", Text: state.Clip(member) + " was refused: " + text}
+	entry := &statepb.Rebalance{Cause: state.CauseRefused, Text: state.Clip(member) + " was refused: " + text}
 	row, exists := c.View.Group(group)
 	if exists {
 		entry.Generation = row.Generation

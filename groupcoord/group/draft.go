@@ -40,7 +40,10 @@ type Put struct {
 }
 
 // Reason explains a new group epoch: Cause is a metrics label, and Text is for operators.
-type Reason struct{ Cause, Text string }
+type Reason struct {
+	Cause, Text string
+	Routine     bool // see state.Rebalance.IsRoutine
+}
 
 // Reply is a heartbeat response deferred until the new epoch's assignment is computed.
 type Reply struct {
@@ -95,9 +98,12 @@ func (g *Group) DropMember(member string) {
 }
 
 // NewEpoch requests a new group epoch. Only a draft's first reason is recorded.
-func (g *Group) NewEpoch(cause, text string) {
+func (g *Group) NewEpoch(cause, text string) { g.NewEpochFor(Reason{Cause: cause, Text: text}) }
+
+// NewEpochFor is NewEpoch for a complete Reason.
+func (g *Group) NewEpochFor(why Reason) {
 	if d := g.Edit(); d.NewEpoch == nil {
-		d.NewEpoch = &Reason{cause, text}
+		d.NewEpoch = new(why)
 	}
 }
 

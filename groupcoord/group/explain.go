@@ -70,6 +70,7 @@ func (c *Groups) Explain(g *Group) {
 		c.Do(core.Action{Note: RebalanceNote(g.Name, old), Count: RebalanceCount(g, old)})
 	}
 	g.Draft.Record = epochRecord(g, g.Draft)
+	g.Draft.Record.Routine = g.Draft.NewEpoch.Routine && c.View.Level() >= state.GroupFieldsLevel
 	g.ConvergingSince, g.Converging = c.Now, g.Draft.Record
 	if len(g.Draft.Row.Members) == 0 {
 		g.Converging = nil // no members to wait for

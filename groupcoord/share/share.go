@@ -277,7 +277,7 @@ func (c *Protocol) TopicsMoved(g *group.Group) {
 		return
 	}
 	if partitions, _ := c.assignorInput(g); digest(partitions) != g.Current().Subscribed {
-		g.NewEpoch(p.Cause, p.Text)
+		g.NewEpochFor(*p)
 	}
 }
 

@@ -122,7 +122,7 @@ func (c *Protocol) TopicsMoved(g *group.Group) {
 	p := g.TopicsMoved
 	g.TopicsMoved = nil
 	if p != nil && c.digest(g.Current().Streams.Topology) != g.Current().Subscribed {
-		g.NewEpoch(p.Cause, p.Text)
+		g.NewEpochFor(*p)
 	}
 }
 

@@ -102,15 +102,27 @@ func (bt *batch) delaySkipsRecords() bool {
 }
 
 // reason explains one change: cause is a metrics label, and text is for operators.
-type reason struct{ cause, text string }
+type reason struct {
+	cause, text string
+	routine     bool // see state.Rebalance.IsRoutine
+}
+
+var kafkaMembersChanged = reason{cause: "members", text: "the group's Kafka-protocol members changed", routine: true}
 
 // maxReasons limits the reasons recorded per generation.
 const maxReasons = 20
 
-func (bt *batch) addReason(cause, text string) {
+func (bt *batch) addReason(cause, text string) { bt.add(reason{cause: cause, text: text}) }
+
+func (bt *batch) add(why reason) {
 	if len(bt.why) < maxReasons {
-		bt.why = append(bt.why, reason{cause, text})
+		bt.why = append(bt.why, why)
 	}
+}
+
+// isRoutine reports whether the next history entry has only a routine reason.
+func (bt *batch) isRoutine() bool {
+	return len(bt.why) == 1 && bt.why[0].routine && !bt.mode.isSwitching()
 }
 
 // memberRegistered records a new or changed registration as a reason for the next generation.

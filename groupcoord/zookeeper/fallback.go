@@ -25,7 +25,8 @@ func (md *mode) fallbackReason() string {
 		return ""
 	}
 	return fmt.Sprintf("member %s %s; to try member views again, run %s",
-		state.Clip(md.fallbackFor()), failedInMemberView, shell.Barnabas("config unset group", md.name, setting.LegacyFallbackKey).Code())
+		state.Clip(md.fallbackFor()), nonconformityTexts[state.ListenerFailed],
+		shell.Barnabas("config unset group", md.name, setting.LegacyFallbackKey).Code())
 }
 
 // fallBack ends the member views.
@@ -35,8 +36,8 @@ func (md *mode) fallBack(memberID string) {
 
 // withdrawFallback undoes fallBack for the same member.
 func (md *mode) withdrawFallback(memberID string) {
-	if md.nonconforming == memberID && md.nonconformity == failedInMemberView { // a generation from below state.GroupFactsLevel
-		md.blame("", "")
+	if md.nonconforming == memberID && md.nonconformity == state.ListenerFailed {
+		md.blame("", 0)
 	}
 	if md.fallbackFor() == state.ClientKey(memberID) {
 		md.configure(&statepb.ConfigEntry{Name: setting.LegacyFallbackKey, Remove: true})

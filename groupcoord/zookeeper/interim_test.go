@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -90,7 +91,7 @@ func (g busyGroup) shareMoves() { g.others.placeholdersGet = []int32{0, 1} }
 func TestInterimGenerationNeedsConsumersThatAcceptPartialMaps(t *testing.T) {
 	for name, obstacle := range map[string]func(busyGroup){
 		"fallback":      func(g busyGroup) { g.configure(setting.LegacyFallbackKey, g.a.id) },
-		"nonconforming": func(g busyGroup) { g.group().mode.blame(g.a.id, strayedFromMemberView) },
+		"nonconforming": func(g busyGroup) { g.group().mode.blame(g.a.id, state.StrayClaims) },
 		"kafka-node":    func(g busyGroup) { g.register("c", kafkaNodeReader) },
 		"other format":  func(g busyGroup) { g.register("c", jvmReader+" ") },
 		"classic group": busyGroup.classicMemberJoins,

@@ -43,25 +43,25 @@ type mode struct {
 	wasBlocked bool
 
 	// These are stored with each generation.
-	assignors     predict.Assignors // that the members may be configured with
-	followsKafka  bool              // the Kafka-protocol members' assignor is the group's
-	nonconforming string            // a member that did not follow its member view, or ""
-	nonconformity string            // what that member did, as the predicate of a sentence
+	assignors     predict.Assignors   // that the members may be configured with
+	followsKafka  bool                // the Kafka-protocol members' assignor is the group's
+	nonconforming string              // a member that did not follow its member view, or ""
+	nonconformity state.Nonconformity // what that member did
 }
 
 // restore continues with the previous coordinator's choice. row may be nil.
 func (md *mode) restore(row *state.ZooKeeperGroup) {
-	md.followsKafka = followedKafka(row)
+	md.followsKafka = row.KafkaSide().DecidesAssignor
 	md.assignors = predict.AssignorsOf(row)
 	if row != nil {
 		md.coordinated = row.Coordinated
 		md.nonconforming = row.Nonconforming
-		md.nonconformity = nonconformityOf(row)
+		md.nonconformity = row.Nonconformity()
 	}
 }
 
 // blame ends the member views for as long as a member is registered.
-func (md *mode) blame(memberID, nonconformity string) {
+func (md *mode) blame(memberID string, nonconformity state.Nonconformity) {
 	md.nonconforming = memberID
 	md.nonconformity = nonconformity
 	md.live.invalidate()
@@ -206,7 +206,7 @@ func (md *mode) unidentified(memberID, setting string) string {
 	case registrations != 1: // a member view applies to a whole session
 		return "has no ZooKeeper session of its own"
 	case memberID == md.nonconforming:
-		return md.nonconformity
+		return nonconformityTexts[md.nonconformity]
 	case setting == state.AssignAuto && !generatedID.MatchString(consumerID):
 		return fmt.Sprintf("has a fixed consumer.id; set %s=%s if it needs no predictable assignment",
 			state.LegacyAssignment, state.AssignByCoordinator)
@@ -261,24 +261,21 @@ func (md *mode) streamsOf(memberID string, writer state.Writer) (map[string]int,
 	return streams, nil
 }
 
-// The values of mode.nonconformity.
-const (
-	strayedFromMemberView = "did not claim its assigned partitions as the JVM consumer does"
-	failedInMemberView    = "failed to rebalance in a view of its own; " +
-		"its rebalance listener may need the whole group's assignment"
-)
+// nonconformityTexts has what a nonconforming member did, as the predicate of a sentence.
+var nonconformityTexts = map[state.Nonconformity]string{
+	state.StrayClaims: "did not claim its assigned partitions as the JVM consumer does",
+	state.ListenerFailed: "failed to rebalance in a view of its own; " +
+		"its rebalance listener may need the whole group's assignment",
+}
 
-// nonconformityOf returns what the nonconforming member of a generation did.
-func nonconformityOf(row *state.ZooKeeperGroup) string {
-	if strings.HasSuffix(row.SharedBecause, failedInMemberView) {
-		return failedInMemberView
-	}
-	return strayedFromMemberView
+// isSwitching reports whether the next generation changes who assigns the published members' partitions.
+func (md *mode) isSwitching() bool {
+	return md.coordinated != md.gen.row.HasMemberViews() && md.gen.hasPublishedMember()
 }
 
 // explainMode adds a change of mode to a generation's history entry.
 func (md *mode) explainMode(r *statepb.Rebalance, isOnlyChange bool) {
-	if md.coordinated == md.gen.row.HasMemberViews() || !md.gen.hasPublishedMember() {
+	if !md.isSwitching() {
 		return
 	}
 	_, source := md.View.LegacyAssignment(md.name)
@@ -310,6 +307,9 @@ func (md *mode) storeSharedReason() {
 		return
 	}
 	explain := &statepb.ExplainSharedView{Group: md.name, Reason: md.sharedBecause, Nonconforming: md.nonconforming}
+	if md.nonconforming != "" && md.View.Level() >= state.GroupFieldsLevel {
+		explain.Nonconformity = uint32(md.nonconformity)
+	}
 	md.sched.put(&statepb.Command{
 		Body: &statepb.Command_ExplainSharedView{ExplainSharedView: explain},
 	})

@@ -90,7 +90,7 @@ func TestFallbackInAGenerationLastsUntilItsMemberWithdrawsIt(t *testing.T) {
 	f.configure(state.LegacyAssignment, state.AssignByCoordinator)
 	f.createTopic("t", 1)
 	a, b := f.startPair(jvmReader)
-	f.group().mode.blame(a.id, failedInMemberView)
+	f.group().mode.blame(a.id, state.ListenerFailed)
 	f.report(&pb.ExplainSharedView{WithdrawnBy: b.id}) // gives the group an evaluation
 	expect(t, "blamed", f.row().Nonconforming, a.id)
 	a.own("t", 0)

@@ -116,7 +116,7 @@ func (rc *reconciler) checkConformance(h *parked, refused bool) {
 		}
 	}
 	if ignoresView || !hasJVMForm(h.req.Command.GetClaimOwner(), memberID) {
-		rc.mode.blame(memberID, strayedFromMemberView)
+		rc.mode.blame(memberID, state.StrayClaims)
 	}
 }
 

@@ -157,13 +157,13 @@ func (bt *batch) summary() reason {
 		if len(bt.why) == maxReasons {
 			texts = append(texts, "and more")
 		}
-		return reason{bt.why[0].cause, strings.Join(texts, "; ")}
+		return reason{cause: bt.why[0].cause, text: strings.Join(texts, "; ")}
 	case bt.gen.isInterim():
-		return reason{"members", releasedReason}
+		return reason{cause: "members", text: releasedReason}
 	case bt.gen.row != nil && !bt.keepsConsumers():
-		return reason{"failover", "members joined or left while there was no coordinator"}
+		return reason{cause: "failover", text: "members joined or left while there was no coordinator"}
 	}
-	return reason{"topics", "topics of the group were created, deleted or given more partitions"}
+	return reason{cause: "topics", text: "topics of the group were created, deleted or given more partitions"}
 }
 
 // keepsConsumers reports whether the wanted consumers are those of the published generation.

@@ -65,7 +65,7 @@ func TestRunningReceiverGetsItsEventWithTheHolder(t *testing.T) {
 	expect(t, "events", f.askedToRebalance(func() { f.kafkaMemberHolds() }), "g_a g_b")
 	expect(t, "new targets start a generation", f.row().Number, 2)
 	expect(t, "history", f.history().Text, "the group's Kafka-protocol members changed")
-	expect(t, "moves", strings.Join(f.history().Moved, "; "), "t-1 from g_a to g_b")
+	expect(t, "moves", strings.Join(f.history().Moved(), "; "), "t-1 from g_a to g_b")
 	expect(t, "events of another run of the assignor", f.askedToRebalance(func() { f.kafkaMemberHolds() }), "")
 }
 
@@ -396,10 +396,10 @@ func TestBusyClassicMemberDelaysNoRevisionOfTheViews(t *testing.T) {
 // The next coordinator decides by the stored digest whether it must recompute the targets.
 func TestChangeOfKafkaMembersIsStoredEvenIfNothingMoves(t *testing.T) {
 	f, _, _ := newSteadyPair(t)
-	before := f.row().KafkaSide
+	before := f.row().KafkaSide()
 	f.kafkaMemberHolds()
 	expect(t, "generation", f.row().Number, 1)
-	expect(t, "digest has changed", f.row().KafkaSide != before, true)
+	expect(t, "digest has changed", f.row().KafkaSide() != before, true)
 }
 
 func TestTargetsAreRecomputedWhenKafkaMembersChangeTheirTopics(t *testing.T) {

@@ -90,7 +90,7 @@ type reconciler struct {
 	converged bool                 // every member has claimed its target
 
 	replan     bool                      // the targets must be recomputed
-	kafkaSide  string                    // what the stored targets assumed of the Kafka-protocol members, as a digest
+	kafkaSide  state.KafkaSide           // what the stored targets assumed of the Kafka-protocol members
 	planned    map[string]map[string]int // mode.streams at that time, or nil; retarget finds changes by it
 	kafkaEpoch int32                     // their generation in the last evaluation, which can change without the digest
 	checked    *state.ZooKeeperGroup     // the row that the last reconciliation saw
@@ -131,7 +131,7 @@ func (rc *reconciler) reconcile() {
 		rc.sched.wake(rc.batch.since + maxDelay) // the limit of that wait
 		return
 	}
-	kafkaSide, epoch := rc.kafkaDigest()
+	kafkaSide, epoch := rc.currentKafkaSide()
 	if kafkaSide != rc.kafkaSide || epoch != rc.kafkaEpoch {
 		rc.replan = true // one run of the assignor covers the members of both kinds
 	}
@@ -402,14 +402,18 @@ func (rc *reconciler) returnsToOwner(m *reconcilingMember, p state.TopicIDPartit
 }
 
 // proposeChanges proposes whatever the reconciliation has changed, and reports whether there was anything.
-func (rc *reconciler) proposeChanges(members []*reconcilingMember, newGeneration bool, kafkaSide string) bool {
+func (rc *reconciler) proposeChanges(members []*reconcilingMember, newGeneration bool, kafkaSide state.KafkaSide) bool {
 	cmd := &statepb.PublishViews{Group: rc.name, Views: rc.changedMemberViews(members)}
 	if rc.gen.row != nil { // Apply rejects the command unless these are still current
 		cmd.Generation = rc.gen.row.Number
 		cmd.Revision = rc.gen.row.Revision
 	}
-	cmd.KafkaSide = []byte(kafkaSide)
-	kafkaSideChanged := rc.gen.row.HasMemberViews() && rc.gen.row.KafkaSide != kafkaSide
+	if rc.View.Level() >= state.GroupFieldsLevel {
+		cmd.KafkaSide, cmd.KafkaDecidesAssignor = []byte(kafkaSide.Digest), kafkaSide.DecidesAssignor
+	} else {
+		cmd.KafkaSide = []byte(kafkaSide.OldText())
+	}
+	kafkaSideChanged := rc.gen.row.HasMemberViews() && rc.gen.row.KafkaSide() != kafkaSide
 	switch {
 	case newGeneration:
 		cmd.Next = rc.nextGeneration(members, kafkaSide)
@@ -487,17 +491,23 @@ func (rc *reconciler) newTopics() []string {
 }
 
 // nextGeneration builds the generation that carries new targets, with its entry in the group's history.
-func (rc *reconciler) nextGeneration(members []*reconcilingMember, kafkaSide string) *statepb.PublishGeneration {
+func (rc *reconciler) nextGeneration(members []*reconcilingMember, kafkaSide state.KafkaSide) *statepb.PublishGeneration {
 	switch {
 	case len(rc.batch.why) > 0: // the batch has a reason already, such as a join
 	case kafkaSide != rc.kafkaSide:
-		rc.batch.addReason("members", "the group's Kafka-protocol members changed")
+		rc.batch.add(kafkaMembersChanged)
 	case rc.batch.since == core.Never: // the topics have not changed either
 		rc.batch.addReason("members", "the members, their assignor or their ACLs changed")
 	}
 	record := rc.batch.explanation(false)
 	if rc.KeepsHistory() {
-		record.Moved = rc.moves(members)
+		record.Moves, record.MorePairs = rc.moves(members)
+	}
+	if rc.View.Level() >= state.GroupFieldsLevel {
+		record.Routine = rc.batch.isRoutine()
+	} else {
+		record.Moved = state.OldMoveTexts(record.Moves, record.MorePairs)
+		record.Moves, record.MorePairs = nil, 0
 	}
 	rc.batch.markReported()
 	return &statepb.PublishGeneration{

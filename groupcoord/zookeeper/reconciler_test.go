@@ -141,7 +141,7 @@ func TestUnclaimedPartitionLeavesTheViewWhenAClassicMemberMayHoldIt(t *testing.T
 	a.own("t", 0)
 	f.classicMemberJoins()
 	expect(t, "assigned", a.assigned(), "t/0")
-	expect(t, "stored Kafka side", f.row().KafkaSide, "classic generation 1 follows=false")
+	expect(t, "stored Kafka side", f.row().KafkaSide(), state.KafkaSide{Digest: "classic generation 1"})
 }
 
 // The receiver b has no partition and waits for a Kafka-protocol member, so a reads t/1 meanwhile.
@@ -222,7 +222,7 @@ func TestHistoryNamesMovedPartitionsUnlessACLsMayHideThem(t *testing.T) {
 		f.cfg.Sees = tc.sees
 		f.createTopic("t", 1)
 		f.register("a", tc.registration)
-		expect(t, tc.registration, strings.Join(f.history().Moved, "; "), tc.want)
+		expect(t, tc.registration, strings.Join(f.history().Moved(), "; "), tc.want)
 	}
 }
 

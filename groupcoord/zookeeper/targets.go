@@ -11,6 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/groupcoord/internal/sticky"
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // In a group with member views, a member's target is the set of partitions that the coordinator wants it to
@@ -20,34 +21,32 @@ import (
 // member view. mode.streams has each member's number of streams per topic, and reconciler.planned had it at the last
 // computation.
 
-// kafkaDigest summarizes what the targets depend on in the group's Kafka-protocol members. The digest is
-// stored with the member views (ZooKeeperGroup.KafkaSide), and is "" without such members. epoch is their generation.
-func (rc *reconciler) kafkaDigest() (digest string, epoch int32) {
+// currentKafkaSide summarizes what the targets depend on in the group's Kafka-protocol members. epoch is their
+// generation.
+func (rc *reconciler) currentKafkaSide() (side state.KafkaSide, epoch int32) {
 	head, ok := rc.View.Group(rc.name)
 	switch {
 	case !ok || len(head.Members) == 0:
-		return "", 0
-	case !head.Consumer:
-		return fmt.Sprint("classic generation ", head.Generation, " follows=", rc.mode.followsKafka), head.Generation
+		return state.KafkaSide{}, 0
+	case head.Consumer:
+		side.Digest = fmt.Sprint(rc.readersDigest(rc.name))
+	default:
+		side.Digest = fmt.Sprint("classic generation ", head.Generation)
 	}
-	return fmt.Sprint(rc.readersDigest(rc.name), " follows=", rc.mode.followsKafka), head.Generation
-}
-
-// followedKafka returns mode.followsKafka as kafkaDigest has stored it. row may be nil.
-func followedKafka(row *state.ZooKeeperGroup) bool {
-	return row.HasMemberViews() && strings.HasSuffix(row.KafkaSide, " follows=true") // 0.6.0 ends it with another flag
+	side.DecidesAssignor = rc.mode.followsKafka
+	return side, head.Generation
 }
 
 // retarget sets the members' targets. It first drops the topics that a member no longer reads, and runs the
-// assignor only if that is not enough. kafkaSide is the result of kafkaDigest.
-func (rc *reconciler) retarget(members []*reconcilingMember, kafkaSide string) {
+// assignor only if that is not enough. kafkaSide is the result of currentKafkaSide.
+func (rc *reconciler) retarget(members []*reconcilingMember, kafkaSide state.KafkaSide) {
 	for _, m := range members {
 		streams := rc.mode.streams[m.id]
 		m.Target = subset(m.Target, func(p state.TopicIDPartition) bool { return streams[rc.topicName(p.Topic)] > 0 })
 	}
 	untargeted, sameDemand := rc.surveyTargets(members)
 	targetsStillFit := sameDemand && untargeted == 0
-	hasKafkaMembers := kafkaSide != "" // they get their targets from the same run of the assignor
+	hasKafkaMembers := kafkaSide != state.KafkaSide{} // they get their targets from the same run of the assignor
 	if targetsStillFit && !hasKafkaMembers {
 		return
 	}
@@ -110,7 +109,7 @@ func (rc *reconciler) surveyTargets(members []*reconcilingMember) (untargeted in
 
 // assignorChanges reports whether the current targets may not be those of the group's assignor.
 func (rc *reconciler) assignorChanges() bool {
-	stopsFollowingKafka := followedKafka(rc.gen.row) && !rc.mode.followsKafka
+	stopsFollowingKafka := rc.gen.row.KafkaSide().DecidesAssignor && !rc.mode.followsKafka
 	switch {
 	case rc.gen.disputed:
 		return true // the members' claims stem from different assignors
@@ -139,44 +138,47 @@ func previousTargets(row *state.ZooKeeperGroup, members []*reconcilingMember) ma
 	return targets
 }
 
-// moves describes the changes of targets for the group's history, with one entry per pair of members.
-func (rc *reconciler) moves(members []*reconcilingMember) (lines []string) {
-	const maxLines, maxNamed = 10, 8
+// moves returns the changes of targets for the group's history, with one entry per pair of members. morePairs
+// counts those that do not fit.
+func (rc *reconciler) moves(members []*reconcilingMember) (moves []*statepb.Move, morePairs int32) {
+	const maxPairs, maxNamed = 10, 8
 	before := previousTargets(rc.gen.row, members)
 	after := map[state.TopicIDPartition]string{}
 	for _, m := range members {
 		m.Target.Each(func(p state.TopicIDPartition, _ int32) { after[p] = m.id })
 	}
-	routes := map[string][]string{}
+	type pair struct{ from, to string }
+	moved := map[pair][]string{}
 	for _, name := range rc.live.want.topics {
 		t, exists := rc.View.Topic(name)
 		for n := int32(0); exists && n < t.Partitions; n++ {
 			p := state.TopicIDPartition{Topic: t.ID, Partition: n}
-			if before[p] == after[p] {
-				continue
+			if before[p] != after[p] {
+				key := pair{state.Clip(before[p]), state.Clip(after[p])}
+				moved[key] = append(moved[key], fmt.Sprintf("%s-%d", name, n))
 			}
-			route := "to " + cmp.Or(state.Clip(after[p]), "no ZooKeeper-based member")
-			if before[p] != "" {
-				route = "from " + state.Clip(before[p]) + " " + route
-			}
-			routes[route] = append(routes[route], fmt.Sprintf("%s-%d", name, n))
 		}
 	}
-	for _, route := range slices.Sorted(maps.Keys(routes)) {
-		if len(lines) == maxLines {
-			return append(lines, fmt.Sprintf("partitions between %d more pairs of members", len(routes)-maxLines))
+	pairs := slices.SortedFunc(maps.Keys(moved), func(a, b pair) int {
+		return cmp.Or(compareEmptyLast(a.from, b.from), compareEmptyLast(a.to, b.to))
+	})
+	// Whoever may describe the group must not learn which topics a filter matches.
+	hidesTopics := rc.cfg.Sees != nil && rc.live.want.hasFilter
+	for _, key := range pairs[:min(len(pairs), maxPairs)] {
+		partitions := strings.Join(moved[key], ", ")
+		if hidesTopics || len(moved[key]) > maxNamed {
+			partitions = fmt.Sprintf("%d of the partitions", len(moved[key]))
 		}
-		moved := routes[route]
-		what := strings.Join(moved, ", ")
-		// Whoever may describe the group must not learn which topics a filter matches.
-		hidesTopics := rc.cfg.Sees != nil && rc.live.want.hasFilter
-		tooManyToName := len(moved) > maxNamed
-		if hidesTopics || tooManyToName {
-			what = fmt.Sprintf("%d of the partitions", len(moved))
-		}
-		lines = append(lines, what+" "+route)
+		moves = append(moves, &statepb.Move{Partitions: partitions, From: key.from, To: key.to})
 	}
-	return lines
+	return moves, int32(len(pairs) - len(moves))
+}
+
+func compareEmptyLast(a, b string) int {
+	if a == "" || b == "" {
+		return cmp.Compare(b, a)
+	}
+	return cmp.Compare(a, b)
 }
 
 func union(a, b state.PartitionSet) state.PartitionSet {

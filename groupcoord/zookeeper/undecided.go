@@ -28,7 +28,7 @@ func (md *mode) mayAssumeRange() bool {
 		return true
 	case !md.gen.row.HasMemberViews():
 		return false // the claims are about to show the assignor
-	case followedKafka(md.gen.row):
+	case md.gen.row.KafkaSide().DecidesAssignor:
 		return false // the targets are those of another assignor
 	}
 	return md.rangeIsEven()

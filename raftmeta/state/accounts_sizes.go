@@ -160,7 +160,10 @@ func (g *Group) size() int {
 		n += m.bytes
 	}
 	for _, r := range g.Rebalances {
-		n += rowSize + len(r.Text) + len(r.WaitedFor) + sizeOfTexts(r.Joined) + sizeOfTexts(r.Left) + sizeOfTexts(r.Moved)
+		n += rowSize + len(r.Text) + len(r.WaitedFor) + sizeOfTexts(r.Joined) + sizeOfTexts(r.Left) + sizeOfTexts(r.oldMoves)
+		for _, m := range r.moves {
+			n += 48 + len(m.Partitions) + len(m.From) + len(m.To)
+		}
 	}
 	for _, mark := range g.resetMarks {
 		n += 64 + len(mark.topic)

@@ -168,7 +168,8 @@ func (d drawer) sharePartition() *pb.WriteSharePartition {
 func (d drawer) publish() *pb.PublishGeneration {
 	name, version := d.group()
 	p := &pb.PublishGeneration{Group: name, Generation: 1, GroupVersion: version, Members: []string{"g0_a", "g0_b"}[:2-d.n("hidden", 0, 2)], Topics: []string{d.name("t", 2)},
-		AllTopics: d.yes("all"), Withdraw: d.n("withdraw", 0, 4) == 0, Rebalance: &pb.Rebalance{Cause: "join", Text: "a joined"}, Strategy: d.n("strategy", 0, 7)}
+		AllTopics: d.yes("all"), Withdraw: d.n("withdraw", 0, 4) == 0, Rebalance: &pb.Rebalance{Cause: "join", Text: "a joined",
+			Moves: []*pb.Move{{Partitions: "t-0", To: "g0_a"}}, Routine: d.yes("routine")}, Strategy: d.n("strategy", 0, 7)}
 	if old, ok := d.v.ZooKeeperGroup(name); ok {
 		p.Generation = old.Number + 1
 	}
@@ -390,6 +391,7 @@ var kinds = map[protoreflect.Name]func(d drawer) *pb.Command{
 		next := d.publish()
 		assigned := []*pb.TopicPartitions{{TopicId: topicID(100), Partitions: []int32{d.n("partition", 0, 2)}}}
 		c := &pb.PublishViews{Group: next.Group, Views: []*pb.MemberView{{Id: "g0_a", Assigned: assigned, Target: assigned, Stalled: d.yes("stalled"), Rebalances: d.yes("rebalances")}}}
+		c.KafkaDecidesAssignor = d.yes("Kafka decides")
 		old, ok := d.v.ZooKeeperGroup(c.Group)
 		if ok {
 			c.Generation, c.Revision = old.Number, old.Revision
@@ -403,7 +405,7 @@ var kinds = map[protoreflect.Name]func(d drawer) *pb.Command{
 		return &pb.Command{Body: &pb.Command_PurgeOffsets{PurgeOffsets: &pb.PurgeOffsets{}}}
 	},
 	"explain_shared_view": func(d drawer) *pb.Command {
-		return &pb.Command{Body: &pb.Command_ExplainSharedView{ExplainSharedView: &pb.ExplainSharedView{Group: d.name("g", 1), Reason: "a reason", Nonconforming: "g0_a"}}}
+		return &pb.Command{Body: &pb.Command_ExplainSharedView{ExplainSharedView: &pb.ExplainSharedView{Group: d.name("g", 1), Reason: "a reason", Nonconforming: "g0_a", Nonconformity: uint32(d.n("nonconformity", 0, 2))}}}
 	},
 	"report_rebalance": func(d drawer) *pb.Command {
 		return &pb.Command{Body: &pb.Command_ReportRebalance{ReportRebalance: &pb.ReportRebalance{Group: d.name("g", 1), Member: "g0_a", Progress: uint32(d.n("progress", 0, 4))}}}

@@ -53,7 +53,7 @@ func (s *groupsOwner) publishGeneration(c *statepb.PublishGeneration) *statepb.R
 		Revision:  old.Revision,
 	}
 	if len(c.Members) > 0 {
-		g.SharedBecause, g.Nonconforming = old.SharedBecause, old.Nonconforming
+		g.SharedBecause, g.Nonconforming, g.nonconformity = old.SharedBecause, old.Nonconforming, old.nonconformity
 	}
 	if !c.Withdraw {
 		s.showTopics(g, c, zx, old)
@@ -69,7 +69,7 @@ func (s *groupsOwner) publishGeneration(c *statepb.PublishGeneration) *statepb.R
 	g.Complete = len(g.Members) == 0
 	s.zooKeeperGroups.put(c.Group, g)
 	s.notifyGeneration(old, g, zx)
-	s.recordRebalance(c.Group, generationRecord(s.wallMs, old, g, c.Rebalance))
+	s.recordRebalance(c.Group, s.generationRecord(old, g, c.Rebalance))
 	return &statepb.Result{Zxid: int64(zx), Value: int64(g.Number)}
 }
 
@@ -249,9 +249,9 @@ const KindZooKeeper = "legacy"
 
 // generationRecord builds a generation's history record. It omits placeholders, since
 // Kafka-protocol members have their own records.
-func generationRecord(wallMs int64, old, g *ZooKeeperGroup, r *statepb.Rebalance) *Rebalance {
-	out := &Rebalance{WallMs: wallMs, Kind: KindZooKeeper, Generation: g.Number, Cause: r.GetCause(), Text: r.GetText(),
-		WaitedMs: r.GetWaitedMs(), WaitedFor: r.GetWaitedFor(), Holds: r.GetHolds(), Moved: r.GetMoved()}
+func (s *groupsOwner) generationRecord(old, g *ZooKeeperGroup, r *statepb.Rebalance) *Rebalance {
+	out := &Rebalance{WallMs: s.wallMs, Kind: KindZooKeeper, Generation: g.Number, Cause: r.GetCause(), Text: r.GetText(),
+		WaitedMs: r.GetWaitedMs(), WaitedFor: r.GetWaitedFor(), Holds: r.GetHolds()}
 	count := func(in, other *ZooKeeperGroup) (n int32, alone []string) {
 		for _, m := range in.Members {
 			if m.Placeholder {
@@ -266,7 +266,7 @@ func generationRecord(wallMs int64, old, g *ZooKeeperGroup, r *statepb.Rebalance
 	}
 	out.Before, out.Left = count(old, g)
 	out.After, out.Joined = count(g, old)
-	return out
+	return out.WithDetails(s.meta.Level, r)
 }
 
 // completeGeneration closes a generation and its record.

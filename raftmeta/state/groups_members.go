@@ -73,6 +73,7 @@ func (s *groupsOwner) putGroup(c *statepb.PutGroup) *statepb.Result {
 			Left:       r.Left,
 			WaitedMs:   r.WaitedMs,
 			WaitedFor:  r.WaitedFor,
+			routine:    r.Routine && s.meta.Level >= GroupFieldsLevel,
 		})
 	}
 	s.putGroupRow(g)

@@ -55,7 +55,8 @@ func (s *groupsOwner) publishMemberViews(c *statepb.PublishViews) *statepb.Resul
 		g = s.coordinatedGeneration(old, c.Next, zx)
 	}
 	if s.meta.Level >= GroupFactsLevel {
-		g.KafkaSide = string(c.KafkaSide)
+		g.kafkaDigest = string(c.KafkaSide)
+		g.kafkaDecides = c.KafkaDecidesAssignor && s.meta.Level >= GroupFieldsLevel
 	}
 	g.Revision = old.Revision + 1
 	g.Members = slices.Clone(g.Members)
@@ -67,7 +68,7 @@ func (s *groupsOwner) publishMemberViews(c *statepb.PublishViews) *statepb.Resul
 	s.zooKeeperGroups.put(c.Group, &g)
 	if c.Next != nil {
 		s.notifyTopics(old, &g, zx)
-		s.recordRebalance(c.Group, generationRecord(s.wallMs, old, &g, c.Next.Rebalance))
+		s.recordRebalance(c.Group, s.generationRecord(old, &g, c.Next.Rebalance))
 	}
 	// A wildcard consumer must learn of a new topic first, or it has no queue for its partitions.
 	s.changed(Change{Kind: GenerationShown, ZXID: zx, Group: c.Group, Path: GroupDir(c.Group) + "/ids"})
@@ -183,6 +184,9 @@ func (s *groupsOwner) explainSharedView(c *statepb.ExplainSharedView) *statepb.R
 	}
 	g := *old
 	g.SharedBecause, g.Nonconforming = c.Reason, c.Nonconforming
+	if s.meta.Level >= GroupFieldsLevel {
+		g.nonconformity = Nonconformity(c.Nonconformity)
+	}
 	s.zooKeeperGroups.put(c.Group, &g)
 	return &statepb.Result{Zxid: int64(s.meta.ZXID)}
 }

@@ -110,21 +110,6 @@ type GroupProtocol struct {
 	Metadata []byte // opaque
 }
 
-// Rebalance is an entry in a group's rebalance history.
-type Rebalance struct {
-	WallMs        int64 // for display only
-	Generation    int32
-	Cause         string // a keyword from a small set
-	Text          string // with member, client and address
-	Before, After int32  // members
-	Joined, Left  []string
-	WaitedMs      int64
-	WaitedFor     string
-	Kind          string   // KindZooKeeper; "": classic or consumer members
-	Holds         []string // requests that were held for it
-	Moved         []string // partitions that the coordinator reassigned among ZooKeeper-based consumers
-}
-
 // Clip shortens client-supplied text for history records and error messages.
 func Clip[T string | []byte](s T) string { return clip(s, 200) }
 
@@ -135,6 +120,3 @@ func clip[T string | []byte](s T, most int) string {
 	}
 	return strings.ToValidUTF8(string(s), "?")
 }
-
-// MaxRebalances bounds how many Rebalances a group keeps.
-const MaxRebalances = 100

@@ -28,16 +28,54 @@ type ZooKeeperGroup struct {
 
 	Coordinated   bool   // every member has a MemberView; otherwise none has, and all share this generation
 	Revision      int32  // counts the changes of member views, for compare-and-set
-	SharedBecause string // why it is not Coordinated although its settings allow that
-	Nonconforming string // a member that did not follow its member view; no member views are used while it is registered
+	SharedBecause string // why it is not Coordinated although its settings allow that; for display only
+	Nonconforming string // a member that did not follow its member view; there are none while it is registered
 
-	// KafkaSide summarizes the Kafka-protocol members for which the member views leave a share of the partitions. Like
-	// Strategy, it is stored for the coordinator, which alone interprets it.
-	KafkaSide string
+	nonconformity Nonconformity // what that member did; 0 below GroupFieldsLevel
+	kafkaDigest   string        // see KafkaSide
+	kafkaDecides  bool          // see KafkaSide
+
 	// Omitted are the partitions that a shared generation's partition maps lack, because Kafka-protocol
 	// members held them. Such a generation lets the consumers continue while a member is slow to release them.
 	Omitted PartitionSet
 	deleted []deletionMark // the topics of earlier generations that were deleted, ascending
+}
+
+// Nonconformity is the way in which a member did not follow its member view. The values are stored.
+type Nonconformity uint8
+
+const (
+	// StrayClaims means that it did not claim its assigned partitions as the JVM consumer does.
+	StrayClaims Nonconformity = 1
+	// ListenerFailed means that its rebalance failed. Only a row from below GroupFactsLevel starts with this value:
+	// since then, such a failure sets setting.LegacyFallbackKey.
+	ListenerFailed Nonconformity = 2
+)
+
+// Nonconformity returns what the member in Nonconforming did.
+func (g *ZooKeeperGroup) Nonconformity() Nonconformity {
+	if g.nonconformity == 0 {
+		return parseOldNonconformity(g.SharedBecause)
+	}
+	return g.nonconformity
+}
+
+// KafkaSide is what the targets in a group's member views assume of its Kafka-protocol members. It is stored for the
+// coordinator, and is zero without such members.
+type KafkaSide struct {
+	Digest          string // changes when those members need another share of the partitions
+	DecidesAssignor bool   // their assignor is the group's
+}
+
+// KafkaSide returns the value that was stored with the member views, or zero if there are none.
+func (g *ZooKeeperGroup) KafkaSide() KafkaSide {
+	switch {
+	case !g.HasMemberViews():
+		return KafkaSide{}
+	case g.kafkaDecides:
+		return KafkaSide{Digest: g.kafkaDigest, DecidesAssignor: true}
+	}
+	return parseOldKafkaSide(g.kafkaDigest)
 }
 
 // Shown is a registration as members see it.

@@ -10,19 +10,20 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // parse reads records such as "20 Z join 0>1 3": the stored second, the kind of member (ZooKeeper-based or
 // Kafka-protocol), the cause, the members of that kind before and after, and the seconds waited.
-func parse(t *testing.T, text string) (records []display.Rebalance) {
+func parse(t *testing.T, text string) (records []*state.Rebalance) {
 	for line := range strings.SplitSeq(text, "; ") {
-		var r display.Rebalance
+		r := new(state.Rebalance)
 		var second, waited int64
 		var kind string
 		if _, err := fmt.Sscanf(line, "%d %s %s %d>%d %d", &second, &kind, &r.Cause, &r.Before, &r.After, &waited); err != nil {
 			t.Fatalf("%s: %v", line, err)
 		}
-		r.Time = time.Unix(second, 0)
+		r.WallMs = 1000 * second
 		r.WaitedMs = 1000 * waited
 		if kind == "Z" {
 			r.Kind = state.KindZooKeeper
@@ -82,7 +83,7 @@ func TestOneChangeIsOneEvent(t *testing.T) {
 	} {
 		var got []string
 		for _, e := range merge(parse(t, tc.records), tc.present) {
-			got = append(got, strings.TrimSpace(fmt.Sprintf("%s %s %d>%d %v", e.Kind, e.Cause, e.Before, e.After, waited(e))))
+			got = append(got, strings.TrimSpace(fmt.Sprintf("%s %s %d>%d %v", e.Kind, e.Cause, e.Before, e.After, time.Duration(e.WaitedMs)*time.Millisecond)))
 		}
 		if !slices.Equal(got, strings.Split(tc.want, "; ")) {
 			t.Errorf("%s: %q, want %q", name, got, tc.want)
@@ -90,15 +91,21 @@ func TestOneChangeIsOneEvent(t *testing.T) {
 	}
 }
 
+func withDetails(r state.Rebalance, details *statepb.Rebalance) *state.Rebalance {
+	return r.WithDetails(state.GroupFieldsLevel, details)
+}
+
 func TestEventKeepsTheDetailsOfItsRecords(t *testing.T) {
-	at := time.Unix(100, 0)
-	got := merge([]display.Rebalance{
-		{Time: at, Generation: 2, Cause: "legacy", Why: "the coordinator takes over", Before: 1, After: 1},
-		{Time: at, Generation: 1, Kind: state.KindZooKeeper, Cause: "join", Why: "a joined", After: 1, Joined: []string{"a"}, Holds: []string{"1 claim"}, Moved: []string{"t-0 to a"}},
-		{Time: at.Add(time.Second), Generation: 3, Cause: "legacy", Why: routineTexts[1], Before: 1, After: 1, WaitedMs: 1000, WaitedFor: "b"},
-		{Time: at.Add(time.Second), Generation: 4, Cause: "legacy", Why: "the coordinator takes over", Before: 1, After: 1},
+	got := merge([]*state.Rebalance{
+		{WallMs: 100_000, Generation: 2, Cause: "legacy", Text: "the coordinator takes over", Before: 1, After: 1},
+		withDetails(state.Rebalance{WallMs: 100_000, Generation: 1, Kind: state.KindZooKeeper, Cause: "join", Text: "a joined", After: 1,
+			Joined: []string{"a"}, Holds: []string{"1 claim"}}, &statepb.Rebalance{Moves: []*statepb.Move{{Partitions: "t-0", To: "a"}}}),
+		withDetails(state.Rebalance{WallMs: 101_000, Generation: 3, Cause: "legacy", Text: "any wording", Before: 1, After: 1,
+			WaitedMs: 1000, WaitedFor: "b"}, &statepb.Rebalance{Routine: true}),
+		{WallMs: 101_000, Generation: 4, Cause: "legacy", Text: "the coordinator takes over", Before: 1, After: 1},
+		{WallMs: 101_000, Generation: 5, Cause: "legacy", Text: "the assignment of the ZooKeeper-based consumers changed", Before: 1, After: 1},
 	}, sizes{})
-	want := []display.Rebalance{{Time: at, Kind: display.KindMixed, Cause: "join", Why: "a joined", Before: 1, After: 2, Joined: []string{"a"},
+	want := []display.Rebalance{{Time: time.Unix(100, 0).UTC(), Kind: display.KindMixed, Cause: "join", Why: "a joined", Before: 1, After: 2, Joined: []string{"a"},
 		WaitedMs: 1000, WaitedFor: "b", Holds: []string{"1 claim"}, Moved: []string{"t-0 to a"}, Notes: []string{"the coordinator takes over"}}}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("%+v, want %+v", got, want)
@@ -106,15 +113,15 @@ func TestEventKeepsTheDetailsOfItsRecords(t *testing.T) {
 }
 
 func TestMovesWithoutADestination(t *testing.T) {
-	moved := []string{"t-0 from a to no ZooKeeper-based member", "t-1 from a to b"}
-	for want, r := range map[string]display.Rebalance{
-		"t-0 from a to the Kafka-protocol members": {Kind: display.KindMixed, Joined: []string{"kcat"}},
-		"t-0 away from a":                          {Kind: state.KindZooKeeper, Joined: []string{"b"}},
+	for _, details := range []*statepb.Rebalance{
+		{Moves: []*statepb.Move{{Partitions: "t-0", From: "a"}, {Partitions: "t-1", From: "a", To: "b"}}},
+		{Moved: []string{"t-0 from a to no ZooKeeper-based member", "t-1 from a to b"}}, // as 0.11.0 stores them
 	} {
-		r.Moved = moved
-		got := (&event{Rebalance: r}).moves()
-		if !reflect.DeepEqual(got, []string{want, moved[1]}) {
-			t.Errorf("%q, want %q", got, want)
+		for want, present := range map[string]sizes{"t-0 from a to the Kafka-protocol members": {kafka: 1}, "t-0 away from a": {}} {
+			r := withDetails(state.Rebalance{Kind: state.KindZooKeeper, Before: 1, After: 2, Joined: []string{"b"}}, details)
+			if got := merge([]*state.Rebalance{r}, present)[0].Moved; !slices.Equal(got, []string{want, "t-1 from a to b"}) {
+				t.Errorf("%q, want %q", got, want)
+			}
 		}
 	}
 }

@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"encoding/json"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -67,9 +68,10 @@ func tagAssignment(v *state.View, g *kmsg.DescribeGroupsResponseGroup) {
 	if !exists || a.Mode == "" {
 		return
 	}
-	for _, r := range row.Rebalances {
+	for _, r := range slices.Backward(row.Rebalances) {
 		if r.Kind == state.KindZooKeeper {
-			a.Moved = r.Moved
+			a.Moved = r.Moved()
+			break
 		}
 	}
 	data, _ := json.Marshal(a) // strings always marshal

@@ -111,7 +111,7 @@ func rebalancesOf(v *state.View, group string) (rebalances []lag.Rebalance) {
 		return nil
 	}
 	for _, r := range g.Rebalances {
-		if r.Cause == "refused" { // it changes nothing
+		if r.IsRefusal() {
 			continue
 		}
 		waited := time.Duration(r.WaitedMs) * time.Millisecond
@@ -120,8 +120,7 @@ func rebalancesOf(v *state.View, group string) (rebalances []lag.Rebalance) {
 			ago -= waited
 		}
 		// In a mixed group, one kind of member also rebalances when the other kind does. That is no further event.
-		isReaction := len(r.Joined)+len(r.Left) == 0 && (r.Cause == "legacy" || r.Cause == "members" || r.Cause == "mode")
-		rebalances = append(rebalances, lag.Rebalance{Ago: max(ago, 0), Waited: waited, Routine: r.After > r.Before || isReaction,
+		rebalances = append(rebalances, lag.Rebalance{Ago: max(ago, 0), Waited: waited, Routine: r.After > r.Before || r.IsReaction(),
 			Cause: r.Cause, Why: r.Text, Joined: r.Joined, Left: r.Left, Emptied: r.After == 0,
 			PollTimedOut: strings.Contains(r.Text, "poll timeout has expired")}) // the reason that Java consumers give (KIP-800)
 	}
