@@ -16,8 +16,8 @@ type Aside struct {
 }
 
 // TruncateAside is TruncateTo, but keeps the removed bytes, corrupt ones included, in the sibling
-// directory <log>.<unique>-stray. Successive truncations with the same unique share a directory
-// if their ranges are adjacent. Otherwise it gets a numbered name: nothing is overwritten.
+// directory <log>.<unique>-stray, which is left to the operator. Successive truncations with the same unique share a
+// directory if their ranges are adjacent. Otherwise it gets a numbered name: nothing is overwritten.
 //
 // Whole segments are renamed, so at most one segment is copied. admit, unless nil, may refuse the
 // size of that copy. If the copy is refused or fails, the log is unchanged and remains usable.
@@ -79,7 +79,7 @@ func (d logFiles) asideDir(unique string, end id.Offset) (string, error) {
 
 // copyAside durably copies into dir what cut removes from the segment that holds offset. It also copies the
 // topic ID and the compaction state, without which Inspect would take holes for corruption.
-func (t *truncator) copyAside(v *view, offset id.Offset, dir string, admit func(int64) error) error {
+func (t *truncator) copyAside(v *version, offset id.Offset, dir string, admit func(int64) error) error {
 	i := v.find(offset)
 	leaveToCut := func(*CorruptError) error { return nil } // it reads the same batches, and records the skips
 	// kept is the part of the segment that stays. Its end offset becomes the base of the copy.

@@ -4,7 +4,7 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// A start may resume a log from a description, which is its state at a shutdown or a recovery checkpoint
+// A start may resume a log from a description, which is its state at a shutdown or while it was open
 // (description.go). This file applies what was appended later. The active segment then has up to four parts:
 //
 //	described batches | synced since | unsynced since | torn write
@@ -14,21 +14,20 @@ import (
 // earlier records, and are read whole. The unsynced batches are verified and written again, because after a failed sync
 // the kernel considers their pages clean.
 //
-// A view is the log's segments, offsets and epochs. Its end is a record offset, while sizes and positions count bytes
-// in the file. A log has holes if compaction may have left gaps between the offsets of its batches. That includes the
-// active segment, because a follower copies batches that its leader has compacted.
+// Even the active segment may have holes, the gaps in the offsets that compaction leaves, because a follower copies
+// batches that its leader has compacted.
 //
 // Invariant: the file is truncated only if it has the described last batch, or none was described, and never below
 // Config.DurableTo. In any other case the caller falls back to Open, which reports corruption and can move the valid
 // batches behind it to a new segment (split.go).
 
-// catchUp advances d.view to the end of the active segment's file, which has size bytes, and truncates a torn
+// catchUp advances d.version to the end of the active segment's file, which has size bytes, and truncates a torn
 // write. It returns false after an I/O error, if the batches do not continue the described log, or if no torn write
 // explains invalid ones. The caller must then discard the resumer, which may be partly advanced. After true, it
 // must still check that the log reaches Config.DurableTo: the file may end early, at a batch boundary.
 func (r *resumer) catchUp(size int64) bool {
 	d := r.d
-	v := &d.view
+	v := &d.version
 	a := &v.active
 	asDescribed := *v // a shallow copy suffices: apply changes nothing below the described end
 	holes := r.compaction.holes.Load()
@@ -37,7 +36,7 @@ func (r *resumer) catchUp(size int64) bool {
 	// After a clean shutdown, a further batch must begin at exactly the described end, unless the log has holes.
 	// walkDurable and scan check that. It is weaker evidence than matchesLastBatch, but saves a read for each log,
 	// and is never the basis of a truncation.
-	closedCleanly := d.activeStampAtClose != stamp{} // the file's size and time; zero in a recovery checkpoint
+	closedCleanly := d.activeStampAtClose != stamp{} // the file's size and time; zero if the log was still open
 	nextBatchConfirmsEnd := closedCleanly && size > a.size && !holes
 	if !nextBatchConfirmsEnd && !asDescribed.matchesLastBatch() {
 		return false
@@ -109,17 +108,16 @@ func (r *resumer) catchUp(size int64) bool {
 	return a.log.Sync() == nil
 }
 
-// matchesLastBatch reports whether the file of the active segment has the view's last batch at the view's
+// matchesLastBatch reports whether the file of the active segment has the version's last batch at the version's
 // end. Offset and leader epoch identify a batch, and with it all earlier ones. The end offset is always compared,
 // and the epoch and checksum where they are known. A segment that was described as empty matches any file.
-func (v *view) matchesLastBatch() bool {
+func (v *version) matchesLastBatch() bool {
 	a := &v.active
 	var lastIndexed int64
 	if n := len(a.index); n > 0 {
 		lastIndexed = int64(a.index[n-1].position)
 	}
 	epoch := epochAt(v.epochs, v.end-1)
-	// a.tail is the end offset and checksum of the last described batch. It is unrelated to a torn write.
 	knowsChecksum := a.lastBatch.End == v.end // false if compaction has rewritten that batch
 	matches := a.size == 0                    // an empty segment has no batch to compare
 	// seek walks the headers from the last index entry. Each overwrites the result, so that of the last one remains.

@@ -107,9 +107,9 @@ func TestStartFromADescriptionRefusesWhatItCannotVouchFor(t *testing.T) {
 			}
 			return nil
 		})
-		closed, checkpoints := ReadClosed(fsys, "data"), NewDescriptionStore(fsys, "data")
-		checkpoints.Load()
-		resumed := checkpoints.Open(closed, l.Dir(), Config{DurableTo: c.durable}, now)
+		closed, store := ReadClosed(fsys, "data"), NewDescriptionStore(fsys, "data")
+		store.Load()
+		resumed := store.Open(closed, l.Dir(), Config{DurableTo: c.durable}, now)
 		closed.Close()
 		var end id.Offset
 		if resumed != nil {
@@ -124,12 +124,12 @@ func TestStartFromADescriptionRefusesWhatItCannotVouchFor(t *testing.T) {
 	}
 }
 
-// describe writes the description of a shutdown or a checkpoint, and returns the log to continue with.
+// describe writes the description of a shutdown or a saved description, and returns the log to continue with.
 func describe(t *testing.T, l *Log, closed bool) *Log {
 	_, err := l.Sync()
 	must(t, err)
 	if !closed {
-		must(t, checkpointNow(l))
+		must(t, saveDescription(l))
 		return l
 	}
 	closing := CloseAll(l.files.fs, "data")

@@ -1,7 +1,6 @@
 package log
 
 import (
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -12,14 +11,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
-// This file reads and encodes two small files of a log: barnabas.checkpoint, which tells Open where the log
-// starts and what it need not scan, and partition.metadata, which has the topic ID. recoverystate.go writes the
-// first, which is unrelated to the recovery checkpoints of a Checkpointer.
-
-const (
-	checkpointFile = "barnabas.checkpoint"
-	metadataFile   = "partition.metadata"
-)
+// checkpointFile tells Open where the log starts and what it need not scan. recoveryState writes it.
+const checkpointFile = "barnabas.checkpoint"
 
 // checkpoint is the content of barnabas.checkpoint.
 type checkpoint struct {
@@ -38,6 +31,20 @@ const (
 	checkpointFormat = "barnabas 1\nstart %d\nrecovery %d\nclean %t %d %d\n"
 	checkpointEpochs = "epochs %08x\n" // earlier builds do not read it
 )
+
+// checkpointAt is the checkpoint of a log whose records and epochs are all durable.
+func checkpointAt(v *version) checkpoint {
+	return checkpoint{start: v.start, recovery: v.end, epochs: sumOfEpochs(v.epochs)}
+}
+
+// cleanCheckpointAt is checkpointAt for a log whose active segment has current index files too.
+func cleanCheckpointAt(v *version) checkpoint {
+	c := checkpointAt(v)
+	c.clean = true
+	c.activeBase = v.active.base
+	c.activeSize = v.active.size
+	return c
+}
 
 func (c checkpoint) encode() []byte {
 	body := fmt.Sprintf(checkpointFormat, c.start, c.recovery, c.clean, c.activeBase, c.activeSize)
@@ -71,72 +78,9 @@ func readCheckpoint(fsys vfs.FS, dir string) (c checkpoint, ok bool, err error) 
 	return c, err == nil, nil
 }
 
-// WriteMetadata writes Kafka's partition.metadata, which ties a directory to a topic id.
-func WriteMetadata(fsys vfs.FS, dir string, topic id.TopicID) error {
-	body := fmt.Sprintf("version: 0\ntopic_id: %s\n", base64.RawURLEncoding.EncodeToString(topic[:]))
-	return vfs.WriteFileAtomic(fsys, filepath.Join(dir, metadataFile), []byte(body))
-}
-
-// ReadMetadata reads partition.metadata. vfs.ErrNotExist if there is none, ErrNoTopicID if it is damaged.
-func ReadMetadata(fsys vfs.FS, dir string) (topic id.TopicID, err error) {
-	data, err := vfs.ReadFile(fsys, filepath.Join(dir, metadataFile))
-	if err != nil {
-		return topic, err
-	}
-	for line := range strings.Lines(string(data)) {
-		if text, ok := strings.CutPrefix(strings.TrimSpace(line), "topic_id: "); ok {
-			if raw, err := base64.RawURLEncoding.DecodeString(text); err == nil && len(raw) == len(topic) {
-				return id.TopicID(raw), nil
-			}
-		}
-	}
-	return topic, fmt.Errorf("%s: %w", filepath.Join(dir, metadataFile), ErrNoTopicID)
-}
-
-// IsNew reports whether a directory holds no log, or one that never had a record.
-func IsNew(fsys vfs.FS, dir string) (bool, error) {
-	names, err := fsys.ReadDir(dir)
-	if errors.Is(err, vfs.ErrNotExist) {
-		return true, nil
-	}
-	if err != nil {
-		return false, err
-	}
-	for _, name := range names {
-		base, ok := parseSegmentName(name, logSuffix)
-		if !ok {
-			continue
-		}
-		info, err := fsys.Stat(filepath.Join(dir, name))
-		hadRecords := base > 0 || info.Size > 0 // a base above 0 shows that some were deleted
-		if err != nil || hadRecords {
-			return false, err
-		}
-	}
-	return true, nil
-}
-
-// checkTopic compares partition.metadata with the topic the caller means, and writes it if there is none.
-func checkTopic(fsys vfs.FS, dir string, want id.TopicID) error {
-	if want == (id.TopicID{}) {
-		return nil
-	}
-	got, err := ReadMetadata(fsys, dir)
-	if errors.Is(err, vfs.ErrNotExist) {
-		return WriteMetadata(fsys, dir, want)
-	}
-	if err != nil {
-		return err
-	}
-	if got != want {
-		return fmt.Errorf("%w: %s has topic ID %v, expected %v", ErrTopicMismatch, dir, got, want)
-	}
-	return nil
-}
-
 // rebuildableEpochsSum is checkpoint.epochs for an epoch file that may fail to be written. A mismatch
 // makes Open rebuild the epochs from the batches, so a log without batches gets no checksum.
-func (v *view) rebuildableEpochsSum() uint32 {
+func (v *version) rebuildableEpochsSum() uint32 {
 	if v.start == v.end {
 		return 0
 	}

@@ -17,6 +17,14 @@ import (
 //
 // If the file is missing or corrupt, or a description is no longer valid (description.go), the caller
 // falls back to Open.
+//
+// barnabas.recovery (descriptionfile.go) holds descriptions too, but cannot replace this file:
+//   - Closing does not rewrite each log's checkpoint file, so only this one tells Inspect, and with it a rollback,
+//     that invalid bytes at the end of a log are lost records and no torn write. It is synced, and replaced only as a
+//     whole. The entries of barnabas.recovery may be lost or outdated, may describe records that are only in the
+//     commit journal, and are all removed when that is corrupt.
+//   - Its index locates any log with two reads. barnabas.recovery takes one for each entry, which a start would add
+//     to its own, and a tool would repeat for each log that it inspects.
 const (
 	closedFile  = "barnabas.closed"
 	closedMagic = 0x42434c31 // "BCL1"
@@ -35,25 +43,13 @@ type Closing struct {
 	file vfs.File
 	out  *bufio.Writer
 	size int64 // of the descriptions so far, and so the position of the next
-	list map[string]closedEntry
+	list map[string]descriptionLocation
 	err  error // first write error
-}
-
-// closedEntry locates a log's description in the file.
-type closedEntry struct {
-	at, size int64
-	sum      uint32
-}
-
-func (c *coder) place(p *closedEntry) {
-	number(c, &p.at)
-	number(c, &p.size)
-	number(c, &p.sum)
 }
 
 // CloseAll begins to close the logs below root.
 func CloseAll(fsys vfs.FS, root string) *Closing {
-	c := &Closing{fs: fsys, path: filepath.Join(root, closedFile), list: map[string]closedEntry{}}
+	c := &Closing{fs: fsys, path: filepath.Join(root, closedFile), list: map[string]descriptionLocation{}}
 	c.file, c.err = fsys.Create(c.path + ".tmp")
 	if c.err == nil {
 		c.out = bufio.NewWriterSize(vfs.NewWriter(c.file, 0), 32<<10)
@@ -63,7 +59,7 @@ func CloseAll(fsys vfs.FS, root string) *Closing {
 
 // Close syncs and closes l and records its description, which End makes durable.
 func (c *Closing) Close(l *Log) error {
-	return l.close(func(v *view) error {
+	return l.close(func(v *version) error {
 		if _, err := l.durability.syncLocked(l.segments.current.Load()); err != nil {
 			return err
 		}
@@ -81,7 +77,7 @@ func (c *Closing) add(name string, description []byte) {
 	if c.err != nil {
 		return
 	}
-	c.list[name] = closedEntry{c.size, int64(len(description)), crc32.Checksum(description, castagnoli)}
+	c.list[name] = descriptionLocation{c.size, int64(len(description)), crc32.Checksum(description, castagnoli)}
 	c.size += int64(len(description))
 	_, c.err = c.out.Write(description)
 }
@@ -120,7 +116,7 @@ func (c *Closing) End() error {
 // Closed is an open barnabas.closed file. A nil Closed describes no logs.
 type Closed struct {
 	file vfs.File
-	list map[string]closedEntry
+	list map[string]descriptionLocation
 }
 
 // ReadClosed opens the file that End wrote, or returns nil if it is missing or unreadable. The
@@ -140,7 +136,7 @@ func ReadClosed(fsys vfs.FS, root string) *Closed {
 }
 
 // readClosedList returns the index of descriptions, or nil if it is unreadable or corrupt.
-func readClosedList(f vfs.File) (list map[string]closedEntry) {
+func readClosedList(f vfs.File) (list map[string]descriptionLocation) {
 	size, err := f.Size()
 	if err != nil || size < closedEnd {
 		return nil
@@ -192,19 +188,6 @@ func (c *Closed) lookup(dir string) []byte {
 	return p.read(c.file)
 }
 
-// read returns the encoded description, or nil if it is corrupt.
-func (p closedEntry) read(f vfs.File) []byte {
-	if p.size > maxDescription {
-		return nil
-	}
-	description := make([]byte, p.size)
-	n, _ := f.ReadAt(description, p.at)
-	if n < len(description) || crc32.Checksum(description, castagnoli) != p.sum {
-		return nil
-	}
-	return description
-}
-
 // endWhenClosed is where a log ended when it was closed, if it was only appended to since; else 0.
 func endWhenClosed(fsys vfs.FS, dir string) id.Offset {
 	closed := ReadClosed(fsys, filepath.Dir(dir))
@@ -213,13 +196,9 @@ func endWhenClosed(fsys vfs.FS, dir string) id.Offset {
 	if d == nil {
 		return 0
 	}
-	dirStamp, _, err := logFiles{fsys, dir}.stamps(d.view.active.base)
+	dirStamp, _, err := logFiles{fsys, dir}.stamps(d.version.active.base)
 	if err != nil || dirStamp != d.dirStampWhenDescribed {
 		return 0
 	}
-	return d.view.end
+	return d.version.end
 }
-
-// maxDescription bounds the size in bytes of a description, whose bulk is the active segment's
-// index.
-const maxDescription = 1 << 30

@@ -206,13 +206,13 @@ func testCrashWhileClosing(t *testing.T, rng *rand.Rand) {
 	}
 }
 
-// openAgain opens a log as a starting broker does, from the clean shutdown record or a checkpoint if possible.
+// openAgain opens a log as a starting broker does, from the clean shutdown record or a saved description if possible.
 func openAgain(fsys vfs.FS, dir string, cfg Config) (*Log, Recovery, error) {
 	c := ReadClosed(fsys, filepath.Dir(dir))
 	defer c.Close()
-	checkpoints := NewDescriptionStore(fsys, filepath.Dir(dir))
-	checkpoints.Load()
-	l := checkpoints.Open(c, dir, cfg, now)
+	store := NewDescriptionStore(fsys, filepath.Dir(dir))
+	store.Load()
+	l := store.Open(c, dir, cfg, now)
 	if l != nil {
 		return l, Recovery{Clean: true}, nil
 	}
@@ -458,7 +458,7 @@ func TestDescriptionIsRefusedAfterEachErrorInTheLogsDirectory(t *testing.T) {
 		f.abortedTransaction(7)
 		f.roll()
 		commitBatches(t, f.Log, 1, "v")
-		must(t, checkpointNow(f.Log))
+		must(t, saveDescription(f.Log))
 		f.lead(numbered(t, 0, 0), numbered(t, 0, 0), numbered(t, 0, 0))
 		must(t, truncateFile(f.disk.mem, pathOf(2, logSuffix), f.segments.current.Load().active.size-1))
 		seen, failed := 0, ""

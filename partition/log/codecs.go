@@ -17,14 +17,14 @@ const maxPooledUnpack = 16 << 20
 
 // Unpacking is a pool of codecs that limits concurrent decompression by the number of CPUs.
 //
-// turns is the semaphore, and lent holds *loan values. A caller takes a slot only when it first needs to
+// slots is the semaphore, and lent holds *loan values. A caller takes a slot only when it first needs to
 // decompress or recompress.
 type Unpacking struct {
-	turns chan struct{}
+	slots chan struct{}
 	lent  sync.Pool
 }
 
-// ToAppend and ToRead are separate so that down-conversion for old clients cannot stall producers.
+// ToAppend and ToRead are separate so that down-conversion for old clients cannot block producers.
 var (
 	ToAppend = newUnpacking()
 	ToRead   = newUnpacking()
@@ -36,18 +36,18 @@ var compactionCodecs = sync.Pool{New: func() any { return record.NewCodecs(0) }}
 
 // loan is the codecs of one call of WithCodecs.
 type loan struct {
-	codecs *record.Codecs
-	turn   bool // holds a slot, acquired on the first decompression
+	codecs  *record.Codecs
+	hasSlot bool // acquired on the first decompression
 }
 
 func newUnpacking() *Unpacking {
-	u := &Unpacking{turns: make(chan struct{}, min(2*runtime.GOMAXPROCS(0), 32))}
+	u := &Unpacking{slots: make(chan struct{}, min(2*runtime.GOMAXPROCS(0), 32))}
 	u.lent.New = func() any {
 		l := &loan{codecs: record.NewCodecs(maxPooledUnpack)}
 		l.codecs.BeforeUnpack = func() {
-			if !l.turn {
-				u.turns <- struct{}{}
-				l.turn = true
+			if !l.hasSlot {
+				u.slots <- struct{}{}
+				l.hasSlot = true
 			}
 		}
 		return l
@@ -61,9 +61,9 @@ func newUnpacking() *Unpacking {
 func (u *Unpacking) WithCodecs(fn func(*record.Codecs) error) error {
 	l := u.lent.Get().(*loan)
 	err := fn(l.codecs)
-	if l.turn {
-		l.turn = false
-		<-u.turns
+	if l.hasSlot {
+		l.hasSlot = false
+		<-u.slots
 	}
 	u.lent.Put(l)
 	if !errors.Is(err, record.ErrTooLarge) {

@@ -25,10 +25,10 @@ func TestDecompressionConcurrencyIsBounded(t *testing.T) {
 		name  string
 		batch record.Batch
 		most  int32
-	}{{"bombs", packed(maxPooledUnpack+1000, record.Zstd), 1}, {"batches", packed(1<<20, record.Gzip), int32(cap(ToRead.turns))}} {
+	}{{"bombs", packed(maxPooledUnpack+1000, record.Zstd), 1}, {"batches", packed(1<<20, record.Gzip), int32(cap(ToRead.slots))}} {
 		var at, most atomic.Int32
 		var all sync.WaitGroup
-		for range 3 * cap(ToRead.turns) {
+		for range 3 * cap(ToRead.slots) {
 			all.Go(func() {
 				if err := ToRead.WithCodecs(func(codecs *record.Codecs) error {
 					if _, err := codecs.Records(c.batch); err != nil {
@@ -52,8 +52,8 @@ func TestDecompressionConcurrencyIsBounded(t *testing.T) {
 			t.Errorf("%d %s were decompressed at once, limit %d", most.Load(), c.name, c.most)
 		}
 	}
-	for range cap(ToRead.turns) {
-		ToRead.turns <- struct{}{}
+	for range cap(ToRead.slots) {
+		ToRead.slots <- struct{}{}
 	}
 	for _, c := range []struct {
 		who   *Unpacking
@@ -63,7 +63,7 @@ func TestDecompressionConcurrencyIsBounded(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	for range cap(ToRead.turns) {
-		<-ToRead.turns
+	for range cap(ToRead.slots) {
+		<-ToRead.slots
 	}
 }

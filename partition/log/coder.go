@@ -22,20 +22,20 @@ func (c *coder) description(d *description) {
 	c.bytes(d.topic[:])
 	c.stamp(&d.dirStampWhenDescribed)
 	c.stamp(&d.activeStampAtClose)
-	number(c, &d.view.start)
-	number(c, &d.view.end)
-	repeated(c, &d.view.epochs, func(e *EpochStart) {
+	number(c, &d.version.start)
+	number(c, &d.version.end)
+	repeated(c, &d.version.epochs, func(e *EpochStart) {
 		number(c, &e.Epoch)
 		number(c, &e.Start)
 	})
-	repeated(c, &d.view.sealed, func(s **segment) {
+	repeated(c, &d.version.sealed, func(s **segment) {
 		if *s == nil {
 			*s = &segment{}
 		}
 		c.segment(&(*s).base, &(*s).size, &(*s).maxTimestamp, &(*s).firstTS)
 		number(c, &(*s).aborted)
 	})
-	a := &d.view.active
+	a := &d.version.active
 	c.segment(&a.base, &a.size, &a.maxTimestamp, &a.firstTS)
 	repeated(c, &a.index, func(e *indexEntry) {
 		number(c, &e.offset)
@@ -84,10 +84,10 @@ func (c *coder) stamp(s *stamp) {
 }
 
 // closedList codes the index of barnabas.closed, which locates each log's description by its directory's name.
-func (c *coder) closedList(list *map[string]closedEntry) {
+func (c *coder) closedList(list *map[string]descriptionLocation) {
 	type entry struct {
 		name  []byte
-		place closedEntry
+		place descriptionLocation
 	}
 	var all []entry
 	for name, place := range *list {
@@ -95,10 +95,10 @@ func (c *coder) closedList(list *map[string]closedEntry) {
 	}
 	repeated(c, &all, func(e *entry) {
 		c.string(&e.name)
-		c.place(&e.place)
+		c.location(&e.place)
 	})
 	if c.reads {
-		*list = make(map[string]closedEntry, len(all))
+		*list = make(map[string]descriptionLocation, len(all))
 		for _, e := range all {
 			(*list)[string(e.name)] = e.place
 		}
@@ -175,4 +175,10 @@ func repeated[T any](c *coder, list *[]T, each func(*T)) {
 	for i := range *list {
 		each(&(*list)[i])
 	}
+}
+
+func (c *coder) location(p *descriptionLocation) {
+	number(c, &p.at)
+	number(c, &p.size)
+	number(c, &p.sum)
 }

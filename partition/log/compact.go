@@ -63,7 +63,7 @@ type Compacted struct {
 
 // compactable lists the oldest sealed segments that end at or below upTo. Unless writtenBefore is 0, it stops
 // at the first that is newer.
-func (c *compactionState) compactable(v *view, upTo id.Offset, writtenBefore int64) []*segment {
+func (c *compactionState) compactable(v *version, upTo id.Offset, writtenBefore int64) []*segment {
 	n := slices.IndexFunc(v.sealed, func(s *segment) bool {
 		if s.next > upTo {
 			return true

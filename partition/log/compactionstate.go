@@ -18,10 +18,11 @@ import (
 // Invariant: a hole or a higher bound is durable before any segment relies on it.
 type compactionState struct {
 	logFiles
-	// holes is set once the log was compacted. Until then, a missing offset is corruption.
+	// holes is set once the log was compacted, and may lack ranges of offsets. Until then, a missing offset is
+	// corruption.
 	holes atomic.Bool
 	// loose also allows holes between segments. They come from compaction by earlier builds, or are
-	// too large for a segment to span.
+	// too large for a segment to span. In such a log, the loss of a segment's end cannot be detected.
 	loose atomic.Bool
 	// cleanedTo is the offset up to which this log was compacted.
 	cleanedTo atomic.Int64
@@ -143,7 +144,7 @@ func (c *compactionState) lowerDeletesFrom(to id.Offset) error {
 	return c.noteCompacted(c.cleaned(), to)
 }
 
-// resume adopts the state of a clean shutdown.
+// resume adopts the state of a description.
 func (c *compactionState) resume(d *description) {
 	c.holes.Store(d.gaps != none)
 	c.loose.Store(d.gaps == anywhere)

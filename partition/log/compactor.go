@@ -24,7 +24,7 @@ type compactor struct {
 	cleaner   *Cleaner
 	files     logFiles
 	state     *compactionState
-	v         *view // at the beginning
+	v         *version // at the beginning
 	rules     CompactRules
 	codecs    *record.Codecs
 	keys      *keyMap
@@ -43,7 +43,7 @@ type compactor struct {
 	done             Compacted // its To is also where the key map ends
 }
 
-func newCompactor(cleaner *Cleaner, v *view, r CompactRules) *compactor {
+func newCompactor(cleaner *Cleaner, v *version, r CompactRules) *compactor {
 	state := cleaner.compaction
 	from := max(state.cleaned(), v.start)
 	return &compactor{
@@ -80,7 +80,7 @@ func (c *compactor) run(ctx context.Context) error {
 }
 
 // truncatedSinceLastSwap reports whether the segment that was swapped in last has left v, other than by retention.
-func (c *compactor) truncatedSinceLastSwap(v *view) bool {
+func (c *compactor) truncatedSinceLastSwap(v *version) bool {
 	switch {
 	case c.lastSwapped == nil:
 		return false
@@ -93,7 +93,7 @@ func (c *compactor) truncatedSinceLastSwap(v *view) bool {
 // classifyError interprets an error on segments that may have been removed concurrently: nil if the
 // log start has passed the first, errTruncated if any is otherwise gone, and else err.
 func (c *compactor) classifyError(of []*segment, err error) error {
-	v := c.cleaner.segments.snapshotAfterRenames()
+	v := c.cleaner.segments.versionAfterRenames()
 	isGone := func(s *segment) bool { return !slices.Contains(v.sealed, s) }
 	switch {
 	case err == nil:
@@ -373,7 +373,8 @@ func (c *compactor) keep(out []byte, b record.Batch) ([]byte, error) {
 }
 
 // keepMarker is keep for a control batch. It adds an aborted transaction to a's index only if one
-// of its batches was seen.
+// of its batches was seen. An expired marker that preserves its producer's epoch or the end of a segment is emptied:
+// it keeps its offset, but not its record. Some consumers fail on such a marker.
 func (c *compactor) keepMarker(out []byte, b record.Batch, a *active) ([]byte, error) {
 	c.restoreEpoch(b)
 	if c.begun[b.ProducerID()] { // a consumer may still read a batch of its transaction

@@ -82,8 +82,8 @@ func testOneCorruptFile(t *testing.T, seed uint64) {
 	disk, how := k.fs.CrashClone(k.rng, vfs.Crash{Keep: 1}), "killed"
 	switch k.rng.IntN(4) {
 	case 2:
-		must(t, checkpointNow(k.l))
-		disk, how = k.fs, "killed after a checkpoint"
+		must(t, saveDescription(k.l))
+		disk, how = k.fs, "killed after a saved description"
 	case 0:
 		c := CloseAll(k.fs, "data")
 		must(t, c.Close(k.l))

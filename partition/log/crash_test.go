@@ -45,13 +45,13 @@ func (l *workload) append() error {
 	return nil
 }
 
-// sync syncs the log, advances the high watermark by a random amount, and writes a recovery checkpoint.
+// sync syncs the log, advances the high watermark by a random amount, and writes a saved description.
 func (l *workload) sync() error {
 	end, err := l.l.Sync()
 	if err == nil {
 		l.durable = end
 		l.hw = l.boundary()
-		err = checkpointNow(l.l)
+		err = saveDescription(l.l)
 	}
 	return err
 }

@@ -9,8 +9,8 @@ import (
 
 // A description is the state that Open would recover from a log's files: its segments, the indexes of the
 // active one, its epochs and its producer state. A start that has a valid one resumes the log, which means
-// that it opens the log without a scan (resume.go). Closing writes descriptions at a shutdown, and a Checkpointer while
-// the broker runs.
+// that it opens the log without a scan (resume.go). Closing writes descriptions at a shutdown, and a DescriptionStore
+// while the broker runs.
 //
 // Invariants:
 //   - The described records were durable before the description was written.
@@ -19,13 +19,13 @@ import (
 //   - Batches that were appended since are read, and must continue the described log (catchup.go).
 //   - Refusing a description is always safe, because the caller then uses Open. So any doubt refuses it.
 
-// description is a log as it was when it was closed or checkpointed.
+// description is the state of a log at one moment.
 type description struct {
 	topic                 id.TopicID
 	dirStampWhenDescribed stamp
 	// activeStampAtClose is the stamp of the active segment's file. It is zero if the log was still open.
 	activeStampAtClose   stamp
-	view                 view
+	version              version
 	bytesSinceIndexEntry int64
 
 	// These are the fields of compactionState.
@@ -47,7 +47,8 @@ const (
 	within        // only inside segments
 )
 
-// stamp identifies a version of a file. It is zero if modification times are too coarse.
+// stamp is the size and modification time of a file or directory, which reveal a change. It is zero if modification
+// times are too coarse.
 type stamp struct{ size, time int64 }
 
 func stampOf(i vfs.Info) stamp {
@@ -71,7 +72,7 @@ func (d logFiles) stamps(base id.Offset) (dirStamp, segmentStamp stamp, err erro
 }
 
 // describe encodes the state that Open would recover. It returns nil if the log needs a full Open.
-func (l *Log) describe(v *view) ([]byte, error) {
+func (l *Log) describe(v *version) ([]byte, error) {
 	d, err := newDescription(l, v)
 	if d == nil {
 		return nil, err
@@ -80,7 +81,7 @@ func (l *Log) describe(v *view) ([]byte, error) {
 }
 
 // newDescription is describe without the encoding. The writer lock is held.
-func newDescription(l *Log, v *view) (*description, error) {
+func newDescription(l *Log, v *version) (*description, error) {
 	switch {
 	case slices.ContainsFunc(v.sealed, func(s *segment) bool { return s.kept != nil }):
 		return nil, nil // a .txnindex file is unwritten because the disk was full
@@ -91,7 +92,7 @@ func newDescription(l *Log, v *view) (*description, error) {
 	}
 	d := description{
 		topic:                l.segments.writer.cfg.TopicID,
-		view:                 *v,
+		version:              *v,
 		bytesSinceIndexEntry: l.segments.writer.bytesSince,
 		gaps:                 l.compaction.gaps(),
 		cleaned:              l.compaction.cleaned(),

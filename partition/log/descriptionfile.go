@@ -37,10 +37,33 @@ type descriptionFile struct {
 	path string
 
 	mu      sync.RWMutex
-	entries map[string][]closedEntry // by name, oldest first
-	valid   int64                    // where the last valid entry ends
-	size    int64                    // of the file
+	entries map[string][]descriptionLocation // by name, oldest first
+	valid   int64                            // where the last valid entry ends
+	size    int64                            // of the file
 }
+
+// descriptionLocation locates a log's description in barnabas.recovery or barnabas.closed.
+type descriptionLocation struct {
+	at, size int64
+	sum      uint32
+}
+
+// read returns the encoded description, or nil if it is corrupt.
+func (p descriptionLocation) read(f vfs.File) []byte {
+	if p.size > maxDescription {
+		return nil
+	}
+	description := make([]byte, p.size)
+	n, _ := f.ReadAt(description, p.at)
+	if n < len(description) || crc32.Checksum(description, castagnoli) != p.sum {
+		return nil
+	}
+	return description
+}
+
+// maxDescription bounds the size in bytes of a description, whose bulk is the active segment's
+// index.
+const maxDescription = 1 << 30
 
 // namedDescription is the content of an entry.
 type namedDescription struct {
@@ -49,14 +72,14 @@ type namedDescription struct {
 }
 
 // appendTo appends the entry to b, which begins at a position of the file.
-func (d namedDescription) appendTo(b []byte, position int64) ([]byte, closedEntry) {
+func (d namedDescription) appendTo(b []byte, position int64) ([]byte, descriptionLocation) {
 	sum := crc32.Checksum(d.encoded, castagnoli)
 	header := binary.BigEndian.AppendUint32(nil, uint32(len(d.encoded)))
 	header = binary.BigEndian.AppendUint32(header, sum)
 	header = append(append(header, byte(len(d.name))), d.name...)
 	b = binary.BigEndian.AppendUint32(b, crc32.Update(recoveryVersion, castagnoli, header))
 	b = append(b, header...)
-	return append(b, d.encoded...), closedEntry{position + int64(len(b)), int64(len(d.encoded)), sum}
+	return append(b, d.encoded...), descriptionLocation{position + int64(len(b)), int64(len(d.encoded)), sum}
 }
 
 // load reads the headers. What cannot be read counts as missing.
@@ -76,7 +99,7 @@ func (d *descriptionFile) load() {
 	for d.valid < d.size {
 		n, _ := f.ReadAt(buf, d.valid)
 		header := buf[:recoveryHeaderBytes+int(buf[recoveryHeaderBytes-1])]
-		e := closedEntry{
+		e := descriptionLocation{
 			at:   d.valid + int64(len(header)),
 			size: int64(binary.BigEndian.Uint32(header[4:])),
 			sum:  binary.BigEndian.Uint32(header[8:]),
@@ -110,7 +133,7 @@ func (d *descriptionFile) lookup(name string) []byte {
 	return newestIntact(f, d.entries[name])
 }
 
-func newestIntact(f vfs.File, entries []closedEntry) []byte {
+func newestIntact(f vfs.File, entries []descriptionLocation) []byte {
 	for _, e := range slices.Backward(entries) {
 		encoded := e.read(f)
 		if encoded != nil {
@@ -127,9 +150,9 @@ func (d *descriptionFile) add(descriptions []namedDescription) error {
 	defer d.mu.Unlock()
 	var data []byte
 	for _, description := range descriptions {
-		var e closedEntry
+		var e descriptionLocation
 		data, e = description.appendTo(data, d.valid)
-		d.entries[description.name] = []closedEntry{e}
+		d.entries[description.name] = []descriptionLocation{e}
 	}
 	err := d.appendLocked(data)
 	if err != nil {
@@ -195,7 +218,7 @@ func (d *descriptionFile) rewriteLocked() error {
 
 func (d *descriptionFile) copyNewestLocked(to, from vfs.File) error {
 	old := d.entries
-	d.entries = map[string][]closedEntry{}
+	d.entries = map[string][]descriptionLocation{}
 	d.valid = 0
 	d.size = 0
 	out := bufio.NewWriterSize(io.NewOffsetWriter(bulkFile{to}, 0), 256<<10)
@@ -208,7 +231,7 @@ func (d *descriptionFile) copyNewestLocked(to, from vfs.File) error {
 		}
 		data, e := namedDescription{name, encoded}.appendTo(nil, d.valid)
 		_, _ = out.Write(data) // Flush reports an error
-		d.entries[name] = []closedEntry{e}
+		d.entries[name] = []descriptionLocation{e}
 		d.valid += int64(len(data))
 	}
 	d.size = d.valid

@@ -21,7 +21,7 @@ type durability struct {
 	synced atomic.Int64
 	// dirUnsynced means that the name of the active segment may not be durable. It changes under mu.
 	dirUnsynced atomic.Bool
-	// failed is the first error after which the files may differ from the view. It is never cleared.
+	// failed is the first error after which the files may differ from the version. It is never cleared.
 	failed atomic.Pointer[error]
 }
 
@@ -49,7 +49,7 @@ func (d *durability) failure() error {
 	return nil
 }
 
-// fail records that the log must not be written any more.
+// fail makes the log reject writes until it is opened again.
 func (d *durability) fail(what string, cause error) error {
 	err := fmt.Errorf("%w: %s: %s: %w", ErrFailed, d.dir, what, cause)
 	if d.failed.CompareAndSwap(nil, &err) {
@@ -59,7 +59,7 @@ func (d *durability) fail(what string, cause error) error {
 }
 
 // syncLocked needs mu. Only the active segment can be dirty.
-func (d *durability) syncLocked(v *view) (id.Offset, error) {
+func (d *durability) syncLocked(v *version) (id.Offset, error) {
 	if v.closed {
 		return 0, ErrClosed
 	}
@@ -77,7 +77,7 @@ func (d *durability) syncLocked(v *view) (id.Offset, error) {
 }
 
 // syncActive syncs the active segment and, at the same time, its name if that is new.
-func (d *durability) syncActive(v *view) error {
+func (d *durability) syncActive(v *version) error {
 	if !d.dirUnsynced.Load() {
 		return v.active.log.Sync()
 	}

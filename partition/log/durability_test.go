@@ -573,7 +573,7 @@ func TestRecoveryReportsEachFailedRead(t *testing.T) {
 
 func TestStartFromADescriptionSyncsLaterAppends(t *testing.T) {
 	f := newFixture(t, 1)
-	must(t, checkpointNow(f.Log))
+	must(t, saveDescription(f.Log))
 	f.follow(numbered(t, 1, 0))
 	wantEqual(t, "resumes", f.resumes(Config{DurableTo: 1}), true)
 	l, _ := open(t, f.disk.afterPowerLoss(), Config{})
@@ -597,7 +597,7 @@ func TestFailedRollDurablyRemovesItsSegment(t *testing.T) {
 
 func TestSkipIsDurableOnceRecorded(t *testing.T) {
 	f := newFixture(t, 2)
-	must(t, f.files.recordSkips(&view{}, nil)(&CorruptError{Offset: 1}))
+	must(t, f.files.recordSkips(&version{}, nil)(&CorruptError{Offset: 1}))
 	_, err := f.disk.afterPowerLoss().Stat(f.files.skippedPath(skippedBatches{1, 1}))
 	wantError(t, err, nil)
 }
@@ -676,7 +676,7 @@ func TestClosedLogRefusesEveryChange(t *testing.T) {
 		"AppendAsFollower":        errorOf(f.AppendAsFollower(numbered(t, 3, 0), now)),
 		"BeginEpoch":              f.BeginEpoch(1),
 		"SetEpochBefore":          f.SetEpochBefore(1, 1),
-		"SeedProducers":           f.Producers().Seed(0, seedOf(7), now),
+		"Seed":                    f.Producers().Seed(0, seedOf(7), now),
 		"Roll":                    f.Roll(now),
 		"RollOlder":               f.RollOlder(now+1, now),
 		"Sync":                    errorOf(f.Sync()),

@@ -39,7 +39,7 @@ var (
 )
 
 // CorruptError reports bit rot, an unreadable block or a truncated file. It matches record.ErrCorrupt and is
-// never returned with data. The replica should be fenced, truncated to Offset and refetched.
+// never returned with data. The replica should be taken out of service, truncated to Offset and refetched.
 type CorruptError struct {
 	Dir      string
 	Segment  id.Offset // base offset of the segment

@@ -22,7 +22,7 @@ type AbortedRange struct {
 
 // ReadExcerpt is Read, and atomically describes the result.
 func (l *Log) ReadExcerpt(f Fetch) (Excerpt, error) {
-	return l.segments.consistently(func(v *view) (e Excerpt, err error) {
+	return l.segments.consistently(func(v *version) (e Excerpt, err error) {
 		e.Batches, err = l.reader.read(v, f)
 		if err != nil || len(e.Batches) == 0 {
 			return e, err
@@ -59,7 +59,7 @@ func (l *Log) SegmentRanges() []SegmentRange {
 
 // SizeFrom returns the size of the batch that holds an offset and of all later ones.
 func (l *Log) SizeFrom(offset id.Offset) (int64, error) {
-	return l.segments.consistently(func(v *view) (size int64, _ error) {
+	return l.segments.consistently(func(v *version) (size int64, _ error) {
 		if offset >= v.end {
 			return 0, nil
 		}

@@ -2,6 +2,7 @@ package log
 
 import (
 	"errors"
+	"path/filepath"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
@@ -52,4 +53,27 @@ func removeFiles(fsys vfs.FS, dir string, base id.Offset, suffixes ...string) er
 		}
 	}
 	return nil
+}
+
+// IsNew reports whether a directory holds no log, or one that never had a record.
+func IsNew(fsys vfs.FS, dir string) (bool, error) {
+	names, err := fsys.ReadDir(dir)
+	if errors.Is(err, vfs.ErrNotExist) {
+		return true, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	for _, name := range names {
+		base, ok := parseSegmentName(name, logSuffix)
+		if !ok {
+			continue
+		}
+		info, err := fsys.Stat(filepath.Join(dir, name))
+		hadRecords := base > 0 || info.Size > 0 // a base above 0 shows that some were deleted
+		if err != nil || hadRecords {
+			return false, err
+		}
+	}
+	return true, nil
 }

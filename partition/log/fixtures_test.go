@@ -148,10 +148,10 @@ func (f *fixture) shutDown() {
 
 // resumes reports whether a start would open the log from a description.
 func (f *fixture) resumes(cfg Config) bool {
-	closed, checkpoints := ReadClosed(f.disk, "data"), NewDescriptionStore(f.disk, "data")
+	closed, store := ReadClosed(f.disk, "data"), NewDescriptionStore(f.disk, "data")
 	defer closed.Close()
-	checkpoints.Load()
-	return checkpoints.Open(closed, logDir, cfg, now) != nil
+	store.Load()
+	return store.Open(closed, logDir, cfg, now) != nil
 }
 
 // lead appends each batch as the leader of epoch 0.

@@ -73,8 +73,8 @@ func (ls *linkedSegments) replaceByCopy(base id.Offset, f vfs.File) (private vfs
 	return private, nil
 }
 
-// unshareSealed makes segment i safe to modify and returns the current view. The writer lock is held.
-func (ss *segmentSet) unshareSealed(v *view, i int) (*view, error) {
+// unshareSealed makes segment i safe to modify and returns the current version. The writer lock is held.
+func (ss *segmentSet) unshareSealed(v *version, i int) (*version, error) {
 	if i == len(v.sealed) {
 		return v, nil
 	}

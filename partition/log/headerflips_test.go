@@ -20,7 +20,7 @@ const uncheckedHeaderBytes = 17
 // replica. Otherwise that replica would retry for ever, and nothing would repair the log.
 func TestFlippedHeaderBitIsReportedOrHarmless(t *testing.T) {
 	nothing := func(*fixture) {}
-	checkpoint := func(f *fixture) { must(f.t, checkpointNow(f.Log)) }
+	save := func(f *fixture) { must(f.t, saveDescription(f.Log)) }
 	for name, c := range map[string]struct {
 		before, after func(*fixture) // the appends
 		keepsRunning  bool
@@ -29,7 +29,7 @@ func TestFlippedHeaderBitIsReportedOrHarmless(t *testing.T) {
 		"after a kill":              {before: nothing, after: nothing},
 		"after a shutdown":          {before: nothing, after: (*fixture).shutDown},
 		"in a sealed segment":       {before: nothing, after: (*fixture).roll},
-		"below a checkpoint":        {before: nothing, after: checkpoint},
+		"below a saved description": {before: nothing, after: save},
 		"appended since a shutdown": {before: func(f *fixture) { f.Log = describe(f.t, f.Log, true) }, after: nothing},
 	} {
 		for _, epochs := range [][]id.LeaderEpoch{{3}, {1, 1, 3}} {

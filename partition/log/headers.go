@@ -21,9 +21,9 @@ func failOnCorruption(c *CorruptError) error { return c }
 
 // headers visits the header of each batch whose last offset is in [from, to). Markers are passed in full.
 // It ignores corruption that lies entirely below the log start offset, because those records are deleted.
-func (vr *viewReader) headers(v *view, from, to id.Offset, visit func(record.Batch), skip skipFunc) error {
+func (lr *logReader) headers(v *version, from, to id.Offset, visit func(record.Batch), skip skipFunc) error {
 	for i := v.find(from); i <= v.find(to-1); i++ {
-		err := vr.headersOf(v, i, from, to, visit, skip)
+		err := lr.headersOf(v, i, from, to, visit, skip)
 		if err != nil {
 			return err
 		}
@@ -32,8 +32,8 @@ func (vr *viewReader) headers(v *view, from, to id.Offset, visit func(record.Bat
 }
 
 // headersOf is headers for segment i.
-func (vr *viewReader) headersOf(v *view, i int, from, to id.Offset, visit func(record.Batch), skip skipFunc) error {
-	r := vr.segment(v, i)
+func (lr *logReader) headersOf(v *version, i int, from, to id.Offset, visit func(record.Batch), skip skipFunc) error {
+	r := lr.segment(v, i)
 	visitInRange := func(b record.Batch, _ int64) {
 		if from <= b.LastOffset() && b.LastOffset() < to {
 			visit(b)

@@ -154,7 +154,7 @@ func (im *Importer) Fits(b record.Batch) bool {
 // go back.
 func (im *Importer) Add(b record.Batch) {
 	s := &im.segment
-	// Compaction leaves a hole before a batch, or a batch that lacks records or has a delete horizon. tailOf is
+	// Compaction leaves a hole before a batch, or a batch that lacks records or has a delete horizon. lastBatchOf is
 	// zero for the last two.
 	if b.BaseOffset() > s.End || lastBatchOf(b) == (LastBatch{}) {
 		s.CompactedTo = b.LastOffset() + 1
@@ -319,7 +319,7 @@ func (c *Closing) CompleteImport(dir string, il ImportedLog) ([]OpenTransaction,
 	}
 	l := unopened(c.fs, dir, Config{TopicID: il.TopicID}.withDefaults()) // it is only described
 	l.producers.restore(state)
-	v := &view{start: il.Start, end: last.End, active: last.active(), epochs: il.Epochs()}
+	v := &version{start: il.Start, end: last.End, active: last.active(), epochs: il.Epochs()}
 	v.active.index, v.active.times, err = loadIndexes(c.fs, dir, last.Base, last.Size)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", ErrImportState, dir, err)

@@ -12,7 +12,8 @@ import (
 )
 
 // invalidTail is what follows the last valid batch of the newest segment when a log is opened or resumed. It is
-// either truncated, or left in a sealed segment by a split (split.go).
+// either truncated, or left in a sealed segment by a split (split.go). It is a torn write, which is normal after a
+// crash, if it was never synced. Any other invalid bytes are corruption.
 //
 // Invariants:
 //   - Bytes that no torn write explains are saved in a .damaged file before they are truncated.

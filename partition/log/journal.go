@@ -9,8 +9,9 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/internal/journal"
 )
 
-// After a power loss, a broker's latest records may be only in its commit journal. Offline tools
-// either read through WithJournals or call ReplayJournal first.
+// After a power loss, a broker's latest records may be only in its commit journal, the write-ahead file that makes
+// appends to many logs durable with one sync (package journal). Offline tools either read through WithJournals or call
+// ReplayJournal first.
 
 // WithJournals returns a file system for Inspect that includes journaled records. It changes nothing.
 func WithJournals(fsys vfs.FS) vfs.FS { return journal.Overlay(fsys) }

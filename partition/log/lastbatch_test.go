@@ -10,7 +10,7 @@ import (
 )
 
 // A failover compares thousands of logs at once, so comparing equal tails must not read segments.
-func TestTailNeedsNoDisk(t *testing.T) {
+func TestLastBatchNeedsNoDisk(t *testing.T) {
 	stop := func(l *Log) {
 		closing := CloseAll(l.files.fs, "data")
 		must(t, closing.Close(l))
@@ -105,7 +105,7 @@ func TestCompactionCausesNoFalseDivergence(t *testing.T) {
 
 // Recovery reads only the headers of synced batches. A corrupt CRC there must not make a follower
 // truncate its intact copy.
-func TestCorruptTailCausesNoFalseDivergence(t *testing.T) {
+func TestCorruptLastBatchCausesNoFalseDivergence(t *testing.T) {
 	disk := vfs.NewMem(nil)
 	l, _, err := Open(disk, "data/t-0", Config{}, now)
 	must(t, err)
@@ -124,7 +124,7 @@ func TestCorruptTailCausesNoFalseDivergence(t *testing.T) {
 	}
 }
 
-func TestTailIsUnknownInAHoleOrAfterAConcurrentCompaction(t *testing.T) {
+func TestLastBatchIsUnknownInAHoleOrAfterAConcurrentCompaction(t *testing.T) {
 	loose := newLooseFixture(t)
 	loose.truncateTo(farOffset)
 	wantEqual(t, "a hole contradicts a tail", loose.Contradicts(LastBatch{End: 5}), false)
@@ -134,7 +134,7 @@ func TestTailIsUnknownInAHoleOrAfterAConcurrentCompaction(t *testing.T) {
 	wantEqual(t, "a compacted batch contradicts a tail", f.Contradicts(LastBatch{End: 2}), false)
 }
 
-func TestTailIsUnknownOnceTheLastBatchIsDeletedOrMayBeCompacted(t *testing.T) {
+func TestLastBatchIsUnknownOnceTheLastBatchIsDeletedOrMayBeCompacted(t *testing.T) {
 	deleted, compacted := newFixture(t, 2), newFixture(t, 2)
 	wantEqual(t, "end of the tail", deleted.LastBatch().End, 2)
 	must(t, errors.Join(deleted.Retention().SetLogStart(2, now), compacted.FilledFrom(0, 2)))
@@ -143,7 +143,7 @@ func TestTailIsUnknownOnceTheLastBatchIsDeletedOrMayBeCompacted(t *testing.T) {
 }
 
 // Replicas compact at different times, so they would appear to have diverged.
-func TestBatchWithADeleteHorizonIsNoTail(t *testing.T) {
+func TestBatchWithADeleteHorizonIsNoLastBatch(t *testing.T) {
 	b, err := record.NewCodecs(0).Filter(nil, keyed(t, 0, nil), now, func(*record.Record) bool { return true })
 	must(t, err)
 	wantEqual(t, "tail", lastBatchOf(b), LastBatch{})

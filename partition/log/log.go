@@ -1,83 +1,3 @@
-// Package log stores one partition's segments, indexes, leader epochs and producer state on a
-// vfs.FS. Open recovers a Log; Closing and Closed speed up restarts; Importer adopts Kafka's
-// segments; Move copies a log to another disk.
-//
-// # Files
-//
-// NNN.log, NNN.index, NNN.timeindex, NNN.txnindex, leader-epoch-checkpoint and partition.metadata
-// are byte-compatible with Apache Kafka 1.1 to 4.x. barnabas.checkpoint holds the log start offset,
-// recovery point and clean-close flag. NNN.producers holds producer state and open transactions at
-// offset NNN, with five batches per producer where Kafka's .snapshot has one. NNN.posmap marks a
-// segment in an old message format, which is converted when it is read (mapped.go).
-//
-// # Terms
-//
-//   - The active segment takes the appends. Its indexes are in memory, written on roll or Close, and
-//     rebuilt after a crash. A segment is sealed once it has been rolled.
-//   - A view is one immutable state of a log. Its generation rises when records are removed or replaced.
-//   - The checkpoint file is barnabas.checkpoint. Its recovery point is the offset below which Open
-//     need not scan sealed segments.
-//   - A description is all that is needed to serve a log without a scan (description.go). Closing writes
-//     one at shutdown. A Checkpointer writes one for an open log, which is called a recovery checkpoint.
-//   - A stamp is the size and modification time of a file or directory, and identifies its version.
-//   - A hole is a range of offsets removed by compaction. A loose log may have holes between its
-//     segments too, so the loss of a segment's end cannot be detected there.
-//   - A torn write is an invalid, unsynced end of the active segment, which is normal after a crash.
-//     Any other invalid bytes are corruption.
-//   - A marker is the control batch that ends a transaction. A start mark is a file that holds the log
-//     start offset on a full disk (startmark.go).
-//   - An empty batch has offsets and a producer but no records. An emptied marker is a marker whose record
-//     compaction has removed. It stays to preserve its producer's epoch or the end of a segment, and some consumers
-//     fail on it.
-//   - A transaction is unstable while it holds back the last stable offset: until the high watermark has passed its
-//     marker. Type unstable tracks those, and yields the transaction index entry of each abort (transactions.go).
-//   - A snapshot is the producer state at an offset.
-//   - A skip is corruption that was passed while state was derived from the batches (skipped.go).
-//   - The function scan reads whole batches and checks their CRCs and offsets. Invalid bytes are no error of it:
-//     its scanEnd has their position, the offset expected there and the cause. seek reads only headers, checks no
-//     CRC, and stops at the first for which its callback returns true.
-//   - Verified bytes are those of a segment that this process has written or checked. Only they may be sent with
-//     sendfile, which checks no CRC. verifiedFrom(size) counts the first size bytes as unverified (sendfile.go).
-//   - A Tail is the end offset and CRC of the last batch, which replicas compare to detect divergence (tail.go).
-//   - A placeholder is an empty segment that Open creates in place of lost ones.
-//   - A position counts bytes in a segment, whereas an offset counts records in the log. Segment i of a view is
-//     sealed[i], or the active segment if i is len(sealed).
-//   - A mapped segment is one with a .posmap file. Its size and positions refer to the converted bytes.
-//   - DeletesFrom and ReplacedBy bound what compaction has removed. Below the first, tombstones and markers may
-//     be gone. Below the second are all records that have superseded an older one (compact.go).
-//   - A log's parts are the fields of Log that own its state besides the view, such as its producers and
-//     durability.
-//   - The commit journal is a log directory's write-ahead file, which makes appends to many logs durable with one
-//     sync (package journal).
-//   - A wrapper is a compressed message of format v0 or v1, which holds the records of one batch.
-//   - To set records aside is to move them to a *-stray directory, which is left to the operator.
-//   - To thin an index is to drop some of the active segment's entries, which bounds their memory (thinning.go).
-//   - To fail a log is to make it reject writes until it is opened again (durability.go).
-//
-// A batch's CRC covers neither its base offset nor its leader epoch, and the offset and time indexes have no
-// checksum. Many checks in this package therefore confirm such a value by a neighbouring batch.
-//
-// # Durability
-//
-// A batch is durable once Sync has returned an offset past it. A sealed segment is durable before
-// the next one exists, and its indexes before the recovery point passes it. Directory entries are
-// synced before their files' data counts as durable. After a failed sync the log rejects writes
-// with ErrFailed, and the next Open rewrites what lies beyond Config.DurableTo (see vfs.Rewrite).
-//
-// # Concurrency
-//
-// A mutex serializes appends, truncation, checkpoints and Close. Readers use an immutable view and
-// block only while files are being replaced. Sync runs concurrently with appends. A Log has no
-// timer or clock: callers pass the time in milliseconds. Only Config.BackgroundRolls starts goroutines.
-//
-// That mutex is called the writer lock. The lock order is the writer lock, durability.mu, Log.replacing.
-// Truncation and retention remove data without waiting for readers, so a reader compares the view's generation
-// after its read, and discards the result if that has changed.
-//
-// # Planted bugs
-//
-// A comment that begins with "plant:" defines a deliberate bug, which shows that the tests can find it. Only a
-// build with PLANT set compiles it (docs/dev/TESTING.md).
 package log
 
 import (
@@ -106,7 +26,7 @@ type Log struct {
 	producers  producerState
 	compaction compactionState
 
-	reader        viewReader
+	reader        logReader
 	replayer      replayer
 	roller        roller
 	swapper       swapper
@@ -114,14 +34,14 @@ type Log struct {
 	producerTable ProducerTable
 	wrappers      Wrappers
 
-	// checkpointer belongs to the DescriptionStore of the log's directory, once the log is open.
-	checkpointer checkpointerState
+	// described belongs to the DescriptionStore of the log's directory, once the log is open.
+	described describedState
 
 	forgetAt  atomic.Int64 // the log end when Forget was called last
 	evictedTo atomic.Int64 // position in the active segment; see TrimPageCache
 }
 
-// unopened returns a Log without a view. cfg has its defaults.
+// unopened returns a Log without a version. cfg has its defaults.
 func unopened(fsys vfs.FS, dir string, cfg Config) *Log {
 	files := logFiles{fsys, dir}
 	l := &Log{
@@ -136,7 +56,7 @@ func unopened(fsys vfs.FS, dir string, cfg Config) *Log {
 		files: files, durability: &l.durability, rolls: &l.rolls,
 		linked: linkedSegments{files: files, durability: &l.durability},
 	}
-	l.reader = viewReader{files: files, compaction: &l.compaction, wrongEpochs: wrongEpochs{logger: cfg.Logger, dir: dir}}
+	l.reader = logReader{files: files, compaction: &l.compaction, wrongEpochs: wrongEpochs{logger: cfg.Logger, dir: dir}}
 	l.replayer = replayer{
 		files: files, reader: &l.reader, compaction: &l.compaction, producers: &l.producers, logger: cfg.Logger,
 	}
@@ -151,9 +71,9 @@ func unopened(fsys vfs.FS, dir string, cfg Config) *Log {
 	return l
 }
 
-// loadedLog is the result of an opener or a resumer, apart from what they have stored in the log's parts.
+// loadedLog is the result of an opener or a resumer, apart from what they have stored in the log's fields.
 type loadedLog struct {
-	view       view
+	version    version
 	syncedEnd  id.Offset // it also becomes the recovery point
 	bytesSince int64     // bytes of the active segment that follow its last index entry
 	settled    bool      // Close has nothing to write
@@ -165,8 +85,8 @@ func (l *Log) adopt(found loadedLog) {
 	l.segments.writer.settled = found.settled
 	l.durability.setEnd(found.syncedEnd)
 	l.recovery.setPoint(found.syncedEnd)
-	l.segments.current.Store(new(found.view))
-	l.segments.countSmall(found.view.sealed)
+	l.segments.current.Store(new(found.version))
+	l.segments.countSmall(found.version.sealed)
 }
 
 // LogStart is the first offset that may be read. It falls only by truncation below it.
@@ -274,7 +194,7 @@ func (l *Log) Checkpoint() error {
 // Close persists all state, so that the next Open needs no scan, and closes the files. A failed log
 // is only closed. Concurrent and later calls get ErrClosed. Use Closing for many logs.
 func (l *Log) Close() error {
-	return l.close(func(v *view) error {
+	return l.close(func(v *version) error {
 		if l.segments.writer.settled {
 			return nil
 		}
@@ -285,14 +205,14 @@ func (l *Log) Close() error {
 // Abandon closes a log that is about to be deleted, without syncing its active segment. Sealed
 // segments stay durable, because Open relies on that if the deletion is called off.
 func (l *Log) Abandon() error {
-	return l.close(func(v *view) error {
+	return l.close(func(v *version) error {
 		journal.Abandon(v.active.log)
 		return nil
 	})
 }
 
 // close calls last, unless the log has failed, and closes the files.
-func (l *Log) close(last func(*view) error) error {
+func (l *Log) close(last func(*version) error) error {
 	l.segments.writer.Lock()
 	defer l.segments.writer.Unlock()
 	l.durability.mu.Lock()
@@ -313,7 +233,7 @@ func (l *Log) close(last func(*view) error) error {
 }
 
 // writeCleanState writes everything that Open needs to skip recovery.
-func (l *Log) writeCleanState(v *view) error {
+func (l *Log) writeCleanState(v *version) error {
 	if _, err := l.durability.syncLocked(l.segments.current.Load()); err != nil {
 		return err
 	}
@@ -331,7 +251,7 @@ func (l *Log) writeCleanState(v *view) error {
 }
 
 // closeFiles publishes the closed state and closes every file.
-func (l *Log) closeFiles(v *view) error {
+func (l *Log) closeFiles(v *version) error {
 	next := *v
 	next.closed = true
 	next.gen++
@@ -366,7 +286,7 @@ func (l *Log) SegmentsBackTo(ms int64) ([]SegmentInfo, error) {
 	modified := int64(math.MaxInt64)
 	for i := len(out) - 1; i >= 0 && modified > ms; i-- {
 		info, err := l.files.fs.Stat(segmentPath(l.files.dir, out[i].Base, logSuffix))
-		if err != nil && l.segments.snapshotAfterRenames().gen != v.gen {
+		if err != nil && l.segments.versionAfterRenames().gen != v.gen {
 			return l.SegmentsBackTo(ms) // removed meanwhile
 		}
 		if err != nil {

@@ -24,7 +24,7 @@ import (
 //     records are written under that name.
 const positionMapSuffix = ".posmap"
 
-// toUpConvert is separate from ToRead, so that reading mapped segments cannot stall old clients.
+// toUpConvert is separate from ToRead, so that reading mapped segments cannot block old clients.
 var toUpConvert = newUnpacking()
 
 // storedSize is the number of bytes that the segment's records take on disk.
@@ -88,9 +88,9 @@ func ReadMapped(l *Log, from id.Offset, maxBytes int) (entries []byte, base id.O
 }
 
 // mappedAt returns the mapped segment that ReadMapped can read an offset from, and its index in v.sealed.
-func (vr *viewReader) mappedAt(v *view, offset id.Offset) (f *upconvert.File, i int, ok bool) {
+func (lr *logReader) mappedAt(v *version, offset id.Offset) (f *upconvert.File, i int, ok bool) {
 	i = v.find(offset)
-	if offset < v.start || i == len(v.sealed) || vr.compaction.holes.Load() {
+	if offset < v.start || i == len(v.sealed) || lr.compaction.holes.Load() {
 		return nil, 0, false
 	}
 	f, ok = v.sealed[i].log.(*upconvert.File)

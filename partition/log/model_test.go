@@ -200,7 +200,7 @@ func (x *machine) actions() map[string]func(*rapid.T) {
 		},
 		"describe": func(*rapid.T) {
 			_, err := x.l.Sync()
-			x.must(errors.Join(err, checkpointNow(x.l)))
+			x.must(errors.Join(err, saveDescription(x.l)))
 		},
 		"roll":       func(*rapid.T) { x.must(x.l.Roll(now)) },
 		"checkpoint": func(*rapid.T) { x.must(x.l.Checkpoint()) },
@@ -323,12 +323,12 @@ func (x *machine) compare() {
 	if !slices.EqualFunc(got, want, func(a, b record.Batch) bool { return bytes.Equal(a, b) }) {
 		x.t.Fatalf("%d batches, want %d, or their bytes differ", len(got), len(want))
 	}
-	x.compareTail(want)
+	x.compareLastBatch(want)
 	x.compareTimes(want)
 	x.compareTransactions()
 }
 
-func (x *machine) compareTail(batches []record.Batch) {
+func (x *machine) compareLastBatch(batches []record.Batch) {
 	var want LastBatch
 	for _, b := range batches {
 		want = lastBatchOf(b)

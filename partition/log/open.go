@@ -92,28 +92,28 @@ func Open(fsys vfs.FS, dir string, cfg Config, now int64) (*Log, Recovery, error
 		return nil, Recovery{}, fmt.Errorf("open log %s: %w", dir, err)
 	}
 	l.adopt(found)
-	o.report.log(cfg.Logger, dir, found.view.end)
+	o.report.log(cfg.Logger, dir, found.version.end)
 	return l, o.report, nil
 }
 
-// opener runs one Open, as Kafka's LogLoader does. It owns the view and the segment files until it returns them, and
-// fills the log's parts through their methods. Nobody else has those yet, so it takes no locks. The invariants of Open
-// are its own. After an error the caller closes the files in opened, and discards the opener and the parts.
+// opener runs one Open, as Kafka's LogLoader does. It owns the version and the segment files until it returns them, and
+// fills the log's fields through their methods. Nobody else has those yet, so it takes no locks. The invariants of Open
+// are its own. After an error the caller closes the files in opened, and discards the opener and the log.
 type opener struct {
 	files logFiles
 	cfg   Config
 	now   int64
 
-	// These are parts of the log.
+	// These are fields of the log.
 	compaction *compactionState
 	producers  *producerState
 	recovery   *recoveryState
-	reader     *viewReader
+	reader     *logReader
 	replayer   *replayer
 	linked     *linkedSegments
 
 	// These become the result.
-	v          view
+	v          version
 	bytesSince int64      // bytes of the segment read last that follow its last index entry
 	settled    bool       // Close has nothing to write
 	opened     []vfs.File // the segments opened so far
@@ -204,7 +204,7 @@ func (o *opener) open() (loadedLog, error) {
 		return loadedLog{}, err
 	}
 	o.reportSkipped()
-	return loadedLog{view: o.v, syncedEnd: o.v.end, bytesSince: o.bytesSince, settled: o.settled}, nil
+	return loadedLog{version: o.v, syncedEnd: o.v.end, bytesSince: o.bytesSince, settled: o.settled}, nil
 }
 
 // checkDirectory reads the checkpoint file, and refuses a directory of another topic or with an old message format.
@@ -241,7 +241,7 @@ func (o *opener) isOwnFirstSegment() bool {
 	return err == nil && neverRolled
 }
 
-// openSegments adds the segments with these base offsets to the view, or else a new one.
+// openSegments adds the segments with these base offsets to the version, or else a new one.
 func (o *opener) openSegments(bases []id.Offset) error {
 	o.scannedFrom = All
 	if len(bases) == 0 {
@@ -258,7 +258,7 @@ func (o *opener) openSegments(bases []id.Offset) error {
 	return o.openNewest(bases[newest])
 }
 
-// completeView adds the log start offset, the skips and the epochs to the view.
+// completeView adds the log start offset, the skips and the epochs to the version.
 func (o *opener) completeView() error {
 	if err := o.resolveStart(); err != nil {
 		return err
@@ -508,7 +508,7 @@ func (o *opener) resolveStart() error {
 		return err
 	}
 	o.opened = nil
-	o.v = view{start: o.cp.start}
+	o.v = version{start: o.cp.start}
 	o.scanned = epochScan{}
 	o.scannedFrom = o.cp.start
 	o.report.Clean = false

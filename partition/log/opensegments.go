@@ -191,7 +191,7 @@ func (o *opener) unshare(base id.Offset, f vfs.File) (vfs.File, error) {
 // indexPastCorruption continues the scan of a sealed segment that has stopped at bad. Otherwise its valid batches
 // behind bad would be unreadable, and retention and the epochs would not account for them.
 func (o *opener) indexPastCorruption(a *active, size int64, bad scanEnd, next id.Offset) error {
-	r := o.reader.segment(&view{active: active{base: a.base, log: a.log, size: size}, end: next}, 0)
+	r := o.reader.segment(&version{active: active{base: a.base, log: a.log, size: size}, end: next}, 0)
 	interval := o.cfg.IndexIntervalBytes
 	var since int64
 	add := func(b record.Batch, position int64) {

@@ -95,7 +95,7 @@ func (o *opener) epochsFromHeaders() ([]EpochStart, error) {
 	all := o.scanned
 	if !o.scanCovers(0) {
 		all = epochScan{}
-		// recordSkips lets the walk pass corruption, and records each place as a skip in the view and on disk.
+		// recordSkips lets the walk pass corruption, and records each place as a skip in the version and on disk.
 		err := o.reader.headers(&o.v, 0, All, all.add, o.files.recordSkips(&o.v, nil))
 		if err != nil {
 			return nil, err

@@ -13,7 +13,7 @@ func TestTrimPageCache(t *testing.T) {
 	l, _, err := Open(vfs.OS(), dir, Config{SegmentBytes: 1 << 30}, now)
 	must(t, err)
 	defer func() { must(t, l.Close()) }()
-	for l.Size() < cachedTail+evictionStep {
+	for l.Size() < keptInPageCache+evictionStep {
 		appendN(t, l, 1000, 0)
 	}
 	_, err = l.Sync()

@@ -32,7 +32,7 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// snapshot is what a producers file says.
+// producerSnapshot is the producer state at an offset, as in a producers file.
 type producerSnapshot struct {
 	producers     producers
 	transactional bool // the log has had a transaction
@@ -159,7 +159,7 @@ func (d logFiles) removeSnapshotsAbove(end id.Offset) error {
 
 // pruneProducers removes the snapshots that are not at the base of one of v's segments. A truncation needs only
 // those, because it replays the batches of its segment.
-func (d logFiles) pruneProducers(v *view) error {
+func (d logFiles) pruneProducers(v *version) error {
 	offsets, err := offsetsOf(d.fs, d.dir, producersSuffix)
 	if err != nil {
 		return err

@@ -133,7 +133,7 @@ func (pt *ProducerTable) ForgetBefore(epoch id.LeaderEpoch, isOwn func(producerI
 	}
 }
 
-// ProducerScan lets ProducersAt resume where it stopped. The zero value is ready. It must be
+// ProducerScan lets EncodeAt resume where it stopped. The zero value is ready. It must be
 // discarded when the log is truncated.
 type ProducerScan struct {
 	mu    sync.Mutex
@@ -141,7 +141,7 @@ type ProducerScan struct {
 	state producerSnapshot
 }
 
-// EncodeAt encodes, for SeedProducers, the producer state after the batches that end below an
+// EncodeAt encodes, for Seed, the producer state after the batches that end below an
 // offset. It returns nil if there is none. Errors are as for Read.
 func (pt *ProducerTable) EncodeAt(at id.Offset, scan *ProducerScan) ([]byte, error) {
 	// A replay of old batches brings back producers that have expired since, and those are dropped below.
@@ -154,7 +154,7 @@ func (pt *ProducerTable) EncodeAt(at id.Offset, scan *ProducerScan) ([]byte, err
 	}
 	scan.mu.Lock()
 	defer scan.mu.Unlock()
-	s, err := pt.segments.consistently(func(v *view) (producerSnapshot, error) {
+	s, err := pt.segments.consistently(func(v *version) (producerSnapshot, error) {
 		resume := scan.state
 		scan.state = producerSnapshot{} // a failed attempt leaves it partly updated
 		return pt.replayer.scanProducers(v, resume, scan.at, at)
@@ -169,7 +169,7 @@ func (pt *ProducerTable) EncodeAt(at id.Offset, scan *ProducerScan) ([]byte, err
 }
 
 // Seed durably gives a log that was reset to start, and is still empty, the result of
-// another log's ProducersAt(start). Other logs are unchanged. now is as for appends.
+// another log's EncodeAt(start). Other logs are unchanged. now is as for appends.
 func (pt *ProducerTable) Seed(start id.Offset, state []byte, now int64) error {
 	if len(state) == 0 {
 		return nil

@@ -128,7 +128,7 @@ func TestQueriesGiveTheTruthOrAnErrorAfterEachFailedRead(t *testing.T) {
 		"SizeFrom":             func() (any, error) { return f.SizeFrom(1) },
 		"Segments":             func() (any, error) { return f.Segments() },
 		"Aborted":              func() (any, error) { return f.Aborted(1, All) },
-		"ProducersAt":          func() (any, error) { return f.Producers().EncodeAt(4, &ProducerScan{}) },
+		"EncodeAt":             func() (any, error) { return f.Producers().EncodeAt(4, &ProducerScan{}) },
 		"OffsetForTime":        func() (any, error) { return found(f.TimeIndex().OffsetForTime(now + 1)) },
 		"OffsetOfMaxTimestamp": func() (any, error) { return found(f.TimeIndex().OffsetOfMaxTimestamp()) },
 		"PlanRewrite": func() (any, error) {

@@ -25,7 +25,7 @@ type readHints struct {
 	oldest  int
 }
 
-// readHint is an index entry for the segment at base. It is valid in one generation of the view.
+// readHint is an index entry for the segment at base. It is valid in one generation of the version.
 type readHint struct {
 	indexEntry
 	base id.Offset

@@ -100,7 +100,7 @@ func (l *Log) ReadCached(f Fetch) ([]byte, error) {
 	return data, nil
 }
 
-func (v *view) caches(offset id.Offset) bool {
+func (v *version) caches(offset id.Offset) bool {
 	return !v.closed && v.active.caches(offset)
 }
 

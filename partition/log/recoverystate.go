@@ -14,8 +14,8 @@ import (
 // Invariant: a mark is removed only after a checkpoint or a higher mark is durable.
 type recoveryState struct {
 	logFiles
-	// point is the recovery point of the next checkpoint. Once unfinished rolls have ended, the
-	// segments below it are durable with their indexes.
+	// point is the recovery point of the next checkpoint, below which Open scans no sealed segment. Once unfinished
+	// rolls have ended, the segments below it are durable with their indexes.
 	point id.Offset
 	// marks has the offsets of the start mark files that may exist (startmark.go).
 	marks []id.Offset

@@ -21,7 +21,7 @@ type Repairer struct {
 	segments   *segmentSet
 	durability *durability
 	producers  *producerState
-	reader     *viewReader
+	reader     *logReader
 	replayer   *replayer
 	swapper    *swapper
 	read       func(Fetch) ([]byte, error) // Log.Read
@@ -73,7 +73,7 @@ func (re *Repairer) RebuildTxnIndexes(rest func() error) (rebuilt int, err error
 				found = append(found, *a)
 			}
 		}, failOnCorruption)
-		if err != nil && !slices.Contains(re.segments.snapshotAfterRenames().sealed, s) {
+		if err != nil && !slices.Contains(re.segments.versionAfterRenames().sealed, s) {
 			return rebuilt, nil // the segment was truncated, compacted or deleted during the walk
 		}
 		wrote := false

@@ -22,7 +22,7 @@ import (
 // Invariant: corruption that the headers reveal is recorded as a skip (skipped.go), or returned.
 type replayer struct {
 	files      logFiles
-	reader     *viewReader
+	reader     *logReader
 	compaction *compactionState // only read, for the markers that may be gone
 	producers  *producerState
 	logger     *slog.Logger
@@ -59,7 +59,7 @@ func (rp *replayer) loadProducers(offset id.Offset) (s producerSnapshot, from id
 // snapshots beyond the log end, which would look valid once the log regrows. from is the snapshot's
 // offset, and found lists the transactions aborted since. It records corruption in v, which no reader may have yet.
 func (rp *replayer) rebuildProducers(
-	v *view, lastSeen func(pid int64) int64,
+	v *version, lastSeen func(pid int64) int64,
 ) (from id.Offset, found []aborted, err error) {
 	err = rp.files.removeSnapshotsAbove(v.end)
 	if err != nil {
@@ -87,7 +87,7 @@ func (rp *replayer) rebuildProducers(
 // replay applies the batches in [from, to) to ps and u, and returns what was aborted there. If one of them is
 // transactional, it also notes that in the log's producer state.
 func (rp *replayer) replay(
-	v *view, from, to id.Offset, ps producers, u *unstable, lastSeen func(pid int64) int64, skip skipFunc,
+	v *version, from, to id.Offset, ps producers, u *unstable, lastSeen func(pid int64) int64, skip skipFunc,
 ) (found []aborted, err error) {
 	apply := func(b record.Batch) {
 		if b.BaseOffset() < from {
@@ -109,7 +109,7 @@ func neverSeen(int64) int64 { return 0 }
 
 // scanProducers returns the producer state after the batches that end below to. It advances s, the state at offset
 // from, which it may modify. If s is unusable or from an earlier segment, it starts from a stored snapshot.
-func (rp *replayer) scanProducers(v *view, s producerSnapshot, from, to id.Offset) (_ producerSnapshot, err error) {
+func (rp *replayer) scanProducers(v *version, s producerSnapshot, from, to id.Offset) (_ producerSnapshot, err error) {
 	if to < v.start || to > v.end {
 		return s, fmt.Errorf("%w: %d is not in [%d, %d]", ErrOffsetOutOfRange, to, v.start, v.end)
 	}
@@ -149,7 +149,7 @@ func (rp *replayer) scanProducers(v *view, s producerSnapshot, from, to id.Offse
 // loadAborted assigns aborted transactions to segments, using the index files for markers below
 // from and found for the rest. It rebuilds the files that are missing or corrupt, and records corruption
 // in v, which no reader may have yet.
-func (rp *replayer) loadAborted(v *view, from id.Offset, found []aborted) error {
+func (rp *replayer) loadAborted(v *version, from id.Offset, found []aborted) error {
 	if !rp.producers.transactional.Load() {
 		return nil
 	}
@@ -184,7 +184,7 @@ func (rp *replayer) loadAborted(v *view, from id.Offset, found []aborted) error 
 // readTxnIndexes returns the entries of each segment of v, at least those with a marker below an offset. good says
 // that they come from the segment's file. The others come from a replay, which never replaces a good file: it may
 // lack batches that were readable when the file was written.
-func (rp *replayer) readTxnIndexes(v *view, below id.Offset) (entries [][]aborted, good []bool, err error) {
+func (rp *replayer) readTxnIndexes(v *version, below id.Offset) (entries [][]aborted, good []bool, err error) {
 	entries = make([][]aborted, len(v.sealed)+1)
 	good = make([]bool, len(entries))
 	// replayTo becomes the end of the last segment whose entries are needed but have no good file. The replay

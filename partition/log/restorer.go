@@ -67,7 +67,7 @@ func (r Restorer) RollBefore(writeTime, now int64) error {
 
 // AppendGap stands in for the lost offsets [from, to): with the markers, which take one offset each
 // and must fit, and then a batch without records. Equal logs get equal batches. The other arguments
-// are as for AppendRestored.
+// are as for Append.
 func (r Restorer) AppendGap(from, to id.Offset, markers []Marker, modTime, now int64) error {
 	var batches []byte
 	epoch := max(r.log.LatestEpoch(), 0)

@@ -5,8 +5,8 @@ import (
 )
 
 // resumer opens a log from its description (description.go), as an opener does from its files. It owns the
-// description, and fills the log's parts through their methods. Nobody else has those yet, so it takes no locks.
-// After a failure, the description and the parts are discarded.
+// description, and fills the log's fields through their methods. Nobody else has those yet, so it takes no locks.
+// After a failure, the description and the log are discarded.
 //
 // Invariant: whatever it has changed on disk when it fails (catchup.go), Open can still recover the log.
 type resumer struct {
@@ -14,12 +14,12 @@ type resumer struct {
 	cfg   Config
 	now   int64
 
-	// These are parts of the log.
+	// These are fields of the log.
 	compaction *compactionState
 	producers  *producerState
-	reader     *viewReader
+	reader     *logReader
 
-	d          *description // its view is advanced in place, and then becomes the log's
+	d          *description // its version is advanced in place, and then becomes the log's
 	bytesSince int64        // bytes of the active segment that follow its last index entry
 }
 
@@ -33,7 +33,7 @@ func (d *description) open(fsys vfs.FS, dir string, cfg Config, now int64) *Log 
 		return nil // Open says what is wrong
 	}
 	l := unopened(fsys, dir, cfg)
-	l.checkpointer = newCheckpointerState(d, 0, 0) // before resume, which advances d.view
+	l.described = newDescribedState(d, 0, 0) // before resume, which advances d.version
 	r := resumer{
 		files: l.files, cfg: cfg, now: now,
 		compaction: &l.compaction, producers: &l.producers, reader: &l.reader,
@@ -51,7 +51,7 @@ func (d *description) open(fsys vfs.FS, dir string, cfg Config, now int64) *Log 
 // Config.
 func (r *resumer) resume() *loadedLog {
 	d := r.d
-	v := &d.view
+	v := &d.version
 	mapped, encodedSnapshot := cutLayouts(d.producers)
 	producers, decoded := decodeSnapshot(encodedSnapshot)
 	switch {
@@ -97,12 +97,12 @@ func (r *resumer) resume() *loadedLog {
 	v.active.verified = verifiedFrom(v.active.size) // of what was appended since, only the headers were read
 	v.active.boundIndexes()
 	r.reader.learnLastBatch(v)
-	return &loadedLog{view: *v, syncedEnd: describedEnd, bytesSince: r.bytesSince}
+	return &loadedLog{version: *v, syncedEnd: describedEnd, bytesSince: r.bytesSince}
 }
 
-// openSealed completes the sealed segments of d.view. It returns false if their files contradict them.
+// openSealed completes the sealed segments of d.version. It returns false if their files contradict them.
 func (d *description) openSealed(files logFiles, mapped layouts) bool {
-	v := &d.view
+	v := &d.version
 	for i, s := range v.sealed {
 		info, err := files.fs.Stat(segmentPath(files.dir, s.base, logSuffix))
 		lostOrResized := err != nil || info.Size != mapped.fileSize(s)
@@ -125,7 +125,8 @@ func (d *description) openSealed(files logFiles, mapped layouts) bool {
 	return true
 }
 
-// resumeActive brings the described view up to date with the file of the active segment, and reports whether it could.
+// resumeActive brings the described version up to date with the file of the active segment, and reports whether it
+// could.
 func (r *resumer) resumeActive(activeStamp stamp) bool {
 	switch {
 	case activeStamp == stamp{}:

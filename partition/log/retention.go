@@ -118,8 +118,8 @@ func (r *Retention) RemoveDeleted(below id.Offset) error {
 	return err
 }
 
-// from is the view without its oldest n segments, and with a later start.
-func (v *view) from(n int, start id.Offset) *view {
+// from is the version without its oldest n segments, and with a later start.
+func (v *version) from(n int, start id.Offset) *version {
 	next := *v
 	next.start = start
 	next.sealed = v.sealed[n:]

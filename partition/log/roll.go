@@ -23,7 +23,7 @@ const maxUnfinishedRolls = 16
 type stagedRoll struct {
 	indexes  []string     // written in place, because readers need them at once
 	replaces []stagedFile // renamed in this order, each once everything before it is durable
-	after    *view        // the log just after the roll
+	after    *version     // the log just after the roll
 }
 
 type stagedFile struct{ temp, path string }
@@ -42,7 +42,7 @@ type roller struct {
 }
 
 // rollIfNeeded seals the active segment if the batches, of size bytes and up to offset last, should not go into it.
-func (ro *roller) rollIfNeeded(v *view, batches []byte, size int64, last id.Offset, now int64) (*view, error) {
+func (ro *roller) rollIfNeeded(v *version, batches []byte, size int64, last id.Offset, now int64) (*version, error) {
 	b, _, err := record.Next(batches)
 	if err != nil {
 		return nil, err
@@ -58,7 +58,7 @@ func (ro *roller) rollIfNeeded(v *view, batches []byte, size int64, last id.Offs
 //
 // size and last are the bytes and the last offset of what is to be appended, which begins with b. If now is
 // math.MinInt64, the clock is ignored. maySeal postpones the roll if there are too many small segments.
-func (ro *roller) mustRoll(v *view, b record.Batch, size int64, last id.Offset, now int64) bool {
+func (ro *roller) mustRoll(v *version, b record.Batch, size int64, last id.Offset, now int64) bool {
 	a := &v.active
 	if last-a.base > math.MaxInt32 {
 		return v.end > a.base
@@ -93,7 +93,7 @@ func (ro *roller) jitter(base id.Offset) int64 {
 // roll persists the active segment, its indexes and the producer state, then starts a new segment.
 // Recovery relies on older segments being durable before the newest exists. It may return an error
 // after the roll has taken effect.
-func (ro *roller) roll(v *view, now int64) (*view, error) {
+func (ro *roller) roll(v *version, now int64) (*version, error) {
 	if err := ro.rolls.finish(); err != nil {
 		return nil, err
 	}
@@ -122,23 +122,9 @@ func (ro *roller) roll(v *view, now int64) (*view, error) {
 	return next, ro.files.pruneProducers(next)
 }
 
-// checkpointAt is the checkpoint of a log whose records and epochs are all durable.
-func checkpointAt(v *view) checkpoint {
-	return checkpoint{start: v.start, recovery: v.end, epochs: sumOfEpochs(v.epochs)}
-}
-
-// cleanCheckpointAt is checkpointAt for a log whose active segment has current index files too.
-func cleanCheckpointAt(v *view) checkpoint {
-	c := checkpointAt(v)
-	c.clean = true
-	c.activeBase = v.active.base
-	c.activeSize = v.active.size
-	return c
-}
-
-// publishRoll seals the active segment of v, and publishes a view in which a follows it. It also raises the
+// publishRoll seals the active segment of v, and publishes a version in which a follows it. It also raises the
 // recovery point in memory, which counts on disk only once the roll's checkpoint file is durable.
-func (ro *roller) publishRoll(v *view, a active) *view {
+func (ro *roller) publishRoll(v *version, a active) *version {
 	next := *v
 	next.sealed = append(v.sealed[:len(v.sealed):len(v.sealed)], v.active.seal(v.end))
 	next.active = a
@@ -150,7 +136,7 @@ func (ro *roller) publishRoll(v *view, a active) *view {
 }
 
 // rollForAppend is roll, but syncs only the segment's unsynced records if it can.
-func (ro *roller) rollForAppend(v *view, now int64) (*view, error) {
+func (ro *roller) rollForAppend(v *version, now int64) (*version, error) {
 	if !ro.mayRollInBackground(v) {
 		return ro.roll(v, now)
 	}
@@ -177,7 +163,7 @@ func (ro *roller) rollForAppend(v *view, now int64) (*view, error) {
 	return staged.after, nil
 }
 
-func (ro *roller) mayRollInBackground(v *view) bool {
+func (ro *roller) mayRollInBackground(v *version) bool {
 	switch {
 	case !ro.segments.writer.cfg.BackgroundRolls:
 		return false
@@ -192,7 +178,7 @@ func (ro *roller) mayRollInBackground(v *view) bool {
 }
 
 // stageRoll writes a roll's files without syncing them. A full disk thus fails the append, not the log.
-func (ro *roller) stageRoll(v *view) (r stagedRoll, err error) {
+func (ro *roller) stageRoll(v *version) (r stagedRoll, err error) {
 	a := &v.active
 	index := func(suffix string, data []byte) {
 		path := segmentPath(ro.files.dir, a.base, suffix)

@@ -38,7 +38,7 @@ func parseSegmentName(name, suffix string) (id.Offset, bool) {
 	return id.Offset(n), true
 }
 
-// segment is a sealed segment: durable, with its index files. Immutable.
+// segment is a sealed segment, one that has been rolled. It is immutable, and durable with its index files.
 type segment struct {
 	base id.Offset
 	next id.Offset // base of the segment that follows
@@ -59,7 +59,8 @@ type maxTimestamp struct {
 	maxTSOffset id.Offset
 }
 
-// active is the segment that is written; its indexes are in memory. A value: the view holds one state of it.
+// active is the segment that takes the appends. Its indexes are in memory, written on a roll or Close, and rebuilt
+// after a crash. It is a value, of which each version has its own copy.
 type active struct {
 	base  id.Offset
 	log   vfs.File
@@ -72,7 +73,8 @@ type active struct {
 	aborted []aborted
 	// recent is what was appended last, the older chunk first; only a leader's.
 	recent [2]recent
-	// tail is the last batch that was added, or that learnTail has read. It is the log's if it ends where the log does.
+	// lastBatch is the one that was added last, or that learnLastBatch has read. It is the log's if it ends where the
+	// log does.
 	lastBatch LastBatch
 	maxTimestamp
 	firstTS  int64 // largest timestamp of the first batch, for the roll by age; NoTimestamp before the first
@@ -130,7 +132,7 @@ const (
 // add takes note of a batch that lies at position a.size; bytesSince counts bytes since the last index entry. As
 // in Kafka's LogSegment: an index entry is a batch's last offset and its position.
 //
-// It returns the new bytesSince. It writes nothing, and changes a, so a must not be part of a published view.
+// It returns the new bytesSince. It writes nothing, and changes a, so a must not be part of a published version.
 func (a *active) add(b record.Batch, bytesSince, interval int64) int64 {
 	ts := b.MaxTimestamp()
 	size, _, _ := record.Peek(b) // b may be the header alone
@@ -189,7 +191,8 @@ type scanEnd struct {
 }
 
 // scan reads batches from position from, where offset next is expected, to position size, checks them, and calls
-// fn with each and its position. Bad and unreadable bytes only end the scan. Other errors are returned.
+// fn with each and its position. It checks CRCs and offsets. Invalid or unreadable bytes are no error: they end the
+// scan, and are the cause in its result.
 func scan(
 	f vfs.File, from, size int64, next id.Offset, holes bool, fn func(b record.Batch, pos int64) error,
 ) (scanEnd, error) {

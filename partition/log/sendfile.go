@@ -28,7 +28,7 @@ func (s *Stretch) Close() {
 	stretches.Add(-1)
 }
 
-// maxStretches limits open stretches across all logs, since stalled clients hold theirs. Beyond it,
+// maxStretches limits open stretches across all logs, since clients that stop reading hold theirs. Beyond it,
 // fetches use Read.
 const maxStretches = 64
 

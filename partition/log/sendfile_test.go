@@ -73,7 +73,7 @@ func TestStretch(t *testing.T) {
 			if len(got) > f.MaxBytes || len(want) == 0 || !bytes.Equal(got, want) {
 				t.Fatalf("%+v: %d bytes that are not those of Read, %d", f, len(got), len(want))
 			}
-			if s.UpTo != LastOffset(want)+1 { // a higher one would list unrelated aborted transactions
+			if s.UpTo != LastOffset(want)+1 { // a higher one would list other aborted transactions
 				t.Fatalf("%+v: UpTo is %d, but the last offset is %d", f, s.UpTo, LastOffset(want))
 			}
 			for rest := got; len(rest) > record.HeaderSize; {

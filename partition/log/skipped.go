@@ -25,7 +25,7 @@ import (
 // Earlier releases ignore the file.
 const skippedSuffix = ".skipped"
 
-// skippedBatches is corruption that the derived state of a log does not account for.
+// skippedBatches is one skip: corruption that the derived state of a log does not account for.
 type skippedBatches struct {
 	openSince id.Offset // the first offset of the oldest transaction that was open, or else offset
 	offset    id.Offset // the first offset that was skipped
@@ -46,7 +46,7 @@ func parseSkippedName(name string) (s skippedBatches, ok bool) {
 }
 
 // skippedError describes a skip in v.
-func (d logFiles) skippedError(v *view, s skippedBatches) *CorruptError {
+func (d logFiles) skippedError(v *version, s skippedBatches) *CorruptError {
 	base := v.active.base
 	if i := v.find(s.offset); i < len(v.sealed) {
 		base = v.sealed[i].base
@@ -65,7 +65,7 @@ func (l *Log) Skipped() *CorruptError {
 }
 
 // checkOutcomesKnown fails if a record in [from, upTo) may belong to a transaction whose marker was skipped.
-func (d logFiles) checkOutcomesKnown(v *view, from, upTo id.Offset) error {
+func (d logFiles) checkOutcomesKnown(v *version, from, upTo id.Offset) error {
 	for _, s := range v.skipped {
 		if max(from, s.openSince) < min(upTo, s.offset) {
 			return d.skippedError(v, s)
@@ -76,7 +76,7 @@ func (d logFiles) checkOutcomesKnown(v *view, from, upTo id.Offset) error {
 
 // recordSkips returns the skipFunc of a walk whose result becomes the state of v, which no reader may have yet.
 // u has the transactions of that walk, and is nil if it derives none.
-func (d logFiles) recordSkips(v *view, u *unstable) skipFunc {
+func (d logFiles) recordSkips(v *version, u *unstable) skipFunc {
 	return func(c *CorruptError) error {
 		s := skippedBatches{openSince: c.Offset, offset: c.Offset}
 		if u != nil {
@@ -94,8 +94,8 @@ func (d logFiles) recordSkips(v *view, u *unstable) skipFunc {
 	}
 }
 
-// addSkipped keeps v.skipped ordered by offset, and does not change the slice that other views share.
-func (v *view) addSkipped(s skippedBatches) {
+// addSkipped keeps v.skipped ordered by offset, and does not change the slice that other versions share.
+func (v *version) addSkipped(s skippedBatches) {
 	v.skipped = append(slices.Clone(v.skipped), s)
 	slices.SortFunc(v.skipped, compareSkipped)
 }
@@ -103,7 +103,7 @@ func (v *view) addSkipped(s skippedBatches) {
 func compareSkipped(a, b skippedBatches) int { return cmp.Compare(a.offset, b.offset) }
 
 // takeSkipped removes the skips at offsets in [from, to) from v, and returns them.
-func (v *view) takeSkipped(from, to id.Offset) (taken []skippedBatches) {
+func (v *version) takeSkipped(from, to id.Offset) (taken []skippedBatches) {
 	var kept []skippedBatches
 	for _, s := range v.skipped {
 		if from <= s.offset && s.offset < to {
@@ -158,7 +158,7 @@ func (re *Repairer) deriveAfterRepair(from, to id.Offset) error {
 }
 
 // deriveAgain completes and publishes next. The writer lock is held.
-func (re *Repairer) deriveAgain(next *view, repaired []skippedBatches) error {
+func (re *Repairer) deriveAgain(next *version, repaired []skippedBatches) error {
 	err := re.files.forgetRepaired(repaired)
 	if err != nil {
 		return err

@@ -119,10 +119,10 @@ func (k *keyedLog) restart() (how string) {
 	var err error
 	cfg.DurableTo, err = k.l.Sync()
 	must(t, err)
-	how = []string{"crash", "crash after a checkpoint", "stop"}[k.rng.IntN(3)]
+	how = []string{"crash", "crash after a saved description", "stop"}[k.rng.IntN(3)]
 	switch how {
-	case "crash after a checkpoint":
-		must(t, checkpointNow(k.l))
+	case "crash after a saved description":
+		must(t, saveDescription(k.l))
 	case "stop":
 		closing := CloseAll(k.fs, "data")
 		must(t, errors.Join(closing.Close(k.l), closing.End()))
@@ -438,13 +438,13 @@ func TestPartlyOverwrittenHeaderIsNotApplied(t *testing.T) {
 	m.want("skipped 1, open 5, aborted 1")
 }
 
-// A checkpoint has few index entries, so a corrupt header hides many batches until an entry is added behind it.
+// A saved description has few index entries, so a corrupt header hides many batches until an entry is added behind it.
 func TestBatchesBehindCorruptionBecomeReadable(t *testing.T) {
 	for _, failedRead := range []id.Offset{100, 150} {
 		disk := vfs.NewMem(nil)
 		l, _ := open(t, disk, Config{})
 		appendTransactions(t, l, 300, 400, 0)
-		must(t, checkpointNow(l))
+		must(t, saveDescription(l))
 		behind, err := l.SizeFrom(100)
 		must(t, err)
 		writeAt(t, disk, segmentPath(l.Dir(), 0, logSuffix), l.Size()-behind, make([]byte, 600))

@@ -54,7 +54,7 @@ type missingCommit struct {
 	after, before id.Offset
 }
 
-func (re *Repairer) newStandIns(v *view, seg *segment) (*standIns, error) {
+func (re *Repairer) newStandIns(v *version, seg *segment) (*standIns, error) {
 	s := &standIns{
 		segment: seg, uncommitted: map[int64][]adminapi.OffsetRange{}, latest: map[int64]producer{},
 		abortEpochs: map[id.Offset]int16{}, unmarked: map[int64]missingCommit{}, placed: map[id.Offset]record.Batch{},
@@ -72,7 +72,7 @@ func (re *Repairer) newStandIns(v *view, seg *segment) (*standIns, error) {
 	}
 	re.segments.writer.Unlock()
 	var err error
-	s.aborted, err = re.segments.consistently(func(v *view) ([]aborted, error) {
+	s.aborted, err = re.segments.consistently(func(v *version) ([]aborted, error) {
 		return re.files.indexedAborts(v, seg.base, All)
 	})
 	if err != nil {

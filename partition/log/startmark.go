@@ -16,8 +16,8 @@ import (
 const startSuffix = ".start.tmp"
 
 // freeSpace durably removes the oldest n segments and advances the log start without writing data.
-// It returns the current view.
-func (r *Retention) freeSpace(v *view, n int, start id.Offset) (*view, error) {
+// It returns the current version.
+func (r *Retention) freeSpace(v *version, n int, start id.Offset) (*version, error) {
 	gone := v.sealed[:n]
 	next, err := r.markStart(v, n, start)
 	if errors.Is(err, syscall.ENOSPC) && r.durability.failure() == nil { // even the rename needs space; indexes can be rebuilt
@@ -38,7 +38,7 @@ func (r *Retention) freeSpace(v *view, n int, start id.Offset) (*view, error) {
 }
 
 // markStart is the commit point of freeSpace.
-func (r *Retention) markStart(v *view, n int, start id.Offset) (*view, error) {
+func (r *Retention) markStart(v *version, n int, start id.Offset) (*version, error) {
 	r.segments.replacing.Lock() // readers hold files by name
 	defer r.segments.replacing.Unlock()
 	oldest := segmentPath(r.files.dir, v.sealed[0].base, logSuffix)

@@ -17,7 +17,7 @@ import (
 //  1. Store in the file "compacted" what the new segment may lack (compactionstate.go).
 //  2. Rename the new segment to <base>-<next>.swap, where next is the base of the following segment. This commits.
 //  3. Remove the segments in [base, next), with their indexes.
-//  4. Rename the .swap file to <base>.log, write its indexes, and publish the new view.
+//  4. Rename the .swap file to <base>.log, write its indexes, and publish the new version.
 //
 // Each of the first three is durable before the next. After a crash, Open removes a .tmp file, and
 // repeats steps 3 and 4 for a .swap file. The log thus has either all old segments or the new one.
@@ -30,7 +30,7 @@ const notCompacted id.Offset = -1
 // orders the steps and publishes the result.
 //
 // Invariant: the log's segments are unchanged until commit. After an error in install, the files may differ from
-// the view, so the log must fail.
+// the version, so the log must fail.
 type segmentSwap struct {
 	files       logFiles
 	temp        string     // the path of the new segment, which is synced and closed
@@ -52,7 +52,7 @@ func (s *segmentSwap) committedPath() string {
 }
 
 // findOld returns the position of the old segments in v.sealed, and whether they are all there.
-func (s *segmentSwap) findOld(v *view) (first int, allInLog bool) {
+func (s *segmentSwap) findOld(v *version) (first int, allInLog bool) {
 	first = slices.Index(v.sealed, s.old[0])
 	end := first + len(s.old)
 	if first < 0 || end > len(v.sealed) {
@@ -68,7 +68,7 @@ func (s *segmentSwap) abandon(cause error) error {
 
 // commit takes steps 1 and 2.
 //
-// If either fails, the old segments and the view are unchanged, and the log stays writable. A failed rename
+// If either fails, the old segments and the version are unchanged, and the log stays writable. A failed rename
 // leaves the .tmp file, which the next attempt overwrites or Open removes. It also leaves the raised bounds,
 // which merely overstate what the log lacks. The rename becomes durable with the first sync of finishSwap.
 func (s *segmentSwap) commit(state *compactionState) error {
@@ -142,7 +142,7 @@ func (sw *swapper) publishSwap(s *segmentSwap) (*segment, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Readers open files by name and must not see the new content through the old view.
+	// Readers open files by name and must not see the new content through the old version.
 	sw.segments.replacing.Lock()
 	defer sw.segments.replacing.Unlock()
 	installed, err := s.install(sw.producers.txnIndexed)

@@ -23,7 +23,7 @@ type TimeIndex struct {
 	files      logFiles
 	segments   *segmentSet
 	compaction *compactionState
-	reader     *viewReader
+	reader     *logReader
 	timed      atomic.Pointer[timedRange] // nil until a search for records without timestamps (untimed.go)
 }
 
@@ -33,7 +33,7 @@ func (l *Log) TimeIndex() *TimeIndex { return &l.timeIndex }
 // OffsetForTime finds the first record, at or after the log start, whose timestamp is at least ts (ListOffsets v1,
 // KIP-79). Records are unpacked up to record.DefaultMaxUnpacked. found is false if all are older.
 func (ti *TimeIndex) OffsetForTime(ts int64) (t TimedOffset, found bool, err error) {
-	return ti.byTime(func(v *view) (TimedOffset, bool, error) {
+	return ti.byTime(func(v *version) (TimedOffset, bool, error) {
 		for i := v.find(v.start); i <= len(v.sealed); i++ {
 			entry, hasLater, err := ti.timeEntryBefore(v, i, ts)
 			if err != nil {
@@ -56,7 +56,7 @@ func (ti *TimeIndex) OffsetForTime(ts int64) (t TimedOffset, found bool, err err
 // OffsetOfMaxTimestamp finds the first record with the largest timestamp (ListOffsets v7, KIP-734).
 // Records below the log start offset do not count.
 func (ti *TimeIndex) OffsetOfMaxTimestamp() (t TimedOffset, found bool, err error) {
-	return ti.byTime(func(v *view) (TimedOffset, bool, error) {
+	return ti.byTime(func(v *version) (TimedOffset, bool, error) {
 		best := maxTimestamp{maxTS: record.NoTimestamp}
 		at := -1
 		for i := v.find(v.start); v.start < v.end && i <= len(v.sealed); i++ {
@@ -86,7 +86,7 @@ func (ti *TimeIndex) OffsetOfMaxTimestamp() (t TimedOffset, found bool, err erro
 }
 
 // byTime repeats find until no records were removed or replaced while it ran, and adds the leader epoch.
-func (ti *TimeIndex) byTime(find func(*view) (TimedOffset, bool, error)) (TimedOffset, bool, error) {
+func (ti *TimeIndex) byTime(find func(*version) (TimedOffset, bool, error)) (TimedOffset, bool, error) {
 	ti.segments.replacing.RLock()
 	defer ti.segments.replacing.RUnlock()
 	for {
@@ -106,7 +106,7 @@ func (ti *TimeIndex) byTime(find func(*view) (TimedOffset, bool, error)) (TimedO
 
 // retainedMax returns the largest timestamp at or above the log start offset in segment i, which
 // contains that offset. all is the segment's largest timestamp including deleted records.
-func (ti *TimeIndex) retainedMax(v *view, i int, all maxTimestamp) (maxTimestamp, error) {
+func (ti *TimeIndex) retainedMax(v *version, i int, all maxTimestamp) (maxTimestamp, error) {
 	m := maxTimestamp{maxTS: record.NoTimestamp}
 	r := ti.reader.segment(v, i)
 	data, err := r.read(Fetch{Offset: v.start, MinOneBatch: true}, v.end)
@@ -141,7 +141,7 @@ func (ti *TimeIndex) retainedMax(v *view, i int, all maxTimestamp) (maxTimestamp
 }
 
 // timeEntryBefore is floorTime for segment i. found is false if all of the segment's records are older than ts.
-func (ti *TimeIndex) timeEntryBefore(v *view, i int, ts int64) (e timeEntry, found bool, err error) {
+func (ti *TimeIndex) timeEntryBefore(v *version, i int, ts int64) (e timeEntry, found bool, err error) {
 	if i == len(v.sealed) {
 		return floorTime(v.active.times, ts), v.active.maxTS >= ts, nil
 	}

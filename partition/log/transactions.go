@@ -10,7 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// Marker ends a producer's transaction.
+// Marker is the control batch that ends a producer's transaction.
 type Marker = record.Marker
 
 // AppendMarker ends the producer's open transaction, if it has one, and sets its epoch, which may have risen
@@ -32,7 +32,7 @@ type OpenTransaction struct {
 	LastSeen   int64     // as given to the append, milliseconds
 }
 
-// openTransactions is Log.OpenTransactions.
+// openTransactions is ProducerTable.OpenTransactions.
 func (ps *producerState) openTransactions() []OpenTransaction {
 	var out []OpenTransaction
 	for pid, p := range ps.byID {

@@ -15,11 +15,11 @@ import (
 // Truncation removes records from the end of a log, and a reset removes all. A follower does either to
 // match its leader, and then appends other records at the same offsets. Invariants:
 //   - The checkpoint file is lowered first. After a crash, Open thus scans whatever remains of the segments.
-//   - Readers get the new view before any file shrinks.
+//   - Readers get the new version before any file shrinks.
 //   - Segments are removed from the newest on, each durably, so that a crash leaves a prefix of the log.
 //   - Nothing derived from the removed records outlives the call: epochs, producer snapshots, aborted
 //     transactions, or the offset up to which the log counts as compacted.
-//   - An I/O error fails the log, because its files may then differ from the view.
+//   - An I/O error fails the log, because its files may then differ from the version.
 
 // errStop ends a scan that has seen enough.
 var errStop = errors.New("stop")
@@ -64,7 +64,7 @@ type truncator struct {
 	recovery   *recoveryState
 	producers  *producerState
 	compaction *compactionState
-	reader     *viewReader
+	reader     *logReader
 	replayer   *replayer
 	retention  *Retention // frees space for a reset on a full disk
 }
@@ -77,7 +77,7 @@ func (l *Log) truncator() *truncator {
 }
 
 // truncate is TruncateTo with the writer lock and durability.mu held.
-func (t *truncator) truncate(v *view, offset id.Offset) (id.Offset, error) {
+func (t *truncator) truncate(v *version, offset id.Offset) (id.Offset, error) {
 	switch {
 	case offset >= v.end: // no record goes, but an epoch without records may
 		next := *v
@@ -95,14 +95,14 @@ func (t *truncator) truncate(v *view, offset id.Offset) (id.Offset, error) {
 }
 
 // cut does the work of TruncateTo for an offset in the log. dispose removes entire segments.
-func (t *truncator) cut(v *view, offset id.Offset, dispose func(id.Offset, vfs.File) error) (id.Offset, error) {
+func (t *truncator) cut(v *version, offset id.Offset, dispose func(id.Offset, vfs.File) error) (id.Offset, error) {
 	i := v.find(offset)
 	v, err := t.segments.unshareSealed(v, i)
 	if err != nil {
 		return 0, err
 	}
 
-	// Build the new view, in which segment i is the active one.
+	// Build the new version, in which segment i is the active one.
 	next := *v
 	next.gen++
 	next.sealed = v.sealed[:i:i]
@@ -169,7 +169,7 @@ func (t *truncator) cut(v *view, offset id.Offset, dispose func(id.Offset, vfs.F
 // resulting log end. It changes no segment. With useIndex it reads from the last index entry before that batch
 // on, and otherwise all of the segment.
 func (t *truncator) reopenAt(
-	v *view, i int, offset id.Offset, useIndex bool, skip skipFunc,
+	v *version, i int, offset id.Offset, useIndex bool, skip skipFunc,
 ) (a active, end id.Offset, sinceIndexEntry int64, err error) {
 	a, err = t.asActive(v, i)
 	if err != nil {
@@ -213,7 +213,7 @@ func (t *truncator) reopenAt(
 }
 
 // asActive returns segment i with its indexes in memory.
-func (t *truncator) asActive(v *view, i int) (a active, err error) {
+func (t *truncator) asActive(v *version, i int) (a active, err error) {
 	if i == len(v.sealed) {
 		return v.active, nil
 	}
@@ -230,7 +230,7 @@ func (t *truncator) asActive(v *view, i int) (a active, err error) {
 
 // rewindToEntry keeps the first n entries of the offset index of a, which is segment i, and makes a end just
 // before the batch of the last of them. It returns that entry, which is zero if n is.
-func (t *truncator) rewindToEntry(v *view, i int, a *active, n int, skip skipFunc) (last indexEntry, err error) {
+func (t *truncator) rewindToEntry(v *version, i int, a *active, n int, skip skipFunc) (last indexEntry, err error) {
 	keptTimes := 0
 	if n > 0 {
 		last = a.index[n-1]
@@ -260,7 +260,7 @@ func (t *truncator) rewindToEntry(v *view, i int, a *active, n int, skip skipFun
 
 // recoverMaxTimestamp completes the time index of a, which is segment i truncated to the batch of the index
 // entry last. Thinning may have removed the entry with the largest timestamp up to there.
-func (t *truncator) recoverMaxTimestamp(v *view, i int, a *active, last indexEntry, skip skipFunc) error {
+func (t *truncator) recoverMaxTimestamp(v *version, i int, a *active, last indexEntry, skip skipFunc) error {
 	observe := func(b record.Batch) {
 		if b.MaxTimestamp() > a.maxTS {
 			a.maxTimestamp = maxTimestamp{b.MaxTimestamp(), b.LastOffset()}
@@ -271,9 +271,9 @@ func (t *truncator) recoverMaxTimestamp(v *view, i int, a *active, last indexEnt
 	return err
 }
 
-// removeFrom removes segment i of a former view, and all later ones. Each removal is durable before that of the
-// previous segment begins. After an error their files are closed all the same, because no view has them any more.
-func (v *view) removeFrom(i int, dispose func(id.Offset, vfs.File) error) error {
+// removeFrom removes segment i of a former version, and all later ones. Each removal is durable before that of the
+// previous segment begins. After an error their files are closed all the same, because no version has them any more.
+func (v *version) removeFrom(i int, dispose func(id.Offset, vfs.File) error) error {
 	var err error
 	remove := func(base id.Offset, f vfs.File) {
 		if err == nil {
@@ -291,7 +291,7 @@ func (v *view) removeFrom(i int, dispose func(id.Offset, vfs.File) error) error 
 }
 
 // resetTo is TruncateFullyAndStartAt with the writer lock and durability.mu held.
-func (t *truncator) resetTo(v *view, offset id.Offset, now int64) error {
+func (t *truncator) resetTo(v *version, offset id.Offset, now int64) error {
 	if offset < 0 {
 		return fmt.Errorf("%w: a log cannot start at %d", ErrOffsetOutOfRange, offset)
 	}
@@ -303,7 +303,7 @@ func (t *truncator) resetTo(v *view, offset id.Offset, now int64) error {
 }
 
 // reset does the work of resetTo.
-func (t *truncator) reset(v *view, offset id.Offset, now int64) error {
+func (t *truncator) reset(v *version, offset id.Offset, now int64) error {
 	if t.compaction.cleaned() > offset { // the records that will get these offsets have yet to be compacted
 		if err := t.compaction.noteCompacted(offset, t.compaction.deletesCompleteFrom()); err != nil {
 			return err
@@ -321,8 +321,8 @@ func (t *truncator) reset(v *view, offset id.Offset, now int64) error {
 	if err != nil {
 		return err
 	}
-	// The new segment may have the name of an old one, so readers get an empty view without a file meanwhile.
-	next := view{gen: v.gen + 1, start: offset, end: offset, active: newActive(offset, nil, now)}
+	// The new segment may have the name of an old one, so readers get an empty version without a file meanwhile.
+	next := version{gen: v.gen + 1, start: offset, end: offset, active: newActive(offset, nil, now)}
 	t.durability.setEnd(offset)
 	t.segments.publish(&next)
 	if err := v.removeFrom(0, t.files.removeSegment); err != nil {

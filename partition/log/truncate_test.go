@@ -29,7 +29,7 @@ func TestTruncationAtEachPositionInTheLog(t *testing.T) {
 	}
 }
 
-// The files may then differ from the view, so an append could land behind records that were to be removed.
+// The files may then differ from the version, so an append could land behind records that were to be removed.
 func TestEachErrorOfATruncationFailsTheLog(t *testing.T) {
 	kinds := []vfs.OpKind{vfs.OpCreate, vfs.OpTruncate, vfs.OpSync, vfs.OpSyncDir, vfs.OpRemove, vfs.OpReadDir}
 	for name, truncate := range map[string]func(*fixture) error{

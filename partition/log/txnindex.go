@@ -107,12 +107,12 @@ func (l *Log) Aborted(from, upTo id.Offset) (out []AbortedTransaction, err error
 }
 
 func (ss *segmentSet) abortedBetween(from, upTo id.Offset) ([]aborted, error) {
-	return ss.consistently(func(v *view) ([]aborted, error) { return ss.files.abortedIn(v, from, upTo) })
+	return ss.consistently(func(v *version) ([]aborted, error) { return ss.files.abortedIn(v, from, upTo) })
 }
 
 // abortedIn returns the aborted transactions that overlap [from, upTo). It fails if corruption may hide the
 // marker of a transaction there (skipped.go).
-func (d logFiles) abortedIn(v *view, from, upTo id.Offset) ([]aborted, error) {
+func (d logFiles) abortedIn(v *version, from, upTo id.Offset) ([]aborted, error) {
 	err := d.checkOutcomesKnown(v, from, upTo)
 	if err != nil {
 		return nil, err
@@ -121,7 +121,7 @@ func (d logFiles) abortedIn(v *view, from, upTo id.Offset) ([]aborted, error) {
 }
 
 // indexedAborts is abortedIn, but also for transactions whose outcome is unknown.
-func (d logFiles) indexedAborts(v *view, from, upTo id.Offset) (out []aborted, err error) {
+func (d logFiles) indexedAborts(v *version, from, upTo id.Offset) (out []aborted, err error) {
 	// add is false when nothing later concerns what is below upTo.
 	// Every transaction with a later marker begins at or above a.stable.
 	add := func(a aborted) bool {

@@ -35,13 +35,13 @@ func (u *unfinishedRolls) add(r stagedRoll, slots chan struct{}) {
 	defer u.mu.Unlock()
 	u.queue = append(u.queue, r)
 	if !u.manual {
-		go u.finishInTurn(slots)
+		go u.finishWithSlot(slots)
 	}
 }
 
-// finishInTurn waits for a slot, because the partitions of a topic roll at about the same time,
+// finishWithSlot waits for a slot, because the partitions of a topic roll at about the same time,
 // and their syncs would delay the appends that have yet to roll. Other callers of finish need none.
-func (u *unfinishedRolls) finishInTurn(slots chan struct{}) {
+func (u *unfinishedRolls) finishWithSlot(slots chan struct{}) {
 	if slots != nil {
 		slots <- struct{}{}
 		defer func() { <-slots }()

@@ -140,9 +140,9 @@ func TestOnlyCopyWithProducersWaitsForAnUnreadableBlock(t *testing.T) {
 }
 
 func TestUnreadableEndIsTruncatedOnlyIfReplicated(t *testing.T) {
-	for _, fromCheckpoint := range []bool{false, true} {
+	for _, fromDescription := range []bool{false, true} {
 		f := newFixture(t, 10)
-		must(t, checkpointNow(f.Log))
+		must(t, saveDescription(f.Log))
 		for f.LogEnd() < severalBlocks {
 			f.follow(numbered(t, f.LogEnd(), 0))
 		}
@@ -151,7 +151,7 @@ func TestUnreadableEndIsTruncatedOnlyIfReplicated(t *testing.T) {
 		intact := f.content(path)
 		last := int64(len(intact)-1) / vfs.BlockSize
 		f.setUnreadable(path, last*vfs.BlockSize, true)
-		wantEqual(t, "it resumes", fromCheckpoint && f.resumes(Config{DurableTo: 10}), false)
+		wantEqual(t, "it resumes", fromDescription && f.resumes(Config{DurableTo: 10}), false)
 		_, _, err := Open(f.disk, logDir, Config{DurableTo: 10}, now)
 		if !strings.Contains(fmt.Sprint(err), fmt.Sprintf("%s bs=4096 seek=%d ", shell.Word("of="+path), last)) {
 			t.Fatalf("the only copy: %v", err)

@@ -14,7 +14,7 @@ const (
 	untimedStepLimit = 4096 // the number of batches from which a step stops growing
 )
 
-// timedRange is a range of offsets [from, to) in which every record had a timestamp in the view generation gen.
+// timedRange is a range of offsets [from, to) in which every record had a timestamp in the version generation gen.
 type timedRange struct {
 	gen      uint64
 	from, to id.Offset
@@ -36,7 +36,7 @@ func (ti *TimeIndex) FirstUntimed(ctx context.Context, from, to id.Offset) (_ id
 		if err := ctx.Err(); err != nil {
 			return 0, false, err
 		}
-		step, err := ti.segments.consistently(func(v *view) (untimedStep, error) {
+		step, err := ti.segments.consistently(func(v *version) (untimedStep, error) {
 			return ti.searchUntimed(v, at, at+min(size, to-at))
 		})
 		if step.found || err != nil {
@@ -51,7 +51,7 @@ func (ti *TimeIndex) FirstUntimed(ctx context.Context, from, to id.Offset) (_ id
 }
 
 // searchUntimed searches the batches that end in [from, to).
-func (ti *TimeIndex) searchUntimed(v *view, from, to id.Offset) (untimedStep, error) {
+func (ti *TimeIndex) searchUntimed(v *version, from, to id.Offset) (untimedStep, error) {
 	timed := timedRange{v.gen, from, from}
 	if known := ti.timed.Load(); known != nil && known.gen == v.gen && known.from <= from && from <= known.to {
 		timed = *known

@@ -7,12 +7,12 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
-// viewReader reads the segments of whichever view it is given, so it also serves a recovery or a truncation whose
-// view is not published yet. It owns the read hints (readhints.go), and is safe for concurrent use.
+// logReader reads the segments of whichever version it is given, so it also serves a recovery or a truncation whose
+// version is not published yet. It owns the read hints (readhints.go), and is safe for concurrent use.
 //
-// Invariant: it changes no file, and takes none of the log's locks. A caller that reads a published view must
+// Invariant: it changes no file, and takes none of the log's locks. A caller that reads a published version must
 // itself allow for files that are replaced or truncated meanwhile, as Log.Read does.
-type viewReader struct {
+type logReader struct {
 	files      logFiles
 	compaction *compactionState // only read, for the holes that the log may have
 	// hints is nil until a read finds an index sparse, or reads a sealed segment.
@@ -21,10 +21,10 @@ type viewReader struct {
 }
 
 // segment returns a reader for v.sealed[i], or for the active segment if i is len(v.sealed).
-func (vr *viewReader) segment(v *view, i int) *segmentReader {
+func (lr *logReader) segment(v *version, i int) *segmentReader {
 	r := &segmentReader{
-		fs: vr.files.fs, dir: vr.files.dir, epochs: v.epochs, wrongEpochs: &vr.wrongEpochs, hints: &vr.hints, gen: v.gen,
-		holes: vr.compaction.holes.Load(), loose: vr.compaction.loose.Load(),
+		fs: lr.files.fs, dir: lr.files.dir, epochs: v.epochs, wrongEpochs: &lr.wrongEpochs, hints: &lr.hints, gen: v.gen,
+		holes: lr.compaction.holes.Load(), loose: lr.compaction.loose.Load(),
 	}
 	if i < len(v.sealed) {
 		s := v.sealed[i]
@@ -34,7 +34,7 @@ func (vr *viewReader) segment(v *view, i int) *segmentReader {
 		r.size = s.size
 		r.verified = s.verified
 		r.isSealed = true
-		r.lastEntry = func(bound indexBound) indexEntry { return lastEntryInFile(vr.files.fs, vr.files.dir, s, bound) }
+		r.lastEntry = func(bound indexBound) indexEntry { return lastEntryInFile(lr.files.fs, lr.files.dir, s, bound) }
 		return r
 	}
 	a := &v.active
@@ -47,8 +47,8 @@ func (vr *viewReader) segment(v *view, i int) *segmentReader {
 	return r
 }
 
-// read is Log.Read for one view.
-func (vr *viewReader) read(v *view, f Fetch) ([]byte, error) {
+// read is Log.Read for one version.
+func (lr *logReader) read(v *version, f Fetch) ([]byte, error) {
 	if f.Offset < v.start || f.Offset > v.end {
 		return nil, fmt.Errorf("%w: %d is not in [%d, %d]", ErrOffsetOutOfRange, f.Offset, v.start, v.end)
 	}
@@ -62,7 +62,7 @@ func (vr *viewReader) read(v *view, f Fetch) ([]byte, error) {
 				return data, nil
 			}
 		}
-		r := vr.segment(v, i)
+		r := lr.segment(v, i)
 		data, err := r.read(f, limit)
 		hasBatch := len(data) > 0 || r.more
 		if err != nil || hasBatch || i == len(v.sealed) {
@@ -74,10 +74,10 @@ func (vr *viewReader) read(v *view, f Fetch) ([]byte, error) {
 	return nil, nil
 }
 
-// sizeAt is Log.SizeAt for one view.
-func (vr *viewReader) sizeAt(v *view, offset id.Offset) (int, error) {
+// sizeAt is Log.SizeAt for one version.
+func (lr *logReader) sizeAt(v *version, offset id.Offset) (int, error) {
 	for i := v.find(offset); i <= len(v.sealed) && offset < v.end; i++ {
-		r := vr.segment(v, i)
+		r := lr.segment(v, i)
 		at, found, err := r.locate(offset)
 		if found || err != nil {
 			return int(at.size), err

@@ -16,7 +16,7 @@ import (
 
 const recoveryPath = "data/" + recoveryFile
 
-// capture returns a Checkpointer that has captured l, if that is ready.
+// capture returns a DescriptionStore that has captured l, if that is ready.
 func capture(l *Log) *DescriptionStore {
 	c := NewDescriptionStore(l.files.fs, "data")
 	c.Load()
@@ -25,8 +25,8 @@ func capture(l *Log) *DescriptionStore {
 	return c
 }
 
-// checkpointNow writes a checkpoint, and syncs it as the kernel's writeback would.
-func checkpointNow(l *Log) error {
+// saveDescription writes a saved description, and syncs it as the kernel's writeback would.
+func saveDescription(l *Log) error {
 	c := capture(l)
 	err := c.Flush()
 	if err != nil || c.file.size == 0 {
@@ -43,7 +43,7 @@ func writeAt(t *testing.T, fsys vfs.FS, path string, at int64, data []byte) {
 	must(t, errors.Join(err, f.Sync(), f.Close()))
 }
 
-func TestRecoveryReadsOnlyAppendsSinceTheCheckpoint(t *testing.T) {
+func TestRecoveryReadsOnlyAppendsSinceTheSavedDescription(t *testing.T) {
 	for _, torn := range []bool{false, true} {
 		disk := vfs.NewMem(nil)
 		cfg := Config{SegmentBytes: 500_000}
@@ -52,7 +52,7 @@ func TestRecoveryReadsOnlyAppendsSinceTheCheckpoint(t *testing.T) {
 		_, err := l.AppendAsLeader(txnBatch(t, 9, 0, 0, 1), 1, now)
 		must(t, err)
 		appendTransactions(t, l, 1, 10, 1)
-		must(t, checkpointNow(l))
+		must(t, saveDescription(l))
 		for crash := range 2 {
 			appendTransactions(t, l, 2, 4000, 2)
 			cfg.DurableTo = l.LogEnd()
@@ -75,7 +75,7 @@ func TestRecoveryReadsOnlyAppendsSinceTheCheckpoint(t *testing.T) {
 	}
 }
 
-func TestCheckpointWaitsUntilTheLogIsDurable(t *testing.T) {
+func TestSavedDescriptionWaitsUntilTheLogIsDurable(t *testing.T) {
 	disk := vfs.NewMem(nil)
 	l, _ := open(t, disk, Config{SegmentBytes: 1000, BackgroundRolls: true})
 	l.rolls.manual = true
@@ -106,8 +106,8 @@ func TestCheckpointWaitsUntilTheLogIsDurable(t *testing.T) {
 	wantWritten(c, "after the sync", true)
 }
 
-// Nothing here revokes the checkpoint, and neither would an earlier release.
-func TestOutdatedCheckpointIsNotUsed(t *testing.T) {
+// Nothing here revokes the saved description, and neither would an earlier release.
+func TestOutdatedSavedDescriptionIsNotUsed(t *testing.T) {
 	for name, change := range map[string]func(*Log){
 		"truncated and refilled with the same last batch": func(l *Log) {
 			_, err := l.TruncateTo(1)
@@ -136,21 +136,21 @@ func TestOutdatedCheckpointIsNotUsed(t *testing.T) {
 		c := capture(l)
 		must(t, c.Flush())
 		if c.Open(nil, l.Dir(), Config{}, now) == nil {
-			t.Fatal("a current checkpoint was not used")
+			t.Fatal("a current saved description was not used")
 		}
 		change(l)
 		if c.Open(nil, l.Dir(), Config{DurableTo: l.LogEnd()}, now) != nil {
-			t.Errorf("%s: the checkpoint was used", name)
+			t.Errorf("%s: the saved description was used", name)
 		}
 	}
 }
 
-func TestCorruptionBelowACheckpointIsNotServed(t *testing.T) {
+func TestCorruptionBelowASavedDescriptionIsNotServed(t *testing.T) {
 	for _, at := range []int64{7, 11, 16, 70} { // offset, length, magic, record
 		disk := vfs.NewMem(nil)
 		l, _ := open(t, disk, Config{})
 		appendTransactions(t, l, 20, 4000, 0)
-		must(t, checkpointNow(l))
+		must(t, saveDescription(l))
 		flipBits(t, disk, segmentPath(l.Dir(), 0, logSuffix), at, 4)
 		l, r, err := openAgain(disk, l.Dir(), Config{})
 		must(t, err)
@@ -162,12 +162,12 @@ func TestCorruptionBelowACheckpointIsNotServed(t *testing.T) {
 	}
 }
 
-func TestCorruptCheckpointsChangeNoState(t *testing.T) {
+func TestCorruptSavedDescriptionsChangeNoState(t *testing.T) {
 	disk := vfs.NewMem(nil)
 	l, _ := open(t, disk, Config{})
 	for range 2 {
 		appendTransactions(t, l, 1, 10, 0)
-		must(t, checkpointNow(l))
+		must(t, saveDescription(l))
 	}
 	want := derivedState(t, l)
 	info, err := disk.Stat(recoveryPath)
@@ -179,7 +179,7 @@ func TestCorruptCheckpointsChangeNoState(t *testing.T) {
 			after, r, err := openAgain(left, l.Dir(), Config{})
 			must(t, err)
 			_, err = after.Sync()
-			must(t, errors.Join(err, checkpointNow(after)))
+			must(t, errors.Join(err, saveDescription(after)))
 			hasIntactEntry := start > 0 || at > info.Size/2
 			if got := derivedState(t, after); got != want || hasIntactEntry && !r.Clean {
 				t.Fatalf("byte %d, start %d: resumed is %t, with %s, want %s", at, start, r.Clean, got, want)
@@ -188,7 +188,7 @@ func TestCorruptCheckpointsChangeNoState(t *testing.T) {
 	}
 }
 
-func TestStartFromACheckpointRemovesOnlyLeftovers(t *testing.T) {
+func TestStartFromASavedDescriptionRemovesOnlyLeftovers(t *testing.T) {
 	disk := vfs.NewMem(nil)
 	l, _ := open(t, disk, Config{})
 	commitBatches(t, l, 3, "a")
@@ -196,7 +196,7 @@ func TestStartFromACheckpointRemovesOnlyLeftovers(t *testing.T) {
 	for name := range stays {
 		must(t, vfs.WriteFileAtomic(disk, filepath.Join(l.Dir(), name), nil))
 	}
-	must(t, checkpointNow(l))
+	must(t, saveDescription(l))
 	_, r, err := openAgain(disk, l.Dir(), Config{})
 	must(t, err)
 	for name, want := range stays {
@@ -233,7 +233,7 @@ func TestUnsyncedLogIsNotPolledOnDisk(t *testing.T) {
 	disk := vfs.WithFaults(vfs.NewMem(nil), func(vfs.Op) error { operations++; return nil })
 	l, _ := open(t, disk, Config{})
 	c := NewDescriptionStore(disk, "data")
-	for _, when := range []string{"without a checkpoint", "after a checkpoint"} {
+	for _, when := range []string{"without a saved description", "after a saved description"} {
 		appendN(t, l, 1, 0)
 		operations = 0
 		_, again := c.Capture(l, 1)
@@ -251,14 +251,14 @@ func TestUnsyncedLogIsNotPolledOnDisk(t *testing.T) {
 	}
 }
 
-// A checkpoint omits an epoch without records, so it must not replace the state of a later Close.
-func TestCloseAfterACheckpointKeepsAnEmptyEpoch(t *testing.T) {
+// A saved description omits an epoch without records, so it must not replace the state of a later Close.
+func TestCloseAfterASavedDescriptionKeepsAnEmptyEpoch(t *testing.T) {
 	disk := vfs.NewMem(nil)
 	l, _ := open(t, disk, Config{})
 	appendTransactions(t, l, 3, 10, 1)
 	must(t, errors.Join(l.BeginEpoch(7), l.Close()))
 	l, _ = open(t, disk, Config{})
-	must(t, errors.Join(checkpointNow(l), l.Close()))
+	must(t, errors.Join(saveDescription(l), l.Close()))
 
 	l, _, err := openAgain(disk, l.files.dir, Config{})
 	must(t, err)
@@ -267,8 +267,8 @@ func TestCloseAfterACheckpointKeepsAnEmptyEpoch(t *testing.T) {
 	}
 }
 
-// Each file exists before the checkpoint, so the directory's time does not reveal it.
-func TestCheckpointIsNotUsedBesideFilesThatNeedOpen(t *testing.T) {
+// Each file exists before the saved description, so the directory's time does not reveal it.
+func TestSavedDescriptionIsNotUsedBesideFilesThatNeedOpen(t *testing.T) {
 	for path, want := range map[string]bool{
 		logDir + "/other":      true,
 		swapPath(logDir, 0, 2): false,
@@ -277,23 +277,23 @@ func TestCheckpointIsNotUsedBesideFilesThatNeedOpen(t *testing.T) {
 	} {
 		f := newFixture(t, 2, 2)
 		f.overwrite(path, nil)
-		must(t, checkpointNow(f.Log))
+		must(t, saveDescription(f.Log))
 		wantEqual(t, path, f.resumes(Config{}), want)
 	}
 }
 
-func TestCheckpointIsNotUsedForAHardLinkedActiveSegment(t *testing.T) {
+func TestSavedDescriptionIsNotUsedForAHardLinkedActiveSegment(t *testing.T) {
 	f := newFixture(t, 2)
-	must(t, checkpointNow(f.Log))
+	must(t, saveDescription(f.Log))
 	f.disk.editStat = func(info *vfs.Info) { info.HardLinked = !info.IsDir }
 	wantEqual(t, "resumes", f.resumes(Config{}), false)
 }
 
-func TestCheckpointIsUsedWithoutAKnownChecksumOrEpoch(t *testing.T) {
+func TestSavedDescriptionIsUsedWithoutAKnownChecksumOrEpoch(t *testing.T) {
 	compacted := newFixture(t)
 	compacted.follow(record.Emptied(nil, numbered(t, 0, 0)))
 	compacted.sync()
-	must(t, checkpointNow(compacted.Log))
+	must(t, saveDescription(compacted.Log))
 	wantEqual(t, "the last batch is compacted", compacted.resumes(Config{}), true)
 
 	for _, c := range []struct {
@@ -303,7 +303,7 @@ func TestCheckpointIsUsedWithoutAKnownChecksumOrEpoch(t *testing.T) {
 		f := newFixture(t)
 		f.follow(numbered(t, 0, c.described))
 		f.sync()
-		must(t, checkpointNow(f.Log))
+		must(t, saveDescription(f.Log))
 		f.overwrite(pathOf(0, logSuffix), numbered(t, 0, c.stored))
 		wantEqual(t, fmt.Sprint("epoch ", c.described, " is described, and ", c.stored, " stored"),
 			f.resumes(Config{}), c.want)
@@ -325,12 +325,12 @@ func TestCaptureNeedsABacklogAndAStableDirectory(t *testing.T) {
 		}},
 	} {
 		f := newFixture(t, 2)
-		checkpoints := NewDescriptionStore(f.disk, "data")
-		checkpoints.Capture(f.Log, 0)
+		store := NewDescriptionStore(f.disk, "data")
+		store.Capture(f.Log, 0)
 		if c.prepare != nil {
 			c.prepare(f)
 		}
-		size, again := checkpoints.Capture(f.Log, f.Size()+c.aboveBacklog)
+		size, again := store.Capture(f.Log, f.Size()+c.aboveBacklog)
 		wantEqual(t, name+": captured", size > 0, c.captured)
 		wantEqual(t, name+": again", again, c.again)
 	}
@@ -345,7 +345,7 @@ func TestFailedFlushRestoresTheBacklog(t *testing.T) {
 	wantEqual(t, "backlog", saved, f.Size())
 }
 
-func TestFailedLogGetsNoCheckpoint(t *testing.T) {
+func TestFailedLogGetsNoSavedDescription(t *testing.T) {
 	f := newFixture(t, 2)
 	c := capture(f.Log)
 	f.failSync()
@@ -384,7 +384,7 @@ func TestRecoveryFileIgnoresEntriesThatCannotBeRead(t *testing.T) {
 	wantEqual(t, "bytes after rewriting a corrupt entry", len(f.content(recoveryPath)), 0)
 }
 
-func TestBacklogIsWhatTheLastCheckpointDoesNotCover(t *testing.T) {
+func TestBacklogIsWhatTheLastSavedDescriptionDoesNotCover(t *testing.T) {
 	for name, c := range map[string]struct {
 		change  func(*fixture, *DescriptionStore)
 		batches int
@@ -397,18 +397,18 @@ func TestBacklogIsWhatTheLastCheckpointDoesNotCover(t *testing.T) {
 		}, 3},
 	} {
 		f := newFixture(t, 3)
-		checkpoints := NewDescriptionStore(f.disk, "data")
-		saved, _ := checkpoints.Backlog(f.Log)
-		wantEqual(t, "without a checkpoint", saved, f.position(3))
-		checkpoints = capture(f.Log)
-		must(t, checkpoints.Flush())
-		c.change(f, checkpoints)
-		saved, _ = checkpoints.Backlog(f.Log)
+		store := NewDescriptionStore(f.disk, "data")
+		saved, _ := store.Backlog(f.Log)
+		wantEqual(t, "without a saved description", saved, f.position(3))
+		store = capture(f.Log)
+		must(t, store.Flush())
+		c.change(f, store)
+		saved, _ = store.Backlog(f.Log)
 		wantEqual(t, "after "+name, saved, f.position(c.batches))
 	}
 }
 
-// Replacing it would postpone the checkpoint of a busy log for ever.
+// Replacing it would postpone the saved description of a busy log for ever.
 func TestPendingDescriptionIsNotReplaced(t *testing.T) {
 	f := newFixture(t, 1)
 	c := capture(f.Log)
@@ -417,16 +417,16 @@ func TestPendingDescriptionIsNotReplaced(t *testing.T) {
 	wantPrinted(t, "size and again", fmt.Sprint(size, again), "0 true")
 }
 
-func TestShutdownSupersedesOnlyACheckpointOfTheSameFilesAndNoMoreRecords(t *testing.T) {
+func TestShutdownSupersedesOnlyASavedDescriptionOfTheSameFilesAndNoMoreRecords(t *testing.T) {
 	of := func(dirTime int64, end id.Offset) *description {
-		return &description{dirStampWhenDescribed: stamp{time: dirTime}, view: view{end: end}}
+		return &description{dirStampWhenDescribed: stamp{time: dirTime}, version: version{end: end}}
 	}
 	wantEqual(t, "as many records", of(1, 5).supersedes(of(1, 5)), true)
 	wantEqual(t, "fewer records", of(1, 4).supersedes(of(1, 5)), false)
 	wantEqual(t, "other files", of(1, 5).supersedes(of(2, 5)), false)
 
 	f := newFixture(t, 1)
-	must(t, errors.Join(checkpointNow(f.Log), f.BeginEpoch(7))) // only a shutdown describes an empty epoch
+	must(t, errors.Join(saveDescription(f.Log), f.BeginEpoch(7))) // only a shutdown describes an empty epoch
 	f.shutDown()
 	l, _, err := openAgain(f.disk, logDir, Config{})
 	must(t, err)
@@ -437,26 +437,26 @@ func TestIdleLogIsCapturedAfterARoll(t *testing.T) {
 	wantEqual(t, "descriptions", len(capture(newFixture(t, 3, 0).Log).pending), 1)
 }
 
-func TestRefusedCheckpointLeavesLeftoversToOpen(t *testing.T) {
+func TestRefusedSavedDescriptionLeavesLeftoversToOpen(t *testing.T) {
 	f := newFixture(t, 2)
 	f.overwrite(pathOf(0, copySuffix), nil)
-	must(t, checkpointNow(f.Log))
+	must(t, saveDescription(f.Log))
 	wantEqual(t, "resumes", f.resumes(Config{StartsAt: 1}), false)
 	wantEqual(t, "the file stays", f.has(pathOf(0, copySuffix)), true)
 }
 
-func TestShutdownIsUsedInPlaceOfAnOutdatedCheckpoint(t *testing.T) {
+func TestShutdownIsUsedInPlaceOfAnOutdatedSavedDescription(t *testing.T) {
 	f := newFixture(t, 2)
-	must(t, checkpointNow(f.Log))
+	must(t, saveDescription(f.Log))
 	f.truncateTo(1)
 	f.shutDown()
 	wantEqual(t, "resumes", f.resumes(Config{}), true)
 }
 
 // Without a stamp, the segment would appear to be as empty as it was described.
-func TestCheckpointIsNotUsedIfTheSegmentHasACoarseTime(t *testing.T) {
+func TestSavedDescriptionIsNotUsedIfTheSegmentHasACoarseTime(t *testing.T) {
 	f := newFixture(t, 1, 0)
-	must(t, checkpointNow(f.Log))
+	must(t, saveDescription(f.Log))
 	f.lead(numbered(t, 0, 0))
 	f.disk.editStat = func(info *vfs.Info) {
 		if !info.IsDir {
@@ -466,11 +466,11 @@ func TestCheckpointIsNotUsedIfTheSegmentHasACoarseTime(t *testing.T) {
 	wantEqual(t, "resumes", f.resumes(Config{}), false)
 }
 
-func TestCloseKeepsAnEmptyEpochThatACheckpointOmits(t *testing.T) {
+func TestCloseKeepsAnEmptyEpochThatASavedDescriptionOmits(t *testing.T) {
 	f := newFixture(t, 1)
 	must(t, errors.Join(f.BeginEpoch(7), f.Close()))
 	f.reopen(Config{})
-	must(t, errors.Join(checkpointNow(f.Log), f.Close()))
+	must(t, errors.Join(saveDescription(f.Log), f.Close()))
 	l, _, err := openAgain(f.disk, logDir, Config{})
 	must(t, err)
 	wantEqual(t, "latest epoch", l.LatestEpoch(), 7)

@@ -7,36 +7,32 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
-// Checkpointer writes recovery checkpoints for the open logs of a log directory, so that a start after a
-// crash reads only what was appended since. See docs/dev/design/log-recovery.md.
+// DescriptionStore saves descriptions (description.go) of the open logs of a log directory, so that a start after a
+// crash reads only what was appended since. A start resumes a log from a valid one, and otherwise needs a full Open,
+// which scans the files. See docs/dev/design/log-recovery.md.
 //
-// A recovery checkpoint is a description of a log: its segments, indexes, epochs and producer state. A clean shutdown
-// writes a description too (closed.go). A start resumes a log from a valid one, and otherwise needs a full Open: the
-// package's function Open, which scans the files. A log's backlog is what a start would have to read of it now.
-// A view is an immutable snapshot of a log's segments, offsets and epochs.
-//
-// A checkpoint takes two steps. Capture encodes the description, which then waits in memory. Flush appends it
-// to barnabas.recovery once something else has synced its records. A Checkpointer never syncs a log.
+// Saving takes two steps. Capture encodes the description, which then waits in memory. Flush appends it
+// to barnabas.recovery once something else has synced its records. A DescriptionStore never syncs a log.
 //
 // Invariants:
 //   - A description is written only once all its records are durable.
 //   - A written description is never revoked explicitly. It includes the stamp (modification time) of the log's
 //     directory, and is valid only while that is unchanged. Whatever removes or replaces described records
 //     creates, renames or removes a file there, in earlier releases too. Even a truncation within a segment first
-//     replaces the log's own state file. Appends and in-place repairs of corrupt batches leave a description valid. So
-//     does dropping an epoch without records, which a checkpoint therefore omits (describeRunning).
+//     replaces the log's checkpoint file. Appends and in-place repairs of corrupt batches leave a description valid. So
+//     does dropping an epoch without records, which a saved description therefore omits (describeRunning).
 //   - That stamp was seen by two calls of Capture. The clock of the file system has thus advanced, and a
 //     later change cannot get the same stamp.
 //
-// Checkpointer.Open may be called concurrently. The other methods belong to one goroutine.
+// DescriptionStore.Open may be called concurrently. The other methods belong to one goroutine.
 type DescriptionStore struct {
 	file        descriptionFile
 	pending     map[*Log]namedDescription // captured, but their records may not be synced yet
 	flushErrors int                       // each of them may have cost any entry of the file
 }
 
-// checkpointerState is what a Checkpointer remembers about one log.
-type checkpointerState struct {
+// describedState is what a DescriptionStore remembers about one log.
+type describedState struct {
 	dirStampAtLastCapture stamp
 	// last is the description that was captured last, or else the one from which the log was opened.
 	last descriptionSummary
@@ -45,25 +41,25 @@ type checkpointerState struct {
 // descriptionSummary has enough of a description to decide whether it is still valid, and how far the log is ahead.
 type descriptionSummary struct {
 	dirStampWhenDescribed stamp  // zero if there is no valid description
-	gen                   uint64 // view.gen, which rises when records are removed or replaced, or the log closes
-	flushErrors           int    // of the Checkpointer at that time
+	gen                   uint64 // version.gen, which rises when records are removed or replaced, or the log closes
+	flushErrors           int    // of the DescriptionStore at that time
 	logEnd                id.Offset
 	activeBase            id.Offset
 	activeSize            int64
 	encodedSize           int64
 }
 
-// newCheckpointerState returns the state of a log whose last description is d.
-func newCheckpointerState(d *description, encodedSize, flushErrors int) checkpointerState {
-	return checkpointerState{
+// newDescribedState returns the state of a log whose last description is d.
+func newDescribedState(d *description, encodedSize, flushErrors int) describedState {
+	return describedState{
 		dirStampAtLastCapture: d.dirStampWhenDescribed,
 		last: descriptionSummary{
 			dirStampWhenDescribed: d.dirStampWhenDescribed,
-			gen:                   d.view.gen,
+			gen:                   d.version.gen,
 			flushErrors:           flushErrors,
-			logEnd:                d.view.end,
-			activeBase:            d.view.active.base,
-			activeSize:            d.view.active.size,
+			logEnd:                d.version.end,
+			activeBase:            d.version.active.base,
+			activeSize:            d.version.active.size,
 			encodedSize:           int64(encodedSize),
 		},
 	}
@@ -72,34 +68,34 @@ func newCheckpointerState(d *description, encodedSize, flushErrors int) checkpoi
 // sealedBacklog is about what a full Open reads of a sealed segment and its indexes at most.
 const sealedBacklog = 64 << 10
 
-// NewCheckpointer returns the Checkpointer of the logs below root. It does not access the disk.
+// NewDescriptionStore returns the DescriptionStore of the logs below root. It does not access the disk.
 func NewDescriptionStore(fsys vfs.FS, root string) *DescriptionStore {
 	return &DescriptionStore{
 		file: descriptionFile{fs: fsys, path: filepath.Join(root, recoveryFile),
-			entries: map[string][]closedEntry{}},
+			entries: map[string][]descriptionLocation{}},
 		pending: map[*Log]namedDescription{},
 	}
 }
 
-// Load finds the checkpoints of earlier processes.
-func (c *DescriptionStore) Load() { c.file.load() }
+// Load finds the descriptions of earlier processes.
+func (ds *DescriptionStore) Load() { ds.file.load() }
 
-// Remove deletes all checkpoints at once, for a caller that knows the segments may lack described records.
-func (c *DescriptionStore) Remove() error {
-	return c.file.remove()
+// Remove deletes all saved descriptions at once, for a caller that knows the segments may lack described records.
+func (ds *DescriptionStore) Remove() error {
+	return ds.file.remove()
 }
 
-// Open resumes a log from its checkpoint, or from its description in closed, which is from the last clean shutdown.
+// Open resumes a log from its saved description, or from the one in closed, which is from the last clean shutdown.
 // It returns nil if the log needs a full Open.
 //
-// If the directory has changed since the checkpoint, the description from the shutdown may be the later one, and
+// If the directory has changed since the first was saved, the one from the shutdown may be the later one, and
 // open accepts it only by its own stamp. It does not repeat the other checks of matchFiles, so it resumes an active
-// segment that someone has hard-linked since the shutdown. If the directory matches the checkpoint but its records do
-// not, something is wrong with the log, and only a full Open may decide what.
-func (c *DescriptionStore) Open(closed *Closed, dir string, cfg Config, now int64) *Log {
-	fsys := c.file.fs
+// segment that someone has hard-linked since the shutdown. If the directory matches the saved description but the
+// records do not, something is wrong with the log, and only a full Open may decide what.
+func (ds *DescriptionStore) Open(closed *Closed, dir string, cfg Config, now int64) *Log {
+	fsys := ds.file.fs
 	atShutdown := decodeDescription(closed.lookup(dir))
-	whileRunning := decodeDescription(c.file.lookup(filepath.Base(dir)))
+	whileRunning := decodeDescription(ds.file.lookup(filepath.Base(dir)))
 	if whileRunning == nil {
 		return atShutdown.open(fsys, dir, cfg, now)
 	}
@@ -113,8 +109,8 @@ func (c *DescriptionStore) Open(closed *Closed, dir string, cfg Config, now int6
 	}
 	for _, path := range leftovers {
 		_ = fsys.Remove(path) // the next start after a crash tries again
-		// The removal changes the directory, so the log needs a new checkpoint.
-		l.checkpointer.last.dirStampWhenDescribed = stamp{}
+		// The removal changes the directory, so the log needs a new description.
+		l.described.last.dirStampWhenDescribed = stamp{}
 	}
 	return l
 }
@@ -124,13 +120,13 @@ func (d *description) supersedes(other *description) bool {
 	if d == nil {
 		return false
 	}
-	return d.dirStampWhenDescribed == other.dirStampWhenDescribed && d.view.end >= other.view.end
+	return d.dirStampWhenDescribed == other.dirStampWhenDescribed && d.version.end >= other.version.end
 }
 
 // matchFiles reports whether a log's directory is unchanged and has nothing that needs a full Open. It returns
 // the temporary files of the compactions and deletions that were under way, which the caller may remove.
 func (d *description) matchFiles(files logFiles) (leftovers []string, matches bool) {
-	active, err := files.fs.Stat(segmentPath(files.dir, d.view.active.base, logSuffix))
+	active, err := files.fs.Stat(segmentPath(files.dir, d.version.active.base, logSuffix))
 	switch {
 	case err != nil:
 		return nil, false
@@ -155,7 +151,7 @@ func (d *description) matchFiles(files logFiles) (leftovers []string, matches bo
 			leftovers = append(leftovers, filepath.Join(files.dir, name))
 		}
 	}
-	describedSegments := len(d.view.sealed) + 1
+	describedSegments := len(d.version.sealed) + 1
 	return leftovers, err == nil && segments == describedSegments
 }
 
@@ -169,15 +165,15 @@ func (d logFiles) dirStamp() stamp {
 }
 
 // onlyAppendedTo reports whether nothing is known to have invalidated the last description of a log, whose
-// current view is v. It does not access the disk.
-func (c *DescriptionStore) onlyAppendedTo(l *Log, v *view) bool {
-	last := &l.checkpointer.last
+// current version is v. It does not access the disk.
+func (ds *DescriptionStore) onlyAppendedTo(l *Log, v *version) bool {
+	last := &l.described.last
 	switch {
 	case last.dirStampWhenDescribed == stamp{}:
 		return false // there is none
-	case last.dirStampWhenDescribed != l.checkpointer.dirStampAtLastCapture:
+	case last.dirStampWhenDescribed != l.described.dirStampAtLastCapture:
 		return false // a file was created, renamed or removed
-	case last.flushErrors != c.flushErrors:
+	case last.flushErrors != ds.flushErrors:
 		return false // a failed Flush may have lost it
 	case last.gen != v.gen:
 		return false // records were removed or replaced, or the log was closed
@@ -187,13 +183,13 @@ func (c *DescriptionStore) onlyAppendedTo(l *Log, v *view) bool {
 	return true
 }
 
-// Backlog estimates the bytes that a new checkpoint would save a start from reading, and the bytes that it would
-// cost to write. The cost is the size of the last captured one, or 0 if none is still valid.
+// Backlog estimates the bytes that a new description would save a start from reading, which are the log's backlog, and
+// the bytes that it would cost to write. The cost is the size of the last captured one, or 0 if none is still valid.
 // Backlog does not access the disk, so some changes of the log's files count only after a Capture.
-func (c *DescriptionStore) Backlog(l *Log) (saved, cost int64) {
+func (ds *DescriptionStore) Backlog(l *Log) (saved, cost int64) {
 	v := l.segments.current.Load()
-	if c.onlyAppendedTo(l, v) {
-		last := &l.checkpointer.last
+	if ds.onlyAppendedTo(l, v) {
+		last := &l.described.last
 		return v.active.size - last.activeSize, last.encodedSize
 	}
 	// Without a valid description, a start scans the active segment and examines each sealed one.
@@ -209,17 +205,17 @@ func (c *DescriptionStore) Backlog(l *Log) (saved, cost int64) {
 //
 // The caller must keep calls for one log further apart than the resolution of modification times. A directory's
 // time counts only when it is seen for the second time, because a further change could otherwise get the same.
-func (c *DescriptionStore) Capture(l *Log, minBacklog int64) (bytes int64, again bool) {
-	if !c.isBeingSynced(l) {
+func (ds *DescriptionStore) Capture(l *Log, minBacklog int64) (bytes int64, again bool) {
+	if !ds.isBeingSynced(l) {
 		return 0, false
 	}
-	if _, isPending := c.pending[l]; isPending {
+	if _, isPending := ds.pending[l]; isPending {
 		return 0, true
 	}
-	previousStamp := l.checkpointer.dirStampAtLastCapture
+	previousStamp := l.described.dirStampAtLastCapture
 	currentStamp := l.files.dirStamp()
-	l.checkpointer.dirStampAtLastCapture = currentStamp // before Backlog, which compares it
-	backlog, _ := c.Backlog(l)
+	l.described.dirStampAtLastCapture = currentStamp // before Backlog, which compares it
+	backlog, _ := ds.Backlog(l)
 	switch {
 	case backlog < minBacklog:
 		return 0, false
@@ -236,20 +232,20 @@ func (c *DescriptionStore) Capture(l *Log, minBacklog int64) (bytes int64, again
 		return 0, true // the directory changed before describeRunning had locked the log
 	}
 	encoded := d.encode()
-	l.checkpointer = newCheckpointerState(d, len(encoded), c.flushErrors)
-	c.pending[l] = namedDescription{filepath.Base(l.files.dir), encoded}
+	l.described = newDescribedState(d, len(encoded), ds.flushErrors)
+	ds.pending[l] = namedDescription{filepath.Base(l.files.dir), encoded}
 	return int64(len(encoded)), false
 }
 
 // isBeingSynced is false for a log that nobody syncs, whose description would wait in memory for ever.
-func (c *DescriptionStore) isBeingSynced(l *Log) bool {
+func (ds *DescriptionStore) isBeingSynced(l *Log) bool {
 	v := l.segments.current.Load()
 	synced := l.SyncedEnd()
 	// A fully synced log needs no further sync. Any other must show that something syncs it. A roll syncs in any
 	// case, so only a sync within the active segment, and beyond the last valid description, shows that.
 	syncedAnyway := v.active.base
-	if c.onlyAppendedTo(l, v) {
-		syncedAnyway = l.checkpointer.last.logEnd
+	if ds.onlyAppendedTo(l, v) {
+		syncedAnyway = l.described.last.logEnd
 	}
 	fullySynced := synced >= v.end
 	return fullySynced || synced > syncedAnyway
@@ -273,8 +269,8 @@ func describeRunning(l *Log) *description {
 	d.activeStampAtClose = stamp{}
 	// An epoch without records is left out. A truncation drops such an epoch without changing the directory, so
 	// the description would stay valid and bring it back.
-	d.view.epochs = cutEpochs(v.epochs, v.end)
-	if len(d.view.epochs) < len(v.epochs) {
+	d.version.epochs = cutEpochs(v.epochs, v.end)
+	if len(d.version.epochs) < len(v.epochs) {
 		// A log is settled if its files already have all its state, and Close then writes nothing. This description
 		// would stay valid, and a log that resumed from it after a clean Close would lack the epoch. Making Close
 		// rewrite the files changes the stamp, which invalidates the description.
@@ -283,7 +279,7 @@ func describeRunning(l *Log) *description {
 	// Thinning divides the segment's bytes into cells, and keeps the first index entry of each (thinning.go). Cells
 	// as wide as in a segment of at least 1 GiB keep the indexes below 0.01% of the size of the records. The newest
 	// entry stays too, because a start reads from there to check the last batch.
-	a := &d.view.active
+	a := &d.version.active
 	size := max(a.size, 1<<30)
 	a.thinTimes(indexLimit{cells: timeIndexLimit.cells, newest: 1}, size)
 	a.thinOffsets(indexLimit{cells: offsetIndexLimit.cells, newest: 1}, size)
@@ -292,29 +288,29 @@ func describeRunning(l *Log) *description {
 
 // Flush writes the captured descriptions whose records have been synced. After an error, every log has
 // its whole backlog again.
-func (c *DescriptionStore) Flush() error {
+func (ds *DescriptionStore) Flush() error {
 	var durable []namedDescription
-	for l, d := range c.pending {
-		// The synced end is read before the view. If it belongs to records that have replaced the described
-		// ones, the view then reveals the truncation.
+	for l, d := range ds.pending {
+		// The synced end is read before the version. If it belongs to records that have replaced the described
+		// ones, the version then reveals the truncation.
 		synced := l.SyncedEnd()
 		switch {
-		case !c.onlyAppendedTo(l, l.segments.current.Load()):
-			delete(c.pending, l) // it is outdated
+		case !ds.onlyAppendedTo(l, l.segments.current.Load()):
+			delete(ds.pending, l) // it is outdated
 		case l.Failed() != nil:
-			delete(c.pending, l) // the files may differ from it
-		case synced >= l.checkpointer.last.logEnd:
+			delete(ds.pending, l) // the files may differ from it
+		case synced >= l.described.last.logEnd:
 			durable = append(durable, d)
-			delete(c.pending, l)
+			delete(ds.pending, l)
 		}
 	}
 	if len(durable) == 0 {
 		return nil
 	}
-	err := c.file.add(durable)
+	err := ds.file.add(durable)
 	if err != nil {
-		c.flushErrors++ // invalidates the last description of every log
-		c.file.load()   // to learn which entries the file still has
+		ds.flushErrors++ // invalidates the last description of every log
+		ds.file.load()   // to learn which entries the file still has
 	}
 	return err
 }

@@ -7,12 +7,15 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
-// view is what readers see: one immutable state of the log. The backing arrays of its slices are append-only while
-// gen stays.
+// version is what readers see: one immutable state of the log, as in LevelDB and Pebble. The backing arrays of its
+// slices are append-only while gen, its generation, stays.
+//
+// Segment i of a version is sealed[i], or the active segment if i is len(sealed). Offsets count the records of the
+// log, whereas positions and sizes count the bytes of a segment.
 //
 // Invariants: start <= end, and sealed is ordered by base offset. start may lie inside a segment, and even
 // inside a batch.
-type view struct {
+type version struct {
 	gen    uint64 // incremented when existing data is removed or replaced, or the log is closed
 	closed bool
 	start  id.Offset // log start
@@ -26,7 +29,7 @@ type view struct {
 
 // find returns the index in v.sealed of the segment that holds offset, or len(v.sealed) for the active one. An
 // offset outside the log gives the first or the last segment.
-func (v *view) find(offset id.Offset) int {
+func (v *version) find(offset id.Offset) int {
 	if offset >= v.active.base {
 		return len(v.sealed)
 	}
@@ -38,7 +41,7 @@ func (v *view) find(offset id.Offset) int {
 }
 
 // latestEpoch is the epoch of the newest entry, or -1.
-func (v *view) latestEpoch() id.LeaderEpoch {
+func (v *version) latestEpoch() id.LeaderEpoch {
 	if len(v.epochs) == 0 {
 		return -1
 	}
@@ -46,7 +49,7 @@ func (v *view) latestEpoch() id.LeaderEpoch {
 }
 
 // closeSegments closes the file of every segment, also after an error.
-func (v *view) closeSegments() error {
+func (v *version) closeSegments() error {
 	var err error
 	if v.active.log != nil { // nil after a failed reset
 		err = v.active.log.Close()
