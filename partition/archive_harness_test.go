@@ -84,7 +84,7 @@ func (a *archived) barrier() id.Index {
 
 func (a *archived) tryCut(barrier id.Index) (cut *tier.Cut, err error) {
 	eventually(a.t, "a cut", func() bool {
-		cut, err = a.leader("t", 0).m.ArchiveSource().Cut(a.topic, 0, barrier)
+		cut, err = a.leader("t", 0).m.Cut(a.topic, 0, barrier)
 		return !errors.Is(err, tier.ErrNotReady)
 	})
 	return cut, err

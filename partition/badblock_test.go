@@ -152,7 +152,7 @@ func TestOneBadBlockDoesNotChangeTransactions(t *testing.T) {
 					r.write(100) // for several blocks
 				}
 				victim := r.brokers[1]
-				time.Sleep(15 * time.Second) // for a recovery checkpoint
+				time.Sleep(15 * time.Second) // for a saved description
 				victim.stop()
 				r.fence(victim.id, true)
 				if stored := storedBatches(t, victim); unreadable {
@@ -276,7 +276,7 @@ func TestSoleReplicaStaysAvailableWithoutAMarker(t *testing.T) {
 	})
 }
 
-// A start from a recovery checkpoint leaves few index entries, and does not find the corruption.
+// A start from a saved description leaves few index entries, and does not find the corruption.
 func TestSoleReplicaServesTheBatchesBehindABadBlock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newBadBlockRun(t, rand.New(rand.NewPCG(1, 1)), 1, 1<<20)

@@ -133,7 +133,7 @@ func flipRandomBit(t *testing.T, rng *rand.Rand, disk *vfs.Mem, name string) {
 // anyFile picks one of the replica's files or the log end checkpoint.
 func anyFile(t *testing.T, rng *rand.Rand, disk *vfs.Mem) string {
 	if rng.IntN(6) == 0 {
-		return filepath.Join("raft", logdir.CheckpointFile)
+		return filepath.Join("raft", logdir.EndsFile)
 	}
 	return fileOf(t, rng, disk)
 }
@@ -713,7 +713,7 @@ func TestNoLeadershipTransferToDeadBroker(t *testing.T) {
 // A leader with a full disk hands over. Writes fail only if all disks are full.
 func TestLeadersWithFullDisksHandOver(t *testing.T) {
 	full := func(op vfs.Op) error {
-		if op.Kind == vfs.OpWriteAt && op.Name != "raft/"+logdir.CheckpointFile {
+		if op.Kind == vfs.OpWriteAt && op.Name != "raft/"+logdir.EndsFile {
 			return unix.ENOSPC
 		}
 		return nil

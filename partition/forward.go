@@ -161,3 +161,6 @@ func (m *Manager) ReleaseForwards(topics []string) { m.mirrors.Forwarder.Release
 
 // ForwardMemoryUsage returns the state of the pool for forwarded writes.
 func (m *Manager) ForwardMemoryUsage() memory.Usage { return m.mirrors.Forwarder.MemoryUsage() }
+
+// MirrorStatus lists the mirrored partitions that this broker leads, in no order.
+func (m *Manager) MirrorStatus() []mirror.Status { return m.mirrors.Status() }

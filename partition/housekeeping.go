@@ -78,10 +78,10 @@ func (m *Manager) checkpointEnds(ctx context.Context) {
 	failing := false
 	for m.checkpointDue.Wait(ctx) {
 		changed := m.toCheckpoint.Take()
-		err := m.replicas.Checkpoint(changed)
+		err := m.replicas.CheckpointEnds(changed)
 		if err != nil && !failing {
 			m.env.Log.Warn("failed to write the log end file; a loss of recent records from disk may go undetected",
-				slog.String("file", filepath.Join(m.cfg.EndsDir, logdir.CheckpointFile)), slog.Any("error", err))
+				slog.String("file", filepath.Join(m.cfg.EndsDir, logdir.EndsFile)), slog.Any("error", err))
 		}
 		failing = err != nil
 		if failing {

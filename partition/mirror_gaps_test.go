@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/mirror"
 	"github.com/barnabas-mq/barnabas/partition/record"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -46,14 +47,14 @@ func (f *mirrorFixture) replace(start id.Offset, log string) {
 	}
 }
 
-func (f *mirrorFixture) awaitStatus(what string, ok func(MirrorStatus) bool) {
+func (f *mirrorFixture) awaitStatus(what string, ok func(mirror.Status) bool) {
 	f.t.Helper()
 	eventually(f.t, what, func() bool { return slices.ContainsFunc(f.leader("t", 0).m.MirrorStatus(), ok) })
 }
 
 func (f *mirrorFixture) awaitCaughtUp() {
 	f.t.Helper()
-	f.awaitStatus("a complete copy", func(s MirrorStatus) bool { return s.HighWatermark == f.end && s.Fault == "" })
+	f.awaitStatus("a complete copy", func(s mirror.Status) bool { return s.HighWatermark == f.end && s.Fault == "" })
 }
 
 func (f *mirrorFixture) checkpoint(p *statepb.CheckpointPartition, failover bool) {
@@ -123,7 +124,7 @@ func TestMirrorRollsBackToACheckpoint(t *testing.T) {
 		return upTo == 2
 	})
 	f.checkpoint(point, true)
-	f.awaitStatus("the rollback", func(s MirrorStatus) bool { return s.RolledBack })
+	f.awaitStatus("the rollback", func(s mirror.Status) bool { return s.RolledBack })
 	for n, b := range f.brokers {
 		if end := b.m.replicas.Find(id.TopicPartition{Topic: "t"}).HealthyLog().LogEnd(); end != 4 {
 			t.Errorf("broker %d ends at %d", n, end)
@@ -144,7 +145,7 @@ func TestMirrorStatusNeverShowsAStaleCopyAsComplete(t *testing.T) {
 	f.awaitCaughtUp()
 	leader := f.leader("t", 0)
 	f.replace(0, "-,b=1,-,c=1")
-	complete := func(s MirrorStatus) bool { return s.HighWatermark == f.end && s.Fault == "" }
+	complete := func(s mirror.Status) bool { return s.HighWatermark == f.end && s.Fault == "" }
 	for began := time.Now(); !slices.ContainsFunc(leader.m.MirrorStatus(), complete); runtime.Gosched() {
 		if time.Since(began) > time.Minute {
 			t.Fatal("the copy is not complete")

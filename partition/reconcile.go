@@ -86,7 +86,7 @@ func (m *Manager) scan(v *state.View, scope scanScope) {
 	for _, d := range m.dirs.All {
 		d.Started()
 	}
-	if err := m.replicas.Checkpoint(m.replicas.All()); err != nil { // persist known losses before the logs are relied on
+	if err := m.replicas.CheckpointEnds(m.replicas.All()); err != nil { // persist known losses before the logs are relied on
 		m.env.Log.Warn("failed to write the log end file at startup", slog.Any("error", err))
 	}
 	close(m.ready)

@@ -23,13 +23,13 @@ func TestRestoreResumesAfterAnOutageAndARestart(t *testing.T) {
 		topic := a.restoreAs("copy", tier.RestoreBase{Start: 1, EpochBefore: -1}, 8) // starts inside a batch
 		time.Sleep(time.Second)
 		b := a.brokers[1]
-		if got := b.m.ArchiveSource().Restores(); len(got) != 1 || got[0].Offset != 4 || got[0].End != 8 || got[0].Error != errStoreDown.Error() {
+		if got := b.m.Restores(); len(got) != 1 || got[0].Offset != 4 || got[0].End != 8 || got[0].Error != errStoreDown.Error() {
 			t.Errorf("progress: %+v", got)
 		}
 		if err := b.produce("copy", 0, 1, time.Second, batchOf(t, "early")).Err; !errors.Is(err, ErrNotLeader) {
 			t.Errorf("produce during the restore: %v", err)
 		}
-		if _, err := b.m.ArchiveSource().Cut(topic, 0, a.barrier()); !errors.Is(err, tier.ErrRestoring) {
+		if _, err := b.m.Cut(topic, 0, a.barrier()); !errors.Is(err, tier.ErrRestoring) {
 			t.Errorf("backup during the restore: %v", err)
 		}
 		b.stop()
@@ -57,7 +57,7 @@ func TestIncompleteBackupIsNotServed(t *testing.T) {
 		a.upload(a.cutAt(a.barrier()), 2)
 		a.restoreAs("copy", tier.RestoreBase{EpochBefore: -1}, 3)
 		time.Sleep(time.Second)
-		if got := a.brokers[1].m.ArchiveSource().Restores(); len(got) != 1 || !strings.Contains(got[0].Error, "ends at offset 2 instead of 3") {
+		if got := a.brokers[1].m.Restores(); len(got) != 1 || !strings.Contains(got[0].Error, "ends at offset 2 instead of 3") {
 			t.Errorf("progress: %+v", got)
 		}
 		a.brokers[1].m.replicas.Find(id.TopicPartition{Topic: "copy"}).Touch() // as each attempt does

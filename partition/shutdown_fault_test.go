@@ -59,7 +59,7 @@ func testFaultsDuringShutdown(t *testing.T, rng *rand.Rand) {
 				switch {
 				case how <= 1 && steps == 0:
 					left = b.disk.CrashClone(rng, crash)
-				case how == 2 && steps < 0 && (op.Kind == vfs.OpWriteAt || op.Kind == vfs.OpCreate) && op.Name != filepath.Join("raft", logdir.CheckpointFile):
+				case how == 2 && steps < 0 && (op.Kind == vfs.OpWriteAt || op.Kind == vfs.OpCreate) && op.Name != filepath.Join("raft", logdir.EndsFile):
 					return unix.ENOSPC
 				}
 				return nil

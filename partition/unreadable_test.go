@@ -81,7 +81,7 @@ func TestUnreadableBlockIsRepairedFromAPeer(t *testing.T) {
 	}
 }
 
-// crashAndScan restarts a broker without recovery checkpoints.
+// crashAndScan restarts a broker without saved descriptions.
 func (b *broker) crashAndScan() {
 	b.keepsISR = true
 	b.crash(rand.New(rand.NewPCG(1, 1)), 1)
@@ -91,12 +91,12 @@ func (b *broker) crashAndScan() {
 }
 
 func TestBrokerStartsWithAnUnreadableFile(t *testing.T) {
-	for name, position := range map[string]int64{"barnabas.journal.0": 3 * vfs.BlockSize, "t-0/partition.metadata": 0, logdir.CheckpointFile: 0} {
+	for name, position := range map[string]int64{"barnabas.journal.0": 3 * vfs.BlockSize, "t-0/partition.metadata": 0, logdir.EndsFile: 0} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				b := newBlockCluster(t, 3, Config{}).brokers[1]
 				dir := "data"
-				if name == logdir.CheckpointFile {
+				if name == logdir.EndsFile {
 					dir = b.m.cfg.EndsDir
 				}
 				must(t, b.disk.SetUnreadable(filepath.Join(dir, name), position, true))

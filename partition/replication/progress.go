@@ -17,10 +17,10 @@ import (
 // Follower is the leader's record of a follower (kafka.cluster.Replica).
 type Follower struct {
 	Epoch        id.BrokerEpoch // of its last fetch; 0 before the first
-	End          id.Offset      // synced log end offset, or -1 if unknown
+	End          id.Offset      // synced log end offset, or -1 if unknown, as before its first fetch in this epoch
 	Start        id.Offset      // of its log
-	Leaving      bool           // it asked to leave the ISR
-	Unfit        bool           // it is Leaving, and has not said that it may stay eligible (Position.Fit)
+	Leaving      bool           // it has a storage problem, and asked to leave the ISR
+	Unfit        bool           // it is Leaving, and has not said that it may stay eligible because it only cannot write (Position.Fit)
 	Stopping     bool           // it has announced a controlled shutdown
 	failed       bool           // its log is closed, but has kept what it reported before: End and Start remain valid
 	fromLogStart bool           // replicated from this leader's log start, with tombstones kept for it since

@@ -17,7 +17,7 @@ import (
 func (n *node) assembleArchive() (err error) {
 	n.archive, err = archiving.New(archiving.Deps{
 		Config: n.cfg, Machine: n.machine, Date: n.date, Log: n.log, Cluster: n.cluster, Raft: n.raft, IsController: n.peers.IsController,
-		Source: func() tier.Source { return n.parts.ArchiveSource() }, PlaceReplicas: n.placeReplicas,
+		Source: func() tier.Source { return n.parts }, PlaceReplicas: n.placeReplicas,
 	})
 	return err
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Checkpoint records each log's durable start and end offsets. It reveals a log that was lost or
+// EndCheckpoint records each log's durable start and end offsets. It reveals a log that was lost or
 // restored from an older copy, and keeps deleted records from reappearing. It is stored with the
 // metadata log (Config.EndsDir), whose own rollback other nodes detect (Deps.RolledBack). It is
 // written once a second, when a log start advances and at shutdown, so it may lag but never
@@ -24,7 +24,7 @@ import (
 // are ignored.
 //
 // Invariant: spans has only what was read at startup or has been synced since. mu guards the file and the slots.
-type Checkpoint struct {
+type EndCheckpoint struct {
 	fs   vfs.FS
 	path string
 
@@ -45,19 +45,19 @@ type Span struct {
 }
 
 const (
-	CheckpointFile = "log-ends"
-	slotSize       = 40 // topic id 16, partition 4, start 8 (inverted: lost), end 8, CRC-32C of these 4
+	EndsFile = "log-ends"
+	slotSize = 40 // topic id 16, partition 4, start 8 (inverted: lost), end 8, CRC-32C of these 4
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-func openCheckpoint(fsys vfs.FS, dir string) (*Checkpoint, error) {
+func openEndCheckpoint(fsys vfs.FS, dir string) (*EndCheckpoint, error) {
 	if err := vfs.EnsureDir(fsys, dir); err != nil {
 		return nil, err
 	}
-	e := &Checkpoint{
+	e := &EndCheckpoint{
 		fs:    fsys,
-		path:  filepath.Join(dir, CheckpointFile),
+		path:  filepath.Join(dir, EndsFile),
 		slots: map[state.TopicIDPartition]int64{},
 		spans: map[state.TopicIDPartition]Span{},
 	}
@@ -102,7 +102,7 @@ func replaceUnreadable(fsys vfs.FS, path string) ([]byte, error) {
 }
 
 // rewrite durably writes all slots from memory. The caller holds mu, or e is not yet shared.
-func (e *Checkpoint) rewrite() error {
+func (e *EndCheckpoint) rewrite() error {
 	size, err := e.file.Size() // less than count slots if the disk was too full for a new one
 	if err == nil {
 		data := make([]byte, e.count*slotSize)
@@ -140,14 +140,14 @@ func encodeSlot(k state.TopicIDPartition, has Span) []byte {
 }
 
 // Get returns lower bounds on a log's start and end offsets, or zeros if unknown.
-func (e *Checkpoint) Get(k state.TopicIDPartition) Span {
+func (e *EndCheckpoint) Get(k state.TopicIDPartition) Span {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.spans[k]
 }
 
 // HasTopic says whether a topic had records here.
-func (e *Checkpoint) HasTopic(t id.TopicID) bool {
+func (e *EndCheckpoint) HasTopic(t id.TopicID) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for k := range e.slots {
@@ -159,7 +159,7 @@ func (e *Checkpoint) HasTopic(t id.TopicID) bool {
 }
 
 // Put durably stores the spans that have changed. It holds the lock while iterating over all.
-func (e *Checkpoint) Put(all iter.Seq2[state.TopicIDPartition, Span]) error {
+func (e *EndCheckpoint) Put(all iter.Seq2[state.TopicIDPartition, Span]) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.failed {
@@ -190,7 +190,7 @@ func (e *Checkpoint) Put(all iter.Seq2[state.TopicIDPartition, Span]) error {
 }
 
 // slotOf returns a replica's slot number, allocating one if necessary.
-func (e *Checkpoint) slotOf(k state.TopicIDPartition) int64 {
+func (e *EndCheckpoint) slotOf(k state.TopicIDPartition) int64 {
 	at, ok := e.slots[k]
 	if ok {
 		return at
@@ -206,7 +206,7 @@ func (e *Checkpoint) slotOf(k state.TopicIDPartition) int64 {
 }
 
 // Remove frees the slots of the replicas that gone selects. It does not sync the file.
-func (e *Checkpoint) Remove(gone func(state.TopicIDPartition) bool) error {
+func (e *EndCheckpoint) Remove(gone func(state.TopicIDPartition) bool) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for k, at := range e.slots {
@@ -223,7 +223,7 @@ func (e *Checkpoint) Remove(gone func(state.TopicIDPartition) bool) error {
 	return nil
 }
 
-func (e *Checkpoint) close() error {
+func (e *EndCheckpoint) close() error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.file.Close()

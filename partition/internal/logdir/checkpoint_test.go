@@ -14,8 +14,8 @@ import (
 // After a failed sync, a retry or a restart leaves memory, page cache and disk in agreement.
 func TestCheckpointAfterFailedSync(t *testing.T) {
 	key := state.TopicIDPartition{Topic: id.TopicID{1}}
-	open := func(fsys vfs.FS) *Checkpoint {
-		c, err := openCheckpoint(fsys, "data")
+	open := func(fsys vfs.FS) *EndCheckpoint {
+		c, err := openEndCheckpoint(fsys, "data")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -17,14 +17,15 @@ import (
 )
 
 // A failed log directory takes only its own replicas offline; they give up leadership and leave
-// their ISRs. A replica's directory is found by searching, and the Checkpoint distinguishes a
+// their ISRs. A replica's directory is found by searching, and the EndCheckpoint distinguishes a
 // missing replica from a new one.
 
 // Dir is one log directory.
 //
 // It is online while lost is nil. Check takes any but the first offline when a write test fails, and brings it
-// back once a test and a replay of the journal succeed. Being full or hung is independent of that. Between
-// open and Started, logs may be opened without a scan.
+// back once a test and a replay of the journal succeed. An offline directory serves nothing. Independently of that,
+// it may be full, and reject records (space.go), or hung, and wait for a disk that does not respond. Between open and
+// Started, logs may be opened without a scan.
 type Dir struct {
 	env      *env.Env
 	events   *Events
@@ -39,13 +40,13 @@ type Dir struct {
 	syncing      sync.Mutex  // serializes volume syncs, which report an error only once
 	noVolumeSync atomic.Bool // volume is unusable: a sync failed, or the disk may have been remounted
 
-	// Checkpointer has the recovery checkpoints. They are used only until started is set: a log that is
-	// reopened after a disk error is scanned.
-	Checkpointer *log.DescriptionStore
+	// Descriptions spare a start after a crash from scanning the logs. They are used only until started is set: a log
+	// that is reopened after a disk error is scanned.
+	Descriptions *log.DescriptionStore
 	started      atomic.Bool
 
 	journal *journal.Journal
-	ends    *Checkpoint // Set.Ends
+	ends    *EndCheckpoint // Set.Ends
 
 	rolls   chan struct{} // log.Config.RollSlots
 	workers chan struct{} // semaphore of the logs that are being opened or closed
@@ -99,16 +100,16 @@ func (d *Dir) open() error {
 		return err
 	}
 	d.closed = log.ReadClosed(d.env.FS, d.Path)
-	d.Checkpointer.Load()
-	if d.journal.FoundCorruption() { // the segments may lack records that the checkpoints describe
-		d.removeCheckpoints()
+	d.Descriptions.Load()
+	if d.journal.FoundCorruption() { // the segments may lack records that the descriptions include
+		d.removeDescriptions()
 	}
 	return d.countReplicas()
 }
 
-// removeCheckpoints removes the recovery checkpoints. No goroutine may be writing them.
-func (d *Dir) removeCheckpoints() {
-	err := d.Checkpointer.Remove()
+// removeDescriptions removes the saved descriptions. No goroutine may be writing them.
+func (d *Dir) removeDescriptions() {
+	err := d.Descriptions.Remove()
 	if err != nil {
 		d.env.Log.Warn("failed to remove the saved log descriptions", slog.String("directory", d.Path), slog.Any("error", err))
 	}
@@ -250,7 +251,8 @@ func readFromDisk(fsys vfs.FS, name string) error {
 // probeData is an array, because a heap allocation would bring every command closer to a garbage collection.
 var probeData [1 << 20]byte
 
-// SyncVolume syncs the whole file system. If it returns false, each log must be synced separately.
+// SyncVolume syncs the directory's whole file system with one syncfs call. If it returns false, each log must be
+// synced separately.
 func (d *Dir) SyncVolume() bool { return d.journal.SyncVolume() }
 
 func (d *Dir) syncVolume() bool {
@@ -312,7 +314,7 @@ func (d *Dir) LogConfig(c log.Config) log.Config {
 	return c
 }
 
-// OpenClean opens a log from the record of a clean shutdown or a recovery checkpoint. It returns nil if the log needs a
+// OpenClean opens a log from the record of a clean shutdown or a saved description. It returns nil if the log needs a
 // scan.
 func (d *Dir) OpenClean(path string, c log.Config) (*log.Log, error) {
 	if err := d.usable(); err != nil {
@@ -322,7 +324,7 @@ func (d *Dir) OpenClean(path string, c log.Config) (*log.Log, error) {
 	if d.started.Load() || d.journal.HasUnapplied(path) {
 		return nil, nil
 	}
-	l := d.Checkpointer.Open(d.closed, path, c, d.env.LogNow())
+	l := d.Descriptions.Open(d.closed, path, c, d.env.LogNow())
 	if l == nil || l.SyncedEnd() == l.LogEnd() {
 		return l, nil
 	}
@@ -351,11 +353,11 @@ func (d *Dir) Recover(path string, c log.Config) (*log.Log, log.Recovery, error)
 	return log.Open(d.env.FS, path, c, d.env.LogNow())
 }
 
-// EndShutdown completes the record of a clean shutdown. That supersedes the checkpoints, unless some logs were never opened.
+// EndShutdown completes the record of a clean shutdown. That supersedes the descriptions, unless some logs were never opened.
 func (d *Dir) EndShutdown(c *log.Closing) error {
 	err := c.End()
 	if err == nil && d.started.Load() {
-		d.removeCheckpoints()
+		d.removeDescriptions()
 	}
 	return err
 }

@@ -1,5 +1,5 @@
 // Package logdir manages the log directories: their health, free space, replica placement and the
-// Checkpoint of log ends. A Set holds one Dir per entry of log.dirs. Only the first is essential.
+// checkpoint of log ends. A Set holds one Dir per entry of log.dirs. Only the first is essential.
 //
 // A replica lives in <topic>-<partition>, and the topic ID in its partition.metadata tells topics of
 // the same name apart (names.go). A directory leaves service by a rename to one of three states:
@@ -11,18 +11,7 @@
 //     deleted for good.
 //
 // Health and space may be queried concurrently. One goroutine calls Dir.Check, and only the
-// reconciler opens logs.
-//
-// Terms:
-//   - Reconciler: the part of package partition that opens and closes replicas.
-//   - Offline, full, hung: an offline directory has failed, and serves nothing. A full one rejects records
-//     (space.go). A hung one waits for a disk that is not responding.
-//   - Commit journal: a directory's write-ahead file, which makes appends to many logs durable with one sync
-//     (package journal). It is replayed before any log is opened.
-//   - Volume: the file system of a directory. One syncfs call syncs all its logs.
-//   - Recovery checkpoint: a saved description of a log, which spares a start after a crash from scanning it.
-//     It is unrelated to the Checkpoint of log ends.
-//   - Boot time: monotonic time since the machine booted.
+// reconciler of package partition opens logs.
 package logdir
 
 import (
@@ -53,8 +42,8 @@ type Events struct {
 // Set is all log directories of a broker.
 type Set struct {
 	All    []*Dir
-	Ends   *Checkpoint // set by Open
-	Events Events      // set before Open
+	Ends   *EndCheckpoint // set by Open
+	Events Events         // set before Open
 
 	Progress Progress
 
@@ -73,7 +62,7 @@ func NewSet(e *env.Env, paths []string) *Set {
 		s.All, e.FS = append(s.All, d), d.journal
 	}
 	for _, d := range s.All {
-		d.Checkpointer = log.NewDescriptionStore(e.FS, d.Path)
+		d.Descriptions = log.NewDescriptionStore(e.FS, d.Path)
 	}
 	return s
 }
@@ -105,7 +94,7 @@ func (s *Set) Open(checkpointDir string, offline func(i int) error) (err error) 
 	if err != nil {
 		return err
 	}
-	s.Ends, err = openCheckpoint(s.env.FS, checkpointDir)
+	s.Ends, err = openEndCheckpoint(s.env.FS, checkpointDir)
 	for _, d := range s.All {
 		d.ends = s.Ends
 	}

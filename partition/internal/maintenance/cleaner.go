@@ -19,7 +19,7 @@ import (
 // Jobs.toClean, which are those that have changed and those that time alone can make due.
 //
 // A backup that missed a tombstone would have to upload the partition again, so compaction is held below the
-// offset that Replica.CompactionLimit returns. If that keeps a due log waiting, the cleaner requests a recovery point,
+// offset that Backup.CompactionLimit returns. If that keeps a due log waiting, the cleaner requests a recovery point,
 // and runs another pass as soon as it exists.
 
 // CleanerConfig holds the current log.cleaner.* settings.
@@ -209,7 +209,7 @@ func (j *Jobs) compact(ctx context.Context, r *replica.Replica, upTo id.Offset, 
 		MemoryBytes:   memory,
 		Work:          func(n int) error { return cmp.Or(hasRoom(n), throttle(ctx, n)) },
 	})
-	j.toCheckpoint[r.Dir.Number].Add(r)
+	j.toDescribe[r.Dir.Number].Add(r)
 	switch {
 	case ctx.Err() != nil, errors.Is(err, log.ErrClosed): // the replica was deleted, or has moved
 	case err != nil:

@@ -19,8 +19,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// The logs of a deleted topic stay for as long as the metadata can restore it. Its expiry there is
-// final, so no broker removes what an undelete needs.
+// The logs of a deleted topic are kept during its delete delay, in which the metadata can restore it. Its expiry there
+// is final, so no broker removes what an undelete needs.
 //
 // View.RestorableUntil is above 0 while the metadata can restore a topic. Deleter.delayed lists the topics
 // whose logs are kept: delay and foundKept add to it, and takeDue removes those that may go.

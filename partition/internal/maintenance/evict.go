@@ -7,7 +7,7 @@ import (
 )
 
 // evict removes the local segments that are past local.retention.* and lie below the end of the
-// committed tier row. It returns when to check again; a new row counts as a change.
+// committed tier row, so that object storage has them. It returns when to check again; a new row counts as a change.
 // It deletes through RaiseLogStart, which raises only the local log start offset, on the followers first. Clients
 // still see the row's start.
 func (j *Jobs) evict(snapshot replica.Snapshot, row *state.Tier, now int64) (next int64, err error) {

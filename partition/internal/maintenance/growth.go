@@ -16,8 +16,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// RecordGrowth copies into the metadata the growth that a migration up to version 0.8.0 left in the
-// replicas of a directory. It returns when that is done. Followers
+// RecordGrowth copies into the metadata the growth, the bytes added by conversion from an old message format, that
+// a migration up to version 0.8.0 left in the replicas of a directory. It returns when that is done. Followers
 // take part, because the leader may be a rebuilt replica already.
 //
 // A replica's files show its growth (log.ImportedGrowth) as a list of steps, each with an end offset and the bytes

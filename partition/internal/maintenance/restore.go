@@ -17,7 +17,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// This file refills this broker's replicas from a recovery point.
+// This file refills this broker's replicas from a recovery point, a backup of the cluster as of one metadata index.
 //
 // While the metadata has a restore target for a partition, all its replicas are idle. Each
 // downloads the records by itself, syncs them and reports that. The metadata then elects a leader

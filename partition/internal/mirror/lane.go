@@ -35,8 +35,8 @@ var (
 	errOvertaken  = errors.New("the topic was promoted before the source responded")
 )
 
-// lane holds the unfinished writes of one partition. It lasts while this broker leads the partition and forwards, and
-// after the promotion for as long as it may recognize retries. Forwarder.mu guards it.
+// lane holds the unfinished writes of one partition, in their order of arrival. It lasts while this broker leads the
+// partition and forwards, and after the promotion for as long as it may recognize retries. Forwarder.mu guards it.
 //
 // A write is queued, then part of a request, then stored at the source, and finishes when the copy has committed its
 // offsets. A goroutine runs while there are writes.

@@ -123,7 +123,7 @@ type request struct {
 	bytes   int
 }
 
-// entry is a run and, after outlet.send, what became of it.
+// entry is one partition's part of a request: a run of a lane's writes and, after outlet.send, what became of them.
 type entry struct {
 	lane  *lane
 	run   []*Write

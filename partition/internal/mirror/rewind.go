@@ -24,7 +24,7 @@ import (
 //
 // The leader finds the end of the common records, saves the later ones, truncates its log, and reports that to
 // the metadata. The report starts a new leader epoch, in which the followers truncate too. Until then the row
-// has RewindPending, so an interrupted rewind is repeated.
+// has RewindPending, so nothing is copied, and an interrupted rewind is repeated.
 
 const (
 	probeBytes       = 64 << 10
@@ -39,7 +39,7 @@ type saved struct {
 	dir      string
 }
 
-// reader returns some batches from the one that holds an offset, or from the next.
+// reader returns some batches of the copy or the source, from the one that holds an offset, or from the next.
 type reader func(id.Offset) ([]byte, error)
 
 // commonEnd finds, by bisection of [start, end), the end of the last batch that both logs have. It returns 0 if there

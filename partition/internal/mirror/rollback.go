@@ -10,9 +10,10 @@ import (
 )
 
 // A failover must not leave a transaction committed in some partitions and open in others. It therefore returns
-// to a checkpoint, whose log ends include the same transactions everywhere. Each leader truncates its log at
-// the first commit marker beyond that end, and reports the truncation like a rewind. Status.RolledBack shows
-// that the partition is ready for its promotion.
+// to the mirror's checkpoint: log ranges and group offsets of the source that the copy fully contains, stored in the
+// metadata. The copy keeps those records even if the source deletes them, and their ends include the same
+// transactions everywhere. Each leader truncates its log at the first commit marker beyond that end, and reports the
+// truncation like a rewind. Status.RolledBack shows that the partition is ready for its promotion.
 
 // rollback records that the log, at a given leader epoch and end, has no commit marker at or above
 // checkpointEnd.

@@ -15,7 +15,7 @@ import (
 )
 
 // A topic that was tiered before a failback keeps its remote records, so a rewind covers both tiers.
-// Replica.Tier gives the offsets [Start, End) that are in object storage, or nil if there are none.
+// Replica.Meta.Tier gives the offsets [Start, End) that are in object storage, or nil if there are none.
 // They are stored in immutable blocks of batches, and may overlap the local log.
 
 // remotePoll is how often a pending block is requested again if no wake-up arrives.

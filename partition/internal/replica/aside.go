@@ -16,8 +16,8 @@ import (
 // an unclean election or a metadata recovery it may not have them. Its followers then set such records
 // aside: they move them to a sibling directory, which is left to the operator.
 //
-// A metadata recovery makes leader epochs jump, which state.Leapt detects. The row
-// (the partition's metadata) also remembers the latest unclean election.
+// In a metadata recovery an operator restores lost Raft state, which may be older than the logs. It makes leader
+// epochs jump, which state.Leapt detects. The partition's row also remembers the latest unclean election.
 
 // suffixKind is what is known about records that a follower has to give up.
 type suffixKind uint8

@@ -98,8 +98,8 @@ func (st *storage) checkpointLoss(start, end id.Offset) error {
 	return nil
 }
 
-// Checkpoint stores the logs' durable ranges, or for a log that lost records the expected range.
-func (s *Set) Checkpoint(replicas []*Replica) error {
+// CheckpointEnds stores the logs' durable ranges, or for a log that lost records the expected range.
+func (s *Set) CheckpointEnds(replicas []*Replica) error {
 	return s.dirs.Ends.Put(func(yield func(state.TopicIDPartition, logdir.Span) bool) {
 		for _, r := range replicas {
 			r.mu.Lock()

@@ -17,7 +17,7 @@ func TestCheckpointIsLoweredBeforeATruncation(t *testing.T) {
 	var to id.Offset
 	observe := func(x *fixture) (r result) {
 		err := x.store.lowerCheckpointAnd(to, func() error {
-			x.must(x.set.Checkpoint([]*Replica{x.Replica})) // the periodic one must not undo it
+			x.must(x.set.CheckpointEnds([]*Replica{x.Replica})) // the periodic one must not undo it
 			r = result{true, x.checkpointed()}
 			return nil
 		})
@@ -36,14 +36,14 @@ func TestCheckpointIsLoweredBeforeATruncation(t *testing.T) {
 		}, result{true, logdir.Span{End: 9, Lost: true}}},
 		{"the checkpoint cannot be synced", func(x *fixture) {
 			to = 3
-			x.failOn(vfs.OpSync, logdir.CheckpointFile)
+			x.failOn(vfs.OpSync, logdir.EndsFile)
 		}, result{}},
 	})
 }
 
 func TestCheckpointNeverOverstatesTheLog(t *testing.T) {
 	observe := func(x *fixture) logdir.Span {
-		x.must(x.set.Checkpoint([]*Replica{x.Replica}))
+		x.must(x.set.CheckpointEnds([]*Replica{x.Replica}))
 		return x.checkpointed()
 	}
 	runScenariosFrom(t, newFollower, observe, []scenario[logdir.Span]{

@@ -40,7 +40,8 @@ type comparison struct {
 	lowerOffsets   prerequisite  // offsets.go
 }
 
-// prerequisite is a metadata change that must be committed before a comparison ends.
+// prerequisite is a metadata change that must be committed before a comparison ends. The proposer attempts it in the
+// background, and the comparison runs again once it has succeeded.
 type prerequisite struct{ running, done bool }
 
 // start reports whether the caller must make an attempt now.

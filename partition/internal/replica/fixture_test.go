@@ -397,7 +397,7 @@ func (x *fixture) writeUnsynced(epoch id.LeaderEpoch, end id.Offset) {
 func (x *fixture) write(epoch id.LeaderEpoch, end id.Offset) {
 	x.writeUnsynced(epoch, end)
 	x.must(x.flush.sync())
-	x.must(x.set.Checkpoint([]*Replica{x.Replica}))
+	x.must(x.set.CheckpointEnds([]*Replica{x.Replica}))
 }
 
 // openTransaction appends a producer's first batch, without the replica's involvement.

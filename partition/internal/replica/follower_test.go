@@ -392,7 +392,7 @@ func TestResponseChangesOnlyWhatItShould(t *testing.T) {
 		}
 	}
 	failing := func(kind vfs.OpKind, name string) func(*fixture) { return func(x *fixture) { x.failOn(kind, name) } }
-	noCheckpoint := failing(vfs.OpSync, logdir.CheckpointFile)
+	noCheckpoint := failing(vfs.OpSync, logdir.EndsFile)
 	rejected := result{extent{end: 4}, 0, 3, true}
 	notStored := result{extent{end: 4}, 4, 3, true}
 	runScenariosFrom(t, setup, observe, []scenario[result]{

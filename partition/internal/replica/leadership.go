@@ -63,7 +63,7 @@ type leaderTasks interface {
 // tenure is what a leader knows while it leads in one leader epoch.
 type tenure struct {
 	newest      id.BrokerEpoch // highest broker epoch of the other replicas at election
-	epochStart  id.Offset      // log end at election; a lower high watermark is not exposed
+	epochStart  id.Offset      // end of the records inherited at election; a lower high watermark is not exposed
 	leaseLostAt time.Duration  // Boot time at which the lease was lost, or 0
 	acks        ackQueue
 	// superseded: the next leader has made its final fetch (takeover.go), possibly before the election is applied here.
@@ -94,8 +94,8 @@ func (ld *leadership) leadsIn(epoch id.LeaderEpoch) bool {
 // leadsAlone reports whether this replica leads, and no other is in sync.
 func (ld *leadership) leadsAlone() bool { return ld.role == Leading && len(ld.isr.members) == 1 }
 
-// input returns the input for package replication. now is the current Boot time, and may be
-// 0 if follower lag is irrelevant.
+// input combines the log, the ISR and the followers' progress for the decisions of package replication. now is the
+// current Boot time, and may be 0 if follower lag is irrelevant.
 // It first credits idle followers with their sessions' latest fetches. The result shares the followers'
 // progress, which its methods may change.
 func (ld *leadership) input(now time.Duration) replication.Leader {
@@ -133,7 +133,8 @@ func (ld *leadership) input(now time.Duration) replication.Leader {
 	return l
 }
 
-// leads returns nil if elected does, and the log comparison has finished.
+// leads returns nil if the replica leads and has finished its log comparison. epoch is the leader epoch that a
+// request names, or -1 to accept any.
 func (ld *leadership) leads(epoch id.LeaderEpoch) error {
 	if err := ld.elected(epoch); err != nil {
 		return err
@@ -184,7 +185,7 @@ func (ld *leadership) syncedEnd(l *log.Log) id.Offset {
 }
 
 // advance advances the high watermark and the agreed log start offset. It acknowledges the
-// writes below the high watermark if enough replicas are in sync.
+// writes below the high watermark if enough replicas are in sync. It does nothing unless the replica leads.
 func (ld *leadership) advance() {
 	ld.watch.touch()
 	switch {

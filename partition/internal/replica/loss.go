@@ -13,7 +13,8 @@ import (
 )
 
 // When no replica has some synced records, waiting cannot bring them back, so the partition
-// continues. The loss is recorded first, because leading clears the replicas' own evidence of it.
+// continues. The loss is recorded first, because leading clears the replicas' own evidence of it, and later
+// records reuse its offsets. It begins at the end of the log that will lead, and ends at integrity.lostBelow.
 
 // lossRecorded reports whether the loss of the records from an offset on is recorded, and
 // otherwise starts to record it.

@@ -43,7 +43,8 @@ func (m *Metadata) logger() *slog.Logger {
 	return m.env.Log.With(slog.String("topic", m.tp.Topic), slog.Int("partition", int(m.tp.Partition)))
 }
 
-// Row returns the partition's latest metadata.
+// Row returns the partition's latest metadata. Its HasCommitted reports whether a replica is electable: in the ISR,
+// or an eligible leader replica (KIP-966).
 func (m *Metadata) Row() *state.Partition { return m.row.Load() }
 
 // Growth returns what conversion has added to the records. Row may lack the latest, which has no new partition epoch.

@@ -85,7 +85,7 @@ func TestLogStaysClosedUntilItsLossIsCheckpointed(t *testing.T) {
 	x := newFollower(t)
 	x.loseLog()
 	x.must(vfs.RemoveAll(x.disk, x.Path))
-	x.failOn(vfs.OpSync, logdir.CheckpointFile)
+	x.failOn(vfs.OpSync, logdir.EndsFile)
 	x.clock.boot += x.env.RetryFailed
 	x.followIn(5)
 	if x.lead.role != Failed {

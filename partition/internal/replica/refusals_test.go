@@ -31,6 +31,7 @@ func TestOutdatedRebuildRequestKeepsTheLog(t *testing.T) {
 
 func TestRepairsOfAReplicaDoNotOverlap(t *testing.T) {
 	r := &Replica{}
+	r.Repair.r = r
 	r.Repair.startDrop()
 	for range 2 { // a refusal must not end the running repair
 		_, err := r.Repair.DropCorrupt(t.Context(), adminapi.RepairRequest{Force: true})

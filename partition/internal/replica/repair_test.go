@@ -105,7 +105,7 @@ func TestCorruptFollowerTruncatesOnlyWhatNothingReliesOn(t *testing.T) {
 			x.startCanceledBackground()
 		}, unchanged},
 		{"the loss cannot be checkpointed", after(func(x *fixture) {
-			x.failOn(vfs.OpSync, logdir.CheckpointFile)
+			x.failOn(vfs.OpSync, logdir.EndsFile)
 		}), unchanged},
 	})
 }

@@ -126,7 +126,7 @@ func (st *storage) removeDeleted(l *log.Log, below id.Offset) {
 		}
 		st.mu.Lock()
 		defer st.mu.Unlock()
-		st.watch.touch() // the removal has invalidated the log's recovery checkpoint
+		st.watch.touch() // the removal has invalidated the log's saved description
 	})
 }
 

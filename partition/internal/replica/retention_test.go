@@ -286,7 +286,7 @@ func TestMirrorReturnsItsDiskErrors(t *testing.T) {
 		{"the disk is full", func(x *fixture) { x.freeBytes = 1 }, [2]error{errcode.ErrStorage, nil}},
 		{"the write fails", func(x *fixture) { x.failOn(vfs.OpWriteAt, ".log") }, [2]error{errcode.ErrStorage, nil}},
 		{"the checkpoint cannot be lowered", func(x *fixture) {
-			x.failOn(vfs.OpSync, logdir.CheckpointFile)
+			x.failOn(vfs.OpSync, logdir.EndsFile)
 		}, [2]error{nil, errcode.ErrStorage}},
 	})
 }

@@ -172,7 +172,7 @@ func TestReplicaLeadsOnlyAfterItsLogContinuesTheTier(t *testing.T) {
 		{"the log is restarted", func(x *fixture) { x.upload(0, 6, 4) }, result{Leading, 6, 4, true}},
 		{"its records cannot be set aside", func(x *fixture) {
 			x.upload(0, 6, 4)
-			x.failOn(vfs.OpSync, logdir.CheckpointFile)
+			x.failOn(vfs.OpSync, logdir.EndsFile)
 		}, result{Failed, 0, 3, false}},
 	})
 }

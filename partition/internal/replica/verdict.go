@@ -8,15 +8,9 @@ import (
 // A new leader whose log may be incomplete compares it with the other replicas' before it serves. This
 // file holds the decision, the verdict, as a pure function. compare.go carries it out.
 //
-// Terms:
-//   - Report: a follower's log end, taken from its fetch. A log that ends in a later leader epoch counts
-//     as the longer one (EpochEnd.Before).
-//   - Electable: in the ISR or an eligible leader replica. Such a replica has every committed record,
-//     unless its disk has lost some or the metadata is outdated.
-//   - Vouch: an electable replica's report shows that no committed record lies beyond its log end.
-//   - Heir: the replica to which the leader yields.
-//   - Metadata recovery: the cluster's metadata was restored from an older state, so its ISRs and replica
-//     lists may be outdated.
+// An electable replica, in the ISR or eligible (KIP-966), has every committed record, unless its disk has lost some
+// or the metadata is outdated. Its report can thus vouch that no committed record lies beyond its log end. After a
+// metadata recovery, which restores an older state, ISRs and replica lists may be outdated.
 //
 // Invariants:
 //   - A leader never begins while an electable replica has reported a longer log.
@@ -27,7 +21,8 @@ import (
 //     unclean, the extent of the loss is unknown, or a replica vouches and the metadata is current. A yield to an
 //     electable replica gives up nothing yet.
 
-// logReport is what a follower's fetch says about its log.
+// logReport is what a follower's fetch says about its log. A log that ends in a later leader epoch counts as the
+// longer one (EpochEnd.Before).
 type logReport struct {
 	end    replication.EpochEnd // End is -1 if it has no usable log
 	intact bool                 // it knows of no lost or corrupt records
@@ -70,9 +65,9 @@ const (
 
 type verdict struct {
 	action verdictAction
-	heir   id.BrokerID
-	end    id.Offset // of the log that will lead
-	loss   bool      // the records from end to lostBelow are given up
+	heir   id.BrokerID // the replica to which the leader yields
+	end    id.Offset   // of the log that will lead
+	loss   bool        // the records from end to lostBelow are given up
 }
 
 // reportSummary is what the reports so far add up to.

@@ -13,7 +13,7 @@ type wakeups struct {
 	activate  func() // adds the replica to the active list
 }
 
-// touch schedules the periodic checks.
+// touch schedules the replica for the periodic checks of Set.Tick, which skips quiescent replicas.
 func (w *wakeups) touch() {
 	if w.ticksLeft == 0 {
 		w.activate()

@@ -46,7 +46,7 @@ func TestStartAfterACrashSkipsOlderRecords(t *testing.T) {
 			{"another crash", func() {}},
 			{"a clean restart and appends", func() { b.stop(); b.start(); write(15) }},
 			{"the deletion of a segment", func() { must(t, c.deleteBelow(80)) }},
-			{"a start without checkpoints", func() { must(t, b.disk.Remove("data/barnabas.recovery")); b.killAndCountReads(t) }},
+			{"a start without descriptions", func() { must(t, b.disk.Remove("data/barnabas.recovery")); b.killAndCountReads(t) }},
 			{"the removal of the file in use", func() { must(t, b.disk.Remove("data/barnabas.recovery")); write(15) }},
 		} {
 			step.run()
@@ -63,7 +63,7 @@ func TestStartAfterACrashSkipsOlderRecords(t *testing.T) {
 	})
 }
 
-func TestLateSyncOfAnIdleLogGetsACheckpoint(t *testing.T) {
+func TestLateSyncOfAnIdleLogGetsADescription(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, Config{UnsyncedAcks: true})
 		c.createTopic("t", 1, []int32{1})
@@ -76,13 +76,13 @@ func TestLateSyncOfAnIdleLogGetsACheckpoint(t *testing.T) {
 			time.Sleep(45 * time.Second)
 			_, err := b.disk.Stat("data/barnabas.recovery")
 			if (err == nil) != want {
-				t.Fatalf("looking for the checkpoints: %v; want them to exist: %t", err, want)
+				t.Fatalf("looking for the descriptions: %v; want them to exist: %t", err, want)
 			}
 		}
 	})
 }
 
-func TestLogsThatAreDueTogetherAreCheckpointedGradually(t *testing.T) {
+func TestLogsThatAreDueTogetherAreDescribedGradually(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const partitions = 40
 		c := newCluster(t, 1, Config{})

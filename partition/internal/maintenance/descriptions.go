@@ -13,14 +13,15 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
-// This file decides when a log gets a recovery checkpoint. Its backlog is what a start would have to read
-// without a new one. These numbers affect only the duration of that start.
+// This file decides when an open log gets a new description, which spares a start after a crash from scanning it.
+// A log's backlog is what that start would have to read without a new one. These numbers affect only the duration
+// of the start.
 //
-// In each round, log.Checkpointer captures the due logs, which means that it describes them in memory, and then
-// flushes those descriptions whose records are synced. A checkpoint's cost is its size in bytes. The budget
+// In each round, log.DescriptionStore captures the due logs, which means that it describes them in memory, and then
+// flushes those descriptions whose records are synced. A description's cost is its size in bytes. The budget
 // limits what the rounds write, so that logs with many producers do not keep the disk busy.
 const (
-	checkpointRound = time.Second
+	descriptionRound = time.Second
 	// syncGrace is the time in which the records of a captured log are usually synced.
 	syncGrace = 100 * time.Millisecond
 
@@ -28,15 +29,15 @@ const (
 	// round pauses after every logsPerStep, for at most maxStepPause each time and maxRoundPause in total.
 	logsPerStep   = 8
 	maxStepPause  = 10 * time.Millisecond
-	maxRoundPause = checkpointRound * 3 / 4
+	maxRoundPause = descriptionRound * 3 / 4
 
 	// A backlog of urgentBacklog is due at once, and one of minBacklog after patientRounds.
 	urgentBacklog = 1 << 20
 	minBacklog    = 16 << 10
 	patientRounds = 10
-	// urgentRatio is how many times its checkpoint an urgent backlog must be. Many producers make checkpoints large.
+	// urgentRatio is how many times its description an urgent backlog must be. Many producers make descriptions large.
 	urgentRatio = 20
-	// largeLog is the size from which a changed log is checked for an invalid checkpoint without delay.
+	// largeLog is the size from which a changed log is checked for an invalid description without delay.
 	largeLog = 32 << 20
 
 	// A round may write roundBudget bytes, and one for every backlogPerByte that it saves.
@@ -44,21 +45,21 @@ const (
 	backlogPerByte = 1000
 )
 
-// checkpointSchedule holds the replicas of a directory that have changed since their last checkpoint.
-// Only the directory's Checkpoint goroutine uses it.
-type checkpointSchedule struct {
-	checkpointer *log.DescriptionStore
-	waited       map[*replica.Replica]int // the rounds for which each has waited
-	budget       int64                    // negative after a large description
-	paused       time.Duration            // in the latest round
+// descriptionSchedule holds the replicas of a directory that have changed since their last description.
+// Only the directory's SaveDescriptions goroutine uses it.
+type descriptionSchedule struct {
+	store  *log.DescriptionStore
+	waited map[*replica.Replica]int // the rounds for which each has waited
+	budget int64                    // negative after a large description
+	paused time.Duration            // in the latest round
 }
 
-// Checkpoint writes the recovery checkpoints of a directory's logs until ctx ends. It does not visit idle replicas.
-func (j *Jobs) Checkpoint(ctx context.Context, d *logdir.Dir) {
-	s := checkpointSchedule{checkpointer: d.Checkpointer, waited: map[*replica.Replica]int{}}
-	changed := &j.toCheckpoint[d.Number]
+// SaveDescriptions saves the descriptions of a directory's logs until ctx ends. It does not visit idle replicas.
+func (j *Jobs) SaveDescriptions(ctx context.Context, d *logdir.Dir) {
+	s := descriptionSchedule{store: d.Descriptions, waited: map[*replica.Replica]int{}}
+	changed := &j.toDescribe[d.Number]
 	failing := false
-	for clock.Sleep(ctx, checkpointRound-s.paused) { // ticks could follow each other too closely for Capture
+	for clock.Sleep(ctx, descriptionRound-s.paused) { // ticks could follow each other too closely for Capture
 		s.paused = 0
 		s.add(changed.Take())
 		if d.Offline() != nil || d.Full() != nil {
@@ -68,7 +69,7 @@ func (j *Jobs) Checkpoint(ctx context.Context, d *logdir.Dir) {
 		if captured {
 			clock.Sleep(ctx, syncGrace)
 		}
-		err := d.Checkpointer.Flush()
+		err := d.Descriptions.Flush()
 		if err == nil {
 			// Only a flush that had something to write shows that the fault is over.
 			failing = failing && !captured
@@ -85,7 +86,7 @@ func (j *Jobs) Checkpoint(ctx context.Context, d *logdir.Dir) {
 	}
 }
 
-func (s *checkpointSchedule) add(replicas []*replica.Replica) {
+func (s *descriptionSchedule) add(replicas []*replica.Replica) {
 	for _, r := range replicas {
 		if _, waits := s.waited[r]; !waits {
 			s.waited[r] = 0
@@ -102,7 +103,7 @@ type dueLog struct {
 }
 
 // due begins a round. It returns the largest backlogs first.
-func (s *checkpointSchedule) due() (logs []dueLog) {
+func (s *descriptionSchedule) due() (logs []dueLog) {
 	for r := range s.waited {
 		l := r.HealthyLog()
 		if l == nil || l.Size() < minBacklog {
@@ -110,7 +111,7 @@ func (s *checkpointSchedule) due() (logs []dueLog) {
 			continue
 		}
 		s.waited[r]++
-		backlog, cost := s.checkpointer.Backlog(l)
+		backlog, cost := s.store.Backlog(l)
 		overdue := s.waited[r] >= patientRounds
 		if overdue || backlog >= urgentBacklog || l.Size() >= largeLog {
 			logs = append(logs, dueLog{r, l, backlog, cost, overdue})
@@ -121,7 +122,7 @@ func (s *checkpointSchedule) due() (logs []dueLog) {
 }
 
 // capture runs one round, and reports whether it has described any log.
-func (s *checkpointSchedule) capture(ctx context.Context) (captured bool) {
+func (s *descriptionSchedule) capture(ctx context.Context) (captured bool) {
 	s.budget = min(s.budget+roundBudget, roundBudget)
 	due := s.due()
 	for i, d := range due {
@@ -131,7 +132,7 @@ func (s *checkpointSchedule) capture(ctx context.Context) (captured bool) {
 		if ctx.Err() != nil {
 			break
 		}
-		final := d.overdue && s.budget > 0 // a log that is not worth a checkpoint now must change first
+		final := d.overdue && s.budget > 0 // a log that is not worth a description now must change first
 		var worthwhile int64               // the smallest backlog for which the log is captured now
 		switch {
 		case final:
@@ -145,7 +146,7 @@ func (s *checkpointSchedule) capture(ctx context.Context) (captured bool) {
 		}
 		// bytes is 0 if the log was not captured. again then means that a later round may succeed without a change
 		// of the log.
-		bytes, again := s.checkpointer.Capture(d.log, worthwhile)
+		bytes, again := s.store.Capture(d.log, worthwhile)
 		s.budget -= max(bytes-d.backlog/backlogPerByte, 0)
 		captured = captured || bytes > 0
 		if bytes > 0 || final && !again {
@@ -159,7 +160,7 @@ func (s *checkpointSchedule) capture(ctx context.Context) (captured bool) {
 }
 
 // pause separates two of a round's steps.
-func (s *checkpointSchedule) pause(ctx context.Context, steps int) {
+func (s *descriptionSchedule) pause(ctx context.Context, steps int) {
 	length := min(maxStepPause, maxRoundPause/time.Duration(steps))
 	clock.Sleep(ctx, length)
 	s.paused += length
