@@ -223,6 +223,7 @@ func (s *migrateStep) host() (*migrate.Host, error) {
 	if err != nil {
 		return nil, err
 	}
+	h.Version = cli.BuildVersion(version)
 	if s.zooKeeperConfig != "" {
 		// The file replaces the ZooKeeper client settings that the broker has.
 		settings = nil

@@ -29,8 +29,8 @@ type RollbackInput struct {
 	// ReplacesFiles means that ZooKeeper gets the plan as a Tree in its files, and that the brokers compare
 	// their logs. Otherwise it is written to the running ensemble.
 	ReplacesFiles bool `json:",omitempty"`
-	// RaisesReplicas gives the internal topics at least minInternalReplicas. Each host makes the plan with its own
-	// release and writes only the logs that it finds there, so this needs releases after 0.9.0 on all of them.
+	// RaisesReplicas gives the internal topics at least minInternalReplicas. It is false only in a stored decision
+	// of an earlier release.
 	RaisesReplicas bool `json:",omitempty"`
 	// InChroot has the operator's word on the side of new top-level znodes, by name.
 	InChroot map[string]bool `json:",omitempty"`

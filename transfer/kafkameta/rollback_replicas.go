@@ -44,9 +44,6 @@ func (p *planner) planInternal(name, keys string, needed bool) int32 {
 		factor := cmp.Or(len(was.Replicas), int(max(number(p.Properties, keys+"replication.factor", 3), 1)))
 		if p.RaisesReplicas {
 			factor = max(factor, minInternalReplicas)
-		} else if factor < min(minInternalReplicas, len(brokers)) {
-			p.warn("a host runs barnabas 0.9.0 or earlier, so these topics return with Kafka's replication factor instead of three replicas",
-				"upgrade every host before a rollback, or add replicas with kafka-reassign-partitions.sh after it", name)
 		}
 		// The partition keeps its replicas on the present brokers, and gets others round-robin up to factor.
 		// If those brokers are too few, Shrunk names the absent ones that would complete it.

@@ -48,14 +48,14 @@ func TestInternalTopicsReturnWithThreeReplicas(t *testing.T) {
 	}
 }
 
-func TestInternalTopicsKeepTheirReplicasBesideAnEarlierRelease(t *testing.T) {
+func TestInternalTopicsKeepTheirReplicasInTheDecisionOfAnEarlierRelease(t *testing.T) {
 	type ids = []id.BrokerID
 	for name, c := range map[string]struct {
 		present, want ids
-		raises, warns bool
+		raises        bool
 	}{
-		"all are upgraded":  {present: ids{0, 1, 2}, want: ids{0, 1, 2}, raises: true},
-		"one is not":        {present: ids{0, 1, 2}, want: ids{0, 1}, warns: true},
+		"this release":      {present: ids{0, 1, 2}, want: ids{0, 1, 2}, raises: true},
+		"an earlier one":    {present: ids{0, 1, 2}, want: ids{0, 1}},
 		"no broker is left": {present: ids{0, 1}, want: ids{0, 1}},
 	} {
 		const offsets = "/kafka/brokers/topics/" + OffsetsTopic
@@ -67,7 +67,6 @@ func TestInternalTopicsKeepTheirReplicasBesideAnEarlierRelease(t *testing.T) {
 		check(t, err)
 		topic, _ := findTopic(r.Topics, OffsetsTopic)
 		equal(t, name, topic.Partitions[0].ISR, c.want)
-		equal(t, name+": warning", mentions(r.Findings, "0.9.0 or earlier"), c.warns)
 	}
 }
 

@@ -1,6 +1,7 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -17,6 +18,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/peer"
 	"github.com/barnabas-mq/barnabas/internal/cluster/peer/trust"
+	"github.com/barnabas-mq/barnabas/transfer/migrate/switchover"
 )
 
 const (
@@ -44,6 +46,8 @@ type exchange[Offer, Value any] struct {
 	decide  func(ctx context.Context, offer func(id.BrokerID) (*Offer, error)) (*Value, error)
 	waiting func(reason string)
 	remedy  string // for absent brokers
+	// version is that of this binary, if all peers need the same. It explains a problem that another release reports.
+	version string
 	// persistent makes a failure of decide a reason to wait for a changed offer, instead of an error.
 	persistent bool
 
@@ -72,6 +76,7 @@ type peerStatus struct {
 	Participants   []id.BrokerID
 	Token, Problem string
 	Decided        bool
+	Version        string `json:",omitempty"`
 }
 
 var (
@@ -102,6 +107,7 @@ func (x *exchange[O, V]) register() {
 			Token:        x.token,
 			Problem:      x.problem,
 			Decided:      x.decision != nil || exists(x.file),
+			Version:      x.version,
 		})
 	})
 	handle(".offer", func(offset int) ([]byte, error) { return chunk(x.offer, offset), nil })
@@ -214,7 +220,8 @@ func (x *exchange[O, V]) agree(ctx context.Context, offer *O, token string) (*V,
 		switch problem := statuses[coordinator].Problem; {
 		case problem != "" && !x.persistent: // the coordinator has given up
 			x.settle(ctx)
-			return nil, fmt.Errorf("broker %d reports: %s", coordinator, problem)
+			mixed := switchover.RequireSameVersion(coordinator, statuses[coordinator].Version, x.self, x.version)
+			return nil, cmp.Or(mixed, fmt.Errorf("broker %d reports: %s", coordinator, problem))
 		case len(absent) > 0:
 			rejected = nil // the absent broker may return with a better offer
 			x.waiting("waiting for " + strings.Join(absent, ", ") + ": " + x.remedy)

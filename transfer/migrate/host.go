@@ -30,7 +30,8 @@ import (
 type Host struct {
 	*Site
 	Options
-	File string // server.properties or zoo.cfg
+	Version string // of this barnabas binary
+	File    string // server.properties or zoo.cfg
 	// Properties holds the content of File, with variables and overrides, by lower-case key.
 	Properties map[string]string
 	Origin     Origin

@@ -13,6 +13,7 @@ import (
 // Their errors name the command that the operator should run instead.
 type invocation struct {
 	*Site
+	version        string // Host.Version
 	File           string // Host.File
 	overwriteKafka bool   // Options.OverwriteKafka
 	frozen         bool   // Host.frozen
@@ -22,6 +23,7 @@ type invocation struct {
 func (h *Host) invocation() invocation {
 	return invocation{
 		Site:           h.Site,
+		version:        h.Version,
 		File:           h.File,
 		overwriteKafka: h.OverwriteKafka,
 		frozen:         h.frozen,

@@ -111,6 +111,8 @@ type RollbackReport struct {
 	// the pause until ZooKeeper and Kafka are started. After a managed rollback that is the whole pause.
 	NeededBytes  int64   `json:"neededBytes,omitempty"`
 	PauseSeconds float64 `json:"pauseSeconds,omitempty"`
+	// RequiredVersion is set in a dry run. It is this binary's version, which all hosts must use for the rollback.
+	RequiredVersion string `json:"requiredVersion,omitempty"`
 	// Leaders is a dry run's note on Kafka's first elections.
 	Leaders string `json:"leaders,omitempty"`
 	// Placements has the partitions that return on other replicas than they have in barnabas.
@@ -158,6 +160,9 @@ func (r *RollbackReport) String() string {
 }
 
 func (r *RollbackReport) details() (text string) {
+	if r.RequiredVersion != "" {
+		text += "release: all hosts must roll back with the same binary; this one is barnabas " + r.RequiredVersion + "\n"
+	}
 	if r.NeededBytes > 0 {
 		text += fmt.Sprintf("disk: about %s more needed\n", FormatBytes(r.NeededBytes))
 	}

@@ -36,26 +36,24 @@ type rollbackOffer struct {
 	InChroot map[string]bool              `json:",omitempty"` // Options.InChroot
 	// AcceptedLosses is Options.AcceptedLosses.
 	AcceptedLosses []string `json:",omitempty"`
-	// ConfigOverrides is that of Options. AppliesOverrides means that the host's release knows RollbackInput.Overrides.
-	ConfigOverrides  kafkameta.Overrides `json:",omitempty"`
-	AppliesOverrides bool                `json:",omitempty"`
-	// RaisesReplicas means that the host's release knows RollbackInput.RaisesReplicas.
-	RaisesReplicas bool `json:",omitempty"`
-	// PlacesReplicas means that it knows Rollback.Placements, which release 0.10.0 does not.
-	PlacesReplicas bool `json:",omitempty"`
-	// TopicIDs has the topic of each of the Logs, by topic name. Release 0.10.0 omits it.
-	TopicIDs map[string]id.TopicID `json:",omitempty"`
-	// File is kafkameta.ReviewedProperties of the host's configuration. Release 0.11.0 omits it.
-	File map[string]string `json:",omitzero"`
+	// ConfigOverrides is Options.ConfigOverrides.
+	ConfigOverrides kafkameta.Overrides `json:",omitempty"`
+
+	// The offer's token does not cover these (agreeOnProposal).
+
+	Version  string                `json:",omitempty"` // Host.Version
+	TopicIDs map[string]id.TopicID `json:",omitempty"` // of the Logs, by topic name
+	File     map[string]string     `json:",omitzero"`  // kafkameta.ReviewedProperties of the host's configuration
 }
 
 // rollbackDecision is the state that Kafka continues with.
 type rollbackDecision struct {
-	ID       uint64 `json:",string"` // random; ties an export to the decision that it was made for
+	ID       uint64 `json:",string"`    // random; ties an export to the decision that it was made for
+	Version  string `json:",omitempty"` // of barnabas on all hosts that made an offer
 	Snapshot []byte // the newest metadata among the offers
 	Input    kafkameta.RollbackInput
 	Leaders  map[string]kafkalog.Position // the authoritative logs, by partition name
-	// Sources has the brokers with the logs of Leaders. Release 0.10.0 omits those that are the plan's leaders.
+	// Sources has the brokers with the logs of Leaders. For any other partition, it is the plan's leader.
 	Sources map[string]id.BrokerID `json:",omitempty"`
 	// Unverified has the partitions whose log may lack committed records, which the operator has accepted.
 	Unverified []string `json:",omitempty"`
@@ -86,6 +84,7 @@ func (d *rollbackDecision) plan() (*state.View, *kafkameta.Rollback, error) {
 // exportOffer is the outcome of one broker's export.
 type exportOffer struct {
 	Decision uint64 `json:",string"`
+	Version  string `json:",omitempty"` // Host.Version
 	Problem  string
 }
 
@@ -131,8 +130,20 @@ func (r *rollbackRun) agree(ctx context.Context) (*rollbackDecision, error) {
 	if err != nil {
 		return nil, err
 	}
-	outcome := exportOffer{Decision: d.ID}
-	_, err = r.stage(ctx, d)
+	return r.exportAndCommit(ctx, d, token)
+}
+
+// exportAndCommit is the second exchange. token is that of this host's offer in the first.
+//
+// A host exports nothing for the proposal of another release, and reports that as its problem, so that the
+// coordinator aborts. But the brokers may have committed before this host was upgraded. The exchange then returns
+// their decision, and the export of the earlier release is still staged.
+func (r *rollbackRun) exportAndCommit(ctx context.Context, d *rollbackDecision, token string) (*rollbackDecision, error) {
+	outcome := exportOffer{Decision: d.ID, Version: r.version}
+	err := r.requireOwnVersion(d)
+	if err == nil {
+		_, err = r.stage(ctx, d)
+	}
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
@@ -150,11 +161,9 @@ func (r *rollbackRun) agreeOnProposal(ctx context.Context) (*rollbackDecision, s
 		return nil, "", err
 	}
 	token, err := digest(offer, r.record.Rollback.Peers)
-	// These are no part of the token, so that a host that has been upgraded can continue with the decision of an
-	// earlier release.
-	offer.RaisesReplicas = true
-	offer.AppliesOverrides = true
-	offer.PlacesReplicas = true
+	// These are set only now, so that the token equals that of earlier releases. A host that was upgraded after the
+	// others have committed can then still obtain their decision.
+	offer.Version = r.version
 	offer.TopicIDs = r.topicIDs
 	offer.File = kafkameta.ReviewedProperties(r.Properties)
 	// The proposal of an earlier run may be outdated. A broker that still uses it supplies it again.
@@ -171,10 +180,12 @@ func (r *rollbackRun) agreeOnProposal(ctx context.Context) (*rollbackDecision, s
 			"If it has completed there, move the contents of log.dirs aside and keep them, "+
 			"then start Kafka here so that it replicates from them", err)
 	}
-	if err == nil {
-		err = r.requireOwnOverrides(d)
-	}
 	return d, token, err
+}
+
+// requireOwnVersion rejects the proposal of another release. Coordinators up to 0.11.0 do not compare versions.
+func (r *rollbackRun) requireOwnVersion(d *rollbackDecision) error {
+	return switchover.RequireSameVersion(r.propose.coordinator(), d.Version, r.record.Node, r.version)
 }
 
 // decideCommit writes the proposal to ZooKeeper if every broker has exported it.
@@ -192,6 +203,8 @@ func (r *rollbackRun) decideCommit(
 			return nil, err
 		case offer.Problem != "":
 			return nil, fmt.Errorf("broker %d cannot export its logs: %s. %s", b, offer.Problem, unchanged)
+		case offer.Version != r.version:
+			return nil, fmt.Errorf("%w. %s", switchover.RequireSameVersion(r.record.Node, r.version, b, offer.Version), unchanged)
 		case offer.Decision != d.ID:
 			return nil, fmt.Errorf("broker %d has exported its logs for an earlier attempt. %s", b, unchanged)
 		}

@@ -140,6 +140,7 @@ func (m *managedRollback) planRollbackJob(ctx context.Context, o SwitchOptions) 
 	if err != nil {
 		return nil, err
 	}
+	job.Version = m.version
 	job.Rollback = &switchover.Rollback{Connect: m.ensemble}
 	job.Barnabas = switchover.Service{
 		Name:  "barnabas",

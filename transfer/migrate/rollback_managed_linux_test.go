@@ -312,18 +312,7 @@ func TestAnyHostCanNameTheSideOfAZnode(t *testing.T) {
 	expectError(t, err, "/a is in --inside-chroot on one host")
 }
 
-func TestReplicasAreRaisedOnlyIfEveryHostWritesTheirLogs(t *testing.T) {
-	r, agreed := mixedRollback(t)
-	for _, outdated := range []id.BrokerID{2, 1001, id.NoBroker} {
-		d, err := r.proposeRollback(t.Context(), func(b id.BrokerID) (*rollbackOffer, error) {
-			return &rollbackOffer{Index: 1, Snapshot: agreed.Snapshot, Logs: agreed.Leaders, RaisesReplicas: b != outdated}, nil
-		})
-		noError(t, err)
-		expectEqual(t, d.Input.RaisesReplicas, outdated == id.NoBroker)
-	}
-}
-
-func TestHostOffersToRaiseTheReplicas(t *testing.T) {
+func TestProposalRaisesTheReplicas(t *testing.T) {
 	h := servingBroker(t)
 	run := &rollbackRun{rollback: h.newRollback(), report: h.newRollback().rollbackReport()}
 	defer run.close()

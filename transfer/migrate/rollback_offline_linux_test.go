@@ -119,7 +119,7 @@ func proposeFor(
 	noError(t, err)
 	rb := h.newRollback()
 	d, err := rb.proposeRollback(t.Context(), func(b id.BrokerID) (*rollbackOffer, error) {
-		offer := &rollbackOffer{Index: 1, Snapshot: snapshot.Bytes(), PlacesReplicas: true, TopicIDs: map[string]id.TopicID{"a": {1}}}
+		offer := &rollbackOffer{Index: 1, Snapshot: snapshot.Bytes(), TopicIDs: map[string]id.TopicID{"a": {1}}}
 		if end, exists := ends[b]; exists {
 			offer.Logs = map[string]kafkalog.Position{"a-0": {End: end, Epochs: []log.EpochStart{{}}}}
 		}
@@ -195,12 +195,6 @@ func TestLeaderThatAMoveRemovesSuppliesItsLogAndExportsNone(t *testing.T) {
 	_, d, err = proposeFor(t, row, map[id.BrokerID]id.Offset{1: 5, 1001: 2}, nil, 1)
 	noError(t, err)
 	expectEqual(t, d.Sources["a-0"], 1)
-
-	oldRelease := func(b id.BrokerID, offer *rollbackOffer) { offer.PlacesReplicas = b != 2 }
-	_, _, err = proposeFor(t, row, ends, oldRelease, 1)
-	expectError(t, err, "broker 2 has barnabas 0.10.0 or earlier")
-	_, _, err = proposeFor(t, row, ends, oldRelease)
-	noError(t, err)
 }
 
 func TestMissingLogBlocksOnlyIfNoOtherBrokerHasAllRecords(t *testing.T) {
@@ -236,8 +230,8 @@ func TestNodeWithoutMetadataIsLeftOut(t *testing.T) {
 	expectError(t, runStep(t, h, switchover.StepPlan, io.Discard), "or roll back manually")
 }
 
-func TestProposalHasTheFileOfEachBrokerThatOffersIt(t *testing.T) {
-	files := map[id.BrokerID]map[string]string{1: {"log.cleaner.threads": "4"}, 2: {}}
+func TestProposalHasTheFileOfEachBroker(t *testing.T) {
+	files := map[id.BrokerID]map[string]string{1: {"log.cleaner.threads": "4"}, 2: {}, 1001: {}}
 	row := state.Partition{Replicas: []id.BrokerID{1}, ISR: []id.BrokerID{1}, Leader: 1}
 	_, d, err := proposeFor(t, row, map[id.BrokerID]id.Offset{1: 5}, func(b id.BrokerID, offer *rollbackOffer) { offer.File = files[b] })
 	noError(t, err)

@@ -9,27 +9,23 @@ import (
 
 const retentionOfAll = "brokers/<default>/log.retention.ms"
 
-func TestOverridesOfAllHostsApplyUnlessTheyConflictOrAHostIgnoresThem(t *testing.T) {
+func TestOverridesOfAllHostsApplyUnlessTheyConflict(t *testing.T) {
 	r, agreed := mixedRollback(t)
-	propose := func(outdated id.BrokerID, overrides map[id.BrokerID]kafkameta.Overrides) (*rollbackDecision, error) {
+	propose := func(overrides map[id.BrokerID]kafkameta.Overrides) (*rollbackDecision, error) {
 		return r.proposeRollback(t.Context(), func(b id.BrokerID) (*rollbackOffer, error) {
 			return &rollbackOffer{Index: 1, Snapshot: agreed.Snapshot, Logs: agreed.Leaders,
-				ConfigOverrides: overrides[b], AppliesOverrides: b != outdated}, nil
+				ConfigOverrides: overrides[b]}, nil
 		})
 	}
 	set := kafkameta.Overrides{retentionOfAll: {Value: "5"}}
-	d, err := propose(id.NoBroker, map[id.BrokerID]kafkameta.Overrides{1001: set})
+	d, err := propose(map[id.BrokerID]kafkameta.Overrides{1001: set})
 	noError(t, err)
 	expectEqual(t, d.Input.Overrides, set)
-	_, err = propose(id.NoBroker, map[id.BrokerID]kafkameta.Overrides{1001: set, 2: {retentionOfAll: {Omit: true}}})
+	_, err = propose(map[id.BrokerID]kafkameta.Overrides{1001: set, 2: {retentionOfAll: {Omit: true}}})
 	expectError(t, err, "pass the same flags on every host")
-	_, err = propose(2, map[id.BrokerID]kafkameta.Overrides{1001: set})
-	expectError(t, err, "node 2 has barnabas 0.10.0 or earlier")
-	_, err = propose(2, nil)
-	noError(t, err)
 }
 
-func TestHostOffersItsOverridesAndRequiresThemInTheProposal(t *testing.T) {
+func TestHostOffersItsOverrides(t *testing.T) {
 	h := servingBroker(t)
 	h.ConfigOverrides = kafkameta.Overrides{retentionOfAll: {Value: "5"}}
 	run := &rollbackRun{rollback: h.newRollback(), report: h.newRollback().rollbackReport()}
@@ -37,8 +33,4 @@ func TestHostOffersItsOverridesAndRequiresThemInTheProposal(t *testing.T) {
 	d, _, err := run.agreeOnProposal(t.Context())
 	noError(t, err)
 	expectEqual(t, d.Input.Overrides, h.ConfigOverrides)
-	for _, decided := range []kafkameta.Overrides{nil, {retentionOfAll: {Value: "6"}}} {
-		d.Input.Overrides = decided
-		expectError(t, run.requireOwnOverrides(d), "has ignored the override of "+retentionOfAll)
-	}
 }

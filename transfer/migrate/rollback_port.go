@@ -139,6 +139,7 @@ func (r *rollbackRun) openPort() error {
 		followers: p.Controllers,
 		file:      r.file(proposalFile),
 		decide:    r.proposeRollback,
+		version:   r.version,
 		waiting:   r.Waiting,
 		remedy: "stop barnabas and run `barnabas migrate rollback` there, even if it has run before. " +
 			"If a broker is permanently lost, pass --without ID on all others",

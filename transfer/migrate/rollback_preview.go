@@ -126,6 +126,7 @@ func (rb *rollback) forecast(ctx context.Context, mode rollbackMode, report *Rol
 	if err := rb.requireReturnableDirs(); err != nil {
 		return nil, err
 	}
+	report.RequiredVersion = rb.version
 	offer, view, err := rb.readRunningMetadata()
 	if err != nil {
 		return nil, rb.unreadableMetadata(err)

@@ -15,6 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/transfer/kafkalog"
 	"github.com/barnabas-mq/barnabas/transfer/kafkameta"
+	"github.com/barnabas-mq/barnabas/transfer/migrate/switchover"
 	"github.com/barnabas-mq/barnabas/transfer/migrate/zkdata"
 )
 
@@ -55,9 +56,7 @@ func (l brokerLogs) newest(brokers []id.BrokerID, t kafkameta.Topic, partition i
 func (l brokerLogs) files(brokers []id.BrokerID) map[id.BrokerID]map[string]string {
 	files := map[id.BrokerID]map[string]string{}
 	for _, b := range brokers {
-		if l[b].File != nil {
-			files[b] = l[b].File
-		}
+		files[b] = l[b].File
 	}
 	return files
 }
@@ -70,13 +69,19 @@ func (rb *rollback) proposeRollback(
 	port := rb.record.Rollback
 	newest := &rollbackOffer{}
 	logs := brokerLogs{}
-	inChroot := map[string]bool{} // Options.InChroot of all hosts
-	var acceptedLosses []string   // likewise
-	allRaiseReplicas := true
+	inChroot := map[string]bool{}      // Options.InChroot of all hosts
+	var acceptedLosses []string        // likewise
+	overrides := kafkameta.Overrides{} // likewise
 	for b := range port.Peers {
 		offer, err := offerOf(b)
 		if err != nil {
 			return nil, err
+		}
+		if err := switchover.RequireSameVersion(rb.record.Node, rb.version, b, offer.Version); err != nil {
+			return nil, err
+		}
+		if err := overrides.Merge(offer.ConfigOverrides); err != nil {
+			return nil, fmt.Errorf("%w: pass the same flags on every host", err)
 		}
 		for name, inside := range offer.InChroot {
 			if other, named := inChroot[name]; named && other != inside {
@@ -86,7 +91,6 @@ func (rb *rollback) proposeRollback(
 		}
 		logs[b] = offer
 		acceptedLosses = append(acceptedLosses, offer.AcceptedLosses...)
-		allRaiseReplicas = allRaiseReplicas && offer.RaisesReplicas
 		if cmp.Or(cmp.Compare(offer.Term, newest.Term), cmp.Compare(offer.Index, newest.Index)) > 0 {
 			newest = offer
 		}
@@ -104,19 +108,14 @@ func (rb *rollback) proposeRollback(
 	d := rb.newRollbackDecision(newest.Snapshot, source, port, mode)
 	d.Input.InChroot = inChroot
 	d.Input.AcceptedLosses = slices.Compact(slices.Sorted(slices.Values(acceptedLosses)))
-	d.Input.RaisesReplicas = allRaiseReplicas
 	d.Input.Files = logs.files(d.Input.Present)
-	d.Input.Overrides, err = mergeOverrides(logs)
-	if err != nil {
-		return nil, err
-	}
+	d.Input.Overrides = overrides
 	view, plan, err := d.plan()
 	if err != nil {
 		return nil, err
 	}
 	findings := Findings(plan.Findings)
 	findings.requireLogs(d.chooseLogs(plan, logs))
-	findings.requireSamePlacements(plan, logs)
 	if mode == managedMode {
 		rb.requireVoters(view, newest.Voters, port.Members, &findings)
 	}
@@ -132,6 +131,7 @@ func (rb *rollback) newRollbackDecision(
 ) *rollbackDecision {
 	return &rollbackDecision{
 		ID:       rand.Uint64(),
+		Version:  rb.version,
 		Snapshot: snapshot,
 		Leaders:  map[string]kafkalog.Position{},
 		Sources:  map[string]id.BrokerID{},
@@ -246,17 +246,6 @@ func (f *Findings) requireLogs(missing []id.TopicPartition) {
 	if len(missing) > 0 {
 		f.block("if a directory of log.dirs is missing or a log was set aside, put it back. "+kafkameta.MissingLogRemedy(topics),
 			"no participating broker has the last leader's log of %s, or another that was in sync", display.Abbreviate(names))
-	}
-}
-
-// requireSamePlacements blocks if a broker would export other replicas than Kafka expects there, because each host
-// makes the plan with its own release.
-func (f *Findings) requireSamePlacements(plan *kafkameta.Rollback, offers brokerLogs) {
-	for _, b := range plan.WithLogs {
-		if len(plan.Placements) > 0 && !offers[b].PlacesReplicas {
-			f.block("install this release there and repeat the rollback. Its node need not start",
-				"broker %d has barnabas 0.10.0 or earlier, which cannot return a partition on other replicas (%s)", b, plan.Placements[0])
-		}
 	}
 }
 

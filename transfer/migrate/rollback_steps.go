@@ -171,6 +171,9 @@ func (r *rollbackRun) exportInPause(ctx context.Context, held *locks) (export sw
 		return export, err
 	}
 	d, _, err := r.agreeOnProposal(ctx)
+	if err == nil {
+		err = r.requireOwnVersion(d)
+	}
 	if err == nil && !r.ZooKeeperOnly {
 		var staged *RollbackReport
 		staged, err = r.stage(ctx, d)

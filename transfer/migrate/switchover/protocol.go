@@ -84,6 +84,9 @@ type Member struct {
 	// These apply to a rollback. Spare is how many of those servers it can do without, because hosts are lost.
 	Spare       int  `json:",omitempty"`
 	NodeStopped bool `json:",omitempty"` // when the attempt began
+	// Version is that of the barnabas binary that began a rollback. It is compared only when Joining ends, so a later
+	// release can complete or abort the attempt.
+	Version string `json:",omitempty"`
 }
 
 // State is what a host stores. It is also the only message: a participant sends its own to the
@@ -149,6 +152,12 @@ func (m *machine) abort(reason string) {
 	}
 }
 
+func (m *machine) abortIfVersionDiffers(other Member) {
+	if err := RequireSameVersion(m.Node, m.Version, other.Node, other.Version); err != nil {
+		m.abort(err.Error())
+	}
+}
+
 // resolve applies an operator's decision in place of a lost coordinator's.
 func (m *machine) resolve(commit bool) {
 	if !commit {
@@ -170,6 +179,7 @@ func (m *machine) follow(coordinator State) {
 	case m.Phase == Joining:
 		m.Phase = CatchingUp
 		m.Members = coordinator.Members
+		m.abortIfVersionDiffers(coordinator.Member) // a coordinator up to 0.11.0 does not compare them
 	case m.Phase == Ready && coordinator.Paused:
 		m.Phase = Pausing
 		m.Paused = true
@@ -203,6 +213,9 @@ func (m *machine) advance() {
 		m.Members = map[id.BrokerID]string{m.Node: m.Attempt}
 		for node, r := range m.reports {
 			m.Members[node] = r.Attempt
+		}
+		for _, node := range slices.Sorted(maps.Keys(m.reports)) { // only now, because an abort reaches only Members
+			m.abortIfVersionDiffers(m.reports[node].Member)
 		}
 	case Ready:
 		m.Phase = Pausing
