@@ -54,8 +54,9 @@ func (e *CorruptError) Unwrap() error { return e.Cause }
 // asWritten reports whether the entry has a valid checksum around invalid content.
 func (e *CorruptError) asWritten() bool { return errors.Is(e.Cause, record.ErrInvalidRecord) }
 
-// cursor is a position between two entries of a segment. An entry is a batch, a message or a
-// compressed wrapper.
+// cursor is a position between two entries of a segment. An entry is a batch in message format v2, and a message or a
+// compressed wrapper of messages in v0 and v1. A cursor keeps the header of the earlier entry, and so reveals whether
+// that is still in its place.
 type cursor struct {
 	Position int64
 	Offset   id.Offset      // the lowest at which the next entry may end

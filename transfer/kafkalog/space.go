@@ -10,7 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/platform"
 )
 
-// Reserve returns the bytes to leave free on a file system of the given size.
+// Reserve returns the bytes that imports and exports leave free for the broker, on a file system of the given size.
 type Reserve func(size int64) int64
 
 // WhileServing is the Reserve beside a running Kafka, which shuts down when its disk is full.

@@ -31,7 +31,7 @@ type Summary struct {
 	SourceBytes int64 `json:"sourceBytes"`
 	Bytes       int64 `json:"bytes"`
 	TornBytes   int64 `json:"tornBytes,omitempty"`
-	// GrowthBytes is what conversion has added on disk. Linked segments add nothing.
+	// GrowthBytes is what the conversion to message format v2 has added on disk. Linked segments add nothing.
 	GrowthBytes int64 `json:"growthBytes,omitempty"`
 	// Growth is what the records gain in format v2, including those of linked segments.
 	Growth conversion.Growth `json:"growth,omitempty"`

@@ -1,33 +1,13 @@
 // Package kafkameta converts metadata between a Kafka cluster with ZooKeeper and barnabas's state.
 //
-// Parse reads the znodes. ReadShare reads one broker's part of the internal topics (a Share, which
-// is unrelated to share groups). Build makes the initial metadata state from both, and PlanRollback
-// is the reverse. Only ReadShare and the functions that take ZooKeeper's servers do I/O, and equal input gives equal output.
-// Mirrors of old clusters also use Parse, and the rules for a group's sides (package source).
+// Parse reads the znodes, and ReadShare one broker's part of the internal topics. Build makes the
+// initial metadata state from both, and PlanRollback is the reverse. Only ReadShare and the functions
+// that take ZooKeeper's servers do I/O, and equal input gives equal output. Mirrors of old clusters also use Parse,
+// and the rules of sides.go.
 //
-// Adoption is the move from Kafka to barnabas, and rollback the move back. A partition's
+// Adoption is the move from Kafka, the source, to barnabas, and rollback the move back. A partition's
 // authoritative log is the one that the other replicas must match, normally its last leader's.
 // Problems are reported as Findings: blockers, which stop the migration, and warnings.
-//
-// Other terms:
-//   - Source: the Kafka cluster that is adopted, and to which a rollback returns.
-//   - Copied and converted: a copied znode has the same data in both systems. Topics and configurations are
-//     converted to rows of barnabas's state. The znodes through which brokers coordinate are neither (layout.go).
-//   - Chroot: barnabas serves Kafka's chroot as an alias of the root. A znode's path in barnabas therefore
-//     lacks the chroot, and its absolute path, in ZooKeeper, has it.
-//   - Kafka's znodes: those with Kafka's top-level names, as ztree.Kafkas decides. The others are applications'.
-//   - Sides: a consumer group's znodes, and its members and offsets at Kafka's group coordinator (sides.go).
-//   - Entity: what dynamic settings or quotas belong to, such as a topic, a broker or a user.
-//   - Release: the Kafka version of the source, whose limits a rollback must keep to.
-//   - Creates: a znode's sequence counter, which is the number of children that have been created below it.
-//   - Present and absent: a broker that takes part in a rollback, and one that returns to Kafka without logs.
-//   - Kept defaults: the defaults of the source's release that an adopted node applies in place of its own
-//     (KeptDefaults).
-//   - Growth: the bytes that a partition's old records gain in message format 2 (conversion.Growth).
-//   - Verdict: a rollback's decision on one dynamic setting. Kafka gets the value, or it is left out with a
-//     warning, or it is refused, which is a blocker (rollback_settings.go).
-//   - Manual and managed rollback: the first writes the plan to a running ZooKeeper (Rollback.Write). The
-//     second replaces the files of a stopped one (Rollback.Tree), and has RollbackInput.ReplacesFiles.
 package kafkameta
 
 import (
@@ -58,6 +38,8 @@ func Internal(topic string) bool { return topic == OffsetsTopic || topic == Tran
 
 // Cluster is what ZooKeeper knows of a Kafka cluster. It contains credentials.
 type Cluster struct {
+	// Chroot is Kafka's, which barnabas serves as an alias of the root. A znode's path in barnabas therefore lacks it,
+	// and its absolute path, in ZooKeeper, has it.
 	Chroot          string
 	ClusterID       string // empty before Kafka 0.10.1
 	Zxid            int64
@@ -68,7 +50,7 @@ type Cluster struct {
 	Brokers         []Broker                                // those that are registered; ZooKeeper's files may list stopped ones
 	Topics          []Topic                                 // by name, including the internal ones
 	Configs         map[string]map[string]map[string]string // by entity type and name, as in package state
-	Znodes          map[string]zkclient.Node                // those that are copied, by their path in barnabas
+	Znodes          map[string]zkclient.Node                // those that keep their data (isCopied), by their path in barnabas
 	InChroot        map[string]bool                         // the top-level names in Znodes that come from the chroot
 	OldestRelease   Release                                 // that can have written these znodes
 	Evidence        string                                  // for OldestRelease

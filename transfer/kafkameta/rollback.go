@@ -18,7 +18,7 @@ import (
 // RollbackInput describes the Kafka cluster to return to.
 type RollbackInput struct {
 	Source     *Cluster // as it was adopted, or as it is now
-	Release    Release
+	Release    Release  // of the Kafka that the cluster returns to
 	Properties map[string]string
 	Now        time.Time // the same on all hosts
 	// Files has the ReviewedProperties of single brokers. The others are assumed to have Properties.
@@ -27,7 +27,7 @@ type RollbackInput struct {
 	// It is nil in a rollback that version 0.2.0 began, where all keep the logs that they have.
 	Present []id.BrokerID `json:",omitempty"`
 	// ReplacesFiles means that ZooKeeper gets the plan as a Tree in its files, and that the brokers compare
-	// their logs. Otherwise it is written to the running ensemble.
+	// their logs, as in a managed rollback. A manual one writes it to the running ensemble (Rollback.Write).
 	ReplacesFiles bool `json:",omitempty"`
 	// RaisesReplicas gives the internal topics at least minInternalReplicas. It is false only in a stored decision
 	// of an earlier release.

@@ -67,6 +67,7 @@ func (p *planner) planInternal(name, keys string, needed bool) int32 {
 	return int32(len(t.Partitions))
 }
 
+// absentBrokers returns those that take no part in the rollback, and so return to Kafka without logs.
 func (p *planner) absentBrokers() (ids []id.BrokerID) {
 	for _, b := range state.WithBrokerRole(p.view.RegisteredBrokers()) {
 		if p.absent(b.ID) {

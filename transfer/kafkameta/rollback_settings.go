@@ -14,7 +14,7 @@ import (
 // This file decides what Kafka gets for each dynamic setting and quota, and reports the decisions. The rules for
 // single values are in rollback_values.go. Whatever else depends on a value in Kafka reads it through decide.
 
-// entity is the owner of dynamic settings, as the metadata names it.
+// entity is the owner of dynamic settings or quotas, such as a topic, a broker or a user, as the metadata names it.
 type entity struct{ typ, name string }
 
 var allBrokers = entity{"brokers", state.AllBrokers}
@@ -53,7 +53,8 @@ const (
 	blocking                // Kafka would fail with it, and the operator must choose another
 )
 
-// verdict is the decision on one value.
+// verdict is the decision on one dynamic setting: Kafka gets the value, it is left out with a warning, or it blocks
+// the rollback.
 type verdict struct {
 	outcome outcome
 	value   string // what Kafka gets; if blocking, the nearest value that works

@@ -53,7 +53,7 @@ const (
 	leftVersion = 4
 )
 
-// record is the persistent state of a host's migration.
+// record is the persistent state of a host's migration: its phase and its plan.
 type record struct {
 	Version int   `json:"version"`
 	Phase   phase `json:"phase"`
@@ -160,7 +160,7 @@ func (s *Site) enter(p phase) error {
 	return writeJSON(s.file(recordFile), s.record)
 }
 
-// formed reports whether this host is part of a barnabas cluster that may have accepted writes.
+// formed reports whether the brokers have agreed on the initial metadata, so that barnabas may have accepted writes.
 func (s *Site) formed() bool {
 	switch s.record.Phase {
 	case started, finished:

@@ -99,7 +99,8 @@ func (rb *rollback) warnOfReplacedBrokers(view *state.View, port *rollbackPort, 
 	}
 }
 
-// absentBrokers returns the adopted brokers that take no part, because they were removed or are in --without.
+// absentBrokers returns the adopted brokers that take no part, because they were removed or are in --without. They
+// return to Kafka without logs.
 func (rb *rollback) absentBrokers(present map[id.BrokerID]string) []id.BrokerID {
 	adopted := slices.Sorted(maps.Keys(rb.record.Peers))
 	return slices.DeleteFunc(adopted, func(b id.BrokerID) bool { return present[b] != "" })

@@ -51,7 +51,8 @@ const (
 	lockFile = ".lock"
 )
 
-// disk is one of Kafka's log.dirs, or ZooKeeper's dataDir.
+// disk is one of Kafka's log.dirs, or ZooKeeper's dataDir on a host without a broker. A migration adds one directory
+// to it, the home, which holds the node's data directory and the migration's work directory.
 type disk struct {
 	source, home string
 	exists       bool // whether the home directory exists

@@ -38,7 +38,7 @@ func (h *Host) newPlanner() *planner {
 	}
 }
 
-// inspection is the source cluster as one host sees it.
+// inspection is the source cluster as one host has read it, with the resulting plan and findings.
 type inspection struct {
 	tree     *zkclient.Tree
 	cluster  *kafkameta.Cluster

@@ -32,9 +32,9 @@ const (
 	// checkpointRefresh is the age at which an unchanged checkpoint is stored again.
 	checkpointRefresh = time.Minute
 	// A checkpoint holds back deletion and compaction, so one that does not advance although the
-	// source responds is reported after stallWarning and dropped after stallLimit.
-	stallWarning = time.Minute
-	stallLimit   = time.Hour
+	// source responds is reported after outdatedWarning and dropped after outdatedLimit.
+	outdatedWarning = time.Minute
+	outdatedLimit   = time.Hour
 )
 
 // copyState is the state of some mirrored partitions.
@@ -56,7 +56,7 @@ func (s *copyState) bounds(c *statepb.MirrorCheckpoint, p mirrorapi.Partition) *
 	return nil
 }
 
-// replaced reports whether a resync has removed, or is about to remove, records of a checkpoint.
+// replaced reports whether a resync has removed, or is about to remove, records of a checkpoint (Service.resume).
 func (s *copyState) replaced(c *statepb.MirrorCheckpoint, p mirrorapi.Partition) bool {
 	row, ok := s.view.Partition(p.Topic, p.Partition)
 	// Rewind is the partition's last rewind that set records aside, from Rewind.From on. It matters only if
@@ -163,16 +163,16 @@ func sameState(a, b *statepb.MirrorCheckpoint) bool {
 	})
 }
 
-// checkStall reports, and eventually drops, a checkpoint that does not advance.
-func (w *worker) checkStall(ctx context.Context, r *round, s *sample, copied *copyState) {
-	stalled := time.Since(w.advanced)
-	if stalled < stallWarning || r.mirror.Failover != nil {
+// checkOutdated reports, and eventually drops, a checkpoint that does not advance.
+func (w *worker) checkOutdated(ctx context.Context, r *round, s *sample, copied *copyState) {
+	age := time.Since(w.advanced)
+	if age < outdatedWarning || r.mirror.Failover != nil {
 		return
 	}
 	if s.err != nil {
 		r.problems.add("checkpoint", fmt.Sprintf("cannot read a consistent state of the source (%v): check its brokers", s.err))
 	}
-	if stalled > stallLimit && r.mirror.Checkpoint != nil {
+	if age > outdatedLimit && r.mirror.Checkpoint != nil {
 		// The candidate goes too, or advance could store it again after the copy has deleted its records.
 		w.history.dropBefore(&statepb.MirrorCheckpoint{TimeMs: cmp.Or(w.reached, r.mirror.Checkpoint).TimeMs + 1})
 		r.problems.check("checkpoint", w.commit(ctx, setCheckpoint(w.name, nil, false)))

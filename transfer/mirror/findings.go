@@ -10,7 +10,8 @@ import (
 	"github.com/barnabas-mq/barnabas/transfer/source"
 )
 
-// findings maps a message to the topics, partitions or groups that it is about.
+// findings maps a message to the topics, partitions or groups that it is about. A round collects problems, which
+// prevent a promotion, and notes, which only warn.
 type findings map[string][]string
 
 func (f findings) add(subject, message string) { f[message] = append(f[message], subject) }

@@ -50,8 +50,9 @@ func remainingGrowth(v *state.View, partitions []mirrorapi.Partition, warnings f
 	return state.GrowthCommands(items)
 }
 
-// ratioChange returns the command, if any, that gives a copy the ratio of its source. It follows the command
-// with which the mirror creates or takes over the copy.
+// ratioChange returns the command, if any, that gives a copy the conversion.Ratio of its source, which scales
+// retention.bytes up for the growth of future records too. It follows the command with which the mirror creates
+// or takes over the copy.
 func (r *round) ratioChange(p topicPlan, local state.Topic) []*statepb.Command {
 	if p.settings == nil || p.ratio == local.Ratio {
 		return nil

@@ -25,7 +25,9 @@ const (
 
 var errNewPartitions = errors.New("partitions are being created at the source")
 
-// sample is one reading of the source. It becomes a checkpoint once the copy contains it.
+// sample is one reading of the source. It becomes a checkpoint once the copy contains it. It is exact if its offsets
+// and log ends are those of one Raft index, which only a barnabas source can supply. In Kafka's, offsets may appear
+// before their transaction's markers.
 type sample struct {
 	sourceOffsets
 	// began precedes every read. starts, stable and ends are the source's log start offsets, last stable

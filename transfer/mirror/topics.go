@@ -30,7 +30,7 @@ type topicPlan struct {
 	ratio    conversion.Ratio // that applies to the retention.bytes in settings
 }
 
-// takeOver reports whether the local topic is writable, so that copying it would be a takeover.
+// takeOver reports whether the local topic is writable, so that a failback must first turn it into a read-only copy.
 func (p *topicPlan) takeOver() bool { return p.local != nil && p.local.Mirror == "" }
 
 // planTopics selects the topics to copy. Unless full is set, it reads the settings of new ones only.

@@ -1,6 +1,6 @@
 // Package switchover moves clients from a running Kafka to barnabas in a two-phase commit. Each host
 // runs an agent, which drives the pure state machine of this file and acts on the local processes. The
-// broker with the lowest ID coordinates. See docs/dev/design/migration-switch.md.
+// broker with the lowest ID coordinates, and the other hosts are participants. See docs/dev/design/migration-switch.md.
 //
 // Invariant: Kafka and barnabas are never both writable. A host votes only while its Kafka is frozen
 // and its ZooKeeper is dead, and resumes them after that only if the coordinator has aborted. No node
@@ -8,23 +8,6 @@
 //
 // A rollback takes the same phases in the other direction (rollback.go). A host then votes only while its
 // node is stopped and cannot start, and Kafka and ZooKeeper start only after a commit.
-//
-// Terms:
-//   - Node: the barnabas server of a host.
-//   - Old servers: the Kafka broker and the ZooKeeper server of a host, which the node replaces.
-//   - Pause: the time in which Kafka is frozen (SIGSTOP) and ZooKeeper is dead, while clients wait.
-//   - Vote: a host's report that its node is ready to serve. After it, only the coordinator may abort.
-//   - Decision: the coordinator's choice to commit or abort. It is final.
-//   - In doubt: the state of a participant between its vote and the arrival of the decision.
-//   - Coordinator: the agent that decides. The others are participants.
-//   - Step: a part of a phase's work that runs in a child process (step.go).
-//   - Attempt: one run of the switch on a host. A new one can begin only after the last has ended.
-//   - Journal: the directory with an agent's job and status. It is unrelated to the partitions' journal.
-//   - Handover: passing the old servers' listening sockets to the node, so that clients wait instead of being
-//     refused. Service.NoHandover means that the sockets cannot be duplicated.
-//   - Interlock: the directory that keeps Kafka from starting during the pause, until either outcome.
-//   - Fence: the directory that keeps Kafka from starting after a commit, until a rollback.
-//   - Gate: the interlock and the commit marker, which tell a node whether to wait, serve or exit (gate.go).
 package switchover
 
 import (
@@ -47,8 +30,8 @@ const (
 	Joining    Phase = "joining"     // waits until every host has an agent
 	CatchingUp Phase = "catching-up" // copies records while the clients are served
 	Ready      Phase = "ready"       // waits until every host has caught up
-	Pausing    Phase = "pausing"     // stops serving, and copies the rest
-	Voted      Phase = "voted"       // waits for the decision
+	Pausing    Phase = "pausing"     // stops serving (Kafka is frozen with SIGSTOP), and copies the rest
+	Voted      Phase = "voted"       // has reported that it can commit; only the coordinator may now abort
 	Committing Phase = "committing"  // carries out a commit
 	Committed  Phase = "committed"
 	Aborting   Phase = "aborting" // carries out an abort
@@ -76,7 +59,7 @@ func (p Phase) Final() bool { return p == Committed || p == Aborted }
 // Member is one host in one attempt to switch.
 type Member struct {
 	Node    id.BrokerID
-	Attempt string // random, and new for each attempt
+	Attempt string // random; a host begins another attempt only after the last has ended
 	// Server is the ID of the host's ZooKeeper server, and Ensemble has those of all servers. It is nil
 	// on a host without one.
 	Server   int
@@ -127,7 +110,8 @@ func (m *machine) delaysClients() bool {
 	return !m.NodeStopped
 }
 
-// inDoubt reports whether the outcome may have been decided without this host knowing it.
+// inDoubt reports whether this is a participant that has voted, so that the outcome may have been decided without
+// its knowledge.
 func (m *machine) inDoubt() bool { return m.Phase == Voted && !m.coordinates() }
 
 // done records that the work of a phase has succeeded.
