@@ -125,7 +125,7 @@ func (groups Groups) Sides(isSeparate func(group string) bool) (all, znodes map[
 	return all, znodes
 }
 
-// Groups is Offsets, but keeps each group's two sides.
+// Groups is Offsets, but keeps each group's two sides: its offsets in ZooKeeper, and those at Kafka's coordinator.
 func (c *Cluster) Groups(ctx context.Context, r *Report, topics []string, wants func(group string) bool, names []string) Groups {
 	metadata, q := c.Metadata(), source.OffsetQuery{Topics: map[string]bool{}, Wants: wants, Names: names}
 	for _, topic := range topics {

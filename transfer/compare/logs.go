@@ -23,7 +23,7 @@ type Bounds struct {
 	Floor int64
 }
 
-// Log is one side of a partition.
+// Log is a partition in the source or in the copy.
 type Log interface {
 	Bounds(ctx context.Context) (Bounds, error)
 	// Read yields the records in [from, to), including aborted ones and markers. It yields
@@ -96,10 +96,10 @@ func pause(ctx context.Context, deadline time.Time) bool {
 	return clock.Sleep(ctx, pollInterval)
 }
 
-// The sides of a comparison, as indexes.
+// The two logs of a comparison, as indexes.
 const (
-	sourceSide = iota
-	copySide
+	sourceLog = iota
+	copyLog
 )
 
 // logComparison merges the two logs of a partition by offset.
@@ -113,7 +113,7 @@ type logComparison struct {
 
 type mismatch int
 
-// The first two equal the side that has the record.
+// The first two equal the log that has the record.
 const (
 	onlyInSource mismatch = iota
 	onlyInCopy
@@ -160,7 +160,7 @@ func (c *logComparison) bounds(ctx context.Context) (source, copied Bounds, err 
 }
 
 // run waits until the deadline for the copy to reach want, the source's bounds when Logs was called. It then
-// compares the offsets that both sides have. If retention overtakes the merge, it resumes at the new log
+// compares the offsets that both logs have. If retention overtakes the merge, it resumes at the new log
 // start.
 func (c *logComparison) run(ctx context.Context, want Bounds, deadline time.Time) error {
 	source, copied, err := c.bounds(ctx)
@@ -247,10 +247,10 @@ func (c *logComparison) merge(ctx context.Context, end int64) error {
 		case a == nil && b == nil:
 			return nil
 		case b == nil || a != nil && a.Offset < b.Offset:
-			c.unmatched(sourceSide, a)
+			c.unmatched(sourceLog, a)
 			a, errSource, _ = nextSource()
 		case a == nil || b.Offset < a.Offset:
-			c.unmatched(copySide, b)
+			c.unmatched(copyLog, b)
 			b, errCopy, _ = nextCopy()
 		default:
 			c.matched(a, b)
@@ -274,13 +274,13 @@ func (c *logComparison) matched(a, b *Record) {
 	}
 }
 
-func (c *logComparison) unmatched(side int, r *Record) {
-	if c.position = r.Offset + 1; !c.Compacted || !c.compaction.unmatched(side, r) {
-		c.mismatch(mismatch(side), r.Offset)
+func (c *logComparison) unmatched(which int, r *Record) {
+	if c.position = r.Offset + 1; !c.Compacted || !c.compaction.unmatched(which, r) {
+		c.mismatch(mismatch(which), r.Offset)
 	}
 }
 
-// finishCompacted looks beyond end for the records that replaced those that one side lacks.
+// finishCompacted looks beyond end for the records that replaced those that one log lacks.
 func (c *logComparison) finishCompacted(ctx context.Context, end int64, source, copied Bounds) error {
 	log, longer := c.Source, source
 	if copied.End > source.End {
@@ -294,10 +294,10 @@ func (c *logComparison) finishCompacted(ctx context.Context, end int64, source, 
 			c.compaction.supersede(r)
 		}
 	}
-	for side, offset := range c.compaction.unexplained {
+	for which, offset := range c.compaction.unexplained {
 		// Below either log's start, retention explains the difference.
 		if offset >= max(source.Start, copied.Start) {
-			c.mismatch(mismatch(side), offset)
+			c.mismatch(mismatch(which), offset)
 		}
 	}
 	return nil

@@ -78,7 +78,7 @@ func (c Commit) Within(commits []Commit) bool {
 	return below && above
 }
 
-// Settings compares every setting that either side has for an entity, such as a topic.
+// Settings compares every setting that either cluster has for an entity, such as a topic.
 func (r *Report) Settings(entity string, source, copied map[string]string) {
 	names := map[string]string{}
 	maps.Copy(names, source)

@@ -1,13 +1,12 @@
 // Package compare finds the differences between a Kafka cluster and a copy of it, for
 // `migrate verify` and `mirror verify`. It decodes records with franz-go, so that a fault in the
-// code that made the copy cannot hide itself. Both sides may be serving clients meanwhile.
+// code that made the copy cannot hide itself. Both clusters may be serving clients meanwhile.
 //
-// The two sides are the source and the copy. A Cluster reads a running side, a Log is one side of a
-// partition, and a Report collects the findings. A Report is not safe for concurrent use.
+// A Cluster reads the running source or copy, a Log is a partition in one of them, and a Report collects the
+// findings. A Report is not safe for concurrent use.
 //
 // A Finding is a difference (Report.Differ) or a change (Report.Change), which is a difference that normal use of
-// the copy explains. A group has separate sides if its offsets in ZooKeeper and those at Kafka's group
-// coordinator are kept apart. That use of "side" is unrelated to source and copy.
+// the copy explains.
 package compare
 
 import (

@@ -15,8 +15,8 @@ import (
 // Kafka's followers may have diverged from their last leader, and in old message formats no leader epoch
 // shows where. This file finds the longest prefix of a replica that provably equals the leader's log.
 //
-// The leader's Summary has marks: digests from chosen offsets to its log end. A digest is a sum of batch
-// hashes, so the difference of two marks is the digest of the range between them, which a follower can
+// The leader's Summary has suffixes: digests from chosen offsets to its log end. A digest is a sum of batch
+// hashes, so the difference of two suffixes is the digest of the range between them, which a follower can
 // compute from its own log. What cannot be proven equal is truncated, and fetched again later.
 
 // Alignment is the result of comparing a replica with the last leader.
@@ -83,7 +83,7 @@ func (t *target) align(tp id.TopicPartition, leader Summary) (result Alignment, 
 	if dir := t.replicaDir(tp); result.Kept < own.End || !parts[len(parts)-1].intact(dir) {
 		result.Kept, err = t.truncate(dir, result.Kept)
 	}
-	result.Complete = len(leader.Marks) > 0 && result.Kept == leader.End
+	result.Complete = len(leader.Suffixes) > 0 && result.Kept == leader.End
 	return result, err
 }
 
@@ -95,29 +95,29 @@ func matchingEnd(own, leader Summary, d *digests) id.Offset {
 	if leader.CompactedTo == 0 && own.CompactedTo > leader.Start { // the replica's gaps may be lost segments
 		return 0
 	}
-	// The replica can reproduce a mark only between its log start or compaction point and its log end.
-	marks := slices.DeleteFunc(slices.Clone(leader.Marks), func(m Mark) bool { return m.Offset < own.comparableFrom() || m.Offset > own.End })
-	matching := 0 // how many of the marks begin or end a range that is equal
-	if len(marks) > 0 {
+	// The replica can reproduce a suffix only between its log start or compaction point and its log end.
+	suffixes := slices.DeleteFunc(slices.Clone(leader.Suffixes), func(m Suffix) bool { return m.Offset < own.comparableFrom() || m.Offset > own.End })
+	matching := 0 // how many of the suffixes begin or end a range that is equal
+	if len(suffixes) > 0 {
 		// What cannot be read, because an earlier call truncated it, does not match.
-		first, firstErr := d.from(marks[0].Offset)
+		first, firstErr := d.from(suffixes[0].Offset)
 		differs := func(i int) bool {
-			sum, err := d.from(marks[i].Offset)
+			sum, err := d.from(suffixes[i].Offset)
 			unreadable := firstErr != nil || err != nil
-			return unreadable || first-sum != marks[0].Digest-marks[i].Digest
+			return unreadable || first-sum != suffixes[0].Digest-suffixes[i].Digest
 		}
-		matching = len(marks)
+		matching = len(suffixes)
 		if differs(matching - 1) {
 			matching = sort.Search(matching, differs)
 		}
 	}
 	switch {
-	case matching == len(marks) && own.endsInEpochOf(leader):
-		return own.End // the leader epoch proves the part after the last mark
+	case matching == len(suffixes) && own.endsInEpochOf(leader):
+		return own.End // the leader epoch proves the part after the last suffix begins
 	case matching < 2:
-		return 0 // it takes two marks to enclose a range
+		return 0 // it takes two suffixes to enclose a range
 	}
-	return marks[matching-1].Offset
+	return suffixes[matching-1].Offset
 }
 
 // truncate returns the new log end offset.

@@ -128,9 +128,9 @@ func TestIdenticalCompactedReplicas(t *testing.T) {
 		"same last epoch":       {inEpoch, true},
 		"leader has no records": {func(_, leader *Summary) { leader.Start = leader.End }, true},
 		"starts later":          {func(own, leader *Summary) { inEpoch(own, leader); own.Start = 1 }, false},
-		"never imported":        {func(own, leader *Summary) { inEpoch(own, leader); own.Marks = nil }, false},
+		"never imported":        {func(own, leader *Summary) { inEpoch(own, leader); own.Suffixes = nil }, false},
 	} {
-		own := Summary{End: 10, CompactedTo: 10, LastEpoch: -1, Marks: []Mark{{Offset: 10}}}
+		own := Summary{End: 10, CompactedTo: 10, LastEpoch: -1, Suffixes: []Suffix{{Offset: 10}}}
 		leader := own
 		leader.Digest++
 		c.change(&own, &leader)

@@ -77,7 +77,7 @@ func TestRehearsalDiscardsADamagedImportOfATrimmedOrCompactedLog(t *testing.T) {
 	}
 }
 
-// The follower is so far behind that it has only the leader's first mark, and its leader epoch alone would keep it.
+// The follower is so far behind that it has only the leader's first suffix, and its leader epoch alone would keep it.
 func TestAlignEmptiesAReplicaWhoseDigestIsUnreadable(t *testing.T) {
 	leader := newBroker(t, 2)
 	leader.produce(10)

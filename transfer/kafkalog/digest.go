@@ -149,8 +149,8 @@ func (d *digests) from(offset id.Offset) (uint64, error) {
 	}
 }
 
-// marks returns digests at start, at the log end, and at exponentially growing distances from both.
-func (d *digests) marks(start id.Offset) ([]Mark, error) {
+// suffixes returns the digests from start, from the log end, and from exponentially growing distances from both.
+func (d *digests) suffixes(start id.Offset) ([]Suffix, error) {
 	end := d.parts[len(d.parts)-1].End
 	first, err := d.from(start)
 	if err != nil {
@@ -161,11 +161,11 @@ func (d *digests) marks(start id.Offset) ([]Mark, error) {
 		near = append(near, start+distance, end-distance)
 	}
 	slices.Sort(near)
-	marks := []Mark{{start, first}, {end, 0}}
+	suffixes := []Suffix{{start, first}, {end, 0}}
 	for _, offset := range near {
 		p, sum := d.locate(offset)
 		if end-p.End > p.End-p.Base { // far from the end, a segment boundary is close enough and needs no read
-			marks = append(marks, Mark{p.End, sum - p.Digest.Sum})
+			suffixes = append(suffixes, Suffix{p.End, sum - p.Digest.Sum})
 			continue
 		}
 		s, err := d.floor(p, offset)
@@ -173,9 +173,9 @@ func (d *digests) marks(start id.Offset) ([]Mark, error) {
 			return nil, err
 		}
 		if s.offset > start {
-			marks = append(marks, Mark{s.offset, sum - s.sum})
+			suffixes = append(suffixes, Suffix{s.offset, sum - s.sum})
 		}
 	}
-	slices.SortFunc(marks, func(a, b Mark) int { return cmp.Compare(a.Offset, b.Offset) })
-	return slices.Compact(marks), nil
+	slices.SortFunc(suffixes, func(a, b Suffix) int { return cmp.Compare(a.Offset, b.Offset) })
+	return slices.Compact(suffixes), nil
 }

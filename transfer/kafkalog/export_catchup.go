@@ -43,9 +43,9 @@ type Chunk struct {
 // range and leader epochs.
 type StoppedLog struct {
 	Position
-	dir   string
-	files map[id.Offset]string
-	marks []mark // spare Chunk the reading of a segment from its beginning
+	dir        string
+	files      map[id.Offset]string
+	seekPoints []seekPoint // spare Chunk the reading of a segment from its beginning
 }
 
 // ReadStoppedLog loads the offset range, leader epochs and segment names of the log in dir. It
@@ -119,10 +119,10 @@ func (l *StoppedLog) chunkOf(s sourceSegment, from Place) (c Chunk, err error) {
 		return c, err
 	}
 	defer func() { _ = f.Close() }()
-	// Reading begins at the position that the previous Chunk returned. Without one it begins at the last mark,
+	// Reading begins at the position that the previous Chunk returned. Without one it begins at the last seek point,
 	// a cursor saved by a tail (export_tail.go), that is not past the offset, or else at the segment's start.
 	r, at := newReader(), cursor{Offset: s.base}
-	for _, m := range l.marks {
+	for _, m := range l.seekPoints {
 		if m.segment == s.base && m.Offset <= from.Offset && m.validIn(f) {
 			at = m.cursor
 		}

@@ -27,13 +27,13 @@ const (
 // Following is an export that begins while the node serves, so that little is left once it has stopped. Its
 // state is in memory. Any doubt about a replica makes only that replica begin again.
 //
-// Calls must not overlap, except those of ReadStoppedLog. Within a call, each follower (export_follower.go)
+// Calls must not overlap, except those of ReadStoppedLog. Within a call, each followedReplica
 // belongs to one worker goroutine.
 type Following struct {
-	fs        *vfs.Deferred
-	dir       string
-	followers map[string]*follower // by the replica's path
-	flushed   time.Time
+	fs       *vfs.Deferred
+	dir      string
+	replicas map[string]*followedReplica // by the replica's path
+	flushed  time.Time
 }
 
 // RoundOptions controls Following.Round.
@@ -49,12 +49,12 @@ func Follow(logDir string) (*Following, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Following{fs: fsys, dir: logDir, followers: map[string]*follower{}}, nil
+	return &Following{fs: fsys, dir: logDir, replicas: map[string]*followedReplica{}}, nil
 }
 
 // Close leaves the files as they are.
 func (g *Following) Close() error {
-	for _, f := range g.followers {
+	for _, f := range g.replicas {
 		f.close()
 	}
 	return g.fs.Close()
@@ -73,14 +73,14 @@ func (g *Following) Round(ctx context.Context, replicas []ExportReplica, o Round
 		reserve = WhileStopped
 	}
 	for _, replica := range replicas {
-		if g.followers[replica.Path] == nil {
-			g.followers[replica.Path] = g.newFollower(replica)
+		if g.replicas[replica.Path] == nil {
+			g.replicas[replica.Path] = g.newReplica(replica)
 			r.meter.total += segmentBytes(replica.Path)
 			r.meter.report = o.Progress
 		}
 	}
 	err = parallel.For(ctx, len(replicas), workers, func(ctx context.Context, i int) error {
-		return g.advance(ctx, g.followers[replicas[i].Path], r, reserve)
+		return g.advance(ctx, g.replicas[replicas[i].Path], r, reserve)
 	})
 	if err != nil || time.Since(g.flushed) < flushInterval {
 		return err
@@ -89,12 +89,12 @@ func (g *Following) Round(ctx context.Context, replicas []ExportReplica, o Round
 	return g.fs.Flush()
 }
 
-func (g *Following) newFollower(r ExportReplica) *follower {
-	return &follower{ExportReplica: r, export: r.newExport(g.fs, g.dir)}
+func (g *Following) newReplica(r ExportReplica) *followedReplica {
+	return &followedReplica{ExportReplica: r, export: r.newExport(g.fs, g.dir)}
 }
 
 // advance makes several attempts, because a change by the node can look like any fault.
-func (g *Following) advance(ctx context.Context, f *follower, r round, reserve Reserve) (err error) {
+func (g *Following) advance(ctx context.Context, f *followedReplica, r round, reserve Reserve) (err error) {
 	if f.isCorrupt {
 		return nil
 	}
@@ -111,7 +111,7 @@ func (g *Following) advance(ctx context.Context, f *follower, r round, reserve R
 			if discardErr != nil {
 				return errors.Join(err, discardErr)
 			}
-			*f = *g.newFollower(f.ExportReplica)
+			*f = *g.newReplica(f.ExportReplica)
 		}
 		_, statErr := os.Stat(f.Path)
 		if errors.Is(statErr, fs.ErrNotExist) { // the topic was deleted, or the replica has moved
@@ -141,10 +141,10 @@ func (g *Following) keepOnly(replicas []ExportReplica) (err error) {
 	for _, r := range replicas {
 		wanted[r.Path] = r
 	}
-	for path, f := range g.followers {
+	for path, f := range g.replicas {
 		if r := wanted[path]; r.TopicID != f.TopicID || r.Format != f.Format {
 			err = errors.Join(err, f.discard())
-			delete(g.followers, path)
+			delete(g.replicas, path)
 		}
 	}
 	return err
@@ -152,7 +152,7 @@ func (g *Following) keepOnly(replicas []ExportReplica) (err error) {
 
 // ReadStoppedLog is the function of that name, but reads only what the rounds have not. Calls may be concurrent.
 func (g *Following) ReadStoppedLog(dir string) (*StoppedLog, error) {
-	f := g.followers[dir]
+	f := g.replicas[dir]
 	switch {
 	case f == nil:
 		return ReadStoppedLog(dir)
@@ -172,7 +172,7 @@ func (g *Following) Finish(
 		return nil, err
 	}
 	return export(ctx, g.fs, g.dir, replicas, generated, ExportOptions{Staying: staying}, func(ctx context.Context, r ExportReplica) (*logExport, error) {
-		if f := g.followers[r.Path]; f != nil {
+		if f := g.replicas[r.Path]; f != nil {
 			own, err := g.ReadStoppedLog(r.Path)
 			if err == nil {
 				err = f.finish(ctx, r, own)

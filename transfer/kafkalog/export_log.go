@@ -20,7 +20,7 @@ import (
 // A log is exported in three steps. delimit chooses its offsets. The replica's own batches, those below
 // ownEnd, then pass through beginSegment and addOwn (export_original.go), which link a segment where they can.
 // Last, complete appends what only the leader has (export_catchup.go) and closes the log. replica runs these
-// steps in one pass, and a follower (export_follower.go) exports most batches ahead of them.
+// steps in one pass, and a followedReplica exports most batches ahead of them.
 //
 // A Magic below 2 is an old format, which has no transaction markers, headers or leader epochs. The writer's
 // stopLinking turns a segment into a copy, once its content differs from its source file.

@@ -20,21 +20,18 @@ import (
 // This file reads a log for an export that runs while the node serves. The node may truncate, compact or delete
 // segments between two readings, so each first checks that the last batch is still in its place. If it is not,
 // requireLineage decides whether the log still continues what was read.
-//
-// A mark is a known batch boundary, from which a StoppedLog can read without scanning its segment. It is
-// unrelated to the Mark of a Summary.
 
 // tail reads each batch of a barnabas log once, in steps, while the node may change the files. If compaction
 // replaces the segment that it is in, it continues at the same offset in the new one.
 type tail struct {
-	mark                    // follows the last batch; Offset is 0 before the first
-	path   string           // of the mark's segment
-	epochs []log.EpochStart // of the batches in that segment, up to the mark
-	marks  []mark           // earlier ones, the sparser the older
+	seekPoint                   // follows the last batch; Offset is 0 before the first
+	path       string           // of the seek point's segment
+	epochs     []log.EpochStart // of the batches in that segment, up to the seek point
+	seekPoints []seekPoint      // earlier ones, the sparser the older
 }
 
-// mark is a cursor with its segment.
-type mark struct {
+// seekPoint is a known batch boundary, from which a StoppedLog can read without scanning its segment.
+type seekPoint struct {
 	cursor
 	segment id.Offset
 }
@@ -56,12 +53,12 @@ var (
 )
 
 const (
-	markSpacing = 64 << 10 // the least number of bytes between two marks of a segment
-	maxMarks    = 32
+	seekPointSpacing = 64 << 10 // the least number of bytes between two seek points of a segment
+	maxSeekPoints    = 32
 )
 
 func (t *tail) clone() *tail {
-	return &tail{mark: t.mark, path: t.path, epochs: slices.Clone(t.epochs)}
+	return &tail{seekPoint: t.seekPoint, path: t.path, epochs: slices.Clone(t.epochs)}
 }
 
 // resumption returns the cursor at which reading continues. It has no position unless the last batch is
@@ -96,8 +93,8 @@ func (t *tail) readStoppedOn(fsys vfs.FS, dir string) (*StoppedLog, error) {
 	files := &readWatchingFS{FS: fsys}
 	e, err := from.ReadExtent(files, dir)
 	err = cmp.Or(err, files.failure) // the extent ends before an unreadable batch, as before a torn one
-	marks := append(slices.Clone(t.marks), t.mark)
-	return &StoppedLog{Position: Position{e.Start, e.End, e.Epochs}, dir: dir, files: e.Files, marks: marks}, err
+	seekPoints := append(slices.Clone(t.seekPoints), t.seekPoint)
+	return &StoppedLog{Position: Position{e.Start, e.End, e.Epochs}, dir: dir, files: e.Files, seekPoints: seekPoints}, err
 }
 
 // requireLineage fails if a last batch that has left its place was truncated or deleted instead of compacted.
@@ -180,27 +177,27 @@ func (t *tail) pass(segment id.Offset, path string, position int64, b record.Bat
 		return
 	}
 	t.path = path
-	t.mark = mark{cursor{Position: position + int64(len(b)), Offset: b.LastOffset() + 1, Epoch: b.LeaderEpoch(), LastPosition: position}, segment}
+	t.seekPoint = seekPoint{cursor{Position: position + int64(len(b)), Offset: b.LastOffset() + 1, Epoch: b.LeaderEpoch(), LastPosition: position}, segment}
 	copy(t.LastHeader[:], b)
-	t.noteMark()
+	t.noteSeekPoint()
 }
 
-// noteMark keeps marks close together near the end of the log, where a follower's log usually ends.
-func (t *tail) noteMark() {
-	if n := len(t.marks); n > 0 && t.marks[n-1].segment == t.segment && t.Position-t.marks[n-1].Position < markSpacing {
+// noteSeekPoint keeps seek points close together near the end of the log, where a follower's log usually ends.
+func (t *tail) noteSeekPoint() {
+	if n := len(t.seekPoints); n > 0 && t.seekPoints[n-1].segment == t.segment && t.Position-t.seekPoints[n-1].Position < seekPointSpacing {
 		return
 	}
-	// When the list is full, every second mark of its older half is dropped.
-	if len(t.marks) == maxMarks {
-		kept := t.marks[:0]
-		for i, m := range t.marks {
-			if i >= maxMarks/2 || i%2 == 1 {
+	// When the list is full, every second seek point of its older half is dropped.
+	if len(t.seekPoints) == maxSeekPoints {
+		kept := t.seekPoints[:0]
+		for i, m := range t.seekPoints {
+			if i >= maxSeekPoints/2 || i%2 == 1 {
 				kept = append(kept, m)
 			}
 		}
-		t.marks = kept
+		t.seekPoints = kept
 	}
-	t.marks = append(t.marks, t.mark)
+	t.seekPoints = append(t.seekPoints, t.seekPoint)
 }
 
 func isSegmentFile(path string) bool {

@@ -81,18 +81,18 @@ func TestRoundLeavesOnlyTheEndOfAStoppedLog(t *testing.T) {
 
 func TestLeaderReadsTheEndOfALongLogFromNearby(t *testing.T) {
 	l := newLiveLog(t, 2)
-	value := make([]byte, markSpacing/2)
-	for range 2 * maxMarks {
+	value := make([]byte, seekPointSpacing/2)
+	for range 2 * maxSeekPoints {
 		l.append(record.PlainHeader(), "k", value)
 	}
 	l.round()
 	end := l.LogEnd()
 	own, err := l.following.ReadStoppedLog(l.replica.Path)
 	check(t, err)
-	// The marks near the end remain, so a reading from there never gets to this corruption.
+	// The seek points near the end remain, so a reading from there never gets to this corruption.
 	f, err := os.OpenFile(filepath.Join(l.replica.Path, segmentName(0, ".log")), os.O_WRONLY, 0)
 	check(t, err)
-	_, err = f.WriteAt([]byte("damage"), int64(2*maxMarks-12)*markSpacing)
+	_, err = f.WriteAt([]byte("damage"), int64(2*maxSeekPoints-12)*seekPointSpacing)
 	check(t, errors.Join(err, f.Close()))
 	for offset := end - 16; offset < end; offset += 2 {
 		chunk, err := own.Chunk(Place{Offset: offset})

@@ -198,7 +198,7 @@ func digestsIn(t *testing.T, dir string) map[string]string {
 	return files
 }
 
-// A single failure costs the follower at most a new beginning.
+// A single failure costs a followed replica at most a new beginning.
 func TestFollowedExportOutlastsEachFailure(t *testing.T) {
 	t.Parallel()
 	plan := filefault.Plan{
@@ -241,7 +241,7 @@ func TestFollowedExportOutlastsEachFailure(t *testing.T) {
 	}
 }
 
-func TestFollowerReportsAStagingDirectoryThatItCannotPrepare(t *testing.T) {
+func TestFollowedReplicaReportsAStagingDirectoryThatItCannotPrepare(t *testing.T) {
 	t.Parallel()
 	plan := filefault.Plan{Volatile: []string{"001"}}
 	plan.Each(t, func(t *testing.T, fault *filefault.Fault) {

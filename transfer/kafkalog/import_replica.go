@@ -366,7 +366,7 @@ func (r *replicaImport) complete(state replicaState) (err error) {
 	summary.TornBytes = r.tornBytes
 	summary.CheckpointMs = r.checkpoints.writtenMs
 	summary.Crashed = !r.checkpoints.cleanShutdown
-	summary.Marks, err = r.target.digests(r.tp, parts).marks(summary.comparableFrom())
+	summary.Suffixes, err = r.target.digests(r.tp, parts).suffixes(summary.comparableFrom())
 	if err != nil {
 		return fmt.Errorf("%w: %w", log.ErrImportState, err)
 	}

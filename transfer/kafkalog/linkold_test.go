@@ -76,8 +76,8 @@ func TestLinkedOldSegmentsEqualTheirCopies(t *testing.T) {
 				t.Errorf("after Prepare: %d links, %+v", k.linkedIn(k.imported()), rehearsal)
 			}
 			linked, stats := k.finish()
-			if stats.ReadBytes+stats.WrittenBytes != 0 || k.linkedIn(k.imported()) != 3 || !slices.Equal(linked.Marks, copied.Marks) {
-				t.Errorf("Finish: %+v, marks %v, want %v", stats, linked.Marks, copied.Marks)
+			if stats.ReadBytes+stats.WrittenBytes != 0 || k.linkedIn(k.imported()) != 3 || !slices.Equal(linked.Suffixes, copied.Suffixes) {
+				t.Errorf("Finish: %+v, suffixes %v, want %v", stats, linked.Suffixes, copied.Suffixes)
 			}
 			l := openLog(t, k.imported())
 			if !bytes.Equal(excerpts(t, l), excerpts(t, openLog(t, copying.imported()))) {

@@ -41,13 +41,13 @@ type Summary struct {
 	// EpochlessTo is the end of the last batch that Kafka stored without its leader epoch.
 	EpochlessTo id.Offset        `json:"epochlessTo,omitempty"`
 	Epochs      []log.EpochStart `json:"epochs,omitempty"` // the most recent ones
-	Marks       []Mark           `json:"marks,omitempty"`
+	Suffixes    []Suffix         `json:"marks,omitempty"`
 	// Digest covers all stored batches, including compacted ones.
 	Digest uint64 `json:"digest,string"`
 }
 
-// Mark is the digest of a log from an offset to its end.
-type Mark struct {
+// Suffix identifies the records of a log from an offset to its end, by their digest.
+type Suffix struct {
 	Offset id.Offset `json:"o"`
 	Digest uint64    `json:"d,string"`
 }
@@ -96,20 +96,20 @@ func (s Summary) comparableFrom() id.Offset { return max(s.Start, s.CompactedTo)
 // protects the leader's own log.
 func (s Summary) Identical(leader Summary) bool {
 	switch {
-	case len(s.Marks) == 0 || len(leader.Marks) == 0:
+	case len(s.Suffixes) == 0 || len(leader.Suffixes) == 0:
 		return false // a zero Summary describes no log
-	case s.End != leader.End || s.Marks[0] != leader.Marks[0]:
+	case s.End != leader.End || s.Suffixes[0] != leader.Suffixes[0]:
 		return false // they differ in the part that compaction has not touched
 	case s.Start > leader.Start:
 		return false // the replica lacks the leader's oldest records
 	case s.Digest == leader.Digest:
 		return true // all stored batches are equal
 	case s.comparableFrom() < s.End:
-		return true // the first mark covers some records, and the rest differs by compaction or retention
+		return true // the first suffix covers some records, and the rest differs by compaction or retention
 	case leader.Start == leader.End:
 		return true // the leader has no records
 	}
-	return s.endsInEpochOf(leader) // both are compacted up to their end, so the marks prove nothing
+	return s.endsInEpochOf(leader) // both are compacted up to their end, so the suffixes prove nothing
 }
 
 // endsInEpochOf reports whether the leader has the replica's last offset in the same leader epoch.

@@ -16,14 +16,14 @@ import (
 
 // Input is what the hosts have found after Kafka stopped. The order within its lists does not matter.
 type Input struct {
-	Cluster    *Cluster
-	Release    Release
-	Shares     []*Share
-	Nodes      []state.Broker // ID, Directory, addresses, Rack and ControllerOnly
-	Logs       map[id.BrokerID][]kafkalog.Summary
-	Properties map[string]string // of one broker
-	Now        time.Time
-	// Rehearsal means that Logs and Shares are those of one running broker.
+	Cluster      *Cluster
+	Release      Release
+	Coordinators []*CoordinatorState
+	Nodes        []state.Broker // ID, Directory, addresses, Rack and ControllerOnly
+	Logs         map[id.BrokerID][]kafkalog.Summary
+	Properties   map[string]string // of one broker
+	Now          time.Time
+	// Rehearsal means that Logs and Coordinators are those of one running broker.
 	Rehearsal bool
 }
 

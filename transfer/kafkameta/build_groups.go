@@ -13,17 +13,17 @@ import (
 )
 
 // This file builds the consumer groups, offsets and transactions from Kafka's internal topics, __consumer_offsets
-// and __transaction_state. Each broker has decoded the partitions that it last led, or may have, into a Share. That
-// type is unrelated to Kafka's share groups.
+// and __transaction_state. Each broker has decoded the partitions that it last led, or may have, into a
+// CoordinatorState.
 
 // foreverMs is a retention of a thousand years, which can be added to a timestamp.
 const foreverMs = 1000 * 365 * 24 * 3600 * 1000
 
-// mergeInternalTopics takes each group and transactional ID from its last coordinator's Share.
+// mergeInternalTopics takes each group and transactional ID from its last coordinator's CoordinatorState.
 func (b *builder) mergeInternalTopics() {
 	groupOwners := b.coordinators(OffsetsTopic)
 	transactionOwners := b.coordinators(TransactionsTopic)
-	for _, s := range b.Shares {
+	for _, s := range b.Coordinators {
 		for _, g := range s.Groups {
 			if state.ValidGroupID(g.Name) != "" {
 				b.warn("barnabas does not accept these group ids, so their offsets are left out",
@@ -65,16 +65,16 @@ func onePerName[T any](all []T, partitions int, place func(T) (string, int32)) [
 	return slices.CompactFunc(all, func(x, y T) bool { return name(x) == name(y) })
 }
 
-// coordinators returns, for each partition of an internal topic, the Share of its last leader. If several
-// replicas may have been that leader, the longest log counts. A partition that no Share has maps to nil.
-func (b *builder) coordinators(topic string) map[int32]*Share {
+// coordinators returns, for each partition of an internal topic, the CoordinatorState of its last leader. If several
+// replicas may have been that leader, the longest log counts. A partition that no CoordinatorState has maps to nil.
+func (b *builder) coordinators(topic string) map[int32]*CoordinatorState {
 	t, _ := b.Cluster.Topic(topic)
-	owners := map[int32]*Share{}
+	owners := map[int32]*CoordinatorState{}
 	for n, p := range t.Partitions {
-		var best *Share
+		var best *CoordinatorState
 		name := partitionName(topic, int32(n))
 		for _, broker := range b.Cluster.candidates(p) {
-			i := slices.IndexFunc(b.Shares, func(s *Share) bool {
+			i := slices.IndexFunc(b.Coordinators, func(s *CoordinatorState) bool {
 				_, hasPartition := s.Ends[name]
 				return hasPartition && s.Broker == broker
 			})
@@ -84,8 +84,8 @@ func (b *builder) coordinators(topic string) map[int32]*Share {
 				}
 				continue
 			}
-			if best == nil || b.Shares[i].Ends[name] > best.Ends[name] {
-				best = b.Shares[i]
+			if best == nil || b.Coordinators[i].Ends[name] > best.Ends[name] {
+				best = b.Coordinators[i]
 			}
 		}
 		owners[int32(n)] = best

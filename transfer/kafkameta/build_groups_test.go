@@ -20,7 +20,7 @@ func TestGroupsComeFromTheirLastCoordinator(t *testing.T) {
 		"none: longer log": {leaderState(-1, 4, ""), 99},
 	} {
 		in := sourceInput(t, sourceTree(znodes{offsetsStatePath: c.state}))
-		in.Shares = append(in.Shares, &Share{Broker: 1, Ends: map[string]id.Offset{OffsetsTopic + "-0": 10},
+		in.Coordinators = append(in.Coordinators, &CoordinatorState{Broker: 1, Ends: map[string]id.Offset{OffsetsTopic + "-0": 10},
 			Groups: []Group{{Name: "live", Offsets: offsetAt(99, writtenMs)}}})
 		equal(t, name, adopt(t, in).offset("live").Offset, c.want)
 	}
@@ -29,7 +29,7 @@ func TestGroupsComeFromTheirLastCoordinator(t *testing.T) {
 func TestCoordinatorsLogIsRequiredOnlyIfItEverHadALeader(t *testing.T) {
 	for state, required := range map[string]bool{leaderState(0, 4, "0,1"): true, "": false} {
 		in := sourceInput(t, sourceTree(znodes{offsetsStatePath: state}))
-		delete(in.Shares[0].Ends, OffsetsTopic+"-0")
+		delete(in.Coordinators[0].Ends, OffsetsTopic+"-0")
 		_, err := Build(in)
 		equal(t, "refused with the state "+state, err != nil, required)
 	}
@@ -37,7 +37,7 @@ func TestCoordinatorsLogIsRequiredOnlyIfItEverHadALeader(t *testing.T) {
 
 func TestOffsetsOfImpossiblePartitionsAreLeftOut(t *testing.T) {
 	in := sourceInput(t, sourceTree(nil))
-	in.Shares[0].Groups = []Group{{Name: "g", Offsets: []Offset{{Topic: "a b"}, {Topic: "events", Partition: -1}}}}
+	in.Coordinators[0].Groups = []Group{{Name: "g", Offsets: []Offset{{Topic: "a b"}, {Topic: "events", Partition: -1}}}}
 	r, err := Build(in)
 	check(t, err)
 	r.View.Offsets("g", func(topic string, o *state.Offset) bool {
@@ -48,7 +48,7 @@ func TestOffsetsOfImpossiblePartitionsAreLeftOut(t *testing.T) {
 
 func TestOffsetInBothStoresKeepsItsMetadata(t *testing.T) {
 	in := sourceInput(t, sourceTree(nil))
-	in.Shares[0].Groups = []Group{{Name: "old", Offsets: offsetAt(23, writtenMs-1)}}
+	in.Coordinators[0].Groups = []Group{{Name: "old", Offsets: offsetAt(23, writtenMs-1)}}
 	equal(t, "metadata", adopt(t, in).offset("old").Metadata, "note")
 }
 

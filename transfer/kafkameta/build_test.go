@@ -42,7 +42,7 @@ func TestBlockers(t *testing.T) {
 	fails(t, err, "there is one under /kafka")
 
 	in := sourceInput(t, sourceTree(nil))
-	in.Shares, in.Logs[1] = nil, nil
+	in.Coordinators, in.Logs[1] = nil, nil
 	_, err = Build(in)
 	fails(t, err, "broker 1 was the last leader of partitions whose logs are missing: events-0")
 	fails(t, err, "__consumer_offsets-0, __transaction_state-0")
@@ -112,7 +112,7 @@ func TestRetentionIsNotShortened(t *testing.T) {
 	in := sourceInput(t, sourceTree(nil))
 	in.Properties = map[string]string{"log.retention.bytes": "1000"}
 	in.Logs[1][0].SourceBytes, in.Logs[1][0].Bytes = 200, 300
-	in.Shares[0].Groups[0].Offsets[0].ExpireMs = in.Now.UnixMilli() + month
+	in.Coordinators[0].Groups[0].Offsets[0].ExpireMs = in.Now.UnixMilli() + month
 	s := adopt(t, in)
 	c, _ := s.View().Config("topics", "events")
 	equal(t, "settings, although conversion has grown the log", c.Entries, []state.KV{{Name: "retention.ms", Value: "-1"}})
@@ -131,7 +131,7 @@ func TestClientsContinue(t *testing.T) {
 func TestDecidedTransactions(t *testing.T) {
 	for decided, offset := range map[kmsg.TransactionState]id.Offset{kmsg.TransactionStatePrepareCommit: 31, kmsg.TransactionStatePrepareAbort: 17, kmsg.TransactionStateCompleteCommit: 17} {
 		in := sourceInput(t, sourceTree(nil))
-		source := &in.Shares[0].Transactions[0]
+		source := &in.Coordinators[0].Transactions[0]
 		source.State, source.Producer.Epoch = decided, math.MaxInt16
 		s := adopt(t, in)
 		tx, _ := s.View().Transaction("tx")

@@ -24,7 +24,7 @@ func TestBuildWarnsOnlyOfWhatApplies(t *testing.T) {
 		return func(in *Input) { in.Logs[1] = eventsLog(40, highWatermark) }
 	}
 	groupNamed := func(name string) func(*Input) {
-		return func(in *Input) { in.Shares[0].Groups[0].Name = name }
+		return func(in *Input) { in.Coordinators[0].Groups[0].Name = name }
 	}
 	for warning, c := range map[string]struct{ warned, harmless func(*Input) }{
 		"hanging transactions":            {openBy(2002), openBy(2001)},
@@ -54,7 +54,7 @@ func TestRehearsalAcceptsMissingLogsAndOpenTransactions(t *testing.T) {
 	in.Rehearsal = true
 	in.Logs = map[id.BrokerID][]kafkalog.Summary{1: eventsLog(40, 38)}
 	in.Logs[1][0].Open = []log.OpenTransaction{{ProducerID: 2002}}
-	in.Shares = nil
+	in.Coordinators = nil
 	r, err := Build(in)
 	check(t, err)
 	equal(t, "a warning of hanging transactions", mentions(r.Findings, "hanging"), false)

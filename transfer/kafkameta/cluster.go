@@ -1,7 +1,7 @@
 // Package kafkameta converts metadata between a Kafka cluster with ZooKeeper and barnabas's state.
 //
-// Parse reads the znodes, and ReadShare one broker's part of the internal topics. Build makes the
-// initial metadata state from both, and PlanRollback is the reverse. Only ReadShare and the functions
+// Parse reads the znodes, and ReadCoordinatorState one broker's part of the internal topics. Build makes the
+// initial metadata state from both, and PlanRollback is the reverse. Only ReadCoordinatorState and the functions
 // that take ZooKeeper's servers do I/O, and equal input gives equal output. Mirrors of old clusters also use Parse,
 // and the rules of sides.go.
 //

@@ -61,9 +61,9 @@ func TestKafkaLoadsRollback(t *testing.T) {
 			if release.Before(after.OldestRelease) || after.OldestRelease[:2] != release[:2] {
 				t.Errorf("detected %s, because %s", after.OldestRelease, after.Evidence)
 			}
-			share, err := ReadShare(t.Context(), after, 0, c.Brokers[0].LogDirs)
+			coordinator, err := ReadCoordinatorState(t.Context(), after, 0, c.Brokers[0].LogDirs)
 			check(t, err)
-			equal(t, "offset in Kafka's log", int64(offsetsOf(share)["live"]), want)
+			equal(t, "offset in Kafka's log", int64(offsetsOf(coordinator)["live"]), want)
 		})
 	}
 }
@@ -77,9 +77,9 @@ func rollBackInto(z zooKeeper, release Release, logDir string) {
 	source := sourceInput(t, z.tree()).Cluster
 	in := sourceInput(t, sourceTree(znodes{eventsPath: `{"partitions":{"0":[0]}}`, eventsPath + "/partitions/0/state": leaderState(0, 3, "0")}))
 	in.Cluster.ClusterID, in.Nodes = source.ID(), in.Nodes[:1]
-	member := in.Shares[0].Groups[0].Members[0]
+	member := in.Coordinators[0].Groups[0].Members[0]
 	member.SessionMs, member.Protocols[0].Metadata = 300_000, (&kmsg.ConsumerMemberMetadata{Topics: []string{"events"}}).AppendTo(nil)
-	in.Shares[0].Transactions[0].TimeoutMs = 300_000
+	in.Coordinators[0].Transactions[0].TimeoutMs = 300_000
 	s := adopt(t, in)
 	s.apply(`create_znode{path:"/container" container:true}`)
 	r, err := PlanRollback(s.View(), RollbackInput{Source: source, Release: release, Now: time.Now(),

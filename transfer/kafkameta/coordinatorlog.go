@@ -108,8 +108,8 @@ func schemaVersion(b []byte) int {
 	return int(binary.BigEndian.Uint16(b))
 }
 
-// AddTo decodes the partition's present content into a share. Like Kafka, it skips keys of unknown types.
-func (l *CoordinatorLog) AddTo(s *Share) error {
+// AddTo decodes the partition's present content into s. Like Kafka, it skips keys of unknown types.
+func (l *CoordinatorLog) AddTo(s *CoordinatorState) error {
 	s.Ends[partitionName(l.tp.Topic, l.tp.Partition)] = l.end
 	d := decoder{partition: l.tp.Partition, groups: map[string]*Group{}}
 	for _, producer := range append([]int64{noProducer}, sortedKeys(l.pending)...) {

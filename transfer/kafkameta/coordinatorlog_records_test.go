@@ -35,7 +35,7 @@ func TestMarkerDecidesOnlyItsProducersOffsets(t *testing.T) {
 		marker, err := record.AppendMarker(nil, record.Marker{ProducerID: 7, Commit: commit})
 		check(t, err)
 		l.Apply(marker, &record.Record{Offset: 3})
-		s := &Share{Ends: map[string]id.Offset{}}
+		s := &CoordinatorState{Ends: map[string]id.Offset{}}
 		check(t, l.AddTo(s))
 		equal(t, "offsets", offsetsOf(s), map[string]id.Offset{"g": want, "other pending": 30})
 		equal(t, "end", s.Ends[OffsetsTopic+"-0"], 4)
@@ -73,7 +73,7 @@ func TestMalformedCoordinatorRecordIsRefused(t *testing.T) {
 			r := record.Record{Key: c.key, Value: c.value}
 			l := NewCoordinatorLog(id.TopicPartition{Topic: c.topic})
 			l.Apply(batchOf(t, noProducer, r), &r)
-			err := l.AddTo(&Share{Ends: map[string]id.Offset{}})
+			err := l.AddTo(&CoordinatorState{Ends: map[string]id.Offset{}})
 			if c.refusal == "" {
 				check(t, err)
 			} else {
@@ -87,7 +87,7 @@ func TestMalformedCoordinatorRecordIsFoundBeforeTheDowntime(t *testing.T) {
 	malformed := commitRecord(1, "g", 5)
 	malformed.Value = malformed.Value[:3]
 	dirs := logDirWith(t, OffsetsTopic, malformed)
-	fails(t, ShareCache(t.TempDir()).Prepare(t.Context(), dirs, 0), "malformed")
-	_, err := ReadShare(t.Context(), sourceInput(t, sourceTree(nil)).Cluster, 0, dirs)
+	fails(t, CoordinatorCache(t.TempDir()).Prepare(t.Context(), dirs, 0), "malformed")
+	_, err := ReadCoordinatorState(t.Context(), sourceInput(t, sourceTree(nil)).Cluster, 0, dirs)
 	fails(t, err, "malformed")
 }

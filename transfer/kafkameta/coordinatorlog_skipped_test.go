@@ -34,7 +34,7 @@ func TestTransactionLogSkipsDeadIDsAndUnknownKeys(t *testing.T) {
 		entry(0, "expired", kmsg.TransactionStateDead),
 		entry(1, "version 1", kmsg.TransactionStateOngoing),
 		entry(2, "version 2", kmsg.TransactionStateOngoing))
-	s, err := ReadShare(t.Context(), sourceInput(t, sourceTree(nil)).Cluster, 0, dirs)
+	s, err := ReadCoordinatorState(t.Context(), sourceInput(t, sourceTree(nil)).Cluster, 0, dirs)
 	check(t, err)
 	var names []string
 	for _, transaction := range s.Transactions {
@@ -48,14 +48,14 @@ func TestFollowerContributesNoOffsets(t *testing.T) {
 	c := sourceInput(t, sourceTree(nil)).Cluster
 	dirs := logDirWith(t, OffsetsTopic, commitRecord(1, "g", 5))
 	for broker, want := range map[id.BrokerID]map[string]id.Offset{0: {"g": 5}, 1: {}} {
-		s, err := ReadShare(t.Context(), c, broker, dirs)
+		s, err := ReadCoordinatorState(t.Context(), c, broker, dirs)
 		check(t, err)
 		equal(t, "offsets of "+brokerName(broker), offsetsOf(s), want)
 	}
 }
 
-func TestEmptyShareCheckpointIsIgnored(t *testing.T) {
-	cache := ShareCache(t.TempDir())
+func TestEmptyCacheFileIsIgnored(t *testing.T) {
+	cache := CoordinatorCache(t.TempDir())
 	check(t, os.WriteFile(cache.file(id.TopicPartition{Topic: OffsetsTopic}), nil, 0o600))
 	s, err := cache.Read(t.Context(), sourceInput(t, sourceTree(nil)).Cluster, 0, logDirWith(t, OffsetsTopic, commitRecord(1, "g", 5)))
 	check(t, err)

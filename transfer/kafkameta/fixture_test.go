@@ -64,7 +64,7 @@ func sourceTree(more znodes) *zkclient.Tree {
 }
 
 func eventsLog(end, highWatermark id.Offset) []kafkalog.Summary {
-	return []kafkalog.Summary{{Topic: "events", End: end, HighWatermark: highWatermark, Marks: []kafkalog.Mark{{Digest: uint64(end)}}}}
+	return []kafkalog.Summary{{Topic: "events", End: end, HighWatermark: highWatermark, Suffixes: []kafkalog.Suffix{{Digest: uint64(end)}}}}
 }
 
 func offsetAt(offset id.Offset, ms int64) []Offset {
@@ -81,7 +81,7 @@ func sourceInput(t testing.TB, tree *zkclient.Tree) Input {
 		Protocols: []state.GroupProtocol{{Name: "range", Metadata: []byte("subscription")}}}
 	return Input{Cluster: c, Now: time.UnixMilli(writtenMs + 1000), Nodes: []state.Broker{{ID: 0, Directory: "d0"}, {ID: 1, Directory: "d1"}, {ID: 2, Directory: "d2"}},
 		Logs: map[id.BrokerID][]kafkalog.Summary{0: eventsLog(40, 35), 1: eventsLog(40, 38), 2: eventsLog(99, 10)},
-		Shares: []*Share{{Ends: map[string]id.Offset{OffsetsTopic + "-0": 9, TransactionsTopic + "-0": 9},
+		Coordinators: []*CoordinatorState{{Ends: map[string]id.Offset{OffsetsTopic + "-0": 9, TransactionsTopic + "-0": 9},
 			Groups: []Group{{Name: "live", Generation: 7, ProtocolType: "consumer", Protocol: "range", Leader: "m", Members: []*state.Member{member},
 				Offsets: offsetAt(17, writtenMs), Pending: map[int64][]Offset{2001: offsetAt(31, writtenMs)}}},
 			Transactions: []Transaction{{ID: "tx", Producer: state.ProducerEpoch{ID: 2001, Epoch: 4}, TimeoutMs: 60000, State: kmsg.TransactionStateOngoing,

@@ -16,10 +16,10 @@ func TestAnyGroupIDIsAdoptedAndReturnedToKafka(t *testing.T) {
 	for _, groupID := range []string{"", "a\x00b", "\ufffd"} {
 		l, commit := NewCoordinatorLog(id.TopicPartition{Topic: OffsetsTopic}), commitRecord(1, groupID, 17)
 		l.put(noProducer, &commit)
-		decoded := &Share{Ends: map[string]id.Offset{}}
+		decoded := &CoordinatorState{Ends: map[string]id.Offset{}}
 		check(t, l.AddTo(decoded))
 		in := sourceInput(t, sourceTree(nil))
-		in.Shares[0].Groups[0].Name = decoded.Groups[0].Name // this group also has a member and a pending offset
+		in.Coordinators[0].Groups[0].Name = decoded.Groups[0].Name // this group also has a member and a pending offset
 		s := adopt(t, in)
 		equal(t, fmt.Sprintf("offset of %q", groupID), s.offset(state.GroupName(groupID)).Offset, 17)
 

@@ -12,9 +12,9 @@ import (
 
 func TestZnodeOffsetReachesKafkaIfItsGroupHasUsedTheKafkaProtocol(t *testing.T) {
 	in := sourceInput(t, sourceTree(nil))
-	in.Shares[0].Transactions = nil
+	in.Coordinators[0].Transactions = nil
 	for generation, want := range []int{0, 2} { // the group's record and its offset
-		in.Shares[0].Groups = []Group{{Name: "old", Generation: int32(generation), ProtocolType: "consumer"}}
+		in.Coordinators[0].Groups = []Group{{Name: "old", Generation: int32(generation), ProtocolType: "consumer"}}
 		r := adopt(t, in).plan(in.Cluster, "1.1.1")
 		equal(t, "records", len(r.Batches[OffsetsTopic][0]), want)
 	}
@@ -46,8 +46,8 @@ func TestOffsetUsesASchemaThatTheReleaseReadsAndThatStoresItsRetention(t *testin
 
 func TestOffsetReturnsToTheStoreThatItWasCommittedTo(t *testing.T) {
 	in := sourceInput(t, sourceTree(nil))
-	in.Shares[0].Transactions = nil
-	in.Shares[0].Groups = []Group{{Name: "simple", Offsets: offsetAt(5, writtenMs)}}
+	in.Coordinators[0].Transactions = nil
+	in.Coordinators[0].Groups = []Group{{Name: "simple", Offsets: offsetAt(5, writtenMs)}}
 	s := adopt(t, in)
 	delete(in.Cluster.Znodes, offsetPath("old", "events", 0)) // as if it was first committed to barnabas
 	r := s.plan(in.Cluster, "1.1.1")
@@ -109,10 +109,10 @@ func TestRollbackKeepsTheProgressOfAJob(t *testing.T) {
 		"a mixed group":                      {hasConsumer: true, hadMembers: true, want: "40"},
 	} {
 		in := sourceInput(t, sourceTree(nil))
-		in.Shares[0].Transactions = nil
-		in.Shares[0].Groups = nil
+		in.Coordinators[0].Transactions = nil
+		in.Coordinators[0].Groups = nil
 		if c.hadMembers {
-			in.Shares[0].Groups = []Group{{Name: "old", Generation: 1, ProtocolType: "consumer"}}
+			in.Coordinators[0].Groups = []Group{{Name: "old", Generation: 1, ProtocolType: "consumer"}}
 		}
 		s := adopt(t, in)
 		s.apply(`commit_offsets{group:"old" generation:-1 items{topic:"events" offset:40}}`)

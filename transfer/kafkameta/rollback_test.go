@@ -32,7 +32,7 @@ func TestCoordinatorsSurviveRollbackAndAdoption(t *testing.T) {
 		r := first.plan(in.Cluster, release)
 		_, err := kafkalog.Export(t.Context(), dir, nil, r.Logs(0), kafkalog.ExportOptions{})
 		check(t, err)
-		in.Shares[0], err = ReadShare(t.Context(), in.Cluster, 0, []string{dir})
+		in.Coordinators[0], err = ReadCoordinatorState(t.Context(), in.Cluster, 0, []string{dir})
 		check(t, err)
 		second := adopt(t, in)
 		equal(t, "offset", second.offset("live").Offset, 17)
@@ -94,16 +94,16 @@ func TestRollbackToleratesAnyStartOrder(t *testing.T) {
 
 func TestRollbackToAnOldFormatHasNoLeaderEpochs(t *testing.T) {
 	in, dir := sourceInput(t, sourceTree(nil)), t.TempDir()
-	in.Shares[0].Groups[0].Offsets[0].LeaderEpoch = 12
+	in.Coordinators[0].Groups[0].Offsets[0].LeaderEpoch = 12
 	r, err := PlanRollback(adopt(t, in).View(), RollbackInput{Source: in.Cluster, Release: "3.9", Now: in.Now,
 		Properties: map[string]string{"inter.broker.protocol.version": "2.8", formatKey: "0.10.2"}})
 	check(t, err)
 	equal(t, "format", r.Formats["events"].Magic, 1)
 	_, err = kafkalog.Export(t.Context(), dir, nil, r.Logs(0), kafkalog.ExportOptions{})
 	check(t, err)
-	share, err := ReadShare(t.Context(), in.Cluster, 0, []string{dir})
+	coordinator, err := ReadCoordinatorState(t.Context(), in.Cluster, 0, []string{dir})
 	check(t, err)
-	equal(t, "committed epoch", share.Groups[0].Offsets[0].LeaderEpoch, -1)
+	equal(t, "committed epoch", coordinator.Groups[0].Offsets[0].LeaderEpoch, -1)
 }
 
 // planWith plans a rollback to a release with an inter.broker.protocol.version, which may be empty.
@@ -187,7 +187,7 @@ func TestKafkaContinuesAboveTheProducerIDsOfBarnabas(t *testing.T) {
 
 func TestInternalTopicReturnsCompactedIfKafkaHadOrNeedsIt(t *testing.T) {
 	in := sourceInput(t, sourceTree(nil))
-	in.Shares[0].Transactions = nil
+	in.Coordinators[0].Transactions = nil
 	s := adopt(t, in)
 	config := string(s.plan(in.Cluster, "1.1.1").Znodes["/kafka/config/topics/"+TransactionsTopic].Data)
 	equal(t, config, strings.Contains(config, `"compact"`) && strings.Contains(config, cleanElections), true)

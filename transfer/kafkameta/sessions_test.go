@@ -74,10 +74,10 @@ func TestImportsKeepTheirAge(t *testing.T) {
 	changeZnode(tree, "/app/timed", func(n *zkclient.Node) { n.TTL = year })
 	in := sourceInput(t, tree)
 	in.Now = time.UnixMilli(now)
-	share := in.Shares[0]
-	share.Groups = append(share.Groups, Group{Name: "old-kafka", Offsets: offsetAt(1, writtenMs)}, Group{Name: "undated", Offsets: offsetAt(1, -1)},
+	coordinator := in.Coordinators[0]
+	coordinator.Groups = append(coordinator.Groups, Group{Name: "old-kafka", Offsets: offsetAt(1, writtenMs)}, Group{Name: "undated", Offsets: offsetAt(1, -1)},
 		Group{Name: "emptied", Generation: 1, ChangedMs: now - day, Offsets: offsetAt(1, writtenMs)})
-	share.Transactions = append(share.Transactions, Transaction{ID: "done", State: kmsg.TransactionStateCompleteCommit, UpdatedMs: now - day})
+	coordinator.Transactions = append(coordinator.Transactions, Transaction{ID: "done", State: kmsg.TransactionStateCompleteCommit, UpdatedMs: now - day})
 	v := adopt(t, in).View()
 	for group, idle := range map[string]bool{"old": true, "old-kafka": true, "weekly": false, "left": false, "emptied": false, "undated": false, "live": false} {
 		equal(t, group+" is idle for a year", v.GroupIdle(group, year), idle)

@@ -54,7 +54,7 @@ func TestSidesAreSeparateIfBothUseACommonTopic(t *testing.T) {
 			in := sourceInput(t, tree)
 			in.Cluster = throughJSON(t, in.Cluster)
 			tc.kafka.Name = "g"
-			in.Shares[0].Groups = []Group{tc.kafka}
+			in.Coordinators[0].Groups = []Group{tc.kafka}
 			r, err := Build(in)
 			check(t, err)
 			equal(t, "separate", r.View.SidesSeparate("g"), tc.separate)
@@ -87,8 +87,8 @@ func TestJobWithOnlyZnodesKeepsItsProgress(t *testing.T) {
 func TestSeparateSidesSurviveAdoptionAndRollback(t *testing.T) {
 	const at = "/consumers/old/offsets/events/0"
 	in := sourceInput(t, sourceTree(nil))
-	in.Shares[0].Transactions = nil
-	in.Shares[0].Groups = []Group{{Name: "old", Offsets: offsetAt(5, writtenMs-1)}}
+	in.Coordinators[0].Transactions = nil
+	in.Coordinators[0].Groups = []Group{{Name: "old", Offsets: offsetAt(5, writtenMs-1)}}
 	s := adopt(t, in)
 	z, _ := s.View().Znode(at)
 	equal(t, "znode", string(z.Data), "23")
@@ -111,6 +111,6 @@ func TestRollbackNamesTheConsumersOfASeparateGroup(t *testing.T) {
 	tree.Sessions = map[int64]int32{7: 6000}
 	changeZnode(tree, registration, func(n *zkclient.Node) { n.Ephemeral, n.Session = true, 7 })
 	in := sourceInput(t, tree)
-	in.Shares[0].Groups = []Group{{Name: "old", Offsets: offsetAt(5, writtenMs)}}
+	in.Coordinators[0].Groups = []Group{{Name: "old", Offsets: offsetAt(5, writtenMs)}}
 	equal(t, "restart", restarts(adopt(t, in).plan(in.Cluster, "1.1.1"), "ZooKeeper-based consumers of these groups: old"), true)
 }

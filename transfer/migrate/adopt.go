@@ -101,7 +101,7 @@ func (imp *importer) prepare(ctx context.Context, bytesPerSecond int64) (*Import
 	began := time.Now()
 	options := imp.importOptions(in)
 	options.BytesPerSecond = bytesPerSecond
-	err = imp.shareCache().Prepare(ctx, imp.logDirs(), bytesPerSecond, in.plan.CorruptSegments...)
+	err = imp.coordinatorCache().Prepare(ctx, imp.logDirs(), bytesPerSecond, in.plan.CorruptSegments...)
 	if err != nil {
 		return nil, imp.releaseIfFull(err)
 	}
@@ -164,7 +164,7 @@ func (imp *importer) adopt(ctx context.Context) (*ImportReport, error) {
 func (imp *importer) finishImport(ctx context.Context, in *inspection) (stats kafkalog.Stats, err error) {
 	offer := adoptionOffer{Cluster: in.cluster, Properties: imp.Properties, File: imp.Origin.FileValues}
 	options := imp.importOptions(in)
-	options.LogStarts, err = imp.gate().LogStarts()
+	options.LogStarts, err = imp.controlFiles().LogStarts()
 	if err != nil {
 		return stats, err
 	}
@@ -172,15 +172,17 @@ func (imp *importer) finishImport(ctx context.Context, in *inspection) (stats ka
 	if err != nil {
 		return stats, err
 	}
-	offer.Share, err = imp.shareCache().Read(ctx, in.cluster, in.plan.Node, imp.logDirs(), in.plan.CorruptSegments...)
+	offer.Coordinator, err = imp.coordinatorCache().Read(ctx, in.cluster, in.plan.Node, imp.logDirs(), in.plan.CorruptSegments...)
 	if err != nil {
 		return stats, err
 	}
 	return stats, errors.Join(writePacked(imp.file(offerFile), offer), writePacked(imp.file(znodesFile), in.tree))
 }
 
-// shareCache has what earlier imports have read of Kafka's internal topics.
-func (s *Site) shareCache() kafkameta.ShareCache { return kafkameta.ShareCache(s.file(sharesDir)) }
+// coordinatorCache has what earlier imports have read of Kafka's internal topics.
+func (s *Site) coordinatorCache() kafkameta.CoordinatorCache {
+	return kafkameta.CoordinatorCache(s.file(coordinatorsDir))
+}
 
 // beginImport validates everything that can be known before reading the logs, takes the locks and
 // stores the plan. When it succeeds, the phase is prepared, and held has the migration's lock and the node's.
@@ -200,7 +202,7 @@ func (imp *importer) beginImport(ctx context.Context, held *locks, pass importPa
 			return nil, fmt.Errorf("%w (or another migrate command is running)", err)
 		}
 	}
-	if imp.frozen && !imp.gate().InProgress() { // checked under the lock, whose holder an abort kills
+	if imp.frozen && !imp.controlFiles().InProgress() { // checked under the lock, whose holder an abort kills
 		return nil, errors.New("no switch is in progress")
 	}
 	kafkaMustHaveExited := pass == finalPass && !imp.frozen // a frozen one keeps its lock and its ports
@@ -273,9 +275,9 @@ func (imp *importer) storePlan(p plan) error {
 		}
 	}
 	stale = append(stale, imp.onAllDisks(kafkalog.ProgressDir, rehearsalDir, proposalFile)...)
-	stale = append(stale, imp.gate().Marker())
+	stale = append(stale, imp.controlFiles().CommitMarker())
 	if !imp.frozen { // otherwise the agent has just written it
-		stale = append(stale, imp.gate().LogStartsFile())
+		stale = append(stale, imp.controlFiles().LogStartsFile())
 	}
 	stale = append(stale, imp.provisionalData()...)
 	if err := removeAll(stale); err != nil {

@@ -52,7 +52,7 @@ func TestFirstStartRequiresTheAdoptedBrokerAndLogs(t *testing.T) {
 	expectRefusal(t, h, install, "are missing")
 	putFile(t, "{", h.file(stampFile))
 	expectError(t, guardError(h), "is corrupt")
-	expectFences(t, h, false)
+	expectStartGuards(t, h, false)
 }
 
 func TestClusterFormsOnlyFromCurrentAndCompleteOffers(t *testing.T) {
@@ -62,7 +62,7 @@ func TestClusterFormsOnlyFromCurrentAndCompleteOffers(t *testing.T) {
 	adopt := func(b id.BrokerID) {
 		c, err := kafkameta.Parse(z.Tree, "")
 		noError(t, err)
-		offers[b] = &adoptionOffer{Cluster: c, Share: &kafkameta.Share{}, Node: state.Broker{ID: b, Directory: id.DirectoryID(fmt.Sprint(b))}}
+		offers[b] = &adoptionOffer{Cluster: c, Coordinator: &kafkameta.CoordinatorState{}, Node: state.Broker{ID: b, Directory: id.DirectoryID(fmt.Sprint(b))}}
 	}
 	n := &Node{site: h.Site, exchange: &exchange[adoptionOffer, adoption]{peers: map[id.BrokerID]string{2: "", 1001: ""}}}
 	decide := func(ctx context.Context) (*adoption, error) {
@@ -86,7 +86,7 @@ func TestNodeOfAnAbortedSwitchNeverServes(t *testing.T) {
 		return n.AwaitSwitch(ctx, func() bool { return true })
 	}
 	expectRefusal(t, h, await, "was aborted")
-	expectFences(t, h, false)
+	expectStartGuards(t, h, false)
 }
 
 func TestReleaseOfLinksRefusesBesideTheNode(t *testing.T) {

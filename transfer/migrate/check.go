@@ -212,13 +212,13 @@ func (ch *checker) readSettings(r *CheckReport) {
 
 // readCoordinators decodes the internal topics now, so that a failure does not wait for the downtime.
 func (ch *checker) readCoordinators(ctx context.Context, in *inspection, r *CheckReport) {
-	share, err := kafkameta.ReadShare(ctx, in.cluster, in.plan.Node, ch.logDirs(), in.plan.CorruptSegments...)
+	coordinator, err := kafkameta.ReadCoordinatorState(ctx, in.cluster, in.plan.Node, ch.logDirs(), in.plan.CorruptSegments...)
 	if err != nil {
 		r.Findings.block("", "%v", err)
 		return
 	}
-	r.Groups, r.TransactionalIDs = len(share.Groups), len(share.Transactions)
-	if result, err := kafkameta.Build(ch.localInput(in, share, nil)); err == nil { // the blockers have been reported
+	r.Groups, r.TransactionalIDs = len(coordinator.Groups), len(coordinator.Transactions)
+	if result, err := kafkameta.Build(ch.localInput(in, coordinator, nil)); err == nil { // the blockers have been reported
 		ch.measureMetadata(r, result.View)
 		r.SeparateGroups = result.Separate
 	}

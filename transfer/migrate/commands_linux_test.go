@@ -266,7 +266,7 @@ func TestStepsOfAManagedRollbackRefuseAHostThatHasChanged(t *testing.T) {
 func TestRollbackIsBlockedBeforeAnyPauseAfterKafkaHasRun(t *testing.T) {
 	t.Parallel()
 	h := servingBroker(t)
-	noError(t, h.removeFences())
+	noError(t, h.removeStartGuards())
 	putFile(t, "0\n0\n", h.disks[0].source, highWatermarkFile)
 	var out bytes.Buffer
 	noError(t, runStep(t, h, switchover.StepPlan, &out))
@@ -313,7 +313,7 @@ func TestZooKeeperHostOfAManagedRollbackExportsNothingAndRetiresItsNode(t *testi
 	expectEqual(t, strings.Contains(outline.String(), "blocker"), false)
 	expectError(t, exportBesideAStoppedNode(t, h), "no participating broker has") // it offers no logs either
 	expectEqual(t, exists(h.file(exportDir)), false)
-	noError(t, os.Mkdir(h.gate().RollbackInterlock(), 0o755))
+	noError(t, os.Mkdir(h.controlFiles().RollbackInterlock(), 0o755))
 	noError(t, runStep(t, h, switchover.StepSwap, nil))
 	expectEqual(t, listDir(t, h.disks[0].work(retiredDir, "0")), []string{"data"})
 }

@@ -88,7 +88,7 @@ func TestFailedAdoptionCanBeRepeated(t *testing.T) {
 		h = completeDespite(t, fault, h, (*Host).Adopt, func(*Host) {})
 		expectEqual(t, h.record.Phase, adopted)
 		noError(t, guardError(h))
-		expectFences(t, h, false)
+		expectStartGuards(t, h, false)
 		expectRecord(t, h.disks[0].source, "a-0")
 		expectRecord(t, h.disks[0].work(importDir, "a-0"))
 	})
@@ -130,7 +130,7 @@ func TestFailedFirstStartCanBeRepeated(t *testing.T) {
 	t.Parallel()
 	plan := filefault.Plan{
 		Spared:    append([]string{`\w+ .*/raft/wal/.*`}, optional...),
-		Tolerated: []string{`(open|list) 001(/a-0)?`, `(open|read) .*/kafka.json`}, // a failed disk must not leave Kafka unfenced
+		Tolerated: []string{`(open|list) 001(/a-0)?`, `(open|read) .*/kafka.json`}, // a failed disk must not leave Kafka unguarded
 		Volatile:  []string{`.*/raft/.*`},
 	}
 	plan.Each(t, func(t *testing.T, fault *filefault.Fault) {
@@ -145,7 +145,7 @@ func TestFailedFirstStartCanBeRepeated(t *testing.T) {
 		}
 		h = completeDespite(t, fault, h, start, func(*Host) {})
 		expectEqual(t, h.record.Phase, started)
-		expectFences(t, h, true)
+		expectStartGuards(t, h, true)
 		expectRecord(t, h.disks[0].source, "a-0")
 		expectRecord(t, h.disks[0].data(partitionsDir, "a-0"))
 		_, view, err := readMetadata(h.disks[0].data(raftDir))
@@ -182,7 +182,7 @@ func expectOneUsableSystem(t *testing.T, h *Host) {
 	t.Helper()
 	d := h.disks[0]
 	nodeMayStart := h.mayStart() == nil
-	kafkaMayStart := !h.kafkaFenced() && !exists(filepath.Join(d.source, swapGuard))
+	kafkaMayStart := !h.hasStartGuard() && !exists(filepath.Join(d.source, swapGuard))
 	switch {
 	case nodeMayStart && kafkaMayStart:
 		t.Fatal("both Kafka and the node could start")
@@ -197,7 +197,7 @@ func expectRolledBack(t *testing.T, h *Host) {
 	t.Helper()
 	d := h.disks[0]
 	expectEqual(t, h.record.Phase, rolledBack)
-	expectFences(t, h, false)
+	expectStartGuards(t, h, false)
 	expectEqual(t, exists(filepath.Join(d.source, swapGuard)), false)
 	expectEqual(t, exists(filepath.Join(d.source, "a-0", "00000000000000000000.index")), true) // only the export has one
 	expectRecord(t, d.source, "a-0")
@@ -258,7 +258,7 @@ func TestFailedSwapOfAManagedRollbackCanBeRepeated(t *testing.T) {
 	newHost := copiesOf(t, func(t *testing.T) *Host {
 		h := servingBroker(t)
 		noError(t, exportBesideAStoppedNode(t, h))
-		noError(t, os.Mkdir(h.gate().RollbackInterlock(), 0o755))
+		noError(t, os.Mkdir(h.controlFiles().RollbackInterlock(), 0o755))
 		return h
 	})
 	plan := filefault.Plan{Spared: optional, Tolerated: []string{listings}}
@@ -274,15 +274,15 @@ func TestFailedDiscardKeepsBothSystemsLogs(t *testing.T) {
 	plan := filefault.Plan{Spared: append([]string{`\w+ .*/kafka.json`}, optional...), Volatile: []string{lockFiles}}
 	plan.Each(t, func(t *testing.T, fault *filefault.Fault) {
 		h := hostIn(t, started)
-		noError(t, h.fenceKafka())
+		noError(t, h.setStartGuards())
 		marker := filepath.Join(h.disks[0].source, cleanShutdownFile)
-		putFile(t, "", marker) // of a start that has failed at the fence
+		putFile(t, "", marker) // of a start that has failed at the start guard
 		discard := func(h *Host, _ context.Context) (*RollbackReport, error) { return h.Discard(confirmed) }
 		h = completeDespite(t, fault, h, discard, func(h *Host) {
-			expectEqual(t, h.mayStart() == nil && !h.kafkaFenced(), false)
+			expectEqual(t, h.mayStart() == nil && !h.hasStartGuard(), false)
 		})
 		expectEqual(t, h.record.Phase, rolledBack)
-		expectFences(t, h, false)
+		expectStartGuards(t, h, false)
 		expectEqual(t, exists(marker), false)
 		expectEqual(t, listDir(t, h.disks[0].source, "a-0"), []string{segment})
 		for _, d := range h.disks {
@@ -296,7 +296,7 @@ func TestFailedFinishDeletesNothingThatARollbackNeeds(t *testing.T) {
 	plan := filefault.Plan{Spared: optional, Volatile: []string{lockFiles}, Tolerated: []string{
 		`(open|read) .*/data/meta.properties`,                      // the node then has not served
 		`(open|list) 00./\w+-0`,                                    // the replica is kept
-		`mkdir 002/barnabas_has_replaced_kafka`, `(open|sync) 002`, // one fence stops Kafka
+		`mkdir 002/barnabas_has_replaced_kafka`, `(open|sync) 002`, // one start guard stops Kafka
 		`open .*/offer.json.gz`, // a warning reports it
 		`\w+ .*/migration/raft`, // a disposable copy
 	}}
@@ -312,7 +312,7 @@ func TestFailedFinishDeletesNothingThatARollbackNeeds(t *testing.T) {
 			}
 		})
 		expectEqual(t, h.record.Phase, finished)
-		expectEqual(t, h.kafkaFenced(), true)
+		expectEqual(t, h.hasStartGuard(), true)
 		expectEqual(t, listDir(t, d.source, "other-0"), []string{segment})
 		expectEqual(t, listDir(t, d.data(partitionsDir, "a-0")), []string{segment})
 	})

@@ -53,7 +53,7 @@ func TestChangedDirectoriesAreSynced(t *testing.T) {
 	expectSyncAfter(t, from, func() error { return removeAll([]string{filepath.Join(from, "c")}) })
 	expectSyncAfter(t, to, func() error { return writeJSON(filepath.Join(to, "record"), 1) })
 	expectSyncAfter(t, to, func() error { return writePacked(filepath.Join(to, "decision"), 1) })
-	expectSyncAfter(t, to, func() error { return switchover.RaiseFence(to) })
+	expectSyncAfter(t, to, func() error { return switchover.SetStartGuard(to) })
 }
 
 // A pipe accepts the text, and then fails the sync.

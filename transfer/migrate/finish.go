@@ -127,7 +127,7 @@ func (f *finisher) finish(ctx context.Context, confirm func(question string) err
 	if err == nil && afterRollback {
 		err = f.removeHomes(&held)
 	} else if err == nil {
-		err = f.fenceKafka() // a node of release 0.6.0 has not, and Kafka would serve empty logs
+		err = f.setStartGuards() // a node of release 0.6.0 has not, and Kafka would serve empty logs
 	}
 	r.Deleted = true
 	if !afterRollback && !f.ZooKeeperOnly {
@@ -199,7 +199,7 @@ func (s *Site) oldFiles() (superseded, kept []string, err error) {
 	}
 	v := inventory{superseded: s.onAllDisks(
 		offerFile, znodesFile, finalCopyFile, adoptionFile, proposalFile, stagedFile,
-		exportDir, sharesDir, retiredDir, kafkalog.ProgressDir,
+		exportDir, coordinatorsDir, retiredDir, kafkalog.ProgressDir,
 	)}
 	for _, dir := range s.record.ZooKeeperDirs {
 		entries, err := os.ReadDir(dir)

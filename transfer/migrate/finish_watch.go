@@ -31,12 +31,12 @@ func (s *Site) removeAbandonedExport() {
 }
 
 // WatchOldFiles reports the disk space that Finish would free, and "" once it has run. Before that,
-// it retries a fence that the start could not raise.
+// it retries a start guard that the start could not set.
 func (n *Node) WatchOldFiles(ctx context.Context, report func(notice string)) {
 	const measureInterval = 5 * time.Minute
 	defer report("")
 	n.site.removeAbandonedExport()
-	for err := n.site.fenceKafka(); err != nil && ctx.Err() == nil; err = n.site.fenceKafka() {
+	for err := n.site.setStartGuards(); err != nil && ctx.Err() == nil; err = n.site.setStartGuards() {
 		report(fmt.Sprintf("Kafka could start with outdated files when this node stops, "+
 			"because its start guard cannot be created (%v). Free space on that disk or correct its permissions.",
 			err))

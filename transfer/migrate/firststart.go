@@ -25,12 +25,12 @@ import (
 
 // adoptionOffer is one broker's part of the source cluster's state.
 type adoptionOffer struct {
-	Cluster    *kafkameta.Cluster
-	Share      *kafkameta.Share
-	Logs       []kafkalog.Summary
-	Properties map[string]string
-	File       map[string]string // Origin.FileValues; nil up to release 0.9.0
-	Node       state.Broker      // set at the first start
+	Cluster     *kafkameta.Cluster
+	Coordinator *kafkameta.CoordinatorState `json:"Share"`
+	Logs        []kafkalog.Summary
+	Properties  map[string]string
+	File        map[string]string // Origin.FileValues; nil up to release 0.9.0
+	Node        state.Broker      // set at the first start
 }
 
 // adoption is the initial state of the new cluster.
@@ -99,7 +99,7 @@ func OpenNode(dataDirs []string, port *peer.Cluster) (*Node, error) {
 	return n, nil
 }
 
-// guard refuses to run beside Kafka, or on data that Kafka has superseded. It fences Kafka once the
+// guard refuses to run beside Kafka, or on data that Kafka has superseded. It sets the start guards once the
 // cluster has formed.
 func (n *Node) guard() error {
 	s := n.site
@@ -119,8 +119,8 @@ func (n *Node) guard() error {
 	}
 	err = s.requireCurrentData()
 	if err == nil && s.formed() {
-		// A full disk must not stop the node. WatchOldFiles reports a missing fence, and Discard repeats the repair.
-		_ = errors.Join(s.undoFailedStarts(), s.fenceKafka())
+		// A full disk must not stop the node. WatchOldFiles reports a missing start guard, and Discard repeats the repair.
+		_ = errors.Join(s.undoFailedStarts(), s.setStartGuards())
 	}
 	return err
 }
@@ -148,7 +148,7 @@ func (s *Site) requireCurrentData() error {
 	return nil
 }
 
-// Close releases Kafka's lock. The fence stays.
+// Close releases Kafka's lock. The start guard stays.
 func (n *Node) Close() { n.held.release() }
 
 // FirstStart waits for all brokers, then installs the metadata and the logs. It must precede Raft,
@@ -175,7 +175,7 @@ func (n *Node) FirstStart(ctx context.Context, self state.Broker, waiting func(r
 		return err
 	}
 	if !s.record.Provisional { // a switch can still return to Kafka
-		err = s.fenceKafka()
+		err = s.setStartGuards()
 	}
 	if err != nil {
 		return fmt.Errorf("cannot keep Kafka from starting: %w", err)
@@ -235,7 +235,7 @@ func (n *Node) decide(_ context.Context, offerOf func(id.BrokerID) (*adoptionOff
 		}
 		fingerprints[b] = offer.Cluster.Fingerprint()
 		in.Logs[b] = offer.Logs
-		in.Shares = append(in.Shares, offer.Share)
+		in.Coordinators = append(in.Coordinators, offer.Coordinator)
 		in.Nodes = append(in.Nodes, offer.Node)
 		addr := joinAddress(offer.Node.Cluster.Host, int(offer.Node.Cluster.Port))
 		// Two voters would tolerate no more failures than one, so a smaller cluster has only the first.

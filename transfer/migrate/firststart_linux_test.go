@@ -16,7 +16,7 @@ import (
 
 func TestKafkasLockStopsOnlyANodeThatKafkaCouldServeBeside(t *testing.T) {
 	for name, prepare := range map[string]func(*Host){
-		"Kafka is about to fail": func(h *Host) { noError(t, h.fenceKafka()) },
+		"Kafka is about to fail": func(h *Host) { noError(t, h.setStartGuards()) },
 		"a switch has frozen it": func(h *Host) { h.record.Provisional = true },
 		"the host has no broker": func(h *Host) { h.ZooKeeperOnly = true },
 	} {
@@ -34,7 +34,7 @@ func TestNodeOfAFormedClusterStartsWithoutItsStamp(t *testing.T) {
 	h := hostIn(t, started)
 	putFile(t, "{", h.file(stampFile))
 	noError(t, guardError(h))
-	expectFences(t, h, true)
+	expectStartGuards(t, h, true)
 }
 
 func TestNodeWithoutARecordIsNotAdopted(t *testing.T) {
@@ -85,7 +85,7 @@ func TestThreeLowestBrokersVoteOrOnlyTheFirst(t *testing.T) {
 		}
 		a, err := n.decide(t.Context(), func(b id.BrokerID) (*adoptionOffer, error) {
 			node := state.Broker{ID: b, Directory: id.DirectoryID(fmt.Sprint(b))}
-			return &adoptionOffer{Cluster: c, Share: &kafkameta.Share{}, Node: node}, nil
+			return &adoptionOffer{Cluster: c, Coordinator: &kafkameta.CoordinatorState{}, Node: node}, nil
 		})
 		noError(t, err)
 		var voters []bool
@@ -96,7 +96,7 @@ func TestThreeLowestBrokersVoteOrOnlyTheFirst(t *testing.T) {
 	}
 }
 
-func TestFirstStartInstallsNothingUnlessKafkaIsFenced(t *testing.T) {
+func TestFirstStartInstallsNothingUnlessKafkaIsGuarded(t *testing.T) {
 	h := hostIn(t, adopted)
 	noError(t, writePacked(h.file(adoptionFile), decision[adoption]{Value: &adoption{}}))
 	putFile(t, "{", h.file(stampFile))
@@ -106,9 +106,9 @@ func TestFirstStartInstallsNothingUnlessKafkaIsFenced(t *testing.T) {
 	expectEqual(t, h.record.Phase, adopted)
 }
 
-func TestFenceExcusesOnlyAHeldLock(t *testing.T) {
+func TestStartGuardExcusesOnlyAHeldLock(t *testing.T) {
 	h := hostIn(t, started)
-	noError(t, errors.Join(h.fenceKafka(), os.Mkdir(filepath.Join(h.disks[0].source, lockFile), 0o700)))
+	noError(t, errors.Join(h.setStartGuards(), os.Mkdir(filepath.Join(h.disks[0].source, lockFile), 0o700)))
 	expectError(t, guardError(h), lockFile)
 }
 

@@ -64,11 +64,11 @@ func isNodeDirectory(dir string) bool {
 
 // requireNoSwitch fails during the pause of a switch or a managed rollback, except in the agent's own steps.
 func (inv invocation) requireNoSwitch() error {
-	if inv.gate().InProgress() && !inv.frozen {
+	if inv.controlFiles().InProgress() && !inv.frozen {
 		return fmt.Errorf("a switch is in progress on this host: follow it with %s, with the same --state-dir",
 			inv.command("migrate switch"))
 	}
-	if inv.gate().RollingBack() && !inv.underAgent {
+	if inv.controlFiles().RollingBack() && !inv.underAgent {
 		return fmt.Errorf("a rollback is in progress on this host: follow it with %s, with the same --state-dir",
 			inv.command("migrate rollback"))
 	}

@@ -62,7 +62,7 @@ func TestInterruptedRollbackContinuesAndCanBeRepeated(t *testing.T) {
 	_, err := h.Adopt(t.Context())
 	noError(t, err)
 	firstStart(t, h)
-	expectFences(t, h, true)
+	expectStartGuards(t, h, true)
 	putFile(t, string(marshal(t, keysOf(t, 0))), d.data(keysFile))
 
 	putFile(t, "", d.work(retiredDir)) // keeps the swap from moving Kafka's logs out
@@ -81,12 +81,12 @@ func TestInterruptedRollbackContinuesAndCanBeRepeated(t *testing.T) {
 		expectEqual(t, listDir(t, d.work(retiredDir, "0")), []string{"data", "kafka"})
 		expectEqual(t, exists(filepath.Join(d.source, "a-0", "00000000000000000000.index")), true)
 		expectEqual(t, exists(filepath.Join(d.source, swapGuard)), false)
-		expectFences(t, h, false)
+		expectStartGuards(t, h, false)
 	}
 }
 
 // The frozen Kafka still has its lock, its ports and its registration, and an abort resumes it.
-func TestSwitchAdoptsBesideAFrozenKafkaWithoutFencingIt(t *testing.T) {
+func TestSwitchAdoptsBesideAFrozenKafkaWithoutAStartGuard(t *testing.T) {
 	h, z := loneBroker(t)
 	registerRunningBroker(t, z)
 	z.Tree.Nodes["/brokers/ids/1001"] = z.Tree.Nodes["/brokers/ids/2"]
@@ -97,7 +97,7 @@ func TestSwitchAdoptsBesideAFrozenKafkaWithoutFencingIt(t *testing.T) {
 	firstStart(t, h)
 	expectEqual(t, h.record.Phase, started)
 	expectEqual(t, h.record.Provisional, true)
-	expectFences(t, h, false)
+	expectStartGuards(t, h, false)
 }
 
 // The log starts that an aborted switch has left may belong to a topic that has been created again.
@@ -106,7 +106,7 @@ func TestOnlyTheSwitchAndItsVerificationUseReportedLogStarts(t *testing.T) {
 		h, _ := loneBroker(t)
 		_, err := h.Prepare(t.Context(), 0)
 		noError(t, err)
-		putFile(t, `[{"Partition":{"Topic":"a","Partition":0},"Offset":1}]`, h.gate().LogStartsFile())
+		putFile(t, `[{"Partition":{"Topic":"a","Partition":0},"Offset":1}]`, h.controlFiles().LogStartsFile())
 		want := int64(0)
 		if frozen {
 			want = 1

@@ -137,7 +137,7 @@ func (s *Site) load() error {
 	}
 	// An abort resumes Kafka without rewriting the record, so the adoption that it names is outdated.
 	nodeMayStart := r.Phase == adopted || r.Phase == started
-	if r.Provisional && nodeMayStart && s.gate().Aborted() {
+	if r.Provisional && nodeMayStart && s.controlFiles().Aborted() {
 		r.Phase = prepared
 	}
 	s.record = r

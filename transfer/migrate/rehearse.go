@@ -164,11 +164,11 @@ func requireWritable(dataDir, lock string) error {
 // log with it and reads that back.
 func (h *Host) rehearseMetadata(ctx context.Context, in *inspection, logs []kafkalog.Summary, r *RehearsalReport) error {
 	p := in.plan
-	share, err := h.shareCache().Read(ctx, in.cluster, p.Node, h.logDirs(), p.CorruptSegments...)
+	coordinator, err := h.coordinatorCache().Read(ctx, in.cluster, p.Node, h.logDirs(), p.CorruptSegments...)
 	if err != nil {
 		return err
 	}
-	result, err := kafkameta.Build(h.configuration().localInput(in, share, logs))
+	result, err := kafkameta.Build(h.configuration().localInput(in, coordinator, logs))
 	if err != nil {
 		return err
 	}
@@ -195,16 +195,16 @@ func (h *Host) rehearseMetadata(ctx context.Context, in *inspection, logs []kafk
 }
 
 // localInput is the part of the first snapshot's input that this broker has while Kafka runs.
-func (cfg configuration) localInput(in *inspection, share *kafkameta.Share, logs []kafkalog.Summary) kafkameta.Input {
+func (cfg configuration) localInput(in *inspection, coordinator *kafkameta.CoordinatorState, logs []kafkalog.Summary) kafkameta.Input {
 	p := in.plan
 	input := kafkameta.Input{
-		Rehearsal:  true,
-		Cluster:    in.cluster,
-		Release:    p.Release,
-		Shares:     []*kafkameta.Share{share},
-		Logs:       map[id.BrokerID][]kafkalog.Summary{p.Node: logs},
-		Properties: cfg.Properties,
-		Now:        time.Now(),
+		Rehearsal:    true,
+		Cluster:      in.cluster,
+		Release:      p.Release,
+		Coordinators: []*kafkameta.CoordinatorState{coordinator},
+		Logs:         map[id.BrokerID][]kafkalog.Summary{p.Node: logs},
+		Properties:   cfg.Properties,
+		Now:          time.Now(),
 	}
 	for b := range p.Peers {
 		input.Nodes = append(input.Nodes, state.Broker{ID: b, Directory: rehearsalDirectory(b)})

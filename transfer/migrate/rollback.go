@@ -24,7 +24,7 @@ import (
 //	             decision in rollbackFile commits the rollback. Until then, barnabas can start again.
 //	exported     Kafka's old logs are moved out of the log directories.
 //	vacated      The exported logs are moved in.
-//	restored     The node's data is retired: set aside until Finish. The swap guard and the fences go.
+//	restored     The node's data is retired: set aside until Finish. The swap guard and the start guards go.
 //	rolled-back  Kafka may start.
 //
 // A managed rollback takes the same phases, but its agents commit (rollback_steps.go).
@@ -357,7 +357,7 @@ func (s *Site) retired(d disk) string { return d.work(retiredDir, strconv.Itoa(s
 // retire sets the node's data aside until Finish, deletes an import that no node has used, and lets Kafka start.
 func (sw swapper) retire() error {
 	if sw.record.Phase == rolledBack {
-		return sw.removeFences() // the rollback of release 0.6.0 leaves them
+		return sw.removeStartGuards() // the rollback of release 0.6.0 leaves them
 	}
 	if err := sw.enter(restored); err != nil {
 		return err
@@ -366,7 +366,7 @@ func (sw swapper) retire() error {
 		obsolete := []string{
 			filepath.Join(d.source, swapGuard),
 			d.work(importDir),
-			d.work(sharesDir),
+			d.work(coordinatorsDir),
 			d.work(rehearsalDir),
 			d.work(stagedFile),
 			d.work(exportDir),
@@ -380,7 +380,7 @@ func (sw swapper) retire() error {
 			}
 		}
 	}
-	err := sw.removeFences()
+	err := sw.removeStartGuards()
 	if err != nil {
 		return err
 	}

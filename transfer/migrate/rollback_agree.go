@@ -270,7 +270,7 @@ func (r *rollbackRun) offer(ctx context.Context) (*rollbackOffer, error) {
 	return offer, r.enter(started)
 }
 
-// replayJournals completes the stopped node's segments with the records that only the partitions' journal has.
+// replayJournals completes the stopped node's segments with the records that only the journal has.
 func (s *Site) replayJournals() error {
 	for _, d := range s.disks {
 		err := replayJournal(d.data(partitionsDir))

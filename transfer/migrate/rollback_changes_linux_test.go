@@ -242,10 +242,10 @@ func TestShrunkInternalTopicsComeWithTheCommandThatRestoresThem(t *testing.T) {
 
 func TestRollbackClaimsNoMoreThanItHasChecked(t *testing.T) {
 	h := hostIn(t, rolledBack)
-	journal := switchover.Journal(t.TempDir())
-	putFile(t, `{"Report":{}}`, string(journal), "export.json")
+	agentDir := switchover.AgentDir(t.TempDir())
+	putFile(t, `{"Report":{}}`, string(agentDir), "export.json")
 	for _, onlyRuns := range []bool{false, true} {
-		report, err := h.newManagedRollback().managedReport(journal, switchover.Status{OnlyRuns: onlyRuns})
+		report, err := h.newManagedRollback().managedReport(agentDir, switchover.Status{OnlyRuns: onlyRuns})
 		noError(t, err)
 		expectEqual(t, strings.Contains(report.String(), "Kafka runs: this command cannot check a secured port"), onlyRuns)
 		expectMentions(t, report, "retention frees none of barnabas's files")

@@ -20,18 +20,18 @@ const (
 	roundInterval = 250 * time.Millisecond
 	// shortRound is a round after which a host has certainly caught up.
 	shortRound = time.Second
-	// maxStalledRounds is how many rounds may fail to be shorter than all before them.
-	maxStalledRounds = 10
+	// maxRoundsWithoutGain is how many rounds may fail to be shorter than all before them.
+	maxRoundsWithoutGain = 10
 	// metadataLifetime is how long a change of settings may go unnoticed. The pause would notice it anyway.
 	metadataLifetime = 30 * time.Second
 )
 
 // catchingUp decides from the durations of rounds whether the export has caught up.
 type catchingUp struct {
-	maxPause time.Duration
-	rounds   int
-	shortest time.Duration // of the last round that shrank; 0 until the second round
-	stalled  int           // the number of rounds that did not shrink
+	maxPause    time.Duration
+	rounds      int
+	shortest    time.Duration // of the last round that shrank; 0 until the second round
+	withoutGain int           // the number of rounds that did not shrink
 }
 
 // note returns an error if the rounds have stopped shrinking, and would not fit into the pause.
@@ -46,13 +46,13 @@ func (c *catchingUp) note(round time.Duration) (caughtUp bool, err error) {
 	if shrinks {
 		c.shortest = round
 	} else {
-		c.stalled++
+		c.withoutGain++
 	}
 	fitsPause := round < c.maxPause/4
 	switch {
 	case round < shortRound, fitsPause && !shrinks:
 		return true, nil
-	case c.stalled >= maxStalledRounds:
+	case c.withoutGain >= maxRoundsWithoutGain:
 		return false, fmt.Errorf("the export stays %.0f s behind the node: raise --rate or --max-pause, or wait for less traffic",
 			round.Seconds())
 	}

@@ -49,8 +49,8 @@ func (h *Host) newManagedRollback() *managedRollback {
 
 const manualRollback = "`barnabas migrate rollback --help` describes the manual way"
 
-func (s *Site) rollbackJournal(o SwitchOptions) switchover.Journal {
-	return s.switchJournal(o) + "-rollback"
+func (s *Site) rollbackAgentDir(o SwitchOptions) switchover.AgentDir {
+	return s.switchAgentDir(o) + "-rollback"
 }
 
 // ReturnToKafka runs a managed rollback together with the same call on all other hosts, or follows one that has
@@ -59,8 +59,8 @@ func (h *Host) ReturnToKafka(ctx context.Context, o SwitchOptions) (*RollbackRep
 	if h.record.Phase == "" {
 		return h.Rollback(ctx) // which explains what is missing
 	}
-	journal := h.rollbackJournal(o)
-	last, err := journal.Status()
+	agentDir := h.rollbackAgentDir(o)
+	last, err := agentDir.Status()
 	if errors.Is(err, fs.ErrPermission) && !o.Managed { // a manual rollback needs no root
 		err = nil
 	}
@@ -70,23 +70,23 @@ func (h *Host) ReturnToKafka(ctx context.Context, o SwitchOptions) (*RollbackRep
 	switch {
 	case err != nil:
 	case o.Resolve != "":
-		err = forceDecision(ctx, o, journal, last)
+		err = forceDecision(ctx, o, agentDir, last)
 	case isUnfinished(last), commitStands: // the command is repeated, perhaps after a crash of the agent
-		err = journal.Resume(ctx)
+		err = agentDir.Resume(ctx)
 	case h.newManagedRollback().isManual(ctx, o):
 		return h.confirmedRollback(ctx, o)
 	default:
-		err = h.newManagedRollback().beginRollback(ctx, o, journal)
+		err = h.newManagedRollback().beginRollback(ctx, o, agentDir)
 	}
 	if err != nil {
 		return nil, err
 	}
-	last, err = journal.Follow(ctx, o.Out)
+	last, err = agentDir.Follow(ctx, o.Out)
 	switch {
 	case err != nil:
 		return nil, err
 	case last.Phase == switchover.Committed:
-		return h.newManagedRollback().managedReport(journal, last)
+		return h.newManagedRollback().managedReport(agentDir, last)
 	case !last.Paused:
 		return nil, fmt.Errorf("aborted before the pause: %s", last.Reason)
 	case !h.nodeRuns():
@@ -166,7 +166,7 @@ func (m *managedRollback) planRollbackJob(ctx context.Context, o SwitchOptions) 
 	if o.UnitChosen {
 		chosenUnit = m.Unit
 	}
-	err = job.Recall(ctx, m.switchJournal(o), chosenUnit)
+	err = job.Recall(ctx, m.switchAgentDir(o), chosenUnit)
 	if err != nil {
 		return job, err
 	}
@@ -284,7 +284,7 @@ type rollbackOutline struct {
 }
 
 // beginRollback plans the job, has the operator confirm it, and starts the agent.
-func (m *managedRollback) beginRollback(ctx context.Context, o SwitchOptions, journal switchover.Journal) error {
+func (m *managedRollback) beginRollback(ctx context.Context, o SwitchOptions, agentDir switchover.AgentDir) error {
 	job, err := m.planRollbackJob(ctx, o)
 	if err != nil {
 		return fmt.Errorf("%w. Nothing was changed; %s", err, manualRollback)
@@ -310,12 +310,12 @@ func (m *managedRollback) beginRollback(ctx context.Context, o SwitchOptions, jo
 	fmt.Fprint(o.Out, report.details(), describeRollback(job))
 	err = o.Confirm("The rollback continues if this terminal is closed. Ctrl-C aborts it until the decision.")
 	if err == nil {
-		err = errors.Join(journal.Open(), m.switchJournal(o).FreePort(ctx))
+		err = errors.Join(agentDir.Open(), m.switchAgentDir(o).FreePort(ctx))
 	}
 	if err != nil {
 		return err
 	}
-	return journal.Begin(ctx, job)
+	return agentDir.Begin(ctx, job)
 }
 
 func describeRollback(job *switchover.Job) string {
@@ -352,8 +352,8 @@ func describeRollback(job *switchover.Job) string {
 	return text
 }
 
-func (m *managedRollback) managedReport(journal switchover.Journal, last switchover.Status) (*RollbackReport, error) {
-	export, err := journal.Export()
+func (m *managedRollback) managedReport(agentDir switchover.AgentDir, last switchover.Status) (*RollbackReport, error) {
+	export, err := agentDir.Export()
 	report := new(RollbackReport)
 	if err == nil {
 		err = json.Unmarshal(export.Report, report)

@@ -43,7 +43,7 @@ func runStep(t *testing.T, h *Host, step string, out io.Writer) error {
 func exportUntilTheVote(t *testing.T, h *Host) (export switchover.Export) {
 	var node locks
 	noError(t, h.lockNode(&node))
-	other, gate := *h.Site, h.gate()
+	other, control := *h.Site, h.controlFiles()
 	in, toExporter := io.Pipe()
 	fromExporter, out := io.Pipe()
 	done := make(chan error, 1)
@@ -56,7 +56,7 @@ func exportUntilTheVote(t *testing.T, h *Host) (export switchover.Export) {
 	noError(t, values.Decode(new(struct{})))
 	other.removeAbandonedExport() // as a node does that restarts meanwhile
 	expectEqual(t, exists(other.file(exportDir)), true)
-	noError(t, os.Mkdir(gate.RollbackInterlock(), 0o755))
+	noError(t, os.Mkdir(control.RollbackInterlock(), 0o755))
 	noError(t, json.NewEncoder(toExporter).Encode(switchover.Pause{Attempt: "a", Members: []id.BrokerID{1001}}))
 	node.release()
 	noError(t, errors.Join(values.Decode(&export), toExporter.Close(), <-done))
@@ -82,10 +82,10 @@ func TestManagedRollbackChangesNothingUntilTheSwap(t *testing.T) {
 
 	noError(t, runStep(t, h, switchover.StepUnlink, nil))
 	expectError(t, runStep(t, h, switchover.StepSwap, nil), "the export is gone")
-	noError(t, errors.Join(os.Remove(h.gate().RollbackInterlock()), h.mayStart()))
+	noError(t, errors.Join(os.Remove(h.controlFiles().RollbackInterlock()), h.mayStart()))
 	h.removeAbandonedExport()
 	expectEqual(t, exists(h.file(exportDir)), false)
-	expectFences(t, h, true)
+	expectStartGuards(t, h, true)
 
 	exportUntilTheVote(t, h)
 	putFile(t, "", d.work(retiredDir)) // interrupts the swap
@@ -96,7 +96,7 @@ func TestManagedRollbackChangesNothingUntilTheSwap(t *testing.T) {
 		expectEqual(t, h.record.Phase, rolledBack)
 		expectEqual(t, listDir(t, d.work(retiredDir, "0")), []string{"data", "kafka"})
 		expectEqual(t, exists(filepath.Join(d.source, "a-0", "00000000000000000000.index")), true)
-		expectFences(t, h, false)
+		expectStartGuards(t, h, false)
 	}
 }
 

@@ -192,7 +192,7 @@ func (r *rollbackRun) exportInPause(ctx context.Context, held *locks) (export sw
 
 // swapStaged follows the agents' commit. The proposal then is the decision.
 func (rb *rollback) swapStaged(ctx context.Context, held *locks) error {
-	if !rb.gate().RollingBack() {
+	if !rb.controlFiles().RollingBack() {
 		return errors.New("no rollback is in progress")
 	}
 	if !rb.mayHaveRetired() {

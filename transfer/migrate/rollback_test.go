@@ -70,12 +70,12 @@ func TestRollbackDoesNotRecreateARetiredDataDirectory(t *testing.T) {
 	}
 }
 
-func TestUnmountedDiskGetsNeitherAHomeNorAFence(t *testing.T) {
+func TestUnmountedDiskGetsNeitherAHomeNorAStartGuard(t *testing.T) {
 	for _, p := range []phase{started, exported} {
 		unmounted := t.TempDir()
 		h := reopenHost(t, hostIn(t, p).disks[0].source, unmounted)
 		var held locks
-		noError(t, errors.Join(h.lockMigration(&held), h.fenceKafka()))
+		noError(t, errors.Join(h.lockMigration(&held), h.setStartGuards()))
 		held.release()
 		expectEqual(t, listDir(t, unmounted), nil)
 	}

@@ -157,7 +157,7 @@ func TestManagedRollbackThatAnEarlierReleaseCommittedIsCompleted(t *testing.T) {
 	_, err = r.stage(t.Context(), d)
 	noError(t, err)
 	r.close()
-	putFile(t, "", h.gate().RollbackInterlock())
+	putFile(t, "", h.controlFiles().RollbackInterlock())
 	h.Version = "0.12.0"
 	noError(t, runStep(t, h, switchover.StepSwap, nil))
 	expectRolledBack(t, h)

@@ -27,10 +27,10 @@ func TestFinishAndRollbackRefuseBesideKafka(t *testing.T) {
 			holdKafkasLock(t, h.disks[i])
 			expectRefusal(t, h, h.finishConfirmed, "Kafka is running")
 			expectRefusal(t, h, h.Rollback, "Kafka is running")
-			noError(t, h.fenceKafka()) // the commands now wait for Kafka to fail
+			noError(t, h.setStartGuards()) // the commands now wait for Kafka to fail
 			expectRefusal(t, h, h.finishConfirmed, "Kafka is running")
 			expectRefusal(t, h, h.Rollback, "Kafka is running")
-			expectFences(t, h, true)
+			expectStartGuards(t, h, true)
 		})
 	}
 }
@@ -45,7 +45,7 @@ func TestAdoptionAndStartRefuseBesideKafka(t *testing.T) {
 		return OpenNode([]string{h.disks[0].data(), h.disks[1].data()}, nil)
 	}
 	expectRefusal(t, h, open, "Kafka is running")
-	expectFences(t, h, false)
+	expectStartGuards(t, h, false)
 }
 
 func TestFinishKeepsTheDirectoriesThatKafkaHasOpen(t *testing.T) {

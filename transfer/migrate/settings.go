@@ -65,7 +65,7 @@ func (s *Site) mayStart() error {
 		return fmt.Errorf("%s has not been adopted yet: stop Kafka on all hosts and run `barnabas migrate adopt`", dir)
 	case s.record.Phase == rolledBack:
 		return fmt.Errorf("%s was returned to Kafka: start Kafka, or run `barnabas migrate adopt` to adopt it again", dir)
-	case s.gate().RollingBack():
+	case s.controlFiles().RollingBack():
 		return fmt.Errorf("a rollback of %s is in progress: follow it with `barnabas migrate rollback`", dir)
 	case s.rollingBack():
 		return fmt.Errorf("the rollback of %s is incomplete: run `barnabas migrate rollback` again", dir)

@@ -27,11 +27,11 @@ var homeName = livedata.HomeName
 
 // Entries of a disk's work directory. The files exist only on the first disk.
 const (
-	importDir    = partitionsDir  // converted logs, until the first start
-	exportDir    = "export"       // logs for Kafka, during a rollback
-	sharesDir    = "coordinators" // what Prepare has read of the internal topics
-	rehearsalDir = "rehearsal"    // disposable copies
-	retiredDir   = "retired"      // what rollbacks have replaced
+	importDir       = partitionsDir  // converted logs, until the first start
+	exportDir       = "export"       // logs for Kafka, during a rollback
+	coordinatorsDir = "coordinators" // what Prepare has read of the internal topics
+	rehearsalDir    = "rehearsal"    // disposable copies
+	retiredDir      = "retired"      // what rollbacks have replaced
 
 	recordFile    = livedata.RecordFile
 	overridesFile = "overrides.properties"

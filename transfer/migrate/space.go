@@ -97,7 +97,7 @@ func (imp *importer) releaseIfFull(err error) error {
 	if !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT) {
 		return err
 	}
-	if removeErr := removeAll(imp.onAllDisks(importDir, sharesDir)); removeErr != nil {
+	if removeErr := removeAll(imp.onAllDisks(importDir, coordinatorsDir)); removeErr != nil {
 		return errors.Join(err, removeErr)
 	}
 	if !imp.mustLink(imp.LinkOldSegments) {

@@ -16,8 +16,8 @@ import (
 )
 
 // Adopt stores a stamp, and later steps compare it with a new one. Changed checkpoint times show that Kafka
-// has run, and changed tails that it has written records. Behind the fence Kafka cannot serve, but a failed
-// start may still rewrite checkpoints and truncate torn tails (fence.go), so stamps accepts those changes.
+// has run, and changed tails that it has written records. Behind the start guard Kafka cannot serve, but a failed
+// start may still rewrite checkpoints and truncate torn tails (startguard.go), so stamps accepts those changes.
 
 var errKafkaHasRun = errors.New("Kafka has run since the adoption")
 
@@ -28,8 +28,8 @@ type stamp struct {
 	Kept        []string          `json:",omitempty"` // replicas and segments that were not adopted in full
 	// Shutdowns is keyed by the name of each disk's home. Releases up to 0.6.0 did not store it.
 	Shutdowns map[string]shutdownState `json:",omitempty"`
-	// RanUnfenced means that Kafka ran between the adoption and the fence, and so may have served.
-	RanUnfenced bool `json:",omitempty"`
+	// RanUnguarded means that Kafka ran between the adoption and the start guard, and so may have served.
+	RanUnguarded bool `json:"RanUnfenced,omitempty"`
 }
 
 // tailOf returns the name and size of the last non-empty segment, or "". It skips a segment whose size it
@@ -111,7 +111,7 @@ func (s *Site) stamps() (stored, now stamp, err error) {
 		return stamp{}, now, err
 	}
 	now, err = s.stamp()
-	onlyFailedStarts := err == nil && s.kafkaFenced() && !stored.RanUnfenced
+	onlyFailedStarts := err == nil && s.hasStartGuard() && !stored.RanUnguarded
 	if onlyFailedStarts {
 		stored.acceptRecovery(now)
 	}
@@ -137,7 +137,7 @@ func endsBefore(a, b string) bool {
 }
 
 // kafkaActivity reports whether Kafka has run since the adoption, and to which replicas it has written.
-// A start that failed at the fence does not count.
+// A start that failed at the start guard does not count.
 func (s *Site) kafkaActivity() (ran bool, written []string, err error) {
 	stored, now, err := s.stamps()
 	if err != nil {

@@ -50,10 +50,10 @@ func TestMovingACorruptSegmentAwayIsNoRunOfKafka(t *testing.T) {
 	noError(t, h.invocation().requireKafkaIdle())
 }
 
-func TestTruncationCountsAsARunOfKafkaUnlessItIsFenced(t *testing.T) {
+func TestTruncationCountsAsARunOfKafkaUnlessItIsGuarded(t *testing.T) {
 	h := hostIn(t, started)
 	putFile(t, "kaf", h.disks[0].source, "a-0", segment)
 	expectError(t, h.invocation().requireKafkaIdle(), "has written to a-0")
-	noError(t, switchover.RaiseFence(h.disks[0].source))
+	noError(t, switchover.SetStartGuard(h.disks[0].source))
 	noError(t, h.invocation().requireKafkaIdle())
 }

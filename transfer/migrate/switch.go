@@ -21,7 +21,7 @@ import (
 )
 
 // This file is the operator's command in a switch. It plans the agent's job (switch_plan.go), runs the steps that
-// precede the confirmation (switch_steps.go), starts the agent, and then only follows the agent's journal.
+// precede the confirmation (switch_steps.go), starts the agent, and then only follows the agent's directory.
 
 // SwitchOptions are the operator's choices for Switch and ReturnToKafka.
 type SwitchOptions struct {
@@ -69,25 +69,25 @@ func (h *Host) Switch(ctx context.Context, o SwitchOptions) (*SwitchReport, erro
 	if h.record.Phase == "" || h.record.Phase == rolledBack {
 		return nil, fmt.Errorf("this host is not prepared: run %s first", h.invocation().command("migrate prepare"))
 	}
-	journal := h.switchJournal(o)
-	if err := journal.Open(); err != nil {
+	agentDir := h.switchAgentDir(o)
+	if err := agentDir.Open(); err != nil {
 		return nil, err
 	}
-	last, err := journal.Status()
+	last, err := agentDir.Status()
 	commitStands := last.Phase == switchover.Committed && h.formed() // no rollback has undone it
 	switch {
 	case err != nil:
 	case o.Resolve != "":
-		err = forceDecision(ctx, o, journal, last)
+		err = forceDecision(ctx, o, agentDir, last)
 	case isUnfinished(last), commitStands: // the command is repeated, perhaps after a crash of the agent
-		err = journal.Resume(ctx)
+		err = agentDir.Resume(ctx)
 	default:
-		err = h.beginSwitch(ctx, o, journal)
+		err = h.beginSwitch(ctx, o, agentDir)
 	}
 	if err != nil {
 		return nil, err
 	}
-	last, err = journal.Follow(ctx, o.Out)
+	last, err = agentDir.Follow(ctx, o.Out)
 	switch {
 	case err != nil:
 		return nil, err
@@ -109,13 +109,13 @@ const securedPorts = "this command cannot check a secured port, so check with a 
 // isUnfinished reports whether an attempt has begun and not ended.
 func isUnfinished(s switchover.Status) bool { return s.Phase != "" && !s.Phase.Final() }
 
-func (s *Site) switchJournal(o SwitchOptions) switchover.Journal {
-	return switchover.Journal(filepath.Join(absolute(o.StateDir), fmt.Sprintf("%s-%d",
+func (s *Site) switchAgentDir(o SwitchOptions) switchover.AgentDir {
+	return switchover.AgentDir(filepath.Join(absolute(o.StateDir), fmt.Sprintf("%s-%d",
 		url.PathEscape(s.record.ClusterID), s.record.Node)))
 }
 
 // forceDecision applies the operator's decision in place of a lost coordinator's.
-func forceDecision(ctx context.Context, o SwitchOptions, journal switchover.Journal, last switchover.Status) error {
+func forceDecision(ctx context.Context, o SwitchOptions, agentDir switchover.AgentDir, last switchover.Status) error {
 	if last.Phase != switchover.Voted {
 		return fmt.Errorf("--resolve applies only to a host that has voted and lacks the decision, but this one's attempt is %s",
 			cmp.Or(last.Phase, "not begun"))
@@ -124,11 +124,11 @@ func forceDecision(ctx context.Context, o SwitchOptions, journal switchover.Jour
 	if err != nil {
 		return err
 	}
-	return errors.Join(journal.Ask(switchover.Request(o.Resolve)), journal.Resume(ctx))
+	return errors.Join(agentDir.Ask(switchover.Request(o.Resolve)), agentDir.Resume(ctx))
 }
 
 // beginSwitch imports, rehearses, has the operator confirm the job, and starts the agent. Kafka serves throughout.
-func (h *Host) beginSwitch(ctx context.Context, o SwitchOptions, journal switchover.Journal) error {
+func (h *Host) beginSwitch(ctx context.Context, o SwitchOptions, agentDir switchover.AgentDir) error {
 	inv := h.invocation()
 	if err := cmp.Or(inv.requireNoSwitch(), inv.mayImport(), h.ConfigError); err != nil {
 		return err
@@ -158,15 +158,15 @@ func (h *Host) beginSwitch(ctx context.Context, o SwitchOptions, journal switcho
 	}
 	job.Self.Args = append(job.Self.Args, limit)
 	fmt.Fprint(o.Out, h.configuration().takeoverReport(h.record.plan).String(),
-		describeSwitch(job, journal), prediction.String())
+		describeSwitch(job, agentDir), prediction.String())
 	if err := o.Confirm("The switch continues if this terminal is closed. Ctrl-C aborts it until the decision."); err != nil {
 		return err
 	}
-	err = h.rollbackJournal(o).FreePort(ctx)
+	err = h.rollbackAgentDir(o).FreePort(ctx)
 	if err != nil {
 		return err
 	}
-	return journal.Begin(ctx, job)
+	return agentDir.Begin(ctx, job)
 }
 
 // awaitServing gives a node that had to be started again the time to open its ports.
@@ -191,16 +191,16 @@ func (h *Host) awaitServing(ctx context.Context) error {
 }
 
 // RunSwitchAgent runs the agent that Switch has installed.
-func RunSwitchAgent(ctx context.Context, journal string) error {
-	return switchover.Journal(journal).Run(ctx, func(job *switchover.Job) (*peer.Cluster, error) {
+func RunSwitchAgent(ctx context.Context, agentDir string) error {
+	return switchover.AgentDir(agentDir).Run(ctx, func(job *switchover.Job) (*peer.Cluster, error) {
 		p := plan{Node: job.Node, ClusterID: job.ClusterID}
 		c := config.Config{ClusterListen: job.Listen, Secret: job.Secret, Certificate: job.Certificate}
 		return commandPort(p, c)
 	})
 }
 
-func (s *Site) gate() switchover.Gate {
-	return switchover.Gate{Source: absolute(s.disks[0].source), Work: absolute(s.disks[0].work())}
+func (s *Site) controlFiles() switchover.ControlFiles {
+	return switchover.ControlFiles{Source: absolute(s.disks[0].source), Work: absolute(s.disks[0].work())}
 }
 
 // Switching reports whether the node in these directories is part of a switch in progress, which holds
@@ -210,7 +210,7 @@ func Switching(dataDirs []string) bool {
 		return false
 	}
 	home := filepath.Dir(dataDirs[0])
-	return homeName.MatchString(filepath.Base(home)) && switchover.Gate{Source: filepath.Dir(home)}.InProgress()
+	return homeName.MatchString(filepath.Base(home)) && switchover.ControlFiles{Source: filepath.Dir(home)}.InProgress()
 }
 
 // AwaitSwitch returns when the node may serve, with the listening sockets that it inherits from Kafka and
@@ -220,7 +220,7 @@ func (n *Node) AwaitSwitch(ctx context.Context, ready func() bool) ([]net.Listen
 	if !s.record.Provisional {
 		return nil, nil
 	}
-	listeners, err := s.gate().Await(ctx, ready)
+	listeners, err := s.controlFiles().Await(ctx, ready)
 	if err != nil {
 		return nil, err
 	}

@@ -70,7 +70,7 @@ func TestSwitchAsksNothingUnlessItsPreconditionsHold(t *testing.T) {
 		},
 		"not a directory": func(a attempt) { a.options.StateDir = a.file(stampFile) },
 		"invalid character": func(a attempt) {
-			putFile(t, "corrupt", string(a.switchJournal(*a.options)), "status.json")
+			putFile(t, "corrupt", string(a.switchAgentDir(*a.options)), "status.json")
 		},
 		"neither log.dirs nor dataDir": func(a attempt) { a.disks = nil },
 	} {
@@ -135,10 +135,10 @@ func TestLowestBrokerCoordinatesTheAgents(t *testing.T) {
 	}
 }
 
-// endedAttempt makes a journal look as if its agent had ended with this status. A job that remains belongs to an
+// endedAttempt makes an AgentDir look as if its agent had ended with this status. A job that remains belongs to an
 // agent that runs until the command has begun to follow it.
-func endedAttempt(t *testing.T, journal switchover.Journal, o *SwitchOptions, status string) {
-	dir := string(journal)
+func endedAttempt(t *testing.T, agentDir switchover.AgentDir, o *SwitchOptions, status string) {
+	dir := string(agentDir)
 	putFile(t, `{"Phase":"voted"}`, dir, "status.json")
 	putFile(t, "{}", dir, "job.json")
 	putFile(t, "progress\n", dir, "progress.log")
@@ -168,7 +168,7 @@ func TestSwitchFollowsAnUnfinishedAttemptToItsOutcome(t *testing.T) {
 		h.ZooKeeperOnly = true
 		h.Config.ZooKeeperListen = openPort(t).String() // the node serves
 		o := SwitchOptions{StateDir: t.TempDir()}
-		endedAttempt(t, h.switchJournal(o), &o, status)
+		endedAttempt(t, h.switchAgentDir(o), &o, status)
 		report, err := h.Switch(t.Context(), o)
 		if got := fmt.Sprint(err, report); !strings.Contains(got, want) {
 			t.Errorf("%s: got %s", status, got)
@@ -198,8 +198,8 @@ func TestRollbackFollowsAnUnfinishedAttemptToItsOutcome(t *testing.T) {
 			node.release()
 		}
 		o := SwitchOptions{StateDir: t.TempDir()}
-		endedAttempt(t, h.rollbackJournal(o), &o, c.status)
-		putFile(t, c.export, string(h.rollbackJournal(o)), "export.json")
+		endedAttempt(t, h.rollbackAgentDir(o), &o, c.status)
+		putFile(t, c.export, string(h.rollbackAgentDir(o)), "export.json")
 		report, err := h.ReturnToKafka(t.Context(), o)
 		node.release()
 		if got := fmt.Sprint(err, report); !strings.Contains(got, c.want) {
@@ -228,7 +228,7 @@ func TestRollbackRepeatsOnlyTheReportOfItsOwnLastCommit(t *testing.T) {
 		h.ConfigError = errors.New(begins)
 		h.record.Rollback = c.attempt
 		o := SwitchOptions{StateDir: t.TempDir(), Managed: true, Resolve: c.resolve, Out: io.Discard}
-		putFile(t, c.status, string(h.rollbackJournal(o)), "status.json")
+		putFile(t, c.status, string(h.rollbackAgentDir(o)), "status.json")
 		expectRefusal(t, h, func(ctx context.Context) (*RollbackReport, error) { return h.ReturnToKafka(ctx, o) }, c.want)
 	}
 }
@@ -276,7 +276,7 @@ func TestManagedRollbackAsksNothingUnlessItsPreconditionsHold(t *testing.T) {
 		"use ZooKeeper's files":  func(a attempt) { a.record.Server.Dirs = []string{a.TempDir()} },
 		"how ZooKeeper is":       func(a attempt) { a.options.ZooKeeper.Start = "" },
 		"Kafka cannot be":        func(a attempt) { a.options.Kafka.Start = "./missing" },
-		"--state-dir of the":     func(a attempt) { putFile(a.T, "corrupt", string(a.switchJournal(*a.options)), "servers.json") },
+		"--state-dir of the":     func(a attempt) { putFile(a.T, "corrupt", string(a.switchAgentDir(*a.options)), "servers.json") },
 		"not ready to roll back": func(a attempt) { a.Setenv(failingArgument, switchover.StepPlan) },
 		"invalid character":      func(a attempt) { a.Setenv(stepOutput, "corrupt") },
 		"disk is full": func(a attempt) {
@@ -344,7 +344,7 @@ func TestRepeatedSwitchReportsACommitThatStands(t *testing.T) {
 	h.ZooKeeperOnly = true
 	h.Config.ZooKeeperListen = openPort(t).String() // the node serves
 	o := SwitchOptions{StateDir: t.TempDir(), Out: io.Discard}
-	putFile(t, `{"Phase":"committed","Pause":2000000000}`, string(h.switchJournal(o)), "status.json")
+	putFile(t, `{"Phase":"committed","Pause":2000000000}`, string(h.switchAgentDir(o)), "status.json")
 	report, err := h.Switch(t.Context(), o)
 	noError(t, err)
 	expectEqual(t, report.PauseSeconds, 2)

@@ -66,12 +66,12 @@ func (s *Site) newJob(p plan, c config.Config, o SwitchOptions) (*switchover.Job
 		return nil, errors.New("this host has no ZooKeeper server: leave out --zookeeper-stop and --zookeeper-start")
 	}
 	return &switchover.Job{
-		Member:    switchover.Member{Node: p.Node, Attempt: rand.Text()},
-		ClusterID: p.ClusterID,
-		Secret:    c.Secret,
-		Wait:      o.Wait,
-		MaxPause:  o.MaxPause,
-		Gate:      s.gate(),
+		Member:       switchover.Member{Node: p.Node, Attempt: rand.Text()},
+		ClusterID:    p.ClusterID,
+		Secret:       c.Secret,
+		Wait:         o.Wait,
+		MaxPause:     o.MaxPause,
+		ControlFiles: s.controlFiles(),
 		Self: process.Command{
 			Path: program,
 			Args: o.Flags,
@@ -245,7 +245,7 @@ func (ns *nodeStartup) refersToVariable(name string) bool {
 	return false
 }
 
-func describeSwitch(job *switchover.Job, journal switchover.Journal) string {
+func describeSwitch(job *switchover.Job, agentDir switchover.AgentDir) string {
 	var steps []string
 	commit := "serve the waiting clients"
 	notes := ""
@@ -278,7 +278,7 @@ func describeSwitch(job *switchover.Job, journal switchover.Journal) string {
 		steps = append(steps, "start "+node.Unit)
 		commit += ", then enable the new unit and disable the old ones"
 	default:
-		steps = append(steps, "start barnabas without a supervisor, with its log in "+journal.LogOf(node))
+		steps = append(steps, "start barnabas without a supervisor, with its log in "+agentDir.LogOf(node))
 	}
 	steps = append(steps, fmt.Sprintf("if all nodes are ready within %v, %s",
 		job.MaxPause, commit), "otherwise, return to Kafka and ZooKeeper")

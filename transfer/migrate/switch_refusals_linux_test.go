@@ -54,11 +54,11 @@ func TestSwitchBeginsOnlyAfterItsTrialsAndConsent(t *testing.T) {
 		t.Setenv(failingArgument, failing)
 		var kafka locks // this process stands for Kafka
 		noError(t, h.lockKafka(&kafka))
-		journal := t.TempDir()
-		err := h.beginSwitch(t.Context(), o, switchover.Journal(journal))
+		agentDir := t.TempDir()
+		err := h.beginSwitch(t.Context(), o, switchover.AgentDir(agentDir))
 		kafka.release()
 		expectError(t, err, refusal)
-		expectEqual(t, listDir(t, journal), nil)
+		expectEqual(t, listDir(t, agentDir), nil)
 	}
 }
 
@@ -108,9 +108,9 @@ func TestSkipRehearsalLeavesOutTheRehearsalAndTheTrialOfAUnit(t *testing.T) {
 	o.Kafka.Stop = ":"
 	o.Kafka.Start = ":"
 	t.Setenv(failingArgument, "none")
-	expectError(t, h.beginSwitch(t.Context(), o, switchover.Journal(t.TempDir())), "systemctl cat")
+	expectError(t, h.beginSwitch(t.Context(), o, switchover.AgentDir(t.TempDir())), "systemctl cat")
 
 	o.SkipRehearsal = true
 	t.Setenv(failingArgument, switchover.StepRehearse)
-	expectError(t, h.beginSwitch(t.Context(), o, switchover.Journal(t.TempDir())), "declined")
+	expectError(t, h.beginSwitch(t.Context(), o, switchover.AgentDir(t.TempDir())), "declined")
 }

@@ -132,7 +132,7 @@ func (imp *importer) keepUp(ctx context.Context, bytesPerSecond int64, done <-ch
 	options.BytesPerSecond = bytesPerSecond
 	options.Progress = nil
 	for {
-		err := imp.shareCache().Prepare(ctx, imp.logDirs(), bytesPerSecond, in.plan.CorruptSegments...)
+		err := imp.coordinatorCache().Prepare(ctx, imp.logDirs(), bytesPerSecond, in.plan.CorruptSegments...)
 		if err == nil {
 			_, err = kafkalog.Prepare(ctx, imp.dirs(), options)
 		}

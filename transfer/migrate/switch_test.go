@@ -23,10 +23,10 @@ func TestOnlyAnAbortedSwitchLosesItsNode(t *testing.T) {
 	expectError(t, err, "a switch is in progress")
 	expectError(t, h.newImporter().releaseLinks(), "a switch is in progress")
 
-	noError(t, os.Rename(interlock, h.gate().Marker()))
+	noError(t, os.Rename(interlock, h.controlFiles().CommitMarker()))
 	expectError(t, h.newImporter().releaseLinks(), "already adopted")
 
-	noError(t, errors.Join(os.Remove(h.gate().Marker()), h.load()))
+	noError(t, errors.Join(os.Remove(h.controlFiles().CommitMarker()), h.load()))
 	expectError(t, guardError(h), "has not been adopted")
 	imported := h.disks[0].work(importDir, "a-0")
 	putFile(t, "copy", imported, "00000000000000000009.log")

@@ -50,7 +50,7 @@ func TestCommittedSwitchWaitsForTheNodesRecord(t *testing.T) {
 		h := reopenHost(t, t.TempDir())
 		h.Config.Listeners = []config.Listener{{Host: "127.0.0.1", Port: openPort(t).Port}}
 		putFile(t, record, h.file(recordFile))
-		putFile(t, "", h.gate().Marker())
+		putFile(t, "", h.controlFiles().CommitMarker())
 		synctest.Test(t, func(t *testing.T) {
 			result := make(chan error, 1)
 			go func() { result <- h.awaitServing(t.Context()) }()

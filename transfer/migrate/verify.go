@@ -134,7 +134,7 @@ func (s *Site) openKafkaLogs() (original.Dirs, error) {
 	if err != nil {
 		return nil, err
 	}
-	starts, err := s.gate().LogStarts()
+	starts, err := s.controlFiles().LogStarts()
 	for tp, start := range starts {
 		dirs.RaiseStart(fmt.Sprint(tp.Topic, "-", tp.Partition), int64(start))
 	}

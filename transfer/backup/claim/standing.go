@@ -33,7 +33,7 @@ func Decide(latest, self Claim) (Standing, Claim) {
 		return TakingOver, Claim{}
 	case latest.Generation < self.Generation: // the cluster has used another store meanwhile
 		return Claimable, next
-	case latest.Recovery < self.Recovery: // fence the original, in case it still runs
+	case latest.Recovery < self.Recovery: // depose the original, in case it still runs
 		next.Since = latest.Since
 		return Claimable, next
 	}

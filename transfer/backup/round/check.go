@@ -80,8 +80,8 @@ func (l *Leader) check(ctx context.Context) (took time.Duration, passed bool) {
 	return took, cmp.Or(err, checkErr, report.Listing) == nil
 }
 
-// checkInTurn runs an integrity check that a round must wait for, and clears BackupState.Unchecked.
-func (l *Leader) checkInTurn(ctx context.Context) error {
+// checkLocked runs an integrity check that a round must wait for, and clears BackupState.Unchecked.
+func (l *Leader) checkLocked(ctx context.Context) error {
 	subject, err := l.subject(ctx)
 	if err != nil {
 		return err

@@ -15,7 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/transfer/backup/store"
 )
 
-// This file schedules garbage collections. Each first expires old points, in a turn, and then sweeps: it deletes
+// This file schedules garbage collections. Each first expires old points within Exclusive, and then sweeps: it deletes
 // the objects that neither the remaining points nor the roots reference. The roots are the points and manifests
 // that the metadata or the next round needs (package gc).
 
@@ -67,7 +67,7 @@ func (l *Leader) mayDelete(ctx context.Context) error {
 // collectionOwner implements gc.Owner.
 type collectionOwner struct{ *Leader }
 
-// Retain runs in the turn in which collect calls Expire. Confirm runs during the sweep, and takes its own.
+// Retain runs within the Exclusive in which collect calls Expire. Confirm runs during the sweep, and calls its own.
 func (o collectionOwner) Retain(ctx context.Context, points []format.PointInfo) error {
 	o.points = points
 	return o.saveHead(ctx)

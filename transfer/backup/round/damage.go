@@ -62,7 +62,7 @@ func (l *Leader) ReportLost(ctx context.Context, keys verify.Keys, repair bool) 
 			return err
 		}
 		if repair {
-			l.roundInTurn(ctx)
+			l.roundLocked(ctx)
 		}
 		remaining = maps.Clone(l.damage.lost)
 		return l.publish(ctx)

@@ -28,7 +28,7 @@ func (l *Leader) latestClaim(ctx context.Context) (claim.Claim, error) {
 	return claim.Latest(ctx, l.cfg.Store, head)
 }
 
-// saveHead writes the head if it is outdated. It must follow own in the same turn.
+// saveHead writes the head if it is outdated. It must follow own within the same Exclusive.
 func (l *Leader) saveHead(ctx context.Context) error {
 	v := l.cfg.View()
 	next := format.Head{

@@ -17,8 +17,8 @@
 // that the backup may reference lost objects: a round then ends with an integrity check, and nothing is
 // deleted until one has completed.
 //
-// A turn is one call of Leader.Exclusive. Rounds, and the parts of checks and collections that use the
-// Leader's state, each run in a turn.
+// Rounds, and the parts of checks and collections that use the Leader's state, each run within a call of
+// Leader.Exclusive.
 //
 // A metadata recovery (`barnabas cluster recover`) restarts the cluster from metadata that may be older than its
 // logs and its backup. A drill is a cluster restore that never writes to the store. A challenge is an object by
@@ -80,7 +80,7 @@ type Leader struct {
 	presence  presence
 	writer    string // identifies this Leader in the head
 
-	turn     chan struct{} // a FIFO lock for the following fields and the BackupState
+	lock     chan struct{} // a FIFO lock for the following fields and the BackupState
 	claim    claim.Claim   // under which previous was loaded
 	previous *format.Point // that the next round continues, or nil
 	written  format.Round  // the latest round that was not idle
@@ -99,7 +99,7 @@ type Leader struct {
 // New returns a Leader. It makes no request.
 func New(cfg Config) *Leader {
 	l := &Leader{
-		cfg: cfg, wake: make(chan struct{}, 1), turn: make(chan struct{}, 1), repairs: map[state.TopicIDPartition]bool{},
+		cfg: cfg, wake: make(chan struct{}, 1), lock: make(chan struct{}, 1), repairs: map[state.TopicIDPartition]bool{},
 		collector: gc.Collector{Store: cfg.Store, Date: cfg.Date, Retention: cfg.Retention, Delay: cfg.DeleteDelay, Log: cfg.Log},
 		writer:    rand.Text(), damage: newDamage(cfg.View().Backup().LostObjects),
 	}
@@ -158,9 +158,9 @@ func (l *Leader) Exclusive(ctx context.Context, fn func() error) error {
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
-	case l.turn <- struct{}{}:
+	case l.lock <- struct{}{}:
 	}
-	defer func() { <-l.turn }()
+	defer func() { <-l.lock }()
 	return fn()
 }
 
@@ -170,7 +170,7 @@ func (l *Leader) Create(ctx context.Context) (*backupapi.Response, error) {
 		if cmp.Or(l.damage.err, l.checkErr) == nil || l.ownActive(ctx) != nil {
 			return nil
 		}
-		return l.checkInTurn(ctx) // the operator may just have applied the remedy
+		return l.checkLocked(ctx) // the operator may just have applied the remedy
 	})
 	if err != nil {
 		return nil, err
@@ -202,7 +202,7 @@ func (l *Leader) Flush(ctx context.Context) error {
 		if l.cfg.View().BackupIndex() > requested {
 			return nil
 		}
-		return l.roundInTurn(ctx).err
+		return l.roundLocked(ctx).err
 	})
 }
 

@@ -16,7 +16,7 @@ import (
 // This file decides whether the cluster may write to the store. claim.Decide compares the latest claim with
 // the cluster's identity, and own acts on the result and records it as the BackupState's Mode. A copy of the
 // cluster has the same identity, so a matching claim must also pass the tests in copies.go and head.go. Every
-// function here runs in a turn.
+// function here runs within Leader.Exclusive.
 
 var (
 	errDrill      = errors.New("this cluster was restored as a drill and never writes to the object store: to back it up, set another object.storage.url")
@@ -118,7 +118,7 @@ func (l *Leader) yield(ctx context.Context, latest claim.Claim) error {
 			l.cfg.Location, owner))
 }
 
-// create claims a generation, unless that would abandon a backup or fence a running cluster.
+// create claims a generation, unless that would abandon a backup or depose a running cluster.
 func (l *Leader) create(ctx context.Context, latest, next claim.Claim) (err error) {
 	inUse := latest.Generation > 0
 	copyHasWritten := latest.Owner == "" && l.headIsForeign(latest.Generation) // and its claim is lost
@@ -141,7 +141,7 @@ func (l *Leader) create(ctx context.Context, latest, next claim.Claim) (err erro
 	return l.createClaim(ctx, next)
 }
 
-// createClaim stores a claim, which fences every other cluster.
+// createClaim stores a claim, which deposes every other cluster.
 func (l *Leader) createClaim(ctx context.Context, c claim.Claim) error {
 	l.cfg.Log.Info("claiming the object store", "url", l.cfg.Location, "generation", c.Generation)
 	if err := claim.Create(ctx, l.cfg.Store, c); err != nil {

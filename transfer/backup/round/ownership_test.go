@@ -51,7 +51,7 @@ func TestForeignPrefixIsLeftAlone(t *testing.T) {
 	})
 }
 
-func TestTakeOverFencesTheOwnerAndContinuesItsChains(t *testing.T) {
+func TestTakeOverDeposesTheOwnerAndContinuesItsChains(t *testing.T) {
 	withPartition(t, "plain", func(t *testing.T, old *testCluster, p *testPartition) {
 		old.backUp()
 		p.produce(1)

@@ -32,14 +32,14 @@ type outcome struct {
 }
 
 func (l *Leader) round(ctx context.Context) (out outcome) {
-	if err := l.Exclusive(ctx, func() error { out = l.roundInTurn(ctx); return nil }); err != nil {
+	if err := l.Exclusive(ctx, func() error { out = l.roundLocked(ctx); return nil }); err != nil {
 		return outcome{err: err}
 	}
 	return out
 }
 
-// roundInTurn runs a round and publishes its outcome. It must be called within Exclusive.
-func (l *Leader) roundInTurn(ctx context.Context) outcome {
+// roundLocked runs a round and publishes its outcome. It must be called within Exclusive.
+func (l *Leader) roundLocked(ctx context.Context) outcome {
 	out, err := l.backUpAndAssess(ctx)
 	if err == nil && l.damage.fresh { // the round's own check has found something to repair
 		out, err = l.backUpAndAssess(ctx)
@@ -63,7 +63,7 @@ func (l *Leader) backUpAndAssess(ctx context.Context) (outcome, error) {
 	switch {
 	case err != nil:
 	case l.cfg.View().Backup().Unchecked:
-		err = l.checkInTurn(ctx)
+		err = l.checkLocked(ctx)
 	default:
 		err = l.assess(ctx)
 	}

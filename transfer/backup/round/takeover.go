@@ -49,7 +49,7 @@ func (l *Leader) TakeOver(ctx context.Context, force bool) (generation int64, _ 
 	})
 }
 
-// checkOwnerStopped refuses to fence a running owner without force.
+// checkOwnerStopped refuses to depose a running owner without force.
 func (l *Leader) checkOwnerStopped(ctx context.Context, latest claim.Claim, force bool) error {
 	if force || latest.Generation == 0 {
 		return nil

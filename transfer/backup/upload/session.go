@@ -67,7 +67,7 @@ func (s *session) newSegment() (_ *format.Object, release func()) {
 // overBudget reports whether the remaining records must wait for the next round.
 func (s *session) overBudget() bool { return time.Since(s.began) >= s.req.Budget }
 
-// rewriting reports whether every partition has had its turn to upload new records.
+// rewriting reports whether every partition has had a chance to upload new records.
 func (s *session) rewriting() bool { return !s.secondPass.IsZero() }
 
 // hurried reports whether work that neither the recovery point nor eviction needs must wait. Such work may

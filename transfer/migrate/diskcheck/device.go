@@ -20,7 +20,7 @@ import (
 type Device struct {
 	Overwrite      time.Duration // to overwrite a block and sync it, as a journal commit does
 	Append         time.Duration // to append a block and sync it, as the metadata log does
-	PerSegment     time.Duration // the share of one file in a concurrent sync of several, as in a checkpoint
+	PerSegment     time.Duration // the share of one file in a concurrent sync of several, as in a rotation of the journal
 	BytesPerSecond float64       // of large writes
 }
 

@@ -4,8 +4,8 @@ import "time"
 
 // These follow docs/dev/design/journal.md, and were checked against bench/DISKS.md.
 const (
-	// checkpointBytes is what a checkpoint covers on a busy disk with enough free space.
-	checkpointBytes = 400 << 20
+	// rotationBytes is what one rotation of the journal covers on a busy disk with enough free space.
+	rotationBytes = 400 << 20
 	// usableShare is the part of a disk's time that commits and the metadata log leave for records.
 	usableShare = 0.5
 )
@@ -28,9 +28,9 @@ func Predict(d Device, l Load, free int64, synced bool) Prediction {
 	// Kafka has shown that the disk takes unsynced writes, but it shared the disk with the probe.
 	limit, acksAll := max(d.BytesPerSecond, l.BytesPerSecond), time.Duration(0)
 	if synced {
-		// Each byte goes to the journal and to its segment, and each checkpoint visits all active segments.
-		perCheckpoint := float64(max(min(checkpointBytes, free/20), checkpointBytes/16))
-		limit = usableShare / (2/d.BytesPerSecond + float64(l.Partitions)*d.PerSegment.Seconds()/perCheckpoint)
+		// Each byte goes to the journal and to its segment, and each rotation visits all active segments.
+		perRotation := float64(max(min(rotationBytes, free/20), rotationBytes/16))
+		limit = usableShare / (2/d.BytesPerSecond + float64(l.Partitions)*d.PerSegment.Seconds()/perRotation)
 		acksAll = d.Overwrite // the replicas sync at the same time
 	}
 	// The factor for waiting behind other writes rises linearly, from 1 on an idle disk to 7 at the limit.

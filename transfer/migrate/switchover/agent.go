@@ -16,7 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/peer"
 )
 
-// The agent connects the state machine of protocol.go to a host. It stores each phase in the journal, runs
+// The agent connects the state machine of protocol.go to a host. It stores each phase in the AgentDir, runs
 // the work of that phase in the background, enforces the deadlines, and exchanges states with other hosts.
 //
 // Invariants:
@@ -75,7 +75,7 @@ type agent struct {
 	machine *machine
 	events  chan func()
 
-	stored  Status    // as last passed to the journal
+	stored  Status    // as last passed to the AgentDir
 	entered time.Time // into the current phase
 
 	stopWork context.CancelFunc // cancels the work that was started last
@@ -87,24 +87,24 @@ type agent struct {
 
 // Run is the agent. It returns nil only when the switch is over, and must otherwise be started again.
 // newPort returns an unstarted port with the cluster's credentials.
-func (j Journal) Run(ctx context.Context, newPort func(*Job) (*peer.Cluster, error)) error {
-	if !exists(j.path(jobFile)) {
+func (d AgentDir) Run(ctx context.Context, newPort func(*Job) (*peer.Cluster, error)) error {
+	if !exists(d.path(jobFile)) {
 		return nil
 	}
-	lock, err := j.awaitLock(ctx)
+	lock, err := d.awaitLock(ctx)
 	if err != nil {
 		return err
 	}
 	defer lock.Close()
-	if !exists(j.path(jobFile)) { // another agent has completed it
+	if !exists(d.path(jobFile)) { // another agent has completed it
 		return nil
 	}
-	progress, err := os.OpenFile(j.path(progressFile), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	progress, err := os.OpenFile(d.path(progressFile), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		progress = os.Stderr // a full disk must not keep Kafka frozen
 	}
 	a := &agent{
-		host:     &host{journal: j, log: log.New(progress, "", log.Ltime)},
+		host:     &host{agentDir: d, log: log.New(progress, "", log.Ltime)},
 		events:   make(chan func()),
 		stopWork: func() {},
 	}
@@ -118,13 +118,13 @@ func (j Journal) Run(ctx context.Context, newPort func(*Job) (*peer.Cluster, err
 	if err := a.run(life, ctx); err != nil {
 		return err
 	}
-	return errors.Join(a.uninstallAgent(life), remove(j.path(jobFile)))
+	return errors.Join(a.uninstallAgent(life), remove(d.path(jobFile)))
 }
 
 // load reads the job, and the phase at which an earlier agent has left it.
 func (a *agent) load() error {
-	jobErr := a.journal.read(jobFile, &a.Job)
-	statusErr := ignore(a.journal.read(statusFile, &a.stored), fs.ErrNotExist)
+	jobErr := a.agentDir.read(jobFile, &a.Job)
+	statusErr := ignore(a.agentDir.read(statusFile, &a.stored), fs.ErrNotExist)
 	if err := errors.Join(jobErr, statusErr); err != nil {
 		return err
 	}
@@ -215,13 +215,13 @@ func (a *agent) enter(ctx context.Context) error {
 	if phase.aborts() { // it need not be stored first, because a restart would arrive at it too
 		a.log.Print(a.describe(phase))
 		a.startWork(ctx)
-		err := a.journal.write(statusFile, a.stored)
+		err := a.agentDir.write(statusFile, a.stored)
 		if err != nil {
 			a.log.Print(err)
 		}
 		return nil
 	}
-	err := a.journal.write(statusFile, a.stored)
+	err := a.agentDir.write(statusFile, a.stored)
 	if err == nil {
 		a.log.Print(a.describe(phase))
 		a.startWork(ctx)
@@ -299,13 +299,13 @@ func (a *agent) inLoop(ctx context.Context, event func()) bool {
 	}
 }
 
-// takeRequest applies the operator's Request, if the journal has one.
+// takeRequest applies the operator's Request, if the AgentDir has one.
 func (a *agent) takeRequest() {
 	var r Request
-	if a.journal.read(requestFile, &r) != nil {
+	if a.agentDir.read(requestFile, &r) != nil {
 		return
 	}
-	_ = os.Remove(a.journal.path(requestFile)) // a repetition is harmless
+	_ = os.Remove(a.agentDir.path(requestFile)) // a repetition is harmless
 	switch r {
 	case Cancel:
 		a.machine.fail("the command was interrupted")

@@ -75,7 +75,7 @@ func TestHostWithoutKafkaImportsNothingWhileItWaits(t *testing.T) {
 func TestWorkAfterTheDecisionIsRepeatedUntilTheAgentEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := idleAgent(t, 2, Committing)
-		a.Gate.Source = a.journal.path("unmounted")
+		a.ControlFiles.Source = a.agentDir.path("unmounted")
 		var progress strings.Builder
 		a.log.SetOutput(&progress)
 		life, end := context.WithTimeout(t.Context(), 5*retryInterval/2)
@@ -204,7 +204,7 @@ func TestParticipantPollsQuicklyOnlyAroundThePause(t *testing.T) {
 
 func TestAbortBeginsEvenIfItCannotBeStored(t *testing.T) {
 	a := idleAgent(t, 2, Aborting)
-	a.journal = Journal(a.journal.path("unmounted"))
+	a.agentDir = AgentDir(a.agentDir.path("unmounted"))
 	must(t, a.enter(t.Context()))
 	if a.workDone == nil {
 		t.Fatal("Kafka would stay frozen")
@@ -214,7 +214,7 @@ func TestAbortBeginsEvenIfItCannotBeStored(t *testing.T) {
 
 func TestPauseIsTimedFromItsBeginning(t *testing.T) {
 	a := idleAgent(t, 2, Pausing)
-	a.Gate.Source = a.journal.path("unmounted")
+	a.ControlFiles.Source = a.agentDir.path("unmounted")
 	must(t, a.enter(t.Context()))
 	<-a.workDone
 	if a.stored.PausedAt.IsZero() {
@@ -239,16 +239,16 @@ func TestWorkWaitsForThatOfThePreviousPhase(t *testing.T) {
 }
 
 func TestAgentWithoutAJobDoesNothing(t *testing.T) {
-	j := Journal(t.TempDir())
+	j := AgentDir(t.TempDir())
 	must(t, j.Run(t.Context(), nil))
 	entries, err := os.ReadDir(string(j))
 	if err != nil || len(entries) > 0 {
-		t.Errorf("the journal has %v, %v", entries, err)
+		t.Errorf("the directory has %v, %v", entries, err)
 	}
 }
 
 func TestCatchingUpRepeatsThePreconditions(t *testing.T) {
 	a := idleAgent(t, 2, CatchingUp)
-	a.Barnabas.UseCommands("true", "./missing", process.Command{Dir: a.Gate.Work, UID: uint32(os.Geteuid())})
+	a.Barnabas.UseCommands("true", "./missing", process.Command{Dir: a.ControlFiles.Work, UID: uint32(os.Geteuid())})
 	expectError(t, a.work(t.Context(), a.machine.State), "the node cannot be launched")
 }

@@ -39,14 +39,14 @@ func runAgents(t *testing.T, hosts ...*host) (statuses []Status) {
 		if i == 0 {
 			job.Listen = coordinator
 		}
-		must(t, h.journal.write(jobFile, job))
-		go func() { ended <- h.journal.Run(t.Context(), openPort) }()
+		must(t, h.agentDir.write(jobFile, job))
+		go func() { ended <- h.agentDir.Run(t.Context(), openPort) }()
 	}
 	for range hosts {
 		must(t, <-ended)
 	}
 	for _, h := range hosts {
-		status, err := h.journal.Follow(t.Context(), io.Discard)
+		status, err := h.agentDir.Follow(t.Context(), io.Discard)
 		must(t, err)
 		statuses = append(statuses, status)
 	}
@@ -73,8 +73,8 @@ func TestTwoHostsSwitchTogetherOrNotAtAll(t *testing.T) {
 					t.Fatalf("host %d has ended as %+v", i, status)
 				}
 				expectServer(t, hosts[i].Kafka, want.server)
-				if isFenced := exists(Fence(hosts[i].Gate.Source)); isFenced != (want.phase == Committed) {
-					t.Errorf("host %d is fenced: %v", i, isFenced)
+				if isGuarded := exists(StartGuard(hosts[i].ControlFiles.Source)); isGuarded != (want.phase == Committed) {
+					t.Errorf("host %d is guarded: %v", i, isGuarded)
 				}
 			}
 		})
@@ -154,7 +154,7 @@ func TestRollbackChoosesHowToRunAStoppedNode(t *testing.T) {
 		"chosen":            {recalled: Service{Commands: &Commands{":", ":", operator}}, chosen: "chosen.service", want: "chosen.service"},
 		"recalled commands": {recalled: Service{Commands: &Commands{":", ":", operator}}, want: "but not barnabas"},
 	} {
-		switched := Journal(t.TempDir())
+		switched := AgentDir(t.TempDir())
 		must(t, switched.write(serversFile, servers{Kafka: &Service{Unit: "kafka.service"}, Barnabas: &c.recalled}))
 		job := &Job{Rollback: &Rollback{}, Kafka: &Service{Name: "Kafka", Lock: "k"}, Barnabas: Service{Lock: switched.path("node.lock")}}
 		err := errors.Join(job.Recall(t.Context(), switched, c.chosen), job.InspectRollback(t.Context(), "default.service", false))

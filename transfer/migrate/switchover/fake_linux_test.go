@@ -48,7 +48,7 @@ func runFakeServer(role, addr, lockFile string) error {
 	defer lock.Close()
 	var listeners []net.Listener
 	if role == "barnabas" {
-		listeners, err = Gate{dir, dir}.Await(context.Background(), func() bool { return true })
+		listeners, err = ControlFiles{dir, dir}.Await(context.Background(), func() bool { return true })
 	} else {
 		listeners = make([]net.Listener, 1)
 		var likeJava net.ListenConfig
@@ -81,8 +81,8 @@ func newFakeHost(t *testing.T) *host {
 	dir := t.TempDir()
 	program, err := os.Executable()
 	must(t, err)
-	h := &host{journal: Journal(dir), log: log.New(io.Discard, "", 0)}
-	h.Gate = Gate{dir, dir}
+	h := &host{agentDir: AgentDir(dir), log: log.New(io.Discard, "", 0)}
+	h.ControlFiles = ControlFiles{dir, dir}
 	h.MaxPause = time.Minute
 	h.Self = process.Command{Path: filepath.Join(dir, "step"), Env: os.Environ(), Dir: dir, UID: uint32(os.Geteuid())}
 	service := func(name string) *Service {
@@ -95,12 +95,12 @@ func newFakeHost(t *testing.T) *host {
 	h.ZooKeeper.Lock = ""
 	h.Barnabas = *service("barnabas")
 	for _, s := range h.oldServers() {
-		p, err := s.ensureRunning(t.Context(), h.journal)
+		p, err := s.ensureRunning(t.Context(), h.agentDir)
 		must(t, err)
 		t.Cleanup(func() { must(t, p.Kill(context.Background())) })
 		s.Process = *p
 		s.Responds = true
-		must(t, s.ensureServing(t.Context(), h.journal))
+		must(t, s.ensureServing(t.Context(), h.agentDir))
 	}
 	t.Cleanup(h.heldPorts.Close)
 	writeScript(t, h.Self.Path, ":")

@@ -23,7 +23,7 @@ var existenceTests = []string{`stat .*`}
 // agentlessJob returns a job whose agent exits at once.
 func agentlessJob(dir string) *Job {
 	return &Job{
-		Member: Member{Node: 1, Attempt: "new"}, Brokers: []id.BrokerID{1}, Gate: Gate{dir, dir},
+		Member: Member{Node: 1, Attempt: "new"}, Brokers: []id.BrokerID{1}, ControlFiles: ControlFiles{dir, dir},
 		Self: process.Command{Path: "true", Env: os.Environ(), Dir: dir, UID: uint32(os.Geteuid())},
 	}
 }
@@ -31,10 +31,10 @@ func agentlessJob(dir string) *Job {
 // An agent that found the old status beside the new job would take the old attempt's decision for its own.
 func TestFailedBeginNeverMixesTwoAttempts(t *testing.T) {
 	t.Parallel()
-	plan := filefault.Plan{Spared: existenceTests, Volatile: []string{"001/journal"}} // for its lock and its log
+	plan := filefault.Plan{Spared: existenceTests, Volatile: []string{"001/agent"}} // for its lock and its log
 	plan.Each(t, func(t *testing.T, fault *filefault.Fault) {
 		dir := t.TempDir()
-		j := Journal(filepath.Join(dir, "journal"))
+		j := AgentDir(filepath.Join(dir, "agent"))
 		must(t, errors.Join(j.Open(), j.write(jobFile, Job{}), j.write(statusFile, State{Phase: Committed})))
 		err := fault.During(func() error { return j.Begin(t.Context(), agentlessJob(dir)) })
 		var stored Job
@@ -53,17 +53,17 @@ func TestOnlyASwitchStoresItsServers(t *testing.T) {
 	dir := t.TempDir()
 	job := agentlessJob(dir)
 	job.Rollback = &Rollback{}
-	must(t, Journal(dir).Begin(t.Context(), job))
-	if exists(Journal(dir).path(serversFile)) {
+	must(t, AgentDir(dir).Begin(t.Context(), job))
+	if exists(AgentDir(dir).path(serversFile)) {
 		t.Error("a rollback has stored its own view of the servers")
 	}
 }
 
 func TestFinishedAttemptIsFollowedAndDismissedOrTheFailureReported(t *testing.T) {
 	t.Parallel()
-	plan := filefault.Plan{Spared: append([]string{`read .*/progress.log`}, existenceTests...), Volatile: []string{"001(/journal)?"}}
+	plan := filefault.Plan{Spared: append([]string{`read .*/progress.log`}, existenceTests...), Volatile: []string{"001(/agent)?"}}
 	plan.Each(t, func(t *testing.T, fault *filefault.Fault) {
-		j := Journal(filepath.Join(t.TempDir(), "journal"))
+		j := AgentDir(filepath.Join(t.TempDir(), "agent"))
 		must(t, errors.Join(j.Open(), j.write(jobFile, Job{}), j.write(statusFile, State{Phase: Committed})))
 		var status Status
 		err := fault.During(func() (err error) {
@@ -83,7 +83,7 @@ func TestFinishedAttemptIsFollowedAndDismissedOrTheFailureReported(t *testing.T)
 
 func TestOnlyAFinishedAgentIsDismissed(t *testing.T) {
 	for phase, hasAgent := range map[Phase]bool{Voted: true, Committed: false} {
-		j := Journal(t.TempDir())
+		j := AgentDir(t.TempDir())
 		must(t, j.write(statusFile, State{Phase: phase}))
 		if hasAgent {
 			must(t, j.write(jobFile, Job{}))
@@ -105,7 +105,7 @@ func TestAgentKeepsItsJobUnlessItHasCompletedTheCommit(t *testing.T) {
 	}
 	plan.Each(t, func(t *testing.T, fault *filefault.Fault) {
 		dir := t.TempDir()
-		j := Journal(dir)
+		j := AgentDir(dir)
 		job := agentlessJob(dir)
 		must(t, errors.Join(j.write(jobFile, job), j.write(statusFile, State{Member: job.Member, Phase: Committed})))
 		err := fault.During(func() error {
@@ -123,10 +123,10 @@ func stoppedHost(t *testing.T) *host {
 	h := idleAgent(t, 1, Joining).host
 	h.NodeStopped = true
 	h.MaxPause = time.Minute
-	h.Self = agentlessJob(h.Gate.Work).Self
+	h.Self = agentlessJob(h.ControlFiles.Work).Self
 	h.Self.Path = filepath.Join(h.Self.Dir, "step")
 	writeScript(t, h.Self.Path, exportScript)
-	h.Barnabas.Lock = h.journal.path("node.lock")
+	h.Barnabas.Lock = h.agentDir.path("node.lock")
 	h.ZooKeeper = &Service{Name: "ZooKeeper", Addrs: []string{"no address"}}
 	h.ZooKeeper.UseCommands(":", ":", h.Self)
 	h.Rollback = &Rollback{ZooKeeperDirs: zkdata.Server{t.TempDir()}}
@@ -142,13 +142,13 @@ func TestHostVotesForARollbackOnlyWithDurableFiles(t *testing.T) {
 		h := stoppedHost(t)
 		must(t, h.work(t.Context(), State{Phase: CatchingUp}))
 		err := fault.During(func() error { return h.work(t.Context(), State{Phase: Pausing, Members: paused.Members}) })
-		export, exportErr := h.journal.Export()
+		export, exportErr := h.agentDir.Export()
 		isComplete := exportErr == nil && export.Snapshot.Zxid != 0 && h.zooKeeperFiles() == "barnabas-rollback"
-		if err == nil && (!isComplete || !h.Gate.RollingBack()) {
+		if err == nil && (!isComplete || !h.ControlFiles.RollingBack()) {
 			t.Fatalf("the host votes with %+v, %v, and ZooKeeper has %q", export, exportErr, h.zooKeeperFiles())
 		}
 		must(t, h.work(t.Context(), State{Phase: Aborting}))
-		if h.Gate.RollingBack() || h.zooKeeperFiles() != "" {
+		if h.ControlFiles.RollingBack() || h.zooKeeperFiles() != "" {
 			t.Errorf("after the abort the node cannot start, or ZooKeeper has %q", h.zooKeeperFiles())
 		}
 	})
@@ -159,9 +159,9 @@ func TestAbortOfARollbackReportsAnInterlockThatRemains(t *testing.T) {
 	plan := filefault.Plan{Spared: append([]string{`\w+ 001/steps?`}, existenceTests...), Tolerated: []string{`\w+ 002/.*`}, Volatile: []string{"001/steps"}}
 	plan.Each(t, func(t *testing.T, fault *filefault.Fault) {
 		h := stoppedHost(t)
-		must(t, createMarker(h.Gate.RollbackInterlock()))
+		must(t, createMarker(h.ControlFiles.RollbackInterlock()))
 		err := fault.During(func() error { return h.work(t.Context(), State{Phase: Aborting}) })
-		if err == nil && h.Gate.RollingBack() {
+		if err == nil && h.ControlFiles.RollingBack() {
 			t.Error("the node cannot start")
 		}
 	})
@@ -170,13 +170,13 @@ func TestAbortOfARollbackReportsAnInterlockThatRemains(t *testing.T) {
 func TestZooKeeperStartsOnlyWithItsSnapshot(t *testing.T) {
 	for want, prepare := range map[string]func(*host){
 		exportFile:   func(*host) {},
-		"is missing": func(h *host) { must(t, h.journal.write(exportFile, Export{})) },
+		"is missing": func(h *host) { must(t, h.agentDir.write(exportFile, Export{})) },
 	} {
 		h := stoppedHost(t)
 		h.ZooKeeper.UseCommands(":", "echo >started", h.Self)
 		prepare(h)
 		expectError(t, h.work(t.Context(), State{Phase: Committing}), want)
-		if exists(h.journal.path("started")) {
+		if exists(h.agentDir.path("started")) {
 			t.Error("ZooKeeper was started with its old files")
 		}
 	}
@@ -220,7 +220,7 @@ func TestHostWithoutZooKeeperStagesNoSnapshot(t *testing.T) {
 
 func TestKafkaIsNotStartedBeforeZooKeeperServes(t *testing.T) {
 	h := stoppedHost(t)
-	h.Kafka = &Service{Name: "Kafka", Lock: h.journal.path("kafka.lock")}
+	h.Kafka = &Service{Name: "Kafka", Lock: h.agentDir.path("kafka.lock")}
 	h.Kafka.UseCommands(":", "echo >started", h.Self)
 	h.Rollback.Connect = h.ZooKeeper.Addrs
 	ended, end := context.WithCancel(t.Context())
@@ -233,7 +233,7 @@ func TestKafkaIsNotStartedBeforeZooKeeperServes(t *testing.T) {
 			t.Errorf("it has waited for %v", waited)
 		}
 	})
-	if exists(h.journal.path("started")) {
+	if exists(h.agentDir.path("started")) {
 		t.Error("Kafka was started")
 	}
 }

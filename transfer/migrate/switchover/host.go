@@ -18,23 +18,23 @@ import (
 // The decision is the coordinator's choice to commit or abort. Three directories keep the wrong server from
 // serving, also after a crash of the agent or the machine:
 //
-//	directory      effect              created                      removed
-//	interlock      Kafka cannot start  first in the pause           by the commit or the abort
-//	fence          Kafka cannot start  after the commit kills it    by a rollback
-//	commit marker  the node may serve  after the fence is durable   not in this attempt
+//	directory      effect              created                           removed
+//	interlock      Kafka cannot start  first in the pause                by the commit or the abort
+//	start guard    Kafka cannot start  after the commit kills it         by a rollback
+//	commit marker  the node may serve  after the start guard is durable  not in this attempt
 //
-// Job.Gate has the interlock and the commit marker (gate.go). The fence is in fence.go.
+// Job.ControlFiles has the interlock and the commit marker. The start guard is in startguard.go.
 
 // host acts on the servers of one machine.
 //
 // Invariants:
 //   - The work of only one phase runs at a time, so the fields need no lock.
 //   - The work that follows the decision can be repeated after a failure or a crash at any point.
-//   - A restart of the agent loses all fields but Job, journal and log.
+//   - A restart of the agent loses all fields but Job, agentDir and log.
 type host struct {
 	Job
-	journal Journal
-	log     *log.Logger
+	agentDir AgentDir
+	log      *log.Logger
 
 	heldPorts   process.Sockets // the old servers' listening sockets, at which clients wait during the pause
 	resumedAt   time.Time       // when the pause ended; zero until then
@@ -97,7 +97,7 @@ func (h *host) catchUp(ctx context.Context) error {
 
 // pause leaves Kafka frozen, ZooKeeper dead, their clients waiting at the ports, and the node ready to serve.
 func (h *host) pause(ctx context.Context) error {
-	err := errors.Join(h.Gate.setInterlock(), h.holdPorts(), ctx.Err())
+	err := errors.Join(h.ControlFiles.setInterlock(), h.holdPorts(), ctx.Err())
 	if err == nil && h.Kafka != nil {
 		err = h.freezeKafka(ctx)
 	}
@@ -126,11 +126,11 @@ func (h *host) startNode(ctx context.Context) error {
 	h.log.Print("starting the node")
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	exited := func() { fail(fmt.Errorf("the node has exited: read %s", h.journal.LogOf(&h.Barnabas))) }
-	if err := h.Barnabas.start(ctx, h.journal, exited); err != nil {
+	exited := func() { fail(fmt.Errorf("the node has exited: read %s", h.agentDir.LogOf(&h.Barnabas))) }
+	if err := h.Barnabas.start(ctx, h.agentDir, exited); err != nil {
 		return err
 	}
-	return until(ctx, pauseInterval, func() (bool, error) { return h.Gate.nodeReady(), nil })
+	return until(ctx, pauseInterval, func() (bool, error) { return h.ControlFiles.nodeReady(), nil })
 }
 
 // freezeKafka suspends Kafka, resets its connections if its sockets can be duplicated, and stores the log
@@ -146,7 +146,7 @@ func (h *host) freezeKafka(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return h.Gate.storeLogStarts(starts)
+	return h.ControlFiles.storeLogStarts(starts)
 }
 
 // stopZooKeeper kills ZooKeeper. A frozen one would expire the sessions after an abort, whereas a restarted
@@ -197,7 +197,7 @@ func (h *host) bindPorts(s *Service) error {
 
 // commit replaces the old servers with the node.
 func (h *host) commit(ctx context.Context) error {
-	if !h.Gate.Committed() { // the marker exists if an earlier try failed or crashed after the handover
+	if !h.ControlFiles.Committed() { // the marker exists if an earlier try failed or crashed after the handover
 		err := h.handOver(ctx)
 		if err != nil {
 			return err
@@ -205,19 +205,19 @@ func (h *host) commit(ctx context.Context) error {
 	}
 	h.endPause()
 	// The operator's stop command runs only now, because it would wait for a frozen Kafka or resume it.
-	// If a supervisor has restarted Kafka since it was killed, that start fails at the fence.
+	// If a supervisor has restarted Kafka since it was killed, that start fails at the start guard.
 	if h.Kafka != nil && h.Kafka.Commands != nil {
 		err := h.Kafka.Commands.stop(ctx, startWait)
 		if err != nil {
 			h.log.Printf("warning: Kafka has ended, but make sure that nothing keeps restarting it, because %v", err)
 		}
 	}
-	_, err := h.Barnabas.ensureRunning(ctx, h.journal)
+	_, err := h.Barnabas.ensureRunning(ctx, h.agentDir)
 	err = errors.Join(err, h.replaceUnits(ctx))
 	if err != nil {
 		return err
 	}
-	return errors.Join(h.Gate.clearInterlock(), h.releaseUnits(ctx))
+	return errors.Join(h.ControlFiles.clearInterlock(), h.releaseUnits(ctx))
 }
 
 // handOver ends the old servers for good, and lets the node serve. The node binds the ports that it does
@@ -235,14 +235,14 @@ func (h *host) handOver(ctx context.Context) error {
 	if h.Kafka != nil && h.Kafka.NoHandover {
 		_ = h.bindPorts(h.Kafka)
 	}
-	_ = h.heldPorts.Send(h.Gate.socket())
+	_ = h.heldPorts.Send(h.ControlFiles.socket())
 	h.heldPorts.Close()
-	// The fence is durable before the node may serve, so that no crash lets Kafka start on outdated logs.
-	err := RaiseFence(h.Gate.Source)
+	// The start guard is durable before the node may serve, so that no crash lets Kafka start on outdated logs.
+	err := SetStartGuard(h.ControlFiles.Source)
 	if err != nil {
 		return err
 	}
-	return h.Gate.markCommitted()
+	return h.ControlFiles.markCommitted()
 }
 
 // resume returns to Kafka after an aborted pause. It tries to restore every server even if one fails.
@@ -252,9 +252,9 @@ func (h *host) resume(ctx context.Context) (err error) {
 	}
 	h.heldPorts.Close()
 	// Without the interlock no node starts. The running one may have the port of ZooKeeper's AdminServer.
-	err = errors.Join(err, h.Gate.clearInterlock(), h.Barnabas.kill(ctx))
+	err = errors.Join(err, h.ControlFiles.clearInterlock(), h.Barnabas.kill(ctx))
 	for _, s := range h.oldServers() {
-		startErr := s.ensureServing(ctx, h.journal)
+		startErr := s.ensureServing(ctx, h.agentDir)
 		if errors.Is(startErr, errIsolated) {
 			h.log.Print("warning: ", startErr)
 		} else {

@@ -32,16 +32,16 @@ func TestAbortAndCommitWithAndWithoutHandover(t *testing.T) {
 		must(t, h.resume(t.Context()))
 		expectServer(t, h.Kafka, "Kafka")
 		expectServer(t, h.ZooKeeper, "ZooKeeper")
-		if !h.Gate.Aborted() || exists(Fence(h.Gate.Source)) {
-			t.Fatal("the abort has left the interlock or a fence")
+		if !h.ControlFiles.Aborted() || exists(StartGuard(h.ControlFiles.Source)) {
+			t.Fatal("the abort has left the interlock or a start guard")
 		}
 
 		pause()
 		must(t, errors.Join(h.commit(t.Context()), h.commit(t.Context())))
 		expectServer(t, h.Kafka, "barnabas")
 		expectServer(t, h.ZooKeeper, "barnabas")
-		if h.Kafka.Process.CheckRunning() == nil || !exists(Fence(h.Gate.Source)) {
-			t.Fatal("Kafka is alive or unfenced after the commit")
+		if h.Kafka.Process.CheckRunning() == nil || !exists(StartGuard(h.ControlFiles.Source)) {
+			t.Fatal("Kafka is alive or unguarded after the commit")
 		}
 	}
 }
@@ -89,7 +89,7 @@ func TestOperatorsCommandsControlTheServers(t *testing.T) {
 	h.ZooKeeper.Process = *restarted
 	must(t, errors.Join(h.pause(t.Context()), h.commit(t.Context())))
 	const pause = "stop ZooKeeper\nstart barnabas\n"
-	calls, err := os.ReadFile(h.journal.path("calls"))
+	calls, err := os.ReadFile(h.agentDir.path("calls"))
 	if string(calls) != pause+"stop barnabas\nstop ZooKeeper\nstart ZooKeeper\n"+pause+"stop Kafka\n" {
 		t.Errorf("the calls were (%v):\n%s", err, calls)
 	}
@@ -103,7 +103,7 @@ func TestFailedStopCommandPreventsTheVote(t *testing.T) {
 
 func TestInspectRefusals(t *testing.T) {
 	h := newFakeHost(t)
-	missing := process.Command{Path: h.journal.path("missing"), Args: []string{"missing"}, UID: h.Self.UID}
+	missing := process.Command{Path: h.agentDir.path("missing"), Args: []string{"missing"}, UID: h.Self.UID}
 	for want, change := range map[string]func(*Job){
 		"unknown supervisor":                 func(*Job) {},
 		"belongs to process":                 func(j *Job) { j.Kafka.Addrs = j.ZooKeeper.Addrs },
@@ -131,19 +131,19 @@ func TestReadyHostImportsUntilThePause(t *testing.T) {
 	a := &agent{host: h, machine: newMachine(State{Phase: Ready}, nil), stopWork: func() {}}
 	a.startWork(t.Context())
 	testtool.Eventually(t, time.Minute, func() error {
-		_, err := os.Stat(h.journal.path(StepKeepUp))
+		_, err := os.Stat(h.agentDir.path(StepKeepUp))
 		return err
 	})
 	a.machine.Phase = Pausing
 	a.startWork(t.Context())
 	<-a.workDone
-	if !exists(h.journal.path(StepAdopt)) {
+	if !exists(h.agentDir.path(StepAdopt)) {
 		t.Error("the adoption has not followed the import")
 	}
 }
 
 func TestFollowRestartsALostAgent(t *testing.T) {
-	j := Journal(t.TempDir())
+	j := AgentDir(t.TempDir())
 	job := Job{Self: process.Command{Path: j.path("agent"), Dir: string(j), UID: uint32(os.Geteuid())}}
 	writeScript(t, job.Self.Path, `echo '{"Phase":"aborted"}' >next; mv next `+statusFile)
 	must(t, j.write(jobFile, job))
@@ -185,7 +185,7 @@ func TestRestartedKafkaMustSurviveItsFirstResponse(t *testing.T) {
 	expectWait := func(want time.Duration) (err error) {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
-			err = h.Kafka.ensureServing(t.Context(), h.journal)
+			err = h.Kafka.ensureServing(t.Context(), h.agentDir)
 			if got := time.Since(began); got != want {
 				t.Errorf("waited for %v, want %v", got, want)
 			}

@@ -19,7 +19,7 @@ import (
 )
 
 // This file connects the operator's command to the agent, the background process that carries out a switch or a
-// rollback on one host (agent.go). The command writes a Job into a Journal, starts the agent, and follows its Status.
+// rollback on one host (agent.go). The command writes a Job into an AgentDir, starts the agent, and follows its Status.
 
 // Job is everything that an agent needs, so that it works whatever happens to the configuration. It is stored
 // once for each attempt.
@@ -36,7 +36,7 @@ type Job struct {
 
 	Kafka, ZooKeeper *Service        // nil if the host has none
 	Barnabas         Service         // the node
-	Gate             Gate            // the files that tell the node whether it may serve
+	ControlFiles     ControlFiles    `json:"Gate"`
 	Self             process.Command // this program, with the flags that its `migrate` subcommands get as Args
 
 	Rollback *Rollback `json:",omitempty"` // nil in a switch
@@ -53,7 +53,7 @@ func (j *Job) subcommand() string {
 	return "switch"
 }
 
-// Status is the content of a Journal.
+// Status is the content of an AgentDir.
 type Status struct {
 	State
 	PausedAt time.Time     // when Pausing was entered
@@ -76,9 +76,9 @@ const (
 	dismiss     Request = "dismiss" // stop serving the decision to absent hosts
 )
 
-// Journal is the directory through which a command and its agent communicate. The agent executes what
+// AgentDir is the directory through which a command and its agent communicate. The agent executes what
 // it finds there, so unlike the migration's other files it is out of the reach of Kafka's user.
-type Journal string
+type AgentDir string
 
 const (
 	jobFile      = "job.json" // exists until the agent has ended
@@ -95,99 +95,99 @@ const (
 // idleInterval is the polling interval outside the pause.
 const idleInterval = 100 * time.Millisecond
 
-func (j Journal) path(name string) string { return filepath.Join(string(j), name) }
+func (d AgentDir) path(name string) string { return filepath.Join(string(d), name) }
 
-func (j Journal) read(name string, v any) error {
-	data, err := vfs.ReadFile(vfs.OS(), j.path(name))
+func (d AgentDir) read(name string, v any) error {
+	data, err := vfs.ReadFile(vfs.OS(), d.path(name))
 	if err != nil {
 		return err
 	}
 	return json.Unmarshal(data, v)
 }
 
-func (j Journal) write(name string, v any) error {
+func (d AgentDir) write(name string, v any) error {
 	data, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
 		return err
 	}
-	return vfs.WriteSecret(vfs.OS(), j.path(name), data)
+	return vfs.WriteSecret(vfs.OS(), d.path(name), data)
 }
 
 // Open creates the directory, or checks that no other user controls it.
-func (j Journal) Open() error {
-	if err := vfs.EnsureDir(vfs.OS(), string(j)); err != nil {
+func (d AgentDir) Open() error {
+	if err := vfs.EnsureDir(vfs.OS(), string(d)); err != nil {
 		return fmt.Errorf("%w: run this as root, or pass --state-dir", err)
 	}
-	for _, dir := range []string{filepath.Dir(string(j)), string(j)} {
+	for _, dir := range []string{filepath.Dir(string(d)), string(d)} {
 		if owner := platform.Owner(dir); owner != 0 && owner != os.Geteuid() {
 			return fmt.Errorf("%s belongs to user %d: pass a --state-dir that only this user can change", dir, owner)
 		}
 	}
-	return os.Chmod(string(j), 0o700)
+	return os.Chmod(string(d), 0o700)
 }
 
 // Status returns the state of the last attempt. Its Phase is empty if there was none.
-func (j Journal) Status() (s Status, err error) {
-	hasAgent := exists(j.path(jobFile))
-	err = ignore(j.read(statusFile, &s), fs.ErrNotExist)
+func (d AgentDir) Status() (s Status, err error) {
+	hasAgent := exists(d.path(jobFile))
+	err = ignore(d.read(statusFile, &s), fs.ErrNotExist)
 	switch {
 	case hasAgent && s.Phase == "": // the agent has not stored its first phase yet
 		s.Phase = Joining
 	case !hasAgent && s.unfinished(): // only an abort can end without being stored
 		s.Phase = Aborted
-		s.Reason = "the state could not be stored in " + string(j)
+		s.Reason = "the state could not be stored in " + string(d)
 	}
 	return s, err
 }
 
 // Ask passes a request to the agent.
-func (j Journal) Ask(r Request) error { return j.write(requestFile, r) }
+func (d AgentDir) Ask(r Request) error { return d.write(requestFile, r) }
 
 // Begin starts the agent of a new attempt.
-func (j Journal) Begin(ctx context.Context, job *Job) error {
-	last, err := j.Status()
+func (d AgentDir) Begin(ctx context.Context, job *Job) error {
+	last, err := d.Status()
 	if err != nil || last.unfinished() {
 		refusal := fmt.Errorf("another %s has begun on this host: run the command again to follow it", job.subcommand())
 		return errors.Join(refusal, err)
 	}
-	lock, err := j.dismissAgent(ctx)
+	lock, err := d.dismissAgent(ctx)
 	if err != nil {
 		return err
 	}
 	_ = job.systemd(ctx, "stop", job.agentUnit()) // the last agent may still be exiting; usually there is no such unit
-	err = j.clear(job)
+	err = d.clear(job)
 	if err == nil && job.Rollback == nil {
-		err = j.write(serversFile, servers{job.Kafka, job.ZooKeeper, &job.Barnabas})
+		err = d.write(serversFile, servers{job.Kafka, job.ZooKeeper, &job.Barnabas})
 	}
 	if err == nil {
-		err = j.write(jobFile, job)
+		err = d.write(jobFile, job)
 	}
 	err = errors.Join(err, lock.Close())
 	if err != nil {
 		return err
 	}
-	if err := j.Resume(context.WithoutCancel(ctx)); err != nil {
-		return errors.Join(err, j.Ask(Cancel)) // in case the agent starts later
+	if err := d.Resume(context.WithoutCancel(ctx)); err != nil {
+		return errors.Join(err, d.Ask(Cancel)) // in case the agent starts later
 	}
 	return nil
 }
 
 // dismissAgent ends an agent that has finished, and returns its lock.
-func (j Journal) dismissAgent(ctx context.Context) (io.Closer, error) {
-	err := j.Ask(dismiss)
+func (d AgentDir) dismissAgent(ctx context.Context) (io.Closer, error) {
+	err := d.Ask(dismiss)
 	if err != nil {
 		return nil, err
 	}
-	return j.awaitLock(ctx)
+	return d.awaitLock(ctx)
 }
 
 // FreePort ends an agent that only keeps serving the outcome of an attempt, whose port the other direction needs.
-func (j Journal) FreePort(ctx context.Context) error {
-	s, err := j.Status()
-	if err != nil || !s.Phase.Final() || !exists(j.path(jobFile)) {
+func (d AgentDir) FreePort(ctx context.Context) error {
+	s, err := d.Status()
+	if err != nil || !s.Phase.Final() || !exists(d.path(jobFile)) {
 		return err
 	}
-	lock, err := j.dismissAgent(ctx)
+	lock, err := d.dismissAgent(ctx)
 	if err != nil {
 		return err
 	}
@@ -195,64 +195,64 @@ func (j Journal) FreePort(ctx context.Context) error {
 }
 
 // clear removes the files of the previous attempt.
-func (j Journal) clear(job *Job) error {
+func (d AgentDir) clear(job *Job) error {
 	files := []string{
-		j.path(jobFile),
-		j.path(statusFile),
-		j.path(requestFile),
-		j.path(progressFile),
-		j.path(stoppingFile),
-		j.path(exportFile),
+		d.path(jobFile),
+		d.path(statusFile),
+		d.path(requestFile),
+		d.path(progressFile),
+		d.path(stoppingFile),
+		d.path(exportFile),
 	}
 	for _, s := range append(job.oldServers(), &job.Barnabas) {
-		files = append(files, j.noRestartFile(s))
+		files = append(files, d.noRestartFile(s))
 	}
 	return remove(files...)
 }
 
 // awaitLock returns when no agent runs, and keeps any from starting.
-func (j Journal) awaitLock(ctx context.Context) (lock io.Closer, err error) {
+func (d AgentDir) awaitLock(ctx context.Context) (lock io.Closer, err error) {
 	err = until(ctx, idleInterval, func() (_ bool, err error) {
-		lock, err = vfs.OS().Lock(j.path(lockFile))
+		lock, err = vfs.OS().Lock(d.path(lockFile))
 		return err == nil, ignore(err, vfs.ErrLocked)
 	})
 	return lock, err
 }
 
 // Resume starts the agent if it has work and is not running.
-func (j Journal) Resume(ctx context.Context) error {
+func (d AgentDir) Resume(ctx context.Context) error {
 	var job Job
-	if err := j.read(jobFile, &job); err != nil {
+	if err := d.read(jobFile, &job); err != nil {
 		return ignore(err, fs.ErrNotExist)
 	}
-	lock, err := vfs.OS().Lock(j.path(lockFile))
+	lock, err := vfs.OS().Lock(d.path(lockFile))
 	if err != nil {
 		return ignore(err, vfs.ErrLocked)
 	}
-	return errors.Join(lock.Close(), job.installAgent(ctx, j))
+	return errors.Join(lock.Close(), job.installAgent(ctx, d))
 }
 
 // Follow copies the agent's progress to out until it has finished, and restarts an agent that has lost its
 // supervisor. The end of ctx cancels the switch.
-func (j Journal) Follow(ctx context.Context, out io.Writer) (Status, error) {
-	progress, err := os.OpenFile(j.path(progressFile), os.O_CREATE|os.O_RDONLY, 0o600)
+func (d AgentDir) Follow(ctx context.Context, out io.Writer) (Status, error) {
+	progress, err := os.OpenFile(d.path(progressFile), os.O_CREATE|os.O_RDONLY, 0o600)
 	if err != nil {
 		return Status{}, err
 	}
 	defer progress.Close()
-	stopWatching := context.AfterFunc(ctx, func() { _ = j.Ask(Cancel) }) // the deadlines apply anyway
+	stopWatching := context.AfterFunc(ctx, func() { _ = d.Ask(Cancel) }) // the deadlines apply anyway
 	defer stopWatching()
 	for checked := time.Now(); ; time.Sleep(idleInterval) {
-		s, err := j.Status()
+		s, err := d.Status()
 		_, _ = io.Copy(out, progress) // the terminal may be gone
 		if err == nil && s.Phase == "" {
-			err = fmt.Errorf("the state could not be stored in %s", j)
+			err = fmt.Errorf("the state could not be stored in %s", d)
 		}
 		if err != nil || s.Phase.Final() {
 			return s, err
 		}
 		if time.Since(checked) > callTimeout {
-			err = j.Resume(context.WithoutCancel(ctx))
+			err = d.Resume(context.WithoutCancel(ctx))
 			checked = time.Now()
 		}
 		if err != nil {

@@ -8,7 +8,7 @@ import (
 
 func TestNewAttemptMayFollowNoneOrAFinishedOne(t *testing.T) {
 	for _, last := range []Phase{"", Aborted, Committed} {
-		j := Journal(t.TempDir())
+		j := AgentDir(t.TempDir())
 		must(t, j.write(statusFile, State{Phase: last}))
 		status, err := j.Status()
 		if status.Phase != last {

@@ -41,7 +41,7 @@ type logStart struct {
 
 // findOpenPort returns an address at which Kafka serves anonymous clients, if its release has DeleteRecords.
 func (h *host) findOpenPort(ctx context.Context) string {
-	if h.Kafka == nil || !kafkalog.SavesLogStarts(h.Gate.Source) {
+	if h.Kafka == nil || !kafkalog.SavesLogStarts(h.ControlFiles.Source) {
 		return ""
 	}
 	for _, addr := range h.Kafka.Addrs {
@@ -113,31 +113,31 @@ func earliestOffsetsRequest(metadata *kmsg.MetadataResponse, broker id.BrokerID)
 }
 
 // LogStartsFile returns the path of the file that LogStarts reads.
-func (g Gate) LogStartsFile() string { return filepath.Join(g.Work, "switch.log-starts") }
+func (c ControlFiles) LogStartsFile() string { return filepath.Join(c.Work, "switch.log-starts") }
 
 // storeLogStarts replaces those of an earlier attempt. They are durable, because `migrate verify` needs them later.
-func (g Gate) storeLogStarts(starts []logStart) error {
-	err := ignore(os.Remove(g.LogStartsFile()), fs.ErrNotExist)
+func (c ControlFiles) storeLogStarts(starts []logStart) error {
+	err := ignore(os.Remove(c.LogStartsFile()), fs.ErrNotExist)
 	if err != nil || len(starts) == 0 {
 		return err
 	}
 	// Kafka's user owns the directory and reads the file. O_EXCL follows no symbolic link.
-	f, err := os.OpenFile(g.LogStartsFile(), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
+	f, err := os.OpenFile(c.LogStartsFile(), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
 	if err != nil {
 		return err
 	}
-	return errors.Join(f.Chmod(0o644), json.NewEncoder(f).Encode(starts), f.Sync(), f.Close(), vfs.OS().SyncDir(g.Work))
+	return errors.Join(f.Chmod(0o644), json.NewEncoder(f).Encode(starts), f.Sync(), f.Close(), vfs.OS().SyncDir(c.Work))
 }
 
 // LogStarts returns the log start offsets that Kafka has reported before its freeze, if it has.
-func (g Gate) LogStarts() (map[id.TopicPartition]id.Offset, error) {
-	data, err := os.ReadFile(g.LogStartsFile())
+func (c ControlFiles) LogStarts() (map[id.TopicPartition]id.Offset, error) {
+	data, err := os.ReadFile(c.LogStartsFile())
 	if err != nil {
 		return nil, ignore(err, fs.ErrNotExist)
 	}
 	var starts []logStart
 	if err := json.Unmarshal(data, &starts); err != nil {
-		return nil, fmt.Errorf("%s: %w", g.LogStartsFile(), err)
+		return nil, fmt.Errorf("%s: %w", c.LogStartsFile(), err)
 	}
 	offsets := make(map[id.TopicPartition]id.Offset, len(starts))
 	for _, s := range starts {

@@ -35,7 +35,7 @@ func TestLogStartsOfOneBroker(t *testing.T) {
 		return response, nil, true
 	})
 	addr := kafka.ListenAddrs()[0]
-	gate := Gate{Work: t.TempDir()}
+	control := ControlFiles{Work: t.TempDir()}
 	for _, c := range []struct {
 		broker id.BrokerID
 		want   map[id.TopicPartition]id.Offset
@@ -45,8 +45,8 @@ func TestLogStartsOfOneBroker(t *testing.T) {
 	} {
 		starts, err := askLogStarts(t.Context(), addr, c.broker)
 		must(t, err)
-		must(t, gate.storeLogStarts(starts))
-		got, err := gate.LogStarts()
+		must(t, control.storeLogStarts(starts))
+		got, err := control.LogStarts()
 		if err != nil || !maps.Equal(got, c.want) {
 			t.Errorf("broker %d: %v, %v; want %v", c.broker, got, err, c.want)
 		}
@@ -62,7 +62,7 @@ func TestOnlyAReleaseWithDeleteRecordsIsAskedForLogStarts(t *testing.T) {
 	if addr := h.findOpenPort(t.Context()); addr != "" {
 		t.Errorf("a release before 0.11 is asked at %s", addr)
 	}
-	must(t, os.WriteFile(filepath.Join(h.Gate.Source, "log-start-offset-checkpoint"), nil, 0o600))
+	must(t, os.WriteFile(filepath.Join(h.ControlFiles.Source, "log-start-offset-checkpoint"), nil, 0o600))
 	if addr := h.findOpenPort(t.Context()); addr != h.Kafka.Addrs[1] {
 		t.Errorf("Kafka is asked at %q", addr)
 	}
@@ -74,10 +74,10 @@ func TestOnlyAReleaseWithDeleteRecordsIsAskedForLogStarts(t *testing.T) {
 
 func TestPauseContinuesWithoutLogStarts(t *testing.T) {
 	h := newFakeHost(t)
-	must(t, h.Gate.storeLogStarts([]logStart{{Offset: 1}}))
+	must(t, h.ControlFiles.storeLogStarts([]logStart{{Offset: 1}}))
 	h.openPort = h.ZooKeeper.Addrs[0]
 	must(t, h.pause(t.Context()))
-	if starts, err := h.Gate.LogStarts(); err != nil || len(starts) > 0 {
+	if starts, err := h.ControlFiles.LogStarts(); err != nil || len(starts) > 0 {
 		t.Errorf("the adoption gets %v, %v", starts, err)
 	}
 }

@@ -19,8 +19,8 @@ import (
 // This file has the work of each phase in a rollback. protocol.go decides the phases.
 //
 // The exporter is the child process that writes the node's data in Kafka's formats (exporter.go). The rollback's
-// interlock is a directory that keeps the node from starting (Gate.RollbackInterlock).
-// Gate.RollingBack reports whether it is set. A supervisor is whatever starts and restarts a server: its systemd
+// interlock is a directory that keeps the node from starting (ControlFiles.RollbackInterlock).
+// ControlFiles.RollingBack reports whether it is set. A supervisor is whatever starts and restarts a server: its systemd
 // unit, or the program behind the operator's Commands. A step, such as StepSwap, is a run of
 // `migrate rollback --step` in a child process.
 //
@@ -78,14 +78,14 @@ func (h *host) watchExporter(ctx context.Context) error {
 // completeExport leaves the node stopped, and the files for Kafka and ZooKeeper ready.
 func (h *host) completeExport(ctx context.Context, s State) error {
 	h.pausedAt = time.Now()
-	err := createMarker(h.Gate.RollbackInterlock())
+	err := createMarker(h.ControlFiles.RollbackInterlock())
 	if err != nil {
 		return err
 	}
 	node, err := process.Locking(h.Barnabas.Lock) // before the exporter may take that lock
 	err = ignore(err, process.ErrNone)
 	if err == nil && node != nil {
-		err = h.journal.write(stoppingFile, node)
+		err = h.agentDir.write(stoppingFile, node)
 	}
 	if err == nil {
 		err = h.exporter.send(Pause{Attempt: h.Attempt, Members: slices.Sorted(maps.Keys(s.Members))})
@@ -110,8 +110,8 @@ func (h *host) storeExport(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	export.Snapshot.Data = nil // the journal needs only the snapshot's description
-	return h.journal.write(exportFile, export)
+	export.Snapshot.Data = nil // the AgentDir needs only the snapshot's description
+	return h.agentDir.write(exportFile, export)
 }
 
 // stopNode lets the node write out its records, and kills it if that takes half of the pause. node is nil if
@@ -196,13 +196,13 @@ func (h *host) returnToKafka(ctx context.Context) error {
 	if h.isCoordinator() {
 		h.tryStep(ctx, StepRebalance, "restart a member of each ZooKeeper-based group that does not read all partitions")
 	}
-	return remove(h.Gate.RollbackInterlock())
+	return remove(h.ControlFiles.RollbackInterlock())
 }
 
 // startZooKeeper installs the staged snapshot and starts ZooKeeper, if the host has one. On every host it
 // disables the node's unit, because systemd skips ZooKeeper's until then.
 func (h *host) startZooKeeper(ctx context.Context) error {
-	export, err := h.journal.Export()
+	export, err := h.agentDir.Export()
 	if err == nil && h.ZooKeeper != nil {
 		err = h.Rollback.ZooKeeperDirs.Install(export.Snapshot.Zxid)
 	}
@@ -218,17 +218,17 @@ func (h *host) startZooKeeper(ctx context.Context) error {
 
 // startAfterCommit is ensureRunning with the remedy for a start command that is wrong.
 func (h *host) startAfterCommit(ctx context.Context, s *Service) (*process.Process, error) {
-	p, err := s.ensureRunning(ctx, h.journal)
+	p, err := s.ensureRunning(ctx, h.agentDir)
 	if err != nil && s.Commands != nil {
 		err = fmt.Errorf("%w. If its command is wrong, create the file %s, which suspends the stop command, and start %s yourself. "+
-			"A repeated rollback ignores new commands", err, h.journal.noRestartFile(s), s.Name)
+			"A repeated rollback ignores new commands", err, h.agentDir.noRestartFile(s), s.Name)
 	}
 	return p, err
 }
 
 // Export returns the result of the last rollback that this host has voted for.
-func (j Journal) Export() (export Export, err error) {
-	err = j.read(exportFile, &export)
+func (d AgentDir) Export() (export Export, err error) {
+	err = d.read(exportFile, &export)
 	return export, err
 }
 
@@ -239,7 +239,7 @@ func (h *host) awaitOldServers(ctx context.Context) error {
 		err = h.startKafka(ctx)
 	}
 	if err == nil && h.ZooKeeper != nil {
-		err = h.ZooKeeper.ensureServing(ctx, h.journal)
+		err = h.ZooKeeper.ensureServing(ctx, h.agentDir)
 	}
 	// For clients, the pause ends when Kafka first responds (servesSince), or ZooKeeper on a host without Kafka.
 	h.resumedAt = cmp.Or(h.Kafka, h.ZooKeeper).servesSince
@@ -277,7 +277,7 @@ func (h *host) startKafka(ctx context.Context) error {
 		h.tryStep(electing, StepElect, "check that Kafka has a controller")
 		elected <- time.Now()
 	}()
-	err = h.Kafka.ensureServing(ctx, h.journal)
+	err = h.Kafka.ensureServing(ctx, h.agentDir)
 	// onlyRuns means that only secured ports have responded, so it is unknown whether Kafka serves.
 	if err != nil || !h.Kafka.onlyRuns { // a broker that lists brokers has a controller
 		return err
@@ -289,10 +289,10 @@ func (h *host) startKafka(ctx context.Context) error {
 			h.Kafka.servesSince = electedAt
 		}
 	case <-time.After(quorumWait):
-		err = fmt.Errorf("%s runs, but has no controller yet: read %s", h.Kafka.Name, h.Kafka.logs(h.journal))
+		err = fmt.Errorf("%s runs, but has no controller yet: read %s", h.Kafka.Name, h.Kafka.logs(h.agentDir))
 	}
 	if kafka.CheckRunning() != nil {
-		return h.Kafka.errExited(h.journal)
+		return h.Kafka.errExited(h.agentDir)
 	}
 	return err
 }
@@ -321,21 +321,21 @@ func (h *host) stayOnBarnabas(ctx context.Context, s State) error {
 	const remedy = "the node deletes the export when it starts"
 	h.stopExporter()
 	var stopped process.Process
-	err := h.journal.read(stoppingFile, &stopped)
+	err := h.agentDir.read(stoppingFile, &stopped)
 	wasStopped := err == nil
 	err = ignore(err, fs.ErrNotExist)
 	// The agent crashed after it had recorded the process, and before that process ended.
-	stopIsUnfinished := wasStopped && h.Gate.RollingBack() && stopped.CheckRunning() == nil
+	stopIsUnfinished := wasStopped && h.ControlFiles.RollingBack() && stopped.CheckRunning() == nil
 	if stopIsUnfinished {
 		err = h.stopNode(ctx, &stopped)
 	}
 	if err != nil {
 		return err
 	}
-	if h.Gate.RollingBack() { // the node would copy each active segment that is still linked
+	if h.ControlFiles.RollingBack() { // the node would copy each active segment that is still linked
 		h.tryStep(ctx, StepUnlink, remedy) // removes the export's hard links
 	}
-	err = remove(h.Gate.RollbackInterlock())
+	err = remove(h.ControlFiles.RollbackInterlock())
 	if err != nil {
 		return err
 	}
@@ -361,7 +361,7 @@ func (h *host) stayOnBarnabas(ctx context.Context, s State) error {
 // restartNode tries to start the node, and only logs a failure (see nodeStarts).
 func (h *host) restartNode(ctx context.Context) {
 	for range nodeStarts {
-		p, err := h.Barnabas.ensureRunning(ctx, h.journal)
+		p, err := h.Barnabas.ensureRunning(ctx, h.agentDir)
 		if err == nil {
 			waiting, cancel := context.WithTimeout(ctx, quorumWait)
 			err = until(waiting, idleInterval, func() (bool, error) {

@@ -67,14 +67,14 @@ func TestRollbackAbortsAndCommits(t *testing.T) {
 		must(t, h.beginExport(t.Context()))
 		expectServer(t, h.Kafka, "node")
 		must(t, h.completeExport(t.Context(), paused))
-		if isOpen(t.Context(), h.Kafka.Addrs[0]) || !h.Gate.RollingBack() || h.zooKeeperFiles() != "barnabas-rollback" {
+		if isOpen(t.Context(), h.Kafka.Addrs[0]) || !h.ControlFiles.RollingBack() || h.zooKeeperFiles() != "barnabas-rollback" {
 			t.Fatalf("at the vote, the node serves or may start, or ZooKeeper has %s", h.zooKeeperFiles())
 		}
 	}
 	vote()
 	must(t, h.stayOnBarnabas(t.Context(), paused))
 	expectServer(t, h.Kafka, "node")
-	if h.Gate.RollingBack() || h.zooKeeperFiles() != "" || h.steps() != "export unlink release" {
+	if h.ControlFiles.RollingBack() || h.zooKeeperFiles() != "" || h.steps() != "export unlink release" {
 		t.Fatalf("after the abort, ZooKeeper has %q, and the steps were %s", h.zooKeeperFiles(), h.steps())
 	}
 
@@ -86,7 +86,7 @@ func TestRollbackAbortsAndCommits(t *testing.T) {
 		t.Error("a secured port is taken for one that serves")
 	}
 	const files = "acceptedEpoch before-rollback-200000001 currentEpoch snapshot.200000001"
-	if h.Gate.RollingBack() || h.zooKeeperFiles() != files || !strings.HasSuffix(h.steps(), "export swap elect rebalance") {
+	if h.ControlFiles.RollingBack() || h.zooKeeperFiles() != files || !strings.HasSuffix(h.steps(), "export swap elect rebalance") {
 		t.Fatalf("after the commit, ZooKeeper has %q, and the steps were %s", h.zooKeeperFiles(), h.steps())
 	}
 }
@@ -99,7 +99,7 @@ func TestKafkaStartsOnlyAfterTheSwap(t *testing.T) {
 	must(t, os.Rename(h.Self.Path+".new", h.Self.Path))
 	expectError(t, h.returnToKafka(t.Context()), "disk is full")
 	expectServer(t, h.ZooKeeper, "ZooKeeper")
-	if isOpen(t.Context(), h.Kafka.Addrs[0]) || !h.Gate.RollingBack() {
+	if isOpen(t.Context(), h.Kafka.Addrs[0]) || !h.ControlFiles.RollingBack() {
 		t.Error("Kafka runs, or the node may start")
 	}
 }
@@ -150,7 +150,7 @@ func TestAbortLeavesAStoppedNodeStopped(t *testing.T) {
 	h := newSwitchedHost(t)
 	must(t, errors.Join(h.Barnabas.Process.Kill(t.Context()), h.findNode(t.Context(), "")))
 	must(t, errors.Join(h.beginExport(t.Context()), h.completeExport(t.Context(), paused), h.stayOnBarnabas(t.Context(), paused)))
-	if isOpen(t.Context(), h.Kafka.Addrs[0]) || h.Gate.RollingBack() {
+	if isOpen(t.Context(), h.Kafka.Addrs[0]) || h.ControlFiles.RollingBack() {
 		t.Error("the node runs, or cannot be started")
 	}
 }
@@ -160,7 +160,7 @@ func TestRestartedAgentCompletesTheStopBeforeItStartsTheNode(t *testing.T) {
 	t.Parallel()
 	h := newSwitchedHost(t)
 	old := h.Barnabas.Process
-	must(t, errors.Join(createMarker(h.Gate.RollbackInterlock()), h.journal.write(stoppingFile, old)))
+	must(t, errors.Join(createMarker(h.ControlFiles.RollbackInterlock()), h.agentDir.write(stoppingFile, old)))
 	must(t, h.stayOnBarnabas(t.Context(), paused))
 	expectServer(t, h.Kafka, "node")
 	if old.CheckRunning() == nil {
@@ -172,24 +172,24 @@ func TestRollbackRecallsTheServersOfTheSwitch(t *testing.T) {
 	t.Parallel()
 	switched := newSwitchedHost(t)
 	switched.ZooKeeper.UseCommands("true", "true", switched.Self)
-	plan := func(journal Journal, unsupervised bool) (*Job, error) {
-		job := &Job{Gate: switched.Gate, Rollback: switched.Rollback, Kafka: &Service{Name: "Kafka", Lock: "k"}, ZooKeeper: &Service{Name: "ZooKeeper"},
+	plan := func(agentDir AgentDir, unsupervised bool) (*Job, error) {
+		job := &Job{ControlFiles: switched.ControlFiles, Rollback: switched.Rollback, Kafka: &Service{Name: "Kafka", Lock: "k"}, ZooKeeper: &Service{Name: "ZooKeeper"},
 			Barnabas: Service{Name: "barnabas", Lock: switched.Barnabas.Lock}}
-		must(t, job.Recall(t.Context(), journal, ""))
+		must(t, job.Recall(t.Context(), agentDir, ""))
 		job.Barnabas.Unit = "" // the test itself may run in one
 		return job, job.InspectRollback(t.Context(), "", unsupervised)
 	}
-	_, err := plan(Journal(t.TempDir()), true)
+	_, err := plan(AgentDir(t.TempDir()), true)
 	expectError(t, err, "pass --zookeeper-stop and --zookeeper-start")
 
-	must(t, switched.journal.write(serversFile, servers{switched.Kafka, switched.ZooKeeper, nil}))
-	_, err = plan(switched.journal, false)
+	must(t, switched.agentDir.write(serversFile, servers{switched.Kafka, switched.ZooKeeper, nil}))
+	_, err = plan(switched.agentDir, false)
 	expectError(t, err, "--no-supervisor")
-	_, err = plan(switched.journal, true)
+	_, err = plan(switched.agentDir, true)
 	must(t, err)
 
-	must(t, switched.journal.write(serversFile, servers{switched.Kafka, switched.ZooKeeper, &switched.Barnabas}))
-	job, err := plan(switched.journal, false)
+	must(t, switched.agentDir.write(serversFile, servers{switched.Kafka, switched.ZooKeeper, &switched.Barnabas}))
+	job, err := plan(switched.agentDir, false)
 	must(t, err)
 	if job.NodeStopped || job.ZooKeeper.Commands == nil || job.Kafka.Process.Path == "" {
 		t.Errorf("got %+v", job)
@@ -202,12 +202,12 @@ func TestRollbackRecallsTheServersOfTheSwitch(t *testing.T) {
 }
 
 func TestUnitsAreFoundByTheirDropIns(t *testing.T) {
-	dir, job := t.TempDir(), &Job{Gate: Gate{Source: "/logs"}}
-	for unit, condition := range map[string]string{"broker@1.service": "!" + Fence("/other"), "broker@2.service": "!" + Fence("/logs"), "zk.service": "|!" + Fence("/logs")} {
+	dir, job := t.TempDir(), &Job{ControlFiles: ControlFiles{Source: "/logs"}}
+	for unit, condition := range map[string]string{"broker@1.service": "!" + StartGuard("/other"), "broker@2.service": "!" + StartGuard("/logs"), "zk.service": "|!" + StartGuard("/logs")} {
 		must(t, os.Mkdir(filepath.Join(dir, unit+".d"), 0o755))
-		must(t, os.WriteFile(filepath.Join(dir, unit+".d", fenceDropIn), fmt.Appendf(nil, "[Unit]\nConditionPathExists=%s\n", condition), 0o644))
+		must(t, os.WriteFile(filepath.Join(dir, unit+".d", startGuardDropIn), fmt.Appendf(nil, "[Unit]\nConditionPathExists=%s\n", condition), 0o644))
 	}
-	if got := job.fencedUnit(dir, &Service{Lock: "k"}) + " " + job.fencedUnit(dir, &Service{}); got != "broker@2.service zk.service" {
+	if got := job.guardedUnit(dir, &Service{Lock: "k"}) + " " + job.guardedUnit(dir, &Service{}); got != "broker@2.service zk.service" {
 		t.Errorf("got %s", got)
 	}
 }

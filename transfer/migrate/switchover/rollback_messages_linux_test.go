@@ -16,18 +16,18 @@ func TestStepThatLeavesNoMessageGetsAHint(t *testing.T) {
 func TestFailedStartCommandNamesItsRemedyAfterTheCommit(t *testing.T) {
 	const remedy = "kafka.no-restart, which suspends the stop command, and start Kafka yourself"
 	h := newFakeHost(t)
-	_, err := h.startAfterCommit(t.Context(), scriptedKafka(h.journal, "true", "false"))
+	_, err := h.startAfterCommit(t.Context(), scriptedKafka(h.agentDir, "true", "false"))
 	expectError(t, err, remedy)
 
 	t.Setenv("PATH", t.TempDir())
-	_, err = h.startAfterCommit(t.Context(), &Service{Name: "Kafka", Unit: "fake.service", Lock: h.journal.path("lock")})
+	_, err = h.startAfterCommit(t.Context(), &Service{Name: "Kafka", Unit: "fake.service", Lock: h.agentDir.path("lock")})
 	if err == nil || strings.Contains(err.Error(), remedy) {
 		t.Errorf("a unit has no command to correct: %v", err)
 	}
 }
 
 func TestFailedStartNamesTheLog(t *testing.T) {
-	j := Journal(t.TempDir())
+	j := AgentDir(t.TempDir())
 	failing := scriptedKafka(j, "true", "false")
 	_, err := failing.ensureRunning(t.Context(), j)
 	expectError(t, err, "read "+j.path("kafka.log"))

@@ -18,9 +18,9 @@ import (
 // servers is what a switch has found out about a host, because a rollback cannot inspect servers that have ended.
 type servers struct{ Kafka, ZooKeeper, Barnabas *Service }
 
-// Recall makes a rollback control the servers as the switch in a journal did. Without that journal, it finds
-// the units that the switch has fenced. A nonempty unit runs the node whatever the switch did.
-func (j *Job) Recall(ctx context.Context, switched Journal, unit string) error {
+// Recall makes a rollback control the servers as the switch in the directory switched did. Without that, it finds
+// the units that the switch has guarded. A nonempty unit runs the node whatever the switch did.
+func (j *Job) Recall(ctx context.Context, switched AgentDir, unit string) error {
 	var earlier servers
 	err := ignore(switched.read(serversFile, &earlier), fs.ErrNotExist)
 	if err != nil {
@@ -31,7 +31,7 @@ func (j *Job) Recall(ctx context.Context, switched Journal, unit string) error {
 	recallService(&j.Barnabas, earlier.Barnabas)
 	for _, s := range j.oldServers() {
 		if !s.canStart() {
-			s.Unit = j.fencedUnit(unitDir, s)
+			s.Unit = j.guardedUnit(unitDir, s)
 		}
 	}
 	return j.findNode(ctx, unit)

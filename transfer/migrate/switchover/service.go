@@ -97,15 +97,15 @@ func (s *Service) ports() (ports []int) {
 
 // start launches the service. A unit that fails to start is an error. Without a unit, start calls failed
 // later, when a process that it has launched ends or the operator's command fails.
-func (s *Service) start(ctx context.Context, j Journal, failed func()) error {
+func (s *Service) start(ctx context.Context, d AgentDir, failed func()) error {
 	if s.Commands != nil {
-		return s.Commands.start(j.LogOf(s), failed)
+		return s.Commands.start(d.LogOf(s), failed)
 	}
 	if s.Unit == "" {
-		return s.Process.Start(j.LogOf(s), func(error) { failed() })
+		return s.Process.Start(d.LogOf(s), func(error) { failed() })
 	}
 	subcommand := "restart"
-	if exists(j.noRestartFile(s)) {
+	if exists(d.noRestartFile(s)) {
 		subcommand = "start"
 	}
 	// Kafka's unit often requires ZooKeeper's, and would be restarted with it.
@@ -114,11 +114,11 @@ func (s *Service) start(ctx context.Context, j Journal, failed func()) error {
 }
 
 // LogOf returns the file that gets the output of a service that the agent starts without systemd.
-func (j Journal) LogOf(s *Service) string { return j.path(strings.ToLower(s.Name) + ".log") }
+func (d AgentDir) LogOf(s *Service) string { return d.path(strings.ToLower(s.Name) + ".log") }
 
 // logs names the places where a service reports why it does not start.
-func (s *Service) logs(j Journal) string {
-	output := j.LogOf(s)
+func (s *Service) logs(d AgentDir) string {
+	output := d.LogOf(s)
 	if s.Unit != "" {
 		output = shell.Program("journalctl").With("-u", s.Unit).Code()
 	}
@@ -133,8 +133,8 @@ func (s *Service) logs(j Journal) string {
 
 // noRestartFile returns the file that the operator creates to keep the agent from stopping a service before a
 // start. The agent cannot tell a slow start, or the operator's own, from one that hangs.
-func (j Journal) noRestartFile(s *Service) string {
-	return j.path(strings.ToLower(s.Name) + ".no-restart")
+func (d AgentDir) noRestartFile(s *Service) string {
+	return d.path(strings.ToLower(s.Name) + ".no-restart")
 }
 
 // find returns the service's current process.
@@ -158,11 +158,11 @@ func (s *Service) noteTimeout() {
 }
 
 // prepareStart clears a stale PID file or an exhausted start limit. Usually there is neither.
-func (s *Service) prepareStart(ctx context.Context, j Journal) {
+func (s *Service) prepareStart(ctx context.Context, d AgentDir) {
 	if s.Unit != "" {
 		_, _ = systemctl(ctx, "reset-failed", s.Unit)
 	}
-	if s.Commands == nil || s.mayBeStarting() || exists(j.noRestartFile(s)) {
+	if s.Commands == nil || s.mayBeStarting() || exists(d.noRestartFile(s)) {
 		return
 	}
 	s.stopWait = cmp.Or(s.stopWait, startWait)
@@ -174,7 +174,7 @@ func (s *Service) prepareStart(ctx context.Context, j Journal) {
 
 // ensureRunning starts the service unless a process has its lock or port, and returns that process.
 // A slow start looks like a daemon that has died, so in a grace period the start command is repeated without a stop.
-func (s *Service) ensureRunning(ctx context.Context, j Journal) (*process.Process, error) {
+func (s *Service) ensureRunning(ctx context.Context, d AgentDir) (*process.Process, error) {
 	p, err := s.find(ctx)
 	if err == nil || time.Now().After(s.graceEnd) {
 		s.graceEnd = time.Time{}
@@ -182,12 +182,12 @@ func (s *Service) ensureRunning(ctx context.Context, j Journal) (*process.Proces
 	if !errors.Is(err, process.ErrNone) {
 		return p, err
 	}
-	s.prepareStart(ctx, j)
+	s.prepareStart(ctx, d)
 	ctx, cancel := context.WithTimeout(ctx, startWait)
 	defer cancel()
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	err = s.start(ctx, j, func() { fail(errStartFailed) })
+	err = s.start(ctx, d, func() { fail(errStartFailed) })
 	if err == nil {
 		err = until(ctx, idleInterval, func() (_ bool, err error) {
 			p, err = s.find(ctx)
@@ -203,15 +203,15 @@ func (s *Service) ensureRunning(ctx context.Context, j Journal) (*process.Proces
 	if timedOut && startedAfterStop {
 		s.noteTimeout()
 	}
-	err = fmt.Errorf("%w; read %s", err, s.logs(j))
+	err = fmt.Errorf("%w; read %s", err, s.logs(d))
 	if timedOut && s.Unit != "" {
-		err = fmt.Errorf("%w; %s", err, s.slowUnitRemedy(j))
+		err = fmt.Errorf("%w; %s", err, s.slowUnitRemedy(d))
 	}
 	return nil, fmt.Errorf("%s has not started: %w", s.Name, err)
 }
 
-func (s *Service) slowUnitRemedy(j Journal) string {
-	file := j.noRestartFile(s)
+func (s *Service) slowUnitRemedy(d AgentDir) string {
+	file := d.noRestartFile(s)
 	if exists(file) {
 		return fmt.Sprintf("%s is not restarted until you remove %s", s.Unit, file)
 	}
@@ -220,8 +220,8 @@ func (s *Service) slowUnitRemedy(j Journal) string {
 
 // ensureServing starts an old server if necessary, and waits until it responds. It returns errIsolated
 // if only other hosts are missing.
-func (s *Service) ensureServing(ctx context.Context, j Journal) error {
-	p, err := s.ensureRunning(ctx, j)
+func (s *Service) ensureServing(ctx context.Context, d AgentDir) error {
+	p, err := s.ensureRunning(ctx, d)
 	if err != nil || !s.Responds {
 		return err
 	}
@@ -244,17 +244,17 @@ func (s *Service) ensureServing(ctx context.Context, j Journal) error {
 	s.onlyRuns = state == secured
 	switch {
 	case p.CheckRunning() != nil:
-		return s.errExited(j)
+		return s.errExited(d)
 	case state == silent:
-		return fmt.Errorf("%s runs as process %d, but does not respond at %s yet: read %s", s.Name, p.PID, s.Addrs[0], s.logs(j))
+		return fmt.Errorf("%s runs as process %d, but does not respond at %s yet: read %s", s.Name, p.PID, s.Addrs[0], s.logs(d))
 	case state == isolated:
 		return fmt.Errorf("%s runs, but %w", s.Name, errIsolated)
 	}
 	return nil
 }
 
-func (s *Service) errExited(j Journal) error {
-	return fmt.Errorf("%s has exited after its start: read %s", s.Name, s.logs(j))
+func (s *Service) errExited(d AgentDir) error {
+	return fmt.Errorf("%s has exited after its start: read %s", s.Name, s.logs(d))
 }
 
 // kill ends the process that holds the service's lock, and keeps its supervisor from restarting it.

@@ -16,8 +16,8 @@ import (
 )
 
 // This file changes systemd's units. A drop-in is a file that overrides part of a unit. The old servers' units get
-// two: one for the duration of a switch (restrainUnits), and one from its commit on (fenceUnits). Their conditions
-// test the interlock and the fence, the directories that keep Kafka from starting in the pause and after the commit.
+// two: one for the duration of a switch (restrainUnits), and one from its commit on (guardUnits). Their conditions
+// test the interlock and the start guard, the directories that keep Kafka from starting in the pause and after the commit.
 //
 // Every unit, drop-in and invocation of systemctl must suit systemd 219, as in RHEL 7. That excludes
 // --now, --value, the prefix ":" of a command, and start limits in the [Unit] section.
@@ -78,7 +78,7 @@ func writeUnit(file, text string) error {
 // and from resuming a frozen Kafka in order to stop it.
 func (j *Job) restrainUnits(ctx context.Context) error {
 	text := fmt.Sprintf("[Unit]\nConditionPathExists=!%s\n[Service]\nRestart=no\nExecStop=\nKillSignal=SIGKILL\n",
-		j.Gate.interlock())
+		j.ControlFiles.interlock())
 	for _, unit := range j.oldUnits() {
 		if err := writeUnit(dropInOf(unit), text); err != nil {
 			return err
@@ -95,16 +95,16 @@ func (j *Job) releaseUnits(ctx context.Context) (err error) {
 	return errors.Join(err, j.systemd(ctx, "daemon-reload"))
 }
 
-const fenceDropIn = "zz-barnabas-fence.conf"
+const startGuardDropIn = "zz-barnabas-fence.conf"
 
-// fencedUnit returns the unit in dir that fenceUnits has found to run an old server, or "".
-func (j *Job) fencedUnit(dir string, s *Service) string {
+// guardedUnit returns the unit in dir that guardUnits has found to run an old server, or "".
+func (j *Job) guardedUnit(dir string, s *Service) string {
 	condition := "ConditionPathExists=!"
 	if s.isZooKeeper() {
 		condition = "ConditionPathExists=|!"
 	}
-	line := condition + strings.ReplaceAll(Fence(j.Gate.Source), "%", "%%") + "\n"
-	dropIns, _ := filepath.Glob(filepath.Join(dir, "*.d", fenceDropIn)) // the pattern is valid
+	line := condition + strings.ReplaceAll(StartGuard(j.ControlFiles.Source), "%", "%%") + "\n"
+	dropIns, _ := filepath.Glob(filepath.Join(dir, "*.d", startGuardDropIn)) // the pattern is valid
 	for _, file := range dropIns {
 		text, err := textfile.Read(file)
 		if err == nil && strings.Contains(text, line) {
@@ -114,18 +114,18 @@ func (j *Job) fencedUnit(dir string, s *Service) string {
 	return ""
 }
 
-// fenceUnits keeps the old units from starting until a rollback, because other units and configuration
+// guardUnits keeps the old units from starting until a rollback, because other units and configuration
 // management start disabled ones too. A rollback needs ZooKeeper first, so disabling the node releases that.
-func (j *Job) fenceUnits() (err error) {
+func (j *Job) guardUnits() (err error) {
 	for _, s := range j.oldServers() {
-		text := fmt.Sprintf("[Unit]\nConditionPathExists=!%s\n", Fence(j.Gate.Source))
+		text := fmt.Sprintf("[Unit]\nConditionPathExists=!%s\n", StartGuard(j.ControlFiles.Source))
 		if s.isZooKeeper() {
 			// With "|", the unit starts if either condition holds.
 			text = fmt.Sprintf("[Unit]\nConditionPathExists=|!%s\nConditionPathExists=|!%s\n",
-				Fence(j.Gate.Source), enablingLink(j.Barnabas.Unit))
+				StartGuard(j.ControlFiles.Source), enablingLink(j.Barnabas.Unit))
 		}
 		if s.Unit != "" {
-			err = errors.Join(err, writeUnit(filepath.Join(unitDir, s.Unit+".d", fenceDropIn), text))
+			err = errors.Join(err, writeUnit(filepath.Join(unitDir, s.Unit+".d", startGuardDropIn), text))
 		}
 	}
 	return err
@@ -165,9 +165,9 @@ func removeEnablingLinks(dir, unit string) error {
 	return err
 }
 
-// replaceUnits leaves the node's unit enabled, and the old ones disabled and fenced.
+// replaceUnits leaves the node's unit enabled, and the old ones disabled and guarded.
 func (j *Job) replaceUnits(ctx context.Context) error {
-	err := j.fenceUnits()
+	err := j.guardUnits()
 	for _, unit := range j.oldUnits() {
 		err = errors.Join(err, j.disable(ctx, unit), j.systemd(ctx, "stop", "--job-mode=ignore-dependencies", unit))
 		_ = j.systemd(ctx, "reset-failed", unit) // systemd may have unloaded it
@@ -193,25 +193,25 @@ OOMScoreAdjust=-500
 WantedBy=multi-user.target
 `
 
-func (j *Job) agentUnitText(journal Journal) string {
+func (j *Job) agentUnitText(agentDir AgentDir) string {
 	quote := func(path string) string {
 		if strings.ContainsAny(path, " \t\n\"'\\") {
 			return strconv.Quote(path)
 		}
 		return path
 	}
-	dir := quote(string(journal))
+	dir := quote(string(agentDir))
 	argument := strings.ReplaceAll(dir, "$", "$$") // systemd expands variables in ExecStart
-	return fmt.Sprintf(agentUnitFormat, quote(j.Gate.Source), dir, quote(j.Self.Path), argument)
+	return fmt.Sprintf(agentUnitFormat, quote(j.ControlFiles.Source), dir, quote(j.Self.Path), argument)
 }
 
 // installAgent runs the agent apart from the operator's session, under a supervisor that restarts it.
-func (j *Job) installAgent(ctx context.Context, journal Journal) error {
+func (j *Job) installAgent(ctx context.Context, agentDir AgentDir) error {
 	if j.Barnabas.Unit == "" {
-		loop := inShell(j.Self, "-c", `until "$0" migrate switch --agent "$1"; do sleep 0.1; done`, j.Self.Path, string(journal))
-		return loop.Start(journal.path(progressFile), func(error) {})
+		loop := inShell(j.Self, "-c", `until "$0" migrate switch --agent "$1"; do sleep 0.1; done`, j.Self.Path, string(agentDir))
+		return loop.Start(agentDir.path(progressFile), func(error) {})
 	}
-	err := writeUnit(filepath.Join(unitDir, j.agentUnit()), j.agentUnitText(journal))
+	err := writeUnit(filepath.Join(unitDir, j.agentUnit()), j.agentUnitText(agentDir))
 	if err == nil {
 		err = j.systemd(ctx, "enable", j.agentUnit())
 	}

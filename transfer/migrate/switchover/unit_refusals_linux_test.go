@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// After a reboot, systemd would start neither the fenced Kafka nor the node.
+// After a reboot, systemd would start neither the guarded Kafka nor the node.
 func TestKafkaUnitRequiresANodeUnit(t *testing.T) {
 	h := newFakeHost(t)
 	bin := t.TempDir()

@@ -7,7 +7,7 @@ import (
 )
 
 // attempt is one try of a request. Its context ends when it has made no progress for the timeout,
-// so a stalled connection fails while a large object on a slow link does not.
+// so a hung connection fails while a large object on a slow link does not.
 type attempt struct {
 	ctx     context.Context
 	cancel  context.CancelFunc

@@ -14,29 +14,29 @@ import (
 	"github.com/barnabas-mq/barnabas/transfer/migrate/switchover"
 )
 
-func expectFences(t *testing.T, h *Host, want bool) {
+func expectStartGuards(t *testing.T, h *Host, want bool) {
 	t.Helper()
 	for _, dir := range h.logDirs() {
-		expectEqual(t, exists(switchover.Fence(dir)), want)
+		expectEqual(t, exists(switchover.StartGuard(dir)), want)
 	}
 }
 
-func TestKafkaIsFencedFromTheFirstStartUntilARollback(t *testing.T) {
+func TestKafkaIsGuardedFromTheFirstStartUntilARollback(t *testing.T) {
 	h := hostIn(t, adopted)
 	noError(t, guardError(h))
-	expectFences(t, h, false)
+	expectStartGuards(t, h, false)
 	noError(t, errors.Join(h.enter(started), guardError(h)))
-	expectFences(t, h, true)
+	expectStartGuards(t, h, true)
 	_, err := h.Discard(func(string) error { return errors.New("declined") })
 	expectError(t, err, "declined")
-	expectFences(t, h, true)
+	expectStartGuards(t, h, true)
 	_, err = h.Discard(confirmed)
 	noError(t, err)
-	expectFences(t, h, false)
+	expectStartGuards(t, h, false)
 
 	h = hostIn(t, finished)
 	noError(t, guardError(h))
-	expectFences(t, h, true)
+	expectStartGuards(t, h, true)
 }
 
 func TestFailedStartOfKafkaHarmsNothing(t *testing.T) {
@@ -66,21 +66,21 @@ func TestFailedStartOfKafkaHarmsNothing(t *testing.T) {
 	expectEqual(t, d.shutdownState(), before)
 }
 
-func TestFenceDoesNotHideAnEarlierRunOfKafka(t *testing.T) {
+func TestStartGuardDoesNotHideAnEarlierRunOfKafka(t *testing.T) {
 	h := hostIn(t, started)
 	putFile(t, "0\n0\n", h.disks[0].source, highWatermarkFile)
 	noError(t, guardError(h))
-	expectFences(t, h, true)
+	expectStartGuards(t, h, true)
 	expectError(t, h.invocation().requireKafkaIdle(), "may have changed topics")
 }
 
-// One fence stops Kafka, so the node needs that of the first disk and can do without the others.
-func TestNodeDoesNotStartUnlessKafkaIsFenced(t *testing.T) {
+// One start guard stops Kafka, so the node needs that of the first disk and can do without the others.
+func TestNodeDoesNotStartUnlessKafkaIsGuarded(t *testing.T) {
 	for disk, mustFail := range []bool{true, false} {
 		h := hostIn(t, finished)
 		h.disks[disk].source = filepath.Join(h.disks[disk].source, "unmounted", "disk")
-		if err := h.fenceKafka(); (err != nil) != mustFail {
-			t.Errorf("without the fence of disk %d: %v", disk, err)
+		if err := h.setStartGuards(); (err != nil) != mustFail {
+			t.Errorf("without the start guard of disk %d: %v", disk, err)
 		}
 	}
 }
@@ -100,7 +100,7 @@ func TestRepairAfterAFailedStartChangesOnlyWhatTheStampContradicts(t *testing.T)
 		prepare(h)
 		h = reopenHost(t, h.logDirs()...)
 		d := h.disks[1]
-		noError(t, switchover.RaiseFence(h.disks[0].source))
+		noError(t, switchover.SetStartGuard(h.disks[0].source))
 		stopCleanly(d)
 		putFile(t, logStarts, d.source, logStartFile)
 		noError(t, h.undoFailedStarts())
@@ -110,7 +110,7 @@ func TestRepairAfterAFailedStartChangesOnlyWhatTheStampContradicts(t *testing.T)
 	}
 }
 
-func TestNodeRetriesAMissingFenceUntilItStops(t *testing.T) {
+func TestNodeRetriesAMissingStartGuardUntilItStops(t *testing.T) {
 	h := hostIn(t, finished)
 	noError(t, os.Remove(h.file(stampFile)))
 	h.disks[0].source = filepath.Join(h.disks[0].source, "unmounted")
@@ -129,12 +129,12 @@ func TestNodeRetriesAMissingFenceUntilItStops(t *testing.T) {
 }
 
 // Otherwise the files may come from a real run of Kafka, or from a rollback.
-func TestFailedStartsAreUndoneOnlyBehindTheFenceOfAStartedNode(t *testing.T) {
-	for p, fenced := range map[phase]bool{started: false, vacated: true} {
+func TestFailedStartsAreUndoneOnlyBehindTheStartGuardOfAStartedNode(t *testing.T) {
+	for p, guarded := range map[phase]bool{started: false, vacated: true} {
 		h := hostIn(t, p)
 		d := h.disks[0]
-		if fenced {
-			noError(t, switchover.RaiseFence(d.source))
+		if guarded {
+			noError(t, switchover.SetStartGuard(d.source))
 		}
 		putFile(t, "", d.source, cleanShutdownFile)
 		noError(t, h.undoFailedStarts())
@@ -142,10 +142,10 @@ func TestFailedStartsAreUndoneOnlyBehindTheFenceOfAStartedNode(t *testing.T) {
 	}
 }
 
-func TestZooKeeperHostStartsWithoutAFence(t *testing.T) {
+func TestZooKeeperHostStartsWithoutAStartGuard(t *testing.T) {
 	h := hostIn(t, adopted)
 	h.ZooKeeperOnly = true
-	noError(t, errors.Join((&Node{site: h.Site}).FirstStart(t.Context(), state.Broker{}, nil, nil), h.fenceKafka()))
+	noError(t, errors.Join((&Node{site: h.Site}).FirstStart(t.Context(), state.Broker{}, nil, nil), h.setStartGuards()))
 	expectEqual(t, h.record.Phase, started)
-	expectEqual(t, exists(switchover.Fence(h.disks[0].source)), false)
+	expectEqual(t, exists(switchover.StartGuard(h.disks[0].source)), false)
 }

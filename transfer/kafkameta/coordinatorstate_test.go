@@ -17,7 +17,7 @@ func commitRecord(keyVersion int16, group string, offset int64) record.Record {
 	return record.Record{Key: key.AppendTo(nil), Value: value.AppendTo(nil)}
 }
 
-func offsetsOf(s *Share) map[string]id.Offset {
+func offsetsOf(s *CoordinatorState) map[string]id.Offset {
 	all := map[string]id.Offset{}
 	for _, g := range s.Groups {
 		for _, o := range g.Offsets {
@@ -50,7 +50,7 @@ func TestReplay(t *testing.T) {
 	put(noProducer, commitRecord(1, "overtaken", 7))
 	l.endTransaction(1, true)
 	l.endTransaction(2, false)
-	s := &Share{Ends: map[string]id.Offset{}}
+	s := &CoordinatorState{Ends: map[string]id.Offset{}}
 	check(t, l.AddTo(s))
 	equal(t, "offsets", offsetsOf(s), map[string]id.Offset{"committed": 2, "overtaken": 7, "open pending": 5})
 
@@ -62,8 +62,8 @@ func TestReplay(t *testing.T) {
 
 // A cached checkpoint is used only while its last batch is still in the log. logOf writes one
 // commit each for the groups a, b and c; that of b is in an open transaction.
-func TestShareCache(t *testing.T) {
-	c, cache := sourceInput(t, sourceTree(nil)).Cluster, ShareCache(t.TempDir())
+func TestCoordinatorCache(t *testing.T) {
+	c, cache := sourceInput(t, sourceTree(nil)).Cluster, CoordinatorCache(t.TempDir())
 	logOf := func(offsets ...int64) []string {
 		dir, l := t.TempDir(), kafkalog.GeneratedLog{Topic: OffsetsTopic, Format: kafkalog.Format{Magic: 2}}
 		for i, offset := range offsets {

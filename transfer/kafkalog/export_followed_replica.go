@@ -19,19 +19,19 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// A Following (export_following.go) has one follower for each replica. The name is unrelated to Kafka's
-// follower role. Each round calls follow, and finish is called once the node has stopped.
+// A Following (export_following.go) has one followedReplica for each replica.
+// Each round calls follow, and finish is called once the node has stopped.
 //
 // The tail (export_tail.go) is the reading position: tail.Offset is the first offset that has not been read.
 // After errOutdated, what was read no longer matches the log, and the replica's export begins again. After
 // errReplaced, the reading can be repeated.
 
-// follower feeds the logExport of one replica with the batches that the node appends.
+// followedReplica feeds the logExport of one replica with the batches that the node appends.
 //
 // Invariant: the export is a valid log with every record of the replica below the tail. It may also have
 // records that compaction has removed since, because Kafka compacts again, but never without the tombstones
 // and markers that follow them. After an error for which isResumable is false, it must be discarded.
-type follower struct {
+type followedReplica struct {
 	ExportReplica
 	export *logExport
 	tail   tail
@@ -49,7 +49,7 @@ type follower struct {
 	isCorrupt bool
 }
 
-// round describes one step of all followers.
+// round describes one step of all replicas.
 type round struct {
 	meter *meter
 	// margin is the number of bytes at the end of each log that are left for later.
@@ -64,7 +64,7 @@ func isResumable(ctx context.Context, err error) bool {
 }
 
 // isIdle reports whether the node has probably changed nothing. A wrong guess only leaves work for later.
-func (f *follower) isIdle(dirTime time.Time) bool {
+func (f *followedReplica) isIdle(dirTime time.Time) bool {
 	if !dirTime.Equal(f.dirTime) {
 		return false
 	}
@@ -76,10 +76,10 @@ func (f *follower) isIdle(dirTime time.Time) bool {
 	return err == nil && info.Size() == read
 }
 
-func (f *follower) isNewest(segment id.Offset) bool { return segment >= f.newest }
+func (f *followedReplica) isNewest(segment id.Offset) bool { return segment >= f.newest }
 
 // follow exports what is new in a log that the node may be writing.
-func (f *follower) follow(ctx context.Context, r round) error {
+func (f *followedReplica) follow(ctx context.Context, r round) error {
 	dir, err := os.Stat(f.Path)
 	if err != nil || f.isIdle(dir.ModTime()) {
 		return err
@@ -104,7 +104,7 @@ func (f *follower) follow(ctx context.Context, r round) error {
 var errTransactional = errors.New("a transaction's outcome is unknown")
 
 // readNew stops at the first open transaction if the format has no markers.
-func (f *follower) readNew(ctx context.Context, r round) error {
+func (f *followedReplica) readNew(ctx context.Context, r round) error {
 	if f.scout == nil {
 		err := f.exportBatches(ctx, r)
 		if !errors.Is(err, errTransactional) {
@@ -121,7 +121,7 @@ func (f *follower) readNew(ctx context.Context, r round) error {
 }
 
 // readRound advances t through the batches of a round, and passes them on to fn.
-func (f *follower) readRound(ctx context.Context, r round, t *tail, fn func(segmentFile, record.Batch) error) error {
+func (f *followedReplica) readRound(ctx context.Context, r round, t *tail, fn func(segmentFile, record.Batch) error) error {
 	return t.read(f.Path, func(file segmentFile, position int64, b record.Batch) error {
 		bytesAfter := file.info.Size() - position - int64(len(b))
 		hasMargin := r.margin > 0 && f.isNewest(file.base)
@@ -137,11 +137,11 @@ func (f *follower) readRound(ctx context.Context, r round, t *tail, fn func(segm
 	})
 }
 
-func (f *follower) findOutcomes(ctx context.Context, r round) error {
+func (f *followedReplica) findOutcomes(ctx context.Context, r round) error {
 	return f.readRound(ctx, r, f.scout, func(_ segmentFile, b record.Batch) error { return f.export.noteOutcome(b) })
 }
 
-func (f *follower) exportBatches(ctx context.Context, r round) error {
+func (f *followedReplica) exportBatches(ctx context.Context, r round) error {
 	return f.readRound(ctx, r, &f.tail, func(file segmentFile, b record.Batch) error {
 		isOldFormat := f.Format.Magic < 2
 		outcomeIsUnknown := b.IsTransactional() && f.scout == nil
@@ -160,7 +160,7 @@ func (f *follower) exportBatches(ctx context.Context, r round) error {
 }
 
 // enterFile prepares the writer for a batch of a file.
-func (f *follower) enterFile(file segmentFile, b record.Batch) error {
+func (f *followedReplica) enterFile(file segmentFile, b record.Batch) error {
 	e := f.export
 	previous := f.source
 	f.source = file
@@ -184,7 +184,7 @@ func (f *follower) enterFile(file segmentFile, b record.Batch) error {
 
 // reconcile checks the invariant against the node's compactions, and follows its deletions. leaderStart is
 // the log start offset of the partition's leader, or 0.
-func (f *follower) reconcile(ctx context.Context, leaderStart id.Offset) error {
+func (f *followedReplica) reconcile(ctx context.Context, leaderStart id.Offset) error {
 	now, err := log.ReadOutline(vfs.OS(), f.Path)
 	if err != nil {
 		return err
@@ -209,7 +209,7 @@ func (f *follower) reconcile(ctx context.Context, leaderStart id.Offset) error {
 }
 
 // deleteBelow removes what the node has deleted, which also lets hard links free their space.
-func (f *follower) deleteBelow(ctx context.Context, start id.Offset) error {
+func (f *followedReplica) deleteBelow(ctx context.Context, start id.Offset) error {
 	bases, err := f.exportedBases()
 	if err != nil {
 		return err
@@ -235,7 +235,7 @@ func (f *follower) deleteBelow(ctx context.Context, start id.Offset) error {
 }
 
 // exportedBases lists the exported segments, the last of which is still being written.
-func (f *follower) exportedBases() ([]id.Offset, error) {
+func (f *followedReplica) exportedBases() ([]id.Offset, error) {
 	current := f.export.writer.segment.base
 	bases := []id.Offset{current}
 	names, err := readNames(f.export.writer.dir)
@@ -249,7 +249,7 @@ func (f *follower) exportedBases() ([]id.Offset, error) {
 	return bases, err
 }
 
-func (f *follower) removeSegment(base id.Offset) (err error) {
+func (f *followedReplica) removeSegment(base id.Offset) (err error) {
 	for _, suffix := range []string{".log", ".index", ".timeindex", ".txnindex"} {
 		err = errors.Join(err, os.RemoveAll(filepath.Join(f.export.writer.dir, segmentName(base, suffix))))
 	}
@@ -257,9 +257,9 @@ func (f *follower) removeSegment(base id.Offset) (err error) {
 }
 
 // exportHead replaces the first exported segment by one with the offsets from start to end.
-func (f *follower) exportHead(ctx context.Context, base, start, end id.Offset) error {
+func (f *followedReplica) exportHead(ctx context.Context, base, start, end id.Offset) error {
 	w := f.export.writer
-	head := &follower{ExportReplica: f.ExportReplica, export: f.newExport(w.fs, filepath.Dir(w.dir)), scout: f.scout}
+	head := &followedReplica{ExportReplica: f.ExportReplica, export: f.newExport(w.fs, filepath.Dir(w.dir)), scout: f.scout}
 	defer head.close()
 	head.export.writer.reserve = w.reserve
 	head.export.aborted = f.export.aborted
@@ -278,7 +278,7 @@ func (f *follower) exportHead(ctx context.Context, base, start, end id.Offset) e
 }
 
 // finish completes the export of a stopped log, for the replica as the brokers have agreed on it.
-func (f *follower) finish(ctx context.Context, r ExportReplica, own *StoppedLog) error {
+func (f *followedReplica) finish(ctx context.Context, r ExportReplica, own *StoppedLog) error {
 	e := f.export
 	e.writer.reserve = WhileStopped
 	epochs := e.delimit(r, own.Position)
@@ -307,7 +307,7 @@ func (f *follower) finish(ctx context.Context, r ExportReplica, own *StoppedLog)
 	return e.complete(ctx, r, epochs)
 }
 
-func (f *follower) findLastOutcomes(ctx context.Context, r ExportReplica, rest round) error {
+func (f *followedReplica) findLastOutcomes(ctx context.Context, r ExportReplica, rest round) error {
 	if f.scout == nil {
 		f.scout = f.tail.clone()
 	}
@@ -318,13 +318,13 @@ func (f *follower) findLastOutcomes(ctx context.Context, r ExportReplica, rest r
 	return f.export.eachFetched(ctx, r, func(_ Chunk, b record.Batch) error { return f.export.noteOutcome(b) })
 }
 
-func (f *follower) close() {
+func (f *followedReplica) close() {
 	f.export.closeOriginal()
 	f.export.writer.abandon()
 }
 
 // discard deletes the export.
-func (f *follower) discard() error {
+func (f *followedReplica) discard() error {
 	f.close()
 	return os.RemoveAll(f.export.writer.dir)
 }

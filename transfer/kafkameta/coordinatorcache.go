@@ -14,13 +14,13 @@ import (
 	"github.com/barnabas-mq/barnabas/transfer/kafkalog"
 )
 
-// ShareCache is a directory of checkpoints of the internal partitions. It keeps their size out of
+// CoordinatorCache is a directory with a cachedLog for each internal partition. It keeps their size out of
 // the downtime: without compaction, __consumer_offsets can be a cluster's largest topic. A missing,
-// corrupt or outdated checkpoint only costs time.
-type ShareCache string
+// corrupt or outdated file only costs time.
+type CoordinatorCache string
 
-// checkpoint is stored as a SHA-256 sum followed by a gob.
-type checkpoint struct {
+// cachedLog is a CoordinatorLog as far as it was read. It is stored as a SHA-256 sum followed by a gob.
+type cachedLog struct {
 	Bookmark kafkalog.Bookmark
 	End      id.Offset
 	Values   lastValues
@@ -29,7 +29,7 @@ type checkpoint struct {
 
 // Prepare reads all local replicas of the internal topics while Kafka runs, since leadership moves
 // when it stops. A rate of 0 means no limit.
-func (cache ShareCache) Prepare(ctx context.Context, logDirs []string, bytesPerSecond int64, corrupt ...string) error {
+func (cache CoordinatorCache) Prepare(ctx context.Context, logDirs []string, bytesPerSecond int64, corrupt ...string) error {
 	paths, err := internalReplicas(logDirs)
 	if err != nil {
 		return err
@@ -40,7 +40,7 @@ func (cache ShareCache) Prepare(ctx context.Context, logDirs []string, bytesPerS
 	for tp, path := range paths {
 		l, at, err := cache.replay(ctx, tp, path, bytesPerSecond, corrupt)
 		if err == nil {
-			err = l.AddTo(&Share{Ends: map[string]id.Offset{}}) // finds malformed records before the downtime
+			err = l.AddTo(&CoordinatorState{Ends: map[string]id.Offset{}}) // finds malformed records before the downtime
 		}
 		if err != nil {
 			return fmt.Errorf("read %s: %w", path, err)
@@ -52,9 +52,9 @@ func (cache ShareCache) Prepare(ctx context.Context, logDirs []string, bytesPerS
 	return nil
 }
 
-// replay reads a partition to its end. It continues from the checkpoint, unless Kafka has since truncated or
-// compacted the last batch that was read. The empty ShareCache has no checkpoints.
-func (cache ShareCache) replay(
+// replay reads a partition to its end. It continues from the cachedLog, unless Kafka has since truncated or
+// compacted the last batch that was read. The empty CoordinatorCache caches nothing.
+func (cache CoordinatorCache) replay(
 	ctx context.Context, tp id.TopicPartition, path string, bytesPerSecond int64, corrupt []string,
 ) (*CoordinatorLog, kafkalog.Bookmark, error) {
 	l, at := NewCoordinatorLog(tp), kafkalog.Bookmark{}
@@ -68,11 +68,11 @@ func (cache ShareCache) replay(
 	return l, at, err
 }
 
-func (cache ShareCache) file(tp id.TopicPartition) string {
+func (cache CoordinatorCache) file(tp id.TopicPartition) string {
 	return filepath.Join(string(cache), partitionName(tp.Topic, tp.Partition)+".v1")
 }
 
-func (cache ShareCache) load(tp id.TopicPartition) (c checkpoint, ok bool) {
+func (cache CoordinatorCache) load(tp id.TopicPartition) (c cachedLog, ok bool) {
 	if cache == "" {
 		return c, false
 	}
@@ -85,9 +85,9 @@ func (cache ShareCache) load(tp id.TopicPartition) (c checkpoint, ok bool) {
 	return c, err == nil
 }
 
-func (cache ShareCache) save(l *CoordinatorLog, at kafkalog.Bookmark) error {
+func (cache CoordinatorCache) save(l *CoordinatorLog, at kafkalog.Bookmark) error {
 	var data bytes.Buffer
-	if err := gob.NewEncoder(&data).Encode(checkpoint{at, l.end, l.values, l.pending}); err != nil {
+	if err := gob.NewEncoder(&data).Encode(cachedLog{at, l.end, l.values, l.pending}); err != nil {
 		return err
 	}
 	if err := kafkalog.Reserve(kafkalog.WhileServing).Require(string(cache), int64(data.Len())); err != nil {

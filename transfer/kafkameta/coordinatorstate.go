@@ -13,8 +13,9 @@ import (
 	"github.com/barnabas-mq/barnabas/transfer/kafkalog"
 )
 
-// Share is the content of the internal partitions that one broker last led.
-type Share struct {
+// CoordinatorState is what one broker's group and transaction coordinators last held: the content of the internal
+// partitions that it led.
+type CoordinatorState struct {
 	Broker       id.BrokerID
 	Ends         map[string]id.Offset // of each partition that was read, by topic-partition
 	Groups       []Group
@@ -56,25 +57,25 @@ type Transaction struct {
 	Partitions map[string][]int32
 }
 
-// ReadShare decodes the internal partitions that a broker last led, or may have. Its memory grows
+// ReadCoordinatorState decodes the internal partitions that a broker last led, or may have. Its memory grows
 // with the number of keys, not of records. corrupt is as in kafkalog.Dir.
-func ReadShare(ctx context.Context, c *Cluster, broker id.BrokerID, logDirs []string, corrupt ...string) (*Share, error) {
-	return ShareCache("").Read(ctx, c, broker, logDirs, corrupt...)
+func ReadCoordinatorState(ctx context.Context, c *Cluster, broker id.BrokerID, logDirs []string, corrupt ...string) (*CoordinatorState, error) {
+	return CoordinatorCache("").Read(ctx, c, broker, logDirs, corrupt...)
 }
 
-// Read is ReadShare, but reads only the records that Prepare has not.
-func (cache ShareCache) Read(ctx context.Context, c *Cluster, broker id.BrokerID, logDirs []string, corrupt ...string) (*Share, error) {
+// Read is ReadCoordinatorState, but reads only the records that Prepare has not.
+func (cache CoordinatorCache) Read(ctx context.Context, c *Cluster, broker id.BrokerID, logDirs []string, corrupt ...string) (*CoordinatorState, error) {
 	paths, err := internalReplicas(logDirs)
 	if err != nil {
 		return nil, err
 	}
-	s := &Share{Broker: broker, Ends: map[string]id.Offset{}}
+	s := &CoordinatorState{Broker: broker, Ends: map[string]id.Offset{}}
 	for _, name := range []string{OffsetsTopic, TransactionsTopic} {
 		t, _ := c.Topic(name)
 		for n, p := range t.Partitions {
 			tp := id.TopicPartition{Topic: name, Partition: int32(n)}
 			if paths[tp] == "" || !slices.Contains(c.candidates(p), broker) {
-				continue // Build reports a partition that no share has
+				continue // Build reports a partition that no broker has read
 			}
 			l, _, err := cache.replay(ctx, tp, paths[tp], 0, corrupt)
 			if err == nil {

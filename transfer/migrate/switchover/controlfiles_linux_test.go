@@ -16,8 +16,8 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func TestGatePassesOnWaitingConnections(t *testing.T) {
-	g := Gate{t.TempDir(), t.TempDir()}
+func TestAwaitPassesOnWaitingConnections(t *testing.T) {
+	g := ControlFiles{t.TempDir(), t.TempDir()}
 	old, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	must(t, errors.Join(err, g.setInterlock()))
 	held, fileErr := old.File()
@@ -44,8 +44,8 @@ func TestGatePassesOnWaitingConnections(t *testing.T) {
 	}
 }
 
-func TestGateStaysClosedAfterAnAbort(t *testing.T) {
-	g := Gate{t.TempDir(), t.TempDir()}
+func TestAwaitFailsAfterAnAbort(t *testing.T) {
+	g := ControlFiles{t.TempDir(), t.TempDir()}
 	must(t, g.setInterlock())
 	if _, err := g.Await(t.Context(), func() bool { return g.clearInterlock() == nil }); err == nil || g.nodeReady() {
 		t.Errorf("got %v, and the node counts as ready: %v", err, g.nodeReady())

@@ -13,23 +13,23 @@ import (
 )
 
 // Invariant: from a node's first request until a rollback, each adopted log directory has a
-// switchover.Fence. It is raised only while Kafka is locked out or dead, so a Kafka that runs behind it
+// switchover.StartGuard. It is set only while Kafka is locked out or dead, so a Kafka that runs behind it
 // is about to fail. Until it does, it may hold its lock, recover its logs and rewrite its checkpoints.
 // The stamp, which the adoption took of Kafka's files, lets this file undo what such a failed start does.
 
 // failedStartWait is how long a command waits for such a Kafka to exit.
 const failedStartWait = 2 * time.Minute
 
-// kafkaFenced reports whether the first disk has the fence.
-func (s *Site) kafkaFenced() bool { return exists(switchover.Fence(s.disks[0].source)) }
+// hasStartGuard reports whether the first disk has the start guard.
+func (s *Site) hasStartGuard() bool { return exists(switchover.StartGuard(s.disks[0].source)) }
 
-// fenceKafka reports only a failure of the first disk, because one fence stops Kafka and the node must
+// setStartGuards reports only a failure of the first disk, because one start guard stops Kafka and the node must
 // run without another disk.
-func (s *Site) fenceKafka() error {
+func (s *Site) setStartGuards() error {
 	if s.ZooKeeperOnly {
 		return nil
 	}
-	if !s.kafkaFenced() && s.record.Phase != finished { // Finish deletes the files that the stamp describes
+	if !s.hasStartGuard() && s.record.Phase != finished { // Finish deletes the files that the stamp describes
 		err := s.sealStamp()
 		if err != nil {
 			return err
@@ -39,7 +39,7 @@ func (s *Site) fenceKafka() error {
 		if !d.exists { // added after the adoption; barnabas's own directories stop Kafka there
 			continue
 		}
-		err := switchover.RaiseFence(d.source)
+		err := switchover.SetStartGuard(d.source)
 		if err != nil && i == 0 {
 			return err
 		}
@@ -47,33 +47,33 @@ func (s *Site) fenceKafka() error {
 	return nil
 }
 
-func (s *Site) removeFences() error {
-	var fences []string
-	for _, d := range slices.Backward(s.disks) { // kafkaFenced looks at the first
-		fences = append(fences, switchover.Fence(d.source))
+func (s *Site) removeStartGuards() error {
+	var guards []string
+	for _, d := range slices.Backward(s.disks) { // hasStartGuard looks at the first
+		guards = append(guards, switchover.StartGuard(d.source))
 	}
-	return removeAll(fences)
+	return removeAll(guards)
 }
 
-// sealStamp stores what can no longer be told from a failed start once the fence is up.
+// sealStamp stores what can no longer be told from a failed start once the start guard is set.
 // That is whether Kafka has run since the adoption, and how it left each log directory.
 func (s *Site) sealStamp() error {
 	st, now, err := s.stamps()
-	if err != nil { // a failed disk must not leave Kafka unfenced
+	if err != nil { // a failed disk must not leave Kafka unguarded
 		return nil
 	}
 	ran, _ := st.activity(now)
 	if !ran && st.Shutdowns != nil { // the stamp is still accurate and complete
 		return nil
 	}
-	st.RanUnfenced = ran
+	st.RanUnguarded = ran
 	st.Shutdowns = now.Shutdowns
 	return writeJSON(s.file(stampFile), st)
 }
 
-// isFailingStart reports whether an error of takeKafka comes from a Kafka that has yet to reach the fence.
+// isFailingStart reports whether an error of takeKafka comes from a Kafka that has yet to reach the start guard.
 func (s *Site) isFailingStart(err error) bool {
-	return errors.Is(err, errKafkaRunning) && s.kafkaFenced()
+	return errors.Is(err, errKafkaRunning) && s.hasStartGuard()
 }
 
 // awaitKafkaLocks is lockKafka that outlasts a failing start.
@@ -112,7 +112,7 @@ func (d disk) shutdownState() shutdownState {
 
 // undoFailedStarts restores each shutdownState, on which Verify and Discard rely.
 func (s *Site) undoFailedStarts() (err error) {
-	if !s.kafkaFenced() || s.record.Phase != started {
+	if !s.hasStartGuard() || s.record.Phase != started {
 		return nil
 	}
 	var st stamp
