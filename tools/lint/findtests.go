@@ -73,7 +73,7 @@ func moduleOf(root fs.FS, dir string) string {
 	return dir
 }
 
-// builds reports whether the test is compiled on the gates' platform with a build tag, or with none.
+// builds reports whether the test is compiled on the suites' platform with a build tag, or with none.
 func (t Test) builds(tag string) bool {
 	c := build.Context{GOOS: "linux", GOARCH: "amd64", Compiler: "gc", ReleaseTags: build.Default.ReleaseTags, BuildTags: strings.Fields(tag),
 		OpenFile: func(string) (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(t.header)), nil }}

@@ -53,7 +53,7 @@ func TestCitations(t *testing.T) {
 	expectNoFaults(t, faults)
 }
 
-func TestAGateRunsEveryTest(t *testing.T) {
+func TestASuiteRunsEveryTest(t *testing.T) {
 	tests, err := FindTests(os.DirFS("../.."))
 	if err != nil {
 		t.Fatal(err)
@@ -61,7 +61,7 @@ func TestAGateRunsEveryTest(t *testing.T) {
 	if len(tests) < 1000 {
 		t.Fatalf("only %d tests found", len(tests))
 	}
-	for _, f := range Ungated(tests) {
+	for _, f := range NeverRun(tests) {
 		t.Error(f)
 	}
 }

@@ -6,8 +6,8 @@ import (
 	"testing/fstest"
 )
 
-// gatedFiles returns a small gatedFiles, with further files given as path, content, ...
-func gatedFiles(files ...string) fstest.MapFS {
+// smallRepository returns a repository, with further files given as path, content, ...
+func smallRepository(files ...string) fstest.MapFS {
 	root := fstest.MapFS{}
 	files = append([]string{
 		"a/a_test.go", "package a\nfunc TestMain(m *testing.M) {}\nfunc TestOne(t *testing.T) {}\nfunc FuzzTwo(f *testing.F) {}\n",
@@ -26,18 +26,18 @@ func tagged(constraint string) string {
 	return "//go:build " + constraint + "\n\npackage b\nfunc TestTagged(t *testing.T) {}\n"
 }
 
-func TestBuildConstraintDecidesTheGate(t *testing.T) {
-	for constraint, want := range map[string]Gate{
-		"linux": CIGate, "release": ReleaseGate, "compat": ReleaseGate, "deploy": ReleaseGate, "release || compat": ReleaseGate,
-		"other": NoGate, "release && compat": NoGate, "release && windows": NoGate,
-		"linux && release": NoGate, // the Makefile selects by the first tag
+func TestBuildConstraintDecidesTheSuite(t *testing.T) {
+	for constraint, want := range map[string]Suite{
+		"linux": CISuite, "release": ReleaseSuite, "compat": ReleaseSuite, "deploy": ReleaseSuite, "release || compat": ReleaseSuite,
+		"other": NoSuite, "release && compat": NoSuite, "release && windows": NoSuite,
+		"linux && release": NoSuite, // the Makefile selects by the first tag
 	} {
 		tests, err := FindTests(fstest.MapFS{"b/b_test.go": {Data: []byte(tagged(constraint))}})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := tests[0].Gate(); got != want {
-			t.Errorf("%s: the gate is %d, want %d", constraint, got, want)
+		if got := tests[0].Suite(); got != want {
+			t.Errorf("%s: the suite is %d, want %d", constraint, got, want)
 		}
 	}
 }
@@ -52,11 +52,11 @@ func TestCheckReportsEachFault(t *testing.T) {
 		{"neither CI nor the release check runs TestMac", []string{"a/a_darwin_test.go", "package a\nfunc TestMac(t *testing.T) {}\n"}},
 		{"neither CI nor the release check runs TestAlone", []string{"m/go.mod", "module m\n", "m/x/x_test.go", "package x\nfunc TestAlone(t *testing.T) {}\n"}},
 	} {
-		tests, err := FindTests(gatedFiles(c.files...))
+		tests, err := FindTests(smallRepository(c.files...))
 		if err != nil {
 			t.Fatal(err)
 		}
-		faults := Ungated(tests)
+		faults := NeverRun(tests)
 		if c.want == "" && len(faults) > 0 || c.want != "" && (len(faults) != 1 || !strings.Contains(faults[0], c.want)) {
 			t.Errorf("%q: got %q, want %q", c.files, faults, c.want)
 		}
