@@ -17,7 +17,8 @@ import (
 	"github.com/barnabas-mq/barnabas/transfer/kafkameta"
 )
 
-// backend is what a plan runs on. The zero value is this build with simulated disk faults.
+// backend is the system under test: this build, another barnabas or Apache Kafka. The zero value is this build,
+// with disk faults that hooks in the broker simulate.
 type backend struct {
 	kafka      bool   // it is Apache Kafka
 	zooKeeper  bool   // it is Kafka 1.1.1 with ZooKeeper, not 4.4

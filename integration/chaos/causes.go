@@ -31,26 +31,26 @@ const noCause = -1
 func isLoss(c audit.Check) bool { return c.ID == "C1" || strings.HasSuffix(c.ID, "/lost") }
 
 // affects reports whether an event is a fault of a node or of the application.
-func (e event) affects(app string) bool {
+func (e injection) affects(app string) bool {
 	return isBrokerFault(e.Kind) || slices.ContainsFunc(e.Lanes, func(lane string) bool { return strings.HasPrefix(lane, app+"/") })
 }
 
 // losesData reports whether a broker may lose acknowledged records through the event.
-func (e event) losesData() bool {
+func (e injection) losesData() bool {
 	k := kinds[e.Kind]
 	endsNode := k.Uses == plan.Process && k.Scope != plan.Application && e.Kind != "freeze"
 	return endsNode || k.Destructive || k.realDisk
 }
 
 // disrupted reports whether an application's connections show that it noticed a fault of a broker.
-func (r report) disrupted(app string, e event) bool {
+func (r report) disrupted(app string, e injection) bool {
 	return slices.ContainsFunc(r.disruptions[app], func(at time.Time) bool {
 		return at.Sub(r.Start) >= e.From && at.Sub(r.Start) <= e.Until+aftermath
 	})
 }
 
 // reached reports whether a fault demonstrably affected an application.
-func (r report) reached(app string, e event) bool {
+func (r report) reached(app string, e injection) bool {
 	if isBrokerFault(e.Kind) {
 		return r.disrupted(app, e)
 	}
@@ -58,7 +58,7 @@ func (r report) reached(app string, e event) bool {
 }
 
 // explains reports whether the evidence for an application's loss points to a fault that reached it.
-func (r report) explains(e event, f audit.Finding) bool {
+func (r report) explains(e injection, f audit.Finding) bool {
 	evidence := f.Evidence
 	from, until := f.At.Sub(r.Start), cmp.Or(f.Until, f.At).Sub(r.Start)
 	hadRecord := func(lane string) bool { return slices.Contains(evidence.Instances, lane) }
@@ -89,12 +89,12 @@ func (r report) explains(e event, f audit.Finding) bool {
 func (r report) causeOfLoss(app string, f audit.Finding) int {
 	from, until := f.At.Sub(r.Start), cmp.Or(f.Until, f.At).Sub(r.Start)
 	if app == "" { // the finding has the time of the acknowledgement
-		return slices.IndexFunc(r.Events, func(e event) bool { return e.losesData() && e.Until >= from })
+		return slices.IndexFunc(r.Events, func(e injection) bool { return e.losesData() && e.Until >= from })
 	}
 	if f.Evidence == nil {
 		return noCause
 	}
-	rank := func(e event) int {
+	rank := func(e injection) int {
 		switch k := kinds[e.Kind]; {
 		case k.restartsApp:
 			return 0
@@ -103,8 +103,8 @@ func (r report) causeOfLoss(app string, f audit.Finding) int {
 		}
 		return 2
 	}
-	distance := func(e event) time.Duration { return max(0, e.From-until, from-e.Until) }
-	isLikelier := func(e, than event) bool {
+	distance := func(e injection) time.Duration { return max(0, e.From-until, from-e.Until) }
+	isLikelier := func(e, than injection) bool {
 		return cmp.Or(cmp.Compare(distance(e), distance(than)), rank(e)-rank(than)) < 0
 	}
 	best := noCause
@@ -199,7 +199,7 @@ func (r report) afterCause(c audit.Check) string {
 var parenthesis = regexp.MustCompile(` \(.*\)`)
 
 // clause describes an event as in "node 2 was killed at 12 s".
-func (e event) clause() string {
+func (e injection) clause() string {
 	k := kinds[e.Kind]
 	who := strings.Join(e.Lanes, " and ")
 	if k.Scope == plan.AllNodes {

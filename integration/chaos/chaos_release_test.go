@@ -14,8 +14,8 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/rig/plan"
 )
 
-// inTurn returns an event that begins a second after the previous one. Node 0 is the controller.
-func inTurn(kind string, node int, lasts time.Duration) plan.Event {
+// nextEvent returns an event that begins a second after the previous one. Node 0 is the controller.
+func nextEvent(kind string, node int, lasts time.Duration) plan.Event {
 	return plan.Event{Kind: kind, Node: node, After: new(plan.Duration(time.Second)), Lasts: plan.Duration(lasts)}
 }
 
@@ -25,9 +25,9 @@ func TestChaos(t *testing.T) {
 	var events []plan.Event
 	names, _ := choose("")
 	for i, name := range names {
-		events = append(events, inTurn(name, i%4, kinds[name].least))
+		events = append(events, nextEvent(name, i%4, kinds[name].least))
 	}
-	c, r := mustPass(t, strictJob(append(events, inTurn("kill", 0, longFault))...))
+	c, r := mustPass(t, strictJob(append(events, nextEvent("kill", 0, longFault))...))
 	if c.verdict.Acked < 1000 || c.verdict.Groups != 4 {
 		t.Errorf("%d records reached %d groups", c.verdict.Acked, c.verdict.Groups)
 	}
@@ -43,7 +43,7 @@ func TestChaos(t *testing.T) {
 // A new node joins and receives replicas, then the Raft leader is removed from the cluster.
 func TestNodesJoinAndLeave(t *testing.T) {
 	t.Parallel()
-	j := strictJob(inTurn("join", 0, 0), inTurn("remove", 0, 0))
+	j := strictJob(nextEvent("join", 0, 0), nextEvent("remove", 0, 0))
 	j.Events[1].Target = "controller"
 	j.Config.Nodes, j.Workload.Rate = 4, 50
 	mustPass(t, j)

@@ -21,7 +21,7 @@ func strictJob(events ...plan.Event) *job {
 
 func mustLoad(t *testing.T, name string) *job {
 	t.Helper()
-	j, err := backend{}.load(name)
+	j, err := backend{}.readScenario(name, flagOverrides())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,7 +13,8 @@ import (
 const runCheck = "run"
 
 // clusterCheck defines a row of the report. A failure of this program selects its row by beginning
-// with the ID, and a violation of the workload by its rule.
+// with the ID, as in "C13: ", and a violation of the workload by its rule. The checks of an application have IDs
+// such as "NAME/lost".
 type clusterCheck struct {
 	id, name string
 	needs    string // what it needs in order to run; "" is only a complete run

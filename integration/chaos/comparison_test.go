@@ -50,7 +50,7 @@ func TestComparedSystemsGetTheSameFaultsAndSettings(t *testing.T) {
 	own, others := comparedSystems("kafka-1.1.1," + os.Args[0])
 	plans, _ := filepath.Glob("comparisons/*.yaml")
 	for _, file := range plans {
-		if j, err := own.load(file); err != nil || j.skipped != nil {
+		if j, err := own.readScenario(file, flagOverrides()); err != nil || j.skipped != nil {
 			t.Errorf("%s does not run whole on every system: %v", file, err)
 		}
 	}

@@ -156,7 +156,7 @@ func runPlanted(t *testing.T, b backend, seed uint64) (missed []string) {
 
 // foundAfterFault also requires that the report blames the fault for a loss, and shows the commit that covered it.
 func foundAfterFault(t *testing.T, r report, app string, bug plantedBug) bool {
-	fault := slices.IndexFunc(r.Events, func(e event) bool { return e.affects(app) })
+	fault := slices.IndexFunc(r.Events, func(e injection) bool { return e.affects(app) })
 	row := slices.IndexFunc(r.Checks, func(c audit.Check) bool { return c.ID == app+"/"+bug.check && hasFailed(c) })
 	if fault < 0 || row < 0 {
 		return false
@@ -178,12 +178,12 @@ func foundAfterFault(t *testing.T, r report, app string, bug plantedBug) bool {
 func TestDisturbancesExposePlantedBugs(t *testing.T) {
 	preparePlanted(t)
 	const seeds, atOnce = 10, 3
-	missed, turns := make([][]string, seeds), make(chan struct{}, atOnce)
+	missed, slots := make([][]string, seeds), make(chan struct{}, atOnce)
 	var runs sync.WaitGroup
 	for i := range seeds {
-		turns <- struct{}{}
+		slots <- struct{}{}
 		runs.Go(func() { // t.Setenv rules out t.Parallel
-			defer func() { <-turns }()
+			defer func() { <-slots }()
 			t.Run(fmt.Sprint("seed-", i+1), func(t *testing.T) { missed[i] = runPlanted(t, backend{}, uint64(i+1)) })
 		})
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -15,6 +16,35 @@ const (
 	// killApp is the fault that finds most bugs of applications.
 	killApp = "kill-app"
 )
+
+// draw returns a job with random faults from the list, which fit into total.
+func (b backend) draw(list string, total time.Duration, o overrides) (*job, error) {
+	names, err := choose(list)
+	for _, name := range names {
+		err = cmp.Or(err, b.supports(name))
+		k := kinds[name]
+		onlyFeedsApp := k.Input && o.app != nil
+		if k.Scope == plan.Application && !o.startsApp() && !onlyFeedsApp {
+			err = fmt.Errorf("%s needs APP", name)
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	p := plan.New(randomEvents(rand.New(rand.NewPCG(o.seed, 0)), names, 3, total)...)
+	if len(p.Events) == 0 {
+		return nil, fmt.Errorf("no fault of this seed fits into %v: increase TIME", total)
+	}
+	p.Strict = o.app == nil && !b.compared
+	o.apply(&p)
+	var m plan.Mistakes
+	if b.validate(&p, &m, "."); m.Err() != nil {
+		return nil, m.Err()
+	}
+	j, err := b.fit(p)
+	j.choices = names
+	return j, err
+}
 
 // randomEvents draws faults that fit into total. They are deterministic for a given r. No name repeats until all
 // have been drawn. If killApp is among them, it is drawn first, so that it fits into a short run. The
@@ -53,16 +83,16 @@ func randomEvents(r *rand.Rand, names []string, nodes int, total time.Duration) 
 		}
 		at += time.Duration(*e.After + e.Lasts)
 		if at > total {
-			slices.SortStableFunc(events, func(a, b plan.Event) int { return turnOf(a.Kind) - turnOf(b.Kind) })
+			slices.SortStableFunc(events, func(a, b plan.Event) int { return rankOf(a.Kind) - rankOf(b.Kind) })
 			return events
 		}
 		events = append(events, e)
 	}
 }
 
-// turnOf orders the faults of a random plan, so that each meets a working application. After a fault that moves
+// rankOf orders the faults of a random plan, so that each meets a working application. After a fault that moves
 // its partitions, a consumer must rejoin its group. After a kill, it first waits for its old session to expire.
-func turnOf(kind string) int {
+func rankOf(kind string) int {
 	switch {
 	case isBrokerFault(kind):
 		return 0
@@ -75,8 +105,8 @@ func turnOf(kind string) int {
 }
 
 // untried returns the names for which a run has no fault that counts.
-func untried(names []string, counted []event) []string {
+func untried(names []string, counted []injection) []string {
 	return slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(names))), func(name string) bool {
-		return slices.ContainsFunc(counted, func(e event) bool { return e.Kind == name })
+		return slices.ContainsFunc(counted, func(e injection) bool { return e.Kind == name })
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/integration/rig/plan"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
@@ -86,6 +87,22 @@ func parseArguments() {
 func usageError(format string, args ...any) {
 	fmt.Fprintf(os.Stderr, "chaos: "+format+"\n", args...)
 	os.Exit(2)
+}
+
+// flagOverrides collects the flags that change a plan.
+func flagOverrides() overrides {
+	o := overrides{seed: *seed, forceSeed: isSet("seed"), settings: settings(), adopted: *adopted, input: *input, identity: *identity}
+	if isSet("rate") {
+		o.rate = *rate
+	}
+	if *app != "" || *wait {
+		o.app = &plan.App{
+			Command: *app, External: *wait, Dir: absolute(".", ""), Topic: *topic, Produces: *produces,
+			Results: *results, Reset: *reset, Filter: *filter, Lines: *lines, Failures: *failures,
+			Allow: strings.Fields(strings.ReplaceAll(*allow, ",", " ")),
+		}
+	}
+	return o
 }
 
 // settings parses the -set flag.

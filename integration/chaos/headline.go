@@ -156,7 +156,7 @@ func (r report) Heading() string {
 func (r report) neverKilled(apps []plan.App) string {
 	var names []string
 	for _, a := range apps {
-		killsIt := func(e event) bool { return e.Kind == killApp && e.affects(a.Name) }
+		killsIt := func(e injection) bool { return e.Kind == killApp && e.affects(a.Name) }
 		if a.Topic != plan.None && !slices.ContainsFunc(r.Events, killsIt) {
 			names = append(names, a.Name)
 		}

@@ -38,11 +38,11 @@ func (r *report) noteIdle(app string, periods []apps.Idle) {
 }
 
 // Counts reports whether the fault tested the applications.
-func (e event) Counts() bool { return e.IdleApps == nil && e.Missed == "" }
+func (e injection) Counts() bool { return e.IdleApps == nil && e.Missed == "" }
 
 // counted returns the faults that count.
-func (r report) counted() []event {
-	return slices.DeleteFunc(slices.Clone(r.Events), func(e event) bool { return !e.Counts() })
+func (r report) counted() []injection {
+	return slices.DeleteFunc(slices.Clone(r.Events), func(e injection) bool { return !e.Counts() })
 }
 
 // NotCounted returns a sentence for each of the other faults.

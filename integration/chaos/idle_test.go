@@ -11,7 +11,7 @@ import (
 )
 
 // idleRun returns the report of a passed run in which billing was killed at 6 s, and was idle from then until 62 s.
-func idleRun(choices []string, events ...event) report {
+func idleRun(choices []string, events ...injection) report {
 	c := &chaos{completed: []string{"C1"}}
 	c.choices = choices
 	c.Apps = []plan.App{{Name: "billing", Instances: 1}}
@@ -27,15 +27,15 @@ func TestBrokerFaultCountsOnlyIfTheApplicationWasWorking(t *testing.T) {
 	before, during, after := fault("kill", "node 1", 5, 9), fault("freeze", "node 2", 20, 25), fault("restart", "node 3", 62, 64)
 	for name, c := range map[string]struct {
 		choices []string
-		events  []event
+		events  []injection
 		caveat  string
 		untried []string
 	}{
-		"working":       {[]string{"kill", "restart"}, []event{before, after}, "", nil},
-		"idle":          {[]string{"freeze"}, []event{during}, " Every broker fault began while billing was idle.", []string{"freeze"}},
-		"both":          {nil, []event{before, during}, " 1 of 2 broker faults began while billing was idle.", nil},
+		"working":       {[]string{"kill", "restart"}, []injection{before, after}, "", nil},
+		"idle":          {[]string{"freeze"}, []injection{during}, " Every broker fault began while billing was idle.", []string{"freeze"}},
+		"both":          {nil, []injection{before, during}, " 1 of 2 broker faults began while billing was idle.", nil},
 		"none fitted":   {[]string{"kill"}, nil, " The run injected no broker fault.", []string{"kill"}},
-		"one fitted":    {[]string{"kill", "cut"}, []event{before}, "", []string{"cut"}},
+		"one fitted":    {[]string{"kill", "cut"}, []injection{before}, "", []string{"cut"}},
 		"none intended": {[]string{killApp, "freeze-app"}, nil, "", []string{"freeze-app"}},
 	} {
 		r := idleRun(c.choices, c.events...)

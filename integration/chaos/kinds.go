@@ -73,8 +73,8 @@ func init() { // avoids an initialization cycle: the actions read kinds
 			most:    3 * time.Second,
 			orderly: true,
 			expect:  (*chaos).keepsAcksOne,
-			begin:   (*injector).stopInTurn,
-			end:     (*injector).startInTurn,
+			begin:   (*injector).stopInSequence,
+			end:     (*injector).startInSequence,
 		},
 		"stop-together": {
 			least:   200 * time.Millisecond,
@@ -82,14 +82,14 @@ func init() { // avoids an initialization cycle: the actions read kinds
 			orderly: true,
 			expect:  (*chaos).keepsAcksOne,
 			begin:   (*injector).stopTogether,
-			end:     (*injector).startInTurn,
+			end:     (*injector).startInSequence,
 		},
 		"restart-stalled": {
 			least:   4 * time.Second,
 			most:    6 * time.Second,
 			orderly: true,
 			expect:  (*chaos).keepsAcksOne,
-			begin:   (*injector).stopBesideStall,
+			begin:   (*injector).stopBesideHungDisk,
 			end:     (*injector).start,
 		},
 		"hung":        {least: stallDetected, most: 20 * time.Second, expect: (*chaos).namesDisk},
@@ -213,7 +213,7 @@ func needs(p plan.Plan, property func(kind) bool) bool {
 	return slices.ContainsFunc(p.Events, func(e plan.Event) bool { return property(kinds[e.Kind]) })
 }
 
-// step is an event whose target has been resolved to one node or instance.
+// step is a plan.Event whose target has been resolved to one node, or to one instance (process) of an application.
 type step struct {
 	plan.Event
 	node     int            // 0 for an application

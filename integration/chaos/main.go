@@ -1,7 +1,8 @@
-// Command chaos runs a cluster under the verification workload or a user's applications, injects faults,
+// Command chaos runs a cluster under the workload of `barnabas verify` or a user's applications, injects faults,
 // and checks the clients' histories and the nodes' disks. `make chaos` runs it.
 //
-// A plan (package plan) is drawn from a seed or read from a file, and fitted to the backend (load.go).
+// A plan (package plan) is drawn from a seed (draw.go) or read from a file (scenarios.go). It is then changed by
+// the flags (overrides.go), validated (validate.go) and fitted to the backend (job.go).
 // play.go resolves each event to steps, which the injector begins and ends. A watcher records the
 // timeline, an inspection compares the nodes afterwards, and checks.go sorts all findings into the rows
 // of the report. comparison.go runs one plan on several backends, and shrink.go reruns one with fewer events.
@@ -9,22 +10,6 @@
 //
 // Each step has a goroutine, and claims the process, disk or clock that it changes. A seed reproduces
 // the plan, but not the timing of the cluster.
-//
-// The files share these terms:
-//   - An event is a fault or an operation in a plan, and kinds.go says how each kind is injected. An episode is
-//     a group of events, after which the cluster must recover. Its events run either in turn (Event.After) or
-//     timed (Event.At), and only timed ones overlap. A step is an event on one resolved target. The type event
-//     (watch.go) is the record of a step that has run.
-//   - The workload is the clients of `barnabas verify`. An application is a user's program, and an instance is
-//     one of its processes. A disturbance is a fault of an instance's connections or input (disturbances.go).
-//   - A strict plan also checks the expected effects of each fault (expect.go), and holds a long fault: it
-//     prolongs the fault until the clients have made progress.
-//   - A backend is the system under test: this build, another barnabas or Apache Kafka. The earlier build is
-//     the last release, from which the fault "upgrade" starts (harness.Earlier).
-//   - Disk faults are simulated by hooks in the broker, unless the run has real disks (realdisks.go).
-//   - A check is a row of the report, and a finding is one violation of it. A failure whose text begins with an
-//     ID, as in "C13: ", belongs to that check. The checks of an application have IDs such as "NAME/lost".
-//   - A lane is the line of one node or instance in the report's timeline.
 package main
 
 import (
@@ -135,7 +120,7 @@ func playRandom(ctx context.Context) audit.Verdict {
 	case selected.kafka || selected.compared:
 		*faults = signals
 	}
-	j, err := selected.draw(*faults)
+	j, err := selected.draw(*faults, *total, flagOverrides())
 	if err != nil {
 		usageError("%v", err)
 	}
@@ -154,7 +139,7 @@ func loadScenarios() (names []string, jobs map[string]*job) {
 		wanted = scenarioNames()
 	}
 	for _, name := range wanted {
-		switch j, err := selected.load(name); {
+		switch j, err := selected.readScenario(name, flagOverrides()); {
 		case err == nil:
 			names, jobs[name] = append(names, name), j
 		case *scenario != "all" || !errors.Is(err, errUnsupported):

@@ -125,7 +125,7 @@ func TestMistakesInTheKeysOfRealApplications(t *testing.T) {
 		"{apps: [{external: true}], events: [{kind: poison}]}":                      "<nil>",
 		"{apps: [{command: x}], events: [{kind: delay-app, lasts: 1s, delay: 1s}]}": "<nil>",
 	} {
-		_, err := backend{}.parse(text, ".")
+		_, err := backend{}.parse(text, ".", flagOverrides())
 		if !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: got %v, want %q", text, err, want)
 		}
@@ -138,7 +138,7 @@ func TestScenariosNameFaultsThatExist(t *testing.T) {
 		switch filepath.Base(name) {
 		case "real-disks", "timed-disks": // see TestFaultsOfRealDisks
 		case "corrupt-follower-in-minimal-isr.json": // a run without its only fault would test nothing
-			_, err := backend{}.load(name)
+			_, err := backend{}.readScenario(name, flagOverrides())
 			if err == nil || !strings.Contains(err.Error(), "unreadable exists only in the simulator") {
 				t.Errorf("%s: got %v, want a refusal that names the fault", name, err)
 			}

@@ -39,7 +39,7 @@ func startOnRealDisks(t *testing.T, fileSystem, args string) *testtool.Process {
 func TestRealDisks(t *testing.T) {
 	for _, fileSystem := range []string{"ext4", "xfs"} {
 		t.Run(fileSystem, func(t *testing.T) {
-			file := scenarioFile(t, inTurn("eio-all", 1, brief), inTurn("eio-all", 1, brief), inTurn("full", 1, time.Second), inTurn("replay", 1, brief))
+			file := scenarioFile(t, nextEvent("eio-all", 1, brief), nextEvent("eio-all", 1, brief), nextEvent("full", 1, time.Second), nextEvent("replay", 1, brief))
 			p := startOnRealDisks(t, fileSystem, "-scenario "+file)
 			if err := p.WaitFor(5 * harness.StartLimit); err != nil {
 				t.Fatal(err)

@@ -14,7 +14,7 @@ func TestFaultsOfRealDisks(t *testing.T) {
 	}
 	// The ordinary binary would ignore the faults of S32, and S15 starts its own cluster.
 	for name, supported := range map[string]bool{"real-disks": true, "timed-disks": true, "S06": true, "S30": true, "S32": false, "S15": false} {
-		if _, err := xfs.load(name); (err == nil) != supported {
+		if _, err := xfs.readScenario(name, flagOverrides()); (err == nil) != supported {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -45,7 +45,7 @@ type report struct {
 	Statistics []string        `json:"statistics"`
 	Skipped    []string        `json:"skipped"`           // the parts of the plan that did not run, and why
 	Untried    []string        `json:"untried,omitempty"` // the faults that a random plan could have drawn, and of which none counts
-	Events     []event         `json:"faults"`
+	Events     []injection     `json:"faults"`
 	Idle       []idlePeriod    `json:"idle,omitempty"`
 	Checks     []audit.Check   `json:"checks"`
 	Losses     []apps.Loss     `json:"losses,omitempty"`

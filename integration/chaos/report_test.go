@@ -16,8 +16,8 @@ var timeZero = time.Unix(1000, 0)
 
 func seconds(n int) time.Duration { return time.Duration(n) * time.Second }
 
-func fault(kind, lane string, from, until int) event {
-	return event{Kind: kind, Lanes: []string{lane}, From: seconds(from), Until: seconds(until)}
+func fault(kind, lane string, from, until int) injection {
+	return injection{Kind: kind, Lanes: []string{lane}, From: seconds(from), Until: seconds(until)}
 }
 
 func lostBetween(from, until int) audit.Finding {
@@ -46,7 +46,7 @@ func TestFaultIsBlamedOnlyWithEvidence(t *testing.T) {
 	besidePoison := skipped(0)
 	besidePoison.Evidence.BesideExtra = true
 	for _, c := range []struct {
-		fault       event
+		fault       injection
 		finding     audit.Finding
 		disruptedAt int
 		want        string
@@ -70,7 +70,7 @@ func TestFaultIsBlamedOnlyWithEvidence(t *testing.T) {
 		{fault("poison", "billing/1", 20, 20), besidePoison, 0, ""},
 		{fault("poison", "billing/1", 11, 11), skipped(0), 0, ""},
 	} {
-		r := report{Start: timeZero, Events: []event{c.fault}, disruptions: map[string][]time.Time{"billing": {timeZero.Add(seconds(c.disruptedAt))}},
+		r := report{Start: timeZero, Events: []injection{c.fault}, disruptions: map[string][]time.Time{"billing": {timeZero.Add(seconds(c.disruptedAt))}},
 			Checks: []audit.Check{{ID: "billing/lost", Count: 1, Findings: []audit.Finding{c.finding}}}}
 		r.placeLosses()
 		if got := r.afterCause(r.Checks[0]); got != c.want {
@@ -78,15 +78,15 @@ func TestFaultIsBlamedOnlyWithEvidence(t *testing.T) {
 		}
 	}
 	for want, f := range map[string]audit.Finding{"poison records at 9 s": besidePoison, "commits failing at 10 s": skipped(0)} {
-		r := report{Start: timeZero, Events: []event{fault("poison", "billing/1", 9, 9), fault("fail-commit", "billing/1", 10, 12),
+		r := report{Start: timeZero, Events: []injection{fault("poison", "billing/1", 9, 9), fault("fail-commit", "billing/1", 10, 12),
 			fault("poison", "other/1", 10, 10), fault("poison", "billing/1", 30, 30)}}
 		if got := r.afterCause(audit.Check{ID: "billing/behind", Count: 1, Findings: []audit.Finding{f}}); !strings.HasSuffix(got, want) {
 			t.Errorf("a stall%s, want %s", got, want)
 		}
 	}
 	exit := audit.Check{ID: "billing/crashes", Count: 1, Findings: []audit.Finding{lostBetween(11, 11)}}
-	for _, unrelated := range []event{frozen, missed, fault("kill-app", "billing/1", 0, 0)} {
-		if got := (report{Start: timeZero, Events: []event{unrelated}}).afterCause(exit); got != "" {
+	for _, unrelated := range []injection{frozen, missed, fault("kill-app", "billing/1", 0, 0)} {
+		if got := (report{Start: timeZero, Events: []injection{unrelated}}).afterCause(exit); got != "" {
 			t.Errorf("an exit%s", got)
 		}
 	}
@@ -96,7 +96,7 @@ func TestReportShowsTheCommitsAndTheFaultsWithoutEffect(t *testing.T) {
 	c := &chaos{completed: []string{"C1"}}
 	missed := fault("fail-commit", "billing/1", 3, 4)
 	missed.Missed = "it sent no commit"
-	c.watcher = &watcher{begun: timeZero, events: []event{missed}}
+	c.watcher = &watcher{begun: timeZero, events: []injection{missed}}
 	c.appResult.Losses = slices.Repeat([]apps.Loss{{App: "billing", Topic: "t", Count: 1, Commit: &apps.Covering{Instance: "billing/1", Member: "<m>"}}}, 7)
 	r := c.report()
 	expectInPage(t, r, "billing/1 (member &lt;m&gt;) committed", "withstood 0 faults", "(not counted)")
@@ -109,7 +109,7 @@ func TestReportShowsTheCommitsAndTheFaultsWithoutEffect(t *testing.T) {
 }
 
 func TestLossIsPlacedAtTheFaultThatExplainsIt(t *testing.T) {
-	events := []event{
+	events := []injection{
 		fault("freeze", "node 1", 10, 20), fault("kill-app", "other/1", 21, 22),
 		fault("restart-app", "billing/1", 23, 25),
 		fault("kill", "node 2", 50, 55),
@@ -143,7 +143,7 @@ func TestLossIsPlacedAtTheFaultThatExplainsIt(t *testing.T) {
 func reportOf(checks ...audit.Check) report {
 	c := &chaos{completed: []string{"C1"}}
 	c.history.acks = 90
-	c.watcher = &watcher{begun: timeZero, events: []event{fault("kill-app", "billing/1", 3, 4)}}
+	c.watcher = &watcher{begun: timeZero, events: []injection{fault("kill-app", "billing/1", 3, 4)}}
 	c.appResult = apps.Result{Checks: checks, Summaries: map[string]string{}}
 	for _, check := range checks {
 		c.Apps = append(c.Apps, plan.App{Name: appOf(check), Topic: plan.None, Instances: 1})
@@ -189,7 +189,7 @@ func TestEveryFaultHasAPlainLabel(t *testing.T) {
 	}
 	late := fault("late", "node 1", 1, 9)
 	late.others = []string{"node 2"}
-	r := report{Events: []event{late}, Lanes: []string{"node 1", "node 2"}}
+	r := report{Events: []injection{late}, Lanes: []string{"node 1", "node 2"}}
 	var html bytes.Buffer
 	err := page.Execute(&html, r)
 	text := html.String()
@@ -199,7 +199,7 @@ func TestEveryFaultHasAPlainLabel(t *testing.T) {
 }
 
 func TestPassNamesTheConsumersThatWereNeverKilled(t *testing.T) {
-	r := report{Events: []event{fault("kill-app", "billing/1", 3, 4), fault("restart-app", "store/1", 5, 6), fault("kill", "node 1", 7, 8)}}
+	r := report{Events: []injection{fault("kill-app", "billing/1", 3, 4), fault("restart-app", "store/1", 5, 6), fault("kill", "node 1", 7, 8)}}
 	for want, programs := range map[string][]plan.App{
 		"":                                     {{Name: "billing"}, {Name: "shop", Topic: plan.None}},
 		" The run never killed store or mail.": {{Name: "billing"}, {Name: "store"}, {Name: "mail"}},
@@ -215,7 +215,7 @@ func TestReportSaysWhatWasNotTried(t *testing.T) {
 	c := &chaos{completed: []string{"C1"}}
 	c.choices = []string{"kill", "kill", "kill-app", "freeze"}
 	c.Apps = []plan.App{{Name: "billing", Instances: 1}}
-	c.watcher = &watcher{begun: timeZero, events: []event{fault("kill", "node 1", 3, 4)}}
+	c.watcher = &watcher{begun: timeZero, events: []injection{fault("kill", "node 1", 3, 4)}}
 	c.appResult = apps.Result{Checks: []audit.Check{{ID: "billing/lost", Verdict: audit.Passed}},
 		Summaries: map[string]string{"billing": "lost 0"}}
 	r := c.report()

@@ -2,9 +2,14 @@ package main
 
 import (
 	"embed"
+	"fmt"
 	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/base/textfile"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
 // builtIn holds the scenarios that docs/reference/chaos.md names.
@@ -56,4 +61,34 @@ func scenarioNames() []string {
 	}
 	slices.Sort(names)
 	return slices.Compact(names)
+}
+
+// readScenario reads a built-in scenario or a file. It returns nil for a scenario that consists of tests.
+func (b backend) readScenario(name string, o overrides) (*job, error) {
+	text, dir := builtInPlan(name), "."
+	isBuiltIn := text != ""
+	switch {
+	case isBuiltIn:
+	case scenarioTests[name] == nil:
+		var err error
+		if text, err = textfile.Read(name); err != nil {
+			return nil, fmt.Errorf("there is no scenario %q (%w); choose a file, all, %s", name, err, strings.Join(scenarioNames(), ", "))
+		}
+		dir = filepath.Dir(name)
+	case testtool.Download() != "":
+		return nil, fmt.Errorf("%s %w without a clone of the repository: it consists of Go tests", name, errUnsupported)
+	case b != backend{} || len(o.settings) > 0 || o.app != nil:
+		return nil, fmt.Errorf("%s %w with KAFKA, AGAINST, DISK, SET, APP or WAIT: it consists of tests with their own clusters", name, errUnsupported)
+	default:
+		return nil, nil
+	}
+	p, err := b.parse(text, dir, o)
+	if err != nil {
+		return nil, fmt.Errorf("%s:\n%w", name, err)
+	}
+	j, err := b.fit(p)
+	if err == nil && len(j.Events) < len(p.Events) && (isBuiltIn || len(j.Events) == 0) {
+		return nil, fmt.Errorf("%s %w: %s", name, errUnsupported, j.skipped[0])
+	}
+	return j, err
 }

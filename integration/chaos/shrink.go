@@ -121,7 +121,7 @@ func playShrink(ctx context.Context) audit.Verdict {
 	if err != nil {
 		usageError("SHRINK needs the file of a plan, such as chaos-results/plan.yaml: %v", err)
 	}
-	whole, err := selected.parse(text, filepath.Dir(*toShrink))
+	whole, err := selected.parse(text, filepath.Dir(*toShrink), flagOverrides())
 	if err == nil {
 		_, err = selected.refit(whole)
 	}
@@ -192,7 +192,7 @@ func trialsOf(p plan.Plan, dir string) func(context.Context, []plan.Event) trial
 func (b backend) refit(p plan.Plan) (*job, error) {
 	text, err := p.YAML()
 	if err == nil {
-		p, err = b.parse(string(text), ".")
+		p, err = b.parse(string(text), ".", flagOverrides())
 	}
 	if err != nil {
 		return nil, err

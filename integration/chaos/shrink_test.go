@@ -56,7 +56,7 @@ func TestShrinkKeepsTheEventsThatTheSameFailureNeeds(t *testing.T) {
 }
 
 func TestShrinkDoesNotRunAnInvalidPlan(t *testing.T) {
-	p, err := backend{}.parse("events: [{after: 1s, kind: kill, lasts: 1s}, {after: 1s, kind: kill, target: previous, lasts: 1s}]", ".")
+	p, err := backend{}.parse("events: [{after: 1s, kind: kill, lasts: 1s}, {after: 1s, kind: kill, target: previous, lasts: 1s}]", ".", flagOverrides())
 	if err != nil {
 		t.Fatal(err)
 	}

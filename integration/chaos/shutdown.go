@@ -22,7 +22,7 @@ func (c *cluster) from(node int) (order []*harness.Node) {
 	return order
 }
 
-func (x *injector) stopInTurn(s step) {
+func (x *injector) stopInSequence(s step) {
 	for _, n := range x.from(s.node) {
 		time.Sleep(stagger)
 		x.stopNode(n)
@@ -38,16 +38,16 @@ func (x *injector) stopTogether(step) {
 	stopping.Wait()
 }
 
-// startInTurn uses the hardest order: the node that stopped last has the longest logs, and returns last.
-func (x *injector) startInTurn(s step) {
+// startInSequence uses the hardest order: the node that stopped last has the longest logs, and returns last.
+func (x *injector) startInSequence(s step) {
 	for _, n := range x.from(s.node) {
 		n.Start()
 		time.Sleep(stagger)
 	}
 }
 
-// stopBesideStall stops a node while a follower is in the ISR but cannot write.
-func (x *injector) stopBesideStall(s step) {
+// stopBesideHungDisk stops a node while a follower is in the ISR but cannot write.
+func (x *injector) stopBesideHungDisk(s step) {
 	follower := x.next(s.node)
 	follower.Strike("disk=hung-writes")
 	time.Sleep(stagger)

@@ -26,15 +26,15 @@ type watcher struct {
 	begun   time.Time
 
 	mu      sync.Mutex
-	leads   int      // last agreed Raft leader; 0 before the first
-	named   []int32  // the leader that each node last reported
-	events  []event  // in the order of their starts
-	skipped []string // the events that could not be injected, and why
+	leads   int         // last agreed Raft leader; 0 before the first
+	named   []int32     // the leader that each node last reported
+	events  []injection // in the order of their starts
+	skipped []string    // the events that could not be injected, and why
 	samples []sample
 }
 
-// event records an injected fault.
-type event struct {
+// injection is the record of a step that has run.
+type injection struct {
 	Lanes []string      `json:"targets"` // such as "node 1" or "billing/2"
 	Kind  string        `json:"kind"`
 	What  string        `json:"what"`
@@ -75,7 +75,7 @@ func (w *watcher) raftLeader() int {
 // begin records the start of a fault. Calling over records its end and its real duration. reason, if
 // not empty, says why it outlasted its plan, and missed why it affected nothing.
 func (w *watcher) begin(s step, lanes []string, others []*harness.Node) (over func(reason string, missed error)) {
-	e := event{Lanes: lanes, Kind: s.Kind, What: s.String(), From: time.Since(w.begun)}
+	e := injection{Lanes: lanes, Kind: s.Kind, What: s.String(), From: time.Since(w.begun)}
 	for _, n := range others {
 		e.others = append(e.others, "node "+n.Name)
 	}

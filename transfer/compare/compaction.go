@@ -4,8 +4,7 @@ import "hash/maphash"
 
 // logComparison.merge passes the records of both logs in offset order. A record is matched if both logs have
 // its offset, and unmatched if only one has. A log is named by its index, sourceLog (0) or copyLog (1), so
-// 1-which is the other
-// one. After the merge, unexplained yields the differences that remain.
+// 1-which is the other one. After the merge, unexplained yields the differences that remain.
 
 // compaction decides whether independent log cleaners explain the records that only one log has.
 // They do if a read_committed consumer of either log ends with the same record for every key.

@@ -247,41 +247,45 @@ func (g *Gateway) inspectProduce(resp kmsg.Response) (changed bool) {
 
 // redirectBrokers replaces the addresses in a response. Those to Produce and Fetch name a new leader (KIP-951).
 func (g *Gateway) redirectBrokers(response kmsg.Response) (changed bool) {
-	redirect := func(host *string, port *int32) {
-		known := g.redirect(host, port)
-		changed = changed || known
-	}
 	switch resp := response.(type) {
 	case *kmsg.MetadataResponse:
 		g.learnTopics(resp)
-		for i := range resp.Brokers {
-			redirect(&resp.Brokers[i].Host, &resp.Brokers[i].Port)
-		}
+		return redirectAll(g, resp.Brokers)
 	case *kmsg.FindCoordinatorResponse:
-		redirect(&resp.Host, &resp.Port)
+		changed = g.redirect(&resp.Host, &resp.Port)
 		for i := range resp.Coordinators {
-			redirect(&resp.Coordinators[i].Host, &resp.Coordinators[i].Port)
+			changed = g.redirect(&resp.Coordinators[i].Host, &resp.Coordinators[i].Port) || changed
 		}
 	case *kmsg.DescribeClusterResponse:
 		for i := range resp.Brokers {
-			redirect(&resp.Brokers[i].Host, &resp.Brokers[i].Port)
+			changed = g.redirect(&resp.Brokers[i].Host, &resp.Brokers[i].Port) || changed
 		}
 	case *kmsg.ProduceResponse:
-		for i := range resp.Brokers {
-			redirect(&resp.Brokers[i].Host, &resp.Brokers[i].Port)
-		}
+		return redirectAll(g, resp.Brokers)
 	case *kmsg.FetchResponse:
-		for i := range resp.Brokers {
-			redirect(&resp.Brokers[i].Host, &resp.Brokers[i].Port)
-		}
+		return redirectAll(g, resp.Brokers)
 	case *kmsg.ShareFetchResponse:
-		for i := range resp.NodeEndpoints {
-			redirect(&resp.NodeEndpoints[i].Host, &resp.NodeEndpoints[i].Port)
-		}
+		return redirectAll(g, resp.NodeEndpoints)
 	case *kmsg.ShareAcknowledgeResponse:
-		for i := range resp.NodeEndpoints {
-			redirect(&resp.NodeEndpoints[i].Host, &resp.NodeEndpoints[i].Port)
-		}
+		return redirectAll(g, resp.NodeEndpoints)
+	}
+	return changed
+}
+
+// endpoint has the fields of the types by which most responses describe a broker.
+type endpoint = struct {
+	NodeID      int32
+	Host        string
+	Port        int32
+	Rack        *string
+	UnknownTags kmsg.Tags
+}
+
+func redirectAll[E ~endpoint](g *Gateway, brokers []E) (changed bool) {
+	for i := range brokers {
+		b := endpoint(brokers[i])
+		changed = g.redirect(&b.Host, &b.Port) || changed
+		brokers[i] = E(b)
 	}
 	return changed
 }
