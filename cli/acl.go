@@ -160,7 +160,7 @@ func (a *app) aclList() *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("list ACLs: %w", err)
 			}
-			type view struct {
+			type aclEntry struct {
 				Type      string `json:"type"`
 				Name      string `json:"name"`
 				Prefixed  bool   `json:"prefixed"`
@@ -169,10 +169,10 @@ func (a *app) aclList() *cobra.Command {
 				Rule      string `json:"rule"`
 				Operation string `json:"operation"`
 			}
-			all := []view{}
+			all := []aclEntry{}
 			for _, r := range resp.Resources {
 				for _, e := range r.ACLs {
-					all = append(all, view{
+					all = append(all, aclEntry{
 						Type:      request.Word(r.ResourceType),
 						Name:      r.ResourceName,
 						Prefixed:  r.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed,
@@ -183,7 +183,7 @@ func (a *app) aclList() *cobra.Command {
 					})
 				}
 			}
-			slices.SortFunc(all, func(a, b view) int {
+			slices.SortFunc(all, func(a, b aclEntry) int {
 				return cmp.Or(
 					cmp.Compare(a.Type, b.Type),
 					cmp.Compare(a.Name, b.Name),

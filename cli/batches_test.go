@@ -98,10 +98,10 @@ func TestGroupListOmitsOnlyDeletedGroups(t *testing.T) {
 
 func TestGroupDeletedBeforeItsLagIsReadIsNoError(t *testing.T) {
 	_, cl, _ := limitedCluster(t)
-	views := []groupView{{Name: createGroups(t, cl, 1, 8)[0]}, {Name: "gone"}}
-	err := addLags(t.Context(), cl, views)
-	if err != nil || len(views[0].Offsets) != 1 {
-		t.Errorf("got %+v, %v", views, err)
+	infos := []groupInfo{{Name: createGroups(t, cl, 1, 8)[0]}, {Name: "gone"}}
+	err := addLags(t.Context(), cl, infos)
+	if err != nil || len(infos[0].Offsets) != 1 {
+		t.Errorf("got %+v, %v", infos, err)
 	}
 }
 

@@ -10,7 +10,7 @@
 //
 // A group's ZooKeeper side is its ZooKeeper-based consumers with their offsets, and its Kafka side is its
 // Kafka-protocol members with theirs. The sides share partitions and offsets unless the group has
-// legacy.sides=separate. A groupView then describes the Kafka side, and holds the other in ZooKeeperSide.
+// legacy.sides=separate. A groupInfo then describes the Kafka side, and holds the other in ZooKeeperSide.
 //
 // In `cluster` and `topic` commands, a move is the reassignment of one partition (package balance). A
 // recovery point is a state of the cluster that can be restored from the backup in object storage.

@@ -108,12 +108,12 @@ func TestTopics(t *testing.T) {
 		t.Error(got)
 	}
 	mustRun(t, "", "topic", "alter", "orders", "-b", b, "-p", "13")
-	var views []topicView
-	if err := json.Unmarshal([]byte(mustRun(t, "", "topic", "describe", "orders", "-b", b, "-o", "json")), &views); err != nil {
+	var infos []topicInfo
+	if err := json.Unmarshal([]byte(mustRun(t, "", "topic", "describe", "orders", "-b", b, "-o", "json")), &infos); err != nil {
 		t.Fatal(err)
 	}
-	if len(views) != 1 || len(views[0].Partitions) != 13 || views[0].Configs["max.message.bytes"] != "4194304" {
-		t.Errorf("%+v", views)
+	if len(infos) != 1 || len(infos[0].Partitions) != 13 || infos[0].Configs["max.message.bytes"] != "4194304" {
+		t.Errorf("%+v", infos)
 	}
 	if got := mustRun(t, "", "topic", "describe", "orders", "-b", b); !strings.Contains(got, "configuration: max.message.bytes=4194304") {
 		t.Error(got)

@@ -18,15 +18,15 @@ const electionWait = 2500 * time.Millisecond
 
 // lostQuorum reports whether fewer than a majority of the voters respond. MayFail is the number of further
 // voters that may fail.
-func (v *clusterView) lostQuorum() bool { return v.Quorum != nil && v.Quorum.MayFail < 0 }
+func (v *clusterInfo) lostQuorum() bool { return v.Quorum != nil && v.Quorum.MayFail < 0 }
 
 // isStale reports whether no controller keeps the broker's metadata current.
-func (v *clusterView) isStale() bool { return v.lostQuorum() || v.Quorum != nil && v.Controller < 0 }
+func (v *clusterInfo) isStale() bool { return v.lostQuorum() || v.Quorum != nil && v.Controller < 0 }
 
 // awaitController describes only the quorum, which a broker does without a controller.
-func awaitController(ctx context.Context, cl *kgo.Client) (clusterView, error) {
+func awaitController(ctx context.Context, cl *kgo.Client) (clusterInfo, error) {
 	for deadline := time.Now().Add(electionWait); ; {
-		v := clusterView{Brokers: []brokerView{}}
+		v := clusterInfo{Brokers: []brokerInfo{}}
 		if err := v.addQuorum(ctx, cl); err != nil {
 			return v, err
 		}
@@ -39,7 +39,7 @@ func awaitController(ctx context.Context, cl *kgo.Client) (clusterView, error) {
 
 // reportNoController prints the nodes of v, and returns the remedy as an error. It shows no leaders
 // and ISRs, because they have not followed the failures.
-func reportNoController(ctx context.Context, out *output.Printer, cl *kgo.Client, v clusterView) error {
+func reportNoController(ctx context.Context, out *output.Printer, cl *kgo.Client, v clusterInfo) error {
 	v.Controller = -1
 	v.addAddresses(ctx, cl)
 	if err := printCluster(out, v); err != nil {
@@ -53,7 +53,7 @@ func reportNoController(ctx context.Context, out *output.Printer, cl *kgo.Client
 
 // addAddresses fills in the cluster ID and the brokers' addresses, if a seed responds. Unlike
 // Metadata, DescribeCluster does not wait for a controller.
-func (v *clusterView) addAddresses(ctx context.Context, cl *kgo.Client) {
+func (v *clusterInfo) addAddresses(ctx context.Context, cl *kgo.Client) {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.IncludeFencedBrokers = true
 	for _, seed := range cl.SeedBrokers() {
@@ -66,22 +66,22 @@ func (v *clusterView) addAddresses(ctx context.Context, cl *kgo.Client) {
 }
 
 // withoutFigures returns v for JSON, with null in place of the counts.
-func (v clusterView) withoutFigures() any {
+func (v clusterInfo) withoutFigures() any {
 	type broker struct {
-		brokerView
+		brokerInfo
 		Leads  *int `json:"leads"`
 		InSync *int `json:"inSync"`
 	}
 	out := struct {
-		clusterView
+		clusterInfo
 		Brokers         []broker `json:"brokers"`
 		Topics          *int     `json:"topics"`
 		Partitions      *int     `json:"partitions"`
 		UnderReplicated *int     `json:"underReplicated"`
 		Offline         *int     `json:"offline"`
-	}{clusterView: v}
+	}{clusterInfo: v}
 	for _, b := range v.Brokers {
-		out.Brokers = append(out.Brokers, broker{brokerView: b})
+		out.Brokers = append(out.Brokers, broker{brokerInfo: b})
 	}
 	return out
 }

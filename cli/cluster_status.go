@@ -21,13 +21,13 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
-// clusterView is what `cluster status` shows. It is filled in steps: the quorum first, then Metadata and the
-// brokers that Metadata omits. A view is stale if the cluster has no controller or has lost its quorum. It
+// clusterInfo is what `cluster status` shows. It is filled in steps: the quorum first, then Metadata and the
+// brokers that Metadata omits. It is stale if the cluster has no controller or has lost its quorum, and
 // then gets no partition counts, and cluster_noquorum.go reports it.
-type clusterView struct {
+type clusterInfo struct {
 	ClusterID       string          `json:"clusterId"`
 	Controller      int32           `json:"controller"`
-	Brokers         []brokerView    `json:"brokers"`
+	Brokers         []brokerInfo    `json:"brokers"`
 	Topics          int             `json:"topics"`
 	Partitions      int             `json:"partitions"`
 	UnderReplicated int             `json:"underReplicated"`
@@ -37,7 +37,7 @@ type clusterView struct {
 	Quorum          *display.Quorum `json:"quorum,omitempty"`   // nil if DescribeQuorum is unsupported
 }
 
-type brokerView struct {
+type brokerInfo struct {
 	ID      int32  `json:"id"` // -1 for a voter that is no longer a registered broker
 	Address string `json:"address"`
 	Rack    string `json:"rack,omitempty"`
@@ -107,7 +107,7 @@ func (a *app) clusterStatus() *cobra.Command {
 }
 
 // addMetadata fills in the brokers and the state of their partitions.
-func (v *clusterView) addMetadata(m kadm.Metadata) {
+func (v *clusterInfo) addMetadata(m kadm.Metadata) {
 	var all display.Partitions
 	for _, t := range m.Topics {
 		for _, p := range t.Partitions {
@@ -134,7 +134,7 @@ func (v *clusterView) addMetadata(m kadm.Metadata) {
 }
 
 // addOfflineBrokers fills in the brokers that Metadata omits. After an error their addresses stay empty.
-func (v *clusterView) addOfflineBrokers(ctx context.Context, cl *kgo.Client) {
+func (v *clusterInfo) addOfflineBrokers(ctx context.Context, cl *kgo.Client) {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.IncludeFencedBrokers = true
 	if resp, err := req.RequestWith(ctx, cl); err == nil {
@@ -142,7 +142,7 @@ func (v *clusterView) addOfflineBrokers(ctx context.Context, cl *kgo.Client) {
 	}
 }
 
-func (v *clusterView) addDescribed(brokers []kmsg.DescribeClusterResponseBroker) {
+func (v *clusterInfo) addDescribed(brokers []kmsg.DescribeClusterResponseBroker) {
 	for _, described := range brokers {
 		b := v.broker(described.NodeID)
 		b.Address = net.JoinHostPort(described.Host, strconv.Itoa(int(described.Port)))
@@ -151,8 +151,8 @@ func (v *clusterView) addDescribed(brokers []kmsg.DescribeClusterResponseBroker)
 	v.sortBrokers()
 }
 
-func (v *clusterView) sortBrokers() {
-	slices.SortStableFunc(v.Brokers, func(a, b brokerView) int { return cmp.Compare(a.ID, b.ID) })
+func (v *clusterInfo) sortBrokers() {
+	slices.SortStableFunc(v.Brokers, func(a, b brokerInfo) int { return cmp.Compare(a.ID, b.ID) })
 }
 
 // unavailablePartitions sends ListOffsets to each leader and lists the partitions that return an
@@ -244,7 +244,7 @@ func offlineLogDirs(ctx context.Context, cl *kgo.Client, m kadm.Metadata) (out [
 }
 
 // addQuorum fills in the quorum state and whether each node is a voter and is reachable.
-func (v *clusterView) addQuorum(ctx context.Context, cl *kgo.Client) error {
+func (v *clusterInfo) addQuorum(ctx context.Context, cl *kgo.Client) error {
 	q, nodes, err := connect.DescribeQuorumNodes(ctx, cl)
 	if q == nil || err != nil {
 		return err
@@ -268,17 +268,17 @@ func (v *clusterView) addQuorum(ctx context.Context, cl *kgo.Client) error {
 }
 
 // broker returns the broker with the id, which it adds if necessary.
-func (v *clusterView) broker(id int32) *brokerView {
+func (v *clusterInfo) broker(id int32) *brokerInfo {
 	for i := range v.Brokers {
 		if v.Brokers[i].ID == id && id >= 0 {
 			return &v.Brokers[i]
 		}
 	}
-	v.Brokers = append(v.Brokers, brokerView{ID: id})
+	v.Brokers = append(v.Brokers, brokerInfo{ID: id})
 	return &v.Brokers[len(v.Brokers)-1]
 }
 
-func printCluster(out *output.Printer, v clusterView) error {
+func printCluster(out *output.Printer, v clusterInfo) error {
 	figure := strconv.Itoa
 	switch {
 	case out.IsJSON() && v.isStale():
@@ -316,7 +316,7 @@ func printCluster(out *output.Printer, v clusterView) error {
 		}
 		rows = append(rows, []string{name, b.Address, figure(b.Leads), figure(b.InSync), yes[b.Votes], yes[b.Answers], mark})
 	}
-	if slices.ContainsFunc(v.Brokers, func(b brokerView) bool { return b.Rack != "" }) {
+	if slices.ContainsFunc(v.Brokers, func(b brokerInfo) bool { return b.Rack != "" }) {
 		last := len(rows[0]) - 1 // the other columns keep their positions
 		rows[0] = slices.Insert(rows[0], last, "RACK")
 		for i, b := range v.Brokers {

@@ -67,7 +67,7 @@ func (a *app) clusterNames(cmd *cobra.Command, kind, prefix string) (names []str
 	if b.List == "" && !cmd.Flags().Changed("admin") {
 		b.List = connect.DefaultBroker
 	}
-	adm, err := b.Admin(ctx)
+	adm, err := b.KafkaAdmin(ctx)
 	if err != nil {
 		return nil
 	}

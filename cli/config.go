@@ -242,8 +242,8 @@ func (a *app) configList() *cobra.Command {
 	return cmd
 }
 
-// configView is one entry in the output of `config get`.
-type configView struct {
+// configInfo is one entry in the output of `config get`.
+type configInfo struct {
 	Key    string `json:"key"`
 	Value  string `json:"value"`
 	Source string `json:"source"`
@@ -251,7 +251,7 @@ type configView struct {
 }
 
 func printConfigs(out *output.Printer, resp *kmsg.DescribeConfigsResponse, all bool) error {
-	views := []configView{}
+	infos := []configInfo{}
 	for _, r := range resp.Resources {
 		if err := kerr.ErrorForCode(r.ErrorCode); err != nil {
 			return fmt.Errorf("%s: %s", cmp.Or(r.ResourceName, allBrokers), output.ErrorText(err, deref(r.ErrorMessage)))
@@ -265,14 +265,14 @@ func printConfigs(out *output.Printer, resp *kmsg.DescribeConfigsResponse, all b
 			if c.IsSensitive {
 				value = "(hidden)"
 			}
-			views = append(views, configView{c.Name, value, source, deref(c.Documentation)})
+			infos = append(infos, configInfo{c.Name, value, source, deref(c.Documentation)})
 		}
 	}
 	if out.IsJSON() {
-		return out.JSON(views)
+		return out.JSON(infos)
 	}
 	rows := [][]string{{"KEY", "VALUE", "SOURCE", "DESCRIPTION"}}
-	for _, v := range views {
+	for _, v := range infos {
 		rows = append(rows, []string{v.Key, v.Value, v.Source, v.About})
 	}
 	return out.Table(rows)

@@ -33,7 +33,7 @@ func changeWarnings(ctx context.Context, cl *kgo.Client, r *kmsg.IncrementalAlte
 		ctx, cancel := context.WithTimeout(ctx, describeTimeout)
 		topics, _ := kadm.NewClient(cl).ListTopics(ctx, r.ResourceName) // the change itself reports a failure
 		cancel()
-		replicas := viewOf(topics[r.ResourceName]).replication()
+		replicas := topicInfoOf(topics[r.ResourceName]).replication()
 		if warning := caution.MinISR(c.Name, *c.Value, replicas); warning != "" && replicas > 0 {
 			warnings = append(warnings, warning)
 		}

@@ -272,7 +272,7 @@ func TestSmallISRExplainsOnlyWrites(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer cl.Close()
-	if write, read := connect.DiagnoseStall(t.Context(), cl, "t", true), connect.DiagnoseStall(t.Context(), cl, "t", false); !strings.Contains(write, "1 of its 2 replicas in sync") || read != "" {
+	if write, read := connect.DiagnoseWait(t.Context(), cl, "t", true), connect.DiagnoseWait(t.Context(), cl, "t", false); !strings.Contains(write, "1 of its 2 replicas in sync") || read != "" {
 		t.Errorf("producer: %q, consumer: %q", write, read)
 	}
 }

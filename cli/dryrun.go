@@ -35,10 +35,10 @@ func previewGroupDeletion(ctx context.Context, printer *output.Printer, cl *kgo.
 	var out []outcome
 	for _, name := range names {
 		o := outcome{Name: name}
-		views, err := describeGroups(ctx, cl, name)
+		infos, err := describeGroups(ctx, cl, name)
 		if err != nil {
 			o.Error = err.Error()
-		} else if len(views) > 0 && views[0].hasMembers() {
+		} else if len(infos) > 0 && infos[0].hasMembers() {
 			o.Error = kerr.NonEmptyGroup.Error()
 		}
 		out = append(out, o)

@@ -13,7 +13,7 @@ import (
 func TestControlCharactersAreEscaped(t *testing.T) {
 	const name, shown = "ü\x1b[2J\n\t\u009b", `ü\x1b[2J\n\t\u009b`
 	var b strings.Builder
-	if err := printGroup(output.New(&b, io.Discard), groupView{Name: name, Type: name, Strategy: name, Members: []memberView{{ID: name}}}); err != nil || strings.Count(b.String(), shown) != 4 {
+	if err := printGroup(output.New(&b, io.Discard), groupInfo{Name: name, Type: name, Strategy: name, Members: []memberInfo{{ID: name}}}); err != nil || strings.Count(b.String(), shown) != 4 {
 		t.Errorf("%q, %v", b.String(), err)
 	}
 }

@@ -34,14 +34,14 @@ func (a *app) groupList() *cobra.Command {
 		Args:    cobra.NoArgs,
 		Example: "  barnabas group list -b kafka1:9092",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			views, err := allGroups(cmd.Context(), &b)
+			infos, err := allGroups(cmd.Context(), &b)
 			if err != nil {
 				return err
 			}
 			if a.out.IsJSON() {
-				return a.out.JSON(views)
+				return a.out.JSON(infos)
 			}
-			return a.out.Table(groupTable(views))
+			return a.out.Table(groupTable(infos))
 		},
 	}
 	b.AddFlags(cmd)
@@ -49,10 +49,10 @@ func (a *app) groupList() *cobra.Command {
 }
 
 // groupTable has a column for notes only if a lag needs one.
-func groupTable(views []groupView) [][]string {
+func groupTable(infos []groupInfo) [][]string {
 	rows := [][]string{{"GROUP", "TYPE", "STATE", "MEMBERS", "LAG", "LAG SECONDS"}}
 	hasNotes := false
-	for _, g := range views {
+	for _, g := range infos {
 		for _, v := range g.listed() {
 			row := []string{v.Name, v.Type, v.State, strconv.Itoa(len(v.Members)), v.lagText(), v.lagTimeText()}
 			if notes := v.total.BriefNotes(); len(notes) > 0 {
@@ -81,19 +81,19 @@ func (a *app) groupDescribe() *cobra.Command {
 		Args:    cobra.MinimumNArgs(1),
 		Example: "  barnabas group describe readers --watch",
 		RunE: b.WithClient(func(cmd *cobra.Command, names []string, cl *kgo.Client) error {
-			views, err := describeGroups(cmd.Context(), cl, names...)
+			infos, err := describeGroups(cmd.Context(), cl, names...)
 			if err != nil {
 				return err
 			}
-			for i := range views {
-				if err := views[i].addAssignment(cmd.Context(), cl); err != nil {
+			for i := range infos {
+				if err := infos[i].addAssignment(cmd.Context(), cl); err != nil {
 					return err
 				}
 			}
 			if a.out.IsJSON() {
-				return a.out.JSON(views)
+				return a.out.JSON(infos)
 			}
-			for i, v := range views {
+			for i, v := range infos {
 				if i > 0 {
 					fmt.Fprintln(a.out.Stdout)
 				}
@@ -108,7 +108,7 @@ func (a *app) groupDescribe() *cobra.Command {
 	return a.watchable(cmd)
 }
 
-func printGroup(out *output.Printer, v groupView) error {
+func printGroup(out *output.Printer, v groupInfo) error {
 	if v.ZooKeeperSide == nil || v.ZooKeeperSide.isImplied {
 		return printSide(out, v.Name, v)
 	}
@@ -121,7 +121,7 @@ func printGroup(out *output.Printer, v groupView) error {
 }
 
 // printSide prints a group with shared sides, or one side of a group.
-func printSide(out *output.Printer, title string, v groupView) error {
+func printSide(out *output.Printer, title string, v groupInfo) error {
 	out.Printf("%s: %s, %s", title, v.Type, v.State)
 	if v.Strategy != "" {
 		out.Printf(", strategy %s", v.Strategy)

@@ -16,8 +16,8 @@ import (
 )
 
 // addAssignment sets v.Assignment if the group has ZooKeeper-based members and the broker reports it.
-func (v *groupView) addAssignment(ctx context.Context, cl *kgo.Client) error {
-	if !slices.ContainsFunc(v.Members, func(m memberView) bool { return m.Kind == display.ZooKeeper }) {
+func (v *groupInfo) addAssignment(ctx context.Context, cl *kgo.Client) error {
+	if !slices.ContainsFunc(v.Members, func(m memberInfo) bool { return m.Kind == display.ZooKeeper }) {
 		return nil
 	}
 	req := kmsg.NewPtrDescribeGroupsRequest()

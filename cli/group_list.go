@@ -16,8 +16,8 @@ import (
 )
 
 // allGroups describes all groups with their lag, in steps whose size does not depend on the number of groups.
-func allGroups(ctx context.Context, b *connect.Brokers) ([]groupView, error) {
-	l := groupLister{brokers: b, views: []groupView{}}
+func allGroups(ctx context.Context, b *connect.Brokers) ([]groupInfo, error) {
+	l := groupLister{brokers: b, infos: []groupInfo{}}
 	defer l.disconnect()
 	names, err := l.list(ctx)
 	if err != nil {
@@ -30,21 +30,21 @@ func allGroups(ctx context.Context, b *connect.Brokers) ([]groupView, error) {
 	if err != nil {
 		return nil, fmt.Errorf("describe groups: %w", err)
 	}
-	sortGroups(l.views)
-	for some := range lagBatches(l.views) {
+	sortGroups(l.infos)
+	for some := range lagBatches(l.infos) {
 		err := l.step(ctx, func(ctx context.Context) error { return addLags(ctx, l.lagClient, some) })
 		if err != nil {
 			return nil, fmt.Errorf("describe groups: %w", err)
 		}
 	}
-	return l.views, nil
+	return l.infos, nil
 }
 
 // groupLister holds the state of allGroups.
 type groupLister struct {
 	brokers           *connect.Brokers
 	client, lagClient *kgo.Client // nil until a step needs them
-	views             []groupView
+	infos             []groupInfo
 }
 
 // list returns the names of all groups in order, including those that have only a separate ZooKeeper side. Each listing
@@ -67,12 +67,12 @@ func (l *groupLister) list(ctx context.Context) (names []string, _ error) {
 	return slices.Compact(names), nil
 }
 
-// describe adds groups to l.views, and returns the names of those that were not found.
+// describe adds groups to l.infos, and returns the names of those that were not found.
 func (l *groupLister) describe(ctx context.Context, names []string) (missing []string, _ error) {
 	for some := range batch.Names(names) {
 		err := l.step(ctx, func(ctx context.Context) error {
-			views, notFound, err := describeBatch(ctx, l.client, some)
-			l.views, missing = append(l.views, views...), append(missing, notFound...)
+			infos, notFound, err := describeBatch(ctx, l.client, some)
+			l.infos, missing = append(l.infos, infos...), append(missing, notFound...)
 			return err
 		})
 		if err != nil {

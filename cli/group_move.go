@@ -80,18 +80,18 @@ type moveOptions struct {
 }
 
 // prepareMove returns the group at the start of its move, after joining its sides if that is requested.
-func prepareMove(cmd *cobra.Command, out *output.Printer, cl *kgo.Client, name string, o moveOptions) (groupView, error) {
-	views, err := describeGroups(cmd.Context(), cl, name)
-	if err == nil && o.join && views[0].ZooKeeperSide != nil {
-		_, err = joinSides(cmd, out, cl, views[0], o.offsets)
+func prepareMove(cmd *cobra.Command, out *output.Printer, cl *kgo.Client, name string, o moveOptions) (groupInfo, error) {
+	infos, err := describeGroups(cmd.Context(), cl, name)
+	if err == nil && o.join && infos[0].ZooKeeperSide != nil {
+		_, err = joinSides(cmd, out, cl, infos[0], o.offsets)
 		if err == nil {
-			views, err = describeGroups(cmd.Context(), cl, name)
+			infos, err = describeGroups(cmd.Context(), cl, name)
 		}
 	}
 	if err != nil {
-		return groupView{}, err
+		return groupInfo{}, err
 	}
-	return views[0], nil
+	return infos[0], nil
 }
 
 // moveReport is the JSON output of `group move`.
@@ -113,7 +113,7 @@ type movePartition struct {
 	Lag             *int64 `json:"lag"`
 }
 
-func moveGroup(ctx context.Context, out *output.Printer, cl *kgo.Client, before groupView, o moveOptions) error {
+func moveGroup(ctx context.Context, out *output.Printer, cl *kgo.Client, before groupInfo, o moveOptions) error {
 	name, now := before.Name, before
 	if !out.IsJSON() {
 		if err := printGroup(out, before); err != nil {
@@ -135,11 +135,11 @@ func moveGroup(ctx context.Context, out *output.Printer, cl *kgo.Client, before 
 		if !clock.Sleep(ctx, movePollInterval) {
 			return ctx.Err()
 		}
-		views, err := describeGroups(ctx, cl, name)
+		infos, err := describeGroups(ctx, cl, name)
 		if err != nil {
 			continue // possibly a failover; retry until the deadline
 		}
-		now = views[0]
+		now = infos[0]
 		missing = remainingMoveSteps(now, o.to)
 	}
 	report := moveReport{
@@ -162,7 +162,7 @@ func moveGroup(ctx context.Context, out *output.Printer, cl *kgo.Client, before 
 }
 
 // remainingMoveSteps lists what must still happen before the group's migration is complete.
-func remainingMoveSteps(v groupView, to string) (missing []string) {
+func remainingMoveSteps(v groupInfo, to string) (missing []string) {
 	if v.ZooKeeperSide != nil {
 		return []string{"its separate sides to be joined with --join-sides"}
 	}
@@ -194,7 +194,7 @@ func remainingMoveSteps(v groupView, to string) (missing []string) {
 }
 
 // moveLine summarizes a group's state, members and partition ownership in one line.
-func moveLine(v groupView) string {
+func moveLine(v groupInfo) string {
 	count := map[string]int{}
 	for _, m := range v.Members {
 		count[m.Kind]++
@@ -215,9 +215,9 @@ func moveLine(v groupView) string {
 	return fmt.Sprintf("%s, %s, %d of %s owned", v.State, strings.Join(parts, " and "), owned, display.Count(len(v.Offsets), "partition"))
 }
 
-func compareMoves(before, after groupView) []movePartition {
-	key := func(o offsetView) string { return o.Topic + "\x00" + strconv.Itoa(int(o.Partition)) }
-	was := map[string]offsetView{}
+func compareMoves(before, after groupInfo) []movePartition {
+	key := func(o offsetInfo) string { return o.Topic + "\x00" + strconv.Itoa(int(o.Partition)) }
+	was := map[string]offsetInfo{}
 	for _, o := range before.Offsets {
 		was[key(o)] = o
 	}

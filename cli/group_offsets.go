@@ -38,28 +38,28 @@ const groupsPerRequest = 100
 // groupWeight is the size for batch.Split with which a part has at most groupsPerRequest.
 func groupWeight(name string) int { return max(len(name), batch.MaxBytes/groupsPerRequest) }
 
-// lagBatches yields parts of views for addLags.
-func lagBatches(views []groupView) iter.Seq[[]groupView] {
-	return batch.Split(views, func(v groupView) int { return groupWeight(v.Name) })
+// lagBatches yields parts of infos for addLags.
+func lagBatches(infos []groupInfo) iter.Seq[[]groupInfo] {
+	return batch.Split(infos, func(v groupInfo) int { return groupWeight(v.Name) })
 }
 
 // addLags sets the offsets and the lag of groups and of their ZooKeeper sides. cl must be from newLagClient.
-func addLags(ctx context.Context, cl *kgo.Client, views []groupView) error {
+func addLags(ctx context.Context, cl *kgo.Client, infos []groupInfo) error {
 	var names []string
-	for _, v := range views {
+	for _, v := range infos {
 		names = append(names, v.Name)
 	}
 	rows, times, err := reportedPositions(ctx, cl, names)
 	if err != nil {
 		return err
 	}
-	unreported := slices.DeleteFunc(slices.Clone(views), func(v groupView) bool { return rows[v.Name] != nil })
+	unreported := slices.DeleteFunc(slices.Clone(infos), func(v groupInfo) bool { return rows[v.Name] != nil })
 	err = addStandardPositions(ctx, kadm.NewClient(cl), unreported, rows)
 	if err != nil {
 		return err
 	}
-	for i := range views {
-		v := &views[i]
+	for i := range infos {
+		v := &infos[i]
 		v.setLag(rows[v.Name], false)
 		v.setLagTime(times, v.Name, false)
 		if v.ZooKeeperSide != nil {
@@ -99,9 +99,9 @@ func reportedPositions(ctx context.Context, cl *kgo.Client, names []string) (row
 }
 
 // addStandardPositions adds the positions of groups to rows, using only Kafka's APIs.
-func addStandardPositions(ctx context.Context, adm *kadm.Client, views []groupView, rows map[string][]lag.Row) error {
+func addStandardPositions(ctx context.Context, adm *kadm.Client, infos []groupInfo, rows map[string][]lag.Row) error {
 	var consumers, shares []string
-	for _, v := range views {
+	for _, v := range infos {
 		if v.Type == display.Share {
 			shares = append(shares, v.Name)
 		} else if v.State != deadState {
@@ -170,7 +170,7 @@ func listRanges(ctx context.Context, adm *kadm.Client, rows []lag.Row) {
 }
 
 // setLag takes the rows of one side.
-func (v *groupView) setLag(rows []lag.Row, zooKeeper bool) {
+func (v *groupInfo) setLag(rows []lag.Row, zooKeeper bool) {
 	v.Offsets = nil
 	for _, r := range rows {
 		if r.ZooKeeper != zooKeeper {
@@ -180,7 +180,7 @@ func (v *groupView) setLag(rows []lag.Row, zooKeeper bool) {
 			v.total.HidesTopics = true
 			continue
 		}
-		o := offsetView{Topic: r.Topic, Partition: r.Partition, End: int64(r.End), Member: v.owners[r.TopicPartition]}
+		o := offsetInfo{Topic: r.Topic, Partition: r.Partition, End: int64(r.End), Member: v.owners[r.TopicPartition]}
 		if r.Committed >= 0 {
 			o.Committed = new(int64(r.Committed))
 		}
@@ -194,11 +194,11 @@ func (v *groupView) setLag(rows []lag.Row, zooKeeper bool) {
 		}
 		v.Offsets = append(v.Offsets, o)
 	}
-	slices.SortFunc(v.Offsets, func(a, b offsetView) int {
+	slices.SortFunc(v.Offsets, func(a, b offsetInfo) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
 	t := v.total
-	v.lagView = lagView{Included: t.WithoutCommit, Omitted: t.Omitted, Deleted: t.Deleted, Skipped: t.Skipped,
+	v.lagInfo = lagInfo{Included: t.WithoutCommit, Omitted: t.Omitted, Deleted: t.Deleted, Skipped: t.Skipped,
 		Unmeasured: t.Unmeasured, PastEnd: t.PastEnd, Notes: t.Notes()}
 	if !t.IsUnknown() {
 		v.Lag = &t.Records
@@ -206,7 +206,7 @@ func (v *groupView) setLag(rows []lag.Row, zooKeeper bool) {
 }
 
 // setLagTime must follow setLag.
-func (v *lagView) setLagTime(times map[string][]lagtime.Row, group string, zooKeeper bool) {
+func (v *lagInfo) setLagTime(times map[string][]lagtime.Row, group string, zooKeeper bool) {
 	if rows, reported := times[group]; reported {
 		age := lagtime.OfSide(rows, zooKeeper)
 		if age != lagtime.Unknown {
@@ -215,7 +215,7 @@ func (v *lagView) setLagTime(times map[string][]lagtime.Row, group string, zooKe
 	}
 }
 
-func (v lagView) lagTimeText() string {
+func (v lagInfo) lagTimeText() string {
 	age := lagtime.Unknown
 	if v.Seconds != nil {
 		age = lagtime.Age{Seconds: *v.Seconds, IsLowerBound: v.SecondsAtLeast}
@@ -223,8 +223,8 @@ func (v lagView) lagTimeText() string {
 	return age.Format(func(n int64) string { return strconv.FormatInt(n, 10) })
 }
 
-// lagView is a lag.Total in JSON, with the lag in seconds.
-type lagView struct {
+// lagInfo is a lag.Total in JSON, with the lag in seconds.
+type lagInfo struct {
 	Lag        *int64   `json:"lag"` // null: unknown
 	Included   int64    `json:"lagWithoutCommit,omitempty"`
 	Omitted    int64    `json:"recordsWithoutCommit,omitempty"`
@@ -238,6 +238,6 @@ type lagView struct {
 	SecondsAtLeast bool   `json:"lagSecondsIsLowerBound,omitempty"`
 }
 
-func (v groupView) lagText() string {
+func (v groupInfo) lagText() string {
 	return v.total.Format(func(n int64) string { return strconv.FormatInt(n, 10) })
 }

@@ -152,7 +152,7 @@ func TestGroupExplainShowsTheEventsOfAMixedGroup(t *testing.T) {
 
 func TestMoveOfAGroup(t *testing.T) {
 	at := func(n int64) *int64 { return &n }
-	old := groupView{State: "Stable", Members: []memberView{{ID: "z", Kind: display.ZooKeeper}}, Offsets: []offsetView{
+	old := groupInfo{State: "Stable", Members: []memberInfo{{ID: "z", Kind: display.ZooKeeper}}, Offsets: []offsetInfo{
 		{Topic: "t", Partition: 0, Committed: at(5), Member: "z"}, {Topic: "t", Partition: 1, Committed: at(7), Member: "z"}}}
 	if got := remainingMoveSteps(old, "new"); strings.Join(got, "; ") != "1 old member to stop; a new member to start" {
 		t.Errorf("%q", got)
@@ -160,7 +160,7 @@ func TestMoveOfAGroup(t *testing.T) {
 	if got := remainingMoveSteps(old, "zookeeper"); len(got) != 0 {
 		t.Errorf("%q", got)
 	}
-	mixed := groupView{State: "Stable", Members: []memberView{{ID: "z", Kind: display.ZooKeeper}, {ID: "c", Kind: display.Consumer}}, Offsets: []offsetView{
+	mixed := groupInfo{State: "Stable", Members: []memberInfo{{ID: "z", Kind: display.ZooKeeper}, {ID: "c", Kind: display.Consumer}}, Offsets: []offsetInfo{
 		{Topic: "t", Partition: 0, Committed: at(9), Member: "z"}, {Topic: "t", Partition: 1, Committed: at(6)}}}
 	if got := remainingMoveSteps(mixed, "new"); strings.Join(got, "; ") != "1 old member to stop; an owner of 1 partition" {
 		t.Errorf("%q", got)

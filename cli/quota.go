@@ -117,16 +117,16 @@ func (a *app) quotaList() *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("list quotas: %w", err)
 			}
-			type view struct {
+			type entityQuotas struct {
 				User     string             `json:"user,omitempty"`
 				ClientID string             `json:"clientId,omitempty"`
 				IP       string             `json:"ip,omitempty"`
 				Rates    map[string]float64 `json:"rates"`
 			}
-			all, rows := []view{}, [][]string{{"USER", "CLIENT ID", "ADDRESS", "QUOTA"}}
+			all, rows := []entityQuotas{}, [][]string{{"USER", "CLIENT ID", "ADDRESS", "QUOTA"}}
 			for i := range resp.Entries {
 				w := request.WhoseOf(&resp.Entries[i])
-				v := view{w.User, w.ClientID, w.IP, map[string]float64{}}
+				v := entityQuotas{w.User, w.ClientID, w.IP, map[string]float64{}}
 				for _, q := range resp.Entries[i].Values {
 					v.Rates[q.Key] = q.Value
 					rows = append(rows, []string{w.User, w.ClientID, w.IP, q.Key + "=" + strconv.FormatFloat(q.Value, 'f', -1, 64)})

@@ -13,8 +13,8 @@ import (
 
 // shareGroups describes the share groups (KIP-932) among names, without their offsets. The result is empty if the brokers
 // do not support them.
-func shareGroups(ctx context.Context, adm *kadm.Client, names []string) (map[string]groupView, error) {
-	out := map[string]groupView{}
+func shareGroups(ctx context.Context, adm *kadm.Client, names []string) (map[string]groupInfo, error) {
+	out := map[string]groupInfo{}
 	described, err := adm.DescribeShareGroups(ctx, names...)
 	if err != nil && len(described) == 0 {
 		return out, nil
@@ -23,13 +23,13 @@ func shareGroups(ctx context.Context, adm *kadm.Client, names []string) (map[str
 		if g.Err != nil { // not a share group
 			continue
 		}
-		v := groupView{Name: g.GroupID, Type: display.Share, State: g.GroupState, Strategy: g.Assignor, Members: []memberView{}}
+		v := groupInfo{Name: g.GroupID, Type: display.Share, State: g.GroupState, Strategy: g.Assignor, Members: []memberInfo{}}
 		for _, m := range g.Members {
 			var parts []string
 			for _, t := range m.Assignment.Sorted() {
 				parts = append(parts, t.Topic+"("+joinInts(t.Partitions)+")")
 			}
-			v.Members = append(v.Members, memberView{
+			v.Members = append(v.Members, memberInfo{
 				ID:         m.MemberID,
 				Client:     m.ClientID,
 				Host:       m.ClientHost,

@@ -58,7 +58,7 @@ func (a *app) topicCreate() *cobra.Command {
 					fmt.Fprintln(a.out.Stderr, "warning: "+mistake)
 				}
 			}
-			adm, err := b.Admin(cmd.Context())
+			adm, err := b.KafkaAdmin(cmd.Context())
 			if err != nil {
 				return err
 			}
@@ -67,7 +67,7 @@ func (a *app) topicCreate() *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("create topics: %w", err)
 			}
-			var existing map[string]topicView
+			var existing map[string]topicInfo
 			if ifNotExists {
 				existing = existingTopics(cmd.Context(), adm, resp)
 				warnOfOtherShapes(a.out, existing, int(partitions), int(replicas))
@@ -98,11 +98,11 @@ func configMap(pairs []string) (map[string]*string, error) {
 }
 
 // existingTopics returns the topics that were not created because they exist. One that cannot be described has no partitions.
-func existingTopics(ctx context.Context, adm *kadm.Client, created kadm.CreateTopicResponses) map[string]topicView {
-	existing := map[string]topicView{}
+func existingTopics(ctx context.Context, adm *kadm.Client, created kadm.CreateTopicResponses) map[string]topicInfo {
+	existing := map[string]topicInfo{}
 	for name, r := range created {
 		if errors.Is(r.Err, kerr.TopicAlreadyExists) {
-			existing[name] = topicView{}
+			existing[name] = topicInfo{}
 		}
 	}
 	if len(existing) == 0 {
@@ -110,13 +110,13 @@ func existingTopics(ctx context.Context, adm *kadm.Client, created kadm.CreateTo
 	}
 	described, _ := adm.ListTopicsWithInternal(ctx, slices.Collect(maps.Keys(existing))...) // the command has succeeded anyway
 	for name := range existing {
-		existing[name] = viewOf(described[name])
+		existing[name] = topicInfoOf(described[name])
 	}
 	return existing
 }
 
 // warnOfOtherShapes compares existing topics with the requested numbers, which are -1 if they were not given.
-func warnOfOtherShapes(out *output.Printer, existing map[string]topicView, partitions, replicas int) {
+func warnOfOtherShapes(out *output.Printer, existing map[string]topicInfo, partitions, replicas int) {
 	for _, name := range slices.Sorted(maps.Keys(existing)) {
 		v := existing[name]
 		if len(v.Partitions) == 0 {
@@ -141,7 +141,7 @@ func topicShape(partitions, replicas int) string {
 }
 
 // reportCreated counts the topics in existing as successes.
-func reportCreated(printer *output.Printer, all []kadm.CreateTopicResponse, existing map[string]topicView) error {
+func reportCreated(printer *output.Printer, all []kadm.CreateTopicResponse, existing map[string]topicInfo) error {
 	var out []outcome
 	for _, r := range all {
 		o := outcome{Name: r.Topic}

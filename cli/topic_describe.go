@@ -21,17 +21,17 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
-// topicView is a topic as list and describe show it.
-type topicView struct {
+// topicInfo is a topic as list and describe show it.
+type topicInfo struct {
 	Name       string            `json:"name"`
 	ID         string            `json:"id,omitempty"`
-	Partitions []partitionView   `json:"partitions"`
+	Partitions []partitionInfo   `json:"partitions"`
 	Bytes      int64             `json:"bytes"`                        // of all replicas that were reported; -1: none was
 	Unmeasured int               `json:"unmeasuredReplicas,omitempty"` // replicas that Bytes omits
 	Configs    map[string]string `json:"configs,omitempty"`
 }
 
-type partitionView struct {
+type partitionInfo struct {
 	Partition   int32   `json:"partition"`
 	Leader      int32   `json:"leader"`
 	LeaderEpoch int32   `json:"leaderEpoch"`
@@ -44,13 +44,13 @@ type partitionView struct {
 	EndOffset   int64   `json:"endOffset"`          // -1: unknown
 }
 
-func viewOf(t kadm.TopicDetail) topicView {
-	v := topicView{Name: t.Topic, Partitions: []partitionView{}}
+func topicInfoOf(t kadm.TopicDetail) topicInfo {
+	v := topicInfo{Name: t.Topic, Partitions: []partitionInfo{}}
 	if t.ID != (kadm.TopicID{}) {
 		v.ID = base64.RawURLEncoding.EncodeToString(t.ID[:]) // Kafka's UUID format
 	}
 	for _, p := range t.Partitions.Sorted() {
-		v.Partitions = append(v.Partitions, partitionView{
+		v.Partitions = append(v.Partitions, partitionInfo{
 			Partition:   p.Partition,
 			Leader:      p.Leader,
 			LeaderEpoch: p.LeaderEpoch,
@@ -65,14 +65,14 @@ func viewOf(t kadm.TopicDetail) topicView {
 	return v
 }
 
-func (v topicView) replication() int {
+func (v topicInfo) replication() int {
 	if len(v.Partitions) == 0 {
 		return 0
 	}
 	return len(v.Partitions[0].Replicas)
 }
 
-func (v topicView) underReplicated() (n int) {
+func (v topicInfo) underReplicated() (n int) {
 	for _, p := range v.Partitions {
 		if len(p.ISR) < len(p.Replicas) {
 			n++
@@ -103,20 +103,20 @@ func (a *app) topicList() *cobra.Command {
 			if order == "size" {
 				wait = connect.ResponseTimeout / 2
 			}
-			views, dirs := []topicView{}, describeSizes(cmd.Context(), adm, topics, wait)
+			infos, dirs := []topicInfo{}, describeSizes(cmd.Context(), adm, topics, wait)
 			for _, t := range topics.Sorted() {
-				v := viewOf(t)
+				v := topicInfoOf(t)
 				v.addSizes(dirs)
-				views = append(views, v)
+				infos = append(infos, v)
 			}
 			if order == "size" {
-				slices.SortStableFunc(views, func(a, b topicView) int { return cmp.Compare(b.Bytes, a.Bytes) })
+				slices.SortStableFunc(infos, func(a, b topicInfo) int { return cmp.Compare(b.Bytes, a.Bytes) })
 			}
 			if a.out.IsJSON() {
-				return a.out.JSON(views)
+				return a.out.JSON(infos)
 			}
 			rows := [][]string{{"TOPIC", "PARTITIONS", "REPLICAS", "UNDER-REPLICATED", "SIZE"}}
-			for _, v := range views {
+			for _, v := range infos {
 				rows = append(rows, []string{
 					v.Name,
 					strconv.Itoa(len(v.Partitions)),
@@ -160,19 +160,19 @@ func (a *app) topicDescribe() *cobra.Command {
 			}
 			// Sizes are best effort: an unreachable broker does not fail the command.
 			dirs, _ := adm.DescribeAllLogDirs(cmd.Context(), topics.TopicsSet())
-			var views []topicView
+			var infos []topicInfo
 			for _, t := range topics.Sorted() {
-				v := viewOf(t)
+				v := topicInfoOf(t)
 				v.Configs = ownConfigs(configs, t.Topic)
 				v.addSizes(dirs)
 				v.addEligible(cmd.Context(), cl)
-				views = append(views, v)
+				infos = append(infos, v)
 			}
-			addOffsets(cmd.Context(), adm, names, views)
+			addOffsets(cmd.Context(), adm, names, infos)
 			if a.out.IsJSON() {
-				return a.out.JSON(views)
+				return a.out.JSON(infos)
 			}
-			return printTopics(a.out, views)
+			return printTopics(a.out, infos)
 		}),
 	}
 	b.AddFlags(cmd)
@@ -193,7 +193,7 @@ func describeSizes(ctx context.Context, adm *kadm.Client, topics kadm.TopicDetai
 	return dirs
 }
 
-func (v *topicView) addSizes(dirs kadm.DescribedAllLogDirs) {
+func (v *topicInfo) addSizes(dirs kadm.DescribedAllLogDirs) {
 	v.Bytes = -1
 	for i := range v.Partitions {
 		p := &v.Partitions[i]
@@ -213,7 +213,7 @@ func (v *topicView) addSizes(dirs kadm.DescribedAllLogDirs) {
 	}
 }
 
-func (v topicView) sizeText() string {
+func (v topicInfo) sizeText() string {
 	switch {
 	case v.Bytes < 0:
 		return "unknown"
@@ -224,7 +224,7 @@ func (v topicView) sizeText() string {
 }
 
 // addOffsets fills in the offsets of the partitions whose leaders respond in time.
-func addOffsets(ctx context.Context, adm *kadm.Client, names []string, views []topicView) {
+func addOffsets(ctx context.Context, adm *kadm.Client, names []string, infos []topicInfo) {
 	list := func(request func(context.Context, ...string) (kadm.ListedOffsets, error)) kadm.ListedOffsets {
 		ctx, cancel := context.WithTimeout(ctx, connect.ResponseTimeout/2)
 		defer cancel()
@@ -232,7 +232,7 @@ func addOffsets(ctx context.Context, adm *kadm.Client, names []string, views []t
 		return offsets
 	}
 	starts, ends := list(adm.ListStartOffsets), list(adm.ListEndOffsets)
-	for _, v := range views {
+	for _, v := range infos {
 		for i, p := range v.Partitions {
 			if o, ok := starts.Lookup(v.Name, p.Partition); ok && o.Err == nil {
 				v.Partitions[i].StartOffset = o.Offset
@@ -252,7 +252,7 @@ func orUnknown(n int64) string {
 }
 
 // addEligible fills in the eligible leader replicas (KIP-966), if the broker reports them.
-func (v topicView) addEligible(ctx context.Context, cl *kgo.Client) {
+func (v topicInfo) addEligible(ctx context.Context, cl *kgo.Client) {
 	req := kmsg.NewPtrDescribeTopicPartitionsRequest()
 	req.Topics = []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: v.Name}}
 	for {
@@ -262,7 +262,7 @@ func (v topicView) addEligible(ctx context.Context, cl *kgo.Client) {
 		}
 		for _, t := range resp.Topics {
 			for _, p := range t.Partitions {
-				if i := slices.IndexFunc(v.Partitions, func(of partitionView) bool { return of.Partition == p.Partition }); i >= 0 {
+				if i := slices.IndexFunc(v.Partitions, func(of partitionInfo) bool { return of.Partition == p.Partition }); i >= 0 {
 					v.Partitions[i].Eligible = p.EligibleLeaderReplicas
 				}
 			}
@@ -290,8 +290,8 @@ func ownConfigs(all kadm.ResourceConfigs, topic string) map[string]string {
 	return out
 }
 
-func printTopics(out *output.Printer, views []topicView) error {
-	for i, v := range views {
+func printTopics(out *output.Printer, infos []topicInfo) error {
+	for i, v := range infos {
 		if i > 0 {
 			fmt.Fprintln(out.Stdout)
 		}
@@ -309,11 +309,11 @@ func printTopics(out *output.Printer, views []topicView) error {
 			fmt.Fprintf(out.Stdout, "configuration: %s\n", strings.Join(configs, ", "))
 		}
 		rows := [][]string{{"PARTITION", "LEADER", "EPOCH", "REPLICAS", "IN SYNC", "BYTES", "START", "END"}}
-		eligible := slices.ContainsFunc(v.Partitions, func(p partitionView) bool { return len(p.Eligible) > 0 })
+		eligible := slices.ContainsFunc(v.Partitions, func(p partitionInfo) bool { return len(p.Eligible) > 0 })
 		if eligible {
 			rows[0] = append(rows[0], "ELIGIBLE")
 		}
-		offline := slices.ContainsFunc(v.Partitions, func(p partitionView) bool { return len(p.Offline) > 0 })
+		offline := slices.ContainsFunc(v.Partitions, func(p partitionInfo) bool { return len(p.Offline) > 0 })
 		if offline {
 			rows[0] = append(rows[0], "OFFLINE")
 		}

@@ -32,7 +32,7 @@ func TestTopicSizeCountsEachAssignedReplicaOnce(t *testing.T) {
 		"at least 10 B": {1: {"a": dir(10, false)}, 2: {"b": dir(5, true)}, 3: {"a": dir(7, false)}},
 		"30 B":          {1: {"a": dir(10, false)}, 2: {"a": dir(20, false)}},
 	} {
-		v := topicView{Name: "t", Partitions: []partitionView{{Replicas: []int32{1, 2}}}}
+		v := topicInfo{Name: "t", Partitions: []partitionInfo{{Replicas: []int32{1, 2}}}}
 		v.addSizes(dirs)
 		if got := v.sizeText(); got != want {
 			t.Errorf("got %q, want %q", got, want)

@@ -26,8 +26,8 @@ func (a *app) txnCommand() *cobra.Command {
 	return group("txn", "List, describe and abort transactions", a.txnList(), a.txnDescribe(), a.txnAbort())
 }
 
-// txnView is the output of the txn commands for one transactional ID.
-type txnView struct {
+// txnInfo is the output of the txn commands for one transactional ID.
+type txnInfo struct {
 	ID         string     `json:"id"`
 	State      string     `json:"state"`
 	ProducerID int64      `json:"producerId"`
@@ -39,9 +39,9 @@ type txnView struct {
 	timeout time.Duration
 }
 
-func (v *txnView) open() bool { return slices.Contains(openStates, v.State) }
+func (v *txnInfo) open() bool { return slices.Contains(openStates, v.State) }
 
-func (v *txnView) age() string {
+func (v *txnInfo) age() string {
 	if v.Began == nil || !v.open() {
 		return "-"
 	}
@@ -52,30 +52,30 @@ func (v *txnView) age() string {
 var openStates = []string{"Ongoing", "PrepareCommit", "PrepareAbort"}
 
 // listTransactions describes the transactional IDs in the given states, or all if states is empty.
-func listTransactions(ctx context.Context, adm *kadm.Client, states []string) ([]txnView, error) {
+func listTransactions(ctx context.Context, adm *kadm.Client, states []string) ([]txnInfo, error) {
 	all, err := adm.ListTransactions(ctx, nil, states)
 	if err != nil {
 		return nil, fmt.Errorf("list transactions: %w", err)
 	}
-	views := []txnView{}
+	infos := []txnInfo{}
 	for names := range batch.Names(all.TransactionalIDs()) {
 		some, err := transactions(ctx, adm, true, names...)
 		if err != nil {
 			return nil, err
 		}
-		views = append(views, some...)
+		infos = append(infos, some...)
 	}
-	return views, nil
+	return infos, nil
 }
 
 // transactions describes the named transactional IDs. An unknown ID is skipped if leaveOut is set,
 // and is an error otherwise.
-func transactions(ctx context.Context, adm *kadm.Client, leaveOut bool, names ...string) ([]txnView, error) {
+func transactions(ctx context.Context, adm *kadm.Client, leaveOut bool, names ...string) ([]txnInfo, error) {
 	got, err := adm.DescribeTransactions(ctx, names...)
 	if err != nil {
 		return nil, fmt.Errorf("describe transactions: %w", err)
 	}
-	views := make([]txnView, 0, len(got))
+	infos := make([]txnInfo, 0, len(got))
 	for _, t := range got.Sorted() {
 		if leaveOut && errors.Is(t.Err, kerr.TransactionalIDNotFound) {
 			continue
@@ -83,7 +83,7 @@ func transactions(ctx context.Context, adm *kadm.Client, leaveOut bool, names ..
 		if t.Err != nil {
 			return nil, fmt.Errorf("describe transactions: %s: %w", t.TxnID, t.Err)
 		}
-		v := txnView{
+		v := txnInfo{
 			ID:         t.TxnID,
 			State:      t.State,
 			ProducerID: t.ProducerID,
@@ -101,9 +101,9 @@ func transactions(ctx context.Context, adm *kadm.Client, leaveOut bool, names ..
 		}
 		sort.Strings(parts)
 		v.Partitions = strings.Join(parts, " ")
-		views = append(views, v)
+		infos = append(infos, v)
 	}
-	return views, nil
+	return infos, nil
 }
 
 func (a *app) txnList() *cobra.Command {
@@ -124,24 +124,24 @@ func (a *app) txnList() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			views := []txnView{}
+			infos := []txnInfo{}
 			for _, v := range all {
 				if !open || v.open() {
-					views = append(views, v)
+					infos = append(infos, v)
 				}
 			}
-			sort.SliceStable(views, func(i, j int) bool {
-				x, y := &views[i], &views[j]
+			sort.SliceStable(infos, func(i, j int) bool {
+				x, y := &infos[i], &infos[j]
 				if x.open() != y.open() {
 					return x.open()
 				}
 				return x.open() && x.Began.Before(*y.Began)
 			})
 			if a.out.IsJSON() {
-				return a.out.JSON(views)
+				return a.out.JSON(infos)
 			}
 			rows := [][]string{{"ID", "STATE", "OPEN FOR", "TIMEOUT", "PRODUCER", "EPOCH", "PARTITIONS"}}
-			for _, v := range views {
+			for _, v := range infos {
 				rows = append(rows, []string{
 					v.ID,
 					v.State,
@@ -168,14 +168,14 @@ func (a *app) txnDescribe() *cobra.Command {
 		Args:    cobra.MinimumNArgs(1),
 		Example: "  barnabas txn describe copier-1",
 		RunE: b.WithAdmin(func(cmd *cobra.Command, names []string, adm *kadm.Client) error {
-			views, err := transactions(cmd.Context(), adm, false, names...)
+			infos, err := transactions(cmd.Context(), adm, false, names...)
 			if err != nil {
 				return err
 			}
 			if a.out.IsJSON() {
-				return a.out.JSON(views)
+				return a.out.JSON(infos)
 			}
-			for _, v := range views {
+			for _, v := range infos {
 				a.out.Printf("%s: %s, producer %d in epoch %d, timeout %s\n", v.ID, v.State, v.ProducerID, v.Epoch, v.Timeout)
 				if v.Began != nil {
 					a.out.Printf("  started %s\n", v.Began.Format(time.RFC3339))
@@ -199,7 +199,7 @@ func (a *app) txnAbort() *cobra.Command {
 		Args:    cobra.MinimumNArgs(1),
 		Example: "  barnabas txn abort copier-1",
 		RunE: b.WithClient(func(cmd *cobra.Command, names []string, cl *kgo.Client) error {
-			views, err := transactions(cmd.Context(), kadm.NewClient(cl), true, names...)
+			infos, err := transactions(cmd.Context(), kadm.NewClient(cl), true, names...)
 			if err != nil {
 				return err
 			}
@@ -209,9 +209,9 @@ func (a *app) txnAbort() *cobra.Command {
 			all := make([]outcome, 0, len(names))
 			for _, name := range names {
 				o := outcome{Name: name, Error: "transactional ID not found"}
-				if i := slices.IndexFunc(views, func(v txnView) bool { return v.ID == name }); i >= 0 {
+				if i := slices.IndexFunc(infos, func(v txnInfo) bool { return v.ID == name }); i >= 0 {
 					o.Error = ""
-					if err := abortTransaction(cmd.Context(), cl, &views[i], cmdline.IsDryRun(cmd)); err != nil {
+					if err := abortTransaction(cmd.Context(), cl, &infos[i], cmdline.IsDryRun(cmd)); err != nil {
 						o.Error = err.Error()
 					}
 				}
@@ -230,7 +230,7 @@ func (a *app) txnAbort() *cobra.Command {
 
 // abortTransaction sends InitProducerId for the transactional ID, as a new producer would. That aborts the
 // open transaction and fences its producer.
-func abortTransaction(ctx context.Context, cl *kgo.Client, v *txnView, dryRun bool) error {
+func abortTransaction(ctx context.Context, cl *kgo.Client, v *txnInfo, dryRun bool) error {
 	req, err := request.Abort(v.ID, v.State, int32(v.timeout.Milliseconds()))
 	if err != nil || dryRun {
 		return err

@@ -35,7 +35,7 @@ func TestTxnListOfManyIds(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	var got []txnView
+	var got []txnInfo
 	if err := json.Unmarshal([]byte(mustRun(t, "", "txn", "list", "-b", b, "-o", "json")), &got); err != nil || len(got) != ids {
 		t.Errorf("%d of %d ids: %v", len(got), ids, err)
 	}

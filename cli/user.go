@@ -36,13 +36,13 @@ func (a *app) userList() *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("list users: %w", err)
 			}
-			type view struct {
+			type userInfo struct {
 				Name       string   `json:"name"`
 				Mechanisms []string `json:"mechanisms"`
 			}
-			users, rows := []view{}, [][]string{{"USER", "MECHANISMS"}}
+			users, rows := []userInfo{}, [][]string{{"USER", "MECHANISMS"}}
 			for _, u := range all.Sorted() {
-				v := view{Name: u.User}
+				v := userInfo{Name: u.User}
 				for _, c := range u.CredInfos {
 					v.Mechanisms = append(v.Mechanisms, c.Mechanism.String())
 				}

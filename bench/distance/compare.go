@@ -92,7 +92,7 @@ func (o options) measure(ctx context.Context, systems []*system, r *row) error {
 			s := systems[(i+round)%len(systems)]
 			var took sample
 			compiling, err := measure.JITShare(s.PIDs(), func() (err error) {
-				took, err = timeRound(ctx, s.loads[r.operation.name], turns(r.clients, round), o.length)
+				took, err = timeRound(ctx, s.loads[r.operation.name], clientSets(r.clients, round), o.length)
 				return err
 			})
 			if err == nil {

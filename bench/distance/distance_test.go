@@ -58,7 +58,7 @@ func TestRowHasNoRatioToACompilingPeer(t *testing.T) {
 
 func TestSingleClientsRotateOverRounds(t *testing.T) {
 	for round, want := range map[int][][]int{0: {{0}, {1}, {2}}, 3: {{9}, {10}, {11}}, 4: {{0}, {1}, {2}}} {
-		if got := turns(1, round); !reflect.DeepEqual(got, want) {
+		if got := clientSets(1, round); !reflect.DeepEqual(got, want) {
 			t.Errorf("round %d: got %v, want %v", round, got, want)
 		}
 	}
@@ -70,7 +70,7 @@ func TestRoundExcludesPauses(t *testing.T) {
 			time.Sleep(5 * ms)
 			return nil
 		}}
-		took, err := timeRound(t.Context(), l, turns(clients, 0), time.Second)
+		took, err := timeRound(t.Context(), l, clientSets(clients, 0), time.Second)
 		if err != nil || len(took) != clients || took.meanMillis() != 5 {
 			t.Errorf("got %d clients, %v ms, %v, want %d clients and 5 ms", len(took), took.meanMillis(), err, clients)
 		}
@@ -102,7 +102,7 @@ func TestFailedOperationFailsTheRound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		refused := errors.New("refused")
 		l := load{do: func(context.Context, int) error { return refused }}
-		_, err := timeRound(t.Context(), l, turns(1, 0), time.Second)
+		_, err := timeRound(t.Context(), l, clientSets(1, 0), time.Second)
 		if !errors.Is(err, refused) {
 			t.Errorf("got %v, want %v", err, refused)
 		}

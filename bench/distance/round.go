@@ -33,8 +33,8 @@ func (s sample) meanMillis() float64 {
 
 func (s sample) fastest() time.Duration { return slices.Min(slices.Concat(s...)) }
 
-// turns returns the sets of clients that run one after another in a round.
-func turns(concurrent, round int) (sets [][]int) {
+// clientSets returns the sets of clients that run one after another in a round.
+func clientSets(concurrent, round int) (sets [][]int) {
 	if concurrent > 1 {
 		all := make([]int, concurrent)
 		for i := range all {

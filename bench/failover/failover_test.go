@@ -80,8 +80,8 @@ func BenchmarkFailover(b *testing.B) {
 		f := faults[name]
 		seen := make([][]figures, len(all))
 		for run := range *runs {
-			for turn := range all {
-				i := (run + turn) % len(all) // rotate the order
+			for step := range all {
+				i := (run + step) % len(all) // rotate the order
 				seen[i] = append(seen[i], all[i].once(f, leader))
 				b.Logf("%s, %s, run %d: %v", kind, all[i].name, run+1, seen[i][run])
 			}

@@ -2,14 +2,7 @@
 //
 // Resolve fills in the flags before a command runs. Brokers, ZooKeeper and AdminPort hold the flags
 // for one port each, and connect with the credentials of an Account. The package also explains failures:
-// AddAdvice those to connect, and DiagnoseStall a producer or consumer without progress.
-//
-// Terms:
-//   - Client properties, or client file: the settings of a Kafka client, as --command-config names them.
-//   - Profile: client properties and addresses that are stored under a name (profile.go).
-//   - Admin port: a node's HTTP API. Brokers.Admin is unrelated: it uses Kafka's admin requests.
-//   - Seed: an address in --bootstrap-server.
-//   - Origin: the flag, variable or profile that an address came from, for error messages.
+// AddAdvice those to connect, and DiagnoseWait a producer or consumer without progress.
 package connect
 
 import (
@@ -27,7 +20,8 @@ import (
 // DefaultBroker is the default of --bootstrap-server.
 const DefaultBroker = "localhost:9092"
 
-// Brokers holds the --bootstrap-server and --command-config flags.
+// Brokers holds the flags --bootstrap-server, whose addresses are the seeds, and --command-config, which names the
+// client file with the properties of a Kafka client.
 type Brokers struct{ List, Config string }
 
 // AddFlags adds the two flags to cmd.
@@ -65,8 +59,8 @@ func (b *Brokers) Client(ctx context.Context, opts ...kgo.Opt) (*kgo.Client, err
 	return cl, nil
 }
 
-// Admin is Client for Kafka's admin requests.
-func (b *Brokers) Admin(ctx context.Context) (*kadm.Client, error) {
+// KafkaAdmin is Client for Kafka's admin requests.
+func (b *Brokers) KafkaAdmin(ctx context.Context) (*kadm.Client, error) {
 	cl, err := b.Client(ctx)
 	if err != nil {
 		return nil, err

@@ -16,7 +16,7 @@ const identifyTimeout = 4 * time.Second
 
 // ClusterID returns the ID of the brokers' cluster, or "" if they do not report one in time.
 func (b Brokers) ClusterID(ctx context.Context) string {
-	adm, err := b.Admin(ctx)
+	adm, err := b.KafkaAdmin(ctx)
 	if err != nil {
 		return ""
 	}

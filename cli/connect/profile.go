@@ -25,7 +25,7 @@ var (
 	ErrNoProfile = errors.New("does not exist: see `barnabas profile list`")
 )
 
-// Profile is a named client properties file.
+// Profile is a named client properties file, which may also have addresses.
 type Profile struct {
 	File     string
 	Settings map[string]string

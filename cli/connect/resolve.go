@@ -139,7 +139,7 @@ func setAddress(cmd *cobra.Command, lookup func(addressFlag) (value, origin stri
 	return len(wanted) == 0
 }
 
-// OriginOf names what to correct if an address is wrong.
+// OriginOf names the flag, variable or profile that an address came from, for error messages.
 func OriginOf(cmd *cobra.Command, flag string) string {
 	return cmp.Or(strings.Join(cmd.Flag(flag).Annotations[originAnnotation], ""), "--"+flag)
 }

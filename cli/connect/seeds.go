@@ -11,7 +11,7 @@ import (
 
 // ResponsiveSeeds probes the seed brokers concurrently and returns those that respond first, or all
 // seeds if none responds within limit. The kernel still accepts connections for a frozen broker, so
-// a client that bootstrapped from one would stall.
+// a client that bootstrapped from one would hang.
 func ResponsiveSeeds(network machine.Network, seeds []string, limit time.Duration) []string {
 	if len(seeds) < 2 {
 		return seeds

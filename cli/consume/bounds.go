@@ -117,7 +117,7 @@ type topicOffsets struct {
 }
 
 func (o consumeOptions) listOffsets(ctx context.Context, topic string) (none topicOffsets, _ error) {
-	adm, err := o.Admin(ctx)
+	adm, err := o.KafkaAdmin(ctx)
 	if err != nil {
 		return none, err
 	}

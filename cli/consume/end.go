@@ -30,7 +30,7 @@ func (u *unreadSpans) skipEmpty(ctx context.Context, cl *kgo.Client, topics []st
 	}
 	details, err := kadm.NewClient(cl).ListTopics(ctx, topics...)
 	if err != nil {
-		return false // the consumer reports stalls
+		return false // the consumer reports long waits
 	}
 	for tp, s := range pending {
 		reader := tailReader{connect.Fetcher{Client: cl, Topic: details[tp.topic]}}

@@ -100,7 +100,7 @@ func runMember(ctx context.Context, stderr io.Writer, o consumeOptions, print *r
 // assignors are never offered together: while a group switches between them, two members may read
 // the same partition.
 func (o *consumeOptions) balancers(ctx context.Context) []kgo.GroupBalancer {
-	if adm, err := o.Admin(ctx); err == nil {
+	if adm, err := o.KafkaAdmin(ctx); err == nil {
 		defer adm.Close()
 		if g, err := adm.DescribeGroups(ctx, o.group); err == nil && g[o.group].Protocol == kgo.CooperativeStickyBalancer().ProtocolName() {
 			return []kgo.GroupBalancer{kgo.CooperativeStickyBalancer()}

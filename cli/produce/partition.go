@@ -14,7 +14,7 @@ import (
 // inputPartitioner keeps the partition of a record that has one. It partitions the others by key, or in turn.
 func inputPartitioner() kgo.Partitioner {
 	return kgo.BasicConsistentPartitioner(func(topic string) func(*kgo.Record, int) int {
-		byKey, inTurn := kgo.StickyKeyPartitioner(nil).ForTopic(topic), kgo.RoundRobinPartitioner().ForTopic(topic)
+		byKey, roundRobin := kgo.StickyKeyPartitioner(nil).ForTopic(topic), kgo.RoundRobinPartitioner().ForTopic(topic)
 		return func(r *kgo.Record, partitions int) int {
 			switch {
 			case r.Partition >= 0:
@@ -22,7 +22,7 @@ func inputPartitioner() kgo.Partitioner {
 			case r.Key != nil:
 				return byKey.Partition(r, partitions)
 			}
-			return inTurn.Partition(r, partitions)
+			return roundRobin.Partition(r, partitions)
 		}
 	})
 }

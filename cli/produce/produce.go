@@ -159,7 +159,7 @@ func produce(ctx context.Context, stdin io.Reader, out *output.Printer, o produc
 	}
 	defer cl.Close()
 	run := &produceRun{o: o, client: cl, acks: acks, begin: time.Now(), fatal: make(chan struct{})}
-	stop := connect.ReportStalls(out.Stderr, cl, o.topic, true, run.ackWait)
+	stop := connect.ReportLongWaits(out.Stderr, cl, o.topic, true, run.ackWait)
 	hideProgress := output.ShowProgress(out.Stderr, func(d time.Duration) string { return run.line(d, total) })
 	err = run.sendAll(ctx, in)
 	hideProgress()

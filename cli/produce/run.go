@@ -22,7 +22,7 @@ import (
 // and the client's callbacks report to done. Every line counted in read is later counted in either acked or
 // failed.
 //
-// The plain counters belong to the goroutine of sendAll. mu guards the fields below it. stall is the longest
+// The plain counters belong to the goroutine of sendAll. mu guards the fields below it. longestWait is the longest
 // wait for an ack, measured from the later of the line's arrival and the previous ack, so that idle input
 // does not count. Times are measured from begin, which needs only the monotonic clock.
 type produceRun struct {
@@ -40,12 +40,12 @@ type produceRun struct {
 	valueless                  int            // JSON lines with neither a key nor a value
 	pending                    sync.WaitGroup // records whose callback has not returned
 
-	mu       sync.Mutex
-	due      time.Duration // when the first line after lastAck was read
-	lastAck  time.Duration
-	stall    time.Duration
-	firstErr error
-	fatal    chan struct{} // closed after an error that would fail all remaining lines
+	mu          sync.Mutex
+	due         time.Duration // when the first line after lastAck was read
+	lastAck     time.Duration
+	longestWait time.Duration
+	firstErr    error
+	fatal       chan struct{} // closed after an error that would fail all remaining lines
 }
 
 func (p *produceRun) hasFatalError() bool {
@@ -200,7 +200,7 @@ func (p *produceRun) done(r *kgo.Record, due time.Duration, err error) {
 		return
 	}
 	p.acked.Add(1)
-	p.stall = max(p.stall, now-max(due, p.lastAck))
+	p.longestWait = max(p.longestWait, now-max(due, p.lastAck))
 	p.lastAck = now
 	p.acks.add(r)
 }
@@ -219,7 +219,7 @@ func (p *produceRun) summary() Summary {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return Summary{Read: p.read.Load(), Acked: p.acked.Load(), Failed: p.failed.Load(), Bytes: p.bytes.Load(),
-		Seconds: time.Since(p.begin).Seconds(), LongestStall: p.stall.Seconds()}
+		Seconds: time.Since(p.begin).Seconds(), LongestStall: p.longestWait.Seconds()}
 }
 
 // line returns the text of the progress line. total is the size of the input in bytes, or -1 if unknown.

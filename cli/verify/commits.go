@@ -22,8 +22,8 @@ import (
 // recorded. Each offset is committed at most once to a group, so a fetched value identifies its commit.
 
 const (
-	commitTurns = 500 // commits per group, to keep each history quick to check
-	noOffset    = int64(-1)
+	commitsPerGroup = 500 // to keep each history quick to check
+	noOffset        = int64(-1)
 )
 
 // commits is the workload that commits and fetches one partition's offset.
@@ -31,7 +31,7 @@ type commits struct {
 	*load
 
 	mu      sync.Mutex
-	turn    int64
+	count   int64
 	history map[string][]porcupine.Operation // by group
 }
 
@@ -57,8 +57,8 @@ var offsets = porcupine.Model{
 func (c *commits) next() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.turn++
-	return c.turn
+	c.count++
+	return c.count
 }
 
 func (c *commits) note(group string, op porcupine.Operation) {
@@ -98,9 +98,9 @@ func (c *commits) start(context.Context) error {
 }
 
 func (c *commits) fetchAndCommit(admin *kadm.Client) (done bool) {
-	turn := c.next()
+	n := c.next()
 	// Offsets stay small, because a recovery lowers those beyond the log end.
-	group, offset := fmt.Sprint(c.name, "-offsets-", turn/commitTurns), turn%commitTurns
+	group, offset := fmt.Sprint(c.name, "-offsets-", n/commitsPerGroup), n%commitsPerGroup
 	ctx, cancel := context.WithTimeout(c.writers.ctx, 5*time.Second)
 	defer cancel()
 	fetched := c.fetchOffset(ctx, admin, group)

@@ -13,7 +13,7 @@ import (
 )
 
 // Complaints is a slog.Handler for Options.Log that keeps the last error per message, to help
-// explain stalled clients.
+// explain clients without progress.
 type Complaints struct {
 	Refused func(error) // called for each authorization error
 

@@ -17,7 +17,8 @@ import (
 
 // This file changes systemd's units. A drop-in is a file that overrides part of a unit. The old servers' units get
 // two: one for the duration of a switch (restrainUnits), and one from its commit on (guardUnits). Their conditions
-// test the interlock and the start guard, the directories that keep Kafka from starting in the pause and after the commit.
+// test the interlock and the start guard, the directories that keep Kafka from starting in the pause and after
+// the commit.
 //
 // Every unit, drop-in and invocation of systemctl must suit systemd 219, as in RHEL 7. That excludes
 // --now, --value, the prefix ":" of a command, and start limits in the [Unit] section.

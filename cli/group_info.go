@@ -18,30 +18,30 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/lag"
 )
 
-// groupView is a group as list and describe show it.
-type groupView struct {
+// groupInfo is a group as list and describe show it.
+type groupInfo struct {
 	Name     string       `json:"name"`
 	State    string       `json:"state"`
 	Type     string       `json:"type"`
 	Strategy string       `json:"strategy,omitempty"`
-	Members  []memberView `json:"members"`
-	lagView
-	Offsets []offsetView `json:"offsets,omitempty"`
+	Members  []memberInfo `json:"members"`
+	lagInfo
+	Offsets []offsetInfo `json:"offsets,omitempty"`
 
 	Assignment *display.Assignment `json:"assignment,omitempty"`
 	// ZooKeeperSide is set if the group has legacy.sides=separate: its ZooKeeper-based consumers then
 	// have other members and offsets than its Kafka-protocol ones, which the other fields describe.
-	ZooKeeperSide *groupView `json:"zookeeperSide,omitempty"`
+	ZooKeeperSide *groupInfo `json:"zookeeperSide,omitempty"`
 
 	total  lag.Total
 	owners map[id.TopicPartition]string // member IDs
 	// znodes has the offset znodes of a separate ZooKeeper side. Offsets has the Kafka side's instead where the running
 	// ZooKeeper-based consumers commit to that.
-	znodes    []offsetView
+	znodes    []offsetInfo
 	isImplied bool // see display.ZooKeeperSide.Implied
 }
 
-type memberView struct {
+type memberInfo struct {
 	ID         string `json:"id"`
 	Kind       string `json:"kind"` // a member kind from package display, such as display.Classic
 	Instance   string `json:"instance,omitempty"`
@@ -50,7 +50,7 @@ type memberView struct {
 	Partitions string `json:"partitions"`
 }
 
-type offsetView struct {
+type offsetInfo struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
 	Committed *int64 `json:"committed"` // null: none
@@ -63,14 +63,14 @@ type offsetView struct {
 	isLatest  bool // a separate znode that was written after the last Kafka commit
 }
 
-// groupViewOf converts a group description. kip848Kinds maps member IDs to kinds for a KIP-848
+// groupInfoOf converts Kafka's description of a group. kip848Kinds maps member IDs to kinds for a KIP-848
 // group, and is nil for other groups.
-func groupViewOf(g kadm.DescribedGroup, kip848Kinds map[string]string) groupView {
-	v := groupView{Name: g.Group, State: g.State, Strategy: g.Protocol, Members: []memberView{}}
+func groupInfoOf(g kadm.DescribedGroup, kip848Kinds map[string]string) groupInfo {
+	v := groupInfo{Name: g.Group, State: g.State, Strategy: g.Protocol, Members: []memberInfo{}}
 	v.owners = map[id.TopicPartition]string{}
 	var kinds []string
 	for _, m := range g.Members {
-		mv := memberView{ID: m.MemberID, Client: m.ClientID, Host: m.ClientHost, Kind: display.Classic}
+		mv := memberInfo{ID: m.MemberID, Client: m.ClientID, Host: m.ClientHost, Kind: display.Classic}
 		if host, ok := display.ZooKeeperHost(m.ClientHost); ok {
 			mv.Kind, mv.Host = display.ZooKeeper, host
 		} else if k := kip848Kinds[m.MemberID]; k != "" {
@@ -105,8 +105,8 @@ func groupViewOf(g kadm.DescribedGroup, kip848Kinds map[string]string) groupView
 }
 
 // describeGroups returns the named groups with their lag. It fails if one of them does not exist.
-func describeGroups(ctx context.Context, cl *kgo.Client, names ...string) ([]groupView, error) {
-	var views []groupView
+func describeGroups(ctx context.Context, cl *kgo.Client, names ...string) ([]groupInfo, error) {
+	var infos []groupInfo
 	for some := range batch.Names(slices.Compact(slices.Sorted(slices.Values(names)))) {
 		found, missing, err := describeBatch(ctx, cl, some)
 		if err != nil {
@@ -115,26 +115,26 @@ func describeGroups(ctx context.Context, cl *kgo.Client, names ...string) ([]gro
 		if len(missing) > 0 {
 			return nil, fmt.Errorf("describe groups: group %s does not exist", missing[0])
 		}
-		views = append(views, found...)
+		infos = append(infos, found...)
 	}
-	sortGroups(views)
+	sortGroups(infos)
 	lagClient, err := newLagClient(cl)
 	if err != nil {
 		return nil, err
 	}
 	defer lagClient.Close()
-	for some := range lagBatches(views) {
+	for some := range lagBatches(infos) {
 		err := addLags(ctx, lagClient, some)
 		if err != nil {
 			return nil, fmt.Errorf("describe groups: %w", err)
 		}
 	}
-	return views, nil
+	return infos, nil
 }
 
 // describeBatch describes groups whose names fit in one request, without their lag, and names those that do not exist.
 // With an error it returns neither.
-func describeBatch(ctx context.Context, cl *kgo.Client, names []string) (views []groupView, missing []string, _ error) {
+func describeBatch(ctx context.Context, cl *kgo.Client, names []string) (infos []groupInfo, missing []string, _ error) {
 	adm := kadm.NewClient(cl)
 	shares, err := shareGroups(ctx, adm, names)
 	if err != nil {
@@ -145,21 +145,21 @@ func describeBatch(ctx context.Context, cl *kgo.Client, names []string) (views [
 		return nil, nil, err
 	}
 	names = slices.DeleteFunc(slices.Clone(names), func(n string) bool { _, ok := shares[n]; return ok })
-	views, missing, err = consumerGroups(ctx, adm, names, sides)
+	infos, missing, err = consumerGroups(ctx, adm, names, sides)
 	if err != nil {
 		return nil, nil, err
 	}
-	views = slices.AppendSeq(views, maps.Values(shares))
-	for i := range views {
-		views[i].ZooKeeperSide = sides[views[i].Name]
+	infos = slices.AppendSeq(infos, maps.Values(shares))
+	for i := range infos {
+		infos[i].ZooKeeperSide = sides[infos[i].Name]
 	}
-	return views, missing, nil
+	return infos, missing, nil
 }
 
 // consumerGroups describes groups that are not share groups, without their offsets, and names those that do not exist.
 func consumerGroups(
-	ctx context.Context, adm *kadm.Client, names []string, sides map[string]*groupView,
-) (views []groupView, missing []string, _ error) {
+	ctx context.Context, adm *kadm.Client, names []string, sides map[string]*groupInfo,
+) (infos []groupInfo, missing []string, _ error) {
 	if len(names) == 0 {
 		return nil, nil, nil
 	}
@@ -171,25 +171,25 @@ func consumerGroups(
 	for _, g := range got.Sorted() {
 		switch {
 		case g.State == deadState && sides[g.Group] != nil: // it has no Kafka side
-			views = append(views, groupView{
+			infos = append(infos, groupInfo{
 				Name:    g.Group,
 				State:   g.State,
 				Type:    display.GroupKind(nil, "", false),
-				Members: []memberView{},
+				Members: []memberInfo{},
 			})
 		case g.State == deadState:
 			missing = append(missing, g.Group)
 		case g.Err != nil:
 			return nil, nil, fmt.Errorf("%s: %w", g.Group, g.Err)
 		default:
-			views = append(views, groupViewOf(g, kip848Kinds[g.Group]))
+			infos = append(infos, groupInfoOf(g, kip848Kinds[g.Group]))
 		}
 	}
-	return views, missing, nil
+	return infos, missing, nil
 }
 
-func sortGroups(views []groupView) {
-	slices.SortFunc(views, func(a, b groupView) int { return strings.Compare(a.Name, b.Name) })
+func sortGroups(infos []groupInfo) {
+	slices.SortFunc(infos, func(a, b groupInfo) int { return strings.Compare(a.Name, b.Name) })
 }
 
 // consumerMemberKinds returns member kinds by group and member ID. It has an entry for each KIP-848

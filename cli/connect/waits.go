@@ -19,28 +19,28 @@ import (
 // This file explains why a producer or consumer makes no progress.
 
 const (
-	stallThreshold     = 4 * time.Second // longer than a failover
-	stallCheckInterval = 2 * time.Second
+	longWait          = 4 * time.Second // longer than a failover
+	waitCheckInterval = 2 * time.Second
 )
 
-// ReportStalls prints each cause of a stall once, because the client waits silently for brokers and
-// leaders. still returns the time since the last progress; above stallThreshold that is a stall. The
-// caller must call stop.
-func ReportStalls(w io.Writer, cl *kgo.Client, topic string, writing bool, still func() time.Duration) (stop func()) {
-	reported := map[string]bool{} // causes reported during the current stall
-	return clock.Every(stallCheckInterval, func(ctx context.Context) {
-		if still() <= stallThreshold {
+// ReportLongWaits prints each cause of a long wait once, because the client waits silently for brokers and
+// leaders. still returns the time since the last progress; causes are sought once that exceeds
+// longWait. The caller must call stop.
+func ReportLongWaits(w io.Writer, cl *kgo.Client, topic string, writing bool, still func() time.Duration) (stop func()) {
+	reported := map[string]bool{} // causes reported during the current wait
+	return clock.Every(waitCheckInterval, func(ctx context.Context) {
+		if still() <= longWait {
 			clear(reported)
-		} else if why := DiagnoseStall(ctx, cl, topic, writing); why != "" && !reported[why] && ctx.Err() == nil {
+		} else if why := DiagnoseWait(ctx, cl, topic, writing); why != "" && !reported[why] && ctx.Err() == nil {
 			fmt.Fprintf(w, "waiting: %s\n", why)
 			reported[why] = true
 		}
 	})
 }
 
-// DiagnoseStall returns why the topic cannot be written or read, or "" if it finds no cause. A full
+// DiagnoseWait returns why the topic cannot be written or read, or "" if it finds no cause. A full
 // disk or a small ISR rejects writes, but does not explain why a consumer is idle.
-func DiagnoseStall(ctx context.Context, cl *kgo.Client, topic string, writing bool) string {
+func DiagnoseWait(ctx context.Context, cl *kgo.Client, topic string, writing bool) string {
 	ctx, cancel := context.WithTimeout(ctx, 2*ResponseTimeout)
 	defer cancel()
 	if described, err := DescribeQuorum(ctx, cl); described != nil && err == nil {
