@@ -132,7 +132,7 @@ func (s *Server) connections(brief bool) map[string]any {
 	s.eachConn(func(c *conn) {
 		one := named(c.metrics(brief))
 		one["remote_socket_address"] = c.nc.RemoteAddr().String()
-		if who := c.who.Load(); who != nil && who.secure {
+		if who := c.perms.who.Load(); who != nil && who.secure {
 			secure = append(secure, one)
 		} else {
 			plain = append(plain, one)

@@ -14,35 +14,35 @@ func (c *conn) execute(r request) {
 		c.unimplemented(r)
 		return
 	}
-	if c.lacksSASL() && r.Op != jute.OpSASL && r.Op != jute.OpAuth && r.Op != jute.OpClose {
-		c.demandSASL(r)
+	if c.auth.lacksSASL() && r.Op != jute.OpSASL && r.Op != jute.OpAuth && r.Op != jute.OpClose {
+		c.auth.demandSASL(r)
 		return
 	}
 	if c.readOnly && needsQuorum(r.Op) {
-		c.reply(r.Xid, jute.NotReadOnly)
+		c.out.reply(r.Xid, jute.NotReadOnly)
 		return
 	}
 	if r.Op != jute.OpSASL && r.Op != jute.OpAuth {
-		c.sentRequest.Store(true)
+		c.revocation.sentRequest.Store(true)
 	}
 	switch r.Op {
 	case jute.OpExists, jute.OpGetData, jute.OpGetChildren, jute.OpGetChildren2, jute.OpGetACL:
-		if c.throttleRead() {
-			c.read(r)
+		if c.reader.throttle() {
+			c.reader.read(r)
 		}
 	case jute.OpCreate, jute.OpCreate2, jute.OpDelete, jute.OpSetData, jute.OpSetACL,
 		jute.OpContainer, jute.OpCreateTTL, jute.OpDropUnowned, jute.OpRaiseCounter:
-		c.write(r)
+		c.writer.write(r)
 	case jute.OpMulti:
 		multi{c, r}.write()
 	case jute.OpMultiRead:
 		multi{c, r}.read()
 	case jute.OpDescendants:
-		if c.throttleRead() {
-			c.countDescendants(r)
+		if c.reader.throttle() {
+			c.reader.countDescendants(r)
 		}
 	case jute.OpEphemerals:
-		c.listEphemerals(r)
+		c.reader.listEphemerals(r)
 	case jute.OpWhoAmI:
 		c.whoAmI(r)
 	case jute.OpCheckWatches, jute.OpDropWatches:
@@ -58,11 +58,11 @@ func (c *conn) execute(r request) {
 			c.malformed(r, err)
 			return
 		}
-		c.reply(r.Xid, jute.ReconfigDisabled)
+		c.out.reply(r.Xid, jute.ReconfigDisabled)
 	case jute.OpAuth:
-		c.authenticate(r)
+		c.auth.authenticate(r)
 	case jute.OpSASL:
-		c.saslStep(r)
+		c.auth.saslStep(r)
 	case jute.OpClose:
 		c.closeSession(r)
 	default:
@@ -72,7 +72,7 @@ func (c *conn) execute(r request) {
 
 func (c *conn) unimplemented(r request) {
 	c.warn("unsupported operation", "op", r.Op)
-	c.reply(r.Xid, jute.Unimplemented)
+	c.out.reply(r.Xid, jute.Unimplemented)
 }
 
 // warn logs a rate-limited warning with the client's address and session.
@@ -84,7 +84,7 @@ func (c *conn) warn(what string, args ...any) {
 // malformed answers a request whose body could not be read, as ZooKeeper does.
 func (c *conn) malformed(r request, err error) {
 	c.warn("malformed request", "op", r.Op, "bytes", len(r.body), "error", err)
-	c.reply(r.Xid, jute.MarshallingError)
+	c.out.reply(r.Xid, jute.MarshallingError)
 }
 
 // awaitApplied waits until the published tree includes res, and reports whether to reply. If the
@@ -119,7 +119,7 @@ func (c *conn) sync(r request) {
 	if !c.awaitApplied(r, Result{Index: index}, err) {
 		return
 	}
-	c.replyWith(func(ztree.Tree) (int32, jute.Code) { return r.Xid, jute.OK }, req.Append)
+	c.out.replyWith(func(ztree.Tree) (int32, jute.Code) { return r.Xid, jute.OK }, req.Append)
 }
 
 // closeSession ends the session: its ephemerals are gone before the reply, then the connection is closed.
@@ -133,8 +133,6 @@ func (c *conn) closeSession(r request) {
 			return
 		}
 	}
-	c.reply(r.Xid, jute.OK)
-	c.mu.Lock()
-	c.finishLocked()
-	c.mu.Unlock()
+	c.out.reply(r.Xid, jute.OK)
+	c.out.finish()
 }

@@ -10,7 +10,6 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -74,37 +73,22 @@ func (s *Server) word(c *conn, first uint32) bool {
 	}
 	allowed := name == "srvr" || slices.Contains(s.cfg.Words, name) || slices.Contains(s.cfg.Words, "*") // zkServer.sh needs srvr
 	if say == nil || !allowed {
-		c.sendAndClose([]byte(name + " is not executed because it is not in the whitelist.\n"))
+		c.out.sendAndClose([]byte(name + " is not executed because it is not in the whitelist.\n"))
 		return true
 	}
-	if need, lacks := c.missingWordPermission(name); lacks {
-		who := c.who.Load()
+	if need, lacks := c.perms.missingWordPermission(name); lacks {
+		who := c.perms.who.Load()
 		s.logLimited(slog.LevelWarn, logKey{host: who.Host, why: "denied " + name}, "not authorized",
 			"principal", who.Principal, "remote", c.nc.RemoteAddr(), "word", name, "needs", need)
-		c.sendAndClose(fmt.Appendf(nil, "%s is not executed because %s lacks the permission %v.\n", name, who.Principal, need))
+		c.out.sendAndClose(fmt.Appendf(nil, "%s is not executed because %s lacks the permission %v.\n", name, who.Principal, need))
 		return true
 	}
 	s.limitListings(c.ctx, longName(name), func() {
 		var b bytes.Buffer
 		say(s, c, &b)
-		c.sendAndClose(b.Bytes())
+		c.out.sendAndClose(b.Bytes())
 	})
 	return true
-}
-
-// missingWordPermission returns the permission that a word requires, and whether the client lacks
-// it. Health checks and statistics, which name no topic or group, are public.
-func (c *conn) missingWordPermission(name string) (need acl.Need, lacks bool) {
-	switch name {
-	case "ruok", "isro", "srvr", "mntr":
-		return need, false
-	case "crst", "srst":
-		need = acl.OnCluster(acl.Alter)
-	default:
-		need = acl.OnCluster(acl.Describe)
-	}
-	by := c.asker(c.s.published())
-	return need, by.Policy != nil && !by.Policy.Has(by.Rules, by.Client, need)
 }
 
 // mode returns this node's role in ZooKeeper's terms.
@@ -141,7 +125,7 @@ func (s *Server) status(b *bytes.Buffer, clients bool) {
 func (s *Server) outstanding() (n int) {
 	s.eachConn(func(c *conn) {
 		c.mu.Lock()
-		n += len(c.queue)
+		n += len(c.queue.requests)
 		c.mu.Unlock()
 	})
 	return n

@@ -56,7 +56,7 @@ func (c *conn) handshake(body []byte) (ok bool, err error) {
 	c.lastSeen.Store(int64(c.s.cfg.Clock.Boot()))
 	resp := jute.ConnectResponse{TimeoutMs: int32(session.Timeout.Milliseconds()), SessionID: int64(session.Session),
 		Password: session.Password, HasReadOnly: req.HasReadOnly}
-	if !c.s.bind(c, func() { c.event(frame(resp.Append)) }) {
+	if !c.s.bind(c, func() { c.out.event(frame(resp.Append)) }) {
 		return false, errors.New("session expired or moved during the handshake")
 	}
 	c.s.stats.started.Add(1)
@@ -93,7 +93,7 @@ func (c *conn) catchUp(zxid int64) error {
 	}
 	current := c.s.published().Zxid()
 	c.mu.Lock()
-	c.zxid = current
+	c.out.zxid = current
 	c.mu.Unlock()
 	return nil
 }
@@ -114,7 +114,7 @@ func (c *conn) attach(ctx context.Context, req *jute.ConnectRequest) (Session, e
 // refuse sends the session-expired response and closes the connection.
 func (c *conn) refuse(req *jute.ConnectRequest) {
 	resp := jute.ConnectResponse{Password: make([]byte, 16), HasReadOnly: req.HasReadOnly}
-	c.sendAndClose(frame(resp.Append))
+	c.out.sendAndClose(frame(resp.Append))
 }
 
 func frame(body func([]byte) []byte) []byte {

@@ -56,7 +56,7 @@ func (m multi) write() {
 	for i := range ops {
 		ws[i] = ops[i].Write
 	}
-	if !c.prepareWrites(m.r, ws...) {
+	if !c.writer.prepare(m.r, ws...) {
 		return
 	}
 	if results, ok := m.execute(ws); ok {
@@ -84,10 +84,10 @@ func (m multi) respond(ops []writeOp, results []Result) {
 	last := outcome(results)
 	for i := range results {
 		if last.Code == jute.OK || results[i].Reason != "" {
-			c.logWrite(&ops[i], &results[i])
+			c.writer.logWrite(&ops[i], &results[i])
 		}
 	}
-	c.replyAt(last.zxid, func(t ztree.Tree) (int32, jute.Code) {
+	c.out.replyAt(last.zxid, func(t ztree.Tree) (int32, jute.Code) {
 		for i := range results {
 			ops[i].finish(t, c.observer(), &results[i])
 		}
@@ -137,7 +137,7 @@ func (m multi) execute(ws []ztree.Write) (results []Result, ok bool) {
 	}
 	// A part that was refused above fails in the Backend's dry run. The reply thus has a result for each
 	// earlier part, and reports an earlier failure if there is one.
-	e := c.validator(c.s.published())
+	e := c.writer.validator(c.s.published())
 	results, err := c.s.cfg.Backend.Multi(c.ctx, c.caller, ws, func(t ztree.Tree, w *ztree.Write) jute.Code {
 		if why != jute.OK && w.Op == refused.Op && w.Path == refused.Path {
 			return why
@@ -202,7 +202,7 @@ func dialectConflict(v *state.View, registrations []ztree.Write) (refused ztree.
 // await validates each write and waits for the coordinator to admit it, up to the first rejection.
 func (m multi) await(parts []ztree.Write) (refused ztree.Write, why jute.Code, ok bool) {
 	for _, w := range parts {
-		if code := m.c.validate(&w); code != jute.OK {
+		if code := m.c.writer.validate(&w); code != jute.OK {
 			return w, code, true
 		}
 		res, err := m.c.s.cfg.Backend.AwaitPart(m.c.ctx, m.c.caller, w)
@@ -262,7 +262,7 @@ func (m multi) read() {
 	paths := make([]string, len(parts))
 	for i, p := range parts {
 		_, paths[i] = c.s.cutChroot(p.Record.(*jute.PathWatch).Path)
-		if !c.throttleRead() || p.Op == jute.OpGetData && !c.awaitRead(paths[i]) {
+		if !c.reader.throttle() || p.Op == jute.OpGetData && !c.reader.awaitRead(paths[i]) {
 			return
 		}
 	}
@@ -270,17 +270,17 @@ func (m multi) read() {
 		mayChange := func(path string) bool { return v.MayChange(cmd, path) }
 		return len(paths) > maxComparedPaths || slices.ContainsFunc(paths, mayChange)
 	}
-	if !c.awaitReceived(m.r, affectsRead) {
+	if !c.reader.awaitReceived(m.r, affectsRead) {
 		return
 	}
 	var denied []int
-	c.answer(func(ztree.Tree) (int32, jute.Code) { return m.r.Xid, jute.OK }, func(t ztree.Tree, b []byte) []byte {
-		c.awaitLarge()
+	c.out.replyUnlocked(func(ztree.Tree) (int32, jute.Code) { return m.r.Xid, jute.OK }, func(t ztree.Tree, b []byte) []byte {
+		c.reader.awaitLarge()
 		names := 0
 		for i, p := range parts {
 			f, code := readResult{}, jute.MarshallingError
 			if len(b) <= maxMultiReadBytes && names <= maxMultiReadNames {
-				f, code = c.find(t, p.Op, paths[i])
+				f, code = c.reader.find(t, p.Op, paths[i])
 			}
 			if watched(p.Op) == childTable {
 				names += int(f.Stat.NumChildren)
@@ -297,6 +297,6 @@ func (m multi) read() {
 		return jute.AppendMultiEnd(b)
 	})
 	for _, i := range denied {
-		c.logDenied(parts[i].Op, paths[i])
+		c.perms.logDenied(parts[i].Op, paths[i])
 	}
 }

@@ -47,8 +47,9 @@ type pipelined struct {
 
 // executePipelined executes the writes at the head of the queue together. It returns how many
 // requests it has handled. After 0, the caller executes the first.
-func (c *conn) executePipelined() int {
-	p := c.planPipeline()
+func (wr *znodeWriter) executePipelined() int {
+	c := wr.c
+	p := wr.planPipeline()
 	if p == nil || len(p.requests) < 2 {
 		return 0
 	}
@@ -60,48 +61,33 @@ func (c *conn) executePipelined() int {
 		if r := &p.requests[i]; r.Op == jute.OpMulti {
 			multi{c, r.request}.respond(r.ops, res)
 		} else {
-			c.respondToWrite(r.request, &r.ops[0], res[0])
+			wr.respond(r.request, &r.ops[0], res[0])
 		}
 	}
 	return len(results)
 }
 
 // planPipeline returns nil unless the queue starts with two writes.
-func (c *conn) planPipeline() *pipeline {
+func (wr *znodeWriter) planPipeline() *pipeline {
+	c := wr.c
 	b := c.s.cfg.Backend
-	if c.readOnly || c.lacksSASL() {
+	if c.readOnly || c.auth.lacksSASL() {
 		return nil
 	}
 	for i := range 2 {
-		if _, ok := c.queuedWrite(i); !ok {
+		if _, ok := c.queue.writeAt(i); !ok {
 			return nil
 		}
 	}
 	before := b.view.Load()
-	c.sentRequest.Store(true)
-	p := &pipeline{backend: b, caller: c.caller, validator: c.validator(ztree.New(before)), before: before, stage: before.Rehearse()}
+	c.revocation.sentRequest.Store(true)
+	p := &pipeline{backend: b, caller: c.caller, validator: wr.validator(ztree.New(before)), before: before, stage: before.Rehearse()}
 	for {
-		r, ok := c.queuedWrite(len(p.requests))
+		r, ok := c.queue.writeAt(len(p.requests))
 		if !ok || !p.add(r, c.s.decodeWrites(r)) {
 			return p
 		}
 	}
-}
-
-// queuedWrite returns the request at position i of the queue, if it is a write.
-func (c *conn) queuedWrite(i int) (request, bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.closed || i >= len(c.queue) {
-		return request{}, false
-	}
-	switch r := c.queue[i]; r.Op {
-	case jute.OpCreate, jute.OpCreate2, jute.OpContainer, jute.OpCreateTTL, jute.OpDelete, jute.OpSetData, jute.OpSetACL:
-		return r, true
-	case jute.OpMulti:
-		return r, len(r.body) <= bulkBytes
-	}
-	return request{}, false
 }
 
 // decodeWrites returns the writes of a request, or nil if it is malformed.
@@ -169,7 +155,7 @@ func (p *pipeline) plan(w *ztree.Write) (ztree.Plan, bool) {
 	if makesQuota(*w) || state.HoldsACLs(w.Path) {
 		return ztree.Plan{}, false
 	}
-	if _, needed := p.validator.c.dirToStore(now, w); needed {
+	if _, needed := p.validator.c.implied.neededBy(now, w); needed {
 		return ztree.Plan{}, false
 	}
 	if !p.validator.may(now, accessOf(w), w.ACLPath()) {

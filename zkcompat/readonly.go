@@ -42,7 +42,7 @@ func (c *conn) beginReadOnly(req *jute.ConnectRequest) error {
 		HasReadOnly: true,
 		ReadOnly:    true,
 	}
-	c.event(frame(resp.Append))
+	c.out.event(frame(resp.Append))
 	c.wg.Go(c.expireReadOnly)
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"maps"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
@@ -14,7 +15,17 @@ import (
 
 // A ZooKeeper-based consumer keeps its registration and its partitions for as long as its session lives, without
 // another request that could be denied. This file therefore ends such a session once Kafka's ACLs no longer
-// authorize it. conn.checkedACLs is the version of the ACLs against which a connection was last checked.
+// authorize it.
+
+// revocationCheck has what Server.revokeSessions needs to check one connection. The connection's requests update it
+// concurrently, without a lock.
+type revocationCheck struct {
+	c *conn
+
+	sentRequest atomic.Bool                 // the client has sent a request other than authentication
+	checkedACLs atomic.Uint64               // version of Kafka's ACLs at the last check, plus 1; 0: check again
+	activeWrite atomic.Pointer[ztree.Write] // in progress; the group coordinator may hold it for seconds
+}
 
 // revokeInterval is how often sessions are checked against changed Kafka ACLs.
 const revokeInterval = time.Second
@@ -31,17 +42,17 @@ func (s *Server) revokeSessions(ctx context.Context) {
 		// lists identifies the current Kafka ACLs. It is never 0, which in checkedACLs forces a check.
 		lists := uint64(t.State().ACLs()) + 1
 		for _, c := range s.bySession {
-			if c.checkedACLs.Load() != lists && c.authSettled() {
+			if c.revocation.checkedACLs.Load() != lists && c.revocation.authSettled() {
 				due = append(due, c)
 			}
 		}
 		s.gate.RUnlock()
 		s.unauthorized.forgetEnded(t)
 		for _, c := range due {
-			c.checkedACLs.Store(lists)
+			c.revocation.checkedACLs.Store(lists)
 			t = s.published() // closing the previous session took time
-			if path := c.unauthorizedPath(t); path != "" && !s.endSession(ctx, c, path) {
-				c.checkedACLs.Store(0)
+			if path := c.revocation.unauthorizedPath(t); path != "" && !s.endSession(ctx, c, path) {
+				c.revocation.checkedACLs.Store(0)
 			}
 		}
 	})
@@ -49,18 +60,20 @@ func (s *Server) revokeSessions(ctx context.Context) {
 
 // authSettled reports whether the client has had its chance to authenticate. Clients do so before
 // any other request.
-func (c *conn) authSettled() bool {
-	return c.sentRequest.Load() || c.s.cfg.Clock.Boot()-c.attached > c.s.cfg.HandshakeTimeout
+func (rc *revocationCheck) authSettled() bool {
+	c := rc.c
+	return rc.sentRequest.Load() || c.s.cfg.Clock.Boot()-c.attached > c.s.cfg.HandshakeTimeout
 }
 
 // unauthorizedPath returns a Kafka path that the client owns as an ephemeral znode, or is waiting
 // to write, without being authorized for it in t. It returns "" if there is none.
-func (c *conn) unauthorizedPath(t ztree.Tree) string {
-	if w := c.activeWrite.Load(); w != nil && ztree.Kafkas(w.Path) && !c.may(t, accessOf(w), w.ACLPath()) {
+func (rc *revocationCheck) unauthorizedPath(t ztree.Tree) string {
+	c := rc.c
+	if w := rc.activeWrite.Load(); w != nil && ztree.Kafkas(w.Path) && !c.perms.may(t, accessOf(w), w.ACLPath()) {
 		return w.Path
 	}
 	for _, path := range t.State().Ephemerals(c.caller.Session) {
-		if ztree.Kafkas(path) && !c.may(t, ztree.Create, path) {
+		if ztree.Kafkas(path) && !c.perms.may(t, ztree.Create, path) {
 			return path
 		}
 	}
@@ -72,7 +85,7 @@ func (s *Server) endSession(ctx context.Context, c *conn, path string) bool {
 	ctx, cancel := s.commitContext(ctx)
 	defer cancel()
 	k, args := logKey{host: hostOf(c.nc), why: "taken back"}, []any{
-		"principal", c.who.Load().Principal, "remote", c.nc.RemoteAddr(), "session", c.sessionName(),
+		"principal", c.perms.who.Load().Principal, "remote", c.nc.RemoteAddr(), "session", c.sessionName(),
 		"path", clip(path),
 	}
 	res, err := s.cfg.Backend.CloseSession(ctx, c.caller)
@@ -105,7 +118,7 @@ func (s *Server) authorizeOnClose(c *conn) {
 	if s.cfg.Authorizer == nil || c.caller.Session == 0 {
 		return
 	}
-	escaped := c.unauthorizedPath(s.published()) != ""
+	escaped := c.revocation.unauthorizedPath(s.published()) != ""
 	s.unauthorized.mu.Lock()
 	defer s.unauthorized.mu.Unlock()
 	if escaped {

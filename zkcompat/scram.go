@@ -21,24 +21,25 @@ type scramExchange struct {
 }
 
 // scramStep returns the reply to a token.
-func (c *conn) scramStep(token []byte) []byte {
+func (a *authenticator) scramStep(token []byte) []byte {
+	c := a.c
 	cfg := &c.s.cfg
-	if c.scram.step == nil {
+	if a.scram.step == nil {
 		isOffered := cfg.SCRAM != nil && cfg.Authorizer != nil
-		if c.scram.begun || !isOffered {
+		if a.scram.begun || !isOffered {
 			return nil
 		}
-		c.scram = scramExchange{begun: true, step: cfg.SCRAM(string(token))}
-		if c.scram.step == nil {
+		a.scram = scramExchange{begun: true, step: cfg.SCRAM(string(token))}
+		if a.scram.step == nil {
 			return nil
 		}
 		return token
 	}
-	reply, user, err := c.scram.step(token)
+	reply, user, err := a.scram.step(token)
 	if err == nil && user == "" {
 		return reply
 	}
-	c.scram.step = nil
+	a.scram.step = nil
 	if err != nil {
 		c.s.logLimited(slog.LevelWarn, logKey{host: hostOf(c.nc), why: "login"}, "authentication failed", "error", err, "remote", c.nc.RemoteAddr())
 		return nil
@@ -46,6 +47,6 @@ func (c *conn) scramStep(token []byte) []byte {
 	if !cfg.Authorizer.Super(acl.Client{Principal: "User:" + user}) {
 		return nil
 	}
-	c.addAuthID("User:"+user, jute.ACL{Scheme: "sasl", ID: user})
+	a.addAuthID("User:"+user, jute.ACL{Scheme: "sasl", ID: user})
 	return reply
 }

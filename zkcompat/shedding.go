@@ -61,9 +61,9 @@ func (s *Server) closeSlowest(beyond int, scope evictionScope) (closed bool) {
 		s.eachConn(func(c *conn) {
 			c.mu.Lock()
 			defer c.mu.Unlock()
-			stalled := c.writing && now-c.lastProgress >= stallTimeout
-			if c.unsent > most && (among == anyClient || stalled) {
-				slowest, most = c, c.unsent
+			stalled := c.out.writing && now-c.out.lastProgress >= stallTimeout
+			if c.out.unsent > most && (among == anyClient || stalled) {
+				slowest, most = c, c.out.unsent
 			}
 		})
 	}
@@ -89,10 +89,10 @@ func (s *Server) shedRequests() {
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			waited := time.Millisecond
-			if len(c.queue) > 0 {
-				waited = max(waited, now-c.queue[0].received)
+			if len(c.queue.requests) > 0 {
+				waited = max(waited, now-c.queue.requests[0].received)
 			}
-			if weight := float64(c.pending) * waited.Seconds(); weight > most {
+			if weight := float64(c.queue.pending) * waited.Seconds(); weight > most {
 				heaviest, most = c, weight
 			}
 		})

@@ -37,7 +37,7 @@ func (s *Server) notifyTopicVisibility(before, now *acl.Rules) {
 	// watch, and only collects the clients.
 	moved := map[acl.Client]bool{}
 	s.watches.take(childTable, path, func(w *watch) bool {
-		moved[w.c.who.Load().Client] = false
+		moved[w.c.perms.who.Load().Client] = false
 		return true
 	})
 	v, policy := s.published().State(), &s.cfg.Authorizer.Policy
@@ -50,8 +50,8 @@ func (s *Server) notifyTopicVisibility(before, now *acl.Rules) {
 	}
 	s.gate.Lock()
 	defer s.gate.Unlock()
-	for _, w := range s.watches.take(childTable, path, func(w *watch) bool { return !moved[w.c.who.Load().Client] }) {
-		w.c.event(jute.Event{Type: jute.NodeChildrenChanged, Path: underChroot(w.chroot, path)}.AppendFrame(nil))
+	for _, w := range s.watches.take(childTable, path, func(w *watch) bool { return !moved[w.c.perms.who.Load().Client] }) {
+		w.c.out.event(jute.Event{Type: jute.NodeChildrenChanged, Path: underChroot(w.chroot, path)}.AppendFrame(nil))
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 // Only the Raft leader expires sessions, so each node reports to it which sessions it has heard from.
 // As in ZooKeeper, such a sign of life is called a touch. A client takes any response as proof that its
 // session is alive. While reports go unacknowledged, a node therefore first holds its responses back
-// (conn.awaitLeaderLocked), and then closes its connections (sweep).
+// (output.awaitLeaderLocked), and then closes its connections (sweep).
 
 // TouchReport lists the sessions active on this node since the last acknowledged report. The caller
 // sends it to the Raft leader and, once that responds, passes it to AckTouches.

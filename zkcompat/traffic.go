@@ -113,7 +113,7 @@ func (c *conn) metrics(brief bool) []metric {
 	defer c.mu.Unlock()
 	t := &c.traffic
 	out := []metric{
-		{"queued", "outstanding_requests", len(c.queue)},
+		{"queued", "outstanding_requests", len(c.queue.requests)},
 		{"recved", "packets_received", t.received},
 		{"sent", "packets_sent", t.sent},
 	}

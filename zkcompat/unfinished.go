@@ -32,7 +32,7 @@ func (u *unfinished) holds(c *conn, bytes int) {
 
 // note updates c's entry. It removes and returns the oldest frames that exceed the limit, whose connections
 // the caller closes without holding mu.
-func (u *unfinished) note(c *conn, bytes int) (giveWay []partialFrame) {
+func (u *unfinished) note(c *conn, bytes int) (evicted []partialFrame) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	i := slices.IndexFunc(u.frames, func(f partialFrame) bool { return f.of == c })
@@ -46,8 +46,8 @@ func (u *unfinished) note(c *conn, bytes int) (giveWay []partialFrame) {
 	}
 	for u.bytes > u.limit {
 		u.bytes -= u.frames[0].bytes
-		giveWay = append(giveWay, u.frames[0])
+		evicted = append(evicted, u.frames[0])
 		u.frames = slices.Delete(u.frames, 0, 1)
 	}
-	return giveWay
+	return evicted
 }

@@ -22,8 +22,8 @@ import (
 // or when the session leaves its group (ztree.Left). Those events, like a snapshot, do not say what a client
 // has missed, so fireMissed derives it from the zxid at which each watch was set.
 //
-// A client gets an event only if it may read the watched znode (conn.may). The event of a single change also
-// requires that it may list the child that changed (conn.mayNotify).
+// A client gets an event only if it may read the watched znode (permissions.may). The event of a single change also
+// requires that it may list the child that changed (permissions.mayNotify).
 
 // table is a kind of watch. exists and getData share one (ZooKeeper's dataWatches).
 type table uint8
@@ -340,14 +340,14 @@ func (s *Server) send(t table, n notification, typ jute.EventType, notified map[
 		if s.isGated(path, w) {
 			return true // it fires in generationPublished instead
 		}
-		if w.c.mayNotify(n.tree, path, n.changed) {
+		if w.c.perms.mayNotify(n.tree, path, n.changed) {
 			return false
 		}
 		// The client is not authorized for the event, so its watch stays armed while the budget lasts.
 		return inTime(w)
 	})
 	persistent := s.watches.persistent(t, path, func(w *watch, recursive bool) bool {
-		return inTime(w) && w.c.mayNotifyPersistent(n.tree, path, n.changed, recursive)
+		return inTime(w) && w.c.perms.mayNotifyPersistent(n.tree, path, n.changed, recursive)
 	})
 	for _, c := range late { // close first, so that they get no unauthorized event
 		c.kill("a change triggered too many watches to process this client's in time")
@@ -368,10 +368,10 @@ func (s *Server) send(t table, n notification, typ jute.EventType, notified map[
 			notified[recipient{w.c, w.chroot}] = true
 		}
 		if w.chroot != "" {
-			w.c.event(jute.Event{Type: typ, Path: underChroot(w.chroot, path)}.AppendFrame(nil))
+			w.c.out.event(jute.Event{Type: typ, Path: underChroot(w.chroot, path)}.AppendFrame(nil))
 			continue
 		}
-		w.c.event(frame)
+		w.c.out.event(frame)
 	}
 }
 
@@ -495,9 +495,9 @@ func (s *Server) fireMissed(t table, path string, skip func(*watch) bool) {
 // missedEvent returns the event that an armed watch is due, or 0. The caller must send it.
 func (s *Server) missedEvent(t table, path string, w *watch) jute.EventType {
 	switch {
-	case !w.c.mayWatch(s.tree, path):
+	case !w.c.perms.mayWatch(s.tree, path):
 		return 0
-	case w.absent && w.c.hidesTopic(s.tree, path):
+	case w.absent && w.c.perms.hidesTopic(s.tree, path):
 		return 0 // to this client the topic still does not exist
 	}
 	typ := missed(s.tree, t, path, w.c.observer(), w.zxid, w.absent)
@@ -517,6 +517,6 @@ type firing struct {
 
 func sendAll(due []firing) {
 	for _, f := range due {
-		f.c.event(jute.Event{Type: f.typ, Path: underChroot(f.chroot, f.path)}.AppendFrame(nil))
+		f.c.out.event(jute.Event{Type: f.typ, Path: underChroot(f.chroot, f.path)}.AppendFrame(nil))
 	}
 }

@@ -2,7 +2,6 @@ package zkcompat
 
 import (
 	"context"
-	"strings"
 	"sync"
 	"time"
 
@@ -13,15 +12,16 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
-// This file connects a client's requests to its jvmconsumer.Tracker, which infers from them how far a JVM
-// consumer's rebalance has got (its progress). The connection feeds the tracker with reads and writes, and
-// acts on its decisions: it delays a read of a partition map, fires or mutes the watch on the member list, or
-// asks the coordinator to give the group the shared view in place of member views. The progress is stored in
-// the metadata, where it outlives the connection.
-
-// consumerTracker follows the rebalances of a connection's client, in case it is a consumer with a
-// member view. No other lock is taken while mu is held.
+// consumerTracker follows the rebalances of a connection's client, in case it is a JVM consumer with a member
+// view. It feeds reads and writes to a jvmconsumer.Tracker, which infers from them how far a rebalance has got
+// (its progress), and acts on the decisions: it delays a read of a partition map, fires or mutes the watch on the
+// member list, or asks the coordinator to give the group the shared view in place of member views. It stores the
+// progress in the metadata, where that outlives the connection.
+//
+// mu guards the fields below it. No other lock is taken while it is held.
 type consumerTracker struct {
+	c *conn
+
 	mu      sync.Mutex
 	tracker jvmconsumer.Tracker
 
@@ -29,22 +29,22 @@ type consumerTracker struct {
 	recheck bool // and must compare the tracker with the metadata once more
 }
 
-func (c *consumerTracker) with(do func(*jvmconsumer.Tracker)) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	do(&c.tracker)
+func (ct *consumerTracker) with(do func(*jvmconsumer.Tracker)) {
+	ct.mu.Lock()
+	defer ct.mu.Unlock()
+	do(&ct.tracker)
 }
 
 // memberView returns the client's member view, if it has one.
-func (c *conn) memberView(t ztree.Tree) (jvmconsumer.MemberView, bool) {
-	return t.MemberView(c.observer())
+func (ct *consumerTracker) memberView(t ztree.Tree) (jvmconsumer.MemberView, bool) {
+	return t.MemberView(ct.c.observer())
 }
 
-// trackRead records a read. The caller holds Server.gate, so that no view changes between the read and
+// trackRead records a read. The caller holds Server.gate, so that no member view changes between the read and
 // its record.
-func (c *conn) trackRead(tree ztree.Tree, op jute.Op, path string, data []byte) (request jvmconsumer.Request, progressed bool) {
-	ownView := op == jute.OpGetData && jvmconsumer.IsTopic(path) && tree.OmitsPartitions(c.observer())
-	c.consumer.with(func(t *jvmconsumer.Tracker) {
+func (ct *consumerTracker) trackRead(tree ztree.Tree, op jute.Op, path string, data []byte) (request jvmconsumer.Request, progressed bool) {
+	ownView := op == jute.OpGetData && jvmconsumer.IsTopic(path) && tree.OmitsPartitions(ct.c.observer())
+	ct.with(func(t *jvmconsumer.Tracker) {
 		before, _ := t.Progress()
 		switch op {
 		case jute.OpExists:
@@ -61,35 +61,37 @@ func (c *conn) trackRead(tree ztree.Tree, op jute.Op, path string, data []byte) 
 }
 
 // reportProgress stores the client's progress in the background, so that no rebalance waits for it.
-func (c *conn) reportProgress() {
+func (ct *consumerTracker) reportProgress() {
+	c := ct.c
 	running := false
-	c.consumer.with(func(*jvmconsumer.Tracker) {
-		running, c.consumer.storing, c.consumer.recheck = c.consumer.storing, true, true
+	ct.with(func(*jvmconsumer.Tracker) {
+		running, ct.storing, ct.recheck = ct.storing, true, true
 	})
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !running && !c.closed {
-		c.wg.Go(c.storeProgress)
+		c.wg.Go(ct.storeProgress)
 	}
 }
 
 // storeProgress proposes the tracker's latest progress, one command at a time. After a failure, the next
 // step of the client or publication of its group tries again.
-func (c *conn) storeProgress() {
+func (ct *consumerTracker) storeProgress() {
+	c := ct.c
 	for {
 		var progress jvmconsumer.Progress
 		var due, observed bool
-		c.consumer.with(func(t *jvmconsumer.Tracker) {
-			due = c.consumer.recheck
-			c.consumer.storing, c.consumer.recheck = due, false
+		ct.with(func(t *jvmconsumer.Tracker) {
+			due = ct.recheck
+			ct.storing, ct.recheck = due, false
 			progress, observed = t.Progress()
 		})
 		if !due {
 			return
 		}
 		tree := c.s.published()
-		v, hasView := c.memberView(tree)
-		if !observed || !hasView || v.Progress == progress {
+		v, hasMemberView := ct.memberView(tree)
+		if !observed || !hasMemberView || v.Progress == progress {
 			continue
 		}
 		index, err := c.s.cfg.Backend.reportRebalance(c.ctx, c.caller, v, progress)
@@ -103,45 +105,45 @@ func (c *conn) storeProgress() {
 }
 
 // trackWrite records the result of a write.
-func (c *conn) trackWrite(w *ztree.Write, code jute.Code) {
+func (ct *consumerTracker) trackWrite(w *ztree.Write, code jute.Code) {
 	missingParent := code == jute.NoNode // the client creates it and tries again
 	if (w.Op == jute.OpCreate || w.Op == jute.OpSetData) && !missingParent {
-		c.consumer.with(func(t *jvmconsumer.Tracker) { t.Wrote(w.Path, code == jute.OK) })
+		ct.with(func(t *jvmconsumer.Tracker) { t.Wrote(w.Path, code == jute.OK) })
 	}
 }
 
 // awaitHandover delays a rebalance's first read of the member view until the partitions that other
 // members are releasing have entered it. It returns false if the connection closed.
-func (c *conn) awaitHandover(path string) bool {
+func (ct *consumerTracker) awaitHandover(path string) bool {
 	var hold jvmconsumer.Hold
 	held := false
-	c.consumer.with(func(t *jvmconsumer.Tracker) { hold, held = t.Hold(path) })
+	ct.with(func(t *jvmconsumer.Tracker) { hold, held = t.Hold(path) })
 	if held {
-		c.awaitGeneration()
-		// hold.Limit says which limit applies to the current view, or 0 if the read need not wait. Each pass
+		ct.awaitGeneration()
+		// hold.Limit says which limit applies to the current member view, or 0 if the read need not wait. Each pass
 		// waits until a shorter one applies.
 		for _, limit := range []time.Duration{jvmconsumer.LongHold, jvmconsumer.StartHold, jvmconsumer.BusyHold} {
-			inTime := c.awaitView(limit, func(v jvmconsumer.MemberView) bool { return hold.Limit(v) < limit })
+			inTime := ct.awaitMemberView(limit, func(v jvmconsumer.MemberView) bool { return hold.Limit(v) < limit })
 			if !inTime { // the client reads what there is
 				break
 			}
 		}
 	}
-	return c.ctx.Err() == nil
+	return ct.c.ctx.Err() == nil
 }
 
 // awaitGeneration waits while the client is a consumer that its mixed group's generation lacks. It would
 // compute an assignment that conflicts with those of the others.
-func (c *conn) awaitGeneration() {
-	c.awaitGroup(jvmconsumer.LongHold, func(t ztree.Tree) bool { // after the limit, the client reads what there is
-		return !t.AwaitsGeneration(c.observer())
+func (ct *consumerTracker) awaitGeneration() {
+	ct.awaitGroup(jvmconsumer.LongHold, func(t ztree.Tree) bool { // after the limit, the client reads what there is
+		return !t.AwaitsGeneration(ct.c.observer())
 	})
 }
 
-// awaitView waits until the client's member view is ready or gone, or for limit.
-func (c *conn) awaitView(limit time.Duration, ready func(jvmconsumer.MemberView) bool) (inTime bool) {
-	return c.awaitGroup(limit, func(t ztree.Tree) bool {
-		v, ok := c.memberView(t)
+// awaitMemberView waits until the client's member view is ready or gone, or for limit.
+func (ct *consumerTracker) awaitMemberView(limit time.Duration, ready func(jvmconsumer.MemberView) bool) (inTime bool) {
+	return ct.awaitGroup(limit, func(t ztree.Tree) bool {
+		v, ok := ct.memberView(t)
 		return !ok || ready(v)
 	})
 }
@@ -151,7 +153,8 @@ const groupRecheckInterval = 100 * time.Millisecond
 
 // awaitGroup waits until ready is true of the published tree, or for limit. ready may visit all of a member's
 // partitions, and a rebalance has a log entry for each partition, so it must not run in Server.apply.
-func (c *conn) awaitGroup(limit time.Duration, ready func(ztree.Tree) bool) (inTime bool) {
+func (ct *consumerTracker) awaitGroup(limit time.Duration, ready func(ztree.Tree) bool) (inTime bool) {
+	c := ct.c
 	ctx, cancel := context.WithTimeout(c.ctx, limit)
 	defer cancel()
 	for ctx.Err() == nil {
@@ -167,9 +170,10 @@ func (c *conn) awaitGroup(limit time.Duration, ready func(ztree.Tree) bool) (inT
 	return false
 }
 
-// requestView passes the tracker's request to the coordinator. registration is the path of the client's
+// requestSharedView passes the tracker's request to the coordinator. registration is the path of the client's
 // own. The shared view arrives in time for its current attempt, or else its next retry asks again.
-func (c *conn) requestView(request jvmconsumer.Request, registration string) {
+func (ct *consumerTracker) requestSharedView(request jvmconsumer.Request, registration string) {
+	c := ct.c
 	member := state.ParsePath(registration)
 	own, _ := c.s.published().State().MemberOf(c.caller.Session, member.Group)
 	if own == "" {
@@ -181,7 +185,7 @@ func (c *conn) requestView(request jvmconsumer.Request, registration string) {
 	if request == jvmconsumer.WithdrawSharedView {
 		backend.explainSharedView(ctx, c.caller, &statepb.ExplainSharedView{Group: member.Group, WithdrawnBy: own})
 	} else if backend.explainSharedView(ctx, c.caller, &statepb.ExplainSharedView{Group: member.Group, Nonconforming: own}) {
-		_ = c.s.await(ctx, func(t ztree.Tree) bool { // after the limit, the client reads its own view again
+		_ = c.s.await(ctx, func(t ztree.Tree) bool { // after the limit, the client reads its member view again
 			return !t.OmitsPartitions(c.observer())
 		})
 	}
@@ -192,9 +196,9 @@ func (c *conn) requestView(request jvmconsumer.Request, registration string) {
 // and a muted watch has its zxid advanced so that it does not report the same change later. The call may also
 // start storeProgress. The caller holds Server.gate for writing.
 func (w *watch) memberListEvent(t ztree.Tree, path string, missed jute.EventType) jute.EventType {
-	v, hasView := w.c.memberView(t)
+	v, hasMemberView := w.c.consumer.memberView(t)
 	due := missed == jute.NodeChildrenChanged
-	if !hasView || path != state.GroupDir(v.Group)+"/ids" || missed != 0 && !due {
+	if !hasMemberView || path != state.GroupDir(v.Group)+"/ids" || missed != 0 && !due {
 		return missed
 	}
 	var fire, unstored bool
@@ -203,8 +207,8 @@ func (w *watch) memberListEvent(t ztree.Tree, path string, missed jute.EventType
 		progress, observed := tracker.Progress()
 		unstored = observed && progress != v.Progress
 	})
-	if unstored { // for example, this is its first view
-		w.c.reportProgress()
+	if unstored { // for example, this is its first member view
+		w.c.consumer.reportProgress()
 	}
 	if fire {
 		return jute.NodeChildrenChanged
@@ -212,14 +216,4 @@ func (w *watch) memberListEvent(t ztree.Tree, path string, missed jute.EventType
 	since, _ := t.Gated(path, w.c.observer())
 	w.zxid = max(w.zxid, int64(since))
 	return 0
-}
-
-// hidesTopic reports whether a topic's znode is absent for the client, because that is a JVM consumer
-// and may not consume the topic. NOAUTH would keep it from reading its other topics too.
-func (c *conn) hidesTopic(t ztree.Tree, path string) bool {
-	if c.s.cfg.Authorizer == nil || !jvmconsumer.IsTopic(path) {
-		return false
-	}
-	by := c.asker(t)
-	return t.HidesTopic(&by, c.observer(), path[strings.LastIndexByte(path, '/')+1:])
 }
