@@ -127,7 +127,8 @@ func TestExpiryOfAGroupCostsLinearWork(t *testing.T) {
 		expiry.Sessions = append(expiry.Sessions, &pb.CloseSession{Session: z.Stat.EphemeralOwner, AttachEpoch: 1})
 	}
 	cost := g.measure(&pb.Command{Body: &pb.Command_ExpireSessions{ExpireSessions: expiry}})
-	if cost.generationLookups != members || cost.authorizations != 0 {
+	// An ended session sees no generation, so its watch on the member list fires. That takes two authorizations.
+	if cost.generationLookups != members || cost.authorizations != 2*int64(len(expiry.Sessions)) {
 		t.Errorf("got %+v, want one check of each watch on the member list, and none of the ended sessions' other watches", cost)
 	}
 }

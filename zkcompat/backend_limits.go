@@ -54,14 +54,14 @@ func makesQuota(w ztree.Write) bool {
 
 // checkLengths rejects a write that adds a name or value that no Kafka response could carry. A znode that already
 // has one can still be changed and deleted.
-func checkLengths(v ztree.Tree, w *ztree.Write) error {
+func checkLengths(t ztree.Tree, w *ztree.Write) error {
 	if w.Op == jute.OpCreate {
 		if err := state.CheckZnodeName(w.Path); err != nil {
 			return err
 		}
 	}
 	return state.CheckZnodeData(w.Path, w.Data, func() []byte {
-		stored, _ := v.Node(w.Path, ztree.Observer{})
+		stored, _ := t.Node(w.Path, ztree.Observer{})
 		return stored.Data
 	})
 }

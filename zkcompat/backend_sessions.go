@@ -13,7 +13,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Caller identifies the session behind a request. AttachEpoch increases with each reconnection,
+// Caller identifies the session behind a request. A session is attached to one connection at a time.
+// AttachEpoch increases with each reconnection,
 // so that requests from the session's earlier connections are rejected.
 type Caller struct {
 	Session     id.SessionID

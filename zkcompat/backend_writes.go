@@ -48,8 +48,8 @@ func (b *Backend) Write(ctx context.Context, c Caller, w ztree.Write) (Result, e
 	}
 	defer end()
 	for try := range maxReplans {
-		v := ztree.New(b.view.Load()) // never older than what the session has seen
-		plan := b.plan(v, &w)
+		t := ztree.New(b.view.Load()) // never older than what the session has seen
+		plan := b.plan(t, &w)
 		decidedLocally := plan.Command == nil || plan.Current
 		if decidedLocally && try == 0 { // a local decision must reflect all acknowledged writes
 			if _, err := b.Sync(ctx); err != nil {
@@ -57,7 +57,7 @@ func (b *Backend) Write(ctx context.Context, c Caller, w ztree.Write) (Result, e
 			}
 			continue
 		}
-		r := &statepb.Result{Code: plan.Code, Text: plan.Text, Index: uint64(v.Index())}
+		r := &statepb.Result{Code: plan.Code, Text: plan.Text, Index: uint64(t.Index())}
 		if plan.Command != nil {
 			// The state machine rejects the command if the ACL that authorized it has changed.
 			plan.Command.Judged = w.Judged
@@ -81,17 +81,17 @@ func (b *Backend) Write(ctx context.Context, c Caller, w ztree.Write) (Result, e
 func isStale(r *statepb.Result) bool { return r.Code == statepb.Code_STALE }
 
 // plan turns a write into a command or a rejection, applying this broker's policies and limits.
-func (b *Backend) plan(v ztree.Tree, w *ztree.Write) ztree.Plan {
-	plan := v.Plan(*w, newTopicID())
-	if code, why := b.forbids(v.State(), plan.Command); code != statepb.Code_OK {
+func (b *Backend) plan(t ztree.Tree, w *ztree.Write) ztree.Plan {
+	plan := t.Plan(*w, newTopicID())
+	if code, why := b.forbids(t.State(), plan.Command); code != statepb.Code_OK {
 		return ztree.Plan{Code: code, Text: why}
 	}
-	if err := checkLengths(v, w); err != nil {
+	if err := checkLengths(t, w); err != nil {
 		return ztree.Plan{Code: statepb.Code_INVALID, Text: err.Error()}
 	}
 	b.enforceQuotas(plan.Command)
 	recordRoot(plan.Command, w.Root)
-	if why := cmp.Or(b.full(v.State(), w, plan.Command), v.State().Full(plan.Command, b.cfg.MaxMetadataBytes())); why != "" {
+	if why := cmp.Or(b.full(t.State(), w, plan.Command), t.State().Full(plan.Command, b.cfg.MaxMetadataBytes())); why != "" {
 		return ztree.Plan{Code: statepb.Code_INVALID, Text: why}
 	}
 	return plan

@@ -18,7 +18,7 @@ import (
 
 // A touch report (Server.Touches) lists the sessions that the Raft leader should renew. A
 // connection queues MaxQueuedBytes of requests, and beyond that uses a shared buffer of
-// MaxBorrowed. With UngatedPings false, responses wait for the leader's acknowledgement, as in
+// MaxBorrowed. With IgnoreLeaderContact false, responses wait for the leader's acknowledgement, as in
 // production.
 
 // heldPath is among Kafka's ACLs, so each write to it is a command of its own instead of part of a pipeline.
@@ -306,7 +306,7 @@ func awaitResponses(t *testing.T, s *zkcompat.Server, responses int64) {
 // waits for a report that was sent after it was built.
 func TestSlowTouchAcknowledgements(t *testing.T) {
 	clk := &bootClock{at: time.Hour}
-	s, addr := serve(t, newBackend(t), func(c *zkcompat.Config) { c.UngatedPings, c.Clock = false, clk })
+	s, addr := serve(t, newBackend(t), func(c *zkcompat.Config) { c.IgnoreLeaderContact, c.Clock = false, clk })
 	short, long := connect(t, addr, jute.ConnectRequest{TimeoutMs: 6000}), connect(t, addr, jute.ConnectRequest{TimeoutMs: 30_000})
 	before := s.Touches()
 	clk.add(lease.AnswersFor + time.Millisecond)
@@ -340,7 +340,7 @@ func TestSlowTouchAcknowledgements(t *testing.T) {
 // Responses withheld for the Raft leader's acknowledgement do not mark their client as slow.
 func TestWithheldResponsesDoNotEvictTheirClient(t *testing.T) {
 	clk := &bootClock{at: time.Hour}
-	s, addr := serve(t, newBackend(t), func(c *zkcompat.Config) { c.UngatedPings, c.Clock, c.MaxUnsent = false, clk, 10_000 })
+	s, addr := serve(t, newBackend(t), func(c *zkcompat.Config) { c.IgnoreLeaderContact, c.Clock, c.MaxUnsent = false, clk, 10_000 })
 	modest, greedy := connect(t, addr, jute.ConnectRequest{TimeoutMs: 30_000}), connect(t, addr, jute.ConnectRequest{TimeoutMs: 30_000})
 	greedy.create("/large", strings.Repeat("x", 100_000), 0)
 	clk.add(time.Second)
@@ -362,7 +362,7 @@ func TestWithheldResponsesDoNotEvictTheirClient(t *testing.T) {
 func TestReportAfterAPauseHasAges(t *testing.T) {
 	const timeout, pause = 21 * time.Second, 5 * time.Second
 	clk := &bootClock{at: time.Hour}
-	s, addr := serve(t, newBackend(t), func(c *zkcompat.Config) { c.UngatedPings, c.Clock = false, clk })
+	s, addr := serve(t, newBackend(t), func(c *zkcompat.Config) { c.IgnoreLeaderContact, c.Clock = false, clk })
 	c := connect(t, addr, jute.ConnectRequest{TimeoutMs: int32(timeout.Milliseconds())})
 	clk.add(pause)
 	r := s.Touches()

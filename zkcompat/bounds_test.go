@@ -73,7 +73,7 @@ func (c *fastClock) Boot() time.Duration {
 
 // Watches that stay registered are checked for each operation of a multi, which blocks the node. If
 // that takes too long, their clients are disconnected.
-func TestPersistentWatchesDoNotStallTheNode(t *testing.T) {
+func TestPersistentWatchesDoNotBlockTheNode(t *testing.T) {
 	for name, arm := range map[string]func(c *rawClient){
 		"persistent":   func(c *rawClient) { c.addWatch("/public", persistent) },
 		"recursive":    func(c *rawClient) { c.addWatch("/", recursive) },
@@ -188,7 +188,7 @@ func TestLargeChildListsAreSerialized(t *testing.T) {
 // Unsent responses are bounded even if they are built faster than slow readers are detected.
 func TestLargeResponsesDoNotAccumulate(t *testing.T) {
 	const limit = 2 << 20
-	const hardLimit = 4 * limit // above it, the server disconnects clients without waiting for them to stall
+	const hardLimit = 4 * limit // above it, the server disconnects clients without waiting for them to block
 	s, addr := serve(t, newBackend(t), func(c *zkcompat.Config) { c.MaxUnsent, c.TakeTimeout, c.Clock = limit, time.Hour, &bootClock{} })
 	c := session(t, addr)
 	c.create("/long", "", 0)
@@ -196,10 +196,10 @@ func TestLargeResponsesDoNotAccumulate(t *testing.T) {
 		c.create("/long/"+strings.Repeat(fmt.Sprint(letter), jute.MaxFrame*9/10), "", 0)
 	}
 	for range 8 { // together several times hardLimit
-		stalled := session(t, addr)
-		_ = stalled.nc.(*net.TCPConn).SetReadBuffer(4 << 10)
-		stalled.send(jute.OpGetChildren, &jute.PathWatch{Path: "/long"})
-		_, _ = stalled.nc.Read(make([]byte, 1)) // waits for the response or a close
+		blocked := session(t, addr)
+		_ = blocked.nc.(*net.TCPConn).SetReadBuffer(4 << 10)
+		blocked.send(jute.OpGetChildren, &jute.PathWatch{Path: "/long"})
+		_, _ = blocked.nc.Read(make([]byte, 1)) // waits for the response or a close
 		done := s.BlockLargeResponses()
 		unsent := s.Unsent()
 		if done(); unsent > hardLimit {

@@ -75,7 +75,7 @@ func TestHighLevelConsumer(t *testing.T) {
 	var servers []*zkcompat.Server
 	var addrs []string
 	for _, n := range nodes {
-		s, addr := serve(t, n.b, func(c *zkcompat.Config) { c.UngatedPings = false })
+		s, addr := serve(t, n.b, func(c *zkcompat.Config) { c.IgnoreLeaderContact = false })
 		servers, addrs = append(servers, s), append(addrs, addr)
 	}
 	f.lead(t, servers...)

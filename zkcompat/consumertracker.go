@@ -40,10 +40,10 @@ func (ct *consumerTracker) memberView(t ztree.Tree) (jvmconsumer.MemberView, boo
 	return t.MemberView(ct.c.observer())
 }
 
-// trackRead records a read. The caller holds Server.gate, so that no member view changes between the read and
+// trackRead records a read. The caller holds Server.treeMu, so that no member view changes between the read and
 // its record.
 func (ct *consumerTracker) trackRead(tree ztree.Tree, op jute.Op, path string, data []byte) (request jvmconsumer.Request, progressed bool) {
-	ownView := op == jute.OpGetData && jvmconsumer.IsTopic(path) && tree.OmitsPartitions(ct.c.observer())
+	inMemberView := op == jute.OpGetData && jvmconsumer.IsTopic(path) && tree.OmitsPartitions(ct.c.observer())
 	ct.with(func(t *jvmconsumer.Tracker) {
 		before, _ := t.Progress()
 		switch op {
@@ -52,7 +52,7 @@ func (ct *consumerTracker) trackRead(tree ztree.Tree, op jute.Op, path string, d
 		case jute.OpGetChildren, jute.OpGetChildren2:
 			t.Listed(path)
 		case jute.OpGetData:
-			request = t.Read(path, data, ownView)
+			request = t.Read(path, data, inMemberView)
 		}
 		after, _ := t.Progress()
 		progressed = after != before
@@ -194,7 +194,7 @@ func (ct *consumerTracker) requestSharedView(request jvmconsumer.Request, regist
 // memberListEvent returns the event of a watch on a group's member list after a publication, or 0. missed is
 // the event that the znode's change calls for. For a client with a member view, the tracker decides instead,
 // and a muted watch has its zxid advanced so that it does not report the same change later. The call may also
-// start storeProgress. The caller holds Server.gate for writing.
+// start storeProgress. The caller holds Server.treeMu for writing.
 func (w *watch) memberListEvent(t ztree.Tree, path string, missed jute.EventType) jute.EventType {
 	v, hasMemberView := w.c.consumer.memberView(t)
 	due := missed == jute.NodeChildrenChanged
@@ -213,7 +213,7 @@ func (w *watch) memberListEvent(t ztree.Tree, path string, missed jute.EventType
 	if fire {
 		return jute.NodeChildrenChanged
 	}
-	since, _ := t.Gated(path, w.c.observer())
+	since, _ := t.GenerationZxid(path, w.c.observer())
 	w.zxid = max(w.zxid, int64(since))
 	return 0
 }

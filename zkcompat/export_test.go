@@ -26,14 +26,14 @@ func (r TouchReport) All() []id.SessionID {
 
 // Waiters returns the number of requests that wait for a later tree.
 func (s *Server) Waiters() int {
-	s.gate.RLock()
-	defer s.gate.RUnlock()
+	s.treeMu.RLock()
+	defer s.treeMu.RUnlock()
 	return len(s.waiters)
 }
 
 // GenerationLookups returns how many watches the latest update has looked up in a generation.
 func (s *Server) GenerationLookups() int {
-	s.gate.RLock()
-	defer s.gate.RUnlock()
+	s.treeMu.RLock()
+	defer s.treeMu.RUnlock()
 	return s.watchBudget.generationLookups
 }

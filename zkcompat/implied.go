@@ -89,7 +89,7 @@ func (wr *znodeWriter) storeImpliedDirs(r request, ws ...ztree.Write) bool {
 }
 
 // endImpliedWatches fires the child watches on the directories that a deleted znode has implied. The caller
-// holds Server.gate for writing.
+// holds Server.treeMu for writing.
 func (s *Server) endImpliedWatches(deleted string) {
 	for _, dir := range ztree.ImpliedPaths(deleted) {
 		s.fireMissed(childTable, dir, nil)

@@ -20,7 +20,7 @@ func (rd *znodeReader) countDescendants(r request) {
 		return
 	}
 	_, path := c.s.cutChroot(req.Path)
-	if !rd.awaitReceived(r, func(v ztree.Tree, cmd *statepb.Command) bool { return v.MayChangeSubtree(cmd, path) }) {
+	if !rd.awaitReceived(r, func(t ztree.Tree, cmd *statepb.Command) bool { return t.MayChangeSubtree(cmd, path) }) {
 		return
 	}
 	t := c.s.published()
@@ -29,7 +29,7 @@ func (rd *znodeReader) countDescendants(r request) {
 		code = jute.NoAuth
 	} else if _, ok := t.Node(path, c.observer()); !ok {
 		code = jute.NoNode
-	} else { // counting a large tree is slow, so it runs without Server.gate
+	} else { // counting a large tree is slow, so it runs without Server.treeMu
 		rd.awaitLarge()
 		count = rd.descendants(t, path)
 	}
@@ -56,7 +56,7 @@ func (rd *znodeReader) listEphemerals(r request) {
 		c.malformed(r, err)
 		return
 	}
-	as, prefix := c.s.cutChroot(req.Path)
+	chroot, prefix := c.s.cutChroot(req.Path)
 	prefix = strings.TrimSpace(prefix)
 	if prefix == "/" {
 		prefix = ""
@@ -65,7 +65,7 @@ func (rd *znodeReader) listEphemerals(r request) {
 		mine := []string{}
 		for _, p := range t.Ephemerals(c.caller.Session) {
 			if strings.HasPrefix(p, prefix) {
-				mine = append(mine, underChroot(as, p))
+				mine = append(mine, underChroot(chroot, p))
 			}
 		}
 		slices.Sort(mine)

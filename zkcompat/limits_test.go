@@ -164,12 +164,12 @@ func TestSnapshotFiresNoChildWatchOnAnUnchangedZnode(t *testing.T) {
 
 func TestClientThatIgnoresItsEventsIsDisconnected(t *testing.T) {
 	clk := &bootClock{at: time.Hour}
-	gated := func(c *zkcompat.Config) {
-		c.UngatedPings = false
+	needsLeader := func(c *zkcompat.Config) {
+		c.IgnoreLeaderContact = false
 		c.Clock = clk
 		c.MaxOutput = 1
 	}
-	onVirtualNode(t, nodeOptions{server: gated}, func(_ *testing.T, n *virtualNode) {
+	onVirtualNode(t, nodeOptions{server: needsLeader}, func(_ *testing.T, n *virtualNode) {
 		const path = "/abc" // its event has 36 bytes, and 64 times MaxOutput may be unsent
 		n.put(path, "")
 		n.session().addWatch(path, persistent)

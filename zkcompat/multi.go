@@ -266,8 +266,8 @@ func (m multi) read() {
 			return
 		}
 	}
-	affectsRead := func(v ztree.Tree, cmd *statepb.Command) bool {
-		mayChange := func(path string) bool { return v.MayChange(cmd, path) }
+	affectsRead := func(t ztree.Tree, cmd *statepb.Command) bool {
+		mayChange := func(path string) bool { return t.MayChange(cmd, path) }
 		return len(paths) > maxComparedPaths || slices.ContainsFunc(paths, mayChange)
 	}
 	if !c.reader.awaitReceived(m.r, affectsRead) {

@@ -11,7 +11,7 @@ import (
 func TestConnectionOutlastsAnOutageOfTwoThirdsOfItsTimeout(t *testing.T) {
 	clk := &bootClock{at: time.Hour}
 	s, addr := serve(t, newBackend(t), func(c *zkcompat.Config) {
-		c.UngatedPings = false
+		c.IgnoreLeaderContact = false
 		c.Clock = clk
 		c.BrokerSessionTimeout = 18 * time.Second
 	})

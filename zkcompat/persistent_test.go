@@ -79,7 +79,7 @@ func TestRecursiveWatchesRespectACLs(t *testing.T) {
 }
 
 // Persistent watches produce output without requests, so a client that reads nothing is disconnected.
-func TestStalledWatchersAreDisconnected(t *testing.T) {
+func TestBlockedWatchersAreDisconnected(t *testing.T) {
 	_, addr := serve(t, newBackend(t), func(c *zkcompat.Config) { c.MaxOutput = 1 << 10 })
 	a, w := session(t, addr), session(t, addr)
 	path := "/" + strings.Repeat("a", 1000)
@@ -106,9 +106,9 @@ func TestUnreadResponsesAreBounded(t *testing.T) {
 	a.create("/large", strings.Repeat("x", 1000_000), 0)
 	const many = 20
 	for range many {
-		stalled := session(t, addr)
+		blocked := session(t, addr)
 		for range 30 { // more than its socket holds
-			stalled.send(jute.OpGetData, &jute.PathWatch{Path: "/large"})
+			blocked.send(jute.OpGetData, &jute.PathWatch{Path: "/large"})
 		}
 	}
 	testtool.Eventually(t, time.Minute, func() error {

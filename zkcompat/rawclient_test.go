@@ -24,7 +24,7 @@ func serve(t testing.TB, b *zkcompat.Backend, edit func(*zkcompat.Config)) (*zkc
 func serveThrough(t testing.TB, b *zkcompat.Backend, edit func(*zkcompat.Config), through func(net.Listener) net.Listener) (*zkcompat.Server, string) {
 	t.Helper()
 	// Long timeouts tolerate a busy machine.
-	cfg := zkcompat.Config{Backend: b, UngatedPings: true, HandshakeTimeout: time.Minute, ConnectTimeout: time.Minute,
+	cfg := zkcompat.Config{Backend: b, IgnoreLeaderContact: true, HandshakeTimeout: time.Minute, ConnectTimeout: time.Minute,
 		Log: slog.New(slog.NewTextHandler(testLog{t}, nil))}
 	if edit != nil {
 		edit(&cfg)

@@ -37,7 +37,7 @@ func (s *Server) revokeSessions(ctx context.Context) {
 		return
 	}
 	s.every(ctx, revokeInterval, func() {
-		s.gate.RLock()
+		s.treeMu.RLock()
 		t, due := s.tree, []*conn(nil)
 		// lists identifies the current Kafka ACLs. It is never 0, which in checkedACLs forces a check.
 		lists := uint64(t.State().ACLs()) + 1
@@ -46,7 +46,7 @@ func (s *Server) revokeSessions(ctx context.Context) {
 				due = append(due, c)
 			}
 		}
-		s.gate.RUnlock()
+		s.treeMu.RUnlock()
 		s.unauthorized.forgetEnded(t)
 		for _, c := range due {
 			c.revocation.checkedACLs.Store(lists)

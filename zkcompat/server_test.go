@@ -511,7 +511,7 @@ func (c *bootClock) add(d time.Duration) {
 // Clients are answered only while the leader acknowledges touch reports. Without, answers wait, and after a third of the timeout the connection is closed.
 func TestPingGate(t *testing.T) {
 	clk := &bootClock{at: time.Hour}
-	s, addr := serve(t, newBackend(t), func(c *zkcompat.Config) { c.UngatedPings, c.Clock = false, clk })
+	s, addr := serve(t, newBackend(t), func(c *zkcompat.Config) { c.IgnoreLeaderContact, c.Clock = false, clk })
 	short := connect(t, addr, jute.ConnectRequest{TimeoutMs: 6000})
 	long := connect(t, addr, jute.ConnectRequest{TimeoutMs: 30_000})
 	ping := func(c *rawClient) {
@@ -555,7 +555,7 @@ func TestPingGate(t *testing.T) {
 // A ping just before expiry gets no response, because its report may reach the Raft leader too late.
 func TestLatePing(t *testing.T) {
 	clk := &bootClock{at: time.Hour}
-	s, addr := serve(t, newBackend(t), func(c *zkcompat.Config) { c.UngatedPings, c.Clock = false, clk })
+	s, addr := serve(t, newBackend(t), func(c *zkcompat.Config) { c.IgnoreLeaderContact, c.Clock = false, clk })
 	steady, late, overdue := connect(t, addr, jute.ConnectRequest{TimeoutMs: 6000}), connect(t, addr, jute.ConnectRequest{TimeoutMs: 6000}), connect(t, addr, jute.ConnectRequest{TimeoutMs: 6000})
 	pass := func(seconds int) {
 		t.Helper()

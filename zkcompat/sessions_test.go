@@ -14,10 +14,10 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat"
 )
 
-// gatedBy configures a server that responds only while its reports are acknowledged. edit may be nil.
-func gatedBy(clk *bootClock, edit func(*zkcompat.Config)) nodeOptions {
+// needingLeader configures a server that responds only while its reports are acknowledged. edit may be nil.
+func needingLeader(clk *bootClock, edit func(*zkcompat.Config)) nodeOptions {
 	return nodeOptions{server: func(c *zkcompat.Config) {
-		c.UngatedPings = false
+		c.IgnoreLeaderContact = false
 		c.Clock = clk
 		if edit != nil {
 			edit(c)
@@ -53,7 +53,7 @@ func TestActivityOfAClosedConnectionIsReportedWithItsAge(t *testing.T) {
 		third + 1:            {0, 0},
 	} {
 		clk := &bootClock{at: time.Hour}
-		onVirtualNode(t, gatedBy(clk, nil), func(t *testing.T, n *virtualNode) {
+		onVirtualNode(t, needingLeader(clk, nil), func(t *testing.T, n *virtualNode) {
 			_ = n.session().nc.Close()
 			settle()
 			clk.add(age)
@@ -67,7 +67,7 @@ func TestActivityOfAClosedConnectionIsReportedWithItsAge(t *testing.T) {
 
 func TestLateAcknowledgementOfAnOlderReportChangesNothing(t *testing.T) {
 	clk := &bootClock{at: time.Hour}
-	onVirtualNode(t, gatedBy(clk, nil), func(_ *testing.T, n *virtualNode) {
+	onVirtualNode(t, needingLeader(clk, nil), func(_ *testing.T, n *virtualNode) {
 		c := n.session()
 		older := n.server.Touches()
 		clk.add(time.Second)
@@ -91,7 +91,7 @@ func TestWhichAcknowledgementReleasesAResponse(t *testing.T) {
 	} {
 		clk := &bootClock{at: time.Hour}
 		patient := func(c *zkcompat.Config) { c.BrokerSessionTimeout = time.Minute }
-		inVirtualTime(t, name, gatedBy(clk, patient), func(t *testing.T, n *virtualNode) {
+		inVirtualTime(t, name, needingLeader(clk, patient), func(t *testing.T, n *virtualNode) {
 			client := n.session()
 			clk.add(time.Second)
 			report := n.server.Touches()
@@ -110,7 +110,7 @@ func TestWhichAcknowledgementReleasesAResponse(t *testing.T) {
 
 func TestHeldResponseIsNotSentWhenTheConnectionIsClosedForAnOutage(t *testing.T) {
 	clk := &bootClock{at: time.Hour}
-	onVirtualNode(t, gatedBy(clk, nil), func(t *testing.T, n *virtualNode) {
+	onVirtualNode(t, needingLeader(clk, nil), func(t *testing.T, n *virtualNode) {
 		c := n.session()
 		clk.add(time.Second)
 		c.send(jute.OpExists, pathWatch("/"))
@@ -125,7 +125,7 @@ func TestHeldResponseIsNotSentWhenTheConnectionIsClosedForAnOutage(t *testing.T)
 
 func TestClosingResponseNeedsNoAcknowledgement(t *testing.T) {
 	clk := &bootClock{at: time.Hour}
-	onVirtualNode(t, gatedBy(clk, nil), func(_ *testing.T, n *virtualNode) {
+	onVirtualNode(t, needingLeader(clk, nil), func(_ *testing.T, n *virtualNode) {
 		clk.add(time.Second)
 		n.wantWord("ruok", "imok")
 	})
@@ -136,7 +136,7 @@ func TestHandshakeWaitsLongerWhileTheLeaderResponds(t *testing.T) {
 	const connectTimeout = 2500 * time.Millisecond
 	for ackedAfter, want := range map[time.Duration]time.Duration{connectTimeout/2 - 1: connectTimeout, connectTimeout / 2: 4 * connectTimeout} {
 		clk := &bootClock{at: time.Hour}
-		onVirtualNode(t, gatedBy(clk, nil), func(t *testing.T, n *virtualNode) {
+		onVirtualNode(t, needingLeader(clk, nil), func(t *testing.T, n *virtualNode) {
 			n.interceptProposals(func(ctx context.Context, _ *statepb.Command) (*statepb.Result, error) {
 				clk.add(ackedAfter)
 				n.acknowledge()
@@ -170,7 +170,7 @@ var readOnlySession = jute.ConnectRequest{TimeoutMs: 30_000, HasReadOnly: true, 
 
 func TestReadOnlyModeBeginsAfterOneTickWithoutTheLeader(t *testing.T) {
 	clk := &bootClock{at: time.Hour}
-	onVirtualNode(t, gatedBy(clk, func(c *zkcompat.Config) { c.ReadOnly = true }), func(t *testing.T, n *virtualNode) {
+	onVirtualNode(t, needingLeader(clk, func(c *zkcompat.Config) { c.ReadOnly = true }), func(t *testing.T, n *virtualNode) {
 		clk.add(2 * time.Second)
 		n.wantWord("isro", "rw")
 		clk.add(1)
@@ -188,7 +188,7 @@ func TestReadOnlySessionNeedsNoLeader(t *testing.T) {
 		c.ReadOnly = true
 		c.Alone = true
 	}
-	onVirtualNode(t, gatedBy(clk, alone), func(t *testing.T, n *virtualNode) {
+	onVirtualNode(t, needingLeader(clk, alone), func(t *testing.T, n *virtualNode) {
 		n.interceptProposals(until(nil))
 		resumption := readOnlySession
 		resumption.SessionID = 0x7f << 56 // the lowest read-only ID
@@ -244,7 +244,7 @@ func TestQueuedWritesBeforeSASLAreRejected(t *testing.T) {
 		c.RequireSASL = true
 		c.MaxOutput = 1
 	}
-	onVirtualNode(t, gatedBy(clk, strict), func(_ *testing.T, n *virtualNode) {
+	onVirtualNode(t, needingLeader(clk, strict), func(_ *testing.T, n *virtualNode) {
 		c := n.session()
 		clk.add(time.Second) // the next response stays unsent, and the writes queue behind it
 		c.sendXid(blockerXid, jute.OpAuth, &jute.AuthRequest{Scheme: "world"})

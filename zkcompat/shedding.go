@@ -10,7 +10,7 @@ import (
 // When unsent output or pending requests exceed their server-wide limit, the connections that hold the
 // most are closed. Their sessions survive, and their clients may reconnect.
 
-// evictSlowClients disconnects stalled clients whenever total unsent output exceeds MaxUnsent.
+// evictSlowClients disconnects blocked clients whenever total unsent output exceeds MaxUnsent.
 func (s *Server) evictSlowClients(ctx context.Context) {
 	for {
 		select {
@@ -20,37 +20,37 @@ func (s *Server) evictSlowClients(ctx context.Context) {
 		}
 		for s.unsent.Load() > int64(s.cfg.MaxUnsent) {
 			s.shed()
-			if s.closeSlowest(s.cfg.MaxUnsent, stalledClientsOnly) {
+			if s.closeSlowest(s.cfg.MaxUnsent, blockedClientsOnly) {
 				continue
 			}
 			select {
 			case <-ctx.Done():
 				return
-			case <-time.After(stallTimeout / 10):
+			case <-time.After(blockedAfter / 10):
 			}
 		}
 	}
 }
 
-// shed enforces a hard limit of four times MaxUnsent, even if no client has stalled.
+// shed enforces a hard limit of four times MaxUnsent, even if no client is blocked.
 func (s *Server) shed() {
 	for s.closeSlowest(4*s.cfg.MaxUnsent, anyClient) {
 	}
 }
 
-// stallTimeout is how long a write must be blocked before its client counts as stalled.
-const stallTimeout = time.Second
+// blockedAfter is how long a write must make no progress before its client counts as blocked.
+const blockedAfter = time.Second
 
 // evictionScope says which clients may be disconnected to free response memory.
 type evictionScope int
 
 const (
-	stalledClientsOnly evictionScope = iota
+	blockedClientsOnly evictionScope = iota
 	anyClient
 )
 
-// closeSlowest disconnects the stalled client with the most unsent output, if the total exceeds
-// beyond. With anyClient, it falls back to clients that have not stalled.
+// closeSlowest disconnects the blocked client with the most unsent output, if the total exceeds
+// beyond. With anyClient, it falls back to clients that are not blocked.
 func (s *Server) closeSlowest(beyond int, scope evictionScope) (closed bool) {
 	if s.unsent.Load() <= int64(beyond) {
 		return false
@@ -61,13 +61,13 @@ func (s *Server) closeSlowest(beyond int, scope evictionScope) (closed bool) {
 		s.eachConn(func(c *conn) {
 			c.mu.Lock()
 			defer c.mu.Unlock()
-			stalled := c.out.writing && now-c.out.lastProgress >= stallTimeout
-			if c.out.unsent > most && (among == anyClient || stalled) {
+			blocked := c.out.writing && now-c.out.lastProgress >= blockedAfter
+			if c.out.unsent > most && (among == anyClient || blocked) {
 				slowest, most = c, c.out.unsent
 			}
 		})
 	}
-	findSlowest(stalledClientsOnly)
+	findSlowest(blockedClientsOnly)
 	if slowest == nil && scope == anyClient {
 		findSlowest(anyClient)
 	}

@@ -48,8 +48,8 @@ var clogged = nodeOptions{
 	listener: func(l net.Listener) net.Listener { return cloggedListener{l} },
 }
 
-// stall lets c request a response of exactly size bytes, which stays unsent.
-func (n *virtualNode) stall(c *rawClient, size int) {
+// block lets c request a response of exactly size bytes, which stays unsent.
+func (n *virtualNode) block(c *rawClient, size int) {
 	const overhead = 4 + 16 + 4 + 68 // frame length, reply header, data length and Stat
 	n.put("/data", strings.Repeat("x", size-overhead))
 	c.send(jute.OpGetData, pathWatch("/data"))
@@ -63,27 +63,27 @@ func (n *virtualNode) wantUnsent(want int64) {
 	}
 }
 
-func TestLargestStalledClientIsEvictedAboveTheLimit(t *testing.T) {
+func TestLargestBlockedClientIsEvictedAboveTheLimit(t *testing.T) {
 	onVirtualNode(t, clogged, func(_ *testing.T, n *virtualNode) {
 		last := n.session() // later, its connect response would exceed the limit
-		n.stall(n.session(), 2000)
-		n.stall(n.session(), 3000)
-		n.stall(n.session(), 5000)
+		n.block(n.session(), 2000)
+		n.block(n.session(), 3000)
+		n.block(n.session(), 5000)
 		time.Sleep(5 * time.Second)
 		n.wantUnsent(maxUnsent)
 
-		n.stall(last, 5001) // it has not stalled for long enough to be chosen
+		n.block(last, 5001) // it has not been blocked for long enough to be chosen
 		n.wantUnsent(2000 + 5001)
 	})
 }
 
-func TestClientThatHasNotStalledIsEvictedOnlyAboveFourTimesTheLimit(t *testing.T) {
+func TestClientThatIsNotBlockedIsEvictedOnlyAboveFourTimesTheLimit(t *testing.T) {
 	onVirtualNode(t, clogged, func(_ *testing.T, n *virtualNode) {
 		first, second := n.session(), n.session()
-		n.stall(first, 4*maxUnsent)
+		n.block(first, 4*maxUnsent)
 		time.Sleep(time.Second / 2)
 		n.wantUnsent(4 * maxUnsent)
-		n.stall(second, 2000)
+		n.block(second, 2000)
 		n.wantUnsent(2000)
 	})
 }
@@ -95,7 +95,7 @@ func TestRequestsWaitOnlyAboveMaxOutput(t *testing.T) {
 	for unsent, proceeds := range map[int]bool{maxOutput: true, maxOutput + 1: false} {
 		onVirtualNode(t, o, func(_ *testing.T, n *virtualNode) {
 			c := n.session()
-			n.stall(c, unsent)
+			n.block(c, unsent)
 			c.send(jute.OpCreate, createReq("/a", nil, 0))
 			settle()
 			n.wantZnode("/a", proceeds)

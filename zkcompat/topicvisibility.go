@@ -41,15 +41,15 @@ func (s *Server) notifyTopicVisibility(before, now *acl.Rules) {
 		return true
 	})
 	v, policy := s.published().State(), &s.cfg.Authorizer.Policy
-	for who := range moved { // without the gate: there may be many topics
+	for who := range moved { // without Server.treeMu: there may be many topics
 		v.Topics(func(t *state.Topic) bool {
 			sees := acl.Need{Operation: acl.Describe, Type: acl.Topic, Name: t.Name}
 			moved[who] = policy.Has(before, who, sees) != policy.Has(now, who, sees)
 			return !moved[who]
 		})
 	}
-	s.gate.Lock()
-	defer s.gate.Unlock()
+	s.treeMu.Lock()
+	defer s.treeMu.Unlock()
 	for _, w := range s.watches.take(childTable, path, func(w *watch) bool { return !moved[w.c.perms.who.Load().Client] }) {
 		w.c.out.event(jute.Event{Type: jute.NodeChildrenChanged, Path: underChroot(w.chroot, path)}.AppendFrame(nil))
 	}
@@ -59,9 +59,9 @@ func (s *Server) notifyTopicVisibility(before, now *acl.Rules) {
 func (s *Server) notifyRevealedTopics() {
 	for _, path := range s.watches.armedPaths(dataTable) {
 		if jvmconsumer.IsTopic(path) {
-			s.gate.Lock()
+			s.treeMu.Lock()
 			s.fireMissed(dataTable, path, func(w *watch) bool { return !w.absent })
-			s.gate.Unlock()
+			s.treeMu.Unlock()
 		}
 	}
 }

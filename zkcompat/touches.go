@@ -12,6 +12,9 @@ import (
 // As in ZooKeeper, such a sign of life is called a touch. A client takes any response as proof that its
 // session is alive. While reports go unacknowledged, a node therefore first holds its responses back
 // (output.awaitLeaderLocked), and then closes its connections (sweep).
+//
+// A session's lease (lease.Session) is the time before which the leader cannot expire it. Each acknowledged report
+// of the session extends that, and a ping gets its reply only if the lease lasts until the next ping.
 
 // TouchReport lists the sessions active on this node since the last acknowledged report. The caller
 // sends it to the Raft leader and, once that responds, passes it to AckTouches.
@@ -38,8 +41,8 @@ func (r *TouchReport) add(session id.SessionID, lastSeen time.Duration) {
 func (s *Server) Touches() TouchReport {
 	r := TouchReport{At: s.cfg.Clock.Boot()}
 	since := s.acked.Load()
-	s.gate.RLock()
-	defer s.gate.RUnlock()
+	s.treeMu.RLock()
+	defer s.treeMu.RUnlock()
 	for session, c := range s.bySession {
 		if lastSeen := c.lastSeen.Load(); lastSeen >= since {
 			r.add(session, time.Duration(lastSeen))
@@ -77,25 +80,25 @@ func (s *Server) AckTouches(r TouchReport) {
 func (s *Server) leaderAcked(c *conn, within time.Duration) bool {
 	last := max(time.Duration(s.acked.Load()), c.attached)
 	//plant:pings return true
-	return s.cfg.UngatedPings || s.cfg.Clock.Boot()-last <= within
+	return s.cfg.IgnoreLeaderContact || s.cfg.Clock.Boot()-last <= within
 }
 
 // sweep closes connections when this node loses contact with the Raft leader, so that their clients
 // can move to another node before their sessions expire.
 func (s *Server) sweep(ctx context.Context) {
-	if s.cfg.UngatedPings {
+	if s.cfg.IgnoreLeaderContact {
 		return
 	}
 	s.every(ctx, s.cfg.MinTimeout/20, func() {
 		if s.cfg.Clock.Boot()-time.Duration(s.acked.Load()) <= s.cfg.MinTimeout/3 {
 			return
 		}
-		s.gate.RLock()
+		s.treeMu.RLock()
 		for _, c := range s.bySession {
 			if !s.leaderAcked(c, c.outageLimit()) {
 				c.kill("the Raft leader does not acknowledge session heartbeats, and the client needs time to reach another node")
 			}
 		}
-		s.gate.RUnlock()
+		s.treeMu.RUnlock()
 	})
 }

@@ -65,7 +65,7 @@ func newVirtualNode(t *testing.T, o nodeOptions) *virtualNode {
 	n.b = must(zkcompat.NewBackend(backend))
 	f.join(t, n.fakeNode, 0)
 
-	cfg := zkcompat.Config{Backend: n.b, UngatedPings: true, Clock: synctest.NewClock(), Log: slog.New(slog.NewTextHandler(&n.log, nil))}
+	cfg := zkcompat.Config{Backend: n.b, IgnoreLeaderContact: true, Clock: synctest.NewClock(), Log: slog.New(slog.NewTextHandler(&n.log, nil))}
 	if o.server != nil {
 		o.server(&cfg)
 	}

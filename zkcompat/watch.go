@@ -15,9 +15,9 @@ import (
 )
 
 // This file stores the watches and fires them. Server.apply calls fire for each event of a log entry, or
-// reset after a snapshot, with Server.gate locked for writing.
+// reset after a snapshot, with Server.treeMu locked for writing.
 //
-// A group member may see a path through its group's generation (Tree.Gated). Changes to the live znode then
+// A group member may see a path through its group's generation (Tree.GenerationZxid). Changes to the live znode then
 // leave its one-time watches armed. They fire when a new generation changes the path (the event ztree.Shown),
 // or when the session leaves its group (ztree.Left). Those events, like a snapshot, do not say what a client
 // has missed, so fireMissed derives it from the zxid at which each watch was set.
@@ -44,8 +44,8 @@ type watch struct {
 	absent bool   // the node was missing then
 
 	// Guarded by watches.mu.
-	slot    int    // its index among the watches of its path
-	gatedIn uint64 // the latest of Server.updates in which its path was found gated
+	slot           int    // its index among the watches of its path
+	inGenerationAt uint64 // the latest of Server.updates in which its path was found in a generation
 }
 
 // size estimates a watch's memory in bytes, including the client-controlled path.
@@ -260,7 +260,7 @@ func lastChange(tr ztree.Tree, t table, path string, o ztree.Observer) (zxid int
 
 // fire sends the events of one change, in ZooKeeper's order: the node's data watches, for a deletion its child watches
 // (one event for a connection with both), then the parent's child watches. before is the tree that still had what
-// was deleted. The caller holds Server.gate for writing.
+// was deleted. The caller holds Server.treeMu for writing.
 func (s *Server) fire(e ztree.Event, before ztree.Tree) {
 	node := notification{tree: s.tree, watched: e.Path, changed: e.Path}
 	parent := notification{tree: s.tree, watched: ztree.Parent(e.Path), changed: e.Path}
@@ -337,7 +337,7 @@ func (s *Server) send(t table, n notification, typ jute.EventType, notified map[
 		return ok
 	}
 	taken := s.watches.take(t, path, func(w *watch) bool {
-		if s.isGated(path, w) {
+		if s.seesGeneration(path, w) {
 			return true // it fires in generationPublished instead
 		}
 		if w.c.perms.mayNotify(n.tree, path, n.changed) {
@@ -375,18 +375,18 @@ func (s *Server) send(t table, n notification, typ jute.EventType, notified map[
 	}
 }
 
-// isGated reports whether a watch's client sees path through a generation. It asks the tree once per log entry,
+// seesGeneration reports whether a watch's client sees path through a generation. It asks the tree once per log entry,
 // because one entry can change the member list for every member that watches it.
-func (s *Server) isGated(path string, w *watch) bool {
-	if w.gatedIn == s.updates {
+func (s *Server) seesGeneration(path string, w *watch) bool {
+	if w.inGenerationAt == s.updates {
 		return true
 	}
 	s.watchBudget.generationLookups++
-	_, gated := s.tree.Gated(path, w.c.observer())
-	if gated {
-		w.gatedIn = s.updates
+	_, inGeneration := s.tree.GenerationZxid(path, w.c.observer())
+	if inGeneration {
+		w.inGenerationAt = s.updates
 	}
-	return gated
+	return inGeneration
 }
 
 // cutChroot splits a client's path into a configured chroot, or "", and the real path. A chroot is
@@ -476,7 +476,7 @@ func (s *Server) compare(t table, path string, before ztree.Tree) {
 }
 
 // fireMissed fires the watches on path that have missed a change, and leaves the others armed, as well as
-// those for which skip is true. skip may be nil. The caller holds Server.gate for writing.
+// those for which skip is true. skip may be nil. The caller holds Server.treeMu for writing.
 func (s *Server) fireMissed(t table, path string, skip func(*watch) bool) {
 	var due []firing
 	s.watches.take(t, path, func(w *watch) bool {

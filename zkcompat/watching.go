@@ -14,8 +14,8 @@ type Watching struct {
 // Watching returns the watchers of path among the sessions connected to this node.
 func (s *Server) Watching(path string) Watching {
 	out := Watching{Watches: map[id.SessionID]int{}}
-	s.gate.RLock()
-	defer s.gate.RUnlock()
+	s.treeMu.RLock()
+	defer s.treeMu.RUnlock()
 	s.watches.mu.Lock()
 	defer s.watches.mu.Unlock()
 	data, children := map[*conn]bool{}, map[*conn]bool{}

@@ -258,7 +258,7 @@ func (p *zkGroup) cancelGone() {
 	}
 }
 
-// applied fires watches as zkcompat does: on publication for gated paths, and immediately for others.
+// applied fires watches as zkcompat does: on publication for paths in a generation, and immediately for others.
 func (p *zkGroup) applied(v *state.View, changes []state.Change) {
 	events, _ := ztree.Events(v, changes, nil, nil)
 	for _, m := range p.members {
@@ -279,11 +279,11 @@ func (p *zkGroup) applied(v *state.View, changes []state.Change) {
 				if !m.watch[path] {
 					continue
 				}
-				since, gated := ztree.New(v).Gated(path, m.observer())
-				if gated != (e.Type == ztree.Shown) {
+				since, inGeneration := ztree.New(v).GenerationZxid(path, m.observer())
+				if inGeneration != (e.Type == ztree.Shown) {
 					continue
 				}
-				if row, _ := v.ZooKeeperGroup("g"); gated && row.MemberViewOf(m.name) != nil && !m.viewChanged(ztree.New(v), path, since) {
+				if row, _ := v.ZooKeeperGroup("g"); inGeneration && row.MemberViewOf(m.name) != nil && !m.viewChanged(ztree.New(v), path, since) {
 					continue
 				}
 				p.events++

@@ -8,7 +8,7 @@ const (
 	NoRequest Request = iota
 	// UseSharedView means that the consumer's listener fails in its member view.
 	UseSharedView
-	// WithdrawSharedView means that it fails in the shared view too, so the view was not the cause.
+	// WithdrawSharedView means that it fails in the shared view too, so the member view was not the cause.
 	WithdrawSharedView
 )
 
@@ -27,10 +27,10 @@ func (f *fallback) succeeded() {
 	f.useless = false
 }
 
-// listenerFailed returns what to ask of the coordinator after a failure of the listener. ownView means that
+// listenerFailed returns what to ask of the coordinator after a failure of the listener. inMemberView means that
 // the attempt read a member view.
-func (f *fallback) listenerFailed(ownView, starting bool) Request {
-	if !ownView {
+func (f *fallback) listenerFailed(inMemberView, starting bool) Request {
+	if !inMemberView {
 		asked := f.onTrial
 		*f = fallback{useless: true}
 		if asked {

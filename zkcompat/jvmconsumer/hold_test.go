@@ -12,16 +12,16 @@ func TestHoldLimitDependsOnWhatTheMemberHasAndAwaits(t *testing.T) {
 		from                         Holders
 		want                         time.Duration
 	}{
-		"starting, nothing to come":      {starting: true, empty: true, lacksOffset: true},
-		"starting, empty":                {starting: true, empty: true, from: KafkaMember, want: LongHold},
-		"starting, no offset":            {starting: true, lacksOffset: true, from: SlowConsumer, want: LongHold},
-		"starting, part of its share":    {starting: true, from: KafkaMember, want: StartHold},
-		"running, empty, active holder":  {empty: true, from: ActiveConsumer | SlowConsumer, want: LongHold},
-		"running, empty, stalled holder": {empty: true, from: SlowConsumer, want: BusyHold},
-		"running, empty, Kafka holder":   {empty: true, from: KafkaMember},
-		"running, active holder":         {from: ActiveConsumer, want: BusyHold},
-		"running, no offset":             {lacksOffset: true, from: ActiveConsumer | KafkaMember, want: BusyHold},
-		"running, nothing to come":       {},
+		"starting, nothing to come":     {starting: true, empty: true, lacksOffset: true},
+		"starting, empty":               {starting: true, empty: true, from: KafkaMember, want: LongHold},
+		"starting, no offset":           {starting: true, lacksOffset: true, from: SlowConsumer, want: LongHold},
+		"starting, part of its share":   {starting: true, from: KafkaMember, want: StartHold},
+		"running, empty, active holder": {empty: true, from: ActiveConsumer | SlowConsumer, want: LongHold},
+		"running, empty, slow holder":   {empty: true, from: SlowConsumer, want: BusyHold},
+		"running, empty, Kafka holder":  {empty: true, from: KafkaMember},
+		"running, active holder":        {from: ActiveConsumer, want: BusyHold},
+		"running, no offset":            {lacksOffset: true, from: ActiveConsumer | KafkaMember, want: BusyHold},
+		"running, nothing to come":      {},
 	} {
 		view := MemberView{
 			Empty:       tc.empty,

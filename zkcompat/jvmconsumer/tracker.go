@@ -11,20 +11,9 @@
 //  4. Create the owner znodes, and call the listener.
 //  5. Start the fetchers, which list the brokers.
 //
-// A failed attempt is repeated a few times, and then the consumer waits for an event. Its ZooKeeper
+// A rebalance repeats a failed attempt a few times, and then the consumer waits for an event. Its ZooKeeper
 // library calls exists on a watched znode before it triggers a rebalance, so an attempt without such a
 // call is a retry. docs/dev/design/member-views.md lists each inference, and what follows if it is wrong.
-//
-// # Terms
-//
-// A rebalance is one or more attempts. A trigger is an event that has queued a rebalance. A consumer is
-// starting during its first rebalance, which runs inside the application's call of createMessageStreams.
-//
-// A generation is one version of the group's member list and topics, as the coordinator has published it.
-// In the shared view, all consumers read the same one, as on ZooKeeper. A member view shows a consumer only
-// itself and the partitions that the coordinator has assigned to it. A hold delays its read of that view
-// until other members have released those partitions (hold.go). A fallback returns the group to the shared
-// view, because a listener fails in a member view (fallback.go).
 package jvmconsumer
 
 import (
@@ -34,10 +23,12 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
-// MemberView describes a consumer's member view in one version of the metadata.
+// MemberView describes a consumer's member view in one version of the metadata. A member view shows the consumer
+// only itself and the partitions that the coordinator has assigned to it. Its alternative is the shared view, in
+// which all consumers read the same members and topics, as on ZooKeeper.
 type MemberView struct {
 	Group, Member string
-	Generation    id.ZXID  // when the group's generation was published
+	Generation    id.ZXID  // when the coordinator last published the group's members and topics
 	Empty         bool     // it has no partition to read or to release
 	Progress      Progress // as stored
 
@@ -68,7 +59,7 @@ const (
 	unobserved step = iota // it registered on an earlier connection
 	registered             // it has not begun an attempt since
 	began                  // step 1
-	readView               // step 3, which is the last for a consumer without partitions
+	readTopics             // step 3, which is the last for a consumer without partitions
 	claimed                // step 4
 	fetching               // step 5, or the first request of a retry
 )
@@ -92,7 +83,7 @@ type Tracker struct {
 	generation    id.ZXID // the latest that its watch on the member list has seen
 
 	attempted bool // on this connection
-	starting  bool // the current or next rebalance is that of createMessageStreams
+	starting  bool // the current or next rebalance is the first, which runs inside createMessageStreams
 	triggers  int  // upper bound of the rebalances that are due and have not begun
 
 	attempt  attempt
@@ -102,7 +93,7 @@ type Tracker struct {
 // attempt is what the current attempt to rebalance has shown.
 type attempt struct {
 	openings      int  // occurrences of step 1, since the last event
-	ownView       bool // it read a member view
+	inMemberView  bool // it read a member view
 	hasPartitions bool // in what it read
 	refused       bool // it failed to claim a partition
 	// mayBeLast is set if earlier attempts may have failed. A consumer that has given up still lists the
@@ -177,8 +168,8 @@ func (t *Tracker) Listed(path string) {
 }
 
 // Read records the response to a getData request, and returns what to ask of the coordinator before the
-// next one. ownView means that a partition map is from a member view, or omits partitions as one does.
-func (t *Tracker) Read(path string, data []byte, ownView bool) (request Request) {
+// next one. inMemberView means that a partition map is from a member view, or omits partitions as one does.
+func (t *Tracker) Read(path string, data []byte, inMemberView bool) (request Request) {
 	switch kindOf(path) {
 	case registration:
 		if !t.listedBrokers {
@@ -194,12 +185,12 @@ func (t *Tracker) Read(path string, data []byte, ownView bool) (request Request)
 		t.willRead = false
 		t.held = false
 		if t.step == began {
-			t.step = readView
-			t.attempt.ownView = ownView
+			t.step = readTopics
+			t.attempt.inMemberView = inMemberView
 		}
 		// An empty partition map ends with "partitions":{}}.
 		listsPartitions := len(data) > 0 && !bytes.HasSuffix(data, []byte("{}}"))
-		if t.step == readView && listsPartitions {
+		if t.step == readTopics && listsPartitions {
 			t.attempt.hasPartitions = true
 		}
 	}
@@ -222,7 +213,7 @@ func (t *Tracker) beginAttempt() (request Request) {
 		t.triggers--
 		t.fallback.beginRebalance()
 	case t.reachedListener():
-		request = t.fallback.listenerFailed(last.ownView, t.starting)
+		request = t.fallback.listenerFailed(last.inMemberView, t.starting)
 	}
 	// A refusal is seen, and a starting consumer that gives up throws. Other failures can go unnoticed.
 	failedUnseen := isRetry && !last.refused
@@ -243,7 +234,7 @@ func (t *Tracker) reachedListener() bool {
 	case !t.attempt.hasPartitions:
 		return true // it had nothing to claim
 	}
-	return !t.attempt.ownView // in the shared view, it may get none of the partitions that it reads
+	return !t.attempt.inMemberView // in the shared view, it may get none of the partitions that it reads
 }
 
 // Wrote records the result of a create or setData request.
@@ -260,7 +251,7 @@ func (t *Tracker) Wrote(path string, ok bool) {
 	case k == owner && t.step == unobserved: // it has reconnected in the middle of an attempt
 		t.step = claimed
 		t.attempt.mayBeLast = true
-	case k == owner && t.step == readView:
+	case k == owner && t.step == readTopics:
 		t.step = claimed
 	}
 }
@@ -287,7 +278,7 @@ func (t *Tracker) Watching(generation id.ZXID) { t.generation = generation }
 // Notify reports whether a publication fires the consumer's watch on the member list. due means that the
 // coordinator has asked it to rebalance.
 //
-// It also records the generation. If it returns true, the Tracker expects the consumer to read its view
+// It also records the generation. If it returns true, the Tracker expects the consumer to read its member view
 // again, so the caller must send the event.
 func (t *Tracker) Notify(v MemberView, due bool) bool {
 	since := t.generation
@@ -302,11 +293,11 @@ func (t *Tracker) Notify(v MemberView, due bool) bool {
 	mayHaveGivenUp := t.mayHaveGivenUp(v)
 	switch {
 	case due && !t.willRead:
-		// It has already read the view that has now changed.
+		// It has already read the member view that has now changed.
 	case mayHaveGivenUp && due && isNewGeneration:
 		// Its target has changed, and the read that it seems about to make may never come.
 	case mayHaveGivenUp && !v.Empty && groupChanged():
-		// Its view is the same, but its partitions may be unread.
+		// Its member view is the same, but its partitions may be unread.
 	default:
 		return false
 	}
@@ -334,7 +325,7 @@ func (t *Tracker) mayHaveGivenUp(v MemberView) bool {
 	case t.step == registered:
 		return false // its first attempt is still to come
 	case t.held:
-		return false // it is waiting for its view
+		return false // it is waiting for its member view
 	}
 	return !t.starting // if its first rebalance fails, the application gets an exception instead of its streams
 }

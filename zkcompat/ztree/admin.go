@@ -28,7 +28,7 @@ const (
 // In a Plan, Path is the created path for the reply, Known an error code that counts as success, and Then a second
 // command that applies atomically with the first. Current makes the server catch up with the Raft leader and plan
 // again. A Plan without a command or a code is a successful no-op.
-func (v Tree) planAdmin(w Write) (p Plan, ok bool) {
+func (tr Tree) planAdmin(w Write) (p Plan, ok bool) {
 	topic, deletes := strings.CutPrefix(w.Path, deleteDir)
 	deletes = deletes && !strings.Contains(topic, "/")
 	switch creates := w.Op == jute.OpCreate; {
@@ -39,18 +39,18 @@ func (v Tree) planAdmin(w Write) (p Plan, ok bool) {
 		p.Path, p.Known = w.Path, statepb.Code_UNKNOWN_TOPIC // Kafka's controller ignores an unknown topic too
 		return p, true
 	case creates && strings.HasPrefix(w.Path, reassignPath+"/"):
-		if _, moving := v.s.Znode(reassignPath); moving { // a child would outlast the request, and block the next
+		if _, moving := tr.s.Znode(reassignPath); moving { // a child would outlast the request, and block the next
 			return refuse(statepb.Code_NO_AUTH, "%s: %s cannot have children", w.Path, reassignPath), true
 		}
 		return refuse(statepb.Code_NO_NODE, "%s does not exist", reassignPath), true
 	case w.Sequential: // the name differs from the request's
 		return Plan{}, false
 	case creates && w.Path == preferredPath:
-		p = v.planPreferred(w)
+		p = tr.planPreferred(w)
 	case creates && w.Path == reassignPath:
-		p = v.planReassignment(w)
+		p = tr.planReassignment(w)
 	case w.Op == jute.OpSetData && w.Path == reassignPath:
-		p = v.planMoreReassignments(w)
+		p = tr.planMoreReassignments(w)
 	default:
 		return Plan{}, false
 	}
@@ -69,7 +69,7 @@ type requested struct {
 
 // requestedPartitions returns the partitions of a request, ordered by topic. As in Kafka, it ignores
 // those that do not exist, and the last entry for a partition counts.
-func (v Tree) requestedPartitions(data []byte) ([]requested, error) {
+func (tr Tree) requestedPartitions(data []byte) ([]requested, error) {
 	var doc struct {
 		Partitions []struct {
 			Topic     *string `json:"topic"`
@@ -85,8 +85,8 @@ func (v Tree) requestedPartitions(data []byte) ([]requested, error) {
 		if p.Topic == nil || p.Partition == nil {
 			return nil, errors.New("each element of partitions needs a topic and a partition")
 		}
-		if row, ok := v.s.Partition(*p.Topic, *p.Partition); ok {
-			t, _ := v.s.Topic(*p.Topic)
+		if row, ok := tr.s.Partition(*p.Topic, *p.Partition); ok {
+			t, _ := tr.s.Topic(*p.Topic)
 			last[id.TopicPartition{Topic: t.Name, Partition: *p.Partition}] = requested{t, *p.Partition, row, p.Replicas}
 		}
 	}
@@ -97,22 +97,22 @@ func (v Tree) requestedPartitions(data []byte) ([]requested, error) {
 
 // planReassignment plans the creation of reassignPath. The znode exists until all partitions have
 // moved, so only one request runs at a time, as in Kafka.
-func (v Tree) planReassignment(w Write) Plan {
-	if _, ok := v.s.Znode(reassignPath); ok {
+func (tr Tree) planReassignment(w Write) Plan {
+	if _, ok := tr.s.Znode(reassignPath); ok {
 		return refuse(statepb.Code_NODE_EXISTS, "%s exists: a partition reassignment is in progress", w.Path)
 	}
-	plan := v.planMoves(w)
+	plan := tr.planMoves(w)
 	plan.Path = w.Path
 	return plan
 }
 
 // planMoreReassignments plans a setData on reassignPath, with which Cruise Control adds moves to those
 // in progress. As in Kafka up to 1.0, they are carried out, and those that the data omits continue.
-func (v Tree) planMoreReassignments(w Write) Plan {
-	if _, ok := v.s.Znode(reassignPath); !ok {
+func (tr Tree) planMoreReassignments(w Write) Plan {
+	if _, ok := tr.s.Znode(reassignPath); !ok {
 		return refuse(statepb.Code_NO_NODE, "%s does not exist", w.Path)
 	}
-	moves := v.planMoves(w)
+	moves := tr.planMoves(w)
 	if moves.Code != statepb.Code_OK {
 		return moves
 	}
@@ -122,8 +122,8 @@ func (v Tree) planMoreReassignments(w Write) Plan {
 }
 
 // planMoves reassigns the requested partitions whose target differs. The plan is a no-op if there is none.
-func (v Tree) planMoves(w Write) Plan {
-	partitions, err := v.requestedPartitions(w.Data)
+func (tr Tree) planMoves(w Write) Plan {
+	partitions, err := tr.requestedPartitions(w.Data)
 	if err != nil {
 		return refuse(statepb.Code_INVALID, "%s: %v", w.Path, err)
 	}
@@ -132,7 +132,7 @@ func (v Tree) planMoves(w Write) Plan {
 		if sameReplicas(p.row.Target(), p.replicas) {
 			continue
 		}
-		if err := v.checkReplicas(p.replicas); err != nil {
+		if err := tr.checkReplicas(p.replicas); err != nil {
 			return refuse(statepb.Code_INVALID, "%s: %s-%d: %v", w.Path, p.topic.Name, p.number, err)
 		}
 		cmd.Reassignments = append(cmd.Reassignments, &statepb.Reassignment{
@@ -149,12 +149,12 @@ func (v Tree) planMoves(w Write) Plan {
 
 // checkReplicas rejects a target that the state machine would. That refuses partitions one by one,
 // which the reply to a znode write cannot express.
-func (v Tree) checkReplicas(replicas []int32) error {
+func (tr Tree) checkReplicas(replicas []int32) error {
 	if len(replicas) == 0 {
 		return errors.New("the replica list must not be empty")
 	}
 	for i, n := range replicas {
-		switch b, ok := v.s.Broker(id.BrokerID(n)); {
+		switch b, ok := tr.s.Broker(id.BrokerID(n)); {
 		case !ok:
 			return fmt.Errorf("broker %d is not registered", n)
 		case b.ControllerOnly:
@@ -167,15 +167,15 @@ func (v Tree) checkReplicas(replicas []int32) error {
 }
 
 // planPreferred makes the first replica of each partition the leader where it is live and in sync.
-func (v Tree) planPreferred(w Write) Plan {
-	partitions, err := v.requestedPartitions(w.Data)
+func (tr Tree) planPreferred(w Write) Plan {
+	partitions, err := tr.requestedPartitions(w.Data)
 	if err != nil {
 		return refuse(statepb.Code_INVALID, "%s: %v", w.Path, err)
 	}
 	elect := &statepb.ElectLeaders{}
 	for _, p := range partitions {
 		first := p.row.Replicas[0]
-		if b, ok := v.s.Broker(first); ok && b.Liveness == state.Live && p.row.Leader != first && slices.Contains(p.row.ISR, first) {
+		if b, ok := tr.s.Broker(first); ok && b.Liveness == state.Live && p.row.Leader != first && slices.Contains(p.row.ISR, first) {
 			elect.Elections = append(elect.Elections, &statepb.Election{TopicId: p.topic.ID[:], Partition: p.number,
 				PartitionEpoch: int32(p.row.Epoch), Leader: int32(first)})
 		}

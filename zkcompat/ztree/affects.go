@@ -16,13 +16,13 @@ import (
 // MayChange reports whether applying c may change the data, Stat, ACL or child list of the znode at
 // path. It covers the commands behind znode writes, closeSession, and the Kafka requests that change
 // topics, configurations and offsets. It is false for others, such as those of the controller.
-func (v Tree) MayChange(c *statepb.Command, path string) bool {
-	return v.anyWritten(c, func(w written) bool { return w.changes(path) })
+func (tr Tree) MayChange(c *statepb.Command, path string) bool {
+	return tr.anyWritten(c, func(w written) bool { return w.changes(path) })
 }
 
 // MayChangeSubtree is MayChange for path and all its descendants.
-func (v Tree) MayChangeSubtree(c *statepb.Command, path string) bool {
-	return v.anyWritten(c, func(w written) bool { return within(w.path, path) || w.changes(path) })
+func (tr Tree) MayChangeSubtree(c *statepb.Command, path string) bool {
+	return tr.anyWritten(c, func(w written) bool { return within(w.path, path) || w.changes(path) })
 }
 
 // written is a part of the tree that a command writes.
@@ -62,7 +62,7 @@ func within(path, root string) bool {
 }
 
 // anyWritten reports whether match is true for a part of the tree that c writes.
-func (v Tree) anyWritten(c *statepb.Command, match func(written) bool) bool {
+func (tr Tree) anyWritten(c *statepb.Command, match func(written) bool) bool {
 	topic := func(name string) bool {
 		return match(written{topicsDir + name, linked}) || match(written{configZnode("topics", name), linked})
 	}
@@ -70,7 +70,7 @@ func (v Tree) anyWritten(c *statepb.Command, match func(written) bool) bool {
 		if len(topicID) != len(id.TopicID{}) {
 			return false
 		}
-		t, ok := v.s.TopicByID(id.TopicID(topicID))
+		t, ok := tr.s.TopicByID(id.TopicID(topicID))
 		return ok && match(written{topicsDir + t.Name, subtree})
 	}
 	switch body := c.GetBody().(type) {
@@ -98,7 +98,7 @@ func (v Tree) anyWritten(c *statepb.Command, match func(written) bool) bool {
 	case *statepb.Command_ResetOffsets:
 		return match(written{state.GroupDir(body.ResetOffsets.Group) + "/offsets", linked})
 	case *statepb.Command_CloseSession:
-		return slices.ContainsFunc(v.s.Ephemerals(id.SessionID(body.CloseSession.Session)), func(path string) bool {
+		return slices.ContainsFunc(tr.s.Ephemerals(id.SessionID(body.CloseSession.Session)), func(path string) bool {
 			return match(written{path, linked})
 		})
 	case *statepb.Command_SetConfig:
@@ -121,9 +121,9 @@ func (v Tree) anyWritten(c *statepb.Command, match func(written) bool) bool {
 	case *statepb.Command_ElectLeaders:
 		return slices.ContainsFunc(body.ElectLeaders.Elections, func(e *statepb.Election) bool { return partitions(e.TopicId) })
 	case *statepb.Command_Multi:
-		return slices.ContainsFunc(body.Multi.Parts, func(part *statepb.Command) bool { return v.anyWritten(part, match) }) ||
+		return slices.ContainsFunc(body.Multi.Parts, func(part *statepb.Command) bool { return tr.anyWritten(part, match) }) ||
 			slices.ContainsFunc(body.Multi.Pipeline, func(step *statepb.PipelineStep) bool {
-				return v.anyWritten(step.Command, match)
+				return tr.anyWritten(step.Command, match)
 			})
 	}
 	return false

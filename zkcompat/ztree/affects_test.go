@@ -20,11 +20,11 @@ func TestMayChangeCoversEveryChangedZnode(t *testing.T) {
 	}
 	rapid.Check(t, func(r *rapid.T) {
 		m := newMachine(t)
-		old := nodes(m.view())
+		old := nodes(m.tree())
 		for range 60 {
-			c, before := draw(r, m, rapid.SampledFrom([]string{"a", "b"})), m.view()
+			c, before := draw(r, m, rapid.SampledFrom([]string{"a", "b"})), m.tree()
 			m.apply(c)
-			now := nodes(m.view())
+			now := nodes(m.tree())
 			isWrite := c.GetCommitOffsets() == nil && c.GetFenceBroker() == nil && c.GetRegisterBroker() == nil
 			for _, paths := range []map[string]ztree.Node{old, now} {
 				for path := range paths {
@@ -39,7 +39,7 @@ func TestMayChangeCoversEveryChangedZnode(t *testing.T) {
 }
 
 func TestMayChangeSparesOtherZnodes(t *testing.T) {
-	v := newMachine(t).view()
+	v := newMachine(t).tree()
 	for _, c := range []struct {
 		write  ztree.Write
 		spared []string
@@ -58,7 +58,7 @@ func TestMayChangeSparesOtherZnodes(t *testing.T) {
 }
 
 func TestOffsetCommitMayChangeOnlyItsZnodes(t *testing.T) {
-	v := newMachine(t).view()
+	v := newMachine(t).tree()
 	offsets := &statepb.CommitOffsets{Group: "g", Items: []*statepb.OffsetItem{{Topic: "t", Partition: 3}}}
 	commit := &statepb.Command{Body: &statepb.Command_CommitOffsets{CommitOffsets: offsets}}
 	for path, want := range map[string]bool{

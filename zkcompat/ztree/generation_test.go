@@ -39,7 +39,7 @@ type member struct {
 // ensure creates a znode and its ancestors, unless they exist.
 func (m *machine) ensure(path string) {
 	m.t.Helper()
-	if _, exists := m.view().Node(path, ztree.Observer{}); !exists {
+	if _, exists := m.tree().Node(path, ztree.Observer{}); !exists {
 		m.ensure(ztree.Parent(path))
 		m.create(path, "")
 	}
@@ -63,7 +63,7 @@ func (c member) createEphemeral(path, data string) {
 	c.m.ensure(ztree.Parent(path))
 	w := creation(path, data)
 	w.Ephemeral = true
-	command := c.m.view().Plan(w, nil).Command
+	command := c.m.tree().Plan(w, nil).Command
 	command.Origin = c.origin
 	c.m.must(command)
 }
@@ -109,7 +109,7 @@ func (m *machine) partitions(topic string, numbers ...int32) []*pb.TopicPartitio
 
 func (m *machine) wantData(o ztree.Observer, path, want string) {
 	m.t.Helper()
-	n, exists := m.view().Node(path, o)
+	n, exists := m.tree().Node(path, o)
 	got := string(n.Data)
 	if !exists {
 		got = absent
@@ -121,7 +121,7 @@ func (m *machine) wantData(o ztree.Observer, path, want string) {
 
 func (m *machine) wantChildren(o ztree.Observer, path, want string) {
 	m.t.Helper()
-	names, stat, exists := m.view().Children(path, o, nil)
+	names, stat, exists := m.tree().Children(path, o, nil)
 	slices.Sort(names)
 	got := strings.Join(names, " ")
 	if !exists {
@@ -133,7 +133,7 @@ func (m *machine) wantChildren(o ztree.Observer, path, want string) {
 }
 
 func (m *machine) stat(o ztree.Observer, path string) ztree.Stat {
-	n, _ := m.view().Node(path, o)
+	n, _ := m.tree().Node(path, o)
 	return n.Stat
 }
 
@@ -161,16 +161,16 @@ func TestPathsThatAMemberSeesThroughItsGeneration(t *testing.T) {
 			topicT + "/partitions/0": false,
 			"/t":                     false,
 		} {
-			since, gated := m.view().Gated(path, a.Observer)
-			if gated != want || (since == zxid) != want {
-				t.Errorf("%s is gated: %t, since %d", path, gated, since)
+			since, inGeneration := m.tree().GenerationZxid(path, a.Observer)
+			if inGeneration != want || (since == zxid) != want {
+				t.Errorf("%s is in a generation: %t, since %d", path, inGeneration, since)
 			}
-			if listed := m.view().Listing(path, a.Observer) != nil; listed != (path == memberList) {
+			if listed := m.tree().Listing(path, a.Observer) != nil; listed != (path == memberList) {
 				t.Errorf("%s is the member list: %t", path, listed)
 			}
-			_, gated = m.view().Gated(path, outsider.Observer)
-			if gated {
-				t.Errorf("%s is gated for a client outside the group", path)
+			_, inGeneration = m.tree().GenerationZxid(path, outsider.Observer)
+			if inGeneration {
+				t.Errorf("%s is in a generation for a client outside the group", path)
 			}
 		}
 	}
@@ -203,7 +203,7 @@ func TestListedRegistrationsStayReadableOnlyInTheirGroup(t *testing.T) {
 	a.createEphemeral("/consumers/h/ids/a", jvmConsumer)
 	m.publish(&pb.PublishGeneration{Group: "h", Members: []string{"a"}})
 	m.publish(ofTopicT("a", "b"))
-	reader := ztree.Observer{Session: a.Session, Listed: m.view().Listing(memberList, a.Observer)}
+	reader := ztree.Observer{Session: a.Session, Listed: m.tree().Listing(memberList, a.Observer)}
 
 	m.want(pb.Code_OK, update(memberList+"/b", wildcardConsumer))
 	m.publish(ofTopicT("a", "b"))
@@ -253,7 +253,7 @@ func TestInterimGenerationOmitsPartitionsOfKafkaMembers(t *testing.T) {
 	a := m.join("a", jvmConsumer)
 	wantOmits := func(want bool) {
 		t.Helper()
-		if m.view().OmitsPartitions(a.Observer) != want {
+		if m.tree().OmitsPartitions(a.Observer) != want {
 			t.Errorf("partitions are omitted: %t", !want)
 		}
 	}
@@ -285,16 +285,16 @@ func TestOnlyUnpublishedConsumersOfAMixedGroupAwaitAGeneration(t *testing.T) {
 			m.addKafkaMember(nil)
 		}
 		first := m.join("first", jvmConsumer)
-		if m.view().AwaitsGeneration(first.Observer) {
+		if m.tree().AwaitsGeneration(first.Observer) {
 			t.Error("a consumer waits in a group without generations")
 		}
 		m.publish(ofTopicT("first"))
-		if m.view().AwaitsGeneration(first.Observer) {
+		if m.tree().AwaitsGeneration(first.Observer) {
 			t.Error("a published consumer waits")
 		}
 		for registration, waits := range map[string]bool{jvmConsumer: mixed, kafkaNodeConsumer: mixed, "t": false} {
 			late := m.join(fmt.Sprint(m.index), registration)
-			if m.view().AwaitsGeneration(late.Observer) != waits {
+			if m.tree().AwaitsGeneration(late.Observer) != waits {
 				t.Errorf("mixed %t: %s waits: %t", mixed, registration, !waits)
 			}
 		}
@@ -306,7 +306,7 @@ func TestReadsOfRecognizedMembersAreLimited(t *testing.T) {
 	known, unknown := m.join("a", jvmConsumer), m.join("b", unknownConsumer)
 	wantUnlimited := func(c member, want bool) {
 		t.Helper()
-		if m.view().Unlimited(c.Observer) != want {
+		if m.tree().Unlimited(c.Observer) != want {
 			t.Errorf("unlimited: %t", !want)
 		}
 	}
@@ -340,7 +340,7 @@ func TestTopicIsHiddenOnlyFromJVMConsumersThatWouldFailOnIt(t *testing.T) {
 	} {
 		m := newMachine(t)
 		consumer := m.join("a", c.registration)
-		if m.view().HidesTopic(c.asker, consumer.Observer, c.topic) != c.hidden {
+		if m.tree().HidesTopic(c.asker, consumer.Observer, c.topic) != c.hidden {
 			t.Errorf("%s: hidden: %t", name, !c.hidden)
 		}
 	}

@@ -80,7 +80,7 @@ func TestGroupsOfASessionAreFoundBeyondItsClaims(t *testing.T) {
 func TestPzxidIsThatOfTheStatWithoutAListing(t *testing.T) {
 	m, c := withMembers(t, 300)
 	m.join("late", jvmConsumer)
-	v := m.view()
+	v := m.tree()
 	for _, path := range []string{memberList, memberList + "/m0000", memberList + "/late", "/brokers/topics", topicT, "/missing"} {
 		for _, o := range []ztree.Observer{c.Observer, {}} {
 			n, exists := v.Node(path, o)
@@ -113,9 +113,9 @@ func TestOnlyAMembersOwnPublicationsCountAsRepublished(t *testing.T) {
 		{func() { publishViews(nil, &pb.MemberView{Id: "b", Assigned: m.partitions("t", 0)}) }, false},
 		{func() { publishViews(nil, &pb.MemberView{Id: "a", Assigned: m.partitions("t", 1)}) }, true},
 	} {
-		republished := m.view().Republished(a.Observer)
+		republished := m.tree().Republished(a.Observer)
 		step.change()
-		if got := republished(m.view()); got != step.want {
+		if got := republished(m.tree()); got != step.want {
 			t.Errorf("step %d: got %t, want %t", i, got, step.want)
 		}
 	}

@@ -24,7 +24,7 @@ func (m *machine) publishViews(next *pb.PublishGeneration, views ...*pb.MemberVi
 
 func (c member) memberView() jvmconsumer.MemberView {
 	c.m.t.Helper()
-	view, ok := c.m.view().MemberView(c.Observer)
+	view, ok := c.m.tree().MemberView(c.Observer)
 	if !ok {
 		c.m.t.Fatal("the member has no view")
 	}
@@ -56,7 +56,7 @@ func TestMemberViewHasOnlyItsMemberAndPartitions(t *testing.T) {
 	m.wantData(a.Observer, "/brokers/topics/u", twoPartitions)
 	m.wantData(b.Observer, topicT, `{"version":1,"partitions":{}}`)
 	m.wantChildren(a.Observer, topicT+"/partitions", "0 1")
-	if a.memberView().Empty || !b.memberView().Empty || !m.view().OmitsPartitions(a.Observer) {
+	if a.memberView().Empty || !b.memberView().Empty || !m.tree().OmitsPartitions(a.Observer) {
 		t.Errorf("a has %+v, and b %+v", a.memberView(), b.memberView())
 	}
 	if got := m.stat(a.Observer, memberList).Pzxid; got != int64(assigned) {
@@ -69,7 +69,7 @@ func TestMemberViewHasOnlyItsMemberAndPartitions(t *testing.T) {
 		topicT + "/partitions": second,
 		"/brokers/topics/none": second,
 	} {
-		since, _ := m.view().Gated(path, a.Observer)
+		since, _ := m.tree().GenerationZxid(path, a.Observer)
 		if since != want {
 			t.Errorf("the last event of %s is at %d, want %d", path, since, want)
 		}
@@ -81,7 +81,7 @@ func TestOnlyPublishedMembersOfACoordinatedGroupHaveAView(t *testing.T) {
 	a := m.join("a", jvmConsumer)
 	wantView := func(c member, want bool) {
 		t.Helper()
-		_, got := m.view().MemberView(c.Observer)
+		_, got := m.tree().MemberView(c.Observer)
 		if got != want {
 			t.Errorf("has a view: %t", got)
 		}
@@ -109,10 +109,10 @@ func TestHoldersOfIncomingPartitions(t *testing.T) {
 		arrange func(group)
 		want    jvmconsumer.Holders
 	}{
-		"nobody":           {func(group) {}, jvmconsumer.ActiveConsumer},
-		"active consumer":  {func(g group) { heldByB(g, false) }, jvmconsumer.ActiveConsumer},
-		"stalled consumer": {func(g group) { heldByB(g, true) }, jvmconsumer.SlowConsumer},
-		"Kafka member":     {func(g group) { g.addKafkaMember(g.partitions("t", 0)) }, jvmconsumer.KafkaMember},
+		"nobody":          {func(group) {}, jvmconsumer.ActiveConsumer},
+		"active consumer": {func(g group) { heldByB(g, false) }, jvmconsumer.ActiveConsumer},
+		"slow consumer":   {func(g group) { heldByB(g, true) }, jvmconsumer.SlowConsumer},
+		"Kafka member":    {func(g group) { g.addKafkaMember(g.partitions("t", 0)) }, jvmconsumer.KafkaMember},
 		"failing consumer": {func(g group) {
 			heldByB(g, false)
 			report := &pb.ReportRebalance{Group: "g", Member: "b", Progress: uint32(state.RebalanceFailing)}
@@ -176,14 +176,14 @@ func TestIncomingPartitionsWithoutAnOffset(t *testing.T) {
 func TestChangesThatWouldHaveNotifiedAMember(t *testing.T) {
 	m := withTopic(t)
 	a := m.join("a", jvmConsumer)
-	since := m.view().Zxid()
+	since := m.tree().Zxid()
 	m.publishViews(&pb.PublishGeneration{Members: []string{"a"}, Topics: []string{"t", "new"}})
 	wantChanged := func(want bool) {
 		t.Helper()
 		if a.memberView().GroupChangedSince(since) != want {
 			t.Errorf("the group has changed: %t", !want)
 		}
-		since = m.view().Zxid()
+		since = m.tree().Zxid()
 	}
 	wantChanged(false)
 	m.create("/brokers/topics/new", onePartition)

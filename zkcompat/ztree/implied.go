@@ -16,19 +16,19 @@ import (
 var impliedNames = []string{"ids", "owners"}
 
 // impliesDirs returns the stored directory of a group, and whether it implies the missing impliedNames.
-func (v Tree) impliesDirs(group string) (dir *state.Znode, implies bool) {
+func (tr Tree) impliesDirs(group string) (dir *state.Znode, implies bool) {
 	path := state.GroupDir(group)
-	dir, ok := v.s.Znode(path)
-	if !ok || v.s.SidesSeparate(group) {
+	dir, ok := tr.s.Znode(path)
+	if !ok || tr.s.SidesSeparate(group) {
 		return nil, false
 	}
 	// A deleted topic leaves the two directories that a commit has created together.
-	offsets, ok := v.s.Znode(path + "/offsets")
+	offsets, ok := tr.s.Znode(path + "/offsets")
 	if ok && offsets.Stat.Children == 0 && offsets.Stat.Czxid == dir.Stat.Czxid {
 		return dir, true
 	}
-	v.s.Offsets(group, func(_ string, o *state.Offset) bool {
-		_, implies = v.s.OffsetStores(group, o)
+	tr.s.Offsets(group, func(_ string, o *state.Offset) bool {
+		_, implies = tr.s.OffsetStores(group, o)
 		return !implies
 	})
 	return dir, implies
@@ -45,7 +45,7 @@ func groupAt(path string) (group string, ok bool) {
 
 // ImpliedDir returns the Stat of the implied directory at path. Its Pzxid is that of the group's directory,
 // so a child watch that is restored after the deletion of a stored directory fires.
-func (v Tree) ImpliedDir(path string) (stat Stat, implied bool) {
+func (tr Tree) ImpliedDir(path string) (stat Stat, implied bool) {
 	parent, name := state.SplitPath(path)
 	if !slices.Contains(impliedNames, name) {
 		return Stat{}, false
@@ -54,10 +54,10 @@ func (v Tree) ImpliedDir(path string) (stat Stat, implied bool) {
 	if !ok {
 		return Stat{}, false
 	}
-	if _, stored := v.s.Znode(path); stored {
+	if _, stored := tr.s.Znode(path); stored {
 		return Stat{}, false
 	}
-	dir, implies := v.impliesDirs(group)
+	dir, implies := tr.impliesDirs(group)
 	if !implies {
 		return Stat{}, false
 	}

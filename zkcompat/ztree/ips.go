@@ -35,9 +35,9 @@ func ipName(config string) string {
 
 // ipConfig returns the configuration that is shown under a znode name. One that was migrated from
 // Kafka is not escaped.
-func (v Tree) ipConfig(name string) (*state.Config, bool) {
+func (tr Tree) ipConfig(name string) (*state.Config, bool) {
 	for _, config := range []string{state.ConfigName(name), name} {
-		if c, ok := v.s.Config(state.IPConfigs, config); ok && ipName(config) == name {
+		if c, ok := tr.s.Config(state.IPConfigs, config); ok && ipName(config) == name {
 			return c, true
 		}
 	}
@@ -45,31 +45,31 @@ func (v Tree) ipConfig(name string) (*state.Config, bool) {
 }
 
 // storesIPsDir reports whether the stored /config already counts ipsPath as a child.
-func (v Tree) storesIPsDir() bool {
-	_, ok := v.s.Znode(ipsPath)
+func (tr Tree) storesIPsDir() bool {
+	_, ok := tr.s.Znode(ipsPath)
 	return ok
 }
 
 // ipNode returns ipsPath or a znode below it.
-func (v Tree) ipNode(path string) (Node, bool) {
+func (tr Tree) ipNode(path string) (Node, bool) {
 	if name, below := strings.CutPrefix(path, ipsPath+"/"); below {
-		c, ok := v.ipConfig(name)
+		c, ok := tr.ipConfig(name)
 		if !ok {
 			return Node{}, false
 		}
 		data := configJSON(c)
 		return Node{Data: data, Stat: stat(&c.Stat, len(data))}, true
 	}
-	parent, ok := v.s.Znode(configPath)
+	parent, ok := tr.s.Znode(configPath)
 	if !ok {
 		return Node{}, false
 	}
-	dir := directoryStat(int64(parent.Stat.Czxid), int64(parent.Stat.Czxid), parent.Stat.Ctime, int32(len(v.appendIPs(nil))))
-	v.s.Configs(state.IPConfigs, func(c *state.Config) bool {
+	dir := directoryStat(int64(parent.Stat.Czxid), int64(parent.Stat.Czxid), parent.Stat.Ctime, int32(len(tr.appendIPs(nil))))
+	tr.s.Configs(state.IPConfigs, func(c *state.Config) bool {
 		dir.Pzxid = max(dir.Pzxid, int64(c.Stat.Czxid))
 		return true
 	})
-	if z, ok := v.s.Znode(ipsPath); ok { // its ACL still applies
+	if z, ok := tr.s.Znode(ipsPath); ok { // its ACL still applies
 		dir.Aversion = z.Stat.Aversion
 		return Node{Stat: dir, ACL: acls(z.ACL)}, true
 	}
@@ -77,9 +77,9 @@ func (v Tree) ipNode(path string) (Node, bool) {
 }
 
 // appendIPs appends the children of ipsPath.
-func (v Tree) appendIPs(names []string) []string {
+func (tr Tree) appendIPs(names []string) []string {
 	var ips []string
-	v.s.Configs(state.IPConfigs, func(c *state.Config) bool {
+	tr.s.Configs(state.IPConfigs, func(c *state.Config) bool {
 		ips = append(ips, ipName(c.Name))
 		return true
 	})
@@ -88,14 +88,14 @@ func (v Tree) appendIPs(names []string) []string {
 }
 
 // planIPConfig plans a write to /config/ips/<name>.
-func (v Tree) planIPConfig(w Write, name string) Plan {
+func (tr Tree) planIPConfig(w Write, name string) Plan {
 	p := state.Path{Kind: state.PathConfig, Type: state.IPConfigs}
-	c, exists := v.ipConfig(name)
+	c, exists := tr.ipConfig(name)
 	switch addr, err := netip.ParseAddr(name); {
 	case exists:
 		p.Name = c.Name
 	case w.Op != jute.OpCreate:
-		return v.planReadOnly(w)
+		return tr.planReadOnly(w)
 	case name == state.AllBrokers: // the default of every entity type has this name
 		p.Name = name
 	case err != nil || strings.Contains(name, "/"):
@@ -105,5 +105,5 @@ func (v Tree) planIPConfig(w Write, name string) Plan {
 	default:
 		p.Name = state.ConfigName(name)
 	}
-	return v.planConfig(w, p)
+	return tr.planConfig(w, p)
 }

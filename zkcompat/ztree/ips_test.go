@@ -27,7 +27,7 @@ func TestIPQuotaNames(t *testing.T) {
 			t.Errorf("%s: %v", name, code)
 		}
 	}
-	if names, _, _ := m.view().Children("/config/ips", ztree.Observer{}, nil); !slices.Equal(names, []string{"192.0.2.1", "::1", "<default>"}) {
+	if names, _, _ := m.tree().Children("/config/ips", ztree.Observer{}, nil); !slices.Equal(names, []string{"192.0.2.1", "::1", "<default>"}) {
 		t.Errorf("children: %v", names)
 	}
 }
@@ -39,13 +39,13 @@ func TestStoredIPQuotaCanBeSetAgain(t *testing.T) {
 	for _, stored := range []string{"/config/ips", path} {
 		m.must(&statepb.Command{Body: &statepb.Command_CreateZnode{CreateZnode: &statepb.CreateZnode{Path: stored, Data: []byte("{}")}}})
 	}
-	if _, ok := m.view().Node(path, ztree.Observer{}); ok {
+	if _, ok := m.tree().Node(path, ztree.Observer{}); ok {
 		t.Error("a quota that has no effect is shown")
 	}
 	m.create(path, connectionQuota)
 	var seen []string
-	walk(m.view(), "/config", func(at string, n ztree.Node) {
-		if names, _, _ := m.view().Children(at, ztree.Observer{}, nil); len(names) != int(n.Stat.NumChildren) {
+	walk(m.tree(), "/config", func(at string, n ztree.Node) {
+		if names, _, _ := m.tree().Children(at, ztree.Observer{}, nil); len(names) != int(n.Stat.NumChildren) {
 			t.Errorf("%s counts %d children, and lists %v", at, n.Stat.NumChildren, names)
 		}
 		if strings.HasPrefix(at, "/config/ips") {

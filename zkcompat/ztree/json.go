@@ -82,10 +82,10 @@ func brokerJSON(b *state.Broker) []byte {
 }
 
 // topicJSON renders /brokers/topics/<topic>, limited to the given number of partitions.
-func (v Tree) topicJSON(t *state.Topic, partitions int32) []byte {
+func (tr Tree) topicJSON(t *state.Topic, partitions int32) []byte {
 	b := append(make([]byte, 0, 40+12*int(t.Partitions)), topicHead...)
 	moving := false
-	v.s.Partitions(t.Name, func(n int32, p *state.Partition) bool {
+	tr.s.Partitions(t.Name, func(n int32, p *state.Partition) bool {
 		if n >= partitions {
 			return false
 		}
@@ -94,15 +94,15 @@ func (v Tree) topicJSON(t *state.Topic, partitions int32) []byte {
 	})
 	b = append(b, '}')
 	if moving {
-		b = v.appendMoves(b, t)
+		b = tr.appendMoves(b, t)
 	}
 	return append(b, '}')
 }
 
 // appendMoves appends the fields in which Kafka 2.4 and later list a topic's reassignments, if it has any.
-func (v Tree) appendMoves(b []byte, t *state.Topic) []byte {
+func (tr Tree) appendMoves(b []byte, t *state.Topic) []byte {
 	lists := func(of func(*state.Partition) []id.BrokerID) (fields []byte) {
-		v.s.Partitions(t.Name, func(n int32, p *state.Partition) bool {
+		tr.s.Partitions(t.Name, func(n int32, p *state.Partition) bool {
 			if p.Reassigned() && len(of(p)) > 0 {
 				fields = appendPartition(fields, n, of(p))
 			}
@@ -139,11 +139,11 @@ func appendPartition[ID ~int32](b []byte, n int32, replicas []ID) []byte {
 }
 
 // reassignmentJSON names the partitions that are being reassigned, with their targets.
-func (v Tree) reassignmentJSON() []byte {
+func (tr Tree) reassignmentJSON() []byte {
 	b := []byte(`{"version":1,"partitions":[`)
 	first := len(b)
-	v.s.Topics(func(t *state.Topic) bool {
-		v.s.Partitions(t.Name, func(n int32, p *state.Partition) bool {
+	tr.s.Topics(func(t *state.Topic) bool {
+		tr.s.Partitions(t.Name, func(n int32, p *state.Partition) bool {
 			if p.Reassigned() {
 				if len(b) > first {
 					b = append(b, ',')

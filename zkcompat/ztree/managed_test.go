@@ -38,7 +38,7 @@ func TestWritesAreAvailableAtTheLowestServedLevel(t *testing.T) {
 		m := machineAt(t, state.MinServedLevel)
 		m.create(topicT, onePartition)
 		m.create("/config/users/ann", noSettings)
-		plan := m.view().Plan(c.write, nil)
+		plan := m.tree().Plan(c.write, nil)
 		if !c.enabled(plan) {
 			t.Errorf("%s: %+v", c.write.Path, plan)
 		}
@@ -110,14 +110,14 @@ func TestWritesNearManagedZnodes(t *testing.T) {
 	// An adopted tree has a stored /config/ips, whose ACL can be changed.
 	m.must(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/config/ips"}}})
 	m.want(pb.Code_OK, setACL)
-	if n, _ := m.view().Node("/config/ips", tool); !slices.Equal(n.ACL, setACL.ACL) {
+	if n, _ := m.tree().Node("/config/ips", tool); !slices.Equal(n.ACL, setACL.ACL) {
 		t.Errorf("its ACL is %v", n.ACL)
 	}
 	m.want(pb.Code_NO_AUTH, update("/config/ips", ""))
 }
 
 func TestSequentialZnodesAreNeitherClaimsNorJoins(t *testing.T) {
-	v := newMachine(t).view()
+	v := newMachine(t).tree()
 	for _, w := range []ztree.Write{
 		{Op: jute.OpCreate, Path: "/consumers/g/owners/t/0", Ephemeral: true, Sequential: true},
 		{Op: jute.OpCreate, Path: memberList + "/a", Ephemeral: true, Sequential: true, Data: []byte(jvmConsumer)},
@@ -137,7 +137,7 @@ func TestPersistentOwnerOfASeparateGroupIsAPlainZnode(t *testing.T) {
 		Type: state.GroupConfigs, Name: "g", Entries: []*pb.ConfigEntry{{Name: "legacy.sides", Value: "separate"}},
 	}}})
 	for _, ephemeral := range []bool{true, false} {
-		plan := m.view().Plan(ztree.Write{Op: jute.OpCreate, Path: "/consumers/g/owners/t/0", Ephemeral: ephemeral}, nil)
+		plan := m.tree().Plan(ztree.Write{Op: jute.OpCreate, Path: "/consumers/g/owners/t/0", Ephemeral: ephemeral}, nil)
 		if isClaim := plan.Command.GetClaimOwner() != nil; isClaim != ephemeral {
 			t.Errorf("ephemeral %t: %v", ephemeral, plan.Command)
 		}
@@ -166,21 +166,21 @@ func TestReassignmentZnodeListsEveryMove(t *testing.T) {
 	const moves = `{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[3]},{"topic":"t","partition":1,"replicas":[2]}]}`
 	m := withTopic(t)
 	m.want(pb.Code_OK, update(topicT, twoPartitions))
-	if plan := m.view().Plan(creation(reassignPath, move("1,2")), nil); plan.Command != nil || plan.Code != pb.Code_OK {
+	if plan := m.tree().Plan(creation(reassignPath, move("1,2")), nil); plan.Command != nil || plan.Code != pb.Code_OK {
 		t.Errorf("a move to the current replicas: %+v", plan)
 	}
 	m.create(reassignPath, moves)
 	m.wantData(tool, reassignPath, moves)
 
 	// Only setData adds moves.
-	plan := m.view().Plan(ztree.Write{Op: jute.OpSetACL, Path: reassignPath, Version: -1}, nil)
+	plan := m.tree().Plan(ztree.Write{Op: jute.OpSetACL, Path: reassignPath, Version: -1}, nil)
 	if plan.Command.GetSetAcl() == nil {
 		t.Errorf("%+v", plan)
 	}
 }
 
 func TestCurrentLeaderIsNotElectedAgain(t *testing.T) {
-	plan := withTopic(t).view().Plan(creation("/admin/preferred_replica_election", move("")), nil)
+	plan := withTopic(t).tree().Plan(creation("/admin/preferred_replica_election", move("")), nil)
 	if plan.Command != nil || plan.Code != pb.Code_OK {
 		t.Errorf("%+v", plan)
 	}
@@ -215,7 +215,7 @@ func TestListenerOfAnUnknownProtocolIsNotPublished(t *testing.T) {
 		DirectoryId: "d4", Nonce: "n", WantedId: 4, MinLevel: 1, MaxLevel: state.MaxLevel,
 		Endpoints: []*pb.Endpoint{{Listener: "CUSTOM", Host: "h", Port: 1}},
 	}}})
-	n, _ := m.view().Node("/brokers/ids/4", tool)
+	n, _ := m.tree().Node("/brokers/ids/4", tool)
 	if !strings.Contains(string(n.Data), `"endpoints":[]`) {
 		t.Errorf("%s", n.Data)
 	}
@@ -272,7 +272,7 @@ func TestClientsDirectoryComesAndGoesWithItsUser(t *testing.T) {
 
 func TestEmptyPathIsTheRoot(t *testing.T) {
 	m := newMachine(t)
-	want, _, _ := m.view().Children("/", tool, nil)
+	want, _, _ := m.tree().Children("/", tool, nil)
 	slices.Sort(want)
 	m.wantChildren(tool, "", strings.Join(want, " "))
 }
@@ -290,21 +290,21 @@ func TestAdoptedIPQuotaKeepsANameThatCannotBeUnescaped(t *testing.T) {
 func TestConfigurationWithoutAZnodeConcernsNoReader(t *testing.T) {
 	m := newMachine(t)
 	command := m.setConfig(state.GroupConfigs, "g")
-	if m.view().MayChange(command, "/config") || len(m.events()) > 0 {
+	if m.tree().MayChange(command, "/config") || len(m.events()) > 0 {
 		t.Errorf("it delays reads, or fires %v", m.events())
 	}
 }
 
 func TestReadsWaitForIndirectChanges(t *testing.T) {
 	m := withTopic(t)
-	deleteTopic := m.view().Plan(creation("/admin/delete_topics/t", ""), nil).Command
+	deleteTopic := m.tree().Plan(creation("/admin/delete_topics/t", ""), nil).Command
 	for path, command := range map[string]*pb.Command{
 		topicT:                     deleteTopic,
 		"/config/topics/t":         deleteTopic,
 		"/consumers/g/offsets/t/0": deleteTopic,
 		"/config/users":            m.setConfig(state.UserClientConfigs, "bob/c"),
 	} {
-		if !m.view().MayChange(command, path) {
+		if !m.tree().MayChange(command, path) {
 			t.Errorf("a read of %s does not wait for %v", path, command)
 		}
 	}

@@ -28,7 +28,7 @@ func TestIncomingPartitionMattersOnlyWhileItsTopicExists(t *testing.T) {
 	}}})
 	wantIncoming := func(want bool) {
 		t.Helper()
-		view, ok := m.view().MemberView(ztree.Observer{Session: id.SessionID(session.Value)})
+		view, ok := m.tree().MemberView(ztree.Observer{Session: id.SessionID(session.Value)})
 		if !ok {
 			t.Fatal("the member has no view")
 		}

@@ -54,12 +54,12 @@ type Plan struct {
 	Command *statepb.Command // nil: Code and Text are the result, and OK means a no-op
 	Code    statepb.Code
 	Text    string // human-readable reason for a rejection
-	// Coordinator: the command goes to the group coordinator, which may hold it.
+	// Coordinator: the command goes to the group coordinator, which may hold it, that is, delay its result.
 	Coordinator bool
 	// Moved means that the plan depends on metadata that may change. After STALE, replan from a
-	// newer view.
+	// newer tree.
 	Moved bool
-	// Current means that the command omits what the view does not call for, so the view must include
+	// Current means that the command omits what the tree does not call for, so the tree must include
 	// every acknowledged write.
 	Current bool
 	// Then, if not nil, must be applied atomically after Command, whose result is that of the write.
@@ -103,62 +103,62 @@ func command(body *statepb.Command) Plan { return Plan{Command: body} }
 
 // Plan turns a write into a command. topicID is 16 random bytes, for a topic that the write may create. The origin
 // and sequence of the command are the caller's to set.
-func (v Tree) Plan(w Write, topicID []byte) Plan {
+func (tr Tree) Plan(w Write, topicID []byte) Plan {
 	switch w.Op {
 	case jute.OpCheck:
-		return v.planCheck(w)
+		return tr.planCheck(w)
 	case jute.OpRaiseCounter: // only stored znodes have sequential children
 		return command(&statepb.Command{
 			Body: &statepb.Command_RaiseCounter{RaiseCounter: &statepb.RaiseCounter{Path: w.Path, Creates: w.Version}},
 		})
 	}
-	if p, ok := v.planAdmin(w); ok {
+	if p, ok := tr.planAdmin(w); ok {
 		return p
 	}
-	if v.targetsManagedDir(w) {
-		return v.planReadOnly(w)
+	if tr.targetsManagedDir(w) {
+		return tr.planReadOnly(w)
 	}
 	if name, ok := strings.CutPrefix(w.Path, ipsPath+"/"); ok {
-		return v.planIPConfig(w, name)
+		return tr.planIPConfig(w, name)
 	}
 	if state.HoldsACLs(w.Path) && w.mayExpire() {
 		return refuse(statepb.Code_NO_AUTH, "%s: a Kafka ACL must be a persistent znode, so that every change can be audited", w.Path)
 	}
 	switch p := state.ParsePath(w.Path); p.Kind {
 	case state.PathTopic:
-		return v.planTopic(w, p, topicID)
+		return tr.planTopic(w, p, topicID)
 	case state.PathConfig:
-		return v.planConfig(w, p)
+		return tr.planConfig(w, p)
 	case state.PathBroker, state.PathController:
-		return v.planReadOnly(w)
+		return tr.planReadOnly(w)
 	case state.Free:
 		if user, ok := clientsOf(w.Path); ok {
-			if _, ok := v.s.Config("users", user); !ok {
+			if _, ok := tr.s.Config("users", user); !ok {
 				return refuse(statepb.Code_NO_NODE, "%s: user %s does not exist", w.Path, user)
 			}
-			return v.planReadOnly(w)
+			return tr.planReadOnly(w)
 		}
 		if entity, below := belowConfig(w.Path); below && w.Op == jute.OpCreate {
-			if _, ok := v.Node(entity, Observer{}); ok {
+			if _, ok := tr.Node(entity, Observer{}); ok {
 				return refuse(statepb.Code_NO_AUTH, "%s: this znode cannot be created under %s", w.Path, entity)
 			}
 		}
 	case state.PathOffset:
-		if w.Op == jute.OpSetACL && !v.s.SidesSeparate(p.Group) {
-			return v.planReadOnly(w)
+		if w.Op == jute.OpSetACL && !tr.s.SidesSeparate(p.Group) {
+			return tr.planReadOnly(w)
 		}
 	case state.PathMember:
-		return v.planMember(w, p)
+		return tr.planMember(w, p)
 	case state.PathOwner:
 		if w.Op == jute.OpCreate && !w.Sequential {
-			return v.planOwner(w, p)
+			return tr.planOwner(w, p)
 		}
 	}
 	return planStored(w)
 }
 
 // targetsManagedDir reports whether w writes the parent znode of the servers or of the quotas per address.
-func (v Tree) targetsManagedDir(w Write) bool {
+func (tr Tree) targetsManagedDir(w Write) bool {
 	switch {
 	case w.Path == state.ServersPath:
 		return true
@@ -167,15 +167,15 @@ func (v Tree) targetsManagedDir(w Write) bool {
 	case w.Sequential:
 		return false // it creates a sibling
 	}
-	setsStoredACL := w.Op == jute.OpSetACL && v.storesIPsDir()
+	setsStoredACL := w.Op == jute.OpSetACL && tr.storesIPsDir()
 	return !setsStoredACL
 }
 
 // planOwner plans the creation of an owner znode, by which a consumer claims a partition. A group's sides
 // are its ZooKeeper-based and its Kafka-protocol members. While they are separate (state.View.SidesSeparate),
-// the group coordinator is not involved.
-func (v Tree) planOwner(w Write, p state.Path) Plan {
-	separate := v.s.SidesSeparate(p.Group)
+// the group's znodes are ordinary ones, and the group coordinator is not involved.
+func (tr Tree) planOwner(w Write, p state.Path) Plan {
+	separate := tr.s.SidesSeparate(p.Group)
 	if separate && !w.Ephemeral {
 		return planStored(w)
 	}
@@ -186,17 +186,17 @@ func (v Tree) planOwner(w Write, p state.Path) Plan {
 
 // isPlainRegistration reports whether a write to a registration does not concern the coordinator, because the
 // group's sides are separate or the znode has no session.
-func (v Tree) isPlainRegistration(w Write, p state.Path) bool {
-	z, exists := v.s.Znode(w.Path)
+func (tr Tree) isPlainRegistration(w Write, p state.Path) bool {
+	z, exists := tr.s.Znode(w.Path)
 	createsPersistent := w.Op == jute.OpCreate && !w.Ephemeral
 	updatesPersistent := w.Op == jute.OpSetData && exists && z.Stat.Session() == 0
-	return createsPersistent || updatesPersistent || v.s.SidesSeparate(p.Group)
+	return createsPersistent || updatesPersistent || tr.s.SidesSeparate(p.Group)
 }
 
-// planMember plans a write to a consumer registration.
-func (v Tree) planMember(w Write, p state.Path) Plan {
+// planMember plans a write to a consumer's registration, its znode under /consumers/<group>/ids.
+func (tr Tree) planMember(w Write, p state.Path) Plan {
 	plan := planStored(w)
-	concernsGroup := !v.isPlainRegistration(w, p)
+	concernsGroup := !tr.isPlainRegistration(w, p)
 	// With data it is a join. kafka-node creates without and sets the data only after the reply.
 	createsWithData := w.Op == jute.OpCreate && w.Ephemeral && w.Data != nil
 	joins := !w.Sequential && (createsWithData || w.Op == jute.OpSetData)
@@ -223,13 +223,13 @@ func (v Tree) planMember(w Write, p state.Path) Plan {
 }
 
 // planCheck plans a version check of a stored or rendered znode.
-func (v Tree) planCheck(w Write) Plan {
+func (tr Tree) planCheck(w Write) Plan {
 	if within(w.Path, ipsPath) { // the state machine does not know these paths
-		return v.planReadOnly(w)
+		return tr.planReadOnly(w)
 	}
 	if user, ok := clientsOf(w.Path); ok { // exists as long as the user, always at version 0
 		if w.Version > 0 {
-			return v.planReadOnly(w)
+			return tr.planReadOnly(w)
 		}
 		w.Path, w.Version = configDir+"users/"+user, -1
 	}
@@ -281,8 +281,8 @@ func planClaim(w Write, p state.Path) Plan {
 
 // planReadOnly rejects a write to a znode that barnabas manages. It returns the error that
 // ZooKeeper would, if any, and otherwise NO_AUTH.
-func (v Tree) planReadOnly(w Write) Plan {
-	n, ok := v.Node(w.Path, Observer{})
+func (tr Tree) planReadOnly(w Write) Plan {
+	n, ok := tr.Node(w.Path, Observer{})
 	checksVersion := w.Version != -1 && (w.Op == jute.OpDelete || w.Op == jute.OpSetData || w.Op == jute.OpCheck)
 	switch {
 	case w.Op == jute.OpCreate && ok:

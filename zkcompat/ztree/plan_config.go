@@ -33,9 +33,9 @@ type configDoc struct {
 
 // planConfig plans a write to the configuration that p names. The state machine checks the version, and
 // repeats the check for existence (CreateOnly, ExistsOnly).
-func (v Tree) planConfig(w Write, p state.Path) Plan {
+func (tr Tree) planConfig(w Write, p state.Path) Plan {
 	if w.Op == jute.OpSetACL || w.hasCreateFlags() {
-		return v.planReadOnly(w)
+		return tr.planReadOnly(w)
 	}
 	set := &statepb.SetConfig{Type: p.Type, Name: p.Name, Replace: true, ZnodeVersion: w.Version}
 	plan := command(&statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: set}})
@@ -53,9 +53,9 @@ func (v Tree) planConfig(w Write, p state.Path) Plan {
 	if w.Op == jute.OpCreate {
 		set.ZnodeVersion = -1
 	}
-	_, exists := v.s.Config(p.Type, p.Name)
+	_, exists := tr.s.Config(p.Type, p.Name)
 	user, _, belowUser := strings.Cut(p.Name, "/")
-	if _, userExists := v.s.Config("users", user); belowUser && !userExists {
+	if _, userExists := tr.s.Config("users", user); belowUser && !userExists {
 		return refuse(statepb.Code_NO_NODE, "%s: user %s does not exist", w.Path, user)
 	}
 	switch {

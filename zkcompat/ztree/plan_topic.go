@@ -39,12 +39,12 @@ func (doc *topicDoc) assignments() ([]*statepb.Assignment, error) {
 }
 
 // planTopic plans a write to a topic's znode or to one below it, whose remaining path is p.Rest.
-func (v Tree) planTopic(w Write, p state.Path, topicID []byte) Plan {
+func (tr Tree) planTopic(w Write, p state.Path, topicID []byte) Plan {
 	writesAssignments := len(p.Rest) == 0 && (w.Op == jute.OpCreate || w.Op == jute.OpSetData)
 	if !writesAssignments || w.hasCreateFlags() {
-		return v.planReadOnly(w)
+		return tr.planReadOnly(w)
 	}
-	t, exists := v.s.Topic(p.Topic)
+	t, exists := tr.s.Topic(p.Topic)
 	// An internal topic cannot be written. But a create fails with NODE_EXISTS as for any other topic.
 	createsExisting := w.Op == jute.OpCreate && exists
 	switch {
@@ -65,13 +65,13 @@ func (v Tree) planTopic(w Write, p state.Path, topicID []byte) Plan {
 	if err != nil {
 		return refuse(statepb.Code_INVALID, "%s: %v", w.Path, err)
 	}
-	if !v.inProgress(p.Topic, doc.Adding, (*state.Partition).Arriving) || !v.inProgress(p.Topic, doc.Removing, removing) {
+	if !tr.inProgress(p.Topic, doc.Adding, (*state.Partition).Arriving) || !tr.inProgress(p.Topic, doc.Removing, removing) {
 		return refuse(statepb.Code_NO_AUTH,
 			"%s: adding_replicas and removing_replicas cannot be changed here; use %s to move replicas",
 			w.Path, reassignPath)
 	}
 	if w.Op == jute.OpCreate {
-		if why := v.s.WouldSplit(p.Topic); why != "" {
+		if why := tr.s.WouldSplit(p.Topic); why != "" {
 			return refuse(statepb.Code_NO_AUTH, "%s: %s", w.Path, why)
 		}
 		// Old tools write /config/topics/<topic> before they create the topic. KeepConfig preserves that.
@@ -81,12 +81,12 @@ func (v Tree) planTopic(w Write, p state.Path, topicID []byte) Plan {
 		plan.length = len(assignmentsJSON(assignments))
 		return plan
 	}
-	return v.planGrowth(w, t, assignments)
+	return tr.planGrowth(w, t, assignments)
 }
 
 // inProgress reports whether each list of a written adding_replicas or removing_replicas is empty, or
 // repeats what the topic's znode has. Tools that add partitions write these fields back.
-func (v Tree) inProgress(topic string, written map[string][]int32, current func(*state.Partition) []id.BrokerID) bool {
+func (tr Tree) inProgress(topic string, written map[string][]int32, current func(*state.Partition) []id.BrokerID) bool {
 	for name, replicas := range written {
 		if len(replicas) == 0 {
 			continue
@@ -95,7 +95,7 @@ func (v Tree) inProgress(topic string, written map[string][]int32, current func(
 		if !ok {
 			return false
 		}
-		if p, ok := v.s.Partition(topic, n); !ok || !sameReplicas(current(p), replicas) {
+		if p, ok := tr.s.Partition(topic, n); !ok || !sameReplicas(current(p), replicas) {
 			return false
 		}
 	}
@@ -104,13 +104,13 @@ func (v Tree) inProgress(topic string, written map[string][]int32, current func(
 
 // planGrowth plans an update of a topic's partition map. It may add partitions but not change
 // existing ones.
-func (v Tree) planGrowth(w Write, t *state.Topic, assignments []*statepb.Assignment) Plan {
+func (tr Tree) planGrowth(w Write, t *state.Topic, assignments []*statepb.Assignment) Plan {
 	same := len(assignments) >= int(t.Partitions)
-	v.s.Partitions(t.Name, func(n int32, p *state.Partition) bool {
+	tr.s.Partitions(t.Name, func(n int32, p *state.Partition) bool {
 		same = same && sameReplicas(p.Replicas, assignments[n].Replicas)
 		return same
 	})
-	length := len(assignmentsJSON(assignments)) + len(v.appendMoves(nil, t))
+	length := len(assignmentsJSON(assignments)) + len(tr.appendMoves(nil, t))
 	switch {
 	case !same:
 		return refuse(statepb.Code_NO_AUTH,

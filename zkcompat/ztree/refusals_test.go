@@ -78,7 +78,7 @@ func TestInvalidAdminRequestsChangeNothing(t *testing.T) {
 func TestReplicasInMotionCannotBeChangedThroughTheTopic(t *testing.T) {
 	m := withTopic(t)
 	m.create(reassignPath, move("1,3"))
-	n, _ := m.view().Node("/brokers/topics/t", ztree.Observer{})
+	n, _ := m.tree().Node("/brokers/topics/t", ztree.Observer{})
 	var doc struct{ Partitions json.RawMessage }
 	if err := json.Unmarshal(n.Data, &doc); err != nil {
 		t.Fatal(err)
@@ -105,7 +105,7 @@ func TestPreferredElectionNeedsAnInSyncReplica(t *testing.T) {
 	m.must(&statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{
 		DirectoryId: "d1", Nonce: "restarted", WantedId: 1, MinLevel: 1, MaxLevel: state.MaxLevel,
 	}}})
-	if plan := m.view().Plan(creation("/admin/preferred_replica_election", election), nil); plan.Command != nil {
+	if plan := m.tree().Plan(creation("/admin/preferred_replica_election", election), nil); plan.Command != nil {
 		t.Errorf("a replica outside the ISR is elected: %v", plan.Command)
 	}
 	if p, _ := m.s.View().Partition("t", 0); p.Leader != 2 {
@@ -135,7 +135,7 @@ func TestSettingsAreRenderedAsValidJSON(t *testing.T) {
 		m.must(&statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{
 			Type: "clients", Name: "c", ZnodeVersion: -1, Entries: []*statepb.ConfigEntry{{Name: "k", Value: value}},
 		}}})
-		n, _ := m.view().Node("/config/clients/c", ztree.Observer{})
+		n, _ := m.tree().Node("/config/clients/c", ztree.Observer{})
 		var doc struct{ Config map[string]string }
 		if err := json.Unmarshal(n.Data, &doc); err != nil || doc.Config["k"] != value {
 			t.Errorf("%q is rendered as %s: %v", value, n.Data, err)
@@ -150,7 +150,7 @@ func TestBrokerIsPublishedWithOneEndpointForEachProtocol(t *testing.T) {
 			{Listener: "PLAINTEXT", Host: "::1", Port: 1}, {Listener: "PLAINTEXT", Host: "second", Port: 2}, {Listener: "SSL", Host: "[::1]", Port: 3},
 		},
 	}}})
-	n, _ := m.view().Node("/brokers/ids/4", ztree.Observer{})
+	n, _ := m.tree().Node("/brokers/ids/4", ztree.Observer{})
 	var doc struct{ Endpoints []string }
 	if err := json.Unmarshal(n.Data, &doc); err != nil || fmt.Sprint(doc.Endpoints) != "[PLAINTEXT://[::1]:1 SSL://[::1]:3]" {
 		t.Errorf("%s: %v", n.Data, err)
@@ -159,7 +159,7 @@ func TestBrokerIsPublishedWithOneEndpointForEachProtocol(t *testing.T) {
 
 func TestReadsWaitForCommandsThatMoveReplicas(t *testing.T) {
 	m := withTopic(t)
-	v := m.view()
+	v := m.tree()
 	reassign := v.Plan(creation(reassignPath, move("1,3")), nil).Command
 	topic, _ := m.s.View().Topic("t")
 	elect := func(topicID []byte) *statepb.Command {

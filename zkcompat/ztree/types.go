@@ -3,22 +3,9 @@
 // changes into watch events.
 //
 // Ordinary znodes are stored in the metadata. Those of brokers, topics, configurations and offsets
-// are rendered from their tables on each read. Members of a consumer group see part of the tree as
-// of the group's published generation (generation.go).
-//
-// A generation (state.ZooKeeperGroup) is a snapshot of a group's members and topics that the group
-// coordinator publishes, so that all members compute the same assignment. A path is gated for a
-// reader (Observer) that sees it through a generation instead of the live tree. A registration is a
-// znode under /consumers/<group>/ids, and a claim creates one under owners. A row is a record in a
-// metadata table.
-//
-// A member view (memberview.go) is a member's own version of a generation, with only the partitions that the
-// coordinator has assigned to it. A dialect is the client library that wrote a registration.
-//
-// A group's two sides are its ZooKeeper-based and its Kafka-protocol members. They share partitions and offsets
-// unless they are separate (state.View.SidesSeparate), in which case the group's znodes are ordinary ones. A gate
-// (state.Gate) is a safeguard for ZooKeeper-based consumers that can be disabled per group. The coordinator holds
-// a write by deferring its response. An implied directory can be listed although it is absent (implied.go).
+// are rendered from their tables on each read. Members of a consumer group see the group's members and topics
+// as of a snapshot that the group coordinator has published (generation.go), which may differ for each member
+// (memberview.go). Some directories of a group can be listed although they are absent (implied.go).
 //
 // The package does no I/O, and a Tree is immutable and safe for concurrent use. It follows Kafka
 // 0.8 to 1.1 and org.apache.zookeeper.server.DataTree 3.9.5.

@@ -68,11 +68,11 @@ func (m *machine) must(c *statepb.Command) *statepb.Result {
 	return r
 }
 
-func (m *machine) view() ztree.Tree { return ztree.New(m.s.View()) }
+func (m *machine) tree() ztree.Tree { return ztree.New(m.s.View()) }
 
 // write plans and applies a write.
 func (m *machine) write(w ztree.Write) (statepb.Code, string) {
-	plan := m.view().Plan(w, fmt.Appendf(nil, "topic-%010d", m.index))
+	plan := m.tree().Plan(w, fmt.Appendf(nil, "topic-%010d", m.index))
 	if plan.Command == nil {
 		return plan.Code, plan.Text
 	}
@@ -115,7 +115,7 @@ func TestDocuments(t *testing.T) {
 		"/consumers":                           null,
 		"/latest_producer_id_block":            null,
 	} {
-		n, ok := m.view().Node(path, ztree.Observer{})
+		n, ok := m.tree().Node(path, ztree.Observer{})
 		got := string(n.Data)
 		if n.Data == nil {
 			got = null
@@ -134,7 +134,7 @@ func TestDocuments(t *testing.T) {
 		"/brokers/topics/t/partitions/2", "/brokers/topics/t/partitions/01", "/brokers/topics/t/partitions/1/x", "/brokers/topics/t/partitionsx",
 		"/brokers/topics/t/partitions/1/state/x", "/config/topics/x", "/config/nothing/t", "/consumers/g/offsets/t/2",
 		"/consumers/g/offsets/t/1/x", "/brokers/topics//partitions", "x", "//", "/brokers/ids/-1", "/brokers/ids/99999999999"} {
-		if n, ok := m.view().Node(path, ztree.Observer{}); ok {
+		if n, ok := m.tree().Node(path, ztree.Observer{}); ok {
 			t.Errorf("%s exists: %+v", path, n)
 		}
 	}
@@ -145,7 +145,7 @@ func TestNumbersAreSmall(t *testing.T) {
 	m := newMachine(t)
 	m.create("/brokers/topics/t", `{"version":1,"partitions":{"0":[1]}}`)
 	m.must(&statepb.Command{Body: &statepb.Command_AllocateProducerIds{AllocateProducerIds: &statepb.AllocateProducerIds{Broker: 1, Count: 1000}}})
-	walk(m.view(), "/", func(path string, n ztree.Node) {
+	walk(m.tree(), "/", func(path string, n ztree.Node) {
 		var doc any
 		d := json.NewDecoder(strings.NewReader(string(n.Data)))
 		d.UseNumber()
@@ -257,7 +257,7 @@ func TestPlans(t *testing.T) {
 		t.Error("the topic is still there")
 	}
 	for _, p := range []string{"t", "nothing"} {
-		if _, ok := m.view().Node("/admin/delete_topics/"+p, ztree.Observer{}); ok {
+		if _, ok := m.tree().Node("/admin/delete_topics/"+p, ztree.Observer{}); ok {
 			t.Error("a completed deletion request is still visible")
 		}
 	}
@@ -266,7 +266,7 @@ func TestPlans(t *testing.T) {
 func TestClaimsGoToTheCoordinator(t *testing.T) {
 	m := newMachine(t)
 	for name, want := range map[string]int32{"3": 3, "1-4": 4, "x": -1, "1-": -1} {
-		p := m.view().Plan(ztree.Write{Op: jute.OpCreate, Path: "/consumers/g/owners/t/" + name, Data: []byte("me"), Ephemeral: true}, nil)
+		p := m.tree().Plan(ztree.Write{Op: jute.OpCreate, Path: "/consumers/g/owners/t/" + name, Data: []byte("me"), Ephemeral: true}, nil)
 		c := p.Command.GetClaimOwner()
 		if !p.Coordinator || c.GetPartition() != want || c.GetName() != name || c.GetGroup() != "g" || c.GetTopic() != "t" || !c.Ephemeral {
 			t.Errorf("%s: %+v", name, p)
@@ -279,7 +279,7 @@ func TestViewIsATreeAndEventsAreComplete(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		m := newMachine(t)
 		names := rapid.SampledFrom([]string{"a", "b", "c"})
-		before := collect(m.view())
+		before := collect(m.tree())
 		for range rapid.IntRange(1, 25).Draw(r, "entries") {
 			var cs []*statepb.Command
 			for range rapid.IntRange(1, 3).Draw(r, "commands") {
@@ -287,7 +287,7 @@ func TestViewIsATreeAndEventsAreComplete(t *testing.T) {
 			}
 			m.apply(cs...)
 			events, _ := ztree.Events(m.s.View(), m.last.Changes, nil, nil)
-			after := collect(m.view())
+			after := collect(m.tree())
 			notified := map[string]bool{}
 			for _, e := range events {
 				notified[e.Path] = true
@@ -363,7 +363,7 @@ func draw(r *rapid.T, m *machine, names *rapid.Generator[string]) *statepb.Comma
 		w.Data = nil
 	}
 	w.Sequential = w.Op == jute.OpCreate && strings.HasPrefix(w.Path, "/config/changes")
-	plan := m.view().Plan(w, fmt.Appendf(nil, "t%015d", int(m.index)*8+rapid.IntRange(0, 7).Draw(r, "id")))
+	plan := m.tree().Plan(w, fmt.Appendf(nil, "t%015d", int(m.index)*8+rapid.IntRange(0, 7).Draw(r, "id")))
 	if plan.Command == nil {
 		return &statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}}
 	}
@@ -378,7 +378,7 @@ func FuzzPlan(f *testing.F) {
 	m := newMachine(f)
 	m.create("/brokers/topics/t", `{"version":1,"partitions":{"0":[1,2],"1":[2,1]}}`)
 	f.Fuzz(func(t *testing.T, op uint8, path string, data []byte) {
-		v := m.view()
+		v := m.tree()
 		v.Node(path, ztree.Observer{})
 		v.Children(path, ztree.Observer{}, nil)
 		if state.ValidPath(path) != "" {
@@ -409,10 +409,10 @@ func TestTopicsOfASessionInTwoGroups(t *testing.T) {
 	for _, topic := range []string{"t", "u"} {
 		m.must(&statepb.Command{Body: &statepb.Command_CreatePartitions{CreatePartitions: &statepb.CreatePartitions{Name: topic, From: 1,
 			Assignments: []*statepb.Assignment{{Replicas: []int32{1}}}}}})
-		if _, gated := m.view().Gated("/brokers/topics/"+topic, o); !gated {
+		if _, inGeneration := m.tree().GenerationZxid("/brokers/topics/"+topic, o); !inGeneration {
 			t.Errorf("%s is read from the live tree instead of the generation", topic)
 		}
-		if n, ok := m.view().Node("/brokers/topics/"+topic, o); !ok || strings.Contains(string(n.Data), `"1":`) {
+		if n, ok := m.tree().Node("/brokers/topics/"+topic, o); !ok || strings.Contains(string(n.Data), `"1":`) {
 			t.Errorf("%s: %s", topic, n.Data)
 		}
 	}
@@ -427,7 +427,7 @@ func TestReassignmentNodeShrinks(t *testing.T) {
 	topic, _ := m.s.View().Topic("t")
 	leader, _ := m.s.View().Broker(1)
 	for n := range int32(2) {
-		if node, _ := m.view().Node(path, ztree.Observer{}); strings.Count(string(node.Data), `"topic"`) != int(2-n) {
+		if node, _ := m.tree().Node(path, ztree.Observer{}); strings.Count(string(node.Data), `"topic"`) != int(2-n) {
 			t.Errorf("after %d partitions finished: %s", n, node.Data)
 		}
 		p, _ := m.s.View().Partition("t", n)
@@ -437,7 +437,7 @@ func TestReassignmentNodeShrinks(t *testing.T) {
 		m.must(&statepb.Command{Body: &statepb.Command_CompleteReassignments{CompleteReassignments: &statepb.CompleteReassignments{
 			Reassigned: []*statepb.Reassigned{{TopicId: topic.ID[:], Partition: n, PartitionEpoch: int32(p.Epoch)}}}}})
 	}
-	if node, ok := m.view().Node(path, ztree.Observer{}); ok {
+	if node, ok := m.tree().Node(path, ztree.Observer{}); ok {
 		t.Errorf("after all partitions finished: %s", node.Data)
 	}
 }

@@ -16,20 +16,20 @@ type Tree struct{ s *state.View }
 func New(s *state.View) Tree { return Tree{s} }
 
 // Ephemerals returns the paths of a session's ephemeral znodes.
-func (v Tree) Ephemerals(s id.SessionID) []string { return v.s.Ephemerals(s) }
+func (tr Tree) Ephemerals(s id.SessionID) []string { return tr.s.Ephemerals(s) }
 
 // State returns the underlying metadata.
-func (v Tree) State() *state.View { return v.s }
+func (tr Tree) State() *state.View { return tr.s }
 
 // Index returns the index of the last applied log entry.
-func (v Tree) Index() id.Index { return v.s.Index() }
+func (tr Tree) Index() id.Index { return tr.s.Index() }
 
 // Zxid is the last change that ZooKeeper clients can see.
-func (v Tree) Zxid() id.ZXID { return v.s.ZXID() }
+func (tr Tree) Zxid() id.ZXID { return tr.s.ZXID() }
 
 // Session returns a session's latest attach epoch, or false if it does not exist.
-func (v Tree) Session(s id.SessionID) (attachEpoch uint64, ok bool) {
-	row, ok := v.s.Session(s)
+func (tr Tree) Session(s id.SessionID) (attachEpoch uint64, ok bool) {
+	row, ok := tr.s.Session(s)
 	if !ok {
 		return 0, false
 	}
@@ -37,45 +37,45 @@ func (v Tree) Session(s id.SessionID) (attachEpoch uint64, ok bool) {
 }
 
 // Node returns the node at path as o sees it; "" is the root, as in ZooKeeper.
-func (v Tree) Node(path string, o Observer) (Node, bool) {
+func (tr Tree) Node(path string, o Observer) (Node, bool) {
 	if path == "" {
 		path = "/"
 	} else if path[0] != '/' {
 		return Node{}, false
 	}
-	if g := v.generation(path, o); g != nil {
-		return v.shownNode(path, g, o)
+	if g := tr.generation(path, o); g != nil {
+		return tr.shownNode(path, g, o)
 	}
 	if within(path, ipsPath) {
-		return v.ipNode(path)
+		return tr.ipNode(path)
 	}
-	if z, ok := v.s.Znode(path); ok {
-		return v.stored(path, z), true
+	if z, ok := tr.s.Znode(path); ok {
+		return tr.stored(path, z), true
 	}
 	switch {
 	case strings.HasPrefix(path, idsDir):
-		return v.broker(path[len(idsDir):])
+		return tr.broker(path[len(idsDir):])
 	case strings.HasPrefix(path, topicsDir):
-		return v.topic(path[len(topicsDir):])
+		return tr.topic(path[len(topicsDir):])
 	case strings.HasPrefix(path, configDir):
-		return v.config(path)
+		return tr.config(path)
 	case strings.HasPrefix(path, groupsDir):
-		return v.offset(path, o)
+		return tr.offset(path, o)
 	}
 	return Node{}, false
 }
 
 // Pzxid returns the zxid of the last change of the children of a node or implied directory, as o sees it. Unlike
 // Node, it does not count the members or topics of a generation.
-func (v Tree) Pzxid(path string, o Observer) (zxid int64, ok bool) {
-	if g := v.generation(path, o); g != nil && isShownList(path) {
-		_, ok = v.s.Znode(path)
-		return v.shownPzxid(path, g, o), ok
+func (tr Tree) Pzxid(path string, o Observer) (zxid int64, ok bool) {
+	if g := tr.generation(path, o); g != nil && isShownList(path) {
+		_, ok = tr.s.Znode(path)
+		return tr.shownPzxid(path, g, o), ok
 	}
-	if n, ok := v.Node(path, o); ok {
+	if n, ok := tr.Node(path, o); ok {
 		return n.Stat.Pzxid, true
 	}
-	stat, ok := v.ImpliedDir(path)
+	stat, ok := tr.ImpliedDir(path)
 	return stat.Pzxid, ok
 }
 
@@ -89,7 +89,7 @@ const (
 
 // stored converts a stored znode. For a few well-known paths it renders the data from other
 // metadata.
-func (v Tree) stored(path string, z *state.Znode) Node {
+func (tr Tree) stored(path string, z *state.Znode) Node {
 	n := Node{Data: z.Data, ACL: acls(z.ACL)}
 	if z.Null {
 		n.Data = nil
@@ -98,23 +98,23 @@ func (v Tree) stored(path string, z *state.Znode) Node {
 	}
 	switch path {
 	case "/controller":
-		b, _ := v.s.Controller()
+		b, _ := tr.s.Controller()
 		n.Data = controllerJSON(b, z.Stat.Ctime)
 	case "/controller_epoch":
-		_, epoch := v.s.Controller()
+		_, epoch := tr.s.Controller()
 		n.Data = decimal(int64(epoch))
 	case "/cluster/id":
-		n.Data = clusterJSON(v.s.ClusterID())
+		n.Data = clusterJSON(tr.s.ClusterID())
 	case state.ReassignedPath:
-		n.Data = v.reassignmentJSON()
+		n.Data = tr.reassignmentJSON()
 	case "/latest_producer_id_block":
-		if next := v.s.NextProducerID(); next > 0 {
-			b, _ := v.s.Controller()
+		if next := tr.s.NextProducerID(); next > 0 {
+			b, _ := tr.s.Controller()
 			n.Data = producerBlockJSON(b, next)
 		}
 	}
 	n.Stat = stat(&z.Stat, len(n.Data))
-	if path == configPath && !v.storesIPsDir() { // /config/ips is rendered, so the stored Stat omits it
+	if path == configPath && !tr.storesIPsDir() { // /config/ips is rendered, so the stored Stat omits it
 		n.Stat.NumChildren++
 		n.Stat.Cversion++
 	}
@@ -149,12 +149,12 @@ func stat(s *state.Stat, length int) Stat {
 	}
 }
 
-func (v Tree) broker(name string) (Node, bool) {
+func (tr Tree) broker(name string) (Node, bool) {
 	n, ok := state.ParsePartition(name) // a broker id is written like a partition
 	if !ok {
 		return Node{}, false
 	}
-	b, ok := v.s.Broker(id.BrokerID(n))
+	b, ok := tr.s.Broker(id.BrokerID(n))
 	if !ok || !b.Visible {
 		return Node{}, false
 	}
@@ -199,23 +199,23 @@ func topicPath(rest string) (topic string, p int32, kind topicNode) {
 	return topic, p, noTopicNode
 }
 
-func (v Tree) topic(rest string) (Node, bool) {
+func (tr Tree) topic(rest string) (Node, bool) {
 	name, num, kind := topicPath(rest)
 	if kind == noTopicNode {
 		return Node{}, false
 	}
-	t, ok := v.s.Topic(name)
+	t, ok := tr.s.Topic(name)
 	if !ok {
 		return Node{}, false
 	}
 	switch kind {
 	case topicRoot:
-		data := v.topicJSON(t, t.Partitions)
+		data := tr.topicJSON(t, t.Partitions)
 		return Node{Data: data, Stat: stat(&t.Stat, len(data))}, true
 	case partitionsNode:
 		return Node{Stat: partitionsStat(t)}, true
 	}
-	p, ok := v.s.Partition(name, num)
+	p, ok := tr.s.Partition(name, num)
 	if !ok {
 		return Node{}, false
 	}
@@ -240,14 +240,14 @@ func directoryStat(czxid, pzxid, ctime int64, children int32) Stat {
 	return Stat{Czxid: czxid, Mzxid: czxid, Pzxid: pzxid, Ctime: ctime, Mtime: ctime, Cversion: children, NumChildren: children}
 }
 
-func (v Tree) config(path string) (Node, bool) {
+func (tr Tree) config(path string) (Node, bool) {
 	if user, ok := clientsOf(path); ok {
-		c, ok := v.s.Config("users", user)
+		c, ok := tr.s.Config("users", user)
 		if !ok {
 			return Node{}, false
 		}
 		dir := directoryStat(int64(c.Stat.Czxid), int64(c.Stat.Czxid), c.Stat.Ctime, 0)
-		v.s.UserClients(user, func(_ string, c *state.Config) bool {
+		tr.s.UserClients(user, func(_ string, c *state.Config) bool {
 			dir.NumChildren++
 			dir.Cversion++
 			dir.Pzxid = max(dir.Pzxid, int64(c.Stat.Czxid))
@@ -256,7 +256,7 @@ func (v Tree) config(path string) (Node, bool) {
 		return Node{Stat: dir}, true
 	}
 	p := state.ParsePath(path)
-	c, ok := v.s.Config(p.Type, p.Name)
+	c, ok := tr.s.Config(p.Type, p.Name)
 	if p.Kind != state.PathConfig || !ok {
 		return Node{}, false
 	}
@@ -283,18 +283,18 @@ func clientsOf(path string) (user string, ok bool) {
 	return user, ok && user != "" && !strings.Contains(user, "/")
 }
 
-func (v Tree) offset(path string, reader Observer) (Node, bool) {
+func (tr Tree) offset(path string, reader Observer) (Node, bool) {
 	p := state.ParsePath(path)
 	if p.Kind != state.PathOffset {
 		return Node{}, false
 	}
-	o, ok := v.s.Offset(p.Group, p.Topic, p.Partition)
+	o, ok := tr.s.Offset(p.Group, p.Topic, p.Partition)
 	if !ok || !o.HasZnode() {
 		return Node{}, false
 	}
 	shown := o.ForNonMembers()
 	if shown != o {
-		if _, isMember := v.s.MemberOf(reader.Session, p.Group); isMember {
+		if _, isMember := tr.s.MemberOf(reader.Session, p.Group); isMember {
 			shown = o
 		}
 	}
@@ -306,14 +306,14 @@ func (v Tree) offset(path string, reader Observer) (Node, bool) {
 }
 
 // Children appends the names below path to names, in no order, and returns the node's Stat.
-func (v Tree) Children(path string, o Observer, names []string) ([]string, Stat, bool) {
+func (tr Tree) Children(path string, o Observer, names []string) ([]string, Stat, bool) {
 	if path == "" {
 		path = "/"
 	}
-	if g := v.generation(path, o); g != nil {
-		return v.shownChildren(path, g, o, names)
+	if g := tr.generation(path, o); g != nil {
+		return tr.shownChildren(path, g, o, names)
 	}
-	n, ok := v.Node(path, o)
+	n, ok := tr.Node(path, o)
 	if !ok {
 		return names, Stat{}, false
 	}
@@ -322,37 +322,37 @@ func (v Tree) Children(path string, o Observer, names []string) ([]string, Stat,
 	}
 	names = slices.Grow(names, int(n.Stat.NumChildren))
 	if path == ipsPath {
-		return v.appendIPs(names), n.Stat, true
+		return tr.appendIPs(names), n.Stat, true
 	}
-	v.s.ZnodeChildren(path, func(name string, _ *state.Znode) bool {
+	tr.s.ZnodeChildren(path, func(name string, _ *state.Znode) bool {
 		names = append(names, name)
 		return true
 	})
 	switch {
-	case path == configPath && !v.storesIPsDir():
+	case path == configPath && !tr.storesIPsDir():
 		names = append(names, state.IPConfigs)
 	case path == "/brokers/ids":
-		v.s.Brokers(func(b *state.Broker) bool {
+		tr.s.Brokers(func(b *state.Broker) bool {
 			if b.Visible {
 				names = append(names, string(decimal(int64(b.ID))))
 			}
 			return true
 		})
 	case path == "/brokers/topics":
-		v.s.Topics(func(t *state.Topic) bool {
+		tr.s.Topics(func(t *state.Topic) bool {
 			names = append(names, t.Name)
 			return true
 		})
 	case strings.HasPrefix(path, topicsDir):
 		names = appendBelowTopic(path[len(topicsDir):], n.Stat.NumChildren, names)
 	case strings.HasPrefix(path, configDir) && state.ConfigType(path[len(configDir):]):
-		v.s.Configs(path[len(configDir):], func(c *state.Config) bool {
+		tr.s.Configs(path[len(configDir):], func(c *state.Config) bool {
 			names = append(names, c.Name)
 			return true
 		})
 	case strings.HasPrefix(path, configDir):
 		if user, ok := clientsOf(path); ok {
-			v.s.UserClients(user, func(client string, _ *state.Config) bool {
+			tr.s.UserClients(user, func(client string, _ *state.Config) bool {
 				names = append(names, client)
 				return true
 			})
@@ -363,7 +363,7 @@ func (v Tree) Children(path string, o Observer, names []string) ([]string, Stat,
 		p := state.ParsePath(path)
 		isTopicDir := p.Kind == state.PathGroupDir && p.Topic != ""
 		if isTopicDir && path == state.GroupDir(p.Group)+"/offsets/"+p.Topic {
-			v.s.TopicOffsets(p.Group, p.Topic, func(o *state.Offset) bool {
+			tr.s.TopicOffsets(p.Group, p.Topic, func(o *state.Offset) bool {
 				if o.HasZnode() {
 					names = append(names, string(decimal(int64(o.Partition))))
 				}
