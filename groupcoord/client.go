@@ -42,7 +42,7 @@ type ClientConfig struct {
 	Views   Applied
 	Self    id.DirectoryID // this node
 	Local   *Driver        // this node's driver, called without an RPC; may be nil
-	// Sign adds the author of a context to an administrative command; see raftmeta.Node.Sign.
+	// Sign adds the author of a context to an administrative command; see raftmeta.Proposer.Sign.
 	Sign func(context.Context, *statepb.Command) *statepb.Command
 	Log  *slog.Logger
 }

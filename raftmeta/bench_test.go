@@ -26,7 +26,7 @@ func BenchmarkPropose(b *testing.B) {
 					n = c.follower()
 				}
 				c.register(n)
-				if _, err := n.Propose(c.ctx(), createZnode("/bench", false)); err != nil {
+				if _, err := n.Proposer.Propose(c.ctx(), createZnode("/bench", false)); err != nil {
 					b.Fatal(err)
 				}
 				run := func(total int) []time.Duration {
@@ -37,7 +37,7 @@ func BenchmarkPropose(b *testing.B) {
 						wg.Go(func() {
 							for next.Add(1) <= int64(total) {
 								t := time.Now()
-								if _, err := n.Propose(b.Context(), createZnode("/bench/n", true)); err != nil {
+								if _, err := n.Proposer.Propose(b.Context(), createZnode("/bench/n", true)); err != nil {
 									b.Error(err)
 									return
 								}

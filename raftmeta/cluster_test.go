@@ -215,7 +215,7 @@ func (c *testCluster) elect(gone string) {
 		}
 	}
 	needsLeader := func() bool {
-		f := next.raftStatus()
+		f := next.EarlyElection.raftStatus()
 		return f.state == raft.Follower && (f.leader == "" || f.leader == id.DirectoryID(gone))
 	}
 	for !next.inst.Load().transport.TimeoutNowIf(needsLeader) && needsLeader() { // the request is dropped if the machine stalls for 20 ms
@@ -319,7 +319,7 @@ func (c *testCluster) follower() *testNode {
 // bootstrapState commits the Bootstrap command, which sets the cluster ID and feature level 1.
 func (c *testCluster) bootstrapState() {
 	c.t.Helper()
-	r, err := c.leader().ProposeRaw(c.ctx(), &statepb.Command{Body: &statepb.Command_Bootstrap{
+	r, err := c.leader().Proposer.ProposeRaw(c.ctx(), &statepb.Command{Body: &statepb.Command_Bootstrap{
 		Bootstrap: &statepb.Bootstrap{ClusterId: "AAAAAAAAAAAAAAAAAAAAAA", Level: 1}}})
 	rafttest.Must(c.t, err)
 	// ProposeRaw retries after a leader change, so the command may already be applied.
@@ -337,13 +337,13 @@ func (c *testCluster) ctx() context.Context {
 // register registers a node's broker with a new epoch, and starts its command sequence.
 func (c *testCluster) register(n *testNode) {
 	c.t.Helper()
-	r, err := n.ProposeRaw(c.ctx(), &statepb.Command{Level: 1, Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{
+	r, err := n.Proposer.ProposeRaw(c.ctx(), &statepb.Command{Level: 1, Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{
 		DirectoryId: n.id, Nonce: fmt.Sprint(rand.Uint64()), WantedId: -1, MinLevel: state.MinLevel, MaxLevel: state.MaxLevel}}})
 	rafttest.Must(c.t, err)
 	if r.Code != statepb.Code_OK {
 		c.t.Fatalf("register %s: %v", n.id, r)
 	}
-	rafttest.Must(c.t, n.StartSequence(id.BrokerEpoch(r.Epoch)))
+	rafttest.Must(c.t, n.Proposer.StartSequence(id.BrokerEpoch(r.Epoch)))
 }
 
 func createZnode(path string, seq bool) *statepb.Command {

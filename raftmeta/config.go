@@ -49,7 +49,7 @@ type Server struct {
 // Config configures a Node.
 type Config struct {
 	Dir string         // directory of this node's Raft state; made if missing
-	ID  id.DirectoryID // of this data directory
+	ID  id.DirectoryID // of this data directory; also the server ID in Raft
 
 	// Bootstrap lists the initial voters, and must be the same on all of them. A node with Raft
 	// state ignores it. If empty, the node waits for Node.Bootstrap or for a leader to add it.

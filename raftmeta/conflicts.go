@@ -23,7 +23,7 @@ var (
 
 // admit keeps requests from the other side of a `cluster recover` away from Raft, which cannot tell
 // the two logs apart.
-func (d *recoveryDriver) admit(request any) error {
+func (d *Recovery) admit(request any) error {
 	if q, ok := request.(*raft.AppendEntriesRequest); ok && d.predatesRecovery(q) {
 		return errPredatesRecovery
 	}
@@ -43,7 +43,7 @@ func (d *recoveryDriver) admit(request any) error {
 
 // predatesRecovery rejects a leader with a log from before a recovery for its whole term, so that the
 // recovered voters elect another. A leader of an earlier term passes, since the response deposes it.
-func (d *recoveryDriver) predatesRecovery(q *raft.AppendEntriesRequest) bool {
+func (d *Recovery) predatesRecovery(q *raft.AppendEntriesRequest) bool {
 	if q.Term < d.n.stores.State.Load().Term {
 		return false
 	}
@@ -70,7 +70,7 @@ func (d *recoveryDriver) predatesRecovery(q *raft.AppendEntriesRequest) bool {
 }
 
 // mayInstall compares recovery histories before a leader's snapshot replaces a recovered state.
-func (d *recoveryDriver) mayInstall(leader id.DirectoryID) error {
+func (d *Recovery) mayInstall(leader id.DirectoryID) error {
 	own := d.n.View().Recoveries()
 	if len(own) == 0 {
 		return nil
@@ -87,7 +87,7 @@ func (d *recoveryDriver) mayInstall(leader id.DirectoryID) error {
 }
 
 // resolveConflict stops this node if its log loses against the peer's.
-func (d *recoveryDriver) resolveConflict(peer id.DirectoryID, r recovery.PeerReport) {
+func (d *Recovery) resolveConflict(peer id.DirectoryID, r recovery.PeerReport) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	switch resolution, why := d.local().ResolveConflictingRecovery(peer, r); resolution {
@@ -100,7 +100,7 @@ func (d *recoveryDriver) resolveConflict(peer id.DirectoryID, r recovery.PeerRep
 }
 
 // discardAtRestart stops this node. It records the peer, which its empty log will not name.
-func (d *recoveryDriver) discardAtRestart(peer id.DirectoryID, r recovery.PeerReport, why string) {
+func (d *Recovery) discardAtRestart(peer id.DirectoryID, r recovery.PeerReport, why string) {
 	err := fmt.Errorf("raftmeta: %s: restart this node to set its metadata aside and rejoin. To keep its metadata instead, "+
 		"first stop all nodes and repeat `cluster recover` here", why)
 	peerErr := d.n.stores.Peers.Record(peer, r.Sender)
@@ -108,9 +108,9 @@ func (d *recoveryDriver) discardAtRestart(peer id.DirectoryID, r recovery.PeerRe
 	d.n.fail(errors.Join(err, peerErr, stateErr))
 }
 
-func (d *recoveryDriver) errOvertaken(by string) error {
+func (d *Recovery) errOvertaken(by string) error {
 	return fmt.Errorf("raftmeta: `cluster recover` was run twice: node %s uses the later recovery, which lacks this node's changes since the "+
 		"earlier one. Nothing has been discarded yet. Choose the node whose metadata to keep: stop all nodes, repeat `cluster "+
 		"recover` on that node, and start it. Then run %s here and restart this node to set its metadata aside and rejoin",
-		by, d.n.acceptLossCommand())
+		by, d.acceptLossCommand())
 }

@@ -24,7 +24,7 @@ import (
 // first node lacks the last three of six writes.
 func recoveredOn(t *testing.T, level uint32, recovered ...int) *damagedCluster {
 	c := smallDamagedCluster(t, 3)
-	_, err := c.leader().ProposeRaw(c.ctx(), &statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: level}}})
+	_, err := c.leader().Proposer.ProposeRaw(c.ctx(), &statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: level}}})
 	rafttest.Must(t, err)
 	c.write(3)
 	c.converge()
@@ -68,7 +68,7 @@ func TestRecoveredNodeJoinsRunningCluster(t *testing.T) {
 			late := c.start(c.ids[0], nil)
 			rafttest.Eventually(t, "the node stops with the reason", func() bool { return late.Err() != nil })
 			c.revive()
-			if former := c.node(c.ids[0]).FormerMembers(); len(former) != len(c.ids) || former[1].Addr == "" {
+			if former := c.node(c.ids[0]).Recovery.FormerMembers(); len(former) != len(c.ids) || former[1].Addr == "" {
 				t.Errorf("after discarding its log, the node remembers only the members %v", former)
 			}
 			c.check()
@@ -209,12 +209,12 @@ func TestOperatorChoosesBetweenTwoRecoveries(t *testing.T) {
 // may briefly remain leader, even in a higher term.
 func wantNoHarmFrom(t *testing.T, yielded, other *Node) {
 	t.Helper()
-	m := yielded.recovery.report()
+	m := yielded.Recovery.report()
 	m.LeaderTerm = math.MaxUint64
-	if other.recovery.local().DivergesFromLeader(other.stores.Log.Snapshot(), m) {
+	if other.Recovery.local().DivergesFromLeader(other.stores.Log.Snapshot(), m) {
 		t.Errorf("%s would discard its log for that of %s, which lost the conflict", other.cfg.ID, yielded.cfg.ID)
 	}
-	if other.recovery.mayInstall(yielded.cfg.ID) == nil {
+	if other.Recovery.mayInstall(yielded.cfg.ID) == nil {
 		t.Errorf("%s accepts a snapshot from %s, which lost the conflict", other.cfg.ID, yielded.cfg.ID)
 	}
 }
@@ -257,7 +257,7 @@ func TestLostVotersDoNotUndoARecovery(t *testing.T) {
 	}
 	c.m.mu.Unlock()
 	c.until("their leader contacts the recovered node in a later term", func() bool {
-		return leads() > term && (n.Leader().ID != n.cfg.ID && n.Leader().ID != "" || n.recovery.rejected.Load() != nil)
+		return leads() > term && (n.Leader().ID != n.cfg.ID && n.Leader().ID != "" || n.Recovery.rejected.Load() != nil)
 	})
 	c.m.heal()
 	c.until("all nodes follow the same leader", func() bool {
@@ -323,7 +323,7 @@ func TestLeaderFromBeforeARecoveryIsRejectedForItsTerm(t *testing.T) {
 		} {
 			header := raft.RPCHeader{ID: []byte(step.leader)}
 			request := &raft.AppendEntriesRequest{RPCHeader: header, Term: step.term, PrevLogEntry: step.logEnd}
-			err := n.recovery.admit(request)
+			err := n.Recovery.admit(request)
 			if errors.Is(err, errPredatesRecovery) != (step.rejected && votes) {
 				t.Errorf("voter %t, %s: %v", votes, step.name, err)
 			}

@@ -110,7 +110,7 @@ func (c *damagedCluster) write(count int) {
 					continue
 				}
 				ctx, cancel := context.WithTimeout(c.t.Context(), 2*time.Second)
-				r, err := n.ProposeInTerm(ctx, id.Term(term), createZnode(path, false))
+				r, err := n.Proposer.ProposeInTerm(ctx, id.Term(term), createZnode(path, false))
 				cancel()
 				if err == nil && (r.Code == statepb.Code_OK || r.Code == statepb.Code_NODE_EXISTS) {
 					return true
@@ -133,7 +133,7 @@ func (c *damagedCluster) until(what string, f func() bool) {
 		}
 		if time.Now().After(end) {
 			for _, n := range c.up() {
-				c.note("%s: %v, phase %d, state loss %q, leader %v", n.id, n.raftStatus(), n.recovery.permissions().Phase, n.Hole(), n.Leader())
+				c.note("%s: %v, phase %d, state loss %q, leader %v", n.id, n.EarlyElection.raftStatus(), n.Recovery.permissions().Phase, n.Recovery.Hole(), n.Leader())
 			}
 			c.t.Fatalf("timed out waiting for: %s; %s", what, strings.Join(c.trace, "\n"))
 		}
@@ -146,7 +146,7 @@ func (c *damagedCluster) check() {
 	c.write(1)
 	c.until("three intact nodes with equal states", func() bool {
 		ns := c.up()
-		return len(ns) == 3 && !slices.ContainsFunc(ns, func(n *testNode) bool { return !n.recovery.active() || n.View().Index() != ns[0].View().Index() })
+		return len(ns) == 3 && !slices.ContainsFunc(ns, func(n *testNode) bool { return !n.Recovery.active() || n.View().Index() != ns[0].View().Index() })
 	})
 	c.converge()
 	for _, n := range c.up() {
@@ -255,7 +255,7 @@ func TestCorruptionIsNotReplicated(t *testing.T) {
 			term := leader.leaderTerm()
 			snapshot := what != "a log entry"
 			if snapshot {
-				rafttest.Must(t, leader.snapshot())
+				rafttest.Must(t, leader.snapshots.take())
 			}
 			files, err := filepath.Glob(filepath.Join(c.dirs[leader.id], p.files))
 			rafttest.Must(t, err)
@@ -286,7 +286,7 @@ func (c *damagedCluster) copyOf(x, to string) recovery.Progress {
 		end, err := os.ReadFile(filepath.Join(c.dirs[x], "wal", "end"))
 		return errors.Join(err, os.RemoveAll(to), os.CopyFS(to, os.DirFS(c.dirs[x])), os.WriteFile(filepath.Join(to, "wal", "end"), end, 0o600)) == nil
 	})
-	copied := c.node(x).recovery.report().Sender
+	copied := c.node(x).Recovery.report().Sender
 	copied.Index = c.node(x).inst.Load().r.LastIndex()
 	return copied
 }
@@ -330,12 +330,12 @@ func TestVotersAreLearntFromOthers(t *testing.T) {
 	c.tune = func(k *Config) { k.Bootstrap = nil }
 	c.m.isolate(x, c.ids) // keep it from catching up before the check below
 	n := c.start(x, nil)
-	if own := n.recovery.local().Config; len(own.Voters) != 0 {
+	if own := n.Recovery.local().Config; len(own.Voters) != 0 {
 		t.Fatalf("the node has the configuration %v despite losing its log", own)
 	}
 	c.m.heal()
 	c.check()
-	if own := n.recovery.local().Config; own.Index != 1 || len(own.Voters) != 3 {
+	if own := n.Recovery.local().Config; own.Index != 1 || len(own.Voters) != 3 {
 		t.Errorf("configuration after catching up: %+v", own)
 	}
 }
@@ -368,7 +368,7 @@ func TestRollbackDetectedLate(t *testing.T) {
 			n := c.start(back, nil)
 			c.start(unaware, nil)
 			c.until("the two nodes make progress", func() bool { return n.leaderTerm() > 0 && n.View().Index() > 0 || c.node(unaware).leaderTerm() > 0 })
-			if n.RolledBack() {
+			if n.Recovery.RolledBack() {
 				t.Fatal("the rollback was detected without the witness, so the test proves nothing")
 			}
 			if runs {
@@ -377,11 +377,11 @@ func TestRollbackDetectedLate(t *testing.T) {
 				c.start(witness, nil)
 			}
 			<-n.Failed()
-			if !n.RolledBack() || !strings.Contains(n.Err().Error(), "restart this node") {
+			if !n.Recovery.RolledBack() || !strings.Contains(n.Err().Error(), "restart this node") {
 				t.Errorf("the node stopped for the wrong reason: %v", n.Err())
 			}
 			c.check()
-			rafttest.Must(t, c.node(back).RollbackSettled())
+			rafttest.Must(t, c.node(back).Recovery.RollbackSettled())
 		})
 	}
 }
@@ -398,7 +398,7 @@ func TestLossIsAcceptedByAnOperator(t *testing.T) {
 	c.write(1) // stored only on the nodes that will be corrupted and gone
 	lost := c.acked[3]
 	c.acked = c.acked[:3]
-	progress := c.node(corrupted).recovery.report().Sender
+	progress := c.node(corrupted).Recovery.report().Sender
 	c.until("the third voter records the victim's progress", func() bool {
 		return c.node(gone).stores.Peers.Progress(id.DirectoryID(corrupted)).Index >= progress.Index
 	})
@@ -407,7 +407,7 @@ func TestLossIsAcceptedByAnOperator(t *testing.T) {
 	c.corruptEntry(corrupted, lost)
 	c.start(other, nil)
 	n := c.start(corrupted, nil)
-	c.until("the node names the missing voter", func() bool { return strings.Contains(n.Hole(), gone+" (test: cut)") })
+	c.until("the node names the missing voter", func() bool { return strings.Contains(n.Recovery.Hole(), gone+" (test: cut)") })
 	time.Sleep(time.Second) // allow time for an unsafe election
 	if c.node(other).leaderTerm()+n.leaderTerm() != 0 {
 		t.Fatal("the cluster resumed without an acknowledged write")
@@ -475,8 +475,8 @@ func TestSoleVoterThatLostItsVoteContinuesInALaterTerm(t *testing.T) {
 		rafttest.Must(c.t, c.hosts["a"].disk.Remove("/raft/vote"))
 		n := c.start("a")
 		time.Sleep(settleTime)
-		if term := c.raft("a").CurrentTerm(); term != before || n.Hole() != "" {
-			c.t.Errorf("term %d, want %d; loss: %q", term, before, n.Hole())
+		if term := c.raft("a").CurrentTerm(); term != before || n.Recovery.Hole() != "" {
+			c.t.Errorf("term %d, want %d; loss: %q", term, before, n.Recovery.Hole())
 		}
 		c.commit(createZnode("/after", false))
 	})

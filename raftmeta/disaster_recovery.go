@@ -190,7 +190,7 @@ func (n *Node) Backup(ctx context.Context, w io.Writer) error {
 	hadMirrors := len(n.View().Mirrors()) > 0
 	once, cancel := context.WithTimeout(ctx, backupWait)
 	defer cancel()
-	tick, err := n.ProposeRaw(once, &statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}})
+	tick, err := n.Proposer.ProposeRaw(once, &statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}})
 	if err != nil {
 		return fmt.Errorf("a backup needs a Raft leader; if a majority of voters is lost, run `barnabas cluster recover` on a stopped node: %w",
 			err)

@@ -151,7 +151,7 @@ func (c *virtualCluster) reopenDuringBackup(beforeReopen func()) {
 func TestBackupUsesASnapshotThatIsCurrent(t *testing.T) {
 	withLeader(t, "abc", func(c *virtualCluster) {
 		c.commit(createZnode("/acknowledged", false))
-		c.reopenDuringBackup(func() { rafttest.Must(c.t, c.node("b").snapshot()) })
+		c.reopenDuringBackup(func() { rafttest.Must(c.t, c.node("b").snapshots.take()) })
 		v, err := c.restoreBackup("b")
 		rafttest.Must(c.t, err)
 		if _, ok := v.Znode("/acknowledged"); !ok {
@@ -162,7 +162,7 @@ func TestBackupUsesASnapshotThatIsCurrent(t *testing.T) {
 
 func TestBackupRejectsASnapshotThatIsOutdated(t *testing.T) {
 	withLeader(t, "abc", func(c *virtualCluster) {
-		rafttest.Must(c.t, c.node("b").snapshot())
+		rafttest.Must(c.t, c.node("b").snapshots.take())
 		c.commit(createZnode("/acknowledged", false))
 		c.reopenDuringBackup(func() {})
 		v, err := c.restoreBackup("b")

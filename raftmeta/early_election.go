@@ -29,6 +29,13 @@ const (
 	earlyElectionTimeout = 5 * time.Second        // then the election is left to Raft's timers
 )
 
+// EarlyElection campaigns in early elections, and gives this voter's promises. It is safe for concurrent use.
+type EarlyElection struct {
+	n        *Node
+	promises promises
+	electing bool // run is running; guarded by Node.mu, so that no run starts after Node.Stop
+}
+
 // candidacy is the request of MethodPromise.
 type candidacy struct {
 	term                uint64 // of the dead leader
@@ -64,8 +71,8 @@ type raftStatus struct {
 	lastTerm, lastIndex uint64
 }
 
-func (n *Node) raftStatus() raftStatus {
-	r := n.inst.Load().r
+func (el *EarlyElection) raftStatus() raftStatus {
+	r := el.n.inst.Load().r
 	_, leader := r.LeaderWithID()
 	// Only Stats exposes the last entry's term. This runs only during a failover.
 	lastTerm, _ := strconv.ParseUint(r.Stats()["last_log_term"], 10, 64)
@@ -106,8 +113,8 @@ func (p *promises) promise(from id.DirectoryID, c candidacy, f raftStatus, now t
 
 // promiseTo is promises.promise with this node's status. A node that has not verified its Raft state,
 // or has not started, promises nothing.
-func (n *Node) promiseTo(candidate id.DirectoryID, c candidacy) bool {
-	return n.recovery.active() && n.promises.promise(candidate, c, n.raftStatus(), time.Now())
+func (el *EarlyElection) promiseTo(candidate id.DirectoryID, c candidacy) bool {
+	return el.n.Recovery.active() && el.promises.promise(candidate, c, el.raftStatus(), time.Now())
 }
 
 // release withdraws a node's promise to itself after a failed round, so that another can succeed.
@@ -119,12 +126,12 @@ func (p *promises) release(self id.DirectoryID) {
 	}
 }
 
-func (n *Node) handlePromise(_ context.Context, from id.DirectoryID, p []byte) ([]byte, error) {
+func (el *EarlyElection) handlePromise(_ context.Context, from id.DirectoryID, p []byte) ([]byte, error) {
 	c, err := decodeCandidacy(p)
 	if err != nil {
 		return nil, err
 	}
-	promised := n.promiseTo(from, c)
+	promised := el.promiseTo(from, c)
 	if !promised {
 		return []byte{0}, nil
 	}
@@ -135,30 +142,30 @@ func (n *Node) handlePromise(_ context.Context, from id.DirectoryID, p []byte) (
 // its shutdown, or it has registered again. If it was the leader, this voter campaigns as soon as a
 // quorum has promised not to, since a split vote or a candidate with a stale log would cost
 // seconds. The call does not block, and has no effect if another node leads.
-func (n *Node) LeaderIsDead(dead id.DirectoryID) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	running := n.started && !n.ended
-	if !running || n.electing {
+func (el *EarlyElection) LeaderIsDead(dead id.DirectoryID) {
+	el.n.mu.Lock()
+	defer el.n.mu.Unlock()
+	running := el.n.started && !el.n.ended
+	if !running || el.electing {
 		return
 	}
-	n.electing = true
-	n.wg.Go(func() {
-		n.runEarlyElection(dead)
-		n.mu.Lock()
-		n.electing = false
-		n.mu.Unlock()
+	el.electing = true
+	el.n.wg.Go(func() {
+		el.run(dead)
+		el.n.mu.Lock()
+		el.electing = false
+		el.n.mu.Unlock()
 	})
 }
 
-// runEarlyElection requests promises until an election starts, or Raft's timers are due.
-func (n *Node) runEarlyElection(dead id.DirectoryID) {
-	ctx, cancel := context.WithTimeout(n.ctx, earlyElectionTimeout)
+// run requests promises until an election starts, or Raft's timers are due.
+func (el *EarlyElection) run(dead id.DirectoryID) {
+	ctx, cancel := context.WithTimeout(el.n.ctx, earlyElectionTimeout)
 	defer cancel()
-	f := n.raftStatus()
+	f := el.raftStatus()
 	c := candidacy{term: f.term, dead: dead}
-	var campaigned time.Time               // when this call last started an election
-	pause := n.rank(dead) * promiseStagger // so that they seldom ask at the same time
+	var campaigned time.Time                  // when this call last started an election
+	pause := el.n.rank(dead) * promiseStagger // so that they seldom ask at the same time
 	for ctx.Err() == nil {
 		select {
 		case <-ctx.Done():
@@ -166,58 +173,47 @@ func (n *Node) runEarlyElection(dead id.DirectoryID) {
 		case <-time.After(pause):
 		}
 		pause = promiseRetry + rand.N(promiseRetry)
-		f = n.raftStatus()
+		f = el.raftStatus()
 		if !f.lacksLeader(c) {
 			return
 		}
 		c.lastTerm, c.lastIndex = f.lastTerm, f.lastIndex
 		// Raft may not yet have acted on the previous order, whose promises are still valid.
-		hasQuorum := time.Since(campaigned) >= promiseTTL && n.collectPromises(ctx, c)
+		hasQuorum := time.Since(campaigned) >= promiseTTL && el.collectPromises(ctx, c)
 		if !hasQuorum {
 			continue
 		}
-		started := n.inst.Load().transport.TimeoutNowIf(func() bool { return n.raftStatus().lacksLeader(c) })
+		started := el.n.inst.Load().transport.TimeoutNowIf(func() bool { return el.raftStatus().lacksLeader(c) })
 		if started {
-			n.cfg.Logger.Info("starting an early election: the Raft leader refuses connections", "dead", dead, "term", c.term)
+			el.n.cfg.Logger.Info("starting an early election: the Raft leader refuses connections", "dead", dead, "term", c.term)
 			campaigned = time.Now()
 		}
 	}
 }
 
-// rank counts the surviving voters whose ids are below this node's. The result is a plain count, typed as a
-// factor for a duration.
-func (n *Node) rank(dead id.DirectoryID) (k time.Duration) {
-	for _, m := range n.Members() {
-		if m.Voter && m.ID != dead && m.ID < n.cfg.ID {
-			k++
-		}
-	}
-	return k
-}
-
 // collectPromises reports whether a quorum of voters, including this one, promised in time.
-func (n *Node) collectPromises(ctx context.Context, c candidacy) bool {
+func (el *EarlyElection) collectPromises(ctx context.Context, c candidacy) bool {
 	ctx, cancel := context.WithTimeout(ctx, promiseRound)
 	defer cancel()
 	var voters []id.DirectoryID
-	for _, m := range n.Members() {
+	for _, m := range el.n.Members() {
 		if m.Voter {
 			voters = append(voters, m.ID)
 		}
 	}
-	if !slices.Contains(voters, n.cfg.ID) {
+	if !slices.Contains(voters, el.n.cfg.ID) {
 		return false
 	}
-	promised := n.promiseTo(n.cfg.ID, c)
+	promised := el.promiseTo(el.n.cfg.ID, c)
 	if !promised {
 		return false
 	}
 
-	asked := without(voters, []id.DirectoryID{n.cfg.ID, c.dead})
+	asked := without(voters, []id.DirectoryID{el.n.cfg.ID, c.dead})
 	responses := make(chan bool, len(asked))
 	for _, voter := range asked {
-		n.wg.Go(func() {
-			b, err := n.cfg.Peers.Call(ctx, voter, MethodPromise, c.encode())
+		el.n.wg.Go(func() {
+			b, err := el.n.cfg.Peers.Call(ctx, voter, MethodPromise, c.encode())
 			responses <- err == nil && len(b) == 1 && b[0] == 1
 		})
 	}
@@ -235,6 +231,6 @@ func (n *Node) collectPromises(ctx context.Context, c candidacy) bool {
 	if count >= quorum && ctx.Err() == nil {
 		return true
 	}
-	n.promises.release(n.cfg.ID)
+	el.promises.release(el.n.cfg.ID)
 	return false
 }

@@ -91,7 +91,7 @@ func TestFailoverByPromises(t *testing.T) {
 	c.stop(old.id)
 	start := time.Now()
 	for _, n := range c.up() {
-		n.LeaderIsDead(old.id2())
+		n.EarlyElection.LeaderIsDead(old.id2())
 	}
 	var next *testNode
 	rafttest.Eventually(t, "a new leader", func() bool {
@@ -108,19 +108,19 @@ func TestFailoverByPromises(t *testing.T) {
 		t.Errorf("failover took %v, too close to Raft's own timeout of %v", took, timers)
 	}
 	c.register(next)
-	if _, err := next.Propose(c.ctx(), createZnode("/after", false)); err != nil {
+	if _, err := next.Proposer.Propose(c.ctx(), createZnode("/after", false)); err != nil {
 		t.Fatal(err)
 	}
 	// Reporting a former leader or a follower as dead has no effect.
 	term = next.leaderTerm()
 	for _, n := range c.up() {
-		n.LeaderIsDead(old.id2())
-		n.LeaderIsDead("nobody")
+		n.EarlyElection.LeaderIsDead(old.id2())
+		n.EarlyElection.LeaderIsDead("nobody")
 	}
 	rafttest.Eventually(t, "all early elections end", func() bool {
 		for _, n := range c.up() {
 			n.mu.Lock()
-			busy := n.electing
+			busy := n.EarlyElection.electing
 			n.mu.Unlock()
 			if busy {
 				return false
@@ -137,7 +137,7 @@ func (n *testNode) id2() id.DirectoryID { return id.DirectoryID(n.id) }
 
 // candidacyOf returns the request with which a node would replace leader a.
 func candidacyOf(n *Node) candidacy {
-	f := n.raftStatus()
+	f := n.EarlyElection.raftStatus()
 	return candidacy{term: f.term, lastTerm: f.lastTerm, lastIndex: f.lastIndex, dead: "a"}
 }
 
@@ -166,7 +166,7 @@ func TestEarlyElectionNeedsPromisesOfAQuorum(t *testing.T) {
 				}
 				return test.responses[call.to], nil
 			})
-			got := b.collectPromises(c.t.Context(), candidacyOf(b))
+			got := b.EarlyElection.collectPromises(c.t.Context(), candidacyOf(b))
 			if got != test.want {
 				c.t.Errorf("%s: got %t", name, got)
 			}
@@ -178,7 +178,7 @@ func TestVoterPromisesOneCandidate(t *testing.T) {
 	withLeader(t, "abcd", func(c *virtualCluster) {
 		d := c.node("d")
 		for i, candidate := range []id.DirectoryID{"b", "c"} {
-			response, err := d.handlePromise(c.t.Context(), candidate, candidacyOf(d).encode())
+			response, err := d.EarlyElection.handlePromise(c.t.Context(), candidate, candidacyOf(d).encode())
 			if err != nil || (response[0] == 1) != (i == 0) {
 				c.t.Errorf("to %s: %v, %v", candidate, response, err)
 			}
@@ -191,11 +191,11 @@ func TestUnverifiedNodeTakesNoPartInElectionsOrProofs(t *testing.T) {
 		b := c.start("b")
 		time.Sleep(settleTime)
 		c.respond(MethodPromise, []byte{1}, nil)
-		collected := b.collectPromises(c.t.Context(), candidacyOf(b))
+		collected := b.EarlyElection.collectPromises(c.t.Context(), candidacyOf(b))
 		time.Sleep(promiseTTL)
-		response, err := b.handlePromise(c.t.Context(), "c", candidacyOf(b).encode())
+		response, err := b.EarlyElection.handlePromise(c.t.Context(), "c", candidacyOf(b).encode())
 		rafttest.Must(c.t, err)
-		confirmed := b.Vote()
+		confirmed := b.Prover.Vote()
 		if collected || response[0] != 0 || confirmed != 0 {
 			c.t.Errorf("collected promises: %t; promised: %v; confirmed term %d", collected, response, confirmed)
 		}

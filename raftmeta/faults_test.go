@@ -37,7 +37,7 @@ func TestSequencesUnderFaults(t *testing.T) {
 	})
 	c.bootstrapState()
 	c.register(c.leader())
-	_, err := c.leader().Propose(c.ctx(), createZnode("/q", false))
+	_, err := c.leader().Proposer.Propose(c.ctx(), createZnode("/q", false))
 	rafttest.Must(t, err)
 	c.m.mu.Lock()
 	c.m.faults = func(_, _, method string) (f fault) {
@@ -79,7 +79,7 @@ func TestSequencesUnderFaults(t *testing.T) {
 	c.leader()
 	for _, x := range c.ids { // one more command settles all earlier ones with unknown outcomes
 		if n := c.node(x); n != nil && n.registered() {
-			if _, err := n.Propose(c.ctx(), createZnode("/end-"+x, false)); err != nil && !errors.Is(err, ErrFenced) {
+			if _, err := n.Proposer.Propose(c.ctx(), createZnode("/end-"+x, false)); err != nil && !errors.Is(err, ErrFenced) {
 				t.Fatal(err)
 			}
 		}
@@ -89,7 +89,7 @@ func TestSequencesUnderFaults(t *testing.T) {
 	t.Logf("%d acked, %d unknown, %d restarts, %d installs, term %d", len(h.acked), len(h.unknown), h.restarts, c.installs(), c.leader().leaderTerm())
 }
 
-func (n *testNode) registered() bool { return n.Fenced() != nil }
+func (n *testNode) registered() bool { return n.Proposer.Fenced() != nil }
 
 // installs counts the snapshots that the running nodes have restored.
 func (c *testCluster) installs() (k int) {
@@ -116,16 +116,16 @@ func (h *faultHistory) drive(c *testCluster, n *testNode, stop chan struct{}, wg
 		time.AfterFunc(20*time.Second, cancel) // lets pending proposals finish
 	})
 	wg.Go(func() {
-		r, err := n.ProposeRaw(ctx, &statepb.Command{Level: 1, Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{
+		r, err := n.Proposer.ProposeRaw(ctx, &statepb.Command{Level: 1, Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{
 			DirectoryId: n.id, Nonce: fmt.Sprint(rand.Uint64()), WantedId: -1, MinLevel: state.MinLevel, MaxLevel: state.MaxLevel}}})
 		if err != nil {
 			return
 		}
-		if n.StartSequence(brokerEpoch(r)) != nil {
+		if n.Proposer.StartSequence(brokerEpoch(r)) != nil {
 			return
 		}
 		if n.id != c.ids[0] { // the faults affect only calls, which a sequence makes when it has many bytes pending
-			l, _ := n.currentSequence(ctx) // it has just been started
+			l, _ := n.Proposer.currentSequence(ctx) // it has just been started
 			l.mu.Lock()
 			l.bytes += streamWindow
 			l.mu.Unlock()
@@ -150,7 +150,7 @@ func (h *faultHistory) propose(t testing.TB, ctx context.Context, n *testNode, s
 		if h.next.Load()%17 == 0 {
 			one, cancel = context.WithTimeout(ctx, 3*time.Millisecond)
 		}
-		r, err := n.Propose(one, &statepb.Command{Level: 1, Body: &statepb.Command_CreateZnode{
+		r, err := n.Proposer.Propose(one, &statepb.Command{Level: 1, Body: &statepb.Command_CreateZnode{
 			CreateZnode: &statepb.CreateZnode{Path: "/q/s", Data: []byte(data), Sequential: true}}})
 		cancel()
 		h.mu.Lock()
@@ -177,7 +177,7 @@ func (h *faultHistory) disturb(c *testCluster, rng *rand.Rand, stop chan struct{
 		c.stop(x)
 		if rng.IntN(2) == 0 {
 			for _, n := range c.up() {
-				n.LeaderIsDead(id.DirectoryID(x))
+				n.EarlyElection.LeaderIsDead(id.DirectoryID(x))
 			}
 		}
 		pause(50, 900)
@@ -190,7 +190,7 @@ func (h *faultHistory) disturb(c *testCluster, rng *rand.Rand, stop chan struct{
 	case 2, 3:
 		c.m.isolate(x, c.ids)
 		if rng.IntN(3) == 0 { // a false death report costs at most one term
-			c.node(c.ids[rng.IntN(3)]).LeaderIsDead(id.DirectoryID(x))
+			c.node(c.ids[rng.IntN(3)]).EarlyElection.LeaderIsDead(id.DirectoryID(x))
 		}
 		pause(100, 900)
 		c.m.heal()

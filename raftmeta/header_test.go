@@ -51,7 +51,7 @@ func TestSynthesizedRequestsNameTheSameLeader(t *testing.T) {
 	for try := 0; ; try++ {
 		leader, before := f.Leader(), changes.Load()
 		for i := range 20 {
-			r, err := f.Propose(c.ctx(), createZnode(fmt.Sprintf("/of-%d-%d", try, i), false))
+			r, err := f.Proposer.Propose(c.ctx(), createZnode(fmt.Sprintf("/of-%d-%d", try, i), false))
 			rafttest.Must(t, err)
 			if r.Code != statepb.Code_OK {
 				t.Fatal(r)

@@ -16,8 +16,8 @@ func TestNodeDoesNotCampaignInAnothersSingleNodeCluster(t *testing.T) {
 		c.respond(MethodRecall, []byte(`{"sound":true}`), nil)
 		a := c.start("a")
 		time.Sleep(settleTime)
-		if term := c.raft("a").CurrentTerm(); !a.recovery.active() || term != 1 {
-			c.t.Errorf("active: %t, term %d", a.recovery.active(), term)
+		if term := c.raft("a").CurrentTerm(); !a.Recovery.active() || term != 1 {
+			c.t.Errorf("active: %t, term %d", a.Recovery.active(), term)
 		}
 	})
 }

@@ -10,6 +10,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/base/idle"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/transport"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 const (
@@ -25,17 +28,33 @@ type Leader struct {
 
 // Leader returns the last known leader, which may be stale throughout a network partition.
 func (n *Node) Leader() Leader {
-	l, _ := n.leaderChange()
+	l, _ := n.LeaderChange()
 	return l
 }
 
 // LeaderChange returns the leader as this node knows it, and a channel that is closed when that changes.
-func (n *Node) LeaderChange() (Leader, <-chan struct{}) { return n.leaderChange() }
-
-func (n *Node) leaderChange() (Leader, <-chan struct{}) {
+func (n *Node) LeaderChange() (Leader, <-chan struct{}) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.lead, n.change
+}
+
+// callLeader fails once the call has made no progress for timeout, plus the time that the payload
+// may spend in socket buffers. A leader change ends it early.
+func callLeader(
+	ctx context.Context, peers Peers, lead Leader, changed <-chan struct{}, timeout time.Duration, method string, payload []byte,
+) ([]byte, error) {
+	ctx, cancel := idle.WithTimeout(ctx, timeout+transport.DrainTime(len(payload)))
+	defer cancel()
+	watch := time.AfterFunc(forwardPause, func() { // most calls end sooner, and need no goroutine
+		select {
+		case <-changed:
+			cancel()
+		case <-ctx.Done():
+		}
+	})
+	defer watch.Stop()
+	return peers.Call(ctx, lead.ID, method, payload)
 }
 
 // noteHeartbeat takes the leader of a new term from its heartbeat. Raft names it only after several
@@ -100,7 +119,7 @@ func (n *Node) leaderTerm() uint64 {
 }
 
 // WhileLeading registers fn to run in every term that this node leads. fn starts once the term's
-// barrier is applied locally, so View includes everything that earlier leaders committed. ctx is
+// barrier, an entry of that term, is applied locally, so View includes everything that earlier leaders committed. ctx is
 // cancelled when leadership ends, and fn must then return promptly, since the next term waits for
 // it. WhileLeading must be called before Start.
 func (n *Node) WhileLeading(fn func(ctx context.Context, term id.Term)) {
@@ -118,7 +137,7 @@ func (n *Node) runTerms() {
 	cancel, done := func() {}, make(chan struct{})
 	close(done)
 	for {
-		_, change := n.leaderChange()
+		_, change := n.LeaderChange()
 		if now := n.leaderTerm(); now != term {
 			cancel()
 			<-done
@@ -163,6 +182,20 @@ func (n *Node) runTerm(ctx context.Context, term uint64) {
 	wg.Wait()
 }
 
+// applyEntry commits an entry through Raft and waits until it is applied.
+func (n *Node) applyEntry(data []byte) ([]state.Settled, error) {
+	i := n.inst.Load()
+	f := i.r.Apply(data, enqueueLimit)
+	if err := n.await(i, f); err != nil {
+		return nil, err
+	}
+	settled, _ := f.Response().([]state.Settled) // the response is nil for an entry that needs a newer build
+	if settled == nil {
+		return nil, errors.New("raftmeta: this node has stopped applying")
+	}
+	return settled, nil
+}
+
 // await waits for an entry's future or for shutdown. At shutdown, raft 1.8.0 never completes
 // futures that are queued for the FSM.
 func (n *Node) await(i *instance, f raft.Future) error {
@@ -195,7 +228,7 @@ func (n *Node) TransferLeadership(ctx context.Context) error {
 // TransferTo hands the leadership to that voter; on the leader only.
 func (n *Node) TransferTo(ctx context.Context, s Server) error {
 	future := n.inst.Load().r.LeadershipTransferToServer(raft.ServerID(s.ID), raft.ServerAddress(s.Addr))
-	return n.member(ctx, future, "transfer leadership to "+string(s.ID))
+	return awaitAsLeader(ctx, future, "transfer leadership to "+string(s.ID))
 }
 
 // wait waits for a future or for ctx. The future must time out by itself or end with Raft.
@@ -213,73 +246,23 @@ func wait(ctx context.Context, f raft.Future, what string) error {
 	}
 }
 
-// Member is one server of the Raft configuration.
-type Member struct {
-	Server
-	Voter bool
-}
+// SteppedDown reports whether this node is withdrawn because, as leader, it could not deliver its
+// entries. That lasts for several election timeouts at most.
+func (n *Node) SteppedDown() bool { return n.links.steppedDown.Load() }
 
-// Members is the newest Raft configuration that this node knows; it may not be committed yet. nil
-// before Start and after Stop.
-func (n *Node) Members() []Member {
-	i := n.inst.Load()
-	if i == nil {
-		return nil
-	}
-	f := i.r.GetConfiguration()
-	if f.Error() != nil {
-		return nil
-	}
-	var ms []Member
-	for _, s := range f.Configuration().Servers {
-		ms = append(ms, Member{Server{id.DirectoryID(s.ID), string(s.Address)}, s.Suffrage == raft.Voter})
-	}
-	return ms
-}
-
-// AddVoter makes the server a voter; on the leader only.
-func (n *Node) AddVoter(ctx context.Context, s Server) error {
-	future := n.inst.Load().r.AddVoter(raft.ServerID(s.ID), raft.ServerAddress(s.Addr), 0, memberTimeout)
-	return n.member(ctx, future, "add voter "+string(s.ID))
-}
-
-// AddNonvoter adds a non-voter, or updates a member's address without demoting it; on the leader
-// only.
-func (n *Node) AddNonvoter(ctx context.Context, s Server) error {
-	future := n.inst.Load().r.AddNonvoter(raft.ServerID(s.ID), raft.ServerAddress(s.Addr), 0, memberTimeout)
-	return n.member(ctx, future, "add follower "+string(s.ID))
-}
-
-// RemoveServer takes the server out of the configuration; on the leader only.
-func (n *Node) RemoveServer(ctx context.Context, d id.DirectoryID) error {
-	return n.member(ctx, n.inst.Load().r.RemoveServer(raft.ServerID(d), 0, memberTimeout), "remove "+string(d))
-}
-
-// DemoteVoter makes a voter a non-voter; on the leader only.
-func (n *Node) DemoteVoter(ctx context.Context, d id.DirectoryID) error {
-	return n.member(ctx, n.inst.Load().r.DemoteVoter(raft.ServerID(d), 0, memberTimeout), "demote voter "+string(d))
-}
-
-// member waits for a membership change or a transfer, and maps Raft's ErrNotLeader to this package's.
-func (n *Node) member(ctx context.Context, f raft.Future, what string) error {
-	err := wait(ctx, f, what)
-	if errors.Is(err, raft.ErrNotLeader) {
-		return fmt.Errorf("%w: %w", ErrNotLeader, err)
-	}
-	return err
-}
+func (n *Node) isWithdrawn() bool { return n.withdrawn.Load() || n.links.steppedDown.Load() }
 
 // Handlers returns the RPC handlers by method. The caller must register all of them.
 func (n *Node) Handlers() map[string]Handler {
 	return map[string]Handler{
-		MethodForward: n.handleForward,
-		MethodRaw:     n.handleRaw,
-		MethodProve:   n.handleProve,
-		MethodPromise: n.handlePromise,
-		MethodRecall:  n.recovery.handleReport,
+		MethodForward: n.Proposer.handleForward,
+		MethodRaw:     n.Proposer.handleRaw,
+		MethodProve:   n.Prover.handleProve,
+		MethodPromise: n.EarlyElection.handlePromise,
+		MethodRecall:  n.Recovery.handleReport,
 
-		methodTestLinks: n.handleTestLinks,
-		methodProgress:  n.handleProgress,
-		methodReadIndex: n.handleReadIndex,
+		methodTestLinks: n.links.handleTestLinks,
+		methodProgress:  n.links.handleProgress,
+		methodReadIndex: n.Reads.handleReadIndex,
 	}
 }

@@ -15,7 +15,7 @@ import (
 func TestVoterConfirmsOnlyItsCurrentTerm(t *testing.T) {
 	withLeader(t, "abc", func(c *virtualCluster) {
 		prove := func(term uint64) []byte {
-			response, err := c.node("b").handleProve(c.t.Context(), "a", binary.BigEndian.AppendUint64(nil, term))
+			response, err := c.node("b").Prover.handleProve(c.t.Context(), "a", binary.BigEndian.AppendUint64(nil, term))
 			rafttest.Must(c.t, err)
 			return response
 		}
@@ -27,7 +27,7 @@ func TestVoterConfirmsOnlyItsCurrentTerm(t *testing.T) {
 		if len(before) != 8 || len(earlier)+len(later) > 0 || !bytes.Equal(after, before) {
 			c.t.Errorf("current term: %v, then %v; earlier term: %v; later term: %v", before, after, earlier, later)
 		}
-		_, err := c.node("b").handleProve(c.t.Context(), "a", []byte{1})
+		_, err := c.node("b").Prover.handleProve(c.t.Context(), "a", []byte{1})
 		if !errors.Is(err, errBadRequest) {
 			c.t.Errorf("a short request: %v", err)
 		}
@@ -42,7 +42,7 @@ func TestProofFailsWithoutAQuorumInItsTerm(t *testing.T) {
 			}
 			return nil, nil
 		})
-		_, err := c.node("a").Prove(c.t.Context())
+		_, err := c.node("a").Prover.Prove(c.t.Context())
 		if !errors.Is(err, ErrNoProof) {
 			c.t.Errorf("two of four voters confirmed the term: %v", err)
 		}
@@ -56,19 +56,19 @@ func TestLeaderThatIsDeposedDuringAProofHasNone(t *testing.T) {
 			c.transfer("a", "b")
 			return response, err
 		})
-		_, err := c.node("a").Prove(c.t.Context())
+		_, err := c.node("a").Prover.Prove(c.t.Context())
 		if !errors.Is(err, ErrNotLeader) {
 			c.t.Errorf("Prove returned %v", err)
 		}
 	})
 	withLeader(t, "abc", func(c *virtualCluster) {
-		a, voted := c.node("a"), c.node("b").Vote()
+		a, voted := c.node("a"), c.node("b").Prover.Vote()
 		synctest.Wait()
 		c.clock.next.Store(new(func() { // it steps down without a new term
 			c.isolate("a")
 			time.Sleep(2 * a.cfg.Lease)
 		}))
-		_, err := a.ProveWith(c.t.Context(), "b", voted)
+		_, err := a.Prover.ProveWith(c.t.Context(), "b", voted)
 		if !errors.Is(err, ErrNotLeader) {
 			c.t.Errorf("ProveWith returned %v", err)
 		}
@@ -79,7 +79,7 @@ func TestVoterThatChangesItsTermDuringAConfirmationGivesNone(t *testing.T) {
 	withLeader(t, "abc", func(c *virtualCluster) {
 		synctest.Wait()
 		c.clock.next.Store(new(func() { c.transfer("a", "c") }))
-		confirmed := c.node("b").Vote()
+		confirmed := c.node("b").Prover.Vote()
 		if confirmed != 0 {
 			c.t.Errorf("confirmed term %d", confirmed)
 		}

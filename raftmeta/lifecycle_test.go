@@ -19,25 +19,25 @@ func TestUnstartedNodeServesNothing(t *testing.T) {
 	n := unstarted(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	n.LeaderIsDead("b")
+	n.EarlyElection.LeaderIsDead("b")
 	n.campaignWhileDemoted()
 	n.onWriteError(errors.New("no error of the disk"))
 	n.wg.Wait()
-	if n.Full() != "" || n.Hole() != "" || n.SlowAppend() || n.Err() != nil {
+	if n.Full() != "" || n.Recovery.Hole() != "" || n.SlowAppend() || n.Err() != nil {
 		t.Error("the node reports a problem")
 	}
-	if n.Vote() != 0 || n.Members() != nil || n.Fenced() != nil {
+	if n.Prover.Vote() != 0 || n.Members() != nil || n.Proposer.Fenced() != nil {
 		t.Error("the node reports Raft state")
 	}
 	_, stored := n.Stored()
 	_, hasState := n.HasState()
-	_, proof := n.ProveWith(ctx, "b", 1)
+	_, proof := n.Prover.ProveWith(ctx, "b", 1)
 	for i, c := range []struct{ got, want error }{
 		{stored, ErrNotStarted},
 		{hasState, ErrNotStarted},
 		{n.Backup(ctx, io.Discard), ErrNotStarted},
 		{proof, context.Canceled},
-		{n.StartSequence(1), ErrStopped},
+		{n.Proposer.StartSequence(1), ErrStopped},
 		{n.TransferLeadership(ctx), nil},
 	} {
 		if !errors.Is(c.got, c.want) {
@@ -80,13 +80,13 @@ func TestNodeStartsAndStopsOnce(t *testing.T) {
 		}
 		c.stop("a")
 		rafttest.Must(c.t, n.Stop())
-		err := n.StartSequence(1)
+		err := n.Proposer.StartSequence(1)
 		if !errors.Is(err, ErrStopped) {
 			c.t.Errorf("StartSequence after Stop: %v", err)
 		}
-		n.LeaderIsDead("b")
+		n.EarlyElection.LeaderIsDead("b")
 		n.mu.Lock()
-		electing := n.electing
+		electing := n.EarlyElection.electing
 		n.mu.Unlock()
 		if electing {
 			c.t.Error("an election began after Stop")

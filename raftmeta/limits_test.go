@@ -34,12 +34,12 @@ func TestSnapshotsWaitForTwiceTheirSize(t *testing.T) {
 	c.register(n)
 	big := createZnode("/big", false)
 	big.GetCreateZnode().Data = make([]byte, 200<<10)
-	_, err := n.Propose(c.ctx(), big)
+	_, err := n.Proposer.Propose(c.ctx(), big)
 	rafttest.Must(t, err)
-	rafttest.Must(t, n.snapshot())
+	rafttest.Must(t, n.snapshots.take())
 	m, err := n.stores.Snapshots.List()
 	rafttest.Must(t, err)
-	if got, want := n.snapshotThreshold.Load(), 2*m[0].Size; got != want || m[0].Size < 200<<10 {
+	if got, want := n.snapshots.threshold.Load(), 2*m[0].Size; got != want || m[0].Size < 200<<10 {
 		t.Errorf("the next snapshot is due after %d bytes of log; the last one has %d", got, m[0].Size)
 	}
 }
@@ -65,14 +65,15 @@ func TestCutOffVoterRaisesNoTerm(t *testing.T) {
 func TestNonvoterStartsNoEarlyElection(t *testing.T) {
 	c := newCluster(t, 1, nil)
 	n := c.leader()
-	f := n.raftStatus()
+	f := n.EarlyElection.raftStatus()
 	ask := candidacy{term: f.term, lastTerm: f.lastTerm, lastIndex: f.lastIndex, dead: "d"}
-	if n.collectPromises(t.Context(), ask) {
+	if n.EarlyElection.collectPromises(t.Context(), ask) {
 		t.Error("a leader collected promises for an early election")
 	}
 	nonMember := &Node{cfg: Config{ID: id.DirectoryID("o")}}
+	nonMember.EarlyElection = &EarlyElection{n: nonMember}
 	nonMember.inst.Store(n.inst.Load())
-	if nonMember.collectPromises(t.Context(), ask) {
+	if nonMember.EarlyElection.collectPromises(t.Context(), ask) {
 		t.Error("a non-voter collected promises for an early election")
 	}
 }

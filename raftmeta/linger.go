@@ -31,7 +31,7 @@ func (c *combiner) linger(stop <-chan struct{}, count int, took time.Duration) {
 	switch {
 	case count >= lingerMinCommands:
 		c.awaitCommands(stop, min(proposers*7/8, lingerMaxCommands), limit)
-	case mayShareSlowEntry && c.gathering.takeTurn():
+	case mayShareSlowEntry && c.gathering.mayWait():
 		returned := c.awaitCommands(stop, proposers-proposers/8, limit)
 		c.gathering.observe(returned)
 	}
@@ -72,8 +72,8 @@ type gathering struct {
 	skip  int // the entries that are still to be skipped
 }
 
-// takeTurn counts an entry, and reports whether the next one may wait.
-func (g *gathering) takeTurn() bool {
+// mayWait counts an entry, and reports whether the next one may wait.
+func (g *gathering) mayWait() bool {
 	if g.skip == 0 {
 		return true
 	}

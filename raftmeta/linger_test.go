@@ -126,7 +126,7 @@ func TestGatheringDoesNotDelayOtherWriters(t *testing.T) {
 func TestGatheringBacksOffAndRecovers(t *testing.T) {
 	var g gathering
 	skipped := func() (n int) {
-		for !g.takeTurn() {
+		for !g.mayWait() {
 			n++
 		}
 		return n

@@ -27,7 +27,7 @@ func TestProposeEverywhere(t *testing.T) {
 			wg.Go(func() {
 				for i := range 25 {
 					path := fmt.Sprintf("/%s-%d-%d", n.id, k, i)
-					r, err := n.Propose(c.ctx(), createZnode(path, false))
+					r, err := n.Proposer.Propose(c.ctx(), createZnode(path, false))
 					if err != nil || r.Code != statepb.Code_OK {
 						t.Errorf("%s: %v %v", path, r, err)
 						return
@@ -63,7 +63,7 @@ func TestSubscribeOrderAndRestart(t *testing.T) {
 	last = v.Index()
 	c.register(n)
 	for i := range 50 {
-		_, err := n.Propose(c.ctx(), createZnode(fmt.Sprintf("/a%d", i), false))
+		_, err := n.Proposer.Propose(c.ctx(), createZnode(fmt.Sprintf("/a%d", i), false))
 		rafttest.Must(t, err)
 	}
 	cancel()
@@ -109,13 +109,13 @@ func TestLeaderRunsAfterBarrier(t *testing.T) {
 	first := <-started
 	l := c.leader()
 	c.register(l)
-	if _, err := l.ProposeInTerm(c.ctx(), first, createZnode("/led", false)); err != nil {
+	if _, err := l.Proposer.ProposeInTerm(c.ctx(), first, createZnode("/led", false)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := l.ProposeInTerm(c.ctx(), first+1, createZnode("/mind2", false)); !errors.Is(err, ErrNotLeader) {
+	if _, err := l.Proposer.ProposeInTerm(c.ctx(), first+1, createZnode("/mind2", false)); !errors.Is(err, ErrNotLeader) {
 		t.Fatalf("another term: %v", err)
 	}
-	if _, err := c.follower().ProposeInTerm(c.ctx(), first, createZnode("/mind3", false)); !errors.Is(err, ErrNotLeader) {
+	if _, err := c.follower().Proposer.ProposeInTerm(c.ctx(), first, createZnode("/mind3", false)); !errors.Is(err, ErrNotLeader) {
 		t.Fatalf("a follower: %v", err)
 	}
 	rafttest.Eventually(t, "the leadership is handed over", func() bool { return l.TransferLeadership(c.ctx()) == nil })
@@ -127,7 +127,7 @@ func TestLeaderRunsAfterBarrier(t *testing.T) {
 	if _, ok := n.View().Znode("/led"); !ok {
 		t.Error("the second leader runs without the first one's commands")
 	}
-	if _, err := l.ProposeInTerm(c.ctx(), first, createZnode("/late", false)); !errors.Is(err, ErrNotLeader) {
+	if _, err := l.Proposer.ProposeInTerm(c.ctx(), first, createZnode("/late", false)); !errors.Is(err, ErrNotLeader) {
 		t.Errorf("the old leader proposes: %v", err)
 	}
 	c.converge()
@@ -165,7 +165,7 @@ func TestLeaderWaitsForWhatWasCommitted(t *testing.T) {
 			defer cancel()
 		}
 	}
-	if _, err := l.Propose(c.ctx(), createZnode("/committed", false)); err != nil {
+	if _, err := l.Proposer.Propose(c.ctx(), createZnode("/committed", false)); err != nil {
 		t.Fatal(err)
 	}
 	c.m.isolate(l.id, c.ids)
@@ -198,22 +198,22 @@ func TestSequenceEndsWithFencing(t *testing.T) {
 	n := c.leader()
 	short, cancel := context.WithCancel(context.Background())
 	cancel()
-	if _, err := n.Propose(short, createZnode("/early", false)); !errors.Is(err, ErrNotRegistered) {
+	if _, err := n.Proposer.Propose(short, createZnode("/early", false)); !errors.Is(err, ErrNotRegistered) {
 		t.Fatalf("before the sequence: %v", err)
 	}
 	c.register(n)
-	ended := n.Fenced()
+	ended := n.Proposer.Fenced()
 	var b *state.Broker
 	n.View().Brokers(func(x *state.Broker) bool { b = x; return true })
-	_, err := n.ProposeRaw(c.ctx(), &statepb.Command{Level: 1, Body: &statepb.Command_FenceBroker{FenceBroker: &statepb.FenceBroker{
+	_, err := n.Proposer.ProposeRaw(c.ctx(), &statepb.Command{Level: 1, Body: &statepb.Command_FenceBroker{FenceBroker: &statepb.FenceBroker{
 		Broker: int32(b.ID), Epoch: uint64(b.Epoch), Reason: "test"}}})
 	rafttest.Must(t, err)
 	<-ended
-	if _, err := n.Propose(c.ctx(), createZnode("/late", false)); !errors.Is(err, ErrFenced) {
+	if _, err := n.Proposer.Propose(c.ctx(), createZnode("/late", false)); !errors.Is(err, ErrFenced) {
 		t.Fatalf("after fencing: %v", err)
 	}
 	c.register(n)
-	if _, err := n.Propose(c.ctx(), createZnode("/again", false)); err != nil {
+	if _, err := n.Proposer.Propose(c.ctx(), createZnode("/again", false)); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -226,17 +226,17 @@ func TestCancelIsUnknown(t *testing.T) {
 	c.m.isolate(f.id, c.ids)
 	ctx, cancel := context.WithCancel(context.Background())
 	got := make(chan error, 1)
-	go func() { _, err := f.Propose(ctx, createZnode("/kept", false)); got <- err }()
-	f.mu.Lock()
-	l := f.sequence
-	f.mu.Unlock()
+	go func() { _, err := f.Proposer.Propose(ctx, createZnode("/kept", false)); got <- err }()
+	f.Proposer.mu.Lock()
+	l := f.Proposer.sequence
+	f.Proposer.mu.Unlock()
 	rafttest.Eventually(t, "the proposal is pending", func() bool { return !l.idle() })
 	cancel()
 	if err := <-got; !errors.Is(err, ErrUnknown) || !errors.Is(err, context.Canceled) {
 		t.Fatalf("cancelled: %v", err)
 	}
 	c.m.heal() // sequences have no gaps, so the cancelled command applies before the next
-	if _, err := f.Propose(c.ctx(), createZnode("/next", false)); err != nil {
+	if _, err := f.Proposer.Propose(c.ctx(), createZnode("/next", false)); err != nil {
 		t.Fatal(err)
 	}
 	if _, ok := f.View().Znode("/kept"); !ok {
@@ -248,17 +248,17 @@ func TestCancelIsUnknown(t *testing.T) {
 func TestProve(t *testing.T) {
 	c := newCluster(t, 3, steady)
 	l := c.leader()
-	p, err := l.Prove(c.ctx())
+	p, err := l.Prover.Prove(c.ctx())
 	rafttest.Must(t, err)
 	if uint64(p.Term) != l.leaderTerm() {
 		t.Fatalf("proof of term %d", p.Term)
 	}
-	if _, err := c.follower().Prove(c.ctx()); !errors.Is(err, ErrNotLeader) {
+	if _, err := c.follower().Prover.Prove(c.ctx()); !errors.Is(err, ErrNotLeader) {
 		t.Fatalf("Prove on a follower: %v", err)
 	}
 	// An isolated leader has no quorum.
 	c.m.isolate(l.id, c.ids)
-	if _, err := l.Prove(c.ctx()); err == nil {
+	if _, err := l.Prover.Prove(c.ctx()); err == nil {
 		t.Fatal("Prove succeeded without a quorum")
 	}
 }
@@ -268,17 +268,17 @@ func TestReadIndexWritesNothing(t *testing.T) {
 	l, f := c.leader(), c.follower()
 	c.bootstrapState()
 	for i := range 20 {
-		written, err := l.ProposeRaw(c.ctx(), createZnode(fmt.Sprint("/n", i), false))
+		written, err := l.Proposer.ProposeRaw(c.ctx(), createZnode(fmt.Sprint("/n", i), false))
 		rafttest.Must(t, err)
 		for _, n := range []*testNode{f, l} {
-			rafttest.Must(t, n.AwaitReadIndex(c.ctx()))
+			rafttest.Must(t, n.Reads.AwaitReadIndex(c.ctx()))
 			if index := uint64(n.View().Index()); index != written.Index {
 				t.Fatalf("%s has applied index %d after a write at %d", n.id, index, written.Index)
 			}
 		}
 	}
 	c.m.isolate(l.id, c.ids)
-	if l.AwaitReadIndex(c.ctx()) == nil {
+	if l.Reads.AwaitReadIndex(c.ctx()) == nil {
 		t.Fatal("an isolated leader supplied a read index")
 	}
 }
@@ -289,14 +289,14 @@ func TestProveWithVote(t *testing.T) {
 	c := newCluster(t, 3, steady)
 	l, f := c.leader(), c.follower()
 	fid := id.DirectoryID(f.id)
-	rafttest.Eventually(t, "the follower's vote", func() bool { return uint64(f.Vote()) == l.leaderTerm() })
-	voted := f.Vote()
-	older := l.voter.confirm(uint64(voted), l.cfg.Clock.Boot())
+	rafttest.Eventually(t, "the follower's vote", func() bool { return uint64(f.Prover.Vote()) == l.leaderTerm() })
+	voted := f.Prover.Vote()
+	older := l.Prover.voter.confirm(uint64(voted), l.cfg.Clock.Boot())
 	c.m.isolate(l.id, c.ids) // a round would fail from here on; the vote was made before
-	if term, err := l.ProveWith(c.ctx(), fid, voted); err != nil || term != voted {
+	if term, err := l.Prover.ProveWith(c.ctx(), fid, voted); err != nil || term != voted {
 		t.Fatalf("with a vote for term %d: %d, %v", voted, term, err)
 	}
-	if since := l.voter.confirm(uint64(voted), l.cfg.Clock.Boot()); since < older {
+	if since := l.Prover.voter.confirm(uint64(voted), l.cfg.Clock.Boot()); since < older {
 		t.Errorf("an earlier term was confirmed %v ago, then %v ago", older, since)
 	}
 	for name, try := range map[string]struct {
@@ -304,17 +304,17 @@ func TestProveWithVote(t *testing.T) {
 		voted id.Term
 	}{"no vote": {fid, 0}, "an earlier term": {fid, voted - 1}, "a later term": {fid, voted + 1},
 		"its own vote": {id.DirectoryID(l.id), voted}, "no voter": {"stranger", voted}} {
-		if term, err := l.ProveWith(c.ctx(), try.voter, try.voted); err == nil {
+		if term, err := l.Prover.ProveWith(c.ctx(), try.voter, try.voted); err == nil {
 			t.Errorf("%s: leadership confirmed in term %d", name, term)
 		}
 	}
 	// The next leader's quorum includes a voter that confirmed the old term.
 	c.elect(l.id)
-	rafttest.Eventually(t, "another leader", func() bool { return f.Vote() > voted })
-	if since := f.voter.confirm(uint64(f.Vote()), f.cfg.Clock.Boot()); since > time.Minute {
+	rafttest.Eventually(t, "another leader", func() bool { return f.Prover.Vote() > voted })
+	if since := f.Prover.voter.confirm(uint64(f.Prover.Vote()), f.cfg.Clock.Boot()); since > time.Minute {
 		t.Errorf("the follower forgot confirming the old term: last confirmation %v ago", since)
 	}
-	if term, err := l.ProveWith(c.ctx(), fid, f.Vote()); err == nil {
+	if term, err := l.Prover.ProveWith(c.ctx(), fid, f.Prover.Vote()); err == nil {
 		t.Errorf("a deposed leader confirmed term %d with a vote for a later term", term)
 	}
 }
@@ -348,7 +348,7 @@ func TestStopWhileAnEntryWaitsForTheFSM(t *testing.T) {
 	}
 	answered := make(chan error, 1)
 	queue("the second proposal", func() {
-		l.ProposeAllInTerm(id.Term(l.leaderTerm()), []*statepb.Command{createZnode("/second", false)}, func(_, _ int, _ []state.Settled, err error) { answered <- err })
+		l.Proposer.ProposeAllInTerm(id.Term(l.leaderTerm()), []*statepb.Command{createZnode("/second", false)}, func(_, _ int, _ []state.Settled, err error) { answered <- err })
 	})
 	stopped := make(chan struct{})
 	go func() { defer close(stopped); c.stop(l.id) }()

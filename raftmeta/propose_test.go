@@ -18,7 +18,7 @@ func TestRawCommandIsRetriedUnlessItCanNeverSucceed(t *testing.T) {
 		} {
 			c.respond(MethodRaw, nil, response)
 			ctx, cancel := context.WithTimeout(c.t.Context(), 5*forwardPause)
-			_, err := c.node("b").CommitRaw(ctx, createZnode("/x", false))
+			_, err := c.node("b").Proposer.CommitRaw(ctx, createZnode("/x", false))
 			cancel()
 			if !errors.Is(err, want) {
 				c.t.Errorf("after %v: got %v, want %v", response, err, want)
@@ -32,7 +32,7 @@ func TestMalformedResponseDoesNotAcceptABatch(t *testing.T) {
 		b := c.node("b")
 		for _, response := range [][]byte{nil, {statusAccepted, 0}} {
 			c.respond(MethodForward, response, nil)
-			err := b.forward(b.Leader(), nil, nil, batch{}, false)
+			err := b.Proposer.forward(b.Leader(), nil, nil, batch{}, false)
 			if !errors.Is(err, ErrNotLeader) {
 				c.t.Errorf("%v: %v", response, err)
 			}
@@ -44,9 +44,9 @@ func TestMalformedResponseDoesNotAcceptABatch(t *testing.T) {
 func TestInvalidCommandsDoNotReachTheLog(t *testing.T) {
 	withLeader(t, "a", func(c *virtualCluster) {
 		a := c.node("a")
-		_, oversized := a.handleRaw(c.t.Context(), "b", make([]byte, entryMax+1))
-		_, raw := a.handleRaw(c.t.Context(), "b", []byte{0xff})
-		_, forwarded := a.handleForward(c.t.Context(), "b", encodeBatch(batch{1, 1, 1, newerEntry()}))
+		_, oversized := a.Proposer.handleRaw(c.t.Context(), "b", make([]byte, entryMax+1))
+		_, raw := a.Proposer.handleRaw(c.t.Context(), "b", []byte{0xff})
+		_, forwarded := a.Proposer.handleForward(c.t.Context(), "b", encodeBatch(batch{1, 1, 1, newerEntry()}))
 		if !errors.Is(oversized, ErrTooLarge) || !errors.Is(raw, errBadRequest) ||
 			!errors.Is(forwarded, errBadRequest) {
 			c.t.Errorf("oversized: %v; raw: %v; forwarded: %v", oversized, raw, forwarded)
@@ -76,7 +76,7 @@ func TestCallerCannotAcknowledgeResults(t *testing.T) {
 
 func TestRefusedRawCommandHasNoResult(t *testing.T) {
 	withLeader(t, "abc", func(c *virtualCluster) {
-		_, err := c.node("b").rawTo(c.t.Context(), Leader{ID: "c"}, nil, nil)
+		_, err := c.node("b").Proposer.rawTo(c.t.Context(), Leader{ID: "c"}, nil, nil)
 		if !errors.Is(err, ErrNotLeader) {
 			c.t.Errorf("a follower's response gave %v", err)
 		}

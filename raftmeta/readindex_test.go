@@ -21,14 +21,14 @@ import (
 func TestNewLeaderHasNoReadIndexBeforeItsFirstCommand(t *testing.T) {
 	withLeader(t, "abc", func(c *virtualCluster) {
 		c.transfer("a", "b")
-		_, err := c.node("b").handleReadIndex(c.t.Context(), "c", nil)
+		_, err := c.node("b").Reads.handleReadIndex(c.t.Context(), "c", nil)
 		if err == nil {
 			c.t.Error("the leader returned a read index")
 		}
 		c.commit(createZnode("/first", false))
-		rafttest.Must(c.t, c.node("c").AwaitReadIndex(c.t.Context()))
+		rafttest.Must(c.t, c.node("c").Reads.AwaitReadIndex(c.t.Context()))
 		c.respond(methodReadIndex, make([]byte, 9), nil)
-		err = c.node("c").AwaitReadIndex(c.t.Context())
+		err = c.node("c").Reads.AwaitReadIndex(c.t.Context())
 		if err == nil {
 			c.t.Error("a malformed read index was accepted")
 		}
@@ -60,7 +60,7 @@ func TestReadIndexCoversTheLastCommitOfThePreviousLeader(t *testing.T) {
 			c.t.Fatalf("b leads in term %d with commit index %d, want a leader below %d", b.leaderTerm(), known, acknowledged)
 		}
 
-		response, err := b.handleReadIndex(c.t.Context(), "c", nil)
+		response, err := b.Reads.handleReadIndex(c.t.Context(), "c", nil)
 		if err == nil && binary.BigEndian.Uint64(response) < acknowledged {
 			c.t.Errorf("got read index %d, want an error or at least %d", binary.BigEndian.Uint64(response), acknowledged)
 		}
@@ -88,7 +88,7 @@ func TestUnappliedReadIndexIsACommandOfTheLeadersTerm(t *testing.T) {
 	_, err = f.WriteAt([]byte("C"), int64(bytes.Index(content, []byte("corrupt"))))
 	rafttest.Must(t, errors.Join(err, f.Close()))
 	for index := uint64(1); index <= 4; index++ {
-		if got := n.isCommandOf(n.View(), 2, index); got != (index == 3) {
+		if got := n.Reads.isCommandOf(n.View(), 2, index); got != (index == 3) {
 			t.Errorf("entry %d: %t", index, got)
 		}
 	}
@@ -103,11 +103,11 @@ func TestReadIndexNeedsAProofOfItsOwnTerm(t *testing.T) {
 			<-release
 			return call.deliver()
 		})
-		a.prover.join() // its round delays the next one
+		a.Prover.join() // its round delays the next one
 		time.Sleep(settleTime)
 		var err error
 		var read sync.WaitGroup
-		read.Go(func() { _, err = a.handleReadIndex(c.t.Context(), "b", nil) })
+		read.Go(func() { _, err = a.Reads.handleReadIndex(c.t.Context(), "b", nil) })
 		time.Sleep(settleTime) // until it has read the index, and waits for the proof
 		c.transfer("a", "b")
 		c.transfer("b", "a")

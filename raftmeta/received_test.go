@@ -78,11 +78,11 @@ func TestReadWaitsForAReceivedEntryThatAffectsIt(t *testing.T) {
 	} {
 		withHosts(t, "a", func(c *virtualCluster) {
 			n := c.create("a")
-			n.noteReceived([]*raft.Log{{Index: 1, Term: 1, Data: tickChunk}})
+			n.Reads.noteReceived([]*raft.Log{{Index: 1, Term: 1, Data: tickChunk}})
 			time.Sleep(test.age)
 			start := time.Now()
 			affects := func(*state.View, *statepb.Command) bool { return test.affects }
-			n.AwaitReceived(c.t.Context(), c.clock.Boot(), affects)
+			n.Reads.AwaitReceived(c.t.Context(), c.clock.Boot(), affects)
 			if waited := time.Since(start); waited != test.want {
 				c.t.Errorf("%s: waited %v, want %v", name, waited, test.want)
 			}

@@ -20,13 +20,14 @@ const (
 	lossWarningInterval = 30 * time.Second
 )
 
-// recoveryDriver feeds recovery.Machine with local state and peer reports, and executes its actions.
-// The machine decides when this node may follow, vote and campaign; package recovery defines the terms.
+// Recovery feeds recovery.Machine with local state and peer reports, and executes its actions.
+// The machine decides when this node may follow, vote and campaign; package recovery defines the terms. A node
+// is active once it has verified its Raft state with its peers (reports.go).
 //
 // Node.supervise calls step until the node is active. Each step makes its action durable, reopens Raft if
 // that changed the term or the log, and only then publishes the new permissions, which the transport
 // enforces. Permissions are never revoked: a loss that is found later stops the node.
-type recoveryDriver struct {
+type Recovery struct {
 	n            *Node
 	run          uint64        // see recovery.Progress
 	lossAccepted bool          // an operator has accepted a loss at this start; set by prepare
@@ -34,14 +35,15 @@ type recoveryDriver struct {
 	published    atomic.Pointer[recovery.Permissions]
 	rejected     atomic.Pointer[Leader] // the last leader whose log predates a recovery
 	warnAt       time.Time              // used only by step
+	former       []Member               // see FormerMembers; set by prepare
 
 	mu      sync.Mutex // held from reading the local state until a decision on it is durable
 	machine *recovery.Machine
 	polls   map[id.DirectoryID]poll
 }
 
-func newRecoveryDriver(n *Node) *recoveryDriver {
-	d := &recoveryDriver{
+func newRecovery(n *Node) *Recovery {
+	d := &Recovery{
 		n: n, run: rand.Uint64() | 1, woken: make(chan struct{}, 1), warnAt: time.Now().Add(firstLossWarning),
 		machine: recovery.NewMachine(), polls: map[id.DirectoryID]poll{},
 	}
@@ -49,11 +51,11 @@ func newRecoveryDriver(n *Node) *recoveryDriver {
 	return d
 }
 
-func (d *recoveryDriver) permissions() recovery.Permissions { return *d.published.Load() }
+func (d *Recovery) permissions() recovery.Permissions { return *d.published.Load() }
 
-func (d *recoveryDriver) active() bool { return d.permissions().Phase == recovery.Active }
+func (d *Recovery) active() bool { return d.permissions().Phase == recovery.Active }
 
-func (d *recoveryDriver) wake() {
+func (d *Recovery) wake() {
 	select {
 	case d.woken <- struct{}{}:
 	default:
@@ -61,7 +63,7 @@ func (d *recoveryDriver) wake() {
 }
 
 // local collects this node's current state as the machine's input. It does not need d.mu.
-func (d *recoveryDriver) local() recovery.Local {
+func (d *Recovery) local() recovery.Local {
 	n, stores := d.n, d.n.stores
 	record := stores.State.Load()
 	l := recovery.Local{
@@ -80,7 +82,7 @@ func (d *recoveryDriver) local() recovery.Local {
 
 // prepare counts this start, and carries out what an operator or the previous run has decided. It
 // runs before Raft is opened.
-func (d *recoveryDriver) prepare() error {
+func (d *Recovery) prepare() error {
 	n, stores := d.n, d.n.stores
 	err := stores.State.Update(func(r *storage.Record) {
 		r.Starts++
@@ -105,7 +107,7 @@ func (d *recoveryDriver) prepare() error {
 	case r.Discard:
 		// This node's log has lost such a conflict. Only that log has the addresses of the members.
 		for _, s := range stores.Log.Configuration().Servers {
-			n.former = append(n.former, Member{Server: Server{ID: id.DirectoryID(s.ID), Addr: string(s.Address)}})
+			d.former = append(d.former, Member{Server: Server{ID: id.DirectoryID(s.ID), Addr: string(s.Address)}})
 		}
 		if err := stores.Discard(); err != nil {
 			return err
@@ -127,7 +129,7 @@ func (d *recoveryDriver) prepare() error {
 
 // step executes the machine's next action. New permissions take effect only after Raft has loaded
 // the state that they rest on.
-func (d *recoveryDriver) step() error {
+func (d *Recovery) step() error {
 	if d.active() {
 		return nil
 	}
@@ -141,7 +143,7 @@ func (d *recoveryDriver) step() error {
 	}
 	d.published.Store(&permissions)
 	if !permissions.MayFollow() && time.Now().After(d.warnAt) {
-		if text := d.n.Hole(); text != "" {
+		if text := d.Hole(); text != "" {
 			d.warnAt = time.Now().Add(lossWarningInterval)
 			d.n.cfg.Logger.Error(text)
 		}
@@ -150,7 +152,7 @@ func (d *recoveryDriver) step() error {
 }
 
 // decide advances the machine, and stores the resulting term, vote and recovery state.
-func (d *recoveryDriver) decide() (action recovery.Action, _ recovery.Permissions, err error) {
+func (d *Recovery) decide() (action recovery.Action, _ recovery.Permissions, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	store := d.n.stores.State
@@ -186,23 +188,22 @@ func (d *recoveryDriver) decide() (action recovery.Action, _ recovery.Permission
 	return action, d.machine.Permissions(), err
 }
 
-func (d *recoveryDriver) errOnlyCopyLost(l recovery.Local) error {
+func (d *Recovery) errOnlyCopyLost(l recovery.Local) error {
 	return fmt.Errorf("raftmeta: %s has lost part of the metadata log, and no other voter has it (%s): restore the data directory from a copy, or "+
-		"accept the loss with %s", d.n.cfg.Dir, l.Lost, d.n.acceptLossCommand())
+		"accept the loss with %s", d.n.cfg.Dir, l.Lost, d.acceptLossCommand())
 }
 
 // acceptLossCommand names the command that creates storage.AcceptLossFile, for messages.
-func (n *Node) acceptLossCommand() string {
+func (d *Recovery) acceptLossCommand() string {
 	return fmt.Sprintf("%s (which creates the empty file %s)",
-		shell.Barnabas("data accept-loss", filepath.Dir(n.cfg.Dir)).Code(), filepath.Join(n.cfg.Dir, storage.AcceptLossFile))
+		shell.Barnabas("data accept-loss", filepath.Dir(d.n.cfg.Dir)).Code(), filepath.Join(d.n.cfg.Dir, storage.AcceptLossFile))
 }
 
-// Hole describes the Raft state that this node has lost, and what its recovery waits for. It is empty
-// if nothing is lost.
-func (n *Node) Hole() string {
-	d := n.recovery
-	recovering := n.opened.Load() && !d.active()
-	if !recovering || n.stores.State.Load().Lost == "" {
+// Hole describes the Raft state that this node has lost to corruption or a rolled-back directory, and what its
+// recovery waits for. It is empty if nothing is lost.
+func (d *Recovery) Hole() string {
+	recovering := d.n.opened.Load() && !d.active()
+	if !recovering || d.n.stores.State.Load().Lost == "" {
 		return ""
 	}
 	l := d.local()
@@ -216,21 +217,21 @@ func (n *Node) Hole() string {
 	}
 	return text + "; waiting for " + strings.Join(awaited, ", ") + ". Start them, moving a data directory to another machine if necessary. " +
 		"If they are permanently lost, entries stored only on them and this node may be lost too. To accept that, run " +
-		n.acceptLossCommand() + " and restart this node"
+		d.acceptLossCommand() + " and restart this node"
 }
 
 // RolledBack reports that this node's data directory was emptied or replaced by an older copy. It is
 // determined before the node takes part in Raft, and persists until RollbackSettled.
-func (n *Node) RolledBack() bool { return n.stores.State.Load().RolledBack }
+func (d *Recovery) RolledBack() bool { return d.n.stores.State.Load().RolledBack }
 
 // RollbackSettled records that the cluster knows of the rollback.
-func (n *Node) RollbackSettled() error {
-	if !n.RolledBack() {
+func (d *Recovery) RollbackSettled() error {
+	if !d.RolledBack() {
 		return nil
 	}
-	return n.stores.State.Update(func(r *storage.Record) { r.RolledBack = false })
+	return d.n.stores.State.Update(func(r *storage.Record) { r.RolledBack = false })
 }
 
 // FormerMembers returns the members named by a log that Start has discarded. The node has no other
 // record of their addresses.
-func (n *Node) FormerMembers() []Member { return n.former }
+func (d *Recovery) FormerMembers() []Member { return d.former }

@@ -18,8 +18,8 @@ func TestNodeThatLostItsVoteAbstainsAndThenCountsAsIntact(t *testing.T) {
 		b := c.start("b")
 		time.Sleep(2 * settleTime)
 		r := b.stores.State.Load()
-		if !b.recovery.active() || r.Lost != "" || r.VotedIn != term || string(r.VotedFor) != "unknown" {
-			c.t.Errorf("active: %t, record %+v", b.recovery.active(), r)
+		if !b.Recovery.active() || r.Lost != "" || r.VotedIn != term || string(r.VotedFor) != "unknown" {
+			c.t.Errorf("active: %t, record %+v", b.Recovery.active(), r)
 		}
 	})
 }
@@ -30,7 +30,7 @@ func TestStartIsCountedAndADivergedNodeBeginsANewGeneration(t *testing.T) {
 	openStores(t, n)
 	rafttest.Must(t, n.stores.State.Update(func(r *storage.Record) { r.Diverged = true }))
 	for starts := uint64(1); starts <= 2; starts++ {
-		rafttest.Must(t, n.recovery.prepare())
+		rafttest.Must(t, n.Recovery.prepare())
 		if r := n.stores.State.Load(); r.Starts != starts || r.Generation != 1 || r.Diverged {
 			t.Errorf("start %d: %+v", starts, r)
 		}
@@ -51,8 +51,8 @@ func TestRollbackIsRecordedAndStopsANodeThatCountedAsIntact(t *testing.T) {
 		n := unstarted(t)
 		openStores(t, n)
 		rafttest.Must(t, n.stores.State.Update(func(r *storage.Record) { r.Lost = c.lost }))
-		n.recovery.machine.Done(c.done)
-		rafttest.Must(t, n.recovery.checkRollback("b", recovery.Progress{Generation: 1, Starts: 4, Term: 7}))
+		n.Recovery.machine.Done(c.done)
+		rafttest.Must(t, n.Recovery.checkRollback("b", recovery.Progress{Generation: 1, Starts: 4, Term: 7}))
 		r := n.stores.State.Load()
 		if r.Lost == "" || !r.RolledBack || r.Generation != 1 || r.Starts != 5 || r.Term != 7 {
 			t.Errorf("%s: %+v", name, r)
@@ -74,8 +74,8 @@ func TestFirstReportLeavesThePeersRecordUnchanged(t *testing.T) {
 		})
 		b := c.start("b")
 		time.Sleep(settleTime)
-		if got := c.node("a").stores.Peers.Progress("b"); got != before || b.recovery.active() {
-			c.t.Errorf("the record changed from %+v to %+v; active: %t", before, got, b.recovery.active())
+		if got := c.node("a").stores.Peers.Progress("b"); got != before || b.Recovery.active() {
+			c.t.Errorf("the record changed from %+v to %+v; active: %t", before, got, b.Recovery.active())
 		}
 	})
 }
@@ -83,9 +83,9 @@ func TestFirstReportLeavesThePeersRecordUnchanged(t *testing.T) {
 func TestNodeWhoseSnapshotTheLeaderLacksDiscardsItsLog(t *testing.T) {
 	withLeader(t, "abc", func(c *virtualCluster) {
 		b := c.node("b")
-		rafttest.Must(c.t, b.snapshot())
+		rafttest.Must(c.t, b.snapshots.take())
 		c.respond(MethodRecall, []byte(`{"leads":9,"endIndex":1}`), nil)
-		_, _, err := b.recovery.pollPeer("a", false)
+		_, _, err := b.Recovery.pollPeer("a", false)
 		if err != nil || b.Err() == nil || !b.stores.State.Load().Discard {
 			c.t.Errorf("the poll returned %v, and stopped the node with %v", err, b.Err())
 		}

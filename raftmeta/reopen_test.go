@@ -86,7 +86,7 @@ func TestReopenAfterConflictingSnapshot(t *testing.T) {
 		c := createZnode(fmt.Sprintf("/after-%d", i), false)
 		c.GetCreateZnode().Data = make([]byte, 1<<10)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		_, err := other.Propose(ctx, c)
+		_, err := other.Proposer.Propose(ctx, c)
 		cancel()
 		rafttest.Must(t, err)
 		rafttest.WaitBriefly(compacted)
@@ -119,7 +119,7 @@ func TestReopenAfterConflictingSnapshot(t *testing.T) {
 	default:
 		t.Error("the subscriber got no reset")
 	}
-	if _, err := old.Propose(c.ctx(), createZnode("/old-goes-on", false)); err != nil {
+	if _, err := old.Proposer.Propose(c.ctx(), createZnode("/old-goes-on", false)); err != nil {
 		t.Fatal(err)
 	}
 	c.start(other.id, nil)
@@ -176,7 +176,7 @@ func TestFullDisk(t *testing.T) {
 	full.Store(true)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	go func() { _, _ = n.ProposeRaw(ctx, createZnode("/x", false)) }()
+	go func() { _, _ = n.Proposer.ProposeRaw(ctx, createZnode("/x", false)) }()
 	rafttest.Eventually(t, "the full disk is reported", func() bool {
 		return strings.Contains(n.Full(), "19 MiB free") && strings.HasSuffix(n.Full(), "20 MiB needed to resume")
 	})
@@ -209,7 +209,7 @@ func TestFailedRotationRestartsTheNode(t *testing.T) {
 	n := c.leader()
 	full.Store(true)
 	rafttest.Eventually(t, "the node fails", func() bool {
-		_, _ = n.ProposeInTerm(t.Context(), n.Leader().Term, createZnode("/x", true))
+		_, _ = n.Proposer.ProposeInTerm(t.Context(), n.Leader().Term, createZnode("/x", true))
 		return n.Err() != nil
 	})
 	if !errors.Is(n.Err(), ErrStartAgain) {

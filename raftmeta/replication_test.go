@@ -24,7 +24,7 @@ func TestReturnedFollowerCatchesUp(t *testing.T) {
 	for i := range entries {
 		create := createZnode(fmt.Sprintf("/n%d", i), false)
 		create.GetCreateZnode().Data = make([]byte, 63<<10)
-		r, err := l.Propose(c.ctx(), create)
+		r, err := l.Proposer.Propose(c.ctx(), create)
 		rafttest.Must(t, err)
 		if r.Code != statepb.Code_OK {
 			t.Fatal(r)
@@ -49,7 +49,7 @@ func TestPushReachesFollowers(t *testing.T) {
 	fast, others := 0, 0
 	for range 40 {
 		start := time.Now()
-		if _, err := f.Propose(c.ctx(), createZnode("/p", true)); err != nil {
+		if _, err := f.Proposer.Propose(c.ctx(), createZnode("/p", true)); err != nil {
 			t.Fatal(err)
 		}
 		if time.Since(start) < commitTimeout/2 {

@@ -35,7 +35,7 @@ type poll struct {
 }
 
 // pause returns the time until pollPeers is due again.
-func (d *recoveryDriver) pause() time.Duration {
+func (d *Recovery) pause() time.Duration {
 	if d.active() {
 		return clock.UntilBeat(d.n.cfg.Clock, reportInterval)
 	}
@@ -43,7 +43,7 @@ func (d *recoveryDriver) pause() time.Duration {
 }
 
 // report describes this node, without its record of the receiver.
-func (d *recoveryDriver) report() recovery.PeerReport {
+func (d *Recovery) report() recovery.PeerReport {
 	applied := recovery.EntryID{Index: d.n.applied()}
 	applied.Term = d.n.stores.Log.Term(applied.Index)
 	if applied.Term == 0 {
@@ -58,7 +58,7 @@ func (d *recoveryDriver) report() recovery.PeerReport {
 }
 
 // pollPeers starts the exchanges that are due.
-func (d *recoveryDriver) pollPeers() {
+func (d *Recovery) pollPeers() {
 	l := d.local()
 	progress := d.report().Sender
 	d.mu.Lock()
@@ -94,7 +94,7 @@ func (d *recoveryDriver) pollPeers() {
 
 // pollPeer exchanges and checks reports. The first request to a peer only reads its record of this
 // node: overwriting it would destroy the evidence of a rollback if the response were lost.
-func (d *recoveryDriver) pollPeer(peer id.DirectoryID, first bool) (sent recovery.Progress, r recovery.PeerReport, err error) {
+func (d *Recovery) pollPeer(peer id.DirectoryID, first bool) (sent recovery.Progress, r recovery.PeerReport, err error) {
 	// The snapshot is read first. A later one may rightly end beyond the log that the response describes.
 	snapshot := d.n.stores.Log.Snapshot()
 	sent, r, err = d.exchange(peer, !first)
@@ -124,7 +124,7 @@ func (d *recoveryDriver) pollPeer(peer id.DirectoryID, first bool) (sent recover
 
 // exchange sends this node's report to a peer, and returns the progress that it sent and the peer's report.
 // record asks the peer to store that progress. The caller must not hold d.mu.
-func (d *recoveryDriver) exchange(
+func (d *Recovery) exchange(
 	peer id.DirectoryID, record bool,
 ) (sent recovery.Progress, response recovery.PeerReport, err error) {
 	request := d.report()
@@ -146,7 +146,7 @@ func (d *recoveryDriver) exchange(
 }
 
 // handleReport serves MethodRecall.
-func (d *recoveryDriver) handleReport(_ context.Context, peer id.DirectoryID, payload []byte) ([]byte, error) {
+func (d *Recovery) handleReport(_ context.Context, peer id.DirectoryID, payload []byte) ([]byte, error) {
 	if !d.n.opened.Load() {
 		return nil, fmt.Errorf("%w: it is starting", recovery.ErrNotActive)
 	}
@@ -181,7 +181,7 @@ func (d *recoveryDriver) handleReport(_ context.Context, peer id.DirectoryID, pa
 }
 
 // checkRollback records a loss if a peer's record of this node is ahead of the local state.
-func (d *recoveryDriver) checkRollback(peer id.DirectoryID, recorded recovery.Progress) error {
+func (d *Recovery) checkRollback(peer id.DirectoryID, recorded recovery.Progress) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	n := d.n

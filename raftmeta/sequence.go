@@ -56,7 +56,7 @@ type proposal struct {
 // sequence queues the commands of one broker epoch. They are numbered without gaps, sent in order
 // and completed when applied locally. The state machine deduplicates resends by number.
 //
-// Proposers append to pending, Node.runSequence sends batches from it, and the FSM goroutine removes its head
+// Proposers append to pending, Proposer.runSequence sends batches from it, and the FSM goroutine removes its head
 // when that has a result. pending has the numbers from seen+1 to next-1, until finish empties it, and each
 // holds one of the slots. A gap is the state machine's rejection of a command whose predecessor was lost. Like
 // a change of leader, it rewinds sent to the head of pending.

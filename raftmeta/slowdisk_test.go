@@ -56,7 +56,7 @@ func TestWithdrawnLeaderWithHungDiskIsReplaced(t *testing.T) {
 	old.inst.Load().r.Barrier(0)
 	rafttest.Eventually(t, "a sync hangs", blocked.Load)
 	old.Withdraw(true)
-	if _, err := old.ProveWith(c.ctx(), other.cfg.ID, other.Vote()); err == nil {
+	if _, err := old.Prover.ProveWith(c.ctx(), other.cfg.ID, other.Prover.Vote()); err == nil {
 		t.Error("a withdrawn leader can grant leases")
 	}
 	c.register(other)

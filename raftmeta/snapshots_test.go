@@ -38,7 +38,7 @@ func TestFailedSnapshotIsRetriedAfterAPause(t *testing.T) {
 	for i := range 50 {
 		create := createZnode(fmt.Sprint("/", i), false)
 		create.GetCreateZnode().Data = make([]byte, 8<<10)
-		_, err := n.Propose(c.ctx(), create)
+		_, err := n.Proposer.Propose(c.ctx(), create)
 		rafttest.Must(t, err)
 	}
 	rafttest.Eventually(t, "a snapshot fails", func() bool { return failures.Load() > 0 })
@@ -75,9 +75,9 @@ func TestNothingToSnapshotIsAFailureOnlyIfOneIsCorrupt(t *testing.T) {
 	withHosts(t, "abc", func(c *virtualCluster) {
 		n := c.start("a")
 		time.Sleep(settleTime)
-		rafttest.Must(c.t, n.snapshot())
-		n.snapshotThreshold.Store(0) // as replaceSnapshot does
-		err := n.snapshot()
+		rafttest.Must(c.t, n.snapshots.take())
+		n.snapshots.threshold.Store(0) // as snapshotter.replace does
+		err := n.snapshots.take()
 		if !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 			c.t.Errorf("the replacement returned %v", err)
 		}

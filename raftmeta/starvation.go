@@ -64,31 +64,31 @@ func (w *memberWatch) observe(now *followerProgress, commit uint64, live bool) {
 // watchMembers makes this node give up its leadership if another voter could serve a starved member.
 // Its queries also keep the probe connections open: a TLS handshake needs large packets, so they could
 // not be opened once a link drops those.
-func (n *Node) watchMembers() {
+func (lw *linkWatch) watchMembers() {
 	var term uint64
 	var lastAttempt time.Time
 	watches := map[id.DirectoryID]*memberWatch{}
-	beat := clock.NewBeat(n.cfg.Clock, progressInterval)
+	beat := clock.NewBeat(lw.n.cfg.Clock, progressInterval)
 	defer beat.Stop()
 	for ; ; beat.Next() {
 		select {
 		case <-beat.C:
-		case <-n.stopped:
+		case <-lw.n.stopped:
 			return
 		}
-		if now := n.leaderTerm(); now != term {
+		if now := lw.n.leaderTerm(); now != term {
 			term = now
 			clear(watches)
 		}
 		if term == 0 {
 			continue
 		}
-		starved := n.findStarved(watches)
+		starved := lw.findStarved(watches)
 		due := len(starved) > 0 && time.Since(lastAttempt) >= handOverPause
 		if !due {
 			continue
 		}
-		tried := n.seekSuccessor(term, starved, watches)
+		tried := lw.seekSuccessor(term, starved, watches)
 		if tried {
 			lastAttempt = time.Now()
 		}
@@ -97,17 +97,17 @@ func (n *Node) watchMembers() {
 
 // findStarved updates watches, and returns the members that have starved for another starvedChecks. It
 // skips non-voters that are live: they can be many, and one that starves is fenced.
-func (n *Node) findStarved(watches map[id.DirectoryID]*memberWatch) (starved []id.DirectoryID) {
-	v := n.View()
+func (lw *linkWatch) findStarved(watches map[id.DirectoryID]*memberWatch) (starved []id.DirectoryID) {
+	v := lw.n.View()
 	var asked []id.DirectoryID
-	for _, m := range n.Members() {
-		if m.ID != n.cfg.ID && (m.Voter || !isLive(v, m.ID)) {
+	for _, m := range lw.n.Members() {
+		if m.ID != lw.n.cfg.ID && (m.Voter || !isLive(v, m.ID)) {
 			asked = append(asked, m.ID)
 		} else {
 			delete(watches, m.ID)
 		}
 	}
-	for i, progress := range n.askProgress(asked) {
+	for i, progress := range lw.askProgress(asked) {
 		member := asked[i]
 		if watches[member] == nil {
 			watches[member] = &memberWatch{}
@@ -128,8 +128,7 @@ func isLive(v *state.View, member id.DirectoryID) bool {
 
 // wouldKeepLeading excludes the nodes that pass leadership on as soon as they get it.
 //
-// Those are brokers that are not live, controller-only nodes, and a broker that is demoted for being slow
-// (state.View.Demoted), which is unrelated to the demotion of a Raft voter.
+// Those are brokers that are not live, controller-only nodes, and a broker that is demoted for being slow.
 func wouldKeepLeading(v *state.View, member id.DirectoryID) bool {
 	b, ok := v.BrokerByDirectory(member)
 	switch {
@@ -143,8 +142,8 @@ func wouldKeepLeading(v *state.View, member id.DirectoryID) bool {
 
 // seekSuccessor looks for a voter with better links than this node's, and reports whether it tried to hand
 // over to one.
-func (n *Node) seekSuccessor(term uint64, starved []id.DirectoryID, watches map[id.DirectoryID]*memberWatch) bool {
-	members := slices.DeleteFunc(n.Members(), func(m Member) bool { return m.ID == n.cfg.ID })
+func (lw *linkWatch) seekSuccessor(term uint64, starved []id.DirectoryID, watches map[id.DirectoryID]*memberWatch) bool {
+	members := slices.DeleteFunc(lw.n.Members(), func(m Member) bool { return m.ID == lw.n.cfg.ID })
 	var others []id.DirectoryID
 	for _, m := range members {
 		others = append(others, m.ID)
@@ -158,32 +157,32 @@ func (n *Node) seekSuccessor(term uint64, starved []id.DirectoryID, watches map[
 			continue // it could not win the election
 		case slices.Contains(starved, next.ID):
 			continue // its log is long enough, but may diverge
-		case !wouldKeepLeading(n.View(), next.ID):
+		case !wouldKeepLeading(lw.n.View(), next.ID):
 			continue
 		}
 
 		// gained are the starved members that next reaches and this node does not. They are tested first,
 		// because most of them are simply down.
-		gained := n.askToTestLinks(next.ID, starved)
-		gained = without(gained, n.testLinks(n.ctx, gained, 2*linkTestTimeout))
+		gained := lw.askToTestLinks(next.ID, starved)
+		gained = without(gained, lw.testLinks(lw.n.ctx, gained, 2*linkTestTimeout))
 		if len(gained) == 0 {
 			continue
 		}
 		// abandoned are the members that this node reaches and next does not.
-		reached := n.askToTestLinks(next.ID, others)
-		abandoned := n.testLinks(n.ctx, without(others, reached), linkTestTimeout)
+		reached := lw.askToTestLinks(next.ID, others)
+		abandoned := lw.testLinks(lw.n.ctx, without(others, reached), linkTestTimeout)
 		switch {
 		case len(abandoned) > 0:
 			continue // another member would starve instead
 		case len(without(gained, reached)) > 0:
 			continue // the second test did not confirm the first
-		case n.leaderTerm() != term:
+		case lw.n.leaderTerm() != term:
 			continue // the tests take seconds
 		}
-		n.cfg.Logger.Warn("transferring Raft leadership: this node's entries do not reach members that another "+
+		lw.n.cfg.Logger.Warn("transferring Raft leadership: this node's entries do not reach members that another "+
 			"voter can reach; check the network between them for a firewall, packet loss or an MTU mismatch",
 			"members", gained, "next", next.ID)
-		n.handOver(term, next.Server)
+		lw.handOver(term, next.Server)
 		return true
 	}
 	return false
@@ -191,19 +190,19 @@ func (n *Node) seekSuccessor(term uint64, starved []id.DirectoryID, watches map[
 
 // handOver transfers leadership. That fails if this node's last entries do not reach the successor
 // either. If it then commits nothing, it steps down for as long as the successor reaches a majority.
-func (n *Node) handOver(term uint64, next Server) {
-	r := n.inst.Load().r
+func (lw *linkWatch) handOver(term uint64, next Server) {
+	r := lw.n.inst.Load().r
 	commit := r.CommitIndex()
-	err := n.TransferTo(n.ctx, next)
-	if err == nil || n.leaderTerm() != term {
+	err := lw.n.TransferTo(lw.n.ctx, next)
+	if err == nil || lw.n.leaderTerm() != term {
 		return
 	}
-	n.cfg.Logger.Warn("failed to transfer Raft leadership", "next", next.ID, "error", err)
+	lw.n.cfg.Logger.Warn("failed to transfer Raft leadership", "next", next.ID, "error", err)
 	voters := votersOf(r)
 	replaceable := func() bool {
-		return len(n.askToTestLinks(next.ID, without(voters, []id.DirectoryID{n.cfg.ID}))) > len(voters)/2
+		return len(lw.askToTestLinks(next.ID, without(voters, []id.DirectoryID{lw.n.cfg.ID}))) > len(voters)/2
 	}
-	reached := n.testLinks(n.ctx, voters, 2*linkTestTimeout)
+	reached := lw.testLinks(lw.n.ctx, voters, 2*linkTestTimeout)
 	switch {
 	case len(reached) > len(voters)/2:
 		return // this node can still commit
@@ -211,10 +210,10 @@ func (n *Node) handOver(term uint64, next Server) {
 		return // it has, whatever the test says
 	case !replaceable():
 		return // the cluster would have no leader at all
-	case n.leaderTerm() != term:
+	case lw.n.leaderTerm() != term:
 		return // it was deposed during the tests
 	}
-	n.stepDown(term, commit, replaceable)
+	lw.stepDown(term, commit, replaceable)
 }
 
 func without(all, excluded []id.DirectoryID) []id.DirectoryID {
@@ -222,42 +221,42 @@ func without(all, excluded []id.DirectoryID) []id.DirectoryID {
 }
 
 // askToTestLinks returns the members that a voter reaches, or none if it does not respond.
-func (n *Node) askToTestLinks(voter id.DirectoryID, members []id.DirectoryID) (reached []id.DirectoryID) {
-	ctx, cancel := context.WithTimeout(n.ctx, linkTestTimeout+progressInterval)
+func (lw *linkWatch) askToTestLinks(voter id.DirectoryID, members []id.DirectoryID) (reached []id.DirectoryID) {
+	ctx, cancel := context.WithTimeout(lw.n.ctx, linkTestTimeout+progressInterval)
 	defer cancel()
 	request, _ := json.Marshal(members) // strings cannot fail
-	response, err := n.cfg.Peers.CallProbe(ctx, voter, methodTestLinks, request)
+	response, err := lw.n.cfg.Peers.CallProbe(ctx, voter, methodTestLinks, request)
 	if err != nil || json.Unmarshal(response, &reached) != nil {
 		return nil
 	}
 	return reached
 }
 
-func (n *Node) handleTestLinks(ctx context.Context, _ id.DirectoryID, request []byte) ([]byte, error) {
-	if !n.opened.Load() {
+func (lw *linkWatch) handleTestLinks(ctx context.Context, _ id.DirectoryID, request []byte) ([]byte, error) {
+	if !lw.n.opened.Load() {
 		return nil, ErrNotStarted
 	}
 	var members []id.DirectoryID
 	if err := json.Unmarshal(request, &members); err != nil {
 		return nil, fmt.Errorf("raftmeta: malformed list of members: %w", err)
 	}
-	if n.isWithdrawn() || n.stores.Full() { // it could not lead, whatever its links
+	if lw.n.isWithdrawn() || lw.n.stores.Full() { // it could not lead, whatever its links
 		members = nil
 	}
-	return json.Marshal(n.testLinks(ctx, members, linkTestTimeout))
+	return json.Marshal(lw.testLinks(ctx, members, linkTestTimeout))
 }
 
 // testLinks returns the members that respond to a large request on a new connection. This node counts
 // as reached.
-func (n *Node) testLinks(ctx context.Context, members []id.DirectoryID, timeout time.Duration) (reached []id.DirectoryID) {
+func (lw *linkWatch) testLinks(ctx context.Context, members []id.DirectoryID, timeout time.Duration) (reached []id.DirectoryID) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	padding := make([]byte, linkTestBytes)
 	errs := make([]error, len(members))
 	var calls sync.WaitGroup
 	for i, member := range members {
-		if member != n.cfg.ID {
-			calls.Go(func() { _, errs[i] = n.cfg.Peers.CallOnce(ctx, member, methodProgress, padding) })
+		if member != lw.n.cfg.ID {
+			calls.Go(func() { _, errs[i] = lw.n.cfg.Peers.CallOnce(ctx, member, methodProgress, padding) })
 		}
 	}
 	calls.Wait()

@@ -97,7 +97,7 @@ func TestLeaderHandsOverOnlyToAFitVoter(t *testing.T) {
 			if test.prepare != nil {
 				test.prepare(c)
 			}
-			tried := a.seekSuccessor(a.leaderTerm(), test.starved, test.watches)
+			tried := a.links.seekSuccessor(a.leaderTerm(), test.starved, test.watches)
 			time.Sleep(settleTime)
 			if leads := c.node("b").leaderTerm() != 0; tried != test.want || leads != test.want {
 				c.t.Errorf("%s: tried to hand over: %t; b leads: %t", name, tried, leads)
@@ -153,7 +153,7 @@ func TestLeaderStepsDownAfterAFailedTransferOnlyIfItIsStuck(t *testing.T) {
 			c.failProbes("b", "c")
 			test.prepare(c)
 			var handover sync.WaitGroup
-			handover.Go(func() { a.handOver(a.leaderTerm(), Server{"b", "unreachable"}) })
+			handover.Go(func() { a.links.handOver(a.leaderTerm(), Server{"b", "unreachable"}) })
 			time.Sleep(progressInterval / 2)
 			if a.SteppedDown() != test.want {
 				c.t.Errorf("%s: stepped down: %t", name, a.SteppedDown())
@@ -170,7 +170,7 @@ func TestDeposedLeaderTestsNoLinks(t *testing.T) {
 		term := a.leaderTerm()
 		c.transfer("a", "c")
 		linkTests := c.failProbes()
-		a.handOver(term, c.server("b"))
+		a.links.handOver(term, c.server("b"))
 		if linkTests.Load() > 0 {
 			c.t.Errorf("%d link tests", linkTests.Load())
 		}
@@ -180,7 +180,7 @@ func TestDeposedLeaderTestsNoLinks(t *testing.T) {
 func TestMalformedProgressCountsAsNoResponse(t *testing.T) {
 	withLeader(t, "ab", func(c *virtualCluster) {
 		c.respond(methodProgress, []byte("{"), nil)
-		if got := c.node("a").askProgress([]id.DirectoryID{"b"}); got[0] != nil {
+		if got := c.node("a").links.askProgress([]id.DirectoryID{"b"}); got[0] != nil {
 			c.t.Errorf("got %+v", got[0])
 		}
 	})
@@ -192,7 +192,7 @@ func TestOnlyVotersThatAcknowledgeHeartbeatsAreIdle(t *testing.T) {
 		c.respond(methodProgress, []byte("{}"), nil)
 		allIdle := func() bool {
 			time.Sleep(3 * progressInterval)
-			return c.node("a").findIdleVoters(map[id.DirectoryID]followerProgress{}) == stepaside.Go
+			return c.node("a").links.findIdleVoters(map[id.DirectoryID]followerProgress{}) == stepaside.Go
 		}
 		connected := allIdle()
 		c.isolate("b")

@@ -21,7 +21,7 @@ func withWriter(t *testing.T, test func(c *virtualCluster, calls *atomic.Int64))
 		register := &statepb.RegisterBroker{DirectoryId: "b", Nonce: "1", WantedId: -1, MinLevel: state.MinLevel, MaxLevel: state.MaxLevel}
 		r := c.commit(&statepb.Command{Level: 1, Body: &statepb.Command_RegisterBroker{RegisterBroker: register}})
 		time.Sleep(settleTime)
-		rafttest.Must(c.t, c.node("b").StartSequence(id.BrokerEpoch(r.Epoch)))
+		rafttest.Must(c.t, c.node("b").Proposer.StartSequence(id.BrokerEpoch(r.Epoch)))
 		var calls atomic.Int64
 		c.intercept(MethodForward, func(call rpc) ([]byte, error) {
 			calls.Add(1)
@@ -33,7 +33,7 @@ func withWriter(t *testing.T, test func(c *virtualCluster, calls *atomic.Int64))
 
 // write proposes a command on node b.
 func (c *virtualCluster) write(command *statepb.Command) id.Index {
-	r, err := c.node("b").Propose(c.t.Context(), command)
+	r, err := c.node("b").Proposer.Propose(c.t.Context(), command)
 	if err != nil {
 		c.t.Error(err)
 	}
@@ -93,10 +93,10 @@ func TestStreamedBatchesAreBounded(t *testing.T) {
 		raw = appendUint(appendUint(raw, fieldBrokerEpoch, 9), fieldSeq, 1)
 		request := encodeBatch(batch{sequence: 9, first: 1, last: 1, chunk: appendCommand(nil, raw, 0)})
 		for range 3 * queueMaxBytes / len(request) {
-			n.acceptStreamed("b", request)
+			n.Proposer.acceptStreamed("b", request)
 		}
-		if n.comb.bytes <= queueMaxBytes || n.comb.bytes > 2*queueMaxBytes {
-			c.t.Errorf("%d bytes are queued", n.comb.bytes)
+		if n.Proposer.comb.bytes <= queueMaxBytes || n.Proposer.comb.bytes > 2*queueMaxBytes {
+			c.t.Errorf("%d bytes are queued", n.Proposer.comb.bytes)
 		}
 	})
 }
@@ -104,9 +104,9 @@ func TestStreamedBatchesAreBounded(t *testing.T) {
 func TestReadsSeeDeferredOffsetCommits(t *testing.T) {
 	for name, read := range map[string]func(*virtualCluster, *Node){
 		"read": func(c *virtualCluster, n *Node) {
-			n.AwaitReceived(c.t.Context(), c.clock.Boot(), func(*state.View, *statepb.Command) bool { return true })
+			n.Reads.AwaitReceived(c.t.Context(), c.clock.Boot(), func(*state.View, *statepb.Command) bool { return true })
 		},
-		"sync": func(c *virtualCluster, n *Node) { rafttest.Must(c.t, n.AwaitReadIndex(c.t.Context())) },
+		"sync": func(c *virtualCluster, n *Node) { rafttest.Must(c.t, n.Reads.AwaitReadIndex(c.t.Context())) },
 	} {
 		withWriter(t, func(c *virtualCluster, _ *atomic.Int64) {
 			var index id.Index
@@ -166,7 +166,7 @@ func TestCommitNotificationFollowsTheViewAndPrecedesTheResults(t *testing.T) {
 		defer cancel()
 		commands := []*statepb.Command{createZnode("/x", false)}
 		done := make(chan bool)
-		a.ProposeAllInTerm(a.Leader().Term, commands, func(int, int, []state.Settled, error) {
+		a.Proposer.ProposeAllInTerm(a.Leader().Term, commands, func(int, int, []state.Settled, error) {
 			time.Sleep(settleTime)
 			done <- applied()
 		})

@@ -174,7 +174,7 @@ func (c *virtualCluster) raft(name id.DirectoryID) *raft.Raft { return c.node(na
 func (c *virtualCluster) commit(command *statepb.Command) *statepb.Result {
 	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
 	defer cancel()
-	r, err := c.node("a").ProposeRaw(ctx, command)
+	r, err := c.node("a").Proposer.ProposeRaw(ctx, command)
 	if err != nil || r.Code != statepb.Code_OK {
 		c.t.Errorf("%v: %v, %v", command, r, err)
 	}

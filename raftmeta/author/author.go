@@ -1,4 +1,4 @@
-// Package author carries the sender of a request in its context. Each port adds the sender, and raftmeta.Node.Sign
+// Package author carries the sender of a request in its context. Each port adds the sender, and raftmeta.Proposer.Sign
 // attaches it to the administrative commands that are proposed under that context, so no handler has to.
 package author
 

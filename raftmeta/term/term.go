@@ -36,7 +36,7 @@ type Service interface {
 	Due(now time.Duration) (next time.Duration)
 }
 
-// Proposer proposes commands asynchronously within one term; see raftmeta.Node.ProposeAllInTerm.
+// Proposer proposes commands asynchronously within one term; see raftmeta.Proposer.ProposeAllInTerm.
 // Order is kept except for oversized commands. done covers each command once, in ranges
 // cs[from:to]. An error means that the outcome is unknown or that the term has ended.
 type Proposer interface {

@@ -30,7 +30,7 @@ func NewRecorder(raft *raftmeta.Node, log *slog.Logger) Recorder {
 // Applied subscribes to the metadata log.
 func (r Recorder) Applied(u raftmeta.Update) {
 	for _, recorded := range u.Recorded {
-		if r.raft.Signed(recorded) {
+		if r.raft.Proposer.Signed(recorded) {
 			for _, part := range recorded.Parts() {
 				r.logEntry(part)
 			}
@@ -69,7 +69,7 @@ func (r Recorder) Record(ctx context.Context, changes ...*statepb.AuditChange) {
 func (r Recorder) store(ctx context.Context, changes []*statepb.AuditChange) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordWait)
 	defer cancel()
-	res, err := r.raft.Propose(ctx, &statepb.Command{
+	res, err := r.raft.Proposer.Propose(ctx, &statepb.Command{
 		Level: state.AuditLevel,
 		Body:  &statepb.Command_RecordChanges{RecordChanges: &statepb.RecordChanges{Changes: changes}},
 	})

@@ -53,12 +53,12 @@ func (n *node) permittedTopics(v *state.View, who acl.Client, op acl.Operation) 
 // sends broker heartbeats to the Raft leader.
 func (n *node) assembleLeading() {
 	n.groups = groupcoord.NewDriver(groupcoord.DriverConfig{
-		Proposer: n.raft, Views: n.raft, Clock: n.clock, NewCoordinator: n.newCoordinator, Sees: n.sees,
+		Proposer: n.raft.Proposer, Views: n.raft, Clock: n.clock, NewCoordinator: n.newCoordinator, Sees: n.sees,
 		Log: n.log.With("component", "groupcoord"),
 	})
 	n.collector = peer.NewCollector(peer.CollectorConfig{
 		Clock: n.clock, ClockMs: func() int64 { return n.raft.View().ClockMs() },
-		Prove: n.raft.ProveWith,
+		Prove: n.raft.Prover.ProveWith,
 	})
 	n.deaths = control.NewDeaths(control.DeathsConfig{
 		Views: n.raft, Clock: n.clock, Log: n.log.With("component", "deaths"),
@@ -68,7 +68,7 @@ func (n *node) assembleLeading() {
 	})
 	n.controller = control.NewController(control.ControllerConfig{
 		Clock:                 n.clock,
-		Proposer:              n.raft,
+		Proposer:              n.raft.Proposer,
 		Views:                 n.raft,
 		Collector:             n.collector,
 		Suspect:               n.suspect,
@@ -89,7 +89,7 @@ func (n *node) assembleLeading() {
 			return ds
 		},
 		Prove: func(ctx context.Context) (id.Term, time.Duration, error) {
-			p, err := n.raft.Prove(ctx)
+			p, err := n.raft.Prover.Prove(ctx)
 			return p.Term, p.SinceOlder, err
 		},
 	})
@@ -113,7 +113,7 @@ func (n *node) assembleLeading() {
 		Clock:     n.clock,
 		Directory: n.dir.Directory,
 		Self:      n.life.ReportingEpoch,
-		Vote:      n.raft.Vote,
+		Vote:      n.raft.Prover.Vote,
 		Leader:    leaders{n.raft}.Leader,
 		Log:       n.log.With("component", "cluster"),
 		// Partitions are fenced before a view is published, so they are current up to its index.
@@ -181,6 +181,6 @@ func (n *node) provenDead(b id.BrokerID, e id.BrokerEpoch, asked time.Duration) 
 		n.controller.Dead(b, e)
 	}
 	if row, ok := n.raft.View().Broker(b); ok && row.Epoch == e {
-		n.raft.LeaderIsDead(row.Directory)
+		n.raft.EarlyElection.LeaderIsDead(row.Directory)
 	}
 }

@@ -60,7 +60,7 @@ func (n *node) firstStart(ctx context.Context, manager *lifecycle.Systemd) error
 func (n *node) electAtOnce(ctx context.Context) {
 	if n.life.Await(ctx, n.life.Started) == nil {
 		// This starts an election unless a leader is known. The argument is a placeholder that names no node.
-		n.raft.LeaderIsDead("ZooKeeper")
+		n.raft.EarlyElection.LeaderIsDead("ZooKeeper")
 	}
 }
 

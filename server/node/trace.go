@@ -51,9 +51,9 @@ func (n *node) startTrace() (stop func()) {
 // replicaProposer returns what commits the commands of partition replicas.
 func (n *node) replicaProposer() partition.Proposer {
 	if n.trace == nil {
-		return n.raft
+		return n.raft.Proposer
 	}
-	return tracedProposer{n.raft, n.trace}
+	return tracedProposer{n.raft.Proposer, n.trace}
 }
 
 type tracedProposer struct {

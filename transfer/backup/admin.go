@@ -87,7 +87,7 @@ func (l *leader) restore(
 // verify runs one step of a verification. If this cluster owns the backup, it also reports the missing and
 // corrupt objects to the rounds, even without req.Repair.
 func (l *leader) verify(ctx context.Context, req backupapi.Request) (*backupapi.Response, error) {
-	owner := l.raft.View().BackupMode() == statepb.BackupMode_BACKUP_ACTIVE
+	owner := l.views.View().BackupMode() == statepb.BackupMode_BACKUP_ACTIVE
 	if req.Repair && !owner {
 		return nil, errors.New("only the cluster that owns the backup can repair it: omit --repair")
 	}
@@ -105,7 +105,7 @@ func (l *leader) verify(ctx context.Context, req backupapi.Request) (*backupapi.
 	if err != nil || !req.Repair {
 		return resp, err
 	}
-	v := l.raft.View()
+	v := l.views.View()
 	var withGaps []state.TopicIDPartition
 	for i := range resp.Verification.Problems {
 		p := &resp.Verification.Problems[i]

@@ -34,9 +34,8 @@ import (
 
 const maxDefaultCache = 256 << 20
 
-// Raft is the metadata log; see raftmeta.Node.
-type Raft interface {
-	View() *state.View
+// Proposer puts commands into the metadata log; see raftmeta.Proposer.
+type Proposer interface {
 	Sign(ctx context.Context, c *statepb.Command) *statepb.Command
 	ProposeAllInTerm(term id.Term, cs []*statepb.Command, done func(from, to int, rs []state.Settled, err error))
 }
@@ -47,7 +46,8 @@ type Config struct {
 	Machine     *machine.Machine // reaches the store; default machine.Local
 	Date        *date.Clock      // dates and expires recovery points; default: the clock of the process
 	MemoryLimit int64            // of the node, in bytes; 0 if unknown
-	Raft        Raft
+	Views       state.Source
+	Proposer    Proposer
 	Source      func() tier.Source
 	// Call invokes HandleBroker on a broker. It must not add a timeout.
 	Call          func(ctx context.Context, broker id.BrokerID, payload []byte) ([]byte, error)
@@ -78,9 +78,9 @@ func New(cfg Config) (*Archive, error) {
 	}
 	unreadable := new(verify.Suspects)
 	return &Archive{
-		cfg: cfg, started: time.Now(), store: s, unreadable: unreadable, restorer: restore.NewDownloader(s, cfg.Raft.View),
+		cfg: cfg, started: time.Now(), store: s, unreadable: unreadable, restorer: restore.NewDownloader(s, cfg.Views.View),
 		uploader: &upload.Uploader{
-			Store: s, Source: cfg.Source, View: cfg.Raft.View, BytesPerSecond: set.CopyBytesPerSecond,
+			Store: s, Source: cfg.Source, View: cfg.Views.View, BytesPerSecond: set.CopyBytesPerSecond,
 			Interval: set.Interval, Retention: set.Retention,
 			SegmentBytes: int(cfg.memoryShare(64, upload.SegmentBytes)),
 		},

@@ -18,7 +18,8 @@ import (
 type leader struct {
 	ctx      context.Context // ends with the term
 	term     id.Term
-	raft     Raft
+	views    state.Source
+	proposer Proposer
 	store    store.Store
 	rounds   *round.Leader
 	restores *restore.Service
@@ -26,9 +27,9 @@ type leader struct {
 
 // Run backs the cluster up and serves Handle while this node leads. ctx must end with the term.
 func (a *Archive) Run(ctx context.Context, term id.Term) {
-	set, view := a.cfg.Settings, a.cfg.Raft.View
+	set, view := a.cfg.Settings, a.cfg.Views.View
 	location := set.Store.Location.String()
-	l := &leader{ctx: ctx, term: term, raft: a.cfg.Raft, store: a.store}
+	l := &leader{ctx: ctx, term: term, views: a.cfg.Views, proposer: a.cfg.Proposer, store: a.store}
 	l.rounds = round.New(round.Config{
 		Store: a.store, Location: location, View: view, Propose: l.propose, Upload: a.upload, Log: a.cfg.Log,
 		Interval: set.Interval, Retention: set.Retention, DeleteDelay: set.DeleteDelay, Started: a.started, Date: a.cfg.Date,
@@ -50,7 +51,7 @@ func (l *leader) propose(ctx context.Context, c *statepb.Command) (*statepb.Resu
 	}
 	var settled []state.Settled
 	done := make(chan error, 1)
-	l.raft.ProposeAllInTerm(l.term, []*statepb.Command{l.raft.Sign(ctx, c)}, func(_, _ int, rs []state.Settled, err error) {
+	l.proposer.ProposeAllInTerm(l.term, []*statepb.Command{l.proposer.Sign(ctx, c)}, func(_, _ int, rs []state.Settled, err error) {
 		settled = rs
 		done <- err
 	})

@@ -87,7 +87,7 @@ func (a *Archive) downloads(ctx context.Context) map[id.BrokerID][]tier.RestoreP
 	var mu sync.Mutex
 	var calls sync.WaitGroup
 	progress := map[id.BrokerID][]tier.RestoreProgress{}
-	for _, b := range state.WithBrokerRole(a.cfg.Raft.View().LiveBrokers()) {
+	for _, b := range state.WithBrokerRole(a.cfg.Views.View().LiveBrokers()) {
 		calls.Go(func() {
 			if resp, err := a.call(ctx, b.ID, brokerRequest{}); err == nil {
 				mu.Lock()

@@ -118,7 +118,7 @@ func (n *node) afterHeartbeatDelay(f func()) {
 	f()
 }
 
-// ownVote models raftmeta's Node.Vote: the term that this voter confirms in a heartbeat.
+// ownVote models raftmeta's Prover.Vote: the term that this voter confirms in a heartbeat.
 func (n *node) ownVote() id.Term {
 	switch {
 	case n.votes() && !n.w.plant.voteForgotten:
@@ -154,7 +154,7 @@ func (n *node) handleReport(r report) {
 }
 
 // carried reports whether the heartbeat's vote and the leader's form a quorum. It models the fast
-// path of raftmeta's Node.ProveWith.
+// path of raftmeta's Prover.ProveWith.
 func (n *node) carried(r report) bool {
 	var config []int
 	for i := range n.voters() {

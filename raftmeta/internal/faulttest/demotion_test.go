@@ -39,7 +39,7 @@ func TestStateLossDuringDemotion(t *testing.T) {
 				c.corruptEntry(corrupt, firstLost)
 				c.start(corrupt, lagging)
 				time.Sleep(5 * time.Second)
-				if text := corrupt.process.Load().Hole(); !strings.Contains(text, "waiting for "+string(demoted.ID)) {
+				if text := corrupt.process.Load().Recovery.Hole(); !strings.Contains(text, "waiting for "+string(demoted.ID)) {
 					c.t.Errorf("recovery does not wait for the only complete log: %q", text)
 				}
 				c.start(demoted)

@@ -4,6 +4,6 @@
 // only through raftmeta's exported API. They stay at feature level 1, because bbolt needs real files.
 //
 // simulate starts a cluster whose only member is the first host (the founder), and grow adds the
-// others. A checker verifies Raft's safety properties throughout. Node.Hole is non-empty while a
+// others. A checker verifies Raft's safety properties throughout. Recovery.Hole is non-empty while a
 // node is recovering lost state.
 package faulttest

@@ -28,7 +28,7 @@ func (c *cluster) startWrite(h *host, size int, after time.Duration) {
 	p := h.process.Load()
 	write := createZnode(pending, 1)
 	write.GetCreateZnode().Principal = strings.Repeat("x", size)
-	go func() { _, _ = p.ProposeInTerm(c.within(time.Minute), p.Leader().Term, write) }()
+	go func() { _, _ = p.Proposer.ProposeInTerm(c.within(time.Minute), p.Leader().Term, write) }()
 	time.Sleep(after)
 }
 
@@ -106,7 +106,7 @@ func TestReadsDoNotWaitForImpairedFollowers(t *testing.T) {
 		withVoters(t, 3, 3, func(c *cluster, leader *host) {
 			impair(c)
 			c.startWrite(leader, 1, 20*time.Millisecond)
-			err := leader.process.Load().ConfirmView(c.within(20 * time.Millisecond))
+			err := leader.process.Load().Reads.ConfirmView(c.within(20 * time.Millisecond))
 			if err != nil || leader.hasPending() {
 				c.t.Errorf("%s: %v; the write is applied: %t", name, err, leader.hasPending())
 			}
@@ -125,7 +125,7 @@ func TestDistantLeaderConfirmsItsTermOrStepsDown(t *testing.T) {
 			for range 100 { // Raft's heartbeats are more frequent while entries flow
 				c.startWrite(leader, 1, 30*time.Millisecond)
 			}
-			_, err := p.Prove(c.within(10 * time.Second))
+			_, err := p.Prover.Prove(c.within(10 * time.Second))
 			stillLeads := p.Leader().ID == leader.ID && p.Leader().Term == term
 			if stillLeads && err != nil {
 				c.t.Errorf("at a round trip of %v: %v", roundTrip, err)

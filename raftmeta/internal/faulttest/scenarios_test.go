@@ -133,7 +133,7 @@ func TestCorruptionDoesNotHideAVoter(t *testing.T) {
 		if h := c.leader(); h != nil {
 			c.t.Fatalf("%s leads without the only copy of a committed entry", h.ID)
 		}
-		if founder.process.Load().Vote() != 0 {
+		if founder.process.Load().Prover.Vote() != 0 {
 			c.t.Error("a recovering node confirms a term")
 		}
 		c.start(third)
@@ -236,12 +236,12 @@ func TestLargeProposalOverSlowLinkIsSentOnce(t *testing.T) {
 	simulate(t, 2, nil, func(c *cluster) {
 		c.grow(2)
 		p := c.hosts[1].process.Load()
-		r, err := p.ProposeRaw(c.within(time.Minute), &statepb.Command{Level: 1, Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{
+		r, err := p.Proposer.ProposeRaw(c.within(time.Minute), &statepb.Command{Level: 1, Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{
 			DirectoryId: "n1", Nonce: "1", WantedId: -1, MinLevel: state.MinLevel, MaxLevel: state.MaxLevel}}})
 		c.must(err)
-		c.must(p.StartSequence(id.BrokerEpoch(r.Epoch)))
+		c.must(p.Proposer.StartSequence(id.BrokerEpoch(r.Epoch)))
 		c.connect(c.hosts[1], link{rate: 100_000})
-		_, err = p.Propose(c.within(time.Minute), createZnode("/large", size))
+		_, err = p.Proposer.Propose(c.within(time.Minute), createZnode("/large", size))
 		c.must(err)
 		time.Sleep(20 * time.Second)
 		if c.net.Sent() > 2*size {

@@ -126,7 +126,7 @@ func (pg *Pages) ProbeMetadata(ctx context.Context) error {
 	if len(pg.Raft.Members()) == 0 || pg.Health.Removed() != "" {
 		return errors.New("it is not a member of a cluster")
 	}
-	_, err := pg.Raft.ProposeRaw(ctx, &statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}})
+	_, err := pg.Raft.Proposer.ProposeRaw(ctx, &statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}})
 	return err
 }
 

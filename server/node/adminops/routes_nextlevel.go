@@ -13,7 +13,7 @@ import (
 // routes lets the test of rolling upgrades propose the one command that belongs to the next level.
 func (ap *API) routes() map[string]http.HandlerFunc {
 	return map[string]http.HandlerFunc{"POST /v1/annotate": func(w http.ResponseWriter, r *http.Request) {
-		res, err := ap.Raft.Propose(r.Context(), &statepb.Command{Level: state.MaxLevel, Body: &statepb.Command_Annotate{
+		res, err := ap.Raft.Proposer.Propose(r.Context(), &statepb.Command{Level: state.MaxLevel, Body: &statepb.Command_Annotate{
 			Annotate: &statepb.Annotate{Note: r.URL.Query().Get("note")}}})
 		answer := map[string]string{}
 		switch {

@@ -58,7 +58,7 @@ func (cm *Manager) handleRecertify(ctx context.Context, _ peer.Peer, _ []byte) (
 	// Finish the rotation even if the caller disconnects.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recertifyLimit)
 	defer cancel()
-	if _, err := cm.Raft.Prove(ctx); err != nil {
+	if _, err := cm.Raft.Prover.Prove(ctx); err != nil {
 		return nil, err
 	}
 	members, away := cm.recipients()

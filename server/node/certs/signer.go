@@ -74,7 +74,7 @@ func (cm *Manager) sign(ctx context.Context, from id.DirectoryID, request []byte
 		})
 	}
 	if w.Proof == "" {
-		if _, err := cm.Raft.Prove(ctx); err != nil { // an isolated leader may have missed removals
+		if _, err := cm.Raft.Prover.Prove(ctx); err != nil { // an isolated leader may have missed removals
 			return nil, &peer.Error{Code: peer.CodeNotLeader, Message: err.Error()}
 		}
 		v := cm.Raft.View()

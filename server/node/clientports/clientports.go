@@ -222,7 +222,7 @@ func (sv *Servers) DeleteTokens(ctx context.Context) {
 			}
 		})
 		for path, version := range old { // failures are retried in the next round
-			_, _ = sv.Raft.Propose(ctx, &statepb.Command{Body: &statepb.Command_DeleteZnode{DeleteZnode: &statepb.DeleteZnode{Path: path, Version: version}}})
+			_, _ = sv.Raft.Proposer.Propose(ctx, &statepb.Command{Body: &statepb.Command_DeleteZnode{DeleteZnode: &statepb.DeleteZnode{Path: path, Version: version}}})
 		}
 	}
 }

@@ -179,7 +179,7 @@ func (hm *Monitor) notServingReasons() (why []admin.Reason) {
 		say("membership", "%s", outside)
 	}
 	// A hole is Raft state that this node has lost and has yet to recover from its peers.
-	if hole := hm.Raft.Hole(); hole != "" {
+	if hole := hm.Raft.Recovery.Hole(); hole != "" {
 		say("memory", "%s", hole)
 	}
 	full := hm.metadataFull()

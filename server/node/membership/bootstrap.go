@@ -239,7 +239,7 @@ func (mm *Manager) Announce(ctx context.Context, term id.Term) bool {
 // proposeInTerm retries a command until it is committed. It returns false if the term ended.
 func (mm *Manager) proposeInTerm(ctx context.Context, term id.Term, cmd *statepb.Command) bool {
 	for ctx.Err() == nil {
-		res, err := mm.Raft.ProposeInTerm(ctx, term, cmd)
+		res, err := mm.Raft.Proposer.ProposeInTerm(ctx, term, cmd)
 		if err == nil && res.Code != statepb.Code_STALE_TERM {
 			if res.Code != statepb.Code_OK {
 				mm.Log.Error("controller command was rejected", "term", term, "command", cmd.Body, "why", res.Text)

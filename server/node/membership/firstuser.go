@@ -85,7 +85,7 @@ func readPassword(file string) (string, error) {
 // addFirstUser creates a user unless the cluster has one.
 func (mm *Manager) addFirstUser(ctx context.Context, user, password string) error {
 	// A stale view could hide existing users. Propose waits for the registration and the local apply.
-	if _, err := mm.Raft.Propose(ctx, &statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}}); err != nil {
+	if _, err := mm.Raft.Proposer.Propose(ctx, &statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}}); err != nil {
 		return err
 	}
 	v := mm.Raft.View()
@@ -103,7 +103,7 @@ func (mm *Manager) addFirstUser(ctx context.Context, user, password string) erro
 	} else {
 		set.CreateOnly = true
 	}
-	res, err := mm.Raft.Propose(ctx, cmd)
+	res, err := mm.Raft.Proposer.Propose(ctx, cmd)
 	if err != nil {
 		return err
 	}

@@ -58,7 +58,7 @@ func (mm *Manager) fenceFormerProcess(ctx context.Context, v *state.View) {
 	if err != nil || leader.MinLevel > v.Level() {
 		return
 	}
-	if _, err := mm.Raft.ProposeRaw(ctx, fence(b, "its node waits for a higher feature level")); err != nil {
+	if _, err := mm.Raft.Proposer.ProposeRaw(ctx, fence(b, "its node waits for a higher feature level")); err != nil {
 		mm.Log.Debug("failed to fence this broker's former process; retrying", "error", err)
 	}
 }
@@ -215,7 +215,7 @@ func (mm *Manager) RaiseLevel(ctx context.Context, requested uint32) (uint32, er
 	}
 	for _, c := range survey.corrections(v.RegisteredBrokers(), level) {
 		// A correction is refused if its row has changed meanwhile. The last command checks all rows.
-		if _, err := mm.Raft.ProposeRaw(ctx, c); err != nil {
+		if _, err := mm.Raft.Proposer.ProposeRaw(ctx, c); err != nil {
 			return 0, err
 		}
 	}
@@ -223,7 +223,7 @@ func (mm *Manager) RaiseLevel(ctx context.Context, requested uint32) (uint32, er
 	if v.Level() < state.SecuredSidesLevel && level >= state.SecuredSidesLevel {
 		raise.Secured = mm.Drift.HasSecuredBroker(ctx)
 	}
-	res, err := mm.Raft.ProposeRaw(ctx, &statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: raise}})
+	res, err := mm.Raft.Proposer.ProposeRaw(ctx, &statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: raise}})
 	if err != nil {
 		return 0, err
 	}

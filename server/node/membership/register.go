@@ -54,7 +54,7 @@ func (mm *Manager) Register(ctx context.Context) error {
 			}
 			return err
 		}
-		if err := mm.Raft.StartSequence(r.Epoch); err != nil {
+		if err := mm.Raft.Proposer.StartSequence(r.Epoch); err != nil {
 			return err
 		}
 		mm.Life.Self.Store(r)
@@ -68,7 +68,7 @@ func (mm *Manager) Register(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-mm.Raft.Fenced():
+		case <-mm.Raft.Proposer.Fenced():
 			mm.Log.Warn("this broker was fenced; registering again", "broker", r.Broker, "epoch", r.Epoch)
 			err = mm.awaitReached(ctx)
 		}
@@ -157,7 +157,7 @@ func (mm *Manager) registerOnce(ctx context.Context, first bool) (*lifecycle.Reg
 	}
 	// A data directory is rolled back if it was emptied or replaced by an older copy. The registration has
 	// reported that through KeepsLog, so the mark can go.
-	if err := mm.Raft.RollbackSettled(); err != nil { // its replicas have left their ISRs
+	if err := mm.Raft.Recovery.RollbackSettled(); err != nil { // its replicas have left their ISRs
 		return nil, err
 	}
 	if err := mm.Dir.MarkRegistered(!mm.Config.Log.FlushOnAck); err != nil {
@@ -189,7 +189,7 @@ func (mm *Manager) registerAsSuccessor(ctx context.Context, reg *statepb.Registe
 // bootstrapped cluster returns a result. It may not be applied here yet.
 func (mm *Manager) commitRaw(ctx context.Context, cmd *statepb.Command) (*statepb.Result, error) {
 	for {
-		res, err := mm.Raft.CommitRaw(ctx, cmd)
+		res, err := mm.Raft.Proposer.CommitRaw(ctx, cmd)
 		hasResult := err == nil && res.Code != statepb.Code_NOT_BOOTSTRAPPED
 		if hasResult || errors.Is(err, raftmeta.ErrStopped) {
 			return res, err
@@ -209,7 +209,7 @@ func (mm *Manager) registerCommand() (*statepb.RegisterBroker, error) {
 		MaxLevel:    mm.Life.Levels.Max,
 		Build:       mm.Config.Version,
 		Rack:        mm.Config.Rack,
-		KeepsLog:    mm.Dir.KeepsLog && !mm.Raft.RolledBack(),
+		KeepsLog:    mm.Dir.KeepsLog && !mm.Raft.Recovery.RolledBack(),
 		Replace:     mm.Config.Replace,
 		MinIsr:      int32(mm.Config.Topics.MinISR),
 		Secured:     mm.Config.IsSecuredBroker(),

@@ -98,7 +98,7 @@ func (nw *Network) LearnAddresses(v *state.View) {
 
 // LearnMembers fills gaps in the address book from the Raft configuration.
 func (nw *Network) LearnMembers() {
-	for _, m := range append(nw.Raft.Members(), nw.Raft.FormerMembers()...) {
+	for _, m := range append(nw.Raft.Members(), nw.Raft.Recovery.FormerMembers()...) {
 		if _, known := nw.Cluster.Address(m.ID); !known && m.ID != nw.Dir.Directory {
 			if _, _, err := net.SplitHostPort(m.Addr); err == nil {
 				nw.Cluster.SetAddress(m.ID, m.Addr)

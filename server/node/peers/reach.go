@@ -59,7 +59,7 @@ func (nw *Network) Dial(ctx context.Context, d id.DirectoryID, addr string) erro
 func (nw *Network) reach(ctx context.Context, others []raftmeta.Server) control.Reached {
 	r := control.Reached{
 		Serves: nw.Life.Serving.Load(),
-		Whole:  nw.Raft.Hole() == "",
+		Whole:  nw.Raft.Recovery.Hole() == "",
 		Index:  nw.Raft.View().Index(),
 		Failed: map[id.DirectoryID]string{},
 	}

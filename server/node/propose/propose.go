@@ -58,7 +58,7 @@ func (p *Proposer) Propose(ctx context.Context, c *statepb.Command) (*statepb.Re
 			return res, err
 		}
 	}
-	res, err := p.Raft.Propose(ctx, c)
+	res, err := p.Raft.Proposer.Propose(ctx, c)
 	if err == nil && res.Code == statepb.Code_OK && (makesTopic || isAdministrative(c)) {
 		p.committed(ctx, id.Index(res.Index), makesTopic)
 	}
@@ -69,10 +69,10 @@ func (p *Proposer) Propose(ctx context.Context, c *statepb.Command) (*statepb.Re
 // to the log only if the leader supplies no read index, as during an election.
 // Clients without any permission can cause calls.
 func (p *Proposer) CatchUp(ctx context.Context) error {
-	if err := p.Raft.AwaitReadIndex(ctx); err == nil || ctx.Err() != nil {
+	if err := p.Raft.Reads.AwaitReadIndex(ctx); err == nil || ctx.Err() != nil {
 		return err
 	}
-	_, err := p.Raft.Propose(ctx, &statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}})
+	_, err := p.Raft.Proposer.Propose(ctx, &statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}})
 	return err
 }
 
@@ -80,7 +80,7 @@ func (p *Proposer) CatchUp(ctx context.Context) error {
 // request that times out can be repeated, and continues where it stopped.
 func (p *Proposer) prepareUndelete(ctx context.Context, undelete *statepb.UndeleteTopic) (*statepb.Result, error) {
 	for {
-		res, err := p.Raft.Propose(ctx, &statepb.Command{
+		res, err := p.Raft.Proposer.Propose(ctx, &statepb.Command{
 			Body: &statepb.Command_PrepareUndelete{PrepareUndelete: undelete},
 		})
 		if err != nil || res.Code != statepb.Code_OK || res.Value == 0 {

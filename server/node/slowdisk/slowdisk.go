@@ -159,7 +159,7 @@ func (w *Watcher) reconcile(ctx context.Context) (obstacle string) {
 	if wanted := obstacle == ""; wanted != row.Demoted {
 		ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 		defer cancel()
-		res, err := w.Raft.Propose(ctx, &statepb.Command{Version: state.CommandVersion,
+		res, err := w.Raft.Proposer.Propose(ctx, &statepb.Command{Version: state.CommandVersion,
 			Body: &statepb.Command_SetBrokerDemoted{SetBrokerDemoted: &statepb.SetBrokerDemoted{
 				Broker:  int32(self),
 				Epoch:   uint64(epoch),
