@@ -27,7 +27,7 @@ func ReplayJournal(fsys vfs.FS, root string, logger *slog.Logger) error {
 	if err := j.Replay(); err != nil {
 		return err
 	}
-	return errors.Join(j.Stop(), j.ApplyAllHeld())
+	return errors.Join(j.Stop(), j.Held.ApplyAll())
 }
 
 // Journaled reports whether Sync would only commit the journal, which serves many logs at once.

@@ -90,7 +90,7 @@ func journaledFaultAt(t *testing.T, codecs *record.Codecs, seed uint64, fault st
 	k.l, _ = open(t, confirmedSyncDir{j}, k.cfg)
 	commit := func(w *workload) error { return errors.Join(w.append(), w.sync()) }
 	all := append(slices.Clone(steps), commit, commit, commit, commit, commit, commit,
-		func(*workload) error { return j.Checkpoint() }, func(w *workload) error { return w.l.rolls.finish() })
+		func(*workload) error { return j.Rotate() }, func(w *workload) error { return w.l.rolls.finish() })
 	w := &workload{keyedLog: k}
 	armed = true
 	for i := 0; i < 16 && w.canContinue(err); i++ {
@@ -234,7 +234,7 @@ func TestProducersSurviveAnUnfinishedRoll(t *testing.T) {
 	}
 }
 
-// A checkpoint of the journal syncs a new segment's data, but not its name.
+// A rotation of the journal syncs a new segment's data, but not its name.
 func TestJournalDoesNotCoverAnUnsyncedName(t *testing.T) {
 	j := startJournal(t, vfs.NewMem(nil))
 	l, _ := open(t, j, Config{BackgroundRolls: true})
@@ -243,7 +243,7 @@ func TestJournalDoesNotCoverAnUnsyncedName(t *testing.T) {
 	must(t, l.RollOlder(math.MaxInt64, now))
 	for range 2 {
 		j.Commit() // as for another partition
-		must(t, j.Checkpoint())
+		must(t, j.Rotate())
 		_, err := l.AppendAsLeader(batch(t, 1, 10, "active", nil), 0, now)
 		must(t, err)
 	}

@@ -44,7 +44,7 @@ func TestReplayOverwritesAnythingButAnIntactBatch(t *testing.T) {
 			d := newDisk(t)
 			f := d.create(0)
 			d.commit(f, c.before)
-			must(t, d.Checkpoint())
+			must(t, d.Rotate())
 			d.commit(f, journaled)
 			d = d.cutPower()
 			d.overwrite(pathOf(0), int64(len(c.before)), c.found)
@@ -147,12 +147,12 @@ func TestReplayLeavesNoHole(t *testing.T) {
 	d := newDisk(t)
 	f := d.create(0)
 	d.commit(f, "ab")
-	must(t, d.Checkpoint())
+	must(t, d.Rotate())
 	d.commit(f, "c")
 	d = d.cutPower()
 	must(t, vfs.WriteFileAtomic(d.mem, pathOf(0), []byte("a")))
 	wantContent(t, d.replay(), 0, "a")
-	if !d.HasUnapplied(filepath.Dir(pathOf(0))) {
+	if !d.Unapplied.Has(filepath.Dir(pathOf(0))) {
 		t.Error("the entry was not saved")
 	}
 }

@@ -84,7 +84,7 @@ func TestThroughputStaysLevelBeyondTheLimitOfTheDisk(t *testing.T) {
 	})
 }
 
-func TestReadsYieldOnlyToACheckpointThatIsBehind(t *testing.T) {
+func TestReadsYieldOnlyToARotationThatIsBehind(t *testing.T) {
 	const read = 10 * time.Millisecond
 	for _, c := range []struct {
 		latency time.Duration
@@ -105,7 +105,7 @@ func TestReadsYieldOnlyToACheckpointThatIsBehind(t *testing.T) {
 	}
 }
 
-// Followers are not paced like producers, and still must not overrun a checkpoint of many segments.
+// Followers are not paced like producers, and still must not overrun a rotation of many segments.
 func TestFollowersDoNotOverrunTheJournal(t *testing.T) {
 	onSpinningDisk(t, 1500, 150e6, false, func(_ time.Duration, perSecond []int) {
 		if min(perSecond[0], perSecond[1], perSecond[2]) < 10e6 {
@@ -192,7 +192,7 @@ func TestProducersWaitOnlyForAFrameThatWouldTakeTheirAppend(t *testing.T) {
 	}{
 		{name: "a small append", bytes: 1, wantCommits: 1},
 		{name: "a large append", bytes: fastAppend + 1},
-		{name: "after a failed checkpoint", bytes: 1, failed: true},
+		{name: "after a failed rotation", bytes: 1, failed: true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			d := newDisk(t)
@@ -202,7 +202,7 @@ func TestProducersWaitOnlyForAFrameThatWouldTakeTheirAppend(t *testing.T) {
 			}
 			if c.failed {
 				d.fail(fileNames[0], syscall.EIO, vfs.OpWriteAt)
-				_ = d.Checkpoint()
+				_ = d.Rotate()
 			}
 			commits := d.operationsOf(vfs.OpSync, func() { d.Pace(c.bytes) })
 			if commits != c.wantCommits {

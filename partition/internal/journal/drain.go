@@ -11,7 +11,7 @@ import (
 )
 
 // A restore collects entries in memory, its window, and writes them to their segments, its targets, in steps
-// (window.go). This file writes what is left at the end. After a power cut, a broker with many quiet partitions
+// (applier.go). This file writes what is left at the end. After a power cut, a broker with many quiet partitions
 // may have thousands of empty segments that each get a few bytes. They are written in larger steps, each of which
 // shares one syncfs. That affects only speed.
 
@@ -38,14 +38,14 @@ func (w *window) drain() {
 	byInode := func(a, b *target) int { return cmp.Compare(empty[a].Inode, empty[b].Inode) } // neighbours share a block
 	inOrder := slices.SortedFunc(maps.Keys(empty), byInode)
 	for step := range slices.Chunk(inOrder, emptyStepSegments) {
-		w.write(step, w.j.writeEmptyStep)
+		w.write(step, w.applier.writeEmptyStep)
 	}
 }
 
 // emptyTargets returns the empty segments that get little data. It returns none once the broker serves
 // clients, whose writes a syncfs would include.
 func (w *window) emptyTargets() map[*target]vfs.FileID {
-	if w.j.pastStartup.Load() {
+	if w.applier.j.pastStartup.Load() {
 		return nil
 	}
 	var mu sync.Mutex
@@ -55,7 +55,7 @@ func (w *window) emptyTargets() map[*target]vfs.FileID {
 		if !getsLittleData {
 			return
 		}
-		info, err := w.j.FS.Stat(t.path)
+		info, err := w.applier.j.FS.Stat(t.path)
 		mu.Lock()
 		defer mu.Unlock()
 		if err == nil && info.Size == 0 {
@@ -67,8 +67,8 @@ func (w *window) emptyTargets() map[*target]vfs.FileID {
 
 // writeEmptyStep is writeStep with a syncfs, in which ext4 joins the first blocks of small files into few
 // requests. Durability and errors still come from the sync of each file.
-func (j *Journal) writeEmptyStep(step []*target) {
-	parallel.Each(step, restoreStepSegments, func(t *target) { t.failure.err = j.writePending(t) })
-	j.syncVolume()
+func (a *applier) writeEmptyStep(step []*target) {
+	parallel.Each(step, restoreStepSegments, func(t *target) { t.failure.err = a.writePending(t) })
+	a.j.syncVolume()
 	parallel.Each(step, restoreStepSegments, (*target).endStep)
 }

@@ -77,7 +77,7 @@ func TestOneErrorDuringAReplayOverwritesNoIntactBatch(t *testing.T) {
 		wantContent(d.t, d.mem, 0, first+other)
 		after := d.cutPower().replay()
 		must(d.t, vfs.WriteFileAtomic(after.mem, pathOf(0), nil))
-		must(d.t, after.Reapply(filepath.Dir(pathOf(0))))
+		must(d.t, after.Unapplied.Reapply(filepath.Dir(pathOf(0))))
 		wantContent(d.t, after, 0, first+journaled)
 	})
 }
@@ -105,7 +105,7 @@ func TestSavedEntriesAreAppliedUnlessAnErrorIsReturned(t *testing.T) {
 		d.move("/away", dir)
 		return d.cutPower()
 	}
-	start := func(d *disk) error { return errors.Join(d.Replay(), d.Reapply(dir)) }
+	start := func(d *disk) error { return errors.Join(d.Replay(), d.Unapplied.Reapply(dir)) }
 	failEachOperation(t, prepare, start, func(d *disk, err error) {
 		if err != nil {
 			must(d.t, start(d))
@@ -145,7 +145,7 @@ func TestChangeIsDurableUnlessItReturnsAnError(t *testing.T) {
 		"extend":       {synced(func(f vfs.File) error { return f.Truncate(7) }), "oldnew\x00"},
 		"allocate":     {synced(func(f vfs.File) error { return f.Allocate(7) }), "oldnew\x00"},
 		"close":        {withoutJournal(func(_ *disk, f vfs.File) error { return f.Close() }), "oldnew"},
-		"checkpoint":   {withoutJournal(func(d *disk, _ vfs.File) error { return d.Checkpoint() }), "oldnew"},
+		"rotation":     {withoutJournal(func(d *disk, _ vfs.File) error { return d.Rotate() }), "oldnew"},
 		"restart":      {withoutJournal(func(d *disk, _ vfs.File) error { return d.Start(1 << 20) }), "oldnew"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -77,7 +77,7 @@ func checksumMatches(b []byte) bool {
 // wholeBlocks rounds n bytes up to a multiple of blockSize.
 func wholeBlocks(n int) int { return (n + blockSize - 1) / blockSize * blockSize }
 
-// frame is the unit of a commit. Its bytes begin with space for the header.
+// frame is a numbered group of entries, and the unit of a commit. Its bytes begin with space for the header.
 type frame struct {
 	number uint64
 	bytes  []byte
@@ -138,7 +138,7 @@ func newFileHeader(generation uint64) header {
 	return header{word: magic, number: generation, salt: binary.BigEndian.Uint64(salt[:])}
 }
 
-// recycle durably empties the file. The header's copies are written in turn, so one is always valid.
+// recycle durably empties the file. The header's copies are written one after the other, so one is always valid.
 // observe gets the duration of each write.
 func (f *file) recycle(generation uint64, observe func(time.Duration)) error {
 	block := make([]byte, blockSize)

@@ -14,11 +14,11 @@ import (
 //   - Whatever reads a segment first completes it, if a crash or a failed sync may have lost entries. It also sees
 //     the appends that are still in the write cache.
 
-// Create implements vfs.FS. A log's new file, such as its next segment or a checkpoint, may imply where the segments
-// end. Their tails are therefore written first, so that another process that reads the running log, as a rollback
-// does, finds it merely shorter, and without a gap.
+// Create implements vfs.FS. A log's new file, such as its next segment or barnabas.checkpoint, may imply where the
+// segments end. Their tails are therefore written first, so that another process that reads the running log, as a
+// rollback does, finds it merely shorter, and without a gap.
 func (j *Journal) Create(path string) (vfs.File, error) {
-	for _, s := range j.cachedSegmentsIn(filepath.Dir(path)) {
+	for _, s := range j.Cache.segmentsIn(filepath.Dir(path)) {
 		err := s.writeTail()
 		if err != nil && !isDiskFull(err) { // retention may need the new file to free space
 			return nil, err
@@ -57,7 +57,7 @@ func (j *Journal) Open(path string) (vfs.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	err = j.writeTailAt(path)
+	err = j.Cache.writeTailAt(path)
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +70,7 @@ func (j *Journal) Stat(path string) (vfs.Info, error) {
 	if err != nil {
 		return vfs.Info{}, err
 	}
-	if s := j.cachedSegment(path); s != nil {
+	if s := j.Cache.segmentAt(path); s != nil {
 		return s.tail.stat(func() (vfs.Info, error) { return j.FS.Stat(path) })
 	}
 	return j.FS.Stat(path)
@@ -88,7 +88,7 @@ func (j *Journal) Lookup(path string) (vfs.Entry, error) {
 // complete restores the segments at or below path that may lack entries, before they are read.
 func (j *Journal) complete(path string) error {
 	j.mu.Lock()
-	incomplete := slices.ContainsFunc(j.runsAtLocked(path), (*run).needsRestoreLocked)
+	incomplete := slices.ContainsFunc(j.runs.at(path), (*run).needsRestoreLocked)
 	j.mu.Unlock()
 	if incomplete {
 		return j.release(path)
@@ -132,7 +132,7 @@ func RenameDeleted(fsys vfs.FS, from, to string) error {
 	}
 	j.mu.Lock()
 	mount := j.mount
-	runs := j.runsAtLocked(from)
+	runs := j.runs.at(from)
 	j.mu.Unlock()
 	// If the revocations cannot be written, they stay queued. Whatever reuses the path commits them
 	// first, and until then a replay finds no segment there.

@@ -268,7 +268,7 @@ func TestMaintainStartsAndRecyclesTheJournal(t *testing.T) {
 		if info, err := d.mem.Stat(filepath.Join(root, fileNames[0])); err != nil || info.Size > 2*fileBytes {
 			t.Errorf("the file has %d bytes, %v", info.Size, err)
 		}
-		time.Sleep(2 * checkpointEvery)
+		time.Sleep(2 * rotationEvery)
 		wantContent(t, d.cutPower().mem, 0, strings.Repeat("a", 201))
 	})
 }
@@ -337,7 +337,7 @@ func cutPowerAtEveryStep(t *testing.T, seeds uint64, beforeStep func(*disk)) {
 				written[p] = ""
 				files[p] = d.create(p)
 			case step == 18 || i%3 > 0:
-				must(t, d.Checkpoint())
+				must(t, d.Rotate())
 			default:
 				must(t, d.Start(1<<20))
 			}
@@ -345,7 +345,7 @@ func cutPowerAtEveryStep(t *testing.T, seeds uint64, beforeStep func(*disk)) {
 	}
 }
 
-func TestConcurrentCommitsAndCheckpoints(t *testing.T) { commitConcurrently(t, func(*disk) {}) }
+func TestConcurrentCommitsAndRotations(t *testing.T) { commitConcurrently(t, func(*disk) {}) }
 
 func commitConcurrently(t *testing.T, beforeAppend func(*disk)) {
 	d := newDisk(t)
@@ -358,7 +358,7 @@ func commitConcurrently(t *testing.T, beforeAppend func(*disk)) {
 				err := appendTo(f, "a")
 				switch (n + p) % 16 {
 				case 0:
-					err = errors.Join(err, d.Checkpoint())
+					err = errors.Join(err, d.Rotate())
 				case 5:
 					err = errors.Join(err, appendTo(f, "truncated"), f.Truncate(int64(n)))
 				case 10:
@@ -435,7 +435,7 @@ func TestFailedSegmentIsRestored(t *testing.T) {
 	d.commit(f, "acknowledged")
 	d.commit(other, "truncated")
 	d.fail(pathOf(0), syscall.EIO, vfs.OpSync)
-	if d.Checkpoint() == nil || d.Stop() == nil || appendTo(f, "more") == nil || f.Close() == nil {
+	if d.Rotate() == nil || d.Stop() == nil || appendTo(f, "more") == nil || f.Close() == nil {
 		t.Fatal("an operation on the failed segment succeeded")
 	}
 	must(t, errors.Join(other.Truncate(0), other.Sync()))

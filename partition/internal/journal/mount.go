@@ -12,8 +12,8 @@ import (
 // which the two stop agreeing: the journal files are removed or replaced, or the log directory goes
 // offline or is mounted again. segment.flush does the same for segments.
 //
-// Journal.mount counts how often the journal was detached or attached again. An open segment, or an operation
-// that releases the lock, remembers the count, and fails if it has changed: its files may be on another disk.
+// A mount lasts from a Replay to the next Detach, and Journal.mount counts those changes. An open segment, or an
+// operation that releases the lock, remembers the count, and fails if it has changed: its files may be on another disk.
 
 // errDetached fails changes between Detach and Replay, and all later ones through older handles.
 var errDetached = errors.New("the log directory went offline or was mounted again")
@@ -40,7 +40,7 @@ func (j *Journal) detach() {
 	closeFiles(files...)
 	j.replayed = false
 	j.pastStartup.Store(true)
-	j.unapplied.forgetDir(j.dir)
+	j.Unapplied.files.forgetDir(j.dir)
 }
 
 // checkMountLocked fails if the journal was detached since the caller read j.mount.

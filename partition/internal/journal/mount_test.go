@@ -27,7 +27,7 @@ func TestSegmentOnAnotherVolumeIsSyncedItself(t *testing.T) {
 		d.commit(d.create(p+1), "a")
 	}
 	wantContent(t, d.cutPower().replay().cutPower().mem, 0, "a")
-	must(t, d.Checkpoint())
+	must(t, d.Rotate())
 	wantContent(t, d.cutPower().mem, 0, "a")
 	large := strings.Repeat("x", fastAppend+1)
 	must(t, appendTo(f, large))
@@ -67,7 +67,7 @@ func TestSegmentIsReplacedWhileInUse(t *testing.T) {
 	d.commit(f, "a")
 	must(t, d.replaceByCopy(pathOf(0)))
 	d.commit(f, "b")
-	must(t, d.Checkpoint())
+	must(t, d.Rotate())
 	wantContent(t, d.cutPower().replay(), 0, "ab")
 	if err := appendTo(f, "c"); !errors.Is(err, vfs.ErrDisplaced) {
 		t.Errorf("an append to the replaced file returned %v", err)
@@ -97,7 +97,7 @@ func TestUnappliedEntriesWaitForTheirSegment(t *testing.T) {
 		d := newDisk(t)
 		f := d.create(0)
 		d.commit(f, "flushed")
-		must(t, d.Checkpoint())
+		must(t, d.Rotate())
 		d.commit(f, ", journaled")
 		d = d.cutPower()
 		must(t, errors.Join(d.mem.Rename(dir, "/away"), d.mem.SyncDir("/")))
@@ -106,14 +106,14 @@ func TestUnappliedEntriesWaitForTheirSegment(t *testing.T) {
 			d.commit(f, "new")
 		}
 		d = d.cutPower()
-		must(t, errors.Join(vfs.RemoveAll(d.mem, dir), d.mem.Rename("/away", dir), d.mem.SyncDir(root), d.replay().Reapply(dir)))
+		must(t, errors.Join(vfs.RemoveAll(d.mem, dir), d.mem.Rename("/away", dir), d.mem.SyncDir(root), d.replay().Unapplied.Reapply(dir)))
 		wantContent(t, d.cutPower().mem, 0, want)
 
 		f, err := d.OpenRW(pathOf(0))
 		must(t, err)
 		must(t, errors.Join(f.Truncate(int64(len("flushed"))), f.Sync()))
 		d = d.cutPower().replay()
-		must(t, d.Reapply(dir))
+		must(t, d.Unapplied.Reapply(dir))
 		wantContent(t, d, 0, "flushed")
 		if kept := d.count(setAsideSuffix) > 0; kept != continued {
 			t.Errorf("continued %t: entries kept = %t", continued, kept)
@@ -252,7 +252,7 @@ func TestCheckFilesLooksOnlyAtAJournalThatRecordsDependOn(t *testing.T) {
 	d.commit(f, "a")
 	wantChecks("with a run", 1)
 	d.maintaining.Lock()
-	wantChecks("during a checkpoint", 0)
+	wantChecks("during a rotation", 0)
 	d.maintaining.Unlock()
 	d.fail("journal", syscall.EIO, vfs.OpSync)
 	d.commit(f, "b")

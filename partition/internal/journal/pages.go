@@ -8,8 +8,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/platform"
 )
 
-// This file provides the memory for record data that waits to be written to segments: the write cache (tail.go),
-// and the entries that a replay has read, which it calls its window (window.go). Both use pages of a fixed size.
+// This file provides the memory for record data that waits to be written to segments: the write cache (cachedtail.go),
+// and the entries that a replay has read, which it calls its window (applier.go). Both use pages of a fixed size.
 // A slab is one allocation from the operating system, which is divided into pages.
 
 const (

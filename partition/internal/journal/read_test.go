@@ -133,7 +133,7 @@ func TestSearchSpendsBoundedWorkOnStaleFrames(t *testing.T) {
 func TestLoadedJournalIsTheOneOnDisk(t *testing.T) {
 	for name, failingWrite := range map[string]func(*disk, vfs.File) bool{
 		"frame":  func(d *disk, f vfs.File) bool { return appendTo(f, "b") == nil && !d.Commit() },
-		"header": func(d *disk, _ vfs.File) bool { return d.Checkpoint() != nil },
+		"header": func(d *disk, _ vfs.File) bool { return d.Rotate() != nil },
 	} {
 		for _, dropped := range []bool{false, true} {
 			d := newDisk(t)
@@ -222,13 +222,13 @@ func TestCorruptCopyOfTheHeaderIsIgnored(t *testing.T) {
 	}
 }
 
-// A checkpoint has written only one copy of the header. The first frame of the other file is not number 1.
+// A rotation has written only one copy of the header. The first frame of the other file is not number 1.
 func TestNewerCopyOfTheHeaderEmptiesTheFile(t *testing.T) {
 	for _, at := range []int64{0, blockSize} {
 		d := newDisk(t)
 		d.commit(d.create(0), "flushed")
 		old, err := vfs.ReadFile(d.mem, journalPath(0))
-		must(t, errors.Join(err, d.Checkpoint()))
+		must(t, errors.Join(err, d.Rotate()))
 		d.commit(d.create(1), "journaled")
 		d.overwrite(journalPath(0), at, string(old[:headerSize]))
 		stored, err := load(root, fileNames[:], d.mem.Open)

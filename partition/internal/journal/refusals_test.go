@@ -53,8 +53,8 @@ func TestSavedEntriesAreKeptAfterAFailedReapply(t *testing.T) {
 	d.move(dir, "/away")
 	d.replay().move("/away", dir)
 	d.fail(pathOf(0), syscall.EIO, vfs.OpSync)
-	err := d.Reapply(dir)
-	d.RetireUnapplied(dir)
+	err := d.Unapplied.Reapply(dir)
+	d.Unapplied.Retire(dir)
 	if !errors.Is(err, syscall.EIO) || d.count(retiredPrefix) != 1 {
 		t.Errorf("got %v and %d kept files, want the disk's error and one file", err, d.count(retiredPrefix))
 	}
@@ -89,7 +89,7 @@ func TestRestoreWritesNothingOfARevokedRun(t *testing.T) {
 			restoring.pending = []storedEntry{{size: 3, data: []byte("old")}}
 			c.event(d, r)
 			d.overwrite(pathOf(0), 0, "new")
-			d.writeStep([]*target{restoring})
+			d.applier.writeStep([]*target{restoring})
 			must(t, restoring.failure.err)
 			wantContent(t, d.FS, 0, c.want)
 		})

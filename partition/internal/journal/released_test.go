@@ -10,7 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
-// The archive is a log directory of 0.5.0 after a power cut during a checkpoint. Its segments are
+// The archive is a log directory of 0.5.0 after a power cut during a rotation. Its segments are
 // empty, both journal files have frames, and one run is revoked.
 func TestJournalOfAnEarlierReleaseReplays(t *testing.T) {
 	archive, err := zip.OpenReader("testdata/0.5.0.zip")

@@ -38,21 +38,21 @@ func (j *Journal) Replay() error {
 		return nil
 	}
 	defer j.pastStartup.Store(true)
-	j.progress.done.Store(0)
-	j.progress.total.Store(0)
-	j.progress.running.Store(true)
-	defer j.progress.running.Store(false)
+	j.applier.progress.done.Store(0)
+	j.applier.progress.total.Store(0)
+	j.applier.progress.running.Store(true)
+	defer j.applier.progress.running.Store(false)
 
 	dir, err := j.FS.Stat(j.dir)
 	if err == nil {
-		err = j.findUnapplied() // an earlier replay may have saved entries whose segment it did not find
+		err = j.Unapplied.find() // an earlier replay may have saved entries whose segment it did not find
 	}
 	if err != nil {
 		// The disk has failed or is not mounted. It may have a journal, so the directory must not be used.
 		return fmt.Errorf("%w: %w", errUnreadable, err)
 	}
 	// A crash with records in the write cache leaves the file that reserved their disk space. They need it now.
-	j.space.remove()
+	j.Cache.space.remove()
 
 	// A crash during a commit tears the last frame. Nothing in it was acknowledged, and loading ignores it.
 	loaded, err := j.loadDurably()
@@ -62,7 +62,7 @@ func (j *Journal) Replay() error {
 	if loaded.unreadable != nil {
 		// The disk cannot read a block, which may hold entries of any partition. The error may pass, so the
 		// partitions that no other broker has are left out of this replay, and wait for the block.
-		err = j.holdOnlyCopies(loaded)
+		err = j.Held.holdOnlyCopies(loaded)
 	}
 	if err != nil {
 		closeFiles(loaded.files...)
@@ -79,7 +79,7 @@ func (j *Journal) Replay() error {
 	err = j.stop()
 	switch {
 	case err != nil && j.filesAreUnusable(err, loaded.files):
-		// The disk stalled, failed or was unmounted during the replay. That is treated as another crash.
+		// The disk hung, failed or was unmounted during the replay. That is treated as another crash.
 		j.detach() // the next Replay opens the files again
 		return fmt.Errorf("the replay of the commit journal was interrupted: %w", err)
 	case err != nil:
@@ -89,7 +89,7 @@ func (j *Journal) Replay() error {
 			"the affected logs stay offline until they can be written: "+
 			"repair the disk or, if it is full, free space or delete a topic", slog.Any("error", err))
 	case len(loaded.runs) > 0:
-		// The ordinary crash: the process was killed or lost power between an append and the next checkpoint.
+		// The ordinary crash: the process was killed or lost power between an append and the next rotation.
 		j.logger.Info("replayed the commit journal", slog.Int("segments", len(loaded.runs)))
 	}
 	// Without runs there is nothing to report, as after a clean stop or the crash of an idle broker.
@@ -104,7 +104,7 @@ type replayProgress struct {
 
 // ReplayProgress returns how many entries a running Replay has applied. total is 0 during its first pass.
 func (j *Journal) ReplayProgress() (done, total int64, running bool) {
-	return j.progress.done.Load(), j.progress.total.Load(), j.progress.running.Load()
+	return j.applier.progress.done.Load(), j.applier.progress.total.Load(), j.applier.progress.running.Load()
 }
 
 // FoundCorruption reports whether a Replay may have missed committed entries.
@@ -151,7 +151,7 @@ func (j *Journal) adoptFilesLocked(loaded *contents) {
 
 func (j *Journal) adoptRunsLocked(runs map[uint64]*storedRun) {
 	for id, stored := range runs {
-		j.progress.total.Add(int64(stored.entries))
+		j.applier.progress.total.Add(int64(stored.entries))
 		r := &run{id: id, path: filepath.Join(j.dir, stored.path), extent: stored.extent, found: stored.entries}
 		partitionDir := filepath.Dir(r.path)
 		j.runs[partitionDir] = append(j.runs[partitionDir], r)
@@ -166,7 +166,7 @@ func (j *Journal) filesAreUnusable(err error, files []*file) bool {
 	for _, f := range files {
 		err := readPadded(f, make([]byte, headerSize), 0)
 		if err != nil {
-			return true // a stall of the disk ends its open files for good
+			return true // a disk stall (disk.stall.timeout.ms) ends its open files for good
 		}
 	}
 	return j.checkDir() != nil // the disk was unmounted, or another directory has taken the path

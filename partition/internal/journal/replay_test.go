@@ -127,7 +127,7 @@ func TestEmptySegmentsShareVolumeSyncsAfterAllOthers(t *testing.T) {
 	}
 }
 
-// As under the stall guard, all operations fail from some point on.
+// As after a disk stall, all operations fail from some point on.
 func TestInterruptedReplayFailsAndStartsAgain(t *testing.T) {
 	crashed, contents := withBacklog(t, 3, 2, 100)
 	for allowed, interrupted := 0, true; interrupted; allowed++ {
@@ -186,7 +186,7 @@ func TestRunOfSeveralStepsIsSavedAsOneFile(t *testing.T) {
 	if n := d.count("journal"); n != 1 {
 		t.Errorf("there are %d files", n)
 	}
-	must(t, errors.Join(d.mem.Rename("/away", dir), d.replay().Reapply(dir)))
+	must(t, errors.Join(d.mem.Rename("/away", dir), d.replay().Unapplied.Reapply(dir)))
 	wantContents(t, d.mem, contents)
 }
 
@@ -223,7 +223,7 @@ func TestOverlayIgnoresAJournalThatARunningBrokerReuses(t *testing.T) {
 	wantContent(t, fsys, 0, contents[0])
 	other := d.create(3)
 	for range 2 {
-		must(t, d.Checkpoint())
+		must(t, d.Rotate())
 		d.commit(other, strings.Repeat("x", 1000))
 	}
 	wantContent(t, fsys, 1, contents[1])

@@ -6,7 +6,7 @@ import (
 )
 
 // A restore writes the entries of a run back to a segment that may have lost them, in a crash or a failed
-// flush. window.go does the writing. This file chooses the runs and records the outcome: a run is either
+// flush. applier.go does the writing. This file chooses the runs and records the outcome: a run is either
 // restored, or keeps its failure and its entries for the next attempt.
 //
 // A run needs a restore if Replay found it or its handle has failed, until it is restored or revoked
@@ -57,7 +57,7 @@ func (j *Journal) mayBeWritable(r *run) bool {
 	}
 	t := j.targetOf(r)
 	t.pending = r.failure.entries // what writeStep writes; their data is read from the journal
-	j.writeStep([]*target{t})
+	j.applier.writeStep([]*target{t})
 	t.saved.discard() // one step is not the whole run, so only a pass may publish saved entries
 	r.failure = t.failure
 	return r.failure.err == nil
@@ -67,7 +67,7 @@ func (j *Journal) mayBeWritable(r *run) bool {
 // has a failure, unless the files cannot be read.
 func (j *Journal) restoreAll() error {
 	j.mu.Lock()
-	runs := slices.DeleteFunc(j.allRunsLocked(), func(r *run) bool { return !r.needsRestoreLocked() })
+	runs := slices.DeleteFunc(j.runs.all(), func(r *run) bool { return !r.needsRestoreLocked() })
 	// If this fails, the restore misses the uncommitted entries. They are never acknowledged, because
 	// segment.Sync and OnVolume check for a failed segment after the commit.
 	_ = j.commitLocked(j.lastEntry)
@@ -82,7 +82,7 @@ func (j *Journal) restoreAll() error {
 	for _, r := range runs {
 		targets[r.id] = j.targetOf(r)
 	}
-	err := j.copyEntries(files, targets)
+	err := j.applier.copyEntries(files, targets)
 	for _, r := range runs {
 		if err == nil {
 			j.finishRestore(r, targets[r.id])
@@ -109,7 +109,7 @@ func (j *Journal) finishRestore(r *run, t *target) {
 	r.restored = r.failure.err == nil
 }
 
-// targetOf returns a new target, which is the progress of one attempt to restore a run's segment (window.go).
+// targetOf returns a new target, which is the progress of one attempt to restore a run's segment (applier.go).
 func (j *Journal) targetOf(r *run) *target {
 	j.mu.Lock()
 	defer j.mu.Unlock()

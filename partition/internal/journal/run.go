@@ -20,7 +20,7 @@ import (
 //  3. It is revoked: two successive frames record that a replay must skip it, and both are committed.
 //
 // Only the run of a segment that is being deleted skips step 2. The journal forgets a run when its revocation
-// is durable, when a checkpoint has recycled all its entries, and when the journal stops or is detached.
+// is durable, when a rotation has recycled all its entries, and when the journal stops or is detached.
 // Any of that can happen while a release does not hold the lock.
 
 // run is the entries of one segment that a replay would apply. Journal.mu guards it.
@@ -56,48 +56,10 @@ func (r *run) needsRestoreLocked() bool {
 	return foundByReplay || r.segment.err != nil
 }
 
-// isForgottenLocked reports whether the journal has dropped a run since the caller looked it up.
-func (j *Journal) isForgottenLocked(r *run) bool {
-	return j.runLocked(filepath.Dir(r.path), r.path) != r
-}
-
-// runLocked returns the run of the segment at a path in the partition directory dir, or nil.
-func (j *Journal) runLocked(dir, path string) *run {
-	for _, r := range j.runs[dir] {
-		if r.path == path {
-			return r
-		}
-	}
-	return nil
-}
-
-// runsAtLocked returns the run of a segment, or all runs of a partition directory.
-func (j *Journal) runsAtLocked(path string) []*run {
-	if r := j.runLocked(filepath.Dir(path), path); r != nil {
-		return []*run{r}
-	}
-	return slices.Clone(j.runs[path])
-}
-
-func (j *Journal) allRunsLocked() (all []*run) {
-	for _, runs := range j.runs {
-		all = append(all, runs...)
-	}
-	return all
-}
-
-func (j *Journal) forgetLocked(r *run) {
-	dir := filepath.Dir(r.path)
-	j.runs[dir] = slices.DeleteFunc(j.runs[dir], func(o *run) bool { return o == r })
-	if len(j.runs[dir]) == 0 {
-		delete(j.runs, dir)
-	}
-}
-
 // revokeLocked queues the revocation of a run whose segment is flushed or abandoned. It does nothing if a
-// checkpoint has dropped the run meanwhile.
+// rotation has dropped the run meanwhile.
 func (j *Journal) revokeLocked(r *run) {
-	if r.isRevoked() || j.isForgottenLocked(r) {
+	if r.isRevoked() || j.runs.isForgotten(r) {
 		return
 	}
 	r.closing = true
@@ -113,7 +75,7 @@ func (j *Journal) release(path string) error {
 	}
 	j.mu.Lock()
 	mount := j.mount
-	runs := j.runsAtLocked(path)
+	runs := j.runs.at(path)
 	for _, r := range runs {
 		r.closing = true
 	}
@@ -168,7 +130,7 @@ func (j *Journal) revoke(runs []*run, mount uint64) error {
 		if err != nil {
 			return err
 		}
-		j.forgetLocked(r)
+		j.runs.forget(r)
 	}
 	return nil
 }
@@ -196,7 +158,8 @@ func (j *Journal) persist(runs []*run) error {
 	each := task.OnDisk[*run]
 	workers := flushWorkers
 	if backlog {
-		// A slow disk has much to write. A single sync of everything would take long enough to count as a stall.
+		// A slow disk has much to write. A single sync of everything would take long enough to exceed
+		// disk.stall.timeout.ms.
 		each = parallel.Each[*run]
 		workers = VolumeSyncThreshold
 	} else if dirty >= VolumeSyncThreshold {
@@ -222,6 +185,6 @@ func (j *Journal) needingRestore(runs []*run) []*run {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(runs), func(r *run) bool {
-		return !r.needsRestoreLocked() || j.isForgottenLocked(r)
+		return !r.needsRestoreLocked() || j.runs.isForgotten(r)
 	})
 }

@@ -14,7 +14,7 @@ import (
 func (d *disk) runOf(partition int) *run {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.runLocked(filepath.Dir(pathOf(partition)), pathOf(partition))
+	return d.runs.find(filepath.Dir(pathOf(partition)), pathOf(partition))
 }
 
 // Each change leaves the segment empty. A replay of its old entries would fill it again.
@@ -134,8 +134,8 @@ func TestStopRemovesTheRevocationsLast(t *testing.T) {
 	must(t, d.Stop())
 }
 
-// A checkpoint may forget only the runs that have no entry in the other file.
-func TestRunThatGrowsDuringACheckpointIsStillRevoked(t *testing.T) {
+// A rotation may forget only the runs that have no entry in the other file.
+func TestRunThatGrowsDuringARotationIsStillRevoked(t *testing.T) {
 	d := newDisk(t)
 	f := d.create(0)
 	d.commit(f, "a")
@@ -193,7 +193,7 @@ func TestSegmentIsNotChangedWhileItsRunIsInForce(t *testing.T) {
 	}
 }
 
-// A checkpoint has restored the segment, whose run stays because it has grown meanwhile.
+// A rotation has restored the segment, whose run stays because it has grown meanwhile.
 func TestSegmentIsRestoredOnce(t *testing.T) {
 	d := newDisk(t)
 	f := d.create(0)

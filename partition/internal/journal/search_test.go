@@ -18,7 +18,7 @@ func fillFile(d *disk, f vfs.File, megabytes int) {
 func TestReplayDoesNotReadWhatAnEarlierBurstLeft(t *testing.T) {
 	d := newDisk(t)
 	fillFile(d, d.create(0), 10)
-	must(t, d.Checkpoint())
+	must(t, d.Rotate())
 	d.commit(d.create(1), "recent")
 	d = d.cutPower()
 	read := 0

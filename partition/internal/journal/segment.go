@@ -17,7 +17,7 @@ import (
 //   - Journal.SyncVolume syncs the file system, and counts as a flush of each segment on it.
 //
 // A segment's run is its entries that a replay would write back after a crash (run.go). The run begins with the
-// first entry. It ends when a checkpoint has flushed the segment and emptied the journal file, or when it is
+// first entry. It ends when a rotation has flushed the segment and emptied the journal file, or when it is
 // revoked, which tells a replay to skip it. A revocation is first queued, and is durable once committed. To release
 // a run is to flush the segment and commit the revocation. A segment's tail is the appends that are still in the
 // write cache instead of the file.
@@ -32,7 +32,8 @@ import (
 //     stays, and the segment is restored: its entries are written to it again. Of the errors of a flush, only a
 //     full disk while writing the tail leaves the handle usable.
 
-// segment is a segment file that is open for writing. One goroutine at a time, the writer, changes it.
+// segment is a handle: a segment file that was opened for writing through the Journal. One goroutine at a time, the
+// writer, changes it.
 type segment struct {
 	vfs.File
 	j                   *Journal
@@ -40,8 +41,8 @@ type segment struct {
 	size                int64        // -1 if unknown; only the writer uses it
 	appended            bool         // through this handle; only the writer uses it
 	mount               uint64       // Journal.mount at the open; it counts detachments, not OS mounts
-	tail                tail         // see writecache.go
-	space               atomic.Int64 // disk space reserved for tail in Journal.space, in bytes
+	tail                cachedTail   // see writecache.go
+	space               atomic.Int64 // disk space reserved for tail in WriteCache.space, in bytes
 
 	// Journal.mu guards the rest. changed, bypassed and flushed are values of Journal.tick.
 	changed  uint64      // the last change
@@ -51,7 +52,7 @@ type segment struct {
 	err      error       // of a failed flush; the file must be reopened
 	id       *vfs.FileID // nil until identify has succeeded
 
-	writesThrough bool // Journal.WriteThrough has needed the file since the last flush began
+	writesThrough bool // WriteCache.WriteThrough has needed the file since the last flush began
 	unflushed     int  // bytes journaled since the last flush began; enough of them trigger an early flush
 }
 
@@ -158,7 +159,7 @@ func (s *segment) needsFlushLocked() bool { return s.bypassed > s.flushedLocked(
 // prepare makes it safe to change the bytes from a position on.
 func (s *segment) prepare(position int64) error {
 	s.j.mu.Lock()
-	r := s.j.runLocked(s.dir, s.path)
+	r := s.j.runs.find(s.dir, s.path)
 	err := s.failureLocked()
 	overlaps := r != nil && position < r.end // a replay would undo the change
 	s.j.mu.Unlock()
@@ -185,7 +186,7 @@ func (s *segment) WriteAt(p []byte, position int64) (int, error) {
 		// entries in a file, and Reapply tries them whenever the partition is opened (unapplied.go). New records may
 		// take their offsets from now on, so all are retired, whether or not they were applied.
 		s.appended = true
-		s.j.RetireUnapplied(s.dir)
+		s.j.Unapplied.Retire(s.dir)
 	}
 	cached := isAppend && s.cache(p, position)
 	if !cached {
@@ -202,7 +203,7 @@ func (s *segment) WriteAt(p []byte, position int64) (int, error) {
 	}
 	journaled := s.journal(p, position)
 	if cached && !journaled {
-		return len(p), s.writeTail() // no checkpoint would write bytes that are in no run
+		return len(p), s.writeTail() // no rotation would write bytes that are in no run
 	}
 	return len(p), nil
 }
@@ -235,7 +236,7 @@ func (s *segment) Truncate(size int64) error {
 	}
 	// Saved entries (see WriteAt) that were applied must not be applied again, which would undo the truncation. The
 	// others stay: no new record has taken their offsets, and the directory that they fit may still return.
-	s.j.retireApplied(s.dir)
+	s.j.Unapplied.retireApplied(s.dir)
 	defer s.bypass()
 	s.tail.cut(size)
 	err = s.writeTail()
@@ -284,7 +285,7 @@ func (s *segment) coveringRunLocked() *run {
 	case s.j.err != nil:
 		return nil // the journal cannot be written
 	}
-	return s.j.runLocked(s.dir, s.path)
+	return s.j.runs.find(s.dir, s.path)
 }
 
 // Covers reports whether syncing f needs only a commit, which it shares with the other segments.
@@ -352,7 +353,7 @@ func Abandon(f vfs.File) {
 	if s, ok := f.(*segment); ok {
 		s.j.mu.Lock()
 		defer s.j.mu.Unlock()
-		if r := s.j.runLocked(s.dir, s.path); r != nil {
+		if r := s.j.runs.find(s.dir, s.path); r != nil {
 			s.j.revokeLocked(r)
 		}
 	}
@@ -362,7 +363,7 @@ func Abandon(f vfs.File) {
 func (s *segment) Close() error {
 	j := s.j
 	j.mu.Lock()
-	r := j.runLocked(s.dir, s.path)
+	r := j.runs.find(s.dir, s.path)
 	// A run of another handle, or one whose revocation is queued, is not this handle's to persist.
 	owns := r != nil && r.segment == s && !r.isRevoked()
 	j.mu.Unlock()
@@ -373,14 +374,14 @@ func (s *segment) Close() error {
 		_ = s.writeTail() // any tail belongs to an abandoned segment, or to an offline log directory
 	}
 	j.mu.Lock()
-	s.awaitFlushLocked() // of a checkpoint
+	s.awaitFlushLocked() // of a rotation
 	if owns && err == nil {
 		j.revokeLocked(r) // queued now, so that deleting many logs takes one commit
 	}
 	// Even a full disk fails the segment now. The tail is discarded below, so it must be restored from the run.
 	s.err = cmp.Or(s.err, err)
-	if j.cached[s.path] == s {
-		delete(j.cached, s.path)
+	if j.Cache.segments[s.path] == s {
+		delete(j.Cache.segments, s.path)
 	}
 	j.mu.Unlock()
 	s.tail.cut(0)

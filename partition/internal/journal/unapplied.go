@@ -13,6 +13,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
+// UnappliedEntries keeps and retries the entries that a restore could not apply. It is safe for concurrent use, if
+// only the opener or writer of a log names its partition.
+//
 // Entries are unapplied if their segment is missing, too short or holds other batches, usually because
 // somebody moved the partition's directory. They may be the only copy of acknowledged records, so each
 // such run is saved as a journal file of its own. Reapply tries it whenever the partition is opened,
@@ -24,6 +27,11 @@ import (
 //
 // A file is written under a temporary name, and published under its final one before the journal gives up the
 // entries. A crash in between leaves a file that nothing reads, and the next replay saves the entries again.
+type UnappliedEntries struct {
+	j     *Journal
+	files *unappliedFiles // shared by the journals of a broker
+}
+
 const (
 	unappliedPrefix = "barnabas.journal.unapplied."
 	retiredPrefix   = "barnabas.journal.retired."
@@ -71,15 +79,16 @@ func (u *unappliedFiles) forgetDir(logDir string) {
 	u.forget(func(f *unappliedFile) bool { return filepath.Dir(f.path) == logDir })
 }
 
-// findUnapplied lists the files that earlier processes saved in this log directory.
-func (j *Journal) findUnapplied() error {
-	j.unapplied.forgetDir(j.dir)
+// find lists the files that earlier processes saved in this log directory.
+func (u *UnappliedEntries) find() error {
+	j := u.j
+	u.files.forgetDir(j.dir)
 	names, err := j.FS.ReadDir(j.dir)
 	for _, name := range names {
 		if strings.HasPrefix(name, unappliedPrefix) && strings.HasSuffix(name, setAsideSuffix) {
 			path := filepath.Join(j.dir, name)
-			readErr := j.readUnapplied(path, func(_ []*file, _ uint64, r *storedRun) error {
-				j.unapplied.add(path, r.path)
+			readErr := u.read(path, func(_ []*file, _ uint64, r *storedRun) error {
+				u.files.add(path, r.path)
 				return nil
 			})
 			err = errors.Join(err, readErr)
@@ -88,9 +97,9 @@ func (j *Journal) findUnapplied() error {
 	return err
 }
 
-// readUnapplied passes the run of a file to use. It does nothing if an operator has deleted the file.
-func (j *Journal) readUnapplied(path string, use func(files []*file, id uint64, r *storedRun) error) error {
-	c, err := load(filepath.Dir(path), []string{filepath.Base(path)}, j.FS.Open)
+// read passes the run of a file to use. It does nothing if an operator has deleted the file.
+func (u *UnappliedEntries) read(path string, use func(files []*file, id uint64, r *storedRun) error) error {
+	c, err := load(filepath.Dir(path), []string{filepath.Base(path)}, u.j.FS.Open)
 	if err != nil {
 		return err
 	}
@@ -169,7 +178,7 @@ func (w *unappliedWriter) publish() error {
 	if err != nil {
 		return err
 	}
-	j.unapplied.add(path, w.segment())
+	j.Unapplied.files.add(path, w.segment())
 	j.logger.Error("saved journaled records whose segment is missing, too short or was replaced; "+
 		"if the partition stays offline, stop the broker, "+
 		"put its directory back in place of any new one, and start the broker",
@@ -185,15 +194,16 @@ func (w *unappliedWriter) discard() {
 	}
 }
 
-// HasUnapplied reports whether any log directory has unapplied entries for the partition directory dir.
-func (j *Journal) HasUnapplied(dir string) bool { return len(j.unapplied.of(dir)) > 0 }
+// Has reports whether any log directory has unapplied entries for the partition directory dir.
+func (u *UnappliedEntries) Has(dir string) bool { return len(u.files.of(dir)) > 0 }
 
 // Reapply durably writes those unapplied entries that now fit to a partition directory in this log
 // directory. Its log must not be open, and the caller must have checked its topic ID.
-func (j *Journal) Reapply(dir string) error {
-	for _, saved := range j.unapplied.of(dir) {
+func (u *UnappliedEntries) Reapply(dir string) error {
+	j := u.j
+	for _, saved := range u.files.of(dir) {
 		saved.applied = false
-		err := j.readUnapplied(saved.path, func(files []*file, id uint64, r *storedRun) error {
+		err := u.read(saved.path, func(files []*file, id uint64, r *storedRun) error {
 			path := filepath.Join(j.dir, r.path)
 			err := j.release(path)
 			if err != nil {
@@ -202,7 +212,7 @@ func (j *Journal) Reapply(dir string) error {
 			// copyEntries writes and syncs the entries to this segment up to the first that does not fit, and
 			// records the outcome in t. An acknowledgement may depend on those below the position reliedOn.
 			t := &target{path: path, reliedOn: r.reliedOn, restarted: true, obsolete: func() bool { return false }}
-			err = j.copyEntries(files, map[uint64]*target{id: t})
+			err = j.applier.copyEntries(files, map[uint64]*target{id: t})
 			if err != nil {
 				return err
 			}
@@ -222,27 +232,28 @@ func (j *Journal) Reapply(dir string) error {
 	return nil
 }
 
-// RetireUnapplied ends the attempts to apply entries to the partition directory dir.
-func (j *Journal) RetireUnapplied(dir string) {
-	for _, saved := range j.unapplied.of(dir) {
-		j.retire(saved)
+// Retire ends the attempts to apply entries to the partition directory dir.
+func (u *UnappliedEntries) Retire(dir string) {
+	for _, saved := range u.files.of(dir) {
+		u.retireFile(saved)
 	}
 }
 
 // retireApplied keeps Reapply from undoing a truncation. Entries that did not fit stay, because the
 // directory that they belong to may still return.
-func (j *Journal) retireApplied(dir string) {
-	for _, saved := range j.unapplied.of(dir) {
+func (u *UnappliedEntries) retireApplied(dir string) {
+	for _, saved := range u.files.of(dir) {
 		if saved.applied {
-			j.retire(saved)
+			u.retireFile(saved)
 		}
 	}
 }
 
-// retire removes a file whose entries were applied, and renames any other. A failure is only logged,
+// retireFile removes a file whose entries were applied, and renames any other. A failure is only logged,
 // because the file may be on another disk, which must not stop this one.
-func (j *Journal) retire(saved *unappliedFile) {
-	j.unapplied.forget(func(f *unappliedFile) bool { return f == saved })
+func (u *UnappliedEntries) retireFile(saved *unappliedFile) {
+	j := u.j
+	u.files.forget(func(f *unappliedFile) bool { return f == saved })
 	dir, name := filepath.Split(saved.path)
 	retired := filepath.Join(dir, retiredPrefix+strings.TrimPrefix(name, unappliedPrefix))
 	var err error

@@ -17,7 +17,7 @@ func withSavedEntries(t *testing.T) (d *disk, saved string) {
 	dir := filepath.Dir(pathOf(0))
 	d = withOnlyCopy(t)
 	d.move(dir, "/away")
-	return d, d.replay().unapplied.of(dir)[0].path
+	return d, d.replay().Unapplied.files.of(dir)[0].path
 }
 
 func TestPowerCutWhileEntriesAreSavedLosesNothing(t *testing.T) {
@@ -26,7 +26,7 @@ func TestPowerCutWhileEntriesAreSavedLosesNothing(t *testing.T) {
 	d.move(dir, "/away")
 	d.cutPowerAtEachOperation(func(after *disk) {
 		after.move("/away", dir)
-		must(t, after.replay().Reapply(dir))
+		must(t, after.replay().Unapplied.Reapply(dir))
 		wantContent(t, after, 0, "only copy")
 	})
 	d.replay()
@@ -35,7 +35,7 @@ func TestPowerCutWhileEntriesAreSavedLosesNothing(t *testing.T) {
 func TestUnpublishedFileIsIgnored(t *testing.T) {
 	d, saved := withSavedEntries(t)
 	d.move(saved, filepath.Join(root, unappliedPrefix+"1.tmp"))
-	if d.cutPower().replay().HasUnapplied(filepath.Dir(pathOf(0))) {
+	if d.cutPower().replay().Unapplied.Has(filepath.Dir(pathOf(0))) {
 		t.Error("a temporary file counts as saved entries")
 	}
 }
@@ -51,7 +51,7 @@ func TestEntriesOfAReplicaThatIsDeletedMeanwhileAreNotSaved(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	if d.replay().HasUnapplied(dir) || d.count(unappliedPrefix) > 0 {
+	if d.replay().Unapplied.Has(dir) || d.count(unappliedPrefix) > 0 {
 		t.Error("the entries were saved")
 	}
 }
@@ -82,8 +82,8 @@ func TestSavedFileIsRemovedOnlyIfAllItsEntriesWereApplied(t *testing.T) {
 	} {
 		d, saved := withSavedEntries(t)
 		c.prepare(d, saved)
-		must(t, d.Reapply(dir))
-		d.RetireUnapplied(dir)
+		must(t, d.Unapplied.Reapply(dir))
+		d.Unapplied.Retire(dir)
 		after := d.cutPower()
 		if after.count(retiredPrefix) != c.wantKept || after.count(unappliedPrefix) != 0 {
 			t.Errorf("%s: %d files are retired, and %d in force",
@@ -95,7 +95,7 @@ func TestSavedFileIsRemovedOnlyIfAllItsEntriesWereApplied(t *testing.T) {
 func TestTruncationKeepsEntriesThatDidNotFit(t *testing.T) {
 	d, _ := withSavedEntries(t)
 	must(t, d.create(0).Truncate(0))
-	if !d.HasUnapplied(filepath.Dir(pathOf(0))) {
+	if !d.Unapplied.Has(filepath.Dir(pathOf(0))) {
 		t.Error("the entries were retired before the partition had continued")
 	}
 }
@@ -106,7 +106,7 @@ func TestFailureToRetireAFileIsReportedUnlessItIsGone(t *testing.T) {
 			d, _ := withSavedEntries(t)
 			logged := d.captureLog()
 			d.fail(root, fault, kind)
-			d.RetireUnapplied(filepath.Dir(pathOf(0)))
+			d.Unapplied.Retire(filepath.Dir(pathOf(0)))
 			if reported := strings.Contains(logged.String(), "level=ERROR"); reported != wantReported {
 				t.Errorf("%v, %v: logged %q", kind, fault, logged)
 			}
@@ -118,7 +118,7 @@ func TestSavedEntriesFollowTheirPartitionToAnotherLogDirectory(t *testing.T) {
 	d, _ := withSavedEntries(t)
 	other := New(d.Journal, "/other", slog.New(slog.DiscardHandler), func() bool { return false })
 	must(t, errors.Join(vfs.EnsureDir(other, "/other"), other.Replay(), d.mem.Rename("/away", "/other/t-0")))
-	must(t, other.Reapply("/other/t-0"))
+	must(t, other.Unapplied.Reapply("/other/t-0"))
 	got, err := vfs.ReadFile(d.mem, "/other/t-0/0.log")
 	if err != nil || string(got) != "only copy" {
 		t.Errorf("the segment has %q, %v", got, err)
@@ -155,23 +155,23 @@ func TestReapplyRestoresTheSegmentFirst(t *testing.T) {
 	source := newDisk(t)
 	f := source.create(0)
 	source.commit(f, "only copy")
-	must(t, source.Checkpoint())
+	must(t, source.Rotate())
 	source.commit(f, ", saved")
 	source = source.cutPower()
 	source.move(dir, "/away")
-	saved := source.replay().unapplied.of(dir)[0].path
+	saved := source.replay().Unapplied.files.of(dir)[0].path
 	data, err := vfs.ReadFile(source.mem, saved)
 	must(t, err)
 
 	d := withOnlyCopy(t)
 	must(t, vfs.WriteFileAtomic(d.mem, saved, data))
 	d.fail(pathOf(0), syscall.ENOSPC, vfs.OpWriteAt)
-	err = d.replay().Reapply(dir)
+	err = d.replay().Unapplied.Reapply(dir)
 	if !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("on a full disk, Reapply returned %v", err)
 	}
 	d.setHook(nil)
-	must(t, d.Reapply(dir))
+	must(t, d.Unapplied.Reapply(dir))
 	wantContent(t, d.cutPower().mem, 0, "only copy, saved")
 }
 
@@ -180,11 +180,11 @@ func TestSavedFileIsKeptUnlessTheLastReapplySucceeded(t *testing.T) {
 	dir := filepath.Dir(pathOf(0))
 	d, saved := withSavedEntries(t)
 	d.move("/away", dir)
-	must(t, d.Reapply(dir))
+	must(t, d.Unapplied.Reapply(dir))
 	d.move(dir, "/away")
 	d.fail(saved, syscall.EIO, vfs.OpOpen)
-	err := d.Reapply(dir)
-	d.RetireUnapplied(dir)
+	err := d.Unapplied.Reapply(dir)
+	d.Unapplied.Retire(dir)
 	if !errors.Is(err, syscall.EIO) || d.count(retiredPrefix) != 1 {
 		t.Errorf("got %v and %d kept files, want the disk's error and one file", err, d.count(retiredPrefix))
 	}
@@ -198,7 +198,7 @@ func TestEntriesThatWereNeverAcknowledgedAreNotSaved(t *testing.T) {
 	d.commit(d.create(1), "commits the frame")
 	d = d.cutPower()
 	must(t, d.mem.Remove(pathOf(0)))
-	if d.replay().HasUnapplied(filepath.Dir(pathOf(0))) {
+	if d.replay().Unapplied.Has(filepath.Dir(pathOf(0))) {
 		t.Error("the entry was saved")
 	}
 }
@@ -206,7 +206,7 @@ func TestEntriesThatWereNeverAcknowledgedAreNotSaved(t *testing.T) {
 func TestSavedEntriesConcernOnlyTheirPartition(t *testing.T) {
 	d, _ := withSavedEntries(t)
 	d.commit(d.create(1), "a")
-	own, other := d.HasUnapplied(filepath.Dir(pathOf(0))), d.HasUnapplied(filepath.Dir(pathOf(1)))
+	own, other := d.Unapplied.Has(filepath.Dir(pathOf(0))), d.Unapplied.Has(filepath.Dir(pathOf(1)))
 	if !own || other {
 		t.Errorf("their partition has saved entries: %t, and the other one: %t", own, other)
 	}
@@ -215,8 +215,8 @@ func TestSavedEntriesConcernOnlyTheirPartition(t *testing.T) {
 func TestRetiredFileIsIgnored(t *testing.T) {
 	dir := filepath.Dir(pathOf(0))
 	d, _ := withSavedEntries(t)
-	d.RetireUnapplied(dir)
-	if d.cutPower().replay().HasUnapplied(dir) {
+	d.Unapplied.Retire(dir)
+	if d.cutPower().replay().Unapplied.Has(dir) {
 		t.Error("a retired file counts as saved entries")
 	}
 }
@@ -225,12 +225,12 @@ func TestReapplyDoesNotUndoATruncation(t *testing.T) {
 	dir := filepath.Dir(pathOf(0))
 	d, _ := withSavedEntries(t)
 	d.move("/away", dir)
-	must(t, d.Reapply(dir))
+	must(t, d.Unapplied.Reapply(dir))
 	f, err := d.OpenRW(pathOf(0))
 	must(t, err)
 	must(t, errors.Join(f.Truncate(4), f.Sync()))
 	d = d.cutPower().replay()
-	must(t, d.Reapply(dir))
+	must(t, d.Unapplied.Reapply(dir))
 	wantContent(t, d, 0, "only")
 }
 
@@ -241,9 +241,9 @@ func TestOnlyAnAppendRetiresSavedEntries(t *testing.T) {
 	d.overwrite(pathOf(0), 0, "old")
 	_, err := f.WriteAt([]byte("O"), 0)
 	must(t, err)
-	afterOverwrite := d.HasUnapplied(dir)
+	afterOverwrite := d.Unapplied.Has(dir)
 	must(t, appendTo(f, "new"))
-	if !afterOverwrite || d.HasUnapplied(dir) {
-		t.Errorf("in force after an overwrite: %t, and after an append: %t", afterOverwrite, d.HasUnapplied(dir))
+	if !afterOverwrite || d.Unapplied.Has(dir) {
+		t.Errorf("in force after an overwrite: %t, and after an append: %t", afterOverwrite, d.Unapplied.Has(dir))
 	}
 }

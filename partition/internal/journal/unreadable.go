@@ -16,7 +16,7 @@ import (
 // Invariant: a block is given up only if the journal has its content, or other brokers have every committed
 // record that it may hold. Otherwise the partition waits (held.go), or the restore fails and is repeated.
 //
-// A target is a segment that is being restored, and its pending entries are those of its next write (window.go).
+// A target is a segment that is being restored, and its pending entries are those of its next write (applier.go).
 // vfs.OnlyCopy adds the operator's remedy to the error of a block that is not given up.
 
 // readAround is readPadded with zeros in place of unreadable blocks, which it returns.
@@ -35,12 +35,12 @@ func (j *Journal) isReplicated(dir string) bool {
 }
 
 // skipFrames returns nil if targets can do without the frames that an unreadable block hides.
-func (j *Journal) skipFrames(targets []*target, unreadable error) error {
-	hasOnlyCopy := slices.ContainsFunc(targets, func(t *target) bool { return !j.isReplicated(filepath.Dir(t.path)) })
+func (a *applier) skipFrames(targets []*target, unreadable error) error {
+	hasOnlyCopy := slices.ContainsFunc(targets, func(t *target) bool { return !a.j.isReplicated(filepath.Dir(t.path)) })
 	if hasOnlyCopy {
 		return vfs.OnlyCopy(unreadable)
 	}
-	j.logger.Error("skipped an unreadable block of the commit journal", slog.Any("error", unreadable))
+	a.j.logger.Error("skipped an unreadable block of the commit journal", slog.Any("error", unreadable))
 	return nil
 }
 
@@ -58,7 +58,7 @@ func (f *file) rewriteHeader() error {
 
 // applyOverUnreadable applies the pending entries of a target. It first zeroes the unreadable blocks in their way,
 // because the kernel cannot write a part of one. Zeros that remain are found and repaired as corruption.
-func (j *Journal) applyOverUnreadable(t *target) (unapplied []storedEntry, err error) {
+func (a *applier) applyOverUnreadable(t *target) (unapplied []storedEntry, err error) {
 	zeroed := map[int64]bool{}
 	for {
 		unapplied, err = apply(t.file, t.pending, t.restarted)
@@ -72,11 +72,11 @@ func (j *Journal) applyOverUnreadable(t *target) (unapplied []storedEntry, err e
 			return unapplied, errors.Join(err, sizeErr)
 		}
 		inJournal := covers(t.pending, block.Position, min(block.End(), size))
-		hasOtherCopy := inJournal || j.isReplicated(filepath.Dir(t.path))
+		hasOtherCopy := inJournal || a.j.isReplicated(filepath.Dir(t.path))
 		if !hasOtherCopy {
 			return unapplied, vfs.OnlyCopy(err)
 		}
-		j.logger.Error("overwriting an unreadable block of a segment", slog.Any("error", err))
+		a.j.logger.Error("overwriting an unreadable block of a segment", slog.Any("error", err))
 		zeroed[block.Position] = true
 		err = zeroBlock(t.file, block, size)
 		if err != nil {

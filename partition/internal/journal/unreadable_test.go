@@ -54,7 +54,7 @@ func TestOnlyCopyWaitsForABlockThatMayHideItsEntries(t *testing.T) {
 			must(t, d.mem.SetUnreadable(journalPath(0), block*blockSize, true))
 		}
 		d = d.replay().cutPower().replay()
-		err := d.ApplyHeld(only)
+		err := d.Held.Apply(only)
 		if c.waits {
 			held := vfs.AsUnreadable(err)
 			if held == nil || !strings.Contains(err.Error(), fmt.Sprintf("seek=%d ", c.blocks[0])) {
@@ -63,7 +63,7 @@ func TestOnlyCopyWaitsForABlockThatMayHideItsEntries(t *testing.T) {
 			for _, block := range c.blocks {
 				must(t, d.mem.SetUnreadable(held.Path, block*blockSize, false))
 			}
-			err = d.ApplyHeld(only)
+			err = d.Held.Apply(only)
 		}
 		must(t, err)
 		d = d.cutPower().replay()
@@ -82,11 +82,11 @@ func TestHoldSurvivesAPowerCutAtAnyMoment(t *testing.T) {
 	must(t, d.mem.SetUnreadable(journalPath(0), 4*blockSize, true))
 	d.cutPowerAtEachOperation(func(after *disk) {
 		after.Replicated = replicated
-		held := vfs.AsUnreadable(after.replay().ApplyHeld(only))
+		held := vfs.AsUnreadable(after.replay().Held.Apply(only))
 		if held == nil {
 			t.Fatal("the partition does not wait")
 		}
-		must(t, errors.Join(after.mem.SetUnreadable(held.Path, held.Position, false), after.ApplyHeld(only)))
+		must(t, errors.Join(after.mem.SetUnreadable(held.Path, held.Position, false), after.Held.Apply(only)))
 		wantContent(t, after, 1, content)
 		wantContent(t, after, 2, content)
 	})
@@ -105,8 +105,8 @@ func TestHoldEndsOnceTheBlockIsGivenUp(t *testing.T) {
 			only := filepath.Dir(pathOf(2))
 			d.Replicated = func(name string) bool { return name != "t-2" }
 			must(t, d.mem.SetUnreadable(journalPath(0), 4*blockSize, true))
-			giveUp(d, vfs.AsUnreadable(d.replay().ApplyHeld(only)))
-			must(t, d.ApplyAllHeld())
+			giveUp(d, vfs.AsUnreadable(d.replay().Held.Apply(only)))
+			must(t, d.Held.ApplyAll())
 			wantContent(t, d, 2, content)
 		})
 	}
@@ -149,7 +149,7 @@ func TestReplayOverwritesAnUnreadableBlockOfASegment(t *testing.T) {
 			d := newDisk(t)
 			f := d.create(0)
 			d.commit(f, c.synced)
-			must(t, d.Checkpoint())
+			must(t, d.Rotate())
 			d.commit(f, "entry")
 			d = d.cutPower()
 			if !c.lacksEntry {
@@ -174,7 +174,7 @@ func TestReplayOverwritesAnUnreadableBlockOfASegment(t *testing.T) {
 func TestFailedAppendBlamesOnlyTheBlockInWhichItBegins(t *testing.T) {
 	d := newDisk(t)
 	d.commit(d.create(0), strings.Repeat("x", blockSize))
-	must(t, d.Checkpoint())
+	must(t, d.Rotate())
 	must(t, d.mem.SetUnreadable(pathOf(0), 0, true))
 	f, err := d.mem.OpenRW(pathOf(0))
 	must(t, err)

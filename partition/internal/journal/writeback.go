@@ -7,61 +7,71 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/base/clock"
 	"github.com/barnabas-mq/barnabas/internal/base/parallel"
+	"github.com/barnabas-mq/barnabas/partition/internal/task"
 )
 
+// Writeback paces the flushes of segments. It reads the runs under Journal.mu, which it never holds during a flush.
+//
 // A commit queues behind whatever the disk is already writing. Flushing a whole journal file's
-// worth of records at once would stall every producer, so segments are flushed in small steps.
+// worth of records at once would block every producer, so segments are flushed in small steps, each a
+// group of segments that are synced together.
 // Between steps the disk belongs to commits, the metadata log and readers.
 //
-// A checkpoint takes as long as that needs, while the other file grows. On a slow or busy disk
-// checkpoints are thus rarer, and write more for each seek. Only a checkpoint that would not end
+// A rotation takes as long as that needs, while the other file grows. On a slow or busy disk
+// rotations are thus rarer, and write more for each seek. Only a rotation that would not end
 // before the file's limit takes a larger share of the disk.
 //
-// Durability does not depend on this file: a checkpoint flushes whatever these steps have left.
+// Durability does not depend on this file: a rotation flushes whatever these steps have left.
 //
-// A checkpoint's lag is the fraction of its size limit by which the active file is fuller than the checkpoint's
+// A rotation's lag is the fraction of its size limit by which the active file is fuller than the rotation's
 // progress warrants. The strain rises from 0 to 1 with the lag, and shortens the rests. The tuner (tuner.go) sizes
 // the steps from the lag and the disk's latency.
+type Writeback struct {
+	j         *Journal
+	busy      task.Pending[*run] // runs whose segment has a whole step to flush
+	busyAdded task.Signal        // wakes flushBusy
+}
 
 const (
-	// maxSteps is how many steps a checkpoint plans on a fast disk.
+	// maxSteps is how many steps a rotation plans on a fast disk.
 	maxSteps = 1024
-	// maxStepPause keeps a checkpoint of few segments short.
+	// maxStepPause keeps a rotation of few segments short.
 	maxStepPause = 100 * time.Millisecond
 	// restFactor is the pause after a step, as a multiple of its duration. maxRest bounds it.
 	restFactor = 3
 	maxRest    = 500 * time.Millisecond
-	// targetFill is the fraction of its limit that the active file may reach during a checkpoint without lag.
+	// targetFill is the fraction of its limit that the active file may reach during a rotation without lag.
 	targetFill = 0.65
 )
 
 // countUnflushedLocked notes bytes that were added to a run. A segment that has a whole step's worth of them is
-// busy, and flushBusy flushes it without waiting for a checkpoint.
-func (j *Journal) countUnflushedLocked(r *run, bytes int) {
+// busy, and flushBusy flushes it without waiting for a rotation.
+func (wb *Writeback) countUnflushedLocked(r *run, bytes int) {
 	r.segment.unflushed += bytes
-	if j.tuner.fillsStepLocked(r.segment.unflushed) {
-		j.busy.Add(r)
-		j.busyAdded.Notify()
+	if wb.j.tuner.fillsStepLocked(r.segment.unflushed) {
+		wb.busy.Add(r)
+		wb.busyAdded.Notify()
 	}
 }
 
 // flushBusy flushes segments that have a whole step to flush, one at a time, until ctx ends.
-func (j *Journal) flushBusy(ctx context.Context) {
-	for j.busyAdded.Wait(ctx) {
-		for _, r := range j.busy.Take() {
-			if !j.isBusy(r) {
+func (wb *Writeback) flushBusy(ctx context.Context) {
+	for wb.busyAdded.Wait(ctx) {
+		for _, r := range wb.busy.Take() {
+			if !wb.isBusy(r) {
 				continue
 			}
 			err := r.segment.flush()
 			if err != nil {
-				j.due.Notify() // a checkpoint restores the segment
+				wb.j.due.Notify() // a rotation restores the segment
 			}
 		}
 	}
 }
 
 // isBusy reports whether a run is in force, and its segment has a whole step to flush.
-func (j *Journal) isBusy(r *run) bool {
+func (wb *Writeback) isBusy(r *run) bool {
+	j := wb.j
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return !r.isRevoked() && j.tuner.fillsStepLocked(r.segment.unflushed)
@@ -69,14 +79,15 @@ func (j *Journal) isBusy(r *run) bool {
 
 // flushGradually flushes the segments of a full file in steps, over at least a period. It returns the
 // runs that it did not flush.
-func (j *Journal) flushGradually(ctx context.Context, full *fullFile, period time.Duration) []*run {
-	waiting := j.plan(full.runs)
+func (wb *Writeback) flushGradually(ctx context.Context, full *fullFile, period time.Duration) []*run {
+	j := wb.j
+	waiting := wb.plan(full.runs)
 	began := time.Now()
 	planned := len(waiting)
 	defer j.tuner.noteLastStep()
-	for len(waiting) > 0 && j.staysGradual() && ctx.Err() == nil {
+	for len(waiting) > 0 && wb.staysGradual() && ctx.Err() == nil {
 		var step []*run
-		step, waiting = j.nextStep(full, waiting)
+		step, waiting = wb.nextStep(full, waiting)
 		stepBegan := time.Now()
 		// Flushes that begin together share the commits of the file system's own journal.
 		for _, r := range step {
@@ -84,8 +95,8 @@ func (j *Journal) flushGradually(ctx context.Context, full *fullFile, period tim
 		}
 		parallel.Each(step, len(step), func(r *run) { _ = r.segment.flush() }) // a failure leaves the run unflushed
 		done := planned - len(waiting)
-		allowedFill := targetFill * float64(done) / float64(planned) // grows with the checkpoint's progress
-		behind := lag(j.fill() - allowedFill)
+		allowedFill := targetFill * float64(done) / float64(planned) // grows with the rotation's progress
+		behind := lag(wb.fill() - allowedFill)
 		j.tuner.noteStep(behind, float64(len(step))/float64(planned))
 		if len(waiting) > 0 {
 			perSegment := min(period/time.Duration(planned), maxStepPause)
@@ -106,7 +117,8 @@ func (f *fullFile) isFlushedLocked(r *run) bool {
 }
 
 // plan returns the runs to flush in steps, those with the most unflushed bytes first.
-func (j *Journal) plan(runs []*run) []*run {
+func (wb *Writeback) plan(runs []*run) []*run {
+	j := wb.j
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	runs = slices.DeleteFunc(slices.Clone(runs), func(r *run) bool { return r.segment == nil })
@@ -115,7 +127,8 @@ func (j *Journal) plan(runs []*run) []*run {
 }
 
 // nextStep takes one step's runs from the start of waiting, and skips those that need no flush.
-func (j *Journal) nextStep(full *fullFile, waiting []*run) (step, rest []*run) {
+func (wb *Writeback) nextStep(full *fullFile, waiting []*run) (step, rest []*run) {
+	j := wb.j
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	maxSegments, maxBytes := j.tuner.stepLimitsLocked()
@@ -135,7 +148,8 @@ func (j *Journal) nextStep(full *fullFile, waiting []*run) (step, rest []*run) {
 }
 
 // fill returns the size of the active file as a fraction of its limit, or 1 if the journal has stopped.
-func (j *Journal) fill() float64 {
+func (wb *Writeback) fill() float64 {
+	j := wb.j
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if !j.accepting {
@@ -144,21 +158,23 @@ func (j *Journal) fill() float64 {
 	return float64(j.active.end) / float64(j.tuner.sizes.Limit)
 }
 
-// DefersWriteback reports whether a sync of the whole file system would have to write a backlog
-// that checkpoints are spreading over time.
-func (j *Journal) DefersWriteback() bool {
+// HasBacklog reports whether a sync of the whole file system would have to write a backlog
+// that rotations are spreading over time.
+func (wb *Writeback) HasBacklog() bool {
+	j := wb.j
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.tuner.enlargedLocked() && j.staysGradualLocked()
+	return j.tuner.enlargedLocked() && wb.staysGradualLocked()
 }
 
-// staysGradual reports whether a checkpoint should continue in steps.
-func (j *Journal) staysGradual() bool {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return j.staysGradualLocked()
+// staysGradual reports whether a rotation should continue in steps.
+func (wb *Writeback) staysGradual() bool {
+	wb.j.mu.Lock()
+	defer wb.j.mu.Unlock()
+	return wb.staysGradualLocked()
 }
 
-func (j *Journal) staysGradualLocked() bool {
+func (wb *Writeback) staysGradualLocked() bool {
+	j := wb.j
 	return j.accepting && j.tuner.staysGradualLocked(j.active.end)
 }

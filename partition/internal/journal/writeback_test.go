@@ -49,7 +49,7 @@ func TestSegmentsAreFlushedInSmallSteps(t *testing.T) {
 				must(t, f.Sync())
 				time.Sleep(time.Millisecond)
 			}
-			time.Sleep(3 * checkpointEvery)
+			time.Sleep(3 * rotationEvery)
 			d.setHook(nil)
 			for _, bytes := range flushedAt {
 				if bytes > 300<<10 {
@@ -63,9 +63,9 @@ func TestSegmentsAreFlushedInSmallSteps(t *testing.T) {
 	}
 }
 
-// Each event happens between two steps of a checkpoint, and does not wait for it. Power is cut after
+// Each event happens between two steps of a rotation, and does not wait for it. Power is cut after
 // every step, while commits continue.
-func TestEventsDuringAGradualCheckpoint(t *testing.T) {
+func TestEventsDuringAGradualRotation(t *testing.T) {
 	const partitions = 4
 	for name, event := range map[string]func(d *disk, files []vfs.File){
 		"nothing": func(*disk, []vfs.File) {},
@@ -103,11 +103,11 @@ func TestEventsDuringAGradualCheckpoint(t *testing.T) {
 				}
 				d.commit(files[0], "+") // the largest goes first
 				done := make(chan error, 1)
-				go func() { done <- d.checkpoint(t.Context(), time.Minute) }()
+				go func() { done <- d.rotate(t.Context(), time.Minute) }()
 				time.Sleep(maxStepPause / 2)
 				event(d, files)
 				if len(done) > 0 {
-					t.Fatal("the checkpoint ended before the event did")
+					t.Fatal("the rotation ended before the event did")
 				}
 				for step := range partitions {
 					d.commit(files[0], "+")
@@ -124,7 +124,7 @@ func TestEventsDuringAGradualCheckpoint(t *testing.T) {
 	}
 }
 
-// The segment was queued with a whole step, and each event happens before its turn.
+// The segment was queued with a whole step, and each event happens before its flush.
 func TestBusySegmentIsFlushedOnlyIfItStillNeedsIt(t *testing.T) {
 	for _, c := range []struct {
 		name      string
@@ -133,7 +133,7 @@ func TestBusySegmentIsFlushedOnlyIfItStillNeedsIt(t *testing.T) {
 	}{
 		{"nothing", func(*disk, vfs.File) {}, 1},
 		{"abandoned", func(_ *disk, f vfs.File) { Abandon(f) }, 0},
-		{"flushed", func(d *disk, f vfs.File) { must(d.t, errors.Join(d.Checkpoint(), appendTo(f, "a"))) }, 0},
+		{"flushed", func(d *disk, f vfs.File) { must(d.t, errors.Join(d.Rotate(), appendTo(f, "a"))) }, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			d := newDisk(t)
@@ -143,7 +143,7 @@ func TestBusySegmentIsFlushedOnlyIfItStillNeedsIt(t *testing.T) {
 			}
 			c.event(d, f)
 			syncs := d.operationsOf(vfs.OpSync, func() {
-				go d.flushBusy(t.Context())
+				go d.Writeback.flushBusy(t.Context())
 				synctest.Wait()
 			})
 			if syncs != c.wantSyncs {
@@ -154,7 +154,7 @@ func TestBusySegmentIsFlushedOnlyIfItStillNeedsIt(t *testing.T) {
 }
 
 // At this latency a step has up to 4 segments and 1 MiB.
-func TestStepOfACheckpointEndsAtItsSegmentsOrBytes(t *testing.T) {
+func TestStepOfARotationEndsAtItsSegmentsOrBytes(t *testing.T) {
 	for unflushed, want := range map[int]int{1: 4, 400_000: 2, 2 << 20: 1} {
 		d := newDisk(t)
 		for p := range 5 {
@@ -165,7 +165,7 @@ func TestStepOfACheckpointEndsAtItsSegmentsOrBytes(t *testing.T) {
 		d.tuner.device.latency = slowLatency
 		full, err := d.switchFiles()
 		must(t, err)
-		if step, _ := d.nextStep(full, full.runs); len(step) != want {
+		if step, _ := d.Writeback.nextStep(full, full.runs); len(step) != want {
 			t.Errorf("with %d bytes each, the step has %d segments, want %d", unflushed, len(step), want)
 		}
 	}
@@ -178,12 +178,12 @@ func TestSegmentThatFailsAfterItsStepCountsAsUnflushed(t *testing.T) {
 	d.commit(f, "a")
 	full, err := d.switchFiles()
 	must(t, errors.Join(err, f.(*segment).flush()))
-	if unflushed := d.flushGradually(t.Context(), full, time.Second); len(unflushed) != 0 {
+	if unflushed := d.Writeback.flushGradually(t.Context(), full, time.Second); len(unflushed) != 0 {
 		t.Error("the flush after the switch does not count")
 	}
 	d.commit(f, "b")
 	d.failSegment(f)
-	if unflushed := d.flushGradually(t.Context(), full, time.Second); len(unflushed) != 1 {
+	if unflushed := d.Writeback.flushGradually(t.Context(), full, time.Second); len(unflushed) != 1 {
 		t.Error("the failed segment counts as flushed")
 	}
 }

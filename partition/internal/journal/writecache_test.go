@@ -63,10 +63,10 @@ func TestCachedAppendsReachTheFileWhenItIsNeeded(t *testing.T) {
 		"open":          func(d *disk, _ vfs.File) error { _, err := d.Open(pathOf(0)); return err },
 		"reopen":        func(d *disk, _ vfs.File) error { _, err := d.OpenRW(pathOf(0)); return err },
 		"set the time":  func(d *disk, _ vfs.File) error { return d.SetModTime(pathOf(0), time.Now()) },
-		"write through": func(d *disk, _ vfs.File) error { return d.WriteThrough(filepath.Dir(pathOf(0))) },
+		"write through": func(d *disk, _ vfs.File) error { return d.Cache.WriteThrough(filepath.Dir(pathOf(0))) },
 		"roll":          func(d *disk, _ vfs.File) error { _, err := d.Create(nextSegment); return err },
 		"syncfs":        func(d *disk, _ vfs.File) error { d.SyncVolume(); return nil },
-		"checkpoint":    func(d *disk, _ vfs.File) error { return d.Checkpoint() },
+		"rotation":      func(d *disk, _ vfs.File) error { return d.Rotate() },
 		"stop":          func(d *disk, _ vfs.File) error { return d.Stop() },
 		"close":         func(_ *disk, f vfs.File) error { return f.Close() },
 		"abandon":       func(_ *disk, f vfs.File) error { Abandon(f); return f.Close() },
@@ -100,7 +100,7 @@ func TestFailedWriteOfTheCacheLosesNothing(t *testing.T) {
 			}
 			return nil
 		})
-		if d.SyncVolume() || d.Checkpoint() == nil || d.Stop() == nil || appendTo(f, "more") == nil {
+		if d.SyncVolume() || d.Rotate() == nil || d.Stop() == nil || appendTo(f, "more") == nil {
 			t.Fatalf("%+v: an operation succeeded without the cached bytes", c)
 		}
 		if c.fault == syscall.ENOSPC { // the log stays usable, so that retention can free space
@@ -228,7 +228,7 @@ func TestCacheOfAnEarlierMountIsIgnored(t *testing.T) {
 }
 
 func TestCutTailFreesThePagesBehindItsEnd(t *testing.T) {
-	var cached tail
+	var cached cachedTail
 	before := MemoryUsage().Used
 	cached.add(make([]byte, 3*pageBytes), 0)
 	defer cached.cut(0)
@@ -243,7 +243,7 @@ func TestFailureToWriteTheCacheIsReturned(t *testing.T) {
 	for name, event := range map[string]func(*disk) error{
 		"open":          func(d *disk) error { _, err := d.Open(pathOf(0)); return err },
 		"set the time":  func(d *disk) error { return d.SetModTime(pathOf(0), time.Now()) },
-		"write through": func(d *disk) error { return d.WriteThrough(filepath.Dir(pathOf(0))) },
+		"write through": func(d *disk) error { return d.Cache.WriteThrough(filepath.Dir(pathOf(0))) },
 	} {
 		d, f := cachedFile(t)
 		d.fail(pathOf(0), syscall.ENOSPC, vfs.OpWriteAt)
@@ -271,10 +271,10 @@ func TestOnlyAFullDiskLetsAFileBeCreatedBeforeTheTailIsWritten(t *testing.T) {
 func TestAppendsBypassTheCacheFromAWriteThroughToTheNextFlush(t *testing.T) {
 	d, f := cachedFile(t)
 	defer f.Close()
-	must(t, d.WriteThrough(filepath.Dir(pathOf(0))))
+	must(t, d.Cache.WriteThrough(filepath.Dir(pathOf(0))))
 	d.commit(f, "1")
 	wantContent(t, d.mem, 0, "oldnew1")
-	must(t, d.Checkpoint())
+	must(t, d.Rotate())
 	d.commit(f, "2")
 	wantContent(t, d.mem, 0, "oldnew1")
 }
@@ -310,7 +310,7 @@ func TestReadErrorIsNotHiddenByCachedBytes(t *testing.T) {
 
 func TestOverwriteIsNotCached(t *testing.T) {
 	d, f := cachedFile(t)
-	must(t, d.Checkpoint())
+	must(t, d.Rotate())
 	d.useCache()
 	_, err := f.WriteAt([]byte("O"), 0)
 	must(t, err)
@@ -326,7 +326,7 @@ func TestAppendDuringAWriteOfTheTailStaysCached(t *testing.T) {
 	d.useCache()
 	must(t, appendTo(f, pages))
 	d.once(vfs.OpWriteAt, pathOf(0), func() { must(t, appendTo(f, "later")) })
-	must(t, d.writeTailAt(pathOf(0)))
+	must(t, d.Cache.writeTailAt(pathOf(0)))
 	wantContent(t, d.mem, 0, "oldnew"+pages)
 	wantReadable(t, d, f, "oldnew"+pages+"later")
 }

@@ -321,7 +321,7 @@ func (d *Dir) OpenClean(path string, c log.Config) (*log.Log, error) {
 		return nil, err
 	}
 	// The saved descriptions hold only at startup, and only for a log that the journal has nothing to add to.
-	if d.started.Load() || d.journal.HasUnapplied(path) {
+	if d.started.Load() || d.journal.Unapplied.Has(path) {
 		return nil, nil
 	}
 	l := d.Descriptions.Open(d.closed, path, c, d.env.LogNow())
@@ -343,7 +343,7 @@ func (d *Dir) OpenClean(path string, c log.Config) (*log.Log, error) {
 func (d *Dir) Recover(path string, c log.Config) (*log.Log, log.Recovery, error) {
 	// The journal may have kept records for this log: held ones if it had an unreadable block, and unapplied ones
 	// if the log's directory was elsewhere. Both are written before the log is scanned.
-	if err := d.journal.ApplyHeld(path); err != nil {
+	if err := d.journal.Held.Apply(path); err != nil {
 		return nil, log.Recovery{}, err
 	}
 	if err := d.reapply(path, c.TopicID); err != nil {

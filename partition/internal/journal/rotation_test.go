@@ -56,16 +56,16 @@ func TestJournalThatCannotStartIsRetriedSlowlyAndReportedOnce(t *testing.T) {
 	})
 }
 
-func TestCheckpointOfAStoppedJournalDoesNothing(t *testing.T) {
+func TestRotationOfAStoppedJournalDoesNothing(t *testing.T) {
 	d := newDisk(t)
-	must(t, errors.Join(d.Stop(), d.Checkpoint()))
+	must(t, errors.Join(d.Stop(), d.Rotate()))
 	if n := d.count("journal"); n != 0 {
 		t.Errorf("there are %d journal files", n)
 	}
 }
 
 // A journal whose files or names may not be durable must acknowledge nothing.
-func TestJournalTakesNoEntriesAfterAFailedStartOrCheckpoint(t *testing.T) {
+func TestJournalTakesNoEntriesAfterAFailedStartOrRotation(t *testing.T) {
 	start := func(d *disk) error { return d.Start(1 << 20) }
 	for _, c := range []struct {
 		name      string
@@ -77,8 +77,8 @@ func TestJournalTakesNoEntriesAfterAFailedStartOrCheckpoint(t *testing.T) {
 		{"start: write", start, fileNames[0], vfs.OpWriteAt},
 		{"start: sync", start, fileNames[0], vfs.OpSync},
 		{"start: sync the directory", start, root, vfs.OpSyncDir},
-		{"checkpoint: write", (*disk).Checkpoint, fileNames[0], vfs.OpWriteAt},
-		{"checkpoint: sync", (*disk).Checkpoint, fileNames[0], vfs.OpSync},
+		{"rotation: write", (*disk).Rotate, fileNames[0], vfs.OpWriteAt},
+		{"rotation: sync", (*disk).Rotate, fileNames[0], vfs.OpSync},
 	} {
 		d := newDisk(t)
 		f := d.create(0)
@@ -120,14 +120,14 @@ func TestEnlargedJournalDefersWritebackWhileItIsGradual(t *testing.T) {
 				d.fail("journal", syscall.EIO, vfs.OpSync)
 				d.commit(f, "a")
 			}
-			if d.Enlarged() != c.wantEnlarged || d.DefersWriteback() != c.wantDefers {
-				t.Errorf("%s: Enlarged is %t, and DefersWriteback is %t", c.name, d.Enlarged(), d.DefersWriteback())
+			if d.Enlarged() != c.wantEnlarged || d.Writeback.HasBacklog() != c.wantDefers {
+				t.Errorf("%s: Enlarged is %t, and DefersWriteback is %t", c.name, d.Enlarged(), d.Writeback.HasBacklog())
 			}
 		})
 	}
 }
 
-func TestCheckpointLeavesTheFilesOfAJournalThatFailsMeanwhile(t *testing.T) {
+func TestRotationLeavesTheFilesOfAJournalThatFailsMeanwhile(t *testing.T) {
 	d := newDisk(t)
 	f := d.create(0)
 	d.commit(f, "a")
@@ -137,14 +137,14 @@ func TestCheckpointLeavesTheFilesOfAJournalThatFailsMeanwhile(t *testing.T) {
 	d.commit(f, "b")
 	err = d.reclaim(full, full.runs)
 	if !errors.Is(err, syscall.EIO) {
-		t.Errorf("the checkpoint returned %v, want the journal's error", err)
+		t.Errorf("the rotation returned %v, want the journal's error", err)
 	}
 }
 
-func TestCheckpointForgetsTheRunsThatItHasFlushed(t *testing.T) {
+func TestRotationForgetsTheRunsThatItHasFlushed(t *testing.T) {
 	d := newDisk(t)
 	d.commit(d.create(0), "a")
-	must(t, d.Checkpoint())
+	must(t, d.Rotate())
 	if len(d.runs) > 0 {
 		t.Errorf("the journal still has %v", d.runs)
 	}

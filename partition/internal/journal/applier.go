@@ -12,17 +12,11 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
-// This file restores segments: after a crash or a failed sync, it writes the journal's copies of their appends back.
+// applier writes the journal's copies of appends, its entries, back to their segments after a crash or a failed sync.
+// Each call of copyEntries has its own window and targets, so it needs no lock.
 //
-// Terms:
-//   - An entry is the copy of one append. Its position is the byte at which it belongs in its segment.
-//   - A run is the entries of one segment. It is revoked before the segment is truncated, replaced or removed, and
-//     must never be applied after that. Such a change first waits for a running restore, with one exception: the
-//     deletion of a whole replica. A new replica may then have another file at the same path.
-//   - A target is a segment that is being restored, with the progress of that.
-//   - The window is the memory in which entries wait, so that each segment gets few large writes.
-//   - A step writes and syncs the waiting entries of some targets. Steps are small, because the broker takes a disk
-//     for stalled if one operation exceeds disk.stall.timeout.ms.
+// It writes in steps, each of which writes and syncs the waiting entries of some targets. Steps are small, because no
+// operation may exceed disk.stall.timeout.ms.
 //
 // A restore takes one pass over the journal, in file order. Whenever the window is full, steps write the targets that
 // have the most in it. At the end, drain (drain.go) writes the rest. Each target ends in one of four states:
@@ -33,8 +27,12 @@ import (
 //   - failed: a step had an I/O error. It gets no further step in this pass, so that the error is kept.
 //
 // Invariant: no entry on which an acknowledgement may depend is given up. The caller (restore.go) keeps the
-// journal until a failed target is restored. If a stopped one has such entries left, this file saves them in a file
+// journal until a failed target is restored. If a stopped one has such entries left, the applier saves them in a file
 // of their own, which the caller then gives its final name (unapplied.go).
+type applier struct {
+	j        *Journal
+	progress replayProgress
+}
 
 const (
 	// A step takes further targets until it has restoreStepBytes, and at most restoreStepSegments of them.
@@ -52,18 +50,22 @@ var windowBytes atomic.Int64
 
 // windowBudget bounds windowBytes, except that each window may hold one step. It affects only speed. A broker
 // that starts has memory to spare, while one that serves clients needs most of its limit for them.
-func (j *Journal) windowBudget() int64 {
+func (a *applier) windowBudget() int64 {
 	limit := memoryLimit.Load() // of the process
 	switch {
 	case limit <= 0: // it is not known
 		return 128 << 20
-	case j.pastStartup.Load():
+	case a.j.pastStartup.Load():
 		return limit / 16
 	}
 	return limit / 4
 }
 
-// target is a segment that receives the entries of a run.
+// target is a segment that is being restored from the entries of a run, with the progress of that.
+//
+// A run is revoked before its segment is truncated, replaced or removed, and must never be applied after that. Such a
+// change first waits for a running restore, with one exception: the deletion of a whole replica. A new replica may
+// then have another file at the same path.
 type target struct {
 	path string
 	// reliedOn is the position up to which appends may have been acknowledged on the strength of the journal alone.
@@ -93,17 +95,18 @@ type failure struct {
 	entries []storedEntry
 }
 
-// window holds the pending entries of one restore. bytes is the sum of the bytes of all the restore's targets.
+// window holds the pending entries of one restore in memory, so that each segment gets few large writes. bytes is the
+// sum of the bytes of all the restore's targets.
 type window struct {
-	j       *Journal
+	applier *applier
 	targets []*target
 	bytes   int64
 }
 
 // copyEntries writes and syncs the entries of runs to their targets, which record their own failures. Its error
 // means that the journal files could not be read.
-func (j *Journal) copyEntries(files []*file, byRun map[uint64]*target) error {
-	w := &window{j: j, targets: slices.Collect(maps.Values(byRun))}
+func (a *applier) copyEntries(files []*file, byRun map[uint64]*target) error {
+	w := &window{applier: a, targets: slices.Collect(maps.Values(byRun))}
 	defer w.free(w.targets)
 	err := eachEntry(files, func(run uint64, _ []byte, e storedEntry) {
 		if t := byRun[run]; t != nil {
@@ -111,7 +114,7 @@ func (j *Journal) copyEntries(files []*file, byRun map[uint64]*target) error {
 		}
 	})
 	if vfs.AsUnreadable(err) != nil {
-		err = j.skipFrames(w.targets, err)
+		err = a.skipFrames(w.targets, err)
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", errUnreadable, err)
@@ -131,7 +134,7 @@ func (w *window) add(t *target, e storedEntry) {
 	t.pending = append(t.pending, e)
 	w.account(t, int64(e.size)+entryOverhead)
 	if t.bytes >= restoreStepBytes {
-		w.write([]*target{t}, w.j.writeStep)
+		w.write([]*target{t}, w.applier.writeStep)
 	} else if w.full() {
 		w.shrinkTo(w.bytes - restoreStepBytes/2) // one step normally frees that much, and the rest keeps growing
 	}
@@ -147,7 +150,7 @@ func (w *window) full() bool {
 	if w.bytes <= restoreStepBytes {
 		return false // every window may hold one step
 	}
-	overBudget := windowBytes.Load() > w.j.windowBudget()
+	overBudget := windowBytes.Load() > w.applier.windowBudget()
 	ownSize := min(int64(len(w.targets))*windowPerSegment, maxWindow)
 	return overBudget || w.bytes > ownSize
 }
@@ -160,7 +163,7 @@ func (w *window) shrinkTo(limit int64) {
 	// w.bytes is the sum of the targets' bytes, so while it is positive, no step is empty.
 	for rest := w.targets; w.bytes > limit; {
 		step := firstStep(rest)
-		w.write(step, w.j.writeStep)
+		w.write(step, w.applier.writeStep)
 		rest = rest[len(step):]
 	}
 }
@@ -191,7 +194,7 @@ func (w *window) write(step []*target, writeStep func([]*target)) {
 		}
 	}
 	writeStep(step)
-	w.j.progress.done.Add(int64(entries))
+	w.applier.progress.done.Add(int64(entries))
 	w.free(step)
 }
 
@@ -204,17 +207,17 @@ func (w *window) free(targets []*target) {
 
 // writeStep durably writes the pending entries of targets. Syncs that begin together share the commits
 // of the file system's own journal.
-func (j *Journal) writeStep(step []*target) {
-	parallel.Each(step, len(step), func(t *target) { t.failure.err = j.writePending(t) })
+func (a *applier) writeStep(step []*target) {
+	parallel.Each(step, len(step), func(t *target) { t.failure.err = a.writePending(t) })
 	parallel.Each(step, len(step), (*target).endStep)
 }
 
 // writePending applies a target's waiting entries to its segment, or saves them once it has stopped. It writes them
 // even if the page cache has them: after a failed sync the kernel considers such pages clean.
-func (j *Journal) writePending(t *target) error {
+func (a *applier) writePending(t *target) error {
 	unapplied := t.pending
 	if !t.stopped {
-		f, err := j.FS.OpenRW(t.path)
+		f, err := a.j.FS.OpenRW(t.path)
 		if err == nil {
 			t.file = f
 		}
@@ -224,9 +227,9 @@ func (j *Journal) writePending(t *target) error {
 			return nil
 		case errors.Is(err, vfs.ErrNotExist):
 			// If the whole log directory is gone, its disk may only be unmounted. That is a failure, to be retried.
-			err = j.checkDir()
+			err = a.j.checkDir()
 		case err == nil:
-			unapplied, err = j.applyOverUnreadable(t) // returns those from the first that does not fit
+			unapplied, err = a.applyOverUnreadable(t) // returns those from the first that does not fit
 		}
 		if err != nil || len(unapplied) == 0 {
 			return err

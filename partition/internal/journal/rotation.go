@@ -13,55 +13,55 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
-// This file starts, checkpoints and stops the journal. It has two files: commits go to the active one, and a
-// checkpoint empties the other. A run is the entries of one segment, and to persist it is to make the segment
+// This file starts, rotates and stops the journal. It has two files: commits go to the active one, and a
+// rotation empties the other. A run is the entries of one segment, and to persist it is to make the segment
 // durable without them.
 //
 // Invariant: a file is recycled or removed only after every run with entries in it has been persisted.
 // After any error the journal stops accepting entries and keeps its files.
 
 const (
-	// checkpointEvery matches the age at which Linux writes dirty pages back anyway.
-	checkpointEvery = 30 * time.Second
+	// rotationEvery matches the age at which Linux writes dirty pages back anyway.
+	rotationEvery = 30 * time.Second
 	// retryAfter is the pause before another attempt to start the journal.
 	retryAfter = 10 * time.Second
 )
 
 // Sizes are those of a journal file, in bytes.
 type Sizes struct {
-	// Due is the size at which a checkpoint begins, as soon as the previous one has ended.
+	// Due is the size at which a rotation begins, as soon as the previous one has ended.
 	Due int64
-	// Limit is the size by which the previous checkpoint must have ended. A quarter beyond it,
+	// Limit is the size by which the previous rotation must have ended. A quarter beyond it,
 	// appends bypass the journal.
 	Limit int64
 	// Ample means that the disk has far more free space than the write cache could need.
 	Ample bool
 }
 
-// Maintain starts the journal after the first small append, checkpoints it, and replaces it after
+// Maintain starts the journal after the first small append, rotates it, and replaces it after
 // an error, until ctx ends. sizes returns zeros while the journal must not be started.
 func (j *Journal) Maintain(ctx context.Context, sizes func() Sizes) {
 	var flusher sync.WaitGroup
 	defer flusher.Wait()
-	flusher.Go(func() { j.flushBusy(ctx) })
-	switched := time.Now() // when the last checkpoint began
+	flusher.Go(func() { j.Writeback.flushBusy(ctx) })
+	switched := time.Now() // when the last rotation began
 	failing := false       // the last attempt failed, and that has been logged
 	for j.appended.Wait(ctx) {
 		j.mu.Lock()
 		accepting := j.accepting
 		j.mu.Unlock()
 		var err error
-		if accepting { // it is running, so the next task is a checkpoint
+		if accepting { // it is running, so the next task is a rotation
 			select {
 			case <-ctx.Done():
 				return
 			case <-j.due:
-			case <-time.After(checkpointEvery):
+			case <-time.After(rotationEvery):
 			}
-			filledIn := min(time.Since(switched), checkpointEvery)
+			filledIn := min(time.Since(switched), rotationEvery)
 			switched = time.Now()
 			j.tuner.resize(sizes())
-			err = j.checkpoint(ctx, filledIn*2/3) // if the disk allows, it ends before the next is due
+			err = j.rotate(ctx, filledIn*2/3) // if the disk allows, it ends before the next is due
 		} else if allowed := sizes(); allowed.Due > 0 {
 			err = j.Start(allowed.Due) // it first stops a journal that has failed
 			j.tuner.resize(allowed)
@@ -120,21 +120,21 @@ func (j *Journal) Start(fileBytes int64) error {
 	return err
 }
 
-// Checkpoint switches to the spare file, flushes the segments and recycles the other file. Commits
+// Rotate switches to the spare file, flushes the segments and recycles the other file. Commits
 // continue meanwhile. After an error the journal takes no entries until the next Start.
-func (j *Journal) Checkpoint() error { return j.checkpoint(context.Background(), 0) }
+func (j *Journal) Rotate() error { return j.rotate(context.Background(), 0) }
 
-// checkpoint is Checkpoint, with the flushes spread over a period. Stop and Detach do not wait for it.
-func (j *Journal) checkpoint(ctx context.Context, period time.Duration) error {
-	j.checkpointing.Lock()
-	defer j.checkpointing.Unlock()
+// rotate is Rotate, with the flushes spread over a period. Stop and Detach do not wait for it.
+func (j *Journal) rotate(ctx context.Context, period time.Duration) error {
+	j.rotating.Lock()
+	defer j.rotating.Unlock()
 	full, err := j.switchFiles()
 	if full == nil {
 		return err
 	}
 	unflushed := full.runs
 	if period > 0 {
-		unflushed = j.flushGradually(ctx, full, period)
+		unflushed = j.Writeback.flushGradually(ctx, full, period)
 	}
 	return j.reclaim(full, unflushed)
 }
@@ -148,7 +148,7 @@ type fullFile struct {
 	runs      []*run
 }
 
-// switchFiles directs further frames to the spare file. It returns nil if no checkpoint is needed.
+// switchFiles directs further frames to the spare file. It returns nil if no rotation is needed.
 func (j *Journal) switchFiles() (*fullFile, error) {
 	j.maintaining.Lock()
 	defer j.maintaining.Unlock()
@@ -164,7 +164,7 @@ func (j *Journal) switchFiles() (*fullFile, error) {
 	default:
 	}
 	j.tick++
-	return &fullFile{file: j.spare, lastFrame: j.committed, switched: j.tick, runs: j.allRunsLocked()}, nil
+	return &fullFile{file: j.spare, lastFrame: j.committed, switched: j.tick, runs: j.runs.all()}, nil
 }
 
 // reclaim persists the runs of a full file that are still unflushed, and recycles the file.
@@ -196,7 +196,7 @@ func (j *Journal) reclaim(full *fullFile, unflushed []*run) error {
 		r.failure = failure{} // its entries may have been in this file
 		continuesInActive := r.frame > full.lastFrame
 		if !continuesInActive {
-			j.forgetLocked(r)
+			j.runs.forget(r)
 		}
 	}
 	return nil
@@ -235,7 +235,7 @@ func (j *Journal) stopIfFull(path string, err error) {
 func (j *Journal) stop() error {
 	j.mu.Lock()
 	j.accepting = false
-	runs := j.allRunsLocked()
+	runs := j.runs.all()
 	err := j.checkMountLocked(j.mount)
 	j.mu.Unlock()
 	if err != nil {
@@ -246,7 +246,7 @@ func (j *Journal) stop() error {
 		return err
 	}
 	// The segments no longer need the journal or the write cache.
-	j.space.remove()
+	j.Cache.space.remove()
 	j.restoring.Lock()
 	defer j.restoring.Unlock()
 	// active may revoke runs in spare. It goes last, so that a crash in between does not revive them.

@@ -12,10 +12,10 @@ const gatherBytes = 256 << 10
 
 var gatherBuffers = sync.Pool{New: func() any { return new([gatherBytes]byte) }}
 
-// tail is the end of a segment that is in the write cache instead of its file. It is safe for concurrent use.
+// cachedTail is the end of a segment that is in the write cache instead of its file. It is safe for concurrent use.
 //
 // Invariant: unless the tail is empty, the file has the bytes below start, and pages has the rest.
-type tail struct {
+type cachedTail struct {
 	// moving is held while the tail is written to the file or cut. Appends and reads do not wait for it.
 	moving sync.Mutex
 
@@ -29,7 +29,7 @@ type tail struct {
 }
 
 // add appends data at the segment's end.
-func (t *tail) add(data []byte, position int64) {
+func (t *cachedTail) add(data []byte, position int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.start == t.end {
@@ -48,12 +48,12 @@ func (t *tail) add(data []byte, position int64) {
 }
 
 // locate returns the index in pages, and the offset in that page, of a position of the segment. The caller holds mu.
-func (t *tail) locate(position int64) (page, within int) {
+func (t *cachedTail) locate(position int64) (page, within int) {
 	return int(position/pageBytes - t.start/pageBytes), int(position % pageBytes)
 }
 
 // bounds returns the positions of the tail, and false if it is empty.
-func (t *tail) bounds() (start, end int64, found bool) {
+func (t *cachedTail) bounds() (start, end int64, found bool) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return t.start, t.end, t.start < t.end
@@ -61,7 +61,7 @@ func (t *tail) bounds() (start, end int64, found bool) {
 
 // read fills the tail's part of p, which begins at a position of the segment. The file has the first
 // inFile bytes of p, and the cached bytes follow them.
-func (t *tail) read(p []byte, position int64) (inFile, cached int) {
+func (t *cachedTail) read(p []byte, position int64) (inFile, cached int) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	if t.start == t.end || position+int64(len(p)) <= t.start {
@@ -72,7 +72,7 @@ func (t *tail) read(p []byte, position int64) (inFile, cached int) {
 }
 
 // copyLocked fills p from a position at or after start, as far as the tail reaches.
-func (t *tail) copyLocked(p []byte, position int64) (n int) {
+func (t *cachedTail) copyLocked(p []byte, position int64) (n int) {
 	available := max(t.end-position, 0)
 	p = p[:min(int64(len(p)), available)]
 	for n < len(p) {
@@ -84,7 +84,7 @@ func (t *tail) copyLocked(p []byte, position int64) (n int) {
 
 // moveTo writes the present tail to its file, and drops it. Appends that arrive meanwhile stay cached.
 // After an error the tail is unchanged.
-func (t *tail) moveTo(f vfs.File) error {
+func (t *cachedTail) moveTo(f vfs.File) error {
 	t.moving.Lock()
 	defer t.moving.Unlock()
 	start, end, found := t.bounds()
@@ -112,7 +112,7 @@ func (t *tail) moveTo(f vfs.File) error {
 }
 
 // modifiedTime is vfs.Modified, without the changes that moveTo has made.
-func (t *tail) modifiedTime(f vfs.File) int64 {
+func (t *cachedTail) modifiedTime(f vfs.File) int64 {
 	at := vfs.Modified(f)
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -123,7 +123,7 @@ func (t *tail) modifiedTime(f vfs.File) int64 {
 }
 
 // stat completes the description of the file.
-func (t *tail) stat(describe func() (vfs.Info, error)) (vfs.Info, error) {
+func (t *cachedTail) stat(describe func() (vfs.Info, error)) (vfs.Info, error) {
 	t.mu.RLock() // first, because the tail may move to the file just after describe
 	found := t.start < t.end
 	end := t.end
@@ -138,7 +138,7 @@ func (t *tail) stat(describe func() (vfs.Info, error)) (vfs.Info, error) {
 }
 
 // cut drops the bytes from a position on.
-func (t *tail) cut(position int64) {
+func (t *cachedTail) cut(position int64) {
 	t.moving.Lock()
 	defer t.moving.Unlock()
 	t.mu.Lock()
@@ -147,7 +147,7 @@ func (t *tail) cut(position int64) {
 }
 
 // keepLocked reduces the tail to a part of it, and frees the other pages.
-func (t *tail) keepLocked(start, end int64) {
+func (t *cachedTail) keepLocked(start, end int64) {
 	first, _ := t.locate(start)
 	last, _ := t.locate(end - 1)
 	var kept []*[pageBytes]byte

@@ -26,8 +26,8 @@ func TestWindowIsFullAtItsShareOfMemory(t *testing.T) {
 		{name: "later", limit: 1 << 30, serving: true, segments: 20, own: 10 << 20, allUsed: 200 << 20, want: true},
 	} {
 		SetMemoryLimit(c.limit)
-		w := &window{j: &Journal{}, targets: make([]*target, c.segments), bytes: c.own}
-		w.j.pastStartup.Store(c.serving)
+		w := &window{applier: &applier{j: &Journal{}}, targets: make([]*target, c.segments), bytes: c.own}
+		w.applier.j.pastStartup.Store(c.serving)
 		windowBytes.Add(c.allUsed)
 		if got := w.full(); got != c.want {
 			t.Errorf("%s: full is %t", c.name, got)
