@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -17,6 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/connect"
 	"github.com/barnabas-mq/barnabas/cli/output"
 	"github.com/barnabas-mq/barnabas/internal/base/clock"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/backupapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/request"
 )
@@ -97,11 +97,11 @@ func (c *backupClient) send(ctx context.Context, action backupapi.Action, req ba
 		return c.caller.Call(ctx, method, command, admin, path, req, func(ok bool, from io.Reader) error {
 			c.reached = true
 			text, err := io.ReadAll(io.LimitReader(from, 256<<20))
-			switch why := connect.AdminErrorMessage(text); {
-			case strings.HasPrefix(why, backupapi.ErrUnavailable.Error()):
+			switch failure := connect.AdminFailure(text); {
+			case failure.Is(adminapi.Unavailable):
 				return fmt.Errorf("%s: %w: run `barnabas cluster doctor`", command, backupapi.ErrUnavailable)
-			case why != "":
-				return errors.New(why)
+			case failure.Error != "":
+				return errors.New(failure.Error)
 			case err == nil && (!ok || json.Unmarshal(text, resp) != nil || !resp.Answers(action)):
 				return connect.NotAdmin(command, admin)
 			}

@@ -66,7 +66,7 @@ func getLarge(ctx context.Context, who connect.AdminCaller, command, admin, path
 		} else {
 			text, err = io.ReadAll(io.LimitReader(from, 64<<10))
 		}
-		switch why := connect.AdminErrorMessage(text); {
+		switch why := connect.AdminFailure(text).Error; {
 		case err != nil:
 			return fmt.Errorf("%s: cannot read the response of %s: %w", command, admin, err)
 		case ok:

@@ -45,7 +45,7 @@ func (a *app) clusterBackup() *cobra.Command {
 				return who.Call(cmd.Context(), http.MethodGet, command, addr, "/v1/cluster/backup", nil, func(ok bool, from io.Reader) error {
 					if !ok {
 						text, _ := io.ReadAll(io.LimitReader(from, 1<<16)) // a truncated body fails to parse below
-						if why := connect.AdminErrorMessage(text); why != "" {
+						if why := connect.AdminFailure(text).Error; why != "" {
 							return fmt.Errorf("%s: request rejected: %s", command, why)
 						}
 						return connect.NotAdmin(command, addr)

@@ -24,8 +24,9 @@ type healthReport struct {
 	Healthy *bool `json:"healthy,omitempty"`
 	Ready   *bool `json:"ready,omitempty"`
 	Reasons []struct {
-		Name   string `json:"name"`
-		Detail string `json:"detail"`
+		Name    string `json:"name"`
+		Detail  string `json:"detail"`
+		Subject string `json:"subject,omitempty"`
 	} `json:"reasons"`
 
 	passed bool

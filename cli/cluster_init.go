@@ -2,8 +2,8 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -24,9 +24,6 @@ it prints the command that adds other nodes, with a join token that is valid for
 
 If all listeners require authentication, create the first user with --user. With an authorizer, list that user in super.users.
 --user also works on a cluster that formed by itself, if all listeners accept only SCRAM and it has no user.`
-
-// alreadyInitialized is the suffix of the error from a node that already belongs to a cluster.
-const alreadyInitialized = "this data directory belongs to a cluster already"
 
 func (a *app) clusterInit() *cobra.Command {
 	var admin connect.AdminPort
@@ -54,7 +51,8 @@ func (a *app) clusterInit() *cobra.Command {
 			err = retryDial(cmd.Context(), a.out, wait, admin.List, func() error {
 				return admin.Post(cmd.Context(), "cluster init", "/v1/cluster/init", first, &answer)
 			})
-			exists := err != nil && strings.HasSuffix(err.Error(), alreadyInitialized)
+			rejected, isRejected := errors.AsType[*connect.RejectedError](err)
+			exists := isRejected && rejected.Failure.Is(adminapi.AlreadyInitialized)
 			switch {
 			case exists && ifNotExists:
 				return a.out.Result(

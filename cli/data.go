@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,7 +10,6 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -17,6 +17,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/datafiles"
 	"github.com/barnabas-mq/barnabas/cli/output"
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/transfer/livedata"
 )
 
@@ -140,7 +141,7 @@ func reportsUnknown(ctx context.Context, p *connect.AdminPort, dir string) (bool
 		return false, fmt.Errorf("%s may be another node; use --admin localhost:PORT", p.List)
 	}
 	for _, r := range report.Reasons {
-		listed, _, _ := strings.Cut(r.Detail, ": ")
+		listed := cmp.Or(r.Subject, adminapi.OldReasonSubject(r.Detail))
 		if listed, _ = filepath.Abs(listed); r.Name == "unknown directory" && listed == dir {
 			return true, nil
 		}

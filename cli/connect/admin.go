@@ -172,8 +172,8 @@ func (who AdminCaller) Ask(ctx context.Context, limit time.Duration, method, com
 		if err != nil {
 			return fmt.Errorf("%s: %w", command, err)
 		}
-		if why := AdminErrorMessage(text); why != "" {
-			return fmt.Errorf("%s: request rejected: %s", command, why)
+		if failure := AdminFailure(text); failure.Error != "" {
+			return fmt.Errorf("%s: %w", command, &RejectedError{failure})
 		}
 		if !ok || json.Unmarshal(text, answer) != nil {
 			return NotAdmin(command, admin)
@@ -182,11 +182,15 @@ func (who AdminCaller) Ask(ctx context.Context, limit time.Duration, method, com
 	})
 }
 
-// AdminErrorMessage returns the "error" field of a response body, or "" if there is none.
-func AdminErrorMessage(text []byte) string {
-	var answer adminapi.Failure
-	_ = json.Unmarshal(text, &answer) // callers report a malformed body
-	return answer.Error
+// RejectedError is a failure that a node has reported.
+type RejectedError struct{ Failure adminapi.Failure }
+
+func (e *RejectedError) Error() string { return "request rejected: " + e.Failure.Error }
+
+// AdminFailure returns the failure in a response body. Its Error is "" if there is none.
+func AdminFailure(text []byte) (failure adminapi.Failure) {
+	_ = json.Unmarshal(text, &failure) // callers report a malformed body
+	return failure
 }
 
 // Call sends a request to one node and passes the response body to read, with ok set if the

@@ -49,6 +49,8 @@ import (
 type Reason struct {
 	Name   string `json:"name"`
 	Detail string `json:"detail"`
+	// Subject is the failed replica or the unknown directory that the reason is about, if any.
+	Subject string `json:"subject,omitempty"`
 	// Serves is true if the problem makes the node unhealthy but leaves it ready.
 	Serves bool `json:"-"`
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/backupapi"
 )
 
@@ -53,7 +54,7 @@ func serveBackupAction(s backupapi.Service, w http.ResponseWriter, r *http.Reque
 func runBackupAction(s backupapi.Service, w http.ResponseWriter, r *http.Request, action backupapi.Action, req backupapi.Request) {
 	switch resp, err := s.BackupAction(r.Context(), action, req); {
 	case errors.Is(err, backupapi.ErrUnavailable):
-		replyError(w, http.StatusServiceUnavailable, err.Error())
+		reply(w, http.StatusServiceUnavailable, adminapi.Failure{Error: err.Error(), Code: adminapi.Unavailable})
 	case err != nil:
 		replyError(w, http.StatusConflict, err.Error())
 	default:

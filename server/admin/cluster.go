@@ -36,7 +36,11 @@ func (c *Server) init(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	clusterID, err := c.cfg.Node.InitCluster(ctx, first.User, first.Password)
 	if err != nil {
-		replyError(w, http.StatusConflict, err.Error())
+		failure := adminapi.Failure{Error: err.Error()}
+		if errors.Is(err, adminapi.ErrInitialized) {
+			failure.Code = adminapi.AlreadyInitialized
+		}
+		reply(w, http.StatusConflict, failure)
 		return
 	}
 	token, address, err := c.cfg.Node.JoinToken(r.Context(), "")

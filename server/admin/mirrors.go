@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi/mirrorapi"
 )
 
@@ -44,7 +45,7 @@ func (c *Server) mirrors(w http.ResponseWriter, r *http.Request) {
 	}
 	switch resp, err := c.cfg.Mirrors(r.Context(), r.PathValue("name"), cmp.Or(mirrorapi.Action(r.PathValue("action")), mirrorapi.Describe), req); {
 	case errors.Is(err, mirrorapi.ErrUnavailable):
-		replyError(w, http.StatusServiceUnavailable, err.Error())
+		reply(w, http.StatusServiceUnavailable, adminapi.Failure{Error: err.Error(), Code: adminapi.Unavailable})
 	case err != nil:
 		replyError(w, http.StatusConflict, err.Error())
 	default:

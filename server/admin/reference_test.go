@@ -16,7 +16,7 @@ const apiIntroduction = `# Admin HTTP API
 
 Generated from the registered routes by ~make generate~. Do not edit.
 
-Every node serves this API on ~admin.port~ (default 8080). Responses are JSON unless noted; errors have the form ~{"error": "..."}~.
+Every node serves this API on ~admin.port~ (default 8080). Responses are JSON unless noted; errors have the form ~{"error": "..."}~. Two kinds also have a ~code~: ~unavailable~ if a backup or mirror request finds no controller, and ~already-initialized~.
 A request whose ~Barnabas-Cluster~ header names another cluster ID fails with 409.
 
     curl 'localhost:8080/healthz?verbose'
@@ -54,7 +54,7 @@ By default, [anonymous requests must come from the node's host](../guide/securit
 
 var endpoints = []struct{ pattern, access, description string }{
 	{"GET /livez", "public", "Liveness probe. Always 200 with ~alive~."},
-	{"GET /readyz", "public", "Readiness probe: 200 if the node serves clients, otherwise 503. Returns ~ready~ and ~reasons~ (~name~, ~detail~). " +
+	{"GET /readyz", "public", "Readiness probe: 200 if the node serves clients, otherwise 503. Returns ~ready~ and ~reasons~ (~name~, ~detail~, and ~subject~ for a failed replica or an unknown directory). " +
 		"~?insync~ also requires all its replicas to be writable and in sync (on a demoted broker, up to date), every live node to reach it, and any pending promotion to voter to be complete, for rolling restarts and replacements."},
 	{"GET /healthz", "public", "200 if the node has no known problem, otherwise 503. Returns ~healthy~; ~?verbose~ adds ~reasons~."},
 	{"GET /metrics", "metrics", "Metrics in Prometheus format. Includes per-partition series up to ~barnabas.metrics.max.partitions~ partitions; " +

@@ -1,10 +1,12 @@
 package console
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	"github.com/barnabas-mq/barnabas/server/admin"
 )
@@ -23,9 +25,8 @@ func groupFailedReplicas(reasons []admin.Reason) (out []admin.Reason) {
 			out = append(out, r)
 			continue
 		}
-		// The detail of a failed replica has the form "PARTITION: CAUSE".
-		replica, cause, _ := strings.Cut(r.Detail, ": ")
-		cause = strings.ReplaceAll(cause, replica, "")
+		replica := cmp.Or(r.Subject, adminapi.OldReasonSubject(r.Detail))
+		cause := strings.TrimPrefix(strings.ReplaceAll(r.Detail, replica, ""), ": ")
 		i := slices.IndexFunc(groups, func(g group) bool { return g.cause == cause })
 		if i < 0 {
 			i, groups = len(groups), append(groups, group{cause: cause, example: r.Detail})

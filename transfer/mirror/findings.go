@@ -12,24 +12,38 @@ import (
 
 // findings maps a message to the topics, partitions or groups that it is about. A round collects problems, which
 // prevent a promotion, and notes, which only warn.
-type findings map[string][]string
+type findings map[findingKey][]string
 
-func (f findings) add(subject, message string) { f[message] = append(f[message], subject) }
+type findingKey struct {
+	message     string
+	groupDenied bool // the subjects are groups that the mirror may not read, which no other command lists
+}
+
+func (f findings) add(subject, message string) {
+	key := findingKey{message: message}
+	f[key] = append(f[key], subject)
+}
+
+// addError adds the message of err after a prefix.
+func (f findings) addError(subject, prefix string, err error) {
+	key := findingKey{message: prefix + err.Error(), groupDenied: errors.Is(err, source.ErrGroupDenied)}
+	f[key] = append(f[key], subject)
+}
 
 func (f findings) check(subject string, err error) {
 	if err != nil {
-		f.add(subject, err.Error())
+		f.addError(subject, "", err)
 	}
 }
 
 // lines returns one line per message, up to a limit.
 func (f findings) lines() (lines []string) {
-	for message, subjects := range f {
+	for key, subjects := range f {
 		limit := 5
-		if strings.HasSuffix(message, source.ErrGroupDenied.Error()) { // no other command lists these
+		if key.groupDenied {
 			limit = 1000
 		}
-		lines = append(lines, strings.Join(display.Shorten(slices.Compact(slices.Sorted(slices.Values(subjects))), limit), ", ")+": "+message)
+		lines = append(lines, strings.Join(display.Shorten(slices.Compact(slices.Sorted(slices.Values(subjects))), limit), ", ")+": "+key.message)
 	}
 	slices.Sort(lines)
 	return display.Shorten(lines, 20)

@@ -367,14 +367,15 @@ func lostDirs(disks []partition.DiskInfo) map[string]bool {
 
 func (hm *Monitor) unhealthyReplicas() (why []admin.Reason) {
 	for _, u := range hm.Parts.Unknown() {
-		why = append(why, admin.Reason{Name: "unknown directory", Detail: u.Path + ": " + u.Why})
+		why = append(why, admin.Reason{Name: "unknown directory", Subject: u.Path, Detail: u.Path + ": " + u.Why})
 	}
 	lost := lostDirs(hm.DiskInfo()) // Unready reports each of them once
 	for l := range hm.Parts.Logs(nil) {
 		if l.Failure != nil && !lost[l.Dir] {
 			why = append(why, admin.Reason{
-				Name:   display.ReasonReplicaFailed,
-				Detail: fmt.Sprintf("%s-%d: %v", l.Topic, l.Partition, l.Failure),
+				Name:    display.ReasonReplicaFailed,
+				Subject: fmt.Sprintf("%s-%d", l.Topic, l.Partition),
+				Detail:  fmt.Sprintf("%s-%d: %v", l.Topic, l.Partition, l.Failure),
 			})
 		}
 	}

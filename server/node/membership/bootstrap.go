@@ -11,6 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/base/shell"
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
+	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/peer"
 	"github.com/barnabas-mq/barnabas/internal/cluster/peer/trust"
 	"github.com/barnabas-mq/barnabas/raftmeta"
@@ -74,7 +75,7 @@ const methodEmpty = "node.empty"
 
 func (mm *Manager) handleEmpty(context.Context, peer.Peer, []byte) ([]byte, error) {
 	if !mm.isEmpty() {
-		return nil, errInitialized
+		return nil, adminapi.ErrInitialized
 	}
 	return nil, nil
 }
@@ -149,8 +150,6 @@ func (mm *Manager) AutoInit(ctx context.Context) error {
 	return nil
 }
 
-var errInitialized = errors.New("this data directory belongs to a cluster already")
-
 // InitCluster bootstraps a cluster with this node as its first voter, waits until it serves
 // clients, and returns the cluster ID. If user is not empty, it is created as the first user.
 func (mm *Manager) InitCluster(ctx context.Context, user, password string) (string, error) {
@@ -178,11 +177,11 @@ func (mm *Manager) InitCluster(ctx context.Context, user, password string) (stri
 		// may add a user only while there is no other way in.
 		err := mm.addFirstUser(ctx, user, password)
 		if errors.Is(err, errHasUsers) {
-			err = errInitialized
+			err = adminapi.ErrInitialized
 		}
 		return mm.Raft.View().ClusterID(), err
 	case hasRaftState || mm.Dir.ClusterID() != "":
-		return "", errInitialized
+		return "", adminapi.ErrInitialized
 	}
 	if err := mm.checkCanBootstrap(ctx); err != nil {
 		return "", err
