@@ -181,7 +181,7 @@ func (l *Log) CleanedTo() id.Offset { return l.compaction.cleaned() }
 func (l *Log) DeletesFrom() id.Offset { return l.compaction.deletesCompleteFrom() }
 
 // ReplacedBy returns an offset above every record that superseded another in a compaction, here or
-// on the leader. Truncating below it may lose both versions of a key.
+// on the leader. Truncating below it may lose both records of a key.
 func (l *Log) ReplacedBy() id.Offset { return l.compaction.replaced() }
 
 // FilledFrom durably raises DeletesFrom and ReplacedBy to those of the log being replicated.

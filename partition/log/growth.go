@@ -19,7 +19,7 @@ import (
 
 // growthFile lists the segments that an import has enlarged by converting them. Each line has a base
 // offset, the size after the import, and the bytes that conversion added. A wrong or outdated line
-// can only delay a deletion. Migrations up to version 0.8.0 wrote it. It is ignored once the
+// can only delay a deletion. Migrations up to release 0.8.0 wrote it. It is ignored once the
 // metadata has the growth, which then holds for every replica.
 const (
 	growthFile   = "barnabas.growth"

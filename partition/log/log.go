@@ -67,6 +67,7 @@ func unopened(fsys vfs.FS, dir string, cfg Config) *Log {
 	l.swapper = swapper{segments: &l.segments, durability: &l.durability, compaction: &l.compaction, producers: &l.producers}
 	l.timeIndex = TimeIndex{files: files, segments: &l.segments, compaction: &l.compaction, reader: &l.reader}
 	l.producerTable = ProducerTable{files: files, segments: &l.segments, producers: &l.producers, replayer: &l.replayer}
+	l.wrappers.logID = lastLogID.Add(1)
 	l.segments.writer.cfg = cfg
 	return l
 }

@@ -182,7 +182,7 @@ func (o *opener) open() (loadedLog, error) {
 	if err != nil {
 		return loadedLog{}, err
 	}
-	err = o.completeView()
+	err = o.completeVersion()
 	if err != nil {
 		return loadedLog{}, err
 	}
@@ -258,8 +258,8 @@ func (o *opener) openSegments(bases []id.Offset) error {
 	return o.openNewest(bases[newest])
 }
 
-// completeView adds the log start offset, the skips and the epochs to the version.
-func (o *opener) completeView() error {
+// completeVersion adds the log start offset, the skips and the epochs to the version.
+func (o *opener) completeVersion() error {
 	if err := o.resolveStart(); err != nil {
 		return err
 	}

@@ -60,6 +60,7 @@ func (ro *roller) rollIfNeeded(v *version, batches []byte, size int64, last id.O
 // math.MinInt64, the clock is ignored. maySeal postpones the roll if there are too many small segments.
 func (ro *roller) mustRoll(v *version, b record.Batch, size int64, last id.Offset, now int64) bool {
 	a := &v.active
+	cfg := &ro.segments.writer.cfg
 	if last-a.base > math.MaxInt32 {
 		return v.end > a.base
 	}
@@ -72,10 +73,10 @@ func (ro *roller) mustRoll(v *version, b record.Batch, size int64, last id.Offse
 	} else if now == math.MinInt64 {
 		age = 0
 	}
-	remaining := ro.segments.writer.cfg.SegmentMs - max(age, 0)
-	expired := remaining < max(ro.segments.writer.cfg.JitterMs, 0) && remaining < ro.jitter(a.base) // most appends need no hash
-	indexFull := ro.segments.writer.cfg.IndexBytes > 0 && int64(a.indexEntries()+1)*indexEntrySize > ro.segments.writer.cfg.IndexBytes
-	segmentFull := a.size+size > ro.segments.writer.cfg.SegmentBytes
+	remaining := cfg.SegmentMs - max(age, 0)
+	expired := remaining < max(cfg.JitterMs, 0) && remaining < ro.jitter(a.base) // most appends need no hash
+	indexFull := cfg.IndexBytes > 0 && int64(a.indexEntries()+1)*indexEntrySize > cfg.IndexBytes
+	segmentFull := a.size+size > cfg.SegmentBytes
 	return expired || indexFull || segmentFull
 }
 

@@ -342,7 +342,8 @@ func (t *truncator) reset(v *version, offset id.Offset, now int64) error {
 	t.recovery.setPoint(offset)
 	t.segments.writer.bytesSince = 0
 	t.segments.publish(&ready)
-	if t.compaction.deletesCompleteFrom() > offset || t.compaction.replaced() > offset { // these bounds refer to the removed records
+	// These bounds refer to the removed records.
+	if t.compaction.deletesCompleteFrom() > offset || t.compaction.replaced() > offset {
 		err := t.compaction.noteReplaced(t.compaction.cleaned(), min(t.compaction.deletesCompleteFrom(), offset), offset)
 		if err != nil {
 			return err

@@ -14,7 +14,7 @@ const (
 	untimedStepLimit = 4096 // the number of batches from which a step stops growing
 )
 
-// timedRange is a range of offsets [from, to) in which every record had a timestamp in the version generation gen.
+// timedRange is a range of offsets [from, to) in which every record had a timestamp in generation gen.
 type timedRange struct {
 	gen      uint64
 	from, to id.Offset

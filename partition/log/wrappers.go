@@ -4,7 +4,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-	"weak"
 
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
@@ -32,8 +31,12 @@ var (
 // the end of the log, therefore renews an allowance from which the following wrappers are paid. A log whose consumer
 // leaves or falls behind caches only that much in vain.
 type Wrappers struct {
+	logID     uint64       // unique in the process
 	allowance atomic.Int64 // in bytes
 }
+
+// lastLogID is the highest Wrappers.logID so far.
+var lastLogID atomic.Uint64
 
 // sentWrapperAllowance is the renewed allowance, in bytes.
 const sentWrapperAllowance = 2 * recentChunk
@@ -51,19 +54,19 @@ func (w *Wrappers) AdmitSent(size int) bool {
 
 // Append implements record.WrapperCache.
 func (w *Wrappers) Append(dst []byte, b record.Batch, magic int8) []byte {
-	return wrappers.append(dst, wrapperKey{weak.Make(w), [record.HeaderSize]byte(b), magic})
+	return wrappers.append(dst, wrapperKey{w.logID, [record.HeaderSize]byte(b), magic})
 }
 
 // Put implements record.WrapperCache.
 func (w *Wrappers) Put(b record.Batch, magic int8, wrapper []byte) {
-	wrappers.put(wrapperKey{weak.Make(w), [record.HeaderSize]byte(b), magic}, wrapper)
+	wrappers.put(wrapperKey{w.logID, [record.HeaderSize]byte(b), magic}, wrapper)
 	wrapperIdleTimer.Reset(wrapperIdleTime)
 }
 
 // wrapperKey identifies a conversion. The header includes the offsets, leader epoch, record count
 // and CRC, so entries need no invalidation when truncation or compaction replaces a batch.
 type wrapperKey struct {
-	log    weak.Pointer[Wrappers]
+	logID  uint64
 	header [record.HeaderSize]byte
 	magic  int8
 }

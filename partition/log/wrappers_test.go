@@ -34,7 +34,7 @@ func compressedRun(t *testing.T, tag string) (run []byte) {
 func TestWrapperCacheDoesNotChangeConversions(t *testing.T) {
 	resetWrappers(t, poolEmpty)
 	rnd := rand.New(rand.NewPCG(testtool.Seed(t), 0))
-	codecs, cache := record.NewCodecs(0), new(Log).Wrappers()
+	codecs, cache := record.NewCodecs(0), unopened(nil, "", Config{}).Wrappers()
 	runs := [][]byte{compressedRun(t, "a"), compressedRun(t, "b")} // as before and after a truncation
 	for range 300 {
 		run := runs[rnd.IntN(2)]
@@ -52,7 +52,7 @@ func TestWrapperCacheDoesNotChangeConversions(t *testing.T) {
 
 func TestWrapperCacheAvoidsRecompression(t *testing.T) {
 	resetWrappers(t, poolEmpty)
-	codecs, run, first, second := record.NewCodecs(0), compressedRun(t, "a"), new(Log), new(Log)
+	codecs, run, first, second := record.NewCodecs(0), compressedRun(t, "a"), unopened(nil, "", Config{}), unopened(nil, "", Config{})
 	expect := func(what string, l *Log, want int) {
 		t.Helper()
 		got := 0
@@ -102,7 +102,7 @@ func TestWrapperIsCachedOnce(t *testing.T) {
 }
 
 func TestSentWrappersAreAdmittedOnlyShortlyAfterAFetch(t *testing.T) {
-	fetched, other := new(Log), new(Log)
+	fetched, other := unopened(nil, "", Config{}), unopened(nil, "", Config{})
 	wantEqual(t, "before a fetch", fetched.Wrappers().AdmitSent(1), false)
 	for range 2 {
 		fetched.Wrappers().ExpectSent()

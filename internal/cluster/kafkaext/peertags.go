@@ -38,7 +38,7 @@ const (
 	// record that has superseded another in a compaction.
 	PeerReplacedByTag = 10006
 
-	// PeerTailTag (request partition) is the checksum of the follower's last batch (log.Tail) in 8 bytes.
+	// PeerTailTag (request partition) is the checksum of the follower's last batch (log.LastBatch) in 8 bytes.
 	// The first fetches of a leader epoch send it to detect divergence.
 	PeerTailTag = 10007
 

@@ -121,7 +121,7 @@ func TestEnlargedJournalDefersWritebackWhileItIsGradual(t *testing.T) {
 				d.commit(f, "a")
 			}
 			if d.Enlarged() != c.wantEnlarged || d.Writeback.HasBacklog() != c.wantDefers {
-				t.Errorf("%s: Enlarged is %t, and DefersWriteback is %t", c.name, d.Enlarged(), d.Writeback.HasBacklog())
+				t.Errorf("%s: Enlarged is %t, and HasBacklog is %t", c.name, d.Enlarged(), d.Writeback.HasBacklog())
 			}
 		})
 	}

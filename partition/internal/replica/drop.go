@@ -112,7 +112,7 @@ func planRewrite(ctx context.Context, l *log.Log, at id.Offset, peers *salvage) 
 	if rebuilt == 0 {
 		return nil, errors.Join(err, mendErr)
 	}
-	return l.Repairer().PlanRewrite(at, copies) // which reports whatever has stopped MendAborted, if that matters
+	return l.Repairer().PlanRewrite(at, copies) // which reports whatever has stopped RebuildTxnIndexes, if that matters
 }
 
 // checkDrop decides whether a request covers a plan. Records are dropped only if the operator has

@@ -22,7 +22,7 @@ type integrity struct {
 	intactFrom   id.Offset      // readable offset after the last corruption found as leader, or 0
 	complete     bool           // the log has every committed record, as far as this run can know (compare.go)
 	lostBelow    id.Offset      // records up to here were durable and are gone; 0: none known
-	tailVerified bool           // the current leader has verified the last batch (log.Tail)
+	tailVerified bool           // the current leader has verified the last batch (log.LastBatch)
 	matchedIn    id.LeaderEpoch // the latest epoch in which the log was known to be a prefix of the leader's
 }
 
