@@ -73,7 +73,7 @@ type Backend struct {
 
 	quotaCreation chan struct{} // semaphore of throttleQuotaCreation
 
-	late, guarded atomic.Int64 // see GateCounts
+	droppedCommits, refusedDeletes atomic.Int64 // see GateCounts
 
 	mu       sync.Mutex // held while subscribers run: they see entries in order
 	subs     map[int]func(Update)

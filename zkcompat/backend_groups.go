@@ -81,15 +81,14 @@ func (b *Backend) AwaitPart(ctx context.Context, c Caller, w ztree.Write) (Resul
 	return result(plan, r), nil
 }
 
-// count updates GateCounts if a gate changed the outcome of a write.
-func (b *Backend) count(plan ztree.Plan, r *statepb.Result) {
+// count updates GateCounts if a gate changed the outcome of a write. before is the view in which it was planned.
+func (b *Backend) count(before *state.View, plan ztree.Plan, r *statepb.Result) {
 	switch {
-	case r.Code == statepb.Code_OK && r.Text != "":
-		// A success carries a text only if a gate dropped the write.
-		b.late.Add(1)
+	case before.IsDroppedWrite(r):
+		b.droppedCommits.Add(1)
 	case r.Code == statepb.Code_NO_NODE && plan.Command.GetDeleteZnode() != nil:
 		if _, there := b.view.Load().Znode(plan.Command.GetDeleteZnode().Path); there {
-			b.guarded.Add(1)
+			b.refusedDeletes.Add(1)
 		}
 	}
 }
@@ -98,5 +97,5 @@ func (b *Backend) count(plan ztree.Plan, r *statepb.Result) {
 // partition owners that were acknowledged but dropped. GateDelete counts deletes of another
 // member's owner znode that got NONODE.
 func (b *Backend) GateCounts() map[state.Gate]int64 {
-	return map[state.Gate]int64{state.GateCommit: b.late.Load(), state.GateDelete: b.guarded.Load()}
+	return map[state.Gate]int64{state.GateCommit: b.droppedCommits.Load(), state.GateDelete: b.refusedDeletes.Load()}
 }

@@ -71,7 +71,7 @@ func (b *Backend) Write(ctx context.Context, c Caller, w ztree.Write) (Result, e
 			case stale && w.Judged != nil:
 				return Result{Index: id.Index(r.Index), Stale: true}, nil
 			}
-			b.count(plan, r)
+			b.count(t.State(), plan, r)
 		}
 		return result(plan, r), nil
 	}
@@ -158,7 +158,7 @@ func result(plan ztree.Plan, r *statepb.Result) Result {
 	case res.Code == jute.NoAuth, res.Code == jute.BadArguments, res.Code == jute.SystemError:
 		res.Reason = r.Text
 	case r.Code == statepb.Code_OK:
-		res.Reason = r.Text // set if a gate acknowledged the write without applying it
+		res.Reason = r.Text // only logged; it explains a dropped write
 	}
 	return res
 }

@@ -254,8 +254,10 @@ func TestGateCountsOnlyInterventions(t *testing.T) {
 		c.create("/a", "", 0)
 		c.want(jute.BadVersion, jute.OpDelete, &jute.PathVersion{Path: "/a", Version: 9})
 		c.want(jute.NoNode, jute.OpDelete, &jute.PathVersion{Path: "/none", Version: -1})
-		n.interceptProposals(always(&statepb.Result{Text: "a late commit was dropped"}, nil))
-		c.must(jute.OpSetData, &jute.SetDataRequest{Path: "/a", Version: -1})
+		for _, r := range []*statepb.Result{{Parts: []*statepb.Result{{Code: statepb.Code_OFFSET_STALE}}}, {Text: "a remark"}, {Text: "another"}} {
+			n.interceptProposals(always(r, nil))
+			c.must(jute.OpSetData, &jute.SetDataRequest{Path: "/a", Version: -1})
+		}
 		counts := n.b.GateCounts()
 		if counts[state.GateCommit] != 1 || counts[state.GateDelete] != 0 {
 			t.Error(counts)

@@ -181,7 +181,7 @@ func (p *pipeline) propose(ctx context.Context) (overall Result, results [][]Res
 	for i, r := range all.Parts {
 		switch plans := p.requests[i].plans; {
 		case p.requests[i].Op != jute.OpMulti:
-			p.backend.count(plans[0], r)
+			p.backend.count(p.before, plans[0], r)
 			results[i] = []Result{result(plans[0], r)}
 		case r.Code != statepb.Code_OK:
 			// r.Value is the index of the part that failed.

@@ -146,7 +146,9 @@ func TestCommitsOfAMixedGroup(t *testing.T) {
 	set := func(o *pb.Origin, p, data string) *pb.Command {
 		return &pb.Command{Origin: o, Body: &pb.Command_SetZnode{SetZnode: &pb.SetZnode{Path: "/consumers/g/offsets/t/" + p, Data: []byte(data), Version: -1}}}
 	}
-	f.ok(set(sessions["a"], "1", "5"))
+	if r := f.ok(set(sessions["a"], "1", "5")); !f.s.View().IsDroppedWrite(r) {
+		t.Errorf("a zombie's write has the result %v", r)
+	}
 	if f.offset(1) != 30 {
 		t.Errorf("a zombie set the offset to %d", f.offset(1))
 	}

@@ -262,7 +262,7 @@ func (s *groupsOwner) ignoreWriteAfterReset(session int64, p Path) *statepb.Resu
 		return nil
 	}
 	path := offsetZnodePath(p.Group, p.Topic, p.Partition)
-	res := &statepb.Result{Zxid: int64(s.meta.ZXID), Path: path, Text: path + " was reset: not applied"}
+	res := markDropped(&statepb.Result{Zxid: int64(s.meta.ZXID), Path: path, Text: path + " was reset: not applied"}, s.meta.Level)
 	if z, stored := s.read.znodes.get(znodeKey(path)); stored {
 		res.Stat = z.stat()
 		return res

@@ -90,8 +90,8 @@ func (s *offsetsOwner) writeOffsetZnode(session int64, p Path, c *statepb.SetZno
 	by := s.committer(session, p.Group)
 	// A late write is dropped, but reported as a success (offsets_commits_holders.go).
 	if old, late := s.lateWrite(session, by, p); late && s.mayHaveOwned(session, p.Group) {
-		return &statepb.Result{Zxid: int64(s.meta.ZXID), Path: c.Path, Stat: offsetStat(old),
-			Text: fmt.Sprintf("%s: %s has lost the partition and others have committed since: not applied", c.Path, by)}
+		return markDropped(&statepb.Result{Zxid: int64(s.meta.ZXID), Path: c.Path, Stat: offsetStat(old),
+			Text: fmt.Sprintf("%s: %s has lost the partition and others have committed since: not applied", c.Path, by)}, s.meta.Level)
 	}
 	n, ok := s.parseOffset(c.Data)
 	if !ok {

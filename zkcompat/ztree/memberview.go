@@ -42,7 +42,8 @@ func (tr Tree) MemberView(o Observer) (own jvmconsumer.MemberView, ok bool) {
 	return own, ok
 }
 
-// OmitsPartitions reports whether o's partition maps are those of a member view or an interim generation.
+// OmitsPartitions reports whether o's partition maps are those of a member view or lack what Kafka-protocol
+// members held (state.ZooKeeperGroup.Omitted).
 func (tr Tree) OmitsPartitions(o Observer) (omits bool) {
 	tr.s.GroupsOf(o.Session, func(group string) bool {
 		g, ok := tr.s.ZooKeeperGroup(group)
