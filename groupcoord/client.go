@@ -2,10 +2,10 @@ package groupcoord
 
 import (
 	"context"
-	"crypto/rand"
 	"fmt"
 	"log/slog"
 	"time"
+	"uuid"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -92,10 +92,7 @@ func nonce(req kmsg.Request) string {
 	default:
 		return ""
 	}
-	var u [16]byte
-	_, _ = rand.Read(u[:]) // never fails
-	u[6], u[8] = u[6]&0x0f|0x40, u[8]&0x3f|0x80
-	return fmt.Sprintf("%x-%x-%x-%x-%x", u[:4], u[4:6], u[6:8], u[8:10], u[10:])
+	return uuid.NewV4().String()
 }
 
 // findCoordinatorTimeout limits Ask's retries, so that a partitioned node sends its clients
