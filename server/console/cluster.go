@@ -33,7 +33,7 @@ const (
 const (
 	stopped = "Stopped"
 	silent  = "Unreachable"
-	fenced  = "Fenced"
+	fenced  = "Fenced" // it runs, but the controller treats it as down
 )
 
 // clusterBody is what the page of the cluster shows.

@@ -1,34 +1,18 @@
 package console
 
 import (
-	"slices"
-
 	"github.com/barnabas-mq/barnabas/groupcoord"
-	"github.com/barnabas-mq/barnabas/internal/cluster/display"
-	"github.com/barnabas-mq/barnabas/internal/cluster/lag"
-	"github.com/barnabas-mq/barnabas/raftmeta/acl"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// visibleSides measures a group in the topics that the user may describe. logs may be nil.
-func visibleSides(v *visit, group string, logs *groupcoord.LagLogs) []groupcoord.LagSide {
-	sides := groupcoord.MeasureLag(v.view, group, logs)
-	for i := range sides {
-		sides[i].Restrict(func(topic string) bool { return v.may(acl.Describe, acl.Topic, topic) })
-		v.partitions += len(sides[i].Partitions) // the count lengthens the page's refresh interval (visit.pause)
-	}
-	return sides
-}
-
-// position is a row of a group's partitions.
+// position is a row in the table of a group's partitions: the committed offset, the log's offsets and their consumer.
 type position struct {
 	groupcoord.LagPartition
-	Reader string
+	Reader string // the member that consumes it
 
-	separate bool // of a separate ZooKeeper side
+	separate bool // it is that of ZooKeeper-based members whose offsets are separate from the Kafka-protocol members'
 }
 
-// positions returns a group's positions in the topics that the user may describe. logs may be nil.
+// positions returns a group's positions in the topics that the user may describe. Without logs, they have no lag.
 func positions(v *visit, group string, logs *groupcoord.LagLogs) []position {
 	return positionsOf(visibleSides(v, group, logs))
 }
@@ -42,96 +26,43 @@ func positionsOf(sides []groupcoord.LagSide) (out []position) {
 	return out
 }
 
-// Lag returns the records of the partition's lag, or -1 if it has no number.
-func (p *position) Lag() int64 {
-	if p.Gone || p.Optional || !p.IsMeasured() {
-		return -1
+// unknownLag is the result of recordsBehind for a partition whose lag has no number.
+const unknownLag = -1
+
+// recordsBehind returns the partition's lag in records, or unknownLag.
+func (p *position) recordsBehind() int64 {
+	switch {
+	case p.Gone:
+		return unknownLag // the partition was deleted
+	case p.Optional:
+		return unknownLag // the group has no commit in it, and is not known to read it
+	case !p.IsMeasured():
+		return unknownLag // its leader has not reported the offsets that the lag needs
 	}
-	return p.LagPartition.Lag().Records
+	return p.Lag().Records
 }
 
+// lagCell shows the partition's lag, or why it has none.
 func (p *position) lagCell() cell {
+	mayNotBeRead := p.Optional
+	// Without a commit, the lag counts from the log start offset, which a leader of barnabas 0.10.0 does not report.
+	lacksLogStart := p.Lag().WithoutStart > 0
 	switch {
 	case p.Gone:
 		return textOr("", "partition deleted")
-	case p.Optional, p.LagPartition.Lag().WithoutStart > 0:
+	case mayNotBeRead, lacksLogStart:
 		return textOr("", "not counted")
 	}
-	return numberOr(p.Lag(), "unknown")
+	return numberOr(p.recordsBehind(), "unknown")
 }
 
 // note says what the partition's lag omits.
 func (p *position) note() string {
-	t := p.LagPartition.Lag()
-	switch {
-	case t.Deleted > 0:
-		return number(t.Deleted) + " more were deleted"
-	case t.PastEnd > 0:
+	switch lag := p.Lag(); {
+	case lag.Deleted > 0: // retention has passed the committed offset
+		return number(lag.Deleted) + " more were deleted"
+	case lag.PastEnd > 0:
 		return "offset past the end"
 	}
 	return ""
-}
-
-// groupLag is the lag of each side of a group that is in use. A separate ZooKeeper side comes last.
-type groupLag []lag.Total
-
-func lagOf(sides []groupcoord.LagSide) (l groupLag) {
-	for _, s := range sides {
-		l = append(l, s.Total())
-	}
-	return l
-}
-
-// sum is for sorting and for the chart. The pages show the sides apart, as the commands do.
-func (l groupLag) sum() (records int64) {
-	for _, t := range l {
-		records += t.Records
-	}
-	return records
-}
-
-// Number returns the lag of the first side.
-func (l groupLag) Number() string { return l[0].Format(display.Thousands) }
-
-// OtherSide returns the lag of the second side, or "".
-func (l groupLag) OtherSide() string {
-	if len(l) == 1 {
-		return ""
-	}
-	return separateSide + ": " + l[1].Format(display.Thousands)
-}
-
-// Notes returns what the lag includes and omits.
-func (l groupLag) Notes() []string {
-	notes := l[0].Notes()
-	for _, t := range l[1:] {
-		for _, note := range t.Notes() {
-			notes = append(notes, separateSide+": "+note)
-		}
-	}
-	return notes
-}
-
-// briefNotes returns the lag of the second side and what each lag includes and omits, one per line.
-func (l groupLag) briefNotes() (c cell) {
-	notes := l[0].BriefNotes()
-	for _, t := range l[1:] {
-		notes = slices.Concat(notes, []string{l.OtherSide()}, t.BriefNotes())
-	}
-	for _, note := range notes {
-		c = c.and(note)
-	}
-	return c
-}
-
-// Lags returns each group's lag in the partitions that logs has.
-func Lags(v *state.View, logs *groupcoord.LagLogs) map[Subject]Reading {
-	out := map[Subject]Reading{}
-	walker := groupcoord.LagWalker{View: v, Logs: logs}
-	for g := range v.Groups {
-		if g.Name != "" { // that one has no page, and would be taken for the whole node
-			out[Subject{Group: g.Name}] = Reading{Lag: lagOf(walker.Sides(g)).sum()}
-		}
-	}
-	return out
 }

@@ -7,7 +7,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 )
 
-// visibleStalls returns the stalled partitions of a group, or of all groups for "", by group. It leaves out the
+// visibleStalls returns the partitions in which records wait for a group that has members but makes no progress
+// there. It covers one group, or all for "", by group. It leaves out the
 // topics that the visitor may not describe. The leaders look for stalls in the background, so asking is cheap.
 func visibleStalls(v *visit, group string) map[string][]display.Stall {
 	stalls, _ := v.node.GroupStalls(v.Context(), group) // the lag of a silent broker's partitions is shown as unknown

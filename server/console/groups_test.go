@@ -208,7 +208,7 @@ func TestLagOutliers(t *testing.T) {
 		var got []int64
 		for _, p := range all {
 			if isOutlier(&p) {
-				got = append(got, p.Lag())
+				got = append(got, p.recordsBehind())
 			}
 		}
 		if fmt.Sprint(got) != want {

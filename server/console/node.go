@@ -77,12 +77,12 @@ type Client struct {
 	Old      string // requests that Apache Kafka 4 does not serve; "": there was none
 }
 
-// Report describes one node's health and resources.
+// Report is a node's own description of its health and resources.
 type Report struct {
 	Broker  id.BrokerID    // id.NoBroker until the node is a broker
 	Silent  bool           // the node did not respond
 	Serves  bool           // it is ready for clients
-	Reasons []admin.Reason // why it is not ready, or degraded
+	Reasons []admin.Reason // the problems that keep it from being ready or healthy
 	Free    int64          // bytes on all of its disks; -1: unknown
 	History []Sample
 	Removed string // why it was removed from the cluster; empty for a member

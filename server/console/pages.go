@@ -4,29 +4,9 @@
 // package also has the routes of the admin API that share the pages' code: /v1/checkup and the lists of changes,
 // clients and unused topics.
 //
-// Pages holds the HTTP handlers, which reach the cluster through Node. A visit is one request, with
-// its user (the visitor) and one immutable metadata view. A change is a form that modifies the
-// cluster, and a list is a paginated table whose columns render cells. ask sends a Kafka request as
-// the visitor. History and ClientHistory record a node's load and clients.
-//
-// A plan is what a change will do, shown for confirmation. A finding is a problem or a risk. The
-// checkup lists the findings of `barnabas cluster doctor`, and package doctor finds the risks among them.
-// A silent broker did not respond. A position is a group's progress in one partition. The sides of a group
-// are its ZooKeeper-based members and its Kafka-protocol members; separate sides share neither partitions nor
-// offsets. A type named *Body is the data of one page's template, which reads its exported fields.
-//
-// Other terms that several files share:
-//   - Report: a node's description of its own health. Each of its problems is a reason (admin.Reason).
-//   - Basis: the facts on which a plan rests. If they change before its confirmation, it is previewed again.
-//   - Use: a client's writing or reading of a topic, as the brokers record it (package topicuse). Its coverage
-//     says since when they have recorded, and which of them did not report.
-//   - Legacy client: one that needs ZooKeeper, or a request version that Apache Kafka 4 has removed.
-//   - Claim: the znode with which a ZooKeeper-based consumer owns a partition.
-//   - Stalled partition: one in which records wait for a group that has members but makes no progress there.
-//   - Fenced broker: one that the controller treats as down. A demoted one has given up leadership because its
-//     disk is slow.
-//   - Recovery point: a state of the cluster that can be restored from the backup in object storage.
-//   - Delete delay: the time for which a deleted topic can be undeleted.
+// Pages holds the HTTP handlers, which reach the cluster through Node. Each request is a visit. A page's function
+// returns the data of its template (the types named *Body), in which a list is a table. A form that modifies the
+// cluster is a change.
 //
 // Users have the same permissions as on the Kafka port: requests to brokers carry their principal,
 // and pages check ACLs before showing metadata directly.
@@ -127,7 +107,7 @@ func (p *Pages) Pages() map[string]http.HandlerFunc {
 	return out
 }
 
-// visit is one request for a page.
+// visit is one request for a page, with its user (the visitor) and the snapshot of the metadata that the page shows.
 type visit struct {
 	*http.Request
 	admin.Visitor

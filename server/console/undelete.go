@@ -18,7 +18,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// deletedTopics returns the topics within their delete delay that the visitor may see, in order of expiry.
+// deletedTopics returns the topics that can still be undeleted, being within their delete delay, and that the visitor
+// may see, in order of expiry.
 func deletedTopics(v *visit) []*state.DeletedTopic {
 	if !v.mayDescribeCluster() {
 		return nil
