@@ -5,7 +5,7 @@
 //
 // A request is either a Kafka group request (Client.Ask) or a metadata command (Client.Do), such as
 // a ZooKeeper-based consumer's claim of a partition. The coordinator may park (hold) it, which
-// defers the response. A view is a node's immutable snapshot of the metadata at one Raft index.
+// defers the response.
 //
 // Client and Driver are safe for concurrent use. The state machine runs on Driver.Run's goroutine;
 // a second one matches subscription patterns at the start of a term. No goroutine of a Client

@@ -38,14 +38,14 @@ func (c *Coordinator) load(row *state.Group) {
 	c.WatchUnused(g)
 }
 
-// extendSessions credits all members with the duration of a process stall.
-func (c *Coordinator) extendSessions(stall time.Duration) {
+// extendSessions credits all members with the duration of a pause of the process.
+func (c *Coordinator) extendSessions(pause time.Duration) {
 	for _, g := range c.All {
 		for _, s := range g.Sessions {
-			s.Pardon(c.Now, stall)
+			s.Pardon(c.Now, pause)
 		}
 		if g.SyncBy != core.Never {
-			g.SyncBy += stall
+			g.SyncBy += pause
 		}
 	}
 }

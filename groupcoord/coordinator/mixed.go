@@ -34,7 +34,7 @@ import (
 // A plan (mixed_plan.go) holds the placeholders and two layouts, which say what the published and the
 // next member list leave to the members. With member views, each consumer instead reads a list that has
 // only itself, and the coordinator assigns both sides (package zookeeper). The sides are unrelated if they
-// share no topic. An evaluation is one re-evaluation of a group.
+// share no topic.
 
 // mixedGroups connects the two sides by implementing group.Others and zookeeper.Others. Every method that
 // consults the plan may recompute it, and may schedule an evaluation.

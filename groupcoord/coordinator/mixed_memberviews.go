@@ -127,7 +127,7 @@ func (c *mixedGroups) Shared(group string) sticky.Shared {
 	// The consumers assign for themselves. The members use the equivalent assignor, once the claims have
 	// shown which that is.
 	m := c.plan(group)
-	isRange, isRoundRobin := m.assignors == predict.Range.Only(), m.assignors&predict.Range.Only() == 0
+	isRange, isRoundRobin := m.assignors == predict.Range.Only(), !m.assignors.Has(predict.Range)
 	if len(m.placeholders) == 0 || !isRange && !isRoundRobin {
 		return sticky.Shared{}
 	}

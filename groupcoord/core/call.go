@@ -20,7 +20,7 @@ const RetryAfter = 100 * time.Millisecond
 // everything else lasts for the term.
 type Call struct {
 	View *state.View
-	Now  time.Duration
+	Now  time.Duration // the reading of the coordinator's clock, on which all its times are durations
 	// Next is when Expire is due. It is never later than a pending deadline. It may be earlier,
 	// because At only lowers it: Expire recomputes it from the deadlines that remain.
 	Next time.Duration

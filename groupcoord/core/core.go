@@ -2,14 +2,9 @@
 // deterministic: it does no I/O and reads no clock.
 //
 // A Coordinator receives Requests, proposal results, metadata changes and the time, all on one
-// goroutine. It returns Actions, which the driver (package groupcoord) executes. Only Apply changes
-// the metadata. A Coordinator holds just parked requests and deadlines, which end with its Raft
-// term.
-//
-// Apply is the replicated state machine's (package state), and a view is an immutable snapshot of
-// its metadata. A parked or held request is one whose response is deferred. A Call is one call of
-// the Coordinator. A gate is a safeguard that delays or rejects requests of ZooKeeper-based
-// consumers. A group's history is the stored list of its recent rebalances and rejected joins.
+// goroutine. It returns Actions, which the driver (package groupcoord) executes. Only the metadata state
+// machine (package state) changes the metadata. A Coordinator holds just deadlines and the requests whose
+// responses it defers, and both end with its Raft term.
 //
 // Subscribers is the index from topics to the groups that subscribe to them.
 package core

@@ -8,7 +8,7 @@
 // partition, waits for its own view to reach that index, and writes the differences. A deposed
 // leader cannot append, so the last value of each key converges to the metadata.
 //
-// A view is an immutable snapshot of the metadata at one Raft index. A partition is loaded once its
+// A partition is loaded once its
 // comparison with a view has begun, and a key is dirty if it has changed since. A round is one pass that
 // compares the partitions that are not loaded, and writes the dirty keys of the others.
 //

@@ -1,5 +1,5 @@
 // Package group holds the in-memory state shared by the classic, consumer, streams and share
-// protocols: Groups, each Group's parked requests, and its members' Sessions. The package is
+// protocols: Groups, each Group's deferred requests, and its members' Sessions. The package is
 // deterministic: it does no I/O and reads no clock.
 //
 // A request edits a Draft of the group's metadata row. The draft is proposed at the end of the
@@ -7,14 +7,8 @@
 // flight at most. Requests that may change the group queue behind it; heartbeats and commits do
 // not. Nothing here is safe for concurrent use.
 //
-// A row is a record in the Raft-replicated metadata, and a view is an immutable snapshot of that
-// metadata. A parked request is one whose response is deferred. All state here lasts for one Raft
-// term. The row also keeps a history of recent rebalances for operators (explain.go).
-//
-// Under server-side assignment (consumer, streams and share groups), the coordinator computes each member's
-// target, and Row.Generation is the group epoch. A mixed group also has ZooKeeper-based consumers (Others).
-// Apply is the metadata state machine, which may reject a put. Times are durations on the coordinator's
-// clock, and a deadline of core.Never is never reached.
+// All state here lasts for one Raft term. The row also keeps a history of recent rebalances for operators
+// (explain.go). Under server-side assignment (consumer, streams and share groups), Row.Generation is the group epoch.
 package group
 
 import (

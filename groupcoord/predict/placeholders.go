@@ -135,7 +135,7 @@ func (p Assignors) placeholderSizes(
 	// Start from the count for the strictest assignor. There is nothing to search for if no topic has
 	// readers, or if that assignor cannot work and range is no candidate either.
 	sizes, err := sizesFor(RoundRobin011, consumers, partitions, readers)
-	if err != nil && p&Range.Only() == 0 || err == nil && len(sizes) == 0 {
+	if err != nil && !p.Has(Range) || err == nil && len(sizes) == 0 {
 		return sizes, err
 	}
 	size := 1

@@ -50,21 +50,26 @@ func (s Assignor) String() string {
 	return [...]string{"range", "roundrobin (up to 0.11)", "roundrobin (from 1.0)"}[s]
 }
 
-// Assignors is a bit set of the assignors that a group's consumers may be using. It is persisted in
-// ZooKeeperGroup.Strategy, so values must not change: 1 and 2 are the round-robins, and 0 is unknown.
-// Range is 4. These bits are unrelated to the values of Assignor, and Only converts from one to the other.
-//
-// state.ZooKeeperGroup is the coordinator's stored row for a group's ZooKeeper-based members. It holds their generation:
-// the frozen copy of registrations and topics from which they compute their shares.
+// Assignors is the set of the assignors that a group's consumers may be using.
 type Assignors int32
 
-// AnyAssignor contains all assignors.
-const AnyAssignor Assignors = 7
+// The sets are stored in state.ZooKeeperGroup.Strategy, so their values must not change. A stored 0 means AnyAssignor.
+const (
+	onlyRoundRobin011 Assignors = 1
+	onlyRoundRobin10  Assignors = 2
+	onlyRange         Assignors = 4
+
+	// AnyAssignor contains all assignors.
+	AnyAssignor = onlyRoundRobin011 | onlyRoundRobin10 | onlyRange
+)
 
 // Only returns the set that contains just s.
 func (s Assignor) Only() Assignors {
-	return [...]Assignors{Range: 4, RoundRobin011: 1, RoundRobin10: 2}[s]
+	return [...]Assignors{Range: onlyRange, RoundRobin011: onlyRoundRobin011, RoundRobin10: onlyRoundRobin10}[s]
 }
+
+// Has reports whether the set contains s.
+func (p Assignors) Has(s Assignor) bool { return p&s.Only() != 0 }
 
 // AssignorsOf returns the set stored in a generation, or AnyAssignor.
 func AssignorsOf(row *state.ZooKeeperGroup) Assignors {
@@ -77,7 +82,7 @@ func AssignorsOf(row *state.ZooKeeperGroup) Assignors {
 // List returns the assignors in the set.
 func (p Assignors) List() (out []Assignor) {
 	for s := Range; s <= RoundRobin10; s++ {
-		if p&s.Only() != 0 {
+		if p.Has(s) {
 			out = append(out, s)
 		}
 	}

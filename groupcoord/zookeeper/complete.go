@@ -24,14 +24,18 @@ import (
 //
 // If the members have their own member views, reconciler.go decides on completion instead.
 
-// isInForce reports whether consumers read a generation instead of the live tree. row may be nil, or have no
+// isInForce reports whether consumers read a generation instead of the actual znodes. row may be nil, or have no
 // number if it only stores reservations.
 func isInForce(row *state.ZooKeeperGroup) bool { return row.Generation() > 0 && !row.Withdrawn }
 
 // isBeingClaimed reports whether a generation is in force and not yet complete.
 func isBeingClaimed(row *state.ZooKeeperGroup) bool { return isInForce(row) && !row.Complete }
 
-// generation tracks the published generation and its claims.
+// generation tracks the published generation and its claims. A generation is a numbered, frozen copy of the
+// registrations and topics, which consumers read instead of the actual znodes. Its publication gives each consumer one
+// watch event. It is complete once every partition is claimed, or nobody will claim the rest. A withdrawn one only
+// records that consumers read the actual znodes again. A claim was made after the publication if its Czxid is above
+// the generation's Zxid.
 //
 // Invariants: the fields describe generation number, and begin resets them. missing is nil unless the
 // members share a view.
@@ -40,7 +44,7 @@ type generation struct {
 	sched *schedule
 	live  *membership
 
-	row       *state.ZooKeeperGroup // as of the last refresh; nil if there is none
+	row       *state.ZooKeeperGroup // as stored, at the last refresh; nil if there is none
 	number    int32                 // of row
 	began     time.Duration         // when it was published, or seen first in this term
 	published map[string]parsed     // its registrations by member ID
@@ -257,8 +261,8 @@ func (gn *generation) completeIfDue(takeGateUse func() []string) {
 	if !isBeingClaimed(gn.row) || gn.row.Coordinated {
 		return
 	}
-	mayPut := gn.sched.mayPut()
-	if !mayPut {
+	mayPropose := gn.sched.mayPropose()
+	if !mayPropose {
 		return
 	}
 	quietAt := gn.claimedAt + claimsQuiet
@@ -283,7 +287,7 @@ func (gn *generation) completeIfDue(takeGateUse func() []string) {
 func (gn *generation) complete(waitedFor string, gateUse []string) {
 	record := &statepb.Rebalance{WaitedMs: (gn.Now - gn.began).Milliseconds(), WaitedFor: waitedFor, Holds: gateUse}
 	cmd := &statepb.CompleteGeneration{Group: gn.name, Generation: gn.row.Number, Rebalance: record}
-	gn.sched.put(&statepb.Command{Body: &statepb.Command_CompleteGeneration{CompleteGeneration: cmd}})
+	gn.sched.propose(&statepb.Command{Body: &statepb.Command_CompleteGeneration{CompleteGeneration: cmd}})
 }
 
 // firstMissing describes the partitions still unclaimed after CompleteWithin.
@@ -316,7 +320,7 @@ func (gn *generation) noteDispute(h *parked) {
 	owner := gn.View.Holding(gn.name, h.topic, h.partition).Owner
 	switch {
 	case gn.row == nil:
-		return // the members read the live tree, and may have seen different lists
+		return // the members read the actual znodes, and may have seen different lists
 	case owner == nil:
 		return // no consumer has the partition
 	case owner.Stat.Session() == h.session:

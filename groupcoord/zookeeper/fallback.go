@@ -44,7 +44,7 @@ func (md *mode) withdrawFallback(memberID string) {
 	}
 }
 
-// configure changes one setting of the group. It depends on no other state, so it need not wait for a put.
+// configure changes one setting of the group. It depends on no other state, so it need not wait for a proposal.
 func (md *mode) configure(entry *statepb.ConfigEntry) {
 	md.Propose(&statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{
 		Type: state.GroupConfigs, Name: md.name, ZnodeVersion: -1, Entries: []*statepb.ConfigEntry{entry}}}})

@@ -258,8 +258,8 @@ func (f *fixture) row() *state.ZooKeeperGroup {
 
 // history returns the latest entry of the group's history.
 func (f *fixture) history() *state.Rebalance {
-	head, _ := f.view().Group("g")
-	return head.Rebalances[len(head.Rebalances)-1]
+	kafkaGroup, _ := f.view().Group("g")
+	return kafkaGroup.Rebalances[len(kafkaGroup.Rebalances)-1]
 }
 
 // countProposals counts the coordinator's own proposals with a body of type T.
@@ -399,9 +399,9 @@ func (f *fixture) putGroup(put *pb.PutGroup) {
 	put.Group = "g"
 	put.ProtocolType = "consumer"
 	put.Generation = 1
-	if head, ok := f.view().Group("g"); ok {
-		put.GroupVersion = head.Version
-		put.Generation = head.Generation + 1
+	if kafkaGroup, ok := f.view().Group("g"); ok {
+		put.GroupVersion = kafkaGroup.Version
+		put.Generation = kafkaGroup.Generation + 1
 	}
 	if len(put.Members) > 0 {
 		put.State = pb.GroupState_GROUP_STABLE

@@ -8,9 +8,6 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// This file orders the work on one group. advance is the group's evaluation: it refreshes the published and the
-// wanted generation, and then runs each component's steps. The package comment lists the components.
-
 // group connects the components of one group's state, and calls them in order. Its fields never change.
 type group struct {
 	scope
@@ -56,7 +53,7 @@ func (g *group) beginGeneration(row *state.ZooKeeperGroup) {
 	g.gen.begin(row, len(g.requests.claims) > 0)
 }
 
-// refresh loads the published generation and, if the membership is stale, compares it with the live tree.
+// refresh loads the published generation and, if the membership is stale, compares it with the actual znodes.
 func (g *group) refresh() {
 	row, _ := g.View.ZooKeeperGroup(g.name)
 	if row.Generation() != g.gen.number {
@@ -82,7 +79,8 @@ func (g *group) refresh() {
 	g.batch.compare(before.digest)
 }
 
-// advance gives each component its evaluation. Only one of them can propose, so the order is their priority.
+// advance evaluates the group: it refreshes the published and the wanted generation, and lets each component decide
+// whatever it can decide now. Only one of them can propose, so the order is their priority.
 func (g *group) advance() {
 	g.sched.beginEvaluation()
 	g.refresh()
@@ -121,8 +119,8 @@ func (g *group) isIdle() bool {
 		return false
 	case len(g.failures.failed) > 0:
 		return false // a session may have to be expired
-	case g.sched.putting != 0 || g.sched.retryAt > g.Now:
-		return false // a put is in flight, or may have to be repeated
+	case g.sched.proposal != 0 || g.sched.retryAt > g.Now:
+		return false // a proposal is in flight, or may have to be repeated
 	}
 	return g.batch.since == core.Never
 }
@@ -151,11 +149,11 @@ func (g *group) publishIfDue() {
 	enabled := g.usesGenerations()
 	inForce := isInForce(g.gen.row)
 	hasChanges := g.batch.since != core.Never
-	mayPut := g.sched.mayPut()
+	mayPropose := g.sched.mayPropose()
 	switch {
-	case !mayPut:
+	case !mayPropose:
 	case !enabled && !inForce:
-		// The members read the live tree.
+		// The members read the actual znodes.
 	case hasChanges:
 		g.publishChanges(enabled, inForce) // if the gate is off, the withdrawal follows
 	case !enabled:

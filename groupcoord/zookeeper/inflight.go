@@ -32,7 +32,7 @@ func (f *inFlight) nextOrder() int {
 	return f.arrivals
 }
 
-func (f *inFlight) beginPut(r core.RequestID, group string) { f.puts[r] = group }
+func (f *inFlight) beginOwnProposal(r core.RequestID, group string) { f.puts[r] = group }
 
 func (f *inFlight) endPut(r core.RequestID) (group string, ok bool) {
 	group, ok = f.puts[r]

@@ -13,15 +13,10 @@ import (
 
 // This file publishes interim generations, which keep partitions read while a Kafka-protocol member is busy.
 //
-// Terms:
-//   - A consumer is a ZooKeeper-based member of a group. A mixed group also has Kafka-protocol members.
-//   - A generation is what the consumers read to compute their assignment: the member list, and each topic's
-//     partition map (the data of /brokers/topics/<topic>). A consumer's share follows from its place in the list.
-//   - A placeholder is a fake consumer in that list, whose partitions go to the Kafka-protocol members.
-//   - Such a member holds a partition from its assignment until it has released it.
-//   - A newcomer is a registered consumer that the published generation lacks, or has with another subscription.
-//     It waits for a generation that includes it: its broker delays its registration, or else its read of the maps.
-//   - A generation is complete once all its partitions are claimed, or nobody will claim the rest.
+// ZooKeeper-based consumers compute their shares from a generation's member list and from each topic's partition map
+// (the data of /brokers/topics/<topic>). In a mixed group, that list has fake consumers (placeholders), whose
+// partitions go to the Kafka-protocol members. A consumer that the published generation lacks (a newcomer) waits for
+// the next one: its broker delays its registration, or else its read of the maps.
 //
 // Any change can move the placeholders' partitions, so the next regular generation waits until the Kafka-protocol
 // members have released what they lose. A member that does not poll can take minutes to do so.
@@ -38,17 +33,6 @@ import (
 // Invariant: an interim generation omits every partition that a Kafka-protocol member holds when it is published.
 // The full maps after a fallback do not guarantee that (canRepeatInterrupted). Even then no partition gets two
 // readers, because the metadata state machine (Apply) refuses the claim of one that such a member holds.
-//
-// The methods belong to batch, which collects the changes that await publication, with their reasons (why) for the
-// group's history. Those named turn... run in the group's evaluation, one pass that decides whatever can be decided now.
-// They use these fields:
-//
-//	gen.row    the published generation (state.ZooKeeperGroup), or nil, which its methods accept; state.Shown is a member
-//	live.want  the next regular generation, as the current registrations call for
-//	View       the current metadata
-//	mode       what is known about the consumers, such as the group's setting that records a fallback
-//	sched      the group's next evaluation, and its proposals to the metadata log
-//	others     answers questions about the Kafka-protocol members, as does assignor
 
 // busyAfter is how long the group waits before an interim generation. It exceeds the default heartbeat
 // intervals of both protocols, so that members that poll in time cause none.
@@ -258,7 +242,7 @@ func (bt *batch) withoutPlaceholders() *statepb.PublishGeneration {
 // Kafka-protocol members.
 func (bt *batch) proposeBridge(next *statepb.PublishGeneration) {
 	next.Strategy = bt.others.Assignors(bt.name)
-	bt.sched.put(&statepb.Command{
+	bt.sched.propose(&statepb.Command{
 		Body: &statepb.Command_PublishGeneration{PublishGeneration: next},
 	})
 }

@@ -11,8 +11,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// membership is what the live tree says about a group: its registrations, and the generation that they
-// call for.
+// membership reads a group's registrations: the znodes below /consumers/<group>/ids, each with the topic names or the
+// topic filter of one consumer. From them it computes want, the member list and topics that the consumers should see.
+// They see that once it is published as the next generation (publish.go).
 //
 // Invariant: unless stale is set, want, regs and families match the metadata.
 type membership struct {
@@ -24,13 +25,14 @@ type membership struct {
 	fresh    map[string]parsed // registrations parsed since then
 	families map[string]int    // count of valid registrations per client library family
 
-	hasPersistent   bool // the live tree has a registration without a session
-	showsPersistent bool // want includes those
-	separate        bool // want is empty, because the group's sides are separate
+	// What decided which registrations want includes. isOutdated detects a change.
+	separate        bool // none: legacy.sides=separate leaves the group's znodes uncoordinated
+	showsPersistent bool // also those that are persistent znodes, and so have no session
+	hasPersistent   bool // there is such a znode
 }
 
-// mayShowPersistent reports whether generations include registrations without a session. Consumers see them
-// as in ZooKeeper, until Kafka-protocol members join, whose share they must not reduce.
+// mayShowPersistent reports whether generations include persistent registrations. Consumers see them as in
+// ZooKeeper, until Kafka-protocol members join, whose share they must not reduce.
 func (ms *membership) mayShowPersistent() bool {
 	return ms.View.HasConsumers(ms.name) && !ms.waitsForOthers()
 }
@@ -43,40 +45,35 @@ func (ms *membership) isOutdated() bool {
 	return ms.hasPersistent && ms.showsPersistent != ms.mayShowPersistent()
 }
 
-// eachRegistration calls fn for the registrations that the next generation considers, in ascending ID. It
-// also sets hasPersistent, showsPersistent and separate, which isOutdated compares later.
-func (ms *membership) eachRegistration(fn func(memberID string, z *state.Znode) bool) {
-	ms.hasPersistent = false
-	ms.showsPersistent = ms.mayShowPersistent()
-	ms.separate = ms.View.SidesSeparate(ms.name)
-	if ms.separate {
-		return
+// registrationZnodes yields the group's registrations in ascending ID, or none if its znodes are uncoordinated.
+func (ms *membership) registrationZnodes(yield func(memberID string, z *state.Znode) bool) {
+	if !ms.separate {
+		ms.View.ZnodeChildren(state.GroupDir(ms.name)+"/ids", yield)
 	}
-	ms.View.ZnodeChildren(state.GroupDir(ms.name)+"/ids", func(memberID string, z *state.Znode) bool {
-		ms.hasPersistent = ms.hasPersistent || z.Stat.Session() == 0
-		if ms.View.BindsMembers(z) {
-			return fn(memberID, z)
-		}
-		if !ms.showsPersistent || hasFilter(ms.registration(memberID, z).reg) { // no space is reserved for its filter
-			return true
-		}
-		return fn(memberID, z)
-	})
 }
 
-// invalidate makes the next refresh read the live tree and choose the mode again.
+// counts reports whether the next generation considers a registration.
+func (ms *membership) counts(memberID string, z *state.Znode) bool {
+	if ms.View.BindsMembers(z) { // it is that of a running consumer
+		return true
+	}
+	// Only a running consumer reserves metadata space for the topics of its filter (filterspace.go).
+	return ms.showsPersistent && !hasFilter(ms.registration(memberID, z).reg)
+}
+
+// invalidate makes the next refresh read the registrations again, and choose again who assigns the partitions.
 func (ms *membership) invalidate() { ms.stale = true }
 
-// forget drops a cached registration that has no live znode.
+// forget drops a cached registration whose znode is gone.
 func (ms *membership) forget(memberID string) { delete(ms.fresh, memberID) }
 
 // wanted is the content of the next generation, if it were published now.
 type wanted struct {
-	members      []string // IDs of members with valid registrations, sorted
-	topics       []string // subscribed topics, including nonexistent ones, sorted
-	hasFilter    bool     // a member subscribes by a filter, so the generation includes the list of all topics
-	placeholders []*statepb.Placeholder
-	digest       string // hash of all inputs to the members' assignors
+	members      []string               // IDs of members with valid registrations, sorted
+	topics       []string               // subscribed topics, including nonexistent ones, sorted
+	hasFilter    bool                   // a member has a whitelist or blacklist, so the generation includes the list of all topics
+	placeholders []*statepb.Placeholder // fake consumers whose partitions go to the Kafka-protocol members
+	digest       string                 // hash of all inputs to the members' assignors
 	// hides reports whether no member names a topic, and none with a filter may describe it. It is nil
 	// if that cannot happen. Generations cover such topics, in case an ACL reveals them, but the group
 	// must not react to them.
@@ -85,10 +82,13 @@ type wanted struct {
 
 func (w *wanted) isHidden(topic string) bool { return w.hides != nil && w.hides(topic) }
 
-// computeWanted rebuilds want from the live tree, and reports each new or changed registration.
+// computeWanted rebuilds want from the znodes, and reports each new or changed registration.
 // completeWanted must follow.
 func (ms *membership) computeWanted(registered func(memberID string, p parsed)) {
 	ms.stale = false
+	ms.separate = ms.View.SidesSeparate(ms.name)
+	ms.showsPersistent = ms.mayShowPersistent()
+	ms.hasPersistent = false
 	w := wanted{}
 	seen := make(map[string]parsed, len(ms.regs)+1)
 	ms.families = map[string]int{}
@@ -96,13 +96,17 @@ func (ms *membership) computeWanted(registered func(memberID string, p parsed)) 
 	// Members usually have equal subscriptions, so each is evaluated once. Both maps are by parsed.key.
 	added := map[string]bool{}
 	filters := map[string]state.Registration{}
-	writers := map[state.Writer]bool{} // of the filters
-	ms.eachRegistration(func(memberID string, z *state.Znode) bool {
+	writers := map[state.Writer]bool{} // the clients that registered filters, whose ACLs limit what those match
+	for memberID, z := range ms.registrationZnodes {
+		ms.hasPersistent = ms.hasPersistent || z.Stat.Session() == 0
+		if !ms.counts(memberID, z) {
+			continue
+		}
 		old, known := ms.regs[memberID]
 		p := ms.registration(memberID, z)
 		seen[memberID] = p
 		if !p.ok {
-			return true // hide it, or every member's rebalance would fail
+			continue // hide it, or every member's rebalance would fail
 		}
 		subscriptionIsNew := !known || p.key != old.key
 		if old.mzxid != p.mzxid && subscriptionIsNew {
@@ -113,7 +117,7 @@ func (ms *membership) computeWanted(registered func(memberID string, p parsed)) 
 		if hasFilter(p.reg) {
 			filters[p.key] = p.reg
 			writers[writerOf(z)] = true
-			return true
+			continue
 		}
 		if !added[p.key] {
 			for _, t := range p.reg.Topics {
@@ -121,8 +125,7 @@ func (ms *membership) computeWanted(registered func(memberID string, p parsed)) 
 			}
 		}
 		added[p.key] = true
-		return true
-	})
+	}
 	ms.regs = seen
 	clear(ms.fresh)
 	w.hasFilter = len(filters) > 0
@@ -157,7 +160,7 @@ func (ms *membership) mayMatch(r state.Registration, topic string) bool {
 	return isLiteralFilter(r, topic)
 }
 
-// completeWanted adds the parts of want that depend on the mode.
+// completeWanted adds the parts of want that depend on who assigns. coordinated means that the coordinator does.
 func (ms *membership) completeWanted(coordinated bool) {
 	ms.want.placeholders = ms.others.Placeholders(ms.name)
 	ms.want.digest = ms.wantedDigest(coordinated)
@@ -247,7 +250,7 @@ func (ms *membership) mayRead(topic string) bool {
 	return false
 }
 
-// hasSilentMember reports whether a member's session is likely to expire soon.
+// hasSilentMember reports whether a member's session has missed a ping, and so is likely to expire soon.
 func (ms *membership) hasSilentMember() bool {
 	for _, p := range ms.regs {
 		if ms.silent(id.SessionID(p.owner)) {

@@ -302,15 +302,15 @@ func (md *mode) storeSharedReason() {
 	if isStored {
 		return
 	}
-	mayPut := md.sched.mayPut()
-	if !mayPut {
+	mayPropose := md.sched.mayPropose()
+	if !mayPropose {
 		return
 	}
 	explain := &statepb.ExplainSharedView{Group: md.name, Reason: md.sharedBecause, Nonconforming: md.nonconforming}
 	if md.nonconforming != "" && md.View.Level() >= state.GroupFieldsLevel {
 		explain.Nonconformity = uint32(md.nonconformity)
 	}
-	md.sched.put(&statepb.Command{
+	md.sched.propose(&statepb.Command{
 		Body: &statepb.Command_ExplainSharedView{ExplainSharedView: explain},
 	})
 }

@@ -51,8 +51,8 @@ func (np *newPartitions) commitStartOffsets() {
 	if len(np.grown) == 0 {
 		return
 	}
-	mayPut := np.sched.mayPut()
-	if !mayPut {
+	mayPropose := np.sched.mayPropose()
+	if !mayPropose {
 		return
 	}
 	var items []*statepb.OffsetItem
@@ -64,7 +64,7 @@ func (np *newPartitions) commitStartOffsets() {
 	if len(items) == 0 || !np.View.GateOn(np.name, state.GateOffset) {
 		return
 	}
-	np.sched.put(&statepb.Command{Body: &statepb.Command_CommitOffsets{CommitOffsets: &statepb.CommitOffsets{
+	np.sched.propose(&statepb.Command{Body: &statepb.Command_CommitOffsets{CommitOffsets: &statepb.CommitOffsets{
 		Group:      np.name,
 		Generation: -1,
 		From:       statepb.OffsetOrigin_ORIGIN_ZNODE,

@@ -15,7 +15,11 @@ import (
 // for each kind are in joins.go, claims.go and offsets.go. A request is due if something that it waits for has
 // changed. An evaluation normally rechecks only those, and the ones whose deadline has passed.
 
-// requests keeps a group's parked requests.
+// requests keeps the requests whose responses are deferred ("parked"): a registration until its generation is
+// published (joins.go), a claim until the partition is free (claims.go), and an offset read until the previous owner
+// has committed (offsets.go). When the wait reaches its limit (limits.go), the client gets ZooKeeper's response, which
+// for a claim of another member's partition is NODE_EXISTS. Requests of unknown client libraries are never parked.
+// Each kind of wait is a state.Gate, which can be disabled per group.
 //
 // Invariants: each list is in arrival order, a request is in at most one list or else being proposed
 // (inFlight), and every parked request has an evaluation scheduled.

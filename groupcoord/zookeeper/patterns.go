@@ -57,7 +57,8 @@ func supportedFor(r state.Registration, sees func(topic string) bool) bool {
 	return f != nil && f.Err(sees) == nil
 }
 
-// writerOf returns who wrote a registration. A writer that was not recorded sees all topics.
+// writerOf returns the client that last wrote a registration, whose ACLs limit the topics that the member sees. A
+// writer that was not recorded sees all topics.
 func writerOf(z *state.Znode) state.Writer {
 	if z.Writer == nil {
 		return state.Writer{}

@@ -10,7 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// With member views (reconciler.go), a member acknowledges its member view by claiming all of Assigned and releasing all
+// With member views (reconciler.go), a member acknowledges its own by claiming all of Assigned and releasing all
 // of Revoking. A reconciliation compares every member view with the owner znodes. Between two of them, this file
 // counts claims and releases to find when the next is worthwhile. It also detects members that stall, or that
 // do not follow their member view.

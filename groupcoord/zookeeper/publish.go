@@ -106,7 +106,7 @@ func (bt *batch) mayBeReconnecting() bool {
 	})
 }
 
-// publish proposes the wanted generation or, with withdraw, one that lets the members read the live tree.
+// publish proposes the wanted generation or, with withdraw, one that lets the members read the actual znodes.
 func (bt *batch) publish(withdraw bool) {
 	number := int32(1)
 	if bt.gen.row != nil {
@@ -115,8 +115,8 @@ func (bt *batch) publish(withdraw bool) {
 	r := bt.explanation(withdraw)
 	bt.markReported()
 	cmd := &statepb.PublishGeneration{Group: bt.name, Generation: number, Withdraw: withdraw, Rebalance: r}
-	if head, ok := bt.View.Group(bt.name); ok && len(head.Members) > 0 {
-		cmd.GroupVersion = head.Version // fail if assignments changed since Others.GaveUp
+	if kafkaGroup, ok := bt.View.Group(bt.name); ok && len(kafkaGroup.Members) > 0 {
+		cmd.GroupVersion = kafkaGroup.Version // fail if assignments changed since Others.GaveUp
 	}
 	cmd.Strategy = bt.others.Assignors(bt.name)
 	if len(bt.live.want.members) == 0 {
@@ -129,7 +129,7 @@ func (bt *batch) publish(withdraw bool) {
 		cmd.AllTopics = bt.live.want.hasFilter
 		cmd.ListTells = bt.live.topicListNotifies(bt.gen.row)
 	}
-	bt.sched.put(&statepb.Command{Body: &statepb.Command_PublishGeneration{PublishGeneration: cmd}})
+	bt.sched.propose(&statepb.Command{Body: &statepb.Command_PublishGeneration{PublishGeneration: cmd}})
 }
 
 // explanation builds a generation's history entry.
@@ -195,12 +195,12 @@ func (bt *batch) lastCause() string {
 
 // lastRecord returns the history entry of the published generation, or nil.
 func (bt *batch) lastRecord() *state.Rebalance {
-	head, ok := bt.View.Group(bt.name)
+	kafkaGroup, ok := bt.View.Group(bt.name)
 	if !ok {
 		return nil
 	}
-	for i := len(head.Rebalances) - 1; i >= 0; i-- {
-		if r := head.Rebalances[i]; r.Kind == state.KindZooKeeper && r.Generation == bt.gen.row.Number {
+	for i := len(kafkaGroup.Rebalances) - 1; i >= 0; i-- {
+		if r := kafkaGroup.Rebalances[i]; r.Kind == state.KindZooKeeper && r.Generation == bt.gen.row.Number {
 			return r
 		}
 	}

@@ -49,11 +49,7 @@ import (
 // The member views are stored with the published generation, a numbered snapshot of the group's members and topics.
 // That is gen.row, of type state.ZooKeeperGroup. They change by proposals to the metadata log, whose state machine
 // (Apply) rejects one if a claim or release has overtaken it. New members, topics, targets or assignors start a new
-// generation, and all other steps only revise the current one. An evaluation is one pass that decides whatever can be
-// decided now.
-//
-// "View" in these comments is a member view. The type member views is their reconciler, and its field View is unrelated:
-// it is the current snapshot of the cluster's metadata.
+// generation, and all other steps only revise the current one.
 //
 // A classic group is one whose Kafka-protocol members use JoinGroup, and whose leader assigns. The takeover converts
 // it to a consumer group (KIP-848), which the coordinator assigns.
@@ -123,8 +119,8 @@ type reconcilingMember struct {
 
 // reconcile advances a group that the coordinator assigns, and proposes at most one command.
 func (rc *reconciler) reconcile() {
-	mayPut := rc.sched.mayPut() // no proposal is in flight, and none has just failed
-	if !mayPut {
+	mayPropose := rc.sched.mayPropose() // no proposal is in flight, and none has just failed
+	if !mayPropose {
 		return
 	}
 	if rc.awaitsTakeover() {
@@ -431,7 +427,7 @@ func (rc *reconciler) proposeChanges(members []*reconcilingMember, newGeneration
 	}
 	rc.converged = false
 	rc.checkAt = rc.Now // a rejection changes no row, and so would cause no reconciliation; sched adds a back-off
-	rc.sched.put(&statepb.Command{Body: &statepb.Command_PublishViews{PublishViews: cmd}})
+	rc.sched.propose(&statepb.Command{Body: &statepb.Command_PublishViews{PublishViews: cmd}})
 	return true
 }
 

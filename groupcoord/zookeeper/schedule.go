@@ -9,14 +9,14 @@ import (
 
 // schedule decides when a group has its next evaluation, and when it may propose.
 //
-// Invariant: at most one put is in flight, so each is decided on the outcome of the previous one.
+// Invariant: at most one proposal is in flight, so each is decided on the outcome of the previous one.
 type schedule struct {
 	scope
 
 	next        time.Duration  // when the next evaluation is due, or core.Never
 	rechecksAll bool           // the next evaluation rechecks all parked requests and member views, due or not
 	atRest      bool           // the last evaluation left no timer, parked request or rebalance
-	putting     core.RequestID // proposal in flight; 0: none
+	proposal    core.RequestID // proposal in flight; 0: none
 	retryAt     time.Duration  // end of the back-off after a failed proposal
 }
 
@@ -49,14 +49,15 @@ func (sc *schedule) reached(at time.Duration) bool {
 	return at <= sc.Now
 }
 
-// mayPut reports whether the group has no proposal in flight and is not backing off after a failed one.
+// mayPropose reports whether the group has no proposal in flight and is not backing off after a failed one.
 // During a back-off, the group gets an evaluation at its end.
-func (sc *schedule) mayPut() bool { return sc.reached(sc.retryAt) && sc.putting == 0 }
+func (sc *schedule) mayPropose() bool { return sc.reached(sc.retryAt) && sc.proposal == 0 }
 
-// put proposes a command that changes a group: one at a time.
-func (sc *schedule) put(cmd *statepb.Command) {
-	sc.putting = sc.Propose(cmd)
-	sc.inFlight.beginPut(sc.putting, sc.name)
+// propose proposes one of the coordinator's own commands for the group, as opposed to a client's that it passes on.
+// The caller has checked mayPropose.
+func (sc *schedule) propose(cmd *statepb.Command) {
+	sc.proposal = sc.Propose(cmd)
+	sc.inFlight.beginOwnProposal(sc.proposal, sc.name)
 }
 
 // tooLargePause is the back-off after a command that was too large for the log.
@@ -65,10 +66,10 @@ const tooLargePause = 10 * time.Second
 // staleMemberViewPause is the back-off after Apply has rejected member views because a member claimed or released.
 const staleMemberViewPause = 10 * time.Millisecond
 
-// putSettled ends a put, and backs off if it failed.
-func (sc *schedule) putSettled(r core.RequestID, res *statepb.Result, hasMemberViews bool) {
-	if sc.putting == r {
-		sc.putting = 0
+// proposalSettled takes the result of a proposal, and backs off if it failed.
+func (sc *schedule) proposalSettled(r core.RequestID, res *statepb.Result, hasMemberViews bool) {
+	if sc.proposal == r {
+		sc.proposal = 0
 	}
 	switch res.Code {
 	case statepb.Code_STALE_TERM: // outcome unknown: decide again from the metadata

@@ -24,17 +24,17 @@ import (
 // currentKafkaSide summarizes what the targets depend on in the group's Kafka-protocol members. epoch is their
 // generation.
 func (rc *reconciler) currentKafkaSide() (side state.KafkaSide, epoch int32) {
-	head, ok := rc.View.Group(rc.name)
+	kafkaGroup, ok := rc.View.Group(rc.name)
 	switch {
-	case !ok || len(head.Members) == 0:
+	case !ok || len(kafkaGroup.Members) == 0:
 		return state.KafkaSide{}, 0
-	case head.Consumer:
+	case kafkaGroup.Consumer:
 		side.Digest = fmt.Sprint(rc.readersDigest(rc.name))
 	default:
-		side.Digest = fmt.Sprint("classic generation ", head.Generation)
+		side.Digest = fmt.Sprint("classic generation ", kafkaGroup.Generation)
 	}
 	side.DecidesAssignor = rc.mode.followsKafka
-	return side, head.Generation
+	return side, kafkaGroup.Generation
 }
 
 // retarget sets the members' targets. It first drops the topics that a member no longer reads, and runs the
@@ -53,7 +53,7 @@ func (rc *reconciler) retarget(members []*reconcilingMember, kafkaSide state.Kaf
 	input := sticky.Consumers{
 		Members:     rc.mode.subscribers(),
 		Partitions:  rc.live.partitions(),
-		MayUseRange: rc.mode.assignors&onlyRange != 0,
+		MayUseRange: rc.mode.assignors.Has(predict.Range),
 	}
 	for i, m := range members {
 		input.Members[i].Target = m.Target

@@ -32,7 +32,7 @@ type scope struct {
 	name string
 }
 
-// usesGenerations reports whether a group's consumers read generations instead of the live tree.
+// usesGenerations reports whether a group's consumers read generations instead of the actual znodes.
 // Mixed groups always do, because placeholders exist only in generations.
 func (sp *scope) usesGenerations() bool {
 	return sp.View.GateOn(sp.name, state.GateBarrier) || sp.others.Share(sp.name)
@@ -44,13 +44,13 @@ func (sp *scope) waitsForOthers() bool { return sp.kafkaMembers() > 0 || sp.othe
 
 // kafkaMembers returns the number of Kafka-protocol members.
 func (sp *scope) kafkaMembers() int {
-	if head, ok := sp.View.Group(sp.name); ok {
-		return len(head.Members)
+	if kafkaGroup, ok := sp.View.Group(sp.name); ok {
+		return len(kafkaGroup.Members)
 	}
 	return 0
 }
 
-// registrationZnode returns a member's znode in the live tree.
+// registrationZnode returns a member's current registration znode.
 func (sp *scope) registrationZnode(memberID string) (*state.Znode, bool) {
 	return sp.View.Znode(state.GroupDir(sp.name) + "/ids/" + memberID)
 }

@@ -9,8 +9,8 @@ import (
 // that a coordinator of version 0.2.0 stored. A reservation keeps other consumers from claiming an
 // expired member's partition. A fetch block barred one connection from fetching a partition.
 func (gn *generation) removeLeftovers() {
-	mayPut := gn.sched.mayPut()
-	if !mayPut {
+	mayPropose := gn.sched.mayPropose()
+	if !mayPropose {
 		return
 	}
 	if gn.row != nil && len(gn.row.Reserved) > 0 {
@@ -20,7 +20,7 @@ func (gn *generation) removeLeftovers() {
 				release.Owned = append(release.Owned, &statepb.OwnedPartition{Topic: r.Topic, Partition: r.Partition})
 			}
 		}
-		gn.sched.put(&statepb.Command{Body: &statepb.Command_ReleaseOwners{ReleaseOwners: release}})
+		gn.sched.propose(&statepb.Command{Body: &statepb.Command_ReleaseOwners{ReleaseOwners: release}})
 		return
 	}
 	var blocked []*statepb.FencedFetch
@@ -38,6 +38,6 @@ func (gn *generation) removeLeftovers() {
 	})
 	if len(blocked) > 0 {
 		lift := &statepb.FenceFetches{Group: gn.name, Lift: true, Fetches: blocked}
-		gn.sched.put(&statepb.Command{Body: &statepb.Command_FenceFetches{FenceFetches: lift}})
+		gn.sched.propose(&statepb.Command{Body: &statepb.Command_FenceFetches{FenceFetches: lift}})
 	}
 }
