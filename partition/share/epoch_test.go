@@ -48,26 +48,16 @@ func TestAcquisitionsLastWhileNoOtherLeaderWrites(t *testing.T) {
 	}
 }
 
-// electingProposer begins a leader epoch just before the next proposal.
-type electingProposer struct {
-	*cluster
-	done bool
-}
-
-func (p *electingProposer) Propose(ctx context.Context, cmd *statepb.Command) (*statepb.Result, error) {
-	if !p.done {
-		p.done = true
-		p.elect(1, false)
-	}
-	return p.cluster.Propose(ctx, cmd)
-}
-
 func TestAcknowledgementOutlastsTheLeaderEpochOfItsWrite(t *testing.T) {
 	c := newCluster(t, 1)
 	c.write(0, 2)
 	m := c.leader(1)
 	fetched(t, m, "a", 5)
-	m.deps.Proposer = &electingProposer{cluster: c}
+	c.Intercept(func(ctx context.Context, cmd *statepb.Command) (*statepb.Result, error) {
+		c.Intercept(nil)
+		c.elect(1, false) // a leader epoch begins just before the next proposal
+		return c.Commit(ctx, cmd)
+	})
 	if err := m.Acknowledge(t.Context(), part0, "a", accept(0, 4)); err != nil {
 		t.Error(err)
 	}

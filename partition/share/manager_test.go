@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/partition/record"
@@ -23,6 +24,8 @@ import (
 
 // cluster fakes the metadata log and the partition logs. Topic "t" is replicated on brokers 1 and 2.
 type cluster struct {
+	testtool.Proposer[*statepb.Command, *statepb.Result]
+
 	t    testing.TB
 	mu   sync.Mutex
 	st   *state.State
@@ -42,6 +45,7 @@ var topic = id.TopicID([]byte("0123456789abcdef"))
 
 func newCluster(t testing.TB, partitions int) *cluster {
 	c := &cluster{t: t, st: state.New(), logs: map[int32][]record.Batch{}, appended: make(chan struct{})}
+	c.Commit = c.commit
 	c.set = Settings{Limits: inflight.Limits{Locks: 100, Deliveries: 5, Lock: time.Minute}, Reset: Reset{Earliest: true}}
 	c.must(&statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: "cluster", Level: state.MinServedLevel}}})
 	for n := range int32(2) {
@@ -59,7 +63,7 @@ func newCluster(t testing.TB, partitions int) *cluster {
 
 func (c *cluster) View() *state.View { return c.view.Load() }
 
-func (c *cluster) Propose(ctx context.Context, cmd *statepb.Command) (*statepb.Result, error) {
+func (c *cluster) commit(ctx context.Context, cmd *statepb.Command) (*statepb.Result, error) {
 	if c.down.Load() {
 		return nil, errors.New("no quorum")
 	}
