@@ -38,7 +38,7 @@ func (c *cluster) wantIdle() {
 func TestIdleReplicasAreNotVisited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, b := idleCluster(t, Config{RetentionCheck: time.Second, RetentionBytes: 1 << 30})
-		time.Sleep(5 * time.Second) // the journal's checkpoint flushes the first records 30 s after they were written
+		time.Sleep(5 * time.Second) // the journal flushes the first records 30 s after they were written
 		b.fault.Store(new(func(op vfs.Op) error {
 			if strings.Contains(op.Name, "t-1") {
 				t.Errorf("disk access for an idle partition: %v", op)

@@ -62,8 +62,8 @@ func TestFollowerFetchesDuringItsSync(t *testing.T) {
 		time.Sleep(time.Second)
 		writable, syncable := make(chan struct{}), make(chan struct{})
 		disk := func(op vfs.Op) error {
-			if gate := map[vfs.OpKind]chan struct{}{vfs.OpWriteAt: writable, vfs.OpSync: syncable}[op.Kind]; gate != nil && strings.HasSuffix(op.Name, ".log") {
-				<-gate
+			if released := map[vfs.OpKind]chan struct{}{vfs.OpWriteAt: writable, vfs.OpSync: syncable}[op.Kind]; released != nil && strings.HasSuffix(op.Name, ".log") {
+				<-released
 			}
 			return nil
 		}

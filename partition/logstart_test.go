@@ -259,7 +259,7 @@ func TestEmptyLogIsComparedByItsEpoch(t *testing.T) {
 func TestEmptyLogsWithDifferentEpochs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{})
-		c.latency = 10 * time.Millisecond // otherwise a fetch loop would stall the fake clock
+		c.latency = 10 * time.Millisecond // otherwise a fetch loop would stop the fake clock
 		c.createTopic("t", 1, []int32{1, 2, 3})
 		c.write(10)
 		for _, b := range []id.BrokerID{2, 3} {

@@ -82,7 +82,7 @@ func testFetchKeepsToItsMemory(t *testing.T) {
 	}
 }
 
-// A down-converted fetch waits for one batch's memory, not for its MaxBytes. Otherwise one stalled
+// A down-converted fetch waits for one batch's memory, not for its MaxBytes. Otherwise one blocked
 // client could hold the entire pool.
 func TestOldFetchReservesOnlyOneBatch(t *testing.T) {
 	bubbleWithZstd(t, testOldFetchReservesOnlyOneBatch)

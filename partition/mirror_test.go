@@ -114,7 +114,7 @@ func (f *mirrorFixture) deleteBelow(start id.Offset) {
 	f.start, f.end = start, max(f.end, start)
 }
 
-// expect waits until each broker in turn serves exactly these records, with a full ISR.
+// expect waits until one broker after another serves exactly these records, with a full ISR.
 func (f *mirrorFixture) expect(start id.Offset, want map[id.Offset]string) {
 	f.t.Helper()
 	for _, b := range []id.BrokerID{1, 2, 3, 1} {

@@ -30,7 +30,7 @@ func TestOldFetchIsFair(t *testing.T) {
 		want          []int // minimum number of messages received
 	}{
 		"every response has every partition":  {sizes: each(500), stored: each(20), fetches: 1, want: each(2)},
-		"large messages take turns":           {sizes: each(4000), stored: each(8), fetches: 3, want: each(1)},
+		"large messages alternate":            {sizes: each(4000), stored: each(8), fetches: 3, want: each(1)},
 		"messages above the budget":           {sizes: each(15_000), stored: each(8), fetches: 6, want: each(1)},
 		"messages that grow when converted":   {codec: record.Zstd, sizes: each(6000), stored: each(8), fetches: 6, want: each(1)},
 		"small messages do not displace":      {sizes: []int{9000, 9000, 100, 9000, 100, 100}, stored: each(60), fetches: 6, want: each(1)},

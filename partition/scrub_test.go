@@ -39,7 +39,7 @@ func bytesOfFiles(t *testing.T, b *broker, suffix string) (all []byte) {
 	return all
 }
 
-// A bit flips in each file of a leader or follower in turn. No wrong record is served, and the next
+// A bit flips in each file of a leader or follower, one by one. No wrong record is served, and the next
 // scrub pass triggers a repair.
 func TestScrubHeals(t *testing.T) {
 	seed := testtool.Seed(t)

@@ -138,7 +138,7 @@ func TestRepairOfTheOnlyCopyDropsOnlyWhatIsStillUnreadable(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c := newBlockCluster(t, 1, Config{})
 			b := c.brokers[1]
-			time.Sleep(time.Minute) // for a checkpoint of the journal
+			time.Sleep(time.Minute) // for the journal to sync the segments
 			bad := storedBatches(t, b)[100]
 			b.setUnreadable(bad, true)
 			b.crashAndScan()
@@ -213,7 +213,7 @@ func TestOnlyCopyWithAnUnreadableEndWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newBlockCluster(t, 1, Config{})
 		b := c.brokers[1]
-		time.Sleep(time.Minute) // for a checkpoint of the journal
+		time.Sleep(time.Minute) // for the journal to sync the segments
 		last := storedBatches(t, b)[blockRecords-1]
 		b.setUnreadable(last, true)
 		b.crashAndScan()

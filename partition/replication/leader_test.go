@@ -147,7 +147,7 @@ func TestNextISR(t *testing.T) {
 		}, true, []id.BrokerID{1, 2, 3}},
 		{"both followers' logs have failed", func(l *Leader) { fail(l, 2); fail(l, 3) }, true, []id.BrokerID{1}},
 		{"broker 2's log has failed, and the leader's disk is full", func(l *Leader) { fail(l, 2); l.CannotWrite = true }, true, []id.BrokerID{1, 3}},
-		{"the leader's disk stalls with the others", func(l *Leader) {
+		{"the leader's disk hangs with the others", func(l *Leader) {
 			fail(l, 2)
 			l.Followers[3].caughtUp, l.Followers[3].fetched, l.DiskHung = 0, 1, true
 		}, true, []id.BrokerID{1, 2, 3}},

@@ -97,7 +97,7 @@ func TestBacklogTakesTurnsWithLargeLiveResponses(t *testing.T) {
 			t.Errorf("the backlog may wait for a live fetch that waits %v for new records", next.MaxWait)
 		}
 		if !backlogFetchesAgain() {
-			t.Fatal("the backlog did not get its turn")
+			t.Fatal("the backlog was not permitted a fetch")
 		}
 		backlog.expect("0@4")
 		if backlogFetchesAgain() {

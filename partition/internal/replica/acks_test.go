@@ -61,7 +61,7 @@ func TestTimeoutDoesNotLimitTheSyncOfALeaderWithoutFollowers(t *testing.T) {
 			_, err := x.store.log.Sync()
 			x.must(err)
 		}, nil, 0},
-		{"the disk stalls", func(x *fixture) {
+		{"the disk hangs", func(x *fixture) {
 			time.AfterFunc(slow-1, func() { x.Dir.SetHung(true) })
 		}, errcode.ErrRequestTimedOut, slow},
 		{"a follower joins", func(x *fixture) { x.update(ledBy(1, 1, 1, 2)) }, errcode.ErrRequestTimedOut, 0},

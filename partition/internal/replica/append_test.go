@@ -62,7 +62,7 @@ func (x *fixture) isolate() {
 }
 
 func TestAcksOneIsAcknowledgedOnlyWithoutAPossibleSuccessor(t *testing.T) {
-	stallWith := func(eligible ...id.BrokerID) func(*fixture) {
+	hangWith := func(eligible ...id.BrokerID) func(*fixture) {
 		return func(x *fixture) {
 			x.update(func(p *state.Partition) {
 				p.ISR = []id.BrokerID{1}
@@ -83,9 +83,9 @@ func TestAcksOneIsAcknowledgedOnlyWithoutAPossibleSuccessor(t *testing.T) {
 		{"that fetch came first", func(x *fixture) { x.lead.supersede(1) }, errcode.ErrNotLeader},
 		{"it has just lost its lease", func(x *fixture) { x.leased = false }, errHeld},
 		{"it must have been replaced", (*fixture).isolate, errcode.ErrNotLeader},
-		{"its disk is stalled, and nobody else is electable", stallWith(), nil},
-		{"its disk is stalled, and another replica is eligible", stallWith(2), errHeld},
-		{"its disk is stalled, and its followers are proposed for the ISR", func(x *fixture) {
+		{"its disk is hung, and nobody else is electable", hangWith(), nil},
+		{"its disk is hung, and another replica is eligible", hangWith(2), errHeld},
+		{"its disk is hung, and its followers are proposed for the ISR", func(x *fixture) {
 			x.update(func(p *state.Partition) { p.ISR = []id.BrokerID{1} })
 			x.Dir.SetHung(true)
 		}, errHeld},

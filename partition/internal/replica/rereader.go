@@ -36,7 +36,7 @@ const (
 	longestRereadPause = 10 * time.Minute
 )
 
-// schedule records the corruption that an unreadable block has caused only if the error lasts.
+// schedule reads an unreadable block again later, and records the corruption that it has caused if the error lasts.
 func (rr *rereader) schedule(what string, l *log.Log, found *log.CorruptError, block *vfs.UnreadableError) {
 	r := rr.r
 	r.mu.Lock()
