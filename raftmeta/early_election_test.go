@@ -146,7 +146,7 @@ func TestEarlyElectionNeedsPromisesOfAQuorum(t *testing.T) {
 	yes, no := []byte{1}, []byte{0}
 	type responses = map[id.DirectoryID][]byte
 	withLeader(t, "abcdef", func(c *virtualCluster) {
-		rafttest.Must(c.t, c.node("a").DemoteVoter(c.t.Context(), "f"))
+		rafttest.Must(c.t, c.node("a").RevokeVote(c.t.Context(), "f"))
 		time.Sleep(settleTime)
 		b := c.node("b")
 		for name, test := range map[string]struct {

@@ -22,35 +22,35 @@ func TestNodeDoesNotCampaignInAnothersSingleNodeCluster(t *testing.T) {
 	})
 }
 
-// The leader is a. With c and d isolated, it cannot commit a demotion.
-func TestDemotedNodeCampaignsOnlyToCommitItsDemotion(t *testing.T) {
+// The leader is a. With c and d isolated, it cannot commit a revocation.
+func TestFormerVoterCampaignsOnlyToCommitItsRevocation(t *testing.T) {
 	for name, test := range map[string]struct {
-		demoted                     id.DirectoryID
+		revoked                     id.DirectoryID
 		committed, silent, campaign bool
 	}{
-		"uncommitted":           {demoted: "b", silent: true, campaign: true},
-		"committed":             {demoted: "b", silent: true, committed: true},
-		"it still has a leader": {demoted: "b"},
-		"it still leads":        {demoted: "a"},
+		"uncommitted":           {revoked: "b", silent: true, campaign: true},
+		"committed":             {revoked: "b", silent: true, committed: true},
+		"it still has a leader": {revoked: "b"},
+		"it still leads":        {revoked: "a"},
 	} {
 		withLeader(t, "abcd", func(c *virtualCluster) {
-			n, r := c.node(test.demoted), c.raft(test.demoted)
+			n, r := c.node(test.revoked), c.raft(test.revoked)
 			if !test.committed {
 				c.isolate("c")
 				c.isolate("d")
 			}
-			c.raft("a").DemoteVoter(raft.ServerID(test.demoted), 0, 0)
+			c.raft("a").DemoteVoter(raft.ServerID(test.revoked), 0, 0)
 			time.Sleep(settleTime)
 			if test.committed {
 				c.commit(createZnode("/after", false))
 				time.Sleep(settleTime)
 			}
 			if test.silent {
-				c.isolate(test.demoted)
+				c.isolate(test.revoked)
 				time.Sleep(2 * n.cfg.HeartbeatTimeout)
 			}
 			term := r.CurrentTerm()
-			n.campaignWhileDemoted()
+			n.campaignAsFormerVoter()
 			time.Sleep(settleTime)
 			if campaigned := r.CurrentTerm() > term; campaigned != test.campaign {
 				c.t.Errorf("%s: campaigned: %t", name, campaigned)

@@ -20,7 +20,7 @@ func TestUnstartedNodeServesNothing(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	n.EarlyElection.LeaderIsDead("b")
-	n.campaignWhileDemoted()
+	n.campaignAsFormerVoter()
 	n.onWriteError(errors.New("no error of the disk"))
 	n.wg.Wait()
 	if n.Full() != "" || n.Recovery.Hole() != "" || n.SlowAppend() || n.Err() != nil {

@@ -53,9 +53,9 @@ func (n *Node) RemoveServer(ctx context.Context, d id.DirectoryID) error {
 	return awaitAsLeader(ctx, n.inst.Load().r.RemoveServer(raft.ServerID(d), 0, memberTimeout), "remove "+string(d))
 }
 
-// DemoteVoter makes a voter a non-voter; on the leader only.
-func (n *Node) DemoteVoter(ctx context.Context, d id.DirectoryID) error {
-	return awaitAsLeader(ctx, n.inst.Load().r.DemoteVoter(raft.ServerID(d), 0, memberTimeout), "demote voter "+string(d))
+// RevokeVote makes a voter a non-voter; on the leader only.
+func (n *Node) RevokeVote(ctx context.Context, d id.DirectoryID) error {
+	return awaitAsLeader(ctx, n.inst.Load().r.DemoteVoter(raft.ServerID(d), 0, memberTimeout), "revoke the vote of "+string(d))
 }
 
 // awaitAsLeader waits for a membership change or a transfer, and maps Raft's ErrNotLeader to this package's.

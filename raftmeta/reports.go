@@ -164,10 +164,10 @@ func (d *Recovery) handleReport(_ context.Context, peer id.DirectoryID, payload 
 	if err != nil {
 		return nil, err
 	}
-	// The peer is catching up, and can vote only for demoted nodes such as this one, which Raft's timers never
+	// The peer is catching up, and can vote only for former voters such as this one, which Raft's timers never
 	// make a candidate (recovery.Machine.NeedsCampaignBy).
 	if request.Campaign {
-		d.n.campaignWhileDemoted()
+		d.n.campaignAsFormerVoter()
 	}
 	response := d.report()
 	response.Receiver = d.n.stores.Peers.Progress(peer) // as it was before this request

@@ -206,14 +206,14 @@ func TestBrokerWithStalledMetadataIsFenced(t *testing.T) {
 	}
 	tick := func() { f.apply(&statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}}) }
 
-	run(3 * StandsStillAfter)
+	run(3 * StuckAfter)
 	if f.row(2).Liveness != state.Live {
 		t.Fatal("fenced, though there was nothing to apply")
 	}
 	for range 5 {
 		tick()
 		tick()
-		run(StandsStillAfter - second)
+		run(StuckAfter - second)
 		applied++
 	}
 	if f.row(2).Liveness != state.Live {
@@ -222,7 +222,7 @@ func TestBrokerWithStalledMetadataIsFenced(t *testing.T) {
 	start := f.now
 	for range 6 { // like an idle leader
 		tick()
-		run(StandsStillAfter / 2)
+		run(StuckAfter / 2)
 	}
 	if p := f.part("t"); f.row(2).Liveness != state.Fenced || p.Leader != 1 || slices.Contains(p.ISR, 2) {
 		t.Fatalf("after %v at entry %d of %d: %+v, %+v", f.now-start, applied, f.v.Index(), f.row(2), p)
@@ -232,7 +232,7 @@ func TestBrokerWithStalledMetadataIsFenced(t *testing.T) {
 	}
 	f.register(2, "second")
 	applied = f.v.Index()
-	run(3 * StandsStillAfter)
+	run(3 * StuckAfter)
 	if f.row(2).Liveness != state.Live {
 		t.Error("the restarted broker was fenced although it has caught up")
 	}
@@ -244,7 +244,7 @@ func TestBrokerIsNotStalledWhileNothingCommits(t *testing.T) {
 	f := newFixture(t, 3)
 	f.begin(0)
 	behind := f.v.Index() - 1
-	for end := f.now + 3*StandsStillAfter; f.now < end; {
+	for end := f.now + 3*StuckAfter; f.now < end; {
 		f.c.Heard(2, f.epoch[2], behind, nil, f.now)
 		if cmds := f.run(lease.ReportEvery/2, 1, 3); len(cmds) > 0 {
 			t.Fatal(cmds)

@@ -21,7 +21,7 @@ import (
 // that must be read, package partition reads them or waits for records, delayFetch applies the gates, and
 // fetchSessions.end removes what the client already knows from the response.
 //
-// In this file a turn is a sessionTurn, one fetch in a session. An idle partition is one of the session's in
+// An idle partition is one of the session's in
 // which the consumer has reached the high watermark. It is missing from the request, and "joins" the fetch if
 // it changes.
 
@@ -52,13 +52,13 @@ func (c *call) fetchWait(millis int32) time.Duration {
 func (h *partitionHandlers) fetch(ctx context.Context, c *call, req *kmsg.FetchRequest) kmsg.Response {
 	full := req.SessionEpoch <= beginSession
 	v := h.deps.Views.View()
-	turn, code := h.sessions.begin(c.who(), req, v.ACLs(), time.Now())
+	inSession, code := h.sessions.begin(c.who(), req, v.ACLs(), time.Now())
 	// The request's own weight excludes the partitions that its session has cached.
-	if n := weightOf(req.Topics); turn != nil && !full && n > transport.LightRequest {
+	if n := weightOf(req.Topics); inSession != nil && !full && n > transport.LightRequest {
 		if h.unanswered.TryAcquire(c.host, n) {
 			defer h.unanswered.Release(c.host, n)
 		} else {
-			h.sessions.abandon(turn)
+			h.sessions.abandon(inSession)
 			code = kerr.FetchSessionIDNotFound.Code // forces a full fetch
 		}
 	}
@@ -67,21 +67,21 @@ func (h *partitionHandlers) fetch(ctx context.Context, c *call, req *kmsg.FetchR
 		resp.ErrorCode = code
 		return resp
 	}
-	resp := h.fetchNamed(ctx, c, req, turn)
-	if turn != nil {
-		h.sessions.end(turn, full, resp)
+	resp := h.fetchNamed(ctx, c, req, inSession)
+	if inSession != nil {
+		h.sessions.end(inSession, full, resp)
 	}
 	return resp
 }
 
 // fetchNamed reads every partition in the request, and those idle ones of its session that change.
-// turn is nil without a session. Fetch v0 and v1 get magic 0, v2 and v3 at most magic 1, and later versions
+// inSession is nil without a session. Fetch v0 and v1 get magic 0, v2 and v3 at most magic 1, and later versions
 // the stored format.
-func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.FetchRequest, turn *sessionTurn) *fetchResponse {
+func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.FetchRequest, inSession *sessionFetch) *fetchResponse {
 	resp := &fetchResponse{FetchResponse: req.ResponseKind().(*kmsg.FetchResponse)}
-	throttled, hasIdle := h.throttle.fetchThrottled(c), turn != nil && turn.hasIdle
+	throttled, hasIdle := h.throttle.fetchThrottled(c), inSession != nil && inSession.hasIdle
 	names := topicNames(h.deps.Views.View(), req)
-	fr := h.fetchOptions(c, req, turn)
+	fr := h.fetchOptions(c, req, inSession)
 	partitionLimit := int32(math.MaxInt32) // bytes per partition
 	if throttled {                         // still return end offsets, or the client would assume it has caught up
 		fr.MaxWait, partitionLimit = 0, 0
@@ -97,7 +97,7 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 		}
 		// A client without a session lists all its partitions each time. Its connection's listing still lets the
 		// idle ones be watched instead of read.
-		if turn == nil {
+		if inSession == nil {
 			fr.Session = h.sessions.listing(c.fetchListing, len(fr.Items))
 		}
 		begun, listed := time.Now(), len(fr.Items)
@@ -123,25 +123,25 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 			r.Records, r.File, r.Aborted = nil, nil, nil
 		}
 	}
-	c.countFetch(h.deps.Views.View(), fr.Items, results, turn)
+	c.countFetch(h.deps.Views.View(), fr.Items, results, inSession)
 	h.addFetched(resp, c, req, names, fr.Items, results)
 	return resp
 }
 
 // fetchOptions translates all of a request but its partitions.
-func (h *partitionHandlers) fetchOptions(c *call, req *kmsg.FetchRequest, turn *sessionTurn) partition.FetchRequest {
+func (h *partitionHandlers) fetchOptions(c *call, req *kmsg.FetchRequest, inSession *sessionFetch) partition.FetchRequest {
 	fr := partition.FetchRequest{
 		Version:  req.Version,
 		MaxWait:  c.fetchWait(req.MaxWaitMillis),
 		MinBytes: int(max(req.MinBytes, 0)), MaxBytes: h.cfg.FetchMaxBytes, Isolation: partition.Isolation(req.IsolationLevel),
 	}
-	fr.Memory = &c.lent
+	fr.Memory = &c.responseMemory
 	fr.Files = c.files
 	fr.Rack = req.Rack
 	fr.Listener = c.listener
 	fr.Cursor = c.fetchCursor
-	if turn != nil {
-		fr.Session, fr.Incremental = turn.watch, true
+	if inSession != nil {
+		fr.Session, fr.Incremental = inSession.watch, true
 	}
 	fr.AnyReplica = req.ReplicaID == debuggingReplica || req.ReplicaState.ID == debuggingReplica // moved in v15
 	fr.EveryBatch = kafkaext.IsMirror(c.clientID)

@@ -12,7 +12,7 @@ const saslHandshakeKey = 17
 var saslHandshakeAPI = registerEarly(saslHandshakeKey, 1, (*handlers).saslHandshake, unrestricted)
 
 // saslHandshake negotiates the SASL mechanism.
-func (h *securityHandlers) saslHandshake(_ context.Context, c *call, req *kmsg.SASLHandshakeRequest) turn {
+func (h *securityHandlers) saslHandshake(_ context.Context, c *call, req *kmsg.SASLHandshakeRequest) completion {
 	resp := req.ResponseKind().(*kmsg.SASLHandshakeResponse)
 	resp.SupportedMechanisms = []string{}
 	if c.login == nil || !c.login.CanBegin() {
@@ -24,5 +24,5 @@ func (h *securityHandlers) saslHandshake(_ context.Context, c *call, req *kmsg.S
 			resp.ErrorCode = kerr.UnsupportedSaslMechanism.Code
 		}
 	}
-	return turn{run: func(context.Context) kmsg.Response { return resp }}
+	return completion{run: func(context.Context) kmsg.Response { return resp }}
 }

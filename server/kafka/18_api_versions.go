@@ -58,8 +58,8 @@ func (a *api) versions() kmsg.ApiVersionsResponseApiKey {
 
 // apiVersionsUnsupported answers a version that is not served: error 35 in a version 0 body that
 // holds the range of ApiVersions itself, and the connection stays open (KIP-511).
-func apiVersionsUnsupported(c *call) turn {
-	return turn{run: func(context.Context) kmsg.Response {
+func apiVersionsUnsupported(c *call) completion {
+	return completion{run: func(context.Context) kmsg.Response {
 		resp := kmsg.NewPtrApiVersionsResponse()
 		resp.ErrorCode = kerr.UnsupportedVersion.Code
 		resp.ApiKeys = []kmsg.ApiVersionsResponseApiKey{c.api.versions()}

@@ -23,7 +23,7 @@ func (b *broker) delayAuthFailure(ctx context.Context) {
 }
 
 // saslAuthenticate performs one step of the SASL exchange. A failure closes the connection.
-func (h *securityHandlers) saslAuthenticate(ctx context.Context, c *call, req *kmsg.SASLAuthenticateRequest) turn {
+func (h *securityHandlers) saslAuthenticate(ctx context.Context, c *call, req *kmsg.SASLAuthenticateRequest) completion {
 	resp := req.ResponseKind().(*kmsg.SASLAuthenticateResponse)
 	// refused is why authentication failed, if it did, and silent closes the connection without a response.
 	refused, silent := "", false
@@ -41,7 +41,7 @@ func (h *securityHandlers) saslAuthenticate(ctx context.Context, c *call, req *k
 	} else {
 		resp.SASLAuthBytes, resp.SessionLifetimeMillis = answer, c.login.Lifetime().Milliseconds()
 	}
-	return turn{run: func(ctx context.Context) kmsg.Response {
+	return completion{run: func(ctx context.Context) kmsg.Response {
 		c.closeReason = refused
 		if silent {
 			return nil

@@ -111,7 +111,7 @@ func (h *shareHandlers) shareRecords(
 ) {
 	c := a.c
 	fr := share.FetchRequest{
-		Group: a.who.group, Member: a.who.member, Memory: &c.lent,
+		Group: a.who.group, Member: a.who.member, Memory: &c.responseMemory,
 		Want:     inflight.Want{Records: int(req.MaxRecords), Exactly: req.ShareAcquireMode == 1, Batch: int(max(req.BatchSize, 1))},
 		MinBytes: int(max(req.MinBytes, 1)), MaxBytes: min(h.cfg.FetchMaxBytes, int(req.MaxBytes)),
 		MaxWait: c.fetchWait(req.MaxWaitMillis),

@@ -23,17 +23,17 @@ func (s *Server) Ask(ctx context.Context, who acl.Client, clientID string, req k
 		a.dedupe(req)
 	}
 	c := &call{
-		api:       a,
-		version:   version,
-		clientID:  clientID,
-		addr:      who.Host,
-		host:      who.Host,
-		principal: who.Principal,
-		arrived:   time.Now(),
-		large:     expectsLargeResponse(req),
-		lent:      transport.Loan{Pool: s.unsent, Host: who.Host},
+		api:            a,
+		version:        version,
+		clientID:       clientID,
+		addr:           who.Host,
+		host:           who.Host,
+		principal:      who.Principal,
+		arrived:        time.Now(),
+		large:          expectsLargeResponse(req),
+		responseMemory: transport.Loan{Pool: s.unsent, Host: who.Host},
 	}
-	defer c.lent.Drop()
+	defer c.responseMemory.Drop()
 	c.readTags(req)
 	if !c.reserveResponse(ctx) {
 		return nil, context.Cause(ctx)

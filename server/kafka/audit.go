@@ -30,14 +30,6 @@ func (c *call) Author() *statepb.Author {
 	return author.New(author.Kafka, principal, c.host, c.clientID)
 }
 
-// userName returns the name under which the client has authenticated, if any. Only the reader calls it.
-func (c *conn) userName() string {
-	if c.login != nil {
-		return c.login.User
-	}
-	return c.certified
-}
-
 // withAuthor names the client in the context of a request, unless that is a consumer's or producer's routine. Their
 // commits and aborts are the same commands as an operator's.
 func withAuthor(ctx context.Context, c *call) context.Context {

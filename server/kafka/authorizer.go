@@ -87,15 +87,15 @@ func (a *aclChecker) operations(some int32, typ kmsg.ACLResourceType, name strin
 	return some
 }
 
-// begin returns the turn that authorizes and handles a request. Early APIs are authorized and
+// begin returns the completion that authorizes and handles a request. Early APIs are authorized and
 // started immediately.
-func (s *Server) begin(ctx context.Context, c *call, req kmsg.Request) turn {
-	return s.onCurrentMetadata(req, s.authorizedTurn(ctx, c, req))
+func (s *Server) begin(ctx context.Context, c *call, req kmsg.Request) completion {
+	return s.onCurrentMetadata(req, s.authorized(ctx, c, req))
 }
 
-// authorizedTurn wraps the handler in the API's rule. The rule returns complete, which adds its denials to
+// authorized wraps the handler in the API's rule. The rule returns complete, which adds its denials to
 // the response, and nothing, which means that no part of the request is left for the handler.
-func (s *Server) authorizedTurn(ctx context.Context, c *call, req kmsg.Request) turn {
+func (s *Server) authorized(ctx context.Context, c *call, req kmsg.Request) completion {
 	if s.cfg.Authorizer == nil {
 		return c.api.start(ctx, s.handlers, c, req)
 	}
@@ -103,14 +103,14 @@ func (s *Server) authorizedTurn(ctx context.Context, c *call, req kmsg.Request) 
 	if c.api.early {
 		complete, nothing := check(ctx, s.aclChecker(c), req)
 		if nothing {
-			return turn{ready: always, run: func(context.Context) kmsg.Response { return completed(complete, req.ResponseKind()) }}
+			return completion{ready: always, run: func(context.Context) kmsg.Response { return completed(complete, req.ResponseKind()) }}
 		}
 		t := c.api.start(ctx, s.handlers, c, req)
 		run := t.run
 		t.run = func(ctx context.Context) kmsg.Response { return completed(complete, run(ctx)) }
 		return t
 	}
-	return turn{run: func(ctx context.Context) kmsg.Response { // authorize late: earlier requests may change the ACLs
+	return completion{run: func(ctx context.Context) kmsg.Response { // authorize late: earlier requests may change the ACLs
 		complete, nothing := check(ctx, s.aclChecker(c), req)
 		if nothing {
 			return completed(complete, req.ResponseKind())

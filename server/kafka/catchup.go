@@ -79,12 +79,12 @@ func changesMetadata(req kmsg.Request) bool {
 	return false
 }
 
-// onCurrentMetadata makes the turn of a request that Kafka's controller would serve begin with
-// catchUp. It returns other turns unchanged.
-func (b *broker) onCurrentMetadata(req kmsg.Request, t turn) turn {
+// onCurrentMetadata makes the completion of a request that Kafka's controller would serve begin with
+// catchUp. It returns other completions unchanged.
+func (b *broker) onCurrentMetadata(req kmsg.Request, t completion) completion {
 	// This request changes nothing, so it is served from the local view if catchUp fails.
 	if kmsg.Key(req.Key()) == kmsg.ListPartitionReassignments {
-		return turn{run: func(ctx context.Context) kmsg.Response {
+		return completion{run: func(ctx context.Context) kmsg.Response {
 			if b.trailsController() {
 				_ = b.catchUp(ctx, readCatchUpWait)
 			}
@@ -98,7 +98,7 @@ func (b *broker) onCurrentMetadata(req kmsg.Request, t turn) turn {
 	if timed, ok := req.(kmsg.TimeoutRequest); ok {
 		timeoutMs = timed.Timeout()
 	}
-	return turn{run: func(ctx context.Context) kmsg.Response {
+	return completion{run: func(ctx context.Context) kmsg.Response {
 		err := b.catchUp(ctx, commandWait(timeoutMs))
 		if err == nil {
 			return t.run(ctx)

@@ -91,8 +91,8 @@ type Config struct {
 	// IdleTimeout is connections.max.idle.ms: a connection without a request for so long is closed.
 	// Default 10 min.
 	IdleTimeout time.Duration
-	// StallTimeout is how long a response write may make no progress. Default 10 s.
-	StallTimeout time.Duration
+	// WriteTimeout is how long a response write may make no progress. Default 10 s.
+	WriteTimeout time.Duration
 	// FrameTimeout limits the time to receive a frame after its first byte, plus a second per MiB.
 	// Default 30 s.
 	FrameTimeout time.Duration
@@ -159,7 +159,7 @@ func (c Config) withDefaults() Config {
 	def(&c.UnansweredMaxBytes, limit.Size(memory.DecodedRequests))
 	def(&c.MaxInFlight, 16)
 	def(&c.IdleTimeout, 10*time.Minute)
-	def(&c.StallTimeout, 10*time.Second)
+	def(&c.WriteTimeout, 10*time.Second)
 	def(&c.FrameTimeout, 30*time.Second)
 	def(&c.LoginTimeout, time.Minute)
 	given, own := c.Secret, []byte(rand.Text())
@@ -209,7 +209,7 @@ func (c Config) validate() error {
 	bad(c.Quotas.Window > 0 && c.Quotas.MutationWindow > 0, "quota windows must be positive")
 	bad(c.Delegation.MaxLifetime > 0 && c.Delegation.Expiry > 0, "delegation token lifetimes must be positive")
 	bad(c.MaxInFlight > 0, "MaxInFlight %d is not positive", c.MaxInFlight)
-	bad(c.IdleTimeout > 0 && c.StallTimeout > 0 && c.FrameTimeout > 0 && c.LoginTimeout > 0 && c.RefusalDelay >= 0,
+	bad(c.IdleTimeout > 0 && c.WriteTimeout > 0 && c.FrameTimeout > 0 && c.LoginTimeout > 0 && c.RefusalDelay >= 0,
 		"timeouts must be positive")
 	return errors.Join(errs...)
 }

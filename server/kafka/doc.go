@@ -4,7 +4,7 @@
 // handler, its authorization rule and its versions, from which ApiVersions is derived. A handler
 // receives the decoded request and a call, the request's context, but never the connection. It
 // reads metadata from an immutable state.View, and changes it by proposing commands to the Raft
-// log. A fault is a Kafka error code with a message, and a turn is the part of a request that runs
+// log. A fault is a Kafka error code with a message, and a completion is the part of a request that runs
 // in response order. Package transport does framing and memory accounting, package auth does
 // SASL, and conn.go drives both.
 //
@@ -40,8 +40,7 @@
 //     may be cut off, with an outdated view. Deps.InTouch waits for it.
 //   - An error code of 0 and a nil *fault mean success. The "refuses" methods of aclChecker return such a
 //     code and log a denial, whereas aclChecker.can only tests a permission.
-//   - A login is one SASL authentication. A request's weight is its estimated memory once decoded, and a loan
-//     (transport.Loan) is the memory that its response holds.
+//   - A request's weight is its estimated memory once decoded.
 //   - A partition is idle for a consumer that has fetched up to its high watermark. Package partition watches it
 //     for changes, so that later fetches need not read it (fetchsession.go, fetchlisting.go).
 //   - Package kafkaext defines the private tagged fields, and the client IDs whose responses have extra data.

@@ -22,8 +22,8 @@ import (
 // delayPoll is how often a delayed response is checked against the metadata.
 const delayPoll = 10 * time.Millisecond
 
-// connGate is a connection's fetch gate with its clock. Only the connection's writer uses it.
-type connGate struct {
+// connFetchGate is a connection's fetch gate with its clock. Only the connection's writer uses it.
+type connFetchGate struct {
 	fetchgate.Conn
 	origin    time.Time            // of the first fetch; fetchgate takes times as durations since then
 	positions []fetchgate.Position // reused

@@ -74,8 +74,8 @@ type fetchSession struct {
 	acls    id.Index // the version of the ACLs that the idle partitions were authorized with
 }
 
-// sessionTurn is one fetch in a session.
-type sessionTurn struct {
+// sessionFetch is one fetch in a session.
+type sessionFetch struct {
 	*fetchSession
 	watch   *partition.FetchSession // on loan from the session, which may have replaced it since
 	hasIdle bool
@@ -111,10 +111,10 @@ func weightOf(topics []kmsg.FetchRequestTopic) (n int64) {
 	return n
 }
 
-// begin finds or creates the request's session, and expands req to its pending partitions. A nil turn with
+// begin finds or creates the request's session, and expands req to its pending partitions. A nil fetch with
 // code 0 means a sessionless fetch. Otherwise the caller must call end. acls is the version of the ACLs in the
 // caller's view.
-func (fs *fetchSessions) begin(who acl.Client, req *kmsg.FetchRequest, acls id.Index, now time.Time) (*sessionTurn, int16) {
+func (fs *fetchSessions) begin(who acl.Client, req *kmsg.FetchRequest, acls id.Index, now time.Time) (*sessionFetch, int16) {
 	if req.Version < 7 || req.SessionEpoch == noSession && req.SessionID == 0 {
 		return nil, 0
 	}
@@ -178,10 +178,10 @@ func (fs *fetchSessions) begin(who acl.Client, req *kmsg.FetchRequest, acls id.I
 	return s.lend(), 0
 }
 
-// lend starts a turn, which owns the idle set until end or abandon.
-func (s *fetchSession) lend() *sessionTurn {
+// lend starts a fetch, which owns the idle set until end or abandon.
+func (s *fetchSession) lend() *sessionFetch {
 	s.lent = true
-	return &sessionTurn{fetchSession: s, watch: s.idle, hasIdle: len(s.pending) < len(s.index)}
+	return &sessionFetch{fetchSession: s, watch: s.idle, hasIdle: len(s.pending) < len(s.index)}
 }
 
 // releaseIdle stops watching the idle partitions. If a fetch is running, its end does that.
@@ -309,24 +309,24 @@ func (s *fetchSession) topics() (all []kmsg.FetchRequestTopic) {
 	return all
 }
 
-// abandon ends a turn without a fetch, and closes its session.
-func (fs *fetchSessions) abandon(turn *sessionTurn) {
+// abandon ends a fetch that has read nothing, and closes its session.
+func (fs *fetchSessions) abandon(inSession *sessionFetch) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	if turn.idle == turn.watch { // otherwise the session was closed, or serves a later fetch
-		fs.dropLocked(turn.fetchSession)
+	if inSession.idle == inSession.watch { // otherwise the session was closed, or serves a later fetch
+		fs.dropLocked(inSession.fetchSession)
 	}
-	turn.watch.Clear()
+	inSession.watch.Clear()
 }
 
 // end records the offsets in resp and, unless full is set, removes unchanged partitions from it.
-func (fs *fetchSessions) end(turn *sessionTurn, full bool, resp *fetchResponse) {
+func (fs *fetchSessions) end(inSession *sessionFetch, full bool, resp *fetchResponse) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	s := turn.fetchSession
+	s := inSession.fetchSession
 	resp.SessionID = s.id
-	if superseded := s.idle != turn.watch; superseded { // the session was closed, or has served a later fetch
-		turn.watch.Clear()
+	if superseded := s.idle != inSession.watch; superseded { // the session was closed, or has served a later fetch
+		inSession.watch.Clear()
 		return
 	}
 	s.lent = false
@@ -340,7 +340,7 @@ func (fs *fetchSessions) end(turn *sessionTurn, full bool, resp *fetchResponse) 
 			file := resp.files[next]
 			hasRecords := file != nil || len(r.RecordBatches) > 0
 			if p == nil { // a full fetch both named and forgot it
-				turn.watch.Remove(t.Topic, t.TopicID, r.Partition)
+				inSession.watch.Remove(t.Topic, t.TopicID, r.Partition)
 			} else {
 				p.idle = resp.idle[next]
 				if hasRecords {

@@ -129,7 +129,7 @@ func testFetchSession(t *testing.T, version int16) {
 func TestFetchSessionsAreBounded(t *testing.T) {
 	var fs fetchSessions
 	now := time.Now()
-	begin := func() *sessionTurn {
+	begin := func() *sessionFetch {
 		req := fetchOne(12, "t", 0, 0, 0)
 		req.SessionEpoch = 0
 		s, code := fs.begin(annAtHost1, req, 0, now)
@@ -157,7 +157,7 @@ func TestFetchSessionsAreBounded(t *testing.T) {
 func TestFetchSessionsMemoryIsBounded(t *testing.T) {
 	var fs fetchSessions
 	now := time.Now()
-	fetch := func(id, epoch int32, name string, first, n int) (*sessionTurn, int16) {
+	fetch := func(id, epoch int32, name string, first, n int) (*sessionFetch, int16) {
 		req := fetchOne(12, name, 0, 0, 0)
 		req.SessionID, req.SessionEpoch = id, epoch
 		req.Topics[0].Partitions[0].Partition = int32(first)

@@ -115,7 +115,7 @@ func FuzzHandlers(f *testing.F) {
 		if !ok || version < 0 || version > a.max {
 			return
 		}
-		cl := &call{api: a, version: version, corr: 7, listener: "PLAINTEXT", lent: transport.Loan{Pool: s.unsent}}
+		cl := &call{api: a, version: version, corr: 7, listener: "PLAINTEXT", responseMemory: transport.Loan{Pool: s.unsent}}
 		req, err := decode(a, &transport.Frame{Key: key, Version: version, Body: body}, cl)
 		if err != nil {
 			return

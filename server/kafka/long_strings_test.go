@@ -99,8 +99,8 @@ func TestNoRequestGetsAnUndecodableResponse(t *testing.T) {
 func (f *fixture) serveFrame(t *testing.T, a *api, frame *transport.Frame) error {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	cl := &call{api: a, version: frame.Version, listener: "PLAINTEXT", principal: anonymous, lent: transport.Loan{Pool: f.unsent}}
-	defer cl.lent.Drop()
+	cl := &call{api: a, version: frame.Version, listener: "PLAINTEXT", principal: anonymous, responseMemory: transport.Loan{Pool: f.unsent}}
+	defer cl.responseMemory.Drop()
 	req, err := decode(a, frame, cl)
 	if err != nil {
 		return err

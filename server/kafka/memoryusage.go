@@ -19,7 +19,7 @@ func (s *Server) QueuedRequests() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for c := range s.conns {
-		n += len(c.slots)
+		n += len(c.queue)
 	}
 	return n
 }

@@ -241,7 +241,7 @@ func TestLightRequestsAreBounded(t *testing.T) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		for c := range f.conns {
-			n = max(n, len(c.slots))
+			n = max(n, len(c.queue))
 		}
 		return n
 	}

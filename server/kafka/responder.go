@@ -31,51 +31,51 @@ type responder struct {
 
 	// mu guards oldest, and the fields of conn that belong to the responder. The writer keeps it when it stops.
 	mu     sync.Mutex
-	oldest slot // taken from conn.slots and not yet answered; its call is nil if there is none
+	oldest queuedRequest // taken from conn.queue and not yet answered; its call is nil if there is none
 }
 
-// slot is a request queued from the reader to the responder.
-type slot struct {
-	call     *call
-	turn     turn
-	bytes    int64           // of its frame, as counted in conn.backlog
-	deferral *watchdog.Watch // nil unless the request was deferred
+// queuedRequest is a request queued from the reader to the responder.
+type queuedRequest struct {
+	call       *call
+	completion completion
+	bytes      int64           // of its frame, as counted in conn.backlog
+	deferral   *watchdog.Watch // nil unless the request was deferred
 }
 
 // isDeferred reports whether the request needs nobody's attention until the connection is resumed or woken.
-func (sl *slot) isDeferred() bool {
-	return sl.deferral != nil && !sl.deferral.Expired() && !sl.turn.ready()
+func (queued *queuedRequest) isDeferred() bool {
+	return queued.deferral != nil && !queued.deferral.Expired() && !queued.completion.ready()
 }
 
 // enqueue queues a request for its response, and waits until another one may be read.
-func (c *conn) enqueue(ctx context.Context, sl slot) error {
-	isDeferred := sl.turn.whenReady != nil && sl.turn.whenReady(c)
+func (c *conn) enqueue(ctx context.Context, queued queuedRequest) error {
+	isDeferred := queued.completion.whenReady != nil && queued.completion.whenReady(c)
 	if isDeferred {
-		sl.deferral = c.srv.watchdog.Watch(c.Wake)
+		queued.deferral = c.srv.watchdog.Watch(c.Wake)
 	}
 	c.responder.unanswered.Add(1)
-	if len(c.slots) == cap(c.slots) {
+	if len(c.queue) == cap(c.queue) {
 		c.Wake() // the writer takes the oldest request out
 	}
 	select {
-	case c.slots <- sl:
+	case c.queue <- queued:
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	if !sl.isDeferred() {
+	if !queued.isDeferred() {
 		c.Wake()
 	}
 	return c.backlog.AwaitLight(ctx)
 }
 
-// loadOldest takes the next request from slots, unless the responder has one. It returns false once the reader
+// loadOldest takes the next request from the queue, unless the responder has one. It returns false once the reader
 // has stopped and every request is answered.
 func (c *conn) loadOldest() (open bool) {
 	if c.responder.oldest.call != nil {
 		return true
 	}
 	select {
-	case c.responder.oldest, open = <-c.slots:
+	case c.responder.oldest, open = <-c.queue:
 		return open
 	default:
 		return true
@@ -108,11 +108,11 @@ func (c *conn) Resume() {
 // answerDeferred queues responses for as long as that needs no wait, and reports whether the writer must continue.
 func (c *conn) answerDeferred() (needsWriter bool) {
 	for c.loadOldest() {
-		sl := &c.responder.oldest
+		queued := &c.responder.oldest
 		switch {
-		case sl.call == nil || sl.isDeferred():
+		case queued.call == nil || queued.isDeferred():
 			return false
-		case sl.deferral == nil || !sl.turn.ready():
+		case queued.deferral == nil || !queued.completion.ready():
 			return true
 		}
 		if usable := c.answerOldest(); !usable {
@@ -148,12 +148,12 @@ func (c *conn) write() {
 // are written together. It returns false when the connection must close.
 func (c *conn) answerQueued(watch *loginWatch) bool {
 	for c.loadOldest() {
-		sl := c.responder.oldest
-		if sl.call == nil || sl.isDeferred() {
+		queued := c.responder.oldest
+		if queued.call == nil || queued.isDeferred() {
 			return c.flush()
 		}
 		// Finished responses must not wait behind a request that may block, such as a long poll.
-		mayBlock := sl.turn.ready == nil || !sl.turn.ready()
+		mayBlock := queued.completion.ready == nil || !queued.completion.ready()
 		if mayBlock || c.out.Size() >= flushAt {
 			if !c.flush() {
 				return false
@@ -162,11 +162,11 @@ func (c *conn) answerQueued(watch *loginWatch) bool {
 		if usable := c.answerOldest(); !usable {
 			return false
 		}
-		watch.await(sl.call.beginsLogin)
-		if sl.call.closeReason != "" {
+		watch.await(queued.call.beginsLogin)
+		if queued.call.closeReason != "" {
 			c.flush()
-			if sl.call.api.key != saslAuthenticateKey { // see logRefusal
-				c.logClosed("hung up", sl.call.closeReason, sl.call.clientID, sl.call.api.key, sl.call.version)
+			if queued.call.api.key != saslAuthenticateKey { // see logRefusal
+				c.logClosed("hung up", queued.call.closeReason, queued.call.clientID, queued.call.api.key, queued.call.version)
 			}
 			return false
 		}
@@ -177,36 +177,36 @@ func (c *conn) answerQueued(watch *loginWatch) bool {
 	return false
 }
 
-// answerOldest runs the turn of the oldest request, and queues its response. It returns false if the connection
+// answerOldest runs the completion of the oldest request, and queues its response. It returns false if the connection
 // has ended meanwhile.
 func (c *conn) answerOldest() (usable bool) {
-	ctx, sl := c.responder.ctx, c.responder.oldest
-	c.responder.oldest = slot{}
-	if sl.deferral != nil {
-		sl.deferral.Stop()
+	ctx, queued := c.responder.ctx, c.responder.oldest
+	c.responder.oldest = queuedRequest{}
+	if queued.deferral != nil {
+		queued.deferral.Stop()
 	}
-	// The turn is skipped if the client leaves during the wait for response memory, or its SASL session
+	// The completion is skipped if the client leaves during the wait for response memory, or its SASL session
 	// has expired.
 	var resp kmsg.Response
-	if sl.call.reserveResponse(ctx) && !sl.call.lateForLogin() {
-		done := sl.call.working()
-		resp = sl.turn.run(countWaits(ctx, sl.call))
-		sl.call.restoreGroupIDs(resp)
+	if queued.call.reserveResponse(ctx) && !queued.call.lateForLogin() {
+		done := queued.call.working()
+		resp = queued.completion.run(countWaits(ctx, queued.call))
+		queued.call.restoreGroupIDs(resp)
 		done()
-		c.charge(sl.call, resp)
+		c.charge(queued.call, resp)
 	}
-	if sl.call.closeReason == "" { // when closing, a Produce blocked in awaitBacklog must not be appended
-		c.backlog.Done(sl.bytes, sl.call.weight)
+	if queued.call.closeReason == "" { // when closing, a Produce blocked in awaitBacklog must not be appended
+		c.backlog.Done(queued.bytes, queued.call.weight)
 	}
 	c.responder.unanswered.Add(-1)
 	if ctx.Err() != nil {
-		c.respond(sl.call, nil)
+		c.respond(queued.call, nil)
 		return false
 	}
-	c.respond(sl.call, resp)
-	if sl.call.api.key != apiVersionsKey {
+	c.respond(queued.call, resp)
+	if queued.call.api.key != apiVersionsKey {
 		c.answered.Store(true)
 	}
-	c.observe(sl.call, resp, time.Since(sl.call.arrived))
+	c.observe(queued.call, resp, time.Since(queued.call.arrived))
 	return true
 }

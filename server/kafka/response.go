@@ -43,11 +43,11 @@ const responseOverhead = 8
 // reserveResponse waits for memory for a potentially large response, estimated from the API's
 // previous one. Other responses never wait. It returns false if the client has disconnected.
 func (c *call) reserveResponse(ctx context.Context) bool {
-	return !c.large || c.lent.Whole(ctx, responseOverhead*int(c.api.lastLargeResponse.Load()))
+	return !c.large || c.responseMemory.Whole(ctx, responseOverhead*int(c.api.lastLargeResponse.Load()))
 }
 
 // respond queues the response to a request, nil for none.
-// The call's loan is adjusted to cover the encoded response, and the outbox holds it until that is written.
+// The call's responseMemory is adjusted to cover the encoded response, and the outbox holds it until that is written.
 func (c *conn) respond(cl *call, resp kmsg.Response) {
 	if resp != nil {
 		c.last = cl
@@ -63,11 +63,11 @@ func (c *conn) respond(cl *call, resp kmsg.Response) {
 			// The reservation was an estimate. It shrinks to the encoded size, which also predicts the next
 			// one.
 			cl.api.lastLargeResponse.Store(int64(n))
-			cl.lent.Keep(n)
+			cl.responseMemory.Keep(n)
 		}
-		cl.lent.Cover(n)
+		cl.responseMemory.Cover(n)
 	}
-	c.out.Hold(&cl.lent)
+	c.out.Hold(&cl.responseMemory)
 }
 
 // logIncomplete reports a response that has an error or a gap because of a long string. Some responses have no field

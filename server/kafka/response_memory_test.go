@@ -46,7 +46,7 @@ func TestClientsThatNeverRead(t *testing.T) { synctest.Test(t, clientsThatNeverR
 func clientsThatNeverRead(t *testing.T) {
 	const bound = 32 << 20
 	f := startInMemory(t, func(c *Config) {
-		c.RequestMaxBytes, c.UnsentMaxBytes, c.StallTimeout = 4<<20, bound, time.Second
+		c.RequestMaxBytes, c.UnsentMaxBytes, c.WriteTimeout = 4<<20, bound, time.Second
 	})
 	f.fill(t, 40)
 	before := liveHeap()
@@ -86,7 +86,7 @@ func TestSlowReadersAreEvictedUnderPressure(t *testing.T) {
 	for _, rate := range []int{0, 400 << 10} {
 		t.Run(fmt.Sprint(rate, " bytes a second"), func(t *testing.T) {
 			f := start(t, func(c *Config) {
-				c.RequestMaxBytes, c.UnsentMaxBytes, c.SendBuffer, c.StallTimeout = 4<<20, 256<<20, 16<<10, time.Hour
+				c.RequestMaxBytes, c.UnsentMaxBytes, c.SendBuffer, c.WriteTimeout = 4<<20, 256<<20, 16<<10, time.Hour
 			})
 			f.fill(t, 40)
 			c := f.dial(t)
@@ -194,7 +194,7 @@ func TestRequestsLargerThanTheirPools(t *testing.T) {
 func TestSlowReaderStaysConnected(t *testing.T) { synctest.Test(t, slowReaderStaysConnected) }
 
 func slowReaderStaysConnected(t *testing.T) {
-	f := startInMemory(t, func(c *Config) { c.StallTimeout = 2 * time.Second })
+	f := startInMemory(t, func(c *Config) { c.WriteTimeout = 2 * time.Second })
 	f.fill(t, 5)
 	c := f.dial(t)
 	c.send(fetchAll())

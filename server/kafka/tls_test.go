@@ -51,7 +51,7 @@ func TestSlowTLSReader(t *testing.T) {
 }
 
 func slowTLSReader(t *testing.T, listener Listener) {
-	f := startInMemory(t, func(c *Config) { c.StallTimeout = 2 * time.Second })
+	f := startInMemory(t, func(c *Config) { c.WriteTimeout = 2 * time.Second })
 	f.fill(t, 8)
 	slow := &client{t: t, c: tls.Client(f.pipe(t, listener), &tls.Config{InsecureSkipVerify: true})}
 	slow.send(fetchAll())
@@ -73,7 +73,7 @@ func slowTLSReader(t *testing.T, listener Listener) {
 // Over TLS, a stalled reader is disconnected. A TLS or plaintext client on the wrong kind of listener
 // is logged with the remedy.
 func TestTLSClients(t *testing.T) {
-	f := start(t, func(c *Config) { c.SendBuffer, c.StallTimeout = 16<<10, 2*time.Second })
+	f := start(t, func(c *Config) { c.SendBuffer, c.WriteTimeout = 16<<10, 2*time.Second })
 	f.fill(t, 8)
 	addr := f.listenTLS(t)
 	mute := dialTLS(t, addr)

@@ -128,16 +128,16 @@ func (c *call) countProduce(v *state.View, items []partition.AppendItem, acks in
 // fetchFormat returns the newest message format that a version of Fetch accepts.
 func fetchFormat(version int16) int8 { return int8(min(version/2, topicuse.CurrentFormat)) }
 
-// countFetch counts the authorized items of a fetch. results[i] belongs to items[i], and turn is nil
+// countFetch counts the authorized items of a fetch. results[i] belongs to items[i], and inSession is nil
 // without a session.
-func (c *call) countFetch(v *state.View, items []partition.FetchItem, results []partition.FetchResult, turn *sessionTurn) {
+func (c *call) countFetch(v *state.View, items []partition.FetchItem, results []partition.FetchResult, inSession *sessionFetch) {
 	if c.topicUse == nil {
 		return
 	}
 	counters, now := c.topicUse.lock(c.clientID, ""), c.arrived.UnixMilli()
 	defer c.topicUse.mu.Unlock()
-	if turn != nil {
-		counters.session, counters.sessionUse = turn.fetchSession, topicuse.At(now, 0)
+	if inSession != nil {
+		counters.session, counters.sessionUse = inSession.fetchSession, topicuse.At(now, 0)
 	}
 	bytes := 0
 	for i := range results {

@@ -132,10 +132,10 @@ func TestCountingTopicUseDoesNotAllocate(t *testing.T) {
 	c, v := countingCall(f, strings.Repeat("x", 1000)), f.meta.View()
 	appends := []partition.AppendItem{{Topic: "t", Records: batch(t, "a")}, {Topic: "missing"}}
 	items, results := []partition.FetchItem{{Topic: "t"}, {Topic: "t"}, {Topic: "missing"}}, make([]partition.FetchResult, 3)
-	turn := &sessionTurn{fetchSession: &fetchSession{}}
+	inSession := &sessionFetch{fetchSession: &fetchSession{}}
 	requests := func() {
 		c.countProduce(v, appends, -1)
-		c.countFetch(v, items, results, turn)
+		c.countFetch(v, items, results, inSession)
 		c.countForGroup(v, topicuse.GroupOffsets, "g", "t", 0)
 	}
 	requests()

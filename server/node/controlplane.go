@@ -79,7 +79,7 @@ func (n *node) assembleLeading() {
 		Log:                   n.log.With("component", "controller"),
 		Deaf:                  func() { n.quorum.Look() },
 		SessionTimeout:        n.cfg.Failover.SessionTimeout,
-		ApplyTimeout:          health.StallTimeout(n.cfg),
+		ApplyTimeout:          health.DiskStallTimeout(n.cfg),
 		Voters: func() (ds []id.DirectoryID) {
 			for _, m := range n.raft.Members() {
 				if m.Voter {

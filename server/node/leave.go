@@ -116,8 +116,8 @@ func (n *node) leave() {
 	}
 }
 
-// withdrawIfOverdue ends this node's Raft requests if the rest of its shutdown outlasts the stall timeout. The disk
+// withdrawIfOverdue ends this node's Raft requests if the rest of its shutdown outlasts the disk stall timeout. The disk
 // watchdog has stopped by then, and the heartbeats of a leader with a hung disk would prevent every election.
 func (n *node) withdrawIfOverdue() *time.Timer {
-	return time.AfterFunc(health.StallTimeout(n.cfg), func() { n.raft.Withdraw(true) })
+	return time.AfterFunc(health.DiskStallTimeout(n.cfg), func() { n.raft.Withdraw(true) })
 }

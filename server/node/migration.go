@@ -45,7 +45,7 @@ func (n *node) firstStart(ctx context.Context, manager *lifecycle.Systemd) error
 			log.Warn("failed to renew the cluster certificate", "error", err)
 		}
 	})
-	n.ports.Gate = n.awaitSwitch
+	n.ports.AwaitListeners = n.awaitSwitch
 	if n.life.Blank {
 		go n.electAtOnce(ctx)
 	}

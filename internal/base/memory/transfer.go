@@ -40,17 +40,17 @@ func (t *Transfer) TooSlow() bool {
 	if now.Sub(t.checked) < ProgressInterval {
 		return false
 	}
-	slow, stalled := t.moved <= t.tenth, t.moved <= t.tenth/10
+	slow, idle := t.moved <= t.tenth, t.moved <= t.tenth/10
 	t.moved, t.checked = 0, now
-	return slow && t.pool.evict(now, stalled)
+	return slow && t.pool.evict(now, idle)
 }
 
 // evict decides whether a slow transfer is aborted, and records the time if so. The pool is exhausted if it
 // has waiters or is overdrawn.
-func (s *Semaphore) evict(now time.Time, stalled bool) bool {
+func (s *Semaphore) evict(now time.Time, idle bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.order.Len() == 0 && s.free >= 0 || !stalled && now.Sub(s.evicted) < ProgressInterval {
+	if s.order.Len() == 0 && s.free >= 0 || !idle && now.Sub(s.evicted) < ProgressInterval {
 		return false
 	}
 	s.evicted = now

@@ -43,7 +43,7 @@ func TestLongSyncOfAReopenedFileIsNoStall(t *testing.T) {
 			done := make(chan error)
 			go func() { done <- f.Sync() }()
 			time.Sleep(10 * time.Second)
-			if stalls := TrackerOf(fsys).Stalled(time.Second); len(stalls) > 0 {
+			if stalls := TrackerOf(fsys).DiskStalls(time.Second); len(stalls) > 0 {
 				t.Errorf("stalled: %v", stalls)
 			}
 			if err := <-done; !errors.Is(err, want) || err == nil && inner.dirty != 0 {

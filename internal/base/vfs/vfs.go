@@ -7,7 +7,7 @@
 // OS is the real file system, Mem an in-memory one with CrashClone, and WithFaults wraps either.
 // Every FS is safe for concurrent use, and no goroutine outlives a call.
 //
-// Production code also uses a Tracker, which lists the operations that hang (stall.go), Bounded, which limits
+// Production code also uses a Tracker, which lists the operations that hang (diskstall.go), Bounded, which limits
 // open descriptors, and Deferred, which batches syncs. A Volume is a mounted file system that can be synced
 // as a whole (syncfs). The interfaces in capabilities.go are optional: a wrapper that does not forward one
 // hides it.

@@ -55,7 +55,7 @@ func newConn(owner *Process, addr netip.AddrPort) *conn {
 // waiter is the goroutine that reads, or the one that writes. It sleeps on a single timer, so that
 // a packet costs one wake-up, at its arrival.
 type waiter struct {
-	turn     sync.Mutex // held for a whole call
+	calling  sync.Mutex // held for a whole call
 	deadline time.Time
 	timer    *time.Timer
 	asleep   bool
@@ -93,8 +93,8 @@ func (c *conn) fail(op string, err error) error {
 }
 
 func (c *conn) Read(b []byte) (int, error) {
-	c.reader.turn.Lock()
-	defer c.reader.turn.Unlock()
+	c.reader.calling.Lock()
+	defer c.reader.calling.Unlock()
 	defer c.owner.enter().Unlock()
 	for {
 		arrival := c.nextArrival()
@@ -147,8 +147,8 @@ func (c *conn) take(b []byte) (n int, err error) {
 }
 
 func (c *conn) Write(b []byte) (n int, err error) {
-	c.writer.turn.Lock()
-	defer c.writer.turn.Unlock()
+	c.writer.calling.Lock()
+	defer c.writer.calling.Unlock()
 	defer c.owner.enter().Unlock()
 	for {
 		switch free := window - c.peer.queued; {

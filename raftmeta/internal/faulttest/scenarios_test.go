@@ -174,7 +174,7 @@ func TestUnstoredConfigurationIsNotUsed(t *testing.T) {
 		c.grow(2)
 		founder, p := c.hosts[0], c.hosts[0].process.Load()
 		founder.full.Store(noLogWrites)
-		if p.DemoteVoter(c.within(time.Minute), c.hosts[1].ID) == nil {
+		if p.RevokeVote(c.within(time.Minute), c.hosts[1].ID) == nil {
 			c.t.Fatal("a configuration was committed on a full disk")
 		}
 		c.kill(c.hosts[1])
@@ -188,10 +188,10 @@ func TestUnstoredConfigurationIsNotUsed(t *testing.T) {
 	})
 }
 
-func TestDemotedLeaderKeepsFollowing(t *testing.T) {
+func TestNonvotingLeaderKeepsFollowing(t *testing.T) {
 	simulate(t, 3, nil, func(c *cluster) {
 		c.grow(3)
-		c.must(c.hosts[0].process.Load().DemoteVoter(c.within(time.Minute), c.hosts[0].ID))
+		c.must(c.hosts[0].process.Load().RevokeVote(c.within(time.Minute), c.hosts[0].ID))
 		c.converge(10 * time.Second)
 	})
 }

@@ -38,7 +38,7 @@ func TestStarvedMemberCatchesUp(t *testing.T) {
 		"one link drops large packets":          {3, nil, func(c *cluster) { c.connectPair(c.hosts[0], c.hosts[2], link{mtu: 1500}) }},
 		"the leader cannot connect":             {3, nil, noHandshake},
 		"it has no vote": {4, nil, func(c *cluster) {
-			c.must(c.hosts[0].process.Load().DemoteVoter(c.within(time.Minute), c.hosts[2].ID))
+			c.must(c.hosts[0].process.Load().RevokeVote(c.within(time.Minute), c.hosts[2].ID))
 			badLeader(c)
 		}},
 		"the successor lacks an entry too": {3, nil, func(c *cluster) {

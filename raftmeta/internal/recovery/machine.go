@@ -285,11 +285,11 @@ func (m *Machine) nextCatchingUp(l Local) Action {
 }
 
 // NeedsCampaignBy reports whether peer must campaign although its log names it as a non-voter. That
-// is so if only demoted nodes have reached the catch-up target: this node can vote for no other.
+// is so if only former voters have reached the catch-up target: this node can vote for no other.
 //
 // The request is safe, because it only starts an ordinary election. The candidate needs a majority of its latest
 // configuration without counting itself, and each voter still compares logs and votes once per term. The winner
-// commits its own demotion and steps down.
+// commits the loss of its own vote and steps down.
 func (m *Machine) NeedsCampaignBy(peer id.DirectoryID) bool {
 	electable := func(v id.DirectoryID) bool {
 		return m.reports[v].Intact && m.permissions.MayVote(v, m.reports[v].logEnd())
@@ -387,7 +387,7 @@ func (m *Machine) possibleVoters(l Local) []id.DirectoryID {
 	}
 
 	// Until a change of voters has reached one of the new voters, entries that precede it may survive
-	// only on a demoted node.
+	// only on a former voter.
 	localLogLacksChange := l.Config.Index < l.VotersIndex
 	hasChange := func(v id.DirectoryID) bool { return m.reports[v].ConfigIndex >= l.VotersIndex }
 	if localLogLacksChange && !slices.ContainsFunc(union(l.Voters, latest.Voters), hasChange) {

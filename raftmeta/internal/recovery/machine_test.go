@@ -206,7 +206,7 @@ func TestRecoveredNodeNeedsNoQuorum(t *testing.T) {
 
 // The local log ends at entry 10 of term 3, and has its configuration at index 5.
 func TestPossibleVotersIncludeEachConfigurationThatMayBeInForce(t *testing.T) {
-	demoted := func(index uint64) State {
+	revoked := func(index uint64) State {
 		return State{Voters: ids("ab"), VotersIndex: index, PreviousVoters: ids("abc")}
 	}
 	type reports = []PeerReport // of b and c
@@ -230,15 +230,15 @@ func TestPossibleVotersIncludeEachConfigurationThatMayBeInForce(t *testing.T) {
 			"ab", State{Voters: ids("abd"), VotersIndex: 6}, nil, "abd"},
 		"another configuration has replaced the recorded one": {
 			"ab", State{Voters: ids("abd"), VotersIndex: 5}, nil, "ab"},
-		"only a new voter has the demotion": {
+		"only a new voter has the revocation": {
 			"ab", State{Voters: ids("ac"), VotersIndex: 15, PreviousVoters: ids("acd")},
 			reports{{}, report(15, "ac", 20, 3)}, "ac"},
-		"no voter has the demotion": {
-			"ab", demoted(15), reports{report(5, "ab", 20, 3)}, "abc"},
-		"a peer has the demotion": {
-			"ab", demoted(15), reports{report(15, "ab", 20, 3)}, "ab"},
-		"the local log has the demotion": {
-			"ab", demoted(5), reports{report(3, "ab", 4, 1)}, "ab"},
+		"no voter has the revocation": {
+			"ab", revoked(15), reports{report(5, "ab", 20, 3)}, "abc"},
+		"a peer has the revocation": {
+			"ab", revoked(15), reports{report(15, "ab", 20, 3)}, "ab"},
+		"the local log has the revocation": {
+			"ab", revoked(5), reports{report(3, "ab", 4, 1)}, "ab"},
 	} {
 		m := NewMachine()
 		for i, r := range c.reports {
@@ -262,8 +262,8 @@ func TestLongestLogIsIntactAndOfTheHighestTerm(t *testing.T) {
 	}
 }
 
-// The catch-up target is entry 20, which demotes node c.
-func TestDemotedNodeCampaignsOnlyIfNoVoterIsElectable(t *testing.T) {
+// The catch-up target is entry 20, which revokes the vote of node c.
+func TestFormerVoterCampaignsOnlyIfNoVoterIsElectable(t *testing.T) {
 	behind, current := report(5, "abc", 10, 1), report(20, "ab", 20, 1)
 	corrupt := current
 	corrupt.Intact = false
@@ -272,7 +272,7 @@ func TestDemotedNodeCampaignsOnlyIfNoVoterIsElectable(t *testing.T) {
 		b, c  PeerReport
 		want  bool
 	}{
-		"only the demoted node": {CatchingUp, behind, current, true},
+		"only the former voter": {CatchingUp, behind, current, true},
 		"a voter too":           {CatchingUp, current, current, false},
 		"nobody":                {CatchingUp, behind, behind, false},
 		"it has lost state":     {CatchingUp, behind, corrupt, false},

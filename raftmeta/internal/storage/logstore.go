@@ -61,7 +61,7 @@ func configurations(entries ...*raft.Log) (configs []Configuration) {
 //
 // Raft deletes entries in two ways. A compaction removes a prefix that the snapshot covers. A truncation
 // removes a suffix that conflicts with the leader's log. Below this type, walLog stores the entries and
-// an end checkpoint, which names the last one so that its loss is noticed at the next start.
+// an end marker, which names the last one so that its loss is noticed at the next start.
 //
 // Invariants:
 //   - The log has no gap, and contains or directly follows the snapshot's last entry.
@@ -233,7 +233,7 @@ func (l *LogStore) DeleteRange(lo, hi uint64) error {
 	case l.stale:
 		return errStale
 	case lo <= first && hi <= l.Snapshot().Index:
-		// A compaction keeps the last entry, because the end checkpoint names it.
+		// A compaction keeps the last entry, because the end marker names it.
 		return l.cache.DeleteRange(first, min(hi, last-1))
 	case lo <= l.opts.Applied():
 		return l.refuseTruncation(lo)
@@ -324,9 +324,9 @@ func (l *LogStore) reconcileLocked() error {
 	if err != nil {
 		return err
 	}
-	checkpointErr := l.wal.checkpointEnd(l.End(), false)
+	markErr := l.wal.markEnd(l.End(), false)
 	votersErr := l.state.recordVoters(l.Configuration().IDs())
-	return l.wal.report(errors.Join(checkpointErr, votersErr))
+	return l.wal.report(errors.Join(markErr, votersErr))
 }
 
 // refresh rereads the last entry, and forgets configurations that are no longer in the log.

@@ -314,7 +314,7 @@ func TestStaleLogDeletesNothing(t *testing.T) {
 	rafttest.Must(t, readable(s.Log, 11, 20))
 }
 
-// The end checkpoint names the last entry, so that entry stays even if the snapshot covers it.
+// The end marker names the last entry, so that entry stays even if the snapshot covers it.
 func TestCompactionKeepsTheLastEntry(t *testing.T) {
 	d := newDisk(t)
 	s := d.open()
@@ -328,7 +328,7 @@ func TestCompactionKeepsTheLastEntry(t *testing.T) {
 	}
 }
 
-// A checkpoint that outlived a truncation would look like a loss.
+// An end marker that outlived a truncation would look like a loss.
 func TestTruncationIsNoLossAfterAPowerCut(t *testing.T) {
 	d := newDisk(t)
 	s := d.open()
@@ -532,7 +532,7 @@ func TestNonVoterIsNotRecordedAsAVoter(t *testing.T) {
 	}
 }
 
-// The log must be deleted, and the end checkpoint and the voters written.
+// The log must be deleted, and the end marker and the voters written.
 func TestLogIsStaleUntilItMatchesAReceivedSnapshot(t *testing.T) {
 	for _, file := range []string{walSegmentsFile, walEndFile, stateFile} {
 		d := newDisk(t)

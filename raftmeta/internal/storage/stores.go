@@ -7,7 +7,7 @@
 // Terms:
 //   - A loss is missing state that the node may have acknowledged (Record.Lost). Package recovery
 //     decides how the node continues after one.
-//   - The end checkpoint names the last stored entry, outside the log. It exposes a lost tail.
+//   - The end marker names the last stored entry, outside the log. It exposes a lost tail.
 //   - Hidden entries are those from the first corrupt one on. They stay on disk, unreadable, until
 //     TruncateCorrupt deletes them.
 //   - A snapshot is received from the leader, or else local.

@@ -52,7 +52,7 @@ func (s *Stores) verify() error {
 			loss = fmt.Sprintf("snapshot %s is corrupt", corruptSnapshots[0])
 		}
 	}
-	// raft-wal takes a corrupt last batch for a torn write. Only the end checkpoint shows the difference.
+	// raft-wal takes a corrupt last batch for a torn write. Only the end marker shows the difference.
 	if stored := s.wal.stored.Index; loss == "" && scan.intactTo < stored {
 		loss = fmt.Sprintf("the log ends at %d, but %d was stored", scan.intactTo, stored)
 	}
@@ -82,7 +82,7 @@ func (s *Stores) verify() error {
 		return err
 	}
 	if s.State.Load().Lost != "" {
-		// reconcile would overwrite the end checkpoint, and may delete entries that no peer has.
+		// reconcile would overwrite the end marker, and may delete entries that no peer has.
 		return s.Log.refresh()
 	}
 	return s.Log.reconcile()

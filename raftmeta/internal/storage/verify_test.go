@@ -195,11 +195,11 @@ func TestScanDetectsEntriesOfTheWrongTerm(t *testing.T) {
 		checkpoint EntryID
 	}{
 		"the term decreases":     {entries(servers("a"), span{2, 3, 3}, span{4, 4, 2}), EntryID{Index: 4, Term: 2}},
-		"the checkpoint differs": {entries(servers("a"), span{2, 4, 2}), EntryID{Index: 4, Term: 3}},
+		"the end marker differs": {entries(servers("a"), span{2, 4, 2}), EntryID{Index: 4, Term: 3}},
 	} {
 		d := newDisk(t)
 		s := d.open()
-		rafttest.Must(t, errors.Join(s.Log.StoreLogs(c.log), s.wal.checkpointEnd(c.checkpoint, true)))
+		rafttest.Must(t, errors.Join(s.Log.StoreLogs(c.log), s.wal.markEnd(c.checkpoint, true)))
 		s = d.restart(s)
 		if !s.State.Load().EntriesLost || s.Log.End().Index != 3 {
 			t.Errorf("%s: the log ends at %v; loss: %q", name, s.Log.End(), s.State.Load().Lost)
@@ -233,7 +233,7 @@ func TestCorruptEntryIsALossOnlyBeyondTheSnapshot(t *testing.T) {
 	}
 }
 
-// Without the checkpoint, the node cannot tell whether it has lost its last entries.
+// Without the end marker, the node cannot tell whether it has lost its last entries.
 func TestCorruptEndCheckpointIsALoss(t *testing.T) {
 	d := newDisk(t)
 	rafttest.Must(t, d.open().Close())
@@ -256,7 +256,7 @@ func TestReadLogReturnsEachEntryOnce(t *testing.T) {
 	}
 }
 
-// The checkpoint is the evidence of the loss, and must outlast any number of restarts.
+// The end marker is the evidence of the loss, and must outlast any number of restarts.
 func TestLostTailIsDetectedUntilItIsRepaired(t *testing.T) {
 	d := newDisk(t)
 	s := d.open()

@@ -59,21 +59,21 @@ func openWALWith(fs vfs.FS, dir string, meta types.MetaStore, segmentBytes int, 
 	} else if err != nil {
 		return nil, errors.Join(err, w.Close())
 	}
-	// The value is an index and a term. It is empty until the first checkpoint is written.
+	// The value is an index and a term. It is empty until the first end marker is written.
 	if len(value) == 16 {
 		l.stored = EntryID{Index: binary.BigEndian.Uint64(value), Term: binary.BigEndian.Uint64(value[8:])}
 	}
 	return l, nil
 }
 
-// walEndFile is a checkpoint of the last stored entry. raft-wal silently drops a last batch with a
-// bad checksum. The checkpoint shows whether that batch was torn or had been acknowledged.
+// walEndFile is the end marker, which names the last stored entry. raft-wal silently drops a last batch with a
+// bad checksum. The end marker shows whether that batch was torn or had been acknowledged.
 const walEndFile = "end"
 
 // walLog adds a checksum to each entry of raft-wal, in the otherwise unused Extensions field. It also keeps the
-// end checkpoint, and withholds the hidden entries.
+// end marker, and withholds the hidden entries.
 //
-// The checkpoint is raised after an append and lowered before a truncation. It may therefore lag, but a log
+// The end marker is raised after an append and lowered before a truncation. It may therefore lag, but a log
 // that ends before it has lost entries (see Stores.verify). While entries are hidden, the log appears to end
 // before them, and rejects appends.
 type walLog struct {
@@ -81,8 +81,8 @@ type walLog struct {
 	meta types.MetaStore
 
 	end        *DualCopyFile
-	stored     EntryID // the checkpoint at open
-	endCorrupt bool    // the checkpoint was unreadable
+	stored     EntryID // the end marker at open
+	endCorrupt bool    // the end marker was unreadable
 
 	onWriteError func(error) // may be nil
 	full         atomic.Bool // a write failed for lack of space, and no append has succeeded since
@@ -131,8 +131,8 @@ func (l *walLog) StoreLogs(es []*raft.Log) error {
 	}
 	l.full.Store(false)
 	last := es[len(es)-1]
-	// The append has succeeded, and raft-wal would reject a retry. The checkpoint may lag.
-	_ = l.report(l.checkpointEnd(EntryID{Index: last.Index, Term: last.Term}, false))
+	// The append has succeeded, and raft-wal would reject a retry. The end marker may lag.
+	_ = l.report(l.markEnd(EntryID{Index: last.Index, Term: last.Term}, false))
 	return nil
 }
 
@@ -147,11 +147,11 @@ func (l *walLog) report(err error) error {
 	return err
 }
 
-func (l *walLog) checkpointEnd(r EntryID, sync bool) error {
+func (l *walLog) markEnd(r EntryID, sync bool) error {
 	return l.end.write(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(make([]byte, 0, 16), r.Index), r.Term), sync)
 }
 
-// DeleteRange implements raft.LogStore. It lowers the checkpoint before it deletes a suffix.
+// DeleteRange implements raft.LogStore. It lowers the end marker before it deletes a suffix.
 func (l *walLog) DeleteRange(lo, hi uint64) error {
 	last, err := l.WAL.LastIndex()
 	if err != nil {
@@ -164,8 +164,8 @@ func (l *walLog) DeleteRange(lo, hi uint64) error {
 	if err := l.GetLog(lo-1, &before); err != nil && !errors.Is(err, raft.ErrLogNotFound) {
 		return err
 	}
-	// A checkpoint beyond the log would look like a loss, so this one must be durable.
-	err = l.checkpointEnd(EntryID{Index: before.Index, Term: before.Term}, true)
+	// An end marker beyond the log would look like a loss, so this one must be durable.
+	err = l.markEnd(EntryID{Index: before.Index, Term: before.Term}, true)
 	if err != nil {
 		return l.report(err)
 	}

@@ -97,8 +97,8 @@ func (t *Transport) BeforeAppend(entries []*raft.Log) {
 }
 
 // completeQuorum adds to the recipients that get an entry at once, until they commit it nearly as soon as all
-// would. recipients are in the order of their expected acknowledgements. The leader counts as a voter; during its
-// demotion, the timer completes the quorum.
+// would. recipients are in the order of their expected acknowledgements. The leader counts as a voter; while its
+// vote is being revoked, the timer completes the quorum.
 func completeQuorum(recipients []recipient, members []raft.Server) {
 	voters, total := make([]*recipient, 0, 8), 0
 	for _, s := range members {

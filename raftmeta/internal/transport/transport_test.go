@@ -21,7 +21,7 @@ func TestStalledSnapshotReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in, out := net.Pipe()
 		defer func() { rafttest.Must(t, errors.Join(in.Close(), out.Close())) }()
-		r := &stallReader{c: out, limit: time.Minute}
+		r := &idleTimeoutReader{c: out, limit: time.Minute}
 		go func() { _, _ = in.Write([]byte("half")) }()
 		b := make([]byte, 16)
 		if n, err := r.Read(b); n != 4 || err != nil {

@@ -74,7 +74,7 @@ func (t *Transport) serveFrame(u *upstream, responses chan raft.RPCResponse) err
 	if !needsResponse {
 		rpc = localRPC(q)
 	}
-	t.receiveInTurn(rpc)
+	t.receiveInOrder(rpc)
 	u.setDeferring(kind == frameDeferring)
 	if !needsResponse {
 		return nil

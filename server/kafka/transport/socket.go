@@ -18,16 +18,16 @@ import (
 
 // Socket is a client connection, with or without TLS.
 type Socket struct {
-	Conn    net.Conn        // plaintext
-	Wire    net.Conn        // Conn, or the connection below TLS
-	raw     syscall.RawConn // for sendfile; nil if unavailable
-	stall   time.Duration
-	sending atomic.Pointer[memory.Transfer] // the response being written, if it holds pool memory
+	Conn         net.Conn        // plaintext
+	Wire         net.Conn        // Conn, or the connection below TLS
+	raw          syscall.RawConn // for sendfile; nil if unavailable
+	writeTimeout time.Duration
+	sending      atomic.Pointer[memory.Transfer] // the response being written, if it holds pool memory
 }
 
-// NewSocket wraps nc, in TLS unless secure is nil. Writes fail once the client has read nothing for stall.
-func NewSocket(nc net.Conn, secure *tls.Config, stall time.Duration) *Socket {
-	c := &Socket{Conn: nc, Wire: nc, stall: stall}
+// NewSocket wraps nc, in TLS unless secure is nil. Writes fail once the client has read nothing for writeTimeout.
+func NewSocket(nc net.Conn, secure *tls.Config, writeTimeout time.Duration) *Socket {
+	c := &Socket{Conn: nc, Wire: nc, writeTimeout: writeTimeout}
 	if secure != nil {
 		c.Conn = tlsfiles.Accept(retryingConn{nc, c}, secure)
 	} else if s, ok := nc.(syscall.Conn); ok {
@@ -54,7 +54,7 @@ func (c *Socket) sendBuffers(b net.Buffers) error {
 }
 
 // send calls write, which must resume where it stopped, until everything is written. It returns a
-// *Refusal if the client reads nothing for the stall timeout, or reads too slowly while others wait
+// *Refusal if the client reads nothing for writeTimeout, or reads too slowly while others wait
 // for pool memory.
 func (c *Socket) send(write func() (int, error)) error {
 	if c.Conn != c.Wire {
@@ -67,7 +67,7 @@ func (c *Socket) send(write func() (int, error)) error {
 // sendWithRetry writes under short deadlines, and checks the client's progress after each. Only a response
 // that holds pool memory can be too slow; otherwise all is nil. taken is when the client last accepted bytes.
 func (c *Socket) sendWithRetry(write func() (int, error)) error {
-	all, taken, look := c.sending.Load(), time.Now(), min(memory.ProgressInterval, c.stall)
+	all, taken, look := c.sending.Load(), time.Now(), min(memory.ProgressInterval, c.writeTimeout)
 	for !all.TooSlow() {
 		_ = c.Wire.SetWriteDeadline(time.Now().Add(look))
 		n, err := write()
@@ -79,7 +79,7 @@ func (c *Socket) sendWithRetry(write func() (int, error)) error {
 		if n > 0 {
 			taken = now
 		}
-		if waited := now.Sub(taken); waited >= c.stall {
+		if waited := now.Sub(taken); waited >= c.writeTimeout {
 			return Refuse("takes nothing", "the client has not read its responses for %v", waited.Round(time.Second/10))
 		}
 	}

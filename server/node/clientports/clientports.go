@@ -50,9 +50,9 @@ type Servers struct {
 	Deps
 	ZooKeeper *zkcompat.Server
 	zkConfig  zkcompat.Config
-	// Gate, if it is set before Serve, delays the ports until it returns. Its listeners take the place of
+	// AwaitListeners, if it is set before Serve, delays the ports until it returns. Its listeners take the place of
 	// new ones on the same port numbers.
-	Gate func(context.Context) ([]net.Listener, error)
+	AwaitListeners func(context.Context) ([]net.Listener, error)
 
 	closeZooKeeper context.CancelFunc // closes only that port; set before Life.Serving
 
@@ -81,8 +81,8 @@ func (sv *Servers) Serve(ctx context.Context) error {
 		return nil
 	case <-sv.Life.Registered:
 	}
-	if sv.Gate != nil {
-		inherited, err := sv.Gate(ctx)
+	if sv.AwaitListeners != nil {
+		inherited, err := sv.AwaitListeners(ctx)
 		if err != nil {
 			return err
 		}

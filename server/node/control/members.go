@@ -36,15 +36,15 @@ func (q *Quorum) readdress(ctx context.Context, v *state.View) {
 	}
 }
 
-// demote demotes unregistered voters, so that other nodes can be promoted.
-func (q *Quorum) demote(ctx context.Context, v *state.View) {
+// revokeUnregistered makes unregistered voters non-voters, so that other nodes can be promoted.
+func (q *Quorum) revokeUnregistered(ctx context.Context, v *state.View) {
 	for _, m := range q.cfg.Raft.Members() {
 		if b, ok := v.BrokerByDirectory(m.ID); !m.Voter || !ok || b.Liveness != state.Unregistered {
 			continue
 		}
-		q.cfg.Log.Info("demoting an unregistered voter", "directory", m.ID, "address", m.Addr)
-		if err := q.changeVoters(ctx, func() error { return q.cfg.Raft.DemoteVoter(ctx, m.ID) }); err != nil && ctx.Err() == nil {
-			q.cfg.Log.Warn("failed to demote an unregistered voter; retrying", "directory", m.ID, "error", err)
+		q.cfg.Log.Info("revoking the vote of an unregistered voter", "directory", m.ID, "address", m.Addr)
+		if err := q.changeVoters(ctx, func() error { return q.cfg.Raft.RevokeVote(ctx, m.ID) }); err != nil && ctx.Err() == nil {
+			q.cfg.Log.Warn("failed to revoke the vote of an unregistered voter; retrying", "directory", m.ID, "error", err)
 		}
 	}
 }
@@ -57,7 +57,7 @@ func (q *Quorum) dismiss(ctx context.Context, v *state.View) (done bool) {
 		if b, ok := v.BrokerByDirectory(m.ID); !ok || b.Liveness != state.Unregistered {
 			continue
 		}
-		// A voter must be demoted first, and a node that still runs needs the log to register again.
+		// A voter must lose its vote first, and a node that still runs needs the log to register again.
 		if m.Voter || q.cfg.Dial(ctx, raftmeta.Server{ID: m.ID}) == nil || q.cfg.Raft.RemoveServer(ctx, m.ID) != nil {
 			done = false
 			continue
@@ -121,8 +121,8 @@ type absence struct {
 	applied id.Index // last reported applied index, or 0
 }
 
-// replace demotes a voter that has been unavailable for ReplaceAfter if there is a candidate, and
-// reports whether it did. Demotion comes first, because four voters with one down could not survive
+// replace revokes the vote of a voter that has been unavailable for ReplaceAfter if there is a candidate, and
+// reports whether it did. That precedes the promotion, because four voters with one down could not survive
 // another failure.
 // A candidate is a live, serving non-voter without a failed dial to or from a voter. A voter that still responds
 // is kept if the others would lack a majority without it (needed).
@@ -148,8 +148,8 @@ func (q *Quorum) replace(ctx context.Context, surveyed []*memberStatus) bool {
 	q.cfg.Log.Warn("replacing a voter that has been unavailable for too long; it will rejoin as a non-voter",
 		"away", lost.ID, "address", lost.Addr,
 		"since", q.away[lost.ID].since, "metadata_stalled", lost.answers, "next", able[0].ID)
-	if err := q.changeVoters(ctx, func() error { return q.cfg.Raft.DemoteVoter(ctx, lost.ID) }); err != nil {
-		q.cfg.Log.Warn("failed to demote an unavailable voter; retrying", "directory", lost.ID, "error", err)
+	if err := q.changeVoters(ctx, func() error { return q.cfg.Raft.RevokeVote(ctx, lost.ID) }); err != nil {
+		q.cfg.Log.Warn("failed to revoke the vote of an unavailable voter; retrying", "directory", lost.ID, "error", err)
 		return false
 	}
 	delete(q.away, lost.ID)

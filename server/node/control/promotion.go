@@ -37,7 +37,7 @@ func nextPromotion(surveyed []*memberStatus, target int) *memberStatus {
 	eligible := candidates(surveyed)
 	broker := slices.IndexFunc(eligible, (*memberStatus).isLiveBroker)
 	if broker >= 0 && lacksBrokers(surveyed) && len(voters(surveyed)) <= target {
-		return eligible[broker] // nextDemotion then restores the count
+		return eligible[broker] // surplusVoter then restores the count
 	}
 	if !hasVacancy(surveyed, target) || len(eligible) < wanted(surveyed) {
 		return nil
@@ -45,9 +45,9 @@ func nextPromotion(surveyed []*memberStatus, target int) *memberStatus {
 	return eligible[0]
 }
 
-// nextDemotion returns the voter to demote if there are more than target. It prefers unresponsive
+// surplusVoter returns the voter that should lose its vote if there are more than target. It prefers unresponsive
 // nodes, then the one that leaves the best placement, then controller-only ones, and never picks self.
-func nextDemotion(self id.DirectoryID, surveyed []*memberStatus, target int) (spare *memberStatus) {
+func surplusVoter(self id.DirectoryID, surveyed []*memberStatus, target int) (spare *memberStatus) {
 	vs := voters(surveyed)
 	if len(vs) <= target {
 		return nil

@@ -29,8 +29,8 @@ type Membership interface {
 	// AddNonvoter adds a non-voter. For an existing member it only updates the address.
 	AddNonvoter(context.Context, raftmeta.Server) error
 	RemoveServer(context.Context, id.DirectoryID) error
-	// DemoteVoter makes a voter a non-voter.
-	DemoteVoter(context.Context, id.DirectoryID) error
+	// RevokeVote makes a voter a non-voter.
+	RevokeVote(context.Context, id.DirectoryID) error
 	TransferTo(context.Context, raftmeta.Server) error
 }
 
@@ -166,7 +166,7 @@ func (q *Quorum) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		v := q.view()
 		q.readdress(ctx, v)
-		q.demote(ctx, v)
+		q.revokeUnregistered(ctx, v)
 		q.forgetPredecessor(ctx, v)
 		dismissed := q.dismiss(ctx, v)
 		readmitted := q.readmit(ctx, v)
@@ -177,8 +177,8 @@ func (q *Quorum) Run(ctx context.Context) {
 		whyUnreachable := q.cfg.Unfound(ctx)
 		target := v.Voters()
 		toPromote := nextPromotion(surveyed, target)
-		toDemote := nextDemotion(q.cfg.Self, surveyed, target)
-		if toPromote == nil && toDemote == nil {
+		surplus := surplusVoter(q.cfg.Self, surveyed, target)
+		if toPromote == nil && surplus == nil {
 			toPromote = nextRackPromotion(q.cfg.Self, surveyed, target)
 		}
 		betterConnected, stays := betterConnectedLeader(q.cfg.Self, whyUnreachable == "", surveyed)
@@ -195,10 +195,10 @@ func (q *Quorum) Run(ctx context.Context) {
 				}
 				return q.cfg.Raft.AddVoter(ctx, toPromote.Server)
 			})
-		case toDemote != nil:
-			q.cfg.Log.Info("demoting a voter to reach the configured voter count",
-				"directory", toDemote.ID, "address", toDemote.Addr, "rack", toDemote.rack)
-			err = q.changeVoters(ctx, func() error { return q.cfg.Raft.DemoteVoter(ctx, toDemote.ID) })
+		case surplus != nil:
+			q.cfg.Log.Info("revoking a vote to reach the configured voter count",
+				"directory", surplus.ID, "address", surplus.Addr, "rack", surplus.rack)
+			err = q.changeVoters(ctx, func() error { return q.cfg.Raft.RevokeVote(ctx, surplus.ID) })
 		case betterConnected != nil && poorlyConnected: // require two surveys, since load can make one fail
 			q.cfg.Log.Warn("transferring Raft leadership because other voters cannot reach this node: "+
 				"correct cluster.advertised.listener or check the network",
@@ -219,7 +219,7 @@ func (q *Quorum) Run(ctx context.Context) {
 		poorlyConnected = betterConnected != nil
 		if err != nil && ctx.Err() == nil {
 			q.cfg.Log.Warn("failed to change the Raft configuration; retrying", "error", err)
-		} else if toPromote != nil || toDemote != nil {
+		} else if toPromote != nil || surplus != nil {
 			continue // another change may now be possible
 		}
 		if why := promotionBlocker(surveyed, target); why != logged && ctx.Err() == nil {

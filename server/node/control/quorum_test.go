@@ -40,7 +40,7 @@ type fakeCluster struct {
 	addressProblem string
 	gossiped       []raftmeta.Server
 	hasCAKey       map[id.DirectoryID]bool // nodes that have received the CA key
-	changes        []time.Time             // times of promotions and demotions
+	changes        []time.Time             // times of promotions and revocations
 }
 
 func newFakeCluster(t *testing.T) *fakeCluster {
@@ -137,7 +137,7 @@ func (s *fakeCluster) RemoveServer(_ context.Context, d id.DirectoryID) error {
 	return nil
 }
 
-func (s *fakeCluster) DemoteVoter(_ context.Context, d id.DirectoryID) error {
+func (s *fakeCluster) RevokeVote(_ context.Context, d id.DirectoryID) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.changes = append(s.changes, time.Now())
@@ -415,7 +415,7 @@ func TestMemberSurvivesAddressReuse(t *testing.T) {
 }
 
 // Another node replaces an unregistered voter, which stays a non-voter while it runs.
-func TestUnregisteredVoterIsDemoted(t *testing.T) {
+func TestUnregisteredVoterLosesItsVote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newFakeCluster(t)
 		var epoch uint64

@@ -8,7 +8,7 @@ import (
 )
 
 // Votes are spread over racks, so that the loss of one rack leaves a majority. A vote moves in two
-// steps: a node of another rack is promoted, and nextDemotion then restores the voter count. Every
+// steps: a node of another rack is promoted, and surplusVoter then restores the voter count. Every
 // move strictly improves the placement, so the moves end.
 
 // placement rates a set of voters. Lower is better, and earlier fields take precedence.
@@ -57,7 +57,7 @@ func (s *memberStatus) improvesPlacement(leader id.DirectoryID, vs []*memberStat
 
 // nextRackPromotion returns the member to which a vote should move, or nil. All voters must be
 // healthy, because the additional voter enlarges the majority. Below the target count,
-// nothing moves: nextDemotion would not complete the move.
+// nothing moves: surplusVoter would not complete the move.
 func nextRackPromotion(leader id.DirectoryID, surveyed []*memberStatus, target int) *memberStatus {
 	vs := voters(surveyed)
 	unhealthy := func(v *memberStatus) bool { return !v.live || !v.answers || !v.Whole }

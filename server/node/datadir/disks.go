@@ -16,16 +16,16 @@ import (
 // open. Each has its own identity, whose Home names the first. An unusable directory is marked lost
 // for this run, with its replicas. One that is locked or belongs to another node is an error.
 //
-// A directory in which an operation exceeds stallTimeout continues to open in the background. It is not
+// A directory in which an operation exceeds diskStallTimeout continues to open in the background. It is not
 // marked lost, and the caller must keep it out of use as HungDisks describes.
 //
 // With adopt (--replace), this node takes over the directories whose Home names another one.
-func (d *Dir) OpenDisks(dirs []string, adopt bool, mountPoint func(string) string, stallTimeout time.Duration) ([]partition.Dir, error) {
+func (d *Dir) OpenDisks(dirs []string, adopt bool, mountPoint func(string) string, diskStallTimeout time.Duration) ([]partition.Dir, error) {
 	for _, path := range dirs {
 		d.disks = append(d.disks, d.beginOpening(path, adopt, mountPoint))
 	}
 	for _, disk := range d.disks {
-		disk.awaitUnlessHung(vfs.TrackerOf(d.FS), stallTimeout)
+		disk.awaitUnlessHung(vfs.TrackerOf(d.FS), diskStallTimeout)
 	}
 	out := []partition.Dir{{Path: d.PartitionsDir()}}
 	var mounts []string

@@ -35,20 +35,20 @@ func (d *Dir) beginOpening(path string, adopt bool, mountPoint func(string) stri
 	return disk
 }
 
-// stallPoll is how often the startup looks for an operation that hangs.
-const stallPoll = 100 * time.Millisecond
+// diskStallPoll is how often the startup looks for an operation that hangs.
+const diskStallPoll = 100 * time.Millisecond
 
 // awaitUnlessHung limits each operation and not the total, because a slow disk needs several syncs.
 func (disk *Disk) awaitUnlessHung(operations *vfs.Tracker, timeout time.Duration) {
 	path := filepath.Clean(disk.Path)
 	// Opening a directory may also sync its parent.
-	isOurs := func(s vfs.Stall) bool { return within(filepath.Clean(s.Path), path) || within(path, s.Path) }
+	isOurs := func(s vfs.DiskStall) bool { return within(filepath.Clean(s.Path), path) || within(path, s.Path) }
 	for !disk.hung {
 		select {
 		case <-disk.opened:
 			return
-		case <-time.After(stallPoll):
-			disk.hung = slices.ContainsFunc(operations.Stalled(timeout), isOurs)
+		case <-time.After(diskStallPoll):
+			disk.hung = slices.ContainsFunc(operations.DiskStalls(timeout), isOurs)
 		}
 	}
 }

@@ -2,7 +2,7 @@
 //
 // A system call on a hung disk cannot be interrupted, and its caller may hold the locks of a
 // replica that another broker should take over. FS therefore runs each operation in a guarded directory on
-// another goroutine. Fail abandons those operations: their callers get ErrStalled, and package
+// another goroutine. Fail abandons those operations: their callers get ErrDiskStalled, and package
 // partition takes the directory offline as after any I/O error.
 //
 // An abandoned operation may still take effect at any time. Three invariants make that safe:
@@ -24,8 +24,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
-// ErrStalled is the error of every operation in a directory between Fail and Resume.
-var ErrStalled = errors.New("the disk did not respond within disk.stall.timeout.ms")
+// ErrDiskStalled is the error of every operation in a directory between Fail and Resume.
+var ErrDiskStalled = errors.New("the disk did not respond within disk.stall.timeout.ms")
 
 // FS guards some directories of a file system, and passes other paths through.
 type FS struct {
@@ -65,7 +65,7 @@ type Dir struct {
 	running int    // operations that have not returned, including abandoned ones
 }
 
-// Fail makes the pending and future operations return ErrStalled.
+// Fail makes the pending and future operations return ErrDiskStalled.
 func (d *Dir) Fail() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -134,14 +134,16 @@ func (a *access) end() {
 	a.dir.addRunning(-1)
 }
 
-func (a *access) stalled() error { return &fs.PathError{Op: "access", Path: a.path, Err: ErrStalled} }
+func (a *access) diskStallError() error {
+	return &fs.PathError{Op: "access", Path: a.path, Err: ErrDiskStalled}
+}
 
 // run waits for op or for the end of the period. If op succeeds after it was abandoned, its result
 // goes to release, which may be nil.
 func run[T any](a *access, op func() (T, error), release func(T)) (T, error) {
 	var none T
 	if !a.begin() {
-		return none, a.stalled()
+		return none, a.diskStallError()
 	}
 	type result struct {
 		value T
@@ -163,7 +165,7 @@ func run[T any](a *access, op func() (T, error), release func(T)) (T, error) {
 	case r := <-done:
 		return r.value, r.err
 	case <-a.period:
-		return none, a.stalled()
+		return none, a.diskStallError()
 	}
 }
 
@@ -177,7 +179,7 @@ func (a *access) do(op func() error) error {
 func (a *access) close(closeInner func() error) error {
 	once := sync.OnceValue(closeInner)
 	err := a.do(once)
-	if errors.Is(err, ErrStalled) {
+	if errors.Is(err, ErrDiskStalled) {
 		a.dir.addRunning(1)
 		go func() {
 			defer a.dir.addRunning(-1)

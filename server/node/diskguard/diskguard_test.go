@@ -51,10 +51,10 @@ func TestAbandonedOperationsAreHarmless(t *testing.T) {
 			go func() { result <- c.op(g, f, buffer) }()
 			synctest.Wait()
 			g.Dir(name).Fail()
-			expect("the pending operation", <-result, ErrStalled)
+			expect("the pending operation", <-result, ErrDiskStalled)
 			copy(buffer, "own")
 			g.Dir(name).Resume()
-			expect("an operation that would overtake it", g.Remove(name), ErrStalled)
+			expect("an operation that would overtake it", g.Remove(name), ErrDiskStalled)
 			expect("another directory", g.MkdirAll("disk2"), nil)
 
 			close(responds)
@@ -62,8 +62,8 @@ func TestAbandonedOperationsAreHarmless(t *testing.T) {
 			g.Dir(name).Resume()
 			stored, err := vfs.ReadFile(g, name)
 			expect("read after the recovery", err, nil)
-			expect("sync of the old handle", f.Sync(), ErrStalled)
-			expect("close of the old handle", f.Close(), ErrStalled)
+			expect("sync of the old handle", f.Sync(), ErrDiskStalled)
+			expect("close of the old handle", f.Close(), ErrDiskStalled)
 			synctest.Wait()
 			if string(stored) != c.stored || string(buffer) != "own" || descriptors.Load() != 0 {
 				t.Errorf("hung %v: the file has %q, the caller's buffer %q, and %d descriptors are open", kind, stored, buffer, descriptors.Load())

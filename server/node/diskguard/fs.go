@@ -154,7 +154,7 @@ func (f *file) ReadAt(p []byte, off int64) (int, error) {
 	buf := buffers.Get(len(p))
 	private := (*buf)[:len(p)]
 	n, err := run(f.access, func() (int, error) { return f.inner.ReadAt(private, off) }, nil)
-	if !errors.Is(err, ErrStalled) {
+	if !errors.Is(err, ErrDiskStalled) {
 		copy(p, private[:n])
 		buffers.Put(buf)
 	}
@@ -165,7 +165,7 @@ func (f *file) WriteAt(p []byte, off int64) (int, error) {
 	buf := buffers.Get(len(p))
 	private := append((*buf)[:0], p...)
 	n, err := run(f.access, func() (int, error) { return f.inner.WriteAt(private, off) }, nil)
-	if !errors.Is(err, ErrStalled) {
+	if !errors.Is(err, ErrDiskStalled) {
 		buffers.Put(buf)
 	}
 	return n, err
@@ -207,7 +207,7 @@ func (f *file) Evict() {
 // Duplicate does not touch the disk. The descriptor that it returns is not guarded.
 func (f *file) Duplicate() (int, error) {
 	if !f.begin() {
-		return -1, f.stalled()
+		return -1, f.diskStallError()
 	}
 	defer f.end()
 	return vfs.Duplicate(f.inner)

@@ -8,7 +8,7 @@
 // An admin.Reason describes one problem; with Serves set, it leaves the node ready. A withdrawn node
 // has stopped serving, so that the other nodes take over its partitions.
 //
-// A disk is stalled while an operation on it hangs (stall.go).
+// A disk is stalled while an operation on it hangs (diskstall.go).
 //
 // A gate is a rule that delays or rejects a request of a ZooKeeper-based consumer to make its
 // group's rebalance safe (docs/dev/design/zookeeper-groups.md).

@@ -15,9 +15,9 @@ import (
 )
 
 func TestStallsAreAttributedToLogDirs(t *testing.T) {
-	stalls := []vfs.Stall{{Path: "/d10/x", For: 9}, {Path: "/d1/raft/x", For: 8}, {Path: "/d1/y", For: 7}, {Path: "data", For: 6}}
+	stalls := []vfs.DiskStall{{Path: "/d10/x", For: 9}, {Path: "/d1/raft/x", For: 8}, {Path: "/d1/y", For: 7}, {Path: "data", For: 6}}
 	got := stallsByDir([]string{"/d1/", "/d2", "./data"}, stalls)
-	if want := map[string]vfs.Stall{"/d1/": stalls[1], "./data": stalls[3]}; !maps.Equal(got, want) {
+	if want := map[string]vfs.DiskStall{"/d1/": stalls[1], "./data": stalls[3]}; !maps.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }

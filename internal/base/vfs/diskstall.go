@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// Stall is a disk operation that has not returned yet.
-type Stall struct {
+// DiskStall is a disk operation that has not returned yet.
+type DiskStall struct {
 	Op, Path string
 	For      time.Duration
 }
@@ -79,7 +79,7 @@ type Pending struct {
 	slot  int
 }
 
-// Track makes an operation visible to Stalled until Done is called.
+// Track makes an operation visible to DiskStalls until Done is called.
 func (t *Tracker) Track(op, path string) Pending {
 	s, o := &t.shards[rand.N(len(t.shards))], operation{op, path, time.Since(t.start)}
 	s.mu.Lock()
@@ -105,21 +105,21 @@ func (p Pending) Done() {
 // a reader has overcome, for example by rebuilding an index.
 func (t *Tracker) TakeFailedRead() *FailedRead { return t.failedRead.Swap(nil) }
 
-// Stalled lists the operations that have been running for longer than limit, oldest first. It never
+// DiskStalls lists the operations that have been running for longer than limit, oldest first. It never
 // touches a disk. Time during which the process was suspended counts, so confirm a stall with a
 // second call.
-func (t *Tracker) Stalled(limit time.Duration) (stalls []Stall) {
+func (t *Tracker) DiskStalls(limit time.Duration) (stalls []DiskStall) {
 	now := time.Since(t.start)
 	for i := range t.shards {
 		s := &t.shards[i]
 		s.mu.Lock()
 		for _, o := range s.slots {
 			if o.op != "" && now-o.began > limit {
-				stalls = append(stalls, Stall{o.op, o.path, now - o.began})
+				stalls = append(stalls, DiskStall{o.op, o.path, now - o.began})
 			}
 		}
 		s.mu.Unlock()
 	}
-	slices.SortFunc(stalls, func(a, b Stall) int { return cmp.Compare(b.For, a.For) })
+	slices.SortFunc(stalls, func(a, b DiskStall) int { return cmp.Compare(b.For, a.For) })
 	return stalls
 }

@@ -10,14 +10,14 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
-// logStalls reports a disk that blocks the startup, until stop is called. The admin port and the disk
+// logDiskStalls reports a disk that blocks the startup, until stop is called. The admin port and the disk
 // watchdog need the data directories, so only the log can tell.
-func logStalls(ctx context.Context, fsys vfs.FS, timeout time.Duration, log *slog.Logger) (stop func()) {
+func logDiskStalls(ctx context.Context, fsys vfs.FS, timeout time.Duration, log *slog.Logger) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for clock.Sleep(ctx, timeout) {
-			if stalls := vfs.TrackerOf(fsys).Stalled(timeout / 2); len(stalls) > 0 {
+			if stalls := vfs.TrackerOf(fsys).DiskStalls(timeout / 2); len(stalls) > 0 {
 				s := stalls[0]
 				log.Error("disk is stalled during the startup; this node needs the first of log.dirs, and starts without any other",
 					"operation", s.Op, "path", s.Path, "pending", s.For.Round(time.Millisecond))

@@ -6,23 +6,23 @@ import (
 	"time"
 )
 
-// A voter misses a committed write and the start of a demotion. Another then loses that write, so
-// that only the demoted node has it.
-func TestStateLossDuringDemotion(t *testing.T) {
+// A voter misses a committed write and the start of a revocation. Another then loses that write, so
+// that only the former voter has it.
+func TestStateLossDuringVoteRevocation(t *testing.T) {
 	for name, test := range map[string]struct {
-		demoted, corrupt int
+		revoked, corrupt int
 		longerPrefix     bool // the corrupt log remains longer than the lagging voter's
-		missedPromotion  bool // the lagging voter has never known the demoted node as a voter
+		missedPromotion  bool // the lagging voter has never known the former voter as a voter
 	}{
-		"follower is demoted":   {demoted: 2},
-		"leader demotes itself": {corrupt: 2},
-		"longer prefix":         {demoted: 2, longerPrefix: true},
-		"missed promotion":      {demoted: 2, missedPromotion: true},
+		"follower loses its vote":     {revoked: 2},
+		"leader revokes its own vote": {corrupt: 2},
+		"longer prefix":               {revoked: 2, longerPrefix: true},
+		"missed promotion":            {revoked: 2, missedPromotion: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, 3, nil, func(c *cluster) {
 				leader, lagging := c.hosts[0].process.Load(), c.hosts[1]
-				demoted, corrupt := c.hosts[test.demoted], c.hosts[test.corrupt]
+				revoked, corrupt := c.hosts[test.revoked], c.hosts[test.corrupt]
 				firstLost := c.grow(2)
 				if !test.missedPromotion {
 					c.grow(3)
@@ -32,17 +32,17 @@ func TestStateLossDuringDemotion(t *testing.T) {
 				if path := c.commit(1); test.longerPrefix {
 					firstLost = path
 				}
-				if leader.DemoteVoter(c.within(time.Minute), demoted.ID) == nil {
-					c.t.Fatal("the demotion was committed without a quorum")
+				if leader.RevokeVote(c.within(time.Minute), revoked.ID) == nil {
+					c.t.Fatal("the revocation was committed without a quorum")
 				}
 				c.kill(c.hosts...)
 				c.corruptEntry(corrupt, firstLost)
 				c.start(corrupt, lagging)
 				time.Sleep(5 * time.Second)
-				if text := corrupt.process.Load().Recovery.Hole(); !strings.Contains(text, "waiting for "+string(demoted.ID)) {
+				if text := corrupt.process.Load().Recovery.Hole(); !strings.Contains(text, "waiting for "+string(revoked.ID)) {
 					c.t.Errorf("recovery does not wait for the only complete log: %q", text)
 				}
-				c.start(demoted)
+				c.start(revoked)
 				c.converge(time.Minute)
 				c.await("a remaining voter leads", time.Minute, func() bool { return c.leader() == corrupt || c.leader() == lagging })
 			})

@@ -9,14 +9,14 @@ import (
 func TestEveryOperationCanBeSeenStalled(t *testing.T) {
 	var fsys FS
 	stalled := func(limit time.Duration, path string) bool {
-		return slices.ContainsFunc(TrackerOf(fsys).Stalled(limit), func(s Stall) bool { return s.Path == path })
+		return slices.ContainsFunc(TrackerOf(fsys).DiskStalls(limit), func(s DiskStall) bool { return s.Path == path })
 	}
 	seen := map[OpKind]bool{}
 	fsys = Tracked(WithFaults(NewMem(nil), func(op Op) error {
 		time.Sleep(2 * time.Millisecond)
 		seen[op.Kind] = true
 		if !stalled(time.Millisecond, op.Name) || stalled(time.Hour, op.Name) {
-			t.Errorf("during %v of %s: %v", op.Kind, op.Name, TrackerOf(fsys).Stalled(0))
+			t.Errorf("during %v of %s: %v", op.Kind, op.Name, TrackerOf(fsys).DiskStalls(0))
 		}
 		return nil
 	}))
@@ -38,17 +38,17 @@ func TestEveryOperationCanBeSeenStalled(t *testing.T) {
 		t.Errorf("only %v were tried", seen)
 	}
 	if stalled(0, "/stall") || stalled(0, "/stall/a") {
-		t.Errorf("finished operations are reported: %v", TrackerOf(fsys).Stalled(0))
+		t.Errorf("finished operations are reported: %v", TrackerOf(fsys).DiskStalls(0))
 	}
 }
 
 func TestStallsOfOneFileSystemAreNotReportedForAnother(t *testing.T) {
 	a, b := Tracked(NewMem(nil)), Tracked(NewMem(nil))
 	defer TrackerOf(a).Track("sync", "/data").Done()
-	if got := TrackerOf(a).Stalled(-1); len(got) != 1 {
+	if got := TrackerOf(a).DiskStalls(-1); len(got) != 1 {
 		t.Errorf("the file system reports %v", got)
 	}
-	if got := TrackerOf(b).Stalled(-1); len(got) != 0 {
+	if got := TrackerOf(b).DiskStalls(-1); len(got) != 0 {
 		t.Errorf("another file system reports %v", got)
 	}
 }

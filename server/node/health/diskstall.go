@@ -51,22 +51,22 @@ const (
 // ErrWithdrawn is the response to replica fetches while the node is withdrawn.
 var ErrWithdrawn = &peer.Error{Code: peer.CodeBusy, Message: "the broker has withdrawn because a disk or its network is stalled"}
 
-// StallTimeout returns the effective disk.stall.timeout.ms.
-func StallTimeout(cfg config.Config) time.Duration {
+// DiskStallTimeout returns the effective disk.stall.timeout.ms.
+func DiskStallTimeout(cfg config.Config) time.Duration {
 	return cmp.Or(cfg.Failover.DiskStallTimeout, defaultStallTimeout)
 }
 
 // suspectAfter is the age of an operation from which a disk does not count as working. It is half the
 // timeout: when shared storage stalls, the nodes do not all notice at the same moment.
-func (hm *Monitor) suspectAfter() time.Duration { return StallTimeout(hm.Config) / 2 }
+func (hm *Monitor) suspectAfter() time.Duration { return DiskStallTimeout(hm.Config) / 2 }
 
 // stalls returns, by log directory, the oldest operation that has been pending for longer than limit.
-func (hm *Monitor) stalls(limit time.Duration) map[string]vfs.Stall {
-	return stallsByDir(hm.Config.DataDirs, vfs.TrackerOf(hm.Dir.FS).Stalled(limit))
+func (hm *Monitor) stalls(limit time.Duration) map[string]vfs.DiskStall {
+	return stallsByDir(hm.Config.DataDirs, vfs.TrackerOf(hm.Dir.FS).DiskStalls(limit))
 }
 
-func stallsByDir(dirs []string, stalls []vfs.Stall) map[string]vfs.Stall {
-	oldest := map[string]vfs.Stall{}
+func stallsByDir(dirs []string, stalls []vfs.DiskStall) map[string]vfs.DiskStall {
+	oldest := map[string]vfs.DiskStall{}
 	for _, s := range stalls {
 		for _, dir := range dirs {
 			if strings.HasPrefix(asPrefix(s.Path), asPrefix(dir)) && s.For > oldest[dir].For {
@@ -98,7 +98,7 @@ func (hm *Monitor) DiskStalls() map[string]time.Duration {
 
 // stallReasons names the disks that have exceeded disk.stall.timeout.ms.
 func (hm *Monitor) stallReasons() (why []admin.Reason) {
-	stalls := hm.stalls(StallTimeout(hm.Config))
+	stalls := hm.stalls(DiskStallTimeout(hm.Config))
 	withdrawn := hm.Life.Withdrawn.Load()
 	for _, dir := range hm.Config.DataDirs {
 		if s, ok := stalls[dir]; ok {
@@ -125,26 +125,26 @@ func (hm *Monitor) guardOf(dir string) *diskguard.Dir {
 }
 
 // isolable reports whether failing its directory releases the caller of an operation.
-func (hm *Monitor) isolable(s vfs.Stall) bool {
+func (hm *Monitor) isolable(s vfs.DiskStall) bool {
 	// Log.TrimPageCache evicts through a raw descriptor, which the guard does not see.
-	return s.Op != "evict" && len(stallsByDir(hm.Config.DataDirs[1:], []vfs.Stall{s})) > 0
+	return s.Op != "evict" && len(stallsByDir(hm.Config.DataDirs[1:], []vfs.DiskStall{s})) > 0
 }
 
 // blockingStalls is stalls without the operations that were abandoned with their directory.
-func (hm *Monitor) blockingStalls(limit time.Duration) map[string]vfs.Stall {
+func (hm *Monitor) blockingStalls(limit time.Duration) map[string]vfs.DiskStall {
 	blocking := hm.stalls(limit)
-	maps.DeleteFunc(blocking, func(dir string, _ vfs.Stall) bool { return hm.guardOf(dir).Failed() })
+	maps.DeleteFunc(blocking, func(dir string, _ vfs.DiskStall) bool { return hm.guardOf(dir).Failed() })
 	maps.Copy(blocking, hm.nodeStalls(limit))
 	return blocking
 }
 
 // nodeStalls is stalls with only the operations that cannot be isolated.
-func (hm *Monitor) nodeStalls(limit time.Duration) map[string]vfs.Stall {
-	return stallsByDir(hm.Config.DataDirs, slices.DeleteFunc(vfs.TrackerOf(hm.Dir.FS).Stalled(limit), hm.isolable))
+func (hm *Monitor) nodeStalls(limit time.Duration) map[string]vfs.DiskStall {
+	return stallsByDir(hm.Config.DataDirs, slices.DeleteFunc(vfs.TrackerOf(hm.Dir.FS).DiskStalls(limit), hm.isolable))
 }
 
 // isolate fails the stalled log directories after the first, and resumes those that respond again.
-func (hm *Monitor) isolate(stalled map[string]vfs.Stall, brokers stepaside.Tally) {
+func (hm *Monitor) isolate(stalled map[string]vfs.DiskStall, brokers stepaside.Tally) {
 	suspects := hm.blockingStalls(hm.suspectAfter())
 	// While the first directory hangs, isolating another saves no replica, and waiting spares its logs a recovery.
 	_, firstHangs := suspects[hm.Config.DataDirs[0]]
@@ -164,7 +164,7 @@ func (hm *Monitor) isolate(stalled map[string]vfs.Stall, brokers stepaside.Tally
 			Fault:   stepaside.HungDisk,
 			Action:  stepaside.Isolate,
 			Others:  brokers,
-			Lasting: s.For >= sharedStallTimeouts*StallTimeout(hm.Config),
+			Lasting: s.For >= sharedStallTimeouts*DiskStallTimeout(hm.Config),
 		}
 		switch {
 		case guard == nil:
@@ -215,7 +215,7 @@ func (hm *Monitor) WatchDisks(ctx context.Context) error {
 	defer survey.calls.Wait()
 	// A directory is suspected after one poll and stalled after two, because the first may have
 	// counted time during which the process was suspended.
-	var suspected, stalled map[string]vfs.Stall
+	var suspected, stalled map[string]vfs.DiskStall
 	var reads failedReads
 	for {
 		select {
@@ -226,8 +226,8 @@ func (hm *Monitor) WatchDisks(ctx context.Context) error {
 		}
 		brokers, replaceable := hm.surveyPeers(ctx, survey) // first, so that no response is newer than the stalls
 		wasSuspected, wasStalled := suspected, stalled
-		suspected = hm.stalls(StallTimeout(hm.Config))
-		stalled = map[string]vfs.Stall{}
+		suspected = hm.stalls(DiskStallTimeout(hm.Config))
+		stalled = map[string]vfs.DiskStall{}
 		for dir, s := range suspected {
 			if _, ok := wasSuspected[dir]; ok {
 				stalled[dir] = s
@@ -235,7 +235,7 @@ func (hm *Monitor) WatchDisks(ctx context.Context) error {
 		}
 		hm.isolate(stalled, brokers)
 		blocked := false // by a stall that cannot be isolated
-		for dir := range hm.nodeStalls(StallTimeout(hm.Config)) {
+		for dir := range hm.nodeStalls(DiskStallTimeout(hm.Config)) {
 			if _, ok := stalled[dir]; ok {
 				blocked = true
 			}
