@@ -92,13 +92,18 @@ func (a *fleet) allPartitions() (all []id.TopicPartition) {
 
 // unreadDuring lets time pass, and returns each partition's total time without a reader.
 func (a *fleet) unreadDuring(d time.Duration) map[id.TopicPartition]time.Duration {
+	return a.unreadUnless(d, func() bool { return false })
+}
+
+// unreadUnless does not count the time during which excused holds.
+func (a *fleet) unreadUnless(d time.Duration, excused func() bool) map[id.TopicPartition]time.Duration {
 	const step = 500 * time.Millisecond
 	unread := map[id.TopicPartition]time.Duration{}
 	for range d / step {
 		a.pass(step)
 		readers := a.readers()
 		for _, tp := range a.allPartitions() {
-			if readers[tp] == "" {
+			if readers[tp] == "" && !excused() {
 				unread[tp] += step
 			}
 		}
@@ -192,7 +197,8 @@ func TestSlowMemberDelaysOnlyItsOwnPartitions(t *testing.T) {
 		a.disturb(rt, hung)
 		before := a.readers()
 		wasIdle := !slices.Contains(slices.Collect(maps.Values(before)), hung) // so it counts as a newcomer
-		unread := a.unreadDuring(20 * time.Second)
+		// A group leaves its member views to show its assignor. A hung consumer then blocks the others, as on Kafka.
+		unread := a.unreadUnless(20*time.Second, func() bool { return a.member(hung) != nil && !hasMemberViews() })
 		// As on Kafka, consumers that assign for themselves cannot claim what a hung one has not released.
 		everybodyWaits := a.member(hung) != nil && !(hadMemberViews && hasMemberViews())
 		// Their assignor can also shift a partition to a Kafka-protocol member. It comes back only from a

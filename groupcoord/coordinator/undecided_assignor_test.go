@@ -132,6 +132,44 @@ func TestBlockedClaimsShowRoundRobin(t *testing.T) {
 	w.wantShares(45, 45)
 }
 
+// Range would give all twelve topics to the hung member, and keep them there after it has resumed.
+func TestBlockedClaimsShowRoundRobinBesidePlaceholders(t *testing.T) {
+	for _, kinds := range [][]string{{zooKeeperKind, classicKind}, {classicKind, zooKeeperKind}} {
+		a := newFleet(t, state.AssignAuto, slices.Repeat([]int{1}, 12)...)
+		a.oldAssignor, a.classicAssignor = predict.RoundRobin10, "roundrobin"
+		a.launchSequentially(kinds...)
+		hung := a.members[0]
+		hung.paused = true
+		itsOwn := len(hung.owned)
+		a.launch(zooKeeperKind)
+		a.pass(20 * time.Second)
+		if unread := 12 - len(a.readers()); unread > 0 || len(hung.owned) != itsOwn {
+			t.Errorf("%v: while a member hangs: %s", kinds, a.assignments())
+		}
+		hung.paused = false
+		a.pass(15 * time.Second)
+		if len(a.readers()) != 12 || a.spread() != 0 {
+			t.Errorf("%v: %s", kinds, a.assignments())
+		}
+	}
+}
+
+// Mistaking range for round-robin would put equal partition numbers on different members.
+func TestBlockedClaimsKeepRangeBesidePlaceholders(t *testing.T) {
+	for partitions := 1; partitions <= 8; partitions++ {
+		a := newFleet(t, state.AssignAuto, partitions, partitions, partitions)
+		a.oldAssignor, a.classicAssignor = predict.Range, "roundrobin"
+		a.launchSequentially(classicKind, zooKeeperKind)
+		a.members[0].paused = true
+		a.launch(zooKeeperKind)
+		a.pass(20 * time.Second)
+		row, _ := a.s.View().ZooKeeperGroup("g")
+		if predict.AssignorsOf(row)&predict.Range.Only() == 0 {
+			t.Errorf("%d partitions: range was ruled out: %s", partitions, a.assignments())
+		}
+	}
+}
+
 func TestJoinEndsTheAssumptionOfRange(t *testing.T) {
 	for _, newcomer := range []string{zooKeeperKind, classicKind, consumerKind} {
 		a := newFleet(t, state.AssignAuto, 2)

@@ -73,13 +73,20 @@ func (md *mode) averageKafkaMember(consumers []sticky.Member) sticky.Member {
 
 // assignorsOfBlockedClaims returns the assignors that explain the claims which a slow member has blocked.
 func (md *mode) assignorsOfBlockedClaims() predict.Assignors {
-	if md.gen.row.Placeholders() {
-		return predict.AnyAssignor // the members have computed their claims from a longer list
-	}
 	var members []predict.Member
+	var placeholders []predict.Consumer
 	for _, m := range md.gen.row.Members {
-		members = append(members, predict.Member{ID: m.ID, Streams: md.streams[m.ID]})
+		if m.Placeholder {
+			placeholders = append(placeholders, predict.Consumer{ID: m.ID, Registration: md.gen.published[m.ID].reg})
+		} else {
+			members = append(members, predict.Member{ID: m.ID, Streams: md.streams[m.ID]})
+		}
 	}
+	standIns, err := predict.MembersOf(placeholders, md.live.want.topics)
+	if err != nil {
+		return predict.AnyAssignor // the list from which the members have computed their claims is not known
+	}
+	members = append(members, standIns...)
 	partitions := map[string][]int32{}
 	for _, t := range md.gen.row.Topics {
 		partitions[t.Name] = md.gen.row.PartitionsOf(t)
