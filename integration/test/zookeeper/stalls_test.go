@@ -16,14 +16,13 @@ import (
 
 // Kafka 1.1.1 and ZooKeeper keep every connection through these events.
 func TestConnectionsOfAMigratedClusterSurviveShortStalls(t *testing.T) {
-	const stall = 3 * time.Second
-	events := map[string]func(*harness.Cluster, *harness.Node){
-		"paused": func(_ *harness.Cluster, n *harness.Node) {
+	events := map[string]func(*harness.Cluster, *harness.Node, time.Duration){
+		"paused": func(_ *harness.Cluster, n *harness.Node, stall time.Duration) {
 			n.Pause()
 			time.Sleep(stall)
 			n.Resume()
 		},
-		"cut off": func(c *harness.Cluster, n *harness.Node) {
+		"cut off": func(c *harness.Cluster, n *harness.Node, stall time.Duration) {
 			c.Links.Isolate(n.Name, c.Node(n.ID%3+1).Name, c.Node((n.ID+1)%3+1).Name)
 			time.Sleep(stall)
 			c.Links.Heal()
@@ -31,6 +30,12 @@ func TestConnectionsOfAMigratedClusterSurviveShortStalls(t *testing.T) {
 	}
 	for name, event := range events {
 		for _, role := range []string{"controller", "broker"} {
+			stall := 3 * time.Second
+			if role == "controller" && name == "cut off" {
+				// A node holds the connection for 4 s from its last acknowledged heartbeat, which on the controller
+				// can be 0.6 s old. Its successor needs a new connection to it, and TCP repeats a SYN only after 1 s.
+				stall = 2300 * time.Millisecond
+			}
 			t.Run(role+" "+name, func(t *testing.T) {
 				virtual.Run(t, func(t *testing.T) {
 					c := harness.Start(t, harness.Options{Nodes: 3, Proxied: true, Properties: map[string]string{"broker.session.timeout.ms": "6000"}})
@@ -44,7 +49,7 @@ func TestConnectionsOfAMigratedClusterSurviveShortStalls(t *testing.T) {
 						clients.Go(func() { writeOnOneConnection(t, n, 4*stall) })
 					}
 					time.Sleep(stall)
-					event(c, victim)
+					event(c, victim, stall)
 					clients.Wait()
 				})
 			})
