@@ -88,7 +88,9 @@ var exemptions = [numExemptions]struct{ excuses, name, reason string }{
 		outage,
 		"a leader whose link drops records",
 		"It may respond with NOT_ENOUGH_REPLICAS, as in Kafka, because fencing it could lose acknowledged records. " +
-			"If it has acknowledged any alone, the partition waits for it. Health checks and the doctor must report the outage.",
+			"If it has acknowledged any alone, the partition waits for it. " +
+			"So it does if the link has been flapping for most of the lag limit, and the leader's disk then hangs. " +
+			"Health checks and the doctor must report the outage.",
 	},
 	adapting: {
 		outage,

@@ -53,6 +53,27 @@ func (f *fault) leavesSharedStall(active []*fault) bool {
 	return stopsOrFallsSilent && slices.ContainsFunc(active, inSharedStall)
 }
 
+// lagBeforeHang is how long followers must have lagged when their leader's disk hangs, for the leader to remove them
+// before it suspects that disk: replica.lag.time.max.ms of a migrated cluster, less half of disk.stall.timeout.ms.
+const lagBeforeHang = 10*time.Second - 3500*time.Millisecond
+
+// hangsBehindFailingLink reports whether the fault hangs the disk of a node whose link has been failing for
+// lagBeforeHang, and still is. A link that flaps can pass heartbeats, while no follower gets to fetch.
+func (f *fault) hangsBehindFailingLink(past []*fault) bool {
+	linkFailsAt := func(at time.Time) bool {
+		return slices.ContainsFunc(past, func(other *fault) bool {
+			isLinkFault := other.kind.Links != plan.NoLinks && other.leaves == suspect
+			return isLinkFault && other.node == f.node && other.overlaps(at.Add(-time.Second), at)
+		})
+	}
+	for ago := time.Duration(0); ago <= lagBeforeHang; ago += time.Second {
+		if !linkFailsAt(f.began.Add(-ago)) {
+			return false
+		}
+	}
+	return f.kind.detection == byStall
+}
+
 func anyStalls(active []*fault) bool {
 	return slices.ContainsFunc(active, func(f *fault) bool { return f.Kind == "stall" })
 }
@@ -130,11 +151,23 @@ func (r *run) admit(e event) (admitted []*fault) {
 		if f.leavesSharedStall(r.active) {
 			r.oracle.stopsDuringSharedStall(f.node)
 		}
+		if f.hangsBehindFailingLink(r.past) {
+			r.strandFollowersLocked(f.node)
+		}
 	}
 	r.active, r.past = append(r.active, admitted...), append(r.past, admitted...)
 	r.applyLocked()
 	r.disturbLocked(admitted...)
 	return admitted
+}
+
+// strandFollowersLocked tells the oracle that the followers of a node's partitions have not been able to fetch.
+func (r *run) strandFollowersLocked(leader int) {
+	for probed, p := range r.oracle.partitions {
+		if int(r.monitor.row(probed).Leader) == leader {
+			r.oracle.leadsWithoutFollowers(p, leader)
+		}
+	}
 }
 
 // release ends a fault that admit returned.

@@ -39,6 +39,27 @@ func checkedRun(t *testing.T, faults ...*fault) *run {
 // hasPassed reports whether no check has found a violation, which would cancel the run.
 func hasPassed(r *run) bool { return r.ctx.Err() == nil }
 
+func TestWhichHungDisksMayStrandFollowers(t *testing.T) {
+	for name, c := range map[string]struct {
+		past []*fault
+		next string
+		want bool
+	}{
+		"a flapping link":      {[]*fault{endedFault("reject", 1, 93, 96), ongoingFault("reject", 1, 97)}, "hung", true},
+		"a short fault":        {[]*fault{ongoingFault("reject", 1, 96)}, "hung", false},
+		"a pause in the fault": {[]*fault{endedFault("reject", 1, 90, 95), ongoingFault("reject", 1, 98)}, "hung", false},
+		"a repaired link":      {[]*fault{endedFault("cut", 1, 80, 98)}, "hung", false},
+		"another node's link":  {[]*fault{ongoingFault("cut", 2, 80)}, "hung", false},
+		"a link that works":    {[]*fault{ongoingFault("delay", 1, 80)}, "hung", false},
+		"no fault of a link":   {[]*fault{ongoingFault("restart", 1, 80)}, "hung", false},
+		"no hung disk":         {[]*fault{ongoingFault("cut", 1, 80)}, "kill", false},
+	} {
+		if got := ongoingFault(c.next, 1, 100).hangsBehindFailingLink(c.past); got != c.want {
+			t.Errorf("%s: got %v", name, got)
+		}
+	}
+}
+
 func TestWhichFaultsExcuseAnExitOrAnUncleanStop(t *testing.T) {
 	for name, c := range map[string]struct {
 		fault      *fault
