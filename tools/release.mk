@@ -1,6 +1,6 @@
 # The targets of the release check (docs/dev/RELEASING.md). Together they run every test that has a build tag.
 
-RELEASE_BLOCKING := release-unit release-clients release-operations release-compat release-liveness release-deploy
+RELEASE_BLOCKING := release-unit release-clients release-operations release-compat release-liveness release-churn release-deploy
 RELEASE_ADVISORY := release-suites
 RELEASE_CHECK := BLOCKING='$(RELEASE_BLOCKING)' ADVISORY='$(RELEASE_ADVISORY)' tools/release-check.sh
 # These tests run in real time, so one package runs at once.
@@ -39,6 +39,8 @@ release-compat: test-brokers optional-tools
 
 release-liveness: test-brokers optional-tools
 	@$(RELEASE_COMPAT_TEST) $(call tagged,compat,'$(LIVENESS)')
+
+release-churn: bench-churn
 
 release-deploy: test-deploy
 
