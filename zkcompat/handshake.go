@@ -66,8 +66,9 @@ func (c *conn) handshake(body []byte) (ok bool, err error) {
 // slowCommitFactor is how many times ConnectTimeout a commit may take on slow disks.
 const slowCommitFactor = 4
 
-// commitContext bounds the wait for a change of a session. It ends after ConnectTimeout if this node is cut off from the Raft leader, so that the client can
-// try another node. If the leader responds, the commit is only slow, and would be as slow elsewhere.
+// commitContext bounds the wait for a change of a session. It ends after ConnectTimeout if this node is cut off
+// from the Raft leader, so that the client can try another node. If the leader responds, the commit is only slow,
+// and would be as slow elsewhere.
 func (s *Server) commitContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(ctx, slowCommitFactor*s.cfg.ConnectTimeout)
 	halfway := s.cfg.Clock.Boot() + s.cfg.ConnectTimeout/2

@@ -11,7 +11,7 @@ const DroppedWritesLevel = release012Level
 
 // markDropped marks r as the result of a dropped write, in the way of the given feature level.
 func markDropped(r *statepb.Result, level uint32) *statepb.Result {
-	if level >= DroppedWritesLevel {
+	if !oldLevelLeavesDropsUnmarked(level) {
 		r.Parts = []*statepb.Result{{Code: statepb.Code_OFFSET_STALE}}
 	}
 	return r
@@ -26,6 +26,5 @@ func (v *View) IsDroppedWrite(r *statepb.Result) bool {
 	if len(r.Parts) == 1 && r.Parts[0].Code == statepb.Code_OFFSET_STALE {
 		return true
 	}
-	// At older levels, the only sign is that no other successful write has a text.
-	return v.meta.Level < DroppedWritesLevel && r.Text != ""
+	return oldLevelLeavesDropsUnmarked(v.meta.Level) && r.Text != ""
 }
