@@ -61,3 +61,16 @@ func TestNonconformityIsStoredUnderAnotherReason(t *testing.T) {
 		expect(t, "is restored", f.group().mode.nonconformity == state.ListenerFailed, hasFields)
 	})
 }
+
+func TestRoutineReasonMayBeReworded(t *testing.T) {
+	defer func(original reason) { kafkaMembersChanged = original }(kafkaMembersChanged)
+	kafkaMembersChanged.text = "reworded"
+	bothFormats(t, func(t *testing.T, f *fixture, hasFields bool) {
+		f.target([]int32{0})
+		f.register("a", jvmReader)
+		f.target(nil)
+		f.kafkaMemberHolds()
+		expect(t, "history", f.history().Text, "reworded")
+		expect(t, "routine", f.history().IsRoutine(), hasFields)
+	})
+}
