@@ -16,7 +16,7 @@ import (
 // name in DescribeQuorum.
 const metadataTopic = "__cluster_metadata"
 
-// Quorum is one node's view of the metadata Raft quorum.
+// Quorum is what one node knows of the metadata Raft quorum.
 type Quorum struct {
 	Leader  id.BrokerID // id.NoBroker: none is known
 	Term    id.Term

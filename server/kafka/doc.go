@@ -4,9 +4,9 @@
 // handler, its authorization rule and its versions, from which ApiVersions is derived. A handler
 // receives the decoded request and a call, the request's context, but never the connection. It
 // reads metadata from an immutable state.View, and changes it by proposing commands to the Raft
-// log. A fault is a Kafka error code with a message, and a completion is the part of a request that runs
-// in response order. Package transport does framing and memory accounting, package auth does
-// SASL, and conn.go drives both.
+// log. A fault is a Kafka error code with a message, and nil means success. A completion is the
+// part of a request that runs in response order. Package transport does framing and memory
+// accounting, package auth does SASL, and conn.go drives both.
 //
 // register(key, maxVersion, handler, rule) declares an API. A rule (rule.go) removes the
 // unauthorized parts of a request before the handler runs, and adds their errors to the response.
@@ -24,31 +24,18 @@
 //     coordinator again.
 //   - chargeMutations charges partitions to the client's mutation quota. Its last argument says whether the
 //     client may be rejected with THROTTLING_QUOTA_EXCEEDED, instead of only throttled.
+//   - The "refuses" methods of aclChecker return an error code, or 0, and log a denial. aclChecker.can only tests
+//     a permission.
 //   - waiting marks time that the request time quota does not count, until its result is called.
 //
-// A row is a record in the metadata, which is full once it reaches max.metadata.bytes. The
-// Raft leader is the coordinator of all groups. An "old" or "legacy" consumer is
-// ZooKeeper-based, and a gate (state.Gate) is a safeguard that delays or rejects its requests.
+// Handlers read the local View, which may trail the Raft log (catchup.go). A broker that has no lease from the Raft
+// leader may be cut off, and Deps.InTouch waits for one. The broker on the Raft leader is the controller, and the
+// coordinator of all groups and transactions. As in ZooKeeper-based Kafka, ACLs and delegation tokens are stored as
+// znodes, which are part of the metadata. The metadata is full once it reaches max.metadata.bytes.
 //
-// Other terms that several files share:
-//   - The controller (state.View.Controller) is the broker on the Raft leader. It also coordinates all
-//     transactions. The local view of any broker may trail the Raft log (catchup.go).
-//   - A command is a metadata change in the Raft log. To apply it is to execute it on a node's copy of the metadata.
-//   - Znodes are part of the metadata, and the ZooKeeper port serves them. As in ZooKeeper-based Kafka, ACLs and
-//     delegation tokens are stored as znodes.
-//   - The lease is what the Raft leader grants a broker in response to its heartbeats. A broker without one
-//     may be cut off, with an outdated view. Deps.InTouch waits for it.
-//   - An error code of 0 and a nil *fault mean success. The "refuses" methods of aclChecker return such a
-//     code and log a denial, whereas aclChecker.can only tests a permission.
-//   - A request's weight is its estimated memory once decoded.
-//   - A partition is idle for a consumer that has fetched up to its high watermark. Package partition watches it
-//     for changes, so that later fetches need not read it (fetchsession.go, fetchlisting.go).
-//   - Package kafkaext defines the private tagged fields, and the client IDs whose responses have extra data.
-//   - Handlers know a group by its name in the metadata, which can differ from the ID that was sent (groupids.go).
-//   - A mirror copies topics from another cluster, and its target topics are read-only. A tiered topic keeps
-//     records in object storage.
-//   - A group's ZooKeeper side is its znodes and OffsetCommit v0, and its Kafka side is its Kafka-protocol
-//     members and offsets. They share partitions and offsets unless a setting separates them.
+// Handlers know a group by its name in the metadata, which can differ from the ID that was sent (groupids.go). An
+// "old" or "legacy" consumer is ZooKeeper-based. Package kafkaext defines the private tagged fields, and the client
+// IDs whose responses have extra data.
 //
 // Invariants:
 //   - Responses leave a connection in request order. Read-ahead is bounded, and a handler runs once

@@ -17,7 +17,7 @@ import (
 
 // This file applies the fetch gates, which package fetchgate decides. They spare a ZooKeeper-based group
 // duplicates, by delaying records for a member that seems to have lost its partitions or to be about to
-// release them. A gate never changes a response. The pause gate is state.GatePause.
+// release them. A gate never changes a response.
 
 // delayPoll is how often a delayed response is checked against the metadata.
 const delayPoll = 10 * time.Millisecond

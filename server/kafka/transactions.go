@@ -184,7 +184,7 @@ func transactionFault(r *statepb.Result, err error, knowsFenced bool) *fault {
 	return f
 }
 
-// joinTransaction brings the local view of a transaction up to date for the partitions of a
+// joinTransaction brings the local row of a transaction up to date for the partitions of a
 // Produce. From v12 the broker adds them itself (KIP-890). Older clients have added them at the
 // coordinator, but that entry may not be applied here yet.
 //

@@ -167,7 +167,9 @@ func (t *track) wasAtEnd(at time.Duration) bool {
 	return t.committed(at)+MaxTrailing >= t.ends.reached(at-commitDelay)
 }
 
-// timeline joins the pasts of a member's tracks. Its offsets are sums.
+// timeline joins the ends and commits of a member's tracks over time, including the history. Its offsets are sums, and
+// its intervals are the times between commits. Times count from the start of the measurement, so earlier ones are
+// negative.
 type timeline struct {
 	tracks []*track
 	// begin is when the member got its present partitions, or when the last of their leaders began to watch.

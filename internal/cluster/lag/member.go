@@ -27,7 +27,7 @@ type member struct {
 	partial  bool     // it has partitions that were not measured, or that the caller may not see
 	written  float64
 	usual    float64  // the sum of usualWriteRate
-	read     *float64 // nil: not measured
+	read     *float64 // how fast it commits records or, failing that, fetches them; nil: not measured
 
 	now          time.Duration // the end of the measurement
 	timeline     timeline      // of all tracks, if it has any
@@ -35,7 +35,7 @@ type member struct {
 	cycles       []float64     // the loads of the last cycles, if its partitions are written in bursts
 	lagHasPeaked bool          // read comes from earlier commits, the last of which did not leave the largest lag
 	lagHasGrown  bool          // read comes from several earlier commits, each of which left a clearly larger lag
-	stalled      []*track      // those of behind in which it has stopped
+	stalled      []*track      // those of behind in which it has stopped, instead of being slow
 	isStalled    bool          // it has stopped altogether
 }
 

@@ -4,23 +4,12 @@
 // A measurement is a series of samples. A point is one partition in one sample, and a track is its points
 // over the measurement (partition.go). A member has the tracks of the partitions that it owns at the end
 // (member.go). It is behind in a partition if its commit is overdue or it does not read at the end of the
-// log; lag alone does not make it so. Its load is the rate at which its partitions are written. All rates are
+// log (its high watermark); lag alone does not make it so. Its load is the rate at which its partitions are written. All rates are
 // in records per second.
 //
 // Diagnose builds these (diagnose.go), looks for causes in the membership (membership.go) and for those that stop a
 // reader (findings.go, stalls.go), and then compares rates (rates.go, bursts.go). The partitions' leaders decide which
 // of a member's partitions are stalled (Partition.Stall), and supply the history from before the measurement (history.go).
-//
-// Other terms:
-//   - End: a partition's high watermark.
-//   - Timeline: the ends and commits of a member's tracks over time, including the history. Its intervals are the
-//     times between commits. Times count from the start of the measurement, so earlier ones are negative.
-//   - Rate of reading (member.read): how fast a member commits records, or failing that, fetches them.
-//   - Stalled: stopped instead of slow. A stalled partition is behind.
-//   - Inspection: the leader's reading of the first batch after the committed offset.
-//   - Finding: a cause with its evidence and remedy.
-//   - Side: the ZooKeeper-based or the Kafka-protocol consumers of a group, with their offsets. If a group keeps
-//     them separate, each is measured like a group of its own.
 package lag
 
 import (
@@ -118,7 +107,7 @@ type Quota struct {
 	User, Client string  // whose usage counts; either may be empty
 }
 
-// Inspection describes the first records after the committed offset.
+// Inspection describes the first batch after the committed offset, which the partition's leader reads for that.
 type Inspection struct {
 	NoRecords                bool          // only transaction markers and compacted offsets follow
 	Age                      time.Duration // by the record's timestamp, or Unknown

@@ -8,6 +8,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
+// The address book maps directory IDs to addresses, and broker IDs to directory IDs. Package node fills it.
+
 // Target names the node a call goes to: exactly one of its fields is used, in this order.
 type Target struct {
 	Directory id.DirectoryID

@@ -2,29 +2,13 @@
 // directory ID, and "a directory" often stands for the node that has it.
 //
 // A Cluster carries Raft streams, multiplexed RPCs and memberlist on one listener. A connection
-// starts, inside TLS if the node has keys, with a byte that selects its kind and a handshake that
-// exchanges Identities. An RPC may block for as long as its caller waits. Reporter sends the
-// broker's heartbeats ("reports") and holds its lease, Collector receives them on the Raft leader,
-// and Gossip discovers peers.
+// starts, inside TLS if the node has keys, with a byte that selects its kind and a handshake
+// (hello and welcome) that exchanges Identities. An RPC may block for as long as its caller waits.
+// Reporter sends the broker's heartbeats (Report) and holds its lease, Collector receives them on the
+// Raft leader, and Gossip discovers peers.
 //
-// Terms:
-//   - A member is a node with this node's cluster ID. Over TLS, it must also not have been removed (Standing).
-//   - The hello and the welcome are the handshake's request and response.
-//   - An incarnation is one run of a node's process. It is confirmed once it has responded at the
-//     member's address (incarnations.go).
-//   - A lease lets a broker act as partition leader for a limited time. The Raft leader renews it in
-//     response to a report, after confirming its own leadership with a quorum (Prove).
-//   - A goodbye announces a controlled shutdown.
-//   - Proof of death is evidence that a member's process has exited, such as a refused connection. It allows a
-//     failover before the member's lease has expired (contacts.go).
-//   - A class is a separate RPC connection to a peer, so that bulk transfers do not delay small (control) calls.
-//   - The address book maps directory IDs to addresses, and broker IDs to directory IDs (addressbook.go). The
-//     node fills it.
-//   - Boot time is the reading of CLOCK_BOOTTIME, by which leases are measured. The cluster clock is the
-//     elapsed time that the Raft leaders have added to the metadata log.
-//   - A report also lists the ZooKeeper sessions that were active ("touched").
-//   - Methods serve cluster members only, but "open" ones also serve nodes that have yet to join,
-//     and "late" ones members with an expired certificate. Other callers get CodeNotMember.
+// A member is a node with this node's cluster ID. Over TLS, it must also not have been removed (Standing). A method
+// serves only members, and other callers get CodeNotMember, unless it is registered with HandleOpen or HandleLate.
 //
 // Whether a node uses plaintext depends on its keys (its certificate and the CAs that it trusts). A
 // cluster that enables TLS while it runs passes through the last three rows in order.

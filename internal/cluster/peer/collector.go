@@ -33,7 +33,7 @@ type CollectorConfig struct {
 	// Prove returns a term that a quorum confirmed after the report was created. The report itself
 	// counts as voter's confirmation of the term voted, unless that is 0.
 	Prove func(ctx context.Context, voter id.DirectoryID, voted id.Term) (id.Term, error)
-	// ClockMs is the cluster clock.
+	// ClockMs is the cluster clock: the elapsed time that the Raft leaders have added to the metadata log.
 	ClockMs func() int64
 }
 

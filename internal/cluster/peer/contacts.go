@@ -14,6 +14,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/lease"
 )
 
+// Proof of death is evidence that a member's process has exited, such as a refused connection. It allows a failover
+// before the member's lease has expired.
+//
 // A node records when it last received a frame from each member, and when that member's host last closed a connection
 // in an orderly way, with FIN. The kernel does that for the idle connections of a process that exits, whereas a
 // firewall can only reset them. A running node resets the connections that it gives up (conn.fail).

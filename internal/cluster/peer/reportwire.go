@@ -8,7 +8,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
-// Report is the heartbeat that a broker sends to the Raft leader every lease.ReportEvery.
+// Report is the heartbeat that a broker sends to the Raft leader every lease.ReportEvery. In response the leader
+// renews the broker's lease, its time-limited permission to lead partitions, once a quorum has confirmed its own term.
 type Report struct {
 	Broker  id.BrokerID
 	Epoch   id.BrokerEpoch

@@ -10,21 +10,8 @@
 // this node's state (Local, which embeds the durable State) and peer reports go in, permissions and actions come
 // out. state.go defines the inputs.
 //
-// Terms:
-//   - A loss is a term, vote or entry that a node may have acted on and no longer has. State.Lost says why.
-//     A node that knows of no loss is intact. If no peer can supply the state, an operator may accept
-//     the loss, and the node continues with what remains.
-//   - A report (PeerReport) is a peer's term, log end and latest configuration. Only responses to
-//     requests of this process count, so a report is later than everything that was forgotten.
-//   - A rollback is the replacement of a directory by an older copy. To expose it, peers record each other's
-//     Progress: the count of starts, the term and a committed entry.
-//   - One log is longer than another if it is more up to date (Raft paper, section 5.4.1).
-//   - The recorded voters (Local.Voters, as of entry Local.VotersIndex) are a copy of the node's last
-//     voter set, kept outside the log. Local.Config is the last configuration in the readable log, and
-//     is older if the log has lost its end.
-//   - A node is recovered (Local.Recovered > 0) from `cluster recover`, which makes it the sole voter without
-//     consensus, until it becomes active. This forced reconfiguration is distinct from the recovery that every
-//     start goes through. conflict.go resolves logs that diverged through that command.
+// A loss is a term, vote or entry that a node may have acted on and no longer has. A node that knows of no loss is
+// intact. If no peer can supply the state, an operator may accept the loss, and the node continues with what remains.
 //
 // Invariants:
 //   - A voter with a loss neither votes nor acknowledges entries until every other possible voter has

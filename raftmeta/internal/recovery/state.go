@@ -11,7 +11,7 @@ import (
 type EntryID struct{ Index, Term uint64 }
 
 // Before reports whether a log that ends at e is less up to date than one that ends at o (Raft
-// paper, section 5.4.1).
+// paper, section 5.4.1). Comments call such a log shorter.
 func (e EntryID) Before(o EntryID) bool {
 	if e.Term != o.Term {
 		return e.Term < o.Term
@@ -31,7 +31,8 @@ type State struct {
 	Diverged    bool   `json:"undone,omitempty"` // the leader lacks an entry that was applied here
 	RolledBack  bool   `json:"back,omitempty"`   // the directory was replaced by an older copy
 
-	// Recovered is 1 + the last index before `cluster recover`, until the node may lead.
+	// Recovered is 1 + the last index before `cluster recover`, until the node may lead. That command makes it
+	// the sole voter without consensus, and conflict.go resolves the logs that diverged through it.
 	Recovered uint64 `json:"recovered,omitempty"`
 	Discard   bool   `json:"givenUp,omitempty"`   // the next start sets the log aside
 	Overtaken string `json:"overtaken,omitempty"` // the node that has a later, conflicting recovery
@@ -45,7 +46,7 @@ type State struct {
 }
 
 // Progress is a node's position as its peers record it. It decreases only if the node's directory
-// is rolled back.
+// is rolled back, that is, replaced by an older copy.
 type Progress struct {
 	Generation uint64 `json:"lives,omitempty"`
 	Starts     uint64 `json:"starts"`
@@ -76,7 +77,8 @@ func (p Progress) Merge(o Progress) Progress {
 }
 
 // PeerReport describes a node's term and log. It is both the request and the response of the
-// exchange between nodes, so the JSON names are a wire format.
+// exchange between nodes, so the JSON names are a wire format. Only responses to requests of this process
+// count, so a report is later than everything that was forgotten.
 type PeerReport struct {
 	Sender   Progress `json:"mine"`
 	Receiver Progress `json:"yours"` // the sender's record of the receiver
@@ -112,7 +114,7 @@ type Local struct {
 	Run, Term uint64
 
 	LogEnd, Snapshot EntryID
-	Config           Config           // the latest in the readable log
+	Config           Config           // the latest in the readable log; older than State.Voters if the log has lost its end
 	Known            []id.DirectoryID // peers known from outside the log
 	Recoveries       state.Recoveries
 	HasLeader        bool

@@ -4,22 +4,15 @@
 // per-entry checksums. Small records are kept in dual-copy files, which survive a torn write or the
 // corruption of one copy.
 //
-// Terms:
-//   - A loss is missing state that the node may have acknowledged (Record.Lost). Package recovery
-//     decides how the node continues after one.
-//   - The end marker names the last stored entry, outside the log. It exposes a lost tail.
-//   - Hidden entries are those from the first corrupt one on. They stay on disk, unreadable, until
-//     TruncateCorrupt deletes them.
-//   - A snapshot is received from the leader, or else local.
-//   - The log is stale while it differs from what the running Raft instance has cached of it.
-//   - Files that are set aside are renamed or copied, and never deleted.
-//   - To reopen Raft is to replace the library's instance by another on the same Stores.
+// Missing state that the node may have acknowledged is a loss (Record.Lost), after which package recovery decides
+// how the node continues. Damaged files are set aside: renamed or copied, and never deleted.
 //
 // Invariants:
 //   - Everything that Raft reads is durable and has passed a checksum.
 //   - The log continues the latest snapshot, and returns only entries that were stored.
 //   - A loss is recorded in the recovery state before any file is changed because of it.
-//   - When a store no longer matches Raft's cached view of it, appends fail until Raft is reopened.
+//   - When a store no longer matches Raft's cache of it, appends fail until Raft is reopened, as a new instance
+//     on the same Stores.
 package storage
 
 import (

@@ -71,7 +71,7 @@ func openWALWith(fs vfs.FS, dir string, meta types.MetaStore, segmentBytes int, 
 const walEndFile = "end"
 
 // walLog adds a checksum to each entry of raft-wal, in the otherwise unused Extensions field. It also keeps the
-// end marker, and withholds the hidden entries.
+// end marker, and hides the entries from the first corrupt one on. Those stay on disk until TruncateCorrupt.
 //
 // The end marker is raised after an append and lowered before a truncation. It may therefore lag, but a log
 // that ends before it has lost entries (see Stores.verify). While entries are hidden, the log appears to end

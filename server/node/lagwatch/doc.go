@@ -11,18 +11,8 @@
 //     the doctor, the metric and `group explain` all show its verdict. It also keeps the history from which package
 //     lag computes rates (history.go).
 //
-// The cost of a sample is linear in the subscriptions, assignments and fetch positions.
+// A position is a group's progress in one partition (groupcoord.LagKey). A group whose ZooKeeper side and Kafka side
+// are separate has a position for each.
 //
-// Terms:
-//   - Side: the ZooKeeper-based or the Kafka-protocol consumers of a group, with their offsets. The two count as
-//     one side unless the group keeps them separate. A side is live if it has members.
-//   - Position: a side's progress in one partition. A groupcoord.LagKey identifies it.
-//   - Owner: the member to which a partition is assigned, or which has claimed it in ZooKeeper.
-//   - Move: a fetch or a commit of a new offset.
-//   - Sender: a set of connections by which a fetch, which names no group, is attributed to one (attribution.go).
-//   - Begin: the offset at which a side started to read a partition in which it has no commit.
-//   - Reset: a consumer's jump to a later offset after OFFSET_OUT_OF_RANGE.
-//   - Skipped records: those that were deleted before the side read them, and those that a reset jumped over.
-//   - Detail: a position's begin and skipped records (groupcoord.LagDetail).
-//   - Timing: the age of the oldest record that a side has yet to process, and its count of skipped records.
+// The cost of a sample is linear in the subscriptions, assignments and fetch positions.
 package lagwatch

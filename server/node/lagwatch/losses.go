@@ -16,7 +16,8 @@ import (
 //
 //   - The log start advances past the committed offset (observeLoss). A running consumer may have received those
 //     records already, so the decision then waits for its next commit.
-//   - A consumer's fetch is out of range, and it continues at a later offset (countResets).
+//   - A consumer's fetch is out of range, and it continues at a later offset. That is a reset (countResets), and
+//     the records that it jumps over count as skipped.
 //
 // Compaction does not move the log start, and an operator's offset reset causes neither event.
 

@@ -11,7 +11,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Owner identifies the holder of partitions among brokers.
+// Owner is the member to which a partition is assigned, or which has claimed it in ZooKeeper, as brokers name it to
+// each other.
 type Owner struct {
 	Group  string `json:"group"`
 	Member string `json:"member"`           // "": none is known

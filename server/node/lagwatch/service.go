@@ -133,7 +133,8 @@ func (s *Service) NoteReset(r lag.Reset) {
 	}
 }
 
-// Timings describes all groups in the partitions that this broker leads.
+// Timings gives each group the age of the oldest record that it has yet to process, and its count of skipped records,
+// in the partitions that this broker leads.
 func (s *Service) Timings() []groupcoord.LagTiming { return s.tracker.timings(new(s.moment())) }
 
 type request struct {

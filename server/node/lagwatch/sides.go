@@ -10,7 +10,7 @@ import (
 )
 
 // A partition has one reader per group here. Of a group with separate sides, the Kafka side is checked while it
-// has members, and otherwise the ZooKeeper side.
+// has members, and otherwise the ZooKeeper side. A side is live if it has members.
 
 // checksZooKeeperSide reports whether a group's separate ZooKeeper side is checked instead of its Kafka side.
 func checksZooKeeperSide(v *state.View, group string) bool {

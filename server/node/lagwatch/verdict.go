@@ -27,7 +27,7 @@ const (
 
 // progress is what an owner has shown in one or more partitions.
 type progress struct {
-	movedAt     time.Duration // its last move
+	movedAt     time.Duration // its last move: a fetch or a commit of a new offset
 	committedAt time.Duration // its last commit of a later offset
 	keptUpAt    time.Duration // when the newest records arrived that it has committed while it kept up
 	dueAt       time.Duration // until when it may be working on one batch

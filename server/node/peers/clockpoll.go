@@ -21,9 +21,9 @@ import (
 // those that are wrong. See docs/dev/design/clocks.md.
 //
 // The date is the wall-clock time on which a majority of the voters agrees; date.Clock derives it from the
-// readings. In its Status, Confirmed means that a majority has responded, Exact that the date is known to
-// within date.Tolerance, and Error is how far this node's system clock is ahead of it. Boot time is
-// monotonic.
+// readings, and retention and expiry use it instead of the system clock.
+// In its Status, Confirmed means that a majority has responded, Exact that the date is known to
+// within date.Tolerance, and Error is how far this node's system clock is ahead of it.
 
 const (
 	methodClock = "node.clock" // returns a response as JSON

@@ -17,6 +17,7 @@ import (
 // and no longer at the known one.
 // onDismissed is called when a known broker is alive but missing from the Raft configuration.
 func (nw *Network) Discover(ctx context.Context, onDismissed func()) error {
+	// The seeds are the nodes to contact first, from barnabas.join and barnabas.voters.
 	seeds := append([]string(nil), nw.Config.Join...)
 	for _, v := range nw.Config.Voters {
 		if v.Directory != nw.Dir.Directory {

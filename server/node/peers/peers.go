@@ -3,15 +3,6 @@
 // LogEnds asks the partition leaders for their high watermarks, ClockPoller compares the voters' clocks, and
 // Isolation decides whether this broker is cut off. The package never changes the metadata. All methods are
 // safe for concurrent use.
-//
-// Terms:
-//   - Directory ID: the ID of a node's data directory, which is also its Raft server ID.
-//   - Address book: the cluster port's map from directory IDs to addresses, and from broker IDs to directory IDs.
-//   - Seed: the address of a node to contact first, from barnabas.join or barnabas.voters.
-//   - Date: the wall-clock time that a majority of the voters has reached. Retention and expiry use it instead
-//     of the system clock (package date).
-//   - Boot time: the monotonic time since the machine started, including suspend.
-//   - method*: the name of an RPC on the cluster port.
 package peers
 
 import (
