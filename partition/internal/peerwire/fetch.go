@@ -2,7 +2,7 @@
 // Fetch messages with additional tagged fields (tags.go), or have a compact form (compact.go). The package has no
 // state.
 //
-// Boot time is a broker's monotonic time since its machine started. A session is an incremental fetch session
+// A session is an incremental fetch session
 // (KIP-227): a request lists only the partitions whose position has changed, and those to forget.
 package peerwire
 
