@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -39,10 +40,29 @@ func loneBroker(t *testing.T) (*Host, *zktest.Server) {
 	h := reopenHost(t, dir)
 	h.record.Phase = prepared
 	z := withEnsemble(t, h)
-	addr := openPort(t).String()
+	addr := portWithoutQuorum(t)
 	h.ZooKeeper.Addrs = []string{addr}
 	configure(t, h, "listeners=PLAINTEXT://"+addr)
 	return h, z
+}
+
+// portWithoutQuorum responds as a ZooKeeper server that does not serve. A silent port would make each adoption wait
+// for the server's version.
+func portWithoutQuorum(t *testing.T) string {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	noError(t, err)
+	t.Cleanup(func() { l.Close() })
+	go func() {
+		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+			go func() {
+				defer conn.Close()
+				if _, err := conn.Read(make([]byte, 4)); err == nil {
+					_, _ = conn.Write([]byte("This ZooKeeper instance is not currently serving requests\n")) // the client may have left
+				}
+			}()
+		}
+	}()
+	return l.Addr().String()
 }
 
 func firstStart(t *testing.T, h *Host) {
