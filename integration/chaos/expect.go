@@ -53,12 +53,12 @@ func (c *chaos) keepsLeader(_ context.Context, s step) (atPeak, afterwards func(
 	}
 }
 
-// stallDetected is how long a node may take to report a hung disk.
-const stallDetected = 12 * time.Second
+// diskStallDetected is how long a node may take to report a hung disk.
+const diskStallDetected = 12 * time.Second
 
 // namesDisk fails the run unless /readyz reports the hung disk by its path.
 func (c *chaos) namesDisk(_ context.Context, s step) (atPeak, afterwards func()) {
-	if s.lasts < stallDetected {
+	if s.lasts < diskStallDetected {
 		return nil, nil
 	}
 	c.awaitHealthy()

@@ -92,7 +92,7 @@ func init() { // avoids an initialization cycle: the actions read kinds
 			begin:   (*injector).stopBesideHungDisk,
 			end:     (*injector).start,
 		},
-		"hung":        {least: stallDetected, most: 20 * time.Second, expect: (*chaos).namesDisk},
+		"hung":        {least: diskStallDetected, most: 20 * time.Second, expect: (*chaos).namesDisk},
 		"hung-syncs":  {least: 2 * time.Second, most: 20 * time.Second, expect: (*chaos).namesDisk},
 		"hung-writes": {least: 2 * time.Second, most: 20 * time.Second, expect: (*chaos).namesDisk},
 		"hung-reads":  {least: 2 * time.Second, most: 20 * time.Second},
