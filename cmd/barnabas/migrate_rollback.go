@@ -19,7 +19,8 @@ import (
 // that apply collects in SwitchOptions.Flags. In a manual rollback, the operator stops and starts the
 // servers.
 
-const rollbackHelp = `Return to Kafka with the records, topics, offsets, znodes and ZooKeeper sessions that barnabas has. Run it as root on every host.
+const rollbackHelp = `Return to Kafka with the records, topics, offsets, znodes and ZooKeeper sessions that barnabas has. Run it as root on every host,
+with the same release of barnabas.
 
 It exports the logs while barnabas serves. When all hosts have caught up, each stops its node and completes the export. If all succeed
 within --max-pause, the broker with the lowest ID stores the decision, and each host starts ZooKeeper and Kafka. Any earlier failure or
