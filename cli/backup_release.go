@@ -28,7 +28,7 @@ func (a *app) backupRelease() *cobra.Command {
 		if err := prompt.Confirm(cmd, "give up the lost records in "+point); err != nil {
 			return err
 		}
-		resp, err := c.do(backupapi.Release, backupapi.Request{Selector: backupapi.Selector{Point: args[0]}, DryRun: cmdline.IsDryRun(cmd)})
+		resp, err := c.do(backupapi.Release, backupapi.Request{Point: args[0], DryRun: cmdline.IsDryRun(cmd)})
 		switch {
 		case err != nil:
 			return err

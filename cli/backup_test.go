@@ -92,7 +92,7 @@ func TestBackupVerifyStaysOnOnePoint(t *testing.T) {
 	first := &backupapi.Verification{Cursor: "next", Problems: []backupapi.Problem{{Kind: backupapi.Missing, Topic: "orders", Key: "segments/a"}}}
 	r := runBackup(t, "backup verify",
 		backupExchange{"/verify", backupapi.Request{}, backupapi.Response{Point: &testPoint, Verification: first}},
-		backupExchange{"/verify", backupapi.Request{Selector: backupapi.Selector{Point: "p1"}, Cursor: "next"}, backupapi.Response{Point: &testPoint, Verification: &backupapi.Verification{}}})
+		backupExchange{"/verify", backupapi.Request{Point: "p1", Cursor: "next"}, backupapi.Response{Point: &testPoint, Verification: &backupapi.Verification{}}})
 	if r.failure == nil || !strings.Contains(r.out, "orders-0   segments/a") {
 		t.Errorf("%+v", r)
 	}

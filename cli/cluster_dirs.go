@@ -111,11 +111,11 @@ func (l brokerDirs) plan() (all []dirMove) {
 		moves, _ := balance.Plan(parts, disks) // no disk is drained, so every replica can be placed
 		for _, m := range moves {
 			all = append(all, dirMove{
-				Broker:         broker,
-				TopicPartition: id.TopicPartition{Topic: m.Topic, Partition: m.Number},
-				From:           dirs[m.Replicas[0]].Dir,
-				To:             dirs[m.To[0]].Dir,
-				Bytes:          m.Bytes,
+				Broker: broker,
+				Topic:  m.Topic, Partition: m.Number,
+				From:  dirs[m.Replicas[0]].Dir,
+				To:    dirs[m.To[0]].Dir,
+				Bytes: m.Bytes,
 			})
 		}
 	}

@@ -130,9 +130,9 @@ func addStandardPositions(ctx context.Context, adm *kadm.Client, infos []groupIn
 func consumerPositions(g kadm.DescribedGroupLag) (rows []lag.Row) {
 	for _, l := range g.Lag.Sorted() {
 		rows = append(rows, lag.Row{
-			TopicPartition: id.TopicPartition{Topic: l.Topic, Partition: l.Partition},
-			Position: lag.Position{Committed: id.Offset(max(l.Commit.At, -1)), Start: listedOffset(l.Start), End: listedOffset(l.End),
-				Optional: l.Commit.At < 0},
+			Topic: l.Topic, Partition: l.Partition,
+			Committed: id.Offset(max(l.Commit.At, -1)), Start: listedOffset(l.Start), End: listedOffset(l.End),
+			Optional: l.Commit.At < 0,
 		})
 	}
 	return rows

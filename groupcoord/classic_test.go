@@ -232,7 +232,7 @@ func TestLongPrincipalIsNotTruncated(t *testing.T) {
 }
 
 func FuzzDecodeRequest(f *testing.F) {
-	k := &core.KafkaRequest{Body: joinAs("m", time.Minute), ClientID: "cli", Client: acl.Client{Principal: "User:a", Host: "h"}, Nonce: "n"}
+	k := &core.KafkaRequest{Body: joinAs("m", time.Minute), ClientID: "cli", Principal: "User:a", Host: "h", Nonce: "n"}
 	for _, r := range []core.Request{{Kafka: k, Repeat: true}, {Command: claim(1), Waited: time.Second}} {
 		b, err := encodeRequest(&r)
 		if err != nil {

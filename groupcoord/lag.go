@@ -177,7 +177,7 @@ func (w *LagWalker) Rows(g *state.Group, sentRanges TopicSet) []lag.Row {
 			if listed == all || g.Share {
 				continue
 			}
-			rest := lag.Row{TopicPartition: id.TopicPartition{Topic: topic}, ZooKeeper: zooKeeper, Rest: true}
+			rest := lag.Row{Topic: topic, ZooKeeper: zooKeeper, Rest: true}
 			if !sentRanges[topic] {
 				rest.Ranges, sentRanges[topic] = w.Logs.rangesOf(topic, all), true
 			}
@@ -245,13 +245,13 @@ func (w *LagWalker) findCommits(s *LagSide) {
 	add := func(topic string, o *state.Offset) {
 		if o.Offset >= 0 {
 			tp := id.TopicPartition{Topic: topic, Partition: o.Partition}
-			w.commits = append(w.commits, LagPartition{TopicPartition: tp, Position: lag.Position{Committed: o.Offset}, Commit: o})
+			w.commits = append(w.commits, LagPartition{TopicPartition: tp, Committed: o.Offset, Commit: o})
 		}
 	}
 	switch {
 	case s.Group.Share:
 		v.Positions(group, func(p state.Position) {
-			w.commits = append(w.commits, LagPartition{TopicPartition: p.TopicPartition, Position: lag.Position{Committed: p.At, Done: p.Done}})
+			w.commits = append(w.commits, LagPartition{TopicPartition: p.TopicPartition, Committed: p.At, Done: p.Done})
 		})
 	case s.Kind != ZooKeeperSide:
 		v.Offsets(group, func(topic string, o *state.Offset) bool { add(topic, o); return true })
@@ -323,7 +323,7 @@ func (w *LagWalker) addTopic(s *LagSide, topic string, commits []LagPartition, s
 			continue
 		}
 		tp := id.TopicPartition{Topic: topic, Partition: n}
-		w.found = append(w.found, LagPartition{TopicPartition: tp, Position: lag.Position{Committed: -1, Optional: optional},
+		w.found = append(w.found, LagPartition{TopicPartition: tp, Committed: -1, Optional: optional,
 			Stopped: !subscribes && !optional})
 	}
 	w.found = append(w.found, commits...)

@@ -98,7 +98,7 @@ func TestHiddenTopicsAreNotMatched(t *testing.T) {
 	sight := func(*state.View, acl.Client) func(string) bool {
 		return func(topic string) bool { return topic != hidden }
 	}
-	learnTopics(t.Context(), w.View(), sight, &core.Request{Kafka: &core.KafkaRequest{Client: acl.Client{Principal: "User:a"},
+	learnTopics(t.Context(), w.View(), sight, &core.Request{Kafka: &core.KafkaRequest{Principal: "User:a",
 		Body: &kmsg.ConsumerGroupHeartbeatRequest{SubscribedTopicRegex: &expression}}})
 	if f, _ := topicfilter.Compile(expression); f.GaveUp(hidden) || !f.GaveUp(open) {
 		t.Errorf("the hidden one was matched: %t, the open one: %t", f.GaveUp(hidden), f.GaveUp(open))

@@ -13,7 +13,6 @@ import (
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/interop/kafkawire"
-	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -99,10 +98,10 @@ func decodeKafka(b []byte, principal bool) (*core.KafkaRequest, error) {
 		return nil, err
 	}
 	return &core.KafkaRequest{
-		Body:     req,
-		ClientID: parts[0],
-		Client:   acl.Client{Principal: parts[3], Host: parts[1]},
-		Nonce:    parts[2],
+		Body:      req,
+		ClientID:  parts[0],
+		Principal: parts[3], Host: parts[1],
+		Nonce: parts[2],
 	}, nil
 }
 

@@ -55,7 +55,7 @@ func (d datedLog) age(base int, age time.Duration) {
 }
 
 func lookupOfAge(age time.Duration) ArrivalLookup {
-	return ArrivalLookup{TopicPartition: id.TopicPartition{Topic: "t"}, Time: time.Now().Add(-age).UnixMilli(), Epoch: -1}
+	return ArrivalLookup{Topic: "t", Time: time.Now().Add(-age).UnixMilli(), Epoch: -1}
 }
 
 func fixedArrivals(a Arrivals) ArrivalsFunc {
@@ -138,7 +138,7 @@ func TestOffsetByArrivalInObjectStorage(t *testing.T) {
 		c := newColdLog(t)
 		c.evict(400, 11)
 		d := datedLog{broker: c.leader("t", 0), t: t}
-		afterRecords := ArrivalLookup{TopicPartition: id.TopicPartition{Topic: "t"}, Time: 5000, Epoch: -1} // finds the first marker
+		afterRecords := ArrivalLookup{Topic: "t", Time: 5000, Epoch: -1} // finds the first marker
 		marker, err := d.m.ListOffset("t", 0, afterRecords.Time, -1, ReadUncommitted)
 		if marker.Offset != 3 || err != nil {
 			t.Fatal(marker, err)

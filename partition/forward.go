@@ -82,8 +82,8 @@ func (m *Manager) prepareForward(a *Appending, i int, r *replica.Replica, item *
 		sent = nil
 	}
 	for _, b := range split {
-		f := &forwardedBatch{item: i, Write: mirror.Write{Replica: r, Batch: b, MessageSet: sent, Connection: item.Connection,
-			Timeout: item.Timeout, Silent: acks == 0}}
+		f := &forwardedBatch{item: i, Replica: r, Batch: b, MessageSet: sent, Connection: item.Connection,
+			Timeout: item.Timeout, Silent: acks == 0}
 		local := AppendItem{Topic: r.ID.Topic, TopicID: item.TopicID, Partition: item.Partition, Version: item.Version, dequeued: true}
 		f.AppendLocally = func(records []byte) {
 			local.Records = records

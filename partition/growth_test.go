@@ -25,7 +25,7 @@ func (a *archived) grow(records, bytesEach int64) {
 	for offset := range records {
 		items = append(items, &statepb.PartitionGrowth{TopicId: a.topic[:], From: offset, To: offset + 1, Bytes: bytesEach})
 	}
-	mirror := &state.Mirror{Name: "m", MirrorSettings: state.MirrorSettings{Servers: []string{"unused"}, Failback: true}}
+	mirror := &state.Mirror{Name: "m", Servers: []string{"unused"}, Failback: true}
 	takeOver := &statepb.MirrorTopic{Mirror: "m", Topic: &statepb.CreateTopic{Name: "t", TopicId: a.topic[:]}}
 	promote := &statepb.PromoteTopics{Mirror: "m", Topics: []*statepb.PromotedTopic{{TopicId: a.topic[:]}}}
 	a.doAfter(0, mirror.Put(), &statepb.Command{Body: &statepb.Command_MirrorTopic{MirrorTopic: takeOver}},

@@ -2,6 +2,7 @@ package partition
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
@@ -19,9 +20,9 @@ func (m *Manager) LastWrites() (map[string]int64, error) {
 		if err != nil && !errors.Is(err, log.ErrClosed) {
 			return nil, err
 		}
-		for i := len(segments) - 1; i >= 0; i-- {
-			if segments[i].Size > 0 {
-				times[r.ID.Topic] = max(times[r.ID.Topic], segments[i].ModTime)
+		for _, segment := range slices.Backward(segments) {
+			if segment.Size > 0 {
+				times[r.ID.Topic] = max(times[r.ID.Topic], segment.ModTime)
 				break
 			}
 		}

@@ -39,7 +39,7 @@ func (s plainSource) Broker(node int32) kmsg.Requestor { return s.client.Broker(
 func (plainSource) MaxVersion(key kmsg.Key) int16 { return key.Request().MaxVersion() }
 
 func (s plainSource) Clone(ctx context.Context) (MirrorSource, error) {
-	return plainSources{}.Dial(ctx, &state.Mirror{MirrorSettings: state.MirrorSettings{Servers: s.servers}})
+	return plainSources{}.Dial(ctx, &state.Mirror{Servers: s.servers})
 }
 
 func (s plainSource) Close() { s.client.Close() }

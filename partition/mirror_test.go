@@ -46,7 +46,7 @@ func newMirrorFixture(t *testing.T, start id.Offset) *mirrorFixture {
 			return f.serve(req), nil, true
 		})
 	}
-	f.command((&state.Mirror{Name: "m", MirrorSettings: state.MirrorSettings{Servers: fake.ListenAddrs()}}).Put())
+	f.command((&state.Mirror{Name: "m", Servers: fake.ListenAddrs()}).Put())
 	return f
 }
 

@@ -107,7 +107,7 @@ func (d *Recovery) prepare() error {
 	case r.Discard:
 		// This node's log has lost such a conflict. Only that log has the addresses of the members.
 		for _, s := range stores.Log.Configuration().Servers {
-			d.former = append(d.former, Member{Server: Server{ID: id.DirectoryID(s.ID), Addr: string(s.Address)}})
+			d.former = append(d.former, Member{ID: id.DirectoryID(s.ID), Addr: string(s.Address)})
 		}
 		if err := stores.Discard(); err != nil {
 			return err

@@ -15,7 +15,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/interop/digestmd5"
 	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 	"github.com/barnabas-mq/barnabas/internal/interop/kerberos"
-	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/authorizer"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
@@ -39,7 +38,7 @@ type authenticator struct {
 // identify sets the initial identity from the client's TLS certificate, or to anonymous.
 func (a *authenticator) identify() error {
 	c := a.c
-	who := &identity{Client: acl.Client{Principal: authorizer.Anonymous, Host: hostOf(c.nc)}}
+	who := &identity{Principal: authorizer.Anonymous, Host: hostOf(c.nc)}
 	if s, ok := c.nc.(netconn.TLSConn); ok {
 		tls := s.ConnectionState()
 		who.secure = tls.HandshakeComplete

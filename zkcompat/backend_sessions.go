@@ -95,7 +95,7 @@ func (b *Backend) AttachSession(
 	case r.Code != statepb.Code_OK:
 		return Session{}, fmt.Errorf("zkcompat: cannot resume session 0x%x: %v: %s", uint64(sid), r.Code, r.Text)
 	}
-	return Session{Caller: Caller{Session: sid, AttachEpoch: r.Epoch}, Password: password,
+	return Session{Session: sid, AttachEpoch: r.Epoch, Password: password,
 		Timeout: time.Duration(r.Value) * time.Millisecond, Index: id.Index(r.Index)}, nil
 }
 

@@ -295,7 +295,7 @@ func compareEdgeCases(w *lockstep) {
 	// Errors, in ZooKeeper's order of checks.
 	for _, p := range []string{"", "/", "x", "x/y", "/none/y", "/p/", "/p//y", "/p/./y", "/p/.", "/none/.", "/p/..", "/p/a\x00", "/p/\x01",
 		"/p/\x7f", "/p/\u0085", "/p/\ue000", "/p/\U0001F600", "/p/ü", "/p/b'topic'", "/p/a\xff", "/snull/child"} {
-		for flags := int32(0); flags < 4; flags++ {
+		for flags := range int32(4) {
 			if p == "/" && flags >= 2 { // the root's counter depends on what a server makes at its start
 				continue
 			}
@@ -447,7 +447,7 @@ func comparePersistentWatches(w *lockstep, a, b *pair) {
 	change()
 	w.resume(b)
 	change() // nothing is watched any more
-	w.call(b, jute.OpSetWatches2, &jute.SetWatches2{SetWatches: jute.SetWatches{Data: []string{"/w"}, Child: []string{"/w"}, Exist: []string{"/w/a"}},
+	w.call(b, jute.OpSetWatches2, &jute.SetWatches2{Data: []string{"/w"}, Child: []string{"/w"}, Exist: []string{"/w/a"},
 		Persistent: []string{"/w/a", "/gone"}, Recursive: []string{"/w/a/b"}})
 	change()
 	for _, p := range []string{"/w/a", "/w/a/b", "/gone"} {

@@ -20,7 +20,7 @@ func TestRatioAgreesWithThePrintedFigures(t *testing.T) {
 			"| w | s | 5000 | 5.00 (5.00-5.00) | 0.0940 | 0.94 (0.94-0.94) | | | | | 0 | 0 |\n",
 		},
 	} {
-		own := &side{system: system{Name: "s"}, workload: workload{name: "w"}, results: c.own}
+		own := &side{Name: "s", name: "w", results: c.own}
 		if got := row(own, &side{results: c.base}); got != c.want {
 			t.Errorf("%s:\n got %swant %s", name, got, c.want)
 		}
@@ -36,7 +36,7 @@ func TestRatioNeedsWarmSystems(t *testing.T) {
 		"baseline compiling": {0, 0.1, "| w | s | 200 | not warm | | | | | | | 0 | 0 |\n"},
 		"itself compiling":   {0.097, 0, "| w | s | 200 | not warm | | | | | | | 0 | 10 |\n"},
 	} {
-		own := &side{system: system{Name: "s"}, workload: workload{name: "w"}, results: []result{{rate: 200, jit: c.own}}}
+		own := &side{Name: "s", name: "w", results: []result{{rate: 200, jit: c.own}}}
 		base := &side{results: []result{{rate: 100, jit: c.base}}}
 		if got := row(own, base); got != c.want {
 			t.Errorf("%s:\n got %swant %s", name, got, c.want)

@@ -28,21 +28,21 @@ var owner = acl.Client{Principal: "User:owner", Host: "192.0.2.1"}
 type protocol func(g *group, name string) member
 
 func classic(g *group, name string) member {
-	return &classicMember{kafkaMember: kafkaMember{group: g, id: name}}
+	return &classicMember{group: g, id: name}
 }
 
 func consumer(g *group, name string) member {
-	return &consumerMember{kafkaMember: kafkaMember{group: g, id: name}}
+	return &consumerMember{group: g, id: name}
 }
 
 func regexConsumer(g *group, name string) member {
-	return &consumerMember{kafkaMember: kafkaMember{group: g, id: name}, regex: true}
+	return &consumerMember{group: g, id: name, regex: true}
 }
 
 func share(g *group, name string) member { return &shareMember{kafkaMember{group: g, id: name}} }
 
 func streams(g *group, name string) member {
-	return &streamsMember{kafkaMember: kafkaMember{group: g, id: name}}
+	return &streamsMember{group: g, id: name}
 }
 
 func zooKeeper(g *group, name string) member {

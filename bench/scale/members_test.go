@@ -72,7 +72,7 @@ func (m *consumerMember) act() {
 	if m.epoch == 0 {
 		req.RebalanceTimeoutMillis, req.Topics, req.SubscribedTopicNames = timeoutMs, []kmsg.ConsumerGroupHeartbeatRequestTopic{}, m.topics
 		if m.regex {
-			req.SubscribedTopicNames, req.SubscribedTopicRegex = nil, kmsg.StringPtr(topicPrefix+".*")
+			req.SubscribedTopicNames, req.SubscribedTopicRegex = nil, new(topicPrefix+".*")
 		}
 	}
 	send(&m.kafkaMember, req, func(resp *kmsg.ConsumerGroupHeartbeatResponse) {

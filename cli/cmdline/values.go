@@ -25,7 +25,7 @@ func (l *TopicList) Set(value string) error {
 // SplitList splits a comma-separated list, and drops spaces and empty elements.
 func SplitList(v string) []string {
 	var out []string
-	for _, s := range strings.Split(v, ",") {
+	for s := range strings.SplitSeq(v, ",") {
 		if s = strings.TrimSpace(s); s != "" {
 			out = append(out, s)
 		}

@@ -60,7 +60,7 @@ func fakeServer(config string) error {
 		return err
 	}
 	var admin string
-	for _, line := range strings.Split(string(text), "\n") {
+	for line := range strings.SplitSeq(string(text), "\n") {
 		if port, ok := strings.CutPrefix(line, "admin.port="); ok {
 			admin = "127.0.0.1:" + port
 		}

@@ -49,7 +49,7 @@ func TestEarlierAttemptIsRecognizedByItsMark(t *testing.T) {
 }
 
 func TestOnlyPartitionsWithoutItemsAreMarked(t *testing.T) {
-	move := balance.Move{Partition: balance.Partition{Topic: "t", Replicas: []int32{1}}, To: []int32{2}}
+	move := balance.Move{Topic: "t", Replicas: []int32{1}, To: []int32{2}}
 	for lists, want := range map[[2]string]bool{
 		{"", ""}: true, {"10:1", "10:2"}: true, {"*", ""}: true, {"0:3", ""}: false, {"", "0:3"}: false, {"", "*"}: false,
 	} {

@@ -120,7 +120,7 @@ func rangeAssign(threads []string, partitions []int32) map[string][]int32 {
 		return out
 	}
 	ps := append([]int32(nil), partitions...)
-	sort.Slice(ps, func(i, j int) bool { return ps[i] < ps[j] })
+	slices.Sort(ps)
 	q, r := len(ps)/len(threads), len(ps)%len(threads)
 	for i, t := range threads {
 		from := q*i + min(i, r)
@@ -173,7 +173,7 @@ func parsePartitions(topic string, data []byte) ([]int32, error) {
 		}
 		out = append(out, int32(n))
 	}
-	sort.Slice(out, func(i, j int) bool { return out[i] < out[j] })
+	slices.Sort(out)
 	return out, nil
 }
 

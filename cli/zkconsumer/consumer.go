@@ -121,7 +121,7 @@ func New(cfg Config) (*Consumer, error) {
 	if root = strings.Trim(root, "/"); root != "" {
 		c.root = "/" + root
 	}
-	for _, s := range strings.Split(list, ",") {
+	for s := range strings.SplitSeq(list, ",") {
 		if s = strings.TrimSpace(s); s != "" {
 			c.servers = append(c.servers, s)
 		}

@@ -101,7 +101,7 @@ func stoppedNode(t *testing.T, cluster string, peers ...state.Endpoint) string {
 	_, err := im.Finish().Snapshot().WriteTo(&snapshot)
 	raftDir := filepath.Join(dir, "raft")
 	noError(t, errors.Join(err, os.RemoveAll(raftDir)))
-	voter := raftmeta.Member{Server: raftmeta.Server{ID: self, Addr: "unused"}, Voter: true}
+	voter := raftmeta.Member{ID: self, Addr: "unused", Voter: true}
 	quiet := slog.New(slog.DiscardHandler)
 	noError(t, raftmeta.Seed(raftDir, &snapshot, []raftmeta.Member{voter}, quiet))
 	return dir

@@ -162,8 +162,7 @@ func (u *uniform) balance() {
 	for moved := true; moved; {
 		moved = false
 		for s := range u.members {
-			for i := len(u.owned[s]) - 1; i >= 0; i-- {
-				p := u.owned[s][i]
+			for i, p := range slices.Backward(u.owned[s]) {
 				if to := u.idlest(p.Topic); u.load[to] < u.load[s]-1 {
 					u.owned[s] = slices.Delete(u.owned[s], i, i+1)
 					u.load[s]--

@@ -155,7 +155,7 @@ func (c *classicGroup) checkOwner(x *client) {
 	if c.owners[x.generation] == nil {
 		c.owners[x.generation] = map[string]string{}
 	}
-	for _, p := range strings.Fields(x.owns) {
+	for p := range strings.FieldsSeq(x.owns) {
 		if old, ok := c.owners[x.generation][p]; ok && old != x.name {
 			c.rt.Fatalf("partition %s belongs to %s and %s in generation %d", p, old, x.name, x.generation)
 		}

@@ -19,7 +19,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -250,7 +249,7 @@ func (s *harness) commitAs(name string, c *pb.CommitOffsets) {
 
 func (s *harness) kafka(name string, body kmsg.Request) core.RequestID {
 	s.nonces++
-	return s.ask(name, core.Request{Kafka: &core.KafkaRequest{Body: body, ClientID: name, Client: acl.Client{Principal: "User:" + name, Host: "h"}, Nonce: strconv.Itoa(s.nonces)}})
+	return s.ask(name, core.Request{Kafka: &core.KafkaRequest{Body: body, ClientID: name, Principal: "User:" + name, Host: "h", Nonce: strconv.Itoa(s.nonces)}})
 }
 
 func errName(code int16) string {
@@ -372,7 +371,7 @@ func (s *harness) exec(l line) {
 		if why, ok := l.kv["reason"]; ok {
 			req.Reason = &why
 		}
-		for _, p := range strings.Split(l.str("protocols", "range"), ",") {
+		for p := range strings.SplitSeq(l.str("protocols", "range"), ",") {
 			if p != "" {
 				req.Protocols = append(req.Protocols, kmsg.JoinGroupRequestProtocol{Name: p, Metadata: []byte(l.str("meta", "t"))})
 			}
@@ -382,7 +381,7 @@ func (s *harness) exec(l line) {
 		req := kmsg.NewPtrSyncGroupRequest()
 		req.Version = 5
 		req.Group, req.MemberID, req.InstanceID, req.Generation = "g", s.member(l), l.instance(), s.generation(l)
-		for _, a := range strings.Split(l.kv["assign"], ",") {
+		for a := range strings.SplitSeq(l.kv["assign"], ",") {
 			if who, what, ok := strings.Cut(a, ":"); ok {
 				req.GroupAssignment = append(req.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{MemberID: s.members[who], MemberAssignment: []byte(what)})
 			}
@@ -400,7 +399,7 @@ func (s *harness) exec(l line) {
 		req := kmsg.NewPtrLeaveGroupRequest()
 		req.Version = int16(l.num("v", 3))
 		req.Group, req.MemberID = "g", s.member(l)
-		for _, n := range strings.Split(l.name, ",") {
+		for n := range strings.SplitSeq(l.name, ",") {
 			if req.Version < 3 {
 				break
 			}
@@ -494,7 +493,7 @@ func runScripts(t *testing.T, pattern string, begin func(t *testing.T, text stri
 			}
 			exec := begin(t, string(want))
 			var got strings.Builder
-			for _, text := range strings.Split(strings.TrimSuffix(string(want), "\n"), "\n") {
+			for text := range strings.SplitSeq(strings.TrimSuffix(string(want), "\n"), "\n") {
 				if strings.HasPrefix(text, ">") {
 					continue
 				}

@@ -14,7 +14,6 @@ import (
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/groupcoord/group"
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -53,14 +52,14 @@ func (s *consumerScript) text(ps []kmsg.ConsumerGroupHeartbeatRequestTopic) stri
 
 func (s *consumerScript) read(text string) []kmsg.ConsumerGroupHeartbeatRequestTopic {
 	out := []kmsg.ConsumerGroupHeartbeatRequestTopic{}
-	for _, part := range strings.Split(text, ";") {
+	for part := range strings.SplitSeq(text, ";") {
 		name, ns, ok := strings.Cut(part, ":")
 		if !ok {
 			continue
 		}
 		row, _ := s.s.View().Topic(name)
 		t := kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: row.ID}
-		for _, n := range strings.Split(ns, ",") {
+		for n := range strings.SplitSeq(ns, ",") {
 			v, _ := strconv.Atoi(n)
 			t.Partitions = append(t.Partitions, int32(v))
 		}
@@ -286,7 +285,7 @@ func TestInvalidStringsAreRejected(t *testing.T) {
 		s.ask("d", core.Request{Kafka: &core.KafkaRequest{Body: joins[4], ClientID: long}}) // becomes part of the member ID
 		every, matches := ".*", *beat
 		matches.MemberID, matches.SubscribedTopicNames, matches.SubscribedTopicRegex = "e", nil, &every
-		s.ask("e", core.Request{Kafka: &core.KafkaRequest{Body: &matches, Client: acl.Client{Principal: bad}}}) // stored with a regex subscription
+		s.ask("e", core.Request{Kafka: &core.KafkaRequest{Body: &matches, Principal: bad}}) // stored with a regex subscription
 		if row := s.row(); len(row.Members) != 1 || len(s.open) > 0 {
 			t.Fatalf("%.5q: %d members, %d requests open\n%s", bad, len(row.Members), len(s.open), s.out.String())
 		}

@@ -141,7 +141,7 @@ func (e *Exporter) Applied(v *state.View, changes []state.Change) {
 		case state.OffsetCreated, state.OffsetChanged, state.OffsetDeleted:
 			e.changed(keyRun{key{c.Group, c.Topic, c.Partition}, c.Following})
 		case state.GroupChanged:
-			e.changed(keyRun{key: key{group: c.Group}})
+			e.changed(keyRun{group: c.Group})
 		case state.TopicCreated, state.TopicDeleted, state.TopicGrown, state.PartitionChanged:
 			leadersMayHaveChanged = leadersMayHaveChanged || c.Topic == state.OffsetsTopic
 		case state.BrokerRegistered:

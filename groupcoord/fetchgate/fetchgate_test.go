@@ -231,10 +231,10 @@ func TestDelaysAreBoundedAndSpaced(t *testing.T) {
 func TestListedPartitionsCostNoAllocation(t *testing.T) {
 	const partitions = 500
 	g := newGroup(t, jvm)
-	f := Fetch{ClientID: "g", Host: host, Positions: []Position{{TopicPartition: id.TopicPartition{Topic: "t"}}}}
+	f := Fetch{ClientID: "g", Host: host, Positions: []Position{{Topic: "t"}}}
 	for p := int32(1); p < partitions; p++ {
 		g.apply(&pb.Command{Origin: g.owner, Body: &pb.Command_ClaimOwner{ClaimOwner: &pb.ClaimOwner{Group: g.name, Topic: "t", Name: fmt.Sprint(p), Ephemeral: true}}})
-		f.Positions = append(f.Positions, Position{TopicPartition: id.TopicPartition{Topic: "t", Partition: p}})
+		f.Positions = append(f.Positions, Position{Topic: "t", Partition: p})
 	}
 	views := []*state.View{g.state.View()}
 	g.create(nil, "/offsets/t/1", "5")

@@ -17,7 +17,7 @@ import (
 // jvm returns a JVM consumer. topics lists topic:threads pairs.
 func jvm(id, topics string) Member {
 	m := Member{ID: id, Streams: map[string]int{}}
-	for _, f := range strings.Fields(topics) {
+	for f := range strings.FieldsSeq(topics) {
 		topic, n, _ := strings.Cut(f, ":")
 		m.Streams[topic], _ = strconv.Atoi(n)
 	}

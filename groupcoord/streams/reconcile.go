@@ -19,7 +19,7 @@ func owned(req *heartbeat) *state.Tasks {
 	set := func(in []kmsg.TaskIDs) (out state.TaskSet) {
 		for _, ts := range in {
 			for _, n := range ts.Partitions {
-				out = append(out, state.GivenTask{Task: state.Task{Subtopology: ts.SubtopologyID, Partition: n}})
+				out = append(out, state.GivenTask{Subtopology: ts.SubtopologyID, Partition: n})
 			}
 		}
 		return out.Sorted()

@@ -2,6 +2,7 @@ package topology
 
 import (
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -42,9 +43,7 @@ func TestPartitionsFollowTheSources(t *testing.T) {
 	if p == nil || p.Status != MissingInternal || !reflect.DeepEqual(created(p), map[string]int32{"r1": 5, "r2": 5, "c": 5}) || p.Text != "Internal topics are missing: c, r1, r2" {
 		t.Fatalf("%+v %+v", l, p)
 	}
-	for topic, n := range created(p) {
-		counts[topic] = n
-	}
+	maps.Copy(counts, created(p))
 	l, p = Of(app, existing(counts))
 	if p != nil || len(l.Work) != 3 || l.Work[0].Partitions != 5 || !l.Work[0].Stateful || l.Work[1].Stateful {
 		t.Errorf("%+v %+v", l, p)

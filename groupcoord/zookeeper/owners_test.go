@@ -48,8 +48,8 @@ func TestOwnersFormNoCycle(t *testing.T) {
 		if slices.Contains(path, owner.Name()) {
 			t.Fatalf("%v points back to %s", path, owner.Name())
 		}
-		for i := range owner.NumField() {
-			switch field := owner.Field(i); {
+		for field := range owner.Fields() {
+			switch field := field; {
 			case field.Type.Kind() == reflect.Func:
 				t.Errorf("the callback %s.%s could hide a cycle", owner.Name(), field.Name)
 			case owners[field.Name] != "":

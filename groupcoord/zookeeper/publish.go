@@ -199,8 +199,8 @@ func (bt *batch) lastRecord() *state.Rebalance {
 	if !ok {
 		return nil
 	}
-	for i := len(kafkaGroup.Rebalances) - 1; i >= 0; i-- {
-		if r := kafkaGroup.Rebalances[i]; r.Kind == state.KindZooKeeper && r.Generation == bt.gen.row.Number {
+	for _, r := range slices.Backward(kafkaGroup.Rebalances) {
+		if r.Kind == state.KindZooKeeper && r.Generation == bt.gen.row.Number {
 			return r
 		}
 	}

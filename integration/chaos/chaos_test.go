@@ -95,7 +95,7 @@ func TestConsumerThatCommitsFirstIsCaught(t *testing.T) {
 
 func TestEndOfAFaultLeavesTheOthersInPlace(t *testing.T) {
 	x := &injector{cluster: &cluster{Cluster: harness.Prepare(t, harness.Options{Nodes: 3, Proxied: true, Binary: "unused"})}}
-	on := func(kind string) step { return step{Event: plan.Event{Kind: kind}, node: 1} }
+	on := func(kind string) step { return step{Kind: kind, node: 1} }
 	for _, kind := range []string{"cut", "deaf", "slow", "ahead"} {
 		x.impose(on(kind))
 	}

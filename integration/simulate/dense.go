@@ -24,7 +24,7 @@ const (
 
 // drawDense returns the dense history of a seed.
 func drawDense(seed uint64) history {
-	d := &drawer{Rand: rand.New(rand.NewPCG(seed, 4)), history: history{Seed: seed}}
+	d := &drawer{Rand: rand.New(rand.NewPCG(seed, 4)), Seed: seed}
 	d.Config = config{Nodes: pick(d, 3, 3, 3, 3, 3, 4), Voters: 3, Dirs: pick(d, 1, 1, 2), Dense: true, OnlyProbes: !d.oneIn(8),
 		Shapes: []shape{pick(d, shapeOf(3, 2), shapeOf(3, 2), shapeOf(3, 1), shapeOf(2, 1))}}
 	if d.oneIn(2) {

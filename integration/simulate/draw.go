@@ -38,7 +38,7 @@ func drawAny(seed uint64) history {
 
 // draw returns the long history of a seed.
 func draw(seed uint64) history {
-	d := &drawer{Rand: rand.New(rand.NewPCG(seed, 0)), history: history{Seed: seed}}
+	d := &drawer{Rand: rand.New(rand.NewPCG(seed, 0)), Seed: seed}
 	d.drawConfig()
 	d.drawSettings()
 	for ; d.episode < episodesPerHistory; d.episode++ {

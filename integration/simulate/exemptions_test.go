@@ -62,7 +62,7 @@ func TestGraceGoesOnlyToAffectedPartitions(t *testing.T) {
 		p := &partition{minISR: 1}
 		o, now := writing(p, c.replicaDir)
 		o.update(now, down(c.stopped), 2)
-		o.disturb(now, disturbance{reaches: (&fault{event: event{Dir: c.dir}, node: c.node}).reaches, bound: partialBound})
+		o.disturb(now, disturbance{reaches: (&fault{Dir: c.dir, node: c.node}).reaches, bound: partialBound})
 		if got := p.exemption(now); got != c.want || p.exemption(now.Add(partialBound)) != none {
 			t.Errorf("a fault of %s: %q", name, exemptions[got].name)
 		}

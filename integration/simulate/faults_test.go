@@ -10,7 +10,7 @@ import (
 
 // ongoingFault returns a fault that began at the given Unix second and still lasts.
 func ongoingFault(kind string, node int, from int64) *fault {
-	return &fault{event: event{Kind: kind}, kind: kinds[kind], node: node, leaves: kinds[kind].leaves, began: time.Unix(from, 0)}
+	return &fault{Kind: kind, kind: kinds[kind], node: node, leaves: kinds[kind].leaves, began: time.Unix(from, 0)}
 }
 
 // endedFault returns a fault that lasted between two Unix seconds.

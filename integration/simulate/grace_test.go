@@ -61,7 +61,7 @@ func TestWhichWriteProvesThatItsLeaderIsComplete(t *testing.T) {
 // Node 3 is a voter without a replica, and node 6 is no voter.
 func TestWhichIndirectEventsGiveGrace(t *testing.T) {
 	at := func(node, dir int) disturbance {
-		return disturbance{reaches: (&fault{event: event{Dir: dir}, node: node}).reaches, bound: partialBound}
+		return disturbance{reaches: (&fault{Dir: dir, node: node}).reaches, bound: partialBound}
 	}
 	reassignment := at(6, 0)
 	reassignment.moves = true

@@ -99,7 +99,7 @@ func TestSyncCoversOnlyEarlierWritesToItsFile(t *testing.T) {
 }
 
 func TestOnlyALeaderOnABadLinkMayRefuseWrites(t *testing.T) {
-	active := []*fault{{event: event{Kind: "mtu"}, node: 1}, {event: event{Kind: "mute"}, node: 2}}
+	active := []*fault{{Kind: "mtu", node: 1}, {Kind: "mute", node: 2}}
 	for leader, want := range map[int]bool{0: false, 1: true, 2: false, 3: false} {
 		if got := isStranded(leader, active); got != want {
 			t.Errorf("node %d: excused %v", leader, got)

@@ -35,7 +35,7 @@ const handBackEvery = 5
 // drawProtocol returns the protocol history of a seed. It always has topics with two replicas, whose
 // leaders keep their leases through a single follower.
 func drawProtocol(seed uint64) history {
-	d := &drawer{Rand: rand.New(rand.NewPCG(seed, 3)), history: history{Seed: seed}}
+	d := &drawer{Rand: rand.New(rand.NewPCG(seed, 3)), Seed: seed}
 	if seed%handBackEvery == 0 {
 		return d.drawHandBacks()
 	}

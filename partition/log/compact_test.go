@@ -617,8 +617,7 @@ func TestCompactionReportsCorruption(t *testing.T) {
 			}
 			flip(t, k.fs, name, at)
 			done, err := k.l.Cleaner().Compact(context.Background(), k.rules())
-			var corrupt *CorruptError
-			if errors.As(err, &corrupt) {
+			if corrupt, ok := errors.AsType[*CorruptError](err); ok {
 				if corrupt.Offset >= k.l.LogEnd() {
 					t.Fatalf("byte %d: truncating at %d would not remove the corruption", at, corrupt.Offset)
 				}

@@ -149,8 +149,7 @@ func testOneCorruptFile(t *testing.T, seed uint64) {
 		return
 	}
 	got, err := visibleState(l, complete)
-	var corrupt *CorruptError
-	if errors.As(err, &corrupt) {
+	if _, ok := errors.AsType[*CorruptError](err); ok {
 		return
 	}
 	if err != nil || got != want {

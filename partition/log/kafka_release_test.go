@@ -76,7 +76,7 @@ func TestCompactsAsKafkaDoes(t *testing.T) {
 	seed := testtool.Seed(t)
 	for _, kept := range []int64{0, 24 * time.Hour.Milliseconds()} { // delete.retention.ms
 		topic := fmt.Sprint("deletes-", kept)
-		setting := func(v any) *string { return kadm.StringPtr(fmt.Sprint(v)) }
+		setting := func(v any) *string { return new(fmt.Sprint(v)) }
 		_, err := kadm.NewClient(client).CreateTopic(t.Context(), 1, 1, map[string]*string{"cleanup.policy": setting("compact"), "segment.ms": setting(1000),
 			"min.cleanable.dirty.ratio": setting(0), "delete.retention.ms": setting(kept)}, topic)
 		must(t, err)
@@ -153,7 +153,7 @@ func produceTo(t *testing.T, client *kgo.Client, topic string, batch []byte) {
 	req := kmsg.NewPtrProduceRequest()
 	req.Acks, req.TimeoutMillis = -1, 10_000
 	if record.Batch(batch).IsTransactional() {
-		req.TransactionID = kmsg.StringPtr("any")
+		req.TransactionID = new("any")
 	}
 	p := kmsg.NewProduceRequestTopicPartition()
 	p.Records = batch

@@ -156,7 +156,7 @@ func TestCompactsTransactionsAsKafkaDoes(t *testing.T) {
 		k.cfg.SegmentBytes = 1 << 20
 		k.l, _ = open(t, k.fs, k.cfg)
 		k.clock = time.Now().Add(10 * time.Minute).UnixMilli() // later than any marker, so that none begins a segment
-		setting := func(v any) *string { return kadm.StringPtr(fmt.Sprint(v)) }
+		setting := func(v any) *string { return new(fmt.Sprint(v)) }
 		admin := kadm.NewClient(client)
 		const never = 1
 		_, err := admin.CreateTopic(t.Context(), 1, 1, map[string]*string{"cleanup.policy": setting("compact"), "segment.ms": setting(rollsAfter),

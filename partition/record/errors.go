@@ -41,8 +41,7 @@ var (
 
 // Code returns the Kafka error code of an error of this package, wherever it is wrapped; ok is false for any other error.
 func Code(err error) (code int16, ok bool) {
-	var e *Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		return e.Code, true
 	}
 	return 0, false

@@ -182,7 +182,7 @@ func (f *fetch) planAll(ctx context.Context, w *waiter) (readings []reading, wai
 	parallel.Each(writing, maxParallelWrites, func(p *planned) {
 		for p.write != nil {
 			if err := p.write(ctx); err != nil {
-				*p = planned{reading: reading{item: p.item}, err: err}
+				*p = planned{item: p.item, err: err}
 			} else {
 				*p = f.plan(p.item, w)
 			}
@@ -224,7 +224,7 @@ type planned struct {
 // plan expires an item's overdue locks, and decides what to do with it next. If that is a reading, it
 // registers w.
 func (f *fetch) plan(item int, w *waiter) planned {
-	out := planned{reading: reading{item: item}}
+	out := planned{item: item}
 	p, err := f.m.lock(Key{f.Group, f.Items[item].Topic, f.Items[item].Partition})
 	if errors.Is(err, errUninitialized) {
 		out.write = func(ctx context.Context) error { return f.m.initialize(ctx, p) }

@@ -46,7 +46,7 @@ var topic = id.TopicID([]byte("0123456789abcdef"))
 func newCluster(t testing.TB, partitions int) *cluster {
 	c := &cluster{t: t, st: state.New(), logs: map[int32][]record.Batch{}, appended: make(chan struct{})}
 	c.Commit = c.commit
-	c.set = Settings{Limits: inflight.Limits{Locks: 100, Deliveries: 5, Lock: time.Minute}, Reset: Reset{Earliest: true}}
+	c.set = Settings{Locks: 100, Deliveries: 5, Lock: time.Minute, Reset: Reset{Earliest: true}}
 	c.must(&statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: "cluster", Level: state.MinServedLevel}}})
 	for n := range int32(2) {
 		c.must(&statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{DirectoryId: fmt.Sprint("dir", n), Nonce: "n", WantedId: n + 1, MinLevel: 1, MaxLevel: state.MaxLevel,

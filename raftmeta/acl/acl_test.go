@@ -4,6 +4,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -49,10 +50,8 @@ func referenceAllowed(p *Policy, lists map[Pattern][]Entry, c Client, op kmsg.AC
 			deny = deny || who && !e.Allow && same
 		}
 	}
-	for _, s := range p.SuperUsers {
-		if s == c.Principal {
-			return true
-		}
+	if slices.Contains(p.SuperUsers, c.Principal) {
+		return true
 	}
 	return !deny && (allow || !found && p.Open)
 }

@@ -117,7 +117,7 @@ func TestChangesAreRecordedWithOldAndNewValues(t *testing.T) {
 		return `{"version":1,"acls":[{"principal":"User:a","permissionType":"` + permission + `","operation":"Read","host":"*"}]}`
 	}
 	const topicU = "partitions: %[1]s1%[2]s; replication factor: %[1]s1%[2]s; id: %[1]sAgICAgICAgICAgICAgICAg%[2]s"
-	mirror := &Mirror{Name: "m", MirrorSettings: MirrorSettings{Servers: []string{"old:9092"}, Topics: ".*", Credentials: "hunter2"}}
+	mirror := &Mirror{Name: "m", Servers: []string{"old:9092"}, Topics: ".*", Credentials: "hunter2"}
 	for _, step := range []struct {
 		command *pb.Command
 		want    string

@@ -137,9 +137,9 @@ func memberRow(old *Member, m *statepb.GroupMember) *Member {
 // lastRecord returns the index of the latest Kafka-protocol rebalance record if it is for
 // generation, and otherwise -1.
 func lastRecord(records []*Rebalance, generation int32) int {
-	for i := len(records) - 1; i >= 0; i-- {
-		if records[i].Kind != KindZooKeeper && records[i].Cause != "refused" {
-			if records[i].Generation == generation {
+	for i, record := range slices.Backward(records) {
+		if record.Kind != KindZooKeeper && record.Cause != "refused" {
+			if record.Generation == generation {
 				return i
 			}
 			return -1

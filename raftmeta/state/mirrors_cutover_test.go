@@ -57,7 +57,7 @@ func TestWatchedOffsetsOnlyRise(t *testing.T) {
 }
 
 func TestForwardingMovesProducerIDsToOneRandomRange(t *testing.T) {
-	foundedAt(t, CutoverLevel-1).want(pb.Code_LEVEL, (&Mirror{Name: "m", MirrorSettings: MirrorSettings{Forward: true}}).Put())
+	foundedAt(t, CutoverLevel-1).want(pb.Code_LEVEL, (&Mirror{Name: "m", Forward: true}).Put())
 	f := newFixture(t)
 	f.begin()
 	f.beginMirror()

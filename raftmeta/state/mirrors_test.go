@@ -12,7 +12,7 @@ import (
 )
 
 func newMirror(failback bool) *pb.Command {
-	return (&Mirror{Name: "m", MirrorSettings: MirrorSettings{Servers: []string{"source:9092"}, Credentials: "hunter2", Failback: failback}}).Put()
+	return (&Mirror{Name: "m", Servers: []string{"source:9092"}, Credentials: "hunter2", Failback: failback}).Put()
 }
 
 func mirrored(topic *pb.Command) *pb.Command {
@@ -37,8 +37,8 @@ func (f *fixture) beginMirror() {
 
 func init() {
 	kinds["put_mirror"] = func(d drawer) *pb.Command {
-		m := Mirror{Name: "other", MirrorSettings: MirrorSettings{Servers: []string{"a:1", "b:1"}, ZooKeeper: "z:1", SourceCluster: "c", Topics: "t", ExcludeTopics: "u",
-			Groups: "g", ExcludeGroups: "h", ACLs: true, BytesPerSecond: 9, ReplicationFactor: 2, Paused: d.yes("paused")}}
+		m := Mirror{Name: "other", Servers: []string{"a:1", "b:1"}, ZooKeeper: "z:1", SourceCluster: "c", Topics: "t", ExcludeTopics: "u",
+			Groups: "g", ExcludeGroups: "h", ACLs: true, BytesPerSecond: 9, ReplicationFactor: 2, Paused: d.yes("paused")}
 		return m.Put()
 	}
 	kinds["delete_mirror"] = func(d drawer) *pb.Command {

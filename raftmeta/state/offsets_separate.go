@@ -27,7 +27,7 @@ func (v *View) SeparateOffsets(group string, fn func(topic string, o *Offset)) {
 func (v *View) SeparatePositions(group string, fn func(Position)) {
 	v.SeparateOffsets(group, func(topic string, o *Offset) {
 		if o.Offset >= 0 {
-			fn(Position{TopicPartition: id.TopicPartition{Topic: topic, Partition: o.Partition}, At: o.Offset})
+			fn(Position{Topic: topic, Partition: o.Partition, At: o.Offset})
 		}
 	})
 }

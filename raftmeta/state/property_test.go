@@ -339,7 +339,7 @@ func TestSequencesUnderDisorder(t *testing.T) {
 			names map[uint64]string
 		}
 		st := map[uint64]*sequence{sequences[0]: {names: map[uint64]string{}}, sequences[1]: {names: map[uint64]string{}}}
-		for step := 0; step < 400; step++ {
+		for range 400 {
 			var cmds []*pb.Command
 			for range rapid.IntRange(1, 5).Draw(rt, "batch") {
 				l := rapid.SampledFrom(sequences).Draw(rt, "sequence")

@@ -12,9 +12,9 @@ type Rehearsal struct {
 // Rehearse starts a dry run from v.
 func (v *View) Rehearse() *Rehearsal {
 	s := &State{
-		applying: applying{index: v.index, term: v.term, meta: v.meta, wallMs: v.meta.WallMs},
-		tables:   v.tables,
-		view:     v,
+		index: v.index, term: v.term, meta: v.meta, wallMs: v.meta.WallMs,
+		tables: v.tables,
+		view:   v,
 	}
 	s.written = s.tables.all()
 	for _, t := range s.written {

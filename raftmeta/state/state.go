@@ -55,7 +55,7 @@ type State struct {
 
 // New returns the empty state, before the first entry.
 func New() *State {
-	s := &State{applying: applying{meta: meta{Controller: id.NoBroker}}, sequences: map[uint64]*sequence{}}
+	s := &State{meta: meta{Controller: id.NoBroker}, sequences: map[uint64]*sequence{}}
 	s.written, s.shown = s.tables.all(), s.next.all()
 	for i, t := range s.written {
 		t.open(t.id)

@@ -200,7 +200,7 @@ func TestAllRestartTwoReturn(t *testing.T) {
 		f.ok(c)
 	}
 	f.ok(&pb.Command{Body: &pb.Command_FenceBroker{FenceBroker: &pb.FenceBroker{Broker: 3, Epoch: third, Proven: true}}})
-	for n := int32(0); n < 2; n++ {
+	for n := range int32(2) {
 		if p := f.part("t", n); p.Leader != 1 && p.Leader != 2 || len(p.ISR) != 2 {
 			t.Fatalf("partition %d: %+v", n, p)
 		}

@@ -66,7 +66,7 @@ func (c *Server) readPage(page http.HandlerFunc) http.HandlerFunc {
 			c.refuseName(w, r)
 			return
 		}
-		v := Visitor{Client: acl.Client{Principal: authorizer.Anonymous}, OnHost: comesFromThisMachine(r), Forwarded: isForwarded(r)}
+		v := Visitor{Principal: authorizer.Anonymous, OnHost: comesFromThisMachine(r), Forwarded: isForwarded(r)}
 		v.Host, _, _ = net.SplitHostPort(r.RemoteAddr)
 		if c.cfg.Access != nil {
 			who, ok := c.identify(w, r)

@@ -11,7 +11,7 @@ import (
 // plan describes how `server --init` starts with these KAFKA_ variables and this meta.properties.
 func plan(t *testing.T, variables, meta string) string {
 	var env []string
-	for _, kv := range strings.Fields(variables) {
+	for kv := range strings.FieldsSeq(variables) {
 		env = append(env, kafkaPrefix+kv)
 	}
 	s := sourcesOf(t, "", "", env)

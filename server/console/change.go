@@ -313,7 +313,7 @@ func fillForm(c *change, v *visit, step string) (b *changeBody, isComplete bool,
 func (p *Pages) apply(v *visit, plan *plan, ended *outcome) (*result, error) {
 	err := plan.do()
 	p.logChange(v, plan, err)
-	if unanswered := (*requestError)(nil); errors.As(err, &unanswered) {
+	if _, ok := errors.AsType[*requestError](err); ok {
 		err = &pageError{
 			http.StatusServiceUnavailable,
 			"The outcome is unknown",

@@ -87,7 +87,7 @@ func planTopic(v *visit, s formValues) (*plan, error) {
 		Next:   pageLink{"Open the topic", link("topics", name)},
 	}
 	var overrides []detail
-	for _, kv := range strings.Fields(s.get("settings")) {
+	for kv := range strings.FieldsSeq(s.get("settings")) {
 		key, value, ok := strings.Cut(kv, "=")
 		if !ok || key == "" {
 			return nil, fmt.Errorf("settings: %q is not key=value", kv)

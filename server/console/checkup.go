@@ -25,7 +25,7 @@ func (p *Pages) checkup(w http.ResponseWriter, r *http.Request) {
 		removeNames(d, v.Host)
 	}
 	code, answer := http.StatusOK, any(d)
-	if f := (*pageError)(nil); errors.As(err, &f) {
+	if f, ok := errors.AsType[*pageError](err); ok {
 		code, answer = f.code, adminapi.Failure{Error: f.text}
 	}
 	w.Header().Set("Content-Type", "application/json")

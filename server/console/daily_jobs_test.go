@@ -79,8 +79,8 @@ func TestTopicsAreSortedBySize(t *testing.T) {
 func TestGroupsShowTheirLagInSeconds(t *testing.T) {
 	n := newNode(t, topic("t", 1), committed("a", "t", 1), committed("b", "t", 1), committed("c", "t", 1))
 	n.lagTimes = map[string][]lagtime.Row{
-		"a": {{Topic: "t", Age: lagtime.Age{Seconds: 7}}, {Topic: "t", Age: lagtime.Unknown}},
-		"b": {{Topic: "t", Age: lagtime.Age{Seconds: 1200}}, {Topic: "t", ZooKeeper: true, Age: lagtime.Age{Seconds: 9000}}},
+		"a": {{Topic: "t", Seconds: 7}, {Topic: "t", Age: lagtime.Unknown}},
+		"b": {{Topic: "t", Seconds: 1200}, {Topic: "t", ZooKeeper: true, Seconds: 9000}},
 	}
 	assertPage(t, "by seconds", serve(t, n, nil)("/groups?sort=seconds", ""), 200,
 		`<tbody> <tr><th scope="row"><a href="/groups/b"`, ">1,200<", ">at least 7<", "!9,000")
@@ -91,7 +91,7 @@ func TestHistoryOfADeletedTopicLastsForItsDeleteDelay(t *testing.T) {
 		n := newEditableNode(t)
 		row, _ := n.View().Topic("t")
 		history := OpenClientHistory(vfs.NewMem(nil), "clients.json", clock.System{}, slog.New(slog.DiscardHandler))
-		history.NoteUses([]topicuse.Use{{Key: topicuse.Key{Topic: "t", TopicID: row.ID, Role: topicuse.Producer}, Activity: topicuse.At(useTime(), 0)}})
+		history.NoteUses([]topicuse.Use{{Topic: "t", TopicID: row.ID, Role: topicuse.Producer, Activity: topicuse.At(useTime(), 0)}})
 		n.do(deletion("t", delay))
 		history.SampleView(n.View)
 		if got := history.TopicUse(nil).Uses; len(got) != want {

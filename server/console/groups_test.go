@@ -14,7 +14,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/groupcoord"
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/cluster/lag"
 	"github.com/barnabas-mq/barnabas/partition/record"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/authorizer"
@@ -202,7 +201,7 @@ func TestLagOutliers(t *testing.T) {
 	for want, lags := range map[string][]id.Offset{"[3000]": {0, 3000, 10}, "[500]": {20, 500}, "[]": {0, 0, 99}, "[401]": {100, 100, 100, 400, 401}} {
 		var all []position
 		for _, end := range lags {
-			all = append(all, position{LagPartition: groupcoord.LagPartition{Position: lag.Position{End: end}}})
+			all = append(all, position{End: end})
 		}
 		isOutlier := lagOutliers(all)
 		var got []int64

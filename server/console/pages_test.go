@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -209,9 +210,7 @@ func startWith(t *testing.T, n *fakeNode, access *admin.Access, p *Pages) func(m
 		defer resp.Body.Close()
 		out := httptest.NewRecorder()
 		out.Code = resp.StatusCode
-		for k, v := range resp.Header {
-			out.Header()[k] = v
-		}
+		maps.Copy(out.Header(), resp.Header)
 		if _, err := out.Body.ReadFrom(resp.Body); err != nil {
 			t.Fatal(err)
 		}
@@ -346,7 +345,7 @@ func TestPageSecurityPolicy(t *testing.T) {
 	}
 	assertPage(t, "the CLI may use any host name", open("/v1/checkup", "", "Host", "alias.example"), 200)
 	assertPage(t, "a browser with an unknown host name", open("/v1/checkup", "", "Host", "evil.example", "Accept-Language", "en"), 403)
-	file := strings.SplitN(strings.SplitN(got.Body.String(), `href="/assets/style.css`, 2)[1], `"`, 2)[0]
+	file, _, _ := strings.Cut(strings.SplitN(got.Body.String(), `href="/assets/style.css`, 2)[1], `"`)
 	assertPage(t, "the style", open("/assets/style.css"+file, ""), 200, "--paper")
 	assertPage(t, "wrong cluster ID", open("/v1/checkup", "", "Barnabas-Cluster", "d"), 409, "another cluster")
 	assertPage(t, "no page", open("/nothing", ""), 404)

@@ -110,7 +110,7 @@ func errorFrame(err error) frame {
 	e := &pageError{code: http.StatusServiceUnavailable, title: "Temporarily unavailable", text: explainUnavailable(err)}
 	errors.As(err, &e)
 	f := frame{code: e.code, template: "refused", Title: e.title, Body: e.text}
-	if noted := (*notedError)(nil); errors.As(err, &noted) {
+	if noted, ok := errors.AsType[*notedError](err); ok {
 		f.Notes = noted.notes
 	}
 	return f

@@ -78,7 +78,7 @@ func (b *recordsBody) search(v *visit, of []id.TopicPartition, from, ends map[id
 	s := &search{searchCursor: cursor, matcher: newMatcher(v.Context(), v.node, b.Topic, b.recordFilter),
 		codecs: record.NewCodecs(unpackedBytes), deadline: time.Now().Add(v.searchStep)}
 	complete, err := s.scan(v, of, from, ends, b.Unread)
-	if denied := (*pageError)(nil); errors.As(err, &denied) {
+	if _, ok := errors.AsType[*pageError](err); ok {
 		return err
 	}
 	s.NotJSON += s.matcher.notJSON

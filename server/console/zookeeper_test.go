@@ -6,9 +6,7 @@ import (
 	"net/http/httptest"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/authorizer"
-	"github.com/barnabas-mq/barnabas/server/admin"
 )
 
 func TestZnodePageHidesWhatTheZooKeeperPortHides(t *testing.T) {
@@ -31,10 +29,10 @@ func TestZnodePageHidesWhatTheZooKeeperPortHides(t *testing.T) {
 		n := newNode(t)
 		n.znodes = c.port
 		_, body, err := showZooKeeper(&visit{
-			Request: httptest.NewRequest(http.MethodGet, "/zookeeper?path="+c.path, nil),
-			Visitor: admin.Visitor{Client: acl.Client{Principal: c.principal}, OnHost: c.onHost, Refused: func(string) {}},
-			node:    n,
-			view:    n.View(),
+			Request:   httptest.NewRequest(http.MethodGet, "/zookeeper?path="+c.path, nil),
+			Principal: c.principal, OnHost: c.onHost, Refused: func(string) {},
+			node: n,
+			view: n.View(),
 		})
 		if refusal, ok := errors.AsType[*pageError](err); err != nil && (!ok || refusal.code != http.StatusForbidden) {
 			t.Fatalf("%s: %v", c.name, err)

@@ -21,7 +21,7 @@ func TestCheckupOfLiftedLimits(t *testing.T) {
 		"the owner's own": {nil, "retention.ms", "-1", noFindings},
 	} {
 		s := newState(t,
-			(&state.Mirror{Name: "m", MirrorSettings: state.MirrorSettings{Servers: []string{"old:9092"}}}).Put(),
+			(&state.Mirror{Name: "m", Servers: []string{"old:9092"}}).Put(),
 			&pb.Command{Body: &pb.Command_MirrorTopic{MirrorTopic: &pb.MirrorTopic{Mirror: "m", Topic: created}}},
 			&pb.Command{Body: &pb.Command_PromoteTopics{PromoteTopics: &pb.PromoteTopics{Mirror: "m",
 				Topics: []*pb.PromotedTopic{{TopicId: created.TopicId, Settings: c.lifted}}}}},

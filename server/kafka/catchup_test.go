@@ -18,8 +18,8 @@ func withOneItem(v reflect.Value) {
 		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
 		withOneItem(v.Index(0))
 	case v.Kind() == reflect.Struct && v.Type() != reflect.TypeFor[kmsg.Tags]():
-		for i := range v.NumField() {
-			withOneItem(v.Field(i))
+		for _, field := range v.Fields() {
+			withOneItem(field)
 		}
 	}
 }

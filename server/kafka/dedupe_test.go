@@ -152,7 +152,7 @@ func TestDistinctKeepsOrderAndTopics(t *testing.T) {
 		{"", ""},
 	} {
 		var in []topic
-		for _, w := range strings.Fields(c.in) {
+		for w := range strings.FieldsSeq(c.in) {
 			name, list, _ := strings.Cut(w, ":")
 			one := topic{name: name}
 			for _, p := range strings.FieldsFunc(list, func(r rune) bool { return r == ',' }) {

@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 	"os"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -205,10 +206,8 @@ func checkValue(t *testing.T, what, field string, v reflect.Value) {
 
 func checkText(t *testing.T, what, field, got string) {
 	t.Helper()
-	for _, name := range namesOf(field) {
-		if name == got {
-			return
-		}
+	if slices.Contains(namesOf(field), got) {
+		return
 	}
 	t.Errorf("%s = %q is the value of another field", what, got)
 }

@@ -366,7 +366,7 @@ func scriptTopics44(add func(string, kmsg.Request, ...string)) {
 			for _, topics := range []string{"t", "t missing a/b", "u t"} {
 				req := kmsg.NewPtrDescribeTopicPartitionsRequest()
 				req.ResponsePartitionLimit, req.Cursor = limit, from
-				for _, name := range strings.Fields(topics) {
+				for name := range strings.FieldsSeq(topics) {
 					req.Topics = append(req.Topics, kmsg.DescribeTopicPartitionsRequestTopic{Topic: name})
 				}
 				add(fmt.Sprintf("%d partitions of %s from %v", limit, topics, from), req)

@@ -54,7 +54,7 @@ type partitionWait struct {
 }
 
 func (b *broker) beginPartitionWait(limit time.Duration) partitionWait {
-	return partitionWait{broker: b, poller: poller{begun: time.Now(), pause: openPoll}, limit: min(limit, newPartitionWait)}
+	return partitionWait{broker: b, begun: time.Now(), pause: openPoll, limit: min(limit, newPartitionWait)}
 }
 
 // while polls until pending is false, or the request has waited for limit.

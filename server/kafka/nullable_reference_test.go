@@ -159,7 +159,7 @@ func nullableOutcomes(c *client) (names, outcomes []string) {
 	awaitLeader(c, "t", 2)
 	awaitCoordinators(c)
 	for _, tc := range nullableCases(topicID) {
-		for _, path := range strings.Fields(tc.nullable) {
+		for path := range strings.FieldsSeq(tc.nullable) {
 			for _, form := range []string{"null", "empty"} {
 				req := tc.request(path, form == "null")
 				c.send(req)

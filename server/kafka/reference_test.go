@@ -172,7 +172,7 @@ func topicOf(name string, partitions int32, rf int16, configs ...string) kmsg.Cr
 
 func assigned(name string, partitions int32, rf int16, replicas map[int32][]int32) kmsg.CreateTopicsRequestTopic {
 	rt := topicOf(name, partitions, rf)
-	for p := int32(0); p < 10; p++ {
+	for p := range int32(10) {
 		if r, ok := replicas[p]; ok {
 			rt.ReplicaAssignment = append(rt.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: p, Replicas: r})
 		}

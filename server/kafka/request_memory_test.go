@@ -29,8 +29,8 @@ func tagAll(v reflect.Value, with []byte) {
 		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
 		tagAll(v.Index(0), with)
 	case v.Kind() == reflect.Struct:
-		for i := range v.NumField() {
-			tagAll(v.Field(i), with)
+		for _, field := range v.Fields() {
+			tagAll(field, with)
 		}
 	}
 }

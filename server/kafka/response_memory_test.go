@@ -131,7 +131,7 @@ func TestLargeResponseWaitsForMemory(t *testing.T) {
 	all := kmsg.NewPtrMetadataRequest()
 	all.Version = 12
 	one := kmsg.NewPtrMetadataRequest()
-	one.Version, one.Topics = 12, []kmsg.MetadataRequestTopic{{Topic: kmsg.StringPtr("t0")}}
+	one.Version, one.Topics = 12, []kmsg.MetadataRequestTopic{{Topic: new("t0")}}
 	roundTrip[*kmsg.MetadataResponse](f.dial(t), all) // primes the response size estimate
 	held := f.unsent.Size() - transport.SmallFrame
 	f.unsent.Force(held)

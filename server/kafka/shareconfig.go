@@ -9,7 +9,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/partition/share"
-	"github.com/barnabas-mq/barnabas/partition/share/inflight"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -20,11 +19,10 @@ func (h *shareHandlers) groupSources(group string) setting.Sources {
 // shareSettings returns the values in force of a share group's settings.
 func (h *shareHandlers) shareSettings(group string) share.Settings {
 	s := h.groupSources(group)
-	set := share.Settings{Limits: inflight.Limits{
+	set := share.Settings{
 		Locks:      int(s.Int(setting.SharePartitionMaxRecordLocks)),
 		Deliveries: int(s.Int(setting.ShareDeliveryCountLimit)),
-		Lock:       time.Duration(s.Int(setting.ShareRecordLockDurationMs)) * time.Millisecond,
-	}}
+		Lock:       time.Duration(s.Int(setting.ShareRecordLockDurationMs)) * time.Millisecond}
 	reset, _ := groupSetting(state.ShareReset)
 	set.Reset, _ = parseReset(s.Text(reset)) // Sources returns only valid values
 	if s.Text(setting.ShareIsolationLevel) == "read_committed" {

@@ -29,7 +29,7 @@ func (c *conn) handshakeTLS(ctx context.Context) error {
 		return err
 	}
 	why := err.Error()
-	if notTLS := (tls.RecordHeaderError{}); errors.As(err, &notTLS) {
+	if _, ok := errors.AsType[tls.RecordHeaderError](err); ok {
 		why = "the client is not using TLS; set security.protocol=SSL or SASL_SSL on the client"
 	}
 	c.srv.lines.Log(c.srv.log, slog.LevelWarn, lineKind{host: c.host, why: "tls"}, time.Now(), "TLS handshake failed",

@@ -168,7 +168,7 @@ func TestAutoCreationIsConcurrent(t *testing.T) {
 	req := kmsg.NewPtrMetadataRequest()
 	req.Version, req.AllowAutoTopicCreation = 9, true
 	for i := range n {
-		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: kmsg.StringPtr(fmt.Sprint("t", i))})
+		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: new(fmt.Sprint("t", i))})
 	}
 	for _, topic := range roundTrip[*kmsg.MetadataResponse](f.dial(t), req).Topics {
 		if topic.ErrorCode != 0 || len(topic.Partitions) != 1 {

@@ -187,7 +187,7 @@ func TestNoPartitionIsAddedIfOneIsRefused(t *testing.T) {
 		}
 		wantTxnCode(t, "an unknown topic", p.add(3, "other", 0)[0], kerr.UnknownTopicOrPartition)
 
-		mirror := (&state.Mirror{Name: "m", MirrorSettings: state.MirrorSettings{Servers: []string{"source:9092"}}}).Put()
+		mirror := (&state.Mirror{Name: "m", Servers: []string{"source:9092"}}).Put()
 		mirror.Level = state.MaxLevel
 		f.meta.mustApply(t, mirror)
 		topic := &statepb.CreateTopic{Name: "copy", TopicId: []byte("fedcba9876543210"), Assignments: []*statepb.Assignment{{Replicas: []int32{1}}}}

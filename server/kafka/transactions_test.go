@@ -250,7 +250,7 @@ func TestNothingOvertakesAProduceThatWaits(t *testing.T) {
 			t.Fatal(err)
 		}
 		requests[i] = kmsg.NewPtrProduceRequest()
-		requests[i].Version, requests[i].TransactionID, requests[i].Acks, requests[i].TimeoutMillis = 12, kmsg.StringPtr("x"), -1, 60_000
+		requests[i].Version, requests[i].TransactionID, requests[i].Acks, requests[i].TimeoutMillis = 12, new("x"), -1, 60_000
 		requests[i].Topics = []kmsg.ProduceRequestTopic{{Topic: "t", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: b}}}}
 		c.send(requests[i])
 	}

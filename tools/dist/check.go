@@ -161,7 +161,7 @@ func (r *release) checkChart(helm string) error {
 		return fmt.Errorf("%s template: %w", helm, err)
 	}
 	resources := 0
-	for _, text := range strings.Split(string(out), "\n---\n") {
+	for text := range strings.SplitSeq(string(out), "\n---\n") {
 		var head struct {
 			Kind string `json:"kind"`
 		}

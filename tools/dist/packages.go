@@ -52,24 +52,22 @@ func (r *release) packages(t target, binary string) error {
 		info := nfpm.WithDefaults(&nfpm.Info{
 			Name: "barnabas", Arch: t.arch, Platform: t.os, Version: r.version, MTime: r.commitTime, Section: "net", Priority: "optional",
 			Maintainer: "the barnabas project <barnabas@localhost>", Description: description, License: "Apache-2.0", DisableGlobbing: true,
-			Overridables: nfpm.Overridables{
-				Depends: needs,
-				Contents: files.Contents{
-					file(files.TypeFile, binary, "/usr/bin/barnabas", 0o755),
-					file(files.TypeFile, own("barnabas.service"), "/usr/lib/systemd/system/barnabas.service", 0o644),
-					file(files.TypeFile, own("sysusers.conf"), "/usr/lib/sysusers.d/barnabas.conf", 0o644),
-					file(files.TypeFile, own("tmpfiles.conf"), "/usr/lib/tmpfiles.d/barnabas.conf", 0o644),
-					file(files.TypeDir, "", "/etc/barnabas", 0o750),
-					file(files.TypeConfigNoReplace, own("server.properties"), "/etc/barnabas/server.properties", 0o640),
-					file(files.TypeFile, filepath.Join(r.root, "LICENSE"), legal+licence, 0o644),
-					file(files.TypeFile, notices, legal+"NOTICES", 0o644),
-				},
-				Scripts: nfpm.Scripts{PostInstall: own("postinstall.sh"), PreRemove: own("preremove.sh"), PostRemove: own("postremove.sh")},
-				RPM: nfpm.RPM{
-					BuildHost: "localhost",
-					Summary:   "Kafka-compatible message broker that needs no ZooKeeper",
-					Group:     "System Environment/Daemons",
-				},
+			Depends: needs,
+			Contents: files.Contents{
+				file(files.TypeFile, binary, "/usr/bin/barnabas", 0o755),
+				file(files.TypeFile, own("barnabas.service"), "/usr/lib/systemd/system/barnabas.service", 0o644),
+				file(files.TypeFile, own("sysusers.conf"), "/usr/lib/sysusers.d/barnabas.conf", 0o644),
+				file(files.TypeFile, own("tmpfiles.conf"), "/usr/lib/tmpfiles.d/barnabas.conf", 0o644),
+				file(files.TypeDir, "", "/etc/barnabas", 0o750),
+				file(files.TypeConfigNoReplace, own("server.properties"), "/etc/barnabas/server.properties", 0o640),
+				file(files.TypeFile, filepath.Join(r.root, "LICENSE"), legal+licence, 0o644),
+				file(files.TypeFile, notices, legal+"NOTICES", 0o644),
+			},
+			Scripts: nfpm.Scripts{PostInstall: own("postinstall.sh"), PreRemove: own("preremove.sh"), PostRemove: own("postremove.sh")},
+			RPM: nfpm.RPM{
+				BuildHost: "localhost",
+				Summary:   "Kafka-compatible message broker that needs no ZooKeeper",
+				Group:     "System Environment/Daemons",
 			},
 		})
 		info.Contents = append(info.Contents, manual...)

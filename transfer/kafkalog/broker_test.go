@@ -79,7 +79,7 @@ type fakeBroker struct {
 
 func newBroker(t *testing.T, magic int8) *fakeBroker {
 	source := t.TempDir()
-	k := &fakeBroker{t: t, Dir: Dir{Source: source, Target: filepath.Join(source, "__barnabas-0", "data")}, codecs: record.NewCodecs(0), magic: magic, header: record.PlainHeader()}
+	k := &fakeBroker{t: t, Source: source, Target: filepath.Join(source, "__barnabas-0", "data"), codecs: record.NewCodecs(0), magic: magic, header: record.PlainHeader()}
 	k.header.LeaderEpoch = 5
 	check(t, os.Mkdir(k.dir(), 0o750))
 	k.roll()

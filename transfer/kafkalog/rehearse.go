@@ -53,7 +53,7 @@ func (result *Rehearsal) Rehearse(ctx context.Context, dir Dir, scratch string, 
 	}
 	worker := &importWorker{reader: newReader(), output: bufio.NewWriter(nil)}
 	for _, tp := range partitions {
-		disposable := &target{Dir: Dir{Source: t.Source, Target: scratch, Corrupt: t.Corrupt}, fs: t.fs, manifest: manifest{}}
+		disposable := &target{Source: t.Source, Target: scratch, Corrupt: t.Corrupt, fs: t.fs, manifest: manifest{}}
 		r := &replicaImport{
 			importWorker: worker,
 			run:          run,

@@ -38,12 +38,12 @@ func replicaName(tp id.TopicPartition) string {
 }
 
 func parseReplicaName(name string) (id.TopicPartition, bool) {
-	i := strings.LastIndexByte(name, '-')
-	partition, err := strconv.ParseInt(name[i+1:], 10, 32)
-	if i < 1 || err != nil {
+	topic, number, _ := strings.CutLast(name, "-")
+	partition, err := strconv.ParseInt(number, 10, 32)
+	if topic == "" || err != nil {
 		return id.TopicPartition{}, false
 	}
-	return id.TopicPartition{Topic: name[:i], Partition: int32(partition)}, true
+	return id.TopicPartition{Topic: topic, Partition: int32(partition)}, true
 }
 
 func segmentName(base id.Offset, suffix string) string {

@@ -89,7 +89,7 @@ func TestDetectRelease(t *testing.T) {
 }
 
 func TestReleaseOfAPIs(t *testing.T) {
-	for _, r := range strings.Fields("0.10.0 0.10.1 0.10.2 0.11.0 1.0 1.1 2.0 2.1 2.2 2.3 2.4 2.5 2.6 2.7 2.8 3.0 3.1 3.2 3.3 3.4 3.5 3.6 3.7 3.8 3.9") {
+	for r := range strings.FieldsSeq("0.10.0 0.10.1 0.10.2 0.11.0 1.0 1.1 2.0 2.1 2.2 2.3 2.4 2.5 2.6 2.7 2.8 3.0 3.1 3.2 3.3 3.4 3.5 3.6 3.7 3.8 3.9") {
 		versions := map[int16]int16{}
 		kversion.FromString("v" + r).EachMaxKeyVersion(func(key, version int16) { versions[key] = version })
 		equal(t, "release", ReleaseOfAPIs(versions), Release(r))

@@ -56,7 +56,7 @@ func TestRollbackSparesTheZnodesOfOthers(t *testing.T) {
 	r := s.plan(in.Cluster, "1.1.1")
 
 	tree := sourceTree(source)
-	later := zkclient.Node{Data: []byte("later"), Stat: zkclient.Stat{Mzxid: r.FirstZxid, Mtime: r.Znodes["/app/contested"].Mtime + 1}}
+	later := zkclient.Node{Data: []byte("later"), Mzxid: r.FirstZxid, Mtime: r.Znodes["/app/contested"].Mtime + 1}
 	maps.Copy(tree.Nodes, map[string]zkclient.Node{"/app/contested": later, "/app/created": later, "/app/lock": {Ephemeral: true}, "/private": {}, "/private/key": {}})
 	delete(tree.Nodes, "/app/removed")
 	tree.Unreadable = []string{"/private/key"}

@@ -38,7 +38,7 @@ func TestOffsetUsesASchemaThatTheReleaseReadsAndThatStoresItsRetention(t *testin
 		retentionMs int64
 		version     int
 	}{{"0.8.2", -1, 0}, {"2.0", -1, 1}, {"2.8", -1, 3}, {"2.8", 1000, 1}} {
-		p := &planner{RollbackInput: RollbackInput{Release: c.release}, protocol: c.release}
+		p := &planner{Release: c.release, protocol: c.release}
 		r := p.offsetRecord("g", "events", &state.Offset{RetentionMs: c.retentionMs})
 		equal(t, fmt.Sprintf("%+v", c), schemaVersion(r.Value), c.version)
 	}

@@ -15,11 +15,11 @@ type brokerIDs = []id.BrokerID
 // planRow plans the rollback of events-0 with the brokers 1 to 4. Broker 9 takes no part.
 func planRow(row state.Partition, acceptedLosses ...string) (*planner, Partition) {
 	p := &planner{
-		Rollback:      &Rollback{Holders: map[string]Holders{}},
-		RollbackInput: RollbackInput{Present: brokerIDs{1, 2, 3, 4}, AcceptedLosses: acceptedLosses},
-		findings:      findings{},
-		cleanOnly:     map[string]bool{},
-		view:          state.New().View(),
+		Rollback: &Rollback{Holders: map[string]Holders{}},
+		Present:  brokerIDs{1, 2, 3, 4}, AcceptedLosses: acceptedLosses,
+		findings:  findings{},
+		cleanOnly: map[string]bool{},
+		view:      state.New().View(),
 	}
 	out := p.planPartition(&state.Topic{Name: "events"}, 0, &row)
 	p.reportUnheld()

@@ -143,7 +143,7 @@ func TestRollbackWritesTopicIDsAndZstdOnlyWhereKafkaUsesThem(t *testing.T) {
 
 func TestTopicIDsForTheNextAdoptionFitIntoOneZnode(t *testing.T) {
 	p := &planner{Rollback: &Rollback{Znodes: map[string]zkclient.Node{}}, findings: findings{},
-		RollbackInput: RollbackInput{Source: &Cluster{}}, view: state.New().View()}
+		Source: &Cluster{}, view: state.New().View()}
 	for i := range 5000 {
 		p.Topics = append(p.Topics, Topic{Name: fmt.Sprintf("%0249d", i)})
 	}

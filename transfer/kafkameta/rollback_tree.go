@@ -150,7 +150,7 @@ func (b *treeBuilder) complete(at string) zkclient.Node {
 
 	// before is the znode as clients last saw it: in barnabas, or else in the adopted tree. A znode that
 	// neither had is created now. Data that differs from before gets the new zxid, and so fires a watch.
-	before := zkclient.Node{Data: n.Data, Stat: zkclient.Stat{Czxid: b.tree.Zxid, Mzxid: b.tree.Zxid, Pzxid: b.tree.Zxid, Ctime: b.nowMs, Mtime: b.nowMs}}
+	before := zkclient.Node{Data: n.Data, Czxid: b.tree.Zxid, Mzxid: b.tree.Zxid, Pzxid: b.tree.Zxid, Ctime: b.nowMs, Mtime: b.nowMs}
 	switch s := z.Stat; {
 	case wasShown:
 		before.Stat = zkclient.Stat{Czxid: s.Czxid, Mzxid: s.Mzxid, Pzxid: s.Pzxid, Ctime: s.Ctime, Mtime: s.Mtime, Version: s.Version, Aversion: s.Aversion}

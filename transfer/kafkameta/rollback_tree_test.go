@@ -187,7 +187,7 @@ func TestZnodeThatZooKeeperCouldNotLoadIsABlocker(t *testing.T) {
 		blocked       bool
 	}{{len(large), 0, true}, {len(large) - 1, 0, false}, {len(large), len(large), false}} {
 		p := &planner{Rollback: &Rollback{Znodes: map[string]zkclient.Node{}}, findings: findings{},
-			RollbackInput: RollbackInput{ReplacesFiles: true, Source: &Cluster{Znodes: map[string]zkclient.Node{"/old": {Data: []byte(large[:c.adopted])}}}}}
+			ReplacesFiles: true, Source: &Cluster{Znodes: map[string]zkclient.Node{"/old": {Data: []byte(large[:c.adopted])}}}}
 		p.put("/new", zkclient.Node{Data: []byte(large[:c.size])})
 		equal(t, fmt.Sprint(c), blockers(p.list()) != nil, c.blocked)
 	}

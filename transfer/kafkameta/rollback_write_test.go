@@ -37,15 +37,15 @@ func TestApplicationsZnodeIsWrittenOnlyWhereBarnabasHasChangedIt(t *testing.T) {
 		changes        int64
 	}{
 		"at the same time": {node{Stat: changedAt(5)}, node{Data: []byte("x"), Stat: changedAt(5)}, 1},
-		"only in barnabas": {node{Stat: zkclient.Stat{Mtime: 9}}, node{Data: []byte("x"), Stat: changedAt(5)}, 1},
+		"only in barnabas": {node{Mtime: 9}, node{Data: []byte("x"), Stat: changedAt(5)}, 1},
 		"same data":        {node{}, node{Stat: changedAt(5)}, 0},
 		"unchanged":        {node{}, node{Data: []byte("x")}, 0},
 		"earlier":          {node{Stat: changedAt(6)}, node{Data: []byte("x"), Stat: changedAt(5)}, 0},
 		"empty, not null":  {node{}, node{Data: []byte{}, Stat: changedAt(5)}, 1},
-		"new ACL":          {node{}, node{ACL: private, Stat: zkclient.Stat{Aversion: 1}}, 1},
-		"same ACL again":   {node{ACL: private}, node{ACL: private, Stat: zkclient.Stat{Aversion: 1}}, 0},
+		"new ACL":          {node{}, node{ACL: private, Aversion: 1}, 1},
+		"same ACL again":   {node{ACL: private}, node{ACL: private, Aversion: 1}, 0},
 		"ZooKeeper's ACL":  {node{ACL: private}, node{}, 0},
-		"recreated":        {node{ACL: private}, node{Stat: zkclient.Stat{Czxid: firstZxid}}, 1},
+		"recreated":        {node{ACL: private}, node{Czxid: firstZxid}, 1},
 	} {
 		w.found["/app"] = c.found
 		w.Znodes = map[string]node{"/app": c.planned}
@@ -126,7 +126,7 @@ func TestRollbackDeletesOnlyWhatBarnabasHasDeleted(t *testing.T) {
 	}
 	tree := sourceTree(source)
 	for _, at := range []string{"/kafka/brokers/topics/gone", "/app/new", "/kafka/admin/delete_topics/new"} {
-		tree.Nodes[at] = zkclient.Node{Stat: zkclient.Stat{Mzxid: firstZxid}}
+		tree.Nodes[at] = zkclient.Node{Mzxid: firstZxid}
 	}
 	w, z := writerFor(t, tree)
 	check(t, w.deleteObsolete(t.Context()))

@@ -119,13 +119,11 @@ func (p *planner) copyZnode(prefix, at string, z *state.Znode) {
 		return true
 	})
 	n := zkclient.Node{
-		Creates: z.Stat.Creates,
-		Stat: zkclient.Stat{
-			Czxid:    int64(z.Stat.Czxid),
-			Mzxid:    int64(z.Stat.Mzxid),
-			Mtime:    z.Stat.Mtime,
-			Aversion: z.Stat.Aversion,
-		},
+		Creates:  z.Stat.Creates,
+		Czxid:    int64(z.Stat.Czxid),
+		Mzxid:    int64(z.Stat.Mzxid),
+		Mtime:    z.Stat.Mtime,
+		Aversion: z.Stat.Aversion,
 	}
 	n.Container, n.TTL = z.Stat.Lifetime()
 	if p.ReplacesFiles && n.TTL > 0 && !p.keepsTTLs {

@@ -55,7 +55,7 @@ func TestImplicitDirectories(t *testing.T) {
 func TestACLWithAnUnknownOperationIsLeftOut(t *testing.T) {
 	data := acl.Encode([]acl.Entry{{Principal: "User:a", Host: "*", Operation: acl.IdempotentWrite, Allow: true}})
 	for release, want := range map[Release][]byte{"0.10.2": nil, "0.11": data} {
-		p := &planner{findings: findings{}, droppedACLs: map[string]bool{}, RollbackInput: RollbackInput{Release: release}}
+		p := &planner{findings: findings{}, droppedACLs: map[string]bool{}, Release: release}
 		equal(t, "ACLs of "+string(release), p.supportedACLs("/kafka-acl/Cluster/kafka-cluster", data), want)
 		equal(t, "warning", mentions(p.list(), "allow access"), want == nil)
 	}

@@ -351,7 +351,7 @@ func TestRollbackForecastNamesTheNodesAndReplicasThatMatter(t *testing.T) {
 		{Site{record: record{plan: plan{SeparateServers: []string{"zk"}}}}, []id.BrokerID{3}},
 	} {
 		var report RollbackReport
-		h := &Host{Site: &c.site, Options: Options{Without: []id.BrokerID{2, 4}}}
+		h := &Host{Site: &c.site, Without: []id.BrokerID{2, 4}}
 		h.newRollback().checkOtherNodes(t.Context(), view, nil, &rollbackPort{}, &report)
 		expectFindings(t, report.Findings, "node 2 is running")
 		expectEqual(t, report.controllers, c.controllers)

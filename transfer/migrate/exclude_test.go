@@ -58,7 +58,7 @@ func TestLostBrokerIsRetiredOnlyIfItCannotHaveLed(t *testing.T) {
 		"at prepare":        {partition: ledByLost, record: record{plan: retiredBefore}, retired: true},
 		"before a rollback": {partition: ledByLost, record: record{Phase: rolledBack, plan: retiredBefore}},
 	} {
-		h := &Host{Site: &Site{record: c.record}, Options: Options{Without: ids{9}}}
+		h := &Host{Site: &Site{record: c.record}, Without: ids{9}}
 		source := inspectionOf(c.partition).cluster
 		source.Brokers = c.registered
 		if got := h.newPlanner().retiredBrokers(source); (len(got) > 0) != c.retired {
@@ -70,14 +70,14 @@ func TestLostBrokerIsRetiredOnlyIfItCannotHaveLed(t *testing.T) {
 func TestLostFollowerLeavesTheLeaderInPlace(t *testing.T) {
 	type ids = []id.BrokerID
 	in := inspectionOf(kafkameta.Partition{Replicas: ids{1, 2, 9}, ISR: ids{9, 1, 2}, Leader: 2})
-	(&Host{Site: &Site{}, Options: Options{Without: ids{9}, AcceptDataLoss: true}}).newPlanner().excludeLost(in)
+	(&Host{Site: &Site{}, Without: ids{9}, AcceptDataLoss: true}).newPlanner().excludeLost(in)
 	expectEqual(t, in.cluster.Topics[0].Partitions[0].Leader, 2)
 	expectEqual(t, in.findings, nil)
 }
 
 func TestRetiredBrokerThatHasLedAgainRequiresConsent(t *testing.T) {
 	type ids = []id.BrokerID
-	h := &Host{Site: &Site{record: record{plan: plan{Retired: ids{9}}}}, Options: Options{Without: ids{9}}}
+	h := &Host{Site: &Site{record: record{plan: plan{Retired: ids{9}}}}, Without: ids{9}}
 	in := inspectionOf(kafkameta.Partition{Replicas: ids{1, 9}, ISR: ids{9}, Leader: 9})
 	h.newPlanner().excludeLost(in)
 	expectError(t, in.findings.Err(), "--accept-data-loss")

@@ -91,7 +91,7 @@ func TestRollbackOffersNoLogsWithoutTheirJournal(t *testing.T) {
 	h.record.Peers = map[id.BrokerID]string{2: openPort(t).String(), 1001: openPort(t).String()}
 	z := withEnsemble(t, h)
 	_, snapshot := finalState(t)
-	self := raftmeta.Member{Server: raftmeta.Server{ID: "d1001", Addr: h.record.Peers[1001]}, Voter: true}
+	self := raftmeta.Member{ID: "d1001", Addr: h.record.Peers[1001], Voter: true}
 	before := contentsOf(t, h)
 	noError(t, raftmeta.Seed(h.disks[0].data(raftDir), bytes.NewReader(snapshot), []raftmeta.Member{self}, slog.New(slog.DiscardHandler)))
 	noError(t, os.Mkdir(h.disks[1].data(partitionsDir, "barnabas.journal.0"), 0o700)) // unreadable, even for root

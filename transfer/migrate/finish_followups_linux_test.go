@@ -19,7 +19,7 @@ func withMetadata(t *testing.T, h *Host, s *state.State) {
 	_, err := s.Snapshot().WriteTo(&snapshot)
 	noError(t, err)
 	noError(t, writePacked(h.file(adoptionFile), decision[adoption]{Value: &adoption{Snapshot: snapshot.Bytes()}}))
-	members := []raftmeta.Member{{Server: raftmeta.Server{ID: "d1001", Addr: "127.0.0.1:1"}, Voter: true}}
+	members := []raftmeta.Member{{ID: "d1001", Addr: "127.0.0.1:1", Voter: true}}
 	noError(t, raftmeta.Seed(h.disks[0].data(raftDir), &snapshot, members, slog.New(slog.DiscardHandler)))
 }
 

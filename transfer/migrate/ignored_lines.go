@@ -141,7 +141,7 @@ func (pl *planner) suspectArguments(p plan) (suspects []suspect) {
 	for _, key := range slices.Sorted(maps.Keys(arguments)) {
 		reason := pl.kafka(p).Ignores(key)
 		if reason.Why != "" && !pl.isChosen(key) {
-			suspects = append(suspects, suspect{Line: ignored.Line{Key: key, Value: arguments[key], Reason: reason}, server: "Kafka"})
+			suspects = append(suspects, suspect{Key: key, Value: arguments[key], Reason: reason, server: "Kafka"})
 		}
 	}
 	return suspects

@@ -13,7 +13,7 @@ import (
 
 func settingsOf(text string) map[string]string {
 	values := map[string]string{}
-	for _, pair := range strings.Fields(text) {
+	for pair := range strings.FieldsSeq(text) {
 		key, value, _ := strings.Cut(pair, "=")
 		values[key] = value
 	}
@@ -113,7 +113,7 @@ func TestLostLeader(t *testing.T) {
 		{replicas: ids{0}, isr: ids{0}, acceptLoss: true, blocker: "all replicas of a-0"},
 	} {
 		in := inspectionOf(kafkameta.Partition{Replicas: c.replicas, ISR: c.isr, Leader: id.NoBroker})
-		(&Host{Site: &Site{}, Options: Options{Without: ids{0}, AcceptDataLoss: c.acceptLoss}}).newPlanner().excludeLost(in)
+		(&Host{Site: &Site{}, Without: ids{0}, AcceptDataLoss: c.acceptLoss}).newPlanner().excludeLost(in)
 		if c.blocker != "" {
 			expectError(t, in.findings.Err(), c.blocker)
 			continue
@@ -155,7 +155,7 @@ func TestClusterIDMustMatchTheEnsemble(t *testing.T) {
 
 func TestRetiredBrokerLeavesTheChoiceToTheLogs(t *testing.T) {
 	type ids = []id.BrokerID
-	h := &Host{Site: &Site{}, Options: Options{Without: ids{9}}}
+	h := &Host{Site: &Site{}, Without: ids{9}}
 	serving := inspectionOf(kafkameta.Partition{Replicas: ids{1, 2, 9}, ISR: ids{1, 2}, Leader: 1})
 	h.newPlanner().excludeLost(serving)
 	h.record.plan = serving.plan

@@ -181,8 +181,8 @@ func (h *Host) rehearseMetadata(ctx context.Context, in *inspection, logs []kafk
 	}
 	dir := h.disks[0].work(rehearsalDir, raftDir)
 	self := raftmeta.Member{
-		Server: raftmeta.Server{ID: rehearsalDirectory(p.Node), Addr: h.record.Peers[p.Node]},
-		Voter:  true,
+		ID: rehearsalDirectory(p.Node), Addr: h.record.Peers[p.Node],
+		Voter: true,
 	}
 	if err := raftmeta.Seed(dir, &snapshot, []raftmeta.Member{self}, slog.New(slog.DiscardHandler)); err != nil {
 		return err

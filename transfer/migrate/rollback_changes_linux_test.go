@@ -147,7 +147,7 @@ func TestZooKeeperHostsAreAwaitedByNameIfAnyServerMayBeSpare(t *testing.T) {
 	} {
 		h := &Host{Site: &Site{}}
 		h.Without = c.without
-		job := &switchover.Job{Member: switchover.Member{Spare: c.spare}, Brokers: ids{1}}
+		job := &switchover.Job{Spare: c.spare, Brokers: ids{1}}
 		h.newManagedRollback().allowForAbsentHosts(job, rollbackOutline{Controllers: ids{9, dedicated}, RemovedServers: c.removed})
 		expectEqual(t, job.Spare, c.wantSpare)
 		expectEqual(t, job.Brokers, c.want)
@@ -160,7 +160,7 @@ func TestOtherHostsNameTheBrokersThatHaveChanged(t *testing.T) {
 	h.record.Peers = map[id.BrokerID]string{1: "a", 2: "b", 3: "c", 4: "d"}
 	first := new(adoption)
 	for b := range h.record.Peers {
-		first.Members = append(first.Members, raftmeta.Member{Server: raftmeta.Server{ID: id.DirectoryID(fmt.Sprint("d", b))}})
+		first.Members = append(first.Members, raftmeta.Member{ID: id.DirectoryID(fmt.Sprint("d", b))})
 	}
 	noError(t, writePacked(h.file(adoptionFile), decision[adoption]{Value: first}))
 	im := state.NewImporter(state.ImportHeader{ClusterID: "c"})

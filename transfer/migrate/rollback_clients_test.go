@@ -12,7 +12,7 @@ import (
 )
 
 func TestDryRunNamesClients(t *testing.T) {
-	known := &topicuse.Clients{Coverage: topicuse.Coverage{Complete: true}}
+	known := &topicuse.Clients{Complete: true}
 	for _, c := range []topicuse.Client{
 		{Client: "go\n", Library: "kgo 1.20.0"},
 		{Client: "c", Library: "librdkafka 2.10.0"},

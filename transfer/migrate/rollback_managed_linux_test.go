@@ -229,7 +229,7 @@ func TestVotersThatKeepRunningMustNotBeAQuorum(t *testing.T) {
 		"two are lost":  {without: []id.BrokerID{2, 3}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h := &Host{Site: &Site{}, Options: Options{Without: c.without}}
+			h := &Host{Site: &Site{}, Without: c.without}
 			port := &rollbackPort{Peers: map[id.BrokerID]string{1: ""}, Members: voters[:1:1]}
 			h.newRollback().addControllers(port, view, append(c.members, 1))
 			var findings Findings

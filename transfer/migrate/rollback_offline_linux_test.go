@@ -199,7 +199,7 @@ func TestLeaderThatAMoveRemovesSuppliesItsLogAndExportsNone(t *testing.T) {
 
 func TestMissingLogBlocksOnlyIfNoOtherBrokerHasAllRecords(t *testing.T) {
 	type ids = []id.BrokerID
-	rb := &rollback{invocation: invocation{Site: &Site{}}}
+	rb := &rollback{Site: &Site{}}
 	rb.record.Node = 1
 	port := &rollbackPort{Peers: map[id.BrokerID]string{1: "a", 2: "b"}}
 	for _, c := range []struct {

@@ -129,7 +129,7 @@ When all hosts have confirmed, this one will:
 func TestLowestBrokerCoordinatesTheAgents(t *testing.T) {
 	brokers := map[id.BrokerID]string{3: "three:9094", 2: "two:9094"}
 	for node, listen := range map[id.BrokerID]string{2: "192.0.2.1:7", 3: "localhost:0"} {
-		job := &switchover.Job{Member: switchover.Member{Node: node}}
+		job := &switchover.Job{Node: node}
 		connectAgents(job, brokers, config.Config{ClusterListen: "192.0.2.1:9094", Certificate: "node.pem"}, 7)
 		expectEqual(t, []string{job.Coordinator, job.Listen, job.Certificate}, []string{"two:7", listen, absolute("node.pem")})
 	}
@@ -306,7 +306,7 @@ func TestManagedRollbackSaysWhatItWillDoAndSetAside(t *testing.T) {
 	o.Managed = true
 	adoptedAt := time.UnixMilli(5000)
 	noError(t, os.Chtimes(h.file(stampFile), adoptedAt, adoptedAt))
-	changedAt := func(ms int64) zkclient.Node { return zkclient.Node{Stat: zkclient.Stat{Mtime: ms}} }
+	changedAt := func(ms int64) zkclient.Node { return zkclient.Node{Mtime: ms} }
 	lock := changedAt(5001)
 	lock.Session = 7
 	tree := &zkclient.Tree{Zxid: 1, Sessions: map[int64]int32{7: 6000}, Nodes: map[string]zkclient.Node{

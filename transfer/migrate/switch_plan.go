@@ -66,7 +66,7 @@ func (s *Site) newJob(p plan, c config.Config, o SwitchOptions) (*switchover.Job
 		return nil, errors.New("this host has no ZooKeeper server: leave out --zookeeper-stop and --zookeeper-start")
 	}
 	return &switchover.Job{
-		Member:       switchover.Member{Node: p.Node, Attempt: rand.Text()},
+		Node: p.Node, Attempt: rand.Text(),
 		ClusterID:    p.ClusterID,
 		Secret:       c.Secret,
 		Wait:         o.Wait,

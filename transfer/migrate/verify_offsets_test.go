@@ -33,10 +33,10 @@ func commitBatch(at int64, groupID string, c *original.Commit, transactional boo
 
 func TestVerifyTellsAWrongOffsetFromALaterCommit(t *testing.T) {
 	at := func(offset, time int64) *original.Commit {
-		return &original.Commit{Commit: compare.Commit{Offset: offset}, Time: time}
+		return &original.Commit{Offset: offset, Time: time}
 	}
 	noted := func(offset int64) *original.Commit {
-		return &original.Commit{Commit: compare.Commit{Offset: offset, Metadata: "note"}, Time: 1}
+		return &original.Commit{Offset: offset, Metadata: "note", Time: 1}
 	}
 	both := []id.BrokerID{2, 1001}
 	for name, c := range map[string]struct {
@@ -167,7 +167,7 @@ func TestVerifyIgnoresOffsetsOfPartitionsThatKafkaLacked(t *testing.T) {
 	v.topics = []string{"a"}
 	for _, p := range []compare.Position{{Topic: "created"}, {Topic: "a", Partition: -1}, {Topic: "a", Partition: servedPartitions}} {
 		p.Group = "g"
-		v.kafka.Offsets[p] = original.Commit{Commit: compare.Commit{Offset: 5}}
+		v.kafka.Offsets[p] = original.Commit{Offset: 5}
 	}
 	v.compareOffsets(t.Context())
 	expectEqual(t, *v.report, compare.Report{})
@@ -189,7 +189,7 @@ func TestVerifyComparesTheZooKeeperSideOfASeparateGroup(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			v := newVerification(t)
 			serveTopics(t, v, "a")
-			v.kafka.Offsets[position] = original.Commit{Commit: compare.Commit{Offset: c.source}}
+			v.kafka.Offsets[position] = original.Commit{Offset: c.source}
 			startFrom(v, func(im *state.Importer) {
 				noError(t, im.AddConfig(state.GroupConfigs, "g", map[string]string{"legacy.sides": "separate"}))
 				for _, dir := range []string{"/consumers/g", "/consumers/g/offsets", "/consumers/g/offsets/a"} {

@@ -27,7 +27,7 @@ func TestRevokedACLsStayRevoked(t *testing.T) {
 		"topic that fails back later":  {failback: true, keys: []string{adoptedKey("")}, local: allow, remove: allow},
 		"revoked for a promoted topic": {keys: tracked, promoted: []string{"orders-eu"}, remote: allow},
 	} {
-		m := &state.Mirror{MirrorSettings: state.MirrorSettings{Failback: c.failback}, CopiedACLs: c.keys, Promoted: c.promoted}
+		m := &state.Mirror{Failback: c.failback, CopiedACLs: c.keys, Promoted: c.promoted}
 		r := &round{mirror: m, notes: findings{}}
 		changes, _ := r.planACLs(m, []string{"orders"}, map[acl.Pattern][]acl.Entry{p: c.local}, map[acl.Pattern][]acl.Entry{p: c.remote})
 		if got := changes[0]; !slices.Equal(got.add, c.add) || !slices.Equal(got.remove, c.remove) || !slices.Equal(got.track, c.track) {

@@ -73,7 +73,7 @@ func withMirror(t *testing.T, name string, test func(*fixture), first ...*pb.Com
 				Propose:  func(_ context.Context, c *pb.Command) (*pb.Result, error) { return f.metadata.Do(0, c), nil },
 				Progress: func(context.Context, string) []mirrorapi.Partition { return []mirrorapi.Partition{f.progress} },
 			}
-			m := state.Mirror{Name: "m", MirrorSettings: state.MirrorSettings{Servers: []string{"127.0.0.1:9092"}, Topics: ".*", Groups: ".*"}}
+			m := state.Mirror{Name: "m", Servers: []string{"127.0.0.1:9092"}, Topics: ".*", Groups: ".*"}
 			f.do(m.Put())
 			topic := &pb.CreateTopic{Name: "t", TopicId: copyID[:], Assignments: []*pb.Assignment{{Replicas: []int32{1}}}}
 			f.do(&pb.Command{Body: &pb.Command_MirrorTopic{MirrorTopic: &pb.MirrorTopic{Mirror: "m", Topic: topic}}})

@@ -160,7 +160,7 @@ func TestCheckpointRequiresTheRecordsThatGroupsReadNext(t *testing.T) {
 }
 
 func TestFailbackWithoutTopicsRevokesNoACL(t *testing.T) {
-	m := &state.Mirror{MirrorSettings: state.MirrorSettings{Failback: true}}
+	m := &state.Mirror{Failback: true}
 	r := &round{mirror: m, notes: findings{}}
 	local := map[acl.Pattern][]acl.Entry{{Type: acl.Topic, Name: "*"}: {{Principal: "User:a", Allow: true}}}
 	changes, adopted := r.planACLs(m, nil, local, nil)

@@ -44,7 +44,7 @@ func TestLifeOfAKey(t *testing.T) {
 	}
 	expect("with a corrupt key file", leader, "hunter2")
 
-	m := &state.Mirror{MirrorSettings: state.MirrorSettings{Credentials: sealed}}
+	m := &state.Mirror{Credentials: sealed}
 	maintain(0, m)
 	reachable = newRing()
 	expect("with only the metadata", newRing(), "")

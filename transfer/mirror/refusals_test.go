@@ -120,7 +120,7 @@ func TestAutomaticResyncRefusals(t *testing.T) {
 	} {
 		withMirror(t, name, func(f *fixture) {
 			f.progress.State = faultRetention
-			s := &sample{starts: source.Watermarks{tp: 20}, sourceOffsets: sourceOffsets{complete: true, groups: map[string]*source.Group{"g": groupAt(20)}}}
+			s := &sample{starts: source.Watermarks{tp: 20}, complete: true, groups: map[string]*source.Group{"g": groupAt(20)}}
 			if obstruct != nil {
 				obstruct(f, s)
 			}
@@ -146,7 +146,7 @@ func TestFailbackRefusals(t *testing.T) {
 			if err != nil {
 				f.t.Fatal(err)
 			}
-			m := &state.Mirror{Name: "back", MirrorSettings: state.MirrorSettings{Failback: true}}
+			m := &state.Mirror{Name: "back", Failback: true}
 			p := topicPlan{name: "t", local: &state.Topic{ID: copyID, Partitions: 1},
 				remote: &source.Topic{ID: copyID, Leaders: []int32{1}, LeaderEpoch: int32(f.partition().WritableEpoch)}}
 			prepare(m, p)

@@ -270,8 +270,8 @@ func toACL(in []jute.ACL) []*statepb.Acl {
 // planClaim returns the command that claims a partition.
 func planClaim(w Write, p state.Path) Plan {
 	number := p.Name
-	if i := strings.LastIndexByte(number, '-'); i >= 0 { // pykafka: <leader>-<partition>
-		number = number[i+1:]
+	if _, last, hasLeader := strings.CutLast(number, "-"); hasLeader { // pykafka: <leader>-<partition>
+		number = last
 	}
 	partition, _ := state.ParsePartition(number)
 	return command(&statepb.Command{Body: &statepb.Command_ClaimOwner{ClaimOwner: &statepb.ClaimOwner{

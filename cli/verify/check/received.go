@@ -160,13 +160,13 @@ func InOrder(final []Record) []Fault {
 	last, reported := map[source]sent{}, map[source]bool{}
 	var faults []Fault
 	for _, r := range final {
-		cut := strings.LastIndexByte(r.Key, '-')
-		n, err := strconv.Atoi(r.Key[cut+1:])
-		if cut < 0 || err != nil {
+		sender, number, _ := strings.CutLast(r.Key, "-")
+		n, err := strconv.Atoi(number)
+		if err != nil {
 			faults = append(faults, Fault{"stranger", fmt.Sprintf("%s holds the key %q, which nobody sent", r.Place(), r.Key)})
 			continue
 		}
-		from := source{r.Topic, r.Partition, r.Key[:cut]}
+		from := source{r.Topic, r.Partition, sender}
 		if was, ok := last[from]; ok && n < was.number && !reported[from] {
 			reported[from] = true
 			faults = append(faults, Fault{

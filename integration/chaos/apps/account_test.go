@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/cli/verify/check"
 	"github.com/barnabas-mq/barnabas/integration/rig/audit"
 	"github.com/barnabas-mq/barnabas/integration/rig/plan"
 )
@@ -17,7 +16,7 @@ func second(n int) time.Time { return time.Unix(int64(n), 0) }
 // stored returns one partition with a record for each letter, a second apart.
 func stored(letters string) (all []input) {
 	for i, id := range letters {
-		all = append(all, input{Place: check.Place{Offset: int64(i)}, id: string(id), at: second(i)})
+		all = append(all, input{Offset: int64(i), id: string(id), at: second(i)})
 	}
 	return all
 }

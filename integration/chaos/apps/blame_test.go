@@ -48,7 +48,7 @@ func TestProgramIsNotBlamedBesideALossOfTheCluster(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			result := Result{Lost: c.ofCluster}
-			result.add(script{App: plan.App{Produces: "t"}, usual: "sent #", inFault: "sent #", unsent: c.unsent}.play(t))
+			result.add(script{Produces: "t", usual: "sent #", inFault: "sent #", unsent: c.unsent}.play(t))
 			if got := result.Checks[0]; got.ID != "app/lost" || got.Verdict != c.want {
 				t.Errorf("%+v: %+v", c, got)
 			}

@@ -25,7 +25,7 @@ var t0 = partition{"t", 0}
 // everySecond returns records of t0, each sent at the second of its offset.
 func everySecond(n int) (inputs []input) {
 	for i := range n {
-		inputs = append(inputs, input{Place: check.Place{Topic: "t", Offset: int64(i)}, id: fmt.Sprint(i), at: second(i), sent: second(i)})
+		inputs = append(inputs, input{Topic: "t", Offset: int64(i), id: fmt.Sprint(i), at: second(i), sent: second(i)})
 	}
 	return inputs
 }
@@ -101,7 +101,7 @@ func TestOnlyAnInstanceThatKeepsFetchingIsAZombie(t *testing.T) {
 		h := groupHistory{changes: map[partition][]gateway.Change{t0: {claimed("app/1", 0), claimed("app/2", 10), claimed("app/1", c.regains)}}}
 		sum := account{inputs: everySecond(30)}
 		for i := c.from; i < c.until; i++ {
-			sum.outputs = append(sum.outputs, output{origin: origin{instance: "app/1"}, id: fmt.Sprint(i), at: second(c.at(i))})
+			sum.outputs = append(sum.outputs, output{instance: "app/1", id: fmt.Sprint(i), at: second(c.at(i))})
 		}
 		if got := h.zombies(sum); len(got) != c.want {
 			t.Errorf("%s: %v", name, got)

@@ -4,8 +4,6 @@ import (
 	"slices"
 	"testing"
 	"time"
-
-	"github.com/barnabas-mq/barnabas/integration/rig/plan"
 )
 
 func atSeconds(all ...int) (times []time.Time) {
@@ -66,7 +64,7 @@ func TestCommitsShowTheWorkWhereOutputCannot(t *testing.T) {
 		"listed":    {results: "cat rows", want: idleFor(3, 6, 40)},
 		"unchecked": {unchecked: "it prints nothing", want: idleFor(3, 6, 40)},
 	} {
-		a := &app{App: plan.App{Name: "store", Topic: "orders", Results: c.results}, feed: &feed{}}
+		a := &app{Name: "store", Topic: "orders", Results: c.results, feed: &feed{}}
 		a.unchecked = c.unchecked
 		a.stoppedAt = second(40)
 		r.apps = []*app{a}

@@ -16,7 +16,7 @@ import (
 
 // newRun returns a run of one application without processes or a cluster.
 func newRun(t *testing.T, spec plan.App) (*Run, *app) {
-	f := &feed{Topic: plan.Topic{Name: "t"}, partitions: []partition{{"t", 0}, {"t", 1}}}
+	f := &feed{Name: "t", partitions: []partition{{"t", 0}, {"t", 1}}}
 	spec.Name = "app"
 	a := &app{App: spec, target: f}
 	if spec.Produces == "" {
@@ -165,8 +165,8 @@ func TestOrderOfSimultaneousLinesIsKnownOnlyWithinAStream(t *testing.T) {
 }
 
 func TestKeysDecideAmbiguousLines(t *testing.T) {
-	skips := script{usual: "forwarded #", inFault: "skipping #"}
-	skips.App = plan.App{Failures: "skipping"}
+	skips := script{usual: "forwarded #", inFault: "skipping #",
+		App: plan.App{Failures: "skipping"}}
 	skips.expect(t, audit.Failed, `"skipping #5"`, "`failures`")
 	skips.App = plan.App{Lines: "forwarded"}
 	skips.expect(t, audit.Failed, `"skipping #5"`, "`lines`")
@@ -174,10 +174,10 @@ func TestKeysDecideAmbiguousLines(t *testing.T) {
 	skips.expect(t, audit.Passed)
 	skips.App = plan.App{Failures: "FATAL"}
 	skips.expect(t, audit.Passed)
-	script{App: plan.App{Failures: "FATAL"},
+	script{Failures: "FATAL",
 		usual: "stored #", inFault: "stored # despite an error"}.expect(t, audit.Passed)
-	script{App: plan.App{Failures: "not"}, usual: "stored #", inFault: "not stored #"}.expect(t, audit.Failed)
-	script{App: plan.App{Lines: "stored"},
+	script{Failures: "not", usual: "stored #", inFault: "not stored #"}.expect(t, audit.Failed)
+	script{Lines: "stored",
 		usual: "stored #", inFault: "stored #|commit failed at #"}.expect(t, audit.Passed)
 	script{usual: "stored #", inFault: "!stored #"}.expect(t, audit.Failed, `"stored #5" on stderr`, "`output`")
 	script{usual: "stored #"}.expect(t, audit.Failed, "no line of its output names it")
@@ -195,14 +195,14 @@ func TestHonestProducerIsNotBlamed(t *testing.T) {
 		"never sent #":                                                 audit.Inconclusive,
 		"Sent #|ERROR #":                                               audit.Inconclusive,
 	} {
-		p := script{App: plan.App{Produces: "t"}, usual: "Sent #", inFault: line, unsent: true}
+		p := script{Produces: "t", usual: "Sent #", inFault: line, unsent: true}
 		if want == audit.Passed {
 			p.expect(t, want)
 		} else {
 			p.expect(t, want, quoted(line), "`lines`")
 		}
 	}
-	script{App: plan.App{Produces: "t"}, usual: "Sent #", inFault: "retrying #|Sent #"}.expect(t, audit.Passed)
+	script{Produces: "t", usual: "Sent #", inFault: "retrying #|Sent #"}.expect(t, audit.Passed)
 }
 
 func TestProducerThatReportsUnsentRecordsFails(t *testing.T) {
@@ -213,7 +213,7 @@ func TestProducerThatReportsUnsentRecordsFails(t *testing.T) {
 		{"Sent #", "failed #|Sent #"},
 		{"Sent #", "retrying #|Sent #"},
 	} {
-		p := script{App: plan.App{Produces: "t"}, usual: c[0], inFault: c[1], unsent: true}
+		p := script{Produces: "t", usual: c[0], inFault: c[1], unsent: true}
 		p.expect(t, audit.Failed, quoted(c[1]), "`failures`", "`lines`")
 	}
 	declared := plan.App{Produces: "t", Lines: "[Ss]ent"}

@@ -300,14 +300,12 @@ type chunk struct {
 func (n *Network) forward(p pair, l *link, to net.Conn, from io.Reader) {
 	chunks := make(chan chunk, 64)
 	var reading sync.WaitGroup
-	reading.Add(1)
-	go func() {
-		defer reading.Done()
+	reading.Go(func() {
 		defer close(chunks)
 		if err := n.read(p, from, chunks, l.stop); !errors.Is(err, io.EOF) {
 			l.abort()
 		}
-	}()
+	})
 	if err := n.write(p, to, chunks, l.stop); err != nil {
 		l.abort()
 	} else if half, ok := to.(interface{ CloseWrite() error }); ok {

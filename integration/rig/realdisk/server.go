@@ -73,8 +73,8 @@ func Serve() error {
 	}
 	root := &fs.Inode{}
 	_, err := fs.Mount("/dev/fd/3", root, &fs.Options{
-		MountOptions: fuse.MountOptions{MaxWrite: 1 << 20, DisableXAttrs: true, DisableSplice: true,
-			ExtraCapabilities: fuse.CAP_ASYNC_DIO, MaxBackground: queueDepth * len(files)},
+		MaxWrite: 1 << 20, DisableXAttrs: true, DisableSplice: true,
+		ExtraCapabilities: fuse.CAP_ASYNC_DIO, MaxBackground: queueDepth * len(files),
 		OnAdd: func(ctx context.Context) {
 			for i, f := range files {
 				root.AddChild(strconv.Itoa(i), root.NewPersistentInode(ctx, f, fs.StableAttr{}), false)

@@ -32,7 +32,7 @@ type badInput struct {
 
 // sendBadInput sends each kind beside a producer. It calls inspect at the start and after each kind.
 func sendBadInput(t *testing.T, to fixture.Target, inspect func(after string), more ...badInput) {
-	configs := map[string]*string{"max.message.bytes": kmsg.StringPtr("1000000")}
+	configs := map[string]*string{"max.message.bytes": new("1000000")}
 	harness.CreateTopic(t, to.Brokers, "sound", 3, to.Replicas, configs)
 	leader := to.LeaderOf(t, "sound", 0)
 	var h check.History
@@ -326,7 +326,7 @@ func badZooKeeper(t *testing.T, to fixture.Target) {
 	if to.ZooKeeper == "" {
 		return // Kafka 4.4 has none
 	}
-	addr := strings.Split(to.ZooKeeper, ",")[0]
+	addr, _, _ := strings.Cut(to.ZooKeeper, ",")
 	connect := func() *fixture.RawConn {
 		c := fixture.DialRaw(t, addr)
 		body := append(make([]byte, 12), 0, 0, 0x27, 0x10) // protocol 0, zxid 0, timeout 10 s

@@ -30,7 +30,7 @@ func TestEligibleReplicaLeads(t *testing.T) {
 		topic := kmsg.NewCreateTopicsRequestTopic()
 		topic.Topic, topic.NumPartitions, topic.ReplicationFactor = "t", -1, -1
 		topic.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{int32(last.ID), int32(second.ID), int32(first.ID)}}}
-		topic.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "min.insync.replicas", Value: kmsg.StringPtr("2")}}
+		topic.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "min.insync.replicas", Value: new("2")}}
 		create.Topics, create.TimeoutMillis = append(create.Topics, topic), 60_000
 		if resp, err := create.RequestWith(t.Context(), client); err != nil || resp.Topics[0].ErrorCode != 0 {
 			t.Fatalf("%v %+v", err, resp)

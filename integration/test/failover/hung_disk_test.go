@@ -45,7 +45,7 @@ func TestControllerWithHungDiskWithdrawsAndReturns(t *testing.T) {
 		transactional := harness.Client(t, c.Brokers(), kgo.MetadataMaxAge(time.Hour))
 		initProducer := func() error {
 			req := kmsg.NewPtrInitProducerIDRequest()
-			req.TransactionalID, req.TransactionTimeoutMillis = kmsg.StringPtr("idle"), 60_000
+			req.TransactionalID, req.TransactionTimeoutMillis = new("idle"), 60_000
 			resp, err := req.RequestWith(t.Context(), transactional)
 			if err != nil {
 				return err

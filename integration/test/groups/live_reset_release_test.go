@@ -41,7 +41,7 @@ func liveJavaClients() (all []liveClient) {
 			}
 			return cmd
 		}
-		all = append(all, liveClient{Client: consumers.Client{Name: "Java " + kind.name, Command: command}})
+		all = append(all, liveClient{Name: "Java " + kind.name, Command: command})
 	}
 	return all
 }

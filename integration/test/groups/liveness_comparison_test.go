@@ -173,8 +173,8 @@ func TestComparisonFindsEachRegression(t *testing.T) {
 	// The baseline pauses for 7 s after a kill. A topic is created at 20 s.
 	baseline := func(edit func(*delivery) (copies int)) *trace {
 		tr := &trace{Windows: []window{
-			{step: step{Event: kill}, From: 10 * second, To: 20 * second, Written: []partition{old.partition}},
-			{step: step{Event: createTopics}, From: 20 * second, To: 30 * second, Written: []partition{old.partition, created.partition}},
+			{Event: kill, From: 10 * second, To: 20 * second, Written: []partition{old.partition}},
+			{Event: createTopics, From: 20 * second, To: 30 * second, Written: []partition{old.partition, created.partition}},
 		}}
 		for s, first := range map[stream]time.Duration{old: 0, created: 20 * second} {
 			for at := first; at < 30*second; at += produceEvery {

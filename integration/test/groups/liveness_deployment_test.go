@@ -133,7 +133,7 @@ func (d *livenessDeployment) run(dir string) *trace {
 }
 
 func (d *livenessDeployment) receive(line string) {
-	r := delivery{stream: stream{Reader: d.group()}}
+	r := delivery{Reader: d.group()}
 	if what, lost := strings.CutPrefix(line, "lost "); lost {
 		d.recorder.lostCommit(what)
 	} else if _, err := fmt.Sscanf(line, "record %s %d %d %d", &r.Topic, &r.Number, &r.Offset, &r.Member); err != nil {
@@ -146,7 +146,7 @@ func (d *livenessDeployment) receive(line string) {
 
 // observe records the window that begins with an action and ends some time after it.
 func (d *livenessDeployment) observe(e event, after time.Duration, action func()) {
-	w := window{step: step{Event: e}, From: d.recorder.now(), Mixed: e == modernJoin || len(d.modern) > 0}
+	w := window{Event: e, From: d.recorder.now(), Mixed: e == modernJoin || len(d.modern) > 0}
 	if w.Mixed {
 		after += modernHeartbeat
 	}

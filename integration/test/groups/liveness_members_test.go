@@ -99,7 +99,7 @@ func (r *run) startMember(l library, number int) livenessMember {
 	r.background.Go(func() {
 		defer output.Close()
 		for lines.Scan() {
-			d := delivery{stream: stream{Reader: l.name}, Member: number}
+			d := delivery{Reader: l.name, Member: number}
 			if lines.Text() == "failed" {
 				r.recorder.failed(l.name)
 			} else if _, err := fmt.Sscanf(lines.Text(), "record %s %d %d", &d.Topic, &d.Number, &d.Offset); err == nil {

@@ -35,7 +35,7 @@ type oldMembers struct {
 
 func startOldMembers(t *testing.T, to fixture.Target, topic string, timeout time.Duration, names ...string) *oldMembers {
 	t.Helper()
-	o := &oldMembers{t: t, topic: topic, files: map[string]string{}, procs: map[string]*consumers.Member{}, check: &consumers.Group{ID: topic, Client: consumers.Client{Name: topic, UsesZooKeeper: true}}}
+	o := &oldMembers{t: t, topic: topic, files: map[string]string{}, procs: map[string]*consumers.Member{}, check: &consumers.Group{ID: topic, Name: topic, UsesZooKeeper: true}}
 	d := consumers.HighLevel("0.8.2.2", testtool.Kafka082)
 	d.Idle, d.Session = true, timeout
 	for _, name := range names {

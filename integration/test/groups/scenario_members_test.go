@@ -124,7 +124,7 @@ type classic struct {
 }
 
 func (s *scenario) classic(name string) *classic {
-	return &classic{kafkaMember: kafkaMember{s: s, name: name, peer: s.peer()}, ended: make(chan struct{})}
+	return &classic{s: s, name: name, peer: s.peer(), ended: make(chan struct{})}
 }
 
 // static sets each member's group.instance.id to its name.
@@ -475,7 +475,7 @@ type consumer struct {
 }
 
 func (s *scenario) consumer(name string) *consumer {
-	return &consumer{kafkaMember: kafkaMember{s: s, name: name, peer: s.peer()}, id: s.group + "-" + name}
+	return &consumer{s: s, name: name, peer: s.peer(), id: s.group + "-" + name}
 }
 
 func (m *consumer) start() *consumer {

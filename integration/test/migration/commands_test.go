@@ -188,27 +188,27 @@ func (s *scenario) stopBarnabas() {
 	}
 }
 
-// fence is the directory that keeps Kafka from starting until a rollback.
-const fence = "barnabas_has_replaced_kafka"
+// startGuard is the directory that keeps Kafka from starting until a rollback.
+const startGuard = "barnabas_has_replaced_kafka"
 
-// startFencedKafka does what a watchdog or a reboot would.
-func (s *scenario) startFencedKafka(h *reference.Host) {
+// startGuardedKafka does what a watchdog or a reboot would.
+func (s *scenario) startGuardedKafka(h *reference.Host) {
 	s.t.Helper()
 	cmd := reference.ServerJVM(s.t, s.Release.Command(s.t, "kafka.Kafka", h.Config))
 	if s.security != nil {
 		cmd.Args = slices.Insert(cmd.Args, 1, s.security.jvm()...)
 	}
-	p := s.Start(h.Dir, "fenced-kafka", cmd)
+	p := s.Start(h.Dir, "guarded-kafka", cmd)
 	err := p.WaitFor(timeout)
 	if out := p.Tail(2000); err == nil || p.Alive() || !strings.Contains(out, "parseTopicPartitionName") {
-		s.t.Fatalf("Kafka should fail at %s: %v\n%s", fence, err, p.Tail(30))
+		s.t.Fatalf("Kafka should fail at %s: %v\n%s", startGuard, err, p.Tail(30))
 	}
 }
 
 func (s *scenario) rollBack() {
 	s.StartZooKeeper()
 	if !*demo {
-		s.startFencedKafka(s.Brokers[0])
+		s.startGuardedKafka(s.Brokers[0])
 	}
 	s.interrupt("rollback")
 	s.run(s.Hosts, "rollback")

@@ -90,7 +90,7 @@ func TestExclusions(t *testing.T) {
 	s.run(s.Brokers, "verify")
 	s.stopBarnabas()
 
-	s.must(os.Remove(filepath.Join(h.LogDirs[0], fence)))
+	s.must(os.Remove(filepath.Join(h.LogDirs[0], startGuard)))
 	s.StartZooKeeper()
 	s.StartKafka(h)
 	s.fillWith("codecs", 1, kgo.GzipCompression())

@@ -122,7 +122,7 @@ func (o *observer) createOwnTopics() {
 func (o *observer) createHiddenResources() {
 	ctx, admin := o.t.Context(), kadm.NewClient(o.admin)
 	grantPrefix(o.t, o.admin, "b-", "User:bob")
-	o.must(admin.CreateTopic(ctx, 3, 1, map[string]*string{"retention.ms": kadm.StringPtr("86400000")}, "b-merger"))
+	o.must(admin.CreateTopic(ctx, 3, 1, map[string]*string{"retention.ms": new("86400000")}, "b-merger"))
 	for i := range 25 { // with the most streams per topic, these exceed the limit for a group
 		o.must(admin.CreateTopic(ctx, 1, 1, nil, fmt.Sprint("b-more", i)))
 	}
@@ -134,7 +134,7 @@ func (o *observer) createHiddenResources() {
 	o.must(admin.AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{{User: "bob", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "x"}}))
 	other := &tenant{t: o.t, addr: o.addr, user: "admin"}
 	joined := other.ask(consumerJoin("b-group", ".*")).(*kmsg.ConsumerGroupHeartbeatResponse)
-	producer := other.ask(&kmsg.InitProducerIDRequest{TransactionalID: kmsg.StringPtr("b-txn"), TransactionTimeoutMillis: 900_000}).(*kmsg.InitProducerIDResponse)
+	producer := other.ask(&kmsg.InitProducerIDRequest{TransactionalID: new("b-txn"), TransactionTimeoutMillis: 900_000}).(*kmsg.InitProducerIDResponse)
 	o.must(nil, errors.Join(kerr.ErrorForCode(joined.ErrorCode), kerr.ErrorForCode(producer.ErrorCode)))
 }
 

@@ -55,9 +55,7 @@ func (cl *crasher) node(n *node) *node {
 
 func (cl *crasher) dir(n, out *node) {
 	survivors := map[string]*node{}
-	for name, child := range n.synced {
-		survivors[name] = child
-	}
+	maps.Copy(survivors, n.synced)
 	for _, op := range n.pending {
 		if !cl.keep() {
 			continue

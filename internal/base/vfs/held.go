@@ -3,6 +3,7 @@ package vfs
 import (
 	"errors"
 	"io"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"path/filepath"
@@ -140,9 +141,7 @@ func (h *heldFS) Rename(oldname, newname string) error {
 			moved[filepath.Join(to, rest)] = b
 		}
 	}
-	for name, b := range moved {
-		h.files[name] = b
-	}
+	maps.Copy(h.files, moved)
 	return nil
 }
 

@@ -32,7 +32,7 @@ func measure(flows ...flow) (m Measurement) {
 			end := id.Offset(10_000 + f.write*second)
 			read := func(second int) id.Offset { return id.Offset(10_000 - f.backlog + f.read*second) }
 			sinceCommit := (second + 1) % 5
-			p := Partition{TopicPartition: id.TopicPartition{Topic: "t", Partition: int32(n)}, Owner: f.owner,
+			p := Partition{Topic: "t", Partition: int32(n), Owner: f.owner,
 				Committed: read(second - sinceCommit), CommitAge: time.Duration(sinceCommit) * time.Second,
 				Log: &Log{LastStable: end, End: end, Fetches: []Fetch{{Requested: read(second), Reached: read(second)}},
 					Inspection: &Inspection{Age: Unknown}}}
@@ -366,7 +366,7 @@ func TestHiddenPartitionsProveNoSlowness(t *testing.T) {
 func TestRestrict(t *testing.T) {
 	for _, allowed := range []bool{false, true} {
 		log := &Log{Inspection: &Inspection{Transaction: "secret"}, Fetches: []Fetch{{Quota: &Quota{Key: "k", Rate: 1, User: "secret"}}}}
-		s := Sample{Partitions: []Partition{{TopicPartition: id.TopicPartition{Topic: "secret"}}, {Log: log}}}
+		s := Sample{Partitions: []Partition{{Topic: "secret"}, {Log: log}}}
 		may := func(name string) bool { return allowed || name != "secret" }
 		hides := s.Restrict(Access{Topic: may, Transaction: may, Quotas: allowed})
 		text, _ := json.Marshal(s)

@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
@@ -46,7 +45,7 @@ func TestLagOfAPosition(t *testing.T) {
 
 func TestTotalOmitsTopicsThatTheCallerMayNotSee(t *testing.T) {
 	in := func(topic string, log *Log) Partition {
-		return Partition{TopicPartition: id.TopicPartition{Topic: topic}, Log: log}
+		return Partition{Topic: topic, Log: log}
 	}
 	s := Sample{Partitions: []Partition{in("a", &Log{End: 1}), in("down", nil)},
 		Unsubscribed: []Partition{in("b", &Log{End: 10}), in("secret", &Log{End: 100})}}

@@ -54,7 +54,7 @@ func TestOnlyAnOrderlyCloseShowsAnExit(t *testing.T) {
 
 func TestNonMembersLeaveNoContact(t *testing.T) {
 	cs := contacts{created: time.Now()}
-	client := Peer{Identity: Identity{Directory: "x"}}
+	client := Peer{Directory: "x"}
 	cn := &conn{}
 	cs.noteFrame(client, cn)
 	cs.noteEnd(client, cn, io.EOF)

@@ -83,8 +83,7 @@ func (e *Error) Is(target error) bool {
 
 // CodeOf returns the wire code in err, or 0 when it has none.
 func CodeOf(err error) Code {
-	var e *Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		return e.Code
 	}
 	return 0
@@ -124,8 +123,7 @@ func ctxError(ctx context.Context, what string) error {
 
 // toWire turns a handler's error into what is sent.
 func toWire(err error) *Error {
-	var e *Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		return e
 	}
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {

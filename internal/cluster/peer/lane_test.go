@@ -121,7 +121,7 @@ func TestExitIsNoticedWhileALaneIsUnused(t *testing.T) {
 
 func TestReplyThatArrivesAfterAnExitDoesNotHideIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cs, b := contacts{created: time.Now()}, Peer{Member: true, Identity: Identity{Directory: "b"}}
+		cs, b := contacts{created: time.Now()}, Peer{Member: true, Directory: "b"}
 		asked, bulk := cs.now(), new(conn)
 		cs.noteFrame(b, bulk)
 		time.Sleep(time.Millisecond)

@@ -40,7 +40,7 @@ type replyReader struct {
 }
 
 func newReplyReader(from io.Reader, report func()) *replyReader {
-	r := &replyReader{transfer: transfer{report: report}, from: from}
+	r := &replyReader{report: report, from: from}
 	r.buffered = bufio.NewReaderSize(r, 64<<10)
 	return r
 }

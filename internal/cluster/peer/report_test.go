@@ -289,7 +289,7 @@ func TestReportCarriesVote(t *testing.T) {
 			return 9, nil
 		}})
 	col.Begin(9, grantAll{})
-	raw, err := col.HandleReport(context.Background(), Peer{Identity: Identity{Directory: "d"}}, (&Report{Broker: 1, Epoch: 2, Voted: 9}).encode())
+	raw, err := col.HandleReport(context.Background(), Peer{Directory: "d"}, (&Report{Broker: 1, Epoch: 2, Voted: 9}).encode())
 	if err != nil || voter != "d" || voted != 9 {
 		t.Fatalf("asked for the vote of %q in term %d: %v", voter, voted, err)
 	}

@@ -381,7 +381,7 @@ func (c *Cluster) answerJoin(nc net.Conn) error {
 	ctx, cancel := context.WithTimeout(c.ctx, 5*c.cfg.DialTimeout)
 	defer cancel()
 	answer, err := admit(ctx, question)
-	if e := (*Error)(nil); errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		refusal := append(binary.BigEndian.AppendUint16(nil, uint16(e.Code)), e.Message...)
 		return errors.Join(err, writeWelcome(nc, statusOK, refusal))
 	}

@@ -47,7 +47,7 @@ func (r *Rule) Parse(principal, operations, typ, name string) error {
 		return fmt.Errorf("%q is not a principal: use User:%s", principal, principal)
 	}
 	r.operations = nil
-	for _, word := range strings.Split(operations, ",") {
+	for word := range strings.SplitSeq(operations, ",") {
 		op, err := kmsg.ParseACLOperation(strings.TrimSpace(word))
 		if err != nil || op <= kmsg.ACLOperationAny {
 			return fmt.Errorf("unknown operation %q", word)

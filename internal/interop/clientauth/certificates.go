@@ -22,6 +22,6 @@ func (b Bundle) Certificates() (all tlsfiles.Certificates) {
 	if strings.HasSuffix(strings.ToUpper(b.Settings["security.protocol"]), "SSL") {
 		add(l, "")
 	}
-	add(loader{Bundle: Bundle{Settings: l.jaasOptions(), Files: b.Files}}, tokenEndpointPeer)
+	add(loader{Settings: l.jaasOptions(), Files: b.Files}, tokenEndpointPeer)
 	return all
 }

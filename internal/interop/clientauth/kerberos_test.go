@@ -42,10 +42,9 @@ func keytabMechanism(t *testing.T, krb5Conf string) (sasl.Mechanism, error) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return loader{Bundle: Bundle{
+	return loader{
 		Settings: map[string]string{"sasl.kerberos.service.name": "kafka", "sasl.kerberos.keytab": "keytab", "sasl.kerberos.principal": "alice@R"},
-		Files:    map[string][]byte{"krb5.conf": []byte(krb5Conf), "keytab": data},
-	}}.kerberos()
+		Files:    map[string][]byte{"krb5.conf": []byte(krb5Conf), "keytab": data}}.kerberos()
 }
 
 func TestKrb5ConfMayHaveSettingsForOtherPrograms(t *testing.T) {

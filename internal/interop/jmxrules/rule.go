@@ -212,8 +212,8 @@ func safeName(name string, lowercase bool) string {
 
 func trimReservedSuffixes(name string) string {
 	for _, suffix := range []string{"_total", "_created", "_bucket", "_info"} {
-		if strings.HasSuffix(name, suffix) {
-			return trimReservedSuffixes(strings.TrimSuffix(name, suffix))
+		if before, ok := strings.CutSuffix(name, suffix); ok {
+			return trimReservedSuffixes(before)
 		}
 	}
 	return name

@@ -59,8 +59,7 @@ func Code(err error) int16 {
 	if err == nil {
 		return codeNone
 	}
-	var e *Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		return e.Code
 	}
 	if c, ok := record.Code(err); ok {

@@ -16,15 +16,12 @@ func Name(tp id.TopicPartition) string { return fmt.Sprintf("%s-%d", tp.Topic, t
 // ParseName is the inverse of Name. It splits at the last hyphen, because topic names may contain
 // hyphens. ok is false for any other name, including those of kept, discarded and set-aside logs.
 func ParseName(name string) (topic string, partition int32, ok bool) {
-	i := strings.LastIndexByte(name, '-')
-	if i < 1 {
+	topic, number, _ := strings.CutLast(name, "-")
+	n, err := strconv.ParseInt(number, 10, 32)
+	if err != nil || state.ValidTopicName(topic) != "" {
 		return "", 0, false
 	}
-	n, err := strconv.ParseInt(name[i+1:], 10, 32)
-	if err != nil || n < 0 || state.ValidTopicName(name[:i]) != "" {
-		return "", 0, false
-	}
-	return name[:i], int32(n), true
+	return topic, int32(n), true
 }
 
 // encodedIDLength is the length of a 16-byte topic ID in base64 without padding.

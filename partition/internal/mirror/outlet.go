@@ -148,7 +148,7 @@ func (e *entry) fail(v verdict, err error) { e.verdict, e.outcome = v, failure(e
 
 // collect takes a run from each lane. Those that have more to send stay listed.
 func (o *outlet) collect() *request {
-	req := &request{encoding: encoding{own: o.session.link.env.View().OwnProducers()}}
+	req := &request{own: o.session.link.env.View().OwnProducers()}
 	var skipped, served []*lane
 	for _, l := range o.lanes {
 		if l.outlet != o { // its source leader has changed

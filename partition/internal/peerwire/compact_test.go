@@ -23,8 +23,8 @@ func fill(v reflect.Value, last *int64) {
 		v.Set(reflect.New(v.Type().Elem()))
 		fill(v.Elem(), last)
 	case v.Kind() == reflect.Struct:
-		for i := range v.NumField() {
-			fill(v.Field(i), last)
+		for _, field := range v.Fields() {
+			fill(field, last)
 		}
 	default:
 		if v.Kind() == reflect.Slice {

@@ -207,7 +207,7 @@ func nothing(*fixture) {}
 
 // sentinel returns the Kafka error in err, for comparison with ==. Other errors are returned as they are.
 func sentinel(err error) error {
-	if e := (*errcode.Error)(nil); errors.As(err, &e) {
+	if e, ok := errors.AsType[*errcode.Error](err); ok {
 		return e
 	}
 	return err
@@ -287,7 +287,7 @@ func (x *fixture) setTopicConfig(key, value string) {
 
 // mirror lets a mirror take topic t over. The next tenure is mirrored.
 func (x *fixture) mirror() {
-	m := state.Mirror{Name: "m", MirrorSettings: state.MirrorSettings{Servers: []string{"source.invalid:1"}}}
+	m := state.Mirror{Name: "m", Servers: []string{"source.invalid:1"}}
 	m.Failback = true
 	x.apply(m.Put().Body)
 	topic := topicCreation("t", testTopic, 2)

@@ -81,7 +81,7 @@ type reportSummary struct {
 }
 
 func (c comparedLogs) summarize() reportSummary {
-	own := peerLog{logReport: logReport{end: c.own}, broker: id.NoBroker}
+	own := peerLog{end: c.own, broker: id.NoBroker}
 	s := reportSummary{longest: own, longestElectable: own, all: len(c.peers) > 0, allExpected: true}
 	for _, p := range c.peers {
 		if !p.reported {

@@ -264,8 +264,8 @@ func TestLostVoteIsNotCastAgain(t *testing.T) {
 		for later, term := range []id.Term{rival.Leader().Term, rival.Leader().Term + 1} {
 			var r raft.RequestVoteResponse
 			c.must(sender.RequestVote("n1", "n1", &raft.RequestVoteRequest{
-				RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("n2"), Addr: []byte("n2")},
-				Term:      uint64(term), LastLogTerm: uint64(term), LastLogIndex: 1 << 20, LeadershipTransfer: true}, &r))
+				ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("n2"), Addr: []byte("n2"),
+				Term: uint64(term), LastLogTerm: uint64(term), LastLogIndex: 1 << 20, LeadershipTransfer: true}, &r))
 			if r.Granted != (later == 1) {
 				c.t.Errorf("vote granted %d terms after the loss: %v", later, r.Granted)
 			}

@@ -32,8 +32,8 @@ func TestVoteGoesToOneUpToDateCandidate(t *testing.T) {
 		} {
 			var r raft.RequestVoteResponse
 			c.must(sender.RequestVote("n1", "n1", &raft.RequestVoteRequest{
-				RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(step.candidate), Addr: []byte(step.candidate)},
-				Term:      term + 1, LastLogTerm: step.lastTerm, LastLogIndex: step.lastIndex, LeadershipTransfer: true}, &r))
+				ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(step.candidate), Addr: []byte(step.candidate),
+				Term: term + 1, LastLogTerm: step.lastTerm, LastLogIndex: step.lastIndex, LeadershipTransfer: true}, &r))
 			if r.Granted != step.granted {
 				c.t.Errorf("%s: granted is %v, want %v", step.what, r.Granted, step.granted)
 			}

@@ -151,7 +151,7 @@ func TestActiveNodeHasNoFurtherAction(t *testing.T) {
 // If this node turns out to be the sole voter, no report bounds what it has committed.
 func TestSoleVoterKeepsItsCatchUpTarget(t *testing.T) {
 	m := NewMachine()
-	l := Local{State: State{Lost: "test"}, ID: "a"}
+	l := Local{Lost: "test", ID: "a"}
 	m.Reported("b", report(5, "ab", 20, 1))
 	m.Done(m.Next(l))
 	m.Reported("b", report(21, "a", 21, 1))
@@ -177,7 +177,7 @@ func TestAwaitedNamesThePeersWithoutAnIntactReport(t *testing.T) {
 // Forgotten detects a rolled-back directory by naming what a peer has recorded and the node lacks.
 // The keys are {Generation, Starts, Run, Term, Index, EntryTerm}.
 func TestForgotten(t *testing.T) {
-	l := Local{State: State{Generation: 1, Starts: 5}, Run: 7, Term: 3, LogEnd: EntryID{10, 3}}
+	l := Local{Generation: 1, Starts: 5, Run: 7, Term: 3, LogEnd: EntryID{10, 3}}
 	for recorded, want := range map[Progress]string{
 		{1, 5, 7, 3, 10, 3}: "",
 		{1, 4, 8, 2, 10, 3}: "",

@@ -124,8 +124,8 @@ type avroTypes map[avroName]*avro.SchemaNode
 type avroName struct{ space, name string }
 
 func nameIn(space, name string) avroName {
-	if i := strings.LastIndexByte(name, '.'); i >= 0 {
-		return avroName{name[:i], name[i+1:]}
+	if ownSpace, last, isFull := strings.CutLast(name, "."); isFull {
+		return avroName{ownSpace, last}
 	}
 	return avroName{space, name}
 }

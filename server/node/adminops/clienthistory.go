@@ -21,7 +21,7 @@ import (
 const methodSeenClients = "console.guests"
 
 func pagesClient(c kafka.Client) console.SeenClient {
-	return console.SeenClient{Client: console.Client{ID: c.ID, Host: c.Host, Library: c.Software, Old: c.Old}, Seen: c.LastRequest}
+	return console.SeenClient{ID: c.ID, Host: c.Host, Library: c.Software, Old: c.Old, Seen: c.LastRequest}
 }
 
 // RecordClients maintains the history of clients seen. It waits until the node serves, because an

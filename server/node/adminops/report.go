@@ -44,26 +44,24 @@ func (pg *Pages) report() console.Report {
 	unready := pg.Health.Unready()
 	preventsService := func(r admin.Reason) bool { return !r.Serves }
 	r := console.Report{
-		Broker:  pg.Life.BrokerID(),
-		Serves:  !slices.ContainsFunc(unready, preventsService),
-		Reasons: append(unready, pg.Health.Unhealthy()...),
-		Free:    unknownBytes,
-		History: pg.history.Samples(console.Subject{}),
-		Removed: pg.Health.Removed(),
-		Facts: doctor.Facts{
-			Clock:    pg.Clock.Now().UnixMilli(),
-			Files:    clientports.OpenFiles(),
-			OldFiles: pg.OldFiles.Text(),
-			Warnings: slices.Concat(
-				filecache.Failures(),
-				pg.Certs.Warnings(),
-				pg.Health.Risks(),
-				pg.Health.Shortages(),
-				pg.Health.Clocks.Warnings(),
-				pg.Cluster.Warnings(),
-				pg.JMXExporter.Problems(),
-			),
-		},
+		Broker:   pg.Life.BrokerID(),
+		Serves:   !slices.ContainsFunc(unready, preventsService),
+		Reasons:  append(unready, pg.Health.Unhealthy()...),
+		Free:     unknownBytes,
+		History:  pg.history.Samples(console.Subject{}),
+		Removed:  pg.Health.Removed(),
+		Clock:    pg.Clock.Now().UnixMilli(),
+		Files:    clientports.OpenFiles(),
+		OldFiles: pg.OldFiles.Text(),
+		Warnings: slices.Concat(
+			filecache.Failures(),
+			pg.Certs.Warnings(),
+			pg.Health.Risks(),
+			pg.Health.Shortages(),
+			pg.Health.Clocks.Warnings(),
+			pg.Cluster.Warnings(),
+			pg.JMXExporter.Problems(),
+		),
 	}
 	expiring, _ := pg.Health.Expiry.Findings()
 	r.Warnings = append(r.Warnings, expiring...)

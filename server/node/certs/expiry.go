@@ -139,9 +139,9 @@ func (m *ExpiryMonitor) sources() []source {
 		return all
 	}
 	s := source{
-		Certificates: tlsfiles.Certificates{Own: tlsfiles.Chain(keys.Own), Trusted: keys.Authorities},
-		name:         "cluster.certificate",
-		remedy:       replaceFile,
+		Own: tlsfiles.Chain(keys.Own), Trusted: keys.Authorities,
+		name:   "cluster.certificate",
+		remedy: replaceFile,
 	}
 	if !keys.Foreign {
 		s.name = "cluster port"

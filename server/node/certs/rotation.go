@@ -143,10 +143,10 @@ func (cm *Manager) recipients() (live []peers.Member, away []string) {
 	v := cm.Raft.View()
 	away = []string{}
 	for _, m := range cm.Raft.Members() {
-		r := peers.Member{Addr: m.Addr}
-		r.Directory = m.ID
-		r.Broker = id.NoBroker
-		r.Votes = m.Voter
+		r := peers.Member{Addr: m.Addr,
+			Directory: m.ID,
+			Broker:    id.NoBroker,
+			Votes:     m.Voter}
 		b, known := v.BrokerByDirectory(m.ID)
 		if known {
 			r.Broker = b.ID

@@ -171,7 +171,7 @@ func TestDeadBrokerIsFencedByProbe(t *testing.T) {
 			}
 		}
 		r.set("d2", false)
-		r.deaths.PeerLost(peer.Peer{Member: true, Identity: peer.Identity{Broker: 2}})
+		r.deaths.PeerLost(peer.Peer{Member: true, Broker: 2})
 		synctest.Wait()
 		if r.liveness(2) != state.Fenced {
 			t.Fatal("not fenced at once on a lost connection")

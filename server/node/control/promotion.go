@@ -25,7 +25,7 @@ func AwaitsPromotion(v *state.View, members []raftmeta.Member, self id.Directory
 			Member:         m,
 			live:           ok && b.Liveness == state.Live,
 			controllerOnly: ok && b.ControllerOnly,
-			Reached:        Reached{Serves: true},
+			Serves:         true,
 		})
 	}
 	return nextPromotion(surveyed, v.Voters()) != nil

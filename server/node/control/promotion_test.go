@@ -17,7 +17,7 @@ func TestAwaitsPromotion(t *testing.T) {
 		s := newFakeCluster(t)
 		var members []raftmeta.Member
 		for i, role := range roles {
-			members = append(members, raftmeta.Member{Server: raftmeta.Server{ID: id.DirectoryID(fmt.Sprint("d", i+1))}, Voter: role == 'V'})
+			members = append(members, raftmeta.Member{ID: id.DirectoryID(fmt.Sprint("d", i+1)), Voter: role == 'V'})
 			if role != 'x' {
 				s.register(registration(int32(i + 1)))
 			}

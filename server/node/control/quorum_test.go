@@ -55,7 +55,7 @@ func newFakeCluster(t *testing.T) *fakeCluster {
 		Dial:    func(_ context.Context, to raftmeta.Server) error { return s.dial("d1", to) },
 	})
 	s.q.cfg.Heard = func() []raftmeta.Server { s.mu.Lock(); defer s.mu.Unlock(); return s.gossiped }
-	s.members = []raftmeta.Member{{Server: raftmeta.Server{ID: "d1", Addr: "h:1"}, Voter: true}}
+	s.members = []raftmeta.Member{{ID: "d1", Addr: "h:1", Voter: true}}
 	s.apply(&statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: "c", Level: state.MinServedLevel}}})
 	s.register(registration(1))
 	return s

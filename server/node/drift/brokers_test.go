@@ -23,7 +23,7 @@ const (
 )
 
 func published(t *testing.T, settings string) Values {
-	return (&Service{Deps: Deps{Config: parse(t, settings), ClientCAs: func() []string { return nil }}}).own()
+	return (&Service{Config: parse(t, settings), ClientCAs: func() []string { return nil }}).own()
 }
 
 // followedCluster is a node's view of brokers whose responses the test controls.

@@ -5,13 +5,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/base/id"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
 func TestUncleanableLogsGetTheRemedyForTheirError(t *testing.T) {
-	logs := slices.Repeat([]partition.Uncleanable{{TopicPartition: id.TopicPartition{Topic: "t", Partition: 3}, Err: partition.ErrStorage}}, 7)
+	logs := slices.Repeat([]partition.Uncleanable{{Topic: "t", Partition: 3, Err: partition.ErrStorage}}, 7)
 	logs[0].Err = record.ErrInvalidRecord
 	findings := describeUncleanable(logs)
 	if len(findings) != maxUncleanableFindings+1 {

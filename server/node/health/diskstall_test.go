@@ -26,7 +26,7 @@ func TestSurveyDoesNotWaitForASilentNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var nodes []raftmeta.Member
 		for _, name := range []id.DirectoryID{"working", "stalled", "late"} {
-			nodes = append(nodes, raftmeta.Member{Server: raftmeta.Server{ID: name}})
+			nodes = append(nodes, raftmeta.Member{ID: name})
 		}
 		var lateCalls atomic.Int32
 		s := &diskSurvey{ask: func(_ context.Context, d id.DirectoryID) stepaside.Condition {

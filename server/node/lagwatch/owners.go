@@ -51,14 +51,14 @@ func (a *attribution) readersOf(g *state.Group) readers {
 	named := newSender(namedAfterGroup, g.Name, "")
 	r := readers{
 		owned: map[id.TopicPartition]*reader{},
-		rest:  &reader{Owner: Owner{Group: g.Name}, senders: []sender{named}, unowned: true},
+		rest:  &reader{Group: g.Name, senders: []sender{named}, unowned: true},
 	}
 	if len(g.Members) == 0 || !v.SidesSeparate(g.Name) {
 		r.addClaims(v, g.Name)
 	}
 	for _, m := range g.Members {
 		member := newSender(kafkaMember, m.Client, m.Host)
-		owner := &reader{Owner: Owner{Group: g.Name, Member: m.ID}, senders: []sender{named, member}, polls: true}
+		owner := &reader{Group: g.Name, Member: m.ID, senders: []sender{named, member}, polls: true}
 		held, complete := heldBy(v, g, m)
 		for _, tp := range held {
 			r.owned[tp] = owner
@@ -80,7 +80,7 @@ func (r readers) addClaims(v *state.View, group string) {
 		registration, _ := v.Znode(state.GroupDir(group) + "/ids/" + member)
 		for topic, partitions := range topics {
 			for _, n := range partitions {
-				owner := &reader{Owner: Owner{Group: group, Member: member}, stopped: row.MemberViewOf(member).Unfinished()}
+				owner := &reader{Group: group, Member: member, stopped: row.MemberViewOf(member).Unfinished()}
 				claim, ok := v.Znode(state.GroupDir(group) + "/owners/" + topic + "/" + strconv.Itoa(int(n)))
 				if ok {
 					owner.Stream = state.Clip(strings.TrimPrefix(string(claim.Data), member))

@@ -201,7 +201,7 @@ func TestStreamsMemberOwnsTheInputsOfItsActiveTasks(t *testing.T) {
 	g := &state.Group{Streams: &state.StreamsGroup{Topology: &state.Topology{Subtopologies: []state.Subtopology{
 		{ID: "0", Sources: []string{"other"}}, {ID: "1", Sources: []string{"in"}, Repartitions: []state.AppTopic{{Name: "keyed"}}}}}}}
 	m := &state.Member{Streams: &state.StreamsMember{Assigned: state.Tasks{
-		Active: state.TaskSet{{Task: state.Task{Subtopology: "1", Partition: 2}}}, Standby: state.TaskSet{{Task: state.Task{Subtopology: "0"}}}}}}
+		Active: state.TaskSet{{Subtopology: "1", Partition: 2}}, Standby: state.TaskSet{{Subtopology: "0"}}}}}
 	held, _ := heldBy(state.New().View(), g, m)
 	if want := []id.TopicPartition{{Topic: "in", Partition: 2}, {Topic: "keyed", Partition: 2}}; !slices.Equal(held, want) {
 		t.Errorf("it holds %v, want %v", held, want)

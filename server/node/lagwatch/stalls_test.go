@@ -25,7 +25,7 @@ type scene struct {
 
 func (s scene) sample() *sample {
 	fetches := func() map[id.TopicPartition][]fetch { return s.Fetches }
-	return &sample{moment: moment{now: s.Now, date: s.Date, view: s.View, fetches: fetches, owners: newAttribution(s.View)},
+	return &sample{now: s.Now, date: s.Date, view: s.View, fetches: fetches, owners: newAttribution(s.View),
 		ledLog: s.Log, begin: func(groupcoord.LagKey) id.Offset { return s.Begin }, movesElsewhere: s.MovesElsewhere}
 }
 

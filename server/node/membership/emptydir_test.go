@@ -27,7 +27,7 @@ func TestVoterCallsNoNodeNewUntilItHasCaughtUp(t *testing.T) {
 		"new":                           {lifecycle.New(true, false), knowsNot},
 		"caught up":                     {caughtUp, knowsNot},
 	} {
-		mm := &Manager{Deps: Deps{Raft: unstarted, Life: c.life}}
+		mm := &Manager{Raft: unstarted, Life: c.life}
 		got, err := mm.handleKnows(t.Context(), peer.Peer{}, nil)
 		if err != nil || string(got) != string(c.want) {
 			t.Errorf("%s: got %q, %v; want %q", name, got, err, c.want)

@@ -25,7 +25,7 @@ func TestDialUpdatesTheAddressBook(t *testing.T) {
 		return c
 	}
 	a, b, c := port("a"), port("b"), port("c")
-	nw := New(Deps{Cluster: a, Dir: &datadir.Dir{Identity: datadir.Identity{Directory: "a"}}})
+	nw := New(Deps{Cluster: a, Dir: &datadir.Dir{Directory: "a"}})
 	right, other := b.Addr().String(), "localhost"+b.Addr().String()[len("127.0.0.1"):]
 	for _, at := range []struct{ known, dialled, then string }{
 		{"", right, right},

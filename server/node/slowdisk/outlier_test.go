@@ -77,7 +77,7 @@ func TestRecovery(t *testing.T) {
 }
 
 func TestRelapsesBackOff(t *testing.T) {
-	r := run{outlierDetector: outlierDetector{MaxProbation: 5 * time.Minute}}
+	r := run{MaxProbation: 5 * time.Minute}
 	relapse := func(probation int) {
 		t.Helper()
 		r.secondsUntilChange(slow)

@@ -23,7 +23,7 @@ var second = Claim{Generation: 2, ClusterID: "a", Owner: "x"}
 func withClaim(t *testing.T, pointGeneration int64) *storetest.Memory {
 	s := storetest.New()
 	must(t, Create(t.Context(), s, second))
-	point := &format.Point{PointInfo: format.PointInfo{Round: format.Round{Generation: pointGeneration}}, ClusterID: "of the point"}
+	point := &format.Point{Round: format.Round{Generation: pointGeneration}, ClusterID: "of the point"}
 	must(t, format.WritePoint(t.Context(), s, point))
 	for _, key := range []string{"generations/03", "generations/99999999999999999999", "generations/notes"} {
 		must(t, s.Put(t.Context(), key, nil))

@@ -32,7 +32,7 @@ func TestBlockMustMatchItsIndexEntry(t *testing.T) {
 		"negative length":       {trailerSize, -abortSize, 1, version, store.ErrCorrupt},
 	} {
 		data := binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(nil, c.aborts), c.version)
-		b := Block{Span: Span{Bytes: c.bytes}, Size: c.size, CRC: crc32.Checksum(data, crc32.MakeTable(crc32.Castagnoli))}
+		b := Block{Bytes: c.bytes, Size: c.size, CRC: crc32.Checksum(data, crc32.MakeTable(crc32.Castagnoli))}
 		if _, _, err := b.Decode(binary.BigEndian.AppendUint32(data, b.CRC)); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v", name, err)
 		}

@@ -20,7 +20,7 @@ func must[T any](value T, err error) T {
 
 // segmentAt describes an object with one block and one offset.
 func segmentAt(offset id.Offset, key string) Segment {
-	return Segment{}.With(Block{Span: Span{Base: offset, End: offset + 1, Bytes: 1}, Key: key})
+	return Segment{}.With(Block{Base: offset, End: offset + 1, Bytes: 1, Key: key})
 }
 
 // pagedEnd is the end of pagedManifest, which has two pages and one more segment.

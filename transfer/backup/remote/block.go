@@ -96,7 +96,7 @@ func (r *Reader) loadBlock(ctx context.Context, ref format.Block) (*block, int64
 		r.logFailure(ctx, fmt.Errorf("offsets %d to %d: %w", ref.Base, ref.End-1, err))
 		return nil, 0, err
 	}
-	b := &block{RemoteBlock: tier.RemoteBlock{Batches: batches, Aborted: aborted, End: ref.End}}
+	b := &block{Batches: batches, Aborted: aborted, End: ref.End}
 	b.refs.Store(1)
 	b.Consumed = func() { r.blocks.consumed(ref) }
 	b.Release = func() {

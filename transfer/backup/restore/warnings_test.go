@@ -45,7 +45,7 @@ func TestClusterRestoreNamesWhatItCannotBringBack(t *testing.T) {
 	threads := &pb.ConfigEntry{Name: "log.cleaner.threads", Value: "2"}
 	f.saved = []*pb.Command{
 		setConfig("brokers", "1", threads), setConfig("brokers", "2"), setConfig("brokers", state.AllBrokers, threads),
-		(&state.Mirror{Name: "m", MirrorSettings: state.MirrorSettings{Servers: []string{"source:9092"}}}).Put(),
+		(&state.Mirror{Name: "m", Servers: []string{"source:9092"}}).Put(),
 	}
 	topics := []format.Topic{f.topic("tiered", 1, format.Chain{Tiered: true}), f.topic("expired", 2, format.Chain{Tiered: true, Start: 7})}
 	for i := range byte(5) {
@@ -71,13 +71,13 @@ func TestExcludedTopicIsRestoredOnlyFromANamedPoint(t *testing.T) {
 	wantError(t, err, "as it was before that, pass --at "+before.Name())
 	_, err = f.Topic(t.Context(), backupapi.Request{Topic: "never"})
 	wantError(t, err, "no matching recovery point has its records")
-	must(f.Topic(t.Context(), backupapi.Request{Topic: "t", Selector: backupapi.Selector{Point: before.Name()}}))
+	must(f.Topic(t.Context(), backupapi.Request{Topic: "t", Point: before.Name()}))
 }
 
 func TestTopicIsFoundInAnEarlierGeneration(t *testing.T) {
 	f := newFixture(t)
 	earlier := f.point(format.PointInfo{}, f.topic("t", 1, format.Chain{}))
-	f.check(format.WritePoint(t.Context(), f.Store, &format.Point{PointInfo: format.PointInfo{Round: format.Round{Generation: 2}}}))
+	f.check(format.WritePoint(t.Context(), f.Store, &format.Point{Round: format.Round{Generation: 2}}))
 	if got := must(f.Topic(t.Context(), backupapi.Request{Topic: "t"})).Restore.Point; got != earlier.API() {
 		t.Errorf("%+v", got)
 	}
@@ -221,6 +221,6 @@ func TestProgressFollowsARestoreToItsEnd(t *testing.T) {
 	wantWarning(t, must(f.Topic(t.Context(), req)), "already finished", "another name with --as")
 
 	second := f.point(format.PointInfo{}, f.topic("t", 1, format.Chain{}))
-	_, err = f.Topic(t.Context(), backupapi.Request{Topic: "t", Selector: backupapi.Selector{At: second.Time()}})
+	_, err = f.Topic(t.Context(), backupapi.Request{Topic: "t", At: second.Time()})
 	wantError(t, err, "already restored from recovery point "+first.Name())
 }

@@ -144,7 +144,7 @@ func addPoint(s *verify.Subject, p *format.Point) {
 func rowLogs(v *state.View) (logs []verify.Log) {
 	for key, row := range v.Tiers {
 		if t, ok := v.TopicByID(key.Topic); ok && row.Start < row.End {
-			manifest := format.ManifestRef{Key: row.Manifest, Span: format.Span{Base: row.Start, End: row.End}}
+			manifest := format.ManifestRef{Key: row.Manifest, Base: row.Start, End: row.End}
 			logs = append(logs, verify.Log{
 				Topic:     t.Name,
 				Partition: key,

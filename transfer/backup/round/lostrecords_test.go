@@ -84,7 +84,7 @@ func TestEachLossIsRecordedOnceUntilItsTopicIsRestored(t *testing.T) {
 		}
 		expect(first.Key()+" a[0]", first.Key()+" b[0]", second.Key()+" a[0]")
 
-		must(c.restores().Topic(t.Context(), backupapi.Request{Topic: "a", As: "copy", Selector: backupapi.Selector{Point: first.Name()}}))
+		must(c.restores().Topic(t.Context(), backupapi.Request{Topic: "a", As: "copy", Point: first.Name()}))
 		expect(first.Key()+" a[0]", first.Key()+" b[0]", second.Key()+" a[0]")
 		c.finishRestore("copy", 20)
 		expect(first.Key()+" b[0]", second.Key()+" a[0]")

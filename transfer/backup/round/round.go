@@ -82,7 +82,7 @@ func (l *Leader) backUp(ctx context.Context) (out outcome, err error) {
 	if err := l.own(ctx); err != nil {
 		return out, err
 	}
-	p := &format.Point{PointInfo: format.PointInfo{TimeMs: l.pointTimeMs()}}
+	p := &format.Point{TimeMs: l.pointTimeMs()}
 	p.Round, err = l.barrier(ctx)
 	if err != nil {
 		return out, err

@@ -29,7 +29,7 @@ func (j *job) extend(ctx context.Context, c format.Chain, stop func() bool) (for
 	c.End, c.Tail = max(c.End, c.Start), endingAbove(c.Tail, c.Start)
 	c.MergedEnd = min(c.MergedEnd, c.End) // resume may have dropped the tail
 	if c.Manifest.End <= c.Start {
-		c.Manifest = format.ManifestRef{Span: format.Span{Base: c.Start, End: c.Start}, LastEpoch: -1}
+		c.Manifest = format.ManifestRef{Base: c.Start, End: c.Start, LastEpoch: -1}
 	}
 	// canRead is false if compaction has removed tombstones from that offset on which c needs.
 	if c.End < j.cut.End && !j.canRead(&c, c.End) {

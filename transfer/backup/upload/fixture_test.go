@@ -192,7 +192,7 @@ func newPartition(t *testing.T, mirrored bool) *partition {
 		Configs: []*pb.ConfigEntry{{Name: "remote.storage.enable", Value: "true"}},
 	}
 	if mirrored {
-		p.do((&state.Mirror{Name: "m", MirrorSettings: state.MirrorSettings{Servers: []string{"source:9092"}}}).Put())
+		p.do((&state.Mirror{Name: "m", Servers: []string{"source:9092"}}).Put())
 		p.do(&pb.Command{Body: &pb.Command_MirrorTopic{MirrorTopic: &pb.MirrorTopic{Mirror: "m", Topic: topic}}})
 	} else {
 		p.do(&pb.Command{Body: &pb.Command_CreateTopic{CreateTopic: topic}})

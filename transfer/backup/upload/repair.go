@@ -28,7 +28,7 @@ func (j *job) preferRepairedRow(ctx context.Context, c format.Chain) (format.Cha
 	if err != nil {
 		return c, err
 	}
-	lostInRow, err := j.lostOffsets(ctx, format.ManifestRef{Key: j.row.Manifest, Span: format.Span{Base: j.row.Start, End: j.row.End}})
+	lostInRow, err := j.lostOffsets(ctx, format.ManifestRef{Key: j.row.Manifest, Base: j.row.Start, End: j.row.End})
 	if err != nil || lostInRow >= lostInChain {
 		return c, err
 	}

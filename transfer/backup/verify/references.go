@@ -68,10 +68,10 @@ func compareReferences(a, b Reference) int {
 // walk visits every reference of s, one at a time.
 func (c *Checker) walk(ctx context.Context, s Subject, visit func(r Reference, unreadable bool)) error {
 	for _, key := range s.Points {
-		visit(Reference{Ref: format.Ref{Key: key}}, false)
+		visit(Reference{Key: key}, false)
 	}
 	for _, key := range s.Snapshots {
-		visit(Reference{Ref: format.Ref{Key: key, Kind: format.SnapshotKind}}, false)
+		visit(Reference{Key: key, Kind: format.SnapshotKind}, false)
 	}
 	var mu sync.Mutex
 	locked := func(r Reference, unreadable bool) {

@@ -23,7 +23,7 @@ var existenceTests = []string{`stat .*`}
 // agentlessJob returns a job whose agent exits at once.
 func agentlessJob(dir string) *Job {
 	return &Job{
-		Member: Member{Node: 1, Attempt: "new"}, Brokers: []id.BrokerID{1}, ControlFiles: ControlFiles{dir, dir},
+		Node: 1, Attempt: "new", Brokers: []id.BrokerID{1}, ControlFiles: ControlFiles{dir, dir},
 		Self: process.Command{Path: "true", Env: os.Environ(), Dir: dir, UID: uint32(os.Geteuid())},
 	}
 }

@@ -185,8 +185,8 @@ func TestParticipantMovesOnlyWhenTheCoordinatorIncludesAndPausesIt(t *testing.T)
 
 func TestCoordinatorAbortsIfAMemberLeavesTheAttempt(t *testing.T) {
 	for _, report := range []State{
-		{Member: Member{Node: 2, Attempt: "a"}, Phase: Aborting},
-		{Member: Member{Node: 2, Attempt: "next"}, Phase: Voted},
+		{Node: 2, Attempt: "a", Phase: Aborting},
+		{Node: 2, Attempt: "next", Phase: Voted},
 	} {
 		coordinator := newModel(t).hosts[0]
 		coordinator.Phase = Voted

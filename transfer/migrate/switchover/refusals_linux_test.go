@@ -39,7 +39,7 @@ func TestAbortThawsKafkaDespiteOtherFailures(t *testing.T) {
 }
 
 func TestNodeMayServeOnlyBehindTheStartGuard(t *testing.T) {
-	h := &host{Job: Job{ControlFiles: ControlFiles{filepath.Join(t.TempDir(), "unmounted"), t.TempDir()}}}
+	h := &host{ControlFiles: ControlFiles{filepath.Join(t.TempDir(), "unmounted"), t.TempDir()}}
 	expectError(t, h.commit(t.Context()), "unmounted")
 	if h.ControlFiles.Committed() {
 		t.Error("the node may serve")
@@ -49,8 +49,8 @@ func TestNodeMayServeOnlyBehindTheStartGuard(t *testing.T) {
 // idleAgent returns the agent of a host without servers. Node 1 coordinates.
 func idleAgent(t *testing.T, node id.BrokerID, p Phase) *agent {
 	dir := t.TempDir()
-	h := &host{Job: Job{ControlFiles: ControlFiles{dir, dir}}, agentDir: AgentDir(dir), log: slog.NewLogLogger(slog.DiscardHandler, 0)}
-	return &agent{host: h, machine: newMachine(State{Member: Member{Node: node}, Phase: p}, []id.BrokerID{1, 2}), stopWork: func() {}}
+	h := &host{ControlFiles: ControlFiles{dir, dir}, agentDir: AgentDir(dir), log: slog.NewLogLogger(slog.DiscardHandler, 0)}
+	return &agent{host: h, machine: newMachine(State{Node: node, Phase: p}, []id.BrokerID{1, 2}), stopWork: func() {}}
 }
 
 func TestPhaseThatCannotBeStoredHasNoEffect(t *testing.T) {
@@ -143,7 +143,7 @@ func TestOverduePauseIsNotCommitted(t *testing.T) {
 }
 
 func TestNothingPausesWithoutAnyZooKeeperHost(t *testing.T) {
-	m := newMachine(State{Member: Member{Node: 1}, Phase: Joining}, []id.BrokerID{1})
+	m := newMachine(State{Node: 1, Phase: Joining}, []id.BrokerID{1})
 	m.advance()
 	if m.Phase != Joining {
 		t.Errorf("the coordinator is %s", m.Phase)

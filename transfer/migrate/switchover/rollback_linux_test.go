@@ -233,7 +233,7 @@ func TestDeadlinesOfARollback(t *testing.T) {
 			a.machine.Paused = c.phase == Voted
 			if c.phase != Joining {
 				a.machine.Members = map[id.BrokerID]string{1: "", 2: ""}
-				a.machine.reports[2] = State{Member: Member{Node: 2, NodeStopped: c.otherStopped}}
+				a.machine.reports[2] = State{Node: 2, NodeStopped: c.otherStopped}
 			}
 			a.stored = Status{State: a.machine.State, PausedAt: time.Now()}
 			signaled, cancel := context.WithTimeout(t.Context(), time.Hour)
@@ -248,7 +248,7 @@ func TestDeadlinesOfARollback(t *testing.T) {
 
 func TestRollbackWaitsForAllButTheSpareZooKeeperServers(t *testing.T) {
 	for spare, want := range []string{"[ZooKeeper server 2 ZooKeeper server 3]", "[ZooKeeper server 2 ZooKeeper server 3]", "[]"} {
-		m := newMachine(State{Member: Member{Node: 1, Server: 1, Ensemble: []int{1, 2, 3}, Spare: spare}, Phase: Joining}, []id.BrokerID{1})
+		m := newMachine(State{Node: 1, Server: 1, Ensemble: []int{1, 2, 3}, Spare: spare, Phase: Joining}, []id.BrokerID{1})
 		if got := fmt.Sprint(m.awaited()); got != want {
 			t.Errorf("with %d spare, it waits for %s", spare, got)
 		}

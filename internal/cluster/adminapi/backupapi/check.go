@@ -29,7 +29,7 @@ func (r Request) Check(action Action) error {
 		}
 		used = Request{Selector: r.Selector, Topic: r.Topic, As: r.As, SkipCorrupt: r.SkipCorrupt, WithOffsets: r.WithOffsets, DryRun: r.DryRun}
 	case Release:
-		used = Request{Selector: Selector{Point: r.Point}, DryRun: r.DryRun}
+		used = Request{Point: r.Point, DryRun: r.DryRun}
 	case Progress:
 		used = Request{Topic: r.Topic}
 	default:

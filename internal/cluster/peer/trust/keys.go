@@ -213,7 +213,7 @@ func (k *Keys) Read(shown []*x509.Certificate, now time.Time) (Card, error) {
 		at = own.NotBefore
 	}
 	if err := tlsfiles.TrustRoots(k.Authorities).Verify(shown, at, x509.ExtKeyUsageAny); err != nil {
-		if unknown := (x509.UnknownAuthorityError{}); errors.As(err, &unknown) {
+		if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
 			if slices.ContainsFunc(k.Authorities, func(a *x509.Certificate) bool { return bytes.Equal(a.RawSubject, own.RawIssuer) }) {
 				return Card{}, ErrOtherAuthority
 			}

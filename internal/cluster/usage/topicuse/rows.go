@@ -70,7 +70,7 @@ func (m *merger) add(u Use) *application {
 	u.Group = ""
 	a := m.all[u.Key]
 	if a == nil {
-		a = &application{Use: Use{Key: u.Key}}
+		a = &application{Key: u.Key}
 		m.all[u.Key] = a
 		if u.Role == Consumer {
 			at := location{u.Topic, u.Host}

@@ -33,7 +33,7 @@ func writeMessages() error {
 	}
 	req := &pluginpb.CodeGeneratorRequest{
 		FileToGenerate: []string{"state.proto"},
-		Parameter:      proto.String("paths=source_relative"),
+		Parameter:      new("paths=source_relative"),
 		ProtoFile:      []*descriptorpb.FileDescriptorProto{protodesc.ToFileDescriptorProto(files[0])},
 	}
 	in, err := proto.Marshal(req)

@@ -21,9 +21,8 @@ func newCredentials(s objectstore.Store) *credentials.Credentials {
 	case objectstore.Instance:
 		p = strictProvider{&credentials.IAM{Client: &http.Client{Timeout: s.Timeout / 2}}, "attach an IAM role to the instance, task or pod"}
 	default:
-		p.Provider = &credentials.Static{Value: credentials.Value{
-			AccessKeyID: s.AccessKeyID, SecretAccessKey: s.SecretAccessKey, SignerType: credentials.SignatureV4,
-		}}
+		p.Provider = &credentials.Static{
+			AccessKeyID: s.AccessKeyID, SecretAccessKey: s.SecretAccessKey, SignerType: credentials.SignatureV4}
 	}
 	return credentials.New(p)
 }
