@@ -15,6 +15,11 @@ import (
 
 // The report relates a finding to a fault only if that fault reached the application, and met the instance or moved
 // the partition in question. This affects no verdict.
+//
+// An injection is the record of one fault, and its Lanes name the nodes or instances that it hit, such as "billing/2".
+// The evidence of a loss says whether the application itself reported on the record (Reported), when the partition
+// changed its owner (Handover), and whether the loss adjoins a duplicate or poison record (BesideExtra). C1 is the
+// cluster's check of lost records, and "NAME/lost" an application's.
 
 const (
 	// inFlightTime is how long before a fault a program may have taken on the records that the fault loses.

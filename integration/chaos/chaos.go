@@ -118,10 +118,10 @@ func (c *chaos) execute(ctx context.Context) {
 	// The witness is an additional workload on real disks. It remembers which of its records were acknowledged.
 	stopWitness := func() {}
 	if c.cluster.disks != nil {
-		c.injector.real = &diskInjector{cluster: &c.cluster, random: rand.New(rand.NewPCG(c.Seed, 2)), screen: c.screen}
-		c.injector.real.witness, stopWitness = startWitness(&c.t, c.cluster.Brokers(), witnessPartitions(c.Config.Device))
+		c.injector.realDisks = &diskInjector{cluster: &c.cluster, random: rand.New(rand.NewPCG(c.Seed, 2)), screen: c.screen}
+		c.injector.realDisks.witness, stopWitness = startWitness(&c.t, c.cluster.Brokers(), witnessPartitions(c.Config.Device))
 		defer stopWitness()
-		c.injector.real.awaitWriteCache(c.Config.Device)
+		c.injector.realDisks.awaitWriteCache(c.Config.Device)
 	}
 	stopHealth := c.checkHealth(c.replicas())
 	defer stopHealth()
@@ -145,7 +145,7 @@ func (c *chaos) execute(ctx context.Context) {
 	}
 	stopWitness()
 	// cuts counts the power cuts. Without one, C18 (each disk keeps what it acknowledged) has checked nothing.
-	if real := c.injector.real; real != nil && real.cuts > 0 {
+	if real := c.injector.realDisks; real != nil && real.cuts > 0 {
 		real.requireCutOfWriteCache()
 		c.ran("C18")
 	}

@@ -28,6 +28,11 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
+// This file starts the cluster that a plan needs, and queries its nodes. The embedded backend says what runs: kafka
+// is Apache Kafka, zooKeeper its version 1.1.1, and compared any system of a side-by-side comparison. In
+// harness.Options, Struck selects the binary with hooks for faults, and Proxied puts proxies on the links between the
+// nodes. needs asks whether any kind of fault in the plan (kinds.go) has a property.
+
 // cluster is the cluster under test, with a client for observing it.
 type cluster struct {
 	*harness.Cluster

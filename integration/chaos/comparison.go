@@ -17,6 +17,10 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/rig/audit"
 )
 
+// This file runs one plan on this build and on its rivals, which AGAINST names: Apache Kafka or other builds of
+// barnabas. Each system is a backend. The result is a table of measures, such as lost records or the longest wait,
+// with a column for each run.
+
 //go:embed comparison.html
 var comparisonText string
 

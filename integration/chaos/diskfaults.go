@@ -18,6 +18,8 @@ import (
 )
 
 // Corruption and loss of a stopped node's disk. The guarantees cover one bad disk at a time.
+//
+// The methods that take a step begin or end a fault on the node that it names; kinds.go pairs them.
 
 // wipe kills a node once its data is redundant. The caller or the fault's end action alters the
 // disk.

@@ -10,6 +10,9 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/rig/plan"
 )
 
+// This file draws a random plan from a seed. kinds (kinds.go) gives each fault's range of durations. A disturbance is
+// a fault of an application's connections or input, and a job is a plan that is fitted to the system under test.
+
 const (
 	// meanPause is the mean time between two faults.
 	meanPause = 5 * time.Second

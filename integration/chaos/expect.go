@@ -13,6 +13,10 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/rig/harness"
 )
 
+// This file has the checks that a strict plan makes of single faults; kinds.go assigns them. A step is one fault on
+// one node, and c.load is the built-in workload. The prefix "C19: " selects the report's row for a failure
+// (checks.go).
+
 // An expectation is what one kind of fault must or must not cause, beyond what the clients always
 // check. It runs before the fault begins. atPeak runs just before the fault ends, and afterwards
 // when it has ended; either may be nil.

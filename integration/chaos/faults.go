@@ -19,7 +19,7 @@ import (
 type injector struct {
 	*cluster
 	corrupter audit.Corrupter
-	real      *diskInjector // nil unless the disks are real
+	realDisks *diskInjector // nil unless the disks are real
 	topics    []string      // topics that retain every record
 
 	overlay overlay
@@ -37,10 +37,10 @@ type injector struct {
 func (x *injector) kill(s step) { x.powerOff(x.targets(s)) }
 
 func (x *injector) powerOff(nodes []*harness.Node) {
-	if x.real != nil {
-		x.real.mu.Lock()
-		defer x.real.mu.Unlock()
-		x.real.cutPower(nodes)
+	if x.realDisks != nil {
+		x.realDisks.mu.Lock()
+		defer x.realDisks.mu.Unlock()
+		x.realDisks.cutPower(nodes)
 		return
 	}
 	for _, n := range nodes {

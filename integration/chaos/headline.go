@@ -10,6 +10,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
+// This file words the verdict of a run from its checks: a clause for each application and for the cluster, and the
+// headline that joins them. Of the cluster's checks (checks.go), C1 finds acknowledged records that clients cannot
+// read, and C18 those that a single disk has lost.
+
 // maxClauses bounds the programs that a headline names. The table below it has all.
 const maxClauses = 2
 

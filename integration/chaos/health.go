@@ -44,8 +44,8 @@ func watchHealth(client *kgo.Client, admins, topics []string, limit time.Duratio
 	return func() { cancel(); wg.Wait() }
 }
 
-// checkHealth runs C17 until stop is called. Kafka and earlier versions do not promise it, and in a
-// comparison its probes would load only some systems.
+// checkHealth creates canaryTopic, and checks that the nodes' health endpoints report outages (C17) until stop is
+// called. Kafka and earlier versions do not promise that, and in a comparison the probes would load only some systems.
 func (c *chaos) checkHealth(replicas int16) (stop func()) {
 	if c.cluster.kafka || c.cluster.earlier || c.cluster.compared {
 		return func() {}

@@ -13,6 +13,9 @@ import (
 
 // A broker fault that begins while an application is idle does not test that application, so the report does not
 // count it. Nor does it count a fault of an application that found nothing to affect. This affects no verdict.
+//
+// This file marks those faults among the report's Events, each an injection (watch.go), and words what they left
+// untested.
 
 // idlePeriod is a time in which an application had work to do, and did none.
 type idlePeriod struct {

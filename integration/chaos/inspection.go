@@ -16,6 +16,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
+// This file has the last checks of a run, on the nodes' disks. C12, C13 and C15 name rows of the report (checks.go).
+// The cluster's field earlier means that it was bootstrapped by an earlier build, and zooKeeper that it is Kafka
+// 1.1.1.
+
 // inspection checks the nodes after the workload has stopped.
 type inspection struct {
 	*cluster

@@ -13,6 +13,11 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/rig/plan"
 )
 
+// This file has the table of all kinds of fault, by the names that plans use. Package plan defines what each means
+// (plan.Faults), and the table adds how to begin and end it on real processes. The injector acts on nodes; its impose
+// and heal apply and remove the effects on links, disks and clocks that plan.Faults describes. A disturbance acts on
+// an application's connections or input instead. A strict plan (Plan.Strict) also checks each kind's expectation.
+
 // kind is how this program injects a plan.Fault.
 type kind struct {
 	plan.Fault

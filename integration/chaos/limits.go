@@ -14,6 +14,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/clock"
 )
 
+// This file enforces the Limits of a plan: how often the groups of the built-in workload (c.load) may rebalance, and
+// how long a failover from the node of a fault's step may take. The prefix "C19: " selects the report's row
+// (checks.go).
+
 // countRebalances waits until the groups have formed. The returned function checks the number of
 // rebalances since then.
 func (c *chaos) countRebalances(ctx context.Context) (verifyCount func()) {

@@ -22,6 +22,9 @@ import (
 )
 
 // A comparison measures each cluster only through its client ports, so that all are measured alike.
+//
+// This file takes those measures while the plan's faults play. C1, C13 and C21 name checks of the report (checks.go),
+// and c.load is the built-in workload of `barnabas verify`.
 
 const (
 	ofCluster = "cluster" // the subject of its measures

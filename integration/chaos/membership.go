@@ -14,7 +14,8 @@ import (
 )
 
 // Membership changes, performed with the commands of docs/guide/operations.md and
-// docs/guide/recovery.md.
+// docs/guide/recovery.md. The methods that take a step begin or end an event on the node that it names; kinds.go
+// pairs them. x.absent holds the nodes that are not members.
 
 // operate retries a `barnabas cluster` subcommand until it succeeds and prints wanted. It competes
 // with clients that create topics and reassign partitions.

@@ -13,6 +13,10 @@ import (
 )
 
 // Faults may overlap. Those of links combine; a process, a disk or a clock has one fault at a time.
+//
+// A step is one fault on one node or application instance. It claims the resource that its kind uses. The overlay
+// then applies the sum of the active steps: to links through the proxy (x.Net), and to a node through Strike, which
+// writes the fault file that the hooks in its binary read.
 
 // claimWait lets a fault begin at the time at which another on the same resource ends.
 const claimWait = 2 * time.Second
@@ -73,7 +77,7 @@ func (x *injector) claimsOf(s step) (wanted []claim) {
 		return []claim{{instance: s.instance}}
 	case k.stopsOthers:
 		nodes = x.members()
-	case x.real != nil: // the end of a disk fault may reboot the node
+	case x.realDisks != nil: // the end of a disk fault may reboot the node
 		k.Uses = plan.Process
 	}
 	for _, n := range nodes {

@@ -19,7 +19,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// Partial failures: the cluster must recover while the fault lasts.
+// This file has partial failures, from which the cluster must recover while they last: a link that drops large
+// packets, the loss of a rack, and one slow disk. The injector's methods begin or end a fault (kinds.go), and a step
+// names its node. Those of chaos are expectations (expect.go), whose result atPeak runs just before the fault ends.
+// They probe the cluster with writes to canaryTopic, which the workload does not use.
 
 // defaultRacks holds broker.rack in the order of the nodes. The first three are the initial voters.
 const defaultRacks = "aabccbabc"

@@ -75,18 +75,18 @@ type diskInjector struct {
 
 // onRealDisk adapts an action of a fault that has no simulated form.
 func onRealDisk(action func(*diskInjector, []*harness.Node)) func(*injector, step) {
-	return func(x *injector, s step) { action(x.real, x.targets(s)) }
+	return func(x *injector, s step) { action(x.realDisks, x.targets(s)) }
 }
 
 // byDisk selects the action for the run's kind of disk.
 func byDisk(simulated func(*injector, step), real func(*diskInjector, []*harness.Node)) func(*injector, step) {
 	return func(x *injector, s step) {
-		if x.real == nil {
+		if x.realDisks == nil {
 			simulated(x, s)
 		} else {
-			x.real.mu.Lock()
-			defer x.real.mu.Unlock()
-			real(x.real, x.targets(s))
+			x.realDisks.mu.Lock()
+			defer x.realDisks.mu.Unlock()
+			real(x.realDisks, x.targets(s))
 		}
 	}
 }

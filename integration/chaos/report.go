@@ -20,6 +20,11 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
+// This file assembles the report of a finished run, and writes it as text, HTML, JSON and JUnit XML. Its input is the
+// checks (checks.go), the watcher's timeline of faults and samples (watch.go), and the applications' results.
+// headline.go words the summary, and causes.go relates losses to faults. The exported methods serve the template
+// report.html.
+
 // version is the commit. make sets it.
 var version = "a build of this tree"
 
@@ -105,8 +110,8 @@ func (c *chaos) report() report {
 	if slices.ContainsFunc(r.Samples, func(s sample) bool { return s.Stall > time.Second }) {
 		r.Statistics = append(r.Statistics, r.longestWait())
 	}
-	if x := c.injector; x != nil && x.real != nil {
-		r.Statistics = append(r.Statistics, fmt.Sprintf("Power cuts on %s: %d. Write errors: %d.", x.fileSystem, x.real.cuts, x.real.writeErrors))
+	if x := c.injector; x != nil && x.realDisks != nil {
+		r.Statistics = append(r.Statistics, fmt.Sprintf("Power cuts on %s: %d. Write errors: %d.", x.fileSystem, x.realDisks.cuts, x.realDisks.writeErrors))
 	}
 	r.Statistics = append(r.Statistics, c.appResult.Readings...)
 	if names := c.appResult.Unbuffered; names != nil {

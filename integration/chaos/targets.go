@@ -14,6 +14,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/clock"
 )
 
+// This file turns the target of a plan's event, such as the controller or a partition's leader, into the nodes or
+// application instances that have that role now. The result is a step for each (kinds.go). In a strict plan, a long
+// fault of one node is held: it also lasts until the clients have made progress.
+
 // resolve returns a step for each node or instance that the event targets now.
 func (c *chaos) resolve(ctx context.Context, e plan.Event) (steps []step, err error) {
 	target, err := c.Target(e)

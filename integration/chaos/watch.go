@@ -17,20 +17,20 @@ import (
 )
 
 // watcher records the timeline of a run and displays its live status.
-// mu guards the fields that follow it. named is indexed by node ID minus 1, and holds the results of
-// cluster.leaderAt.
+// mu guards the fields that follow it. reportedLeaders is indexed by node ID minus 1, and holds the results of
+// cluster.leaderAt, which is silent for a node that does not respond.
 type watcher struct {
 	cluster *cluster
 	numbers func() verify.Numbers
 	screen  *verify.Screen
 	begun   time.Time
 
-	mu      sync.Mutex
-	leads   int         // last agreed Raft leader; 0 before the first
-	named   []int32     // the leader that each node last reported
-	events  []injection // in the order of their starts
-	skipped []string    // the events that could not be injected, and why
-	samples []sample
+	mu              sync.Mutex
+	leads           int         // last agreed Raft leader; 0 before the first
+	reportedLeaders []int32     // the leader that each node last reported
+	events          []injection // in the order of their starts
+	skipped         []string    // the events that could not be injected, and why
+	samples         []sample
 }
 
 // injection is the record of a step that has run.
@@ -56,7 +56,7 @@ type sample struct {
 
 // watch starts a watcher. After stop, events and samples need no lock.
 func watch(c *cluster, numbers func() verify.Numbers, screen *verify.Screen) (w *watcher, stop func()) {
-	w = &watcher{cluster: c, numbers: numbers, screen: screen, begun: time.Now(), named: make([]int32, len(c.Nodes))}
+	w = &watcher{cluster: c, numbers: numbers, screen: screen, begun: time.Now(), reportedLeaders: make([]int32, len(c.Nodes))}
 	ctx, cancel := context.WithCancel(context.Background())
 	var watching sync.WaitGroup
 	watching.Go(func() { w.sample(ctx) })
@@ -144,8 +144,8 @@ func (w *watcher) sample(ctx context.Context) {
 		}
 		now := w.numbers()
 		w.mu.Lock()
-		w.samples = append(w.samples, sample{time.Since(w.begun), agreedLeader(w.named), now})
-		lines := []string{now.Line(before, time.Second), statusLine(w.named)}
+		w.samples = append(w.samples, sample{time.Since(w.begun), agreedLeader(w.reportedLeaders), now})
+		lines := []string{now.Line(before, time.Second), statusLine(w.reportedLeaders)}
 		for _, e := range w.events {
 			if e.Until == 0 {
 				lines = append(lines, "now: "+e.What)
@@ -184,15 +184,15 @@ func agreedLeader(named []int32) int {
 	return 0
 }
 
-// pollLeader keeps named[i] current until ctx ends.
+// pollLeader keeps reportedLeaders[i] current until ctx ends.
 func (w *watcher) pollLeader(ctx context.Context, i int, node *kgo.Broker) {
 	for more := true; more; more = clock.Sleep(ctx, 250*time.Millisecond) {
 		asked, cancel := context.WithTimeout(ctx, time.Second)
 		whom := w.cluster.leaderAt(asked, node)
 		cancel()
 		w.mu.Lock()
-		w.named[i] = whom
-		w.leads = cmp.Or(agreedLeader(w.named), w.leads)
+		w.reportedLeaders[i] = whom
+		w.leads = cmp.Or(agreedLeader(w.reportedLeaders), w.leads)
 		w.mu.Unlock()
 	}
 }
@@ -201,8 +201,8 @@ func (w *watcher) pollLeader(ctx context.Context, i int, node *kgo.Broker) {
 func (w *watcher) responsive(node int) int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.named[node-1] != silent {
+	if w.reportedLeaders[node-1] != silent {
 		return node
 	}
-	return cmp.Or(1+slices.IndexFunc(w.named, func(whom int32) bool { return whom != silent }), node)
+	return cmp.Or(1+slices.IndexFunc(w.reportedLeaders, func(whom int32) bool { return whom != silent }), node)
 }

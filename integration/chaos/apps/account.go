@@ -8,6 +8,10 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/rig/audit"
 )
 
+// This file matches the records of a topic with their mentions in an application's output. Both carry an identity,
+// which is the text by which a record is recognized (matcher.go). The baseline is the start of the run, without
+// faults, and ends at readyAt. A mention's source is the process or the output partition in which it appeared.
+
 // partition identifies a partition among the topics of a feed.
 type partition struct {
 	topic  string
@@ -19,8 +23,8 @@ func (p partition) String() string { return fmt.Sprint(p.topic, "-", p.number) }
 // MarshalText lets the history use a partition as a key.
 func (p partition) MarshalText() ([]byte, error) { return []byte(p.String()), nil }
 
-// input is a record of an application's topic.
-type input struct {
+// topicRecord is a record of an application's topic.
+type topicRecord struct {
 	check.Place
 	id         string // several records may have the same identity
 	key, value []byte
@@ -28,10 +32,10 @@ type input struct {
 	sent       time.Time // its timestamp if that lies within the run, or else at
 }
 
-func (in input) partition() partition { return partition{in.Topic, in.Partition} }
+func (in topicRecord) partition() partition { return partition{in.Topic, in.Partition} }
 
-// output is a record that an application printed, copied or listed.
-type output struct {
+// mention is one appearance of a record in what an application printed, copied or listed.
+type mention struct {
 	origin
 	id     string
 	line   string // or the copied record
@@ -41,7 +45,7 @@ type output struct {
 }
 
 // shown ends a finding about a record that counts as processed. It quotes the line, if the record was printed.
-func (out output) shown() string {
+func (out mention) shown() string {
 	if out.instance == "" {
 		return ""
 	}
@@ -57,15 +61,15 @@ type position struct {
 	longestWait time.Duration
 }
 
-// account compares an application's topic with its output. Each input of a consumer is in one of four states:
+// account compares an application's topic with its output. Each record of a consumer is in one of four states:
 //   - processed: the output names it;
 //   - early: it was stored during the baseline, below the first offset that the consumer processed;
 //   - lost: it is neither, although the consumer has processed or committed a later offset of its partition;
 //   - behind: the consumer has not reached it yet.
 type account struct {
-	inputs  []input
-	outputs []output
-	done    map[check.Place]output // what first reported each of a consumer's processed records
+	records  []topicRecord
+	mentions []mention
+	done     map[check.Place]mention // what first reported each of a consumer's processed records
 
 	early       int // records before the position at which it first started
 	processed   int
@@ -75,18 +79,18 @@ type account struct {
 	failedSends int
 	positions   map[partition]*position
 
-	gaps    []string // the identities of lost records that a processed one follows, or that a producer reported
-	skipped []input  // a consumer's lost records: not processed, although a later one was processed or committed
-	last    input    // the record that was processed last
+	missingIDs []string      // the identities of lost records that a processed one follows, or that a producer reported
+	skipped    []topicRecord // a consumer's lost records: not processed, although a later one was processed or committed
+	last       topicRecord   // the record that was processed last
 
-	behind              []input // not reached yet
+	behind              []topicRecord // not reached yet
 	repeated, reordered []audit.Finding
 }
 
-// reconcile accounts for each input of a consumer. Only a record that was stored before readyAt can be early.
-func reconcile(inputs []input, outputs []output, committed map[partition]int64, readyAt time.Time) (a account) {
-	a = account{inputs: inputs, outputs: outputs, done: map[check.Place]output{}, positions: map[partition]*position{}}
-	byID := map[string][]input{}
+// reconcile accounts for each record of a consumer. Only a record that was stored before readyAt can be early.
+func reconcile(inputs []topicRecord, outputs []mention, committed map[partition]int64, readyAt time.Time) (a account) {
+	a = account{records: inputs, mentions: outputs, done: map[check.Place]mention{}, positions: map[partition]*position{}}
+	byID := map[string][]topicRecord{}
 	for _, in := range inputs {
 		byID[in.id] = append(byID[in.id], in)
 		if a.positions[in.partition()] == nil {
@@ -106,7 +110,7 @@ func reconcile(inputs []input, outputs []output, committed map[partition]int64, 
 			continue
 		}
 		seen[out.id]++
-		// The nth mention of an identity stands for the nth input that has it, so only a surplus is a
+		// The nth mention of an identity stands for the nth record that has it, so only a surplus is a
 		// repetition.
 		if seen[out.id] > len(same) {
 			a.repeated = append(a.repeated, finding(out.at, "%.80q (%s) appeared again in %s%s",
@@ -160,18 +164,18 @@ func reconcile(inputs []input, outputs []output, committed map[partition]int64, 
 	return a
 }
 
-func (a *account) lose(in input, isGap bool) {
+func (a *account) lose(in topicRecord, isGap bool) {
 	a.skipped = append(a.skipped, in)
 	if isGap {
-		a.gaps = append(a.gaps, in.id)
+		a.missingIDs = append(a.missingIDs, in.id)
 	}
 }
 
 // reconcileSent compares what a producer reported with what its topic holds. The topic may hold more: the
 // records of other producers, of failed sends, and those that a killed producer could not report.
-func reconcileSent(stored []input, reports []output) (a account) {
-	a = account{inputs: stored, outputs: reports}
-	copies := map[string][]input{}
+func reconcileSent(stored []topicRecord, reports []mention) (a account) {
+	a = account{records: stored, mentions: reports}
+	copies := map[string][]topicRecord{}
 	for _, in := range stored {
 		copies[in.id] = append(copies[in.id], in)
 	}
@@ -188,7 +192,7 @@ func reconcileSent(stored []input, reports []output) (a account) {
 			a.last = copies[out.id][sent[out.id]-1]
 			continue
 		}
-		a.gaps = append(a.gaps, out.id)
+		a.missingIDs = append(a.missingIDs, out.id)
 	}
 	for id, n := range attempts {
 		for _, in := range copies[id][min(n, len(copies[id])):] {

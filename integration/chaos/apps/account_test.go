@@ -14,9 +14,9 @@ import (
 func second(n int) time.Time { return time.Unix(int64(n), 0) }
 
 // stored returns one partition with a record for each letter, a second apart.
-func stored(letters string) (all []input) {
+func stored(letters string) (all []topicRecord) {
 	for i, id := range letters {
-		all = append(all, input{Offset: int64(i), id: string(id), at: second(i)})
+		all = append(all, topicRecord{Offset: int64(i), id: string(id), at: second(i)})
 	}
 	return all
 }
@@ -36,9 +36,9 @@ func TestEveryRecordIsAccountedFor(t *testing.T) {
 		{"abcd", "cd", 0, counts{early: 1, lost: 1}},
 		{"abab", "aba", 4, counts{lost: 1}},
 	} {
-		var outputs []output
+		var outputs []mention
 		for _, id := range c.out {
-			outputs = append(outputs, output{id: string(id)})
+			outputs = append(outputs, mention{id: string(id)})
 		}
 		a := reconcile(stored(c.in), outputs, map[partition]int64{{}: c.committed}, second(1))
 		if got := (counts{a.early, len(a.skipped), len(a.behind), len(a.repeated), len(a.reordered)}); got != c.want {
@@ -90,8 +90,8 @@ func TestProducerIsComparedWithItsTopic(t *testing.T) {
 		l.add(origin{stream: plan.Stdout}, line)
 	}
 	l.add(origin{stream: plan.Stderr}, "ERROR #e")
-	a := reconcileSent(stored("accddx"), l.outputs())
-	if !slices.Equal(a.gaps, []string{"b"}) || len(a.repeated) != 1 || a.failedSends != 2 || a.processed != 3 {
+	a := reconcileSent(stored("accddx"), l.mentions())
+	if !slices.Equal(a.missingIDs, []string{"b"}) || len(a.repeated) != 1 || a.failedSends != 2 || a.processed != 3 {
 		t.Errorf("%+v", a)
 	}
 }
@@ -101,7 +101,7 @@ func TestStandardErrorCountsOnlyWithoutStandardOutput(t *testing.T) {
 	l.add(origin{stream: plan.Stdout}, "received t-00000001")
 	for _, step := range [][2]string{{plan.Stderr, "t-00000002"}, {plan.Stdout, "t-00000003"}} {
 		l.add(origin{stream: step[0]}, "billed "+step[1])
-		if got := l.outputs(); len(got) != 1 || got[0].id != step[1] {
+		if got := l.mentions(); len(got) != 1 || got[0].id != step[1] {
 			t.Errorf("after %v: %v", step, got)
 		}
 	}
@@ -137,7 +137,7 @@ func TestRequiredCheckThatCannotRunIsInconclusive(t *testing.T) {
 		{plan.App{Forbid: []string{"pauses"}}, "pauses", audit.Inconclusive},
 		{plan.App{External: true}, "crashes", audit.NotRun},
 	} {
-		if got := new(Run).evaluate(&app{App: c.app, unchecked: "no output"}).check(c.id); got.Verdict != c.want {
+		if got := new(Run).evaluate(&app{App: c.app, whyUnchecked: "no output"}).check(c.id); got.Verdict != c.want {
 			t.Errorf("%+v: %+v", c, got)
 		}
 	}

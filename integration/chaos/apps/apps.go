@@ -6,14 +6,11 @@
 // its own lock; the functions of account.go, review.go, evidence.go and offsets.go then evaluate those records
 // without any I/O.
 //
-// The files share these terms:
-//   - An application is a consumer, which reads a feed's topic, or a producer, which writes to one.
-//   - A record's identity is the text by which it is recognized both in a topic and in output (matcher.go).
-//   - An input is a record of the topic. An output is a mention of an identity by the application: in a printed
-//     line, in a record that it copied to another topic, or in the listing of its stored results.
-//   - An account matches the inputs with the outputs. The review then decides which of its losses are certain,
-//     and a sheet holds the resulting checks of one application.
-//   - A word in backticks, such as `lines`, is a key of plan.App or the name of a check.
+// An application is a consumer of a feed's topic, or a producer to one. Its output mentions records by their identity
+// (matcher.go): in a printed line, in a record that it copied to another topic, or in the listing of its stored
+// results. An account matches those mentions with the topic's records, the review decides which of the losses are
+// certain, and a sheet holds the resulting checks. A word in backticks, such as `lines`, is a key of plan.App or the
+// name of a check.
 //
 // A run has three phases: a baseline without faults (baseline.go), the faults (progress.go and
 // workers.go), and the final accounting (Finish). One goroutine calls Start, AwaitBaseline and Finish.
@@ -87,26 +84,26 @@ type Run struct {
 // app is one application.
 type app struct {
 	plan.App
-	feed      *feed   // nil if it consumes nothing
-	target    *feed   // nil unless it is a producer
-	ledger    *ledger // nil without feed and target
+	feed      *feed   // the topic that it consumes, or nil
+	target    *feed   // the topic to which a producer writes, or nil
+	ledger    *ledger // collects its output; nil without feed and target
 	filter    *regexp.Regexp
 	security  *gateway.Security // nil without a listener
 	env       []string
 	instances []*Instance
 	initial   int // the number of instances that run before the faults
 
-	unclean   string // why it did not start with empty results, and the remedy
-	workforce workforce
-	unchecked string    // why its output cannot be accounted for, and the remedy
-	shares    []int     // of its members, after the faults
-	stoppedAt time.Time // when Finish stopped it
-	ownCheck  error     // the result of its `check` command
+	whyUnclean   string // why it did not start with empty results, and the remedy
+	workforce    workforce
+	whyUnchecked string    // why its output cannot be accounted for, and the remedy
+	shares       []int     // of its members, after the faults
+	stoppedAt    time.Time // when Finish stopped it
+	ownCheck     error     // the result of its `check` command
 
-	mu        sync.Mutex
-	stalls    []audit.Finding // found before a fault restarted it
-	signalled []time.Time     // when a process was killed, stopped or frozen, or a fault could take its partitions
-	shortfall *shortfall      // nil while it has all its workers
+	mu            sync.Mutex
+	stalls        []audit.Finding // found before a fault restarted it
+	interruptedAt []time.Time     // when a process was killed, stopped or frozen, or a fault could take its partitions
+	shortfall     *shortfall      // nil while it has all its workers
 }
 
 // unbuffered reports whether the run turns off the buffering of standard output. The lines that a killed
@@ -185,7 +182,7 @@ func (r *Run) reset(a *app) {
 	}
 	_, err := r.shell(a, "reset", a.Reset)
 	if err != nil {
-		a.unclean = err.Error()
+		a.whyUnclean = err.Error()
 	}
 }
 
@@ -194,7 +191,7 @@ func (r *Run) launch(a *app, p plan.Plan) {
 		a.ledger = newLedger(a.App, *f.matcher)
 		_ = r.listResults(a) // its database need not exist yet
 		if a.ledger.distinct() > 0 && !a.ledger.matcher.orWhole {
-			a.unclean = cmp.Or(a.unclean, staleResults)
+			a.whyUnclean = cmp.Or(a.whyUnclean, staleResults)
 		}
 	}
 	if a.Listener != (plan.Listener{}) {
@@ -262,16 +259,16 @@ func (r *Run) groupOf(a *app) (found group) {
 	return found
 }
 
-// account needs an application with a ledger.
+// account matches the records of an application's topic with its output so far. The application must have a ledger.
 func (r *Run) account(a *app) account {
 	if a.target != nil {
-		return reconcileSent(a.target.records(), a.ledger.outputs())
+		return reconcileSent(a.target.records(), a.ledger.mentions())
 	}
 	expected := a.feed.records()
 	if a.Filter != "" {
-		expected = slices.DeleteFunc(slices.Clone(expected), func(in input) bool { return !a.filter.MatchString(a.ledger.matcher.textOf(string(in.value))) })
+		expected = slices.DeleteFunc(slices.Clone(expected), func(in topicRecord) bool { return !a.filter.MatchString(a.ledger.matcher.textOf(string(in.value))) })
 	}
-	return reconcile(expected, a.ledger.outputs(), r.groupOf(a).committed, cmp.Or(r.readyAt, time.Now()))
+	return reconcile(expected, a.ledger.mentions(), r.groupOf(a).committed, cmp.Or(r.readyAt, time.Now()))
 }
 
 func (r *Run) app(name string) *app {
@@ -314,7 +311,7 @@ const endOfRun = "the end of the run"
 func (r *Run) Finish() (result Result) {
 	for _, a := range r.apps {
 		a.shares = r.groupOf(a).shares()
-		if a.target != nil && a.unchecked == "" {
+		if a.target != nil && a.whyUnchecked == "" {
 			r.requireProgress(r.ctx, a, time.Now(), endOfRun)
 		}
 		if !a.workforce.inGroup && len(a.stalls) == 0 { // its instances print only while there is input
@@ -359,7 +356,7 @@ func (r *Run) Finish() (result Result) {
 		for _, in := range s.instances {
 			result.Disruptions[s.Name] = append(result.Disruptions[s.Name], r.journal.Disruptions(in.Name)...)
 		}
-		result.Idle[s.Name] = r.workHistoryOf(s.app, s.sum).idlePeriods()
+		result.Idle[s.Name] = r.workHistoryOf(s.app, s.account).idlePeriods()
 	}
 	for _, s := range sheets { // only now, because this adds records to the topics
 		r.confirmLosses(s)
@@ -377,7 +374,7 @@ func (r *Run) conclude(a *app) {
 	a.stop()
 	err := r.listResults(a)
 	if err != nil {
-		a.unchecked = cmp.Or(a.unchecked, err.Error())
+		a.whyUnchecked = cmp.Or(a.whyUnchecked, err.Error())
 	}
 }
 

@@ -14,6 +14,9 @@ import (
 
 // The baseline is the phase without faults. Whatever is missing here is a matter of setup, so it makes a
 // verdict inconclusive and never counts as a loss.
+//
+// This file waits until each application's output can be matched with the records of its topic; an account is that
+// match. A consumer has a feed, and a producer has a target. A word in backticks is a key of the user's test plan.
 
 const (
 	// observedTime is how long an application's output is observed before it is evaluated.
@@ -41,10 +44,10 @@ func (r *Run) AwaitBaseline(ctx context.Context) (proceed bool) {
 	var waiting sync.WaitGroup
 	for i, a := range r.apps {
 		waiting.Go(func() {
-			a.unchecked = r.baselineOf(ctx, a)
-			fit[i] = !a.hasCrashed() && (a.unchecked == "" || !a.requires("lost"))
-			if a.unchecked != "" {
-				r.Say("the records of %s cannot be accounted for: %s", a.Name, a.unchecked)
+			a.whyUnchecked = r.baselineOf(ctx, a)
+			fit[i] = !a.hasCrashed() && (a.whyUnchecked == "" || !a.requires("lost"))
+			if a.whyUnchecked != "" {
+				r.Say("the records of %s cannot be accounted for: %s", a.Name, a.whyUnchecked)
 			}
 		})
 	}
@@ -56,7 +59,8 @@ func (r *Run) AwaitBaseline(ctx context.Context) (proceed bool) {
 
 func (a *app) hasCrashed() bool { return a.requires("crashes") && len(a.crashes()) > 0 }
 
-// await polls an application's account until it satisfies done, and returns the last one.
+// await polls an application's account until it satisfies done, and returns the last one. Each poll runs its
+// `results` command, if it has one.
 func (r *Run) await(ctx context.Context, a *app, done func(account) bool) account {
 	interval := pollInterval
 	if a.Results != "" {
@@ -71,14 +75,14 @@ func (r *Run) await(ctx context.Context, a *app, done func(account) bool) accoun
 	}
 }
 
-// baselineOf returns why an application's records cannot be accounted for, or "". It waits in turn for the
-// first output, for a consumer's group to form and commit, and for the gaps in the output to close.
+// baselineOf returns why an application's records cannot be accounted for, or "". It waits first for the
+// output to begin, then for a consumer's group to form and commit, and then for the gaps in the output to close.
 func (r *Run) baselineOf(ctx context.Context, a *app) (problem string) {
 	if a.ledger == nil {
 		return "it has no topic. Set `produces: NAME` for a producer, or `allow: [lost]` to run without this check"
 	}
-	if a.unclean != "" {
-		return a.unclean
+	if a.whyUnclean != "" {
+		return a.whyUnclean
 	}
 	within := func(limit time.Duration, done func(account) bool) account {
 		begun := time.Now()
@@ -111,9 +115,9 @@ func (r *Run) baselineOf(ctx context.Context, a *app) (problem string) {
 		within(settleTime, func(account) bool { return a.ledger.steadyInstances() >= a.initial })
 	}
 	// Parallel workers leave gaps for a moment, so only those count that remain.
-	gaps := within(0, func(account) bool { return true }).gaps
+	gaps := within(0, func(account) bool { return true }).missingIDs
 	sum = within(settleTime, func(sum account) bool {
-		current := slices.Sorted(slices.Values(sum.gaps))
+		current := slices.Sorted(slices.Values(sum.missingIDs))
 		gaps = slices.DeleteFunc(gaps, func(id string) bool {
 			_, remains := slices.BinarySearch(current, id)
 			return !remains
@@ -152,7 +156,7 @@ func hasCommitted(g group, sum account) bool {
 }
 
 func (r *Run) whyNoOutput(a *app, sum account) string {
-	failure := slices.IndexFunc(sum.outputs, func(out output) bool { return out.failed })
+	failure := slices.IndexFunc(sum.mentions, func(out mention) bool { return out.failed })
 	err := r.listResults(a)
 	switch {
 	case a.hasCrashed():
@@ -160,7 +164,7 @@ func (r *Run) whyNoOutput(a *app, sum account) string {
 	case err != nil:
 		return err.Error()
 	case failure >= 0:
-		return "without any fault, it reported no success: " + sum.outputs[failure].asFailure()
+		return "without any fault, it reported no success: " + sum.mentions[failure].asFailure()
 	case !r.isActive(a) && r.groupOf(a).name == "":
 		return fmt.Sprintf("it showed no sign of using its topic within %v. Check its addresses, topic and group, and its log in %s", a.timeout(), r.Dir)
 	case a.target != nil:
@@ -211,7 +215,7 @@ func (a *app) outputProblem(sum account, gaps []string) string {
 
 // quotes returns the first two lines that report a record's success.
 func quotes(sum account, id string) (lines []string) {
-	for _, out := range sum.outputs {
+	for _, out := range sum.mentions {
 		if out.id == id && !out.failed && len(lines) < 2 {
 			lines = append(lines, out.quote())
 		}

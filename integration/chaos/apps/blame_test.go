@@ -67,8 +67,8 @@ func TestOnlyRecordsInFlightAtAnInterruptionAreCertainlyLost(t *testing.T) {
 		"sent at the same time":      {10, 10, 15, false},
 		"reached later in a backlog": {8, 14, 15, false},
 	} {
-		v := review{skipped: []input{{sent: second(c.sent)}},
-			window: func(input) (time.Time, time.Time) { return second(c.from), second(c.until) }}
+		v := review{skipped: []topicRecord{{sent: second(c.sent)}},
+			window: func(topicRecord) (time.Time, time.Time) { return second(c.from), second(c.until) }}
 		if got := len(v.notInFlight([]time.Time{second(10)})) == 0; got != c.inFlight {
 			t.Errorf("%s: %v", name, got)
 		}

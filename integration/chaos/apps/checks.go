@@ -12,6 +12,10 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/rig/plan"
 )
 
+// This file turns what the run has recorded into the checks of each application. A consumer has a feed, and a
+// producer has a target. The account matches that topic's records with the application's output, and the review
+// decides which of its losses are certain. The test plan's `allow` and `forbid` change which checks must pass.
+
 // Result is the outcome of a Run.
 type Result struct {
 	Acked      int           // input records of the topics that retain all
@@ -55,7 +59,7 @@ func NotRun(a plan.App, why string) (checks []audit.Check) {
 
 // requires reports whether a check must pass for the run to pass.
 func (a *app) requires(id string) bool {
-	inapplicable := (id == "crashes" && a.External) || (id == "behind" && a.feed == nil && a.unchecked != "")
+	inapplicable := (id == "crashes" && a.External) || (id == "behind" && a.feed == nil && a.whyUnchecked != "")
 	isOwn := id == "check" && a.Check != ""
 	isRequired := isOwn || slices.Contains(forbidden, id)
 	byDefault := isRequired && !inapplicable && !slices.Contains(a.Allow, id)
@@ -65,9 +69,9 @@ func (a *app) requires(id string) bool {
 // sheet holds the checks of one application, in the order of plan.AppChecks.
 type sheet struct {
 	*app
-	sum    account
-	review review
-	checks []audit.Check
+	account account
+	review  review
+	checks  []audit.Check
 }
 
 func (s *sheet) check(id string) *audit.Check { return &s.checks[slices.Index(plan.AppChecks, id)] }
@@ -117,7 +121,7 @@ func (r *Run) evaluate(a *app) *sheet {
 	}
 	s.evaluateOwnCheck()
 	if a.ledger != nil {
-		s.sum = r.account(a)
+		s.account = r.account(a)
 	}
 	if r.isObservable(a) {
 		s.evaluateProgress()
@@ -127,17 +131,17 @@ func (r *Run) evaluate(a *app) *sheet {
 	if a.feed != nil {
 		r.evaluateGroup(s)
 	}
-	if a.unchecked != "" {
-		s.skip(a.unchecked, "lost")
+	if a.whyUnchecked != "" {
+		s.skip(a.whyUnchecked, "lost")
 		s.skip("its records cannot be accounted for", "repeated", "reordered")
 		return s
 	}
-	s.review = r.review(a, s.sum)
+	s.review = r.review(a, s.account)
 	s.set("lost", s.review.lost)
 	if len(s.review.lost) == 0 && len(s.review.doubts) > 0 && a.requires("lost") {
 		s.skip(s.review.note(), "lost")
 	}
-	s.set("repeated", s.sum.repeated)
+	s.set("repeated", s.account.repeated)
 	switch {
 	case a.target != nil && !a.target.RetainsAll():
 		s.skip("its topic may delete records. Remove the topic's settings for compaction and retention", "lost")
@@ -145,7 +149,7 @@ func (r *Run) evaluate(a *app) *sheet {
 	case a.Results != "":
 		s.skip("a list of results has no order", "reordered")
 	default:
-		s.set("reordered", s.sum.reordered)
+		s.set("reordered", s.account.reordered)
 	}
 	return s
 }
@@ -155,12 +159,12 @@ func (r *Run) review(a *app, sum account) review {
 	if a.target != nil {
 		return v.ofProducer()
 	}
-	processedAt := func(in input) time.Time { return sum.done[in.Place].at }
+	processedAt := func(in topicRecord) time.Time { return sum.done[in.Place].at }
 	if a.Results != "" { // a listing has no times
 		processedAt = r.groupOf(a).committedAt
 	}
 	found := v.ofConsumer(lossWindows(sum, processedAt, a.stoppedAt))
-	r.groupHistory(a).explain(&found, sum.inputs)
+	r.groupHistory(a).explain(&found, sum.records)
 	return found
 }
 
@@ -182,9 +186,9 @@ func (s *sheet) evaluateProgress() {
 	found := slices.Clone(s.stalls)
 	var adjacent map[check.Place]bool
 	if s.feed != nil {
-		adjacent = besideExtra(s.sum.behind, s.feed.extraPlaces())
+		adjacent = besideExtra(s.account.behind, s.feed.extraPlaces())
 	}
-	for _, in := range s.sum.behind {
+	for _, in := range s.account.behind {
 		f := finding(in.at, "%.80q (%s) was neither processed nor committed%s", in.id, in.Place, s.ledger.whyMissing(in.id))
 		f.Evidence = &audit.Evidence{BesideExtra: adjacent[in.Place]}
 		found = append(found, f)
@@ -210,7 +214,7 @@ func (r *Run) evaluateGroup(s *sheet) {
 	case !history.hasClaims():
 		s.skip("no instance was assigned a partition", "zombies")
 	default:
-		s.set("zombies", history.zombies(s.sum))
+		s.set("zombies", history.zombies(s.account))
 	}
 	if len(g.commits) == 0 {
 		s.skip("no offset commit was seen", "pauses", "rewinds", "jumps")
@@ -256,8 +260,8 @@ func (r *Result) add(s *sheet) {
 
 // measures returns the figures by which systems are compared.
 func (s *sheet) measures() (all []audit.Measure) {
-	if s.target != nil && s.unchecked == "" {
-		all = append(all, audit.FailedSends.Of(s.Name, s.sum.failedSends))
+	if s.target != nil && s.whyUnchecked == "" {
+		all = append(all, audit.FailedSends.Of(s.Name, s.account.failedSends))
 	}
 	if s.ran("lost") {
 		all = append(all, audit.LostRecords.Of(s.Name, s.count("lost")), audit.RepeatedRecords.Of(s.Name, s.count("repeated")))
@@ -265,7 +269,7 @@ func (s *sheet) measures() (all []audit.Measure) {
 	if s.ran("reordered") { // the time of each output is known
 		var longest time.Duration
 		delayed := 0
-		for _, pos := range s.sum.positions {
+		for _, pos := range s.account.positions {
 			longest = max(longest, pos.longestWait)
 			if pos.longestWait > audit.LongWait || pos.waiting > 0 {
 				delayed++

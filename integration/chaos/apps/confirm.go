@@ -12,6 +12,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
+// This file tests a consumer's check `lost` once more after the faults: it resends some of the records in question
+// and starts the consumer again. The sheet holds the application's checks, and its review (review.go) the skipped
+// records and the doubtful ones. A line is unusual if it lacks a word that all successes had before the faults.
+
 // maxResent keeps the sample small, so that the consumer's log and database still show the loss.
 const maxResent = 10
 
@@ -34,15 +38,15 @@ func (r *Run) confirmLosses(s *sheet) {
 	}
 	sample := sampleOf(skipped)
 	r.Say("starting %s again and resending %d of the records that it skipped, to see whether it always skips them", s.Name, len(sample))
-	shown, readAll := r.resend(s.app, sample, s.sum.last)
-	if readAll && !slices.ContainsFunc(sample, func(in input) bool { return shown[in.id] > 0 }) {
+	shown, readAll := r.resend(s.app, sample, s.account.last)
+	if readAll && !slices.ContainsFunc(sample, func(in topicRecord) bool { return shown[in.id] > 0 }) {
 		s.skip(fmt.Sprintf("its output lacks %s, and it skipped %.80q again without any fault%s. %s",
 			display.Count(len(skipped), "record"), sample[0].id, s.ledger.whyMissing(sample[0].id), explainGaps), "lost")
 	}
 }
 
 // notInFlight returns the skipped records that the consumer was not working on at any of the times.
-func (v review) notInFlight(times []time.Time) (records []input) {
+func (v review) notInFlight(times []time.Time) (records []topicRecord) {
 	for _, in := range v.skipped {
 		from, until := v.window(in)
 		inFlightAt := func(at time.Time) bool {
@@ -67,17 +71,17 @@ func (r *Run) confirmDoubts(s *sheet) {
 	r.Say("starting %s again and resending %s, to see whether its unusual lines need a fault",
 		s.Name, display.Count(len(sample), "record"))
 	begun := time.Now()
-	r.resend(s.app, sample, s.sum.last)
-	again := slices.DeleteFunc(slices.Clone(s.ledger.outputs()), func(out output) bool { return out.at.Before(begun) })
+	r.resend(s.app, sample, s.account.last)
+	again := slices.DeleteFunc(slices.Clone(s.ledger.mentions()), func(out mention) bool { return out.at.Before(begun) })
 	if v.recursWithoutFaults(sample, again) {
 		s.set("lost", nil)
 	}
 }
 
 // recursWithoutFaults reports whether the output for resent records names each, and again only in unusual lines.
-func (v review) recursWithoutFaults(resent []input, again []output) bool {
+func (v review) recursWithoutFaults(resent []topicRecord, again []mention) bool {
 	for _, in := range resent {
-		lines := slices.DeleteFunc(slices.Clone(again), func(out output) bool { return out.id != in.id || out.failed })
+		lines := slices.DeleteFunc(slices.Clone(again), func(out mention) bool { return out.id != in.id || out.failed })
 		if len(lines) == 0 || slices.ContainsFunc(lines, v.usual.fits) {
 			return false
 		}
@@ -85,7 +89,7 @@ func (v review) recursWithoutFaults(resent []input, again []output) bool {
 	return true
 }
 
-func sampleOf(records []input) (sample []input) {
+func sampleOf(records []topicRecord) (sample []topicRecord) {
 	for i := 0; i < len(records); i += 2 + len(records)/maxResent {
 		sample = append(sample, records[i])
 	}
@@ -95,11 +99,11 @@ func sampleOf(records []input) (sample []input) {
 // resend writes the records to one partition, between two copies of a record that the consumer is known to
 // process, and runs the consumer. It returns how often the new output names each identity, and whether
 // the consumer has certainly dealt with all.
-func (r *Run) resend(a *app, records []input, known input) (shown map[string]int, readAll bool) {
+func (r *Run) resend(a *app, records []topicRecord, known topicRecord) (shown map[string]int, readAll bool) {
 	ctx, cancel := context.WithTimeout(r.ctx, a.timeout())
 	defer cancel()
 	var batch []*kgo.Record
-	for _, in := range append(append([]input{known}, records...), known) {
+	for _, in := range append(append([]topicRecord{known}, records...), known) {
 		batch = append(batch, &kgo.Record{Topic: known.Topic, Partition: known.Partition, Key: in.key, Value: in.value})
 	}
 	err := r.manualProducer().ProduceSync(ctx, batch...).FirstErr()

@@ -21,7 +21,7 @@ import (
 // Impose begins a fault of the instance's connections; see gateway.Gateway.Impose.
 func (in *Instance) Impose(effect gateway.Effect, latency time.Duration) (heal func() error) {
 	if slices.Contains([]gateway.Effect{gateway.CutAll, gateway.CutBrokers, gateway.CutZooKeeper}, effect) {
-		in.app.noteSignal()
+		in.app.noteInterruption()
 	}
 	return in.gateway.Impose(effect, latency)
 }
@@ -36,7 +36,7 @@ func (in *Instance) Rebalance(ctx context.Context) (leave func(), err error) {
 	}
 	leave, err = in.gateway.Rebalance(ctx, topics)
 	if err == nil {
-		in.app.noteSignal()
+		in.app.noteInterruption()
 	}
 	return leave, err
 }
@@ -47,7 +47,7 @@ func (in *Instance) ExpireSessions(ctx context.Context) error {
 	defer cancel()
 	client := in.run.client()
 	defer client.Close()
-	in.app.noteSignal()
+	in.app.noteInterruption()
 	return in.gateway.ExpireSessions(ctx, client)
 }
 
@@ -149,7 +149,7 @@ func (r *Run) Poison(name string, forms []Poison) error {
 const poisonKey = "poison"
 
 // addPoison sends a value to the partition of a record. It halves one that exceeds the topic's limit.
-func (f *feed) addPoison(client *kgo.Client, beside input, value []byte) error {
+func (f *feed) addPoison(client *kgo.Client, beside topicRecord, value []byte) error {
 	for {
 		rec := &kgo.Record{Topic: beside.Topic, Partition: beside.Partition, Value: value}
 		if beside.key != nil {

@@ -13,6 +13,11 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
+// This file relates a consumer's lost records to the commits and handovers of its group, and finds rewinds and
+// zombies in the same history. That has two sources. Each instance (process) connects through a gateway, a proxy that
+// records its commits, and its claims and releases of partitions. The observer polls the cluster for committed
+// offsets. A record is extra if a fault has added it, as a duplicate or as poison that may be unparsable.
+
 // groupHistory is what the run has seen of the group of one consumer.
 type groupHistory struct {
 	app     string
@@ -82,7 +87,7 @@ func (l Loss) Describe(start time.Time) string {
 }
 
 // covering returns nil if no commit has passed the record.
-func (h groupHistory) covering(in input) *Covering {
+func (h groupHistory) covering(in topicRecord) *Covering {
 	for _, c := range h.commits[in.partition()] {
 		if c.Outcome == gateway.Rejected || c.Offset <= in.Offset {
 			continue
@@ -102,7 +107,7 @@ func (h groupHistory) covering(in input) *Covering {
 }
 
 // explain completes the evidence of a consumer's losses, and groups them into ranges. inputs are all its records.
-func (h groupHistory) explain(v *review, inputs []input) {
+func (h groupHistory) explain(v *review, inputs []topicRecord) {
 	previous, last := map[check.Place]int64{}, map[partition]int64{} // the offset of the input before each
 	for _, in := range inputs {
 		previous[in.Place], last[in.partition()] = last[in.partition()], in.Offset
@@ -125,7 +130,7 @@ func (h groupHistory) explain(v *review, inputs []input) {
 }
 
 // besideExtra returns the missing records that only other missing ones separate from a duplicate or a poison record.
-func besideExtra(missing []input, extras map[check.Place]bool) map[check.Place]bool {
+func besideExtra(missing []topicRecord, extras map[check.Place]bool) map[check.Place]bool {
 	unvisited, found := map[check.Place]bool{}, map[check.Place]bool{}
 	for _, in := range missing {
 		unvisited[in.Place] = true
@@ -148,8 +153,10 @@ func sameCommit(a, b *Covering) bool {
 	return a.At.Equal(b.At)
 }
 
-func (h groupHistory) addEvidence(e *audit.Evidence, in input, c *Covering, window lossWindow) {
-	since, until := window(input{Place: in.Place}) // without its own time, the window begins at the previous record
+// addEvidence notes in e since when the record could have been lost, whether its partition changed hands in that
+// period, and which instances owned the partition or committed past the record.
+func (h groupHistory) addEvidence(e *audit.Evidence, in topicRecord, c *Covering, window lossWindow) {
+	since, until := window(topicRecord{Place: in.Place}) // without its own time, the window begins at the previous record
 	e.Since = cmp.Or(since, in.sent)
 	changes := h.changes[in.partition()]
 	// The run may see the previous record only after the handover that followed it.
@@ -224,8 +231,8 @@ func (h groupHistory) takeover(p partition, instance string, by time.Time) (at t
 // zombies finds the records that an instance processed long after it had lost their partition. The grace period
 // begins with its first record that was sent after the takeover, so that neither a cut nor a backlog uses it up.
 func (h groupHistory) zombies(sum account) (found []audit.Finding) {
-	byID := map[string][]input{}
-	for _, in := range sum.inputs {
+	byID := map[string][]topicRecord{}
+	for _, in := range sum.records {
 		byID[in.id] = append(byID[in.id], in)
 	}
 	type period struct {
@@ -234,7 +241,7 @@ func (h groupHistory) zombies(sum account) (found []audit.Finding) {
 		takeover time.Time
 	}
 	begun := map[period]time.Time{}
-	for _, out := range sum.outputs {
+	for _, out := range sum.mentions {
 		if out.failed || len(byID[out.id]) != 1 {
 			continue
 		}

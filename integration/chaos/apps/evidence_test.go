@@ -23,9 +23,9 @@ import (
 var t0 = partition{"t", 0}
 
 // everySecond returns records of t0, each sent at the second of its offset.
-func everySecond(n int) (inputs []input) {
+func everySecond(n int) (inputs []topicRecord) {
 	for i := range n {
-		inputs = append(inputs, input{Topic: "t", Offset: int64(i), id: fmt.Sprint(i), at: second(i), sent: second(i)})
+		inputs = append(inputs, topicRecord{Topic: "t", Offset: int64(i), id: fmt.Sprint(i), at: second(i), sent: second(i)})
 	}
 	return inputs
 }
@@ -36,9 +36,9 @@ func claimed(instance string, at int) gateway.Change {
 
 func TestEachRangeOfLossesHasItsCommit(t *testing.T) {
 	inputs := everySecond(12)
-	var outputs []output
+	var outputs []mention
 	for _, i := range []int{0, 1, 6, 8, 11} {
-		outputs = append(outputs, output{id: fmt.Sprint(i), at: second(i)})
+		outputs = append(outputs, mention{id: fmt.Sprint(i), at: second(i)})
 	}
 	h := groupHistory{app: "app",
 		changes: map[partition][]gateway.Change{t0: {claimed("app/1", 0), claimed("app/2", 4)}},
@@ -51,7 +51,7 @@ func TestEachRangeOfLossesHasItsCommit(t *testing.T) {
 		}}}
 	sum := reconcile(inputs, outputs, nil, second(0))
 	_, a := newRun(t, plan.App{})
-	v := newReviewer(a.ledger, sum, second(0)).ofConsumer(lossWindows(sum, func(in input) time.Time { return in.at }, second(20)))
+	v := newReviewer(a.ledger, sum, second(0)).ofConsumer(lossWindows(sum, func(in topicRecord) time.Time { return in.at }, second(20)))
 	h.explain(&v, inputs)
 	want := []string{
 		`^app lost 2 records of t-0, at offsets 2 to 3\. app/1 \(member m1\) committed offset 4 at 3\.0 s \(.*\), while it owned the partition\.$`,
@@ -79,7 +79,7 @@ func TestEachRangeOfLossesHasItsCommit(t *testing.T) {
 
 func TestOnlyAdjacentLossesAreLinkedToPoison(t *testing.T) {
 	inputs := everySecond(8)
-	got := besideExtra([]input{inputs[0], inputs[2], inputs[4], inputs[5], inputs[7]}, map[check.Place]bool{inputs[3].Place: true})
+	got := besideExtra([]topicRecord{inputs[0], inputs[2], inputs[4], inputs[5], inputs[7]}, map[check.Place]bool{inputs[3].Place: true})
 	if want := map[check.Place]bool{inputs[2].Place: true, inputs[4].Place: true, inputs[5].Place: true}; !maps.Equal(got, want) {
 		t.Error(got)
 	}
@@ -99,9 +99,9 @@ func TestOnlyAnInstanceThatKeepsFetchingIsAZombie(t *testing.T) {
 		"it has it back":         {0, 20, func(i int) int { return i }, 12, 0},
 	} {
 		h := groupHistory{changes: map[partition][]gateway.Change{t0: {claimed("app/1", 0), claimed("app/2", 10), claimed("app/1", c.regains)}}}
-		sum := account{inputs: everySecond(30)}
+		sum := account{records: everySecond(30)}
 		for i := c.from; i < c.until; i++ {
-			sum.outputs = append(sum.outputs, output{instance: "app/1", id: fmt.Sprint(i), at: second(c.at(i))})
+			sum.mentions = append(sum.mentions, mention{instance: "app/1", id: fmt.Sprint(i), at: second(c.at(i))})
 		}
 		if got := h.zombies(sum); len(got) != c.want {
 			t.Errorf("%s: %v", name, got)

@@ -21,6 +21,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
+// This file produces the records that the applications consume, either generated or from the lines of an input file.
+// It also reads each topic, to learn what the cluster has stored. The run's baseline is its first phase, without
+// faults. A matcher extracts a record's identity, by which the applications' output is compared with the topic.
+
 // defaultRate is the number of generated records per second.
 const defaultRate = 50
 
@@ -41,8 +45,8 @@ type feed struct {
 	mu      sync.Mutex
 	pending map[*kgo.Record]time.Time // when each unacknowledged record was sent
 	acked   int
-	failure error   // of the first rejected record
-	stored  []input // in the order of offsets within each partition
+	failure error         // of the first rejected record
+	stored  []topicRecord // in the order of offsets within each partition
 	readAt  map[check.Record]time.Time
 	extra   map[check.Place]bool // the duplicate and poison records that faults have added
 }
@@ -117,7 +121,7 @@ func (f *feed) start(length time.Duration) {
 			fetches := client.PollFetches(f.run.ctx)
 			f.mu.Lock()
 			fetches.EachRecord(func(rec *kgo.Record) {
-				if in, fresh := f.readLocked(rec); fresh {
+				if in, fresh := f.noteReadLocked(rec); fresh {
 					f.stored = append(f.stored, in)
 				}
 			})
@@ -181,8 +185,9 @@ func summarize(rec *kgo.Record) check.Record {
 	return check.NewRecord("the input producer", rec.Topic, rec.Partition, rec.Offset, rec.Key, rec.Value)
 }
 
-// readLocked describes a stored record. One that was not read before also counts as output of the copiers.
-func (f *feed) readLocked(rec *kgo.Record) (_ input, fresh bool) {
+// noteReadLocked describes a stored record. If it was not read before, it notes the time, and adds the record to
+// the output of the copiers.
+func (f *feed) noteReadLocked(rec *kgo.Record) (_ topicRecord, fresh bool) {
 	summary, value := summarize(rec), string(rec.Value)
 	fresh = f.readAt[summary].IsZero()
 	if fresh {
@@ -192,7 +197,7 @@ func (f *feed) readLocked(rec *kgo.Record) (_ input, fresh bool) {
 			a.ledger.add(origin{stream: a.Output, source: partition{rec.Topic, rec.Partition}.String()}, value)
 		}
 	}
-	in := input{Place: summary.Place(), id: f.matcher.identity(value), key: rec.Key, value: rec.Value, at: f.readAt[summary], sent: rec.Timestamp}
+	in := topicRecord{Place: summary.Place(), id: f.matcher.identity(value), key: rec.Key, value: rec.Value, at: f.readAt[summary], sent: rec.Timestamp}
 	if in.sent.Before(f.run.startedAt) || in.sent.After(in.at) {
 		in.sent = in.at
 	}
@@ -200,13 +205,13 @@ func (f *feed) readLocked(rec *kgo.Record) (_ input, fresh bool) {
 }
 
 // records returns those that an application must process. It may skip a duplicate or a poison record.
-func (f *feed) records() []input {
+func (f *feed) records() []topicRecord {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if len(f.extra) == 0 {
 		return f.stored
 	}
-	return slices.DeleteFunc(slices.Clone(f.stored), func(in input) bool { return f.extra[in.Place] })
+	return slices.DeleteFunc(slices.Clone(f.stored), func(in topicRecord) bool { return f.extra[in.Place] })
 }
 
 func (f *feed) extraPlaces() map[check.Place]bool {
@@ -268,7 +273,7 @@ func (f *feed) readBack() []check.Fault {
 	var final []check.Record
 	f.stored = nil
 	for _, rec := range all {
-		in, _ := f.readLocked(rec)
+		in, _ := f.noteReadLocked(rec)
 		f.stored, final = append(f.stored, in), append(final, summarize(rec))
 	}
 	if !f.RetainsAll() {

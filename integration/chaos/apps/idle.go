@@ -5,6 +5,10 @@ import (
 	"time"
 )
 
+// This file finds the periods in which an application had work and did none, for the report's timeline. It reads them
+// from the application's account, which matches the records of its topic with their mentions in its output, or else
+// from its group's commits. The baseline, the start of the run without faults, shows how long a normal silence is.
+
 // drainTime is how long after a signal the last output of a process may still arrive.
 const drainTime = time.Second
 
@@ -21,7 +25,7 @@ func (p Idle) Covers(at time.Time) bool { return !at.Before(p.Evident) && at.Bef
 
 // workHistory is what the run has seen of an application's work.
 type workHistory struct {
-	signs         []time.Time   // of its outputs or commits, in ascending order
+	signs         []time.Time   // of its mentions or commits, in ascending order
 	usualGap      time.Duration // between two signs; 0 if only the baseline shows it
 	producer      bool          // it always has work to do
 	waits         []wait        // of a consumer's records
@@ -36,10 +40,10 @@ type wait struct{ sent, done time.Time }
 // workHistoryOf uses an application's output if that has times, and otherwise its commits.
 func (r *Run) workHistoryOf(a *app, sum account) workHistory {
 	h := workHistory{producer: a.target != nil, interruptions: a.interruptions(), readyAt: r.readyAt, stoppedAt: a.stoppedAt}
-	doneAt := func(in input) time.Time { return sum.done[in.Place].at }
-	if outputHasTimes := a.Results == "" && a.unchecked == ""; outputHasTimes {
+	doneAt := func(in topicRecord) time.Time { return sum.done[in.Place].at }
+	if outputHasTimes := a.Results == "" && a.whyUnchecked == ""; outputHasTimes {
 		var reports []commit
-		for _, out := range sum.outputs {
+		for _, out := range sum.mentions {
 			reports = append(reports, commit{at: out.at})
 			h.signs = append(h.signs, out.at)
 		}
@@ -55,7 +59,7 @@ func (r *Run) workHistoryOf(a *app, sum account) workHistory {
 		}
 	}
 	slices.SortFunc(h.signs, time.Time.Compare)
-	for _, in := range sum.inputs {
+	for _, in := range sum.records {
 		h.waits = append(h.waits, wait{in.sent, doneAt(in)})
 	}
 	for _, in := range sum.behind {

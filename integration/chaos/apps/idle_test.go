@@ -53,9 +53,9 @@ func TestCommitsShowTheWorkWhereOutputCannot(t *testing.T) {
 	r := &Run{observer: &observer{groups: map[[2]string]*group{
 		{"orders", "store"}: {name: "store", active: second(40), commits: commits},
 	}}}
-	sum := account{inputs: stored("abcde"), outputs: []output{{at: second(7)}, {at: second(8)}}}
-	sum.behind = sum.inputs[4:]
-	sum.inputs[3].sent = second(3)
+	sum := account{records: stored("abcde"), mentions: []mention{{at: second(7)}, {at: second(8)}}}
+	sum.behind = sum.records[4:]
+	sum.records[3].sent = second(3)
 	for name, c := range map[string]struct {
 		results, unchecked string
 		want               []Idle
@@ -65,7 +65,7 @@ func TestCommitsShowTheWorkWhereOutputCannot(t *testing.T) {
 		"unchecked": {unchecked: "it prints nothing", want: idleFor(3, 6, 40)},
 	} {
 		a := &app{Name: "store", Topic: "orders", Results: c.results, feed: &feed{}}
-		a.unchecked = c.unchecked
+		a.whyUnchecked = c.unchecked
 		a.stoppedAt = second(40)
 		r.apps = []*app{a}
 		got := r.workHistoryOf(a, sum).idlePeriods()

@@ -39,12 +39,12 @@ type Instance struct {
 
 	logFailed sync.Once
 
-	mu      sync.Mutex
-	starts  int
-	wanted  bool          // it was started, and neither killed nor stopped since
-	group   int           // the process group; 0 while none runs
-	exited  chan struct{} // closed when the latest process has exited and its output is read
-	crashes []audit.Finding
+	mu           sync.Mutex
+	starts       int
+	wanted       bool          // it was started, and neither killed nor stopped since
+	processGroup int           // 0 while none runs
+	exited       chan struct{} // closed when the latest process has exited and its output is read
+	crashes      []audit.Finding
 }
 
 // LogPattern matches the names of the instances' logs.
@@ -95,7 +95,7 @@ func (in *Instance) isWanted() bool {
 }
 
 func (in *Instance) startLocked() {
-	if !in.wanted || in.group != 0 || in.run.ctx.Err() != nil {
+	if !in.wanted || in.processGroup != 0 || in.run.ctx.Err() != nil {
 		return
 	}
 	in.starts++
@@ -115,7 +115,7 @@ func (in *Instance) startLocked() {
 		return
 	}
 	in.run.Trace("start", stdout.source)
-	in.group, in.exited = cmd.Process.Pid, make(chan struct{})
+	in.processGroup, in.exited = cmd.Process.Pid, make(chan struct{})
 	go func() {
 		_ = cmd.Wait() // also waits for the children that share its output; ProcessState has the result
 		stdout.flush()
@@ -129,7 +129,7 @@ func (in *Instance) handleExit(state *os.ProcessState) {
 	in.Signal(syscall.SIGKILL) // for any remaining child
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.group = 0
+	in.processGroup = 0
 	close(in.exited)
 	if !in.wanted {
 		return
@@ -144,15 +144,15 @@ func (in *Instance) handleExit(state *os.ProcessState) {
 	})
 }
 
-// Signal signals the program and its children, if they run.
+// Signal signals the program and its children, if they run. Any signal but SIGCONT is noted as an interruption.
 func (in *Instance) Signal(s syscall.Signal) {
 	if s != syscall.SIGCONT {
-		in.app.noteSignal()
+		in.app.noteInterruption()
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if in.group != 0 {
-		_ = syscall.Kill(-in.group, s) // fails only if all have exited
+	if in.processGroup != 0 {
+		_ = syscall.Kill(-in.processGroup, s) // fails only if all have exited
 	}
 }
 
@@ -185,10 +185,10 @@ func (in *Instance) end(s syscall.Signal) (ended bool) {
 	}
 }
 
-func (a *app) noteSignal() {
+func (a *app) noteInterruption() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.signalled = append(a.signalled, time.Now())
+	a.interruptedAt = append(a.interruptedAt, time.Now())
 }
 
 // interruptions returns when a process of the application ended, was frozen or could lose its partitions, before
@@ -196,7 +196,7 @@ func (a *app) noteSignal() {
 func (a *app) interruptions() []time.Time {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(a.signalled), func(at time.Time) bool { return !at.Before(a.stoppedAt) })
+	return slices.DeleteFunc(slices.Clone(a.interruptedAt), func(at time.Time) bool { return !at.Before(a.stoppedAt) })
 }
 
 func (a *app) crashes() (all []audit.Finding) {
@@ -226,6 +226,7 @@ func (w *lineWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
+// flush writes the pending line to the log, and passes it to the ledger, which finds the records that it names.
 func (w *lineWriter) flush() {
 	if len(w.line) == 0 {
 		return

@@ -63,15 +63,15 @@ func setOf(words []string) wordSet {
 	return set
 }
 
-// form describes a set of lines.
-type form struct {
-	example output
+// lineForm describes a set of lines by their words.
+type lineForm struct {
+	example mention
 	common  []string // the words that all of them have, apart from those of the first one's record
 	known   wordSet  // the words that any of them has
 }
 
 // add includes a line, which names the record with the given text.
-func (f *form) add(out output, record string) {
+func (f *lineForm) add(out mention, record string) {
 	words := wordsOf(out.line)
 	if f.known == nil {
 		ofRecord := setOf(wordsOf(record))
@@ -86,10 +86,10 @@ func (f *form) add(out output, record string) {
 }
 
 // fits reports whether a line has all the common words.
-func (f *form) fits(out output) bool {
+func (f *lineForm) fits(out mention) bool {
 	words := wordsOf(out.line)
 	return !slices.ContainsFunc(f.common, func(word string) bool { return !slices.Contains(words, word) })
 }
 
 // quote says where a line appeared, and what it was.
-func (out output) quote() string { return fmt.Sprintf("%s printed %.300q", out.source, out.line) }
+func (out mention) quote() string { return fmt.Sprintf("%s printed %.300q", out.source, out.line) }

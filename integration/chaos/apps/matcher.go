@@ -8,6 +8,10 @@ import (
 	"strings"
 )
 
+// This file recognizes records in an application's output. A record's identity is the text that stands for it both in
+// the topic and in that output: a generated value, a match of the test plan's `id` pattern, or a whole value from the
+// user's input file. A failure word, such as "error", makes a printed line count as a failure (lines.go).
+
 // matcher finds the identities of records in text.
 type matcher struct {
 	pattern  *regexp.Regexp // its first group, or else its match, is an identity

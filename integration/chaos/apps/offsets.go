@@ -8,6 +8,8 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/rig/audit"
 )
 
+// This file finds rewinds, jumps and pauses in the offsets that a consumer group has committed during the run.
+
 // commit is an observed change of a committed offset.
 type commit struct {
 	offset int64
@@ -61,8 +63,8 @@ func irregularCommits(commits map[partition][]commit, ends map[partition]int64) 
 }
 
 // pauses finds the periods before end in which a partition had records waiting and no commit.
-func pauses(commits map[partition][]commit, inputs []input, end time.Time) (found []audit.Finding) {
-	stored := map[partition][]input{}
+func pauses(commits map[partition][]commit, inputs []topicRecord, end time.Time) (found []audit.Finding) {
+	stored := map[partition][]topicRecord{}
 	for _, in := range inputs {
 		stored[in.partition()] = append(stored[in.partition()], in)
 	}

@@ -7,6 +7,10 @@ import (
 	"time"
 )
 
+// This file waits for an application to make progress. Run.await polls its account, which matches the records of its
+// topic with its output. A consumer, which has a feed, has reached a record once it has processed it or gone past it,
+// and the other records are behind. A stall that is recorded here becomes a finding of the check `behind`.
+
 // RequireProgress waits until an application has made progress since a time, and otherwise records a
 // stall. It precedes each fault that restarts the application, because a restart would hide a hang.
 func (r *Run) RequireProgress(ctx context.Context, name string, since time.Time, faultIsActive func() bool) {
@@ -23,7 +27,7 @@ func (r *Run) RequireProgress(ctx context.Context, name string, since time.Time,
 
 // isObservable reports whether the run can see an application's progress, in its output or its commits.
 func (r *Run) isObservable(a *app) bool {
-	return a.unchecked == "" || a.feed != nil && r.isActive(a) && r.groupProblem(a) == ""
+	return a.whyUnchecked == "" || a.feed != nil && r.isActive(a) && r.groupProblem(a) == ""
 }
 
 // requireProgress waits for the progress of the application as a whole, and records a stall after its timeout.
@@ -85,7 +89,7 @@ func (r *Run) awaitCatchUp(a *app) (caughtUp bool) {
 			processed, reached = now.processed, max(reached, now.reached)
 			progressed = time.Now()
 		}
-		complete := len(now.skipped) == 0 || a.unchecked != "" || time.Since(progressed) > settleTime
+		complete := len(now.skipped) == 0 || a.whyUnchecked != "" || time.Since(progressed) > settleTime
 		finished := len(now.behind) == 0 && complete
 		return finished || time.Since(progressed) > a.timeout()
 	})

@@ -9,9 +9,14 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
-// An account takes each line for a success or a failure. The review then finds the records whose lines
-// permit both readings. Such a doubt neither blames a program nor lets it pass: it makes the check `lost`
-// inconclusive. A plan that sets `lines` or `failures` has said how to read the lines.
+// This file decides which records an application has certainly lost. It starts from an account (account.go), which
+// matches the records of the topic with their mentions in the application's output, and takes each mention for a
+// success or a failure. Some printed lines permit both readings. Such a doubt neither blames the program nor lets it
+// pass: it makes the report's check `lost` inconclusive.
+//
+// The user's test plan can say how to read the lines, with the patterns `lines` and `failures`. With neither, the
+// ledger that collects the output guesses the outcomes. A success is then trusted only if its line has the usual form:
+// the words that all lines of successes had before the faults began.
 
 // A process's two streams are separate pipes, so the run may read lines of both in the wrong order.
 const (
@@ -24,36 +29,37 @@ const (
 // review is the final reading of an application's output.
 type review struct {
 	lost    []audit.Finding
-	skipped []input // a consumer's lost records
-	window  lossWindow
-	ranges  []Loss // of skipped
+	skipped []topicRecord // a consumer's lost records
+	window  lossWindow    // says when each of them was lost
+	ranges  []Loss        // of skipped
 
-	doubts  []string // for each doubtful record, its lines and the key that decides
-	unusual []input  // the doubtful records of a consumer whose only lines lack the usual form
-	usual   form     // of the lines that reported a success before the faults
+	doubts  []string      // for each doubtful record, its lines and the key that decides
+	unusual []topicRecord // the doubtful records of a consumer whose only lines lack the usual form
+	usual   lineForm      // of the lines that reported a success before the faults
 }
 
-// mentions holds the lines that name one record.
-type mentions struct{ successes, failures []output }
+// recordMentions holds the lines that name one record.
+type recordMentions struct{ successes, failures []mention }
 
-func (m mentions) lastSuccess() output { return m.successes[len(m.successes)-1] }
-func (m mentions) lastFailure() output { return m.failures[len(m.failures)-1] }
+func (m recordMentions) lastSuccess() mention { return m.successes[len(m.successes)-1] }
+func (m recordMentions) lastFailure() mention { return m.failures[len(m.failures)-1] }
 
 // reviewer holds what the review of one application needs.
 type reviewer struct {
 	review
-	ledger *ledger
-	sum    account
-	byID   map[string]mentions
+	ledger  *ledger
+	account account
+	byID    map[string]recordMentions
 }
 
+// newReviewer groups the mentions by record, and learns the usual form from those before readyAt.
 func newReviewer(l *ledger, sum account, readyAt time.Time) *reviewer {
-	v := &reviewer{ledger: l, sum: sum, byID: map[string]mentions{}}
+	v := &reviewer{ledger: l, account: sum, byID: map[string]recordMentions{}}
 	values := map[string][]byte{}
-	for _, in := range sum.inputs {
-		values[in.id] = in.value
+	for _, rec := range sum.records {
+		values[rec.id] = rec.value
 	}
-	for _, out := range sum.outputs {
+	for _, out := range sum.mentions {
 		m := v.byID[out.id]
 		if out.failed {
 			m.failures = append(m.failures, out)
@@ -62,7 +68,7 @@ func newReviewer(l *ledger, sum account, readyAt time.Time) *reviewer {
 		}
 		v.byID[out.id] = m
 		value, stored := values[out.id]
-		if l.printed && stored && !out.failed && out.at.Before(readyAt) {
+		if l.readsPrintedLines && stored && !out.failed && out.at.Before(readyAt) {
 			v.usual.add(out, out.id+" "+string(value))
 		}
 	}
@@ -73,13 +79,13 @@ func (v *reviewer) doubt(format string, args ...any) {
 	v.doubts = append(v.doubts, fmt.Sprintf(format, args...))
 }
 
-func (v *reviewer) doubtUnusual(out output) {
+func (v *reviewer) doubtUnusual(out mention) {
 	v.doubt("%s, unlike its lines before the faults, such as %.200q. "+
 		"Set `failures` to match such a line if it reports a failure, or else `lines`",
 		out.quote(), v.usual.example.line)
 }
 
-func (v *reviewer) doubtRetracted(m mentions) {
+func (v *reviewer) doubtRetracted(m recordMentions) {
 	v.doubt("%s, and later or at the same time %.300q. Set `lines` to match only the lines that prove a success",
 		m.lastSuccess().quote(), m.lastFailure().line)
 }
@@ -92,7 +98,7 @@ func (v review) note() string {
 // retracted returns the records for which a process reported a failure after its last success. The first line
 // may then have announced only an attempt.
 func (v *reviewer) retracted() map[string]bool {
-	if !v.ledger.printed || v.ledger.hasLines() {
+	if !v.ledger.readsPrintedLines || v.ledger.hasLines() {
 		return nil
 	}
 	found := map[string]bool{}
@@ -126,34 +132,34 @@ func (v *reviewer) retracted() map[string]bool {
 // ofConsumer reviews a consumer.
 func (v *reviewer) ofConsumer(window lossWindow) review {
 	v.window = window
-	for _, in := range v.sum.skipped {
-		m := v.byID[in.id]
+	for _, rec := range v.account.skipped {
+		m := v.byID[rec.id]
 		mayBeSuccess := m.failures != nil && v.ledger.failures == nil && len(v.usual.common) > 0
 		if mayBeSuccess && v.usual.fits(m.lastFailure()) {
 			v.doubt("%s, which has the form of a success but a word of failure. "+
 				"Set `failures` to match only the lines that report a failure", m.lastFailure().quote())
 			continue
 		}
-		f := finding(in.at, "%.80q (%s) was skipped%s", in.id, in.Place, v.ledger.whyMissing(in.id))
-		f.At, f.Until = window(in)
+		f := finding(rec.at, "%.80q (%s) was skipped%s", rec.id, rec.Place, v.ledger.whyMissing(rec.id))
+		f.At, f.Until = window(rec)
 		f.Evidence = &audit.Evidence{Reported: m.failures != nil}
 		if m.failures != nil {
-			f.At = in.sent
+			f.At = rec.sent
 			f.Until = m.lastFailure().at
 		}
 		v.lost = append(v.lost, f)
-		v.skipped = append(v.skipped, in)
+		v.skipped = append(v.skipped, rec)
 	}
 	retracted := v.retracted()
-	for _, in := range v.sum.inputs {
-		m := v.byID[in.id]
+	for _, rec := range v.account.records {
+		m := v.byID[rec.id]
 		switch {
 		case m.successes == nil:
-		case retracted[in.id]:
+		case retracted[rec.id]:
 			v.doubtRetracted(m)
-		case v.ledger.guesses() && !slices.ContainsFunc(m.successes, v.usual.fits):
+		case v.ledger.guessesOutcomes() && !slices.ContainsFunc(m.successes, v.usual.fits):
 			v.doubtUnusual(m.lastSuccess())
-			v.unusual = append(v.unusual, in)
+			v.unusual = append(v.unusual, rec)
 		}
 	}
 	return v.review
@@ -162,15 +168,15 @@ func (v *reviewer) ofConsumer(window lossWindow) review {
 // ofProducer reviews the reports of a producer that its topic does not confirm.
 func (v *reviewer) ofProducer() review {
 	copies := map[string]int{}
-	for _, in := range v.sum.inputs {
-		copies[in.id]++
+	for _, rec := range v.account.records {
+		copies[rec.id]++
 	}
-	isUsual := func(out output) bool { return !v.ledger.guesses() || v.usual.fits(out) }
+	isUsual := func(out mention) bool { return !v.ledger.guessesOutcomes() || v.usual.fits(out) }
 	retracted := v.retracted()
-	var unconfirmed []output
-	for _, id := range uniqueIDs(v.sum.gaps) {
+	var unconfirmed []mention
+	for _, id := range uniqueIDs(v.account.missingIDs) { // reported as sent more often than stored
 		m := v.byID[id]
-		sent := slices.DeleteFunc(slices.Clone(m.successes), func(out output) bool { return !isUsual(out) })
+		sent := slices.DeleteFunc(slices.Clone(m.successes), func(out mention) bool { return !isUsual(out) })
 		switch {
 		case retracted[id]:
 			v.doubtRetracted(m)
@@ -180,7 +186,8 @@ func (v *reviewer) ofProducer() review {
 			v.doubtUnusual(m.lastSuccess())
 		}
 	}
-	areMarked := v.ledger.guesses() && v.shareNewWord(unconfirmed)
+	// The unconfirmed lines may report failures in words that the run does not know.
+	areMarked := v.ledger.guessesOutcomes() && v.shareNewWord(unconfirmed)
 	for _, out := range unconfirmed {
 		if areMarked {
 			v.doubtUnusual(out)
@@ -199,8 +206,8 @@ func (v *reviewer) ofProducer() review {
 const notSent = "If that line reports no acknowledgement, set `failures` or `lines`"
 
 // shareNewWord reports whether all lines have a word that no line had before the faults. It may be a negation.
-func (v *reviewer) shareNewWord(lines []output) bool {
-	var f form
+func (v *reviewer) shareNewWord(lines []mention) bool {
+	var f lineForm
 	for _, out := range lines {
 		f.add(out, out.id)
 	}

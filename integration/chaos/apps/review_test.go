@@ -36,7 +36,7 @@ func (f *feed) store(id string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	place := check.Place{Topic: f.Name, Offset: int64(len(f.stored))}
-	f.stored = append(f.stored, input{Place: place, id: id, value: []byte("#" + id), at: time.Now(), sent: time.Now()})
+	f.stored = append(f.stored, topicRecord{Place: place, id: id, value: []byte("#" + id), at: time.Now(), sent: time.Now()})
 }
 
 // script describes a program that handles nine records. A fault affects the fifth and the sixth. In its lines,
@@ -245,26 +245,26 @@ func TestFailureWordsOfTheDataAreNoFailures(t *testing.T) {
 
 func TestUnusualLinesThatRecurWithoutFaultsAreSuccesses(t *testing.T) {
 	var v review
-	v.usual.add(output{line: "billed #1"}, "#1")
+	v.usual.add(mention{line: "billed #1"}, "#1")
 	for name, c := range map[string]struct {
-		again []output
+		again []mention
 		want  bool
 	}{
-		"always refunded": {[]output{{id: "5", line: "refunded #5"}, {id: "9", line: "billed #9"}}, true},
-		"billed now":      {[]output{{id: "5", line: "billed #5"}}, false},
-		"failed now":      {[]output{{id: "5", line: "failed #5", failed: true}}, false},
+		"always refunded": {[]mention{{id: "5", line: "refunded #5"}, {id: "9", line: "billed #9"}}, true},
+		"billed now":      {[]mention{{id: "5", line: "billed #5"}}, false},
+		"failed now":      {[]mention{{id: "5", line: "failed #5", failed: true}}, false},
 		"not shown":       {nil, false},
 	} {
-		if got := v.recursWithoutFaults([]input{{id: "5"}}, c.again); got != c.want {
+		if got := v.recursWithoutFaults([]topicRecord{{id: "5"}}, c.again); got != c.want {
 			t.Errorf("%s: got %v", name, got)
 		}
 	}
 }
 
 func TestLossLiesBetweenTheNeighbouringOutputs(t *testing.T) {
-	outputs := []output{{id: "a", at: second(20)}, {id: "d", at: second(25)}}
+	outputs := []mention{{id: "a", at: second(20)}, {id: "d", at: second(25)}}
 	sum := reconcile(stored("abcde"), outputs, map[partition]int64{{}: 5}, second(0))
-	window := lossWindows(sum, func(in input) time.Time { return sum.done[in.Place].at }, second(40))
+	window := lossWindows(sum, func(in topicRecord) time.Time { return sum.done[in.Place].at }, second(40))
 	for i, want := range [][2]time.Time{{second(20), second(25)}, {second(20), second(25)}, {second(25), second(40)}} {
 		from, until := window(sum.skipped[i])
 		if !from.Equal(want[0]) || !until.Equal(want[1]) {
@@ -277,8 +277,8 @@ func TestResetRunsItsCommandAndReportsAnError(t *testing.T) {
 	dir := t.TempDir()
 	r, a := newRun(t, plan.App{Dir: dir, Reset: "mkdir once"})
 	r.reset(a)
-	if a.unclean != "" {
-		t.Fatal(a.unclean)
+	if a.whyUnclean != "" {
+		t.Fatal(a.whyUnclean)
 	}
 	r.reset(a)
 	if problem := r.baselineOf(t.Context(), a); !strings.Contains(problem, "correct its `reset` command") {

@@ -9,7 +9,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
-// The clauses of this file follow the name of an application.
+// This file words the results of one application for the report. A sheet (checks.go) holds its checks by ID, and its
+// account, which matches the topic's records with its output. Only a producer has a target. The clauses follow the
+// application's name, as in "billing lost 3 of 90 records".
 
 // outcome says what one check found, or "" if it found nothing.
 func (s *sheet) outcome(id string) string {
@@ -58,7 +60,7 @@ func times(n int) string {
 }
 
 func (s *sheet) losses() string {
-	total := s.sum.processed + s.count("lost") + len(s.sum.behind)
+	total := s.account.processed + s.count("lost") + len(s.account.behind)
 	text := fmt.Sprintf("lost %s of %s records", display.Thousands(s.count("lost")), display.Thousands(total))
 	if s.target != nil {
 		text += " that it reported as sent"
@@ -75,8 +77,8 @@ func (s *sheet) stall() string {
 	if len(s.stalls) > 0 {
 		clauses = append(clauses, "stalled")
 	}
-	if len(s.sum.behind) > 0 {
-		clauses = append(clauses, "never reached the last "+display.Count(len(s.sum.behind), "record"))
+	if len(s.account.behind) > 0 {
+		clauses = append(clauses, "never reached the last "+display.Count(len(s.account.behind), "record"))
 	}
 	if clauses == nil {
 		return "has fewer consumers than before"
@@ -92,14 +94,14 @@ func (s *sheet) summary() (text string) {
 		text = "could not be checked for losses"
 	case s.target != nil:
 		text = fmt.Sprintf("%s, repeated %s and reported %s failed sends",
-			s.losses(), repeated, display.Thousands(s.sum.failedSends))
+			s.losses(), repeated, display.Thousands(s.account.failedSends))
 	case s.ran("reordered"):
 		text = fmt.Sprintf("%s, repeated %s and reordered %s", s.losses(), repeated, display.Thousands(s.count("reordered")))
 	default:
 		text = fmt.Sprintf("%s and repeated %s", s.losses(), repeated)
 	}
-	if s.ran("lost") && s.sum.early > 0 {
-		text += fmt.Sprintf(" (it began after %s earlier records)", display.Thousands(s.sum.early))
+	if s.ran("lost") && s.account.early > 0 {
+		text += fmt.Sprintf(" (it began after %s earlier records)", display.Thousands(s.account.early))
 	}
 	for _, id := range []string{"check", "crashes", "behind"} {
 		if s.count(id) > 0 {
@@ -119,10 +121,10 @@ func (s *sheet) readings() (sentences []string) {
 			fmt.Sprintf("%s: a line such as %.200q counts as a success; `lines` changes that.",
 				s.Name, line))
 	}
-	if i := slices.IndexFunc(s.sum.outputs, func(out output) bool { return out.failed }); i >= 0 {
+	if i := slices.IndexFunc(s.account.mentions, func(out mention) bool { return out.failed }); i >= 0 {
 		sentences = append(sentences,
 			fmt.Sprintf("%s: a line such as %.200q counts as a failure; `failures` changes that.",
-				s.Name, s.sum.outputs[i].line))
+				s.Name, s.account.mentions[i].line))
 	}
 	return sentences
 }

@@ -7,14 +7,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
+// This file handles the offset commits that a gateway relays. Each is recorded in the run's Journal, unless an active
+// fault fails it. The exchange e tells the relay (kafka.go) what to do: respond with a substitute and keep the
+// request from the broker, lose the response, or call inspect with it.
+
 // prepareCommit fails or records an OffsetCommit or TxnOffsetCommit request.
 func (g *Gateway) prepareCommit(e *exchange) {
-	fails := g.injects(FailCommit)
+	fails := g.tryInject(FailCommit)
 	if fails {
 		e.substitute = g.rejection(e.message)
 		return
 	}
-	e.lose = g.injects(LoseCommitResponse)
+	e.loseResponse = g.tryInject(LoseCommitResponse)
 	var group, memberID string
 	awaited := map[Partition]func(accepted bool){}
 	record := func(topic string, id [16]byte, number int32, offset int64) {

@@ -201,8 +201,8 @@ func (g *Gateway) applyLocked() {
 	}
 }
 
-// injects reports whether an active fault has the effect, and notes that it has met a request.
-func (g *Gateway) injects(effect Effect) (active bool) {
+// tryInject reports whether an active fault has the effect, and notes that it has met a request.
+func (g *Gateway) tryInject(effect Effect) (active bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, fault := range g.active {
@@ -235,7 +235,7 @@ func (g *Gateway) pump(client net.Conn, server *net.TCPConn, requests, responses
 	case <-requestsEnded:
 	default:
 		if !errors.Is(err, errInjected) {
-			g.Journal.disrupt(g.Instance)
+			g.Journal.noteDisruption(g.Instance)
 		}
 	}
 	client.Close()

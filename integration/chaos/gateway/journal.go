@@ -102,7 +102,7 @@ func (j *Journal) Disruptions(instance string) []time.Time {
 	return slices.Clone(j.disruptions[instance])
 }
 
-func (j *Journal) disrupt(instance string) {
+func (j *Journal) noteDisruption(instance string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.disruptions == nil {

@@ -14,6 +14,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
+// This file relays an application's Kafka connections. It replaces the brokers' addresses in responses with the
+// gateway's own, and lets an active fault fail a commit or lose a response. It also notes disruptions in the run's
+// Journal: signs that the application has met trouble in the cluster, such as a slow response or a rejected write.
+
 // slowResponse is the time from which the wait for a response counts as a disruption.
 const slowResponse = time.Second
 
@@ -76,9 +80,9 @@ type exchange struct {
 	request
 	sent time.Time
 
-	substitute kmsg.Response                      // replaces the broker's response
-	inspect    func(kmsg.Response) (changed bool) // nil passes the response on without decoding it
-	lose       bool
+	substitute   kmsg.Response                      // replaces the broker's response
+	inspect      func(kmsg.Response) (changed bool) // nil passes the response on without decoding it
+	loseResponse bool
 }
 
 // isSlow reports whether the broker has taken long for a request that it does not delay on purpose.
@@ -139,7 +143,7 @@ func (c *kafkaConn) noteUnanswered() {
 	c.queueMu.Lock()
 	defer c.queueMu.Unlock()
 	if slices.ContainsFunc(c.queue, (*exchange).isSlow) {
-		c.Journal.disrupt(c.Instance)
+		c.Journal.noteDisruption(c.Instance)
 	}
 }
 
@@ -155,10 +159,10 @@ func (c *kafkaConn) relayResponses() error {
 			return errors.New("a response without a request")
 		}
 		if e.isSlow() {
-			c.Journal.disrupt(c.Instance)
+			c.Journal.noteDisruption(c.Instance)
 		}
 		frame = e.respond(frame)
-		if e.lose {
+		if e.loseResponse {
 			return errInjected
 		}
 		err = writeFrame(c.client, frame)
@@ -215,11 +219,11 @@ func (g *Gateway) prepare(e *exchange) (hasResponse bool) {
 			return false
 		}
 		e.inspect = g.inspectProduce
-		e.lose = g.injects(LoseProduceResponse)
+		e.loseResponse = g.tryInject(LoseProduceResponse)
 	case *kmsg.EndTxnRequest:
 		valid := e.decode()
 		if valid && req.Commit {
-			e.lose = g.injects(LoseCommitResponse)
+			e.loseResponse = g.tryInject(LoseCommitResponse)
 		}
 	case *kmsg.OffsetCommitRequest, *kmsg.TxnOffsetCommitRequest:
 		valid := e.decode()
@@ -239,7 +243,7 @@ func (g *Gateway) inspectProduce(resp kmsg.Response) (changed bool) {
 	failed := func(p kmsg.ProduceResponseTopicPartition) bool { return p.ErrorCode != 0 }
 	for _, t := range resp.(*kmsg.ProduceResponse).Topics {
 		if slices.ContainsFunc(t.Partitions, failed) {
-			g.Journal.disrupt(g.Instance)
+			g.Journal.noteDisruption(g.Instance)
 		}
 	}
 	return g.redirectBrokers(resp)

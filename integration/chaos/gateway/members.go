@@ -6,6 +6,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
+// This file follows the group memberships of the gateway's instance (one process of an application) through the
+// requests that it relays. It records in the run's Journal when a holder, which is a member of that instance, claims
+// or releases a partition. An exchange is a relayed request, whose inspect function is called with the response.
+
 // groupProtocol is how a member takes part in its group.
 type groupProtocol int
 

@@ -16,6 +16,11 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/interop/jute"
 )
 
+// This file relays an application's ZooKeeper connections. It replaces the addresses in the brokers' registrations
+// with the gateway's own (its fronts), and lets an active fault fail a commit or lose its reply. From the znodes that
+// a ZooKeeper-based consumer writes, it records commits and the owners of partitions in the run's Journal. There, a
+// holder is the session that owns a partition.
+
 var (
 	brokerPath = regexp.MustCompile(`^/brokers/ids/\d+$`)
 	memberPath = regexp.MustCompile(`^/consumers/([^/]+)/ids/([^/]+)$`)
@@ -37,8 +42,8 @@ func partitionAt(pattern *regexp.Regexp, path string) (_ Partition, found bool) 
 type call struct {
 	op          jute.Op
 	readsBroker bool
-	effects     []func(succeeded bool)
-	lose        bool
+	effects     []func(succeeded bool) // record the outcome when the reply arrives
+	loseReply   bool
 }
 
 // zooKeeperConn relays one connection to a ZooKeeper server.
@@ -188,11 +193,11 @@ func (c *zooKeeperConn) prepare(frame []byte) error {
 		if !isCommit {
 			continue
 		}
-		fails := c.injects(FailCommit)
+		fails := c.tryInject(FailCommit)
 		if fails {
 			return errInjected
 		}
-		pending.lose = c.injects(LoseCommitResponse)
+		pending.loseReply = c.tryInject(LoseCommitResponse)
 		commit := Commit{Offset: offset, Member: c.registration(p.Group)}
 		pending.effects = append(pending.effects, c.Journal.commit(p, holder{instance: c.Instance}, commit))
 	}
@@ -252,7 +257,7 @@ func (c *zooKeeperConn) relayReplies(in io.Reader) error {
 		for _, effect := range pending.effects {
 			effect(succeeded)
 		}
-		if pending.lose {
+		if pending.loseReply {
 			return errInjected
 		}
 		if pending.readsBroker && succeeded {
