@@ -43,7 +43,7 @@ func (c *Coordinator) applyACLChanges() {
 	}
 	c.acls.at, c.acls.notBefore = core.Never, c.Now+aclBatchDelay
 	c.zookeeper.Reconsider()
-	for _, name := range slices.Sorted(maps.Keys(c.mixed.counted)) {
+	for _, name := range slices.Sorted(maps.Keys(c.mixed.evaluatedPlans)) {
 		c.mixed.evaluate(name)
 	}
 	for _, name := range c.possibleReaders(anyACL) {

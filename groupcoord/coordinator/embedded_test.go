@@ -58,7 +58,7 @@ func TestNewcomersDoNotReplaceACustomAssignor(t *testing.T) {
 		for _, req := range []kmsg.Request{sync, join}[:c.steps-1] {
 			s.kafka("app", req)
 		}
-		if why := s.coordinator.mixed.Refuse("g", "g_old", registration); (why == "") != c.admitsOld {
+		if why := s.coordinator.mixed.ConsumerRefusal("g", "g_old", registration); (why == "") != c.admitsOld {
 			t.Errorf("%+v: the refusal of a ZooKeeper-based consumer is %q", c, why)
 		}
 		before := s.row()

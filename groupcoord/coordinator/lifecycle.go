@@ -18,6 +18,9 @@ import (
 // The life cycle of a group with Kafka-protocol members. A request or a timer edits the group's draft, and
 // step then proposes the draft to the metadata log as a put. Until settled receives the result, the group
 // is busy: its timers wait, and so do requests that may change it. resume then processes both.
+//
+// g.Row is the group as the metadata stores it, and the draft is its next version. With server-side assignment, each
+// computation of targets starts an epoch, whose history entry is g.Converging until the members have reached them.
 
 // load takes over a group at the start of a term, and restarts its session timers.
 func (c *Coordinator) load(row *state.Group) {
@@ -76,7 +79,7 @@ func (c *Coordinator) resume(g *group.Group) {
 			c.classic.RefuseAll(g, kerr.RebalanceInProgress)
 		}
 		if c.Now >= g.GatherUntil {
-			c.admit(g)
+			c.dispatchGathered(g)
 		}
 		c.classic.AnswerSyncs(g)
 		queue := g.Queue
@@ -106,7 +109,7 @@ func (c *Coordinator) step(g *group.Group) {
 	if c.Busy(g) {
 		return
 	}
-	c.plan(g)
+	c.planEpoch(g)
 	if (g.IsShare() || g.IsStreams()) && (g.Rebalance != nil || g.SyncBy != core.Never) { // left over from classic members
 		c.classic.RefuseAll(g, kerr.InconsistentGroupProtocol)
 		g.SyncBy = core.Never
@@ -155,11 +158,11 @@ func (c *Coordinator) hasZnodes(name string) bool {
 	return ok
 }
 
-// plan computes a new epoch, if needed, for a group with server-side assignment.
+// planEpoch computes a new epoch, if needed, for a group with server-side assignment.
 //
 // Each protocol's TopicsMoved requests an epoch if g.TopicsMoved is set and the subscribed topics have indeed
 // changed. Its Plan then computes the targets of a requested epoch, and builds the responses that awaited them.
-func (c *Coordinator) plan(g *group.Group) {
+func (c *Coordinator) planEpoch(g *group.Group) {
 	switch {
 	case g.IsShare():
 		c.share.TopicsMoved(g)

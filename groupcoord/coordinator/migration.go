@@ -24,6 +24,9 @@ import (
 // A member's target is the set of partitions that the coordinator wants it to have. A conversion edits
 // the group's draft (group.Draft), and takes effect once that is applied to the metadata. Comments of the
 // form "is GroupMetadataManager.x" name the method of Apache Kafka that a function follows.
+//
+// c.Others stands for any ZooKeeper-based consumers in the same group, which is then called mixed. A session's JoinBy,
+// SyncBy and RevokeBy are the deadlines by which its member must rejoin, sync and revoke.
 
 // migration implements consumer.Migration, and serves the classic members of consumer groups.
 type migration struct{ *Coordinator }
@@ -298,7 +301,7 @@ func (c *migration) assignment(m *state.Member, partitions state.PartitionSet, u
 // join is GroupMetadataManager.classicGroupJoinToConsumerGroup.
 func (c *migration) join(g *group.Group, r core.Request, req *kmsg.JoinGroupRequest) {
 	m := classic.MemberOf(r.Kafka, req)
-	if e := c.refuse(g, m, req); e != nil {
+	if e := c.joinError(g, m, req); e != nil {
 		// Kafka's consumer groups do not echo the member ID.
 		c.Do(core.Action{Request: r.ID, Answer: group.Failure(req, e, "")})
 		return
@@ -329,6 +332,7 @@ func (c *migration) join(g *group.Group, r core.Request, req *kmsg.JoinGroupRequ
 	if static := g.Current().Instance(m.Instance); static != nil {
 		old = static
 	}
+	// Heard means that the request says which partitions the member owns, as every JoinGroup does.
 	reply := group.Reply{Request: r, Member: m.ID, Owned: c.owned(meta), Heard: true}
 	m.Consumer = &state.ConsumerMember{}
 	if old != nil {
@@ -392,9 +396,9 @@ func (c *migration) join(g *group.Group, r core.Request, req *kmsg.JoinGroupRequ
 	c.consumer.Tell(g, reply)
 }
 
-// refuse returns the error for a classic member that may not join a consumer group, or nil. It sends no
+// joinError returns the error for a classic member that may not join a consumer group, or nil. It sends no
 // response, but records some rejections in the group's history.
-func (c *migration) refuse(g *group.Group, m *state.Member, req *kmsg.JoinGroupRequest) *kerr.Error {
+func (c *migration) joinError(g *group.Group, m *state.Member, req *kmsg.JoinGroupRequest) *kerr.Error {
 	session := group.Milliseconds(m.SessionMs)
 	static := g.Current().Instance(m.Instance) // the member that has m's instance ID, or nil
 	known := g.Member(m.ID) != nil || static != nil
@@ -517,7 +521,7 @@ func (c *migration) heartbeat(g *group.Group, req *kmsg.HeartbeatRequest) *kerr.
 	behindGroupEpoch := m.Consumer.Epoch < g.Row.Generation
 	mustRevoke := m.Consumer.State == state.MemberUnrevoked
 	awaitsPartitions := m.Consumer.State == state.MemberUnreleased
-	if behindGroupEpoch || mustRevoke || awaitsPartitions && !c.waiting(g, m) {
+	if behindGroupEpoch || mustRevoke || awaitsPartitions && !c.awaitsHeldPartitions(g, m) {
 		c.startRejoinTimer(g, m)
 		return kerr.RebalanceInProgress
 	}
@@ -528,9 +532,9 @@ func (c *migration) heartbeat(g *group.Group, req *kmsg.HeartbeatRequest) *kerr.
 // one more rebalance suffices. It ends just before the second heartbeat at the default interval.
 const maxPartialWait = 5500 * time.Millisecond
 
-// waiting reports whether a classic member should not rejoin yet, because somebody else still holds a
+// awaitsHeldPartitions reports whether a classic member should not rejoin yet, because somebody else still holds a
 // partition of its target. A slow holder does not keep it from the free ones for long.
-func (c *migration) waiting(g *group.Group, m *state.Member) bool {
+func (c *migration) awaitsHeldPartitions(g *group.Group, m *state.Member) bool {
 	var someFree, someHeld bool
 	free := c.consumer.Free(g)
 	s := g.Sessions[m.ID]

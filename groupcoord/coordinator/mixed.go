@@ -25,7 +25,7 @@ import (
 // Partitions move between the two sides in three steps, each derived from the metadata:
 //
 //	revoke   members' targets shrink to what the next list leaves them (Partitions)
-//	publish  the next list is published once members have revoked the rest (GaveUp)
+//	publish  the next list is published once members have revoked the rest (HaveRevoked)
 //	assign   members get what the published list leaves, once no consumer owns it (Free)
 //
 // Exclusive ownership does not depend on these steps. Apply rejects a claim of a member's
@@ -35,14 +35,17 @@ import (
 // next member list leave to the members. With member views, each consumer instead reads a list that has
 // only itself, and the coordinator assigns both sides (package zookeeper). The sides are unrelated if they
 // share no topic.
+//
+// A group has two rows in the metadata: View.Group has the members, and its flag Consumer means KIP-848's server-side
+// assignment. View.ZooKeeperGroup has the consumers' published member list, also called a generation.
 
-// mixedGroups connects the two sides by implementing group.Others and zookeeper.Others. Every method that
+// mixedGroups connects the two sides by implementing group.Others and zookeeper.KafkaMembers. Every method that
 // consults the plan may recompute it, and may schedule an evaluation.
 type mixedGroups struct {
 	*Coordinator
-	groups  map[string]*plan  // latest plan, by group
-	asked   map[string]string // digest of the placeholders last requested, by group
-	counted map[string]*plan  // plan at the last Recount, for each group that is or was mixed
+	plans                 map[string]*plan  // latest plan, by group
+	requestedPlaceholders map[string]string // digest of the placeholders last requested, by group
+	evaluatedPlans        map[string]*plan  // plan at the last evaluation, for each group that is or was mixed
 
 	// divisions has the Kafka-protocol members' part of the latest assignment, for each mixed group with
 	// member views. A new coordinator rebuilds it from the stored targets.
@@ -55,12 +58,12 @@ type mixedGroups struct {
 
 func newMixedGroups(of *Coordinator) *mixedGroups {
 	return &mixedGroups{
-		Coordinator: of,
-		groups:      map[string]*plan{},
-		asked:       map[string]string{},
-		counted:     map[string]*plan{},
-		divisions:   map[string]sticky.Shared{},
-		due:         map[string]time.Duration{},
+		Coordinator:           of,
+		plans:                 map[string]*plan{},
+		requestedPlaceholders: map[string]string{},
+		evaluatedPlans:        map[string]*plan{},
+		divisions:             map[string]sticky.Shared{},
+		due:                   map[string]time.Duration{},
 	}
 }
 
@@ -94,7 +97,7 @@ func (c *mixedGroups) Partitions(group string, t *state.Topic) []int32 {
 		return all
 	}
 	p := c.plan(group)
-	if p.key.views {
+	if p.key.memberViews {
 		return c.leftByViews(group, t)
 	}
 	return slices.DeleteFunc(all, func(n int32) bool { return !p.next.Leaves(t.Name, n) })
@@ -144,10 +147,10 @@ func (c *mixedGroups) Assigns(group string) bool {
 	return alreadyAssigns || c.obstacle(group) == ""
 }
 
-// Share implements zookeeper.Others. It reports whether placeholders are requested for the group.
-func (c *mixedGroups) Share(group string) bool { return c.asked[group] != "" }
+// SharePartitions implements zookeeper.KafkaMembers. It reports whether placeholders are requested for the group.
+func (c *mixedGroups) SharePartitions(group string) bool { return c.requestedPlaceholders[group] != "" }
 
-// Placeholders implements zookeeper.Others.
+// Placeholders implements zookeeper.KafkaMembers.
 func (c *mixedGroups) Placeholders(group string) []*statepb.Placeholder {
 	if !c.View.HasConsumers(group) || len(c.readers(group).ByTopic) == 0 {
 		return nil
@@ -167,15 +170,15 @@ func placeholderMessages(placeholders []predict.Member) []*statepb.Placeholder {
 	return out
 }
 
-// Assignors implements zookeeper.Others.
+// Assignors implements zookeeper.KafkaMembers.
 func (c *mixedGroups) Assignors(group string) int32 { return int32(c.plan(group).assignors) }
 
-// GaveUp implements zookeeper.Others. As in Kafka, a slow member has its whole rebalance timeout to
+// HaveRevoked implements zookeeper.KafkaMembers. As in Kafka, a slow member has its whole rebalance timeout to
 // revoke before it is removed. Publishing sooner would make consumers exhaust their claim attempts.
 //
 // It reports whether the next member list may be published, because no member holds a partition that it gives to
 // the consumers. until limits only the wait for a classic group, whose assignment is unknown.
-func (c *mixedGroups) GaveUp(group string, until time.Duration) bool {
+func (c *mixedGroups) HaveRevoked(group string, until time.Duration) bool {
 	row, ok := c.View.Group(group)
 	if !ok || len(row.Members) == 0 {
 		return true
@@ -223,7 +226,7 @@ func (c *mixedGroups) keeps(row *state.Group, l *predict.Layout) bool {
 	return false
 }
 
-// FallsToPlaceholder implements zookeeper.Others.
+// FallsToPlaceholder implements zookeeper.KafkaMembers.
 func (c *mixedGroups) FallsToPlaceholder(group, topic string, partition int32) bool {
 	if row, _ := c.View.ZooKeeperGroup(group); !row.Placeholders() {
 		return false // fast path: this is called for every partition
@@ -231,8 +234,9 @@ func (c *mixedGroups) FallsToPlaceholder(group, topic string, partition int32) b
 	return c.plan(group).published.FallsToPlaceholder(topic, partition)
 }
 
-// Refuse implements zookeeper.Others. It returns why a consumer may not register beside the members, or "".
-func (c *mixedGroups) Refuse(group, memberID string, reg state.Registration) string {
+// ConsumerRefusal implements zookeeper.KafkaMembers. It returns why a consumer may not register beside the
+// members, or "".
+func (c *mixedGroups) ConsumerRefusal(group, memberID string, reg state.Registration) string {
 	if c.View.SidesSeparate(group) { // the registration was planned before they were separated
 		return ""
 	}
@@ -290,7 +294,7 @@ func (c *mixedGroups) changed(changes []state.Change) {
 	clusterConfigChanged := false
 	touchMixed := func(groups ...string) {
 		for _, group := range groups {
-			if _, mixed := c.counted[group]; mixed {
+			if _, mixed := c.evaluatedPlans[group]; mixed {
 				touched[group] = true
 			}
 		}
@@ -308,7 +312,7 @@ func (c *mixedGroups) changed(changes []state.Change) {
 		case state.GroupChanged, state.GenerationShown:
 			touched[ch.Group] = true
 		case state.TopicCreated, state.TopicDeleted, state.TopicGrown:
-			if len(c.counted) > 0 {
+			if len(c.evaluatedPlans) > 0 {
 				touchMixed(c.zookeeper.ConcernedBy(ch.Topic)...) // a topic of the members alone changes the group's row
 			}
 		case state.ConfigCreated, state.ConfigData, state.ConfigDeleted:
@@ -321,7 +325,7 @@ func (c *mixedGroups) changed(changes []state.Change) {
 		}
 	}
 	if clusterConfigChanged {
-		for group := range c.counted {
+		for group := range c.evaluatedPlans {
 			touched[group] = true
 		}
 	}
@@ -341,7 +345,7 @@ func (c *mixedGroups) expire() {
 		delete(c.due, group)
 		c.evaluate(group)
 	}
-	for _, group := range slices.Sorted(maps.Keys(c.counted)) {
+	for _, group := range slices.Sorted(maps.Keys(c.evaluatedPlans)) {
 		if c.zookeeper.Claiming(group) {
 			c.evaluate(group)
 		}
@@ -357,7 +361,7 @@ func (c *mixedGroups) evaluateAt(group string, at time.Duration) {
 
 // evaluate reconsiders a group, and notifies both sides if its plan changed.
 //
-// For the consumers, zookeeper.Recount recomputes which partitions are still unclaimed, LookAgain rechecks their
+// For the consumers, zookeeper.Recount recomputes which partitions are still unclaimed, RecheckRequests rechecks their
 // parked requests, and Rebalance requests a new member list. For the members, Replan starts a new epoch if their
 // assignable partitions have changed.
 func (c *mixedGroups) evaluate(group string) {
@@ -368,25 +372,26 @@ func (c *mixedGroups) evaluate(group string) {
 	if !ok || !c.hasConsumers(group) {
 		// The group is gone, or has no consumers. If a plan remains, it is dropped, and the members get all
 		// partitions.
-		if _, was := c.groups[group]; !was {
+		if _, was := c.plans[group]; !was {
 			return
 		}
-		delete(c.groups, group)
-		delete(c.asked, group)
-		delete(c.counted, group)
-		c.zookeeper.LookAgain(group) // the use of generations may depend on being mixed
+		delete(c.plans, group)
+		delete(c.requestedPlaceholders, group)
+		delete(c.evaluatedPlans, group)
+		c.zookeeper.RecheckRequests(group) // the use of generations may depend on being mixed
 		if ok && row.Consumer && len(row.Members) > 0 {
 			c.Replan(group, lastConsumerLeft)
 		}
 		return
 	}
-	if shown, _ := c.View.ZooKeeperGroup(group); len(row.Members) == 0 && c.asked[group] == "" && !shown.Placeholders() {
+	published, _ := c.View.ZooKeeperGroup(group)
+	if len(row.Members) == 0 && c.requestedPlaceholders[group] == "" && !published.Placeholders() {
 		return // not mixed: compute the plan on demand instead of for every claim
 	}
 	p := c.plan(group)
-	before := c.counted[group]
+	before := c.evaluatedPlans[group]
 	changed := before != p
-	c.counted[group] = p
+	c.evaluatedPlans[group] = p
 	if changed && !p.publishesSame(before) {
 		c.zookeeper.Recount(group)
 	}
@@ -403,14 +408,15 @@ func (c *mixedGroups) evaluate(group string) {
 		return
 	}
 	// The group needs other placeholders than were last requested, and thus a new member list.
-	if p.digest != c.asked[group] {
-		c.asked[group] = p.digest
-		c.zookeeper.LookAgain(group)
-		if c.View.HasConsumers(group) && !p.key.views {
+	if p.digest != c.requestedPlaceholders[group] {
+		c.requestedPlaceholders[group] = p.digest
+		c.zookeeper.RecheckRequests(group)
+		if c.View.HasConsumers(group) && !p.key.memberViews {
 			c.zookeeper.Rebalance(group, "members", textOf(p, len(row.Members)))
 		}
 	}
-	followsOwners := p.key.views && !p.key.zooKeeperGroup.HasMemberViews() // see leftByViews
+	// Until the first member views are published, the members' share changes with each owner znode (leftByViews).
+	followsOwners := p.key.memberViews && !p.key.zooKeeperGroup.HasMemberViews()
 	if row.Consumer && len(row.Members) > 0 && !c.handBack(group) && (changed || followsOwners) {
 		c.Replan(group, consumersReassigned)
 	}
@@ -426,8 +432,8 @@ var (
 func textOf(p *plan, members int) string {
 	placeholders := p.placeholders
 	switch {
-	case p.idle != "":
-		return "the ZooKeeper-based consumers keep all partitions of their topics: " + p.idle
+	case p.whyMembersIdle != "":
+		return "the ZooKeeper-based consumers keep all partitions of their topics: " + p.whyMembersIdle
 	case len(placeholders) == 0:
 		return "ZooKeeper-based and Kafka-protocol members no longer share a topic"
 	case members == 1 && len(placeholders) == 1:
@@ -453,7 +459,8 @@ func (c *mixedGroups) handBack(group string) bool {
 // takeOver converts a classic group to server-side assignment because a consumer has registered.
 func (c *mixedGroups) takeOver(group string) {
 	g := c.Get(group)
-	retry := func() { c.evaluateAt(group, c.Now+core.RetryAfter) } // a generation that is published meanwhile makes the put stale
+	// Even a proposed conversion needs a retry, because a generation that is published meanwhile makes it stale.
+	retry := func() { c.evaluateAt(group, c.Now+core.RetryAfter) }
 	if c.Busy(g) {
 		retry()
 		return

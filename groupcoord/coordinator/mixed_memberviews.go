@@ -99,7 +99,7 @@ func (c *mixedGroups) assignorMembers(head *state.Group, previous sticky.Shared,
 // TargetsStored implements sticky.GroupAssignor.
 func (c *mixedGroups) TargetsStored(group string) {
 	if _, isDivided := c.divisions[group]; isDivided {
-		c.counted[group] = nil // so that the evaluation passes the targets on
+		c.evaluatedPlans[group] = nil // so that the evaluation passes the targets on
 		c.evaluateAt(group, c.Now)
 	}
 }

@@ -10,8 +10,11 @@ import (
 
 // ZooKeeper-based consumers release a joining member's partitions at once, but a classic member
 // would learn of that only from its next heartbeat, 3 s later by default. Its first SyncGroup
-// therefore waits for the partitions, and then makes it rejoin. So does that of a busy member whose rejoin ends
-// an interim generation, which would otherwise leave them unread for another of its batches.
+// therefore waits for the partitions, and then makes it rejoin.
+//
+// The same applies to a member that rejoins during an interim generation, in which the consumers read all that no
+// Kafka-protocol member holds (zookeeper/interim.go). Such a member polls rarely, so without the wait its new
+// partitions would go unread until its next poll.
 
 const (
 	// maxFirstSyncWait limits that wait while the member has no target, because it may get no partitions at all,
@@ -35,7 +38,7 @@ func (c *migration) expectsHandover(g *group.Group, m *state.Member) bool {
 
 // firstPartitionsFree reports whether such a member would get its partitions by rejoining.
 func (c *migration) firstPartitionsFree(g *group.Group, m *state.Member) bool {
-	return c.expectsHandover(g, m) && len(m.Consumer.Target) > 0 && !c.waiting(g, m)
+	return c.expectsHandover(g, m) && len(m.Consumer.Target) > 0 && !c.awaitsHeldPartitions(g, m)
 }
 
 // awaitsFirstPartitions reports whether a member's SyncGroup should be postponed.

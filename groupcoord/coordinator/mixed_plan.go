@@ -21,29 +21,32 @@ import (
 // member list (a generation, state.ZooKeeperGroup). A plan predicts that assignment, chooses the placeholders that the
 // list needs, and so derives the layout: the partitions that are left to the Kafka-protocol members
 // ("members"). A claim is a consumer's attempt to own a partition, and reveals which assignor it runs.
+//
+// Placeholders are fake consumers in the list, whose partitions go to the members. A registration with the Pattern
+// "static" names its topics, and any other has a filter. Config.Sees applies ACLs, and is nil if none are enforced.
 
 // plan is the division of a mixed group's partitions. Computing it takes time in proportion to the
 // group's size, so heartbeats, claims and assignments reuse it.
 type plan struct {
-	// Its inputs.
+	// The inputs, whose change makes the plan outdated.
 	key     planKey
 	claims  claimCounts
-	readers *subscription.Readers
+	readers *subscription.Readers // the number of members that read each topic
 
 	computedAt time.Duration
 	validated  planMoment // when its inputs were last found unchanged
 
-	// why is the reason that the group cannot have Kafka-protocol members, or "".
-	why          string
-	idle         string            // why members get none of the consumers' partitions, or ""
-	assignors    predict.Assignors // that the consumers may use
-	placeholders []predict.Member
-	digest       string           // of placeholders; "" if there are none
-	published    predict.Layout   // as published
-	next         predict.Layout   // as it would be published now
-	covering     []predict.Member // see coverOmitted; only during an interim generation
+	// obstacle is the reason that the group cannot have Kafka-protocol members, or "".
+	obstacle       string
+	whyMembersIdle string            // why members get none of the consumers' partitions, or ""
+	assignors      predict.Assignors // that the consumers may use
+	placeholders   []predict.Member
+	digest         string           // of placeholders; "" if there are none
+	published      predict.Layout   // as published
+	next           predict.Layout   // as it would be published now
+	covering       []predict.Member // see coverOmitted; only during an interim generation
 
-	followsOwners bool  // it rests on a guess that any owner znode may change
+	followsOwners bool  // the plan rests on a guess, which a change of any owner znode can overturn
 	unrelatedIn   int32 // generation of a classic group in which the sides had no common topic, or 0
 }
 
@@ -55,7 +58,7 @@ type planKey struct {
 	registered     int     // live registrations
 	written        id.ZXID // the latest change of one
 	generationsOff bool    // the group's gate state.GateBarrier is off
-	views          bool    // the group uses member views, so nothing is predicted; see leftByViews
+	memberViews    bool    // the coordinator assigns the consumers too, so nothing is predicted
 }
 
 // claimCounts summarizes the claims from which a plan infers the consumers' assignor and topics.
@@ -71,20 +74,20 @@ const claimsInterval = 250 * time.Millisecond
 // planMoment identifies a state in which no input of a plan can change. It does not hold the View,
 // which would keep an old version of all metadata in memory.
 type planMoment struct {
-	index id.Index
-	now   time.Duration
-	draft uint64
-	views bool
+	index       id.Index
+	now         time.Duration
+	draft       uint64
+	memberViews bool
 }
 
 // plan returns the group's plan, recomputing it if its inputs changed.
 func (c *mixedGroups) plan(group string) *plan {
-	p := c.groups[group]
+	p := c.plans[group]
 	moment := planMoment{
-		index: c.View.Index(),
-		now:   c.Now,
-		draft: c.All[group].DraftRevision(),
-		views: c.zookeeper.Coordinates(group),
+		index:       c.View.Index(),
+		now:         c.Now,
+		draft:       c.All[group].DraftRevision(),
+		memberViews: c.zookeeper.Coordinates(group),
 	}
 	if p != nil && p.validated == moment {
 		return p
@@ -94,7 +97,7 @@ func (c *mixedGroups) plan(group string) *plan {
 		p.compute(c, group)
 		p.claims = c.countClaims(p, group)
 		if _, exists := c.View.Group(group); exists { // its deletion drops the plan at the latest
-			c.groups[group] = p
+			c.plans[group] = p
 		}
 	}
 	p.validated = moment
@@ -105,19 +108,19 @@ func (c *mixedGroups) plan(group string) *plan {
 // placeholders.
 func (p *plan) publishesSame(other *plan) bool {
 	return other != nil &&
-		!p.key.views &&
+		!p.key.memberViews &&
 		p.key.zooKeeperGroup == other.key.zooKeeperGroup &&
 		p.assignors == other.assignors &&
 		reflect.DeepEqual(p.published, other.published)
 }
 
-// obstacle returns plan.why. That does not depend on the members, so members that join together do
+// obstacle returns plan.obstacle. That does not depend on the members, so members that join together do
 // not each cause a plan.
 func (c *mixedGroups) obstacle(group string) string {
-	if p := c.groups[group]; c.fitsConsumers(p, group) {
-		return p.why
+	if p := c.plans[group]; c.fitsConsumers(p, group) {
+		return p.obstacle
 	}
-	return c.plan(group).why
+	return c.plan(group).obstacle
 }
 
 // fitsConsumers reports whether a plan may still be used as far as the consumers are concerned. If only the
@@ -151,7 +154,7 @@ func (c *mixedGroups) keyOf(group string) planKey {
 		topics:         c.View.TopicsVersion(),
 		acls:           c.View.ACLs(),
 		generationsOff: !c.View.GateOn(group, state.GateBarrier),
-		views:          c.zookeeper.Coordinates(group),
+		memberViews:    c.zookeeper.Coordinates(group),
 	}
 	k.zooKeeperGroup, _ = c.View.ZooKeeperGroup(group)
 	c.View.Members(group, func(_ string, z *state.Znode) bool {
@@ -164,7 +167,7 @@ func (c *mixedGroups) keyOf(group string) planKey {
 
 // countClaims returns the current value for p.claims. Claims are no input with member views.
 func (c *mixedGroups) countClaims(p *plan, group string) (n claimCounts) {
-	if p.key.views {
+	if p.key.memberViews {
 		return n
 	}
 	n.granted, n.parked = c.zookeeper.CountClaims(group)
@@ -179,7 +182,7 @@ func (c *mixedGroups) countClaims(p *plan, group string) (n claimCounts) {
 
 // compute fills in a plan whose inputs are set.
 func (p *plan) compute(c *mixedGroups, group string) {
-	if p.key.views {
+	if p.key.memberViews {
 		return
 	}
 	row := p.key.zooKeeperGroup
@@ -219,12 +222,12 @@ func (p *plan) compute(c *mixedGroups, group string) {
 	err = errors.Join(err, p.computeNext(c, group, registered, names, counts))
 	switch {
 	case err != nil:
-		p.why, _, _ = strings.Cut(err.Error(), "\n")
+		p.obstacle, _, _ = strings.Cut(err.Error(), "\n")
 	case p.key.generationsOff && len(registered) > 0:
-		p.why = fmt.Sprintf("the group's gate %q is off, and mixed groups require it: remove it from legacy.gates.off",
+		p.obstacle = fmt.Sprintf("the group's gate %q is off, and mixed groups require it: remove it from legacy.gates.off",
 			state.GateBarrier)
 	}
-	p.followsOwners = p.why != "" || len(registered) < p.key.registered
+	p.followsOwners = p.obstacle != "" || len(registered) < p.key.registered
 }
 
 // topicsInReach calls fn for the topics that the consumers name, or for all if a live or published
@@ -280,7 +283,7 @@ func (p *plan) computePublished(c *mixedGroups, group string, names []string) er
 	var all []predict.Consumer
 	var withFilter []*state.Znode
 	for _, s := range row.Members {
-		if reg, ok := c.zookeeper.Shown(group, s); ok {
+		if reg, ok := c.zookeeper.PublishedRegistration(group, s); ok {
 			all = append(all, predict.Consumer{ID: s.ID, Registration: reg})
 			if reg.Pattern != "static" {
 				withFilter = append(withFilter, &s.Node)
@@ -330,7 +333,7 @@ func (p *plan) computeNext(
 		p.assignors = predict.Range.Only()
 	}
 	if p.placeholders, err = p.assignors.Placeholders(group, members, counts, p.readers.ByTopic); err != nil {
-		p.idle = err.Error()
+		p.whyMembersIdle = err.Error()
 	}
 	p.digest = digest(p.placeholders)
 	p.next = predict.LayoutOf(p.assignors, group, append(slices.Clone(members), p.placeholders...), counts)

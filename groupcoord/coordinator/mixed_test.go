@@ -500,7 +500,7 @@ func (w *mixedGroup) dump() string {
 		}
 	}
 	plan := w.coordinator.mixed.plan("g")
-	fmt.Fprintf(&b, "\nplan: %q %v placeholders %v now %+v next %+v\n", plan.why, plan.assignors.List(), plan.placeholders, plan.published, plan.next)
+	fmt.Fprintf(&b, "\nplan: %q %v placeholders %v now %+v next %+v\n", plan.obstacle, plan.assignors.List(), plan.placeholders, plan.published, plan.next)
 	for _, zk := range w.members {
 		fmt.Fprintf(&b, "%s act %d expired %v owned %v want %v\n", zk.name, zk.act, zk.expired, zk.owned, zk.want)
 	}

@@ -18,12 +18,13 @@ import (
 
 // This file is the entry point for Kafka requests. Classic heartbeats and read-only requests are answered at
 // once. Any other request goes through change: dispatch lets its protocol edit the group's draft, and step
-// (lifecycle.go) then proposes that draft.
+// (lifecycle.go) then proposes that draft. The draft is the next version of the group's row in the metadata, and a put
+// is its proposal to the metadata log.
 //
 // A request that is not answered yet waits in one of these fields of its group.Group:
 //
 //	Queue     behind a put or its back-off (Busy), or another family's draft; resume dispatches it
-//	Gathered  in a batch of joins that will share one epoch (Groups.Gather); admit dispatches it
+//	Gathered  in a batch of joins that will share one epoch (Groups.Gather), until dispatchGathered
 //	Joins     a classic JoinGroup, until the join phase ends
 //	Syncs     a classic SyncGroup, until the leader's assignment is applied
 //
@@ -236,8 +237,8 @@ func (c *Coordinator) refuseWrongFamily(g *group.Group, r core.Request) {
 	}
 }
 
-// admit dispatches the batch in g.Gathered. Admitting keeps Gather from parking the same requests again.
-func (c *Coordinator) admit(g *group.Group) {
+// dispatchGathered dispatches the batch in g.Gathered. Admitting keeps Gather from parking the same requests again.
+func (c *Coordinator) dispatchGathered(g *group.Group) {
 	waits := g.Gathered
 	g.Gathered, g.GatherUntil, g.Admitting = nil, core.Never, true
 	for _, r := range waits {

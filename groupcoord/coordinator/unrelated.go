@@ -75,7 +75,7 @@ func (c *mixedGroups) consumesAny(group string, topics []string, joining ...pred
 	})
 	if row, ok := c.View.ZooKeeperGroup(group); ok && !row.Withdrawn && !found {
 		found = slices.ContainsFunc(row.Members, func(m *state.Shown) bool {
-			return !m.Placeholder && reads(c.zookeeper.Shown(group, m))
+			return !m.Placeholder && reads(c.zookeeper.PublishedRegistration(group, m))
 		})
 	}
 	return found || slices.ContainsFunc(joining, func(j predict.Consumer) bool { return reads(j.Registration, true) })

@@ -22,7 +22,7 @@ func TestDeletedZooKeeperGroupLeavesNoState(t *testing.T) {
 		}
 		p.pass(time.Minute)
 		p.wantGone("g")
-		plans, groups := len(p.coordinator.mixed.groups), reflect.ValueOf(p.coordinator.zookeeper).Elem().FieldByName("groups").Len()
+		plans, groups := len(p.coordinator.mixed.plans), reflect.ValueOf(p.coordinator.zookeeper).Elem().FieldByName("groups").Len()
 		if plans+groups > 0 {
 			t.Errorf("level %d: %d plans and %d groups remain", level, plans, groups)
 		}

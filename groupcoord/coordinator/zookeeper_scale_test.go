@@ -28,7 +28,7 @@ func TestUnmixedGroupComputesNoPlanPerClaim(t *testing.T) {
 	c := p.coordinator
 	plans := map[*plan]bool{}
 	p.check = func() {
-		if m := c.mixed.groups["g"]; m != nil {
+		if m := c.mixed.plans["g"]; m != nil {
 			plans[m] = true
 		}
 	}
@@ -49,9 +49,9 @@ func TestUnrelatedTopicCausesNoPlan(t *testing.T) {
 	w.consumer("M1", "t").start()
 	w.pass(20 * time.Second)
 	w.want(t, "shared", "M1 t[2 3]; g_a t[0 1]")
-	before := w.coordinator.mixed.groups["g"]
+	before := w.coordinator.mixed.plans["g"]
 	w.topic("other", 1)
-	if w.pass(3 * time.Second); before == nil || w.coordinator.mixed.groups["g"] != before {
+	if w.pass(3 * time.Second); before == nil || w.coordinator.mixed.plans["g"] != before {
 		t.Error("a topic that nobody reads, or an idle heartbeat, caused a new plan")
 	}
 }

@@ -9,7 +9,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// batch collects the changes since the last publication, and decides when to publish them (publish.go).
+// batch collects the changes since the last publication, and decides when to publish them (publish.go). What is
+// published is a generation, the snapshot of members and topics that consumers read. gen.row is the current one, and
+// live.want the one that the registrations now call for. Their digests are equal if nothing has changed.
 //
 // Invariant: after a refresh, since is core.Never exactly if the published generation equals the wanted one.
 type batch struct {
@@ -20,26 +22,26 @@ type batch struct {
 	mode     *mode
 	requests *requests
 
-	since        time.Duration  // time of the first change, or core.Never
-	last         time.Duration  // time of the latest change other than a session expiry
-	why          []reason       // for the history entry
-	reported     int            // how many of why the last proposed generation covers
-	deaths       bool           // the changes include a session expiry
-	died         time.Duration  // time of the latest expiry
-	expired      string         // the member that last lost its registration while it may still be fetching
-	urgent       bool           // publish without batching
-	reconnecting []id.SessionID // former sessions of kafka-node members; see mayBeReconnecting
+	since         time.Duration  // time of the first change, or core.Never
+	last          time.Duration  // time of the latest change other than a session expiry
+	why           []reason       // for the history entry
+	reported      int            // how many of why the last proposed generation covers
+	hasExpiry     bool           // the changes include a session expiry
+	expiredAt     time.Duration  // time of the latest expiry
+	stillFetching string         // the member that last lost its registration while it may still be fetching
+	urgent        bool           // publish without batching
+	reconnecting  []id.SessionID // former sessions of kafka-node members; see mayBeReconnecting
 
-	publishAt      time.Duration         // last publication in this term, or core.Never
+	publishedAt    time.Duration         // last publication in this term, or core.Never
 	interrupted    *state.ZooKeeperGroup // the generation before the interim ones, or nil if it is not known
-	rejoinDueSince time.Duration         // see awaitBusyReceiver, or core.Never
+	rejoinDueSince time.Duration         // start of the wait for a classic member to rejoin, or core.Never
 	loneJoins      int                   // consecutive generations whose batching window caught only one join
 }
 
 // compare opens, extends or ends the batch after the wanted generation was recomputed. before is that
 // generation's previous digest.
 func (bt *batch) compare(before string) {
-	justExpired := bt.deaths && bt.died == bt.Now // see settlesAt for the wait after an expiry
+	justExpired := bt.hasExpiry && bt.expiredAt == bt.Now // see settlesAt for the wait after an expiry
 	switch {
 	case bt.live.want.digest == bt.gen.digest: // the changes, if any, have cancelled out
 		bt.end()
@@ -59,7 +61,7 @@ func (bt *batch) compare(before string) {
 // end forgets the timing of the pending changes, but not their reasons.
 func (bt *batch) end() {
 	bt.since = core.Never
-	bt.deaths = false
+	bt.hasExpiry = false
 	bt.urgent = false
 	bt.reconnecting = nil
 }
@@ -127,18 +129,18 @@ func (bt *batch) isRoutine() bool {
 
 // memberRegistered records a new or changed registration as a reason for the next generation.
 func (bt *batch) memberRegistered(memberID string, p parsed) {
-	if p.key == bt.gen.publishedKey(memberID) {
+	if p.subscriptionKey == bt.gen.publishedKey(memberID) {
 		return
 	}
-	if memberID == bt.expired {
+	if memberID == bt.stillFetching {
 		// It keeps fetching its former partitions until its registration returns. That justifies an
 		// immediate generation, unless the others are still rebalancing.
-		bt.expired = ""
+		bt.stillFetching = ""
 		if bt.gen.row != nil && bt.gen.row.Complete {
 			bt.urgent = true
 		}
 	}
-	member := bt.describeMember(memberID, p.reg, p.owner)
+	member := bt.describeMember(memberID, p.reg, p.session)
 	if bt.gen.row.Shows(memberID) == nil {
 		bt.addReason("join", member+" joined")
 		return
@@ -155,13 +157,13 @@ func (bt *batch) recordLeave(memberID string, session id.SessionID, expired bool
 		bt.addReason("leave", state.Clip(memberID)+" left")
 		if bt.live.regs[memberID].reg.Dialect == state.DialectKafkaNode && bt.usesGenerations() {
 			bt.reconnecting = append(bt.reconnecting, session) // see mayBeReconnecting
-			bt.expired = memberID
+			bt.stillFetching = memberID
 		}
 	case expired:
 		bt.addReason("expired", fmt.Sprintf("the session of %s expired", state.Clip(memberID)))
-		bt.deaths = true
-		bt.died = bt.Now
-		bt.expired = memberID
+		bt.hasExpiry = true
+		bt.expiredAt = bt.Now
+		bt.stillFetching = memberID
 	default:
 		bt.addReason("leave", fmt.Sprintf("the session of %s ended", state.Clip(memberID)))
 	}

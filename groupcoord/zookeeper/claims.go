@@ -14,6 +14,10 @@ import (
 // partition, because a refusal costs a JVM consumer one of four attempts and all that it has claimed so far.
 //
 // This file only chooses when to propose a claim. Whether it succeeds is decided when it is applied.
+//
+// gen.row is the published generation: the snapshot of members and topics from which consumers compute their claims.
+// With member views, each consumer sees only the partitions that the coordinator has given it. An offset is staged
+// while the transaction that commits it is open.
 
 // claimTries bounds how often a claim that looked free and was refused is proposed again.
 const claimTries = 5
@@ -140,8 +144,8 @@ func (rq *requests) recheckClaims() {
 			rq.proposeRequest(h)
 			continue
 		}
-		// The handover window limits only a wait for another consumer, and not one for a Kafka-protocol
-		// member or a transaction.
+		// All waits for other consumers share one short window per generation, to which limitHandover lowers
+		// h.until. It does not limit a wait for a Kafka-protocol member or a transaction.
 		if by != 0 {
 			rq.limitHandover(h)
 		}
@@ -222,7 +226,7 @@ func (rq *requests) refuseClaim(h *parked, why string) {
 // filterMatchesUnsharedTopic reports whether a consumer's filter has led it to a partition of Kafka-protocol
 // members, although the coordinator has found no topic that the two sides have in common.
 func (rq *requests) filterMatchesUnsharedTopic(h *parked) bool {
-	if !hasFilter(h.reg.reg) || rq.others.Share(rq.name) {
+	if !hasFilter(h.reg.reg) || rq.kafkaMembers.SharePartitions(rq.name) {
 		return false
 	}
 	return rq.View.Holding(rq.name, h.topic, h.partition).ByMember()

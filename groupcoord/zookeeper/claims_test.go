@@ -300,7 +300,7 @@ func TestReadWaitsForAnAbortBeyondTheHandoverWindow(t *testing.T) {
 	f.holdPuts = true
 	read := b.readOffsets(0, 1)
 	f.pass(holdLimit)
-	f.run(func() { f.groups.LookAgain("g") })
+	f.run(func() { f.groups.RecheckRequests("g") })
 	f.rebalance()
 	f.pass(abortBound - time.Millisecond)
 	expect(t, "during the abort", read.outcome(), "held")

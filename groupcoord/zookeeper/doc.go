@@ -15,7 +15,7 @@
 //
 //	schedule       the next evaluation, and the proposal in flight   schedule.go
 //	membership     the current registrations and their topics        membership.go
-//	generation     the published generation and its claims           complete.go
+//	generation     the published generation and its claims           generation.go
 //	mode           who assigns, and with which assignor              mode.go
 //	failures       the members that may have given up                failed.go
 //	requests       the requests whose responses are deferred         parked.go

@@ -15,7 +15,10 @@ import (
 // A JVM consumer makes a limited number of rebalance attempts (rebalance.max.retries), with a back-off
 // between them. After the last, it stays registered but reads nothing until the next watch event. The
 // coordinator can only infer that from its silence after a refused claim. Expiring its ZooKeeper session
-// makes it register and rebalance again.
+// makes it register and rebalance again. state.GateGhost is the setting that allows this.
+//
+// A claim is a consumer's creation of an owner znode. gen is the published generation, the snapshot of members and
+// topics for which the consumers rebalance, and gen.missing has its unclaimed partitions.
 
 // failures finds the JVM consumers that will not rebalance again by themselves, and expires their sessions.
 //

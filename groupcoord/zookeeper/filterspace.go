@@ -49,14 +49,14 @@ func (rq *requests) checkFilterSpace(h *parked) string {
 func (rq *requests) admit(h *parked) {
 	if h.reg.ok && hasFilter(h.reg.reg) {
 		rq.filterPendingUntil = rq.Now + pendingJoinTimeout
-		rq.releaseFilterSpace()
+		rq.updateFilterReservation()
 	}
 	rq.proposeRequest(h)
 }
 
-// releaseFilterSpace keeps the reservation until the generation is published or the registration has
-// failed to appear.
-func (rq *requests) releaseFilterSpace() {
+// updateFilterReservation makes, keeps or releases the group's reservation. That lasts until the generation is
+// published or the registration has failed to appear.
+func (rq *requests) updateFilterReservation() {
 	if rq.gen.listsAllTopics() {
 		rq.filterPendingUntil = 0
 	}

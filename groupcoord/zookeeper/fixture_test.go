@@ -69,13 +69,13 @@ type fakeOthers struct {
 	refreshes       int                  // how often any group has read the live tree
 }
 
-func (o *fakeOthers) Share(string) bool                                { return o.share }
-func (o *fakeOthers) Assignors(string) int32                           { return int32(o.assignors) }
-func (o *fakeOthers) GaveUp(string, time.Duration) bool                { return !o.busy }
-func (o *fakeOthers) Refuse(string, string, state.Registration) string { return "" }
-func (o *fakeOthers) TargetsStored(string)                             {}
-func (o *fakeOthers) KafkaMembersRead(string, []string) bool           { return o.readAllTopics }
-func (o *fakeOthers) AwaitsRejoin(string) bool                         { return o.awaitsRejoin }
+func (o *fakeOthers) SharePartitions(string) bool                               { return o.share }
+func (o *fakeOthers) Assignors(string) int32                                    { return int32(o.assignors) }
+func (o *fakeOthers) HaveRevoked(string, time.Duration) bool                    { return !o.busy }
+func (o *fakeOthers) ConsumerRefusal(string, string, state.Registration) string { return "" }
+func (o *fakeOthers) TargetsStored(string)                                      {}
+func (o *fakeOthers) KafkaMembersRead(string, []string) bool                    { return o.readAllTopics }
+func (o *fakeOthers) AwaitsRejoin(string) bool                                  { return o.awaitsRejoin }
 
 func (o *fakeOthers) Placeholders(string) []*pb.Placeholder {
 	o.refreshes++

@@ -9,17 +9,21 @@ import (
 )
 
 // group connects the components of one group's state, and calls them in order. Its fields never change.
+//
+// Consumers read a generation, a numbered snapshot of the group's members and topics, instead of the actual znodes.
+// In a shared generation they all read the same and assign for themselves. An interim one omits the partitions that
+// Kafka-protocol members have yet to release (interim.go).
 type group struct {
 	scope
-	sched      *schedule
-	live       *membership
-	gen        *generation
-	batch      *batch
-	mode       *mode
-	reconciler *reconciler
-	requests   *requests
-	failures   *failures
-	starts     *newPartitions
+	sched      *schedule      // the next evaluation, and the proposal in flight
+	live       *membership    // the current registrations; live.want is the generation that they call for
+	gen        *generation    // the published generation, stored as gen.row
+	batch      *batch         // the unpublished changes; batch.since is core.Never if there are none
+	mode       *mode          // who assigns; mode.coordinated means that the coordinator does
+	reconciler *reconciler    // moves partitions between members if the coordinator assigns
+	requests   *requests      // the client requests whose responses are deferred
+	failures   *failures      // the members that may have given up rebalancing
+	starts     *newPartitions // the partitions that need a start offset
 }
 
 func newGroup(t *term, name string) *group {
@@ -33,7 +37,7 @@ func newGroup(t *term, name string) *group {
 	g.requests = &requests{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, mode: g.mode,
 		failures: g.failures, used: map[state.Gate]gateUse{}}
 	g.batch = &batch{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, mode: g.mode, requests: g.requests,
-		since: core.Never, publishAt: core.Never, rejoinDueSince: core.Never}
+		since: core.Never, publishedAt: core.Never, rejoinDueSince: core.Never}
 	g.reconciler = &reconciler{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, batch: g.batch, mode: g.mode,
 		requests: g.requests, progress: map[string]*progress{}}
 	g.starts = &newPartitions{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen}
@@ -69,7 +73,7 @@ func (g *group) refresh() {
 		return
 	}
 	before := g.live.want
-	g.live.computeWanted(g.batch.memberRegistered)
+	g.live.rebuildWanted(g.batch.memberRegistered)
 	g.reconciler.invalidateTargets()
 	g.mode.chooseMode(len(g.batch.why) > 0)
 	g.live.completeWanted(g.mode.coordinated)
@@ -96,7 +100,8 @@ func (g *group) advance() {
 	if g.mode.coordinated { // publishIfDue may have chosen the mode again
 		g.reconciler.reconcile()
 	}
-	if g.waitsForOthers() { // not for reconcile, which would reconcile all members at each claim
+	// This comes after reconcile, which would otherwise visit all members at each claim.
+	if g.involvesKafkaMembers() {
 		g.sched.recheckAll()
 	}
 	g.requests.recheckJoins()
@@ -105,7 +110,7 @@ func (g *group) advance() {
 	g.requests.expirePendingJoins()
 	g.requests.recheckIncompatible()
 	g.failures.expireSessions()
-	g.requests.releaseFilterSpace()
+	g.requests.updateFilterReservation()
 	if g.live.stale { // a refused claim may change the mode
 		g.sched.wake(g.Now)
 	}
@@ -155,10 +160,10 @@ func (g *group) publishIfDue() {
 	case !enabled && !inForce:
 		// The members read the actual znodes.
 	case hasChanges:
-		g.publishChanges(enabled, inForce) // if the gate is off, the withdrawal follows
+		g.publishChanges(enabled, inForce) // if generations are disabled, a later evaluation withdraws this one
 	case !enabled:
-		g.batch.publish(true)
-	case g.gen.storesOnlyAssignor() && g.kafkaMembers() == 0:
+		g.batch.publish(true) // withdraws the generation
+	case g.gen.storesOnlyAssignor() && g.kafkaMemberCount() == 0:
 		g.batch.addReason("members", "the group has no members left, and forgets its assignor")
 		g.batch.publish(false)
 	default:
@@ -177,7 +182,7 @@ func (g *group) publishChanges(enabled, inForce bool) {
 	mayKeepInterim := g.gen.isInterim() && g.mode.fallbackFor() == ""
 	keepsInterim := mayKeepInterim && g.assignor.AwaitsRejoin(g.name)
 	until := g.batch.since + JoinBound
-	if keepsInterim || !g.others.GaveUp(g.name, until) {
+	if keepsInterim || !g.kafkaMembers.HaveRevoked(g.name, until) {
 		if until > g.Now {
 			g.sched.wake(until)
 		}

@@ -133,7 +133,7 @@ func TestShownParsesTheRegistrationThatItIsGiven(t *testing.T) {
 		b := f.register("b", jvmReaderOf(`"u":1`))
 		f.publish(&pb.PublishGeneration{Members: []string{a.id, b.id}})
 		for _, m := range f.row().Members {
-			reg, _ := f.groups.Shown("g", m)
+			reg, _ := f.groups.PublishedRegistration("g", m)
 			expect(t, m.ID, fmt.Sprint(topicsOf(reg)), "[u]")
 		}
 	})

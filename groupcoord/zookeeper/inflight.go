@@ -10,19 +10,19 @@ import (
 //
 // Invariant: taken counts exactly the claims in proposing.
 type inFlight struct {
-	proposing map[core.RequestID]*parked // requests whose command is being proposed
-	taken     map[claimKey]int           // number of claims being proposed per partition
-	waiting   map[id.SessionID]*parked   // the parked request of each session; at most one
-	puts      map[core.RequestID]string  // the group of each of the coordinator's own proposals
-	arrivals  int                        // requests received in this term
+	proposing    map[core.RequestID]*parked // requests whose command is being proposed
+	taken        map[claimKey]int           // number of claims being proposed per partition
+	waiting      map[id.SessionID]*parked   // the parked request of each session; at most one
+	ownProposals map[core.RequestID]string  // the group of each of the coordinator's own proposals
+	arrivals     int                        // requests received in this term
 }
 
 func newInFlight() inFlight {
 	return inFlight{
-		proposing: map[core.RequestID]*parked{},
-		taken:     map[claimKey]int{},
-		waiting:   map[id.SessionID]*parked{},
-		puts:      map[core.RequestID]string{},
+		proposing:    map[core.RequestID]*parked{},
+		taken:        map[claimKey]int{},
+		waiting:      map[id.SessionID]*parked{},
+		ownProposals: map[core.RequestID]string{},
 	}
 }
 
@@ -32,11 +32,11 @@ func (f *inFlight) nextOrder() int {
 	return f.arrivals
 }
 
-func (f *inFlight) beginOwnProposal(r core.RequestID, group string) { f.puts[r] = group }
+func (f *inFlight) beginOwnProposal(r core.RequestID, group string) { f.ownProposals[r] = group }
 
-func (f *inFlight) endPut(r core.RequestID) (group string, ok bool) {
-	group, ok = f.puts[r]
-	delete(f.puts, r)
+func (f *inFlight) endOwnProposal(r core.RequestID) (group string, ok bool) {
+	group, ok = f.ownProposals[r]
+	delete(f.ownProposals, r)
 	return group, ok
 }
 

@@ -145,7 +145,7 @@ func (bt *batch) goesToConsumer(t *state.Topic, n int32) bool {
 	case bt.gen.row.Omitted.Has(state.TopicIDPartition{Topic: t.ID, Partition: n}):
 		return false // a Kafka-protocol member held it when this interim generation began
 	}
-	return !bt.others.FallsToPlaceholder(bt.name, t.Name, n)
+	return !bt.kafkaMembers.FallsToPlaceholder(bt.name, t.Name, n)
 }
 
 // publishInterim proposes an interim generation for the current consumers.
@@ -241,7 +241,7 @@ func (bt *batch) withoutPlaceholders() *statepb.PublishGeneration {
 // proposeBridge proposes an interim generation or its replacement with full maps. Neither waits for the
 // Kafka-protocol members.
 func (bt *batch) proposeBridge(next *statepb.PublishGeneration) {
-	next.Strategy = bt.others.Assignors(bt.name)
+	next.Strategy = bt.kafkaMembers.Assignors(bt.name)
 	bt.sched.propose(&statepb.Command{
 		Body: &statepb.Command_PublishGeneration{PublishGeneration: next},
 	})

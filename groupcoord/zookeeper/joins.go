@@ -14,6 +14,10 @@ import (
 // A join is the write of a consumer's registration. It can be parked (its response deferred) twice: before
 // the write, while it is incompatible with the group, and after it, until a generation includes the member.
 // The consumer reads the member list next, and must find itself there.
+//
+// A generation (gen) is the published snapshot of members and topics that consumers read, and live has the current
+// registrations. A dialect is a client library, and a family is a set of dialects whose assignments are compatible.
+// A request's gate names what it waits for: GateDialect is the first wait, and GateBarrier the second.
 
 // join admits a registration, or parks it if it is incompatible.
 func (rq *requests) join(h *parked) (isParked bool) {
@@ -99,7 +103,7 @@ func (rq *requests) awaitsGeneration(h *parked) bool {
 	if !p.ok {
 		return false // invalid registrations are never published
 	}
-	return rq.gen.publishedKey(h.memberID) != p.key
+	return rq.gen.publishedKey(h.memberID) != p.subscriptionKey
 }
 
 // expectReturn remembers a member whose session has expired. Only the latest ones are kept; see
@@ -140,7 +144,7 @@ func (rq *requests) recheckJoin(h *parked) (keepsWaiting bool) {
 // partitions instead.
 func (rq *requests) mustStopFetching(h *parked) bool {
 	isReturning := h.reg.jvmFormat && slices.Contains(rq.expired, h.memberID)
-	return isReturning && rq.kafkaMembers() > 0
+	return isReturning && rq.kafkaMemberCount() > 0
 }
 
 // rejectionReason returns why a registration cannot be admitted, or "". Either its assignor is
@@ -149,7 +153,7 @@ func (rq *requests) rejectionReason(h *parked) string {
 	if !h.reg.ok {
 		return ""
 	}
-	if why := cmp.Or(rq.checkFilterSpace(h), rq.others.Refuse(rq.name, h.memberID, h.reg.reg)); why != "" {
+	if why := cmp.Or(rq.checkFilterSpace(h), rq.kafkaMembers.ConsumerRefusal(rq.name, h.memberID, h.reg.reg)); why != "" {
 		return why
 	}
 	if rq.View.GateOn(rq.name, state.GateDialect) && rq.meetsOtherFamily(h) {

@@ -13,11 +13,14 @@ import (
 
 // membership reads a group's registrations: the znodes below /consumers/<group>/ids, each with the topic names or the
 // topic filter of one consumer. From them it computes want, the member list and topics that the consumers should see.
-// They see that once it is published as the next generation (publish.go).
+// They see that once it is published as the next generation, a numbered snapshot of both (publish.go).
+//
+// A filter matches only topics that the ACLs let its consumer describe. cfg.Sees tests that, and is nil
+// if none are enforced.
 //
 // Invariant: unless stale is set, want, regs and families match the metadata.
 type membership struct {
-	scope
+	scope // the group's name, the metadata (View), and the members that use Kafka's protocol (kafkaMembers)
 
 	stale    bool // want must be recomputed
 	want     wanted
@@ -25,36 +28,42 @@ type membership struct {
 	fresh    map[string]parsed // registrations parsed since then
 	families map[string]int    // count of valid registrations per client library family
 
-	// What decided which registrations want includes. isOutdated detects a change.
-	separate        bool // none: legacy.sides=separate leaves the group's znodes uncoordinated
-	showsPersistent bool // also those that are persistent znodes, and so have no session
-	hasPersistent   bool // there is such a znode
+	// The remaining fields record which registrations counted when want was computed. isOutdated detects a change.
+
+	// sidesSeparate is the setting legacy.sides=separate, under which the group's znodes behave as in plain
+	// ZooKeeper. The coordinator then ignores all registrations.
+	sidesSeparate bool
+	// A registration that is a persistent znode has no session, so no running consumer need be behind it.
+	hasPersistent   bool // the group has such a registration
+	showsPersistent bool // want may include such registrations
 }
 
-// mayShowPersistent reports whether generations include persistent registrations. Consumers see them as in
-// ZooKeeper, until Kafka-protocol members join, whose share they must not reduce.
+// mayShowPersistent reports whether generations include persistent registrations. Running consumers see them as in
+// ZooKeeper, but only until Kafka-protocol members join the group, whose share they must not reduce.
 func (ms *membership) mayShowPersistent() bool {
-	return ms.View.HasConsumers(ms.name) && !ms.waitsForOthers()
+	return ms.View.HasConsumers(ms.name) && !ms.involvesKafkaMembers()
 }
 
 // isOutdated reports whether other registrations count now than when want was computed.
 func (ms *membership) isOutdated() bool {
-	if ms.separate != ms.View.SidesSeparate(ms.name) {
+	if ms.sidesSeparate != ms.View.SidesSeparate(ms.name) {
 		return true
 	}
 	return ms.hasPersistent && ms.showsPersistent != ms.mayShowPersistent()
 }
 
-// registrationZnodes yields the group's registrations in ascending ID, or none if its znodes are uncoordinated.
+// registrationZnodes yields the group's registrations in ascending ID, or none if sidesSeparate is set.
 func (ms *membership) registrationZnodes(yield func(memberID string, z *state.Znode) bool) {
-	if !ms.separate {
+	if !ms.sidesSeparate {
 		ms.View.ZnodeChildren(state.GroupDir(ms.name)+"/ids", yield)
 	}
 }
 
 // counts reports whether the next generation considers a registration.
 func (ms *membership) counts(memberID string, z *state.Znode) bool {
-	if ms.View.BindsMembers(z) { // it is that of a running consumer
+	// The znode is ephemeral, or the cluster's feature level is so old that persistent ones count the same.
+	countsAsRunning := ms.View.BindsMembers(z)
+	if countsAsRunning {
 		return true
 	}
 	// Only a running consumer reserves metadata space for the topics of its filter (filterspace.go).
@@ -74,26 +83,27 @@ type wanted struct {
 	hasFilter    bool                   // a member has a whitelist or blacklist, so the generation includes the list of all topics
 	placeholders []*statepb.Placeholder // fake consumers whose partitions go to the Kafka-protocol members
 	digest       string                 // hash of all inputs to the members' assignors
-	// hides reports whether no member names a topic, and none with a filter may describe it. It is nil
-	// if that cannot happen. Generations cover such topics, in case an ACL reveals them, but the group
-	// must not react to them.
+	// hides reports whether ACLs hide a topic from all members that have a filter, while no other member subscribes
+	// to it by name. A hidden topic stays in topics, because a later ACL may reveal it, but its changes must cause
+	// no rebalance. hides is nil unless the group has a filter and the cluster enforces ACLs.
 	hides func(topic string) bool
 }
 
 func (w *wanted) isHidden(topic string) bool { return w.hides != nil && w.hides(topic) }
 
-// computeWanted rebuilds want from the znodes, and reports each new or changed registration.
-// completeWanted must follow.
-func (ms *membership) computeWanted(registered func(memberID string, p parsed)) {
+// rebuildWanted recomputes want, regs and families from the znodes, and calls registered for each member that is new
+// or has changed its subscription. It also updates the group's entry in groupsByTopic, the index by which a topic's
+// changes find their groups. completeWanted must follow.
+func (ms *membership) rebuildWanted(registered func(memberID string, p parsed)) {
 	ms.stale = false
-	ms.separate = ms.View.SidesSeparate(ms.name)
+	ms.sidesSeparate = ms.View.SidesSeparate(ms.name)
 	ms.showsPersistent = ms.mayShowPersistent()
 	ms.hasPersistent = false
 	w := wanted{}
 	seen := make(map[string]parsed, len(ms.regs)+1)
 	ms.families = map[string]int{}
 	topics := map[string]bool{}
-	// Members usually have equal subscriptions, so each is evaluated once. Both maps are by parsed.key.
+	// Members usually have equal subscriptions, so each is evaluated once. Both maps are by subscriptionKey.
 	added := map[string]bool{}
 	filters := map[string]state.Registration{}
 	writers := map[state.Writer]bool{} // the clients that registered filters, whose ACLs limit what those match
@@ -108,23 +118,23 @@ func (ms *membership) computeWanted(registered func(memberID string, p parsed)) 
 		if !p.ok {
 			continue // hide it, or every member's rebalance would fail
 		}
-		subscriptionIsNew := !known || p.key != old.key
+		subscriptionIsNew := !known || p.subscriptionKey != old.subscriptionKey
 		if old.mzxid != p.mzxid && subscriptionIsNew {
 			registered(memberID, p)
 		}
 		w.members = append(w.members, memberID)
 		ms.families[p.reg.Dialect.Family()]++
 		if hasFilter(p.reg) {
-			filters[p.key] = p.reg
+			filters[p.subscriptionKey] = p.reg
 			writers[writerOf(z)] = true
 			continue
 		}
-		if !added[p.key] {
+		if !added[p.subscriptionKey] {
 			for _, t := range p.reg.Topics {
 				topics[t.Topic] = true
 			}
 		}
-		added[p.key] = true
+		added[p.subscriptionKey] = true
 	}
 	ms.regs = seen
 	clear(ms.fresh)
@@ -137,7 +147,7 @@ func (ms *membership) computeWanted(registered func(memberID string, p parsed)) 
 	}
 	w.topics = slices.Sorted(maps.Keys(topics))
 	ms.want = w
-	ms.byTopic.Set(ms.name, w.topics, w.hasFilter)
+	ms.groupsByTopic.Set(ms.name, w.topics, w.hasFilter)
 }
 
 // addMatches adds the topics that a filter selects.
@@ -162,7 +172,7 @@ func (ms *membership) mayMatch(r state.Registration, topic string) bool {
 
 // completeWanted adds the parts of want that depend on who assigns. coordinated means that the coordinator does.
 func (ms *membership) completeWanted(coordinated bool) {
-	ms.want.placeholders = ms.others.Placeholders(ms.name)
+	ms.want.placeholders = ms.kafkaMembers.Placeholders(ms.name)
 	ms.want.digest = ms.wantedDigest(coordinated)
 }
 
@@ -209,7 +219,7 @@ func (ms *membership) topicListNotifies(published *state.ZooKeeperGroup) bool {
 func (ms *membership) wantedDigest(coordinated bool) string {
 	var b strings.Builder
 	for _, m := range ms.want.members {
-		b.WriteString(ms.regs[m].line)
+		b.WriteString(ms.regs[m].digestLine)
 	}
 	for _, p := range ms.want.placeholders {
 		b.WriteString(placeholderLine(p.Id, slices.Sorted(slices.Values(p.Topics))))
@@ -253,7 +263,7 @@ func (ms *membership) mayRead(topic string) bool {
 // hasSilentMember reports whether a member's session has missed a ping, and so is likely to expire soon.
 func (ms *membership) hasSilentMember() bool {
 	for _, p := range ms.regs {
-		if ms.silent(id.SessionID(p.owner)) {
+		if ms.silent(id.SessionID(p.session)) {
 			return true
 		}
 	}

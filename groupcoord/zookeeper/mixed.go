@@ -80,8 +80,8 @@ func (c *Groups) Recount(group string) {
 	}
 }
 
-// LookAgain makes the group's next evaluation recheck all parked requests.
-func (c *Groups) LookAgain(group string) {
+// RecheckRequests makes the group's next evaluation recheck all parked requests.
+func (c *Groups) RecheckRequests(group string) {
 	if g := c.groups[group]; g != nil {
 		g.sched.recheckAll()
 	}

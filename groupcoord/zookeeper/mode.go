@@ -74,10 +74,10 @@ var generatedID = regexp.MustCompile(`^.+-\d{13}-[0-9a-f]{8}$`)
 func (md *mode) isOutdated() bool {
 	// A borrowed assignor, or one kept from former consumers, lasts only as long as those members.
 	reliesOnKafkaMembers := md.followsKafka || md.gen.storesOnlyAssignor()
-	if reliesOnKafkaMembers && md.kafkaMembers() == 0 {
+	if reliesOnKafkaMembers && md.kafkaMemberCount() == 0 {
 		return true
 	}
-	if md.coordinated && !decided(md.assignors) && md.kafkaMembers() != md.kafkaCounted {
+	if md.coordinated && !decided(md.assignors) && md.kafkaMemberCount() != md.kafkaCounted {
 		return true // range may no longer be even
 	}
 	// Claims matter only to members that could have member views, and still share one.
@@ -108,7 +108,7 @@ func (md *mode) chooseMode(changed bool) {
 	md.sharedBecause = ""
 	md.streams = nil
 	md.claimsWereFinal = false
-	md.kafkaCounted = md.kafkaMembers()
+	md.kafkaCounted = md.kafkaMemberCount()
 	md.forgetBlockade()
 	if _, registered := md.live.regs[md.nonconforming]; !registered {
 		md.nonconforming = ""
@@ -193,7 +193,7 @@ func (md *mode) memberWithoutTopics() string {
 func (md *mode) unidentified(memberID, setting string) string {
 	p := md.live.regs[memberID]
 	registrations := 0 // of its session, counted up to 2
-	md.View.GroupsOf(id.SessionID(p.owner), func(string) bool {
+	md.View.GroupsOf(id.SessionID(p.session), func(string) bool {
 		registrations++
 		return registrations < 2
 	})
@@ -223,7 +223,7 @@ func (md *mode) countStreams() error {
 	known := map[subscription]map[string]int{} // members with equal subscriptions share a map
 	md.streams = map[string]map[string]int{}
 	for _, memberID := range md.live.want.members {
-		s := subscription{key: md.live.regs[memberID].key}
+		s := subscription{key: md.live.regs[memberID].subscriptionKey}
 		if z, ok := md.registrationZnode(memberID); ok {
 			s.writer = writerOf(z)
 		}

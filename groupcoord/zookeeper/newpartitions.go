@@ -23,8 +23,8 @@ import (
 type newPartitions struct {
 	scope
 	sched *schedule
-	live  *membership
-	gen   *generation
+	live  *membership // the current registrations (regs), and their members and topics (want)
+	gen   *generation // the published snapshot of members and topics (row), which is what consumers see
 
 	grown      []string        // topics that changed since the last evaluation
 	committers map[string]bool // by member ID; see rememberCommitters

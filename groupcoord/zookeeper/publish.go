@@ -15,8 +15,10 @@ import (
 // rebalance, so changes are collected in a batch (changes.go) until they have settled: none has arrived for a
 // while. The response to a join is deferred meanwhile.
 //
-// batch.since and batch.last are the times of the first and the latest change, why has their reasons, and deaths
-// means that they include a session expiry. limits.go has the durations.
+// batch.since and batch.last are the times of the first and the latest change, why has their reasons, and hasExpiry
+// means that they include a session expiry. limits.go has the durations. gen.row is the published generation, which is
+// Complete once the consumers have claimed its partitions or run out of time, and live.want is the next one.
+// requests.joins are the deferred joins.
 
 // dueAt returns when to publish the pending changes. enabled means that the group uses generations, and
 // inForce that its members read one now.
@@ -50,7 +52,7 @@ func (bt *batch) isLoneJoin() bool {
 
 // followsGeneration reports whether the pending changes began soon after the last publication.
 func (bt *batch) followsGeneration() bool {
-	return bt.publishAt != core.Never && bt.since-bt.publishAt < CompleteWithin
+	return bt.publishedAt != core.Never && bt.since-bt.publishedAt < CompleteWithin
 }
 
 // joinsSequentially reports whether each member seems to start only after the previous one's join returned.
@@ -75,7 +77,7 @@ func (bt *batch) settlesAt() time.Duration {
 	at := bt.last + SettleAfter
 
 	// A join soon after a generation is part of a burst, as in a deployment, and more are likely to follow.
-	soonAfterGeneration := bt.publishAt != core.Never && bt.since-bt.publishAt < SettleAtMost
+	soonAfterGeneration := bt.publishedAt != core.Never && bt.since-bt.publishedAt < SettleAtMost
 	switch joins := len(bt.requests.joins); {
 	case soonAfterGeneration && joins == 1:
 		at = bt.last + settleInBurst
@@ -86,10 +88,10 @@ func (bt *batch) settlesAt() time.Duration {
 	// Consumers that crash together expire one by one, each a session timeout after its last ping. After an
 	// expiry, the window therefore stays open while another member is silent, or for a fixed time if
 	// silence cannot be observed.
-	if bt.deaths && bt.cfg.Silence == nil {
-		at = max(at, bt.died+settleInBurst)
+	if bt.hasExpiry && bt.cfg.Silence == nil {
+		at = max(at, bt.expiredAt+settleInBurst)
 	}
-	moreMayExpire := bt.deaths && bt.live.hasSilentMember()
+	moreMayExpire := bt.hasExpiry && bt.live.hasSilentMember()
 	if moreMayExpire || bt.mayBeReconnecting() {
 		at = max(at, bt.Now+SilenceBeat)
 	}
@@ -116,9 +118,9 @@ func (bt *batch) publish(withdraw bool) {
 	bt.markReported()
 	cmd := &statepb.PublishGeneration{Group: bt.name, Generation: number, Withdraw: withdraw, Rebalance: r}
 	if kafkaGroup, ok := bt.View.Group(bt.name); ok && len(kafkaGroup.Members) > 0 {
-		cmd.GroupVersion = kafkaGroup.Version // fail if assignments changed since Others.GaveUp
+		cmd.GroupVersion = kafkaGroup.Version // fail if assignments changed since KafkaMembers.HaveRevoked
 	}
-	cmd.Strategy = bt.others.Assignors(bt.name)
+	cmd.Strategy = bt.kafkaMembers.Assignors(bt.name)
 	if len(bt.live.want.members) == 0 {
 		cmd.Strategy = int32(bt.mode.assignors) // see inheritedAssignors
 	}
@@ -178,7 +180,7 @@ func (bt *batch) generationPublished() {
 	bt.reported = 0
 	bt.end()
 	bt.live.invalidate()
-	bt.publishAt = bt.Now
+	bt.publishedAt = bt.Now
 	bt.rejoinDueSince = core.Never
 	if bt.gen.number == 0 {
 		return

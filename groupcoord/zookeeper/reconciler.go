@@ -74,7 +74,7 @@ const (
 // Invariant: the fields from progress on only save work, time a step or word the history. A new coordinator can start
 // without them.
 type reconciler struct {
-	scope                // the group's name, the metadata (View), the time (Now) and the Kafka-protocol side (others)
+	scope                // the group's name, the metadata (View), the time (Now) and the Kafka-protocol members
 	sched    *schedule   // the group's next evaluation, and its proposal in flight
 	live     *membership // the current registrations; live.want is the generation that they call for
 	gen      *generation // the published generation
@@ -176,7 +176,7 @@ func (rc *reconciler) awaitsTakeover() bool {
 		return false // no change awaits publication, and the existing member views must go on reconciling
 	}
 	// The wait ends after maxDelay, or sooner if the two kinds of member have no topic in common.
-	waitHasEnded := rc.others.GaveUp(rc.name, rc.batch.since+maxDelay)
+	waitHasEnded := rc.kafkaMembers.HaveRevoked(rc.name, rc.batch.since+maxDelay)
 	return !waitHasEnded
 }
 

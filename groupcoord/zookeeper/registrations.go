@@ -17,12 +17,12 @@ import (
 
 // parsed is one version of a registration znode.
 type parsed struct {
-	mzxid id.ZXID
-	owner int64 // the session
-	reg   state.Registration
-	key   string // equal for registrations that mean the same
-	line  string // its contribution to wanted.digest
-	ok    bool   // the data is a valid registration
+	mzxid           id.ZXID
+	session         int64 // 0 for a persistent znode
+	reg             state.Registration
+	subscriptionKey string // equal for registrations that mean the same
+	digestLine      string // its contribution to wanted.digest
+	ok              bool   // the data is a valid registration
 
 	jvmFormat        bool // see state.HasJVMFormat
 	wvanbergenFormat bool // the data matches wvanbergenRegistration
@@ -48,14 +48,14 @@ func (ps *parser) parse(memberID string, data []byte) parsed {
 		ps.lastParsed = parsed{}
 		if reg, ok := state.ParseRegistration(data); ok {
 			ps.lastParsed = parsed{
-				reg: reg, ok: true, key: digestOf(reg.Key()),
+				reg: reg, ok: true, subscriptionKey: digestOf(reg.Key()),
 				jvmFormat: state.HasJVMFormat(data), wvanbergenFormat: wvanbergenRegistration.Match(data),
 			}
 		}
 	}
 	p := ps.lastParsed
 	if p.ok {
-		p.line = fmt.Sprintf("%q %x\n", memberID, p.key)
+		p.digestLine = fmt.Sprintf("%q %x\n", memberID, p.subscriptionKey)
 	}
 	return p
 }
@@ -69,7 +69,7 @@ func (ms *membership) registration(memberID string, z *state.Znode) parsed {
 	}
 	p := ms.parser.parse(memberID, z.Data)
 	p.mzxid = z.Stat.Mzxid
-	p.owner = z.Stat.EphemeralOwner
+	p.session = z.Stat.EphemeralOwner
 	ms.fresh[memberID] = p
 	return p
 }
@@ -85,8 +85,8 @@ func (c *Groups) Registration(group, memberID string, z *state.Znode) (reg state
 	return p.reg, p.ok
 }
 
-// Shown parses a member's published registration; ok is false if it is invalid.
-func (c *Groups) Shown(group string, m *state.Shown) (reg state.Registration, ok bool) {
+// PublishedRegistration parses a member's published registration; ok is false if it is invalid.
+func (c *Groups) PublishedRegistration(group string, m *state.Shown) (reg state.Registration, ok bool) {
 	if g := c.groups[group]; g != nil {
 		if p, known := g.gen.published[m.ID]; known && p.mzxid == m.Node.Stat.Mzxid {
 			return p.reg, p.ok
@@ -110,7 +110,7 @@ func (gn *generation) readPublished(row *state.ZooKeeperGroup) {
 		}
 		if m.Placeholder {
 			gn.live.forget(m.ID)
-			p.line = placeholderLine(m.ID, topicsOf(p.reg))
+			p.digestLine = placeholderLine(m.ID, topicsOf(p.reg))
 		}
 		gn.published[m.ID] = p
 	}
@@ -144,7 +144,7 @@ func (gn *generation) publishedKey(memberID string) string {
 	if gn.row.Shows(memberID) == nil {
 		return ""
 	}
-	return gn.published[memberID].key
+	return gn.published[memberID].subscriptionKey
 }
 
 // publishedDigest is wantedDigest of what is published.
@@ -155,9 +155,9 @@ func (gn *generation) publishedDigest() string {
 	var b, placeholders strings.Builder
 	for _, m := range gn.row.Members {
 		if m.Placeholder {
-			placeholders.WriteString(gn.published[m.ID].line)
+			placeholders.WriteString(gn.published[m.ID].digestLine)
 		} else {
-			b.WriteString(gn.published[m.ID].line)
+			b.WriteString(gn.published[m.ID].digestLine)
 		}
 	}
 	b.WriteString(placeholders.String())

@@ -17,9 +17,10 @@ import (
 // In a group with member views, a member's target is the set of partitions that the coordinator wants it to
 // read. This file computes the targets, and reconciler.go moves the partitions.
 //
-// A reconcilingMember is a member during one such computation: Target is its next target, and was its published
-// member view. mode.streams has each member's number of streams per topic, and reconciler.planned had it at the last
-// computation.
+// A reconcilingMember is a member during one such computation: its field Target is the next target, and its field
+// was is the published member view. mode.streams has each member's number of streams (consumer threads) per topic,
+// and reconciler.planned has those numbers as of the last computation. gen.row is the published generation, which
+// stores the member views.
 
 // currentKafkaSide summarizes what the targets depend on in the group's Kafka-protocol members. epoch is their
 // generation.
@@ -179,33 +180,4 @@ func compareEmptyLast(a, b string) int {
 		return cmp.Compare(b, a)
 	}
 	return cmp.Compare(a, b)
-}
-
-func union(a, b state.PartitionSet) state.PartitionSet {
-	if len(b) == 0 {
-		return a
-	}
-	return slices.Concat(a, b).Sorted()
-}
-
-// subset returns the partitions of set that keep accepts.
-func subset(set state.PartitionSet, keep func(state.TopicIDPartition) bool) (kept state.PartitionSet) {
-	for _, t := range set {
-		partitions := slices.DeleteFunc(slices.Clone(t.Partitions), func(n int32) bool {
-			return !keep(state.TopicIDPartition{Topic: t.TopicID, Partition: n})
-		})
-		if len(partitions) > 0 {
-			kept = append(kept, state.TopicPartitions{TopicID: t.TopicID, Partitions: partitions})
-		}
-	}
-	return kept
-}
-
-func count(set state.PartitionSet, matches func(state.TopicIDPartition) bool) (n int) {
-	set.Each(func(p state.TopicIDPartition, _ int32) {
-		if matches(p) {
-			n++
-		}
-	})
-	return n
 }

@@ -14,16 +14,16 @@ import (
 type term struct {
 	*core.Call
 	cfg           *core.Config
-	others        Others
+	kafkaMembers  KafkaMembers
 	assignor      sticky.GroupAssignor
 	readersDigest func(group string) string                 // Groups.ReadersDigest
 	covering      func(group string) []*statepb.Placeholder // Groups.Covering
 	cost          *Work
 
-	parser   parser
-	inFlight inFlight
-	filters  filters
-	byTopic  *core.Subscribers // as of membership.want
+	parser        parser
+	inFlight      inFlight
+	filters       filters
+	groupsByTopic *core.Subscribers // the groups that subscribe to each topic, as of membership.want
 }
 
 // scope tells a component its term and its group. It never changes.
@@ -35,15 +35,17 @@ type scope struct {
 // usesGenerations reports whether a group's consumers read generations instead of the actual znodes.
 // Mixed groups always do, because placeholders exist only in generations.
 func (sp *scope) usesGenerations() bool {
-	return sp.View.GateOn(sp.name, state.GateBarrier) || sp.others.Share(sp.name)
+	return sp.View.GateOn(sp.name, state.GateBarrier) || sp.kafkaMembers.SharePartitions(sp.name)
 }
 
-// waitsForOthers reports whether requests may wait for Kafka-protocol members, whose progress
-// changes none of the group's znodes.
-func (sp *scope) waitsForOthers() bool { return sp.kafkaMembers() > 0 || sp.others.Share(sp.name) }
+// involvesKafkaMembers reports whether the group has Kafka-protocol members, or still has placeholders requested for
+// them. Requests may then wait for those members, whose progress changes none of the group's znodes.
+func (sp *scope) involvesKafkaMembers() bool {
+	return sp.kafkaMemberCount() > 0 || sp.kafkaMembers.SharePartitions(sp.name)
+}
 
-// kafkaMembers returns the number of Kafka-protocol members.
-func (sp *scope) kafkaMembers() int {
+// kafkaMemberCount returns the number of Kafka-protocol members.
+func (sp *scope) kafkaMemberCount() int {
 	if kafkaGroup, ok := sp.View.Group(sp.name); ok {
 		return len(kafkaGroup.Members)
 	}

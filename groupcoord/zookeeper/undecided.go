@@ -20,6 +20,9 @@ import (
 // Round-robin promises even totals per member, and range equal partition numbers of similar topics on one member
 // (assignor.go). The demand is the group's members and their topics' partition counts. A blockade is the state
 // that isBlocked reports, and mode.wasBlocked remembers it until the demand changes.
+//
+// With member views, the coordinator shows each consumer only its own partitions. In the shared view, all read the
+// same generation (gen.row), run their own assignor, and claim the result by creating owner znodes.
 
 // mayAssumeRange reports whether the group gets member views before its assignor is known.
 func (md *mode) mayAssumeRange() bool {
@@ -45,7 +48,7 @@ func (md *mode) forgetBlockade() {
 // promises of both.
 func (md *mode) rangeIsEven() bool {
 	members := md.subscribers()
-	members = append(members, slices.Repeat([]sticky.Member{md.averageKafkaMember(members)}, md.kafkaMembers())...)
+	members = append(members, slices.Repeat([]sticky.Member{md.averageKafkaMember(members)}, md.kafkaMemberCount())...)
 	totals := func(copartition bool) (totals []int) {
 		for _, target := range sticky.Assign(members, md.live.partitions(), copartition) {
 			totals = append(totals, count(target, func(state.TopicIDPartition) bool { return true }))
@@ -59,7 +62,7 @@ func (md *mode) rangeIsEven() bool {
 // averageKafkaMember returns the assignor's input for a Kafka-protocol member that reads all shared topics.
 func (md *mode) averageKafkaMember(consumers []sticky.Member) sticky.Member {
 	streams := map[id.TopicID]int{}
-	if md.kafkaMembers() == 0 {
+	if md.kafkaMemberCount() == 0 {
 		return sticky.Member{Streams: streams}
 	}
 	for _, name := range md.live.want.topics {

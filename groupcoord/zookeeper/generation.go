@@ -22,7 +22,10 @@ import (
 // previous generation, looks like any other. Two conclusions therefore need care: that the claims are final,
 // and that the members' assignors disagree (a dispute).
 //
-// If the members have their own member views, reconciler.go decides on completion instead.
+// Placeholders are fake consumers in the member list, whose partitions go to the group's Kafka-protocol members.
+//
+// If the coordinator assigns (row.Coordinated), each consumer reads its own member view, and reconciler.go decides
+// on completion instead.
 
 // isInForce reports whether consumers read a generation instead of the actual znodes. row may be nil, or have no
 // number if it only stores reservations.
@@ -40,9 +43,9 @@ func isBeingClaimed(row *state.ZooKeeperGroup) bool { return isInForce(row) && !
 // Invariants: the fields describe generation number, and begin resets them. missing is nil unless the
 // members share a view.
 type generation struct {
-	scope
-	sched *schedule
-	live  *membership
+	scope             // the group's name, the metadata (View), and the members that use Kafka's protocol (kafkaMembers)
+	sched *schedule   // the group's next evaluation, and its proposal in flight
+	live  *membership // the current registrations; live.want is the generation that they call for
 
 	row       *state.ZooKeeperGroup // as stored, at the last refresh; nil if there is none
 	number    int32                 // of row
@@ -60,7 +63,7 @@ type generation struct {
 	overlaps      bool                // the previous generation was incomplete, or is not known
 	mayBeOutdated bool                // a member may have been rebalancing when it was published
 	disputed      bool                // two members computed the same partition from it
-	lostClaims    map[strayClaim]bool // see noteDispute
+	lostClaims    map[strayClaim]bool // the partitions that each session has lost to a claim of this generation
 
 	blockedClaims map[claimKey]predict.Claim // the latest refusals of partitions that their owner has not released
 	blockedTimes  map[strayClaim]int         // how often each session got such a refusal
@@ -177,7 +180,7 @@ func (gn *generation) countMissing() {
 // everything and claim again, so the znode must be newer than the generation. pykafka keeps
 // partitions that do not move, so its expected owner is computed instead.
 func (gn *generation) isClaimed(tp id.TopicPartition) bool {
-	if gn.others.FallsToPlaceholder(gn.name, tp.Topic, tp.Partition) {
+	if gn.kafkaMembers.FallsToPlaceholder(gn.name, tp.Topic, tp.Partition) {
 		return true // it is left to the Kafka-protocol members, which create no owner znodes
 	}
 	z := gn.View.Holding(gn.name, tp.Topic, tp.Partition).Owner
@@ -315,7 +318,8 @@ func (gn *generation) claimsAreFinal() bool {
 }
 
 // noteDispute examines a refused claim in the shared view. If it lost against one of the same generation,
-// the members' assignors disagree, and the generation never completes by itself.
+// the members' assignors disagree, and the generation never completes by itself. noteDispute then sets disputed,
+// and invalidates the membership so that the group chooses again who assigns.
 func (gn *generation) noteDispute(h *parked) {
 	owner := gn.View.Holding(gn.name, h.topic, h.partition).Owner
 	switch {
@@ -350,7 +354,7 @@ func (gn *generation) hasPublishedMember() bool {
 // isNewcomer reports whether the published generation lacks a registered member, or has it with another
 // subscription.
 func (gn *generation) isNewcomer(memberID string) bool {
-	return gn.publishedKey(memberID) != gn.live.regs[memberID].key
+	return gn.publishedKey(memberID) != gn.live.regs[memberID].subscriptionKey
 }
 
 // keepsPublishedMembers reports whether the next generation has the published members, which must have member views.
