@@ -12,7 +12,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
-// These functions describe the subjects of the history (audit_subjects.go).
+// The audit log, or history, describes a changed resource (a subject, audit_subjects.go) by facts: named values that
+// are read before and after the command. These functions return the facts of each kind of resource. Of a secret fact
+// the history shows only that it changed, and a reader needs DescribeConfigs to see one that is a setting.
 
 func numberFact[N ~int | ~int32 | ~int64 | ~uint32 | ~uint64](name string, n N) fact {
 	return fact{name: name, value: strconv.FormatInt(int64(n), 10)}

@@ -11,8 +11,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Entries are replicated state, so a change of the subjects, the facts (audit_facts.go) or their wording needs a
-// feature level.
+// This file tells the audit log what each administrative command may change. A subject is such a resource, with the
+// name of the action and a function that reads the resource's facts, or named properties, from a View.
+// audit_record.go calls that before and after the command, and records the differences. The records are replicated
+// state, so a change of the subjects, the facts (audit_facts.go) or their wording needs a feature level.
 
 // subjects returns what c may change, or nil if c is no administrative change. TestEveryCommandIsAuditedOrExempt
 // fails for a command that has neither a case here nor a reason to be exempt.

@@ -13,7 +13,7 @@ type groupsTables struct {
 }
 
 // groupsOwner owns the members and assignments of groups, and decides who may hold a partition. The
-// registrations and claims of ZooKeeper-based members are znodes, whose changes reach noteGroup.
+// registrations and claims of ZooKeeper-based members are znodes, whose changes reach noteZnodeChange.
 type groupsOwner struct {
 	*applying
 	*groupsTables

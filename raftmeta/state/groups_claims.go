@@ -6,7 +6,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// These checks give a partition at most one holder, whatever the coordinator planned: see Holding.
+// These checks give a partition at most one holder, whatever the coordinator planned (see Holding). A ZooKeeper-based
+// consumer claims a partition by creating its owner znode, and a Kafka-protocol member holds it by its assignment.
+// The two kinds exclude each other unless the group keeps them apart (s.separate). A gate is a safeguard beyond
+// ZooKeeper's rules that an operator can switch off for a group, and a Dialect is the client library that wrote a
+// znode. Reservations and fetch blocks arise only from the logs of older releases.
 
 // claimOwner creates an owner znode unless the partition is held. Two owner znodes conflict only if their
 // names are equal, as in ZooKeeper: pykafka puts the leader's ID in the name, and abandons the znode when
@@ -38,7 +42,7 @@ func (s *groupsOwner) claimOwner(session int64, c *statepb.ClaimOwner) *statepb.
 		Ephemeral: c.Ephemeral,
 	})
 	if res.Code == statepb.Code_OK {
-		s.claimed(session, c)
+		s.clearAfterClaim(session, c)
 	}
 	return res
 }
@@ -46,6 +50,7 @@ func (s *groupsOwner) claimOwner(session int64, c *statepb.ClaimOwner) *statepb.
 // checkHolder rejects a claim of a partition that a Kafka-protocol member holds or may hold.
 func (s *groupsOwner) checkHolder(c *statepb.ClaimOwner) *statepb.Result {
 	partition, _ := claimPartition(c.Name)
+	// byLeader means that the assignment is not known here, so any member may hold the partition.
 	switch m, byLeader := s.holders().member(c.Group, OwnersTopic(c.Topic), partition); {
 	case byLeader:
 		return s.refuse(statepb.Code_NODE_EXISTS, "group %s has members that are no znodes: they own its partitions",
@@ -56,13 +61,13 @@ func (s *groupsOwner) checkHolder(c *statepb.ClaimOwner) *statepb.Result {
 	return nil
 }
 
-// claimed drops the partition's deletion mark, its reservation and the new owner's fetch blocks after a claim.
+// clearAfterClaim drops the partition's deletion mark, its reservation and the new owner's fetch blocks after a claim.
 //
 // A deletion mark keeps consumers' positions in a deleted topic from being committed in a new topic of the same
 // name, until the partition is claimed there (groups_recreated.go).
-func (s *groupsOwner) claimed(session int64, c *statepb.ClaimOwner) {
+func (s *groupsOwner) clearAfterClaim(session int64, c *statepb.ClaimOwner) {
 	partition, _ := claimPartition(c.Name)
-	s.unmark(c.Group, c.Topic, partition)
+	s.endDeletionMark(c.Group, c.Topic, partition)
 	s.unreserve(c.Group, func(r *Reservation) bool { return r.Topic == c.Topic && r.Partition == partition })
 	member, _ := s.read.memberOf(session, c.Group)
 	s.liftFetchBlocks(func(f *FetchBlock) bool {
@@ -76,7 +81,7 @@ func (s *groupsOwner) checkNewAssignments(old *Group, c *statepb.PutGroup) *stat
 	if !c.Consumer || old == nil || s.separate(c.Group) || !s.zooKeeperOwns(c.Group) {
 		return nil
 	}
-	views, _ := s.zooKeeperGroups.get(c.Group)
+	generation, _ := s.zooKeeperGroups.get(c.Group)
 	for _, m := range c.Members {
 		for _, tp := range partsRow(m.GetConsumer().GetAssigned()) {
 			t, ok := s.read.names.get(string(tp.TopicID[:]))
@@ -87,7 +92,7 @@ func (s *groupsOwner) checkNewAssignments(old *Group, c *statepb.PutGroup) *stat
 				if was := old.Member(m.Id); was != nil && was.Consumer != nil && was.Consumer.Held(tp.TopicID, n) {
 					continue
 				}
-				if holder := views.Holder(TopicIDPartition{tp.TopicID, n}); holder != nil {
+				if holder := generation.Holder(TopicIDPartition{tp.TopicID, n}); holder != nil {
 					return s.refuse(statepb.Code_STALE, "partition %d of %s is assigned to %s", n, t.Name, Clip(holder.ID))
 				}
 				if owner := s.zooKeeperOwner(c.Group, t.Name, n); owner != "" {

@@ -1,10 +1,6 @@
 package state
 
-import (
-	"strings"
-
-	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
-)
+import "strings"
 
 // Gate names a safeguard for ZooKeeper-based consumers that deviates from plain ZooKeeper behavior.
 type Gate string
@@ -56,24 +52,3 @@ func gateOn(c *Config, g Gate) bool {
 	}
 	return true
 }
-
-// Group configuration keys (org.apache.kafka.coordinator.group.GroupConfig), which override the
-// broker's defaults.
-const (
-	GroupHeartbeat = setting.ConsumerHeartbeatIntervalMsKey
-	GroupSession   = setting.ConsumerSessionTimeoutMsKey
-
-	StreamsHeartbeat = setting.StreamsHeartbeatIntervalMsKey
-	StreamsSession   = setting.StreamsSessionTimeoutMsKey
-	StreamsStandbys  = setting.StreamsNumStandbyReplicasKey
-	StreamsDelay     = setting.StreamsInitialRebalanceDelayMsKey
-
-	ShareHeartbeat  = setting.ShareHeartbeatIntervalMsKey
-	ShareSession    = setting.ShareSessionTimeoutMsKey
-	ShareLock       = setting.ShareRecordLockDurationMsKey
-	ShareDeliveries = setting.ShareDeliveryCountLimitKey
-	ShareLocks      = setting.SharePartitionMaxRecordLocksKey
-	ShareReset      = "share.auto.offset.reset"
-	ShareIsolation  = setting.ShareIsolationLevelKey
-	ShareRenew      = setting.ShareRenewAcknowledgeEnableKey
-)

@@ -17,7 +17,7 @@ import (
 // The coordinator publishes a generation as the group's ZooKeeperGroup row, and completes it when the rebalance has
 // ended. Members then read the row's Members and Topics in place of the live znodes, unless it is Withdrawn.
 // ZooKeeper-based consumers rebalance only when a watch fires, so this file also decides which paths change for
-// them. Here all members share one view. groups_memberviews.go gives each its own.
+// them. Here all members see the same. groups_memberviews.go gives each its own member view.
 
 // placeholderOwner is the ephemeral owner of placeholder registrations. No session or broker has
 // it.
@@ -52,6 +52,7 @@ func (s *groupsOwner) publishGeneration(c *statepb.PublishGeneration) *statepb.R
 		Strategy:  c.Strategy,
 		Revision:  old.Revision,
 	}
+	// These fields say why the members have no member views, and are kept while there are members.
 	if len(c.Members) > 0 {
 		g.SharedBecause, g.Nonconforming, g.nonconformity = old.SharedBecause, old.Nonconforming, old.nonconformity
 	}
@@ -108,8 +109,8 @@ func (s *groupsOwner) showMembers(g, old *ZooKeeperGroup, c *statepb.PublishGene
 	}
 	slices.SortFunc(g.Members, func(a, b *Shown) int { return cmp.Compare(a.ID, b.ID) })
 	g.Members = slices.CompactFunc(g.Members, func(a, b *Shown) bool { return a.ID == b.ID })
-	hadSharedView := old.Number > 0 && !old.Withdrawn && !old.Coordinated && len(old.Omitted) == 0
-	sameMembers := hadSharedView && slices.EqualFunc(old.Members, g.Members, sameShown)
+	wasShared := old.Number > 0 && !old.Withdrawn && !old.Coordinated && len(old.Omitted) == 0
+	sameMembers := wasShared && slices.EqualFunc(old.Members, g.Members, sameShown)
 	if sameMembers && g.topicWatchesNotifyAll(old, c.ListTells) { // every member rebalances without another event
 		return
 	}

@@ -2,9 +2,13 @@ package state
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
+
+// Each group keeps a history of its latest rebalances and rejected joins, which operators read to learn why it
+// rebalanced. This file defines those records and appends them.
 
 // GroupFieldsLevel stores in fields what 0.11.0 could only read from the wording of a group's messages
 // (groups_oldtexts.go).
@@ -96,4 +100,68 @@ func (r *Rebalance) WithDetails(level uint32, from *statepb.Rebalance) *Rebalanc
 		r.moves = append(r.moves, Move{Partitions: m.GetPartitions(), From: m.GetFrom(), To: m.GetTo()})
 	}
 	return r
+}
+
+// lastRecord returns the index of the latest Kafka-protocol rebalance record if it is for
+// generation, and otherwise -1.
+func lastRecord(records []*Rebalance, generation int32) int {
+	for i, record := range slices.Backward(records) {
+		if record.Kind != KindZooKeeper && record.Cause != "refused" {
+			if record.Generation == generation {
+				return i
+			}
+			return -1
+		}
+	}
+	return -1
+}
+
+// recordRebalance appends to a group's rebalance history.
+func (s *groupsOwner) recordRebalance(group string, r *Rebalance) {
+	old, ok := s.groups.get(group)
+	if !ok {
+		return
+	}
+	g := *old
+	g.Version = uint64(s.index)
+	g.Rebalances = withRecord(g.Rebalances, r)
+	s.putGroupRow(&g)
+	s.changed(Change{Kind: GroupChanged, Group: group})
+}
+
+// withRecord returns a copy of history that ends with r, and has at most MaxRebalances records.
+func withRecord(history []*Rebalance, r *Rebalance) []*Rebalance {
+	kept := history[max(0, len(history)+1-MaxRebalances):]
+	return append(slices.Clone(kept), r)
+}
+
+// explainRefusal records a rejected join in the group's history.
+func (s *groupsOwner) explainRefusal(c *statepb.ExplainRefusal) *statepb.Result {
+	old, ok := s.groups.get(c.Group)
+	if !ok {
+		return s.refuse(statepb.Code_UNKNOWN_GROUP, "there is no group %s", c.Group)
+	}
+	g := *old // its version stays: no member and no owner has changed
+	r := c.GetRebalance()
+	n := int32(len(g.Members))
+	g.Rebalances = withRecord(g.Rebalances, &Rebalance{WallMs: s.wallMs,
+		Generation: r.GetGeneration(), Cause: r.GetCause(), Text: r.GetText(), Before: n, After: n, Kind: r.GetKind()})
+	s.putGroupRow(&g)
+	s.changed(Change{Kind: GroupChanged, Group: c.Group})
+	return &statepb.Result{Zxid: int64(s.meta.ZXID)}
+}
+
+// appendBounded appends an ID to a history record's list, limiting its length and the list's.
+// Clients choose the IDs, and each group keeps MaxRebalances records.
+func appendBounded(ids []string, id string) []string {
+	const most, longest = 50, 200
+	switch {
+	case len(ids) > most:
+		return ids
+	case len(ids) == most:
+		return append(ids, "...")
+	case len(id) > longest:
+		id = id[:longest] + "..."
+	}
+	return append(ids, id)
 }

@@ -1,6 +1,10 @@
 package state
 
-import "strings"
+import (
+	"fmt"
+	"strings"
+	"unicode/utf8"
+)
 
 // A group's ID is what Kafka clients send, and its name is what the metadata stores. The two are equal, except for
 // the IDs that cannot be keys or znode names: the empty one, and those with a NUL. Such a group's name is an alias.
@@ -39,4 +43,21 @@ func GroupID(name string) string {
 		return groupID
 	}
 	return name // an ordinary ID that begins like an alias
+}
+
+// MaxText is the longest string in bytes that all Kafka protocol versions can encode. Older ones
+// use an int16 length.
+const MaxText = 1<<15 - 1
+
+// ValidGroupID reports why a group cannot be stored under the name g, or "". Kafka takes any text: see GroupName.
+func ValidGroupID(g string) string {
+	switch {
+	case g == "":
+		return "group id is empty"
+	case len(g) > MaxText:
+		return fmt.Sprintf("group id has %d bytes, at most %d are allowed", len(g), MaxText)
+	case strings.IndexByte(g, 0) >= 0 || !utf8.ValidString(g):
+		return "group id is no text"
+	}
+	return ""
 }

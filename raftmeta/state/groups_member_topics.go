@@ -50,7 +50,7 @@ func (g *Group) mayConsume(topic string) bool {
 	if g.Share || g.Streams != nil {
 		return true
 	}
-	var lacking []byte // the last list of topics that was read; members usually have the same
+	var lacking []byte // the last encoded list of topics that lacked topic; members usually have the same
 	return g.ProtocolType == "consumer" && slices.ContainsFunc(g.Members, func(m *Member) bool {
 		if m.Consumer != nil {
 			return m.Consumer.Regex != "" || slices.Contains(m.Consumer.Topics, topic)

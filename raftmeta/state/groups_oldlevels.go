@@ -7,6 +7,9 @@ import (
 )
 
 // This file has what groups do at older feature levels: see "Feature levels" in doc.go.
+//
+// A node replays each entry by the rules of its level, so those must stay. A claim is a ZooKeeper-based consumer's
+// owner znode, and a gate is a safeguard for such consumers that an operator can switch off.
 
 // oldLevelCountsPersistentZnodes reports whether persistent registrations and owner znodes count as those
 // of running consumers.

@@ -12,6 +12,9 @@ import (
 // the group skip its first records. A generation therefore marks each topic that was deleted under its
 // members. The mark ends for a partition at its next claim, and altogether with the last session that
 // has known the deleted topic.
+//
+// A generation (ZooKeeperGroup) is the frozen list of members and topics that the consumers are shown for one
+// rebalance, and its field deleted has the marks. A claim is the creation of a partition's owner znode.
 
 // exactJVMConsumersLevel marks a deleted topic only for members with the JVM consumer's exact formats.
 const exactJVMConsumersLevel = release011Level
@@ -27,7 +30,7 @@ type deletionMark struct {
 // maxDeletionMarks bounds the marks of a group whose filter matches short-lived topics. The oldest go first.
 const maxDeletionMarks = 1000
 
-func (g *ZooKeeperGroup) findMark(topic string) (int, bool) {
+func (g *ZooKeeperGroup) findDeletionMark(topic string) (int, bool) {
 	return slices.BinarySearchFunc(g.deleted, topic, func(m deletionMark, topic string) int { return cmp.Compare(m.topic, topic) })
 }
 
@@ -63,13 +66,13 @@ func (t *tables) hasJVMConsumerFrom(g *ZooKeeperGroup, before id.ZXID, level uin
 	})
 }
 
-// unmark ends the mark of a partition that has just been claimed.
-func (s *groupsOwner) unmark(group, topic string, partition int32) {
+// endDeletionMark ends the mark of a partition that has just been claimed.
+func (s *groupsOwner) endDeletionMark(group, topic string, partition int32) {
 	old, ok := s.zooKeeperGroups.get(group)
 	if !ok {
 		return
 	}
-	i, marked := old.findMark(topic)
+	i, marked := old.findDeletionMark(topic)
 	if shown, _ := old.Topic(topic); !marked || shown.Partitions == 0 { // a late claim of the deleted topic
 		return
 	}
@@ -101,12 +104,13 @@ func (t *tables) isRecreated(group, topic string, partition int32, who holders) 
 	// Until the next generation marks the topic, the current one shows the deleted topic's ID.
 	stale := shown.ID != current.ID && partition < shown.Partitions
 	since := current.Stat.Czxid // consumers that registered later have no position in the deleted topic
-	if i, marked := g.findMark(topic); marked && !stale {
+	if i, marked := g.findDeletionMark(topic); marked && !stale {
 		mark := &g.deleted[i]
 		willBeClaimed := covered || g.AllTopics && g.Zxid < current.Stat.Czxid
 		stale = willBeClaimed && mark.id != current.ID && slices.Contains(mark.unclaimed, partition)
 		since = mark.since
 	}
+	// An operator can switch this protection off with either gate.
 	if !stale || !t.gateOn(group, GateCommit) || !t.gateOn(group, GateOffset) {
 		return false
 	}

@@ -13,6 +13,11 @@ import (
 //   - The coordinator evicts the Kafka-protocol members that hold them, so Kafka's rules reject their commits.
 //   - JVM high-level consumers get a watch event. They commit, release their partitions, read the offsets and claim
 //     again. A resetMark keeps their commits from applying until then.
+//
+// Such a consumer claims a partition by creating its owner znode. A group with separate sides (s.separate) has one
+// offset in ZooKeeper and another for Kafka's API, and a reset chooses among them. The consumers' ZooKeeperGroup row
+// has the list of members that they see. If that row is Coordinated, each has its own MemberView, and can be made to
+// rebalance alone.
 
 // LiveResetLevel enables ResetOffsets.
 const LiveResetLevel = release012Level
@@ -215,8 +220,9 @@ func (g *Group) AwaitsClaim(topic string, partition int32) bool {
 	return marked
 }
 
-// noteClaimAfterReset follows a change of the owner znode p. A consumer reads an offset before it claims the
-// partition, so it may have read the old one. The mark then stays, and the consumer must rebalance once more.
+// noteClaimAfterReset removes a partition's reset mark when its owner znode p is created. A consumer reads an offset
+// before it claims the partition, so it may have read the old one. The mark then stays, and the consumer must
+// rebalance once more.
 func (s *groupsOwner) noteClaimAfterReset(path string, p Path) {
 	old, _ := s.groups.get(p.Group)
 	partition, _ := claimPartition(p.Name)

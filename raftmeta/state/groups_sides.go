@@ -4,6 +4,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// A group has two sides: its ZooKeeper-based consumers and its Kafka-protocol members. They share partitions and
+// offsets unless a setting separates them (configs_sides.go). This file converts a group when that setting changes.
+// Only with shared sides do the consumers see a generation, a frozen list of members and topics, in place of the live
+// znodes.
+
 // SeparateMembers calls fn for each ephemeral registration of a group with separate sides, in ascending
 // ID, until it returns false. Members lists those of other groups.
 func (v *View) SeparateMembers(group string, fn func(memberID string, z *Znode) bool) {

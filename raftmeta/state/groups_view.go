@@ -7,6 +7,11 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
+// This file has the queries on groups. A ZooKeeper-based consumer is a member by its registration, a znode below
+// /consumers/<group>/ids, and claims a partition with a znode below /consumers/<group>/owners. The ephemerals table
+// lists each session's znodes by path. A group with separate sides keeps such consumers and their offsets apart from
+// its Kafka-protocol members.
+
 // Group returns a group by ID.
 func (v *View) Group(g string) (*Group, bool) { return v.groups.get(g) }
 

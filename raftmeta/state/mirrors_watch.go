@@ -8,8 +8,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Nothing fences the source's producers, so a mirror keeps watching the originals of its promoted topics. What it
-// has seen is stored, because the source may be gone when somebody asks.
+// A mirror copies topics from another cluster, its source, until a promotion makes the copies writable. Nothing
+// fences the source's producers then, so the mirror keeps watching the originals for late writes. What it has seen is
+// stored, because the source may be gone when somebody asks. For each partition, Ends has the highest log end seen,
+// and Accounted the end at the promotion, or when an operator last dismissed the late writes.
 
 // WatchCommand returns the command that updates the watched topics of a mirror.
 func WatchCommand(c *statepb.UpdateWatchedTopics) *statepb.Command {
@@ -70,13 +72,3 @@ func replaceWatched(old *statepb.WatchedTopics, remove []string, add []*statepb.
 	slices.SortStableFunc(topics, func(a, b *statepb.WatchedTopic) int { return strings.Compare(a.Name, b.Name) })
 	return &statepb.WatchedTopics{Topics: topics}
 }
-
-// MovedOffsets returns the command that stores offsets as a mirror's, even where a local consumer has committed.
-// They follow the source's from then on.
-func MovedOffsets(c *statepb.MirrorOffsets) *statepb.Command {
-	commit := &statepb.CommitOffsets{Group: c.Group, Generation: -1, By: mirrorCommitter, From: c.From, Items: c.Items}
-	return &statepb.Command{Body: &statepb.Command_CommitOffsets{CommitOffsets: commit}}
-}
-
-// IsMirrored reports whether a mirror has stored the offset, as opposed to a client of this cluster.
-func (o *Offset) IsMirrored() bool { return o.By == mirrorCommitter }

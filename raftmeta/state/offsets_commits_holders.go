@@ -11,6 +11,10 @@ import (
 // or a ZooKeeper-based consumer by its owner znode (its claim). A write is "late" if it comes from a
 // consumer that has lost the partition, and the new holder has already committed. Applying it would move
 // the group's offset back.
+//
+// CommitOffsets.By and Offset.By name a committer, as "clientID@address" or, for a znode write, by its consumer ID. A
+// znode commit is an OffsetCommit v0, which Kafka writes to ZooKeeper. An operator can switch the check for late
+// writes off with GateCommit.
 
 // isMixed reports whether a consumer group has both Kafka-protocol members and ZooKeeper-based
 // members or reservations.

@@ -7,8 +7,12 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// dropOffset removes an offset, if it exists, from both of its stores. deleteKafkaOffset would keep the copy in
-// ZooKeeper.
+// This file deletes and expires committed offsets. A row of the table is a chunk, which has a group's offsets in
+// several consecutive partitions of a topic. Most offsets are also shown as znodes (HasZnode), so a deletion must
+// update the child count of their directory (bumpParent). Staged offsets are those of open transactions.
+
+// dropOffset removes an offset, if it exists, for Kafka and ZooKeeper clients alike. deleteKafkaOffset would keep
+// the copy in ZooKeeper.
 func (s *offsetsOwner) dropOffset(g, topic string, p int32, zx id.ZXID) {
 	o, ok := s.read.offset(g, topic, p)
 	if !ok {

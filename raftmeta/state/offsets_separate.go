@@ -8,7 +8,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// In a group with separate sides, offset rows are the Kafka side and stored znodes the ZooKeeper side.
+// A group with separate sides has two independent offsets in a partition, as on Kafka. The Kafka side is a row of the
+// offsets table. The ZooKeeper side is an ordinary znode in the znodes table (a stored znode), whereas with shared
+// sides the one row is shown as that znode. This file reads and writes the ZooKeeper side. mirrorCommitter marks the
+// offsets that a mirror has copied from another cluster.
 
 // SeparateOffsets calls fn for each offset znode of a group with separate sides that holds a number, by
 // topic and partition.

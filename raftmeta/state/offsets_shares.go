@@ -5,6 +5,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// This file stores the progress of share groups (KIP-932), in one SharePartition row for each group and partition.
+// Start is the share-partition start offset, and Records and Done describe the delivery states beyond it. Began is
+// the row's state epoch, which each reset raises so that a leader's write from before the reset is refused. Of is the
+// topic's partition count when the group first read it.
+
 // writeSharePartition stores a partition leader's share group state. Writes from an earlier leader
 // epoch are rejected, so a new leader can start from the row as of its election.
 func (s *offsetsOwner) writeSharePartition(c *statepb.WriteSharePartition) *statepb.Result {
@@ -39,7 +44,7 @@ func (s *offsetsOwner) writeSharePartition(c *statepb.WriteSharePartition) *stat
 		Records:     c.Records,
 		Done:        c.Done,
 	}
-	if had { // Of is the partition count when the group first read the topic
+	if had {
 		row.Of = old.Of
 	} else {
 		row.Began, row.Of = uint64(s.index), s.initialSharePartitions(c.Group, t)

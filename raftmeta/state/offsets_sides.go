@@ -57,18 +57,18 @@ func (s *offsetsOwner) separateOffsets(group string) {
 			users[topic] |= storesOf(s.read.znodes.rows, group, o)
 		}
 	}
-	keepsKafkaView := s.keepsKafkaView(group, users)
+	keepsAllForKafka := s.keepsAllForKafka(group, users)
 	zx := s.zxid()
 	for i, key := range keys {
 		topic := topicOf(key)
-		if keepsKafkaView {
+		if keepsAllForKafka {
 			users[topic] |= inKafka
 		}
 		kept := &offsets{}
 		for _, o := range chunks[i].rows {
 			s.separateZnode(group, topic, o, users[topic], zx)
 			if users[topic]&inKafka != 0 {
-				kept.rows = append(kept.rows, s.separateRow(o, keepsKafkaView))
+				kept.rows = append(kept.rows, s.separateRow(o, keepsAllForKafka))
 			}
 			kind := OffsetChanged
 			if users[topic]&inKafka == 0 {
@@ -89,10 +89,10 @@ func (s *offsetsOwner) separateOffsets(group string) {
 	}
 }
 
-// keepsKafkaView reports whether the Kafka side gets all that OffsetFetch has returned. That holds where nobody has
+// keepsAllForKafka reports whether the Kafka side gets all that OffsetFetch has returned. That holds where nobody has
 // chosen the separation, and the group may be one application that has moved from ZooKeeper to Kafka. Its consumer
 // may be stopped, and need not have committed in a quiet topic.
-func (s *offsetsOwner) keepsKafkaView(group string, users map[string]offsetStores) bool {
+func (s *offsetsOwner) keepsAllForKafka(group string, users map[string]offsetStores) bool {
 	isChosen := s.read.ownSides(group) != "" || s.read.clusterSides() != ""
 	if isChosen || s.read.hasLiveRegistration(group) {
 		return false
@@ -108,9 +108,9 @@ func (s *offsetsOwner) keepsKafkaView(group string, users map[string]offsetStore
 
 // separateRow returns the Kafka side of a shared row. Its retention starts again if only its copy in ZooKeeper
 // has kept it from expiring.
-func (s *offsetsOwner) separateRow(o *Offset, keepsKafkaView bool) *Offset {
+func (s *offsetsOwner) separateRow(o *Offset, keepsAllForKafka bool) *Offset {
 	shared := *o
-	if keepsKafkaView && o.Offset >= 0 && o.ForKafkaAPI() == o {
+	if keepsAllForKafka && o.Offset >= 0 && o.ForKafkaAPI() == o {
 		shared.kafkaCommit = nil
 	}
 	side := shared.kafkaSide()

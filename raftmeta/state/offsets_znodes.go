@@ -135,7 +135,7 @@ func (s *offsetsOwner) writeNonNumeric(p Path, c *statepb.SetZnode) *statepb.Res
 		}
 	}
 	o, committed := s.read.znodeOffset(p)
-	if committed && s.groupsOwner.hasClassicMembers(p) {
+	if committed && s.groupsOwner.hasKafkaMembers(p) {
 		return s.refuse(statepb.Code_INVALID,
 			"%s: non-numeric data would delete an offset of a group with active Kafka consumers: stop them first",
 			c.Path)
@@ -195,7 +195,7 @@ func (s *offsetsOwner) deleteOffsetZnode(p Path, version int32) *statepb.Result 
 		return s.refuse(statepb.Code_NO_NODE, "no offset of %s for %s-%d", p.Group, p.Topic, p.Partition)
 	case version != -1 && old.Version != version:
 		return s.refuse(statepb.Code_BAD_VERSION, "the offset is at version %d", old.Version)
-	case s.groupsOwner.hasClassicMembers(p):
+	case s.groupsOwner.hasKafkaMembers(p):
 		return s.refuse(statepb.Code_NOT_EMPTY,
 			"group %s has members that are no znodes: stop them before its offsets are deleted",
 			p.Group)

@@ -24,6 +24,10 @@ import (
 //
 // so each table is a stream of length-prefixed protobuf messages. A section, field or format that this build does not
 // know is an error: it was written by a newer build, and leaving something out would make the state another one.
+//
+// The first sections are meta, the cluster's counters, and the sequences, which have each broker epoch's last command
+// number and retained results. A table's field "in" says whether it is written: always (stored), only if it has rows
+// (ifAny), or never (derived and private).
 
 const (
 	snapshotMagic  = "barnabas-state\n"

@@ -7,6 +7,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// This file changes partitions' leaders and ISRs. An eligible replica is outside the ISR but has every committed
+// record (KIP-966). A leader serves under a time-limited lease, and GraceNeeded makes a new one wait until its
+// predecessors' leases have expired. Unclean and Unsure make it compare its log with the other replicas before it
+// serves, and MetadataLost says that the cause is a loss of metadata.
+
 // alterPartition is a leader's change of its ISR, compare-and-set on both epochs (KIP-497); stale
 // members are refused by their broker epoch (KIP-903).
 func (s *topicsOwner) alterPartition(c *statepb.AlterPartition) *statepb.Result {

@@ -11,6 +11,9 @@ import (
 // The ISRs in that row are kept current, so that an undelete elects only replicas that still have the records.
 // An undelete with many offsets restores them in earlier entries, and preparation returns how far those have
 // come (topics_undelete_steps.go).
+//
+// s.restorable has those DeletedTopic rows, and s.deleted the tombstones that make brokers erase logs. A purge is the
+// stepwise removal of a deleted topic's offsets. A staged offset belongs to an open transaction.
 
 func (s *topicsOwner) refuseExpired(topicID []byte) *statepb.Result {
 	return s.refuse(statepb.Code_UNKNOWN_TOPIC, "topic ID %x is not deleted, or its delete delay has passed", topicID)

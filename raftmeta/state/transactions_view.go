@@ -77,3 +77,20 @@ func (t *tables) pendingOffsets(group string) map[id.TopicPartition]bool {
 	}
 	return pending
 }
+
+// PendingOffsets returns the offsets that an open transaction would commit now.
+func (v *View) PendingOffsets(t *Transaction) (pending []GroupOffset) {
+	for _, g := range t.Groups {
+		row, ok := v.staged.get(keyName(g) + t.ID)
+		if !ok {
+			continue
+		}
+		for _, o := range row.rows {
+			_, exists := v.TopicByID(o.topicID)
+			if now, ok := v.Offset(g, o.topic, o.offset.Partition); exists && (!ok || now.Mzxid <= o.offset.Mzxid) {
+				pending = append(pending, GroupOffset{g, o.topic, o.offset})
+			}
+		}
+	}
+	return pending
+}

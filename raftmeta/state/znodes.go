@@ -30,10 +30,10 @@ type znodesOwner struct {
 
 	groupsOwner interface {
 		guardDelete(session int64, p Path, z *Znode) *statepb.Result
-		hasClassicMembers(p Path) bool
+		hasKafkaMembers(p Path) bool
 		ignoreWriteAfterReset(session int64, p Path) *statepb.Result
 		noteDeparture(path string, z *Znode)
-		noteGroup(path string)
+		noteZnodeChange(path string)
 		oldLevelReservations(ses *Session) []owned
 		reserve(all []owned)
 	}

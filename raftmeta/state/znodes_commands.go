@@ -6,6 +6,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// Stored znodes are rows of the znodes table. Rendered ones are computed from other rows, such as topics.
+//
 // These are ZooKeeper's writes on stored znodes, with its error codes. The path of an offset is passed to
 // offsetsOwner, unless the group's sides are separate. Other rendered znodes are refused: the proposer must
 // translate such a write into a command of their owner. A version of -1 matches any, and Quota asks for the
@@ -125,7 +127,7 @@ func (s *znodesOwner) deleteZnode(session int64, c *statepb.DeleteZnode) *statep
 		return s.refuse(statepb.Code_BAD_VERSION, "%s ends with its session", c.Path)
 	case IsRoot(c.Path):
 		return s.refuse(statepb.Code_NO_AUTH, "%s is kept by barnabas: clients depend on it", c.Path)
-	case s.groupsOwner.hasClassicMembers(p):
+	case s.groupsOwner.hasKafkaMembers(p):
 		return s.refuse(statepb.Code_NOT_EMPTY, "the group of %s has members that are no znodes: stop them first", c.Path)
 	case c.IdleMs > 0 && !s.current().ZnodeIdle(z, c.IdleMs):
 		return s.refuse(statepb.Code_STALE, "%s is in use", c.Path)

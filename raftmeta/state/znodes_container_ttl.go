@@ -85,3 +85,8 @@ func (s *znodesOwner) removeUnused(c *statepb.RemoveUnused) *statepb.Result {
 	res.Zxid = int64(s.meta.ZXID)
 	return res
 }
+
+// Lifetime reports whether a znode is a container, and its time to live or 0.
+func (s *Stat) Lifetime() (container bool, ttlMs int64) {
+	return s.EphemeralOwner == containerOwner, s.timeToLive()
+}

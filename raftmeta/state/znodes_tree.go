@@ -24,7 +24,7 @@ func (s *znodesOwner) addNode(path string, z *Znode, zx id.ZXID, owner int64) {
 	s.bumpParent(parent, 1, zx)
 	s.addUsage(path, usage{1, int64(len(z.Data))})
 	s.changed(Change{Kind: ZnodeCreated, ZXID: zx, Path: path})
-	s.groupsOwner.noteGroup(path)
+	s.groupsOwner.noteZnodeChange(path)
 	s.noteACL(path)
 }
 
@@ -61,7 +61,7 @@ func (s *znodesOwner) unlinkNode(path string, zx id.ZXID) {
 	s.addUsage(path, usage{-1, -int64(len(z.Data))})
 	s.changed(Change{Kind: ZnodeDeleted, ZXID: zx, Path: path, Session: z.Stat.Session()})
 	s.groupsOwner.noteDeparture(path, z)
-	s.groupsOwner.noteGroup(path)
+	s.groupsOwner.noteZnodeChange(path)
 	s.noteACL(path)
 }
 
@@ -89,7 +89,7 @@ func (s *znodesOwner) touch(z *Znode, path string, zx id.ZXID) {
 	s.noteWritten(z)
 	s.znodes.put(znodeKey(path), z)
 	s.changed(Change{Kind: ZnodeData, ZXID: zx, Path: path})
-	s.groupsOwner.noteGroup(path)
+	s.groupsOwner.noteZnodeChange(path)
 	s.noteACL(path)
 }
 
