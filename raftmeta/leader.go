@@ -15,6 +15,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// This file tracks who leads the metadata log, runs the functions that belong to this node's terms as leader, and
+// gives leadership up. n.inst is the running instance of hashicorp/raft (i.r), which is replaced whenever the node
+// reopens Raft. n.lead is the cached leader, and n.change is closed when that changes.
+
 const (
 	barrierTimeout = 5 * time.Second
 	memberTimeout  = 10 * time.Second
@@ -203,7 +207,7 @@ func (n *Node) await(i *instance, f raft.Future) error {
 	go func() { done <- f.Error() }()
 	select {
 	case err := <-done:
-		n.checkTransfer(i, err)
+		n.reopenIfTransferHangs(i, err)
 		return err
 	case <-i.quit:
 	case <-n.stopped:
@@ -251,18 +255,3 @@ func wait(ctx context.Context, f raft.Future, what string) error {
 func (n *Node) SteppedDown() bool { return n.links.steppedDown.Load() }
 
 func (n *Node) isWithdrawn() bool { return n.withdrawn.Load() || n.links.steppedDown.Load() }
-
-// Handlers returns the RPC handlers by method. The caller must register all of them.
-func (n *Node) Handlers() map[string]Handler {
-	return map[string]Handler{
-		MethodForward: n.Proposer.handleForward,
-		MethodRaw:     n.Proposer.handleRaw,
-		MethodProve:   n.Prover.handleProve,
-		MethodPromise: n.EarlyElection.handlePromise,
-		MethodRecall:  n.Recovery.handleReport,
-
-		methodTestLinks: n.links.handleTestLinks,
-		methodProgress:  n.links.handleProgress,
-		methodReadIndex: n.Reads.handleReadIndex,
-	}
-}

@@ -184,14 +184,14 @@ func (l *sequence) settle(settled []state.Settled) (gap bool) {
 		case statepb.Code_STALE_BROKER_EPOCH:
 			l.finish(ErrFenced)
 		default:
-			l.result(s.Seq, s.Result)
+			l.complete(s.Seq, s.Result)
 		}
 	}
 	return gap
 }
 
-// result completes proposal seq. Results arrive in order, so only the oldest can match.
-func (l *sequence) result(seq uint64, r *statepb.Result) {
+// complete finishes proposal seq. Results arrive in order, so only the oldest can match.
+func (l *sequence) complete(seq uint64, r *statepb.Result) {
 	l.mu.Lock()
 	if len(l.pending) == 0 || l.pending[0].seq != seq {
 		l.mu.Unlock() // duplicate
@@ -204,7 +204,7 @@ func (l *sequence) result(seq uint64, r *statepb.Result) {
 	l.seen = seq
 	l.sent = max(l.sent, seq+1)
 	if seq <= l.streamed && l.sent < l.next {
-		l.kick() // batch may have held commands back
+		l.kick() // takeBatch may have held commands back
 	}
 	l.mu.Unlock()
 	p.res = r
@@ -238,7 +238,7 @@ func (l *sequence) restored(st *state.State) {
 		case r == nil:
 			panic(fmt.Sprintf("raftmeta: sequence %d: result %d was dropped before it was seen", l.id, seq))
 		}
-		l.result(seq, r)
+		l.complete(seq, r)
 	}
 }
 
@@ -273,8 +273,8 @@ func (l *sequence) rewind() {
 	l.kick()
 }
 
-// gap rewinds after a sequence gap, only once per burst of rejected batches.
-func (l *sequence) gap() {
+// rewindAfterGap rewinds after a sequence gap, only once per burst of rejected batches.
+func (l *sequence) rewindAfterGap() {
 	l.mu.Lock()
 	again := time.Since(l.gapAt) < gapPause
 	if !again {
@@ -290,17 +290,18 @@ func (l *sequence) gap() {
 type batch struct {
 	sequence    uint64
 	first, last uint64
-	chunk       []byte
+	data        []byte
 }
 
-func (b batch) from(origin id.DirectoryID) chunk {
-	return chunk{data: b.chunk, count: int(b.last - b.first + 1), origin: origin}
+// chunkFrom returns the batch as the leader's combiner queues it. origin is the node that waits for the results.
+func (b batch) chunkFrom(origin id.DirectoryID) chunk {
+	return chunk{data: b.data, count: int(b.last - b.first + 1), origin: origin}
 }
 
-// batch encodes the next unsent commands, up to about entryTarget bytes. Its chunk is empty if there are none.
+// takeBatch encodes the next unsent commands, up to about entryTarget bytes. Its data is empty if there are none.
 // They count as sent until the next rewind. Beyond streamWindow they need a call, which must not overtake the
 // stream, so they wait for the results of the streamed ones.
-func (l *sequence) batch() (b batch, mayStream bool) {
+func (l *sequence) takeBatch() (b batch, mayStream bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.bytes > streamWindow {
@@ -315,7 +316,7 @@ func (l *sequence) batch() (b batch, mayStream bool) {
 	l.sent = max(l.sent, base)
 	b.sequence, b.first = l.id, l.sent
 	for _, p := range l.pending[l.sent-base:] {
-		if len(b.chunk) > 0 && len(b.chunk)+len(p.raw)+16 > entryTarget {
+		if len(b.data) > 0 && len(b.data)+len(p.raw)+16 > entryTarget {
 			break
 		}
 		seen := uint64(0)
@@ -323,7 +324,7 @@ func (l *sequence) batch() (b batch, mayStream bool) {
 			seen = l.seen
 			l.seenSent = l.seen
 		}
-		b.chunk = appendCommand(b.chunk, p.raw, seen)
+		b.data = appendCommand(b.data, p.raw, seen)
 		b.last, l.sent = p.seq, p.seq+1
 	}
 	return b, mayStream

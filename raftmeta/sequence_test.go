@@ -53,14 +53,14 @@ func (l *sequence) queued() int {
 }
 
 func applyBatch(st *state.State, index id.Index, b batch) state.Applied {
-	return st.Apply(index, 1, append([]byte(nil), b.chunk...))
+	return st.Apply(index, 1, append([]byte(nil), b.data...))
 }
 
 // A snapshot skipped the entries with this sequence's results: the waiters get them from the state.
 func TestSequenceResultsFromRestoredState(t *testing.T) {
 	st, l := sequenceState(t)
 	a, b := l.start(t, "/x-"), l.start(t, "/x-")
-	batch, _ := l.batch()
+	batch, _ := l.takeBatch()
 	want := applyBatch(st, 2, batch) // this node does not see the entry...
 	c := l.start(t, "/x-")
 	l.restored(st) // ...only a state that holds it
@@ -69,7 +69,7 @@ func TestSequenceResultsFromRestoredState(t *testing.T) {
 			t.Errorf("command %d: %v %v, want %v", i, got.r, got.err, want.Settled[i].Result)
 		}
 	}
-	next, _ := l.batch() // resends the third command, and acknowledges the results seen
+	next, _ := l.takeBatch() // resends the third command, and acknowledges the results seen
 	if next.first != 3 || next.last != 3 {
 		t.Fatalf("next batch %d..%d", next.first, next.last)
 	}
@@ -102,7 +102,7 @@ func TestSequenceEndKnownAndUnknown(t *testing.T) {
 	}
 	st, l = sequenceState(t)
 	ch = l.start(t, "/x-")
-	b, _ := l.batch()
+	b, _ := l.takeBatch()
 	fence(st, l)
 	l.settle(applyBatch(st, 6, b).Settled)
 	if got := <-ch; errors.Is(got.err, ErrUnknown) || !errors.Is(got.err, ErrFenced) {
@@ -117,14 +117,14 @@ func TestSequenceEndKnownAndUnknown(t *testing.T) {
 func TestSequenceGapAndRepeat(t *testing.T) {
 	st, l := sequenceState(t)
 	a := l.start(t, "/x-")
-	l.batch() // it is lost
+	l.takeBatch() // it is lost
 	b := l.start(t, "/x-")
-	second, _ := l.batch()
+	second, _ := l.takeBatch()
 	if !l.settle(applyBatch(st, 2, second).Settled) {
 		t.Fatal("the gap was not reported")
 	}
-	l.gap()
-	again, _ := l.batch()
+	l.rewindAfterGap()
+	again, _ := l.takeBatch()
 	if again.first != 1 || again.last != 2 {
 		t.Fatalf("sent again %d..%d", again.first, again.last)
 	}
@@ -134,9 +134,9 @@ func TestSequenceGapAndRepeat(t *testing.T) {
 		t.Fatalf("%v %v", ra, rb)
 	}
 	if l.settle(applyBatch(st, 4, again).Settled) { // a duplicate batch
-		l.gap()
+		l.rewindAfterGap()
 	}
-	if b, _ := l.batch(); len(b.chunk) != 0 {
+	if b, _ := l.takeBatch(); len(b.data) != 0 {
 		t.Errorf("commands %d..%d were resent after their results arrived", b.first, b.last)
 	}
 }
@@ -156,9 +156,9 @@ func TestIdleSequenceIsFencedByASnapshot(t *testing.T) {
 func TestRepeatedResultDoesNotCompleteTheNextCommand(t *testing.T) {
 	_, l := sequenceState(t)
 	first, second := l.start(t, "/x-"), l.start(t, "/x-")
-	l.result(1, &statepb.Result{Path: "first"})
-	l.result(1, &statepb.Result{Path: "first"})
-	l.result(2, &statepb.Result{Path: "second"})
+	l.complete(1, &statepb.Result{Path: "first"})
+	l.complete(1, &statepb.Result{Path: "first"})
+	l.complete(2, &statepb.Result{Path: "second"})
 	for want, ch := range map[string]chan proposed{"first": first, "second": second} {
 		if got := <-ch; got.r.Path != want {
 			t.Errorf("the %s command has the result %v", want, got.r)

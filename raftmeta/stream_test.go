@@ -91,7 +91,7 @@ func TestStreamedBatchesAreBounded(t *testing.T) {
 		raw, err := encodeCommand(setZnode("/x", streamWindow/2), entryMax)
 		rafttest.Must(c.t, err)
 		raw = appendUint(appendUint(raw, fieldBrokerEpoch, 9), fieldSeq, 1)
-		request := encodeBatch(batch{sequence: 9, first: 1, last: 1, chunk: appendCommand(nil, raw, 0)})
+		request := encodeBatch(batch{sequence: 9, first: 1, last: 1, data: appendCommand(nil, raw, 0)})
 		for range 3 * queueMaxBytes / len(request) {
 			n.Proposer.acceptStreamed("b", request)
 		}

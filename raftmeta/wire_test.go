@@ -21,7 +21,7 @@ func TestBatchEnvelopeIsValidated(t *testing.T) {
 		b = appendUint(appendUint(b, fieldBrokerEpoch, epoch), fieldSeq, seq)
 		return appendCommand(nil, append(b, slices.Concat(fields...)...), 0)
 	}
-	first := func(chunk []byte) batch { return batch{sequence: 9, first: 1, last: 1, chunk: chunk} }
+	first := func(chunk []byte) batch { return batch{sequence: 9, first: 1, last: 1, data: chunk} }
 	untagged := command(9, 1, body)[1:]
 	for name, c := range map[string]struct {
 		batch batch

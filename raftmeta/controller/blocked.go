@@ -39,7 +39,7 @@ func (c *Controller) unblockOn(ch *state.Change) {
 		case "topics":
 			c.view.Partitions(ch.Name, func(n int32, p *state.Partition) bool {
 				if tp := (id.TopicPartition{Topic: ch.Name, Partition: n}); c.blocked.partitions[tp] {
-					c.seen(tp, p)
+					c.queuePartition(tp, p)
 				}
 				return true
 			})
@@ -54,7 +54,7 @@ func (c *Controller) recheckBlocked(now time.Duration) {
 	}
 	for tp := range c.blocked.partitions {
 		if p, ok := c.view.Partition(tp.Topic, tp.Partition); ok {
-			c.seen(tp, p)
+			c.queuePartition(tp, p)
 		}
 	}
 	c.blocked = blocked{recheckAt: now + recheckBlockedEvery}
