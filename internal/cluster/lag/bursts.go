@@ -4,6 +4,10 @@ import "time"
 
 // A measurement may fall into a producer's burst or into its pause. A burst is a time in which a member's partitions
 // are written faster than it reads. If bursts recur, the member's load is the average over their cycles.
+//
+// A load is the number of records written per second, and *m.read is the member's rate of reading. A timeline has the
+// log ends of the member's partitions over time, in steps of HistoryInterval. Times count from the start of the
+// measurement, so earlier ones are negative.
 
 // minOverload is how long a single burst must have lasted before it counts as the member's load.
 const minOverload = 25 * time.Second

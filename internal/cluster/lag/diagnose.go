@@ -9,6 +9,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
+// This file turns a Measurement, a series of samples of one group, into a Report. A track is one partition across
+// those samples. Each member has the tracks that it owns, those in which it does not keep up (behind), and its rates
+// in records per second (written and read). findings.go chooses the causes.
+
 const (
 	// shortWindow is enough for a group that keeps up or has stopped.
 	shortWindow   = 2 * time.Second
@@ -59,7 +63,7 @@ func groupOf(m Measurement) *group {
 		owner.written += t.writeRate()
 		owner.usual += t.usualWriteRate()
 	}
-	commits := g.lastCommit() != Unknown
+	commits := g.lastCommitAge() != Unknown
 	for _, owner := range g.members {
 		owner.examine(commits, g.interruptedAt())
 	}
@@ -75,8 +79,8 @@ func (g *group) commitsAdvanced() bool {
 	return slices.ContainsFunc(g.tracks, func(t *track) bool { return t.last().Committed > t.first().Committed })
 }
 
-// lastCommit returns the age of the group's latest commit, or Unknown if it has none.
-func (g *group) lastCommit() time.Duration {
+// lastCommitAge returns the age of the group's latest commit, or Unknown if it has none.
+func (g *group) lastCommitAge() time.Duration {
 	age := Unknown
 	for _, p := range g.Samples[len(g.Samples)-1].Partitions {
 		if p.Committed >= 0 && (age == Unknown || p.CommitAge < age) {
@@ -134,7 +138,7 @@ func IsComplete(m Measurement) bool {
 		return false
 	case g.isStopped():
 		// A recent commit may be that of a consumer that is no member and commits rarely, so keep measuring.
-		return g.lastCommit() == Unknown || g.lastCommit() > longestCommitInterval
+		return g.lastCommitAge() == Unknown || g.lastCommitAge() > longestCommitInterval
 	}
 	return len(g.behind()) == 0
 }
@@ -238,7 +242,7 @@ func (g *group) notes(total Total) (notes []string) {
 	if skipped, ago := g.skipped(); skipped != "" && ago > recentSkip {
 		notes = append(notes, skipped)
 	}
-	if g.lastCommit() == Unknown && len(g.behind()) > 0 {
+	if g.lastCommitAge() == Unknown && len(g.behind()) > 0 {
 		notes = append(notes, "The group has never committed.")
 	}
 	compacted, withoutAge := false, 0

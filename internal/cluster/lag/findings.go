@@ -8,6 +8,11 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
+// This file chooses the findings that explain a group's lag, each with a cause, the evidence and a remedy. A track is
+// one partition during the measurement, and t.last() is its state in the last sample. A member's behind are the
+// tracks in which it does not keep up, and its stalled those in which it has stopped. g.unmeasured counts the
+// partitions whose leader did not report throughout. Unproven is the cause if the measurement proves no other.
+
 const (
 	// maxNamed limits the partitions in a sentence, and the findings of one cause.
 	maxNamed = 5
@@ -141,7 +146,7 @@ func (g *group) noLag() Finding {
 
 // atEnd explains the lag of a group that is behind in no partition.
 func (g *group) atEnd() Finding {
-	if g.lastCommit() == Unknown {
+	if g.lastCommitAge() == Unknown {
 		return g.neverCommitted()
 	}
 	var wait time.Duration // the longest that a fetched record has waited for its commit

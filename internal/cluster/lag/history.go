@@ -9,6 +9,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
+// This file reconstructs how log ends and committed offsets moved, before and during a measurement of a group's lag.
+// A track is one partition, and its points are its states in the measurement's samples. Times count from the start of
+// the measurement, and longest stands for an infinite one.
+
 const (
 	// HistoryInterval is the time between two samples of a leader, and so the resolution of a History.
 	HistoryInterval = 5 * time.Second

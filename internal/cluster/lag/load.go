@@ -4,6 +4,8 @@ import "time"
 
 // A producer sends records without keys to one partition at a time, and can stay there for the whole measurement.
 // In the long run it spreads them evenly. Uneven writes therefore count only as far as the logs confirm them.
+//
+// A track is one partition during the measurement, and its points are its states in the samples.
 
 const (
 	// longestStickiness is how long a Scala producer stays with a partition, by default.

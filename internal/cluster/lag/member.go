@@ -6,6 +6,12 @@ import (
 	"time"
 )
 
+// This file works out where a member of the group is behind, and how fast it reads compared with its load, the
+// records per second that are written to its partitions. A track is one partition during the measurement, with a
+// point for each sample. A timeline sums the log ends and the commits of tracks over time, including the History that
+// their leaders kept before the measurement. Its intervals are the times between commits, and its backlog is the ends
+// minus the commits.
+
 const (
 	// margin is the ratio below which one rate counts as lower than another. Records arrive and are read in batches.
 	margin = 0.8

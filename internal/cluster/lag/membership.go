@@ -9,6 +9,10 @@ import (
 
 // This file has the causes that lie in a group's membership. A group without members need not be stopped: its
 // consumers may be between an eviction and their next attempt, run on a schedule, or assign partitions themselves.
+//
+// A track is one partition during the measurement, and g.behind() returns those in which the group does not keep up.
+// g.size is the number of members at the end, g.length the duration of the measurement, and g.stableFor() the time
+// since the last rebalance. longest stands for an infinite time.
 
 const (
 	// Rebalances are repeated if there were minRebalances within RebalanceHistory, which is three times the default of
@@ -18,9 +22,6 @@ const (
 	// minLoop is how long a partition must be stuck before restarts count as a loop, and not as a deployment.
 	minLoop = 30 * time.Second
 )
-
-// g.size is the number of members at the end, g.length the duration of the measurement, and g.stableFor the time
-// since the last rebalance. longest stands for an infinite time.
 
 // departures returns the rebalances that removed a member within a time, oldest first.
 func (g *group) departures(within time.Duration) []Rebalance {
@@ -117,10 +118,10 @@ func (g *group) scheduledJob() (f Finding, ok bool) {
 
 // commitsWithoutMembers reports whether the group has no members, and its last commit was not that of a former one.
 func (g *group) commitsWithoutMembers() bool {
-	if g.size > 0 || g.lastCommit() == Unknown {
+	if g.size > 0 || g.lastCommitAge() == Unknown {
 		return false
 	}
-	return g.lastCommit()+SampleInterval < g.stableFor()
+	return g.lastCommitAge()+SampleInterval < g.stableFor()
 }
 
 // isStopped reports whether the group has neither members nor another consumer that is connected or keeps committing.
@@ -146,12 +147,12 @@ func (l timeline) hasAdvanced() bool {
 // stopped explains the lag of a group that isStopped.
 func (g *group) stopped() Finding {
 	evidence := fmt.Sprintf("The group has no members, and has not committed %s.", records(lagOf(g.tracks)))
-	if age := g.lastCommit(); age != Unknown {
+	if age := g.lastCommitAge(); age != Unknown {
 		evidence += fmt.Sprintf(" Its last commit was %s ago.", span(age))
 	}
 	if g.commitsWithoutMembers() {
 		evidence += " That came from a client that was no member, and which is not known to fetch."
-		if g.lastCommit() <= longestCommitInterval && !g.members[0].timeline.hasAdvanced() {
+		if g.lastCommitAge() <= longestCommitInterval && !g.members[0].timeline.hasAdvanced() {
 			return Finding{Unproven, evidence + " It may be a job that assigns partitions itself, or a tool that has reset the offsets.",
 				"Measure again in two minutes. A job that runs will have committed again."}
 		}

@@ -7,6 +7,9 @@ import (
 
 // A member that neither commits nor fetches may only be slow: a Java consumer does both once for up to 500 records.
 // Its earlier commits give its rate for as long as its silence is what they let one expect.
+//
+// A track is one partition during the measurement. The member's timeline sums its tracks' log ends and commits over
+// time. An interval is the time between two commits, and read returns the records that were committed in it.
 
 const (
 	// defaultMaxPoll is the default of max.poll.interval.ms.

@@ -9,6 +9,11 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/id"
 )
 
+// This file interprets what was measured in one partition. A measurement is a series of samples, each with the
+// group's committed offsets and what the partitions' leaders report (Partition.Log): the log's bounds, the latest
+// fetches that can be the group's, and sometimes an Inspection of the first uncommitted batch. Times count from the
+// start of the measurement, and longest stands for an infinite one.
+
 const (
 	// commitDelay is how far a commit may trail the end of the log in a group that keeps up.
 	commitDelay = 5 * time.Second

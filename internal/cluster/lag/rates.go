@@ -11,6 +11,10 @@ import (
 // (margin). In between, the rates prove nothing. A member that falls behind is compared with a peer: the
 // healthy member, meaning one that is not behind or catches up, with the highest rate that it has shown it
 // can sustain.
+//
+// Rates are in records per second. m.read is the member's, or nil if it is unknown, and its load is what is written
+// to its partitions. A track is one partition during the measurement, and m.behind has those in which the member does
+// not keep up.
 
 // compareRates explains the members that are behind although nothing keeps them from reading.
 // g.size is the number of members. If g.stableFor, the time since the last rebalance, is within g.length, the

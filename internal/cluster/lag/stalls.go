@@ -10,6 +10,10 @@ import (
 )
 
 // The leaders of a member's partitions decide which are stalled (Partition.Stall). This file puts that into words.
+//
+// A track is one partition during the measurement, and m.behind has those in which the member does not keep up. A
+// member's silence is the time for which it has committed nothing although records waited, and expectedWait is the
+// silence that its earlier commits allow.
 
 // StalledAfter is the shortest stall of a partition with an owner. It exceeds zooKeeperCommitInterval.
 const StalledAfter = 70 * time.Second

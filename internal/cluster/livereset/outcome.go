@@ -11,6 +11,11 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
+// This file decides whether a running group has followed a reset of its offsets. Run polls the brokers, and observe
+// folds each Response into one Result per partition. Events are ordered by indexes of the metadata log.
+// Partition.Since is an index by which the holder had got the partition. A Reader is one connection, with the indexes
+// of its last fetches: Below the new offset, At it, Arrived at it from elsewhere, and Last at any offset.
+
 // State says what the group has done with a partition since its reset.
 type State string
 
