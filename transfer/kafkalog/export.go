@@ -146,7 +146,7 @@ func Export(ctx context.Context, logDir string, replicas []ExportReplica, genera
 			e = r.newExport(fsys, logDir)
 			e.source = source
 			before, _ := readNames(r.Path)
-			err = e.replica(ctx, r, progress)
+			err = e.exportReplica(ctx, r, progress)
 			after, _ := readNames(r.Path)
 			changedByNode := opts.DryRun && !slices.Equal(before, after)
 			if err == nil || !changedByNode {

@@ -14,6 +14,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
+// This file exports a node's logs to Kafka's format in rounds, for a rollback with a short pause. Each replica has a
+// followedReplica (export_followed_replica.go). Its tail is the position up to which the log is exported, and its
+// scout, if it has one, reads ahead of that for the outcomes of transactions.
+
 const (
 	// flushInterval limits the syncs beside a serving node, and what a pause has left to sync.
 	flushInterval = 5 * time.Second
@@ -187,6 +191,6 @@ func (g *Following) Finish(
 			}
 		}
 		e := r.newExport(g.fs, g.dir)
-		return e, e.replica(ctx, r, new(meter))
+		return e, e.exportReplica(ctx, r, new(meter))
 	})
 }

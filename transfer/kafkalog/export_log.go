@@ -19,8 +19,8 @@ import (
 
 // A log is exported in three steps. delimit chooses its offsets. The replica's own batches, those below
 // ownEnd, then pass through beginSegment and addOwn (export_original.go), which link a segment where they can.
-// Last, complete appends what only the leader has (export_catchup.go) and closes the log. replica runs these
-// steps in one pass, and a followedReplica exports most batches ahead of them.
+// Last, complete appends what only the leader has (export_catchup.go) and closes the log. exportReplica runs
+// these steps in one pass, and a followedReplica exports most batches ahead of them.
 //
 // A Magic below 2 is an old format, which has no transaction markers, headers or leader epochs. The writer's
 // stopLinking turns a segment into a copy, once its content differs from its source file.
@@ -58,8 +58,8 @@ func newLogExport(fsys *vfs.Deferred, logDir string, tp id.TopicPartition, topic
 		aborted: map[int64][]abortedTransaction{}, undecided: openTransactions{}}
 }
 
-// replica exports a whole log. It reads the log twice for an old format, first for the transactions' outcomes.
-func (e *logExport) replica(ctx context.Context, r ExportReplica, progress *meter) (err error) {
+// exportReplica exports a whole log. It reads the log twice for an old format, first for the transactions' outcomes.
+func (e *logExport) exportReplica(ctx context.Context, r ExportReplica, progress *meter) (err error) {
 	own := &StoppedLog{}
 	if r.Path != "" {
 		if own, err = new(tail).readStoppedOn(e.source, r.Path); err != nil {
@@ -275,7 +275,7 @@ func (e *logExport) close(epochs []log.EpochStart) error {
 // add exports a batch in the format and with a codec that the release can read.
 func (e *logExport) add(b record.Batch) (err error) {
 	isOldFormat := e.format.Magic < 2
-	if isOldFormat && e.leavesOut(b) {
+	if isOldFormat && e.dropUncommitted(b) {
 		return nil
 	}
 	isEmptiedMarker := b.IsControl() && b.Count() == 0 // by compaction
@@ -316,8 +316,8 @@ func (f Format) codecFor(stored record.Codec) record.Codec {
 
 func (e *logExport) maxMessageBytes() int { return cmp.Or(e.format.MaxMessageBytes, math.MaxInt32) }
 
-// leavesOut reports whether a batch has no committed records, and counts the others.
-func (e *logExport) leavesOut(b record.Batch) bool {
+// dropUncommitted reports whether a batch has no committed records. It counts aborted and undecided ones as Losses.
+func (e *logExport) dropUncommitted(b record.Batch) bool {
 	if b.IsControl() || !b.IsTransactional() {
 		return b.IsControl()
 	}

@@ -19,6 +19,10 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
+// This file keeps track of an import from Kafka's log directory, the source, into a target directory. Prepare imports
+// while Kafka runs, and may be repeated. Finish imports the rest after Kafka has stopped, and Align then truncates
+// each replica to its leader's log. The manifest lets each run continue where the last one ended.
+
 const (
 	// ProgressDir, in a target directory, holds the manifest and a directory of digest files for each
 	// replica. Only Prepare, Finish and Align need it. Once it is gone, they refuse to change the

@@ -17,6 +17,11 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
+// This file tests an import before the downtime. Prepare has imported Kafka's replicas into a target directory, whose
+// manifest lists each source segment and the parts (barnabas segments) made from it, with a digest of their batches.
+// Finish would complete that import after Kafka has stopped. A rehearsal does so on a copy, and reads the result
+// back.
+
 // errDamagedImport reports that a prepared replica does not read back as it was imported.
 var errDamagedImport = errors.New("its import is damaged")
 

@@ -9,6 +9,10 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
+// This file summarizes an imported replica, so that the brokers can tell whether it matches its leader's log without
+// sending records. A digest is a sum of batch hashes (digest.go). replicaState is the import's entry in the manifest:
+// Kafka's segments, each with the parts (barnabas segments) made from it.
+
 // Summary describes an imported replica, in enough detail to compare a replica on another host with it.
 type Summary struct {
 	Topic     string    `json:"topic"`

@@ -18,6 +18,11 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
+// This file reads a Kafka cluster from a copy of its ZooKeeper tree, for its adoption by barnabas. Topic and
+// configuration znodes are converted, most others are copied into Cluster.Znodes, and those through which brokers
+// coordinate are skipped (layout.go). block and warn record findings, of which the first kind prevents the adoption.
+// atLeast records evidence of the oldest release that can have written the tree.
+
 // parser has the state of one call of Parse, whose Cluster it fills in. Paths are relative to the chroot,
 // except for znodes outside it. rollback is what an earlier rollback has left for this adoption.
 type parser struct {

@@ -15,6 +15,9 @@ import (
 )
 
 // This file places the replicas of Kafka's internal topics, and reports the topics that return with too few.
+//
+// It is part of planning a rollback (rollback.go). p.Source is the cluster as Kafka had it, p.Properties its
+// server.properties, and p.brokers the brokers that return to Kafka with their logs.
 
 // minInternalReplicas is the least replication factor of an internal topic, if there are that many brokers. Kafka's
 // own factor is from before the switch, and so does not show that the operator has since given every topic three.

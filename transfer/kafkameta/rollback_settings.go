@@ -13,6 +13,9 @@ import (
 
 // This file decides what Kafka gets for each dynamic setting and quota, and reports the decisions. The rules for
 // single values are in rollback_values.go. Whatever else depends on a value in Kafka reads it through decide.
+//
+// p.view is barnabas's metadata, and p.Source the cluster as Kafka had it. p.Overrides are the operator's replacements,
+// in which the name anyRefused stands for every entity whose value would block the rollback.
 
 // entity is the owner of dynamic settings or quotas, such as a topic, a broker or a user, as the metadata names it.
 type entity struct{ typ, name string }
@@ -172,6 +175,7 @@ func (p *planner) defaultInBarnabas(e entity, d *setting.Definition) setting.Val
 	return sources.Values(d)[0]
 }
 
+// report adds the blocker or warning that a verdict calls for. overridden means that a flag has supplied the value.
 func (p *planner) report(e entity, key string, v verdict, overridden bool) {
 	subject := settingName(e.typ, e.name, key)
 	switch {

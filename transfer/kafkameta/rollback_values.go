@@ -17,6 +17,10 @@ import (
 // only after a rollback has committed. A bad value of a topic or a quota then keeps it from starting, and one of
 // a broker makes it discard all dynamic settings of that entity. TestKafkaWorksWithEveryExportedValue in
 // integration/test/migration checks the rules against real releases. Those for pairs are in rollback_pairs.go.
+//
+// An entity is the topic, broker or client that has the value. Each rule returns a verdict (rollback_settings.go): write
+// gives Kafka a value, leaveOut drops it with a warning, and refuse blocks the rollback and proposes another. The outcome
+// copied gives a cluster-wide default to each topic instead.
 
 // never is the minimum release of features that no ZooKeeper-based Kafka supports.
 const never Release = "4.0"

@@ -229,7 +229,7 @@ func (imp *importer) beginImport(ctx context.Context, held *locks, pass importPa
 	if err := imp.requireSecret(in.plan); err != nil {
 		return nil, err
 	}
-	if err := imp.requireImportSpace(ctx, in, pass); err != nil {
+	if err := imp.planImportSpace(ctx, in, pass); err != nil {
 		return nil, err
 	}
 

@@ -16,6 +16,11 @@ import (
 	"github.com/barnabas-mq/barnabas/transfer/kafkameta"
 )
 
+// This file implements `migrate check`. An inspection (source.go) has the cluster as read from ZooKeeper, and the
+// plan for the node that will replace this host's servers. The check adds the settings, the disk space and the
+// downtime. Each problem becomes one of the report's Findings, with a remedy: block prevents the migration, and warn
+// does not. Prepare imports the logs while Kafka serves, and Adopt the rest after it has stopped.
+
 // Assumptions behind the downtime estimate. They are several times slower than bench/migrate
 // measures on an SSD.
 const (

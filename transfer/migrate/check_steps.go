@@ -11,6 +11,9 @@ import (
 )
 
 // This file lists the commands that remain to be run on each host, with which the report of Check ends.
+//
+// They are either `migrate switch`, which stops and starts the servers itself, or the manual steps. The plan's
+// LeftZnodes are those of applications that stay in ZooKeeper, and SharedEnsemble means that ZooKeeper keeps running.
 
 // remainingSteps assumes that the other hosts are as far as this one.
 func (ch *checker) remainingSteps(ctx context.Context, p plan, canSwitch bool) (steps []Step) {

@@ -21,6 +21,10 @@ import (
 	"github.com/barnabas-mq/barnabas/transfer/migrate/takeover"
 )
 
+// This file writes the systemd drop-in that runs the node in place of the old server, and checks an installed unit
+// against the same needs. Origin.Takeover has what was taken over from the old server's running JVM, such as its
+// system properties and --override arguments, and Origin.FileValues the configuration file as it is written.
+
 // nodeStartup describes how this host's node is started: its arguments, its environment, and the paths to which
 // its systemd unit must give it access. It writes nothing.
 type nodeStartup struct {
@@ -257,6 +261,7 @@ func (ns *nodeStartup) unitProblems(u unit) (problems []string) {
 	if !strings.Contains(strings.ReplaceAll(arguments, "$$", "$"), absolute(ns.File)) {
 		problems = append(problems, "does not start the node with "+absolute(ns.File))
 	}
+	// A pointer names the node's directories if its file does not: as an --override, or in a file beside that one.
 	p, needed := ns.pointer(ns.Origin)
 	followsPointer := !strings.Contains(arguments, p.Key+"=") && slices.Contains(takeover.Pointers(ns.File), p)
 	repeatsPointer := slices.Contains(u.words("ExecStart"), strings.ReplaceAll(p.String(), "$", "$$"))

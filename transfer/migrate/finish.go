@@ -15,6 +15,11 @@ import (
 	"github.com/barnabas-mq/barnabas/transfer/kafkameta"
 )
 
+// This file implements `migrate finish`. The record is the stored state of the host's migration (record.go). Each
+// disk is one of Kafka's log directories, or ZooKeeper's dataDir, with a home inside for the node's data and the
+// migration's files (site.go). The stamp describes Kafka's files as they were adopted. A start guard is a directory that
+// keeps Kafka from starting.
+
 // finisher ends a migration. After a switch it deletes the old system's files, and after a rollback barnabas's.
 type finisher struct {
 	invocation

@@ -22,6 +22,9 @@ import (
 // This file is the node's part of the adoption. At their first start, the brokers exchange what Adopt has stored,
 // and the coordinator builds the first metadata from it. Each broker then installs its logs and seeds its Raft log.
 // The phase becomes started only after that, so a crash repeats these steps with the stored decision.
+//
+// The cluster has formed once that decision exists. A start guard is a directory that keeps Kafka from starting. The
+// record is the stored state of this host's migration, and is Provisional while a switch can still return to Kafka.
 
 // adoptionOffer is one broker's part of the source cluster's state.
 type adoptionOffer struct {
@@ -76,7 +79,7 @@ func OpenNode(dataDirs []string, port *peer.Cluster) (*Node, error) {
 	}
 	s.ZooKeeperOnly = s.record.ZooKeeperDirs != nil
 	n := &Node{site: s, keepsSessions: s.record.KeepsSessions}
-	if err := n.guard(); err != nil {
+	if err := n.excludeKafka(); err != nil {
 		n.Close()
 		return nil, err
 	}
@@ -99,9 +102,9 @@ func OpenNode(dataDirs []string, port *peer.Cluster) (*Node, error) {
 	return n, nil
 }
 
-// guard refuses to run beside Kafka, or on data that Kafka has superseded. It sets the start guards once the
+// excludeKafka refuses to run beside Kafka, or on data that Kafka has superseded. It sets the start guards once the
 // cluster has formed.
-func (n *Node) guard() error {
+func (n *Node) excludeKafka() error {
 	s := n.site
 	err := s.mayStart()
 	switch {
@@ -110,7 +113,7 @@ func (n *Node) guard() error {
 	case s.ZooKeeperOnly:
 		return nil // there is no Kafka on this host
 	case s.record.Provisional:
-		return nil // the frozen Kafka holds its lock; AwaitSwitch calls guard again after the commit
+		return nil // the frozen Kafka holds its lock; AwaitSwitch calls excludeKafka again after the commit
 	}
 	// One lock stops Kafka, and the node must be able to start after another disk has failed.
 	err = n.held.takeKafka(s.disks[0].source)

@@ -17,6 +17,9 @@ import (
 
 // This file blocks a migration if a line that the old server ignores would change the node's configuration. It
 // loads that configuration without all such lines, and then adds one at a time.
+//
+// The old server is the Kafka or ZooKeeper that the node replaces, and whose file the node reads. Origin.FileValues has
+// that file's values, and Origin.Takeover what was taken from the server's running JVM, such as --override arguments.
 
 // suspect is a setting that the old server ignores.
 type suspect struct {

@@ -9,6 +9,11 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
+// This file refuses commands that do not fit the state of the host. The record holds the migration's stored phase
+// (record.go), and formed means that the brokers have agreed on barnabas's first metadata. A switch or a managed
+// rollback is carried out by an agent, a background process whose control files show that it is in progress. frozen
+// and underAgent mark the commands that such an agent runs itself.
+
 // invocation is one run of a migrate command on a Site. It has the preconditions that several operations share.
 // Their errors name the command that the operator should run instead.
 type invocation struct {

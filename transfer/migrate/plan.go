@@ -22,6 +22,10 @@ import (
 )
 
 // This file plans the node's ID, its ports and its peers, and puts the resulting settings into plan.Derived.
+//
+// The inspection has the cluster as read from ZooKeeper, the plan being made, and the findings that block the
+// migration or warn of something. pl.record is what earlier migrate commands have stored on this host, and
+// pl.ZooKeeperOnly means that the host runs ZooKeeper and no broker. The cluster port connects barnabas's nodes.
 
 // zooKeeperNodeBase plus myid is the node ID on a ZooKeeper host.
 const zooKeeperNodeBase = 9000

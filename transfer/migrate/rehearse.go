@@ -136,7 +136,7 @@ func (h *Host) rehearseData(ctx context.Context, in *inspection, bytesPerSecond 
 	if len(logs.Unprepared) > 0 {
 		r.Findings.block(again, "these replicas have no import to read back: %s", display.Abbreviate(logs.Unprepared))
 	}
-	block("", h.newImporter().requireImportSpace(ctx, in, incrementalPass))
+	block("", h.newImporter().planImportSpace(ctx, in, incrementalPass))
 	h.configuration().previewRetention(ctx, h.dirsOf(in.plan), in, &r.Findings)
 	if Findings(in.cluster.Findings).Err() == nil { // Build would repeat them
 		block("", h.rehearseMetadata(ctx, in, logs.Logs, r))

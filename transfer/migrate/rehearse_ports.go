@@ -19,6 +19,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// This file is the network part of `migrate rehearse`, which tries the migration while Kafka serves. It opens the
+// node's own ports, and connects the brokers through their cluster ports (plan.Peers). They then compare their
+// agreement codes, which are digests of the choices that all hosts must share, in an exchange (exchange.go).
+
 // peerWait is how long a rehearsal waits for those of the other brokers.
 const peerWait = 2 * time.Minute
 

@@ -13,6 +13,10 @@ import (
 	"github.com/barnabas-mq/barnabas/transfer/kafkameta"
 )
 
+// This file finds out which Kafka release is being migrated. In falling precedence, that comes from the flag, from
+// the running broker's API versions, or from the znodes, which give only a lower bound and so are not Exact.
+// pl.record has the result of an earlier migrate command, and pl.frozen means that a switch has suspended the broker.
+
 const (
 	probeTimeout   = 2 * time.Second
 	releaseFromCLI = "--source-version"

@@ -13,6 +13,10 @@ import (
 	"github.com/barnabas-mq/barnabas/transfer/kafkameta"
 )
 
+// This file names the clients that a rollback to Kafka would force to restart. A dry run first lists only kinds of
+// client library in RollbackReport.Restart. The running cluster knows which clients use them, and is asked at an
+// admin port.
+
 // ClientLister returns the clients of a cluster, from any of its admin ports.
 type ClientLister func(ctx context.Context, clusterID string, adminPorts []string) (*topicuse.Clients, error)
 

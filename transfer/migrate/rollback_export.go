@@ -20,6 +20,10 @@ import (
 
 // This file exports the node's logs in Kafka's format to each disk's exportDir. An export is staged once it is
 // complete: stagedFile then names the decision that it was made for. That file is written last and removed first.
+//
+// The decision is what the brokers have agreed on (rollback_agree.go): the metadata, from which plan derives Kafka's
+// topics, and each partition's authoritative log. r.following is set in a managed rollback, whose export begins while
+// the node serves. The swap later moves the export into Kafka's log directories (rollback_swap.go).
 
 // readMetadata reads a Raft log that no node is using.
 func readMetadata(dir string) (*rollbackOffer, *state.View, error) {

@@ -18,6 +18,9 @@ import (
 )
 
 // This file finds the node's logs for a rollback, and reports those that it lacks.
+//
+// view is barnabas's metadata, and rb.record the stored state of this host's migration. Each disk is one of Kafka's
+// log directories (its source), inside which the node has its data directory (site.go).
 
 // localReplicas returns, for each disk, this broker's logs of the partitions in view. They include logs that view
 // does not assign to it: another node may have newer metadata, or the operator may have copied them here.

@@ -17,6 +17,10 @@ import (
 
 // This file is the dry run of a rollback. It predicts the brokers' decision from this host's metadata alone. A
 // managed rollback uses the same forecast for its plan, and for the export that precedes the pause.
+//
+// In a managed rollback, a background agent on each host stops and starts the servers, as its job describes, and
+// clients wait during the pause. In a manual one the operator does that. port, a rollbackPort, lists the nodes that
+// take part. The phase started means that the node owns the imported logs.
 
 // barnabas's part of a rollback's pause is predicted as these. bench/migrate measures it.
 const (

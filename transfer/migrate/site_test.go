@@ -80,7 +80,7 @@ func hostIn(t *testing.T, p phase) *Host {
 func guardError(h *Host) error {
 	n := &Node{site: h.Site}
 	defer n.Close()
-	return n.guard()
+	return n.excludeKafka()
 }
 
 func confirmed(string) error { return nil }

@@ -17,6 +17,10 @@ import (
 	"github.com/barnabas-mq/barnabas/transfer/kafkameta"
 )
 
+// This file inspects the source, the Kafka cluster that is being migrated. The planner's Options are this command's
+// flags, and its record is what earlier migrate commands (steps) have stored on this host. ZooKeeperOnly means that
+// the host runs ZooKeeper and no broker, so that its configuration file is a zoo.cfg.
+
 // planner compares the source cluster with this host's files and configuration, and derives the plan of the node
 // that will replace the host's servers. It writes nothing. An obstacle becomes a finding, so that the operator
 // sees all of them at once; an error means that the inspection cannot continue.

@@ -9,6 +9,10 @@ import (
 	"github.com/barnabas-mq/barnabas/transfer/kafkalog"
 )
 
+// This file checks that an import fits on the host's disks. A survey estimates what importing one log directory
+// needs. Segments in old message formats are either converted into copies, or hard-linked and converted on reads,
+// which saves space. A kafkalog.Reserve is the space that must stay free for the broker.
+
 // spaceBudget adds up what an import or export needs on each file system.
 type spaceBudget struct {
 	// available returns the bytes and files that may be added to a directory, or -1 if that is unknown.
@@ -63,8 +67,8 @@ func (s *Site) mustLink(chosenNow bool) bool {
 	return !s.ZooKeeperOnly && (chosenNow || remembered)
 }
 
-// requireImportSpace also decides plan.LinksOldSegments.
-func (imp *importer) requireImportSpace(ctx context.Context, in *inspection, pass importPass) error {
+// planImportSpace decides plan.LinksOldSegments, and fails if the import would not fit.
+func (imp *importer) planImportSpace(ctx context.Context, in *inspection, pass importPass) error {
 	budget := newSpaceBudget(kafkalog.WhileServing)
 	if pass == finalPass {
 		budget = newSpaceBudget(kafkalog.WhileStopped)

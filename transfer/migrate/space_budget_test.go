@@ -21,7 +21,7 @@ func TestRequestedLinksArePlannedEvenIfCopiesFit(t *testing.T) {
 			noError(t, os.Mkdir(d.Target, 0o700)) // an existing import is not surveyed again
 		}
 		in := inspectionOf(kafkameta.Partition{})
-		noError(t, h.newImporter().requireImportSpace(t.Context(), in, finalPass))
+		noError(t, h.newImporter().planImportSpace(t.Context(), in, finalPass))
 		expectEqual(t, in.plan.LinksOldSegments, requested)
 	}
 }

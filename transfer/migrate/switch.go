@@ -225,5 +225,5 @@ func (n *Node) AwaitSwitch(ctx context.Context, ready func() bool) ([]net.Listen
 		return nil, err
 	}
 	s.record.Provisional = false
-	return listeners, cmp.Or(s.enter(started), n.guard())
+	return listeners, cmp.Or(s.enter(started), n.excludeKafka())
 }

@@ -22,6 +22,9 @@ import (
 
 // This file builds the agent's job for a switch: it finds the running servers, and describes how the node is
 // started in their place. connectAgents, newJob and clientPorts also serve a managed rollback.
+//
+// The agent is the background process that replaces Kafka and ZooKeeper with the node on one host (package
+// switchover). The plan is what `migrate prepare` has stored about the host, and ZooKeeperOnly marks one without a broker.
 
 // planSwitch describes the switch of a prepared host.
 func (h *Host) planSwitch(ctx context.Context, o SwitchOptions) (*switchover.Job, error) {

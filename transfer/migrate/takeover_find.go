@@ -13,6 +13,9 @@ import (
 	"github.com/barnabas-mq/barnabas/transfer/migrate/takeover"
 )
 
+// This file finds the running Kafka or ZooKeeper process of a configuration file, so that the node can take over its
+// arguments and system properties. A Site is a host's directories with the stored state of their migration (site.go).
+
 // Search describes the server that a migrate command is meant for.
 type Search struct {
 	File string

@@ -12,6 +12,10 @@ import (
 	"github.com/barnabas-mq/barnabas/transfer/migrate/takeover"
 )
 
+// This file shows the operator what the node takes over from the running Kafka and ZooKeeper besides their
+// configuration files: arguments, variables and system properties. Origin.Takeover has those of the server that
+// --config belongs to, and plan.ZooKeeperPort the translated settings of the host's ZooKeeper server.
+
 // ServerReport lists what the node takes over from a server besides the file of --config. It has no secrets.
 type ServerReport struct {
 	Server    string            `json:"server"`

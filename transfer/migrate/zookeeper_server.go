@@ -17,6 +17,10 @@ import (
 	"github.com/barnabas-mq/barnabas/transfer/migrate/takeover"
 )
 
+// This file finds the ZooKeeper server on this host and parses its zoo.cfg. The planner stores the result in the
+// migration's plan, and pl.record has what an earlier migrate command has stored. pl.ZooKeeperOnly means that the
+// host has no broker, and pl.Origin.Sighting is the running server that the command's configuration file belongs to.
+
 // zooKeeperServer is one member of the ensemble, as its zoo.cfg describes it.
 type zooKeeperServer struct {
 	ID        int      `json:"id"`   // 0 for a standalone server

@@ -12,9 +12,14 @@ import (
 	"github.com/barnabas-mq/barnabas/transfer/source"
 )
 
-// back writes the offsets that the group has committed here to the source, each to the store that its consumer used.
-// They then become the mirror's again, so that they follow the source's.
-func (g *groupMove) back(ctx context.Context) error {
+// This file moves a consumer group from this cluster back to the mirror's source (g.remote); movegroup.go has
+// prepared the groupMove. An offset's Origin says whether it was committed through Kafka or to a znode, and
+// IsMirrored that it was copied from the source and not committed here. A group with separate sides keeps both kinds
+// apart.
+
+// moveBack writes the offsets that the group has committed here to the source, each to the store that its consumer
+// used. They then become the mirror's again, so that they follow the source's.
+func (g *groupMove) moveBack(ctx context.Context) error {
 	stores, err := g.offsetsToReturn()
 	if err != nil {
 		return err
@@ -81,13 +86,13 @@ func (g *groupMove) offsetsToReturn() (stores map[state.OffsetOrigin]map[id.Topi
 // offsetAtSource returns the source's counterpart of a local offset.
 func (g *groupMove) offsetAtSource(tp id.TopicPartition, origin state.OffsetOrigin) (o source.Offset, known bool) {
 	switch {
-	case g.theirs == nil:
+	case g.sourceGroup == nil:
 	case !g.View().SidesSeparate(g.group):
-		o, known = g.theirs.Offsets[tp]
+		o, known = g.sourceGroup.Offsets[tp]
 	case origin == state.FromZnode:
-		o, known = g.theirs.ZooKeeperSide[tp]
+		o, known = g.sourceGroup.ZooKeeperSide[tp]
 	default:
-		o, known = g.theirs.KafkaSide[tp]
+		o, known = g.sourceGroup.KafkaSide[tp]
 	}
 	return o, known
 }

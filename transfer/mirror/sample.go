@@ -17,6 +17,10 @@ import (
 	"github.com/barnabas-mq/barnabas/transfer/source"
 )
 
+// This file reads a consistent state of the source cluster: group offsets, and log ends that include whatever those
+// groups have produced for the input that they committed. The result is a candidate for the mirror's checkpoint, the
+// state to which a failover rolls the copy back. r.remote is the source as this round has found it.
+
 const (
 	// Kafka writes the markers of one transaction within about markerSpread.
 	markerSpread  = 15 * time.Millisecond

@@ -13,6 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// This file intercepts the file system calls of the test's own process with a seccomp filter. The monitor passes each
+// to the current recording (recording_linux.go), which says whether it fails with EIO. No sync reaches the disk.
+
 // The kinds of the intercepted system calls, by their number.
 var (
 	// These take a directory's descriptor and a path.

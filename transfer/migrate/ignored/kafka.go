@@ -11,6 +11,10 @@ import (
 	"github.com/barnabas-mq/barnabas/transfer/kafkameta"
 )
 
+// This file says why Kafka ignores a line of server.properties that a barnabas node would apply. An entry is that
+// line as each of them parses it: e.java is Kafka's reading, e.node the node's, and e.key the normalized key. The
+// zero Reason means that Kafka applies the line too.
+
 // Kafka is a broker that uses ZooKeeper.
 type Kafka struct {
 	Release       kafkameta.Release

@@ -8,6 +8,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/interop/javaconf"
 )
 
+// This file says why ZooKeeper ignores a line of zoo.cfg that a barnabas node would apply. In an entry, e.java is the
+// line as ZooKeeper parses it, and e.key the node's normalized key. The zero Reason means that there is no such
+// difference.
+
 // ZooKeeper is a ZooKeeper server.
 type ZooKeeper struct {
 	// Version returns the three numbers of its release, or nil if that is unknown. It is called only when needed,

@@ -251,8 +251,8 @@ func (l *Log) Bounds(ctx context.Context) (compare.Bounds, error) {
 	return b, nil
 }
 
-// from returns the segments that may hold an offset or later ones.
-func (l *Log) from(offset int64) []segment {
+// segmentsFrom returns the segments that may hold an offset or later ones.
+func (l *Log) segmentsFrom(offset int64) []segment {
 	segments := l.segments
 	// A .swap file may cover several of the following segments, so it is never skipped.
 	for len(segments) > 1 && segments[1].base <= offset && !strings.HasSuffix(segments[0].path, ".swap") {
@@ -267,7 +267,7 @@ func (l *Log) Read(ctx context.Context, from, to int64) iter.Seq2[*compare.Recor
 		var ends markers
 		offset := from // lower offsets are not wanted, or a .swap file has supplied them
 		more := from < to
-		for _, s := range l.from(from) {
+		for _, s := range l.segmentsFrom(from) {
 			if !more || s.base >= to {
 				return
 			}
@@ -275,7 +275,7 @@ func (l *Log) Read(ctx context.Context, from, to int64) iter.Seq2[*compare.Recor
 				records, next, err := s.decode(entry)
 				isTransactional := len(records) > 0 && records[0].Transactional
 				if isTransactional && ends == nil { // only a log with transactions is read twice
-					ends, err = l.markers(ctx, offset)
+					ends, err = l.readMarkers(ctx, offset)
 				}
 				if err != nil {
 					return false, err
@@ -314,9 +314,10 @@ const (
 	controlFlag    = 0x20
 )
 
-func (l *Log) markers(ctx context.Context, from int64) (markers, error) {
+// readMarkers collects the transaction markers from an offset to the end of the log.
+func (l *Log) readMarkers(ctx context.Context, from int64) (markers, error) {
 	all := markers{}
-	for _, s := range l.from(from) {
+	for _, s := range l.segmentsFrom(from) {
 		err := s.scan(ctx, func(entry []byte) (bool, error) {
 			if entry[compare.MagicAt] < 2 || entry[attributesAt]&controlFlag == 0 {
 				return true, nil
@@ -360,7 +361,7 @@ func (m markers) outcome(r *compare.Record) compare.Outcome {
 // release ignores them, as those before 0.10.1 do.
 func (l *Log) NewestBelow(ctx context.Context, end int64, useTimestamps bool) (time.Time, error) {
 	var newest int64
-	for _, s := range l.from(l.start) {
+	for _, s := range l.segmentsFrom(l.start) {
 		if s.base >= end {
 			break
 		}

@@ -13,6 +13,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
+// This file checks, before a switch from Kafka to barnabas, that systemd will do what the switch relies on: that an
+// old server has a unit of its own, that killing it triggers nothing else, and that the node's unit can launch the
+// node.
+
 // unitProperties returns the named properties of a unit, except those that this systemd does not know.
 func unitProperties(ctx context.Context, unit, names string) (map[string]string, error) {
 	out, err := systemctl(ctx, "show", "--property="+names, unit)
