@@ -131,7 +131,7 @@ func runServer(cmd *cobra.Command, o serverOptions) error {
 		fmt.Fprintln(cmd.OutOrStdout(), "the broker is ready")
 		return nil
 	}
-	if c.Init, err = from.MayInit(&c, log); err != nil {
+	if c.Init, err = from.PrepareInit(&c, log); err != nil {
 		return cli.Usage(err)
 	}
 	c.Version = cli.BuildVersion(version)

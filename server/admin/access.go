@@ -6,8 +6,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"os"
-	"slices"
 	"strings"
 	"time"
 
@@ -100,10 +98,10 @@ func (c *Server) checkPassword(r *http.Request, host, user, password string) err
 func (c *Server) awaitHostSlot(ctx context.Context, host string) (release func(), err error) {
 	released := make(chan struct{})
 	for {
-		other, taken := c.waiting.LoadOrStore(host, released)
+		other, taken := c.pendingChecks.LoadOrStore(host, released)
 		if !taken {
 			return func() {
-				c.waiting.Delete(host)
+				c.pendingChecks.Delete(host)
 				close(released)
 			}, nil
 		}
@@ -169,11 +167,11 @@ func (c *Server) authorized(need func(*http.Request) acl.Need, serve http.Handle
 		switch {
 		case !ok:
 		case c.may(r, who, needs):
-			if c.hidesNamesFrom(r, who) {
+			if c.hidesNamesFrom(r, who) { // a response could name topics or groups that ACLs hide from it
 				c.refuseHiddenNames(w, r, who)
 				return
 			}
-			c.serve(w, r, who, serve)
+			c.serveAndAudit(w, r, who, serve)
 		case who.Principal == authorizer.Anonymous:
 			c.refuse(w, r, http.StatusUnauthorized, "authentication required, with the permission "+needs.String())
 		default:
@@ -205,8 +203,9 @@ func (c *Server) identify(w http.ResponseWriter, r *http.Request) (acl.Client, b
 	return who, err == nil
 }
 
-// serve runs a handler. It names the client of a POST as the author of its changes, and logs the request if it succeeds.
-func (c *Server) serve(w http.ResponseWriter, r *http.Request, who acl.Client, serve http.HandlerFunc) {
+// serveAndAudit runs a handler. It names the client of a POST as the author of its changes, and
+// logs the request if it succeeds.
+func (c *Server) serveAndAudit(w http.ResponseWriter, r *http.Request, who acl.Client, serve http.HandlerFunc) {
 	if r.Method != http.MethodPost {
 		serve(w, r)
 		return
@@ -276,69 +275,6 @@ func (c *Server) localOnly(serve http.HandlerFunc) http.HandlerFunc {
 				"this endpoint accepts only local requests: run the command on the node's host and connect to localhost")
 			return
 		}
-		c.serve(w, r, acl.Client{Principal: authorizer.Anonymous}, serve)
+		c.serveAndAudit(w, r, acl.Client{Principal: authorizer.Anonymous}, serve)
 	}
-}
-
-// isLocalRequest reports whether a program on this machine sent the request to this node on its own
-// behalf. A proxy or a web page may be relaying someone else's.
-func (c *Server) isLocalRequest(r *http.Request) bool {
-	isRelayed := r.Header.Get("Origin") != "" || isForwarded(r)
-	return !isRelayed && c.namesThisNode(r) && comesFromThisMachine(r)
-}
-
-// namesThisNode checks the Host header. Browsers may use fewer names, because of DNS rebinding.
-func (c *Server) namesThisNode(r *http.Request) bool {
-	if isBrowser(r) {
-		return isMachine(r.Host)
-	}
-	return isOwnName(r.Host) || c.isConfiguredName(r.Host)
-}
-
-// comesFromThisMachine reports whether the client's address is a loopback address, or the one that
-// it connected to.
-func comesFromThisMachine(r *http.Request) bool {
-	local, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
-	client, _, err := net.SplitHostPort(r.RemoteAddr)
-	if local == nil || err != nil {
-		return false
-	}
-	host, _, err := net.SplitHostPort(local.String())
-	ip := net.ParseIP(client)
-	return err == nil && ip != nil && (ip.IsLoopback() || ip.Equal(net.ParseIP(host)))
-}
-
-// isConfiguredName reports whether a Host header names one of Config.OwnHosts.
-func (c *Server) isConfiguredName(host string) bool {
-	if name, _, err := net.SplitHostPort(host); err == nil {
-		host = name
-	}
-	return slices.ContainsFunc(c.cfg.OwnHosts, func(own string) bool { return strings.EqualFold(own, host) })
-}
-
-// isForwarded reports whether a request has a proxy's forwarding headers.
-func isForwarded(r *http.Request) bool {
-	return r.Header.Get("Forwarded") != "" || r.Header.Get("X-Forwarded-For") != "" || r.Header.Get("X-Real-IP") != ""
-}
-
-// isOwnName reports whether a Host header is an IP address or a name that an outside attacker
-// cannot point at this machine. It prevents DNS rebinding, which would let a foreign site read
-// responses.
-func isOwnName(host string) bool {
-	if name, _, err := net.SplitHostPort(host); err == nil {
-		host = name
-	}
-	return !strings.Contains(host, ".") || isMachine(host)
-}
-
-// isMachine accepts only localhost, IP addresses and this machine's host name. It is stricter than
-// isOwnName, because an attacker on the local network can claim a name without a dot.
-func isMachine(host string) bool {
-	if name, _, err := net.SplitHostPort(host); err == nil {
-		host = name
-	}
-	own, err := os.Hostname()
-	return strings.EqualFold(host, "localhost") ||
-		net.ParseIP(strings.Trim(host, "[]")) != nil ||
-		err == nil && strings.EqualFold(host, own)
 }

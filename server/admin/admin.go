@@ -141,8 +141,8 @@ type Server struct {
 	end chan struct{} // closed when srv has stopped accepting connections
 
 	// One password is checked at a time, and one check per remote host may be pending (access.go).
-	authSlot chan struct{} // taken while a password is checked
-	waiting  sync.Map      // client address -> channel closed when its pending password check ends
+	authSlot      chan struct{} // taken while a password is checked
+	pendingChecks sync.Map      // client address -> channel closed when its pending password check ends
 
 	logLimit loglimit.Limit[refusal] // for failed handshakes and rejected requests
 }

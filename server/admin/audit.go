@@ -6,6 +6,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 )
 
+// Server.serveAndAudit logs each successful POST request. It passes a change in the request's context, through which
+// the handler can add to that line, or check another permission of the same client.
+
 // changeKey is the context key of a POST request's *change.
 type changeKey struct{}
 

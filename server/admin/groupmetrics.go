@@ -11,10 +11,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// StateMetrics collects a groupSums (lagmetrics.go), and PartitionMetrics a groupPositions. Their series go to a groupSink,
-// usually after the collection (groupstream.go). A position is a group's next offset in one partition.
-// View.Positions yields a group's ordinary ones, and View.SeparatePositions those of a separate ZooKeeper
-// side.
+// This file computes the series of each group and partition for PartitionMetrics. A groupFamily is one metric name,
+// and a groupSink is the function that writes its series (groupstream.go). A position is a group's next offset in
+// one partition. View.Positions yields a group's ordinary ones. If a setting separates its ZooKeeper-based consumers
+// (the ZooKeeper side) from its Kafka-protocol members (the Kafka side), View.SeparatePositions yields the former's.
 
 // The families whose number of series grows with the number of groups.
 var (

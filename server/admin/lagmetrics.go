@@ -9,8 +9,9 @@ import (
 )
 
 // This file computes the lag series of each group and topic for StateMetrics. A family (groupFamily) is one metric
-// name, and a groupSink receives its series. A position is a group's progress in one partition. A side is running
-// if it has members or has committed recently.
+// name, and a groupSink receives its series. A position is a group's progress in one partition. A group's sides
+// are its ZooKeeper-based and its Kafka-protocol members, which count as one side unless a setting separates them.
+// A side is running if it has members or has committed recently.
 
 // The families of the lag as the commands and pages show it. Those with kafka_exporter's names keep its meaning.
 var (

@@ -125,7 +125,7 @@ func (m StateMetrics) Collect(ch chan<- prometheus.Metric) {
 	gauge(descController, oneIf(controls))
 	if controls {
 		m.wholeCluster(v, gauge)
-		transactions(v, time.Now(), gauge)
+		emitTransactions(v, time.Now(), gauge)
 	}
 	measure := func() *groupSums { return m.groupSums(v, controls) }
 	if m.Stream != nil {

@@ -57,7 +57,7 @@ func (m PartitionMetrics) Collect(ch chan<- prometheus.Metric) {
 	controls := m.Controls()
 	gauge := gaugesTo(ch)
 	if controls {
-		replicas(v, gauge)
+		emitReplicaState(v, gauge)
 	}
 	for tp, marks := range logs {
 		gauge(descEnd, float64(marks.HighWatermark), tp.Topic, strconv.Itoa(int(tp.Partition)))
@@ -70,7 +70,7 @@ func (m PartitionMetrics) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-func replicas(v *state.View, gauge gaugeFunc) {
+func emitReplicaState(v *state.View, gauge gaugeFunc) {
 	v.Topics(func(t *state.Topic) bool {
 		v.Partitions(t.Name, func(n int32, p *state.Partition) bool {
 			no := strconv.Itoa(int(n))

@@ -18,7 +18,7 @@ var (
 // maxTransactionSeries limits the number of per-transaction series.
 const maxTransactionSeries = 10
 
-func transactions(v *state.View, now time.Time, gauge gaugeFunc) {
+func emitTransactions(v *state.View, now time.Time, gauge gaugeFunc) {
 	open := 0
 	var oldest []*state.Transaction // sorted by start time
 	v.UnfinishedTransactions(func(t *state.Transaction) bool {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"net"
 	"net/http"
-	"slices"
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
@@ -144,37 +143,11 @@ func (c *Server) changePage(page http.HandlerFunc) http.HandlerFunc {
 			c.refuse(w, r, http.StatusForbidden, crossSiteRejected)
 		case c.cfg.Access == nil && isForwarded(r):
 			c.refuse(w, r, http.StatusForbidden, "changes through a proxy require authentication: configure SASL or client certificates")
-		case !isMachine(r.Host) && !c.isBroker(r.Host):
+		case !isMachine(r.Host) && !c.isClusterHost(r.Host):
 			c.refuse(w, r, http.StatusForbidden,
 				"to make changes, open the console at the node's IP address, localhost or a host in advertised.listeners, not "+clip(r.Host))
 		default:
 			named(w, r)
 		}
 	}
-}
-
-// allowsHost reports whether a Host header names this machine, a broker or a configured host. Any
-// other name may be a DNS rebinding attack.
-func (c *Server) allowsHost(host string) bool {
-	return isOwnName(host) || c.isBroker(host)
-}
-
-func (c *Server) refuseName(w http.ResponseWriter, r *http.Request) {
-	c.refuse(w, r, http.StatusForbidden, "unrecognized host name "+clip(r.Host)+
-		": use the node's IP address or a host in advertised.listeners, or add the name to barnabas.console.hosts")
-}
-
-// isBroker reports whether a Host header names one of Config.Hosts, or a host that a broker advertises.
-func (c *Server) isBroker(host string) bool {
-	if name, _, err := net.SplitHostPort(host); err == nil {
-		host = name
-	}
-	known := slices.ContainsFunc(c.cfg.Hosts, func(name string) bool { return strings.EqualFold(name, host) })
-	c.cfg.View().Brokers(func(b *state.Broker) bool {
-		for _, p := range append([]state.Endpoint{b.Admin, b.Cluster}, b.Endpoints...) {
-			known = known || strings.EqualFold(p.Host, host)
-		}
-		return !known
-	})
-	return known
 }

@@ -27,7 +27,7 @@ func NewRecorder(raft *raftmeta.Node, log *slog.Logger) Recorder {
 	return Recorder{raft, log.With("component", "changes")}
 }
 
-// Applied subscribes to the metadata log.
+// Applied receives each update of the metadata, and logs the changes in it that this node has proposed.
 func (r Recorder) Applied(u raftmeta.Update) {
 	for _, recorded := range u.Recorded {
 		if r.raft.Proposer.Signed(recorded) {

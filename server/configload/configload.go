@@ -7,7 +7,7 @@
 //
 // A site (migrate.Site) holds the state of a migration from Kafka on this machine, and a node is adopted
 // if a migration took over its data. The takeover is what a migration keeps from the process that it
-// replaces: overrides, system properties and the JAAS file. An upgraded data directory is from version 0.1.0.
+// replaces: overrides, system properties and the JAAS file.
 //
 // The package serves the barnabas command and is not meant for other programs.
 package configload
@@ -65,64 +65,64 @@ type Sources struct {
 	Init          bool   // --init
 }
 
-// gathered is the merged, unvalidated content of the sources.
-type gathered struct {
-	values     map[string]string
-	notes      []config.Note
-	system     map[string]string // Java system properties, from KAFKA_OPTS
-	fromZooCfg []string          // the translations of zoo.cfg keys, to explain errors
-	init       bool              // --init
-	site       *migrate.Site     // the state of a migration on this machine
-	siteErr    error             // from reading site
-	takeover   takeover.State    // from the process that a migration replaces
-	adopted    bool              // from Kafka, by `barnabas migrate`
-	implied    map[string]string // the values that the migration has added
-	dir        node.DataDirInfo  // of the first of log.dirs; zero if it is new, and until gather sets it
+// rawConfig is the merged, unvalidated content of the sources.
+type rawConfig struct {
+	values            map[string]string
+	notes             []config.Note
+	system            map[string]string // Java system properties, from KAFKA_OPTS
+	fromZooCfg        []string          // the translations of zoo.cfg keys, to explain errors
+	initFlag          bool              // --init
+	migration         *migrate.Site     // the state of a migration on this machine
+	migrationErr      error             // from reading that state
+	takeover          takeover.State    // from the process that a migration replaces
+	migratedFromKafka bool              // `barnabas migrate` has taken the node's data over
+	implied           map[string]string // the values that the migration has added
+	dirInfo           node.DataDirInfo  // of the first of log.dirs; zero if it is new, and until gather sets it
 
 	inheritedJAAS bool // only the migration names the JAAS file
 }
 
 // Load reads and validates the configuration and the files that it names.
 func (s Sources) Load() (config.Config, error) {
-	g, err := s.gather()
+	rc, err := s.gather()
 	if err == nil {
-		err = s.checkUpgrade(g)
+		err = s.checkUpgrade(rc)
 	}
 	if err != nil {
 		return config.Config{}, err
 	}
-	return g.parse()
+	return rc.parse()
 }
 
 // gather returns the settings of a node. Those of zoo.cfg and of a migration apply where no source
 // has the key.
-func (s Sources) gather() (*gathered, error) {
-	g, err := s.merge()
+func (s Sources) gather() (*rawConfig, error) {
+	rc, err := s.merge()
 	if err == nil {
-		err = g.checkGarbledDirs()
+		err = rc.checkGarbledDirs()
 	}
 	if err != nil {
 		return nil, err
 	}
-	if err := g.readZooCfg(); err != nil {
-		return g, err
+	if err := rc.readZooCfg(); err != nil {
+		return rc, err
 	}
-	chosen := maps.Clone(g.values)
-	if g.adopted, err = g.site.Configure(g.values); err != nil {
+	chosen := maps.Clone(rc.values)
+	if rc.migratedFromKafka, err = rc.migration.Configure(rc.values); err != nil {
 		return nil, err
 	}
-	g.implied = maps.Clone(g.values)
-	maps.DeleteFunc(g.implied, func(key, _ string) bool { _, isChosen := chosen[key]; return isChosen })
-	g.noteOpenFiles()
-	s.applyDefaults(g)
-	g.dir = node.DescribeDataDir(g.dataDir())
-	g.deriveListeners(s.Environ)
-	g.completeController()
-	return g, nil
+	rc.implied = maps.Clone(rc.values)
+	maps.DeleteFunc(rc.implied, func(key, _ string) bool { _, isChosen := chosen[key]; return isChosen })
+	rc.noteOpenFiles()
+	s.applyDefaults(rc)
+	rc.dirInfo = node.DescribeDataDir(rc.dataDir())
+	rc.deriveListeners(s.Environ)
+	rc.completeController()
+	return rc, nil
 }
 
 // merge reads the sources and the state of a migration.
-func (s Sources) merge() (*gathered, error) {
+func (s Sources) merge() (*rawConfig, error) {
 	file, plain, err := s.read()
 	if err != nil {
 		return nil, err
@@ -131,8 +131,8 @@ func (s Sources) merge() (*gathered, error) {
 }
 
 // read returns the file alone, and all sources without what a migration has taken over.
-func (s Sources) read() (file, plain *gathered, err error) {
-	file = &gathered{values: map[string]string{}}
+func (s Sources) read() (file, plain *rawConfig, err error) {
+	file = &rawConfig{values: map[string]string{}}
 	if s.File != "" {
 		err = file.readFile(s.File)
 	}
@@ -143,30 +143,30 @@ func (s Sources) read() (file, plain *gathered, err error) {
 }
 
 // mergeWith combines, in rising precedence: overrides that a migration remembers, the file, the
-// overrides of t, KAFKA_, KAFKA_CFG_ and BARNABAS_ variables, flags. The caller checks siteErr, which
+// overrides of t, KAFKA_, KAFKA_CFG_ and BARNABAS_ variables, flags. The caller checks migrationErr, which
 // matters only once the directories are final.
-func (s Sources) mergeWith(file *gathered, t takeover.State) (*gathered, error) {
-	g := &gathered{values: maps.Clone(file.values), notes: slices.Clone(file.notes), init: s.Init, takeover: t}
-	g.applyArguments()
+func (s Sources) mergeWith(file *rawConfig, t takeover.State) (*rawConfig, error) {
+	rc := &rawConfig{values: maps.Clone(file.values), notes: slices.Clone(file.notes), initFlag: s.Init, takeover: t}
+	rc.applyArguments()
 	explicit, err := s.explicit()
 	if err == nil {
-		err = g.readEnvironment(s.Environ, explicit)
+		err = rc.readEnvironment(s.Environ, explicit)
 	}
 	if err != nil {
 		return nil, err
 	}
-	g.site, g.siteErr = migrate.Locate(g.get)
-	g.site.ApplyOverrides(g.values)
-	g.applySystemProperties()
-	return g, nil
+	rc.migration, rc.migrationErr = migrate.Locate(rc.get)
+	rc.migration.ApplyOverrides(rc.values)
+	rc.applySystemProperties()
+	return rc, nil
 }
 
 // applyDefaults applies --default-log-dir.
-func (s Sources) applyDefaults(g *gathered) {
-	if s.DefaultLogDir == "" || g.values["log.dirs"] != "" || g.values["log.dir"] != "" {
+func (s Sources) applyDefaults(rc *rawConfig) {
+	if s.DefaultLogDir == "" || rc.values["log.dirs"] != "" || rc.values["log.dir"] != "" {
 		return
 	}
-	g.values["log.dirs"] = s.imageVolume(platform.MountPoint)
+	rc.values["log.dirs"] = s.imageVolume(platform.MountPoint)
 }
 
 // explicit returns the values of flags, and of the BARNABAS_ variables of declared keys.
@@ -201,46 +201,50 @@ func (s Sources) explicit() (map[string]string, error) {
 	return values, nil
 }
 
-func (g *gathered) note(key, why string) { g.notes = append(g.notes, config.Note{Key: key, Why: why}) }
+func (rc *rawConfig) note(key, why string) {
+	rc.notes = append(rc.notes, config.Note{Key: key, Why: why})
+}
 
 // get returns a value before validation. It ignores unresolvable references; validation reports
 // them.
-func (g *gathered) get(key string) string {
-	value, _ := g.resolve(g.values[key])
+func (rc *rawConfig) get(key string) string {
+	value, _ := rc.resolve(rc.values[key])
 	return strings.TrimSpace(value)
 }
 
 // resolve replaces the references to config providers in a value.
-func (g *gathered) resolve(value string) (string, error) { return g.takeover.Resolve(g.values, value) }
+func (rc *rawConfig) resolve(value string) (string, error) {
+	return rc.takeover.Resolve(rc.values, value)
+}
 
-func (g *gathered) strict() bool { return strings.EqualFold(g.get(strictKey), "true") }
+func (rc *rawConfig) strict() bool { return strings.EqualFold(rc.get(strictKey), "true") }
 
 // dataDir is the first of log.dirs.
-func (g *gathered) dataDir() string {
-	first, _, _ := strings.Cut(strings.TrimLeft(cmp.Or(g.get("log.dirs"), g.get("log.dir"), config.DefaultDataDir), ", "), ",")
+func (rc *rawConfig) dataDir() string {
+	first, _, _ := strings.Cut(strings.TrimLeft(cmp.Or(rc.get("log.dirs"), rc.get("log.dir"), config.DefaultDataDir), ", "), ",")
 	return strings.TrimSpace(first)
 }
 
-func (g *gathered) parse() (c config.Config, err error) {
+func (rc *rawConfig) parse() (c config.Config, err error) {
 	o := config.Options{
-		Resolve:       g.resolve,
+		Resolve:       rc.resolve,
 		CleanerMemory: func(limit int64) int64 { return memory.Resolve(limit).Size(memory.Compaction) },
 	}
 	if o.Hostname, err = os.Hostname(); err != nil {
 		o.Hostname = "localhost"
 	}
-	_, upgraded := node.InspectDataDir(g.dataDir())
-	o.Hostname = g.defaultHost(o.Hostname, upgraded && !g.strict())
-	jaas, jaasFaults := g.loadJAAS()
+	_, ranV010 := node.InspectDataDir(rc.dataDir())
+	o.Hostname = rc.defaultHost(o.Hostname, ranV010 && !rc.strict())
+	jaas, jaasFaults := rc.loadJAAS()
 	o.JAAS = jaas
-	c, err = config.ParseWith(g.values, o)
+	c, err = config.ParseWith(rc.values, o)
 	if err != nil {
-		if g.fromZooCfg != nil {
-			err = fmt.Errorf("%w\nkeys of zoo.cfg were read as follows: %s", err, strings.Join(g.fromZooCfg, ", "))
+		if rc.fromZooCfg != nil {
+			err = fmt.Errorf("%w\nkeys of zoo.cfg were read as follows: %s", err, strings.Join(rc.fromZooCfg, ", "))
 		}
-		return c, g.withJAASFaults(err, jaasFaults)
+		return c, rc.withJAASFaults(err, jaasFaults)
 	}
-	err = g.checkJAASFaults(c, jaasFaults)
+	err = rc.checkJAASFaults(c, jaasFaults)
 	if err != nil {
 		return config.Config{}, err
 	}
@@ -249,11 +253,11 @@ func (g *gathered) parse() (c config.Config, err error) {
 	if files := cmp.Or(c.AdminTLS, c.ZooKeeperTLS); files != nil && !listenersUseTLS {
 		if err := files.Check(); errors.Is(err, os.ErrNotExist) {
 			c.AdminTLS, c.ZooKeeperTLS = nil, nil
-			g.note("ssl.keystore.location", "no listener uses TLS, and the ZooKeeper and admin ports will not accept it: "+err.Error())
+			rc.note("ssl.keystore.location", "no listener uses TLS, and the ZooKeeper and admin ports will not accept it: "+err.Error())
 		}
 	}
-	c.MarkImplied(func(key string) bool { _, isImplied := g.implied[key]; return isImplied })
-	c.Notes = slices.Concat(g.notes, c.Notes)
-	c.Providers = javaconf.ProvidersOf(g.values)
+	c.MarkImplied(func(key string) bool { _, isImplied := rc.implied[key]; return isImplied })
+	c.Notes = slices.Concat(rc.notes, c.Notes)
+	c.Providers = javaconf.ProvidersOf(rc.values)
 	return c, c.CheckCertificates()
 }

@@ -46,11 +46,11 @@ func expectNotes(t *testing.T, c config.Config, want int) {
 // gatherValues returns the merged keys and values of the sources, before validation.
 func gatherValues(t *testing.T, name, text string, env []string, args ...string) map[string]string {
 	t.Helper()
-	g, err := sourcesOf(t, name, text, env, args...).gather()
+	rc, err := sourcesOf(t, name, text, env, args...).gather()
 	if err != nil {
 		t.Fatal(err)
 	}
-	return g.values
+	return rc.values
 }
 
 // sourcesOf returns a file with the name and text, KEY=VALUE environment variables, and flags.
@@ -160,7 +160,7 @@ func configure(t *testing.T, text string, env ...string) config.Config {
 
 func TestImageVariables(t *testing.T) {
 	const listeners = "SASL_SSL://:1,A://:2,A_SSL://:3,IN-1://:4"
-	g, err := sourcesOf(t, "s.properties", "num.partitions=1\nlog.retention.hours=1", []string{
+	rc, err := sourcesOf(t, "s.properties", "num.partitions=1\nlog.retention.hours=1", []string{
 		"KAFKA_LOG_RETENTION_HOURS=-1", "KAFKA_CFG_NUM_PARTITIONS=3", "KAFKA_NUM_PARTITIONS=2", "BARNABAS_BROKER_RACK=ours", "KAFKA_CFG_BROKER_RACK=theirs",
 		"KAFKA_LISTENER_NAME_SASL_SSL_SCRAM___SHA___256_SASL_JAAS_CONFIG=a", "KAFKA_LISTENER_NAME_SASL__SSL_SCRAM_SHA_512_SASL_JAAS_CONFIG=b",
 		"BARNABAS_LISTENER_NAME_A_SSL_CLIENT_AUTH=c", "BARNABAS_LISTENER_NAME_A_SSL_SSL_CLIENT_AUTH=d", "KAFKA_CFG_LISTENER_NAME_IN_1_MAX_CONNECTIONS=5",
@@ -177,9 +177,9 @@ func TestImageVariables(t *testing.T) {
 		"listener.name.a.ssl.client.auth": "c", "listener.name.a_ssl.ssl.client.auth": "d", "listener.name.in-1.max.connections": "5",
 		"ssl.keystore.location": "/etc/kafka/secrets/k.jks", "ssl.key.password": "pw\n", "ssl.client.auth": "required",
 	}
-	expectEqual(t, "values", g.values, want)
+	expectEqual(t, "values", rc.values, want)
 	var reported []string
-	for _, note := range g.notes {
+	for _, note := range rc.notes {
 		reported = append(reported, note.Key)
 	}
 	expectEqual(t, "unknown variables", reported, []string{"KAFKA_LOG_RETENSION_MS", "BARNABAS_NO_SUCH"})

@@ -14,6 +14,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/interop/javaconf"
 )
 
+// This file turns environment variables into configuration keys: barnabas's own, and those that Kafka's
+// container images accept. It writes them to rawConfig.values, over what the configuration file has set.
+
 const (
 	kafkaPrefix   = "KAFKA_"     // the images of Apache, Confluent and wurstmeister
 	bitnamiPrefix = "KAFKA_CFG_" // Bitnami's image
@@ -60,8 +63,8 @@ func getenv(environ []string, name string) string {
 
 // variables returns the environment variables with a prefix. Empty ones count as unset, because
 // Compose passes undefined variables as empty.
-func (g *gathered) variables(environ []string, prefix string) (out []variable) {
-	listeners := cmp.Or(g.get("listeners"), getenv(environ, kafkaPrefix+"ADVERTISED_LISTENERS"))
+func (rc *rawConfig) variables(environ []string, prefix string) (out []variable) {
+	listeners := cmp.Or(rc.get("listeners"), getenv(environ, kafkaPrefix+"ADVERTISED_LISTENERS"))
 	for _, kv := range slices.Sorted(slices.Values(environ)) {
 		name, value, _ := strings.Cut(kv, "=")
 		rest, ok := strings.CutPrefix(name, prefix)
@@ -77,11 +80,11 @@ func (g *gathered) variables(environ []string, prefix string) (out []variable) {
 }
 
 // kafkaVariables returns the variables that are meant for Kafka, in rising precedence.
-func (g *gathered) kafkaVariables(environ []string) (out []variable) {
-	if file := systemProperties(environ)[javaconf.JAASProperty]; file != "" && g.values[javaconf.JAASProperty] == "" {
+func (rc *rawConfig) kafkaVariables(environ []string) (out []variable) {
+	if file := systemProperties(environ)[javaconf.JAASProperty]; file != "" && rc.values[javaconf.JAASProperty] == "" {
 		out = append(out, variable{"KAFKA_OPTS", javaconf.JAASProperty, file, true})
 	}
-	return slices.Concat(out, g.variables(environ, kafkaPrefix), g.variables(environ, bitnamiPrefix))
+	return slices.Concat(out, rc.variables(environ, kafkaPrefix), rc.variables(environ, bitnamiPrefix))
 }
 
 func systemProperties(environ []string) map[string]string {
@@ -89,31 +92,31 @@ func systemProperties(environ []string) map[string]string {
 }
 
 // readEnvironment applies the variables, and then the explicit values.
-func (g *gathered) readEnvironment(environ []string, explicit map[string]string) error {
-	g.system = systemProperties(environ)
+func (rc *rawConfig) readEnvironment(environ []string, explicit map[string]string) error {
+	rc.system = systemProperties(environ)
 	// Listener names are needed to parse the names of per-listener variables.
 	if listeners := cmp.Or(explicit["listeners"], getenv(environ, bitnamiPrefix+"LISTENERS"), getenv(environ, kafkaPrefix+"LISTENERS")); listeners != "" {
-		g.values["listeners"] = listeners
+		rc.values["listeners"] = listeners
 	}
 	declared := config.Keys()
-	for _, v := range append(g.kafkaVariables(environ), g.variables(environ, config.EnvPrefix)...) {
+	for _, v := range append(rc.kafkaVariables(environ), rc.variables(environ, config.EnvPrefix)...) {
 		switch {
 		case slices.ContainsFunc(declared, func(k config.Key) bool { return k.Env == v.name }): // among the explicit values
 		case !v.recognized:
-			g.note(v.name, "this environment variable matches no key and is ignored")
+			rc.note(v.name, "this environment variable matches no key and is ignored")
 		case imageKeys[v.name] != "" && strings.HasSuffix(v.name, "_FILENAME"):
-			g.values[v.key] = secretFile(v.value)
+			rc.values[v.key] = secretFile(v.value)
 		case imageKeys[v.name] != "" && strings.HasSuffix(v.name, "_CREDENTIALS"):
 			password, err := textfile.ReadSecret(secretFile(v.value))
 			if err != nil {
 				return fmt.Errorf("%s: %w", v.name, err)
 			}
-			g.values[v.key] = password
+			rc.values[v.key] = password
 		default:
-			g.values[v.key] = v.value
+			rc.values[v.key] = v.value
 		}
 	}
-	maps.Copy(g.values, explicit)
+	maps.Copy(rc.values, explicit)
 	return nil
 }
 

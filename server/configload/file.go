@@ -19,16 +19,16 @@ import (
 )
 
 // readFile reads .yaml and .yml as YAML, and everything else as Java properties.
-func (g *gathered) readFile(file string) error {
+func (rc *rawConfig) readFile(file string) error {
 	data, err := os.ReadFile(file)
 	if err != nil {
 		return fmt.Errorf("cannot read the configuration: %w", err)
 	}
 	switch strings.ToLower(filepath.Ext(file)) {
 	case ".yaml", ".yml":
-		err = readYAML(g.values, data)
+		err = readYAML(rc.values, data)
 	default:
-		err = g.readProperties(data)
+		err = rc.readProperties(data)
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", file, err)
@@ -36,14 +36,14 @@ func (g *gathered) readFile(file string) error {
 	return nil
 }
 
-func (g *gathered) readProperties(data []byte) error {
+func (rc *rawConfig) readProperties(data []byte) error {
 	properties, err := javaconf.Properties(data)
 	for _, p := range properties {
 		key := config.NormalizeKey(p.Key)
-		if earlier, twice := g.values[key]; twice && earlier != p.Value {
-			g.note(key, fmt.Sprintf("line %d overrides an earlier value", p.Line))
+		if earlier, twice := rc.values[key]; twice && earlier != p.Value {
+			rc.note(key, fmt.Sprintf("line %d overrides an earlier value", p.Line))
 		}
-		g.values[key] = p.Value
+		rc.values[key] = p.Value
 	}
 	return err
 }

@@ -18,22 +18,22 @@ import (
 // same if any part of the file was not UTF-8. This file keeps a node from starting empty beside such a directory.
 
 // checkGarbledDirs fails if a configured directory is unused, and a directory of its garbled name exists.
-func (g *gathered) checkGarbledDirs() error {
+func (rc *rawConfig) checkGarbledDirs() error {
 	dirsKey := "log.dirs"
-	if g.get(dirsKey) == "" {
+	if rc.get(dirsKey) == "" {
 		dirsKey = "log.dir"
 	}
 	for _, key := range []string{dirsKey, "datadir", "datalogdir"} {
-		list, _ := g.resolve(g.values[key]) // validation reports a failure
+		list, _ := rc.resolve(rc.values[key]) // validation reports a failure
 		for written := range strings.SplitSeq(list, ",") {
 			dir := strings.TrimSpace(written)
 			// Java trims only ASCII, so other spaces are part of its name.
 			for _, garbled := range garbledDirs(javaconf.Trim(written)) {
-				isListed := slices.ContainsFunc(g.items(key), func(other string) bool { return sameDir(other, garbled) })
+				isListed := slices.ContainsFunc(rc.items(key), func(other string) bool { return sameDir(other, garbled) })
 				switch {
 				case isListed:
 				case isUsed(dir):
-					g.note(key, fmt.Sprintf("%s is not used, but may have data that was written while %s was read as ISO-8859-1", garbled, dir))
+					rc.note(key, fmt.Sprintf("%s is not used, but may have data that was written while %s was read as ISO-8859-1", garbled, dir))
 				default:
 					// The slash protects a final character that counts as a space.
 					return fmt.Errorf("%s names %s, which has no data, but %s exists. Kafka and ZooKeeper create such a name, "+

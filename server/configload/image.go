@@ -18,8 +18,8 @@ var imageVolumes = []string{"/var/lib/kafka/data", "/bitnami/kafka/data", "/kafk
 var listenerHost = lazyregexp.New(`://[^,]*:`)
 
 // items returns the entries of a comma-separated setting.
-func (g *gathered) items(key string) (items []string) {
-	for item := range strings.SplitSeq(g.get(key), ",") {
+func (rc *rawConfig) items(key string) (items []string) {
+	for item := range strings.SplitSeq(rc.get(key), ",") {
 		if item = strings.TrimSpace(item); item != "" {
 			items = append(items, item)
 		}
@@ -43,32 +43,32 @@ func (s Sources) imageVolume(mountPoint func(string) string) string {
 
 // deriveListeners binds the ports of KAFKA_ADVERTISED_LISTENERS on all interfaces if no setting
 // says what to bind.
-func (g *gathered) deriveListeners(environ []string) {
+func (rc *rawConfig) deriveListeners(environ []string) {
 	advertised := strings.TrimSpace(getenv(environ, kafkaPrefix+"ADVERTISED_LISTENERS"))
 	// The variable must be what is in force: another source may have overridden it.
-	if advertised == "" || advertised != g.get("advertised.listeners") || g.get("listeners")+g.get("host.name")+g.get("port") != "" {
+	if advertised == "" || advertised != rc.get("advertised.listeners") || rc.get("listeners")+rc.get("host.name")+rc.get("port") != "" {
 		return
 	}
 	// Version 0.2.0 served this configuration on port 9092, and port mappings may depend on that.
-	if g.dir.Before03 && !strings.Contains(advertised, ",") && strings.HasPrefix(strings.ToUpper(advertised), "PLAINTEXT://") {
+	if rc.dirInfo.RanBeforeV030 && !strings.Contains(advertised, ",") && strings.HasPrefix(strings.ToUpper(advertised), "PLAINTEXT://") {
 		return
 	}
-	g.values["listeners"] = listenerHost.ReplaceAllString(advertised, "://:")
+	rc.values["listeners"] = listenerHost.ReplaceAllString(advertised, "://:")
 }
 
 // completeController adds the client listener that a KRaft controller lacks. It is never opened,
 // but decides where the admin and ZooKeeper ports bind: on loopback, since they would not require
 // the authentication that the brokers may.
-func (g *gathered) completeController() {
+func (rc *rawConfig) completeController() {
 	const placeholder = ",PLAINTEXT://127.0.0.1:9092"
-	listeners := g.items("listeners")
-	if !g.init || g.quorumKey() == "" || g.get("process.roles") != "controller" || len(listeners) == 0 ||
-		slices.ContainsFunc(listeners, func(l string) bool { return !g.isControllerListener(l) }) {
+	listeners := rc.items("listeners")
+	if !rc.initFlag || rc.quorumKey() == "" || rc.get("process.roles") != "controller" || len(listeners) == 0 ||
+		slices.ContainsFunc(listeners, func(l string) bool { return !rc.isControllerListener(l) }) {
 		return
 	}
-	g.values["listeners"] += placeholder
-	if g.get("advertised.listeners") != "" {
-		g.values["advertised.listeners"] += placeholder
+	rc.values["listeners"] += placeholder
+	if rc.get("advertised.listeners") != "" {
+		rc.values["advertised.listeners"] += placeholder
 	}
-	delete(g.values, "inter.broker.listener.name")
+	delete(rc.values, "inter.broker.listener.name")
 }

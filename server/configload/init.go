@@ -8,38 +8,23 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/base/id"
-	"github.com/barnabas-mq/barnabas/internal/base/lazyregexp"
 	"github.com/barnabas-mq/barnabas/internal/cluster/config"
 	"github.com/barnabas-mq/barnabas/internal/cluster/setting"
 	"github.com/barnabas-mq/barnabas/server/node"
 )
 
-// containerID matches the host name that Docker and Podman generate. It does not resolve on the
-// container's host.
-var containerID = lazyregexp.New(`^[0-9a-f]{12}$`)
-
-// defaultHost returns the host that is advertised when none is configured.
-func (g *gathered) defaultHost(hostname string, upgraded bool) string {
-	if g.adopted {
-		return cmp.Or(g.site.Hostname(), hostname)
-	}
-	// Kafka's images advertise the generated name, which the other services of a Compose file resolve.
-	forKafka := !g.dir.Before03 && g.quorumKey()+g.get("zookeeper.connect") != ""
-	// A lone container is reached through a published port, and its generated name resolves only inside.
-	if g.init && !upgraded && !forKafka && !g.namesCluster() && containerID.MatchString(hostname) {
-		return "localhost"
-	}
-	return hostname
-}
+// With --init, a new node creates a cluster by itself, without `barnabas cluster init`. This file decides whether
+// that is safe, since each node of an intended cluster would otherwise create its own. It examines both the validated
+// config.Config and the rawConfig, which still has Kafka's keys, such as zookeeper.connect, as they were written.
 
 // namesCluster reports whether the configuration specifies the cluster that this node belongs to.
-func (g *gathered) namesCluster() bool {
-	return g.get("barnabas.join")+g.get("barnabas.voters")+g.get("barnabas.token") != ""
+func (rc *rawConfig) namesCluster() bool {
+	return rc.get("barnabas.join")+rc.get("barnabas.voters")+rc.get("barnabas.token") != ""
 }
 
-// MayInit decides whether this node may initialize a cluster alone, and applies a KRaft quorum
-// setting to c. The node checks its own data directory and the network.
-func (s Sources) MayInit(c *config.Config, log *slog.Logger) (bool, error) {
+// PrepareInit applies --init. It rewrites c from a KRaft quorum setting, if one applies (quorum.go), and reports
+// whether this node may initialize a cluster alone. The node later checks its own data directory and the network.
+func (s Sources) PrepareInit(c *config.Config, log *slog.Logger) (bool, error) {
 	if !s.Init {
 		return false, nil
 	}
@@ -54,17 +39,17 @@ func (s Sources) MayInit(c *config.Config, log *slog.Logger) (bool, error) {
 				c.DataDirs[0], other)
 		}
 	}
-	g, err := s.gather()
+	rc, err := s.gather()
 	if err != nil {
 		return false, err
 	}
-	if g.adopted {
+	if rc.migratedFromKafka {
 		return false, nil
 	}
 	// founder is false if a KRaft quorum setting does not make this node its only controller (quorum.go).
 	founder := true
-	if key := g.quorumKey(); key != "" && !g.overridesQuorum() {
-		if founder, err = g.applyQuorum(c, s.Environ); err != nil {
+	if key := rc.quorumKey(); key != "" && !rc.overridesQuorum() {
+		if founder, err = rc.applyQuorum(c, s.Environ); err != nil {
 			return false, err
 		}
 		if len(c.Voters)+len(c.Join) > 0 {
@@ -72,14 +57,14 @@ func (s Sources) MayInit(c *config.Config, log *slog.Logger) (bool, error) {
 			return false, nil
 		}
 	}
-	if g.namesCluster() {
+	if rc.namesCluster() {
 		log.Info("--init does not apply: barnabas.join, barnabas.token or barnabas.voters specifies the cluster")
 		return false, nil
 	}
-	reason := g.initObstacle(*c, founder, s.Environ)
+	reason := rc.initObstacle(*c, founder, s.Environ)
 	if reason != "" {
 		log.Warn("--init does not apply", "reason", reason)
-	} else if g.get("zookeeper.connect") != "" && g.quorumKey() == "" && !exists {
+	} else if rc.get("zookeeper.connect") != "" && rc.quorumKey() == "" && !exists {
 		log.Warn("--init: assuming that this is the only broker, because brokers do not find each other through zookeeper.connect; "+
 			"ZooKeeper clients must connect to this node instead", "for several brokers", listBrokers)
 	}
@@ -90,23 +75,23 @@ const listBrokers = "set controller.quorum.voters=ID@host:7946,... on all of the
 
 // looksLikeOnlyBroker reports whether a ZooKeeper-based configuration is that of a single
 // container. It accepts one explicit ID, so that at most one of several numbered brokers passes.
-func (g *gathered) looksLikeOnlyBroker(c config.Config, environ []string) bool {
+func (rc *rawConfig) looksLikeOnlyBroker(c config.Config, environ []string) bool {
 	for _, key := range []string{
 		"default.replication.factor",
 		"offsets.topic.replication.factor",
 		"transaction.state.log.replication.factor",
 		setting.MinInSyncReplicas.Broker,
 	} {
-		if cmp.Or(g.get(key), "1") != "1" {
+		if cmp.Or(rc.get(key), "1") != "1" {
 			return false
 		}
 	}
 	inContainer := getenv(environ, kafkaPrefix+"ZOOKEEPER_CONNECT")+getenv(environ, bitnamiPrefix+"ZOOKEEPER_CONNECT") != ""
-	return inContainer && len(g.items("zookeeper.connect")) == 1 && (c.NodeID == 1 || c.NodeID == id.NoBroker)
+	return inContainer && len(rc.items("zookeeper.connect")) == 1 && (c.NodeID == 1 || c.NodeID == id.NoBroker)
 }
 
 // initObstacle returns why initializing a cluster needs an operator's decision, or "".
-func (g *gathered) initObstacle(c config.Config, founder bool, environ []string) string {
+func (rc *rawConfig) initObstacle(c config.Config, founder bool, environ []string) string {
 	const manually = "run `barnabas cluster init` on the first and set barnabas.join on the others"
 	usableWithoutUsers := func(l config.Listener) bool {
 		return l.SASL == nil || len(l.SASL.Passwords) > 0 || l.SASL.Tokens != nil || l.SASL.Kerberos != nil
@@ -115,9 +100,9 @@ func (g *gathered) initObstacle(c config.Config, founder bool, environ []string)
 	case c.Replace:
 		return "barnabas.replace is set: also set barnabas.join"
 	case !founder:
-		return g.quorumKey() + " lists other nodes, but this data directory was not created from it: " +
+		return rc.quorumKey() + " lists other nodes, but this data directory was not created from it: " +
 			"if the cluster is new, start all nodes with empty directories, or " + manually
-	case g.quorumKey() == "" && g.get("zookeeper.connect") != "" && !g.looksLikeOnlyBroker(c, environ):
+	case rc.quorumKey() == "" && rc.get("zookeeper.connect") != "" && !rc.looksLikeOnlyBroker(c, environ):
 		return "zookeeper.connect is set, so there may be other brokers: " +
 			"remove it for a single broker; for several, " + listBrokers + ", or " + manually
 	case c.InitialUser == "" && !slices.ContainsFunc(c.Listeners, usableWithoutUsers):

@@ -26,7 +26,7 @@ func TestInitAppliesOnlyToALoneNode(t *testing.T) {
 			t.Fatal(err)
 		}
 		var log strings.Builder
-		got, err := s.MayInit(&c, slog.New(slog.NewTextHandler(&log, nil)))
+		got, err := s.PrepareInit(&c, slog.New(slog.NewTextHandler(&log, nil)))
 		explained := strings.Contains(log.String(), "does not apply") || strings.Contains(log.String(), "specifies the cluster")
 		if err != nil || got != want || explained == want {
 			t.Errorf("%q: %t, %v, log %q", properties, got, err, log.String())
@@ -57,7 +57,7 @@ func TestInitRefusesToAbandonData(t *testing.T) {
 		s.Init, s.DefaultLogDir = true, byDefault
 		c, err := s.Load()
 		if err == nil {
-			_, err = s.MayInit(&c, slog.New(slog.DiscardHandler))
+			_, err = s.PrepareInit(&c, slog.New(slog.DiscardHandler))
 		}
 		if err == nil || !strings.HasSuffix(err.Error(), "set log.dirs="+used) {
 			t.Errorf("%s: %v", logDirs, err)
@@ -83,7 +83,7 @@ func TestDefaultLogDirYieldsToEverySource(t *testing.T) {
 func TestLoneContainerAdvertisesLocalhost(t *testing.T) {
 	const generated = "3f4e8a1b9c0d"
 	for _, c := range []struct {
-		init, upgraded       bool
+		init, ranV010        bool
 		join, hostname, want string
 	}{
 		{true, false, "", generated, "localhost"},
@@ -92,8 +92,8 @@ func TestLoneContainerAdvertisesLocalhost(t *testing.T) {
 		{true, true, "", generated, generated},
 		{false, false, "", generated, generated},
 	} {
-		g := gathered{init: c.init, values: map[string]string{"barnabas.join": c.join}}
-		if got := g.defaultHost(c.hostname, c.upgraded); got != c.want {
+		rc := rawConfig{initFlag: c.init, values: map[string]string{"barnabas.join": c.join}}
+		if got := rc.defaultHost(c.hostname, c.ranV010); got != c.want {
 			t.Errorf("%+v: %s", c, got)
 		}
 	}

@@ -16,15 +16,15 @@ import (
 // programs may share the file, so a fault stops the node only if it needs that part.
 
 // readJAAS returns nil if no JAAS file is configured.
-func (g *gathered) readJAAS() (javaconf.JAAS, []javaconf.JAASFault) {
-	file := g.get(javaconf.JAASProperty)
+func (rc *rawConfig) readJAAS() (javaconf.JAAS, []javaconf.JAASFault) {
+	file := rc.get(javaconf.JAASProperty)
 	if file == "" {
 		return nil, nil
 	}
-	jaas, faults := javaconf.ReadJAAS(file, g.system)
+	jaas, faults := javaconf.ReadJAAS(file, rc.system)
 	for _, modules := range jaas {
 		for i, module := range modules {
-			modules[i] = g.takeover.JVM.AbsoluteLogin(module)
+			modules[i] = rc.takeover.JVM.AbsoluteLogin(module)
 		}
 	}
 	return jaas, faults
@@ -34,47 +34,47 @@ func (g *gathered) readJAAS() (javaconf.JAAS, []javaconf.JAASFault) {
 var nodeSection = lazyregexp.New(`^((.+\.)?KafkaServer|Server|Client|)$`)
 
 // loadJAAS is readJAAS without the faults in the sections of other programs.
-func (g *gathered) loadJAAS() (javaconf.JAAS, []javaconf.JAASFault) {
-	jaas, faults := g.readJAAS()
+func (rc *rawConfig) loadJAAS() (javaconf.JAAS, []javaconf.JAASFault) {
+	jaas, faults := rc.readJAAS()
 	ofOtherProgram := func(f javaconf.JAASFault) bool { return !nodeSection.MatchString(f.Section) }
 	return jaas, slices.DeleteFunc(faults, ofOtherProgram)
 }
 
 // checkJAASFaults returns the first fault in a part of the file that the node uses. If there is none, the
 // faults are only a warning. c is the configuration without the faulty parts.
-func (g *gathered) checkJAASFaults(c config.Config, faults []javaconf.JAASFault) error {
+func (rc *rawConfig) checkJAASFaults(c config.Config, faults []javaconf.JAASFault) error {
 	if len(faults) == 0 {
 		return nil
 	}
 	for _, f := range faults {
-		if g.needs(c, f) {
-			return fmt.Errorf("%s: %w", javaconf.JAASProperty, g.jaasError(f))
+		if rc.needs(c, f) {
+			return fmt.Errorf("%s: %w", javaconf.JAASProperty, rc.jaasError(f))
 		}
 	}
 	last := faults[len(faults)-1]
 	if last.Section == "" {
-		g.note(javaconf.JAASProperty, "any ZooKeeper users in the file cannot authenticate: "+last.Err.Error())
+		rc.note(javaconf.JAASProperty, "any ZooKeeper users in the file cannot authenticate: "+last.Err.Error())
 	} else {
-		g.note(javaconf.JAASProperty, "a part that this node does not use is left out: "+last.Err.Error())
+		rc.note(javaconf.JAASProperty, "a part that this node does not use is left out: "+last.Err.Error())
 	}
 	return nil
 }
 
 // withJAASFaults adds the first fault of each section to the error of an invalid configuration. Only a valid
 // configuration shows which parts of the file the node uses, so any of them may be the cause, or none.
-func (g *gathered) withJAASFaults(err error, faults []javaconf.JAASFault) error {
+func (rc *rawConfig) withJAASFaults(err error, faults []javaconf.JAASFault) error {
 	reported := map[string]bool{}
 	for _, f := range faults {
 		if !reported[f.Section] {
 			reported[f.Section] = true
-			err = fmt.Errorf("%w\n%s also has a part that was left out: %w", err, javaconf.JAASProperty, g.jaasError(f))
+			err = fmt.Errorf("%w\n%s also has a part that was left out: %w", err, javaconf.JAASProperty, rc.jaasError(f))
 		}
 	}
 	return err
 }
 
-func (g *gathered) jaasError(f javaconf.JAASFault) error {
-	if g.get(javaconf.JAASProperty) == g.takeover.JAAS {
+func (rc *rawConfig) jaasError(f javaconf.JAASFault) error {
+	if rc.get(javaconf.JAASProperty) == rc.takeover.JAAS {
 		return fmt.Errorf("%w. The migration took this file over from the JVM: "+
 			"repair it, or set this key in the configuration to another file or to an empty value", f.Err)
 	}
@@ -85,7 +85,7 @@ func (g *gathered) jaasError(f javaconf.JAASFault) error {
 var serverOption = lazyregexp.New(`^(user_.*|principal|keyTab|ssl\.truststore\..*)$`)
 
 // needs reports whether the part of the JAAS file that has a fault could change the configuration c.
-func (g *gathered) needs(c config.Config, f javaconf.JAASFault) bool {
+func (rc *rawConfig) needs(c config.Config, f javaconf.JAASFault) bool {
 	hasSASLListener := slices.ContainsFunc(c.Listeners, func(l config.Listener) bool { return l.SASL != nil })
 	guardsZnodes := c.ZooKeeperSetACL || c.ZooKeeperRequireSASL
 	inCredentials := f.Option == "username" || f.Option == "password"
@@ -94,7 +94,7 @@ func (g *gathered) needs(c config.Config, f javaconf.JAASFault) bool {
 	case f.Section == "" && errors.Is(f.Err, textfile.ErrEncoding): // the file is there, so its users may be in use
 		return true
 	case f.Section == "": // a node that restricts no access outlives an inherited file
-		return !g.inheritedJAAS || hasSASLListener || guardsZnodes
+		return !rc.inheritedJAAS || hasSASLListener || guardsZnodes
 	case f.Section == "Client" && inCredentials: // a migration authenticates with them
 		return true
 	case f.Section == "Client": // it names the owner of Kafka's znodes
@@ -102,7 +102,7 @@ func (g *gathered) needs(c config.Config, f javaconf.JAASFault) bool {
 	case f.Option != "" && !serverOption.MatchString(f.Option):
 		return false
 	case f.Section == "Server":
-		_, overridden := g.values["zookeeper.sasl.jaas.config"]
+		_, overridden := rc.values["zookeeper.sasl.jaas.config"]
 		return c.ZooKeeperListen != "" && !overridden
 	}
 	return slices.ContainsFunc(c.Listeners, func(l config.Listener) bool {

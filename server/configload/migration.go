@@ -11,23 +11,27 @@ import (
 	"github.com/barnabas-mq/barnabas/transfer/migrate/takeover"
 )
 
+// This file loads configurations for `barnabas migrate`, which replaces a Kafka or ZooKeeper server with a node that
+// adopts its data. A migrate.Site is the migration's state on this machine, and derives the node's settings from the
+// server's. A takeover.State is what the server's process adds to its file: overrides, system properties and JAAS.
+
 // LoadAdopted returns the configuration that the node will have once it is migrated.
 func (s Sources) LoadAdopted() (config.Config, error) {
-	g, err := s.merge()
+	rc, err := s.merge()
 	if err != nil {
 		return config.Config{}, err
 	}
-	return g.parseAdopted()
+	return rc.parseAdopted()
 }
 
-func (g *gathered) parseAdopted() (config.Config, error) {
-	err := cmp.Or(g.siteErr, g.readZooCfg())
+func (rc *rawConfig) parseAdopted() (config.Config, error) {
+	err := cmp.Or(rc.migrationErr, rc.readZooCfg())
 	if err != nil {
 		return config.Config{}, err
 	}
-	g.site.Derive(g.values)
-	g.adopted = true
-	return g.parse()
+	rc.migration.Derive(rc.values)
+	rc.migratedFromKafka = true
+	return rc.parse()
 }
 
 // loadAdoptedWith is LoadAdopted with a state that may not be stored yet. It reads the files again,
@@ -37,21 +41,21 @@ func (s Sources) loadAdoptedWith(t takeover.State) (config.Config, error) {
 	if err != nil {
 		return config.Config{}, err
 	}
-	g, err := s.mergeWith(file, t)
+	rc, err := s.mergeWith(file, t)
 	if err != nil {
 		return config.Config{}, err
 	}
-	return g.parseAdopted()
+	return rc.parseAdopted()
 }
 
 // loadHypothetical is migrate.Origin.NodeConfig.
 func (s Sources) loadHypothetical(file map[string]string, t takeover.State, prepare func(*migrate.Site)) (config.Config, error) {
-	g, err := s.mergeWith(&gathered{values: file}, t)
+	rc, err := s.mergeWith(&rawConfig{values: file}, t)
 	if err != nil {
 		return config.Config{}, err
 	}
-	prepare(g.site)
-	return g.parseAdopted()
+	prepare(rc.migration)
+	return rc.parseAdopted()
 }
 
 // MigrationHost describes the Kafka broker to migrate, and returns the client properties with which
@@ -63,51 +67,51 @@ func (s Sources) MigrationHost(options migrate.Options, asNode bool, _ io.Writer
 		return nil, nil, err
 	}
 	h := &migrate.Host{Options: options, File: s.File, Properties: map[string]string{}}
-	var g *gathered
+	var rc *rawConfig
 	if asNode {
-		g, err = s.mergeStored(file, plain)
+		rc, err = s.mergeStored(file, plain)
 	} else {
-		g, h.Origin.Sighting, err = s.mergeRunning(file, plain, options.Overrides)
+		rc, h.Origin.Sighting, err = s.mergeRunning(file, plain, options.Overrides)
 	}
 	if err == nil {
-		err = g.checkGarbledDirs()
+		err = rc.checkGarbledDirs()
 	}
 	if err != nil {
 		return nil, nil, err
 	}
-	h.Site = g.site
+	h.Site = rc.migration
 	h.Origin.FileValues = file.values
-	h.Origin.Takeover = g.takeover
+	h.Origin.Takeover = rc.takeover
 	h.Origin.TranslateZooCfg = translateZooEntries
 	h.Origin.NodeConfig = s.loadHypothetical
-	h.AdoptedConfig = func() (config.Config, error) { return s.loadAdoptedWith(g.takeover) }
-	for key := range g.values {
-		h.Properties[key] = g.get(key)
+	h.AdoptedConfig = func() (config.Config, error) { return s.loadAdoptedWith(rc.takeover) }
+	for key := range rc.values {
+		h.Properties[key] = rc.get(key)
 	}
-	if h.ConfigError = g.readZooCfg(); h.ConfigError == nil {
+	if h.ConfigError = rc.readZooCfg(); h.ConfigError == nil {
 		if asNode {
-			_, _ = g.site.Configure(g.values) // fails in the phases that do not need the node's settings
+			_, _ = rc.migration.Configure(rc.values) // fails in the phases that do not need the node's settings
 		}
-		h.Config, h.ConfigError = g.parse()
+		h.Config, h.ConfigError = rc.parse()
 	}
-	return h, g.zooKeeperClient(), nil
+	return h, rc.zooKeeperClient(), nil
 }
 
 // zooKeeperClient returns the client properties with which Kafka connects to ZooKeeper.
-func (g *gathered) zooKeeperClient() map[string]string {
+func (rc *rawConfig) zooKeeperClient() map[string]string {
 	settings := map[string]string{"security.protocol": "PLAINTEXT"}
-	if strings.EqualFold(g.get("zookeeper.ssl.client.enable"), "true") {
+	if strings.EqualFold(rc.get("zookeeper.ssl.client.enable"), "true") {
 		settings["security.protocol"] = "SSL"
-		for key := range g.values {
+		for key := range rc.values {
 			if name, ok := strings.CutPrefix(key, "zookeeper.ssl."); ok {
-				settings["ssl."+name] = g.get(key)
+				settings["ssl."+name] = rc.get(key)
 			}
 		}
 	}
-	jaas, _ := g.readJAAS() // an error is reported with the configuration
-	section := cmp.Or(g.system["zookeeper.sasl.clientconfig"], "Client")
+	jaas, _ := rc.readJAAS() // an error is reported with the configuration
+	section := cmp.Or(rc.system["zookeeper.sasl.clientconfig"], "Client")
 	options, _ := javaconf.Options(strings.Join(jaas[section], " "))
-	if options["username"] != "" && !strings.EqualFold(g.system["zookeeper.sasl.client"], "false") {
+	if options["username"] != "" && !strings.EqualFold(rc.system["zookeeper.sasl.client"], "false") {
 		settings["security.protocol"] = "SASL_" + settings["security.protocol"]
 		settings["sasl.mechanism"], settings["sasl.username"], settings["sasl.password"] = "PLAIN", options["username"], options["password"]
 	}

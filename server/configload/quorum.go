@@ -22,8 +22,8 @@ import (
 // (package membership).
 //
 // In this file, a controller is a node of the KRaft quorum, and the founder is the only one of its quorum.
-// The receiver g holds the merged, unvalidated settings, and g.dir the identity stored in the data directory.
-// g.dir.Directory is empty if the directory is new.
+// The receiver rc holds the merged, unvalidated settings, and rc.dirInfo the identity stored in the data directory.
+// rc.dirInfo.Directory is empty if the directory is new.
 
 const (
 	votersKey    = "controller.quorum.voters"
@@ -42,9 +42,9 @@ type quorum struct {
 }
 
 // quorumKey returns the key that describes a KRaft quorum, or "".
-func (g *gathered) quorumKey() string {
+func (rc *rawConfig) quorumKey() string {
 	for _, key := range []string{votersKey, bootstrapKey} {
-		if len(g.items(key)) > 0 {
+		if len(rc.items(key)) > 0 {
 			return key
 		}
 	}
@@ -53,21 +53,21 @@ func (g *gathered) quorumKey() string {
 
 // overridesQuorum reports whether barnabas's own keys replace the KRaft setting. Adding
 // barnabas.join to a node that was created from that setting must not move its cluster port.
-func (g *gathered) overridesQuorum() bool {
-	createdFromQuorum := strings.HasPrefix(string(g.dir.Directory), derivedPrefix)
-	return g.get("barnabas.voters") != "" || g.get("barnabas.join") != "" && !createdFromQuorum
+func (rc *rawConfig) overridesQuorum() bool {
+	createdFromQuorum := strings.HasPrefix(string(rc.dirInfo.Directory), derivedPrefix)
+	return rc.get("barnabas.voters") != "" || rc.get("barnabas.join") != "" && !createdFromQuorum
 }
 
 // isControllerListener reports whether an entry that starts with NAME: belongs to a controller listener.
-func (g *gathered) isControllerListener(entry string) bool {
+func (rc *rawConfig) isControllerListener(entry string) bool {
 	name, _, _ := strings.Cut(entry, ":")
-	return slices.ContainsFunc(g.items("controller.listener.names"), func(n string) bool { return strings.EqualFold(n, name) })
+	return slices.ContainsFunc(rc.items("controller.listener.names"), func(n string) bool { return strings.EqualFold(n, name) })
 }
 
 // ofController returns the controller listener's address or protocol from a list setting, or "".
-func (g *gathered) ofController(key string) string {
-	for _, entry := range g.items(key) {
-		if g.isControllerListener(entry) {
+func (rc *rawConfig) ofController(key string) string {
+	for _, entry := range rc.items(key) {
+		if rc.isControllerListener(entry) {
 			_, value, _ := strings.Cut(entry, ":")
 			return strings.TrimSpace(strings.TrimPrefix(value, "//"))
 		}
@@ -76,11 +76,11 @@ func (g *gathered) ofController(key string) string {
 }
 
 // isOwnController reports whether host:port is this node's controller listener.
-func (g *gathered) isOwnController(c config.Config, host, port string) bool {
-	if net.JoinHostPort(host, port) == g.ofController("advertised.listeners") {
+func (rc *rawConfig) isOwnController(c config.Config, host, port string) bool {
+	if net.JoinHostPort(host, port) == rc.ofController("advertised.listeners") {
 		return true
 	}
-	boundHost, boundPort, err := net.SplitHostPort(g.ofController("listeners"))
+	boundHost, boundPort, err := net.SplitHostPort(rc.ofController("listeners"))
 	if err != nil || port != boundPort {
 		return false
 	}
@@ -92,13 +92,13 @@ func (g *gathered) isOwnController(c config.Config, host, port string) bool {
 		slices.ContainsFunc(c.Advertised, func(l config.Listener) bool { return l.Host == host })
 }
 
-func (g *gathered) parseQuorum(c config.Config) (quorum, error) {
-	key := g.quorumKey()
+func (rc *rawConfig) parseQuorum(c config.Config) (quorum, error) {
+	key := rc.quorumKey()
 	q := quorum{self: -1}
 	if key == votersKey && c.NodeID == id.NoBroker {
 		return q, fmt.Errorf("%s needs node.id", key)
 	}
-	for i, entry := range slices.Sorted(slices.Values(g.items(key))) { // the same order on all nodes
+	for i, entry := range slices.Sorted(slices.Values(rc.items(key))) { // the same order on all nodes
 		name := digest(entry) // an entry of bootstrapKey has no node ID
 		addr := entry
 		own := false // the entry is this node
@@ -114,7 +114,7 @@ func (g *gathered) parseQuorum(c config.Config) (quorum, error) {
 		if _, badPort := strconv.ParseUint(port, 10, 16); err != nil || badPort != nil {
 			return q, fmt.Errorf("%s: %q does not end in host:port", key, entry)
 		}
-		own = own || key == bootstrapKey && g.isOwnController(c, host, port)
+		own = own || key == bootstrapKey && rc.isOwnController(c, host, port)
 		v := config.Voter{Directory: id.DirectoryID(derivedPrefix + name), Address: addr}
 		repeatsSelf := own && q.self >= 0
 		conflicts := func(o config.Voter) bool { return o.Directory == v.Directory || o.Address == addr }
@@ -157,11 +157,11 @@ func (q quorum) clusterID(environ []string) string {
 //   - Any other founder keeps its directory ID, or gets a random one.
 //   - One of several controllers is new, or has the ID derived from its entry: it is an initial voter.
 //   - A broker, or a controller with another ID, joins through the other controllers.
-func (g *gathered) applyQuorum(c *config.Config, environ []string) (founder bool, err error) {
-	key := g.quorumKey()
-	q, err := g.parseQuorum(*c)
+func (rc *rawConfig) applyQuorum(c *config.Config, environ []string) (founder bool, err error) {
+	key := rc.quorumKey()
+	q, err := rc.parseQuorum(*c)
 	founder = err == nil && len(q.voters) == 1 && q.self == 0
-	dir := cmp.Or(g.dir.Directory, c.DirectoryID)
+	dir := cmp.Or(rc.dirInfo.Directory, c.DirectoryID)
 	hasOwnIdentity := dir != "" && !strings.HasPrefix(string(dir), derivedPrefix)
 	if hasOwnIdentity {
 		// The setting does not apply, so an error in it must not stop the node. founder is then false, which
@@ -172,13 +172,13 @@ func (g *gathered) applyQuorum(c *config.Config, environ []string) (founder bool
 		return false, err
 	}
 	c.Notes = slices.DeleteFunc(c.Notes, func(n config.Note) bool { return n.Key == key })
-	isNew := g.dir.Directory == ""
+	isNew := rc.dirInfo.Directory == ""
 	if founder && isNew && !c.ControllerOnly && c.Secret == "" {
 		return true, nil // nothing suggests other nodes, so it issues certificates as usual
 	}
 	cannotAuthenticate := c.Secret == "" && c.Certificate == "" && c.Token == ""
 	if cannotAuthenticate && isNew {
-		if protocol := g.securedProtocol(*c); protocol != "" {
+		if protocol := rc.securedProtocol(*c); protocol != "" {
 			return false, fmt.Errorf("%s: the nodes are configured to communicate over %s, but their cluster ports would be unauthenticated: "+
 				"set barnabas.cluster.secret (BARNABAS_CLUSTER_SECRET) to the same output of `openssl rand -hex 16` on every node before its first start",
 				key, protocol)
@@ -190,11 +190,11 @@ func (g *gathered) applyQuorum(c *config.Config, environ []string) (founder bool
 			})
 		}
 	}
-	g.placeClusterPort(c, q)
+	rc.placeClusterPort(c, q)
 	// A sole controller has nobody to ask whether it lost its data, so its IDs must never repeat.
-	c.DirectoryID = cmp.Or(g.dir.Directory, id.DirectoryID(derivedPrefix+rand.Text()))
+	c.DirectoryID = cmp.Or(rc.dirInfo.Directory, id.DirectoryID(derivedPrefix+rand.Text()))
 	if len(q.voters) > 1 {
-		c.ClusterID = cmp.Or(c.ClusterID, g.dir.ClusterID, q.clusterID(environ))
+		c.ClusterID = cmp.Or(c.ClusterID, rc.dirInfo.ClusterID, q.clusterID(environ))
 		c.Notes = slices.DeleteFunc(c.Notes, func(n config.Note) bool {
 			return n.Key == "KAFKA_CLUSTER_ID" || n.Key == "KAFKA_KRAFT_CLUSTER_ID"
 		})
@@ -202,7 +202,7 @@ func (g *gathered) applyQuorum(c *config.Config, environ []string) (founder bool
 	switch {
 	case founder:
 		c.InitWithoutCertificates = c.ControllerOnly // the brokers have no join token
-	case q.self >= 0 && (isNew || g.dir.Directory == q.voters[q.self].Directory):
+	case q.self >= 0 && (isNew || rc.dirInfo.Directory == q.voters[q.self].Directory):
 		c.DirectoryID = q.voters[q.self].Directory
 		c.Voters = q.voters
 	default: // a broker, or the replacement of a controller
@@ -221,10 +221,10 @@ func interBroker(c config.Config, listeners []config.Listener) config.Listener {
 }
 
 // securedProtocol returns the protocol with which Kafka would protect traffic between nodes, or "".
-func (g *gathered) securedProtocol(c config.Config) string {
+func (rc *rawConfig) securedProtocol(c config.Config) string {
 	for _, protocol := range []string{
-		g.ofController("listener.security.protocol.map"),
-		g.get("security.inter.broker.protocol"),
+		rc.ofController("listener.security.protocol.map"),
+		rc.get("security.inter.broker.protocol"),
 		interBroker(c, c.Listeners).Protocol,
 	} {
 		if protocol != "" && !strings.EqualFold(protocol, "PLAINTEXT") {
@@ -241,8 +241,8 @@ func (g *gathered) securedProtocol(c config.Config) string {
 // The bound address is the first of: cluster.listener, the controller listener, the inter-broker listener's
 // host. The advertised one is the first of: cluster.advertised.listener, the node's entry in the quorum, what
 // follows from cluster.listener, the controller listener, the inter-broker listener's advertised host.
-func (g *gathered) placeClusterPort(c *config.Config, q quorum) {
-	if g.get("inter.broker.listener.name") == "" &&
+func (rc *rawConfig) placeClusterPort(c *config.Config, q quorum) {
+	if rc.get("inter.broker.listener.name") == "" &&
 		slices.ContainsFunc(c.Advertised, func(l config.Listener) bool { return l.Name == "PLAINTEXT" }) {
 		c.InterBrokerListener = "PLAINTEXT" // Kafka's default
 	}
@@ -253,18 +253,18 @@ func (g *gathered) placeClusterPort(c *config.Config, q quorum) {
 		_, port, _ = net.SplitHostPort(advertised)
 	}
 	bound := net.JoinHostPort(interBroker(*c, c.Listeners).Host, port)
-	if host, controllerPort, err := net.SplitHostPort(g.ofController("listeners")); err == nil {
+	if host, controllerPort, err := net.SplitHostPort(rc.ofController("listeners")); err == nil {
 		bound = net.JoinHostPort(host, controllerPort)
 		if q.self < 0 { // a controller that joins later
 			if host == "" || net.ParseIP(host).IsUnspecified() {
 				host, _ = os.Hostname()
 			}
-			advertised = cmp.Or(g.ofController("advertised.listeners"), net.JoinHostPort(host, controllerPort))
+			advertised = cmp.Or(rc.ofController("advertised.listeners"), net.JoinHostPort(host, controllerPort))
 		}
 	}
-	if g.get("cluster.listener") == "" {
+	if rc.get("cluster.listener") == "" {
 		_, boundPort, _ := net.SplitHostPort(bound)
-		if g.get("cluster.port") != "" && g.get("cluster.port") != boundPort {
+		if rc.get("cluster.port") != "" && rc.get("cluster.port") != boundPort {
 			c.Notes = append(c.Notes, config.Note{Key: "cluster.port", Why: "has no effect: the cluster port is the controller's, " + boundPort})
 		}
 		c.ClusterListen = bound
@@ -272,5 +272,5 @@ func (g *gathered) placeClusterPort(c *config.Config, q quorum) {
 	} else if q.self < 0 {
 		return // the advertised address follows cluster.listener
 	}
-	c.ClusterAdvertise = cmp.Or(g.get("cluster.advertised.listener"), advertised)
+	c.ClusterAdvertise = cmp.Or(rc.get("cluster.advertised.listener"), advertised)
 }

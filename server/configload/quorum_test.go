@@ -21,7 +21,7 @@ func plan(t *testing.T, variables, meta string) string {
 	}
 	c, err := s.Load()
 	if err == nil {
-		c.Init, err = s.MayInit(&c, slog.New(slog.DiscardHandler))
+		c.Init, err = s.PrepareInit(&c, slog.New(slog.DiscardHandler))
 	}
 	if err != nil {
 		return err.Error()

@@ -17,11 +17,11 @@ import (
 // strictKey is the operator's confirmation that the configuration applies as it is written.
 const strictKey = "barnabas.config.strict"
 
-// checkUpgrade fails if g may not be the configuration with which a data directory of version 0.1.0 has run.
-func (s Sources) checkUpgrade(g *gathered) error {
-	exists, upgraded := node.InspectDataDir(g.dataDir())
-	fromLaterVersion := exists && !upgraded
-	if g.strict() || g.adopted || fromLaterVersion {
+// checkUpgrade fails if rc may not be the configuration with which a data directory of version 0.1.0 has run.
+func (s Sources) checkUpgrade(rc *rawConfig) error {
+	exists, ranV010 := node.InspectDataDir(rc.dataDir())
+	fromLaterVersion := exists && !ranV010
+	if rc.strict() || rc.migratedFromKafka || fromLaterVersion {
 		return nil
 	}
 	own := s
@@ -33,7 +33,7 @@ func (s Sources) checkUpgrade(g *gathered) error {
 	own.applyDefaults(before)
 	if _, ranWithoutVariables := node.InspectDataDir(before.dataDir()); ranWithoutVariables {
 		for _, v := range before.kafkaVariables(s.Environ) {
-			if v.recognized && before.values[v.key] != g.values[v.key] {
+			if v.recognized && before.values[v.key] != rc.values[v.key] {
 				return fmt.Errorf("the data directory %s is from version 0.1.0, and has run without the environment variable %s: "+
 					"unset it, or set %s=true to apply it", before.dataDir(), v.name, strictKey)
 			}
@@ -45,7 +45,7 @@ func (s Sources) checkUpgrade(g *gathered) error {
 	for _, dir := range []string{s.DefaultLogDir, config.DefaultDataDir} {
 		if _, abandoned := node.InspectDataDir(dir); abandoned {
 			return fmt.Errorf("log.dirs is %s, which has no data, but version 0.1.0 has stored a node's data in %s: "+
-				"move the data, set log.dirs=%[2]s, or set %s=true to start a new node", g.dataDir(), dir, strictKey)
+				"move the data, set log.dirs=%[2]s, or set %s=true to start a new node", rc.dataDir(), dir, strictKey)
 		}
 	}
 	return nil

@@ -45,41 +45,41 @@ func (z zooCfg) take(key string) string {
 
 // readZooCfg translates the keys of ZooKeeper, in the main file and in zookeeper.config.file.
 // Broker keys take precedence.
-func (g *gathered) readZooCfg() error {
-	if cmp.Or(g.values["clientport"], g.values["ticktime"], g.values["datadir"]) != "" {
-		if err := g.translateZooCfg(g.values); err != nil {
+func (rc *rawConfig) readZooCfg() error {
+	if cmp.Or(rc.values["clientport"], rc.values["ticktime"], rc.values["datadir"]) != "" {
+		if err := rc.translateZooCfg(rc.values); err != nil {
 			return fmt.Errorf("zoo.cfg: %w", err)
 		}
-		g.note("zookeeper.config.file", "the configuration file is a zoo.cfg, which configures only the ZooKeeper port; "+
+		rc.note("zookeeper.config.file", "the configuration file is a zoo.cfg, which configures only the ZooKeeper port; "+
 			"name it with this key in a server.properties. Read: "+
-			strings.Join(g.fromZooCfg, ", "))
+			strings.Join(rc.fromZooCfg, ", "))
 	}
-	file := g.get("zookeeper.config.file")
+	file := rc.get("zookeeper.config.file")
 	if file == "" {
 		return nil
 	}
-	zoo := &gathered{values: map[string]string{}}
+	zoo := &rawConfig{values: map[string]string{}}
 	if err := zoo.readFile(file); err != nil {
 		return fmt.Errorf("zookeeper.config.file: %w", err)
 	}
-	if err := g.translateZooCfg(zoo.values); err != nil {
+	if err := rc.translateZooCfg(zoo.values); err != nil {
 		return fmt.Errorf("%s: %w", file, err)
 	}
-	g.notes = append(g.notes, zoo.notes...)
-	g.noteUntranslated(zoo.values)
+	rc.notes = append(rc.notes, zoo.notes...)
+	rc.noteUntranslated(zoo.values)
 	return nil
 }
 
-func (g *gathered) noteUntranslated(z zooCfg) {
+func (rc *rawConfig) noteUntranslated(z zooCfg) {
 	for _, key := range slices.Sorted(maps.Keys(z)) {
-		g.note(key, "this key of zoo.cfg has no equivalent and is ignored")
+		rc.note(key, "this key of zoo.cfg has no equivalent and is ignored")
 	}
 }
 
-func (g *gathered) translateZooCfg(z zooCfg) error {
+func (rc *rawConfig) translateZooCfg(z zooCfg) error {
 	set := func(from, key, value string) {
-		if _, given := g.values[key]; !given && value != "" && value != "-1" { // -1 selects ZooKeeper's default
-			g.values[key], g.fromZooCfg = value, append(g.fromZooCfg, from+" as "+key)
+		if _, given := rc.values[key]; !given && value != "" && value != "-1" { // -1 selects ZooKeeper's default
+			rc.values[key], rc.fromZooCfg = value, append(rc.fromZooCfg, from+" as "+key)
 		}
 	}
 	if z.take("secureClientPort") != "" {
@@ -103,18 +103,18 @@ func (g *gathered) translateZooCfg(z zooCfg) error {
 		set("2 x tickTime", zooMinSession, fmt.Sprint(2*tick))
 		set("20 x tickTime", zooMaxSession, fmt.Sprint(20*tick))
 	}
-	if host, port := z.take("clientPortAddress"), cmp.Or(g.get("zookeeper.port"), "2181"); host != "" && port != "-1" {
+	if host, port := z.take("clientPortAddress"), cmp.Or(rc.get("zookeeper.port"), "2181"); host != "" && port != "-1" {
 		set("clientPortAddress", "zookeeper.listener", net.JoinHostPort(strings.Trim(host, "[]"), port))
-		delete(g.values, "zookeeper.port")
+		delete(rc.values, "zookeeper.port")
 	}
 	for _, key := range slices.Sorted(maps.Keys(z)) {
 		switch {
 		case ensembleKey.MatchString(key):
 			delete(z, key)
-			g.note(key, "this key of zoo.cfg is ignored: znodes are replicated by Raft and stored in log.dirs")
+			rc.note(key, "this key of zoo.cfg is ignored: znodes are replicated by Raft and stored in log.dirs")
 		case key == "requireclientauthscheme":
 			delete(z, key)
-			g.note(key, "is ignored, as by Apache ZooKeeper: to require SASL, set sessionRequireClientSASLAuth=true")
+			rc.note(key, "is ignored, as by Apache ZooKeeper: to require SASL, set sessionRequireClientSASLAuth=true")
 		case strings.HasPrefix(key, "authprovider."):
 			if class := z.take(key); !builtInZooScheme.MatchString(class) {
 				return fmt.Errorf("%s: %s is not supported: move its clients to the sasl, x509, digest or ip scheme, then remove this key", key, class)

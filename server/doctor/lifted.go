@@ -10,6 +10,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// A mirror copies topics from another cluster, and a promotion makes such a copy an ordinary topic. Topic.LiftedLimits
+// names the retention settings that were left unlimited, because the mirror could not read the source's.
+
 // liftedLimits reports the topics that have had no retention limit since their promotion.
 func (a *advice) liftedLimits() {
 	var growing []string

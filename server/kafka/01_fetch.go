@@ -21,9 +21,10 @@ import (
 // that must be read, package partition reads them or waits for records, delayFetch applies the gates, and
 // fetchSessions.end removes what the client already knows from the response.
 //
-// An idle partition is one of the session's in
-// which the consumer has reached the high watermark. It is missing from the request, and "joins" the fetch if
-// it changes.
+// An idle partition is one of the session's in which the consumer has reached the high watermark. It is missing
+// from the request, and "joins" the fetch if it changes. A gate delays records for a ZooKeeper-based consumer that
+// may be losing their partition (fetchdelay.go). A live reset moves the offsets of a running group, and watches
+// fetches to confirm that (liveresetfetches.go).
 
 // fetchNamed authorizes each topic, including those of the session, and again after a long poll.
 var fetchAPI = deduplicated(
@@ -104,7 +105,7 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 		results = h.deps.Partitions.Fetch(ctx, &fr)
 		names = appendJoined(req, names, fr.Items[listed:])
 		c.spent.disk, c.spent.parked = time.Since(begun)-fr.Waited, fr.Waited
-		watched = h.resets.record(c, h.deps.Views, fr.Items, results)
+		watched = h.liveResets.record(c, h.deps.Views, fr.Items, results)
 		c.spent.parked += h.delayFetch(ctx, c, &fr, results)
 	case refused > 0: // nothing is read, but the response must carry the denials
 	default: // the client is only closing its session
@@ -136,7 +137,7 @@ func (h *partitionHandlers) fetchOptions(c *call, req *kmsg.FetchRequest, inSess
 		MinBytes: int(max(req.MinBytes, 0)), MaxBytes: h.cfg.FetchMaxBytes, Isolation: partition.Isolation(req.IsolationLevel),
 	}
 	fr.Memory = &c.responseMemory
-	fr.Files = c.files
+	fr.Files = c.canSendfile
 	fr.Rack = req.Rack
 	fr.Listener = c.listener
 	fr.Cursor = c.fetchCursor
@@ -145,7 +146,7 @@ func (h *partitionHandlers) fetchOptions(c *call, req *kmsg.FetchRequest, inSess
 	}
 	fr.AnyReplica = req.ReplicaID == debuggingReplica || req.ReplicaState.ID == debuggingReplica // moved in v15
 	fr.EveryBatch = kafkaext.IsMirror(c.clientID)
-	if c.limited {
+	if c.hasQuotas {
 		fr.MaxBytes = h.throttle.maxFetchBytes(c, fr.MaxBytes)
 	}
 	if req.Version >= 3 {
@@ -306,4 +307,12 @@ func fetchedPartition(req *kmsg.FetchRequest, n int32, r *partition.FetchResult)
 		p.AbortedTransactions = aborted(r.Aborted)
 	}
 	return p
+}
+
+func aborted(in []partition.AbortedTransaction) []kmsg.FetchResponseTopicPartitionAbortedTransaction {
+	out := make([]kmsg.FetchResponseTopicPartitionAbortedTransaction, len(in)) // null means read_uncommitted
+	for i, t := range in {
+		out[i].ProducerID, out[i].FirstOffset = t.ProducerID, int64(t.First)
+	}
+	return out
 }

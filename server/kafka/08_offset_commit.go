@@ -13,7 +13,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/groupcoord"
 	"github.com/barnabas-mq/barnabas/internal/cluster/usage/topicuse"
-	"github.com/barnabas-mq/barnabas/internal/interop/javatext"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/author"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -53,7 +52,7 @@ const commitTimeout = 5 * time.Second
 // member ID. From v9, consumer group members send their epoch (KIP-848).
 func (h *groupHandlers) offsetCommit(ctx context.Context, c *call, req *kmsg.OffsetCommitRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
-	if c.resetStep != nil {
+	if c.resetStep != nil { // not a commit: a tagged field carries a step of a running group's reset (livereset.go)
 		h.liveReset(author.With(ctx, c), c, req.Group).AddTo(resp)
 		return resp
 	}
@@ -70,7 +69,7 @@ func (h *groupHandlers) offsetCommit(ctx context.Context, c *call, req *kmsg.Off
 		// that was written after this view.
 		cmd.From, cmd.Generation, cmd.NotSince = statepb.OffsetOrigin_ORIGIN_ZNODE, -1, int64(v.ZXID())
 	}
-	whole := h.refuseGroup(v, req.Group, req.Version)
+	groupCode := h.refuseGroup(v, req.Group, req.Version)
 	var taken []*int16 // codes of the items of cmd
 	for i := range req.Topics {
 		t := kmsg.NewOffsetCommitResponseTopic()
@@ -83,7 +82,7 @@ func (h *groupHandlers) offsetCommit(ctx context.Context, c *call, req *kmsg.Off
 				unknown = kerr.UnknownTopicID.Code
 			}
 		}
-		if whole == 0 {
+		if groupCode == 0 {
 			c.countForGroup(v, topicuse.GroupOffsets, req.Group, t.Topic, 0)
 		}
 		t.Partitions = make([]kmsg.OffsetCommitResponseTopicPartition, len(req.Topics[i].Partitions))
@@ -95,7 +94,7 @@ func (h *groupHandlers) offsetCommit(ctx context.Context, c *call, req *kmsg.Off
 		for j := range req.Topics[i].Partitions {
 			p, out := &req.Topics[i].Partitions[j], &t.Partitions[j]
 			out.Partition = p.Partition
-			out.ErrorCode = cmp.Or(whole, unknown)
+			out.ErrorCode = cmp.Or(groupCode, unknown)
 			if out.ErrorCode == 0 {
 				out.ErrorCode = refuseOffset(v, t.Topic, p)
 			}
@@ -107,8 +106,8 @@ func (h *groupHandlers) offsetCommit(ctx context.Context, c *call, req *kmsg.Off
 		resp.Topics = append(resp.Topics, t)
 	}
 	if len(cmd.Items) > 0 {
-		if c.isReset(v, cmd) {
-			ctx = author.With(ctx, c)
+		if c.detectReset(v, cmd) {
+			ctx = author.With(ctx, c) // puts the commit into the history of administrative changes
 		}
 		// The requester is the client that is charged for what the commit adds to the metadata.
 		h.commit(withRequester(ctx, c, req.Group), cmd, taken)
@@ -133,10 +132,6 @@ func (b *broker) unknownGroupCode(code int16, group string, hasGroupNotFound boo
 
 // committer returns the client identity recorded with committed offsets.
 func (c *call) committer() string { return state.ClientKey(text(c.clientID)) + "@" + c.host }
-
-// text replaces invalid UTF-8 with U+FFFD, as Java brokers do. The metadata accepts only valid
-// UTF-8.
-func text(s string) string { return javatext.Decode(s) }
 
 // utf16Len returns Java's String.length of s, or an upper bound if s is within maxOffsetMetadata
 // bytes.
@@ -207,17 +202,17 @@ func (h *groupHandlers) commit(ctx context.Context, cmd *statepb.CommitOffsets, 
 	} else {
 		r, err = h.deps.Groups.Commit(ctx, commitTimeout, cmd)
 	}
-	whole := commitCode(r, err)
+	groupCode := commitCode(r, err)
 	for i, code := range codes {
-		*code = whole
-		if whole == 0 && i < len(r.Parts) {
+		*code = groupCode
+		if groupCode == 0 && i < len(r.Parts) {
 			*code = commitCode(r.Parts[i], nil)
 		}
 	}
 }
 
-// refuseNew rejects the offsets that would grow the metadata when it is full, and returns the code
-// pointers of the remaining items. Existing offsets can still be updated.
+// refuseNew removes from cmd the offsets that would grow the metadata when it is full, and sets their error codes.
+// It returns the code pointers of the remaining items. Existing offsets can still be updated.
 func (h *groupHandlers) refuseNew(ctx context.Context, cmd *statepb.CommitOffsets, codes []*int16) (left []*int16) {
 	v := h.deps.Views.View()
 	only := func(items ...*statepb.OffsetItem) *statepb.Command {
@@ -225,7 +220,7 @@ func (h *groupHandlers) refuseNew(ctx context.Context, cmd *statepb.CommitOffset
 			Body: &statepb.Command_CommitOffsets{CommitOffsets: &statepb.CommitOffsets{Group: cmd.Group, Items: items}},
 		}
 	}
-	if h.full(ctx, v, only(cmd.Items...)) == "" {
+	if h.chargeMetadata(ctx, v, only(cmd.Items...)) == "" {
 		return codes
 	}
 	var items []*statepb.OffsetItem

@@ -89,6 +89,6 @@ func (h *partitionHandlers) trim(ctx context.Context, c *call, items []partition
 			trimmed.add(it.Topic, it.Partition, fmt.Sprint(before[i]), fmt.Sprint(after))
 		}
 	}
-	h.record(ctx, trimmed.as("trim")...)
+	h.recordChanges(ctx, trimmed.as("trim")...)
 	return results
 }

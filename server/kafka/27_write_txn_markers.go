@@ -132,7 +132,7 @@ func (h *transactionHandlers) abortHanging(
 				aborted.add(in[i].Topic, in[i].Partition, fmt.Sprint(wasOpen[i], " open"), fmt.Sprint(open, " open"))
 			}
 		}
-		h.record(ctx, aborted.as("abort hanging transactions")...)
+		h.recordChanges(ctx, aborted.as("abort hanging transactions")...)
 	}
 	return codes
 }

@@ -61,7 +61,7 @@ func (h *partitionHandlers) alterReplicaLogDirs(ctx context.Context, _ *call, re
 		c.ResourceType, c.Resource, c.Topic = state.AuditBroker, strconv.Itoa(int(h.cfg.ID)), c.Resource
 		changes = append(changes, c)
 	}
-	h.record(ctx, changes...)
+	h.recordChanges(ctx, changes...)
 	return resp
 }
 

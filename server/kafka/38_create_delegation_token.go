@@ -19,10 +19,10 @@ var createDelegationTokenAPI = register(38, 3, (*handlers).createDelegationToken
 	withPrincipal().
 	frames(transport.SmallFrame) // its contents are stored
 
-// Only a token for another owner needs an ACL. A client that may not have tokens at all (call.delegates)
+// Only a token for another owner needs an ACL. A client that may not have tokens at all (call.mayUseTokens)
 // passes, so that it gets the handler's error for that.
 var createDelegationTokenRule = wholeRequest(func(a *aclChecker, r *kmsg.CreateDelegationTokenRequest) int16 {
-	if owner := ownerOf(a.who.Principal, r); a.c.delegates && owner != a.who.Principal {
+	if owner := ownerOf(a.who.Principal, r); a.c.mayUseTokens && owner != a.who.Principal {
 		return a.refuses(permission{acl.CreateTokens, acl.User, owner})
 	}
 	return 0

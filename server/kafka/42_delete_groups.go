@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"context"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -54,62 +53,4 @@ func (h *groupHandlers) deleteGroup(ctx context.Context, cmd *statepb.DeleteGrou
 		return kerr.NonEmptyGroup.Code
 	}
 	return f
-}
-
-// doGroup executes a command on the group coordinator, and returns its result and error code.
-func (h *groupHandlers) doGroup(ctx context.Context, cmd *statepb.Command) (*statepb.Result, int16) {
-	r, err := h.doGroupCommand(ctx, cmd)
-	if f := resultFault(r, err); f != nil {
-		return r, f.code
-	}
-	return r, 0
-}
-
-func (h *groupHandlers) doGroupCommand(ctx context.Context, cmd *statepb.Command) (*statepb.Result, error) {
-	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
-	defer cancel()
-	return h.deps.Groups.Do(ctx, cmd)
-}
-
-// subscribed returns the topics that a group subscribes to. all is true if a subscription cannot be
-// parsed.
-func subscribed(v *state.View, g *state.Group) (topics map[string]bool, all bool) {
-	topics = map[string]bool{}
-	if g.Streams != nil && len(g.Members) > 0 {
-		for i := range g.Streams.Topology.Subtopologies {
-			for _, t := range g.Streams.Topology.Subtopologies[i].Reads() {
-				topics[t] = true
-			}
-		}
-		return topics, false
-	}
-	for _, m := range g.Members {
-		if m.Consumer != nil {
-			for _, t := range m.Consumer.Topics {
-				topics[t] = true
-			}
-			if m.Consumer.Regex == "" {
-				continue
-			}
-			for _, tp := range slices.Concat(m.Consumer.Target, m.Consumer.Assigned, m.Consumer.Revoking) { // by regex
-				if t, ok := v.TopicByID(tp.TopicID); ok {
-					topics[t.Name] = true
-				}
-			}
-			continue
-		}
-		for _, p := range m.Protocols {
-			if p.Name != g.Protocol {
-				continue
-			}
-			names, ok := p.SubscribedTopics()
-			if !ok {
-				return nil, true
-			}
-			for _, t := range names {
-				topics[t] = true
-			}
-		}
-	}
-	return topics, false
 }

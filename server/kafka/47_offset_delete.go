@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -148,4 +149,47 @@ func readByZnodes(v *state.View, group string, topics map[string]bool) {
 func hasOffset(v *state.View, group, topic string, p int32) bool {
 	_, ok := v.Offset(group, topic, p)
 	return ok
+}
+
+// subscribed returns the topics that a group subscribes to. all is true if a subscription cannot be
+// parsed.
+func subscribed(v *state.View, g *state.Group) (topics map[string]bool, all bool) {
+	topics = map[string]bool{}
+	if g.Streams != nil && len(g.Members) > 0 {
+		for i := range g.Streams.Topology.Subtopologies {
+			for _, t := range g.Streams.Topology.Subtopologies[i].Reads() {
+				topics[t] = true
+			}
+		}
+		return topics, false
+	}
+	for _, m := range g.Members {
+		if m.Consumer != nil {
+			for _, t := range m.Consumer.Topics {
+				topics[t] = true
+			}
+			if m.Consumer.Regex == "" {
+				continue
+			}
+			for _, tp := range slices.Concat(m.Consumer.Target, m.Consumer.Assigned, m.Consumer.Revoking) { // by regex
+				if t, ok := v.TopicByID(tp.TopicID); ok {
+					topics[t.Name] = true
+				}
+			}
+			continue
+		}
+		for _, p := range m.Protocols {
+			if p.Name != g.Protocol {
+				continue
+			}
+			names, ok := p.SubscribedTopics()
+			if !ok {
+				return nil, true
+			}
+			for _, t := range names {
+				topics[t] = true
+			}
+		}
+	}
+	return topics, false
 }

@@ -22,8 +22,8 @@ const (
 	quotaIP     = "ip"
 )
 
-// part returns the field of e for an entity type, or nil if the type is unknown.
-func part(e *quota.Entity, typ string) *string {
+// entityField returns the field of e for an entity type, or nil if the type is unknown.
+func entityField(e *quota.Entity, typ string) *string {
 	switch typ {
 	case quotaUser:
 		return &e.User
@@ -49,7 +49,7 @@ func (h *configHandlers) describeClientQuotas(_ context.Context, _ *call, req *k
 		}
 		out := kmsg.NewDescribeClientQuotasResponseEntry()
 		for _, typ := range []string{quotaClient, quotaIP, quotaUser} {
-			if name := part(&e, typ); *name != "" {
+			if name := entityField(&e, typ); *name != "" {
 				out.Entity = append(out.Entity, kmsg.DescribeClientQuotasResponseEntryEntity{Type: typ, Name: nameOrDefault(name)})
 			}
 		}
@@ -87,7 +87,7 @@ func checkQuotaFilter(req *kmsg.DescribeClientQuotasRequest) *fault {
 		switch {
 		case c.EntityType == "":
 			return faultOf(kerr.InvalidRequest, "the quota entity type must not be empty")
-		case part(&quota.Entity{}, c.EntityType) == nil:
+		case entityField(&quota.Entity{}, c.EntityType) == nil:
 			return faultOf(kerr.UnsupportedVersion, fmt.Sprintf("unsupported quota entity type %s", clip(c.EntityType)))
 		case seen[c.EntityType]:
 			return faultOf(kerr.InvalidRequest, fmt.Sprintf("duplicate entity type %s in the filter", c.EntityType))
@@ -111,7 +111,7 @@ func checkQuotaFilter(req *kmsg.DescribeClientQuotasRequest) *fault {
 // has no other component.
 func matches(req *kmsg.DescribeClientQuotasRequest, e quota.Entity) bool {
 	for _, c := range req.Components {
-		name := part(&e, c.EntityType)
+		name := entityField(&e, c.EntityType)
 		switch {
 		case *name == "",
 			c.MatchType == kmsg.QuotasMatchTypeExact && *name != quota.Named(*c.Match),

@@ -91,7 +91,7 @@ func (h *configHandlers) alterQuotas(
 // quotaEntity parses and validates the entity of a request entry.
 func quotaEntity(parts []kmsg.AlterClientQuotasRequestEntryEntity) (e quota.Entity, f *fault) {
 	for _, p := range parts {
-		to := part(&e, p.Type)
+		to := entityField(&e, p.Type)
 		switch {
 		case to == nil:
 			return e, faultOf(kerr.InvalidRequest, fmt.Sprintf("unsupported quota entity type %s", clip(p.Type)))

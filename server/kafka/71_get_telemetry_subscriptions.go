@@ -21,7 +21,7 @@ func (h *telemetryHandlers) getTelemetrySubscriptions(
 ) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.GetTelemetrySubscriptionsResponse)
 	who := telemetryClient(c, req.ClientInstanceID)
-	if reserved(who.Instance) {
+	if isReservedUUID(who.Instance) {
 		_, _ = rand.Read(who.Instance[:]) // never fails (crypto/rand)
 	}
 	h.mu.Lock()
@@ -46,8 +46,8 @@ func (h *telemetryHandlers) subscriptions() telemetry.Subscriptions {
 	return h.subs
 }
 
-// reserved reports whether id is one of Kafka's reserved UUIDs.
-func reserved(id telemetry.InstanceID) bool {
+// isReservedUUID reports whether id is one of Kafka's reserved UUIDs.
+func isReservedUUID(id telemetry.InstanceID) bool {
 	return id == telemetry.InstanceID{} || id == telemetry.InstanceID{15: 1}
 }
 

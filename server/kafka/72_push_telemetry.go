@@ -17,7 +17,7 @@ var pushTelemetryAPI = register(72, 0, (*handlers).pushTelemetry, unrestricted).
 // pushTelemetry accepts client metrics (KIP-714).
 func (h *telemetryHandlers) pushTelemetry(_ context.Context, c *call, req *kmsg.PushTelemetryRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.PushTelemetryResponse)
-	if reserved(req.ClientInstanceID) {
+	if isReservedUUID(req.ClientInstanceID) {
 		resp.ErrorCode = kerr.InvalidRequest.Code
 		return resp
 	}

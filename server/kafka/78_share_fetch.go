@@ -16,6 +16,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 )
 
+// A ShareFetch first advances the member's share session, which remembers its partitions (sharesession.go). A
+// shareRequest (shareacks.go) then applies the acknowledgements, and h.manager acquires records for the member.
+
 // The handler authorizes, because a session has more partitions than its request.
 var shareFetchAPI = deduplicated(
 	register(78, 2, (*handlers).shareFetch, checkedByHandler).from(1).frames(listFrames).withPrincipal(),
@@ -80,9 +83,9 @@ func (h *shareHandlers) shareFetch(ctx context.Context, c *call, req *kmsg.Share
 	resp.AcquisitionLockTimeoutMillis = int32(a.settings.Lock.Milliseconds())
 	builder := shareResponseBuilder{resp: resp, leaders: leaderHints{view: h.deps.Views.View(), self: h.cfg.ID, listener: c.listener}}
 	for i, f := range a.applyAcks(ctx) {
-		p := builder.of(a.acks[i].at)
+		p := builder.entry(a.acks[i].at)
 		p.AcknowledgeErrorCode, p.AcknowledgeErrorMessage = f.codeAndMessage()
-		builder.lead(a.acks[i].at, f, &p.CurrentLeader.LeaderID, &p.CurrentLeader.LeaderEpoch)
+		builder.hintLeader(a.acks[i].at, f, &p.CurrentLeader.LeaderID, &p.CurrentLeader.LeaderEpoch)
 	}
 	for _, p := range forgotten {
 		h.manager.Leave(share.Key{Group: a.who.group, Topic: p.topic, Partition: p.partition})
@@ -116,7 +119,7 @@ func (h *shareHandlers) shareRecords(
 		MinBytes: int(max(req.MinBytes, 1)), MaxBytes: min(h.cfg.FetchMaxBytes, int(req.MaxBytes)),
 		MaxWait: c.fetchWait(req.MaxWaitMillis),
 	}
-	if c.limited {
+	if c.hasQuotas {
 		fr.MaxBytes = h.throttle.maxFetchBytes(c, fr.MaxBytes)
 		fr.Rests = func() bool { return h.throttle.fetchThrottled(c) } // other connections may use up the quota while this one waits
 		if fr.Rests() {
@@ -126,7 +129,7 @@ func (h *shareHandlers) shareRecords(
 	asked := parts[:0]
 	for _, p := range parts {
 		if code := a.refusesTopic(p.topic); code != 0 {
-			builder.of(p).ErrorCode = code
+			builder.entry(p).ErrorCode = code
 			continue
 		}
 		asked = append(asked, p)
@@ -142,7 +145,7 @@ func (h *shareHandlers) shareRecords(
 	v := h.deps.Views.View()
 	for i, r := range results {
 		if code := cmp.Or(group, a.refusesTopic(asked[i].topic)); code != 0 {
-			builder.of(asked[i]).ErrorCode = code
+			builder.entry(asked[i]).ErrorCode = code
 			h.manager.Release(
 				share.Key{Group: a.who.group, Topic: asked[i].topic, Partition: asked[i].partition},
 				a.who.member,
@@ -155,10 +158,10 @@ func (h *shareHandlers) shareRecords(
 			req.ShareSessionEpoch != beginSession { // a session's first response lists all partitions
 			continue
 		}
-		p := builder.of(asked[i])
+		p := builder.entry(asked[i])
 		f := shareFault(r.Err)
 		p.ErrorCode, p.ErrorMessage = f.codeAndMessage()
-		builder.lead(asked[i], f, &p.CurrentLeader.LeaderID, &p.CurrentLeader.LeaderEpoch)
+		builder.hintLeader(asked[i], f, &p.CurrentLeader.LeaderID, &p.CurrentLeader.LeaderEpoch)
 		if r.Records != nil {
 			p.Records = r.Records
 		}
@@ -189,9 +192,9 @@ type shareResponseBuilder struct {
 	topics  map[id.TopicID]int         // positions in resp.Topics
 }
 
-// of returns a partition's entry in the response, adding it if needed. The pointer is valid until another
+// entry returns a partition's entry in the response, adding it if needed. The pointer is valid until another
 // partition is added.
-func (t *shareResponseBuilder) of(at sharedPartition) *kmsg.ShareFetchResponseTopicPartition {
+func (t *shareResponseBuilder) entry(at sharedPartition) *kmsg.ShareFetchResponseTopicPartition {
 	if t.indexes == nil {
 		t.indexes, t.topics = map[sharedPartition][2]int{}, map[id.TopicID]int{}
 	}
@@ -226,12 +229,12 @@ func (t *shareResponseBuilder) failed() bool {
 	return false
 }
 
-// lead sets the current leader and epoch if f is a leadership error.
-func (t *shareResponseBuilder) lead(at sharedPartition, f *fault, leader, epoch *int32) {
+// hintLeader sets the current leader and epoch if f is a leadership error.
+func (t *shareResponseBuilder) hintLeader(at sharedPartition, f *fault, leader, epoch *int32) {
 	t.leaders.fill(at, f, leader, epoch)
 }
 
-// end adds the endpoints of the leaders that lead has named.
+// end adds the endpoints of the leaders that hintLeader has named.
 func (t *shareResponseBuilder) end() {
 	for _, n := range t.leaders.brokers {
 		t.resp.NodeEndpoints = append(t.resp.NodeEndpoints, kmsg.ShareFetchResponseNodeEndpoint{

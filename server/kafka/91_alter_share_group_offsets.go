@@ -91,7 +91,7 @@ func (h *groupHandlers) setShareOffsets(ctx context.Context, cmd *statepb.SetSha
 		return nil, &fault{code: code}
 	}
 	command := &statepb.Command{Body: &statepb.Command_SetShareOffsets{SetShareOffsets: cmd}}
-	if why := h.full(ctx, h.deps.Views.View(), command); why != "" {
+	if why := h.chargeMetadata(ctx, h.deps.Views.View(), command); why != "" {
 		return nil, faultOf(kerr.InvalidRequest, why)
 	}
 	r, err := h.doGroupCommand(ctx, command)

@@ -49,8 +49,9 @@ const (
 	savesProgress // its commits are no longer examined
 )
 
-// isReset guesses whether a commit is an operator's reset, rather than a consumer's progress.
-func (c *call) isReset(v *state.View, cmd *statepb.CommitOffsets) bool {
+// detectReset guesses whether a commit is an operator's reset, rather than a consumer's progress. If the guess
+// rests on the group's state, it stores the result in the connection's commitRole, for later commits.
+func (c *call) detectReset(v *state.View, cmd *statepb.CommitOffsets) bool {
 	if cmd.Member != "" || cmd.Generation >= 0 {
 		return false
 	}
@@ -79,8 +80,8 @@ func (c *call) declaresReset() bool {
 	return c.taggedReset || strings.HasPrefix(c.clientID, "adminclient-") || c.version < firstTagged && c.clientID == kafkaext.CLIID
 }
 
-// record adds changes that are no commands to the history.
-func (b *broker) record(ctx context.Context, changes ...*statepb.AuditChange) {
+// recordChanges adds changes that are no commands to the history.
+func (b *broker) recordChanges(ctx context.Context, changes ...*statepb.AuditChange) {
 	if b.deps.Record != nil && len(changes) > 0 {
 		defer waiting(ctx)()
 		b.deps.Record(ctx, changes...)

@@ -16,7 +16,7 @@ import (
 // other means than a token.
 func (h *securityHandlers) refusesTokens(c *call) int16 {
 	switch {
-	case !c.delegates:
+	case !c.mayUseTokens:
 		h.logTokenRefusal(c, "the client is unauthenticated, or authenticated with a delegation token")
 		return kerr.DelegationTokenRequestNotAllowed.Code
 	case h.cfg.Delegation.Key == "":

@@ -24,7 +24,7 @@ type fetchPositions struct {
 	offsets   map[id.TopicPartition]fetchPosition
 	repeats   map[id.TopicPartition]repeatedFetch // nil until the client repeats a fetch that returned records
 	isolation partition.Isolation                 // of the latest fetch
-	refused   map[id.TopicPartition]refusedFetch  // see fetchresets.go
+	refused   map[id.TopicPartition]refusedFetch  // fetches that were out of range (fetchresets.go)
 
 	throttledBy atomic.Pointer[fetchQuota] // the quota that last throttled a fetch
 }
@@ -58,7 +58,8 @@ func (p fetchPosition) offset() id.Offset { return max(p.requested, p.reached) }
 
 func carriesRecords(r partition.FetchResult) bool { return len(r.Records) > 0 || r.File != nil }
 
-// record notes one fetch, and returns the offset resets that it completes. results[i] belongs to items[i].
+// record notes one fetch, and returns the jumps that the client has made after OFFSET_OUT_OF_RANGE.
+// results[i] belongs to items[i].
 func (f *fetchPositions) record(items []partition.FetchItem, results []partition.FetchResult, isolation partition.Isolation) (resets []lag.Reset) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

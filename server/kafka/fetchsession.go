@@ -41,7 +41,7 @@ type fetchSessions struct {
 
 	mu   sync.Mutex
 	all  map[int32]*fetchSession
-	held int // bytes of memory, including that of listings
+	held int // bytes of memory, including what sessionless connections use (fetchlisting.go)
 }
 
 func (fs *fetchSessions) maxBytes() int { return int(fs.limit.Size(memory.FetchSessions)) }

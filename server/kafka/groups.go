@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // groupWait limits how long a non-blocking group request waits during a failover, before the client
@@ -25,4 +27,19 @@ func (h *groupHandlers) forward(ctx context.Context, c *call, req kmsg.Request, 
 	}
 	resp, err := h.deps.Groups.Ask(ctx, c.clientID, c.who(), req)
 	return resp, err == nil
+}
+
+// doGroup executes a command on the group coordinator, and returns its result and error code.
+func (h *groupHandlers) doGroup(ctx context.Context, cmd *statepb.Command) (*statepb.Result, int16) {
+	r, err := h.doGroupCommand(ctx, cmd)
+	if f := resultFault(r, err); f != nil {
+		return r, f.code
+	}
+	return r, 0
+}
+
+func (h *groupHandlers) doGroupCommand(ctx context.Context, cmd *statepb.Command) (*statepb.Result, error) {
+	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
+	defer cancel()
+	return h.deps.Groups.Do(ctx, cmd)
 }

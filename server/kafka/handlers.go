@@ -15,14 +15,14 @@ import (
 
 // broker holds the configuration and dependencies that all handlers share.
 type broker struct {
-	cfg      Config
-	deps     Deps
-	log      *slog.Logger
-	lines    loglimit.Limit[lineKind] // rate-limits the log lines that clients can cause
-	throttle *throttle
-	growth   growthLedger // which clients have added to the metadata; see metadatalimit.go
-	barrier  readBarrier
-	resets   resetWatches
+	cfg        Config
+	deps       Deps
+	log        *slog.Logger
+	lines      loglimit.Limit[lineKind] // rate-limits the log lines that clients can cause
+	throttle   *throttle
+	growth     growthLedger // which clients have added to the metadata; see metadatalimit.go
+	barrier    readBarrier
+	liveResets resetWatches
 
 	latestFetches func(*state.View, func(id.TopicPartition, lag.Fetch)) // Server.LatestFetches
 
@@ -128,7 +128,7 @@ func newShareHandlers(b *broker) *shareHandlers {
 		Proposer: b.deps.Proposer,
 		Log:      b.deps.Partitions,
 		Settings: h.shareSettings,
-		Full:     b.fullForShares,
+		Full:     b.checkShareMetadata,
 		Date:     b.deps.Date,
 	})
 	return h

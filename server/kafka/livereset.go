@@ -22,7 +22,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// This file serves the steps of package livereset. The fetches that they report come from liveresetfetches.go.
+// A live reset moves the committed offsets of a group whose members keep running. The client (package livereset)
+// sends each step in a tagged field of an OffsetCommit: it checks the reset, applies it, and then observes whether
+// the members fetch at the new offsets (liveresetfetches.go). A target is a partition with its new offset, and its
+// holder is the member that has it. A start is an offset that the reset stores for a partition without a commit, so
+// that the rebalance skips no records there. A group's sides are its ZooKeeper-based and its Kafka-protocol members.
 
 const (
 	// surveyTimeout limits the wait for another broker's fetches.
@@ -96,7 +100,7 @@ func (h *groupHandlers) planReset(ctx context.Context, c *call, req *livereset.R
 	}
 	cmd.Starts = resetItems(v, resp.Starts)
 	asCommit := &statepb.CommitOffsets{Group: req.Group, Items: slices.Concat(cmd.Items, cmd.Starts)}
-	resp.Refusal = h.full(withRequester(ctx, c, req.Group), v, &statepb.Command{Body: &statepb.Command_CommitOffsets{CommitOffsets: asCommit}})
+	resp.Refusal = h.chargeMetadata(withRequester(ctx, c, req.Group), v, &statepb.Command{Body: &statepb.Command_CommitOffsets{CommitOffsets: asCommit}})
 	if resp.Refusal != "" {
 		return resp
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// A live reset moves the offsets of a running group to targets, one for each partition (livereset.go).
 // A member fetches at its new offset only once, and may crash afterward, so the connections' latest positions cannot
 // confirm a live reset. While one is in progress, each broker therefore records the fetches of its partitions.
 // Otherwise a fetch costs one atomic load.
@@ -135,6 +136,8 @@ func (w *resetWatches) readerLocked(watch *resetWatch, c *call) *watchedReader {
 	return r
 }
 
+// note records a fetch at offset. The metadata index serves as its time, and moved means that the connection's
+// previous fetch, if any, had another offset.
 func (r *watchedReader) note(offset, target id.Offset, moved bool, index id.Index) {
 	r.Last, r.Offset = index, offset
 	switch {
@@ -166,7 +169,7 @@ func (h *groupHandlers) localFetches(req *livereset.Request) *livereset.Response
 	mayBeMember := memberClients(v, req.Group)
 	resp := &livereset.Response{Index: v.Index(), Partitions: make([]livereset.Partition, len(req.Targets))}
 	for i, t := range req.Targets {
-		resp.Partitions[i].Readers = h.resets.watch(t, mayBeMember)
+		resp.Partitions[i].Readers = h.liveResets.watch(t, mayBeMember)
 	}
 	if len(req.Uncommitted) == 0 {
 		return resp

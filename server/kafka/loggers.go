@@ -85,7 +85,7 @@ func (h *configHandlers) alterLoggers(ctx context.Context, r *kmsg.IncrementalAl
 		}
 	}
 	if len(change.Values) > 0 {
-		h.record(ctx, change)
+		h.recordChanges(ctx, change)
 	}
 	return nil
 }

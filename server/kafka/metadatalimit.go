@@ -24,7 +24,7 @@ type requester struct {
 
 type requesterKey struct{}
 
-// withRequester makes full attribute the commands under the returned context to c.
+// withRequester makes chargeMetadata attribute the commands under the returned context to c.
 func withRequester(ctx context.Context, c *call, name string) context.Context {
 	return context.WithValue(ctx, requesterKey{}, requester{c, name})
 }
@@ -35,10 +35,10 @@ func (r requester) client() growthClient {
 	return growthClient{Principal: r.call.principal, Host: r.call.host, ID: strings.Clone(pattern)}
 }
 
-// full returns why cmd would exceed max.metadata.bytes, or "". It charges an admitted command to the
+// chargeMetadata returns why cmd would exceed max.metadata.bytes, or "". It charges an admitted command to the
 // requester in ctx, if there is one. It logs a rejection, because offset and transaction responses have no
 // message field.
-func (b *broker) full(ctx context.Context, v *state.View, cmd *statepb.Command) string {
+func (b *broker) chargeMetadata(ctx context.Context, v *state.View, cmd *statepb.Command) string {
 	why := v.Full(cmd, b.cfg.MaxMetadataBytes)
 	from, known := ctx.Value(requesterKey{}).(requester)
 	admitted := why == ""
@@ -73,7 +73,7 @@ func (b *broker) chargeRequester(from requester, v *state.View, cmd *statepb.Com
 	return b.growth.Borrow(from.client(), bytes, used, limit)
 }
 
-// fullForShares is full for the state of share partitions, which no single client requests.
-func (b *broker) fullForShares(v *state.View, cmd *statepb.Command) string {
-	return b.full(context.Background(), v, cmd)
+// checkShareMetadata is chargeMetadata for the state of share partitions, which no single client requests.
+func (b *broker) checkShareMetadata(v *state.View, cmd *statepb.Command) string {
+	return b.chargeMetadata(context.Background(), v, cmd)
 }

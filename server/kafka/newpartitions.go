@@ -142,3 +142,28 @@ func (b *broker) awaitNewPartitions(ctx context.Context, req kmsg.Request) {
 		}
 	}
 }
+
+// poller polls with exponential backoff. All calls to until measure time from begun.
+type poller struct {
+	begun time.Time
+	pause time.Duration
+}
+
+// until calls waitLimit, which returns the current wait limit, until that is 0 or has elapsed, or ctx ends.
+// It calls it at least once, so callers may do their work in it.
+func (l *poller) until(ctx context.Context, waitLimit func() time.Duration) {
+	for {
+		wait := waitLimit()
+		if wait == 0 || time.Since(l.begun) >= wait {
+			return
+		}
+		endWait := waiting(ctx)
+		select {
+		case <-time.After(l.pause):
+			endWait()
+			l.pause = min(2*l.pause, openPollMax)
+		case <-ctx.Done():
+			return
+		}
+	}
+}

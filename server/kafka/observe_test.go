@@ -27,7 +27,7 @@ func TestSlowRequests(t *testing.T) {
 		{"a long poll and a slow disk", kmsg.Fetch, 30 * s, 9 * s, 9 * s, spent{parked: 6 * s, disk: 3 * s}, "took=3s queue=0s disk=3s followers=0s other=0s"},
 		{"a rebalance", kmsg.JoinGroup, 40 * s, 9 * s, 9 * s, spent{}, ""},
 	} {
-		c.observe(&call{api: f.apis[int16(r.api)], arrived: begun.Add(r.arrived), took: r.own, spent: r.spent}, nil, r.took)
+		c.observe(&call{api: f.apis[int16(r.api)], arrived: begun.Add(r.arrived), handlingTime: r.own, spent: r.spent}, nil, r.took)
 		if got := strings.Join(f.logs.take(), "\n"); (got == "") != (r.want == "") || !strings.HasSuffix(got, r.want) {
 			t.Errorf("%s: %q, want %q", r.what, got, r.want)
 		}

@@ -25,7 +25,7 @@ func place(brokers []*state.Broker, from, n int32, rf int, start, shift uint32) 
 		taken := []*state.Broker{brokers[first]}
 		for j := uint32(0); j < uint32(rf)-1; j++ {
 			distance := 1 + (shift%count+p/count+j)%(count-1)
-			taken = append(taken, next(brokers, taken, first+distance))
+			taken = append(taken, nextBroker(brokers, taken, first+distance))
 		}
 		a := &statepb.Assignment{Replicas: make([]int32, rf)}
 		for i, b := range taken {
@@ -36,9 +36,9 @@ func place(brokers []*state.Broker, from, n int32, rf int, start, shift uint32) 
 	return out
 }
 
-// next scans the ring of brokers from index at, and returns the first one not in taken, preferring
+// nextBroker scans the ring of brokers from index at, and returns the first one not in taken, preferring
 // one in an unused rack.
-func next(brokers, taken []*state.Broker, at uint32) *state.Broker {
+func nextBroker(brokers, taken []*state.Broker, at uint32) *state.Broker {
 	var free *state.Broker
 	for i := range brokers {
 		b := brokers[(at+uint32(i))%uint32(len(brokers))]

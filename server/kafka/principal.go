@@ -22,8 +22,8 @@ func (c *conn) principal() string {
 	return authorizer.Anonymous
 }
 
-// delegates says whether a client may ask for delegation tokens. Only the reader calls it.
-func (c *conn) delegates() bool {
+// mayUseTokens says whether a client may ask for delegation tokens. Only the reader calls it.
+func (c *conn) mayUseTokens() bool {
 	if c.login != nil {
 		return !c.login.ByToken
 	}

@@ -125,7 +125,7 @@ func (c *conn) answerDeferred() (needsWriter bool) {
 // write is the writer's loop. It ends when there are no more requests or the connection breaks.
 func (c *conn) write() {
 	defer c.out.Drop()
-	defer c.phases.drop()
+	defer c.phases.dropUnsent()
 	watch := loginWatch{c: c}
 	watch.await(1) // the first authentication is timed from the start of the connection
 	c.responder.mu.Lock()
@@ -188,7 +188,7 @@ func (c *conn) answerOldest() (usable bool) {
 	// The completion is skipped if the client leaves during the wait for response memory, or its SASL session
 	// has expired.
 	var resp kmsg.Response
-	if queued.call.reserveResponse(ctx) && !queued.call.lateForLogin() {
+	if queued.call.reserveResponse(ctx) && !queued.call.closeIfLoginExpired() {
 		done := queued.call.working()
 		resp = queued.completion.run(countWaits(ctx, queued.call))
 		queued.call.restoreGroupIDs(resp)

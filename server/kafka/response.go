@@ -81,7 +81,7 @@ func (c *conn) logIncomplete(cl *call, why string) {
 // flush writes the queued responses and reports whether the connection is still usable.
 func (c *conn) flush() bool {
 	if len(c.phases.unsent) > 0 {
-		defer c.phases.sent(time.Now())
+		defer c.phases.noteResponsesSent(time.Now())
 	}
 	err := c.out.Flush()
 	if r, ok := errors.AsType[*transport.Refusal](err); ok {
@@ -95,7 +95,7 @@ func (c *conn) tryFlush() bool {
 	began := time.Now()
 	flushed := c.out.TryFlush()
 	if flushed {
-		c.phases.sent(began)
+		c.phases.noteResponsesSent(began)
 	}
 	return flushed
 }

@@ -21,9 +21,9 @@ type SASL struct {
 	Kerberos   *kerberos.Acceptor       // for GSSAPI
 }
 
-// lateForLogin reports whether the SASL session expired while the request was queued, and if so
+// closeIfLoginExpired reports whether the SASL session expired while the request was queued, and if so
 // marks the connection for closing. Kafka does the same, as it would only read the request now.
-func (c *call) lateForLogin() bool {
+func (c *call) closeIfLoginExpired() bool {
 	if c.api.early || !c.login.Expired() {
 		return false
 	}

@@ -39,11 +39,3 @@ func checkConfig(name, value string, find func(string) (*setting.Definition, boo
 	}
 	return nil
 }
-
-// clip truncates client input for use in an error message.
-func clip(s string) string {
-	if len(s) > 100 {
-		return s[:100] + "..."
-	}
-	return s
-}

@@ -98,7 +98,7 @@ func (t *throttle) forget(now time.Time) {
 // fetchThrottled reports whether the consumer quota is exhausted, possibly by other connections,
 // and sets the call's throttle time. Such a fetch returns no records.
 func (t *throttle) fetchThrottled(c *call) bool {
-	if !c.limited {
+	if !c.hasQuotas {
 		return false
 	}
 	var delay time.Duration
@@ -172,7 +172,7 @@ func (c *call) throttleFor(delay time.Duration) { atLeast(&c.throttleTime, int64
 // charge accounts for the fetched bytes and request time. If a quota is exceeded, it sets the
 // response's throttle time and mutes the connection.
 func (c *conn) charge(cl *call, resp kmsg.Response) {
-	if !cl.limited {
+	if !cl.hasQuotas {
 		return
 	}
 	t := c.srv.throttle

@@ -183,15 +183,3 @@ func validateAssignments(v *state.View, byPartition map[int32][]int32, from int3
 	}
 	return out, nil
 }
-
-// readOnly returns the error for producers of an internal or mirrored topic, or nil. Every client
-// treats its code as permanent.
-func readOnly(v *state.View, topic string) *fault {
-	if state.InternalTopic(topic) {
-		return faultOf(kerr.InvalidTopicException, "Cannot append to internal topic "+topic)
-	}
-	if t, ok := v.Topic(topic); ok && t.Mirror != "" {
-		return faultOf(kerr.InvalidTopicException, t.ReadOnlyReason())
-	}
-	return nil
-}

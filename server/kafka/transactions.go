@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -237,12 +236,4 @@ func (h *transactionHandlers) outsideTransaction(
 		}
 	}
 	return p, missing
-}
-
-func aborted(in []partition.AbortedTransaction) []kmsg.FetchResponseTopicPartitionAbortedTransaction {
-	out := make([]kmsg.FetchResponseTopicPartitionAbortedTransaction, len(in)) // null means read_uncommitted
-	for i, t := range in {
-		out[i].ProducerID, out[i].FirstOffset = t.ProducerID, int64(t.First)
-	}
-	return out
 }

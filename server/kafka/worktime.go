@@ -19,7 +19,7 @@ type waitsKey struct{}
 
 // countWaits attaches c to ctx if quotas apply, so that waiting can record waits.
 func countWaits(ctx context.Context, c *call) context.Context {
-	if !c.limited {
+	if !c.hasQuotas {
 		return ctx
 	}
 	return context.WithValue(ctx, waitsKey{}, c)
@@ -38,11 +38,11 @@ func waiting(ctx context.Context) func() {
 // working records processing time until the returned function is called.
 func (c *call) working() func() {
 	begun := time.Now()
-	return func() { c.took += time.Since(begun) }
+	return func() { c.handlingTime += time.Since(begun) }
 }
 
 // worked returns the processing time less the waits. It is clamped at 0, because waits can overlap.
-func (c *call) worked() time.Duration { return max(0, c.took-time.Duration(c.waited.Load())) }
+func (c *call) worked() time.Duration { return max(0, c.handlingTime-time.Duration(c.waited.Load())) }
 
 // timed wraps the blocking dependencies to record their wait time.
 func timed(d Deps) Deps {

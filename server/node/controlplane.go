@@ -20,6 +20,10 @@ import (
 	"github.com/barnabas-mq/barnabas/server/node/health"
 )
 
+// This file builds what runs on the Raft leader: the group coordinator, the controller, n.quorum, which manages the
+// voters, and n.collector, which receives the brokers' heartbeats. It also builds their counterparts on every node:
+// n.reporter sends those heartbeats, and n.deaths probes whether a suspected broker's process has exited.
+
 // newCoordinator builds the group coordinator for one Raft term.
 func (n *node) newCoordinator() core.Coordinator {
 	cfg := groupsConfig(n.cfg.Groups, n.cfg.Topics.MaxMetadataBytes)
@@ -118,14 +122,14 @@ func (n *node) assembleLeading() {
 		Log:       n.log.With("component", "cluster"),
 		// Partitions are fenced before a view is published, so they are current up to its index.
 		Applied:  func() id.Index { return n.raft.View().Index() },
-		Sessions: n.touches,
+		Sessions: n.activeSessions,
 	})
 }
 
-// touches returns the ZooKeeper sessions to report as active in the next broker heartbeat, and a
+// activeSessions returns the ZooKeeper sessions to report as active in the next broker heartbeat, and a
 // function to call when it is acknowledged.
 // earlier holds sessions that were active before, with their age.
-func (n *node) touches() (_ []id.SessionID, earlier map[id.SessionID]time.Duration, answered func()) {
+func (n *node) activeSessions() (_ []id.SessionID, earlier map[id.SessionID]time.Duration, answered func()) {
 	r := n.ports.ZooKeeper.Touches()
 	answered = func() { n.ports.ZooKeeper.AckTouches(r) }
 	if waiting := n.sessionsAwaitingPorts(); waiting != nil {

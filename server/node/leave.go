@@ -12,6 +12,9 @@ import (
 	"github.com/barnabas-mq/barnabas/server/node/health"
 )
 
+// These are the steps of a graceful shutdown, which node.work calls: handOver while the node still serves, and leave
+// once it has stopped. The Raft leader is both the controller and the coordinator of groups and transactions.
+
 const (
 	leaveLimit     = 2 * time.Second        // per step that needs peers, which may be stopping too
 	handOverLinger = 200 * time.Millisecond // lets clients learn the new leaders from this node

@@ -11,8 +11,7 @@ import (
 )
 
 // This file changes the log level of a running node, globally or per component. It uses
-// Log4j's level names, as Kafka's broker loggers do (KIP-412). logLevels holds the levels and is
-// safe for concurrent use.
+// Log4j's level names, as Kafka's broker loggers do (KIP-412).
 
 // root is the logger whose level applies to components that have none of their own.
 const root = "root"
@@ -38,7 +37,7 @@ func withLogLevels(log *slog.Logger) (*slog.Logger, *logLevels) {
 			r.configured[root] = name
 		}
 	}
-	return slog.New(handler{log.Handler(), r, r.register(root)}), r
+	return slog.New(levelHandler{log.Handler(), r, r.register(root)}), r
 }
 
 func (r *logLevels) register(logger string) *slog.LevelVar {
@@ -99,16 +98,18 @@ func (r *logLevels) Alter(set map[string]string, reset []string, validateOnly bo
 	return nil
 }
 
-// handler replaces the level check of the handler that it wraps. slog's handlers check the level only in Enabled.
-type handler struct {
+// levelHandler replaces the level check of the handler that it wraps. slog's handlers check the level only in Enabled.
+type levelHandler struct {
 	slog.Handler
 	registry *logLevels
 	level    *slog.LevelVar
 }
 
-func (h handler) Enabled(_ context.Context, level slog.Level) bool { return level >= h.level.Level() }
+func (h levelHandler) Enabled(_ context.Context, level slog.Level) bool {
+	return level >= h.level.Level()
+}
 
-func (h handler) WithAttrs(attrs []slog.Attr) slog.Handler {
+func (h levelHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
 	for _, a := range attrs {
 		if a.Key == "component" {
 			h.level = h.registry.register(a.Value.String())
@@ -118,7 +119,7 @@ func (h handler) WithAttrs(attrs []slog.Attr) slog.Handler {
 	return h
 }
 
-func (h handler) WithGroup(name string) slog.Handler {
+func (h levelHandler) WithGroup(name string) slog.Handler {
 	h.Handler = h.Handler.WithGroup(name)
 	return h
 }

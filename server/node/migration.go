@@ -18,8 +18,9 @@ import (
 // awaitLogInterval is the time between log entries while the first start waits for the same brokers.
 const awaitLogInterval = 30 * time.Second
 
-// firstStart forms the cluster if this node has just been adopted from Kafka.
-func (n *node) firstStart(ctx context.Context, manager *lifecycle.Systemd) error {
+// firstStart forms the cluster if this node has just been adopted from Kafka. On every adopted node, it also makes
+// the client ports wait for awaitSwitch.
+func (n *node) firstStart(ctx context.Context, systemd *lifecycle.Systemd) error {
 	if n.migration == nil {
 		return nil
 	}
@@ -40,7 +41,7 @@ func (n *node) firstStart(ctx context.Context, manager *lifecycle.Systemd) error
 	defer n.life.JoinProblem.Set("")
 	report := migrate.Throttle(awaitLogInterval, func(reason string) {
 		log.Warn("the migrated cluster cannot start yet", "reason", reason)
-		manager.Notify("STATUS=" + reason)
+		systemd.Notify("STATUS=" + reason)
 		if err := n.certs.RenewBootstrapCertificate(); err != nil {
 			log.Warn("failed to renew the cluster certificate", "error", err)
 		}
@@ -112,6 +113,7 @@ func (n *node) watchOldFiles(ctx context.Context) error {
 }
 
 // replacePublishedLimits gives Kafka's retention.bytes back to the topics that an earlier version has migrated.
+// That version stored (published) a limit that it had scaled up for the larger message format.
 func (n *node) replacePublishedLimits(ctx context.Context) error {
 	if n.migration != nil && n.life.Await(ctx, n.life.Served) == nil {
 		md := migrate.Metadata{View: n.raft.View, Propose: n.proposer.Propose, TopicDefaults: topicDefaults(n.cfg), FileLimits: n.drift.SizeLimits}

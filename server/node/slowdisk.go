@@ -27,8 +27,8 @@ func (n *node) newSlowDiskWatcher() *slowdisk.Watcher {
 	})
 }
 
-// synced takes the duration of each sync of partition logs.
-func (n *node) synced(took time.Duration) {
+// recordSync takes the duration of each sync of partition logs.
+func (n *node) recordSync(took time.Duration) {
 	n.metrics.Synced(took)
 	n.activity.Flushed(took)
 	n.slowDisk.Synced(took)

@@ -10,6 +10,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
+// This file lets a node start although a disk hangs. n.dir opens without such a log directory, unless it is the first
+// of log.dirs, and n.diskGuard keeps the replicas away from it until it responds.
+
 // logDiskStalls reports a disk that blocks the startup, until stop is called. The admin port and the disk
 // watchdog need the data directories, so only the log can tell.
 func logDiskStalls(ctx context.Context, fsys vfs.FS, timeout time.Duration, log *slog.Logger) (stop func()) {

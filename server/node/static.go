@@ -20,9 +20,9 @@ import (
 // This file turns the node's Config back into Kafka's keys and values. Static settings are those of the
 // configuration file, variables and flags, as opposed to the dynamic ones in the metadata.
 
-// static returns the effective values of the settings that were given, directly or through a
+// staticSettings returns the effective values of the settings that were given, directly or through a
 // synonym such as log.retention.hours.
-func static(c config.Config) map[string]string {
+func staticSettings(c config.Config) map[string]string {
 	resolved := resolvedSettings(c)
 	set := maps.Clone(resolved)
 	// A value that equals the default does not count as set: kafka-topics --describe lists every
@@ -45,7 +45,7 @@ func static(c config.Config) map[string]string {
 // topicDefaults returns the value of every topic setting's broker key, as DescribeConfigs resolves it
 // in the absence of dynamic values.
 func topicDefaults(c config.Config) map[string]string {
-	file, all := setting.Sources{File: static(c)}, map[string]string{}
+	file, all := setting.Sources{File: staticSettings(c)}, map[string]string{}
 	for _, def := range setting.Topics() {
 		if def.Broker != "" {
 			all[def.Broker] = file.Text(def)

@@ -25,7 +25,7 @@ func TestStaticShowsWhatWasSet(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		got := static(c)
+		got := staticSettings(c)
 		if got["log.segment.bytes"] != want || got["log.retention.bytes"] != "" {
 			t.Errorf("%v: %v", given, got)
 		}
@@ -43,7 +43,7 @@ func TestStaticShowsEachDefaultOfTopics(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := static(c)
+	got := staticSettings(c)
 	for key, want := range given {
 		if got[key] != want {
 			t.Errorf("%s is %q, and shown as %q", key, want, got[key])
@@ -57,7 +57,7 @@ func TestStaticShowsListenersAndExplicitDefaultsButNoSecrets(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := static(c)
+	got := staticSettings(c)
 	for key, want := range map[string]string{"listeners": "PLAINTEXT://:9000", "advertised.listeners": "PLAINTEXT://kafka1:9000",
 		"message.max.bytes": "1048588", "compression.type": "lz4", "delegation.token.secret.key": ""} {
 		if got[key] != want {
@@ -66,7 +66,7 @@ func TestStaticShowsListenersAndExplicitDefaultsButNoSecrets(t *testing.T) {
 	}
 }
 
-// The broker describes static(c). Partitions act on topicDefaults(c), and other components on
+// The broker describes staticSettings(c). Partitions act on topicDefaults(c), and other components on
 // fields of c. All must have the value in the file.
 func TestFileValuesAreDescribedAndInForce(t *testing.T) {
 	// These keep the extremes of other keys valid.
@@ -94,7 +94,7 @@ func TestFileValuesAreDescribedAndInForce(t *testing.T) {
 				t.Errorf("%s=%s: %v", key, value, err)
 				continue
 			}
-			described := setting.Sources{File: static(c)}.Text(def)
+			described := setting.Sources{File: staticSettings(c)}.Text(def)
 			inForce, ok := topicDefaults(c)[key]
 			if !ok {
 				inForce = fieldOf(t, c, def, value)
