@@ -67,9 +67,9 @@ func showACLs(v *visit) (string, any, error) {
 		)
 	})
 	return "ACLs", newList(v, "", "ACLs", rows, func(r *aclRow) string { return fmt.Sprint(*r) }, append([]column[aclRow]{
-		{name: "Principal", render: (*aclRow).who},
-		{name: "Operation", render: (*aclRow).may},
-		{name: "Resource", render: (*aclRow).with},
+		{name: "Principal", render: (*aclRow).principalCell},
+		{name: "Operation", render: (*aclRow).operationCell},
+		{name: "Resource", render: (*aclRow).resourceCell},
 	}, actionColumn(v, func(r *aclRow) cell {
 		name := r.Name
 		if r.Type == "cluster" {
@@ -86,21 +86,21 @@ func showACLs(v *visit) (string, any, error) {
 	})...)), nil
 }
 
-func (r *aclRow) who() cell {
+func (r *aclRow) principalCell() cell {
 	if r.Host == "*" {
 		return text(r.Principal)
 	}
 	return text(r.Principal).and("from " + r.Host)
 }
 
-func (r *aclRow) may() cell {
+func (r *aclRow) operationCell() cell {
 	if r.Rule != "deny" {
 		return text(r.Operation)
 	}
 	return inState(severityError, "deny "+r.Operation)
 }
 
-func (r *aclRow) with() cell {
+func (r *aclRow) resourceCell() cell {
 	switch {
 	case r.Type == "cluster":
 		return text("the cluster")

@@ -20,6 +20,10 @@ import (
 // Every change has three steps: a form, a preview with the equivalent CLI command, and the result.
 // The console sends the same Kafka requests as the CLI, and brokers authorize them as for any
 // client.
+//
+// A preview can be confirmed twice, or long after it was shown. A repeat gets the remembered outcome of the first
+// confirmation (change_once.go). If the facts that the plan rests on, its basis, have changed, the preview is
+// stale, and the visitor gets a new one (change_basis.go).
 
 // The values of the form field "step", which change.html sends. A GET request has none.
 const (
@@ -98,7 +102,7 @@ type plan struct {
 	// Afterwards accompanies Done, mostly with the way back. do may add to it.
 	Afterwards []note
 
-	basis  []any // see change_basis.go
+	basis  []any // the facts that must still hold at the confirmation
 	do     func() error
 	dryRun func() error // nil if the API has no validate-only mode
 }
@@ -131,7 +135,7 @@ type changeBody struct {
 	Inputs []input
 	Wrong  string // validation error
 	Plan   *plan  // nil: the form is not filled in
-	Token  string // see change_once.go
+	Token  string // identifies this preview, so that it is applied only once
 	Stale  bool   // the visitor confirmed an outdated preview, so Plan is a new one
 
 	Result   *result // nil until the plan is applied
@@ -193,7 +197,7 @@ func (p *Pages) Changes() map[string]http.HandlerFunc {
 	out := map[string]http.HandlerFunc{}
 	confirmed := &confirmations{outcomes: map[confirmationKey]*outcome{}}
 	for _, c := range changes {
-		serve := func(w http.ResponseWriter, r *http.Request) { p.change(&c, confirmed, w, r) }
+		serve := func(w http.ResponseWriter, r *http.Request) { p.serveChange(&c, confirmed, w, r) }
 		out["GET "+c.path()], out["POST "+c.path()] = serve, serve
 	}
 	return out
@@ -219,7 +223,7 @@ func actionColumn[T any](v *visit, of func(*T) cell) []column[T] {
 	return []column[T]{{name: "Change", class: "deeds", render: of}}
 }
 
-func (p *Pages) change(c *change, confirmed *confirmations, w http.ResponseWriter, r *http.Request) {
+func (p *Pages) serveChange(c *change, confirmed *confirmations, w http.ResponseWriter, r *http.Request) {
 	if p.readOnly {
 		admin.VisitorOf(r).Refused("the console is read-only (barnabas.console.changes)")
 		p.render(w, r, http.StatusForbidden, "refused", "The console is read-only",
@@ -229,7 +233,7 @@ func (p *Pages) change(c *change, confirmed *confirmations, w http.ResponseWrite
 	// A double click cancels the first request, whose outcome the second one then shows.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), changeTimeout)
 	defer cancel()
-	v := p.visit(ctx, r)
+	v := p.newVisit(ctx, r)
 	b, err := p.advanceChange(c, confirmed, v)
 	var f frame
 	if err != nil {
@@ -338,12 +342,12 @@ func (p *Pages) logChange(v *visit, done *plan, err error) {
 	p.log.Info("console: a user changed the cluster", about...)
 }
 
-// word matches a leading plain word, which unlike an identifier may be capitalized.
-var word = lazyregexp.New(`^[a-z]+[ :]`)
+// leadingWord matches a leading plain word, which unlike an identifier may be capitalized.
+var leadingWord = lazyregexp.New(`^[a-z]+[ :]`)
 
 // asSentence makes a sentence of an error.
 func asSentence(text string) string {
-	if word.MatchString(text) {
+	if leadingWord.MatchString(text) {
 		text = strings.ToUpper(text[:1]) + text[1:]
 	}
 	return strings.TrimSuffix(text, ".") + "."

@@ -52,15 +52,15 @@ func removeNames(d *adminapi.Checkup, address string) {
 }
 
 func (p *Pages) diagnose(r *http.Request) (*adminapi.Checkup, error) {
-	if v := p.visit(r.Context(), r); !v.mayDescribeCluster() {
+	if v := p.newVisit(r.Context(), r); !v.mayDescribeCluster() {
 		return nil, forbidden(v, acl.OnCluster(acl.Describe))
 	}
 	// Write first: by the time that a write has timed out, the node with the hung disk has detected it.
 	d := p.probe(r.Context())
 	ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
 	defer cancel()
-	v := p.visit(ctx, r)
-	b, reports, err := examine(v)
+	v := p.newVisit(ctx, r)
+	b, reports, err := examineCluster(v)
 	if err != nil {
 		return nil, err
 	}

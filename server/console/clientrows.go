@@ -13,7 +13,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 )
 
-// This file merges what the brokers know about clients into one row for each application and host.
+// This file merges what the brokers know about clients into one row for each application and host. A SeenClient
+// comes from an open connection, a ZooKeeper session or a broker's client history. Its Old field lists the requests
+// that Kafka 4 no longer serves, or is needsZooKeeper for a client of the ZooKeeper port. Such a client without an ID is a
+// bare session, which has registered no consumer. A topicuse.Row is one client's use of one topic.
 
 // listClients serves `barnabas cluster clients`.
 func listClients(v *visit) (*topicuse.Clients, error) {

@@ -20,6 +20,9 @@ import (
 	"github.com/barnabas-mq/barnabas/server/doctor"
 )
 
+// This file builds the console's home page from the metadata and from a Report, in which each node describes its own
+// health. cluster_troubles.go derives the present problems from those, and package doctor the risks.
+
 var clusterPage = page{"GET /{$}", "cluster", showCluster}
 
 // The severities of findings and states, which are also CSS classes.
@@ -59,12 +62,12 @@ type clusterBody struct {
 	Index             id.Index
 	Backup            *backupapi.Status // nil without an object store
 
-	brokers     []brokerRow
-	underMinISR []string    // partitions that have a leader, and too few replicas in sync for acks=all
-	required    outOfSync   // the brokers that are missing from the ISRs of underMinISR
-	spare       outOfSync   // those missing from the ISRs of other partitions that have a leader
-	alone       soleMembers // of the partitions in underMinISR
-	removed     bool        // this node was removed from the cluster
+	brokers            []brokerRow
+	underMinISR        []string    // partitions that have a leader, and too few replicas in sync for acks=all
+	missingBelowMinISR outOfSync   // the brokers that are missing from the ISRs of underMinISR
+	missingElsewhere   outOfSync   // those missing from the ISRs of other partitions that have a leader
+	alone              soleMembers // of the partitions in underMinISR
+	removed            bool        // this node was removed from the cluster
 }
 
 type brokerRow struct {
@@ -84,7 +87,7 @@ type brokerRow struct {
 
 // showCluster is the equivalent of `barnabas cluster status`, plus each node's health and load.
 func showCluster(v *visit) (string, any, error) {
-	b, reports, err := examine(v)
+	b, reports, err := examineCluster(v)
 	if err != nil {
 		return "", nil, err
 	}
@@ -124,8 +127,8 @@ func showCluster(v *visit) (string, any, error) {
 	return "Cluster", b, nil
 }
 
-// examine collects the node reports and derives the cluster's health.
-func examine(v *visit) (*clusterBody, []Report, error) {
+// examineCluster collects the node reports and derives the cluster's health.
+func examineCluster(v *visit) (*clusterBody, []Report, error) {
 	if need := acl.OnCluster(acl.Describe); !v.May(v.view, need) {
 		return nil, nil, forbidden(v, need)
 	}
@@ -135,7 +138,7 @@ func examine(v *visit) (*clusterBody, []Report, error) {
 	stalls.Go(func() { b.stalls, _ = v.node.GroupStalls(v.Context(), "") }) // the reports name silent brokers
 	defer stalls.Wait()
 	reports := v.node.Reports(v.Context())
-	offline := b.count(v.view)
+	offline := b.tallyPartitions(v.view)
 	quorum := askQuorum(v)
 	b.listBrokers(v.view, reports)
 	if quorum != nil {
@@ -155,10 +158,11 @@ func examine(v *visit) (*clusterBody, []Report, error) {
 	return b, reports, nil
 }
 
-// count counts topics and partitions, and returns the names of the leaderless partitions.
-func (b *clusterBody) count(v *state.View) (offline []string) {
-	b.required = outOfSync{}
-	b.spare = outOfSync{}
+// tallyPartitions counts topics and partitions into b, and notes there those that have lost records or replicas.
+// It returns the names of the leaderless partitions.
+func (b *clusterBody) tallyPartitions(v *state.View) (offline []string) {
+	b.missingBelowMinISR = outOfSync{}
+	b.missingElsewhere = outOfSync{}
 	b.alone = soleMembers{}
 	v.Topics(func(t *state.Topic) bool {
 		b.Topics++
@@ -175,10 +179,10 @@ func (b *clusterBody) count(v *state.View) (offline []string) {
 				offline = append(offline, fmt.Sprintf("%s-%d", t.Name, n))
 			} else if len(p.ISR) < len(p.Replicas) && len(p.ISR) < v.MinISR(t.Name, p) {
 				b.underMinISR = append(b.underMinISR, fmt.Sprintf("%s-%d", t.Name, n))
-				b.required.add(p)
+				b.missingBelowMinISR.add(p)
 				b.alone.add(p)
 			} else {
-				b.spare.add(p)
+				b.missingElsewhere.add(p)
 			}
 			return true
 		})

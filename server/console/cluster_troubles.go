@@ -15,7 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/server/admin"
 )
 
-// A trouble is a finding about a present problem, as opposed to a risk. examine (cluster.go) calls
+// A trouble is a finding about a present problem, as opposed to a risk. examineCluster (cluster.go) calls
 // findTroubles after it has counted the partitions and listed the brokers in the clusterBody.
 
 // findTroubles lists the findings, most severe first, and sets the verdict. quorum is nil if it is
@@ -70,10 +70,10 @@ func (b *clusterBody) findPartitionTroubles(v *state.View, offline []string, rep
 	}
 	if n := len(b.underMinISR); n > 0 {
 		b.addTrouble(severityError, where, display.Count(n, "partition")+" with fewer in-sync replicas than min.insync.replicas, where acks=all writes fail",
-			fmt.Sprintf(": %s. %s", display.Abbreviate(b.underMinISR), b.required.explain(v, reports)+b.alone.advise(v, reports)))
+			fmt.Sprintf(": %s. %s", display.Abbreviate(b.underMinISR), b.missingBelowMinISR.explain(v, reports)+b.alone.advise(v, reports)))
 	}
 	if n := b.Partitions.UnderReplicated - len(b.underMinISR); n > 0 {
-		b.addTrouble(severityWarning, where, display.Count(n, "partition")+" under-replicated", ". "+b.spare.explain(v, reports))
+		b.addTrouble(severityWarning, where, display.Count(n, "partition")+" under-replicated", ". "+b.missingElsewhere.explain(v, reports))
 	}
 }
 

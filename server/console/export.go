@@ -134,7 +134,7 @@ func (p *Pages) sendExport(w http.ResponseWriter, r *http.Request, e *export) {
 	for _, tp := range e.of {
 		for at, has := e.from[tp]; has && at < e.ends[tp]; {
 			ctx, cancel := context.WithTimeout(r.Context(), exportStep)
-			at, err = e.step(p.visit(ctx, r), w, tp, at)
+			at, err = e.step(p.newVisit(ctx, r), w, tp, at)
 			cancel()
 			if err != nil {
 				p.log.Info("console: record download aborted", "topic", tp.Topic, "partition", tp.Partition, "error", err)

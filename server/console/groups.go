@@ -14,6 +14,9 @@ import (
 	"github.com/barnabas-mq/barnabas/server/lagtime"
 )
 
+// This file builds the list of groups. A group's ZooKeeper-based consumers and its Kafka-protocol members are its two
+// sides, and separate sides each have their own lag. A stall is a partition in which a group with members makes no progress.
+
 var groupsPage = page{"GET /groups", "groups", limitConcurrency(showGroups)}
 
 type groupRow struct {

@@ -137,7 +137,7 @@ func TestExpensivePagesWaitForASlot(t *testing.T) {
 	n.serveLog(t, []record.Record{{Offset: 0}})
 	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
-	for _, pg := range all {
+	for _, pg := range allPages {
 		r := httptest.NewRequestWithContext(canceled, http.MethodGet, "/", nil)
 		r.SetPathValue("topic", "t")
 		v := &visit{Request: r, node: n, view: n.View(), heavy: make(semaphore, 1), values: make(semaphore, 1)}

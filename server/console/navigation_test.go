@@ -7,7 +7,7 @@ import (
 )
 
 func TestTabsLeadToEveryList(t *testing.T) {
-	for _, pg := range all {
+	for _, pg := range allPages {
 		path := strings.TrimSuffix(strings.TrimPrefix(pg.pattern, "GET "), "{$}")
 		if strings.Contains(path, "{") {
 			continue

@@ -17,6 +17,8 @@ package console
 import (
 	"context"
 	"embed"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"html/template"
 	"log/slog"
@@ -42,7 +44,7 @@ type page struct {
 	show    func(*visit) (title string, body any, err error)
 }
 
-var all = []page{
+var allPages = []page{
 	clusterPage, brokerPage, groupsPage, groupPage, topicsPage,
 	topicPage, recordsPage, valuePage, transactionsPage, mirrorsPage,
 	mirrorPage, backupPage, clientsPage, usersPage, aclsPage,
@@ -80,14 +82,14 @@ func New(node Node, readOnly bool, log *slog.Logger) *Pages {
 		searchStep: searchStep,
 	}
 	frame := template.Must(template.New("").Funcs(templateFuncs).ParseFS(files, "frame.html"))
-	for _, name := range append(names(), "change", "refused") {
+	for _, name := range append(templateNames(), "change", "refused") {
 		p.templates[name] = template.Must(template.Must(frame.Clone()).ParseFS(files, name+".html"))
 	}
 	return p
 }
 
-func names() (out []string) {
-	for _, pg := range all {
+func templateNames() (out []string) {
+	for _, pg := range allPages {
 		out = append(out, pg.name)
 	}
 	return out
@@ -96,7 +98,7 @@ func names() (out []string) {
 // Pages returns the page handlers by route pattern.
 func (p *Pages) Pages() map[string]http.HandlerFunc {
 	out := map[string]http.HandlerFunc{}
-	for _, pg := range all {
+	for _, pg := range allPages {
 		out[pg.pattern] = func(w http.ResponseWriter, r *http.Request) { p.serve(pg, w, r) }
 	}
 	out["GET "+admin.CheckupPath] = p.checkup
@@ -164,7 +166,7 @@ const pageTimeout = 5 * time.Second
 func (p *Pages) serve(pg page, w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
 	defer cancel()
-	v := p.visit(ctx, r)
+	v := p.newVisit(ctx, r)
 	exportsRecords := pg.pattern == recordsPage.pattern && r.URL.Query().Has("download")
 	if exportsRecords { // before its first read, which takes memory too
 		if err := p.exports.enter(v.Client.Host); err != nil {
@@ -214,7 +216,7 @@ func (d *download) send(w http.ResponseWriter) {
 	_, _ = w.Write(d.data) // the client may be gone
 }
 
-func (p *Pages) visit(ctx context.Context, r *http.Request) *visit {
+func (p *Pages) newVisit(ctx context.Context, r *http.Request) *visit {
 	return &visit{
 		Request:    r.WithContext(ctx),
 		Visitor:    admin.VisitorOf(r),
@@ -283,4 +285,27 @@ func forbidden(v *visit, need acl.Need) error {
 	why := v.Principal + " lacks the permission " + need.String()
 	v.Refused(why)
 	return &pageError{http.StatusForbidden, "Access denied", why + "."}
+}
+
+// serveJSON serves an expensive query of the admin API with the user's permissions.
+func serveJSON[T any](p *Pages, query func(*visit) (T, error)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
+		defer cancel()
+		_, body, err := limitConcurrency(func(v *visit) (string, any, error) {
+			result, err := query(v)
+			return "", result, err
+		})(p.newVisit(ctx, r))
+		code := http.StatusOK
+		if err != nil {
+			code, body = http.StatusServiceUnavailable, adminapi.Failure{Error: err.Error()}
+		}
+		if f, ok := errors.AsType[*pageError](err); ok {
+			code = f.code
+		}
+		w.Header().Set("Content-Type", "application/json")
+		w.Header().Set("Cache-Control", "no-store")
+		w.WriteHeader(code)
+		_ = json.NewEncoder(w).Encode(body) // the client may be gone
+	}
 }

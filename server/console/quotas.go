@@ -62,7 +62,7 @@ func showQuotas(v *visit) (string, any, error) {
 		append([]column[quotaRow]{
 			{name: "Entity", render: func(r *quotaRow) cell { return text(quotaEntity(r.Whose)) }},
 			{name: "Quota", render: func(r *quotaRow) cell { return cell{{Text: kindOf(r.Key).title, Help: r.Key}} }},
-			{name: "Limit", help: "Per broker. A request time of 100 % is one CPU.", class: "n", render: (*quotaRow).most},
+			{name: "Limit", help: "Per broker. A request time of 100 % is one CPU.", class: "n", render: (*quotaRow).limitCell},
 		}, actionColumn(v, func(r *quotaRow) cell {
 			return cell{
 				actionLink("Change", setQuota, r.Key+" of "+quotaEntity(r.Whose),
@@ -77,7 +77,7 @@ func showQuotas(v *visit) (string, any, error) {
 
 func inDigits(rate float64) string { return strconv.FormatFloat(rate, 'f', -1, 64) }
 
-func (r *quotaRow) most() cell {
+func (r *quotaRow) limitCell() cell {
 	amount := inDigits(r.Rate)
 	if strings.HasSuffix(r.Key, "_byte_rate") {
 		amount = display.Bytes(int64(r.Rate))

@@ -94,7 +94,9 @@ type header struct {
 	Value shown
 }
 
-// showRecords reads as `barnabas consume --offset` does.
+// showRecords reads as `barnabas consume --offset` does. It resolves the query to a start offset in each partition,
+// and from there reads one page, runs one step of a search (search.go), or returns a download (export.go). It
+// rewrites v.URL with the resolved position.
 func showRecords(v *visit) (string, any, error) {
 	t, err := topicNamed(v, v.PathValue("topic"))
 	if err != nil {
@@ -142,7 +144,7 @@ func showRecords(v *visit) (string, any, error) {
 	b.Wrong = wrong
 	b.Still = b.From != "newest"
 	if wrong == "" && searching {
-		if err := b.search(v, of, from, ends); err != nil {
+		if err := b.runSearchStep(v, of, from, ends); err != nil {
 			return "", nil, err
 		}
 	} else if wrong == "" {
@@ -202,7 +204,7 @@ func (b *recordsBody) selectPartitions(t *state.Topic, searching, downloading bo
 }
 
 // startOffsets finds the offset from which each partition is read. It omits those with nothing to read.
-// wrong explains an invalid input to the user.
+// wrong explains an invalid input to the user. It also sets b.Notes, and adds to b.Unread.
 func (b *recordsBody) startOffsets(
 	v *visit,
 	of []id.TopicPartition,
@@ -297,13 +299,13 @@ func (b *recordsBody) read(v *visit, t *state.Topic, from, ends map[id.TopicPart
 		}
 	}
 	for i := range b.Records {
-		b.Records[i].write(v, t.Name, b.As)
+		b.Records[i].format(v, t.Name, b.As)
 	}
 	return nil
 }
 
-// write formats the record for display.
-func (m *recordRow) write(v *visit, topic, as string) {
+// format prepares the record for display.
+func (m *recordRow) format(v *visit, topic, as string) {
 	if m.raw.at != record.NoTimestamp {
 		m.Time = time.UnixMilli(m.raw.at).UTC().Format("2006-01-02 15:04:05.000 MST")
 	}
@@ -357,8 +359,8 @@ func (b *recordsBody) setPageLinks(v *visit, of id.TopicPartition, from, starts,
 	}
 }
 
-// stepBack searches for the start offset of the page that ends before b.At. It cannot just
-// subtract, because compaction and transaction markers leave gaps of any size.
+// stepBack searches for the start offset of the page that ends before b.At, and sets b.From and b.At to it. It
+// cannot just subtract, because compaction and transaction markers leave gaps of any size.
 func (b *recordsBody) stepBack(v *visit, t *state.Topic, of id.TopicPartition, start, end id.Offset) error {
 	b.From = "offset"
 	asked, err := strconv.ParseInt(b.At, 10, 64)

@@ -33,13 +33,13 @@ type frame struct {
 	Tabs    []entry
 	Pages   []entry // of the current tab, if it has several
 	Self    id.BrokerID
-	Others  []other
+	Others  []consoleLink
 	Changes bool   // changes are enabled on this node
 	Stale   string // why the page may be out of date, although this node responds
 }
 
-// other links to another node's console.
-type other struct {
+// consoleLink links to another node's console.
+type consoleLink struct {
 	Broker id.BrokerID
 	Link   string
 }
@@ -76,7 +76,7 @@ func (p *Pages) renderFrame(w http.ResponseWriter, r *http.Request, f frame) {
 		part = "frame"
 		f.Tabs, f.Pages = navigationAt("/" + top)
 		if !denied { // hide the topology from unauthorized clients
-			f.Others = others(p.node.View(), f.Self, r.URL.EscapedPath())
+			f.Others = otherConsoles(p.node.View(), f.Self, r.URL.EscapedPath())
 		}
 	}
 	var b bytes.Buffer
@@ -147,11 +147,11 @@ func (p *Pages) Refuse(w http.ResponseWriter, r *http.Request, code int, why str
 	p.renderFrame(w, r, frame{code: code, template: "refused", Title: title, Body: why, Final: true})
 }
 
-// others are the consoles of the other live brokers, for when this node dies.
-func others(v *state.View, self id.BrokerID, path string) (out []other) {
+// otherConsoles are the consoles of the other live brokers, for when this node dies.
+func otherConsoles(v *state.View, self id.BrokerID, path string) (out []consoleLink) {
 	for _, b := range v.LiveBrokers() {
 		if b.ID != self && b.Admin.Port > 0 {
-			out = append(out, other{b.ID, "//" + address(b.Admin) + path})
+			out = append(out, consoleLink{b.ID, "//" + address(b.Admin) + path})
 		}
 	}
 	return out

@@ -68,8 +68,8 @@ type search struct {
 	rows     []recordRow
 }
 
-// search runs the step that the URL describes. Partitions missing in from have nothing to scan.
-func (b *recordsBody) search(v *visit, of []id.TopicPartition, from, ends map[id.TopicPartition]id.Offset) error {
+// runSearchStep runs the step that the URL describes. Partitions missing in from have nothing to scan.
+func (b *recordsBody) runSearchStep(v *visit, of []id.TopicPartition, from, ends map[id.TopicPartition]id.Offset) error {
 	q := v.URL.Query()
 	cursor, err := parseCursor(q.Get("cursor"))
 	if err != nil {
@@ -84,7 +84,7 @@ func (b *recordsBody) search(v *visit, of []id.TopicPartition, from, ends map[id
 	s.NotJSON += s.matcher.notJSON
 	b.Search, b.Records = s, s.rows
 	for i := range b.Records {
-		b.Records[i].write(v, b.Topic, b.As)
+		b.Records[i].format(v, b.Topic, b.As)
 	}
 	if complete {
 		hasLetters := strings.ToLower(b.With) != strings.ToUpper(b.With)

@@ -1,8 +1,6 @@
 package console
 
 import (
-	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -11,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/cluster/adminapi"
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 	keys "github.com/barnabas-mq/barnabas/internal/cluster/setting"
 	"github.com/barnabas-mq/barnabas/internal/cluster/usage/topicuse"
@@ -19,28 +16,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// serveJSON serves an expensive query of the admin API with the user's permissions.
-func serveJSON[T any](p *Pages, query func(*visit) (T, error)) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
-		defer cancel()
-		_, body, err := limitConcurrency(func(v *visit) (string, any, error) {
-			result, err := query(v)
-			return "", result, err
-		})(p.visit(ctx, r))
-		code := http.StatusOK
-		if err != nil {
-			code, body = http.StatusServiceUnavailable, adminapi.Failure{Error: err.Error()}
-		}
-		if f, ok := errors.AsType[*pageError](err); ok {
-			code = f.code
-		}
-		w.Header().Set("Content-Type", "application/json")
-		w.Header().Set("Cache-Control", "no-store")
-		w.WriteHeader(code)
-		_ = json.NewEncoder(w).Encode(body) // the client may be gone
-	}
-}
+// Each broker records which clients produce to or consume from each topic. This file collects those uses, removes what
+// the user may not see, and presents the rest as JSON, as CSV and on a topic's page. A topicuse.Coverage says which
+// brokers have reported, and since when they have been recording.
 
 // topicUse is the use of topics, as far as the user may see it.
 type topicUse struct {

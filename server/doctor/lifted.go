@@ -11,7 +11,7 @@ import (
 )
 
 // A mirror copies topics from another cluster, and a promotion makes such a copy an ordinary topic. Topic.LiftedLimits
-// names the retention settings that were left unlimited, because the mirror could not read the source's.
+// names the retention settings that the promotion set to -1, because the mirror could not read the source's.
 
 // liftedLimits reports the topics that have had no retention limit since their promotion.
 func (a *advice) liftedLimits() {

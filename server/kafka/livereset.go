@@ -100,7 +100,8 @@ func (h *groupHandlers) planReset(ctx context.Context, c *call, req *livereset.R
 	}
 	cmd.Starts = resetItems(v, resp.Starts)
 	asCommit := &statepb.CommitOffsets{Group: req.Group, Items: slices.Concat(cmd.Items, cmd.Starts)}
-	resp.Refusal = h.chargeMetadata(withRequester(ctx, c, req.Group), v, &statepb.Command{Body: &statepb.Command_CommitOffsets{CommitOffsets: asCommit}})
+	resp.Refusal = h.chargeMetadata(withRequester(ctx, c, req.Group), v,
+		&statepb.Command{Body: &statepb.Command_CommitOffsets{CommitOffsets: asCommit}})
 	if resp.Refusal != "" {
 		return resp
 	}

@@ -43,7 +43,8 @@ func tagGroupsForMirror(c *call, v *state.View, resp *kmsg.ListGroupsResponse) {
 	}
 }
 
-// tagNonMemberWrites shows a mirror or a reset which offsets of a group limit what non-members read.
+// tagNonMemberWrites shows a mirror or a reset which offsets of a group limit what non-members read. Those
+// are clients that read or write a group's offset znodes without being its consumers.
 func tagNonMemberWrites(c *call, v *state.View, g *kmsg.OffsetFetchResponseGroup) {
 	if !kafkaext.IsReader(c.clientID) {
 		return

@@ -134,7 +134,7 @@ func (r *fixture) report(ctx context.Context) {
 			up := r.up[b.Directory] && (b.ID == 1 || !r.inboundBlocked)
 			r.mu.Unlock()
 			if t := r.c.terms.Term(); up && t != nil {
-				ledger{t}.Heard(&peer.Report{Broker: b.ID, Epoch: b.Epoch, Applied: r.View().Index()})
+				reportReceiver{t}.Heard(&peer.Report{Broker: b.ID, Epoch: b.Epoch, Applied: r.View().Index()})
 			}
 			return true
 		})
@@ -299,7 +299,7 @@ func TestEndedTermAcceptsHeartbeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newFixture(t, 1)
 		time.Sleep(time.Second)
-		l, report := ledger{r.c.terms.Term()}, &peer.Report{Broker: 2, Epoch: 1000}
+		l, report := reportReceiver{r.c.terms.Term()}, &peer.Report{Broker: 2, Epoch: 1000}
 		if l.Heard(report) {
 			t.Error("an unregistered broker counts as live")
 		}

@@ -91,7 +91,7 @@ type death struct {
 
 // service runs the controller for one term. It is used only in the callbacks of its term.Term, which
 // never run concurrently.
-// The controller does no I/O: Due asks it for decisions, proposes their commands in this term, and settled returns
+// The controller does no I/O: Due asks it for decisions, proposes their commands in this term, and reportResult returns
 // each result to it.
 type service struct {
 	cfg        *ControllerConfig
@@ -186,7 +186,7 @@ func (d *Controller) Run(ctx context.Context, n id.Term) {
 		}
 		return &service{cfg: &d.cfg, term: t, controller: c, dirty: true, fenced: make(chan struct{})}
 	})
-	d.cfg.Collector.Begin(n, ledger{t})
+	d.cfg.Collector.Begin(n, reportReceiver{t})
 	d.cfg.Log.Info("controller starts", "term", n, "since_previous_term", sinceOlderTerm)
 	d.terms.Run(ctx, t)
 	d.cfg.Collector.End(n)
@@ -242,7 +242,7 @@ func (s *service) Due(now time.Duration) time.Duration {
 	}
 	for _, d := range decisions {
 		s.cfg.log(d.Command)
-		s.term.Propose(d.Command, func(res *statepb.Result, now time.Duration) { s.settled(d.ID, res, now) })
+		s.term.Propose(d.Command, func(res *statepb.Result, now time.Duration) { s.reportResult(d.ID, res, now) })
 	}
 	s.next = now + s.pause(next-now)
 	return s.next
@@ -270,9 +270,9 @@ func (s *service) pause(next time.Duration) time.Duration {
 	return max(next, time.Millisecond)
 }
 
-// settled passes a command's result to the controller. After an unknown outcome or an oversized
+// reportResult passes a command's result to the controller. After an unknown outcome or an oversized
 // command, it delays the retry by retryPause.
-func (s *service) settled(decision uint64, res *statepb.Result, now time.Duration) {
+func (s *service) reportResult(decision uint64, res *statepb.Result, now time.Duration) {
 	if res == nil || res.Code == statepb.Code_TOO_LARGE {
 		s.cfg.Log.Warn("controller command failed or its outcome is unknown; retrying", "term", s.term.Number, "why", res.GetText())
 		time.AfterFunc(retryPause, func() {
@@ -320,14 +320,14 @@ func (cfg *ControllerConfig) log(c *statepb.Command) {
 	}
 }
 
-// ledger passes broker reports to the controller of one term.
-type ledger struct{ term *term.Term[*service] }
+// reportReceiver passes broker reports to the controller of one term.
+type reportReceiver struct{ term *term.Term[*service] }
 
-var _ peer.Ledger = ledger{}
+var _ peer.Ledger = reportReceiver{}
 
 // Heard implements peer.Ledger. After the term ends it treats every broker as live; the loss of
 // leadership is detected before the response is sent.
-func (l ledger) Heard(r *peer.Report) bool {
+func (l reportReceiver) Heard(r *peer.Report) bool {
 	live := true
 	l.term.Do(func(s *service, now time.Duration) {
 		live = s.controller.Heard(r.Broker, r.Epoch, r.Applied, r.Sessions, now)
@@ -339,13 +339,13 @@ func (l ledger) Heard(r *peer.Report) bool {
 }
 
 // MayGrant implements peer.Ledger.
-func (l ledger) MayGrant(r *peer.Report) (may bool) {
+func (l reportReceiver) MayGrant(r *peer.Report) (may bool) {
 	l.term.Do(func(s *service, _ time.Duration) { may = s.controller.MayGrant(r.Broker, r.Epoch, r.Applied) })
 	return may
 }
 
 // Goodbye implements peer.Ledger.
-func (l ledger) Goodbye(ctx context.Context, b id.BrokerID, epoch id.BrokerEpoch) error {
+func (l reportReceiver) Goodbye(ctx context.Context, b id.BrokerID, epoch id.BrokerEpoch) error {
 	for {
 		waiting := true
 		var fenced chan struct{}

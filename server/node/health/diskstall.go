@@ -60,8 +60,8 @@ func DiskStallTimeout(cfg config.Config) time.Duration {
 // timeout: when shared storage stalls, the nodes do not all notice at the same moment.
 func (hm *Monitor) suspectAfter() time.Duration { return DiskStallTimeout(hm.Config) / 2 }
 
-// stalls returns, by log directory, the oldest operation that has been pending for longer than limit.
-func (hm *Monitor) stalls(limit time.Duration) map[string]vfs.DiskStall {
+// stallsOlderThan returns, by log directory, the oldest operation that has been pending for longer than limit.
+func (hm *Monitor) stallsOlderThan(limit time.Duration) map[string]vfs.DiskStall {
 	return stallsByDir(hm.Config.DataDirs, vfs.TrackerOf(hm.Dir.FS).DiskStalls(limit))
 }
 
@@ -88,7 +88,7 @@ func asPrefix(path string) string {
 // DiskStalls returns the age of the oldest pending operation of every log directory; 0 if it is
 // under a second.
 func (hm *Monitor) DiskStalls() map[string]time.Duration {
-	stalls := hm.stalls(time.Second)
+	stalls := hm.stallsOlderThan(time.Second)
 	ages := map[string]time.Duration{}
 	for _, dir := range hm.Config.DataDirs {
 		ages[dir] = stalls[dir].For
@@ -98,7 +98,7 @@ func (hm *Monitor) DiskStalls() map[string]time.Duration {
 
 // stallReasons names the disks that have exceeded disk.stall.timeout.ms.
 func (hm *Monitor) stallReasons() (why []admin.Reason) {
-	stalls := hm.stalls(DiskStallTimeout(hm.Config))
+	stalls := hm.stallsOlderThan(DiskStallTimeout(hm.Config))
 	withdrawn := hm.Life.Withdrawn.Load()
 	for _, dir := range hm.Config.DataDirs {
 		if s, ok := stalls[dir]; ok {
@@ -130,20 +130,21 @@ func (hm *Monitor) isolable(s vfs.DiskStall) bool {
 	return s.Op != "evict" && len(stallsByDir(hm.Config.DataDirs[1:], []vfs.DiskStall{s})) > 0
 }
 
-// blockingStalls is stalls without the operations that were abandoned with their directory.
+// blockingStalls is stallsOlderThan without the operations that were abandoned with their directory.
 func (hm *Monitor) blockingStalls(limit time.Duration) map[string]vfs.DiskStall {
-	blocking := hm.stalls(limit)
+	blocking := hm.stallsOlderThan(limit)
 	maps.DeleteFunc(blocking, func(dir string, _ vfs.DiskStall) bool { return hm.guardOf(dir).Failed() })
 	maps.Copy(blocking, hm.nodeStalls(limit))
 	return blocking
 }
 
-// nodeStalls is stalls with only the operations that cannot be isolated.
+// nodeStalls is stallsOlderThan with only the operations that cannot be isolated.
 func (hm *Monitor) nodeStalls(limit time.Duration) map[string]vfs.DiskStall {
 	return stallsByDir(hm.Config.DataDirs, slices.DeleteFunc(vfs.TrackerOf(hm.Dir.FS).DiskStalls(limit), hm.isolable))
 }
 
 // isolate fails the stalled log directories after the first, and resumes those that respond again.
+// It also tells the partitions which directories wait for a disk.
 func (hm *Monitor) isolate(stalled map[string]vfs.DiskStall, brokers stepaside.Tally) {
 	suspects := hm.blockingStalls(hm.suspectAfter())
 	// While the first directory hangs, isolating another saves no replica, and waiting spares its logs a recovery.
@@ -226,7 +227,7 @@ func (hm *Monitor) WatchDisks(ctx context.Context) error {
 		}
 		brokers, replaceable := hm.surveyPeers(ctx, survey) // first, so that no response is newer than the stalls
 		wasSuspected, wasStalled := suspected, stalled
-		suspected = hm.stalls(DiskStallTimeout(hm.Config))
+		suspected = hm.stallsOlderThan(DiskStallTimeout(hm.Config))
 		stalled = map[string]vfs.DiskStall{}
 		for dir, s := range suspected {
 			if _, ok := wasSuspected[dir]; ok {

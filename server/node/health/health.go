@@ -245,7 +245,8 @@ func (hm *Monitor) Removed() string {
 }
 
 // ReportReadiness updates systemd's status and logs why the node is not ready: promptly if an
-// operator must act, otherwise after lifecycle.UnreadyLogDelay, and again whenever the reason changes.
+// operator must act, otherwise after lifecycle.UnreadyLogDelay, and again whenever the reason changes. It also
+// refreshes unreachableVoters and gone, which the queries read.
 func (hm *Monitor) ReportReadiness(ctx context.Context) error {
 	beat := clock.NewBeat(hm.Clock, readinessInterval)
 	defer beat.Stop()
@@ -257,7 +258,7 @@ func (hm *Monitor) ReportReadiness(ctx context.Context) error {
 		since -= lifecycle.UnreadyLogDelay // only an operator can end this wait, so it is logged at once
 	}
 	for {
-		why := hm.unready()
+		why := hm.firstUnreadyReason()
 		after := lifecycle.UnreadyLogDelay
 		if hm.Life.JoinProblem.Text() != "" {
 			after = readinessInterval
@@ -284,9 +285,9 @@ func (hm *Monitor) ReportReadiness(ctx context.Context) error {
 	}
 }
 
-// unready returns the first reason for not serving, or "". The others follow from it.
+// firstUnreadyReason returns the first reason for not serving, or "". The others follow from it.
 // Unlike Unready, it feeds the log and systemd, and omits the problems that affect only some replicas.
-func (hm *Monitor) unready() string {
+func (hm *Monitor) firstUnreadyReason() string {
 	if hm.Raft.SteppedDown() {
 		return steppedDown
 	}

@@ -20,6 +20,9 @@ import (
 //     the records that it jumps over count as skipped.
 //
 // Compaction does not move the log start, and an operator's offset reset causes neither event.
+//
+// A position is the progress of a group's side (its ZooKeeper-based or its Kafka-protocol members) in one partition.
+// The tracker (tracker.go) looks for both events in each periodic sample of the local replicas.
 
 // loss is a position that the log start has overtaken.
 // It is compared with a watchedLog, whose start and previousStart are the log start at the last two samples.
@@ -60,8 +63,8 @@ func (t *tracker) lossOf(key groupcoord.LagKey) *loss {
 	return l
 }
 
-// count adds the offsets from from up to to, unless they have counted before.
-func (t *tracker) count(key groupcoord.LagKey, l *loss, from, to id.Offset, now time.Duration) {
+// countSkipped adds the offsets from from up to to, unless they have counted before.
+func (t *tracker) countSkipped(key groupcoord.LagKey, l *loss, from, to id.Offset, now time.Duration) {
 	if n := int64(to - max(from, l.counted)); n > 0 {
 		l.records, l.counted, l.grewAt = l.records+n, to, now
 		t.skipped[topicOf(key)] += n
@@ -114,7 +117,7 @@ func (t *tracker) decide(m *moment, side *groupcoord.LagSide, p *groupcoord.LagP
 	from := max(p.Committed, l.undecidedFrom, l.counted)
 	l.undecided = from < log.start && mayHaveRead(m, side, p, log, m.now-l.committedSince)
 	if !l.undecided {
-		t.count(side.Key(p.TopicPartition), l, from, log.start, m.now)
+		t.countSkipped(side.Key(p.TopicPartition), l, from, log.start, m.now)
 	}
 }
 
@@ -176,7 +179,7 @@ func (t *tracker) countReset(key groupcoord.LagKey, r lag.Reset, now time.Durati
 		l = &loss{topicID: log.topicID}
 	}
 	l.resets, l.resumedAt = l.resets+1, r.To
-	t.count(key, l, r.From, r.To, now)
+	t.countSkipped(key, l, r.From, r.To, now)
 	t.losses.put(key, l, inUse, t.samples)
 }
 

@@ -21,6 +21,10 @@ import (
 	"github.com/barnabas-mq/barnabas/server/node/peers"
 )
 
+// Service feeds periodic samples of the local replicas to the tracker, which knows the age of each group's lag and the
+// records that it has skipped, and to the detector, which finds stalled partitions. Only a partition's leader knows
+// those, so a lookup asks all leaders. A reset is a consumer's jump after OFFSET_OUT_OF_RANGE.
+
 // methodLogs takes a JSON request, and returns a JSON response.
 const methodLogs = "lag.logs"
 
@@ -188,7 +192,7 @@ func (s *Service) lookup(ctx context.Context, v *state.View, groups []string, ev
 // askFunc is Service.ask.
 type askFunc func(context.Context, id.BrokerID, request) response
 
-// askLeaders sends each leader its requests in turn. The timeout applies to each request, so the number of groups
+// askLeaders sends each leader its requests one after another. The timeout applies to each request, so the number of groups
 // does not make a leader look unreachable. If one fails, all partitions of that leader stay unmeasured, because a lag
 // that lacks its details would be wrong.
 func askLeaders(ctx context.Context, requests map[id.BrokerID][]request, ask askFunc) *groupcoord.LagLogs {

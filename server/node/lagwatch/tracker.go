@@ -14,6 +14,12 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// The tracker follows this broker's replicas through periodic samples, to tell how old a group's lag is and whether
+// retention has overtaken it (losses.go). A moment is the metadata and the consumers' latest fetches at one time, and a
+// sample adds the replicas' offsets to it. A side is a group's ZooKeeper-based or Kafka-protocol members, or both if
+// they share offsets, and a position is its progress in one partition. Where it has no commit, its lag counts from its
+// begin, the offset at which it started to read.
+
 const (
 	// maxIdlePositions limits the positions that are not inUse, in each of tracker.readers and tracker.losses.
 	maxIdlePositions = 50_000
@@ -356,7 +362,8 @@ func (t *tracker) eachAge(m *moment, side *groupcoord.LagSide, partitions []grou
 	}
 }
 
-// ageOf returns how long the first record that a side has yet to process has been in a partition.
+// ageOf returns how long the first record that a side has yet to process has been in a partition. It overwrites
+// p.Start and, if there is no commit, p.Begin.
 func (t *tracker) ageOf(m *moment, side *groupcoord.LagSide, p *groupcoord.LagPartition, l *watchedLog) (_ time.Duration, isLowerBound bool) {
 	p.Start = l.start
 	if p.Committed < 0 { // only the fetches show its progress, because it may never commit

@@ -62,7 +62,7 @@ func (mm *Manager) Register(ctx context.Context) error {
 		mm.Parts.SelfChanged()
 		mm.Log.Info("registered", "broker", r.Broker, "epoch", r.Epoch)
 		if first {
-			mm.mayOpen()
+			mm.letReplicasOpen()
 			close(mm.Life.Registered)
 		}
 		select {
@@ -97,7 +97,7 @@ func (mm *Manager) openKnown(ctx context.Context) error {
 	if err := mm.awaitLevel(ctx); err != nil || !known {
 		return err
 	}
-	mm.mayOpen()
+	mm.letReplicasOpen()
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
@@ -120,7 +120,7 @@ func (mm *Manager) awaitInService(ctx context.Context) error {
 // ReplicasMayOpen is closed once the view has caught up with what the disk holds.
 func (mm *Manager) ReplicasMayOpen() <-chan struct{} { return mm.open }
 
-func (mm *Manager) mayOpen() { mm.openOnce.Do(func() { close(mm.open) }) }
+func (mm *Manager) letReplicasOpen() { mm.openOnce.Do(func() { close(mm.open) }) }
 
 // registerOnce proposes one registration until its outcome is known; retries use the same nonce.
 // first is true if no local replica has been a leader in this run.
